@@ -15,8 +15,9 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// TestResourceLimitsHoldAcrossLeaderKills: tasks need one card, two, or a part of the memory, while the leader
-// is killed again and again. The programs themselves write down what they take and give back.
+// TestResourceLimitsHoldAcrossLeaderKills checks that no worker exceeds its resources while the
+// leader is killed repeatedly. The tasks request one GPU, two GPUs or some memory, and their
+// scripts log each acquisition and release.
 func TestResourceLimitsHoldAcrossLeaderKills(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -61,8 +62,8 @@ func TestResourceLimitsHoldAcrossLeaderKills(t *testing.T) {
 	}
 }
 
-// usageLoggingScript is a script that writes a line to a file for all that it takes, and another one when it gives
-// that back.
+// usageLoggingScript returns a shell script that appends one line to file for each resource in
+// needs, sleeps briefly, and then appends the same lines with negative amounts.
 func usageLoggingScript(file string, needs map[string]uint64) string {
 	var acquire, release strings.Builder
 	for name, n := range needs {
@@ -72,7 +73,8 @@ func usageLoggingScript(file string, needs map[string]uint64) string {
 	return acquire.String() + "sleep 0.05" + release.String()
 }
 
-// readPeakUsage returns the most that was in use at a time, by worker and name.
+// readPeakUsage reads a file written by usageLoggingScript, and returns the peak concurrent usage,
+// keyed by "WORKER RESOURCE". It fails the test if a resource was not released.
 func readPeakUsage(t *testing.T, file string) map[string]int {
 	t.Helper()
 	text, err := os.ReadFile(file)
@@ -93,8 +95,8 @@ func readPeakUsage(t *testing.T, file string) map[string]int {
 	return peak
 }
 
-// TestResourcesExampleInRoutingPage runs the example of docs/guides/routing.md, and says what a task waits for that no worker has
-// enough for.
+// TestResourcesExampleInRoutingPage runs the example in docs/guides/routing.md. It then checks that
+// the CLI names the missing resource when a task requests more than any worker has.
 func TestResourcesExampleInRoutingPage(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)

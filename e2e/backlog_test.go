@@ -17,14 +17,15 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// TestBacklogOnDisk: tasks that wait in the files of local snapshots outlive the leader, all masters and
-// one disk, and each then runs with its own payload.
+// TestBacklogOnDisk checks that tasks that have spilled to the files of local snapshots survive a
+// kill of the leader, a kill of all masters and the loss of one disk. Each task must then run with
+// its own payload.
 func TestBacklogOnDisk(t *testing.T) {
 	c := newCluster(t, "--payload-memory", "4MiB", "--snapshot-bytes", "64KiB", "--tail-bytes", "1MiB")
 	ctx, submitter := withTimeout(t, 2*time.Minute), newClient(t, c.Addrs())
 	payloads := make(map[uint64]string)
 	submit := func() {
-		tasks := make([]client.Task, 500) // in more entries than stay behind a snapshot
+		tasks := make([]client.Task, 500) // small batches, so that the log gets more entries than compaction retains
 		for i := range tasks {
 			tasks[i] = client.Task{Queue: "backlog", Payload: fmt.Appendf(nil, "payload %056d", len(payloads)+i)}
 		}
@@ -37,8 +38,9 @@ func TestBacklogOnDisk(t *testing.T) {
 	for len(payloads) < 90_000 {
 		submit()
 	}
-	// At least 128 entries stay behind a snapshot. Any master may lead later, so each must have cut its log, or
-	// a master without data would need no snapshot. A snapshot is logged after the cut.
+	// Compaction retains at least 128 entries before a snapshot. Any master may become the leader
+	// later, so each must have truncated its log. Otherwise a wiped master could catch up without a
+	// snapshot. A master logs "snapshot taken" after the truncation.
 	snapshotLine := regexp.MustCompile(`(?s).*snapshot taken .*? index=(\d+)`)
 	for _, m := range c.Masters() {
 		must(t, localcluster.Poll(ctx, 200*time.Millisecond, m.Name+" has a local snapshot and has cut its log", func() bool {
@@ -51,7 +53,7 @@ func TestBacklogOnDisk(t *testing.T) {
 					return true
 				}
 			}
-			submit() // only more log brings another snapshot
+			submit() // only more log entries trigger another snapshot
 			return false
 		}))
 	}
@@ -90,7 +92,8 @@ func TestBacklogOnDisk(t *testing.T) {
 	must(t, err)
 }
 
-// runBacklog works until each of these tasks has run, and fails if one has another payload.
+// runBacklog runs a worker until every task in payloads has run. It fails the test if a task
+// arrives with the wrong payload.
 func runBacklog(t *testing.T, c *localcluster.Cluster, payloads map[uint64]string) {
 	t.Helper()
 	ctx, stop := context.WithCancel(withTimeout(t, time.Minute))

@@ -17,9 +17,9 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// TestRestoreDrill backs a cluster up under load, loses it as a whole, and restores it
-// into a new one: every task acknowledged before the backup is there and runs, and
-// nothing that the old cluster gave out counts.
+// TestRestoreDrill backs up a cluster under load, kills all its masters, and restores the backup
+// into a new cluster. Every task that was acknowledged before the backup must exist, the task that
+// was running must be assigned again, and the old cluster's fencing token must be rejected.
 func TestRestoreDrill(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -37,7 +37,8 @@ func TestRestoreDrill(t *testing.T) {
 	l := startLoad(t, c.Addrs(), "load", 10*time.Millisecond)
 	file := filepath.Join(t.TempDir(), "monday.backup")
 	t.Log(mustRunCLI(t, c, "snapshot", "save", file))
-	// D13: a follower's backup holds what the leader held when it was asked.
+	// A backup taken from a follower contains everything that the leader had at the time of the
+	// request.
 	followers, err := c.Followers(withTimeout(t, time.Minute))
 	must(t, err)
 	followerFile := file + ".follower"
@@ -77,7 +78,8 @@ func TestRestoreDrill(t *testing.T) {
 	must(t, err)
 }
 
-// checkInvalidRestoresRejected tries what must not be restored.
+// checkInvalidRestoresRejected checks that a restore fails for a missing, invalid or corrupt file.
+// The cluster c must have tasks, so that it rejects validBackup too.
 func checkInvalidRestoresRejected(t *testing.T, c *localcluster.Cluster, validBackup string) {
 	t.Helper()
 	data, err := os.ReadFile(validBackup)

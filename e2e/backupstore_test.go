@@ -102,7 +102,7 @@ func TestDisasterDrill(t *testing.T) {
 			LastIndex uint64    `json:"last_index"`
 		} `json:"backups"`
 	}
-	// shipMarker submits a task, and waits until the store has it.
+	// shipMarker submits a marker task, and waits until the backup store contains it.
 	shipMarker := func() (uint64, *localcluster.Master) {
 		r, err := producer.Submit(ctx, client.Task{Queue: "marker", Kind: "stand"})
 		must(t, err)
@@ -114,7 +114,7 @@ func TestDisasterDrill(t *testing.T) {
 				s, _ := leader.Status(ctx)
 				index = s.GetLastIndex()
 			}
-			out, err := command("list", "-o", "json").Output() // it fails until there is a backup
+			out, err := command("list", "-o", "json").Output() // fails until the first backup exists
 			return index > 0 && err == nil && json.Unmarshal(out, &list) == nil && list.Backups[0].LastIndex >= index
 		}))
 		verify()

@@ -21,11 +21,10 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// TestBatchIsAtomicAcrossLeaderKills kills the leader in the middle of the staging of a
-// batch of 10,000 tasks, which the client goes on with, and beside it leaves
-// another one half staged. The first is there whole, the other not at all. Then the
-// batch is worked off through another kill, some of it dies and is retried: what
-// was to follow its end was submitted once.
+// TestBatchIsAtomicAcrossLeaderKills abandons one batch of 10,000 tasks while it is being staged,
+// and kills the leader while a second one is being staged. The client resumes the second batch,
+// which must be complete, while no task of the first may exist. The batch then runs through another
+// kill, and some of its tasks die and are retried. Each follow-up must be submitted exactly once.
 func TestBatchIsAtomicAcrossLeaderKills(t *testing.T) {
 	const n = 10_000
 	c := newCluster(t)
@@ -94,13 +93,14 @@ func TestBatchIsAtomicAcrossLeaderKills(t *testing.T) {
 	checkFollowUpsSubmittedOnce(t, c, cl)
 }
 
-// runBatchThroughLeaderKill completes the batch but for a hundred tasks, which die; the leader is
-// killed in between. Then the dead are retried in bulk and succeed.
+// runBatchThroughLeaderKill runs the batch with a handler that fails 100 tasks once, so that they
+// die, and kills the leader partway through. It then retries the dead tasks in bulk, and checks
+// that the whole batch succeeds.
 func runBatchThroughLeaderKill(t *testing.T, c *localcluster.Cluster, cl *client.Client, r client.BatchReceipt) {
 	ctx := withTimeout(t, 2*time.Minute)
 	workerCtx, stop := context.WithCancel(ctx)
 	workerDone := make(chan error, 1)
-	var failed sync.Map // by task id
+	var failed sync.Map // ids of the tasks that have run before
 	go func() {
 		workerDone <- worker.Run(workerCtx, worker.Config{
 			Masters: c.Addrs(), ID: "stepper", Slots: 64, Queues: []worker.Queue{{Name: "bulk"}},
@@ -144,7 +144,8 @@ func runBatchThroughLeaderKill(t *testing.T, c *localcluster.Cluster, cl *client
 	}
 }
 
-// checkFollowUpsSubmittedOnce checks that each follow-up was submitted once.
+// checkFollowUpsSubmittedOnce checks that each follow-up of the batch was submitted exactly once,
+// and that all masters have the same state.
 func checkFollowUpsSubmittedOnce(t *testing.T, c *localcluster.Cluster, cl *client.Client) {
 	t.Helper()
 	var kinds []string
@@ -161,8 +162,8 @@ func checkFollowUpsSubmittedOnce(t *testing.T, c *localcluster.Cluster, cl *clie
 	}
 }
 
-// TestWordcount counts the words of the repository's texts by map and reduce,
-// through a kill of the leader, and compares with a count of its own.
+// TestWordcount runs the map-reduce example examples/wordcount on the repository's Markdown files,
+// kills the leader during the run, and compares the output with that of countWords.
 func TestWordcount(t *testing.T) {
 	c := newCluster(t)
 	cl := newClient(t, c.Addrs())
@@ -198,7 +199,8 @@ func TestWordcount(t *testing.T) {
 	}
 }
 
-// countWords counts without tasks.
+// countWords returns the expected output of examples/wordcount: the top most frequent words in
+// files, with their counts.
 func countWords(t *testing.T, files []string, top int) string {
 	t.Helper()
 	counts := make(map[string]int)

@@ -15,7 +15,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// getBroadcastTargets returns the states and the output of a broadcast's workers.
+// getBroadcastTargets returns a broadcast's task, and its targets keyed by worker id.
 func getBroadcastTargets(t *testing.T, c *client.Client, id uint64) (*taskraftv1.Task, map[string]*taskraftv1.Target) {
 	t.Helper()
 	task, all, err := c.Targets(withTimeout(t, time.Minute), id)
@@ -27,9 +27,9 @@ func getBroadcastTargets(t *testing.T, c *client.Client, id uint64) (*taskraftv1
 	return task, byWorker
 }
 
-// TestBroadcastWithFaults: a broadcast to three workers, all of them busy, while
-// one of them is killed, the leader is killed, one joins late, and the killed one
-// comes back. Each carries it out, and is counted once.
+// TestBroadcastWithFaults broadcasts to three busy workers. While they run the broadcast, one
+// worker and the leader are killed, a fourth worker joins, and the killed worker restarts. Each of
+// the three must run the broadcast and be counted once.
 func TestBroadcastWithFaults(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -57,7 +57,7 @@ func TestBroadcastWithFaults(t *testing.T) {
 	must(t, err)
 	must(t, leader.Kill())
 	must(t, os.WriteFile(gate, nil, 0o600))
-	startWorker(t, c, "w4", c.Addrs(), "--slots", "1", "--label", "role=web") // too late
+	startWorker(t, c, "w4", c.Addrs(), "--slots", "1", "--label", "role=web") // joins too late to be a target
 	must(t, localcluster.Poll(ctx, 10*time.Millisecond, "two have acknowledged", func() bool {
 		current, _ := getBroadcastTargets(t, cl, r.ID)
 		return current.GetBroadcast().GetAcked() == 2
@@ -76,13 +76,13 @@ func TestBroadcastWithFaults(t *testing.T) {
 	if all["w1"].GetAttempts() != 2 || all["w2"].GetAttempts() != 1 || all["w3"].GetAttempts() != 1 {
 		t.Errorf("attempts %d, %d, %d, want 2, 1, 1", all["w1"].GetAttempts(), all["w2"].GetAttempts(), all["w3"].GetAttempts())
 	}
-	if n := countExecutions(t, ran); n != 4 { // w1 twice: its first execution was killed with it
+	if n := countExecutions(t, ran); n != 4 { // w1 runs it twice, because the kill interrupted its first execution
 		t.Error(invariant.Violation("S7", "it was executed %d times, want 4", n))
 	}
 }
 
-// TestBroadcastPage runs the example of docs/guides/broadcast.md, and what its other
-// commands print when workers fail or there are none.
+// TestBroadcastPage runs the example in docs/guides/broadcast.md. It also checks the CLI's output
+// and exit code when the workers fail, when no worker matches, and with -o json.
 func TestBroadcastPage(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)

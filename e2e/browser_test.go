@@ -19,21 +19,21 @@ import (
 	"github.com/chromedp/chromedp"
 )
 
-// pageTimeout is how long a page may take for anything before it counts as hung.
+// pageTimeout limits each operation on a page. A page that takes longer counts as hung.
 const pageTimeout = time.Minute
 
-// browser is one tab of a Chromium without a window.
+// browser is one tab of a headless Chromium.
 type browser struct {
 	t   testing.TB
 	ctx context.Context
 
-	mu            sync.Mutex // guards the rest
-	pageErrors    []string   // exceptions, errors of the console, violations of the policy
-	requestURLs   []string   // addresses
-	receivedBytes float64    // transferred
+	mu            sync.Mutex // guards the fields below
+	pageErrors    []string   // exceptions, console errors and Content Security Policy violations
+	requestURLs   []string
+	receivedBytes float64
 }
 
-// newBrowser opens a tab of a size; the test's clean-up closes it.
+// newBrowser opens a tab with the given viewport size in pixels. The test's cleanup closes it.
 func newBrowser(t testing.TB, width, height int, flags ...chromedp.ExecAllocatorOption) *browser {
 	t.Helper()
 	path, err := exec.LookPath("chromium")
@@ -66,7 +66,7 @@ func (b *browser) recordEvent(event any) {
 		}
 		b.pageErrors = append(b.pageErrors, "exception: "+text)
 	case *cdplog.EventEntryAdded:
-		// Errors about a master that is gone are here, too; some tests are about that.
+		// Ignore network errors, because some tests kill the master on purpose.
 		if e.Entry.Level == "error" && e.Entry.Source != "network" {
 			b.pageErrors = append(b.pageErrors, string(e.Entry.Source)+": "+e.Entry.Text)
 		}
@@ -77,7 +77,7 @@ func (b *browser) recordEvent(event any) {
 	}
 }
 
-// cdpAction is a command of the protocol as a step.
+// cdpAction wraps a Chrome DevTools Protocol command as an action for browser.run.
 func cdpAction[P, R any](c cdp.Command[P, R], p P) chromedp.Action[chromedp.Void] {
 	return chromedp.Func(func(ctx context.Context, t *chromedp.Target) error {
 		_, err := cdp.Call(ctx, t, c, p)
@@ -92,7 +92,7 @@ func (b *browser) run(steps ...chromedp.Action[chromedp.Void]) {
 	must(b.t, chromedp.Do(ctx, steps...))
 }
 
-// evalJS returns what an expression is on the page.
+// evalJS evaluates a JavaScript expression in the open page, and returns its value.
 func evalJS[T any](b *browser, expression string, opts ...chromedp.EvaluateOption) T {
 	b.t.Helper()
 	ctx, cancel := context.WithTimeout(b.ctx, pageTimeout)
@@ -107,10 +107,11 @@ func (b *browser) open(url string) {
 	b.run(chromedp.Navigate(url), chromedp.WaitReady("main"))
 }
 
-// poll waits until an expression is true, and returns how long that took.
+// poll waits up to pageTimeout for a JavaScript expression to become true, and returns the elapsed
+// time.
 func (b *browser) poll(expression string) (time.Duration, error) {
 	for start := time.Now(); ; sleepFor(b.t, 20*time.Millisecond) {
-		// While a page gives way to the next there is nothing to ask.
+		// The evaluation fails during a navigation, so errors are retried.
 		ok, err := chromedp.Run(b.ctx, chromedp.Evaluate[bool](expression))
 		switch took := time.Since(start); {
 		case err == nil && ok:
@@ -127,7 +128,8 @@ func (b *browser) waitUntil(expression string) {
 	must(b.t, err)
 }
 
-// waitForText waits until an element holds a text, and returns how long that took.
+// waitForText waits until the element that matches selector contains text, and returns the elapsed
+// time.
 func (b *browser) waitForText(selector, text string) time.Duration {
 	b.t.Helper()
 	shown := fmt.Sprintf("(document.querySelector(%q)?.innerText ?? '')", selector)
@@ -138,7 +140,8 @@ func (b *browser) waitForText(selector, text string) time.Duration {
 	return took
 }
 
-// clickButton clicks a button by its text and waits for the page that follows.
+// clickButton clicks the button with the given text or ARIA label, and waits for the next page to
+// load.
 func (b *browser) clickButton(text string) {
 	b.t.Helper()
 	found := evalJS[bool](b, fmt.Sprintf(`(() => {
@@ -154,7 +157,8 @@ func (b *browser) clickButton(text string) {
 	b.waitUntil("!window.old && document.readyState === 'complete'")
 }
 
-// checkAccessibility runs axe-core on the page and wants no violation.
+// checkAccessibility runs axe-core on the open page, and fails the test for each violation. page
+// names the page in the error messages.
 func (b *browser) checkAccessibility(page string) {
 	b.t.Helper()
 	source, err := os.ReadFile(filepath.Join(repoRoot, ".tools", "axe", "node_modules", "axe-core", "axe.min.js"))
@@ -183,8 +187,10 @@ var (
 	darkPhone   = display{"narrow-dark", "dark", 390}
 )
 
-// checkOnDisplays audits the open page on each display, wants it to fit, and stays on the last one. The page is not loaded
-// again, which would also compile axe-core again. picture names the screenshots, if there are to be any.
+// checkOnDisplays checks on each display that the open page is accessible and does not overflow
+// horizontally. The last display stays in effect. The page is not reloaded between displays,
+// because that would compile axe-core again. If screenshotName is not empty, it is the prefix for a
+// screenshot of each display.
 func (b *browser) checkOnDisplays(screenshotName string, displays ...display) {
 	b.t.Helper()
 	page := evalJS[string](b, "location.pathname + location.search")
@@ -203,7 +209,7 @@ func (b *browser) checkOnDisplays(screenshotName string, displays ...display) {
 	}
 }
 
-// checkNoErrors wants no exception, error or violation so far.
+// checkNoErrors fails the test for each page error that was recorded since the previous call.
 func (b *browser) checkNoErrors() {
 	b.t.Helper()
 	b.mu.Lock()
@@ -214,7 +220,8 @@ func (b *browser) checkNoErrors() {
 	b.pageErrors = nil
 }
 
-// saveScreenshot writes a screenshot to the directory that SCREENSHOTS names, if it is set.
+// saveScreenshot writes a screenshot to the directory in $SCREENSHOTS. It does nothing if that
+// variable is not set.
 func (b *browser) saveScreenshot(name string) {
 	b.t.Helper()
 	dir := os.Getenv("SCREENSHOTS")

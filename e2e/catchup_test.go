@@ -21,8 +21,9 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// TestTokenAfterPowerCut: all masters go down, and one is back long before the others. Its table
-// has no token yet. It gives no final refusal, so a worker outlasts the outage.
+// TestTokenAfterPowerCut kills all masters, and restarts one long before the others. That master's
+// state does not contain the token yet. It must respond with "unavailable" instead of rejecting the
+// token, so that a worker survives the outage.
 func TestTokenAfterPowerCut(t *testing.T) {
 	t.Parallel()
 	c, key := newLockedCluster(t)
@@ -42,7 +43,7 @@ func TestTokenAfterPowerCut(t *testing.T) {
 	conn, err := grpc.NewClient(first.GRPC, grpc.WithTransportCredentials(credentials.NewTLS(creds.Client(trust.GRPC))))
 	must(t, err)
 	defer conn.Close()
-	for range 10 { // three seconds, in which the worker asks too
+	for range 10 { // takes three seconds, during which the worker also calls this master
 		_, err := taskraftv1.NewClusterServiceClient(conn).GetStatus(withTimeout(t, time.Minute), &taskraftv1.GetStatusRequest{}, grpc.WaitForReady(true))
 		if status.Code(err) != codes.Unavailable {
 			t.Fatalf("a master that cannot know the token answers %v", err)
@@ -66,8 +67,8 @@ func TestTokenAfterPowerCut(t *testing.T) {
 	}
 }
 
-// TestStaleReadAtFollowerFindsAcknowledgedTask: a stale read at a follower finds a task that was just
-// acknowledged, also right after that follower's start.
+// TestStaleReadAtFollowerFindsAcknowledgedTask checks that a stale read at a follower finds a task
+// that was just acknowledged, even immediately after the follower has restarted.
 func TestStaleReadAtFollowerFindsAcknowledgedTask(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -98,8 +99,8 @@ func TestStaleReadAtFollowerFindsAcknowledgedTask(t *testing.T) {
 	mustHTTP(t, http.StatusNotFound, http.MethodGet, "http://"+m.HTTP+"/v1/tasks/999?consistency=STALE", "")
 }
 
-// TestCommandsWithAFrozenMaster: the commands that an operator reaches for when a machine is lost
-// answer, whether it was a follower's or the leader's.
+// TestCommandsWithAFrozenMaster checks that the commands that an operator uses after losing a
+// machine return in time, whether a follower or the leader is frozen.
 func TestCommandsWithAFrozenMaster(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -119,7 +120,8 @@ func TestCommandsWithAFrozenMaster(t *testing.T) {
 				args := append(strings.Fields(line), "--masters", strings.Join(c.Addrs(), ","))
 				out, err := exec.CommandContext(withTimeout(t, time.Minute), binary, args...).CombinedOutput()
 				t.Logf("%s, frozen %s: %v after %v", line, role, err, time.Since(start).Round(time.Millisecond))
-				// Some report the lost master by their status; none may run into its timeout of 30 s.
+				// Some commands report the frozen master with a nonzero exit status, but none may
+				// reach its timeout of 30 s.
 				if time.Since(start) > 25*time.Second || line == "cluster members" && err != nil {
 					t.Errorf("%s with a frozen %s: %v\n%s", line, role, err, out)
 				}

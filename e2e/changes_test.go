@@ -10,11 +10,12 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// leaderChanges is how often leadership moves in TestWorkersConsumeThroughLeaderChanges.
+// leaderChanges is the number of leader changes in TestWorkersConsumeThroughLeaderChanges.
 var leaderChanges = flag.Int("changes", 30, "changes of the leader in TestWorkersConsumeThroughLeaderChanges")
 
-// Case 15 (a thousand changes of the leader): after each, every worker, whether it
-// holds a stream or pulls, still gets tasks. `make cases` plays a thousand.
+// TestWorkersConsumeThroughLeaderChanges checks that streaming and pulling workers still get tasks
+// after each leader change. This is case 15 of docs/internals/cases.md. `make cases` runs it with a
+// thousand changes.
 func TestWorkersConsumeThroughLeaderChanges(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)

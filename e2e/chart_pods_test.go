@@ -13,7 +13,7 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// containerSpec is what the tests need of a container in a manifest.
+// containerSpec holds the fields of a Kubernetes container that the tests use.
 type containerSpec struct {
 	Command, Args []string
 	Env           []struct{ Name, Value string }
@@ -28,9 +28,9 @@ type probeSpec struct {
 	Get struct{ Path, Scheme string } `yaml:"httpGet"`
 }
 
-// TestChartRuns starts the pods that the chart describes, with their arguments, user, names and
-// read-only files, and sees a cluster on which tasks run. Then a pod moves to another address, as
-// each does in an upgrade, and another one loses its volume.
+// TestChartRuns starts the chart's pods with their arguments, user, host names and read-only file
+// system, and checks that they form a cluster that runs tasks. One pod then moves to another IP
+// address, as every pod does in an upgrade, and another pod loses its volume.
 func TestChartRuns(t *testing.T) {
 	t.Parallel()
 	manifest := renderChart(t, map[string]any{"workers": map[string]any{"replicas": 1, "image": "x", "allowCommands": []any{"gzip"}}}, chartTemplates...)
@@ -82,7 +82,8 @@ curl --fail --cacert ca.pem --cert me.pem https://taskraft:7402/v1/queues
 	pods[0].run(t, awaitHealthy)
 }
 
-// restartContainer replaces a pod's container by another; the commands run in between.
+// restartContainer stops the pod's container, runs the shell commands in between, starts c and
+// waits for its probes to pass.
 func (m *machine) restartContainer(t *testing.T, c containerSpec, between string) {
 	t.Helper()
 	m.run(t, "set +x; kill $(cat /var/log/pid); while kill -0 $(cat /var/log/pid); do sleep 0.05; done 2> /dev/null; "+between)
@@ -90,7 +91,7 @@ func (m *machine) restartContainer(t *testing.T, c containerSpec, between string
 	m.awaitProbes(t, c)
 }
 
-// parseContainer returns the container of the first object of a kind.
+// parseContainer returns the first container of the manifest's first object of the given kind.
 func parseContainer(t *testing.T, manifest, kind string) containerSpec {
 	t.Helper()
 	for documents := yaml.NewDecoder(strings.NewReader(manifest)); ; {
@@ -112,7 +113,7 @@ func parseContainer(t *testing.T, manifest, kind string) containerSpec {
 	}
 }
 
-// writeHostsFile has the machines' names stand for these addresses.
+// writeHostsFile writes the hosts file that the pods share. names maps host names to IP addresses.
 func (n *machineNetwork) writeHostsFile(t *testing.T, names map[string]string) {
 	t.Helper()
 	lines := []string{"127.0.0.1 localhost"}
@@ -123,8 +124,8 @@ func (n *machineNetwork) writeHostsFile(t *testing.T, names map[string]string) {
 	must(t, os.WriteFile(filepath.Join(n.sharedDir, "hosts"), []byte(strings.Join(lines, "\n")+"\n"), 0o644))
 }
 
-// setUpAsPod gives a machine what a pod of the chart has: the binary, a volume that belongs to its
-// group, the secret, and no other file that it could write.
+// setUpAsPod gives a machine the file system of one of the chart's pods: the binary, the cluster
+// key, a data volume that belongs to the pod's group, and a read-only root.
 func (m *machine) setUpAsPod(t *testing.T) {
 	t.Helper()
 	m.run(t, `
@@ -140,12 +141,12 @@ mount -o remount,bind,ro /
 `)
 }
 
-// startContainer runs a container in a pod.
+// startContainer starts c in the background on a machine that setUpAsPod has prepared.
 func (m *machine) startContainer(t *testing.T, c containerSpec) {
 	t.Helper()
 	command := []string{`env -i PATH="$PATH"`}
 	for _, variable := range c.Env {
-		if variable.Value != "" { // others are about the pod, and known here
+		if variable.Value != "" { // the other variables refer to the pod's fields, and are substituted below
 			command = append(command, variable.Name+"="+variable.Value)
 		}
 	}
@@ -154,7 +155,7 @@ func (m *machine) startContainer(t *testing.T, c containerSpec) {
 	}
 	command = append(command, "setpriv --reuid 65532 --regid 65532 --clear-groups --no-new-privs --bounding-set=-all")
 	if len(c.Command) == 0 {
-		command = append(command, "taskraft") // the image's
+		command = append(command, "taskraft") // the image's entrypoint
 	}
 	for _, arg := range slices.Concat(c.Command, c.Args) {
 		command = append(command, "'"+strings.NewReplacer("$(POD)", m.name, "$(NAMESPACE)", "tasks").Replace(arg)+"'")
@@ -164,8 +165,8 @@ echo $! > /var/log/pid
 `)
 }
 
-// awaitProbes waits until both probes of the container are answered, as the kubelet asks: by address,
-// and whatever the certificate.
+// awaitProbes waits until the container's startup and readiness probes pass. Like the kubelet, it
+// connects by IP address and does not verify the certificate.
 func (m *machine) awaitProbes(t *testing.T, c containerSpec) {
 	t.Helper()
 	for _, p := range []probeSpec{c.Startup, c.Readiness} {

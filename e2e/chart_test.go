@@ -23,10 +23,11 @@ var updateManifest = flag.Bool("update", false, "write deploy/kubernetes/taskraf
 
 const chartDir = repoRoot + "/deploy/chart/taskraft"
 
-// chartTemplates are the chart's templates, in the order in which they are rendered here.
+// chartTemplates lists the chart's manifest templates, in the order in which the tests render them.
 var chartTemplates = []string{"services.yaml", "masters.yaml", "workers.yaml", "servicemonitor.yaml", "networkpolicy.yaml", "ingress.yaml"}
 
-// TestKubernetesManifest: who has no Helm applies what the chart makes by default.
+// TestKubernetesManifest checks that the manifest for users without Helm equals the chart's default
+// output.
 func TestKubernetesManifest(t *testing.T) {
 	const file = repoRoot + "/deploy/kubernetes/taskraft.yaml"
 	want := renderChart(t, nil, chartTemplates...)
@@ -72,7 +73,8 @@ func TestChartBackups(t *testing.T) {
 	}
 }
 
-// TestChartRenders: every value has its place, and the result stays YAML.
+// TestChartRenders checks that each configured value appears in the output, and that the output is
+// valid YAML.
 func TestChartRenders(t *testing.T) {
 	out := renderChart(t, map[string]any{
 		"masters": 5, "shareNodes": true, "httpHosts": []any{"tasks.example"}, "extraArgs": []any{"--raft-timing=wan"},
@@ -191,7 +193,8 @@ func TestChartNetworkPolicy(t *testing.T) {
 		}
 		out := renderChart(t, map[string]any{"networkPolicy": map[string]any{"enabled": true, "clients": clients}}, "networkpolicy.yaml")
 		must(t, yaml.Unmarshal([]byte(out), &policy))
-		// A rule without peers would admit everything, and a rule without ports includes the Raft port.
+		// A rule without peers would admit all traffic, and a rule without ports would include the
+		// Raft port.
 		rules := policy.Spec.Ingress
 		if len(rules) != 2 || len(rules[0].From) != 1 || !cmp.Equal(rules[1].From[1:], clients) ||
 			!slices.Equal(rules[1].Ports, []struct{ Port int }{{7400}, {7402}}) {
@@ -215,20 +218,22 @@ func TestChartServiceMonitor(t *testing.T) {
 	}
 }
 
-// TestChartSchema: the schema, which refuses other values, knows all that there are.
+// TestChartSchema checks that the chart's schema, which rejects unknown keys, has the same keys as
+// values.yaml.
 func TestChartSchema(t *testing.T) {
 	text, err := os.ReadFile(filepath.Join(chartDir, "values.schema.json"))
 	must(t, err)
 	var schema valuesSchema
 	must(t, json.Unmarshal(text, &schema))
-	delete(schema.Properties, "global") // Helm's own
+	delete(schema.Properties, "global") // defined by Helm itself
 	schema.checkSameKeys(t, "values.yaml", chartValues(t, nil))
 	if masters := schema.Properties["masters"].Enum; !slices.Equal(masters, []any{1.0, 3.0, 5.0}) {
 		t.Errorf("the schema allows %v masters", masters)
 	}
 }
 
-// TestChartArchive: a release has the chart under its own version, and the same bytes whoever packs it.
+// TestChartArchive checks that the chart's archive carries the release's version, and that its
+// bytes do not depend on the umask.
 func TestChartArchive(t *testing.T) {
 	var packed [2][]byte
 	for i, umask := range []string{"022", "077"} {
@@ -264,6 +269,7 @@ func TestChartArchive(t *testing.T) {
 	}
 }
 
+// valuesSchema holds the parts of values.schema.json that the tests check.
 type valuesSchema struct {
 	Properties map[string]valuesSchema
 	Enum       []any
@@ -282,8 +288,8 @@ func (s valuesSchema) checkSameKeys(t *testing.T, path string, values map[string
 	}
 }
 
-// renderChart makes text from the chart as Helm does for a release named taskraft in the namespace
-// tasks. It knows the functions that the chart uses, and no others.
+// renderChart renders the named templates as Helm would for a release named taskraft in the
+// namespace tasks. It implements only the template functions that the chart uses.
 func renderChart(t *testing.T, overrides map[string]any, names ...string) string {
 	t.Helper()
 	var metadata struct {
@@ -325,8 +331,9 @@ func renderChart(t *testing.T, overrides map[string]any, names ...string) string
 	return strings.Join(documents, "---\n")
 }
 
-// chartValues returns the chart's values with some of them set, as Helm merges them. All numbers are
-// as in JSON, which is how templates get them.
+// chartValues returns the chart's default values, merged with overrides as Helm merges them. A
+// round trip through JSON converts all numbers to float64, which is the type that Helm passes to
+// templates.
 func chartValues(t *testing.T, overrides map[string]any) map[string]any {
 	t.Helper()
 	var values map[string]any

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// TestMigratingPage runs the first hour of docs/start/migrating.md. A second submit with the same unique
-// key makes no second task.
+// TestMigratingPage runs the introductory example in docs/start/migrating.md, and checks that a
+// second submit with the same unique key creates no second task.
 func TestMigratingPage(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)

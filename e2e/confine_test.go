@@ -17,8 +17,8 @@ import (
 	programs "github.com/taskraft/taskraft/worker/command"
 )
 
-// TestConfinedWorker: with settings from a file, a program cannot read what its worker can, and
-// leaves its results where it may.
+// TestConfinedWorker checks the confinement settings of a worker's configuration file. A task's
+// program can write to the allowed directory, but cannot read a file that the worker can read.
 func TestConfinedWorker(t *testing.T) {
 	t.Parallel()
 	if _, err := programs.New(programs.Config{Allow: []string{"sh"}, Confine: true}); err != nil {
@@ -50,13 +50,14 @@ func TestConfinedWorker(t *testing.T) {
 	}
 }
 
-// TestWorkerEnvironmentIsHiddenFromPrograms: nobody but root reads the environment of a worker, where its token may
-// be, unless it was started to leave core dumps.
+// TestWorkerEnvironmentIsHiddenFromPrograms checks that the worker's own user cannot read the
+// worker's environment, which may contain its token. The exception is a worker that is configured
+// to dump core.
 func TestWorkerEnvironmentIsHiddenFromPrograms(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		t.Skip("other systems have no /proc")
 	}
-	fakeMaster, err := net.Listen("tcp", "127.0.0.1:0") // the worker waits for a master here
+	fakeMaster, err := net.Listen("tcp", "127.0.0.1:0") // never responds, so the worker keeps waiting
 	must(t, err)
 	defer fakeMaster.Close()
 	for name, tt := range map[string]struct {
@@ -70,7 +71,7 @@ func TestWorkerEnvironmentIsHiddenFromPrograms(t *testing.T) {
 			cmd.Dir, cmd.SysProcAttr, cmd.Stderr = "/", attributes, logWriter
 			cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=/", tt.env}
 			must(t, cmd.Start())
-			conn, err := fakeMaster.Accept() // it calls once it is set up
+			conn, err := fakeMaster.Accept() // the worker connects after it has finished its setup
 			must(t, err)
 			go func() { _, _ = io.Copy(io.Discard, logs) }()
 			read := exec.Command("cat", "/proc/"+strconv.Itoa(cmd.Process.Pid)+"/environ")
@@ -79,14 +80,15 @@ func TestWorkerEnvironmentIsHiddenFromPrograms(t *testing.T) {
 				t.Errorf("its user reads %q, %v", out, err)
 			}
 			must(t, cmd.Process.Kill())
-			_ = cmd.Wait() // it was killed
+			_ = cmd.Wait() // reports only the kill
 			must(t, conn.Close())
 			must(t, logWriter.Close())
 		})
 	}
 }
 
-// nonRootBinary returns the binary, and how to start it as a user who is not root.
+// nonRootBinary returns a path to the binary, and the attributes that run it as a user other than
+// root. If the test runs as root, that is a copy of the binary and the user nobody.
 func nonRootBinary(t *testing.T) (exe string, attr *syscall.SysProcAttr) {
 	t.Helper()
 	if os.Geteuid() != 0 {

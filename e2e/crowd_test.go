@@ -9,9 +9,9 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// TestHundredWorkers lets a hundred worker processes join while work goes on.
-// Twenty are killed and twenty stopped with SIGTERM, at any point of their lives; the
-// rest stays. Every task is completed once, with the right result.
+// TestHundredWorkers starts a hundred worker processes under load. Twenty of them are killed and
+// twenty are stopped with SIGTERM, whatever they are doing at the time. Every task must be
+// completed exactly once, with the correct result.
 func TestHundredWorkers(t *testing.T) {
 	c := newCluster(t, "--session-ttl", "3s")
 	l := startLoad(t, c.Addrs(), "crowd", 10*time.Millisecond)
@@ -20,7 +20,7 @@ func TestHundredWorkers(t *testing.T) {
 	for i := range 100 {
 		w := startWorker(t, c, fmt.Sprintf("w%03d", i), c.Addrs(), "--queue", "crowd", "--slots", "1", "--ttl", "3s")
 		leaving = append(leaving, w)
-		sleepFor(t, 30*time.Millisecond) // a worker every 30 ms
+		sleepFor(t, 30*time.Millisecond)
 		if i < 20 || i%4 != 0 {
 			continue
 		}
@@ -37,8 +37,9 @@ func TestHundredWorkers(t *testing.T) {
 	t.Logf("%d tasks completed once by a hundred workers, of whom %d were killed", len(l.want), len(killed))
 }
 
-// Case 6 (the same, with nothing held): TestRestartedWorkerGetsNewFences restarts a worker under its id while nothing is known
-// of it but that id: it gets new tasks under new fences, like any other.
+// TestRestartedWorkerGetsNewFences restarts a worker under the same id while it holds no task. Like
+// any other worker, it must get new tasks with new fencing tokens. This is a variant of case 6 of
+// docs/internals/cases.md.
 func TestRestartedWorkerGetsNewFences(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -55,7 +56,7 @@ func TestRestartedWorkerGetsNewFences(t *testing.T) {
 			t.Errorf("life %d: task printed %q (%v)", incarnation, got, err)
 		}
 		attempts := task.GetEnded()
-		for i, a := range attempts { // the task may be given to the life before, until its death is noticed
+		for i, a := range attempts { // the task may be assigned to the previous process until the leader notices its death
 			if done := i == len(attempts)-1; a.GetWorkerId() != "w01" || a.GetFence() <= lastFence || done != (a.GetCause() == "completed") {
 				t.Fatalf("life %d: attempts %v, want the last alone completed, all by w01 above fence %d", incarnation, attempts, lastFence)
 			}

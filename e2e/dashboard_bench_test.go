@@ -8,13 +8,13 @@ import (
 	"time"
 )
 
-// BenchmarkDashboardUpdate measures how long after its response a change shows on an open page in Chromium.
-// The manual promises a second.
+// BenchmarkDashboardUpdate measures the delay between the response to a change and its appearance
+// on an open page in Chromium. The documentation promises at most one second.
 func BenchmarkDashboardUpdate(b *testing.B) {
 	url := startPopulatedCluster(b)
 	for _, tt := range []struct {
 		name string
-		// prepare returns the page, and a request that makes it show text.
+		// prepare returns a page's path, and a function that makes text appear on that page.
 		prepare func(b *testing.B, text string) (page string, change func())
 	}{
 		{"new queue", func(b *testing.B, text string) (string, func()) {
@@ -32,7 +32,7 @@ func BenchmarkDashboardUpdate(b *testing.B) {
 				text := fmt.Sprintf("change-%08x", rand.Uint32())
 				page, change := tt.prepare(b, text)
 				tab.open(url + "/ui/" + page)
-				sleepFor(b, time.Second+rand.N(time.Second)) // any phase of the page's updates
+				sleepFor(b, time.Second+rand.N(time.Second)) // start at a random phase of the page's update cycle
 				change()
 				delays = append(delays, tab.waitForText("main", text))
 			}

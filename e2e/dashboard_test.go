@@ -13,14 +13,15 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// hostileTexts are texts that a page must show and never obey (F09): markup, escapes of a
-// terminal, a change of direction, and one that is long.
+// hostileTexts are inputs that a page must display as plain text and never interpret: markup,
+// templates, terminal escape sequences, a Unicode direction override and a long string.
 var hostileTexts = []string{
 	`<script>window.hurt=1</script>`, `"><img src=x onerror=window.hurt=1>`, `javascript:window.hurt=1`, `{{.}}${window.hurt=1}`,
 	"\x1b[31mred\x07", "abc\u202etxt.exe", strings.Repeat("wide ", 24),
 }
 
-// startPopulatedCluster is a cluster with something of everything to show.
+// startPopulatedCluster starts a cluster with workers, schedules, a batch, a broadcast and tasks in
+// various states, so that the dashboard's pages have content. It returns the leader's HTTP URL.
 func startPopulatedCluster(t testing.TB) string {
 	t.Helper()
 	c := newCluster(t)
@@ -61,9 +62,9 @@ func startPopulatedCluster(t testing.TB) string {
 	return url
 }
 
-// TestDashboard opens every page in a real browser, acts on each, and watches what
-// changes by itself. No page may break its policy, throw, call other hosts, or be
-// hard to use without eyes or a mouse.
+// TestDashboard opens every page in a real browser, uses its controls, and checks its live updates.
+// No page may violate its Content Security Policy, throw an exception, contact other hosts, or fail
+// the accessibility audit.
 func TestDashboard(t *testing.T) {
 	url := startPopulatedCluster(t)
 	b := newBrowser(t, 1280, 860)
@@ -75,7 +76,7 @@ func TestDashboard(t *testing.T) {
 	}
 	t.Logf("first load: %.1f KiB in %d requests", b.receivedBytes/1024, len(b.requestURLs))
 	b.mu.Unlock()
-	b.waitUntil("[...document.querySelectorAll('[data-graph=rates] path')].some((line) => line.getAttribute('d').includes('l'))") // they have data
+	b.waitUntil("[...document.querySelectorAll('[data-graph=rates] path')].some((line) => line.getAttribute('d').includes('l'))") // wait until the charts have data
 	b.saveScreenshot("dashboard")
 	t.Run("charts", func(t *testing.T) { checkChartInteraction(t, b, url) })
 	for _, page := range []string{"", "tasks", "tasks?state=DEAD", "tasks/1", "queues", "queues/mail", "workers", "schedules", "dead", "cluster", "submit"} {
@@ -130,7 +131,8 @@ func TestDashboard(t *testing.T) {
 	})
 }
 
-// checkChartInteraction reads values where the mouse is, and looks at other spans and kinds.
+// checkChartInteraction moves the pointer over the charts and checks the values that appear. It
+// then switches to other time spans.
 func checkChartInteraction(t *testing.T, b *browser, url string) {
 	point := `(() => {
 		const at = document.querySelector(%q).getBoundingClientRect();
@@ -149,10 +151,11 @@ func checkChartInteraction(t *testing.T, b *browser, url string) {
 	b.open(url + "/")
 }
 
-// checkLiveUpdates lets the table change under open pages. BenchmarkDashboardUpdate measures how soon they show it.
+// checkLiveUpdates changes the state while a page is open, and checks that the page shows the
+// change. BenchmarkDashboardUpdate measures the delay.
 func checkLiveUpdates(t *testing.T, b *browser, url string) {
 	b.open(url + "/ui/queues")
-	sleepFor(t, time.Second) // for the stream to be open
+	sleepFor(t, time.Second) // let the page open its event stream
 	a := mustHTTP(t, 201, "POST", url+"/tasks", `{"queue": "brand-new", "kind": "none"}`)
 	b.waitForText("main", "brand-new")
 	b.open(url + "/ui/tasks/" + a.stringField("id"))
@@ -162,7 +165,7 @@ func checkLiveUpdates(t *testing.T, b *browser, url string) {
 	b.waitForText("main", "seen live")
 }
 
-// checkActions presses every button once.
+// checkActions clicks each action button once, and checks its effect.
 func checkActions(t *testing.T, b *browser, url string) {
 	b.open(url + "/ui/queues")
 	b.clickButton("Pause billing")
@@ -188,12 +191,12 @@ func checkActions(t *testing.T, b *browser, url string) {
 
 	b.open(url + "/ui/tasks?queue=billing&state=READY")
 	evalJS[bool](b, "[...document.querySelectorAll('input[name=target][type=checkbox]')].slice(0, 2).forEach((x) => x.click()); true")
-	sleepFor(t, time.Second) // what is chosen stays chosen while the page lives
+	sleepFor(t, time.Second) // the selection must survive the page's live updates
 	b.clickButton("Cancel selected")
 	b.waitForText("main", "Cancel 2 tasks?")
 	b.clickButton("Yes, cancel")
 	b.waitForText("#says", "2 tasks cancelled")
-	b.clickButton("Cancel selected") // nothing is chosen
+	b.clickButton("Cancel selected") // nothing is selected
 	b.waitForText("main", "Select at least one item first")
 
 	b.open(url + "/ui/submit")
@@ -213,11 +216,12 @@ func checkActions(t *testing.T, b *browser, url string) {
 	b.waitForText("main", "without a shell")
 }
 
-// checkHostileTextsEscaped puts them everywhere that takes a text.
+// checkHostileTextsEscaped puts hostileTexts into the fields of tasks and into query parameters,
+// and checks that no page interprets them.
 func checkHostileTextsEscaped(t *testing.T, b *browser, url string) {
 	var lastID string
 	for _, text := range hostileTexts {
-		// A kind may hold no control characters; an error may.
+		// A kind must not contain control characters, but an error may.
 		printable := strings.Map(func(r rune) rune {
 			if r < ' ' {
 				return -1
@@ -249,12 +253,12 @@ func checkHostileTextsEscaped(t *testing.T, b *browser, url string) {
 	b.waitForText("main", "U+202E")
 }
 
-// isServedBy reports whether the page is the master's own.
+// isServedBy reports whether the master m served the open page.
 func (b *browser) isServedBy(m *localcluster.Master) bool {
 	return evalJS[string](b, "document.body.dataset.name") == m.Name
 }
 
-// jsonQuote is a text in JSON.
+// jsonQuote returns s as a JSON string literal, without escaping HTML characters.
 func jsonQuote(s string) string {
 	var b strings.Builder
 	b.WriteByte('"')
@@ -268,13 +272,13 @@ func jsonQuote(s string) string {
 	return b.String() + `"`
 }
 
-// TestDashboardSurvivesLeaderKill kills the leader while pages are open: one that it
-// serves itself, and one of a follower.
+// TestDashboardSurvivesLeaderKill kills the leader while two pages are open, one served by the
+// leader and one by a follower. Both must keep updating.
 func TestDashboardSurvivesLeaderKill(t *testing.T) {
 	c := newCluster(t)
 	leaderTab, followerTab := newBrowser(t, 1280, 860), newBrowser(t, 1280, 860)
 	var leader *localcluster.Master
-	for stable := false; !stable; { // a busy machine may move leadership by itself
+	for stable := false; !stable; { // on a busy machine the leader may change during the setup
 		var err error
 		leader, err = c.Leader(withTimeout(t, time.Minute))
 		must(t, err)
@@ -296,7 +300,7 @@ func TestDashboardSurvivesLeaderKill(t *testing.T) {
 	t.Logf("the leader's page goes on elsewhere after %v", leaderTab.waitForText("#says", leader.Name+" was lost"))
 	leaderTab.waitForText("#where", successor.Name+" leads")
 
-	// Both go on: what happens now is seen.
+	// Both pages must still get live updates.
 	sleepFor(t, time.Second)
 	mustHTTP(t, 201, "POST", "http://"+successor.HTTP+"/tasks", `{"queue": "after-the-kill"}`)
 	leaderTab.waitForText("main", "after-the-kill")
@@ -307,9 +311,8 @@ func TestDashboardSurvivesLeaderKill(t *testing.T) {
 	followerTab.checkNoErrors()
 }
 
-// TestDashboardFollowsLeadershipTransfer moves leadership while pages of every master are open:
-// each shows it, none of them is loaded again, and no master is
-// taken for lost.
+// TestDashboardFollowsLeadershipTransfer transfers leadership while a page of each master is open.
+// Each page must show the new leader without reloading, and must not report a master as lost.
 func TestDashboardFollowsLeadershipTransfer(t *testing.T) {
 	c := newCluster(t)
 	ctx := withTimeout(t, 2*time.Minute)
@@ -322,7 +325,7 @@ func TestDashboardFollowsLeadershipTransfer(t *testing.T) {
 	for _, m := range c.Masters() {
 		b := newBrowser(t, 1280, 860)
 		b.open("http://" + m.HTTP + "/ui/")
-		b.waitUntil(`(window.stays = true)`) // a load would forget it
+		b.waitUntil(`(window.stays = true)`) // a reload would clear this flag
 		tabs = append(tabs, b)
 	}
 	l := startCLI(ctx, t, c, "cluster", "transfer")

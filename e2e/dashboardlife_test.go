@@ -8,8 +8,8 @@ import (
 	"github.com/chromedp/chromedp"
 )
 
-// TestDashboardTaskTimeline watches a task on its page while its worker and then the leader are killed, and
-// reads, searches and copies what it writes.
+// TestDashboardTaskTimeline keeps a task's page open while its worker and then the leader are
+// killed. It also reads, searches and copies the task's output.
 func TestDashboardTaskTimeline(t *testing.T) {
 	c := newCluster(t)
 	leader, err := c.Leader(withTimeout(t, time.Minute))
@@ -28,7 +28,7 @@ func TestDashboardTaskTimeline(t *testing.T) {
 	b.waitForText(".texts", "<b>red")
 	b.waitUntil("!!document.querySelector('.texts details')")
 	evalJS[bool](b, "document.querySelector('.texts details').open = true")
-	b.waitForText(".texts", "more 4") // although nothing happens in the table
+	b.waitForText(".texts", "more 4") // output appears although the state does not change
 	if !evalJS[bool](b, "document.querySelector('.texts details').open") {
 		t.Error("what somebody has opened closes by itself")
 	}

@@ -16,10 +16,12 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// dashboardHost is a name of every master that no other address shares its cookies with.
+// dashboardHost is a host name that resolves to every master. The browser does not share its
+// cookies with 127.0.0.1.
 const dashboardHost = "tasks.example"
 
-// newTrustingBrowser opens a tab whose user has accepted the certificates of all masters, or of some.
+// newTrustingBrowser opens a tab that accepts the certificates of the trusted masters. If none are
+// given, it accepts any certificate.
 func newTrustingBrowser(t *testing.T, width, height int, trusted ...*localcluster.Master) *browser {
 	t.Helper()
 	trust := chromedp.Flag("ignore-certificate-errors", true)
@@ -37,7 +39,9 @@ func newTrustingBrowser(t *testing.T, width, height int, trusted ...*localcluste
 	return newBrowser(t, width, height, trust, chromedp.Flag("host-resolver-rules", "MAP "+dashboardHost+" 127.0.0.1"))
 }
 
-// startDashboardWithKey starts a cluster with a key and a token that may operate one queue of two.
+// startDashboardWithKey starts a cluster with a cluster key, and with one task in each of the
+// queues mail and reports. It returns the paths of the key and of the token ada, which may watch
+// everything but operate only mail.
 func startDashboardWithKey(t *testing.T) (c *localcluster.Cluster, key, adaTokenFile string) {
 	t.Helper()
 	key, _ = newKey(t)
@@ -50,12 +54,12 @@ func startDashboardWithKey(t *testing.T) (c *localcluster.Cluster, key, adaToken
 	return c, key, adaTokenFile
 }
 
-// dashboardURL is the address of a master's dashboard under the name that has its own cookies.
+// dashboardURL returns the URL of a master's dashboard under dashboardHost.
 func dashboardURL(m *localcluster.Master) string {
 	return "https://" + strings.Replace(m.HTTP, "127.0.0.1", dashboardHost, 1) + "/ui/"
 }
 
-// requestLoginCode has a token's holder ask a master for a code.
+// requestLoginCode gets a dashboard login code from m for the token in tokenFile.
 func requestLoginCode(t *testing.T, c *localcluster.Cluster, m *localcluster.Master, tokenFile string) string {
 	t.Helper()
 	code, _, _ := strings.Cut(mustRunCLI(t, c, "ui", "--code", "--http", m.HTTP, "--token-file", tokenFile), "\n")
@@ -69,8 +73,8 @@ func (b *browser) logIn(code string) {
 	b.clickButton("Log in")
 }
 
-// TestDashboardLogin: people get in with a code, see what they may do, and are out when they say so or
-// when their token is gone.
+// TestDashboardLogin checks that a user logs in with a code, sees only the permitted actions, and
+// is logged out on request or when the token is revoked.
 func TestDashboardLogin(t *testing.T) {
 	c, key, ada := startDashboardWithKey(t)
 	leader, err := c.Leader(withTimeout(t, time.Minute))
@@ -99,7 +103,7 @@ func TestDashboardLogin(t *testing.T) {
 
 	checkTokenPages(t, c, leader, key)
 
-	// The open page notices by itself.
+	// The open page notices the revocation without a reload.
 	mustRunCLI(t, c, "token", "remove", "ada", "--yes", "--cluster-key-file", key)
 	b.waitForText("main", "token ada was revoked by")
 	b.waitForText("main", "Log in")
@@ -118,7 +122,8 @@ func TestDashboardLogin(t *testing.T) {
 	}
 }
 
-// TestTeamDashboard logs in with a token that has a role in one queue of two.
+// TestTeamDashboard logs in with a token that has a role in only one of two queues, and checks that
+// the other queue is hidden until the token gets a role there.
 func TestTeamDashboard(t *testing.T) {
 	t.Parallel()
 	c, key, ada := startDashboardWithKey(t)
@@ -141,8 +146,8 @@ func TestTeamDashboard(t *testing.T) {
 	b.checkNoErrors()
 }
 
-// TestLoginSurvivesLeaderKill kills the leader while somebody looks at its page. The page goes on at
-// another master, for which the browser has no cookie, and its reader stays logged in.
+// TestLoginSurvivesLeaderKill kills the leader while its page is open. The page must move to
+// another master, for which the browser has no cookie, and the user must stay logged in.
 func TestLoginSurvivesLeaderKill(t *testing.T) {
 	c, key, ada := startDashboardWithKey(t)
 	leader, err := c.Leader(withTimeout(t, time.Minute))
@@ -156,7 +161,7 @@ func TestLoginSurvivesLeaderKill(t *testing.T) {
 	}
 
 	must(t, leader.Kill())
-	leaderOnlyTab.waitForText("#choose", "Continue on another master") // its browser has to ask first
+	leaderOnlyTab.waitForText("#choose", "Continue on another master") // the user must accept the other masters' certificates first
 	if links := evalJS[int](leaderOnlyTab, `[...document.querySelectorAll("#choose a")].filter((a) => a.pathname === "/ui/login" && a.hash).length`); links != 2 {
 		t.Errorf("there are %d links to other masters, want 2", links)
 	}
@@ -172,8 +177,9 @@ func TestLoginSurvivesLeaderKill(t *testing.T) {
 	b.checkNoErrors()
 }
 
-// TestUICommand: taskraft ui has a browser open the dashboard, without a certificate or a warning. Its
-// page outlives the master behind it, and nobody else gets in.
+// TestUICommand checks that taskraft ui opens the dashboard in a browser, without a certificate or
+// a warning. The page must survive a kill of the master that serves it, and a second browser must
+// not get access.
 func TestUICommand(t *testing.T) {
 	c, key, ada := startDashboardWithKey(t)
 	dir := t.TempDir()

@@ -13,9 +13,9 @@ import (
 	"github.com/chromedp/chromedp"
 )
 
-// TestDashboardByName acts on pages that a browser has over plain HTTP from a name that is
-// not loopback: it then says less about where a form comes from. One name is the master's
-// own; under the other one, a proxy shows it below a path.
+// TestDashboardByName uses the dashboard over plain HTTP under a host name that is not loopback. A
+// browser then sends fewer headers about the origin of a form. The test runs once directly against
+// the master, and once through a proxy that serves the dashboard under a path prefix.
 func TestDashboardByName(t *testing.T) {
 	c := newCluster(t, "--http-host", "tasks.example")
 	leader, err := c.Leader(withTimeout(t, time.Minute))
@@ -25,7 +25,8 @@ func TestDashboardByName(t *testing.T) {
 		r.SetURL(&url.URL{Scheme: "http", Host: leader.HTTP})
 		r.SetXForwarded()
 	}, ErrorLog: slog.NewLogLogger(slog.DiscardHandler, 0)})
-	// Without a body that remembers its end, ReverseProxy can cut short a response that comes very quickly.
+	// MaxBytesHandler wraps the request body in a reader that keeps returning EOF. Without it,
+	// ReverseProxy can truncate a response that arrives very quickly.
 	proxy := httptest.NewServer(http.MaxBytesHandler(forward, 1<<20))
 	defer proxy.Close()
 	_, proxyPort, _ := strings.Cut(strings.TrimPrefix(proxy.URL, "http://"), ":")
@@ -40,7 +41,7 @@ func TestDashboardByName(t *testing.T) {
 			b.clickButton("Pause " + queue)
 			b.waitForText("#says", "paused")
 			b.waitForText("#q-"+queue, "Resume")
-			sleepFor(t, time.Second) // for the stream to be open
+			sleepFor(t, time.Second) // let the page open its event stream
 			mustHTTP(t, 200, "POST", "http://"+leader.HTTP+"/v1/queues/"+queue+":resume", "")
 			b.waitForText("#q-"+queue, "Pause")
 
@@ -60,7 +61,7 @@ func TestDashboardByName(t *testing.T) {
 				}
 			}
 
-			// A page of another origin may show a form for this one, and it is refused.
+			// A form that another origin's page submits to the dashboard is rejected.
 			page := "data:text/html,<main><form method=post action='" + baseURL + "/ui/do'><input name=verb value=queue.pause><input name=target value=" + queue + "><button>Send</button></form></main>"
 			other := newBrowser(t, 1280, 860, chromedp.Flag("host-resolver-rules", "MAP tasks.example 127.0.0.1"))
 			other.open(page)

@@ -9,13 +9,15 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// extraPages are pages of a scene: lists, one of each kind, and what the search and filters say.
+// extraPages lists further pages of the cluster from startPopulatedCluster: lists, detail pages,
+// and the results of searches and filters.
 var extraPages = []string{
 	"batches", "batches/1", "broadcasts", "workers/mail-1", "workers?gone=1", "events", "events?type=trouble", "events?queue=No+queue&task=x",
 	"find", "find?q=mail", "find?q=nothing+of+this+name", "tasks?queue=No+queue&label=tenant%3D7&since=soon&state=READY,DEAD",
 }
 
-// checkExtraPages wants each of them whole, as wide as the screen, and fit for people without eyes or a mouse.
+// checkExtraPages checks that extraPages and a broadcast's page fit the screen and are accessible.
+// It then tests the search and the task filter.
 func checkExtraPages(t *testing.T, url string) {
 	b := newBrowser(t, 1280, 860)
 	b.open(url + "/ui/broadcasts")
@@ -29,7 +31,8 @@ func checkExtraPages(t *testing.T, url string) {
 	b.checkNoErrors()
 }
 
-// checkSearchByKeyboard goes to things by the keyboard alone, from wherever it is.
+// checkSearchByKeyboard uses only the keyboard to search from another page, and checks which page
+// each query opens.
 func checkSearchByKeyboard(t *testing.T, b *browser, url string) {
 	for text, want := range map[string]string{
 		"#1": "Task 1", "1": "Search", "worker mail-1": "Worker mail-1", "Spring mail": "Batch 1", "nightly-back": "Schedules", "tenant=7": "Tasks", "mail": "Search",
@@ -38,7 +41,7 @@ func checkSearchByKeyboard(t *testing.T, b *browser, url string) {
 		b.open(url + "/ui/cluster")
 		b.run(chromedp.KeyEvent("/"))
 		b.waitUntil(`document.activeElement.id === "find"`)
-		evalJS[string](b, `document.getElementById("find").value = ""`) // the protocol types the key, though the page took it
+		evalJS[string](b, `document.getElementById("find").value = ""`) // the DevTools protocol types the slash even though the page has consumed it
 		b.run(chromedp.KeyEvent(text + "\r"))
 		b.waitForText("h1", want)
 	}
@@ -46,10 +49,11 @@ func checkSearchByKeyboard(t *testing.T, b *browser, url string) {
 		t.Error("the search obeys what it should look for")
 	}
 	b.open(url + "/ui/find?q=mail")
-	b.waitUntil(`document.activeElement.href.endsWith("/ui/queues/mail")`) // Enter goes there
+	b.waitUntil(`document.activeElement.href.endsWith("/ui/queues/mail")`) // the first result has the focus, so Enter opens it
 }
 
-// checkTaskFilter finds tasks by two fields, and goes on with what was typed after a mistake.
+// checkTaskFilter filters tasks by two fields, and checks that the form keeps its input after a
+// validation error.
 func checkTaskFilter(t *testing.T, b *browser, url string) {
 	b.open(url + "/ui/tasks?state=&queue=&label=")
 	b.run(chromedp.SendKeys("[name=label]", "tenant=7"), chromedp.SendKeys("[name=queue]", "Mail"))
@@ -69,7 +73,7 @@ func checkTaskFilter(t *testing.T, b *browser, url string) {
 	}
 }
 
-// checkTokenPages opens the pages of tokens, for one who may administer, on a wide and on a narrow screen.
+// checkTokenPages opens the token pages as an administrator, on a wide and on a narrow screen.
 func checkTokenPages(t *testing.T, c *localcluster.Cluster, leader *localcluster.Master, key string) {
 	t.Helper()
 	adminTokenFile := filepath.Join(t.TempDir(), "chief.token")

@@ -16,13 +16,14 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// store is a cluster with an application in Python, Go and shell commands.
+// store is a cluster that runs an online shop, whose tasks are handled in Python, in Go and by
+// shell commands. TestDashboardAfterABadDeployment expects this type's name in a stack trace.
 type store struct {
 	t      *testing.T
 	c      *localcluster.Cluster
 	url    string
 	python *localcluster.Process
-	broken atomic.Bool // the Go worker's release 42 is deployed
+	broken atomic.Bool // set while the Go worker behaves as the faulty release 42
 	orders int
 }
 
@@ -43,7 +44,8 @@ func newStore(t *testing.T) *store {
 	return s
 }
 
-// deploy replaces the Python worker, and changes what the Go worker does.
+// deploy starts the Python worker with the given release, stopping the previous one, and switches
+// the Go worker's handlers to that release. Release 42 is faulty.
 func (s *store) deploy(release string) {
 	if s.python != nil {
 		must(s.t, s.python.Stop(time.Minute))
@@ -71,7 +73,8 @@ func (s *store) post(path, body string, args ...any) *jsonResponse {
 	return a
 }
 
-// submitOrdersUntil submits the tasks of a few orders every second, until the page satisfies a condition.
+// submitOrdersUntil submits the tasks of six orders every second, until the JavaScript expression
+// condition is true on the open page.
 func (s *store) submitOrdersUntil(b *browser, condition string) {
 	s.t.Helper()
 	for start := time.Now(); !evalJS[bool](b, condition); sleepFor(s.t, time.Second) {
@@ -90,7 +93,7 @@ func (s *store) submitOrdersUntil(b *browser, condition string) {
 	}
 }
 
-// simulateWork takes time, as a handler's real work does.
+// simulateWork simulates a handler's work by waiting for d, or until ctx is done.
 func simulateWork(ctx context.Context, d time.Duration) {
 	select {
 	case <-time.After(d):

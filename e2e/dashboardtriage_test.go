@@ -9,7 +9,8 @@ import (
 	"github.com/chromedp/chromedp"
 )
 
-// clickLink follows the first link that contains a text, inside an element.
+// clickLink clicks the first link that contains text within the elements that match selector, and
+// waits for the next page to load.
 func (b *browser) clickLink(selector, text string) {
 	b.t.Helper()
 	b.waitUntil(fmt.Sprintf(`(() => {
@@ -20,7 +21,7 @@ func (b *browser) clickLink(selector, text string) {
 	b.waitUntil("!window.old && document.readyState === 'complete'")
 }
 
-// search types into the search box until the page that follows shows a text.
+// search submits text in the search box repeatedly, until the resulting page contains want.
 func (b *browser) search(text, want string) {
 	b.t.Helper()
 	b.waitUntil(fmt.Sprintf(`(() => {
@@ -33,8 +34,8 @@ func (b *browser) search(text, want string) {
 	})()`, want, text))
 }
 
-// TestDashboardAfterABadDeployment answers seven questions from the overview, each with at most three
-// clicks, or with one search.
+// TestDashboardAfterABadDeployment deploys a faulty release, and answers seven of an operator's
+// questions. Each answer takes at most three clicks or one search from the overview.
 func TestDashboardAfterABadDeployment(t *testing.T) {
 	s := newStore(t)
 	b := newBrowser(t, 1280, 900)
@@ -46,7 +47,7 @@ func TestDashboardAfterABadDeployment(t *testing.T) {
 		b.saveScreenshot("triage-" + name)
 	}
 
-	// The day before.
+	// Create the history from before the deployment.
 	mustHTTP(t, 200, "PATCH", s.url+"/v1/queues/reports", `{"archive": "ARCHIVING_ALL"}`)
 	ledger := s.post("/tasks", `{"queue": "reports", "retain": "1s", "argv": ["sh", "-c", "echo $((4700 + 11)) rows", "close-ledger"]}`).stringField("id")
 	mustHTTP(t, 200, "PATCH", s.url+"/v1/queues/ledger", `{"archive": "ARCHIVING_ALL"}`)
@@ -77,7 +78,7 @@ func TestDashboardAfterABadDeployment(t *testing.T) {
 		return enough("thumbnails") && enough("billing");
 	})()`, 20))
 
-	// The deployment.
+	// Deploy the faulty release.
 	s.deploy("42")
 	rows := strings.Repeat(`{"queue": "imports", "kind": "import", "max_attempts": 1, "payload": {"columns": ["a", "b", "c"]}},`, 9) +
 		strings.Repeat(`{"queue": "imports", "kind": "import", "max_attempts": 1, "payload": {"columns": ["a", "b"]}},`, 3)
@@ -109,7 +110,7 @@ func TestDashboardAfterABadDeployment(t *testing.T) {
 	b.waitForText("h1", "Task "+ledger)
 	b.waitForText(".top", "archived")
 	home()
-	b.search("No such host", "312 payments matched") // only in the output of a handler's first attempt
+	b.search("No such host", "312 payments matched") // this text occurs only in the output of a handler's first attempt
 	b.waitForText("h1", "Task "+statement)
 	b.waitForText(".top", "archived")
 	b.waitForText(".printed + .printed .err.hit", "lookup bank.example: no such host")
@@ -151,7 +152,7 @@ func TestDashboardAfterABadDeployment(t *testing.T) {
 	s.broken.Store(false)
 	b.clickButton("Retry failed")
 	b.waitForText("h1", "Retry 3 tasks?")
-	b.clickButton("Retry all") // the preview's confirmation
+	b.clickButton("Retry all") // confirms the preview
 	b.waitForText("main", "12 succeeded")
 	recordPage("batch")
 
@@ -194,7 +195,8 @@ func TestDashboardAfterABadDeployment(t *testing.T) {
 	}
 }
 
-// checkListPausesUpdates checks that a list stays as it is while a task is selected, and while it is paused.
+// checkListPausesUpdates checks that the task list does not change while a task is selected or
+// updates are paused, and that it catches up afterwards.
 func checkListPausesUpdates(t *testing.T, s *store, b *browser) {
 	b.open(s.url + "/ui/tasks")
 	for _, control := range []string{"tbody [type=checkbox]", "[data-pause]"} {

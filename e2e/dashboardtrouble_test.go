@@ -6,11 +6,12 @@ import (
 	"time"
 )
 
-// bannerHeadline is what the banner says first.
+// bannerHeadline is the CSS selector of the statement of the worst problem in the health banner.
 const bannerHeadline = "#trouble .worst .fact"
 
-// TestDashboardBannerReportsLostMasters stops one master after the other while a page is open at the last one: it
-// says what is wrong, what that means, and when all is well again.
+// TestDashboardBannerReportsLostMasters kills two masters, one after the other, while a page of the
+// third is open. The banner must report each failure and its consequence, and must clear after the
+// masters restart.
 func TestDashboardBannerReportsLostMasters(t *testing.T) {
 	c := newCluster(t)
 	followers, err := c.Followers(withTimeout(t, time.Minute))
@@ -26,7 +27,7 @@ func TestDashboardBannerReportsLostMasters(t *testing.T) {
 	t.Logf("a dead master is named after %v", b.waitForText(bannerHeadline, first.Name+" does not answer the leader: the cluster cannot survive another failure"))
 	b.waitUntil(`document.querySelector("#trouble-said").textContent.includes("` + first.Name + `")`)
 	b.checkAccessibility("a dead master")
-	b.open("http://" + survivor.HTTP + "/ui/submit") // a page with a form is told, too
+	b.open("http://" + survivor.HTTP + "/ui/submit") // a page with a form gets banner updates too
 
 	must(t, leader.Kill())
 	t.Logf("a lost majority is named after %v", b.waitForText(bannerHeadline, "There is no leader: 1 of 3 masters respond"))
@@ -44,7 +45,8 @@ func TestDashboardBannerReportsLostMasters(t *testing.T) {
 	b.checkNoErrors()
 }
 
-// TestDashboardBannerLinksToQueue has tasks that nobody can run: the banner leads to their queue.
+// TestDashboardBannerLinksToQueue submits a task that no worker can run, and checks that the banner
+// links to its queue.
 func TestDashboardBannerLinksToQueue(t *testing.T) {
 	c := newCluster(t)
 	leader, err := c.Leader(withTimeout(t, time.Minute))
@@ -52,7 +54,7 @@ func TestDashboardBannerLinksToQueue(t *testing.T) {
 	url := "http://" + leader.HTTP
 	b := newBrowser(t, 390, 844)
 	b.open(url + "/ui/")
-	sleepFor(t, time.Second) // for the stream to be open
+	sleepFor(t, time.Second) // let the page open its event stream
 	mustHTTP(t, 201, "POST", url+"/tasks", `{"queue": "billing", "kind": "invoice"}`)
 	b.waitForText(bannerHeadline, "Queue billing has 1 task that no connected worker can run: kind invoice")
 	if overflow := evalJS[int](b, "document.documentElement.scrollWidth - innerWidth"); overflow > 0 {
@@ -65,7 +67,8 @@ func TestDashboardBannerLinksToQueue(t *testing.T) {
 	b.checkNoErrors()
 }
 
-// TestDashboardBannersOnAPhone has two new errors, which share one banner.
+// TestDashboardBannersOnAPhone checks that two new errors share one compact banner on a narrow
+// screen.
 func TestDashboardBannersOnAPhone(t *testing.T) {
 	c := newCluster(t)
 	leader, err := c.Leader(withTimeout(t, time.Minute))

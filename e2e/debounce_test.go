@@ -9,8 +9,8 @@ import (
 	"github.com/taskraft/taskraft/internal/testing/invariant"
 )
 
-// TestDebounceThroughALeaderKill: of a thousand submits with one unique key the last one runs, and
-// it alone, though the leader is killed between them and a worker is free all the time.
+// TestDebounceThroughALeaderKill makes a thousand submits with one unique key, and kills the leader
+// halfway through. Only the last submit may run, although a worker is idle the whole time.
 func TestDebounceThroughALeaderKill(t *testing.T) {
 	t.Parallel()
 	const submits = 1000

@@ -13,8 +13,8 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// TestDebugBundleAndBackupWithoutALeader takes a debug bundle of a healthy cluster. Then it kills two masters, and
-// takes a bundle and a backup of the third.
+// TestDebugBundleAndBackupWithoutALeader takes a debug bundle of a healthy cluster. It then kills
+// two masters, and takes a bundle and a stale backup from the third.
 func TestDebugBundleAndBackupWithoutALeader(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

@@ -13,7 +13,7 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// eventLine is a line of taskraft events -o jsonl.
+// eventLine is one line of the output of taskraft events -o jsonl.
 type eventLine struct {
 	Cursor string `json:"cursor"`
 	Task   string `json:"task"`
@@ -23,7 +23,7 @@ func parseEvents(t *testing.T, text string) (all []eventLine) {
 	t.Helper()
 	for line := range strings.Lines(text) {
 		if !strings.HasSuffix(line, "\n") {
-			break // it is being written
+			break // the last line is incomplete
 		}
 		var e eventLine
 		if err := json.Unmarshal([]byte(line), &e); err != nil {
@@ -34,9 +34,9 @@ func parseEvents(t *testing.T, text string) (all []eventLine) {
 	return all
 }
 
-// TestEventsOverLeaderKills (B8) follows events while each master in turn is killed and
-// restarted: every task's creation is reported, once, in order. Afterwards every master, a
-// restarted one too, returns the same from the first entry on, byte for byte.
+// TestEventsOverLeaderKills follows the event log while the leader is repeatedly killed and
+// restarted. Each task's creation must be reported exactly once, in order. Afterwards every master,
+// including one that has just restarted, must return byte-identical events from the first entry on.
 func TestEventsOverLeaderKills(t *testing.T) {
 	t.Parallel()
 	const tasks = 300
@@ -94,18 +94,18 @@ func TestEventsOverLeaderKills(t *testing.T) {
 	}
 }
 
-// TestCompactedEvents: events that no master keeps any more are reported as compacted,
-// by the command, too, with where to go on.
+// TestCompactedEvents requests events that no master retains any more. The CLI must report that
+// they were compacted, and print a cursor from which to resume.
 func TestCompactedEvents(t *testing.T) {
 	c := newCluster(t, "--event-bytes", "0B")
 	ctx := withTimeout(t, 3*time.Minute)
-	for _, batch := range []string{"many", "more"} { // together over twice the events that stay in memory
+	for _, batch := range []string{"many", "more"} { // together more than twice the number of events that stay in memory
 		many := startCLI(ctx, t, c, "submit", "--batch", batch, "--count", "75000", "--kind", "nobody", "-o", "name")
 		if code := many.waitExitCode(t); code != 0 {
 			t.Fatalf("exit code %d: %s", code, many.stderr.String())
 		}
 	}
-	for _, m := range c.Masters() { // one that lags would still have the first events
+	for _, m := range c.Masters() { // a lagging master would still have the first events
 		must(t, localcluster.Poll(ctx, 50*time.Millisecond, m.Name+" has unpacked the batches", func() bool {
 			one := startCLI(ctx, t, c, "events", "--masters", m.GRPC, "--since", "oldest", "--task", "150000", "-o", "name")
 			return one.waitExitCode(t) == 0 && one.stdout.String() != ""

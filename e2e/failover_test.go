@@ -11,16 +11,16 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// faultRecord is one thing that was done to the cluster, and when.
+// faultRecord describes one injected fault and its timing.
 type faultRecord struct {
 	kind         string
-	start, end   time.Time     // until the cluster was whole again
-	failoverTime time.Duration // until another leader served
+	start, end   time.Time     // end is when the faulted master had rejoined
+	failoverTime time.Duration // time until another master served as leader
 }
 
-// TestFailover does to a cluster under continuous submits and completions what
-// can be done to its processes. Nothing that was acknowledged may be lost, run
-// to two completions, or end with a wrong result, and the tables must be equal.
+// TestFailover kills, stops and freezes the leader, and kills workers, under a continuous load of
+// submits and completions. No acknowledged task may be lost, be completed twice or have a wrong
+// result, and all masters must end with the same state.
 func TestFailover(t *testing.T) {
 	c := newCluster(t)
 	for i := range 3 {
@@ -42,7 +42,7 @@ func TestFailover(t *testing.T) {
 		record.end, record.failoverTime = time.Now(), <-failoverTime
 		faults = append(faults, record)
 	}
-	for range 10 { // what the machine itself does to the gaps
+	for range 10 { // baseline: the gaps that occur on this machine without a fault
 		awaitProgress(t, c, tally)
 		start := time.Now()
 		sleepFor(t, 300*time.Millisecond)
@@ -74,7 +74,8 @@ func TestFailover(t *testing.T) {
 	logFaultTimings(t, faults, tally)
 }
 
-// awaitProgress waits until a hundred more tasks are completed.
+// awaitProgress waits until the workers' journals show a hundred more completions, and adds them to
+// tally.
 func awaitProgress(t *testing.T, c *localcluster.Cluster, tally *localcluster.Tally) {
 	t.Helper()
 	target := tally.Completed() + 100
@@ -86,8 +87,8 @@ func awaitProgress(t *testing.T, c *localcluster.Cluster, tally *localcluster.Ta
 	}))
 }
 
-// measureFailover returns how long it takes from now until another master serves
-// as leader in a later term.
+// measureFailover waits until a master other than old serves as leader in a later term, and returns
+// the elapsed time.
 func measureFailover(t *testing.T, c *localcluster.Cluster, old *localcluster.Master) time.Duration {
 	start := time.Now()
 	if _, err := c.NextLeader(withTimeout(t, time.Minute), old); err != nil {
@@ -120,9 +121,9 @@ func freezeAndThaw(t *testing.T, _ *localcluster.Cluster, leader *localcluster.M
 	must(t, leader.Process().Signal(syscall.SIGCONT))
 }
 
-// Case 6 (a worker is killed and restarted with its id): checkWorkerKill kills a worker in the middle of a task. The task must run again:
-// at once when the worker comes back under its id, else when its session has
-// expired. It counts as a crash, not as a failure.
+// checkWorkerKill kills a worker while it runs a task. The task must run again: immediately if the
+// worker restarts under the same id, and otherwise after its session has expired. The attempt must
+// count as a crash, not as a failure. This is case 6 of docs/internals/cases.md.
 func checkWorkerKill(t *testing.T, c *localcluster.Cluster, restart bool) {
 	ctx := withTimeout(t, 2*time.Minute)
 	queue := fmt.Sprintf("slow-%t", restart)
@@ -157,8 +158,8 @@ func checkWorkerKill(t *testing.T, c *localcluster.Cluster, restart bool) {
 	must(t, successor.Stop(time.Minute))
 }
 
-// logFaultTimings prints, for each kind of fault, the longest gap between two completions
-// around it and the time until another leader served.
+// logFaultTimings logs, for each kind of fault, the longest gap between two completions around the
+// fault, and the time until another leader served.
 func logFaultTimings(t *testing.T, faults []faultRecord, tally *localcluster.Tally) {
 	t.Helper()
 	gaps, leaders := make(map[string][]time.Duration), make(map[string][]time.Duration)

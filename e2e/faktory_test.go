@@ -16,11 +16,12 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// faktoryListenPattern is the address in a master's log.
+// faktoryListenPattern extracts the Faktory port's address from a master's log.
 var faktoryListenPattern = regexp.MustCompile(`listening for Faktory clients.* addr=(127\.0\.0\.1:\d+)`)
 
-// A library for Faktory runs as it comes. All its jobs are done once, though the leader is killed while it
-// pushes them: the master that it is connected to finds the next one.
+// TestFaktoryLibrary runs an unmodified Faktory client library against a follower, and kills the
+// leader while the library pushes jobs. The follower finds the next leader, so every job must run
+// exactly once.
 func TestFaktoryLibrary(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, "--fwp-addr", "127.0.0.1:0")
@@ -51,7 +52,8 @@ func TestFaktoryLibrary(t *testing.T) {
 	t.Log(last)
 }
 
-// The page's recipe for TLS and tokens works on a master that was started before its password file existed.
+// TestFaktoryPage runs the recipe for TLS and tokens in docs/sdks/faktory.md, on a master that was
+// started before its password file existed.
 func TestFaktoryPage(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -69,8 +71,8 @@ func TestFaktoryPage(t *testing.T) {
 	}
 }
 
-// A master that starts again does not hand out the jobs that a process is at, though it is asked before its
-// table shows them.
+// TestFaktoryRestart checks that a restarted master does not hand out a job that a worker process
+// is still running, even if the FETCH arrives before the master's state has caught up.
 func TestFaktoryRestart(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, "--fwp-addr", "127.0.0.1:0")
@@ -91,7 +93,8 @@ func TestFaktoryRestart(t *testing.T) {
 	}
 }
 
-// fetchOnce connects as the same process every time, sends lines and a FETCH, and returns how that answer begins.
+// fetchOnce connects with a fixed worker id, sends lines followed by a FETCH, and returns the first
+// line of the response to the FETCH.
 func fetchOnce(t *testing.T, addr string, lines ...string) string {
 	t.Helper()
 	conn, err := net.Dial("tcp", addr)
@@ -100,7 +103,7 @@ func fetchOnce(t *testing.T, addr string, lines ...string) string {
 	must(t, conn.SetDeadline(time.Now().Add(time.Minute)))
 	responses := bufio.NewScanner(conn)
 	for _, line := range slices.Concat([]string{`HELLO {"v":2,"wid":"same"}`}, lines, []string{"FETCH default"}) {
-		responses.Scan() // the greeting, or the answer to the line before
+		responses.Scan() // skip the greeting, or the response to the previous line
 		_, err := io.WriteString(conn, line+"\r\n")
 		must(t, err)
 	}
@@ -108,7 +111,7 @@ func fetchOnce(t *testing.T, addr string, lines ...string) string {
 	return responses.Text()
 }
 
-// faktoryAddr returns where a master answers libraries for Faktory.
+// faktoryAddr returns the current address of a master's Faktory port.
 func faktoryAddr(t *testing.T, c *localcluster.Cluster, m *localcluster.Master) string {
 	t.Helper()
 	all := faktoryAddrs(t, c, m)
@@ -118,7 +121,8 @@ func faktoryAddr(t *testing.T, c *localcluster.Cluster, m *localcluster.Master) 
 	return all[len(all)-1]
 }
 
-// faktoryAddrs returns where it has answered them, one address for each of its starts.
+// faktoryAddrs returns the addresses of a master's Faktory port from its log, one for each time
+// that the master has started.
 func faktoryAddrs(t *testing.T, c *localcluster.Cluster, m *localcluster.Master) (addrs []string) {
 	t.Helper()
 	log, err := os.ReadFile(filepath.Join(c.Dir(), m.Name+".log"))

@@ -17,7 +17,7 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// cliProcess is one run of the program, with its streams apart.
+// cliProcess is a running taskraft command, whose stdout and stderr are captured separately.
 type cliProcess struct {
 	cmd            *exec.Cmd
 	stdout, stderr lockedBuffer
@@ -43,8 +43,8 @@ func (b *lockedBuffer) String() string {
 
 var waitNotice = regexp.MustCompile(`(?m)^taskraft: waiting for a master, .*\n`)
 
-// withoutWaitNotice removes the line that any command prints on stderr if it needs a second to connect,
-// as it can on a busy machine.
+// withoutWaitNotice removes the notice that a command prints on stderr if connecting takes a second
+// or more, which can happen on a busy machine.
 func withoutWaitNotice(text string) string { return waitNotice.ReplaceAllString(text, "") }
 
 func startCLI(ctx context.Context, t *testing.T, c *localcluster.Cluster, args ...string) *cliProcess {
@@ -56,7 +56,7 @@ func startCLI(ctx context.Context, t *testing.T, c *localcluster.Cluster, args .
 	return p
 }
 
-// waitExitCode waits for the end and returns the exit code.
+// waitExitCode waits for the process to exit, and returns its exit code.
 func (p *cliProcess) waitExitCode(t *testing.T) int {
 	t.Helper()
 	err := p.cmd.Wait()
@@ -72,10 +72,10 @@ func (p *cliProcess) awaitOutput(ctx context.Context, t *testing.T, text string)
 	must(t, localcluster.Poll(ctx, 5*time.Millisecond, "output "+text, func() bool { return strings.Contains(p.stdout.String(), text) }))
 }
 
-// TestFollowOverALeaderKill follows a program that writes a line every few
-// milliseconds while the leader is killed, twice. Every line is shown once, in
-// order, and the program's end is our exit code. Then a program's follower is
-// interrupted: it prints how to go on, and going on shows the rest.
+// TestFollowOverALeaderKill follows the output of a program that writes a line every 10 ms, and
+// kills the leader twice. Every line must appear exactly once and in order, and the CLI's exit code
+// must reflect the task's outcome. The test then interrupts submit --follow for another task. The
+// CLI must print a command that resumes following, and that command must show the whole output.
 func TestFollowOverALeaderKill(t *testing.T) {
 	t.Parallel()
 	const lines = 300

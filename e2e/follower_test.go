@@ -6,9 +6,8 @@ import (
 	"time"
 )
 
-// TestOneFollowerIsEnough gives a client and a worker the address of one follower
-// only. They must do their work before and after the leader is killed: they learn
-// the others from it.
+// TestOneFollowerIsEnough gives a client and a worker the address of only one follower. They must
+// discover the other masters through it, and work both before and after the leader is killed.
 func TestOneFollowerIsEnough(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)

@@ -10,16 +10,17 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// Case 4 (a worker is frozen past its TTL, then completes): its task runs elsewhere
-// under a greater fence; what it delivers after the thaw is refused, kept aside, and
-// changes nothing (S6).
+// TestFrozenWorkerIsFencedOff freezes a worker for longer than its TTL, so that its task runs on
+// another worker with a greater fencing token. The result that the first worker reports after the
+// thaw must be rejected and set aside, and must change nothing (S6). This is case 4 of
+// docs/internals/cases.md.
 func TestFrozenWorkerIsFencedOff(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
 	cl := newClient(t, c.Addrs())
 	ctx := withTimeout(t, 2*time.Minute)
 	frozen := startWorker(t, c, "frozen", c.Addrs(), "--queue", "q", "--slots", "1", "--ttl", "3s")
-	gate := filepath.Join(c.Dir(), "gate-") // with a worker's id, it lets the program finish there
+	gate := filepath.Join(c.Dir(), "gate-") // creating the file gate+WORKER lets the program finish on that worker
 	task := shellTask(t, "q", "touch "+gate+"reached; "+waitForFileScript(gate+"$TASKRAFT_WORKER")+"; echo $TASKRAFT_WORKER; touch "+gate+"passed")
 	task.MaxAttempts = 3
 	r, err := cl.Submit(ctx, task)
@@ -39,7 +40,8 @@ func TestFrozenWorkerIsFencedOff(t *testing.T) {
 	if second.GetAttempt().GetWorkerId() != "heir" {
 		t.Fatalf("it runs at %v", second.GetAttempt())
 	}
-	// A signal takes effect later than it is sent. Only now is it certain that the worker cannot report in time.
+	// SIGSTOP takes effect asynchronously. Only the reassignment proves that the worker cannot
+	// report in time.
 	must(t, os.WriteFile(gate+"frozen", nil, 0o600))
 	await("passed")
 	must(t, frozen.Signal(syscall.SIGCONT))

@@ -17,9 +17,9 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// TestSyncedBeforeAcknowledged holds every acknowledgement of a submit against what
-// the masters asked of their kernels (S18): within the call a majority has written
-// the entry to the log and has seen that write synced.
+// TestSyncedBeforeAcknowledged traces the masters' system calls, and checks that a submit is
+// acknowledged only after a quorum has written its entry to the log and completed an fsync of that
+// write (S18).
 func TestSyncedBeforeAcknowledged(t *testing.T) {
 	requireStrace(t)
 	acks, unsynced := auditSyncs(t, binary)
@@ -29,8 +29,8 @@ func TestSyncedBeforeAcknowledged(t *testing.T) {
 	t.Logf("%d acknowledgements, each with its entry synced on a majority of the masters before", acks)
 }
 
-// TestAuditSeesMissingSyncs holds the same against masters that do not sync their
-// log (a seeded bug): an audit that misses that proves nothing.
+// TestAuditSeesMissingSyncs runs the same audit against a mutant that never syncs its log. If the
+// audit missed that bug, TestSyncedBeforeAcknowledged would prove nothing.
 func TestAuditSeesMissingSyncs(t *testing.T) {
 	requireStrace(t)
 	mutant := filepath.Join(t.TempDir(), "taskraft-nosync")
@@ -41,7 +41,7 @@ func TestAuditSeesMissingSyncs(t *testing.T) {
 	}
 }
 
-// requireStrace skips the test where no process can be traced.
+// requireStrace skips the test if strace cannot trace processes on this machine.
 func requireStrace(t *testing.T) {
 	t.Helper()
 	if out, err := exec.CommandContext(t.Context(), "strace", "-f", "-e", "trace=fdatasync", "true").CombinedOutput(); err != nil {
@@ -49,8 +49,8 @@ func requireStrace(t *testing.T) {
 	}
 }
 
-// auditSyncs submits tasks to three traced masters, one after the other, and returns how
-// many were acknowledged, and what is wrong with those that came too early.
+// auditSyncs submits tasks one at a time to three masters under strace. It returns the number of
+// acknowledgements, and a description of each one that came before a quorum had synced the entry.
 func auditSyncs(t *testing.T, binary string) (acks int, unsynced []string) {
 	t.Helper()
 	c := newClusterWithBinary(t, binary)
@@ -67,7 +67,7 @@ func auditSyncs(t *testing.T, binary string) (acks int, unsynced []string) {
 		s.ackedAt = time.Now()
 		calls = append(calls, s)
 	}
-	must(t, c.Close()) // the traces are whole when their processes have ended
+	must(t, c.Close()) // the traces are complete once the masters have exited
 	logs := make(map[string][]syscallLine)
 	for name, prefix := range traces {
 		logs[name] = readTrace(t, prefix)
@@ -86,14 +86,15 @@ func auditSyncs(t *testing.T, binary string) (acks int, unsynced []string) {
 	return len(calls), unsynced
 }
 
-// timedSubmit is one call: what its entry contains, and when it was made and answered.
+// timedSubmit records one submit: a marker that identifies its log entry, and the times of the call
+// and of the acknowledgement.
 type timedSubmit struct {
 	marker          string
 	sentAt, ackedAt time.Time
 }
 
-// isSyncedIn reports whether a trace has a write of the entry to the log and then,
-// before the acknowledgement, a whole sync of that file.
+// isSyncedIn reports whether a master's trace shows a write of the submit's entry to the log,
+// followed by a sync of that file that finished before the acknowledgement.
 func (s timedSubmit) isSyncedIn(log []syscallLine) bool {
 	for _, w := range log {
 		if w.name != "pwrite64" || !strings.HasSuffix(w.file, ".wal") || !strings.Contains(w.text, s.marker) {
@@ -108,9 +109,9 @@ func (s timedSubmit) isSyncedIn(log []syscallLine) bool {
 	return false
 }
 
-// attachStrace attaches strace to a running master until the master ends, and returns the
-// prefix of its output, one file for each thread. A follower may write many entries at once,
-// so much of each write is shown.
+// attachStrace traces a running master until it exits. It returns the path prefix of the output
+// files, of which there is one for each thread. A follower may write many entries in one call, so
+// the trace includes up to 16 KiB of each write.
 func attachStrace(t *testing.T, m *localcluster.Master) string {
 	t.Helper()
 	prefix := filepath.Join(t.TempDir(), m.Name)
@@ -136,8 +137,8 @@ type syscallLine struct {
 	start, end       time.Time
 }
 
-// straceLinePattern is a line of strace -ttt -T -y: time, call, file of the descriptor, the
-// rest, and how long it took.
+// straceLinePattern matches a line of strace -ttt -T -y. It captures the start time, the call's
+// name, the descriptor's file, the remaining text and the duration.
 var straceLinePattern = regexp.MustCompile(`^(\d+\.\d+) (\w+)\(\d+<([^>]*)>(.*) <(\d+\.\d+)>$`)
 
 func readTrace(t *testing.T, prefix string) []syscallLine {
@@ -153,7 +154,7 @@ func readTrace(t *testing.T, prefix string) []syscallLine {
 		for in.Scan() {
 			p := straceLinePattern.FindStringSubmatch(in.Text())
 			if p == nil {
-				continue // a signal, or a call that the end of the process cut off
+				continue // a signal, or a call that was interrupted by the process's exit
 			}
 			start, duration := parseSecondsAsNanos(t, p[1]), parseSecondsAsNanos(t, p[5])
 			lines = append(lines, syscallLine{name: p[2], file: p[3], text: p[4], start: time.Unix(0, start), end: time.Unix(0, start+duration)})
@@ -164,7 +165,8 @@ func readTrace(t *testing.T, prefix string) []syscallLine {
 	return lines
 }
 
-// parseSecondsAsNanos reads a number of seconds with six decimals, exactly.
+// parseSecondsAsNanos converts a number of seconds with six decimals to nanoseconds, without
+// floating-point rounding.
 func parseSecondsAsNanos(t *testing.T, text string) int64 {
 	t.Helper()
 	whole, micros, _ := strings.Cut(text, ".")

@@ -9,7 +9,8 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// TestHealth asks for the health of a cluster that loses one master after the other.
+// TestHealth checks the output and exit code of taskraft cluster health while two masters are
+// killed and restarted, one at a time.
 func TestHealth(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)

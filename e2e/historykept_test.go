@@ -12,7 +12,8 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// TestHistoryOutlivesItsMasters replaces every master in turn, and then restores the cluster from S3.
+// TestHistoryOutlivesItsMasters replaces every master in turn, and then restores the cluster from
+// S3. The archive, the stored output and the event log must survive both.
 func TestHistoryOutlivesItsMasters(t *testing.T) {
 	t.Parallel()
 	s3Flags, ctx := startS3(t), withTimeout(t, 10*time.Minute)
@@ -47,11 +48,12 @@ func TestHistoryOutlivesItsMasters(t *testing.T) {
 	}
 
 	do("queue set jobs --retain-count 0 --archive all --keep-output 1MiB")
-	do("submit --queue jobs --count 3", "--", "seq", "30000") // more than a result holds
+	do("submit --queue jobs --count 3", "--", "seq", "30000") // more output than fits into a result
 	do("worker run --queue jobs --allow-command seq --exit-when-done")
 	do("submit --queue jobs --kind mail --payload secret")
 	do("task cancel 4 --reason secret")
-	do("submit --queue waiting --kind x --count 200 --payload " + strings.Repeat("x", 60_000)) // new masters need a snapshot
+	// enough data that new masters need a snapshot
+	do("submit --queue waiting --kind x --count 200 --payload " + strings.Repeat("x", 60_000))
 	want := history("oldest")
 	if !strings.HasPrefix(want[1], "1\n2\n") {
 		t.Fatalf("the output begins with %.100q", want[1])

@@ -16,7 +16,8 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// readStoredHistory returns the bytes of a backup store's history files, with those of the zstd frames in them.
+// readStoredHistory returns the raw bytes of a backup store's history files, together with the
+// decompressed contents of their zstd frames.
 func readStoredHistory(t *testing.T, store string) string {
 	paths, err := filepath.Glob(filepath.Join(store, "*_history", "*.history"))
 	must(t, err)
@@ -25,11 +26,12 @@ func readStoredHistory(t *testing.T, store string) string {
 	defer frames.Close()
 	var all strings.Builder
 	for _, path := range paths {
-		data, _ := os.ReadFile(path) // the leader may have replaced it
+		data, _ := os.ReadFile(path) // the leader may have replaced the file
 		all.Write(data)
 		for i := range data {
 			if bytes.HasPrefix(data[i:], []byte{0x28, 0xb5, 0x2f, 0xfd}) && frames.Reset(bytes.NewReader(data[i:])) == nil {
-				_, _ = io.Copy(&all, frames) // the next block is no frame
+				// fails after the frame, because the bytes that follow are not another frame
+				_, _ = io.Copy(&all, frames)
 			}
 		}
 	}
@@ -60,7 +62,7 @@ func TestDeletedTasksArePurgedFromStoredHistory(t *testing.T) {
 		return true
 	}
 
-	owners := []string{"ann", "bob", "cat"} // with the tasks 1 and 2, 3 and 4, and 5 and 6
+	owners := []string{"ann", "bob", "cat"} // the owners of tasks 1 and 2, 3 and 4, and 5 and 6
 	for i, owner := range owners {
 		queue := []string{"shared", "shared", "deleted"}[i]
 		do("queue set " + queue + " --retain-count 0 --archive all --keep-output 1MiB")

@@ -16,7 +16,7 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// jsonResponse is a master's answer over HTTP.
+// jsonResponse is a master's HTTP response, with its JSON body decoded.
 type jsonResponse struct {
 	status int
 	header http.Header
@@ -25,7 +25,8 @@ type jsonResponse struct {
 
 func (r *jsonResponse) stringField(name string) string { s, _ := r.body[name].(string); return s }
 
-// doHTTP makes one request. header is NAME, VALUE, ….
+// doHTTP makes one request, and decodes the JSON response. header holds alternating names and
+// values.
 func doHTTP(ctx context.Context, method, url, body string, header ...string) (*jsonResponse, error) {
 	req, err := http.NewRequestWithContext(ctx, method, url, strings.NewReader(body))
 	if err != nil {
@@ -37,7 +38,7 @@ func doHTTP(ctx context.Context, method, url, body string, header ...string) (*j
 	for i := 0; i+1 < len(header); i += 2 {
 		req.Header.Set(header[i], header[i+1])
 	}
-	resp, err := http.DefaultTransport.RoundTrip(req) // no redirect is followed
+	resp, err := http.DefaultTransport.RoundTrip(req) // does not follow redirects
 	if err != nil {
 		return nil, err
 	}
@@ -50,7 +51,7 @@ func doHTTP(ctx context.Context, method, url, body string, header ...string) (*j
 	return a, json.Unmarshal(text, &a.body)
 }
 
-// mustHTTP wants an answer with that status.
+// mustHTTP calls doHTTP, and fails the test unless the response has the given status.
 func mustHTTP(t testing.TB, status int, method, url, body string, header ...string) *jsonResponse {
 	t.Helper()
 	a, err := doHTTP(withTimeout(t, time.Minute), method, url, body, header...)
@@ -61,7 +62,8 @@ func mustHTTP(t testing.TB, status int, method, url, body string, header ...stri
 	return a
 }
 
-// submitOverHTTP submits with an Idempotency-Key and repeats until a master answers.
+// submitOverHTTP submits a task with an Idempotency-Key derived from i, and returns its id. It
+// tries the masters in turn until one accepts the task.
 func submitOverHTTP(t *testing.T, masters []*localcluster.Master, i int, body string) string {
 	t.Helper()
 	ctx := withTimeout(t, time.Minute)
@@ -79,8 +81,9 @@ func submitOverHTTP(t *testing.T, masters []*localcluster.Master, i int, body st
 	}
 }
 
-// TestPythonWorker lets examples/python work through the death of the leader, with
-// submits over HTTP to every master in turn. Each task is done, once, in one attempt.
+// TestPythonWorker runs the worker in examples/python while tasks are submitted over HTTP to each
+// master in turn, and kills the leader halfway through. Each task must succeed in its first
+// attempt.
 func TestPythonWorker(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -126,8 +129,8 @@ func TestPythonWorker(t *testing.T) {
 	must(t, err)
 }
 
-// TestFollowerHTTP asks a follower what only the leader can do (F11), and then a
-// master that is left alone.
+// TestFollowerHTTP checks that a follower forwards or redirects the HTTP requests that need the
+// leader. It then checks the responses of a master that has lost its quorum.
 func TestFollowerHTTP(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)

@@ -17,7 +17,7 @@ import (
 	"github.com/taskraft/taskraft/sso/ssotest"
 )
 
-// isolatedCLI runs the CLI in a network that has one address.
+// isolatedCLI runs the CLI in a network namespace from which only one address is reachable.
 type isolatedCLI struct {
 	t            *testing.T
 	netNamespace *os.File
@@ -52,7 +52,8 @@ func (cli *isolatedCLI) expectOutput(line, want string) {
 	}
 }
 
-// checkCommands runs commands that need the leader, each master, and the masters' HTTP ports, before and after a failover.
+// checkCommands runs commands that need the leader, each master, and the masters' HTTP ports. It
+// then kills the leader, and runs a task.
 func (cli *isolatedCLI) checkCommands(c *localcluster.Cluster) {
 	for _, m := range c.Masters() {
 		must(cli.t, c.AwaitCatchUp(withTimeout(cli.t, time.Minute), m))

@@ -11,8 +11,8 @@ import (
 // publishedVersion is the version under which the tests publish the module.
 const publishedVersion = "v0.0.1"
 
-// TestInstallFromAProxy: whoever has only Go installs the binary, which knows its version and runs a
-// task, and tests a program of another module against a master.
+// TestInstallFromAProxy checks that a user with only the Go toolchain can install the binary, which
+// must report its version. It also tests a program in another module against a master.
 func TestInstallFromAProxy(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short: compiles the module once more")
@@ -45,9 +45,10 @@ func TestInstallFromAProxy(t *testing.T) {
 	runInDir(t, program, env, "go", "test", "./...")
 }
 
-// publishToModuleProxy publishes the commit that is checked out, as a file tree, and returns a value for GOPROXY.
-// Other modules come from this machine's cache, or else from its usual proxy: `go mod tidy` reads
-// go.mod files that no build needs, so the cache may lack them.
+// publishToModuleProxy publishes HEAD in a file-based module proxy under dir, and returns a value
+// for GOPROXY. Other modules come from this machine's module cache, or else from its usual proxy.
+// That fallback is needed because `go mod tidy` reads go.mod files that no build uses, so the cache
+// may not have them.
 func publishToModuleProxy(t *testing.T, dir string) string {
 	t.Helper()
 	const path = "github.com/taskraft/taskraft"
@@ -64,7 +65,7 @@ func publishToModuleProxy(t *testing.T, dir string) string {
 			t.Fatal(err)
 		}
 	}
-	// Modules of their own are no part of it.
+	// Nested modules are not part of the published module.
 	runInDir(t, repoRoot, os.Environ(), "git", "archive", "--format=zip", "--prefix="+path+"@"+publishedVersion+"/",
 		"-o", filepath.Join(versionDir, publishedVersion+".zip"), "HEAD", ":!bench", ":!tools", ":!outbox/taskraft-outbox")
 	cache := strings.TrimSpace(runInDir(t, repoRoot, os.Environ(), "go", "env", "GOMODCACHE"))
@@ -72,7 +73,8 @@ func publishToModuleProxy(t *testing.T, dir string) string {
 	return "file://" + filepath.Join(dir, "proxy") + ",file://" + filepath.Join(cache, "cache", "download") + "," + upstream
 }
 
-// runInDir runs a program and returns what it prints.
+// runInDir runs a program in dir, and returns its combined output. It fails the test if the program
+// fails.
 func runInDir(t *testing.T, dir string, env []string, name string, args ...string) string {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), name, args...)

@@ -35,7 +35,7 @@ func TestKeycloakSignIn(t *testing.T) {
 	s.restartWithoutKeycloak(ada)
 
 	s.runAsAdmin("issuer revoke corp --claim groups=billing")
-	ada.waitForText("main", "Sign in with corp") // the open page notices
+	ada.waitForText("main", "Sign in with corp") // the open page notices the revocation
 	if out, err := s.runAsUser("", "queue pause billing.invoices"); err == nil || !strings.Contains(out, "the login has ended") {
 		t.Errorf("the CLI after the rule was removed: %v: %s", err, out)
 	}
@@ -48,7 +48,7 @@ type ssoFixture struct {
 	cluster             *localcluster.Cluster
 	keycloak            *keycloakServer
 	url, key, configDir string
-	preferred           atomic.Pointer[localcluster.Master] // gets all requests while it runs
+	preferred           atomic.Pointer[localcluster.Master] // if set, the balancer tries this master first
 }
 
 func newSSOFixture(t *testing.T) *ssoFixture {
@@ -94,13 +94,13 @@ func (s *ssoFixture) startBalancer() *httptest.Server {
 	return server
 }
 
-// runAsAdmin runs a command with the cluster key.
+// runAsAdmin runs a CLI command with the cluster key.
 func (s *ssoFixture) runAsAdmin(line string, more ...string) string {
 	s.t.Helper()
 	return mustRunCLI(s.t, s.cluster, append(append(strings.Fields(line), more...), "--cluster-key-file", s.key)...)
 }
 
-// runAsUser runs a command with only what taskraft login has saved.
+// runAsUser runs a CLI command with only the credentials that taskraft login has saved.
 func (s *ssoFixture) runAsUser(stdin, line string) (string, error) {
 	cmd := exec.CommandContext(withTimeout(s.t, time.Minute), binary, strings.Fields(line)...)
 	cmd.Env, cmd.Stdin = []string{"XDG_CONFIG_HOME=" + s.configDir}, strings.NewReader(stdin)
@@ -122,14 +122,15 @@ func (b *browser) startSignIn(url string) {
 	b.run(chromedp.Click("a.sign-in"))
 }
 
-// fillKeycloakForm waits for Keycloak's page. Every user's password is the user name.
+// fillKeycloakForm waits for Keycloak's sign-in form, and fills it in. Every user's password equals
+// the user name.
 func (b *browser) fillKeycloakForm(user string) {
 	b.t.Helper()
 	b.waitUntil("document.readyState === 'complete' && !!document.querySelector('#kc-login')")
 	b.run(chromedp.SendKeys("#username", user), chromedp.SendKeys("#password", user))
 }
 
-// signInAcrossFailover begins a sign-in at the leader, and kills the leader before the callback.
+// signInAcrossFailover starts a sign-in at the leader, and kills the leader before the callback.
 func (s *ssoFixture) signInAcrossFailover(b *browser) {
 	t, targetURL := s.t, s.url+"/ui/tasks?queue=billing.invoices&state=ready"
 	leader, err := s.cluster.Leader(withTimeout(t, time.Minute))
@@ -173,7 +174,7 @@ func (s *ssoFixture) logInCLIWithRotatedKey(b *browser) {
 	changes := func() int { return strings.Count(s.runAsAdmin("events --since oldest --type issuer_set"), "corp") }
 	before := changes()
 	s.keycloak.rotateKey(s.t)
-	b.startSignIn(s.url + "/ui/login/cli") // Keycloak remembers the person
+	b.startSignIn(s.url + "/ui/login/cli") // the user is still signed in at Keycloak
 	b.waitForText("main", "TASKRAFT_MASTERS=127.0.0.1:")
 	s.expectUserOutput(evalJS[string](b, "document.querySelector('#token').innerText"), "login --sso "+s.url, "logged in as ada@example.com")
 	s.expectUserOutput("", "queue pause billing.invoices", "paused")
@@ -185,7 +186,8 @@ func (s *ssoFixture) logInCLIWithRotatedKey(b *browser) {
 	}))
 }
 
-// restartWithoutKeycloak uses both logins through a master that has never reached Keycloak since its start.
+// restartWithoutKeycloak kills Keycloak and restarts a master. The browser's and the CLI's logins
+// must both work through that master, although it has not reached Keycloak since its start.
 func (s *ssoFixture) restartWithoutKeycloak(b *browser) {
 	t := s.t
 	must(t, s.keycloak.Kill())

@@ -17,14 +17,16 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// keycloakServer is a real Keycloak on loopback, with the realm of testdata/keycloak-realm.json.
+// keycloakServer is a real Keycloak process on loopback, with the realm in
+// testdata/keycloak-realm.json.
 type keycloakServer struct {
 	*localcluster.Process
 	url, caFile, adminPassword string
 	client                     *http.Client
 }
 
-// requireKeycloak returns the directory of the installation, or skips the test.
+// requireKeycloak returns Keycloak's installation directory, or skips the test if it is not
+// installed.
 func requireKeycloak(t *testing.T) string {
 	t.Helper()
 	dir, err := filepath.EvalSymlinks(filepath.Join(repoRoot, ".tools", "keycloak"))
@@ -54,7 +56,8 @@ func startKeycloak(t *testing.T, certSource *httptest.Server, redirectURL, clien
 	k.caFile = write("ca.pem", pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: certSource.Certificate().Raw}))
 	write("data/import/shop-realm.json", []byte(mustReadFile(t, "testdata/keycloak-realm.json")))
 
-	// Unlike kc.sh, this keeps the data out of the installation, and leaves no child process behind when it is killed.
+	// Run java directly. Unlike kc.sh, that keeps the data out of the installation directory, and
+	// leaves no child process behind after a kill.
 	k.Process, err = localcluster.Start(localcluster.Spec{
 		Name: "keycloak", Path: "java", Log: filepath.Join(home, "log"),
 		Args: []string{
@@ -86,7 +89,7 @@ func startKeycloak(t *testing.T, certSource *httptest.Server, redirectURL, clien
 	return k
 }
 
-// rotateKey adds a key with a higher priority, with which the realm signs from now on.
+// rotateKey adds a signing key with a higher priority, which the realm uses for all later tokens.
 func (k *keycloakServer) rotateKey(t *testing.T) {
 	t.Helper()
 	login, err := k.client.PostForm(k.url+"/realms/master/protocol/openid-connect/token",

@@ -13,8 +13,9 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// Case 23 (children die with their task): TestCancelKillsTheProcessGroup cancels a program that has started others, which
-// ignore SIGTERM: all of them are gone when the task is CANCELLED.
+// TestCancelKillsTheProcessGroup cancels a program whose processes ignore SIGTERM. The program and
+// all its children must have exited by the time the task is CANCELLED. This is case 23 of
+// docs/internals/cases.md.
 func TestCancelKillsTheProcessGroup(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -64,7 +65,7 @@ while :; do sleep 1; done`, pids)
 	}
 }
 
-// isProcessRunning reports whether a process runs; one that only waits to be buried does not.
+// isProcessRunning reports whether a process exists and is not a zombie.
 func isProcessRunning(pid int) bool {
 	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
@@ -74,11 +75,11 @@ func isProcessRunning(pid int) bool {
 	return !strings.HasPrefix(state, "Z")
 }
 
-// TestMastersExitWhenDevIsKilled: nothing of taskraft dev outlives its hard end.
+// TestMastersExitWhenDevIsKilled checks that no master survives a SIGKILL of taskraft dev.
 func TestMastersExitWhenDevIsKilled(t *testing.T) {
 	dir := t.TempDir()
 	ctx := withTimeout(t, 2*time.Minute)
-	for range 3 { // it would depend on threads
+	for range 3 { // repeated, because a failure would depend on thread scheduling
 		dev, err := localcluster.Start(localcluster.Spec{
 			Name: "dev", Path: binary, Args: []string{"dev", "--masters", "3", "--workers", "0", "--keep", dir}, Log: filepath.Join(scratchDir, "dev.log"),
 		})

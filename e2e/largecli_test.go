@@ -14,7 +14,7 @@ func TestLargeValuesInTheCLI(t *testing.T) {
 	c := newCluster(t)
 	echo := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
-		_, _ = w.Write(body) // the result is compared
+		_, _ = w.Write(body) // a failed write shows up when the result is compared
 	}))
 	defer echo.Close()
 	startWorker(t, c, "w1", c.Addrs(), "--post", echo.URL)

@@ -11,20 +11,20 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-const lateTaskTimeout = 3 * time.Second // the timeout of every task here
+const lateTaskTimeout = 3 * time.Second // lateTaskTimeout is the timeout of every task in a lateWorkerScenario.
 
-// lateWorkerScenario is the classic one of master and worker: five tasks, two workers that
-// pull, and w01 overruns the timeout on task 3.
+// lateWorkerScenario has five tasks and two pulling workers. Worker w01 exceeds the timeout of task
+// 3.
 type lateWorkerScenario struct {
 	t              *testing.T
 	client         *client.Client
 	w01, w02       *pullWorker
 	ids            []uint64
-	lateAssignment *taskraftv1.Assignment // held by w01
+	lateAssignment *taskraftv1.Assignment // w01's assignment of task 3
 }
 
-// newLateWorkerScenario plays up to the point where w01 holds task 3 and w02 has completed
-// all others.
+// newLateWorkerScenario runs the scenario up to the point where w01 holds task 3 and w02 has
+// completed the other four.
 func newLateWorkerScenario(t *testing.T, c *localcluster.Cluster, queue string, backoff time.Duration) *lateWorkerScenario {
 	t.Helper()
 	s := &lateWorkerScenario{t: t, client: newClient(t, c.Addrs()), w01: newPullWorker(t, c, queue+"-w01", queue), w02: newPullWorker(t, c, queue+"-w02", queue)}
@@ -53,8 +53,8 @@ func newLateWorkerScenario(t *testing.T, c *localcluster.Cluster, queue string, 
 	return s
 }
 
-// checkFinalState checks that task 3 has w02's result, that w01's is kept aside, and that both
-// workers learn that nothing is left.
+// checkFinalState checks that task 3 has w02's result, that w01's result is stored as superseded,
+// and that neither worker gets another task.
 func (s *lateWorkerScenario) checkFinalState() {
 	s.t.Helper()
 	task, err := s.client.Wait(withTimeout(s.t, time.Minute), s.ids[2])
@@ -75,7 +75,8 @@ func (s *lateWorkerScenario) checkFinalState() {
 	}
 }
 
-// TestLateCompletionOutcomes shows the three answers to a submission that comes too late.
+// TestLateCompletionOutcomes checks the three outcomes of a completion that arrives after the
+// attempt's timeout.
 func TestLateCompletionOutcomes(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -91,7 +92,7 @@ func TestLateCompletionOutcomes(t *testing.T) {
 	t.Run("another attempt runs", func(t *testing.T) {
 		t.Parallel()
 		s := newLateWorkerScenario(t, c, "reassigned", 100*time.Millisecond)
-		secondAttempt := s.w02.mustRequest() // once the grace for w01 to confirm its stop is over
+		secondAttempt := s.w02.mustRequest() // returns after the grace period in which w01 could confirm that it has stopped
 		expectOutcome(t, "w01 is late, w02 works on it", s.w01.complete(s.lateAssignment, "too late"), taskraftv1.Outcome_STALE_REASSIGNED)
 		expectOutcome(t, "w02 completes task 3", s.w02.complete(secondAttempt, "in time"), taskraftv1.Outcome_ACCEPTED)
 		s.checkFinalState()
@@ -109,7 +110,7 @@ func TestLateCompletionOutcomes(t *testing.T) {
 	})
 }
 
-// awaitTimeout waits until task 3 has left RUNNING because of its timeout.
+// awaitTimeout waits until the timeout has moved task 3 from RUNNING to the state want.
 func (s *lateWorkerScenario) awaitTimeout(want taskraftv1.TaskState) {
 	s.t.Helper()
 	ctx := withTimeout(s.t, time.Minute)
@@ -120,8 +121,8 @@ func (s *lateWorkerScenario) awaitTimeout(want taskraftv1.TaskState) {
 	}))
 }
 
-// TestExitWhenDone shows worker processes that end by themselves, with exit
-// status 0, when nothing is left to do.
+// TestExitWhenDone checks that workers with --exit-when-done exit with status 0 once their queue is
+// empty.
 func TestExitWhenDone(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)

@@ -16,10 +16,10 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// Case 18 (one at a time, through failovers): TestLimitsHoldAcrossLeaderKills runs tasks under a concurrency limit of one and
-// under a rate limit while the leader is killed again and again. The programs
-// themselves report it: one that does not run alone finds the other's directory, and
-// each writes down when it began.
+// TestLimitsHoldAcrossLeaderKills runs one queue with a concurrency limit of one and another with a
+// rate limit, while the leader is killed repeatedly. The scripts detect violations themselves.
+// Those of the first queue fail if another one holds the lock directory, and those of the second
+// log their start times. This is case 18 of docs/internals/cases.md.
 func TestLimitsHoldAcrossLeaderKills(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -72,7 +72,7 @@ func TestLimitsHoldAcrossLeaderKills(t *testing.T) {
 	}
 }
 
-// shellTask is a task that runs a shell script, once.
+// shellTask returns a task that runs a shell script, with no retries.
 func shellTask(t *testing.T, queue, script string) client.Task {
 	t.Helper()
 	return client.Task{
@@ -81,8 +81,9 @@ func shellTask(t *testing.T, queue, script string) client.Task {
 	}
 }
 
-// checkStartTimes reads when the programs started. A slow machine can only delay a start, so none may
-// come earlier than the rate limit allows, counted from the first submit.
+// checkStartTimes reads the programs' start times from file, and checks that none is earlier than
+// the rate limit allows, counted from the first submit. A slow machine can only delay a start, so
+// it cannot fail this check.
 func checkStartTimes(t *testing.T, file string, want int, firstSubmit time.Time, interval time.Duration) {
 	t.Helper()
 	text, err := os.ReadFile(file)
@@ -101,8 +102,8 @@ func checkStartTimes(t *testing.T, file string, want int, firstSubmit time.Time,
 	}
 }
 
-// checkAssignmentRate checks every interval between the masters' times of assignment against the rate limit.
-// The margin of one token covers rounding.
+// checkAssignmentRate checks the time between every pair of assignments, as recorded by the
+// masters, against the rate limit. A margin of one token allows for rounding.
 func checkAssignmentRate(t *testing.T, times []time.Time, interval time.Duration) {
 	t.Helper()
 	slices.SortFunc(times, time.Time.Compare)
@@ -115,7 +116,7 @@ func checkAssignmentRate(t *testing.T, times []time.Time, interval time.Duration
 	}
 }
 
-// TestRequiredLabels: a task waits for a worker that has its labels.
+// TestRequiredLabels checks that a task waits for a worker that has its required labels.
 func TestRequiredLabels(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -140,8 +141,8 @@ func TestRequiredLabels(t *testing.T) {
 	}
 }
 
-// TestUniqueKeyAcrossLeaderKills: while a task with a unique key lives, every
-// submit with it gets that one, under any leader, and a full queue refuses at once.
+// TestUniqueKeyAcrossLeaderKills checks that, under any leader, a submit with the unique key of an
+// unfinished task returns that task, and a full queue rejects other tasks immediately.
 func TestUniqueKeyAcrossLeaderKills(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)

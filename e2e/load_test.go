@@ -18,7 +18,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// commandTask is a task that runs a program with this text as its standard input.
+// commandTask returns a task that runs argv with stdin as its standard input.
 func commandTask(t *testing.T, queue, stdin string, argv ...string) client.Task {
 	t.Helper()
 	body, err := json.Marshal(struct {
@@ -31,10 +31,12 @@ func commandTask(t *testing.T, queue, stdin string, argv ...string) client.Task 
 	return client.Task{Queue: queue, Kind: "command", Payload: body, ContentType: "application/json"}
 }
 
-// waitForFileScript returns shell code that waits for a file, by which a test decides when a task finishes.
+// waitForFileScript returns shell code that waits until file exists. A test creates the file to let
+// a task finish.
 func waitForFileScript(file string) string { return "until [ -e " + file + " ]; do sleep 0.02; done" }
 
-// commandStdout returns what a command task printed.
+// commandStdout returns the standard output of a command task. It returns an error unless the task
+// succeeded with exit status 0.
 func commandStdout(task *taskraftv1.Task) (string, error) {
 	var r struct {
 		ExitCode int    `json:"exit_code"`
@@ -53,8 +55,8 @@ func commandStdout(task *taskraftv1.Task) (string, error) {
 	return r.Stdout, nil
 }
 
-// awaitRunning waits until an attempt with a fence above the given one runs the task,
-// and returns the record.
+// awaitRunning waits until the task is running with a fencing token greater than afterFence, and
+// returns the task.
 func awaitRunning(t *testing.T, c *client.Client, id, afterFence uint64) *taskraftv1.Task {
 	t.Helper()
 	var task *taskraftv1.Task
@@ -68,31 +70,32 @@ func awaitRunning(t *testing.T, c *client.Client, id, afterFence uint64) *taskra
 	return task
 }
 
-// sha256sumOutput is what sha256sum prints for text on its standard input.
+// sha256sumOutput returns the output of sha256sum for text on its standard input.
 func sha256sumOutput(text string) string { return fmt.Sprintf("%x  -\n", sha256.Sum256([]byte(text))) }
 
-// loadGenerator submits tasks at a steady pace, whatever happens to the masters, and keeps
-// its own list of those that were acknowledged. Nothing else uses its queue.
+// loadGenerator submits tasks at a steady rate, regardless of failures of the masters, and keeps
+// its own list of the acknowledged tasks. Nothing else may use its queue.
 type loadGenerator struct {
 	client *client.Client
 	queue  string
 	stop   context.CancelFunc
 	wg     sync.WaitGroup
 
-	mu           sync.Mutex // guards the rest
+	mu sync.Mutex // guards the fields below
+	// want holds the expected output of each acknowledged task, keyed by task id.
 	want         map[uint64]string
-	duplicateIDs []uint64 // ids that two submits were answered with
+	duplicateIDs []uint64 // task ids that were returned by two different submits
 	submitErrors []error
 }
 
-// startLoad submits a sha256sum task to queue every interval. At most 256 calls
-// are under way; each may take a minute.
+// startLoad submits a sha256sum task to queue every interval. At most 256 calls are in flight, each
+// with a timeout of one minute.
 func startLoad(t *testing.T, masters []string, queue string, interval time.Duration) *loadGenerator {
 	t.Helper()
 	return startLoadWithClient(t, newClient(t, masters), queue, interval)
 }
 
-// startLoadWithClient is startLoad with a client.
+// startLoadWithClient is like startLoad, but uses the given client.
 func startLoadWithClient(t *testing.T, c *client.Client, queue string, interval time.Duration) *loadGenerator {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
@@ -160,9 +163,9 @@ func (l *loadGenerator) failureCount() int {
 	return len(l.submitErrors)
 }
 
-// checkResults waits for every acknowledged task and compares its result (S1, S5), then
-// its completions in the workers' journals: exactly one each (S4). A worker that
-// was killed may have died between the completion and its line in the journal.
+// checkResults waits for every acknowledged task, and verifies its result (S1, S5). It then checks
+// that the workers' journals have exactly one completion of each task (S4). The workers in killed
+// may have died between completing a task and journaling it, so their completions may be missing.
 func (l *loadGenerator) checkResults(t *testing.T, c *localcluster.Cluster, tally *localcluster.Tally, killed map[string]bool) {
 	t.Helper()
 	mayBeUnjournaled := make(map[uint64]bool)
@@ -198,8 +201,9 @@ func (l *loadGenerator) checkResults(t *testing.T, c *localcluster.Cluster, tall
 	}
 }
 
-// awaitTasks returns the final record of every acknowledged task. Its time limit is on progress, not
-// on the total: on a slow machine a test runs longer, and so it leaves more tasks to wait for.
+// awaitTasks waits for every acknowledged task to finish, and returns the tasks by id. It times out
+// if no task finishes for a minute. There is no total limit, because a test runs longer on a slow
+// machine, and so leaves more tasks to wait for.
 func (l *loadGenerator) awaitTasks(t *testing.T) map[uint64]*taskraftv1.Task {
 	t.Helper()
 	ctx, cancel := context.WithCancelCause(t.Context())
@@ -220,7 +224,8 @@ func (l *loadGenerator) awaitTasks(t *testing.T) map[uint64]*taskraftv1.Task {
 	return records
 }
 
-// missingCompletions returns the tasks whose completion should be in a journal and is not.
+// missingCompletions returns the ids of the tasks whose completion should be in a journal but is
+// not.
 func (l *loadGenerator) missingCompletions(tally *localcluster.Tally, mayBeUnjournaled map[uint64]bool) (ids []uint64) {
 	for id := range l.want {
 		if !tally.Has(id) && !mayBeUnjournaled[id] {

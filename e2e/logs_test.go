@@ -9,9 +9,9 @@ import (
 	"time"
 )
 
-// TestLogsAfterALeaderKill asks for the output of tasks when the leader that knew it is dead: of
-// one that runs, which its worker sends again, and of those that have ended, whose worker is gone
-// as well, so that only the table and complete output are left.
+// TestLogsAfterALeaderKill reads the output of tasks after the leader that received it has been
+// killed. For a running task, the worker sends the output again. For the finished tasks the worker
+// is killed too, so only the replicated state and the stored complete output remain.
 func TestLogsAfterALeaderKill(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -89,7 +89,9 @@ func TestLogsAfterALeaderKill(t *testing.T) {
 	}
 }
 
-// Short commands together write faster than a worker's stream allows, while the next leader is down.
+// TestGrepFindsEveryLineOnAMasterThatWasDown runs many short commands while one master is down.
+// Together they write faster than a worker's stream allows. That master then becomes the leader,
+// and must find every line.
 func TestGrepFindsEveryLineOnAMasterThatWasDown(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -110,9 +112,10 @@ func TestGrepFindsEveryLineOnAMasterThatWasDown(t *testing.T) {
 	startWorker(t, c, "w1", c.Addrs())
 	const tasks = 300
 	run("submit", "--wait", "--count", fmt.Sprint(tasks), "--", "sh", "-c", "seq 5000")
-	run("submit", "--wait", "--", "sh", "-c", "yes | head -n 50000") // complete output makes the leader write what it has
+	// storing this complete output makes the leader flush its buffered output
+	run("submit", "--wait", "--", "sh", "-c", "yes | head -n 50000")
 	must(t, downMaster.Start())
-	for startCLI(ctx, t, c, "cluster", "transfer", downMaster.Name).waitExitCode(t) != 0 { // until it has the log
+	for startCLI(ctx, t, c, "cluster", "transfer", downMaster.Name).waitExitCode(t) != 0 { // fails until the master has caught up
 		must(t, ctx.Err())
 	}
 	for {

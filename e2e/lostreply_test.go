@@ -20,14 +20,14 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// lossyProxy is a way to a master that can swallow what comes back.
+// lossyProxy is a TCP proxy to a master that can drop the master's replies.
 type lossyProxy struct {
 	*faultproxy.Proxy
 	dropReplies  atomic.Bool
-	droppedBytes atomic.Int64 // bytes
+	droppedBytes atomic.Int64
 }
 
-// newLossyProxy listens for one test and passes on to a master.
+// newLossyProxy starts a proxy to the master at target. The test's cleanup closes it.
 func newLossyProxy(t *testing.T, target string) *lossyProxy {
 	t.Helper()
 	p := new(lossyProxy)
@@ -49,9 +49,9 @@ func (p *lossyProxy) allowReply(reply []byte) bool {
 	return false
 }
 
-// pollAndDropReply makes one poll whose answer is swallowed: it returns when the task was
-// assigned by a committed entry and the answer was on its way. The poll's number is
-// used.
+// pollAndDropReply makes one poll through a proxy that drops the reply. It returns the task once
+// the assignment is committed and the master has started to reply. The worker's next request reuses
+// the poll's sequence number.
 func (p *pullWorker) pollAndDropReply(leader *localcluster.Master, cl *client.Client, id uint64) *taskraftv1.Task {
 	p.t.Helper()
 	proxy := newLossyProxy(p.t, leader.GRPC)
@@ -60,7 +60,7 @@ func (p *pullWorker) pollAndDropReply(leader *localcluster.Master, cl *client.Cl
 	defer conn.Close()
 	c := taskraftv1.NewWorkerServiceClient(conn)
 	ctx := withTimeout(p.t, time.Minute)
-	_, err = c.GetWorker(ctx, &taskraftv1.GetWorkerRequest{WorkerId: p.id}) // the connection stands
+	_, err = c.GetWorker(ctx, &taskraftv1.GetWorkerRequest{WorkerId: p.id}) // establishes the connection
 	if err != nil && status.Code(err) != codes.NotFound {
 		p.t.Fatal(err)
 	}
@@ -80,13 +80,13 @@ func (p *pullWorker) pollAndDropReply(leader *localcluster.Master, cl *client.Cl
 	if err := <-pollErr; err == nil {
 		p.t.Fatal("the answer arrived")
 	}
-	p.pollSeq-- // request will use the same number
+	p.pollSeq-- // the next request reuses this sequence number
 	return task
 }
 
-// Case 1 (a poll's reply is lost): every second answer to a poll is dropped on its
-// way. The same poll again gets the same task with the same fence, and no
-// attempt is burnt.
+// TestLostPollReply drops the reply to every second poll. Repeating the poll must return the same
+// task with the same fencing token, without using up an attempt. This is case 1 of
+// docs/internals/cases.md.
 func TestLostPollReply(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -109,9 +109,9 @@ func TestLostPollReply(t *testing.T) {
 	}
 }
 
-// Case 2 (the leader dies after the commit, before the send): the assignment is
-// committed and its answer has not arrived when the leader is killed. The same poll
-// on the next leader gets the same task with the same fence.
+// TestLeaderDiesBetweenCommitAndSend kills the leader after it has committed an assignment whose
+// reply has not arrived. Repeating the poll on the next leader must return the same task with the
+// same fencing token. This is case 2 of docs/internals/cases.md.
 func TestLeaderDiesBetweenCommitAndSend(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -135,9 +135,9 @@ func TestLeaderDiesBetweenCommitAndSend(t *testing.T) {
 	}
 }
 
-// A worker that gives a poll up, whose answer is lost, and goes on with the next
-// number lists in it what it runs: it gets the task that it has not received, with the
-// same fence, also from the next leader, and no attempt is burnt.
+// TestNextPollGetsLostAssignment abandons a poll whose reply was lost, and continues with the next
+// sequence number. That poll lists the tasks that the worker is running, so the worker must get the
+// missed task with the same fencing token, even from a new leader, and without using up an attempt.
 func TestNextPollGetsLostAssignment(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -149,7 +149,7 @@ func TestNextPollGetsLostAssignment(t *testing.T) {
 		r, err := cl.Submit(withTimeout(t, time.Minute), client.Task{Queue: "lost", Kind: "k"})
 		must(t, err)
 		task := p.pollAndDropReply(leader, cl, r.ID)
-		p.pollSeq++ // it will not ask under that number again
+		p.pollSeq++ // skip the lost poll's sequence number
 		if round%2 == 1 {
 			killAndRestart(t, c, leader)
 		}

@@ -17,7 +17,8 @@ import (
 
 const repoRoot = ".."
 
-// The binary under test, and the directory that the tests' data lies under.
+// binary is the path of the taskraft binary under test. scratchDir is the directory that holds the
+// tests' data.
 var binary, scratchDir string
 
 func TestMain(m *testing.M) {
@@ -30,7 +31,8 @@ func TestMain(m *testing.M) {
 	os.Exit(setUpAndRun(m))
 }
 
-// setUpAndRun builds the binary, unless E2E_BINARY names one, and runs the tests.
+// setUpAndRun creates scratchDir, builds the binary unless E2E_BINARY names one, and runs the
+// tests. It returns the exit status.
 func setUpAndRun(m *testing.M) int {
 	var storage string
 	var err error
@@ -68,20 +70,21 @@ func goBuild(ctx context.Context, pkg, out string, flags ...string) error {
 	return nil
 }
 
-// newCluster starts three masters and waits until one leads. When the test fails,
-// every process's output is in its log.
+// newCluster starts three masters with args, and waits for a leader. If the test fails, the output
+// of every process is added to the test's log.
 func newCluster(t testing.TB, args ...string) *localcluster.Cluster {
 	t.Helper()
 	return newClusterWithBinary(t, binary, args...)
 }
 
-// newClusterWithBinary does the same with another binary.
+// newClusterWithBinary is like newCluster, but runs the given binary.
 func newClusterWithBinary(t testing.TB, binary string, args ...string) *localcluster.Cluster {
 	t.Helper()
 	return newClusterWithKey(t, binary, "", args...)
 }
 
-// newClusterWithKey does the same with the cluster key in a file; "": it has none.
+// newClusterWithKey is like newClusterWithBinary, but uses the cluster key in the file key. If key
+// is empty, the cluster has no key.
 func newClusterWithKey(t testing.TB, binary, key string, args ...string) *localcluster.Cluster {
 	t.Helper()
 	dir, err := os.MkdirTemp(scratchDir, "cluster-")
@@ -122,7 +125,7 @@ func newClient(t testing.TB, masters []string) *client.Client {
 	return c
 }
 
-// startWorker starts a worker process; the cluster's clean-up ends it.
+// startWorker starts a worker process. The cluster's cleanup kills it.
 func startWorker(t testing.TB, c *localcluster.Cluster, id string, masters []string, args ...string) *localcluster.Worker {
 	t.Helper()
 	w, err := c.Worker(id, masters, args...)
@@ -132,7 +135,7 @@ func startWorker(t testing.TB, c *localcluster.Cluster, id string, masters []str
 	return w
 }
 
-// withTimeout returns the test's context with a time limit.
+// withTimeout returns a child of the test's context that expires after timeout.
 func withTimeout(t testing.TB, timeout time.Duration) context.Context {
 	t.Helper()
 	ctx, cancel := context.WithTimeoutCause(t.Context(), timeout, fmt.Errorf("not within %v", timeout))
@@ -148,7 +151,8 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// sleepFor waits for d, where the passing of time is itself the fault or the subject.
+// sleepFor sleeps for d. Use it only if the elapsed time is itself the injected fault or the
+// subject of the test.
 func sleepFor(t testing.TB, d time.Duration) {
 	t.Helper()
 	timer := time.NewTimer(d)

@@ -17,10 +17,10 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// TestMembersChangeUnderLoad changes the masters of a cluster while tasks are
-// submitted and completed: one is added, a follower and a leader are removed,
-// leadership is moved, and one whose disk was lost takes its place again. Nothing that
-// was acknowledged may be lost or completed twice, and the tables must be equal.
+// TestMembersChangeUnderLoad changes a cluster's membership while tasks are submitted and
+// completed. It adds a master, transfers leadership, removes a follower, replaces a master that has
+// lost its disk, and removes the leader. No acknowledged task may be lost or completed twice, and
+// all masters must end with the same state.
 func TestMembersChangeUnderLoad(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -78,7 +78,7 @@ func TestMembersChangeUnderLoad(t *testing.T) {
 	must(t, err)
 }
 
-// removeMaster removes a master with the command line and waits until its process has ended.
+// removeMaster removes a master with the CLI, and waits for its process to exit with status 13.
 func removeMaster(t *testing.T, c *localcluster.Cluster, m *localcluster.Master) {
 	t.Helper()
 	t.Log(mustRunCLI(t, c, "cluster", "remove", m.Name))
@@ -88,7 +88,8 @@ func removeMaster(t *testing.T, c *localcluster.Cluster, m *localcluster.Master)
 	must(t, c.Forget(m))
 }
 
-// mustRunCLI runs the program against the cluster and returns what it printed.
+// mustRunCLI runs a taskraft command against the cluster, and returns its combined output. It fails
+// the test if the command fails.
 func mustRunCLI(t *testing.T, c *localcluster.Cluster, args ...string) string {
 	t.Helper()
 	cmd := exec.CommandContext(withTimeout(t, time.Minute), binary, append(args, "--masters", strings.Join(c.Addrs(), ","))...)
@@ -99,7 +100,8 @@ func mustRunCLI(t *testing.T, c *localcluster.Cluster, args ...string) string {
 	return withoutWaitNotice(string(out))
 }
 
-// awaitVoters waits until these masters, and no others, are members and vote.
+// awaitVoters waits until the members are exactly the masters in want, and all of them are voters.
+// want must be sorted.
 func awaitVoters(t *testing.T, c *localcluster.Cluster, want ...string) {
 	t.Helper()
 	client := newClient(t, c.Addrs())
@@ -118,8 +120,9 @@ func awaitVoters(t *testing.T, c *localcluster.Cluster, want ...string) {
 	}))
 }
 
-// TestUnsafeMembershipChangesAreRejected starts masters that must not get in: each ends at once
-// with its code and the reason, and the cluster stays as it is.
+// TestUnsafeMembershipChangesAreRejected starts masters that must not be able to join. Each must
+// exit promptly with the expected status and reason, and the membership must not change. A removal
+// that would cost the cluster its quorum must be rejected too.
 func TestUnsafeMembershipChangesAreRejected(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -182,7 +185,8 @@ func awaitStatus(t *testing.T, m *localcluster.Master) *taskraftv1.GetStatusResp
 	return s
 }
 
-// checkSameHash sees that `debug hash` compares n masters at one entry while work goes on.
+// checkSameHash checks that `debug hash` reports the same index and hash for n masters, even under
+// load.
 func checkSameHash(t *testing.T, c *localcluster.Cluster, n int) {
 	t.Helper()
 	found := map[string]int{}
@@ -196,13 +200,14 @@ func checkSameHash(t *testing.T, c *localcluster.Cluster, n int) {
 	}
 }
 
-// TestDrill kills the leader of a cluster that the drill starts itself.
+// TestDrill runs taskraft drill kill-leader on a cluster that the drill starts itself.
 func TestDrill(t *testing.T) {
 	cmd := exec.CommandContext(withTimeout(t, 2*time.Minute), binary, "drill", "kill-leader", "--n", "2", "--producers", "8", "--slots", "8", "--data-dir", scratchDir, "-o", "json")
 	checkDrill(t, cmd, `"kills": 2`, `"gap_p50_ms"`, `"gap_p99_ms"`)
 }
 
-// checkDrill runs a drill, whose JSON must have no violation and each of these fields.
+// checkDrill runs a drill, and checks that its JSON report has no violations and contains each of
+// fields.
 func checkDrill(t *testing.T, cmd *exec.Cmd, fields ...string) {
 	t.Helper()
 	out, err := cmd.Output()
@@ -222,7 +227,8 @@ func checkDrill(t *testing.T, cmd *exec.Cmd, fields ...string) {
 	}
 }
 
-// TestDrillFreeze freezes the leader of a running cluster, with the commands that an operator gives.
+// TestDrillFreeze runs taskraft drill freeze-leader on an existing cluster, with freeze and thaw
+// commands as an operator would supply them.
 func TestDrillFreeze(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)

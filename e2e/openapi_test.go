@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// Types for TypeScript are generated from the description of the API without a warning, and a
-// program that uses them compiles, and submits a task.
+// TestTypeScriptFromOpenAPI generates TypeScript types from the OpenAPI description, which must
+// cause no warning. A program that uses the types must compile and submit a task.
 func TestTypeScriptFromOpenAPI(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)

@@ -16,9 +16,10 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// TestOrderPerKey (S27) runs 200 keys of 50 tasks with mixed priorities. A fifth of the attempts fail, while
-// workers are replaced and leaders killed. By the workers' own journal, no attempt of a task begins after
-// a later task of its key has begun.
+// TestOrderPerKey runs 50 tasks of mixed priorities for each of 200 keys in an ordered queue. A
+// fifth of the attempts fail, while workers are replaced and leaders are killed. According to the
+// workers' own journal, no attempt of a task may start after a later task of the same key has
+// started (S27).
 func TestOrderPerKey(t *testing.T) {
 	t.Parallel()
 	const keys, perKey = 200, 50

@@ -19,7 +19,8 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// writeRandomFile writes a file that cannot be compressed.
+// writeRandomFile writes size incompressible bytes to a temporary file, and returns its path and
+// contents.
 func writeRandomFile(tb testing.TB, size int) (path string, data []byte) {
 	path, data = filepath.Join(tb.TempDir(), "noise"), make([]byte, size)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(data)
@@ -29,8 +30,9 @@ func writeRandomFile(tb testing.TB, size int) (path string, data []byte) {
 	return path, data
 }
 
-// followThroughKill follows a command that prints a file, and kills the leader when a quarter has arrived. The
-// command holds its last quarter back until then, so the kill always comes before its end.
+// followThroughKill follows a command that prints the file at path, and kills the leader after a
+// quarter of the output has arrived. The command withholds the last quarter until then, so that it
+// cannot finish before the kill. It returns an error unless the output equals want.
 func followThroughKill(ctx context.Context, c *localcluster.Cluster, path string, want []byte) error {
 	leader, err := c.Leader(ctx)
 	if err != nil {
@@ -58,7 +60,8 @@ func followThroughKill(ctx context.Context, c *localcluster.Cluster, path string
 	return nil
 }
 
-// TestCompleteOutputThroughALeaderKill compares every byte: as it is followed, and as it is stored.
+// TestCompleteOutputThroughALeaderKill checks every byte of a task's output, both as it is followed
+// and as it is stored.
 func TestCompleteOutputThroughALeaderKill(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -82,7 +85,7 @@ func BenchmarkCompleteOutput(b *testing.B) {
 		b.StopTimer()
 		c, stop := startBenchCluster(b)
 		_, err := c.Worker("w1", c.Addrs())
-		if err == nil { // the worker is attached before the clock starts
+		if err == nil { // run a first task, so that the worker is connected before the timer starts
 			err = exec.CommandContext(b.Context(), binary, "submit", "--masters", strings.Join(c.Addrs(), ","), "--wait", "--", "sh", "-c", "true").Run()
 		}
 		if err != nil {

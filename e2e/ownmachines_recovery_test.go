@@ -11,12 +11,14 @@ const (
 	stopSupervisorScript = "kill $(< /run/start.pid); while kill -0 $(< /run/start.pid); do sleep 0.1; done;"
 )
 
-// awaitStartLogScript returns commands that wait for a text in the log of `taskraft cluster start`, and fail if that exits.
+// awaitStartLogScript returns shell commands that wait for text to appear in the log of `taskraft
+// cluster start`. They fail if that process exits.
 func awaitStartLogScript(text string) string {
 	return "set +x; until grep -q -- '" + text + "' /var/log/taskraft-start.log; do kill -0 $(< /run/start.pid); sleep 0.1; done; set -x;"
 }
 
-// TestClusterStartSupervises: killed processes return, with their flags, and follow the machine's address.
+// TestClusterStartSupervises checks that taskraft cluster start restarts killed processes with the
+// same flags, and follows a change of the machine's address.
 func TestClusterStartSupervises(t *testing.T) {
 	t.Parallel()
 	const task = "taskraft submit --queue mail --wait -- true;"
@@ -38,7 +40,8 @@ func TestClusterStartSupervises(t *testing.T) {
 	}
 }
 
-// TestClusterStartAfterAnOutage: all machines return late and with new addresses, and then one is reinstalled.
+// TestClusterStartAfterAnOutage restarts all machines at different times and with new addresses. It
+// then reinstalls one of them.
 func TestClusterStartAfterAnOutage(t *testing.T) {
 	t.Parallel()
 	r := newMachineNetwork(t)

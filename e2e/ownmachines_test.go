@@ -9,7 +9,8 @@ import (
 
 var workerCommandPattern = regexp.MustCompile(`TASKRAFT_TOKEN=(tktok1_\S+) .*`)
 
-// startCluster leaves a `taskraft cluster start` running, and returns what it has printed.
+// startCluster runs command, which is a `taskraft cluster start`, in the background. It waits until
+// the command has printed the instructions for workers, and returns its output so far.
 func (m *machine) startCluster(t *testing.T, command string) string {
 	t.Helper()
 	return m.run(t, `: > /var/log/taskraft-start.log
@@ -28,7 +29,8 @@ func (n *machineNetwork) bootWithBinary(t *testing.T, name, addr string) *machin
 	return m
 }
 
-// TestOwnMachinesPage follows docs/start/own-machines.md on five machines, and then loses the first.
+// TestOwnMachinesPage follows docs/start/own-machines.md on five machines. It then powers off the
+// first machine, and checks that all workers still run tasks.
 func TestOwnMachinesPage(t *testing.T) {
 	t.Parallel()
 	r := newMachineNetwork(t)
@@ -73,7 +75,8 @@ taskraft run --range 1-32 --shell -- 'touch /run/wire/met/{}; until [ $(ls /run/
 	}
 }
 
-// TestClusterStartAgain: the cluster survives a new address and host name, and a removed token stays removed.
+// TestClusterStartAgain restarts a cluster after its machine's address and host name have changed.
+// It also checks that a removed token stays removed.
 func TestClusterStartAgain(t *testing.T) {
 	t.Parallel()
 	m := newMachineNetwork(t).bootWithBinary(t, "laptop", "10.0.0.1")

@@ -12,14 +12,15 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// packageFile is a file in the packages, from deploy/package/nfpm.yaml.
+// packageFile is an entry in the contents of deploy/package/nfpm.yaml.
 type packageFile struct {
 	Src, Dst, Type string
 	FileInfo       struct{ Mode, Owner, Group any } `yaml:"file_info"`
 }
 
-// TestPackageContents: what the packages have fits together. Each file is there, with a mode and root
-// as its owner, and the units start what is installed with settings that are valid.
+// TestPackageContents checks that the packages' contents are consistent. Each file must exist, have
+// an explicit mode and belong to root. The units must start the installed binary with a valid
+// configuration.
 func TestPackageContents(t *testing.T) {
 	var spec struct {
 		Contents []packageFile
@@ -59,8 +60,9 @@ func TestPackageContents(t *testing.T) {
 	}
 }
 
-// TestPackageScripts: whatever the package managers call the scripts with, they stop nothing but on
-// removal, and start nothing.
+// TestPackageScripts runs the package scripts with the arguments that dpkg and rpm pass for an
+// installation, an upgrade and a removal. The scripts must never start a service, and may stop
+// services only on removal.
 func TestPackageScripts(t *testing.T) {
 	const (
 		users = `groupadd --system taskraft
@@ -74,7 +76,7 @@ useradd --system --gid taskraft-worker --home-dir /var/lib/taskraft-worker --no-
 	for _, tt := range []struct {
 		name, script string
 		args         []string
-		usersExist   bool // the users exist
+		usersExist   bool
 		want         string
 	}{
 		{"deb installed", "postinstall", []string{"configure", ""}, false, users + reload},
@@ -91,7 +93,7 @@ useradd --system --gid taskraft-worker --home-dir /var/lib/taskraft-worker --no-
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			dir := t.TempDir()
-			must(t, os.Chmod(filepath.Dir(dir), 0o755)) // for nobody, see below
+			must(t, os.Chmod(filepath.Dir(dir), 0o755)) // the script may run as the user nobody (see below)
 			must(t, os.Chmod(dir, 0o777))
 			getentBody := "exit 2"
 			if tt.usersExist {
@@ -109,12 +111,13 @@ useradd --system --gid taskraft-worker --home-dir /var/lib/taskraft-worker --no-
 			for name := range strings.FieldsSeq(packagedUnitNames(t)) {
 				must(t, os.WriteFile(filepath.Join(dir, name), nil, 0o600))
 			}
-			// The directory by which scripts know that systemd runs. They find no other programs.
+			// Redirect the directory whose existence tells the scripts that systemd is running.
+			// PATH contains only the fake programs.
 			script := strings.NewReplacer("/run/systemd/system", dir, "/usr/lib/systemd/system", dir).
 				Replace(readRepoFile(t, "deploy/package/"+tt.script+".sh"))
 			cmd := exec.CommandContext(t.Context(), "/bin/sh", slices.Concat([]string{"-c", script, "sh"}, tt.args)...)
 			cmd.Dir, cmd.Env = dir, []string{"PATH=" + dir}
-			if os.Geteuid() == 0 { // whatever a script does, it must not change this machine
+			if os.Geteuid() == 0 { // drop root, so that a faulty script cannot change this machine
 				cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: 65534, Gid: 65534}}
 			}
 			if out, err := cmd.CombinedOutput(); err != nil {
@@ -131,7 +134,7 @@ useradd --system --gid taskraft-worker --home-dir /var/lib/taskraft-worker --no-
 	}
 }
 
-// packagedUnitNames are the names of all units in the packages.
+// packagedUnitNames returns the names of all systemd units in the packages, separated by spaces.
 func packagedUnitNames(t *testing.T) string {
 	t.Helper()
 	found, err := filepath.Glob(filepath.Join(repoRoot, "deploy/systemd/taskraft-*"))
@@ -142,7 +145,7 @@ func packagedUnitNames(t *testing.T) string {
 	return strings.Join(found, " ")
 }
 
-// readRepoFile reads a file of the repository.
+// readRepoFile returns the contents of a file whose name is relative to the repository's root.
 func readRepoFile(t *testing.T, name string) string {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(repoRoot, name))

@@ -13,7 +13,7 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// composeFile is what this test uses of deploy/compose.yaml.
+// composeFile holds the parts of deploy/compose.yaml that the test uses.
 type composeFile struct {
 	Services map[string]composeService
 	Secrets  map[string]struct{ File string }
@@ -27,8 +27,9 @@ type composeService struct {
 	Volumes     []string
 }
 
-// TestPackageCompose runs the services of deploy/compose.yaml from the image's files as an engine
-// would, but all on one loopback: n2:7401 is 127.0.0.1:21021. They form a healthy cluster with TLS.
+// TestPackageCompose runs the services of deploy/compose.yaml from the image's files, as a
+// container engine would. All services share one loopback interface, so n2:7401 becomes
+// 127.0.0.1:21021. They must form a healthy cluster with TLS.
 func TestPackageCompose(t *testing.T) {
 	root := newPackageMachine(t)
 	unpackImage(t, root)
@@ -75,20 +76,22 @@ func TestPackageCompose(t *testing.T) {
 	}
 }
 
-// loopbackAddr is where the port 7400+port of the i-th service is.
+// loopbackAddr returns the address that replaces port 7400+portOffset of the i-th service.
 func loopbackAddr(i, portOffset int) string {
 	return fmt.Sprintf("127.0.0.1:%d", 21010+10*i+portOffset)
 }
 
-// containerCommandPrefix returns the start of a shell command that runs a program of the image as a service does:
-// as the image's user, with the service's variables, secret and volume, and nothing else.
+// containerCommandPrefix creates the service's volume, and returns a shell command prefix that runs
+// a program of the image as the service would. The program runs as the image's user, with only the
+// service's environment, secret and volume.
 func (m *packageMachine) containerCommandPrefix(t *testing.T, s composeService, addresses *strings.Replacer) string {
 	t.Helper()
 	if len(s.Secrets) != 1 || len(s.Volumes) != 1 {
 		t.Fatalf("a service has the secrets %q and the volumes %q, want one of each", s.Secrets, s.Volumes)
 	}
 	volume, target, _ := strings.Cut(s.Volumes[0], ":")
-	m.run(t, "cp -a /mnt/image"+target+" /mnt/image/volumes/"+volume) // an engine gives a new volume the owner of what it covers
+	// a container engine gives a new volume the owner of its mount point
+	m.run(t, "cp -a /mnt/image"+target+" /mnt/image/volumes/"+volume)
 	var env strings.Builder
 	for _, key := range slices.Sorted(maps.Keys(s.Environment)) {
 		fmt.Fprintf(&env, " %s=%s", key, addresses.Replace(s.Environment[key]))

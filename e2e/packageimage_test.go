@@ -27,7 +27,7 @@ func unpackImage(t *testing.T, root *packageMachine) {
 	runInDir(t, dir, os.Environ(), "tar", "--extract", "--same-owner", "--preserve-permissions", "--file", files)
 }
 
-// runCrane runs that tool on images, with a file as its standard input.
+// runCrane runs the image tool crane. If input is not empty, it names the file for standard input.
 func runCrane(t *testing.T, input string, args ...string) {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), "go", append([]string{"tool", "crane"}, args...)...)
@@ -43,7 +43,8 @@ func runCrane(t *testing.T, input string, args ...string) {
 	}
 }
 
-// TestPackageImage: the image has what its binary needs, and its user runs it.
+// TestPackageImage checks that the image contains the files that the binary needs, and that the
+// image's user can run the binary.
 func TestPackageImage(t *testing.T) {
 	root := newPackageMachine(t)
 	unpackImage(t, root)
@@ -54,7 +55,7 @@ func TestPackageImage(t *testing.T) {
 		t.Errorf("the image has no list of public CAs:\n%.1000s", list)
 	}
 
-	// The archive for registries has both architectures, under the image's name.
+	// The archive for registries must contain both architectures under the image's name.
 	root.run(t, "mkdir /tmp/oci; tar -C /tmp/oci -xf /mnt/old/dist/taskraft_0.0.1_image.tar")
 	out := root.run(t, "cd /tmp/oci; cat index.json; cat blobs/sha256/$(grep -o 'sha256:[0-9a-f]*' index.json | cut -d: -f2)")
 	for _, want := range []string{"docker.io/library/taskraft:0.0.1", `"architecture":"amd64"`, `"architecture":"arm64"`} {

@@ -5,7 +5,8 @@ import (
 	"testing"
 )
 
-// configureMasterScript does what the installed master.yaml says, for a cluster of one master on loopback.
+// configureMasterScript follows the instructions in the installed master.yaml, for a cluster of one
+// master on loopback.
 const configureMasterScript = `cd /tmp
 	taskraft key new cluster.key
 	install -g taskraft -m 640 cluster.key /etc/taskraft/cluster.key
@@ -13,8 +14,8 @@ const configureMasterScript = `cd /tmp
 	sed -i 's|^# masters: .*|masters: [127.0.0.1:21000]|' /etc/taskraft/*.yaml
 	sed -i 's|^  # allow_commands: .*|  allow_commands: [id]|' /etc/taskraft/worker.yaml`
 
-// TestPackageDeb installs the deb, runs a task by its units, upgrades it under the running
-// master, removes and purges it.
+// TestPackageDeb installs the deb, runs a task with the commands of its units, and upgrades the
+// package while the master is running. It then removes and purges the package.
 func TestPackageDeb(t *testing.T) {
 	root := newPackageMachine(t)
 	root.installFakeSystemd(t)
@@ -37,7 +38,7 @@ func TestPackageDeb(t *testing.T) {
 	}
 	root.run(t, "! setpriv --reuid=taskraft-worker --regid=taskraft-worker --clear-groups cat /etc/taskraft/cluster.key")
 
-	// As an unattended upgrade does it.
+	// Upgrade with the options that an unattended upgrade uses.
 	root.run(t, "dpkg --no-triggers --force-confdef --force-confold --install "+debPath("new", "0.0.2"))
 	if calls := root.takeSystemctlCalls(t); calls != "daemon-reload" || !master.Running() || !worker.Running() {
 		t.Errorf("the upgrade calls systemctl %q; master runs: %v, worker runs: %v", calls, master.Running(), worker.Running())

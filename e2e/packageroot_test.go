@@ -12,13 +12,14 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// packageMachine is a machine on which packages can be installed. It has the releases in /mnt.
+// packageMachine is a machine on which packages can be installed. The releases are mounted at /mnt.
 type packageMachine struct {
 	*machine
-	releasesDir string // where they are here
+	releasesDir string // the host directory that is mounted at /mnt
 }
 
-// newPackageMachine needs what scripts/package-test.sh has released.
+// newPackageMachine boots a machine with the releases that scripts/package-test.sh has built. It
+// skips the test if there are none.
 func newPackageMachine(t *testing.T) *packageMachine {
 	t.Helper()
 	releases := os.Getenv("E2E_RELEASES")
@@ -32,13 +33,14 @@ func newPackageMachine(t *testing.T) *packageMachine {
 	return root
 }
 
-// run runs a shell script there and returns what it prints on standard output.
+// run runs a shell script on the machine, and returns its standard output.
 func (m *packageMachine) run(t *testing.T, script string) string {
 	t.Helper()
 	return runNsenter(t, m.nsenterArgs("-c", "set -e\n"+script))
 }
 
-// runOnline runs one with this machine's network, to fetch packages of Debian.
+// runOnline runs a shell script on the machine with the host's network, so that it can fetch Debian
+// packages.
 func (m *packageMachine) runOnline(t *testing.T, script string) {
 	t.Helper()
 	runNsenter(t, slices.DeleteFunc(m.nsenterArgs("-c", "set -e\n"+script), func(arg string) bool { return arg == "--net" }))
@@ -56,8 +58,9 @@ func runNsenter(t *testing.T, args []string) string {
 	return stdout.String()
 }
 
-// startBackground starts a script that ends by executing a program. Only stop reaches that program; what
-// is left of it ends with the machine.
+// startBackground starts a script whose last command execs a program. The returned process is
+// nsenter, whose signals do not reach that program, so use stop. A program that is still running
+// exits with the machine.
 func (m *packageMachine) startBackground(t *testing.T, name, script string) *localcluster.Process {
 	t.Helper()
 	p, err := localcluster.Start(localcluster.Spec{
@@ -66,7 +69,7 @@ func (m *packageMachine) startBackground(t *testing.T, name, script string) *loc
 	})
 	must(t, err)
 	t.Cleanup(func() {
-		_ = p.Kill() // it has ended, unless the test failed
+		_ = p.Kill() // the process has already exited, unless the test failed
 		if t.Failed() {
 			t.Logf("%s:\n%s", name, p.LogTail(10_000))
 		}
@@ -74,14 +77,15 @@ func (m *packageMachine) startBackground(t *testing.T, name, script string) *loc
 	return p
 }
 
-// stop has a background program end by itself, with exit status 0.
+// stop sends SIGTERM to a program from startBackground, and checks that it exits with status 0.
 func (m *packageMachine) stop(t *testing.T, p *localcluster.Process) {
 	t.Helper()
 	m.run(t, "kill $(cat /run/"+p.Name()+".pid)")
 	must(t, p.Wait(withTimeout(t, commandTimeout)))
 }
 
-// expectOutput runs a script there and compares its output.
+// expectOutput runs a script on the machine, and compares its output with want, ignoring leading
+// and trailing white space.
 func (m *packageMachine) expectOutput(t *testing.T, script, want string) {
 	t.Helper()
 	if got := m.run(t, script); strings.TrimSpace(got) != strings.TrimSpace(want) {
@@ -89,7 +93,8 @@ func (m *packageMachine) expectOutput(t *testing.T, script, want string) {
 	}
 }
 
-// installFakeSystemd has scripts of packages find a systemd that runs, and writes down its calls.
+// installFakeSystemd makes package scripts believe that systemd is running, and replaces systemctl
+// with a script that logs its arguments.
 func (m *packageMachine) installFakeSystemd(t *testing.T) {
 	t.Helper()
 	m.run(t, `mkdir -p /run/systemd/system
@@ -98,13 +103,14 @@ func (m *packageMachine) installFakeSystemd(t *testing.T) {
 		chmod +x /usr/bin/systemctl`)
 }
 
-// takeSystemctlCalls returns how systemctl was called since the last time, repeated calls once.
+// takeSystemctlCalls returns and clears the log of the fake systemctl. Consecutive identical calls
+// appear once.
 func (m *packageMachine) takeSystemctlCalls(t *testing.T) string {
 	t.Helper()
 	return strings.TrimSpace(m.run(t, "touch /run/calls; uniq /run/calls; rm /run/calls"))
 }
 
-// debPath is the path of this machine's package, as it is seen there.
+// debPath returns the path, on a packageMachine, of the deb for this architecture.
 func debPath(dir, version string) string {
 	return "/mnt/" + dir + "/dist/taskraft_" + version + "_" + runtime.GOARCH + ".deb"
 }

@@ -4,7 +4,7 @@ import (
 	"testing"
 )
 
-// TestPackageRPM looks into the rpm, installs, upgrades and removes it, with the rpm of Debian.
+// TestPackageRPM inspects, installs, upgrades and removes the rpm, using Debian's rpm tool.
 func TestPackageRPM(t *testing.T) {
 	root := newPackageMachine(t)
 	if root.run(t, "command -v rpm || true") == "" {
@@ -26,7 +26,8 @@ func TestPackageRPM(t *testing.T) {
 -rw-r--r-- root:root /usr/share/licenses/taskraft/LICENSE
 -rw-r--r-- root:root /usr/share/zsh/site-functions/_taskraft`)
 
-	// Debian's rpm has no list of what is installed, and wants to be told that this is on purpose.
+	// Debian's rpm database does not list the installed packages, so dependency checks need
+	// --nodeps. --force-debian confirms that rpm is being used on Debian on purpose.
 	root.run(t, "rpm --install --nodeps --force-debian "+old)
 	if calls := root.takeSystemctlCalls(t); calls != "daemon-reload" {
 		t.Errorf("the installation calls systemctl %q", calls)

@@ -11,7 +11,7 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// unitSettings is the settings of a unit file, by their names.
+// unitSettings maps the keys of a systemd unit file to their values.
 type unitSettings map[string]string
 
 func parseUnit(text string) unitSettings {
@@ -24,14 +24,15 @@ func parseUnit(text string) unitSettings {
 	return u
 }
 
-// unitProcess is the command of an installed unit, which this test starts in systemd's place.
+// unitProcess is the running command of an installed unit, which the test has started in place of
+// systemd.
 type unitProcess struct {
 	*localcluster.Process
 	notifySocket *net.UnixConn
 }
 
-// startUnit runs the command of a unit as its user, with its state directory, and through the
-// program that before names, if any.
+// startUnit runs a unit's command as the unit's user, in its state directory. wrapper is an
+// optional prefix for the command, such as strace.
 func (m *packageMachine) startUnit(t *testing.T, name, wrapper string) *unitProcess {
 	t.Helper()
 	u := parseUnit(m.run(t, "cat /usr/lib/systemd/system/"+name+".service"))
@@ -49,7 +50,7 @@ func (m *packageMachine) startUnit(t *testing.T, name, wrapper string) *unitProc
 	return &unitProcess{p, notifySocket}
 }
 
-// expectNotification waits for what the service tells systemd next.
+// expectNotification waits for the process's next sd_notify message, which must equal state.
 func (s *unitProcess) expectNotification(t *testing.T, state string) {
 	t.Helper()
 	must(t, s.notifySocket.SetReadDeadline(time.Now().Add(commandTimeout)))

@@ -9,8 +9,8 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// TestPackageUnits: systemd understands the units, finds them well locked up, and would let the
-// master make every system call that it makes.
+// TestPackageUnits checks that systemd accepts the units and rates them as well sandboxed, and that
+// the master's SystemCallFilter allows every system call that the master makes.
 func TestPackageUnits(t *testing.T) {
 	root := newPackageMachine(t)
 	if root.run(t, "command -v systemd-analyze || true") == "" {
@@ -50,7 +50,8 @@ func TestPackageUnits(t *testing.T) {
 	}
 }
 
-// expandSyscallFilter returns the system calls of a SystemCallFilter=, whose sets hold other sets.
+// expandSyscallFilter returns the system calls that the names in a SystemCallFilter= stand for. It
+// expands nested @sets.
 func expandSyscallFilter(t *testing.T, root *packageMachine, names []string) []string {
 	t.Helper()
 	sets := map[string][]string{}
@@ -66,7 +67,7 @@ func expandSyscallFilter(t *testing.T, root *packageMachine, names []string) []s
 		}
 	}
 	var calls []string
-	for i := 0; i < len(names); i++ { // it grows
+	for i := 0; i < len(names); i++ { // names grows during the loop
 		if strings.HasPrefix(names[i], "@") {
 			names = append(names, sets[names[i]]...)
 			continue

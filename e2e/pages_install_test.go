@@ -13,8 +13,8 @@ import (
 	"github.com/kballard/go-shellquote"
 )
 
-// TestInstallCommands runs the manual's install commands as typed, in and beside a clone of the
-// commit that is checked out, and uses what they have installed.
+// TestInstallCommands runs the documentation's install commands verbatim, inside or next to a clone
+// of HEAD, and then uses the installed software.
 func TestInstallCommands(t *testing.T) {
 	const (
 		install    = "docs/start/install.md"
@@ -28,7 +28,8 @@ func TestInstallCommands(t *testing.T) {
 	must(t, err)
 	program, err := filepath.Abs(binary)
 	must(t, err)
-	// The part of make release that builds the SDKs' packages. Any file can stand for the other platform's binary.
+	// This is the part of make release that builds the SDKs' packages. Any file can substitute for
+	// the other platform's binary.
 	dist := "mkdir dist\n" + shellquote.Join(root+"/.tools/venv/bin/python", root+"/scripts/sdk-packages.py", "v1.0.0", "dist",
 		"linux/amd64="+program, "darwin/arm64="+root+"/LICENSE") + "\n"
 
@@ -65,8 +66,8 @@ func TestInstallCommands(t *testing.T) {
 	}
 }
 
-// runInstallBlock writes a page's files into dir, and runs its block <!-- install: NAME --> there,
-// between two scripts. A cluster on free ports takes the place of taskraft dev.
+// runInstallBlock writes a page's files into dir, and runs the page's block <!-- install: NAME -->
+// there, between the scripts before and after. A cluster on free ports replaces taskraft dev.
 func runInstallBlock(t *testing.T, dir, page, name, before, after string) string {
 	t.Helper()
 	master := newCluster(t).Masters()[0]

@@ -55,7 +55,7 @@ func TestSecurityPage(t *testing.T) {
 	}
 }
 
-// TestEveryAlertHasARunbookEntry looks for the name of each Prometheus alert on the monitoring page.
+// TestEveryAlertHasARunbookEntry checks that the monitoring page names each Prometheus alert.
 func TestEveryAlertHasARunbookEntry(t *testing.T) {
 	page, err := os.ReadFile(filepath.Join(repoRoot, "docs/operate/monitoring.md"))
 	must(t, err)
@@ -72,8 +72,9 @@ func TestEveryAlertHasARunbookEntry(t *testing.T) {
 	}
 }
 
-// readTestedBlocks returns the tested blocks of a page, which must have n of them.
-// These examples need more than the one plaintext cluster that other pages run against.
+// readTestedBlocks returns the tested blocks of a page, which must have exactly n of them. It
+// serves examples that need more than the single plaintext cluster that the other pages run
+// against.
 func readTestedBlocks(t *testing.T, page string, n int) (blocks []string) {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(repoRoot, page))

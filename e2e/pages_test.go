@@ -14,7 +14,8 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// exampleBlockPattern finds the code blocks of a page that TestPageExamples uses, by the comment above them:
+// exampleBlockPattern matches the code blocks that TestPageExamples uses. The comment above a block
+// gives its role:
 //
 //	<!-- example -->     shell commands to run
 //	<!-- file: NAME -->  a file to write before the next commands
@@ -59,7 +60,7 @@ func runPageExamples(t *testing.T, root, page string) {
 	page = strings.NewReplacer("127.0.0.1:7400", first.GRPC, "127.0.0.1:7402", first.HTTP).Replace(page)
 	script, want := pageScript(page)
 
-	// The SDKs come from this checkout, where a reader has run go get or pip install.
+	// Use the SDKs of this checkout. A reader would have run go get or pip install instead.
 	dir := t.TempDir()
 	must(t, os.WriteFile(filepath.Join(dir, "go.mod"), []byte("module example\n\ngo 1.26\n"), 0o644))
 	cmd := exec.CommandContext(withTimeout(t, 5*time.Minute), "bash", "-euxo", "pipefail", "-c", script)
@@ -88,8 +89,8 @@ func runPageExamples(t *testing.T, root, page string) {
 	}
 }
 
-// pageScript returns the marked blocks of a page as a shell script, and the lines that it must
-// print, in order. The script stops what the page has left running in the background.
+// pageScript returns the marked blocks of a page as a shell script, and the lines that the script
+// must print, in order. On exit the script stops the page's background jobs.
 func pageScript(page string) (script string, output []string) {
 	var b strings.Builder
 	b.WriteString("trap 'kill $(jobs -p) 2>/dev/null || true; wait' EXIT\n")

@@ -13,9 +13,9 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// TestStartedByAPlatform starts masters as a StatefulSet does: one after the other, each on
-// a volume that belongs to a group and has a directory of its own in it, with a balancer's
-// plainest check before them. A pod that comes back finds its volume's rights set anew.
+// TestStartedByAPlatform starts masters as a StatefulSet does, one after the other. Each has a
+// volume that belongs to a group and already contains lost+found, and is probed with a load
+// balancer's most basic health check. A restarted master finds its volume's permissions reset.
 func TestStartedByAPlatform(t *testing.T) {
 	t.Parallel()
 	dir, err := os.MkdirTemp(scratchDir, "platform-")
@@ -35,7 +35,7 @@ func TestStartedByAPlatform(t *testing.T) {
 		must(t, m.Start())
 		awaitProbeStatus(t, m, "/livez", "200")
 		if i == 0 {
-			awaitProbeStatus(t, m, "/readyz", "503") // nobody else is there yet
+			awaitProbeStatus(t, m, "/readyz", "503") // the other masters have not started yet
 		}
 	}
 	_, err = c.Leader(withTimeout(t, time.Minute))
@@ -51,7 +51,7 @@ func TestStartedByAPlatform(t *testing.T) {
 	awaitProbeStatus(t, last, "/readyz", "200")
 }
 
-// applyFSGroup gives a volume the rights that fsGroup does.
+// applyFSGroup sets the group and the permissions that Kubernetes' fsGroup gives a volume.
 func applyFSGroup(t *testing.T, volume string) {
 	t.Helper()
 	if os.Geteuid() == 0 {
@@ -60,7 +60,8 @@ func applyFSGroup(t *testing.T, volume string) {
 	must(t, os.Chmod(volume, 0o775|os.ModeSetgid))
 }
 
-// awaitProbeStatus waits until a master answers a check without a Host with this status.
+// awaitProbeStatus waits until a master responds with status to an HTTP/1.0 request without a Host
+// header.
 func awaitProbeStatus(t *testing.T, m *localcluster.Master, path, status string) {
 	t.Helper()
 	must(t, localcluster.Poll(withTimeout(t, time.Minute), 10*time.Millisecond, m.Name+" answers "+path+" with "+status, func() bool {

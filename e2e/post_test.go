@@ -14,8 +14,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// TestWebhooksPage runs the example of docs/guides/webhooks.md, with another port for the application, and its
-// webhook.
+// TestWebhooksPage runs the example and the webhook in docs/guides/webhooks.md, with the
+// application on a free port.
 func TestWebhooksPage(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)

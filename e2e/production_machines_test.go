@@ -17,26 +17,28 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// commandTimeout is for commands that take some seconds at most on a quiet machine.
+// commandTimeout is a generous limit for commands that take a few seconds at most on an idle
+// machine.
 const commandTimeout = 5 * time.Minute
 
-// machine is a host of its own as far as programs can see: name, address, processes and
-// files. It runs what this machine has installed. See testdata/machine.
+// machine is a simulated host, built from Linux namespaces, with its own host name, address,
+// processes and files. It runs the programs that are installed on the real host. See
+// testdata/machine.
 type machine struct {
 	name, addr string
 	init       *exec.Cmd
-	initStdin  io.Closer // pulled, the machine is gone at once
+	initStdin  io.Closer // closing it stops the machine immediately
 }
 
-// machineNetwork is a network of machines, 10.0.0.0/24, that nothing else reaches.
+// machineNetwork is an isolated network of machines, 10.0.0.0/24.
 type machineNetwork struct {
-	bridgeNamespace *os.File // the network namespace with the bridge
-	sharedDir       string   // all machines have it as /run/wire, and the binary under test in it
+	bridgeNamespace *os.File // the network namespace that contains the bridge
+	sharedDir       string   // mounted at /run/wire on every machine, and contains the binary under test
 	machines        map[string]*machine
 	vethCount       int
 }
 
-// newMachineNetwork skips the test where namespaces are not allowed.
+// newMachineNetwork creates an empty network. It skips the test if it cannot create namespaces.
 func newMachineNetwork(t *testing.T) *machineNetwork {
 	t.Helper()
 	if os.Geteuid() != 0 {
@@ -57,7 +59,7 @@ func newMachineNetwork(t *testing.T) *machineNetwork {
 	return r
 }
 
-// boot starts a new machine, in place of the one with this name.
+// boot starts a new machine. If a machine with this name exists, it is powered off first.
 func (n *machineNetwork) boot(t *testing.T, name, addr string) *machine {
 	t.Helper()
 	if old := n.machines[name]; old != nil {
@@ -92,13 +94,14 @@ func (n *machineNetwork) boot(t *testing.T, name, addr string) *machine {
 	return m
 }
 
-// powerOff ends a machine and all that runs on it.
+// powerOff stops a machine and all its processes.
 func (m *machine) powerOff() {
-	_ = m.initStdin.Close() // a second time at the end of the test
+	_ = m.initStdin.Close() // the test's cleanup may close it a second time
 	_ = m.init.Wait()
 }
 
-// run has root type commands on the machine, in a new shell, and returns what they print.
+// run runs commands as root in a new login shell on the machine, and returns their combined output.
+// It fails the test if a command fails.
 func (m *machine) run(t *testing.T, commands string) string {
 	t.Helper()
 	const login = `
@@ -112,25 +115,27 @@ cd; set -euxo pipefail
 	return string(out)
 }
 
-// nsenterArgs returns the arguments with which nsenter starts a shell on the machine. Only machines have
-// /run/bash: what is not let in fails, and never runs here.
+// nsenterArgs returns the arguments with which nsenter starts a shell on the machine. /run/bash
+// exists only on machines, so if entering the namespaces goes wrong, the command fails instead of
+// running on the real host.
 func (m *machine) nsenterArgs(args ...string) []string {
 	return append([]string{
 		"--target", strconv.Itoa(m.init.Process.Pid), "--mount", "--uts", "--ipc", "--net", "--pid", "--root", "--wd", "/run/bash",
 	}, args...)
 }
 
-// shellCommand is a new shell on the machine that gets these commands.
+// shellCommand returns a command that runs a new login shell on the machine, with commands as its
+// input.
 func (m *machine) shellCommand(t *testing.T, commands string) *exec.Cmd {
 	t.Helper()
 	cmd := exec.CommandContext(withTimeout(t, commandTimeout), "nsenter", m.nsenterArgs("--login")...)
 	cmd.Env = []string{"HOME=/root", "TERM=dumb", "ADDRESS=" + m.addr}
 	cmd.Stdin = strings.NewReader(commands)
-	cmd.WaitDelay = time.Second // what the shell left behind ends with the machine
+	cmd.WaitDelay = time.Second // the shell's background processes exit with the machine
 	return cmd
 }
 
-// tailLogs returns the end of what the machine's services have written.
+// tailLogs returns the last lines of the logs of the machine's services.
 func (m *machine) tailLogs(t *testing.T) string {
 	t.Helper()
 	out, err := m.shellCommand(t, "tail -n 30 /var/log/taskraft-*.log 2> /dev/null || true").CombinedOutput()
@@ -140,7 +145,7 @@ func (m *machine) tailLogs(t *testing.T) string {
 	return string(out)
 }
 
-// runIP runs lines of ip(8) where the bridge is.
+// runIP runs ip(8) commands in the bridge's network namespace.
 func (n *machineNetwork) runIP(lines ...string) error {
 	cmd := exec.Command("ip", "-batch", "-")
 	cmd.Stdin = strings.NewReader(strings.Join(lines, "\n"))

@@ -10,21 +10,23 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// machineBlockPattern finds a page's blocks, and on which machines each of them is to run.
+// machineBlockPattern matches a page's code blocks, and captures the machines on which each block
+// runs.
 var machineBlockPattern = regexp.MustCompile("(?s)(?:<!-- tested on (new )?([^\n]*?)(?:, with fewer tasks)? -->\n)?```(\\w+)\n(.*?)```\n")
 
-// restoreShellEnv and keep have all blocks of a machine run as in one shell: what the page sets up for the
-// next login is not there yet.
+// restoreShellEnv and saveShellEnv make all blocks of a machine behave as if they ran in one shell.
+// In that shell, the variables that the page configures for the next login would not be set yet.
 const (
 	restoreShellEnv = `unset "${!TASKRAFT_@}"; [ ! -e /run/shell ] || source /run/shell` + "\n"
 	saveShellEnv    = "export -p > /run/shell\n"
 )
 
-// healthCommandPattern is a command that fails while a busy machine delays the masters.
+// healthCommandPattern matches a single health check, which can fail while a busy host delays the
+// masters. The tests wrap it in a retry loop.
 var healthCommandPattern = regexp.MustCompile(`(?m)^taskraft cluster health$`)
 
-// TestProductionPage runs every block of docs/operate/production.md where the page says, on three
-// machines with addresses of their own, and then looks at what has come of it.
+// TestProductionPage runs every block of docs/operate/production.md on the machines that the page
+// specifies. It uses three machines with their own addresses, and checks the resulting cluster.
 func TestProductionPage(t *testing.T) {
 	t.Parallel()
 	page := readProductionPage(t)
@@ -74,7 +76,8 @@ func readProductionPage(t *testing.T) string {
 	return string(text)
 }
 
-// checkMetricsScrape asks every target for its metrics, as Prometheus does with these settings.
+// checkMetricsScrape fetches the metrics of every target in a Prometheus configuration, as
+// Prometheus would.
 func checkMetricsScrape(t *testing.T, m *machine, settings string) {
 	t.Helper()
 	var config struct {
@@ -99,8 +102,8 @@ func checkMetricsScrape(t *testing.T, m *machine, settings string) {
 	}
 }
 
-// checkBackupRotation has the service make one more backup beside forty old ones: the oldest go, the new one
-// is whole.
+// checkBackupRotation runs the backup service in a directory with forty old backups. The oldest
+// must be deleted so that thirty remain, and the new backup must pass verification.
 func checkBackupRotation(t *testing.T, m *machine) {
 	t.Helper()
 	out := m.run(t, `

@@ -19,9 +19,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// pullWorker is a worker by hand: it pulls tasks one by one over the unary calls, as
-// a worker in any language may, and does with each what the test wants, when the
-// test wants it.
+// pullWorker is a worker that the test drives step by step. It pulls one task at a time with the
+// unary RPCs, as a worker in any language can.
 type pullWorker struct {
 	t              *testing.T
 	id             string
@@ -30,13 +29,14 @@ type pullWorker struct {
 	pollSeq        uint64
 	conns          []*grpc.ClientConn
 	heartbeatWG    sync.WaitGroup
-	stopHeartbeats context.CancelFunc // ends the heartbeats
+	stopHeartbeats context.CancelFunc
 
-	mu         sync.Mutex // guards the rest
+	mu         sync.Mutex // guards heldFences
 	heldFences []uint64
 }
 
-// newPullWorker makes a worker that heartbeats every second until the test ends.
+// newPullWorker returns a worker that sends a heartbeat every second while it holds a task, until
+// the test finishes.
 func newPullWorker(t *testing.T, c *localcluster.Cluster, id, queue string) *pullWorker {
 	t.Helper()
 	p := &pullWorker{t: t, id: id, bootID: fmt.Sprintf("%s-%d", id, time.Now().UnixNano()), queue: queue}
@@ -60,7 +60,7 @@ func newPullWorker(t *testing.T, c *localcluster.Cluster, id, queue string) *pul
 	return p
 }
 
-// heartbeat keeps the session alive while something is held.
+// heartbeat keeps the session alive while the worker holds a task.
 func (p *pullWorker) heartbeat(ctx context.Context) {
 	ticker := time.NewTicker(time.Second)
 	defer ticker.Stop()
@@ -83,7 +83,7 @@ func (p *pullWorker) heartbeat(ctx context.Context) {
 	}
 }
 
-// callLeader makes a call on one master after the other until one answers that leads.
+// callLeader tries call on each master in turn, until the leader responds or ctx is done.
 func callLeader(ctx context.Context, conns []*grpc.ClientConn, call func(context.Context, taskraftv1.WorkerServiceClient) error) error {
 	var lastErr error
 	for ctx.Err() == nil {
@@ -104,8 +104,8 @@ func callLeader(ctx context.Context, conns []*grpc.ClientConn, call func(context
 	return errors.Join(lastErr, context.Cause(ctx))
 }
 
-// request asks for one task for up to a few seconds. It returns nil when there
-// will be no more.
+// request polls until it is assigned one task. It returns nil if the master reports that there are
+// no more tasks.
 func (p *pullWorker) request() *taskraftv1.Assignment {
 	p.t.Helper()
 	ctx := withTimeout(p.t, time.Minute)
@@ -139,7 +139,7 @@ func (p *pullWorker) request() *taskraftv1.Assignment {
 	}
 }
 
-// mustRequest requests a task and fails the test when there is none.
+// mustRequest is like request, but fails the test if there is no task.
 func (p *pullWorker) mustRequest() *taskraftv1.Assignment {
 	p.t.Helper()
 	a := p.request()
@@ -149,7 +149,7 @@ func (p *pullWorker) mustRequest() *taskraftv1.Assignment {
 	return a
 }
 
-// complete submits a result and returns the answer.
+// complete reports a result, and returns the outcome.
 func (p *pullWorker) complete(a *taskraftv1.Assignment, result string) taskraftv1.Outcome {
 	p.t.Helper()
 	req := &taskraftv1.CompleteTaskRequest{
@@ -168,7 +168,7 @@ func (p *pullWorker) complete(a *taskraftv1.Assignment, result string) taskraftv
 	return resp.GetOutcome()
 }
 
-// fail reports a failure and returns the answer.
+// fail reports a failure, and returns the outcome.
 func (p *pullWorker) fail(a *taskraftv1.Assignment, text string, permanent bool) taskraftv1.Outcome {
 	p.t.Helper()
 	req := &taskraftv1.FailTaskRequest{
@@ -187,14 +187,15 @@ func (p *pullWorker) fail(a *taskraftv1.Assignment, text string, permanent bool)
 	return resp.GetOutcome()
 }
 
-// releaseFence forgets a fence whose outcome was seen.
+// releaseFence removes an assignment's fencing token from heldFences, after its outcome has been
+// received.
 func (p *pullWorker) releaseFence(a *taskraftv1.Assignment) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.heldFences = slices.DeleteFunc(p.heldFences, func(fence uint64) bool { return fence == a.GetFence() })
 }
 
-// expectOutcome fails the test when an answer is another than wanted.
+// expectOutcome fails the test if got differs from want.
 func expectOutcome(t *testing.T, what string, got, want taskraftv1.Outcome) {
 	t.Helper()
 	if got != want {

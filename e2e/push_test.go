@@ -16,8 +16,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// startPushWorker starts a worker process that is called, and waits until the leader
-// has found it.
+// startPushWorker starts a push worker process, and waits until the leader has connected to it.
 func startPushWorker(t *testing.T, c *localcluster.Cluster, cl *client.Client, id string, args ...string) *localcluster.Worker {
 	t.Helper()
 	w := startWorker(t, c, id, c.Addrs(), append([]string{"--push", "127.0.0.1:0"}, args...)...)
@@ -25,7 +24,7 @@ func startPushWorker(t *testing.T, c *localcluster.Cluster, cl *client.Client, i
 	return w
 }
 
-// awaitOnline waits until the leader is in contact with a worker.
+// awaitOnline waits until the leader reports a worker as online, and returns the worker's record.
 func awaitOnline(t *testing.T, cl *client.Client, id string) *taskraftv1.Worker {
 	t.Helper()
 	var w *taskraftv1.Worker
@@ -38,14 +37,15 @@ func awaitOnline(t *testing.T, cl *client.Client, id string) *taskraftv1.Worker 
 	return w
 }
 
-// A push worker can have an IPv6 address, under which it is listed until the leader reaches it.
+// TestPushOverIPv6 checks that a push worker can have an IPv6 address. The worker is listed under
+// its address until the leader reaches it.
 func TestPushOverIPv6(t *testing.T) {
 	t.Parallel()
 	l, err := net.Listen("tcp", "[::1]:0")
 	if err != nil {
 		t.Skipf("this machine has no IPv6: %v", err)
 	}
-	defer l.Close() // it never answers
+	defer l.Close() // this listener never responds
 	c := newCluster(t)
 	cl := newClient(t, c.Addrs())
 	for _, args := range [][]string{{"add", "--push"}, {"remove"}} {
@@ -65,14 +65,14 @@ func TestPushOverIPv6(t *testing.T) {
 	}
 }
 
-// TestPushWorkersShareTasks is the classic one: a master with two workers hands out five
-// texts, gathers them in upper case from both, and does it again when one worker
-// is down.
+// TestPushWorkersShareTasks has two push workers convert five texts to upper case, and checks that
+// both get a share. It then repeats the tasks with one worker killed.
 func TestPushWorkersShareTasks(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
 	cl := newClient(t, c.Addrs())
-	// With this TTL, its tasks move in time only if the leader notices its death.
+	// With such a long TTL, w1's tasks are reassigned in time only if the leader notices its death
+	// directly.
 	w1 := startPushWorker(t, c, cl, "w1", "--slots", "4", "--ttl", "10m")
 	startPushWorker(t, c, cl, "w2", "--slots", "4")
 	texts := []string{"hello world", "distributed systems", "one master", "two workers", "five tasks"}
@@ -112,9 +112,9 @@ func TestPushWorkersShareTasks(t *testing.T) {
 	}
 }
 
-// TestPushSurvivesLeaderKill kills the leader while a push worker executes a task:
-// the next leader calls again with the same fence and joins. Then the worker sends
-// its goodbye, and a worker that was added by hand dies and comes back.
+// TestPushSurvivesLeaderKill kills the leader while a push worker runs a task. The next leader must
+// call the worker with the same fencing token, and join the running execution. The test then shuts
+// the worker down gracefully, and kills and restarts a worker that was added manually.
 func TestPushSurvivesLeaderKill(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -187,7 +187,8 @@ func TestPushSurvivesLeaderKill(t *testing.T) {
 	}
 }
 
-// countExecutions counts the lines that a task's executions have left in a file.
+// countExecutions returns the number of lines in a file to which each execution of a task appends
+// one line.
 func countExecutions(t *testing.T, file string) int {
 	t.Helper()
 	text, err := os.ReadFile(file)

@@ -14,11 +14,11 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// testedBlockPattern finds the block of commands that a page vouches for.
+// testedBlockPattern matches a block of shell commands that a page marks as tested.
 var testedBlockPattern = regexp.MustCompile("(?s)<!-- tested:[^\n]*-->\n```sh\n(.*?)```")
 
-// TestReadmeCommands runs the README's commands for a newcomer, line by line
-// in one shell, with another port and directory for the cluster.
+// TestReadmeCommands runs the README's getting-started commands in one shell, with a different port
+// and directory for the cluster.
 func TestReadmeCommands(t *testing.T) { runPage(t, "README.md") }
 
 // runPage runs a page's block of tested commands.
@@ -54,7 +54,8 @@ func runPage(t *testing.T, page string) {
 	t.Logf("\n%s", out)
 }
 
-// freePortRange returns a port from which on a cluster of cluster.sh finds its ports free.
+// freePortRange returns the first of 24 consecutive free ports, which is enough for a cluster
+// started by cluster.sh.
 func freePortRange(t *testing.T) int {
 	t.Helper()
 	for range 100 {

@@ -12,8 +12,8 @@ import (
 	"github.com/taskraft/taskraft/internal/testing/invariant"
 )
 
-// TestRecoverDrill kills all masters at once and takes two disks away: what the third
-// one holds goes on in a new cluster.
+// TestRecoverDrill kills all masters, and recovers a new cluster from the data directory of only
+// one of them.
 func TestRecoverDrill(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -25,7 +25,7 @@ func TestRecoverDrill(t *testing.T) {
 		must(t, err)
 		acked[r.ID] = true
 	}
-	survivor, err := c.Leader(ctx) // it has all that it has acknowledged
+	survivor, err := c.Leader(ctx) // the leader's disk has every acknowledged task
 	must(t, err)
 	must(t, c.Close())
 	dir, file := filepath.Join(c.Dir(), survivor.Name), filepath.Join(t.TempDir(), "rest.backup")

@@ -25,13 +25,13 @@ import (
 	"google.golang.org/protobuf/types/dynamicpb"
 )
 
-// reflectionClient calls a master as grpcurl does: it gets the whole API from the master's
+// reflectionClient calls a master as grpcurl does, with descriptors that it gets from the master's
 // reflection service.
 type reflectionClient struct {
 	t           *testing.T
 	conn        *grpc.ClientConn
 	stream      reflectionpb.ServerReflection_ServerReflectionInfoClient
-	descriptors descriptorpb.FileDescriptorSet // all it sent: a stream sends each import once
+	descriptors descriptorpb.FileDescriptorSet // all files received so far, because a stream sends each import only once
 }
 
 func newReflectionClient(ctx context.Context, t *testing.T, addr string) *reflectionClient {
@@ -55,7 +55,7 @@ func (r *reflectionClient) query(req *reflectionpb.ServerReflectionRequest) *ref
 	return resp
 }
 
-// listServices lists what the master serves.
+// listServices returns the names of the master's gRPC services.
 func (r *reflectionClient) listServices() (names []string) {
 	resp := r.query(&reflectionpb.ServerReflectionRequest{MessageRequest: &reflectionpb.ServerReflectionRequest_ListServices{}})
 	for _, s := range resp.GetListServicesResponse().GetService() {
@@ -64,7 +64,8 @@ func (r *reflectionClient) listServices() (names []string) {
 	return names
 }
 
-// loadDescriptors are the descriptors known so far, with those that a service needs.
+// loadDescriptors fetches the descriptors that service needs, and returns them together with all
+// earlier ones.
 func (r *reflectionClient) loadDescriptors(service string) *protoregistry.Files {
 	r.t.Helper()
 	resp := r.query(&reflectionpb.ServerReflectionRequest{
@@ -82,7 +83,8 @@ func (r *reflectionClient) loadDescriptors(service string) *protoregistry.Files 
 	return files
 }
 
-// call sends JSON to service/method and returns the answer as JSON.
+// call invokes the RPC name, which has the form service/method, with a JSON request. It returns the
+// response as JSON.
 func (r *reflectionClient) call(ctx context.Context, name, body string) string {
 	r.t.Helper()
 	service, method, _ := strings.Cut(name, "/")
@@ -112,8 +114,8 @@ func (r *reflectionClient) call(ctx context.Context, name, body string) string {
 
 var grpcurlBlockPattern = regexp.MustCompile("(?s)```sh\n(grpcurl.*?)```(?:\n\n```json\n(.*?)```)?")
 
-// TestPullPage makes every call of docs/sdks/pull-workers.md through reflection, without any
-// generated code of ours, and checks the answers against the page.
+// TestPullPage makes every call in docs/sdks/pull-workers.md through reflection, without Taskraft's
+// generated code, and compares the responses with the page.
 func TestPullPage(t *testing.T) {
 	t.Parallel()
 	text, err := os.ReadFile(filepath.Join(repoRoot, "docs/sdks/pull-workers.md"))
@@ -156,7 +158,8 @@ func TestPullPage(t *testing.T) {
 	}
 }
 
-// firstMismatch returns the first thing of want that got lacks or has otherwise.
+// firstMismatch describes the first part of the JSON value want that is missing or different in
+// got. It returns "" if there is none. got may have additional fields.
 func firstMismatch(path string, want, got any) string {
 	switch want := want.(type) {
 	case map[string]any:

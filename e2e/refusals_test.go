@@ -12,7 +12,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// heldTaskFixture is a queue of its own with one task and a worker that holds it.
+// heldTaskFixture is a dedicated queue with one task, and a worker that holds that task.
 type heldTaskFixture struct {
 	*testing.T
 	cluster *localcluster.Cluster
@@ -32,7 +32,7 @@ func newHeldTaskFixture(t *testing.T, c *localcluster.Cluster, queue string, tas
 	return s
 }
 
-// awaitTask polls the task's record until ready accepts it.
+// awaitTask polls the task until ready returns true.
 func (s *heldTaskFixture) awaitTask(what string, ready func(*taskraftv1.Task, error) bool) {
 	s.Helper()
 	ctx := withTimeout(s.T, time.Minute)
@@ -41,7 +41,7 @@ func (s *heldTaskFixture) awaitTask(what string, ready func(*taskraftv1.Task, er
 	}))
 }
 
-// TestEveryCompletionOutcome gets each outcome that a completion can have.
+// TestEveryCompletionOutcome provokes each outcome that a completion can have.
 func TestEveryCompletionOutcome(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)

@@ -13,9 +13,9 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// TestRestoreThroughLeaderKill restores into a cluster that an application is already calling, and
-// kills the leader once the backup is on its way through the log. The restore continues with the next
-// leader, and the application's submit comes after it.
+// TestRestoreThroughLeaderKill restores a backup into a cluster that an application is already
+// calling, and kills the leader while the backup is being written to the log. The restore must
+// continue with the next leader, and the application's submit must take effect after it.
 func TestRestoreThroughLeaderKill(t *testing.T) {
 	t.Parallel()
 	const tasks = 300

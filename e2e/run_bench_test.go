@@ -32,7 +32,7 @@ func startBenchCluster(b *testing.B) (c *localcluster.Cluster, stop func()) {
 	if err != nil {
 		b.Fatal(err)
 	}
-	b.Cleanup(func() { _ = c.Close() }) // after a failure
+	b.Cleanup(func() { _ = c.Close() }) // in case the benchmark fails before it calls stop
 	if err = c.Start(); err == nil {
 		_, err = c.Leader(b.Context())
 	}
@@ -46,7 +46,8 @@ func startBenchCluster(b *testing.B) (c *localcluster.Cluster, stop func()) {
 	}
 }
 
-// timeWithInputLines runs a program with n lines on standard input, and returns its time and its peak memory in MiB.
+// timeWithInputLines runs a program with n lines on its standard input, and returns its run time
+// and its peak memory in MiB.
 func timeWithInputLines(b *testing.B, n int, argv ...string) (took time.Duration, peakMiB float64) {
 	names := exec.CommandContext(b.Context(), "seq", "-f", "in/image-%07.0f.jpg", strconv.Itoa(n))
 	cmd := exec.CommandContext(b.Context(), argv[0], argv[1:]...)
@@ -68,8 +69,9 @@ func timeWithInputLines(b *testing.B, n int, argv ...string) (took time.Duration
 	return took, float64(cmd.ProcessState.SysUsage().(*syscall.Rusage).Maxrss) / 1024
 }
 
-// BenchmarkRunTrue runs true many times under GNU parallel and under taskraft run, by turns and with the same
-// number of slots. The three masters share the machine, and run only during Taskraft's turn.
+// BenchmarkRunTrue runs the command true many times, alternately under GNU parallel and under
+// taskraft run, with the same number of slots. The three masters run on the same machine, but only
+// while Taskraft is measured.
 func BenchmarkRunTrue(b *testing.B) {
 	var parallelTime, taskraftTime time.Duration
 	for b.Loop() {

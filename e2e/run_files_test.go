@@ -99,7 +99,8 @@ func TestRunFiles(t *testing.T) {
 	})
 }
 
-// TestRunFilesLargerThanClusterCapacity has more input, and more output, than the cluster has room for. Its first task finishes last.
+// TestRunFilesLargerThanClusterCapacity starts a run whose input files add up to more than the
+// cluster's space for blobs, as do its output files. The first task finishes last.
 func TestRunFilesLargerThanClusterCapacity(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)

@@ -19,8 +19,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// gnuParallelCases are command lines of GNU parallel, and ours for the same work. Where ours is empty, it is the
-// same line with "taskraft run" for "parallel".
+// gnuParallelCases pairs command lines of GNU parallel (theirs) with equivalent ones of taskraft
+// run (ours). An empty ours means the same line with "parallel" replaced by "taskraft run".
 var gnuParallelCases = []struct{ theirs, ours string }{
 	{theirs: `parallel -k echo ::: a 'b  c' "it's" '$(echo no)' '*'`},
 	{theirs: `parallel -k echo {} {.} {/} {//} {/.} {#} ::: in/*.txt in/sub.d/plain https://example.org/a/b.tar.gz`},
@@ -52,13 +52,14 @@ var runFixtureFiles = map[string]string{
 	"sweep.csv": "lr,seed\n0.1,1\n0.01,2\n", "train.sh": "#!/bin/sh\necho \"$#: $*\"\n", "gate": "",
 }
 
-// shellProcess is a command line that runs in its own process group.
+// shellProcess is a Bash command line that runs in its own process group.
 type shellProcess struct {
 	cmd            *exec.Cmd
 	stdout, stderr bytes.Buffer
 }
 
-// newRunDir returns a directory with runFixtureFiles, and a function that starts a command line there.
+// newRunDir creates a directory that contains runFixtureFiles. It returns the directory, and a
+// function that starts a command line in it.
 func newRunDir(t *testing.T, c *localcluster.Cluster) (dir string, start func(line string) *shellProcess) {
 	dir, home := t.TempDir(), t.TempDir()
 	for name, text := range runFixtureFiles {
@@ -78,10 +79,11 @@ func newRunDir(t *testing.T, c *localcluster.Cluster) (dir string, start func(li
 	}
 }
 
-// expectExit waits for the line, and compares its exit code and its standard output.
+// expectExit waits for the process to exit, and checks its exit code and standard output. Its
+// standard error must contain each text in onStderr.
 func (p *shellProcess) expectExit(t *testing.T, code int, stdout string, onStderr ...string) {
 	t.Helper()
-	_ = p.cmd.Wait() // the exit code says it
+	_ = p.cmd.Wait() // the exit code is checked below
 	missing := slices.ContainsFunc(onStderr, func(text string) bool { return !strings.Contains(p.stderr.String(), text) })
 	if got := p.cmd.ProcessState.ExitCode(); got != code || p.stdout.String() != stdout || missing {
 		t.Errorf("%s\nexit code %d, want %d\ngot  %.300q (%d bytes)\nwant %.300q (%d bytes)\nstderr, which must have %q:\n%s",
@@ -155,7 +157,7 @@ func TestRunMatchesGNUParallel(t *testing.T) {
 		var i int
 		if _, err := fmt.Sscanf(b.GetName(), "kills-%d", &i); err == nil && (b.GetReady() > 0 || i == gated) {
 			must(t, lines[i].cmd.Cancel())
-			_ = lines[i].cmd.Wait() // it was killed
+			_ = lines[i].cmd.Wait() // reports only the kill
 			lines[i] = startTaskraft(i, "kills")
 		}
 	}

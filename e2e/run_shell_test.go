@@ -10,12 +10,13 @@ import (
 	"testing"
 )
 
-// bashCases are arguments of taskraft run, and the same work in Bash. Both must print the same, and leave the same files.
+// bashCases pairs arguments of taskraft run with equivalent Bash code. Both must print the same
+// output and leave the same files.
 var bashCases = []struct {
 	before, args, bash string
-	onlyBash           bool   // GNU parallel has no such line, or does not wait for it
-	says               string // on standard error; "": nothing
-	code               int    // if it is not 0, no file may change
+	onlyBash           bool   // skip GNU parallel, which has no equivalent or does not wait for background processes
+	says               string // text expected on standard error, or "" for no warning
+	code               int    // expected exit code (if it is not 0, no file may change)
 }{
 	{args: `'echo {} | cat' ::: 'C:\temp\new' '\c'`, bash: `echo 'C:\temp\new'; echo '\c'`},
 	{args: `::: 'echo "a\tb"' 'echo {x,y}'`, bash: `echo "a\tb"; echo {x,y}`},
@@ -54,7 +55,8 @@ func hasGNUParallel() bool {
 	return bytes.Contains(version, []byte("GNU parallel"))
 }
 
-// TestRunMatchesBash also compares with GNU parallel, where that is installed.
+// TestRunMatchesBash compares taskraft run with Bash for each of bashCases, and also with GNU
+// parallel if that is installed.
 func TestRunMatchesBash(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)

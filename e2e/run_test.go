@@ -17,13 +17,15 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// TestRun covers what GNU parallel has no counterpart for. Each part has its own directory.
+// TestRun covers the features of taskraft run that GNU parallel does not have. Each subtest has its
+// own directory.
 func TestRun(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
 	cl := newClient(t, c.Addrs())
 	startWorker(t, c, "w1", c.Addrs())
-	// batch waits until the newest batch with a name has reached a state, and returns its id.
+	// awaitBatch waits until the newest batch with the given name satisfies reached, and returns
+	// its id.
 	awaitBatch := func(t *testing.T, name string, reached func(*taskraftv1.Batch) bool) (id uint64) {
 		t.Helper()
 		ctx := withTimeout(t, 2*time.Minute)

@@ -12,10 +12,10 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// Cases 7 and 8 (the leader dies before a schedule's time; two leaders overlap):
-// TestScheduleFiresOnceAcrossLeaderFaults kills the leader within the second before a time
-// at which a schedule fires, again and again, or freezes it then and lets it go on
-// when another one leads: each time makes exactly one task (S11).
+// TestScheduleFiresOnceAcrossLeaderFaults repeatedly kills the leader less than a second before a
+// schedule is due. Sometimes it freezes the leader instead, and thaws it after the next election,
+// so that two leaders overlap. Each fire time must create exactly one task (S11). These are cases 7
+// and 8 of docs/internals/cases.md.
 func TestScheduleFiresOnceAcrossLeaderFaults(t *testing.T) {
 	t.Parallel()
 	const period, faults = 2 * time.Second, 8
@@ -59,8 +59,8 @@ func TestScheduleFiresOnceAcrossLeaderFaults(t *testing.T) {
 	must(t, err)
 }
 
-// checkOneTaskPerFireTime checks that every time from the first one on has made one task, and
-// that the task knew it.
+// checkOneTaskPerFireTime checks that every fire time from first on has created exactly one task,
+// and that each task's program received its fire time.
 func checkOneTaskPerFireTime(t *testing.T, cl *client.Client, first time.Time, period time.Duration, minCount int) {
 	t.Helper()
 	var times []time.Time

@@ -68,7 +68,8 @@ func TestSDKPackagesNeedNoGo(t *testing.T) {
 	})
 }
 
-// checkDevRunsTask wants a task to succeed on the cluster of an installed command's taskraft dev.
+// checkDevRunsTask starts taskraft dev with an installed command, and checks that a task succeeds
+// on its cluster.
 func checkDevRunsTask(t *testing.T, dir string, env []string, command string) {
 	t.Helper()
 	dev, err := localcluster.Start(localcluster.Spec{

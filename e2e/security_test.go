@@ -13,10 +13,10 @@ import (
 	"github.com/taskraft/taskraft/rpc/reason"
 )
 
-// TestLockUnderLoad takes a running cluster from plain text to TLS and back by rolling
-// restarts, while tasks are submitted and completed. Callers without the key work until the
-// cluster is locked and again when it is unlocked, those with it from the first restarts on:
-// no call fails in that time and no task is lost (S1, S4).
+// TestLockUnderLoad moves a running cluster from plaintext to TLS and back with rolling restarts,
+// while tasks are submitted and completed. Clients without the key work until the cluster is
+// locked, and again after it is unlocked. Clients with the key work from the first rolling restart
+// on. During those periods no call may fail, and no task may be lost (S1, S4).
 func TestLockUnderLoad(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -56,7 +56,7 @@ func TestLockUnderLoad(t *testing.T) {
 	checkStartWithoutKeyFails(t, c, key)
 
 	mustRunCLI(t, c, "cluster", "unlock", "--cluster-key-file", key)
-	unlockedLoad := startLoad(t, c.Addrs(), "plain", 25*time.Millisecond) // the worker has waited
+	unlockedLoad := startLoad(t, c.Addrs(), "plain", 25*time.Millisecond) // w1 has kept waiting while the cluster was locked
 	awaitProgress(t, c, tally)
 	tlsLoad.finish(t)
 	tlsLoad.checkResults(t, c, tally, nil)
@@ -83,7 +83,7 @@ func clientWithKey(t *testing.T, masters []string, key string) *client.Client {
 	return c
 }
 
-// expectCLIFailure runs a command that must end with this code, and say this.
+// expectCLIFailure runs a taskraft command that must exit with the nonzero code, and print message.
 func expectCLIFailure(t *testing.T, c *localcluster.Cluster, code int, message string, args ...string) {
 	t.Helper()
 	out, err := exec.CommandContext(withTimeout(t, time.Minute), binary, append(args, "--masters", strings.Join(c.Addrs(), ","))...).CombinedOutput()
@@ -93,7 +93,8 @@ func expectCLIFailure(t *testing.T, c *localcluster.Cluster, code int, message s
 	}
 }
 
-// checkStartWithoutKeyFails restarts a master of a locked cluster without the key: it must refuse to start.
+// checkStartWithoutKeyFails restarts a master of a locked cluster without the key, and checks that
+// it exits. It then restarts the master with the key.
 func checkStartWithoutKeyFails(t *testing.T, c *localcluster.Cluster, key string) {
 	t.Helper()
 	followers, err := c.Followers(withTimeout(t, time.Minute))

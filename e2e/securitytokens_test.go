@@ -12,14 +12,15 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// newLockedCluster starts a cluster with a key, and returns its file.
+// newLockedCluster starts a cluster with a new cluster key, and returns the path of the key's file.
 func newLockedCluster(t *testing.T) (c *localcluster.Cluster, key string) {
 	t.Helper()
 	key, _ = newKey(t)
 	return newClusterWithKey(t, binary, key), key
 }
 
-// newKey makes a cluster key, and returns the beginning of its name as logs have it.
+// newKey creates a cluster key. It returns the key's file, and the prefix of the key's name that
+// appears in logs.
 func newKey(t *testing.T) (file, name string) {
 	t.Helper()
 	file = filepath.Join(t.TempDir(), "cluster.key")
@@ -32,7 +33,7 @@ func newKey(t *testing.T) (file, name string) {
 	return file, name
 }
 
-// newToken makes a token, and returns the file with it.
+// newToken creates a token with one role, and returns the path of the token's file.
 func newToken(t *testing.T, c *localcluster.Cluster, key, name, role string) string {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), name+".token")
@@ -40,8 +41,8 @@ func newToken(t *testing.T, c *localcluster.Cluster, key, name, role string) str
 	return file
 }
 
-// TestTokenRemovedUnderLoad: the worker of a removed token is shut out at once, and nothing that it
-// had is lost (S1, S4). One with another token goes on.
+// TestTokenRemovedUnderLoad checks that a worker loses access as soon as its token is removed, and
+// that none of its tasks is lost (S1, S4). A worker with another token continues.
 func TestTokenRemovedUnderLoad(t *testing.T) {
 	t.Parallel()
 	c, key := newLockedCluster(t)
@@ -65,8 +66,8 @@ func TestTokenRemovedUnderLoad(t *testing.T) {
 	load.checkResults(t, c, tally, map[string]bool{"w1": true})
 }
 
-// TestNewClusterKeyUnderLoad replaces the cluster key as docs/operate/security.md says: nothing is restarted,
-// no call fails and no task is lost (S1, S4).
+// TestNewClusterKeyUnderLoad rotates the cluster key as docs/operate/security.md describes. No
+// process is restarted, no call may fail, and no task may be lost (S1, S4).
 func TestNewClusterKeyUnderLoad(t *testing.T) {
 	t.Parallel()
 	c, key := newLockedCluster(t)
@@ -78,7 +79,7 @@ func TestNewClusterKeyUnderLoad(t *testing.T) {
 
 	next, name := newKey(t)
 	oldLine, newLine := mustReadFile(t, key), mustReadFile(t, next)
-	awaitKeyReload := func(logText string) { // until every master says that it has it
+	awaitKeyReload := func(logText string) { // waits until every master has logged the change of keys
 		for _, m := range c.Masters() {
 			awaitLogText(t, m.Process(), logText)
 		}
@@ -110,7 +111,7 @@ func mustReadFile(t *testing.T, file string) string {
 	return string(text)
 }
 
-// awaitLogText waits until a process has logged a text.
+// awaitLogText waits until text appears in the last 64 KiB of a process's log.
 func awaitLogText(t *testing.T, p *localcluster.Process, text string) {
 	t.Helper()
 	must(t, localcluster.Poll(withTimeout(t, time.Minute), 100*time.Millisecond, p.Name()+" logs "+text, func() bool {

@@ -13,9 +13,9 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// H10: TestSelfFenceStopsProgramWithinTTL freezes all masters while a program runs that must not go on
-// unheard: it is gone within the worker's TTL, and runs again, with no failure
-// counted, when the masters are back.
+// TestSelfFenceStopsProgramWithinTTL freezes all masters while a task of a self-fencing queue is
+// running. The program must stop within the worker's TTL. After the masters are thawed, the task
+// must run again without counting a failure.
 func TestSelfFenceStopsProgramWithinTTL(t *testing.T) {
 	const ttl = 3 * time.Second
 	c := newCluster(t)

@@ -18,9 +18,10 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// TestFairShare (S24) has three tenants with weights fill a queue, one of them with much more than
-// the others, and kills the leader again and again while workers run. As long as two tenants have
-// tasks, neither is ahead of its share by more than one turn of each, over all leaders.
+// TestFairShare has three weighted tenants fill a queue, one of them with far more tasks than the
+// others, and kills the leader repeatedly while workers run. A tenant's progress is its number of
+// started tasks divided by its weight. While two tenants both have waiting tasks, their progress
+// may differ by at most the equivalent of one task of each, even across leader changes (S24).
 func TestFairShare(t *testing.T) {
 	c := newCluster(t)
 	cl := newClient(t, c.Addrs())
@@ -59,7 +60,7 @@ func TestFairShare(t *testing.T) {
 	}))
 	stop()
 	started, compared := make(map[string]int), 0
-	maxDeviation := 0.0 // from its share, while all three have tasks
+	maxDeviation := 0.0 // the largest deviation of a tenant from its share, while all three have tasks
 	for _, id := range listAssignedTasks(ctx, t, cl, "imports") {
 		key := tenant[id]
 		started[key]++
@@ -69,7 +70,7 @@ func TestFairShare(t *testing.T) {
 		}
 		for other, n := range started {
 			if remaining[key] < 0 || remaining[other] < 1 {
-				continue // it has no more tasks that wait
+				continue // one of the two tenants has no waiting tasks
 			}
 			compared++
 			ahead := float64(started[key])/float64(weights[key]) - float64(n)/float64(weights[other])
@@ -116,7 +117,8 @@ func startImporters(ctx context.Context, t *testing.T, masters []string) (stop f
 	}
 }
 
-// listAssignedTasks returns the tasks of a queue in the order in which attempts of them began.
+// listAssignedTasks returns the ids of a queue's tasks in the order in which their attempts were
+// assigned.
 func listAssignedTasks(ctx context.Context, t *testing.T, cl *client.Client, queue string) (ids []uint64) {
 	t.Helper()
 	for e, err := range cl.Events(ctx, client.EventQuery{Queue: queue, Types: []string{"assigned"}}) {
@@ -126,8 +128,9 @@ func listAssignedTasks(ctx context.Context, t *testing.T, cl *client.Client, que
 	return ids
 }
 
-// TestImportExampleIsFair runs examples/import through a kill of the leader: a thousand shops have their lists
-// before the one that flooded the queue has more than its turns.
+// TestImportExampleIsFair runs examples/import, and kills the leader during the run. One of a
+// thousand shops floods the queue. It must get no more than its fair turns until the other shops'
+// lists have started.
 func TestImportExampleIsFair(t *testing.T) {
 	const flood, shops, lists = 5000, 1000, 3
 	c := newCluster(t)

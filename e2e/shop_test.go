@@ -13,7 +13,8 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// TestShopThroughKills buys from examples/shop in a browser, while its worker or the leader dies during every other click.
+// TestShopThroughKills buys from examples/shop in a browser. During every second click, the shop's
+// worker or the leader is killed.
 func TestShopThroughKills(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -55,9 +56,9 @@ func TestShopThroughKills(t *testing.T) {
 	b.open("http://" + addr)
 	b.clickButton("Check out")
 	b.waitForText("#message", "the cart is empty")
-	const items = 24 // beyond that from which the worker keeps the handler
+	const items = 24 // enough steps that the worker starts to keep the handler alive
 	for n := 1; n <= items; n++ {
-		// The click comes a little later each time, so that the kills meet every stage of a request.
+		// Vary the click's delay, so that the kills hit every stage of a request.
 		evalJS[bool](b, fmt.Sprintf(`window.old = true; setTimeout(() => document.querySelector("button").click(), %d); true`, n%8*3))
 		if n%2 == 0 {
 			kills[n/2%2]()

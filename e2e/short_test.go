@@ -15,9 +15,9 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// TestRealFullDisks fills real file systems: first the leader's, which hands over to
-// a master with space, then all of them: submits are refused, a task that runs is
-// completed all the same, and with space everything is accepted again (B14).
+// TestRealFullDisks fills real file systems. When the leader's disk is full, it must hand over to a
+// master with free space. When all disks are full, submits must be rejected, but a running task can
+// still be completed. Once space is freed, submits must be accepted again.
 func TestRealFullDisks(t *testing.T) {
 	dir, err := os.MkdirTemp(scratchDir, "full-")
 	must(t, err)
@@ -62,7 +62,8 @@ func TestRealFullDisks(t *testing.T) {
 	awaitSubmitReason(t, cl, "")
 }
 
-// makeUnansweredAsk asks a task and cancels it. It returns that request by unique key and by id.
+// makeUnansweredAsk sends an ask to a task, and cancels the task before it answers. It returns two
+// signals that repeat the ask, one addressed by unique key and one by task id.
 func makeUnansweredAsk(t *testing.T, cl *client.Client) []client.Signal {
 	t.Helper()
 	ctx := withTimeout(t, time.Minute)
@@ -86,7 +87,7 @@ func makeUnansweredAsk(t *testing.T, cl *client.Client) []client.Signal {
 	return []client.Signal{byKey, {Task: id, Name: byKey.Name, RequestID: byKey.RequestID}}
 }
 
-// mountSmallTmpfs mounts a file system of 640 MiB, or skips the test where that is not allowed.
+// mountSmallTmpfs mounts a tmpfs of 640 MiB at dir. It skips the test if mounting is not allowed.
 func mountSmallTmpfs(t *testing.T, dir string) {
 	t.Helper()
 	must(t, os.Mkdir(dir, 0o700))
@@ -100,7 +101,8 @@ func mountSmallTmpfs(t *testing.T, dir string) {
 	})
 }
 
-// fillDisk takes space of a master's file system until less than the watermark is free.
+// fillDisk allocates a file that takes a master's free space below the watermark, and returns its
+// path.
 func fillDisk(t *testing.T, dir string, m *localcluster.Master) string {
 	t.Helper()
 	name := filepath.Join(dir, m.Name, "filler")
@@ -111,7 +113,8 @@ func fillDisk(t *testing.T, dir string, m *localcluster.Master) string {
 	return name
 }
 
-// awaitSubmitReason waits until a submit is answered with this reason, "" for accepted.
+// awaitSubmitReason submits tasks until one is rejected with the reason want. If want is empty, it
+// waits until one is accepted.
 func awaitSubmitReason(t *testing.T, cl *client.Client, want string) {
 	t.Helper()
 	ctx := withTimeout(t, time.Minute)
@@ -122,8 +125,8 @@ func awaitSubmitReason(t *testing.T, cl *client.Client, want string) {
 	}))
 }
 
-// TestMemoryLow submits to masters with little memory until they refuse, and purges:
-// nothing dies, and submits are accepted again.
+// TestMemoryLow submits tasks to masters with little memory until they reject the submits, and then
+// purges the queue. No master may crash, and submits must be accepted again.
 func TestMemoryLow(t *testing.T) {
 	t.Setenv("GOMEMLIMIT", "64MiB")
 	c := newCluster(t)

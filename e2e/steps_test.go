@@ -17,7 +17,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// ledgerEntry is one line of the ledger of examples/order: something was done to the world.
+// ledgerEntry is one line of the ledger of examples/order. It records one side effect.
 type ledgerEntry struct {
 	task, fence uint64
 	key, action string
@@ -41,7 +41,8 @@ func readLedger(t *testing.T, file string) (entries []ledgerEntry) {
 	return entries
 }
 
-// orderWorkers runs workers of examples/order, each a process that can be killed.
+// orderWorkers runs the workers of examples/order as separate processes, so that a test can kill
+// them.
 type orderWorkers struct {
 	t       *testing.T
 	program string
@@ -59,7 +60,7 @@ func newOrderWorkers(t *testing.T, c *localcluster.Cluster) *orderWorkers {
 	return s
 }
 
-// start starts a worker, also in the place of one that was killed.
+// start starts worker i, which may replace a killed worker.
 func (s *orderWorkers) start(i, slots int) {
 	s.t.Helper()
 	p, err := localcluster.Start(localcluster.Spec{
@@ -75,11 +76,12 @@ func (s *orderWorkers) start(i, slots int) {
 	s.t.Cleanup(func() { _ = p.Kill() })
 }
 
-// checkSteps compares the ledger with the steps of the tasks (S23): what is recorded was not done
-// again, and nothing that was done is missing.
+// checkSteps compares the ledger with the tasks' steps (S23). No step may run again after it was
+// recorded, and every side effect must have a recorded step. It returns the number of distinct
+// steps, and the number of repeated executions.
 func (s *orderWorkers) checkSteps(ctx context.Context, cl *client.Client, ids []uint64) (done, repeated int) {
 	s.t.Helper()
-	recorded := make(map[string]uint64) // key → the fence under which it was recorded
+	recorded := make(map[string]uint64) // maps a step's key to the fencing token of the attempt that recorded it
 	for _, id := range ids {
 		task, err := cl.Get(ctx, id)
 		must(s.t, err)
@@ -110,8 +112,8 @@ func (s *orderWorkers) checkSteps(ctx context.Context, cl *client.Client, ids []
 	return len(seen), repeated
 }
 
-// TestOrderKilledAtEveryStep kills the worker as soon as each step has been done, whether it is
-// recorded by then or not.
+// TestOrderKilledAtEveryStep kills the worker immediately after each step's side effect, whether or
+// not the step has been recorded by then.
 func TestOrderKilledAtEveryStep(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -143,7 +145,8 @@ func TestOrderKilledAtEveryStep(t *testing.T) {
 	t.Logf("4 steps, of which %d were done again since the kill came before the record", repeated)
 }
 
-// TestStepsThroughKills has many orders under way while a worker or the leader dies every second.
+// TestStepsThroughKills runs many orders concurrently. For the first six seconds, a worker or the
+// leader is killed every second.
 func TestStepsThroughKills(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -171,7 +174,7 @@ func TestStepsThroughKills(t *testing.T) {
 		return n
 	}
 	for round := 0; countUnfinished() > 0; round++ {
-		for _, id := range ids[min(round*40, orders):min(round*40+40, orders)] { // some wait already, some will
+		for _, id := range ids[min(round*40, orders):min(round*40+40, orders)] { // some orders are already waiting for the signal, and others are not yet
 			must(t, cl.Signal(ctx, id, "approve", map[string]string{"By": "ada"}))
 		}
 		if round < 6 {

@@ -12,12 +12,13 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// idleConnCount is how many connections say nothing, on all ports of three masters.
+// idleConnCount is the total number of idle connections, which are spread over all ports of three
+// masters.
 const idleConnCount = 9_999
 
-// TestFailoverWithIdleUnauthenticatedConnections has ten thousand connections of one address, which say nothing and
-// come back when they are closed, at all ports of a locked cluster while leaders are killed. The
-// masters elect the next one, and work goes on.
+// TestFailoverWithIdleUnauthenticatedConnections opens ten thousand connections from one address to
+// all ports of a locked cluster. They send nothing, and reconnect when they are closed. The test
+// then kills leaders. The masters must still elect new ones, and tasks must keep completing.
 func TestFailoverWithIdleUnauthenticatedConnections(t *testing.T) {
 	c, key := newLockedCluster(t)
 	startWorker(t, c, "w1", c.Addrs(), "--queue", "keyed", "--slots", "4")
@@ -49,8 +50,9 @@ func TestFailoverWithIdleUnauthenticatedConnections(t *testing.T) {
 	l.checkResults(t, c, tally, nil)
 }
 
-// holdIdleConnection keeps a connection until ctx ends, and makes another when the master closes it or is
-// dead. It calls came when it has one, and counts it in there.
+// holdIdleConnection keeps a connection to addr open until ctx is done, without sending anything.
+// It reconnects after a second if the master closes the connection or is down. It calls onConnect
+// for each new connection, and counts the open one in openConns.
 func holdIdleConnection(ctx context.Context, addr string, onConnect func(), openConns *atomic.Int64) {
 	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 9)}}
 	for {

@@ -11,9 +11,9 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// TestPurgeAcrossLeaderKill purges a long queue by the command line while the
-// leader is killed: exactly what waited is cancelled, none of it starts, and the
-// command prints how many tasks there were. What is submitted after the purge began runs.
+// TestPurgeAcrossLeaderKill purges a long queue with the CLI, and kills the leader during the
+// purge. Exactly the tasks that were waiting must be cancelled, none of them may start, and the
+// command must print their number. A task that is submitted after the purge has started must run.
 func TestPurgeAcrossLeaderKill(t *testing.T) {
 	const n = 60_000
 	c := newCluster(t)
@@ -31,7 +31,7 @@ func TestPurgeAcrossLeaderKill(t *testing.T) {
 	leader, err := c.Leader(ctx)
 	must(t, err)
 	var after client.Receipt
-	for { // the purge has begun and not ended, or it was too quick for us
+	for { // wait until the purge has started, although it may also have finished by then
 		q, err := cl.Queue(ctx, "long")
 		must(t, err)
 		if q.GetCancelled() > 0 {
@@ -69,8 +69,8 @@ func TestPurgeAcrossLeaderKill(t *testing.T) {
 	}
 }
 
-// TestBulkCancelAcrossLeaderKill cancels by label while the leader is killed; the
-// tasks with another label go on.
+// TestBulkCancelAcrossLeaderKill cancels tasks by label, and kills the leader during the sweep. The
+// tasks with a different label must still run.
 func TestBulkCancelAcrossLeaderKill(t *testing.T) {
 	const n = 20_000
 	c := newCluster(t)
@@ -103,7 +103,7 @@ func TestBulkCancelAcrossLeaderKill(t *testing.T) {
 	must(t, c.StopWorkers())
 }
 
-// submitBacklog submits n programs that do nothing and returns their ids.
+// submitBacklog submits n command tasks that do nothing, and returns their ids.
 func submitBacklog(t *testing.T, cl *client.Client, n int, queue string, labels map[string]string) (ids []uint64) {
 	t.Helper()
 	for len(ids) < n {

@@ -14,13 +14,13 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// tmuxSession is a program in a terminal without a screen: a tmux of the test's own.
+// tmuxSession is a program that runs in a headless terminal, on the test's own tmux server.
 type tmuxSession struct {
 	t      *testing.T
 	socket string
 }
 
-// startInTmux runs a program at a size. The test's clean-up ends it.
+// startInTmux runs a program in a terminal of the given size. The test's cleanup stops it.
 func startInTmux(t *testing.T, width, height int, env []string, command ...string) *tmuxSession {
 	t.Helper()
 	if _, err := exec.LookPath("tmux"); err != nil {
@@ -31,9 +31,9 @@ func startInTmux(t *testing.T, width, height int, env []string, command ...strin
 	for _, kv := range env {
 		args = append(args, "-e", kv)
 	}
-	args = append(args, "timeout", "--foreground", "5m") // tmux outlives a test that is killed
+	args = append(args, "timeout", "--foreground", "5m") // otherwise tmux would outlive a killed test
 	s.mustTmux(append(args, command...)...)
-	t.Cleanup(func() { _, _ = s.tryTmux("kill-server") }) // it has ended by itself if all went well
+	t.Cleanup(func() { _, _ = s.tryTmux("kill-server") }) // normally the server has already exited
 	return s
 }
 
@@ -58,7 +58,7 @@ func (s *tmuxSession) sendKeys(keys ...string) {
 	s.mustTmux(append([]string{"send-keys"}, keys...)...)
 }
 
-// waitForText waits until the screen has all the texts, and returns it.
+// waitForText waits until the screen contains all the texts, and returns the screen's contents.
 func (s *tmuxSession) waitForText(ctx context.Context, texts ...string) string {
 	s.t.Helper()
 	var screen string
@@ -77,8 +77,8 @@ func (s *tmuxSession) waitForText(ctx context.Context, texts ...string) string {
 	return screen
 }
 
-// TestTop watches a cluster at 80 × 24 while its leader is killed, looks at every
-// view, has the window grow, and quits.
+// TestTop runs taskraft top in an 80 × 24 terminal. It opens each view, kills the leader, enlarges
+// the window, and quits.
 func TestTop(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -122,8 +122,8 @@ func TestTop(t *testing.T) {
 	}))
 }
 
-// TestTopWithoutColour draws no colour when NO_COLOR is set, and refuses what is no
-// terminal.
+// TestTopWithoutColour checks that taskraft top uses no colour if NO_COLOR is set, and that it
+// fails if its output is not a terminal.
 func TestTopWithoutColour(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)

@@ -24,20 +24,21 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// traceCollector is an OpenTelemetry collector that keeps what it gets.
+// traceCollector is an OpenTelemetry collector that stores the spans it receives.
 type traceCollector struct {
 	collector.UnimplementedTraceServiceServer
 	mu    sync.Mutex
 	spans []exportedSpan
 }
 
-// exportedSpan is a span, and the service and instance that made it.
+// exportedSpan is a span, with the service name and instance id of the process that exported it.
 type exportedSpan struct {
 	*otlp.Span
 	exporter string
 }
 
-// startTraceCollector starts a collector and has every process that the test starts export to it.
+// startTraceCollector starts a collector, and sets the environment so that every process that the
+// test starts exports to it.
 func startTraceCollector(t *testing.T) *traceCollector {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -77,14 +78,14 @@ func (c *traceCollector) Export(_ context.Context, req *collector.ExportTraceSer
 	return &collector.ExportTraceServiceResponse{}, nil
 }
 
-// spansInTrace returns the spans of a trace.
+// spansInTrace returns the spans with the given trace id, which is in hexadecimal.
 func (c *traceCollector) spansInTrace(trace string) []exportedSpan {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return slices.DeleteFunc(slices.Clone(c.spans), func(s exportedSpan) bool { return hex.EncodeToString(s.GetTraceId()) != trace })
 }
 
-// awaitSpans waits until a trace has so many spans of a name, and returns them.
+// awaitSpans waits until a trace has at least n spans with the given name, and returns them.
 func (c *traceCollector) awaitSpans(ctx context.Context, t *testing.T, trace, name string, n int) []exportedSpan {
 	t.Helper()
 	var named []exportedSpan
@@ -98,7 +99,7 @@ func (c *traceCollector) awaitSpans(ctx context.Context, t *testing.T, trace, na
 	return named
 }
 
-// formatSpanTree draws the spans below a parent, each with its service.
+// formatSpanTree returns the descendants of a span as an indented tree, each with its service name.
 func formatSpanTree(spans []exportedSpan, parent string) string {
 	var b strings.Builder
 	var draw func(parent, indent string)
@@ -127,8 +128,9 @@ const (
 	callerTraceparent = "00-" + callerTraceID + "-" + callerSpanID + "-01"
 )
 
-// TestNestedSubmitJoinsCallersTrace follows a program that submits another one: from the caller in
-// TRACEPARENT, through three processes to the end it is one trace.
+// TestNestedSubmitJoinsCallersTrace runs a task whose program submits another task. All spans of
+// the client, the master and the worker must belong to the trace that the caller passed in
+// TRACEPARENT.
 func TestNestedSubmitJoinsCallersTrace(t *testing.T) {
 	traces := startTraceCollector(t)
 	c := newCluster(t)
@@ -164,10 +166,10 @@ func TestNestedSubmitJoinsCallersTrace(t *testing.T) {
 	}
 }
 
-// TestTraceOverALeaderKill kills the leader that accepted and assigned a task, which
-// came by HTTP to a follower, while it runs, and its worker's first try fails: the
-// next leader reports the ends of both attempts in the same trace, under the spans that
-// the first one sent to the worker.
+// TestTraceOverALeaderKill submits a task over HTTP to a follower, and kills the leader that
+// accepted and assigned it while it is running. The first attempt then fails. The next leader must
+// export both attempts in the same trace, with span ids that match those that were sent to the
+// worker.
 func TestTraceOverALeaderKill(t *testing.T) {
 	traces := startTraceCollector(t)
 	c := newCluster(t)
@@ -250,8 +252,8 @@ func TestTracingPage(t *testing.T) {
 	traces.awaitSpans(ctx, t, callerTraceID, "taskraft.run", 1)
 }
 
-// TestInvalidTracingSettingsOnlyWarn: the program warns of variables that it cannot follow, and works,
-// as it does without a collector that answers.
+// TestInvalidTracingSettingsOnlyWarn checks that the CLI warns about unsupported OpenTelemetry
+// variables but still works. It must also work if the collector is unreachable.
 func TestInvalidTracingSettingsOnlyWarn(t *testing.T) {
 	c := newCluster(t)
 	ctx := withTimeout(t, time.Minute)

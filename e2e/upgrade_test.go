@@ -16,8 +16,8 @@ import (
 
 var nextLevel = strconv.Itoa(feature.Newest + 1)
 
-// buildNextVersion builds the imagined next version: the build tag vnext adds a command and
-// a field at the next feature level.
+// buildNextVersion builds a simulated next version, and returns its path. The build tag vnext adds
+// a command and a field at the next feature level.
 func buildNextVersion(t *testing.T) string {
 	t.Helper()
 	out := filepath.Join(t.TempDir(), "taskraft-next")
@@ -30,13 +30,13 @@ func buildNextVersion(t *testing.T) string {
 	return out
 }
 
-// TestRollingUpgrade replaces the masters of a cluster by the next version, one
-// after the other and back again, while tasks are submitted and completed: either
-// version leads with followers of the other, and one dies as the leader. Finalize is
-// refused until every master can, and afterwards no old one takes part (C5, D07, D08).
+// TestRollingUpgrade upgrades a cluster's masters one at a time, with one rollback, while tasks are
+// submitted and completed. Each version leads followers of the other, and one leader is killed.
+// Finalizing must be rejected until every master supports the new level. Afterwards no master of
+// the old version may take part (C5).
 func TestRollingUpgrade(t *testing.T) {
 	next := buildNextVersion(t)
-	t.Parallel() // only now: compiling would starve the other tests
+	t.Parallel() // after the build, which would starve the parallel tests
 	c := newCluster(t)
 	n1, n2, n3 := c.Masters()[0], c.Masters()[1], c.Masters()[2]
 	for _, id := range []string{"w1", "w2"} {
@@ -48,7 +48,7 @@ func TestRollingUpgrade(t *testing.T) {
 
 	restartWithBinary(t, c, n1, next)
 	mustRunCLI(t, c, "cluster", "transfer", "n1")
-	awaitProgress(t, c, tally) // the new version leads old ones
+	awaitProgress(t, c, tally) // the next version leads followers of the old version
 	checkFinalizeRejected(t, c, "n2 runs version")
 	must(t, n1.Kill())
 	_, err := c.NextLeader(withTimeout(t, time.Minute), n1)
@@ -56,11 +56,11 @@ func TestRollingUpgrade(t *testing.T) {
 	must(t, n1.Start())
 	must(t, c.AwaitCatchUp(withTimeout(t, time.Minute), n1))
 
-	restartWithBinary(t, c, n1, "") // back, as long as nothing is finalized
+	restartWithBinary(t, c, n1, "") // a rollback is possible until the upgrade is finalized
 	restartWithBinary(t, c, n1, next)
 	restartWithBinary(t, c, n2, next)
 	mustRunCLI(t, c, "cluster", "transfer", "n3")
-	awaitProgress(t, c, tally) // the old version leads new ones
+	awaitProgress(t, c, tally) // the old version leads followers of the next version
 	mustRunCLI(t, c, "debug", "hash")
 	checkFinalizeRejected(t, c, "n3 runs version")
 	must(t, n3.Stop())
@@ -94,8 +94,8 @@ func TestRollingUpgrade(t *testing.T) {
 	must(t, err)
 }
 
-// restartWithBinary replaces a master's binary, "" for the one under test, and waits until it
-// has caught up.
+// restartWithBinary restarts a master with the binary at binaryPath, and waits until it has caught
+// up. An empty path means the binary under test.
 func restartWithBinary(t *testing.T, c *localcluster.Cluster, m *localcluster.Master, binaryPath string) {
 	t.Helper()
 	must(t, m.Stop())
@@ -104,8 +104,8 @@ func restartWithBinary(t *testing.T, c *localcluster.Cluster, m *localcluster.Ma
 	must(t, c.AwaitCatchUp(withTimeout(t, time.Minute), m))
 }
 
-// checkFinalizeRejected tries to raise the feature level, which must be refused with this
-// reason, and whatever level the table has must stay.
+// checkFinalizeRejected tries to raise the feature level. The command must fail with the given
+// reason, and the level must not change.
 func checkFinalizeRejected(t *testing.T, c *localcluster.Cluster, reason string) {
 	t.Helper()
 	cmd := exec.CommandContext(withTimeout(t, time.Minute), binary, "cluster", "finalize", "--level", nextLevel, "--masters", strings.Join(c.Addrs(), ","))
@@ -128,7 +128,8 @@ func awaitLevel(t *testing.T, m *localcluster.Master, level uint32) {
 	}))
 }
 
-// awaitNextLevelCommand waits until a leader has written the command that the next level adds.
+// awaitNextLevelCommand waits until a leader has proposed the command that the next feature level
+// adds.
 func awaitNextLevelCommand(t *testing.T, c *localcluster.Cluster) {
 	t.Helper()
 	must(t, localcluster.Poll(withTimeout(t, time.Minute), 50*time.Millisecond, "a leader writes the new command", func() bool {
@@ -136,8 +137,8 @@ func awaitNextLevelCommand(t *testing.T, c *localcluster.Cluster) {
 	}))
 }
 
-// checkOldBinaryExits starts a master with the version under test, which must end with its code and
-// print what to do.
+// checkOldBinaryExits restarts a master with the version under test, after the next level was
+// finalized. The master must exit with status 13, and tell the operator to upgrade it.
 func checkOldBinaryExits(t *testing.T, c *localcluster.Cluster, m *localcluster.Master) {
 	t.Helper()
 	must(t, m.Stop())
@@ -151,7 +152,8 @@ func checkOldBinaryExits(t *testing.T, c *localcluster.Cluster, m *localcluster.
 	}
 }
 
-// checkOldBinaryCannotJoin tries to add a master of the version under test.
+// checkOldBinaryCannotJoin checks that a new master with the version under test cannot join a
+// cluster at the next level.
 func checkOldBinaryCannotJoin(t *testing.T, c *localcluster.Cluster) {
 	t.Helper()
 	ports, err := localcluster.FreePorts(3)

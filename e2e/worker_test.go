@@ -14,8 +14,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// TestDrainAndRemoveWorker drains a worker that is at work, kills the leader, and
-// removes the worker: what it held ends, what comes later goes elsewhere.
+// TestDrainAndRemoveWorker drains a busy worker, kills the leader, and removes the worker. Its
+// running task must finish, and later tasks must go to another worker.
 func TestDrainAndRemoveWorker(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -77,8 +77,8 @@ func TestDrainAndRemoveWorker(t *testing.T) {
 	}
 }
 
-// runCLI runs the binary as an operator would and returns what it printed to stdout
-// and its exit code. Its stderr is in the test's log.
+// runCLI runs a taskraft command against the cluster, and returns its standard output and exit
+// code. Its standard error goes to the test's log.
 func runCLI(t *testing.T, c *localcluster.Cluster, args ...string) (string, int) {
 	t.Helper()
 	cmd := exec.CommandContext(withTimeout(t, time.Minute), c.Binary(), args...)
@@ -95,7 +95,7 @@ func runCLI(t *testing.T, c *localcluster.Cluster, args ...string) (string, int)
 	return string(out), cmd.ProcessState.ExitCode()
 }
 
-// runPageBlockOnCluster runs the tested block of a page against the cluster.
+// runPageBlockOnCluster runs a page's first tested block against the cluster.
 func runPageBlockOnCluster(t *testing.T, c *localcluster.Cluster, page string) {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(repoRoot, page))

@@ -16,10 +16,11 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// TestKubernetesWorkloadIdentity follows docs/operate/sso.md with a real API server. One attempt in each SDK
-// lasts through two rotations, the expiry of the token that its stream was opened with, and a failover.
+// TestKubernetesWorkloadIdentity follows docs/operate/sso.md with a real Kubernetes API server. In
+// each SDK, a single attempt must survive two token rotations, the expiry of the token that opened
+// its stream, and a failover.
 func TestKubernetesWorkloadIdentity(t *testing.T) {
-	const tokenLifetime = 10 * time.Minute // the least that Kubernetes allows
+	const tokenLifetime = 10 * time.Minute // the minimum that Kubernetes allows
 	tools, err := filepath.Abs(repoRoot + "/.tools/kubernetes/bin")
 	must(t, err)
 	if _, err := os.Stat(tools); err != nil {
@@ -32,7 +33,7 @@ func TestKubernetesWorkloadIdentity(t *testing.T) {
 	must(t, os.WriteFile(p.path("chart.yaml"), []byte(renderChart(t, identityValues, chartTemplates...)), 0o600))
 	kubectl("kubectl create namespace shop; kubectl -n shop create serviceaccount mailer; kubectl -n shop apply --dry-run=server -f chart.yaml")
 	blocks := regexp.MustCompile("```sh\n([^`]*kubectl[^`]*)```").FindAllStringSubmatch(readRepoFile(t, "docs/operate/sso.md"), 2)
-	setup, fixedKeys := blocks[0][1], blocks[1][1] // the masters cannot reach this issuer's URL
+	setup, fixedKeys := blocks[0][1], blocks[1][1] // use fixed keys, because the masters cannot reach this issuer's URL
 	kubectl(regexp.MustCompile("(?m)^taskraft issuer set .*\n").ReplaceAllLiteralString(setup, fixedKeys))
 	p.runAsAdmin("taskraft token allow mailer --may work --may read --may watch")
 	const tokenEvents = "taskraft events --since oldest -o json | grep -cE 'token_|issuer_'"
@@ -50,7 +51,8 @@ func TestKubernetesWorkloadIdentity(t *testing.T) {
 		sleepFor(t, tokenLifetime*2/5)
 		rotate()
 	}
-	sleepFor(t, time.Until(rejectedAt)+15*time.Second) // longer than a session lasts without its worker
+	// Wait until the first token has been invalid for longer than a session's TTL.
+	sleepFor(t, time.Until(rejectedAt)+15*time.Second)
 	expectCLIFailure(t, p.cluster, 14, "expired at", "whoami", "--token-file", p.path("first"), "--ca-file", p.path("ca.pem"), "--call-timeout", "3s")
 	if strings.Count(mustReadFile(t, p.path("go.log")), "msg=attached") < 2 {
 		t.Error("the worker's stream has outlived its JWT")
@@ -69,7 +71,8 @@ func TestKubernetesWorkloadIdentity(t *testing.T) {
 	}
 }
 
-// startKubernetes starts etcd and an API server on loopback, and returns workloadPod.runAsAdmin with kubectl for them.
+// startKubernetes starts etcd and an API server on loopback. It returns a function like
+// workloadPod.runAsAdmin, whose scripts can call kubectl against that server.
 func startKubernetes(t *testing.T, p *workloadPod, tools string) func(script string) string {
 	ports, err := localcluster.FreePorts(3)
 	must(t, err)

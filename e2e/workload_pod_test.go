@@ -23,8 +23,9 @@ const workloadSubject = "system:serviceaccount:shop:mailer"
 
 var numberLinePattern = regexp.MustCompile(`(?m)^\d+\n`)
 
-// workloadPod has workers and clients that share a projected token. Each language has a queue with one task, which
-// writes numbered lines until finish, and a client that follows it.
+// workloadPod simulates a Kubernetes pod whose workers and clients share a projected service
+// account token. Each language has a queue with one task, which writes numbered lines until
+// finishAndCheck is called, and a client that follows that task.
 type workloadPod struct {
 	t          *testing.T
 	cluster    *localcluster.Cluster
@@ -34,7 +35,7 @@ type workloadPod struct {
 	tasks      map[string]uint64
 	workers    []*localcluster.Process
 	clients    map[string]*localcluster.Process
-	watchers   sync.WaitGroup // the Go client's
+	watchers   sync.WaitGroup // the goroutines of the Go client
 }
 
 func newWorkloadPod(t *testing.T, masterArgs ...string) *workloadPod {
@@ -45,7 +46,8 @@ func newWorkloadPod(t *testing.T, masterArgs ...string) *workloadPod {
 	followers, err := p.cluster.Followers(t.Context())
 	must(t, err)
 	p.env = []string{
-		"TASKRAFT_MASTERS=" + strings.Join(p.cluster.Addrs(), ","), "TASKRAFT_HTTP=" + followers[0].HTTP, // which forwards
+		// a follower, which forwards requests to the leader
+		"TASKRAFT_MASTERS=" + strings.Join(p.cluster.Addrs(), ","), "TASKRAFT_HTTP=" + followers[0].HTTP,
 		"TASKRAFT_TOKEN_FILE=" + p.path("token"), "TASKRAFT_CA_FILE=" + p.path("ca.pem"), "FINISH=" + p.path("finish"),
 		"PYTHONPATH=testdata/workload:" + repoRoot + "/sdk/python", "SDK=" + p.path("sdk/dist/index.js"),
 	}
@@ -79,7 +81,8 @@ func (p *workloadPod) runAsAdmin(script string, env ...string) string {
 	return string(out)
 }
 
-// projectToken replaces the token as the kubelet does: it swaps a symbolic link to a new directory.
+// projectToken replaces the token as the kubelet does, by switching a symbolic link to a new
+// directory.
 func (p *workloadPod) projectToken(jwt string) {
 	dir, err := os.MkdirTemp(p.dir, "..version")
 	must(p.t, err)
@@ -89,7 +92,8 @@ func (p *workloadPod) projectToken(jwt string) {
 	must(p.t, os.Rename(p.path("..next"), p.path("..data")))
 }
 
-// buildTypeScript compiles a copy of the SDK, because its own tests replace dist.
+// buildTypeScript compiles a copy of the TypeScript SDK. It uses a copy because the SDK's own tests
+// replace dist.
 func (p *workloadPod) buildTypeScript() {
 	runInDir(p.t, repoRoot+"/sdk/typescript", os.Environ(), "sh", "-ec",
 		`mkdir "$0"; cp -r src *.json build.mjs "$0"; ln -s "$PWD/node_modules" "$0"; PATH=../../.tools/bin:$PATH node "$0/build.mjs"`, p.path("sdk"))
@@ -187,7 +191,8 @@ func (p *workloadPod) haveTasksStarted() bool {
 	return true
 }
 
-// finishAndCheck checks that each task succeeds in its first attempt, and that its client has seen every line once.
+// finishAndCheck lets the tasks finish. Each must succeed in its first attempt, and its client must
+// have received every line exactly once.
 func (p *workloadPod) finishAndCheck() {
 	t, ctx := p.t, withTimeout(p.t, time.Minute)
 	must(t, os.WriteFile(p.path("finish"), nil, 0o600))

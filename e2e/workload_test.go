@@ -16,7 +16,8 @@ import (
 // jwtLeeway is how long the masters accept a JWT after its expiry time.
 const jwtLeeway = time.Minute
 
-// addIssuer returns a function that signs JWTs which the masters accept for so long.
+// addIssuer registers an issuer and a token for workloadSubject. It returns a function that signs a
+// JWT which the masters accept for the given duration.
 func (p *workloadPod) addIssuer() func(time.Duration) string {
 	provider := ssotest.New("https://issuer.test")
 	must(p.t, os.WriteFile(p.path("keys"), []byte(provider.Keys()), 0o600))
@@ -27,8 +28,9 @@ taskraft token create mailer --may admin --may work --issuer k8s --subject ` + w
 	}
 }
 
-// checkSurvivesJWTExpiry starts workers and clients with JWTs that last two seconds. Then the rotation stops, until
-// every worker has logged the expiry.
+// checkSurvivesJWTExpiry starts workers and clients with JWTs that are valid for two seconds. It
+// then stops the rotation until every worker has logged the expiry, provides a new JWT, and checks
+// that the tasks succeed.
 func (p *workloadPod) checkSurvivesJWTExpiry(sign func(time.Duration) string, languages ...string) {
 	ctx := withTimeout(p.t, 2*time.Minute)
 	p.projectToken(sign(2 * time.Second))
@@ -39,7 +41,9 @@ func (p *workloadPod) checkSurvivesJWTExpiry(sign func(time.Duration) string, la
 	}))
 	must(p.t, localcluster.Poll(ctx, 100*time.Millisecond, "the workers log the expiry", func() bool {
 		return !slices.ContainsFunc(languages, func(l string) bool {
-			log := mustReadFile(p.t, p.path(l+".log")) // Go logs only the first rejection of a minute, which may be a stream's end
+			// the Go worker logs only the first rejection in each minute, which may be that of a
+			// closing stream
+			log := mustReadFile(p.t, p.path(l+".log"))
 			return !strings.Contains(log, "expired at") && !strings.Contains(log, "the masters reject the JWT")
 		})
 	}))
@@ -53,7 +57,8 @@ func TestWorkloadJWTsInAllSDKs(t *testing.T) {
 	p.checkSurvivesJWTExpiry(p.addIssuer(), "python", "typescript")
 }
 
-// untrustedCertFlags returns the flags of masters with a certificate that no client trusts, and long sessions.
+// untrustedCertFlags returns the master flags for a TLS certificate that no client trusts, and for
+// a long session TTL.
 func untrustedCertFlags(t *testing.T) []string {
 	other, _ := newKey(t)
 	file := filepath.Join(t.TempDir(), "public.pem")

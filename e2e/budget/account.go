@@ -7,8 +7,8 @@ import (
 	"text/tabwriter"
 )
 
-// stages are what a lifecycle's time is spent on. A stack belongs to the first
-// stage of which it has a frame.
+// stages are the categories of CPU time. A stack belongs to the first stage that matches one of its
+// frames.
 var stages = []struct {
 	name   string
 	frames []string
@@ -40,19 +40,20 @@ const (
 	numRoles
 )
 
-// cpuBreakdown is how many samples each stage and role has.
+// cpuBreakdown counts the samples of each stage and role.
 type cpuBreakdown struct {
 	counts [][numRoles]int
 	total  int
 }
 
-// classifySamples sorts samples of the processes with a command's name: the one that answers
-// submits leads, the one that has a load is the clients'.
+// classifySamples counts the samples by stage and role. Among the processes named command, the one
+// that proposes entries is the leader, the one that generates load counts as the clients, and the
+// rest are followers.
 func classifySamples(stacks []stackSample, command string) cpuBreakdown {
 	role := make(map[int]int)
 	for _, s := range stacks {
 		switch {
-		case s.command != command: // or before it became the command
+		case s.command != command: // another program, or a child process before its exec
 		case strings.Contains(s.frames, "lab/loadgen."):
 			role[s.pid] = roleClients
 		case strings.Contains(s.frames, "cluster/leader.(*leadership).proposeEntries"):
@@ -85,8 +86,8 @@ func findStage(s stackSample) int {
 	return len(stages) - 1
 }
 
-// write prints microseconds per lifecycle, of which rate were done in a second on
-// that many cores.
+// write prints the breakdown in microseconds per lifecycle. rate is the number of lifecycles per
+// second, and cores is the number of sampled cores.
 func (a cpuBreakdown) write(w io.Writer, cores int, rate float64) error {
 	microsPerSample := float64(cores) * 1e6 / rate / float64(max(a.total, 1))
 	tw := tabwriter.NewWriter(w, 0, 8, 2, ' ', tabwriter.AlignRight)

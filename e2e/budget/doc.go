@@ -1,10 +1,10 @@
-// Command budget is what `make bench-budget` runs: where the CPU time of one
-// lifecycle goes, in microseconds, on the leader, the followers and the clients.
+// Command budget implements `make bench-budget`. It breaks down the CPU time of one task lifecycle,
+// in microseconds, for the leader, the followers and the clients.
 //
-//	main.go     runs `taskraft bench` and, while it measures, perf
-//	stacks.go   the stacks that perf script prints
-//	account.go  which stage a stack belongs to, and the table
+//	main.go     runs `taskraft bench`, and perf during its measurement
+//	stacks.go   parses the stacks that perf script prints
+//	account.go  assigns each stack to a stage, and prints the table
 //
-// The arguments are those of `taskraft bench`. It needs perf (the package
-// linux-perf), the right to use it, and a binary with its symbols.
+// The arguments are those of `taskraft bench`. The command needs perf (package linux-perf),
+// permission to use it, and a binary with symbols.
 package main

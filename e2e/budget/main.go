@@ -21,7 +21,7 @@ import (
 const (
 	warmup          = 4 * time.Second
 	measureDuration = 8 * time.Second
-	sampleMargin    = time.Second // of the measure, before and after the samples
+	sampleMargin    = time.Second // unsampled time at each end of the measurement
 )
 
 func main() {
@@ -37,8 +37,8 @@ func main() {
 	}
 }
 
-// run loads a cluster, samples all cores in the middle of the measure and prints
-// the account.
+// run puts load on a cluster, samples all cores in the middle of the measurement, and prints the
+// breakdown.
 func run(ctx context.Context, taskraft string, args []string) (err error) {
 	perf, err := exec.LookPath("perf")
 	if err != nil {
@@ -55,7 +55,7 @@ func run(ctx context.Context, taskraft string, args []string) (err error) {
 		"bench", "--start", "3", "--warmup", warmup.String(), "--duration", measureDuration.String(), "-o", "json",
 	}, args...)
 	bench := exec.CommandContext(ctx, taskraft, args...)
-	bench.Cancel = func() error { return bench.Process.Signal(syscall.SIGTERM) } // it ends its masters
+	bench.Cancel = func() error { return bench.Process.Signal(syscall.SIGTERM) } // lets bench stop its masters
 	var report bytes.Buffer
 	bench.Stdout, bench.Stderr = &report, os.Stderr
 	if err := bench.Start(); err != nil {
@@ -88,9 +88,9 @@ func run(ctx context.Context, taskraft string, args []string) (err error) {
 	return classifySamples(stacks, filepath.Base(taskraft)).write(os.Stdout, runtime.NumCPU(), found.Rate)
 }
 
-// recordSamples records what all cores do in the middle of the measure.
+// recordSamples runs perf record on all cores in the middle of the measurement.
 func recordSamples(ctx context.Context, perf, data string) error {
-	if sleep.For(ctx, warmup+2*sampleMargin) != nil { // masters start in less than margin
+	if sleep.For(ctx, warmup+2*sampleMargin) != nil { // masters start in less than sampleMargin
 		return ctx.Err()
 	}
 	seconds := strconv.Itoa(int((measureDuration - 2*sampleMargin) / time.Second))

@@ -8,15 +8,15 @@ import (
 	"strings"
 )
 
-// stackSample is one sample: the program that ran, and its functions, innermost first.
+// stackSample is one sample of perf: the running process and its call stack.
 type stackSample struct {
 	pid     int
 	command string
-	frames  string // each on a line
+	frames  string // function names, one per line, innermost first
 }
 
-// readStacks reads what `perf script -F comm,pid,ip,sym` prints: a line that names
-// the process, a line for each frame, an empty line.
+// readStacks parses the output of `perf script -F comm,pid,ip,sym`. Each sample consists of a line
+// that names the process, a line for each frame, and an empty line.
 func readStacks(r io.Reader) ([]stackSample, error) {
 	var stacks []stackSample
 	var frames strings.Builder

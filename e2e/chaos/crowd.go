@@ -26,15 +26,15 @@ import (
 // callTimeout is short, so that faults leave unknown outcomes behind.
 const callTimeout = time.Second
 
-// clientPool is the clients: each makes one call after the other and notes it.
+// clientPool runs the clients. Each client makes one call at a time and records it for the checker.
 type clientPool struct {
 	bed          *testbed
-	maxPause     time.Duration // of a client between two calls, at most
+	maxPause     time.Duration // the longest pause of a client between two calls
 	running      sync.WaitGroup
 	cancelAll    context.CancelFunc
-	paddingBytes atomic.Int64 // bytes that a submit carries beside its work
+	paddingBytes atomic.Int64 // extra bytes in each submit, to make the log grow
 
-	archived []checker.ArchivedTask // belongs to writeHistory until stop returns
+	archived []checker.ArchivedTask // owned by writeHistory until stop returns
 
 	mu     sync.Mutex
 	ops    map[string][]checker.Op
@@ -61,7 +61,7 @@ func (c *clientPool) stop() {
 	c.running.Wait()
 }
 
-// runClient is one client's life.
+// runClient makes random submit, get and cancel calls as the named client until ctx is done.
 func (c *clientPool) runClient(ctx context.Context, name string) {
 	party := mainParty
 	if name == "c3" || name == "c4" {
@@ -74,7 +74,7 @@ func (c *clientPool) runClient(ctx context.Context, name string) {
 		})},
 	})
 	if err != nil {
-		panic(err) // the configuration is ours
+		panic(err) // the configuration is fixed and valid
 	}
 	defer cl.Close()
 	var ownTasks []uint64
@@ -93,10 +93,10 @@ func (c *clientPool) runClient(ctx context.Context, name string) {
 			c.cancel(cl, &op, ownTasks[max(0, len(ownTasks)-1-rand.IntN(5))])
 		}
 		if op.Outcome == checker.Maybe {
-			stream++ // it may take effect at any time: later calls count as another client's
+			stream++ // the call may still take effect later, so further calls count as another client's
 		}
 		c.recordOp(name, op)
-		_ = sleep.For(ctx, rand.N(max(c.maxPause, 1))) // the loop looks at ctx
+		_ = sleep.For(ctx, rand.N(max(c.maxPause, 1))) // the loop condition checks ctx
 	}
 }
 
@@ -109,8 +109,9 @@ func (c *clientPool) recordOp(name string, op checker.Op) {
 	}
 }
 
-// countCalls counts the calls that clients of a party, or of all if it is "", made and had
-// answered between two times, and those of them that changed something.
+// countCalls counts the calls that started and returned between from and to, and the successful
+// writes among them. If party is sideParty, it counts only that party's clients, and otherwise all
+// clients.
 func (c *clientPool) countCalls(party string, from, to time.Time) (calls, changes int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -131,7 +132,7 @@ func (c *clientPool) countCalls(party string, from, to time.Time) (calls, change
 	return calls, changes
 }
 
-// timeCall makes a call of limited length and notes when, and how it ended.
+// timeCall runs do with callTimeout, and records its start time, end time and outcome in op.
 func timeCall(op *checker.Op, do func(context.Context) error) {
 	ctx, cancel := context.WithTimeout(context.Background(), callTimeout)
 	defer cancel()
@@ -147,7 +148,7 @@ func timeCall(op *checker.Op, do func(context.Context) error) {
 	}
 }
 
-// isDefiniteFailure reports whether an error means that nothing happened.
+// isDefiniteFailure reports whether an error means that the call had no effect.
 func isDefiniteFailure(err error) bool {
 	if errors.Is(err, client.ErrUncertain) || errors.Is(err, context.DeadlineExceeded) {
 		return false
@@ -169,7 +170,7 @@ func (c *clientPool) submit(cl *client.Client, op *checker.Op, request string) {
 	}
 	body, err := json.Marshal(map[string]any{"argv": []string{"sh", "-c", c.bed.taskScript(sleep, failures), strings.Repeat("-", int(c.paddingBytes.Load()))}})
 	if err != nil {
-		panic(err) // of strings alone
+		panic(err) // cannot happen: the value holds only strings
 	}
 	timeCall(op, func(ctx context.Context) error {
 		r, err := cl.Submit(ctx, client.Task{
@@ -199,11 +200,12 @@ func (c *clientPool) cancel(cl *client.Client, op *checker.Op, id uint64) {
 	})
 }
 
-// stateName is a state as the table names it.
+// stateName returns the name of a task state as the state machine spells it.
 func stateName(s taskraftv1.TaskState) string { return strings.TrimPrefix(s.String(), "TASK_STATE_") }
 
-// drain waits for every acknowledged task to finish, and records its state. Past the deadline of ctx it only reads
-// the remaining tasks, because reading thousands of finished ones can take that long on a busy machine.
+// drain waits for every acknowledged task to finish, and records its state. After the deadline of
+// ctx it reads the remaining tasks without waiting for them. It does not fail then, because reading
+// thousands of finished tasks can take that long on a busy machine.
 func (c *clientPool) drain(ctx context.Context) error {
 	cl, err := client.New(client.Config{Masters: c.bed.cluster.Addrs()})
 	if err != nil {

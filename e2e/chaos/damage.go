@@ -38,8 +38,8 @@ func truncateLog(ctx context.Context, inj *injector, f *checker.Fault) (string, 
 	return inj.corruptFile(ctx, m, newestSegment, func(b []byte) []byte { return b[:writtenLength(b)/3] })
 }
 
-// flipSnapshotBit damages the table that a killed follower would begin with. It may
-// begin with an older one, if its log reaches back to that.
+// flipSnapshotBit kills a follower and corrupts the snapshot from which it would restart. It may
+// then restart from an older snapshot, if its log reaches back that far.
 func flipSnapshotBit(ctx context.Context, inj *injector, f *checker.Fault) (string, error) {
 	m, err := inj.targetFollower(ctx, f)
 	if err != nil {
@@ -54,7 +54,7 @@ func flipSnapshotBit(ctx context.Context, inj *injector, f *checker.Fault) (stri
 	})
 }
 
-// waitForSnapshot waits until a master has a snapshot, which takes some log.
+// waitForSnapshot pads the submits to make the log grow, until a master has taken a snapshot.
 func (inj *injector) waitForSnapshot(ctx context.Context, m *localcluster.Master) error {
 	inj.clients.paddingBytes.Store(largePaddingBytes)
 	defer inj.clients.paddingBytes.Store(0)
@@ -64,13 +64,13 @@ func (inj *injector) waitForSnapshot(ctx context.Context, m *localcluster.Master
 	})
 }
 
-// corruptFile does something to a file of a follower, which it kills first. The master must notice,
-// and heal without an operator.
+// corruptFile kills a follower, uses corrupt to rewrite the file that find selects, and restarts
+// the follower. The follower must detect the corruption and heal without an operator.
 func (inj *injector) corruptFile(ctx context.Context, m *localcluster.Master, find func(data string) (string, error), corrupt func([]byte) []byte) (string, error) {
 	if err := m.Kill(); err != nil {
 		return "", err
 	}
-	if d := inj.bed.disks[m.Name]; d != nil { // so that it takes nothing back later, from under the damage
+	if d := inj.bed.disks[m.Name]; d != nil { // drop unsynced writes first, so that a later power cut cannot roll back the corrupted file
 		if _, err := d.PowerCut(false); err != nil {
 			return "", err
 		}
@@ -93,7 +93,7 @@ func (inj *injector) corruptFile(ctx context.Context, m *localcluster.Master, fi
 	return inj.waitUntilHealed(ctx, m, len(logged))
 }
 
-// corruptSpilledTasks flips bits in the tasks that two running masters have on disk.
+// corruptSpilledTasks flips bits in the tasks that two running masters have spilled to disk.
 func corruptSpilledTasks(ctx context.Context, inj *injector, f *checker.Fault) (effect string, err error) {
 	victims := slices.Clone(inj.bed.cluster.Masters())
 	inj.rng.Shuffle(len(victims), func(i, j int) { victims[i], victims[j] = victims[j], victims[i] })
@@ -115,13 +115,14 @@ func corruptSpilledTasks(ctx context.Context, inj *injector, f *checker.Fault) (
 	return strings.TrimSuffix(effect, "; "), err
 }
 
-// flipSpilledBits flips a bit in every 256 KiB of a master's files of tasks, and returns how many it has flipped.
+// flipSpilledBits flips a bit in every 256 KiB of a master's spill files, and returns the number of
+// flipped bits.
 func (inj *injector) flipSpilledBits(m *localcluster.Master) (flipped int) {
 	const stride = 256 << 10
 	paths, _ := filepath.Glob(filepath.Join(inj.bed.dir, m.Name, "spool-*.tmp"))
 	for _, path := range paths {
 		f, err := os.OpenFile(path, os.O_RDWR, 0)
-		if err != nil { // it has just been freed
+		if err != nil { // the master has just deleted the file
 			continue
 		}
 		b := make([]byte, 1)
@@ -137,12 +138,13 @@ func (inj *injector) flipSpilledBits(m *localcluster.Master) (flipped int) {
 	return flipped
 }
 
-// healedLogLine is what a master logs when it has dealt with damage. The last is for damage in a file that only the
-// process needed, which a restart leaves behind.
+// healedLogLine matches the messages that a master logs when it has dealt with corruption. The last
+// alternative is for a file that only the running process needed, and that a restart discards.
 var healedLogLine = regexp.MustCompile(`damaged data (set aside|repaired)|tasks cannot be read back`)
 
-// waitUntilHealed waits until a master has logged that after byte from, votes, and has scrubbed all of its data since. Like a
-// service manager, it restarts masters that exit with the status for damaged data. It does nothing else.
+// waitUntilHealed waits until a master has logged a healedLogLine after logOffset, is a voter, and
+// has scrubbed all of its data since. Like a service manager, it restarts masters that exit with
+// the status for damaged data. It does not intervene otherwise.
 func (inj *injector) waitUntilHealed(ctx context.Context, m *localcluster.Master, logOffset int) (how string, err error) {
 	cl, err := client.New(client.Config{Masters: inj.bed.cluster.Addrs()})
 	if err != nil {
@@ -165,7 +167,7 @@ func (inj *injector) waitUntilHealed(ctx context.Context, m *localcluster.Master
 			return restartErr != nil
 		}
 		if process != m.Process() {
-			process, wantScrubs = m.Process(), s.GetCounters()["scrubs"]+2 // one may be under way
+			process, wantScrubs = m.Process(), s.GetCounters()["scrubs"]+2 // a scrub in progress does not count
 		}
 		if s.GetCounters()["scrubs"] < wantScrubs || slices.Contains(s.GetAlarms(), "DATA_DAMAGED") {
 			return restartErr != nil
@@ -178,20 +180,20 @@ func (inj *injector) waitUntilHealed(ctx context.Context, m *localcluster.Master
 	return how, errors.Join(restartErr, err, inj.bed.cluster.AwaitCatchUp(ctx, m))
 }
 
-// readLog returns what a master has logged.
+// readLog returns a master's log output.
 func (inj *injector) readLog(m *localcluster.Master) ([]byte, error) {
 	return os.ReadFile(filepath.Join(inj.bed.dir, m.Name+".log"))
 }
 
-// writtenLength returns where the zeros begin that a segment is allocated with.
+// writtenLength returns the length of a log segment without its preallocated zeros.
 func writtenLength(b []byte) int { return len(bytes.TrimRight(b, "\x00")) }
 
-// newestSegment returns the path of a log's last file.
+// newestSegment returns the path of the last segment of the write-ahead log.
 func newestSegment(data string) (string, error) {
 	return newestMatch(filepath.Join(data, "wal", "*.wal"), strings.Compare)
 }
 
-// newestSnapshotFile returns the path of the newest snapshot's table. Snapshots are named
+// newestSnapshotFile returns the path of the state file of the newest snapshot. Snapshots are named
 // TERM-INDEX-TIME.
 func newestSnapshotFile(data string) (string, error) {
 	return newestMatch(filepath.Join(data, "snapshots", "*-*-*", "state.bin"), func(a, b string) int {
@@ -204,7 +206,7 @@ func snapshotTime(path string) (at int64) {
 	return at
 }
 
-// newestMatch returns the greatest of the paths that fit the pattern.
+// newestMatch returns the path that matches pattern and is greatest according to compare.
 func newestMatch(pattern string, compare func(a, b string) int) (string, error) {
 	paths, err := filepath.Glob(pattern)
 	if err == nil && len(paths) == 0 {

@@ -14,7 +14,7 @@ import (
 	"github.com/taskraft/taskraft/verify/faultdisk"
 )
 
-// diskKinds are faults of disks under masters that run.
+// diskKinds are faults of the disks of running masters.
 var diskKinds = []faultKind{
 	{name: "power cut of one", inject: powerCutOne, needs: needsDisk},
 	{name: "power cut of two", inject: powerCutTwo, needs: needsDisk},
@@ -57,9 +57,9 @@ func powerCutAll(ctx context.Context, inj *injector, f *checker.Fault) (string, 
 	return inj.powerCut(ctx, inj.bed.cluster.Masters()...)
 }
 
-// powerCut kills masters at once, and their disks lose what was not synced, or half
-// of the time a part of it. Everything acknowledged must be there when they are back
-// (S18): the checker finds it in the log, and the drain at the end.
+// powerCut kills masters simultaneously, and makes their disks lose all unsynced writes or, half of
+// the time, some of them. Everything that was acknowledged must survive the restart (S18). The
+// checker verifies that in the log, and the final drain verifies it through the API.
 func (inj *injector) powerCut(ctx context.Context, masters ...*localcluster.Master) (string, error) {
 	for _, m := range masters {
 		if err := m.Process().Signal(syscall.SIGKILL); err != nil {
@@ -87,7 +87,8 @@ func (inj *injector) powerCut(ctx context.Context, masters ...*localcluster.Mast
 	return fmt.Sprintf("killed, and %d changes on disk lost; back after %d ms", lost, time.Since(startTime).Milliseconds()), nil
 }
 
-// fillLeaderDisk: it refuses new work and hands leadership to a master with room.
+// fillLeaderDisk fills the leader's disk. The leader must reject new work and transfer leadership
+// to a master with free space.
 func fillLeaderDisk(ctx context.Context, inj *injector, f *checker.Fault) (string, error) {
 	m, term, err := inj.targetLeader(ctx, f)
 	if err != nil {
@@ -112,7 +113,8 @@ func fillFollowerDisk(ctx context.Context, inj *injector, f *checker.Fault) (str
 	return "it says DISK_LOW", errors.Join(err, inj.ensureRejoined(ctx, m))
 }
 
-// fillAllDisks: what runs may end, nothing new is accepted, until there is room again.
+// fillAllDisks fills the disks of all masters. Running tasks may finish, but no new work is
+// accepted until space is freed.
 func fillAllDisks(ctx context.Context, inj *injector, f *checker.Fault) (string, error) {
 	f.Target = "all"
 	for _, d := range inj.bed.disks {
@@ -136,8 +138,8 @@ func fillAllDisks(ctx context.Context, inj *injector, f *checker.Fault) (string,
 	return fmt.Sprintf("all say DISK_LOW; acknowledged again %d ms after there was room", time.Since(freed).Milliseconds()), errors.Join(errs...)
 }
 
-// waitForAlarm waits until a master raises an alarm. One that a full disk has ended has
-// raised it loudest.
+// waitForAlarm waits until a master raises an alarm. It also returns if the master has exited,
+// which a full disk can cause.
 func (n *nemesis) waitForAlarm(ctx context.Context, m *localcluster.Master, alarm string) error {
 	return localcluster.Poll(ctx, 20*time.Millisecond, m.Name+" raises "+alarm, func() bool {
 		s, err := m.Status(ctx)
@@ -145,7 +147,7 @@ func (n *nemesis) waitForAlarm(ctx context.Context, m *localcluster.Master, alar
 	})
 }
 
-// ensureRejoined starts a master that has ended and waits until it has caught up.
+// ensureRejoined starts any master that has exited, and waits until m has caught up.
 func (n *nemesis) ensureRejoined(ctx context.Context, m *localcluster.Master) error {
 	if err := n.bed.cluster.Start(); err != nil {
 		return err
@@ -161,13 +163,13 @@ func writeError(ctx context.Context, inj *injector, f *checker.Fault) (string, e
 	return inj.failDisk(ctx, f, faultdisk.Faults{WriteErr: syscall.EIO})
 }
 
-// syncError: a sync that failed is never repeated (fsyncgate).
+// syncError makes fsync fail. A master must never retry a failed fsync (fsyncgate).
 func syncError(ctx context.Context, inj *injector, f *checker.Fault) (string, error) {
 	return inj.failDisk(ctx, f, faultdisk.Faults{SyncErr: syscall.EIO})
 }
 
-// failDisk: a master whose disk fails ends, with the code for that, and comes back when
-// the disk is sound and has lost what it did not confirm.
+// failDisk injects a disk error into a random master, which must exit with the status for disk
+// errors. The disk then recovers and loses unsynced writes, and the master must rejoin.
 func (inj *injector) failDisk(ctx context.Context, f *checker.Fault, fault faultdisk.Faults) (string, error) {
 	m, err := inj.targetAnyMaster(ctx, f)
 	if err != nil {
@@ -187,7 +189,8 @@ func (inj *injector) failDisk(ctx context.Context, f *checker.Fault, fault fault
 	return fmt.Sprintf("exit status 10, and %d changes on disk lost", lost), inj.startAndRejoin(ctx, m)
 }
 
-// waitForDiskErrorExit waits until a master has ended with the code for its disk.
+// waitForDiskErrorExit waits for a master to exit, and fails unless its status is the one for disk
+// errors.
 func waitForDiskErrorExit(ctx context.Context, m *localcluster.Master) error {
 	select {
 	case <-m.Process().Done():
@@ -200,7 +203,8 @@ func waitForDiskErrorExit(ctx context.Context, m *localcluster.Master) error {
 	return nil
 }
 
-// hangLeaderDisk: after 2 s it isolates itself, and comes back when its write returns.
+// hangLeaderDisk makes the leader's disk hang. The leader must isolate itself after 2 s, and rejoin
+// when its write returns.
 func hangLeaderDisk(ctx context.Context, inj *injector, f *checker.Fault) (string, error) {
 	m, term, err := inj.targetLeader(ctx, f)
 	if err != nil {
@@ -230,8 +234,8 @@ func hangFollowerDisk(ctx context.Context, inj *injector, f *checker.Fault) (str
 	return fmt.Sprintf("%d operations hung", hits), nil
 }
 
-// hangDiskUntilExit: after half a minute it gives up. Its process is gone when the disk
-// lets go of it.
+// hangDiskUntilExit makes a master's disk hang for more than 30 s, after which the master must shut
+// down. Its process can exit only once the hung operation returns.
 func hangDiskUntilExit(ctx context.Context, inj *injector, f *checker.Fault) (string, error) {
 	m, err := inj.targetAnyMaster(ctx, f)
 	if err != nil {
@@ -239,7 +243,7 @@ func hangDiskUntilExit(ctx context.Context, inj *injector, f *checker.Fault) (st
 	}
 	d := inj.bed.disks[m.Name]
 	d.Set(faultdisk.Faults{Hang: true})
-	err = sleep.For(ctx, 34*time.Second) // it gives up after 30
+	err = sleep.For(ctx, 34*time.Second) // the master's limit is 30 s
 	d.Set(faultdisk.Faults{})
 	if err = errors.Join(err, waitForDiskErrorExit(ctx, m)); err != nil {
 		return "", err
@@ -247,8 +251,8 @@ func hangDiskUntilExit(ctx context.Context, inj *injector, f *checker.Fault) (st
 	return "gave up, and exit status 10 when the disk let go", inj.startAndRejoin(ctx, m)
 }
 
-// slowDisks makes every sync take its time, below what heartbeats forgive: work goes
-// on, and no leader is deposed for it.
+// slowDisks delays every fsync, by less than the heartbeat timeout. Work must continue, and the
+// leader should not be deposed.
 func slowDisks(ctx context.Context, inj *injector, f *checker.Fault) (string, error) {
 	f.Target = "all"
 	m, term, err := inj.targetLeader(ctx, f)

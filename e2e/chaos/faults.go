@@ -67,10 +67,10 @@ func killAll(ctx context.Context, inj *injector, f *checker.Fault) (string, erro
 	return restartAll(ctx, inj, f, syscall.SIGKILL)
 }
 
-// restartAll ends all masters together with a signal, and starts them again.
+// restartAll sends a signal to all masters together, waits for them to exit, and starts them again.
 func restartAll(ctx context.Context, inj *injector, f *checker.Fault, signal syscall.Signal) (string, error) {
 	f.Target = "all"
-	for _, m := range inj.bed.cluster.Masters() { // all signals first, then all funerals
+	for _, m := range inj.bed.cluster.Masters() { // signal all masters before waiting for any of them
 		if err := m.Process().Signal(signal); err != nil {
 			return "", err
 		}
@@ -119,8 +119,8 @@ func freezeFollower(ctx context.Context, inj *injector, f *checker.Fault) (strin
 	return effect, errors.Join(err, thaw(), inj.bed.cluster.AwaitCatchUp(ctx, m))
 }
 
-// pickWorker returns the place of one of the workers. One that has ended by itself, as
-// when its predecessor's connection was still thought to live, is started again first.
+// pickWorker returns the index of a random worker. It first restarts the worker if it has exited on
+// its own, which happens if the cluster still considered its predecessor connected.
 func (inj *injector) pickWorker(f *checker.Fault) (int, error) {
 	i := inj.rng.IntN(len(inj.bed.workers))
 	w := inj.bed.workers[i]
@@ -135,13 +135,12 @@ func (inj *injector) pickWorker(f *checker.Fault) (int, error) {
 	return i, err
 }
 
-// killWorker kills a worker's process; the next one of that id takes over at once.
+// killWorker kills a worker's process, and immediately starts a new process with the same id.
 func killWorker(ctx context.Context, inj *injector, f *checker.Fault) (string, error) {
 	return inj.replaceWorker(ctx, f, 0)
 }
 
-// loseWorker kills a worker's process, and the next one comes after its session has
-// expired.
+// loseWorker kills a worker's process, and starts a new one only after the session has expired.
 func loseWorker(ctx context.Context, inj *injector, f *checker.Fault) (string, error) {
 	return inj.replaceWorker(ctx, f, 11*time.Second)
 }
@@ -166,7 +165,7 @@ func (inj *injector) replaceWorker(ctx context.Context, f *checker.Fault, delay 
 	return effect, err
 }
 
-// freezeWorker stops a worker for longer than its session lives.
+// freezeWorker freezes a worker for longer than its session's TTL.
 func freezeWorker(freeze freezeFunc) faultFunc {
 	return func(ctx context.Context, inj *injector, f *checker.Fault) (string, error) {
 		i, err := inj.pickWorker(f)

@@ -17,16 +17,16 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// freezeFunc stops a process where it is, and returns what lets it go on.
+// freezeFunc suspends a process, and returns a function that resumes it.
 type freezeFunc func(ctx context.Context, s *testbed, p *localcluster.Process) (thaw func() error, err error)
 
-// freezeBySignal stops the process alone: the programs of a worker run on.
+// freezeBySignal suspends only the process itself. A worker's subprocesses keep running.
 func freezeBySignal(_ context.Context, _ *testbed, p *localcluster.Process) (func() error, error) {
 	return func() error { return p.Signal(syscall.SIGCONT) }, p.Signal(syscall.SIGSTOP)
 }
 
-// freezeByCgroup stops the process and all its programs at once, as a paused container or
-// virtual machine is.
+// freezeByCgroup suspends the process and all its subprocesses, like a paused container or virtual
+// machine.
 func freezeByCgroup(ctx context.Context, s *testbed, p *localcluster.Process) (func() error, error) {
 	g, err := newCgroup(fmt.Sprintf("%s-%d", s.label, p.PID()))
 	if err != nil {
@@ -38,10 +38,10 @@ func freezeByCgroup(ctx context.Context, s *testbed, p *localcluster.Process) (f
 	return func() error { return g.thaw(context.WithoutCancel(ctx)) }, nil
 }
 
-// cgroup is a group of processes of version 2, below this program's own.
+// cgroup is a version 2 control group below this program's own.
 type cgroup struct{ parentDir, dir string }
 
-// newCgroup makes one, where the kernel has them and lets us.
+// newCgroup creates a cgroup. It fails if the kernel has no cgroup freezer or denies access.
 func newCgroup(name string) (*cgroup, error) {
 	parentDir, err := ownCgroup()
 	if err != nil {
@@ -57,7 +57,7 @@ func newCgroup(name string) (*cgroup, error) {
 	return g, nil
 }
 
-// checkCgroupFreezer returns why processes cannot be frozen by cgroup.
+// checkCgroupFreezer returns an error if processes cannot be frozen with a cgroup.
 func checkCgroupFreezer(name string) error {
 	g, err := newCgroup(name)
 	if err != nil {
@@ -93,12 +93,12 @@ func ownCgroup() (string, error) {
 	return filepath.Join(root, path), nil
 }
 
-// freeze takes a process and its descendants in, and returns when all stand still.
+// freeze moves a process and its descendants into the group, and returns when all are frozen.
 func (g *cgroup) freeze(ctx context.Context, pid int) error {
 	if err := g.write("cgroup.freeze", "1"); err != nil {
 		return err
 	}
-	for settled := false; !settled; { // one that was born meanwhile is in the next family
+	for settled := false; !settled; { // repeat, to catch processes that were forked during the previous pass
 		settled = true
 		all, err := processTree(pid)
 		if err != nil {
@@ -124,7 +124,7 @@ func (g *cgroup) freeze(ctx context.Context, pid int) error {
 	})
 }
 
-// thaw lets all go on, where they were before, and removes the group.
+// thaw resumes all processes, moves them back to the parent group, and removes the group.
 func (g *cgroup) thaw(ctx context.Context) error {
 	if err := g.write("cgroup.freeze", "0"); err != nil {
 		return err
@@ -148,7 +148,7 @@ func (g *cgroup) write(name, text string) error {
 	return os.WriteFile(filepath.Join(g.dir, name), []byte(text), 0)
 }
 
-// move moves a process; one that has ended is nowhere.
+// move moves a process into the cgroup directory to. It ignores a process that has exited.
 func (*cgroup) move(pid int, to string) error {
 	err := os.WriteFile(filepath.Join(to, "cgroup.procs"), []byte(strconv.Itoa(pid)), 0)
 	if errors.Is(err, syscall.ESRCH) {
@@ -173,7 +173,7 @@ func (g *cgroup) members() (pids []int, err error) {
 	return pids, nil
 }
 
-// processTree returns a process and all that descend from it.
+// processTree returns a process and all its descendants.
 func processTree(pid int) ([]int, error) {
 	stats, err := filepath.Glob("/proc/[0-9]*/stat")
 	if err != nil {
@@ -183,7 +183,7 @@ func processTree(pid int) ([]int, error) {
 	for _, path := range stats {
 		text, err := os.ReadFile(path)
 		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ESRCH) {
-			continue // it has ended
+			continue // the process has exited
 		}
 		if err != nil {
 			return nil, err

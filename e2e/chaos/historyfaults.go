@@ -25,11 +25,12 @@ var historyKinds = []faultKind{
 	{name: "kill all with slow archives", inject: restartAllWithSlowArchives(syscall.SIGKILL), history: true},
 }
 
-// archiveWriteDelay makes an archive lag for longer than a master waits at a stop, but not so long that it counts as hung.
+// archiveWriteDelay makes an archive lag for longer than a stopping master waits for it, but not so
+// long that the archive counts as hung.
 const archiveWriteDelay = 20 * time.Second
 
-// restartAllWithSlowArchives restarts all masters while their archives lag and snapshots are due. Only the log then has
-// the tasks that were archived last.
+// restartAllWithSlowArchives restarts all masters while their archives lag and snapshots are due.
+// At that point, the most recently archived tasks exist only in the log.
 func restartAllWithSlowArchives(signal syscall.Signal) faultFunc {
 	return func(ctx context.Context, inj *injector, f *checker.Fault) (string, error) {
 		for _, m := range inj.bed.cluster.Masters() {
@@ -39,7 +40,7 @@ func restartAllWithSlowArchives(signal syscall.Signal) faultFunc {
 			}
 			defer os.Remove(path)
 		}
-		inj.clients.paddingBytes.Store(largePaddingBytes) // the log grows until every master begins a snapshot
+		inj.clients.paddingBytes.Store(largePaddingBytes) // grow the log until every master starts a snapshot
 		err := sleep.For(ctx, inj.randomDuration(6, 10))
 		inj.clients.paddingBytes.Store(0)
 		if err != nil {
@@ -49,10 +50,11 @@ func restartAllWithSlowArchives(signal syscall.Signal) faultFunc {
 	}
 }
 
-// replaceAll gives one master after the other an empty disk, and waits for health in between, as the manual says.
+// replaceAll gives each master in turn an empty disk, and waits for a healthy cluster in between,
+// as the manual instructs.
 func replaceAll(ctx context.Context, inj *injector, f *checker.Fault) (string, error) {
 	f.Target = "all"
-	if err := inj.forceLogCompaction(ctx); err != nil { // or the new masters could rebuild the history from the log
+	if err := inj.forceLogCompaction(ctx); err != nil { // otherwise the new masters could rebuild the history from the log
 		return "", err
 	}
 	for _, m := range inj.bed.cluster.Masters() {
@@ -91,7 +93,8 @@ func keepAllDisksFull(ctx context.Context, inj *injector, f *checker.Fault) (str
 	return inj.keepDisksFull(ctx, inj.bed.cluster.Masters()...)
 }
 
-// keepDisksFull keeps disks full for several of the five-second periods in which masters fit their history to the free space.
+// keepDisksFull keeps disks full for several of the five-second periods in which masters fit their
+// history to the free space.
 func (inj *injector) keepDisksFull(ctx context.Context, masters ...*localcluster.Master) (effect string, err error) {
 	for _, m := range masters {
 		inj.bed.disks[m.Name].Set(faultdisk.Faults{Full: true})
@@ -103,7 +106,7 @@ func (inj *injector) keepDisksFull(ctx context.Context, masters ...*localcluster
 	exited := 0
 	for _, m := range masters {
 		inj.bed.disks[m.Name].Set(faultdisk.Faults{})
-		if !m.Running() { // its log found no room
+		if !m.Running() { // a write to its log failed for lack of space
 			exited++
 			err = errors.Join(err, waitForDiskErrorExit(ctx, m))
 		}

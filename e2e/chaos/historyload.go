@@ -24,11 +24,12 @@ func (tb *testbed) startHistoryQueue(ctx context.Context) error {
 	return err
 }
 
-// writeHistory runs one task after the other. In between, it deletes some, and tries to read them again.
+// writeHistory runs tasks in historyQueue one at a time. In between, it deletes some archived tasks
+// and tries to read them again.
 func (c *clientPool) writeHistory(ctx context.Context) {
 	cl, err := client.New(client.Config{Masters: c.bed.cluster.Addrs()})
 	if err != nil {
-		panic(err) // the configuration is ours
+		panic(err) // the configuration is fixed and valid
 	}
 	defer cl.Close()
 	for n := 0; sleep.For(ctx, 200*time.Millisecond) == nil; n++ {
@@ -48,11 +49,11 @@ func (c *clientPool) writeHistory(ctx context.Context) {
 	}
 }
 
-// runArchivedTask runs task number n, and reports whether it has seen it finish.
+// runArchivedTask runs task number n, and reports whether the client saw it finish.
 func (c *clientPool) runArchivedTask(ctx context.Context, cl *client.Client, n int) bool {
 	last := n
 	if n%4 == 0 {
-		last += 15_000 // more than a result holds, so only the stored output has it
+		last += 15_000 // more output than a result holds, so only the stored output is complete
 	}
 	var output []byte
 	for i := n; i <= last; i++ {
@@ -74,7 +75,7 @@ func (c *clientPool) runArchivedTask(ctx context.Context, cl *client.Client, n i
 	}
 	t, err := cl.Wait(ctx, op.Task)
 	if err != nil {
-		return false // drain waits for it
+		return false // drain waits for the task
 	}
 	c.archived = append(c.archived, checker.ArchivedTask{
 		Task: op.Task, Fence: t.GetEnded()[len(t.GetEnded())-1].GetFence(), Record: recordFingerprint(t, payload), Output: digest(output),
@@ -83,7 +84,7 @@ func (c *clientPool) runArchivedTask(ctx context.Context, cl *client.Client, n i
 	return true
 }
 
-// recordFingerprint describes what the archive must keep of a task.
+// recordFingerprint summarizes the fields of a task that the archive must preserve.
 func recordFingerprint(t *taskraftv1.Task, payload []byte) string {
 	return stateName(t.GetState()) + " " + digest(fmt.Appendf(nil, "%q %q %q", payload, t.GetResult(), t.GetError()))
 }

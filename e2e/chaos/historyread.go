@@ -18,8 +18,9 @@ import (
 	"github.com/taskraft/taskraft/verify/checker"
 )
 
-// readHistory records what the masters have kept. They fetch what they lack about once a minute, so it reads up
-// to three times while something is missing. A deleted task gets no such second chance (S41).
+// readHistory records the history that each master has stored. Masters fetch missing history about
+// once a minute, so it reads up to three times while something is missing. A deleted task that is
+// still readable causes no retry (S41).
 func (n *nemesis) readHistory(ctx context.Context, history *checker.History) (err error) {
 	isFinal := func(f checker.Finding) bool { return f.ID == "S41" }
 	for reads := 1; ; reads++ {
@@ -37,7 +38,8 @@ func (n *nemesis) readHistory(ctx context.Context, history *checker.History) (er
 	}
 }
 
-// readPartitioned partitions the masters and reads each, because a master asks the others for what it lacks.
+// readPartitioned reads the history of each master. It partitions the masters first, because a
+// master would otherwise query its peers for missing data.
 func (n *nemesis) readPartitioned(ctx context.Context, tasks []checker.ArchivedTask) (all []checker.StoredHistory, err error) {
 	ctx, cancel := context.WithTimeout(ctx, faultTimeout)
 	defer cancel()

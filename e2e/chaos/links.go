@@ -15,27 +15,26 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// proxyNetwork are the connections between masters. Each master is dialled through a
-// proxy, which learns the caller from the first frame, so that a link can be cut or
-// slowed, also in one direction, without closing a connection: what is under way then
-// waits, as in a network that drops packets. Clients on the side are held by their
-// own end of a connection.
+// proxyNetwork implements network with a proxy in front of each master. The proxy identifies the
+// calling master by its first frame, so a link can be partitioned or slowed, also in one direction,
+// without closing a connection. Data in flight then waits, as in a network that drops packets.
+// Clients of sideParty are blocked at their own end of the connection (see gatedConn).
 type proxyNetwork struct {
 	mu      sync.Mutex
 	changed *sync.Cond
 	blocked map[link]bool
-	delay   time.Duration // between masters
-	loss    float64       // this share has to be sent again
+	delay   time.Duration // added between masters
+	loss    float64       // the fraction of writes that are delayed as if retransmitted
 	closed  bool
-	closing chan struct{} // closed with it
+	closing chan struct{} // closed by Close
 	proxies []*faultproxy.Proxy
-	masters map[string]string // by gRPC address
+	masters map[string]string // master names, keyed by gRPC address
 }
 
-// link is one direction.
+// link is one direction of the path between two parties.
 type link struct{ from, to string }
 
-// retransmitDelay is how long what was lost takes until it is sent again.
+// retransmitDelay is the extra delay of data that is simulated as lost.
 const retransmitDelay = 200 * time.Millisecond
 
 func newProxyNetwork() *proxyNetwork {
@@ -105,16 +104,17 @@ func (pn *proxyNetwork) Close() error {
 	return nil
 }
 
-// The first frame: magic, version, kind, length of the body, and then fields with
-// a byte of length each: cluster, caller …
+// helloHeaderBytes is the size of the header of a connection's first frame: magic, version, kind
+// and length of the body. The body's fields (cluster, caller and more) each start with one length
+// byte.
 const helloHeaderBytes = 8
 
-// connect learns who calls a master, and waits until their link is open in both directions.
+// connect identifies the caller of a master, and waits until their link is open in both directions.
 func (pn *proxyNetwork) connect(conn *bufio.Reader, callee string) (faultproxy.Filters, error) {
 	if _, err := conn.Peek(helloHeaderBytes + 1); err != nil {
 		return faultproxy.Filters{}, err
 	}
-	first, _ := conn.Peek(conn.Buffered()) // it reads nothing, so it cannot fail
+	first, _ := conn.Peek(conn.Buffered()) // peeking at buffered bytes cannot fail
 	caller := parseCallerName(first)
 	if !pn.waitForLink(caller, callee) || !pn.waitForLink(callee, caller) {
 		return faultproxy.Filters{}, net.ErrClosed
@@ -125,7 +125,7 @@ func (pn *proxyNetwork) connect(conn *bufio.Reader, callee string) (faultproxy.F
 	}, nil
 }
 
-// parseCallerName returns the name of the master that sent a first frame.
+// parseCallerName returns the name of the master that sent a connection's first frame.
 func parseCallerName(frame []byte) string {
 	body := frame[helloHeaderBytes:]
 	for field := 0; len(body) > int(body[0]); field++ {
@@ -142,7 +142,8 @@ func parseCallerName(frame []byte) string {
 	return ""
 }
 
-// waitForLink waits until a link lets something through; false: for ever.
+// waitForLink blocks while a link is partitioned, and then applies the link's delay. It returns
+// false if the network is closed.
 func (pn *proxyNetwork) waitForLink(from, to string) bool {
 	pn.mu.Lock()
 	for pn.blocked[link{from, to}] && !pn.closed {
@@ -172,7 +173,7 @@ func (pn *proxyNetwork) Dial(ctx context.Context, party, addr string) (net.Conn,
 	return &gatedConn{Conn: conn, network: pn, party: party, master: pn.masters[addr]}, nil
 }
 
-// gatedConn is a client's connection that stands still while its link is cut.
+// gatedConn is a client's connection whose reads and writes block while its link is partitioned.
 type gatedConn struct {
 	net.Conn
 	network       *proxyNetwork

@@ -19,11 +19,11 @@ import (
 	"github.com/taskraft/taskraft/verify/checker"
 )
 
-// healTimeout is how long, after the last fault, healing may take, and then all tasks to
-// come to their end, and then all masters to come to one index.
+// healTimeout limits each of the steps after the last fault: healing the cluster, waiting for all
+// tasks to finish, and waiting for all masters to reach the same index.
 const healTimeout = 3 * time.Minute
 
-// options are those of the command line.
+// options holds the command-line flags.
 type options struct {
 	binary, data string
 	duration     time.Duration
@@ -68,7 +68,9 @@ func main() {
 	}
 }
 
-// runAllClusters injects faults into every cluster and prints each one's verdict.
+// runAllClusters injects faults into every cluster, prints each verdict, and reports whether all
+// passed. namespaceErr is nil if the program runs in its own namespaces, and otherwise the reason
+// why it does not.
 func runAllClusters(ctx context.Context, o options, namespaceErr error) bool {
 	dir, storage, err := localcluster.MakeRunDir(o.data)
 	if err != nil {
@@ -108,7 +110,7 @@ func runAllClusters(ctx context.Context, o options, namespaceErr error) bool {
 	return passed
 }
 
-// clusterRun is what one cluster suffers.
+// clusterRun is the fault injection run of one cluster, and its result.
 type clusterRun struct {
 	number      int
 	dir         string
@@ -128,7 +130,7 @@ func (r *clusterRun) failure() string {
 	return ""
 }
 
-// runAndSaveReport plays the run, records it and has it judged.
+// runAndSaveReport performs the run, has the checker verify it, and saves the report.
 func (r *clusterRun) runAndSaveReport(ctx context.Context, o options, namespaceErr error) {
 	r.report, r.err = r.injectAndCheck(ctx, o, namespaceErr)
 	if r.report != nil {
@@ -169,8 +171,8 @@ func (r *clusterRun) injectAndCheck(ctx context.Context, o options, namespaceErr
 	if err := errors.Join(healErr, n.save(), clients.save(), s.saveRuns()); err != nil {
 		return nil, errors.Join(faultErr, err)
 	}
-	// A fault without its effect may be due to a busy machine. The history is checked all the same, so
-	// that a rerun cannot hide a violation.
+	// A busy machine can keep a fault from having its effect. The history is still checked, so that
+	// a rerun cannot hide a violation.
 	history, err := checker.Load(r.dir)
 	if err != nil {
 		return nil, errors.Join(faultErr, err)
@@ -183,14 +185,15 @@ func (r *clusterRun) injectAndCheck(ctx context.Context, o options, namespaceErr
 	return checker.Check(history, minCounts), faultErr
 }
 
-// withTimeout does something that must not take longer.
+// withTimeout calls do with a context that expires after d.
 func withTimeout(ctx context.Context, d time.Duration, do func(context.Context) error) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, d, fmt.Errorf("not within %v", d))
 	defer cancel()
 	return do(ctx)
 }
 
-// runInjectors has all hands at work until the time is over or one fails.
+// runInjectors runs the history faults once, and then all injectors concurrently, until duration
+// has passed or one fails.
 func runInjectors(ctx context.Context, injectors []*injector, duration time.Duration) error {
 	for _, inj := range injectors {
 		if err := inj.runHistoryKinds(ctx); err != nil {
@@ -212,7 +215,8 @@ func runInjectors(ctx context.Context, injectors []*injector, duration time.Dura
 	return errors.Join(errs...)
 }
 
-// minimumCounts is what a run of that length must have seen to prove anything.
+// minimumCounts returns how often each kind of event must occur in a run of the given duration for
+// the run to prove anything.
 func minimumCounts(duration time.Duration, only []string) checker.Floor {
 	minutes := max(1, int(duration/time.Minute))
 	f := checker.Floor{

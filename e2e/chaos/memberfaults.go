@@ -18,7 +18,7 @@ import (
 	"github.com/taskraft/taskraft/verify/checker"
 )
 
-// memberKinds are what operators do, clocks, and absence.
+// memberKinds are operator actions, long outages of a member, and clock jumps.
 var memberKinds = []faultKind{
 	{name: "rolling restart", inject: rollingRestart},
 	{name: "replace a member", inject: replaceMember},
@@ -43,7 +43,7 @@ func rollingRestart(ctx context.Context, inj *injector, f *checker.Fault) (strin
 	return fmt.Sprintf("all three restarted within %d ms", time.Since(startTime).Milliseconds()), nil
 }
 
-// replaceMember has a master lose its disk and enter the cluster again as another.
+// replaceMember wipes a master's disk, and has it rejoin the cluster as a new member.
 func replaceMember(ctx context.Context, inj *injector, f *checker.Fault) (string, error) {
 	m, err := inj.targetAnyMaster(ctx, f)
 	if err != nil {
@@ -81,11 +81,12 @@ func replaceMember(ctx context.Context, inj *injector, f *checker.Fault) (string
 	return fmt.Sprintf("its disk was lost, and it votes again after %d ms", time.Since(startTime).Milliseconds()), err
 }
 
-// snapshotRestoredLine is what a master logs when it has got a snapshot.
+// snapshotRestoredLine matches the message that a master logs when it has restored a snapshot.
 var snapshotRestoredLine = regexp.MustCompile(`table restored from a snapshot.* index=(\d+)`)
 
-// keepDownUntilSnapshot keeps a follower away until the others do not have its next entry
-// any more, kills it while it is sent the snapshot, and has it get that at last.
+// keepDownUntilSnapshot keeps a follower down until the other masters have compacted the entries
+// that it needs. It then kills the follower twice around the time of the snapshot transfer, and
+// finally lets the transfer complete.
 func keepDownUntilSnapshot(ctx context.Context, inj *injector, f *checker.Fault) (string, error) {
 	m, err := inj.targetFollower(ctx, f)
 	if err != nil {
@@ -127,8 +128,8 @@ func keepDownUntilSnapshot(ctx context.Context, inj *injector, f *checker.Fault)
 	return "", nil
 }
 
-// forceLogCompaction has the log grow until the leader's newest snapshot is by more than the tail
-// that is kept behind it ahead of where the log is now.
+// forceLogCompaction grows the log until the leader's newest snapshot is ahead of the current last
+// index by more than the retained tail of the log.
 func (inj *injector) forceLogCompaction(ctx context.Context) error {
 	inj.clients.paddingBytes.Store(largePaddingBytes)
 	defer inj.clients.paddingBytes.Store(0)
@@ -152,7 +153,7 @@ func (inj *injector) forceLogCompaction(ctx context.Context) error {
 	})
 }
 
-// clockOffsets are how wrong a clock may be, but for the sign.
+// clockOffsets are the magnitudes of the clock jumps. The sign is random.
 var clockOffsets = []time.Duration{time.Minute, 288 * time.Second, 365 * 24 * time.Hour, 50 * 365 * 24 * time.Hour}
 
 func skewLeaderClock(ctx context.Context, inj *injector, f *checker.Fault) (string, error) {
@@ -171,9 +172,9 @@ func skewFollowerClock(ctx context.Context, inj *injector, f *checker.Fault) (st
 	return inj.skewClock(ctx, m)
 }
 
-// skewClock makes a master's clock wrong until the master reports it, and, half of the time,
-// has another leader elected meanwhile. No lease may end early for it, and nothing
-// that waits for a time may start before.
+// skewClock offsets a master's clock until the master raises CLOCK_SKEW. Half of the time it also
+// forces an election while the clock is wrong. The skew must not make a lease expire early, or a
+// delayed task start early.
 func (inj *injector) skewClock(ctx context.Context, m *localcluster.Master) (string, error) {
 	offset := clockOffsets[inj.rng.IntN(len(clockOffsets))]
 	if inj.rng.IntN(2) == 0 {
@@ -197,10 +198,11 @@ func (inj *injector) skewClock(ctx context.Context, m *localcluster.Master) (str
 	return effect, errors.Join(err, inj.bed.cluster.AwaitCatchUp(ctx, m))
 }
 
-// skewAllClocks sets every clock forward, and back when the cluster's time has followed. It must follow that, too.
+// skewAllClocks sets every clock forward, and sets it back once the cluster's time has followed.
+// The cluster's time must follow both changes.
 func skewAllClocks(ctx context.Context, inj *injector, f *checker.Fault) (string, error) {
 	f.Target = "all"
-	const jump = 5 * time.Second // going back takes twice as long
+	const jump = 5 * time.Second // following a backward jump takes twice as long as the jump
 	startTime := time.Now()
 	for _, offset := range []time.Duration{jump, 0} {
 		for _, m := range inj.bed.cluster.Masters() {
@@ -209,7 +211,7 @@ func skewAllClocks(ctx context.Context, inj *injector, f *checker.Fault) (string
 				return "", err
 			}
 		}
-		if err := sleep.For(ctx, 3*time.Second); err != nil { // until the leader has read the others' clocks
+		if err := sleep.For(ctx, 3*time.Second); err != nil { // give the leader time to read the other masters' clocks
 			return "", err
 		}
 		err := localcluster.Poll(ctx, 50*time.Millisecond, "the cluster's time has followed", func() bool {

@@ -15,8 +15,8 @@ import (
 	"github.com/taskraft/taskraft/verify/checker"
 )
 
-// nemesis does one fault to the masters after the other, and beside them one to the
-// workers after the other, and notes each with its effect.
+// nemesis holds the state that the injectors share, and records each fault with its effect. One
+// injector targets the masters while another targets the workers.
 type nemesis struct {
 	bed     *testbed
 	clients *clientPool
@@ -26,24 +26,25 @@ type nemesis struct {
 	faults []checker.Fault
 }
 
-// injector does the faults of one class.
+// injector injects the faults of one class (masters or workers), one at a time.
 type injector struct {
 	*nemesis
 	rng   *rand.Rand
 	kinds []faultKind
 }
 
-// faultFunc returns how it was seen to take effect, and does not return before it is over;
-// its target is set at once.
+// faultFunc injects a fault, and returns after the fault is over. It sets f.Target as soon as it
+// has chosen a target. effect describes the evidence that the fault took effect, and is empty if
+// there was none.
 type faultFunc func(ctx context.Context, n *injector, f *checker.Fault) (effect string, err error)
 
-// faultKind is a kind of fault.
+// faultKind is a named fault with the conditions under which it is used.
 type faultKind struct {
 	name   string
 	inject faultFunc
-	needs  string // what not every stage has
-	worker bool   // done to workers, beside those done to masters
-	long   bool   // half a minute and more: only where it was asked for
+	needs  string // a capability that not every testbed has, such as needsDisk
+	worker bool   // targets workers, concurrently with the faults of masters
+	long   bool   // takes half a minute or more, so it runs only on request
 
 	history    bool // only with -history
 	unwritable bool // see checker.Fault
@@ -51,8 +52,9 @@ type faultKind struct {
 
 var allKinds = slices.Concat(processKinds, networkKinds, silenceKinds, diskKinds, memberKinds, historyKinds)
 
-// newNemesis returns a nemesis of these kinds of faults, all but long ones if there
-// are none, and its hands.
+// newNemesis returns a nemesis and its injectors. The parameter only lists the kinds of faults to
+// inject. An empty list selects all kinds, except that the long kinds require long, and the history
+// kinds require history.
 func newNemesis(s *testbed, c *clientPool, seed uint64, only []string, long, history bool) (*nemesis, []*injector) {
 	n := &nemesis{bed: s, clients: c, history: history}
 	masters := &injector{nemesis: n, rng: rand.New(rand.NewPCG(seed, 1))}
@@ -74,13 +76,14 @@ func newNemesis(s *testbed, c *clientPool, seed uint64, only []string, long, his
 	return n, []*injector{masters, workers}
 }
 
-// faultTimeout is when a fault with its healing counts as hung. It is no bound on speed: on an overloaded
-// machine, a rolling restart of three healthy masters can take more than 90 s.
+// faultTimeout is the time after which a fault, including its recovery, counts as hung. It is not a
+// performance bound: on an overloaded machine, a rolling restart of three healthy masters can take
+// more than 90 s.
 const faultTimeout = 5 * time.Minute
 
-// run does every kind once, in an order of its own, and then again, until the time
-// is over; a kind that was begun is finished. A few slow faults can take all that time, so it also
-// continues until the run has as many as the checker demands.
+// run injects every kind of fault once in random order, and repeats that until duration has passed.
+// A fault in progress is completed. A few slow faults can use up all the time, so run also
+// continues until the run has as many faults as the checker demands.
 func (inj *injector) run(ctx context.Context, duration time.Duration) error {
 	deadline := time.Now().Add(duration)
 	for len(inj.kinds) > 0 {
@@ -99,7 +102,7 @@ func (inj *injector) run(ctx context.Context, duration time.Duration) error {
 	return nil
 }
 
-// runHistoryKinds does each of those once, so that a short run has them too.
+// runHistoryKinds injects each history fault once, so that even a short run includes them.
 func (inj *injector) runHistoryKinds(ctx context.Context) error {
 	for _, k := range inj.kinds {
 		if !k.history {
@@ -112,7 +115,7 @@ func (inj *injector) runHistoryKinds(ctx context.Context) error {
 	return nil
 }
 
-// injectedCount returns how many faults are over.
+// injectedCount returns how many faults have been completed.
 func (n *nemesis) injectedCount() (count int) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -147,12 +150,12 @@ func (n *nemesis) save() error {
 	return writeJSONLines(filepath.Join(n.bed.dir, "nemesis.jsonl"), n.faults)
 }
 
-// randomDuration returns a time from least to most seconds.
+// randomDuration returns a random duration between minSeconds and maxSeconds.
 func (inj *injector) randomDuration(minSeconds, maxSeconds float64) time.Duration {
 	return time.Duration((minSeconds + inj.rng.Float64()*(maxSeconds-minSeconds)) * float64(time.Second))
 }
 
-// targetLeader returns the leader and its term.
+// targetLeader waits for a serving leader, makes it the target of f, and returns it with its term.
 func (n *nemesis) targetLeader(ctx context.Context, f *checker.Fault) (*localcluster.Master, uint64, error) {
 	for {
 		m, err := n.bed.cluster.Leader(ctx)
@@ -166,7 +169,7 @@ func (n *nemesis) targetLeader(ctx context.Context, f *checker.Fault) (*localclu
 	}
 }
 
-// targetFollower returns one of the followers.
+// targetFollower picks a random follower and makes it the target of f.
 func (inj *injector) targetFollower(ctx context.Context, f *checker.Fault) (*localcluster.Master, error) {
 	followers, err := inj.bed.cluster.Followers(ctx)
 	if err != nil {
@@ -180,7 +183,7 @@ func (inj *injector) targetFollower(ctx context.Context, f *checker.Fault) (*loc
 	return m, nil
 }
 
-// targetAnyMaster returns the leader or a follower.
+// targetAnyMaster picks the leader or a follower at random and makes it the target of f.
 func (inj *injector) targetAnyMaster(ctx context.Context, f *checker.Fault) (*localcluster.Master, error) {
 	if inj.rng.IntN(2) == 0 {
 		m, _, err := inj.targetLeader(ctx, f)
@@ -189,7 +192,8 @@ func (inj *injector) targetAnyMaster(ctx context.Context, f *checker.Fault) (*lo
 	return inj.targetFollower(ctx, f)
 }
 
-// waitUntilDeposed waits until another master serves in a later term.
+// waitUntilDeposed waits until another master leads, and describes the change. The description is
+// empty unless the new leader's term is later than term.
 func (n *nemesis) waitUntilDeposed(ctx context.Context, old *localcluster.Master, term uint64) (string, error) {
 	startTime := time.Now()
 	newLeader, err := n.bed.cluster.NextLeader(ctx, old)
@@ -211,7 +215,7 @@ func (n *nemesis) startAndRejoin(ctx context.Context, m *localcluster.Master) er
 	return n.bed.cluster.AwaitCatchUp(ctx, m)
 }
 
-// otherMasterNames returns the names of all masters but one.
+// otherMasterNames returns the names of all masters except m.
 func (n *nemesis) otherMasterNames(m *localcluster.Master) []string {
 	var names []string
 	for _, o := range n.bed.cluster.Masters() {

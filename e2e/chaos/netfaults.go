@@ -12,7 +12,7 @@ import (
 	"github.com/taskraft/taskraft/verify/checker"
 )
 
-// networkKinds are faults of what connects masters and clients.
+// networkKinds are faults of the network between masters and clients.
 var networkKinds = []faultKind{
 	{name: "cut leader off", inject: partitionLeader},
 	{name: "cut leader off with clients", inject: partitionLeaderWithClients},
@@ -31,23 +31,25 @@ func partitionLeader(ctx context.Context, inj *injector, f *checker.Fault) (stri
 	})
 }
 
-// blockLeaderOutbound: followers stand for election; their votes and heartbeats reach the
-// old leader, its answers do not reach them.
+// blockLeaderOutbound drops the leader's messages to the followers, which therefore start an
+// election. Their vote requests and heartbeats reach the old leader, but its responses do not reach
+// them.
 func blockLeaderOutbound(ctx context.Context, inj *injector, f *checker.Fault) (string, error) {
 	return inj.disconnectLeader(ctx, f, func(m *localcluster.Master) error {
 		return inj.bed.net.Block([]string{m.Name}, inj.otherMasterNames(m))
 	})
 }
 
-// blockLeaderInbound: it gets no messages and must step down, since it sees no
-// confirmation of what it sends.
+// blockLeaderInbound drops the followers' messages to the leader. The leader must step down,
+// because it receives no acknowledgements.
 func blockLeaderInbound(ctx context.Context, inj *injector, f *checker.Fault) (string, error) {
 	return inj.disconnectLeader(ctx, f, func(m *localcluster.Master) error {
 		return inj.bed.net.Block(inj.otherMasterNames(m), []string{m.Name})
 	})
 }
 
-// disconnectLeader cuts the leader off in some way until another has led for a while.
+// disconnectLeader applies disconnect to the leader, and heals the network after another master has
+// led for a while.
 func (inj *injector) disconnectLeader(ctx context.Context, f *checker.Fault, disconnect func(*localcluster.Master) error) (string, error) {
 	m, term, err := inj.targetLeader(ctx, f)
 	if err != nil {
@@ -61,13 +63,13 @@ func (inj *injector) disconnectLeader(ctx context.Context, f *checker.Fault, dis
 	return effect, errors.Join(err, inj.bed.cluster.AwaitCatchUp(ctx, m))
 }
 
-// ackGracePeriod is how long a leader that lost its followers may still answer what came in
-// before, and how long a lease lasts, generously.
+// ackGracePeriod is a generous bound on how long a leader that has lost its followers may still
+// acknowledge earlier requests, and on how long its lease lasts.
 const ackGracePeriod = 1500 * time.Millisecond
 
-// partitionLeaderWithClients leaves half of the clients and workers on the old leader's
-// side. They go on writing to it, until it is healed and after (F10, F45): nothing
-// may be acknowledged there.
+// partitionLeaderWithClients isolates the leader together with half of the clients and workers.
+// They keep writing to it during and after the partition. No write may be acknowledged on their
+// side while it lasts.
 func partitionLeaderWithClients(ctx context.Context, inj *injector, f *checker.Fault) (string, error) {
 	m, term, err := inj.targetLeader(ctx, f)
 	if err != nil {
@@ -99,7 +101,7 @@ func partitionFollower(ctx context.Context, inj *injector, f *checker.Fault) (st
 	})
 }
 
-// blockFollowerOutbound: it gets all messages, but its answers are lost.
+// blockFollowerOutbound lets a follower receive all messages, but drops its responses.
 func blockFollowerOutbound(ctx context.Context, inj *injector, f *checker.Fault) (string, error) {
 	return inj.disconnectFollower(ctx, f, func(m *localcluster.Master) error {
 		return inj.bed.net.Block([]string{m.Name}, inj.otherMasterNames(m))
@@ -120,7 +122,8 @@ func (inj *injector) disconnectFollower(ctx context.Context, f *checker.Fault, d
 	return effect, errors.Join(err, inj.bed.cluster.AwaitCatchUp(ctx, m))
 }
 
-// describeLag is how far a master is behind the leader, "" if it is not.
+// describeLag describes how far a master is behind the leader. It returns "" if the master is not
+// behind, or if that cannot be determined.
 func (n *nemesis) describeLag(ctx context.Context, m *localcluster.Master) string {
 	leader, err := n.bed.cluster.Leader(ctx)
 	if err != nil {
@@ -137,8 +140,8 @@ func (n *nemesis) describeLag(ctx context.Context, m *localcluster.Master) strin
 	return fmt.Sprintf("it was %d entries behind", want.GetAppliedIndex()-have.GetAppliedIndex())
 }
 
-// partitionAllMasters leaves no master with a majority: all clients reach all masters, and none of
-// these may acknowledge anything (F11).
+// partitionAllMasters isolates the masters from each other, so that there is no quorum. All clients
+// still reach all masters, and no master may acknowledge a write.
 func partitionAllMasters(ctx context.Context, inj *injector, f *checker.Fault) (string, error) {
 	f.Target = "all"
 	startTime := time.Now()
@@ -173,7 +176,8 @@ func lossyLinks(ctx context.Context, inj *injector, f *checker.Fault) (string, e
 	return inj.degradeLinks(ctx, f, 2*time.Millisecond, 0.05+0.1*inj.rng.Float64())
 }
 
-// degradeLinks makes links bad; the effect is how long a change then takes.
+// degradeLinks adds delay and packet loss to all links between masters for a few seconds. The
+// effect reports how many calls completed in that time.
 func (inj *injector) degradeLinks(ctx context.Context, f *checker.Fault, delay time.Duration, loss float64) (string, error) {
 	f.Target = "all"
 	if err := inj.bed.net.Slow(delay, loss); err != nil {

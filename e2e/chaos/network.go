@@ -10,34 +10,36 @@ import (
 	"github.com/taskraft/taskraft/lab/netspace"
 )
 
-// network is what connects masters and clients, and how it is broken: by proxies,
-// which need no rights, or by network namespaces, in which packets are lost.
+// network connects masters and clients, and injects faults between them. It is implemented by
+// proxies, which need no privileges, and by network namespaces, which really drop packets.
 type network interface {
-	// Name is for people.
+	// Name describes the network in the output.
 	Name() string
 	// Place gives a master its addresses before its first start.
 	Place(*localcluster.Master) error
-	// Block lets nothing through any more that the first parties send to the second.
+	// Block stops all traffic that the parties in from send to the parties in to.
 	Block(from, to []string) error
-	// Slow delays what masters send each other, and loses a share of it.
+	// Slow delays the traffic between masters, and loses the fraction loss of it.
 	Slow(delay time.Duration, loss float64) error
-	// Heal undoes all that.
+	// Heal undoes Block and Slow.
 	Heal() error
 	// Dial connects a party of clients to an address.
 	Dial(ctx context.Context, party, addr string) (net.Conn, error)
-	// Home is the network namespace that a party's processes run in, nil for ours.
+	// Home returns the network namespace in which a party's processes run, or nil for this
+	// program's own.
 	Home(party string) *os.File
 	Close() error
 }
 
-// The parties beside the masters, which have their names: clients and workers, half
-// of them here and half on a side that can be cut off with a master.
+// A party is an endpoint of the network. Each master is a party under its own name. Half of the
+// clients and workers are in mainParty, and half in sideParty, which can be partitioned off
+// together with a master.
 const (
 	mainParty = netspace.Here
 	sideParty = netspace.Side
 )
 
-// partition cuts two groups of parties off from each other.
+// partition blocks the traffic between two groups of parties in both directions.
 func partition(n network, a, b []string) error {
 	if err := n.Block(a, b); err != nil {
 		return err

@@ -12,7 +12,7 @@ import (
 	"github.com/taskraft/taskraft/verify/checker"
 )
 
-// silenceKinds are faults around the followers' agreement that the leader is silent.
+// silenceKinds are faults that exercise the followers' agreement that the leader is unresponsive.
 var silenceKinds = []faultKind{
 	{name: "pause leader", inject: pauseLeader},
 	{name: "pause all followers", inject: pauseFollowers},
@@ -30,8 +30,8 @@ func pauseLeader(ctx context.Context, inj *injector, f *checker.Fault) (string, 
 	return inj.freezeBriefly(ctx, term, inj.randomDuration(0.25, 0.65), m)
 }
 
-// pauseFollowers freezes all followers together. When they resume, they have heard nothing for
-// longer than the silence period, although the leader was never silent.
+// pauseFollowers freezes all followers together. When they resume, they have received nothing for
+// longer than the silence period, although the leader was never unresponsive.
 func pauseFollowers(ctx context.Context, inj *injector, f *checker.Fault) (string, error) {
 	_, term, err := inj.targetLeader(ctx, f)
 	if err != nil {
@@ -45,7 +45,7 @@ func pauseFollowers(ctx context.Context, inj *injector, f *checker.Fault) (strin
 	return inj.freezeBriefly(ctx, term, inj.randomDuration(0.3, 0.4), followers...)
 }
 
-// freezeBriefly freezes masters for a moment, and reports the terms before and after.
+// freezeBriefly freezes masters for d, and reports the terms before and after.
 func (inj *injector) freezeBriefly(ctx context.Context, term uint64, d time.Duration, masters ...*localcluster.Master) (string, error) {
 	var err error
 	for _, m := range masters {
@@ -62,8 +62,8 @@ func (inj *injector) freezeBriefly(ctx context.Context, term uint64, d time.Dura
 	return fmt.Sprintf("frozen for %d ms in term %d, a leader in term %d", d.Milliseconds(), term, newTerm), err
 }
 
-// partitionLeaderLinkByLink cuts one follower off from the leader, and later the other: by then the first
-// has stopped following it.
+// partitionLeaderLinkByLink cuts the leader's link to one follower, and later to the other. By then
+// the first follower has stopped following the leader.
 func partitionLeaderLinkByLink(ctx context.Context, inj *injector, f *checker.Fault) (string, error) {
 	return inj.disconnectLeader(ctx, f, func(m *localcluster.Master) error {
 		others := inj.otherMasterNames(m)
@@ -72,7 +72,7 @@ func partitionLeaderLinkByLink(ctx context.Context, inj *injector, f *checker.Fa
 	})
 }
 
-// httpTimeout is far more than a failover takes, and far less than TCP needs to give up.
+// httpTimeout is far longer than a failover, and far shorter than TCP's own timeout.
 const httpTimeout = 15 * time.Second
 
 // freezeUnderHTTP has a follower forward a request to a frozen leader. The next leader must answer it.

@@ -21,35 +21,36 @@ import (
 
 const queueName = "chaos"
 
-// testbed is one cluster with its workers, the network between them and the disks that
-// its masters have.
+// testbed is one cluster with its workers, its network and its masters' disks.
 type testbed struct {
-	label   string // for lines of output
+	label   string // identifies the cluster in the output
 	dir     string
 	cluster *localcluster.Cluster
 	net     network
-	disks   map[string]*faultdisk.Disk // by master; empty: none can be mounted
-	missing map[string]string          // what this stage cannot do: why
+	disks   map[string]*faultdisk.Disk // keyed by master name; empty if fault disks cannot be mounted
+	missing map[string]string          // maps each unavailable capability to the reason
 	workers []*localcluster.Worker
 }
 
-// What a kind of fault may need of a stage.
+// The capabilities that a faultKind can require of a testbed.
 const (
 	needsDisk   = "disks that fail"
 	needsDelay  = "links with delay and loss"
 	needsCgroup = "cgroups that freeze"
 )
 
-// tailBytes of log are kept behind a snapshot, the least that there can be, but never fewer than
-// tailEntries entries (minTrailing in package cluster). ballast is what submits carry when the log should grow.
+// A master retains tailBytes of log behind a snapshot, which is the smallest possible setting, but
+// never fewer than tailEntries entries (the minimum of package cluster). largePaddingBytes is the
+// padding of each submit while the log should grow.
 const (
 	tailBytes         = 1 << 20
 	tailEntries       = 128
 	largePaddingBytes = 32 << 10
 )
 
-// newTestbed prepares cluster number n of the run. Inside namespaces of our own odd ones
-// have a network of namespaces, and all have disks that fail.
+// newTestbed prepares the cluster with the given number. If the program runs in its own namespaces
+// (namespaceErr is nil), odd-numbered clusters use network namespaces, and all clusters get fault
+// disks.
 func newTestbed(binary, dir string, number int, namespaceErr error) (s *testbed, err error) {
 	s = &testbed{label: fmt.Sprintf("c%d", number), dir: dir, disks: make(map[string]*faultdisk.Disk), missing: make(map[string]string)}
 	if s.cluster, err = localcluster.NewCluster(binary, dir, 3, "--insecure",
@@ -81,7 +82,8 @@ func newTestbed(binary, dir string, number int, namespaceErr error) (s *testbed,
 	return s, nil
 }
 
-// useNamespaces makes a network of namespaces, where the kernel has what that takes.
+// useNamespaces switches to a network of namespaces if the kernel supports that. Otherwise the
+// proxies stay.
 func (tb *testbed) useNamespaces(number int) error {
 	spaces, err := netspace.NewBridge(number, tb.cluster.Masters())
 	if err != nil {
@@ -111,12 +113,13 @@ func (tb *testbed) mountFaultDisk(m *localcluster.Master, namespaceErr error) er
 	return err
 }
 
-// backingDir is where the files of a master's disk are, for access that must not go through that disk.
+// backingDir returns the directory that backs a master's fault disk, for access that must bypass
+// that disk.
 func (tb *testbed) backingDir(m *localcluster.Master) string {
 	return filepath.Join(tb.dir, m.Name+".disk")
 }
 
-// dataDir is the directory of a master that does not run, seen from behind its disk.
+// dataDir returns the data directory of a stopped master, bypassing its fault disk.
 func (tb *testbed) dataDir(m *localcluster.Master) string {
 	if tb.disks[m.Name] != nil {
 		return tb.backingDir(m)
@@ -124,7 +127,7 @@ func (tb *testbed) dataDir(m *localcluster.Master) string {
 	return filepath.Join(tb.dir, m.Name)
 }
 
-// wipe removes the data of a master that does not run, as if its disk were a new one.
+// wipe removes the data of a stopped master, as if its disk had been replaced.
 func (tb *testbed) wipe(m *localcluster.Master) error {
 	if d := tb.disks[m.Name]; d != nil {
 		if _, err := d.PowerCut(false); err != nil {
@@ -164,7 +167,7 @@ func (tb *testbed) start(ctx context.Context) error {
 	return nil
 }
 
-// sideWorkers are the workers that are cut off together with a master.
+// sideWorkers are the workers in sideParty.
 var sideWorkers = []string{"w3", "w4"}
 
 func (tb *testbed) startWorker(id string) (*localcluster.Worker, error) {
@@ -175,8 +178,8 @@ func (tb *testbed) startWorker(id string) (*localcluster.Worker, error) {
 	return tb.cluster.WorkerIn(tb.net.Home(party), id, tb.cluster.Addrs(), "--queue", queueName, "--slots", "3")
 }
 
-// taskScriptFormat is what every task runs: it records by itself when it began and ended. Some
-// fail at first.
+// taskScriptFormat is the shell script of every task. It records its own start and end times, and
+// fails for a given number of attempts.
 const taskScriptFormat = `echo "start $TASKRAFT_WORKER $TASKRAFT_TASK $TASKRAFT_FENCE $(date +%%s%%N)" >>%[1]s
 sleep %[2]s
 echo "end $TASKRAFT_WORKER $TASKRAFT_TASK $TASKRAFT_FENCE $(date +%%s%%N)" >>%[1]s
@@ -216,7 +219,7 @@ func (tb *testbed) heal(ctx context.Context) error {
 	return nil
 }
 
-// compareStates ends the workers and holds the tables to each other (C1).
+// compareStates stops the workers and checks that all masters have the same state digest (C1).
 func (tb *testbed) compareStates(ctx context.Context) error {
 	if err := tb.cluster.StopWorkers(); err != nil {
 		return err
@@ -240,8 +243,8 @@ func (tb *testbed) close() error {
 	return errors.Join(append(errs, tb.net.Close())...)
 }
 
-// saveRuns turns what the scripts wrote into executions. One without an end was
-// cut off.
+// saveRuns converts the lines that the task scripts wrote into executions, and saves them. An
+// execution without an end time was interrupted.
 func (tb *testbed) saveRuns() error {
 	f, err := os.Open(filepath.Join(tb.dir, "runs.raw"))
 	if err != nil {
@@ -266,7 +269,7 @@ func (tb *testbed) saveRuns() error {
 	return writeJSONLines(filepath.Join(tb.dir, "runs.jsonl"), runs)
 }
 
-// writeJSONLines writes values, one a line.
+// writeJSONLines writes values to a file as JSON, one per line.
 func writeJSONLines[T any](path string, values []T) (err error) {
 	f, err := os.Create(path)
 	if err != nil {

@@ -30,7 +30,7 @@ func compare(w io.Writer, results []result) error {
 				continue
 			}
 			fmt.Fprintf(w, "%-28s %11.2f %11.2f %7.3f\n", title, released, current, current/released)
-			if current/released >= failingRatio && name != cpuTime { // it varies with the machine's load
+			if current/released >= failingRatio && name != cpuTime { // CPU time varies with the machine's load
 				errs = append(errs, fmt.Errorf("%s: %.1f %% more than the release", title, 100*(current/released-1)))
 			}
 		}

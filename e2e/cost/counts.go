@@ -23,7 +23,7 @@ const (
 	collections    = "garbage collections"
 )
 
-// counts are sums over the masters.
+// counts holds each count, summed over the masters.
 type counts map[string]float64
 
 // countByMetric maps lines of /metrics and /proc/PID/io to counts. wchar covers files and sockets. write_bytes
@@ -74,7 +74,7 @@ func scrape(ctx context.Context, m *localcluster.Master) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	req.Header.Set("Accept-Encoding", "identity") // a compressor would be counted
+	req.Header.Set("Accept-Encoding", "identity") // compression would add to the counts
 	resp, err := http.DefaultClient.Do(req)
 	if err != nil {
 		return nil, err

@@ -19,13 +19,15 @@ import (
 const (
 	stepTasks    = 500
 	payloadBytes = 256
-	// settleTime is the pause before a run's last step. It exceeds finishedGracePeriod in fsm, so that step packs
-	// the finished tasks that are left. Otherwise the number of packed tasks would depend on the machine's speed.
+	// settleTime is the pause before a run's last step. It exceeds the time for which fsm leaves
+	// finished tasks unpacked, so the last step packs the remaining ones. Otherwise the number of
+	// packed tasks would depend on the machine's speed.
 	settleTime = 6 * time.Second
 )
 
-// lockstepLoad is a producer and a worker with one request in flight between them, so timing cannot change how
-// tasks are grouped into log entries. Package worker would send completions as its handlers happen to return.
+// lockstepLoad is a producer and a worker that together have one request in flight, so timing
+// cannot change how tasks are grouped into log entries. It does not use package worker, which sends
+// completions whenever handlers return.
 type lockstepLoad struct {
 	client    *client.Client
 	stream    taskraftv1.WorkerService_WorkClient
@@ -48,11 +50,12 @@ func (l *lockstepLoad) attach(ctx context.Context, leader *grpc.ClientConn) (err
 	}
 	return l.stream.Send(&taskraftv1.WorkerMessage{Attach: &taskraftv1.Attach{
 		WorkerId: "w", BootId: "1", Slots: stepTasks, Queues: queues,
-		Ttl: durationpb.New(trialTimeout), // it sends no heartbeats
+		Ttl: durationpb.New(trialTimeout), // this worker sends no heartbeats
 	}})
 }
 
-// run takes count tasks through their lifecycle. After each step it pauses for rest times the step's duration.
+// run takes count tasks through their lifecycle. After each step it pauses for pauseFactor times
+// the step's duration.
 func (l *lockstepLoad) run(ctx context.Context, count, pauseFactor int) error {
 	tasks := make([]client.Task, stepTasks)
 	var pause time.Duration

@@ -29,7 +29,8 @@ func run(released, current string) error {
 	defer stop()
 	var results []result
 	for _, s := range scenarios {
-		// Side by side, both see the same load on the machine, and their timers fire equally often.
+		// The two binaries run concurrently, so that they see the same load on the machine, and
+		// their timers fire equally often.
 		var got [2]counts
 		var errs [2]error
 		var trials sync.WaitGroup

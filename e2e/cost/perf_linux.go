@@ -36,7 +36,8 @@ func countEvent(kind uint32, event uint64, pids []int) (stop func() (uint64, err
 	}
 }
 
-// openCounters opens a counter for each thread, which later threads inherit. Close them after an error too.
+// openCounters opens a counter for each thread, which later threads inherit. The caller must close
+// the counters even after an error.
 func openCounters(pids []int, attr *unix.PerfEventAttr) (counters []*os.File, err error) {
 	for _, pid := range pids {
 		threads, err := os.ReadDir(fmt.Sprintf("/proc/%d/task", pid))

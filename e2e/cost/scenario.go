@@ -7,11 +7,12 @@ type scenario struct {
 	name   string
 	shape  shape.Shape
 	queues int
-	retain uint64 // finished tasks over all queues; 0: the default
+	retain uint64 // finished tasks to retain over all queues; 0 selects the default
 
 	warmupTasks, countedTasks int
-	// pauseFactor is the pause after each counted step, as a multiple of its duration. It lets the archive compress every block,
-	// for which it has a twentieth of the elapsed time.
+	// pauseFactor is the pause after each counted step, as a multiple of the step's duration. The
+	// archive may spend a twentieth of the elapsed time on compression, and the pause lets it
+	// compress every block.
 	pauseFactor int
 
 	flags, env []string
@@ -20,8 +21,8 @@ type scenario struct {
 
 var scenarios = []scenario{deterministicScenario(shape.Bare), deterministicScenario(shape.Ordinary), steadyScenario}
 
-// deterministicScenario leaves out what depends on timing: a collection empties pools, and idle threads spin. Its log stays too short for
-// a snapshot.
+// deterministicScenario excludes the costs that depend on timing: garbage collection, which empties
+// pools, and the spinning of idle threads. Its log stays too short for a snapshot.
 func deterministicScenario(s shape.Shape) scenario {
 	return scenario{
 		name: string(s), shape: s, queues: 1,
@@ -32,8 +33,9 @@ func deterministicScenario(s shape.Shape) scenario {
 	}
 }
 
-// steadyScenario is a cluster that has run for long, with a tenth of the default limits. Finished tasks go to disk and come back
-// for the archive, and masters take snapshots and collect garbage.
+// steadyScenario models a long-running cluster, with a tenth of the default limits. Finished tasks
+// are spilled to disk and read back for the archive, and masters take snapshots and collect
+// garbage.
 var steadyScenario = scenario{
 	name: "steady", shape: shape.Ordinary, queues: 50, retain: 100_000,
 	warmupTasks: 150_000, countedTasks: 500_000, pauseFactor: 1,

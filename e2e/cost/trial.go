@@ -16,7 +16,7 @@ import (
 
 const trialTimeout = 10 * time.Minute
 
-// runTrial returns the counts per task of three new masters.
+// runTrial runs a scenario on three new masters, and returns the counts per task.
 func runTrial(ctx context.Context, binary string, s scenario) (_ counts, err error) {
 	ctx, cancel := context.WithTimeout(ctx, trialTimeout)
 	defer cancel()
@@ -25,7 +25,8 @@ func runTrial(ctx context.Context, binary string, s scenario) (_ counts, err err
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	// Heartbeats and scrubbing cost by the second, not by the task.
+	// Minimize heartbeats and scrubbing, whose cost depends on elapsed time and not on the number
+	// of tasks.
 	flags := append([]string{"--raft-timing", "wan", "--scrub-rate", "0B"}, s.flags...)
 	c, err := localcluster.NewCluster(binary, dir, 3, flags...)
 	if err != nil {

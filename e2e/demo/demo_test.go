@@ -52,8 +52,8 @@ func TestChooseFiles(t *testing.T) {
 	}
 }
 
-// TestExpectedOutputMatchesScript compares what is computed here with what the task's own script
-// prints, on a file whose name would not survive a shell.
+// TestExpectedOutputMatchesScript compares expectedOutput with the output of the task's script, for
+// a file whose name is full of shell metacharacters.
 func TestExpectedOutputMatchesScript(t *testing.T) {
 	dir := t.TempDir()
 	name := "a file; echo 'oops' $(date) \"*\"\n.txt"

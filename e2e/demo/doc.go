@@ -1,8 +1,8 @@
-// Command demo is what `make demo` runs: three masters and three workers as
-// separate processes, 300 real tasks on the files of this repository, one kill
-// -9 of the leader in the middle, and a check of every result.
+// Command demo implements `make demo`. It runs three masters and three workers as separate
+// processes, submits 300 real tasks on the files of this repository, kills the leader with kill -9
+// halfway through, and checks every result.
 //
-// The verdict rests on evidence of its own: the task ids are those that its own
-// submits were acknowledged with, the completions are those in the workers' own
-// journals, the expected results are computed here.
+// The verdict does not rely on the cluster's own reports. The task ids come from the
+// acknowledgements of the demo's submits, the completions come from the workers' journals, and the
+// demo computes the expected results itself.
 package main

@@ -15,12 +15,12 @@ import (
 	"strings"
 )
 
-// script prints the SHA-256 of a file and of the file gzipped. The file's name
-// is an argument of its own, never part of the program's text.
+// script prints the SHA-256 of a file and of the file gzipped. The file's name is a separate
+// argument, so the shell never interprets it.
 const script = `sha256sum < "$1"; gzip -nc "$1" | sha256sum`
 
-// listFiles returns the repository's own files, relative to tree, sorted: what git
-// tracks, or all that is there when this is not a git checkout.
+// listFiles returns the repository's files, sorted and relative to tree. These are the files that
+// git tracks, or all files if tree is not a git checkout.
 func listFiles(ctx context.Context, tree string) ([]string, error) {
 	var names []string
 	cmd := exec.CommandContext(ctx, "git", "ls-files", "-z")
@@ -57,8 +57,8 @@ func walkFiles(tree string) (names []string, err error) {
 	return names, err
 }
 
-// chooseFiles returns n names for n tasks: as many rounds over all files as that
-// takes, or an even selection when there are more files than tasks.
+// chooseFiles returns one file name for each of n tasks. It cycles through names, or picks evenly
+// spaced names if there are more files than tasks.
 func chooseFiles(names []string, n int) []string {
 	chosen := make([]string, n)
 	for i := range chosen {
@@ -71,7 +71,7 @@ func chooseFiles(names []string, n int) []string {
 	return chosen
 }
 
-// commandPayload is the command task that runs the script on one file.
+// commandPayload returns the payload of a command task that runs script on one file.
 func commandPayload(dir, name string) ([]byte, error) {
 	return json.Marshal(struct {
 		Argv []string `json:"argv"`
@@ -79,7 +79,7 @@ func commandPayload(dir, name string) ([]byte, error) {
 	}{[]string{"sh", "-c", script, "sh", name}, dir})
 }
 
-// expectedOutput computes here what the task on a file must print.
+// expectedOutput computes locally what the task for a file must print.
 func expectedOutput(ctx context.Context, dir, name string) (string, error) {
 	plain, err := os.ReadFile(filepath.Join(dir, name))
 	if err != nil {
@@ -94,7 +94,7 @@ func expectedOutput(ctx context.Context, dir, name string) (string, error) {
 	return fmt.Sprintf("%x  -\n%x  -\n", sha256.Sum256(plain), sha256.Sum256(zipped)), nil
 }
 
-// resultMatches reports whether a command task's result is success with this output.
+// resultMatches reports whether a command task's result has exit code 0 and the output want.
 func resultMatches(result []byte, want string) bool {
 	var r struct {
 		ExitCode int    `json:"exit_code"`

@@ -47,7 +47,7 @@ func main() {
 	fmt.Println(verdict)
 }
 
-// run plays the demo, judges it and cleans up.
+// run runs the demo, verifies its results and cleans up.
 func run(ctx context.Context, binary, data, tree string) (v verdict, err error) {
 	dir, storage, err := localcluster.MakeRunDir(data)
 	if err != nil {
@@ -79,7 +79,7 @@ func run(ctx context.Context, binary, data, tree string) (v verdict, err error) 
 	return v, err
 }
 
-// relativePath shortens a path for people.
+// relativePath returns path relative to the working directory, for display.
 func relativePath(path string) string {
 	wd, err := os.Getwd()
 	if err != nil {

@@ -20,7 +20,7 @@ const repository = "../.."
 
 var passingVerdict = regexp.MustCompile(`(?m)^demo: submitted=300 completed=300 wrong=0 lost=0 duplicate_completions=0 leader_kills=1 gap_ms=\d+$`)
 
-// TestDemo runs what `make demo` runs and looks at its last line and its status.
+// TestDemo runs the program of `make demo`, and checks its last line and its exit status.
 func TestDemo(t *testing.T) {
 	program, binary, data := buildDemo(t)
 	cmd := exec.CommandContext(t.Context(), program, "-taskraft", binary, "-data", data)
@@ -44,8 +44,8 @@ func TestDemo(t *testing.T) {
 	assertEmptyDir(t, data)
 }
 
-// TestDemoInterrupted presses Ctrl-C in the middle of the demo: status 130, no
-// process and no data left.
+// TestDemoInterrupted sends SIGINT in the middle of the demo, which must exit with status 130 and
+// leave no process or data behind.
 func TestDemoInterrupted(t *testing.T) {
 	program, binary, data := buildDemo(t)
 	log := filepath.Join(t.TempDir(), "log")

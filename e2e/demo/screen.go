@@ -9,11 +9,12 @@ import (
 	"time"
 )
 
-// progressInterval is how often progress is a line where there is no terminal.
+// progressInterval is the minimum time between two progress lines when the output is not a
+// terminal.
 const progressInterval = 200 * time.Millisecond
 
-// screen prints what happens with the time since the start. On a terminal a
-// progress bar stays below the last line; elsewhere progress is a line now and then.
+// screen prints messages with the time since the start. On a terminal, a progress bar stays below
+// the last line. Otherwise progress is printed as periodic lines.
 type screen struct {
 	out       io.Writer
 	terminal  bool
@@ -21,7 +22,7 @@ type screen struct {
 
 	mu           sync.Mutex
 	bar          string
-	lastProgress time.Time // of the last progress line off a terminal
+	lastProgress time.Time // when the last progress line was printed
 }
 
 func newScreen(out *os.File) *screen {
@@ -39,7 +40,7 @@ func (s *screen) printf(format string, args ...any) {
 	fmt.Fprint(s.out, s.bar)
 }
 
-// progress shows how many of total are done.
+// progress shows that done of total tasks are completed.
 func (s *screen) progress(done, total int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

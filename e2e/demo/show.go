@@ -16,8 +16,8 @@ import (
 
 const (
 	taskCount            = 300
-	killAfterCompletions = 100 // completions: the leader is killed from here …
-	killBeforeSubmit     = 200 // … and no 200th task is submitted before that
+	killAfterCompletions = 100 // the leader is killed once this many tasks are completed
+	killBeforeSubmit     = 200 // this submit and later ones wait until the leader is killed
 	submitters           = 4
 	pollInterval         = 10 * time.Millisecond
 )
@@ -29,11 +29,11 @@ type demoRun struct {
 	screen  *screen
 	tally   *localcluster.Tally
 
-	expected map[string]string // file name → what its task must print
+	expected map[string]string // the expected output for each file name
 	files    []string          // the file of each task
 	killed   chan struct{}     // closed when the leader has been killed
 
-	mu    sync.Mutex // guards the two below
+	mu    sync.Mutex // guards acked and kills
 	acked []ackedTask
 	kills int
 }
@@ -44,8 +44,8 @@ type ackedTask struct {
 	file string
 }
 
-// run runs the demo until every task is completed and the killed master is back,
-// then checks nothing: that is the verdict's part.
+// run runs the demo until every task is completed and the killed master has rejoined. Checking the
+// results is left to verify.
 func (d *demoRun) run(ctx context.Context) error {
 	if err := d.prepare(ctx); err != nil {
 		return err
@@ -120,8 +120,8 @@ func (d *demoRun) startCluster(ctx context.Context) error {
 	return nil
 }
 
-// submitAll submits every task through the SDK, with several calls under way at
-// any time, also while there is no leader.
+// submitAll submits every task through the SDK. It keeps several calls in flight, even while there
+// is no leader.
 func (d *demoRun) submitAll(ctx context.Context) error {
 	c, err := client.New(client.Config{Masters: d.cluster.Addrs()})
 	if err != nil {
@@ -199,7 +199,7 @@ func (d *demoRun) killLeader(ctx context.Context) error {
 	return nil
 }
 
-// waitForCompletions reads the workers' journals until they hold n completed tasks.
+// waitForCompletions polls the workers' journals until they hold n completed tasks.
 func (d *demoRun) waitForCompletions(ctx context.Context, n int) error {
 	var readErr error
 	err := localcluster.Poll(ctx, pollInterval, fmt.Sprintf("%d tasks are completed", n), func() bool {
@@ -227,13 +227,12 @@ func (d *demoRun) completed() int {
 	return d.tally.Completed()
 }
 
-// close ends every process: workers as an operator would, masters at once, since
-// their data is thrown away.
+// close stops the workers gracefully, and kills the masters, whose data is discarded anyway.
 func (d *demoRun) close() error {
 	return errors.Join(d.cluster.StopWorkers(), d.cluster.Close())
 }
 
-// verify compares the record of every acknowledged task with what was expected.
+// verify compares the record of every acknowledged task with its expected result.
 func (d *demoRun) verify(ctx context.Context) (verdict, error) {
 	v := verdict{submitted: len(d.acked), completed: d.tally.Completed(), leaderKills: d.kills}
 	v.duplicates = len(d.tally.Duplicates())
@@ -246,7 +245,7 @@ func (d *demoRun) verify(ctx context.Context) (verdict, error) {
 	seen := make(map[uint64]bool)
 	for _, a := range d.acked {
 		if !d.tally.Has(a.id) || seen[a.id] {
-			v.lost++ // never completed, or two submits were answered with one task
+			v.lost++ // never completed, or two submits got the same task id
 			continue
 		}
 		seen[a.id] = true

@@ -5,18 +5,19 @@ import (
 	"time"
 )
 
-// verdict is what the demo ends with.
+// verdict summarizes the outcome of the demo. It is printed as the last line.
 type verdict struct {
 	submitted   int // acknowledged submits
-	completed   int // different tasks with a completion in a worker's journal
-	wrong       int // results that differ from the ones computed here
+	completed   int // distinct tasks with a completion in a worker's journal
+	wrong       int // results that differ from the expected output
 	lost        int // acknowledged, but in no journal
 	duplicates  int // tasks whose completion was recorded more than once
 	leaderKills int
 	gap         time.Duration // longest time between two completions
 }
 
-// passed reports whether all is as promised.
+// passed reports whether every task was completed once with the right result, and the leader was
+// killed once.
 func (v verdict) passed() bool {
 	return v == verdict{submitted: taskCount, completed: taskCount, leaderKills: 1, gap: v.gap}
 }

@@ -17,31 +17,33 @@ import (
 
 const (
 	taskKind = "nothing"
-	// thinkTime is a caller's pause between two submits, and so the resolution of a gap.
+	// thinkTime is a caller's pause between two submits, and therefore the resolution of the
+	// measured gaps.
 	thinkTime = 5 * time.Millisecond
 )
 
-// route says where callers submit.
+// route lists the masters to which callers submit.
 type route struct {
-	sdks   []*localcluster.Master // in the order of an SDK's addresses
+	sdks   []*localcluster.Master // the SDKs' address list, in order
 	single *localcluster.Master   // for callers that know one address
 }
 
 // submitter submits tasks by one protocol. Its methods are called from one goroutine.
 type submitter interface {
-	// submit returns when one task is acknowledged. It connects again if r differs from the last call's.
+	// submit returns when one task is acknowledged. It reconnects if r differs from the route of
+	// the previous call.
 	submit(ctx context.Context, r *route) error
 	close() error
 }
 
-// caller submits one task after the other, and keeps the longest time between two.
+// caller submits one task at a time, and records the longest gap between two acknowledgements.
 type caller struct {
 	name string
 	submitter
 
 	mu          sync.Mutex
-	lastAck     time.Time // of the last acknowledged submit
-	lastRoute   *route    // by that submit
+	lastAck     time.Time // when the last submit was acknowledged
+	lastRoute   *route    // the route of that submit
 	longestGap  time.Duration
 	failedCalls int
 }
@@ -66,7 +68,7 @@ func (c *caller) run(ctx context.Context, current *atomic.Pointer[route]) {
 	}
 }
 
-// callerGroup is all callers, and a worker that keeps the queue short.
+// callerGroup runs all callers, and a worker that keeps the queue short.
 type callerGroup struct {
 	callers []*caller
 	current atomic.Pointer[route]
@@ -105,7 +107,7 @@ func startCallers(ctx context.Context, s *testbed, sdkDir string) (*callerGroup,
 	return g, nil
 }
 
-// stop ends the callers, and returns an error if any of their calls failed.
+// stop stops the callers, and returns an error if any of their calls failed.
 func (g *callerGroup) stop() (err error) {
 	g.cancel()
 	g.running.Wait()
@@ -117,7 +119,8 @@ func (g *callerGroup) stop() (err error) {
 	return err
 }
 
-// setRoute sends the callers along r, and waits until each has had a task acknowledged there.
+// setRoute switches the callers to r, and waits until each has had a task acknowledged on that
+// route.
 func (g *callerGroup) setRoute(ctx context.Context, r route) error {
 	g.current.Store(&r)
 	return g.waitForAll(ctx, func(c *caller) bool { return c.lastRoute == &r })

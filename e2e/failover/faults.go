@@ -12,12 +12,14 @@ import (
 )
 
 const (
-	// minFaultDuration is how long a master stays away at least. One that is back sooner counts as slow
-	// rather than lost, and masters and SDKs then wait longer for the next one.
+	// minFaultDuration is the minimum time for which a master stays down. A master that returns
+	// sooner counts as slow rather than lost, and masters and SDKs would then wait longer in the
+	// next round.
 	minFaultDuration = 2500 * time.Millisecond
-	// warmupTime lets callers connect, and followers watch the leader, before a fault.
+	// warmupTime lets the callers connect, and the followers start monitoring the leader, before a
+	// fault.
 	warmupTime = 500 * time.Millisecond
-	// roundTimeout ends a run in which a caller hangs.
+	// roundTimeout aborts a run in which a caller hangs.
 	roundTimeout = time.Minute
 )
 
@@ -27,11 +29,12 @@ type fault struct {
 	pickVictim      victimFunc
 	inject, repair  func(*testbed, *localcluster.Master) error
 	needsNamespaces bool
-	// routeToRestarted sends all callers to the master as soon as it listens again, as a load balancer might.
+	// routeToRestarted sends all callers to the master as soon as it listens again, as a load
+	// balancer might.
 	routeToRestarted bool
 }
 
-// victimFunc chooses the master that a round loses.
+// victimFunc chooses the master that fails in a round.
 type victimFunc func(all []*localcluster.Master, leader *localcluster.Master, round int) *localcluster.Master
 
 func pickLeader(_ []*localcluster.Master, leader *localcluster.Master, _ int) *localcluster.Master {
@@ -65,7 +68,7 @@ func freeze(_ *testbed, m *localcluster.Master) error      { return m.Process().
 func thaw(_ *testbed, m *localcluster.Master) error        { return m.Process().Thaw() }
 func healNetwork(s *testbed, _ *localcluster.Master) error { return s.bridge.Heal() }
 
-// isolate drops all packets to and from a master, those of callers too.
+// isolate drops all packets to and from a master, including those of callers.
 func isolate(s *testbed, m *localcluster.Master) error {
 	rest := []string{netspace.Here}
 	for _, other := range without(s.Masters(), m) {

@@ -74,14 +74,14 @@ func exit(status int, err error) {
 	os.Exit(status)
 }
 
-// testbed is a running cluster, and what callers need to reach it.
+// testbed is a running cluster with the addresses and credentials that callers need.
 type testbed struct {
 	*localcluster.Cluster
-	bridge       *netspace.Bridge  // nil: the masters are on loopback
-	faktoryAddrs map[string]string // address by master name
-	keyFile      string            // "" without TLS
+	bridge       *netspace.Bridge  // nil if the masters are on loopback
+	faktoryAddrs map[string]string // keyed by master name
+	keyFile      string            // empty without TLS
 	token        string
-	credentials  *trust.Credentials // the holder of token
+	credentials  *trust.Credentials // TLS credentials derived from token
 }
 
 func run(ctx context.Context, o options) (err error) {
@@ -99,7 +99,7 @@ func run(ctx context.Context, o options) (err error) {
 		if s.bridge != nil {
 			err = errors.Join(err, s.bridge.Close())
 		}
-		if err == nil { // otherwise the logs stay
+		if err == nil { // keep the logs of a failed run
 			err = os.RemoveAll(dir)
 		}
 	}()
@@ -129,7 +129,7 @@ func (tb *testbed) start(ctx context.Context, o options) (err error) {
 				return err
 			}
 		}
-		host, _, _ := net.SplitHostPort(m.HTTP) // it is host:port
+		host, _, _ := net.SplitHostPort(m.HTTP) // the address is valid
 		tb.faktoryAddrs[m.Name] = net.JoinHostPort(host, strconv.Itoa(ports[i]))
 		if m.Args = []string{"--fwp-addr", tb.faktoryAddrs[m.Name]}; o.namespaces && !o.tokens {
 			m.Args = append(m.Args, "--insecure")
@@ -151,8 +151,8 @@ func (tb *testbed) start(ctx context.Context, o options) (err error) {
 	return tb.createToken(ctx)
 }
 
-// useTLS gives the masters a cluster key. With one, the Faktory port needs a file of passwords,
-// although the caller here authenticates with its token's certificate.
+// useTLS gives the masters a cluster key. With a key, the Faktory port requires a password file,
+// although this program's caller authenticates with its token's certificate.
 func (tb *testbed) useTLS() error {
 	tb.keyFile = filepath.Join(tb.Dir(), "cluster.key")
 	key, err := trust.WriteKey(tb.keyFile)
@@ -166,8 +166,8 @@ func (tb *testbed) useTLS() error {
 	return errors.Join(os.WriteFile(passwords, []byte(trust.NewToken(key.Pin())+"\n"), 0o600), tb.UseKey(tb.keyFile))
 }
 
-// createToken creates the callers' token. No snapshot has it, so a master that restarts knows
-// it only once it has caught up.
+// createToken creates the callers' token. No snapshot contains the token, so a restarted master
+// knows it only after it has caught up.
 func (tb *testbed) createToken(ctx context.Context) error {
 	file := filepath.Join(tb.Dir(), "token")
 	create := exec.CommandContext(ctx, tb.Binary(), "token", "create", "callers", "--may", "submit", "--out", file)

@@ -17,7 +17,8 @@ import (
 	"github.com/taskraft/taskraft/internal/security/trust"
 )
 
-// dial connects to a master's port, with the token if there is one. It waits until the master listens.
+// dial connects to a master's port, over TLS if there is a token. It retries until the master
+// listens.
 func (tb *testbed) dial(ctx context.Context, service trust.Service, addr string) (net.Conn, error) {
 	for {
 		conn, err := new(net.Dialer).DialContext(ctx, "tcp", addr)
@@ -66,7 +67,7 @@ func (h *httpSubmitter) close() error {
 // faktorySubmitter pushes jobs as a Faktory library does. It retries nothing.
 type faktorySubmitter struct {
 	bed   *testbed
-	route *route // of conn
+	route *route // the route for which conn was opened
 	conn  net.Conn
 	in    *bufio.Reader
 }
@@ -104,7 +105,7 @@ func (f *faktorySubmitter) exchange(ctx context.Context, command string) error {
 
 func (f *faktorySubmitter) close() error {
 	if f.conn != nil {
-		_ = f.conn.Close() // the end of a run has closed it already
+		_ = f.conn.Close() // the cancellation at the end of a run may have closed it already
 	}
 	f.conn, f.route = nil, nil
 	return nil

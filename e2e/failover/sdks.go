@@ -15,10 +15,10 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// goSubmitter submits with package client, which finds the leader whatever the route.
+// goSubmitter submits with package client, which finds the leader regardless of the route.
 type goSubmitter struct {
 	bed    *testbed
-	route  *route // for which client was made
+	route  *route // the route for which client was created
 	client *client.Client
 }
 
@@ -50,8 +50,9 @@ var (
 	typeScriptProgram string
 )
 
-// scriptSubmitter is an SDK in a process of its own. For each line that it reads, a route number and the
-// masters' addresses, it submits a task and prints "ok" or the error. A new route gets a new client.
+// scriptSubmitter submits through an SDK in a subprocess. Each line that it sends holds a route
+// number and the masters' addresses. The subprocess submits one task per line, and prints "ok" or
+// the error. It creates a new client whenever the route number changes.
 type scriptSubmitter struct {
 	process     *localcluster.Process
 	in, out     *os.File
@@ -93,7 +94,7 @@ func startScript(s *testbed, dir, program string, args ...string) (*scriptSubmit
 }
 
 func (s *scriptSubmitter) submit(ctx context.Context, r *route) error {
-	defer context.AfterFunc(ctx, func() { _ = s.process.Kill() })() // close reports an error
+	defer context.AfterFunc(ctx, func() { _ = s.process.Kill() })() // close reports any error of Kill
 	if r != s.route {
 		s.route, s.routeNumber = r, s.routeNumber+1
 	}
@@ -103,7 +104,7 @@ func (s *scriptSubmitter) submit(ctx context.Context, r *route) error {
 		line.WriteString(" " + m.HTTP)
 	}
 	_, sendErr := fmt.Fprintln(s.in, line.String())
-	response, err := s.lines.ReadString('\n') // the last words of a process that has exited say more than sendErr
+	response, err := s.lines.ReadString('\n') // if the process has exited, its last output explains more than sendErr
 	if response = strings.TrimSpace(response); response != "ok" && response != "" {
 		return errors.New(response)
 	}

@@ -12,7 +12,8 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// runSteadyLoad runs a batched load as fast as the cluster takes it, and fails if the term changes.
+// runSteadyLoad runs a batched load at the cluster's maximum rate, and fails if the term changes or
+// a task is lost.
 func runSteadyLoad(ctx context.Context, s *testbed, d time.Duration) error {
 	before, err := s.readCounters(ctx)
 	if err != nil {
@@ -45,7 +46,7 @@ func runSteadyLoad(ctx context.Context, s *testbed, d time.Duration) error {
 	return nil
 }
 
-// clusterCounters are the highest term, and sums over all masters.
+// clusterCounters holds the highest term of any master, and counters summed over all masters.
 type clusterCounters struct{ term, snapshots, silentFailovers uint64 }
 
 func (tb *testbed) readCounters(ctx context.Context) (c clusterCounters, err error) {

@@ -1,7 +1,9 @@
-// Command guest is make guest: it installs the Debian package in a virtual machine with a real kernel, systemd and
-// ext4, and no network device. Under load it then plays crashes, OOM kills, a clock step, reboots and power cuts.
-// After each of them the cluster must return without a command from an operator, and with every acknowledged task.
+// Command guest implements make guest. It installs the Debian package in a virtual machine with a
+// real kernel, systemd and ext4, and no network device. Under load, it then injects crashes, OOM
+// kills, a clock step, reboots and power cuts. After each fault the cluster must recover without an
+// operator, and with every acknowledged task.
 //
-// scripts/guest.sh builds the disk. inside.sh has the steps that run in the guest. The guest reports its acknowledged
-// tasks through a serial port, so that this list does not depend on its disk.
+// scripts/guest.sh builds the disk. inside.sh has the steps that run in the guest. The guest
+// reports its acknowledged tasks through a serial port, so that this list does not depend on its
+// disk.
 package main

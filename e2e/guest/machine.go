@@ -11,17 +11,18 @@ import (
 	"time"
 )
 
-// virtualMachine is the guest. Its serial ports carry the console, the steps, and the ids of acknowledged tasks.
+// virtualMachine is the guest, run by QEMU. Its serial ports carry the console, the steps, and the
+// ids of acknowledged tasks.
 type virtualMachine struct {
-	dir        string        // with the files kernel and disk
-	clockAhead time.Duration // of its hardware clock at the next boot
+	dir        string        // contains the files "kernel" and "disk"
+	clockAhead time.Duration // offset of the guest's hardware clock at the next boot
 
 	qemu    *exec.Cmd
 	steps   io.Writer
 	replies *bufio.Scanner
 }
 
-// boot returns when the guest takes steps.
+// boot starts the guest, and returns once it accepts steps.
 func (m *virtualMachine) boot(ctx context.Context) (err error) {
 	m.qemu = exec.CommandContext(ctx, "qemu-system-x86_64",
 		"-accel", "tcg", "-cpu", "Westmere", "-m", "1024", "-nodefaults", "-nic", "none", "-display", "none", "-no-reboot",
@@ -69,7 +70,7 @@ func (m *virtualMachine) awaitStatus(step string) error {
 	return fmt.Errorf("%s: the guest has stopped", step)
 }
 
-// reboot shuts the guest down in good order, and boots it.
+// reboot shuts the guest down cleanly and boots it again.
 func (m *virtualMachine) reboot(ctx context.Context) error {
 	if _, err := fmt.Fprintln(m.steps, "systemctl reboot"); err != nil {
 		return err
@@ -80,10 +81,10 @@ func (m *virtualMachine) reboot(ctx context.Context) error {
 	return m.boot(ctx)
 }
 
-// cutPower stops the guest, which loses its page cache.
+// cutPower kills the guest, which loses its page cache.
 func (m *virtualMachine) cutPower() {
 	if m.qemu.Process != nil {
-		_ = m.qemu.Process.Kill() // it may have exited
+		_ = m.qemu.Process.Kill() // QEMU may have exited already
 		_ = m.qemu.Wait()
 	}
 }

@@ -43,7 +43,8 @@ var faults = []fault{
 	{name: "wrong settings", step: "wrong_settings"},
 }
 
-// powerOutage returns a power cut that seems to the guest to last for d.
+// powerOutage returns a restart function that cuts the power. The guest's clock shows that the
+// outage lasted for d.
 func powerOutage(d time.Duration) func(*virtualMachine, context.Context) error {
 	return func(m *virtualMachine, ctx context.Context) error {
 		m.cutPower()
@@ -87,10 +88,12 @@ func (f fault) inject(ctx context.Context, m *virtualMachine) error {
 	return m.runStep("recovered")
 }
 
-// ackPattern has a closing mark, because a power cut can truncate a line.
+// ackPattern matches the id of an acknowledged task. It requires a closing bracket, because a power
+// cut can truncate a line.
 var ackPattern = regexp.MustCompile(`<(\d+)>`)
 
-// checkAcknowledged wants every acknowledged task to succeed. The id of a lost task would be given out again.
+// checkAcknowledged checks that every acknowledged task succeeds. It also rejects duplicate ids,
+// because the id of a lost task would be assigned again.
 func checkAcknowledged(m *virtualMachine) error {
 	text, err := os.ReadFile(filepath.Join(m.dir, "acks"))
 	if err != nil {

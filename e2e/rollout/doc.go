@@ -1,23 +1,21 @@
-// Command rollout replaces all workers of a cluster, again and again, while short and
-// long tasks are submitted, as deployments do: a new worker starts beside the old one,
-// which is told to stop and killed when a short grace period is over. Each new version
-// brings a program that older workers lack, and some of the old workers are of the
-// released version.
+// Command rollout repeatedly replaces all workers of a cluster while short and long tasks are
+// submitted. As in a real deployment, a new worker starts alongside the old one, which gets SIGTERM
+// and is killed after a short grace period. Each new version adds a program that older workers
+// lack, and some of the old workers run the released binary.
 //
-// No deployment may cost a task an attempt: in the end every task has succeeded, none
-// has a crash counted, none is missing, and none ran twice at the same time. The last
-// is seen by the programs themselves, which lock a file for as long as anything of them
-// lives.
+// No deployment may cost a task an attempt. At the end, every task must have succeeded, and none
+// may have a crash counted, be missing, or have run twice concurrently. The programs detect
+// concurrent runs themselves: each holds a file lock while any of its processes lives.
 //
-// Before that all masters are restarted, again and again, and each gets leadership as
-// soon as it is back: no call may fail and no task may be lost. The same holds at the
-// very beginning, when a cluster of the released version is upgraded master by master,
-// taken back, and upgraded again. The masters' state hashes must be equal after each restart.
+// Before that, all masters are restarted repeatedly, and each receives leadership as soon as it is
+// back. No call may fail and no task may be lost. The same holds for the very first phase, in which
+// a cluster of the released version is upgraded master by master, rolled back, and upgraded again.
+// The masters' state hashes must be equal after each restart.
 //
 //	main.go      options, the phases of a run, the verdict
-//	upgrade.go   masters of the released version, replaced by the one under test
-//	shop.go      the application that works meanwhile
-//	masters.go   restarts of masters, and what they cost
-//	workers.go   versions of workers, one beside the other
-//	load.go      what is submitted, and what became of it
+//	upgrade.go   upgrades masters from the released version to the version under test
+//	shop.go      the application that runs during the upgrade
+//	masters.go   restarts of masters, and their effect on callers
+//	workers.go   deployments of new worker versions
+//	load.go      submits tasks and checks their outcomes
 package main

@@ -19,12 +19,12 @@ import (
 )
 
 const (
-	submitInterval  = 50 * time.Millisecond // between two short tasks
-	longTaskPeriod  = 12                    // of so many tasks one is long
-	longTaskSeconds = 3                     // seconds; longer than a worker's grace period
+	submitInterval  = 50 * time.Millisecond
+	longTaskPeriod  = 12 // one task in this many is long
+	longTaskSeconds = 3  // longer than a worker's grace period
 )
 
-// taskLoad submits tasks and knows what it has submitted.
+// taskLoad submits tasks and records their ids.
 type taskLoad struct {
 	c   *client.Client
 	dir string
@@ -87,7 +87,7 @@ func (l *taskLoad) submit(ctx context.Context, n, version int) error {
 	return nil
 }
 
-// verify waits for every task and says what became of them.
+// verify waits for every submitted task and counts the outcomes.
 func (l *taskLoad) verify(ctx context.Context) (v verdict, err error) {
 	v.submitted = len(l.ids)
 	for _, id := range l.ids {

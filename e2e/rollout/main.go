@@ -50,7 +50,7 @@ type options struct {
 	grace                  time.Duration
 }
 
-// verdict is what became of the tasks.
+// verdict counts the replaced workers and the outcomes of the tasks.
 type verdict struct {
 	replaced, submitted, succeeded, unsuccessful, crashes, missing, concurrentRuns int
 }
@@ -73,7 +73,8 @@ func run(ctx context.Context, o options) (v verdict, err error) {
 	return v, err
 }
 
-// withCluster calls do with masters that are not started yet. Their data stays if it fails.
+// withCluster calls do with a cluster that is not started yet. It keeps the cluster's data if do
+// fails.
 func withCluster(o options, do func(*localcluster.Cluster) error) error {
 	dir, storage, err := localcluster.MakeRunDir(o.data)
 	if err != nil {
@@ -91,7 +92,7 @@ func withCluster(o options, do func(*localcluster.Cluster) error) error {
 	return os.RemoveAll(dir)
 }
 
-// rollOut restarts all masters and replaces all workers, again and again.
+// rollOut repeatedly restarts all masters, and then repeatedly replaces all workers.
 func rollOut(ctx context.Context, c *localcluster.Cluster, o options) (v verdict, err error) {
 	if err = c.Start(); err == nil {
 		_, err = c.Leader(ctx)

@@ -16,17 +16,17 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// A rollout of masters restarts one after the other and moves leadership to each as soon
-// as it is back, while tasks that do nothing are submitted and completed in this process.
+// A rollout of masters restarts one master at a time, and transfers leadership to each as soon as
+// it is back. During the rollout, this process submits and completes no-op tasks.
 
 const submitters = 4
 
-// mastersVerdict is what restarts of all masters cost.
+// mastersVerdict summarizes how the restarts of all masters affected callers.
 type mastersVerdict struct {
 	restarts, submitted, completed int
-	failed                         int // calls that ended with an error
+	failed                         int // calls that returned an error
 	gap                            time.Duration
-	gapEnd                         time.Time // to be found in the masters' logs
+	gapEnd                         time.Time // when the longest gap ended, for finding it in the masters' logs
 }
 
 func (v mastersVerdict) String() string {
@@ -34,7 +34,7 @@ func (v mastersVerdict) String() string {
 		v.restarts, v.submitted, v.completed, v.failed, v.gap.Milliseconds(), v.gapEnd.UTC().Format("15:04:05.000"))
 }
 
-// completionTracker remembers when the last one was, and the longest time between two.
+// completionTracker counts completions, and records the longest gap between two.
 type completionTracker struct {
 	mu   sync.Mutex
 	n    int
@@ -60,7 +60,8 @@ func (c *completionTracker) count() int {
 	return c.n
 }
 
-// restartMasters restarts all masters once with each of these binaries, "" for the one under test.
+// restartMasters restarts all masters once with each of binaries. An empty name selects the binary
+// under test.
 func restartMasters(ctx context.Context, c *localcluster.Cluster, cfg client.Config, binaries []string) (v mastersVerdict, err error) {
 	cl, err := client.New(cfg)
 	if err != nil {
@@ -108,7 +109,7 @@ func restartMasters(ctx context.Context, c *localcluster.Cluster, cfg client.Con
 	}
 	stopLoad()
 	submitting.Wait()
-	// A submitter may know that its task has ended before the worker does.
+	// A submitter may learn that its task has finished before the worker does.
 	pollCtx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	err = localcluster.Poll(pollCtx, 10*time.Millisecond, "the worker knows what became of its reports", func() bool {
@@ -124,7 +125,7 @@ func restartMasters(ctx context.Context, c *localcluster.Cluster, cfg client.Con
 	return v, err
 }
 
-// restartMaster replaces a master's process, and has the new one lead as soon as it answers.
+// restartMaster restarts a master, and tries to transfer leadership to it as soon as it responds.
 func restartMaster(ctx context.Context, c *localcluster.Cluster, cl *client.Client, m *localcluster.Master) error {
 	if err := m.Stop(); err != nil {
 		return err
@@ -138,15 +139,16 @@ func restartMaster(ctx context.Context, c *localcluster.Cluster, cl *client.Clie
 	}); err != nil {
 		return err
 	}
-	_, _ = cl.Transfer(ctx, m.Name) // refused while the master catches up: the present leader goes on
+	_, _ = cl.Transfer(ctx, m.Name) // rejected while the master catches up, and then the current leader stays
 	if err := c.AwaitCatchUp(ctx, m); err != nil {
 		return err
 	}
 	return compareHashes(ctx, c, cl)
 }
 
-// compareHashes compares the masters' state hashes at a recent log index. A hash covers every decision up
-// to its index, and masters of different versions do not compare theirs.
+// compareHashes compares the masters' state hashes at a recent log index. A hash covers every
+// decision up to its index. The check is needed because masters of different versions do not
+// compare their hashes themselves.
 func compareHashes(ctx context.Context, c *localcluster.Cluster, cl *client.Client) error {
 	var diverged error
 	err := localcluster.Poll(ctx, 10*time.Millisecond, "all masters know their hash at one index", func() bool {

@@ -16,18 +16,19 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// shop is the application that works during an upgrade. Its orders leave dead letters, unfinished batches and
-// suspended workflows under every mix of versions, and these must all succeed once the upgrade is finalized.
+// shop is the application that runs during an upgrade. Its orders leave dead letters, unfinished
+// batches and suspended workflows under every mix of versions, and these must all succeed once the
+// upgrade is finalized.
 type shop struct {
 	client *client.Client
-	level  int // of the release
+	level  int // the feature level of the released version
 
 	stopOrders, stopWorker context.CancelFunc
 	ordering, working      sync.WaitGroup
 
 	orders           int
 	tasks, workflows []uint64
-	err              error // of the last order
+	err              error // the error of the last order
 
 	repaired                 atomic.Bool
 	charges, reports, clocks atomic.Int64
@@ -83,7 +84,7 @@ func (s *shop) order(ctx context.Context) error {
 		return err
 	}
 	s.tasks = append(s.tasks, b.First, b.First+1)
-	// Retention removes these while they have callbacks.
+	// Retention removes the tasks of this queue while they still have callbacks.
 	if _, err := s.client.Submit(ctx, client.Task{Queue: "receipts", Kind: "mail", RequestID: id, OnSuccess: []client.Task{mail}}); err != nil || s.level < feature.Steps {
 		return err
 	}

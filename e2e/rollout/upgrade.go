@@ -14,10 +14,10 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// upgrade forms a cluster of the released version and replaces its masters by the version under
-// test, one after the other, then by the released one again, and forward once more. At each step
-// both versions lead a cluster of both. In the end the feature level is raised, as operators do.
-// An application works throughout.
+// upgrade forms a cluster of the released version, and replaces its masters one at a time with the
+// version under test. It then rolls them back, and upgrades them once more. In each round, both
+// versions get to lead a mixed cluster. Finally it raises the feature level, as an operator would.
+// The shop application runs throughout.
 func upgrade(ctx context.Context, c *localcluster.Cluster, o options) (err error) {
 	root, user, err := startReleased(ctx, c, o)
 	if err != nil {
@@ -55,7 +55,8 @@ func upgrade(ctx context.Context, c *localcluster.Cluster, o options) (err error
 	return nil
 }
 
-// startReleased starts the masters, with a cluster key and a token for the application if the release has them.
+// startReleased starts the masters with the released binary. If that release supports tokens, it
+// also creates a cluster key and a token for the application.
 func startReleased(ctx context.Context, c *localcluster.Cluster, o options) (root, user client.Config, err error) {
 	root.Masters, user.Masters = c.Addrs(), c.Addrs()
 	for _, m := range c.Masters() {
@@ -74,7 +75,8 @@ func startReleased(ctx context.Context, c *localcluster.Cluster, o options) (roo
 	return root, user, runCLI(ctx, o.released, root, "token", "create", "shop", "--may", "submit:shop,receipts", "--may", "work:shop,receipts", "--out", user.TokenFile)
 }
 
-// submitFromShell runs the commands that use new features by default. They must work without them, too.
+// submitFromShell runs CLI commands that use new features by default. They must also work on a
+// cluster without those features.
 func submitFromShell(ctx context.Context, binary string, root client.Config) error {
 	return errors.Join(
 		runCLI(ctx, binary, root, "submit", "--queue", "shop", "--kind", "mail", "--follow"),

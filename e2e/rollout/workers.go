@@ -15,8 +15,8 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// taskScript is what every task runs: NAME ID SECONDS. It holds a lock as long as it or
-// what it started lives, and notes a task whose lock is taken already.
+// taskScript is the program of every task, called as NAME ID SECONDS. It holds a lock while it or
+// its child process lives, and records the task if the lock is already held.
 const taskScript = `#!/bin/sh
 exec 9>>"$ROLLOUT_DIR/locks/$1"
 flock -n 9 || echo "$1" >>"$ROLLOUT_DIR/twice"
@@ -24,15 +24,15 @@ sleep "$2" &
 wait
 `
 
-// overlapTime is how long a new worker runs beside the one that it replaces.
+// overlapTime is how long a new worker runs alongside the worker that it replaces.
 const overlapTime = 600 * time.Millisecond
 
-// workerFleet is the workers of a cluster, one version after the other.
+// workerFleet manages the workers of a cluster through successive versions.
 type workerFleet struct {
 	c       *localcluster.Cluster
 	o       options
 	dir     string
-	version atomic.Int64 // all workers have at least this one's programs, but for old ones that stop
+	version atomic.Int64 // the newest version that any worker runs
 	workers []*localcluster.Process
 
 	replaced int
@@ -54,7 +54,7 @@ func newWorkerFleet(c *localcluster.Cluster, o options) (*workerFleet, error) {
 // newestVersion returns the newest version that some worker runs.
 func (f *workerFleet) newestVersion() int { return int(f.version.Load()) }
 
-// programPath is the path of the program that a version brings.
+// programPath returns the path of the program that a version adds.
 func programPath(dir string, version int) string {
 	return filepath.Join(dir, "programs", fmt.Sprintf("job-%d", version))
 }
@@ -71,7 +71,9 @@ func (f *workerFleet) deploy(ctx context.Context) error {
 			return err
 		}
 		f.workers[i] = w
-		f.version.Store(int64(next)) // from the first worker on: its tasks meet old ones, too
+		// set after the first new worker, so that old workers also encounter tasks of the new
+		// version
+		f.version.Store(int64(next))
 		select {
 		case <-time.After(overlapTime):
 		case <-ctx.Done():
@@ -85,7 +87,7 @@ func (f *workerFleet) deploy(ctx context.Context) error {
 	return f.failure()
 }
 
-// runsReleasedBinary reports whether a worker runs the released version.
+// runsReleasedBinary reports whether worker i of a version runs the released binary.
 func (f *workerFleet) runsReleasedBinary(i, version int) bool {
 	return f.o.released != "" && (i+version)%3 == 0
 }
@@ -109,8 +111,9 @@ func (f *workerFleet) start(i, version int) (*localcluster.Process, error) {
 	})
 }
 
-// stop ends a worker as platforms do. The released version leaves its programs behind
-// when it is killed, so it may finish them.
+// stop stops a worker as deployment platforms do: SIGTERM, and SIGKILL after the grace period. A
+// worker of the released version gets time to finish its programs, because it would leave them
+// running if it were killed.
 func (f *workerFleet) stop(w *localcluster.Process, released bool) {
 	grace := f.o.grace
 	if released {
@@ -133,7 +136,7 @@ func (f *workerFleet) failure() error {
 	return f.err
 }
 
-// close ends all workers.
+// close stops all workers.
 func (f *workerFleet) close() error {
 	f.stopping.Wait()
 	err := f.failure()

@@ -14,14 +14,16 @@ import (
 )
 
 const (
-	askWarmupCalls  = 100 // requests, after which the handler is kept
-	askCallsPerTurn = 50  // calls of one kind in a row
+	askWarmupCalls  = 100 // enough requests for the worker to keep the handler
+	askCallsPerTurn = 50  // consecutive calls of one kind
 	maxAsks         = 8000
-	// askPause lets the handler's task be suspended again. Without it, a request also waits for that entry.
+	// askPause gives the handler's task time to be suspended again. Without it, a request also
+	// waits for the log entry of that suspension.
 	askPause = 20 * time.Millisecond
 )
 
-// measureAsk compares asking a kept handler with submitting a task and waiting for its result, in alternating turns of one caller.
+// measureAsk compares the latency of asking a kept handler with that of submitting a task and
+// waiting for its result. One caller alternates between the two.
 func (b *bench) measureAsk(ctx context.Context) error {
 	return b.withCluster(ctx, 3, nil, func(ctx context.Context, c *localcluster.Cluster) error {
 		caller, err := client.New(client.Config{Masters: c.Addrs(), Logger: slog.New(slog.DiscardHandler)})
@@ -49,7 +51,8 @@ func (b *bench) measureAsk(ctx context.Context) error {
 	})
 }
 
-// compareCalls judges the medians of two calls, each of which follows a pause.
+// compareCalls records the median latencies of ask and run, and checks their ratio. Each call
+// follows a pause.
 func (b *bench) compareCalls(ctx context.Context, how string, pause time.Duration, ask, run func() error) error {
 	var asks, runs []time.Duration
 	for end := time.Now().Add(b.measure); time.Now().Before(end) && len(asks) < maxAsks; {
@@ -70,7 +73,8 @@ func (b *bench) compareCalls(ctx context.Context, how string, pause time.Duratio
 	return nil
 }
 
-// echoHandler answers requests in a task of its kind, and finishes any other task at once.
+// echoHandler answers requests if the task's kind is "echo", and finishes any other task
+// immediately.
 func echoHandler(ctx context.Context, t *worker.Task) (worker.Result, error) {
 	for t.Kind == "echo" {
 		request, err := worker.NextRequest[any, any](ctx, "echo", 0).Get(ctx)

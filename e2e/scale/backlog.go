@@ -12,21 +12,22 @@ import (
 )
 
 const (
-	// maxCostIncreasePercent is how much a lifecycle may cost more in front of any backlog.
-	maxCostIncreasePercent = 20 // percent
-	// backlogRounds is how often each backlog is measured, all by turns: a machine that has
-	// neighbours may be half as fast a minute later.
+	// maxCostIncreasePercent is how much more a lifecycle may cost with any backlog than with an
+	// empty queue.
+	maxCostIncreasePercent = 20
+	// backlogRounds is how often each backlog size is measured. The sizes alternate, because a
+	// shared machine may be half as fast a minute later.
 	backlogRounds = 3
-	// longRunFactor is how many times as long the largest backlog is measured: with a million
-	// queued each master writes a snapshot about every half minute, and a shorter time
-	// holds none of them or all.
+	// longRunFactor multiplies the measurement time of the largest backlog. With a million queued
+	// tasks, each master writes a snapshot about every half minute, so a shorter measurement would
+	// contain either none of the snapshots or all of them.
 	longRunFactor = 3
-	// backlogProducers calls at a time submit as fast as backlogSlots complete: with eight, a
-	// million queued were half of that in the end.
+	// backlogProducers concurrent calls submit as fast as backlogSlots slots complete tasks. With
+	// only eight producers, a backlog of a million shrinks by half during the measurement.
 	backlogProducers, backlogSlots = 24, 3000
 )
 
-// backlogSizes are the numbers of queued tasks to compare.
+// backlogSizes returns the numbers of queued tasks to compare.
 func (b *bench) backlogSizes() []int {
 	levels := []int{0}
 	for n := 10_000; n <= b.queued; n *= 10 {
@@ -38,18 +39,18 @@ func (b *bench) backlogSizes() []int {
 	return levels
 }
 
-// backlogResult is what the load came to once in front of a backlog.
+// backlogResult is the result of one run of the load with a backlog.
 type backlogResult struct {
 	loadResult
-	fillRate  float64 // per second, until the backlog was there
+	fillRate  float64 // submits per second while the backlog was filled
 	snapshots float64 // written by all masters while the load was measured
-	peakRSS   int64   // of the largest master, at most
+	peakRSS   int64   // peak RSS of the largest master, in bytes
 }
 
 func (t backlogResult) costMicros() float64 { return float64(t.cost) / float64(time.Microsecond) }
 
-// measureBacklog measures the batched load with more and more tasks in its queue, and compares
-// each with the empty queue of the same turn.
+// measureBacklog measures the batched load with growing backlogs, and compares each with the empty
+// queue of the same round.
 func (b *bench) measureBacklog(ctx context.Context) error {
 	levels, seen := b.backlogSizes(), map[int][]backlogResult{}
 	for i := range backlogRounds {
@@ -92,13 +93,13 @@ func (b *bench) measureBacklog(ctx context.Context) error {
 	return nil
 }
 
-// runWithBacklog measures the load with at least n tasks in its queue, which stays as long as it is.
-// The snapshots that filling it sets off end before.
+// runWithBacklog measures the load while its queue holds a constant backlog of at least n tasks. It
+// first waits for the snapshots that filling the queue triggers.
 func (b *bench) runWithBacklog(ctx context.Context, n int) (o backlogResult, err error) {
 	err = b.withCluster(ctx, 3, nil, func(ctx context.Context, c *localcluster.Cluster) error {
 		cfg := b.batchedLoad(c)
 		cfg.Producers, cfg.Slots = backlogProducers, backlogSlots
-		if n > 0 { // queued at least, beside what is being submitted and what runs
+		if n > 0 { // allow for tasks that are being submitted or running, so that at least n are queued
 			cfg.Backlog, cfg.Fill = n+cfg.Producers*cfg.Batch+cfg.Slots, true
 		}
 		if n == b.queued {
@@ -124,7 +125,7 @@ func costFigureName(n int) string {
 	return fmt.Sprintf("masters' CPU per lifecycle with %s queued", formatCount(n))
 }
 
-// formatCount writes a number of tasks the short way.
+// formatCount abbreviates a number, as in "10 k" or "1 M".
 func formatCount(n int) string {
 	switch {
 	case n >= 1_000_000 && n%100_000 == 0:

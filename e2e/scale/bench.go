@@ -14,20 +14,21 @@ import (
 )
 
 const (
-	defaultPayloadBytes = 256 // bytes, by default
-	// startTimeout is how long masters may take to have a leader.
+	defaultPayloadBytes = 256
+	// startTimeout is how long new masters may take to elect a leader.
 	startTimeout = 30 * time.Second
 )
 
-// bench is one run.
+// bench holds the options and the collected figures of one run of this command.
 type bench struct {
 	options
 	startTime time.Time
 	step      string
-	keyFile   string // file with a cluster key, for the steps with TLS
+	keyFile   string // path of a cluster key, for the steps with TLS
 	storage   string
 	figures   []figure
-	// failedTrials are reported at the end, so that one shape that exceeds a limit does not cost the others' figures.
+	// failedTrials are reported at the end, so that one shape that exceeds a limit does not discard
+	// the figures of the others.
 	failedTrials []error
 	preloaded    bool // the steps that share a backlog have run
 }
@@ -36,12 +37,13 @@ func (b *bench) logf(format string, args ...any) {
 	fmt.Fprintf(os.Stderr, "%5.1f s  %-10s %s\n", time.Since(b.startTime).Seconds(), b.step, fmt.Sprintf(format, args...))
 }
 
-// reportFigure records one figure of the step.
+// reportFigure records and prints one figure of the current step.
 func (b *bench) reportFigure(what string, value float64, unit string) {
 	b.reportWithTarget(what, value, unit, target{})
 }
 
-// reportWithTarget records a figure that has a target, which only a full run must meet.
+// reportWithTarget records and prints a figure that has a target. Only a full run must meet the
+// target.
 func (b *bench) reportWithTarget(what string, value float64, unit string, want target) {
 	b.addFigure(b.step, what, value, unit, want)
 	b.logf("%s: %s %s", what, formatNumber(value), unit)
@@ -56,22 +58,23 @@ func (b *bench) addFigure(step, what string, value float64, unit string, want ta
 	b.figures = append(b.figures, f)
 }
 
-// withCluster starts a cluster of n masters, has it used and ends it.
+// withCluster starts a cluster of n masters, calls use, and removes the cluster.
 func (b *bench) withCluster(ctx context.Context, n int, args []string, use func(context.Context, *localcluster.Cluster) error) error {
 	return b.withKeyedCluster(ctx, n, "", args, use)
 }
 
-// withKeyedCluster is with for a cluster whose key is in a file; "": it has none.
+// withKeyedCluster is withCluster with the cluster key in keyFile. An empty keyFile means no key.
 func (b *bench) withKeyedCluster(ctx context.Context, n int, keyFile string, args []string, use func(context.Context, *localcluster.Cluster) error) error {
 	return b.withBinary(ctx, b.binary, n, keyFile, args, use)
 }
 
-// withBinary is withKeyedCluster for any version.
+// withBinary is withKeyedCluster with the given taskraft binary.
 func (b *bench) withBinary(ctx context.Context, binary string, n int, keyFile string, args []string, use func(context.Context, *localcluster.Cluster) error) error {
 	return b.withUnstartedCluster(binary, n, keyFile, args, func(c *localcluster.Cluster) error { return startAndUse(ctx, c, use) })
 }
 
-// withUnstartedCluster passes use a cluster that is not started yet, and removes its processes and data afterwards.
+// withUnstartedCluster calls use with a cluster that is not started yet, and removes its processes
+// and data afterwards.
 func (b *bench) withUnstartedCluster(binary string, n int, keyFile string, args []string, use func(*localcluster.Cluster) error) (err error) {
 	dir, storage, err := localcluster.MakeRunDir(b.data)
 	if err != nil {
@@ -107,7 +110,7 @@ func startAndUse(ctx context.Context, c *localcluster.Cluster, use func(context.
 	return nil
 }
 
-// batchedLoad and single are the two loads; both keep the masters busy.
+// batchedLoad and unbatchedLoad return the two standard loads. Both saturate the masters.
 func (b *bench) batchedLoad(c *localcluster.Cluster) loadgen.Config {
 	return b.completeLoadConfig(c, loadgen.Config{Producers: 8, Batch: 500, Workers: 4, Slots: 4000})
 }
@@ -122,14 +125,14 @@ func (b *bench) completeLoadConfig(c *localcluster.Cluster, cfg loadgen.Config) 
 	return cfg
 }
 
-// loadResult is what a load came to.
+// loadResult is the result of running a load.
 type loadResult struct {
 	*loadgen.Report
-	perSecond float64       // lifecycles
+	perSecond float64       // lifecycles per second
 	cost      time.Duration // CPU of all masters per lifecycle
 }
 
-// runLoad puts a load on the cluster; a lost or doubled task is an error.
+// runLoad runs a load on the cluster. It fails if a task is lost or completed twice.
 func (b *bench) runLoad(ctx context.Context, c *localcluster.Cluster, cfg loadgen.Config) (loadResult, error) {
 	during := cfg.During
 	var cpu time.Duration
@@ -154,7 +157,7 @@ func (b *bench) runLoad(ctx context.Context, c *localcluster.Cluster, cfg loadge
 	return loadResult{r, float64(r.Completed) / r.Elapsed.Seconds(), cpu / time.Duration(r.Completed)}, nil
 }
 
-// clusterUsage adds up the masters' CPU and takes the largest memory.
+// clusterUsage returns the sum of the masters' CPU times, and the maximum of each memory figure.
 func clusterUsage(c *localcluster.Cluster) localcluster.Usage {
 	var all localcluster.Usage
 	for _, m := range c.Masters() {

@@ -25,13 +25,13 @@ text { fill: #e6edf3 } .note { fill: #8d96a0 } .page { fill: #0d1117 } .grid { s
 }
 </style>`
 
-// costPoint is what a lifecycle costs with so many tasks queued.
+// costPoint is the cost of a lifecycle at one backlog size.
 type costPoint struct {
 	queued string
 	cost   float64 // µs
 }
 
-// chartPoints are the figures that the chart shows.
+// chartPoints returns the figures that the chart shows.
 func (f *reportFile) chartPoints() (points []costPoint) {
 	const prefix, suffix = "masters' CPU per lifecycle with ", " queued"
 	for _, x := range f.Figures {
@@ -42,7 +42,8 @@ func (f *reportFile) chartPoints() (points []costPoint) {
 	return points
 }
 
-// renderChart draws the cost of a lifecycle against the backlog; there is a point at least.
+// renderChart returns an SVG chart of the cost of a lifecycle against the backlog. points must not
+// be empty.
 func (f *reportFile) renderChart(points []costPoint) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, `<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" viewBox="0 0 %d %d" role="img">`+"\n%s\n", chartWidth, chartHeight, chartWidth, chartHeight, chartStyle)
@@ -88,7 +89,7 @@ func plot(b *strings.Builder, points []costPoint) {
 	}
 }
 
-// niceUnit is 1, 2 or 5 times a power of ten, not below v.
+// niceUnit rounds v up to 1, 2 or 5 times a power of ten.
 func niceUnit(v float64) float64 {
 	power := math.Pow(10, math.Floor(math.Log10(v)))
 	for _, n := range []float64{1, 2, 5} {

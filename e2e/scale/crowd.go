@@ -13,15 +13,15 @@ import (
 
 const (
 	fewWorkers = 100
-	// attachConcurrency workers at a time: each attach is a commit.
+	// attachConcurrency is how many workers attach concurrently. Each attach needs a commit.
 	attachConcurrency = 64
 	// attachTimeout is how long all workers may take to be attached.
 	attachTimeout = 2 * time.Minute
-	// spareFiles are not used for workers' connections.
+	// spareFiles is the number of file descriptors that are not used for workers' connections.
 	spareFiles = 500
 )
 
-// measureManyWorkers compares a few idle workers with many.
+// measureManyWorkers compares the leader's cost with a few idle workers and with many.
 func (b *bench) measureManyWorkers(ctx context.Context) error {
 	return b.withIdleWorkers(ctx, func(ctx context.Context, c *localcluster.Cluster, pool *idleWorkerPool) error {
 		var few idleCost
@@ -50,7 +50,7 @@ func (b *bench) measureManyWorkers(ctx context.Context) error {
 	})
 }
 
-// withIdleWorkers starts a cluster with a crowd that has no workers yet, has both used and ends them.
+// withIdleWorkers starts a cluster and an empty pool of idle workers, calls use, and stops both.
 func (b *bench) withIdleWorkers(ctx context.Context, use func(context.Context, *localcluster.Cluster, *idleWorkerPool) error) error {
 	connections, err := maxConnections(b.workers)
 	if err != nil {
@@ -58,7 +58,8 @@ func (b *bench) withIdleWorkers(ctx context.Context, use func(context.Context, *
 	}
 	b.reportFigure(fmt.Sprintf("connections of %s workers", formatCount(b.workers)), float64(connections), "")
 	return b.withCluster(ctx, 3, nil, func(ctx context.Context, c *localcluster.Cluster) error {
-		defer debug.SetGCPercent(debug.SetGCPercent(800)) // the workers share the cores with what is measured
+		// collect garbage less often, because the workers share their cores with the masters
+		defer debug.SetGCPercent(debug.SetGCPercent(800))
 		pool := &idleWorkerPool{cluster: c, connections: connections}
 		ctx, cancel := context.WithCancel(ctx)
 		defer pool.wait()
@@ -67,8 +68,8 @@ func (b *bench) withIdleWorkers(ctx context.Context, use func(context.Context, *
 	})
 }
 
-// maxConnections is how many connections this process, and a master with the same
-// limit, may have for n workers.
+// maxConnections returns how many connections n workers may use, given the limit on open files of
+// this process. The masters inherit the same limit.
 func maxConnections(n int) (int, error) {
 	var files syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files); err != nil {

@@ -25,11 +25,13 @@ const (
 // errDueTooEarly reports that the tasks were due before all of them were submitted.
 var errDueTooEarly = errors.New("the tasks were due before the backlog was full")
 
-// measureDue measures the submit latency of other queues while a backlog of delayed tasks becomes ready. The
-// due time must be chosen before the backlog is filled, so a sample on another cluster estimates how
-// long filling takes. If that was too short, the trial is repeated with the time that it took.
+// measureDue measures the submit latency of other queues while a backlog of delayed tasks becomes
+// ready. The due time must be chosen before the backlog is filled, so a sample on another cluster
+// estimates how long filling takes. If the estimate was too short, the trial is repeated with the
+// measured time.
 func (b *bench) measureDue(ctx context.Context) error {
-	// Every task gets the same delay, so the shape delayed would repeat ordinary.
+	// Every task gets the same delay, so the shape "delayed" would only repeat the shape
+	// "ordinary".
 	return b.runTrials(ctx, b.filterShapes(shape.Shape.Runs), b.arrivals, func(t *trial, ctx context.Context) error {
 		var fillTime time.Duration
 		err := t.onCluster(ctx, func(ctx context.Context, c *localcluster.Cluster) error {
@@ -51,12 +53,14 @@ func (b *bench) measureDue(ctx context.Context) error {
 	})
 }
 
-// dueIn makes tasks due at random times in the second that begins at second.
+// dueIn returns a function that makes a task due at a random time in the second that starts at
+// second.
 func dueIn(second time.Time) func(*client.Task) {
 	return func(task *client.Task) { task.RunAt = second.Add(rand.N(time.Second)) }
 }
 
-// measureDueBurst fills the backlog and measures. It replaces the estimate of filling with the time that it took.
+// measureDueBurst fills the backlog and measures the moment at which it becomes due. It replaces
+// the estimate in fillTime with the actual time.
 func (t *trial) measureDueBurst(ctx context.Context, c *localcluster.Cluster, fillTime *time.Duration) error {
 	startTime := time.Now()
 	second := startTime.Add(*fillTime*3/2 + 3*dueWarmup)

@@ -11,15 +11,17 @@ import (
 )
 
 const (
-	// killInterval is how far kills are apart: observed death acts at most once in 5 s.
+	// killInterval is the time between two kills. Followers start a fast election for a crashed
+	// leader at most once in 5 s.
 	killInterval = 6 * time.Second
-	// minWatchTime is how long after a kill completions must flow for the gap to be over.
+	// minWatchTime is the minimum time for which completions are observed after a kill. After that,
+	// the cluster has recovered once its last completion is more recent than maxNormalGap.
 	minWatchTime = 2 * time.Second
 	maxNormalGap = 100 * time.Millisecond
 )
 
-// timeRestart kills a master, and returns how long it takes from its start until it has caught up. A wiped
-// one has lost its data.
+// timeRestart kills and restarts a master, and returns the time from its start until it has caught
+// up. If wipe is set, the master loses its data first.
 func timeRestart(ctx context.Context, c *localcluster.Cluster, m *localcluster.Master, wipe bool) (time.Duration, error) {
 	if err := m.Kill(); err != nil {
 		return 0, err
@@ -37,13 +39,14 @@ func timeRestart(ctx context.Context, c *localcluster.Cluster, m *localcluster.M
 	return time.Since(startTime), err
 }
 
-// lightLoad is a load well below what the masters can do, of single submits in a queue
-// of its own: what it waits for is not its own queue.
+// lightLoad returns a load of single submits that is well below the masters' capacity. It has its
+// own queue, which stays short, so its latency is not caused by queueing.
 func (b *bench) lightLoad(c *localcluster.Cluster) loadgen.Config {
 	return b.completeLoadConfig(c, loadgen.Config{Producers: 16, Batch: 1, Workers: 4, Slots: 64, Backlog: 16})
 }
 
-// measureFailovers kills the leader under a load, so many times, and returns the gaps, the shortest first.
+// measureFailovers kills the leader the given number of times under a load. It returns the gaps in
+// completions, the shortest first.
 func (b *bench) measureFailovers(ctx context.Context, c *localcluster.Cluster, cfg loadgen.Config, times int) ([]time.Duration, error) {
 	var gaps []time.Duration
 	cfg.During = func(ctx context.Context, g *loadgen.Gaps) error {

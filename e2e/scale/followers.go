@@ -15,28 +15,28 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// maxReconnectDelay is how long a worker that lost its stream waits at most before the next one.
+// maxReconnectDelay is the longest time that a worker waits after losing its stream.
 const maxReconnectDelay = 50 * time.Millisecond
 
-// idleWorkerPool is idle workers that follow the leader. They use the protocol over streams
-// of their own, all in this process, each on its own connection while the limit of open
-// files allows it.
+// idleWorkerPool simulates idle workers that follow the leader. They speak the worker protocol over
+// their own streams, all in this process. Each has its own connection as far as the limit on open
+// files allows.
 type idleWorkerPool struct {
 	cluster     *localcluster.Cluster
 	connections int
 	size        int
 	running     sync.WaitGroup
 
-	lookupMu   sync.Mutex // held by the one worker that looks for the leader
-	lastLookup time.Time  // when one last did; with looking held
+	lookupMu   sync.Mutex // held by the one worker that is looking up the leader
+	lastLookup time.Time  // guarded by lookupMu
 	current    atomic.Pointer[leaderConns]
-	lastErr    atomic.Pointer[error] // why the last stream ended
+	lastErr    atomic.Pointer[error] // the error with which the last stream ended
 }
 
-// leaderConns is the connections to one leader.
+// leaderConns holds the pool's connections to one leader.
 type leaderConns struct {
 	leader     *localcluster.Master
-	generation int // one more than of the home before
+	generation int // increases by one with each new leader
 	conns      []*grpc.ClientConn
 	attached   atomic.Int64
 }
@@ -47,7 +47,8 @@ func (lc *leaderConns) close() {
 	}
 }
 
-// wait returns when all workers have ended, which they do with their context.
+// wait waits for all workers to exit, which they do when their context is done, and closes the
+// connections.
 func (p *idleWorkerPool) wait() {
 	p.running.Wait()
 	if h := p.current.Load(); h != nil {
@@ -73,7 +74,8 @@ func (p *idleWorkerPool) grow(ctx context.Context, n int) (*localcluster.Master,
 	return p.waitUntilAttached(ctx, nil)
 }
 
-// waitUntilAttached waits until every worker is attached to one leader, which is not old.
+// waitUntilAttached waits until every worker is attached to one leader other than old, and returns
+// that leader.
 func (p *idleWorkerPool) waitUntilAttached(ctx context.Context, old *localcluster.Master) (*localcluster.Master, error) {
 	ctx, cancel := context.WithTimeout(ctx, attachTimeout)
 	defer cancel()
@@ -92,8 +94,8 @@ func (p *idleWorkerPool) waitUntilAttached(ctx context.Context, old *localcluste
 	}
 }
 
-// runWorker is a worker: it has a stream to the leader, until ctx ends. It calls first
-// when it is attached for the first time, or is not.
+// runWorker keeps a stream to the leader open until ctx is done. It calls afterFirstAttach as soon
+// as its first attach has succeeded or failed, and again after later ones.
 func (p *idleWorkerPool) runWorker(ctx context.Context, i int, afterFirstAttach func()) {
 	for ctx.Err() == nil {
 		h := p.current.Load()
@@ -104,12 +106,13 @@ func (p *idleWorkerPool) runWorker(ctx context.Context, i int, afterFirstAttach 
 		}
 		p.lastErr.Store(&err)
 		if sleep.For(ctx, rand.N(maxReconnectDelay)) == nil {
-			_ = p.refreshLeader(ctx, h) // it fails when ctx ends
+			_ = p.refreshLeader(ctx, h) // after an error the loop tries again, unless ctx is done
 		}
 	}
 }
 
-// refreshLeader finds the successor of the old leader, unless another worker has meanwhile.
+// refreshLeader looks up the leader and replaces the connections old, unless another worker has
+// already done so.
 func (p *idleWorkerPool) refreshLeader(ctx context.Context, old *leaderConns) error {
 	requestedAt := time.Now()
 	p.lookupMu.Lock()
@@ -128,7 +131,8 @@ func (p *idleWorkerPool) refreshLeader(ctx context.Context, old *leaderConns) er
 	h := &leaderConns{leader: leader}
 	for range p.connections {
 		conn, err := grpc.NewClient(leader.GRPC, grpc.WithTransportCredentials(leader.Credentials()), grpc.WithIdleTimeout(0),
-			// Fixed, as those of the SDK: to measure them gRPC answers each message by a ping.
+			// Use fixed windows, as the SDK does. To size them dynamically, gRPC responds to each
+			// message with a ping.
 			grpc.WithStaticStreamWindowSize(1<<20), grpc.WithStaticConnWindowSize(1<<20))
 		if err != nil {
 			return err
@@ -143,8 +147,7 @@ func (p *idleWorkerPool) refreshLeader(ctx context.Context, old *leaderConns) er
 	return nil
 }
 
-// runStream opens a session, or goes on with it, and keeps it with heartbeats until the
-// stream breaks.
+// runStream opens or resumes a session, and keeps it alive with heartbeats until the stream breaks.
 func (p *idleWorkerPool) runStream(ctx context.Context, h *leaderConns, i int, onAttached func()) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -177,7 +180,7 @@ func (p *idleWorkerPool) runStream(ctx context.Context, h *leaderConns, i int, o
 	}
 }
 
-// sendHeartbeats sends heartbeats, at a phase of its own as workers anywhere would.
+// sendHeartbeats sends heartbeats with a random phase, as independent workers would.
 func sendHeartbeats(ctx context.Context, s grpc.BidiStreamingClient[taskraftv1.WorkerMessage, taskraftv1.MasterMessage], interval time.Duration) {
 	if sleep.For(ctx, rand.N(interval)) != nil {
 		return
@@ -186,7 +189,7 @@ func sendHeartbeats(ctx context.Context, s grpc.BidiStreamingClient[taskraftv1.W
 	defer tick.Stop()
 	for seq := uint64(1); ; seq++ {
 		if s.Send(&taskraftv1.WorkerMessage{Heartbeat: &taskraftv1.StreamHeartbeat{Seq: seq}}) != nil {
-			return // the receiver gets the reason
+			return // Recv returns the error
 		}
 		select {
 		case <-tick.C:

@@ -10,15 +10,16 @@ import (
 )
 
 const (
-	// attachSettleTime is how long the masters have for what the attaches have left to do.
+	// attachSettleTime lets the masters finish the work that the attaches have caused.
 	attachSettleTime = 5 * time.Second
-	// sessionExpiryWait is when a worker without a stream has lost its session: the default TTL,
-	// from the next leader's first moment, and a little more.
+	// sessionExpiryWait is the time after which a worker without a stream has lost its session. It
+	// is a little more than the default TTL, which restarts when a new leader takes over.
 	sessionExpiryWait = 12 * time.Second
 )
 
-// measureThunderingHerd kills the leader and measures how long its workers take to be attached to the next one, all
-// at once and each over a new connection, and what that costs the masters. None may lose its session.
+// measureThunderingHerd kills the leader, so that all its workers attach to the next leader at the
+// same time, each over a new connection. It measures how long that takes and what it costs the
+// masters. No worker may lose its session.
 func (b *bench) measureThunderingHerd(ctx context.Context, c *localcluster.Cluster, pool *idleWorkerPool) error {
 	if _, err := pool.grow(ctx, b.workers); err != nil {
 		return err
@@ -39,7 +40,7 @@ func (b *bench) measureThunderingHerd(ctx context.Context, c *localcluster.Clust
 	if err != nil {
 		return err
 	}
-	elapsed, cost := time.Since(startTime), clusterUsage(c).CPU-before // an ended process uses nothing
+	elapsed, cost := time.Since(startTime), clusterUsage(c).CPU-before // the killed process reports no usage
 	b.reportWithTarget(fmt.Sprintf("kill -9 until %s workers are attached again", formatCount(pool.size)), elapsed.Seconds(), "s", atMost(10))
 	b.reportWithTarget("CPU of the masters meanwhile", cost.Seconds(), "s", atMost(3))
 	if err := sleep.For(ctx, sessionExpiryWait); err != nil {

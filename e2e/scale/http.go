@@ -18,11 +18,11 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// postConnections is how many keep-alive connections submit at once.
+// postConnections is the number of keep-alive connections that submit concurrently.
 const postConnections = 64
 
-// measureHTTP measures submits by POST, and what an open dashboard costs a full load. No
-// snapshot falls into the one or the other half of that.
+// measureHTTP measures submits by POST, and how much an open dashboard slows a full load. The
+// snapshot threshold is high, so that no snapshot distorts either side of the comparison.
 func (b *bench) measureHTTP(ctx context.Context) error {
 	return b.withCluster(ctx, 3, []string{"--snapshot-bytes", "16GiB"}, func(ctx context.Context, c *localcluster.Cluster) error {
 		leader, err := c.Leader(ctx)
@@ -42,8 +42,7 @@ func (b *bench) measureHTTP(ctx context.Context) error {
 	})
 }
 
-// runPosts submits on all connections for the time of a measurement, and returns how long
-// each took, sorted.
+// runPosts submits on all connections for the measurement time, and returns the sorted latencies.
 func (b *bench) runPosts(ctx context.Context, addr string) ([]time.Duration, error) {
 	ctx, cancel := context.WithTimeout(ctx, b.measure)
 	defer cancel()
@@ -75,8 +74,8 @@ func (b *bench) runPosts(ctx context.Context, addr string) ([]time.Duration, err
 	return all, errors.Join(errs...)
 }
 
-// postConn is one connection. It does as little as it can: it shares the machine with
-// what it measures.
+// postConn is a minimal HTTP client on one connection. It does as little work as possible, because
+// it shares the machine with the masters.
 type postConn struct {
 	conn    net.Conn
 	in      *bufio.Reader
@@ -110,12 +109,12 @@ func (p *postConn) post() error {
 	return err
 }
 
-// dashboardRounds is how often a load is measured with and without a page in turn: one
-// machine is not equally fast twice.
+// dashboardRounds is how often the load is measured both with and without a dashboard, because the
+// machine's speed varies.
 const dashboardRounds = 4
 
-// measureDashboardCost measures a full load without and with an open dashboard on the leader, each
-// as often before as after the other: the table grows all the time.
+// measureDashboardCost measures a full load without and with an open dashboard on the leader. Each
+// case goes first equally often, because the state keeps growing.
 func (b *bench) measureDashboardCost(ctx context.Context, c *localcluster.Cluster) error {
 	leader, err := c.Leader(ctx)
 	if err != nil {
@@ -157,9 +156,9 @@ func (b *bench) runLoadWithDashboard(ctx context.Context, c *localcluster.Cluste
 	return o, errors.Join(err, failed)
 }
 
-// dashboardPage is a dashboard that is open: it listens to the stream of news and, as the
-// page's script does, fetches itself again when there are any, after a pause of four
-// times as long as that took.
+// dashboardPage simulates an open dashboard. Like the page's script, it listens to the stream of
+// updates and fetches the page again after each update. It then pauses for four times as long as
+// the fetch took.
 type dashboardPage struct {
 	cancel  context.CancelFunc
 	running sync.WaitGroup
@@ -167,7 +166,7 @@ type dashboardPage struct {
 	err     error
 }
 
-const minRefetchDelay = 300 * time.Millisecond // the shortest pause
+const minRefetchDelay = 300 * time.Millisecond
 
 func openPage(ctx context.Context, addr string) (*dashboardPage, error) {
 	ctx, cancel := context.WithCancel(ctx)
@@ -216,7 +215,7 @@ func (p *dashboardPage) follow(ctx context.Context, addr string, news <-chan str
 	}
 }
 
-// close ends the page and returns how often it was fetched.
+// close stops the simulation and returns how often the page was fetched.
 func (p *dashboardPage) close() (int64, error) {
 	p.cancel()
 	p.running.Wait()

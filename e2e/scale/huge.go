@@ -12,14 +12,15 @@ import (
 
 const (
 	hugePayloadBytes = 1 << 10
-	// hugeBacklogFactor is how many times -queued the huge backlog has.
+	// hugeBacklogFactor is the size of the huge backlog, as a multiple of -queued.
 	hugeBacklogFactor = 5
-	// hugeSlots complete no more than is submitted meanwhile: with more the backlog shrinks.
+	// hugeSlots is low enough that completions do not outpace submits. With more slots the backlog
+	// would shrink.
 	hugeSlots = 500
 )
 
-// measureHugeBacklog measures a backlog that is many times the masters' memory, with TLS and default settings. An
-// empty queue is measured before and after it.
+// measureHugeBacklog measures a backlog that is many times the masters' memory, with TLS and
+// default settings. It measures an empty queue before and after, for comparison.
 func (b *bench) measureHugeBacklog(ctx context.Context) error {
 	n := hugeBacklogFactor * b.queued
 	var baselineRSS int64
@@ -50,8 +51,8 @@ func (b *bench) measureHugeBacklog(ctx context.Context) error {
 	return nil
 }
 
-// rateWithBacklog returns the lifecycles/s of a queue that stays n tasks long. Unless that is 0, filled is called
-// before its workers start. In the end all tasks must have run.
+// rateWithBacklog returns the lifecycles per second of a queue with a constant backlog of n tasks.
+// If n is not 0, it calls filled before the workers start. It fails if a task is lost.
 func (b *bench) rateWithBacklog(ctx context.Context, n int, measure time.Duration, filled func(context.Context, *localcluster.Cluster) error) (perSecond float64, err error) {
 	err = b.withKeyedCluster(ctx, 3, b.keyFile, nil, func(ctx context.Context, c *localcluster.Cluster) error {
 		cfg := b.batchedLoad(c)
@@ -91,7 +92,7 @@ func (b *bench) measureDiskReplacement(ctx context.Context, c *localcluster.Clus
 
 // largestSnapshot returns the size of the largest state.bin of all masters.
 func largestSnapshot(c *localcluster.Cluster) (size int64) {
-	files, _ := filepath.Glob(filepath.Join(c.Dir(), "*", "snapshots", "*", "state.bin")) // the pattern is sound
+	files, _ := filepath.Glob(filepath.Join(c.Dir(), "*", "snapshots", "*", "state.bin")) // the pattern is valid
 	for _, name := range files {
 		if info, err := os.Stat(name); err == nil {
 			size = max(size, info.Size())

@@ -12,14 +12,15 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// idleCost is what masters use while nothing happens.
+// idleCost is the resource usage of idle masters. Its maps are keyed by master name.
 type idleCost struct {
 	cpu       map[string]float64 // percent of a core
 	rss       map[string]int64
-	entryRate float64 // of the log per second
+	entryRate float64 // log entries per second
 }
 
-// measureIdleCost waits until what came before has settled, and looks for a while.
+// measureIdleCost waits for earlier work to finish, and then samples the masters' usage for a
+// while.
 func (b *bench) measureIdleCost(ctx context.Context, c *localcluster.Cluster) (idleCost, error) {
 	settleTime, sampleTime := 5*time.Second, 20*time.Second
 	if b.short {
@@ -52,7 +53,7 @@ func (b *bench) measureIdleCost(ctx context.Context, c *localcluster.Cluster) (i
 	return cost, err
 }
 
-// leaderAppliedIndex is how many entries the leader has applied.
+// leaderAppliedIndex returns the leader's applied log index.
 func leaderAppliedIndex(ctx context.Context, c *localcluster.Cluster) (uint64, error) {
 	leader, err := c.Leader(ctx)
 	if err != nil {
@@ -62,7 +63,7 @@ func leaderAppliedIndex(ctx context.Context, c *localcluster.Cluster) (uint64, e
 	return s.GetAppliedIndex(), err
 }
 
-// measureIdle measures a cluster with a hundred workers of the SDK and nothing to do.
+// measureIdle measures a cluster with a hundred SDK workers and no tasks.
 func (b *bench) measureIdle(ctx context.Context) error {
 	return b.withCluster(ctx, 3, nil, func(ctx context.Context, c *localcluster.Cluster) error {
 		leader, err := c.Leader(ctx)
@@ -84,7 +85,7 @@ func (b *bench) measureIdle(ctx context.Context) error {
 					failed <- err
 				}
 			})
-			if err := sleep.For(ctx, 20*time.Millisecond); err != nil { // not all at the same time
+			if err := sleep.For(ctx, 20*time.Millisecond); err != nil { // stagger the workers
 				return err
 			}
 		}

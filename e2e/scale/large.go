@@ -14,14 +14,15 @@ import (
 )
 
 const (
-	// frequentSnapshotBytes has masters snapshot every few seconds under a load, to see
-	// what that costs.
+	// frequentSnapshotBytes makes masters take a snapshot every few seconds under load, so that its
+	// cost can be measured.
 	frequentSnapshotBytes = "8MiB"
 	// maxListPages bounds the walk to the end of the list.
 	maxListPages = 1000
 )
 
-// measureLargeBacklog fills a queue that no worker serves, and measures lists and snapshots beside it.
+// measureLargeBacklog fills a queue that no worker serves, and measures lists and snapshots with
+// that backlog.
 func (b *bench) measureLargeBacklog(ctx context.Context) error {
 	return b.withCluster(ctx, 3, []string{"--snapshot-bytes", frequentSnapshotBytes}, func(ctx context.Context, c *localcluster.Cluster) error {
 		cfg := b.batchedLoad(c)
@@ -45,7 +46,8 @@ func (b *bench) measureListsAndSnapshots(ctx context.Context, c *localcluster.Cl
 	return b.measureSnapshotImpact(ctx, c)
 }
 
-// targetAtMillion is a target that is set for a million tasks of 256 bytes.
+// targetAtMillion returns t if -queued is a million, and otherwise no target. It is for targets
+// that were set for a run of that size, whose standard backlog is a million tasks of 256 bytes.
 func (b *bench) targetAtMillion(t target) target {
 	if b.queued != 1_000_000 {
 		return target{}
@@ -53,7 +55,8 @@ func (b *bench) targetAtMillion(t target) target {
 	return t
 }
 
-// measureLists measures pages of tasks at the front and as deep as the list goes.
+// measureLists measures the latency of listing tasks, for the first page and for a page near the
+// end.
 func (b *bench) measureLists(ctx context.Context, c *localcluster.Cluster) error {
 	leader, err := c.Leader(ctx)
 	if err != nil {
@@ -99,7 +102,7 @@ func (b *bench) measureLists(ctx context.Context, c *localcluster.Cluster) error
 	return b.measureHTTPLists(ctx, leader.HTTP)
 }
 
-// measureHTTPLists measures the same as JSON, and as pages of the dashboard.
+// measureHTTPLists measures the latency of listing tasks as JSON, and of dashboard pages.
 func (b *bench) measureHTTPLists(ctx context.Context, addr string) error {
 	for _, path := range []string{"/v1/tasks?page_size=100", "/v1/tasks?page_size=100&filter=state%3DREADY", "/ui/tasks", "/ui/"} {
 		var elapsed []time.Duration
@@ -123,7 +126,8 @@ func (b *bench) measureHTTPLists(ctx context.Context, addr string) error {
 	return nil
 }
 
-// measureSnapshotImpact compares submits while a master writes a snapshot with the others.
+// measureSnapshotImpact compares the latency of submits while a master is writing a snapshot with
+// that of other submits.
 func (b *bench) measureSnapshotImpact(ctx context.Context, c *localcluster.Cluster) error {
 	w := watchSnapshots(c)
 	defer w.stop()

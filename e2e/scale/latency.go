@@ -14,13 +14,13 @@ import (
 	"github.com/taskraft/taskraft/verify/faultdisk"
 )
 
-// The network between a cloud's availability zones, and its network disks.
+// Typical latencies between a cloud's availability zones, and of its network disks.
 const (
 	cloudRoundTrip = time.Millisecond
 	cloudFsync     = 2 * time.Millisecond
 )
 
-// fixedRateLoad is a load of single submits at the fixed rate of -rate.
+// fixedRateLoad returns a load of single submits at the rate of -rate.
 func (t *trial) fixedRateLoad(c *localcluster.Cluster) loadgen.Config {
 	cfg := t.completeLoadConfig(c, singleArrival.load)
 	cfg.Shape, cfg.Rate, cfg.Warmup = t.shape, t.rate, max(cfg.Warmup, time.Second)
@@ -34,7 +34,8 @@ func (b *bench) measureLatency(ctx context.Context) error {
 	})
 }
 
-// measureCloudLatency is latency with a slower network between the masters, and slower disks.
+// measureCloudLatency is measureLatency with a slower network between the masters, and slower
+// disks.
 func (b *bench) measureCloudLatency(ctx context.Context) error {
 	if b.namespaceErr != nil {
 		b.logf("skipped: its disks need a mount namespace: %v", b.namespaceErr)
@@ -64,7 +65,7 @@ func (b *bench) measureCloudLatency(ctx context.Context) error {
 	})
 }
 
-// startDelayProxy puts a proxy at the address that the other masters dial.
+// startDelayProxy puts a proxy that delays traffic at the address that the other masters dial.
 func startDelayProxy(m *localcluster.Master) (proxy *faultproxy.Proxy, err error) {
 	if m.Bind, err = localcluster.FreeAddress(); err != nil {
 		return nil, err

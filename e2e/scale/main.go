@@ -17,7 +17,7 @@ import (
 	"github.com/taskraft/taskraft/lab/netspace"
 )
 
-// steps in the order in which they run.
+// steps lists the steps in the order in which they run.
 var steps = []struct {
 	name string
 	run  func(*bench, context.Context) error
@@ -48,10 +48,10 @@ var steps = []struct {
 	{"cloud", (*bench).measureCloudLatency},
 }
 
-// options are what to measure.
+// options holds the parsed command-line flags.
 type options struct {
 	binary, data, out string
-	command           string // repeats it on any machine: it names no paths
+	command           string // a command line without paths that repeats this run on any machine
 	only              []string
 	short             bool
 	queued            int    // the largest backlog

@@ -10,16 +10,18 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// orderedKeys is over how many keys the load is spread, and how many others are blocked.
+// orderedKeys is the number of concurrency keys over which the load is spread, and also the number
+// of additional keys that are blocked.
 const orderedKeys = 10_000
 
-// measureOrdered puts the batched load on a queue that is not ordered, on one that is, and on one in which as many
-// keys again are blocked, with -queued tasks behind them. Each is compared with the one before in its turn.
+// measureOrdered runs the batched load on three queues: an unordered one, an ordered one, and an
+// ordered one with orderedKeys blocked keys that hold back -queued tasks. Each queue is compared
+// with the previous one in the same round.
 func (b *bench) measureOrdered(ctx context.Context) error {
 	queues := []struct {
 		name         string
 		prepare      func(context.Context, *client.Client, string) error
-		least        float64 // percent of the one before
+		least        float64 // target, in percent of the previous queue's rate
 		rates, costs []float64
 	}{{name: "an unordered queue"}, {name: "an ordered queue", prepare: makeQueueOrdered, least: 75}, {name: "an ordered queue with blocked keys", prepare: b.blockKeys, least: 90}}
 	for i := range backlogRounds * len(queues) {
@@ -59,7 +61,7 @@ func makeQueueOrdered(ctx context.Context, c *client.Client, queue string) error
 	return err
 }
 
-// blockKeys orders a queue and fills it with keys whose first task is due tomorrow.
+// blockKeys makes a queue ordered, and fills it with keys whose first task is due tomorrow.
 func (b *bench) blockKeys(ctx context.Context, c *client.Client, queue string) error {
 	if err := makeQueueOrdered(ctx, c, queue); err != nil {
 		return err

@@ -17,15 +17,15 @@ import (
 
 const (
 	roundQueue = "round"
-	// maxSDKWorkers run in this process: each has a connection to every master, and dials
-	// the dead one again and again, which many more on one machine would measure instead.
+	// maxSDKWorkers limits the SDK workers in this process. Each has a connection to every master
+	// and keeps redialing the dead one. With many more on one machine, that dialing would dominate
+	// the measurement.
 	maxSDKWorkers = 1000
-	// roundTimeout is how long workers may take to have a task each.
+	// roundTimeout is how long it may take until every worker has a task.
 	roundTimeout = 2 * time.Minute
 )
 
-// measureReconnect kills the leader under many workers that have nothing to do, and then under workers of
-// the SDK.
+// measureReconnect kills the leader under many idle workers, and then under SDK workers.
 func (b *bench) measureReconnect(ctx context.Context) error {
 	if err := b.withIdleWorkers(ctx, b.measureThunderingHerd); err != nil {
 		return err
@@ -33,9 +33,9 @@ func (b *bench) measureReconnect(ctx context.Context) error {
 	return b.measureSDKReconnect(ctx)
 }
 
-// measureSDKReconnect kills the leader under workers of the SDK, each with connections of its
-// own and one slot, and waits until every one of them has a task of the next leader.
-// None may lose its session, and each task runs once.
+// measureSDKReconnect kills the leader under SDK workers, each with its own connections and one
+// slot. It then waits until every worker has a task from the next leader. No worker may lose its
+// session, and each task must run once.
 func (b *bench) measureSDKReconnect(ctx context.Context) error {
 	return b.withCluster(ctx, 3, nil, func(ctx context.Context, c *localcluster.Cluster) error {
 		cl, err := client.New(client.Config{Masters: c.Addrs(), Logger: slog.New(slog.DiscardHandler)})
@@ -50,7 +50,7 @@ func (b *bench) measureSDKReconnect(ctx context.Context) error {
 		for i := range r.n {
 			r.startWorker(ctx, cancel, i)
 			if i%attachConcurrency == 0 {
-				if err := sleep.For(ctx, 10*time.Millisecond); err != nil { // not all at the same time
+				if err := sleep.For(ctx, 10*time.Millisecond); err != nil { // stagger the workers
 					return err
 				}
 			}
@@ -92,17 +92,17 @@ func (b *bench) measureSDKReconnect(ctx context.Context) error {
 	})
 }
 
-// taskRounds hands each of n workers one task at a time, which lasts until all have one.
+// taskRounds gives each of n workers one task per round. Each task runs until all workers have one.
 type taskRounds struct {
 	c       *localcluster.Cluster
 	client  *client.Client
 	n       int
 	running sync.WaitGroup
-	started atomic.Int64 // executions in all
+	started atomic.Int64 // executions over all rounds
 
 	mu      sync.Mutex
-	held    int           // tasks that run in this round
-	allHeld chan struct{} // closed when n do
+	held    int           // running tasks of the current round
+	allHeld chan struct{} // closed when held reaches n
 }
 
 func (r *taskRounds) startWorker(ctx context.Context, fail context.CancelCauseFunc, i int) {
@@ -118,7 +118,7 @@ func (r *taskRounds) startWorker(ctx context.Context, fail context.CancelCauseFu
 	})
 }
 
-// holdTask keeps a worker until all have a task.
+// holdTask is the workers' handler. It blocks until all workers have a task.
 func (r *taskRounds) holdTask(ctx context.Context, _ *worker.Task) (worker.Result, error) {
 	r.started.Add(1)
 	r.mu.Lock()
@@ -136,7 +136,7 @@ func (r *taskRounds) holdTask(ctx context.Context, _ *worker.Task) (worker.Resul
 	}
 }
 
-// runRound submits a task for each worker, and returns after how long all of them had one.
+// runRound submits a task for each worker, and returns the time until all workers had one.
 func (r *taskRounds) runRound(ctx context.Context) (time.Duration, error) {
 	all := make(chan struct{})
 	r.mu.Lock()

@@ -19,10 +19,10 @@ import (
 	"github.com/taskraft/taskraft/lab/measure"
 )
 
-// reportFile is scale.json.
+// reportFile is the content of scale.json.
 type reportFile struct {
 	Machine machineInfo `json:"machine"`
-	Version string      `json:"version"` // of the binary of the last run
+	Version string      `json:"version"` // version of the binary in the last run
 	Figures []figure    `json:"figures"`
 }
 
@@ -42,16 +42,16 @@ type figure struct {
 	Unit   string    `json:"unit,omitempty"`
 	Target string    `json:"target,omitempty"`
 	Met    *bool     `json:"met,omitempty"`
-	Short  bool      `json:"short,omitempty"` // of a short run
+	Short  bool      `json:"short,omitempty"` // measured with -short
 	Time   time.Time `json:"time"`
 
-	Command string `json:"command"` // repeats it on any machine
+	Command string `json:"command"` // the command that repeats the measurement on any machine
 }
 
-// target is a target; zero is none.
+// target is an upper or lower limit for a figure. The zero value means no target.
 type target struct {
 	limit     float64
-	isMinimum bool // not less, instead of not more
+	isMinimum bool // limit is a minimum instead of a maximum
 }
 
 func atMost(v float64) target  { return target{limit: v} }
@@ -68,7 +68,7 @@ func (t target) String() string {
 	return "≤ " + formatNumber(t.limit)
 }
 
-// formatNumber writes three digits that count.
+// formatNumber formats v with at least three significant digits, and with commas between thousands.
 func formatNumber(v float64) string {
 	if v == 0 {
 		return "0"
@@ -85,7 +85,7 @@ func formatNumber(v float64) string {
 	return whole + "." + fraction
 }
 
-// buildReport gathers what this run found out.
+// buildReport returns the figures of this run, with a description of the machine and the binary.
 func (b *bench) buildReport() (*reportFile, error) {
 	version, err := exec.Command(b.binary, "version").Output()
 	if err != nil {
@@ -113,8 +113,8 @@ func (f *reportFile) writeTable(w io.Writer) error {
 	return tw.Flush()
 }
 
-// write writes scale.json and, if the backlog was measured, scale.svg; steps that did not run keep the figures
-// that are there.
+// write writes scale.json and, if the backlog was measured, scale.svg. Steps that did not run keep
+// their figures from the existing scale.json.
 func (f *reportFile) write(dir string) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
@@ -147,7 +147,8 @@ func (f *reportFile) write(dir string) error {
 	return os.WriteFile(filepath.Join(dir, "scale.svg"), []byte(all.renderChart(points)), 0o644)
 }
 
-// mergeFigures puts the steps of now in the place of those of before, in their order.
+// mergeFigures returns the figures of all steps in order. For each step it takes those of current,
+// or those of old if current has none.
 func mergeFigures(old, current []figure) []figure {
 	var all []figure
 	for _, s := range steps {

@@ -19,7 +19,7 @@ import (
 func TestParseOptions(t *testing.T) {
 	for _, tt := range []struct {
 		args string
-		want string // of the error, "" for none
+		want string // part of the expected error; "" for none
 	}{
 		{"", ""},
 		{"-short", ""},
@@ -82,7 +82,8 @@ func TestTargets(t *testing.T) {
 	}
 }
 
-// TestFileKeepsOtherSteps writes two runs and looks at what is left of the first.
+// TestFileKeepsOtherSteps writes two runs, and checks that the second replaces only the steps that
+// it measured.
 func TestFileKeepsOtherSteps(t *testing.T) {
 	dir := t.TempDir()
 	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)

@@ -12,7 +12,7 @@ import (
 
 const scrubRounds = 3
 
-// upkeepMode is the background work of the masters in one measurement.
+// upkeepMode selects the masters' background work in one measurement.
 type upkeepMode struct {
 	name          string
 	scrubs, ships bool
@@ -20,8 +20,9 @@ type upkeepMode struct {
 
 var upkeepModes = [...]upkeepMode{{"no scrubbing", false, false}, {"continuous scrubbing", true, false}, {"continuous scrubbing and log shipping", true, true}}
 
-// measureScrub compares masters that scrub at the default rate almost without a pause, and masters that also ship their log,
-// with masters that do neither. The queue has a backlog, so that there are tasks on disk to read.
+// measureScrub compares three kinds of masters: those that scrub at the default rate almost
+// continuously, those that also ship their log, and those that do neither. The queue has a backlog,
+// so that there are tasks on disk to read.
 func (b *bench) measureScrub(ctx context.Context) error {
 	roundCount := scrubRounds
 	if b.short {
@@ -29,7 +30,7 @@ func (b *bench) measureScrub(ctx context.Context) error {
 	}
 	var perSecond, scrubbed, shipped [len(upkeepModes)][]float64
 	for i := range len(upkeepModes) * roundCount {
-		k := (i + i/len(upkeepModes)) % len(upkeepModes) // each goes first in turn
+		k := (i + i/len(upkeepModes)) % len(upkeepModes) // rotate the order in each round
 		n, read, written, err := b.runWithUpkeep(ctx, upkeepModes[k])
 		if err != nil {
 			return err
@@ -46,8 +47,8 @@ func (b *bench) measureScrub(ctx context.Context) error {
 	return nil
 }
 
-// runWithUpkeep measures one cluster. It returns lifecycles a second, and the MiB a second that a master has scrubbed
-// and that the leader has shipped.
+// runWithUpkeep measures one cluster. It returns lifecycles per second, the MiB per second that
+// each master scrubbed, and the MiB per second that the leader shipped.
 func (b *bench) runWithUpkeep(ctx context.Context, u upkeepMode) (perSecond, scrubbed, shipped float64, err error) {
 	args := []string{"--scrub-rate", "0B"}
 	if u.scrubs {
@@ -88,7 +89,8 @@ func (b *bench) runWithUpkeep(ctx context.Context, u upkeepMode) (perSecond, scr
 	return perSecond, scrubbed, shipped, err
 }
 
-// summedCounters sums the masters' counters. A busy master may need to be asked more than once.
+// summedCounters sums the masters' counters. It retries, because a busy master may not respond in
+// time.
 func summedCounters(ctx context.Context, c *localcluster.Cluster) (map[string]int64, error) {
 	sum := make(map[string]int64)
 	for _, m := range c.Masters() {

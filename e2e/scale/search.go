@@ -20,7 +20,8 @@ const (
 	searchPageSize = 100
 )
 
-// measureSearch lists tasks by label. No value is searched twice, so no cache of results can answer.
+// measureSearch measures lists of tasks by label. No value is searched twice, so a result cache
+// cannot help.
 func (t *trial) measureSearch(ctx context.Context, c *localcluster.Cluster) error {
 	if !t.shape.HasLabels() {
 		return nil
@@ -30,13 +31,13 @@ func (t *trial) measureSearch(ctx context.Context, c *localcluster.Cluster) erro
 		return err
 	}
 	defer reader.Close()
-	if _, err := reader.Queues(ctx); err != nil { // connects
+	if _, err := reader.Queues(ctx); err != nil { // connect before measuring
 		return err
 	}
 	for _, s := range []struct {
 		what, label string
 		value       func(i int) int
-		matches     int // -1: any number
+		matches     int // expected number of matches; -1 accepts any
 	}{
 		{"a label of one task", shape.OrderLabel, func(i int) int { return 1 + i*(t.queued-1)/(searchesPerKind-1) }, 1},
 		{"a label of no task", shape.OrderLabel, func(i int) int { return t.queued + 1 + i }, 0},
@@ -59,8 +60,8 @@ func (t *trial) measureSearch(ctx context.Context, c *localcluster.Cluster) erro
 	return nil
 }
 
-// countFirstMatches follows the page tokens until it has searchPageSize tasks or the list ends: a master can
-// return a short page to bound its work.
+// countFirstMatches follows the page tokens until it has searchPageSize tasks or the list ends,
+// because a master can return a short page to bound its work. It returns the number of tasks.
 func countFirstMatches(ctx context.Context, c *client.Client, label, value string) (found int, err error) {
 	filter := client.TaskFilter{Labels: map[string]string{label: value}}.String()
 	for token := ""; found < searchPageSize; {

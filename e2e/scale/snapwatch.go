@@ -12,11 +12,11 @@ import (
 	"github.com/taskraft/taskraft/lab/measure"
 )
 
-// snapshotWatcher sees from the masters' directories when snapshots are written, and
-// sorts the submits by that.
+// snapshotWatcher polls the masters' directories to detect when snapshots are written, and groups
+// submit latencies by whether a snapshot was in progress.
 type snapshotWatcher struct {
 	outsideSnapshot, duringSnapshot measure.Histogram
-	inProgress                      atomic.Int64 // a snapshot was under way in this look, else 0
+	inProgress                      atomic.Int64 // number of unfinished snapshots at the last poll
 	polls                           int
 	busyPolls                       int
 	longest                         time.Duration
@@ -33,7 +33,7 @@ func watchSnapshots(c *localcluster.Cluster) *snapshotWatcher {
 	w.running.Go(func() {
 		tick := time.NewTicker(snapshotPollInterval)
 		defer tick.Stop()
-		firstSeen := map[string]time.Time{} // by unfinished snapshot
+		firstSeen := map[string]time.Time{} // keyed by the path of an unfinished snapshot
 		for {
 			select {
 			case <-tick.C:
@@ -46,14 +46,14 @@ func watchSnapshots(c *localcluster.Cluster) *snapshotWatcher {
 	return w
 }
 
-// unfinishedSnapshots are the snapshots that masters are writing.
+// unfinishedSnapshots returns the paths of the snapshots that masters are writing.
 func unfinishedSnapshots(c *localcluster.Cluster) []string {
 	found, _ := filepath.Glob(filepath.Join(c.Dir(), "*", "snapshots", "*.tmp"))
 	return found
 }
 
-// waitForSnapshots waits until no master has written a snapshot for more than the second
-// in which each decides about its next one.
+// waitForSnapshots waits until no master has been writing a snapshot for two seconds. That exceeds
+// the one-second interval at which a master decides on its next snapshot.
 func waitForSnapshots(ctx context.Context, c *localcluster.Cluster) error {
 	const quiet = 2 * time.Second
 	last := time.Now()
@@ -68,7 +68,8 @@ func waitForSnapshots(ctx context.Context, c *localcluster.Cluster) error {
 	return nil
 }
 
-// countSnapshotsDuring waits and returns how many snapshots all masters have finished meanwhile.
+// countSnapshotsDuring waits for d, and returns how many snapshots all masters finished in that
+// time.
 func countSnapshotsDuring(ctx context.Context, c *localcluster.Cluster, d time.Duration) (uint64, error) {
 	before, err := snapshotsTaken(ctx, c)
 	if err != nil {
@@ -107,7 +108,8 @@ func (w *snapshotWatcher) poll(c *localcluster.Cluster, firstSeen map[string]tim
 	}
 }
 
-// recordSubmit sorts a submit by whether a snapshot was under way at its end.
+// recordSubmit records a submit's latency, according to whether a snapshot was in progress when it
+// returned.
 func (w *snapshotWatcher) recordSubmit(elapsed time.Duration) {
 	if w.inProgress.Load() > 0 {
 		w.duringSnapshot.Add(elapsed)
@@ -116,7 +118,7 @@ func (w *snapshotWatcher) recordSubmit(elapsed time.Duration) {
 	}
 }
 
-// busyFraction is how much of the time any master was writing one.
+// busyFraction returns the fraction of time during which any master was writing a snapshot.
 func (w *snapshotWatcher) busyFraction() float64 {
 	return float64(w.busyPolls) / float64(max(w.polls, 1))
 }

@@ -18,7 +18,7 @@ import (
 )
 
 const (
-	workflowRate   = 500 // tasks a second
+	workflowRate   = 500 // tasks per second
 	workflowWarmup = time.Second
 )
 
@@ -51,8 +51,9 @@ func (b *bench) measureWorkflowLatency(ctx context.Context, c *localcluster.Clus
 	})
 }
 
-// submitAtFixedRate returns the latencies of the tasks after the warm-up. Each counts from when its task
-// was due, so a stall shows in all the tasks that it delays.
+// submitAtFixedRate submits tasks at workflowRate for d, and returns the latencies of those after
+// the warm-up. Each latency counts from the time at which its submit was due, so a stall shows in
+// all the tasks that it delays.
 func submitAtFixedRate(ctx context.Context, c *client.Client, d time.Duration) (elapsed []time.Duration, err error) {
 	var mu sync.Mutex
 	g, ctx := errgroup.WithContext(ctx)

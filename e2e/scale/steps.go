@@ -19,7 +19,8 @@ import (
 // stepSlots is how many handlers record steps at the same time.
 const stepSlots = 2000
 
-// measureSteps measures handlers that record what they do, and handlers that wait without a worker.
+// measureSteps measures handlers that record steps, and suspended handlers that wait without a
+// worker.
 func (b *bench) measureSteps(ctx context.Context) error {
 	// The latency comes first: removing a cluster that was under full load can stall the disk for seconds.
 	if err := b.withCluster(ctx, 3, nil, b.measureWorkflowLatency); err != nil {
@@ -77,7 +78,8 @@ func (b *bench) measureSteps(ctx context.Context) error {
 	})
 }
 
-// withWorker has a worker handle n tasks at once while use runs.
+// withWorker submits n tasks, and runs a worker with handler while use runs. The worker has n
+// slots, but at most stepSlots.
 func (b *bench) withWorker(ctx context.Context, c *localcluster.Cluster, n int, handler worker.Handler, use func(context.Context) error) (err error) {
 	caller, err := client.New(client.Config{Masters: c.Addrs(), Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
@@ -115,7 +117,7 @@ func (b *bench) withWorker(ctx context.Context, c *localcluster.Cluster, n int, 
 	}
 }
 
-// waitForCount waits until a count is there.
+// waitForCount waits until n reaches want.
 func waitForCount(ctx context.Context, n *atomic.Int64, want int64) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
 	defer cancel()

@@ -14,8 +14,8 @@ import (
 // limits, and finished tasks go to disk.
 const sustainedWarmupFactor = 3
 
-// measureSustained measures the throughput of a cluster that has run for a while, and then restarts all its masters: after
-// kill -9, and after more load and SIGTERM.
+// measureSustained measures the throughput of a cluster that has run for a while. It then restarts
+// all masters twice: after kill -9, and after more load and SIGTERM.
 func (b *bench) measureSustained(ctx context.Context) error {
 	return b.runTrials(ctx, b.filterShapes(shape.Shape.Runs), b.arrivals, func(t *trial, ctx context.Context) error {
 		return t.onCluster(ctx, t.runSustained)
@@ -42,8 +42,8 @@ func (t *trial) runSustained(ctx context.Context, c *localcluster.Cluster) error
 	return t.restartAll(ctx, c, "SIGTERM", (*localcluster.Master).Stop)
 }
 
-// restartAll stops all masters at once, and records how long that takes, and how long they then need until all have
-// caught up.
+// restartAll stops all masters concurrently and starts them again. It records the time to stop, and
+// the time until all have caught up.
 func (t *trial) restartAll(ctx context.Context, c *localcluster.Cluster, how string, stop func(*localcluster.Master) error) error {
 	startTime := time.Now()
 	errs := make([]error, len(c.Masters()))

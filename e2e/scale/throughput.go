@@ -9,8 +9,8 @@ import (
 	"github.com/taskraft/taskraft/lab/shape"
 )
 
-// measureThroughput measures the lifecycles per second of each shape. Delayed tasks never complete, so their
-// throughput is the rate at which the step memory submits them.
+// measureThroughput measures the lifecycles per second of each shape. Delayed tasks never complete,
+// so their throughput is the submit rate that the step "memory" reports.
 func (b *bench) measureThroughput(ctx context.Context) error {
 	return b.runTrials(ctx, b.filterShapes(shape.Shape.Runs), b.arrivals, func(t *trial, ctx context.Context) error {
 		return t.onCluster(ctx, func(ctx context.Context, c *localcluster.Cluster) error {
@@ -27,7 +27,8 @@ func (b *bench) measureThroughput(ctx context.Context) error {
 	})
 }
 
-// runStrictLoad is put for a load in which every submit must succeed: rejections would be measured as speed.
+// runStrictLoad is runLoad for a load in which every submit must succeed, because fast rejections
+// would distort the measurement.
 func (b *bench) runStrictLoad(ctx context.Context, c *localcluster.Cluster, cfg loadgen.Config) (loadResult, error) {
 	o, err := b.runLoad(ctx, c, cfg)
 	if err == nil && o.Errors > 0 {

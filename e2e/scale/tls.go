@@ -12,20 +12,21 @@ import (
 )
 
 const (
-	// tlsRounds is how often clusters with and without TLS are measured, by turns.
+	// tlsRounds is how often a cluster with TLS and one without are measured alternately.
 	tlsRounds = 3
-	// tlsKills is how often each of them loses its leader in a turn.
+	// tlsKills is how often the leader of each cluster is killed.
 	tlsKills = 4
-	// tlsWarmup is how long a new cluster's memory grows, which costs more than TLS does.
+	// tlsWarmup covers the time in which a new cluster's memory grows, which costs more than TLS
+	// does.
 	tlsWarmup = 4 * time.Second
 )
 
-// tlsResult is what one cluster came to, with or without TLS.
+// tlsResult holds the figures of one cluster, with or without TLS.
 type tlsResult struct {
 	batched, single, submit, gap float64
 }
 
-// measureTLS compares clusters that have a key with ones that speak plain text.
+// measureTLS compares clusters that have a cluster key with clusters that use plaintext.
 func (b *bench) measureTLS(ctx context.Context) error {
 	roundCount := tlsRounds
 	if b.short {
@@ -56,7 +57,7 @@ func (b *bench) measureTLS(ctx context.Context) error {
 	for _, f := range []struct {
 		what, unit string
 		value      func(tlsResult) float64
-		want       func(plain float64) target // nil: no target
+		want       func(plain float64) target // nil means no target
 	}{
 		{"lifecycles/s, 500 tasks per call", "/s", func(s tlsResult) float64 { return s.batched }, func(plain float64) target { return atLeast(0.95 * plain) }},
 		{"lifecycles/s, 1 task per call", "/s", func(s tlsResult) float64 { return s.single }, func(plain float64) target { return atLeast(0.90 * plain) }},
@@ -71,7 +72,7 @@ func (b *bench) measureTLS(ctx context.Context) error {
 		}
 		b.reportWithTarget(f.what+", TLS", tls, f.unit, want)
 	}
-	for name, file := range map[string]string{"plain text": "", "TLS": b.keyFile} { // this needs no turns
+	for name, file := range map[string]string{"plain text": "", "TLS": b.keyFile} { // memory needs no repeated rounds
 		err := b.withKeyedCluster(ctx, 3, file, nil, func(ctx context.Context, c *localcluster.Cluster) error {
 			memory, err := b.memoryPerWorker(ctx, c)
 			if err == nil {
@@ -86,7 +87,7 @@ func (b *bench) measureTLS(ctx context.Context) error {
 	return nil
 }
 
-// measureTLSCluster measures one cluster: with the key in a file, or without one.
+// measureTLSCluster measures one cluster, which uses TLS unless keyFile is empty.
 func (b *bench) measureTLSCluster(ctx context.Context, keyFile string) (s tlsResult, err error) {
 	use := func(ctx context.Context, c *localcluster.Cluster) error {
 		load := func(cfg loadgen.Config) (loadResult, error) {
@@ -151,7 +152,7 @@ func (b *bench) memoryPerWorker(ctx context.Context, c *localcluster.Cluster) (f
 	return float64(rss[1]-rss[0]) / float64(b.workers-fewWorkers) / 1024, nil
 }
 
-// createKey has the binary draw a cluster key.
+// createKey generates a cluster key with the taskraft binary.
 func (b *bench) createKey(ctx context.Context, file string) error {
 	if out, err := exec.CommandContext(ctx, b.binary, "key", "new", file).CombinedOutput(); err != nil {
 		return fmt.Errorf("key new: %w: %s", err, out)

@@ -16,16 +16,17 @@ type trial struct {
 	*bench
 	variant
 	arrival      arrival
-	masterBinary string // the binary of its masters
+	masterBinary string
 	round        int
 	readings     *seriesList
 }
 
-// variant identifies the trials whose readings are repeats of each other.
+// variant identifies a configuration. Trials of the same variant are repetitions of one
+// measurement.
 type variant struct {
 	shape   shape.Shape
-	pattern string // the name of the arrival
-	earlier bool   // it runs the binary of -against
+	pattern string // the name of the arrival pattern
+	earlier bool   // the trial runs the binary of -against
 }
 
 func (v variant) String() string {
@@ -39,11 +40,12 @@ func (v variant) String() string {
 type metric struct {
 	name, unit      string
 	want            target
-	targetVsBare    target // in percent of the same reading for bare tasks
-	targetVsEarlier target // for bare tasks, in percent of the earlier version's reading
+	targetVsBare    target // target in percent of the same metric for bare tasks
+	targetVsEarlier target // target for bare tasks, in percent of the earlier version's reading
 }
 
-// series is the readings of one metric in one variant, by turn. A trial that failed leaves a gap.
+// series holds the readings of one metric in one variant, keyed by round. A failed trial leaves a
+// gap.
 type series struct {
 	metric
 	variant
@@ -51,7 +53,7 @@ type series struct {
 	values map[int]float64
 }
 
-// seriesList are all series of a comparison, in the order of their first values.
+// seriesList holds all series of a comparison, in the order of their first readings.
 type seriesList []*series
 
 func (all seriesList) find(what string, v variant) *series {
@@ -85,7 +87,8 @@ func (t *trial) onCluster(ctx context.Context, use func(context.Context, *localc
 	return t.withBinary(ctx, t.masterBinary, 3, "", nil, use)
 }
 
-// runTrials runs a trial for each arrival pattern, shape and binary, in every turn, and records the medians.
+// runTrials runs a trial for each arrival pattern, shape and binary in every round, and records the
+// medians.
 func (b *bench) runTrials(ctx context.Context, shapes []shape.Shape, patterns []arrival, run func(*trial, context.Context) error) error {
 	var all seriesList
 	binaries := []bool{false}
@@ -110,7 +113,7 @@ func (b *bench) runTrials(ctx context.Context, shapes []shape.Shape, patterns []
 				}
 			}
 		}
-		slices.Reverse(binaries) // neither binary always inherits the other's dirty pages
+		slices.Reverse(binaries) // alternate, so that neither binary always inherits the other's dirty pages
 	}
 	b.summarize(all)
 	return nil
@@ -140,7 +143,8 @@ func (b *bench) summarize(all seriesList) {
 
 func (s *series) median() float64 { return median(slices.Collect(maps.Values(s.values))) }
 
-// percentOf returns the median ratio to the readings that base, which may be nil, has of the same turns.
+// percentOf returns the median ratio, in percent, of s to base over the rounds that both have. It
+// returns false if base is nil or there is no such round.
 func (s *series) percentOf(base *series) (float64, bool) {
 	var percents []float64
 	for round, value := range s.values {

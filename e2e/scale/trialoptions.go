@@ -38,7 +38,7 @@ type trialOptions struct {
 	arrivals                 []arrival
 	turns                    int
 	waitingPayload           int // bytes
-	valueBytes               int // bytes
+	valueBytes               int
 	rate                     int // tasks per second
 	maxRSS                   int // MiB
 }

@@ -26,14 +26,16 @@ const (
 	valueCallers    = 4
 )
 
-// measureLargeValues measures what large payloads cost the masters' memory and the small tasks beside them.
+// measureLargeValues measures the effect of large payloads on the masters' memory, and on
+// concurrent small tasks.
 func (b *bench) measureLargeValues(ctx context.Context) error {
 	return b.runTrials(ctx, []shape.Shape{shape.Ordinary}, []arrival{singleArrival}, func(t *trial, ctx context.Context) error {
 		return errors.Join(t.onCluster(ctx, t.measureValueInterference), t.onCluster(ctx, t.measureValueMemory))
 	})
 }
 
-// measureValueInterference measures small tasks first alone, and then beside a steady flow of large payloads.
+// measureValueInterference measures small tasks first on their own, and then during a steady flow
+// of large payloads.
 func (t *trial) measureValueInterference(ctx context.Context, c *localcluster.Cluster) error {
 	baselineP99, err := t.measureSmallTasks(ctx, c, "alone")
 	if err != nil {
@@ -58,7 +60,8 @@ func (t *trial) measureValueInterference(ctx context.Context, c *localcluster.Cl
 	return nil
 }
 
-// measureSmallTasks records the latency and the failover gap, and returns the p99.
+// measureSmallTasks records the latency and the failover gap of small tasks, and returns the p99
+// from submit to start in milliseconds.
 func (t *trial) measureSmallTasks(ctx context.Context, c *localcluster.Cluster, how string) (float64, error) {
 	o, err := t.runStrictLoad(ctx, c, t.fixedRateLoad(c))
 	if err != nil {
@@ -78,7 +81,7 @@ func (t *trial) measureSmallTasks(ctx context.Context, c *localcluster.Cluster, 
 	return p99, err
 }
 
-// measureValueMemory measures how much the largest master grows.
+// measureValueMemory measures how much large payloads add to the memory of the largest master.
 func (t *trial) measureValueMemory(ctx context.Context, c *localcluster.Cluster) error {
 	total, before, startTime := valueTotalBytes, clusterUsage(c), time.Now()
 	if t.short {
@@ -97,7 +100,8 @@ func (t *trial) measureValueMemory(ctx context.Context, c *localcluster.Cluster)
 	return nil
 }
 
-// submitValues submits different payloads of -value bytes, which no worker takes, up to a total or until ctx ends.
+// submitValues submits distinct payloads of -value bytes to a queue without workers, at perSecond
+// bytes per second. It stops after total bytes or when ctx is done, and returns the accepted bytes.
 func (t *trial) submitValues(ctx context.Context, c *localcluster.Cluster, total, perSecond int) (sent int, err error) {
 	producer, err := client.New(client.Config{Masters: c.Addrs(), Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {

@@ -8,15 +8,15 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// measureManyQueues spreads the batched load over a hundred queues, and over ten thousand concurrency keys,
-// instead of one queue, with TLS. Each is compared with the one queue of the same turn.
+// measureManyQueues spreads the batched load over a hundred queues, and over ten thousand
+// concurrency keys, with TLS. It compares each with a single queue in the same round.
 func (b *bench) measureManyQueues(ctx context.Context) error {
 	spreads := []struct {
 		name         string
 		queues, keys int
 		rates, costs []float64
 	}{{name: "100 queues", queues: 100}, {name: "1 queue", queues: 1}, {name: "10000 keys", queues: 1, keys: 10_000}}
-	baseline := &spreads[1] // between the others, so that it is near to both in time
+	baseline := &spreads[1] // measured between the others, so that it is close to both in time
 	for i := range backlogRounds * len(spreads) {
 		if b.short && i == len(spreads) {
 			break
@@ -49,13 +49,14 @@ func (b *bench) measureManyQueues(ctx context.Context) error {
 	return nil
 }
 
-// median returns the median.
+// median returns the median of all, which must not be empty.
 func median(all []float64) float64 {
 	sorted := slices.Sorted(slices.Values(all))
 	return (sorted[(len(all)-1)/2] + sorted[len(all)/2]) / 2
 }
 
-// measurePayloadSizes gives the tasks other sizes; a call carries at most 256 KiB or one task.
+// measurePayloadSizes measures the batched load with several payload sizes. A call carries at most
+// 256 KiB, or one task.
 func (b *bench) measurePayloadSizes(ctx context.Context) error {
 	sizes := []struct {
 		name  string

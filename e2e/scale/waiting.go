@@ -18,8 +18,8 @@ import (
 
 const tenMillion = 10_000_000
 
-// measureWaitingBacklog runs the selected ones of the steps memory, search and restart. They share each trial's
-// backlog, because filling it takes most of their time.
+// measureWaitingBacklog runs whichever of the steps "memory", "search" and "restart" are selected.
+// They share each trial's backlog, because filling it takes most of their time.
 func (b *bench) measureWaitingBacklog(ctx context.Context) error {
 	if b.preloaded {
 		return nil
@@ -74,7 +74,7 @@ func (t *trial) preload(ctx context.Context, c *localcluster.Cluster, n int, adj
 	return loadgen.Preload(ctx, cfg, n, adjust)
 }
 
-// targetAt returns a target that is set for a backlog of n tasks, and no target for any other backlog.
+// targetAt returns want if the trial's backlog is n tasks, and otherwise no target.
 func (t *trial) targetAt(n int, want target) target {
 	if t.queued != n {
 		return target{}
@@ -82,7 +82,8 @@ func (t *trial) targetAt(n int, want target) target {
 	return want
 }
 
-// targetAtMillions returns a target that is set for backlogs of one to ten million tasks.
+// targetAtMillions returns want if the trial's backlog is one to ten million tasks, and otherwise
+// no target.
 func (t *trial) targetAtMillions(want target) target {
 	if t.queued < 1_000_000 || t.queued > tenMillion {
 		return target{}
@@ -90,12 +91,13 @@ func (t *trial) targetAtMillions(want target) target {
 	return want
 }
 
-// backlogMetricName names a metric of the trial's backlog.
+// backlogMetricName appends the size of the trial's backlog to a metric's name.
 func (t *trial) backlogMetricName(what string) string {
 	return fmt.Sprintf("%s, %s waiting", what, formatCount(t.queued))
 }
 
-// measureMemory measures the largest master after the cluster was idle for -measure.
+// measureMemory records the largest master's memory and a data directory's size, after the cluster
+// has been idle for -measure.
 func (t *trial) measureMemory(ctx context.Context, c *localcluster.Cluster) error {
 	if err := sleep.For(ctx, t.measure); err != nil {
 		return err
@@ -128,7 +130,8 @@ func diskUsage(dir string) (size int64) {
 	return size
 }
 
-// measureRecovery restarts a follower after kill -9, and then kills leaders under a light load.
+// measureRecovery times the restart of a follower after kill -9, and then the failovers under a
+// light load.
 func (t *trial) measureRecovery(ctx context.Context, c *localcluster.Cluster) error {
 	followers, err := c.Followers(ctx)
 	if err != nil {

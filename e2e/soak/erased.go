@@ -13,11 +13,12 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// roundMarker is the payload, output and error of the task that fails in round n.
+// roundMarker returns the payload, output and error of the task that fails in round n.
 func roundMarker(n int) string { return fmt.Sprintf("soak-mark-%d-end", n) }
 
-// checkErased stops the masters, and searches their files for the first task that was deleted. It must find the failed
-// task of the next round, which shows that it can read the files, and that no size limit did the erasing.
+// checkErased stops the masters, and checks that their files no longer contain the first task that
+// was deleted. As a control, the files must still contain the failed task of the next round. That
+// shows that the search works, and that no size limit removed the deleted task.
 func checkErased(c *localcluster.Cluster) error {
 	var errs []error
 	for _, m := range c.Masters() {
@@ -40,7 +41,8 @@ func checkErased(c *localcluster.Cluster) error {
 	return errors.Join(errs...)
 }
 
-// readDecompressed returns a file, followed by the contents of all zstd frames in it.
+// readDecompressed returns a file's content, followed by the decompressed contents of all zstd
+// frames in it.
 func readDecompressed(path string) ([]byte, error) {
 	data, err := os.ReadFile(path)
 	if err != nil {
@@ -58,7 +60,7 @@ func readDecompressed(path string) ([]byte, error) {
 		}
 		rest = rest[at:]
 		if z.Reset(bytes.NewReader(rest)) == nil {
-			plain, _ := io.ReadAll(z) // fails at whatever follows the frame
+			plain, _ := io.ReadAll(z) // an error is expected at the data after the frame
 			data = append(data, plain...)
 		}
 	}

@@ -13,7 +13,8 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// gauges holds the samples of everything that must stay level. The name of a series ends with its unit.
+// gauges holds the samples of every quantity that must not keep growing. The name of a series ends
+// with its unit.
 type gauges struct {
 	cluster   *localcluster.Cluster
 	backupDir string
@@ -22,7 +23,7 @@ type gauges struct {
 
 func (g *gauges) add(name string, value int64) { g.series[name] = append(g.series[name], value) }
 
-// sample extends every series, and saves them all.
+// sample appends a value to every series, and saves all series to samples.tsv.
 func (g *gauges) sample() error {
 	for _, m := range g.cluster.Masters() {
 		open, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", m.Process().PID()))
@@ -57,7 +58,8 @@ func (g *gauges) addDir(name, dir string) {
 	g.add(name+" KiB", bytes>>10)
 }
 
-// fileSizes returns the sizes of the files under dir, by path. It skips those that a master removes meanwhile.
+// fileSizes returns the sizes of the files under dir, keyed by path. It skips files that a master
+// removes during the walk.
 func fileSizes(dir string) map[string]int64 {
 	sizes := make(map[string]int64)
 	_ = filepath.Walk(dir, func(path string, info fs.FileInfo, err error) error {
@@ -69,8 +71,9 @@ func fileSizes(dir string) map[string]int64 {
 	return sizes
 }
 
-// report prints the peak of each series in each quarter of the run. A series is level if its last peak is at most a
-// seventh above the two before it. Steady growth from zero would put it a third above them.
+// report prints the peak of each series in each quarter of the run, and returns an error for each
+// series that keeps growing. A series passes if its last peak is at most a seventh above the two
+// peaks before it. Steady growth from zero would put it a third above them.
 func (g *gauges) report() error {
 	var errs []error
 	fmt.Printf("%-20s %8d\n", "peak in quarter", []int{1, 2, 3, 4})

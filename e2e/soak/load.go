@@ -15,13 +15,13 @@ import (
 
 const (
 	queueName = "soak"
-	// A round starts every second. Its first task fails.
+	// tasksPerRound tasks are submitted every second. The first task of each round fails.
 	tasksPerRound     = 40
 	roundsPerSample   = 10
 	roundsPerDeletion = 120
 )
 
-// runLoad runs rounds of tasks, and calls sample between some of them.
+// runLoad runs rounds of tasks for duration, and calls sample after every roundsPerSample rounds.
 func runLoad(ctx context.Context, cl *client.Client, masters []string, duration time.Duration, sample func() error) error {
 	var working sync.WaitGroup
 	defer working.Wait()
@@ -38,7 +38,7 @@ func runLoad(ctx context.Context, cl *client.Client, masters []string, duration 
 	for n, end := 0, time.Now().Add(duration); time.Now().Before(end); n++ {
 		failed, err := runRound(ctx, cl, n)
 		if err == nil && n%roundsPerDeletion == 0 {
-			if nextToDelete != 0 { // it has reached the files by now
+			if nextToDelete != 0 { // the task has reached the masters' files by now
 				err = cl.Delete(ctx, nextToDelete)
 			}
 			nextToDelete = failed
@@ -54,7 +54,7 @@ func runLoad(ctx context.Context, cl *client.Client, masters []string, duration 
 	return nil
 }
 
-// runRound submits the tasks of round n, waits for the one that fails, and returns its id.
+// runRound submits the tasks of round n, waits for the task that fails, and returns its id.
 func runRound(ctx context.Context, cl *client.Client, n int) (uint64, error) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute)
 	defer cancel()

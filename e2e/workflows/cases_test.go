@@ -11,6 +11,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
+// workflowCases maps the name of each case to its function. Every case runs in every language.
 var workflowCases = map[string]func(*caseRun){
 	"all of several waits":                  testAllOfSeveralWaits,
 	"a replay decides a race the same":      testReplayKeepsRaceWinner,
@@ -103,18 +104,22 @@ func testSignalAfterTimeout(r *caseRun) {
 	r.expectResult(id, `["none","late"]`)
 }
 
+// testFanOut runs a fan-out of n child tasks, each with a result of size bytes. If native is set,
+// the handler uses the language's own concurrency instead of the SDK's fan-out helper.
 func testFanOut(r *caseRun, n, size int, native bool) {
 	r.expectResult(r.start("fan", map[string]any{"n": n, "size": size, "limit": 100, "native": native}), fmt.Sprint(n*size))
 }
 
-// testReorderedChildren runs a handler that starts its children in another order in each replay, and fails once to get a replay.
+// testReorderedChildren runs a handler that starts its children in a different order in each
+// attempt. The handler fails once, to force a replay.
 func testReorderedChildren(r *caseRun, native bool) {
 	t := r.newTask("reordered", native)
 	t.MaxAttempts, t.BackoffBase, t.BackoffMax = 3, 10*time.Millisecond, 10*time.Millisecond
 	r.expectResult(r.submit(t), `["1 x","2 xx","2 xx","3 xxx","4 xxxx"]`)
 }
 
-// testFullQueue limits the queue, so no other case can run beside it. The large fan-out takes several messages.
+// testFullQueue limits the number of tasks in the queue, so no other case may run concurrently. Its
+// large fan-out needs several messages.
 func testFullQueue(r *caseRun) {
 	setMaxTasks := func(tasks uint64) {
 		_, err := r.env.client.UpdateQueue(r.ctx, r.queue, client.QueueSettings{MaxTasks: &tasks})
@@ -177,18 +182,20 @@ func testSagaUndoesAfterFailedChild(r *caseRun) {
 	r.expectEffects(id, "charge", "reserve", "reserve", "release", "refund", "refund")
 }
 
-// The step would succeed the second time, when the failed refund has the handler run again.
+// testCompensatedSagaDoesNotContinue checks that a saga does not move forward again once it has
+// started to compensate. The failed refund causes a replay, in which the failed step would succeed.
 func testCompensatedSagaDoesNotContinue(r *caseRun) {
 	id := submitSaga(r, "step")
 	if task, err := r.env.client.Wait(r.ctx, id); err == nil && r.isUnderKills() && task.GetState() == taskraftv1.TaskState_SUCCEEDED {
-		r.expectEffects(id, "charge", "reserve", "ship") // killed before the failure was recorded
+		r.expectEffects(id, "charge", "reserve", "ship") // the worker was killed before the failure was recorded
 		return
 	}
 	r.expectDead(id, "no such address")
 	r.expectEffects(id, "charge", "reserve", "reserve", "ship", "release", "refund", "refund")
 }
 
-// The refund reaches the bank, but fails. Shipping would succeed if it were tried again.
+// testRetryAfterFailedRefund retries a task whose refund took effect but then reported an error.
+// The retry must not ship the order, although shipping would succeed this time.
 func testRetryAfterFailedRefund(r *caseRun, mode string) {
 	if r.isUnderKills() {
 		r.Skip("a kill would repeat the refund before the retry")
@@ -206,6 +213,9 @@ func testRetryAfterFailedRefund(r *caseRun, mode string) {
 	r.expectEffects(id, "ship", "refund", "refund")
 }
 
+// testStartedRefundKeepsFailure retries a task whose refund failed after a failed child, wait or
+// fan-out. Because the refund's start is recorded, the retry must keep that earlier failure and
+// repeat only the refund.
 func testStartedRefundKeepsFailure(r *caseRun, mode string) {
 	if r.isUnderKills() {
 		r.Skip("a kill would repeat the refund before the retry")
@@ -225,7 +235,8 @@ func testDuplicateCompensationName(r *caseRun) {
 	r.expectEffects(id, "charge a", "charge b", "refund b", "refund a")
 }
 
-// The fallback keeps running, so that its live output can be read.
+// testUnsafeFallbackWarns checks that a handler that falls back after an unrecorded step failure
+// gets a warning in its output. The fallback keeps running, so that its live output can be read.
 func testUnsafeFallbackWarns(r *caseRun) {
 	id := r.start("fallback", nil)
 	var text strings.Builder
@@ -243,7 +254,8 @@ func testUnsafeFallbackWarns(r *caseRun) {
 	r.Errorf("got the output %q, want a warning", text.String())
 }
 
-// checkCancelledBeforeStep checks that the masters had cancelled a call when they recorded a step.
+// checkCancelledBeforeStep checks that the task's history has the cancellation of call before step,
+// and that the child task is cancelled.
 func checkCancelledBeforeStep(r *caseRun, task *taskraftv1.Task, call, step string) {
 	r.Helper()
 	stepIndex := func(name string) int {
@@ -255,7 +267,8 @@ func checkCancelledBeforeStep(r *caseRun, task *taskraftv1.Task, call, step stri
 	r.awaitState(task.GetSteps()[stepIndex(call)].GetTask(), taskraftv1.TaskState_CANCELLED)
 }
 
-// The invoice fails while one branch is packing, and another waits for a child.
+// testSagaStopsOtherBranches fails the invoice step while one branch is packing and another is
+// waiting for a child task.
 func testSagaStopsOtherBranches(r *caseRun) {
 	if r.isUnderKills() {
 		r.Skip("a kill would break off the packing")
@@ -265,7 +278,8 @@ func testSagaStopsOtherBranches(r *caseRun) {
 	r.expectEffects(id, "pack", "invoice", "packed", "unpack", "refund")
 }
 
-// The stock check fails while the charge is running.
+// testStepRecordedDespiteConcurrentError fails the stock check while the charge is running. A retry
+// must not repeat the charge.
 func testStepRecordedDespiteConcurrentError(r *caseRun) {
 	if r.isUnderKills() {
 		r.Skip("a kill would break off the charge")
@@ -280,7 +294,8 @@ func testStepRecordedDespiteConcurrentError(r *caseRun) {
 	r.expectEffects(id, "charge", "check", "answer", "charged", "check")
 }
 
-// The child succeeds while a step is running, so the attempt in which that step fails does not see it.
+// testSagaUndoesUnobservedChild lets a child succeed while a step is running. The attempt in which
+// that step fails has not seen the child's result, but the saga must still compensate the child.
 func testSagaUndoesUnobservedChild(r *caseRun) {
 	if r.isUnderKills() {
 		r.Skip("a kill would make the task run alone, so that the only worker could not run its child")
@@ -322,7 +337,8 @@ func testChain(r *caseRun) {
 	r.expectResult(receipts[5].ID, `6`)
 }
 
-// withUniqueLabel returns a callback, and a function that waits for its id.
+// withUniqueLabel adds a unique label to a callback task. It returns the task, and a function that
+// waits until the task exists and returns its id.
 func withUniqueLabel(r *caseRun, t client.Task) (client.Task, func() uint64) {
 	t.Labels = map[string]string{"callback": fmt.Sprint(time.Now().UnixNano(), r.queue)}
 	return t, func() (id uint64) {
@@ -336,7 +352,7 @@ func withUniqueLabel(r *caseRun, t client.Task) (client.Task, func() uint64) {
 	}
 }
 
-// More tasks than fit on a page of inputs.
+// testFanIn combines the results of more tasks than fit on one page of inputs.
 func testFanIn(r *caseRun) {
 	sum, await := withUniqueLabel(r, r.newTask("add", 0))
 	_, err := r.env.client.SubmitBatch(r.ctx, client.Batch{Tasks: slices.Repeat([]client.Task{r.newTask("add", 1)}, 1001), OnSuccess: []client.Task{sum}})

@@ -14,8 +14,9 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// TestConformanceBehindAProxy runs the SDKs' own suites in a namespace that reaches only a proxy. They start and kill
-// masters without a cluster key, which run outside that namespace.
+// TestConformanceBehindAProxy runs the SDKs' own conformance suites in a network namespace that can
+// reach only a proxy. The suites start and kill masters without a cluster key, and those masters
+// run outside that namespace.
 func TestConformanceBehindAProxy(t *testing.T) {
 	suites := map[string][]string{
 		"python":     {"tests/test_conformance.py", "-k", "not test_calls_go_to_the_leader"},
@@ -37,7 +38,7 @@ func TestConformanceBehindAProxy(t *testing.T) {
 func runSuiteBehindProxy(t *testing.T, kind, binary string, suite *exec.Cmd) {
 	first := reservePorts(t)
 	cfg := ingress.Config{Kind: kind, Dir: t.TempDir()}
-	for _, offset := range []int{12, 22, 32} { // as in the suites' places files
+	for _, offset := range []int{12, 22, 32} { // the offsets of the masters' HTTP ports, as in the suites' places files
 		cfg.Masters = append(cfg.Masters, fmt.Sprintf("127.0.0.1:%d", first+offset))
 	}
 	proxy, outside := startProxy(t, cfg)
@@ -51,7 +52,7 @@ func runSuiteBehindProxy(t *testing.T, kind, binary string, suite *exec.Cmd) {
 	}
 }
 
-// reservePorts returns the first port of a block that no other suite uses until the test ends.
+// reservePorts returns the first port of a block that no other suite uses until the test finishes.
 func reservePorts(t *testing.T) (first int) {
 	holder := exec.Command("bash", "-c", `source "$0" && echo "$TASKRAFT_TEST_PORT" && exec cat`, filepath.Join(repoRoot, "scripts", "ports.sh"))
 	holder.Env = append(os.Environ(), "TASKRAFT_TEST_PORT=")
@@ -66,7 +67,9 @@ func reservePorts(t *testing.T) (first int) {
 	return first
 }
 
-// writeMasterNamespaceWrapper returns a program that runs taskraft, and its masters in the test's own network namespace.
+// writeMasterNamespaceWrapper writes a script that wraps the taskraft binary, and returns its path.
+// The script runs `taskraft master` in the test's own network namespace, and other commands in the
+// caller's.
 func writeMasterNamespaceWrapper(t *testing.T) string {
 	testNamespace, err := os.Open("/proc/thread-self/ns/net")
 	if err != nil {

@@ -12,11 +12,12 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// releaseBeforeBlobs has feature level 4.
+// releaseBeforeBlobs is the commit of a release with feature level 4, which has no large values.
 const releaseBeforeBlobs = "1c673be"
 
-// TestFinalizeReachesConnectedWorkers is conformance case 24. Workers that connected below the level of
-// large values get such tasks after cluster finalize, and keep their running attempts.
+// TestFinalizeReachesConnectedWorkers is conformance case 24. Workers that connected before the
+// feature level allowed large values must get tasks with large values after cluster finalize, and
+// must keep their running attempts.
 func TestFinalizeReachesConnectedWorkers(t *testing.T) {
 	s := prepareEnv(t, languages)
 	list, err := exec.Command(repoRoot+"/scripts/released.sh", "--list").Output()
@@ -64,7 +65,7 @@ func TestFinalizeReachesConnectedWorkers(t *testing.T) {
 	}
 }
 
-// padToBlob pads a JSON payload, so that it becomes a blob.
+// padToBlob pads a task's JSON payload with spaces, so that it is stored as a blob.
 func padToBlob(t client.Task) client.Task {
 	t.Payload = slices.Concat(t.Payload, []byte(strings.Repeat(" ", 200_000)))
 	return t

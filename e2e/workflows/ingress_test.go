@@ -18,7 +18,8 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// TestIngress runs all SDKs where they reach only a proxy that ends TLS, with its default limits.
+// TestIngress runs all SDKs in a network namespace that can reach only a TLS-terminating proxy with
+// its default limits.
 func TestIngress(t *testing.T) {
 	for _, kind := range ingress.Kinds {
 		t.Run(kind, func(t *testing.T) {
@@ -64,7 +65,8 @@ func newEnvBehindProxy(t *testing.T, kind string) *testEnv {
 	return s
 }
 
-// startProxy returns a proxy, and a network namespace that reaches nothing else.
+// startProxy starts a proxy. It returns the proxy, and a network namespace that can reach nothing
+// else.
 func startProxy(t *testing.T, cfg ingress.Config) (*ingress.Proxy, *os.File) {
 	cfg.Manual = repoRoot + "/docs/operate/ingress.md"
 	proxy, err := ingress.Start(t.Context(), cfg)
@@ -82,7 +84,9 @@ func startProxy(t *testing.T, cfg ingress.Config) (*ingress.Proxy, *os.File) {
 	return proxy, outside.Net
 }
 
-// runExternalClients runs the Python and the TypeScript program, and returns their errors with their output.
+// runExternalClients runs a Python and a TypeScript client in the environment's network namespace.
+// It returns one error for each, which includes the client's output, or nil if that client
+// succeeded.
 func (s *testEnv) runExternalClients(t *testing.T, size int, env []string) []error {
 	r := s.newCaseRun(t, "")
 	failures := make([]error, 2)
@@ -112,7 +116,8 @@ func (s *testEnv) testTokensWithheldFromUntrustedProxy(t *testing.T) {
 	}
 }
 
-// testLargeValuesThroughProxy kills the leader during the uploads.
+// testLargeValuesThroughProxy uploads large values from all three SDKs, and kills the leader during
+// the uploads.
 func (s *testEnv) testLargeValuesThroughProxy(t *testing.T) {
 	const size = 16 << 20
 	r := s.newCaseRun(t, "unserved")

@@ -15,10 +15,11 @@ import (
 
 var longSteps = flag.Int("steps", 2100, "steps of the long histories; 19,999 reach both limits")
 
-// longResultBytes is the size of each result in a long history.
+// longResultBytes is the size of each step's result in a long history.
 const longResultBytes = 3350
 
-// TestLongHistories fills a history with small results and with early signals, and replays it in new workers.
+// TestLongHistories fills a history with small results and with signals that the handler has not
+// read yet, and replays it in restarted workers.
 func TestLongHistories(t *testing.T) {
 	s := newEnv(t)
 	var wg sync.WaitGroup
@@ -71,7 +72,8 @@ func testLongHistory(r *caseRun, restartWorker func()) {
 	r.expectResult(id, strconv.Itoa(n))
 }
 
-// awaitEffect polls only the ledger, because reading a long history is slow.
+// awaitEffect waits until the ledger has the named effect of a task. It does not poll the task,
+// because reading a long history is slow.
 func (r *caseRun) awaitEffect(id uint64, name string) {
 	r.Helper()
 	named := func(e ledgerEffect) bool { return e.name == name }

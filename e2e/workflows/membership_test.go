@@ -16,8 +16,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// TestEveryMasterIsReplaced is conformance case 22. Workers and clients of every SDK finish their
-// workflows, although none of the addresses that they started with is left.
+// TestEveryMasterIsReplaced is conformance case 22. Workers and clients of every SDK must finish
+// their workflows, although every master address that they started with is removed.
 func TestEveryMasterIsReplaced(t *testing.T) {
 	s := prepareEnv(t, languages)
 	key := filepath.Join(s.Dir(), "cluster.key")
@@ -29,7 +29,7 @@ func TestEveryMasterIsReplaced(t *testing.T) {
 	r := s.newCaseRun(t, languages[0])
 	jobs := map[string]uint64{}
 	for _, language := range languages {
-		jobs[language] = s.newCaseRun(t, language).start("limited", nil) // three child tasks in turn
+		jobs[language] = s.newCaseRun(t, language).start("limited", nil) // runs three child tasks, one at a time
 	}
 	s.useToken(t, key, "producers", "--may", "submit")
 	must(t, s.startProcess("patient.py", repoRoot, "python3", "-B", "testdata/patient.py", r.queue))
@@ -45,9 +45,9 @@ func TestEveryMasterIsReplaced(t *testing.T) {
 			r.signal(r.awaitOpenWait(job, fmt.Sprint("gate/", i)).GetTask(), "open", fmt.Sprint(i))
 			fans = append(fans, s.newCaseRun(t, language).start("fan", map[string]any{"n": 100, "size": 1, "limit": 4, "native": false}))
 		}
-		if i == 1 { // the other two leave in good order
+		if i == 1 { // the other two masters are removed while they are running
 			must(t, old.Kill())
-			testFanOut(r, 1, 1, false) // finds the next leader, because a removal is not retried
+			testFanOut(r, 1, 1, false) // makes the client find the next leader, because it does not retry a removal
 		}
 		r.removeMaster(old)
 		for _, fan := range fans {
@@ -63,7 +63,7 @@ func TestEveryMasterIsReplaced(t *testing.T) {
 	awaitClientOutput("results: xxx opened")
 }
 
-// useToken gives a new token to the processes that start from now on.
+// useToken creates a token, which all processes that are started later use.
 func (s *testEnv) useToken(t *testing.T, keyFile, name string, roles ...string) {
 	t.Helper()
 	args := []string{"token", "create", name, "--cluster-key-file", keyFile, "--masters", strings.Join(s.Addrs(), ",")}
@@ -72,7 +72,7 @@ func (s *testEnv) useToken(t *testing.T, keyFile, name string, roles ...string) 
 	s.processEnv = []string{"TASKRAFT_TOKEN=" + regexp.MustCompile(`tktok1_\w+`).FindString(string(out))}
 }
 
-// addMaster returns a new master once it votes.
+// addMaster starts a new master, and waits until it is a voter.
 func (r *caseRun) addMaster(name string) *localcluster.Master {
 	r.Helper()
 	added, err := r.env.Join(name)

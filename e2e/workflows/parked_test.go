@@ -16,8 +16,9 @@ var (
 	settleTime  = flag.Duration("settle", 90*time.Second, "how long BenchmarkParked lets them settle")
 )
 
-// BenchmarkParked suspends workflows on a race in one cluster, and compares ordinary tasks of their queues with those of
-// a second cluster, by turns. It also counts the workflows' attempts, of which each needs one.
+// BenchmarkParked suspends many workflows in one cluster, each waiting on a race. It then runs
+// ordinary tasks in the same queues, alternating with a second, empty cluster, and reports the
+// ratio of the throughputs. It also reports the workflows' attempts beyond the one that each needs.
 func BenchmarkParked(b *testing.B) {
 	crowded, empty := newEnvWith(b, languages), newEnvWith(b, languages)
 	for _, language := range languages {
@@ -44,7 +45,8 @@ func BenchmarkParked(b *testing.B) {
 	}
 }
 
-// runMany returns how long it takes until n copies of a task have finished or are suspended.
+// runMany submits n copies of a task, and returns the time until all of them have finished or are
+// suspended.
 func (s *testEnv) runMany(b *testing.B, task client.Task, n int) time.Duration {
 	start := time.Now()
 	for chunk := range slices.Chunk(slices.Repeat([]client.Task{task}, n), 1000) {

@@ -14,8 +14,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// TestClientsThroughRestore loses all masters, and restores a backup at their addresses. No client is
-// restarted: each continues, or gets an error that says what was lost.
+// TestClientsThroughRestore destroys all masters, and restores a backup at the same addresses. No
+// client is restarted. Each must either continue, or get an error that reports the loss.
 func TestClientsThroughRestore(t *testing.T) {
 	s := newEnv(t)
 	r := s.newCaseRun(t, "go")
@@ -32,7 +32,7 @@ func TestClientsThroughRestore(t *testing.T) {
 	var backup bytes.Buffer
 	must(t, s.client.SaveSnapshot(r.ctx, "", 0, &backup))
 
-	// The backup knows none of these clients.
+	// The following task and clients start after the backup, so it does not contain them.
 	lost := r.start("gate", nil)
 	must(t, s.startProcess("producer.py", repoRoot, "python3", "-B", "testdata/producer.py", fmt.Sprint(kept)))
 	must(t, s.startProcess("producer.mjs", repoRoot, "node", "testdata/producer.mjs", fmt.Sprint(kept)))
@@ -62,7 +62,7 @@ func TestClientsThroughRestore(t *testing.T) {
 		if task := r.expectDead(id, "no stock"); task.GetAttempts() < 2 {
 			t.Error(invariant.Violation("S6", "%s: an attempt of the old cluster finished its task: %v", language, task))
 		}
-		testFanOut(s.newCaseRun(t, language), 20, 1, false) // with large ids and fences
+		testFanOut(s.newCaseRun(t, language), 20, 1, false) // exercises the large ids and fencing tokens after a restore
 	}
 }
 
@@ -78,7 +78,8 @@ func (r *caseRun) replaceMasters() {
 	}
 }
 
-// submitUntilRestored keeps a submit of a new client under way until the restored cluster answers it.
+// submitUntilRestored submits tasks from a new client continuously, until the restored cluster
+// accepts one. It recognizes that cluster by its large task ids.
 func (r *caseRun) submitUntilRestored() error {
 	c, err := client.New(client.Config{Masters: r.env.Addrs()})
 	if err != nil {
@@ -91,7 +92,7 @@ func (r *caseRun) submitUntilRestored() error {
 	}
 }
 
-// awaitOutput waits for a text in the output of each named process.
+// awaitOutput waits for a text in the output of each process. texts is keyed by process name.
 func (r *caseRun) awaitOutput(texts map[string]string) {
 	r.Helper()
 	for name, text := range texts {

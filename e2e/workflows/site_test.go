@@ -39,14 +39,15 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// testEnv is three masters, and a worker for each language on a queue of that name.
+// testEnv is a cluster of three masters, with one worker for each language. Each worker serves the
+// queue that is named after its language.
 type testEnv struct {
 	*localcluster.Cluster
 	client       *client.Client
 	ledgerPath   string
 	goWorkerPath string
-	processEnv   []string // for the processes that start from now on
-	netNamespace *os.File // their network namespace; nil: ours
+	processEnv   []string // additional environment variables for processes that are started later
+	netNamespace *os.File // the network namespace of those processes, or nil for the test's own
 	processes    map[string]*localcluster.Process
 }
 
@@ -60,7 +61,7 @@ func newEnvWith(t testing.TB, languages []string, masterArgs ...string) *testEnv
 	return s
 }
 
-// prepareEnv returns a site in which nothing runs yet.
+// prepareEnv returns a testEnv in which no process has been started yet.
 func prepareEnv(t testing.TB, languages []string, masterArgs ...string) *testEnv {
 	t.Helper()
 	if os.Getenv("E2E_BINARY") == "" && flag.Lookup("test.run").Value.String() == "" {
@@ -112,7 +113,7 @@ func (s *testEnv) startWorkers(t testing.TB, languages []string) {
 	}
 }
 
-// startWorker starts the worker of a queue with the SDKs of a source tree.
+// startWorker starts or restarts the worker of a queue. A Python worker uses the SDK in sourceTree.
 func (s *testEnv) startWorker(queue, sourceTree string) error {
 	python := func(program, module string) []string {
 		return []string{program, "-B", "-m", "taskraft", module, "--slots", "64", "--id", queue}
@@ -129,7 +130,8 @@ func (s *testEnv) startWorker(queue, sourceTree string) error {
 	return s.startProcess(queue, sourceTree, argv...)
 }
 
-// startProcess starts a client of the masters, named after its queue if it has one, and kills its predecessor.
+// startProcess starts a worker or another client of the masters. queue is both the process's name
+// and the queue that it serves, if any. An earlier process with that name is killed first.
 func (s *testEnv) startProcess(queue, sourceTree string, argv ...string) error {
 	if w := s.processes[queue]; w != nil {
 		if err := w.Kill(); err != nil {
@@ -154,7 +156,7 @@ func (s *testEnv) startProcess(queue, sourceTree string, argv ...string) error {
 	return err
 }
 
-// caseRun is one case in one language.
+// caseRun is one execution of a case in one language.
 type caseRun struct {
 	*testing.T
 	env   *testEnv
@@ -194,7 +196,8 @@ func (r *caseRun) signal(id uint64, name string, values ...any) {
 	}
 }
 
-// awaitTask returns the task once it meets a condition.
+// awaitTask waits until a task satisfies met, and returns it. It fails the test early if the task
+// dies without satisfying met.
 func (r *caseRun) awaitTask(id uint64, what string, met func(*taskraftv1.Task) bool) (task *taskraftv1.Task) {
 	r.Helper()
 	err := localcluster.Poll(r.ctx, 50*time.Millisecond, what, func() bool {
@@ -209,7 +212,7 @@ func (r *caseRun) awaitTask(id uint64, what string, met func(*taskraftv1.Task) b
 	return task
 }
 
-// awaitOpenWait returns a wait of the task once it is open.
+// awaitOpenWait waits until the task has an open wait with the given name, and returns that wait.
 func (r *caseRun) awaitOpenWait(id uint64, name string) *taskraftv1.StepWait {
 	r.Helper()
 	named := func(w *taskraftv1.StepWait) bool { return w.GetName() == name }
@@ -224,7 +227,8 @@ func (r *caseRun) awaitStep(id uint64, name string) {
 	})
 }
 
-// awaitState waits for the task, and checks that no step was run again after it was recorded (S4).
+// awaitState waits until the task has the given state. It then checks that each effect kept the
+// same step key (S25), and that no step ran again after it was recorded (S4, S23).
 func (r *caseRun) awaitState(id uint64, state taskraftv1.TaskState) *taskraftv1.Task {
 	r.Helper()
 	task := r.awaitTask(id, state.String(), func(t *taskraftv1.Task) bool { return t.GetState() == state })
@@ -261,7 +265,7 @@ func (r *caseRun) expectDead(id uint64, want string) *taskraftv1.Task {
 	return task
 }
 
-// ledgerEffect is a line of the ledger.
+// ledgerEffect is one line of the ledger.
 type ledgerEffect struct {
 	fence     uint64
 	key, name string
@@ -281,7 +285,8 @@ func (r *caseRun) readEffects(id uint64) (all []ledgerEffect) {
 	return all
 }
 
-// writeEffect writes an effect that a step of the task is waiting for.
+// writeEffect appends an effect to the ledger, to release a step of the task that is waiting for
+// it.
 func (r *caseRun) writeEffect(id uint64, name string) {
 	f, err := os.OpenFile(r.env.ledgerPath, os.O_WRONLY|os.O_APPEND, 0)
 	must(r.T, err)
@@ -289,7 +294,8 @@ func (r *caseRun) writeEffect(id uint64, name string) {
 	must(r.T, errors.Join(err, f.Close()))
 }
 
-// expectEffects checks the order of a task's effects. A kill may repeat an effect that was not yet recorded.
+// expectEffects checks the names and order of a task's effects. Under kills it ignores consecutive
+// duplicates, because a kill can repeat an effect that was not yet recorded.
 func (r *caseRun) expectEffects(id uint64, want ...string) {
 	r.Helper()
 	var got []string

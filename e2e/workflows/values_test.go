@@ -19,9 +19,10 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// TestLargeValues sends values from Go through Python and TypeScript to Go, as payloads and step results, and back as
-// results. Workers and leaders are killed on the way there. Before the way back, a master loses its disk, and then the
-// whole cluster is restored from its backup store.
+// TestLargeValues relays values from Go through Python and TypeScript back to Go, as payloads and
+// step results, and then returns them as task results. Workers and leaders are killed on the
+// outward trip. Before the return trip one master loses its disk, and then the whole cluster is
+// restored from its backup store.
 func TestLargeValues(t *testing.T) {
 	for name, size := range map[string]int{"smallest": 64<<10 + 1, "largest": 16 << 20} {
 		t.Run(name, func(t *testing.T) { testLargeValueRelay(t, size) })
@@ -46,7 +47,7 @@ func testLargeValueRelay(t *testing.T, size int) {
 	secret, err := keys.Seal(r.newTask("sealed", text))
 	must(t, err)
 	sent := []*client.Handle{s.client.SubmitAsync(r.ctx, r.newTask("plain", text)), s.client.SubmitAsync(r.ctx, secret)}
-	for _, blobs := range []int{1, 3, 5} { // the producer's first upload has begun, then Python's, then TypeScript's
+	for _, blobs := range []int{1, 3, 5} { // kill the leader after the start of the producer's first upload, then Python's, then TypeScript's
 		must(t, localcluster.Poll(r.ctx, 10*time.Millisecond, "the uploads proceed", func() bool {
 			status, _ := s.client.Blobs(r.ctx)
 			return int(status.GetUsed()) >= blobs*size
@@ -87,7 +88,8 @@ func testLargeValueRelay(t *testing.T, size int) {
 	}
 }
 
-// startLastRelayWorker starts the Go worker. Its tasks report their arrival, and return after a signal.
+// startLastRelayWorker starts the Go worker at the end of the relay. Each of its tasks sends its id
+// on the returned channel, and then waits for the signal "return".
 func (r *caseRun) startLastRelayWorker(keys *sealed.Keys) <-chan uint64 {
 	arrived, stopped := make(chan uint64, 1000), make(chan error)
 	cfg := worker.DefaultConfig()
@@ -106,7 +108,8 @@ func (r *caseRun) startLastRelayWorker(keys *sealed.Keys) <-chan uint64 {
 	return arrived
 }
 
-// restoreFromStore waits until the store has the present state, and then restores that into new masters.
+// restoreFromStore waits until the backup store has the current state, and then restores that state
+// into new masters.
 func (r *caseRun) restoreFromStore(store string) {
 	leader, err := r.env.Leader(r.ctx)
 	must(r.T, err)

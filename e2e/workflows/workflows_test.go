@@ -20,7 +20,7 @@ var (
 
 func TestWorkflows(t *testing.T) {
 	s := newEnv(t)
-	t.Run("full queue", func(t *testing.T) { // first, while the queues are empty
+	t.Run("full queue", func(t *testing.T) { // runs first, while the queues are empty
 		for _, language := range languages {
 			t.Run(language, func(t *testing.T) { testFullQueue(s.newCaseRun(t, language)) })
 		}
@@ -37,7 +37,7 @@ func TestWorkflows(t *testing.T) {
 	t.Run("kills", s.runCasesWithKills)
 }
 
-// runCasesWithKills repeats the cases until the last kill.
+// runCasesWithKills repeats the cases until killWorkersAndLeaders has finished.
 func (s *testEnv) runCasesWithKills(t *testing.T) {
 	killed := make(chan struct{})
 	go func() {
@@ -57,7 +57,8 @@ func (s *testEnv) runCasesWithKills(t *testing.T) {
 	<-killed
 }
 
-// runCases runs all cases in all languages at once, whatever -parallel is: they mostly wait.
+// runCases runs all cases in all languages concurrently. It ignores -parallel, because the cases
+// mostly wait.
 func (s *testEnv) runCases(t *testing.T) {
 	var wg sync.WaitGroup
 	for _, language := range languages {
@@ -68,7 +69,8 @@ func (s *testEnv) runCases(t *testing.T) {
 	wg.Wait()
 }
 
-// killWorkersAndLeaders kills every worker three times, which is too few to make a poison task, and the leader twice.
+// killWorkersAndLeaders kills and restarts every worker three times, and the leader twice. Three
+// crashes are too few for a task to count as a poison task.
 func (s *testEnv) killWorkersAndLeaders(ctx context.Context) error {
 	for round := range 3 {
 		if err := sleep.For(ctx, time.Duration(300+700*round)*time.Millisecond); err != nil {
@@ -99,7 +101,8 @@ func (s *testEnv) killWorkersAndLeaders(ctx context.Context) error {
 	return nil
 }
 
-// testReleasedWorker has the worker of the latest release finish a workflow at the present feature level.
+// testReleasedWorker checks that the latest release's worker can finish a workflow at the current
+// feature level.
 func (s *testEnv) testReleasedWorker(t *testing.T) {
 	list, err := exec.Command(repoRoot+"/scripts/released.sh", "--list").Output()
 	must(t, err)

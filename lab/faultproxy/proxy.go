@@ -11,23 +11,24 @@ import (
 	"time"
 )
 
-// maxDelayedPackets is how many reads of one direction can be delayed together.
+// maxDelayedPackets is how many reads of one direction can be delayed at the same time.
 const maxDelayedPackets = 256
 
 // Config describes a proxy. Only To is required.
 type Config struct {
 	// To is the address that connections are forwarded to.
 	To string
-	// Delay is the latency of each direction. It does not limit throughput: data that is in transit
-	// does not hold up the data behind it.
+	// Delay is the latency of each direction. It does not limit throughput, because delayed data
+	// does not block the data behind it.
 	Delay time.Duration
 	// Connect returns the filters of a new connection, before To is dialled. It may peek at the
 	// caller's first bytes. An error closes the connection.
 	Connect func(caller *bufio.Reader) (Filters, error)
 }
 
-// Filter reports whether the data of one read is forwarded, and holds its direction up while it blocks.
-// When the sender closes, it is called without data, and decides whether the receiver sees that.
+// Filter reports whether to forward the data of one read. While it blocks, its direction is
+// stalled. When the sender closes the connection, the filter is called with nil data, and decides
+// whether the receiver sees the close.
 type Filter func(data []byte) bool
 
 func (f Filter) passes(data []byte) bool { return f == nil || f(data) }
@@ -70,8 +71,8 @@ func Listen(addr string, cfg Config) (*Proxy, error) {
 // Addr returns the address that the proxy listens at.
 func (p *Proxy) Addr() string { return p.addr }
 
-// Close closes the listener and all connections, and waits for their goroutines, including
-// filters that block. It may be called again.
+// Close closes the listener and all connections, and waits for their goroutines, including filters
+// that block. It may be called more than once.
 func (p *Proxy) Close() {
 	p.stop()
 	p.goroutines.Wait()
@@ -118,7 +119,7 @@ type packet struct {
 
 // copy forwards one direction. It returns nil when the sender has closed and its data is delivered.
 func (p *Proxy) copy(ctx context.Context, to io.Writer, from io.Reader, filter Filter) error {
-	if p.cfg.Delay == 0 { // without a queue, a receiver that does not read holds up the sender
+	if p.cfg.Delay == 0 { // without a queue, a receiver that does not read blocks the sender
 		return receive(from, filter, func(data []byte) error {
 			_, err := to.Write(data)
 			return err
@@ -127,7 +128,7 @@ func (p *Proxy) copy(ctx context.Context, to io.Writer, from io.Reader, filter F
 	packets := make(chan packet, maxDelayedPackets)
 	p.goroutines.Go(func() {
 		defer close(packets)
-		_ = receive(from, filter, func(data []byte) error { // it fails only after a hang-up
+		_ = receive(from, filter, func(data []byte) error { // this fails only after a disconnect
 			select {
 			case packets <- packet{bytes.Clone(data), time.Now().Add(p.cfg.Delay)}:
 				return nil

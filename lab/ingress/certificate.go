@@ -13,7 +13,8 @@ import (
 	"time"
 )
 
-// writeCertificate writes a certificate for Host with its private key, and the CA that has signed it.
+// writeCertificate writes a certificate for Host and its private key to file, and the CA that
+// signed it to caFile.
 func writeCertificate(file, caFile string) error {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {

@@ -1,3 +1,4 @@
-// Package ingress runs nginx or HAProxy in front of masters, with the configuration of docs/operate/ingress.md, and makes
-// a network namespace from which nothing else is reachable. It is for tests.
+// Package ingress runs nginx or HAProxy in front of masters, with the configuration from
+// docs/operate/ingress.md. It can also create a network namespace from which only the proxy is
+// reachable. It is for tests.
 package ingress

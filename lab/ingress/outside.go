@@ -12,14 +12,16 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// IsolatedNetwork is a network namespace in which one loopback address leads to one address of ours. Close it after use.
+// IsolatedNetwork is a network namespace with a single loopback address, which forwards to one
+// address in this process's namespace. Close it after use.
 type IsolatedNetwork struct {
 	Net      *os.File
 	listener net.Listener
 	serving  sync.WaitGroup
 }
 
-// NewIsolatedNetwork returns a namespace in which addr leads to target. It needs the right to make namespaces, and ip.
+// NewIsolatedNetwork returns a namespace in which connections to addr are forwarded to target. It
+// needs the permission to create namespaces, and the ip command.
 func NewIsolatedNetwork(addr, target string) (*IsolatedNetwork, error) {
 	ns, err := localcluster.NewNetwork()
 	if err != nil {
@@ -42,7 +44,7 @@ func NewIsolatedNetwork(addr, target string) (*IsolatedNetwork, error) {
 			if err != nil {
 				return
 			}
-			go forward(conn, target) // it ends with the process at either end
+			go forward(conn, target) // returns when the process at either end closes its connection
 		}
 	})
 	return o, nil
@@ -56,13 +58,13 @@ func forward(from net.Conn, target string) {
 	}
 	defer to.Close()
 	go func() {
-		_, _ = io.Copy(to, from) // an error ends the connection like its end
+		_, _ = io.Copy(to, from) // an error is treated like EOF
 		_ = to.(*net.TCPConn).CloseWrite()
 	}()
 	_, _ = io.Copy(from, to)
 }
 
-// Close removes the namespace once no process runs in it.
+// Close stops forwarding and releases the namespace, which is deleted once no process runs in it.
 func (o *IsolatedNetwork) Close() error {
 	err := o.listener.Close()
 	o.serving.Wait()

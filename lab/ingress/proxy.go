@@ -15,31 +15,32 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// Host is the proxy's name, which the masters need in --http-host.
+// Host is the proxy's host name, which the masters need in --http-host.
 const Host = "localhost"
 
-// Kinds are the programs that Start runs.
+// Kinds lists the proxy programs that Start can run.
 var Kinds = []string{"nginx", "haproxy"}
 
 // Config describes a proxy.
 type Config struct {
 	Kind      string
 	Manual    string   // the path of docs/operate/ingress.md
-	Dir       string   // for its files
+	Dir       string   // the directory for the proxy's files
 	Masters   []string // the three HTTP addresses
-	MastersCA []byte   // the output of taskraft key ca; without it, neither side has TLS
-	Prefix    string   // a path for nginx, such as /taskraft
+	MastersCA []byte   // the output of taskraft key ca; if nil, neither side of the proxy uses TLS
+	Prefix    string   // a URL path prefix for nginx, such as /taskraft
 }
 
 // Proxy is a running proxy.
 type Proxy struct {
 	*localcluster.Process
-	Addr   string // where it listens
+	Addr   string // the listen address
 	URL    string
-	CAFile string // verifies it
+	CAFile string // the CA certificate that verifies the proxy
 }
 
-// Start returns when the proxy accepts connections. The error is exec.ErrNotFound if the program is not installed.
+// Start starts a proxy, and waits until it accepts connections. It returns exec.ErrNotFound if the
+// program is not installed.
 func Start(ctx context.Context, cfg Config) (*Proxy, error) {
 	program, err := exec.LookPath(cfg.Kind)
 	if err != nil {
@@ -87,7 +88,8 @@ func Start(ctx context.Context, cfg Config) (*Proxy, error) {
 	return p, nil
 }
 
-// nginxTemplate has nothing that concerns requests.
+// nginxTemplate wraps the manual's block in a complete configuration. It has no setting that
+// affects requests.
 const nginxTemplate = `daemon off;
 master_process off;
 pid nginx.pid;
@@ -102,10 +104,11 @@ scgi_temp_path temp;
 %s}
 `
 
-// tlsSettings matches the end of a directive from its keyword ssl on.
+// tlsSettings matches the part of a directive that starts at the keyword ssl.
 var tlsSettings = regexp.MustCompile(` ssl\b[^;\n]*`)
 
-// buildConfigText returns the manual's block, with the addresses and files of this proxy.
+// buildConfigText returns the manual's configuration block, with the addresses and files of this
+// proxy substituted.
 func buildConfigText(cfg Config, addr string) (string, error) {
 	manual, err := os.ReadFile(cfg.Manual)
 	if err != nil {

@@ -2,7 +2,7 @@ package loadgen
 
 import "github.com/taskraft/taskraft/client"
 
-// clientPool are the connections of a run's producers.
+// clientPool holds the connections that a run's producers share.
 type clientPool []*client.Client
 
 func newClientPool(cfg *Config) (clientPool, error) {
@@ -20,7 +20,7 @@ func newClientPool(cfg *Config) (clientPool, error) {
 	return pool, nil
 }
 
-// forProducer returns the client of a producer.
+// forProducer returns the client that a producer uses.
 func (pool clientPool) forProducer(producer int) *client.Client { return pool[producer%len(pool)] }
 
 func (pool clientPool) close() {

@@ -10,14 +10,15 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// runWorker runs one worker until ctx ends.
+// runWorker runs the i-th worker until ctx is done.
 func (r *loadRun) runWorker(ctx context.Context, i, slots int) error {
 	cfg := worker.DefaultConfig()
 	caller := &r.cfg.Caller
 	cfg.Masters, cfg.ClusterKeyFile, cfg.Token, cfg.TokenFile = r.cfg.Masters, caller.ClusterKeyFile, caller.Token, caller.TokenFile
 	cfg.ID = fmt.Sprintf("%s-%d", r.queues[0], i)
 	for j, q := range r.queues {
-		// A session may name 64 queues: where there are enough, each has one worker.
+		// A session may name at most 64 queues. If there are enough queues, each is therefore
+		// served by one worker.
 		if len(r.queues) < r.cfg.Workers || j%r.cfg.Workers == i {
 			cfg.Queues = append(cfg.Queues, worker.Queue{Name: q})
 		}
@@ -29,7 +30,7 @@ func (r *loadRun) runWorker(ctx context.Context, i, slots int) error {
 	return worker.Run(ctx, cfg)
 }
 
-// handleTask does nothing but note how long its task was on the way.
+// handleTask is the no-op handler. It only records the time from the task's submit until now.
 func (r *loadRun) handleTask(_ context.Context, t *worker.Task) (worker.Result, error) {
 	now := r.now()
 	if r.measuring.Load() && len(t.Payload) >= timestampBytes {
@@ -39,8 +40,8 @@ func (r *loadRun) handleTask(_ context.Context, t *worker.Task) (worker.Result, 
 	return worker.Result{}, nil
 }
 
-// onOutcome counts a completion that a master confirmed: DUPLICATE is the answer
-// to a repeat whose first answer was lost.
+// onOutcome counts a completion that a master has confirmed. DUPLICATE counts too, because it is
+// the response to a retry whose first response was lost.
 func (r *loadRun) onOutcome(s worker.Settled) {
 	if s.Verb != worker.VerbComplete || s.Outcome != taskraftv1.Outcome_ACCEPTED && s.Outcome != taskraftv1.Outcome_DUPLICATE {
 		r.rejections.Add(1)

@@ -5,10 +5,10 @@ import (
 	"time"
 )
 
-// Gaps measures the time between neighbouring confirmed completions.
+// Gaps measures the gaps between consecutive confirmed completions. It is safe for concurrent use.
 type Gaps struct {
 	epoch          time.Time
-	lastCompletion atomic.Int64 // since epoch
+	lastCompletion atomic.Int64 // nanoseconds since epoch
 	longest        atomic.Int64
 }
 
@@ -23,13 +23,13 @@ func (g *Gaps) recordCompletion() {
 	}
 }
 
-// Reset forgets the gaps so far; one that has begun counts in full when it ends.
+// Reset discards the gaps measured so far. A gap that is still open counts in full when it closes.
 func (g *Gaps) Reset() { g.longest.Store(0) }
 
-// Longest returns the longest gap that ended since Reset.
+// Longest returns the longest gap that has closed since the last Reset.
 func (g *Gaps) Longest() time.Duration { return time.Duration(g.longest.Load()) }
 
-// SinceLastCompletion returns how long the last completion is ago.
+// SinceLastCompletion returns the time since the last completion.
 func (g *Gaps) SinceLastCompletion() time.Duration {
 	return time.Since(g.epoch) - time.Duration(g.lastCompletion.Load())
 }

@@ -11,20 +11,21 @@ import (
 	"github.com/taskraft/taskraft/verify/checker"
 )
 
-// historyRecorder records what happens to tasks, for the checker. Nil records nothing.
+// historyRecorder records the histories of a sample of tasks, for the checker. A nil recorder
+// records nothing.
 type historyRecorder struct {
 	epoch      time.Time
-	epochNanos int64 // epoch in nanoseconds of the machine's clock
+	epochNanos int64 // epoch in Unix nanoseconds
 	maxTasks   int
 
 	mu           sync.Mutex
-	sampleStride uint64 // one of so many tasks is followed: doubled when most is not enough
+	sampleStride uint64 // a task is recorded if its id is a multiple of this, which doubles whenever maxTasks is exceeded
 	tasks        map[uint64]*taskHistory
 }
 
-// taskHistory is what is known of one task.
+// taskHistory holds the recorded submit and executions of one task.
 type taskHistory struct {
-	submit checker.Op // of kind submit once it is acknowledged
+	submit checker.Op // zero until the submit is acknowledged
 	runs   []checker.Run
 }
 
@@ -35,7 +36,7 @@ func newHistoryRecorder(maxTasks int, epoch time.Time) *historyRecorder {
 	return &historyRecorder{epoch: epoch, epochNanos: epoch.UnixNano(), maxTasks: maxTasks, sampleStride: 1, tasks: make(map[uint64]*taskHistory)}
 }
 
-// update notes something about a task, if it is followed.
+// update calls apply with the history of a task, if the task is in the sample.
 func (t *historyRecorder) update(id uint64, apply func(*taskHistory)) {
 	if t == nil {
 		return
@@ -61,7 +62,7 @@ func (t *historyRecorder) update(id uint64, apply func(*taskHistory)) {
 	}
 }
 
-// unixNanos is a moment of the run on the machine's clock.
+// unixNanos converts a time since the start of the run to Unix nanoseconds.
 func (t *historyRecorder) unixNanos(since time.Duration) int64 { return t.epochNanos + int64(since) }
 
 func (t *historyRecorder) recordSubmit(producer int, r client.Receipt, call, ret time.Duration) {
@@ -88,8 +89,9 @@ func (t *historyRecorder) recordConfirmation(id, fence uint64) {
 	})
 }
 
-// buildHistory is everything that was noted, with the tasks of the queues as the masters
-// have them now. A completed one that they do not have any more fell to retention.
+// buildHistory returns everything that was recorded, together with the tasks' current states on the
+// masters. A task with a confirmed completion that the masters no longer have counts as succeeded,
+// because retention has removed it.
 func (t *historyRecorder) buildHistory(ctx context.Context, c *client.Client, queues []string) (*checker.History, error) {
 	if t == nil {
 		return nil, nil

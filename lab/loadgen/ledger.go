@@ -10,12 +10,13 @@ const (
 	wordsPerChunk = tasksPerChunk / 64
 )
 
-// ledger keeps two bits per task id: acknowledged to a producer, and confirmed
-// as completed to a worker. Ids are dense, so a chunk of 64 Ki tasks takes 16 KiB.
+// ledger stores two bits per task id: whether the submit was acknowledged to a producer, and
+// whether the completion was confirmed to a worker. Ids are dense, so a chunk of 65,536 tasks takes
+// 16 KiB.
 type ledger struct {
 	mu          sync.Mutex
 	chunks      map[uint64]*ledgerChunk
-	outstanding int64 // acknowledged and not completed
+	outstanding int64 // tasks that are acknowledged but not completed
 	acked       uint64
 	completed   uint64
 	duplicates  uint64
@@ -32,7 +33,7 @@ func (l *ledger) locate(id uint64) (c *ledgerChunk, word int, bit uint64) {
 	return c, int(id % tasksPerChunk / 64), 1 << (id % 64)
 }
 
-// ack notes acknowledged ids.
+// ack records acknowledged ids.
 func (l *ledger) ack(ids ...uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -49,7 +50,7 @@ func (l *ledger) ack(ids ...uint64) {
 	}
 }
 
-// complete notes a confirmed completion and reports whether it is the task's first.
+// complete records a confirmed completion, and reports whether it is the task's first.
 func (l *ledger) complete(id uint64) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -79,7 +80,8 @@ func (l *ledger) totals() (acked, completed, duplicates uint64) {
 	return l.acked, l.completed, l.duplicates
 }
 
-// lost returns up to most acknowledged ids without a completion, and their number.
+// lost returns up to limit of the acknowledged ids that have no completion, and the total number of
+// such ids.
 func (l *ledger) lost(limit int) (ids []uint64, count int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -36,7 +36,8 @@ func TestLedgerCountsLostAndDuplicateTasks(t *testing.T) {
 	}
 }
 
-// TestHistoryRecorderSamplesWholeTasks: of more tasks than are to be followed every other is, and each wholly.
+// TestHistoryRecorderSamplesWholeTasks checks that a recorder with too many tasks thins out its
+// sample, and has the complete history of each remaining task.
 func TestHistoryRecorderSamplesWholeTasks(t *testing.T) {
 	tr := newHistoryRecorder(10, time.Unix(100, 0))
 	for id := range uint64(35) {

@@ -7,9 +7,9 @@ import (
 	"github.com/taskraft/taskraft/client"
 )
 
-// Preload submits n tasks, numbered from 1, with the producers of cfg and without workers. It returns
-// the names of their queues. adjust, if not nil, changes each task after its shape was applied, from
-// several goroutines. The first submit that fails stops it.
+// Preload submits n tasks, numbered from 1, with the producers of cfg and without workers. It
+// returns the names of their queues, and stops at the first failed submit. If adjust is not nil, it
+// is called concurrently to change each task after its shape was applied.
 func Preload(ctx context.Context, cfg Config, n int, adjust func(*client.Task)) (queues []string, err error) {
 	r, err := newLoadRun(cfg)
 	if err != nil {

@@ -12,10 +12,12 @@ import (
 	"github.com/taskraft/taskraft/internal/clock/sleep"
 )
 
-// timestampBytes at the start of a payload hold when its submit began.
+// timestampBytes is the size of the timestamp at the start of each payload, which holds when the
+// submit started.
 const timestampBytes = 8
 
-// producer makes one submit call at a time. Its tasks are reused: a call has sent them when it returns.
+// producer makes one submit call at a time. It can reuse its tasks for the next call, because a
+// call has sent them by the time it returns.
 type producer struct {
 	*loadRun
 	index  int
@@ -38,7 +40,8 @@ func (r *loadRun) newProducer(index int) *producer {
 	return p
 }
 
-// produce submits until ctx ends. A call in progress can then still finish, until calls ends.
+// produce submits tasks until ctx is done. A call that is then in progress can still finish, until
+// callCtx is done.
 func (p *producer) produce(ctx, callCtx context.Context) {
 	ids := make([]uint64, 0, len(p.tasks))
 	for p.backlogLimit.Take(ctx, len(p.tasks)) {
@@ -73,7 +76,7 @@ func (p *producer) produce(ctx, callCtx context.Context) {
 	}
 }
 
-// reserveNumbers takes the numbers for the tasks of one call, and returns the first.
+// reserveNumbers allocates the sequence numbers for the tasks of one call, and returns the first.
 func (p *producer) reserveNumbers() uint64 {
 	n := uint64(len(p.tasks))
 	return p.lastTaskNumber.Add(n) - n + 1
@@ -117,10 +120,11 @@ func (p *producer) submit(ctx context.Context, tasks []client.Task) ([]client.Re
 	return []client.Receipt{receipt}, err
 }
 
-// handleSubmitError notes a submit without an acknowledgement and reports whether to go on.
+// handleSubmitError records a submit that was not acknowledged, and reports whether the producer
+// should continue.
 func (r *loadRun) handleSubmitError(ctx context.Context, err error, tasks int) bool {
 	if errors.Is(err, client.ErrUncertain) {
-		r.uncertain.Add(uint64(tasks)) // they may come to the workers: their room is not given back
+		r.uncertain.Add(uint64(tasks)) // the tasks may still reach the workers, so they keep their share of the backlog
 	} else {
 		r.backlogLimit.Give(tasks)
 	}

@@ -20,82 +20,87 @@ import (
 	"github.com/taskraft/taskraft/verify/checker"
 )
 
-// Config is the load, and the cluster to put it on.
+// Config describes the load, and the cluster to put it on.
 type Config struct {
 	Masters   []string
-	Caller    client.Config // as whom producers and workers call them
-	Producers int           // goroutines that submit, each one call at a time
+	Caller    client.Config // the settings of the producers' clients; the workers use only its credentials
+	Producers int           // goroutines that submit, each making one call at a time
 	Batch     int           // tasks per call; 1 uses the unary submit
-	// Clients is how many connections the producers share; 0: one. A client combines concurrent unary
-	// submits, so only separate clients make the masters handle one task per call.
+	// Clients is how many connections the producers share. 0 means one. A client combines
+	// concurrent unary submits, so only separate clients make the masters handle one task per call.
 	Clients int
-	// Rate is how many tasks per second the producers submit together; 0: as many as the backlog allows.
+	// Rate is how many tasks per second the producers submit in total. 0 means as many as the
+	// backlog allows.
 	Rate int
-	// Shape selects the tasks' other fields. If its tasks are never due, no worker starts, and the run
-	// measures submits alone.
+	// Shape selects the tasks' other fields. If tasks of that shape are never due, no worker
+	// starts, and the run measures only submits.
 	Shape   shape.Shape
 	Workers int
-	Slots   int // of all workers together, at least one each
-	Payload int // bytes
-	Queues  int // over which the tasks are spread; 0: one
-	Keys    int // concurrency keys over which they are spread; 0: they have none
-	Backlog int // submitted tasks that are not completed; 0: see backlog
+	Slots   int // the total for all workers; at least one for each
+	Payload int // the payload size in bytes
+	Queues  int // the number of queues to spread the tasks over; 0 means one
+	Keys    int // the number of concurrency keys to spread the tasks over; 0 means none
+	Backlog int // the limit on submitted tasks that are not completed; for 0, see backlogSize
 	// Prepare, if not nil, is called with each of the run's queues before anything is submitted to it.
 	Prepare func(ctx context.Context, c *client.Client, queue string) error
-	// Fill submits the whole backlog before any worker starts, and then keeps it at
-	// that: each completion makes room for the next task.
+	// Fill submits the whole backlog before any worker starts. The backlog then stays at that size,
+	// because each completion admits the next task.
 	Fill bool
-	// Filled, if not nil, is called in between.
+	// Filled, if not nil, is called after the backlog is filled and before the workers start.
 	Filled   func(context.Context) error
 	Warmup   time.Duration
 	Duration time.Duration
-	// During, if not nil, runs while the load is measured, which ends when it
-	// returns rather than after Duration.
+	// During, if not nil, runs while the load is measured. The measurement then lasts until During
+	// returns, instead of for Duration.
 	During func(context.Context, *Gaps) error
-	// Submitted, if not nil, is called for every submit call that was measured, from
-	// several goroutines.
+	// Submitted, if not nil, is called for every measured submit call. It is called from several
+	// goroutines.
 	Submitted func(took time.Duration)
-	// Follow is how many tasks to keep a history of; of more, every other is left out.
+	// Follow is the maximum number of tasks whose history is recorded. Whenever there are more,
+	// every second task is dropped from the sample.
 	Follow int
 	// Progress is called about once a second.
 	Progress func(Progress)
 	Logger   *slog.Logger
 }
 
-// Progress is where a run stands.
+// Progress is the current status of a run.
 type Progress struct {
 	Phase      string // fill, warm-up, measure, drain
 	Elapsed    time.Duration
-	PerSecond  float64 // completions since the last call
-	Unfinished int64   // acknowledged, not completed
+	PerSecond  float64 // completions per second since the previous report
+	Unfinished int64   // tasks that are acknowledged but not completed
 	SubmitP99  time.Duration
 }
 
-// Report is what a run measured.
+// Report holds the results of a run.
 type Report struct {
-	Elapsed              time.Duration      // of the measurement
-	Completed, Submitted uint64             // in it
-	Submits, Starts      *measure.Histogram // submit call; begin of the submit call to start of the handler
-	Unfinished           int64              // acknowledged and not completed when it ended
-	Acknowledged         uint64             // in the whole run
-	Lost                 int                // acknowledged, never completed
-	LostIDs              []uint64           // some of them
-	Duplicates           uint64             // completions of tasks that were completed before
-	Uncertain            uint64             // tasks whose submit had no definite answer
-	Refusals             uint64             // completions that came too late
-	Errors               uint64             // failed submit calls
-	LastError            error
-	History              *checker.History // nil without Follow
+	Elapsed              time.Duration // the duration of the measurement
+	Completed, Submitted uint64        // tasks during the measurement
+	// the latency of a submit call, and from the start of that call to the start of the handler
+	Submits, Starts *measure.Histogram
+	Unfinished      int64    // tasks that were acknowledged but not completed at the end of the measurement
+	Acknowledged    uint64   // tasks in the whole run
+	Lost            int      // tasks that were acknowledged but never completed
+	LostIDs         []uint64 // a sample of the lost tasks
+	Duplicates      uint64   // completions of tasks that were completed before
+	Uncertain       uint64   // tasks whose submit had no definite outcome
+	Refusals        uint64   // reports that were not confirmed as completions, usually because they came too late
+	Errors          uint64   // failed submit calls
+	LastError       error
+	History         *checker.History // nil unless Config.Follow is set
 }
 
 const (
-	// finalSubmitTimeout is how long submits under way may take after the measurement.
+	// finalSubmitTimeout is how long the submits that are in progress may take after the
+	// measurement.
 	finalSubmitTimeout = 30 * time.Second
 	// drainTimeout is how long the drain waits without any completion.
 	drainTimeout       = 15 * time.Second
 	maxReportedLostIDs = 10
 )
 
+// loadRun holds the state of one call of Run or Preload.
 type loadRun struct {
 	cfg          Config
 	clients      clientPool
@@ -121,8 +126,8 @@ func (r *loadRun) recordError(err error) {
 	r.lastError.Store(&err)
 }
 
-// backlogSize is enough that no slot waits for a producer, and little enough that
-// tasks hardly wait for a slot.
+// backlogSize returns the limit on unfinished tasks. The default is large enough that no slot waits
+// for a producer, and small enough that tasks hardly wait for a slot.
 func (c *Config) backlogSize() int {
 	if c.Backlog > 0 {
 		return max(c.Backlog, c.Batch)
@@ -133,8 +138,8 @@ func (c *Config) backlogSize() int {
 	return max(2*c.Slots, c.Slots+c.Producers*c.Batch)
 }
 
-// Run puts the load on the cluster. It returns an error when it could not be
-// carried out; lost tasks are in the report.
+// Run puts the load on the cluster. It returns an error if the run could not be carried out. Lost
+// tasks are not an error, and are listed in the report.
 func Run(ctx context.Context, cfg Config) (*Report, error) {
 	r, err := newLoadRun(cfg)
 	if err != nil {
@@ -296,7 +301,8 @@ func (r *loadRun) measure(ctx context.Context) (time.Duration, error) {
 
 func (r *loadRun) setPhase(phase string) { r.phase.Store(&phase) }
 
-// drain waits until every acknowledged task is completed, or nothing happens any more.
+// drain waits until every acknowledged task is completed, or until no task has completed for
+// drainTimeout.
 func (r *loadRun) drain(ctx context.Context) error {
 	ticker := time.NewTicker(5 * time.Millisecond)
 	defer ticker.Stop()
@@ -311,7 +317,7 @@ func (r *loadRun) drain(ctx context.Context) error {
 	return nil
 }
 
-// startProgressReports reports once a second until it is stopped.
+// startProgressReports calls Config.Progress once a second, until stop is called.
 func (r *loadRun) startProgressReports(ctx context.Context) (stop func()) {
 	if r.cfg.Progress == nil {
 		return func() {}

@@ -2,7 +2,8 @@ package localcluster
 
 import "syscall"
 
-// sysProcAttr puts the process into its own group and ties its life to ours.
+// sysProcAttr puts the child into its own process group, and makes the kernel kill it when its
+// parent exits.
 func sysProcAttr() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 }

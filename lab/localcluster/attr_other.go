@@ -4,7 +4,7 @@ package localcluster
 
 import "syscall"
 
-// sysProcAttr puts the process into its own group.
+// sysProcAttr puts the child into its own process group.
 func sysProcAttr() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Setpgid: true}
 }

@@ -13,15 +13,15 @@ import (
 	"github.com/taskraft/taskraft/internal/testing/invariant"
 )
 
-// stopGracePeriod is how long a process may take to stop after SIGTERM.
+// stopGracePeriod is how long a process may take to exit after SIGTERM.
 const stopGracePeriod = 20 * time.Second
 
-// pollInterval is how often a state is asked for while waiting for it.
+// pollInterval is how often the masters are queried while waiting for a state.
 const pollInterval = 5 * time.Millisecond
 
-// Cluster is a set of masters on loopback ports of their own.
+// Cluster is a set of masters, each on its own loopback ports.
 type Cluster struct {
-	// Env is added to the environment of every process. Set before the first Start.
+	// Env is added to the environment of every process. Set it before the first Start.
 	Env []string
 
 	binary   string
@@ -31,17 +31,16 @@ type Cluster struct {
 	masters  []*Master
 	founders []*Master // the masters in --peers
 
-	keyWatchers     sync.WaitGroup // of key files
+	keyWatchers     sync.WaitGroup // the goroutines that reload key files
 	stopKeyWatchers []context.CancelFunc
 
-	mu       sync.Mutex // guards the rest
+	mu       sync.Mutex // guards the fields below
 	workers  []*Worker
-	journals map[string]*Journal // by worker id
+	journals map[string]*Journal // keyed by worker id
 }
 
-// NewCluster chooses ports and prepares n masters n1, n2 … with their data, logs
-// and journals under dir. args are further flags of every master. Nothing is
-// started yet.
+// NewCluster chooses ports and prepares n masters named n1, n2 and so on, with their data, logs and
+// journals under dir. args are extra flags for every master. It starts no process.
 func NewCluster(binary, dir string, n int, args ...string) (*Cluster, error) {
 	binary, err := filepath.Abs(binary)
 	if err != nil {
@@ -65,10 +64,10 @@ func NewCluster(binary, dir string, n int, args ...string) (*Cluster, error) {
 	return c, nil
 }
 
-// Dir returns the directory that everything of the cluster lies under.
+// Dir returns the directory that holds all files of the cluster.
 func (c *Cluster) Dir() string { return c.dir }
 
-// Binary returns the absolute path of the program that runs.
+// Binary returns the absolute path of the cluster's taskraft binary.
 func (c *Cluster) Binary() string { return c.binary }
 
 // Masters returns all masters in the order of their names.
@@ -83,7 +82,7 @@ func (c *Cluster) Addrs() []string {
 	return addrs
 }
 
-// Start starts every master that does not run.
+// Start starts every master that is not running.
 func (c *Cluster) Start() error {
 	for _, m := range c.masters {
 		if m.Running() {
@@ -96,7 +95,7 @@ func (c *Cluster) Start() error {
 	return nil
 }
 
-// Leader waits for a master that leads and serves, and returns it.
+// Leader waits until a master is the leader and serves requests, and returns that master.
 func (c *Cluster) Leader(ctx context.Context) (*Master, error) {
 	var leader *Master
 	err := Poll(ctx, pollInterval, "a leader serves", func() bool {
@@ -106,8 +105,8 @@ func (c *Cluster) Leader(ctx context.Context) (*Master, error) {
 	return leader, err
 }
 
-// findLeader asks all masters once, and returns the serving leader of the highest
-// term, nil if there is none.
+// findLeader queries each running master once, and returns the serving leader with the highest
+// term, or nil if there is none.
 func (c *Cluster) findLeader(ctx context.Context) *Master {
 	var leader *Master
 	var term uint64
@@ -132,7 +131,7 @@ func (c *Cluster) NextLeader(ctx context.Context, old *Master) (*Master, error) 
 	return leader, err
 }
 
-// AwaitNoLeader waits until no master leads and serves.
+// AwaitNoLeader waits until no master serves as the leader.
 func (c *Cluster) AwaitNoLeader(ctx context.Context) error {
 	return Poll(ctx, pollInterval, "no master serves as leader", func() bool { return c.findLeader(ctx) == nil })
 }
@@ -152,8 +151,9 @@ func (c *Cluster) Followers(ctx context.Context) ([]*Master, error) {
 	return followers, nil
 }
 
-// AwaitCatchUp waits until m follows a leader and has applied what that leader had applied when m first
-// answered in its term. The target stays fixed, because under load a follower always trails its leader.
+// AwaitCatchUp waits until m is the leader, or has applied the index that the leader had applied
+// when m first reported the leader's term. That target index stays fixed, because under load a
+// follower always trails its leader.
 func (c *Cluster) AwaitCatchUp(ctx context.Context, m *Master) error {
 	var term, target uint64
 	return Poll(ctx, pollInterval, m.Name+" has caught up", func() bool {
@@ -179,9 +179,9 @@ func (c *Cluster) AwaitCatchUp(ctx context.Context, m *Master) error {
 	})
 }
 
-// Digest waits until every master reports the digest of its table at one index,
-// and returns both. Different digests at the same index are an error (C1). The
-// caller makes sure that nothing changes the table any more.
+// Digest waits until all masters report the digest of their state at the same index, and returns
+// that index and digest. Different digests at the same index are an error (C1). The caller must
+// ensure that the state no longer changes.
 func (c *Cluster) Digest(ctx context.Context) (index uint64, sha256 string, err error) {
 	var diverged error
 	err = Poll(ctx, 50*time.Millisecond, "all masters report one index", func() bool {
@@ -206,8 +206,8 @@ func (c *Cluster) Digest(ctx context.Context) (index uint64, sha256 string, err 
 	return index, sha256, errors.Join(err, diverged)
 }
 
-// StopWorkers ends every worker with SIGTERM, as an operator would, and waits
-// until they are gone.
+// StopWorkers sends SIGTERM to every worker, as an operator would, and waits until they have
+// exited.
 func (c *Cluster) StopWorkers() error {
 	var stopping sync.WaitGroup
 	running := c.runningWorkers()
@@ -219,8 +219,8 @@ func (c *Cluster) StopWorkers() error {
 	return errors.Join(errs...)
 }
 
-// Close kills every process of the cluster that still runs and closes the
-// connections to them.
+// Close kills every process of the cluster that is still running, and closes the connections to the
+// masters.
 func (c *Cluster) Close() error {
 	var errs []error
 	for _, w := range c.runningWorkers() {
@@ -239,7 +239,7 @@ func (c *Cluster) Close() error {
 	return errors.Join(errs...)
 }
 
-// Logs returns the end of every master's and every worker's output.
+// Logs returns the tail of every master's and every worker's output.
 func (c *Cluster) Logs() string {
 	var b strings.Builder
 	paths, _ := filepath.Glob(filepath.Join(c.dir, "*.log"))

@@ -1,11 +1,11 @@
-// Package localcluster runs a Taskraft cluster as real, separate processes on this
-// machine: masters and workers that can be killed, frozen, stopped and
-// restarted one by one. The demo and the end-to-end tests are its users.
+// Package localcluster runs a Taskraft cluster as separate processes on this machine. Its masters
+// and workers can be killed, frozen, stopped and restarted individually. The demo and the
+// end-to-end tests use it.
 //
-// Every process has its own process group, so a Ctrl-C in the terminal reaches
-// only the program that started it, which then ends its processes in order. On
-// Linux the kernel ends them too should that program itself be killed.
+// Every process has its own process group, so Ctrl-C in the terminal reaches only the parent
+// program, which then stops its processes in order. On Linux the kernel also kills them if the
+// parent itself is killed.
 //
-// What the processes do is read from outside: a master's state over its gRPC
-// port, a worker's confirmed outcomes from the journal that it writes.
+// The processes are observed from outside. A master's state is read over its gRPC port, and a
+// worker's confirmed outcomes are read from the journal that it writes.
 package localcluster

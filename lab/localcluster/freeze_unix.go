@@ -4,7 +4,7 @@ package localcluster
 
 import "syscall"
 
-// Freeze stops the process with SIGSTOP. Its connections stay open and silent.
+// Freeze stops the process with SIGSTOP. Its connections stay open, but it does not respond.
 func (p *Process) Freeze() error { return p.Signal(syscall.SIGSTOP) }
 
 // Thaw lets a frozen process continue.

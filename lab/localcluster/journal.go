@@ -23,13 +23,13 @@ type Settled struct {
 	Outcome string    `json:"outcome"` // ACCEPTED, DUPLICATE, STALE_REASSIGNED …
 }
 
-// Counts reports whether this line records the task's completion:
-// DUPLICATE is the answer to a repeat whose first answer was lost.
+// Counts reports whether this line records the task's completion. DUPLICATE counts too, because it
+// is the response to a retry whose first response was lost.
 func (s Settled) Counts() bool {
 	return s.Verb == "complete" && (s.Outcome == "ACCEPTED" || s.Outcome == "DUPLICATE")
 }
 
-// Number is an unsigned integer that may stand in JSON as a number or a string.
+// Number is an unsigned integer that JSON may represent as a number or as a string.
 type Number uint64
 
 // UnmarshalJSON accepts 42 and "42".
@@ -43,15 +43,14 @@ func (n *Number) UnmarshalJSON(text []byte) error {
 type Journal struct {
 	worker, path string
 	offset       int64
-	partialLine  []byte // a line without its end yet
+	partialLine  []byte // the last line read, if it has no newline yet
 }
 
-// NewJournal returns a reader of the journal of worker at path, which need not
-// exist yet.
+// NewJournal returns a reader for a worker's journal at path. The file need not exist yet.
 func NewJournal(worker, path string) *Journal { return &Journal{worker: worker, path: path} }
 
-// Read returns the lines added since the last call. A last line without its end,
-// as a killed worker may leave one, waits for the rest.
+// Read returns the lines that were added since the last call. An incomplete last line, which a
+// killed worker may leave behind, is buffered until the rest arrives.
 func (j *Journal) Read() ([]Settled, error) {
 	f, err := os.Open(j.path)
 	if errors.Is(err, fs.ErrNotExist) {

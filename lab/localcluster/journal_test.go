@@ -124,8 +124,8 @@ func TestGapOverlapsWindow(t *testing.T) {
 		from, to time.Time
 		want     time.Duration
 	}{
-		{at(5), at(20), 490 * time.Millisecond},    // the gap begins inside
-		{at(490), at(505), 490 * time.Millisecond}, // it ends inside
+		{at(5), at(20), 490 * time.Millisecond},    // the gap starts inside the window
+		{at(490), at(505), 490 * time.Millisecond}, // the gap ends inside the window
 		{at(501), at(509), 10 * time.Millisecond},
 		{at(505), time.Time{}, 290 * time.Millisecond},
 		{at(900), time.Time{}, 0},

@@ -13,14 +13,16 @@ import (
 
 const keyFileEnvPrefix = "TASKRAFT_CLUSTER_KEY_FILE="
 
-// clusterKey is what processes that are started now get.
+// clusterKey is a cluster key in two forms: as the environment for a new process, and as the
+// credentials for calling that process.
 type clusterKey struct {
 	env   []string
-	creds *trust.Credentials // nil: there is no key
+	creds *trust.Credentials // nil if there is no key
 }
 
-// UseKey gives every process that starts from now on the cluster key in a file; "": none.
-// Each master is called as it was started, and with what the file has by then.
+// UseKey gives the cluster key in a file to every process that starts from now on. An empty file
+// name means no key. Calls to a master use the key file that the master was started with, and pick
+// up changes to that file.
 func (c *Cluster) UseKey(file string) error {
 	creds, err := trust.RootFromKeyFile(file, "localcluster")
 	if err != nil {
@@ -47,5 +49,6 @@ func (k clusterKey) credentials() credentials.TransportCredentials {
 	return credentials.NewTLS(k.creds.Client(trust.GRPC))
 }
 
-// Credentials are those with which a master is called, by how it was started.
+// Credentials returns the transport credentials for calling the master. They match the key that it
+// was started with.
 func (m *Master) Credentials() credentials.TransportCredentials { return m.key.credentials() }

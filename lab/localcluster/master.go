@@ -16,36 +16,37 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// probeTimeout bounds one question to a master: a frozen one does not answer.
+// probeTimeout limits one status request to a master, because a frozen master never responds.
 const probeTimeout = 250 * time.Millisecond
 
-// Master is one master of a Cluster. Its process is replaced by every Start, its
-// name, addresses and data stay.
+// Master is one master of a Cluster. Each Start replaces its process, while its name, addresses and
+// data stay the same.
 type Master struct {
 	Name       string
 	GRPC, Raft string
-	// Bind is where the master listens for the others if that is not Raft, where
-	// they dial it: a proxy stands between. Set before the first Start.
+	// Bind, if set, is the address at which the master listens for Raft traffic. The other masters
+	// still dial Raft, where a proxy must listen. Set it before the first Start.
 	Bind string
 	HTTP string
-	// Binary is the program of the next Start if it is not the cluster's: another
-	// version.
+	// Binary, if set, is the program that the next Start runs instead of the cluster's binary, such
+	// as another version.
 	Binary string
-	// Net is the network namespace that its process runs in, nil for ours.
+	// Net is the network namespace that the master runs in. If nil, it runs in the namespace of
+	// this process.
 	Net *os.File
-	// Args are further flags of this master alone.
+	// Args are extra flags for this master only.
 	Args []string
 
 	cluster         *Cluster
-	joined          bool       // later, to a cluster that existed
-	membershipFlags []string   // flags by which it enters the cluster; nil: --peers
-	mu              sync.Mutex // guards the rest
-	key             clusterKey // of its process
+	joined          bool       // the master joined an existing cluster
+	membershipFlags []string   // the flags with which the master founds or joins the cluster; nil means --peers
+	mu              sync.Mutex // guards the fields below
+	key             clusterKey // the key that the current process was started with
 	process         *Process
 	conn            *grpc.ClientConn
 }
 
-// Start starts the master's process; the one before must have ended.
+// Start starts the master's process. Any previous process must have exited.
 func (m *Master) Start() error {
 	membershipFlags := m.membershipFlags
 	if membershipFlags == nil {
@@ -79,32 +80,33 @@ func (m *Master) Start() error {
 	return err
 }
 
-// Process returns the present or last process, nil before the first Start.
+// Process returns the current or most recent process, or nil before the first Start.
 func (m *Master) Process() *Process {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.process
 }
 
-// Running reports whether the master's process was started and has not ended.
+// Running reports whether the master's process was started and has not exited.
 func (m *Master) Running() bool {
 	p := m.Process()
 	return p != nil && p.Running()
 }
 
-// Kill ends the master with SIGKILL and waits until it is gone.
+// Kill sends SIGKILL to the master, and waits until it has exited.
 func (m *Master) Kill() error { return m.Process().Kill() }
 
-// Stop ends the master with SIGTERM and waits until it is gone.
+// Stop sends SIGTERM to the master, and waits until it has exited.
 func (m *Master) Stop() error { return m.Process().Stop(stopGracePeriod) }
 
-// Status probes a master that may be down or frozen, and gives up after a moment. A healthy master on a busy machine
-// can take longer, so call it in a loop, or use AwaitStatus.
+// Status probes a master that may be down or frozen, and times out after probeTimeout. A healthy
+// master on a busy machine can take longer, so call Status in a loop, or use AwaitStatus.
 func (m *Master) Status(ctx context.Context) (*taskraftv1.GetStatusResponse, error) {
 	return m.status(ctx, probeTimeout)
 }
 
-// AwaitStatus returns the status of a master that is known to run. It waits up to a minute for the answer.
+// AwaitStatus returns the status of a master that is known to be running. It waits up to a minute
+// for the response.
 func (m *Master) AwaitStatus(ctx context.Context) (*taskraftv1.GetStatusResponse, error) {
 	return m.status(ctx, time.Minute, grpc.WaitForReady(true))
 }
@@ -129,7 +131,7 @@ func (m *Master) digest(ctx context.Context) (*taskraftv1.GetStateDigestResponse
 	return taskraftv1.NewClusterServiceClient(conn).GetStateDigest(ctx, &taskraftv1.GetStateDigestRequest{})
 }
 
-// dial returns the connection to the master, made at the first call.
+// dial returns the connection to the master, which it creates on first use.
 func (m *Master) dial() (*grpc.ClientConn, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -159,7 +161,7 @@ func (m *Master) close() error {
 	return conn.Close()
 }
 
-// Tasks returns the master's TaskService, as any client has it.
+// Tasks returns a client for the master's TaskService.
 func (m *Master) Tasks() (taskraftv1.TaskServiceClient, error) {
 	conn, err := m.dial()
 	if err != nil {
@@ -168,7 +170,7 @@ func (m *Master) Tasks() (taskraftv1.TaskServiceClient, error) {
 	return taskraftv1.NewTaskServiceClient(conn), nil
 }
 
-// Events returns the master's EventService.
+// Events returns a client for the master's EventService.
 func (m *Master) Events() (taskraftv1.EventServiceClient, error) {
 	conn, err := m.dial()
 	if err != nil {

@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// Join starts one more master, which enters the running cluster by itself.
+// Join starts an additional master, which joins the running cluster with --join.
 func (c *Cluster) Join(name string) (*Master, error) {
 	ports, err := FreePorts(3)
 	if err != nil {
@@ -25,7 +25,7 @@ func (c *Cluster) Join(name string) (*Master, error) {
 	return m, nil
 }
 
-// Wipe removes the data of a master that does not run; it starts again with --rejoin.
+// Wipe deletes the data of a stopped master, and makes the master start with --rejoin from now on.
 func (m *Master) Wipe() error {
 	if m.Running() {
 		return fmt.Errorf("wipe %s: it runs", m.Name)
@@ -34,14 +34,14 @@ func (m *Master) Wipe() error {
 	return os.RemoveAll(filepath.Join(m.cluster.dir, m.Name))
 }
 
-// Reset removes the data of a master that does not run, which then starts as a founder of a new cluster.
+// Reset deletes the data of a stopped master, which then starts as a founder of a new cluster.
 func (m *Master) Reset() error {
 	err := m.Wipe()
 	m.membershipFlags = nil
 	return err
 }
 
-// Rejoin has the master start with --rejoin from now on: its data is gone.
+// Rejoin makes the master start with --rejoin from now on, as it must after losing its data.
 func (m *Master) Rejoin() {
 	m.membershipFlags = []string{"--peers", m.cluster.peersFlag(), "--rejoin"}
 	if m.joined {
@@ -49,7 +49,7 @@ func (m *Master) Rejoin() {
 	}
 }
 
-// Forget takes a master that was removed from the cluster off the list.
+// Forget removes a master that has left the cluster from Masters, and closes the connection to it.
 func (c *Cluster) Forget(m *Master) error {
 	c.masters = slices.DeleteFunc(c.masters, func(o *Master) bool { return o == m })
 	return m.close()

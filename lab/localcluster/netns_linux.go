@@ -8,8 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// NewNetwork makes an empty network namespace, which lives as long as the file is
-// open or a process runs in it. It needs the right to.
+// NewNetwork creates an empty network namespace, which exists while the file is open or a process
+// runs in it. It needs the permission to create namespaces.
 func NewNetwork() (*os.File, error) {
 	type result struct {
 		ns  *os.File
@@ -17,7 +17,7 @@ func NewNetwork() (*os.File, error) {
 	}
 	done := make(chan result)
 	go func() {
-		runtime.LockOSThread() // and it ends locked: no other goroutine gets this thread
+		runtime.LockOSThread() // never unlocked, so that the thread exits and no other goroutine runs in the namespace
 		if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
 			done <- result{nil, fmt.Errorf("make a network namespace: %w", err)}
 			return
@@ -32,8 +32,9 @@ func NewNetwork() (*os.File, error) {
 // openThreadNetwork opens the calling thread's network namespace.
 func openThreadNetwork() (*os.File, error) { return os.Open("/proc/thread-self/ns/net") }
 
-// RunInNetwork calls do with the calling goroutine in a network namespace: sockets that it
-// makes and processes that it starts belong there. Nil is where this process is.
+// RunInNetwork calls do with the calling goroutine in a network namespace, so that the sockets and
+// processes that do creates belong to that namespace. If ns is nil, do runs in the current
+// namespace.
 func RunInNetwork(ns *os.File, do func() error) error {
 	if ns == nil {
 		return do()
@@ -51,7 +52,8 @@ func RunInNetwork(ns *os.File, do func() error) error {
 	}
 	doErr := do()
 	if err := unix.Setns(int(original.Fd()), unix.CLONE_NEWNET); err != nil {
-		panic(fmt.Sprintf("leave a network namespace: %v", err)) // other goroutines would run in it
+		// otherwise other goroutines would run in the namespace
+		panic(fmt.Sprintf("leave a network namespace: %v", err))
 	}
 	runtime.UnlockOSThread()
 	return doErr

@@ -7,8 +7,8 @@ import (
 	"os"
 )
 
-// NewNetwork is for Linux only.
+// NewNetwork is supported only on Linux.
 func NewNetwork() (*os.File, error) { return nil, errors.ErrUnsupported }
 
-// RunInNetwork calls do; there are no network namespaces.
+// RunInNetwork just calls do, because this platform has no network namespaces.
 func RunInNetwork(_ *os.File, do func() error) error { return do() }

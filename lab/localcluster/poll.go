@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// Poll calls ready every interval until it returns true. When ctx ends first,
-// the error has what it waited for.
+// Poll calls ready every interval until it returns true. If ctx is done first, Poll returns an
+// error that includes the description of the awaited condition.
 func Poll(ctx context.Context, interval time.Duration, description string, ready func() bool) error {
 	ticker := time.NewTicker(interval)
 	defer ticker.Stop()

@@ -8,22 +8,25 @@ import (
 	"sync"
 )
 
-// The ports lie below the range from which Linux takes the source ports of outgoing connections, so that
-// the port of a killed master is still free at its restart. They also lie below the ports of the SDKs' tests.
+// These ports are below the range from which Linux takes the source ports of outgoing connections,
+// so that the port of a killed master is still free when it restarts. They are also below the ports
+// of the SDKs' tests.
 const (
 	lowestPort    = 10_000
 	portsPerBlock = 25
 	numPortBlocks = 400
-	// maxReservations bounds the reservations of one process. Beyond it, the oldest is given up.
+	// maxReservations limits the blocks that one process reserves. Beyond it, the oldest
+	// reservation is released.
 	maxReservations = 64
 )
 
-// portAllocator hands out the ports of blocks that it has reserved. A reservation is a UDP socket on the block's first
-// port: it excludes other processes, leaves the TCP ports free, and ends with its process.
+// portAllocator hands out the ports of blocks that it has reserved. A reservation is a UDP socket
+// on the block's first port. That socket excludes other processes, leaves the TCP ports free, and
+// is released when its process exits.
 type portAllocator struct {
 	mu           sync.Mutex
-	block        int // the last one tried
-	remaining    int // of its ports
+	block        int // the block that was tried last
+	remaining    int // how many ports of that block have not been tried
 	reservations []net.PacketConn
 }
 

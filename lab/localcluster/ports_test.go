@@ -18,7 +18,8 @@ func TestFreePortsAreNotRepeated(t *testing.T) {
 	}
 }
 
-// Two sources that start at the same block stand for two processes. Nothing listens on their ports.
+// TestPortsAreReserved uses two allocators that start at the same block, in place of two processes.
+// Nothing listens on their ports, so only the reservations keep them apart.
 func TestPortsAreReserved(t *testing.T) {
 	var sources [2]portAllocator
 	seen := map[int]bool{}

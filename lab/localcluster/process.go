@@ -14,17 +14,17 @@ import (
 	"time"
 )
 
-// Spec is what to run.
+// Spec describes a process to start.
 type Spec struct {
-	Name string // for messages: n1, w2
+	Name string // the name in messages, such as n1 or w2
 	Path string // the program
 	Args []string
-	Dir  string    // working directory; default: ours
-	Env  []string  // added to our environment
-	Log  string    // file that stdout and stderr are appended to
-	Out  io.Writer // takes them instead of Log
-	In   *os.File  // its standard input; default: nothing
-	Net  *os.File  // the network namespace that it runs in; default: ours
+	Dir  string    // the working directory; by default that of this process
+	Env  []string  // added to the environment of this process
+	Log  string    // the file to which stdout and stderr are appended
+	Out  io.Writer // if set, receives stdout and stderr instead of Log
+	In   *os.File  // the standard input; by default empty
+	Net  *os.File  // the network namespace to run in; by default that of this process
 }
 
 // Process is one started process. Its methods are safe for concurrent use.
@@ -36,7 +36,7 @@ type Process struct {
 	done chan struct{} // closed when the process has been waited for
 }
 
-// Start starts a process. The caller ends it with Kill or Stop.
+// Start starts a process. The caller must terminate it with Kill or Stop.
 func Start(spec Spec) (*Process, error) {
 	out := spec.Out
 	if out == nil {
@@ -63,15 +63,16 @@ func Start(spec Spec) (*Process, error) {
 	return p, nil
 }
 
-// inheritedEnv is ours without a cluster key or a token: who starts a process says whether it has one.
+// inheritedEnv returns this process's environment without a cluster key or a token, so that a child
+// has credentials only if its Spec provides them.
 func inheritedEnv() []string {
 	return slices.DeleteFunc(os.Environ(), func(kv string) bool {
 		return strings.HasPrefix(kv, keyFileEnvPrefix) || strings.HasPrefix(kv, "TASKRAFT_TOKEN")
 	})
 }
 
-// run starts the process and waits for it on one thread: the kernel sends the
-// parent-death signal when the thread that started the process ends.
+// run starts the process and waits for it on the same OS thread, because the kernel sends the
+// parent-death signal when the thread that started the process exits.
 func (p *Process) run(started chan<- error) {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
@@ -80,7 +81,7 @@ func (p *Process) run(started chan<- error) {
 	if err != nil {
 		return
 	}
-	_ = p.cmd.Wait() // the state is kept in cmd.ProcessState
+	_ = p.cmd.Wait() // the exit status is available in cmd.ProcessState
 	close(p.done)
 }
 
@@ -90,10 +91,10 @@ func (p *Process) Name() string { return p.name }
 // PID returns the process id.
 func (p *Process) PID() int { return p.cmd.Process.Pid }
 
-// Done is closed when the process has ended.
+// Done returns a channel that is closed when the process has exited.
 func (p *Process) Done() <-chan struct{} { return p.done }
 
-// Running reports whether the process has not ended yet.
+// Running reports whether the process has not exited yet.
 func (p *Process) Running() bool {
 	select {
 	case <-p.done:
@@ -103,7 +104,7 @@ func (p *Process) Running() bool {
 	}
 }
 
-// Signal sends sig to the process; one that has ended is not an error.
+// Signal sends sig to the process. It is not an error if the process has exited.
 func (p *Process) Signal(sig syscall.Signal) error {
 	err := p.cmd.Process.Signal(sig)
 	if err != nil && !errors.Is(err, os.ErrProcessDone) {
@@ -112,7 +113,7 @@ func (p *Process) Signal(sig syscall.Signal) error {
 	return nil
 }
 
-// Kill ends the process with SIGKILL and waits until it is gone.
+// Kill sends SIGKILL to the process, and waits until it has exited.
 func (p *Process) Kill() error {
 	if err := p.Signal(syscall.SIGKILL); err != nil {
 		return err
@@ -121,8 +122,8 @@ func (p *Process) Kill() error {
 	return nil
 }
 
-// Stop asks the process to end with SIGTERM and waits; after grace it kills it
-// and returns an error.
+// Stop sends SIGTERM to the process, and waits until it has exited. If that takes longer than
+// grace, Stop kills the process and returns an error.
 func (p *Process) Stop(grace time.Duration) error {
 	if err := p.Signal(syscall.SIGTERM); err != nil {
 		return err
@@ -140,7 +141,7 @@ func (p *Process) Stop(grace time.Duration) error {
 	return fmt.Errorf("%s did not stop within %v and was killed", p.name, grace)
 }
 
-// Wait returns when the process has ended: nil for exit status 0.
+// Wait waits until the process has exited, and returns nil if its exit status is 0.
 func (p *Process) Wait(ctx context.Context) error {
 	select {
 	case <-p.done:
@@ -153,7 +154,7 @@ func (p *Process) Wait(ctx context.Context) error {
 	return nil
 }
 
-// Exit describes how the process ended, "" while it runs.
+// Exit describes how the process exited. It returns "" while the process is running.
 func (p *Process) Exit() string {
 	if p.Running() {
 		return ""
@@ -170,7 +171,8 @@ func (p *Process) ExitCode() int {
 // LogTail returns at most the last n bytes of the process's output.
 func (p *Process) LogTail(n int64) string { return readTail(p.log, n) }
 
-// readTail returns at most the last n bytes of a file, or why it cannot be read.
+// readTail returns at most the last n bytes of a file, or the text of the error if the file cannot
+// be read.
 func readTail(path string, n int64) string {
 	f, err := os.Open(path)
 	if err != nil {

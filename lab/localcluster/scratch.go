@@ -9,10 +9,9 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/datadir"
 )
 
-// MakeRunDir makes a new directory under parent, which it creates, for the data of
-// one run. It refuses a file system in memory, on which no figure about
-// durability or speed means anything. The text names the file system and its
-// fsync time.
+// MakeRunDir creates a new directory under parent for the data of one run, and creates parent if
+// necessary. It rejects an in-memory file system, on which measurements of durability or speed are
+// meaningless. storage describes the file system and its fsync latency.
 func MakeRunDir(parent string) (dir, storage string, err error) {
 	if err := os.MkdirAll(parent, 0o755); err != nil {
 		return "", "", fmt.Errorf("create a data directory: %w", err)

@@ -7,8 +7,8 @@ import (
 
 // Tally counts completions from the workers' own journals.
 type Tally struct {
-	fences       map[uint64]map[uint64]int // task → fence → times ACCEPTED was answered
-	confirmTimes []time.Time               // of the first confirmation of each fence
+	fences       map[uint64]map[uint64]int // task → fencing token → number of ACCEPTED responses
+	confirmTimes []time.Time               // when each fencing token was first confirmed
 	outcomes     map[string]int
 }
 
@@ -45,11 +45,11 @@ func (t *Tally) Completed() int { return len(t.fences) }
 // Has reports whether the task has a recorded completion.
 func (t *Tally) Has(task uint64) bool { return t.fences[task] != nil }
 
-// Outcomes returns how often each outcome was confirmed. Do not change it.
+// Outcomes returns how often each outcome was confirmed. The caller must not change the map.
 func (t *Tally) Outcomes() map[string]int { return t.outcomes }
 
-// Duplicates returns the tasks whose completion was recorded more than once
-// (S4): under two fences, or accepted twice under one.
+// Duplicates returns the tasks whose completion was recorded more than once (S4), either under two
+// fencing tokens or by being accepted twice under one token.
 func (t *Tally) Duplicates() []uint64 {
 	var tasks []uint64
 	for task, fences := range t.fences {
@@ -65,9 +65,8 @@ func (t *Tally) Duplicates() []uint64 {
 	return tasks
 }
 
-// Gap returns the longest time without a completion that touches from…to:
-// between two neighbours of which the second is after from and the first is
-// before to. Zero times stand for no limit.
+// Gap returns the longest time between two consecutive completions, among the gaps that overlap the
+// period between from and to. A zero time means no limit.
 func (t *Tally) Gap(from, to time.Time) time.Duration {
 	times := slices.SortedFunc(slices.Values(t.confirmTimes), time.Time.Compare)
 	var longest time.Duration

@@ -2,9 +2,9 @@ package localcluster
 
 import "time"
 
-// Usage is what the system accounts to a process.
+// Usage is the resource usage of a process, as the operating system reports it.
 type Usage struct {
-	CPU          time.Duration // user and system time, to 10 ms
-	RSS, PeakRSS int64         // resident memory in bytes, now and at most
+	CPU          time.Duration // user and system time, with a resolution of 10 ms
+	RSS, PeakRSS int64         // the current and the peak resident memory, in bytes
 	AnonRSS      int64         // the part of RSS that no file backs, which the kernel cannot drop
 }

@@ -12,13 +12,13 @@ import (
 // clockTick is the unit of CPU times in /proc: USER_HZ is 100 wherever Linux runs Go.
 const clockTick = 10 * time.Millisecond
 
-// Usage returns what the process has used so far, and holds now; zero when it has
-// ended.
+// Usage returns the CPU time and memory of the process. It returns the zero value once the process
+// has exited.
 func (p *Process) Usage() Usage {
 	var u Usage
 	dir := "/proc/" + strconv.Itoa(p.PID())
-	// Behind the name, which may hold anything, come state and 10 more fields
-	// before utime and stime.
+	// The command name may contain any character. It is followed by the state and 10 more fields,
+	// and then by utime and stime.
 	if data, err := os.ReadFile(dir + "/stat"); err == nil {
 		if fields := bytes.Fields(data[bytes.LastIndexByte(data, ')')+1:]); len(fields) >= 13 {
 			user, _ := strconv.ParseInt(string(fields[11]), 10, 64)
@@ -31,7 +31,8 @@ func (p *Process) Usage() Usage {
 	return u
 }
 
-// readProcBytes returns the bytes in a line like "VmRSS:  123 kB", 0 without one.
+// readProcBytes finds a line such as "VmRSS: 123 kB" in a file, and returns its value in bytes. It
+// returns 0 if there is no such line.
 func readProcBytes(path, name string) int64 {
 	data, err := os.ReadFile(path)
 	if err != nil {

@@ -2,5 +2,5 @@
 
 package localcluster
 
-// Usage is only known on Linux.
+// Usage returns the zero value, because resource usage is available only on Linux.
 func (p *Process) Usage() Usage { return Usage{} }

@@ -8,8 +8,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// RunAsUser calls do with the calling goroutine as another user: sockets that it makes are his. Only root
-// can play others, so it returns os.ErrPermission to them.
+// RunAsUser calls do with the calling goroutine's file system user id set to uid, so that the
+// sockets that do creates belong to that user. It returns os.ErrPermission unless this process runs
+// as root.
 func RunAsUser(uid int, do func() error) error {
 	if os.Geteuid() != 0 {
 		return os.ErrPermission
@@ -22,7 +23,7 @@ func RunAsUser(uid int, do func() error) error {
 	}
 	doErr := do()
 	if _, err := unix.SetfsuidRetUid(previousUID); err != nil {
-		panic(fmt.Sprintf("play user %d no more: %v", uid, err)) // other goroutines would run as him
+		panic(fmt.Sprintf("play user %d no more: %v", uid, err)) // otherwise other goroutines would run as that user
 	}
 	runtime.UnlockOSThread()
 	return doErr

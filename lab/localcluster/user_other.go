@@ -4,5 +4,5 @@ package localcluster
 
 import "os"
 
-// RunAsUser is for Linux only.
+// RunAsUser is supported only on Linux.
 func RunAsUser(int, func() error) error { return os.ErrPermission }

@@ -13,14 +13,14 @@ type Worker struct {
 	ID string
 }
 
-// Worker starts a worker process with the given id with only the given masters'
-// addresses, which may run any command. args are further flags of `taskraft worker
-// run`. A process with the same id that runs already is left alone.
+// Worker starts a worker process that has this id, knows only these masters' addresses, and may run
+// any command. args are extra flags for `taskraft worker run`. An existing process with the same id
+// is not stopped.
 func (c *Cluster) Worker(id string, masters []string, args ...string) (*Worker, error) {
 	return c.WorkerIn(nil, id, masters, args...)
 }
 
-// WorkerIn starts a worker process in a network namespace.
+// WorkerIn is like Worker, but starts the process in a network namespace.
 func (c *Cluster) WorkerIn(ns *os.File, id string, masters []string, args ...string) (*Worker, error) {
 	args = append([]string{
 		"worker", "run", "--id", id, "--masters", strings.Join(masters, ","),
@@ -40,7 +40,7 @@ func (c *Cluster) WorkerIn(ns *os.File, id string, masters []string, args ...str
 	return w, nil
 }
 
-// Settled returns what the journals of all workers gained since the last call.
+// Settled returns the lines that were added to all workers' journals since the last call.
 func (c *Cluster) Settled() ([]Settled, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -55,7 +55,7 @@ func (c *Cluster) Settled() ([]Settled, error) {
 	return all, nil
 }
 
-// runningWorkers returns the worker processes that have not ended.
+// runningWorkers returns the worker processes that have not exited.
 func (c *Cluster) runningWorkers() []*Worker {
 	c.mu.Lock()
 	defer c.mu.Unlock()

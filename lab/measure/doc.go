@@ -1,4 +1,4 @@
-// Package measure holds what every load needs, whatever it is put on: the bound on
-// a backlog, percentiles of durations that cost little to take, the flags to repeat it, and a
-// description of the machine.
+// Package measure has the parts that every benchmark needs, whichever system it measures: a limit
+// on the backlog, a cheap histogram of durations, the flags that reproduce a run, and a description
+// of the machine.
 package measure

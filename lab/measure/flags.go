@@ -7,11 +7,12 @@ import (
 	"strings"
 )
 
-// localPathFlags are the flags of the measuring programs that name files of one machine.
+// localPathFlags are the flags of the benchmark programs whose values are paths on the local
+// machine.
 var localPathFlags = []string{"taskraft", "against", "data", "out"}
 
-// Flags returns the flags that were set, as a published figure names them: without those
-// that name places on this machine.
+// Flags returns the flags that were set, for publication with a result. It omits the flags that
+// name local paths.
 func Flags(all *flag.FlagSet) string {
 	var set []string
 	all.Visit(func(f *flag.Flag) {

@@ -6,7 +6,8 @@ import (
 	"time"
 )
 
-// subBuckets per power of two keep the error of a percentile under 3 %.
+// subBuckets is the number of buckets for each power of two. It keeps the error of a percentile
+// under 3%.
 const subBuckets = 32
 
 // Histogram counts durations. It is safe for concurrent use.
@@ -23,7 +24,7 @@ func bucketIndex(d time.Duration) int {
 	return (shift+1)*subBuckets + int(v>>shift) - subBuckets
 }
 
-// bucketMidpoint is the duration in the middle of a bucket.
+// bucketMidpoint returns the duration in the middle of the i-th bucket.
 func bucketMidpoint(i int) time.Duration {
 	if i < subBuckets {
 		return time.Duration(i)
@@ -45,8 +46,8 @@ func (h *Histogram) Count() uint64 {
 	return n
 }
 
-// Quantile returns the duration that a share q of all do not exceed, 0 if there
-// are none.
+// Quantile returns the duration that a fraction q of the durations do not exceed. It returns 0 if
+// the histogram is empty.
 func (h *Histogram) Quantile(q float64) time.Duration {
 	total := h.Count()
 	rank := uint64(q * float64(total))

@@ -6,7 +6,8 @@ import (
 	"strings"
 )
 
-// Host describes the machine that figures are measured on. Its texts are empty without /proc.
+// Host describes the machine on which a benchmark runs. Its strings are empty on a system without
+// /proc.
 type Host struct {
 	CPU    string // the model
 	CPUs   int

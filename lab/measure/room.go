@@ -5,12 +5,12 @@ import (
 	"sync"
 )
 
-// Semaphore bounds a backlog: the tasks that are submitted or being submitted, and not
-// completed. Waiting callers get room in the order of arrival.
+// Semaphore limits a backlog, which is the number of tasks that are submitted or being submitted,
+// but not completed. It has one permit for each task, and serves waiting callers in FIFO order.
 type Semaphore struct {
 	mu      sync.Mutex
 	free    int
-	waiters []waiter // in the order of arrival
+	waiters []waiter // oldest first
 }
 
 type waiter struct {
@@ -18,10 +18,10 @@ type waiter struct {
 	ready chan struct{}
 }
 
-// NewSemaphore returns room for n tasks.
+// NewSemaphore returns a Semaphore with n permits.
 func NewSemaphore(n int) *Semaphore { return &Semaphore{free: n} }
 
-// Take waits for room for n tasks; false when ctx ended first.
+// Take waits for n permits. It returns false if ctx is done first.
 func (s *Semaphore) Take(ctx context.Context, n int) bool {
 	if ctx.Err() != nil {
 		return false
@@ -43,7 +43,7 @@ func (s *Semaphore) Take(ctx context.Context, n int) bool {
 	}
 }
 
-// Give returns room for n tasks.
+// Give releases n permits.
 func (s *Semaphore) Give(n int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

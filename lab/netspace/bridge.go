@@ -15,28 +15,31 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// Bridge connects network namespaces, one for each party, to a bridge in ours. What one
-// may not send another is sent to an Ethernet address that no party has: it is lost, in
-// one direction, as on a broken wire, and no connection learns of it.
+// Bridge connects network namespaces, one for each node, to a bridge in this process's namespace. A
+// node is a master, Side or Here.
+//
+// To block the traffic from one node to another, the sender's neighbour table gets an Ethernet
+// address that no node has. The packets are then lost in that direction, as on a broken wire, and
+// no connection is notified.
 type Bridge struct {
-	number       int // of the cluster: it has a subnet, a bridge and link names of its own
+	number       int // selects this cluster's subnet, bridge name and link names
 	nodes        []string
-	namespaces   map[string]*os.File // nil: ours
+	namespaces   map[string]*os.File // keyed by node; Here has no entry
 	ownNamespace *os.File
 	slowed       bool
 }
 
-// The parties beside the masters, which have their names.
+// The nodes other than the masters. A master's node has the master's name.
 const (
 	Here = "here" // this process
-	Side = "side" // a namespace for clients that can be cut off together with a master
+	Side = "side" // a namespace for clients that can be partitioned together with a master
 )
 
-// unusedMAC is an Ethernet address that no party has.
+// unusedMAC is an Ethernet address that no node has.
 const unusedMAC = "02:00:00:00:ff:ff"
 
-// NewBridge makes a namespace for each master and one for Side. Bridges that exist at the same time
-// need different numbers. Call it only after Enter.
+// NewBridge creates a namespace for each master and one for Side. Bridges that exist at the same
+// time need different numbers. Call it only after Enter.
 func NewBridge(number int, masters []*localcluster.Master) (s *Bridge, err error) {
 	s = &Bridge{number: number, namespaces: make(map[string]*os.File)}
 	defer func() {
@@ -100,17 +103,17 @@ func (s *Bridge) device(node string) string {
 	return "eth0"
 }
 
-// Home returns the namespace that a party's processes run in, nil for ours.
+// Home returns the namespace that a node's processes run in, or nil for this process's namespace.
 func (s *Bridge) Home(node string) *os.File { return s.namespaces[node] }
 
-// Place gives a master its namespace and addresses, before its first start.
+// Place assigns a master its namespace and addresses. Call it before the master's first start.
 func (s *Bridge) Place(m *localcluster.Master) error {
 	m.Net = s.namespaces[m.Name]
 	m.GRPC, m.Raft, m.HTTP = s.addr(m.Name)+":7400", s.addr(m.Name)+":7401", s.addr(m.Name)+":7402"
 	return nil
 }
 
-// Block drops everything that the first parties send to the second.
+// Block drops all packets that the nodes in from send to the nodes in to.
 func (s *Bridge) Block(from, to []string) error {
 	for _, a := range from {
 		var lines []string
@@ -124,7 +127,7 @@ func (s *Bridge) Block(from, to []string) error {
 	return nil
 }
 
-// neighbourCommand sets the Ethernet address at which one party has another.
+// neighbourCommand returns the ip command that makes node use this Ethernet address for peer.
 func (s *Bridge) neighbourCommand(node, peer, mac string) string {
 	return fmt.Sprintf("neigh replace %s lladdr %s dev %s nud permanent", s.addr(peer), mac, s.device(node))
 }
@@ -149,7 +152,8 @@ func (s *Bridge) Heal() error {
 	return s.runOnEachMaster("tc", "qdisc", "del", "dev", "eth0", "root")
 }
 
-// Slow delays what masters send, and loses a share of it. It needs tc with netem.
+// Slow delays the packets that masters send, and drops the fraction loss of them. It needs tc with
+// netem.
 func (s *Bridge) Slow(delay time.Duration, loss float64) error {
 	s.slowed = true
 	err := s.runOnEachMaster("tc", "qdisc", "replace", "dev", "eth0", "root", "netem",
@@ -170,16 +174,17 @@ func (s *Bridge) runOnEachMaster(command string, args ...string) error {
 	return nil
 }
 
-// Dial connects a party to an address.
+// Dial connects to an address from a node's namespace.
 func (s *Bridge) Dial(ctx context.Context, node, addr string) (conn net.Conn, err error) {
 	err = localcluster.RunInNetwork(s.namespaces[node], func() (err error) {
-		conn, err = (&net.Dialer{}).DialContext(ctx, "tcp", addr) // one address: the socket is made Here
+		// with a single address, the socket is created on this thread, and so in the namespace
+		conn, err = (&net.Dialer{}).DialContext(ctx, "tcp", addr)
 		return err
 	})
 	return conn, err
 }
 
-// Close lets go of the namespaces; their processes must have ended.
+// Close releases the namespaces. Their processes must have exited.
 func (s *Bridge) Close() error {
 	var errs []error
 	for _, f := range s.namespaces {
@@ -193,7 +198,7 @@ func (s *Bridge) Close() error {
 	return errors.Join(errs...)
 }
 
-// runIP runs the lines of a batch in a network namespace.
+// runIP runs lines as a batch of ip commands in a network namespace.
 func runIP(ns *os.File, lines ...string) error {
 	var out bytes.Buffer
 	cmd := exec.Command("ip", "-batch", "-")

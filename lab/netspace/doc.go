@@ -1,4 +1,4 @@
-// Package netspace puts the masters of a local cluster into network namespaces of their own, between
-// which packets can be dropped as on a broken cable. It needs Linux and the ip command. Nothing
-// outside the namespaces is changed or reachable.
+// Package netspace puts each master of a local cluster into its own network namespace, so that
+// tests can drop the packets between them, as a broken cable would. It needs Linux and the ip
+// command. Nothing outside the namespaces is changed or reachable.
 package netspace

@@ -12,12 +12,16 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// insideEnvVar marks a process of the program that runs in namespaces of its own.
+// insideEnvVar is the environment variable that marks the child process, which runs in its own
+// namespaces.
 const insideEnvVar = "NETSPACE_INSIDE"
 
-// Enter runs this program once more in mount and network namespaces of its own, in
-// which it may mount and break what it likes, and nothing of it stays. It returns
-// true with the exit status when that has run; and why there are no namespaces.
+// Enter re-executes this program in new mount and network namespaces, where it can mount file
+// systems and break networks without lasting effects.
+//
+// In the parent, Enter waits for the child, and returns its exit status with ran set to true. In
+// the child, it prepares the namespaces and returns with ran set to false. If ran is false, a
+// non-nil error explains why namespaces are unavailable.
 func Enter() (status int, ran bool, reason error) {
 	if os.Getenv(insideEnvVar) != "" {
 		if err := unix.Mount("none", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""); err != nil {
@@ -38,7 +42,7 @@ func Enter() (status int, ran bool, reason error) {
 		cmd.SysProcAttr.UidMappings = []syscall.SysProcIDMap{{ContainerID: 0, HostID: uid, Size: 1}}
 		cmd.SysProcAttr.GidMappings = []syscall.SysProcIDMap{{ContainerID: 0, HostID: os.Getgid(), Size: 1}}
 	}
-	runtime.LockOSThread() // the child is tied to this thread
+	runtime.LockOSThread() // the parent-death signal is tied to this thread
 	defer runtime.UnlockOSThread()
 	if err := cmd.Start(); err != nil {
 		return 0, false, fmt.Errorf("make namespaces: %w", err)
@@ -47,7 +51,7 @@ func Enter() (status int, ran bool, reason error) {
 	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
 	go func() {
 		for s := range signals {
-			_ = cmd.Process.Signal(s) // it has ended otherwise
+			_ = cmd.Process.Signal(s) // fails only if the child has already exited
 		}
 	}()
 	err = cmd.Wait()
@@ -58,5 +62,5 @@ func Enter() (status int, ran bool, reason error) {
 	if code := cmd.ProcessState.ExitCode(); code >= 0 {
 		return code, true, nil
 	}
-	return 1, true, nil // by a signal
+	return 1, true, nil // the child was killed by a signal
 }

@@ -4,5 +4,5 @@ package netspace
 
 import "errors"
 
-// Enter is for Linux only.
+// Enter is supported only on Linux.
 func Enter() (status int, ran bool, reason error) { return 0, false, errors.ErrUnsupported }

@@ -28,7 +28,7 @@ const (
 // The labels of an ordinary task.
 const (
 	TenantLabel = "tenant" // a random number below Tenants
-	OrderLabel  = "order"  // the task's own number
+	OrderLabel  = "order"  // the task's sequence number
 	Tenants     = 1000
 )
 
@@ -55,7 +55,7 @@ func Parse(name string) (Shape, error) {
 // HasLabels reports whether tasks of this shape have labels and a trace.
 func (s Shape) HasLabels() bool { return s == Ordinary || s == Keyed || s == Delayed }
 
-// Runs reports whether tasks of this shape are due while a benchmark runs.
+// Runs reports whether tasks of this shape become due, and therefore run, during a benchmark.
 func (s Shape) Runs() bool { return s != Delayed }
 
 // Apply sets the shape's fields of t. number must be unique to the task. Apply overwrites the

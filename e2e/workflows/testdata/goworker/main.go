@@ -1,4 +1,5 @@
-// Command goworker has the Go handlers of the workflow cases.
+// Command goworker implements the workflow cases' handlers in Go. The handler of the kind "x" is
+// named handleX.
 package main
 
 import (
@@ -27,6 +28,7 @@ type (
 	}
 )
 
+// useOwnQueue sends a child task to this worker's queue, with a single attempt.
 func useOwnQueue(t *client.Task) { t.Queue, t.MaxAttempts = os.Getenv("QUEUE"), 1 }
 
 var (
@@ -57,7 +59,9 @@ func main() {
 	log.Fatal(worker.Run(context.Background(), cfg))
 }
 
-// flakyEffect returns a step that writes to the ledger, and fails the first few times.
+// flakyEffect returns a step function that appends an effect with the given name to the ledger.
+// failures is the number of times that the function fails for each task, after writing the effect,
+// before it succeeds.
 func flakyEffect(name string, failures int) func(context.Context) (string, error) {
 	return func(ctx context.Context) (string, error) {
 		f, err := os.OpenFile(os.Getenv("LEDGER"), os.O_WRONLY|os.O_APPEND, 0)
@@ -75,6 +79,7 @@ func flakyEffect(name string, failures int) func(context.Context) (string, error
 
 func effectStep(name string) func(context.Context) (string, error) { return flakyEffect(name, 0) }
 
+// countEffects returns how often the ledger has the named effect of the current task.
 func countEffects(ctx context.Context, name string) (n int) {
 	data, _ := os.ReadFile(os.Getenv("LEDGER"))
 	for line := range strings.Lines(string(data)) {
@@ -282,7 +287,7 @@ func handleLost(ctx context.Context, mode string) (_ string, err error) {
 	ctx, undo := worker.NewSaga(ctx, "order")
 	defer func() { err = undo.Finish(err) }()
 	undo.OnFailure("refund", compensation("refund", 1))
-	if countEffects(ctx, "check") == 0 { // a cause that no replay finds again
+	if countEffects(ctx, "check") == 0 { // this failure happens outside a step, and does not recur in a replay
 		_, err := effectStep("check")(ctx)
 		return "", worker.Permanent(errors.Join(err, errors.New("no such address")))
 	}
@@ -326,6 +331,7 @@ func handleAfterwards(ctx context.Context, _ none) (string, error) {
 	return padTask.Call(ctx, "apology", 1)
 }
 
+// awaitEffect blocks until the ledger has the named effect of the current task.
 func awaitEffect(ctx context.Context, name string) {
 	for countEffects(ctx, name) == 0 {
 		<-time.After(10 * time.Millisecond)
@@ -448,7 +454,7 @@ func handleFull(ctx context.Context, _ none) (_ none, err error) {
 	return none{}, nil
 }
 
-// handleLong returns how many of its steps have the right result.
+// handleLong runs in.N steps, and returns how many of them have the correct result.
 func handleLong(ctx context.Context, in fanOutInput) (correct int, _ error) {
 	for i := range in.N {
 		name := strconv.Itoa(i)

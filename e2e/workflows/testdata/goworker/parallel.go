@@ -9,7 +9,7 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// Handlers in which one branch fails while another is at work.
+// The handlers in this file have one branch that fails while another is still running.
 
 func handleBeside(ctx context.Context, _ none) (string, error) {
 	var g errgroup.Group
