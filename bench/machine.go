@@ -14,8 +14,8 @@ import (
 	"github.com/taskraft/taskraft/lab/measure"
 )
 
-// machine describes this machine and the disk under dir.
-func machine(dir string) (report.Machine, error) {
+// describeMachine describes this machine and the disk under dir.
+func describeMachine(dir string) (report.Machine, error) {
 	fs, fsync, err := datadir.Probe(dir)
 	host := measure.ThisHost()
 	m := report.Machine{CPU: host.CPU, CPUs: host.CPUs, Kernel: host.Kernel, FileSystem: fs, FsyncP50: float64(fsync/time.Microsecond) / 1e3}
@@ -26,8 +26,8 @@ func machine(dir string) (report.Machine, error) {
 	return m, err
 }
 
-// versions returns the versions of the peers' modules and programs.
-func versions(ctx context.Context, taskraft string) map[string]string {
+// collectVersions returns the versions of the peers' modules and programs.
+func collectVersions(ctx context.Context, taskraft string) map[string]string {
 	v := map[string]string{"go": runtime.Version()}
 	if info, ok := debug.ReadBuildInfo(); ok {
 		for _, dep := range info.Deps {

@@ -23,7 +23,7 @@ func main() {
 		}
 		return
 	}
-	o, err := parse(os.Args[1:])
+	o, err := parseOptions(os.Args[1:])
 	if errors.Is(err, flag.ErrHelp) {
 		return
 	}
@@ -32,7 +32,7 @@ func main() {
 		os.Exit(2)
 	}
 	if slices.ContainsFunc(o.sdks, func(c sdk.Comparison) bool { return c.Isolated }) {
-		isolate()
+		enterNetworkNamespace()
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 	defer stop()
@@ -42,8 +42,8 @@ func main() {
 	}
 }
 
-// isolate runs this program again in a network namespace with only loopback, and returns only there.
-func isolate() {
+// enterNetworkNamespace runs this program again in a network namespace with only loopback, and returns only there.
+func enterNetworkNamespace() {
 	if os.Getuid() != 0 { // in a user namespace the only user is root, which PostgreSQL rejects
 		fmt.Fprintln(os.Stderr, "bench: -sdk workflows needs root, to create a network namespace")
 		os.Exit(1)

@@ -29,8 +29,8 @@ type options struct {
 	mainWays, tls          bool
 }
 
-// parse reads the flags.
-func parse(args []string) (options, error) {
+// parseOptions reads the flags.
+func parseOptions(args []string) (options, error) {
 	var o options
 	var systems, names, sdks, shapeName, ways string
 	flags := flag.NewFlagSet("bench", flag.ContinueOnError)
@@ -53,7 +53,7 @@ func parse(args []string) (options, error) {
 		return o, err
 	}
 	if sdks != "" {
-		if err := o.forSDKs(flags, sdks); err != nil {
+		if err := o.selectSDKs(flags, sdks); err != nil {
 			return o, err
 		}
 	}
@@ -79,7 +79,7 @@ func parse(args []string) (options, error) {
 	if o.systems, err = systemsFor(o.shape, systems); err != nil {
 		return o, err
 	}
-	o.cells, err = choose(names, cells.All(), func(c cells.Cell) (string, bool) { return c.Name, !c.Optional })
+	o.cells, err = selectByName(names, cells.All(), func(c cells.Cell) (string, bool) { return c.Name, !c.Optional })
 	return o, err
 }
 
@@ -88,30 +88,30 @@ func systemsFor(s shape.Shape, list string) ([]peer.Spec, error) {
 	if !s.Runs() {
 		return nil, fmt.Errorf("-shape %s completes no tasks, so it has no lifecycles to compare", s)
 	}
-	carries := func(system peer.Spec) (string, bool) { return system.Name, system.Shapes || s == shape.Bare }
-	systems, err := choose(list, peer.All(), carries)
+	supportsShape := func(system peer.Spec) (string, bool) { return system.Name, system.Shapes || s == shape.Bare }
+	systems, err := selectByName(list, peer.All(), supportsShape)
 	for _, system := range systems {
-		if name, ok := carries(system); !ok {
+		if name, ok := supportsShape(system); !ok {
 			return nil, fmt.Errorf("%s is measured with bare tasks only, not with -shape %s", name, s)
 		}
 	}
 	return systems, err
 }
 
-// forSDKs chooses the comparisons of -sdk, and their shorter default times.
-func (o *options) forSDKs(flags *flag.FlagSet, list string) (err error) {
-	given := make(map[string]bool)
-	flags.Visit(func(f *flag.Flag) { given[f.Name] = true })
+// selectSDKs chooses the comparisons of -sdk, and their shorter default times.
+func (o *options) selectSDKs(flags *flag.FlagSet, list string) (err error) {
+	isSet := make(map[string]bool)
+	flags.Visit(func(f *flag.Flag) { isSet[f.Name] = true })
 	for _, name := range []string{"systems", "cells", "kills", "backlog", "main-ways", "ways", "tls", "shape"} {
-		if given[name] {
+		if isSet[name] {
 			return fmt.Errorf("-%s cannot be combined with -sdk", name)
 		}
 	}
-	o.sdks, err = choose(list, sdk.All(), func(c sdk.Comparison) (string, bool) { return c.Name, false })
-	if !given["measure"] {
+	o.sdks, err = selectByName(list, sdk.All(), func(c sdk.Comparison) (string, bool) { return c.Name, false })
+	if !isSet["measure"] {
 		o.measure = 2 * time.Second
 	}
-	if !given["warmup"] {
+	if !isSet["warmup"] {
 		o.warmup = time.Second
 		for _, c := range o.sdks {
 			o.warmup = max(o.warmup, c.Warmup)
@@ -120,13 +120,13 @@ func (o *options) forSDKs(flags *flag.FlagSet, list string) (err error) {
 	return err
 }
 
-// choose returns those of all that list names, or all that are taken by default
+// selectByName returns those of all that list names, or all that are taken by default
 // if it is empty.
-func choose[T any](list string, all []T, name func(T) (string, bool)) ([]T, error) {
+func selectByName[T any](list string, all []T, describe func(T) (string, bool)) ([]T, error) {
 	var chosen []T
 	wanted := strings.FieldsFunc(list, func(r rune) bool { return r == ',' })
 	for _, v := range all {
-		n, byDefault := name(v)
+		n, byDefault := describe(v)
 		i := slices.Index(wanted, n)
 		if i >= 0 {
 			wanted = slices.Delete(wanted, i, i+1)

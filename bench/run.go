@@ -15,8 +15,8 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// talk prints what is only of interest while it runs.
-func talk(format string, args ...any) { fmt.Fprintf(os.Stderr, format+"\n", args...) }
+// logProgress prints what is only of interest while it runs.
+func logProgress(format string, args ...any) { fmt.Fprintf(os.Stderr, format+"\n", args...) }
 
 // run measures everything and reports it.
 func run(ctx context.Context, o options) (err error) {
@@ -34,12 +34,12 @@ func run(ctx context.Context, o options) (err error) {
 	}
 	file := &report.File{
 		Time: time.Now().UTC(), Command: "make bench-peers BENCHARGS='" + o.flags + "'",
-		Rounds: o.rounds, Seconds: o.measure.Seconds(), Backlog: o.backlog, Shape: string(o.shape), Versions: versions(ctx, o.taskraft), Settings: settings(o),
+		Rounds: o.rounds, Seconds: o.measure.Seconds(), Backlog: o.backlog, Shape: string(o.shape), Versions: collectVersions(ctx, o.taskraft), Settings: systemSettings(o),
 	}
-	if file.Machine, err = machine(dir); err != nil {
+	if file.Machine, err = describeMachine(dir); err != nil {
 		return err
 	}
-	talk("data on %s in %s", storage, dir)
+	logProgress("data on %s in %s", storage, dir)
 	if len(o.sdks) > 0 {
 		return compareSDKs(ctx, o, dir, file)
 	}
@@ -55,9 +55,9 @@ func run(ctx context.Context, o options) (err error) {
 		if err := file.Write(o.out); err != nil {
 			return err
 		}
-		talk("\nwritten: %s", filepath.Join(o.out, "peers.{json,svg}"))
+		logProgress("\nwritten: %s", filepath.Join(o.out, "peers.{json,svg}"))
 	}
-	return failures(file.Runs)
+	return checkFailures(file.Runs)
 }
 
 // measureAll makes all runs: in each round, for each cell, one after another on
@@ -65,7 +65,7 @@ func run(ctx context.Context, o options) (err error) {
 func measureAll(ctx context.Context, o options, dir string) []cells.Result {
 	plan := &cells.Plan{
 		Warmup: o.warmup, Measure: o.measure, Kills: o.kills, Backlog: o.backlog,
-		Dir: dir, Taskraft: o.taskraft, TLS: o.tls, Shape: o.shape, Talk: talk,
+		Dir: dir, Taskraft: o.taskraft, TLS: o.tls, Shape: o.shape, Talk: logProgress,
 	}
 	missing := make(map[string]bool)
 	var results []cells.Result
@@ -84,7 +84,7 @@ func measureAll(ctx context.Context, o options, dir string) []cells.Result {
 					r.Round = round + 1
 					missing[s.Name] = r.Skipped != ""
 					results = append(results, r)
-					talk("round %d/%d  %-10s %-15s %-26s %s", r.Round, o.rounds, c.Name, s.Name, way, outcome(r))
+					logProgress("round %d/%d  %-10s %-15s %-26s %s", r.Round, o.rounds, c.Name, s.Name, way, formatResult(r))
 				}
 			}
 		}
@@ -92,7 +92,7 @@ func measureAll(ctx context.Context, o options, dir string) []cells.Result {
 	return results
 }
 
-func outcome(r cells.Result) string {
+func formatResult(r cells.Result) string {
 	switch {
 	case r.Skipped != "":
 		return "skipped: " + r.Skipped
@@ -109,7 +109,7 @@ func outcome(r cells.Result) string {
 	return text
 }
 
-func settings(o options) map[string][]string {
+func systemSettings(o options) map[string][]string {
 	all := make(map[string][]string)
 	for _, s := range o.systems {
 		all[s.Name] = s.Settings
@@ -120,8 +120,8 @@ func settings(o options) map[string][]string {
 	return all
 }
 
-// failures is an error if any run failed; a skipped system is none.
-func failures(results []cells.Result) error {
+// checkFailures is an error if any run failed; a skipped system is none.
+func checkFailures(results []cells.Result) error {
 	failed := 0
 	for _, r := range results {
 		if r.Failed != "" {

@@ -29,7 +29,7 @@ func compareSDKs(ctx context.Context, o options, dir string, about *report.File)
 		if file.Packages, err = c.Versions(); err != nil {
 			return err
 		}
-		file.Runs, err = c.Run(ctx, sdk.Plan{Rounds: o.rounds, Warmup: o.warmup, Measure: o.measure, Dir: dir, Taskraft: o.taskraft, Talk: talk})
+		file.Runs, err = c.Run(ctx, sdk.Plan{Rounds: o.rounds, Warmup: o.warmup, Measure: o.measure, Dir: dir, Taskraft: o.taskraft, Talk: logProgress})
 		if err != nil {
 			return err
 		}
@@ -53,6 +53,6 @@ func (f sdkFile) write(path string) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return err
 	}
-	talk("\nwritten: %s", path)
+	logProgress("\nwritten: %s", path)
 	return os.WriteFile(path, append(text, '\n'), 0o644)
 }

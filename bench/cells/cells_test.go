@@ -10,10 +10,10 @@ import (
 	"github.com/taskraft/taskraft/bench/peer"
 )
 
-func TestRecordTellsRepeats(t *testing.T) {
-	r := newRecord()
+func TestRunStatsDetectsDuplicateCompletions(t *testing.T) {
+	r := newRunStats()
 	r.acked.Store(3)
-	if !r.complete(7) || r.complete(7) || !r.complete(8) {
+	if !r.recordCompletion(7) || r.recordCompletion(7) || !r.recordCompletion(8) {
 		t.Error("a first completion was taken for a repeat, or a repeat for a first one")
 	}
 	if got := r.unfinished(); got != 1 {
@@ -24,19 +24,19 @@ func TestRecordTellsRepeats(t *testing.T) {
 	}
 }
 
-// memory is a system of one channel.
-type memory struct {
-	tasks chan []byte
-	fail  error
+// memorySystem is a system of one channel.
+type memorySystem struct {
+	tasks    chan []byte
+	startErr error
 }
 
-func (m *memory) Start(context.Context, string) error             { return m.fail }
-func (m *memory) Stop() error                                     { return nil }
-func (m *memory) PIDs() []int                                     { return nil }
-func (m *memory) Producer(context.Context) (peer.Producer, error) { return m, nil }
-func (m *memory) Close() error                                    { return nil }
+func (m *memorySystem) Start(context.Context, string) error             { return m.startErr }
+func (m *memorySystem) Stop() error                                     { return nil }
+func (m *memorySystem) PIDs() []int                                     { return nil }
+func (m *memorySystem) Producer(context.Context) (peer.Producer, error) { return m, nil }
+func (m *memorySystem) Close() error                                    { return nil }
 
-func (m *memory) Submit(ctx context.Context, payloads [][]byte) error {
+func (m *memorySystem) Submit(ctx context.Context, payloads [][]byte) error {
 	for _, p := range payloads {
 		select {
 		case m.tasks <- slices.Clone(p):
@@ -47,7 +47,7 @@ func (m *memory) Submit(ctx context.Context, payloads [][]byte) error {
 	return nil
 }
 
-func (m *memory) Consume(ctx context.Context, w peer.Work) error {
+func (m *memorySystem) Consume(ctx context.Context, w peer.Work) error {
 	for {
 		select {
 		case p := <-m.tasks:
@@ -63,7 +63,7 @@ func (m *memory) Consume(ctx context.Context, w peer.Work) error {
 func TestRun(t *testing.T) {
 	plan := &Plan{Warmup: time.Millisecond, Measure: 50 * time.Millisecond, Backlog: 5000, Dir: t.TempDir(), Talk: t.Logf}
 	spec := peer.Spec{Name: "memory", New: func(peer.Setup) peer.System {
-		return &memory{tasks: make(chan []byte, 100_000)}
+		return &memorySystem{tasks: make(chan []byte, 100_000)}
 	}}
 	for _, c := range All() {
 		if c.Kind == Failover {
@@ -76,7 +76,7 @@ func TestRun(t *testing.T) {
 	}
 }
 
-func TestRunSaysWhyNot(t *testing.T) {
+func TestRunReportsSkipOrFailure(t *testing.T) {
 	plan := &Plan{Warmup: time.Millisecond, Measure: time.Millisecond, Dir: t.TempDir(), Talk: t.Logf}
 	for _, tt := range []struct {
 		err             error
@@ -85,7 +85,7 @@ func TestRunSaysWhyNot(t *testing.T) {
 		{peer.ErrUnavailable, "not installed", ""},
 		{errors.New("broken"), "", "broken"},
 	} {
-		spec := peer.Spec{Name: "memory", New: func(peer.Setup) peer.System { return &memory{fail: tt.err} }}
+		spec := peer.Spec{Name: "memory", New: func(peer.Setup) peer.System { return &memorySystem{startErr: tt.err} }}
 		r := plan.Run(t.Context(), All()[0], spec, "")
 		if r.Skipped != tt.skipped || r.Failed != tt.failed {
 			t.Errorf("%v: skipped %q, failed %q", tt.err, r.Skipped, r.Failed)

@@ -10,33 +10,33 @@ import (
 )
 
 const (
-	// settle is how long after a kill the gap is waited for.
-	settle = 2 * time.Second
-	// flowing is the silence below which completions flow.
-	flowing = 100 * time.Millisecond
-	// killPause is how far kills are apart.
-	killPause = 6 * time.Second
-	// gapLimit is the longest gap that is waited for.
-	gapLimit = 2 * time.Minute
+	// minWatchTime is how long after a kill the gap is waited for.
+	minWatchTime = 2 * time.Second
+	// maxNormalGap is the silence below which completions flow.
+	maxNormalGap = 100 * time.Millisecond
+	// killInterval is how far kills are apart.
+	killInterval = 6 * time.Second
+	// recoveryTimeout is the longest gap that is waited for.
+	recoveryTimeout = 2 * time.Minute
 )
 
-// kills ends the leader with kill -9 again and again, and notes how long
+// measureFailovers ends the leader with kill -9 again and again, and notes how long
 // completions were away each time.
-func (p *Plan) kills(ctx context.Context, l *load, r *Result) error {
+func (p *Plan) measureFailovers(ctx context.Context, l *load, r *Result) error {
 	killer, ok := l.system.(peer.LeaderKiller)
 	if !ok {
 		return errors.New("a system without a leader has no gap to measure")
 	}
 	for i := range p.Kills {
-		began := time.Now()
-		gap, err := kill(ctx, l.record, killer)
+		startTime := time.Now()
+		gap, err := killLeaderAndMeasureGap(ctx, l.stats, killer)
 		if err != nil {
 			return err
 		}
 		r.Gaps = append(r.Gaps, millis(gap))
 		p.Talk("    kill %d of %d: gap %v", i+1, p.Kills, gap.Round(time.Millisecond/10))
 		if i+1 < p.Kills {
-			if err := sleep.For(ctx, killPause-time.Since(began)); err != nil {
+			if err := sleep.For(ctx, killInterval-time.Since(startTime)); err != nil {
 				return err
 			}
 		}
@@ -44,20 +44,20 @@ func (p *Plan) kills(ctx context.Context, l *load, r *Result) error {
 	return nil
 }
 
-func kill(ctx context.Context, r *record, killer peer.LeaderKiller) (time.Duration, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, gapLimit, errors.New("completions do not flow again after a kill"))
+func killLeaderAndMeasureGap(ctx context.Context, r *runStats, killer peer.LeaderKiller) (time.Duration, error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, recoveryTimeout, errors.New("completions do not flow again after a kill"))
 	defer cancel()
-	r.longest.Store(0)
-	revive, err := killer.KillLeader(ctx)
+	r.longestGap.Store(0)
+	restart, err := killer.KillLeader(ctx)
 	if err != nil {
 		return 0, err
 	}
-	at := time.Now()
-	for time.Since(at) < settle || r.silence() >= flowing {
-		if err := sleep.For(ctx, flowing/4); err != nil {
+	killedAt := time.Now()
+	for time.Since(killedAt) < minWatchTime || r.sinceLastCompletion() >= maxNormalGap {
+		if err := sleep.For(ctx, maxNormalGap/4); err != nil {
 			return 0, err
 		}
 	}
-	gap := time.Duration(r.longest.Load())
-	return gap, revive(ctx)
+	gap := time.Duration(r.longestGap.Load())
+	return gap, restart(ctx)
 }

@@ -18,62 +18,62 @@ const (
 	// drainTimeout is how long the drain waits without any completion: longer
 	// than redelivery takes by default anywhere here that is measured with kills.
 	drainTimeout = 35 * time.Second
-	// errorPause keeps a failing producer from spinning.
-	errorPause = 10 * time.Millisecond
+	// errorBackoff keeps a failing producer from spinning.
+	errorBackoff = 10 * time.Millisecond
 )
 
-var errOver = errors.New("the run is over")
+var errRunFinished = errors.New("the run is over")
 
 // load is the producers and the consumers of a run.
 type load struct {
-	cell   Cell
-	system peer.System
-	record *record
-	room   *measure.Semaphore
+	cell     Cell
+	system   peer.System
+	stats    *runStats
+	inFlight *measure.Semaphore
 
 	producing, consuming sync.WaitGroup
 	stopProducers        context.CancelFunc
 	stopConsumers        context.CancelFunc
-	broken               context.CancelCauseFunc // ends the run
+	cancelRun            context.CancelCauseFunc // ends the run
 }
 
 // newLoad returns a load whose context ends when a consumer fails.
 func newLoad(ctx context.Context, c Cell, s peer.System) (*load, context.Context) {
-	ctx, broken := context.WithCancelCause(ctx)
+	ctx, cancelRun := context.WithCancelCause(ctx)
 	return &load{
-		cell: c, system: s, record: newRecord(), room: measure.NewSemaphore(c.Room), broken: broken,
+		cell: c, system: s, stats: newRunStats(), inFlight: measure.NewSemaphore(c.Room), cancelRun: cancelRun,
 		stopProducers: func() {}, stopConsumers: func() {},
 	}, ctx
 }
 
-// consume starts the consumers, which go on until stopConsumers.
-func (l *load) consume(ctx context.Context) {
+// startConsumers starts the consumers, which go on until stopConsumers.
+func (l *load) startConsumers(ctx context.Context) {
 	ctx, l.stopConsumers = context.WithCancel(ctx)
 	l.consuming.Go(func() {
-		err := l.system.Consume(ctx, peer.Work{Handle: l.handle, Confirmed: l.confirmed})
+		err := l.system.Consume(ctx, peer.Work{Handle: l.handle, Confirmed: l.onConfirmed})
 		if err != nil && ctx.Err() == nil {
-			l.broken(fmt.Errorf("consume: %w", err))
+			l.cancelRun(fmt.Errorf("consume: %w", err))
 		}
 	})
 }
 
 // handle is the no-op of every task.
 func (l *load) handle(payload []byte) {
-	if l.record.measuring.Load() {
-		at, _ := peer.ReadStamp(payload)
-		l.record.starts.Add(l.record.now() - at)
+	if l.stats.measuring.Load() {
+		submittedAt, _ := peer.ReadStamp(payload)
+		l.stats.startLatency.Add(l.stats.now() - submittedAt)
 	}
 }
 
-func (l *load) confirmed(key uint64) {
-	if l.record.complete(key) {
-		l.room.Give(1)
+func (l *load) onConfirmed(key uint64) {
+	if l.stats.recordCompletion(key) {
+		l.inFlight.Give(1)
 	}
 }
 
-// produce starts the producers, which go on until stopProducers.
-func (l *load) produce(ctx context.Context) error {
-	more, stop := context.WithCancel(ctx)
+// startProducers starts the producers, which go on until stopProducers.
+func (l *load) startProducers(ctx context.Context) error {
+	producerCtx, stop := context.WithCancel(ctx)
 	l.stopProducers = stop
 	for range l.cell.Producers {
 		p, err := l.system.Producer(ctx)
@@ -82,15 +82,15 @@ func (l *load) produce(ctx context.Context) error {
 		}
 		l.producing.Go(func() {
 			defer p.Close()
-			l.submit(ctx, more, p)
+			l.submitLoop(ctx, producerCtx, p)
 		})
 	}
 	return nil
 }
 
-// submit makes calls until more ends; only the end of ctx cuts a call short.
-func (l *load) submit(ctx, more context.Context, p peer.Producer) {
-	r := l.record
+// submitLoop makes calls until more ends; only the end of ctx cuts a call short.
+func (l *load) submitLoop(ctx, producerCtx context.Context, p peer.Producer) {
+	r := l.stats
 	payloads := make([][]byte, l.cell.Batch)
 	for i := range payloads {
 		payloads[i] = make([]byte, payloadBytes)
@@ -99,53 +99,53 @@ func (l *load) submit(ctx, more context.Context, p peer.Producer) {
 		}
 	}
 	n := len(payloads)
-	for l.room.Take(more, n) {
+	for l.inFlight.Take(producerCtx, n) {
 		start := r.now()
-		last := r.number.Add(uint64(n))
+		last := r.lastNumber.Add(uint64(n))
 		for i := range payloads {
 			peer.WriteStamp(payloads[i], start, last-uint64(n-1-i))
 		}
 		if err := p.Submit(ctx, payloads); err != nil {
-			if more.Err() != nil {
+			if producerCtx.Err() != nil {
 				return
 			}
 			// Should it have been accepted all the same, the room grows a little.
-			r.fail(err)
-			l.room.Give(n)
-			if sleep.For(more, errorPause) != nil {
+			r.recordSubmitError(err)
+			l.inFlight.Give(n)
+			if sleep.For(producerCtx, errorBackoff) != nil {
 				return
 			}
 			continue
 		}
 		r.acked.Add(uint64(n))
 		if r.measuring.Load() {
-			r.submits.Add(r.now() - start)
+			r.submitLatency.Add(r.now() - start)
 		}
 	}
 }
 
 // stop ends the producers and consumers. If drain is set, the consumers first
 // finish what is queued; if failed is not nil, calls under way are cut short.
-func (l *load) stop(ctx context.Context, drain bool, failed error) error {
-	if failed != nil {
-		l.broken(failed)
+func (l *load) stop(ctx context.Context, drain bool, runErr error) error {
+	if runErr != nil {
+		l.cancelRun(runErr)
 	}
 	l.stopProducers()
 	l.producing.Wait()
-	if drain && failed == nil {
-		failed = l.drain(ctx)
+	if drain && runErr == nil {
+		runErr = l.drain(ctx)
 	}
 	l.stopConsumers()
 	l.consuming.Wait()
-	l.broken(errOver)
-	return failed
+	l.cancelRun(errRunFinished)
+	return runErr
 }
 
 func (l *load) drain(ctx context.Context) error {
 	ticker := time.NewTicker(5 * time.Millisecond)
 	defer ticker.Stop()
-	began := time.Now()
-	for l.record.unfinished() > 0 && min(l.record.silence(), time.Since(began)) < drainTimeout {
+	startTime := time.Now()
+	for l.stats.unfinished() > 0 && min(l.stats.sinceLastCompletion(), time.Since(startTime)) < drainTimeout {
 		select {
 		case <-ticker.C:
 		case <-ctx.Done():

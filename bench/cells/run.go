@@ -62,26 +62,26 @@ func (p *Plan) run(ctx context.Context, c Cell, s peer.Spec, r *Result) (err err
 		return err
 	}
 	l, loadCtx := newLoad(ctx, c, system)
-	err = p.load(loadCtx, l, r)
+	err = p.applyLoad(loadCtx, l, r)
 	// The rest of a long queue is of no interest.
 	err = l.stop(loadCtx, c.Kind != Backlog, err)
-	l.record.fill(r)
+	l.stats.copyTo(r)
 	if c.Kind == Backlog {
 		r.Unfinished = 0
 	}
 	return err
 }
 
-// load warms up and measures.
-func (p *Plan) load(ctx context.Context, l *load, r *Result) error {
+// applyLoad warms up and measures.
+func (p *Plan) applyLoad(ctx context.Context, l *load, r *Result) error {
 	if l.cell.Kind == Backlog {
-		if err := p.fill(ctx, l, r); err != nil {
+		if err := p.fillBacklog(ctx, l, r); err != nil {
 			return err
 		}
 	}
-	l.consume(ctx)
+	l.startConsumers(ctx)
 	if l.cell.Kind != Backlog {
-		if err := l.produce(ctx); err != nil {
+		if err := l.startProducers(ctx); err != nil {
 			return err
 		}
 	}
@@ -89,56 +89,56 @@ func (p *Plan) load(ctx context.Context, l *load, r *Result) error {
 		return err
 	}
 	if l.cell.Kind == Failover {
-		return p.kills(ctx, l, r)
+		return p.measureFailovers(ctx, l, r)
 	}
 	return p.measure(ctx, l, r)
 }
 
 // measure takes accounts before and after the measured time.
 func (p *Plan) measure(ctx context.Context, l *load, r *Result) error {
-	before, err := l.account(ctx, p.Dir)
+	before, err := l.sampleUsage(ctx, p.Dir)
 	if err != nil {
 		return err
 	}
-	l.record.measuring.Store(true)
+	l.stats.measuring.Store(true)
 	err = sleep.For(ctx, p.Measure)
-	l.record.measuring.Store(false)
+	l.stats.measuring.Store(false)
 	if err != nil {
 		return err
 	}
-	after, err := l.account(ctx, p.Dir)
+	after, err := l.sampleUsage(ctx, p.Dir)
 	if err != nil {
 		return err
 	}
 	done := float64(after.completed - before.completed)
-	took := after.at.Sub(before.at).Seconds()
-	r.Seconds, r.Lifecycles = round(took, 3), round(done/took, 1)
+	elapsed := after.at.Sub(before.at).Seconds()
+	r.Seconds, r.Lifecycles = round(elapsed, 3), round(done/elapsed, 1)
 	if done > 0 {
-		r.ServerCPU = round((after.servers-before.servers).Seconds()/done*1e3, 4)
-		r.ClientCPU = round((after.client-before.client).Seconds()/done*1e3, 4)
-		r.Written = round(float64(after.written-before.written)/1024/done*1e3, 1)
+		r.ServerCPU = round((after.serverCPU-before.serverCPU).Seconds()/done*1e3, 4)
+		r.ClientCPU = round((after.clientCPU-before.clientCPU).Seconds()/done*1e3, 4)
+		r.Written = round(float64(after.writtenBytes-before.writtenBytes)/1024/done*1e3, 1)
 	}
 	return nil
 }
 
-// account is the state of a run at one moment.
-type account struct {
-	at        time.Time
-	completed uint64
-	servers   time.Duration // CPU time
-	client    time.Duration
-	written   uint64 // bytes, to the device below dir
+// usageSample is the state of a run at one moment.
+type usageSample struct {
+	at           time.Time
+	completed    uint64
+	serverCPU    time.Duration // CPU time
+	clientCPU    time.Duration
+	writtenBytes uint64 // bytes, to the device below dir
 }
 
-func (l *load) account(ctx context.Context, dir string) (a account, err error) {
-	if a.servers, err = peer.TotalCPUTime(l.system.PIDs()); err != nil {
+func (l *load) sampleUsage(ctx context.Context, dir string) (a usageSample, err error) {
+	if a.serverCPU, err = peer.TotalCPUTime(l.system.PIDs()); err != nil {
 		return a, err
 	}
-	if a.written, err = peer.DeviceBytesWritten(dir); err != nil {
+	if a.writtenBytes, err = peer.DeviceBytesWritten(dir); err != nil {
 		return a, err
 	}
-	a.client = peer.OwnCPUTime()
-	a.completed = l.record.completed.Load()
+	a.clientCPU = peer.OwnCPUTime()
+	a.completed = l.stats.completed.Load()
 	if counter, ok := l.system.(peer.CompletionCounter); ok {
 		if a.completed, err = counter.Completed(ctx); err != nil {
 			return a, err
@@ -148,12 +148,12 @@ func (l *load) account(ctx context.Context, dir string) (a account, err error) {
 	return a, nil
 }
 
-// fill copies the record into the result.
-func (r *record) fill(out *Result) {
-	out.SubmitP50, out.SubmitP99 = millis(r.submits.Quantile(0.5)), millis(r.submits.Quantile(0.99))
-	out.StartP50, out.StartP99 = millis(r.starts.Quantile(0.5)), millis(r.starts.Quantile(0.99))
+// copyTo copies the record into the result.
+func (r *runStats) copyTo(out *Result) {
+	out.SubmitP50, out.SubmitP99 = millis(r.submitLatency.Quantile(0.5)), millis(r.submitLatency.Quantile(0.99))
+	out.StartP50, out.StartP99 = millis(r.startLatency.Quantile(0.5)), millis(r.startLatency.Quantile(0.99))
 	out.Acknowledged, out.Completed, out.Unfinished = r.acked.Load(), r.completed.Load(), r.unfinished()
-	out.Repeated, out.SubmitErrors = r.repeated.Load(), r.failed.Load()
+	out.Repeated, out.SubmitErrors = r.repeated.Load(), r.submitErrors.Load()
 	if err := r.lastError.Load(); err != nil {
 		out.LastError = (*err).Error()
 	}

@@ -12,8 +12,8 @@ const asynqKind = "bench"
 
 // The ways to run asynq: each of its servers takes one task at a time from Redis.
 const (
-	wayServer  = "Enqueue, 1 server"
-	wayServers = "Enqueue, 4 servers"
+	wayOneServer   = "Enqueue, 1 server"
+	wayFourServers = "Enqueue, 4 servers"
 )
 
 // asynqSystem is asynq on one redis-server.
@@ -33,13 +33,13 @@ func (a *asynqSystem) Start(ctx context.Context, dir string) error {
 	if err := a.startRedis(ctx, dir, a.appendfsync); err != nil {
 		return err
 	}
-	a.client = asynq.NewClient(a.redis())
-	a.inspector = asynq.NewInspector(a.redis())
+	a.client = asynq.NewClient(a.redisOptions())
+	a.inspector = asynq.NewInspector(a.redisOptions())
 	return a.client.Ping()
 }
 
-// redis allows a connection for each producer and slot.
-func (a *asynqSystem) redis() asynq.RedisClientOpt {
+// redisOptions allows a connection for each producer and slot.
+func (a *asynqSystem) redisOptions() asynq.RedisClientOpt {
 	return asynq.RedisClientOpt{Addr: a.addr, PoolSize: max(a.setup.Producers, a.setup.Slots) + 8}
 }
 
@@ -58,7 +58,7 @@ func (a *asynqSystem) Producer(context.Context) (Producer, error) {
 type asynqProducer struct{ client *asynq.Client }
 
 func (p asynqProducer) Submit(ctx context.Context, payloads [][]byte) error {
-	payload, err := single(payloads)
+	payload, err := singlePayload(payloads)
 	if err != nil {
 		return err
 	}
@@ -72,12 +72,12 @@ func (a *asynqSystem) Consume(ctx context.Context, w Work) error {
 	mux := asynq.NewServeMux()
 	mux.HandleFunc(asynqKind, func(_ context.Context, task *asynq.Task) error {
 		w.Handle(task.Payload())
-		w.Confirmed(number(task.Payload())) // as far as the client knows: see Completed
+		w.Confirmed(payloadNumber(task.Payload())) // as far as the client knows: see Completed
 		return nil
 	})
 	n := 1
-	if a.setup.Way == wayServers {
-		n = min(processes, a.setup.Slots)
+	if a.setup.Way == wayFourServers {
+		n = min(maxClients, a.setup.Slots)
 	}
 	var servers []*asynq.Server
 	defer func() {
@@ -86,8 +86,8 @@ func (a *asynqSystem) Consume(ctx context.Context, w Work) error {
 		}
 	}()
 	for i := range n {
-		s := asynq.NewServer(a.redis(), asynq.Config{
-			Concurrency: share(a.setup.Slots, n, i), LogLevel: asynq.FatalLevel,
+		s := asynq.NewServer(a.redisOptions(), asynq.Config{
+			Concurrency: splitEvenly(a.setup.Slots, n, i), LogLevel: asynq.FatalLevel,
 			// The default of 1 s is how long an empty queue stays unseen.
 			TaskCheckInterval: time.Millisecond,
 		})

@@ -12,9 +12,9 @@ import (
 )
 
 const (
-	reserveWait = time.Second
-	timeToRun   = time.Minute
-	tubePrio    = 1024
+	reserveTimeout = time.Second
+	timeToRun      = time.Minute
+	jobPriority    = 1024
 )
 
 // beanstalkd is one server with a write-ahead log.
@@ -29,7 +29,7 @@ func newBeanstalkd(fsync string) func(Setup) System {
 }
 
 func (b *beanstalkd) Start(ctx context.Context, dir string) error {
-	path, err := program("beanstalkd", "/usr/local/bin")
+	path, err := findProgram("beanstalkd", "/usr/local/bin")
 	if err != nil {
 		return err
 	}
@@ -57,11 +57,11 @@ func (b *beanstalkd) Producer(context.Context) (Producer, error) {
 type beanstalkProducer struct{ conn *beanstalk.Conn }
 
 func (p beanstalkProducer) Submit(_ context.Context, payloads [][]byte) error {
-	payload, err := single(payloads)
+	payload, err := singlePayload(payloads)
 	if err != nil {
 		return err
 	}
-	_, err = p.conn.Put(payload, tubePrio, 0, timeToRun)
+	_, err = p.conn.Put(payload, jobPriority, 0, timeToRun)
 	return err
 }
 
@@ -85,7 +85,7 @@ func (b *beanstalkd) work(ctx context.Context, w Work) error {
 	}
 	defer conn.Close()
 	for ctx.Err() == nil {
-		id, payload, err := conn.Reserve(reserveWait)
+		id, payload, err := conn.Reserve(reserveTimeout)
 		if errors.Is(err, beanstalk.ErrTimeout) {
 			continue
 		}

@@ -29,13 +29,13 @@ const (
 )
 
 const (
-	natsServers = 3
-	stream      = "BENCH"
-	subject     = "bench.task"
-	durable     = "workers"
-	// failoverTry is how long a call may wait for an answer before it is repeated
+	natsServers  = 3
+	streamName   = "BENCH"
+	subject      = "bench.task"
+	consumerName = "workers"
+	// failoverCallTimeout is how long a call may wait for an answer before it is repeated
 	// when servers are killed; the client's default is 5 s.
-	failoverTry = 500 * time.Millisecond
+	failoverCallTimeout = 500 * time.Millisecond
 )
 
 // natsSystem is three servers with one stream of three replicas.
@@ -55,9 +55,9 @@ type natsSystem struct {
 
 // natsServer is one server, over its restarts.
 type natsServer struct {
-	name, client, dir string
-	args              []string
-	process           *localcluster.Process
+	name, clientAddr, dir string
+	args                  []string
+	process               *localcluster.Process
 }
 
 func newNATS(syncAlways bool) func(Setup) System {
@@ -82,11 +82,11 @@ func (n *natsSystem) Start(ctx context.Context, dir string) error {
 	}
 	var routes []string
 	for _, port := range ports[natsServers:] {
-		routes = append(routes, addr(port))
+		routes = append(routes, loopbackAddr(port))
 	}
 	for i := range natsServers {
 		name := fmt.Sprintf("s%d", i+1)
-		s := &natsServer{name: name, client: addr(ports[i]), dir: dir, args: []string{
+		s := &natsServer{name: name, clientAddr: loopbackAddr(ports[i]), dir: dir, args: []string{
 			NATSServerCommand, "-name", name, "-store", filepath.Join(dir, name), "-log", filepath.Join(dir, name+".log"),
 			"-port", strconv.Itoa(ports[i]), "-cluster-port", strconv.Itoa(ports[natsServers+i]),
 			"-routes", strings.Join(routes, ","), "-sync-always=" + strconv.FormatBool(n.syncAlways),
@@ -98,14 +98,14 @@ func (n *natsSystem) Start(ctx context.Context, dir string) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
-	if err := n.create(ctx); err != nil {
+	if err := n.createStream(ctx); err != nil {
 		return fmt.Errorf("%w\n%s", err, n.servers[0].process.LogTail(2<<10))
 	}
 	return nil
 }
 
-// create connects and makes the stream and its consumer.
-func (n *natsSystem) create(ctx context.Context) error {
+// createStream connects and makes the stream and its consumer.
+func (n *natsSystem) createStream(ctx context.Context) error {
 	var err error
 	if n.control, err = n.connect(""); err != nil {
 		return err
@@ -114,29 +114,29 @@ func (n *natsSystem) create(ctx context.Context) error {
 		return err
 	}
 	cfg := jetstream.StreamConfig{
-		Name: stream, Subjects: []string{subject}, Replicas: natsServers, Storage: jetstream.FileStorage,
+		Name: streamName, Subjects: []string{subject}, Replicas: natsServers, Storage: jetstream.FileStorage,
 		Retention: jetstream.WorkQueuePolicy, AllowAtomicPublish: n.setup.Way == wayAtomicPlainAck,
 	}
-	err = n.until(ctx, "the stream is made", func(ctx context.Context) error {
+	err = n.retryUntilSuccess(ctx, "the stream is made", func(ctx context.Context) error {
 		_, err := n.js.CreateOrUpdateStream(ctx, cfg)
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	err = n.until(ctx, "the consumer is made", func(ctx context.Context) error {
-		_, err := n.js.CreateOrUpdateConsumer(ctx, stream, jetstream.ConsumerConfig{
-			Durable: durable, AckPolicy: jetstream.AckExplicitPolicy, MaxAckPending: 1 << 16,
+	err = n.retryUntilSuccess(ctx, "the consumer is made", func(ctx context.Context) error {
+		_, err := n.js.CreateOrUpdateConsumer(ctx, streamName, jetstream.ConsumerConfig{
+			Durable: consumerName, AckPolicy: jetstream.AckExplicitPolicy, MaxAckPending: 1 << 16,
 		})
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	if err := n.caughtUp(ctx); err != nil {
+	if err := n.waitForReplicas(ctx); err != nil {
 		return err
 	}
-	for range min(processes, n.setup.Producers) {
+	for range min(maxClients, n.setup.Producers) {
 		conn, err := n.connectToLeader(ctx)
 		if err != nil {
 			return err
@@ -146,28 +146,28 @@ func (n *natsSystem) create(ctx context.Context) error {
 	return nil
 }
 
-// until repeats a call, each try limited to a second, until it succeeds.
-func (n *natsSystem) until(ctx context.Context, what string, call func(context.Context) error) error {
-	var last error
-	err := localcluster.Poll(ctx, 100*time.Millisecond, what, func() bool {
+// retryUntilSuccess repeats a call, each try limited to a second, until it succeeds.
+func (n *natsSystem) retryUntilSuccess(ctx context.Context, description string, call func(context.Context) error) error {
+	var lastErr error
+	err := localcluster.Poll(ctx, 100*time.Millisecond, description, func() bool {
 		ctx, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()
-		last = call(ctx)
-		return last == nil
+		lastErr = call(ctx)
+		return lastErr == nil
 	})
-	return errors.Join(err, last)
+	return errors.Join(err, lastErr)
 }
 
 // connect connects to the server with that client address, and to the others
 // when it is lost; "" stands for any.
-func (n *natsSystem) connect(first string) (*nats.Conn, error) {
-	urls := []string{"nats://" + first}
-	if first == "" {
+func (n *natsSystem) connect(preferred string) (*nats.Conn, error) {
+	urls := []string{"nats://" + preferred}
+	if preferred == "" {
 		urls = nil
 	}
 	for _, s := range n.servers {
-		if s.client != first {
-			urls = append(urls, "nats://"+s.client)
+		if s.clientAddr != preferred {
+			urls = append(urls, "nats://"+s.clientAddr)
 		}
 	}
 	conn, err := nats.Connect(strings.Join(urls, ","), nats.DontRandomize(), nats.MaxReconnects(-1),
@@ -187,11 +187,11 @@ func (n *natsSystem) connectToLeader(ctx context.Context) (*nats.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return n.connect(leader.client)
+	return n.connect(leader.clientAddr)
 }
 
-func (n *natsSystem) info(ctx context.Context) (*jetstream.StreamInfo, error) {
-	s, err := n.js.Stream(ctx, stream)
+func (n *natsSystem) streamInfo(ctx context.Context) (*jetstream.StreamInfo, error) {
+	s, err := n.js.Stream(ctx, streamName)
 	if err != nil {
 		return nil, err
 	}
@@ -205,8 +205,8 @@ func (n *natsSystem) info(ctx context.Context) (*jetstream.StreamInfo, error) {
 // leader returns the server that leads the stream.
 func (n *natsSystem) leader(ctx context.Context) (*natsServer, error) {
 	var leader *natsServer
-	err := n.until(ctx, "the stream has a leader", func(ctx context.Context) error {
-		info, err := n.info(ctx)
+	err := n.retryUntilSuccess(ctx, "the stream has a leader", func(ctx context.Context) error {
+		info, err := n.streamInfo(ctx)
 		if err != nil {
 			return err
 		}
@@ -221,10 +221,10 @@ func (n *natsSystem) leader(ctx context.Context) (*natsServer, error) {
 	return leader, err
 }
 
-// caughtUp waits until all replicas are current.
-func (n *natsSystem) caughtUp(ctx context.Context) error {
-	return n.until(ctx, "all replicas are current", func(ctx context.Context) error {
-		info, err := n.info(ctx)
+// waitForReplicas waits until all replicas are current.
+func (n *natsSystem) waitForReplicas(ctx context.Context) error {
+	return n.retryUntilSuccess(ctx, "all replicas are current", func(ctx context.Context) error {
+		info, err := n.streamInfo(ctx)
 		if err != nil {
 			return err
 		}
@@ -253,7 +253,7 @@ func (n *natsSystem) KillLeader(ctx context.Context) (func(context.Context) erro
 		if err := leader.start(); err != nil {
 			return err
 		}
-		return n.caughtUp(ctx)
+		return n.waitForReplicas(ctx)
 	}, nil
 }
 

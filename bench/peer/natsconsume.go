@@ -12,10 +12,10 @@ import (
 )
 
 const (
-	// fetch is how many messages a plain-ack consumer asks for at once.
-	fetch = 256
-	// fetchWait is how long it waits for the first of them.
-	fetchWait = time.Second
+	// fetchBatchSize is how many messages a plain-ack consumer asks for at once.
+	fetchBatchSize = 256
+	// fetchTimeout is how long it waits for the first of them.
+	fetchTimeout = time.Second
 	// ackTimeout is longer than any leaderless time: a double ack that is not
 	// answered by then is left to the redelivery.
 	ackTimeout = 15 * time.Second
@@ -23,11 +23,11 @@ const (
 
 // Consume runs one pull consumer for each of a few connections.
 func (n *natsSystem) Consume(ctx context.Context, w Work) error {
-	count := min(processes, n.setup.Slots)
+	count := min(maxClients, n.setup.Slots)
 	errs := make([]error, count)
 	var consumers sync.WaitGroup
 	for i := range count {
-		consumer, err := n.consumer(ctx)
+		consumer, err := n.openConsumer(ctx)
 		if err != nil {
 			errs[i] = err
 			continue
@@ -35,9 +35,9 @@ func (n *natsSystem) Consume(ctx context.Context, w Work) error {
 		consumers.Go(func() {
 			switch n.setup.Way {
 			case wayAsyncPlainAck, wayAtomicPlainAck:
-				errs[i] = n.fetch(ctx, consumer, w)
+				errs[i] = n.consumeBatches(ctx, consumer, w)
 			default:
-				errs[i] = n.iterate(ctx, consumer, share(n.setup.Slots, count, i), w)
+				errs[i] = n.consumeWithIterator(ctx, consumer, splitEvenly(n.setup.Slots, count, i), w)
 			}
 		})
 	}
@@ -45,7 +45,7 @@ func (n *natsSystem) Consume(ctx context.Context, w Work) error {
 	return errors.Join(errs...)
 }
 
-func (n *natsSystem) consumer(ctx context.Context) (jetstream.Consumer, error) {
+func (n *natsSystem) openConsumer(ctx context.Context) (jetstream.Consumer, error) {
 	conn, err := n.connectToLeader(ctx)
 	if err != nil {
 		return nil, err
@@ -54,14 +54,14 @@ func (n *natsSystem) consumer(ctx context.Context) (jetstream.Consumer, error) {
 	if err != nil {
 		return nil, err
 	}
-	return js.Consumer(ctx, stream, durable)
+	return js.Consumer(ctx, streamName, consumerName)
 }
 
-// fetch handles and acknowledges batch after batch in one goroutine: a no-op
+// consumeBatches handles and acknowledges batch after batch in one goroutine: a no-op
 // handler needs no more, and more made it slower.
-func (n *natsSystem) fetch(ctx context.Context, consumer jetstream.Consumer, w Work) error {
+func (n *natsSystem) consumeBatches(ctx context.Context, consumer jetstream.Consumer, w Work) error {
 	for ctx.Err() == nil {
-		batch, err := consumer.Fetch(fetch, jetstream.FetchMaxWait(fetchWait))
+		batch, err := consumer.Fetch(fetchBatchSize, jetstream.FetchMaxWait(fetchTimeout))
 		if err != nil {
 			return err
 		}
@@ -70,7 +70,7 @@ func (n *natsSystem) fetch(ctx context.Context, consumer jetstream.Consumer, w W
 			if err := msg.Ack(); err != nil {
 				return err
 			}
-			w.Confirmed(number(msg.Data()))
+			w.Confirmed(payloadNumber(msg.Data()))
 		}
 		if err := batch.Error(); err != nil {
 			return err
@@ -79,8 +79,8 @@ func (n *natsSystem) fetch(ctx context.Context, consumer jetstream.Consumer, w W
 	return nil
 }
 
-// iterate hands what the consumer's iterator prefetches to slots goroutines.
-func (n *natsSystem) iterate(ctx context.Context, consumer jetstream.Consumer, slots int, w Work) error {
+// consumeWithIterator hands what the consumer's iterator prefetches to slots goroutines.
+func (n *natsSystem) consumeWithIterator(ctx context.Context, consumer jetstream.Consumer, slots int, w Work) error {
 	messages := make(chan jetstream.Msg)
 	var handlers sync.WaitGroup
 	for range slots {
@@ -88,7 +88,7 @@ func (n *natsSystem) iterate(ctx context.Context, consumer jetstream.Consumer, s
 			for msg := range messages {
 				w.Handle(msg.Data())
 				if n.acknowledge(msg) == nil {
-					w.Confirmed(number(msg.Data()))
+					w.Confirmed(payloadNumber(msg.Data()))
 				}
 			}
 		})
@@ -105,7 +105,7 @@ func (n *natsSystem) iterate(ctx context.Context, consumer jetstream.Consumer, s
 
 // pull runs one iterator until ctx ends or it is lost.
 func (n *natsSystem) pull(ctx context.Context, consumer jetstream.Consumer, messages chan<- jetstream.Msg) error {
-	opts := []jetstream.PullMessagesOpt{jetstream.PullMaxMessages(max(n.setup.Slots, fetch))}
+	opts := []jetstream.PullMessagesOpt{jetstream.PullMaxMessages(max(n.setup.Slots, fetchBatchSize))}
 	if n.setup.Slots == 1 {
 		opts = []jetstream.PullMessagesOpt{jetstream.PullMaxMessages(1)}
 	}
@@ -117,7 +117,7 @@ func (n *natsSystem) pull(ctx context.Context, consumer jetstream.Consumer, mess
 		if !n.setup.Failover {
 			return err
 		}
-		_ = sleep.For(ctx, pollEvery)
+		_ = sleep.For(ctx, pollInterval)
 		return nil
 	}
 	defer it.Stop()
@@ -129,7 +129,7 @@ func (n *natsSystem) pull(ctx context.Context, consumer jetstream.Consumer, mess
 		case errors.Is(err, jetstream.ErrNoHeartbeat):
 			continue // the iterator has asked again
 		case err != nil && n.setup.Failover:
-			_ = sleep.For(ctx, pollEvery)
+			_ = sleep.For(ctx, pollInterval)
 			return nil
 		case err != nil:
 			return err
@@ -150,8 +150,8 @@ func (n *natsSystem) acknowledge(msg jetstream.Msg) error {
 		return msg.DoubleAck(ctx)
 	}
 	for {
-		try, cancel := context.WithTimeout(ctx, failoverTry)
-		err := msg.DoubleAck(try)
+		tryCtx, cancel := context.WithTimeout(ctx, failoverCallTimeout)
+		err := msg.DoubleAck(tryCtx)
 		cancel()
 		if err == nil || errors.Is(err, jetstream.ErrMsgAlreadyAckd) {
 			return nil
@@ -159,6 +159,6 @@ func (n *natsSystem) acknowledge(msg jetstream.Msg) error {
 		if ctx.Err() != nil {
 			return err
 		}
-		_ = sleep.For(ctx, pollEvery)
+		_ = sleep.For(ctx, pollInterval)
 	}
 }

@@ -7,16 +7,16 @@ import (
 	"github.com/taskraft/taskraft/client"
 )
 
-// message returns the message for a payload. Its headers carry the fields that a task of the same
+// newMessage returns the message for a payload. Its headers carry the fields that a task of the same
 // shape has.
-func (p *natsProducer) message(payload []byte) *nats.Msg {
-	p.shape.Apply(&p.task, number(payload))
-	return &nats.Msg{Subject: subject, Data: payload, Header: headers(&p.task)}
+func (p *natsProducer) newMessage(payload []byte) *nats.Msg {
+	p.shape.Apply(&p.task, payloadNumber(payload))
+	return &nats.Msg{Subject: subject, Data: payload, Header: taskHeaders(&p.task)}
 }
 
-// headers returns a task's kind, labels, trace and idempotency key as headers, and nil for a bare task.
+// taskHeaders returns a task's kind, labels, trace and idempotency key as headers, and nil for a bare task.
 // JetStream deduplicates by the message id, as Taskraft does by the idempotency key.
-func headers(t *client.Task) nats.Header {
+func taskHeaders(t *client.Task) nats.Header {
 	if t.Kind == "" {
 		return nil
 	}

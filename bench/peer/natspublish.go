@@ -33,11 +33,11 @@ func (n *natsSystem) Producer(context.Context) (Producer, error) {
 	p := &natsProducer{conn: conn, js: js, failover: n.setup.Failover, shape: n.setup.Shape}
 	switch n.setup.Way {
 	case wayAsyncDoubleAck, wayAsyncPlainAck:
-		p.submit = p.async
+		p.submit = p.publishAsync
 	case wayAtomicPlainAck:
-		p.submit = p.atomic
+		p.submit = p.publishAtomic
 	default:
-		p.submit = p.sync
+		p.submit = p.publishSync
 	}
 	return p, nil
 }
@@ -58,35 +58,35 @@ func (p *natsProducer) Submit(ctx context.Context, payloads [][]byte) error {
 // Close leaves the connection to the others that share it.
 func (p *natsProducer) Close() error { return nil }
 
-// sync publishes one message and waits for its acknowledgement. Where servers
+// publishSync publishes one message and waits for its acknowledgement. Where servers
 // are killed it repeats that under one id, by which the stream drops repeats.
-func (p *natsProducer) sync(ctx context.Context, payloads [][]byte) error {
-	payload, err := single(payloads)
+func (p *natsProducer) publishSync(ctx context.Context, payloads [][]byte) error {
+	payload, err := singlePayload(payloads)
 	if err != nil {
 		return err
 	}
-	msg := p.message(payload)
+	msg := p.newMessage(payload)
 	if !p.failover {
 		_, err := p.js.PublishMsg(ctx, msg)
 		return err
 	}
 	id := cmp.Or(p.task.RequestID, nuid.Next())
 	for {
-		try, cancel := context.WithTimeout(ctx, failoverTry)
-		_, err := p.js.PublishMsg(try, msg, jetstream.WithMsgID(id))
+		tryCtx, cancel := context.WithTimeout(ctx, failoverCallTimeout)
+		_, err := p.js.PublishMsg(tryCtx, msg, jetstream.WithMsgID(id))
 		cancel()
 		if err == nil || ctx.Err() != nil {
 			return err
 		}
-		_ = sleep.For(ctx, pollEvery)
+		_ = sleep.For(ctx, pollInterval)
 	}
 }
 
-// async publishes all messages and then waits for all acknowledgements.
-func (p *natsProducer) async(ctx context.Context, payloads [][]byte) error {
+// publishAsync publishes all messages and then waits for all acknowledgements.
+func (p *natsProducer) publishAsync(ctx context.Context, payloads [][]byte) error {
 	acks := make([]jetstream.PubAckFuture, 0, len(payloads))
 	for _, payload := range payloads {
-		ack, err := p.js.PublishMsgAsync(p.message(payload))
+		ack, err := p.js.PublishMsgAsync(p.newMessage(payload))
 		if err != nil {
 			return err
 		}
@@ -104,12 +104,12 @@ func (p *natsProducer) async(ctx context.Context, payloads [][]byte) error {
 	return nil
 }
 
-// atomic publishes all messages as one batch, of which the last is acknowledged.
-func (p *natsProducer) atomic(ctx context.Context, payloads [][]byte) error {
+// publishAtomic publishes all messages as one batch, of which the last is acknowledged.
+func (p *natsProducer) publishAtomic(ctx context.Context, payloads [][]byte) error {
 	batch := nuid.Next()
 	last := len(payloads) - 1
 	for i, payload := range payloads {
-		msg := p.message(payload)
+		msg := p.newMessage(payload)
 		if msg.Header == nil {
 			msg.Header = nats.Header{}
 		}
@@ -121,21 +121,21 @@ func (p *natsProducer) atomic(ctx context.Context, payloads [][]byte) error {
 			continue
 		}
 		msg.Header[headerCommit] = []string{"1"}
-		answer, err := p.conn.RequestMsgWithContext(ctx, msg)
+		response, err := p.conn.RequestMsgWithContext(ctx, msg)
 		if err != nil {
 			return fmt.Errorf("commit a batch: %w", err)
 		}
-		return committed(answer.Data, len(payloads))
+		return checkCommitAck(response.Data, len(payloads))
 	}
 	return nil
 }
 
-func committed(answer []byte, want int) error {
+func checkCommitAck(response []byte, want int) error {
 	var ack struct {
 		Error *jetstream.APIError `json:"error"`
 		Count int                 `json:"count"`
 	}
-	if err := json.Unmarshal(answer, &ack); err != nil {
+	if err := json.Unmarshal(response, &ack); err != nil {
 		return fmt.Errorf("commit a batch: %w", err)
 	}
 	if ack.Error != nil {

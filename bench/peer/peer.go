@@ -91,13 +91,13 @@ func ReadStamp(payload []byte) (at time.Duration, number uint64) {
 	return time.Duration(binary.LittleEndian.Uint64(payload)), binary.LittleEndian.Uint64(payload[8:])
 }
 
-// number returns a payload's number as the key of its task.
-func number(payload []byte) uint64 {
+// payloadNumber returns a payload's number as the key of its task.
+func payloadNumber(payload []byte) uint64 {
 	_, n := ReadStamp(payload)
 	return n
 }
 
-func single(payloads [][]byte) ([]byte, error) {
+func singlePayload(payloads [][]byte) ([]byte, error) {
 	if len(payloads) != 1 {
 		return nil, fmt.Errorf("submit one task per call: got %d", len(payloads))
 	}

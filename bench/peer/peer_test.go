@@ -33,7 +33,7 @@ func TestMessagesCarryTheFieldsOfTheirShape(t *testing.T) {
 		shape.Ordinary: {"kind", "order", "tenant", "traceparent"},
 		shape.Keyed:    {"Nats-Msg-Id", "kind", "order", "tenant", "traceparent"},
 	} {
-		h := (&natsProducer{shape: s}).message(payload).Header
+		h := (&natsProducer{shape: s}).newMessage(payload).Header
 		if got := slices.Sorted(maps.Keys(h)); !slices.Equal(got, want) || s.HasLabels() && h.Get("order") != "42" {
 			t.Errorf("%s: headers %v, want the keys %v", s, h, want)
 		}
@@ -61,7 +61,7 @@ func TestUsage(t *testing.T) {
 	}
 }
 
-func TestWrittenTo(t *testing.T) {
+func TestDeviceBytesWritten(t *testing.T) {
 	dir := t.TempDir()
 	before, err := DeviceBytesWritten(dir)
 	if err != nil {
@@ -87,18 +87,18 @@ func TestWrittenTo(t *testing.T) {
 	}
 }
 
-func TestShare(t *testing.T) {
+func TestSplitEvenly(t *testing.T) {
 	sum := 0
 	for i := range 4 {
-		sum += share(10, 4, i)
+		sum += splitEvenly(10, 4, i)
 	}
-	if sum != 10 || share(10, 4, 0) != 3 || share(10, 4, 3) != 2 {
+	if sum != 10 || splitEvenly(10, 4, 0) != 3 || splitEvenly(10, 4, 3) != 2 {
 		t.Error("10 slots are not shared as 3, 3, 2, 2")
 	}
 }
 
 func TestMissingProgram(t *testing.T) {
-	if _, err := program("no-such-program", t.TempDir()); !errors.Is(err, ErrUnavailable) {
+	if _, err := findProgram("no-such-program", t.TempDir()); !errors.Is(err, ErrUnavailable) {
 		t.Errorf("a program that is not there: %v", err)
 	}
 }

@@ -28,11 +28,11 @@ type postgres struct {
 
 // open starts a server with an empty database under dir.
 func (p *postgres) open(ctx context.Context, dir string) error {
-	initdb, err := program("initdb", "/usr/lib/postgresql/*/bin")
+	initdb, err := findProgram("initdb", "/usr/lib/postgresql/*/bin")
 	if err != nil {
 		return err
 	}
-	path, err := program("postgres", filepath.Dir(initdb))
+	path, err := findProgram("postgres", filepath.Dir(initdb))
 	if err != nil {
 		return err
 	}
@@ -40,7 +40,7 @@ func (p *postgres) open(ctx context.Context, dir string) error {
 		return err
 	}
 	data := filepath.Join(dir, "data")
-	command := p.as(initdb, "-D", data, "-U", "bench", "--auth=trust", "--encoding=UTF8", "--locale=C")
+	command := p.commandAsUser(initdb, "-D", data, "-U", "bench", "--auth=trust", "--encoding=UTF8", "--locale=C")
 	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
 	cmd.Dir = dir
 	if out, err := cmd.CombinedOutput(); err != nil {
@@ -51,7 +51,7 @@ func (p *postgres) open(ctx context.Context, dir string) error {
 		for _, s := range postgresSettings {
 			args = append(args, "-c", s)
 		}
-		return p.as(args...)[1:]
+		return p.commandAsUser(args...)[1:]
 	})
 }
 
@@ -79,9 +79,9 @@ func (p *postgres) chooseUser(dir string) error {
 	return fmt.Errorf("a user for PostgreSQL: %w", ErrUnavailable)
 }
 
-// as returns the command line that runs args as the chosen user: in the same
+// commandAsUser returns the command line that runs args as the chosen user: in the same
 // process, and killed by the kernel should the benchmark be killed.
-func (p *postgres) as(args ...string) []string {
+func (p *postgres) commandAsUser(args ...string) []string {
 	if p.uid == "" {
 		return append([]string{"env"}, args...)
 	}

@@ -15,13 +15,13 @@ type Spec struct {
 const Taskraft = "taskraft"
 
 const (
-	natsSettings   = "three servers, stream Replicas 3, FileStorage, WorkQueuePolicy; durable pull consumer, explicit ack, MaxAckPending 65536; connections to the stream's leader"
-	asynqSettings  = "one redis-server, appendonly yes, no RDB snapshots; Concurrency = slots in all, TaskCheckInterval 1 ms, a pooled connection for each producer and slot"
-	beanstalkWords = "one server with binlog; a connection for each producer and each slot"
+	natsSettings      = "three servers, stream Replicas 3, FileStorage, WorkQueuePolicy; durable pull consumer, explicit ack, MaxAckPending 65536; connections to the stream's leader"
+	asynqSettings     = "one redis-server, appendonly yes, no RDB snapshots; Concurrency = slots in all, TaskCheckInterval 1 ms, a pooled connection for each producer and slot"
+	beanstalkSettings = "one server with binlog; a connection for each producer and each slot"
 )
 
 var (
-	asynqSingle = []string{wayServer, wayServers}
+	asynqSingle = []string{wayOneServer, wayFourServers}
 	natsSingle  = []string{wayDoubleAck, wayPlainAck}
 	natsBatched = []string{wayAsyncPlainAck, wayAsyncDoubleAck, wayAtomicPlainAck}
 )
@@ -57,11 +57,11 @@ func All() []Spec {
 		},
 		{
 			Name: "beanstalkd-f0", Title: "beanstalkd, fsync each, 1 node", New: newBeanstalkd("0"),
-			Settings: []string{beanstalkWords, "-f0: fsync each write"}, Single: []string{"put, reserve, delete"},
+			Settings: []string{beanstalkSettings, "-f0: fsync each write"}, Single: []string{"put, reserve, delete"},
 		},
 		{
 			Name: "beanstalkd-f50", Title: "beanstalkd, fsync ≤ 50 ms, 1 node", New: newBeanstalkd("50"),
-			Settings: []string{beanstalkWords, "-f50: fsync within 50 ms (default)"}, Single: []string{"put, reserve, delete"},
+			Settings: []string{beanstalkSettings, "-f50: fsync within 50 ms (default)"}, Single: []string{"put, reserve, delete"},
 		},
 	}
 }

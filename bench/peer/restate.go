@@ -49,7 +49,7 @@ func StartRestate(ctx context.Context, dir string) (Servers, error) {
 	}
 	var nodes [3]daemon
 	fabric, ingress, admin := ports[:3], ports[3:6], ports[6:]
-	servers := Servers{Addrs: []string{addr(admin[0])}, Stop: func() (err error) {
+	servers := Servers{Addrs: []string{loopbackAddr(admin[0])}, Stop: func() (err error) {
 		for _, n := range nodes {
 			if n.process != nil {
 				err = errors.Join(err, n.process.Kill())
@@ -59,11 +59,11 @@ func StartRestate(ctx context.Context, dir string) (Servers, error) {
 	}}
 	for i := range nodes {
 		n, name := &nodes[i], fmt.Sprint("n", i+1)
-		n.addr = addr(ingress[i])
-		config := fmt.Sprintf(restateConfig, name, i == 0, addr(fabric[i]), n.addr, addr(admin[i]),
-			addr(fabric[0]), addr(fabric[1]), addr(fabric[2]), max(runtime.NumCPU()/2, 1))
+		n.addr = loopbackAddr(ingress[i])
+		config := fmt.Sprintf(restateConfig, name, i == 0, loopbackAddr(fabric[i]), n.addr, loopbackAddr(admin[i]),
+			loopbackAddr(fabric[0]), loopbackAddr(fabric[1]), loopbackAddr(fabric[2]), max(runtime.NumCPU()/2, 1))
 		if n.process, err = startRestateNode(dir, name, config); err == nil {
-			err = n.listening(ctx)
+			err = n.waitUntilListening(ctx)
 		}
 		if err != nil {
 			return Servers{}, errors.Join(err, servers.Stop())

@@ -16,16 +16,16 @@ import (
 )
 
 const (
-	riverConns = 64 // of producers and, as many again, of workers
-	riverDrain = 10 * time.Second
+	maxRiverConns    = 64 // of producers and, as many again, of workers
+	riverStopTimeout = 10 * time.Second
 )
 
 // riverSystem is River on one PostgreSQL server.
 type riverSystem struct {
 	postgres
-	setup   Setup
-	pools   []*pgxpool.Pool
-	inserts *river.Client[pgx.Tx]
+	setup        Setup
+	pools        []*pgxpool.Pool
+	insertClient *river.Client[pgx.Tx]
 }
 
 func newRiver(s Setup) System { return &riverSystem{setup: s} }
@@ -53,7 +53,7 @@ func (r *riverSystem) Start(ctx context.Context, dir string) error {
 	if err := r.open(ctx, dir); err != nil {
 		return err
 	}
-	pool, err := r.pool(ctx, r.setup.Producers)
+	pool, err := r.newPool(ctx, r.setup.Producers)
 	if err != nil {
 		return err
 	}
@@ -65,16 +65,16 @@ func (r *riverSystem) Start(ctx context.Context, dir string) error {
 	if _, err := migrator.Migrate(ctx, rivermigrate.DirectionUp, nil); err != nil {
 		return fmt.Errorf("make River's tables: %w", err)
 	}
-	r.inserts, err = river.NewClient(driver, &river.Config{Logger: slog.New(slog.DiscardHandler)})
+	r.insertClient, err = river.NewClient(driver, &river.Config{Logger: slog.New(slog.DiscardHandler)})
 	return err
 }
 
-func (r *riverSystem) pool(ctx context.Context, users int) (*pgxpool.Pool, error) {
+func (r *riverSystem) newPool(ctx context.Context, users int) (*pgxpool.Pool, error) {
 	cfg, err := pgxpool.ParseConfig(fmt.Sprintf("postgres://bench@%s/postgres?sslmode=disable", r.addr))
 	if err != nil {
 		return nil, err
 	}
-	cfg.MaxConns = int32(min(users+8, riverConns))
+	cfg.MaxConns = int32(min(users+8, maxRiverConns))
 	pool, err := pgxpool.NewWithConfig(ctx, cfg)
 	if err != nil {
 		return nil, err
@@ -82,7 +82,7 @@ func (r *riverSystem) pool(ctx context.Context, users int) (*pgxpool.Pool, error
 	r.pools = append(r.pools, pool)
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
-	return pool, untilNil(ctx, "PostgreSQL answers", func() error { return pool.Ping(ctx) })
+	return pool, retryUntilSuccess(ctx, "PostgreSQL answers", func() error { return pool.Ping(ctx) })
 }
 
 func (r *riverSystem) Stop() error {
@@ -93,7 +93,7 @@ func (r *riverSystem) Stop() error {
 }
 
 func (r *riverSystem) Producer(context.Context) (Producer, error) {
-	return riverProducer{r.inserts}, nil
+	return riverProducer{r.insertClient}, nil
 }
 
 type riverProducer struct{ client *river.Client[pgx.Tx] }
@@ -114,7 +114,7 @@ func (p riverProducer) Submit(ctx context.Context, payloads [][]byte) error {
 func (p riverProducer) Close() error { return nil }
 
 func (r *riverSystem) Consume(ctx context.Context, w Work) error {
-	pool, err := r.pool(ctx, r.setup.Slots)
+	pool, err := r.newPool(ctx, r.setup.Slots)
 	if err != nil {
 		return err
 	}
@@ -143,7 +143,7 @@ func (r *riverSystem) Consume(ctx context.Context, w Work) error {
 		return err
 	}
 	<-ctx.Done()
-	stop, cancel := context.WithTimeout(context.Background(), riverDrain)
+	stop, cancel := context.WithTimeout(context.Background(), riverStopTimeout)
 	defer cancel()
 	err = client.Stop(stop)
 	unsubscribe()

@@ -18,12 +18,12 @@ import (
 const (
 	startTimeout = 30 * time.Second
 	stopTimeout  = 20 * time.Second
-	pollEvery    = 10 * time.Millisecond
+	pollInterval = 10 * time.Millisecond
 )
 
-// program finds a program in PATH or in one of the directories, which may be
+// findProgram finds a program in PATH or in one of the directories, which may be
 // patterns; the last match counts, as in /usr/lib/postgresql/17/bin.
-func program(name string, dirs ...string) (string, error) {
+func findProgram(name string, dirs ...string) (string, error) {
 	if path, err := exec.LookPath(name); err == nil {
 		return path, nil
 	}
@@ -39,7 +39,7 @@ func program(name string, dirs ...string) (string, error) {
 	return "", fmt.Errorf("%s: %w", name, ErrUnavailable)
 }
 
-func addr(port int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(port)) }
+func loopbackAddr(port int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(port)) }
 
 // daemon is a peer's server that is one process on one port.
 type daemon struct {
@@ -54,7 +54,7 @@ func (d *daemon) start(ctx context.Context, dir, path string, args func(port int
 	if err != nil {
 		return err
 	}
-	d.addr = addr(ports[0])
+	d.addr = loopbackAddr(ports[0])
 	name := filepath.Base(path)
 	d.process, err = localcluster.Start(localcluster.Spec{
 		Name: name, Path: path, Args: args(ports[0]), Dir: dir, Log: filepath.Join(dir, name+".log"),
@@ -62,13 +62,13 @@ func (d *daemon) start(ctx context.Context, dir, path string, args func(port int
 	if err != nil {
 		return err
 	}
-	return d.listening(ctx)
+	return d.waitUntilListening(ctx)
 }
 
-func (d *daemon) listening(ctx context.Context) error {
+func (d *daemon) waitUntilListening(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
-	err := localcluster.Poll(ctx, pollEvery, d.process.Name()+" listens", func() bool {
+	err := localcluster.Poll(ctx, pollInterval, d.process.Name()+" listens", func() bool {
 		if !d.process.Running() {
 			return true
 		}
@@ -103,12 +103,12 @@ func mkdir(dir, name string) (string, error) {
 	return path, os.Mkdir(path, 0o755)
 }
 
-// untilNil repeats a call until it succeeds.
-func untilNil(ctx context.Context, what string, call func() error) error {
-	var last error
-	err := localcluster.Poll(ctx, 10*pollEvery, what, func() bool {
-		last = call()
-		return last == nil
+// retryUntilSuccess repeats a call until it succeeds.
+func retryUntilSuccess(ctx context.Context, description string, call func() error) error {
+	var lastErr error
+	err := localcluster.Poll(ctx, 10*pollInterval, description, func() bool {
+		lastErr = call()
+		return lastErr == nil
 	})
-	return errors.Join(err, last)
+	return errors.Join(err, lastErr)
 }

@@ -17,7 +17,7 @@ type Servers struct {
 // StartMasters starts three masters with their data under dir. Addrs are their HTTP addresses, with
 // the leader's last: clients are not told which one leads.
 func StartMasters(ctx context.Context, dir, binary string) (Servers, error) {
-	t := &taskraft{setup: Setup{Taskraft: binary}}
+	t := &taskraftSystem{setup: Setup{Taskraft: binary}}
 	if err := t.Start(ctx, dir); err != nil {
 		return Servers{}, errors.Join(err, t.Stop())
 	}
@@ -42,7 +42,7 @@ func StartPostgres(ctx context.Context, dir string) (Servers, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
-	err := untilNil(ctx, "PostgreSQL accepts clients", func() error {
+	err := retryUntilSuccess(ctx, "PostgreSQL accepts clients", func() error {
 		conn, err := pgx.Connect(ctx, "postgres://bench@"+p.addr+"/postgres?sslmode=disable")
 		if err != nil {
 			return err
@@ -65,7 +65,7 @@ func StartRedis(ctx context.Context, dir, appendfsync string) (Servers, error) {
 }
 
 func (d *daemon) startRedis(ctx context.Context, dir, appendfsync string) error {
-	path, err := program("redis-server", "/usr/local/bin")
+	path, err := findProgram("redis-server", "/usr/local/bin")
 	if err != nil {
 		return err
 	}

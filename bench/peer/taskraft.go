@@ -17,23 +17,23 @@ import (
 )
 
 const (
-	queue = "bench"
-	// processes is how many workers, or connections of workers, share the slots
+	queueName = "bench"
+	// maxClients is how many workers, or connections of workers, share the slots
 	// where a system lets us choose.
-	processes = 4
+	maxClients = 4
 )
 
-// taskraft is three masters as they are shipped.
-type taskraft struct {
+// taskraftSystem is three masters as they are shipped.
+type taskraftSystem struct {
 	setup   Setup
 	cluster *localcluster.Cluster
 	client  *client.Client
-	key     string // file with the cluster key; empty: plain text
+	keyFile string // file with the cluster key; empty: plain text
 }
 
-func newTaskraft(s Setup) System { return &taskraft{setup: s} }
+func newTaskraft(s Setup) System { return &taskraftSystem{setup: s} }
 
-func (t *taskraft) Start(ctx context.Context, dir string) error {
+func (t *taskraftSystem) Start(ctx context.Context, dir string) error {
 	if t.setup.Taskraft == "" {
 		return fmt.Errorf("taskraft: %w", ErrUnavailable)
 	}
@@ -43,11 +43,11 @@ func (t *taskraft) Start(ctx context.Context, dir string) error {
 		return err
 	}
 	if t.setup.TLS {
-		t.key = filepath.Join(dir, "cluster.key")
-		if out, err := exec.CommandContext(ctx, t.setup.Taskraft, "key", "new", t.key).CombinedOutput(); err != nil {
+		t.keyFile = filepath.Join(dir, "cluster.key")
+		if out, err := exec.CommandContext(ctx, t.setup.Taskraft, "key", "new", t.keyFile).CombinedOutput(); err != nil {
 			return fmt.Errorf("key new: %w: %s", err, out)
 		}
-		if err := t.cluster.UseKey(t.key); err != nil {
+		if err := t.cluster.UseKey(t.keyFile); err != nil {
 			return err
 		}
 	}
@@ -59,11 +59,11 @@ func (t *taskraft) Start(ctx context.Context, dir string) error {
 	if _, err := t.cluster.Leader(ctx); err != nil {
 		return fmt.Errorf("%w\n%s", err, t.cluster.Logs())
 	}
-	t.client, err = client.New(client.Config{Masters: t.cluster.Addrs(), ClusterKeyFile: t.key})
+	t.client, err = client.New(client.Config{Masters: t.cluster.Addrs(), ClusterKeyFile: t.keyFile})
 	return err
 }
 
-func (t *taskraft) Stop() error {
+func (t *taskraftSystem) Stop() error {
 	var errs []error
 	if t.client != nil {
 		errs = append(errs, t.client.Close())
@@ -74,7 +74,7 @@ func (t *taskraft) Stop() error {
 	return errors.Join(errs...)
 }
 
-func (t *taskraft) PIDs() []int {
+func (t *taskraftSystem) PIDs() []int {
 	var pids []int
 	for _, m := range t.cluster.Masters() {
 		pids = append(pids, m.Process().PID())
@@ -82,7 +82,7 @@ func (t *taskraft) PIDs() []int {
 	return pids
 }
 
-func (t *taskraft) KillLeader(ctx context.Context) (func(context.Context) error, error) {
+func (t *taskraftSystem) KillLeader(ctx context.Context) (func(context.Context) error, error) {
 	leader, err := t.cluster.Leader(ctx)
 	if err != nil {
 		return nil, err
@@ -98,10 +98,10 @@ func (t *taskraft) KillLeader(ctx context.Context) (func(context.Context) error,
 	}, nil
 }
 
-func (t *taskraft) Producer(context.Context) (Producer, error) {
+func (t *taskraftSystem) Producer(context.Context) (Producer, error) {
 	tasks := make([]client.Task, t.setup.Batch)
 	for i := range tasks {
-		tasks[i].Queue = queue
+		tasks[i].Queue = queueName
 	}
 	return &taskraftProducer{client: t.client, tasks: tasks, shape: t.setup.Shape}, nil
 }
@@ -116,7 +116,7 @@ func (p *taskraftProducer) Submit(ctx context.Context, payloads [][]byte) error 
 	tasks := p.tasks[:len(payloads)]
 	for i, payload := range payloads {
 		tasks[i].Payload = payload
-		p.shape.Apply(&tasks[i], number(payload))
+		p.shape.Apply(&tasks[i], payloadNumber(payload))
 	}
 	var err error
 	if len(tasks) == 1 {
@@ -129,17 +129,17 @@ func (p *taskraftProducer) Submit(ctx context.Context, payloads [][]byte) error 
 
 func (p *taskraftProducer) Close() error { return nil }
 
-func (t *taskraft) Consume(ctx context.Context, w Work) error {
-	n := min(processes, t.setup.Slots)
+func (t *taskraftSystem) Consume(ctx context.Context, w Work) error {
+	n := min(maxClients, t.setup.Slots)
 	errs := make([]error, n)
 	var workers sync.WaitGroup
 	for i := range n {
 		cfg := worker.DefaultConfig()
 		cfg.Masters = t.cluster.Addrs()
-		cfg.ClusterKeyFile = t.key
+		cfg.ClusterKeyFile = t.keyFile
 		cfg.ID = fmt.Sprintf("bench-%d", i)
-		cfg.Queues = []worker.Queue{{Name: queue}}
-		cfg.Slots = share(t.setup.Slots, n, i)
+		cfg.Queues = []worker.Queue{{Name: queueName}}
+		cfg.Slots = splitEvenly(t.setup.Slots, n, i)
 		cfg.Logger = slog.New(slog.DiscardHandler)
 		cfg.Default = func(_ context.Context, task *worker.Task) (worker.Result, error) {
 			w.Handle(task.Payload)
@@ -157,8 +157,8 @@ func (t *taskraft) Consume(ctx context.Context, w Work) error {
 	return errors.Join(errs...)
 }
 
-// share returns the i-th of n parts of total, which differ by at most one.
-func share(total, n, i int) int {
+// splitEvenly returns the i-th of n parts of total, which differ by at most one.
+func splitEvenly(total, n, i int) int {
 	part := total / n
 	if i < total%n {
 		part++

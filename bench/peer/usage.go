@@ -21,11 +21,11 @@ const clockTick = 10 * time.Millisecond
 // TotalCPUTime adds up the user and system time of the processes and all their descendants,
 // ended ones included.
 func TotalCPUTime(pids []int) (sum time.Duration, err error) {
-	family, err := descendants(pids)
+	tree, err := withDescendants(pids)
 	if err != nil {
 		return 0, err
 	}
-	for _, pid := range family {
+	for _, pid := range tree {
 		cpu, err := cpuTime(pid)
 		if err != nil {
 			return 0, err
@@ -40,11 +40,11 @@ func TotalCPUTime(pids []int) (sum time.Duration, err error) {
 // that, but whole folios of the page cache, of up to 2 MiB, for each write into one. A
 // file system without a device of its own has 0.
 func DeviceBytesWritten(dir string) (uint64, error) {
-	var at unix.Stat_t
-	if err := unix.Stat(dir, &at); err != nil {
+	var info unix.Stat_t
+	if err := unix.Stat(dir, &info); err != nil {
 		return 0, fmt.Errorf("find the device of %s: %w", dir, err)
 	}
-	data, err := os.ReadFile(fmt.Sprintf("/sys/dev/block/%d:%d/stat", unix.Major(at.Dev), unix.Minor(at.Dev)))
+	data, err := os.ReadFile(fmt.Sprintf("/sys/dev/block/%d:%d/stat", unix.Major(info.Dev), unix.Minor(info.Dev)))
 	if errors.Is(err, fs.ErrNotExist) {
 		return 0, nil
 	}
@@ -63,7 +63,7 @@ func DeviceBytesWritten(dir string) (uint64, error) {
 func LargestRSS(pids []int) (uint64, error) {
 	var largest uint64
 	for _, pid := range pids {
-		kib, err := field(pid, "status", "VmRSS:")
+		kib, err := readProcField(pid, "status", "VmRSS:")
 		if err != nil {
 			return 0, err
 		}
@@ -81,8 +81,8 @@ func OwnCPUTime() time.Duration {
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
-// descendants returns pids and all processes below them.
-func descendants(pids []int) ([]int, error) {
+// withDescendants returns pids and all processes below them.
+func withDescendants(pids []int) ([]int, error) {
 	stats, err := filepath.Glob("/proc/[0-9]*/stat")
 	if err != nil {
 		return nil, err
@@ -93,28 +93,28 @@ func descendants(pids []int) ([]int, error) {
 		if err != nil {
 			continue
 		}
-		if f, err := stat(pid); err == nil { // it may have ended meanwhile
+		if f, err := readProcStat(pid); err == nil { // it may have ended meanwhile
 			parent, err := strconv.Atoi(f[1])
 			if err == nil {
 				children[parent] = append(children[parent], pid)
 			}
 		}
 	}
-	var family []int
+	var tree []int
 	for todo := pids; len(todo) > 0; {
-		family = append(family, todo...)
+		tree = append(tree, todo...)
 		var next []int
 		for _, pid := range todo {
 			next = append(next, children[pid]...)
 		}
 		todo = next
 	}
-	return family, nil
+	return tree, nil
 }
 
-// stat returns the fields of /proc/PID/stat from the state on: the name before
+// readProcStat returns the fields of /proc/PID/stat from the state on: the name before
 // it may contain anything.
-func stat(pid int) ([]string, error) {
+func readProcStat(pid int) ([]string, error) {
 	data, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
 		return nil, fmt.Errorf("read process accounts: %w", err)
@@ -128,7 +128,7 @@ func stat(pid int) ([]string, error) {
 
 // cpuTime is utime, stime, cutime and cstime.
 func cpuTime(pid int) (time.Duration, error) {
-	fields, err := stat(pid)
+	fields, err := readProcStat(pid)
 	if err != nil {
 		return 0, err
 	}
@@ -143,8 +143,8 @@ func cpuTime(pid int) (time.Duration, error) {
 	return time.Duration(ticks) * clockTick, nil
 }
 
-// field returns a number from a file of "name: number" lines.
-func field(pid int, file, name string) (uint64, error) {
+// readProcField returns a number from a file of "name: number" lines.
+func readProcField(pid int, file, name string) (uint64, error) {
 	data, err := os.ReadFile(fmt.Sprintf("/proc/%d/%s", pid, file))
 	if err != nil {
 		return 0, fmt.Errorf("read process accounts: %w", err)

@@ -12,15 +12,15 @@ import (
 
 // The chart's geometry in pixels.
 const (
-	chartWidth = 860
-	margin     = 28
-	barLeft    = 312 // names are written to the left of it
-	barWidth   = 380 // of the longest bar
-	rowHeight  = 24
-	barHeight  = 14
-	headHeight = 94
-	cellHead   = 46
-	cellGap    = 20
+	chartWidth       = 860
+	margin           = 28
+	barLeft          = 312 // names are written to the left of it
+	barWidth         = 380 // of the longest bar
+	rowHeight        = 24
+	barHeight        = 14
+	headerHeight     = 94
+	cellHeaderHeight = 46
+	cellGap          = 20
 )
 
 const chartStyle = `<style>
@@ -33,10 +33,10 @@ text { fill: #e6edf3 } .note { fill: #8d96a0 } .page { fill: #0d1117 } .bar { fi
 }
 </style>`
 
-// chart draws a panel of bars for each cell, each system in its best way.
-func (f *File) chart() string {
+// renderChart draws a panel of bars for each cell, each system in its best way.
+func (f *File) renderChart() string {
 	var body strings.Builder
-	y := headHeight
+	y := headerHeight
 	for _, c := range cells.All() {
 		var bars []SummaryLine
 		for _, l := range f.Summary {
@@ -45,7 +45,7 @@ func (f *File) chart() string {
 			}
 		}
 		if len(bars) > 0 {
-			y = panel(&body, y, c, bars) + cellGap
+			y = drawPanel(&body, y, c, bars) + cellGap
 		}
 	}
 	height := y - cellGap + margin
@@ -53,9 +53,9 @@ func (f *File) chart() string {
 	fmt.Fprintf(&b, `<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" viewBox="0 0 %d %d" role="img">`+"\n%s\n", chartWidth, height, chartWidth, height, chartStyle)
 	fmt.Fprintf(&b, "<title>Taskraft and its peers on one machine</title>\n")
 	fmt.Fprintf(&b, `<rect class="page" width="%d" height="%d" rx="8"/>`+"\n", chartWidth, height)
-	text(&b, "title", margin, 36, "Taskraft and its peers on one machine")
-	text(&b, "note", margin, 58, f.caption())
-	text(&b, "note", margin, 76, "each system in the fastest way measured; in brackets: how many times better Taskraft is")
+	drawText(&b, "title", margin, 36, "Taskraft and its peers on one machine")
+	drawText(&b, "note", margin, 58, f.caption())
+	drawText(&b, "note", margin, 76, "each system in the fastest way measured; in brackets: how many times better Taskraft is")
 	b.WriteString(body.String())
 	b.WriteString("</svg>\n")
 	return b.String()
@@ -66,8 +66,8 @@ func (f *File) caption() string {
 		f.Time.Format("2006-01-02"), f.Machine.CPU, f.Machine.CPUs, f.Machine.FileSystem, f.Machine.FsyncP50, f.Rounds, f.Seconds, cmp.Or(f.Shape, "bare"))
 }
 
-// panel draws one cell from y on and returns where it ends.
-func panel(b *strings.Builder, y int, c cells.Cell, bars []SummaryLine) int {
+// drawPanel draws one cell from y on and returns where it ends.
+func drawPanel(b *strings.Builder, y int, c cells.Cell, bars []SummaryLine) int {
 	unit, digits := "tasks accepted, executed and confirmed per second; longer is better", 0
 	switch c.Kind {
 	case cells.Latency:
@@ -75,36 +75,36 @@ func panel(b *strings.Builder, y int, c cells.Cell, bars []SummaryLine) int {
 	case cells.Failover:
 		unit, digits = "no completions for, median in ms; shorter is better", 0
 	}
-	text(b, "cell", margin, y+14, c.Title)
-	text(b, "note", margin, y+31, unit)
-	y += cellHead
+	drawText(b, "cell", margin, y+14, c.Title)
+	drawText(b, "note", margin, y+31, unit)
+	y += cellHeaderHeight
 	var longest float64
 	for _, l := range bars {
-		v, _ := measure(c, l)
+		v, _ := primaryMetric(c, l)
 		longest = max(longest, v)
 	}
 	for _, l := range bars {
-		v, _ := measure(c, l)
+		v, _ := primaryMetric(c, l)
 		class := ""
 		if l.System == peer.Taskraft {
 			class = " ours"
 		}
 		base := y + rowHeight/2 + 4
-		text(b, strings.TrimSpace(class), margin, base, l.Title)
+		drawText(b, strings.TrimSpace(class), margin, base, l.Title)
 		width := max(2, v/longest*barWidth)
 		fmt.Fprintf(b, `<rect class="bar%s" x="%d" y="%d" width="%.1f" height="%d" rx="2"><title>%s</title></rect>`+"\n",
 			class, barLeft, y+(rowHeight-barHeight)/2, width, barHeight, html.EscapeString(l.Title+", "+l.Way))
-		label := number(v, digits)
+		label := formatNumber(v, digits)
 		if l.Factor > 0 {
-			label += fmt.Sprintf("  (%s ×)", number(l.Factor, 2))
+			label += fmt.Sprintf("  (%s ×)", formatNumber(l.Factor, 2))
 		}
-		text(b, strings.TrimSpace(class), barLeft+int(width)+8, base, label)
+		drawText(b, strings.TrimSpace(class), barLeft+int(width)+8, base, label)
 		y += rowHeight
 	}
 	return y
 }
 
-func text(b *strings.Builder, class string, x, y int, s string) {
+func drawText(b *strings.Builder, class string, x, y int, s string) {
 	if class != "" {
 		class = fmt.Sprintf(` class="%s"`, class)
 	}

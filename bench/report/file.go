@@ -47,5 +47,5 @@ func (f *File) Write(dir string) error {
 	if err := os.WriteFile(filepath.Join(dir, "peers.json"), append(text, '\n'), 0o644); err != nil {
 		return err
 	}
-	return os.WriteFile(filepath.Join(dir, "peers.svg"), []byte(f.chart()), 0o644)
+	return os.WriteFile(filepath.Join(dir, "peers.svg"), []byte(f.renderChart()), 0o644)
 }

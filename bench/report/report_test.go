@@ -10,8 +10,8 @@ import (
 	"github.com/taskraft/taskraft/bench/cells"
 )
 
-// results are two rounds with a known outcome.
-func results() []cells.Result {
+// sampleResults are two rounds with a known outcome.
+func sampleResults() []cells.Result {
 	return []cells.Result{
 		{Cell: "unbatched", System: "taskraft", Way: "Submit", Round: 1, Lifecycles: 200},
 		{Cell: "unbatched", System: "nats-always", Way: "publish, double ack", Round: 1, Lifecycles: 40},
@@ -27,7 +27,7 @@ func results() []cells.Result {
 
 func TestSummary(t *testing.T) {
 	find := func(cell, system, way string) SummaryLine {
-		for _, l := range Summarize(results()) {
+		for _, l := range Summarize(sampleResults()) {
 			if l.Cell == cell && l.System == system && l.Way == way {
 				return l
 			}
@@ -53,7 +53,7 @@ func TestSummary(t *testing.T) {
 }
 
 func TestTableAndChart(t *testing.T) {
-	f := &File{Rounds: 2, Summary: Summarize(results())}
+	f := &File{Rounds: 2, Summary: Summarize(sampleResults())}
 	var table strings.Builder
 	if err := WriteTables(&table, f.Summary); err != nil {
 		t.Fatal(err)
@@ -63,7 +63,7 @@ func TestTableAndChart(t *testing.T) {
 			t.Errorf("the table lacks %q:\n%s", want, table.String())
 		}
 	}
-	dec := xml.NewDecoder(strings.NewReader(f.chart()))
+	dec := xml.NewDecoder(strings.NewReader(f.renderChart()))
 	for {
 		if _, err := dec.Token(); errors.Is(err, io.EOF) {
 			break
@@ -73,13 +73,13 @@ func TestTableAndChart(t *testing.T) {
 	}
 }
 
-func TestNumber(t *testing.T) {
+func TestFormatNumber(t *testing.T) {
 	for v, want := range map[float64]string{0: "0", 999: "999", 1000: "1,000", 1234567: "1,234,567"} {
-		if got := number(v, 0); got != want {
+		if got := formatNumber(v, 0); got != want {
 			t.Errorf("%v is written %s, want %s", v, got, want)
 		}
 	}
-	if got := number(1234.567, 2); got != "1,234.57" {
+	if got := formatNumber(1234.567, 2); got != "1,234.57" {
 		t.Errorf("got %s", got)
 	}
 }

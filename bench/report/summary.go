@@ -52,19 +52,19 @@ func Summarize(results []cells.Result) []SummaryLine {
 					return r.Cell != c.Name || r.System != s.Name || r.Way != way
 				})
 				if len(runs) > 0 {
-					lines = append(lines, line(s, runs))
+					lines = append(lines, summarizeRuns(s, runs))
 				}
 			}
 			markBest(c, lines[first:])
 		}
-		compare(c, lines)
+		setFactors(c, lines)
 	}
 	return lines
 }
 
-func line(s peer.Spec, runs []cells.Result) SummaryLine {
+func summarizeRuns(s peer.Spec, runs []cells.Result) SummaryLine {
 	l := SummaryLine{Cell: runs[0].Cell, System: s.Name, Title: s.Title, Way: runs[0].Way}
-	var good []cells.Result
+	var succeeded []cells.Result
 	for _, r := range runs {
 		switch {
 		case r.Skipped != "":
@@ -72,27 +72,27 @@ func line(s peer.Spec, runs []cells.Result) SummaryLine {
 		case r.Failed != "":
 			l.Note = "failed: " + r.Failed
 		default:
-			good = append(good, r)
+			succeeded = append(succeeded, r)
 		}
 		l.Unfinished += r.Unfinished
 		l.Repeated += r.Repeated
 	}
-	l.Runs = len(good)
+	l.Runs = len(succeeded)
 	if l.Runs == 0 {
 		return l
 	}
-	rates := pick(good, func(r cells.Result) float64 { return r.Lifecycles })
+	rates := collectValues(succeeded, func(r cells.Result) float64 { return r.Lifecycles })
 	l.Lifecycles, l.Range = median(rates), [2]float64{slices.Min(rates), slices.Max(rates)}
-	l.SubmitP50 = median(pick(good, func(r cells.Result) float64 { return r.SubmitP50 }))
-	l.SubmitP99 = median(pick(good, func(r cells.Result) float64 { return r.SubmitP99 }))
-	l.StartP50 = median(pick(good, func(r cells.Result) float64 { return r.StartP50 }))
-	l.ServerCPU = median(pick(good, func(r cells.Result) float64 { return r.ServerCPU }))
-	l.ClientCPU = median(pick(good, func(r cells.Result) float64 { return r.ClientCPU }))
-	l.Written = median(pick(good, func(r cells.Result) float64 { return r.Written }))
-	l.FillRate = median(pick(good, func(r cells.Result) float64 { return r.FillRate }))
-	l.RSS = median(pick(good, func(r cells.Result) float64 { return r.RSS }))
+	l.SubmitP50 = median(collectValues(succeeded, func(r cells.Result) float64 { return r.SubmitP50 }))
+	l.SubmitP99 = median(collectValues(succeeded, func(r cells.Result) float64 { return r.SubmitP99 }))
+	l.StartP50 = median(collectValues(succeeded, func(r cells.Result) float64 { return r.StartP50 }))
+	l.ServerCPU = median(collectValues(succeeded, func(r cells.Result) float64 { return r.ServerCPU }))
+	l.ClientCPU = median(collectValues(succeeded, func(r cells.Result) float64 { return r.ClientCPU }))
+	l.Written = median(collectValues(succeeded, func(r cells.Result) float64 { return r.Written }))
+	l.FillRate = median(collectValues(succeeded, func(r cells.Result) float64 { return r.FillRate }))
+	l.RSS = median(collectValues(succeeded, func(r cells.Result) float64 { return r.RSS }))
 	var gaps []float64
-	for _, r := range good {
+	for _, r := range succeeded {
 		gaps = append(gaps, r.Gaps...)
 	}
 	if l.Kills = len(gaps); l.Kills > 0 {
@@ -101,8 +101,8 @@ func line(s peer.Spec, runs []cells.Result) SummaryLine {
 	return l
 }
 
-// measure returns what decides in this cell, and whether more of it is better.
-func measure(c cells.Cell, l SummaryLine) (v float64, more bool) {
+// primaryMetric returns what decides in this cell, and whether more of it is better.
+func primaryMetric(c cells.Cell, l SummaryLine) (v float64, higherIsBetter bool) {
 	switch c.Kind {
 	case cells.Latency:
 		return l.SubmitP50, false
@@ -117,7 +117,7 @@ func measure(c cells.Cell, l SummaryLine) (v float64, more bool) {
 func markBest(c cells.Cell, lines []SummaryLine) {
 	best := -1
 	for i := range lines {
-		v, more := measure(c, lines[i])
+		v, higherIsBetter := primaryMetric(c, lines[i])
 		if v == 0 {
 			continue
 		}
@@ -125,7 +125,7 @@ func markBest(c cells.Cell, lines []SummaryLine) {
 			best = i
 			continue
 		}
-		if b, _ := measure(c, lines[best]); (v > b) == more {
+		if b, _ := primaryMetric(c, lines[best]); (v > b) == higherIsBetter {
 			best = i
 		}
 	}
@@ -134,28 +134,28 @@ func markBest(c cells.Cell, lines []SummaryLine) {
 	}
 }
 
-// compare fills in the factors of one cell's lines.
-func compare(c cells.Cell, lines []SummaryLine) {
+// setFactors fills in the factors of one cell's lines.
+func setFactors(c cells.Cell, lines []SummaryLine) {
 	i := slices.IndexFunc(lines, func(l SummaryLine) bool { return l.Cell == c.Name && l.System == peer.Taskraft && l.Best })
 	if i < 0 {
 		return
 	}
-	ours, more := measure(c, lines[i])
+	ours, higherIsBetter := primaryMetric(c, lines[i])
 	for i := range lines {
-		theirs, _ := measure(c, lines[i])
+		theirs, _ := primaryMetric(c, lines[i])
 		switch {
 		case lines[i].Cell != c.Name || lines[i].System == peer.Taskraft || theirs == 0:
-		case more:
-			lines[i].Factor = hundredths(ours / theirs)
+		case higherIsBetter:
+			lines[i].Factor = roundToHundredths(ours / theirs)
 		default:
-			lines[i].Factor = hundredths(theirs / ours)
+			lines[i].Factor = roundToHundredths(theirs / ours)
 		}
 	}
 }
 
-func hundredths(v float64) float64 { return math.Round(v*100) / 100 }
+func roundToHundredths(v float64) float64 { return math.Round(v*100) / 100 }
 
-func pick(runs []cells.Result, value func(cells.Result) float64) []float64 {
+func collectValues(runs []cells.Result, value func(cells.Result) float64) []float64 {
 	values := make([]float64, 0, len(runs))
 	for _, r := range runs {
 		values = append(values, value(r))

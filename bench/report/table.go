@@ -23,65 +23,65 @@ func WriteTables(w io.Writer, lines []SummaryLine) error {
 		if len(rows) == 0 {
 			continue
 		}
-		if err := table(w, c, rows); err != nil {
+		if err := writeCellTable(w, c, rows); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func table(w io.Writer, c cells.Cell, rows []SummaryLine) error {
+func writeCellTable(w io.Writer, c cells.Cell, rows []SummaryLine) error {
 	if _, err := fmt.Fprintf(w, "\n%s: %s\n", c.Name, c.Title); err != nil {
 		return err
 	}
 	tw := tabwriter.NewWriter(w, 0, 8, 2, ' ', 0)
-	fmt.Fprintln(tw, strings.Join(header(c), "\t"))
+	fmt.Fprintln(tw, strings.Join(headerColumns(c), "\t"))
 	for _, l := range rows {
-		fmt.Fprintln(tw, strings.Join(row(c, l), "\t"))
+		fmt.Fprintln(tw, strings.Join(rowColumns(c, l), "\t"))
 	}
 	return tw.Flush()
 }
 
-const accounts = "CPU s/1k servers\tclients\tKiB/1k written"
+const usageHeaders = "CPU s/1k servers\tclients\tKiB/1k written"
 
-func header(c cells.Cell) []string {
+func headerColumns(c cells.Cell) []string {
 	head := []string{"  system", "way", "Taskraft is better by"}
 	switch c.Kind {
 	case cells.Failover:
 		return append(head, "gap p50 ms", "max ms", "kills", "unfinished", "repeated")
 	case cells.Latency:
-		return append(head, "submit p50 ms", "p99 ms", "start p50 ms", "lifecycles/s", accounts)
+		return append(head, "submit p50 ms", "p99 ms", "start p50 ms", "lifecycles/s", usageHeaders)
 	case cells.Backlog:
-		return append(head, "lifecycles/s", "fill/s", "RSS MiB", accounts)
+		return append(head, "lifecycles/s", "fill/s", "RSS MiB", usageHeaders)
 	default:
-		return append(head, "lifecycles/s", "lowest", "highest", "submit p50 ms", "p99 ms", accounts)
+		return append(head, "lifecycles/s", "lowest", "highest", "submit p50 ms", "p99 ms", usageHeaders)
 	}
 }
 
-func row(c cells.Cell, l SummaryLine) []string {
+func rowColumns(c cells.Cell, l SummaryLine) []string {
 	mark := "  "
 	if l.Best {
 		mark = "* "
 	}
 	factor := ""
 	if l.Factor > 0 {
-		factor = number(l.Factor, 2) + " ×"
+		factor = formatNumber(l.Factor, 2) + " ×"
 	}
 	cols := []string{mark + l.Title, l.Way, factor}
 	if l.Runs == 0 {
 		first, _, _ := strings.Cut(l.Note, "\n")
 		return append(cols, first)
 	}
-	use := number(l.ServerCPU, 3) + "\t" + number(l.ClientCPU, 3) + "\t" + number(l.Written, 0)
+	usage := formatNumber(l.ServerCPU, 3) + "\t" + formatNumber(l.ClientCPU, 3) + "\t" + formatNumber(l.Written, 0)
 	switch c.Kind {
 	case cells.Failover:
-		cols = append(cols, number(l.GapP50, 1), number(l.GapMax, 1), strconv.Itoa(l.Kills), fmt.Sprint(l.Unfinished), fmt.Sprint(l.Repeated))
+		cols = append(cols, formatNumber(l.GapP50, 1), formatNumber(l.GapMax, 1), strconv.Itoa(l.Kills), fmt.Sprint(l.Unfinished), fmt.Sprint(l.Repeated))
 	case cells.Latency:
-		cols = append(cols, number(l.SubmitP50, 2), number(l.SubmitP99, 2), number(l.StartP50, 2), number(l.Lifecycles, 0), use)
+		cols = append(cols, formatNumber(l.SubmitP50, 2), formatNumber(l.SubmitP99, 2), formatNumber(l.StartP50, 2), formatNumber(l.Lifecycles, 0), usage)
 	case cells.Backlog:
-		cols = append(cols, number(l.Lifecycles, 0), number(l.FillRate, 0), number(l.RSS, 0), use)
+		cols = append(cols, formatNumber(l.Lifecycles, 0), formatNumber(l.FillRate, 0), formatNumber(l.RSS, 0), usage)
 	default:
-		cols = append(cols, number(l.Lifecycles, 0), number(l.Range[0], 0), number(l.Range[1], 0), number(l.SubmitP50, 2), number(l.SubmitP99, 2), use)
+		cols = append(cols, formatNumber(l.Lifecycles, 0), formatNumber(l.Range[0], 0), formatNumber(l.Range[1], 0), formatNumber(l.SubmitP50, 2), formatNumber(l.SubmitP99, 2), usage)
 	}
 	if first, _, _ := strings.Cut(l.Note, "\n"); first != "" {
 		cols = append(cols, first)
@@ -89,8 +89,8 @@ func row(c cells.Cell, l SummaryLine) []string {
 	return cols
 }
 
-// number writes v with commas between thousands.
-func number(v float64, digits int) string {
+// formatNumber writes v with commas between thousands.
+func formatNumber(v float64, digits int) string {
 	text := strconv.FormatFloat(v, 'f', digits, 64)
 	whole, fraction, _ := strings.Cut(text, ".")
 	for i := len(whole) - 3; i > 0; i -= 3 {

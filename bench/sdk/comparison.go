@@ -10,14 +10,14 @@ import (
 // Comparison is one language's systems and what is measured on them. Paths are relative to the
 // repository's root.
 type Comparison struct {
-	Name     string
-	Warmup   time.Duration // the default, if it needs more than a second
-	Isolated bool          // it must run in a network namespace with only loopback
-	command  []string      // the measuring script
-	env      []string
-	pins     string // the file that names the peer's version
-	systems  []system
-	rows     []row
+	Name      string
+	Warmup    time.Duration // the default, if it needs more than a second
+	Isolated  bool          // it must run in a network namespace with only loopback
+	command   []string      // the measuring script
+	env       []string
+	pinsFile  string // the file that names the peer's version
+	systems   []system
+	scenarios []scenario
 }
 
 // system is a client library with its servers. The first of a comparison is Taskraft.
@@ -27,13 +27,13 @@ type system struct {
 	start  func(ctx context.Context, dir, taskraft string) (peer.Servers, error)
 }
 
-type row struct {
+type scenario struct {
 	name, title  string // name is the script's argument
-	milliseconds bool   // else a rate per second
-	against      string // the peers' row, if they have no such row of their own
+	isLatency    bool   // else a rate per second
+	peerScenario string // the peers' row, if they have no such row of their own
 }
 
-var masters = system{"Taskraft, 3 masters", "taskraft", peer.StartMasters}
+var taskraftSystem = system{"Taskraft, 3 masters", "taskraft", peer.StartMasters}
 
 func onRedis(title, module, appendfsync string) system {
 	return system{title + ", appendfsync " + appendfsync, module, func(ctx context.Context, dir, _ string) (peer.Servers, error) {
@@ -50,37 +50,37 @@ func All() []Comparison {
 	return []Comparison{
 		{
 			Name: "python", command: []string{".tools/celery/bin/python", "bench/sdk/python/measure.py"},
-			env:     []string{"PYTHONPATH=sdk/python", "PYTHONPYCACHEPREFIX=.tools/pycache", "C_FORCE_ROOT=1"},
-			pins:    "tools/celery/requirements.txt",
-			systems: []system{masters, onRedis("Celery", "celery", "everysec")},
-			rows: []row{
-				{name: "round-trip", title: "submit to result, p50", milliseconds: true},
-				{name: "submit", title: "one blocking submit, p50", milliseconds: true},
+			env:      []string{"PYTHONPATH=sdk/python", "PYTHONPYCACHEPREFIX=.tools/pycache", "C_FORCE_ROOT=1"},
+			pinsFile: "tools/celery/requirements.txt",
+			systems:  []system{taskraftSystem, onRedis("Celery", "celery", "everysec")},
+			scenarios: []scenario{
+				{name: "round-trip", title: "submit to result, p50", isLatency: true},
+				{name: "submit", title: "one blocking submit, p50", isLatency: true},
 				{name: "worker", title: "one worker, def handler"},
-				{name: "async-worker", title: "one worker, async def handler", against: "worker"},
+				{name: "async-worker", title: "one worker, async def handler", peerScenario: "worker"},
 				{name: "submitters", title: "submits, 64 concurrent callers"},
 			},
 		},
 		{
 			Name: "typescript", command: []string{"node", "bench/sdk/typescript/measure.mjs"},
-			pins:    ".tools/bullmq/pins",
-			systems: []system{masters, onRedis("BullMQ", "bullmq", "always"), onRedis("BullMQ", "bullmq", "everysec")},
-			rows: []row{
-				{name: "round-trip", title: "submit to result, p50", milliseconds: true},
+			pinsFile: ".tools/bullmq/pins",
+			systems:  []system{taskraftSystem, onRedis("BullMQ", "bullmq", "always"), onRedis("BullMQ", "bullmq", "everysec")},
+			scenarios: []scenario{
+				{name: "round-trip", title: "submit to result, p50", isLatency: true},
 				{name: "worker", title: "one worker with 32 slots"},
 				{name: "submitters", title: "submits, 64 concurrent callers"},
 			},
 		},
 		{
 			Name: "workflows", Warmup: 3 * time.Second, Isolated: true,
-			command: []string{".tools/workflows/node_modules/.bin/node", "bench/sdk/typescript/measure.mjs"},
-			env:     []string{"NODE_ENV=production", "RESTATE_LOGGING=WARN"},
-			pins:    ".tools/workflows/pins",
+			command:  []string{".tools/workflows/node_modules/.bin/node", "bench/sdk/typescript/measure.mjs"},
+			env:      []string{"NODE_ENV=production", "RESTATE_LOGGING=WARN"},
+			pinsFile: ".tools/workflows/pins",
 			systems: []system{
-				masters, onOwnServers("Restate, 3 nodes", "restate", peer.StartRestate), onOwnServers("DBOS, 1 PostgreSQL", "dbos", peer.StartPostgres),
+				taskraftSystem, onOwnServers("Restate, 3 nodes", "restate", peer.StartRestate), onOwnServers("DBOS, 1 PostgreSQL", "dbos", peer.StartPostgres),
 			},
-			rows: []row{
-				{name: "workflow", title: "three steps, one caller, p50", milliseconds: true},
+			scenarios: []scenario{
+				{name: "workflow", title: "three steps, one caller, p50", isLatency: true},
 				{name: "workflows", title: "three steps, best concurrency"},
 			},
 		},

@@ -14,8 +14,8 @@ import (
 	"time"
 )
 
-// rowTimeout is how much longer than planned a script may take.
-const rowTimeout = 2 * time.Minute
+// scriptGracePeriod is how much longer than planned a script may take.
+const scriptGracePeriod = 2 * time.Minute
 
 // Plan is how a comparison is run.
 type Plan struct {
@@ -40,7 +40,7 @@ func (c Comparison) Run(ctx context.Context, p Plan) ([]Run, error) {
 	var runs []Run
 	for round := 1; round <= p.Rounds; round++ {
 		for _, s := range c.systems {
-			more, err := c.turn(ctx, p, s, round)
+			more, err := c.measureSystem(ctx, p, s, round)
 			if err != nil {
 				return nil, fmt.Errorf("%s: %w", s.title, err)
 			}
@@ -50,7 +50,7 @@ func (c Comparison) Run(ctx context.Context, p Plan) ([]Run, error) {
 	return runs, nil
 }
 
-func (c Comparison) turn(ctx context.Context, p Plan, s system, round int) (runs []Run, err error) {
+func (c Comparison) measureSystem(ctx context.Context, p Plan, s system, round int) (runs []Run, err error) {
 	dir, err := os.MkdirTemp(p.Dir, s.module)
 	if err != nil {
 		return nil, err
@@ -61,11 +61,11 @@ func (c Comparison) turn(ctx context.Context, p Plan, s system, round int) (runs
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, servers.Stop()) }()
-	for _, r := range c.rows {
-		if r.against != "" && s.module != masters.module {
+	for _, r := range c.scenarios {
+		if r.peerScenario != "" && s.module != taskraftSystem.module {
 			continue
 		}
-		value, note, err := c.measure(ctx, p, s, r, servers.Addrs)
+		value, note, err := c.runScript(ctx, p, s, r, servers.Addrs)
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", r.title, err)
 		}
@@ -75,14 +75,14 @@ func (c Comparison) turn(ctx context.Context, p Plan, s system, round int) (runs
 	return runs, nil
 }
 
-// measure runs the script for one row, in a process group that also takes its worker.
-func (c Comparison) measure(ctx context.Context, p Plan, s system, r row, addrs []string) (value float64, note string, err error) {
-	ctx, cancel := context.WithTimeout(ctx, p.Warmup+4*p.Measure+rowTimeout)
+// runScript runs the script for one row, in a process group that also takes its worker.
+func (c Comparison) runScript(ctx context.Context, p Plan, s system, r scenario, addrs []string) (value float64, note string, err error) {
+	ctx, cancel := context.WithTimeout(ctx, p.Warmup+4*p.Measure+scriptGracePeriod)
 	defer cancel()
 	args := slices.Concat(c.command[1:], []string{s.module, r.name, fmt.Sprint(p.Warmup.Seconds()), fmt.Sprint(p.Measure.Seconds())})
 	cmd := exec.CommandContext(ctx, c.command[0], args...)
-	ownSettings := func(v string) bool { return strings.HasPrefix(v, "TASKRAFT_") }
-	cmd.Env = slices.Concat(slices.DeleteFunc(os.Environ(), ownSettings), c.env,
+	isTaskraftSetting := func(v string) bool { return strings.HasPrefix(v, "TASKRAFT_") }
+	cmd.Env = slices.Concat(slices.DeleteFunc(os.Environ(), isTaskraftSetting), c.env,
 		[]string{"BENCH_SERVERS=" + strings.Join(addrs, ","), "BENCH_QUEUE=" + r.name})
 	var log bytes.Buffer
 	cmd.Stderr, cmd.SysProcAttr = &log, &syscall.SysProcAttr{Setpgid: true}
@@ -101,7 +101,7 @@ func (c Comparison) measure(ctx context.Context, p Plan, s system, r row, addrs 
 
 // Versions returns the pinned packages of the peer.
 func (c Comparison) Versions() ([]string, error) {
-	text, err := os.ReadFile(c.pins)
+	text, err := os.ReadFile(c.pinsFile)
 	var pins []string
 	for line := range strings.Lines(string(text)) {
 		line, _, _ = strings.Cut(line, "#")

@@ -8,8 +8,8 @@ import (
 	"text/tabwriter"
 )
 
-func (r row) format(value float64) string {
-	if r.milliseconds {
+func (r scenario) format(value float64) string {
+	if r.isLatency {
 		return fmt.Sprintf("%.2f ms", value)
 	}
 	return fmt.Sprintf("%.0f/s", value)
@@ -18,18 +18,18 @@ func (r row) format(value float64) string {
 // WriteTable writes the medians over the rounds. Behind each peer's figure is how many times better Taskraft is.
 func (c Comparison) WriteTable(w io.Writer, runs []Run) error {
 	t := tabwriter.NewWriter(w, 0, 0, 3, ' ', 0)
-	fmt.Fprintf(t, "%s\t%s", c.Name, masters.title)
+	fmt.Fprintf(t, "%s\t%s", c.Name, taskraftSystem.title)
 	for _, s := range c.systems[1:] {
 		fmt.Fprintf(t, "\t%s\tbetter by", s.title)
 	}
-	for _, r := range c.rows {
-		ours := median(runs, masters, r)
+	for _, r := range c.scenarios {
+		ours := median(runs, taskraftSystem, r)
 		fmt.Fprintf(t, "\n%s\t%s", r.title, r.format(ours))
-		theirRow := c.rows[slices.IndexFunc(c.rows, func(other row) bool { return other.name == cmp.Or(r.against, r.name) })]
+		peerScenario := c.scenarios[slices.IndexFunc(c.scenarios, func(other scenario) bool { return other.name == cmp.Or(r.peerScenario, r.name) })]
 		for _, s := range c.systems[1:] {
-			theirs := median(runs, s, theirRow)
+			theirs := median(runs, s, peerScenario)
 			better := ours / theirs
-			if r.milliseconds {
+			if r.isLatency {
 				better = theirs / ours
 			}
 			fmt.Fprintf(t, "\t%s\t%.2f", r.format(theirs), better)
@@ -39,7 +39,7 @@ func (c Comparison) WriteTable(w io.Writer, runs []Run) error {
 	return t.Flush()
 }
 
-func median(runs []Run, s system, r row) float64 {
+func median(runs []Run, s system, r scenario) float64 {
 	var values []float64
 	for _, run := range runs {
 		if run.System == s.title && run.Row == r.title {

@@ -7,18 +7,18 @@ import (
 
 func TestTable(t *testing.T) {
 	other := onRedis("Other", "other", "always")
-	c := Comparison{Name: "x", systems: []system{masters, other}, rows: []row{
-		{name: "time", title: "T", milliseconds: true}, {name: "rate", title: "R"}, {name: "ours", title: "O", against: "rate"},
+	c := Comparison{Name: "x", systems: []system{taskraftSystem, other}, scenarios: []scenario{
+		{name: "time", title: "T", isLatency: true}, {name: "rate", title: "R"}, {name: "ours", title: "O", peerScenario: "rate"},
 	}}
 	runs := []Run{
-		{1, masters.title, "T", 9, ""},
-		{2, masters.title, "T", 1, ""},
-		{3, masters.title, "T", 2, ""},
+		{1, taskraftSystem.title, "T", 9, ""},
+		{2, taskraftSystem.title, "T", 1, ""},
+		{3, taskraftSystem.title, "T", 2, ""},
 		{1, other.title, "T", 3, ""},
-		{1, masters.title, "R", 100, ""},
-		{2, masters.title, "R", 300, ""},
+		{1, taskraftSystem.title, "R", 100, ""},
+		{2, taskraftSystem.title, "R", 300, ""},
 		{1, other.title, "R", 400, ""},
-		{1, masters.title, "O", 800, ""},
+		{1, taskraftSystem.title, "O", 800, ""},
 	}
 	var out strings.Builder
 	if err := c.WriteTable(&out, runs); err != nil {

@@ -2,20 +2,20 @@ package main
 
 import "fmt"
 
-// lastTimes declares the last value of each Duration and Timestamp field, which the next item of a
+// emitLastTimes declares the last value of each Duration and Timestamp field, which the next item of a
 // list usually repeats.
-func (g *codecFile) lastTimes() {
+func (g *codecFile) emitLastTimes() {
 	declared := false
 	for _, m := range g.messages {
 		for _, f := range m.fields {
-			if f.shape != moment {
+			if f.shape != shapeTime {
 				continue
 			}
 			if !declared {
 				g.line("// lastTimes holds the last value that was read for each Duration and Timestamp field.\ntype lastTimes struct {")
 				declared = true
 			}
-			g.line("%s times[%s]", f.hook, f.Message.GoIdent)
+			g.line("%s times[%s]", f.hookName, f.Message.GoIdent)
 		}
 	}
 	if declared {
@@ -23,69 +23,69 @@ func (g *codecFile) lastTimes() {
 	}
 }
 
-func (g *codecFile) read(m *fastMessage) {
-	r, params := receiver(g.reader), "m"
+func (g *codecFile) emitRead(m *fastMessage) {
+	r, params := receiverName(g.reader), "m"
 	g.line("// read%s decodes b into the empty m. If it returns false, protobuf must decode b.", m.name)
-	if m.item {
+	if m.isListItem {
 		params = "m, last"
 		g.line("// Strings equal to those of last, which may be nil, share their memory.")
 	}
 	g.line("func (%s *%s) read%s(b []byte, %s *%s) bool {", r, g.reader, m.name, params, m.GoIdent)
 	for _, f := range m.fields {
 		switch {
-		case f.shape != list:
-		case m.item: // most items have none, and counting would read each twice
+		case f.shape != shapeList:
+		case m.isListItem: // most items have none, and counting would read each twice
 			g.line("var list%d %s[%s]", f.number, protofast.Ident("List"), f.Message.GoIdent)
 		default:
 			g.line("n%d, _ := %s(b, %[1]d)", f.number, protofast.Ident("Count"))
-			g.line("list%d := %s.%s(n%[1]d)", f.number, r, f.hook)
+			g.line("list%d := %s.%s(n%[1]d)", f.number, r, f.hookName)
 		}
 	}
 	g.line("f := %s(b)\nfor f.Next() {\nswitch f.Num {", protofast.Ident("Read"))
 	for _, f := range m.fields {
-		if f.shape != slow {
+		if f.shape != shapeSlow {
 			g.line("case %d:", f.number)
-			g.readField(m, f)
+			g.emitReadField(m, f)
 		}
 	}
 	g.line("default:\nreturn false\n}\n}")
 	for _, f := range m.fields {
-		if f.shape == list {
+		if f.shape == shapeList {
 			g.line("m.%s = list%d.Items", f.GoName, f.number)
 		}
 	}
 	g.line("return f.OK()\n}\n")
 }
 
-func (g *codecFile) readField(m *fastMessage, f fastField) {
-	r := receiver(g.reader)
+func (g *codecFile) emitReadField(m *fastMessage, f fastField) {
+	r := receiverName(g.reader)
 	readInto := func(target string) {
-		if g.covered(f.Message).item {
+		if g.findCovered(f.Message).isListItem {
 			target += ", nil"
 		}
 		g.line("if !%s.read%s(f.Body(), %s) {\nreturn false\n}", r, f.Message.GoIdent.GoName, target)
 	}
 	switch f.shape {
-	case scalar:
-		g.line("m.%s = %s", f.GoName, g.readScalar(m, f))
-	case present:
-		g.line("m.%s = new(%s)", f.GoName, g.readScalar(m, f))
-	case moment:
-		g.line("m.%s = %s.%s.read(&f, %s)", f.GoName, r, f.hook, timeKind(f.Field))
-	case nested:
+	case shapeScalar:
+		g.line("m.%s = %s", f.GoName, g.readScalarExpr(m, f))
+	case shapeOptional:
+		g.line("m.%s = new(%s)", f.GoName, g.readScalarExpr(m, f))
+	case shapeTime:
+		g.line("m.%s = %s.%s.read(&f, %s)", f.GoName, r, f.hookName, timeKind(f.Field))
+	case shapeMessage:
 		g.line("m.%s = new(%s)", f.GoName, f.Message.GoIdent)
 		readInto("m." + f.GoName)
-	case texts:
+	case shapeStringMap:
 		g.line("%s.texts.Read(&f, &m.%s)", r, f.GoName)
-	case list:
-		if m.item {
-			g.line("if list%d.Items == nil {\nlist%[1]d = %s.%s(f.Run())\n} else if list%[1]d.Full() {\nreturn false\n}", f.number, r, f.hook)
+	case shapeList:
+		if m.isListItem {
+			g.line("if list%d.Items == nil {\nlist%[1]d = %s.%s(f.Run())\n} else if list%[1]d.Full() {\nreturn false\n}", f.number, r, f.hookName)
 			g.line("item, previous := list%d.NextLike(last.Get%s())", f.number, f.GoName)
 		} else {
 			g.line("item, previous := list%d.Next()", f.number)
 		}
 		g.line("f.Again(%s.read%s(f.Body(), item, previous))", r, f.Message.GoIdent.GoName)
-	case variant:
+	case shapeOneof:
 		g.line("if m.%s != nil {\nreturn false\n}", f.Oneof.GoName)
 		g.line("both := new(struct { // one allocation\nwrapper %s\nmessage %s\n})", f.GoIdent, f.Message.GoIdent)
 		g.line("both.wrapper.%s, m.%s = &both.message, &both.wrapper", f.GoName, f.Oneof.GoName)
@@ -93,11 +93,11 @@ func (g *codecFile) readField(m *fastMessage, f fastField) {
 	}
 }
 
-func (g *codecFile) readScalar(m *fastMessage, f fastField) string {
+func (g *codecFile) readScalarExpr(m *fastMessage, f fastField) string {
 	switch text := f.kind().method == "Text"; {
 	case f.stored:
-		return fmt.Sprintf("%s.%s(f.Body())", receiver(g.reader), f.hook)
-	case text && m.item:
+		return fmt.Sprintf("%s.%s(f.Body())", receiverName(g.reader), f.hookName)
+	case text && m.isListItem:
 		return fmt.Sprintf("f.Text(last.Get%s())", f.GoName)
 	case text:
 		return `f.Text("")`

@@ -8,56 +8,56 @@ import (
 	"google.golang.org/protobuf/compiler/protogen"
 )
 
-func (g *codecFile) write(m *fastMessage) {
-	w := receiver(g.writer)
+func (g *codecFile) emitWrite(m *fastMessage) {
+	w := receiverName(g.writer)
 	g.line("// write%s appends the fields of m. If it returns false, the output is incomplete and", m.name)
 	g.line("// protobuf must encode m.\nfunc (%s *%s) write%s(m *%s) bool {", w, g.writer, m.name, m.GoIdent)
-	g.rejectSlow(m)
+	g.emitSlowFieldCheck(m)
 	writeMessage := func(f fastField, value string) {
 		g.line("start := %s.Open(%d)", w, f.number)
 		g.line("if !%s.write%s(%s) {\nreturn false\n}\n%[1]s.Close(start)", w, f.Message.GoIdent.GoName, value)
 	}
 	for _, f := range m.fields {
 		switch f.shape {
-		case scalar:
+		case shapeScalar:
 			g.line("%s.%s(%d, %s)", w, f.kind().method, f.number, g.expand(f.kind().encode, f))
-		case present:
+		case shapeOptional:
 			g.line("if m.%s != nil {\n%s.Present(%d, %s)\n}", f.GoName, w, f.number, g.expand(f.kind().encode, f))
-		case moment:
+		case shapeTime:
 			g.line("%s.%s(%d, m.%s)", w, timeKind(f.Field), f.number, f.GoName)
-		case texts:
+		case shapeStringMap:
 			g.line("%s.Texts(%d, m.%s)", w, f.number, f.GoName)
-		case nested, list:
-			g.eachMessage(f, writeMessage)
+		case shapeMessage, shapeList:
+			g.emitForEachMessage(f, writeMessage)
 		}
 	}
-	g.eachVariant(m, "default:\nreturn false\n", writeMessage)
+	g.emitOneofSwitches(m, "default:\nreturn false\n", writeMessage)
 	g.line("return true\n}\n")
 }
 
-func (g *codecFile) isFast(m *fastMessage) {
+func (g *codecFile) emitIsFast(m *fastMessage) {
 	g.line("// isFast%s reports whether write%[1]s would return true.", m.name)
 	g.line("func isFast%s(m *%s) bool {", m.name, m.GoIdent)
-	g.rejectSlow(m)
+	g.emitSlowFieldCheck(m)
 	check := func(f fastField, value string) {
 		g.line("if !isFast%s(%s) {\nreturn false\n}", f.Message.GoIdent.GoName, value)
 	}
 	for _, f := range m.fields {
-		if f.shape == nested || f.shape == list {
-			g.eachMessage(f, check)
+		if f.shape == shapeMessage || f.shape == shapeList {
+			g.emitForEachMessage(f, check)
 		}
 	}
-	g.eachVariant(m, "default:\nreturn false\n", check)
+	g.emitOneofSwitches(m, "default:\nreturn false\n", check)
 	g.line("return true\n}\n")
 }
 
-// rejectSlow returns false if a field of m itself is not on the fast path.
-func (g *codecFile) rejectSlow(m *fastMessage) {
+// emitSlowFieldCheck returns false if a field of m itself is not on the fast path.
+func (g *codecFile) emitSlowFieldCheck(m *fastMessage) {
 	conditions := []string{"m == nil", g.QualifiedGoIdent(protofast.Ident("HasUnknown")) + "(m)"}
 	for _, f := range m.fields {
 		condition := ""
 		switch {
-		case f.shape != slow:
+		case f.shape != shapeSlow:
 		case oneofIndex(f.Field) >= 0:
 			if len(m.variants(f.Oneof)) == 0 { // otherwise the type switch rejects it
 				condition = fmt.Sprintf("m.%s != nil", f.Oneof.GoName)
@@ -76,9 +76,9 @@ func (g *codecFile) rejectSlow(m *fastMessage) {
 	g.line("if %s {\nreturn false\n}", strings.Join(conditions, " ||\n"))
 }
 
-// eachMessage writes code that runs body for the message, or each message, in a field.
-func (g *codecFile) eachMessage(f fastField, body func(f fastField, value string)) {
-	if f.shape == list {
+// emitForEachMessage writes code that runs body for the message, or each message, in a field.
+func (g *codecFile) emitForEachMessage(f fastField, body func(f fastField, value string)) {
+	if f.shape == shapeList {
 		g.line("for _, item := range m.%s {", f.GoName)
 		body(f, "item")
 	} else {
@@ -88,8 +88,8 @@ func (g *codecFile) eachMessage(f fastField, body func(f fastField, value string
 	g.line("}")
 }
 
-// eachVariant writes a type switch for each oneof that has members on the fast path.
-func (g *codecFile) eachVariant(m *fastMessage, otherwise string, body func(f fastField, value string)) {
+// emitOneofSwitches writes a type switch for each oneof that has members on the fast path.
+func (g *codecFile) emitOneofSwitches(m *fastMessage, otherwise string, body func(f fastField, value string)) {
 	for _, oneof := range m.Oneofs {
 		variants := m.variants(oneof)
 		if len(variants) == 0 {
@@ -104,6 +104,6 @@ func (g *codecFile) eachVariant(m *fastMessage, otherwise string, body func(f fa
 	}
 }
 
-func (m *fastMessage) variants(of *protogen.Oneof) []fastField {
-	return slices.DeleteFunc(slices.Clone(m.fields), func(f fastField) bool { return f.shape != variant || f.Oneof != of })
+func (m *fastMessage) variants(oneof *protogen.Oneof) []fastField {
+	return slices.DeleteFunc(slices.Clone(m.fields), func(f fastField) bool { return f.shape != shapeOneof || f.Oneof != oneof })
 }

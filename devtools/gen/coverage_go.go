@@ -15,9 +15,9 @@ import (
 
 // callGraph records which functions each declaration of some Go packages mentions.
 type callGraph struct {
-	packages map[string]*types.Package      // by import path
-	uses     map[types.Object][]*types.Func // of each function
-	all      map[string][]*types.Func       // of each directory
+	packages   map[string]*types.Package      // by import path
+	usesByFunc map[types.Object][]*types.Func // of each function
+	usesByDir  map[string][]*types.Func       // of each directory
 }
 
 // cliDir is loaded with the packages below it, which count as part of it.
@@ -29,9 +29,9 @@ func (g *callGraph) Import(path string) (*types.Package, error) {
 	if p := g.packages[path]; p != nil {
 		return p, nil
 	}
-	if dir := strings.TrimPrefix(path, module+"/"); strings.HasPrefix(dir, cliDir+"/") {
+	if dir := strings.TrimPrefix(path, modulePath+"/"); strings.HasPrefix(dir, cliDir+"/") {
 		err := g.load(dir)
-		g.all[cliDir] = append(g.all[cliDir], g.all[dir]...)
+		g.usesByDir[cliDir] = append(g.usesByDir[cliDir], g.usesByDir[dir]...)
 		return g.packages[path], err
 	}
 	return nil, fmt.Errorf("%s is not loaded", path)
@@ -39,7 +39,7 @@ func (g *callGraph) Import(path string) (*types.Package, error) {
 
 // loadCallGraph reads the packages in dirs, each after those that it imports.
 func loadCallGraph(dirs ...string) (*callGraph, error) {
-	g := &callGraph{packages: map[string]*types.Package{}, uses: map[types.Object][]*types.Func{}, all: map[string][]*types.Func{}}
+	g := &callGraph{packages: map[string]*types.Package{}, usesByFunc: map[types.Object][]*types.Func{}, usesByDir: map[string][]*types.Func{}}
 	for _, dir := range dirs {
 		if err := g.load(dir); err != nil {
 			return nil, err
@@ -71,7 +71,7 @@ func (g *callGraph) load(dir string) error {
 func (g *callGraph) add(dir string, fset *token.FileSet, files []*ast.File) {
 	info := &types.Info{Uses: map[*ast.Ident]types.Object{}, Defs: map[*ast.Ident]types.Object{}}
 	config := types.Config{Importer: g, Error: func(error) {}}
-	g.packages[module+"/"+dir], _ = config.Check(module+"/"+dir, fset, files, info) // see Import for the errors
+	g.packages[modulePath+"/"+dir], _ = config.Check(modulePath+"/"+dir, fset, files, info) // see Import for the errors
 	for _, f := range files {
 		for _, decl := range f.Decls {
 			var used []*types.Func
@@ -82,9 +82,9 @@ func (g *callGraph) add(dir string, fset *token.FileSet, files []*ast.File) {
 					}
 				}
 			}
-			g.all[dir] = append(g.all[dir], used...)
+			g.usesByDir[dir] = append(g.usesByDir[dir], used...)
 			if fn, ok := decl.(*ast.FuncDecl); ok {
-				g.uses[info.Defs[fn.Name]] = used
+				g.usesByFunc[info.Defs[fn.Name]] = used
 			}
 		}
 	}
@@ -93,11 +93,11 @@ func (g *callGraph) add(dir string, fset *token.FileSet, files []*ast.File) {
 // stubMethod matches the full name of a method of a generated gRPC client.
 var stubMethod = regexp.MustCompile(`/taskraftv1\.(\w+)Client\)\.(\w+)$`)
 
-// reachedFrom returns the RPCs that the packages call, directly or through other loaded packages.
-func (g *callGraph) reachedFrom(dirs ...string) rpcSet {
+// reachableRPCs returns the RPCs that the packages call, directly or through other loaded packages.
+func (g *callGraph) reachableRPCs(dirs ...string) rpcSet {
 	var todo []*types.Func
 	for _, dir := range dirs {
-		todo = slices.Concat(todo, g.all[dir])
+		todo = slices.Concat(todo, g.usesByDir[dir])
 	}
 	rpcs, seen := rpcSet{}, map[*types.Func]bool{}
 	for i := 0; i < len(todo); i++ {
@@ -106,7 +106,7 @@ func (g *callGraph) reachedFrom(dirs ...string) rpcSet {
 			continue
 		}
 		seen[fn] = true
-		todo = append(todo, g.uses[fn]...)
+		todo = append(todo, g.usesByFunc[fn]...)
 		if m := stubMethod.FindStringSubmatch(fn.FullName()); m != nil {
 			rpcs[strings.Join(m[1:], ".")] = true
 		}

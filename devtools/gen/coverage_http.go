@@ -16,9 +16,9 @@ import (
 // route is an HTTP binding of an RPC. The main one comes first.
 type route struct{ rpc, method, path string }
 
-type routes []route
+type routeList []route
 
-func readRoutes(file string) (routes, error) {
+func readRoutes(file string) (routeList, error) {
 	text, err := os.ReadFile(file)
 	if err != nil {
 		return nil, err
@@ -29,7 +29,7 @@ func readRoutes(file string) (routes, error) {
 	if err := yaml.Unmarshal(text, &config); err != nil {
 		return nil, fmt.Errorf("%s: %w", file, err)
 	}
-	var all routes
+	var all routeList
 	for _, rule := range config.HTTP.Rules {
 		rpc := strings.TrimPrefix(fmt.Sprint(rule["selector"]), "taskraft.v1.")
 		more, _ := rule["additional_bindings"].([]any)
@@ -45,7 +45,7 @@ func readRoutes(file string) (routes, error) {
 	return all, nil
 }
 
-func (rs routes) describe(rpc string) string {
+func (rs routeList) describe(rpc string) string {
 	if i := slices.IndexFunc(rs, func(r route) bool { return r.rpc == rpc }); i >= 0 {
 		return fmt.Sprintf("`%s %s`", rs[i].method, rs[i].path)
 	}
@@ -64,7 +64,7 @@ var (
 )
 
 // usedIn returns the RPCs whose paths occur in string literals of the source files below dir.
-func (rs routes) usedIn(dir, extension string) (rpcSet, error) {
+func (rs routeList) usedIn(dir, extension string) (rpcSet, error) {
 	used := rpcSet{}
 	return used, filepath.WalkDir(dir, func(file string, _ fs.DirEntry, err error) error {
 		if err != nil || filepath.Ext(file) != extension || strings.HasSuffix(file, "_test.go") {
@@ -83,7 +83,7 @@ func (rs routes) usedIn(dir, extension string) (rpcSet, error) {
 
 // scan adds the RPCs that a source file calls. It fails for a path that is no route, so that a new
 // way to write paths is noticed.
-func (rs routes) scan(source string, inWorker bool, used rpcSet) error {
+func (rs routeList) scan(source string, inWorker bool, used rpcSet) error {
 	var calls []route
 	if inWorker {
 		for _, m := range workerVerb.FindAllStringSubmatch(source, -1) {

@@ -23,7 +23,7 @@ func TestReplaceSection(t *testing.T) {
 }
 
 func TestScanFindsRoutes(t *testing.T) {
-	rs := routes{
+	rs := routeList{
 		{"Submit", "POST", "/v1/tasks"},
 		{"List", "GET", "/v1/tasks"},
 		{"Get", "GET", "/v1/tasks/{id}"},
@@ -57,16 +57,16 @@ func TestScanFindsRoutes(t *testing.T) {
 }
 
 func TestCallsAreFollowedThroughPackages(t *testing.T) {
-	g := &callGraph{packages: map[string]*types.Package{}, uses: map[types.Object][]*types.Func{}, all: map[string][]*types.Func{}}
+	g := &callGraph{packages: map[string]*types.Package{}, usesByFunc: map[types.Object][]*types.Func{}, usesByDir: map[string][]*types.Func{}}
 	fset := token.NewFileSet()
 	for _, p := range [][2]string{
 		{"rpc/taskraftv1", `package taskraftv1; type TaskServiceClient interface{ GetTask(); KillTask() }`},
-		{"client", `package client; import ("context"; "` + module + `/rpc/taskraftv1")
+		{"client", `package client; import ("context"; "` + modulePath + `/rpc/taskraftv1")
 			type Client struct{ stub taskraftv1.TaskServiceClient }
 			func (c *Client) Get(context.Context) { c.get() }
 			func (c *Client) get() { c.stub.GetTask() }
 			func (c *Client) Kill() { c.stub.KillTask() }`},
-		{"cli", `package cli; import ("context"; "` + module + `/client")
+		{"cli", `package cli; import ("context"; "` + modulePath + `/client")
 			type process struct{}
 			func (process) Kill() {}
 			func run(c *client.Client) { c.Get(context.Background()); process{}.Kill() }`},
@@ -78,7 +78,7 @@ func TestCallsAreFollowedThroughPackages(t *testing.T) {
 		g.add(p[0], fset, []*ast.File{f})
 	}
 	for dir, want := range map[string][]string{"client": {"TaskService.GetTask", "TaskService.KillTask"}, "cli": {"TaskService.GetTask"}} {
-		if got := slices.Sorted(maps.Keys(g.reachedFrom(dir))); !slices.Equal(got, want) {
+		if got := slices.Sorted(maps.Keys(g.reachableRPCs(dir))); !slices.Equal(got, want) {
 			t.Errorf("%s calls %v, want %v", dir, got, want)
 		}
 	}
@@ -87,19 +87,19 @@ func TestCallsAreFollowedThroughPackages(t *testing.T) {
 func TestLimitsAreReadFromTheDescription(t *testing.T) {
 	for _, tt := range []struct {
 		scalar, text string
-		want         limit // zero: rejected
+		want         valueRange // zero: rejected
 	}{
-		{"duration", "One attempt, from 1 ms to 30 days.", limit{1e6, 30 * 86400e9}},
-		{"duration", "At most a year. Not with `run_at`.", limit{0, 365 * 86400e9}},
-		{"int", "From -100 to 10,000.", limit{-100, 10000}},
-		{"string", "At most one task has it. At most 2 KiB.", limit{0, 2048}},
-		{"string", "At most 1.5 KiB.", limit{}},
-		{"string", "At most 2 MiB.", limit{}},
-		{"string", "At most 8 bytes, or at most 9 bytes.", limit{}},
-		{"duration", "From 1 to 5 minutes.", limit{}},
-		{"int", "Any number.", limit{}},
+		{"duration", "One attempt, from 1 ms to 30 days.", valueRange{1e6, 30 * 86400e9}},
+		{"duration", "At most a year. Not with `run_at`.", valueRange{0, 365 * 86400e9}},
+		{"int", "From -100 to 10,000.", valueRange{-100, 10000}},
+		{"string", "At most one task has it. At most 2 KiB.", valueRange{0, 2048}},
+		{"string", "At most 1.5 KiB.", valueRange{}},
+		{"string", "At most 2 MiB.", valueRange{}},
+		{"string", "At most 8 bytes, or at most 9 bytes.", valueRange{}},
+		{"duration", "From 1 to 5 minutes.", valueRange{}},
+		{"int", "Any number.", valueRange{}},
 	} {
-		if got, ok := parseLimit(tt.scalar, tt.text); ok != (tt.want != limit{}) || ok && got != tt.want {
+		if got, ok := parseLimit(tt.scalar, tt.text); ok != (tt.want != valueRange{}) || ok && got != tt.want {
 			t.Errorf("%q: got %v, %v, want %v", tt.text, got, ok, tt.want)
 		}
 	}

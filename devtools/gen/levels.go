@@ -10,8 +10,8 @@ import (
 
 var featureComment = regexp.MustCompile(`^ feature\.(\w+)`)
 
-// featureOf returns the constant of fsm/feature that begins the comment behind a field of the log, or "".
-func featureOf(f *protogen.Field) string {
+// featureConstant returns the constant of fsm/feature that begins the comment behind a field of the log, or "".
+func featureConstant(f *protogen.Field) string {
 	if m := featureComment.FindStringSubmatch(string(f.Comments.Trailing)); m != nil {
 		return "feature." + m[1]
 	}
@@ -22,7 +22,7 @@ func generateLevels(p *protogen.Plugin) error {
 	var rows strings.Builder
 	for _, m := range p.FilesByPath["log.proto"].Messages {
 		for _, f := range m.Fields {
-			if level := featureOf(f); level != "" {
+			if level := featureConstant(f); level != "" {
 				fmt.Fprintf(&rows, "\"%s.%s\": %s,\n", m.Desc.Name(), f.Desc.Name(), level)
 			}
 		}

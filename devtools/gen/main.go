@@ -12,7 +12,7 @@ import (
 	"google.golang.org/protobuf/types/pluginpb"
 )
 
-const module = "github.com/taskraft/taskraft"
+const modulePath = "github.com/taskraft/taskraft"
 
 func main() {
 	protogen.Options{}.Run(func(p *protogen.Plugin) error {
@@ -35,10 +35,10 @@ func findMessage(p *protogen.Plugin, name protoreflect.FullName) (*protogen.Mess
 
 // writeGo writes a Go file, with imports for the packages that its code names.
 func writeGo(p *protogen.Plugin, file, code string) error {
-	g := p.NewGeneratedFile(file, protogen.GoImportPath(module+"/"+path.Dir(file)))
+	g := p.NewGeneratedFile(file, protogen.GoImportPath(modulePath+"/"+path.Dir(file)))
 	for _, known := range []string{"cmp", "time", "/client", "/fsm/feature", "/fsm/fsmpb", "/internal/input/tasklimit", "/rpc/taskraftv1"} {
 		if path.IsAbs(known) {
-			known = module + known
+			known = modulePath + known
 		}
 		if strings.Contains(code, path.Base(known)+".") {
 			g.QualifiedGoIdent(protogen.GoImportPath(known).Ident(""))

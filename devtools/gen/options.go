@@ -10,16 +10,16 @@ import (
 	"google.golang.org/protobuf/compiler/protogen"
 )
 
-// option is a field of TaskSpec with the parts of its comment:
+// taskOption is a field of TaskSpec with the parts of its comment:
 //
 //	// Time limit of one attempt, from 1 ms to 30 days.
 //	// Default: the queue's setting, or 5 minutes.
 //	// See docs/guides/retries.md.
 //
 // The last line is optional. `Backticks` mark names and values.
-type option struct {
+type taskOption struct {
 	*protogen.Field
-	limit
+	valueRange
 	name         string
 	description  string
 	defaultValue string
@@ -28,28 +28,30 @@ type option struct {
 
 var optionComment = regexp.MustCompile(`^(.+?) Default: (.+?)\.(?: See docs/(\S+\.md)\.)?$`)
 
-func parseOption(f *protogen.Field) (option, error) {
+func parseOption(f *protogen.Field) (taskOption, error) {
 	m := optionComment.FindStringSubmatch(strings.Join(strings.Fields(string(f.Comments.Leading)), " "))
 	if m == nil {
-		return option{}, fmt.Errorf(`%s: the comment above it is the users' reference: want a description, then "Default: VALUE.", then optionally a line such as "See docs/guides/retries.md."`, f.Desc.FullName())
+		return taskOption{}, fmt.Errorf(`%s: the comment above it is the users' reference: want a description, then "Default: VALUE.", then optionally a line such as "See docs/guides/retries.md."`, f.Desc.FullName())
 	}
-	o := option{Field: f, name: string(f.Desc.Name()), description: m[1], defaultValue: m[2], page: m[3]}
+	o := taskOption{Field: f, name: string(f.Desc.Name()), description: m[1], defaultValue: m[2], page: m[3]}
 	var stated bool
-	if o.limit, stated = parseLimit(o.scalar(), o.description); o.limited() && !stated {
+	if o.valueRange, stated = parseLimit(o.scalarType(), o.description); o.hasLimit() && !stated {
 		return o, fmt.Errorf(`%s: state its limits once in the comment, as in "From 1 ms to 30 days.", "From 1 to 100." or "At most 128 bytes."`, f.Desc.FullName())
 	}
 	return o, nil
 }
 
 // doc is the option's comment in an SDK.
-func (o option) doc() string { return fmt.Sprintf("%s Default: %s.", o.description, o.defaultValue) }
+func (o taskOption) doc() string {
+	return fmt.Sprintf("%s Default: %s.", o.description, o.defaultValue)
+}
 
 func generateOptions(p *protogen.Plugin) error {
 	spec, err := findMessage(p, "taskraft.v1.TaskSpec")
 	if err != nil {
 		return err
 	}
-	var options []option
+	var options []taskOption
 	for _, f := range spec.Fields {
 		o, err := parseOption(f)
 		if err != nil {
@@ -72,7 +74,7 @@ func generateOptions(p *protogen.Plugin) error {
 	)
 }
 
-func optionTable(options []option) string {
+func optionTable(options []taskOption) string {
 	var b strings.Builder
 	b.WriteString("\n| Option | Default | Description |\n|---|---|---|\n")
 	cell := strings.NewReplacer("|", `\|`).Replace

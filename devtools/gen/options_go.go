@@ -12,42 +12,42 @@ import (
 )
 
 // byHand are the scalar options with a conversion of their own.
-var byHand = append([]string{"priority", "delay", "backoff", "at_latest"}, unlimited...)
+var byHand = append([]string{"priority", "delay", "backoff", "at_latest"}, optionsWithoutLimit...)
 
 // plainOption is a string, boolean, integer or duration that has the same name in the API, the log and client.Task.
 // In client.Task its zero value means that it is not set. The fields are exported for the templates.
 type plainOption struct {
 	Name, Field, Client string // in the .proto files, in their Go code, and in client.Task
-	Type                string // see option.scalar
+	Type                string // see taskOption.scalarType
 	Optional            bool   // a pointer in the log
 	Feature             string // the level that it needs, or ""
 	Noun                string // for the error below that level
 	Want                string // why zero is invalid, or ""
 }
 
-func (o option) goName() string {
+func (o taskOption) goName() string {
 	if name, ok := strings.CutSuffix(o.GoName, "Id"); ok {
 		return name + "ID"
 	}
 	return o.GoName
 }
 
-func newPlainOption(o option, log *protogen.Message) (plainOption, error) {
-	i := slices.IndexFunc(log.Fields, func(f *protogen.Field) bool { return f.GoName == o.GoName })
+func newPlainOption(o taskOption, logSpec *protogen.Message) (plainOption, error) {
+	i := slices.IndexFunc(logSpec.Fields, func(f *protogen.Field) bool { return f.GoName == o.GoName })
 	if i < 0 {
 		return plainOption{}, fmt.Errorf("%s: add a field of this name to TaskSpec in fsm/fsmpb/log.proto", o.Desc.FullName())
 	}
 	x := plainOption{
-		Name: o.name, Field: o.GoName, Client: o.goName(), Type: o.scalar(),
-		Optional: log.Fields[i].Desc.HasPresence(), Feature: featureOf(log.Fields[i]), Noun: strings.ReplaceAll(o.name, "_", " "),
+		Name: o.name, Field: o.GoName, Client: o.goName(), Type: o.scalarType(),
+		Optional: logSpec.Fields[i].Desc.HasPresence(), Feature: featureConstant(logSpec.Fields[i]), Noun: strings.ReplaceAll(o.name, "_", " "),
 	}
 	switch {
-	case x.Type == "int" && (!x.Optional || !o.Desc.HasPresence() || o.least < 1):
+	case x.Type == "int" && (!x.Optional || !o.Desc.HasPresence() || o.min < 1):
 		return x, fmt.Errorf("%s: want an optional int32 from 1, and an optional uint32 in the log, or list it in byHand", o.Desc.FullName())
 	case x.Type == "int":
-		x.Want = fmt.Sprintf("got 0, want %d to %d", o.least, o.most)
-	case x.Type == "duration" && o.least > 0 && o.defaultValue != "never": // for which people write 0
-		x.Want = fmt.Sprintf("got 0s, want at least %v", time.Duration(o.least))
+		x.Want = fmt.Sprintf("got 0, want %d to %d", o.min, o.max)
+	case x.Type == "duration" && o.min > 0 && o.defaultValue != "never": // for which people write 0
+		x.Want = fmt.Sprintf("got 0s, want at least %v", time.Duration(o.min))
 	}
 	return x, nil
 }
@@ -57,7 +57,7 @@ func (x plainOption) IsSet(value string) string {
 	return value + map[string]string{"string": ` != ""`, "int": " != 0", "duration": " != 0"}[x.Type]
 }
 
-var conversions = map[string]string{
+var conversionTemplates = map[string]string{
 	"rpc/spec.gen.go": `
 // plainOptions checks the options that need no conversion of their own, and copies them to the log's spec.
 func (s *Server) plainOptions(v *violations, in *taskraftv1.TaskSpec, out *fsmpb.TaskSpec) {
@@ -140,22 +140,22 @@ func plainZero(s *taskraftv1.TaskSpec) string {
 }`,
 }
 
-func generateConversions(p *protogen.Plugin, options []option) error {
-	log, err := findMessage(p, "taskraft.fsm.TaskSpec")
+func generateConversions(p *protogen.Plugin, options []taskOption) error {
+	logSpec, err := findMessage(p, "taskraft.fsm.TaskSpec")
 	if err != nil {
 		return err
 	}
 	var plain []plainOption
 	for _, o := range options {
-		if o.scalar() != "" && !slices.Contains(byHand, o.name) {
-			x, err := newPlainOption(o, log)
+		if o.scalarType() != "" && !slices.Contains(byHand, o.name) {
+			x, err := newPlainOption(o, logSpec)
 			if err != nil {
 				return err
 			}
 			plain = append(plain, x)
 		}
 	}
-	for file, text := range conversions {
+	for file, text := range conversionTemplates {
 		var code strings.Builder
 		err = errors.Join(err, template.Must(template.New(file).Parse(text)).Execute(&code, plain), writeGo(p, file, code.String()))
 	}

@@ -11,24 +11,24 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// limit is the range of an option: nanoseconds of a duration, bytes of a string, or a number. It is read from the
+// valueRange is the range of an option: nanoseconds of a duration, bytes of a string, or a number. It is read from the
 // option's description, so that users are told exactly what is checked.
-type limit struct{ least, most int64 }
+type valueRange struct{ min, max int64 }
 
-// unlimited are the strings that have a syntax instead of a size.
-var unlimited = []string{"queue", "cmd", "payload_blob", "traceparent", "tracestate"}
+// optionsWithoutLimit are the strings that have a syntax instead of a size.
+var optionsWithoutLimit = []string{"queue", "cmd", "payload_blob", "traceparent", "tracestate"}
 
-const quantity = `(a|-?\d+(?:,\d{3})*)(?: (ms|second|minute|hour|day|year|byte|KiB)s?)?`
+const quantityPattern = `(a|-?\d+(?:,\d{3})*)(?: (ms|second|minute|hour|day|year|byte|KiB)s?)?`
 
 var (
-	limitText = regexp.MustCompile(`(?:[Ff]rom ` + quantity + ` to|[Aa]t most) ` + quantity + `[.,](?: |$)`)
-	timeUnits = map[string]time.Duration{
+	limitPattern = regexp.MustCompile(`(?:[Ff]rom ` + quantityPattern + ` to|[Aa]t most) ` + quantityPattern + `[.,](?: |$)`)
+	timeUnits    = map[string]time.Duration{
 		"ms": time.Millisecond, "second": time.Second, "minute": time.Minute, "hour": time.Hour, "day": 24 * time.Hour, "year": 365 * 24 * time.Hour,
 	}
 )
 
-// scalar returns "string", "int", "bool" or "duration", and "" for any other type.
-func (o option) scalar() string {
+// scalarType returns "string", "int", "bool" or "duration", and "" for any other type.
+func (o taskOption) scalarType() string {
 	switch {
 	case o.Desc.IsList():
 		return ""
@@ -38,23 +38,23 @@ func (o option) scalar() string {
 	return map[protoreflect.Kind]string{protoreflect.StringKind: "string", protoreflect.Int32Kind: "int", protoreflect.BoolKind: "bool"}[o.Desc.Kind()]
 }
 
-func (o option) limited() bool {
-	return o.scalar() != "" && o.scalar() != "bool" && !slices.Contains(unlimited, o.name)
+func (o taskOption) hasLimit() bool {
+	return o.scalarType() != "" && o.scalarType() != "bool" && !slices.Contains(optionsWithoutLimit, o.name)
 }
 
 // parseLimit reads the only range in a description.
-func parseLimit(scalar, description string) (l limit, ok bool) {
-	found := limitText.FindAllStringSubmatch(description, -1)
+func parseLimit(scalar, description string) (l valueRange, ok bool) {
+	found := limitPattern.FindAllStringSubmatch(description, -1)
 	if len(found) != 1 {
 		return l, false
 	}
 	m, ok := found[0], true
 	if m[1] != "" {
-		l.least, ok = parseQuantity(scalar, m[1], m[2])
+		l.min, ok = parseQuantity(scalar, m[1], m[2])
 	}
-	most, valid := parseQuantity(scalar, m[3], m[4])
-	l.most = most
-	return l, ok && valid && l.least < l.most
+	upper, valid := parseQuantity(scalar, m[3], m[4])
+	l.max = upper
+	return l, ok && valid && l.min < l.max
 }
 
 func parseQuantity(scalar, number, unit string) (int64, bool) {
@@ -66,50 +66,50 @@ func parseQuantity(scalar, number, unit string) (int64, bool) {
 	return n * factor, err == nil && factor != 0
 }
 
-func goLimits(options []option) string {
+func goLimits(options []taskOption) string {
 	var b strings.Builder
 	for _, o := range options {
 		switch name := o.goName(); {
-		case !o.limited():
-		case o.scalar() == "string":
-			fmt.Fprintf(&b, "Max%s = %d // bytes\n", name, o.most)
-		case o.scalar() == "int":
-			fmt.Fprintf(&b, "Min%s = %d\nMax%[1]s = %[3]d\n", name, o.least, o.most)
+		case !o.hasLimit():
+		case o.scalarType() == "string":
+			fmt.Fprintf(&b, "Max%s = %d // bytes\n", name, o.max)
+		case o.scalarType() == "int":
+			fmt.Fprintf(&b, "Min%s = %d\nMax%[1]s = %[3]d\n", name, o.min, o.max)
 		default:
 			const ms = int64(time.Millisecond)
-			fmt.Fprintf(&b, "Min%s = %d * time.Millisecond\nMax%[1]s = %[3]d * time.Millisecond\n", name, o.least/ms, o.most/ms)
+			fmt.Fprintf(&b, "Min%s = %d * time.Millisecond\nMax%[1]s = %[3]d * time.Millisecond\n", name, o.min/ms, o.max/ms)
 		}
 	}
 	return "// The smallest and the largest value of each option.\nconst (\n" + b.String() + ")\n"
 }
 
 // sdkLimit returns the size of a string, or a range in parentheses, in seconds for a duration.
-func (o option) sdkLimit() string {
+func (o taskOption) sdkLimit() string {
 	seconds := func(ns int64) string { return strconv.FormatFloat(time.Duration(ns).Seconds(), 'f', -1, 64) }
-	switch o.scalar() {
+	switch o.scalarType() {
 	case "string":
-		return strconv.FormatInt(o.most, 10)
+		return strconv.FormatInt(o.max, 10)
 	case "int":
-		return fmt.Sprintf("(%d, %d)", o.least, o.most)
+		return fmt.Sprintf("(%d, %d)", o.min, o.max)
 	}
-	return fmt.Sprintf("(%s, %s)", seconds(o.least), seconds(o.most))
+	return fmt.Sprintf("(%s, %s)", seconds(o.min), seconds(o.max))
 }
 
-func pythonLimits(options []option) string {
+func pythonLimits(options []taskOption) string {
 	rows := map[string]string{}
 	for _, o := range options {
-		if o.limited() {
-			rows[o.scalar()] += fmt.Sprintf("    %q: %s,\n", o.name, o.sdkLimit())
+		if o.hasLimit() {
+			rows[o.scalarType()] += fmt.Sprintf("    %q: %s,\n", o.name, o.sdkLimit())
 		}
 	}
 	return fmt.Sprintf("_INTEGERS = {\n%s}\n_SECONDS = {\n%s}\n_TEXTS = {\n%s}\n", rows["int"], rows["duration"], rows["string"])
 }
 
-func typeScriptLimits(options []option) string {
+func typeScriptLimits(options []taskOption) string {
 	var b strings.Builder
 	for _, o := range options {
-		if o.limited() {
-			check := map[string]string{"string": "text", "int": "integer", "duration": "seconds"}[o.scalar()]
+		if o.hasLimit() {
+			check := map[string]string{"string": "text", "int": "integer", "duration": "seconds"}[o.scalarType()]
 			fmt.Fprintf(&b, "  %s: %s(%s),\n", o.name, check, strings.Trim(o.sdkLimit(), "()"))
 		}
 	}

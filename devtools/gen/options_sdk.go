@@ -17,9 +17,9 @@ var notSDKOptions = []string{"kind", "payload", "payload_blob", "attachments", "
 type sdkType struct{ python, typeScript string }
 
 var (
-	calls  = sdkType{`Sequence["Call[Any]"]`, "readonly Call<unknown>[]"}
-	labels = sdkType{"Mapping[str, str]", "Readonly<Record<string, string | number | boolean>>"}
-	text   = sdkType{"str", "string"}
+	callsType  = sdkType{`Sequence["Call[Any]"]`, "readonly Call<unknown>[]"}
+	labelsType = sdkType{"Mapping[str, str]", "Readonly<Record<string, string | number | boolean>>"}
+	stringType = sdkType{"str", "string"}
 )
 
 // specialTypes are the types that do not follow from the field's. Where a value differs from the
@@ -27,23 +27,23 @@ var (
 var specialTypes = map[string]sdkType{
 	"backoff":      {"tuple[Duration, Duration]", "readonly [Duration, Duration]"},
 	"run_at":       {"Time", "Date"},
-	"labels":       labels,
-	"require":      labels,
+	"labels":       labelsType,
+	"require":      labelsType,
 	"needs":        {"Mapping[str, Union[int, str]]", "Amounts"},
 	"after":        {`Sequence[Union[int, "Submitted[Any]"]]`, "readonly (number | { readonly id: number })[]"},
 	"after_items":  {"Sequence[int]", "readonly number[]"},
-	"after_policy": text, // released as any string
-	"on_success":   calls,
-	"on_dead":      calls,
+	"after_policy": stringType, // released as any string
+	"on_success":   callsType,
+	"on_dead":      callsType,
 }
 
 // sdkOption is an option that the SDKs offer under its own name.
 type sdkOption struct {
-	option
+	taskOption
 	sdkType
 }
 
-func sdkOptions(options []option) (out []sdkOption, err error) {
+func sdkOptions(options []taskOption) (out []sdkOption, err error) {
 	for _, o := range options {
 		if slices.Contains(notSDKOptions, o.name) {
 			continue
@@ -61,13 +61,13 @@ func sdkOptions(options []option) (out []sdkOption, err error) {
 }
 
 // plainType returns the type of an option that needs no hand-written conversion.
-func plainType(o option) (sdkType, bool) {
+func plainType(o taskOption) (sdkType, bool) {
 	if o.Desc.IsList() || o.Desc.IsMap() {
 		return sdkType{}, false
 	}
 	switch o.Desc.Kind() {
 	case protoreflect.StringKind:
-		return text, true
+		return stringType, true
 	case protoreflect.BoolKind:
 		return sdkType{"bool", "boolean"}, true
 	case protoreflect.Int32Kind, protoreflect.Uint32Kind, protoreflect.Int64Kind, protoreflect.Uint64Kind:
@@ -75,17 +75,17 @@ func plainType(o option) (sdkType, bool) {
 	case protoreflect.EnumKind:
 		// The API accepts a value without the prefix that it shares with NAME_UNSPECIFIED.
 		prefix := strings.TrimSuffix(string(o.Enum.Values[0].Desc.Name()), "UNSPECIFIED")
-		var words []string
+		var literals []string
 		for _, v := range o.Enum.Values[1:] {
-			words = append(words, strconv.Quote(strings.ToLower(strings.TrimPrefix(string(v.Desc.Name()), prefix))))
+			literals = append(literals, strconv.Quote(strings.ToLower(strings.TrimPrefix(string(v.Desc.Name()), prefix))))
 		}
-		return sdkType{"str", strings.Join(words, " | ")}, true
+		return sdkType{"str", strings.Join(literals, " | ")}, true
 	}
 	return sdkType{"Duration", "Duration"}, timeKind(o.Field) == "duration"
 }
 
-// durations lists the quoted names of the options of that type.
-func durations(options []sdkOption, name func(sdkOption) string) string {
+// durationOptionNames lists the quoted names of the options of that type.
+func durationOptionNames(options []sdkOption, name func(sdkOption) string) string {
 	var names []string
 	for _, o := range options {
 		if timeKind(o.Field) == "duration" {
@@ -104,7 +104,7 @@ func pythonOptions(options []sdkOption) string {
 		doc := strings.Join(wrap(o.doc(), 90), "\n    ")
 		fmt.Fprintf(&b, "\n    %s: %s\n    \"\"\"%s\"\"\"\n", o.name, o.python, doc)
 	}
-	fmt.Fprintf(&b, "\n\n_DURATIONS = {%s}\n", durations(options, func(o sdkOption) string { return o.name }))
+	fmt.Fprintf(&b, "\n\n_DURATIONS = {%s}\n", durationOptionNames(options, func(o sdkOption) string { return o.name }))
 	return b.String()
 }
 
@@ -131,6 +131,6 @@ func typeScriptOptions(options []sdkOption) string {
 	for _, o := range options {
 		fmt.Fprintf(&b, "  %s: `%s`,\n", o.Desc.JSONName(), o.typeScript)
 	}
-	fmt.Fprintf(&b, "};\n\nconst DURATIONS = [%s] as const;\n", durations(options, func(o sdkOption) string { return o.Desc.JSONName() }))
+	fmt.Fprintf(&b, "};\n\nconst DURATIONS = [%s] as const;\n", durationOptionNames(options, func(o sdkOption) string { return o.Desc.JSONName() }))
 	return b.String()
 }

@@ -29,27 +29,27 @@ var pythonAlwaysSet = []protoreflect.FullName{
 	"taskraft.v1.Task.spec", "taskraft.v1.Queue.settings", "taskraft.v1.Schedule.spec", "taskraft.v1.ScheduleSpec.task",
 }
 
-// pythonRecords collects the Python classes, each after those that its fields refer to.
-type pythonRecords struct {
+// pythonRecordWriter collects the Python classes, each after those that its fields refer to.
+type pythonRecordWriter struct {
 	seen    map[protoreflect.FullName]bool
 	enums   strings.Builder
 	classes strings.Builder
 }
 
 func generatePythonRecords(p *protogen.Plugin) error {
-	w := pythonRecords{seen: map[protoreflect.FullName]bool{}}
+	w := pythonRecordWriter{seen: map[protoreflect.FullName]bool{}}
 	for _, name := range pythonRecordRoots {
 		m, err := findMessage(p, protoreflect.FullName("taskraft.v1").Append(name))
 		if err != nil {
 			return err
 		}
-		w.message(m)
+		w.emitClass(m)
 	}
 	return writeSection(p, "sdk/python/taskraft/records.py", w.enums.String()+w.classes.String()+"\n\n")
 }
 
-// message writes the class of a message, unless it is written, and returns its name.
-func (w *pythonRecords) message(m *protogen.Message) string {
+// emitClass writes the class of a message, unless it is written, and returns its name.
+func (w *pythonRecordWriter) emitClass(m *protogen.Message) string {
 	name, renamed := pythonRecordNames[m.Desc.Name()]
 	if !renamed {
 		name = string(m.Desc.Name())
@@ -61,7 +61,7 @@ func (w *pythonRecords) message(m *protogen.Message) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "\n\nclass %s(Record):\n    \"\"\"The API's message %s.\"\"\"\n\n", name, m.Desc.Name())
 	for _, f := range m.Fields {
-		annotation, field := w.field(f)
+		annotation, field := w.fieldDecl(f)
 		fmt.Fprintf(&b, "    %s: Field[%s] = %s\n", f.Desc.Name(), annotation, field)
 		// The fields of TaskSpec are documented in Options.
 		if doc := wrap(string(f.Comments.Leading+f.Comments.Trailing), 90); len(doc) > 0 && m.Desc.Name() != "TaskSpec" {
@@ -73,13 +73,13 @@ func (w *pythonRecords) message(m *protogen.Message) string {
 	return name
 }
 
-// field returns the type of a field and the expression for its descriptor.
-func (w *pythonRecords) field(f *protogen.Field) (annotation, field string) {
+// fieldDecl returns the type of a field and the expression for its descriptor.
+func (w *pythonRecordWriter) fieldDecl(f *protogen.Field) (annotation, field string) {
 	if f.Desc.IsMap() {
-		annotation, read, _ := w.value(f.Message.Fields[1])
+		annotation, read, _ := w.valueType(f.Message.Fields[1])
 		return "dict[str, " + annotation + "]", "mapping(" + read + ")"
 	}
-	annotation, read, zero := w.value(f)
+	annotation, read, zero := w.valueType(f)
 	switch {
 	case f.Desc.IsList():
 		return "list[" + annotation + "]", "repeated(" + read + ")"
@@ -89,8 +89,8 @@ func (w *pythonRecords) field(f *protogen.Field) (annotation, field string) {
 	return annotation, "Field(" + read + ", " + zero + ")"
 }
 
-// value returns the type of one value, the function that reads it, and the JSON of its zero.
-func (w *pythonRecords) value(f *protogen.Field) (annotation, read, zero string) {
+// valueType returns the type of one value, the function that reads it, and the JSON of its zero.
+func (w *pythonRecordWriter) valueType(f *protogen.Field) (annotation, read, zero string) {
 	switch f.Desc.Kind() {
 	case protoreflect.StringKind:
 		return "str", "str", `""`
@@ -101,7 +101,7 @@ func (w *pythonRecords) value(f *protogen.Field) (annotation, read, zero string)
 	case protoreflect.FloatKind, protoreflect.DoubleKind:
 		return "float", "float", "0"
 	case protoreflect.EnumKind:
-		return w.enum(f.Enum), "unchanged", strconv.Quote(string(f.Enum.Values[0].Desc.Name()))
+		return w.emitEnum(f.Enum), "unchanged", strconv.Quote(string(f.Enum.Values[0].Desc.Name()))
 	case protoreflect.MessageKind:
 		switch f.Message.Desc.FullName() {
 		case "google.protobuf.Timestamp":
@@ -109,7 +109,7 @@ func (w *pythonRecords) value(f *protogen.Field) (annotation, read, zero string)
 		case "google.protobuf.Duration":
 			return "timedelta", "read_duration", ""
 		}
-		name := w.message(f.Message)
+		name := w.emitClass(f.Message)
 		if f.Message == f.Parent { // the class does not exist yet where its body runs
 			return name, "lambda value: " + name + "(value)", "{}"
 		}
@@ -118,8 +118,8 @@ func (w *pythonRecords) value(f *protogen.Field) (annotation, read, zero string)
 	return "int", "int", "0"
 }
 
-// enum writes the type of an enum's names, unless it is written, and returns its name.
-func (w *pythonRecords) enum(e *protogen.Enum) string {
+// emitEnum writes the type of an enum's names, unless it is written, and returns its name.
+func (w *pythonRecordWriter) emitEnum(e *protogen.Enum) string {
 	if !w.seen[e.Desc.FullName()] {
 		w.seen[e.Desc.FullName()] = true
 		var names []string

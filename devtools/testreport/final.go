@@ -16,19 +16,19 @@ var rerunStages = []string{"chaos", "rollout", "sdk-failover"}
 // deterministic, the simulators and the checker, and the tests of frozen data.
 var finalTests = regexp.MustCompile(`^(fsm|verify/(sim|model|checker|equivalence))[ /]| Test\w*(Golden|IsFrozen|FrozenDirectories|FrozenBackups)|test_values_released`)
 
-// finalSigns match the output of a final failure, and the lines after it that help to find the cause.
-var finalSigns = []*regexp.Regexp{
+// finalPatterns match the output of a final failure, and the lines after it that help to find the cause.
+var finalPatterns = []*regexp.Regexp{
 	regexp.MustCompile(`WARNING: DATA RACE(\n.*){0,3}|race detected (during|outside).*`),
 	regexp.MustCompile(`(?m)^\s*(panic|fatal error): .*|(handler panicked|http: panic serving).*`),
 	regexp.MustCompile(`.*\bVIOLATION .*`), // the mark of internal/testing/invariant
-	// A test that checks something else has run into a lost task. TestSignsOfTheProduct pins the wording.
+	// A test that checks something else has run into a lost task. TestProductMessagesAreFinal pins the wording.
 	regexp.MustCompile(`.*\bno such task\b.*`),
 }
 
-// finalSign returns the part of output that makes a failure final, or "" if there is none.
-func finalSign(output string) string {
-	for _, sign := range finalSigns {
-		for _, found := range sign.FindAllString(output, -1) {
+// findFinalEvidence returns the part of output that makes a failure final, or "" if there is none.
+func findFinalEvidence(output string) string {
+	for _, pattern := range finalPatterns {
+		for _, found := range pattern.FindAllString(output, -1) {
 			// This finding says nothing about the product: the run was too slow to prove anything.
 			if !strings.Contains(found, "VIOLATION vacuity") {
 				return found

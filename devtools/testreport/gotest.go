@@ -13,10 +13,10 @@ import (
 	"strings"
 )
 
-const module = "github.com/taskraft/taskraft/"
+const modulePrefix = "github.com/taskraft/taskraft/"
 
-// notCompiled begins the message of a package with a build error.
-const notCompiled = "does not compile: "
+// buildErrorPrefix begins the message of a package with a build error.
+const buildErrorPrefix = "does not compile: "
 
 // goEvent is one line of go test -json.
 type goEvent struct {
@@ -27,14 +27,14 @@ type goEvent struct {
 
 // goPackage is a package whose tests have not ended yet.
 type goPackage struct {
-	path    string
-	output  map[string][]byte // by test; "" has the package's own
-	running map[string]bool   // false while a parallel test waits for its turn
-	failed  bool              // a test has
+	path          string
+	output        map[string][]byte // by test; "" has the package's own
+	running       map[string]bool   // false while a parallel test waits for its turn
+	hasFailedTest bool              // a test has
 }
 
 // readGoTests reads the events of one go test -json, which may have been killed at any point.
-func readGoTests(_ string, data []byte) (tests []test) {
+func readGoTests(_ string, data []byte) (tests []testResult) {
 	packages, builds := map[string]*goPackage{}, map[string]string{}
 	for line := range bytes.Lines(data) {
 		var e goEvent
@@ -47,7 +47,7 @@ func readGoTests(_ string, data []byte) (tests []test) {
 		}
 		p := packages[e.Package]
 		if p == nil {
-			p = &goPackage{path: strings.TrimPrefix(e.Package, module), output: map[string][]byte{}, running: map[string]bool{}}
+			p = &goPackage{path: strings.TrimPrefix(e.Package, modulePrefix), output: map[string][]byte{}, running: map[string]bool{}}
 			packages[e.Package] = p
 		}
 		switch e.Action {
@@ -57,40 +57,40 @@ func readGoTests(_ string, data []byte) (tests []test) {
 			p.running[e.Test] = e.Action != "pause"
 		case "pass", "fail", "skip":
 			if e.Test != "" {
-				tests = append(tests, p.endTest(e))
+				tests = append(tests, p.finishTest(e))
 				continue
 			}
 			if e.Action == "fail" {
-				p.blameTeardown(tests)
-				tests = append(tests, p.ownFailure(builds[e.FailedBuild])...)
+				p.attachTeardownOutput(tests)
+				tests = append(tests, p.packageFailure(builds[e.FailedBuild])...)
 			}
 			delete(packages, e.Package)
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(packages)) {
 		if p := packages[name]; len(p.running) > 0 {
-			tests = append(tests, p.ownFailure("")...)
+			tests = append(tests, p.packageFailure("")...)
 		}
 	}
 	return tests
 }
 
-func (p *goPackage) endTest(e goEvent) test {
+func (p *goPackage) finishTest(e goEvent) testResult {
 	top, _, _ := strings.Cut(e.Test, "/")
-	t := test{id: p.path + " " + top, name: p.path + " " + e.Test, seconds: e.Elapsed}
+	t := testResult{id: p.path + " " + top, name: p.path + " " + e.Test, seconds: e.Elapsed}
 	output := string(p.output[e.Test])
 	switch e.Action {
 	case "fail":
-		t.outcome, t.text, t.output, p.failed = failed, goMessage(p.path, output), output, true
-		if t.scope = t.id; checksLeaks(p.path) {
-			t.scope = p.path
+		t.outcome, t.text, t.output, p.hasFailedTest = failed, goFailureMessage(p.path, output), output, true
+		if t.rerunScope = t.id; checksLeaks(p.path) {
+			t.rerunScope = p.path
 		}
 		if found := goShuffle.FindSubmatch(p.output[""]); found != nil {
-			t.shuffle = string(found[1])
+			t.shuffleSeed = string(found[1])
 		}
 	case "skip":
 		t.outcome, t.text = skipped, "no reason given"
-		if logged := goEntry.FindAllStringSubmatch(output, -1); logged != nil {
+		if logged := goLogEntry.FindAllStringSubmatch(output, -1); logged != nil {
 			t.text = oneLine(logged[len(logged)-1][3])
 		}
 	}
@@ -109,23 +109,23 @@ func checksLeaks(dir string) bool {
 	})
 }
 
-// blameTeardown adds what TestMain printed after its tests to those that have failed. The exit status does not
+// attachTeardownOutput adds what TestMain printed after its tests to those that have failed. The exit status does not
 // show whether TestMain has failed too, so they are rerun with the whole package.
-func (p *goPackage) blameTeardown(tests []test) {
+func (p *goPackage) attachTeardownOutput(tests []testResult) {
 	_, after, _ := strings.Cut("\n"+string(p.output[""]), "\nFAIL\n")
-	if after = lastLines(goVerdict.ReplaceAllString(after, "")); after == "" {
+	if after = lastLines(goStatusLine.ReplaceAllString(after, "")); after == "" {
 		return
 	}
 	for i := range tests {
 		if t := &tests[i]; t.outcome == failed && t.text != "" && strings.HasPrefix(t.id, p.path+" ") {
-			t.scope, t.text = p.path, t.text+"; after the tests: "+after
+			t.rerunScope, t.text = p.path, t.text+"; after the tests: "+after
 		}
 	}
 }
 
-// ownFailure returns the failure of the package itself, unless its failed tests explain everything.
-func (p *goPackage) ownFailure(build string) []test {
-	t := test{id: p.path, name: p.path, outside: true, outcome: failed}
+// packageFailure returns the failure of the package itself, unless its failed tests explain everything.
+func (p *goPackage) packageFailure(buildOutput string) []testResult {
+	t := testResult{id: p.path, name: p.path, outsideTest: true, outcome: failed}
 	var running []string
 	for _, name := range slices.Sorted(maps.Keys(p.output)) {
 		if t.output += string(p.output[name]); p.running[name] && !strings.Contains(name, "/") {
@@ -133,40 +133,40 @@ func (p *goPackage) ownFailure(build string) []test {
 		}
 	}
 	switch {
-	case build != "":
-		t.text = notCompiled + build
+	case buildOutput != "":
+		t.text = buildErrorPrefix + buildOutput
 	case len(running) > 0:
 		t.name, t.text, t.unfinished = p.path+" "+strings.Join(running, ", "), "did not finish", true
 		// log.Fatal and os.Exit leave no other trace. After a panic, the last lines are only its stacks.
-		if last := lastLines(goVerdict.ReplaceAllString(string(p.output[running[0]]), "")); last != "" && finalSign(t.output) == "" {
+		if last := lastLines(goStatusLine.ReplaceAllString(string(p.output[running[0]]), "")); last != "" && findFinalEvidence(t.output) == "" {
 			t.text += "; its last output: " + last
 		}
 	case len(p.running) > 0:
 		t.text = "did not finish"
-	case !p.failed || finalSign(t.output) != "":
-		t.text = lastLines(goVerdict.ReplaceAllString(t.output, ""))
+	case !p.hasFailedTest || findFinalEvidence(t.output) != "":
+		t.text = lastLines(goStatusLine.ReplaceAllString(t.output, ""))
 	default:
 		return nil
 	}
-	return []test{t}
+	return []testResult{t}
 }
 
 var (
-	// goEntry matches what one call of t.Log, t.Error or t.Skip prints: file, line, and text.
-	goEntry   = regexp.MustCompile(`(?m)^ {4}(\S+\.go):(\d+): (.*(?:\n {8}.*)*)`)
-	goVerdict = regexp.MustCompile(`(?m)^(PASS|FAIL|exit status \d+|-test\.shuffle|=== |\s*--- )\b.*$`)
-	goShuffle = regexp.MustCompile(`(?m)^-test\.shuffle (-?\d+)$`)
-	logCall   = regexp.MustCompile(`\.Logf?\(`)
-	failCall  = regexp.MustCompile(`\.(Error|Fatal)f?\(([^)]|$)|\bmust\(`)
+	// goLogEntry matches what one call of t.Log, t.Error or t.Skip prints: file, line, and text.
+	goLogEntry   = regexp.MustCompile(`(?m)^ {4}(\S+\.go):(\d+): (.*(?:\n {8}.*)*)`)
+	goStatusLine = regexp.MustCompile(`(?m)^(PASS|FAIL|exit status \d+|-test\.shuffle|=== |\s*--- )\b.*$`)
+	goShuffle    = regexp.MustCompile(`(?m)^-test\.shuffle (-?\d+)$`)
+	logCall      = regexp.MustCompile(`\.Logf?\(`)
+	failCall     = regexp.MustCompile(`\.(Error|Fatal)f?\(([^)]|$)|\bmust\(`)
 )
 
-// goMessage finds the reason for a failure among everything that a test has logged. The output does
+// goFailureMessage finds the reason for a failure among everything that a test has logged. The output does
 // not distinguish t.Log from t.Error, so it looks at the source line of each entry. An entry that
 // comes from a helper could be either, and the last of those is the likeliest.
-func goMessage(dir, output string) string {
+func goFailureMessage(dir, output string) string {
 	var fromHelper, logged string
 	sources := map[string][]string{}
-	for _, entry := range goEntry.FindAllStringSubmatch(output, -1) {
+	for _, entry := range goLogEntry.FindAllStringSubmatch(output, -1) {
 		file := entry[1]
 		if _, read := sources[file]; !read {
 			text, _ := os.ReadFile(filepath.Join(dir, file)) // a helper's file may be in another package
@@ -185,5 +185,5 @@ func goMessage(dir, output string) string {
 			fromHelper = entry[0]
 		}
 	}
-	return cmp.Or(fromHelper, lastLines(goVerdict.ReplaceAllString(goEntry.ReplaceAllString(output, ""), "")), logged)
+	return cmp.Or(fromHelper, lastLines(goStatusLine.ReplaceAllString(goLogEntry.ReplaceAllString(output, ""), "")), logged)
 }

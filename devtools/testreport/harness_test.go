@@ -10,10 +10,10 @@ import (
 	"time"
 )
 
-// files are contents by their paths. The results of a run are under run/.
-type files map[string]string
+// fileTree are contents by their paths. The results of a run are under run/.
+type fileTree map[string]string
 
-func (f files) write(t *testing.T, rename func(string) string) {
+func (f fileTree) write(t *testing.T, rename func(string) string) {
 	t.Helper()
 	for name, text := range f {
 		name = rename(name)
@@ -26,18 +26,18 @@ func (f files) write(t *testing.T, rename func(string) string) {
 	}
 }
 
-// enter changes into a new directory with these files, and with empty lists unless it has others.
-func (f files) enter(t *testing.T) {
+// chdirInto changes into a new directory with these files, and with empty lists unless it has others.
+func (f fileTree) chdirInto(t *testing.T) {
 	t.Helper()
 	t.Chdir(t.TempDir())
-	files{expectedSkipsFile: "", knownFailuresFile: ""}.write(t, filepath.Clean)
+	fileTree{expectedSkipsFile: "", knownFailuresFile: ""}.write(t, filepath.Clean)
 	f.write(t, filepath.Clean)
 }
 
 // reportOn judges a run. Its reruns have the given results, and each of these must be used.
-func reportOn(t *testing.T, o options, reruns []files, run files) (summary string, ok bool) {
+func reportOn(t *testing.T, o options, reruns []fileTree, run fileTree) (summary string, ok bool) {
 	t.Helper()
-	run.enter(t)
+	run.chdirInto(t)
 	o.dir = "run"
 	if o.deadline.IsZero() {
 		o.deadline = time.Now().Add(time.Hour)
@@ -61,11 +61,11 @@ func reportOn(t *testing.T, o options, reruns []files, run files) (summary strin
 // it is the package's own output.
 type goTest struct{ name, action, output string }
 
-// goRun returns what go test -json prints for one package, which ends with the action unless that is "".
-func goRun(pkg, action string, tests ...goTest) string {
+// goTestJSON returns what go test -json prints for one package, which ends with the action unless that is "".
+func goTestJSON(pkg, action string, tests ...goTest) string {
 	var b strings.Builder
 	emit := func(e goEvent) {
-		if e.Package = module + pkg; e.Action != "" {
+		if e.Package = modulePrefix + pkg; e.Action != "" {
 			_ = json.NewEncoder(&b).Encode(e)
 		}
 	}
@@ -81,19 +81,19 @@ func goRun(pkg, action string, tests ...goTest) string {
 }
 
 // unitFails is a run in which package rpc has failed.
-func unitFails(tests ...goTest) files {
-	return files{"run/stages": "unit 1 9\n", "run/unit/unit.json": goRun("rpc", "fail", tests...), "run/unit/unit.failed": ""}
+func unitFails(tests ...goTest) fileTree {
+	return fileTree{"run/stages": "unit 1 9\n", "run/unit/unit.json": goTestJSON("rpc", "fail", tests...), "run/unit/unit.failed": ""}
 }
 
-func unitPasses(tests ...goTest) files {
-	return files{"run/stages": "unit 0 9\n", "run/unit/unit.json": goRun("rpc", "pass", tests...)}
+func unitPasses(tests ...goTest) fileTree {
+	return fileTree{"run/stages": "unit 0 9\n", "run/unit/unit.json": goTestJSON("rpc", "pass", tests...)}
 }
 
 func failsWith(name, message string) goTest {
 	return goTest{name, "fail", "    a_test.go:3: " + message + "\n"}
 }
 
-func manyFailures(n int) files {
+func manyFailures(n int) fileTree {
 	tests := make([]goTest, n)
 	for i := range tests {
 		tests[i] = failsWith(fmt.Sprint("Test", i), "no leader")

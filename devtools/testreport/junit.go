@@ -29,7 +29,7 @@ type junitMessage struct {
 }
 
 // readJUnit reads the results of one pytest or Node process. For Node, suite is the path of the test file.
-func readJUnit(suite string, data []byte) []test {
+func readJUnit(suite string, data []byte) []testResult {
 	data = bytes.Map(func(r rune) rune { // Node passes on characters that XML forbids
 		if r < ' ' && r != '\n' || r == 0xFFFE || r == 0xFFFF {
 			return ' '
@@ -40,14 +40,14 @@ func readJUnit(suite string, data []byte) []test {
 	decoder.Strict = false
 	var top junitSuite
 	if err := decoder.Decode(&top); err != nil {
-		return []test{{name: suite, outside: true, outcome: failed, text: "did not finish: its results are incomplete"}}
+		return []testResult{{name: suite, outsideTest: true, outcome: failed, text: "did not finish: its results are incomplete"}}
 	}
 	return top.appendTests(nil, suite)
 }
 
-func (s junitSuite) appendTests(tests []test, suite string) []test {
+func (s junitSuite) appendTests(tests []testResult, suite string) []testResult {
 	for _, c := range s.Cases {
-		tests = append(tests, c.test(suite))
+		tests = append(tests, c.toResult(suite))
 	}
 	for _, inner := range s.Suites {
 		tests = inner.appendTests(tests, suite)
@@ -58,44 +58,44 @@ func (s junitSuite) appendTests(tests []test, suite string) []test {
 // pytestError matches the lines of a pytest traceback that are not source code.
 var pytestError = regexp.MustCompile(`(?m)^E .*$`)
 
-func (c junitCase) test(suite string) test {
-	t := test{seconds: c.Seconds}
-	node := c.Class == "test"
+func (c junitCase) toResult(suite string) testResult {
+	t := testResult{seconds: c.Seconds}
+	isNode := c.Class == "test"
 	switch {
-	case node && strings.HasSuffix(c.Name, ".test.js"): // Node reports the file itself if its process went wrong
-		return test{id: suite, name: suite, outside: true, outcome: failed, text: "its process crashed, exited early, or has no tests"}
-	case node:
+	case isNode && strings.HasSuffix(c.Name, ".test.js"): // Node reports the file itself if its process went wrong
+		return testResult{id: suite, name: suite, outsideTest: true, outcome: failed, text: "its process crashed, exited early, or has no tests"}
+	case isNode:
 		t.id, t.name = suite, suite+" "+c.Name
 	case c.Class == "": // pytest could not import the file
-		file, _ := pythonPlace(c.Name)
-		t.id, t.name, t.outside = file, file, true
+		file, _ := splitPythonName(c.Name)
+		t.id, t.name, t.outsideTest = file, file, true
 	default:
-		file, class := pythonPlace(c.Class)
+		file, class := splitPythonName(c.Class)
 		function, _, _ := strings.Cut(c.Name, "[")
 		t.id, t.name = file+" "+class+function, file+" "+class+c.Name
 	}
-	t.scope = t.id
+	t.rerunScope = t.id
 	if c.Skipped != nil {
 		t.outcome, t.text = skipped, cmp.Or(oneLine(c.Skipped.Message), "no reason given")
 	}
 	for _, m := range append(c.Failures, c.Errors...) {
-		if !node {
+		if !isNode {
 			m.Text = strings.Join(pytestError.FindAllString(m.Text, -1), "\n")
 		}
-		if t.outside {
+		if t.outsideTest {
 			m.Message = m.Text
 		}
 		// pytest blames the teardown of a shared fixture on the last test, which may not even use it.
 		if strings.HasPrefix(m.Message, "failed on teardown") {
-			t.scope = ""
+			t.rerunScope = ""
 		}
 		t.outcome, t.text, t.output = failed, cmp.Or(t.text, m.Message), t.output+m.Message+"\n"+m.Text+"\n"
 	}
 	return t
 }
 
-// pythonPlace splits "dir.test_file.Class" into "dir/test_file.py" and "Class::".
-func pythonPlace(dotted string) (file, class string) {
+// splitPythonName splits "dir.test_file.Class" into "dir/test_file.py" and "Class::".
+func splitPythonName(dotted string) (file, class string) {
 	parts := strings.Split(dotted, ".")
 	for len(parts) > 1 && strings.HasPrefix(parts[len(parts)-1], "Test") {
 		class, parts = parts[len(parts)-1]+"::"+class, parts[:len(parts)-1]

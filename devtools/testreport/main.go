@@ -50,12 +50,12 @@ func exit(ok bool, err error) {
 }
 
 // report judges the run, writes its summary to w and into its directory, and reports whether it has passed.
-func report(w io.Writer, o options, again rerunner) (ok bool, err error) {
-	expected, err := readExpected(expectedSkipsFile)
+func report(w io.Writer, o options, rerun rerunner) (ok bool, err error) {
+	expected, err := readExpectedSkips(expectedSkipsFile)
 	if err != nil {
 		return false, err
 	}
-	known, err := readKnown(knownFailuresFile)
+	known, err := readKnownFailures(knownFailuresFile)
 	if err != nil {
 		return false, err
 	}
@@ -63,12 +63,12 @@ func report(w io.Writer, o options, again rerunner) (ok bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	if o.only != "" && len(r.failures) == 0 && !slices.ContainsFunc(r.tests, func(t test) bool { return strings.HasPrefix(t.name, o.only) }) {
+	if o.only != "" && len(r.failures) == 0 && !slices.ContainsFunc(r.tests, func(t testResult) bool { return strings.HasPrefix(t.name, o.only) }) {
 		return false, fmt.Errorf("ONLY='%s' selects no test of this stage", o.only)
 	}
 	var rerunErr error
 	if o.gate {
-		rerunErr = excuse(r.failures, known, o, again)
+		rerunErr = classifyFailures(r.failures, known, o, rerun)
 	}
 	text, ok := summarize(r, expected, o)
 	_, err = io.WriteString(w, text)

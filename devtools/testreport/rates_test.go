@@ -11,15 +11,15 @@ import (
 func TestRates(t *testing.T) {
 	passes := goTest{"TestA", "pass", ""}
 	for name, tt := range map[string]struct {
-		runs map[string]files
+		runs map[string]fileTree
 		want string
 	}{
 		"no failure": {
-			map[string]files{"idle-1": unitPasses(passes)},
+			map[string]fileTree{"idle-1": unitPasses(passes)},
 			"\nDifferent tests: 1. Failed runs: idle 0 of 1 (0 %)\n",
 		},
 		"executions count, but skips do not": {
-			map[string]files{
+			map[string]fileTree{
 				"idle-1":   unitPasses(passes, goTest{"TestA", "skip", ""}),
 				"loaded-1": unitFails(failsWith("TestA", "no leader"), passes, failsWith("TestA", "no leader"), failsWith("TestA", "port in use")),
 				"loaded-2": unitFails(passes, failsWith("TestB/one", "too late"), goTest{"TestB", "fail", ""}),
@@ -39,7 +39,7 @@ Different tests: 3. Failed runs: idle 0 of 1 (0 %), loaded 2 of 2 (100 %)
 `,
 		},
 		"a hang is an execution, and is listed once": {
-			map[string]files{"idle-1": {"run/stages": "unit 124 9\n", "run/unit/unit.json": goRun("rpc", "", passes, goTest{name: "TestA"})}}, `
+			map[string]fileTree{"idle-1": {"run/stages": "unit 124 9\n", "run/unit/unit.json": goTestJSON("rpc", "", passes, goTest{name: "TestA"})}}, `
 Failure rates:
   rpc TestA: idle 1 of 2 (50 %)
       did not finish
@@ -50,7 +50,7 @@ Different tests: 1. Failed runs: idle 1 of 1 (100 %)
 `,
 		},
 		"a setup that fails in the first run": {
-			map[string]files{"idle-1": unitFails(goTest{"", "", "no database\n"}), "idle-2": unitPasses(passes)}, `
+			map[string]fileTree{"idle-1": unitFails(goTest{"", "", "no database\n"}), "idle-2": unitPasses(passes)}, `
 Failure rates:
   rpc: idle 1 of 2 (50 %)
       no database
@@ -61,7 +61,7 @@ Different tests: 1. Failed runs: idle 1 of 2 (50 %)
 `,
 		},
 		"a random order": {
-			map[string]files{"idle-1": unitFails(shuffled, failsWith("TestA", "left over"))}, `
+			map[string]fileTree{"idle-1": unitFails(shuffled, failsWith("TestA", "left over"))}, `
 Failure rates:
   rpc TestA: idle 1 of 1 (100 %)
       a_test.go:3: left over
@@ -73,7 +73,7 @@ Different tests: 1. Failed runs: idle 1 of 1 (100 %)
 `,
 		},
 		"a stage without a test framework": {
-			map[string]files{
+			map[string]fileTree{
 				"idle-1": {"run/stages": "chaos 0 9\n", "run/chaos/output.log": ""},
 				"idle-2": {"run/stages": "chaos 1 9\n", "run/chaos/output.log": "chaos: FAILED: too slow\n"},
 			}, `
@@ -88,7 +88,7 @@ Different tests: 0. Failed runs: idle 1 of 2 (50 %)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			files{}.enter(t)
+			fileTree{}.chdirInto(t)
 			for dir, run := range tt.runs {
 				run.write(t, func(name string) string { return "all/" + dir + strings.TrimPrefix(name, "run") })
 			}
@@ -103,8 +103,8 @@ Different tests: 0. Failed runs: idle 1 of 2 (50 %)
 
 // A mistyped selection must not look like a test that never fails.
 func TestNoRatesWithoutTests(t *testing.T) {
-	for _, run := range []files{unitPasses(), unitPasses(goTest{"TestA", "skip", ""}), unitFails()} {
-		files{}.enter(t)
+	for _, run := range []fileTree{unitPasses(), unitPasses(goTest{"TestA", "skip", ""}), unitFails()} {
+		fileTree{}.chdirInto(t)
 		run.write(t, func(name string) string { return "idle-1" + strings.TrimPrefix(name, "run") })
 		if ok, err := reportRates(io.Discard, ".", ""); ok || err == nil || !strings.Contains(err.Error(), "no test was executed") {
 			t.Errorf("%v: ok %v, error %v", run, ok, err)
@@ -112,11 +112,11 @@ func TestNoRatesWithoutTests(t *testing.T) {
 	}
 }
 
-func TestNoRatesOfABuildError(t *testing.T) {
-	files{
+func TestRatesRejectBuildError(t *testing.T) {
+	fileTree{
 		"idle-1/stages":         "unit 1 9\n",
 		"idle-1/unit/unit.json": `{"ImportPath":"p","Action":"build-output","Output":"undefined: x"}` + "\n" + `{"Action":"fail","Package":"p","FailedBuild":"p"}`,
-	}.enter(t)
+	}.chdirInto(t)
 	if ok, err := reportRates(io.Discard, ".", ""); ok || err == nil || err.Error() != "p does not compile: undefined: x" {
 		t.Errorf("ok %v, error %v", ok, err)
 	}

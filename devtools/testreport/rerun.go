@@ -13,10 +13,10 @@ import (
 const (
 	// maxReruns is how often one failure runs again.
 	maxReruns = 2
-	// maxFlaky is the most failures that are rerun. More than that probably have a common cause.
-	maxFlaky = 10
-	// rerunLimit is how long one rerun may take before it counts as hung.
-	rerunLimit = 10 * time.Minute
+	// maxRerunFailures is the most failures that are rerun. More than that probably have a common cause.
+	maxRerunFailures = 10
+	// rerunTimeout is how long one rerun may take before it counts as hung.
+	rerunTimeout = 10 * time.Minute
 )
 
 // rerunner runs a failure alone, for at most limit, and leaves its results in dir.
@@ -26,45 +26,45 @@ type rerunner func(f *failure, dir string, limit time.Duration) error
 // tests as the run did.
 func runAlone(f *failure, dir string, limit time.Duration) error {
 	fmt.Printf("\n== rerun: %s\n", f.name)
-	cmd := exec.Command("make", f.stage, "ONLY="+f.scope, "SLOW_TESTS="+os.Getenv("SLOW_TESTS"))
+	cmd := exec.Command("make", f.stage, "ONLY="+f.rerunScope, "SLOW_TESTS="+os.Getenv("SLOW_TESTS"))
 	cmd.Env = append(os.Environ(), "TEST_RESULTS="+dir, fmt.Sprintf("HANG_TIMEOUT=%.0fs", limit.Seconds()))
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
 	return cmd.Run()
 }
 
-// excuse gives the known failures their verdict, and reruns the others that may be flaky. All stages
+// classifyFailures gives the known failures their verdict, and reruns the others that may be flaky. All stages
 // have ended by now, so a rerun has the machine to itself.
-func excuse(failures []*failure, reasons map[string]string, o options, again rerunner) error {
+func classifyFailures(failures []*failure, reasons map[string]string, o options, rerun rerunner) error {
 	var candidates []*failure
 	for _, f := range failures {
 		switch reason := f.knownReason(reasons); {
-		case !f.rerun:
-			f.final = true
+		case !f.canRerun:
+			f.isFinal = true
 		case reason != "":
-			f.verdict, f.message = known, reason+": "+f.message
+			f.verdict, f.message = verdictKnown, reason+": "+f.message
 		default:
 			candidates = append(candidates, f)
 		}
 	}
-	if len(candidates) > maxFlaky {
-		fmt.Printf("\n== no reruns: more than %d tests have failed\n", maxFlaky)
+	if len(candidates) > maxRerunFailures {
+		fmt.Printf("\n== no reruns: more than %d tests have failed\n", maxRerunFailures)
 		return nil
 	}
 	for i, f := range candidates {
-		for try := 1; try <= maxReruns && f.rerun && f.verdict == blocking; try++ {
-			limit := min(rerunLimit, time.Until(o.deadline))
+		for try := 1; try <= maxReruns && f.canRerun && f.verdict == verdictBlocking; try++ {
+			limit := min(rerunTimeout, time.Until(o.deadline))
 			if limit < time.Second {
 				return nil
 			}
 			dir := filepath.Join(o.dir, fmt.Sprintf("rerun-%d.%d", i+1, try))
-			if err := again(f, dir, limit); err != nil {
+			if err := rerun(f, dir, limit); err != nil {
 				return fmt.Errorf("rerun %s: %w", f.name, err)
 			}
 			r, err := readRun(dir)
 			if err != nil {
 				return err
 			}
-			f.judge(r)
+			f.applyRerun(r)
 		}
 	}
 	return nil
@@ -76,20 +76,20 @@ func (f *failure) knownReason(reasons map[string]string) string {
 	if reason := reasons[f.id]; reason != "" || f.id == "" {
 		return reason
 	}
-	if slices.ContainsFunc(f.parts, func(part string) bool { return reasons[part] == "" }) {
+	if slices.ContainsFunc(f.failedSubtests, func(part string) bool { return reasons[part] == "" }) {
 		return ""
 	}
-	return reasons[f.parts[0]]
+	return reasons[f.failedSubtests[0]]
 }
 
-// judge takes the results of a rerun. A test that was skipped or not found has not passed.
-func (f *failure) judge(r run) {
-	if i := slices.IndexFunc(r.failures, func(again *failure) bool { return !again.rerun }); i >= 0 {
-		f.rerun, f.message = false, "in its rerun: "+r.failures[i].message
+// applyRerun takes the results of a rerun. A test that was skipped or not found has not passed.
+func (f *failure) applyRerun(r runResults) {
+	if i := slices.IndexFunc(r.failures, func(other *failure) bool { return !other.canRerun }); i >= 0 {
+		f.canRerun, f.message = false, "in its rerun: "+r.failures[i].message
 		return
 	}
-	ran := f.id == "" || slices.ContainsFunc(r.tests, func(t test) bool { return t.id == f.id && t.outcome == passed })
+	ran := f.id == "" || slices.ContainsFunc(r.tests, func(t testResult) bool { return t.id == f.id && t.outcome == passed })
 	if ran && len(r.failures) == 0 {
-		f.verdict, f.command = flaky, cmp.Or(f.inSameOrder(""), f.command)
+		f.verdict, f.command = verdictFlaky, cmp.Or(f.sameOrderCommand(""), f.command)
 	}
 }

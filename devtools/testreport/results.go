@@ -18,28 +18,28 @@ const (
 	skipped
 )
 
-// test is the result of one test or subtest.
-type test struct {
+// testResult is the result of one test or subtest.
+type testResult struct {
 	// id names the top-level test, which can run alone. For a failure outside any test, such as a
 	// build error, it names the package or the file if that is known.
-	id      string
-	outside bool
+	id          string
+	outsideTest bool
 	// unfinished marks a failure outside any test whose name is that of the tests that were running.
 	unfinished bool
-	// scope is the value of ONLY for a rerun. It is wider than id if the test alone would leave out a check.
-	scope   string
-	name    string // the id, and the subtest or parameters
-	outcome outcome
-	text    string // the reason for a skip, or the message of a failure
-	output  string // of a failure, to search for signs that it is final
-	shuffle string // of a failure: the seed of the order of its Go package's tests, if that was random
-	seconds float64
+	// rerunScope is the value of ONLY for a rerun. It is wider than id if the test alone would leave out a check.
+	rerunScope  string
+	name        string // the id, and the subtest or parameters
+	outcome     outcome
+	text        string // the reason for a skip, or the message of a failure
+	output      string // of a failure, to search for signs that it is final
+	shuffleSeed string // of a failure: the seed of the order of its Go package's tests, if that was random
+	seconds     float64
 }
 
 // The exit statuses of stages that did not end by themselves. scripts/stage.sh gets hung from timeout.
 const (
-	stopped = -1
-	hung    = 124
+	statusStopped = -1
+	statusHung    = 124
 )
 
 type stage struct {
@@ -47,15 +47,15 @@ type stage struct {
 	status, seconds int
 }
 
-// run is the content of a results directory.
-type run struct {
+// runResults is the content of a results directory.
+type runResults struct {
 	stages   []stage
-	tests    []test
+	tests    []testResult
 	failures []*failure
 	notRun   []string // the parts that the run has left out, each with its command
 }
 
-func readRun(dir string) (r run, err error) {
+func readRun(dir string) (r runResults, err error) {
 	if r.stages, err = readStages(dir); err != nil {
 		return r, err
 	}
@@ -68,26 +68,26 @@ func readRun(dir string) (r run, err error) {
 		if err != nil {
 			return r, err
 		}
-		r.tests, r.failures = append(r.tests, tests...), append(r.failures, failuresOf(s, tests, log)...)
+		r.tests, r.failures = append(r.tests, tests...), append(r.failures, collectFailures(s, tests, log)...)
 	}
 	skips, err := readOptional(filepath.Join(dir, "skips"))
 	if err != nil {
 		return r, err
 	}
-	for _, line := range entries(skips) {
+	for _, line := range listEntries(skips) {
 		name, reason, _ := strings.Cut(line, "\t")
-		r.tests = append(r.tests, test{name: name, outcome: skipped, text: reason})
+		r.tests = append(r.tests, testResult{name: name, outcome: skipped, text: reason})
 	}
 	notRun, err := readOptional(filepath.Join(dir, "not-run"))
 	if err != nil {
 		return r, err
 	}
-	for _, line := range entries(notRun) {
+	for _, line := range listEntries(notRun) {
 		r.notRun = append(r.notRun, line)
 	}
 	crashes, err := readOptional(filepath.Join(dir, "crashes.log"))
-	if sign := finalSign(crashes); sign != "" {
-		r.failures = append(r.failures, &failure{name: "a taskraft process crashed", message: sign, command: "cat " + filepath.Join(dir, "crashes.log")})
+	if evidence := findFinalEvidence(crashes); evidence != "" {
+		r.failures = append(r.failures, &failure{name: "a taskraft process crashed", message: evidence, command: "cat " + filepath.Join(dir, "crashes.log")})
 	}
 	return r, err
 }
@@ -98,7 +98,7 @@ func readStages(dir string) (stages []stage, err error) {
 	if err != nil {
 		return nil, err
 	}
-	for _, line := range entries(ended) {
+	for _, line := range listEntries(ended) {
 		var s stage
 		if _, err := fmt.Sscan(line, &s.name, &s.status, &s.seconds); err != nil {
 			return nil, fmt.Errorf("read stage %q: %w", line, err)
@@ -108,7 +108,7 @@ func readStages(dir string) (stages []stage, err error) {
 	logs, err := fs.Glob(os.DirFS(dir), "*/output.log")
 	for _, log := range logs {
 		if name := filepath.Dir(log); !slices.ContainsFunc(stages, func(s stage) bool { return s.name == name }) {
-			stages = append(stages, stage{name: name, status: stopped})
+			stages = append(stages, stage{name: name, status: statusStopped})
 		}
 	}
 	if err == nil && len(stages) == 0 {
@@ -119,7 +119,7 @@ func readStages(dir string) (stages []stage, err error) {
 
 // readTests reads the results of every test process of one stage. A process that has failed
 // without a failed test counts as a failure of its own, so that no flaky test can excuse it.
-func readTests(dir string) (tests []test, err error) {
+func readTests(dir string) (tests []testResult, err error) {
 	explained := map[string]bool{}
 	var failedSuites []string
 	err = fs.WalkDir(os.DirFS(dir), ".", func(path string, _ fs.DirEntry, err error) error {
@@ -128,18 +128,18 @@ func readTests(dir string) (tests []test, err error) {
 		if extension == ".failed" {
 			failedSuites = append(failedSuites, suite)
 		}
-		read, ok := map[string]func(suite string, data []byte) []test{".json": readGoTests, ".xml": readJUnit}[extension]
+		read, ok := map[string]func(suite string, data []byte) []testResult{".json": readGoTests, ".xml": readJUnit}[extension]
 		if err != nil || !ok {
 			return err
 		}
 		data, err := os.ReadFile(filepath.Join(dir, path))
 		found := read(suite, data)
-		tests, explained[suite] = append(tests, found...), slices.ContainsFunc(found, func(t test) bool { return t.outcome == failed })
+		tests, explained[suite] = append(tests, found...), slices.ContainsFunc(found, func(t testResult) bool { return t.outcome == failed })
 		return err
 	})
 	for _, suite := range failedSuites {
 		if !explained[suite] {
-			tests = append(tests, test{name: suite, outside: true, outcome: failed})
+			tests = append(tests, testResult{name: suite, outsideTest: true, outcome: failed})
 		}
 	}
 	return tests, err

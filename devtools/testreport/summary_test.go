@@ -23,10 +23,10 @@ E   assert 1 == 2</failure></testcase>
 )
 
 func TestSummary(t *testing.T) {
-	got, ok := reportOn(t, options{}, nil, files{
+	got, ok := reportOn(t, options{}, nil, fileTree{
 		"run/stages":                             "unit 0 70\nsdk-python 1 5\nsdk-typescript 1 6\n",
 		"run/skips":                              "release abc\tthe clone is shallow\n",
-		"run/unit/unit.json":                     goRun("fsm", "pass", goTest{"TestSlow", "pass", ""}, goTest{"TestChild", "skip", "    a_test.go:7: starting\n    a_test.go:9: runs as a child\n"}),
+		"run/unit/unit.json":                     goTestJSON("fsm", "pass", goTest{"TestSlow", "pass", ""}, goTest{"TestChild", "skip", "    a_test.go:7: starting\n    a_test.go:9: runs as a child\n"}),
 		"run/sdk-python/venv.xml":                pythonResults,
 		"run/sdk-python/venv.failed":             "",
 		"run/sdk-typescript/ts/a.test.ts.xml":    nodeResults,
@@ -69,7 +69,7 @@ Full output: run
 }
 
 func TestEveryFailureIsInTheLastLines(t *testing.T) {
-	for _, n := range []int{roomyFailures, roomyFailures + 1, 30} {
+	for _, n := range []int{maxDetailedFailures, maxDetailedFailures + 1, 30} {
 		got, _ := reportOn(t, options{}, nil, manyFailures(n))
 		lines := strings.SplitAfter(got, "\n")
 		last := strings.Join(lines[max(0, len(lines)-40):], "") // make prints one line more
@@ -79,7 +79,7 @@ func TestEveryFailureIsInTheLastLines(t *testing.T) {
 	}
 }
 
-func TestMessage(t *testing.T) {
+func TestFailureMessageSelection(t *testing.T) {
 	const source = "t.Logf(\"started\")\nhelper(t)\nt.Errorf(\"got %d\", n)\nuse(err.Error())\n"
 	entry := func(line, text string) string { return "    a_test.go:" + line + ": " + text + "\n" }
 	for _, tt := range []struct{ name, output, want string }{
@@ -88,7 +88,7 @@ func TestMessage(t *testing.T) {
 		{"from a helper", entry("2", "logged") + entry("2", "no leader") + entry("1", "the masters' logs"), "a_test.go:2: no leader"},
 		{"only logs", entry("1", "started") + entry("1", "gave up"), "a_test.go:1: gave up"},
 		{"without an entry", "=== RUN   TestA\nprinted\n--- FAIL: TestA (0.00s)\n", "printed"},
-		{"long", entry("3", strings.Repeat("é", 1000)), "a_test.go:3: " + strings.Repeat("é", messageLength-13) + "…"},
+		{"long", entry("3", strings.Repeat("é", 1000)), "a_test.go:3: " + strings.Repeat("é", maxMessageLength-13) + "…"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			run := unitFails(goTest{"TestA/sub", "fail", tt.output}, goTest{"TestA", "fail", ""})
@@ -105,7 +105,7 @@ func TestOnlyStrictFailsOnASkip(t *testing.T) {
 		expected     string
 		strict, want bool
 	}{{"", false, true}, {"", true, false}, {"rpc TestChild:", true, true}} {
-		run := files{"run/stages": "unit 0 1\n", "run/unit/unit.json": goRun("rpc", "pass", goTest{"TestChild", "skip", ""}), expectedSkipsFile: tt.expected}
+		run := fileTree{"run/stages": "unit 0 1\n", "run/unit/unit.json": goTestJSON("rpc", "pass", goTest{"TestChild", "skip", ""}), expectedSkipsFile: tt.expected}
 		if got, ok := reportOn(t, options{strict: tt.strict}, nil, run); ok != tt.want {
 			t.Errorf("%+v: the summary is:\n%s", tt, got)
 		}

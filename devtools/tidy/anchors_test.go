@@ -19,7 +19,7 @@ func TestAnchorsExist(t *testing.T) {
 	anchors := func(page string) map[string]bool {
 		if pages[page] == nil {
 			pages[page] = make(map[string]bool)
-			err := eachLine(filepath.Join(root, page), func(_ int, line string) {
+			err := forEachLine(filepath.Join(repoRoot, page), func(_ int, line string) {
 				if marks, heading, ok := strings.Cut(line, " "); ok && marks != "" && strings.Trim(marks, "#") == "" {
 					slug := notInSlug.ReplaceAllString(strings.ToLower(heading), "")
 					pages[page][strings.ReplaceAll(slug, " ", "-")] = true
@@ -31,7 +31,7 @@ func TestAnchorsExist(t *testing.T) {
 		}
 		return pages[page]
 	}
-	eachText(t, func(name string, n int, line string) {
+	forEachTextLine(t, func(name string, n int, line string) {
 		if !strings.HasSuffix(name, ".md") {
 			return
 		}

@@ -17,7 +17,7 @@ var (
 // TestCasesAreTested keeps docs/internals/cases.md true: each case names tests, and each of
 // them exists in its package.
 func TestCasesAreTested(t *testing.T) {
-	text, err := os.ReadFile(filepath.Join(root, "docs", "internals", "cases.md"))
+	text, err := os.ReadFile(filepath.Join(repoRoot, "docs", "internals", "cases.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -33,7 +33,7 @@ func TestCasesAreTested(t *testing.T) {
 			t.Errorf("case %d names no test", n)
 		}
 		for _, in := range tests {
-			source := testsOf(t, in[1])
+			source := readTestSources(t, in[1])
 			for name := range strings.SplitSeq(strings.TrimSuffix(in[2], ", "), ", ") {
 				if !strings.Contains(source, "\nfunc "+name+"(t *testing.T)") {
 					t.Errorf("case %d: %s has no test %s", n, in[1], name)
@@ -46,10 +46,10 @@ func TestCasesAreTested(t *testing.T) {
 	}
 }
 
-// testsOf returns all test files of a package, one after the other.
-func testsOf(t *testing.T, dir string) string {
+// readTestSources returns all test files of a package, one after the other.
+func readTestSources(t *testing.T, dir string) string {
 	t.Helper()
-	files, err := filepath.Glob(filepath.Join(root, dir, "*_test.go"))
+	files, err := filepath.Glob(filepath.Join(repoRoot, dir, "*_test.go"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -20,7 +20,7 @@ func TestImportersOfFSMStaySmall(t *testing.T) {
 			t.Fatal(err)
 		}
 		build := exec.CommandContext(t.Context(), "go", "build", "-o", archive, source)
-		build.Dir = root
+		build.Dir = repoRoot
 		if out, err := build.CombinedOutput(); err != nil {
 			t.Fatalf("%v\n%s", err, out)
 		}

@@ -10,28 +10,28 @@ import (
 )
 
 func TestPackagesAreDocumented(t *testing.T) {
-	for _, p := range loaded(t).pkgs {
-		written, documented, home := 0, false, false
+	for _, p := range loadTree(t).pkgs {
+		handWritten, documented, hasDocFile := 0, false, false
 		for _, f := range p.files {
 			if f.test || f.generated {
 				continue
 			}
-			written++
-			home = home || path.Base(f.name) == "doc.go"
+			handWritten++
+			hasDocFile = hasDocFile || path.Base(f.name) == "doc.go"
 			documented = documented || f.Doc != nil
 		}
 		switch {
-		case written > 0 && !documented:
+		case handWritten > 0 && !documented:
 			t.Errorf("%s has no package comment: a newcomer reads that first", p.path)
-		case written > 1 && !home:
+		case handWritten > 1 && !hasDocFile:
 			t.Errorf("%s has no doc.go: the package comment is always found there", p.path)
 		}
 	}
 }
 
 func TestExportedNamesAreDocumented(t *testing.T) {
-	const why = "say what it is, in which unit or shape, and which errors it gives"
-	tree := loaded(t)
+	const reason = "say what it is, in which unit or shape, and which errors it gives"
+	tree := loadTree(t)
 	for _, p := range tree.pkgs {
 		if p.name == "main" {
 			continue
@@ -40,21 +40,21 @@ func TestExportedNamesAreDocumented(t *testing.T) {
 			if f.test || f.generated {
 				continue
 			}
-			for _, name := range undocumented(f.File) {
-				t.Errorf("%s: exported %s has no comment: %s", tree.position(f, name), name.Name, why)
+			for _, name := range undocumentedNames(f.File) {
+				t.Errorf("%s: exported %s has no comment: %s", tree.position(f, name), name.Name, reason)
 			}
 		}
 	}
 }
 
-// undocumented returns the exported names of a file's declarations that neither
+// undocumentedNames returns the exported names of a file's declarations that neither
 // they nor their group comment on.
-func undocumented(f *ast.File) []*ast.Ident {
+func undocumentedNames(f *ast.File) []*ast.Ident {
 	var names []*ast.Ident
 	for _, decl := range f.Decls {
 		switch decl := decl.(type) {
 		case *ast.FuncDecl:
-			if decl.Doc == nil && decl.Name.IsExported() && receiverExported(decl) && !wellKnown(decl) {
+			if decl.Doc == nil && decl.Name.IsExported() && isReceiverExported(decl) && !isConventionalMethod(decl) {
 				names = append(names, decl.Name)
 			}
 		case *ast.GenDecl:
@@ -81,12 +81,12 @@ func undocumented(f *ast.File) []*ast.Ident {
 	return names
 }
 
-// wellKnown reports whether a method's name is a convention of Go.
-func wellKnown(decl *ast.FuncDecl) bool {
+// isConventionalMethod reports whether a method's name is a convention of Go.
+func isConventionalMethod(decl *ast.FuncDecl) bool {
 	return decl.Recv != nil && slices.Contains([]string{"String", "Error", "Unwrap"}, decl.Name.Name)
 }
 
-func receiverExported(decl *ast.FuncDecl) bool {
+func isReceiverExported(decl *ast.FuncDecl) bool {
 	if decl.Recv == nil {
 		return true
 	}
@@ -103,7 +103,7 @@ func receiverExported(decl *ast.FuncDecl) bool {
 
 func TestNamesDoNotStutter(t *testing.T) {
 	banned := []string{"util", "utils", "common", "helpers", "types", "misc"}
-	for _, p := range loaded(t).pkgs {
+	for _, p := range loadTree(t).pkgs {
 		for _, b := range banned {
 			if path.Base(p.path) == b {
 				t.Errorf("package %s: name it for what it provides", p.path)

@@ -11,8 +11,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/feature"
 )
 
-func TestLevelsHaveNames(t *testing.T) {
-	tree := loaded(t)
+func TestFeatureLevelsAreNamedConstants(t *testing.T) {
+	tree := loadTree(t)
 	isNumber := func(e ast.Expr) bool { _, ok := e.(*ast.BasicLit); return ok }
 	calls := func(n ast.Node, names ...string) bool {
 		call, ok := n.(*ast.CallExpr)
@@ -24,7 +24,7 @@ func TestLevelsHaveNames(t *testing.T) {
 	}
 	for _, p := range tree.pkgs {
 		for _, f := range p.files {
-			if f.test || within(p.path, "verify") {
+			if f.test || isWithin(p.path, "verify") {
 				continue
 			}
 			ast.Inspect(f.File, func(n ast.Node) bool {
@@ -39,7 +39,7 @@ func TestLevelsHaveNames(t *testing.T) {
 	}
 }
 
-func TestSDKsAskForTheSameLevel(t *testing.T) {
+func TestSDKsRequireTheSameFeatureLevel(t *testing.T) {
 	for file, format := range map[string]string{
 		"sdk/python/taskraft/feature.py":     "WORKFLOWS: Final = %d ",
 		"sdk/typescript/src/core/feature.ts": "WORKFLOWS = %d;",

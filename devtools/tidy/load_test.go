@@ -20,12 +20,12 @@ import (
 )
 
 const (
-	module = "github.com/taskraft/taskraft"
-	root   = "../.."
+	modulePath = "github.com/taskraft/taskraft"
+	repoRoot   = "../.."
 )
 
-// listed is what `go list` prints of a package.
-type listed struct {
+// listedPackage is what `go list` prints of a package.
+type listedPackage struct {
 	ImportPath   string
 	Dir          string
 	Name         string
@@ -37,33 +37,33 @@ type listed struct {
 	Error        *struct{ Err string }
 }
 
-// pkg is a package of this module, parsed; types are there for its non-test files.
-type pkg struct {
+// parsedPackage is a package of this module, parsed; types are there for its non-test files.
+type parsedPackage struct {
 	path  string // relative to the module: "fsm", "cmd/taskraft", "."
 	name  string
-	files []*file // sorted by name
+	files []*sourceFile // sorted by name
 	types *types.Package
 	info  *types.Info
 }
 
-// file is one Go source file.
-type file struct {
+// sourceFile is one Go source file.
+type sourceFile struct {
 	*ast.File
 	name      string // relative to the module, with slashes
 	test      bool
 	generated bool
 }
 
-// tree is the module: every package with its files.
-type tree struct {
-	fset   *token.FileSet
-	pkgs   []*pkg
-	broken []error // packages that do not compile; they are not in pkgs
+// sourceTree is the module: every package with its files.
+type sourceTree struct {
+	fset        *token.FileSet
+	pkgs        []*parsedPackage
+	buildErrors []error // packages that do not compile; they are not in pkgs
 }
 
-// load parses and type-checks the module once for all tests.
-var load = sync.OnceValues(func() (*tree, error) {
-	packages, err := list()
+// loadTreeOnce parses and type-checks the module once for all tests.
+var loadTreeOnce = sync.OnceValues(func() (*sourceTree, error) {
+	packages, err := listPackages()
 	if err != nil {
 		return nil, err
 	}
@@ -71,7 +71,7 @@ var load = sync.OnceValues(func() (*tree, error) {
 	for _, p := range packages {
 		exports[p.ImportPath] = p.Export
 	}
-	t := &tree{fset: token.NewFileSet()}
+	t := &sourceTree{fset: token.NewFileSet()}
 	imports := importer.ForCompiler(t.fset, "gc", func(path string) (io.ReadCloser, error) {
 		if exports[path] == "" {
 			return nil, fmt.Errorf("no export data for %s", path)
@@ -79,16 +79,16 @@ var load = sync.OnceValues(func() (*tree, error) {
 		return os.Open(exports[path])
 	})
 	for _, p := range packages {
-		if p.Standard || !within(p.ImportPath, module) {
+		if p.Standard || !isWithin(p.ImportPath, modulePath) {
 			continue
 		}
 		if p.Error != nil {
-			t.broken = append(t.broken, errors.New(strings.TrimSpace(p.Error.Err)))
+			t.buildErrors = append(t.buildErrors, errors.New(strings.TrimSpace(p.Error.Err)))
 			continue
 		}
-		parsed, err := t.parse(p, imports)
+		parsed, err := t.parsePackage(p, imports)
 		if err != nil {
-			t.broken = append(t.broken, err)
+			t.buildErrors = append(t.buildErrors, err)
 			continue
 		}
 		t.pkgs = append(t.pkgs, parsed)
@@ -96,19 +96,19 @@ var load = sync.OnceValues(func() (*tree, error) {
 	return t, nil
 })
 
-func list() ([]*listed, error) {
+func listPackages() ([]*listedPackage, error) {
 	cmd := exec.Command("go", "list", "-e", "-deps", "-export",
 		"-json=ImportPath,Dir,Name,Export,Standard,GoFiles,TestGoFiles,XTestGoFiles,Error", "./...")
-	cmd.Dir = root
+	cmd.Dir = repoRoot
 	cmd.Stderr = os.Stderr
 	out, err := cmd.Output()
 	if err != nil {
 		return nil, fmt.Errorf("go list: %w", err)
 	}
-	var packages []*listed
+	var packages []*listedPackage
 	dec := json.NewDecoder(bytes.NewReader(out))
 	for {
-		p := new(listed)
+		p := new(listedPackage)
 		switch err := dec.Decode(p); {
 		case errors.Is(err, io.EOF):
 			return packages, nil
@@ -119,9 +119,9 @@ func list() ([]*listed, error) {
 	}
 }
 
-func (t *tree) parse(p *listed, imports types.Importer) (*pkg, error) {
-	out := &pkg{path: strings.TrimPrefix(strings.TrimPrefix(p.ImportPath, module), "/"), name: p.Name}
-	var plain []*ast.File
+func (t *sourceTree) parsePackage(p *listedPackage, imports types.Importer) (*parsedPackage, error) {
+	out := &parsedPackage{path: strings.TrimPrefix(strings.TrimPrefix(p.ImportPath, modulePath), "/"), name: p.Name}
+	var nonTestFiles []*ast.File
 	for i, names := range [][]string{p.GoFiles, p.TestGoFiles, p.XTestGoFiles} {
 		for _, name := range names {
 			f, err := t.parseFile(filepath.Join(p.Dir, name))
@@ -131,7 +131,7 @@ func (t *tree) parse(p *listed, imports types.Importer) (*pkg, error) {
 			f.name, f.test = out.path+"/"+name, i > 0
 			out.files = append(out.files, f)
 			if !f.test {
-				plain = append(plain, f.File)
+				nonTestFiles = append(nonTestFiles, f.File)
 			}
 		}
 	}
@@ -141,7 +141,7 @@ func (t *tree) parse(p *listed, imports types.Importer) (*pkg, error) {
 		Defs:  make(map[*ast.Ident]types.Object),
 	}
 	conf := types.Config{Importer: imports}
-	checked, err := conf.Check(p.ImportPath, t.fset, plain, out.info)
+	checked, err := conf.Check(p.ImportPath, t.fset, nonTestFiles, out.info)
 	if err != nil {
 		return nil, fmt.Errorf("type-check %s: %w", p.ImportPath, err)
 	}
@@ -149,36 +149,36 @@ func (t *tree) parse(p *listed, imports types.Importer) (*pkg, error) {
 	return out, nil
 }
 
-func (t *tree) parseFile(path string) (*file, error) {
+func (t *sourceTree) parseFile(path string) (*sourceFile, error) {
 	f, err := parser.ParseFile(t.fset, path, nil, parser.ParseComments|parser.SkipObjectResolution)
 	if err != nil {
 		return nil, err
 	}
-	return &file{File: f, generated: ast.IsGenerated(f)}, nil
+	return &sourceFile{File: f, generated: ast.IsGenerated(f)}, nil
 }
 
 // position returns file:line of a node, the file relative to the module.
-func (t *tree) position(f *file, n ast.Node) string {
+func (t *sourceTree) position(f *sourceFile, n ast.Node) string {
 	return fmt.Sprintf("%s:%d", f.name, t.fset.Position(n.Pos()).Line)
 }
 
 func TestPackagesCompile(t *testing.T) {
-	for _, err := range loaded(t).broken {
+	for _, err := range loadTree(t).buildErrors {
 		t.Error(err)
 	}
 }
 
-// loaded returns the module.
-func loaded(t *testing.T) *tree {
+// loadTree returns the module.
+func loadTree(t *testing.T) *sourceTree {
 	t.Helper()
-	tr, err := load()
+	tr, err := loadTreeOnce()
 	if err != nil {
 		t.Fatal(err)
 	}
 	return tr
 }
 
-// within reports whether path is prefix or lies below it.
-func within(path, prefix string) bool {
+// isWithin reports whether path is prefix or lies below it.
+func isWithin(path, prefix string) bool {
 	return path == prefix || strings.HasPrefix(path, prefix+"/")
 }

@@ -13,8 +13,8 @@ import (
 // TestLogMessagesAreConstant keeps messages searchable and countable: the data
 // belongs into attributes.
 func TestLogMessagesAreConstant(t *testing.T) {
-	tree := loaded(t)
-	eachCall(tree, func(f *file, call *ast.CallExpr, name string) {
+	tree := loadTree(t)
+	forEachCall(tree, func(f *sourceFile, call *ast.CallExpr, name string) {
 		arg, ok := logMethods[name]
 		if !ok || len(call.Args) <= arg || f.test {
 			return

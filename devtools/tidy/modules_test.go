@@ -11,8 +11,8 @@ import (
 	"testing"
 )
 
-// pins are the versions that the project depends on in more than their names.
-var pins = []struct{ path, exact, atLeast, atMost, why string }{
+// versionPins are the versions that the project depends on in more than their names.
+var versionPins = []struct{ path, exact, atLeast, atMost, why string }{
 	{path: "github.com/hashicorp/raft", exact: "v1.7.3", why: "the work-arounds in cluster were written and tested against this release; v1.8.0 does not build with raft-boltdb"},
 	{path: "github.com/hashicorp/raft-boltdb/v2", exact: "v2.3.1", why: "the log store's wrapper relies on its layout"},
 	{path: "github.com/hashicorp/go-metrics", atMost: "v0.6.1", why: "v0.7.0 dropped the compat package that raft-boltdb imports"},
@@ -32,7 +32,7 @@ type goMod struct {
 func readGoMod(t *testing.T) goMod {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), "go", "mod", "edit", "-json")
-	cmd.Dir = root
+	cmd.Dir = repoRoot
 	out, err := cmd.Output()
 	if err != nil {
 		t.Fatalf("go mod edit: %v", err)
@@ -50,16 +50,16 @@ func TestModulesArePinned(t *testing.T) {
 	for _, r := range mod.Require {
 		versions[r.Path] = r.Version
 	}
-	for _, pin := range pins {
+	for _, pin := range versionPins {
 		v := versions[pin.path]
 		switch {
 		case v == "":
 			t.Errorf("go.mod does not require %s", pin.path)
 		case pin.exact != "" && v != pin.exact:
 			t.Errorf("go.mod requires %s %s, want %s: %s", pin.path, v, pin.exact, pin.why)
-		case pin.atLeast != "" && older(t, v, pin.atLeast):
+		case pin.atLeast != "" && isOlder(t, v, pin.atLeast):
 			t.Errorf("go.mod requires %s %s, want at least %s: %s", pin.path, v, pin.atLeast, pin.why)
-		case pin.atMost != "" && older(t, pin.atMost, v):
+		case pin.atMost != "" && isOlder(t, pin.atMost, v):
 			t.Errorf("go.mod requires %s %s, want at most %s: %s", pin.path, v, pin.atMost, pin.why)
 		}
 	}
@@ -80,7 +80,7 @@ func TestGoLineIsNoPatchRelease(t *testing.T) {
 // TestDependenciesHaveReasons compares go.mod's direct dependencies with the
 // lines of docs/internals/dependencies.md.
 func TestDependenciesHaveReasons(t *testing.T) {
-	text, err := os.ReadFile(filepath.Join(root, "docs", "internals", "dependencies.md"))
+	text, err := os.ReadFile(filepath.Join(repoRoot, "docs", "internals", "dependencies.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -102,10 +102,10 @@ func TestDependenciesHaveReasons(t *testing.T) {
 	}
 }
 
-// older reports whether version a is older than b; both are vX.Y.Z.
-func older(t *testing.T, a, b string) bool {
+// isOlder reports whether version a is older than b; both are vX.Y.Z.
+func isOlder(t *testing.T, a, b string) bool {
 	t.Helper()
-	x, y := numbers(t, a), numbers(t, b)
+	x, y := parseVersion(t, a), parseVersion(t, b)
 	for i := range x {
 		if x[i] != y[i] {
 			return x[i] < y[i]
@@ -114,7 +114,7 @@ func older(t *testing.T, a, b string) bool {
 	return false
 }
 
-func numbers(t *testing.T, version string) [3]int {
+func parseVersion(t *testing.T, version string) [3]int {
 	t.Helper()
 	var n [3]int
 	parts := strings.SplitN(strings.TrimPrefix(version, "v"), ".", 3)

@@ -10,37 +10,37 @@ import (
 	"testing"
 )
 
-// orderFree, in a comment on the line of a map range or the line above, vouches
+// orderFreeMarker, in a comment on the line of a map range or the line above, vouches
 // that the order cannot be seen in the table, in a result or in an event.
-const orderFree = "order-free:"
+const orderFreeMarker = "order-free:"
 
 // TestMachineIsPure holds the state machine to C4: the same log gives the same
 // table, results and events on every master.
 func TestMachineIsPure(t *testing.T) {
-	tree := loaded(t)
+	tree := loadTree(t)
 	for _, p := range tree.pkgs {
-		if p.path != "fsm" && !within(p.path, "fsm/internal") {
+		if p.path != "fsm" && !isWithin(p.path, "fsm/internal") {
 			continue
 		}
 		for _, f := range p.files {
 			if f.test || f.generated {
 				continue
 			}
-			for _, finding := range impurities(tree.fset, f.File, p.info) {
+			for _, finding := range findImpurities(tree.fset, f.File, p.info) {
 				t.Errorf("%s:%s", f.name, finding)
 			}
 		}
 	}
 }
 
-// impurities returns what a file of the state machine must not do, as "line: what: why".
-func impurities(fset *token.FileSet, f *ast.File, info *types.Info) []string {
-	vouched := make(map[int]bool)
+// findImpurities returns what a file of the state machine must not do, as "line: what: why".
+func findImpurities(fset *token.FileSet, f *ast.File, info *types.Info) []string {
+	exemptLines := make(map[int]bool)
 	for _, group := range f.Comments {
 		for _, c := range group.List {
-			if strings.Contains(c.Text, orderFree) {
+			if strings.Contains(c.Text, orderFreeMarker) {
 				line := fset.Position(c.End()).Line
-				vouched[line], vouched[line+1] = true, true
+				exemptLines[line], exemptLines[line+1] = true, true
 			}
 		}
 	}
@@ -56,15 +56,15 @@ func impurities(fset *token.FileSet, f *ast.File, info *types.Info) []string {
 		case *ast.SelectStmt, *ast.ChanType, *ast.SendStmt:
 			report(n, "a channel: the state machine has one caller and waits for nothing")
 		case *ast.RangeStmt:
-			if isMap(info, n.X) && !vouched[fset.Position(n.Pos()).Line] {
-				report(n, "ranges over a map: its order differs between masters; sort the keys, or say why the order cannot be seen in a comment %q", orderFree)
+			if isMap(info, n.X) && !exemptLines[fset.Position(n.Pos()).Line] {
+				report(n, "ranges over a map: its order differs between masters; sort the keys, or say why the order cannot be seen in a comment %q", orderFreeMarker)
 			}
 		case *ast.CallExpr:
-			name := calledName(info, n)
+			name := calleeName(info, n)
 			if slices.Contains([]string{"slices.Sorted", "slices.SortedFunc", "slices.SortedStableFunc"}, name) && len(n.Args) > 0 {
 				sorted[n.Args[0]] = true
 			}
-			if slices.Contains([]string{"maps.Keys", "maps.Values", "maps.All"}, name) && !sorted[n] && !vouched[fset.Position(n.Pos()).Line] {
+			if slices.Contains([]string{"maps.Keys", "maps.Values", "maps.All"}, name) && !sorted[n] && !exemptLines[fset.Position(n.Pos()).Line] {
 				report(n, "%s without slices.Sorted around it: its order differs between masters", name)
 			}
 		case ast.Expr:
@@ -95,9 +95,9 @@ func isFloat(t types.Type) bool {
 	return ok && basic.Info()&(types.IsFloat|types.IsComplex) != 0
 }
 
-// calledName returns "package.Function" or "package.Type.Method" of a call, ""
+// calleeName returns "package.Function" or "package.Type.Method" of a call, ""
 // for what is neither.
-func calledName(info *types.Info, call *ast.CallExpr) string {
+func calleeName(info *types.Info, call *ast.CallExpr) string {
 	fun := ast.Unparen(call.Fun)
 	if index, ok := fun.(*ast.IndexExpr); ok {
 		fun = index.X

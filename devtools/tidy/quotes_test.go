@@ -8,25 +8,25 @@ import (
 	"testing"
 )
 
-// quote is a block of code in a page that names the file it is from.
-var quote = regexp.MustCompile("(?s)<!-- from: ([^ ]+) -->\n```go\n(.*?)```")
+// quotedBlock is a block of code in a page that names the file it is from.
+var quotedBlock = regexp.MustCompile("(?s)<!-- from: ([^ ]+) -->\n```go\n(.*?)```")
 
 // TestPagesQuoteTheirSources keeps code in pages true: what claims to stand in a
 // file, one that tests compile and run, must stand there, whatever its indentation.
 func TestPagesQuoteTheirSources(t *testing.T) {
-	pages, err := filepath.Glob(filepath.Join(root, "docs", "*", "*.md"))
+	pages, err := filepath.Glob(filepath.Join(repoRoot, "docs", "*", "*.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	found := 0
-	for _, page := range append(pages, filepath.Join(root, "README.md")) {
+	for _, page := range append(pages, filepath.Join(repoRoot, "README.md")) {
 		text, err := os.ReadFile(page)
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, m := range quote.FindAllStringSubmatch(string(text), -1) {
+		for _, m := range quotedBlock.FindAllStringSubmatch(string(text), -1) {
 			found++
-			source, err := os.ReadFile(filepath.Join(root, m[1]))
+			source, err := os.ReadFile(filepath.Join(repoRoot, m[1]))
 			if err != nil {
 				t.Errorf("%s quotes %s: %v", page, m[1], err)
 				continue

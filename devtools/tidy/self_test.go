@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-// TestPurityFindsEachSin proves that the purity test is not vacuous.
-func TestPurityFindsEachSin(t *testing.T) {
+// TestPurityCheckFindsEachViolation proves that the purity test is not vacuous.
+func TestPurityCheckFindsEachViolation(t *testing.T) {
 	tests := []struct{ name, code, want string }{
 		{"goroutine", `func f() { go f() }`, "goroutine"},
 		{"select", `func f() { select {} }`, "channel"},
@@ -35,7 +35,7 @@ func TestPurityFindsEachSin(t *testing.T) {
 			if _, err := conf.Check("x", fset, []*ast.File{f}, info); err != nil {
 				t.Fatal(err)
 			}
-			found := strings.Join(impurities(fset, f, info), "\n")
+			found := strings.Join(findImpurities(fset, f, info), "\n")
 			if (found == "") != (tt.want == "") || !strings.Contains(found, tt.want) {
 				t.Errorf("found %q, want %q", found, tt.want)
 			}
@@ -63,7 +63,7 @@ var B = 2
 		t.Fatal(err)
 	}
 	var names []string
-	for _, name := range undocumented(f) {
+	for _, name := range undocumentedNames(f) {
 		names = append(names, name.Name)
 	}
 	if got := strings.Join(names, " "); got != "Bare T Method B" {
@@ -71,7 +71,7 @@ var B = 2
 	}
 }
 
-func TestFences(t *testing.T) {
+func TestImportRules(t *testing.T) {
 	tests := []struct {
 		from, imported string
 		allowed        bool
@@ -79,23 +79,23 @@ func TestFences(t *testing.T) {
 		{"cluster/store/logstore", "github.com/hashicorp/raft", true},
 		{"rpc", "github.com/hashicorp/raft", false},
 		{"fsm", "time", false},
-		{"fsm", module + "/fsm/fsmpb", true},
-		{"fsm", module + "/cluster", false},
-		{"fsm/fsmpb", module + "/fsm", false},
-		{"cluster", module + "/rpc", false},
-		{"rpc", module + "/cluster", true},
-		{"client", module + "/rpc/taskraftv1", true},
-		{"client", module + "/rpc", false},
-		{"worker/command", module + "/worker", true},
+		{"fsm", modulePath + "/fsm/fsmpb", true},
+		{"fsm", modulePath + "/cluster", false},
+		{"fsm/fsmpb", modulePath + "/fsm", false},
+		{"cluster", modulePath + "/rpc", false},
+		{"rpc", modulePath + "/cluster", true},
+		{"client", modulePath + "/rpc/taskraftv1", true},
+		{"client", modulePath + "/rpc", false},
+		{"worker/command", modulePath + "/worker", true},
 		{"worker", "github.com/spf13/cobra", false},
 		{"cmd/taskraft", "github.com/spf13/cobra", true},
 	}
 	for _, tt := range tests {
-		l, ok := layerOf(tt.from)
+		l, ok := findLayer(tt.from)
 		if !ok {
 			t.Fatalf("no layer for %s", tt.from)
 		}
-		allowed := l.allows(tt.from, tt.imported) && fence(tt.from, tt.imported) == ""
+		allowed := l.allows(tt.from, tt.imported) && confinementViolation(tt.from, tt.imported) == ""
 		if allowed != tt.allowed {
 			t.Errorf("%s imports %s: allowed %v, want %v", tt.from, tt.imported, allowed, tt.allowed)
 		}

@@ -42,7 +42,7 @@ func TestAptWaitsForLocks(t *testing.T) {
 				}
 			}
 			cmd := exec.CommandContext(t.Context(), "scripts/apt.sh", "update", "-qq")
-			cmd.Dir, cmd.Env = root, append(os.Environ(), "PATH="+dir+":"+os.Getenv("PATH"), "APT_WAIT="+tt.wait)
+			cmd.Dir, cmd.Env = repoRoot, append(os.Environ(), "PATH="+dir+":"+os.Getenv("PATH"), "APT_WAIT="+tt.wait)
 			var stdout, stderr strings.Builder
 			cmd.Stdout, cmd.Stderr = &stdout, &stderr
 			err := cmd.Run()
@@ -138,7 +138,7 @@ func copyOfScripts(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
 	for _, name := range []string{"scripts", "tools"} {
-		if err := os.CopyFS(filepath.Join(dir, name), os.DirFS(filepath.Join(root, name))); err != nil {
+		if err := os.CopyFS(filepath.Join(dir, name), os.DirFS(filepath.Join(repoRoot, name))); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -10,12 +10,12 @@ import (
 	"testing"
 )
 
-func TestTenths(t *testing.T) {
+func TestSlowTestsAreSplitIntoTenths(t *testing.T) {
 	const entries = "XABabcdefghijklmnop"
 	list := "# 90 s each\nX\n\n# 10 s each: long\nA\nB\n# 5 s each\n# Others.\n" + strings.Join(strings.Split(entries[3:], ""), "\n")
 	for tenth, want := range []string{"", "A", "B", "ai", "bj", "ck", "dl", "em", "fn", "go", "hp"} {
 		cmd := exec.Command("scripts/left-out.sh")
-		cmd.Dir, cmd.Stdin = root, strings.NewReader(list)
+		cmd.Dir, cmd.Stdin = repoRoot, strings.NewReader(list)
 		cmd.Env = append(os.Environ(), "SLOW_TESTS=-", fmt.Sprint("TENTH=", tenth))
 		leftOut, err := cmd.Output()
 		got := slices.DeleteFunc([]byte(entries), func(entry byte) bool { return slices.Contains(leftOut, entry) })
@@ -28,7 +28,7 @@ func TestTenths(t *testing.T) {
 // TestSlowTestsExist keeps scripts/slow-tests.txt exact. After a rename, its entry would match nothing,
 // and the slow test would be back in make test unnoticed.
 func TestSlowTestsExist(t *testing.T) {
-	list, err := os.ReadFile(filepath.Join(root, "scripts/slow-tests.txt"))
+	list, err := os.ReadFile(filepath.Join(repoRoot, "scripts/slow-tests.txt"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -39,9 +39,9 @@ func TestSlowTestsExist(t *testing.T) {
 		}
 		path, name, _ := strings.Cut(entry, " ")
 		top, _, _ := strings.Cut(name, "/")
-		source, _ := os.ReadFile(filepath.Join(root, path))
+		source, _ := os.ReadFile(filepath.Join(repoRoot, path))
 		switch extension := filepath.Ext(path); {
-		case !exists(path):
+		case !existsInRepo(path):
 			t.Errorf("%s: there is no %s", entry, path)
 		case strings.Contains(name, " "):
 			t.Errorf("%s: want a path and one name", entry)
@@ -54,7 +54,7 @@ func TestSlowTestsExist(t *testing.T) {
 			if name != "" && (!strings.Contains(string(source), "def "+name+"(") || strings.Count(string(source), "def "+name) > 1) {
 				t.Errorf("%s: want the name of one test, with which no other name starts", entry)
 			}
-		case !strings.Contains(testsOf(t, path), "\nfunc "+top+"("):
+		case !strings.Contains(readTestSources(t, path), "\nfunc "+top+"("):
 			t.Errorf("%s: the package has no such test", entry)
 		}
 	}

@@ -65,7 +65,7 @@ func TestGoSnippetsCompile(t *testing.T) {
 	header.WriteString(snippetScope)
 	found := 0
 	for _, part := range []string{"start", "guides", "sdks"} {
-		pages, err := filepath.Glob(filepath.Join(root, "docs", part, "*.md"))
+		pages, err := filepath.Glob(filepath.Join(repoRoot, "docs", part, "*.md"))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -114,7 +114,7 @@ func snippetImporter(t *testing.T, fset *token.FileSet) types.Importer {
 	t.Helper()
 	args := append([]string{"list", "-export", "-f", "{{.ImportPath}} {{.Export}}"}, snippetImports...)
 	list := exec.CommandContext(t.Context(), "go", args...)
-	list.Dir, list.Stderr = root, t.Output()
+	list.Dir, list.Stderr = repoRoot, t.Output()
 	out, err := list.Output()
 	if err != nil {
 		t.Fatal(err)

@@ -26,7 +26,7 @@ func TestStage(t *testing.T) {
 			}
 			results := t.TempDir()
 			cmd := exec.Command("scripts/stage.sh", tt.name, "sh", "-c", tt.code)
-			cmd.Dir, cmd.Env = root, append(os.Environ(), "TEST_RESULTS="+results, "HANG_TIMEOUT="+tt.timeout)
+			cmd.Dir, cmd.Env = repoRoot, append(os.Environ(), "TEST_RESULTS="+results, "HANG_TIMEOUT="+tt.timeout)
 			out, err := cmd.CombinedOutput() // waits for every process that holds the pipe
 			recorded, _ := os.ReadFile(filepath.Join(results, "stages"))
 			log, _ := os.ReadFile(filepath.Join(results, tt.name, "output.log"))
@@ -37,8 +37,8 @@ func TestStage(t *testing.T) {
 	}
 }
 
-// runMakefile has stages that stand in for real ones. chaos fails once.
-const runMakefile = `
+// fakeMakefile has stages that stand in for real ones. chaos fails once.
+const fakeMakefile = `
 run: ; @scripts/stage.sh -group run $(MAKE) -k $(STAGES)
 chaos: ; @scripts/stage.sh chaos sh -c '! mkdir tried 2>/dev/null || { echo chaos: FAILED: too slow; exit 1; }'
 seeds: ; @scripts/stage.sh seeds sh -c 'echo sim: FAILED seed 17; exit 1'
@@ -46,15 +46,15 @@ stuck: ; @scripts/stage.sh stuck sh -c 'echo waiting for a leader; sleep 3600'
 unbuilt: ; @echo undefined: x; exit 1
 `
 
-// withStandInStages returns a command that runs beside runMakefile, and the cache that gets its results.
-func withStandInStages(t *testing.T, program string, args ...string) (cmd *exec.Cmd, cache string) {
+// commandWithFakeStages returns a command that runs beside fakeMakefile, and the cache that gets its results.
+func commandWithFakeStages(t *testing.T, program string, args ...string) (cmd *exec.Cmd, cache string) {
 	t.Helper()
 	dir, cache := copyOfScripts(t), t.TempDir()
 	goCache, err := exec.Command("go", "env", "GOCACHE").Output()
 	if err := errors.Join(err,
-		os.CopyFS(filepath.Join(dir, "devtools/testreport"), os.DirFS(filepath.Join(root, "devtools/testreport"))),
+		os.CopyFS(filepath.Join(dir, "devtools/testreport"), os.DirFS(filepath.Join(repoRoot, "devtools/testreport"))),
 		os.WriteFile(filepath.Join(dir, "go.mod"), []byte("module run\ngo 1.26\n"), 0o600),
-		os.WriteFile(filepath.Join(dir, "Makefile"), []byte(runMakefile), 0o600)); err != nil {
+		os.WriteFile(filepath.Join(dir, "Makefile"), []byte(fakeMakefile), 0o600)); err != nil {
 		t.Fatal(err)
 	}
 	cmd = exec.CommandContext(t.Context(), program, args...)
@@ -70,15 +70,15 @@ func TestFlakes(t *testing.T) {
 		"chaos 0 0 1":   "nothing to run",
 		"unbuilt 1 1 1": "STAGE=unbuilt is not a test stage",
 	} {
-		cmd, _ := withStandInStages(t, "scripts/flakes.sh", strings.Fields(args)...)
+		cmd, _ := commandWithFakeStages(t, "scripts/flakes.sh", strings.Fields(args)...)
 		if out, err := cmd.CombinedOutput(); err == nil || !strings.Contains(string(out), want) {
 			t.Errorf("%s: error %v, want %q in the output:\n%s", args, err, want, out)
 		}
 	}
 }
 
-// TestRun checks the verdict of whole runs: make, scripts/stage.sh and devtools/testreport together.
-func TestRun(t *testing.T) {
+// TestRunVerdict checks the verdict of whole runs: make, scripts/stage.sh and devtools/testreport together.
+func TestRunVerdict(t *testing.T) {
 	for _, tt := range []struct {
 		name, stages, setting string
 		passes                bool
@@ -95,7 +95,7 @@ func TestRun(t *testing.T) {
 			if _, err := exec.LookPath("timeout"); err != nil && tt.stages == "stuck" {
 				t.Skip(err)
 			}
-			cmd, cache := withStandInStages(t, "make", "run", "STAGES="+tt.stages)
+			cmd, cache := commandWithFakeStages(t, "make", "run", "STAGES="+tt.stages)
 			cmd.Env = append(cmd.Env, tt.setting)
 			out, err := cmd.CombinedOutput()
 			kept, _ := filepath.Glob(filepath.Join(cache, "taskraft/test-results/*/summary.txt"))
@@ -111,7 +111,7 @@ func TestTerminatedRun(t *testing.T) {
 	if _, err := exec.LookPath("timeout"); err != nil {
 		t.Skip(err)
 	}
-	cmd, _ := withStandInStages(t, "make", "run", "STAGES=stuck")
+	cmd, _ := commandWithFakeStages(t, "make", "run", "STAGES=stuck")
 	cmd.Env = append(cmd.Env, "HANG_TIMEOUT=2m") // ends a stage that the signal does not reach
 	pipe, err := cmd.StdoutPipe()
 	if err := errors.Join(err, cmd.Start()); err != nil {

@@ -24,7 +24,7 @@ var noTransition = map[string]string{
 // TestStateChangesInOneFile keeps the promise at the top of fsm/lifecycle.go: a reader of that file
 // has seen every transition of a task.
 func TestStateChangesInOneFile(t *testing.T) {
-	tree := loaded(t)
+	tree := loadTree(t)
 	used := make(map[string]bool)
 	for _, p := range tree.pkgs {
 		if p.path != "fsm" && p.path != "fsm/internal/record" {
@@ -40,7 +40,7 @@ func TestStateChangesInOneFile(t *testing.T) {
 				if fn, ok := decl.(*ast.FuncDecl); ok {
 					where += " " + fn.Name.Name
 				}
-				for _, write := range writesOf(state, decl, p.info) {
+				for _, write := range findFieldWrites(state, decl, p.info) {
 					if used[where] = true; noTransition[where] == "" {
 						t.Errorf("%s sets Task.State: move the transition to fsm/lifecycle.go", tree.position(f, write))
 					}
@@ -60,8 +60,8 @@ func stateField(p *types.Package) types.Object {
 	return field
 }
 
-// writesOf returns the places below n that assign a field, name it in a literal or take its address.
-func writesOf(field types.Object, n ast.Node, info *types.Info) (writes []ast.Node) {
+// findFieldWrites returns the places below n that assign a field, name it in a literal or take its address.
+func findFieldWrites(field types.Object, n ast.Node, info *types.Info) (writes []ast.Node) {
 	check := func(targets ...ast.Expr) {
 		for _, x := range targets {
 			x = ast.Unparen(x)
@@ -117,7 +117,7 @@ func f(t *Task, o *Other) {
 		t.Fatal(err)
 	}
 	var lines []int
-	for _, write := range writesOf(stateField(p), f, info) {
+	for _, write := range findFieldWrites(stateField(p), f, info) {
 		lines = append(lines, fset.Position(write.Pos()).Line)
 	}
 	if want := []int{5, 6, 7, 8, 9}; !slices.Equal(lines, want) {

@@ -11,8 +11,8 @@ import (
 	"testing"
 )
 
-// texts are the kinds of files whose lines are looked at.
-var texts = []string{".go", ".md", ".mod", ".proto", ".sh", ".txt", "Makefile", "run"}
+// textFileSuffixes are the kinds of files whose lines are looked at.
+var textFileSuffixes = []string{".go", ".md", ".mod", ".proto", ".sh", ".txt", "Makefile", "run"}
 
 // lineRules are spelled with breaks so that this file passes its own test.
 var lineRules = []struct {
@@ -27,28 +27,28 @@ var lineRules = []struct {
 	{regexp.MustCompile(`[ \t]+$`), "white space at the end of a line", ""},
 }
 
-// document finds names of Markdown files, and links to files.
+// documentName finds names of Markdown files, and links to files.
 var (
-	document = regexp.MustCompile(`[A-Za-z0-9][A-Za-z0-9_./-]*\.md\b`)
-	link     = regexp.MustCompile(`\]\(([^)#:]+)\)`)
+	documentName = regexp.MustCompile(`[A-Za-z0-9][A-Za-z0-9_./-]*\.md\b`)
+	fileLink     = regexp.MustCompile(`\]\(([^)#:]+)\)`)
 )
 
 // TestDocumentsExist looks for every document that a source file names, and
 // every file that a document links to.
 func TestDocumentsExist(t *testing.T) {
-	code := false // within a block of code, where brackets are no links
-	eachText(t, func(name string, n int, line string) {
-		code = n > 1 && code != strings.HasPrefix(line, "```")
+	inCodeBlock := false // within a block of code, where brackets are no links
+	forEachTextLine(t, func(name string, n int, line string) {
+		inCodeBlock = n > 1 && inCodeBlock != strings.HasPrefix(line, "```")
 		switch {
 		case strings.HasSuffix(name, ".go") && !strings.HasPrefix(name, "devtools/tidy/"):
-			for _, doc := range document.FindAllString(line, -1) {
-				if !exists(doc) && !exists("docs/"+doc) && !exists(filepath.Join(filepath.Dir(name), doc)) {
+			for _, doc := range documentName.FindAllString(line, -1) {
+				if !existsInRepo(doc) && !existsInRepo("docs/"+doc) && !existsInRepo(filepath.Join(filepath.Dir(name), doc)) {
 					t.Errorf("%s:%d names %s, which is not here: explain in place", name, n, doc)
 				}
 			}
-		case strings.HasSuffix(name, ".md") && !code:
-			for _, m := range link.FindAllStringSubmatch(line, -1) {
-				if !exists(filepath.Join(filepath.Dir(name), m[1])) {
+		case strings.HasSuffix(name, ".md") && !inCodeBlock:
+			for _, m := range fileLink.FindAllStringSubmatch(line, -1) {
+				if !existsInRepo(filepath.Join(filepath.Dir(name), m[1])) {
 					t.Errorf("%s:%d links to %s, which is not here", name, n, m[1])
 				}
 			}
@@ -56,31 +56,31 @@ func TestDocumentsExist(t *testing.T) {
 	})
 }
 
-var source = regexp.MustCompile(`\b[a-z][a-z0-9_]*\.go\b`)
+var goFileName = regexp.MustCompile(`\b[a-z][a-z0-9_]*\.go\b`)
 
-// TestMapsOfPackages: a doc.go that says what is in which file names files that are there.
-func TestMapsOfPackages(t *testing.T) {
-	here := map[string]bool{}
-	eachText(t, func(name string, _ int, _ string) { here[filepath.Base(name)] = true })
-	eachText(t, func(name string, n int, line string) {
+// TestFilesNamedInDocGoExist: a doc.go that says what is in which file names files that are there.
+func TestFilesNamedInDocGoExist(t *testing.T) {
+	fileNames := map[string]bool{}
+	forEachTextLine(t, func(name string, _ int, _ string) { fileNames[filepath.Base(name)] = true })
+	forEachTextLine(t, func(name string, n int, line string) {
 		if filepath.Base(name) != "doc.go" {
 			return
 		}
-		for _, file := range source.FindAllString(line, -1) {
-			if !here[file] {
+		for _, file := range goFileName.FindAllString(line, -1) {
+			if !fileNames[file] {
 				t.Errorf("%s:%d names %s, which is not here", name, n, file)
 			}
 		}
 	})
 }
 
-func exists(name string) bool {
-	_, err := os.Stat(filepath.Join(root, name))
+func existsInRepo(name string) bool {
+	_, err := os.Stat(filepath.Join(repoRoot, name))
 	return err == nil
 }
 
-func TestLines(t *testing.T) {
-	eachText(t, func(name string, n int, line string) {
+func TestLineRules(t *testing.T) {
+	forEachTextLine(t, func(name string, n int, line string) {
 		for _, rule := range lineRules {
 			if found := rule.pattern.FindString(line); found != "" && name != rule.but {
 				t.Errorf("%s:%d: %q: %s", name, n, found, rule.why)
@@ -89,10 +89,10 @@ func TestLines(t *testing.T) {
 	})
 }
 
-// eachText visits every line of the module's text files.
-func eachText(t *testing.T, visit func(name string, n int, line string)) {
+// forEachTextLine visits every line of the module's text files.
+func forEachTextLine(t *testing.T, visit func(name string, n int, line string)) {
 	t.Helper()
-	err := filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
+	err := filepath.WalkDir(repoRoot, func(path string, d fs.DirEntry, err error) error {
 		if err != nil {
 			return err
 		}
@@ -102,21 +102,21 @@ func eachText(t *testing.T, visit func(name string, n int, line string)) {
 			}
 			return nil
 		}
-		if !d.Type().IsRegular() || !slices.ContainsFunc(texts, func(end string) bool { return strings.HasSuffix(path, end) }) {
+		if !d.Type().IsRegular() || !slices.ContainsFunc(textFileSuffixes, func(suffix string) bool { return strings.HasSuffix(path, suffix) }) {
 			return nil
 		}
-		name, err := filepath.Rel(root, path)
+		name, err := filepath.Rel(repoRoot, path)
 		if err != nil {
 			return err
 		}
-		return eachLine(path, func(n int, line string) { visit(filepath.ToSlash(name), n, line) })
+		return forEachLine(path, func(n int, line string) { visit(filepath.ToSlash(name), n, line) })
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
 }
 
-func eachLine(path string, visit func(n int, line string)) error {
+func forEachLine(path string, visit func(n int, line string)) error {
 	f, err := os.Open(path)
 	if err != nil {
 		return err

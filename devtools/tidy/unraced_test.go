@@ -10,10 +10,10 @@ import (
 	"testing"
 )
 
-// TestUnracedStartNoGoroutine: what scripts/unit.sh tests without the race detector has
+// TestUnracedPackagesStartNoGoroutine: what scripts/unit.sh tests without the race detector has
 // nothing in it for that to find, but for functions that it names.
-func TestUnracedStartNoGoroutine(t *testing.T) {
-	data, err := os.ReadFile(filepath.Join(root, "scripts/unit.sh"))
+func TestUnracedPackagesStartNoGoroutine(t *testing.T) {
+	data, err := os.ReadFile(filepath.Join(repoRoot, "scripts/unit.sh"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -23,7 +23,7 @@ func TestUnracedStartNoGoroutine(t *testing.T) {
 		t.Fatal("scripts/unit.sh does not say what it tests without the race detector")
 	}
 	packages := strings.Fields(alone[1])
-	tree := loaded(t)
+	tree := loadTree(t)
 	for _, p := range tree.pkgs {
 		if !slices.Contains(packages, "./"+p.path) {
 			continue

@@ -30,38 +30,38 @@ var unfiltered = map[string][]string{
 
 // TestPortsReadThroughTheView exempts web/metrics, which requires the role watch on all queues.
 func TestPortsReadThroughTheView(t *testing.T) {
-	tree, used := loaded(t), make(map[string]bool)
+	tree, used := loadTree(t), make(map[string]bool)
 	for _, p := range tree.pkgs {
-		if !within(p.path, "web") && !within(p.path, "fwp") || p.path == "web/metrics" || p.path == "web/history" {
+		if !isWithin(p.path, "web") && !isWithin(p.path, "fwp") || p.path == "web/metrics" || p.path == "web/history" {
 			continue
 		}
 		for _, f := range p.files { // test files have no types, and so no sources
 			for _, decl := range f.Decls {
-				place := strings.TrimPrefix(f.name, "web/dashboard/")
+				location := strings.TrimPrefix(f.name, "web/dashboard/")
 				if fn, ok := decl.(*ast.FuncDecl); ok {
-					place += " " + fn.Name.Name
+					location += " " + fn.Name.Name
 				}
 				for n := range ast.Preorder(decl) {
-					source := strings.ReplaceAll(sourceOf(p.info, n), module+"/", "")
-					used[source+place] = true
-					if allowed, listed := unfiltered[source]; listed && !slices.Contains(allowed, place) {
+					source := strings.ReplaceAll(dataSourceName(p.info, n), modulePath+"/", "")
+					used[source+location] = true
+					if allowed, listed := unfiltered[source]; listed && !slices.Contains(allowed, location) {
 						t.Errorf("%s uses %s, which has the data of all tenants: read through the caller's stateview.Scope", tree.position(f, n), source)
 					}
 				}
 			}
 		}
 	}
-	for source, places := range unfiltered {
-		for _, place := range places {
-			if !used[source+place] {
-				t.Errorf("%s does not use %s: update unfiltered", place, source)
+	for source, locations := range unfiltered {
+		for _, location := range locations {
+			if !used[source+location] {
+				t.Errorf("%s does not use %s: update unfiltered", location, source)
 			}
 		}
 	}
 }
 
-// sourceOf names the function or global variable that a node refers to, or the type of any other variable.
-func sourceOf(info *types.Info, n ast.Node) string {
+// dataSourceName names the function or global variable that a node refers to, or the type of any other variable.
+func dataSourceName(info *types.Info, n ast.Node) string {
 	id, _ := n.(*ast.Ident)
 	switch o := info.Uses[id].(type) {
 	case *types.Func:

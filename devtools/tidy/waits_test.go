@@ -7,12 +7,12 @@ import (
 	"testing"
 )
 
-// TestNobodySleeps keeps fixed waits out: a test that sleeps is slow on a fast
+// TestNoTimeSleep keeps fixed waits out: a test that sleeps is slow on a fast
 // machine and flaky on a slow one, and product code that sleeps cannot be stopped.
-func TestNobodySleeps(t *testing.T) {
-	tree := loaded(t)
-	eachCall(tree, func(f *file, call *ast.CallExpr, name string) {
-		if name != "time.Sleep" || f.test && (importsPackage(f, "testing/synctest") || simulates(tree, f, call)) {
+func TestNoTimeSleep(t *testing.T) {
+	tree := loadTree(t)
+	forEachCall(tree, func(f *sourceFile, call *ast.CallExpr, name string) {
+		if name != "time.Sleep" || f.test && (importsPackage(f, "testing/synctest") || hasSimulatesComment(tree, f, call)) {
 			return
 		}
 		if f.test {
@@ -23,9 +23,9 @@ func TestNobodySleeps(t *testing.T) {
 	})
 }
 
-// simulates reports whether a comment on the call's line states that the sleep is
+// hasSimulatesComment reports whether a comment on the call's line states that the sleep is
 // itself what is simulated: a slow disk, a slow network.
-func simulates(tree *tree, f *file, call *ast.CallExpr) bool {
+func hasSimulatesComment(tree *sourceTree, f *sourceFile, call *ast.CallExpr) bool {
 	line := tree.fset.Position(call.Pos()).Line
 	for _, group := range f.Comments {
 		for _, c := range group.List {
@@ -37,9 +37,9 @@ func simulates(tree *tree, f *file, call *ast.CallExpr) bool {
 	return false
 }
 
-func TestSkipsSayWhy(t *testing.T) {
-	tree := loaded(t)
-	eachCall(tree, func(f *file, call *ast.CallExpr, name string) {
+func TestSkipsGiveAReason(t *testing.T) {
+	tree := loadTree(t)
+	forEachCall(tree, func(f *sourceFile, call *ast.CallExpr, name string) {
 		method, ok := strings.CutPrefix(name, "testing.common.")
 		if ok && (method == "SkipNow" || method == "Skip" && len(call.Args) == 0) {
 			t.Errorf("%s: %s without a reason: say what is missing", tree.position(f, call), method)
@@ -49,10 +49,10 @@ func TestSkipsSayWhy(t *testing.T) {
 
 func TestViolationsAreMarked(t *testing.T) {
 	citation := regexp.MustCompile(`^"[SCL]\d+: |\([SCL]\d+(, [SCL]\d+)*\)`)
-	tree := loaded(t)
-	eachCall(tree, func(f *file, call *ast.CallExpr, _ string) {
+	tree := loadTree(t)
+	forEachCall(tree, func(f *sourceFile, call *ast.CallExpr, _ string) {
 		// Every failure of the state machine and the simulators is final.
-		if !f.test || within(f.name, "fsm") || within(f.name, "verify") || len(call.Args) == 0 {
+		if !f.test || isWithin(f.name, "fsm") || isWithin(f.name, "verify") || len(call.Args) == 0 {
 			return
 		}
 		if text, ok := call.Args[0].(*ast.BasicLit); ok && citation.MatchString(text.Value) {
@@ -61,10 +61,10 @@ func TestViolationsAreMarked(t *testing.T) {
 	})
 }
 
-// eachCall visits every call of the module's hand-written files. In test files,
+// forEachCall visits every call of the module's hand-written files. In test files,
 // which are not type-checked, names are taken from the source: time.Sleep, and
 // t.Skip as testing.common.Skip.
-func eachCall(tree *tree, visit func(f *file, call *ast.CallExpr, name string)) {
+func forEachCall(tree *sourceTree, visit func(f *sourceFile, call *ast.CallExpr, name string)) {
 	for _, p := range tree.pkgs {
 		for _, f := range p.files {
 			if f.generated {
@@ -72,9 +72,9 @@ func eachCall(tree *tree, visit func(f *file, call *ast.CallExpr, name string)) 
 			}
 			ast.Inspect(f.File, func(n ast.Node) bool {
 				if call, ok := n.(*ast.CallExpr); ok {
-					name := calledName(p.info, call)
+					name := calleeName(p.info, call)
 					if f.test {
-						name = spelledName(call)
+						name = syntacticCalleeName(call)
 					}
 					visit(f, call, name)
 				}
@@ -84,7 +84,7 @@ func eachCall(tree *tree, visit func(f *file, call *ast.CallExpr, name string)) 
 	}
 }
 
-func spelledName(call *ast.CallExpr) string {
+func syntacticCalleeName(call *ast.CallExpr) string {
 	sel, ok := call.Fun.(*ast.SelectorExpr)
 	if !ok {
 		return ""
@@ -101,7 +101,7 @@ func spelledName(call *ast.CallExpr) string {
 	}
 }
 
-func importsPackage(f *file, path string) bool {
+func importsPackage(f *sourceFile, path string) bool {
 	for _, spec := range f.Imports {
 		if spec.Path.Value == `"`+path+`"` {
 			return true

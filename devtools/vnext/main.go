@@ -51,7 +51,7 @@ func main() {
 }
 
 func writeOverlay(dir string) (string, error) {
-	file, err := nextLog()
+	file, err := nextLogDescriptor()
 	if err != nil {
 		return "", err
 	}
@@ -67,8 +67,8 @@ func writeOverlay(dir string) (string, error) {
 	return overlay, errors.Join(os.MkdirAll(dir, 0o755), os.WriteFile(source, []byte(code), 0o644), os.WriteFile(overlay, replace, 0o644))
 }
 
-// nextLog returns log.proto with the additions.
-func nextLog() (*descriptorpb.FileDescriptorProto, error) {
+// nextLogDescriptor returns log.proto with the additions.
+func nextLogDescriptor() (*descriptorpb.FileDescriptorProto, error) {
 	var added descriptorpb.FileDescriptorProto
 	if err := prototext.Unmarshal([]byte(additions), &added); err != nil {
 		return nil, err

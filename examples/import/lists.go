@@ -24,8 +24,8 @@ type Imported struct{ Articles, Dearest int }
 // ImportList is the task: one list.
 var ImportList = task.Define[List, Imported]("import-list", func(t *client.Task) { t.Queue = queue })
 
-// takeTurns has the shops take turns, however many lists one of them has uploaded.
-func takeTurns(ctx context.Context, c *client.Client, share bool) error {
+// configureQueue has the shops take turns, however many lists one of them has uploaded.
+func configureQueue(ctx context.Context, c *client.Client, share bool) error {
 	_, err := c.UpdateQueue(ctx, queue, client.QueueSettings{Share: share, NoShare: !share, MaxRunningPerKey: 100})
 	return err
 }
@@ -34,8 +34,8 @@ func takeTurns(ctx context.Context, c *client.Client, share bool) error {
 func upload(ctx context.Context, c *client.Client, from, to, lists int) (client.BatchReceipt, error) {
 	batch := client.Batch{Name: "imports"}
 	for n := range (to - from) * lists {
-		name := shop(from + n/lists)
-		t, err := ImportList.Task(List{name, priceList(n)}, func(t *client.Task) { t.ConcurrencyKey = name })
+		name := shopName(from + n/lists)
+		t, err := ImportList.Task(List{name, fakePriceList(n)}, func(t *client.Task) { t.ConcurrencyKey = name })
 		if err != nil {
 			return client.BatchReceipt{}, err
 		}
@@ -44,10 +44,10 @@ func upload(ctx context.Context, c *client.Client, from, to, lists int) (client.
 	return c.SubmitBatch(ctx, batch)
 }
 
-func shop(n int) string { return fmt.Sprintf("shop-%d", n) }
+func shopName(n int) string { return fmt.Sprintf("shop-%d", n) }
 
-// priceList makes up a list.
-func priceList(seed int) string {
+// fakePriceList makes up a list.
+func fakePriceList(seed int) string {
 	var b strings.Builder
 	for i := range 20 {
 		fmt.Fprintf(&b, "article-%d,%d\n", i, 100+(seed+7*i)%900)
@@ -55,12 +55,12 @@ func priceList(seed int) string {
 	return b.String()
 }
 
-type importer struct{ slow time.Duration }
+type importer struct{ delay time.Duration }
 
 // importList reads a list. A list that cannot be read is DEAD at once: another attempt cannot help.
 func (i importer) importList(ctx context.Context, list List) (Imported, error) {
 	select {
-	case <-time.After(i.slow):
+	case <-time.After(i.delay):
 	case <-ctx.Done():
 		return Imported{}, context.Cause(ctx)
 	}
@@ -68,13 +68,13 @@ func (i importer) importList(ctx context.Context, list List) (Imported, error) {
 	if err != nil {
 		return Imported{}, worker.Permanent(fmt.Errorf("read a list of %s: %w", list.Shop, err))
 	}
-	done := Imported{Articles: len(lines)}
+	result := Imported{Articles: len(lines)}
 	for n, line := range lines {
 		price, err := strconv.Atoi(line[len(line)-1])
 		if err != nil {
 			return Imported{}, worker.Permanent(fmt.Errorf("read line %d of a list of %s: %w", n+1, list.Shop, err))
 		}
-		done.Dearest = max(done.Dearest, price)
+		result.Dearest = max(result.Dearest, price)
 	}
-	return done, nil
+	return result, nil
 }

@@ -45,7 +45,7 @@ func run(ctx context.Context, masters []string, s settings) error {
 		return err
 	}
 	defer c.Close()
-	if err := takeTurns(ctx, c, s.share); err != nil {
+	if err := configureQueue(ctx, c, s.share); err != nil {
 		return err
 	}
 	flood, err := upload(ctx, c, 0, 1, s.flood)
@@ -57,10 +57,10 @@ func run(ctx context.Context, masters []string, s settings) error {
 		return err
 	}
 	ctx, stop := context.WithCancel(ctx)
-	ended := make(chan error, s.workers)
+	workerErrs := make(chan error, s.workers)
 	for i := range s.workers {
 		go func() {
-			ended <- worker.Run(ctx, worker.Config{
+			workerErrs <- worker.Run(ctx, worker.Config{
 				Masters: masters, Token: token, ID: fmt.Sprintf("import-%d-%d", os.Getpid(), i), Slots: 8,
 				Queues:   []worker.Queue{{Name: queue}},
 				Handlers: task.Handlers(task.Handle(ImportList, importer{s.slow}.importList)),
@@ -70,8 +70,8 @@ func run(ctx context.Context, masters []string, s settings) error {
 	err = report(ctx, c, flood, others)
 	stop()
 	for range s.workers {
-		if end := <-ended; !errors.Is(end, context.Canceled) {
-			err = errors.Join(err, end)
+		if workerErr := <-workerErrs; !errors.Is(workerErr, context.Canceled) {
+			err = errors.Join(err, workerErr)
 		}
 	}
 	return err
@@ -79,22 +79,22 @@ func run(ctx context.Context, masters []string, s settings) error {
 
 // report prints when the others have their lists, and when the shop has that flooded the queue.
 func report(ctx context.Context, c *client.Client, flood, others client.BatchReceipt) error {
-	began := time.Now()
-	theirs, err := c.WaitBatch(ctx, others.ID)
+	startTime := time.Now()
+	othersBatch, err := c.WaitBatch(ctx, others.ID)
 	if err != nil {
 		return err
 	}
-	first, err := c.Batch(ctx, flood.ID)
+	floodBatch, err := c.Batch(ctx, flood.ID)
 	if err != nil {
 		return err
 	}
 	fmt.Printf("%d of %d lists of the other shops imported after %v, and %d of %s\n",
-		theirs.GetSucceeded(), theirs.GetTotal(), time.Since(began).Round(time.Millisecond), first.GetSucceeded(), shop(0))
-	if first, err = c.WaitBatch(ctx, flood.ID); err != nil {
+		othersBatch.GetSucceeded(), othersBatch.GetTotal(), time.Since(startTime).Round(time.Millisecond), floodBatch.GetSucceeded(), shopName(0))
+	if floodBatch, err = c.WaitBatch(ctx, flood.ID); err != nil {
 		return err
 	}
-	fmt.Printf("%d of %d lists of %s imported after %v\n", first.GetSucceeded(), first.GetTotal(), shop(0), time.Since(began).Round(time.Millisecond))
-	if failed := theirs.GetDead() + first.GetDead(); failed > 0 {
+	fmt.Printf("%d of %d lists of %s imported after %v\n", floodBatch.GetSucceeded(), floodBatch.GetTotal(), shopName(0), time.Since(startTime).Round(time.Millisecond))
+	if failed := othersBatch.GetDead() + floodBatch.GetDead(); failed > 0 {
 		return fmt.Errorf("%d lists could not be imported: see taskraft dead groups", failed)
 	}
 	return nil

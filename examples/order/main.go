@@ -21,19 +21,19 @@ func main() {
 	ledger := flag.String("ledger", "ledger.tsv", "the file that stands for the world")
 	id := flag.String("id", "", "the worker's id (default: one of its own)")
 	slots := flag.Int("slots", 8, "orders at a time")
-	patience := flag.Duration("patience", 72*time.Hour, "how long an order waits for its approval")
+	approvalTimeout := flag.Duration("patience", 72*time.Hour, "how long an order waits for its approval")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	addrs, token := strings.Split(*masters, ","), os.Getenv("TASKRAFT_TOKEN")
 	var err error
 	if flag.NArg() > 0 {
-		err = order(ctx, client.Config{Masters: addrs, Token: token}, flag.Args())
+		err = placeOrders(ctx, client.Config{Masters: addrs, Token: token}, flag.Args())
 	} else {
 		err = worker.Run(ctx, worker.Config{
 			Masters: addrs, Token: token, ID: *id, Slots: *slots,
 			Queues:   []worker.Queue{{Name: "orders"}},
-			Handlers: task.Handlers(task.Handle(ProcessOrder, shop{*ledger, *patience}.take)),
+			Handlers: task.Handlers(task.Handle(ProcessOrder, shop{*ledger, *approvalTimeout}.processOrder)),
 		})
 	}
 	if err != nil {
@@ -42,8 +42,8 @@ func main() {
 	}
 }
 
-// order submits an order for each item and prints what becomes of it.
-func order(ctx context.Context, cfg client.Config, items []string) error {
+// placeOrders submits an order for each item and prints what becomes of it.
+func placeOrders(ctx context.Context, cfg client.Config, items []string) error {
 	c, err := client.New(cfg)
 	if err != nil {
 		return err

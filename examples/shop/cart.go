@@ -24,13 +24,13 @@ const (
 	Status   = task.Value[string]("status")
 )
 
-// abandonAfter is how long a cart waits for its customer.
-const abandonAfter = 24 * time.Hour
+// cartTimeout is how long a cart waits for its customer.
+const cartTimeout = 24 * time.Hour
 
 func runCart(ctx context.Context, _ struct{}) (string, error) {
 	var items []string
 	for {
-		add, checkout := Add.Next(ctx, abandonAfter), Checkout.Next(ctx, 0)
+		add, checkout := Add.Next(ctx, cartTimeout), Checkout.Next(ctx, 0)
 		winner, err := worker.Select(ctx, add, checkout)
 		if err != nil {
 			return "", err
@@ -38,7 +38,7 @@ func runCart(ctx context.Context, _ struct{}) (string, error) {
 		if winner == 0 {
 			items, err = addItem(ctx, add, items)
 		} else if len(items) > 0 {
-			return order(ctx, checkout, items)
+			return completeOrder(ctx, checkout, items)
 		} else {
 			err = rejectCheckout(ctx, checkout)
 		}
@@ -74,8 +74,8 @@ func rejectCheckout(ctx context.Context, checkout *worker.Future[worker.Request[
 	return request.Reject(ctx, "the cart is empty")
 }
 
-// order replies as soon as the items are paid, and then goes on to deliver them.
-func order(ctx context.Context, checkout *worker.Future[worker.Request[struct{}, string]], items []string) (string, error) {
+// completeOrder replies as soon as the items are paid, and then goes on to deliver them.
+func completeOrder(ctx context.Context, checkout *worker.Future[worker.Request[struct{}, string]], items []string) (string, error) {
 	request, err := checkout.Get(ctx)
 	if err != nil {
 		return "", err

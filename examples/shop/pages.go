@@ -49,27 +49,27 @@ func (p pages) handler() http.Handler {
 	})
 	mux.HandleFunc("GET /carts/{cart}/{$}", p.show)
 	mux.HandleFunc("GET /carts/{cart}/status", p.streamStatus)
-	mux.HandleFunc("POST /carts/{cart}/add", p.ask(func(ctx context.Context, to client.Signal, item string) (string, error) {
+	mux.HandleFunc("POST /carts/{cart}/add", p.formHandler(func(ctx context.Context, to client.Signal, item string) (string, error) {
 		n, err := Add.Ask(ctx, p.c, to, item)
 		return fmt.Sprintf("Added %s as item %d.", item, n), err
 	}))
-	mux.HandleFunc("POST /carts/{cart}/checkout", p.ask(func(ctx context.Context, to client.Signal, _ string) (string, error) {
+	mux.HandleFunc("POST /carts/{cart}/checkout", p.formHandler(func(ctx context.Context, to client.Signal, _ string) (string, error) {
 		receipt, err := Checkout.Ask(ctx, p.c, to, struct{}{})
 		return "Thank you: " + receipt, err
 	}))
 	return mux
 }
 
-func cartOf(r *http.Request) task.Target {
+func cartTarget(r *http.Request) task.Target {
 	return task.Target{UniqueKey: "cart-" + r.PathValue("cart")}
 }
 
 // show needs no worker: it reads what the cart has published.
 func (p pages) show(w http.ResponseWriter, r *http.Request) {
-	items, itemsErr := Items.Get(r.Context(), p.c, cartOf(r))
-	status, statusErr := Status.Get(r.Context(), p.c, cartOf(r))
-	if err := errors.Join(unlessAbsent(itemsErr), unlessAbsent(statusErr)); err != nil {
-		fail(w, err)
+	items, itemsErr := Items.Get(r.Context(), p.c, cartTarget(r))
+	status, statusErr := Status.Get(r.Context(), p.c, cartTarget(r))
+	if err := errors.Join(ignoreAbsent(itemsErr), ignoreAbsent(statusErr)); err != nil {
+		serveError(w, err)
 		return
 	}
 	err := page.Execute(w, map[string]any{
@@ -80,21 +80,21 @@ func (p pages) show(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// ask returns the handler of a form. Its request starts the cart if there is none.
-func (p pages) ask(send func(ctx context.Context, to client.Signal, item string) (string, error)) http.HandlerFunc {
+// formHandler returns the handler of a form. Its request starts the cart if there is none.
+func (p pages) formHandler(send func(ctx context.Context, to client.Signal, item string) (string, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		ctx, cancel := context.WithTimeout(r.Context(), time.Minute)
 		defer cancel()
 		start, err := Cart.Task(struct{}{})
 		if err != nil {
-			fail(w, err)
+			serveError(w, err)
 			return
 		}
-		message, err := send(ctx, client.Signal{UniqueKey: cartOf(r).UniqueKey, RequestID: r.FormValue("request"), Start: &start}, r.FormValue("item"))
+		message, err := send(ctx, client.Signal{UniqueKey: cartTarget(r).UniqueKey, RequestID: r.FormValue("request"), Start: &start}, r.FormValue("item"))
 		if rejected, ok := errors.AsType[*client.Error](err); ok && errors.Is(err, client.ErrRejected) {
 			message = "Sorry, " + rejected.Metadata["error"] + "."
 		} else if err != nil {
-			fail(w, err)
+			serveError(w, err)
 			return
 		}
 		http.Redirect(w, r, "./?message="+url.QueryEscape(message), http.StatusSeeOther)
@@ -104,7 +104,7 @@ func (p pages) ask(send func(ctx context.Context, to client.Signal, item string)
 // streamStatus sends each status as a server-sent event.
 func (p pages) streamStatus(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", "text/event-stream")
-	for status, err := range Status.Watch(r.Context(), p.c, cartOf(r)) {
+	for status, err := range Status.Watch(r.Context(), p.c, cartTarget(r)) {
 		if err != nil {
 			return // the browser connects again
 		}
@@ -116,16 +116,16 @@ func (p pages) streamStatus(w http.ResponseWriter, r *http.Request) {
 	fmt.Fprint(w, "event: end\ndata:\n\n")
 }
 
-// unlessAbsent ignores that a cart has not begun, or has not published a value yet.
-func unlessAbsent(err error) error {
-	refused, ok := errors.AsType[*client.Error](err)
-	if errors.Is(err, client.ErrNoValue) || (ok && refused.Reason == reason.TaskNotFound) {
+// ignoreAbsent ignores that a cart has not begun, or has not published a value yet.
+func ignoreAbsent(err error) error {
+	clientErr, ok := errors.AsType[*client.Error](err)
+	if errors.Is(err, client.ErrNoValue) || (ok && clientErr.Reason == reason.TaskNotFound) {
 		return nil
 	}
 	return err
 }
 
-func fail(w http.ResponseWriter, err error) {
+func serveError(w http.ResponseWriter, err error) {
 	log.Print(err)
 	http.Error(w, "The shop is busy. Reload this page to try again.", http.StatusServiceUnavailable)
 }

@@ -19,21 +19,21 @@ import (
 )
 
 const (
-	queue      = "wordcount"
-	mapKind    = "count-words"
-	reduceKind = "add-up"
-	kept       = 1000 // words of the result
+	queue          = "wordcount"
+	mapKind        = "count-words"
+	reduceKind     = "add-up"
+	maxResultWords = 1000 // words of the result
 )
 
-// word is a word and how often it occurs.
-type word struct {
+// wordCount is a word and how often it occurs.
+type wordCount struct {
 	Word  string
 	Count int
 }
 
-// count submits the tasks and returns what the last of them found.
-func count(ctx context.Context, c *client.Client, files []string, parts int) ([]word, error) {
-	texts, err := split(files, parts)
+// runBatch submits the tasks and returns what the last of them found.
+func runBatch(ctx context.Context, c *client.Client, files []string, parts int) ([]wordCount, error) {
+	texts, err := splitFiles(files, parts)
 	if err != nil {
 		return nil, err
 	}
@@ -59,15 +59,15 @@ func count(ctx context.Context, c *client.Client, files []string, parts int) ([]
 	if last.GetState() != taskraftv1.TaskState_SUCCEEDED {
 		return nil, fmt.Errorf("task %d is %s: %s", last.GetId(), last.GetState(), last.GetError())
 	}
-	var words []word
+	var words []wordCount
 	if err := json.Unmarshal(last.GetResult(), &words); err != nil {
 		return nil, fmt.Errorf("read the result: %w", err)
 	}
 	return words, nil
 }
 
-// split cuts the files, one after the other, into so many parts between two lines.
-func split(files []string, parts int) ([][]byte, error) {
+// splitFiles cuts the files, one after the other, into so many parts between two lines.
+func splitFiles(files []string, parts int) ([][]byte, error) {
 	var all []byte
 	for _, name := range files {
 		text, err := os.ReadFile(name)
@@ -102,8 +102,8 @@ func countPart(slow time.Duration) worker.Handler {
 
 func countWords(text string) map[string]int {
 	counts := make(map[string]int)
-	isPart := func(r rune) bool { return unicode.IsLetter(r) || unicode.IsDigit(r) }
-	for w := range strings.FieldsFuncSeq(text, func(r rune) bool { return !isPart(r) }) {
+	isWordChar := func(r rune) bool { return unicode.IsLetter(r) || unicode.IsDigit(r) }
+	for w := range strings.FieldsFuncSeq(text, func(r rune) bool { return !isWordChar(r) }) {
 		counts[strings.ToLower(w)]++
 	}
 	return counts
@@ -124,16 +124,16 @@ func addUp(ctx context.Context, _ *worker.Task) (worker.Result, error) {
 			total[w] += n
 		}
 	}
-	data, err := json.Marshal(sorted(total)[:min(kept, len(total))])
+	data, err := json.Marshal(sortByFrequency(total)[:min(maxResultWords, len(total))])
 	return worker.Result{Data: data, ContentType: "application/json"}, err
 }
 
-// sorted returns the words, the most frequent first.
-func sorted(counts map[string]int) []word {
-	words := make([]word, 0, len(counts))
+// sortByFrequency returns the words, the most frequent first.
+func sortByFrequency(counts map[string]int) []wordCount {
+	words := make([]wordCount, 0, len(counts))
 	for _, w := range slices.Sorted(maps.Keys(counts)) {
-		words = append(words, word{w, counts[w]})
+		words = append(words, wordCount{w, counts[w]})
 	}
-	slices.SortStableFunc(words, func(a, b word) int { return cmp.Compare(b.Count, a.Count) })
+	slices.SortStableFunc(words, func(a, b wordCount) int { return cmp.Compare(b.Count, a.Count) })
 	return words
 }

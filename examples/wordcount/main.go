@@ -41,14 +41,14 @@ func run(ctx context.Context, masters, files []string, s settings) error {
 	}
 	defer c.Close()
 	ctx, stop := context.WithCancel(ctx)
-	ended := make(chan error, s.workers)
+	workerErrs := make(chan error, s.workers)
 	for i := range s.workers {
-		go func() { ended <- work(ctx, masters, token, i, s.slow) }()
+		go func() { workerErrs <- runWorker(ctx, masters, token, i, s.slow) }()
 	}
-	words, err := count(ctx, c, files, s.parts)
+	words, err := runBatch(ctx, c, files, s.parts)
 	stop()
 	for range s.workers {
-		err = errors.Join(err, <-ended)
+		err = errors.Join(err, <-workerErrs)
 	}
 	if err != nil {
 		return err
@@ -59,8 +59,8 @@ func run(ctx context.Context, masters, files []string, s settings) error {
 	return nil
 }
 
-// work is one worker.
-func work(ctx context.Context, masters []string, token string, n int, slow time.Duration) error {
+// runWorker is one worker.
+func runWorker(ctx context.Context, masters []string, token string, n int, slow time.Duration) error {
 	err := worker.Run(ctx, worker.Config{
 		Masters: masters, Token: token, ID: fmt.Sprintf("wordcount-%d-%d", os.Getpid(), n), Slots: 2,
 		Queues:   []worker.Queue{{Name: queue}},
