@@ -1,16 +1,15 @@
-// Command bench measures Taskraft and its peers with the same work on this
-// machine, side by side: `make bench-peers`. It is a module of its own, so that
-// no peer is a dependency of the product.
+// Command bench measures Taskraft and other task queues (its peers) under the same load on this
+// machine. Run it with `make bench-peers`. It is a separate module, so that no peer is a dependency
+// of the product.
 //
-// Runs alternate between the systems (A B C A B C …). Each starts its system
-// fresh, as processes on loopback ports, with its data on a disk, and removes it
-// again. What the systems are is in package peer, what is done to them in
-// package cells, what comes out in package report. docs/bench/README.md says how
-// to read it.
+// Runs alternate between the systems (A B C A B C …). Each run starts a fresh system, as processes
+// on loopback ports with their data on a disk, and removes the system afterwards. Package peer
+// defines the systems, package cells the loads, and package report the output. docs/bench/README.md
+// explains how to read the results.
 //
-//	main.go      start and end
+//	main.go      startup and exit
 //	options.go   flags
 //	run.go       the order of the runs
-//	sdks.go      -sdk: the Python and TypeScript SDKs beside their peers (package sdk)
-//	machine.go   what the figures were taken on
+//	sdks.go      -sdk: compares the Python and TypeScript SDKs with their peers (package sdk)
+//	machine.go   describes the machine and the software versions
 package main

@@ -26,7 +26,8 @@ func describeMachine(dir string) (report.Machine, error) {
 	return m, err
 }
 
-// collectVersions returns the versions of the peers' modules and programs.
+// collectVersions returns the versions of Go, of the taskraft binary, and of the peers' modules and
+// programs, keyed by name.
 func collectVersions(ctx context.Context, taskraft string) map[string]string {
 	v := map[string]string{"go": runtime.Version()}
 	if info, ok := debug.ReadBuildInfo(); ok {

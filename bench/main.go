@@ -42,7 +42,8 @@ func main() {
 	}
 }
 
-// enterNetworkNamespace runs this program again in a network namespace with only loopback, and returns only there.
+// enterNetworkNamespace runs this program again in a network namespace that has only a loopback
+// interface. It returns only in that child process. The parent exits with the child's status.
 func enterNetworkNamespace() {
 	if os.Getuid() != 0 { // in a user namespace the only user is root, which PostgreSQL rejects
 		fmt.Fprintln(os.Stderr, "bench: -sdk workflows needs root, to create a network namespace")

@@ -15,21 +15,21 @@ import (
 	"github.com/taskraft/taskraft/lab/shape"
 )
 
-// options are what to measure.
+// options holds the parsed command-line flags.
 type options struct {
 	rounds, kills, backlog int
 	measure, warmup        time.Duration
 	systems                []peer.Spec
 	cells                  []cells.Cell
-	sdks                   []sdk.Comparison // measured instead of systems and cells
+	sdks                   []sdk.Comparison // if set, these are measured instead of systems and cells
 	data, out, taskraft    string
-	flags                  string   // those that define what is measured
-	ways                   []string // nil: all
+	flags                  string   // the flags that define the measurement, as a command line
+	ways                   []string // the client modes to measure; nil selects all
 	shape                  shape.Shape
 	mainWays, tls          bool
 }
 
-// parseOptions reads the flags.
+// parseOptions parses and validates the command-line flags.
 func parseOptions(args []string) (options, error) {
 	var o options
 	var systems, names, sdks, shapeName, ways string
@@ -83,7 +83,8 @@ func parseOptions(args []string) (options, error) {
 	return o, err
 }
 
-// systemsFor returns the systems that list names, or by default all that can carry tasks of the shape.
+// systemsFor returns the systems that the comma-separated list names. If list is empty, it returns
+// all systems that support tasks of shape s.
 func systemsFor(s shape.Shape, list string) ([]peer.Spec, error) {
 	if !s.Runs() {
 		return nil, fmt.Errorf("-shape %s completes no tasks, so it has no lifecycles to compare", s)
@@ -98,7 +99,7 @@ func systemsFor(s shape.Shape, list string) ([]peer.Spec, error) {
 	return systems, err
 }
 
-// selectSDKs chooses the comparisons of -sdk, and their shorter default times.
+// selectSDKs selects the comparisons that -sdk names, and sets their shorter default durations.
 func (o *options) selectSDKs(flags *flag.FlagSet, list string) (err error) {
 	isSet := make(map[string]bool)
 	flags.Visit(func(f *flag.Flag) { isSet[f.Name] = true })
@@ -120,8 +121,9 @@ func (o *options) selectSDKs(flags *flag.FlagSet, list string) (err error) {
 	return err
 }
 
-// selectByName returns those of all that list names, or all that are taken by default
-// if it is empty.
+// selectByName returns the elements of all whose names are in the comma-separated list, or the
+// default elements if list is empty. describe returns an element's name and whether it is a
+// default.
 func selectByName[T any](list string, all []T, describe func(T) (string, bool)) ([]T, error) {
 	var chosen []T
 	wanted := strings.FieldsFunc(list, func(r rune) bool { return r == ',' })

@@ -15,17 +15,17 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// logProgress prints what is only of interest while it runs.
+// logProgress prints a progress message to standard error.
 func logProgress(format string, args ...any) { fmt.Fprintf(os.Stderr, format+"\n", args...) }
 
-// run measures everything and reports it.
+// run performs all measurements and reports the results.
 func run(ctx context.Context, o options) (err error) {
 	dir, storage, err := localcluster.MakeRunDir(o.data)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	// Servers that run as another user must reach their data.
+	// Servers that run as another user need access to their data directories.
 	if err := os.Chmod(dir, 0o755); err != nil {
 		return err
 	}
@@ -60,8 +60,7 @@ func run(ctx context.Context, o options) (err error) {
 	return checkFailures(file.Runs)
 }
 
-// measureAll makes all runs: in each round, for each cell, one after another on
-// every system.
+// measureAll performs all runs. Each round runs each cell on every system in turn.
 func measureAll(ctx context.Context, o options, dir string) []cells.Result {
 	plan := &cells.Plan{
 		Warmup: o.warmup, Measure: o.measure, Kills: o.kills, Backlog: o.backlog,
@@ -120,7 +119,7 @@ func systemSettings(o options) map[string][]string {
 	return all
 }
 
-// checkFailures is an error if any run failed; a skipped system is none.
+// checkFailures returns an error if any run failed. A skipped system is not a failure.
 func checkFailures(results []cells.Result) error {
 	failed := 0
 	for _, r := range results {

@@ -11,13 +11,13 @@ import (
 	"github.com/taskraft/taskraft/bench/sdk"
 )
 
-// sdkFile is what sdk-LANGUAGE.json holds.
+// sdkFile is the content of sdk-LANGUAGE.json.
 type sdkFile struct {
 	Time     time.Time         `json:"time"`
 	Command  string            `json:"command"`
 	Machine  report.Machine    `json:"machine"`
 	Versions map[string]string `json:"versions"`
-	Packages []string          `json:"packages"` // of the peer's client
+	Packages []string          `json:"packages"` // the package versions of the peer's client
 	Runs     []sdk.Run         `json:"runs"`
 }
 

@@ -8,8 +8,9 @@ import (
 	"github.com/taskraft/taskraft/internal/clock/sleep"
 )
 
-// fillBacklog queues tasks while no consumer takes any. The producers go on: from then on
-// each completion makes room for one task, so that the queue stays as long.
+// fillBacklog starts the producers before any consumer, and waits until Plan.Backlog tasks are
+// queued. The producers keep running. Each later completion allows one more submit, so the queue
+// keeps its length.
 func (p *Plan) fillBacklog(ctx context.Context, l *load, r *Result) error {
 	startTime := time.Now()
 	if err := l.startProducers(ctx); err != nil {

@@ -2,10 +2,10 @@ package cells
 
 import "github.com/taskraft/taskraft/bench/peer"
 
-// Kind is what a cell measures.
+// Kind selects the quantity that a cell measures.
 type Kind int
 
-// The kinds.
+// The kinds of cells.
 const (
 	Throughput Kind = iota // lifecycles per second
 	Latency                // one task at a time
@@ -13,19 +13,19 @@ const (
 	Backlog                // throughput over a long queue
 )
 
-// Cell is one load.
+// Cell describes one kind of load.
 type Cell struct {
 	Name, Title string
 	Kind        Kind
 	Producers   int
 	Batch       int // tasks per call
-	Slots       int // handlers at once
-	Room        int // tasks submitted or being submitted, and not completed, at most
+	Slots       int // concurrent handlers
+	Room        int // the maximum number of tasks that are submitted or being submitted, but not completed
 	Optional    bool
-	Only        []string // names of the systems, nil: all that can
+	Only        []string // names of the systems to measure; nil selects all that support the cell
 }
 
-// Names of the systems that hold their data on three servers.
+// replicated names the systems that store their data on three servers.
 var replicated = []string{peer.Taskraft, "nats-always", "nats-default"}
 
 // All returns every cell.
@@ -40,7 +40,8 @@ func All() []Cell {
 	}
 }
 
-// Ways returns how the system is used in this cell, nil if it has no part in it.
+// Ways returns the client modes (see peer.Spec) in which this cell measures a system, or nil if the
+// cell does not apply to the system.
 func (c Cell) Ways(s peer.Spec) []string {
 	if c.Only != nil {
 		found := false

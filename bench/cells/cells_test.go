@@ -24,7 +24,7 @@ func TestRunStatsDetectsDuplicateCompletions(t *testing.T) {
 	}
 }
 
-// memorySystem is a system of one channel.
+// memorySystem is a fake peer.System whose queue is a channel.
 type memorySystem struct {
 	tasks    chan []byte
 	startErr error

@@ -1,17 +1,16 @@
 // Package cells puts the same loads on every system and measures them.
 //
-// A cell is one kind of load. A run is one cell on one system, started fresh for
-// it: producers and consumers warm up, are measured, producers stop, and
-// consumers go on until every acknowledged task is completed. The number of
-// tasks that are submitted and not completed is bounded, so that both sides go
-// at the same pace, and what was acknowledged is compared with what was
-// confirmed.
+// A cell is one kind of load. A run measures one cell on one freshly started system. Producers and
+// consumers warm up and are then measured. Afterwards the producers stop, and the consumers
+// continue until every acknowledged task is completed. The number of tasks that are submitted but
+// not completed is bounded, so that both sides work at the same rate. Finally, the acknowledged
+// submits are compared with the confirmed completions.
 //
-//	cell.go      which loads there are
+//	cell.go      the definitions of the loads
 //	run.go       one run from start to stop
 //	load.go      producers and consumers
-//	record.go    what was acknowledged and confirmed, when
-//	gaps.go      kill -9 of the leader
+//	record.go    counts and times of acknowledgements and completions
+//	gaps.go      gaps in completions after a kill -9 of the leader
 //	backlog.go   a queue of a million tasks
-//	result.go    what a run found
+//	result.go    the result of a run
 package cells

@@ -10,18 +10,19 @@ import (
 )
 
 const (
-	// minWatchTime is how long after a kill the gap is waited for.
+	// minWatchTime is the minimum time for which completions are observed after a kill.
 	minWatchTime = 2 * time.Second
-	// maxNormalGap is the silence below which completions flow.
+	// maxNormalGap decides when a system has recovered: its last completion must be more recent
+	// than this.
 	maxNormalGap = 100 * time.Millisecond
-	// killInterval is how far kills are apart.
+	// killInterval is the minimum time between two kills.
 	killInterval = 6 * time.Second
-	// recoveryTimeout is the longest gap that is waited for.
+	// recoveryTimeout is how long to wait for completions to resume after a kill.
 	recoveryTimeout = 2 * time.Minute
 )
 
-// measureFailovers ends the leader with kill -9 again and again, and notes how long
-// completions were away each time.
+// measureFailovers repeatedly kills the leader with SIGKILL, and records the longest gap between
+// two completions after each kill.
 func (p *Plan) measureFailovers(ctx context.Context, l *load, r *Result) error {
 	killer, ok := l.system.(peer.LeaderKiller)
 	if !ok {

@@ -15,8 +15,8 @@ import (
 
 const (
 	payloadBytes = 256
-	// drainTimeout is how long the drain waits without any completion: longer
-	// than redelivery takes by default anywhere here that is measured with kills.
+	// drainTimeout is how long drain waits without any completion. It exceeds the default
+	// redelivery delay of every system that is measured with kills.
 	drainTimeout = 35 * time.Second
 	// errorBackoff keeps a failing producer from spinning.
 	errorBackoff = 10 * time.Millisecond
@@ -24,7 +24,7 @@ const (
 
 var errRunFinished = errors.New("the run is over")
 
-// load is the producers and the consumers of a run.
+// load runs the producers and consumers of one run.
 type load struct {
 	cell     Cell
 	system   peer.System
@@ -34,10 +34,10 @@ type load struct {
 	producing, consuming sync.WaitGroup
 	stopProducers        context.CancelFunc
 	stopConsumers        context.CancelFunc
-	cancelRun            context.CancelCauseFunc // ends the run
+	cancelRun            context.CancelCauseFunc
 }
 
-// newLoad returns a load whose context ends when a consumer fails.
+// newLoad returns a load, and a context that is cancelled if a consumer fails.
 func newLoad(ctx context.Context, c Cell, s peer.System) (*load, context.Context) {
 	ctx, cancelRun := context.WithCancelCause(ctx)
 	return &load{
@@ -46,7 +46,7 @@ func newLoad(ctx context.Context, c Cell, s peer.System) (*load, context.Context
 	}, ctx
 }
 
-// startConsumers starts the consumers, which go on until stopConsumers.
+// startConsumers starts the consumers, which run until stopConsumers is called.
 func (l *load) startConsumers(ctx context.Context) {
 	ctx, l.stopConsumers = context.WithCancel(ctx)
 	l.consuming.Go(func() {
@@ -57,7 +57,7 @@ func (l *load) startConsumers(ctx context.Context) {
 	})
 }
 
-// handle is the no-op of every task.
+// handle is the handler of every task. It does no work, and only records the start latency.
 func (l *load) handle(payload []byte) {
 	if l.stats.measuring.Load() {
 		submittedAt, _ := peer.ReadStamp(payload)
@@ -71,7 +71,7 @@ func (l *load) onConfirmed(key uint64) {
 	}
 }
 
-// startProducers starts the producers, which go on until stopProducers.
+// startProducers starts the producers, which run until stopProducers is called.
 func (l *load) startProducers(ctx context.Context) error {
 	producerCtx, stop := context.WithCancel(ctx)
 	l.stopProducers = stop
@@ -88,7 +88,8 @@ func (l *load) startProducers(ctx context.Context) error {
 	return nil
 }
 
-// submitLoop makes calls until more ends; only the end of ctx cuts a call short.
+// submitLoop submits tasks until producerCtx is done. Only the cancellation of ctx interrupts a
+// call in progress.
 func (l *load) submitLoop(ctx, producerCtx context.Context, p peer.Producer) {
 	r := l.stats
 	payloads := make([][]byte, l.cell.Batch)
@@ -109,7 +110,8 @@ func (l *load) submitLoop(ctx, producerCtx context.Context, p peer.Producer) {
 			if producerCtx.Err() != nil {
 				return
 			}
-			// Should it have been accepted all the same, the room grows a little.
+			// If the system accepted the tasks despite the error, their completions raise the
+			// in-flight limit slightly.
 			r.recordSubmitError(err)
 			l.inFlight.Give(n)
 			if sleep.For(producerCtx, errorBackoff) != nil {
@@ -124,8 +126,9 @@ func (l *load) submitLoop(ctx, producerCtx context.Context, p peer.Producer) {
 	}
 }
 
-// stop ends the producers and consumers. If drain is set, the consumers first
-// finish what is queued; if failed is not nil, calls under way are cut short.
+// stop stops the producers and consumers. If drain is set, the consumers first finish the queued
+// tasks. If runErr is not nil, stop cancels the calls in progress, skips the drain and returns
+// runErr.
 func (l *load) stop(ctx context.Context, drain bool, runErr error) error {
 	if runErr != nil {
 		l.cancelRun(runErr)

@@ -7,27 +7,28 @@ import (
 	"github.com/taskraft/taskraft/lab/measure"
 )
 
-// maxKeys is how many tasks a run can distinguish: keys are dense.
+// maxKeys is the number of tasks that a run can distinguish. Keys are dense, so a bitmap can track
+// them.
 const maxKeys = 1 << 26
 
-// runStats is what is known of a run's tasks. It is safe for concurrent use.
+// runStats counts and times the submits and completions of a run. It is safe for concurrent use.
 type runStats struct {
 	epoch     time.Time
 	measuring atomic.Bool
 
-	lastNumber   atomic.Uint64 // of the last payload
+	lastNumber   atomic.Uint64 // sequence number of the latest payload
 	acked        atomic.Uint64
 	completed    atomic.Uint64 // distinct tasks
 	repeated     atomic.Uint64 // completions of tasks that were completed before
-	submitErrors atomic.Uint64 // submit calls
+	submitErrors atomic.Uint64 // failed submit calls
 	lastError    atomic.Pointer[error]
 
-	submitLatency, startLatency measure.Histogram // while measuring
+	submitLatency, startLatency measure.Histogram // recorded only while measuring is set
 
-	lastCompletion atomic.Int64 // completion, since epoch
-	longestGap     atomic.Int64 // gap between two
+	lastCompletion atomic.Int64 // time of the latest completion, in nanoseconds since epoch
+	longestGap     atomic.Int64 // longest time between two completions, in nanoseconds
 
-	completedBits []atomic.Uint64 // a bit per key
+	completedBits []atomic.Uint64 // one bit per key
 }
 
 func newRunStats() *runStats {
@@ -41,7 +42,7 @@ func (r *runStats) recordSubmitError(err error) {
 	r.lastError.Store(&err)
 }
 
-// recordCompletion notes a confirmed completion and reports whether it is the task's first.
+// recordCompletion records a confirmed completion and reports whether it is the task's first.
 func (r *runStats) recordCompletion(key uint64) bool {
 	now := int64(r.now())
 	gap := now - r.lastCompletion.Swap(now)
@@ -61,15 +62,15 @@ func (r *runStats) recordCompletion(key uint64) bool {
 	return true
 }
 
-// sinceLastCompletion returns how long the last completion is ago.
+// sinceLastCompletion returns the time since the latest completion.
 func (r *runStats) sinceLastCompletion() time.Duration {
 	return r.now() - time.Duration(r.lastCompletion.Load())
 }
 
-// unfinished returns how many acknowledged tasks are not completed. A submit
-// whose answer was lost may hide some.
+// unfinished returns how many acknowledged tasks are not completed. The result can be too low if a
+// submit's response was lost, because that task completes without an acknowledgement.
 func (r *runStats) unfinished() uint64 {
-	completed := r.completed.Load() // first: it may only be behind
+	completed := r.completed.Load() // loaded first, so that a race can only overstate the result
 	acked := r.acked.Load()
 	return acked - min(acked, completed)
 }

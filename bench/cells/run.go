@@ -12,21 +12,21 @@ import (
 	"github.com/taskraft/taskraft/lab/shape"
 )
 
-// Plan is what all runs have in common.
+// Plan holds the settings that all runs share.
 type Plan struct {
 	Warmup   time.Duration
-	Measure  time.Duration // of a run that measures throughput or latency
-	Kills    int           // of a run that measures gaps
-	Backlog  int           // queued tasks of a run over a long queue
+	Measure  time.Duration // duration of a throughput or latency measurement
+	Kills    int           // number of leader kills in a Failover run
+	Backlog  int           // number of queued tasks in a Backlog run
 	Dir      string        // an existing directory on a disk
 	Taskraft string        // path of the taskraft binary
-	TLS      bool          // Taskraft speaks TLS; the others never do
+	TLS      bool          // Taskraft uses TLS; the other systems never do
 	Shape    shape.Shape
 	Talk     func(format string, args ...any)
 }
 
-// Run measures one cell on one system, used in one way. What went wrong is in
-// the result. The system is started for it and nothing of it is left.
+// Run measures one cell on one system, in the client mode way. It starts a fresh system, and
+// removes its processes and data afterwards. Errors are reported in the result.
 func (p *Plan) Run(ctx context.Context, c Cell, s peer.Spec, way string) Result {
 	r := Result{Cell: c.Name, System: s.Name, Way: way}
 	err := p.run(ctx, c, s, &r)
@@ -45,11 +45,11 @@ func (p *Plan) run(ctx context.Context, c Cell, s peer.Spec, r *Result) (err err
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	// Servers that run as another user must reach their data.
+	// Servers that run as another user need access to their data directories.
 	if err := os.Chmod(dir, 0o755); err != nil {
 		return err
 	}
-	debug.FreeOSMemory() // what the run before left costs this one nothing
+	debug.FreeOSMemory() // keeps the previous run's garbage from slowing this run
 	if c.Kind == Backlog {
 		c.Room = p.Backlog + c.Producers*c.Batch
 	}
@@ -63,7 +63,7 @@ func (p *Plan) run(ctx context.Context, c Cell, s peer.Spec, r *Result) (err err
 	}
 	l, loadCtx := newLoad(ctx, c, system)
 	err = p.applyLoad(loadCtx, l, r)
-	// The rest of a long queue is of no interest.
+	// A Backlog run does not drain its remaining tasks.
 	err = l.stop(loadCtx, c.Kind != Backlog, err)
 	l.stats.copyTo(r)
 	if c.Kind == Backlog {
@@ -72,7 +72,7 @@ func (p *Plan) run(ctx context.Context, c Cell, s peer.Spec, r *Result) (err err
 	return err
 }
 
-// applyLoad warms up and measures.
+// applyLoad starts the producers and consumers, warms up and measures.
 func (p *Plan) applyLoad(ctx context.Context, l *load, r *Result) error {
 	if l.cell.Kind == Backlog {
 		if err := p.fillBacklog(ctx, l, r); err != nil {
@@ -94,7 +94,8 @@ func (p *Plan) applyLoad(ctx context.Context, l *load, r *Result) error {
 	return p.measure(ctx, l, r)
 }
 
-// measure takes accounts before and after the measured time.
+// measure samples resource usage before and after the measurement period, and stores the rates in
+// r.
 func (p *Plan) measure(ctx context.Context, l *load, r *Result) error {
 	before, err := l.sampleUsage(ctx, p.Dir)
 	if err != nil {
@@ -121,13 +122,13 @@ func (p *Plan) measure(ctx context.Context, l *load, r *Result) error {
 	return nil
 }
 
-// usageSample is the state of a run at one moment.
+// usageSample holds a run's cumulative completions and resource usage at one moment.
 type usageSample struct {
 	at           time.Time
 	completed    uint64
-	serverCPU    time.Duration // CPU time
+	serverCPU    time.Duration
 	clientCPU    time.Duration
-	writtenBytes uint64 // bytes, to the device below dir
+	writtenBytes uint64 // written to the device that holds the data directory
 }
 
 func (l *load) sampleUsage(ctx context.Context, dir string) (a usageSample, err error) {
@@ -148,7 +149,7 @@ func (l *load) sampleUsage(ctx context.Context, dir string) (a usageSample, err 
 	return a, nil
 }
 
-// copyTo copies the record into the result.
+// copyTo copies the latencies and counts into out.
 func (r *runStats) copyTo(out *Result) {
 	out.SubmitP50, out.SubmitP99 = millis(r.submitLatency.Quantile(0.5)), millis(r.submitLatency.Quantile(0.99))
 	out.StartP50, out.StartP99 = millis(r.startLatency.Quantile(0.5)), millis(r.startLatency.Quantile(0.99))

@@ -10,7 +10,8 @@ import (
 
 const asynqKind = "bench"
 
-// The ways to run asynq: each of its servers takes one task at a time from Redis.
+// The client modes of asynq. They differ in the number of asynq servers, because each server
+// fetches one task at a time from Redis.
 const (
 	wayOneServer   = "Enqueue, 1 server"
 	wayFourServers = "Enqueue, 4 servers"
@@ -38,7 +39,7 @@ func (a *asynqSystem) Start(ctx context.Context, dir string) error {
 	return a.client.Ping()
 }
 
-// redisOptions allows a connection for each producer and slot.
+// redisOptions returns client options that allow a connection for each producer and slot.
 func (a *asynqSystem) redisOptions() asynq.RedisClientOpt {
 	return asynq.RedisClientOpt{Addr: a.addr, PoolSize: max(a.setup.Producers, a.setup.Slots) + 8}
 }
@@ -72,7 +73,7 @@ func (a *asynqSystem) Consume(ctx context.Context, w Work) error {
 	mux := asynq.NewServeMux()
 	mux.HandleFunc(asynqKind, func(_ context.Context, task *asynq.Task) error {
 		w.Handle(task.Payload())
-		w.Confirmed(payloadNumber(task.Payload())) // as far as the client knows: see Completed
+		w.Confirmed(payloadNumber(task.Payload())) // asynq does not confirm completions to the client; see Completed
 		return nil
 	})
 	n := 1
@@ -88,7 +89,7 @@ func (a *asynqSystem) Consume(ctx context.Context, w Work) error {
 	for i := range n {
 		s := asynq.NewServer(a.redisOptions(), asynq.Config{
 			Concurrency: splitEvenly(a.setup.Slots, n, i), LogLevel: asynq.FatalLevel,
-			// The default of 1 s is how long an empty queue stays unseen.
+			// With the default of 1 s, an idle server would notice new tasks that much later.
 			TaskCheckInterval: time.Millisecond,
 		})
 		if err := s.Start(mux); err != nil {
@@ -100,7 +101,7 @@ func (a *asynqSystem) Consume(ctx context.Context, w Work) error {
 	return nil
 }
 
-// Completed returns asynq's own count.
+// Completed returns asynq's own count of processed tasks.
 func (a *asynqSystem) Completed(context.Context) (uint64, error) {
 	info, err := a.inspector.GetQueueInfo("default")
 	if errors.Is(err, asynq.ErrQueueNotFound) {

@@ -21,7 +21,7 @@ const (
 type beanstalkd struct {
 	daemon
 	setup Setup
-	fsync string // milliseconds between fsyncs at most; 0: each write
+	fsync string // maximum milliseconds between fsyncs; "0" syncs every write
 }
 
 func newBeanstalkd(fsync string) func(Setup) System {
@@ -67,7 +67,7 @@ func (p beanstalkProducer) Submit(_ context.Context, payloads [][]byte) error {
 
 func (p beanstalkProducer) Close() error { return p.conn.Close() }
 
-// Consume reserves, handles and deletes on a connection for each slot.
+// Consume reserves, handles and deletes jobs, with one connection for each slot.
 func (b *beanstalkd) Consume(ctx context.Context, w Work) error {
 	errs := make([]error, b.setup.Slots)
 	var workers sync.WaitGroup

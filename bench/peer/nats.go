@@ -18,8 +18,8 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// The ways to use JetStream. A double ack is the one that is confirmed; a plain
-// one is sent and forgotten, and its message comes again should it be lost.
+// The client modes of JetStream. The server confirms a double ack. A plain ack is not confirmed,
+// and its message is redelivered if the ack is lost.
 const (
 	wayDoubleAck      = "publish, double ack"
 	wayPlainAck       = "publish, plain ack"
@@ -33,8 +33,8 @@ const (
 	streamName   = "BENCH"
 	subject      = "bench.task"
 	consumerName = "workers"
-	// failoverCallTimeout is how long a call may wait for an answer before it is repeated
-	// when servers are killed; the client's default is 5 s.
+	// failoverCallTimeout is how long a call waits for a response before it is retried, in runs
+	// that kill servers. The client's default is 5 s.
 	failoverCallTimeout = 500 * time.Millisecond
 )
 
@@ -44,7 +44,7 @@ type natsSystem struct {
 	syncAlways bool
 
 	servers []*natsServer
-	control *nats.Conn // for questions and the set-up
+	control *nats.Conn // for queries and setup
 	js      jetstream.JetStream
 	pool    []*nats.Conn // shared by the producers
 	next    atomic.Int64
@@ -53,7 +53,7 @@ type natsSystem struct {
 	conns []*nats.Conn
 }
 
-// natsServer is one server, over its restarts.
+// natsServer is one NATS server. The value outlives restarts of its process.
 type natsServer struct {
 	name, clientAddr, dir string
 	args                  []string
@@ -104,7 +104,7 @@ func (n *natsSystem) Start(ctx context.Context, dir string) error {
 	return nil
 }
 
-// createStream connects and makes the stream and its consumer.
+// createStream connects, creates the stream and its consumer, and opens the producers' connections.
 func (n *natsSystem) createStream(ctx context.Context) error {
 	var err error
 	if n.control, err = n.connect(""); err != nil {
@@ -146,7 +146,8 @@ func (n *natsSystem) createStream(ctx context.Context) error {
 	return nil
 }
 
-// retryUntilSuccess repeats a call, each try limited to a second, until it succeeds.
+// retryUntilSuccess retries call until it succeeds or ctx is done. Each try has a timeout of one
+// second.
 func (n *natsSystem) retryUntilSuccess(ctx context.Context, description string, call func(context.Context) error) error {
 	var lastErr error
 	err := localcluster.Poll(ctx, 100*time.Millisecond, description, func() bool {
@@ -158,8 +159,8 @@ func (n *natsSystem) retryUntilSuccess(ctx context.Context, description string, 
 	return errors.Join(err, lastErr)
 }
 
-// connect connects to the server with that client address, and to the others
-// when it is lost; "" stands for any.
+// connect connects to the server whose client address is preferred, and fails over to the other
+// servers. An empty address selects any server.
 func (n *natsSystem) connect(preferred string) (*nats.Conn, error) {
 	urls := []string{"nats://" + preferred}
 	if preferred == "" {
@@ -181,7 +182,8 @@ func (n *natsSystem) connect(preferred string) (*nats.Conn, error) {
 	return conn, nil
 }
 
-// connectToLeader saves a call the way through another server.
+// connectToLeader connects to the stream's leader, so that calls need no hop through another
+// server.
 func (n *natsSystem) connectToLeader(ctx context.Context) (*nats.Conn, error) {
 	leader, err := n.leader(ctx)
 	if err != nil {
@@ -221,7 +223,7 @@ func (n *natsSystem) leader(ctx context.Context) (*natsServer, error) {
 	return leader, err
 }
 
-// waitForReplicas waits until all replicas are current.
+// waitForReplicas waits until all replicas have caught up.
 func (n *natsSystem) waitForReplicas(ctx context.Context) error {
 	return n.retryUntilSuccess(ctx, "all replicas are current", func(ctx context.Context) error {
 		info, err := n.streamInfo(ctx)
@@ -265,7 +267,7 @@ func (n *natsSystem) PIDs() []int {
 	return pids
 }
 
-// Stop kills the servers: their data is not needed any more.
+// Stop kills the servers, because their data is no longer needed.
 func (n *natsSystem) Stop() error {
 	n.mu.Lock()
 	for _, conn := range n.conns {

@@ -12,12 +12,12 @@ import (
 )
 
 const (
-	// fetchBatchSize is how many messages a plain-ack consumer asks for at once.
+	// fetchBatchSize is how many messages a plain-ack consumer requests per fetch.
 	fetchBatchSize = 256
-	// fetchTimeout is how long it waits for the first of them.
+	// fetchTimeout is how long a fetch waits for its first message.
 	fetchTimeout = time.Second
-	// ackTimeout is longer than any leaderless time: a double ack that is not
-	// answered by then is left to the redelivery.
+	// ackTimeout is longer than any period without a leader. If a double ack has no response by
+	// then, the consumer relies on redelivery.
 	ackTimeout = 15 * time.Second
 )
 
@@ -57,8 +57,8 @@ func (n *natsSystem) openConsumer(ctx context.Context) (jetstream.Consumer, erro
 	return js.Consumer(ctx, streamName, consumerName)
 }
 
-// consumeBatches handles and acknowledges batch after batch in one goroutine: a no-op
-// handler needs no more, and more made it slower.
+// consumeBatches fetches, handles and acknowledges batches in one goroutine. That suffices for a
+// no-op handler, and more goroutines measured slower.
 func (n *natsSystem) consumeBatches(ctx context.Context, consumer jetstream.Consumer, w Work) error {
 	for ctx.Err() == nil {
 		batch, err := consumer.Fetch(fetchBatchSize, jetstream.FetchMaxWait(fetchTimeout))
@@ -79,7 +79,8 @@ func (n *natsSystem) consumeBatches(ctx context.Context, consumer jetstream.Cons
 	return nil
 }
 
-// consumeWithIterator hands what the consumer's iterator prefetches to slots goroutines.
+// consumeWithIterator distributes the messages that the consumer's iterator prefetches among slots
+// goroutines.
 func (n *natsSystem) consumeWithIterator(ctx context.Context, consumer jetstream.Consumer, slots int, w Work) error {
 	messages := make(chan jetstream.Msg)
 	var handlers sync.WaitGroup
@@ -103,13 +104,13 @@ func (n *natsSystem) consumeWithIterator(ctx context.Context, consumer jetstream
 	return nil
 }
 
-// pull runs one iterator until ctx ends or it is lost.
+// pull sends the messages of one iterator to the channel, until ctx is done or the iterator fails.
 func (n *natsSystem) pull(ctx context.Context, consumer jetstream.Consumer, messages chan<- jetstream.Msg) error {
 	opts := []jetstream.PullMessagesOpt{jetstream.PullMaxMessages(max(n.setup.Slots, fetchBatchSize))}
 	if n.setup.Slots == 1 {
 		opts = []jetstream.PullMessagesOpt{jetstream.PullMaxMessages(1)}
 	}
-	if n.setup.Failover { // the least there is, to notice soon that a pull was lost
+	if n.setup.Failover { // the minimum values, to detect a lost pull request quickly
 		opts = append(opts, jetstream.PullExpiry(time.Second), jetstream.PullHeartbeat(500*time.Millisecond))
 	}
 	it, err := consumer.Messages(opts...)
@@ -127,7 +128,7 @@ func (n *natsSystem) pull(ctx context.Context, consumer jetstream.Consumer, mess
 		case ctx.Err() != nil:
 			return nil
 		case errors.Is(err, jetstream.ErrNoHeartbeat):
-			continue // the iterator has asked again
+			continue // the iterator has already repeated its request
 		case err != nil && n.setup.Failover:
 			_ = sleep.For(ctx, pollInterval)
 			return nil
@@ -138,8 +139,8 @@ func (n *natsSystem) pull(ctx context.Context, consumer jetstream.Consumer, mess
 	}
 }
 
-// acknowledge does not end with the consumer's context: what was handled is to
-// be recorded.
+// acknowledge acknowledges a message. It ignores the consumer's context, so that a handled message
+// is recorded even during shutdown.
 func (n *natsSystem) acknowledge(msg jetstream.Msg) error {
 	if n.setup.Way == wayPlainAck {
 		return msg.Ack()

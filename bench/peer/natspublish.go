@@ -17,7 +17,7 @@ import (
 	"github.com/taskraft/taskraft/lab/shape"
 )
 
-// Headers of atomic batches, as the server's documentation (ADR-50) has them.
+// Headers of atomic batches, as specified in the server's documentation (ADR-50).
 const (
 	headerBatch    = "Nats-Batch-Id"
 	headerSequence = "Nats-Batch-Sequence"
@@ -55,11 +55,11 @@ func (p *natsProducer) Submit(ctx context.Context, payloads [][]byte) error {
 	return p.submit(ctx, payloads)
 }
 
-// Close leaves the connection to the others that share it.
+// Close leaves the connection open, because other producers share it.
 func (p *natsProducer) Close() error { return nil }
 
-// publishSync publishes one message and waits for its acknowledgement. Where servers
-// are killed it repeats that under one id, by which the stream drops repeats.
+// publishSync publishes one message and waits for its acknowledgement. In runs that kill servers,
+// it retries with the same message id, which lets the stream drop duplicates.
 func (p *natsProducer) publishSync(ctx context.Context, payloads [][]byte) error {
 	payload, err := singlePayload(payloads)
 	if err != nil {
@@ -104,7 +104,7 @@ func (p *natsProducer) publishAsync(ctx context.Context, payloads [][]byte) erro
 	return nil
 }
 
-// publishAtomic publishes all messages as one batch, of which the last is acknowledged.
+// publishAtomic publishes all messages as one atomic batch. Only the last message is acknowledged.
 func (p *natsProducer) publishAtomic(ctx context.Context, payloads [][]byte) error {
 	batch := nuid.Next()
 	last := len(payloads) - 1

@@ -16,7 +16,7 @@ import (
 // NATS server instead.
 const NATSServerCommand = "nats-server"
 
-// RunNATSServer is one server of a NATS cluster, in this process, until SIGTERM.
+// RunNATSServer runs one server of a NATS cluster in this process, until SIGTERM.
 func RunNATSServer(args []string) error {
 	opts := &server.Options{
 		Host: "127.0.0.1", JetStream: true, NoSigs: true, DisableJetStreamBanner: true,

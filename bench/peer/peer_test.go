@@ -46,7 +46,7 @@ func TestUsage(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for OwnCPUTime() < before+50*time.Millisecond { // use some
+	for OwnCPUTime() < before+50*time.Millisecond { // burn CPU time
 		_ = make([]byte, 1<<16)
 	}
 	after, err := TotalCPUTime(pids)

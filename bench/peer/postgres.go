@@ -12,9 +12,8 @@ import (
 	"time"
 )
 
-// postgresSettings are those that PostgreSQL's documentation recommends to raise
-// from their small defaults; what decides about durability stays as shipped
-// (fsync and synchronous_commit on).
+// postgresSettings raises the small defaults that PostgreSQL's documentation recommends raising.
+// The durability settings keep their defaults (fsync and synchronous_commit on).
 var postgresSettings = []string{
 	"shared_buffers=1GB", "max_wal_size=4GB", "checkpoint_timeout=15min", "wal_buffers=16MB",
 	"max_connections=300", "autovacuum_naptime=10s",
@@ -23,7 +22,7 @@ var postgresSettings = []string{
 // postgres is one PostgreSQL server, which refuses to run as root.
 type postgres struct {
 	daemon
-	uid, gid string // of the user that root becomes for it; "" when we are not root
+	uid, gid string // the user that runs the server; empty unless the benchmark runs as root
 }
 
 // open starts a server with an empty database under dir.
@@ -79,13 +78,15 @@ func (p *postgres) chooseUser(dir string) error {
 	return fmt.Errorf("a user for PostgreSQL: %w", ErrUnavailable)
 }
 
-// commandAsUser returns the command line that runs args as the chosen user: in the same
-// process, and killed by the kernel should the benchmark be killed.
+// commandAsUser returns a command line that runs args as the chosen user. The wrapper execs the
+// command, so the process id stays the same. If the user is switched, the kernel also kills the
+// command when the benchmark dies.
 func (p *postgres) commandAsUser(args ...string) []string {
 	if p.uid == "" {
 		return append([]string{"env"}, args...)
 	}
-	// It may read any file, because its programs may be unpacked in a clone that only root can enter.
+	// The server may read any file, because its programs may be unpacked in a clone that only root
+	// can enter.
 	return append([]string{
 		"setpriv", "--reuid", p.uid, "--regid", p.gid, "--init-groups", "--pdeathsig", "KILL",
 		"--securebits", "+no_setuid_fixup", "--inh-caps", "+dac_read_search", "--ambient-caps", "+dac_read_search",

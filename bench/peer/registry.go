@@ -2,12 +2,12 @@ package peer
 
 // Spec describes a system that can be measured.
 type Spec struct {
-	Name     string   // for the command line and the figures: nats-always
-	Title    string   // for people, with how many servers hold the data
-	Settings []string // in words, for the report
-	Single   []string // ways to submit one task per call, the main one first
-	Batched  []string // ways to submit many; none: the system has no such call
-	Shapes   bool     // it can carry the fields of tasks that are not bare
+	Name     string   // identifier for flags and results, such as nats-always
+	Title    string   // display name, including the number of servers that store the data
+	Settings []string // descriptions of the settings, for the report
+	Single   []string // client modes ("ways") that submit one task per call, the main mode first
+	Batched  []string // client modes that submit many tasks per call; empty if the system has no such call
+	Shapes   bool     // the system supports task shapes other than shape.Bare
 	New      func(Setup) System
 }
 

@@ -33,8 +33,9 @@ rocksdb-disable-statistics = true
 rocksdb-perf-level = "disable"
 `
 
-// StartRestate starts three Restate nodes with their data under dir. Addrs are an admin address and then the three
-// ingress addresses. Restate looks for new releases, so it is started only where loopback is the whole network.
+// StartRestate starts three Restate nodes with their data under dir. Servers.Addrs holds an admin
+// address and then the three ingress addresses. Restate checks online for new releases, so
+// StartRestate fails unless loopback is the only network interface that is up.
 func StartRestate(ctx context.Context, dir string) (Servers, error) {
 	links, err := net.Interfaces()
 	if err != nil {

@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	maxRiverConns    = 64 // of producers and, as many again, of workers
+	maxRiverConns    = 64 // per pool; producers and workers have one pool each
 	riverStopTimeout = 10 * time.Second
 )
 
@@ -128,7 +128,7 @@ func (r *riverSystem) Consume(ctx context.Context, w Work) error {
 	if err != nil {
 		return err
 	}
-	// An event comes after the completion is committed.
+	// River emits an event after it has committed the completion.
 	events, unsubscribe := client.SubscribeConfig(&river.SubscribeConfig{
 		ChanSize: 1 << 17, Kinds: []river.EventKind{river.EventKindJobCompleted},
 	})

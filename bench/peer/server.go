@@ -21,8 +21,8 @@ const (
 	pollInterval = 10 * time.Millisecond
 )
 
-// findProgram finds a program in PATH or in one of the directories, which may be
-// patterns; the last match counts, as in /usr/lib/postgresql/17/bin.
+// findProgram looks for a program in PATH and then in dirs, which may be glob patterns such as
+// /usr/lib/postgresql/*/bin. If a pattern has several matches, the last in lexical order wins.
 func findProgram(name string, dirs ...string) (string, error) {
 	if path, err := exec.LookPath(name); err == nil {
 		return path, nil
@@ -41,7 +41,7 @@ func findProgram(name string, dirs ...string) (string, error) {
 
 func loopbackAddr(port int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(port)) }
 
-// daemon is a peer's server that is one process on one port.
+// daemon is a peer's server that runs as one process on one port.
 type daemon struct {
 	process *localcluster.Process
 	addr    string
@@ -103,7 +103,7 @@ func mkdir(dir, name string) (string, error) {
 	return path, os.Mkdir(path, 0o755)
 }
 
-// retryUntilSuccess repeats a call until it succeeds.
+// retryUntilSuccess retries call until it succeeds or ctx is done.
 func retryUntilSuccess(ctx context.Context, description string, call func() error) error {
 	var lastErr error
 	err := localcluster.Poll(ctx, 10*pollInterval, description, func() bool {

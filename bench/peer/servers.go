@@ -8,14 +8,14 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// Servers are a system's servers alone, for clients in other languages.
+// Servers are a system's running servers without Go clients, for benchmarks in other languages.
 type Servers struct {
 	Addrs []string
 	Stop  func() error
 }
 
-// StartMasters starts three masters with their data under dir. Addrs are their HTTP addresses, with
-// the leader's last: clients are not told which one leads.
+// StartMasters starts three masters with their data under dir. Servers.Addrs holds their HTTP
+// addresses. The leader's comes last, so that clients have to discover the leader.
 func StartMasters(ctx context.Context, dir, binary string) (Servers, error) {
 	t := &taskraftSystem{setup: Setup{Taskraft: binary}}
 	if err := t.Start(ctx, dir); err != nil {

@@ -18,17 +18,17 @@ import (
 
 const (
 	queueName = "bench"
-	// maxClients is how many workers, or connections of workers, share the slots
-	// where a system lets us choose.
+	// maxClients is the number of workers or connections among which the slots are divided, for
+	// systems that offer the choice. NATS producers share as many connections.
 	maxClients = 4
 )
 
-// taskraftSystem is three masters as they are shipped.
+// taskraftSystem is three masters with their default settings.
 type taskraftSystem struct {
 	setup   Setup
 	cluster *localcluster.Cluster
 	client  *client.Client
-	keyFile string // file with the cluster key; empty: plain text
+	keyFile string // path of the cluster key; empty means no TLS
 }
 
 func newTaskraft(s Setup) System { return &taskraftSystem{setup: s} }
@@ -146,7 +146,7 @@ func (t *taskraftSystem) Consume(ctx context.Context, w Work) error {
 			return worker.Result{}, nil
 		}
 		cfg.OnOutcome = func(s worker.Settled) {
-			// DUPLICATE answers a repeat whose first answer was lost.
+			// DUPLICATE is the response to a retry whose first response was lost.
 			if s.Verb == worker.VerbComplete && (s.Outcome == taskraftv1.Outcome_ACCEPTED || s.Outcome == taskraftv1.Outcome_DUPLICATE) {
 				w.Confirmed(s.Task)
 			}
@@ -157,7 +157,7 @@ func (t *taskraftSystem) Consume(ctx context.Context, w Work) error {
 	return errors.Join(errs...)
 }
 
-// splitEvenly returns the i-th of n parts of total, which differ by at most one.
+// splitEvenly splits total into n parts that differ by at most one, and returns the i-th part.
 func splitEvenly(total, n, i int) int {
 	part := total / n
 	if i < total%n {

@@ -19,7 +19,7 @@ import (
 const clockTick = 10 * time.Millisecond
 
 // TotalCPUTime adds up the user and system time of the processes and all their descendants,
-// ended ones included.
+// including those that have exited.
 func TotalCPUTime(pids []int) (sum time.Duration, err error) {
 	tree, err := withDescendants(pids)
 	if err != nil {
@@ -35,10 +35,11 @@ func TotalCPUTime(pids []int) (sum time.Duration, err error) {
 	return sum, nil
 }
 
-// DeviceBytesWritten returns the bytes that the block device below dir was given to write since
-// the system started, by any process: what the kernel counts for a process is not
-// that, but whole folios of the page cache, of up to 2 MiB, for each write into one. A
-// file system without a device of its own has 0.
+// DeviceBytesWritten returns the bytes that all processes have written since boot to the block
+// device that holds dir. It returns 0 for a file system without its own device.
+//
+// The kernel's per-process counter is unsuitable, because it charges a whole page cache folio, of
+// up to 2 MiB, for each write into that folio.
 func DeviceBytesWritten(dir string) (uint64, error) {
 	var info unix.Stat_t
 	if err := unix.Stat(dir, &info); err != nil {
@@ -55,7 +56,7 @@ func DeviceBytesWritten(dir string) (uint64, error) {
 	if len(fields) < 7 {
 		return 0, fmt.Errorf("read what was written to the device of %s: %q", dir, data)
 	}
-	sectors, err := strconv.ParseUint(fields[6], 10, 64) // Documentation/block/stat.rst: of 512 bytes
+	sectors, err := strconv.ParseUint(fields[6], 10, 64) // 512-byte sectors; see Linux's Documentation/block/stat.rst
 	return sectors * 512, err
 }
 
@@ -81,7 +82,7 @@ func OwnCPUTime() time.Duration {
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
-// withDescendants returns pids and all processes below them.
+// withDescendants returns pids and all their descendant processes.
 func withDescendants(pids []int) ([]int, error) {
 	stats, err := filepath.Glob("/proc/[0-9]*/stat")
 	if err != nil {
@@ -93,7 +94,7 @@ func withDescendants(pids []int) ([]int, error) {
 		if err != nil {
 			continue
 		}
-		if f, err := readProcStat(pid); err == nil { // it may have ended meanwhile
+		if f, err := readProcStat(pid); err == nil { // the process may have exited since the Glob call
 			parent, err := strconv.Atoi(f[1])
 			if err == nil {
 				children[parent] = append(children[parent], pid)
@@ -112,8 +113,8 @@ func withDescendants(pids []int) ([]int, error) {
 	return tree, nil
 }
 
-// readProcStat returns the fields of /proc/PID/stat from the state on: the name before
-// it may contain anything.
+// readProcStat returns the fields of /proc/PID/stat, starting with the process state. It skips the
+// preceding name, which may contain any character.
 func readProcStat(pid int) ([]string, error) {
 	data, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
@@ -126,7 +127,7 @@ func readProcStat(pid int) ([]string, error) {
 	return fields, nil
 }
 
-// cpuTime is utime, stime, cutime and cstime.
+// cpuTime returns the sum of a process's utime, stime, cutime and cstime.
 func cpuTime(pid int) (time.Duration, error) {
 	fields, err := readProcStat(pid)
 	if err != nil {
@@ -143,7 +144,7 @@ func cpuTime(pid int) (time.Duration, error) {
 	return time.Duration(ticks) * clockTick, nil
 }
 
-// readProcField returns a number from a file of "name: number" lines.
+// readProcField returns a number from /proc/PID/file, which consists of "name: number" lines.
 func readProcField(pid int, file, name string) (uint64, error) {
 	data, err := os.ReadFile(fmt.Sprintf("/proc/%d/%s", pid, file))
 	if err != nil {

@@ -15,7 +15,7 @@ const (
 	chartWidth       = 860
 	margin           = 28
 	barLeft          = 312 // names are written to the left of it
-	barWidth         = 380 // of the longest bar
+	barWidth         = 380 // width of the longest bar
 	rowHeight        = 24
 	barHeight        = 14
 	headerHeight     = 94
@@ -33,7 +33,8 @@ text { fill: #e6edf3 } .note { fill: #8d96a0 } .page { fill: #0d1117 } .bar { fi
 }
 </style>`
 
-// renderChart draws a panel of bars for each cell, each system in its best way.
+// renderChart returns an SVG image with a panel of bars for each cell. Each system appears in its
+// best client mode.
 func (f *File) renderChart() string {
 	var body strings.Builder
 	y := headerHeight
@@ -66,7 +67,7 @@ func (f *File) caption() string {
 		f.Time.Format("2006-01-02"), f.Machine.CPU, f.Machine.CPUs, f.Machine.FileSystem, f.Machine.FsyncP50, f.Rounds, f.Seconds, cmp.Or(f.Shape, "bare"))
 }
 
-// drawPanel draws one cell from y on and returns where it ends.
+// drawPanel draws the bars of one cell, starting at y, and returns the y coordinate below them.
 func drawPanel(b *strings.Builder, y int, c cells.Cell, bars []SummaryLine) int {
 	unit, digits := "tasks accepted, executed and confirmed per second; longer is better", 0
 	switch c.Kind {

@@ -10,22 +10,22 @@ import (
 	"github.com/taskraft/taskraft/bench/cells"
 )
 
-// File is what peers.json holds.
+// File is the content of peers.json.
 type File struct {
 	Time     time.Time           `json:"time"`
 	Command  string              `json:"command"`
 	Machine  Machine             `json:"machine"`
 	Rounds   int                 `json:"rounds"`
 	Seconds  float64             `json:"seconds_per_run"`
-	Backlog  int                 `json:"backlog"`         // queued tasks in the cell of that name
-	Shape    string              `json:"shape,omitempty"` // of the tasks; empty: bare
+	Backlog  int                 `json:"backlog"`         // number of queued tasks in the cell "backlog"
+	Shape    string              `json:"shape,omitempty"` // shape of the tasks; empty means bare
 	Versions map[string]string   `json:"versions"`
-	Settings map[string][]string `json:"settings"` // by system
+	Settings map[string][]string `json:"settings"` // keyed by system name
 	Summary  []SummaryLine       `json:"summary"`
 	Runs     []cells.Result      `json:"runs"` // in the order in which they ran
 }
 
-// Machine is where the figures come from.
+// Machine describes the machine on which the benchmark ran.
 type Machine struct {
 	CPU        string  `json:"cpu"`
 	CPUs       int     `json:"cpus"`

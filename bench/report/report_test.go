@@ -10,7 +10,7 @@ import (
 	"github.com/taskraft/taskraft/bench/cells"
 )
 
-// sampleResults are two rounds with a known outcome.
+// sampleResults returns two rounds of results whose summary is known.
 func sampleResults() []cells.Result {
 	return []cells.Result{
 		{Cell: "unbatched", System: "taskraft", Way: "Submit", Round: 1, Lifecycles: 200},

@@ -8,14 +8,13 @@ import (
 	"github.com/taskraft/taskraft/bench/peer"
 )
 
-// SummaryLine is the medians over all rounds of one cell on one system, used in one
-// way.
+// SummaryLine holds the medians over all rounds for one cell, one system and one client mode.
 type SummaryLine struct {
 	Cell   string `json:"cell"`
 	System string `json:"system"`
 	Title  string `json:"title"`
 	Way    string `json:"way"`
-	Best   bool   `json:"best"` // of the system's ways in this cell
+	Best   bool   `json:"best"` // this is the system's best client mode in this cell
 	Runs   int    `json:"runs"`
 
 	Lifecycles float64    `json:"lifecycles_per_second,omitempty"`
@@ -31,17 +30,17 @@ type SummaryLine struct {
 	Kills      int        `json:"kills,omitempty"`
 	FillRate   float64    `json:"fill_per_second,omitempty"`
 	RSS        float64    `json:"largest_server_rss_mib,omitempty"`
-	Unfinished uint64     `json:"unfinished"` // in all runs together
+	Unfinished uint64     `json:"unfinished"` // summed over all runs
 	Repeated   uint64     `json:"repeated"`
 
-	// Factor is how many times better Taskraft is by the cell's measure: its rate
-	// through the peer's, or the peer's time through its. 0: not comparable.
+	// Factor is how many times better Taskraft is by the cell's primary metric: Taskraft's rate
+	// divided by the peer's, or the peer's time divided by Taskraft's. It is 0 if there is nothing
+	// to compare.
 	Factor float64 `json:"taskraft_better_by,omitempty"`
-	Note   string  `json:"note,omitempty"` // skipped or failed, and why
+	Note   string  `json:"note,omitempty"` // why a run was skipped or failed
 }
 
-// Summarize returns the lines of all results, in the order of the cells and then
-// of the systems.
+// Summarize returns the summary lines of all results, ordered by cell and then by system.
 func Summarize(results []cells.Result) []SummaryLine {
 	var lines []SummaryLine
 	for _, c := range cells.All() {
@@ -101,7 +100,8 @@ func summarizeRuns(s peer.Spec, runs []cells.Result) SummaryLine {
 	return l
 }
 
-// primaryMetric returns what decides in this cell, and whether more of it is better.
+// primaryMetric returns the value by which systems are ranked in a cell, and whether a higher value
+// is better.
 func primaryMetric(c cells.Cell, l SummaryLine) (v float64, higherIsBetter bool) {
 	switch c.Kind {
 	case cells.Latency:
@@ -113,7 +113,7 @@ func primaryMetric(c cells.Cell, l SummaryLine) (v float64, higherIsBetter bool)
 	}
 }
 
-// markBest marks the best of one system's ways.
+// markBest sets Best on the best of lines, which are the client modes of one system.
 func markBest(c cells.Cell, lines []SummaryLine) {
 	best := -1
 	for i := range lines {
@@ -134,7 +134,7 @@ func markBest(c cells.Cell, lines []SummaryLine) {
 	}
 }
 
-// setFactors fills in the factors of one cell's lines.
+// setFactors sets Factor on the peers' lines of one cell.
 func setFactors(c cells.Cell, lines []SummaryLine) {
 	i := slices.IndexFunc(lines, func(l SummaryLine) bool { return l.Cell == c.Name && l.System == peer.Taskraft && l.Best })
 	if i < 0 {
@@ -163,7 +163,8 @@ func collectValues(runs []cells.Result, value func(cells.Result) float64) []floa
 	return values
 }
 
-// median returns the middle of values, of two middles their mean.
+// median returns the median of values. For an even count, that is the mean of the two middle
+// values.
 func median(values []float64) float64 {
 	sorted := slices.Sorted(slices.Values(values))
 	n := len(sorted)

@@ -10,8 +10,7 @@ import (
 	"github.com/taskraft/taskraft/bench/cells"
 )
 
-// WriteTables writes a table for each cell. The factor is above 1 where Taskraft is
-// better.
+// WriteTables writes a table for each cell. The factor is above 1 where Taskraft is better.
 func WriteTables(w io.Writer, lines []SummaryLine) error {
 	for _, c := range cells.All() {
 		var rows []SummaryLine
@@ -89,7 +88,8 @@ func rowColumns(c cells.Cell, l SummaryLine) []string {
 	return cols
 }
 
-// formatNumber writes v with commas between thousands.
+// formatNumber formats v with the given number of decimal digits, and with commas between
+// thousands.
 func formatNumber(v float64, digits int) string {
 	text := strconv.FormatFloat(v, 'f', digits, 64)
 	whole, fraction, _ := strings.Cut(text, ".")

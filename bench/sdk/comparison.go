@@ -7,30 +7,31 @@ import (
 	"github.com/taskraft/taskraft/bench/peer"
 )
 
-// Comparison is one language's systems and what is measured on them. Paths are relative to the
-// repository's root.
+// Comparison lists the systems of one language and the scenarios that are measured on them. Paths
+// are relative to the repository's root.
 type Comparison struct {
 	Name      string
-	Warmup    time.Duration // the default, if it needs more than a second
-	Isolated  bool          // it must run in a network namespace with only loopback
+	Warmup    time.Duration // the default warmup, if more than a second is needed
+	Isolated  bool          // the comparison must run in a network namespace with only loopback
 	command   []string      // the measuring script
 	env       []string
-	pinsFile  string // the file that names the peer's version
+	pinsFile  string // the file that pins the peer's package versions
 	systems   []system
 	scenarios []scenario
 }
 
-// system is a client library with its servers. The first of a comparison is Taskraft.
+// system is a client library with its servers. The first system of a Comparison is Taskraft.
 type system struct {
 	title  string
-	module string // that the script loads
+	module string // the module that the script loads
 	start  func(ctx context.Context, dir, taskraft string) (peer.Servers, error)
 }
 
+// scenario is one measurement, which becomes one row of the table.
 type scenario struct {
 	name, title  string // name is the script's argument
-	isLatency    bool   // else a rate per second
-	peerScenario string // the peers' row, if they have no such row of their own
+	isLatency    bool   // the value is in milliseconds; otherwise it is a rate per second
+	peerScenario string // the peers' scenario to compare with, if only Taskraft runs this one
 }
 
 var taskraftSystem = system{"Taskraft, 3 masters", "taskraft", peer.StartMasters}
@@ -45,7 +46,7 @@ func onOwnServers(title, module string, start func(ctx context.Context, dir stri
 	return system{title, module, func(ctx context.Context, dir, _ string) (peer.Servers, error) { return start(ctx, dir) }}
 }
 
-// All returns the comparisons. Rows that leave many tasks behind come last.
+// All returns the comparisons. Scenarios that leave many tasks behind come last.
 func All() []Comparison {
 	return []Comparison{
 		{

@@ -17,7 +17,7 @@ import (
 // scriptGracePeriod is how much longer than planned a script may take.
 const scriptGracePeriod = 2 * time.Minute
 
-// Plan is how a comparison is run.
+// Plan holds the settings for running a comparison.
 type Plan struct {
 	Rounds          int
 	Warmup, Measure time.Duration
@@ -32,10 +32,11 @@ type Run struct {
 	System string  `json:"system"`
 	Row    string  `json:"row"`
 	Value  float64 `json:"value"`
-	Note   string  `json:"note,omitempty"` // the script's, such as the rate for each number of callers
+	Note   string  `json:"note,omitempty"` // extra output of the script, such as the rate for each number of callers
 }
 
-// Run measures every row on one system after another in each round, on servers that are new for each turn.
+// Run measures every scenario on every system. In each round the systems take turns, and each turn
+// starts fresh servers.
 func (c Comparison) Run(ctx context.Context, p Plan) ([]Run, error) {
 	var runs []Run
 	for round := 1; round <= p.Rounds; round++ {
@@ -75,7 +76,8 @@ func (c Comparison) measureSystem(ctx context.Context, p Plan, s system, round i
 	return runs, nil
 }
 
-// runScript runs the script for one row, in a process group that also takes its worker.
+// runScript runs the measuring script for one scenario. The script gets its own process group, so
+// that cancelling it also kills its worker.
 func (c Comparison) runScript(ctx context.Context, p Plan, s system, r scenario, addrs []string) (value float64, note string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, p.Warmup+4*p.Measure+scriptGracePeriod)
 	defer cancel()

@@ -15,7 +15,8 @@ func (r scenario) format(value float64) string {
 	return fmt.Sprintf("%.0f/s", value)
 }
 
-// WriteTable writes the medians over the rounds. Behind each peer's figure is how many times better Taskraft is.
+// WriteTable writes the medians over the rounds. Each peer's figure is followed by the factor by
+// which Taskraft is better.
 func (c Comparison) WriteTable(w io.Writer, runs []Run) error {
 	t := tabwriter.NewWriter(w, 0, 0, 3, ' ', 0)
 	fmt.Fprintf(t, "%s\t%s", c.Name, taskraftSystem.title)

@@ -13,9 +13,9 @@ import (
 
 // codec describes the fast path of one Go package.
 //
-// In the messages that it covers, every scalar, Duration, Timestamp and map of strings is on the fast path, and so
-// are the message fields in follow. A message in which any other field is set is left to
-// protobuf. A new field therefore needs no change here.
+// In the messages that it covers, every scalar, Duration, Timestamp and map of strings is on the
+// fast path, and so are the message fields in follow. A message in which any other field is set is
+// left to protobuf. A new field therefore needs no change here.
 //
 // For each message M the generated file has readM, writeM, isFastM, and sizeM or maxSizeM. The
 // package supplies the receiver types and decides where decoded data is stored:
@@ -30,9 +30,9 @@ type codec struct {
 	proto          protoreflect.FullName // the protobuf package
 	reader, writer string                // receiver types; the writer embeds protofast.Writer
 	roots          []protoreflect.Name
-	follow         []string // Message.field
+	follow         []string // the message fields on the fast path, as "Message.field"
 	stored         []string // bytes fields that do not get an allocation of their own
-	exactSize      bool     // sizeM, else the cheaper maxSizeM
+	exactSize      bool     // generate sizeM instead of the cheaper maxSizeM
 }
 
 // logCodec covers the three most frequent commands.
@@ -59,12 +59,12 @@ const (
 	protoPackage = protogen.GoImportPath("google.golang.org/protobuf/proto")
 )
 
-// fieldShape is how the fast path treats a field.
+// fieldShape determines how the fast path treats a field.
 type fieldShape int
 
 const (
-	shapeSlow      fieldShape = iota // if it is set, protobuf handles the whole message
-	shapeScalar                      // written unless it is zero
+	shapeSlow      fieldShape = iota // if such a field is set, protobuf handles the whole message
+	shapeScalar                      // a scalar that is written unless it is zero
 	shapeOptional                    // a scalar behind a pointer
 	shapeTime                        // a Duration or a Timestamp
 	shapeMessage                     // a message
@@ -78,23 +78,23 @@ type fastMessage struct {
 	*protogen.Message
 	name       string
 	fields     []fastField // in the order in which protobuf writes them
-	isListItem bool        // of a list, so it has a predecessor to share strings with
+	isListItem bool        // the message occurs in a list, where it can share strings with the previous item
 }
 
 type fastField struct {
 	*protogen.Field
 	shape    fieldShape
 	number   protoreflect.FieldNumber
-	hookName string // mF
+	hookName string // the reader's method or field for this field: mF in the comment on codec
 	stored   bool
 }
 
-// codecFile is a codec being written.
+// codecFile is the state of generating one codec.
 type codecFile struct {
 	codec
 	*protogen.GeneratedFile
 	messages  []*fastMessage
-	unmatched []string // of follow and stored
+	unmatched []string // entries of follow and stored that have matched no field yet
 }
 
 func (c codec) generate(p *protogen.Plugin) error {
@@ -122,7 +122,8 @@ func (c codec) generate(p *protogen.Plugin) error {
 	return nil
 }
 
-// addMessage adds a message, and those that its followed fields lead to.
+// addMessage adds a message to the codec, and recursively the messages of its fields that are
+// listed in follow.
 func (g *codecFile) addMessage(m *protogen.Message, isListItem bool) {
 	if known := g.findCovered(m); known != nil {
 		known.isListItem = known.isListItem || isListItem
@@ -155,7 +156,8 @@ func (g *codecFile) findCovered(m *protogen.Message) *fastMessage {
 	return nil
 }
 
-// oneofIndex is -1 for a field outside a oneof. The keyword optional does not count as a oneof.
+// oneofIndex returns the index of a field's oneof, or -1 if it is in none. The synthetic oneof of
+// an optional field does not count.
 func oneofIndex(f *protogen.Field) int {
 	if f.Oneof == nil || f.Oneof.Desc.IsSynthetic() {
 		return -1
@@ -196,10 +198,10 @@ func timeKind(f *protogen.Field) string {
 	return map[protoreflect.FullName]string{"google.protobuf.Duration": "duration", "google.protobuf.Timestamp": "timestamp"}[f.Message.Desc.FullName()]
 }
 
-// scalarKind says how values of a type cross the wire. In the expressions $ is the value, @ its
-// enum type and # package protowire.
+// scalarKind holds the code templates that encode and decode a scalar type. In the templates, $
+// stands for the value, @ for its enum type and # for package protowire.
 type scalarKind struct {
-	method         string // of protofast.Writer
+	method         string // the method of protofast.Writer that writes the value
 	encode, decode string
 	isSet          string
 }
@@ -219,7 +221,7 @@ var scalarKinds = map[protoreflect.Kind]scalarKind{
 
 func (f fastField) kind() scalarKind { return scalarKinds[f.Desc.Kind()] }
 
-// expand fills in an expression of the field's scalarKind, for the message m.
+// expand fills in a template of the field's scalarKind. The result refers to the message as m.
 func (g *codecFile) expand(expression string, f fastField) string {
 	value := "m." + f.GoName
 	if f.shape == shapeOptional {
@@ -244,5 +246,5 @@ func (g *codecFile) line(format string, args ...any) {
 	g.P(fmt.Sprintf(format, args...))
 }
 
-// receiverName is the name of a receiver of that type.
+// receiverName returns the receiver name for methods of the type typ.
 func receiverName(typ string) string { return strings.ToLower(typ[:1]) }

@@ -2,8 +2,8 @@ package main
 
 import "fmt"
 
-// emitLastTimes declares the last value of each Duration and Timestamp field, which the next item of a
-// list usually repeats.
+// emitLastTimes generates a struct that caches the last value of each Duration and Timestamp field.
+// The next item of a list usually repeats that value.
 func (g *codecFile) emitLastTimes() {
 	declared := false
 	for _, m := range g.messages {
@@ -34,7 +34,7 @@ func (g *codecFile) emitRead(m *fastMessage) {
 	for _, f := range m.fields {
 		switch {
 		case f.shape != shapeList:
-		case m.isListItem: // most items have none, and counting would read each twice
+		case m.isListItem: // most items have no such list, and counting its elements would parse each item twice
 			g.line("var list%d %s[%s]", f.number, protofast.Ident("List"), f.Message.GoIdent)
 		default:
 			g.line("n%d, _ := %s(b, %[1]d)", f.number, protofast.Ident("Count"))

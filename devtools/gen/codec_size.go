@@ -45,14 +45,15 @@ func (g *codecFile) emitExactSize(m *fastMessage) {
 	g.line("return n\n}\n")
 }
 
-// The most bytes that values take on the wire.
+// The maximum encoded sizes of values.
 const (
 	maxNumberBytes = binary.MaxVarintLen64
 	maxLengthBytes = binary.MaxVarintLen32
-	maxTimeBytes   = 2 + 2*(1+maxNumberBytes) // its length, seconds and nanoseconds
+	maxTimeBytes   = 2 + 2*(1+maxNumberBytes) // length prefix, seconds and nanoseconds
 )
 
-// emitMaxSize costs one addition for each string, because it counts every number at its largest.
+// emitMaxSize generates maxSizeM. That function needs only one addition for each string, because it
+// assumes the maximum size for every number.
 func (g *codecFile) emitMaxSize(m *fastMessage) {
 	g.line("// maxSize%s returns an upper bound of the bytes that write%[1]s appends.", m.name)
 	g.line("func maxSize%s(m *%s) (n int) {\nif m == nil {\nreturn 0\n}", m.name, m.GoIdent)

@@ -51,7 +51,8 @@ func (g *codecFile) emitIsFast(m *fastMessage) {
 	g.line("return true\n}\n")
 }
 
-// emitSlowFieldCheck returns false if a field of m itself is not on the fast path.
+// emitSlowFieldCheck generates code that returns false if m is nil, has unknown fields, or sets a
+// field that is not on the fast path. The code does not inspect nested messages.
 func (g *codecFile) emitSlowFieldCheck(m *fastMessage) {
 	conditions := []string{"m == nil", g.QualifiedGoIdent(protofast.Ident("HasUnknown")) + "(m)"}
 	for _, f := range m.fields {
@@ -66,7 +67,7 @@ func (g *codecFile) emitSlowFieldCheck(m *fastMessage) {
 			condition = fmt.Sprintf("len(m.%s) > 0", f.GoName)
 		case f.Desc.HasPresence():
 			condition = fmt.Sprintf("m.%s != nil", f.GoName)
-		default: // a number of a kind that scalars lacks
+		default: // a numeric type that is not in scalarKinds
 			condition = fmt.Sprintf("m.ProtoReflect().Has(m.ProtoReflect().Descriptor().Fields().ByNumber(%d))", f.number)
 		}
 		if condition != "" && !slices.Contains(conditions, condition) {
@@ -76,7 +77,8 @@ func (g *codecFile) emitSlowFieldCheck(m *fastMessage) {
 	g.line("if %s {\nreturn false\n}", strings.Join(conditions, " ||\n"))
 }
 
-// emitForEachMessage writes code that runs body for the message, or each message, in a field.
+// emitForEachMessage generates a nil check for a message field, or a loop for a list of messages.
+// body generates the code inside it.
 func (g *codecFile) emitForEachMessage(f fastField, body func(f fastField, value string)) {
 	if f.shape == shapeList {
 		g.line("for _, item := range m.%s {", f.GoName)
@@ -88,7 +90,7 @@ func (g *codecFile) emitForEachMessage(f fastField, body func(f fastField, value
 	g.line("}")
 }
 
-// emitOneofSwitches writes a type switch for each oneof that has members on the fast path.
+// emitOneofSwitches generates a type switch for each oneof that has members on the fast path.
 func (g *codecFile) emitOneofSwitches(m *fastMessage, otherwise string, body func(f fastField, value string)) {
 	for _, oneof := range m.Oneofs {
 		variants := m.variants(oneof)

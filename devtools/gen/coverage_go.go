@@ -16,15 +16,17 @@ import (
 // callGraph records which functions each declaration of some Go packages mentions.
 type callGraph struct {
 	packages   map[string]*types.Package      // by import path
-	usesByFunc map[types.Object][]*types.Func // of each function
-	usesByDir  map[string][]*types.Func       // of each directory
+	usesByFunc map[types.Object][]*types.Func // the functions that each function mentions
+	usesByDir  map[string][]*types.Func       // the functions that the code in each directory mentions
 }
 
-// cliDir is loaded with the packages below it, which count as part of it.
+// cliDir is the root of the CLI's packages. The packages below it are loaded on demand, and their
+// calls count as calls of cliDir.
 const cliDir = "cmd/taskraft/internal/cli"
 
-// Import implements types.Importer. Other imports fail, which leaves their types unknown. Calls
-// among the loaded packages still resolve, and nothing has to be compiled.
+// Import implements types.Importer. It resolves the loaded packages and those below cliDir. Other
+// imports fail, which leaves their types unknown. Calls among the loaded packages still resolve,
+// and nothing has to be compiled.
 func (g *callGraph) Import(path string) (*types.Package, error) {
 	if p := g.packages[path]; p != nil {
 		return p, nil
@@ -37,7 +39,7 @@ func (g *callGraph) Import(path string) (*types.Package, error) {
 	return nil, fmt.Errorf("%s is not loaded", path)
 }
 
-// loadCallGraph reads the packages in dirs, each after those that it imports.
+// loadCallGraph loads the packages in dirs. Each must be listed after the packages that it imports.
 func loadCallGraph(dirs ...string) (*callGraph, error) {
 	g := &callGraph{packages: map[string]*types.Package{}, usesByFunc: map[types.Object][]*types.Func{}, usesByDir: map[string][]*types.Func{}}
 	for _, dir := range dirs {
@@ -49,7 +51,7 @@ func loadCallGraph(dirs ...string) (*callGraph, error) {
 }
 
 func (g *callGraph) load(dir string) error {
-	linux := build.Default // the table is the same on every machine
+	linux := build.Default // a fixed platform keeps the output the same on every machine
 	linux.GOOS, linux.GOARCH = "linux", "amd64"
 	listed, err := linux.ImportDir(dir, 0)
 	if err != nil {
@@ -71,7 +73,7 @@ func (g *callGraph) load(dir string) error {
 func (g *callGraph) add(dir string, fset *token.FileSet, files []*ast.File) {
 	info := &types.Info{Uses: map[*ast.Ident]types.Object{}, Defs: map[*ast.Ident]types.Object{}}
 	config := types.Config{Importer: g, Error: func(error) {}}
-	g.packages[modulePath+"/"+dir], _ = config.Check(modulePath+"/"+dir, fset, files, info) // see Import for the errors
+	g.packages[modulePath+"/"+dir], _ = config.Check(modulePath+"/"+dir, fset, files, info) // errors are expected; see Import
 	for _, f := range files {
 		for _, decl := range f.Decls {
 			var used []*types.Func

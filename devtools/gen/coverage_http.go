@@ -13,7 +13,7 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// route is an HTTP binding of an RPC. The main one comes first.
+// route is an HTTP binding of an RPC. In a routeList, an RPC's main binding comes first.
 type route struct{ rpc, method, path string }
 
 type routeList []route
@@ -81,8 +81,8 @@ func (rs routeList) usedIn(dir, extension string) (rpcSet, error) {
 	})
 }
 
-// scan adds the RPCs that a source file calls. It fails for a path that is no route, so that a new
-// way to write paths is noticed.
+// scan adds the RPCs that a source file calls to used. It fails for a path that matches no route,
+// so that a new style of writing paths does not go unnoticed.
 func (rs routeList) scan(source string, inWorker bool, used rpcSet) error {
 	var calls []route
 	if inWorker {
@@ -104,7 +104,7 @@ func (rs routeList) scan(source string, inWorker bool, used rpcSet) error {
 	}
 	for _, call := range calls {
 		matches := slices.DeleteFunc(slices.Clone(rs), func(r route) bool { return placeholder.ReplaceAllString(r.path, "*") != call.path })
-		if len(matches) > 1 { // only then must the method be on the same line
+		if len(matches) > 1 { // only an ambiguous path needs its HTTP method on the same line
 			matches = slices.DeleteFunc(matches, func(r route) bool { return r.method != call.method })
 		}
 		if len(matches) != 1 {

@@ -87,7 +87,7 @@ func TestCallsAreFollowedThroughPackages(t *testing.T) {
 func TestLimitsAreReadFromTheDescription(t *testing.T) {
 	for _, tt := range []struct {
 		scalar, text string
-		want         valueRange // zero: rejected
+		want         valueRange // the zero value means that parsing must fail
 	}{
 		{"duration", "One attempt, from 1 ms to 30 days.", valueRange{1e6, 30 * 86400e9}},
 		{"duration", "At most a year. Not with `run_at`.", valueRange{0, 365 * 86400e9}},

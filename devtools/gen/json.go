@@ -9,9 +9,9 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// The JSON codec covers the messages that a load over HTTP consists of, and all that they contain.
-// A field of a type that jsonKinds lacks leaves its message to protojson, so a new field needs no
-// change here.
+// The JSON codec covers the messages that make up the bulk of HTTP traffic, and all messages nested
+// in them. If a field's type is not in jsonKinds, protojson handles its message, so a new field
+// needs no change here.
 var (
 	jsonWriterRoots = []protoreflect.Name{
 		"MasterMessage", "RequestTaskResponse", "ReportTasksResponse", "SubmitTaskResponse", "SubmitTasksResponse", "Task", "WatchTasksResponse",
@@ -25,7 +25,7 @@ var jsonKinds = map[protoreflect.Kind]string{
 	protoreflect.Int32Kind: "int32", protoreflect.Uint32Kind: "uint32", protoreflect.Uint64Kind: "uint64",
 }
 
-// jsonFile is the JSON codec being written.
+// jsonFile is the state of generating the JSON codec.
 type jsonFile struct{ codecFile }
 
 func generateJSON(p *protogen.Plugin) error {
@@ -38,7 +38,8 @@ func generateJSON(p *protogen.Plugin) error {
 	return g.emitMethods(p, "r *reader", jsonReaderRoots, g.emitReadMessage)
 }
 
-// emitMethods writes the methods of the reader or the writer: root, and one for each message.
+// emitMethods generates the methods of the reader or the writer: root, and one method for each
+// message.
 func (g *jsonFile) emitMethods(p *protogen.Plugin, recv string, roots []protoreflect.Name, emitMessage func(*protogen.Message)) error {
 	var all []*protogen.Message
 	g.line("// root handles m, and reports whether the codec covers its type.\nfunc (%s) root(m any) bool {\nswitch m := m.(type) {", recv)
@@ -60,7 +61,7 @@ func (g *jsonFile) emitMethods(p *protogen.Plugin, recv string, roots []protoref
 	return nil
 }
 
-// collectMessages adds m and the API's messages in it to a list.
+// collectMessages appends m and the API messages nested in it to all, without duplicates.
 func collectMessages(all []*protogen.Message, m *protogen.Message) []*protogen.Message {
 	if slices.Contains(all, m) {
 		return all
@@ -78,8 +79,8 @@ func isAPIMessage(f *protogen.Field) bool {
 	return f.Message != nil && !f.Desc.IsMap() && f.Message.Desc.ParentFile().Package() == apiCodec.proto
 }
 
-// jsonKind returns the method for a value of a field that is neither an enum nor one of the API's
-// messages, or "" if there is none.
+// jsonKind returns the name of the reader's and writer's method for a field that is neither an enum
+// nor an API message, or "" if there is no such method.
 func jsonKind(f *protogen.Field) string {
 	if f.Message != nil {
 		return timeKind(f)
@@ -87,7 +88,7 @@ func jsonKind(f *protogen.Field) string {
 	return jsonKinds[f.Desc.Kind()]
 }
 
-// mapValueKind is jsonKind for the values of a map with text keys.
+// mapValueKind returns the jsonKind of a map's values, or "" unless the keys are strings.
 func mapValueKind(f *protogen.Field) string {
 	if f.Desc.MapKey().Kind() != protoreflect.StringKind {
 		return ""
@@ -155,7 +156,7 @@ func (g *jsonFile) emitReadMessage(m *protogen.Message) {
 		}
 		g.line("case %s:", names)
 		switch {
-		case oneofIndex(f) >= 0: // its members count as one field
+		case oneofIndex(f) >= 0: // the members of a oneof count as one field
 			g.line("r.once(&seen, %d)\nm.%s = &%s{%s: %s}", f.Oneof.Fields[0].Desc.Index(), f.Oneof.GoName, f.GoIdent, f.GoName, value)
 		case f.Desc.HasPresence() && f.Message == nil && f.Desc.Kind() != protoreflect.BytesKind:
 			g.line("r.once(&seen, %d)\nm.%s = new(%s)", i, f.GoName, value)
@@ -166,7 +167,8 @@ func (g *jsonFile) emitReadMessage(m *protogen.Message) {
 	g.line("default:\nr.fail()\n}\n}\nreturn m\n}\n")
 }
 
-// readValueExpr returns the expression that reads a field's value, or "" if protojson has to.
+// readValueExpr returns the expression that reads a field's value, or "" if only protojson can read
+// it.
 func (g *jsonFile) readValueExpr(f *protogen.Field) string {
 	kind := jsonKind(f)
 	switch {

@@ -10,7 +10,8 @@ import (
 
 var featureComment = regexp.MustCompile(`^ feature\.(\w+)`)
 
-// featureConstant returns the constant of fsm/feature that begins the comment behind a field of the log, or "".
+// featureConstant returns the constant of package fsm/feature that starts the trailing comment of a
+// log field, or "" if there is none.
 func featureConstant(f *protogen.Field) string {
 	if m := featureComment.FindStringSubmatch(string(f.Comments.Trailing)); m != nil {
 		return "feature." + m[1]

@@ -10,7 +10,8 @@ import (
 	"google.golang.org/protobuf/compiler/protogen"
 )
 
-// taskOption is a field of TaskSpec with the parts of its comment:
+// taskOption is a field of TaskSpec together with the parsed parts of its comment, which looks like
+// this:
 //
 //	// Time limit of one attempt, from 1 ms to 30 days.
 //	// Default: the queue's setting, or 5 minutes.
@@ -41,7 +42,7 @@ func parseOption(f *protogen.Field) (taskOption, error) {
 	return o, nil
 }
 
-// doc is the option's comment in an SDK.
+// doc returns the option's doc comment for an SDK.
 func (o taskOption) doc() string {
 	return fmt.Sprintf("%s Default: %s.", o.description, o.defaultValue)
 }

@@ -11,18 +11,19 @@ import (
 	"google.golang.org/protobuf/compiler/protogen"
 )
 
-// byHand are the scalar options with a conversion of their own.
+// byHand lists the scalar options whose conversions are hand-written instead of generated.
 var byHand = append([]string{"priority", "delay", "backoff", "at_latest"}, optionsWithoutLimit...)
 
-// plainOption is a string, boolean, integer or duration that has the same name in the API, the log and client.Task.
-// In client.Task its zero value means that it is not set. The fields are exported for the templates.
+// plainOption is a string, boolean, integer or duration option that has the same name in the API,
+// the log and client.Task, so its conversions can be generated. In client.Task, its zero value
+// means that it is not set. The fields are exported for the templates.
 type plainOption struct {
-	Name, Field, Client string // in the .proto files, in their Go code, and in client.Task
+	Name, Field, Client string // the option's names in the .proto files, in their Go code, and in client.Task
 	Type                string // see taskOption.scalarType
-	Optional            bool   // a pointer in the log
-	Feature             string // the level that it needs, or ""
-	Noun                string // for the error below that level
-	Want                string // why zero is invalid, or ""
+	Optional            bool   // the log's field is a pointer
+	Feature             string // the constant of the feature level that the option requires, or ""
+	Noun                string // names the option in the error for a cluster below that level
+	Want                string // the error text for an explicit zero, or "" if zero is valid
 }
 
 func (o taskOption) goName() string {
@@ -46,13 +47,13 @@ func newPlainOption(o taskOption, logSpec *protogen.Message) (plainOption, error
 		return x, fmt.Errorf("%s: want an optional int32 from 1, and an optional uint32 in the log, or list it in byHand", o.Desc.FullName())
 	case x.Type == "int":
 		x.Want = fmt.Sprintf("got 0, want %d to %d", o.min, o.max)
-	case x.Type == "duration" && o.min > 0 && o.defaultValue != "never": // for which people write 0
+	case x.Type == "duration" && o.min > 0 && o.defaultValue != "never": // users write 0 to mean "never"
 		x.Want = fmt.Sprintf("got 0s, want at least %v", time.Duration(o.min))
 	}
 	return x, nil
 }
 
-// IsSet returns the condition that a value of this type is not zero.
+// IsSet returns a Go expression that is true if value, which has the option's type, is not zero.
 func (x plainOption) IsSet(value string) string {
 	return value + map[string]string{"string": ` != ""`, "int": " != 0", "duration": " != 0"}[x.Type]
 }

@@ -11,11 +11,13 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// valueRange is the range of an option: nanoseconds of a duration, bytes of a string, or a number. It is read from the
-// option's description, so that users are told exactly what is checked.
+// valueRange is the valid range of an option: nanoseconds of a duration, bytes of a string, or a
+// number. It is parsed from the option's description, so that the documented limits are exactly the
+// enforced ones.
 type valueRange struct{ min, max int64 }
 
-// optionsWithoutLimit are the strings that have a syntax instead of a size.
+// optionsWithoutLimit lists the string options that are validated by their syntax instead of their
+// size.
 var optionsWithoutLimit = []string{"queue", "cmd", "payload_blob", "traceparent", "tracestate"}
 
 const quantityPattern = `(a|-?\d+(?:,\d{3})*)(?: (ms|second|minute|hour|day|year|byte|KiB)s?)?`
@@ -42,7 +44,7 @@ func (o taskOption) hasLimit() bool {
 	return o.scalarType() != "" && o.scalarType() != "bool" && !slices.Contains(optionsWithoutLimit, o.name)
 }
 
-// parseLimit reads the only range in a description.
+// parseLimit parses the range in a description. It fails unless there is exactly one valid range.
 func parseLimit(scalar, description string) (l valueRange, ok bool) {
 	found := limitPattern.FindAllStringSubmatch(description, -1)
 	if len(found) != 1 {
@@ -83,7 +85,8 @@ func goLimits(options []taskOption) string {
 	return "// The smallest and the largest value of each option.\nconst (\n" + b.String() + ")\n"
 }
 
-// sdkLimit returns the size of a string, or a range in parentheses, in seconds for a duration.
+// sdkLimit formats the option's limit for an SDK: the maximum size of a string, or otherwise "(min,
+// max)". Durations are in seconds.
 func (o taskOption) sdkLimit() string {
 	seconds := func(ns int64) string { return strconv.FormatFloat(time.Duration(ns).Seconds(), 'f', -1, 64) }
 	switch o.scalarType() {

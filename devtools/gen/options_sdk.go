@@ -22,8 +22,8 @@ var (
 	stringType = sdkType{"str", "string"}
 )
 
-// specialTypes are the types that do not follow from the field's. Where a value differs from the
-// API's JSON, to_spec and toSpec convert it by hand.
+// specialTypes holds the SDK types that cannot be derived from the field's type. Where a value
+// differs from the API's JSON, hand-written code in to_spec and toSpec converts it.
 var specialTypes = map[string]sdkType{
 	"backoff":      {"tuple[Duration, Duration]", "readonly [Duration, Duration]"},
 	"run_at":       {"Time", "Date"},
@@ -32,7 +32,7 @@ var specialTypes = map[string]sdkType{
 	"needs":        {"Mapping[str, Union[int, str]]", "Amounts"},
 	"after":        {`Sequence[Union[int, "Submitted[Any]"]]`, "readonly (number | { readonly id: number })[]"},
 	"after_items":  {"Sequence[int]", "readonly number[]"},
-	"after_policy": stringType, // released as any string
+	"after_policy": stringType, // released SDKs accept any string
 	"on_success":   callsType,
 	"on_dead":      callsType,
 }
@@ -84,7 +84,7 @@ func plainType(o taskOption) (sdkType, bool) {
 	return sdkType{"Duration", "Duration"}, timeKind(o.Field) == "duration"
 }
 
-// durationOptionNames lists the quoted names of the options of that type.
+// durationOptionNames returns the quoted names of the duration options, separated by commas.
 func durationOptionNames(options []sdkOption, name func(sdkOption) string) string {
 	var names []string
 	for _, o := range options {

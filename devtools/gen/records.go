@@ -16,8 +16,9 @@ var recordRoots = []protoreflect.Name{
 	"Task", "Batch", "Sweep", "DeadGroup", "Queue", "Schedule", "Event", "Worker", "Member", "GetStatusResponse",
 }
 
-// unlistedEnumValues are enum values that are newer than a released record type. Its union cannot grow: a program that
-// handles each member would no longer compile. The property's comment lists them instead.
+// unlistedEnumValues are enum values that were added after their record type was released. The
+// type's union cannot grow, because a program that handles each member would no longer compile. The
+// property's comment mentions these values instead.
 var unlistedEnumValues = []protoreflect.Name{"STEP_VALUE", "STEP_ANSWER"}
 
 // generateRecords writes the TypeScript SDK's record types, and the table by which it converts
@@ -58,7 +59,7 @@ export const FIELDS: Record<string, Record<string, string>> = {
 %s};
 `
 
-// appendWithNested appends a message and those in its fields, unless the list has them.
+// appendWithNested appends m and the messages nested in it to list, without duplicates.
 func appendWithNested(list []*protogen.Message, m *protogen.Message) []*protogen.Message {
 	if slices.Contains(list, m) {
 		return list
@@ -92,7 +93,7 @@ func recordField(f *protogen.Field) (typ, code string) {
 	return typ, code
 }
 
-// recordValue is recordField for one element of a field.
+// recordValue returns the TypeScript type and the notation of one element of a field.
 func recordValue(f *protogen.Field) (typ, code string) {
 	switch f.Desc.Kind() {
 	case protoreflect.StringKind:
@@ -115,7 +116,7 @@ func recordValue(f *protogen.Field) (typ, code string) {
 		}
 		return recordName(f.Message) + "Record", recordName(f.Message)
 	}
-	if f.Desc.Name() == "fence" { // the fences of a restored cluster may exceed 2^53
+	if f.Desc.Name() == "fence" { // the fencing tokens of a restored cluster may exceed 2^53
 		return "bigint", "bigint"
 	}
 	return "number", "number"
@@ -136,7 +137,7 @@ func fieldComments(f *protogen.Field) protogen.CommentSet {
 	return comments
 }
 
-// docComment returns the comments of a declaration as a TSDoc comment, or nothing.
+// docComment returns the comments of a declaration as a TSDoc comment, or "" if there are none.
 func docComment(indent string, c protogen.CommentSet) string {
 	lines := wrap(strings.ReplaceAll(string(c.Leading+" "+c.Trailing), "*/", "* /"), 110)
 	switch len(lines) {

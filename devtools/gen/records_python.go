@@ -29,7 +29,8 @@ var pythonAlwaysSet = []protoreflect.FullName{
 	"taskraft.v1.Task.spec", "taskraft.v1.Queue.settings", "taskraft.v1.Schedule.spec", "taskraft.v1.ScheduleSpec.task",
 }
 
-// pythonRecordWriter collects the Python classes, each after those that its fields refer to.
+// pythonRecordWriter collects the generated Python classes. Each class comes after the classes that
+// its fields refer to.
 type pythonRecordWriter struct {
 	seen    map[protoreflect.FullName]bool
 	enums   strings.Builder
@@ -48,7 +49,7 @@ func generatePythonRecords(p *protogen.Plugin) error {
 	return writeSection(p, "sdk/python/taskraft/records.py", w.enums.String()+w.classes.String()+"\n\n")
 }
 
-// emitClass writes the class of a message, unless it is written, and returns its name.
+// emitClass generates the class of a message on first use, and returns the class's name.
 func (w *pythonRecordWriter) emitClass(m *protogen.Message) string {
 	name, renamed := pythonRecordNames[m.Desc.Name()]
 	if !renamed {
@@ -89,7 +90,8 @@ func (w *pythonRecordWriter) fieldDecl(f *protogen.Field) (annotation, field str
 	return annotation, "Field(" + read + ", " + zero + ")"
 }
 
-// valueType returns the type of one value, the function that reads it, and the JSON of its zero.
+// valueType returns the Python type of one element of a field, the function that decodes it, and
+// the JSON of its zero value.
 func (w *pythonRecordWriter) valueType(f *protogen.Field) (annotation, read, zero string) {
 	switch f.Desc.Kind() {
 	case protoreflect.StringKind:
@@ -110,7 +112,7 @@ func (w *pythonRecordWriter) valueType(f *protogen.Field) (annotation, read, zer
 			return "timedelta", "read_duration", ""
 		}
 		name := w.emitClass(f.Message)
-		if f.Message == f.Parent { // the class does not exist yet where its body runs
+		if f.Message == f.Parent { // a recursive field: the class is not defined yet while its body runs
 			return name, "lambda value: " + name + "(value)", "{}"
 		}
 		return name, name, "{}"
@@ -118,7 +120,8 @@ func (w *pythonRecordWriter) valueType(f *protogen.Field) (annotation, read, zer
 	return "int", "int", "0"
 }
 
-// emitEnum writes the type of an enum's names, unless it is written, and returns its name.
+// emitEnum generates a Literal type of an enum's value names on first use, and returns the type's
+// name.
 func (w *pythonRecordWriter) emitEnum(e *protogen.Enum) string {
 	if !w.seen[e.Desc.FullName()] {
 		w.seen[e.Desc.FullName()] = true

@@ -10,18 +10,19 @@ import (
 
 // failure is one failed test with all its subtests, or a failure of a stage outside its tests.
 type failure struct {
-	stage, id      string // without an id, the whole stage has failed
-	rerunScope     string // the value of ONLY for its rerun
+	stage, id      string // an empty id means a failure outside any test
+	rerunScope     string // the value of ONLY for the rerun
 	name           string
 	message        string
-	command        string   // runs it alone
-	shuffleSeed    string   // see test
-	failedSubtests []string // the names of its failed subtests, or its own
-	canRerun       bool     // it may be flaky; see final.go
-	isFinal        bool     // the gate has refused to rerun it
+	command        string   // the command that reproduces the failure
+	shuffleSeed    string   // see testResult.shuffleSeed
+	failedSubtests []string // the names of the failed subtests, or of the test itself
+	canRerun       bool     // the failure may be flaky; see final.go
+	isFinal        bool     // -gate is set, and the failure does not qualify for a rerun
 	verdict        verdict
 }
 
+// verdict classifies a failure. Only verdictBlocking fails the run.
 type verdict int
 
 const (
@@ -47,12 +48,12 @@ func collectFailures(s stage, tests []testResult, log string) (failures []*failu
 			continue
 		}
 		f := byID[t.id]
-		if f == nil { // a subtest ends before its parent, and has the message
+		if f == nil { // a subtest finishes before its parent, and carries the message
 			f = &failure{stage: s.name, id: t.id, rerunScope: t.rerunScope, name: t.name, message: t.text, command: makeCommand(s.name, t.id), shuffleSeed: t.shuffleSeed}
 			f.canRerun = !finalTests.MatchString(t.id)
 			byID[t.id], failures = f, append(failures, f)
 		}
-		if t.rerunScope == "" { // the test alone may not fail
+		if t.rerunScope == "" { // the failure may not recur if the test runs alone
 			f.rerunScope, f.command = "", makeCommand(s.name, "")
 		}
 		if t.text != "" || !slices.ContainsFunc(f.failedSubtests, func(part string) bool { return strings.HasPrefix(part, t.name+"/") }) {
@@ -85,7 +86,7 @@ func collectFailures(s stage, tests []testResult, log string) (failures []*failu
 	return append(failures, f)
 }
 
-// makeCommand returns the command that runs one test of a stage, or without an id the whole stage.
+// makeCommand returns the command that runs one test of a stage, or the whole stage if id is empty.
 func makeCommand(stage, id string) string {
 	if id == "" {
 		return "make " + stage
@@ -93,8 +94,9 @@ func makeCommand(stage, id string) string {
 	return fmt.Sprintf("make %s ONLY='%s'", stage, id)
 }
 
-// sameOrderCommand returns the command that runs the failure's package in the order in which it failed, or "" if that
-// order was not random. A test that fails because of an earlier one passes alone.
+// sameOrderCommand returns the command that runs the failure's package in the same shuffled order,
+// or "" if the order was not random. It is needed because a test that fails due to an earlier test
+// passes when it runs alone.
 func (f *failure) sameOrderCommand(testArgs string) string {
 	if f.shuffleSeed == "" {
 		return ""
@@ -103,7 +105,7 @@ func (f *failure) sameOrderCommand(testArgs string) string {
 	return makeCommand(f.stage, pkg) + testArgsSuffix(strings.TrimSpace(testArgs+" -shuffle="+f.shuffleSeed))
 }
 
-// testArgsSuffix returns what to append to a make command to pass it testArgs.
+// testArgsSuffix returns the suffix of a make command that passes testArgs as TESTARGS.
 func testArgsSuffix(testArgs string) string {
 	if testArgs == "" {
 		return ""
@@ -111,7 +113,8 @@ func testArgsSuffix(testArgs string) string {
 	return " TESTARGS='" + strings.ReplaceAll(testArgs, "'", `'\''`) + "'"
 }
 
-// A stage without a test framework prints its reason in a line with FAILED, and may print its own command.
+// A stage without a test framework prints the reason for its failure in a line with FAILED, and may
+// print a command that reproduces it.
 var (
 	failedLine       = regexp.MustCompile(`(?m)^[a-z-]+: FAILED\b.*(\n {4}.*){0,3}`)
 	rerunCommandLine = regexp.MustCompile(`(?m)^[a-z-]+: +again: (.*)$`)

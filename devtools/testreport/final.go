@@ -12,16 +12,18 @@ import (
 // rerunStages are the stages without a test framework that depend on the machine's timing.
 var rerunStages = []string{"chaos", "rollout", "sdk-failover"}
 
-// finalTests matches the ids of the tests whose every failure is final: the state machine, which is
-// deterministic, the simulators and the checker, and the tests of frozen data.
+// finalTests matches the ids of the tests whose failures are always final: those of the state
+// machine, which is deterministic, of the simulators and the checker, and of frozen data.
 var finalTests = regexp.MustCompile(`^(fsm|verify/(sim|model|checker|equivalence))[ /]| Test\w*(Golden|IsFrozen|FrozenDirectories|FrozenBackups)|test_values_released`)
 
-// finalPatterns match the output of a final failure, and the lines after it that help to find the cause.
+// finalPatterns match the output of a final failure, and the lines after it that help to find the
+// cause.
 var finalPatterns = []*regexp.Regexp{
 	regexp.MustCompile(`WARNING: DATA RACE(\n.*){0,3}|race detected (during|outside).*`),
 	regexp.MustCompile(`(?m)^\s*(panic|fatal error): .*|(handler panicked|http: panic serving).*`),
-	regexp.MustCompile(`.*\bVIOLATION .*`), // the mark of internal/testing/invariant
-	// A test that checks something else has run into a lost task. TestProductMessagesAreFinal pins the wording.
+	regexp.MustCompile(`.*\bVIOLATION .*`), // printed by internal/testing/invariant
+	// A test that checks something else has encountered a lost task. TestProductMessagesAreFinal
+	// pins the wording.
 	regexp.MustCompile(`.*\bno such task\b.*`),
 }
 
@@ -29,7 +31,8 @@ var finalPatterns = []*regexp.Regexp{
 func findFinalEvidence(output string) string {
 	for _, pattern := range finalPatterns {
 		for _, found := range pattern.FindAllString(output, -1) {
-			// This finding says nothing about the product: the run was too slow to prove anything.
+			// A vacuity finding is not a bug in the product: the run was too slow to prove
+			// anything.
 			if !strings.Contains(found, "VIOLATION vacuity") {
 				return found
 			}

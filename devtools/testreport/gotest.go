@@ -15,7 +15,7 @@ import (
 
 const modulePrefix = "github.com/taskraft/taskraft/"
 
-// buildErrorPrefix begins the message of a package with a build error.
+// buildErrorPrefix starts the message of a package with a build error.
 const buildErrorPrefix = "does not compile: "
 
 // goEvent is one line of go test -json.
@@ -25,12 +25,12 @@ type goEvent struct {
 	Elapsed                       float64
 }
 
-// goPackage is a package whose tests have not ended yet.
+// goPackage is the parser's state for a package whose tests have not finished yet.
 type goPackage struct {
 	path          string
-	output        map[string][]byte // by test; "" has the package's own
+	output        map[string][]byte // keyed by test name; "" holds the output outside tests
 	running       map[string]bool   // false while a parallel test waits for its turn
-	hasFailedTest bool              // a test has
+	hasFailedTest bool
 }
 
 // readGoTests reads the events of one go test -json, which may have been killed at any point.
@@ -99,8 +99,8 @@ func (p *goPackage) finishTest(e goEvent) testResult {
 	return t
 }
 
-// checksLeaks reports whether a package looks for leaked goroutines after its tests. It does so only if
-// all of them have passed, so a flaky test could hide the leak of another.
+// checksLeaks reports whether a package checks for leaked goroutines after its tests. That check
+// runs only if all tests have passed, so a flaky test could hide another test's leak.
 func checksLeaks(dir string) bool {
 	files, _ := filepath.Glob(filepath.Join(dir, "*_test.go")) // the pattern is valid
 	return slices.ContainsFunc(files, func(file string) bool {
@@ -109,8 +109,9 @@ func checksLeaks(dir string) bool {
 	})
 }
 
-// attachTeardownOutput adds what TestMain printed after its tests to those that have failed. The exit status does not
-// show whether TestMain has failed too, so they are rerun with the whole package.
+// attachTeardownOutput appends the output that TestMain printed after its tests to the messages of
+// the package's failed tests. The exit status does not show whether TestMain has failed too, so
+// those tests are rerun with the whole package.
 func (p *goPackage) attachTeardownOutput(tests []testResult) {
 	_, after, _ := strings.Cut("\n"+string(p.output[""]), "\nFAIL\n")
 	if after = lastLines(goStatusLine.ReplaceAllString(after, "")); after == "" {
@@ -123,7 +124,8 @@ func (p *goPackage) attachTeardownOutput(tests []testResult) {
 	}
 }
 
-// packageFailure returns the failure of the package itself, unless its failed tests explain everything.
+// packageFailure returns the failure of the package itself, or nil if its failed tests explain why
+// it failed.
 func (p *goPackage) packageFailure(buildOutput string) []testResult {
 	t := testResult{id: p.path, name: p.path, outsideTest: true, outcome: failed}
 	var running []string
@@ -152,7 +154,7 @@ func (p *goPackage) packageFailure(buildOutput string) []testResult {
 }
 
 var (
-	// goLogEntry matches what one call of t.Log, t.Error or t.Skip prints: file, line, and text.
+	// goLogEntry matches the output of one call of t.Log, t.Error or t.Skip: file, line, and text.
 	goLogEntry   = regexp.MustCompile(`(?m)^ {4}(\S+\.go):(\d+): (.*(?:\n {8}.*)*)`)
 	goStatusLine = regexp.MustCompile(`(?m)^(PASS|FAIL|exit status \d+|-test\.shuffle|=== |\s*--- )\b.*$`)
 	goShuffle    = regexp.MustCompile(`(?m)^-test\.shuffle (-?\d+)$`)
@@ -160,9 +162,9 @@ var (
 	failCall     = regexp.MustCompile(`\.(Error|Fatal)f?\(([^)]|$)|\bmust\(`)
 )
 
-// goFailureMessage finds the reason for a failure among everything that a test has logged. The output does
-// not distinguish t.Log from t.Error, so it looks at the source line of each entry. An entry that
-// comes from a helper could be either, and the last of those is the likeliest.
+// goFailureMessage finds the reason for a failure in a test's output. The output does not
+// distinguish t.Log from t.Error, so the function inspects the source line of each entry. An entry
+// that comes from a helper could be either, and the last such entry is the likeliest reason.
 func goFailureMessage(dir, output string) string {
 	var fromHelper, logged string
 	sources := map[string][]string{}

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// fileTree are contents by their paths. The results of a run are under run/.
+// fileTree maps paths to file contents. The results of a run are under run/.
 type fileTree map[string]string
 
 func (f fileTree) write(t *testing.T, rename func(string) string) {
@@ -26,7 +26,8 @@ func (f fileTree) write(t *testing.T, rename func(string) string) {
 	}
 }
 
-// chdirInto changes into a new directory with these files, and with empty lists unless it has others.
+// chdirInto writes the files to a temporary directory and makes it the working directory. The lists
+// of expected skips and known failures are empty unless f contains them.
 func (f fileTree) chdirInto(t *testing.T) {
 	t.Helper()
 	t.Chdir(t.TempDir())
@@ -34,7 +35,8 @@ func (f fileTree) chdirInto(t *testing.T) {
 	f.write(t, filepath.Clean)
 }
 
-// reportOn judges a run. Its reruns have the given results, and each of these must be used.
+// reportOn calls report on a run. reruns holds the results of the successive reruns, and the test
+// fails unless exactly those are used.
 func reportOn(t *testing.T, o options, reruns []fileTree, run fileTree) (summary string, ok bool) {
 	t.Helper()
 	run.chdirInto(t)
@@ -57,11 +59,12 @@ func reportOn(t *testing.T, o options, reruns []fileTree, run fileTree) (summary
 	return out.String(), ok
 }
 
-// goTest is a test's name, the action that ends it or "" if none does, and its output. Without a name
-// it is the package's own output.
+// goTest describes a test for goTestJSON: its name, its final action ("" if it never finishes), and
+// its output. An empty name stands for the package's own output.
 type goTest struct{ name, action, output string }
 
-// goTestJSON returns what go test -json prints for one package, which ends with the action unless that is "".
+// goTestJSON returns the output of go test -json for one package. action is the package's final
+// action, or "" if it never finishes.
 func goTestJSON(pkg, action string, tests ...goTest) string {
 	var b strings.Builder
 	emit := func(e goEvent) {
@@ -80,7 +83,7 @@ func goTestJSON(pkg, action string, tests ...goTest) string {
 	return b.String()
 }
 
-// unitFails is a run in which package rpc has failed.
+// unitFails returns a run in which package rpc has failed.
 func unitFails(tests ...goTest) fileTree {
 	return fileTree{"run/stages": "unit 1 9\n", "run/unit/unit.json": goTestJSON("rpc", "fail", tests...), "run/unit/unit.failed": ""}
 }

@@ -30,7 +30,7 @@ type junitMessage struct {
 
 // readJUnit reads the results of one pytest or Node process. For Node, suite is the path of the test file.
 func readJUnit(suite string, data []byte) []testResult {
-	data = bytes.Map(func(r rune) rune { // Node passes on characters that XML forbids
+	data = bytes.Map(func(r rune) rune { // Node emits characters that XML forbids
 		if r < ' ' && r != '\n' || r == 0xFFFE || r == 0xFFFF {
 			return ' '
 		}
@@ -62,7 +62,7 @@ func (c junitCase) toResult(suite string) testResult {
 	t := testResult{seconds: c.Seconds}
 	isNode := c.Class == "test"
 	switch {
-	case isNode && strings.HasSuffix(c.Name, ".test.js"): // Node reports the file itself if its process went wrong
+	case isNode && strings.HasSuffix(c.Name, ".test.js"): // Node reports the file itself as a test if its process failed
 		return testResult{id: suite, name: suite, outsideTest: true, outcome: failed, text: "its process crashed, exited early, or has no tests"}
 	case isNode:
 		t.id, t.name = suite, suite+" "+c.Name

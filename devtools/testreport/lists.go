@@ -16,7 +16,7 @@ const (
 	maxKnownFailures = 20
 )
 
-// expectedSkips match "NAME: REASON" of the tests that CI may skip.
+// expectedSkips holds patterns that match "NAME: REASON" of the tests that CI may skip.
 type expectedSkips []*regexp.Regexp
 
 // readExpectedSkips reads one regular expression per line.

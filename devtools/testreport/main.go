@@ -16,7 +16,7 @@ type options struct {
 	dir, only    string
 	gate, strict bool
 	tenth        int
-	deadline     time.Time // of the reruns
+	deadline     time.Time // no rerun continues beyond this time
 }
 
 func main() {
@@ -49,7 +49,8 @@ func exit(ok bool, err error) {
 	}
 }
 
-// report judges the run, writes its summary to w and into its directory, and reports whether it has passed.
+// report evaluates the run, writes its summary to w and to summary.txt in its directory, and
+// reports whether the run has passed.
 func report(w io.Writer, o options, rerun rerunner) (ok bool, err error) {
 	expected, err := readExpectedSkips(expectedSkipsFile)
 	if err != nil {

@@ -20,25 +20,27 @@ var conditions = [...]string{"idle", "loaded"}
 // maxMessages is how many different messages are printed for one test.
 const maxMessages = 3
 
-// failureRate counts the executions of one test under each condition. A skipped test was not executed.
+// failureRate counts the executions and failures of one test under each condition. A skip does not
+// count as an execution.
 type failureRate struct {
 	name         string
 	firstFailure *failure
 	failed, ran  [len(conditions)]int
 	messages     []string
-	firstLogDir  string // the output of its first failure
+	firstLogDir  string // the directory with the output of the first failure
 }
 
 func (r *failureRate) failures() int { return r.failed[0] + r.failed[1] }
 
-// rateTable has the executions of all tests in a series of runs.
+// rateTable holds the failure rates of all tests in a series of runs, and of the runs as a whole.
 type rateTable struct {
 	byName map[string]*failureRate
 	runs   failureRate
 }
 
-// reportRates prints how often each test has failed in the runs under dir, and reports whether none has.
-// The runs had testArgs as TESTARGS, and a failure may need them to happen again.
+// reportRates prints how often each test has failed in the runs under dir, and reports whether all
+// runs passed. testArgs is the TESTARGS of the runs. The printed commands include it, because a
+// failure may depend on it.
 func reportRates(w io.Writer, dir, testArgs string) (ok bool, err error) {
 	all := rateTable{byName: map[string]*failureRate{}}
 	for c, condition := range conditions {
@@ -64,7 +66,8 @@ func (rt *rateTable) rateFor(name string) *failureRate {
 	return rt.byName[name]
 }
 
-// addRun counts one run. A test may have several executions in it, as with go test -count.
+// addRun counts the run in dir. A test may have several executions in one run, as with go test
+// -count.
 func (rt *rateTable) addRun(condition int, dir string) error {
 	r, err := readRun(dir)
 	if err != nil {
@@ -97,7 +100,7 @@ func (rt *rateTable) addRun(condition int, dir string) error {
 	}
 	for i, f := range r.failures {
 		if f.name == f.stage && i > 0 && r.failures[i-1].stage == f.stage && len(r.failures[i-1].failedSubtests) == 0 {
-			continue // the stage only repeats that a package hung or a process failed
+			continue // the stage's failure only repeats that a package hung or a process failed
 		}
 		if len(f.failedSubtests) == 0 { // a stage, a package or a process
 			rt.rateFor(f.name).recordFailure(condition, f, f.message, dir)
@@ -118,7 +121,8 @@ func hasTestFramework(dir string) bool {
 	return len(events)+len(junit) > 0
 }
 
-// raceAddress matches what differs between the reports of one data race.
+// raceAddress matches the part of a data race report that differs between occurrences of the same
+// race.
 var raceAddress = regexp.MustCompile(` at 0x[0-9a-f]+ by goroutine \d+`)
 
 func (r *failureRate) recordFailure(condition int, f *failure, message, dir string) {

@@ -11,19 +11,20 @@ import (
 )
 
 const (
-	// maxReruns is how often one failure runs again.
+	// maxReruns is the maximum number of reruns of one failure.
 	maxReruns = 2
-	// maxRerunFailures is the most failures that are rerun. More than that probably have a common cause.
+	// maxRerunFailures is the largest number of failures for which reruns are tried. More failures
+	// than that probably have a common cause.
 	maxRerunFailures = 10
 	// rerunTimeout is how long one rerun may take before it counts as hung.
 	rerunTimeout = 10 * time.Minute
 )
 
-// rerunner runs a failure alone, for at most limit, and leaves its results in dir.
+// rerunner reruns a failure in isolation, for at most limit, and writes the results to dir.
 type rerunner func(f *failure, dir string, limit time.Duration) error
 
-// runAlone runs the failure's scope through make, as a person would, but leaves out the same slow
-// tests as the run did.
+// runAlone reruns the failure's scope through make, as a developer would, but omits the same slow
+// tests as the original run.
 func runAlone(f *failure, dir string, limit time.Duration) error {
 	fmt.Printf("\n== rerun: %s\n", f.name)
 	cmd := exec.Command("make", f.stage, "ONLY="+f.rerunScope, "SLOW_TESTS="+os.Getenv("SLOW_TESTS"))
@@ -32,8 +33,8 @@ func runAlone(f *failure, dir string, limit time.Duration) error {
 	return cmd.Run()
 }
 
-// classifyFailures gives the known failures their verdict, and reruns the others that may be flaky. All stages
-// have ended by now, so a rerun has the machine to itself.
+// classifyFailures marks the known failures, and reruns the other failures that may be flaky. It
+// runs after all stages have finished, so a rerun has the machine to itself.
 func classifyFailures(failures []*failure, reasons map[string]string, o options, rerun rerunner) error {
 	var candidates []*failure
 	for _, f := range failures {
@@ -70,8 +71,8 @@ func classifyFailures(failures []*failure, reasons map[string]string, o options,
 	return nil
 }
 
-// knownReason returns the reason from the list of known failures, if that covers the whole test or
-// each of its failed subtests.
+// knownReason returns the reason from the list of known failures if the list covers the whole test
+// or each of its failed subtests. Otherwise it returns "".
 func (f *failure) knownReason(reasons map[string]string) string {
 	if reason := reasons[f.id]; reason != "" || f.id == "" {
 		return reason
@@ -82,7 +83,8 @@ func (f *failure) knownReason(reasons map[string]string) string {
 	return reasons[f.failedSubtests[0]]
 }
 
-// applyRerun takes the results of a rerun. A test that was skipped or not found has not passed.
+// applyRerun updates f with the results of its rerun. A test that was skipped or not found does not
+// count as passed.
 func (f *failure) applyRerun(r runResults) {
 	if i := slices.IndexFunc(r.failures, func(other *failure) bool { return !other.canRerun }); i >= 0 {
 		f.canRerun, f.message = false, "in its rerun: "+r.failures[i].message

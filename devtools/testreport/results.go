@@ -24,19 +24,22 @@ type testResult struct {
 	// build error, it names the package or the file if that is known.
 	id          string
 	outsideTest bool
-	// unfinished marks a failure outside any test whose name is that of the tests that were running.
+	// unfinished is set if the process stopped while tests were running. The result is then a
+	// failure outside any test, and its name lists those tests.
 	unfinished bool
-	// rerunScope is the value of ONLY for a rerun. It is wider than id if the test alone would leave out a check.
+	// rerunScope is the value of ONLY for a rerun. It is wider than id if running only the test
+	// would omit a check.
 	rerunScope  string
 	name        string // the id, and the subtest or parameters
 	outcome     outcome
 	text        string // the reason for a skip, or the message of a failure
-	output      string // of a failure, to search for signs that it is final
-	shuffleSeed string // of a failure: the seed of the order of its Go package's tests, if that was random
+	output      string // the output of a failed test, for findFinalEvidence
+	shuffleSeed string // for a failed Go test, the -shuffle seed of its package, if the order was random
 	seconds     float64
 }
 
-// The exit statuses of stages that did not end by themselves. scripts/stage.sh gets hung from timeout.
+// The exit statuses of stages that did not finish on their own. statusHung is the exit status of
+// the timeout command in scripts/stage.sh.
 const (
 	statusStopped = -1
 	statusHung    = 124
@@ -52,7 +55,7 @@ type runResults struct {
 	stages   []stage
 	tests    []testResult
 	failures []*failure
-	notRun   []string // the parts that the run has left out, each with its command
+	notRun   []string // the checks that the run omitted, each with the command that runs it
 }
 
 func readRun(dir string) (r runResults, err error) {
@@ -92,7 +95,8 @@ func readRun(dir string) (r runResults, err error) {
 	return r, err
 }
 
-// readStages returns the stages in the order in which they ended, and then those that never did.
+// readStages returns the stages in the order in which they finished, followed by the stages that
+// never finished.
 func readStages(dir string) (stages []stage, err error) {
 	ended, err := readOptional(filepath.Join(dir, "stages"))
 	if err != nil {
@@ -117,8 +121,8 @@ func readStages(dir string) (stages []stage, err error) {
 	return stages, err
 }
 
-// readTests reads the results of every test process of one stage. A process that has failed
-// without a failed test counts as a failure of its own, so that no flaky test can excuse it.
+// readTests reads the results of every test process of one stage. A process that failed without a
+// failed test counts as a separate failure, so that a flaky test elsewhere cannot hide it.
 func readTests(dir string) (tests []testResult, err error) {
 	explained := map[string]bool{}
 	var failedSuites []string
@@ -145,7 +149,7 @@ func readTests(dir string) (tests []testResult, err error) {
 	return tests, err
 }
 
-// readOptional returns no text for a file that does not exist.
+// readOptional returns the content of a file, or "" if the file does not exist.
 func readOptional(path string) (string, error) {
 	text, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {

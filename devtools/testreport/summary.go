@@ -15,10 +15,10 @@ const (
 )
 
 const (
-	// maxMessageLength is where a message is cut, in characters.
+	// maxMessageLength is the length, in characters, at which a message is truncated.
 	maxMessageLength = 400
-	// maxDetailedFailures is how many failures fit into the last 40 lines of a run with three lines each.
-	// If there are more, each gets one line.
+	// maxDetailedFailures is how many failures fit into the last 40 lines of a run with three lines
+	// each. If there are more, each gets one line.
 	maxDetailedFailures = 10
 )
 

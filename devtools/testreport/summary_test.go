@@ -72,7 +72,7 @@ func TestEveryFailureIsInTheLastLines(t *testing.T) {
 	for _, n := range []int{maxDetailedFailures, maxDetailedFailures + 1, 30} {
 		got, _ := reportOn(t, options{}, nil, manyFailures(n))
 		lines := strings.SplitAfter(got, "\n")
-		last := strings.Join(lines[max(0, len(lines)-40):], "") // make prints one line more
+		last := strings.Join(lines[max(0, len(lines)-40):], "") // make prints one more line after the summary
 		if strings.Count(last, "no leader") != n || strings.Count(last, "$ make unit ONLY=") != n {
 			t.Errorf("%d failures end with:\n%s", n, last)
 		}

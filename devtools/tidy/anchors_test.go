@@ -13,9 +13,9 @@ var (
 	notInSlug  = regexp.MustCompile(`[^\p{L}\p{N}_ -]+`)
 )
 
-// TestAnchorsExist: a link to a heading names one that the page has.
+// TestAnchorsExist checks that each link to a heading names a heading of the target page.
 func TestAnchorsExist(t *testing.T) {
-	pages := make(map[string]map[string]bool) // page → its headings as links name them
+	pages := make(map[string]map[string]bool) // the set of heading anchors of each page
 	anchors := func(page string) map[string]bool {
 		if pages[page] == nil {
 			pages[page] = make(map[string]bool)

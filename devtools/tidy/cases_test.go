@@ -23,7 +23,7 @@ func TestCasesAreTested(t *testing.T) {
 	}
 	last := 0
 	for _, row := range caseRow.FindAllStringSubmatch(string(text), -1) {
-		n, _ := strconv.Atoi(row[1]) // the pattern says that it is a number
+		n, _ := strconv.Atoi(row[1]) // the pattern matches only digits
 		if n <= last {
 			t.Errorf("case %d after case %d", n, last)
 		}
@@ -46,7 +46,7 @@ func TestCasesAreTested(t *testing.T) {
 	}
 }
 
-// readTestSources returns all test files of a package, one after the other.
+// readTestSources returns the concatenated source of a package's test files.
 func readTestSources(t *testing.T, dir string) string {
 	t.Helper()
 	files, err := filepath.Glob(filepath.Join(repoRoot, dir, "*_test.go"))

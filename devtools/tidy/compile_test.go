@@ -8,8 +8,9 @@ import (
 	"testing"
 )
 
-// TestImportersOfFSMStaySmall compiles packages that only name a type of fsm. Their size is what the compiler does
-// again for each of the dozens of real importers, in every build.
+// TestImportersOfFSMStaySmall compiles packages that do nothing but name a type of fsm. The size of
+// the result measures the work that the compiler repeats for each of the dozens of real importers,
+// in every build.
 func TestImportersOfFSMStaySmall(t *testing.T) {
 	for name, limit := range map[string]int64{"Task": 600 << 10, "Applied": 600 << 10, "Machine": 1500 << 10} {
 		dir := t.TempDir()

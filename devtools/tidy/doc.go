@@ -1,5 +1,4 @@
-// Package tidy holds no code, only tests that keep the module as CONTRIBUTING.md
-// describes it: which package may import which, a pure state machine, documented names,
-// pinned dependencies, tests that wait for events instead of sleeping. Each
-// finding has the reason of its rule, so that it need not be looked up.
+// Package tidy contains only tests, which enforce the rules in CONTRIBUTING.md: the allowed imports
+// of each package, a pure state machine, documented names, pinned dependencies, and tests that wait
+// for events instead of sleeping. Each failure message includes the reason for its rule.
 package tidy

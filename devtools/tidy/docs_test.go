@@ -47,8 +47,8 @@ func TestExportedNamesAreDocumented(t *testing.T) {
 	}
 }
 
-// undocumentedNames returns the exported names of a file's declarations that neither
-// they nor their group comment on.
+// undocumentedNames returns the exported names that a file declares without a comment, on either
+// the name or its group.
 func undocumentedNames(f *ast.File) []*ast.Ident {
 	var names []*ast.Ident
 	for _, decl := range f.Decls {
@@ -81,7 +81,7 @@ func undocumentedNames(f *ast.File) []*ast.Ident {
 	return names
 }
 
-// isConventionalMethod reports whether a method's name is a convention of Go.
+// isConventionalMethod reports whether a method has a standard Go name that needs no comment.
 func isConventionalMethod(decl *ast.FuncDecl) bool {
 	return decl.Recv != nil && slices.Contains([]string{"String", "Error", "Unwrap"}, decl.Name.Name)
 }

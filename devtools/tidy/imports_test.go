@@ -7,13 +7,14 @@ import (
 	"testing"
 )
 
-// layer is what the non-test files of the packages below dir may import.
+// layer lists the imports that are allowed in the non-test files of dir and the packages below it.
 type layer struct {
 	dir string
-	// local lists the module's own packages, with everything below them if they
-	// end in "/…". What lies below the importing package is always allowed.
+	// local lists the allowed packages of this module. An entry that ends in "/…" includes the
+	// packages below it. Packages below the importing package are always allowed.
 	local []string
-	// external lists other modules by prefix; nil allows all but the fenced ones.
+	// external lists the allowed other modules by prefix. If it is nil, only confinedModules
+	// restricts them.
 	external []string
 	// std lists the standard library's packages; nil allows all.
 	std    []string
@@ -22,21 +23,22 @@ type layer struct {
 
 const noServerReason = "a user's program that imports it must never link Raft or our servers"
 
-// openTelemetry is its API alone: programs bring the SDK, if they want one.
+// openTelemetry lists only the API packages of OpenTelemetry. A program that wants tracing imports
+// the OpenTelemetry SDK itself.
 var openTelemetry = []string{"go.opentelemetry.io/otel/attribute", "go.opentelemetry.io/otel/codes", "go.opentelemetry.io/otel/propagation", "go.opentelemetry.io/otel/trace"}
 
 var grpcModules = []string{"google.golang.org/grpc", "google.golang.org/genproto/googleapis/rpc", "google.golang.org/protobuf"}
 
 const tiersReason = "imports run cluster → upkeep → consensus → leader → store: pass a function in the Config instead"
 
-// clusterBaseImports is what every tier of cluster may import.
+// clusterBaseImports are the packages that every tier of cluster may import.
 var clusterBaseImports = []string{"fsm", "fsm/fsmpb", "cluster/await", "cluster/chanmutex", "cluster/fault", "cluster/mutant", "internal/clock/…", "internal/notify", "internal/security/…"}
 
-// consensusImports is what every package of cluster/consensus may import.
+// consensusImports are the packages that every package of cluster/consensus may import.
 var consensusImports = slices.Concat(clusterBaseImports, []string{"cluster/consensus/…", "cluster/store/…"})
 
-// layers is the one way that imports run: cmd → {fwp, web, rpc, worker, client} →
-// cluster → fsm, with task above the two SDKs. The most specific line counts.
+// layers defines the direction of imports: cmd → {fwp, web, rpc, worker, client} → cluster → fsm,
+// with task above the two SDKs. For each package, the entry with the longest matching dir applies.
 var layers = []layer{
 	stateMachineLayer("fsm", "fsm/fsmpb", "fsm/traceback"),
 	stateMachineLayer("fsm/internal"),
@@ -253,7 +255,7 @@ var layers = []layer{
 	{dir: "devtools/tidy", external: []string{}, reason: "the style test depends on nothing that it judges"},
 }
 
-// confinedModules are foreign modules with one home.
+// confinedModules are external modules that only the packages in or below home may import.
 var confinedModules = []struct{ prefix, home, why string }{
 	{"github.com/hashicorp/", "cluster", "only cluster hides Raft, so that it can be replaced or repaired in one place"},
 	{"github.com/adhocore/", "cluster", "rules are evaluated on the leader, never where the table is decided"},
@@ -324,9 +326,9 @@ func (l layer) allows(from, imported string) bool {
 	switch {
 	case imported == modulePath+"/fsm/feature": // constants that SDKs and masters share
 		return !isWithin(from, "verify/model") && !isWithin(from, "verify/checker")
-	case imported == modulePath+"/cluster/fault" && slices.Contains(l.local, "cluster"): // the errors of its API
+	case imported == modulePath+"/cluster/fault" && slices.Contains(l.local, "cluster"): // the errors of package cluster's API
 		return true
-	case imported == modulePath+"/internal/testing/invariant": // for the programs that test
+	case imported == modulePath+"/internal/testing/invariant": // for test programs
 		return isWithin(from, "e2e") || isWithin(from, "lab")
 	case isWithin(imported, modulePath):
 		relPath := strings.TrimPrefix(strings.TrimPrefix(imported, modulePath), "/")
@@ -350,15 +352,15 @@ func confinementViolation(from, imported string) (reason string) {
 	return ""
 }
 
-// isStandardLibrary reports whether a path is of the standard library: no dot in its
-// first element.
+// isStandardLibrary reports whether an import path belongs to the standard library, that is,
+// whether its first element has no dot.
 func isStandardLibrary(imported string) bool {
 	first, _, _ := strings.Cut(imported, "/")
 	return !strings.Contains(first, ".")
 }
 
-// TestSDKsLinkNoServer follows the imports to their ends: what a user's program
-// links through client or worker.
+// TestSDKsLinkNoServer checks the transitive imports of the SDK packages, which a user's program
+// links.
 func TestSDKsLinkNoServer(t *testing.T) {
 	tree := loadTree(t)
 	imports := make(map[string][]string)
@@ -379,7 +381,7 @@ func TestSDKsLinkNoServer(t *testing.T) {
 					seen[next] = true
 					todo = append(todo, next)
 				}
-				if next == "fsm/rights" || next == "fsm/feature" { // names, which masters and SDKs share
+				if next == "fsm/rights" || next == "fsm/feature" { // constants that masters and SDKs share
 					continue
 				}
 				for _, banned := range []string{"cluster", "fsm", "cmd", "web", "tasktest"} {

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// definitionPackages are the packages outside internal/ that only define messages and names.
+// definitionPackages are the packages outside internal/ that only define messages and constants.
 var definitionPackages = []string{"rpc/taskraftv1", "rpc/reason", "fsm/fsmpb", "fsm/rights"}
 
 func TestInternalDoesNotImportItsUsers(t *testing.T) {
@@ -23,7 +23,8 @@ func TestInternalDoesNotImportItsUsers(t *testing.T) {
 	}
 }
 
-// TestTestKitLinksNoFrontend follows the imports of tasktest, which users link into their tests.
+// TestTestKitLinksNoFrontend checks the transitive imports of tasktest, which users link into their
+// tests.
 func TestTestKitLinksNoFrontend(t *testing.T) {
 	imports := make(map[string][]string)
 	for _, p := range loadTree(t).pkgs {

@@ -24,7 +24,7 @@ const (
 	repoRoot   = "../.."
 )
 
-// listedPackage is what `go list` prints of a package.
+// listedPackage is the output of `go list` for one package.
 type listedPackage struct {
 	ImportPath   string
 	Dir          string
@@ -37,7 +37,8 @@ type listedPackage struct {
 	Error        *struct{ Err string }
 }
 
-// parsedPackage is a package of this module, parsed; types are there for its non-test files.
+// parsedPackage is a parsed package of this module. Type information covers only its non-test
+// files.
 type parsedPackage struct {
 	path  string // relative to the module: "fsm", "cmd/taskraft", "."
 	name  string
@@ -54,11 +55,11 @@ type sourceFile struct {
 	generated bool
 }
 
-// sourceTree is the module: every package with its files.
+// sourceTree holds every package of the module, with its files.
 type sourceTree struct {
 	fset        *token.FileSet
 	pkgs        []*parsedPackage
-	buildErrors []error // packages that do not compile; they are not in pkgs
+	buildErrors []error // errors of the packages that do not compile, which are not in pkgs
 }
 
 // loadTreeOnce parses and type-checks the module once for all tests.
@@ -168,7 +169,7 @@ func TestPackagesCompile(t *testing.T) {
 	}
 }
 
-// loadTree returns the module.
+// loadTree returns the parsed module, or fails the test.
 func loadTree(t *testing.T) *sourceTree {
 	t.Helper()
 	tr, err := loadTreeOnce()

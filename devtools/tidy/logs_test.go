@@ -10,8 +10,8 @@ import (
 	"unicode/utf8"
 )
 
-// TestLogMessagesAreConstant keeps messages searchable and countable: the data
-// belongs into attributes.
+// TestLogMessagesAreConstant keeps log messages searchable and countable. Variable data belongs in
+// attributes.
 func TestLogMessagesAreConstant(t *testing.T) {
 	tree := loadTree(t)
 	forEachCall(tree, func(f *sourceFile, call *ast.CallExpr, name string) {
@@ -35,7 +35,7 @@ func TestLogMessagesAreConstant(t *testing.T) {
 	})
 }
 
-// logMethods maps the functions that log to the position of their message.
+// logMethods maps each logging function to the index of its message argument.
 var logMethods = func() map[string]int {
 	methods := make(map[string]int)
 	for _, level := range []string{"Debug", "Info", "Warn", "Error"} {

@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-// versionPins are the versions that the project depends on in more than their names.
+// versionPins lists the dependencies that must have specific versions.
 var versionPins = []struct{ path, exact, atLeast, atMost, why string }{
 	{path: "github.com/hashicorp/raft", exact: "v1.7.3", why: "the work-arounds in cluster were written and tested against this release; v1.8.0 does not build with raft-boltdb"},
 	{path: "github.com/hashicorp/raft-boltdb/v2", exact: "v2.3.1", why: "the log store's wrapper relies on its layout"},
@@ -68,7 +68,8 @@ func TestModulesArePinned(t *testing.T) {
 	}
 }
 
-// TestGoLineIsNoPatchRelease: a new dependency may raise the line by itself.
+// TestGoLineIsNoPatchRelease checks the go line of go.mod, which adding a dependency can raise
+// unnoticed.
 func TestGoLineIsNoPatchRelease(t *testing.T) {
 	const want = "1.26.0"
 	mod := readGoMod(t)

@@ -26,8 +26,9 @@ func TestPortRanges(t *testing.T) {
 	}
 }
 
-// startSuite starts a shell that holds its range until the test ends, and returns the first port.
-// All of these shells have the same random seed, so they try the same range first.
+// startSuite starts a shell that holds a port range until the test finishes, and returns the
+// range's first port. All of these shells have the same random seed, so they try the same range
+// first.
 func startSuite(t *testing.T, preset string) string {
 	t.Helper()
 	cmd := exec.Command("bash", "-ec", "RANDOM=1; source scripts/ports.sh; printenv TASKRAFT_TEST_PORT; exec cat")

@@ -10,12 +10,13 @@ import (
 	"testing"
 )
 
-// orderFreeMarker, in a comment on the line of a map range or the line above, vouches
-// that the order cannot be seen in the table, in a result or in an event.
+// orderFreeMarker exempts a range over a map if it appears in a comment on the same line or the
+// line above. It asserts that the iteration order affects neither the state, nor a result, nor an
+// event.
 const orderFreeMarker = "order-free:"
 
-// TestMachineIsPure holds the state machine to C4: the same log gives the same
-// table, results and events on every master.
+// TestMachineIsPure enforces C4: the same log produces the same state, results and events on every
+// master.
 func TestMachineIsPure(t *testing.T) {
 	tree := loadTree(t)
 	for _, p := range tree.pkgs {
@@ -33,7 +34,8 @@ func TestMachineIsPure(t *testing.T) {
 	}
 }
 
-// findImpurities returns what a file of the state machine must not do, as "line: what: why".
+// findImpurities returns the sources of nondeterminism in a file of the state machine, each as
+// "line: construct: reason".
 func findImpurities(fset *token.FileSet, f *ast.File, info *types.Info) []string {
 	exemptLines := make(map[int]bool)
 	for _, group := range f.Comments {
@@ -48,7 +50,7 @@ func findImpurities(fset *token.FileSet, f *ast.File, info *types.Info) []string
 	report := func(n ast.Node, format string, args ...any) {
 		found = append(found, fmt.Sprintf("%d: %s", fset.Position(n.Pos()).Line, fmt.Sprintf(format, args...)))
 	}
-	sorted := make(map[ast.Node]bool) // calls whose order a sorting call takes away
+	sorted := make(map[ast.Node]bool) // expressions whose values are passed directly to a sorting function
 	ast.Inspect(f, func(n ast.Node) bool {
 		switch n := n.(type) {
 		case *ast.GoStmt:
@@ -95,8 +97,8 @@ func isFloat(t types.Type) bool {
 	return ok && basic.Info()&(types.IsFloat|types.IsComplex) != 0
 }
 
-// calleeName returns "package.Function" or "package.Type.Method" of a call, ""
-// for what is neither.
+// calleeName returns the target of a call as "package.Function" or "package.Type.Method", or "" if
+// it is neither.
 func calleeName(info *types.Info, call *ast.CallExpr) string {
 	fun := ast.Unparen(call.Fun)
 	if index, ok := fun.(*ast.IndexExpr); ok {

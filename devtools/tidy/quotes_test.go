@@ -8,11 +8,11 @@ import (
 	"testing"
 )
 
-// quotedBlock is a block of code in a page that names the file it is from.
+// quotedBlock matches a block of Go in a page that names the file from which it is quoted.
 var quotedBlock = regexp.MustCompile("(?s)<!-- from: ([^ ]+) -->\n```go\n(.*?)```")
 
-// TestPagesQuoteTheirSources keeps code in pages true: what claims to stand in a
-// file, one that tests compile and run, must stand there, whatever its indentation.
+// TestPagesQuoteTheirSources checks that the code which a page quotes is in the named file, apart
+// from indentation. Tests compile and run those files, so the quoted code works.
 func TestPagesQuoteTheirSources(t *testing.T) {
 	pages, err := filepath.Glob(filepath.Join(repoRoot, "docs", "*", "*.md"))
 	if err != nil {

@@ -8,13 +8,13 @@ import (
 	"testing"
 )
 
-// TestAptWaitsForLocks: scripts/apt.sh tries again while apt-get finds a lock taken, says
-// so once, gives up in the end, and does not repeat what fails for another reason.
+// TestAptWaitsForLocks checks that scripts/apt.sh retries while apt-get finds a lock held, reports
+// that once, eventually times out, and does not retry other errors.
 func TestAptWaitsForLocks(t *testing.T) {
 	const taken = "E: Could not get lock /var/lib/apt/lists/lock. It is held by process 7 (apt)"
 	for _, tt := range []struct {
 		name, wait string
-		errors     []string // of one call after the other; the last repeats
+		errors     []string // the error output of successive calls; the last one repeats
 		calls      int
 		fails      bool
 		want       string
@@ -57,14 +57,14 @@ func TestAptWaitsForLocks(t *testing.T) {
 	}
 }
 
-// TestInstallAnnouncesItsPlan runs scripts/install-tools.sh on a machine that lacks ip. Stand-ins
-// record the calls of apt-get.
+// TestInstallAnnouncesItsPlan runs scripts/install-tools.sh with a PATH that has no ip command. A
+// fake apt-get records its calls.
 func TestInstallAnnouncesItsPlan(t *testing.T) {
 	for _, tt := range []struct {
 		install, want string
 		installs      bool
 	}{
-		{"", "to install system-wide: iproute2\n", true}, // no terminal, so no question
+		{"", "to install system-wide: iproute2\n", true}, // without a terminal, the script does not prompt
 		{"no", "to install system-wide: iproute2\ninstall-tools: nothing was installed", false},
 		{"maybe", "INSTALL=maybe: want yes or no", false},
 	} {
@@ -97,7 +97,7 @@ func TestInstallAnnouncesItsPlan(t *testing.T) {
 	}
 }
 
-// TestClonesShareTools installs gotestsum with a stand-in for go, which records its builds.
+// TestClonesShareTools installs gotestsum with a fake go command, which records its builds.
 func TestClonesShareTools(t *testing.T) {
 	bin, cache := t.TempDir(), t.TempDir()
 	const standIn = `#!/bin/sh
@@ -133,7 +133,7 @@ mkdir -p "$GOBIN" && cp tools/go.mod "$GOBIN/gotestsum" && [ -z "$INTERRUPTED" ]
 	}
 }
 
-// copyOfScripts returns a directory that has only the scripts and the list of Go tools.
+// copyOfScripts returns a temporary directory with copies of only scripts/ and tools/.
 func copyOfScripts(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -145,7 +145,8 @@ func copyOfScripts(t *testing.T) string {
 	return dir
 }
 
-// TestStagesPlanOnlyWhatTheySelect reads the plan for an empty cache.
+// TestStagesPlanOnlyWhatTheySelect checks that, with an empty cache, scripts/install-tools.sh plans
+// only the tools that the selected tests need.
 func TestStagesPlanOnlyWhatTheySelect(t *testing.T) {
 	dir := copyOfScripts(t)
 	if err := os.Mkdir(filepath.Join(dir, "e2e"), 0o700); err != nil {

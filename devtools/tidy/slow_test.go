@@ -50,7 +50,7 @@ func TestSlowTestsExist(t *testing.T) {
 				t.Errorf("%s: Node's tests are left out by whole files", entry)
 			}
 		case extension == ".py":
-			// pytest leaves out every test whose name starts with the entry's.
+			// pytest omits every test whose name starts with the name in the entry.
 			if name != "" && (!strings.Contains(string(source), "def "+name+"(") || strings.Count(string(source), "def "+name) > 1) {
 				t.Errorf("%s: want the name of one test, with which no other name starts", entry)
 			}

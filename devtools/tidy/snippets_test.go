@@ -27,7 +27,8 @@ var snippetImports = []string{
 	"github.com/taskraft/taskraft/tasktest", "github.com/taskraft/taskraft/worker", "github.com/taskraft/taskraft/worker/command",
 }
 
-// snippetScope is what the manual's snippets assume that the reader's application has.
+// snippetScope declares the identifiers that the manual's snippets assume in the reader's
+// application.
 const snippetScope = `
 type (
 	Mail struct{ To, Text string }

@@ -37,7 +37,7 @@ func TestStage(t *testing.T) {
 	}
 }
 
-// fakeMakefile has stages that stand in for real ones. chaos fails once.
+// fakeMakefile defines fake stages. Its stage chaos fails only on the first run.
 const fakeMakefile = `
 run: ; @scripts/stage.sh -group run $(MAKE) -k $(STAGES)
 chaos: ; @scripts/stage.sh chaos sh -c '! mkdir tried 2>/dev/null || { echo chaos: FAILED: too slow; exit 1; }'
@@ -46,7 +46,8 @@ stuck: ; @scripts/stage.sh stuck sh -c 'echo waiting for a leader; sleep 3600'
 unbuilt: ; @echo undefined: x; exit 1
 `
 
-// commandWithFakeStages returns a command that runs beside fakeMakefile, and the cache that gets its results.
+// commandWithFakeStages returns a command that runs in a directory with fakeMakefile, and the cache
+// directory that receives its results.
 func commandWithFakeStages(t *testing.T, program string, args ...string) (cmd *exec.Cmd, cache string) {
 	t.Helper()
 	dir, cache := copyOfScripts(t), t.TempDir()
@@ -112,7 +113,7 @@ func TestTerminatedRun(t *testing.T) {
 		t.Skip(err)
 	}
 	cmd, _ := commandWithFakeStages(t, "make", "run", "STAGES=stuck")
-	cmd.Env = append(cmd.Env, "HANG_TIMEOUT=2m") // ends a stage that the signal does not reach
+	cmd.Env = append(cmd.Env, "HANG_TIMEOUT=2m") // stops the stage if the signal does not reach it
 	pipe, err := cmd.StdoutPipe()
 	if err := errors.Join(err, cmd.Start()); err != nil {
 		t.Fatal(err)

@@ -21,8 +21,8 @@ var noTransition = map[string]string{
 	"fsm/batch_stage.go preview":                "shows a task that is not stored yet",
 }
 
-// TestStateChangesInOneFile keeps the promise at the top of fsm/lifecycle.go: a reader of that file
-// has seen every transition of a task.
+// TestStateChangesInOneFile enforces the promise at the top of fsm/lifecycle.go: that file contains
+// every state transition of a task.
 func TestStateChangesInOneFile(t *testing.T) {
 	tree := loadTree(t)
 	used := make(map[string]bool)
@@ -60,7 +60,8 @@ func stateField(p *types.Package) types.Object {
 	return field
 }
 
-// findFieldWrites returns the places below n that assign a field, name it in a literal or take its address.
+// findFieldWrites returns the nodes below n that assign a field, name it in a literal or take its
+// address.
 func findFieldWrites(field types.Object, n ast.Node, info *types.Info) (writes []ast.Node) {
 	check := func(targets ...ast.Expr) {
 		for _, x := range targets {

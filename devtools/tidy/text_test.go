@@ -11,14 +11,15 @@ import (
 	"testing"
 )
 
-// textFileSuffixes are the kinds of files whose lines are looked at.
+// textFileSuffixes selects the files whose lines are checked.
 var textFileSuffixes = []string{".go", ".md", ".mod", ".proto", ".sh", ".txt", "Makefile", "run"}
 
-// lineRules are spelled with breaks so that this file passes its own test.
+// lineRules lists patterns that no line may match. They are split into several literals so that
+// this file passes its own test.
 var lineRules = []struct {
 	pattern *regexp.Regexp
 	why     string
-	but     string // the file that may
+	but     string // the one file that is exempt
 }{
 	{regexp.MustCompile(`\b(TO` + `DO|FIX` + `ME|XX` + `X)\b`), "finish it, or describe it in the issue tracker: a note in the source is never read again", ""},
 	{regexp.MustCompile(`(^|[ "'=(])/(wo` + `rk|ro` + `ot|ho` + `me)/`), "a path of somebody's machine", ""},
@@ -27,16 +28,16 @@ var lineRules = []struct {
 	{regexp.MustCompile(`[ \t]+$`), "white space at the end of a line", ""},
 }
 
-// documentName finds names of Markdown files, and links to files.
+// documentName matches the name of a Markdown file, and fileLink a Markdown link to a file.
 var (
 	documentName = regexp.MustCompile(`[A-Za-z0-9][A-Za-z0-9_./-]*\.md\b`)
 	fileLink     = regexp.MustCompile(`\]\(([^)#:]+)\)`)
 )
 
-// TestDocumentsExist looks for every document that a source file names, and
-// every file that a document links to.
+// TestDocumentsExist checks that every document that a Go file names exists, and so does every file
+// that a document links to.
 func TestDocumentsExist(t *testing.T) {
-	inCodeBlock := false // within a block of code, where brackets are no links
+	inCodeBlock := false // brackets in a code block are not links
 	forEachTextLine(t, func(name string, n int, line string) {
 		inCodeBlock = n > 1 && inCodeBlock != strings.HasPrefix(line, "```")
 		switch {
@@ -58,7 +59,8 @@ func TestDocumentsExist(t *testing.T) {
 
 var goFileName = regexp.MustCompile(`\b[a-z][a-z0-9_]*\.go\b`)
 
-// TestFilesNamedInDocGoExist: a doc.go that says what is in which file names files that are there.
+// TestFilesNamedInDocGoExist checks that each Go file that a doc.go names exists somewhere in the
+// repository.
 func TestFilesNamedInDocGoExist(t *testing.T) {
 	fileNames := map[string]bool{}
 	forEachTextLine(t, func(name string, _ int, _ string) { fileNames[filepath.Base(name)] = true })

@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-// TestUnracedPackagesStartNoGoroutine: what scripts/unit.sh tests without the race detector has
-// nothing in it for that to find, but for functions that it names.
+// TestUnracedPackagesStartNoGoroutine checks the packages that scripts/unit.sh tests without the
+// race detector. They must start no goroutines, except in functions that the script names.
 func TestUnracedPackagesStartNoGoroutine(t *testing.T) {
 	data, err := os.ReadFile(filepath.Join(repoRoot, "scripts/unit.sh"))
 	if err != nil {

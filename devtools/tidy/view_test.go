@@ -8,8 +8,9 @@ import (
 	"testing"
 )
 
-// unfiltered lists the sources that hold the data of all tenants, and the functions in web and fwp that
-// may use each: they either filter it by the viewer, or fill another source of this list.
+// unfiltered maps each source that holds the data of all tenants to the functions of the HTTP and
+// Faktory front ends that may use it. Each of those functions either filters the data for the
+// viewer, or fills another source of this list.
 var unfiltered = map[string][]string{
 	"*fsm.Machine":                           {"sample.go read"},
 	"cluster.EachQueue":                      {"sample.go read"},
@@ -28,14 +29,15 @@ var unfiltered = map[string][]string{
 	"internal/explain/findings.List":         {"sight.go inspect", "trouble.go troubleOf"},
 }
 
-// TestPortsReadThroughTheView exempts web/metrics, which requires the role watch on all queues.
+// TestPortsReadThroughTheView checks that the front ends use the data of all tenants only where
+// unfiltered allows it. It exempts web/metrics, which requires the role watch on all queues.
 func TestPortsReadThroughTheView(t *testing.T) {
 	tree, used := loadTree(t), make(map[string]bool)
 	for _, p := range tree.pkgs {
 		if !isWithin(p.path, "web") && !isWithin(p.path, "fwp") || p.path == "web/metrics" || p.path == "web/history" {
 			continue
 		}
-		for _, f := range p.files { // test files have no types, and so no sources
+		for _, f := range p.files { // test files have no type information, so nothing in them matches
 			for _, decl := range f.Decls {
 				location := strings.TrimPrefix(f.name, "web/dashboard/")
 				if fn, ok := decl.(*ast.FuncDecl); ok {
@@ -60,7 +62,8 @@ func TestPortsReadThroughTheView(t *testing.T) {
 	}
 }
 
-// dataSourceName names the function or global variable that a node refers to, or the type of any other variable.
+// dataSourceName returns the name of the function or global variable that a node refers to, or the
+// type of any other variable.
 func dataSourceName(info *types.Info, n ast.Node) string {
 	id, _ := n.(*ast.Ident)
 	switch o := info.Uses[id].(type) {

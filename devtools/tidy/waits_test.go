@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// TestNoTimeSleep keeps fixed waits out: a test that sleeps is slow on a fast
-// machine and flaky on a slow one, and product code that sleeps cannot be stopped.
+// TestNoTimeSleep forbids fixed waits. A test that sleeps is slow on a fast machine and flaky on a
+// slow one, and product code that sleeps cannot be stopped.
 func TestNoTimeSleep(t *testing.T) {
 	tree := loadTree(t)
 	forEachCall(tree, func(f *sourceFile, call *ast.CallExpr, name string) {
@@ -23,8 +23,8 @@ func TestNoTimeSleep(t *testing.T) {
 	})
 }
 
-// hasSimulatesComment reports whether a comment on the call's line states that the sleep is
-// itself what is simulated: a slow disk, a slow network.
+// hasSimulatesComment reports whether a comment on the call's line contains "simulates". That word
+// marks a sleep that models something slow, such as a disk or a network.
 func hasSimulatesComment(tree *sourceTree, f *sourceFile, call *ast.CallExpr) bool {
 	line := tree.fset.Position(call.Pos()).Line
 	for _, group := range f.Comments {
@@ -61,9 +61,9 @@ func TestViolationsAreMarked(t *testing.T) {
 	})
 }
 
-// forEachCall visits every call of the module's hand-written files. In test files,
-// which are not type-checked, names are taken from the source: time.Sleep, and
-// t.Skip as testing.common.Skip.
+// forEachCall visits every call in the module's hand-written files. Test files are not
+// type-checked, so their callee names are taken from the source text: time.Sleep as it is written,
+// and t.Skip as testing.common.Skip.
 func forEachCall(tree *sourceTree, visit func(f *sourceFile, call *ast.CallExpr, name string)) {
 	for _, p := range tree.pkgs {
 		for _, f := range p.files {

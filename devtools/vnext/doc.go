@@ -1,6 +1,7 @@
 // Command vnext generates the log messages of an imaginary next version, for the upgrade rehearsal
-// in docs/operate/upgrade.md. It writes them into a directory and prints the name of an overlay file
-// that puts them in place of those in package fsmpb. Run it in the root of the repository:
+// in docs/operate/upgrade.md. It writes them into a directory, and prints the name of an overlay
+// file that substitutes them for the messages in package fsmpb. Run it in the root of the
+// repository:
 //
 //	go build -tags vnext -overlay "$(go run ./devtools/vnext .data/vnext)" ./cmd/taskraft
 //

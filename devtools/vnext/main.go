@@ -19,8 +19,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// additions is what the next version adds to log.proto. The fields of a message that exists are
-// appended to it.
+// additions is a descriptor, in text format, of the messages and fields that the next version adds
+// to log.proto. Fields of an existing message are appended to that message.
 const additions = `
 message_type {
   name: "Command"

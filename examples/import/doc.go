@@ -1,11 +1,13 @@
-// Import imports the price lists of a thousand shops, of which one has uploaded more than all the others
-// together.
+// Import imports the price lists of a thousand shops, one of which has uploaded more lists than all
+// the others together.
 //
 //	import -masters 127.0.0.1:7400,127.0.0.1:7410,127.0.0.1:7420
 //
-// The lists go through one queue, in which the shops take turns: the others have theirs within
-// moments, and do not wait behind the one. With -share=false they do. The workers run in this
-// process; they might as well run anywhere else, and masters may die meanwhile. In a cluster with a
-// key it needs a token in TASKRAFT_TOKEN with the rights operate, submit and work for the queue
-// imports.
+// All lists go through one queue, in which the shops take turns. The other shops' lists are
+// therefore imported within moments, instead of waiting behind the busiest shop. With -share=false
+// they do wait.
+//
+// The workers run in this process, but could run anywhere else, and masters may crash during the
+// import. If the cluster has a key, set TASKRAFT_TOKEN to a token with the roles operate, submit
+// and work on the queue "imports".
 package main

@@ -15,22 +15,23 @@ import (
 
 const queue = "imports"
 
-// List is a price list that a shop has uploaded: lines of an article and its price in cents.
+// List is a price list that a shop has uploaded. Each line holds an article and its price in cents.
 type List struct{ Shop, Lines string }
 
-// Imported is what became of it.
+// Imported is the result of importing a list: its number of articles, and its highest price.
 type Imported struct{ Articles, Dearest int }
 
-// ImportList is the task: one list.
+// ImportList defines the task that imports one list.
 var ImportList = task.Define[List, Imported]("import-list", func(t *client.Task) { t.Queue = queue })
 
-// configureQueue has the shops take turns, however many lists one of them has uploaded.
+// configureQueue sets up the queue. If share is true, the shops take turns, however many lists one
+// of them has uploaded.
 func configureQueue(ctx context.Context, c *client.Client, share bool) error {
 	_, err := c.UpdateQueue(ctx, queue, client.QueueSettings{Share: share, NoShare: !share, MaxRunningPerKey: 100})
 	return err
 }
 
-// upload submits lists of the shops from one to before another, in one batch.
+// upload submits one batch with the given number of lists for each shop in the range [from, to).
 func upload(ctx context.Context, c *client.Client, from, to, lists int) (client.BatchReceipt, error) {
 	batch := client.Batch{Name: "imports"}
 	for n := range (to - from) * lists {
@@ -46,7 +47,7 @@ func upload(ctx context.Context, c *client.Client, from, to, lists int) (client.
 
 func shopName(n int) string { return fmt.Sprintf("shop-%d", n) }
 
-// fakePriceList makes up a list.
+// fakePriceList generates a price list.
 func fakePriceList(seed int) string {
 	var b strings.Builder
 	for i := range 20 {
@@ -57,7 +58,8 @@ func fakePriceList(seed int) string {
 
 type importer struct{ delay time.Duration }
 
-// importList reads a list. A list that cannot be read is DEAD at once: another attempt cannot help.
+// importList is the handler that parses a list. A parse error is permanent, so the task becomes
+// DEAD without a retry, which could not help.
 func (i importer) importList(ctx context.Context, list List) (Imported, error) {
 	select {
 	case <-time.After(i.delay):

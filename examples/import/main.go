@@ -30,7 +30,7 @@ func main() {
 	}
 }
 
-// settings are the flags besides masters.
+// settings holds all flags except -masters.
 type settings struct {
 	shops, lists, flood, workers int
 	share                        bool
@@ -77,7 +77,8 @@ func run(ctx context.Context, masters []string, s settings) error {
 	return err
 }
 
-// report prints when the others have their lists, and when the shop has that flooded the queue.
+// report prints how long the other shops waited for their lists, and then how long the shop that
+// flooded the queue waited.
 func report(ctx context.Context, c *client.Client, flood, others client.BatchReceipt) error {
 	startTime := time.Now()
 	othersBatch, err := c.WaitBatch(ctx, others.ID)

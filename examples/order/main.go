@@ -42,7 +42,7 @@ func main() {
 	}
 }
 
-// placeOrders submits an order for each item and prints what becomes of it.
+// placeOrders submits an order for each item, and waits for and prints the outcomes.
 func placeOrders(ctx context.Context, cfg client.Config, items []string) error {
 	c, err := client.New(cfg)
 	if err != nil {

@@ -13,25 +13,25 @@ import (
 )
 
 type (
-	// Order is what somebody wants.
+	// Order is the task's payload: the item that a customer has ordered.
 	Order struct{ Item string }
-	// Approval is what a person says to it.
+	// Approval is the payload of the signal with which a person approves an order.
 	Approval struct{ By string }
-	// Parcel is what he gets.
+	// Parcel is the task's result: the shipped parcel.
 	Parcel struct{ Number, ApprovedBy string }
 )
 
-// ProcessOrder is the kind of task that takes an order.
+// ProcessOrder defines the task that processes one order.
 var ProcessOrder = task.Define[Order, Parcel]("order", func(t *client.Task) { t.Queue = "orders" })
 
-// shop does what cannot be taken back.
+// shop performs the irreversible side effects of an order.
 type shop struct {
 	ledger          string
-	approvalTimeout time.Duration // for the approval
+	approvalTimeout time.Duration
 }
 
-// processOrder is the handler. It starts at its top after every crash and every wait; what is recorded
-// returns at once.
+// processOrder is the handler. It runs again from the top after every crash and every wait, and
+// steps that are already recorded return their results immediately.
 func (s shop) processOrder(ctx context.Context, o Order) (Parcel, error) {
 	payment, err := worker.Step(ctx, "pay", func(ctx context.Context) (string, error) { return s.callService(ctx, "paid") })
 	if err != nil {
@@ -61,7 +61,8 @@ func (s shop) processOrder(ctx context.Context, o Order) (Parcel, error) {
 	return Parcel{Number: number, ApprovedBy: approval.By}, err
 }
 
-// callService stands for a call to a bank or a carrier, which would take the key and not do the same twice.
+// callService simulates a call to a bank or a carrier by appending a line to the ledger. A real
+// service would use the step key as an idempotency key, and so would not act twice.
 func (s shop) callService(ctx context.Context, action string) (receipt string, err error) {
 	f, err := os.OpenFile(s.ledger, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
 	if err != nil {

@@ -14,7 +14,8 @@ import (
 
 var catalogue = []string{"tea", "cake", "milk"}
 
-// What the pages and the workflow share.
+// Cart defines the workflow of one cart. This definition, and the requests and values below, are
+// shared by the pages and the workflow.
 var Cart = task.Define[struct{}, string]("cart", func(t *client.Task) { t.Queue = "shop" })
 
 const (
@@ -24,7 +25,7 @@ const (
 	Status   = task.Value[string]("status")
 )
 
-// cartTimeout is how long a cart waits for its customer.
+// cartTimeout is how long a cart waits for its customer before it is abandoned.
 const cartTimeout = 24 * time.Hour
 
 func runCart(ctx context.Context, _ struct{}) (string, error) {
@@ -60,7 +61,7 @@ func addItem(ctx context.Context, add *worker.Future[worker.Request[string, int]
 		return items, request.Reject(ctx, fmt.Sprintf("we do not sell %q", request.Value))
 	}
 	items = append(items, request.Value)
-	if err := Items.Publish(ctx, items); err != nil { // first, so that the customer's next page has the item
+	if err := Items.Publish(ctx, items); err != nil { // publish before answering, so that the customer's next page shows the item
 		return nil, err
 	}
 	return items, request.Answer(ctx, len(items))
@@ -74,7 +75,7 @@ func rejectCheckout(ctx context.Context, checkout *worker.Future[worker.Request[
 	return request.Reject(ctx, "the cart is empty")
 }
 
-// completeOrder replies as soon as the items are paid, and then goes on to deliver them.
+// completeOrder answers the checkout as soon as the items are paid, and then delivers them.
 func completeOrder(ctx context.Context, checkout *worker.Future[worker.Request[struct{}, string]], items []string) (string, error) {
 	request, err := checkout.Get(ctx)
 	if err != nil {

@@ -16,7 +16,8 @@ import (
 	"github.com/taskraft/taskraft/task"
 )
 
-// Every form has a request id, so a form that is sent twice gets the same answer.
+// page is the shop's only page. Every form has a request id, so a form that is sent twice gets the
+// same answer.
 var page = template.Must(template.New("").Parse(`<!doctype html>
 <title>Shop</title>
 <main>
@@ -39,7 +40,8 @@ var page = template.Must(template.New("").Parse(`<!doctype html>
 {{end}}
 </main>`))
 
-// pages serves the shop. A cart's secret name is in its address, and is the unique key of its task.
+// pages serves the shop. A cart's secret name is part of its URL, and is the unique key of its
+// task.
 type pages struct{ c *client.Client }
 
 func (p pages) handler() http.Handler {
@@ -64,7 +66,8 @@ func cartTarget(r *http.Request) task.Target {
 	return task.Target{UniqueKey: "cart-" + r.PathValue("cart")}
 }
 
-// show needs no worker: it reads what the cart has published.
+// show renders a cart's page. It needs no worker, because it reads the values that the cart has
+// published.
 func (p pages) show(w http.ResponseWriter, r *http.Request) {
 	items, itemsErr := Items.Get(r.Context(), p.c, cartTarget(r))
 	status, statusErr := Status.Get(r.Context(), p.c, cartTarget(r))
@@ -80,7 +83,8 @@ func (p pages) show(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// formHandler returns the handler of a form. Its request starts the cart if there is none.
+// formHandler returns the handler of a form, which sends a request to the cart. The request starts
+// the cart's task if there is none.
 func (p pages) formHandler(send func(ctx context.Context, to client.Signal, item string) (string, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		ctx, cancel := context.WithTimeout(r.Context(), time.Minute)
@@ -106,7 +110,7 @@ func (p pages) streamStatus(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", "text/event-stream")
 	for status, err := range Status.Watch(r.Context(), p.c, cartTarget(r)) {
 		if err != nil {
-			return // the browser connects again
+			return // the browser reconnects
 		}
 		fmt.Fprintf(w, "data: %s\n\n", status)
 		if http.NewResponseController(w).Flush() != nil {
@@ -116,7 +120,8 @@ func (p pages) streamStatus(w http.ResponseWriter, r *http.Request) {
 	fmt.Fprint(w, "event: end\ndata:\n\n")
 }
 
-// ignoreAbsent ignores that a cart has not begun, or has not published a value yet.
+// ignoreAbsent returns nil if err only means that the cart has not started, or has not published
+// the value yet.
 func ignoreAbsent(err error) error {
 	clientErr, ok := errors.AsType[*client.Error](err)
 	if errors.Is(err, client.ErrNoValue) || (ok && clientErr.Reason == reason.TaskNotFound) {

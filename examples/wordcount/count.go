@@ -22,7 +22,7 @@ const (
 	queue          = "wordcount"
 	mapKind        = "count-words"
 	reduceKind     = "add-up"
-	maxResultWords = 1000 // words of the result
+	maxResultWords = 1000
 )
 
 // wordCount is a word and how often it occurs.
@@ -31,7 +31,7 @@ type wordCount struct {
 	Count int
 }
 
-// runBatch submits the tasks and returns what the last of them found.
+// runBatch submits the map tasks and the reduce task, and returns the result of the reduce task.
 func runBatch(ctx context.Context, c *client.Client, files []string, parts int) ([]wordCount, error) {
 	texts, err := splitFiles(files, parts)
 	if err != nil {
@@ -66,7 +66,8 @@ func runBatch(ctx context.Context, c *client.Client, files []string, parts int) 
 	return words, nil
 }
 
-// splitFiles cuts the files, one after the other, into so many parts between two lines.
+// splitFiles concatenates the files, and splits the text at line boundaries into the given number
+// of parts.
 func splitFiles(files []string, parts int) ([][]byte, error) {
 	var all []byte
 	for _, name := range files {

@@ -26,13 +26,14 @@ func main() {
 	}
 }
 
-// settings are the flags besides masters and files.
+// settings holds all flags except -masters.
 type settings struct {
 	parts, workers, top int
 	slow                time.Duration
 }
 
-// run counts the words of files. A cluster with a key wants a token, for submits and for work.
+// run counts the words of files. If the cluster has a key, both the client and the workers need a
+// token.
 func run(ctx context.Context, masters, files []string, s settings) error {
 	token := os.Getenv("TASKRAFT_TOKEN")
 	c, err := client.New(client.Config{Masters: masters, Token: token})
@@ -59,7 +60,7 @@ func run(ctx context.Context, masters, files []string, s settings) error {
 	return nil
 }
 
-// runWorker is one worker.
+// runWorker runs one worker until ctx is done.
 func runWorker(ctx context.Context, masters []string, token string, n int, slow time.Duration) error {
 	err := worker.Run(ctx, worker.Config{
 		Masters: masters, Token: token, ID: fmt.Sprintf("wordcount-%d-%d", os.Getpid(), n), Slots: 2,

@@ -1,5 +1,6 @@
-// Command gopeer is the Go side of the conformance cases about other languages: a worker of
-// typed tasks until its input ends, or, with the argument submit, a submitter of them.
+// Command gopeer is the Go side of the cross-language conformance cases. By default it runs a
+// worker of typed tasks until its standard input closes. With the argument "submit", it submits
+// typed tasks instead.
 package main
 
 import (
@@ -32,13 +33,13 @@ type (
 	}
 )
 
-// The kinds go-… are handled here, the others by the SDK that is tested.
+// This program handles the kinds that start with "go-", and the SDK under test handles the others.
 var (
 	inGo    = func(t *client.Task) { t.Queue = "go" }
 	goSend  = task.Define[mail, sent]("go-send", inGo)
 	goGreet = task.Define[string, string]("go-greet", inGo)
 	goAsk   = task.Define[string, string]("go-ask", inGo)
-	relay   = task.Define[string, []leg]("relay", func(t *client.Task) { t.Queue = "relay" }) // both handle it
+	relay   = task.Define[string, []leg]("relay", func(t *client.Task) { t.Queue = "relay" }) // handled by both sides
 	letter  = task.Define[mail, sent]("letter", func(t *client.Task) { t.Queue = "sdk" })
 	greet   = task.Define[string, string]("greet", func(t *client.Task) { t.Queue = "sdk" })
 )
@@ -47,12 +48,13 @@ func handleSend(_ context.Context, m mail) (sent, error) {
 	return sent{Bytes: len(m.To+m.Text+strings.Join(m.Copies, "")) + len(m.Raw), Head: m.Raw[:1]}, nil
 }
 
-// handleAsk calls a task that the SDK handles.
+// handleAsk calls a task that the SDK under test handles.
 func handleAsk(ctx context.Context, name string) (string, error) {
 	return greet.Call(ctx, "greet", name)
 }
 
-// handleRelay goes on where a handler of the SDK has stopped, or that one does so here.
+// handleRelay runs a workflow that changes languages between attempts. It resumes where the handler
+// of the SDK under test has stopped, or the other way round.
 func handleRelay(ctx context.Context, name string) ([]leg, error) {
 	first, err := worker.Step(ctx, "first", func(ctx context.Context) (leg, error) {
 		return leg{By: "Go", Key: worker.StepKey(ctx), Raw: []byte{255}}, nil

@@ -1,6 +1,6 @@
-// Cacerts prints the certificates of public CAs, as PEM, that the image has. They are those that
-// Go's own list had at the version in go.mod, so that the same commit makes the same image on
-// every machine.
+// Cacerts prints the certificates of public CAs for the container image, as PEM. They come from
+// Go's own list at the version in go.mod, so that the same commit produces the same image on every
+// machine.
 package main
 
 import (
@@ -13,7 +13,7 @@ import (
 
 func main() {
 	for root := range bundle.Roots() {
-		// A file cannot say for which sites only a CA is trusted: such a CA is left out.
+		// A PEM file cannot express constraints on a CA, so constrained CAs are omitted.
 		if root.Constraint != nil {
 			continue
 		}
