@@ -289,11 +289,11 @@ func (c *Config) validatePeers() (problems []error) {
 	}
 	if len(c.Peers) == 0 && c.Join != nil {
 		if err := validateHostPort(c.self().Raft, false); err != nil {
-			addProblem("raft address of a master that joins: %w", err)
+			addProblem("raft address of a joining master: %w", err)
 		}
 	}
 	if len(c.Peers) == 2 && !c.AllowTwo {
-		addProblem("peers: two masters cannot lose one: list one, three or five")
+		addProblem("peers: two masters cannot tolerate a failure: list one, three or five")
 	}
 	return problems
 }

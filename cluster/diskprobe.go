@@ -34,7 +34,7 @@ func (n *Node) checkDiskLatency() error {
 	}
 	_, p50, err := probe(n.cfg.DataDir)
 	if err != nil {
-		n.log.Warn("speed of the disk unknown", slog.Any("err", err))
+		n.log.Warn("failed to measure disk latency", slog.Any("err", err))
 		return nil
 	}
 	limit := time.Duration(tooSlowDiskFraction * float64(n.cfg.Heartbeat))

@@ -61,11 +61,11 @@ func (n *Node) launchRaft(ctx context.Context, failed <-chan *fault.Error) (*raf
 func (n *Node) closeAbandonedRaft(rn *raftNode) {
 	if rn != nil {
 		if err := rn.raft.Shutdown().Error(); err != nil {
-			n.log.Debug("raft not shut down", slog.Any("err", err))
+			n.log.Debug("failed to shut down raft", slog.Any("err", err))
 		}
 	}
 	if err := n.closeStores(); err != nil {
-		n.log.Warn("stores not closed", slog.Any("err", err))
+		n.log.Warn("failed to close stores", slog.Any("err", err))
 	}
 }
 

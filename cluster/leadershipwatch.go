@@ -140,9 +140,9 @@ func (w *leadershipWatch) beginServing(ctx context.Context, c leadershipClaim) b
 	if w.currentClaim() != c || ctx.Err() != nil {
 		return false // leadership was lost in the meantime, so there is none to transfer
 	}
-	w.log.Warn("leadership could not be taken up", slog.Uint64("term", c.term), slog.Any("err", err))
+	w.log.Warn("failed to start serving as leader", slog.Uint64("term", c.term), slog.Any("err", err))
 	if err := w.transfer(ctx); err != nil {
-		w.log.Debug("leadership not handed over", slog.Any("err", err))
+		w.log.Debug("failed to transfer leadership", slog.Any("err", err))
 	}
 	return false
 }

@@ -118,6 +118,6 @@ func (rn *raftNode) startFirstElection(ctx context.Context, n *Node, isFounder b
 		return
 	}
 	if err := rn.transport.InjectTimeoutNow(ctx); err != nil && !errors.Is(err, context.Canceled) {
-		n.log.Debug("first election not held", slog.Any("err", err))
+		n.log.Debug("failed to start first election", slog.Any("err", err))
 	}
 }

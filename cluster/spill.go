@@ -37,7 +37,7 @@ func (n *Node) newSpillFactory() func() *fsm.Spill {
 // that, the master exits with an explanation, before the kernel kills it without one.
 const maxRejectedSpillBytes = 8 << 20
 
-var errSpillNoSpace = errors.New("tasks cannot be written to the data directory and do not fit into memory: make room on its file system")
+var errSpillNoSpace = errors.New("tasks cannot be written to the data directory and do not fit into memory: free up space on its file system")
 
 // crash records the fault and exits the process immediately. It panics if Config.Crash is nil or
 // returns.

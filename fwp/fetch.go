@@ -61,7 +61,7 @@ func (c *conn) fetch(ctx context.Context, queues []string) bool {
 		return true
 	}
 	if err != nil {
-		c.s.cfg.Logger.Warn("a task cannot be given to a client for Faktory", "task", got.GetTask(), "err", err)
+		c.s.cfg.Logger.Warn("failed to deliver task to Faktory client", "task", got.GetTask(), "err", err)
 	}
 	if message := clientErrorText(err); message != "" { // fail the attempt, because a released task would be the next to be fetched again
 		c.process.fail(c.caller, got.assignment, &taskraftv1.Failure{Error: message})
@@ -147,7 +147,7 @@ func (s *Server) readAssignedTask(ctx context.Context, scope stateview.Scope, a 
 		err = s.readMonotonic(ctx, scope, lookup)
 	}
 	if err == nil && t == nil {
-		err = errors.New("its record is gone")
+		err = errors.New("task no longer exists")
 	}
 	return t, err
 }

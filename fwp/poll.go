@@ -166,6 +166,6 @@ func (p *workerProcess) report(by caller, req *taskraftv1.ReportTasksRequest) {
 	defer cancel()
 	err := p.s.call(ctx, by, newAPIRequest("POST", "/v1/workers/"+url.PathEscape(p.id)+":report", req, nil))
 	if err != nil {
-		p.s.cfg.Logger.Warn("jobs that no client took wait for the end of their time", "worker", p.id, "err", err)
+		p.s.cfg.Logger.Warn("failed to report undelivered jobs; they stay reserved until they time out", "worker", p.id, "err", err)
 	}
 }

@@ -112,7 +112,7 @@ func (s *Server) Serve(l net.Listener) error {
 		default: // out of file descriptors or memory; clients wait in the listener's backlog
 			if time.Since(lastWarning) > time.Minute {
 				lastWarning = time.Now()
-				s.cfg.Logger.Warn("cannot accept Faktory connections at present", "err", err)
+				s.cfg.Logger.Warn("failed to accept Faktory connection; retrying", "err", err)
 			}
 			select {
 			case <-time.After(acceptRetryDelay):

@@ -86,7 +86,7 @@ func (t *outboxTable) claimRows(ctx context.Context, wanted []row, deadline int6
 		return err
 	})
 	if err != nil {
-		return nil, fmt.Errorf("take rows: %w", err)
+		return nil, fmt.Errorf("claim rows: %w", err)
 	}
 	return c, nil
 }
@@ -124,7 +124,7 @@ func (c *claim) remove(ctx context.Context, rows []row) error {
 // reject marks a row that can never become a task, and stores the cause in its refused column.
 func (c *claim) reject(ctx context.Context, r row, cause string) error {
 	const statement = "UPDATE TABLE SET refused = ?, sent_at = NULL, held_until = 0 WHERE holder = ? AND seq IN "
-	return c.execOnRows(ctx, "refuse row", statement, []row{r}, sanitizeText(cause))
+	return c.execOnRows(ctx, "reject row", statement, []row{r}, sanitizeText(cause))
 }
 
 // sanitizeText escapes and truncates a text, so that it fits a column in any character set. A cause
@@ -166,7 +166,7 @@ func (c *claim) release(ctx context.Context, rows []row, delay time.Duration, un
 			maybeSent = append(maybeSent, r)
 		}
 	}
-	const op = "give rows back"
+	const op = "release rows"
 	err := c.execOnRows(ctx, op, "UPDATE TABLE SET held_until = NOW + ?, sent_at = NULL WHERE holder = ? AND seq IN ", neverSent, delay.Milliseconds())
 	if err != nil {
 		return err

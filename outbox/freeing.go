@@ -143,7 +143,7 @@ func (r *relay) freeIDs(ctx context.Context, c *claim, rows []row) {
 		}
 		freed, err := r.freeIDsAfter(ctx, until, ids)
 		if err != nil && ctx.Err() == nil {
-			r.Logger.Warn("request ids of the outbox not freed", "ids", len(ids), "err", err)
+			r.Logger.Warn("failed to free request ids of the outbox", "ids", len(ids), "err", err)
 		}
 		if freed {
 			err = c.remove(ctx, chunk)

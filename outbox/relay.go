@@ -65,7 +65,7 @@ func Relay(ctx context.Context, cfg Config) error {
 		busy, err := r.runRound(ctx)
 		switch {
 		case err != nil && ctx.Err() == nil:
-			cfg.Logger.Warn("outbox not read", "err", err)
+			cfg.Logger.Warn("failed to read the outbox", "err", err)
 			sleepContext(ctx, retryDelay)
 		case !busy:
 			// Skipping millions of parked rows takes time. Wait longer after a slow poll, so that
@@ -121,6 +121,6 @@ func (r *relay) runRound(ctx context.Context) (busy bool, err error) {
 // stay leased, and are sent again afterwards. Their idempotency keys prevent duplicates.
 func (r *relay) logWriteError(err error) {
 	if err != nil {
-		r.Logger.Warn("outbox not written", "err", err)
+		r.Logger.Warn("failed to update the outbox", "err", err)
 	}
 }

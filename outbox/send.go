@@ -102,7 +102,7 @@ func (d *delivery) send(ctx, recordCtx context.Context, rows []row) {
 	case clientErr == nil || isGeneralError(clientErr):
 		d.halted = true
 		if !errors.Is(err, context.Canceled) {
-			d.Logger.Warn("outbox not sent", "tasks", len(rows), "err", err)
+			d.Logger.Warn("failed to submit tasks from the outbox", "tasks", len(rows), "err", err)
 		}
 		d.logWriteError(d.claim.release(recordCtx, rows, retryDelay, !errors.Is(err, client.ErrUncertain)))
 	case len(rows) > 1:
@@ -142,13 +142,13 @@ func (d *delivery) backOff(ctx context.Context, r row, cause error) {
 	d.stoppedQueues[r.tag] = true
 	delay, shouldLog := d.backoffs.recordRejection(r.tag, time.Now())
 	if shouldLog {
-		d.Logger.Warn("a queue rejects tasks of the outbox, and its rows wait", "queue", r.task.Queue, "row", r.seq, "err", cause)
+		d.Logger.Warn("queue rejected a task from the outbox, backing off", "queue", r.task.Queue, "row", r.seq, "err", cause)
 	}
 	d.logWriteError(d.claim.backOff(ctx, r, delay))
 }
 
 func (d *delivery) reject(ctx context.Context, r row, cause string) {
-	d.Logger.Error("task of the outbox refused", "row", r.seq, "err", cause)
+	d.Logger.Error("task from the outbox was rejected permanently", "row", r.seq, "err", cause)
 	d.logWriteError(d.claim.reject(ctx, r, cause))
 }
 

@@ -152,7 +152,7 @@ func mustHavePolicies(all map[string]grpc.ServiceInfo) {
 	for service, info := range all {
 		for _, m := range info.Methods {
 			if n := methodPolicies["/"+service+"/"+m.Name]; n.authorize == nil && !n.public {
-				panic(fmt.Sprintf("rpc: needs has no row for %s/%s", service, m.Name))
+				panic(fmt.Sprintf("rpc: methodPolicies has no entry for %s/%s", service, m.Name))
 			}
 		}
 	}

@@ -114,7 +114,7 @@ func (s *Server) Tunnel(stream grpc.BidiStreamingServer[taskraftv1.TunnelMessage
 		return s.tunnels.add(1, toHTTP)
 	})
 	if err != nil {
-		return statusError(codes.Unavailable, reason.NoLeader, fmt.Sprintf("the master that opens the tunnel cannot reach it: %v", err), nil)
+		return statusError(codes.Unavailable, reason.NoLeader, fmt.Sprintf("the relaying master cannot reach the tunnel's destination: %v", err), nil)
 	}
 	defer conn.Close()
 	if socket != nil {

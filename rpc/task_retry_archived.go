@@ -55,10 +55,10 @@ func cannotRetryError(id uint64, detail string) error {
 // are newer.
 func missingRecordError(id, other uint64) error {
 	if other < id {
-		return cannotRetryError(id, fmt.Sprintf("its input, task %d, cannot be loaded with it: to run it without that, retry it with at_once (--at-once)", other))
+		return cannotRetryError(id, fmt.Sprintf("its input, task %d, cannot be loaded with it: to run it without that input, retry it with at_once (--at-once)", other))
 	}
 	return cannotRetryError(id, fmt.Sprintf(
-		"its child task %d cannot be loaded with it, because that is gone or beyond the %d tasks of one retry: to call it again, retry from its step (--from), which task get shows",
+		"its child task %d cannot be loaded with it, because the child's record is gone or the retry would load more than %d tasks: to call the child again, retry from its step (--from), which task get shows",
 		other, fsm.MaxReloaded))
 }
 

@@ -25,7 +25,7 @@ func Join(seeds []string, keyFile string, log *slog.Logger) func(context.Context
 	return func(ctx context.Context, masters []string, j cluster.Joiner) (cluster.Admission, error) {
 		masters = append(slices.Clone(seeds), masters...)
 		if len(masters) == 0 {
-			return cluster.Admission{}, noLeaderError(errors.New("none of --peers answers"))
+			return cluster.Admission{}, noLeaderError(errors.New("none of the masters in --peers responds"))
 		}
 		c, err := client.New(client.Config{Masters: masters, ClusterKeyFile: keyFile, Logger: log})
 		if err != nil {

@@ -58,7 +58,7 @@ func (s *Service) Run(ctx context.Context) {
 		running.Go(func() {
 			defer close(f.done)
 			if f.err = s.refresh(ctx, issuer); f.err != nil && !warned && ctx.Err() == nil {
-				s.log.Warn("cannot update the keys of an issuer", "issuer", issuer.Name, "err", f.err)
+				s.log.Warn("failed to update issuer keys", "issuer", issuer.Name, "err", f.err)
 			}
 		})
 		return f

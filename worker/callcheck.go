@@ -124,5 +124,5 @@ func (h *history) warnAboutUnawaitedCalls(ctx context.Context) {
 	t, first := TaskOf(ctx), names[:min(len(names), maxCallsInWarning)]
 	fmt.Fprintf(Output(ctx, Stderr), "the handler has returned without waiting for %d of its child tasks, which are cancelled or never start: %q; "+
 		"to start a task that outlives its parent, submit it inside a step\n", len(names), first)
-	recorderFrom(ctx).w.log.WarnContext(ctx, "child tasks not awaited", "worker", t.Worker, "task", t.ID, "calls", first)
+	recorderFrom(ctx).w.log.WarnContext(ctx, "handler returned without waiting for its child tasks", "worker", t.Worker, "task", t.ID, "calls", first)
 }

@@ -90,7 +90,7 @@ func (r *handlerReporter) call(ctx context.Context, req *taskraftv1.ReportHandle
 		return err
 	})
 	if err != nil {
-		r.w.log.Debug("handlers not reported", "worker", r.w.cfg.ID, "err", err)
+		r.w.log.Debug("failed to report the handlers of suspended tasks", "worker", r.w.cfg.ID, "err", err)
 	}
 	return resp
 }

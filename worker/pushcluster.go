@@ -34,7 +34,7 @@ func (w *worker) register(ctx context.Context) (cluster string, err error) {
 	if err != nil {
 		return "", fmt.Errorf("register %s: %w", addr, leaderconn.WrapAuthError(err))
 	}
-	w.log.Info("registered", "worker", w.cfg.ID, "addr", addr, "master", w.leaderConn.Leader().GetGrpc())
+	w.log.Info("registered as a push worker", "worker", w.cfg.ID, "addr", addr, "master", w.leaderConn.Leader().GetGrpc())
 	return cluster, nil
 }
 

@@ -261,7 +261,7 @@ func (w *worker) runStreams(ctx context.Context) error {
 			}
 			lockedOut = true // keep retrying, because the cluster may allow plaintext again
 		}
-		w.log.Log(ctx, level, "stream refused, trying again", "worker", w.cfg.ID, "err", err)
+		w.log.Log(ctx, level, "stream rejected, retrying", "worker", w.cfg.ID, "err", err)
 		backoff.Wait(ctx, nil)
 	}
 }

@@ -51,6 +51,6 @@ func (h *history) reportSignals(ctx context.Context, c *taskraftv1.Completion) {
 	if len(unreceived) > 0 {
 		t := TaskOf(ctx)
 		fmt.Fprintf(Output(ctx, Stderr), "the handler has returned without receiving the signals %q\n", unreceived)
-		recorderFrom(ctx).w.log.WarnContext(ctx, "signals not received", "worker", t.Worker, "task", t.ID, "signals", unreceived)
+		recorderFrom(ctx).w.log.WarnContext(ctx, "handler returned without receiving all signals", "worker", t.Worker, "task", t.ID, "signals", unreceived)
 	}
 }

@@ -226,7 +226,7 @@ func (w *worker) notifyOutcomes(reports []Settled) {
 // handleAbort stops an attempt whose fence the masters have invalidated.
 func (w *worker) handleAbort(a *taskraftv1.Abort) {
 	cause := abortCause(a.GetReason())
-	w.log.Debug("execution is void", "worker", w.cfg.ID, "task", a.GetTask(), "err", cause)
+	w.log.Debug("attempt aborted by the masters", "worker", w.cfg.ID, "task", a.GetTask(), "err", cause)
 	w.table.abort(a.GetFence(), cause)
 }
 

@@ -56,4 +56,4 @@ func (e *RateLimitError) Error() string {
 // need an error.
 type RejectedError struct{ Outcome fsm.Outcome }
 
-func (e *RejectedError) Error() string { return fmt.Sprintf("refused: outcome %d", e.Outcome) }
+func (e *RejectedError) Error() string { return fmt.Sprintf("rejected: outcome %d", e.Outcome) }

@@ -19,11 +19,11 @@ import (
 
 // ErrConnRefused is returned by a PushWorker's methods if connections to its address are refused,
 // which means that the worker's process is dead.
-var ErrConnRefused = errors.New("nobody listens")
+var ErrConnRefused = errors.New("connection refused by the push worker")
 
 // ErrProcessChanged is returned by a PushWorker's methods if the responding process is not the one
 // that Describe reached, or has seen a later term.
-var ErrProcessChanged = errors.New("another process answers")
+var ErrProcessChanged = errors.New("the push worker's process has changed")
 
 // PushDialer creates connections to push workers. Package rpc implements it.
 type PushDialer interface {

@@ -31,7 +31,7 @@ func (k *pushLink) lookUpToken() (*fsm.Token, error) {
 	}
 	switch {
 	case t == nil && (registered != 0 || k.tokenID != [16]byte{}):
-		return nil, fmt.Errorf("the token of %s has ended: %w", k.addr, &RejectedError{Outcome: fsm.TokenChanged})
+		return nil, fmt.Errorf("the token of %s is no longer valid: %w", k.addr, &RejectedError{Outcome: fsm.TokenChanged})
 	case t != nil && registered != 0 && t.Number != registered:
 		return nil, fmt.Errorf("%s was registered with another token: %w", k.addr, &RejectedError{Outcome: fsm.OtherToken})
 	}

@@ -105,7 +105,7 @@ func (l *leadership) fireDue() time.Duration {
 	res, _, err := l.propose(l.ctx, cmd, applyHooks{})
 	if err != nil {
 		if !errors.Is(err, ErrUncertain) && l.open.Load() {
-			l.e.log.Debug("schedules not fired", slog.Any("err", err))
+			l.e.log.Debug("failed to fire schedules", slog.Any("err", err))
 		}
 		return fireRetryDelay
 	}

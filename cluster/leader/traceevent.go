@@ -67,6 +67,6 @@ func (e *Engine) sendTraceEvents() {
 func (e *Engine) warnIfTraceEventsDropped() {
 	if n := e.counters.droppedTraceEvents.Load(); n > 0 && !e.traceEvents.warned {
 		e.traceEvents.warned = true
-		e.log.Warn("more traced tasks than can be observed: traces have holes", slog.Uint64("lost", n))
+		e.log.Warn("dropped trace events because the queue is full; traces will have gaps", slog.Uint64("lost", n))
 	}
 }

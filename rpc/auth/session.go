@@ -70,7 +70,7 @@ func decryptSession(p *trust.Credentials, purpose, encrypted string) (s session,
 		return s, err
 	}
 	if len(b) != sessionBytes {
-		return s, errors.New("a session of another length")
+		return s, errors.New("the session has the wrong length")
 	}
 	return parseSession(b), nil
 }

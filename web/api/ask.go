@@ -33,7 +33,7 @@ func (h *Handler) QueryPeer(ctx context.Context, addr, path string, out proto.Me
 		return fmt.Errorf("ask %s: %s", addr, resp.Status)
 	}
 	if err := (protojson.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(data, out); err != nil { // a newer master may send more fields
-		return fmt.Errorf("read the answer of %s: %w", addr, err)
+		return fmt.Errorf("decode the response of %s: %w", addr, err)
 	}
 	return nil
 }

@@ -189,7 +189,7 @@ func (h *Handler) redirect(w http.ResponseWriter, req *apiRequest, l leader.Lead
 	u.Scheme, u.Host, u.RawQuery = req.scheme(), l.HTTP, q.Encode()
 	w.Header().Set("Location", u.String())
 	problem.Write(w, problem.Problem{
-		Status: http.StatusTemporaryRedirect, Reason: reason.NotLeader, Detail: l.Name + " leads",
+		Status: http.StatusTemporaryRedirect, Reason: reason.NotLeader, Detail: l.Name + " is the leader",
 	})
 }
 

@@ -57,7 +57,7 @@ func (req *apiRequest) parseCallID() *problem.Problem {
 	call, ok := parseCallHeader(values[0])
 	if !ok || len(values) > 1 {
 		return newProblem(http.StatusBadRequest, reason.MalformedRequest,
-			callHeader+": want 32 hexadecimal digits that the client has drawn, the number of the call, and the lowest number that has no answer yet")
+			callHeader+": want a random client id of 32 hexadecimal digits, the number of the call, and the lowest call number that has no response yet")
 	}
 	if req.headers.idempotencyKey != "" && !req.forwarded { // a forwarding master may add its own call id to a request with a key
 		return newProblem(http.StatusBadRequest, reason.MalformedRequest, "Idempotency-Key and "+callHeader+" have the same purpose: send only one")
@@ -105,7 +105,7 @@ func setCallField(m any, call *taskraftv1.Call) error {
 	case field == nil:
 		return nil
 	case r.Has(field):
-		return malformedError(callHeader + ": the body has a call, too")
+		return malformedError(callHeader + ": the body also has a call id")
 	}
 	// clone it, because the API recycles some messages
 	r.Set(field, protoreflect.ValueOfMessage(proto.Clone(call).ProtoReflect()))

@@ -60,7 +60,7 @@ func (req *apiRequest) isTooOldToRetry() bool {
 var (
 	errNotLeader     = errors.New("no longer the leader") // the master has not applied the request
 	errInterrupted   = errors.New("leadership was lost during the request")
-	errRetryRejected = errors.New("the repeat was rejected")
+	errRetryRejected = errors.New("the retry was rejected")
 )
 
 // withholdReason returns why a response must be withheld from the client, or nil if it can be sent.

@@ -350,7 +350,7 @@ func (h *Handler) render(w http.ResponseWriter, status int, v *pageView) {
 		pages = teamTemplates
 	}
 	if err := pages[v.Page]().ExecuteTemplate(&buf, "layout.html", v); err != nil {
-		h.cfg.Logger.Error("page not written", "page", v.Page, "err", err)
+		h.cfg.Logger.Error("failed to render page", "page", v.Page, "err", err)
 		http.Error(w, "internal error: see the master's log", http.StatusInternalServerError)
 		return
 	}

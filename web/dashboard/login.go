@@ -58,7 +58,7 @@ func (h *Handler) showLogin(w http.ResponseWriter, r *http.Request, status int, 
 	}
 	var buf bytes.Buffer
 	if err := templates["login"]().ExecuteTemplate(&buf, "login.html", v); err != nil {
-		h.cfg.Logger.Error("page not written", "page", "login", "err", err)
+		h.cfg.Logger.Error("failed to render page", "page", "login", "err", err)
 		http.Error(w, "internal error: see the master's log", http.StatusInternalServerError)
 		return
 	}

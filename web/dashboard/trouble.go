@@ -126,7 +126,7 @@ func capitalize(s string) string {
 func (h *Handler) renderBanner(s *healthSnapshot, who viewer) string {
 	var buf bytes.Buffer
 	if err := templates["error"]().ExecuteTemplate(&buf, "trouble", &pageView{Trouble: newHealthBanner(s, who), Alerts: visibleAlerts(s, who)}); err != nil {
-		h.cfg.Logger.Error("page not written", "page", "trouble", "err", err)
+		h.cfg.Logger.Error("failed to render page", "page", "trouble", "err", err)
 	}
 	return buf.String()
 }

@@ -96,7 +96,7 @@ func (c *Checker) Report() Report {
 	} else { // heartbeats do not carry the commit index, so the master may not know its lag
 		check("caught_up", false, "the master has not caught up with a leader since it started")
 	}
-	check("fresh", pos.Age <= maxLeaderContactAge && pos.Term == st.Term, "the leader of term %d was heard %s ago, the table is of term %d", st.Term, pos.Age.Round(time.Millisecond), pos.Term)
+	check("fresh", pos.Age <= maxLeaderContactAge && pos.Term == st.Term, "last contact with the leader of term %d was %s ago, and the state is from term %d", st.Term, pos.Age.Round(time.Millisecond), pos.Term)
 	check("disk_space", !slices.Contains(st.Alarms, cluster.AlarmDiskLow), "free space is low: submits are rejected")
 	check("voter", !st.Learner, "the master is not a voter yet")
 	// A master that is copying fails this check only if another master can serve in the meantime.
@@ -114,7 +114,7 @@ func (r *Report) addWarnings(alarms []string) {
 		{cluster.AlarmClockSkew, "clock", "the clock differs from the masters' median"},
 		{cluster.AlarmClusterTime, "time", "the cluster's time differs from the masters' clocks"},
 		{cluster.AlarmDataDamaged, "damage", "damaged data has not been repaired yet"},
-		{cluster.AlarmDiverged, "tables", "the masters' tables differ, and no majority agrees: compare them with cluster digest"},
+		{cluster.AlarmDiverged, "tables", "the masters' states differ, and no majority agrees: compare them with cluster digest"},
 		{cluster.AlarmTasksAtRisk, "tasks", "a stopped master may be the only one that has some acknowledged tasks: save them with cluster recover"},
 		{cluster.AlarmCertBroken, "certificate", "the --tls-cert and --tls-key files are invalid: the previous certificate is still in use"},
 		{cluster.AlarmCertExpiring, "certificate_end", "the --tls-cert certificate has expired or expires soon"},

@@ -60,7 +60,7 @@ func (d *diskWriter) stop() {
 	select {
 	case <-d.done:
 	case <-timeout.C:
-		d.log.Warn("history of the charts not written: the disk does not answer", slog.String("dir", d.dir))
+		d.log.Warn("timed out saving chart history; the disk is not responding", slog.String("dir", d.dir))
 	}
 }
 
@@ -73,7 +73,7 @@ func (d *diskWriter) run() {
 	close(d.loaded)
 	for {
 		if err != nil {
-			d.log.Warn("history of the charts is kept in memory only", slog.String("dir", d.dir), slog.Any("err", err))
+			d.log.Warn("disk error; keeping chart history in memory only", slog.String("dir", d.dir), slog.Any("err", err))
 			select {
 			case <-time.After(diskRetryDelay):
 			case <-d.stopping:
@@ -85,7 +85,7 @@ func (d *diskWriter) run() {
 			err = errors.Join(d.forEachRing(d.save), d.store.errors.save(d.dir, errorsSaveInterval))
 		case <-d.stopping:
 			if err = errors.Join(d.forEachRing(d.save), d.store.errors.save(d.dir, 0)); err != nil {
-				d.log.Warn("history of the charts not written", slog.String("dir", d.dir), slog.Any("err", err))
+				d.log.Warn("failed to save chart history", slog.String("dir", d.dir), slog.Any("err", err))
 			}
 			return
 		}
@@ -96,7 +96,7 @@ func (d *diskWriter) run() {
 // operator may have replaced the directory.
 func (d *diskWriter) forEachRing(f func(*ring, *os.File) error) error {
 	if err := os.MkdirAll(d.dir, 0o700); err != nil {
-		return fmt.Errorf("make the directory: %w", err)
+		return fmt.Errorf("create directory: %w", err)
 	}
 	dir, err := os.OpenRoot(d.dir) // prevents symbolic links from leading outside the directory
 	if err != nil {

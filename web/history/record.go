@@ -21,7 +21,7 @@ const (
 
 var (
 	castagnoli     = crc32.MakeTable(crc32.Castagnoli)
-	errCorruptStep = errors.New("a step of the history is damaged")
+	errCorruptStep = errors.New("corrupt step in chart history")
 )
 
 // encodeStep encodes a step as a record that fits into a slot, by omitting the least busy queues

@@ -187,7 +187,7 @@ func (r *runner) handle(ctx context.Context, t *worker.Task) (worker.Result, err
 	}
 	defer func() {
 		if err := ws.close(); err != nil {
-			r.log.Warn("a program has left files behind", "task", t.ID, "err", err)
+			r.log.Warn("failed to remove the files of a command", "task", t.ID, "err", err)
 		}
 	}()
 	if p.TransfersProgram() {

@@ -44,7 +44,7 @@ func (r *runner) startStepServer(ctx context.Context, runID string) *stepServer 
 		if socket != nil {
 			_ = socket.Close()
 		}
-		r.log.Debug("programs cannot record steps", "err", err)
+		r.log.Debug("failed to open the socket for steps, so the command cannot record any", "err", err)
 		return nil
 	}
 	s := &stepServer{ctx: ctx, listener: socket, conns: make(map[net.Conn]struct{}), running: make(map[string]context.Context)}

@@ -55,7 +55,7 @@ func (r *runner) supervise(ctx context.Context, cmd *exec.Cmd, t *worker.Task, w
 		r.signalGroup(pgid, syscall.SIGKILL)
 		r.killRun(ws.runID)
 		if !isClosedWithin(exited, r.stuckTimeout) {
-			r.log.Error("program is stuck: it survives SIGKILL and keeps its slot", "worker", t.Worker, "task", t.ID, "attempt", t.Attempt, "pid", pgid)
+			r.log.Error("command is stuck: it survives SIGKILL and keeps its slot", "worker", t.Worker, "task", t.ID, "attempt", t.Attempt, "pid", pgid)
 			<-exited
 		}
 	}

@@ -181,7 +181,7 @@ func (a *Applier) applyRestore(l *raft.Log) any {
 			a.recorder.record(l, nil)
 			a.callApplyHook(restored, l, nil)
 			a.OnApplied(&fsm.Applied{Index: l.Index, Term: l.Term})
-			a.Log.Info("table restored from a backup in the log", slog.Uint64("index", l.Index), slog.Uint64("term", l.Term))
+			a.Log.Info("state restored from a backup in the log", slog.Uint64("index", l.Index), slog.Uint64("term", l.Term))
 		})
 	}
 	return &fsm.Applied{Index: l.Index, Term: l.Term}
@@ -192,7 +192,7 @@ func (a *Applier) applyRestore(l *raft.Log) any {
 // lock.
 func (a *Applier) stopIfLevelUnsupported(m *fsm.Machine, index uint64) {
 	if level := m.FeatureLevel(); level > fsm.Level && !a.failed {
-		a.fail(index, fmt.Errorf("the feature level was raised to %d, this version knows %d: %w", level, fsm.Level, fsm.ErrNewer))
+		a.fail(index, fmt.Errorf("the feature level was raised to %d, but this version supports only %d: %w", level, fsm.Level, fsm.ErrNewer))
 	}
 }
 
@@ -292,7 +292,7 @@ func (a *Applier) fail(index uint64, err error) {
 func (a *Applier) Restore(r io.ReadCloser) error {
 	defer r.Close()
 	if a.failed {
-		return errors.New("the table has stopped")
+		return errors.New("the state machine has stopped")
 	}
 	m, err := snapshots.ReadState(r, a.NewSpill())
 	if err != nil {
@@ -312,7 +312,7 @@ func (a *Applier) Restore(r io.ReadCloser) error {
 		if a.RestoreHook != nil {
 			a.RestoreHook(index)
 		}
-		a.Log.Info("table restored from a snapshot", slog.Uint64("index", index), slog.Uint64("term", term))
+		a.Log.Info("state restored from a snapshot", slog.Uint64("index", index), slog.Uint64("term", term))
 	})
 	return nil
 }
@@ -338,7 +338,7 @@ func (a *Applier) publishReplacement(m *fsm.Machine) {
 // instantaneous.
 func (a *Applier) Snapshot() (raft.FSMSnapshot, error) {
 	if a.failed {
-		return nil, errors.New("the table has stopped")
+		return nil, errors.New("the state machine has stopped")
 	}
 	if a.stage.isActive() {
 		return nil, errRestoreInProgress

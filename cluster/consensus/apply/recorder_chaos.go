@@ -71,7 +71,7 @@ func newApplyRecorder(name string, log *slog.Logger) applyRecorder {
 	path := filepath.Join(dir, fmt.Sprintf("tap-%s-%d.jsonl", name, os.Getpid()))
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
 	if err != nil {
-		log.Error("record of applied entries cannot be opened", slog.Any("err", err))
+		log.Error("failed to open record of applied entries", slog.Any("err", err))
 		return applyRecorder{}
 	}
 	return applyRecorder{w: bufio.NewWriter(f), log: log}
@@ -95,7 +95,7 @@ func (t applyRecorder) record(l *raft.Log, done *fsm.Applied) {
 	}
 	text, err := json.Marshal(line)
 	if err != nil {
-		t.log.Error("applied entry not recorded", slog.Any("err", err))
+		t.log.Error("failed to record applied entry", slog.Any("err", err))
 		return
 	}
 	_, _ = t.w.Write(append(text, '\n'))

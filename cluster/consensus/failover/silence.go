@@ -246,7 +246,7 @@ func (f *Watcher) checkFalseSuspicion(ctx context.Context, t watchedLeader, last
 		// it has stored the new term.
 		if f.Raft.CurrentTerm() > t.term || f.HasStood(Death{Leader: string(t.server.ID), Term: t.term}) {
 			f.period.recordFalseSuspicion()
-			f.Log.Warn("the replaced leader was only slow: waiting longer for a silent leader",
+			f.Log.Warn("replaced leader was only slow, lengthening the silence period",
 				slog.String("leader", peers.NameOf(t.server.ID)), slog.Duration("dur", f.period.length(f.FsyncP99())))
 		}
 	})

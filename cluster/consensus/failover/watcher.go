@@ -211,7 +211,7 @@ func (f *Watcher) watchProcess(ctx context.Context, t watchedLeader) (died bool)
 				return true
 			}
 		}
-		f.Log.Debug("leader not watched", slog.String("leader", string(t.server.ID)), slog.Any("err", err))
+		f.Log.Debug("failed to watch leader", slog.String("leader", string(t.server.ID)), slog.Any("err", err))
 		await.Sleep(ctx, rewatchDelay)
 	}
 	return false
@@ -235,7 +235,7 @@ func (f *Watcher) reportDeath(ctx context.Context, t watchedLeader, d transport.
 		}
 		wg.Go(func() {
 			if err := sendReport(reportCtx, f.Peers, s, DeathReport{key, end.Term, end.Index}); err != nil {
-				f.Log.Debug("death not reported", slog.String("peer", string(s.ID)), slog.Any("err", err))
+				f.Log.Debug("failed to report leader's death", slog.String("peer", string(s.ID)), slog.Any("err", err))
 			}
 		})
 	}
@@ -394,7 +394,7 @@ func (f *Watcher) timeoutNow(ctx context.Context, key electionKey) (stood bool) 
 	if err == nil || errors.Is(err, context.Canceled) {
 		return true
 	}
-	f.Log.Debug("not standing for election", slog.Any("err", err))
+	f.Log.Debug("failed to stand for election", slog.Any("err", err))
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.lastStood, f.lastStoodAt = previous, previousAt // Raft was busy, so undo the record: the others must not wait for this node

@@ -111,7 +111,7 @@ func (p *Roster) TrackAddresses(ctx context.Context, listed []Peer, dir *datadir
 			continue
 		}
 		if err := await.Call(ctx, func() error { return dir.SetMembers(known) }); err != nil {
-			p.Log.Debug("members not remembered", slog.Any("err", err))
+			p.Log.Debug("failed to save member addresses", slog.Any("err", err))
 			continue
 		}
 		p.mu.Lock()

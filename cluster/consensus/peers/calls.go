@@ -24,7 +24,7 @@ func (p *Roster) ReadIndex(ctx context.Context, to raft.Server) (index uint64, e
 		return 0, err
 	}
 	if pong.Serves == 0 || pong.Serves != pong.Term {
-		return 0, fmt.Errorf("%s does not lead", to.ID)
+		return 0, fmt.Errorf("%s is not the leader", to.ID)
 	}
 	return pong.Applied, nil
 }
@@ -79,7 +79,7 @@ func (p *Roster) IdentifyAll(ctx context.Context, list []Peer) []*Identity {
 		wg.Go(func() {
 			a, err := p.Identify(ctx, to.Raft)
 			if err != nil {
-				p.Log.Debug("master not reached", slog.String("peer", to.Name), slog.Any("err", err))
+				p.Log.Debug("failed to reach master", slog.String("peer", to.Name), slog.Any("err", err))
 				p.OnUnreachable(to.Name, err)
 				return
 			}

@@ -38,7 +38,7 @@ func (p *Roster) RollCall(ctx context.Context, timeout time.Duration, enough fun
 		case r := <-results:
 			pending--
 			if r.err != nil {
-				p.Log.Debug("peer does not answer", slog.String("peer", NameOf(r.from)), slog.Any("err", r.err))
+				p.Log.Debug("peer did not respond to ping", slog.String("peer", NameOf(r.from)), slog.Any("err", r.err))
 				continue
 			}
 			got[r.from], _ = p.LastState(r.from)

@@ -198,7 +198,7 @@ func (p *Roster) AnnounceServing(ctx context.Context, term uint64) {
 	for _, o := range p.Others() {
 		wg.Go(func() {
 			if err := p.Call(ctx, o, MethodServing, Serving{term}, nil); err != nil {
-				p.Log.Debug("peer not told of this leader", slog.String("peer", NameOf(o.ID)), slog.Any("err", err))
+				p.Log.Debug("failed to notify peer of new leader", slog.String("peer", NameOf(o.ID)), slog.Any("err", err))
 			}
 		})
 	}

@@ -181,7 +181,7 @@ func (f *entryFuture) Wait() (*fsm.Applied, error) {
 	case <-f.done:
 		return f.applied, f.err
 	case <-f.isolated:
-		return nil, fmt.Errorf("%w: the disk does not answer", leader.ErrUncertain)
+		return nil, fmt.Errorf("%w: the disk is unresponsive", leader.ErrUncertain)
 	case <-f.replica.Closing:
 		return nil, fmt.Errorf("%w: the node is stopping", leader.ErrUncertain)
 	}
@@ -199,14 +199,14 @@ func (r *Replica) outcome(af raft.ApplyFuture) (*fsm.Applied, error) {
 		// Taskraft does not use Raft's own leadership transfer (see TransferLeadership in package
 		// handover), so this condition would be permanent. A leader that cannot write must exit, so
 		// that its followers elect another.
-		r.Fatal(&fault.Error{Kind: fault.Raft, Err: fmt.Errorf("this leader cannot write, and would not recover: start it again: raft refuses every entry: %w", err)})
+		r.Fatal(&fault.Error{Kind: fault.Raft, Err: fmt.Errorf("this leader cannot write and will not recover, so restart it: raft rejects every entry: %w", err)})
 		return nil, r.NotLeader()
 	default: // lost leadership, shutdown, or an error of the log store
 		return nil, fmt.Errorf("%w: %w", leader.ErrUncertain, err)
 	}
 	a, ok := af.Response().(*fsm.Applied)
 	if !ok {
-		return nil, fmt.Errorf("%w: the table has stopped", leader.ErrUncertain)
+		return nil, fmt.Errorf("%w: the state machine has stopped", leader.ErrUncertain)
 	}
 	if a.NotLeader {
 		return nil, r.NotLeader()

@@ -48,7 +48,7 @@ func (l *RetainingLog) oldestNeeded(hi uint64) uint64 {
 		attrs := []any{slog.String("peer", string(id)), slog.Uint64("index", index), slog.Int64("bytes", bytes)}
 		switch {
 		case l.LowDisk():
-			l.Log.Warn("follower needs another snapshot: the disk is too low to keep the log for it", attrs...)
+			l.Log.Warn("follower needs another snapshot: disk space is too low to keep the log for it", attrs...)
 		case bytes > l.maxRetainedBytes():
 			l.Log.Warn("follower needs another snapshot: it receives data more slowly than the log grows", attrs...)
 		default:

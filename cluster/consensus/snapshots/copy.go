@@ -13,7 +13,7 @@ import (
 // removes all other snapshots.
 func (s *Store) ReplaceAll(meta *raft.SnapshotMeta, content io.Reader, tr raft.Transport) error {
 	if meta == nil {
-		return errors.New("it has sent no snapshot")
+		return errors.New("the master has sent no snapshot")
 	}
 	sink, err := s.Create(meta.Version, meta.Index, meta.Term, meta.Configuration, meta.ConfigurationIndex, tr)
 	if err != nil {
@@ -34,7 +34,7 @@ func (s *Store) ReplaceAll(meta *raft.SnapshotMeta, content io.Reader, tr raft.T
 func (s *Store) OpenNewest() (*raft.SnapshotMeta, io.ReadCloser, error) {
 	list, err := s.List()
 	if err != nil || len(list) == 0 {
-		return nil, nil, errors.Join(errors.New("it has no snapshot"), err)
+		return nil, nil, errors.Join(errors.New("the master has no snapshot"), err)
 	}
 	meta, content, err := s.Open(list[0].ID)
 	if err != nil {

@@ -28,7 +28,7 @@ func (t StateWriter) writeIndexCache(sink *snapshotSink) {
 		err = errors.Join(err, datadir.FlushGradually(file), file.Close())
 	}
 	if err != nil {
-		t.Local.Log.Warn("index cache not written, so the next restart takes longer", slog.Any("err", errors.Join(err, os.Remove(path))))
+		t.Local.Log.Warn("failed to write index cache, so the next restart takes longer", slog.Any("err", errors.Join(err, os.Remove(path))))
 	}
 }
 
@@ -49,7 +49,7 @@ func (l *LocalSnapshot) readWithIndexCache(s *fsm.Spill) *fsm.Machine {
 	}
 	m, err := l.tryIndexCache(s)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		l.store.env.log.Warn("index cache not used, so all tasks are read", slog.Any("err", err))
+		l.store.env.log.Warn("failed to use index cache, so all tasks are read", slog.Any("err", err))
 	}
 	return m
 }

@@ -100,7 +100,7 @@ func (i *Installs) recordRejection(index, applied uint64, now time.Time) {
 	i.rejections++
 	if i.rejections >= maxUselessSnapshots && now.Sub(i.firstRejected) >= minStallDuration {
 		i.rejections = 0
-		i.Fatal(&fault.Error{Kind: fault.Disk, Err: fmt.Errorf("%d snapshots up to entry %d came, entry %d is applied and nothing follows it: restart this node, and if it ends so again, remove it and re-add it with --rejoin",
+		i.Fatal(&fault.Error{Kind: fault.Disk, Err: fmt.Errorf("received %d snapshots up to entry %d, but entry %d is applied and no later entry arrives: restart this node, and if it stops with this error again, remove it and re-add it with --rejoin",
 			maxUselessSnapshots, index, applied)})
 	}
 }

@@ -105,7 +105,7 @@ func (l *LocalWriter) write(s *fsm.Snapshot, sink *snapshotSink) error {
 		Damaged: func(err error) { damaged = err },
 	})
 	if damaged != nil {
-		l.Log.Warn("tasks were damaged on disk and are written anew", slog.Any("err", damaged))
+		l.Log.Warn("tasks were damaged on disk and are being rewritten", slog.Any("err", damaged))
 	}
 	sink.linkedBytes = links.Size()
 	if err == nil {
@@ -121,7 +121,7 @@ func (l *LocalWriter) write(s *fsm.Snapshot, sink *snapshotSink) error {
 		l.forceFull = true
 	default:
 		l.linksUnsupported.Store(true)
-		l.Log.Warn("snapshots are written whole: this file system has no hard links", slog.Any("err", err))
+		l.Log.Warn("writing full snapshots because the file system has no hard links", slog.Any("err", err))
 	}
 	return err
 }

@@ -62,6 +62,6 @@ func (s *Store) removeUnreadable(index uint64) {
 		}
 	}
 	if err != nil {
-		s.log.Warn("damaged snapshots not removed", "err", err)
+		s.log.Warn("failed to remove damaged snapshots", "err", err)
 	}
 }

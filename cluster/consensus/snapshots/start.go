@@ -35,7 +35,7 @@ func ReconcileWithLog(snaps raft.SnapshotStore, store *logstore.Store, mayBeEmpt
 			return nil, 0, fault.FromDataDirError(err)
 		}
 		if dropped {
-			log.Warn("log dropped, the newest snapshot replaces it")
+			log.Warn("dropped the log because the newest snapshot supersedes it")
 		}
 	}
 	first, err := store.FirstIndex()

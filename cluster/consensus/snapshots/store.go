@@ -170,7 +170,7 @@ func (s *Store) removeUnfinished() {
 		}
 	}
 	if err != nil {
-		s.log.Warn("unfinished snapshots not removed", "err", err)
+		s.log.Warn("failed to remove unfinished snapshots", "err", err)
 	}
 }
 

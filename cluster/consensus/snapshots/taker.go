@@ -78,7 +78,7 @@ func (s *Taker) Run(ctx context.Context) {
 		}
 		if err := s.Take(ctx); err != nil {
 			if ctx.Err() == nil {
-				s.Log.Warn("snapshot not taken", slog.Any("err", err))
+				s.Log.Warn("failed to take snapshot", slog.Any("err", err))
 			}
 			if !await.Sleep(ctx, snapshotRetryDelay) {
 				return

@@ -34,7 +34,7 @@ const repeatedCorruptionWindow = time.Hour
 const stallTimeout = time.Minute
 
 var (
-	errStalled    = errors.New("the other master takes nothing more of the snapshot")
+	errStalled    = errors.New("the receiving master has stopped reading the snapshot")
 	ErrSuperseded = errors.New("there is a newer snapshot") // only the newest snapshot is ever sent
 )
 
@@ -123,13 +123,13 @@ func (s *Store) handleExpansionResult(err error) {
 	case !lost && !errors.Is(err, fsm.ErrCorrupt):
 	case retakenAt != nil && time.Since(*retakenAt) < repeatedCorruptionWindow:
 		if !lost { // a SpillError already includes advice
-			err = fmt.Errorf("%w: a new one is damaged, too: check the disk, then empty this master's data directory and start it with --rejoin if other masters have the table", err)
+			err = fmt.Errorf("%w: a new snapshot is damaged too: check the disk, then empty this master's data directory and start it with --rejoin if other masters have the state", err)
 		}
 		s.fatal(&fault.Error{Kind: fault.Disk, Err: fmt.Errorf("make a whole snapshot: %w", err)})
 	default:
-		s.env.log.Warn("snapshot is damaged and is taken anew", slog.Any("err", err))
+		s.env.log.Warn("snapshot is damaged, taking a new one", slog.Any("err", err))
 		if err := s.retake(); err != nil {
-			s.env.log.Warn("snapshot not taken", slog.Any("err", err))
+			s.env.log.Warn("failed to take snapshot", slog.Any("err", err))
 			await.Sleep(s.env.ctx, snapshotRetryDelay)
 			return
 		}

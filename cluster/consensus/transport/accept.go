@@ -18,7 +18,7 @@ func (p *Port) acceptLoop(ln net.Listener) {
 			return
 		}
 		if err != nil { // Out of file descriptors or memory. That is either temporary, or stops the node elsewhere.
-			p.log.Warn("cannot accept a raft connection", "err", err)
+			p.log.Warn("failed to accept raft connection", "err", err)
 			backoff.Reset(50 * time.Millisecond)
 			select {
 			case <-backoff.C:

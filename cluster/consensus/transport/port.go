@@ -149,7 +149,7 @@ func (p *Port) open(from portState) error {
 		return ErrClosed
 	}
 	if p.state != from {
-		return errors.New("the raft port listens already, or was never opened")
+		return errors.New("the raft port is already listening, or was never opened")
 	}
 	ln, err := p.cfg.Listen(p.boundAddr)
 	if err != nil {

@@ -175,7 +175,7 @@ func (r *Raft) AppendEntriesPipeline(id raft.ServerID, target raft.ServerAddress
 	var p raft.AppendPipeline
 	p, err := r.newSender(id, ensureServerID(id, target))
 	if errors.Is(err, errOlderFollower) {
-		r.stream.port.log.Debug("entries go by the library's pipeline", "peer", id, "err", err)
+		r.stream.port.log.Debug("falling back to the raft library's pipeline", "peer", id, "err", err)
 		p, err = r.NetworkTransport.AppendEntriesPipeline(id, ensureServerID(id, target))
 	}
 	if err != nil {

@@ -40,7 +40,7 @@ func (p *Port) MaintainSpareConns(ctx context.Context, peers []Peer) {
 		for p.needsSpareConn(to) {
 			c, _, err := p.dial(ctx, KindRaft, to)
 			if err != nil {
-				p.log.Debug("no connection ready", "peer", to.ID, "err", err)
+				p.log.Debug("failed to open spare raft connection", "peer", to.ID, "err", err)
 				break
 			}
 			if !p.addSpareConn(to, c) {

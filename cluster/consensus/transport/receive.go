@@ -25,7 +25,7 @@ type spooledSnapshot struct {
 	spool Spool
 }
 
-var errSuperseded = errors.New("another snapshot has come after this one")
+var errSuperseded = errors.New("a newer snapshot has superseded this one")
 
 // receiveSnapshot spools a snapshot in the background, and delivers it to Raft once it is complete.
 // The library would read it from the connection in its main loop, without a timeout, and handle no
@@ -46,8 +46,8 @@ func (r *Raft) receiveSnapshot(rpc raft.RPC, args *raft.InstallSnapshotRequest, 
 		from := rpc.Reader
 		err := r.spoolSnapshot(&rpc, args.Size, incoming, replica)
 		if err != nil {
-			err = fmt.Errorf("take in the snapshot up to entry %d: %w", args.LastLogIndex, err)
-			r.stream.port.log.Warn("snapshot not taken in", slog.Any("err", err))
+			err = fmt.Errorf("receive the snapshot up to entry %d: %w", args.LastLogIndex, err)
+			r.stream.port.log.Warn("failed to receive snapshot", slog.Any("err", err))
 			// drain the snapshot, because the next request on the connection follows it
 			_, _ = io.Copy(io.Discard, from)
 			rpc.Respond(nil, err)

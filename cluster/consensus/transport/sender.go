@@ -143,7 +143,7 @@ func (s *sender) AppendEntries(args *raft.AppendEntriesRequest, _ *raft.AppendEn
 	}
 	if args.Term != s.term || args.PrevLogEntry > s.end.index {
 		s.mu.Unlock()
-		return nil, fmt.Errorf("entries behind %d in term %d do not continue the pipeline", args.PrevLogEntry, args.Term)
+		return nil, fmt.Errorf("entries after %d in term %d do not continue the pipeline", args.PrevLogEntry, args.Term)
 	}
 	s.requestedIndex = max(s.requestedIndex, args.PrevLogEntry+uint64(len(args.Entries)))
 	s.commit = max(s.commit, args.LeaderCommitIndex)

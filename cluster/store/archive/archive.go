@@ -186,7 +186,7 @@ func waitWithTimeout(done <-chan struct{}, timeout time.Duration) bool {
 func (a *Archive) Close() {
 	a.cancel()
 	if !waitWithTimeout(a.done, closeTimeout) {
-		a.cfg.Logger.Warn("archive not completely written before the stop: the next start continues from the log", slog.String("dir", a.cfg.Dir))
+		a.cfg.Logger.Warn("archive not fully written before shutdown; the next start recovers the rest from the log", slog.String("dir", a.cfg.Dir))
 	}
 }
 

@@ -14,7 +14,7 @@ import (
 	"github.com/taskraft/taskraft/internal/clock/sleep"
 )
 
-var errNoSpace = errors.New("the archive has no room for the tasks that it lacks")
+var errNoSpace = errors.New("the archive has no space for its missing tasks")
 
 // Peer is another master. Each method calls the same method of that master's Archive, with a
 // timeout.

@@ -162,7 +162,7 @@ func (w *writer) saveLedger() {
 		err = segment.ReplaceFile(path, k.Append(nil))
 	}
 	if err != nil {
-		w.cfg.Logger.Debug("archive ledger not written", slog.Any("err", err))
+		w.cfg.Logger.Debug("failed to write archive ledger", slog.Any("err", err))
 		return
 	}
 	w.savedLedger = body

@@ -69,7 +69,7 @@ func (a *Archive) load() error {
 	var x blockReader
 	for _, f := range found {
 		if err := a.loadFile(&x, f); err != nil {
-			a.cfg.Logger.Warn("archive file not readable", slog.String("file", f.path), slog.Any("err", err))
+			a.cfg.Logger.Warn("failed to read archive file", slog.String("file", f.path), slog.Any("err", err))
 		}
 	}
 	a.mu.Lock()
@@ -95,7 +95,7 @@ func (a *Archive) loadFile(x *blockReader, found *archiveFile) error {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil
 	case err == nil && len(f.covers) == 0:
-		a.cfg.Logger.Warn("archive file without readable records removed", slog.String("file", f.path))
+		a.cfg.Logger.Warn("removing archive file without readable records", slog.String("file", f.path))
 		a.removeFile(f.path)
 		return nil
 	case err == nil && f.entries != nil && closeRecoveredFile(f) != nil:
@@ -133,7 +133,7 @@ func (m *maintainer) retryUnopened(seriesID fsm.Series) {
 
 func (a *Archive) removeFile(path string) {
 	if err := removeIfExists(path); err != nil {
-		a.cfg.Logger.Warn("archive file not removed", slog.Any("err", err))
+		a.cfg.Logger.Warn("failed to remove archive file", slog.Any("err", err))
 	}
 }
 

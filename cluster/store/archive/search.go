@@ -369,6 +369,6 @@ func (a *Archive) markCorrupt(f *archiveFile, err error) {
 	f.corrupt = true
 	a.mu.Unlock()
 	if !known {
-		a.cfg.Logger.Warn("archive file not readable", slog.String("file", f.path), slog.Any("err", err))
+		a.cfg.Logger.Warn("failed to read archive file", slog.String("file", f.path), slog.Any("err", err))
 	}
 }

@@ -80,7 +80,7 @@ func (m *maintainer) postponeOnError(ctx context.Context, f *archiveFile, err er
 	if err == nil || ctx.Err() != nil {
 		return
 	}
-	m.cfg.Logger.Warn("archive file not rewritten", slog.String("file", f.path), slog.Any("err", err))
+	m.cfg.Logger.Warn("failed to rewrite archive file", slog.String("file", f.path), slog.Any("err", err))
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	f.retryAt = time.Now().Add(retryIntervals * m.cfg.PollInterval)
@@ -285,7 +285,7 @@ func (m *maintainer) copyLiveRecords(ctx context.Context, f *archiveFile, out *f
 			}
 			if isCorruption(err) {
 				m.cfg.OnCorruption("archive", err)
-				m.cfg.Logger.Warn("damaged block of the archive dropped", slog.String("file", f.path), slog.Uint64("tasks", e.count))
+				m.cfg.Logger.Warn("dropped corrupt archive block", slog.String("file", f.path), slog.Uint64("tasks", e.count))
 				break
 			} else if err == nil {
 				err = out.add(b, &m.codec)
@@ -307,7 +307,7 @@ func (a *Archive) commitFile(out *fileWriter, path string, series fsm.Series, er
 		return nil, err
 	}
 	if err := datadir.SyncDir(a.cfg.Dir); err != nil { // the rename has succeeded anyway
-		a.cfg.Logger.Warn("archive directory not synced", slog.Any("err", err))
+		a.cfg.Logger.Warn("failed to sync archive directory", slog.Any("err", err))
 	}
 	return &archiveFile{path: path, series: series, fileSummary: out.fileSummary, size: out.size, erasureCount: erasureCount, verifiedAt: time.Now()}, nil
 }

@@ -136,9 +136,9 @@ func (w *writer) runDiskOp(op func() error) bool {
 	w.mu.Unlock()
 	switch {
 	case err != nil && prevErr == nil:
-		w.cfg.Logger.Error("archive not written", slog.String("dir", w.cfg.Dir), slog.Any("err", err))
+		w.cfg.Logger.Error("failed to write archive", slog.String("dir", w.cfg.Dir), slog.Any("err", err))
 	case err == nil && prevErr != nil:
-		w.cfg.Logger.Info("archive is written again")
+		w.cfg.Logger.Info("archive writes have resumed")
 	}
 	if err != nil {
 		w.retryAt = time.Now().Add(w.cfg.PollInterval)

@@ -38,7 +38,7 @@ func checkAccess(path string, info fs.FileInfo) error {
 	// Some volumes have a fixed mode. Group write access is tolerated there.
 	err := os.Chmod(path, info.Mode()&^nonOwnerWriteBits)
 	if err != nil && !errors.Is(err, fs.ErrPermission) && !errors.Is(err, errors.ErrUnsupported) && !errors.Is(err, syscall.EROFS) {
-		return diskError(path, "keep the group from writing to the data directory: %w", err)
+		return diskError(path, "remove group write permission from the data directory: %w", err)
 	}
 	return nil
 }

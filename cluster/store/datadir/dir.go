@@ -83,7 +83,7 @@ func Open(path string, o Options) (*Dir, error) {
 		return nil, cmp.Or(d.checkSpace(), err) // the lock may have failed because the disk is full
 	}
 	if err := d.removeStaleSpools(); err != nil {
-		return nil, errors.Join(diskError(path, "remove what an ended process left: %w", err), d.Close())
+		return nil, errors.Join(diskError(path, "remove files left by a previous process: %w", err), d.Close())
 	}
 	if err := d.checkSpace(); err != nil { // after the cleanup, because a killed process's spools may have filled the disk
 		return nil, errors.Join(err, d.Close())

@@ -34,7 +34,7 @@ func (d *Dir) Members() Members {
 func (d *Dir) SetMembers(m Members) error {
 	b, _ := json.Marshal(m) // strings always marshal
 	if err := replaceFile(d.filePath(membersName), b); err != nil {
-		return diskError(d.filePath(membersName), "remember the members: %w", err)
+		return diskError(d.filePath(membersName), "store member addresses: %w", err)
 	}
 	return nil
 }

@@ -23,7 +23,7 @@ func (s *Spool) PunchHoles(maxLinks int, holes iter.Seq2[int64, int64]) (err err
 		return err
 	}
 	if info, err := f.Stat(); err != nil || !os.SameFile(own, info) || int(info.Sys().(*syscall.Stat_t).Nlink) > maxLinks {
-		return errors.Join(err, errors.New("it has other hard links, or was replaced"))
+		return errors.Join(err, errors.New("the file has other hard links, or was replaced"))
 	}
 	for offset, size := range holes {
 		if err := unix.Fallocate(int(f.Fd()), unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, offset, size); err != nil {

@@ -101,7 +101,7 @@ func (d *diskWriter) stop() {
 	select {
 	case <-d.done:
 	case <-timer.C:
-		d.ring.cfg.Logger.Warn("events not written: the disk does not answer", slog.String("dir", d.ring.cfg.Dir))
+		d.ring.cfg.Logger.Warn("failed to write events before shutdown: the disk is unresponsive", slog.String("dir", d.ring.cfg.Dir))
 	}
 }
 
@@ -244,7 +244,7 @@ func (d *diskWriter) removeDiscarded() {
 	}
 	for _, path := range trash {
 		if err := d.ring.cfg.files.remove(path); err != nil && !os.IsNotExist(err) {
-			d.ring.cfg.Logger.Warn("segment of events not removed", slog.Any("err", err))
+			d.ring.cfg.Logger.Warn("failed to remove event segment", slog.Any("err", err))
 		}
 	}
 }
@@ -390,7 +390,7 @@ func (d *diskWriter) dropOldest(n int) {
 // handleWriteError logs a disk error and suspends writes for retryDelay. The segments stay valid as
 // long as memory holds all events after them.
 func (d *diskWriter) handleWriteError(err error) {
-	d.ring.cfg.Logger.Warn("events not written: they are kept in memory only", slog.String("dir", d.ring.cfg.Dir), slog.Any("err", err))
+	d.ring.cfg.Logger.Warn("failed to write events; keeping them in memory only", slog.String("dir", d.ring.cfg.Dir), slog.Any("err", err))
 	d.retryAt = time.Now().Add(retryDelay)
 	d.err = err
 	d.closeActiveFile()

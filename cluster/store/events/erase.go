@@ -102,7 +102,7 @@ func (r *Ring) runEraser(ctx context.Context) {
 		if err := r.erasePass(ctx); err == nil {
 			done = count
 		} else if ctx.Err() == nil {
-			r.cfg.Logger.Warn("deleted tasks not erased from the event log", slog.Any("err", err))
+			r.cfg.Logger.Warn("failed to erase deleted tasks from the event log", slog.Any("err", err))
 		}
 	}
 }

@@ -45,7 +45,7 @@ func (d *diskWriter) load() uint64 {
 			seg.to = good[len(good)-1].from - 1
 		}
 		if err != nil {
-			cfg.Logger.Warn("segment of events dropped", slog.String("segment", path), slog.Any("err", err))
+			cfg.Logger.Warn("dropped unreadable event segment", slog.String("segment", path), slog.Any("err", err))
 			d.pathsToRemove = append(d.pathsToRemove, path)
 			if len(good) > 0 {
 				break // older segments would be followed by a gap

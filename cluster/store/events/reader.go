@@ -194,6 +194,6 @@ func (r *Ring) handleReadError(seg *segment, err error) error {
 		d.discardCount++
 	}
 	r.cfg.OnCorruption("events", err)
-	r.cfg.Logger.Warn("segments of events dropped", slog.String("segment", seg.path), slog.Any("err", err))
+	r.cfg.Logger.Warn("dropped corrupt event segment and all older segments", slog.String("segment", seg.path), slog.Any("err", err))
 	return nil
 }

@@ -53,7 +53,7 @@ func DefaultConfig() Config {
 }
 
 // ErrClosed is returned to readers once the ring is closed.
-var ErrClosed = errors.New("the ring of events is closed")
+var ErrClosed = errors.New("the event log is closed")
 
 // CompactedError means that the events after a position are no longer retained.
 type CompactedError struct {

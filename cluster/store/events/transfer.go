@@ -149,4 +149,4 @@ func (d *diskWriter) prependSegment(blocks []byte, from, to uint64) error {
 	return nil
 }
 
-var errOldestChanged = errors.New("the beginning of the event log has moved meanwhile")
+var errOldestChanged = errors.New("the start of the event log changed during the import")

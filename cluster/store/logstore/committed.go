@@ -36,5 +36,5 @@ func (s *Store) protectCommitted(from uint64) error {
 		return nil
 	}
 	s.cfg.OnReplaced(from, committed)
-	return fmt.Errorf("entries %d to %d are committed: they are kept", from, committed)
+	return fmt.Errorf("entries %d to %d are committed and cannot be replaced", from, committed)
 }

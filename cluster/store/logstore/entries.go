@@ -65,7 +65,7 @@ func (s *Store) openBackend(f *inspectResult) error {
 		kind = string(Bolt) // a file with state but no keyBackend uses bbolt
 	}
 	if kind != "" && s.cfg.Kind != "" && kind != string(s.cfg.Kind) {
-		return diskError(s.cfg.Path, "the log of this directory is kept by %q, not by %q: leave --log-store away, or remove this member and re-add it with an empty directory",
+		return diskError(s.cfg.Path, "the log of this directory uses the store %q, not %q: omit --log-store, or remove this member and re-add it with an empty directory",
 			kind, s.cfg.Kind)
 	}
 	switch Kind(kind) {
@@ -75,7 +75,7 @@ func (s *Store) openBackend(f *inspectResult) error {
 	case "":
 		return s.createBackend()
 	default:
-		return diskError(s.cfg.Path, "the log is kept by %q, which this version does not know: upgrade this node", kind)
+		return diskError(s.cfg.Path, "the log uses the store %q, which this version does not support: upgrade this node", kind)
 	}
 	s.useBolt(f.span)
 	s.configIndex = f.configIndex
@@ -109,7 +109,7 @@ func (s *Store) createBackend() error {
 func (s *Store) saveBackendKind(text string) error {
 	err := recoverAsError(func() error { return s.db.Set(keyBackend, addValueChecksum(keyBackend, []byte(text))) })
 	if err != nil {
-		return diskError(s.cfg.Path, "record what keeps the entries: %w", err)
+		return diskError(s.cfg.Path, "record the kind of log store: %w", err)
 	}
 	return nil
 }
@@ -149,7 +149,7 @@ func (s *Store) openWAL(id string) error {
 	}
 	s.span.trimTo(log.First(), log.Last())
 	if n := log.TornBytes(); n > 0 {
-		s.cfg.Logger.Warn("an unfinished write at the end of the log was dropped", "bytes", n)
+		s.cfg.Logger.Warn("dropped an incomplete write at the end of the log", "bytes", n)
 	}
 	log.SetDisk(s.cfg.Disk)
 	s.wal, s.backend = log, walBackend{log}

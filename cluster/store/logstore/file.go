@@ -67,7 +67,7 @@ const (
 func compactBoltFile(cfg *Config, original *inspectResult) error {
 	path := cfg.Path
 	if space, err := datadir.Measure(filepath.Dir(path)); err != nil || space.Free < uint64(original.usedBytes)*2+datadir.StartMinimum {
-		cfg.Logger.Warn("log store not compacted, too little space", "bytes", original.fileBytes, "used", original.usedBytes, "free", space.Free, "err", err)
+		cfg.Logger.Warn("skipped log store compaction: not enough free space", "bytes", original.fileBytes, "used", original.usedBytes, "free", space.Free, "err", err)
 		return nil
 	}
 	if err := recoverAsError(func() error { return copyBolt(path+compactSuffix, path) }); err != nil {

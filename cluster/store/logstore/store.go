@@ -57,7 +57,7 @@ var (
 func Open(cfg Config) (*Store, error) {
 	cfg.setDefaults()
 	if err := removeLeftovers(cfg.Path); err != nil {
-		return nil, diskError(cfg.Path, "remove what an interrupted start left: %w", err)
+		return nil, diskError(cfg.Path, "remove files left by an interrupted start: %w", err)
 	}
 	if _, err := os.Stat(cfg.Path); errors.Is(err, fs.ErrNotExist) {
 		if cfg.Owner != "" {
@@ -164,7 +164,7 @@ func (s *Store) Close() error {
 		case err = <-done:
 		case <-s.guard.failedCh:
 			if s.guard.activeCalls.Load() > 0 {
-				err = errors.New("a write has not come back")
+				err = errors.New("a write has not returned")
 			} else {
 				err = <-done
 			}

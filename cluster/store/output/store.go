@@ -29,7 +29,7 @@ var (
 	// ErrNotStored means that disks are full or failing, so that a retry would not help.
 	ErrNotStored = errors.New("the output cannot be stored")
 
-	errNoSpace  = errors.New("the disk has no room for output")
+	errNoSpace  = errors.New("the disk has no space for output")
 	errDiskHung = errors.New("the disk does not answer")
 )
 
@@ -163,7 +163,7 @@ func (s *Store) Close() {
 	select {
 	case <-s.done:
 	case <-time.After(closeTimeout):
-		s.cfg.Logger.Warn("output store not closed: the disk does not answer", slog.String("dir", s.cfg.Dir))
+		s.cfg.Logger.Warn("failed to close output store: the disk is unresponsive", slog.String("dir", s.cfg.Dir))
 	}
 }
 
@@ -202,9 +202,9 @@ func (s *Store) recordWriteResult(err error) {
 	s.mu.Unlock()
 	switch {
 	case err != nil && before == nil:
-		s.cfg.Logger.Warn("output cannot be stored", slog.Any("err", err))
+		s.cfg.Logger.Warn("failed to store output", slog.Any("err", err))
 	case err == nil && before != nil:
-		s.cfg.Logger.Info("output is stored again")
+		s.cfg.Logger.Info("output writes have resumed")
 	}
 }
 

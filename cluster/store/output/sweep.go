@@ -45,7 +45,7 @@ func (s *Store) runGC(ctx context.Context) {
 			s.recordGC(f, false)
 			if err := s.collectGarbage(ctx, f); err != nil {
 				s.recordGC(f, true)
-				s.cfg.Logger.Debug("output file not swept", slog.String("file", f.path), slog.Any("err", err))
+				s.cfg.Logger.Debug("failed to garbage collect output file", slog.String("file", f.path), slog.Any("err", err))
 				break
 			}
 			if time.Since(start) > s.cfg.PollInterval/20 {

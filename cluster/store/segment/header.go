@@ -59,7 +59,7 @@ func (f Format) ReadHeader(r io.ReaderAt) (h Header, begin int64, err error) {
 // wrapEOF converts an end-of-file error into ErrDamaged, and returns other errors unchanged.
 func wrapEOF(err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-		return fmt.Errorf("%w: it is cut short", ErrDamaged)
+		return fmt.Errorf("%w: the data is truncated", ErrDamaged)
 	}
 	return err
 }

@@ -27,7 +27,7 @@ type Files struct {
 	openedBytes int64
 }
 
-var errInvalidPieceName = errors.New("there is no such piece")
+var errInvalidPieceName = errors.New("invalid piece name")
 
 // OpenDir opens all segments in a snapshot's directory. The directory may be deleted afterwards.
 func (f *Files) OpenDir(dir string) error {
@@ -70,7 +70,7 @@ func (f *Files) openFile(path string) (segmentFile, error) {
 		if err == nil {
 			return spool, nil
 		}
-		f.Log.Warn("file of waiting tasks has no second name", slog.Any("err", err))
+		f.Log.Warn("failed to hard-link spill file", slog.Any("err", err))
 	}
 	return os.Open(path)
 }

@@ -12,7 +12,7 @@ import (
 
 // ErrLost reports a failed fsync. The data may still be readable from the page cache, but it may
 // not be on disk, and a second fsync would not report the loss.
-var ErrLost = errors.New("what was written may be lost")
+var ErrLost = errors.New("written data may be lost")
 
 // segment is a reference-counted spill file. Each extent holds a reference, as does each Store,
 // Links, Files or Sweep that uses the segment.
@@ -75,7 +75,7 @@ func (s *segment) release(bytes int64) {
 		return
 	}
 	if err := s.file.Close(); err != nil {
-		s.log.Warn("file of waiting tasks not removed", slog.Any("err", err))
+		s.log.Warn("failed to remove spill file", slog.Any("err", err))
 	}
 }
 

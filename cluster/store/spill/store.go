@@ -108,7 +108,7 @@ func (s *Store) sealLocked() {
 }
 
 func (s *Store) recordFailure(err error) io.ReaderAt {
-	s.Log.Warn("tasks stay in memory, not on disk", slog.Any("err", err))
+	s.Log.Warn("failed to spill tasks to disk; keeping them in memory", slog.Any("err", err))
 	s.lastFailure = time.Now()
 	return nil
 }

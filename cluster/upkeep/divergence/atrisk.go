@@ -47,7 +47,7 @@ func (c *Checker) persistCommittedLoop(ctx context.Context) {
 		}
 		writeCtx, cancel := context.WithTimeout(context.Background(), replica.IsolationTimeout)
 		if err := await.Call(writeCtx, func() error { return c.Store.RaiseCommitted(index) }); err != nil {
-			c.Log.Debug("committed index not remembered", slog.Any("err", err))
+			c.Log.Debug("failed to persist the commit index", slog.Any("err", err))
 		} else {
 			persisted = index
 		}
@@ -58,7 +58,7 @@ func (c *Checker) persistCommittedLoop(ctx context.Context) {
 // OnCommittedConflict is called by the log store when the leader's entries conflict with committed
 // entries, which the store keeps. It schedules a comparison of the logs, and does not block.
 func (c *Checker) OnCommittedConflict(from, to uint64) {
-	c.Log.Error("the leader has other entries in the place of committed ones, which are kept", slog.Uint64("from", from), slog.Uint64("to", to))
+	c.Log.Error("the leader's entries conflict with committed entries, which are kept", slog.Uint64("from", from), slog.Uint64("to", to))
 	c.compareRequested.Notify()
 }
 
@@ -81,7 +81,7 @@ func (c *Checker) condemnAndNotify(r atRiskRange, reason error) error {
 	for _, s := range c.Peers.Others() {
 		wg.Go(func() {
 			if err := c.Peers.Call(ctx, s, methodAtRisk, r, nil); err != nil {
-				c.Log.Warn("master not told that this one ends for good", slog.String("peer", string(s.ID)), slog.Any("err", err))
+				c.Log.Warn("failed to notify peer of permanent shutdown", slog.String("peer", string(s.ID)), slog.Any("err", err))
 			}
 		})
 	}
@@ -91,7 +91,7 @@ func (c *Checker) condemnAndNotify(r atRiskRange, reason error) error {
 
 // handleAtRisk records that the calling member is stopping permanently.
 func (c *Checker) handleAtRisk(_ context.Context, from transport.Caller, r atRiskRange) (struct{}, error) {
-	c.Log.Error("a master has ended whose table differs: acknowledged tasks may be there alone: look at its log, and save them with cluster recover",
+	c.Log.Error("a diverged master has stopped and may have the only copy of acknowledged tasks: check its log, and save them with cluster recover",
 		slog.String("peer", from.ID), slog.Uint64("from", r.From), slog.Uint64("to", r.To))
 	c.stoppedMembers.Store(raft.ServerID(from.ID), r)
 	return struct{}{}, nil

@@ -83,7 +83,7 @@ const (
 // lastCommitted returns the last entry that this master knows to be committed.
 func (c *Checker) lastCommitted() (logstore.Mark, error) {
 	if c.DiskHangs() { // reads would block
-		return logstore.Mark{}, errors.New("the log does not answer")
+		return logstore.Mark{}, errors.New("the log store is unresponsive")
 	}
 	persisted, err := c.Store.Committed()
 	if err != nil {
@@ -214,7 +214,7 @@ func (c *Checker) Contradicts(index, term uint64) bool {
 		return false
 	}
 	if !c.aheadOfLeader.Swap(true) {
-		c.Log.Error("this master's table is ahead of the leader's log: it acknowledges nothing", slog.Uint64("index", base.Index), slog.Uint64("term", base.Term))
+		c.Log.Error("this master's state is ahead of the leader's log; refusing to acknowledge entries", slog.Uint64("index", base.Index), slog.Uint64("term", base.Term))
 	}
 	c.compareRequested.Notify()
 	return true
@@ -237,7 +237,7 @@ func (c *Checker) checkLogAtStartup(ctx context.Context) error {
 			return nil
 		case time.Now().After(deadline) || !await.Sleep(ctx, peers.RetryInterval):
 			return &fault.Error{Kind: fault.Disk, Err: fmt.Errorf(
-				"%s has committed other entries than this master, for example %d, perhaps because one was started from an old copy of its data: start the other masters, which decide whose entries go on",
+				"%s has committed different entries than this master, for example at index %d, perhaps because a master was started from an old copy of its data: start the other masters, so that a majority can decide which entries to keep",
 				peers.NameOf(h.conflicting[0].ID), h.firstConflict)}
 		}
 	}
@@ -257,9 +257,9 @@ func (c *Checker) notifyConflicting(conflicting []raft.Server) {
 	ctx, cancel := context.WithTimeout(c.ctx, peers.NotifyTimeout)
 	defer cancel()
 	for _, s := range conflicting {
-		c.Log.Error("a master has committed other entries than this one", slog.String("peer", string(s.ID)))
+		c.Log.Error("a master has committed different entries than this master", slog.String("peer", string(s.ID)))
 		if err := c.Peers.Call(ctx, s, methodCompare, struct{}{}, nil); err != nil {
-			c.Log.Warn("master not told that it differs", slog.String("peer", string(s.ID)), slog.Any("err", err))
+			c.Log.Warn("failed to notify peer of conflicting entries", slog.String("peer", string(s.ID)), slog.Any("err", err))
 		}
 	}
 }
@@ -310,12 +310,12 @@ func (c *Checker) KeepsLog(upTo uint64) bool {
 	}
 	switch {
 	case err != nil || h.noResponses():
-		c.Log.Warn("snapshot put off: committed entries not compared", slog.Uint64("snapshot", upTo), slog.Any("err", err))
+		c.Log.Warn("postponed snapshot because committed entries could not be compared", slog.Uint64("snapshot", upTo), slog.Any("err", err))
 		return true
 	case len(h.conflicting) == 0:
 		return false
 	}
-	c.Log.Error("snapshot refused: it would replace committed entries by others", slog.Uint64("snapshot", upTo), slog.Uint64("index", h.firstConflict))
+	c.Log.Error("rejected snapshot because it would replace committed entries with different ones", slog.Uint64("snapshot", upTo), slog.Uint64("index", h.firstConflict))
 	c.compareRequested.Notify()
 	return true
 }

@@ -32,7 +32,7 @@ func (c *Checker) compareHashesLoop(ctx context.Context) {
 		undecided := differ && !c.resolveDivergence(ctx, index)
 		c.undecided.Store(undecided)
 		if undecided && !logged {
-			c.Log.Error("the masters' tables differ, and no majority agrees: compare them with cluster digest", slog.Uint64("index", index))
+			c.Log.Error("the masters' states differ, and no majority agrees: compare them with cluster digest", slog.Uint64("index", index))
 		}
 		logged = undecided
 	}
@@ -81,7 +81,7 @@ func (c *Checker) resolveDivergence(ctx context.Context, index uint64) bool {
 		}
 		switch {
 		case err != nil:
-			c.Log.Debug("state hash not compared", slog.String("peer", string(s.ID)), slog.Any("err", err))
+			c.Log.Debug("failed to fetch state hash", slog.String("peer", string(s.ID)), slog.Any("err", err))
 		case vote.Index == index:
 			votes[vote.Hash] = append(votes[vote.Hash], s)
 		}
@@ -103,13 +103,13 @@ func (c *Checker) resolveDivergence(ctx context.Context, index uint64) bool {
 // stopDiverged stops masters that the majority disagrees with.
 func (c *Checker) stopDiverged(ctx context.Context, diverged []raft.Server, agreed peers.StateHash) {
 	for _, s := range diverged {
-		c.Log.Error("a master's table differs from the majority's", slog.String("peer", string(s.ID)), slog.Uint64("index", agreed.Index))
+		c.Log.Error("a master's state differs from the majority's", slog.String("peer", string(s.ID)), slog.Uint64("index", agreed.Index))
 		if s.ID == c.Peers.Self {
 			c.stopIfDiverged(agreed)
 			continue
 		}
 		if err := notifyDiverged(ctx, c.Peers, s, agreed); err != nil {
-			c.Log.Warn("diverged master not told", slog.String("peer", string(s.ID)), slog.Any("err", err))
+			c.Log.Warn("failed to notify diverged master", slog.String("peer", string(s.ID)), slog.Any("err", err))
 		}
 	}
 }
@@ -121,9 +121,9 @@ func (c *Checker) stopIfDiverged(agreed peers.StateHash) {
 	if own.Index == 0 || own.Hash == agreed.Hash {
 		return
 	}
-	err := fmt.Errorf("the table differs from the other masters' since entry %d at the latest (hash %016x, theirs %016x): "+
-		"it may have acknowledged tasks that they lack: save them with taskraft cluster recover --data-dir %s FILE; "+
-		"keep a copy of the directory for whoever looks for the cause, empty it and start with --rejoin", own.Index, own.Hash, agreed.Hash, c.DataDir)
+	err := fmt.Errorf("the state differs from the other masters' since entry %d at the latest (hash %016x, theirs %016x): "+
+		"it may have acknowledged tasks that they do not have: save them with taskraft cluster recover --data-dir %s FILE; "+
+		"keep a copy of the directory for investigation, then empty it and start with --rejoin", own.Index, own.Hash, agreed.Hash, c.DataDir)
 	c.stopPermanently(atRiskRange{To: own.Index}, err)
 }
 

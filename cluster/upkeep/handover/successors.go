@@ -66,9 +66,9 @@ func (t *Transferrer) selectSuccessors(responses peers.Responses, end peers.LogE
 		lag := logLag(end, t.Applier.Index(), status)
 		switch {
 		case !status.Running:
-			problems = append(problems, fmt.Errorf("%s does not answer", peers.NameOf(s.ID)))
+			problems = append(problems, fmt.Errorf("%s does not respond", peers.NameOf(s.ID)))
 		case lag > maxSuccessorLag:
-			problems = append(problems, fmt.Errorf("%s lacks %d entries", peers.NameOf(s.ID), lag))
+			problems = append(problems, fmt.Errorf("%s is missing %d entries", peers.NameOf(s.ID), lag))
 		case to == "" && status.DiskLow && t.Disk.Low():
 			problems = append(problems, fmt.Errorf("%s is short of disk space, too", peers.NameOf(s.ID)))
 		default:

@@ -92,7 +92,7 @@ func (t *Transferrer) handOver(ctx context.Context, rf *raft.Raft, to raft.Serve
 // no longer the leader in term. If it returns an error, r continues as before.
 func triggerElection(ctx context.Context, r *raft.Raft, term uint64, timeoutNow func() error) error {
 	if err := await.Call(ctx, timeoutNow); err != nil {
-		return fmt.Errorf("ask it to stand for election: %w", err)
+		return fmt.Errorf("ask it to start an election: %w", err)
 	}
 	for r.State() == raft.Leader && r.CurrentTerm() == term {
 		if !await.Sleep(ctx, handoverPollInterval) {
@@ -106,7 +106,7 @@ func triggerElection(ctx context.Context, r *raft.Raft, term uint64, timeoutNow 
 func (t *Transferrer) awaitCatchUp(ctx context.Context, rf *raft.Raft, to raft.Server, maxLag uint64) error {
 	ctx, cancel := context.WithTimeout(ctx, t.Heartbeat)
 	defer cancel()
-	problem := errors.New("it does not answer")
+	problem := errors.New("it does not respond")
 	for {
 		if err := t.Peers.Ping(ctx, to); err == nil {
 			status, _ := t.Peers.LastState(to.ID)
@@ -114,7 +114,7 @@ func (t *Transferrer) awaitCatchUp(ctx context.Context, rf *raft.Raft, to raft.S
 			if lag <= maxLag {
 				return nil
 			}
-			problem = fmt.Errorf("it lacks %d entries", lag)
+			problem = fmt.Errorf("it is missing %d entries", lag)
 		}
 		if !await.Sleep(ctx, handoverPollInterval) {
 			return problem

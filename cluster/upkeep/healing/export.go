@@ -78,7 +78,7 @@ type exportJob struct {
 // served.
 func (h *Healer) handleExport(_ context.Context, _ transport.Caller, r exportRequest) (string, error) {
 	if h.Snapshots() == nil {
-		return "", errors.New("raft does not run yet")
+		return "", errors.New("raft is not running yet")
 	}
 	e := &exportJob{exportRequest: r, id: datadir.NewID(), chunks: make(chan []byte)}
 	e.ctx, e.cancel = context.WithCancel(h.ctx)

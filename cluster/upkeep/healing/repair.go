@@ -52,7 +52,7 @@ func (h *Healer) recordRepair(ctx context.Context, kind string, err error) bool 
 		h.Log.Info("damaged data repaired", slog.String("data", kind))
 	case !s.loggedFailure && ctx.Err() == nil:
 		s.loggedFailure = true
-		h.Log.Warn("damaged data not repaired yet", slog.String("data", kind), slog.Any("err", err))
+		h.Log.Warn("failed to repair damaged data, will retry", slog.String("data", kind), slog.Any("err", err))
 	}
 	return err == nil
 }
@@ -159,11 +159,11 @@ func (h *Healer) handleNudge(ctx context.Context, _ transport.Caller, _ struct{}
 // snapshot no longer refers to those blocks.
 func (h *Healer) RenewSnapshot() error {
 	if h.Snapshots() == nil {
-		return errors.New("raft does not run")
+		return errors.New("raft is not running")
 	}
 	for b := range h.damagedBlocks(func(int) bool { return h.ctx.Err() == nil }) {
 		if err := h.repairBlock(h.ctx, b); err != nil {
-			h.Log.Warn("damaged tasks not repaired", slog.Any("err", err))
+			h.Log.Warn("failed to repair damaged tasks", slog.Any("err", err))
 		}
 	}
 	return h.Snapshots().Replace(h.ctx)

@@ -120,7 +120,7 @@ func (h *Healer) RemoveAsides() {
 			continue
 		}
 		if err := os.RemoveAll(a.Path); err != nil {
-			h.Log.Warn("damaged data not deleted", slog.Any("err", err))
+			h.Log.Warn("failed to delete damaged data", slog.Any("err", err))
 		} else {
 			h.Log.Info("damaged data deleted", slog.String("dir", a.Path))
 		}

@@ -30,7 +30,7 @@ func (h *Healer) NoteFault(f *fault.Error) {
 	ctx, cancel := context.WithTimeout(context.Background(), replica.IsolationTimeout)
 	defer cancel()
 	if err := await.Call(ctx, func() error { return h.Dir.MarkSuspect(f.Error()) }); err != nil {
-		h.Log.Warn("damage not recorded for the next start", slog.Any("err", err))
+		h.Log.Warn("failed to record the damage for the next start", slog.Any("err", err))
 	}
 }
 

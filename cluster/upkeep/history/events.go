@@ -57,7 +57,7 @@ func (h *Stores) openRing(owner string) {
 	r := events.Open(h.ringConfig(owner, false))
 	h.ring.Store(r)
 	oldest, last := r.Range()
-	h.Log.Debug("ring of events opened", slog.Uint64("oldest", oldest), slog.Uint64("index", last))
+	h.Log.Debug("event ring opened", slog.Uint64("oldest", oldest), slog.Uint64("index", last))
 }
 
 // EventsStart specifies where a stream of events starts. Every master has its own ring, and can

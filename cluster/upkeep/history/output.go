@@ -82,7 +82,7 @@ func (h *Stores) handleOutput(ctx context.Context, _ transport.Caller, request [
 // must be in ascending order.
 func (h *Stores) findDeletedTasks(ctx context.Context, ids []uint64) (map[uint64]bool, error) {
 	if !h.CaughtUp() {
-		return nil, errors.New("the table is not up to date")
+		return nil, errors.New("the state is not up to date")
 	}
 	var removed []uint64
 	var state fsm.Archive

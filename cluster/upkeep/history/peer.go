@@ -107,7 +107,7 @@ func (p historyPeer) markIfDown(err error) error {
 // pings, so that searches do not wait for the timeout.
 func (p historyPeer) call(ctx context.Context, timeout time.Duration, method string, args any) ([]byte, error) {
 	if status, ok := p.h.Peers.LastState(p.to.ID); ok && time.Since(status.At) >= peers.PongTTL {
-		return nil, p.markIfDown(fmt.Errorf("%s does not answer", peers.NameOf(p.to.ID)))
+		return nil, p.markIfDown(fmt.Errorf("%s does not respond", peers.NameOf(p.to.ID)))
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()

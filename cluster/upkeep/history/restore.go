@@ -84,10 +84,10 @@ func (h *Stores) restoreHistory(ctx context.Context, state *fsm.Archive) error {
 		h.inherited.skippedAt.Store(new(time.Now()))
 		fallthrough
 	case errors.Is(err, mirror.ErrNoHistory): // the next start tries again
-		h.Log.Warn("history not restored", slog.String("of", state.Origin), slog.Any("err", err))
+		h.Log.Warn("failed to restore history", slog.String("of", state.Origin), slog.Any("err", err))
 		return nil
 	case err != nil:
-		h.Log.Warn("history not restored yet", slog.String("of", state.Origin), slog.Any("err", err))
+		h.Log.Warn("failed to restore history, will retry", slog.String("of", state.Origin), slog.Any("err", err))
 		return err
 	}
 	h.Log.Info("history restored from the backup store", slog.String("of", state.Origin))

@@ -62,7 +62,7 @@ func (mgr *Manager) updateAddresses() {
 			return mgr.awaitChange(rf.AddNonvoter(s.ID, raft.ServerAddress(addr), conf.Index(), configChangeTimeout))
 		})
 		if err != nil {
-			mgr.Log.Debug("member's address not changed", slog.String("peer", string(s.ID)), slog.Any("err", err))
+			mgr.Log.Debug("failed to change member's address", slog.String("peer", string(s.ID)), slog.Any("err", err))
 		} else {
 			mgr.Log.Info("member's address changed", slog.String("peer", string(s.ID)), slog.String("raft", addr))
 		}
@@ -124,7 +124,7 @@ func (mgr *Manager) removeReplaced(ctx context.Context) {
 			return mgr.awaitChange(rf.RemoveServer(s.ID, conf.Index(), configChangeTimeout))
 		})
 		if err != nil {
-			mgr.Log.Debug("replaced member not removed", slog.String("peer", string(s.ID)), slog.Any("err", err))
+			mgr.Log.Debug("failed to remove replaced member", slog.String("peer", string(s.ID)), slog.Any("err", err))
 		} else {
 			mgr.Log.Warn("member removed: it is down, and a new master has replaced it", slog.String("peer", string(s.ID)), slog.Duration("dur", time.Since(since)))
 		}

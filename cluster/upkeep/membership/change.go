@@ -262,7 +262,7 @@ func (mgr *Manager) checkRemainingQuorum(responses peers.Responses, rf *raft.Raf
 	case remaining == 0:
 		return fmt.Errorf("%w: %s is its last voter", fault.ErrWouldLoseQuorum, peers.NameOf(leaving.ID))
 	case remaining-len(unresponsive) < remaining/2+1:
-		return fmt.Errorf("%w: of the %d voters left, %v would not answer", fault.ErrWouldLoseQuorum, remaining, unresponsive)
+		return fmt.Errorf("%w: of the %d remaining voters, %v do not respond", fault.ErrWouldLoseQuorum, remaining, unresponsive)
 	}
 	return nil
 }

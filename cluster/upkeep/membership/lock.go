@@ -168,7 +168,7 @@ func (mgr *Manager) recordLock(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, recordInterval)
 	defer cancel()
 	if _, _, err := mgr.Propose(ctx, mgr.lockCommand(true)); err != nil {
-		mgr.Log.Debug("lock not recorded", slog.Any("err", err)) // the next round of recordMembers retries
+		mgr.Log.Debug("failed to record the lock", slog.Any("err", err)) // the next round of recordMembers retries
 	}
 }
 

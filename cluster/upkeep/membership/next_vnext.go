@@ -30,6 +30,6 @@ func (mgr *Manager) recordLeadership(ctx context.Context) {
 	}
 	led := &fsmpb.Led{Name: mgr.Self.Name, Term: l.Term}
 	if mgr.recordOne(ctx, mgr.Self.Name, &fsmpb.Command{Kind: &fsmpb.Command_Led{Led: led}}) {
-		mgr.Log.Info("leadership noted", slog.Uint64("term", l.Term))
+		mgr.Log.Info("leadership recorded", slog.Uint64("term", l.Term))
 	}
 }

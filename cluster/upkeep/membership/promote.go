@@ -46,7 +46,7 @@ func (mgr *Manager) promoteOne(ctx context.Context, s raft.Server, index uint64)
 	}
 	defer mgr.changeMu.Unlock()
 	if err := mgr.awaitChange(mgr.Replica.Raft().AddVoter(s.ID, s.Address, index, configChangeTimeout)); err != nil {
-		mgr.Log.Debug("member not promoted", slog.String("peer", string(s.ID)), slog.Any("err", err))
+		mgr.Log.Debug("failed to promote member", slog.String("peer", string(s.ID)), slog.Any("err", err))
 		return
 	}
 	mgr.Log.Info("member promoted", slog.String("peer", string(s.ID)))

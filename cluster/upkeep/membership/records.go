@@ -126,7 +126,7 @@ func (mgr *Manager) recordOne(ctx context.Context, name string, cmd *fsmpb.Comma
 	defer cancel()
 	res, _, err := mgr.Propose(ctx, cmd)
 	if err != nil || res.Outcome != fsm.Accepted {
-		mgr.Log.Debug("member not recorded", slog.String("peer", name), slog.Any("err", err), slog.Int("outcome", int(res.Outcome)))
+		mgr.Log.Debug("failed to record member", slog.String("peer", name), slog.Any("err", err), slog.Int("outcome", int(res.Outcome)))
 	}
 	return err == nil
 }

@@ -89,7 +89,7 @@ func (d *Disk) Now() datadir.Space {
 func (d *Disk) checkSpace(goodChecks int) int {
 	s, err := d.Measure()
 	if err != nil {
-		d.Log.Debug("free space unknown", slog.Any("err", err))
+		d.Log.Debug("failed to measure free disk space", slog.Any("err", err))
 		return goodChecks
 	}
 	d.space.Store(&s)

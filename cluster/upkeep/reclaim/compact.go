@@ -100,7 +100,7 @@ func (c *Compactor) repack(ctx context.Context) (err error) {
 	c.State.View(func(m *fsm.Machine) { stale = m.StaleBlocks() })
 	for batch := range slices.Chunk(stale, repackBatchSize) {
 		if c.Spills.Offered() >= limit {
-			return errors.New("the disk has no room to rewrite the tasks beside them")
+			return errors.New("not enough disk space to rewrite the other tasks in their blocks")
 		}
 		var start time.Time
 		c.State.UpdateOrStayLocked(func(m *fsm.Machine) {

@@ -74,7 +74,7 @@ func (c *Compactor) BeginErasure(ctx context.Context) (*Erasure, error) {
 		return nil, nil
 	}
 	if c.Disk.Now().AboveReserve() < wal.DefaultSegmentBytes {
-		return nil, errors.New("the disk has no room for a new log segment")
+		return nil, errors.New("not enough disk space for a new log segment")
 	}
 	cut, err := await.Value(ctx, c.Store.Cut)
 	if err != nil {

@@ -103,7 +103,7 @@ func (c *Compactor) tryCompact(ctx context.Context, lowTail int64) bool {
 	}
 	_, _, err := c.compact(ctx, tail, 0, false)
 	if err != nil && ctx.Err() == nil {
-		c.Log.Warn("data directory not compacted", slog.Any("err", err))
+		c.Log.Warn("failed to compact the data directory", slog.Any("err", err))
 	}
 	return err == nil
 }

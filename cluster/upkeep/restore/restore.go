@@ -140,7 +140,7 @@ func (s *Service) restore(ctx context.Context, r io.Reader, o Options) (Restored
 	if err := s.commitRestore(ctx, o, size); err != nil {
 		return restored, err
 	}
-	s.Log.Warn("table restored from a backup", slog.String("of", restored.ClusterID), slog.Uint64("index", restored.Index))
+	s.Log.Warn("state restored from a backup", slog.String("of", restored.ClusterID), slog.Uint64("index", restored.Index))
 	return restored, nil
 }
 

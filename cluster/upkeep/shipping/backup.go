@@ -21,12 +21,12 @@ func (s *Service) Backup(ctx context.Context, minIndex uint64, w io.Writer) (bac
 		level = leader.Stale
 	}
 	if _, err := s.Read(ctx, leader.ReadOptions{Level: level, MinIndex: minIndex}, func(*fsm.Machine) {}); err != nil {
-		return backup.Info{}, fmt.Errorf("back up the table: %w", err)
+		return backup.Info{}, fmt.Errorf("back up the state: %w", err)
 	}
 	info, snapshot, _ := s.snapshotForBackup()
 	if err := backup.Write(await.Writer{Ctx: ctx, To: w}, info, snapshot); err != nil {
 		s.NoteDamage(err)
-		return info, fmt.Errorf("back up the table: %w", err)
+		return info, fmt.Errorf("back up the state: %w", err)
 	}
 	return info, nil
 }

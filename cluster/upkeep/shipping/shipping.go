@@ -169,7 +169,7 @@ func (s *Service) startShipper(ctx context.Context) (stop func()) {
 			return err
 		})
 		if err != nil {
-			s.Log.Warn("latest changes not backed up: they are missing from the store until another master leads", slog.Any("err", err))
+			s.Log.Warn("failed to back up the latest changes: they are missing from the store until another master becomes the leader", slog.Any("err", err))
 		}
 	}
 }

@@ -76,7 +76,7 @@ type diskGuardWriter struct {
 
 func (w diskGuardWriter) Write(b []byte) (int, error) {
 	if w.isDiskLow() {
-		return 0, errors.New("the data directory has no room for a temporary copy of the backup")
+		return 0, errors.New("the data directory has no space for a temporary copy of the backup")
 	}
 	return w.w.Write(b)
 }

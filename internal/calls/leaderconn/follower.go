@@ -180,7 +180,7 @@ func (t *Tracker) setMasters(learned []string) {
 			continue
 		}
 		if _, err := t.addMaster(addr); err != nil {
-			t.log.Warn("master address not usable", "addr", addr, "err", err)
+			t.log.Warn("ignoring an unusable master address", "addr", addr, "err", err)
 		}
 	}
 }

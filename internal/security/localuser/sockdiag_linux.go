@@ -38,12 +38,12 @@ const responseTimeout = time.Second
 func lookupSocketOwner(from, to netip.AddrPort) (uid uint32, found bool, err error) {
 	s, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC, unix.NETLINK_SOCK_DIAG)
 	if err != nil {
-		return 0, false, fmt.Errorf("open a socket of sock_diag: %w", err)
+		return 0, false, fmt.Errorf("open a sock_diag socket: %w", err)
 	}
 	defer unix.Close(s)
 	timeout := unix.NsecToTimeval(int64(responseTimeout))
 	if err := unix.SetsockoptTimeval(s, unix.SOL_SOCKET, unix.SO_RCVTIMEO, &timeout); err != nil {
-		return 0, false, fmt.Errorf("limit the wait for sock_diag: %w", err)
+		return 0, false, fmt.Errorf("set the timeout for sock_diag: %w", err)
 	}
 	if err := unix.Sendto(s, encodeRequest(from, to), 0, &unix.SockaddrNetlink{Family: unix.AF_NETLINK}); err != nil {
 		return 0, false, fmt.Errorf("ask sock_diag: %w", err)
@@ -54,7 +54,7 @@ func lookupSocketOwner(from, to netip.AddrPort) (uid uint32, found bool, err err
 		n, _, err = unix.Recvfrom(s, b, 0)
 	}
 	if err != nil {
-		return 0, false, fmt.Errorf("hear sock_diag: %w", err)
+		return 0, false, fmt.Errorf("receive from sock_diag: %w", err)
 	}
 	return parseResponse(b[:n], from, to)
 }
@@ -86,7 +86,7 @@ func encodeRequest(from, to netip.AddrPort) []byte {
 func parseResponse(response []byte, from, to netip.AddrPort) (uid uint32, found bool, err error) {
 	messages, err := syscall.ParseNetlinkMessage(response)
 	if err != nil || len(messages) == 0 {
-		return 0, false, fmt.Errorf("read an answer of sock_diag of %d bytes: %w", len(response), errors.Join(err, unix.EBADMSG))
+		return 0, false, fmt.Errorf("parse a sock_diag response of %d bytes: %w", len(response), errors.Join(err, unix.EBADMSG))
 	}
 	b, order := messages[0].Data, binary.NativeEndian
 	switch messages[0].Header.Type {

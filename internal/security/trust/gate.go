@@ -234,7 +234,7 @@ func (n *Negotiator) DialWorker(ctx context.Context, dial func(context.Context) 
 			return requireClusterKey(peer)
 		}
 		if !n.recognizes(peer) {
-			return errors.New("it has a token that this cluster does not know")
+			return errors.New("its token is unknown to this cluster")
 		}
 		return nil
 	})

@@ -58,7 +58,7 @@ func ParseKey(line string) (*Key, error) {
 	}
 	k := &Key{ca: ca, pin: computePin(spki)}
 	if k.root, err = k.newCACertificate(); err != nil {
-		return nil, fmt.Errorf("make the certificate of the CA: %w", err)
+		return nil, fmt.Errorf("create the CA certificate: %w", err)
 	}
 	return k, nil
 }
@@ -78,7 +78,7 @@ func deriveKey(secret, salt []byte, purpose string) (*ecdsa.PrivateKey, error) {
 			return k, nil
 		}
 	}
-	return nil, errors.New("no key in eight tries")
+	return nil, errors.New("failed to derive a valid key in eight tries")
 }
 
 // serial returns the serial number of the CA's certificate. It depends on the pin, because browsers

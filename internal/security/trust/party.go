@@ -181,7 +181,7 @@ func (cr *Credentials) certificate(pin Pin) (*tls.Certificate, error) {
 	if cr.certs == nil || time.Since(cr.certsIssuedAt) > certRenewInterval {
 		certs, err := cr.current.certificates(cr.role, cr.name, cr.hosts)
 		if err != nil {
-			return nil, fmt.Errorf("make a certificate: %w", err)
+			return nil, fmt.Errorf("create a certificate: %w", err)
 		}
 		cr.certs, cr.certsIssuedAt = certs, time.Now()
 	}

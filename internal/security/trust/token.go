@@ -74,7 +74,7 @@ func (t *Token) certificate() (*tls.Certificate, error) {
 	}
 	der, err := x509.CreateCertificate(rand.Reader, c, c, t.privateKey.Public(), t.privateKey)
 	if err != nil {
-		return nil, fmt.Errorf("make a token's certificate: %w", err)
+		return nil, fmt.Errorf("create a token's certificate: %w", err)
 	}
 	return &tls.Certificate{Certificate: [][]byte{der}, PrivateKey: t.privateKey}, nil
 }

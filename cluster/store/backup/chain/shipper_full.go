@@ -67,7 +67,7 @@ func (s *Shipper) takeFullBackup(ctx context.Context) error {
 	s.log.Info("full backup stored", slog.Uint64("index", f.Last), slog.Int64("bytes", f.Size), slog.Duration("dur", time.Since(start)))
 	for _, old := range expiredFiles(files, f, f.Time.Add(-s.cfg.Retention)) {
 		if err := s.cfg.Remove(ctx, old); err != nil { // a bucket may lock its objects for longer than the retention
-			s.log.Warn("expired backup file not deleted yet", slog.Any("err", err))
+			s.log.Warn("failed to delete expired backup file; will retry", slog.Any("err", err))
 			break
 		}
 	}

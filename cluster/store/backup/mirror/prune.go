@@ -86,6 +86,6 @@ func (u *Uploader) removeExpired(ctx context.Context, stream string, isExpired f
 func (u *Uploader) warnDeleteFailed(ctx context.Context, removeErr error) {
 	if ctx.Err() == nil && time.Since(u.warnedAt) >= listInterval {
 		u.warnedAt = time.Now()
-		u.log.Warn("expired backup file not deleted yet", slog.Any("err", removeErr))
+		u.log.Warn("failed to delete expired backup file; will retry", slog.Any("err", removeErr))
 	}
 }

@@ -156,7 +156,7 @@ func (u *Uploader) purgeFile(ctx context.Context, source Source, f chain.File, s
 	case !owned:
 		return false, err
 	case errors.Is(err, backup.ErrDamaged), errors.Is(err, segment.ErrDamaged), err != nil && u.cfg.CheckKey(f) != nil:
-		u.log.Warn("deleted tasks not removed from an unreadable backup file", slog.String("file", f.Name()), slog.Any("err", err))
+		u.log.Warn("failed to remove deleted tasks from unreadable backup file", slog.String("file", f.Name()), slog.Any("err", err))
 	case err != nil:
 		return true, err
 	case !bytes.Equal(after, before.Bytes()):

@@ -111,7 +111,7 @@ func entryLen(head []byte) int64 {
 // decodeEntry decodes the entry at the start of b into out, whose slices alias b.
 func decodeEntry(b []byte, index uint64, out *raft.Log) error {
 	if len(b) < entryHeaderSize || int64(len(b)) < entryLen(b) {
-		return fmt.Errorf("entry %d is cut off: %w", index, ErrDamaged)
+		return fmt.Errorf("entry %d is truncated: %w", index, ErrDamaged)
 	}
 	data, ext := int(binary.LittleEndian.Uint32(b[16:])), int(binary.LittleEndian.Uint32(b[20:]))
 	*out = raft.Log{

@@ -187,7 +187,7 @@ func moveConflictingDirs(dir string) error {
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("move away what is no log segment: %w", err)
+		return fmt.Errorf("move directory that is named like a log segment: %w", err)
 	}
 	return nil
 }
@@ -254,7 +254,7 @@ func (l *Log) loadSegment(number uint64, check func(*raft.Log) error) error {
 // segment's header initializes the log's ID and range.
 func (l *Log) checkHeader(s *segment, number uint64) error {
 	if s.number != number {
-		return fmt.Errorf("it says it is %s: %w", segmentName(s.number), ErrDamaged)
+		return fmt.Errorf("its header names segment %s: %w", segmentName(s.number), ErrDamaged)
 	}
 	if len(l.segments) == 1 {
 		l.id, l.first = s.id, s.first
@@ -315,7 +315,7 @@ func (l *Log) checkSegmentEnd(s *segment) error {
 	case err != nil:
 		return err
 	case validAt != 0:
-		return fmt.Errorf("the frame at byte %d does not check, but one at byte %d does: %w", s.end, validAt, ErrDamaged)
+		return fmt.Errorf("the frame at byte %d is invalid, but a later one at byte %d is valid: %w", s.end, validAt, ErrDamaged)
 	case tornEnd != 0:
 		l.tornBytes = tornEnd - s.end
 	}

@@ -38,7 +38,7 @@ func Start(ctx context.Context, env func(string) string, s Service, log *slog.Lo
 	otel.SetErrorHandler(newErrorLogger(log))
 	exporter, err := newExporter(ctx, t)
 	if err != nil {
-		log.Warn("no spans are exported", "err", err)
+		log.Warn("failed to create span exporter, so tracing is disabled", "err", err)
 		return nil
 	}
 	res, err := resource.New(ctx,
@@ -101,6 +101,6 @@ func newErrorLogger(log *slog.Logger) *errorLogger { return &errorLogger{log: lo
 func (l *errorLogger) Handle(err error) {
 	now := time.Now().Unix()
 	if last := l.lastLogged.Load(); now-last >= 60 && l.lastLogged.CompareAndSwap(last, now) {
-		l.log.Warn("spans are not exported", "err", err)
+		l.log.Warn("failed to export spans", "err", err)
 	}
 }
