@@ -7,7 +7,7 @@
 # unless RACE=no.
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit
-alone=(./cluster/cron ./fsm ./fsm/internal/logcodec ./fsm/internal/packed ./fsm/internal/record ./internal/input/records ./verify/equivalence ./verify/model ./verify/sim) # but for TestSnapshotIsFrozen, and PlayMany, which has no test
+alone=(./cluster/cron ./fsm ./fsm/internal/logcodec ./fsm/internal/packed ./fsm/internal/record ./internal/input/records ./verify/equivalence ./verify/model ./verify/sim) # but for TestSnapshotIsImmutable, and PlayMany, which has no test
 # Many tests wait for much of their time, so one package more than there are CPUs runs at a time.
 flags=(-shuffle=on -p "$(($(getconf _NPROCESSORS_ONLN) + 1))")
 read -ra patterns <<<"${PACKAGES:-./...}"
@@ -31,6 +31,6 @@ status=0
 # With the race detector a program sleeps for a second before it exits, and tests start hundreds.
 export GORACE="atexit_sleep_ms=0 ${GORACE-}" CGO_ENABLED=1
 [[ " ${plain[*]} " != *" ./fsm "* ]] ||
-	scripts/gotest.sh unit-race-fsm -race "${flags[@]}" -run '^TestSnapshotIsFrozen$' ./fsm || status=1
+	scripts/gotest.sh unit-race-fsm -race "${flags[@]}" -run '^TestSnapshotIsImmutable$' ./fsm || status=1
 ((${#racing[@]} == 0)) || scripts/gotest.sh unit-race -race "${flags[@]}" "${racing[@]}" "$@" || status=1
 exit "$status"
