@@ -25,7 +25,7 @@ func TestConfigValidate(t *testing.T) {
 		{"A14/own address", func(c *Config) { c.Advertise = "10.0.0.9:7401" }, "n1 is listed at 127.0.0.1:7401, but this node advertises 10.0.0.9:7401"},
 		{"A14/names twice", func(c *Config) { c.Peers[1].Name = "n1" }, "n1 is listed twice"},
 		{"A14/addresses twice", func(c *Config) { c.Peers[1].Raft = c.Peers[0].Raft }, "address 127.0.0.1:7401 is listed twice"},
-		{"A14/two masters", func(c *Config) { c.Peers = c.Peers[:2] }, "two masters cannot lose one"},
+		{"A14/two masters", func(c *Config) { c.Peers = c.Peers[:2] }, "two masters cannot tolerate a failure"},
 		{"not listed", func(c *Config) { c.Name = "n9" }, `this node, "n9", is not on the list`},
 		{"A16/heartbeat", func(c *Config) { c.Heartbeat = 10 * time.Millisecond }, "heartbeat: got 10ms, want 50ms to 1m0s"},
 		{"A16/ttl", func(c *Config) { c.SessionTTL = 0 }, "session ttl: got 0s"},

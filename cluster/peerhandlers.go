@@ -53,7 +53,7 @@ func (n *Node) handlePing(ctx context.Context, from transport.Caller, _ struct{}
 func (n *Node) handleTerm(context.Context, transport.Caller, peers.TermQuery) (peers.TermResponse, error) {
 	rn := n.raftNode.Load()
 	if rn == nil {
-		return peers.TermResponse{}, errors.New("raft does not run yet")
+		return peers.TermResponse{}, errors.New("raft is not running yet")
 	}
 	return peers.TermResponse{Term: rn.raft.CurrentTerm(), Follows: rn.raft.State() != raft.Leader}, nil
 }
@@ -61,7 +61,7 @@ func (n *Node) handleTerm(context.Context, transport.Caller, peers.TermQuery) (p
 // handleServing records a new leader's announcement that it has started serving.
 func (n *Node) handleServing(_ context.Context, from transport.Caller, s peers.Serving) (struct{}, error) {
 	if n.raftNode.Load() == nil {
-		return struct{}{}, errors.New("raft does not run yet")
+		return struct{}{}, errors.New("raft is not running yet")
 	}
 	n.peers.RecordServing(raft.ServerID(from.ID), s.Term)
 	return struct{}{}, nil

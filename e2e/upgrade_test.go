@@ -133,7 +133,7 @@ func awaitLevel(t *testing.T, m *localcluster.Master, level uint32) {
 func awaitNextLevelCommand(t *testing.T, c *localcluster.Cluster) {
 	t.Helper()
 	must(t, localcluster.Poll(withTimeout(t, time.Minute), 50*time.Millisecond, "a leader writes the new command", func() bool {
-		return strings.Contains(c.Logs(), "leadership noted")
+		return strings.Contains(c.Logs(), "leadership recorded")
 	}))
 }
 

@@ -82,7 +82,7 @@ func replaceMember(ctx context.Context, inj *injector, f *checker.Fault) (string
 }
 
 // snapshotRestoredLine matches the message that a master logs when it has restored a snapshot.
-var snapshotRestoredLine = regexp.MustCompile(`table restored from a snapshot.* index=(\d+)`)
+var snapshotRestoredLine = regexp.MustCompile(`state restored from a snapshot.* index=(\d+)`)
 
 // keepDownUntilSnapshot keeps a follower down until the other masters have compacted the entries
 // that it needs. It then kills the follower twice around the time of the snapshot transfer, and

@@ -24,7 +24,7 @@ func Register(p *transport.Port, current func() *Watcher, enabled bool) {
 	transport.Handle(p, transport.Members, methodDeath, func(_ context.Context, from transport.Caller, r DeathReport) (struct{}, error) {
 		w := current()
 		if w == nil {
-			return struct{}{}, errors.New("raft does not run yet")
+			return struct{}{}, errors.New("raft is not running yet")
 		}
 		w.HandleReport(from.ID, r)
 		return struct{}{}, nil

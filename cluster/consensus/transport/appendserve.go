@@ -22,7 +22,7 @@ func (p *Port) serveRaft(c *conn) {
 	case err != nil || tr == nil:
 	case first[0] == appendMagic:
 		if err := tr.serveAppends(c); err != nil && !isHangup(err) {
-			p.log.Debug("connection for entries ended", "peer", c.peer.ID, "err", err)
+			p.log.Debug("replication connection closed", "peer", c.peer.ID, "err", err)
 		}
 	case tr.stream.deliver(&boundedConn{Conn: &prefixedConn{c, io.MultiReader(bytes.NewReader(first), c)}, port: p}):
 		return

@@ -53,7 +53,7 @@ func (r Reason) String() string {
 	case Duplicate:
 		return "another live process uses this node's identity"
 	case NotReady:
-		return "its raft does not run yet"
+		return "its raft is not running yet"
 	case OtherUser:
 		return "it answers another user"
 	}

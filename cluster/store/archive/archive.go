@@ -332,7 +332,7 @@ type Stats struct {
 }
 
 var (
-	errDiskHung = errors.New("the disk does not answer")
+	errDiskHung = errors.New("the disk is unresponsive")
 	errClosed   = errors.New("the archive is closed")
 )
 

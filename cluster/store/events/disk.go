@@ -133,7 +133,7 @@ func (d *diskWriter) discardSegments() {
 	}
 }
 
-var errDiskHung = errors.New("the disk does not answer")
+var errDiskHung = errors.New("the disk is unresponsive")
 
 // Flush makes everything appended so far durable, including the entries that had no events. It
 // returns an error if the disk has failed or hangs, or when ctx is done.

@@ -46,7 +46,7 @@ func TestBadSegments(t *testing.T) {
 		{"B07/0 bytes", func(t *testing.T, cfg Config) { os.Truncate(firstSegment(cfg), 0) }, datadir.Disk, []string{"truncated", "damaged"}},
 		{"B07/half", func(t *testing.T, cfg Config) { os.Truncate(firstSegment(cfg), 100_000) }, datadir.Disk, []string{"100000 bytes instead of", "damaged"}},
 		{"B07/text", func(t *testing.T, cfg Config) { os.WriteFile(firstSegment(cfg), make([]byte, 200), 0o600) }, datadir.Disk, []string{"not a log segment", "damaged"}},
-		{"B08/entry", func(t *testing.T, cfg Config) { flipBitAtText(t, firstSegment(cfg), markerText) }, datadir.Disk, []string{"does not check", "damaged"}},
+		{"B08/entry", func(t *testing.T, cfg Config) { flipBitAtText(t, firstSegment(cfg), markerText) }, datadir.Disk, []string{"is invalid", "damaged"}},
 		{"B11/another log", func(t *testing.T, cfg Config) {
 			other := populatedWALConfig(t)
 			if err := errors.Join(os.RemoveAll(filepath.Dir(firstSegment(cfg))), os.Rename(filepath.Dir(firstSegment(other)), filepath.Dir(firstSegment(cfg)))); err != nil {
@@ -79,7 +79,7 @@ func TestBackendKindCannotChange(t *testing.T) {
 			cfg := s.cfg
 			cfg.Kind = other
 			_, err := Open(cfg)
-			wantError(t, err, datadir.Disk, "kept by", string(kind), "--log-store")
+			wantError(t, err, datadir.Disk, "uses the store", string(kind), "--log-store")
 			cfg.Kind = ""
 			s, err = Open(cfg)
 			if err != nil {

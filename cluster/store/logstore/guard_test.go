@@ -174,7 +174,7 @@ func testHangLimit(t *testing.T) {
 			done := make(chan error, 1)
 			go func() { done <- h.StoreLog(makeEntry(1, 10)) }()
 			time.Sleep(40 * time.Second)
-			if err := h.Close(); err == nil || !strings.Contains(err.Error(), "a write has not come back") {
+			if err := h.Close(); err == nil || !strings.Contains(err.Error(), "a write has not returned") {
 				t.Errorf("close = %v", err)
 			}
 			close(h.gate)

@@ -30,7 +30,7 @@ var (
 	ErrNotStored = errors.New("the output cannot be stored")
 
 	errNoSpace  = errors.New("the disk has no space for output")
-	errDiskHung = errors.New("the disk does not answer")
+	errDiskHung = errors.New("the disk is unresponsive")
 )
 
 // Config configures a Store. Start from DefaultConfig.

@@ -147,7 +147,7 @@ func (c *Checker) compareLogs(ctx context.Context, timeout time.Duration) (logCo
 				if e, ok := errors.AsType[*transport.RemoteError](err); ok && e.Unknown {
 					old.Add(1)
 				}
-				c.Log.Debug("committed entries not compared", slog.String("peer", string(s.ID)), slog.Any("err", err))
+				c.Log.Debug("failed to compare committed entries", slog.String("peer", string(s.ID)), slog.Any("err", err))
 				return
 			}
 			responses[i] = &a
@@ -283,7 +283,7 @@ func (c *Checker) compareLogsLoop(ctx context.Context) {
 		h, err := c.compareLogs(ctx, compareTimeout)
 		switch {
 		case err != nil:
-			c.Log.Warn("committed entries not compared", slog.Any("err", err))
+			c.Log.Warn("failed to compare committed entries", slog.Any("err", err))
 		case h.isOutvoted():
 			c.stopPermanently(c.describeOutvoted(&h))
 			return

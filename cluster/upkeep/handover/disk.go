@@ -50,7 +50,7 @@ func (t *Transferrer) TransferOffSlowDisk(ctx context.Context) {
 		slow = 0
 		t.Log.Warn("disk is slow, handing leadership over", slog.String("peer", to), slog.Duration("dur", own))
 		if err := t.TransferLeadership(ctx, to); err != nil {
-			t.Log.Warn("leadership not handed over", slog.Any("err", err))
+			t.Log.Warn("failed to transfer leadership", slog.Any("err", err))
 		}
 	}
 }
@@ -81,6 +81,6 @@ func (t *Transferrer) TransferOffFullDisk(ctx context.Context) {
 		return
 	}
 	if err := t.TransferLeadership(ctx, ""); err != nil {
-		t.Log.Debug("leadership not handed over", slog.Any("err", err))
+		t.Log.Debug("failed to transfer leadership", slog.Any("err", err))
 	}
 }

@@ -73,7 +73,7 @@ func (lk *Lock) Failed(name string, err error) {
 		lk.failures = make(map[string]int)
 	}
 	if lk.failures[name]++; lk.failures[name] == failuresBeforeWarning {
-		lk.log.Warn("a master does not trust this one", slog.String("peer", name), slog.String("err", reason))
+		lk.log.Warn("peer does not trust this master's credentials", slog.String("peer", name), slog.String("err", reason))
 	}
 }
 

@@ -115,7 +115,7 @@ func (d *Disk) checkLatency() {
 	p99 := d.FsyncP99()
 	slow := p99 > d.Limit
 	if slow && !d.slow.Load() {
-		d.Log.Warn("disk is slow for this heartbeat", slog.Duration("p99", p99), slog.Duration("limit", d.Limit))
+		d.Log.Warn("disk is too slow for the raft heartbeat interval", slog.Duration("p99", p99), slog.Duration("limit", d.Limit))
 	}
 	d.slow.Store(slow)
 }

@@ -90,7 +90,7 @@ func (w *Memory) check() {
 		w.setLow(true) // reject submits before the alarm reports it
 		w.low.Store(true)
 	case !m.exceeds(memoryResumePercent) && w.low.Load():
-		w.log.Info("memory has room again", slog.Uint64("live", m.Live))
+		w.log.Info("memory is no longer low", slog.Uint64("live", m.Live))
 		w.setLow(false)
 		w.low.Store(false)
 	}
