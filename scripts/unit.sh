@@ -7,7 +7,7 @@
 # unless RACE=no.
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit
-alone=(./cluster/cron ./fsm ./fsm/internal/logcodec ./fsm/internal/packed ./fsm/internal/record ./internal/input/records ./verify/equivalence ./verify/model ./verify/sim) # but for TestSnapshotIsImmutable, and PlayMany, which has no test
+alone=(./cluster/cron ./fsm ./fsm/internal/logcodec ./fsm/internal/packed ./fsm/internal/record ./internal/input/records ./verify/equivalence ./verify/model ./verify/sim) # but for TestSnapshotIsImmutable, and RunSeeds, which has no test
 # Many tests wait for much of their time, so one package more than there are CPUs runs at a time.
 flags=(-shuffle=on -p "$(($(getconf _NPROCESSORS_ONLN) + 1))")
 read -ra patterns <<<"${PACKAGES:-./...}"

@@ -135,7 +135,7 @@ func (o optionsTest[T]) run(t *testing.T) {
 				}
 			}
 			if accepted == 0 {
-				t.Errorf("no value was accepted: does ordinaryValues know the type %s?", field.Type)
+				t.Errorf("no value was accepted: does typicalValues know the type %s?", field.Type)
 			}
 		})
 	}

@@ -438,7 +438,7 @@ func TestEveryMethodHasARoute(t *testing.T) {
 				has := routed[string(service.Name())+"."+string(method.Name())]
 				switch {
 				case !has && !excepted:
-					t.Errorf("%s has no route: add one to web/routes.yaml and a call to TestContract, or say in unrouted why not", method.FullName())
+					t.Errorf("%s has no route: add one to web/routes.yaml and a call to TestResponsesMatchOpenAPIDocument, or say in unroutedX why not", method.FullName())
 				case has && excepted:
 					t.Errorf("%s has a route and an exception: %s", method.FullName(), explanation)
 				}

@@ -89,7 +89,7 @@ func TestNormalizeZoneRestoresCase(t *testing.T) {
 			continue
 		}
 		if got, err := NormalizeZone(strings.ToLower(f.Name)); err != nil || got != f.Name {
-			t.Errorf("TypedZone(%q) = %q, %v, want %q", strings.ToLower(f.Name), got, err, f.Name)
+			t.Errorf("NormalizeZone(%q) = %q, %v, want %q", strings.ToLower(f.Name), got, err, f.Name)
 		}
 	}
 }

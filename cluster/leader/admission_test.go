@@ -20,7 +20,7 @@ func TestEveryCommandDeclaresItsClass(t *testing.T) {
 	for i := range kinds.Len() {
 		cmd := new(fsmpb.Command)
 		if cmd.ProtoReflect().Mutable(kinds.Get(i)); classifyDemand(cmd).class == undeclaredWork {
-			t.Errorf("%s: say in demandOf whether it adds tasks or bytes", kinds.Get(i).Name())
+			t.Errorf("%s: say in classifyDemand whether it adds tasks or bytes", kinds.Get(i).Name())
 		}
 	}
 }

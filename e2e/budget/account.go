@@ -19,7 +19,7 @@ var stages = []struct {
 	{"apply: decode", []string{"fsm.(*Decoder)"}},
 	{"apply: table", []string{"fsm.(*Machine).Apply"}},
 	{"apply: events", []string{"apply.(*eventWriter)", "cluster/store/events"}},
-	{"apply: dispatch", []string{"cluster/leader.(*leadership).noteEvent", "cluster/leader.(*leadership).applied", "cluster/leader.(*Engine).Applied"}},
+	{"apply: dispatch", []string{"cluster/leader.(*leadership).handleEvent", "cluster/leader.(*leadership).applied", "cluster/leader.(*Engine).Applied"}},
 	{"Raft and its transport", []string{"hashicorp/raft", "cluster/consensus/transport"}},
 	{"encode and propose", []string{"cluster/leader.(*leadership).proposeEntries", "cluster/leader.(*leadership).build"}},
 	{"submit calls", []string{"SubmitTask", "client.(*submitBatcher)", "client.(*Client)"}},

@@ -56,7 +56,7 @@ func (a *Authenticator) AuditRead(c *Caller, addr, queue string) {
 }
 
 // AuditLogin logs that a caller has logged in, and so can make further requests without a token.
-// Use Refused for a failed login.
+// Use AuditRejection for a failed login.
 func (a *Authenticator) AuditLogin(c *Caller, addr string) {
 	log := a.cfg.Audit
 	if t := c.Token; t != nil && t.Person != nil {

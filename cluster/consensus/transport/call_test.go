@@ -73,7 +73,7 @@ func TestCallErrors(t *testing.T) {
 		t.Errorf("arguments of another shape: %v", err)
 	}
 	if err := n1.Call(ctx, n2.self(), "fail", echoMessage{strings.Repeat("x", MaxCallBytes)}, nil); err == nil {
-		t.Error("sent more than MaxCall")
+		t.Error("sent more than MaxCallBytes")
 	}
 
 	short, cancel := context.WithTimeout(ctx, 100*time.Millisecond)

@@ -48,7 +48,7 @@ func TestHelloGarbage(t *testing.T) {
 		"without boot": handshakeMagic + "\x01\x01\x00\x05\x00\x00\x00\x00\x00",
 	} {
 		if _, err := readHello(strings.NewReader(in)); !errors.Is(err, errNotHandshake) {
-			t.Errorf("%s: %v, want errGarbage", name, err)
+			t.Errorf("%s: %v, want errNotHandshake", name, err)
 		}
 	}
 	var other versionError
