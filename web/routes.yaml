@@ -3,7 +3,7 @@
 #
 # An answer about one thing is that thing; where it stands in the log is in the
 # headers. {id}:verb is something that is done to it. A bidirectional stream is a
-# WebSocket, and also needs a row in web/api/socket.go.
+# WebSocket, and also needs a row in web/api/websocket.go.
 type: google.api.Service
 config_version: 3
 http:

@@ -124,11 +124,11 @@ func (c *tenantCluster) allRoutes() []string {
 		all = append(all, strings.ToUpper(method)+path)
 	}
 	all = slices.DeleteFunc(all, func(route string) bool { return route == "POST /ui/do" })
-	for _, verb := range findInSources(c.t, "dashboard/actions.go", `(?m)^\t"(\w+\.\w+)": +\{`) {
+	for _, verb := range findInSources(c.t, "dashboard/action.go", `(?m)^\t"(\w+\.\w+)": +\{`) {
 		kind, _, _ := strings.Cut(verb, ".")
 		all = append(all, "POST /ui/do verb="+verb+"&back=/ui/submit&priority=4&signal=go&yes={yes}&target="+actionTargets[kind])
 	}
-	for _, list := range findInSources(c.t, "dashboard/save.go", `(?m)^\t"(\w+)": +\{`) {
+	for _, list := range findInSources(c.t, "dashboard/download.go", `(?m)^\t"(\w+)": +\{`) {
 		c.addPlaceholderValues("{file}", list+".json", list+".csv")
 	}
 	c.addPlaceholderValues("{yes}", "", "1")
