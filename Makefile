@@ -232,7 +232,7 @@ sdk-typescript: test-build ## the TypeScript SDK, with the conformance cases (TE
 .PHONY: openapi
 openapi: test-build ## requests generated from the OpenAPI document, against a real master (OPENAPI_EXAMPLES=200)
 	$(TOOLS) openapi
-	$(RUN) openapi web/tests/check.sh $(TESTARGS)
+	$(RUN) openapi server/web/tests/check.sh $(TESTARGS)
 
 .PHONY: outbox
 outbox: test-build ## the transactional outbox on PostgreSQL, PgBouncer, MariaDB and SQLite, with kills

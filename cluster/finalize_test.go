@@ -76,7 +76,7 @@ func TestRestartDoesNotFinalize(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := newTestCluster(t, 3, func(_ int, cfg *Config) { cfg.Negotiator = newMasterGate(t, key, cfg.Name) })
+	c := newTestCluster(t, 3, func(_ int, cfg *Config) { cfg.Negotiator = newMasterNegotiator(t, key, cfg.Name) })
 	c.prepareLockedDirectories()
 	c.start(0)
 	c.start(1) // the third master stays down for now

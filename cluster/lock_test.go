@@ -14,7 +14,7 @@ import (
 	"github.com/taskraft/taskraft/internal/security/trust"
 )
 
-func newMasterGate(t *testing.T, k *trust.Key, name string) *trust.Negotiator {
+func newMasterNegotiator(t *testing.T, k *trust.Key, name string) *trust.Negotiator {
 	t.Helper()
 	p, err := trust.FromKeys([]*trust.Key{k}, trust.Master, name)
 	if err != nil {
@@ -31,7 +31,7 @@ func TestLock(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := newTestCluster(t, 3, func(_ int, cfg *Config) { cfg.Negotiator = newMasterGate(t, key, cfg.Name) })
+	c := newTestCluster(t, 3, func(_ int, cfg *Config) { cfg.Negotiator = newMasterNegotiator(t, key, cfg.Name) })
 	c.startAll()
 	plain := func(want bool, nodes ...*Node) {
 		t.Helper()
@@ -54,7 +54,7 @@ func TestLock(t *testing.T) {
 		err := c.nodes[c.leader()].SetLock(ctx, true, false)
 		return errors.Is(err, fault.ErrCannotChangeLock) && strings.Contains(err.Error(), "does not answer")
 	})
-	c.cfgs[down].Negotiator = newMasterGate(t, key, c.cfgs[down].Name)
+	c.cfgs[down].Negotiator = newMasterNegotiator(t, key, c.cfgs[down].Name)
 	c.start(down)
 	plain(true, c.nodes[down])
 	eventually(t, "all answer", func() bool { return c.nodes[c.leader()].SetLock(ctx, true, false) == nil })
@@ -105,7 +105,7 @@ func TestJoinLockedClusterWithoutLockInState(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := newTestCluster(t, 3, func(_ int, cfg *Config) { cfg.Negotiator = newMasterGate(t, key, cfg.Name) })
+	c := newTestCluster(t, 3, func(_ int, cfg *Config) { cfg.Negotiator = newMasterNegotiator(t, key, cfg.Name) })
 	c.prepareLockedDirectories()
 	c.start(0)
 	c.start(1)
@@ -114,7 +114,7 @@ func TestJoinLockedClusterWithoutLockInState(t *testing.T) {
 		t.Fatalf("the table has %+v at level %d, want none at level 1", l, lead.FeatureLevel())
 	}
 	at := c.addJoiner("n4")
-	c.cfgs[at].Negotiator = newMasterGate(t, key, "n4")
+	c.cfgs[at].Negotiator = newMasterNegotiator(t, key, "n4")
 	joined := c.start(at)
 	eventually(t, "n4 is a member", func() bool { return joined.ClusterID() == lead.ClusterID() })
 	if joined.cfg.Negotiator.AllowsPlaintext() {

@@ -28,7 +28,7 @@ func TestSlowMembers(t *testing.T) {
 	}
 	c := newTestCluster(t, 3, func(_ int, cfg *Config) {
 		cfg.Heartbeat = 2 * time.Second // as with --raft-timing wan
-		cfg.Negotiator = newMasterGate(t, key, cfg.Name)
+		cfg.Negotiator = newMasterNegotiator(t, key, cfg.Name)
 		cfg.hooks.beforePong = func(ctx context.Context) { await.Sleep(ctx, 2*peers.OptionalTimeout) }
 	})
 	c.startAll()

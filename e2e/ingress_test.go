@@ -14,7 +14,7 @@ import (
 
 	"github.com/taskraft/taskraft/lab/ingress"
 	"github.com/taskraft/taskraft/lab/localcluster"
-	"github.com/taskraft/taskraft/sso/ssotest"
+	"github.com/taskraft/taskraft/server/sso/ssotest"
 )
 
 // isolatedCLI runs the CLI in a network namespace from which only one address is reachable.

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/taskraft/taskraft/lab/localcluster"
-	"github.com/taskraft/taskraft/sso/ssotest"
+	"github.com/taskraft/taskraft/server/sso/ssotest"
 )
 
 // jwtLeeway is how long the masters accept a JWT after its expiry time.

@@ -18,7 +18,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 	"github.com/taskraft/taskraft/server"
 	"github.com/taskraft/taskraft/server/servertest"
-	"github.com/taskraft/taskraft/sso"
+	"github.com/taskraft/taskraft/server/sso"
 )
 
 // keyedMaster is a locked master. Its embedded clients authenticate with the cluster key.

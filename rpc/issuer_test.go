@@ -8,7 +8,7 @@ import (
 
 	"github.com/taskraft/taskraft/rpc/reason"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
-	"github.com/taskraft/taskraft/sso/ssotest"
+	"github.com/taskraft/taskraft/server/sso/ssotest"
 )
 
 // The frozen data of level 5 has the issuer corp, and a user named ada@example.com.

@@ -11,8 +11,8 @@ import (
 
 	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
-	"github.com/taskraft/taskraft/internal/input/nearest"
 	"github.com/taskraft/taskraft/internal/input/quantity"
+	"github.com/taskraft/taskraft/internal/input/suggest"
 	"github.com/taskraft/taskraft/internal/input/tasklimit"
 	"github.com/taskraft/taskraft/rpc/internal/textsearch"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
@@ -253,7 +253,7 @@ func (p *filterParser) setCondition(termText, name, value string) (err error) {
 // didYouMean returns a suffix for an error message that suggests the known word closest to word, or
 // "" if none is close.
 func didYouMean(word string, known []string) string {
-	near := nearest.Closest(word, slices.Values(known))
+	near := suggest.Closest(word, slices.Values(known))
 	if near == "" {
 		return ""
 	}

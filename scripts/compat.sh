@@ -59,8 +59,9 @@ names() {
 }
 
 names_in() {
-	local pages=$1/docs/reference
-	awk '/selector:/ { rpc = $NF } /^[ -]*(get|post|put|patch|delete|body|response_body):/ { print rpc, $(NF - 1), $NF }' "$1/web/routes.yaml"
+	local pages=$1/docs/reference routes=$1/server/web/routes.yaml
+	[[ -e $routes ]] || routes=$1/web/routes.yaml # where the first six releases have it
+	awk '/selector:/ { rpc = $NF } /^[ -]*(get|post|put|patch|delete|body|response_body):/ { print rpc, $(NF - 1), $NF }' "$routes"
 	[[ -d $pages ]] || return 0
 	awk -F ' [|] ' '
 		/^#+ taskraft/ { sub(/^#+ /, ""); print command = $0 }

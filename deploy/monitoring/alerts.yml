@@ -1,7 +1,7 @@
 # Alerting rules for Taskraft clusters whose masters are scraped as the job "taskraft".
 # With several clusters, the targets of each must have their own label "cluster" or "namespace".
 # docs/operate/monitoring.md has a runbook for each alert.
-# Checked and tested by web/metrics_test.go, with promtool.
+# Checked and tested by server/web/metrics_test.go, with promtool.
 groups:
   - name: taskraft
     rules:

@@ -28,24 +28,24 @@ Service ` + "`TaskExecutor`" + ` is not listed, because masters call it and [pus
 `
 
 func generateCoverage(p *protogen.Plugin) error {
-	routes, err := readRoutes("web/routes.yaml")
+	routes, err := readRoutes("server/web/routes.yaml")
 	if err != nil {
 		return err
 	}
 	calls, err := loadCallGraph(
 		"rpc/taskraftv1", "internal/calls/leaderconn", "internal/calls/blobcall", "internal/calls/tunnel", "client", "worker", "worker/command", "server",
-		"cmd/taskraft/internal/top", cliDir, "web/dashboard",
+		"cmd/taskraft/internal/top", cliDir, "server/web/dashboard",
 	)
 	if err != nil {
 		return err
 	}
 	python, errPython := routes.usedIn("sdk/python/taskraft", ".py")
 	typeScript, errTypeScript := routes.usedIn("sdk/typescript/src", ".ts")
-	dashboard, errDashboard := routes.usedIn("web/dashboard", ".go")
+	dashboard, errDashboard := routes.usedIn("server/web/dashboard", ".go")
 	if err := errors.Join(errPython, errTypeScript, errDashboard); err != nil {
 		return err
 	}
-	maps.Copy(dashboard, calls.reachableRPCs("web/dashboard"))
+	maps.Copy(dashboard, calls.reachableRPCs("server/web/dashboard"))
 	columns := []rpcSet{
 		calls.reachableRPCs("client", "worker"), python, typeScript, calls.reachableRPCs(cliDir, "cmd/taskraft/internal/top", "worker/command"), dashboard,
 	}

@@ -108,7 +108,7 @@ func (rs routeList) scan(source string, inWorker bool, used rpcSet) error {
 			matches = slices.DeleteFunc(matches, func(r route) bool { return r.method != call.method })
 		}
 		if len(matches) != 1 {
-			return fmt.Errorf("%s %s is not a route of web/routes.yaml", call.method, call.path)
+			return fmt.Errorf("%s %s is not a route of server/web/routes.yaml", call.method, call.path)
 		}
 		used[matches[0].rpc] = true
 	}

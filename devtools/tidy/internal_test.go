@@ -37,7 +37,7 @@ func TestTestKitLinksNoFrontend(t *testing.T) {
 	linked := []string{"tasktest"}
 	for i := 0; i < len(linked); i++ {
 		for _, next := range imports[linked[i]] {
-			if isWithin(next, "web") || isWithin(next, "fwp") || isWithin(next, "cmd") {
+			if isWithin(next, "server/web") || isWithin(next, "server/faktory") || isWithin(next, "cmd") {
 				t.Errorf("tasktest links %s through %s: a user's test needs only the gRPC server", next, linked[i])
 			} else if !slices.Contains(linked, next) {
 				linked = append(linked, next)

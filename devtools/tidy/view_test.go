@@ -12,34 +12,34 @@ import (
 // Faktory front ends that may use it. Each of those functions either filters the data for the
 // viewer, or fills another source of this list.
 var unfiltered = map[string][]string{
-	"*fsm.Machine":                           {"sample.go read"},
-	"cluster.EachQueue":                      {"sample.go read"},
-	"(web/dashboard.Node).TakeEndings":       {"sample.go read"},
-	"(web/dashboard.Node).Events":            {"eventsback.go scan"},
-	"(*cluster.Node).Events":                 nil,
-	"(*cluster.Node).Feed":                   nil,
-	"(*cluster.Node).SearchArchive":          nil,
-	"(*cluster.Node).WaitTask":               nil,
-	"rpc/stateview.Everything":               {"causes.go allDeadGroups"},
-	"(*web/history.History).Read":            {"scope.go series", "queuetrends.go queueTrends", "traces.go load", "leaders.go load"},
-	"(*web/history.History).Errors":          {"scope.go countedErrors"},
-	"(*web/dashboard.Handler).allDeadGroups": {"scope.go deadGroups"},
-	"(*web/dashboard.Handler).queueTrends":   {"scope.go trend", "alerts.go alerts", "coverage.go coverage"},
-	"(*web/dashboard.Handler).itself":        {"sight.go inspect"},
-	"internal/explain/findings.List":         {"sight.go inspect", "trouble.go troubleOf"},
+	"*fsm.Machine":      {"sample.go read"},
+	"cluster.EachQueue": {"sample.go read"},
+	"(server/web/dashboard.Node).TakeEndings":       {"sample.go read"},
+	"(server/web/dashboard.Node).Events":            {"eventsback.go scan"},
+	"(*cluster.Node).Events":                        nil,
+	"(*cluster.Node).Feed":                          nil,
+	"(*cluster.Node).SearchArchive":                 nil,
+	"(*cluster.Node).WaitTask":                      nil,
+	"rpc/stateview.Everything":                      {"causes.go allDeadGroups"},
+	"(*server/web/timeseries.History).Read":         {"scope.go series", "queuetrends.go queueTrends", "traces.go load", "leaders.go load"},
+	"(*server/web/timeseries.History).Errors":       {"scope.go countedErrors"},
+	"(*server/web/dashboard.Handler).allDeadGroups": {"scope.go deadGroups"},
+	"(*server/web/dashboard.Handler).queueTrends":   {"scope.go trend", "alerts.go alerts", "coverage.go coverage"},
+	"(*server/web/dashboard.Handler).itself":        {"sight.go inspect"},
+	"internal/explain/healthcheck.List":             {"sight.go inspect", "trouble.go troubleOf"},
 }
 
 // TestPortsReadThroughTheView checks that the front ends use the data of all tenants only where
-// unfiltered allows it. It exempts web/metrics, which requires the role watch on all queues.
+// unfiltered allows it. It exempts server/web/metrics, which requires the role watch on all queues.
 func TestPortsReadThroughTheView(t *testing.T) {
 	tree, used := loadTree(t), make(map[string]bool)
 	for _, p := range tree.pkgs {
-		if !isWithin(p.path, "web") && !isWithin(p.path, "fwp") || p.path == "web/metrics" || p.path == "web/history" {
+		if !isWithin(p.path, "server/web") && !isWithin(p.path, "server/faktory") || p.path == "server/web/metrics" || p.path == "server/web/timeseries" {
 			continue
 		}
 		for _, f := range p.files { // test files have no type information, so nothing in them matches
 			for _, decl := range f.Decls {
-				location := strings.TrimPrefix(f.name, "web/dashboard/")
+				location := strings.TrimPrefix(f.name, "server/web/dashboard/")
 				if fn, ok := decl.(*ast.FuncDecl); ok {
 					location += " " + fn.Name.Name
 				}

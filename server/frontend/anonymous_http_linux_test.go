@@ -28,7 +28,7 @@ var pathInSource = regexp.MustCompile(`(?m)(?:"(?:[A-Z]+ )?|: )(/[\w./:{}$-]*)(?
 func pathsInSource(t *testing.T) []string {
 	variable := regexp.MustCompile(`\{[^}]*\}`)
 	paths := make(map[string]bool)
-	err := filepath.WalkDir("../../web", func(name string, _ fs.DirEntry, err error) error {
+	err := filepath.WalkDir("../web", func(name string, _ fs.DirEntry, err error) error {
 		isCode := strings.HasSuffix(name, ".go") && !strings.HasSuffix(name, "_test.go")
 		if err != nil || (!isCode && filepath.Base(name) != "routes.yaml") {
 			return err

@@ -24,7 +24,7 @@ import (
 	"github.com/taskraft/taskraft/server"
 	"github.com/taskraft/taskraft/server/frontend"
 	"github.com/taskraft/taskraft/server/servertest"
-	"github.com/taskraft/taskraft/sso"
+	"github.com/taskraft/taskraft/server/sso"
 )
 
 const (

@@ -4,11 +4,11 @@ import (
 	"net"
 
 	"github.com/taskraft/taskraft/cluster"
-	"github.com/taskraft/taskraft/fwp"
 	"github.com/taskraft/taskraft/rpc"
 	"github.com/taskraft/taskraft/server"
-	"github.com/taskraft/taskraft/web"
-	"github.com/taskraft/taskraft/web/debug"
+	"github.com/taskraft/taskraft/server/faktory"
+	"github.com/taskraft/taskraft/server/web"
+	"github.com/taskraft/taskraft/server/web/debug"
 )
 
 // Config holds the settings that server.Config does not have.
@@ -37,7 +37,7 @@ func (c Config) New(cfg *server.Config, node *cluster.Node, api *rpc.Server) ser
 		return restrictToOwner(owner, l, api.Authenticator().AuditRejection, log)
 	}}}
 	if c.FWP {
-		out.FWP = fwp.NewServer(fwp.Config{
+		out.FWP = faktory.NewServer(faktory.Config{
 			Node: node, API: http.API(), Callers: api.Authenticator(), Name: cfg.Node.Name, Version: cfg.Node.Version, Passwords: c.FWPPasswords,
 			MaxPayload: cfg.API.MaxPayload, Negotiator: negotiator, Owner: owner, Logger: log,
 		})

@@ -10,7 +10,7 @@ import (
 
 	"github.com/taskraft/taskraft/internal/security/localuser"
 	"github.com/taskraft/taskraft/rpc/reason"
-	answer "github.com/taskraft/taskraft/web/problem"
+	answer "github.com/taskraft/taskraft/server/web/problem"
 )
 
 const (

@@ -7,9 +7,9 @@ import (
 	"github.com/taskraft/taskraft/internal/security/trust"
 )
 
-// applyGate wraps Dial and Listen, so that connections in both directions pass the Gate before the
+// applyNegotiator wraps Dial and Listen, so that connections in both directions pass the Negotiator before the
 // hello.
-func (c *Config) applyGate() {
+func (c *Config) applyNegotiator() {
 	if c.Negotiator == nil {
 		return
 	}

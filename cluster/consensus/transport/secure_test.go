@@ -11,8 +11,8 @@ import (
 	"github.com/taskraft/taskraft/internal/security/trust"
 )
 
-// newMasterGate returns the gate of a master that has the key k.
-func newMasterGate(t *testing.T, k *trust.Key) *trust.Negotiator {
+// newMasterNegotiator returns the gate of a master that has the key k.
+func newMasterNegotiator(t *testing.T, k *trust.Key) *trust.Negotiator {
 	t.Helper()
 	p, err := trust.FromKeys([]*trust.Key{k}, trust.Master, "n1")
 	if err != nil {
@@ -40,7 +40,7 @@ func configWithGate(g *trust.Negotiator) Config {
 func TestAllKindsAreSecured(t *testing.T) {
 	ctx := testContext(t)
 	k := newKey(t)
-	n1, n2 := listen(t, "n1/a", configWithGate(newMasterGate(t, k))), listen(t, "n2/b", configWithGate(newMasterGate(t, k)))
+	n1, n2 := listen(t, "n1/a", configWithGate(newMasterNegotiator(t, k))), listen(t, "n2/b", configWithGate(newMasterNegotiator(t, k)))
 	if err := ping(ctx, n1, n2.self()); err != nil {
 		t.Errorf("call: %v", err)
 	}
@@ -59,7 +59,7 @@ func TestAllKindsAreSecured(t *testing.T) {
 		}
 		dead <- err
 	}()
-	for name, cfg := range map[string]Config{"another key": configWithGate(newMasterGate(t, newKey(t))), "no key": testConfig()} {
+	for name, cfg := range map[string]Config{"another key": configWithGate(newMasterNegotiator(t, newKey(t))), "no key": testConfig()} {
 		stranger := listen(t, "n3/c", cfg)
 		for _, kind := range []Kind{KindRaft, KindPeer, KindWatch, KindIdentify} {
 			if _, _, err := stranger.dial(ctx, kind, n2.self()); err == nil {
@@ -78,9 +78,9 @@ func TestIdleUnauthenticatedConnectionsDoNotBlockMembers(t *testing.T) {
 	ctx := testContext(t)
 	k := newKey(t)
 	const maxStrangers = 128
-	gate := newMasterGate(t, k)
+	gate := newMasterNegotiator(t, k)
 	gate.SetBudget(preauth.NewBudget(preauth.MaxBytes, maxStrangers))
-	n1, n2 := listen(t, "n1/a", configWithGate(newMasterGate(t, k))), listen(t, "n2/b", configWithGate(gate))
+	n1, n2 := listen(t, "n1/a", configWithGate(newMasterNegotiator(t, k))), listen(t, "n2/b", configWithGate(gate))
 	stranger := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 9)}}
 	for range 3 * maxStrangers {
 		c, err := stranger.DialContext(ctx, "tcp", n2.Addr())

@@ -7,7 +7,7 @@
 //	DIR/wal            log; with --log-store=bolt it is in raft.db
 //	DIR/snapshots/     Raft's snapshots
 //	DIR/events/        the event log (package events)
-//	DIR/history/       data for the dashboard's charts (package web/history)
+//	DIR/history/       data for the dashboard's charts (package server/web/timeseries)
 //	DIR/members.json   the last working addresses of the other members
 //	DIR/suspect        marker: the last process could not read its tasks back
 //	DIR/rejoin.json    marker: the data was set aside, and the master has not rejoined yet

@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/taskraft/taskraft/internal/input/argsource"
-	"github.com/taskraft/taskraft/internal/input/nearest"
+	"github.com/taskraft/taskraft/internal/input/suggest"
 )
 
 // Command is a program with its arguments, environment variables and directory.
@@ -177,7 +177,7 @@ func (t *Template) Bind(first argsource.Input) (warnings []string, err error) {
 				warnings = append(warnings, fmt.Sprintf("{%s} is not a column, and is passed as text", names[0]))
 			}
 		case p.column != "" && columnIndex(first.Names, p.column) < 0:
-			if suggestion := nearest.Closest(p.column, slices.Values(first.Names)); suggestion != "" {
+			if suggestion := suggest.Closest(p.column, slices.Values(first.Names)); suggestion != "" {
 				return nil, fmt.Errorf("%s: there is no such column (did you mean {%s}?)", p.text, suggestion)
 			}
 			if p.isPlaceholder = false; first.Names != nil {

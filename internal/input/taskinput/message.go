@@ -10,7 +10,7 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
-	"github.com/taskraft/taskraft/internal/input/nearest"
+	"github.com/taskraft/taskraft/internal/input/suggest"
 )
 
 // maxNestingDepth limits the nesting of messages. It is deeper than any request of the API.
@@ -132,7 +132,7 @@ var keySynonyms = map[string]string{"command": "cmd", "idempotency_key": "reques
 // meant, in the API's spelling.
 func unknownKeyError(path, name string, d protoreflect.MessageDescriptor) error {
 	known := validKeys(d)
-	suggestion := nearest.Closest(toSnakeCase(clip(name)), slices.Values(known))
+	suggestion := suggest.Closest(toSnakeCase(clip(name)), slices.Values(known))
 	if synonym := keySynonyms[toSnakeCase(name)]; slices.Contains(known, synonym) {
 		suggestion = synonym
 	}

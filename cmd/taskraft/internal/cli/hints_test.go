@@ -95,7 +95,7 @@ func TestMentionedCommandsExist(t *testing.T) {
 	root := Commands("")
 	root.InitDefaultCompletionCmd()
 	found := 0
-	for _, dir := range []string{"client", "cluster", "cmd", "fwp", "internal/explain/findings", "server", "rpc", "sealed", "web", "worker"} {
+	for _, dir := range []string{"client", "cluster", "cmd", "internal/explain/healthcheck", "server", "rpc", "sealed", "worker"} {
 		forEachStringLiteral(t, filepath.Join("../../../..", dir), func(file, text string) {
 			for _, m := range commandMention.FindAllStringSubmatch(text, -1) {
 				if strings.Contains(text, "python3 -m"+m[0]) {

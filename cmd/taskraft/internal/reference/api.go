@@ -16,7 +16,7 @@ import (
 const (
 	protoRoot  = "proto"
 	protoDir   = "taskraft/v1" // relative to protoRoot, as in import statements
-	routesFile = "web/routes.yaml"
+	routesFile = "server/web/routes.yaml"
 )
 
 // route is an HTTP rule in routesFile.

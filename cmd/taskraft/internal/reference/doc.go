@@ -8,7 +8,7 @@
 //
 //	commands.go   commands, flags and settings, from the CLI's own tables
 //	metrics.go    metrics, from the collector
-//	api.go        services and messages, from the .proto files and web/routes.yaml
+//	api.go        services and messages, from the .proto files and server/web/routes.yaml
 //	errors.go     reasons and exit codes, from the comments of their constants
 //	constants.go  limits, from the values of constants
 //	markdown.go   tables and escaping

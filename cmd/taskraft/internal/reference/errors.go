@@ -13,7 +13,7 @@ import (
 
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli"
-	"github.com/taskraft/taskraft/web/problem"
+	"github.com/taskraft/taskraft/server/web/problem"
 )
 
 const (

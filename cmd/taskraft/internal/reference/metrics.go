@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/taskraft/taskraft/web/metrics"
+	"github.com/taskraft/taskraft/server/web/metrics"
 )
 
 // metricsTable lists the metrics of one scope. Each metric's help text ends with its scope in

@@ -6,12 +6,12 @@ import (
 	"strings"
 	"time"
 
-	"github.com/taskraft/taskraft/internal/input/nearest"
+	"github.com/taskraft/taskraft/internal/input/suggest"
 )
 
 // Nearest returns the known name that is most similar to given, or "" if none is close enough to be
 // a likely typo.
-func Nearest(given string, known iter.Seq[string]) string { return nearest.Closest(given, known) }
+func Nearest(given string, known iter.Seq[string]) string { return suggest.Closest(given, known) }
 
 // withSuggestion adds a guess at the intended value to err, if err is an *Invalid. The guess need
 // not be valid.

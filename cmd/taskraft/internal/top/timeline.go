@@ -9,7 +9,7 @@ import (
 	"charm.land/lipgloss/v2"
 
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/show"
-	"github.com/taskraft/taskraft/internal/explain/tasklife"
+	"github.com/taskraft/taskraft/internal/explain/timeline"
 )
 
 // ShowTask shows the timeline of a task until the user returns to the lists.
@@ -90,11 +90,11 @@ func (m *Model) drawTimeline(height int) []string {
 func (m *Model) drawTimelineBar(tl *TaskTimeline) string {
 	width := max(m.width-2, 1)
 	parts := tl.Folded(width / 3)
-	scale := tasklife.NewScale(parts, 1.5/float64(width))
-	cells := make([]*tasklife.Part, width)
+	scale := timeline.NewScale(parts, 1.5/float64(width))
+	cells := make([]*timeline.Part, width)
 	for i := range parts {
 		p := &parts[i]
-		if p.Kind == tasklife.Moment {
+		if p.Kind == timeline.Moment {
 			continue
 		}
 		from, to := int(scale.At(p.From)*float64(width)), int(scale.At(p.To)*float64(width))
@@ -108,9 +108,9 @@ func (m *Model) drawTimelineBar(tl *TaskTimeline) string {
 		switch {
 		case p == nil:
 			b.WriteByte(' ')
-		case p.Kind == tasklife.Run:
+		case p.Kind == timeline.Run:
 			b.WriteString(partStyle(p).Render("█"))
-		case p.Kind == tasklife.Fold:
+		case p.Kind == timeline.Fold:
 			b.WriteString(partStyle(p).Render("▓"))
 		case p.Bad:
 			b.WriteString(warnStyle.Render("▒"))
@@ -123,11 +123,11 @@ func (m *Model) drawTimelineBar(tl *TaskTimeline) string {
 
 // partStyle returns the colour of a part, which shows whether the part is running, went wrong or
 // succeeded.
-func partStyle(p *tasklife.Part) lipgloss.Style {
+func partStyle(p *timeline.Part) lipgloss.Style {
 	switch {
-	case p.Open && p.Kind == tasklife.Run:
+	case p.Open && p.Kind == timeline.Run:
 		return accentStyle
-	case p.Kind == tasklife.Wait && p.Bad:
+	case p.Kind == timeline.Wait && p.Bad:
 		return warnStyle
 	case p.Bad:
 		return badStyle
@@ -149,7 +149,7 @@ func (m *Model) drawTimelineRows(tl *TaskTimeline, height int) []string {
 			short, long, day = append(short, " "+faintStyle.Render(d)), append(long, " "+faintStyle.Render(d)), d
 		}
 		took := ""
-		if p.Kind != tasklife.Moment {
+		if p.Kind != timeline.Moment {
 			took = formatDuration(p.Took())
 		}
 		prefix := " " + at.Format("15:04:05.000") + faintStyle.Render(show.Pad("+"+strings.Replace(formatDuration(p.From.Sub(tl.From)), "·", "0", 1), timeWidth-14, true)) + " "
@@ -169,12 +169,12 @@ func (m *Model) drawTimelineRows(tl *TaskTimeline, height int) []string {
 }
 
 // partText returns a title for a part of a timeline, and details such as its cause.
-func partText(p *tasklife.Part, zone *time.Location) (title, detail string) {
+func partText(p *timeline.Part, zone *time.Location) (title, detail string) {
 	words := []string{p.What, show.Clean(p.Name)}
 	if p.Task != 0 {
 		words = append(words, fmt.Sprint(p.Task))
 	}
-	if p.Kind == tasklife.Run {
+	if p.Kind == timeline.Run {
 		words = append(words, p.Outcome())
 	}
 	if p.Worker != "" && p.Why == "" {

@@ -11,7 +11,7 @@ import (
 
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/show"
-	"github.com/taskraft/taskraft/internal/explain/tasklife"
+	"github.com/taskraft/taskraft/internal/explain/timeline"
 	"github.com/taskraft/taskraft/internal/input/cmdline"
 	"github.com/taskraft/taskraft/rpc/reason"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
@@ -19,7 +19,7 @@ import (
 
 // TaskTimeline is one task with its timeline.
 type TaskTimeline struct {
-	*tasklife.Life
+	*timeline.Life
 	Task  *taskraftv1.Task
 	Fault string // why the timeline could not be read
 }
@@ -27,7 +27,7 @@ type TaskTimeline struct {
 // timelineReader reads the timeline of one task. Each read fetches only the new events.
 type timelineReader struct {
 	task  uint64
-	trail tasklife.EventReader
+	trail timeline.EventReader
 }
 
 // read returns the current timeline of a task.
@@ -55,10 +55,10 @@ func (r *timelineReader) read(ctx context.Context, c *client.Client, id uint64) 
 	}
 	if removed { // the task's events may still be retained
 		facts := r.trail.Facts()
-		if t = tasklife.TaskFromEvents(id, facts.Events); t == nil {
+		if t = timeline.TaskFromEvents(id, facts.Events); t == nil {
 			return &TaskTimeline{Fault: shortError(e)}
 		}
-		return &TaskTimeline{Life: tasklife.Build(t, tasklife.Facts{Events: facts.Events, Leaders: facts.Leaders}, time.Now()), Task: t}
+		return &TaskTimeline{Life: timeline.Build(t, timeline.Facts{Events: facts.Events, Leaders: facts.Leaders}, time.Now()), Task: t}
 	}
 	if t, err = c.Get(ctx, id, client.WithStale()); err != nil { // read the record again, because it must not be older than the events
 		return &TaskTimeline{Fault: shortError(err)}
@@ -69,7 +69,7 @@ func (r *timelineReader) read(ctx context.Context, c *client.Client, id uint64) 
 			facts.Queue = q
 		}
 	}
-	return &TaskTimeline{Life: tasklife.Build(t, facts, time.Now()), Task: t}
+	return &TaskTimeline{Life: timeline.Build(t, facts, time.Now()), Task: t}
 }
 
 // displayName returns the task's command line, or else its kind.

@@ -7,7 +7,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/taskraft/taskraft/internal/explain/tasklife"
+	"github.com/taskraft/taskraft/internal/explain/timeline"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -23,14 +23,14 @@ func snapshotWithTimeline() *Snapshot {
 		Spec:    &taskraftv1.TaskSpec{Queue: "default", Kind: "command", Payload: []byte(`{"argv": ["convert", "a b\u001b[2J.png"]}`)},
 		Attempt: &taskraftv1.Attempt{Number: 2, Fence: 9, WorkerId: "w1", StartTime: since(49 * time.Hour), Deadline: since(51 * time.Hour)},
 	}
-	f := tasklife.Facts{Events: []*taskraftv1.Event{
+	f := timeline.Facts{Events: []*taskraftv1.Event{
 		{Type: "created", State: taskraftv1.TaskState_READY, Time: since(0), Principal: "client:ada/07"},
 		{Type: "queue_resumed", Queue: "default", Time: since(48 * time.Hour), Principal: "client:bo/08"},
 		{Type: "assigned", Attempt: 1, Fence: 8, WorkerId: "w2", Time: since(48 * time.Hour)},
 		{Type: "failed", State: taskraftv1.TaskState_SCHEDULED, Fence: 8, Cause: "failed", Error: "no such file\x1b]0;title\a\u202e", Time: since(48*time.Hour + 80*time.Millisecond)},
 		{Type: "assigned", Attempt: 2, Fence: 9, WorkerId: "w1", Time: since(49 * time.Hour)},
 	}}
-	snap.Life = &TaskTimeline{Life: tasklife.Build(x, f, snap.At), Task: x}
+	snap.Life = &TaskTimeline{Life: timeline.Build(x, f, snap.At), Task: x}
 	return snap
 }
 

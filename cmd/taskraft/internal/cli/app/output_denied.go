@@ -8,7 +8,7 @@ import (
 
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
-	"github.com/taskraft/taskraft/internal/explain/findings"
+	"github.com/taskraft/taskraft/internal/explain/healthcheck"
 )
 
 // DeniedReads records the subjects that a command omits from its output because the caller's token
@@ -33,11 +33,11 @@ func (d *DeniedReads) IgnoreDenied(subject string, err error) error {
 
 // AddDeniedNote adds a note to l that lists the subjects that could not be checked, if there are
 // any.
-func AddDeniedNote(l *findings.List, d *DeniedReads) {
+func AddDeniedNote(l *healthcheck.List, d *DeniedReads) {
 	if d.Why == nil {
 		return
 	}
 	denial, _ := errors.AsType[*client.Error](d.Why)
 	failure := exit.ExtractHint(exit.Conflict, errors.New(denial.Message), "")
-	l.Add(findings.Note, "rights", "", failure.Try, "%s were not checked: %v", strings.Join(d.What, " and "), failure.Err)
+	l.Add(healthcheck.Note, "rights", "", failure.Try, "%s were not checked: %v", strings.Join(d.What, " and "), failure.Err)
 }

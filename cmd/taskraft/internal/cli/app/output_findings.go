@@ -5,12 +5,12 @@ import (
 
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/show"
-	"github.com/taskraft/taskraft/internal/explain/findings"
+	"github.com/taskraft/taskraft/internal/explain/healthcheck"
 )
 
 // PrintFindings prints one line for each finding, the most severe first. It returns a silent error
 // with exit code 1 if the findings include a problem.
-func (a *App) PrintFindings(l *findings.List) error {
+func (a *App) PrintFindings(l *healthcheck.List) error {
 	l.Finish()
 	name := "healthy"
 	if !l.Healthy {
@@ -23,7 +23,7 @@ func (a *App) PrintFindings(l *findings.List) error {
 	return err
 }
 
-func writeFindings(w io.Writer, l *findings.List) error {
+func writeFindings(w io.Writer, l *healthcheck.List) error {
 	for _, f := range l.Findings {
 		line := f.Severity + "  " + f.Check + ": "
 		if f.Who != "" {

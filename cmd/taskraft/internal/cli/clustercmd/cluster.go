@@ -17,7 +17,7 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/survey"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/show"
-	"github.com/taskraft/taskraft/internal/explain/findings"
+	"github.com/taskraft/taskraft/internal/explain/healthcheck"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -44,7 +44,7 @@ exit code is 7 if there is no leader.`,
 					if err := survey.CheckTrust(ctx, c); err != nil {
 						return err
 					}
-					return exit.With(exit.NoLeader, findings.RegainQuorumAdvice, "the cluster has no leader")
+					return exit.With(exit.NoLeader, healthcheck.RegainQuorumAdvice, "the cluster has no leader")
 				}
 				return nil
 			})

@@ -13,7 +13,7 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/phrase"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/survey"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/show"
-	"github.com/taskraft/taskraft/internal/explain/findings"
+	"github.com/taskraft/taskraft/internal/explain/healthcheck"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -72,12 +72,12 @@ func runHealthChecks(ctx context.Context, a *app.App, c *client.Client) error {
 }
 
 // checkHealth checks the masters' own status, the leader's view of them, and the workers.
-func checkHealth(v *survey.Cluster, members []*taskraftv1.Member, workers []*taskraftv1.Worker, denied *app.DeniedReads) *findings.List {
-	c := &findings.Cluster{Leader: v.Leader, Members: members, Given: true}
+func checkHealth(v *survey.Cluster, members []*taskraftv1.Member, workers []*taskraftv1.Worker, denied *app.DeniedReads) *healthcheck.List {
+	c := &healthcheck.Cluster{Leader: v.Leader, Members: members, Given: true}
 	for _, m := range v.Masters {
-		c.Masters = append(c.Masters, findings.Master{Name: m.Name, Address: m.Address, Error: m.Error, Lag: m.Lag, Status: m.Answer, Sees: m.Sees, Stalled: m.Stalled})
+		c.Masters = append(c.Masters, healthcheck.Master{Name: m.Name, Address: m.Address, Error: m.Error, Lag: m.Lag, Status: m.Answer, Sees: m.Sees, Stalled: m.Stalled})
 	}
-	l := new(findings.List)
+	l := new(healthcheck.List)
 	l.CheckMasters(c)
 	l.CheckWorkers(workers)
 	app.AddDeniedNote(l, denied)

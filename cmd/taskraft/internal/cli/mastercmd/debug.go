@@ -7,7 +7,7 @@ import (
 
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/logtail"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
-	"github.com/taskraft/taskraft/web/debug"
+	"github.com/taskraft/taskraft/server/web/debug"
 )
 
 // recentLogBytes is how much of its log a master keeps for `taskraft debug bundle`.

@@ -20,7 +20,7 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/show"
-	"github.com/taskraft/taskraft/internal/explain/findings"
+	"github.com/taskraft/taskraft/internal/explain/healthcheck"
 )
 
 const (
@@ -64,8 +64,8 @@ func doctorRows(m *masterConfig) settings.Table {
 }
 
 // diagnose runs all checks of `taskraft doctor`.
-func diagnose(ctx context.Context, a *app.App, m *masterConfig) *findings.List {
-	f := new(findings.List)
+func diagnose(ctx context.Context, a *app.App, m *masterConfig) *healthcheck.List {
+	f := new(healthcheck.List)
 	dir := "no --data-dir given"
 	if m.dataDir != "" {
 		dir = diagnoseDataDir(f, m.dataDir, raftTimings[m.raftTiming])
@@ -80,9 +80,9 @@ func diagnose(ctx context.Context, a *app.App, m *masterConfig) *findings.List {
 	}
 	switch synchronized, known := clockSynchronized(); {
 	case !known:
-		f.Add(findings.Note, "clock", "", "", "this system does not report whether its clock is synchronized")
+		f.Add(healthcheck.Note, "clock", "", "", "this system does not report whether its clock is synchronized")
 	case !synchronized:
-		f.Add(findings.Note, "clock", "", "run chrony or systemd-timesyncd", "the kernel reports that its clock is not synchronized")
+		f.Add(healthcheck.Note, "clock", "", "run chrony or systemd-timesyncd", "the kernel reports that its clock is not synchronized")
 	}
 	f.Summary = dir
 	return f
@@ -90,61 +90,61 @@ func diagnose(ctx context.Context, a *app.App, m *masterConfig) *findings.List {
 
 // diagnoseDataDir checks the data directory, or its parent if it does not exist yet. It returns a
 // description for the summary line.
-func diagnoseDataDir(f *findings.List, path string, heartbeat time.Duration) string {
+func diagnoseDataDir(f *healthcheck.List, path string, heartbeat time.Duration) string {
 	const check = "data_dir"
 	probeDir := path
 	info, err := os.Stat(path)
 	switch {
 	case errors.Is(err, os.ErrNotExist):
 		probeDir = filepath.Dir(filepath.Clean(path))
-		f.Add(findings.Note, check, path, "", "does not exist yet: the master creates it on first start")
+		f.Add(healthcheck.Note, check, path, "", "does not exist yet: the master creates it on first start")
 	case err != nil:
-		f.Add(findings.Problem, check, path, "run this as the user that the master runs as", "cannot be inspected: %v", err)
+		f.Add(healthcheck.Problem, check, path, "run this as the user that the master runs as", "cannot be inspected: %v", err)
 		return path
 	case !info.IsDir():
-		f.Add(findings.Problem, check, path, "specify a directory", "is not a directory")
+		f.Add(healthcheck.Problem, check, path, "specify a directory", "is not a directory")
 		return path
 	case info.Mode().Perm()&0o002 != 0:
-		f.Add(findings.Problem, check, path, "chmod 700 "+path, "is writable by other users (mode %04o)", info.Mode().Perm())
+		f.Add(healthcheck.Problem, check, path, "chmod 700 "+path, "is writable by other users (mode %04o)", info.Mode().Perm())
 	}
 	if reason := datadir.CondemnedReason(path); reason != "" {
-		f.Add(findings.Problem, check, path, "", "must not be used: %s", reason)
+		f.Add(healthcheck.Problem, check, path, "", "must not be used: %s", reason)
 	}
 	fs, p50, err := datadir.Probe(probeDir)
 	if err != nil {
-		f.Add(findings.Problem, check, probeDir, "create it, or make the master's user its owner", "is not writable: %v", err)
+		f.Add(healthcheck.Problem, check, probeDir, "create it, or make the master's user its owner", "is not writable: %v", err)
 		return path
 	}
 	switch {
 	case datadir.IsVolatileFS(fs):
-		f.Add(findings.Note, "file_system", probeDir, "use a real disk, except in tests", "is on %s, which loses all data at power-off", fs)
+		f.Add(healthcheck.Note, "file_system", probeDir, "use a real disk, except in tests", "is on %s, which loses all data at power-off", fs)
 	case datadir.IsNetworkFS(fs):
-		f.Add(findings.Problem, "file_system", probeDir, "use a local disk", "is on %s, where locks and fsync are unreliable", fs)
+		f.Add(healthcheck.Problem, "file_system", probeDir, "use a local disk", "is on %s, where locks and fsync are unreliable", fs)
 	}
 	took := show.Duration(p50)
 	switch {
 	case float64(p50) > float64(heartbeat)/tooSlowWriteDivisor:
-		f.Add(findings.Problem, "disk_speed", probeDir, "use a faster disk, or a slower --raft-timing on every master", "takes %s for a durable write (median), and the heartbeat interval is %s", took, heartbeat)
+		f.Add(healthcheck.Problem, "disk_speed", probeDir, "use a faster disk, or a slower --raft-timing on every master", "takes %s for a durable write (median), and the heartbeat interval is %s", took, heartbeat)
 	case p50 > heartbeat/slowWriteDivisor:
-		f.Add(findings.Note, "disk_speed", probeDir, "use a faster disk, or a slower --raft-timing on every master", "takes %s for a durable write (median), and the heartbeat interval is %s", took, heartbeat)
+		f.Add(healthcheck.Note, "disk_speed", probeDir, "use a faster disk, or a slower --raft-timing on every master", "takes %s for a durable write (median), and the heartbeat interval is %s", took, heartbeat)
 	}
 	diagnoseDiskSpace(f, probeDir)
 	return fmt.Sprintf("%s on %s, durable write %s (median)", path, fs, took)
 }
 
-func diagnoseDiskSpace(f *findings.List, dir string) {
+func diagnoseDiskSpace(f *healthcheck.List, dir string) {
 	switch s, err := datadir.Measure(dir); {
 	case err != nil:
-		f.Add(findings.Problem, "disk_space", dir, "use a local disk", "does not report its free space: %v", err)
+		f.Add(healthcheck.Problem, "disk_space", dir, "use a local disk", "does not report its free space: %v", err)
 	case s.Free < datadir.StartMinimum:
-		f.Add(findings.Problem, "disk_space", dir, "free some disk space", "has %d MiB free: a master needs at least %d to start", s.Free>>20, datadir.StartMinimum>>20)
+		f.Add(healthcheck.Problem, "disk_space", dir, "free some disk space", "has %d MiB free: a master needs at least %d to start", s.Free>>20, datadir.StartMinimum>>20)
 	case s.IsLow():
-		f.Add(findings.Problem, "disk_space", dir, "free some disk space", "has %d MiB of %d free: submits would be rejected", s.Free>>20, s.Total>>20)
+		f.Add(healthcheck.Problem, "disk_space", dir, "free some disk space", "has %d MiB of %d free: submits would be rejected", s.Free>>20, s.Total>>20)
 	}
 }
 
 // diagnosePort checks that a master could listen on addr.
-func diagnosePort(f *findings.List, ctx context.Context, flag, addr string) {
+func diagnosePort(f *healthcheck.List, ctx context.Context, flag, addr string) {
 	if addr == "" {
 		return
 	}
@@ -156,10 +156,10 @@ func diagnosePort(f *findings.List, ctx context.Context, flag, addr string) {
 	failure, _ := errors.AsType[*exit.Failure](bind.ListenFailure(flag, addr, err))
 	text := strings.TrimPrefix(failure.Error(), "--"+flag+": ")
 	if _, holder := bind.PortOwner(portOf(addr)); holder == "taskraft" && errors.Is(err, syscall.EADDRINUSE) {
-		f.Add(findings.Note, "port", "--"+flag, "", "%s: a master is running here", text)
+		f.Add(healthcheck.Note, "port", "--"+flag, "", "%s: a master is running here", text)
 		return
 	}
-	f.Add(findings.Problem, "port", "--"+flag, failure.Try, "%s", text)
+	f.Add(healthcheck.Problem, "port", "--"+flag, failure.Try, "%s", text)
 }
 
 func portOf(addr string) string {
@@ -167,14 +167,14 @@ func portOf(addr string) string {
 	return port
 }
 
-func diagnoseOpenFiles(f *findings.List) {
+func diagnoseOpenFiles(f *healthcheck.List) {
 	const advice = "raise it with ulimit -n 65536, or LimitNOFILE=65536 in the systemd unit"
 	switch files, err := openFileLimit(); {
 	case err != nil:
-		f.Add(findings.Problem, "open_files", "", advice, "the limit cannot be read: %v", err)
+		f.Add(healthcheck.Problem, "open_files", "", advice, "the limit cannot be read: %v", err)
 	case files < minOpenFiles:
-		f.Add(findings.Problem, "open_files", "", advice, "the limit is %d, a master needs %d", files, minOpenFiles)
+		f.Add(healthcheck.Problem, "open_files", "", advice, "the limit is %d, a master needs %d", files, minOpenFiles)
 	case files < recommendedOpenFiles:
-		f.Add(findings.Note, "open_files", "", advice, "the limit is %d: enough for about %d workers and clients", files, files/2)
+		f.Add(healthcheck.Note, "open_files", "", advice, "the limit is %d: enough for about %d workers and clients", files, files/2)
 	}
 }

@@ -8,11 +8,11 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/backup/mirror"
 	"github.com/taskraft/taskraft/cluster/store/datadir"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
-	"github.com/taskraft/taskraft/internal/explain/findings"
+	"github.com/taskraft/taskraft/internal/explain/healthcheck"
 )
 
 // diagnoseBackupStore tries the operations that a leader performs on the backup store.
-func diagnoseBackupStore(ctx context.Context, a *app.App, m *masterConfig, f *findings.List, location string) {
+func diagnoseBackupStore(ctx context.Context, a *app.App, m *masterConfig, f *healthcheck.List, location string) {
 	r, err := m.backups.Open(a, location)
 	if err == nil {
 		err = r.Probe(ctx)
@@ -21,7 +21,7 @@ func diagnoseBackupStore(ctx context.Context, a *app.App, m *masterConfig, f *fi
 		err = checkClusterDirs(ctx, dir, datadir.ReadClusterID(m.dataDir))
 	}
 	if err != nil {
-		f.Add(findings.Problem, "backup", location, "check the backup settings, and run this as the user that the master runs as", "cannot be used as a backup store: %v", err)
+		f.Add(healthcheck.Problem, "backup", location, "check the backup settings, and run this as the user that the master runs as", "cannot be used as a backup store: %v", err)
 	}
 }
 

@@ -11,7 +11,7 @@ import (
 
 	"github.com/kballard/go-shellquote"
 
-	"github.com/taskraft/taskraft/internal/explain/findings"
+	"github.com/taskraft/taskraft/internal/explain/healthcheck"
 )
 
 const masterUnit = "taskraft-master"
@@ -22,15 +22,15 @@ type unitProperties map[string]string
 // diagnoseService reports the directories that the master could not write to under its systemd
 // unit. The finding is only a note unless the unit uses configFile, because the master may be meant
 // to run in another way.
-func diagnoseService(ctx context.Context, f *findings.List, m *masterConfig, configFile string) {
+func diagnoseService(ctx context.Context, f *healthcheck.List, m *masterConfig, configFile string) {
 	output, err := exec.CommandContext(ctx, "systemctl", "show", masterUnit).Output()
 	unit := parseProperties(string(output))
 	if err != nil || unit["LoadState"] != "loaded" {
 		return
 	}
-	severity := findings.Note
+	severity := healthcheck.Note
 	if configFile != "" && unit.usesFile(configFile) {
-		severity = findings.Problem
+		severity = healthcheck.Problem
 	}
 	for _, dir := range []string{m.dataDir, m.backups.location} {
 		if !filepath.IsAbs(dir) {

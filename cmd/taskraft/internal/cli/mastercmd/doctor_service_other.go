@@ -5,8 +5,8 @@ package mastercmd
 import (
 	"context"
 
-	"github.com/taskraft/taskraft/internal/explain/findings"
+	"github.com/taskraft/taskraft/internal/explain/healthcheck"
 )
 
 // diagnoseService does nothing on a system without systemd.
-func diagnoseService(context.Context, *findings.List, *masterConfig, string) {}
+func diagnoseService(context.Context, *healthcheck.List, *masterConfig, string) {}

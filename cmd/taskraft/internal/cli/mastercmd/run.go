@@ -22,8 +22,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/reason"
 	"github.com/taskraft/taskraft/server"
 	"github.com/taskraft/taskraft/server/frontend"
-	"github.com/taskraft/taskraft/sso"
-	"github.com/taskraft/taskraft/web/debug"
+	"github.com/taskraft/taskraft/server/sso"
+	"github.com/taskraft/taskraft/server/web/debug"
 )
 
 const (

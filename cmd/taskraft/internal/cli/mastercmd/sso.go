@@ -4,7 +4,7 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
-	"github.com/taskraft/taskraft/sso"
+	"github.com/taskraft/taskraft/server/sso"
 )
 
 func (m *masterConfig) ssoRows() settings.Table {

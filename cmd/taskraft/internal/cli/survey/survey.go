@@ -29,7 +29,7 @@ type Master struct {
 
 	Answer *taskraftv1.GetStatusResponse `json:"-"`
 
-	// Examine sets Sees and Stalled. See findings.Master.
+	// Examine sets Sees and Stalled. See healthcheck.Master.
 	Sees    []*taskraftv1.Member `json:"-"`
 	Stalled bool                 `json:"-"`
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/show"
-	"github.com/taskraft/taskraft/internal/explain/tasklife"
+	"github.com/taskraft/taskraft/internal/explain/timeline"
 	"github.com/taskraft/taskraft/rpc/reason"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -97,7 +97,7 @@ func (e *WaitExplainer) selectReasons(tasks []*taskraftv1.Task, withTransient bo
 // lastRejectedAttempt returns a task's last finished attempt if the worker reported that it could
 // not run the task. Otherwise it returns nil.
 func lastRejectedAttempt(t *taskraftv1.Task) *taskraftv1.EndedAttempt {
-	if ended := t.GetEnded(); len(ended) > 0 && tasklife.WasDeclined(ended[len(ended)-1]) && ended[len(ended)-1].GetError() != "" {
+	if ended := t.GetEnded(); len(ended) > 0 && timeline.WasDeclined(ended[len(ended)-1]) && ended[len(ended)-1].GetError() != "" {
 		return ended[len(ended)-1]
 	}
 	return nil

@@ -13,7 +13,7 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/phrase"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/show"
 	"github.com/taskraft/taskraft/fsm/traceback"
-	"github.com/taskraft/taskraft/internal/explain/tasklife"
+	"github.com/taskraft/taskraft/internal/explain/timeline"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -77,7 +77,7 @@ func runningStepFields(t *taskraftv1.Task) (fields []string) {
 }
 
 // describeWorkflow prints a workflow's published values and its timeline.
-func describeWorkflow(w io.Writer, flow *tasklife.Workflow) error {
+func describeWorkflow(w io.Writer, flow *timeline.Workflow) error {
 	if len(flow.Values) > 0 {
 		if _, err := fmt.Fprintln(w, "published values:"); err != nil {
 			return err
@@ -94,7 +94,7 @@ func describeWorkflow(w io.Writer, flow *tasklife.Workflow) error {
 	return describeEntries(w, flow.Entries, "", &tracePrinter{})
 }
 
-func describeEntries(w io.Writer, entries []tasklife.Entry, indent string, traces *tracePrinter) error {
+func describeEntries(w io.Writer, entries []timeline.Entry, indent string, traces *tracePrinter) error {
 	for i := range entries {
 		e := &entries[i]
 		if err := show.Line(w, 4, "  %s  %s%s", phrase.Timestamp(timestamppb.New(e.From)), indent, describeEntry(e)); err != nil {
@@ -111,7 +111,7 @@ func describeEntries(w io.Writer, entries []tasklife.Entry, indent string, trace
 }
 
 // describeEntry returns a line of a timeline, such as: step charge (2s, after 3 tries): "r-17".
-func describeEntry(e *tasklife.Entry) string {
+func describeEntry(e *timeline.Entry) string {
 	var notes []string
 	note := func(applies bool, text string) {
 		if applies {
@@ -123,11 +123,11 @@ func describeEntry(e *tasklife.Entry) string {
 		name = phrase.NonZero(e.Task)
 	}
 	note(e.Task != 0 && e.Name != "", fmt.Sprint("task ", e.Task))
-	note(e.Kind != tasklife.Moment, show.Duration(e.Took()))
+	note(e.Kind != timeline.Moment, show.Duration(e.Took()))
 	note(e.Why != "", e.Why)
 	note(e.Worker != "", "on "+e.Worker)
 	note(e.Fence != 0, fmt.Sprint("fence ", e.Fence))
-	note(tasklife.IsSignal(e.Step.GetKind()) && e.Step.GetIndex() > 0, fmt.Sprint("number ", e.Step.GetIndex()+1))
+	note(timeline.IsSignal(e.Step.GetKind()) && e.Step.GetIndex() > 0, fmt.Sprint("number ", e.Step.GetIndex()+1))
 	note(e.Name != "" && e.Step.GetRequestId() != "", "request "+e.Step.GetRequestId())
 	note(e.By != "", "from "+e.Who())
 	note(!e.Until.IsZero(), "until "+phrase.Timestamp(timestamppb.New(e.Until)))

@@ -14,7 +14,7 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/phrase"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/show"
 	"github.com/taskraft/taskraft/fsm/traceback"
-	"github.com/taskraft/taskraft/internal/explain/tasklife"
+	"github.com/taskraft/taskraft/internal/explain/timeline"
 	"github.com/taskraft/taskraft/internal/input/cmdline"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -62,14 +62,14 @@ func FormatID(t *taskraftv1.Task) string { return strconv.FormatUint(t.GetId(), 
 
 // attemptsCell formats a task's used and allowed attempts for a list, such as "1/3".
 func attemptsCell(t *taskraftv1.Task) string {
-	return fmt.Sprintf("%d/%d", tasklife.UsedAttempts(t), t.GetSpec().GetMaxAttempts())
+	return fmt.Sprintf("%d/%d", timeline.UsedAttempts(t), t.GetSpec().GetMaxAttempts())
 }
 
 // describeAttempts returns the attempts of a task in words.
 func describeAttempts(t *taskraftv1.Task) string {
-	used := tasklife.UsedAttempts(t)
+	used := timeline.UsedAttempts(t)
 	text := fmt.Sprintf("%d of %d, %d failed, %d crashed", used, t.GetSpec().GetMaxAttempts(), t.GetFailures(), t.GetCrashes())
-	if used != t.GetAttempts() && !tasklife.IsWorkflow(t) {
+	if used != t.GetAttempts() && !timeline.IsWorkflow(t) {
 		text += ", " + phrase.Plural(int(t.GetAttempts()), "assignment")
 	}
 	return text
@@ -141,10 +141,10 @@ func printTask(a *app.App, t *taskraftv1.Task) error {
 
 // DescribeTask writes the details that `task get` shows for a task.
 func DescribeTask(w io.Writer, t *taskraftv1.Task) error {
-	return describeTask(w, t, tasklife.Facts{})
+	return describeTask(w, t, timeline.Facts{})
 }
 
-func describeTask(w io.Writer, t *taskraftv1.Task, facts tasklife.Facts) error {
+func describeTask(w io.Writer, t *taskraftv1.Task, facts timeline.Facts) error {
 	generation, eligible := "", ""
 	if t.GetGeneration() > 1 {
 		generation = fmt.Sprintf(" (generation %d)", t.GetGeneration())
@@ -190,7 +190,7 @@ func describeTask(w io.Writer, t *taskraftv1.Task, facts tasklife.Facts) error {
 		return err
 	}
 	describePast := describeEndedAttempts
-	if flow := tasklife.BuildWorkflow(t, facts, time.Now()); flow != nil {
+	if flow := timeline.BuildWorkflow(t, facts, time.Now()); flow != nil {
 		describePast = func(w io.Writer, _ *taskraftv1.Task) error { return describeWorkflow(w, flow) }
 	}
 	if err := describePast(w, t); err != nil {
@@ -265,7 +265,7 @@ func attemptFields(t *taskraftv1.Task) []string {
 		return nil
 	}
 	label := "attempt"
-	if tasklife.IsWorkflow(t) { // the number also grows with each suspension
+	if timeline.IsWorkflow(t) { // the number also grows with each suspension
 		label = "run"
 	}
 	return []string{

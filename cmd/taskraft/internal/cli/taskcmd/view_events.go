@@ -8,7 +8,7 @@ import (
 
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
-	"github.com/taskraft/taskraft/internal/explain/tasklife"
+	"github.com/taskraft/taskraft/internal/explain/timeline"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -23,7 +23,7 @@ func printWithEvents(ctx context.Context, a *app.App, c *client.Client, id uint6
 	if err != nil {
 		return err
 	}
-	var facts tasklife.Facts
+	var facts timeline.Facts
 	if mayHaveSteps(t) {
 		facts = readEvents(ctx, c, t)
 	}
@@ -39,19 +39,19 @@ func printWithEvents(ctx context.Context, a *app.App, c *client.Client, id uint6
 // timed-out attempt, because a failure of the first step leaves no step in the record.
 func mayHaveSteps(t *taskraftv1.Task) bool {
 	failed := func(a *taskraftv1.EndedAttempt) bool { return a.GetCause() == "failed" || a.GetCause() == "timed_out" }
-	return tasklife.IsWorkflow(t) || slices.ContainsFunc(t.GetEnded(), failed)
+	return timeline.IsWorkflow(t) || slices.ContainsFunc(t.GetEnded(), failed)
 }
 
 // readEvents reads as many of a task's events as it can within eventsTimeout.
-func readEvents(ctx context.Context, c *client.Client, t *taskraftv1.Task) tasklife.Facts {
+func readEvents(ctx context.Context, c *client.Client, t *taskraftv1.Task) timeline.Facts {
 	ctx, cancel := context.WithTimeout(ctx, eventsTimeout)
 	defer cancel()
-	var trail tasklife.EventReader
+	var trail timeline.EventReader
 	err := trail.Read(ctx, func(ctx context.Context, req *taskraftv1.ListEventsRequest) (*taskraftv1.ListEventsResponse, error) {
 		return c.EventPage(ctx, client.EventQuery{Since: req.GetSince(), Task: req.GetTask(), Types: req.GetTypes()}, int(req.GetPageSize()))
 	}, t)
 	if err != nil { // the token may lack the permission
-		return tasklife.Facts{}
+		return timeline.Facts{}
 	}
 	return trail.Facts()
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/phrase"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/show"
-	"github.com/taskraft/taskraft/internal/explain/tasklife"
+	"github.com/taskraft/taskraft/internal/explain/timeline"
 	"github.com/taskraft/taskraft/rpc/reason"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -39,10 +39,10 @@ func ExplainWaiting(t *taskraftv1.Task) (text string, transient bool) {
 		return "no connected worker can run it (" + t.GetWaitsForWorker() + ")" + rejectionSuffix(t), false
 	case t.GetHeldBy() == "paused":
 		return "the queue " + queue + " is paused", false
-	case state == taskraftv1.TaskState_READY && tasklife.DeferralReason(t) != "":
-		return "the queue " + queue + " is held, because its tasks add to the stored data and " + tasklife.DeferralReason(t), false
-	case tasklife.DeferralReason(t) != "":
-		return "waits for room for its child tasks: " + tasklife.DeferralReason(t), true
+	case state == taskraftv1.TaskState_READY && timeline.DeferralReason(t) != "":
+		return "the queue " + queue + " is held, because its tasks add to the stored data and " + timeline.DeferralReason(t), false
+	case timeline.DeferralReason(t) != "":
+		return "waits for room for its child tasks: " + timeline.DeferralReason(t), true
 	case t.GetWaitsBehind() != 0:
 		return "waits behind task " + phrase.NonZero(t.GetWaitsBehind()) + " of the key " + key, true
 	case t.GetHeldBy() == "concurrency":
@@ -77,7 +77,7 @@ func ExplainWaiting(t *taskraftv1.Task) (text string, transient bool) {
 // the end of a sentence. It returns "" if there is no such error.
 func rejectionSuffix(t *taskraftv1.Task) string {
 	for _, e := range slices.Backward(t.GetEnded()) {
-		if tasklife.WasDeclined(e) && e.GetError() != "" {
+		if timeline.WasDeclined(e) && e.GetError() != "" {
 			return "; " + e.GetWorkerId() + " reports: " + e.GetError()
 		}
 	}

@@ -1,4 +1,0 @@
-package fwp
-
-// Commands exports the handlers of all commands except HELLO, FETCH and END.
-var Commands = commandHandlers

@@ -1,0 +1,78 @@
+package healthcheck
+
+import (
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/taskraft/taskraft/internal/input/quantity"
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
+)
+
+// maxClockOffset is how far a healthy master's clock may differ from the leader's.
+const maxClockOffset = 2 * time.Second
+
+// IsClockSkewed reports whether an offset from the leader's clock is too large.
+func IsClockSkewed(offset time.Duration) bool { return offset.Abs() > maxClockOffset }
+
+// checkMembers checks the members as the leader sees them: their clocks, voting status, versions
+// and feature levels.
+func (l *List) checkMembers(c *Cluster) {
+	versions := map[string][]string{}
+	for _, m := range c.Members {
+		if offset := m.GetClockOffset().AsDuration(); IsClockSkewed(offset) {
+			l.Add(Problem, "clock", m.GetName(), "check its time synchronization", "is %s off the leader's clock", quantity.FormatApproxDuration(offset.Abs()))
+		}
+		if !m.GetVoter() {
+			l.Add(Problem, "membership", m.GetName(), "wait", "is not a voter until it has caught up")
+		}
+		if m.GetReachable() {
+			versions[m.GetVersion()] = append(versions[m.GetVersion()], m.GetName())
+		}
+	}
+	current, supported := c.Levels()
+	if len(versions) > 1 {
+		var texts []string
+		for _, version := range slices.Sorted(maps.Keys(versions)) {
+			texts = append(texts, strings.Join(versions[version], ", ")+" "+version)
+		}
+		l.Add(Note, "versions", "", "finish the upgrade", "masters run different versions: %s", strings.Join(texts, "; "))
+	} else if supported > current {
+		l.Add(Note, "level", "", "taskraft cluster finalize", "the cluster is at feature level %d, and every master supports level %d", current, supported)
+	}
+}
+
+// Levels returns the cluster's current feature level, and the highest level that every member
+// supports.
+func (c *Cluster) Levels() (current, supported uint32) {
+	for _, m := range c.Masters {
+		current = max(current, m.Status.GetFeatureLevel())
+	}
+	if len(c.Members) == 0 {
+		return current, current
+	}
+	oldest := slices.MinFunc(c.Members, func(a, b *taskraftv1.Member) int { return int(a.GetFeatureLevel()) - int(b.GetFeatureLevel()) })
+	return current, max(oldest.GetFeatureLevel(), current)
+}
+
+// checkSecurity reports masters that lack the cluster key that others have, and a cluster that has
+// a key but still accepts plaintext.
+func (l *List) checkSecurity(c *Cluster) {
+	mastersByMode := map[string][]string{}
+	keys := map[string]bool{}
+	for _, m := range c.Masters {
+		if s := m.Status; s.GetSecurity() != "" {
+			mastersByMode[s.GetSecurity()] = append(mastersByMode[s.GetSecurity()], s.GetName())
+			keys[s.GetClusterKey()] = true
+		}
+	}
+	switch {
+	case len(mastersByMode["mixed"]) == 0 && len(keys) < 2:
+	case len(mastersByMode["plain"]) > 0:
+		l.Add(Problem, "security", "", "restart them with --cluster-key-file, or restart the others without it",
+			"%s have no cluster key, but the other masters do", strings.Join(mastersByMode["plain"], ", "))
+	case len(mastersByMode["mixed"]) > 0:
+		l.Add(Problem, "security", "", "taskraft cluster lock", "the cluster is not locked: anyone who can reach a port has full access, in plaintext")
+	}
+}

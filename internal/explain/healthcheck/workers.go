@@ -1,0 +1,66 @@
+package healthcheck
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/taskraft/taskraft/internal/input/quantity"
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
+)
+
+// CheckWorkers reports the workers that are disconnected but still have a session.
+func (l *List) CheckWorkers(workers []*taskraftv1.Worker) {
+	for _, w := range workers {
+		if w.GetState() == taskraftv1.WorkerState_WORKER_AWAY {
+			ttl := quantity.FormatDuration(w.GetTtl().AsDuration())
+			l.Add(Problem, "workers", w.GetWorkerId(), "restart it, or wait: its tasks are requeued when its TTL of "+ttl+" expires",
+				"is disconnected with %s", plural(int(w.GetHeld()), "task"))
+		}
+	}
+}
+
+// CheckQueues reports tasks that no worker of their queue can run, evicted dead letters, keys that
+// dead tasks block, and idempotency keys that fill a master. Call it after Masters.
+func (l *List) CheckQueues(queues []*taskraftv1.Queue) {
+	for _, q := range queues {
+		l.checkEvictedDeadLetters(q)
+		l.checkBlockedKeys(q)
+		l.checkIdempotencyKeys(q)
+		n := uint64(0)
+		for _, u := range q.GetUnserved() {
+			n += u.GetTasks()
+		}
+		if n == 0 {
+			continue
+		}
+		requirements := ""
+		if first := DescribeRequirements(q.GetUnserved()[0]); first != "" {
+			requirements = ": " + first
+			if more := len(q.GetUnserved()) - 1; more > 0 {
+				requirements += fmt.Sprintf(", and %d more", more)
+			}
+		}
+		l.Add(Note, "queues", "", "start a worker that can run them; see taskraft queue get "+q.GetName(), "queue %s has %s that no connected worker can run%s", q.GetName(), plural(int(n), "task"), requirements)
+		l.Findings[len(l.Findings)-1].Queue = q.GetName()
+	}
+}
+
+// DescribeRequirements lists what a worker must offer to run a group of unserved tasks.
+func DescribeRequirements(u *taskraftv1.Unserved) string {
+	var requirements []string
+	if u.GetKind() != "" {
+		requirements = append(requirements, "kind "+u.GetKind())
+	}
+	if u.GetProgram() != "" {
+		requirements = append(requirements, "program "+u.GetProgram())
+	}
+	for _, key := range slices.Sorted(maps.Keys(u.GetRequire())) {
+		requirements = append(requirements, "label "+key+"="+u.GetRequire()[key])
+	}
+	for _, amount := range quantity.FormatAmounts(u.GetNeeds()) {
+		requirements = append(requirements, "amount "+amount)
+	}
+	return strings.Join(requirements, ", ")
+}

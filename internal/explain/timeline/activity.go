@@ -1,0 +1,57 @@
+package timeline
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
+)
+
+// maxActivities limits the running steps and waits that are listed for one workflow, not counting
+// its child tasks. It also limits the names of unread signals.
+const maxActivities = 3
+
+// Activities returns a workflow's current activities as a few open parts: its running steps,
+// followed by its waits. children is the number of its unfinished child tasks. If it is 0, the
+// waits in t are counted instead, although a task listing truncates them.
+func Activities(t *taskraftv1.Task, children int) (out []Part) {
+	if t.GetFinishTime() != nil {
+		return nil
+	}
+	for _, s := range t.GetRunningSteps() {
+		out = append(out, Part{Kind: Run, Open: true, What: "running step", Name: s.GetName(), From: s.GetStartTime().AsTime()})
+	}
+	var calls []Part
+	for _, w := range openWaits(t) {
+		p := Part{Kind: Wait, Open: true, Name: w.GetName(), From: w.GetSince().AsTime(), Until: toTime(w.GetUntil())}
+		switch w.GetKind() {
+		case taskraftv1.StepKind_STEP_CALL:
+			p.What, p.Task = "waiting for child task", w.GetTask()
+			calls = append(calls, p)
+			continue
+		case taskraftv1.StepKind_STEP_BACKOFF:
+			p.What, p.Bad, p.Text = "retrying step", true, lastStepError(t, p.Name)
+			p.Why = fmt.Sprintf("try %d", w.GetIndex()+2)
+		case taskraftv1.StepKind_STEP_SLEEP:
+			p.What = "in sleep"
+		default:
+			p.What = "waiting for signal"
+		}
+		out = append(out, p)
+	}
+	out = out[:min(len(out), maxActivities)]
+	if n := max(children, len(calls)); n > 1 && len(calls) > 0 {
+		calls = []Part{{Kind: Wait, Open: true, What: fmt.Sprintf("waiting for %d child tasks", n), From: calls[0].From}}
+	}
+	return append(out, calls...)
+}
+
+// lastStepError returns the error of a step's last failed try.
+func lastStepError(t *taskraftv1.Task, name string) string {
+	for _, s := range slices.Backward(t.GetSteps()) {
+		if s.GetKind() == taskraftv1.StepKind_STEP_FAILURE && s.GetName() == name {
+			return s.GetError()
+		}
+	}
+	return ""
+}

@@ -1,0 +1,99 @@
+package timeline
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
+)
+
+// whyResumed is the Why of the part that continues an attempt after its worker has reconnected.
+const whyResumed = "its worker reconnected and resumed it"
+
+// startAttempt begins the part for an attempt. If its worker connected just before, after a long
+// wait, it records that as the explanation of the wait.
+func (b *lifeBuilder) startAttempt(e *taskraftv1.Event) {
+	at := e.GetTime().AsTime()
+	if connectedAt, ok := b.connectedAt[e.GetWorkerId()]; ok && at.Sub(connectedAt) < time.Second && at.Sub(b.parts[b.openIndex].From) > time.Second && b.parts[b.openIndex].Why == "" {
+		b.parts[b.openIndex].Why, b.parts[b.openIndex].Worker = "until this worker connected:", e.GetWorkerId()
+	}
+	if e.GetAttempt() > b.lastAttempt+1 && b.openIndex >= 0 {
+		b.markGap(b.lastAttempt+1, e.GetAttempt()-1)
+	}
+	p := Part{Kind: Run, From: at, What: "attempt", Worker: e.GetWorkerId(), Attempt: e.GetAttempt(), Fence: e.GetFence()}
+	if e.GetAttempt() > 0 {
+		p.What = fmt.Sprintf("attempt %d", e.GetAttempt())
+		b.lastAttempt = e.GetAttempt()
+	}
+	if e.GetType() == "resumed" {
+		p.Why = whyResumed
+	}
+	b.openPart(p)
+}
+
+// markGap turns the open wait into a Gap that stands for the attempts numbered first through last,
+// of which nothing is recorded.
+func (b *lifeBuilder) markGap(first, last uint32) {
+	p := &b.parts[b.openIndex]
+	p.Kind, p.What, p.Why, p.Until = Gap, fmt.Sprintf("attempts %d to %d", first, last), "no longer recorded", time.Time{}
+	if first == last {
+		p.What = fmt.Sprintf("attempt %d", first)
+	}
+}
+
+// finishAttempt closes the open attempt. It prefers the error in the task's record, because events
+// truncate errors.
+func (b *lifeBuilder) finishAttempt(e *taskraftv1.Event) {
+	if b.openIndex < 0 || b.parts[b.openIndex].Kind != Run {
+		return
+	}
+	at := e.GetTime().AsTime()
+	for i := len(b.parts) - 1; i > b.openIndex; i-- {
+		if b.parts[i].Why == stopTexts["timed_out"] && at.Sub(b.parts[i].From) < time.Second {
+			// the attempt stopped promptly, so its outcome "timed out" suffices
+			b.parts = slices.Delete(b.parts, i, i+1)
+		}
+	}
+	p := &b.parts[b.openIndex]
+	b.closePart(at)
+	p.Cause, p.Text = e.GetCause(), e.GetError()
+	if p.Cause == "" {
+		p.Cause = e.GetType()
+	}
+	for _, a := range b.task.GetEnded() {
+		if a.GetFence() == p.Fence && a.GetCause() == p.Cause && a.GetError() != "" {
+			p.Text = a.GetError()
+		}
+	}
+	if p.Text == "attempt timed out" {
+		p.Text = ""
+	}
+	p.Bad = !slices.Contains([]string{"completed", "parked", "snoozed", "released", "closed", "left"}, p.Cause)
+}
+
+// UsedAttempts returns the number of attempts to show for a task. That is its number of
+// assignments, unless some were suspended or declined by workers. Such assignments are unlimited,
+// and the record keeps only the latest, so in that case it counts the failures plus the attempt
+// after them.
+func UsedAttempts(t *taskraftv1.Task) uint32 {
+	if !slices.ContainsFunc(t.GetEnded(), func(e *taskraftv1.EndedAttempt) bool { return WasDeclined(e) || e.GetCause() == "parked" }) {
+		return t.GetAttempts()
+	}
+	used := t.GetFailures()
+	switch t.GetState() {
+	case taskraftv1.TaskState_RUNNING, taskraftv1.TaskState_STOPPING, taskraftv1.TaskState_SUCCEEDED:
+		used++
+	default:
+		if slices.ContainsFunc(t.GetEnded(), func(e *taskraftv1.EndedAttempt) bool { return !WasDeclined(e) }) {
+			used = max(used, 1)
+		}
+	}
+	return min(used, t.GetAttempts())
+}
+
+// WasDeclined reports whether a worker released an attempt because it cannot run the task,
+// permanently or temporarily.
+func WasDeclined(e *taskraftv1.EndedAttempt) bool {
+	return e.GetCause() == "cannot_run" || e.GetCause() == "unwell"
+}

@@ -1,0 +1,37 @@
+package timeline
+
+import (
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
+)
+
+// TaskFromEvents reconstructs a finished task, whose record has been removed, from its events. It
+// returns nil if the submit is no longer retained, or if the events do not show the task finishing.
+// To get the events, call [EventReader.Read] with a task that has only an id.
+func TaskFromEvents(id uint64, events []*taskraftv1.Event) *taskraftv1.Task {
+	var t *taskraftv1.Task
+	for _, e := range events {
+		if e.GetTask() != id {
+			continue
+		}
+		if e.GetType() == "created" {
+			t = &taskraftv1.Task{Id: id, Spec: &taskraftv1.TaskSpec{}, SubmitTime: e.GetTime(), EligibleTime: e.GetTime()}
+		}
+		if t == nil {
+			return nil
+		}
+		t.Generation, t.State, t.Attempts, t.Batch, t.Schedule = e.GetGeneration(), e.GetState(), e.GetAttempt(), e.GetBatch(), e.GetSchedule()
+		t.Spec.Queue, t.Spec.Kind = e.GetQueue(), e.GetKind()
+		switch e.GetType() {
+		case "completed", "dead", "cancelled", "expired":
+			t.FinishTime, t.Reason, t.Error = timestamppb.New(e.GetTime().AsTime()), e.GetReason(), e.GetError()
+		case "retried":
+			t.FinishTime, t.Reason, t.Error = nil, "", ""
+		}
+	}
+	if t.GetFinishTime() == nil {
+		return nil
+	}
+	return t
+}

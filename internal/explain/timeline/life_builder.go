@@ -1,0 +1,218 @@
+package timeline
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
+)
+
+// lifeBuilder converts a task's events into parts, one event at a time.
+type lifeBuilder struct {
+	task  *taskraftv1.Task
+	facts Facts
+	now   time.Time
+
+	parts       []Part
+	openIndex   int                  // index of the wait or attempt in progress, or -1
+	lastAttempt uint32               // number of the latest attempt in this generation
+	connectedAt map[string]time.Time // workers that have connected during the open wait
+	queuePaused bool                 // the queue was paused during the open wait
+}
+
+func (b *lifeBuilder) addEvent(e *taskraftv1.Event) {
+	at := e.GetTime().AsTime()
+	switch e.GetType() {
+	case "created":
+		b.addSubmit(e)
+		b.beginWait(at, b.waitAfter(e))
+	case "ready":
+		b.beginWait(at, workerWait)
+	case "replaced":
+		b.addMoment(Part{From: at, What: "replaced by a later submit", By: requester(e)})
+		b.beginWait(at, b.waitAfter(e))
+	case "updated":
+		b.addMoment(Part{From: at, What: "updated", Text: e.GetDetail(), By: requester(e)})
+		if b.openIndex < 0 || b.parts[b.openIndex].Kind != Wait || strings.Contains(e.GetDetail(), "run_at=") {
+			b.beginWait(at, b.waitAfter(e))
+		}
+	case "retried":
+		b.lastAttempt = 0
+		b.addMoment(Part{From: at, What: whatRetried, By: requester(e), Why: onlyIf(e.GetDetail() == detailUnknown, "at this time or earlier")})
+		b.beginWait(at, b.waitAfter(e))
+	case "assigned", "resumed":
+		b.startAttempt(e)
+	case "stopping":
+		b.addMoment(Part{From: at, What: "told to stop", Why: stopTexts[e.GetCause()], Text: b.userReason(e.GetReason()), By: requester(e), Bad: true})
+	case "failed", "snoozed", "released", "timed_out", "requeued", "parked":
+		b.finishAttempt(e)
+		b.beginWait(at, b.waitAfter(e))
+	case "completed", "dead", "cancelled", "expired":
+		workerLost := e.GetType() == "completed" && (b.openIndex < 0 || b.parts[b.openIndex].Kind != Run)
+		b.finishAttempt(e)
+		b.addFinish(e, workerLost)
+	case "refused":
+		b.addMoment(Part{From: at, What: "late result rejected", Why: rejectionTexts[e.GetOutcome()], Worker: e.GetWorkerId(), Bad: true})
+	case eventStepRecorded:
+		p := Part{From: at, What: "step recorded:", Cause: eventStepRecorded, Name: e.GetDetail()}
+		if e.GetError() != "" {
+			p.What, p.Text, p.Bad = "step failed:", e.GetError(), true
+		}
+		b.addMoment(p)
+	case eventSignalled:
+		b.addMoment(Part{From: at, What: whatSignalSent, Cause: eventSignalled, Name: e.GetDetail(), By: requester(e)})
+	default:
+		b.addRelatedEvent(e)
+	}
+}
+
+// addRelatedEvent handles an event that is not the task's own: a leader change, or an event of a
+// queue or worker that may explain the open wait.
+func (b *lifeBuilder) addRelatedEvent(e *taskraftv1.Event) {
+	at := e.GetTime().AsTime()
+	waiting := b.openIndex >= 0 && b.parts[b.openIndex].Kind == Wait
+	switch {
+	case e.GetType() == LeaderChanged && len(b.parts) > 0:
+		b.addMoment(Part{From: at, What: fmt.Sprintf("new leader in term %d:", e.GetTerm()), Name: cmp.Or(e.GetMember(), "not known")})
+	case !waiting:
+	case e.GetType() == "session_opened":
+		if b.connectedAt == nil {
+			b.connectedAt = make(map[string]time.Time)
+		}
+		b.connectedAt[e.GetWorkerId()] = at
+	case e.GetQueue() != b.task.GetSpec().GetQueue():
+	case e.GetType() == "queue_paused":
+		b.queuePaused = true
+		b.addMoment(Part{From: at, What: "queue paused", By: requester(e), Bad: true})
+	case e.GetType() == "queue_resumed":
+		b.queuePaused = true // it was paused until now, even if the pause event is missing
+		b.addMoment(Part{From: at, What: "queue resumed", By: requester(e)})
+	case e.GetType() == "queue_set":
+		b.addMoment(Part{From: at, What: "queue changed:", Name: e.GetDetail(), By: requester(e)})
+	}
+}
+
+// addMoment appends a part without a duration.
+func (b *lifeBuilder) addMoment(p Part) {
+	p.To = p.From
+	if last := len(b.parts) - 1; b.openIndex == last && last >= 0 && p.What == whatSignalSent && b.parts[last].From.Equal(p.From) {
+		b.parts = slices.Insert(b.parts, last, p) // the signal ended the previous wait, so it precedes the open part
+		b.openIndex++
+		return
+	}
+	b.parts = append(b.parts, p)
+}
+
+// openPart closes the open part, and appends p as the new open part.
+func (b *lifeBuilder) openPart(p Part) {
+	b.closePart(p.From)
+	p.Open = true
+	b.openIndex = len(b.parts)
+	b.parts = append(b.parts, p)
+}
+
+// closePart closes the open part, if there is one. It drops a wait of zero duration.
+func (b *lifeBuilder) closePart(at time.Time) {
+	if b.openIndex < 0 {
+		return
+	}
+	p := &b.parts[b.openIndex]
+	p.To, p.Open = at, false
+	if p.Kind == Wait {
+		p.What = "waited " + p.What
+		if b.queuePaused {
+			p.Why, p.Bad = "the queue was paused", true
+		}
+		if !p.To.After(p.From) {
+			b.parts = slices.Delete(b.parts, b.openIndex, b.openIndex+1)
+		}
+	}
+	b.openIndex, b.queuePaused = -1, false
+	clear(b.connectedAt)
+}
+
+// beginWait opens the wait p, unless the open part is already a wait for the same thing.
+func (b *lifeBuilder) beginWait(at time.Time, p Part) {
+	if b.openIndex >= 0 && b.parts[b.openIndex].Kind == Wait && b.parts[b.openIndex].What == p.What && b.parts[b.openIndex].Name == p.Name {
+		return
+	}
+	p.Kind, p.From = Wait, at
+	b.openPart(p)
+}
+
+// The What of a signal, which the handler may never receive, and of a manual retry.
+const (
+	whatSignalSent = "signal sent:"
+	whatRetried    = "retried manually"
+)
+
+// The types of the events about a workflow's history, which are also the Cause of their parts.
+const (
+	eventStepRecorded = "step_recorded"
+	eventSignalled    = "signalled"
+)
+
+// addSubmit adds the moment at which the task was submitted, and names the client, schedule, task
+// or batch that submitted it.
+func (b *lifeBuilder) addSubmit(e *taskraftv1.Event) {
+	t, p := b.task, Part{From: e.GetTime().AsTime(), What: "submitted", By: requester(e)}
+	switch {
+	case t.GetSchedule() != "":
+		p.What, p.Name, p.By = "submitted by schedule", t.GetSchedule(), ""
+	case t.GetFollows() != 0:
+		p.What, p.Task, p.By = "submitted by task", t.GetFollows(), ""
+	case t.GetFollowsBatch() != 0:
+		p.What, p.By = fmt.Sprintf("submitted when batch %d ended", t.GetFollowsBatch()), ""
+	}
+	b.addMoment(p)
+}
+
+// addFinish adds the moment at which the task finished. workerLost means that the result came from
+// a worker whose session had expired.
+func (b *lifeBuilder) addFinish(e *taskraftv1.Event, workerLost bool) {
+	at := e.GetTime().AsTime()
+	b.closePart(at)
+	p := Part{From: at, What: finishTexts[e.GetType()], Cause: e.GetType(), Bad: e.GetType() != "completed"}
+	if p.Bad {
+		p.Why, p.Text = reasonTexts[e.GetReason()], b.userReason(e.GetReason())
+		if strings.HasPrefix(e.GetPrincipal(), "client:") {
+			p.By = e.GetPrincipal()
+		}
+		if e.GetReason() == "parent" {
+			p.Text = e.GetError()
+		}
+	}
+	if workerLost && e.GetWorkerId() != "" {
+		p.Why, p.Worker = "the result came from a worker whose session had expired:", e.GetWorkerId()
+	}
+	b.addMoment(p)
+	if e.GetGeneration() < b.task.GetGeneration() { // it was retried later
+		b.beginWait(at, Part{What: "to be retried manually"})
+	}
+}
+
+// userReason returns reason if a user wrote it, and "" if it is one of the masters' own codes.
+func (b *lifeBuilder) userReason(reason string) string {
+	if _, builtin := reasonTexts[reason]; builtin {
+		return ""
+	}
+	return reason
+}
+
+// requester returns the principal that requested an event, or "" if a master acted on its own.
+func requester(e *taskraftv1.Event) string {
+	if strings.HasPrefix(e.GetPrincipal(), "master:") {
+		return ""
+	}
+	return e.GetPrincipal()
+}
+
+func onlyIf(cond bool, s string) string {
+	if cond {
+		return s
+	}
+	return ""
+}

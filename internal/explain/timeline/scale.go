@@ -1,0 +1,47 @@
+package timeline
+
+import (
+	"slices"
+	"time"
+)
+
+// Scale maps times to positions between 0 and 1, for drawing. A part's width is proportional to its
+// duration, but has a minimum, so that three short attempts stay visible after three days of
+// waiting.
+type Scale struct {
+	times     []time.Time // the start of each part with a duration, and the end of the last
+	positions []float64
+}
+
+// NewScale returns a scale for parts. minShare is the minimum width of a part, as a fraction of the
+// total duration.
+func NewScale(parts []Part, minShare float64) *Scale {
+	s, sum := new(Scale), 0.0
+	periods := slices.DeleteFunc(slices.Clone(parts), func(p Part) bool { return p.Kind == Moment })
+	if len(periods) == 0 {
+		return s
+	}
+	totalSeconds := periods[len(periods)-1].To.Sub(periods[0].From).Seconds()
+	for i := range periods {
+		s.times, s.positions = append(s.times, periods[i].From), append(s.positions, sum)
+		sum += max(periods[i].Took().Seconds()/max(totalSeconds, 1e-9), minShare)
+	}
+	s.times, s.positions = append(s.times, periods[len(periods)-1].To), append(s.positions, sum)
+	for i := range s.positions {
+		s.positions[i] /= sum
+	}
+	return s
+}
+
+// At returns the position of a time.
+func (s *Scale) At(t time.Time) float64 {
+	i, _ := slices.BinarySearchFunc(s.times, t, time.Time.Compare)
+	switch {
+	case len(s.times) == 0 || i == 0:
+		return 0
+	case i == len(s.times):
+		return 1
+	}
+	part := s.times[i].Sub(s.times[i-1]).Seconds()
+	return s.positions[i-1] + (s.positions[i]-s.positions[i-1])*t.Sub(s.times[i-1]).Seconds()/max(part, 1e-9)
+}

@@ -1,0 +1,160 @@
+package timeline
+
+import (
+	"cmp"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
+)
+
+// workerWait is the wait of a READY task.
+var workerWait = Part{What: "for a worker"}
+
+// whatNextAttempt is the What of a wait between attempts.
+const whatNextAttempt = "for the next attempt"
+
+// waitAfter returns the wait that begins with an event.
+func (b *lifeBuilder) waitAfter(e *taskraftv1.Event) Part {
+	parents := len(b.task.GetSpec().GetAfter())
+	switch {
+	case e.GetType() == "parked":
+		p := parseSuspension(e.GetDetail())
+		p.Suspended = true
+		return p
+	case e.GetDetail() == detailUnknown:
+		return Part{What: whatNextAttempt}
+	case e.GetState() == taskraftv1.TaskState_READY:
+		return workerWait
+	case e.GetState() == taskraftv1.TaskState_RUNNING: // a broadcast has no attempts of its own
+		return Part{What: "for its target workers"}
+	case e.GetType() == "failed", e.GetType() == "timed_out":
+		return Part{What: whatNextAttempt, Why: "retry backoff"}
+	case e.GetType() == "snoozed":
+		return Part{What: whatNextAttempt, Why: "snoozed by its handler"}
+	case parents == 1:
+		return Part{What: "for task", Task: b.task.GetSpec().GetAfter()[0]}
+	case parents > 1:
+		return Part{What: fmt.Sprintf("for %d tasks", parents)}
+	case e.GetType() == "updated":
+		return Part{What: "for its start time"}
+	case e.GetType() == "created" && b.task.GetCaller() != 0:
+		return Part{What: "for its start time", Why: "its caller delays it, or limits how many child tasks run at once"}
+	case e.GetType() == "created", e.GetType() == "replaced":
+		return Part{What: "for its start time", Why: "submitted with a delay"}
+	}
+	return Part{What: whatNextAttempt}
+}
+
+// parseSuspension returns the wait of a suspended task, from the Event.detail that names what it
+// waits for.
+func parseSuspension(detail string) Part {
+	kind, name, _ := strings.Cut(detail, " ")
+	switch kind {
+	case "room":
+		return Part{What: "for room for its child tasks"}
+	case "sleep":
+		return Part{What: "in a sleep step:", Name: name}
+	case "backoff":
+		return Part{What: "to retry the step", Name: name}
+	case "signal":
+		return Part{What: "for signal", Name: name}
+	case "call":
+		const task = ", task "
+		i := strings.LastIndex(name, task)
+		if i < 0 {
+			break
+		}
+		id, _ := strconv.ParseUint(name[i+len(task):], 10, 64) // an id of 0 is shown without a link
+		return Part{What: "for the task that it called:", Name: name[:i], Task: id}
+	}
+	return Part{What: "as its handler asked"}
+}
+
+// describeOpenPart completes the open part with the current state of the task and its queue.
+func (b *lifeBuilder) describeOpenPart() {
+	if b.openIndex < 0 {
+		return
+	}
+	p, t := &b.parts[b.openIndex], b.task
+	p.To = b.now
+	if p.Kind == Run {
+		p.Until = toTime(t.GetAttempt().GetDeadline())
+		return
+	}
+	p.What = "waits " + p.What
+	switch t.GetState() {
+	case taskraftv1.TaskState_SCHEDULED:
+		if reason := DeferralReason(t); reason != "" {
+			p.Why, p.Bad = reason, true
+		} else if w := t.GetParkedFor(); w != nil {
+			p.Until = toTime(w.GetUntil())
+		} else if t.GetHeld() && t.GetSchedule() != "" {
+			p.Why = "an earlier run of its schedule has not finished"
+		} else if t.GetHeld() {
+			p.Why = "its caller limits how many child tasks run at once"
+		} else if t.GetWaitsFor() == 0 {
+			p.Until = toTime(t.GetEligibleTime())
+		} else if t.GetWaitsFor() > 0 && p.Task == 0 {
+			p.Why = fmt.Sprintf("%d of them have not finished", t.GetWaitsFor())
+		}
+	case taskraftv1.TaskState_READY:
+		b.explainReadyWait(p)
+	}
+	if e := t.GetExpireTime(); e != nil && t.GetAttempts() == 0 && p.Until.IsZero() {
+		p.Until = e.AsTime()
+	}
+}
+
+// DeferralReason describes the limit that holds a task back, or returns "" if there is none. For a
+// suspended workflow, the limit keeps its child tasks from being created. For a ready task, it
+// applies to the data that the tasks of its queue add.
+func DeferralReason(t *taskraftv1.Task) string {
+	switch t.GetHeldBy() {
+	case "queue_full":
+		return "the queue " + cmp.Or(t.GetFullQueue(), "of its child tasks") + " is full"
+	case "blobs_full":
+		return "their large values exceed the queue's share of --blob-bytes"
+	case "disk_low":
+		return "the leader is low on disk space"
+	case "memory_low":
+		return "the leader is low on memory"
+	case "token_rate":
+		return "its worker's token is at its rate limit"
+	}
+	return ""
+}
+
+// explainReadyWait sets the reason why a READY task has not started.
+func (b *lifeBuilder) explainReadyWait(p *Part) {
+	q, spec := b.facts.Queue, b.task.GetSpec()
+	p.Bad = true
+	switch perKey := q.GetSettings().GetMaxRunningPerKey(); {
+	case q.GetHeldBy() == "paused":
+		p.Why = "the queue is paused"
+	case b.task.GetWaitsForWorker() != "":
+		p.Why, p.Text = "no connected worker can run it; it needs", b.task.GetWaitsForWorker()
+	case DeferralReason(b.task) != "":
+		p.Why = "the queue's tasks add to the stored data, and " + DeferralReason(b.task)
+	case q.GetHeldBy() == "concurrency":
+		p.Why = fmt.Sprintf("the queue is at its concurrency limit of %d", q.GetSettings().GetMaxRunning())
+	case q.GetHeldBy() == "rate":
+		p.Why = "the queue is at its rate limit"
+	case spec.GetConcurrencyKey() != "" && perKey > 0:
+		p.Why, p.Text = fmt.Sprintf("at most %d tasks with its concurrency key run at a time:", perKey), spec.GetConcurrencyKey()
+	default:
+		p.Why, p.Bad = "the workers are busy, or other tasks are ahead of it", false
+	}
+}
+
+// toTime converts a timestamp, and returns the zero time for nil.
+func toTime(at *timestamppb.Timestamp) (t time.Time) {
+	if at != nil {
+		t = at.AsTime()
+	}
+	return t
+}

@@ -1,0 +1,144 @@
+package timeline
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+const (
+	// minFoldedChildren is the number of consecutive child tasks from which they are folded into
+	// one entry.
+	minFoldedChildren = 8
+	// maxChildExamples is how many failed child tasks, and how many unfinished ones, are listed
+	// below a folded entry.
+	maxChildExamples = 3
+	// maxTriesShown is the number of lines to which a step's tries are folded: the first try, a
+	// summary, and the last tries.
+	maxTriesShown = 4
+)
+
+// Folded returns the entries, reduced to roughly limit. It keeps the first entries, the last
+// entries, and the latest of those that are open or bad. Entries of the kind Fold summarize the
+// rest.
+func (w *Workflow) Folded(limit int) []Entry {
+	spans := w.spans()
+	keep := make([]bool, len(spans))
+	notableBudget := limit / 4
+	for i, s := range slices.Backward(spans) {
+		keep[i] = len(spans) <= limit || i < limit/4 || i >= len(spans)-limit/2
+		if !keep[i] && notableBudget > 0 && slices.ContainsFunc(w.Entries[s.from:s.to], isNotable) {
+			keep[i] = true
+			notableBudget--
+		}
+	}
+	var out []Entry
+	for i := 0; i < len(spans); i++ {
+		s := spans[i]
+		for !keep[i] && i+1 < len(spans) && !keep[i+1] {
+			i++
+			s.to = spans[i].to
+		}
+		out = append(out, w.fold(s))
+	}
+	return out
+}
+
+func isNotable(e Entry) bool { return e.Open || e.Bad }
+
+// entrySpan is a range of Workflow.Entries.
+type entrySpan struct{ from, to int }
+
+// spans returns one span for each entry, except that a long run of child tasks shares one span.
+func (w *Workflow) spans() (out []entrySpan) {
+	for from := 0; from < len(w.Entries); {
+		to := from
+		for to < len(w.Entries) && w.Entries[to].What == whatChild {
+			to++
+		}
+		if to-from < minFoldedChildren {
+			to = from + 1
+		}
+		out = append(out, entrySpan{from, to})
+		from = to
+	}
+	return out
+}
+
+// fold returns one entry for a span.
+func (w *Workflow) fold(s entrySpan) Entry {
+	entries := w.Entries[s.from:s.to]
+	if len(entries) == 1 {
+		return entries[0].WithFewTries()
+	}
+	f := Entry{Part: Part{Kind: Fold, From: entries[0].From, To: entries[0].To, Cause: "completed"}, Position: s.from}
+	var failed, open []Entry
+	states, kinds := make(map[string]int), make(map[string]bool)
+	for i := range entries {
+		e := &entries[i]
+		if e.To.After(f.To) {
+			f.To = e.To
+		}
+		f.Open = f.Open || e.Open
+		f.Bad = f.Bad || e.Bad
+		kinds[e.What] = true
+		states[e.countedAs()]++
+		if e.Bad && len(failed) < maxChildExamples {
+			failed = append(failed, *e)
+		}
+		if e.Open && !e.Bad && len(open) < maxChildExamples {
+			open = append(open, *e)
+		}
+	}
+	f.What = fmt.Sprintf("%d more entries", len(entries))
+	f.Name = entries[0].Name + " … " + entries[len(entries)-1].Name
+	switch {
+	case len(kinds) == 1 && kinds[whatChild]:
+		f.What, f.Below = fmt.Sprintf("%d child tasks", len(entries)), slices.Concat(failed, open)
+	case len(kinds) == 1 && kinds[whatStep]:
+		f.What = fmt.Sprintf("%d more steps", len(entries))
+	default:
+		f.Name = ""
+	}
+	var words []string
+	for _, state := range []string{"succeeded", "finished", "failed", "timed out", "cancelled", Unread, "unfinished"} {
+		if n := states[state]; n > 0 {
+			words = append(words, fmt.Sprintf("%d %s", n, state))
+		}
+	}
+	f.Why = strings.Join(words, ", ")
+	if states["succeeded"] == len(entries) {
+		f.Why = "all succeeded"
+	}
+	return f
+}
+
+// countedAs returns the state under which a Fold counts the entry.
+func (e *Entry) countedAs() string {
+	switch {
+	case e.Open:
+		return "unfinished"
+	case e.Cause == "completed":
+		return "succeeded"
+	}
+	return e.State
+}
+
+// WithFewTries returns the entry with its middle tries summarized in one line, if it has many
+// tries.
+func (e Entry) WithFewTries() Entry {
+	n := len(e.Below)
+	if e.What != whatStep || n <= maxTriesShown+1 {
+		return e
+	}
+	middle := e.Below[1 : n-maxTriesShown+2]
+	f := Entry{State: "failed", Part: Part{
+		Kind: Run, From: middle[0].From, To: middle[len(middle)-1].To, What: fmt.Sprintf("tries 2 to %d", len(middle)+1), Bad: true,
+	}}
+	f.Why = "with the same error"
+	if slices.ContainsFunc(middle, func(try Entry) bool { return try.Text != e.Below[0].Text }) {
+		f.Why = "with different errors"
+	}
+	e.Below = slices.Concat(e.Below[:1], []Entry{f}, e.Below[1+len(middle):])
+	return e
+}

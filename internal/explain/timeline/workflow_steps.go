@@ -1,0 +1,290 @@
+package timeline
+
+import (
+	"cmp"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
+)
+
+// The What of the entries that come from a task's history.
+const (
+	whatStep    = "step"
+	whatChild   = "child task"
+	whatSleep   = "sleep"
+	whatSignal  = "signal"
+	whatPublish = "published"
+	whatOutside = "ran outside steps"
+)
+
+// workflowBuilder converts a task's steps and waits into the entries of a Workflow.
+type workflowBuilder struct {
+	Workflow
+	tryEvents
+	task         *taskraftv1.Task
+	errorsHidden bool // see Facts.ErrorsHidden
+
+	attemptStart map[uint64]time.Time // keyed by fencing token
+	// recordedAt holds the times of all steps, and workedAt those of the steps that attempts
+	// recorded. Both are sorted.
+	recordedAt, workedAt   []time.Time
+	senders                map[int64]string      // senders from the events, keyed by the signal's UnixNano
+	stepIndex              map[string]int        // index in Entries, keyed by step name
+	requestIndex           map[signalRequest]int // index in Entries of each signal that can be answered
+	valueIndex             map[string]int        // index in Values, keyed by name
+	finishedBackoffs       map[string]uint32     // number of finished backoffs, keyed by step name
+	latest                 time.Time             // the latest time of the steps added so far
+	lastWork               int                   // history position of the last entry that is not a signal
+	lastError              string                // the latest error of a try or a child task
+	restartedAt, retriedAt time.Time             // the latest of each; zero if it never happened
+}
+
+func newWorkflowBuilder(t *taskraftv1.Task, l *Life) *workflowBuilder {
+	wb := &workflowBuilder{
+		Workflow: Workflow{Life: l}, task: t, latest: l.From,
+		attemptStart: make(map[uint64]time.Time),
+		senders:      make(map[int64]string), stepIndex: make(map[string]int), requestIndex: make(map[signalRequest]int), valueIndex: make(map[string]int), finishedBackoffs: make(map[string]uint32),
+	}
+	wb.Entries = make([]Entry, 0, len(t.GetSteps())+len(t.GetWaits()))
+	for i := range l.Parts {
+		switch p := &l.Parts[i]; {
+		case p.Kind == Run && p.Why != whyResumed:
+			wb.attemptStart[p.Fence] = p.From
+		case p.Cause == eventSignalled:
+			wb.senders[p.From.UnixNano()] = p.By
+		case p.What == whatRetried:
+			wb.retriedAt = p.From
+		}
+	}
+	for _, s := range t.GetSteps() {
+		wb.recordedAt = append(wb.recordedAt, s.GetTime().AsTime())
+		if s.GetFence() != 0 {
+			wb.workedAt = append(wb.workedAt, s.GetTime().AsTime())
+		}
+	}
+	slices.SortFunc(wb.recordedAt, time.Time.Compare)
+	slices.SortFunc(wb.workedAt, time.Time.Compare)
+	return wb
+}
+
+// markerNamePattern matches the names of the steps and sleeps that the SDKs record for their own
+// bookkeeping.
+var markerNamePattern = regexp.MustCompile(` \((?:started|after cancelling|checking waits)(?: \d+)?\)$`)
+
+func isMarker(kind taskraftv1.StepKind, name string) bool {
+	mayBeMarker := kind == taskraftv1.StepKind_STEP_RUN || kind == taskraftv1.StepKind_STEP_SLEEP
+	return mayBeMarker && strings.HasSuffix(name, ")") && markerNamePattern.MatchString(name)
+}
+
+// addStep adds the step at a position of the history.
+func (wb *workflowBuilder) addStep(position int, s *taskraftv1.Step) {
+	at := s.GetTime().AsTime()
+	e := Entry{Part: Part{From: at, To: at, Name: s.GetName(), Text: s.GetError(), Fence: s.GetFence()}, Step: s, Position: position}
+	if s.GetSince() != nil {
+		e.From = s.GetSince().AsTime()
+	}
+	if isMarker(s.GetKind(), s.GetName()) {
+		return
+	}
+	if s.GetKind() != taskraftv1.StepKind_STEP_RESTART {
+		wb.addFailedAttempts(s.GetFence())
+	}
+	if !IsSignal(s.GetKind()) && s.GetKind() != taskraftv1.StepKind_STEP_ANSWER {
+		wb.lastWork = position
+	}
+	switch s.GetKind() {
+	case taskraftv1.StepKind_STEP_RUN, taskraftv1.StepKind_STEP_FAILURE:
+		wb.addTry(e)
+	case taskraftv1.StepKind_STEP_BACKOFF:
+		wb.finishedBackoffs[e.Name] = s.GetIndex() + 1
+	case taskraftv1.StepKind_STEP_CALL:
+		wb.addChild(e)
+	case taskraftv1.StepKind_STEP_SLEEP:
+		e.Kind, e.What, e.Redo = Wait, whatSleep, true
+		wb.Entries = append(wb.Entries, e)
+	case taskraftv1.StepKind_STEP_SIGNAL, taskraftv1.StepKind_STEP_REPEATED_SIGNAL:
+		wb.addSignal(e)
+	case taskraftv1.StepKind_STEP_ANSWER:
+		wb.addAnswer(e)
+	case taskraftv1.StepKind_STEP_VALUE:
+		wb.addValue(e)
+	case taskraftv1.StepKind_STEP_RESTART:
+		e.What, e.Why = "restarted with a new input", "the history before it was dropped"
+		wb.restartedAt = at
+		wb.Entries = append(wb.Entries, e)
+	}
+	if at.After(wb.latest) {
+		wb.latest = at
+	}
+}
+
+// addTry adds a recorded try of a step. The record has only the time at which the try finished.
+func (wb *workflowBuilder) addTry(e Entry) {
+	wb.setTryStart(&e, wb.tryStart[recordedTry{e.Name, e.To.UnixNano()}])
+	e.Kind, e.Cause, e.Redo = Run, "completed", true
+	if e.Step.GetKind() == taskraftv1.StepKind_STEP_FAILURE {
+		e.Cause, e.State, e.Bad = "failed", "failed", true
+		wb.lastError = e.Text
+		wb.FailedTries++
+	}
+	wb.attachTry(e)
+}
+
+// attachTry makes a try the entry of its step. If the step has earlier tries, all its tries are
+// listed below that entry.
+func (wb *workflowBuilder) attachTry(try Entry) {
+	i, known := wb.stepIndex[try.Name]
+	if !known {
+		try.What = whatStep
+		wb.stepIndex[try.Name] = len(wb.Entries)
+		wb.Entries = append(wb.Entries, try)
+		wb.Steps++
+		return
+	}
+	step := &wb.Entries[i]
+	tries := step.Below
+	if len(tries) == 0 {
+		tries = append(tries, asTryEntry(*step, 1))
+	}
+	tries = append(tries, asTryEntry(try, len(tries)+1))
+	try.What, try.From, try.Redo = whatStep, step.From, try.Redo || step.Redo
+	*step = try
+	step.Text, step.Below = "", tries
+}
+
+// asTryEntry converts an entry to the form in which it is listed below its step. The step's own
+// entry keeps the result.
+func asTryEntry(e Entry, number int) Entry {
+	e.What, e.Name, e.Redo, e.Step = fmt.Sprint("try ", number), "", false, nil
+	e.State = cmp.Or(e.State, "succeeded")
+	return e
+}
+
+func (wb *workflowBuilder) addChild(e Entry) {
+	e.Kind, e.What, e.Task, e.Redo = Run, whatChild, e.Step.GetTask(), true
+	// The error of a call starts with the child's state. Any other error is meant for old workers,
+	// and says that the result is omitted.
+	state, message, _ := strings.Cut(e.Text, ": ")
+	switch {
+	case wb.errorsHidden:
+		e.Kind, e.State = Wait, "finished"
+	case state == taskraftv1.TaskState_CANCELLED.String():
+		e.Cause, e.State, e.Text, e.Bad = "cancelled", "cancelled", message, true
+	case state == taskraftv1.TaskState_DEAD.String():
+		e.Cause, e.State, e.Text, e.Bad = "failed", "failed", message, true
+	case e.Step.GetOmitted():
+		e.Cause, e.Text, e.Why = "completed", "", "see that task for its result"
+	case e.Text != "":
+		e.Cause, e.State, e.Bad = "failed", "failed", true
+	default:
+		e.Cause = "completed"
+	}
+	if e.Bad {
+		wb.lastError = e.Text
+	}
+	wb.Entries = append(wb.Entries, e)
+	wb.Children++
+}
+
+func (wb *workflowBuilder) addValue(e Entry) {
+	e.What, e.From = whatPublish, e.To
+	if version := e.Step.GetIndex(); version > 1 {
+		e.Why = fmt.Sprint("version ", version)
+	}
+	wb.Entries = append(wb.Entries, e)
+	if i, known := wb.valueIndex[e.Name]; known {
+		wb.Values[i] = e
+		return
+	}
+	wb.valueIndex[e.Name] = len(wb.Values)
+	wb.Values = append(wb.Values, e)
+}
+
+// addOpenEntries adds the unfinished waits and the running steps.
+func (wb *workflowBuilder) addOpenEntries() {
+	for _, w := range openWaits(wb.task) {
+		e := Entry{Part: Part{Kind: Wait, From: w.GetSince().AsTime(), To: wb.Life.To, Name: w.GetName(), Task: w.GetTask()}, State: "unfinished", Redo: w.GetTask() != 0}
+		if wb.Life.Live {
+			e.Open, e.State, e.Until = true, "waiting", toTime(w.GetUntil())
+		}
+		switch w.GetKind() {
+		case taskraftv1.StepKind_STEP_BACKOFF:
+			wb.markRetrying(e)
+			continue
+		case taskraftv1.StepKind_STEP_CALL:
+			e.What = whatChild
+			wb.Children++
+		case taskraftv1.StepKind_STEP_SLEEP:
+			e.What = whatSleep
+		default:
+			e.What = whatSignal
+		}
+		if !isMarker(w.GetKind(), e.Name) {
+			wb.Entries = append(wb.Entries, e)
+		}
+	}
+	attempt := wb.task.GetAttempt()
+	for _, s := range wb.task.GetRunningSteps() {
+		try := Entry{State: "running", Part: Part{
+			Kind: Run, From: s.GetStartTime().AsTime(), To: wb.Life.To, Open: true, Name: s.GetName(), Worker: attempt.GetWorkerId(), Fence: attempt.GetFence(),
+		}}
+		if i, known := wb.stepIndex[try.Name]; !known || wb.Entries[i].Cause != "completed" { // otherwise the step has completed since the worker reported it
+			wb.attachTry(try)
+			wb.tries = append(wb.tries, trySpan{from: try.From, to: try.To})
+		}
+	}
+}
+
+// openWaits returns a task's open waits. An older master reports only the first.
+func openWaits(t *taskraftv1.Task) []*taskraftv1.StepWait {
+	if len(t.GetWaits()) == 0 && t.GetParkedFor() != nil {
+		return []*taskraftv1.StepWait{t.GetParkedFor()}
+	}
+	return t.GetWaits()
+}
+
+// markRetrying marks a step as waiting for its next try.
+func (wb *workflowBuilder) markRetrying(wait Entry) {
+	i, known := wb.stepIndex[wait.Name]
+	if !known || !wait.Open {
+		return
+	}
+	step := &wb.Entries[i]
+	if len(step.Below) == 0 {
+		step.Below = []Entry{asTryEntry(*step, 1)}
+	}
+	step.To, step.Until, step.Open = wait.To, wait.Until, true
+	step.State, step.Text = "retrying", ""
+}
+
+// finishSteps completes the entries of steps, once all of their tries are known.
+func (wb *workflowBuilder) finishSteps() {
+	for _, i := range wb.stepIndex {
+		step := &wb.Entries[i]
+		if step.Bad && !step.Open && wb.willRetry(step.Step) {
+			step.State, step.Open, step.To = "retrying", true, wb.Life.To
+		}
+		if step.Bad {
+			step.Step = nil // a failed try's result is only the SDK's bookkeeping
+		}
+		if n := len(step.Below); n > 1 && !step.Open {
+			step.Why = fmt.Sprintf("after %d tries", n)
+		}
+	}
+}
+
+// willRetry reports whether a failed try that has no open backoff is known to be followed by
+// another try.
+func (wb *workflowBuilder) willRetry(try *taskraftv1.Step) bool {
+	if !wb.Life.Live || wb.task.GetParkedFor() != nil {
+		return false
+	}
+	// The SDKs give a step's last try a result. A viewer that cannot see the error cannot see the
+	// result either.
+	notLast := try.GetError() != "" && len(try.GetResult()) == 0
+	return wb.finishedBackoffs[try.GetName()] > try.GetIndex() || (notLast && try.GetFence() == wb.task.GetAttempt().GetFence())
+}

@@ -1,0 +1,149 @@
+package timeline
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
+)
+
+// recordedTry identifies a try in both the record and the events.
+type recordedTry struct {
+	step string
+	at   int64
+}
+
+// attemptStep identifies the tries of a step in one attempt.
+type attemptStep struct {
+	step  string
+	fence uint64
+}
+
+// failedAttempt is an attempt that failed or timed out during a step, without recording a try of
+// that step.
+type failedAttempt struct {
+	Part
+	step      string
+	stepStart time.Time // zero if unknown
+}
+
+// tryEvents holds the information about the tries of steps that only events provide.
+type tryEvents struct {
+	tryStart     map[recordedTry]time.Time
+	failedInStep []failedAttempt // the attempts that have no entry yet, in order
+	shownAsTry   map[uint64]bool // the fencing tokens of all attempts that failed in a step
+	backoffFrom  map[int64]bool  // the times at which those attempts finished, as UnixNano
+	tries        []trySpan
+}
+
+// trySpan is the period of one try.
+type trySpan struct {
+	from, to time.Time
+	fence    uint64
+	reported bool // the start comes from an event, and is not estimated
+}
+
+// readTries extracts from the events the start times of tries, and the attempts that finished
+// during a try.
+func (wb *workflowBuilder) readTries(events []*taskraftv1.Event) {
+	wb.tryStart, wb.shownAsTry = make(map[recordedTry]time.Time), make(map[uint64]bool)
+	endings := make(map[uint64]*taskraftv1.Event)
+	for _, e := range events {
+		switch {
+		case e.GetStep() != "":
+			endings[e.GetFence()] = e
+		case e.GetStepElapsed() != nil:
+			wb.tryStart[recordedTry{e.GetDetail(), e.GetTime().AsTime().UnixNano()}] = stepStartTime(e)
+		}
+	}
+	if len(endings) == 0 {
+		return
+	}
+	wb.backoffFrom = make(map[int64]bool)
+	recorded := make(map[attemptStep]bool) // includes steps that returned after their attempt's timeout
+	for _, s := range wb.task.GetSteps() {
+		if s.GetKind() == taskraftv1.StepKind_STEP_RUN || s.GetKind() == taskraftv1.StepKind_STEP_FAILURE {
+			recorded[attemptStep{s.GetName(), s.GetFence()}] = true
+		}
+	}
+	for _, p := range wb.Life.Parts {
+		e := endings[p.Fence]
+		if e != nil && p.Kind == Run && p.Cause == e.GetCause() && !recorded[attemptStep{e.GetStep(), p.Fence}] {
+			wb.failedInStep = append(wb.failedInStep, failedAttempt{Part: p, step: e.GetStep(), stepStart: stepStartTime(e)})
+			wb.shownAsTry[p.Fence] = true
+			wb.backoffFrom[p.To.UnixNano()] = true
+		}
+	}
+}
+
+// stepStartTime returns when the step of an event was called, or zero if that is unknown.
+func stepStartTime(e *taskraftv1.Event) time.Time {
+	if e.GetStepElapsed() == nil {
+		return time.Time{}
+	}
+	return e.GetTime().AsTime().Add(-e.GetStepElapsed().AsDuration())
+}
+
+// setTryStart sets the start of a try. If no start was reported, the try starts with its attempt or
+// at the previous step, whichever is later.
+func (wb *workflowBuilder) setTryStart(try *Entry, reported time.Time) {
+	try.From = cmp.Or(reported, wb.latest)
+	if start := wb.attemptStart[try.Fence]; start.After(try.From) {
+		try.From = start
+	}
+	if try.From.After(try.To) {
+		try.From = try.To
+	}
+	wb.tries = append(wb.tries, trySpan{from: try.From, to: try.To, fence: try.Fence, reported: !reported.IsZero()})
+}
+
+// addFailedAttempts adds the attempts that failed during a step and have a fencing token below
+// before. Each appears as a failed try of that step.
+func (wb *workflowBuilder) addFailedAttempts(before uint64) {
+	for len(wb.failedInStep) > 0 && wb.failedInStep[0].Fence < before {
+		a := wb.failedInStep[0]
+		wb.failedInStep = wb.failedInStep[1:]
+		if a.From.Before(wb.restartedAt) { // a restart drops the history before it
+			continue
+		}
+		try := Entry{Part: a.Part, State: a.Outcome()}
+		try.Name, try.Why = a.step, onlyIf(a.Cause == "timed_out", "its attempt ran for "+formatRounded(a.Took()))
+		wb.setTryStart(&try, a.stepStart)
+		wb.FailedAttempts++
+		if a.From.Before(wb.retriedAt) { // the retry may have rerun the steps before it
+			try.What = whatStep
+			wb.Entries = append(wb.Entries, try)
+			continue
+		}
+		wb.attachTry(try)
+	}
+}
+
+// addTimeOutsideSteps adds an entry for each period of at least minShownDuration in which an
+// attempt ran no step before it started the next.
+func (wb *workflowBuilder) addTimeOutsideSteps() {
+	slices.SortFunc(wb.tries, func(a, b trySpan) int { return a.from.Compare(b.from) })
+	var busyUntil time.Time
+	for _, try := range wb.tries {
+		start, known := wb.attemptStart[try.fence]
+		from := slices.MaxFunc([]time.Time{start, busyUntil, latestAtOrBefore(wb.workedAt, try.from)}, time.Time.Compare)
+		if known && try.reported && try.from.Sub(from) >= minShownDuration && !from.Before(wb.retriedAt) {
+			wb.Entries = append(wb.Entries, Entry{Part: Part{Kind: Run, From: from, To: try.from, What: whatOutside, Cause: "completed", Fence: try.fence}})
+		}
+		if try.to.After(busyUntil) {
+			busyUntil = try.to
+		}
+	}
+}
+
+// formatRounded formats a duration with few significant digits.
+func formatRounded(d time.Duration) string {
+	switch {
+	case d >= time.Minute:
+		return d.Round(time.Second).String()
+	case d >= time.Second:
+		return d.Round(10 * time.Millisecond).String()
+	}
+	return d.Round(time.Millisecond).String()
+}

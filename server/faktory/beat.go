@@ -1,0 +1,136 @@
+package faktory
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"maps"
+	"net/url"
+	"slices"
+	"time"
+
+	"github.com/taskraft/taskraft/fsm/rights"
+	"github.com/taskraft/taskraft/rpc/auth"
+	"github.com/taskraft/taskraft/rpc/reason"
+	"github.com/taskraft/taskraft/rpc/stateview"
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
+)
+
+// In Faktory, a job stays reserved for its reserve_for whether or not its worker sends BEAT,
+// because a single-threaded process cannot send BEAT while it works. The leader treats a session
+// the same way until it receives the session's first heartbeat. A BEAT is therefore not forwarded
+// as that first heartbeat.
+//
+// The first heartbeat is sent only when a process appears to have crashed: it has sent FETCH and
+// BEAT, it normally keeps its connections open, and it has closed all of them. Its jobs are then
+// requeued after Config.Silence, unless it reconnects to some master in time. From then on, that
+// master sends heartbeats for it.
+
+// The lifecycle states of a process, in order. A process never returns to an earlier state.
+const (
+	stateRunning = iota
+	stateQuiet
+	stateTerminating
+)
+
+var (
+	beatStates  = map[string]int32{"quiet": stateQuiet, "terminate": stateTerminating}
+	beatReplies = [...]reply{okReply, bulkReply([]byte(`{"state":"quiet"}`)), bulkReply([]byte(`{"state":"terminate"}`))}
+)
+
+// beat handles BEAT. The reply tells the process whether an operator has drained or removed it.
+func (c *conn) beat(ctx context.Context, arg string) (reply, error) {
+	var b struct {
+		WID   string `json:"wid"`
+		State string `json:"current_state"`
+	}
+	if err := json.Unmarshal([]byte(arg), &b); err != nil || b.WID == "" {
+		return nil, clientError(`BEAT: want {"wid": …}, as in HELLO`)
+	}
+	if err := c.authorize(rights.Work, auth.AnyQueue); err != nil {
+		return nil, err
+	}
+	name := workerName(b.WID)
+	state, err := c.s.keepAlive(ctx, c.caller, name)
+	if err != nil {
+		return nil, err
+	}
+	state = max(state, beatStates[b.State])
+	if p := c.process; p != nil && p.key.wid == name {
+		p.sentBeat.Store(true)
+		p.mu.Lock()
+		p.announcedState = max(p.announcedState, beatStates[b.State])
+		state = max(state, p.announcedState)
+		p.mu.Unlock()
+	}
+	return beatReplies[state], nil
+}
+
+// keepAlive sends the heartbeats that the leader expects for the process called name, and returns
+// the lifecycle state that an operator has requested for it. The process has a separate worker id
+// for each master that it has fetched from.
+func (s *Server) keepAlive(ctx context.Context, by caller, name string) (state int32, err error) {
+	var heartbeatIDs []string
+	err = s.read(ctx, by.scope(rights.Work), func(m stateview.View) {
+		for member := range m.Members() {
+			id := workerID(name, member.GetName())
+			w := m.OwnWorker(id)
+			if w == nil {
+				continue
+			}
+			switch {
+			case m.Replaced(w, name):
+				state = stateTerminating
+			case w.Drained:
+				state = max(state, stateQuiet)
+			}
+			if w.Session != nil && w.Session.Beats {
+				heartbeatIDs = append(heartbeatIDs, id)
+			}
+		}
+	})
+	for _, id := range heartbeatIDs {
+		switch heartbeatErr := s.heartbeat(ctx, by, id, name); errorReason(heartbeatErr) {
+		case reason.BootReplaced:
+			state = stateTerminating
+		case reason.NoSession: // the session has closed since the read
+		default:
+			err = errors.Join(err, heartbeatErr)
+		}
+	}
+	return state, err
+}
+
+func (s *Server) heartbeat(ctx context.Context, by caller, worker, boot string) error {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	return s.call(ctx, by, newAPIRequest("POST", "/v1/workers/"+url.PathEscape(worker)+":heartbeat", &taskraftv1.HeartbeatRequest{BootId: boot}, nil))
+}
+
+// heartbeatLoop sends heartbeats for the connected processes until the server stops.
+func (s *Server) heartbeatLoop() {
+	tick := time.NewTicker(s.cfg.Silence / 5)
+	defer tick.Stop()
+	for {
+		select {
+		case <-tick.C:
+		case <-s.ctx.Done():
+			return
+		}
+		s.mu.Lock()
+		connected := slices.DeleteFunc(slices.Collect(maps.Values(s.processes)), func(p *workerProcess) bool { return p.connCount == 0 })
+		s.mu.Unlock()
+		_ = forEachParallel(connected, func(p *workerProcess) error { // the next tick retries after an error
+			_, err := s.keepAlive(s.ctx, *p.latestCaller.Load(), p.key.wid)
+			return err
+		})
+	}
+}
+
+// onDisconnect runs when the last connection of a process closes. If the process appears to have
+// crashed, onDisconnect sends a heartbeat, which starts the TTL after which its jobs are requeued.
+func (p *workerProcess) onDisconnect() {
+	if p.sentBeat.Load() && p.sentFetch.Load() && p.reusesConns.Load() && p.s.ctx.Err() == nil {
+		_ = p.s.heartbeat(p.s.ctx, *p.latestCaller.Load(), p.id, p.boot) // on error, the jobs stay reserved for their reserve_for
+	}
+}

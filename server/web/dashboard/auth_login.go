@@ -1,0 +1,158 @@
+package dashboard
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"net"
+	"net/http"
+	"net/netip"
+	"time"
+
+	"github.com/taskraft/taskraft/fsm/rights"
+	"github.com/taskraft/taskraft/rpc/auth"
+	"github.com/taskraft/taskraft/rpc/reason"
+	"github.com/taskraft/taskraft/server/web/problem"
+)
+
+// loginPage is the page for unauthenticated users. It reveals nothing about the cluster.
+type loginPage struct {
+	Root, Static string
+	To           string // the page that the user requested
+	Master       string // the master's address, for requesting a code; "" behind a proxy
+	Why          string // why access was denied
+	Done         string
+	Warning      string // with Done: a failure of the provider, which stops the automatic redirect
+	Form         bool   // the page asks for a code
+	CLI          bool   // the sign-in is for taskraft login
+	SignIn       []signInLink
+	// After a sign-in, one of these is set.
+	Onward string // the page to continue with
+	Paste  string // the lines for taskraft login
+	Public string // with Paste: the URL of the masters
+}
+
+// AskToLogIn responds with the login page to a request that was rejected with p.
+func (h *Handler) AskToLogIn(w http.ResponseWriter, r *http.Request, p problem.Problem) {
+	h.setSecurityHeaders(w, r)
+	v := loginPage{To: "/ui/", Why: p.Detail}
+	if r.Method == http.MethodGet || r.Method == http.MethodHead {
+		v.To = r.URL.RequestURI()
+	}
+	if p.Reason == reason.NoClusterKey { // not being logged in yet needs no explanation
+		v.Why = ""
+	}
+	if p.Status == http.StatusServiceUnavailable && r.Method == http.MethodGet {
+		w.Header().Set("Refresh", "2") // the login may be valid, so try again
+	}
+	h.showLogin(w, r, p.Status, v)
+}
+
+func (h *Handler) showLogin(w http.ResponseWriter, r *http.Request, status int, v loginPage) {
+	v.Root, v.Static = relativeRoot(r), "ui/static/"+staticAssets.version
+	if v.To != "" && r.Header.Get(auth.UIHeader) == "" { // a browser behind taskraft ui cannot log in itself
+		v.Form, v.CLI, v.SignIn = v.To != cliLoginPath, v.To == cliLoginPath, h.signInLinks(v.To)
+	}
+	if !isProxied(r) {
+		v.Master = r.Host
+	}
+	var buf bytes.Buffer
+	if err := templates["login"]().ExecuteTemplate(&buf, "login.html", v); err != nil {
+		h.cfg.Logger.Error("failed to render page", "page", "login", "err", err)
+		http.Error(w, "internal error: see the master's log", http.StatusInternalServerError)
+		return
+	}
+	w.Header().Set("Content-Type", "text/html; charset=utf-8")
+	w.WriteHeader(status)
+	_, _ = w.Write(buf.Bytes()) // fails only if the browser has disconnected
+}
+
+func (h *Handler) serveLoginForm(w http.ResponseWriter, r *http.Request) {
+	if caller := auth.FromContext(r.Context()); caller != nil && caller.IsAnonymous() && len(h.cfg.SignIn.Issuers()) == 0 { // the cluster requires no login
+		redirect(w, r, "/ui/")
+		return
+	}
+	v := loginPage{To: parseLocalURL(r.URL.Query().Get("to")).String()}
+	if r.URL.Query().Has("out") {
+		v.Done = "You are logged out."
+	}
+	h.showLogin(w, r, http.StatusOK, v)
+}
+
+// handleLogin gives a browser a session cookie in exchange for a login code, or for a ticket from
+// another master.
+func (h *Handler) handleLogin(w http.ResponseWriter, r *http.Request) {
+	r.Body = http.MaxBytesReader(w, r.Body, 8<<10)
+	if err := r.ParseForm(); err != nil {
+		h.showLogin(w, r, http.StatusBadRequest, loginPage{To: "/ui/", Why: "Invalid form data: " + err.Error()})
+		return
+	}
+	to := parseLocalURL(r.PostForm.Get("to")).String()
+	cookie, caller, expiry, err := h.logins.LogIn(r.Context(), r.PostForm.Get("code"), remoteAddr(r))
+	if err == nil {
+		err = h.cfg.Callers.Authorize(caller, rights.Watch, auth.AnyQueue)
+	}
+	if err != nil {
+		h.cfg.Callers.AuditRejection(r.Method+" "+r.URL.Path, r.RemoteAddr, err)
+		h.showLogin(w, r, authErrorStatus(err), loginPage{To: to, Why: err.Error()})
+		return
+	}
+	h.cfg.Callers.AuditLogin(caller, r.RemoteAddr)
+	http.SetCookie(w, h.sessionCookie(cookie, expiry))
+	redirect(w, r, to)
+}
+
+func (h *Handler) handleLogout(w http.ResponseWriter, r *http.Request) {
+	http.SetCookie(w, h.sessionCookie("", time.Unix(1, 0)))
+	if err := h.cfg.SignIn.LogOut(r.Context(), auth.FromContext(r.Context()), r.RemoteAddr); err != nil {
+		h.showLogin(w, r, http.StatusServiceUnavailable, loginPage{
+			To: "/ui/", Why: "This browser is logged out. The cluster has no leader, so a copy of its cookie would work until the login expires.",
+		})
+		return
+	}
+	redirect(w, r, "/ui/login?out")
+}
+
+func (h *Handler) sessionCookie(value string, expiry time.Time) *http.Cookie {
+	return &http.Cookie{
+		Name: auth.SessionCookie(h.cfg.Node.ClusterID()), Value: value, Path: "/", Expires: expiry,
+		Secure: true, HttpOnly: true, SameSite: http.SameSiteStrictMode,
+	}
+}
+
+// handleLoginCode issues a login code for taskraft ui --code.
+func (h *Handler) handleLoginCode(w http.ResponseWriter, r *http.Request) {
+	caller := auth.FromContext(r.Context())
+	err := h.cfg.Callers.Authorize(caller, rights.Watch, auth.AnyQueue)
+	var code string
+	if err == nil {
+		code, err = h.logins.Code(caller)
+	}
+	if err != nil {
+		p := problem.Problem{Status: authErrorStatus(err), Detail: err.Error()}
+		if rejection, ok := errors.AsType[*auth.Rejection](err); ok {
+			p.Reason = rejection.Reason
+		}
+		problem.Write(w, p)
+		return
+	}
+	w.Header().Set("Content-Type", "application/json")
+	_ = json.NewEncoder(w).Encode(map[string]string{"code": code}) // fails only if the client has disconnected
+}
+
+// authErrorStatus returns the HTTP status for an authentication error.
+func authErrorStatus(err error) int {
+	if auth.IsTemporary(err) {
+		return http.StatusServiceUnavailable
+	}
+	return http.StatusForbidden
+}
+
+// remoteAddr returns the client address of a request, or nil if it cannot be parsed.
+func remoteAddr(r *http.Request) net.Addr {
+	at, err := netip.ParseAddrPort(r.RemoteAddr)
+	if err != nil {
+		return nil
+	}
+	return net.TCPAddrFromAddrPort(at)
+}

@@ -1,0 +1,254 @@
+package dashboard
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/feature"
+	"github.com/taskraft/taskraft/fsm/traceback"
+	"github.com/taskraft/taskraft/rpc/stateview"
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
+	"github.com/taskraft/taskraft/server/web/timeseries"
+)
+
+const (
+	noMessageTitle    = "(no message)"
+	newErrorAge       = 24 * time.Hour // how long an error counts as new
+	deadGroupsPerLock = 500
+	maxTriesSearched  = 20 // per task, to find an error's message
+)
+
+// errorCause is one error across all queues. It merges the groups of dead tasks that have its
+// causeID with the failed attempts and tries that this master has counted for the same causeID.
+type errorCause struct {
+	causeID
+	Message        string // the example's full error; "" if that task has succeeded or was removed
+	Example        uint64 // the task that failed last
+	First, Last    time.Time
+	Dead, Failures uint64
+	Groups         []*fsm.DeadGroup
+	Places         []queueKind
+	Workers        []string
+	Steps          []string // names of workflow steps
+
+	propagatedCount uint64 // dead tasks that got the error from a child task
+	counted         []timeseries.Error
+}
+
+// queueKind is a queue and a task kind in which an error occurs.
+type queueKind struct{ Queue, Kind string }
+
+// Archived returns the URL of the list of archived tasks that failed with this error in one queue
+// and kind.
+func (c *errorCause) Archived(p queueKind) string {
+	title := c.Title
+	if title == noMessageTitle {
+		title = ""
+	}
+	id := fsm.GroupID(p.Queue, p.Kind, title)
+	for _, g := range c.Groups {
+		if g.Queue == p.Queue && g.Kind == p.Kind && g.Error != c.Title { // workflows that propagated the error are grouped by their own title
+			id = g.ID
+		}
+	}
+	return fmt.Sprintf("ui/tasks?archived=true&error=%016x&queue=%s", id, p.Queue)
+}
+
+// New reports whether the error first occurred within newErrorAge.
+func (c *errorCause) New() bool { return time.Since(c.First) < newErrorAge }
+
+// Headline returns the summary of the example's message, or "" if that only repeats the title.
+func (c *errorCause) Headline() string {
+	if line := traceback.Summary(c.Message); line != c.Title {
+		return line
+	}
+	return ""
+}
+
+// Queues returns the affected queues.
+func (c *errorCause) Queues() (out []string) {
+	for _, p := range c.Places {
+		out = append(out, p.Queue)
+	}
+	return slices.Compact(out)
+}
+
+func (c *errorCause) add(p queueKind, first, last time.Time, example uint64) {
+	if c.First.IsZero() || first.Before(c.First) {
+		c.First = first
+	}
+	if last.After(c.Last) {
+		c.Last, c.Example = last, example
+	}
+	c.Places = append(c.Places, p)
+}
+
+func (c *errorCause) addGroup(g deadGroup) {
+	c.Groups = append(c.Groups, g.DeadGroup)
+	c.Dead += uint64(g.Count)
+	c.add(queueKind{g.Queue, g.Kind}, time.Unix(0, g.FirstAt), time.Unix(0, g.LastAt), g.Example)
+	message := g.Message
+	if o := g.origin; o != nil {
+		message = o.message
+		if o.step != "" {
+			c.Steps = append(c.Steps, o.step)
+		}
+		if len(o.queues) > 0 {
+			c.propagatedCount += uint64(g.Count)
+		}
+	}
+	if c.Example == g.Example {
+		c.Message = message
+	}
+}
+
+// listCauses returns the errors that the viewer may read, unsorted. If queue is not "", it returns
+// only that queue's.
+func (h *Handler) listCauses(ctx context.Context, queue string) []*errorCause {
+	var out []*errorCause
+	byID := make(map[causeID]*errorCause)
+	causeFor := func(id causeID) *errorCause {
+		if byID[id] == nil {
+			byID[id] = &errorCause{causeID: id}
+			out = append(out, byID[id])
+		}
+		return byID[id]
+	}
+	for _, g := range h.deadGroups(ctx) {
+		if queue == "" || g.Queue == queue {
+			causeFor(g.cause()).addGroup(g)
+		}
+	}
+	for _, e := range h.countedErrors(ctx) {
+		if queue == "" || e.Queue == queue {
+			c := causeFor(newCauseID(e.Kind, e.Title))
+			c.Steps = append(c.Steps, e.Steps...)
+			c.counted, c.Failures, c.Workers = append(c.counted, e), c.Failures+e.Count, append(c.Workers, e.Workers...)
+			c.add(queueKind{e.Queue, e.Kind}, e.First, e.Last, e.Example)
+		}
+	}
+	for _, c := range out {
+		slices.Sort(c.Workers)
+		slices.SortFunc(c.Places, func(a, b queueKind) int { return cmp.Or(cmp.Compare(a.Queue, b.Queue), cmp.Compare(a.Kind, b.Kind)) })
+		slices.Sort(c.Steps)
+		c.Workers = slices.Compact(c.Workers)
+		c.Places = slices.Compact(c.Places)
+		c.Steps = slices.Compact(c.Steps)
+		c.Failures = cmp.Or(max(c.Failures, c.Dead-c.propagatedCount), c.Dead)
+	}
+	return out
+}
+
+// addMessages sets each cause's Message from its example task, because the time series store has
+// only titles.
+func (h *Handler) addMessages(ctx context.Context, causes []*errorCause) {
+	h.readState(ctx, func(m stateview.View) {
+		for _, c := range causes {
+			t, _ := m.Task(c.Example)
+			if t == nil {
+				continue
+			}
+			if message := findFailedTry(t.Steps().Done, c.Title); message != "" {
+				c.Message = message
+			}
+			for _, e := range t.Ended {
+				if traceback.Title(e.Error) == c.Title {
+					c.Message = e.Error
+				}
+			}
+			if traceback.Title(t.Error) == c.Title {
+				c.Message = t.Error
+			}
+		}
+	})
+}
+
+// findFailedTry returns the error of a recent failed try that has this title, or "".
+func findFailedTry(done []fsm.Step, title string) string {
+	for i, remaining := len(done)-1, maxTriesSearched; i >= 0 && remaining > 0; i-- {
+		if done[i].Kind != fsm.StepFailure {
+			continue
+		}
+		if traceback.Title(done[i].Error) == title {
+			return done[i].Error
+		}
+		remaining--
+	}
+	return ""
+}
+
+// archivedMessage returns the error of an example task that is no longer in the state, or "" if the
+// archive does not have it either.
+func (h *Handler) archivedMessage(ctx context.Context, c *errorCause) string {
+	resp, err := h.tasks.GetTask(ctx, &taskraftv1.GetTaskRequest{Id: c.Example, Consistency: stale})
+	if err != nil {
+		return ""
+	}
+	if message := resp.GetTask().GetError(); traceback.Title(message) == c.Title {
+		return message
+	}
+	for _, e := range slices.Backward(resp.GetTask().GetEnded()) {
+		if traceback.Title(e.GetError()) == c.Title {
+			return e.GetError()
+		}
+	}
+	return ""
+}
+
+// deadGroupCache caches the groups of dead tasks, if there are so many that reading them takes
+// noticeable time.
+type deadGroupCache struct {
+	mu          sync.Mutex
+	expiry      time.Time
+	erasedCount uint64 // a change means that tasks were deleted, and invalidates the cache
+	groups      []deadGroup
+
+	origins map[originKey]*errorOrigin // from the last read; a nil value means no origin
+}
+
+// allDeadGroups returns the groups of dead tasks in all queues, regardless of the viewer. Below
+// feature level 4, it computes the titles that the groups would have at that level. The caller must
+// not modify the result.
+func (h *Handler) allDeadGroups(ctx context.Context) []deadGroup {
+	c := &h.deadCache
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	start, erased := time.Now(), h.cfg.Node.Erased().Count()
+	if start.Before(c.expiry) && erased == c.erasedCount {
+		return c.groups
+	}
+	cached := c.origins
+	if erased != c.erasedCount {
+		cached = nil
+	}
+	c.origins = make(map[originKey]*errorOrigin)
+	c.groups, c.expiry, c.erasedCount = nil, time.Time{}, erased
+	for after, more := uint64(0), true; more; {
+		more = false
+		_, _ = stateview.Everything.Read(ctx, h.cfg.Node, 0, func(m stateview.View) { // the error is ignored, as in readState
+			for g := range takeFirst(m.DeadGroups(after), deadGroupsPerLock) {
+				if m.FeatureLevel() < feature.ErrorTitles {
+					g.Error = traceback.Title(g.Message)
+				}
+				g.Error = cmp.Or(g.Error, noMessageTitle)
+				key := originKey{g.ID, g.Example, g.Count}
+				origin, ok := cached[key]
+				if !ok {
+					origin = findGroupOrigin(m, g)
+				}
+				c.origins[key] = origin
+				c.groups = append(c.groups, deadGroup{g, origin})
+				after, more = g.ID, true
+			}
+		})
+	}
+	if len(c.groups) > deadGroupsPerLock && ctx.Err() == nil {
+		c.expiry = time.Now().Add(min(50*time.Since(start), time.Minute))
+	}
+	return c.groups
+}

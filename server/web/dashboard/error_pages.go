@@ -1,0 +1,206 @@
+package dashboard
+
+import (
+	"cmp"
+	"fmt"
+	"html/template"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
+	"github.com/taskraft/taskraft/server/web/dashboard/chart"
+	"github.com/taskraft/taskraft/server/web/timeseries"
+)
+
+// causeOrder is a sort order of the Errors page. name is its value of the query parameter "sort".
+type causeOrder struct {
+	name, text string
+	compare    func(a, b *errorCause) int
+}
+
+var causeOrders = []causeOrder{
+	{"count", "Most failures", func(a, b *errorCause) int { return cmp.Compare(b.Failures, a.Failures) }},
+	{"new", "Newest", func(a, b *errorCause) int { return b.First.Compare(a.First) }},
+	{"recent", "Last seen", func(a, b *errorCause) int { return b.Last.Compare(a.Last) }},
+}
+
+// errorList is one page of errors.
+type errorList struct {
+	Rows           []errorRow
+	Orders         []menuItem
+	Queue          string // the queue that the list is filtered by
+	Span           string // the time that the trend charts cover
+	From, To, All  int
+	Previous, Next string
+}
+
+// errorRow is a cause with its trend chart, and the retry that its viewer may request.
+type errorRow struct {
+	*errorCause
+	Trend     template.HTML
+	Retryable uint64   // dead tasks that the viewer may retry
+	Targets   []string // their groups, as targets of the action dead.retry
+}
+
+// newErrorList returns up to limit of the errors that the viewer may read, starting at offset. If
+// queue is not "", it lists only that queue's errors.
+func (h *Handler) newErrorList(r *http.Request, queue string, order causeOrder, offset, limit int) *errorList {
+	all := h.listCauses(r.Context(), queue)
+	slices.SortFunc(all, func(a, b *errorCause) int {
+		return cmp.Or(order.compare(a, b), cmp.Compare(a.Title, b.Title), cmp.Compare(a.Kind, b.Kind))
+	})
+	if offset >= len(all) {
+		offset = max(len(all)-1, 0) / limit * limit
+	}
+	shown, w := all[offset:min(offset+limit, len(all))], chooseErrorWindow(all)
+	h.addMessages(r.Context(), shown)
+	l := &errorList{Queue: queue, Span: w.String(), From: offset + 1, To: offset + len(shown), All: len(all)}
+	for _, c := range shown {
+		l.Rows = append(l.Rows, newErrorRow(c, requestViewer(r), w))
+	}
+	return l
+}
+
+func newErrorRow(c *errorCause, who viewer, w errorWindow) errorRow {
+	counts, sum := w.counts(c)
+	row := errorRow{errorCause: c, Trend: chart.Bars(counts, plural(sum, "failure")+" in "+w.String())}
+	for _, g := range c.Groups {
+		if who.May("operate", g.Queue) {
+			row.Retryable += uint64(g.Count)
+			row.Targets = append(row.Targets, groupID(g)+" "+g.Queue)
+		}
+	}
+	return row
+}
+
+func groupID(g *fsm.DeadGroup) string { return fmt.Sprintf("%016x", g.ID) }
+
+// authorizeReadErrors returns the API's error if the viewer may not read errors.
+func (h *Handler) authorizeReadErrors(r *http.Request) error {
+	_, err := h.dead.ListDeadGroups(r.Context(), &taskraftv1.ListDeadGroupsRequest{PageSize: 1, Consistency: stale})
+	return err
+}
+
+func (h *Handler) loadErrorList(r *http.Request) (string, any, error) {
+	if err := h.authorizeReadErrors(r); err != nil {
+		return "", nil, err
+	}
+	q := r.URL.Query()
+	order := causeOrders[max(slices.IndexFunc(causeOrders, func(o causeOrder) bool { return o.name == q.Get("sort") }), 0)]
+	from, _ := strconv.Atoi(q.Get("from")) // an invalid value selects the first page
+	l := h.newErrorList(r, q.Get("queue"), order, max(from, 0), pageSize)
+	link := func(sort string, from int) string {
+		to := url.Values{"sort": {sort}}
+		if l.Queue != "" {
+			to.Set("queue", l.Queue)
+		}
+		if from > 0 {
+			to.Set("from", strconv.Itoa(from))
+		}
+		return pageURL("ui/dead", to)
+	}
+	for _, o := range causeOrders {
+		l.Orders = append(l.Orders, menuItem{link(o.name, 0), o.text, o.name == order.name})
+	}
+	if l.From > 1 {
+		l.Previous = link(order.name, l.From-1-pageSize)
+	}
+	if l.To < l.All {
+		l.Next = link(order.name, l.To)
+	}
+	return "Errors and dead letters", l, nil
+}
+
+// errorPage is the page of one cause.
+type errorPage struct {
+	errorRow
+	Trace *stackTrace
+	Chart template.HTML
+	Tasks []*taskraftv1.Task // the newest dead tasks
+}
+
+func (h *Handler) loadErrorPage(r *http.Request) (string, any, error) {
+	if err := h.authorizeReadErrors(r); err != nil {
+		return "", nil, err
+	}
+	all := h.listCauses(r.Context(), "")
+	i := slices.IndexFunc(all, func(c *errorCause) bool { return c.Key() == r.PathValue("key") })
+	if i < 0 {
+		return "", nil, &pageError{http.StatusNotFound, "No dead task has this error, and it has not occurred in the last seven days."}
+	}
+	c, w := all[i], chooseErrorWindow(all[i:i+1])
+	h.addMessages(r.Context(), all[i:i+1])
+	if c.Message == "" {
+		c.Message = h.archivedMessage(r.Context(), c)
+	}
+	counts, _ := w.counts(c)
+	lines := &chart.Lines{
+		ID: "error", Title: "Failures per " + w.unit(), From: w.from, Step: w.step, Whole: true, Least: 4,
+		Lines: []chart.Line{{Name: "this " + w.unit(), Class: "died", Values: counts}},
+	}
+	p := &errorPage{errorRow: newErrorRow(c, requestViewer(r), w), Trace: parseStackTrace(c.Message), Chart: lines.Draw()}
+	const shown = 10
+	for _, g := range c.Groups[:min(len(c.Groups), shown)] {
+		tasks, err := h.newestTasks(r.Context(), "queue="+g.Queue+" error="+groupID(g), shown)
+		if err != nil {
+			return "", nil, err
+		}
+		p.Tasks = append(p.Tasks, tasks...)
+	}
+	slices.SortFunc(p.Tasks, func(a, b *taskraftv1.Task) int { return cmp.Compare(b.GetId(), a.GetId()) })
+	p.Tasks = p.Tasks[:min(len(p.Tasks), shown)]
+	return c.Title, p, nil
+}
+
+// errorWindow is the time range of the trend charts of errors: n steps of step seconds, starting at
+// the Unix time from.
+type errorWindow struct{ from, step, n int64 }
+
+// chooseErrorWindow returns a window in minutes if all causes are less than an hour old. Otherwise
+// it returns a window in hours, of at most two days.
+func chooseErrorWindow(causes []*errorCause) errorWindow {
+	var age time.Duration
+	for _, c := range causes {
+		age = max(age, time.Since(c.First))
+	}
+	w := errorWindow{step: 60, n: min(max(int64(age/time.Minute)+5, 10), 60)}
+	if age > time.Hour {
+		w = errorWindow{step: 3600, n: min(max(int64(age/time.Hour)+3, 12), 48)}
+	}
+	w.from = (time.Now().Unix()/w.step - w.n + 1) * w.step
+	return w
+}
+
+func (w errorWindow) unit() string {
+	if w.step == 60 {
+		return "minute"
+	}
+	return "hour"
+}
+
+func (w errorWindow) String() string { return plural(int(w.n), w.unit()) }
+
+func (w errorWindow) points(e *timeseries.Error) []timeseries.Point {
+	if w.step == 60 {
+		return e.Minutes
+	}
+	return e.Hours
+}
+
+// counts returns the number of a cause's failures in each step, and their sum.
+func (w errorWindow) counts(c *errorCause) (counts []float64, sum int) {
+	counts = make([]float64, w.n)
+	for _, e := range c.counted {
+		for _, p := range w.points(&e) {
+			if p.At >= w.from {
+				counts[min((p.At-w.from)/w.step, w.n-1)] += float64(p.N)
+				sum += int(p.N)
+			}
+		}
+	}
+	return counts, sum
+}

@@ -1,0 +1,91 @@
+package dashboard
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/traceback"
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
+	"github.com/taskraft/taskraft/server/web/timeseries"
+)
+
+// stackTrace is an error prepared for display: its first line, and the remaining lines in blocks.
+type stackTrace struct {
+	Headline string
+	To       string // the URL of the error's page; "" if it has none
+	Blocks   []traceBlock
+}
+
+// traceBlock is a run of consecutive lines of the same Sort.
+type traceBlock struct {
+	Sort   string // "message", "own" or "library"
+	Text   string
+	Frames int
+}
+
+// traceLine is a line of a block, with its line break.
+type traceLine struct {
+	Text   string
+	Carets bool // it only underlines the previous line, which is useless once that line wraps
+}
+
+// Lines splits the block into lines.
+func (b traceBlock) Lines() (out []traceLine) {
+	for line := range strings.Lines(b.Text) {
+		out = append(out, traceLine{line, b.Sort != "message" && strings.Trim(line, " ^~\n") == ""})
+	}
+	return out
+}
+
+func (h *Handler) taskStackTrace(ctx context.Context, t *taskraftv1.Task) *stackTrace {
+	trace, title := parseStackTrace(t.GetError()), traceback.Title(t.GetError())
+	if trace == nil {
+		return nil
+	}
+	grouped := t.GetState() == taskraftv1.TaskState_DEAD && !t.GetArchived()
+	if grouped || slices.ContainsFunc(h.countedErrors(ctx), func(e timeseries.Error) bool {
+		return e.ErrorKey == timeseries.ErrorKey{Queue: t.GetSpec().GetQueue(), Kind: t.GetSpec().GetKind(), Title: title}
+	}) {
+		trace.To = newCauseID(t.GetSpec().GetKind(), title).To()
+	}
+	if grouped && len(t.GetSteps()) > 0 { // a workflow's cause may be that of a step or a child task
+		id := fsm.GroupID(t.GetSpec().GetQueue(), t.GetSpec().GetKind(), title)
+		for _, g := range h.deadGroups(ctx) {
+			if g.ID == id {
+				trace.To = g.cause().To()
+			}
+		}
+	}
+	return trace
+}
+
+// parseStackTrace splits an error into blocks, and returns nil for an empty error. Library frames
+// are collapsed only if there is also an application frame.
+func parseStackTrace(text string) *stackTrace {
+	if text = strings.TrimSpace(text); text == "" {
+		return nil
+	}
+	t := &stackTrace{Headline: traceback.Headline(text)}
+	_, rest, _ := strings.Cut(text, "\n")
+	parts, hasOwnFrame := traceback.Parse(strings.TrimLeft(rest, "\r\n")), false
+	for _, p := range parts {
+		hasOwnFrame = hasOwnFrame || p.Language != 0 && !p.Library
+	}
+	for _, p := range parts {
+		sort := "own"
+		switch {
+		case p.Language == 0:
+			sort = "message"
+		case p.Library && hasOwnFrame:
+			sort = "library"
+		}
+		if n := len(t.Blocks); n == 0 || t.Blocks[n-1].Sort != sort {
+			t.Blocks = append(t.Blocks, traceBlock{Sort: sort})
+		}
+		b := &t.Blocks[len(t.Blocks)-1]
+		b.Text, b.Frames = b.Text+p.Text, b.Frames+1
+	}
+	return t
+}

@@ -1,0 +1,154 @@
+package dashboard
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"io"
+	"regexp"
+	"slices"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/taskraft/taskraft/fsm/rights"
+	"github.com/taskraft/taskraft/internal/explain/healthcheck"
+	"github.com/taskraft/taskraft/rpc/stateview"
+)
+
+// healthBanner is the banner above every page. It has the findings of `taskraft cluster health`,
+// the most severe first.
+type healthBanner struct {
+	Shown      []bannerFinding // only the first findings, because a thousand queues may lack a worker
+	Bad, Notes int             // the total numbers of problems and notes
+}
+
+// maxBannerFindings is the number of findings that a banner shows.
+const maxBannerFindings = 20
+
+// bannerFinding is a finding with its impact, and a link to the page where a user can act on it.
+type bannerFinding struct {
+	Bad    bool   // a problem, not only a note
+	Text   string // what was found
+	Means  string // its impact on tasks
+	Do     []advicePart
+	To, At string // the URL and label of the link
+	rank   int
+	Key    string // stable for the same problem, even if its numbers change
+}
+
+// Others describes how many findings there are besides the first.
+func (t healthBanner) Others() string {
+	if t.Shown[0].Bad {
+		t.Bad--
+	} else {
+		t.Notes--
+	}
+	var parts []string
+	if t.Bad > 0 {
+		parts = append(parts, plural(t.Bad, "problem"))
+	}
+	if t.Notes > 0 {
+		parts = append(parts, plural(t.Notes, "note"))
+	}
+	return strings.Join(parts, " and ")
+}
+
+// More returns the number of findings that are not shown.
+func (t healthBanner) More() int { return t.Bad + t.Notes - len(t.Shown) }
+
+// newHealthBanner returns the banner with the findings that a viewer may see. It is empty before
+// the first snapshot. Every token may see the status of the masters.
+func newHealthBanner(s *healthSnapshot, who viewer) healthBanner {
+	if s == nil {
+		return healthBanner{}
+	}
+	var t healthBanner
+	for _, f := range s.results.Findings {
+		m := lookupImpact(f)
+		if (f.Queue != "" || f.Check == "workers") && !stateview.For(who.caller, rights.Watch).Queue(f.Queue) {
+			continue
+		}
+		a := bannerFinding{rank: m.rank, Bad: f.Severity == healthcheck.Problem, Text: f.Text, Means: m.explanation, Do: splitCommands(capitalize(f.Do)), To: m.linkURL, At: m.linkText, Key: f.Check + " " + f.Who + " " + f.Queue}
+		if f.Who != "" {
+			a.Text = f.Who + " " + f.Text
+		} else {
+			a.Text = capitalize(f.Text)
+		}
+		t.Shown = append(t.Shown, a)
+		if a.Bad {
+			t.Bad++
+		} else {
+			t.Notes++
+		}
+	}
+	slices.SortStableFunc(t.Shown, func(a, b bannerFinding) int { return a.rank - b.rank })
+	t.Shown = t.Shown[:min(len(t.Shown), maxBannerFindings)]
+	return t
+}
+
+// advicePart is a part of a finding's advice: plain text, or a command to copy.
+type advicePart struct {
+	Text string
+	Code bool
+}
+
+var commandLinePattern = regexp.MustCompile(`taskraft( [A-Za-z0-9_.-]+)+`)
+
+// splitCommands splits a text into plain parts and taskraft command lines.
+func splitCommands(s string) []advicePart {
+	var out []advicePart
+	for s != "" {
+		at := commandLinePattern.FindStringIndex(s)
+		if at == nil {
+			return append(out, advicePart{Text: s})
+		}
+		if at[0] > 0 {
+			out = append(out, advicePart{Text: s[:at[0]]})
+		}
+		out = append(out, advicePart{s[at[0]:at[1]], true})
+		s = s[at[1]:]
+	}
+	return out
+}
+
+// capitalize converts the first letter of a sentence to upper case, unless the sentence starts with
+// a command.
+func capitalize(s string) string {
+	if strings.HasPrefix(s, "taskraft ") {
+		return s
+	}
+	r, n := utf8.DecodeRuneInString(s)
+	return string(unicode.ToUpper(r)) + s[n:]
+}
+
+// renderBanner returns the HTML of the health banner and the alerts.
+func (h *Handler) renderBanner(s *healthSnapshot, who viewer) string {
+	var buf bytes.Buffer
+	if err := templates["error"]().ExecuteTemplate(&buf, "trouble", &pageView{Trouble: newHealthBanner(s, who), Alerts: visibleAlerts(s, who)}); err != nil {
+		h.cfg.Logger.Error("failed to render page", "page", "trouble", "err", err)
+	}
+	return buf.String()
+}
+
+// sentBanner is the banner that was last sent to an open page.
+type sentBanner struct {
+	snapshot *healthSnapshot
+	html     string
+	sent     bool
+}
+
+// sendBanner sends the banner to a page's event stream if it has changed. It also sends it on the
+// first call, because the page may have been rendered from an older snapshot.
+func (h *Handler) sendBanner(w io.Writer, who viewer, b *sentBanner) {
+	latest, _, _ := h.health.peek()
+	if b.sent && latest == b.snapshot {
+		return
+	}
+	b.snapshot = latest
+	if text := h.renderBanner(latest, who); !b.sent || text != b.html {
+		b.html, b.sent = text, true
+		data, _ := json.Marshal(text)                               // cannot fail for a string
+		_, _ = fmt.Fprintf(w, "event: trouble\ndata: %s\n\n", data) // Flush reports any error
+	}
+}

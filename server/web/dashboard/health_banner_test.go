@@ -1,0 +1,108 @@
+package dashboard
+
+import (
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/taskraft/taskraft/cluster"
+	"github.com/taskraft/taskraft/internal/explain/healthcheck"
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
+)
+
+// allFindings returns every kind of finding, collected from several unhealthy clusters.
+func allFindings() []healthcheck.Finding {
+	status := func(name string) *taskraftv1.GetStatusResponse {
+		return &taskraftv1.GetStatusResponse{Name: name, ClusterId: "c", FeatureLevel: 1, Security: "mixed"}
+	}
+	a, b, c := status("a"), status("b"), status("c")
+	a.Alarms, b.Role, b.ClusterId, c.Role = append(cluster.AllAlarms(), "ON_FIRE"), "isolated", "other", "joining"
+	a.Warnings = cluster.AllWarnings()
+	a.Archive = &taskraftv1.ArchiveStatus{TasksRemovedUntil: timestamppb.Now()}
+	a.Blobs = &taskraftv1.BlobStatus{Waiting: 1}
+	masters := []healthcheck.Master{{Name: "a", Status: a}, {Name: "b", Status: b, Lag: 5000}, {Name: "c", Status: c, Stalled: true, Sees: []*taskraftv1.Member{{Name: "b"}}}, {Name: "d", Address: "d:1", Error: "no answer"}}
+	var l healthcheck.List
+	l.CheckMasters(&healthcheck.Cluster{Masters: masters})
+	l.CheckMasters(&healthcheck.Cluster{Leader: "a", Masters: masters, Members: []*taskraftv1.Member{
+		{Name: "a", Reachable: true, Version: "v1", FeatureLevel: 2}, {Name: "b", Reachable: true, Version: "v2", FeatureLevel: 2, ClockOffset: durationpb.New(time.Hour)}, {Name: "d", FeatureLevel: 2},
+	}})
+	l.CheckMasters(&healthcheck.Cluster{Leader: "a", Masters: masters[:1], Members: []*taskraftv1.Member{{Name: "a", Voter: true, Reachable: true, FeatureLevel: 2}}})
+	l.CheckWorkers([]*taskraftv1.Worker{{WorkerId: "w", State: taskraftv1.WorkerState_WORKER_AWAY}})
+	l.CheckQueues([]*taskraftv1.Queue{{Name: "mail", RequestIds: 18_000_000, Unserved: []*taskraftv1.Unserved{{Kind: "<b>send</b>", Tasks: 3}}}})
+	l.Finish()
+	return l.Findings
+}
+
+// Every finding has an explanation, and links to a page that exists.
+func TestEveryFindingHasImpact(t *testing.T) {
+	seen := map[string]bool{}
+	bad := true
+	var all healthBanner
+	for _, f := range allFindings() {
+		all.Shown = append(all.Shown, newHealthBanner(&healthSnapshot{results: healthcheck.List{Findings: []healthcheck.Finding{f}}}, rootViewer).Shown...)
+	}
+	for i, a := range all.Shown {
+		check, _, _ := strings.Cut(a.Key, " ")
+		seen[check] = true
+		page := strings.NewReplacer("ui/", "", "queues/mail", "queue", "workers/w", "worker").Replace(a.To)
+		if a.Means == "" || len(a.Do) == 0 || a.At == "" || templates[page] == nil {
+			t.Errorf("%+v lacks something", a)
+		}
+		if a.Bad && !bad {
+			t.Errorf("%d: a problem stands behind a note", i)
+		}
+		bad = a.Bad
+	}
+	for check := range impactByCheck {
+		if !seen[check] {
+			t.Errorf("%s has a meaning, but no finding here", check)
+		}
+	}
+}
+
+// The banner shows the most severe finding first, collapses the rest, and escapes user input.
+func TestBanner(t *testing.T) {
+	h := &Handler{}
+	html := h.renderBanner(&healthSnapshot{results: healthcheck.List{Findings: allFindings()}}, rootViewer)
+	if first, _, _ := strings.Cut(html, "<details>"); !strings.Contains(first, "There is no leader: 3 of 4 masters respond") || !strings.Contains(first, `href="ui/cluster"`) {
+		t.Errorf("first comes %s", first)
+	}
+	var typed healthcheck.List
+	typed.CheckQueues([]*taskraftv1.Queue{{Name: "mail", Unserved: []*taskraftv1.Unserved{{Kind: "<b>send</b>", Tasks: 3}}}})
+	if html = h.renderBanner(&healthSnapshot{results: typed}, rootViewer); !strings.Contains(html, "&lt;b&gt;send") || strings.Contains(html, "<b>send") {
+		t.Errorf("a kind is not text: %s", html)
+	}
+	lacking := healthcheck.List{Findings: allFindings()[:1]}
+	for range 1000 {
+		lacking.CheckQueues([]*taskraftv1.Queue{{Name: "q", Unserved: []*taskraftv1.Unserved{{Tasks: 1}}}})
+	}
+	html = h.renderBanner(&healthSnapshot{results: lacking}, rootViewer)
+	if !strings.Contains(html, "and 1\u202f000 notes more") || len(html) > 20<<10 {
+		t.Errorf("a thousand notes take %d bytes: %.2000s", len(html), html)
+	}
+	if got := strings.TrimSpace(h.renderBanner(nil, rootViewer)); got != "" {
+		t.Errorf("without a sight there is %q", got)
+	}
+}
+
+// A page does not wait if there is a recent snapshot. It waits at most a second for the first
+// snapshot.
+func TestPagesDoNotWaitForHealthSnapshot(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newHealthMonitor()
+		start := time.Now()
+		if s := w.get(t.Context()); s != nil || time.Since(start) != firstSnapshotTimeout {
+			t.Errorf("got %v after %v", s, time.Since(start))
+		}
+		old := &healthSnapshot{takenAt: time.Now()}
+		w.publish(old)
+		start = time.Now()
+		if s := w.get(t.Context()); s != old || time.Since(start) > 0 {
+			t.Errorf("got %v after %v", s, time.Since(start))
+		}
+	})
+}

@@ -1,0 +1,65 @@
+package dashboard
+
+import (
+	"context"
+	"slices"
+
+	"github.com/taskraft/taskraft/fsm/rights"
+	"github.com/taskraft/taskraft/rpc/auth"
+	"github.com/taskraft/taskraft/rpc/stateview"
+	"github.com/taskraft/taskraft/server/web/timeseries"
+)
+
+// viewerScope returns the part of the state in which a request's viewer has a role.
+func viewerScope(ctx context.Context, role rights.Role) stateview.Scope {
+	return stateview.For(auth.FromContext(ctx), role)
+}
+
+// readState calls f with the part of this master's state that the viewer may watch. It ignores
+// errors, because a stale read fails only if the node has stopped. In that case f is not called.
+func (h *Handler) readState(ctx context.Context, f func(stateview.View)) {
+	_, _ = viewerScope(ctx, rights.Watch).Read(ctx, h.cfg.Node, 0, f)
+}
+
+// readSeries reads the time steps of a span, limited to a scope. Totals and kinds are not recorded
+// by queue, so they are empty unless the scope includes all queues.
+func (h *Handler) readSeries(scope stateview.Scope, span *timeSpan, to int64) *stepSeries {
+	from := span.startTime(to, span.Step)
+	steps := h.seriesStore.Read(from, to, span.Step)
+	if !scope.All() {
+		for i, s := range steps {
+			queues := slices.DeleteFunc(s.Queues, func(q timeseries.Queue) bool { return !scope.Queue(q.Name) })
+			steps[i] = timeseries.Step{At: s.At, Watched: s.Watched, Term: s.Term, Leader: s.Leader, Queues: queues}
+		}
+	}
+	return newSeries(span, from, steps)
+}
+
+// scopedTrend returns a queue's trend, or the zero value if the queue is outside the scope.
+func (h *Handler) scopedTrend(scope stateview.Scope, queue string) queueTrend {
+	if !scope.Queue(queue) {
+		return queueTrend{}
+	}
+	return h.queueTrends()[queue]
+}
+
+// countedErrors returns the errors in the time series store that the viewer may read.
+func (h *Handler) countedErrors(ctx context.Context) []timeseries.Error {
+	scope := viewerScope(ctx, rights.Read)
+	h.seriesStore.RemoveErrors(h.cfg.Node.Erased().Has)
+	return slices.DeleteFunc(h.seriesStore.Errors(), func(e timeseries.Error) bool { return !scope.Queue(e.Queue) })
+}
+
+// deadGroups returns the groups of dead tasks that the viewer may read. It removes any origin that
+// involves a queue that the viewer may not read.
+func (h *Handler) deadGroups(ctx context.Context) []deadGroup {
+	scope := viewerScope(ctx, rights.Read)
+	hidden := func(queue string) bool { return !scope.Queue(queue) }
+	groups := slices.DeleteFunc(slices.Clone(h.allDeadGroups(ctx)), func(g deadGroup) bool { return hidden(g.Queue) })
+	for i, g := range groups {
+		if g.origin != nil && slices.ContainsFunc(g.origin.queues, hidden) {
+			groups[i].origin = nil
+		}
+	}
+	return groups
+}

@@ -1,0 +1,75 @@
+package dashboard
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/taskraft/taskraft/fsm/rights"
+	"github.com/taskraft/taskraft/internal/explain/timeline"
+	"github.com/taskraft/taskraft/rpc/stateview"
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
+)
+
+// maxCachedTrails is the number of tasks whose events are cached, so that an open page reads only
+// new events.
+const maxCachedTrails = 64
+
+// trailKey identifies a task, and the scopes that decide which of its events and errors a viewer
+// gets.
+type trailKey struct {
+	task        uint64
+	watch, read stateview.Key
+}
+
+// taskEventCache is an LRU cache of the events of recently viewed tasks. Finding the events of one
+// task is expensive, because a master scans all events since the task's submit.
+type taskEventCache struct {
+	mu      sync.Mutex
+	entries map[trailKey]*cachedTrail
+}
+
+type cachedTrail struct {
+	lastUsed time.Time // guarded by taskEventCache.mu
+
+	mu    sync.Mutex // guards trail
+	trail timeline.EventReader
+}
+
+// getOrCreate returns the entry of a task. If the cache is full, a new entry evicts the least
+// recently used one.
+func (c *taskEventCache) getOrCreate(key trailKey) *cachedTrail {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	entry := c.entries[key]
+	if entry == nil {
+		if c.entries == nil {
+			c.entries = make(map[trailKey]*cachedTrail)
+		}
+		if len(c.entries) >= maxCachedTrails {
+			var oldest trailKey
+			for other, x := range c.entries {
+				if o := c.entries[oldest]; o == nil || x.lastUsed.Before(o.lastUsed) {
+					oldest = other
+				}
+			}
+			delete(c.entries, oldest)
+		}
+		entry = new(cachedTrail)
+		c.entries[key] = entry
+	}
+	entry.lastUsed = time.Now()
+	return entry
+}
+
+// read fetches a task's new events, and returns the facts of all its cached events. complete is
+// false if more events remain to be read.
+func (c *taskEventCache) read(ctx context.Context, events taskraftv1.EventServiceClient, t *taskraftv1.Task) (f timeline.Facts, complete bool, err error) {
+	entry := c.getOrCreate(trailKey{t.GetId(), viewerScope(ctx, rights.Watch).Key(), viewerScope(ctx, rights.Read).Key()})
+	entry.mu.Lock()
+	defer entry.mu.Unlock()
+	err = entry.trail.Read(ctx, func(ctx context.Context, req *taskraftv1.ListEventsRequest) (*taskraftv1.ListEventsResponse, error) {
+		return events.ListEvents(ctx, req)
+	}, t)
+	return entry.trail.Facts(), entry.trail.Complete(), err
+}

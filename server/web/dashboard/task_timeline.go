@@ -1,0 +1,213 @@
+package dashboard
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/taskraft/taskraft/internal/explain/timeline"
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
+)
+
+const (
+	// maxUnfoldedRows is roughly the number of rows above which similar rows of a timeline are
+	// folded into one.
+	maxUnfoldedRows = 20
+	// minBarFraction is the minimum fraction of the drawing's width that a part gets, however short
+	// it was.
+	minBarFraction = 0.025
+	// maxFoldedBars is roughly the number of attempts that are drawn in a folded row.
+	maxFoldedBars = 120
+)
+
+// timelineView is a task's timeline as a table with a bar chart in each row.
+type timelineView struct {
+	*timeline.Life
+	Flow    *timeline.Workflow // nil unless the task is a workflow
+	Rows    []timelineRow
+	Count   int           // the number of rows without folding
+	Lane    []timelineBar // all parts in one drawing
+	Hidden  int           // the number of parts inside folded rows
+	All     bool          // nothing is folded
+	Reading bool          // not all events have been read yet
+	Uneven  bool          // some parts are drawn wider than to scale
+
+	Earlier, Later, Last string // the URLs of a workflow's other entries
+}
+
+// timelineRow is one part of a timeline, or one entry of a workflow.
+type timelineRow struct {
+	timeline.Entry
+	Day   string // the date; set only on the first row of a day
+	After string // the time since the submit
+	Bars  []timelineBar
+
+	Depth  int             // the nesting level: 1 for a try or a step of a child task, and so on
+	Value  *textBlock      // the step's result
+	Trace  *stackTrace     // the entry's error
+	Doing  []timeline.Part // the current activities of a child task
+	Unfold string          // the URL of the entries that are folded into this row
+}
+
+// timelineBar is one bar of a row's drawing. X and Width are percentages of the row's width.
+type timelineBar struct{ X, Width, Class string }
+
+// newTimelineView lays out a task's timeline. The query parameter "all" disables folding.
+func (h *Handler) newTimelineView(r *http.Request, t *taskraftv1.Task, f timeline.Facts) *timelineView {
+	if flow := timeline.BuildWorkflow(t, f, time.Now()); flow != nil {
+		return h.newWorkflowTimeline(r, t, flow)
+	}
+	life := timeline.Build(t, f, time.Now())
+	l := &timelineView{Life: life, All: r.URL.Query().Has("all"), Count: len(life.Parts)}
+	parts := l.Parts
+	if !l.All {
+		parts = l.Folded(maxUnfoldedRows)
+	}
+	scale := timeline.NewScale(parts, minBarFraction)
+	var rows []timelineRow
+	for i := range parts {
+		p := &parts[i]
+		row := timelineRow{Entry: timeline.Entry{Part: *p, State: p.Outcome()}, Bars: partBars(p, scale)}
+		l.Hidden += len(p.Parts)
+		l.Uneven = l.Uneven || p.Kind != timeline.Moment && p.Took().Seconds() < minBarFraction*l.To.Sub(l.From).Seconds()
+		rows = append(rows, row)
+		if p.Kind != timeline.Moment {
+			l.Lane = append(l.Lane, row.Bars...)
+		}
+	}
+	l.setRows(rows)
+	return l
+}
+
+// setRows sets the rows, and fills in their Day and After.
+func (l *timelineView) setRows(rows []timelineRow) {
+	day := ""
+	for i := range rows {
+		row := &rows[i]
+		row.After = "+" + formatTotalDuration(row.From.Sub(l.From))
+		if d := row.From.UTC().Format("2 Jan 2006"); d != day {
+			row.Day, day = d, d
+		}
+	}
+	l.Rows = rows
+}
+
+// partBars returns the bar of a part, followed by the bars of its attempts if the part is folded.
+func partBars(p *timeline.Part, s *timeline.Scale) []timelineBar {
+	draw := func(from, to time.Time, class string) timelineBar {
+		x := s.At(from)
+		return timelineBar{fmt.Sprintf("%.2f%%", 100*x), fmt.Sprintf("%.2f%%", 100*(s.At(to)-x)), class}
+	}
+	switch p.Kind {
+	case timeline.Moment:
+		return []timelineBar{draw(p.From, p.From, "")}
+	case timeline.Run:
+		return []timelineBar{draw(p.From, p.To, "run "+attemptClass(p))}
+	case timeline.Fold:
+		bars := []timelineBar{draw(p.From, p.To, "wait")}
+		for i := 0; i < len(p.Parts); i += 1 + len(p.Parts)/(2*maxFoldedBars) {
+			if x := &p.Parts[i]; x.Kind == timeline.Run {
+				bars = append(bars, draw(x.From, x.To, "run "+attemptClass(x)))
+			}
+		}
+		return bars
+	case timeline.Gap:
+		return []timelineBar{draw(p.From, p.To, "gap")}
+	}
+	if p.Bad {
+		return []timelineBar{draw(p.From, p.To, "wait held")}
+	}
+	return []timelineBar{draw(p.From, p.To, "wait")}
+}
+
+// attemptClass returns the CSS class that colours an attempt by its outcome.
+func attemptClass(p *timeline.Part) string {
+	switch {
+	case p.Open:
+		return "open"
+	case p.Cause == "completed":
+		return "good"
+	case p.Bad:
+		return "bad"
+	}
+	return "back"
+}
+
+// formatTotalDuration is like formatDuration, but keeps the hours of a duration of several days, so
+// that the durations of a timeline add up.
+func formatTotalDuration(d time.Duration) string {
+	days, hours := d/(24*time.Hour), d%(24*time.Hour)/time.Hour
+	if days < 2 || hours == 0 {
+		return formatDuration(d)
+	}
+	return fmt.Sprintf("%d days %d h", days, hours)
+}
+
+// Summary summarizes the timeline in one sentence.
+func (l *timelineView) Summary() string {
+	sum := formatTotalDuration(l.To.Sub(l.From))
+	if l.Live {
+		sum += " so far"
+	}
+	if l.Flow != nil {
+		return strings.Join(append([]string{sum}, workflowSummary(l.Flow)...), ", ")
+	}
+	if l.Attempts == 0 {
+		return sum + ", all of it waiting"
+	}
+	ran := fmt.Sprintf("%s in %s", formatTotalDuration(l.Ran), plural(l.Attempts, "attempt"))
+	if l.Waited == 0 {
+		return sum + ": " + ran
+	}
+	return fmt.Sprintf("%s: %s of waiting, %s", sum, formatTotalDuration(l.Waited), ran)
+}
+
+func plural(n int, noun string) string {
+	if n == 1 {
+		return "1 " + noun
+	}
+	return formatNumber(n) + " " + noun + "s"
+}
+
+// Clock returns the time of day at which the part starts.
+func (r *timelineRow) Clock() string { return r.From.UTC().Format("15:04:05.000") }
+
+// ISO returns the part's start in RFC 3339, for scripts.
+func (r *timelineRow) ISO() string { return r.From.UTC().Format(time.RFC3339Nano) }
+
+// Length returns the part's duration, or "" for an instantaneous event.
+func (r *timelineRow) Length() string {
+	if r.Kind == timeline.Moment {
+		return ""
+	}
+	return formatTotalDuration(r.Took())
+}
+
+// Ends returns the part's deadline, or nil.
+func (r *timelineRow) Ends() *timestamppb.Timestamp {
+	if r.Until.IsZero() {
+		return nil
+	}
+	return timestamppb.New(r.Until)
+}
+
+// Mood returns the row's CSS classes.
+func (r *timelineRow) Mood() string {
+	classes := []string{[...]string{"moment", "wait", "run", "fold", "gap"}[r.Kind]}
+	if r.Depth > 0 {
+		classes = append(classes, fmt.Sprint("below depth", r.Depth))
+	}
+	if r.Open {
+		classes = append(classes, "open")
+	}
+	switch {
+	case r.Bad:
+		classes = append(classes, "bad")
+	case r.Cause == "completed":
+		classes = append(classes, "good")
+	}
+	return strings.Join(classes, " ")
+}
