@@ -26,7 +26,7 @@ type upkeep struct {
 	history    *history.Stores
 	handover   *handover.Transferrer
 	divergence *divergence.Checker
-	members    *membership.Manager
+	members    *membership.Coordinator
 	healer     *healing.Healer
 	compactor  *reclaim.Compactor
 	restore    *restore.Service

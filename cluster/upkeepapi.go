@@ -18,30 +18,30 @@ import (
 // Transfer transfers leadership to another master. See [handover.Transferrer.Transfer].
 func (n *Node) Transfer(ctx context.Context, to string) error { return n.handover.Transfer(ctx, to) }
 
-// Finalize raises the cluster's feature level. See [membership.Manager.Finalize].
+// Finalize raises the cluster's feature level. See [membership.Coordinator.Finalize].
 func (n *Node) Finalize(ctx context.Context, level uint32, dryRun bool) error {
 	return n.members.Finalize(ctx, level, dryRun)
 }
 
-// SetLock locks or unlocks the cluster. See [membership.Manager.SetLock].
+// SetLock locks or unlocks the cluster. See [membership.Coordinator.SetLock].
 func (n *Node) SetLock(ctx context.Context, locked, dryRun bool) error {
 	return n.members.SetLock(ctx, locked, dryRun)
 }
 
-// Members lists the masters of the cluster. See [membership.Manager.Members].
+// Members lists the masters of the cluster. See [membership.Coordinator.Members].
 func (n *Node) Members(ctx context.Context) []membership.Member { return n.members.Members(ctx) }
 
-// AddMember admits a joining master. See [membership.Manager.AddMember].
+// AddMember admits a joining master. See [membership.Coordinator.AddMember].
 func (n *Node) AddMember(ctx context.Context, j membership.Joiner) (membership.Admission, error) {
 	return n.members.AddMember(ctx, j)
 }
 
-// RemoveMember calls [membership.Manager.RemoveMember].
+// RemoveMember calls [membership.Coordinator.RemoveMember].
 func (n *Node) RemoveMember(ctx context.Context, name string) error {
 	return n.members.RemoveMember(ctx, name)
 }
 
-// ForceRemoveMember calls [membership.Manager.ForceRemoveMember].
+// ForceRemoveMember calls [membership.Coordinator.ForceRemoveMember].
 func (n *Node) ForceRemoveMember(ctx context.Context, name string) error {
 	return n.members.ForceRemoveMember(ctx, name)
 }

@@ -22,7 +22,7 @@ const (
 
 // runAutopilot updates member addresses and removes replaced members while this master is the
 // leader. While there is no leader, it periodically logs advice for the operator.
-func (mgr *Manager) runAutopilot(ctx context.Context) {
+func (mgr *Coordinator) runAutopilot(ctx context.Context) {
 	nextLogAt := time.Now().Add(leaderlessLogDelay)
 	for await.Sleep(ctx, aligned.Next(peers.PingInterval)) {
 		l, _ := mgr.Leader.Get()
@@ -44,7 +44,7 @@ func (mgr *Manager) runAutopilot(ctx context.Context) {
 // updateAddresses writes the changed address of at most one member to the Raft configuration. Raft
 // forbids duplicate addresses, so members that have swapped addresses keep their old ones there.
 // They are still found.
-func (mgr *Manager) updateAddresses() {
+func (mgr *Coordinator) updateAddresses() {
 	conf := mgr.Replica.Raft().GetConfiguration()
 	servers := conf.Configuration().Servers
 	for _, s := range servers {
@@ -72,7 +72,7 @@ func (mgr *Manager) updateAddresses() {
 
 // Replacement describes the members that this master may have replaced, which are those that have
 // not responded since it joined. It returns nil if all members have responded.
-func (mgr *Manager) Replacement() *peers.Replacement {
+func (mgr *Coordinator) Replacement() *peers.Replacement {
 	if unheard := mgr.Peers.Unheard(); len(unheard) > 0 {
 		return &peers.Replacement{Unheard: unheard, Before: len(mgr.Dir.Identity().Peers) - 1}
 	}
@@ -81,7 +81,7 @@ func (mgr *Manager) Replacement() *peers.Replacement {
 
 // Replaced returns the ids of the members that a healthy voter has replaced. Removing one of them
 // leaves at least as many voters as there were before its replacement joined.
-func (mgr *Manager) Replaced(servers []raft.Server) (ids []string) {
+func (mgr *Coordinator) Replaced(servers []raft.Server) (ids []string) {
 	voters := slices.DeleteFunc(slices.Clone(servers), func(s raft.Server) bool { return s.Suffrage != raft.Voter })
 	for _, s := range voters {
 		var r *peers.Replacement
@@ -100,7 +100,7 @@ func (mgr *Manager) Replaced(servers []raft.Server) (ids []string) {
 // removeReplaced removes at most one member that has been down for RemoveReplacedAfter and that a
 // healthy voter has replaced. It keeps a member that may have the only copy of some tasks, because
 // removing it would clear the alarm.
-func (mgr *Manager) removeReplaced(ctx context.Context) {
+func (mgr *Coordinator) removeReplaced(ctx context.Context) {
 	if mgr.RemoveReplacedAfter == 0 {
 		return
 	}

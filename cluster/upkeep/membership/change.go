@@ -30,7 +30,7 @@ const (
 // AddMember adds a master as a non-voter, which is promoted once it has caught up. Adding an
 // existing member again changes nothing. The errors are *NotLeaderError, ErrUncertain,
 // ErrChangeInProgress, ErrMemberExists, ErrUnreachable, ErrCannotAdd and ErrWouldLoseQuorum.
-func (mgr *Manager) AddMember(ctx context.Context, j Joiner) (Admission, error) {
+func (mgr *Coordinator) AddMember(ctx context.Context, j Joiner) (Admission, error) {
 	var out Admission
 	err := mgr.withChangeLock(func(rf *raft.Raft) error {
 		identity, err := mgr.dialBack(ctx, &j)
@@ -72,7 +72,7 @@ func (mgr *Manager) AddMember(ctx context.Context, j Joiner) (Admission, error) 
 
 // atCurrentAddresses returns a copy of servers with the addresses at which they are currently
 // reached. The configuration may have older addresses (see updateAddresses).
-func (mgr *Manager) atCurrentAddresses(servers []raft.Server) []raft.Server {
+func (mgr *Coordinator) atCurrentAddresses(servers []raft.Server) []raft.Server {
 	servers = slices.Clone(servers)
 	for i, s := range servers {
 		addr := mgr.Port.AddrOf(peers.Endpoint(s))
@@ -86,7 +86,7 @@ func (mgr *Manager) atCurrentAddresses(servers []raft.Server) []raft.Server {
 
 // withChangeLock runs f with the lock for membership changes held. It fails if this master is not
 // the leader, or if another change is in progress.
-func (mgr *Manager) withChangeLock(f func(*raft.Raft) error) error {
+func (mgr *Coordinator) withChangeLock(f func(*raft.Raft) error) error {
 	rf := mgr.Replica.Raft()
 	if l, _ := mgr.Leader.Get(); rf == nil || !l.Self {
 		return mgr.Replica.NotLeader()
@@ -102,7 +102,7 @@ func (mgr *Manager) withChangeLock(f func(*raft.Raft) error) error {
 // dialBack connects to the joiner and verifies its identity, because a member that the leader
 // cannot reach would only make a quorum harder to reach. It fills in j.Incarnation if that is
 // empty.
-func (mgr *Manager) dialBack(ctx context.Context, j *Joiner) (peers.Identity, error) {
+func (mgr *Coordinator) dialBack(ctx context.Context, j *Joiner) (peers.Identity, error) {
 	ctx, cancel := context.WithTimeout(ctx, peers.JoinerProbeTimeout)
 	defer cancel()
 	a, err := mgr.Peers.Identify(ctx, j.Raft)
@@ -145,7 +145,7 @@ func findSeat(servers []raft.Server, id raft.ServerID, j Joiner) (present bool, 
 }
 
 // checkJoiner validates the identity that a new member has reported.
-func (mgr *Manager) checkJoiner(a peers.Identity, id raft.ServerID) error {
+func (mgr *Coordinator) checkJoiner(a peers.Identity, id raft.ServerID) error {
 	if a.ClusterID != "" {
 		return fmt.Errorf("%w: %s has the data of a removed member: empty its data directory", fault.ErrCannotAdd, id)
 	}
@@ -170,7 +170,7 @@ func checkLevelAndAddress(m *fsm.Machine, a peers.Identity) error {
 
 // ReplaceMember removes a member whose seat a new incarnation is taking, and returns the index of
 // the new configuration. It fails if the old member is still alive.
-func (mgr *Manager) ReplaceMember(ctx context.Context, rf *raft.Raft, old raft.Server, index uint64) (uint64, error) {
+func (mgr *Coordinator) ReplaceMember(ctx context.Context, rf *raft.Raft, old raft.Server, index uint64) (uint64, error) {
 	pingCtx, cancel := context.WithTimeout(ctx, peers.MemberTimeout)
 	err := mgr.Peers.Ping(pingCtx, old)
 	cancel()
@@ -194,17 +194,17 @@ func (mgr *Manager) ReplaceMember(ctx context.Context, rf *raft.Raft, old raft.S
 // RemoveMember removes a member. To remove itself, the leader hands leadership over and returns
 // *NotLeaderError, so that the caller retries with the next leader. The other errors are
 // ErrUncertain, ErrChangeInProgress, ErrNoMember, ErrNoSuccessor and ErrWouldLoseQuorum.
-func (mgr *Manager) RemoveMember(ctx context.Context, name string) error {
+func (mgr *Coordinator) RemoveMember(ctx context.Context, name string) error {
 	return mgr.removeMember(ctx, name, false)
 }
 
 // ForceRemoveMember is like RemoveMember, but proceeds even while another master is copying
 // history.
-func (mgr *Manager) ForceRemoveMember(ctx context.Context, name string) error {
+func (mgr *Coordinator) ForceRemoveMember(ctx context.Context, name string) error {
 	return mgr.removeMember(ctx, name, true)
 }
 
-func (mgr *Manager) removeMember(ctx context.Context, name string, force bool) error {
+func (mgr *Coordinator) removeMember(ctx context.Context, name string, force bool) error {
 	return mgr.withChangeLock(func(rf *raft.Raft) error {
 		conf := rf.GetConfiguration()
 		servers := conf.Configuration().Servers
@@ -236,7 +236,7 @@ func (mgr *Manager) removeMember(ctx context.Context, name string, force bool) e
 
 // CheckQuorumWithout returns nil if the cluster keeps its quorum without a member, that is, if a
 // majority of the remaining voters responds now.
-func (mgr *Manager) CheckQuorumWithout(ctx context.Context, rf *raft.Raft, leaving raft.Server) error {
+func (mgr *Coordinator) CheckQuorumWithout(ctx context.Context, rf *raft.Raft, leaving raft.Server) error {
 	if leaving.Suffrage != raft.Voter {
 		return nil
 	}
@@ -246,7 +246,7 @@ func (mgr *Manager) CheckQuorumWithout(ctx context.Context, rf *raft.Raft, leavi
 
 // checkRemainingQuorum returns ErrWouldLoseQuorum unless a majority of the voters other than
 // leaving is running and has responded.
-func (mgr *Manager) checkRemainingQuorum(responses peers.Responses, rf *raft.Raft, leaving raft.Server) error {
+func (mgr *Coordinator) checkRemainingQuorum(responses peers.Responses, rf *raft.Raft, leaving raft.Server) error {
 	var unresponsive []string
 	remaining := 0
 	for _, s := range peers.Voters(rf) {
@@ -268,7 +268,7 @@ func (mgr *Manager) checkRemainingQuorum(responses peers.Responses, rf *raft.Raf
 }
 
 // awaitChange waits for a change of the configuration, and translates Raft's error.
-func (mgr *Manager) awaitChange(f raft.Future) error {
+func (mgr *Coordinator) awaitChange(f raft.Future) error {
 	ctx, cancel := context.WithTimeout(mgr.ctx, 2*configChangeTimeout)
 	defer cancel()
 	switch err := await.Future(ctx, f); {
@@ -285,7 +285,7 @@ func (mgr *Manager) awaitChange(f raft.Future) error {
 	}
 }
 
-func (mgr *Manager) buildAdmission(rf *raft.Raft, id raft.ServerID) Admission {
+func (mgr *Coordinator) buildAdmission(rf *raft.Raft, id raft.ServerID) Admission {
 	a := Admission{ClusterID: mgr.Dir.Identity().ClusterID, ServerID: string(id), Lock: mgr.currentLock()}
 	for _, s := range rf.GetConfiguration().Configuration().Servers {
 		a.Members = append(a.Members, Member{
@@ -297,7 +297,7 @@ func (mgr *Manager) buildAdmission(rf *raft.Raft, id raft.ServerID) Admission {
 
 // checkHistoryWithout returns ErrChangeInProgress if a master other than leaving is still copying
 // history. It waits briefly, in case the copy is nearly done.
-func (mgr *Manager) checkHistoryWithout(ctx context.Context, leaving raft.Server) error {
+func (mgr *Coordinator) checkHistoryWithout(ctx context.Context, leaving raft.Server) error {
 	for start := time.Now(); ; {
 		mgr.Peers.PingAll(ctx, peers.OptionalTimeout)
 		servers := mgr.Peers.Servers()

@@ -25,7 +25,7 @@ import (
 // machine decides. A level above 1 that the cluster has already passed is accepted, so that a
 // script that requests it also works on a newer cluster. The errors are *NotLeaderError,
 // ErrUncertain, ErrChangeInProgress, ErrCannotRaiseLevel, and those of Propose.
-func (mgr *Manager) Finalize(ctx context.Context, level uint32, dryRun bool) error {
+func (mgr *Coordinator) Finalize(ctx context.Context, level uint32, dryRun bool) error {
 	return mgr.withChangeLock(func(*raft.Raft) error {
 		current := mgr.State.FeatureLevel()
 		switch {
@@ -86,7 +86,7 @@ const foundingTimeout = 5 * time.Second
 // It returns nil if the log already has commands. It also returns nil if a member does not respond
 // or supports only level 1. The cluster then stays at level 1 until Finalize, and until then only
 // the masters' data directories record the lock (see recordLock).
-func (mgr *Manager) InitialCommands() []*fsmpb.Command {
+func (mgr *Coordinator) InitialCommands() []*fsmpb.Command {
 	if mgr.logHasCommands() {
 		return nil
 	}
@@ -126,7 +126,7 @@ func (mgr *Manager) InitialCommands() []*fsmpb.Command {
 // logHasCommands reports whether an earlier leader has written to the log. It returns true if the
 // log cannot be read. The state cannot answer this, because after a restart of all masters it is
 // empty until the new leader has committed an entry.
-func (mgr *Manager) logHasCommands() bool {
+func (mgr *Coordinator) logHasCommands() bool {
 	span := mgr.Store.Stats()
 	var l raft.Log
 	for i := span.First; i > 0 && i <= span.Last; i++ {
@@ -139,7 +139,7 @@ func (mgr *Manager) logHasCommands() bool {
 
 // CheckLevelSupported queries all members, and returns ErrCannotRaiseLevel with the names of those
 // that do not support the feature level, or do not respond within the timeout.
-func (mgr *Manager) CheckLevelSupported(ctx context.Context, level uint32, timeout time.Duration) error {
+func (mgr *Coordinator) CheckLevelSupported(ctx context.Context, level uint32, timeout time.Duration) error {
 	responses := mgr.Peers.RollCall(ctx, timeout, nil)
 	var unresponsive, outdated []string
 	for _, s := range mgr.Peers.Servers() {

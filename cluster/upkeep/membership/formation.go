@@ -32,7 +32,7 @@ import (
 
 // form blocks until this master belongs to a cluster. isFounder reports whether this master chose
 // the cluster id and the list of members.
-func (mgr *Manager) form(ctx context.Context) (isFounder bool, err error) {
+func (mgr *Coordinator) form(ctx context.Context) (isFounder bool, err error) {
 	for {
 		own := mgr.identity()
 		responses := mgr.Peers.IdentifyAll(ctx, own.List)
@@ -146,7 +146,7 @@ func FormatPeerList(list []peers.Peer) string {
 
 // warnIfPeersEdited logs a warning if --peers names neither the original nor the current members.
 // The operator probably expects the edit to change the membership.
-func (mgr *Manager) warnIfPeersEdited(members []peers.Peer) {
+func (mgr *Coordinator) warnIfPeersEdited(members []peers.Peer) {
 	list := mgr.Listed
 	same := func(other []peers.Peer) bool {
 		return len(list) == len(other) && !slices.ContainsFunc(list, func(p peers.Peer) bool {
@@ -163,7 +163,7 @@ func (mgr *Manager) warnIfPeersEdited(members []peers.Peer) {
 // majority confirms this master's cluster id. If a majority reports a different id, the data
 // directory belongs to another cluster, and the master stops. A minority only causes a warning,
 // because connections that carry an identity never reach those masters.
-func (mgr *Manager) ConfirmIdentity(ctx context.Context) {
+func (mgr *Coordinator) ConfirmIdentity(ctx context.Context) {
 	own := mgr.Dir.Identity()
 	list := toPeerList(own.Peers)
 	if servers := mgr.Peers.Servers(); len(servers) > 0 { // the membership may have changed since formation
@@ -209,11 +209,11 @@ func countAgreement(own datadir.State, responses []*peers.Identity) (agree int, 
 }
 
 // handleIdentify returns this node's identity to any caller.
-func (mgr *Manager) handleIdentify(context.Context, transport.Caller, struct{}) (peers.Identity, error) {
+func (mgr *Coordinator) handleIdentify(context.Context, transport.Caller, struct{}) (peers.Identity, error) {
 	return mgr.identity(), nil
 }
 
-func (mgr *Manager) identity() peers.Identity {
+func (mgr *Coordinator) identity() peers.Identity {
 	s := mgr.Dir.Identity()
 	return peers.Identity{
 		Info: mgr.Info(), Incarnation: s.Incarnation, ClusterID: s.ClusterID, Formed: s.Peers, Joined: s.Joined, List: mgr.Listed,
@@ -222,7 +222,7 @@ func (mgr *Manager) identity() peers.Identity {
 }
 
 // Info describes this master to the others.
-func (mgr *Manager) Info() peers.Info {
+func (mgr *Coordinator) Info() peers.Info {
 	m := peers.Info{
 		Name: mgr.Self.Name, Boot: mgr.Port.Boot(), Version: mgr.Version, Level: fsm.Level,
 		Raft: mgr.Self.Raft, GRPC: mgr.GRPC, HTTP: mgr.HTTP,

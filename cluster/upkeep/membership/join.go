@@ -48,7 +48,7 @@ const joinRetryDelay = time.Second
 
 // FormOrJoin forms a cluster or joins one. isFounder reports whether this master chose the id of a
 // new cluster.
-func (mgr *Manager) FormOrJoin(ctx context.Context) (isFounder bool, err error) {
+func (mgr *Coordinator) FormOrJoin(ctx context.Context) (isFounder bool, err error) {
 	switch r, err := mgr.Dir.PendingRejoin(); {
 	case err != nil:
 		return false, fault.FromDataDirError(err)
@@ -61,7 +61,7 @@ func (mgr *Manager) FormOrJoin(ctx context.Context) (isFounder bool, err error) 
 }
 
 // StartupPhase returns "joining" or "forming", to describe a master that has no cluster yet.
-func (mgr *Manager) StartupPhase() string {
+func (mgr *Coordinator) StartupPhase() string {
 	if mgr.Join != nil || mgr.joining.Load() {
 		return "joining"
 	}
@@ -80,7 +80,7 @@ type joinPlan struct {
 // joinPeers joins the cluster of the masters in --peers. No operator is waiting for the result, so
 // it keeps retrying during an election, and while the leader cannot yet resolve this master's host
 // name.
-func (mgr *Manager) joinPeers(ctx context.Context) error {
+func (mgr *Coordinator) joinPeers(ctx context.Context) error {
 	return mgr.join(ctx, joinPlan{request: mgr.Admit, seeds: mgr.Listed, isRetryable: func(err error) bool {
 		f, ok := errors.AsType[*fault.Error](err)
 		return ok && f.Kind == fault.NoLeader || errors.Is(err, fault.ErrUnreachable)
@@ -88,7 +88,7 @@ func (mgr *Manager) joinPeers(ctx context.Context) error {
 }
 
 // join asks to be added until the cluster accepts this master, or an error is not retryable.
-func (mgr *Manager) join(ctx context.Context, plan joinPlan) error {
+func (mgr *Coordinator) join(ctx context.Context, plan joinPlan) error {
 	mgr.joining.Store(true)
 	own := mgr.Dir.Identity()
 	j := Joiner{Name: own.Name, Incarnation: own.Incarnation, Raft: mgr.Self.Raft, Replace: plan.replace}
@@ -114,7 +114,7 @@ func (mgr *Manager) join(ctx context.Context, plan joinPlan) error {
 }
 
 // persistAdmission writes the cluster, its members and its lock to the data directory.
-func (mgr *Manager) persistAdmission(own datadir.State, a Admission, replaces bool) error {
+func (mgr *Coordinator) persistAdmission(own datadir.State, a Admission, replaces bool) error {
 	var members []datadir.Peer
 	var known datadir.Members
 	for _, m := range a.Members {
@@ -145,7 +145,7 @@ func (mgr *Manager) persistAdmission(own datadir.State, a Admission, replaces bo
 // awaitFirstEntry waits until a master that has joined has a log, and then records that on disk.
 // From then on, an empty log means that the log was lost. Until then, the master does not count as
 // running, and is not promoted.
-func (mgr *Manager) awaitFirstEntry(ctx context.Context) {
+func (mgr *Coordinator) awaitFirstEntry(ctx context.Context) {
 	for mgr.Dir.Identity().Joined && mgr.Replica.Raft().LastIndex() == 0 {
 		if !await.Sleep(ctx, peers.RetryInterval/4) {
 			return
@@ -161,7 +161,7 @@ func (mgr *Manager) awaitFirstEntry(ctx context.Context) {
 }
 
 // knownAddresses returns the gRPC addresses of the plan's seeds that respond.
-func (mgr *Manager) knownAddresses(ctx context.Context, plan *joinPlan) (grpc []string) {
+func (mgr *Coordinator) knownAddresses(ctx context.Context, plan *joinPlan) (grpc []string) {
 	for _, a := range mgr.Peers.IdentifyAll(ctx, plan.seeds) {
 		if a != nil && a.GRPC != "" && (plan.clusterID == "" || a.ClusterID == plan.clusterID) {
 			grpc = append(grpc, a.GRPC)
@@ -172,14 +172,14 @@ func (mgr *Manager) knownAddresses(ctx context.Context, plan *joinPlan) (grpc []
 
 // Removed stops this master. It is called when the leader repeatedly reports that this master is
 // not a member.
-func (mgr *Manager) Removed() {
+func (mgr *Coordinator) Removed() {
 	mgr.Fail(&fault.Error{Kind: fault.Identity, Err: fmt.Errorf("%s was removed from cluster %s: to bring it back, empty its data directory and start it with --join",
 		mgr.Peers.Self, mgr.Dir.Identity().ClusterID)})
 }
 
 // rejoinAfterDamage joins in place of the member whose data was set aside. It retries after every
 // error, because the data has already been moved and a restart could do no better.
-func (mgr *Manager) rejoinAfterDamage(ctx context.Context, r *datadir.RejoinInfo) error {
+func (mgr *Coordinator) rejoinAfterDamage(ctx context.Context, r *datadir.RejoinInfo) error {
 	plan := joinPlan{request: mgr.Admit, seeds: mgr.Listed, clusterID: r.ClusterID, replace: true, isRetryable: func(error) bool { return true }}
 	if plan.request == nil {
 		return &fault.Error{Kind: fault.Config, Err: errors.New("this master's data was set aside, and it has no way to rejoin")}

@@ -144,7 +144,7 @@ func (lk *Lock) run(ctx context.Context, fatal func(error)) {
 // currentLock returns the lock that a new member must adopt. If the state has never recorded a
 // lock, it uses this master's persisted lock. A cluster that was formed while a member was
 // unresponsive is locked only in its masters' data directories.
-func (mgr *Manager) currentLock() fsm.Lock {
+func (mgr *Coordinator) currentLock() fsm.Lock {
 	if l := mgr.State.ClusterLock(); l.Changes > 0 {
 		return l
 	}
@@ -154,7 +154,7 @@ func (mgr *Manager) currentLock() fsm.Lock {
 
 // recordLock records the lock in the replicated state if so far only the data directories have it,
 // once the feature level allows that.
-func (mgr *Manager) recordLock(ctx context.Context) {
+func (mgr *Coordinator) recordLock(ctx context.Context) {
 	due := func() bool {
 		return mgr.State.FeatureLevel() >= feature.Lock && mgr.State.ClusterLock().Changes == 0 && mgr.Lock.persisted.Load().Locked
 	}
@@ -172,7 +172,7 @@ func (mgr *Manager) recordLock(ctx context.Context) {
 	}
 }
 
-func (mgr *Manager) lockCommand(locked bool) *fsmpb.Command {
+func (mgr *Coordinator) lockCommand(locked bool) *fsmpb.Command {
 	return &fsmpb.Command{
 		Principal: "master:" + mgr.Self.Name, Kind: &fsmpb.Command_SetLock{SetLock: &fsmpb.SetLock{Locked: locked}},
 	}
@@ -185,7 +185,7 @@ const lockPropagationTimeout = 10 * time.Second
 // applied the change. With dryRun, it only checks whether that is possible. The errors are
 // *NotLeaderError, ErrUncertain, ErrChangeInProgress, ErrCannotChangeLock, ErrCannotRaiseLevel, and
 // those of Propose.
-func (mgr *Manager) SetLock(ctx context.Context, locked, dryRun bool) error {
+func (mgr *Coordinator) SetLock(ctx context.Context, locked, dryRun bool) error {
 	return mgr.withChangeLock(func(*raft.Raft) error {
 		if mgr.State.FeatureLevel() < feature.Lock {
 			return fmt.Errorf("%w: that needs feature level 2: see taskraft cluster finalize", fault.ErrCannotRaiseLevel)
@@ -215,7 +215,7 @@ func (mgr *Manager) SetLock(ctx context.Context, locked, dryRun bool) error {
 
 // checkMembers queries all members. It returns ErrCannotChangeLock with a list of those that do not
 // respond, or for which findProblem returns a description.
-func (mgr *Manager) checkMembers(ctx context.Context, findProblem func(peers.Info) string) error {
+func (mgr *Coordinator) checkMembers(ctx context.Context, findProblem func(peers.Info) string) error {
 	responses := mgr.Peers.RollCall(ctx, peers.MemberTimeout, nil)
 	var problems []string
 	for _, s := range mgr.Peers.Servers() {
@@ -240,7 +240,7 @@ func (mgr *Manager) checkMembers(ctx context.Context, findProblem func(peers.Inf
 }
 
 // awaitLock waits until every member has applied the lock.
-func (mgr *Manager) awaitLock(ctx context.Context, locked bool) error {
+func (mgr *Coordinator) awaitLock(ctx context.Context, locked bool) error {
 	ctx, cancel := context.WithTimeout(ctx, lockPropagationTimeout)
 	defer cancel()
 	for {

@@ -11,6 +11,6 @@ import (
 
 // addNextLevelFields and recordLeadership do nothing in regular builds. A build with the tag vnext,
 // which simulates the next version, uses them to write the data of one more feature level.
-func (mgr *Manager) addNextLevelFields(*fsmpb.SetMember, peers.Info) {}
+func (mgr *Coordinator) addNextLevelFields(*fsmpb.SetMember, peers.Info) {}
 
-func (mgr *Manager) recordLeadership(context.Context) {}
+func (mgr *Coordinator) recordLeadership(context.Context) {}

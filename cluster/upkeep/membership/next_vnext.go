@@ -13,7 +13,7 @@ import (
 
 // addNextLevelFields sets the field that the next feature level adds to a member's record, and
 // preserves the term that the Led command has written there.
-func (mgr *Manager) addNextLevelFields(m *fsmpb.SetMember, info peers.Info) {
+func (mgr *Coordinator) addNextLevelFields(m *fsmpb.SetMember, info peers.Info) {
 	if mgr.State.FeatureLevel() < fsm.Level {
 		return
 	}
@@ -22,7 +22,7 @@ func (mgr *Manager) addNextLevelFields(m *fsmpb.SetMember, info peers.Info) {
 
 // recordLeadership proposes Led, the command that the next feature level adds, once in each term in
 // which this master is the leader.
-func (mgr *Manager) recordLeadership(ctx context.Context) {
+func (mgr *Coordinator) recordLeadership(ctx context.Context) {
 	l, _ := mgr.Leader.Get()
 	r := mgr.State.Member(mgr.Self.Name)
 	if !l.Self || r == nil || r.GetLedTerm() >= l.Term || mgr.State.FeatureLevel() < fsm.Level {

@@ -22,7 +22,7 @@ const (
 // promoteLoop promotes non-voters once they have caught up, whenever this master is the leader.
 // Every leader does this, so a new member is promoted even if the leader that added it has been
 // replaced.
-func (mgr *Manager) promoteLoop(ctx context.Context) {
+func (mgr *Coordinator) promoteLoop(ctx context.Context) {
 	for {
 		wait := aligned.Next(promoteInterval)
 		if l, _ := mgr.Leader.Get(); l.Self {
@@ -40,7 +40,7 @@ func (mgr *Manager) promoteLoop(ctx context.Context) {
 }
 
 // promoteOne promotes a member to a voter if it has caught up.
-func (mgr *Manager) promoteOne(ctx context.Context, s raft.Server, index uint64) {
+func (mgr *Coordinator) promoteOne(ctx context.Context, s raft.Server, index uint64) {
 	if !mgr.hasCaughtUp(ctx, s) || !mgr.changeMu.TryLock() {
 		return
 	}
@@ -55,7 +55,7 @@ func (mgr *Manager) promoteOne(ctx context.Context, s raft.Server, index uint64)
 
 // hasCaughtUp reports whether a member reaches this master's current applied index within one
 // heartbeat timeout. Such a member is fast enough to be part of the quorum.
-func (mgr *Manager) hasCaughtUp(ctx context.Context, s raft.Server) bool {
+func (mgr *Coordinator) hasCaughtUp(ctx context.Context, s raft.Server) bool {
 	target := mgr.Applier.Index()
 	ctx, cancel := context.WithTimeout(ctx, mgr.Heartbeat)
 	defer cancel()

@@ -32,7 +32,7 @@ const membersPingTimeout = 250 * time.Millisecond
 
 // Members pings all masters and returns their status. It waits for slow masters until ctx is done,
 // for at most membersPingTimeout. It returns nil before the cluster has formed.
-func (mgr *Manager) Members(ctx context.Context) []Member {
+func (mgr *Coordinator) Members(ctx context.Context) []Member {
 	rf := mgr.Replica.Raft()
 	if rf == nil {
 		return nil
@@ -59,7 +59,7 @@ func (mgr *Manager) Members(ctx context.Context) []Member {
 
 // Locate returns a master's client addresses, from its last pong or else from its record in the
 // state.
-func (mgr *Manager) Locate(id raft.ServerID) (grpc, http string) {
+func (mgr *Coordinator) Locate(id raft.ServerID) (grpc, http string) {
 	if id == mgr.Peers.Self {
 		return mgr.GRPC, mgr.HTTP
 	}
@@ -78,7 +78,7 @@ const recordInterval = 10 * time.Second
 
 // recordMembers keeps the member records in the state in sync with the Raft configuration and the
 // members' pongs, whenever this master is the leader.
-func (mgr *Manager) recordMembers(ctx context.Context) {
+func (mgr *Coordinator) recordMembers(ctx context.Context) {
 	tick := time.NewTicker(recordInterval)
 	defer tick.Stop()
 	for {
@@ -96,7 +96,7 @@ func (mgr *Manager) recordMembers(ctx context.Context) {
 	}
 }
 
-func (mgr *Manager) recordAll(ctx context.Context) {
+func (mgr *Coordinator) recordAll(ctx context.Context) {
 	servers := mgr.Peers.Servers()
 	for _, r := range mgr.State.Members() {
 		if slices.ContainsFunc(servers, func(s raft.Server) bool { return string(s.ID) == r.GetServerId() }) {
@@ -120,7 +120,7 @@ func (mgr *Manager) recordAll(ctx context.Context) {
 
 // recordOne proposes one change to the member records. It returns false after an error, and the
 // caller should then stop: either leadership was lost, or the next round retries.
-func (mgr *Manager) recordOne(ctx context.Context, name string, cmd *fsmpb.Command) bool {
+func (mgr *Coordinator) recordOne(ctx context.Context, name string, cmd *fsmpb.Command) bool {
 	cmd.Principal = "master:" + mgr.Self.Name
 	ctx, cancel := context.WithTimeout(ctx, recordInterval)
 	defer cancel()
@@ -133,7 +133,7 @@ func (mgr *Manager) recordOne(ctx context.Context, name string, cmd *fsmpb.Comma
 
 // desiredRecord returns the record that a server should have. It returns false if the server has
 // never responded.
-func (mgr *Manager) desiredRecord(s raft.Server) (*fsmpb.SetMember, bool) {
+func (mgr *Coordinator) desiredRecord(s raft.Server) (*fsmpb.SetMember, bool) {
 	info := mgr.Info()
 	if s.ID != mgr.Peers.Self {
 		status, ok := mgr.Peers.LastState(s.ID)

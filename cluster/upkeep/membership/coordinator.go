@@ -24,7 +24,7 @@ import (
 	"github.com/taskraft/taskraft/internal/security/trust"
 )
 
-// Config holds the dependencies of a Manager. The settings in the first group are documented in
+// Config holds the dependencies of a Coordinator. The settings in the first group are documented in
 // cluster.Config.
 type Config struct {
 	Self                           peers.Peer
@@ -54,9 +54,9 @@ type Config struct {
 	CopiesHistory func() bool              // this master still needs the other masters' history
 }
 
-// Manager forms or joins a cluster, and manages its members, their records in the state, and its
+// Coordinator forms or joins a cluster, and manages its members, their records in the state, and its
 // feature level.
-type Manager struct {
+type Coordinator struct {
 	Config
 	ctx context.Context // cancelled when the master starts to shut down
 
@@ -66,18 +66,18 @@ type Manager struct {
 	hasLog       atomic.Bool
 }
 
-// New returns a Manager. ctx must be cancelled when the master starts to shut down.
-func New(ctx context.Context, cfg Config) *Manager {
-	return &Manager{Config: cfg, ctx: ctx, changeMu: chanmutex.New(), recordsStale: notify.NewWakeup()}
+// New returns a Coordinator. ctx must be cancelled when the master starts to shut down.
+func New(ctx context.Context, cfg Config) *Coordinator {
+	return &Coordinator{Config: cfg, ctx: ctx, changeMu: chanmutex.New(), recordsStale: notify.NewWakeup()}
 }
 
 // Register installs the handler that returns this master's identity to any caller.
-func (mgr *Manager) Register(p *transport.Port) {
+func (mgr *Coordinator) Register(p *transport.Port) {
 	transport.Handle(p, transport.Anyone, peers.MethodIdentify, mgr.handleIdentify)
 }
 
 // Run runs the background work until ctx is done. Call it once Raft has started.
-func (mgr *Manager) Run(ctx context.Context) {
+func (mgr *Coordinator) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	wg.Go(func() { mgr.Lock.run(ctx, mgr.Fail) })
 	wg.Go(func() { mgr.recordMembers(ctx) })
@@ -88,11 +88,11 @@ func (mgr *Manager) Run(ctx context.Context) {
 }
 
 // Wake signals that the member records may be out of date. It does not block.
-func (mgr *Manager) Wake() { mgr.recordsStale.Notify() }
+func (mgr *Coordinator) Wake() { mgr.recordsStale.Notify() }
 
 // HasLog reports whether this master has durably recorded that it has a log, so that its loss would
 // be detected.
-func (mgr *Manager) HasLog() bool { return mgr.hasLog.Load() }
+func (mgr *Coordinator) HasLog() bool { return mgr.hasLog.Load() }
 
 // Locker returns the lock that excludes all membership changes.
-func (mgr *Manager) Locker() sync.Locker { return mgr.changeMu }
+func (mgr *Coordinator) Locker() sync.Locker { return mgr.changeMu }
