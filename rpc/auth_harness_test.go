@@ -119,11 +119,11 @@ func (k *keyedMaster) dialWithTokenCert(line string) *testMaster {
 	if err != nil {
 		k.t.Fatal(err)
 	}
-	party, err := trust.FromToken(token)
+	creds, err := trust.FromToken(token)
 	if err != nil {
 		k.t.Fatal(err)
 	}
-	return k.dialTLS(party.Client(trust.GRPC))
+	return k.dialTLS(creds.Client(trust.GRPC))
 }
 
 // bearerCredentials sends its first element as the bearer token of each call.

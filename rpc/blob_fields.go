@@ -34,8 +34,8 @@ func (s *Server) checkBlobRefs(v *violations, field string, refs ...string) {
 	switch {
 	case len(refs) > blobref.MaxAttachments:
 		v.add(field, "got %d, want at most %d", len(refs), blobref.MaxAttachments)
-	case len(refs) > 0 && s.belowLevel(v, feature.Blobs):
-		v.add(field, "%s", earlyText(feature.Blobs, "a large value"))
+	case len(refs) > 0 && s.isBelowLevel(v, feature.Blobs):
+		v.add(field, "%s", featureLevelMessage(feature.Blobs, "a large value"))
 	default:
 		for _, ref := range refs {
 			v.checkBlobRef(field, ref)

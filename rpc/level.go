@@ -31,20 +31,20 @@ func (s *Server) hasFeatureLevel(ctx context.Context, level uint16) (reached boo
 	return reached
 }
 
-// earlyText returns an error message which says that subject requires a higher feature level than
+// featureLevelMessage returns an error message which says that subject requires a higher feature level than
 // the cluster has.
-func earlyText(level uint16, subject string) string {
+func featureLevelMessage(level uint16, subject string) string {
 	return (&cluster.LevelError{What: subject, Level: level}).Error()
 }
 
-// featureLevelError returns a LEVEL_REFUSED status with the text of earlyText.
+// featureLevelError returns a LEVEL_REFUSED status with the text of featureLevelMessage.
 func featureLevelError(level uint16, subject string) error {
-	return statusError(codes.FailedPrecondition, reason.LevelRefused, earlyText(level, subject), nil)
+	return statusError(codes.FailedPrecondition, reason.LevelRefused, featureLevelMessage(level, subject), nil)
 }
 
-// belowLevel reports whether the cluster has not yet reached the feature level that a task option
+// isBelowLevel reports whether the cluster has not yet reached the feature level that a task option
 // requires. It caches the result in v, so that all tasks of a call share one read.
-func (s *Server) belowLevel(v *violations, level uint16) bool {
+func (s *Server) isBelowLevel(v *violations, level uint16) bool {
 	if s.node == nil || s.node.FeatureLevel() >= uint32(level) {
 		return false
 	}

@@ -28,8 +28,8 @@ func (s *Server) CreateSchedule(ctx context.Context, req *taskraftv1.CreateSched
 	set.Schedule, set.Replace, set.Paused = req.GetName(), req.GetReplace(), req.GetPaused()
 	cmd := newCommand(ctx, &v, req.GetCall())
 	cmd.Kind = &fsmpb.Command_SetSchedule{SetSchedule: set}
-	if name := req.GetName(); scheduleNameRule.matches(name) && !queueNameRule.matches(name) && s.belowLevel(&v, feature.ScheduleNames) {
-		v.add("name", "%s", earlyText(feature.ScheduleNames, "a name with upper case or more than 64 characters"))
+	if name := req.GetName(); scheduleNameRule.matches(name) && !queueNameRule.matches(name) && s.isBelowLevel(&v, feature.ScheduleNames) {
+		v.add("name", "%s", featureLevelMessage(feature.ScheduleNames, "a name with upper case or more than 64 characters"))
 	}
 	s.finalizeSpecs(set.GetTask())
 	s.warnOfTakeover(ctx, &v, set)

@@ -98,8 +98,8 @@ func (s *Server) parseScheduleSpec(v *violations, in *taskraftv1.ScheduleSpec) *
 		{"spec.task.on_success", "a callback of a schedule's task", len(out.Task.GetOnSuccess()) > 0},
 		{"spec.task.on_dead", "a callback of a schedule's task", len(out.Task.GetOnDead()) > 0},
 	} {
-		if use.used && s.belowLevel(v, feature.ScheduleRuns) {
-			v.add(use.field, "%s", earlyText(feature.ScheduleRuns, use.what))
+		if use.used && s.isBelowLevel(v, feature.ScheduleRuns) {
+			v.add(use.field, "%s", featureLevelMessage(feature.ScheduleRuns, use.what))
 		}
 	}
 	return out

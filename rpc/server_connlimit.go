@@ -35,17 +35,17 @@ const (
 // keep a read buffer for each idle wrapped connection.
 type connLimiter struct {
 	credentials.TransportCredentials // plaintext
-	gate                             *trust.Negotiator
-	owner                            *localuser.Owner // used only without a gate
-	addrs                            addrLimiter      // used only with a gate
+	negotiator                       *trust.Negotiator
+	owner                            *localuser.Owner // used only without a negotiator
+	addrs                            addrLimiter      // used only with a negotiator
 	slots                            chan struct{}
 	closed                           chan struct{}
 	closeOnce                        sync.Once
 }
 
-func newConnLimiter(gate *trust.Negotiator, owner *localuser.Owner) *connLimiter {
+func newConnLimiter(negotiator *trust.Negotiator, owner *localuser.Owner) *connLimiter {
 	return &connLimiter{
-		gate:                 gate,
+		negotiator:           negotiator,
 		owner:                owner,
 		TransportCredentials: insecure.NewCredentials(),
 		slots:                make(chan struct{}, maxNewConns), closed: make(chan struct{}),
@@ -67,8 +67,8 @@ type connInfo struct {
 
 // ServerHandshake implements credentials.TransportCredentials.
 func (l *connLimiter) ServerHandshake(conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	if l.gate != nil {
-		return l.gateHandshake(conn)
+	if l.negotiator != nil {
+		return l.negotiateHandshake(conn)
 	}
 	release, err := l.awaitSlot(conn)
 	if err != nil {
@@ -90,7 +90,7 @@ func (l *connLimiter) ServerHandshake(conn net.Conn) (net.Conn, credentials.Auth
 // awaitSlot waits for a slot for a new connection, and returns the function that frees the slot.
 func (l *connLimiter) awaitSlot(conn net.Conn) (release func(), _ error) {
 	releaseAddr := func() {}
-	if l.gate != nil {
+	if l.negotiator != nil {
 		var ok bool
 		if releaseAddr, ok = l.addrs.acquire(conn, l.closed); !ok {
 			return nil, grpc.ErrServerStopped

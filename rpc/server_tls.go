@@ -19,14 +19,14 @@ const handshakeTimeout = 5 * time.Second
 // connection keeps. It is small because TLS has a buffer of its own.
 const tlsReadBufferBytes = 4 << 10
 
-// gateHandshake is ServerHandshake for a master with a gate, which detects whether the connection
+// negotiateHandshake is ServerHandshake for a master with a negotiator, which detects whether the connection
 // uses TLS.
-func (l *connLimiter) gateHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
+func (l *connLimiter) negotiateHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	if err := raw.SetDeadline(time.Now().Add(handshakeTimeout)); err != nil { // gRPC clears the deadline after the handshake
 		return nil, nil, err
 	}
 	release := func() {}
-	conn, err := l.gate.AcceptPaced(trust.GRPC, raw, func() error {
+	conn, err := l.negotiator.AcceptPaced(trust.GRPC, raw, func() error {
 		releaseSlot, err := l.awaitSlot(raw)
 		if err != nil {
 			return err
@@ -53,7 +53,7 @@ func (l *connLimiter) gateHandshake(raw net.Conn) (net.Conn, credentials.AuthInf
 	if !conn.IsAnonymous() {
 		return conn, info, nil
 	}
-	info.metered = newMeteredConn(conn, l.gate.Budget())
+	info.metered = newMeteredConn(conn, l.negotiator.Budget())
 	return info.metered, info, nil
 }
 

@@ -44,9 +44,9 @@ func TestLockedPortAcceptsOnlyClusterKey(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	gate := trust.NewNegotiator(newTestCredentials(t, trust.Master, key), false)
+	negotiator := trust.NewNegotiator(newTestCredentials(t, trust.Master, key), false)
 	cfg := rpc.DefaultConfig()
-	cfg.Logger, cfg.Negotiator = slog.New(slog.DiscardHandler), gate
+	cfg.Logger, cfg.Negotiator = slog.New(slog.DiscardHandler), negotiator
 	server, edge := rpc.NewServer(m.node, cfg), listen(t)
 	served := make(chan error, 1)
 	go func() { served <- server.Serve(edge) }()

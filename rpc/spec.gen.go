@@ -34,12 +34,12 @@ func (s *Server) plainOptions(v *violations, in *taskraftv1.TaskSpec, out *fsmpb
 	if in.Deadline != nil {
 		out.Deadline = v.duration("deadline", in.Deadline, tasklimit.MinDeadline, tasklimit.MaxDeadline)
 	}
-	if out.GetDeadline() != 0 && s.belowLevel(v, feature.Workflows) {
-		v.add("deadline", "%s", earlyText(feature.Workflows, "deadline"))
+	if out.GetDeadline() != 0 && s.isBelowLevel(v, feature.Workflows) {
+		v.add("deadline", "%s", featureLevelMessage(feature.Workflows, "deadline"))
 	}
 	out.CompleteOutput = in.CompleteOutput
-	if out.GetCompleteOutput() && s.belowLevel(v, feature.Output) {
-		v.add("complete_output", "%s", earlyText(feature.Output, "complete output"))
+	if out.GetCompleteOutput() && s.isBelowLevel(v, feature.Output) {
+		v.add("complete_output", "%s", featureLevelMessage(feature.Output, "complete output"))
 	}
 }
 
@@ -71,10 +71,10 @@ func givenOptions(in *fsmpb.TaskSpec, out *taskraftv1.TaskSpec) {
 // earlyOption says which plain option needs a higher feature level, or returns "".
 func earlyOption(level uint32, in *fsmpb.TaskSpec) string {
 	if level < feature.Workflows && in.GetDeadline() != 0 {
-		return earlyText(feature.Workflows, "deadline")
+		return featureLevelMessage(feature.Workflows, "deadline")
 	}
 	if level < feature.Output && in.GetCompleteOutput() {
-		return earlyText(feature.Output, "complete output")
+		return featureLevelMessage(feature.Output, "complete output")
 	}
 	return ""
 }

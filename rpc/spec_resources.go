@@ -35,7 +35,7 @@ func (v *violations) parseResources(field string, in map[string]uint64) []*fsmpb
 // parseNeeds validates a task's resource requests. They require a feature level, because older
 // masters would ignore them and start the task on any worker.
 func (s *Server) parseNeeds(v *violations, field string, in map[string]uint64) []*fsmpb.Amount {
-	if len(in) > 0 && s.belowLevel(v, feature.Resources) {
+	if len(in) > 0 && s.isBelowLevel(v, feature.Resources) {
 		v.add(field, resourcesLevelMessage)
 	}
 	return v.parseResources(field, in)

@@ -125,8 +125,8 @@ func (s *Server) parseChanges(v *violations, in *taskraftv1.TaskChanges) *fsmpb.
 		out.RunAt = s.node.ToStateTime(v.parseRunAt("changes.run_at", start.RunAt))
 	case *taskraftv1.TaskChanges_KeepStart:
 		out.KeepStart = start.KeepStart
-		if out.KeepStart && s.belowLevel(v, feature.KeptStarts) {
-			v.add("changes.keep_start", "%s", earlyText(feature.KeptStarts, "keeping the start time"))
+		if out.KeepStart && s.isBelowLevel(v, feature.KeptStarts) {
+			v.add("changes.keep_start", "%s", featureLevelMessage(feature.KeptStarts, "keeping the start time"))
 		}
 	}
 	return out

@@ -90,13 +90,13 @@ func (s *Server) parseSuspension(level uint32, f *taskraftv1.Failure) (*fsmpb.Fa
 	item, p := new(fsmpb.Failure), f.GetPark()
 	switch {
 	case level < feature.Steps:
-		return s.parseFailure(&taskraftv1.Failure{Task: f.GetTask(), Fence: f.GetFence(), Error: earlyText(feature.Steps, "a wait")})
+		return s.parseFailure(&taskraftv1.Failure{Task: f.GetTask(), Fence: f.GetFence(), Error: featureLevelMessage(feature.Steps, "a wait")})
 	case level < feature.Workflows && (f.GetSuspend() != nil || f.GetRestart() != nil || needsWorkflows(p)):
-		return s.parseFailure(&taskraftv1.Failure{Task: f.GetTask(), Fence: f.GetFence(), Error: earlyText(feature.Workflows, "this kind of wait, or a child task with a deadline or complete output,")})
+		return s.parseFailure(&taskraftv1.Failure{Task: f.GetTask(), Fence: f.GetFence(), Error: featureLevelMessage(feature.Workflows, "this kind of wait, or a child task with a deadline or complete output,")})
 	case level < feature.KeptHandlers && needsKeptHandlers(f):
-		return s.parseFailure(&taskraftv1.Failure{Task: f.GetTask(), Fence: f.GetFence(), Error: earlyText(feature.KeptHandlers, "a kept handler, or a child task with a cancel signal,")})
+		return s.parseFailure(&taskraftv1.Failure{Task: f.GetTask(), Fence: f.GetFence(), Error: featureLevelMessage(feature.KeptHandlers, "a kept handler, or a child task with a cancel signal,")})
 	case level < feature.HandlerReports && f.GetSuspend().GetHandler() != nil:
-		return s.parseFailure(&taskraftv1.Failure{Task: f.GetTask(), Fence: f.GetFence(), Error: earlyText(feature.HandlerReports, "suspend.handler")})
+		return s.parseFailure(&taskraftv1.Failure{Task: f.GetTask(), Fence: f.GetFence(), Error: featureLevelMessage(feature.HandlerReports, "suspend.handler")})
 	case f.GetRestart() != nil:
 		item.Restart = s.parseRestart(&v, f.GetRestart())
 	case f.GetSuspend() != nil:

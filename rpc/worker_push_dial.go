@@ -40,7 +40,7 @@ func NewPushDialer(cfg Config) *PushDialer { return &PushDialer{cfg: cfg} }
 
 // Dial returns a client for the worker at addr. It connects on first use.
 func (d *PushDialer) Dial(addr string) (leader.PushWorker, error) {
-	w := &pushWorker{converter: &Server{cfg: d.cfg}, gate: d.cfg.Negotiator}
+	w := &pushWorker{converter: &Server{cfg: d.cfg}, negotiator: d.cfg.Negotiator}
 	conn, err := grpc.NewClient("passthrough:///"+addr,
 		grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithContextDialer(w.dial),
@@ -58,7 +58,7 @@ func (d *PushDialer) Dial(addr string) (leader.PushWorker, error) {
 
 // pushWorker is the connection to one worker.
 type pushWorker struct {
-	gate *trust.Negotiator
+	negotiator *trust.Negotiator
 	// converter is a Server without a node. It is used only to convert messages and to validate
 	// reports by the same rules as for other workers.
 	converter   *Server
@@ -69,7 +69,7 @@ type pushWorker struct {
 }
 
 func (w *pushWorker) dial(ctx context.Context, addr string) (net.Conn, error) {
-	c, err := w.gate.DialWorker(ctx, func(ctx context.Context) (net.Conn, error) {
+	c, err := w.negotiator.DialWorker(ctx, func(ctx context.Context) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "tcp", addr)
 	})
 	w.connRefused.Store(errors.Is(err, syscall.ECONNREFUSED))

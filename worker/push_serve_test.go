@@ -260,7 +260,7 @@ func TestPushAcceptsOnlyMasters(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	party := func(role trust.Role) *trust.Credentials {
+	newCredentials := func(role trust.Role) *trust.Credentials {
 		p, err := trust.FromKeys([]*trust.Key{key}, role, "test")
 		if err != nil {
 			t.Fatal(err)
@@ -275,7 +275,7 @@ func TestPushAcceptsOnlyMasters(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for name, worker := range map[string]*trust.Credentials{"the cluster key": party(trust.Root), "a token": holder} {
+	for name, worker := range map[string]*trust.Credentials{"the cluster key": newCredentials(trust.Root), "a token": holder} {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {
 			t.Fatal(err)
@@ -289,8 +289,8 @@ func TestPushAcceptsOnlyMasters(t *testing.T) {
 			<-served
 		})
 		callers := map[*trust.Credentials]codes.Code{
-			party(trust.Master): codes.Unimplemented, // the call was accepted
-			party(trust.Root):   codes.Unavailable, party(trust.Guest): codes.Unavailable, holder: codes.Unavailable,
+			newCredentials(trust.Master): codes.Unimplemented, // the call was accepted
+			newCredentials(trust.Root):   codes.Unavailable, newCredentials(trust.Guest): codes.Unavailable, holder: codes.Unavailable,
 		}
 		for caller, want := range callers {
 			cfg := caller.Client(trust.GRPC)

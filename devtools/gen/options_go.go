@@ -70,8 +70,8 @@ func (s *Server) plainOptions(v *violations, in *taskraftv1.TaskSpec, out *fsmpb
 	{{- else}}out.{{.Field}} = in.{{.Field}}{{end}}
 	{{- if eq .Type "string"}}; v.text("{{.Name}}", in.{{.Field}}, tasklimit.Max{{.Client}}){{end}}
 	{{- if .Feature}}
-	if {{.IsSet (printf "out.Get%s()" .Field)}} && s.belowLevel(v, {{.Feature}}) {
-		v.add("{{.Name}}", "%s", earlyText({{.Feature}}, "{{.Noun}}"))
+	if {{.IsSet (printf "out.Get%s()" .Field)}} && s.isBelowLevel(v, {{.Feature}}) {
+		v.add("{{.Name}}", "%s", featureLevelMessage({{.Feature}}, "{{.Noun}}"))
 	}{{end}}
 {{- end}}
 }
@@ -90,7 +90,7 @@ func givenOptions(in *fsmpb.TaskSpec, out *taskraftv1.TaskSpec) {
 func earlyOption(level uint32, in *fsmpb.TaskSpec) string {
 {{- range .}}{{if .Feature}}
 	if level < {{.Feature}} && {{.IsSet (printf "in.Get%s()" .Field)}} {
-		return earlyText({{.Feature}}, "{{.Noun}}")
+		return featureLevelMessage({{.Feature}}, "{{.Noun}}")
 	}
 {{- end}}{{end}}
 	return ""

@@ -42,12 +42,12 @@ func TestTokenOfRemovedKey(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	party, err := trust.FromKeys([]*trust.Key{key}, trust.Master, "n1")
+	credentials, err := trust.FromKeys([]*trust.Key{key}, trust.Master, "n1")
 	if err != nil {
 		t.Fatal(err)
 	}
 	a := New(Config{
-		Negotiator: trust.NewNegotiator(party, false), Logger: slog.New(slog.DiscardHandler),
+		Negotiator: trust.NewNegotiator(credentials, false), Logger: slog.New(slog.DiscardHandler),
 		Tokens: func() (*fsm.Tokens, <-chan struct{}) { return new(fsm.Tokens), nil },
 		Age:    func() time.Duration { return 0 },
 	})

@@ -39,7 +39,7 @@ func (p onePeer) CallOthers(ctx context.Context, _ string, request []byte) []byt
 
 func newTestMaster(t testing.TB, keys ...*trust.Key) *testMaster {
 	t.Helper()
-	party, err := trust.FromKeys(keys, trust.Master, "n1")
+	credentials, err := trust.FromKeys(keys, trust.Master, "n1")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -49,7 +49,7 @@ func newTestMaster(t testing.TB, keys ...*trust.Key) *testMaster {
 		{Kind: &fsmpb.Command_SetToken{SetToken: &fsmpb.SetToken{Name: "ada", Rights: []string{"watch"}, Secrets: []*fsmpb.TokenSecret{{Id: p.ada[:], ClusterKey: pin[:]}}}}},
 	}})
 	p.Authenticator = New(Config{
-		Negotiator: trust.NewNegotiator(party, false), Logger: slog.New(slog.DiscardHandler), IsLeader: func() bool { return true },
+		Negotiator: trust.NewNegotiator(credentials, false), Logger: slog.New(slog.DiscardHandler), IsLeader: func() bool { return true },
 		Tokens: func() (*fsm.Tokens, <-chan struct{}) { return m.Tokens(), nil }, Age: func() time.Duration { return 0 },
 	})
 	t.Cleanup(p.Close)

@@ -44,12 +44,12 @@ func TestDownloadOutlivesItsJWTButNotItsToken(t *testing.T) {
 		}
 		apply(`set_issuer { name: "corp" url: "https://corp.example" audience: "taskraft" }`)
 		apply(`set_token { name: "backup" rights: "backup" issuer: "corp" subject: "pod" }`)
-		party, err := trust.FromKeys([]*trust.Key{newClusterKey(t)}, trust.Master, "n1")
+		credentials, err := trust.FromKeys([]*trust.Key{newClusterKey(t)}, trust.Master, "n1")
 		if err != nil {
 			t.Fatal(err)
 		}
 		callers := New(Config{
-			Negotiator: trust.NewNegotiator(party, false), Logger: slog.New(slog.DiscardHandler), IsLeader: func() bool { return true }, JWTs: expiringJWTs(time.Now().Add(time.Minute)),
+			Negotiator: trust.NewNegotiator(credentials, false), Logger: slog.New(slog.DiscardHandler), IsLeader: func() bool { return true }, JWTs: expiringJWTs(time.Now().Add(time.Minute)),
 			Tokens: func() (*fsm.Tokens, <-chan struct{}) { return known.Load(), nil }, Age: func() time.Duration { return 0 },
 		})
 		defer callers.Close()

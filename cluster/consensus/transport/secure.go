@@ -13,15 +13,15 @@ func (c *Config) applyNegotiator() {
 	if c.Negotiator == nil {
 		return
 	}
-	gate, dial, listen := c.Negotiator, c.Dial, c.Listen
+	negotiator, dial, listen := c.Negotiator, c.Dial, c.Listen
 	c.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
-		return gate.Dial(ctx, trust.Raft, func(ctx context.Context) (net.Conn, error) { return dial(ctx, addr) })
+		return negotiator.Dial(ctx, trust.Raft, func(ctx context.Context) (net.Conn, error) { return dial(ctx, addr) })
 	}
 	c.Listen = func(addr string) (net.Listener, error) {
 		ln, err := listen(addr)
 		if err != nil {
 			return nil, err
 		}
-		return gate.Listen(trust.Raft, ln), nil
+		return negotiator.Listen(trust.Raft, ln), nil
 	}
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/taskraft/taskraft/internal/security/trust"
 )
 
-// newMasterNegotiator returns the gate of a master that has the key k.
+// newMasterNegotiator returns the negotiator of a master that has the key k.
 func newMasterNegotiator(t *testing.T, k *trust.Key) *trust.Negotiator {
 	t.Helper()
 	p, err := trust.FromKeys([]*trust.Key{k}, trust.Master, "n1")
@@ -30,7 +30,7 @@ func newKey(t *testing.T) *trust.Key {
 	return k
 }
 
-func configWithGate(g *trust.Negotiator) Config {
+func configWithNegotiator(g *trust.Negotiator) Config {
 	c := testConfig()
 	c.Negotiator = g
 	return c
@@ -40,7 +40,7 @@ func configWithGate(g *trust.Negotiator) Config {
 func TestAllKindsAreSecured(t *testing.T) {
 	ctx := testContext(t)
 	k := newKey(t)
-	n1, n2 := listen(t, "n1/a", configWithGate(newMasterNegotiator(t, k))), listen(t, "n2/b", configWithGate(newMasterNegotiator(t, k)))
+	n1, n2 := listen(t, "n1/a", configWithNegotiator(newMasterNegotiator(t, k))), listen(t, "n2/b", configWithNegotiator(newMasterNegotiator(t, k)))
 	if err := ping(ctx, n1, n2.self()); err != nil {
 		t.Errorf("call: %v", err)
 	}
@@ -59,7 +59,7 @@ func TestAllKindsAreSecured(t *testing.T) {
 		}
 		dead <- err
 	}()
-	for name, cfg := range map[string]Config{"another key": configWithGate(newMasterNegotiator(t, newKey(t))), "no key": testConfig()} {
+	for name, cfg := range map[string]Config{"another key": configWithNegotiator(newMasterNegotiator(t, newKey(t))), "no key": testConfig()} {
 		stranger := listen(t, "n3/c", cfg)
 		for _, kind := range []Kind{KindRaft, KindPeer, KindWatch, KindIdentify} {
 			if _, _, err := stranger.dial(ctx, kind, n2.self()); err == nil {
@@ -78,9 +78,9 @@ func TestIdleUnauthenticatedConnectionsDoNotBlockMembers(t *testing.T) {
 	ctx := testContext(t)
 	k := newKey(t)
 	const maxStrangers = 128
-	gate := newMasterNegotiator(t, k)
-	gate.SetBudget(preauth.NewBudget(preauth.MaxBytes, maxStrangers))
-	n1, n2 := listen(t, "n1/a", configWithGate(newMasterNegotiator(t, k))), listen(t, "n2/b", configWithGate(gate))
+	negotiator := newMasterNegotiator(t, k)
+	negotiator.SetBudget(preauth.NewBudget(preauth.MaxBytes, maxStrangers))
+	n1, n2 := listen(t, "n1/a", configWithNegotiator(newMasterNegotiator(t, k))), listen(t, "n2/b", configWithNegotiator(negotiator))
 	stranger := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 9)}}
 	for range 3 * maxStrangers {
 		c, err := stranger.DialContext(ctx, "tcp", n2.Addr())

@@ -30,11 +30,11 @@ import (
 // stores it in its data directory, for use before it has read its log. A cluster that is formed
 // with a key is locked from its first start, and any other cluster can be locked later.
 
-// Lock keeps the TLS gate and the data directory in sync with the lock in the replicated state.
+// Lock keeps the TLS negotiator and the data directory in sync with the lock in the replicated state.
 type Lock struct {
-	gate *trust.Negotiator
-	dir  *datadir.Dir
-	log  *slog.Logger
+	negotiator *trust.Negotiator
+	dir        *datadir.Dir
+	log        *slog.Logger
 
 	wake      notify.Wakeup
 	applied   atomic.Pointer[fsm.Lock]         // the lock in the state, as last applied
@@ -44,10 +44,10 @@ type Lock struct {
 	failures map[string]int // failed connections during formation, by master name
 }
 
-// OpenLock configures the gate from the data directory. Call it before any port accepts
+// OpenLock configures the negotiator from the data directory. Call it before any port accepts
 // connections.
-func OpenLock(gate *trust.Negotiator, dir *datadir.Dir, log *slog.Logger) (*Lock, error) {
-	lk := &Lock{gate: gate, dir: dir, log: log, wake: notify.NewWakeup()}
+func OpenLock(negotiator *trust.Negotiator, dir *datadir.Dir, log *slog.Logger) (*Lock, error) {
+	lk := &Lock{negotiator: negotiator, dir: dir, log: log, wake: notify.NewWakeup()}
 	return lk, lk.open()
 }
 
@@ -87,24 +87,24 @@ func (lk *Lock) open() error {
 		return fault.FromDataDirError(err)
 	}
 	formed := lk.dir.Identity().Formed()
-	if lk.gate == nil && formed && persisted.Locked {
+	if lk.negotiator == nil && formed && persisted.Locked {
 		return &fault.Error{Kind: fault.Identity, Err: ErrNoKey}
 	}
-	if !formed && (known || lk.gate != nil) {
-		return lk.persist(datadir.Security{Locked: lk.gate != nil})
+	if !formed && (known || lk.negotiator != nil) {
+		return lk.persist(datadir.Security{Locked: lk.negotiator != nil})
 	}
 	lk.persisted.Store(&persisted)
-	lk.gate.SetLocked(persisted.Locked)
+	lk.negotiator.SetLocked(persisted.Locked)
 	return nil
 }
 
-// persist writes the lock to disk, and then applies it to the gate.
+// persist writes the lock to disk, and then applies it to the negotiator.
 func (lk *Lock) persist(s datadir.Security) error {
 	if err := lk.dir.SetSecurity(s); err != nil {
 		return fault.FromDataDirError(err)
 	}
 	lk.persisted.Store(&s)
-	lk.gate.SetLocked(s.Locked)
+	lk.negotiator.SetLocked(s.Locked)
 	return nil
 }
 
@@ -129,7 +129,7 @@ func (lk *Lock) run(ctx context.Context, fatal func(error)) {
 		if l.Changes <= lk.persisted.Load().Changes {
 			continue
 		}
-		if lk.gate == nil && l.Locked {
+		if lk.negotiator == nil && l.Locked {
 			fatal(&fault.Error{Kind: fault.Identity, Err: ErrNoKey})
 			return
 		}

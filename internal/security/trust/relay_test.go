@@ -130,9 +130,9 @@ func TestRelayWithOlderMaster(t *testing.T) {
 	t.Run("as the relay", func(t *testing.T) {
 		near, far := net.Pipe()
 		defer near.Close()
-		gate := NewNegotiator(newTestCreds(t, Master, k), true)
+		negotiator := NewNegotiator(newTestCreds(t, Master, k), true)
 		go func() {
-			if c, err := gate.Accept(HTTP, far); err == nil {
+			if c, err := negotiator.Accept(HTTP, far); err == nil {
 				c.MarkAuthenticated()
 				_, _ = io.WriteString(c, text)
 			}

@@ -184,29 +184,29 @@ func gotGreeting(c net.Conn, err error) bool {
 func TestPushWorkers(t *testing.T) {
 	k, next, other := newTestKey(t), newTestKey(t), newTestKey(t)
 	known, late, unknown, foreign := newTestToken(t, k), newTestToken(t, next), newTestToken(t, k), newTestToken(t, other)
-	gate := func(keys ...*Key) *Negotiator {
+	negotiator := func(keys ...*Key) *Negotiator {
 		g := NewNegotiator(newTestCreds(t, Master, keys...), false)
 		g.SetTokenLookup(func(id Pin) bool { return id == known.ID() || id == late.ID() || id == foreign.ID() })
 		return g
 	}
 	for _, c := range []struct {
-		name   string
-		worker *Credentials
-		gate   *Negotiator
-		want   bool
+		name       string
+		worker     *Credentials
+		negotiator *Negotiator
+		want       bool
 	}{
-		{"the cluster key", newTestCreds(t, Root, k), gate(k), true},
-		{"a token", newTokenCreds(t, known), gate(k), true},
-		{"a token for the second key", newTokenCreds(t, late), gate(k, next), true},
-		{"a token for the first key", newTokenCreds(t, late), gate(next, k), true},
-		{"a token for a key to come", newTokenCreds(t, late), gate(k), false},
-		{"a token that is not known", newTokenCreds(t, unknown), gate(k), false},
-		{"a token of another cluster", newTokenCreds(t, foreign), gate(k), false},
-		{"a guest's certificate", newTestCreds(t, Guest, k), gate(k), false},
-		{"another cluster key", newTestCreds(t, Root, other), gate(k), false},
+		{"the cluster key", newTestCreds(t, Root, k), negotiator(k), true},
+		{"a token", newTokenCreds(t, known), negotiator(k), true},
+		{"a token for the second key", newTokenCreds(t, late), negotiator(k, next), true},
+		{"a token for the first key", newTokenCreds(t, late), negotiator(next, k), true},
+		{"a token for a key to come", newTokenCreds(t, late), negotiator(k), false},
+		{"a token that is not known", newTokenCreds(t, unknown), negotiator(k), false},
+		{"a token of another cluster", newTokenCreds(t, foreign), negotiator(k), false},
+		{"a guest's certificate", newTestCreds(t, Guest, k), negotiator(k), false},
+		{"another cluster key", newTestCreds(t, Root, other), negotiator(k), false},
 	} {
 		addr := startPushWorker(t, c.worker)
-		if got := gotGreeting(c.gate.DialWorker(t.Context(), dialTo(addr))); got != c.want {
+		if got := gotGreeting(c.negotiator.DialWorker(t.Context(), dialTo(addr))); got != c.want {
 			t.Errorf("a master calls a worker with %s: %v, want %v", c.name, got, c.want)
 		}
 	}

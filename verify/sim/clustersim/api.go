@@ -26,7 +26,7 @@ func (m *master) serveAPI(proc *masterProcess, n *cluster.Node) {
 				return // the process has exited
 			}
 			cfg := rpc.DefaultConfig()
-			cfg.Logger, cfg.Negotiator = m.log, proc.gate
+			cfg.Logger, cfg.Negotiator = m.log, proc.negotiator
 			newServer := rpc.NewServer(n, cfg)
 			// serves until it is closed, or the process's exit closes the listener
 			m.wg.Go(func() { _ = newServer.Serve(listener) })

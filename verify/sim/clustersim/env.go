@@ -32,7 +32,7 @@ type simEnv struct {
 	net               *network
 	journal           *journal
 	masters           []*master
-	newGate           func(master string) *trust.Negotiator // nil if there is no cluster key
+	newNegotiator     func(master string) *trust.Negotiator // nil if there is no cluster key
 	workers           []*worker
 	callers           []*caller
 	faultsOver        atomic.Bool  // the faults have stopped

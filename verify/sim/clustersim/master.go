@@ -56,7 +56,7 @@ const maxRestarts = 2
 type masterProcess struct {
 	diskCopy
 	disk        *disk
-	gate        *trust.Negotiator
+	negotiator  *trust.Negotiator
 	boot        int
 	apiBoot     int
 	lastApplied uint64 // guarded by journal.mu
@@ -122,8 +122,8 @@ func (m *master) start(p diskCopy) {
 	if m.apiHost != nil {
 		proc.apiBoot = m.net.startProcess(m.apiHost)
 	}
-	if m.newGate != nil {
-		proc.gate = m.newGate(masterName(m.index))
+	if m.newNegotiator != nil {
+		proc.negotiator = m.newNegotiator(masterName(m.index))
 	}
 	proc.disk.flipped = p.intactDir != "" && !p.wiped
 	proc.disk.onHangTooLong = func() { m.failf("%s goes on although a write has hung for %v", masterName(m.index), maxHangTime) }
@@ -173,7 +173,7 @@ func (m *master) config(proc *masterProcess) cluster.Config {
 	}
 	c.SnapshotBytes, c.SnapshotAge, c.TailBytes = m.swarm.snapshotBytes, m.swarm.snapshotAge, m.swarm.tailBytes
 	c.EventBytes, c.QueueDepth, c.SessionTTL, c.ObservedDeath = 1<<20, 1024, sessionTTL, m.swarm.observedDeath
-	c.Logger, c.Negotiator = m.log, proc.gate
+	c.Logger, c.Negotiator = m.log, proc.negotiator
 	c.Admit, c.AutoRejoin, c.ScrubInterval = m.requestJoin, proc.intactDir == "", m.swarm.scrubInterval
 	if proc.joins {
 		c.Join, c.Rejoin = m.requestJoin, true

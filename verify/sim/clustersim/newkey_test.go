@@ -40,7 +40,7 @@ func TestClusterKeyRotation(t *testing.T) {
 		env := faultFreeEnv(dir)
 		var mu sync.Mutex
 		var gates []*trust.Negotiator
-		env.newGate = func(master string) *trust.Negotiator {
+		env.newNegotiator = func(master string) *trust.Negotiator {
 			creds, err := trust.MasterFromKeyFile(file, master)
 			if err != nil {
 				t.Fatal(err)

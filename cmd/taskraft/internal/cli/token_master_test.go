@@ -56,9 +56,9 @@ func startTokenMaster(t *testing.T) *tokenMaster {
 		t.Fatal(err)
 	}
 	m.addr = l.Addr().String()
-	gate := trust.NewNegotiator(creds, true)
-	gate.SetTokenLookup(func(trust.Pin) bool { return true }) // accept any token here; caller rejects unknown tokens
-	s := grpc.NewServer(grpc.Creds(gateCredentials{insecure.NewCredentials(), gate}))
+	negotiator := trust.NewNegotiator(creds, true)
+	negotiator.SetTokenLookup(func(trust.Pin) bool { return true }) // accept any token here; caller rejects unknown tokens
+	s := grpc.NewServer(grpc.Creds(negotiatingCredentials{insecure.NewCredentials(), negotiator}))
 	taskraftv1.RegisterTokenServiceServer(s, m)
 	taskraftv1.RegisterClusterServiceServer(s, m)
 	taskraftv1.RegisterQueueServiceServer(s, m)
@@ -71,15 +71,15 @@ func startTokenMaster(t *testing.T) *tokenMaster {
 	return m
 }
 
-// gateCredentials is gRPC transport credentials that use a trust.Negotiator to identify each
+// negotiatingCredentials is gRPC transport credentials that use a trust.Negotiator to identify each
 // client.
-type gateCredentials struct {
+type negotiatingCredentials struct {
 	credentials.TransportCredentials
-	gate *trust.Negotiator
+	negotiator *trust.Negotiator
 }
 
-func (g gateCredentials) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	c, err := g.gate.Accept(trust.GRPC, raw)
+func (g negotiatingCredentials) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	c, err := g.negotiator.Accept(trust.GRPC, raw)
 	if err != nil {
 		return nil, nil, err
 	}
