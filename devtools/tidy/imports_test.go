@@ -37,7 +37,7 @@ var clusterBaseImports = []string{"fsm", "fsm/fsmpb", "cluster/await", "cluster/
 // consensusImports are the packages that every package of cluster/consensus may import.
 var consensusImports = slices.Concat(clusterBaseImports, []string{"cluster/consensus/…", "cluster/store/…"})
 
-// layers defines the direction of imports: cmd → {fwp, web, rpc, worker, client} → cluster → fsm,
+// layers defines the direction of imports: cmd → server → rpc → cluster → fsm,
 // with task above the two SDKs. For each package, the entry with the longest matching dir applies.
 var layers = []layer{
 	stateMachineLayer("fsm", "fsm/fsmpb", "fsm/traceback"),

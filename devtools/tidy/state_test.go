@@ -15,10 +15,10 @@ var noTransition = map[string]string{
 	"fsm/internal/record/snapshot.go FromProto": "decodes a task from a snapshot",
 	"fsm/internal/record/packing.go Unpack":     "unpacks a task",
 	"fsm/internal/record/summary.go StandIn":    "rebuilds a finished task from its summary",
-	"fsm/snapshot_local_v2.go spilled":          "decodes a ready task from a snapshot",
-	"fsm/snapshot_local_v2.go task":             "decodes a succeeded task from a snapshot",
+	"fsm/snapshot_local_v2.go loadSpilled":      "decodes a ready task from a snapshot",
+	"fsm/snapshot_local_v2.go decodeTask":       "decodes a succeeded task from a snapshot",
 	"fsm/queue_pool.go unindexReady":            "removes a temporary copy from the ready index",
-	"fsm/batch_stage.go preview":                "shows a task that is not stored yet",
+	"fsm/batch_stage.go previewDeferredTask":    "shows a task that is not stored yet",
 }
 
 // TestStateChangesInOneFile enforces the promise at the top of fsm/lifecycle.go: that file contains

@@ -12,21 +12,21 @@ import (
 // Faktory front ends that may use it. Each of those functions either filters the data for the
 // viewer, or fills another source of this list.
 var unfiltered = map[string][]string{
-	"*fsm.Machine":      {"sample.go read"},
-	"cluster.EachQueue": {"sample.go read"},
-	"(server/web/dashboard.Node).TakeEndings":       {"sample.go read"},
-	"(server/web/dashboard.Node).Events":            {"eventsback.go scan"},
-	"(*cluster.Node).Events":                        nil,
-	"(*cluster.Node).Feed":                          nil,
-	"(*cluster.Node).SearchArchive":                 nil,
-	"(*cluster.Node).WaitTask":                      nil,
-	"rpc/stateview.Everything":                      {"causes.go allDeadGroups"},
-	"(*server/web/timeseries.History).Read":         {"scope.go series", "queuetrends.go queueTrends", "traces.go load", "leaders.go load"},
-	"(*server/web/timeseries.History).Errors":       {"scope.go countedErrors"},
-	"(*server/web/dashboard.Handler).allDeadGroups": {"scope.go deadGroups"},
-	"(*server/web/dashboard.Handler).queueTrends":   {"scope.go trend", "alerts.go alerts", "coverage.go coverage"},
-	"(*server/web/dashboard.Handler).itself":        {"sight.go inspect"},
-	"internal/explain/healthcheck.List":             {"sight.go inspect", "trouble.go troubleOf"},
+	"*fsm.Machine":      {"chart_sampler.go readStep"},
+	"cluster.EachQueue": {"chart_sampler.go readStep"},
+	"(server/web/dashboard.Node).TakeAttemptStats":       {"chart_sampler.go readStep"},
+	"(server/web/dashboard.Node).Events":                 {"event_reader.go scan"},
+	"(*cluster.Node).Events":                             nil,
+	"(*cluster.Node).Feed":                               nil,
+	"(*cluster.Node).SearchArchive":                      nil,
+	"(*cluster.Node).WaitTask":                           nil,
+	"rpc/stateview.Everything":                           {"error_causes.go allDeadGroups"},
+	"(*server/web/timeseries.Store).Read":                {"scope.go readSeries", "queue_trends.go queueTrends", "chart_sparklines.go load", "cluster_leaders.go load"},
+	"(*server/web/timeseries.Store).Errors":              {"scope.go countedErrors"},
+	"(*server/web/dashboard.Handler).allDeadGroups":      {"scope.go deadGroups"},
+	"(*server/web/dashboard.Handler).queueTrends":        {"scope.go scopedTrend", "health_alerts.go findAlerts", "chart_coverage.go trendCoverage"},
+	"(*server/web/dashboard.Handler).withMasterIdentity": {"health_snapshot.go takeHealthSnapshot"},
+	"internal/explain/healthcheck.List":                  {"health_snapshot.go takeHealthSnapshot", "health_banner.go newHealthBanner"},
 }
 
 // TestPortsReadThroughTheView checks that the front ends use the data of all tenants only where
