@@ -133,7 +133,7 @@ func selectByName[T any](list string, all []T, describe func(T) (string, bool)) 
 		if i >= 0 {
 			wanted = slices.Delete(wanted, i, i+1)
 		}
-		if i >= 0 || list == "" && byDefault {
+		if i >= 0 || (list == "" && byDefault) {
 			chosen = append(chosen, v)
 		}
 	}

@@ -107,7 +107,7 @@ func (b *Batch) splitRequests(tasks []*taskraftv1.TaskSpec) []*taskraftv1.Submit
 	size := proto.Size(current)
 	for _, spec := range tasks {
 		n := proto.Size(spec) + 8
-		if len(current.Tasks) == maxTasksPerCall || len(current.Tasks) > 0 && size+n > maxChunkBytes {
+		if len(current.Tasks) == maxTasksPerCall || (len(current.Tasks) > 0 && size+n > maxChunkBytes) {
 			current, size = &taskraftv1.SubmitBatchRequest{}, 0
 			chunks = append(chunks, current)
 		}
@@ -175,7 +175,8 @@ func iteratePages[T any](fetchPage func(token string) (rows []T, next string, er
 					return
 				}
 			}
-			if token = next; token == "" {
+			token = next
+			if token == "" {
 				return
 			}
 		}

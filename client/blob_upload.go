@@ -147,7 +147,7 @@ func mutateWithBlobs[Resp positionedResponse](ctx context.Context, c *Client, op
 	var backoff leaderconn.Backoff
 	for round := 0; ; round++ {
 		resp, err := mutate(ctx, c, op, call)
-		if large.uploads == nil || !hasReason(err, reason.NoBlob) || round == maxUploadRounds || large.hasCallerRefs && round > 0 {
+		if large.uploads == nil || !hasReason(err, reason.NoBlob) || round == maxUploadRounds || (large.hasCallerRefs && round > 0) {
 			return resp, err
 		}
 		if round > 0 {

@@ -76,7 +76,8 @@ func (c *Client) Targets(ctx context.Context, id uint64, opts ...ReadOption) (*t
 			}
 		}
 		task, all = resp.GetTask(), append(all, resp.GetTargets()...)
-		if token = resp.GetNextPageToken(); token == "" {
+		token = resp.GetNextPageToken()
+		if token == "" {
 			return task, all, nil
 		}
 	}

@@ -27,7 +27,8 @@ func (t *Task) check(prefix string) []Field {
 	if t.Broadcast != nil || len(t.OnSuccess)+len(t.OnDead)+len(t.Require)+len(t.Labels)+len(t.Needs) > 0 {
 		bad = t.checkCollections(bad, prefix)
 	}
-	if bad = t.checkPlain(bad, prefix); isText(t.Queue) && isText(t.Traceparent) && isText(t.Tracestate) {
+	bad = t.checkPlain(bad, prefix)
+	if isText(t.Queue) && isText(t.Traceparent) && isText(t.Tracestate) {
 		return bad
 	}
 	return checkText(bad, prefix+"queue", t.Queue, prefix+"traceparent", t.Traceparent, prefix+"tracestate", t.Tracestate)

@@ -225,7 +225,8 @@ func TestSubmitWithoutLeaderFailsWithErrNoLeader(t *testing.T) {
 	c, err := New(Config{Masters: state.cluster.Addrs(), DialOptions: []grpc.DialOption{
 		grpc.WithUnaryInterceptor(func(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 			err := invoke(ctx, method, req, reply, cc, opts...)
-			if answers++; answers == 3 {
+			answers++
+			if answers == 3 {
 				cancel() // between two tries
 			}
 			return err

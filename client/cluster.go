@@ -117,7 +117,8 @@ func (c *Client) MembersSeenBy(ctx context.Context, addr string) ([]*taskraftv1.
 func (c *Client) AddMember(ctx context.Context, req *taskraftv1.AddMemberRequest) (*taskraftv1.AddMemberResponse, error) {
 	const op = "add member"
 	bad := checkText(nil, "name", req.GetName())
-	if bad = checkText(bad, "raft", req.GetRaft()); bad != nil {
+	bad = checkText(bad, "raft", req.GetRaft())
+	if bad != nil {
 		return nil, invalidArgument(op, bad...)
 	}
 	var out *taskraftv1.AddMemberResponse

@@ -15,7 +15,8 @@ func (c *Client) PreviewUpdateQueue(ctx context.Context, name string, s QueueSet
 	const op = "update queue"
 	m := s.toProto()
 	mask, bad := s.updateMask(m)
-	if bad = checkText(bad, "name", name); bad != nil {
+	bad = checkText(bad, "name", name)
+	if bad != nil {
 		return 0, invalidArgument(op, bad...)
 	}
 	return c.preview(ctx, op, func(ctx context.Context, conn grpc.ClientConnInterface) (uint64, error) {

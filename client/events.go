@@ -184,7 +184,8 @@ func (r *eventReader) yieldEvents(m *taskraftv1.WatchEventsResponse) (done bool,
 			return true, nil
 		}
 		if r.req.Limit > 0 {
-			if r.req.Limit--; r.req.Limit == 0 {
+			r.req.Limit--
+			if r.req.Limit == 0 {
 				return true, nil
 			}
 		}

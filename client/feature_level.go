@@ -43,7 +43,8 @@ func (c *Client) checkVersion(ctx context.Context, conn grpc.ClientConnInterface
 	if err != nil {
 		return err
 	}
-	if c.knownLevel.Store(s.GetFeatureLevel()); s.GetNewestFeatureLevel() >= level {
+	c.knownLevel.Store(s.GetFeatureLevel())
+	if s.GetNewestFeatureLevel() >= level {
 		return nil
 	}
 	rejection, err := status.Newf(codes.FailedPrecondition,

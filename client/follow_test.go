@@ -101,7 +101,8 @@ func TestFollowDeliversOutputAcrossRestarts(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got.add(u); got.progress > 0 {
+		got.add(u)
+		if got.progress > 0 {
 			resumeWriter()
 		}
 	}
@@ -154,7 +155,8 @@ func TestFollowDeliversAllAttemptsInOrder(t *testing.T) {
 	}
 	n := 0
 	for _, err := range c.Follow(testContext(t), r.ID+1) {
-		if n++; err == nil || n > 1 {
+		n++
+		if err == nil || n > 1 {
 			t.Errorf("a task that never was: %v", err)
 		}
 	}

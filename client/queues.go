@@ -162,7 +162,8 @@ func (s *QueueSettings) toProto() *taskraftv1.QueueSettings {
 	if s.Ordered != 0 {
 		m.Ordered = new(taskraftv1.Ordering(s.Ordered))
 	}
-	if m.ArchivePayloads = s.ArchivePayloads; s.Archive != 0 {
+	m.ArchivePayloads = s.ArchivePayloads
+	if s.Archive != 0 {
 		m.Archive = new(taskraftv1.Archiving(s.Archive))
 	}
 	m.Weights, m.Rate, m.RatePerKey = s.Weights, s.Rate.toProto(), s.RatePerKey.toProto()
@@ -225,7 +226,8 @@ func (c *Client) Queues(ctx context.Context, opts ...ReadOption) ([]*taskraftv1.
 			return nil, err
 		}
 		all = append(all, resp.GetQueues()...)
-		if token = resp.GetNextPageToken(); token == "" {
+		token = resp.GetNextPageToken()
+		if token == "" {
 			return all, nil
 		}
 	}
@@ -275,7 +277,8 @@ func (c *Client) UpdateQueue(ctx context.Context, name string, s QueueSettings) 
 	const op = "update queue"
 	m := s.toProto()
 	mask, bad := s.updateMask(m)
-	if bad = checkText(bad, "name", name); bad != nil {
+	bad = checkText(bad, "name", name)
+	if bad != nil {
 		return nil, invalidArgument(op, bad...)
 	}
 	ctx = withRequiredLevel(ctx, settingsLevel(mask.GetPaths()))

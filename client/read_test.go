@@ -100,7 +100,8 @@ func TestListFetchesAllPages(t *testing.T) {
 	}
 	n := 0
 	for task, err := range c.List(t.Context(), "nonsense") {
-		if n++; err == nil || task != nil || n > 1 {
+		n++
+		if err == nil || task != nil || n > 1 {
 			t.Fatalf("got %v, %v", task, err)
 		}
 	}

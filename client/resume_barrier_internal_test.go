@@ -22,7 +22,8 @@ func TestResumeBarrierWaitsForLastCaller(t *testing.T) {
 				r.add()
 				time.AfterFunc(after, r.done)
 			}
-			if r.wait(); time.Since(start) != tt.want {
+			r.wait()
+			if time.Since(start) != tt.want {
 				t.Errorf("callers that run after %v are awaited for %v, want %v", tt.callers, time.Since(start), tt.want)
 			}
 		})

@@ -55,7 +55,8 @@ func (c *Client) RetryWith(ctx context.Context, id uint64, o RetryOptions) (*tas
 			contentType = &p.ContentType
 		}
 	}
-	if bad = checkText(bad, "from_step", o.FromStep); bad != nil {
+	bad = checkText(bad, "from_step", o.FromStep)
+	if bad != nil {
 		return nil, invalidArgument(op, bad...)
 	}
 	if o.FromStep != "" || changes != nil || payload != nil { // an older master would ignore these options
@@ -106,7 +107,8 @@ func (c *Client) retryAll(ctx context.Context, op, filter string, o RetryOptions
 	if o.AtOnce || o.FromStep != "" || o.Payload != nil {
 		bad = append(bad, fieldError("options", "AtOnce, FromStep and Payload are for a single task"))
 	}
-	if bad = checkText(bad, "filter", filter); bad != nil {
+	bad = checkText(bad, "filter", filter)
+	if bad != nil {
 		return 0, 0, invalidArgument(op, bad...)
 	}
 	ctx = withRequiredLevel(ctx, o.Changes.featureLevel())

@@ -64,7 +64,8 @@ func TestRunAllYieldsEachTaskOnce(t *testing.T) {
 		if _, twice := seen[e.Place]; twice || e.ID == 0 || string(e.Task.GetResult()) != fmt.Sprintf("N%d", e.Place) {
 			t.Fatalf("got %+v", e)
 		}
-		if seen[e.Place] = e.ID; len(seen) == n/2 {
+		seen[e.Place] = e.ID
+		if len(seen) == n/2 {
 			go func() { restarted <- m.Restart() }()
 		}
 	}

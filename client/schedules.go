@@ -55,7 +55,8 @@ type ScheduleReceipt struct {
 func (c *Client) CreateSchedule(ctx context.Context, s Schedule) (ScheduleReceipt, error) {
 	const op = "create schedule"
 	bad := checkText(c.check(&s.Task, "spec.task."), "name", s.Name, "spec.cron", s.Cron, "spec.time_zone", s.TimeZone)
-	if bad = checkInline(bad, "spec.task.payload", "schedule", s.Task.Payload); bad != nil {
+	bad = checkInline(bad, "spec.task.payload", "schedule", s.Task.Payload)
+	if bad != nil {
 		return ScheduleReceipt{}, invalidArgument(op, bad...)
 	}
 	ctx = withRequiredLevel(ctx, s.Task.featureLevel())
@@ -105,7 +106,8 @@ func (c *Client) Schedules(ctx context.Context, opts ...ReadOption) ([]*taskraft
 			return nil, err
 		}
 		all = append(all, resp.GetSchedules()...)
-		if token = resp.GetNextPageToken(); token == "" {
+		token = resp.GetNextPageToken()
+		if token == "" {
 			return all, nil
 		}
 	}

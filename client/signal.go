@@ -87,7 +87,8 @@ func sendSignal[Resp positionedResponse](
 	if s.Start != nil {
 		t := *s.Start
 		var span trace.Span
-		if ctx, span = c.startSpan(ctx); span != nil {
+		ctx, span = c.startSpan(ctx)
+		if span != nil {
 			t.joinTrace(span)
 			defer func() { endSpan(span, err) }()
 		}

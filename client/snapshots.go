@@ -24,7 +24,8 @@ func (c *Client) SaveSnapshot(ctx context.Context, addr string, minIndex uint64,
 		if err != nil {
 			return err
 		}
-		if addr = leader.Addr; addr == "" {
+		addr = leader.Addr
+		if addr == "" {
 			return fmt.Errorf("%s: %w", op, ErrNoLeader)
 		}
 	}

@@ -100,7 +100,7 @@ func (b *submitBatcher) submitSeparately(s submitter) {
 // payloads, a second call is allowed, so that a submit need not wait for the whole call of other
 // tasks. The caller must hold b.mu.
 func (b *submitBatcher) canStartCall() bool {
-	return b.inFlight == 0 || b.inFlight < maxBatcherCalls && max(b.lastCallDuration, time.Since(b.lastCallStart)) > slowCallThreshold
+	return b.inFlight == 0 || (b.inFlight < maxBatcherCalls && max(b.lastCallDuration, time.Since(b.lastCallStart)) > slowCallThreshold)
 }
 
 // tryStartDirect reports whether a submit may bypass the queue and make its own call immediately.

@@ -328,7 +328,8 @@ func (c *Client) List(ctx context.Context, filter string, opts ...ReadOption) it
 					return
 				}
 			}
-			if token = next; token == "" {
+			token = next
+			if token == "" {
 				return
 			}
 		}

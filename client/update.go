@@ -101,7 +101,8 @@ func (c *Client) CountUpdate(ctx context.Context, filter string, changes Changes
 
 func (c *Client) updateAll(ctx context.Context, op, filter string, changes Changes, validateOnly bool) (sweep, count uint64, err error) {
 	m, bad := changes.toProto()
-	if bad = checkText(bad, "filter", filter); bad != nil {
+	bad = checkText(bad, "filter", filter)
+	if bad != nil {
 		return 0, 0, invalidArgument(op, bad...)
 	}
 	ctx = withRequiredLevel(ctx, feature.Updates)

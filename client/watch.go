@@ -230,7 +230,8 @@ func (w *taskWatcher) nextRequest() *taskraftv1.WatchTasksRequest {
 			req.Ids = append(req.Ids, id)
 		}
 	}
-	if w.toSubscribe = w.toSubscribe[n:]; len(w.toSubscribe) == 0 {
+	w.toSubscribe = w.toSubscribe[n:]
+	if len(w.toSubscribe) == 0 {
 		w.toSubscribe = nil
 	}
 	return req

@@ -24,7 +24,8 @@ func (c *Client) Workers(ctx context.Context, gone bool, opts ...ReadOption) ([]
 			return nil, err
 		}
 		all = append(all, resp.GetWorkers()...)
-		if token = resp.GetNextPageToken(); token == "" {
+		token = resp.GetNextPageToken()
+		if token == "" {
 			return all, nil
 		}
 	}

@@ -79,7 +79,8 @@ func (n *Node) StateAge() time.Duration {
 func (n *Node) catchUpLoop(ctx context.Context) {
 	for wait := time.Duration(0); await.Sleep(ctx, wait); {
 		attempt, cancel := context.WithTimeout(ctx, peers.ConfirmTimeout)
-		if wait = catchUpInterval; n.CatchUp(attempt) != nil {
+		wait = catchUpInterval
+		if n.CatchUp(attempt) != nil {
 			wait = catchUpRetryDelay
 		}
 		cancel()

@@ -39,7 +39,7 @@ func TestConfigValidate(t *testing.T) {
 			c.Peers = []peers.Peer{{Name: "n1", Raft: "127.0.0.1:7401"}, {Name: "n2", Raft: "127.0.0.1:7411"}, {Name: "n3", Raft: "127.0.0.1:7421"}}
 			tt.change(&c)
 			got := errText(c.validate())
-			if tt.problem == "" && got != "" || !strings.Contains(got, tt.problem) {
+			if (tt.problem == "" && got != "") || !strings.Contains(got, tt.problem) {
 				t.Errorf("got %q, want %q", got, tt.problem)
 			}
 		})

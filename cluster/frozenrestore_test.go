@@ -71,7 +71,8 @@ func TestFrozenBackups(t *testing.T) {
 				}
 			}
 		})
-		if n.shutdown(nil); found != frozenBacklog {
+		n.shutdown(nil)
+		if found != frozenBacklog {
 			t.Error(invariant.Violation("C5", "%s: %d of %d waiting tasks were restored", name, found, frozenBacklog))
 		}
 	}
@@ -91,7 +92,8 @@ func freezeRestores(t *testing.T) {
 			t.Fatal(err)
 		}
 		log := logstore.Config{Path: n.dir.LogPath(), Owner: n.dir.Identity().Owner(), Logger: testLogger(t)}
-		if n.shutdown(nil); size == len(file) {
+		n.shutdown(nil)
+		if size == len(file) {
 			appendToStoppedLog(t, log, apply.RestoreEntry{ID: apply.RestoreID{1}, Offset: int64(size), Commit: true, Now: time.Now().UnixNano(), KeepTokens: true, Paused: true}.Encode())
 		}
 		saveFrozen(t, dir, name)
@@ -119,7 +121,8 @@ func freezeSpilled(t *testing.T) (backupFile []byte) {
 		if i%1000 == 7 {
 			spec.RequestId, spec.Labels = fmt.Sprint("upload-", i), []*fsmpb.Label{{Key: "tenant", Value: "7"}}
 		}
-		if specs = append(specs, spec); len(specs) == backlogBatchSize {
+		specs = append(specs, spec)
+		if len(specs) == backlogBatchSize {
 			workload.propose(&fsmpb.Command{Kind: &fsmpb.Command_Submit{Submit: &fsmpb.Submit{Tasks: specs}}})
 			specs = nil
 		}

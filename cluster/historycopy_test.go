@@ -48,7 +48,8 @@ func TestForcedRemovalWhileHistoryIsCopied(t *testing.T) {
 func TestLeaderWithoutBackupStoreRaisesAlarm(t *testing.T) {
 	repo := chain.Repository{Store: chain.Dir(t.TempDir())}
 	c := newTestCluster(t, 3, func(i int, cfg *Config) {
-		if cfg.Shared = map[string]string{"same": "", "store": ""}; i == 0 {
+		cfg.Shared = map[string]string{"same": "", "store": ""}
+		if i == 0 {
 			cfg.Backups.Repository, cfg.Backups.LogInterval, cfg.Shared["store"] = repo, time.Hour, "dir"
 		}
 	})

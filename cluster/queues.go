@@ -25,7 +25,8 @@ func EachQueue(n stateReader, f func(*fsm.Queue)) {
 		// A stale read cannot fail on a running node. On a stopped node, it yields no queues.
 		_, _ = n.Read(context.Background(), leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) {
 			for q := range m.QueuesAfter(last) {
-				if queues = append(queues, q); len(queues) == queueBatchSize {
+				queues = append(queues, q)
+				if len(queues) == queueBatchSize {
 					return
 				}
 			}

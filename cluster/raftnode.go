@@ -114,7 +114,7 @@ func (rn *raftNode) startFirstElection(ctx context.Context, n *Node, isFounder b
 	}
 	_, leader := rn.raft.LeaderWithID()
 	isNewCluster := rn.raft.CurrentTerm() == 1 && rn.raft.LastIndex() == 1
-	if leader != "" || rn.raft.State() != raft.Follower || !isNewCluster && len(others) > 0 {
+	if leader != "" || rn.raft.State() != raft.Follower || (!isNewCluster && len(others) > 0) {
 		return
 	}
 	if err := rn.transport.InjectTimeoutNow(ctx); err != nil && !errors.Is(err, context.Canceled) {

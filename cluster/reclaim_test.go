@@ -33,7 +33,8 @@ func TestCompactFreesTheSpaceOfDeletedTasks(t *testing.T) {
 		return after < 4<<20
 	})
 	c.crash(0)
-	if n = c.start(0); c.submit("") == 0 || !hasTask(n, 1) {
+	n = c.start(0)
+	if c.submit("") == 0 || !hasTask(n, 1) {
 		t.Error(invariant.Violation("S1", "the task that was left is gone"))
 	}
 	c.checkDigestsEqual()

@@ -17,7 +17,8 @@ func TestRecovery(t *testing.T) {
 	for name, change := range map[string]func(int, *Config){"log alone": nil, "snapshot and log": withFrequentSnapshots} {
 		t.Run(name, func(t *testing.T) {
 			c := newTestCluster(t, 3, func(i int, cfg *Config) {
-				if withSteadyLeader(i, cfg); change != nil {
+				withSteadyLeader(i, cfg)
+				if change != nil {
 					change(i, cfg)
 				}
 			})

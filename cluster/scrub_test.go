@@ -120,7 +120,8 @@ func TestScrubRepairsEveryMasterFromTheOthers(t *testing.T) {
 	}
 	eventually(t, "the failed backup has led to a repair", func() bool { return c.nodes[c.leader()].healer.Stats().Repaired > 0 })
 	for _, n := range c.nodes {
-		if scrubAndRepair(t, n); n.healer.Stats().Found == 0 || scrubAndRepair(t, n) > 0 {
+		scrubAndRepair(t, n)
+		if n.healer.Stats().Found == 0 || scrubAndRepair(t, n) > 0 {
 			t.Errorf("%s has found damage %d times", n.cfg.Name, n.healer.Stats().Found)
 		}
 	}
@@ -158,7 +159,8 @@ func TestScrubOfASingleMaster(t *testing.T) {
 		}
 		c.crash(0)
 		c.start(0)
-		if c.leader(); scrubAndRepair(t, c.nodes[0]) > 0 || c.nodes[0].healer.Stats().Found > 0 {
+		c.leader()
+		if scrubAndRepair(t, c.nodes[0]) > 0 || c.nodes[0].healer.Stats().Found > 0 {
 			t.Errorf("%s: the damage has outlasted its repair", name)
 		}
 	}

@@ -66,7 +66,8 @@ func (n *Node) CallLeader(ctx context.Context, service string, request []byte) (
 			}
 		}()
 		reply, err = n.callLeader(callCtx, l, serviceCall{Service: service, Request: request, ToLeader: true})
-		if cancel(); err == nil {
+		cancel()
+		if err == nil {
 			return reply, n.CatchUp(ctx)
 		}
 		select {

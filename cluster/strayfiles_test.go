@@ -72,7 +72,8 @@ func createStrayFiles(t *testing.T, dir, outside string, round int) {
 	do(os.WriteFile(name("0000000000000001.wal~%d"), []byte("a backup"), 0))
 	do(os.WriteFile(name(".nfs00000000%d"), nil, 0o600))
 	l, err := net.Listen("unix", name("s%d"))
-	if do(err); err == nil {
+	do(err)
+	if err == nil {
 		l.(*net.UnixListener).SetUnlinkOnClose(false)
 		do(l.Close())
 	}

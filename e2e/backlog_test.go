@@ -109,7 +109,8 @@ func runBacklog(t *testing.T, c *localcluster.Cluster, payloads map[uint64]strin
 				t.Error(invariant.Violation("S1", "task %d has the payload %q, want %q", task.ID, task.Payload, want))
 				stop()
 			}
-			if ran[task.ID] = true; len(ran) == len(payloads) {
+			ran[task.ID] = true
+			if len(ran) == len(payloads) {
 				stop()
 			}
 			return worker.Result{}, nil

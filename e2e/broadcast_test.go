@@ -100,10 +100,12 @@ func TestBroadcastPage(t *testing.T) {
 	if code != 3 || strings.Count(out, "failed") != 2 {
 		t.Errorf("failing at both exited %d and printed\n%s", code, out)
 	}
-	if _, code = runCLI(t, c, "submit", "--broadcast", "role=none", "--wait", "--", "true"); code != 3 {
+	_, code = runCLI(t, c, "submit", "--broadcast", "role=none", "--wait", "--", "true")
+	if code != 3 {
 		t.Errorf("a broadcast to nobody exited %d, want 3", code)
 	}
-	if out, code = runCLI(t, c, "submit", "--broadcast", "all", "--acks", "any", "--wait", "-o", "json", "--", "true"); code != 0 {
+	out, code = runCLI(t, c, "submit", "--broadcast", "all", "--acks", "any", "--wait", "-o", "json", "--", "true")
+	if code != 0 {
 		t.Errorf("a broadcast to all exited %d", code)
 	}
 	var got struct {

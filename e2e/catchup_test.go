@@ -122,7 +122,7 @@ func TestCommandsWithAFrozenMaster(t *testing.T) {
 				t.Logf("%s, frozen %s: %v after %v", line, role, err, time.Since(start).Round(time.Millisecond))
 				// Some commands report the frozen master with a nonzero exit status, but none may
 				// reach its timeout of 30 s.
-				if time.Since(start) > 25*time.Second || line == "cluster members" && err != nil {
+				if time.Since(start) > 25*time.Second || (line == "cluster members" && err != nil) {
 					t.Errorf("%s with a frozen %s: %v\n%s", line, role, err, out)
 				}
 			})

@@ -102,7 +102,8 @@ func simulateWork(ctx context.Context, d time.Duration) {
 }
 
 func (s *store) resize(ctx context.Context, _ *worker.Task) (worker.Result, error) {
-	if simulateWork(ctx, 20*time.Millisecond); s.broken.Load() {
+	simulateWork(ctx, 20*time.Millisecond)
+	if s.broken.Load() {
 		simulateWork(ctx, 4*time.Second)
 	}
 	return worker.Result{}, nil

@@ -40,7 +40,7 @@ func TestDebugBundleAndBackupWithoutALeader(t *testing.T) {
 			if strings.Contains(string(data), payload) || strings.Contains(string(data), strings.TrimSpace(string(secret))) {
 				t.Errorf("%s has the payload or the cluster key", f.Name)
 			}
-			if _, expected := want[f.Name]; f.Name == "missing.txt" && !expected || !strings.Contains(string(data), want[f.Name]) {
+			if _, expected := want[f.Name]; (f.Name == "missing.txt" && !expected) || !strings.Contains(string(data), want[f.Name]) {
 				t.Errorf("%s: want %q in:\n%.2000s", f.Name, want[f.Name], data)
 			}
 			delete(want, f.Name)

@@ -41,7 +41,8 @@ func TestFaktoryLibrary(t *testing.T) {
 	must(t, cmd.Start())
 	last := ""
 	for lines := bufio.NewScanner(out); lines.Scan(); {
-		if last = lines.Text(); last == "a third" {
+		last = lines.Text()
+		if last == "a third" {
 			must(t, leader.Kill())
 		}
 	}

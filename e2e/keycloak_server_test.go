@@ -75,7 +75,8 @@ func startKeycloak(t *testing.T, certSource *httptest.Server, redirectURL, clien
 	})
 	must(t, err)
 	t.Cleanup(func() {
-		if must(t, k.Kill()); t.Failed() {
+		must(t, k.Kill())
+		if t.Failed() {
 			t.Log(k.LogTail(4 << 10))
 		}
 	})
@@ -106,7 +107,8 @@ func (k *keycloakServer) rotateKey(t *testing.T) {
 	req.Header = http.Header{"Authorization": {"Bearer " + token.Access}, "Content-Type": {"application/json"}}
 	resp, err := k.client.Do(req)
 	must(t, err)
-	if must(t, resp.Body.Close()); resp.StatusCode != http.StatusCreated {
+	must(t, resp.Body.Close())
+	if resp.StatusCode != http.StatusCreated {
 		t.Fatal("add a key to the realm:", resp.Status)
 	}
 }

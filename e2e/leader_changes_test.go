@@ -60,7 +60,8 @@ func TestWorkersConsumeThroughLeaderChanges(t *testing.T) {
 	total := 0
 	for task, err := range cl.List(withTimeout(t, time.Minute), "", client.WithLinearizable()) {
 		must(t, err)
-		if total++; task.GetAttempts() != 1 {
+		total++
+		if task.GetAttempts() != 1 {
 			t.Errorf("task %d took %d attempts", task.GetId(), task.GetAttempts())
 		}
 	}

@@ -102,7 +102,7 @@ func TestLostPollReply(t *testing.T) {
 			want = p.pollAndDropReply(leader, cl, r.ID).GetAttempt().GetFence()
 		}
 		a := p.mustRequest()
-		if a.GetTask() != r.ID || want != 0 && a.GetFence() != want || a.GetAttempt() != 1 {
+		if a.GetTask() != r.ID || (want != 0 && a.GetFence() != want) || a.GetAttempt() != 1 {
 			t.Fatal(invariant.Violation("S7", "the poll again got %v, want task %d, fence %d, attempt 1", a, r.ID, want))
 		}
 		expectOutcome(t, "the completion", p.complete(a, "done"), taskraftv1.Outcome_ACCEPTED)

@@ -121,7 +121,7 @@ func awaitSubmitReason(t *testing.T, cl *client.Client, want string) {
 	must(t, localcluster.Poll(ctx, 100*time.Millisecond, "a submit is answered with "+want, func() bool {
 		_, err := cl.Submit(ctx, shellTask(t, "other", "true"))
 		e, isRejection := errors.AsType[*client.Error](err)
-		return err == nil && want == "" || isRejection && e.Reason == want
+		return (err == nil && want == "") || (isRejection && e.Reason == want)
 	}))
 }
 

@@ -44,7 +44,8 @@ func TestOwnMachinesPage(t *testing.T) {
 			case strings.HasPrefix(text, "taskraft cluster start"):
 				printed = workerCommandPattern.FindStringSubmatch(m.startCluster(t, text))
 			case workerCommandPattern.MatchString(text):
-				if text = strings.Replace(text, "tktok1_…", printed[1], 1); text != printed[0] {
+				text = strings.Replace(text, "tktok1_…", printed[1], 1)
+				if text != printed[0] {
 					t.Fatalf("the page has %q, and the command printed %q", text, printed[0])
 				}
 				m.run(t, text+" &> /var/log/taskraft-worker.log < /dev/null &")

@@ -54,7 +54,7 @@ func TestPackageContents(t *testing.T) {
 		}
 		runInDir(t, repoRoot, os.Environ(), program, "config", "validate", config.Src)
 		if text := readRepoFile(t, config.Src); !strings.Contains(text, "\n"+secret+"\n") ||
-			name == "master" && !strings.Contains(text, "\n  data_dir: /var/lib/"+u["StateDirectory"]+"\n") {
+			(name == "master" && !strings.Contains(text, "\n  data_dir: /var/lib/"+u["StateDirectory"]+"\n")) {
 			t.Errorf("the %s has no key or token, or its data are not where its unit lets it write:\n%s", name, text)
 		}
 	}

@@ -31,7 +31,8 @@ func TestRun(t *testing.T) {
 		ctx := withTimeout(t, 2*time.Minute)
 		must(t, localcluster.Poll(ctx, 20*time.Millisecond, "batch "+name, func() bool {
 			for b, err := range cl.Batches(ctx, client.WithLinearizable()) {
-				if must(t, err); b.GetName() == name {
+				must(t, err)
+				if b.GetName() == name {
 					id = b.GetId()
 					return reached(b)
 				}
@@ -54,7 +55,8 @@ func TestRun(t *testing.T) {
 		id := awaitBatch(t, "resume", func(b *taskraftv1.Batch) bool { return b.GetSucceeded() == 2 && b.GetRunning() == 2 })
 		sh(fmt.Sprintf(`until taskraft task list --batch %d --state ready | grep -q 'sleep 600.*at its concurrency limit'; do sleep 0.1; done`, id)).expectExit(t, 0, "")
 		must(t, first.cmd.Process.Signal(syscall.SIGINT))
-		if _ = first.cmd.Wait(); first.cmd.ProcessState.ExitCode() != 130 || !strings.Contains(first.stderr.String(), "cancelled 3 unfinished tasks") {
+		_ = first.cmd.Wait()
+		if first.cmd.ProcessState.ExitCode() != 130 || !strings.Contains(first.stderr.String(), "cancelled 3 unfinished tasks") {
 			t.Errorf("%v:\n%s", first.cmd.ProcessState, &first.stderr)
 		}
 		sh(`touch open; `+strings.Replace(line, "-j 2", "-j 3", 1)).expectExit(t, 0, "1\n2\n3\n4\n5\n", "resuming batch", "2 of 5 tasks already", "keeps the options")

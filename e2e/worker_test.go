@@ -46,7 +46,8 @@ func TestDrainAndRemoveWorker(t *testing.T) {
 	next, err := cl.Submit(ctx, commandTask(t, "default", "", "echo", "elsewhere"))
 	must(t, err)
 	must(t, os.WriteFile(gate, nil, 0o600))
-	if out, code = runCLI(t, c, "worker", "drain", "w1", "--wait"); code != 0 || !strings.Contains(out, "drained") {
+	out, code = runCLI(t, c, "worker", "drain", "w1", "--wait")
+	if code != 0 || !strings.Contains(out, "drained") {
 		t.Errorf("worker drain --wait exited %d and printed\n%s", code, out)
 	}
 	task, err := cl.Get(ctx, held.ID)
@@ -66,10 +67,12 @@ func TestDrainAndRemoveWorker(t *testing.T) {
 		t.Errorf("removing a drained worker exited %d", code)
 	}
 	must(t, localcluster.Poll(ctx, 20*time.Millisecond, "the removed process ends", func() bool { return !w1.Running() }))
-	if out, _ = runCLI(t, c, "worker", "list", "-o", "name"); out != "w2\n" {
+	out, _ = runCLI(t, c, "worker", "list", "-o", "name")
+	if out != "w2\n" {
 		t.Errorf("worker list prints %q, want w2", out)
 	}
-	if out, _ = runCLI(t, c, "worker", "list", "--gone"); !strings.Contains(out, "gone") {
+	out, _ = runCLI(t, c, "worker", "list", "--gone")
+	if !strings.Contains(out, "gone") {
 		t.Errorf("worker list --gone does not show w1:\n%s", out)
 	}
 	if _, code := runCLI(t, c, "worker", "get", "w9"); code != 5 {

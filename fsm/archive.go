@@ -196,7 +196,7 @@ func (l *snapshotLoader) loadArchive(r *fsmpb.ArchiveRecord) bool {
 	*a = Archive{Retain: r.Retain, Erased: r.Erased, Erasures: r.Erasures, Origin: r.Origin, OriginIndex: r.OriginIndex}
 	copy(a.Inherited[:], r.Inherited)
 	copy(a.Counts[:], r.Counts)
-	if a.Origin == "" && (r.OriginIndex != 0 || len(r.Inherited) > 0) || a.Origin != "" && len(r.Inherited) != len(encodeSeriesCounts(a.Inherited)) {
+	if (a.Origin == "" && (r.OriginIndex != 0 || len(r.Inherited) > 0)) || (a.Origin != "" && len(r.Inherited) != len(encodeSeriesCounts(a.Inherited))) {
 		return false
 	}
 	for _, o := range r.ValueOwners {

@@ -84,7 +84,7 @@ func (m *Machine) batchByRequestID(id string) *batchState {
 // caller with a token may modify only the batches that the token has created.
 func (m *Machine) callerBatch(id uint64) *batchState {
 	b := m.batches.states[id]
-	if b == nil || m.caller != nil && b.rec.creator != m.caller.Number {
+	if b == nil || (m.caller != nil && b.rec.creator != m.caller.Number) {
 		return nil
 	}
 	return b
@@ -167,7 +167,7 @@ func (m *Machine) updateAllBatchesDue() {
 // hasWork reports whether ticks have to create or cancel tasks of the batch.
 func (b *batchState) hasWork() bool {
 	r := b.rec
-	return r.committedAt != 0 && (r.createdCount < r.total || r.cancelledAt != 0 && r.cancelFrom < r.first+r.total)
+	return r.committedAt != 0 && (r.createdCount < r.total || (r.cancelledAt != 0 && r.cancelFrom < r.first+r.total))
 }
 
 // addBatch creates a batch. The caller must have checked the limit with admitBatch.
@@ -212,7 +212,7 @@ func (m *Machine) admitBatch(spec *fsmpb.BatchSpec) Outcome {
 		return o
 	}
 	oldest, ok := m.batches.evictable.First()
-	if next, _ := m.batches.due.First(); !ok || next != oldest && !m.atLevel(feature.BatchEviction) {
+	if next, _ := m.batches.due.First(); !ok || (next != oldest && !m.atLevel(feature.BatchEviction)) {
 		return BatchesFull
 	}
 	m.dropBatch(m.batches.states[oldest.ID])

@@ -160,7 +160,7 @@ func (m *Machine) commitBatch(c *fsmpb.CommitBatch) Result {
 			r.Outcome = RequestIDConflict
 			return r
 		}
-	case b.rec.total != c.GetTotal() || b.rec.total == 0 && !m.atLevel(feature.EmptyBatches):
+	case b.rec.total != c.GetTotal() || (b.rec.total == 0 && !m.atLevel(feature.EmptyBatches)):
 		r.Outcome = RequestIDConflict
 		return r
 	case b.rec.maxParentItem > b.rec.total:
@@ -170,7 +170,8 @@ func (m *Machine) commitBatch(c *fsmpb.CommitBatch) Result {
 		r.Outcome = QueuesFull
 		return r
 	default:
-		if r.IDs = m.findBatchCycle(b); r.IDs != nil {
+		r.IDs = m.findBatchCycle(b)
+		if r.IDs != nil {
 			r.Outcome = DependencyCycle
 			return r
 		}
@@ -228,7 +229,8 @@ func (m *Machine) createNextBatchTask(b *batchState) {
 	if rec.createdCount == ch.end() {
 		// Snapshots share the backing array, so it cannot be cleared. Even an empty slice of it
 		// would keep all of its chunks alive.
-		if rec.chunks = rec.chunks[1:]; len(rec.chunks) == 0 {
+		rec.chunks = rec.chunks[1:]
+		if len(rec.chunks) == 0 {
 			rec.chunks = nil
 		}
 		m.countChunk(b, ch, -1)
@@ -298,7 +300,8 @@ func (m *Machine) countChunk(b *batchState, c *batchChunk, sign int) {
 	for _, spec := range c.tasks {
 		m.blobs.addRefs(queueName(spec.GetQueue()), record.BlobRefs(record.BlobsFromSpec(spec)), sign)
 		for _, parent := range spec.GetAfter() {
-			if m.dependencies.stagedRefs[parent] += sign; m.dependencies.stagedRefs[parent] == 0 {
+			m.dependencies.stagedRefs[parent] += sign
+			if m.dependencies.stagedRefs[parent] == 0 {
 				delete(m.dependencies.stagedRefs, parent)
 			}
 			switch {

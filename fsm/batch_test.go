@@ -336,11 +336,13 @@ func TestDeferredTaskKeepsEligibleTime(t *testing.T) {
 	specs[last-1].RunAt = at
 	submit := submitCmd(specs...)
 	submit.GetSubmit().Batch = new(fsmpb.BatchSpec)
-	if w.do(submit); w.m.batches.findDeferred(last) == nil || w.task(last).EligibleAt != at {
+	w.do(submit)
+	if w.m.batches.findDeferred(last) == nil || w.task(last).EligibleAt != at {
 		t.Fatalf("before its turn the last task is %+v", w.task(last))
 	}
 	w.now = at + Second
-	if w.do(tickCmd()); w.m.batches.findDeferred(last) != nil || w.task(last).EligibleAt != at || w.task(last).State != Ready {
+	w.do(tickCmd())
+	if w.m.batches.findDeferred(last) != nil || w.task(last).EligibleAt != at || w.task(last).State != Ready {
 		t.Errorf("the last task was eligible at %d, want %d: it is %s", w.task(last).EligibleAt, at, w.task(last).State)
 	}
 	checkMachine(t, w.m)
@@ -358,7 +360,8 @@ func TestDeferredBroadcastExpires(t *testing.T) {
 	specs[last-1] = &fsmpb.TaskSpec{Queue: "q", Broadcast: &fsmpb.BroadcastSpec{Late: true}, ExpiresIn: Second}
 	submit := submitCmd(specs...)
 	submit.GetSubmit().Batch = new(fsmpb.BatchSpec)
-	if w.do(submit); w.m.batches.findDeferred(last) == nil {
+	w.do(submit)
+	if w.m.batches.findDeferred(last) == nil {
 		t.Fatalf("before its turn the broadcast is %+v", w.task(last))
 	}
 	w.now += 10 * Second

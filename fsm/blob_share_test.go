@@ -198,7 +198,7 @@ func TestLargestQueueIsEvictedFirst(t *testing.T) {
 				t.Error("the small queue has given way to finished tasks of a larger one")
 			}
 			w.fill("b", nil)
-			if n := w.m.Queue("a").Counts[Cancelled]; n > 0 && !tt.keepsLast || w.exists(oldest) != tt.keepsLast {
+			if n := w.m.Queue("a").Counts[Cancelled]; (n > 0 && !tt.keepsLast) || w.exists(oldest) != tt.keepsLast {
 				t.Errorf("beside a backlog, the small queue keeps its task: %v; the larger one keeps %d", w.exists(oldest), n)
 			}
 		})

@@ -29,7 +29,8 @@ func checkBlobs(tb reporter, m *Machine) {
 	owners, fences := map[string]int{}, map[uint64]bool{}
 	sizes := map[string][Cancelled + 1]int64{}
 	m.tasks.Scan(func(_ uint64, t *Task) bool {
-		if fences[t.Fence] = true; t.HasBlobs != t.NeedsBlobs() {
+		fences[t.Fence] = true
+		if t.HasBlobs != t.NeedsBlobs() {
 			tb.Fatalf("task %d: HasBlobs is %v", t.ID, t.HasBlobs)
 		}
 		for _, ref := range t.OwnedBlobs() {
@@ -91,7 +92,7 @@ func (w *blobTest) open(worker string, blobs bool) uint64 {
 func (w *blobTest) want(o Outcome, c *fsmpb.Command) Result {
 	w.Helper()
 	r := w.do(c)
-	if got := r.Outcome; got != o && !slices.Equal(r.Outcomes, []Outcome{o}) || o == Accepted && slices.Contains(r.Outcomes, NoBlob) {
+	if got := r.Outcome; (got != o && !slices.Equal(r.Outcomes, []Outcome{o})) || (o == Accepted && slices.Contains(r.Outcomes, NoBlob)) {
 		w.Fatalf("%T: %v %v, want %v", c.Kind, got, r.Outcomes, o)
 	}
 	return r
@@ -105,7 +106,8 @@ func (w *blobTest) upload(attempt *Task) string {
 	w.Helper()
 	data := bytes.Repeat([]byte{byte(len(w.values)), 1, 2}, testBlobSize)[:testBlobSize]
 	ref, open := fmt.Sprintf("%x-%d", sha256.Sum256(data), len(data)), &fsmpb.OpenBlob{Size: testBlobSize}
-	if w.values[ref] = data; attempt != nil {
+	w.values[ref] = data
+	if attempt != nil {
 		open.Task, open.Fence = attempt.ID, attempt.Fence
 	}
 	id := w.want(Accepted, openBlobCmd(open)).IDs[0]

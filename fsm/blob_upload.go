@@ -84,7 +84,7 @@ func (m *Machine) writeBlob(upload uint64, c *fsmpb.WriteBlob) Outcome {
 	n := min(old.Size-old.Written, BlobChunk)
 	last := old.Written+n == old.Size
 	switch {
-	case c.Offset != old.Written || len(c.Data) != int(n) || last && record.BlobSize(c.Blob) != int64(old.Size):
+	case c.Offset != old.Written || len(c.Data) != int(n) || (last && record.BlobSize(c.Blob) != int64(old.Size)):
 		m.blobs.drop(old)
 		return Conflict
 	case last && old.Task != 0 && !m.callerRunsAttempt(old.Task, old.Fence):
@@ -95,7 +95,8 @@ func (m *Machine) writeBlob(upload uint64, c *fsmpb.WriteBlob) Outcome {
 	default:
 		id, b := chunkID(upload, c.Offset), proto.CloneOf(old)
 		m.blobs.chunks.Set(id, &blobChunk{id, c.Data})
-		if b.Written, b.Deadline = b.Written+n, base.AddTime(m.now, KeepUpload); last {
+		b.Written, b.Deadline = b.Written+n, base.AddTime(m.now, KeepUpload)
+		if last {
 			b.Blob, b.Deadline, b.Task, b.Fence = c.Blob, 0, 0, 0
 		}
 		m.blobs.put(old, b)

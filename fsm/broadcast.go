@@ -18,7 +18,7 @@ import (
 // is all of them.
 func hasEnoughAcks(b *Broadcast) bool {
 	if b.Require > 0 {
-		return b.Acked >= b.Require || base.Mutated("B2") && b.Acked+1 == b.Require
+		return b.Acked >= b.Require || (base.Mutated("B2") && b.Acked+1 == b.Require)
 	}
 	return b.Targets > 0 && b.Acked == b.Targets
 }
@@ -66,7 +66,8 @@ func (m *Machine) advanceBroadcast(id uint64) {
 		t := *old
 		next := t.EditBroadcast()
 		next.Targets += uint32(n)
-		if next.Audience = b.Audience[n:]; len(next.Audience) == 0 {
+		next.Audience = b.Audience[n:]
+		if len(next.Audience) == 0 {
 			next.Audience = nil
 		}
 		m.put(q, old, &t)
@@ -98,7 +99,8 @@ func (m *Machine) saveActionProgress(q *queueState, id uint64, position uint32, 
 	old, _ := m.tasks.Get(id)
 	t := *old
 	b := t.EditBroadcast()
-	if b.ActionDone = position; done {
+	b.ActionDone = position
+	if done {
 		b.Action, b.ActionDone = ActionNone, 0
 	}
 	m.decideBroadcast(q, old, &t)

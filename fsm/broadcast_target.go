@@ -69,7 +69,7 @@ func (m *Machine) startTarget(s *sessionState) []*Task {
 
 // nextTarget returns the first target that may start in the session now.
 func (m *Machine) nextTarget(s *sessionState) (q *queueState, t *Task) {
-	if s.targets > 0 || s.solo > 0 || s.rec.Draining || s.rec.Ending != CauseNone || base.Mutated("B3") && s.freeSlots() == 0 {
+	if s.targets > 0 || s.solo > 0 || s.rec.Draining || s.rec.Ending != CauseNone || (base.Mutated("B3") && s.freeSlots() == 0) {
 		return nil, nil
 	}
 	ready := m.broadcasts.readyTargets[s.rec.Worker]
@@ -169,7 +169,7 @@ func (m *Machine) isHeldByBroadcast(t *Task) bool {
 		return true
 	}
 	r := m.broadcasts.targets[t.ID]
-	return t.Broadcast() != nil && (!isTrimmable(t) || r != nil && slices.ContainsFunc(r.ids, m.dependencies.isAwaited))
+	return t.Broadcast() != nil && (!isTrimmable(t) || (r != nil && slices.ContainsFunc(r.ids, m.dependencies.isAwaited)))
 }
 
 // Targets yields the targets of a broadcast whose ids are greater than after, in id order.

@@ -106,7 +106,7 @@ func checkPeople(tb reporter, m *Machine) {
 			}
 		}
 		want, _ := rights.Parse(granted) // an error means no roles
-		if !slices.Equal(t.Rights.Strings(), want.Strings()) || len(want) == 0 && len(t.Secrets) > 0 {
+		if !slices.Equal(t.Rights.Strings(), want.Strings()) || (len(want) == 0 && len(t.Secrets) > 0) {
 			tb.Fatalf("%s has %d logins with the roles %v, and the rules grant %v", t.Name, len(t.Secrets), t.Rights, want)
 		}
 	}

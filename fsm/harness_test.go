@@ -472,7 +472,7 @@ func recountTasks(tb reporter, m *Machine) {
 			if t.Extras != nil {
 				live[t.Queue] += int64(t.Extras.FollowUpBytes)
 			}
-			if x := t.Extras; x != nil && x.UniqueKey != "" && x.ReplacedBy == 0 && (!x.UntilStart || t.Attempts == 0 && (x.Broadcast == nil || x.Broadcast.Until == 0)) {
+			if x := t.Extras; x != nil && x.UniqueKey != "" && x.ReplacedBy == 0 && (!x.UntilStart || (t.Attempts == 0 && (x.Broadcast == nil || x.Broadcast.Until == 0))) {
 				if other := unique[x.UniqueKey]; other != 0 { // S20
 					tb.Fatalf("tasks %d and %d live with unique key %s", other, t.ID, x.UniqueKey)
 				}
@@ -496,7 +496,7 @@ func recountTasks(tb reporter, m *Machine) {
 	checkBlobs(tb, m)
 	checkAmounts(tb, m)
 	for s := range m.Sweeps() {
-		if s.Matched != s.Cancelled+s.Ended+s.Left || (s.FinishedAt != 0) && s.Left > 0 {
+		if s.Matched != s.Cancelled+s.Ended+s.Left || ((s.FinishedAt != 0) && s.Left > 0) {
 			tb.Fatalf("sweep %d does not add up: %+v", s.ID, s)
 		}
 	}
@@ -593,7 +593,7 @@ func checkParents(tb reporter, m *Machine, t *Task) {
 func checkHeldCall(tb reporter, m *Machine, t *Task) {
 	tb.Helper()
 	if m.atLevel(5) {
-		if f := t.Extras.FanOut; f == nil || m.childTasks.fanOuts[fanOutKey{t.Extras.Follows, f.Group}].placed == 0 && !m.HasPendingWork() {
+		if f := t.Extras.FanOut; f == nil || (m.childTasks.fanOuts[fanOutKey{t.Extras.Follows, f.Group}].placed == 0 && !m.HasPendingWork()) {
 			tb.Fatalf("S37: task %d is held although no task of its fan-out has a place", t.ID)
 		}
 		return

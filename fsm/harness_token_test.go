@@ -32,7 +32,8 @@ func (w *testMachine) asToken(c *fsmpb.Command, name string, revision uint64) *f
 	if t == nil {
 		w.Fatalf("no token %s", name)
 	}
-	if c.Token, c.TokenRevision = t.Number, t.Revision; revision != 0 {
+	c.Token, c.TokenRevision = t.Number, t.Revision
+	if revision != 0 {
 		c.TokenRevision = revision
 	}
 	c.Principal = "client:" + name

@@ -404,7 +404,8 @@ func (m *Machine) handBack(q *queueState, old *Task, c *fsmpb.Handback) {
 		m.learnProgram(q, &t, c.GetProgram())
 		m.sessions.rejectClass(m.sessions.states[old.Session], t.Class())
 	case HandbackUnwell:
-		if cause = CauseUnwell; consecutiveUnhealthy(old) >= MaxUnwell {
+		cause = CauseUnwell
+		if consecutiveUnhealthy(old) >= MaxUnwell {
 			m.failAttempt(q, old, failureReport{verb: VerbRelease, err: cmp.Or(detail, "worker unwell")})
 			return
 		}
@@ -582,10 +583,11 @@ func (m *Machine) retryTask(q *queueState, old *Task, opts retryOptions) {
 	t := *old
 	startGeneration(&t, m.now)
 	m.prepareStepsForRetry(q, &t, opts.fromStep)
-	if opts.held = opts.held || m.retriedRunMustWait(old) || m.childTasks.retriedCallMustWait(old); opts.held {
+	opts.held = opts.held || m.retriedRunMustWait(old) || m.childTasks.retriedCallMustWait(old)
+	if opts.held {
 		t.EditExtras().Waiting = true
 	}
-	if opts.held || !opts.atOnce && m.waitForParentsAgain(&t) {
+	if opts.held || (!opts.atOnce && m.waitForParentsAgain(&t)) {
 		t.State = Scheduled
 	}
 	m.holdRequest(&t)

@@ -202,7 +202,7 @@ func (m *Machine) spendBudget(transitions int) {
 // propagateChanges passes the effects of the latest changes on to child tasks, their callers,
 // dependents and schedules. Later ticks do the work that exceeds the entry's budget.
 func (m *Machine) propagateChanges() {
-	for len(m.childTasks.work)+len(m.schedules.finishedRuns) > 0 || m.dependencies.endedParents.Len()+m.childTasks.unbalanced.Len() > 0 && m.budget > 0 {
+	for len(m.childTasks.work)+len(m.schedules.finishedRuns) > 0 || (m.dependencies.endedParents.Len()+m.childTasks.unbalanced.Len() > 0 && m.budget > 0) {
 		m.settleCalls()
 		m.balanceFanOuts()
 		m.notifyChildren()

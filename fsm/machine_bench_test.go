@@ -260,7 +260,8 @@ func BenchmarkShapes(b *testing.B) {
 				return a
 			}
 			round := func() {
-				if apply(submitCmd(shapedSpecs(shape, int(w.m.lastTask), benchBatchSize)...)); w.m.lastTask < 8000 {
+				apply(submitCmd(shapedSpecs(shape, int(w.m.lastTask), benchBatchSize)...))
+				if w.m.lastTask < 8000 {
 					return
 				}
 				items := make([]*fsmpb.Completion, 0, benchBatchSize)
@@ -323,7 +324,8 @@ func BenchmarkStore(b *testing.B) {
 			w := newTestMachine(b)
 			w.apply(submitCmd(shapedSpecs("ordinary", 0, 1)...))
 			template, ids := *w.task(1), rand.New(rand.NewPCG(1, 1)).Perm(tasks)
-			if template.Payload = make([]byte, 1<<10); order == "sequential" {
+			template.Payload = make([]byte, 1<<10)
+			if order == "sequential" {
 				slices.Sort(ids)
 			}
 			for b.Loop() {
@@ -331,14 +333,16 @@ func BenchmarkStore(b *testing.B) {
 				m.Spill(fileSpill(b))
 				m.setStoresExclusive(true)
 				for id := range uint64(tasks) {
-					if m.tasks.Set(id, &template); id%entry == 0 {
+					m.tasks.Set(id, &template)
+					if id%entry == 0 {
 						m.tasks.PackAndCompact()
 					}
 				}
 				written := time.Now()
 				for i, id := range ids {
 					m.tasks.Get(uint64(id))
-					if m.tasks.Delete(uint64(id)); i%entry == 0 {
+					m.tasks.Delete(uint64(id))
+					if i%entry == 0 {
 						m.tasks.PackAndCompact()
 					}
 				}

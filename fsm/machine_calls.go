@@ -210,14 +210,16 @@ func validateOutcome(b []byte) error {
 	}
 	b = b[k:]
 	for range n {
-		if _, k = binary.Varint(b); k <= 0 {
+		_, k = binary.Varint(b)
+		if k <= 0 {
 			return ErrCorrupt
 		}
 		b = b[k:]
 	}
 	if len(b) > 0 { // batch and count
 		for range 2 {
-			if _, k = binary.Uvarint(b); k <= 0 {
+			_, k = binary.Uvarint(b)
+			if k <= 0 {
 				return ErrCorrupt
 			}
 			b = b[k:]

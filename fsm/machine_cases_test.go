@@ -110,7 +110,8 @@ func TestBatchFinishesDespiteLostResponses(t *testing.T) {
 			completed[sent[i].Task] = true
 		}
 		for _, o := range w.do(completeCmd("w1/b", repeats...)).Outcomes {
-			if repeated++; o != Duplicate {
+			repeated++
+			if o != Duplicate {
 				t.Fatalf("a repeat is answered %v", o)
 			}
 		}

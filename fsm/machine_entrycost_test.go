@@ -87,7 +87,8 @@ func newMachineWithLevel4FanOuts(tb testing.TB, n int) *testMachine {
 func TestTheUpgradeOfFanOutsContinuesInLaterEntries(t *testing.T) {
 	const callers = 5
 	w := workflowTest{newMachineWithLevel4FanOuts(t, callers), t}
-	if w.do(finalizeCmd(5)); w.m.TaskAccesses() > 2*MaxTransitions {
+	w.do(finalizeCmd(5))
+	if w.m.TaskAccesses() > 2*MaxTransitions {
 		t.Errorf("the upgrade has touched %d records (S36)", w.m.TaskAccesses())
 	}
 	w.succeed(callers+1, "")

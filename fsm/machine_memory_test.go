@@ -57,7 +57,8 @@ func TestBacklogMemory(t *testing.T) {
 		}
 		before := fill()
 		per := float64(fill()-before) / tasks
-		if t.Logf("%s: %.0f bytes for each task", tt.shape, per); per > tt.most {
+		t.Logf("%s: %.0f bytes for each task", tt.shape, per)
+		if per > tt.most {
 			t.Errorf("%s: %.0f bytes for each task, want at most %.0f", tt.shape, per, tt.most)
 		}
 		runtime.KeepAlive(w)

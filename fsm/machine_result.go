@@ -148,5 +148,5 @@ func (e *Event) fillTaskFields() {
 	}
 	x := t.Extras
 	e.Ordinary = t.State == state && t.Attempts == attempts && t.Generation == 1 &&
-		(x.IsPlain() || x.Batch == 0 && x.Schedule == "" && x.Target == nil && x.Broadcast == nil)
+		(x.IsPlain() || (x.Batch == 0 && x.Schedule == "" && x.Target == nil && x.Broadcast == nil))
 }

@@ -132,7 +132,8 @@ func (m *Machine) admitDeferred() {
 	for head := range m.admission.lineHeads {
 		var offered queueLength
 		for r := head; r.capacityLine == head.capacityLine && r.task != 0 && m.budget > 0; r = m.admission.firstFrom(head.capacityLine) {
-			if offered = offered.plus(queueLength{1, r.bytes}); m.childHoldReason(r.capacityLine, offered, m.admission.shortage) != NotHeld {
+			offered = offered.plus(queueLength{1, r.bytes})
+			if m.childHoldReason(r.capacityLine, offered, m.admission.shortage) != NotHeld {
 				break
 			}
 			m.admission.admitAt = base.AddTime(m.now, admitInterval)

@@ -88,7 +88,8 @@ func (m *Machine) findCandidates(s *sessionState, heads []queueHead) (best, solo
 	switch {
 	case !hasResources:
 	case m.atLevel(feature.Reservations):
-		if reserved = m.currentReservation(s); reserved.queue == nil {
+		reserved = m.currentReservation(s)
+		if reserved.queue == nil {
 			reserved = m.newReservation(s, heads)
 		}
 		makeRoom = roomTarget{reserved.queue != nil, reserved.task.ID}

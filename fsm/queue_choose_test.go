@@ -80,7 +80,7 @@ func naiveAssignment(m *Machine, id uint64, n int) (want []uint64, known bool) {
 			return nil, true
 		case t.IsHeldBySession():
 			c.countRunning(t)
-		case t.State == Ready && (t.Extras != nil && t.Extras.Batch != 0 || m.sweeps.pendingCancellation(t.ID) != 0) && (m.batches.isCancelling(t) || m.sweeps.pendingCancellation(t.ID) != 0 || t.Expiry() != 0 && t.Expiry() <= m.now):
+		case t.State == Ready && ((t.Extras != nil && t.Extras.Batch != 0) || m.sweeps.pendingCancellation(t.ID) != 0) && (m.batches.isCancelling(t) || m.sweeps.pendingCancellation(t.ID) != 0 || (t.Expiry() != 0 && t.Expiry() <= m.now)):
 			return nil, false // it may be the last task of its batch, which then submits follow-ups
 		case t.State == Ready && t.Crashes >= SoloAfterCrashes && c.queueIndex(t) >= 0:
 			return nil, false
@@ -167,7 +167,7 @@ func (c *naiveDispatcher) mayStart(t *Task) bool {
 // sessionCanRun reports whether the session's process has declared that it runs the task's class,
 // and has not rejected that class since.
 func sessionCanRun(s *sessionRecord, t *Task) bool {
-	if len(s.Kinds) > 0 && !slices.Contains(s.Kinds, t.Kind) || slices.Contains(s.Refused, Class{Kind: t.Kind, Program: t.Program}) || t.HasSteps && !s.Steps {
+	if (len(s.Kinds) > 0 && !slices.Contains(s.Kinds, t.Kind)) || slices.Contains(s.Refused, Class{Kind: t.Kind, Program: t.Program}) || (t.HasSteps && !s.Steps) {
 		return false
 	}
 	return t.Program == "" || len(s.Programs) == 0 || slices.Contains(s.Programs, t.Program)
@@ -374,7 +374,7 @@ func checkLength(tb reporter, m *Machine, c *fsmpb.Command, events []Event) {
 	}
 	for _, e := range events {
 		x := e.Task
-		if e.Kind != TaskSubmitted && e.Kind != TaskReady || x.Target() != nil || x.Extras != nil && x.Extras.Follows|x.Extras.FollowsBatch != 0 {
+		if (e.Kind != TaskSubmitted && e.Kind != TaskReady) || x.Target() != nil || (x.Extras != nil && x.Extras.Follows|x.Extras.FollowsBatch != 0) {
 			continue
 		}
 		tasks, bytes := uint64(0), uint64(0)
@@ -385,7 +385,7 @@ func checkLength(tb reporter, m *Machine, c *fsmpb.Command, events []Event) {
 			}
 		}
 		set := m.Queue(e.Task.Queue).Settings
-		if set.MaxTasks != nil && tasks > *set.MaxTasks || set.MaxBytes != nil && bytes > *set.MaxBytes {
+		if (set.MaxTasks != nil && tasks > *set.MaxTasks) || (set.MaxBytes != nil && bytes > *set.MaxBytes) {
 			tb.Fatalf("queue %s holds %d tasks of %d bytes, may hold %v", e.Task.Queue, tasks, bytes, set)
 		}
 	}

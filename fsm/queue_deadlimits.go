@@ -158,7 +158,7 @@ func (m *Machine) DeadLossAt(level uint16, now int64) map[string]uint64 {
 	for _, state := range [...]State{Dead, Cancelled} {
 		for id := range m.searchIndex.InState(state).From(0) {
 			t, _ := m.tasks.Get(id)
-			if t.Target() != nil || state == Cancelled && !wasCancelledWithParent(t) || m.recordClassOf(t) == neededRecord {
+			if t.Target() != nil || (state == Cancelled && !wasCancelledWithParent(t)) || m.recordClassOf(t) == neededRecord {
 				continue
 			}
 			if dead[t.Queue] == nil {

@@ -34,10 +34,12 @@ func TestShortRetainKeepsDeadLetters(t *testing.T) {
 		w.addDead(1, 0)
 		w.raiseLevel()
 		checkMachine(t, w.m)
-		if w.advance(13 * oneDay); w.deadCount() != 3 {
+		w.advance(13 * oneDay)
+		if w.deadCount() != 3 {
 			t.Errorf("from level %d: %d of 3 dead letters after 13 days", level, w.deadCount())
 		}
-		if w.advance(oneDay); w.deadCount() != 0 {
+		w.advance(oneDay)
+		if w.deadCount() != 0 {
 			t.Errorf("from level %d: %d dead letters after 14 days", level, w.deadCount())
 		}
 	}
@@ -51,7 +53,8 @@ func TestUpgradeKeepsWhatTheQueueAllowed(t *testing.T) {
 		t.Errorf("predicted losses: %v at level 3 and %v at the newest, want some and none", at3, at4)
 	}
 	w.raiseLevel()
-	if w.advance(Hour); w.deadCount() != 130 {
+	w.advance(Hour)
+	if w.deadCount() != 130 {
 		t.Errorf("%d of 130 dead letters after the upgrade", w.deadCount())
 	}
 }
@@ -73,7 +76,8 @@ func TestDeadLossIsPredicted(t *testing.T) {
 			c = retentionCmd(rapid.Uint64Max(14).Draw(t, "limit"))
 			predicted = w.m.DeadLossOfRetention(c.GetSetRetention())
 		}
-		if w.apply(c, tickCmd()); 12-w.deadCount() != int(predicted) {
+		w.apply(c, tickCmd())
+		if 12-w.deadCount() != int(predicted) {
 			t.Fatalf("%d were deleted, and %d predicted", 12-w.deadCount(), predicted)
 		}
 	})
@@ -88,7 +92,8 @@ func TestDeadLossWithPausedQueues(t *testing.T) {
 	byLimit := w.m.DeadLossOfRetention(limit.GetSetRetention())
 	w.apply(limit, tickCmd())
 	byResume := w.m.DeadLossOfQueue(resume, w.now)
-	if w.apply(queueCmd(resume), tickCmd()); byLimit != 0 || byResume != 3 || w.deadCount() != 2 {
+	w.apply(queueCmd(resume), tickCmd())
+	if byLimit != 0 || byResume != 3 || w.deadCount() != 2 {
 		t.Errorf("predicted %d for the limit and %d for the resume, and %d are left; want 0, 3 and 2", byLimit, byResume, w.deadCount())
 	}
 }
@@ -104,7 +109,8 @@ func TestPausedRestorePausesRetention(t *testing.T) {
 	checkMachine(t, w.m)
 	w.m = mustRestore(t, snapshotBytes(t, w.m))
 	w.apply(queueCmd(&fsmpb.SetQueue{Paused: new(true), Settings: &fsmpb.QueueSettings{RetainDeadCount: new(uint64(2))}}))
-	if w.advance(Hour); w.deadCount() != 3 || w.m.KeptUntil(w.task(1)) != 0 {
+	w.advance(Hour)
+	if w.deadCount() != 3 || w.m.KeptUntil(w.task(1)) != 0 {
 		t.Fatalf("%d of 3 dead letters while the queue is paused, or one has an expiry", w.deadCount())
 	}
 	resume := &fsmpb.SetQueue{Paused: new(false)}
@@ -113,7 +119,8 @@ func TestPausedRestorePausesRetention(t *testing.T) {
 	if one := w.m.DeadLossOfQueue(resume, w.now); all != 3 || one != 1 {
 		t.Errorf("a resume would delete %d, and %d with a longer retention; want 3 and 1", all, one)
 	}
-	if w.apply(queueCmd(resume), queueCmd(&fsmpb.SetQueue{Paused: new(true)}), tickCmd()); w.deadCount() != 2 {
+	w.apply(queueCmd(resume), queueCmd(&fsmpb.SetQueue{Paused: new(true)}), tickCmd())
+	if w.deadCount() != 2 {
 		t.Errorf("%d dead letters after a resume and an ordinary pause, want 2", w.deadCount())
 	}
 }

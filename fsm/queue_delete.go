@@ -15,7 +15,7 @@ import (
 func (m *Machine) deleteQueue(c *fsmpb.DeleteQueue) Result {
 	name := queueName(c.GetQueue())
 	q := m.queueStates[name]
-	erase := c.GetArchived() || c.GetRecords() && m.atLevel(feature.Erasures)
+	erase := c.GetArchived() || (c.GetRecords() && m.atLevel(feature.Erasures))
 	if q == nil && erase {
 		m.eraseQueue(name)
 	}
@@ -33,7 +33,7 @@ func (m *Machine) deleteQueue(c *fsmpb.DeleteQueue) Result {
 		return true
 	})
 	records := uint64(q.finishedCount())
-	if unfinished+schedules > 0 || records > 0 && !c.GetRecords() {
+	if unfinished+schedules > 0 || (records > 0 && !c.GetRecords()) {
 		return Result{Outcome: QueueInUse, IDs: []uint64{unfinished, schedules, records}}
 	}
 	if q.readByCallers > 0 && m.atLevel(feature.OwnedResults) {

@@ -269,11 +269,11 @@ func encodeRounds(all []roundState) (out []*fsmpb.RoundsRecord) {
 func (q *queueState) loadRounds(records []*fsmpb.RoundsRecord) error {
 	for i, from := range records {
 		r := roundState{priority: from.Priority, lastTurn: from.At, turns: ordered.NewMap[string, int64]()}
-		if i > 0 && records[i-1].Priority <= r.priority || r.lastTurn < 0 || len(from.Turns) == 0 || !q.fairShare {
+		if (i > 0 && records[i-1].Priority <= r.priority) || r.lastTurn < 0 || len(from.Turns) == 0 || !q.fairShare {
 			return base.ErrInconsistent
 		}
 		for j, t := range from.Turns {
-			if j > 0 && from.Turns[j-1].Key >= t.Key || t.At <= 0 {
+			if (j > 0 && from.Turns[j-1].Key >= t.Key) || t.At <= 0 {
 				return base.ErrInconsistent
 			}
 			q.setTurn(&r, t.Key, t.At)

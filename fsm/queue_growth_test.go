@@ -49,7 +49,8 @@ func TestAShortageHoldsQueuesThatMultiply(t *testing.T) {
 			if q.HeldBy != HeldByMemory || q.Unfinished() > backlog+15 {
 				t.Errorf("%d tasks are held by %q (S35)", q.Unfinished(), q.HeldBy)
 			}
-			if w.do(tickCmd()); len(w.do(assignCmd(1, 1)).Tasks) != 1 {
+			w.do(tickCmd())
+			if len(w.do(assignCmd(1, 1)).Tasks) != 1 {
 				t.Error("no task starts after the shortage")
 			}
 		})

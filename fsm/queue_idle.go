@@ -64,7 +64,8 @@ func (m *Machine) setIdleSince(q *queueState, at int64) {
 // countQueueUsers adds n to the number of sessions, schedules and staged tasks that refer to a
 // queue.
 func (m *Machine) countQueueUsers(name string, n int) {
-	if m.queueUsers[name] += n; m.queueUsers[name] == 0 {
+	m.queueUsers[name] += n
+	if m.queueUsers[name] == 0 {
 		delete(m.queueUsers, name)
 	}
 	m.updateIdle(m.queueStates[name])
@@ -84,7 +85,8 @@ func (m *Machine) beginLevel2() {
 	for _, name := range m.queues.Keys() {
 		q := m.queueStates[name]
 		m.updateIdle(q)
-		if m.markNamedQueue(q); !q.rec.named {
+		m.markNamedQueue(q)
+		if !q.rec.named {
 			m.unnamedQueueTotals.submitted += q.rec.submitted
 			m.unnamedQueueTotals.trimmed += q.rec.trimmed
 		}

@@ -159,7 +159,7 @@ func (m *Machine) loadKeyBuckets(q *queueState, records []*fsmpb.KeyTimeRecord) 
 		q.rec.keyFullAt = ordered.NewMap[string, int64]()
 	}
 	for i, r := range records {
-		if i > 0 && records[i-1].Key >= r.Key || r.Key == "" || q.keyRate.interval == 0 {
+		if (i > 0 && records[i-1].Key >= r.Key) || r.Key == "" || q.keyRate.interval == 0 {
 			return base.ErrInconsistent
 		}
 		m.addKeyFullAt(q, r.Key, r.At)

@@ -91,7 +91,7 @@ func (ln *keyLane) add(q *queueState, k *concurrencyKey, it index.Key) {
 	if q.fairShare && !found {
 		q.joinRounds(k, it.Priority)
 	}
-	if k.atLimit || found && head.Before(it) {
+	if k.atLimit || (found && head.Before(it)) {
 		return
 	}
 	if found {

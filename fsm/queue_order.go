@@ -23,7 +23,7 @@ import (
 // child (queue_order_nested.go) does not, because it and its caller would wait for each other.
 func followsKeyOrder(t *Task) bool {
 	x := t.Extras
-	return x != nil && x.ConcurrencyKey != "" && (x.IsPlain() || !x.Nested && x.Broadcast == nil)
+	return x != nil && x.ConcurrencyKey != "" && (x.IsPlain() || (!x.Nested && x.Broadcast == nil))
 }
 
 // specFollowsKeyOrder is like followsKeyOrder for a batch's task that has no record yet.

@@ -23,14 +23,16 @@ func TestRelistingIsSpreadOverEntries(t *testing.T) {
 	w.advance(Second)
 	spread := func(commands ...*fsmpb.Command) {
 		t.Helper()
-		if w.apply(commands...); w.m.TaskAccesses() > n/2 || !w.m.HasPendingWork() {
+		w.apply(commands...)
+		if w.m.TaskAccesses() > n/2 || !w.m.HasPendingWork() {
 			t.Fatalf("one entry has touched %d of %d records (S36)", w.m.TaskAccesses(), n)
 		}
 		checkMachine(t, w.m)
 	}
 	dead := func(want int64) {
 		t.Helper()
-		if w.advance(0); w.m.Queue(DefaultQueue).Counts[Dead] != want {
+		w.advance(0)
+		if w.m.Queue(DefaultQueue).Counts[Dead] != want {
 			t.Fatalf("%d dead letters, want %d", w.m.Queue(DefaultQueue).Counts[Dead], want)
 		}
 	}

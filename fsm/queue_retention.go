@@ -182,7 +182,7 @@ func (q *queueState) nextTrimAt(class recordClass) int64 {
 	if q.rec.retentionPaused {
 		return 0
 	}
-	if q.isOverLimit(class) || q.rec.deleting && class == ordinaryRecord {
+	if q.isOverLimit(class) || (q.rec.deleting && class == ordinaryRecord) {
 		return 1
 	}
 	it, _ := q.retained[class].order.First()

@@ -10,7 +10,7 @@ package fsm
 func (m *Machine) wantedSlots(q *queueState) int64 {
 	start := min(q.eligible-q.surplus, q.eligible-m.countHeldTasks(q), m.allowedStarts(q))
 	held := m.queueHoldReason(q)
-	if start == 0 && (held == HeldByRate && q.eligible > 0 || held != HeldByPause && q.throttledKeyCount > 0 && q.runningCount() == 0) {
+	if start == 0 && ((held == HeldByRate && q.eligible > 0) || (held != HeldByPause && q.throttledKeyCount > 0 && q.runningCount() == 0)) {
 		start = 1
 	}
 	return int64(q.runningCount() + start)

@@ -77,7 +77,8 @@ func TestWantedBetweenTokens(t *testing.T) {
 	for what, act := range map[string]func(){"one runs": func() {}, "it has ended": func() {
 		w.do(completeCmd("w/a", &fsmpb.Completion{Task: task.ID, Fence: task.Fence}))
 	}} {
-		if act(); w.m.Queue(DefaultQueue).Wanted != 1 {
+		act()
+		if w.m.Queue(DefaultQueue).Wanted != 1 {
 			t.Errorf("%s: it wants %d slots, want 1", what, w.m.Queue(DefaultQueue).Wanted)
 		}
 	}

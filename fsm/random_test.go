@@ -116,8 +116,8 @@ func checkPoll(t *rapid.T, w *testMachine, cmd *fsmpb.Command) *Applied {
 		return a
 	}
 	got := a.Results[0].Tasks
-	fresh := c.PollSeq > before.PollSeq || c.PollSeq == before.PollSeq && len(before.PollTasks) == 0
-	if now := w.m.Session(c.Session); !fresh && now.AssignedTotal != before.AssignedTotal || c.PollSeq < before.PollSeq && len(got) > 0 {
+	fresh := c.PollSeq > before.PollSeq || (c.PollSeq == before.PollSeq && len(before.PollTasks) == 0)
+	if now := w.m.Session(c.Session); (!fresh && now.AssignedTotal != before.AssignedTotal) || (c.PollSeq < before.PollSeq && len(got) > 0) {
 		t.Fatalf("poll %d after poll %d got %d tasks, %d new", c.PollSeq, before.PollSeq, len(got), now.AssignedTotal-before.AssignedTotal)
 	}
 	if !fresh || c.PollHeld == nil || len(got) >= int(c.PollMax) {

@@ -59,7 +59,7 @@ func (m *Machine) setSchedule(c *fsmpb.SetSchedule) Result {
 		Jitter: max(c.GetJitter(), 0), Paused: c.GetPaused(), CreatedAt: m.now, Maker: m.callerToken(),
 	}
 	if exists && m.atLevel(feature.LastingPause) {
-		s.Paused = old.Paused || s.Paused && c.GetReplace()
+		s.Paused = old.Paused || (s.Paused && c.GetReplace())
 	}
 	switch {
 	case exists && s.hasSameSettings(old) && !(c.GetReplace() && m.callerMayAdopt(old)):

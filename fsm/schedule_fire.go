@@ -33,7 +33,7 @@ func (m *Machine) fireSchedule(it *fsmpb.FireItem) (Outcome, uint64) {
 		return FireRefused, 0
 	}
 	late := at != 0 && m.now-at > MisfireAfter
-	if it.GetSkip() && !late || late && !it.GetSkip() && !old.catchesUp(next, m.now) {
+	if (it.GetSkip() && !late) || (late && !it.GetSkip() && !old.catchesUp(next, m.now)) {
 		return FireRefused, 0
 	}
 	s := *old
@@ -52,7 +52,7 @@ func (m *Machine) fireSchedule(it *fsmpb.FireItem) (Outcome, uint64) {
 	default:
 		// Fire times that are caught up fire together, so the overlap policy skip would drop all
 		// but one of them.
-		behind := late || s.CaughtUp > 0 || next != 0 && next <= m.now
+		behind := late || s.CaughtUp > 0 || (next != 0 && next <= m.now)
 		queued := behind && s.Misfire == MisfireAll && s.Overlap == OverlapSkip && m.atLevel(feature.ScheduleRuns)
 		s.PlanFrom = at
 		s.CaughtUp++

@@ -29,7 +29,7 @@ func (m *Machine) releaseRun(name string) {
 	if held.Len() == 0 {
 		return
 	}
-	if s := m.Schedule(name); held.Len() == m.schedules.unfinishedRuns[name].Len() || s != nil && s.Overlap == OverlapAllow {
+	if s := m.Schedule(name); held.Len() == m.schedules.unfinishedRuns[name].Len() || (s != nil && s.Overlap == OverlapAllow) {
 		t, _ := m.tasks.Get(held.Lowest())
 		m.unblockTask(m.queueStates[t.Queue], t)
 	}
@@ -44,7 +44,8 @@ func indexRun(runs map[string]*index.IDSet, name string, id uint64, wasMember, i
 	case isMember:
 		ids.Add(id)
 	default:
-		if ids.Remove(id); ids.Len() == 0 {
+		ids.Remove(id)
+		if ids.Len() == 0 {
 			delete(runs, name)
 		}
 	}

@@ -133,7 +133,7 @@ func (m *Machine) rebasePushes(point RebasePoint) {
 			}
 			own.Token = m.allTokens.Named(t.Name).Number
 		}
-		if old, listed := m.sessions.pushes.Get(p.Addr); listed && !old.Fixed || !listed && m.sessions.pushes.Len() < MaxPushes {
+		if old, listed := m.sessions.pushes.Get(p.Addr); (listed && !old.Fixed) || (!listed && m.sessions.pushes.Len() < MaxPushes) {
 			m.sessions.pushes.Set(p.Addr, &own)
 		}
 	}

@@ -55,7 +55,7 @@ func TestRestoresShareNoNumbers(t *testing.T) {
 				}
 				a, b := both[0].m, both[1].m
 				for _, n := range [][2]uint64{{a.lastTask, b.lastTask}, {a.lastFence, b.lastFence}, {a.batches.lastID, b.batches.lastID}, {a.sessions.lastID, b.sessions.lastID}, {a.sweeps.lastID, b.sweeps.lastID}} {
-					if max(n[0], n[1])-min(n[0], n[1]) < 1_000_000 || clocks[0] > testStartTime && n[1] < n[0] {
+					if max(n[0], n[1])-min(n[0], n[1]) < 1_000_000 || (clocks[0] > testStartTime && n[1] < n[0]) {
 						t.Errorf("two restores continue at %d", n)
 					}
 				}

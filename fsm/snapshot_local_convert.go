@@ -34,7 +34,7 @@ func (w *fullSnapshotWriter) copyRecord(l *snapshotLoader, k recordKind, r *fsmp
 	if !slices.Contains(storeRecordKinds[:], k) && k >= 0 {
 		start := w.Begin()
 		w.Buf = append(w.Buf, raw...)
-		if !w.finishRecord(k, start) || k != metaKind && k != queueKind {
+		if !w.finishRecord(k, start) || (k != metaKind && k != queueKind) {
 			return w.Err
 		}
 	}

@@ -67,7 +67,8 @@ func TestCorruptDiskCopiesAreRewritten(t *testing.T) {
 	}
 	for disk.turn = range packed.SnapshotsPerCheck {
 		disk.bytesRead = 0
-		if disk.writeLocal(t, w.m); disk.bytesRead > size/4 {
+		disk.writeLocal(t, w.m)
+		if disk.bytesRead > size/4 {
 			t.Errorf("snapshot %d read %d of %d bytes", disk.turn, disk.bytesRead, size)
 		}
 	}

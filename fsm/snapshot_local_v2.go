@@ -138,7 +138,8 @@ func (v *v2Loader) loadGrouped(l *snapshotLoader, r *fsmpb.GroupedRecord) error 
 			return err
 		}
 		t := g.decodeTask(int(indexes[0]), r.First+uint64(i))
-		if indexes = indexes[1:]; t == nil {
+		indexes = indexes[1:]
+		if t == nil {
 			return base.ErrInconsistent
 		}
 		if err := v.add(l, t); err != nil {
@@ -182,7 +183,7 @@ func decodeV2Group(m *Machine, b []byte) (*v2Group, error) {
 	if logcodec.HasUnknownFields(g.Group) || logcodec.AnyHasUnknownFields(g.Common) || logcodec.AnyHasUnknownFields(g.Extras) || slices.ContainsFunc(g.Extras, logcodec.UnknownInExtras) {
 		return nil, fmt.Errorf("ended tasks: unknown field: %w", ErrNewer)
 	}
-	if len(g.Common) == 0 || len(g.Packed) < 2*int(g.Tasks) || len(g.ExtrasOf) != 0 && len(g.ExtrasOf) != int(g.Tasks) {
+	if len(g.Common) == 0 || len(g.Packed) < 2*int(g.Tasks) || (len(g.ExtrasOf) != 0 && len(g.ExtrasOf) != int(g.Tasks)) {
 		return nil, base.ErrInconsistent
 	}
 	q := m.queueStates[g.Common[0].Queue]

@@ -97,7 +97,7 @@ func (l *snapshotLoader) loadFrame(b []byte) error {
 		} else {
 			err = l.fullWriter.copyRecord(l, k, r, raw)
 		}
-		if err == nil && (k < l.lastKind || l.lastKind < 0 && k != metaKind || k == metaKind && l.lastKind == metaKind) {
+		if err == nil && (k < l.lastKind || (l.lastKind < 0 && k != metaKind) || (k == metaKind && l.lastKind == metaKind)) {
 			err = fmt.Errorf("out of order: %w", ErrCorrupt)
 		}
 		if err != nil {
@@ -275,7 +275,7 @@ func (l *snapshotLoader) loadMember(r *fsmpb.MemberRecord) error {
 
 func (l *snapshotLoader) loadQueue(r *fsmpb.QueueRecord) error {
 	last, _, found := l.m.queues.Max()
-	if found && last >= r.Name || r.Name == "" || r.Settings == nil || l.m.queues.Len() >= l.m.maxQueues() {
+	if (found && last >= r.Name) || r.Name == "" || r.Settings == nil || l.m.queues.Len() >= l.m.maxQueues() {
 		return base.ErrInconsistent
 	}
 	q := l.m.ensureQueue(r.Name)
@@ -322,7 +322,7 @@ func (l *snapshotLoader) loadSchedule(r *fsmpb.ScheduleRecord) error {
 func (l *snapshotLoader) loadClient(r *fsmpb.ClientRecord) error {
 	last, _, found := l.m.clients.Max()
 	c := &clientRecord{epoch: l.m.epoch, id: string(r.Client), ackedBelow: r.AckedBelow, usedAt: r.UsedAt}
-	if found && last >= c.id || r.UsedAt < 0 || len(r.Calls) > MaxCallsPerClient {
+	if (found && last >= c.id) || r.UsedAt < 0 || len(r.Calls) > MaxCallsPerClient {
 		return base.ErrInconsistent
 	}
 	for i, a := range r.Calls {

@@ -29,7 +29,8 @@ func (d *dueTimeSorter) mergeInto(list *index.Sorted) {
 	for heap.Init(d); len(d.runs) > 0; {
 		first, _ := d.runs[0].First()
 		list.Add(first)
-		if d.runs[0].Remove(first); d.runs[0].Len() > 0 {
+		d.runs[0].Remove(first)
+		if d.runs[0].Len() > 0 {
 			heap.Fix(d, 0)
 		} else {
 			heap.Pop(d)

@@ -89,7 +89,7 @@ func (l *snapshotLoader) addRequest(r *requestRecord) error {
 	last, requests := l.lastRequest, &l.m.requests
 	l.lastRequest = r
 	switch {
-	case r.id == "" || r.task == 0 || r.task > l.m.lastTask || r.createdAt < 0 || last != nil && last.createdAt > r.createdAt:
+	case r.id == "" || r.task == 0 || r.task > l.m.lastTask || r.createdAt < 0 || (last != nil && last.createdAt > r.createdAt):
 		return base.ErrInconsistent
 	case r.queue != "" && !l.m.atLevel(feature.KeyWindows):
 		return base.ErrInconsistent
@@ -116,7 +116,7 @@ func (l *snapshotLoader) addRequest(r *requestRecord) error {
 // exists, has that id or may have been replaced by a later submit.
 func (l *snapshotLoader) isRequestConsistent(r *requestRecord) bool {
 	t := l.m.tasks.Head(r.task)
-	return l.m.requests.get(r.id) == nil && (t == nil || t.RequestID == r.id || t.Extras != nil && t.Extras.UniqueKey != "")
+	return l.m.requests.get(r.id) == nil && (t == nil || t.RequestID == r.id || (t.Extras != nil && t.Extras.UniqueKey != ""))
 }
 
 // isRequestHeld reports whether the task of a request is unfinished, and was not replaced by a

@@ -24,7 +24,7 @@ func TestRestoreRejectsCorruptSnapshots(t *testing.T) {
 	for i := range good {
 		bad := bytes.Clone(good)
 		bad[i] ^= 0x40
-		if m, err := Restore(bytes.NewReader(bad)); m != nil || !errors.Is(err, ErrCorrupt) && !errors.Is(err, ErrNewer) {
+		if m, err := Restore(bytes.NewReader(bad)); m != nil || (!errors.Is(err, ErrCorrupt) && !errors.Is(err, ErrNewer)) {
 			t.Fatalf("byte %d flipped: %v", i, err)
 		}
 	}
@@ -186,7 +186,7 @@ func FuzzRestore(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		m, err := Restore(bytes.NewReader(b))
 		if err != nil {
-			if m != nil || !errors.Is(err, ErrNewer) && !errors.Is(err, ErrCorrupt) {
+			if m != nil || (!errors.Is(err, ErrNewer) && !errors.Is(err, ErrCorrupt)) {
 				t.Fatalf("%v, %v", m, err)
 			}
 			return

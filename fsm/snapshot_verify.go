@@ -24,7 +24,7 @@ func (l *snapshotLoader) isTaskConsistent(t *Task) bool {
 		len(t.Ended) <= KeepEnded && len(t.Superseded()) <= KeepSuperseded &&
 		t.Failures <= t.MaxAttempts && t.SoloCrashes <= PoisonCrashes && (t.FinishedAt != 0) == t.State.Terminal()
 	if x := t.Extras; !x.IsPlain() {
-		ok = ok && l.areStepsConsistent(t) && (!x.Waiting || t.State == Scheduled && (len(x.After) > 0 || x.Called || x.Schedule != "")) &&
+		ok = ok && l.areStepsConsistent(t) && (!x.Waiting || (t.State == Scheduled && (len(x.After) > 0 || x.Called || x.Schedule != ""))) &&
 			uint64(x.Depth) < t.ID && x.Deferral.GetUntil() >= 0 && x.TimeLimitAt >= 0 && x.BatchTotal <= MaxStagedTasks && x.BatchFirst <= l.m.lastTask+1
 	}
 	for _, e := range t.Ended {
@@ -41,9 +41,9 @@ func (l *snapshotLoader) isTaskConsistent(t *Task) bool {
 		}
 		e := t.Ended[len(t.Ended)-1]
 		return ok && t.State == Ready && e.Fence == t.Fence && t.Session == 0 &&
-			(e.Cause != CauseExpired || t.HasSteps || t.Crashes > 0 && (!t.Solo || t.SoloCrashes > 0))
+			(e.Cause != CauseExpired || t.HasSteps || (t.Crashes > 0 && (!t.Solo || t.SoloCrashes > 0)))
 	default:
-		return ok && t.Fence == 0 && t.Session == 0 && (t.Broadcast() != nil || t.State != Running && t.State != Stopping)
+		return ok && t.Fence == 0 && t.Session == 0 && (t.Broadcast() != nil || (t.State != Running && t.State != Stopping))
 	}
 }
 
@@ -52,7 +52,7 @@ func (l *snapshotLoader) isTaskConsistent(t *Task) bool {
 func (l *snapshotLoader) isBroadcastConsistent(t *Task) bool {
 	if b := t.Broadcast(); b != nil {
 		return t.Target() == nil && t.State != Ready && b.Acked+b.Failed <= b.Targets && b.ActionDone <= b.Targets &&
-			(b.Patience > 0 || b.Until == 0) && (b.Until > 0 || t.State != Running && t.State != Stopping) && t.Fence == 0 &&
+			(b.Patience > 0 || b.Until == 0) && (b.Until > 0 || (t.State != Running && t.State != Stopping)) && t.Fence == 0 &&
 			(!b.HasWork() || t.State == Running || t.State == Stopping || t.State == Succeeded)
 	}
 	x := t.Target()
@@ -103,7 +103,7 @@ func checkTaskEnums(r *fsmpb.TaskRecord) error {
 // on.
 func (l *snapshotLoader) areStepsConsistent(t *Task) bool {
 	s := t.Steps()
-	ok := l.m.historyUsage(s).steps <= MaxSteps+stepSlack+1 && s.WakeAt >= 0 && (s.Parked || s.WakeAt == 0) && (!s.Parked || t.State == Scheduled && !t.IsBlocked())
+	ok := l.m.historyUsage(s).steps <= MaxSteps+stepSlack+1 && s.WakeAt >= 0 && (s.Parked || s.WakeAt == 0) && (!s.Parked || (t.State == Scheduled && !t.IsBlocked()))
 	ok = ok && (!s.Handler.Reserved || s.WakeAt != 0) && s.Handler.Lapses <= maxLapses
 	ok = ok && (s.Handler.ReplayAt == 0 || (s.Handler.ReplayAt > 0 && s.Parked && !s.Handler.Reserved))
 	for _, w := range s.Waits {

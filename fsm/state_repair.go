@@ -117,7 +117,8 @@ func (x *requestTable) repair(d DiskBlock, items []byte) {
 	x.ScanExported(items, func(_ uint64, r *requestRecord) {
 		for number := range x.byID.Find(x.byID.HashKey(r.id)) {
 			i := slices.Index(lost, number)
-			if r.number = number; i >= 0 && !slices.Contains(matches[i], *r) {
+			r.number = number
+			if i >= 0 && !slices.Contains(matches[i], *r) {
 				matches[i] = append(matches[i], *r)
 			}
 		}

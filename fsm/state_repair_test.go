@@ -97,7 +97,8 @@ func TestRepairTakesOnlyIntactCopies(t *testing.T) {
 	items, _ := intact.Supply(wanted)
 	for at := range items {
 		garbled := bytes.Clone(items)
-		if garbled[at] ^= 4; s.Repair(block, garbled) {
+		garbled[at] ^= 4
+		if s.Repair(block, garbled) {
 			t.Fatalf("repaired from a copy whose byte %d is wrong", at)
 		}
 	}

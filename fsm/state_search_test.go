@@ -66,8 +66,8 @@ func matchesFilter(m *Machine, f *fsmpb.TaskFilter, t *Task) bool {
 	}
 	return (len(f.States) == 0 || slices.Contains(f.States, uint32(t.State))) &&
 		(f.Queue == "" || f.Queue == t.Queue) && (f.Kind == "" || f.Kind == t.Kind) && (f.Worker == "" || f.Worker == lastWorker) &&
-		(f.WaitsFor == "" || t.Steps().Parked && slices.ContainsFunc(slices.Collect(t.Steps().Open()), func(w *Wait) bool { return w.Name == f.WaitsFor })) &&
-		(f.Group == 0 || t.State == Dead && f.Group == m.deadGroupID(t)) && (f.Batch == 0 || b != nil && t.Extras != nil && t.Extras.Batch == f.Batch) &&
+		(f.WaitsFor == "" || (t.Steps().Parked && slices.ContainsFunc(slices.Collect(t.Steps().Open()), func(w *Wait) bool { return w.Name == f.WaitsFor }))) &&
+		(f.Group == 0 || (t.State == Dead && f.Group == m.deadGroupID(t))) && (f.Batch == 0 || (b != nil && t.Extras != nil && t.Extras.Batch == f.Batch)) &&
 		(f.Since == 0 || t.SubmittedAt >= f.Since) && (f.Until == 0 || t.SubmittedAt < f.Until) &&
 		t.ID >= f.First && (f.Last == 0 || t.ID <= f.Last)
 }
@@ -156,7 +156,8 @@ func BenchmarkSearch(b *testing.B) {
 				for b.Loop() {
 					got := 0
 					for range w.m.Find(f.f, uint64(n/2)) {
-						if got++; got == 100 {
+						got++
+						if got == 100 {
 							break
 						}
 					}

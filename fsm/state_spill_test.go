@@ -278,14 +278,16 @@ func TestReadingInAnyOrder(t *testing.T) {
 		}
 		w.apply(submitCmd(spec))
 		want[n+1] = w.task(uint64(n + 1))
-		if w.m.Spill(new(fakeDisk).spill(0)); n%50 == 49 {
+		w.m.Spill(new(fakeDisk).spill(0))
+		if n%50 == 49 {
 			packAll(w.m)
 		}
 	}
 	w.m.setStoresExclusive(true)
 	id := 1
 	for range 20 * tasks {
-		if id = id%tasks + 1; rnd.IntN(3) == 0 {
+		id = id%tasks + 1
+		if rnd.IntN(3) == 0 {
 			id = 1 + rnd.IntN(tasks)
 		}
 		if rnd.IntN(3) == 0 {
@@ -343,7 +345,8 @@ func TestStragglersDoNotPinBlocks(t *testing.T) {
 	for n := 0; n < tasks; n += packed.BlockItems {
 		specs := shapedSpecs("bare", n, packed.BlockItems)
 		for i, s := range specs {
-			if s.Payload, s.Retain = s.Payload[:8], new(int64(0)); (n+i)%stays == 0 {
+			s.Payload, s.Retain = s.Payload[:8], new(int64(0))
+			if (n+i)%stays == 0 {
 				s.Queue = "later"
 			}
 		}
@@ -358,7 +361,8 @@ func TestStragglersDoNotPinBlocks(t *testing.T) {
 	if left := w.m.tasks.Stats().Blocks; left > maxSparseBlocks+tasks/stays/packed.BlockItems*4 {
 		t.Errorf("%d blocks are left for %d tasks", left, w.m.tasks.Len())
 	}
-	if runtime.GC(); first.Value() != nil {
+	runtime.GC()
+	if first.Value() != nil {
 		t.Error("the first block is still in memory")
 	}
 	if n := len(w.drain("later")); n != tasks/stays+1 {
@@ -386,7 +390,8 @@ func TestFinishedTasksArePacked(t *testing.T) {
 	}
 	w.advance(max(DefaultRetain, KeepRequestID))
 	w.do(tickCmd()) // until this entry, the machine references the last events
-	if runtime.GC(); w.m.tasks.Len()+w.m.requests.Len() != 0 || blocks[0].Value() != nil || blocks[1].Value() != nil {
+	runtime.GC()
+	if w.m.tasks.Len()+w.m.requests.Len() != 0 || blocks[0].Value() != nil || blocks[1].Value() != nil {
 		t.Errorf("%d tasks and %d request ids are left, or their blocks", w.m.tasks.Len(), w.m.requests.Len())
 	}
 	runtime.KeepAlive(w)

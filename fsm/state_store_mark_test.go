@@ -38,7 +38,8 @@ func TestDueTasksStayPacked(t *testing.T) {
 				e := &Entry{Header: Header{Level: 1, Term: 1, Now: records.now}, Commands: []*fsmpb.Command{c}}
 				records.applyDecoded(e)
 				packed.applyDecoded(e)
-				if packAll(packed.m); records.m.Hash() != packed.m.Hash() || records.m.budget != packed.m.budget {
+				packAll(packed.m)
+				if records.m.Hash() != packed.m.Hash() || records.m.budget != packed.m.budget {
 					t.Fatal("the tables differ")
 				}
 			}

@@ -82,7 +82,8 @@ func TestEntriesReadBoundedBytes(t *testing.T) {
 		sweepCmd(&fsmpb.Sweep{What: all}),
 		{Kind: &fsmpb.Command_DeleteQueue{DeleteQueue: &fsmpb.DeleteQueue{Queue: "q", Records: true}}},
 	} {
-		if w.apply(c); w.m.NextDue() != w.now {
+		w.apply(c)
+		if w.m.NextDue() != w.now {
 			t.Errorf("%v has done all in one entry", c)
 		}
 		w.apply(tickCmd())

@@ -96,7 +96,7 @@ func checkTaskTable(t *testing.T, table taskTable, want map[uint64]*Task, from u
 		t.Errorf("%d tasks, counted as %d, want %d", len(up), table.Len(), len(ids))
 	}
 	i, found := slices.BinarySearch(ids, from)
-	if next := table.Next(from); (next == nil) != (i == len(ids)) || next != nil && next.ID != ids[i] {
+	if next := table.Next(from); (next == nil) != (i == len(ids)) || (next != nil && next.ID != ids[i]) {
 		t.Errorf("the first task from %d on is %+v", from, next)
 	}
 	if found {

@@ -57,7 +57,8 @@ func (m *Machine) TasksBefore(before uint64) iter.Seq[*Task] {
 			}
 		}
 		m.tasks.Descend(at, func(id uint64, t *Task) bool {
-			if yieldDeferred(id); more {
+			yieldDeferred(id)
+			if more {
 				more = yield(t)
 			}
 			at = id - 1
@@ -120,7 +121,8 @@ func (m *Machine) ClearingSessions() iter.Seq[uint64] {
 			more = yield(id)
 			return more
 		}
-		if m.sessions.clearing.Scan(each); more {
+		m.sessions.clearing.Scan(each)
+		if more {
 			m.sessions.makingRoom.Scan(each)
 		}
 	}

@@ -223,7 +223,7 @@ func (s *story) buildCommand(verb string, o storyArgs) *fsmpb.Command {
 		return forgetCmd(o.positional...)
 	case "open":
 		open := o.open()
-		if ses := s.m.SessionOf(open.Worker); ses == nil || ses.Boot != open.Boot && open.Takeover {
+		if ses := s.m.SessionOf(open.Worker); ses == nil || (ses.Boot != open.Boot && open.Takeover) {
 			s.opening[open.Worker] = s.m.sessions.lastID + uint64(len(s.opening)) + 1
 		}
 		return openCmd(open)

@@ -68,7 +68,8 @@ func runStory(t *testing.T, in string) *story {
 			inOutput = true
 			continue
 		}
-		if inOutput = inOutput && line != ""; inOutput {
+		inOutput = inOutput && line != ""
+		if inOutput {
 			continue // skip the recorded output
 		}
 		s.out.WriteString(line + "\n")

@@ -60,7 +60,8 @@ func (e *admissionCheck) checkTask(spec *fsmpb.TaskSpec) (o Outcome, holder uint
 		}
 		e.recordKey(spec)
 	}
-	if o = e.reserveLength(spec, queueLength{1, e.m.specBytes(spec)}); o != Accepted {
+	o = e.reserveLength(spec, queueLength{1, e.m.specBytes(spec)})
+	if o != Accepted {
 		return o, 0
 	}
 	return e.m.checkCallbackQueues(spec.GetOnSuccess()), 0
@@ -137,7 +138,7 @@ func (e *admissionCheck) reserveLength(spec *fsmpb.TaskSpec, adds queueLength) O
 	if adds.tasks == 0 && e.m.atLevel(feature.LastVersionWins) { // max_tasks must not prevent a replacement from updating the payload
 		total.tasks = -(q.unfinishedCount() - q.targets.tasks)
 	}
-	if adds.tasks == 0 && adds.bytes <= 0 || q.fitsLength(total) {
+	if (adds.tasks == 0 && adds.bytes <= 0) || q.fitsLength(total) {
 		return Accepted
 	}
 	return QueueFull

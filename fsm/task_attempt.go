@@ -143,7 +143,7 @@ func (m *Machine) checkFence(r attemptReport) (t *Task, o Outcome) {
 	if r.fence == 0 {
 		return nil, UnknownTask
 	}
-	if r.fence == t.Fence || base.Mutated("M5") && t.State == Running && r.worker == t.Worker {
+	if r.fence == t.Fence || (base.Mutated("M5") && t.State == Running && r.worker == t.Worker) {
 		switch {
 		case r.worker != t.Worker || r.boot != t.Boot:
 			return nil, UnknownTask

@@ -121,7 +121,7 @@ func (m *Machine) notifyCaller(child *Task) {
 	resumer, _ := m.childTasks.visits.Get(child.ID)
 	switch caller, w := m.findOpenCall(child.Extras.Follows, child.ID); {
 	case w == nil:
-	case m.atLevel(feature.Cascades) && (w.Resume || child.State == Cancelled && (caller.Attempts == 0 || resumer != 0)):
+	case m.atLevel(feature.Cascades) && (w.Resume || (child.State == Cancelled && (caller.Attempts == 0 || resumer != 0))):
 		m.childTasks.planVisit(child.ID, caller.ID)
 	case w.Resume:
 		m.childTasks.work = append(m.childTasks.work, callWork{actionResumeCalls, caller.ID})

@@ -70,7 +70,8 @@ func (m *Machine) releaseNextHeldCall(s *Steps, closed *Wait) {
 		if w.Group != closed.Group {
 			continue
 		}
-		if n++; n == closed.Limit {
+		n++
+		if n == closed.Limit {
 			m.childTasks.work = append(m.childTasks.work, callWork{actionReleaseChild, w.Task})
 			return
 		}

@@ -43,7 +43,8 @@ func (m *Machine) ForecastDead(c *fsmpb.RetryDead, f *DeadForecast, limit int) (
 				f.Skipped++
 			}
 			f.last = it
-			if limit--; limit == 0 {
+			limit--
+			if limit == 0 {
 				return false
 			}
 		}

@@ -64,7 +64,8 @@ func (m *Machine) admitCalls(t *Task, fresh []*fsmpb.Park, leaderDeferral *fsmpb
 	}
 	omitted, deferral := m.findDeferredCalls(t, fresh, m.admission.shortage)
 	admitted = omitted.removeFrom(fresh)
-	if deferral = cmp.Or(deferral, leaderDeferral); deferral == nil || currentDeferral(t) != nil {
+	deferral = cmp.Or(deferral, leaderDeferral)
+	if deferral == nil || currentDeferral(t) != nil {
 		return admitted, currentDeferral(t) != nil
 	}
 	if len(omitted) > 0 {
@@ -147,5 +148,5 @@ func (m *Machine) findDeferredCalls(caller *Task, fresh []*fsmpb.Park, shortage 
 // so this cannot repeat forever.
 func shouldRerunImmediately(old *Task, s *Steps) bool {
 	return len(s.Calls) < len(old.Steps().Calls) ||
-		currentDeferral(old) != nil && slices.ContainsFunc(s.Done, func(d Step) bool { return d.Fence == old.Fence && d.Kind != StepValue })
+		(currentDeferral(old) != nil && slices.ContainsFunc(s.Done, func(d Step) bool { return d.Fence == old.Fence && d.Kind != StepValue }))
 }

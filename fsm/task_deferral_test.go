@@ -141,7 +141,8 @@ func TestFullCallbackQueueRejectsSubmits(t *testing.T) {
 			t.Errorf("%v: %v", c, o)
 		}
 	}
-	if w.succeed(second, ""); w.m.Queue("next").Unfinished() != 2 {
+	w.succeed(second, "")
+	if w.m.Queue("next").Unfinished() != 2 {
 		t.Error("an accepted callback was not submitted")
 	}
 }

@@ -33,7 +33,7 @@ func (m *Machine) onTaskDeleted(t *Task) {
 // onArchivedTasksDeleted records the effects of a Delete command that may have deleted trimmed
 // tasks. Their schedules are unknown, so it checks all schedules.
 func (m *Machine) onArchivedTasksDeleted(c *fsmpb.Delete, outcomes []Outcome) {
-	if !m.atLevel(feature.DeletionTraces) || !c.GetArchived() && !slices.Contains(outcomes, Forgotten) {
+	if !m.atLevel(feature.DeletionTraces) || (!c.GetArchived() && !slices.Contains(outcomes, Forgotten)) {
 		return
 	}
 	deleted := make(map[uint64]bool)

@@ -79,7 +79,7 @@ func (m *Machine) newExtras(spec *fsmpb.TaskSpec, q *queueState, from *taskOrigi
 		x.FollowsBatch = from.followsBatch.id
 	}
 	if m.atLevel(feature.Workflows) {
-		x.ReadsInputs = parents > 0 || x.FollowsBatch != 0 || x.Follows != 0 && !x.Called
+		x.ReadsInputs = parents > 0 || x.FollowsBatch != 0 || (x.Follows != 0 && !x.Called)
 		x.FollowUpBytes = int32(m.followUpBytes(spec))
 		if b := from.followsBatch; b != nil {
 			x.BatchFirst, x.BatchTotal = b.first, uint32(b.total)

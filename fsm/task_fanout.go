@@ -47,7 +47,8 @@ func joinGroups(s *Steps, added []*Wait, deferred bool) {
 	}
 	for _, w := range added {
 		if f := first[w.Group]; f != nil {
-			if w.Limit = f.Limit; deferred {
+			w.Limit = f.Limit
+			if deferred {
 				w.Fence, w.Since = f.Fence, f.Since
 			}
 		}

@@ -31,13 +31,14 @@ func scanErrorToken(text string, inWord bool) (n int, replacement byte) {
 	switch c := text[0]; {
 	case c <= ' ':
 		return prefixLen(text, func(c byte) bool { return c <= ' ' }), ' '
-	case c == '"' || c == '`' || c == '\'' && !inWord:
+	case c == '"' || c == '`' || (c == '\'' && !inWord):
 		if end := strings.IndexByte(text[1:], c); end >= 0 {
 			return end + 2, '#'
 		}
 		return 1, 0
 	case !inWord && isWordByte(c):
-		if n = prefixLen(text, isHexWordByte); n >= 8 && (n == len(text) || !isWordByte(text[n])) && strings.ContainsAny(text[:n], "0123456789") {
+		n = prefixLen(text, isHexWordByte)
+		if n >= 8 && (n == len(text) || !isWordByte(text[n])) && strings.ContainsAny(text[:n], "0123456789") {
 			return n, '#'
 		}
 	}
@@ -62,10 +63,10 @@ func prefixLen(text string, match func(byte) bool) int {
 func isDigit(c byte) bool { return '0' <= c && c <= '9' }
 
 func isWordByte(c byte) bool {
-	return isDigit(c) || 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || c == '_' || c >= 0x80
+	return isDigit(c) || ('a' <= c && c <= 'z') || ('A' <= c && c <= 'Z') || c == '_' || c >= 0x80
 }
 
 // isHexWordByte reports whether c is a hexadecimal digit, or the dash of a UUID.
 func isHexWordByte(c byte) bool {
-	return isDigit(c) || 'a' <= c && c <= 'f' || 'A' <= c && c <= 'F' || c == '-'
+	return isDigit(c) || ('a' <= c && c <= 'f') || ('A' <= c && c <= 'F') || c == '-'
 }

@@ -60,7 +60,8 @@ func (p pinCounts) replace(oldPin, newPin pinStrength) pinCounts {
 }
 
 func setPins(counts map[uint64]pinCounts, key uint64, p pinCounts) {
-	if counts[key] = p; p == (pinCounts{}) {
+	counts[key] = p
+	if p == (pinCounts{}) {
 		delete(counts, key)
 	}
 }

@@ -47,7 +47,7 @@ func (m *Machine) hasFailed(parent uint64) bool {
 // Before level 2, a retried task does not wait for its parents.
 func (m *Machine) parentsRequiredForRetry(t *Task) []Parent {
 	diedWaiting := t.State == Dead && t.Attempts == 0 && m.atLevel(feature.LateRetries)
-	if !requiresParentSuccess(t) || !m.atLevel(feature.RetryDependents) || t.State != Cancelled && !diedWaiting {
+	if !requiresParentSuccess(t) || !m.atLevel(feature.RetryDependents) || (t.State != Cancelled && !diedWaiting) {
 		return nil
 	}
 	return t.Extras.After

@@ -38,7 +38,8 @@ func TestLateRetryIsRejectedAfterParentFailed(t *testing.T) {
 				if r := w.do(retryCmd(pay)); r.Outcomes[0] != ParentFailed || r.IDs[0] != approve {
 					t.Errorf("%s, from level %d: the retry gives %v %v, want PARENT_FAILED (S34)", name, level, r.Outcomes, r.IDs)
 				}
-				if w.advance(14 * oneDay); w.m.dependencies.lostParents.Len()+len(w.m.dependencies.neededParents) > 0 {
+				w.advance(14 * oneDay)
+				if w.m.dependencies.lostParents.Len()+len(w.m.dependencies.neededParents) > 0 {
 					t.Errorf("%s, from level %d: a parent is remembered without a dependent", name, level)
 				}
 			}
@@ -72,7 +73,8 @@ func TestLateRepairOfABatch(t *testing.T) {
 		w.apply(retryCmd(2), killCmd("", 2))
 		w.advance(13 * oneDay)
 		w.apply(retryCmd(2))
-		if w.succeedReady(); w.m.Queue("reports") == nil {
+		w.succeedReady()
+		if w.m.Queue("reports") == nil {
 			t.Errorf("from level %d: on_success was not submitted (S34)", level)
 		}
 		if first, _ := w.m.Task(1); first == nil && level == Level {
@@ -85,7 +87,8 @@ func TestBatchIsRemovedWithItsDeadLetters(t *testing.T) {
 	w := newMachineAtLevel(t, Level)
 	w.apply(submitBatchCmd(&fsmpb.BatchSpec{OnSuccess: []*fsmpb.TaskSpec{{}}}, &fsmpb.TaskSpec{}, &fsmpb.TaskSpec{}, &fsmpb.TaskSpec{}), killCmd("", 2), cancelCmd("", 3))
 	w.succeedReady()
-	if w.advance(14 * oneDay); w.m.batches.records.Len()+w.m.tasks.Len() > 0 {
+	w.advance(14 * oneDay)
+	if w.m.batches.records.Len()+w.m.tasks.Len() > 0 {
 		t.Errorf("%d batches and %d tasks are left", w.m.batches.records.Len(), w.m.tasks.Len())
 	}
 }

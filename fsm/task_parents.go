@@ -269,7 +269,8 @@ func orderWithinCall(specs []*fsmpb.TaskSpec, r *Result) (order []int) {
 	hasEdges := false
 	for i, spec := range specs {
 		for _, item := range spec.GetAfterItems() {
-			if hasEdges = true; int(item) >= len(specs) {
+			hasEdges = true
+			if int(item) >= len(specs) {
 				r.Outcome, r.Outcomes[i] = NoParent, NoParent
 				return nil
 			}

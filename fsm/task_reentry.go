@@ -72,5 +72,5 @@ func (m *Machine) TrustsEveryMove(queue string, mover uint64) bool {
 func (m *Machine) vouchesForSteps(token uint64, queue string) bool {
 	t := m.allTokens.Numbered(token)
 	return token == 0 || t.May(rights.Work, queue) ||
-		t.May(rights.Operate, queue) && (!m.requiresSignalRole(queue) || t.May(rights.Signal, queue))
+		(t.May(rights.Operate, queue) && (!m.requiresSignalRole(queue) || t.May(rights.Signal, queue)))
 }

@@ -23,7 +23,8 @@ func TestEveryRetryKeepsTheLimitOfAFanOut(t *testing.T) {
 			w.raiseLevel()
 			w.apply(retry, assignCmd(1, 9))
 			for child := uint64(2); child <= 6; child++ {
-				if checkMachine(t, w.m); child+2 <= 6 {
+				checkMachine(t, w.m)
+				if child+2 <= 6 {
 					w.startAttempt(child + 1)
 					w.wantState(child+2, Scheduled)
 				}
@@ -39,7 +40,8 @@ func TestChildInheritsOrderPositionOfItsCaller(t *testing.T) {
 	first, second, child := w.submit(keyed), w.submit(keyed), uint64(3)
 	behind := func(id, want uint64) {
 		t.Helper()
-		if checkMachine(t, w.m); w.m.WaitsBehind(w.task(id)) != want {
+		checkMachine(t, w.m)
+		if w.m.WaitsBehind(w.task(id)) != want {
 			t.Fatalf("task %d waits behind task %d, want %d (S27)", id, w.m.WaitsBehind(w.task(id)), want)
 		}
 	}
@@ -110,7 +112,8 @@ func TestABulkRetryKeepsTheOrderInAFullQueue(t *testing.T) {
 			w.failPermanently(w.submit(&fsmpb.TaskSpec{ConcurrencyKey: "k", Payload: make([]byte, size)}))
 		}
 		var forecast DeadForecast
-		if w.m.ForecastDead(new(fsmpb.RetryDead), &forecast, 9); forecast.Retried != 1 {
+		w.m.ForecastDead(new(fsmpb.RetryDead), &forecast, 9)
+		if forecast.Retried != 1 {
 			t.Errorf("the forecast is %d tasks, want 1", forecast.Retried)
 		}
 		w.do(retry)
@@ -160,7 +163,8 @@ func TestABulkRetryChangesChildrenWithoutStartingThem(t *testing.T) {
 	w.advance(Minute)
 	w.wantState(2, Dead)
 	w.suspend(1)
-	if w.succeed(2, ""); w.task(2).Queue != "other" || w.task(2).MaxAttempts != 1 {
+	w.succeed(2, "")
+	if w.task(2).Queue != "other" || w.task(2).MaxAttempts != 1 {
 		t.Errorf("the child has the options %+v", w.task(2).Options)
 	}
 	checkMachine(t, w.m)

@@ -39,7 +39,7 @@ func neverStarted(t *Task) bool { return t.IsPending() && t.Attempts == 0 && len
 
 // mustFinish reports whether t continues although a newer version replaces it, because cancelling
 // it would leave its work half done.
-func mustFinish(t *Task) bool { return t.IsHeldBySession() || t.IsWorkflow() && t.Unfinished() }
+func mustFinish(t *Task) bool { return t.IsHeldBySession() || (t.IsWorkflow() && t.Unfinished()) }
 
 // isOlderVersion reports whether t has released its unique key, and could still run or be retried.
 func isOlderVersion(t *Task) bool {
@@ -68,7 +68,7 @@ func (m *Machine) holderToReplace(spec *fsmpb.TaskSpec) *Task {
 		return nil
 	}
 	t, ok := m.tasks.Get(m.TaskOfUniqueKey(spec.GetUniqueKey()))
-	if !ok || !isReplaceable(t) || !m.atLevel(feature.LastVersionWins) && !neverStarted(t) {
+	if !ok || !isReplaceable(t) || (!m.atLevel(feature.LastVersionWins) && !neverStarted(t)) {
 		return nil
 	}
 	return t
@@ -176,7 +176,8 @@ func (m *Machine) replaceWaitingTask(old *Task, spec *fsmpb.TaskSpec, from *task
 	x := t.Extras
 	x.After, x.AfterRun, x.Waiting, x.Steps = old.Extras.After, old.Extras.AfterRun, old.Extras.Waiting, old.Extras.Steps
 	x.ReadsInputs = old.Extras.ReadsInputs
-	if t.EligibleAt = capStartTime(t.EligibleAt, old.SubmittedAt, spec); t.EligibleAt <= m.now {
+	t.EligibleAt = capStartTime(t.EligibleAt, old.SubmittedAt, spec)
+	if t.EligibleAt <= m.now {
 		t.EligibleAt = min(old.EligibleAt, m.now) // a task that waits for a worker keeps its position in the queue
 	}
 	m.freeRequest(old)

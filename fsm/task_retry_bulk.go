@@ -52,11 +52,12 @@ func (m *Machine) recordFullQueue(full *[]string, queue string, o Outcome) {
 // an ordered queue and its fan-out's limit (S27, S37). A sweep reaches callers before their
 // children, but a retry of dead letters may reach them later.
 func (m *Machine) resumesWithCaller(t *Task, dead *fsmpb.DeadRetry) bool {
-	if !m.atLevel(feature.Cascades) || t.State != Dead && t.State != Cancelled || m.isAbandoned(t, nil) {
+	if !m.atLevel(feature.Cascades) || (t.State != Dead && t.State != Cancelled) || m.isAbandoned(t, nil) {
 		return false
 	}
 	for t.IsChild() {
-		if t, _ = m.tasks.Get(t.Extras.Follows); t.Unfinished() {
+		t, _ = m.tasks.Get(t.Extras.Follows)
+		if t.Unfinished() {
 			return t.Attempts == 0
 		}
 		if dead != nil && t.State == Dead && t.FinishedAt <= dead.Until {

@@ -66,7 +66,7 @@ func (m *Machine) findRecipientByKey(c *fsmpb.Signal, permitted func(*Task) bool
 	var waiting, last uint64
 	for _, id := range older {
 		switch t := m.tasks.Head(id); {
-		case t == nil || !t.IsReplaced() && !(t.Unfinished() && isOlderVersion(t)) || t.Extras.UniqueKey != key || !permitted(t):
+		case t == nil || (!t.IsReplaced() && !(t.Unfinished() && isOlderVersion(t))) || t.Extras.UniqueKey != key || !permitted(t):
 		case hasSignal(t.Steps(), c.GetName(), c.GetRequestId()):
 			return id
 		case waiting == 0 && m.waitsForSignal(t, c.GetName()):

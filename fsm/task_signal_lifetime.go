@@ -58,8 +58,8 @@ func (m *Machine) findUnreceivedSignals(t *Task, listed []*fsmpb.ReceivedSignals
 	}
 	for i := range done {
 		if d := &done[i]; d.IsSignal() {
-			if r := received[d.Name]; r == nil && d.LastFence >= t.Fence || r != nil && d.Index >= r.Count {
-				positions, pending = append(positions, i), pending || r.GetNonePending() && !base.Mutated("S46")
+			if r := received[d.Name]; (r == nil && d.LastFence >= t.Fence) || (r != nil && d.Index >= r.Count) {
+				positions, pending = append(positions, i), pending || (r.GetNonePending() && !base.Mutated("S46"))
 			}
 		}
 	}

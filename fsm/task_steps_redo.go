@@ -31,7 +31,8 @@ func (m *Machine) prepareStepsForRetry(q *queueState, t *Task, from string) {
 	if from != "" {
 		t.ReplaceSteps(s.Before(from)).Round++
 	}
-	if s = t.ReplaceSteps(m.withoutUnhandledFailures(t.Steps())); len(s.Calls) > 0 && !m.atLevel(feature.Cascades) {
+	s = t.ReplaceSteps(m.withoutUnhandledFailures(t.Steps()))
+	if len(s.Calls) > 0 && !m.atLevel(feature.Cascades) {
 		m.childTasks.work = append(m.childTasks.work, callWork{actionResumeCalls, t.ID})
 	}
 	// the handler may not have seen the other steps

@@ -87,7 +87,8 @@ func TestRetryKeepsAHandledFailure(t *testing.T) {
 		t.Errorf("a retry from a step that is not there: %v", r.Outcomes)
 	}
 	w.do(retryFromCmd(id, "charge"))
-	if w.wantHistory(id, ""); w.task(id).Steps().Round != 1 {
+	w.wantHistory(id, "")
+	if w.task(id).Steps().Round != 1 {
 		t.Errorf("the round is %d, want new step keys", w.task(id).Steps().Round)
 	}
 }

@@ -148,7 +148,7 @@ func (m *Machine) changeSweptTask(rec *sweepRecord, t *Task) bool {
 // or was removed (t is nil).
 func (m *Machine) cancelSweptTask(rec *sweepRecord, id uint64, t *Task) {
 	rec.remaining.Remove(id)
-	if t == nil || t.State.Terminal() || t.Cancelling() || base.Mutated("W2") && t.State == Running {
+	if t == nil || t.State.Terminal() || t.Cancelling() || (base.Mutated("W2") && t.State == Running) {
 		m.budget--
 		rec.ended++
 		return

@@ -37,7 +37,7 @@ func TestLargeSweepSpansEntries(t *testing.T) {
 				t.Fatalf("task %d started after the sweep", e.Task.ID)
 			}
 		}
-		if w.m.Sweep(1).Cancelled == before && w.m.Sweep(1).FinishedAt == 0 || entries > 10 {
+		if (w.m.Sweep(1).Cancelled == before && w.m.Sweep(1).FinishedAt == 0) || entries > 10 {
 			t.Fatalf("the sweep does not go on: %+v", w.m.Sweep(1))
 		}
 	}

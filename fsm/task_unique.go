@@ -13,7 +13,7 @@ import (
 // heldUniqueKey returns the unique key that t currently holds, or "".
 func heldUniqueKey(t *Task) string {
 	x := t.Extras
-	if x == nil || x.UniqueKey == "" || !t.Unfinished() || x.ReplacedBy != 0 || x.UntilStart && t.HasStarted() || base.Mutated("S20") && t.State == Running {
+	if x == nil || x.UniqueKey == "" || !t.Unfinished() || x.ReplacedBy != 0 || (x.UntilStart && t.HasStarted()) || (base.Mutated("S20") && t.State == Running) {
 		return ""
 	}
 	return x.UniqueKey

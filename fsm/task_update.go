@@ -45,7 +45,7 @@ func (m *Machine) update(c *fsmpb.Update) Result {
 // because its handler decides when it continues. An earlier start would cut a sleep short, or run
 // before the awaited signal has arrived.
 func (m *Machine) updateTask(t *Task, c *fsmpb.Change, mover uint64) Outcome {
-	if c == nil || !t.IsPending() || !allowsChange(t, c) || t.Steps().Parked && changesStart(c) {
+	if c == nil || !t.IsPending() || !allowsChange(t, c) || (t.Steps().Parked && changesStart(c)) {
 		return NotChangeable
 	}
 	if changesQueue(t, c) {

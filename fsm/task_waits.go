@@ -74,7 +74,7 @@ func (m *Machine) storeArrivals(old, t *Task) {
 // run soon, shouldWake sets WakeAt in t's steps.
 func (m *Machine) shouldWake(t *Task, arrivals []Step) bool {
 	s := t.Steps()
-	if len(s.Waits)+len(s.Calls) == 0 && t.Deferral() == nil || s.WakeAt != 0 && s.WakeAt <= m.now {
+	if (len(s.Waits)+len(s.Calls) == 0 && t.Deferral() == nil) || (s.WakeAt != 0 && s.WakeAt <= m.now) {
 		return true
 	}
 	openGroup := "" // a group that is known to have open calls

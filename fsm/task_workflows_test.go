@@ -182,7 +182,8 @@ func TestFanOut(t *testing.T) {
 			}
 		}
 		w.succeed(id, "")
-		if w.advance(Second); w.m.tasks.Len() != 1 {
+		w.advance(Second)
+		if w.m.tasks.Len() != 1 {
 			t.Errorf("group %q: %d records are left, want the caller's", group, w.m.tasks.Len())
 		}
 	}
@@ -280,7 +281,8 @@ func TestInputsOutliveRetention(t *testing.T) {
 			}
 			w.do(openCmd(&fsmpb.OpenSession{Worker: "w02", Boot: "a", Queues: []*fsmpb.QueueWeight{{Queue: "later", Weight: 1}}}))
 			w.do(completeCmd("w02", &fsmpb.Completion{Task: reader, Fence: w.do(assignCmd(2, 1)).Tasks[0].Fence}))
-			if w.advance(Second); w.m.tasks.Len() != 1 {
+			w.advance(Second)
+			if w.m.tasks.Len() != 1 {
 				t.Errorf("%d records are left after the reader has succeeded, want its own", w.m.tasks.Len())
 			}
 		})
@@ -310,7 +312,8 @@ func TestChildTasksAreRetainedAsLongAsTheirCaller(t *testing.T) {
 			w.wantHistory(pay, "charge")
 			continue
 		}
-		if w.advance(2 * 24 * Hour); w.m.tasks.Len() != 0 {
+		w.advance(2 * 24 * Hour)
+		if w.m.tasks.Len() != 0 {
 			t.Errorf("%d records have outlived the caller's", w.m.tasks.Len())
 		}
 	}

@@ -83,7 +83,8 @@ func (m *Machine) isForeignWorker(worker string) bool {
 
 // claimWorker makes the caller's token the owner of a session's worker.
 func (m *Machine) claimWorker(s *sessionState) {
-	if s.token = m.callerToken(); m.sessions.workerStates[s.rec.Worker].rec.token != s.token {
+	s.token = m.callerToken()
+	if m.sessions.workerStates[s.rec.Worker].rec.token != s.token {
 		m.updateWorker(m.sessions.workerStates[s.rec.Worker], func(_ *workerState, rec *workerRecord) { rec.token = s.token })
 	}
 }
@@ -111,7 +112,7 @@ func (m *Machine) broadcastMayReach(t *Task, s *sessionState) bool {
 	}
 	role, creator := roleToSubmit(t.Kind), m.allTokens.Numbered(t.Maker)
 	return slices.ContainsFunc(s.rec.Queues, func(q QueueWeight) bool {
-		return q.Queue == t.Queue || creator != nil && creator.Rights.May(role, q.Queue)
+		return q.Queue == t.Queue || (creator != nil && creator.Rights.May(role, q.Queue))
 	})
 }
 

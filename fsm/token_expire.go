@@ -24,7 +24,7 @@ func (m *Machine) expireTokens() {
 		remove := isExpired(t.Expires)
 		switch p := t.Person; {
 		case p == nil:
-			remove = remove || len(next.Secrets) == 0 && len(t.Secrets) > 0
+			remove = remove || (len(next.Secrets) == 0 && len(t.Secrets) > 0)
 		case isExpired(p.KeepUntil) && owners[t.Number]:
 			next.Person = new(*p)
 			next.Person.KeepUntil = base.AddTime(m.now, 24*Hour)

@@ -51,7 +51,8 @@ func TestSignedOutPeopleAreEvictedAtTokenLimit(t *testing.T) {
 	for _, together := range [][]string{{"active", "owner", "back"}, {"zoe"}, {"bob", "ada"}, {"back"}} {
 		w.now += Second
 		for _, name := range together {
-			if w.wantOutcome(Accepted, loginCmd("corp", name, name, "dev")); name != "active" {
+			w.wantOutcome(Accepted, loginCmd("corp", name, name, "dev"))
+			if name != "active" {
 				w.wantOutcome(Accepted, logoutCmd(name))
 			}
 		}

@@ -87,8 +87,8 @@ func (a *Capabilities) Key() string {
 // Runs reports whether tasks of this class can be run. A task whose program is unknown can run in
 // any session that runs commands.
 func (a *Capabilities) Runs(c Class) bool {
-	return a == nil || (a.steps || !c.Steps) && (a.blobs || !c.Blobs || base.Mutated("S49c")) && allowsName(a.kinds, c.Kind) &&
-		(c.Program == "" || allowsName(a.programs, c.Program)) && !a.rejected[Class{Kind: c.Kind, Program: c.Program}]
+	return a == nil || ((a.steps || !c.Steps) && (a.blobs || !c.Blobs || base.Mutated("S49c")) && allowsName(a.kinds, c.Kind) &&
+		(c.Program == "" || allowsName(a.programs, c.Program)) && !a.rejected[Class{Kind: c.Kind, Program: c.Program}])
 }
 
 // allowsName reports whether a sorted list contains name. An empty list allows every name.

@@ -38,7 +38,7 @@ func (m *Machine) shouldMakeRoom(s *sessionState, heads []queueHead) bool {
 	if large.queue == nil || m.eligibleSince(large.queue, large.task) > m.now-ClearAfter || !m.startsBefore(s, large, fits) {
 		return false
 	}
-	return s.rec.MakesRoom || fits.queue != nil && !m.sessions.isMakingRoomFor(large.queue)
+	return s.rec.MakesRoom || (fits.queue != nil && !m.sessions.isMakingRoomFor(large.queue))
 }
 
 // roomTarget specifies whether a session makes room and, from level 4 on, for which task.
@@ -166,7 +166,7 @@ func (s *sessionState) indexOfAmount(name string) int {
 func (s *sessionState) canEverFit(needs []Amount) bool {
 	return !slices.ContainsFunc(needs, func(a Amount) bool {
 		i := s.indexOfAmount(a.Name)
-		return i < 0 || s.rec.Has[i].N < a.N || len(s.rec.Keeps) > 0 && s.rec.Has[i].N-a.N < s.stuckAmount(i)
+		return i < 0 || s.rec.Has[i].N < a.N || (len(s.rec.Keeps) > 0 && s.rec.Has[i].N-a.N < s.stuckAmount(i))
 	})
 }
 

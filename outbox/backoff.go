@@ -40,7 +40,8 @@ type queueBackoff struct {
 // queues could fill every round.
 func (b *backoffTable) skippedTags(now time.Time) (tags []string) {
 	for tag, q := range b.queues {
-		if q.waiting = q.waiting && (b.hasNewBackoff || now.Before(q.until)); q.waiting {
+		q.waiting = q.waiting && (b.hasNewBackoff || now.Before(q.until))
+		if q.waiting {
 			tags = append(tags, tag)
 		} else if now.Sub(q.until) > rejectionLogInterval {
 			delete(b.queues, tag)
@@ -75,7 +76,8 @@ func (b *backoffTable) recordRejection(tag string, now time.Time) (delay time.Du
 	q := b.waitUntil(tag, now)
 	q.delay = min(max(2*q.delay, minBackoff), maxBackoff)
 	q.until = now.Add(q.delay)
-	if shouldLog = now.Sub(q.loggedAt) >= rejectionLogInterval; shouldLog {
+	shouldLog = now.Sub(q.loggedAt) >= rejectionLogInterval
+	if shouldLog {
 		q.loggedAt = now
 	}
 	return q.delay, shouldLog

@@ -48,7 +48,8 @@ func rowsInOrder(wanted, locked []row) (rows []row) {
 			blocked[r.tag] = r.tag != ""
 			continue
 		}
-		if locked = locked[1:]; !blocked[r.tag] {
+		locked = locked[1:]
+		if !blocked[r.tag] {
 			rows = append(rows, r)
 		}
 	}
@@ -63,7 +64,8 @@ func (t *outboxTable) claimRows(ctx context.Context, wanted []row, deadline int6
 	c := &claim{outboxTable: *t, holder: hex.EncodeToString(key[:]), submitDeadline: deadline, claimedAt: time.Now()}
 	err := t.write(ctx, func(tx *transaction) error {
 		locked, err := tx.lockFreeRows(wanted)
-		if c.rows = rowsInOrder(wanted, locked); err != nil || len(c.rows) == 0 {
+		c.rows = rowsInOrder(wanted, locked)
+		if err != nil || len(c.rows) == 0 {
 			return err
 		}
 		var got row
@@ -73,7 +75,8 @@ func (t *outboxTable) claimRows(ctx context.Context, wanted []row, deadline int6
 			seqList(c.rows)+" ORDER BY seq", []any{&got.id, &got.isFirstSend, &sent, &got.sentUntil}, func() {
 			r := &c.rows[i]
 			r.id, r.isFirstSend, r.sinceFirstSend, r.sentUntil = got.id, got.isFirstSend, time.Duration(sent)*time.Millisecond, got.sentUntil
-			if i++; r.sentIDs == "" {
+			i++
+			if r.sentIDs == "" {
 				r.sentUntil = max(r.sentUntil, deadline)
 			}
 		})
@@ -98,7 +101,8 @@ func (t *outboxTable) park(ctx context.Context, rows []row) (parked bool, err er
 	}
 	err = t.write(ctx, func(tx *transaction) error {
 		locked, err := tx.lockFreeRows(rows)
-		if parked = len(locked) > 0; err != nil || !parked {
+		parked = len(locked) > 0
+		if err != nil || !parked {
 			return err
 		}
 		var tags strings.Builder

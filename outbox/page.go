@@ -100,7 +100,8 @@ func (tx *transaction) loadTasks(page []row) ([]row, error) {
 			if !ok {
 				continue
 			}
-			if r.task, _, r.invalidErr = taskjson.Decode(text, client.Task{}); r.invalidErr == nil {
+			r.task, _, r.invalidErr = taskjson.Decode(text, client.Task{})
+			if r.invalidErr == nil {
 				r.invalidErr = cmp.Or(checkSelfContained(r.task), checkQueue(r.task.Queue))
 			}
 			if r.invalidErr == nil {

@@ -97,12 +97,14 @@ func (r *relay) runRound(ctx context.Context) (busy bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	if r.pageRows = maxPageRows; truncated {
+	r.pageRows = maxPageRows
+	if truncated {
 		r.pageRows = min(2*len(page), maxPageRows)
 	}
 	next, toPark, foundBackoff := r.chooseRows(page)
 	parked, err := r.table.park(ctx, toPark)
-	if busy = parked || foundBackoff; err != nil || len(next) == 0 {
+	busy = parked || foundBackoff
+	if err != nil || len(next) == 0 {
 		return busy, err
 	}
 	deadline, err := r.submitDeadline(ctx)

@@ -55,7 +55,8 @@ func (r *relay) deliver(ctx context.Context, c *claim) {
 		case !row.isFirstSend && row.sinceFirstSend > maxResendAge:
 			d.reject(recordCtx, row, "it was first sent more than 23 hours ago, and may be a task already: look into its queue before you send it again")
 		default:
-			if size += row.size; size > targetCallBytes {
+			size += row.size
+			if size > targetCallBytes {
 				d.send(ctx, recordCtx, batch)
 				batch, size = nil, row.size
 			}
@@ -79,7 +80,7 @@ func withGracePeriod(ctx context.Context, grace time.Duration) (context.Context,
 func (d *delivery) send(ctx, recordCtx context.Context, rows []row) {
 	// Stop if the lease could expire during the next call, as on a slow link. Any relay may then
 	// claim the remaining rows.
-	d.halted = d.halted || ctx.Err() != nil || d.madeProgress && time.Since(d.claim.claimedAt) > leaseDuration-callTimeout
+	d.halted = d.halted || ctx.Err() != nil || (d.madeProgress && time.Since(d.claim.claimedAt) > leaseDuration-callTimeout)
 	rows = slices.DeleteFunc(slices.Clone(rows), func(r row) bool {
 		blocked := d.halted || d.stoppedQueues[r.tag]
 		if blocked {

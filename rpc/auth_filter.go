@@ -63,14 +63,15 @@ func (s *Server) redact(ctx context.Context, call *auth.Call, resp any) {
 	r := redactor{s: s, ctx: ctx, caller: c}
 	switch m := resp.(type) {
 	case *taskraftv1.GetBroadcastResponse:
-		if r.redactTask(m.GetTask()); !r.canRead(m.GetTask()) {
+		r.redactTask(m.GetTask())
+		if !r.canRead(m.GetTask()) {
 			for _, x := range m.GetTargets() {
 				x.Result, x.ResultBlob, x.Error = nil, "", ""
 			}
 		}
 	case *taskraftv1.FollowTaskResponse:
 		r.redactTask(m.GetTask())
-		if len(m.Output) > 0 && r.inUnreadableQueue(m.Output[0].GetTask()) || m.Progress != nil && r.inUnreadableQueue(m.Progress.GetTask()) {
+		if (len(m.Output) > 0 && r.inUnreadableQueue(m.Output[0].GetTask())) || (m.Progress != nil && r.inUnreadableQueue(m.Progress.GetTask())) {
 			m.Output, m.Progress = nil, nil
 		}
 	case interface{ GetTask() *taskraftv1.Task }:

@@ -138,7 +138,8 @@ var methodPolicies = map[string]methodPolicy{
 
 // check returns an error unless the caller is permitted to send the message in a.
 func (p methodPolicy) check(a *accessRequest) error {
-	if a.role = p.role; p.role != "" { // some authorizers leave the role check to the handler
+	a.role = p.role
+	if p.role != "" { // some authorizers leave the role check to the handler
 		if err := requireValidToken(a); err != nil {
 			return err
 		}

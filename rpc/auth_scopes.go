@@ -267,7 +267,7 @@ func authorizePushWorker(a *accessRequest) error {
 	case *taskraftv1.RemoveWorkerRequest:
 		err := a.read(func(t *fsm.Machine) {
 			for p := range t.Pushes() {
-				isSelf = isSelf || (p.Worker == m.GetWorkerId() || p.Addr == m.GetWorkerId()) && a.call.Caller().IsCreator(p.Token)
+				isSelf = isSelf || ((p.Worker == m.GetWorkerId() || p.Addr == m.GetWorkerId()) && a.call.Caller().IsCreator(p.Token))
 			}
 		})
 		if err != nil {

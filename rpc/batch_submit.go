@@ -112,7 +112,7 @@ func (in *batchReceiver) next() (*batchChunk, error) {
 		v.add("batch", "allowed only in the first message")
 	}
 	tasks := req.GetTasks()
-	if n := len(tasks); n == 0 && in.numTasks > 0 || n > fsm.MaxBatch {
+	if n := len(tasks); (n == 0 && in.numTasks > 0) || n > fsm.MaxBatch {
 		v.add("tasks", "got %d tasks, want 1 to %d in one message", n, fsm.MaxBatch)
 		return nil, v.err()
 	}
@@ -175,7 +175,8 @@ func (in *batchReceiver) stage(ctx context.Context, first, second *batchChunk) (
 				return staged, leader.Position{}, err
 			}
 		}
-		if c = second; c != nil {
+		c = second
+		if c != nil {
 			second = nil
 			continue
 		}

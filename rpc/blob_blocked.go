@@ -32,7 +32,8 @@ func (u blockedUpload) expired() bool { return time.Since(u.at) > blockedUploadT
 func (b *blockedUploads) record(fence uint64, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if delete(b.byFence, fence); err == nil {
+	delete(b.byFence, fence)
+	if err == nil {
 		return
 	}
 	if time.Since(b.lastPrune) > blockedUploadTTL {

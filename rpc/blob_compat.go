@@ -43,7 +43,7 @@ func withholdBlobs(ctx context.Context, resp any) (err error) {
 		checkResult(t)
 		check(t.GetId(), "payload", t.GetSpec().GetPayloadBlob())
 		for _, step := range t.GetSteps() {
-			step.Omitted = step.Omitted || step.ResultBlob != "" && !clientSupportsBlobs(ctx)
+			step.Omitted = step.Omitted || (step.ResultBlob != "" && !clientSupportsBlobs(ctx))
 		}
 	}
 	switch m := resp.(type) {

@@ -56,7 +56,8 @@ type valueLocation struct {
 // may read that value of the task.
 func (s *Server) findBlob(ctx context.Context, req *taskraftv1.DownloadBlobRequest) (value valueLocation, _ error) {
 	var v violations
-	if v.checkID(req.GetId()); req.GetBlob() != "payload" && req.GetBlob() != "result" {
+	v.checkID(req.GetId())
+	if req.GetBlob() != "payload" && req.GetBlob() != "result" {
 		v.checkBlobRef("blob", req.GetBlob())
 	}
 	if err := v.err(); err != nil {
@@ -66,7 +67,8 @@ func (s *Server) findBlob(ctx context.Context, req *taskraftv1.DownloadBlobReque
 	var known bool
 	var in *taskraftv1.Input
 	if _, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Linearizable}, func(m *fsm.Machine) {
-		if t, known = m.Task(req.GetId()); t != nil && req.GetInput() != 0 {
+		t, known = m.Task(req.GetId())
+		if t != nil && req.GetInput() != 0 {
 			in = findInputOrChild(m, t, req.GetInput())
 		}
 	}); err != nil {
@@ -85,7 +87,7 @@ func (s *Server) findBlob(ctx context.Context, req *taskraftv1.DownloadBlobReque
 		payload, result, all = in.GetPayloadBlob(), in.GetResultBlob(), []string{in.GetPayloadBlob(), in.GetResultBlob()}
 	}
 	ref := cmp.Or(map[string]string{"payload": payload, "result": result}[req.GetBlob()], req.GetBlob())
-	if err := s.checkDownload(ctx, t, in != nil || !t.State.Terminal() && req.GetBlob() != "result"); err != nil {
+	if err := s.checkDownload(ctx, t, in != nil || (!t.State.Terminal() && req.GetBlob() != "result")); err != nil {
 		return value, err
 	}
 	value = valueLocation{ref: ref, storedIn: ref}

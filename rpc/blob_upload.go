@@ -125,7 +125,8 @@ func (s *Server) parseUpload(ctx context.Context, u *taskraftv1.Upload) (*fsmpb.
 	} else if u.GetSha256() != "" {
 		v.add("sha256", "got %s, want 64 hexadecimal digits", quoted(u.GetSha256()))
 	}
-	if v.checkQueueName("queue", open.Queue); (open.Task == 0) != (open.Fence == 0) {
+	v.checkQueueName("queue", open.Queue)
+	if (open.Task == 0) != (open.Fence == 0) {
 		v.add("fence", "want both task and fence, or neither")
 	}
 	if u.GetId() == 0 && u.GetOffset() != 0 {
@@ -144,7 +145,8 @@ func (s *Server) parseUpload(ctx context.Context, u *taskraftv1.Upload) (*fsmpb.
 func (s *Server) proposeBlob(ctx context.Context, open *fsmpb.OpenBlob, chunk *fsmpb.WriteBlob) (fsm.Result, leader.Position, error) {
 	res, pos, err := proposeWithTokenRetry(ctx, func() (fsm.Result, leader.Position, error) {
 		cmd := newCommand(ctx, nil, nil)
-		if cmd.Kind = (&fsmpb.Command_OpenBlob{OpenBlob: open}); open == nil {
+		cmd.Kind = (&fsmpb.Command_OpenBlob{OpenBlob: open})
+		if open == nil {
 			cmd.Kind = &fsmpb.Command_WriteBlob{WriteBlob: chunk}
 		}
 		res, pos, err := s.node.Propose(ctx, cmd)

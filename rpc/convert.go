@@ -230,7 +230,8 @@ func (s *Server) toAssignments(storage []taskraftv1.Assignment, tasks []*fsm.Tas
 				addHistory(a, t)
 			}
 			keep, allowed := t.KeepAdvice()
-			if a.NoKeep = !allowed; keep > 0 {
+			a.NoKeep = !allowed
+			if keep > 0 {
 				a.Keep = duration(keep)
 			}
 			if !slices.Equal(x.Labels, lastLabels) {

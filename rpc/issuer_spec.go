@@ -43,7 +43,8 @@ func newIssuer(name string) *fsmpb.Issuer {
 func (s *Server) applyIssuerSettings(i *fsmpb.Issuer, req *taskraftv1.SetIssuerRequest) error {
 	var v violations
 	v.checkQueueName("name", req.GetName())
-	if i.Url = v.checkHTTPSURL("url", cmp.Or(i.Url, req.GetUrl())); req.GetUrl() != "" && req.GetUrl() != i.Url {
+	i.Url = v.checkHTTPSURL("url", cmp.Or(i.Url, req.GetUrl()))
+	if req.GetUrl() != "" && req.GetUrl() != i.Url {
 		v.add("url", "cannot change from %s, because subjects belong to it: add another issuer, or remove this one first", i.Url)
 	}
 	if req.Audience != nil {
@@ -86,7 +87,8 @@ func (v *violations) applySignInSettings(i *fsmpb.Issuer, req *taskraftv1.SetIss
 	if req.AllowUnverifiedEmail != nil {
 		i.AllowUnverifiedEmail = req.GetAllowUnverifiedEmail()
 	}
-	if i.RedirectUrl = cmp.Or(req.GetRedirectUrl(), i.RedirectUrl); strings.HasSuffix(i.RedirectUrl, callbackPath) {
+	i.RedirectUrl = cmp.Or(req.GetRedirectUrl(), i.RedirectUrl)
+	if strings.HasSuffix(i.RedirectUrl, callbackPath) {
 		v.checkHTTPSURL("redirect_url", i.RedirectUrl)
 	} else {
 		v.add("redirect_url", "got %s, want the dashboard's address with its callback, as in https://tasks.example%s", quoted(i.RedirectUrl), callbackPath)
@@ -184,7 +186,7 @@ func (v *violations) parseCertificates(field, text string) string {
 			out.Write(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: block.Bytes}))
 		}
 	}
-	if text != "" && out.Len() == 0 || out.Len() > maxProviderCABytes {
+	if (text != "" && out.Len() == 0) || out.Len() > maxProviderCABytes {
 		v.add(field, "want PEM certificates, of at most %d KiB", maxProviderCABytes>>10)
 	}
 	return out.String()

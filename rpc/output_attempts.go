@@ -79,7 +79,7 @@ func (o *taskOutput) findOrAddAttempt(fence uint64, number uint32) (_ *taskraftv
 // which may be 0 to match any. It returns that attempt's fencing token, or 0 if none matches.
 func (o *taskOutput) selectAttempt(number uint32, fence uint64) uint64 {
 	o.attempts = slices.DeleteFunc(o.attempts, func(a *taskraftv1.AttemptOutput) bool {
-		return number != 0 && a.Attempt != number || fence != 0 && a.Fence != fence
+		return (number != 0 && a.Attempt != number) || (fence != 0 && a.Fence != fence)
 	})
 	fence = 0
 	if n := len(o.attempts); n > 0 {
@@ -112,11 +112,11 @@ func (o *taskOutput) useResult(at output.Position, prevFence uint64) uint64 {
 		return 0
 	}
 	a := o.attempts[n-1]
-	if a.Fence != o.resultFence() || a.Complete && prevFence != a.Fence {
+	if a.Fence != o.resultFence() || (a.Complete && prevFence != a.Fence) {
 		return 0
 	}
 	stdout, stderr, whole := commandresult.CompleteOutput(o.task.Result)
-	if !whole || prevFence != a.Fence && at.Fence == a.Fence && at.Offset > 0 && len(stdout) > 0 && len(stderr) > 0 {
+	if !whole || (prevFence != a.Fence && at.Fence == a.Fence && at.Offset > 0 && len(stdout) > 0 && len(stderr) > 0) {
 		return 0
 	}
 	var chunks []output.Chunk

@@ -87,7 +87,7 @@ func (s *Server) loadTaskOutput(ctx context.Context, read leader.ReadOptions, id
 	}
 	sawAll := s.node.IsLeaderSince(o.task.SubmittedAt)
 	err = o.refresh(ctx, live, sawAll)
-	isIncomplete := func(a *taskraftv1.AttemptOutput) bool { return a.Missing > 0 || !a.Complete && !sawAll }
+	isIncomplete := func(a *taskraftv1.AttemptOutput) bool { return a.Missing > 0 || (!a.Complete && !sawAll) }
 	if err == nil && slices.ContainsFunc(o.attempts, isIncomplete) {
 		err = o.refresh(ctx, live, o.reader.QueryPeers(ctx, id) || sawAll)
 	}

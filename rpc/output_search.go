@@ -111,7 +111,8 @@ func (s *Server) searchOutput(ctx context.Context, q *outputSearch) (more bool, 
 			q.numSearched++
 		}
 		q.tasks.before, q.mark = reader.SkipTasksWithoutOutput(q.tasks.low), output.Mark{}
-		if more = q.tasks.before > 1; !more || time.Now().After(q.grep.Until) {
+		more = q.tasks.before > 1
+		if !more || time.Now().After(q.grep.Until) {
 			return more, nil
 		}
 	}

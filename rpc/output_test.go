@@ -51,7 +51,8 @@ func readOutput(t *testing.T, m *testMaster, req *v1.ReadOutputRequest) (_ strin
 		for _, c := range page.GetOutput() {
 			text.Write(c.GetData())
 		}
-		if req.PageToken = page.GetNextPageToken(); req.PageToken == "" {
+		req.PageToken = page.GetNextPageToken()
+		if req.PageToken == "" {
 			return text.String(), page.GetAttempts()[0].GetComplete()
 		}
 	}
@@ -134,7 +135,8 @@ func TestSearchOutputNeedsRead(t *testing.T) {
 		for _, l := range page.GetLines() {
 			got = append(got, fmt.Sprint(l.GetTask(), l.GetText()))
 		}
-		if req.PageToken = page.GetNextPageToken(); req.PageToken == "" {
+		req.PageToken = page.GetNextPageToken()
+		if req.PageToken == "" {
 			break
 		}
 	}

@@ -119,7 +119,8 @@ func (v *violations) checkRunningLimit(field string, n *uint32) *uint32 {
 // checkKeyLimits validates the limits of individual concurrency keys.
 func (v *violations) checkKeyLimits(field string, limits map[string]uint32) map[string]uint32 {
 	for _, key := range slices.Sorted(maps.Keys(limits)) {
-		if v.text(field, key, tasklimit.MaxConcurrencyKey); key == "" {
+		v.text(field, key, tasklimit.MaxConcurrencyKey)
+		if key == "" {
 			v.add(field, "a key is empty: tasks without a concurrency key have no limit per key")
 		}
 	}

@@ -204,7 +204,7 @@ func toAPISchedule(c *fsm.Schedule, n int) *taskraftv1.Schedule {
 // nextFireTimes returns a schedule's next n nominal fire times. The first is the time that the
 // state machine has planned, if any, and the rest are computed from the cron rule.
 func nextFireTimes(c *fsm.Schedule, n int) []*timestamppb.Timestamp {
-	if c.Paused || c.Planned && c.NextFire == 0 {
+	if c.Paused || (c.Planned && c.NextFire == 0) {
 		return nil
 	}
 	rule, err := cron.Parse(c.Cron, c.TimeZone)

@@ -38,7 +38,8 @@ func (l *addrLimiter) acquire(conn net.Conn, closed <-chan struct{}) (release fu
 	unref := func() {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		if s.refCount--; s.refCount == 0 {
+		s.refCount--
+		if s.refCount == 0 {
 			delete(l.addrs, ip)
 		}
 	}

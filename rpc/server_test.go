@@ -289,7 +289,8 @@ func TestListPages(t *testing.T) {
 		for _, row := range resp.GetTasks() {
 			ids = append(ids, row.GetId())
 		}
-		if req.PageToken = resp.GetNextPageToken(); req.GetPageToken() == "" {
+		req.PageToken = resp.GetNextPageToken()
+		if req.GetPageToken() == "" {
 			break
 		}
 		if pages > 10 {

@@ -13,7 +13,7 @@ import (
 // splits the line into arguments by the rules of a shell, but no shell runs, either here or on the
 // worker.
 func (v *violations) parseCommandLine(field string, in *taskraftv1.TaskSpec, out *fsmpb.TaskSpec) {
-	if k := in.GetKind(); k != "" && k != fsm.KindCommand || len(in.GetPayload()) > 0 || in.GetContentType() != "" {
+	if k := in.GetKind(); (k != "" && k != fsm.KindCommand) || len(in.GetPayload()) > 0 || in.GetContentType() != "" {
 		v.add(field, "it sets kind, payload and content_type, so it cannot be combined with them")
 		return
 	}

@@ -30,7 +30,7 @@ func (s *Server) readFresh(ctx context.Context, req any, read func() (any, error
 		return read()
 	}
 	resp, err := read()
-	if caughtUp && !s.leaderMayHave(err) || !dependsOnState(err) {
+	if (caughtUp && !s.leaderMayHave(err)) || !dependsOnState(err) {
 		return resp, err
 	}
 	if err := s.catchUp(ctx); err != nil {

@@ -52,7 +52,8 @@ func statusHeaderBytes(err error) int {
 	// for the header names, the code and the other headers
 	n := base64.RawStdEncoding.EncodedLen(proto.Size(st.Proto())) + 256
 	for _, c := range []byte(st.Message()) {
-		if n++; c < ' ' || c > '~' || c == '%' {
+		n++
+		if c < ' ' || c > '~' || c == '%' {
 			n += 2
 		}
 	}

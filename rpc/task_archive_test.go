@@ -45,7 +45,8 @@ func listIDs(t *testing.T, m *testMaster, filter string) (ids []uint64) {
 		for _, task := range page.GetTasks() {
 			ids = append(ids, task.GetId())
 		}
-		if req.PageToken = page.GetNextPageToken(); req.PageToken == "" {
+		req.PageToken = page.GetNextPageToken()
+		if req.PageToken == "" {
 			return ids
 		}
 	}
@@ -236,7 +237,7 @@ func TestDeletingAForgottenTaskKeepsPermissions(t *testing.T) {
 	} {
 		before := k.node.Erased().Count()
 		_, err := k.dialWithTokenCert(k.createToken(fmt.Sprint("operator", i), c.role)).DeleteTask(t.Context(), &v1.DeleteTaskRequest{Id: id})
-		if erased := k.node.Erased().Count() > before; err == nil || erased != c.erases || erased && errorReason(err) != reason.Forgotten {
+		if erased := k.node.Erased().Count() > before; err == nil || erased != c.erases || (erased && errorReason(err) != reason.Forgotten) {
 			t.Errorf("%d, %s: %v; erased: %v", i, c.role, err, erased)
 		}
 	}
@@ -272,12 +273,14 @@ func TestWaitersGetArchivedResults(t *testing.T) {
 		resp := w.mustRecv()
 		forgotten = append(forgotten, resp.GetForgotten()...)
 		for _, task := range resp.GetEnded() {
-			if ended = append(ended, task.GetId()); string(task.GetResult()) != fmt.Sprint(task.GetId()) {
+			ended = append(ended, task.GetId())
+			if string(task.GetResult()) != fmt.Sprint(task.GetId()) {
 				t.Errorf("got %v", task)
 			}
 		}
 	}
-	if slices.Sort(ended); !slices.Equal(ended, ids[1:]) || !slices.Equal(forgotten, ids[:1]) {
+	slices.Sort(ended)
+	if !slices.Equal(ended, ids[1:]) || !slices.Equal(forgotten, ids[:1]) {
 		t.Errorf("ended: %v; forgotten: %v", ended, forgotten)
 	}
 	if got, err := m.WaitTask(t.Context(), &v1.WaitTaskRequest{Id: ids[0]}); errorReason(err) != reason.Forgotten {

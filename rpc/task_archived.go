@@ -123,12 +123,14 @@ func (s *Server) newDeleteCommand(ctx context.Context, id uint64) (*fsmpb.Delete
 	}
 	if t == nil {
 		found, err := s.node.SearchArchive(ctx, archive.Query{Low: id, High: id, Limit: 1})
-		if d.Archived = d.Archived || found.Incomplete; err != nil || len(found.Records) == 0 {
+		d.Archived = d.Archived || found.Incomplete
+		if err != nil || len(found.Records) == 0 {
 			return d, err
 		}
 		t = found.Records[0].Task
 		targets, err := s.archivedTargets(ctx, t)
-		if d.Tasks = append(d.Tasks, targets...); err != nil {
+		d.Tasks = append(d.Tasks, targets...)
+		if err != nil {
 			return d, err
 		}
 	}

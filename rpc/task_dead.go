@@ -34,7 +34,8 @@ func (s *Server) ListDead(ctx context.Context, req *taskraftv1.ListDeadRequest) 
 	pos, err := s.node.Read(ctx, leader.ReadOptions{Level: level, MinIndex: req.GetMinIndex()}, func(m *fsm.Machine) {
 		for t := range m.DeadBefore(filter, before) {
 			if !visible.allowsQueue(t.Queue) {
-				if hidden++; hidden == maxHiddenRows {
+				hidden++
+				if hidden == maxHiddenRows {
 					out.NextPageToken = encodePageToken(t.ID, deadFilterScope(req.GetFilter()))
 					return
 				}

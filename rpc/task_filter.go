@@ -206,19 +206,23 @@ func (p *filterParser) setCondition(termText, name, value string) (err error) {
 	case "state=":
 		f.States, err = parseStates(value)
 	case "queue=":
-		if f.Queue = value; !queueNameRule.matches(value) {
+		f.Queue = value
+		if !queueNameRule.matches(value) {
 			err = fmt.Errorf("queue %s: not a valid queue name, want %s", quoted(value), queueNameRule.pattern)
 		}
 	case "kind=":
-		if f.Kind = value; len(value) > tasklimit.MaxKind || strings.ContainsFunc(value, isControl) {
+		f.Kind = value
+		if len(value) > tasklimit.MaxKind || strings.ContainsFunc(value, isControl) {
 			err = fmt.Errorf("kind %s: not a valid kind, want at most %d bytes without control characters", quoted(value), tasklimit.MaxKind)
 		}
 	case "worker=":
-		if f.Worker = value; !workerIDRule.matches(value) {
+		f.Worker = value
+		if !workerIDRule.matches(value) {
 			err = fmt.Errorf("worker %s: not a valid worker id, want %s", quoted(value), workerIDRule.pattern)
 		}
 	case "waits_for=":
-		if f.WaitsFor = value; len(value) > maxStepNameBytes || strings.ContainsFunc(value, isControl) {
+		f.WaitsFor = value
+		if len(value) > maxStepNameBytes || strings.ContainsFunc(value, isControl) {
 			err = fmt.Errorf("waits_for %s: not a valid step name, want at most %d bytes without control characters", quoted(value), maxStepNameBytes)
 		}
 	case "batch=":
@@ -237,7 +241,8 @@ func (p *filterParser) setCondition(termText, name, value string) (err error) {
 		f.uniqueKey = value
 	case "archived=":
 		is, parseErr := strconv.ParseBool(value)
-		if f.archived = &is; parseErr != nil {
+		f.archived = &is
+		if parseErr != nil {
 			err = fmt.Errorf("archived %s: want true or false", quoted(value))
 		}
 	case "time>=":

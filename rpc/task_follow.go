@@ -47,7 +47,8 @@ func (s *Server) FollowTask(req *taskraftv1.FollowTaskRequest, stream grpc.Serve
 		} else if u.Task != nil {
 			m.Task = s.toLiveTask(u.Task, true)
 		}
-		if m.Progress, m.Done = toAPIProgress(u.Progress), u.Done; m.Task != nil {
+		m.Progress, m.Done = toAPIProgress(u.Progress), u.Done
+		if m.Task != nil {
 			m.Task.Spec.Payload, m.Task.Spec.PayloadBlob = nil, ""
 		}
 		if req.GetNoOutput() {
@@ -83,10 +84,11 @@ func (f *followSender) send(ctx context.Context, u *leader.FollowUpdate, m *task
 			return f.s.toStatus(err)
 		}
 		part := m
-		if u.Done && more || !u.Done && !first {
+		if (u.Done && more) || (!u.Done && !first) {
 			part = &taskraftv1.FollowTaskResponse{Position: m.Position}
 		}
-		if part.Output = toAPIOutputChunks(chunks); len(chunks) == 0 && part.Task == nil && part.Progress == nil {
+		part.Output = toAPIOutputChunks(chunks)
+		if len(chunks) == 0 && part.Task == nil && part.Progress == nil {
 			continue
 		}
 		if err := f.stream.Send(part); err != nil {

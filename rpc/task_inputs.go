@@ -18,7 +18,7 @@ func (s *Server) ListInputs(ctx context.Context, req *taskraftv1.ListInputsReque
 	size, scope := v.parsePageSize(req.GetPageSize()), "inputs of "+strconv.FormatUint(req.GetId(), 10)
 	after, ok := decodePageToken(req.GetPageToken(), scope) // the last input's id, or the number of children already returned
 	children := req.GetChildren()
-	if !ok || len(children) > 0 && after > uint64(len(children)) {
+	if !ok || (len(children) > 0 && after > uint64(len(children))) {
 		v.add("page_token", "not a page token for this list: start again without one")
 	}
 	if len(children) > maxPageSize {
@@ -31,7 +31,8 @@ func (s *Server) ListInputs(ctx context.Context, req *taskraftv1.ListInputsReque
 	var t *fsm.Task
 	var known bool
 	pos, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Linearizable}, func(m *fsm.Machine) {
-		if t, known = m.Task(req.GetId()); t == nil {
+		t, known = m.Task(req.GetId())
+		if t == nil {
 			return
 		}
 		ids, convert := t.Inputs(after), toAPIInput
@@ -46,7 +47,8 @@ func (s *Server) ListInputs(ctx context.Context, req *taskraftv1.ListInputsReque
 				return
 			}
 			out.Inputs = append(out.Inputs, row)
-			if after++; len(children) == 0 {
+			after++
+			if len(children) == 0 {
 				after = id
 			}
 		}

@@ -42,7 +42,7 @@ func TestHistoryIsNotTrustedInAnotherQueue(t *testing.T) {
 			_, retried := team.RetryTask(ctx, &v1.RetryTaskRequest{Id: id, Changes: move})
 			_, allRetried := team.RetryTasks(ctx, &v1.RetryTasksRequest{Filter: filter, Changes: move})
 			for i, err := range []error{updated, retried, allUpdated, allRetried} {
-				if skips := i >= 2 && k.node.FeatureLevel() > 4; skips && err != nil || !skips && errorReason(err) != want {
+				if skips := i >= 2 && k.node.FeatureLevel() > 4; (skips && err != nil) || (!skips && errorReason(err) != want) {
 					t.Errorf("move %d of task %d: got %v, want %s", i, id, err, want)
 				}
 			}

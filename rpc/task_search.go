@@ -48,10 +48,10 @@ func (f *taskFilter) matcher() func(*fsm.Task) bool {
 			return false
 		}
 		return needle == nil ||
-			t.ContentType != fsm.SealedType && valueContains(needle, t.Kind, t.Payload) ||
-			t.ResultContentType != fsm.SealedType && needle.In(t.Result) ||
+			(t.ContentType != fsm.SealedType && valueContains(needle, t.Kind, t.Payload)) ||
+			(t.ResultContentType != fsm.SealedType && needle.In(t.Result)) ||
 			needle.InString(t.Error) || needle.InString(t.RequestID) ||
-			t.Extras != nil && needle.InString(t.Extras.UniqueKey) ||
+			(t.Extras != nil && needle.InString(t.Extras.UniqueKey)) ||
 			slices.ContainsFunc(t.Ended, func(e fsm.EndedAttempt) bool { return needle.InString(e.Error) })
 	}
 }
@@ -91,7 +91,7 @@ func (s *Server) searchTasks(ctx context.Context, q *taskSearch) (err error) {
 		q.tasks = append(q.tasks, row)
 		return true
 	})
-	if err != nil || q.filter.archived != nil && !*q.filter.archived {
+	if err != nil || (q.filter.archived != nil && !*q.filter.archived) {
 		return err
 	}
 	match, start := q.filter.candidateMatcher(), time.Now()
@@ -135,7 +135,7 @@ func (q *taskSearch) merge(found *archive.SearchResult) {
 			q.tasks = q.tasks[:i]
 			return
 		}
-		if i == q.size || len(found.Records) > 0 && !page.add(t) {
+		if i == q.size || (len(found.Records) > 0 && !page.add(t)) {
 			q.tasks, q.low, q.timedOut = q.tasks[:i], q.tasks[i-1].GetId(), false
 			return
 		}
@@ -179,7 +179,8 @@ func (s *Server) scanState(ctx context.Context, q *taskSearch, limit time.Durati
 				histories += t.Steps().MemorySize()
 			}
 		})
-		switch pos = cmp.Or(pos, at); {
+		pos = cmp.Or(pos, at)
+		switch {
 		case err != nil || !paused:
 			return pos, low, false, err
 		case ctx.Err() != nil:

@@ -100,7 +100,7 @@ func (s *Server) parseStartSpec(v *violations, req signalRequest) *fsmpb.TaskSpe
 		return nil
 	}
 	in := proto.CloneOf(req.GetStart())
-	if req.GetUniqueKey() == "" || in.UniqueKey != "" && in.UniqueKey != req.GetUniqueKey() {
+	if req.GetUniqueKey() == "" || (in.UniqueKey != "" && in.UniqueKey != req.GetUniqueKey()) {
 		v.add("unique_key", "want the unique key of the task to start")
 	}
 	in.UniqueKey = req.GetUniqueKey()

@@ -118,7 +118,8 @@ func (s *Server) parseSuspension(level uint32, f *taskraftv1.Failure) (*fsmpb.Fa
 	}
 	item.Digest = suspensionDigest(item, p)
 	item.Task, item.Fence = f.GetTask(), f.GetFence()
-	if setPrograms(item.Calls()); s.node != nil { // for a push worker there is no node, and the leader converts the start times
+	setPrograms(item.Calls())
+	if s.node != nil { // for a push worker there is no node, and the leader converts the start times
 		s.node.ConvertStartTimes(item.Calls())
 	}
 	return item, nil

@@ -90,7 +90,8 @@ func TestSignalPermissions(t *testing.T) {
 	got, err := shop.GetTask(t.Context(), &taskraftv1.GetTaskRequest{UniqueKey: "order-17"})
 	var senders []string
 	for i, s := range got.GetTask().GetSteps() {
-		if senders = append(senders, s.GetSender()); int(s.GetIndex()) != i || (i == 0) != (s.GetKind() == taskraftv1.StepKind_STEP_SIGNAL) {
+		senders = append(senders, s.GetSender())
+		if int(s.GetIndex()) != i || (i == 0) != (s.GetKind() == taskraftv1.StepKind_STEP_SIGNAL) {
 			t.Errorf("signal %d is %v", i, s)
 		}
 	}
@@ -164,7 +165,8 @@ func TestListInputsChecksPermissions(t *testing.T) {
 		for _, in := range page.GetInputs() {
 			got = append(got, in.GetUnavailable()+string(in.GetPayload())+string(in.GetResult()))
 		}
-		if req.PageToken = page.GetNextPageToken(); req.PageToken == "" {
+		req.PageToken = page.GetNextPageToken()
+		if req.PageToken == "" {
 			break
 		}
 	}
@@ -186,7 +188,7 @@ func TestLongSleeps(t *testing.T) {
 			t.Fatal(err)
 		}
 		w := got.GetTask().GetParkedFor()
-		if years == 7 && w.GetUntil().AsTime().Sub(w.GetSince().AsTime()) != 7*year || years > 100 && !strings.Contains(got.GetTask().GetError(), "patience") {
+		if (years == 7 && w.GetUntil().AsTime().Sub(w.GetSince().AsTime()) != 7*year) || (years > 100 && !strings.Contains(got.GetTask().GetError(), "patience")) {
 			t.Errorf("after a sleep of %d years: %v", int(years), got.GetTask())
 		}
 	}

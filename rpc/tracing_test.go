@@ -270,7 +270,8 @@ func TestSpansOfMultiTaskSubmit(t *testing.T) {
 		}
 		return resp
 	}
-	if batch(callerTraceparent); !batch(otherTraceparent).GetExisting() {
+	batch(callerTraceparent)
+	if !batch(otherTraceparent).GetExisting() {
 		t.Error("the same batch from another trace is another one")
 	}
 	for i := range 2 {

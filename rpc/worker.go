@@ -195,7 +195,8 @@ func (s *Server) parseCompletion(level func() uint32, out *fsmpb.Completion, c *
 	if len(c.GetResultBlob())+len(c.GetAttachments()) > 0 {
 		var v violations
 		s.checkValue(&v, "completion.result", c.GetResult(), c.GetResultBlob(), s.cfg.MaxResult)
-		if s.checkBlobRefs(&v, "completion.attachments", c.GetAttachments()...); v.err() != nil {
+		s.checkBlobRefs(&v, "completion.attachments", c.GetAttachments()...)
+		if v.err() != nil {
 			return followUpError{v.err()}
 		}
 		out.ResultBlob, out.Attachments = c.GetResultBlob(), c.GetAttachments()
@@ -203,7 +204,8 @@ func (s *Server) parseCompletion(level func() uint32, out *fsmpb.Completion, c *
 	}
 	if len(c.GetSignals()) > 0 && level() >= feature.PendingSignals {
 		var v violations
-		if out.Signals = v.parseReceivedSignals(c.GetSignals()); v.err() != nil {
+		out.Signals = v.parseReceivedSignals(c.GetSignals())
+		if v.err() != nil {
 			return followUpError{v.err()}
 		}
 	}

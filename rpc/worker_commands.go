@@ -49,7 +49,7 @@ func setPrograms(specs []*fsmpb.TaskSpec) {
 // commandProgram returns the program that a task of the kind "command" runs, or "" if it cannot be
 // determined from the payload.
 func commandProgram(kind, contentType string, payload []byte) string {
-	if kind != fsm.KindCommand || contentType != "" && contentType != "application/json" && contentType != cmdpayload.RunContentType {
+	if kind != fsm.KindCommand || (contentType != "" && contentType != "application/json" && contentType != cmdpayload.RunContentType) {
 		return ""
 	}
 	var p struct {

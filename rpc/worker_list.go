@@ -100,7 +100,8 @@ func (s *Server) readWorker(ctx context.Context, id string, o leader.ReadOptions
 	var w *fsm.Worker
 	var held []*fsm.Task
 	pos, err := s.node.Read(ctx, o, func(m *fsm.Machine) {
-		if w = m.Worker(id); w == nil || w.Session == nil {
+		w = m.Worker(id)
+		if w == nil || w.Session == nil {
 			return
 		}
 		for t := range m.HeldTasks(w.Session.ID) {

@@ -49,7 +49,7 @@ func (v *violations) checkPushAddress(field, addr string) {
 // address. Every address except an IPv6 one is also a valid worker id.
 func isWorkerListName(name string) bool {
 	addr, err := netip.ParseAddrPort(name)
-	return workerIDRule.matches(name) || err == nil && addr.Addr().Zone() == ""
+	return workerIDRule.matches(name) || (err == nil && addr.Addr().Zone() == "")
 }
 
 // checkWorkerListName validates a field that names an entry of ListWorkers.

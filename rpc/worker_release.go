@@ -30,7 +30,7 @@ var cannotRunPatterns = []struct {
 func isCannotRun(f *taskraftv1.Failure) bool {
 	text := f.GetError()
 	if f.GetSnooze() || f.GetRetryAfter() != nil || len(f.GetResult()) > 0 ||
-		!strings.HasPrefix(text, "no handler ") && !strings.HasPrefix(text, "program ") && !strings.HasPrefix(text, "start ") {
+		(!strings.HasPrefix(text, "no handler ") && !strings.HasPrefix(text, "program ") && !strings.HasPrefix(text, "start ")) {
 		return false
 	}
 	for _, r := range cannotRunPatterns {

@@ -50,7 +50,8 @@ func TestIsCannotRunMatchesOldWorkerTexts(t *testing.T) {
 		if isCannotRun(f) {
 			t.Errorf("%s: it ran, since it has a result", c.text)
 		}
-		if f.Result, f.RetryAfter = nil, durationpb.New(1); isCannotRun(f) {
+		f.Result, f.RetryAfter = nil, durationpb.New(1)
+		if isCannotRun(f) {
 			t.Errorf("%s: its handler asks for a pause", c.text)
 		}
 	}

@@ -85,7 +85,8 @@ func TestWorkerPages(t *testing.T) {
 		for _, w := range page.GetWorkers() {
 			got = append(got, w.GetWorkerId())
 		}
-		if token = page.GetNextPageToken(); token == "" {
+		token = page.GetNextPageToken()
+		if token == "" {
 			break
 		}
 	}

@@ -51,7 +51,7 @@ func TestKeyRotation(t *testing.T) {
 	if err := sealed.AddKey(file); err != nil {
 		t.Fatal(err)
 	}
-	if info, err := os.Stat(file); err != nil || runtime.GOOS != "windows" && info.Mode() != 0o640 {
+	if info, err := os.Stat(file); err != nil || (runtime.GOOS != "windows" && info.Mode() != 0o640) {
 		t.Errorf("the new file has mode %v, %v", info.Mode(), err)
 	}
 	after := mustReadKeys(t, file)

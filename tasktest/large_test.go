@@ -78,7 +78,8 @@ func TestLargeValuesOnEveryPath(t *testing.T) {
 		got = append(got, e.Task.GetResult())
 	}
 	for u, err := range c.Follow(ctx, first.ID) {
-		if noError(t, err); u.Done {
+		noError(t, err)
+		if u.Done {
 			got = append(got, u.Task.GetResult())
 		}
 	}

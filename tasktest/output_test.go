@@ -27,7 +27,8 @@ func TestOutputSurvivesARestart(t *testing.T) {
 	var ids []uint64
 	for _, push := range []*worker.Push{nil, {Listener: listener}} {
 		w := m.Work(worker.Config{Push: push, Default: func(ctx context.Context, task *worker.Task) (worker.Result, error) {
-			if fmt.Fprint(worker.Output(ctx, worker.Stdout), text(task.Attempt)); task.Attempt < 3 {
+			fmt.Fprint(worker.Output(ctx, worker.Stdout), text(task.Attempt))
+			if task.Attempt < 3 {
 				return worker.Result{}, worker.RetryAfter(errors.New("not yet"), time.Millisecond)
 			}
 			return worker.Result{}, nil

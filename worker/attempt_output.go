@@ -123,7 +123,7 @@ func (o *attemptOutput) writableChunk(s taskraftv1.OutputStream) *taskraftv1.Out
 // hasUnsent reports whether the attempt has progress, output or an end marker to send on the
 // stream.
 func (o *attemptOutput) hasUnsent() bool {
-	return o.progress != nil && !o.progressSent || !o.upload.active && (o.sentOffset < o.nextOffset || o.ended && !o.endSent)
+	return (o.progress != nil && !o.progressSent) || (!o.upload.active && (o.sentOffset < o.nextOffset || (o.ended && !o.endSent)))
 }
 
 // appendUnsent appends up to maxBytes of unsent output to out, marks it as sent, and also returns

@@ -151,7 +151,8 @@ func (b *outputBuffer) chargeCredit(o *attemptOutput) bool {
 	b.credit = min(b.credit+int(now.Sub(b.creditTime).Seconds()*creditBytesPerSecond), maxCreditBytes)
 	b.creditTime = now
 	unsent := int(min(o.nextOffset-o.sentOffset, uint64(o.bufferedBytes)))
-	if o.creditCharged = b.credit >= unsent; o.creditCharged {
+	o.creditCharged = b.credit >= unsent
+	if o.creditCharged {
 		b.credit -= unsent
 	}
 	return o.creditCharged

@@ -51,7 +51,7 @@ func (b *outputBuffer) queueReuploads() {
 func (b *outputBuffer) observeLeaderTerm(cluster string, term uint64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if u := b.uploads; term > u.term || cluster != "" && cluster != u.cluster { // terms start over after a restore
+	if u := b.uploads; term > u.term || (cluster != "" && cluster != u.cluster) { // terms start over after a restore
 		u.cluster, u.term = cluster, term
 		b.queueReuploads()
 	}

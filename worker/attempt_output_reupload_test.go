@@ -54,7 +54,8 @@ func TestUploadedOutputIsResentToNewLeader(t *testing.T) {
 				m.Output = append(m.Output, got...)
 				slices.SortFunc(m.Output, func(a, b *taskraftv1.OutputChunk) int { return int(a.Offset) - int(b.Offset) })
 				all := outputCollector{t: t, fence: 1}
-				if all.add(&m); len(all.output) != (tt.lines+tt.during)*tt.size {
+				all.add(&m)
+				if len(all.output) != (tt.lines+tt.during)*tt.size {
 					t.Errorf("the new leader has %d of %d bytes", len(all.output), o.nextOffset)
 				}
 			})

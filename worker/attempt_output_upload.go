@@ -63,7 +63,7 @@ func (o *attemptOutput) offerToUpload(s taskraftv1.OutputStream, p []byte) {
 }
 
 func (o *attemptOutput) isUploadFull() bool {
-	return o.upload.bytes >= maxAttemptUploadBytes || o.buffer.uploads.bytes >= maxTotalUploadBytes && (o.upload.bytes >= minTailBytes || !o.upload.complete && !o.upload.active)
+	return o.upload.bytes >= maxAttemptUploadBytes || (o.buffer.uploads.bytes >= maxTotalUploadBytes && (o.upload.bytes >= minTailBytes || (!o.upload.complete && !o.upload.active)))
 }
 
 // startUpload activates the upload and queues the buffered tail that is not stored yet. That
@@ -122,7 +122,7 @@ func (o *attemptOutput) acknowledge(limit uint64) {
 		o.retainAcked(u.chunks[:u.inFlight])
 	}
 	o.dequeue(u.inFlight)
-	if u.limitReached || u.closed && len(u.chunks) == 0 {
+	if u.limitReached || (u.closed && len(u.chunks) == 0) {
 		o.stopUpload()
 	}
 }
@@ -170,7 +170,7 @@ func (o *attemptOutput) flush(t *Task, r report) report {
 	}
 	o.ended = true
 	byStream := !u.active && !b.streamless && (u.complete || b.uploads == nil || b.chargeCredit(o))
-	if o.nextOffset == 0 || byStream || inResult && len(o.chunks) > 0 && o.chunks[0].GetOffset() <= u.storedOffset {
+	if o.nextOffset == 0 || byStream || (inResult && len(o.chunks) > 0 && o.chunks[0].GetOffset() <= u.storedOffset) {
 		return r // the remaining output is sent with the report
 	}
 	if u.active && u.closed { // a closed upload lacks the newest output, so finish it and start another

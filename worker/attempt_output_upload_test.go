@@ -64,7 +64,8 @@ func TestCompleteOutputWaitsForTheMasters(t *testing.T) {
 			r := newUploadFixture(t, true, 1<<30)
 			done := r.run(data, "")
 			time.Sleep(time.Hour)
-			if synctest.Wait(); len(done) > 0 || r.output().nextOffset > maxAttemptUploadBytes+maxUploadChunkBytes {
+			synctest.Wait()
+			if len(done) > 0 || r.output().nextOffset > maxAttemptUploadBytes+maxUploadChunkBytes {
 				t.Fatalf("%d reports and %d bytes without an answer", len(done), r.output().nextOffset)
 			}
 			close(r.respond)
@@ -80,11 +81,13 @@ func TestUnacknowledgedUploads(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			r := newUploadFixture(t, complete, 1<<30)
 			done := r.run(largeOutput, "")
-			if time.Sleep(time.Minute); complete {
+			time.Sleep(time.Minute)
+			if complete {
 				r.ctx.cancelWith(ErrDraining)
 			}
 			final := <-done
-			if r.receiveFinal(); final.verb() != want || len(r.got.output) == 0 || r.got.nextOffset != uint64(len(largeOutput)) || !r.got.ended {
+			r.receiveFinal()
+			if final.verb() != want || len(r.got.output) == 0 || r.got.nextOffset != uint64(len(largeOutput)) || !r.got.ended {
 				t.Errorf("complete %v: %v, with %d bytes up to %d", complete, final.verb(), len(r.got.output), r.got.nextOffset)
 			}
 		})
@@ -117,7 +120,8 @@ func TestOutputInTheResultNeedsNoCall(t *testing.T) {
 		time.Sleep(time.Minute)
 		synctest.Wait()
 		uploaded := r.got.totalBytes
-		if r.receiveFinal(); uploaded > 0 || string(r.got.output) != "hi" || !r.got.ended {
+		r.receiveFinal()
+		if uploaded > 0 || string(r.got.output) != "hi" || !r.got.ended {
 			t.Errorf("%d bytes were uploaded, and %q arrived", uploaded, r.got.output)
 		}
 	})
@@ -129,7 +133,8 @@ func TestOutputWithoutCreditIsUploaded(t *testing.T) {
 		r.buffer.credit = 0
 		close(r.respond)
 		<-r.run([]byte("hi"), "")
-		if r.receiveFinal(); string(r.got.output) != "hi" || !r.got.ended {
+		r.receiveFinal()
+		if string(r.got.output) != "hi" || !r.got.ended {
 			t.Errorf("%q arrived, ended %v", r.got.output, r.got.ended)
 		}
 	})

@@ -53,7 +53,8 @@ func (u *outputUploader) add(o *attemptOutput, bytes int) {
 		o.upload.listed, u.waiting = true, append(u.waiting, o)
 		trySignal(u.ready)
 	}
-	if u.bytes += bytes; u.bytes >= immediateUploadBytes {
+	u.bytes += bytes
+	if u.bytes >= immediateUploadBytes {
 		u.expedite()
 	}
 }

@@ -130,7 +130,8 @@ func checkCall(ctx context.Context, name string, t *taskraftv1.TaskSpec) (large 
 		if err != nil {
 			return false, err
 		}
-		if large = limits != nil && (size > int(limits.GetMaxPayload()) || proto.Size(t) > maxFollowUpBytes); large {
+		large = limits != nil && (size > int(limits.GetMaxPayload()) || proto.Size(t) > maxFollowUpBytes)
+		if large {
 			t = proto.CloneOf(t)
 			t.Payload = nil
 		}

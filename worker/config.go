@@ -280,7 +280,7 @@ func defaultWorkerID(bootID string) string {
 		host = "worker"
 	}
 	host = strings.Map(func(r rune) rune {
-		if r >= 'a' && r <= 'z' || r >= '0' && r <= '9' {
+		if (r >= 'a' && r <= 'z') || (r >= '0' && r <= '9') {
 			return r
 		}
 		return '-'

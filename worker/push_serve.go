@@ -174,7 +174,8 @@ func (e *pushExecutor) DoTask(ctx context.Context, req *taskraftv1.DoTaskRequest
 func (t *attemptTable) awaitReport(ctx context.Context, fence uint64) (r report, err error) {
 	var a *attempt
 	if !t.waitUntil(ctx, func() bool {
-		if a = t.held[fence]; a != nil && a.stage == stageFinished {
+		a = t.held[fence]
+		if a != nil && a.stage == stageFinished {
 			r = a.report
 		}
 		return a == nil || a.stage == stageFinished
@@ -228,7 +229,7 @@ func (e *pushExecutor) Check(ctx context.Context, req *taskraftv1.CheckRequest) 
 		return &taskraftv1.CheckResponse{Draining: true, Goodbye: true}, nil
 	case blobs != e.w.canReachMasters():
 		return nil, status.Error(codes.Aborted, "the worker can now download blobs: attach again")
-	case current.stuckChanges != reported.stuckChanges || !current.unavailable && (reported.unavailable || current.repairedCount != reported.repairedCount):
+	case current.stuckChanges != reported.stuckChanges || (!current.unavailable && (reported.unavailable || current.repairedCount != reported.repairedCount)):
 		return nil, status.Error(codes.Aborted, "the state of the slots has changed: attach again")
 	}
 	e.mu.Lock()

@@ -204,7 +204,7 @@ func (w *worker) flushKeptHandlers(ctx context.Context) {
 // awaitGoodbye waits up to goodbyeTimeout for the goodbye to be delivered, if the worker is
 // connected. It then stops the connection and returns its error.
 func (w *worker) awaitGoodbye(connErr <-chan error, stop context.CancelFunc) error {
-	if w.streamOpen.Load() || w.expectsLeaderCall != nil && w.expectsLeaderCall() {
+	if w.streamOpen.Load() || (w.expectsLeaderCall != nil && w.expectsLeaderCall()) {
 		timer := time.NewTimer(goodbyeTimeout)
 		defer timer.Stop()
 		select {

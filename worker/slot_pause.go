@@ -57,7 +57,8 @@ func (t *attemptTable) recordSuccess() (healthy bool) {
 	if next == 0 {
 		return false
 	}
-	if next /= 2; t.paused {
+	next /= 2
+	if t.paused {
 		next = max(next, int64(minPause))
 	} else if next < int64(minPause) {
 		next = 0

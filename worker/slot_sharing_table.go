@@ -22,7 +22,8 @@ func (t *attemptTable) recordSlotUse() {
 	if t.balancer == nil {
 		return
 	}
-	if t.unusedSlots = min(t.unusedSlots, t.spareSlots()); t.unusedSlots == 0 {
+	t.unusedSlots = min(t.unusedSlots, t.spareSlots())
+	if t.unusedSlots == 0 {
 		t.balancer.wake()
 	}
 }

@@ -167,7 +167,8 @@ func (s *stream) receiveLoop(ctx context.Context, m *taskraftv1.MasterMessage) e
 	var settled []Settled
 	for {
 		s.lastReceive.Store(int64(time.Since(s.startTime)))
-		if settled = s.handleMessage(m, settled[:0]); s.mustReattach {
+		settled = s.handleMessage(m, settled[:0])
+		if s.mustReattach {
 			return nil
 		}
 		if err := s.grpc.RecvMsg(m); err != nil {

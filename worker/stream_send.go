@@ -89,7 +89,7 @@ func (s *stream) sendReports(batch []*attempt, extra *taskraftv1.WorkerMessage) 
 	m, count, bytes := &taskraftv1.WorkerMessage{Progress: extra.GetProgress(), Output: extra.GetOutput()}, 0, 0
 	m.Withheld = extra.Withheld // must precede the reports, whose slots the master would refill immediately
 	for _, a := range batch {
-		if count == maxBatchReports || count > 0 && bytes+a.size() > maxBatchBytes {
+		if count == maxBatchReports || (count > 0 && bytes+a.size() > maxBatchBytes) {
 			if err := s.grpc.Send(m); err != nil {
 				return err
 			}

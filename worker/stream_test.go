@@ -200,7 +200,8 @@ func TestHeartbeats(t *testing.T) {
 		if h.GetSeq() != seq+1 {
 			t.Fatalf("heartbeat %d after %d", h.GetSeq(), seq)
 		}
-		if seq = h.GetSeq(); h.GetHeldCount() == 2 && h.GetHeldHash() == want {
+		seq = h.GetSeq()
+		if h.GetHeldCount() == 2 && h.GetHeldHash() == want {
 			break
 		}
 	}

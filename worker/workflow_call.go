@@ -120,7 +120,8 @@ func startCalls(ctx context.Context, name string, parks []*taskraftv1.Park) []*F
 // computes its digest.
 func prepareCall(ctx context.Context, p *taskraftv1.Park) (err error) {
 	p.Kind, p.NoInherit = taskraftv1.StepKind_STEP_CALL, ctx.Value(noInheritKey{}) != nil
-	if p.CancelSignal, _ = ctx.Value(cancelSignalKey{}).(string); p.CancelSignal != "" {
+	p.CancelSignal, _ = ctx.Value(cancelSignalKey{}).(string)
+	if p.CancelSignal != "" {
 		if err := errors.Join(checkStepName(p.CancelSignal), requireLevel(ctx, feature.PendingSignals, "a cancel signal")); err != nil {
 			return err
 		}

@@ -93,7 +93,8 @@ func listInputs(ctx context.Context, children []uint64) iter.Seq2[*taskraftv1.In
 					return
 				}
 			}
-			if req.PageToken = page.GetNextPageToken(); req.GetPageToken() == "" {
+			req.PageToken = page.GetNextPageToken()
+			if req.GetPageToken() == "" {
 				return
 			}
 		}

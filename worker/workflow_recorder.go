@@ -95,7 +95,8 @@ func (r *stepRecorder) sendLoop() {
 		}
 		batch := r.queue[:n:n]
 		r.queue = r.queue[n:]
-		if r.busy = n > 0; !r.busy {
+		r.busy = n > 0
+		if !r.busy {
 			r.queue = nil
 			r.mu.Unlock()
 			return

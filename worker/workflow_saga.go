@@ -52,7 +52,8 @@ type sagaKey struct{}
 // name of a step, name must be unique within the task. The handler must call [Saga.Finish].
 func NewSaga(ctx context.Context, name string) (context.Context, *Saga) {
 	s := &Saga{ctx: ctx, outer: sagaFrom(ctx), marker: markerName(name, "compensating")}
-	if s.history, s.err = ensureHistory(ctx); s.err == nil {
+	s.history, s.err = ensureHistory(ctx)
+	if s.err == nil {
 		s.err = checkStepName(name)
 	}
 	if s.err == nil { // at a lower level, a retry could continue after the compensations have run
@@ -237,7 +238,7 @@ func (s *Saga) compensationCause(err error) error {
 		return err
 	}
 	text, unreadable := decodeStepResult[string](s.marker, Result{Data: s.recordedMarker.GetResult()}, nil)
-	if unreadable != nil || err != nil && truncateUTF8(err.Error(), maxErrorBytes) == text {
+	if unreadable != nil || (err != nil && truncateUTF8(err.Error(), maxErrorBytes) == text) {
 		return errors.Join(err, unreadable)
 	}
 	return errors.New(text)
@@ -301,7 +302,7 @@ func (s *Saga) stop(ctx context.Context, cause error) error {
 		delete(h.hiddenErrors, name)
 	}
 	h.mu.Unlock()
-	if err := h.recordPermanentErrors(ctx); err != nil || len(s.pendingCompensations()) == 0 && !h.hasPendingChildCancel() {
+	if err := h.recordPermanentErrors(ctx); err != nil || (len(s.pendingCompensations()) == 0 && !h.hasPendingChildCancel()) {
 		return err
 	}
 	if s.recordedMarker == nil {

@@ -188,7 +188,8 @@ func (h *history) choose(cases []selectCase) int {
 	winner := -1
 	for i := range cases {
 		c := &cases[i]
-		if h.evaluateCase(c); !c.incomplete && (winner < 0 || c.position < cases[winner].position) {
+		h.evaluateCase(c)
+		if !c.incomplete && (winner < 0 || c.position < cases[winner].position) {
 			winner = i
 		}
 	}
@@ -202,7 +203,8 @@ func (h *history) choose(cases []selectCase) int {
 			case p.done != nil || p.cancelled:
 			case i == winner:
 				p.done, p.position = c.found[j], c.positions[j]
-				if h.observeStep(p.done); p.done.GetError() != "" {
+				h.observeStep(p.done)
+				if p.done.GetError() != "" {
 					h.observeFailure(p.position)
 				}
 			case p.signal != nil:

@@ -182,7 +182,7 @@ func (h *history) runOnce(ctx context.Context, name string, timeout time.Duratio
 // isInterruption reports whether err is caused by the state of the attempt or the worker rather
 // than by the step, so that it does not count as a failed try.
 func isInterruption(ctx context.Context, err error) bool {
-	if ctx.Err() != nil && !isParked(context.Cause(ctx)) || handlerContext(ctx).Err() != nil {
+	if (ctx.Err() != nil && !isParked(context.Cause(ctx))) || handlerContext(ctx).Err() != nil {
 		return true
 	}
 	_, snoozed := errors.AsType[snoozeError](err)

@@ -44,7 +44,8 @@ func (h *history) checkStepType(ctx context.Context, id stepID, timeout time.Dur
 		case <-handlerCtx.Done():
 		case <-time.After(time.Until(deadline)):
 		}
-		if h.mu.Lock(); handlerCtx.Err() != nil {
+		h.mu.Lock()
+		if handlerCtx.Err() != nil {
 			return context.Cause(handlerCtx)
 		}
 	}

@@ -89,7 +89,8 @@ func TestSteps(t *testing.T) {
 		return strings.Repeat(yes.By+" ", pages) + string(rune('0'+paid%10)), nil
 	}
 	m.Work(worker.Config{Slots: 1, Handlers: task.Handlers(task.Handle(ship, handler), task.Handle(print, func(_ context.Context, text string) (int, error) {
-		if did.record("print " + text); text == "" {
+		did.record("print " + text)
+		if text == "" {
 			return 0, worker.Permanent(errors.New("an empty page"))
 		}
 		return 2, nil
@@ -205,7 +206,8 @@ func TestStepsOfStoppedHandlers(t *testing.T) {
 		patient, cancel := context.WithCancel(ctx)
 		defer cancel()
 		return worker.Step(patient, "pay", func(ctx context.Context) (int, error) {
-			if did.record(strconv.Itoa(i)); first {
+			did.record(strconv.Itoa(i))
+			if first {
 				under.Done()
 				if i%2 == 0 {
 					cancel()

@@ -180,7 +180,8 @@ func (h *history) flushWaits(ctx context.Context) error {
 	for {
 		req := &taskraftv1.StartWaitsRequest{WorkerId: r.w.cfg.ID, BootId: r.w.bootID, Task: t.ID, Fence: t.Fence}
 		start := h.nextBatch()
-		if req.Start = start; len(start) == 0 {
+		req.Start = start
+		if len(start) == 0 {
 			return nil
 		}
 		if err := h.sendStartWaits(ctx, r, req); err != nil {
@@ -211,7 +212,8 @@ func (h *history) nextBatch() (start []*taskraftv1.Park) {
 // always fits.
 func countFitting(parks []*taskraftv1.Park, maxBytes int) int {
 	for i, p := range parks {
-		if maxBytes -= proto.Size(p); i == maxStartsPerMessage || i > 0 && maxBytes < 0 {
+		maxBytes -= proto.Size(p)
+		if i == maxStartsPerMessage || (i > 0 && maxBytes < 0) {
 			return i
 		}
 	}
@@ -235,7 +237,8 @@ func (h *history) sendStartWaits(ctx context.Context, r *stepRecorder, req *task
 	if err == nil {
 		h.mu.Lock()
 		defer h.mu.Unlock()
-		if h.callsDeferred = resp.GetDeferred(); !h.callsDeferred {
+		h.callsDeferred = resp.GetDeferred()
+		if !h.callsDeferred {
 			attemptFrom(ctx).progressed.Store(true)
 		}
 		return stepOutcomeError("", resp.GetOutcome())

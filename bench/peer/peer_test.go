@@ -34,7 +34,7 @@ func TestMessagesCarryTheFieldsOfTheirShape(t *testing.T) {
 		shape.Keyed:    {"Nats-Msg-Id", "kind", "order", "tenant", "traceparent"},
 	} {
 		h := (&natsProducer{shape: s}).newMessage(payload).Header
-		if got := slices.Sorted(maps.Keys(h)); !slices.Equal(got, want) || s.HasLabels() && h.Get("order") != "42" {
+		if got := slices.Sorted(maps.Keys(h)); !slices.Equal(got, want) || (s.HasLabels() && h.Get("order") != "42") {
 			t.Errorf("%s: headers %v, want the keys %v", s, h, want)
 		}
 	}

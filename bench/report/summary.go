@@ -94,7 +94,8 @@ func summarizeRuns(s peer.Spec, runs []cells.Result) SummaryLine {
 	for _, r := range succeeded {
 		gaps = append(gaps, r.Gaps...)
 	}
-	if l.Kills = len(gaps); l.Kills > 0 {
+	l.Kills = len(gaps)
+	if l.Kills > 0 {
 		l.GapP50, l.GapMax = median(gaps), slices.Max(gaps)
 	}
 	return l

@@ -20,7 +20,8 @@ type referenceMatcher struct {
 func newReferenceMatcher(expr string) *referenceMatcher {
 	f := strings.Fields(expr)
 	m := &referenceMatcher{minute: parseValueSet(f[0], 0, 59), hour: parseValueSet(f[1], 0, 23), month: parseValueSet(f[3], 1, 12)}
-	if m.lastDay = f[2] == "L"; !m.lastDay {
+	m.lastDay = f[2] == "L"
+	if !m.lastDay {
 		m.dom = parseValueSet(f[2], 1, 31)
 	}
 	weekday, n, _ := strings.Cut(f[4], "#")
@@ -67,7 +68,7 @@ func (m *referenceMatcher) matches(w wallMinute) bool {
 		return false
 	}
 	t := time.Unix(int64(w)*60, 0).UTC()
-	dom := m.dom[t.Day()] || m.lastDay && t.AddDate(0, 0, 1).Day() == 1
+	dom := m.dom[t.Day()] || (m.lastDay && t.AddDate(0, 0, 1).Day() == 1)
 	dow := m.dow[t.Weekday()] && (m.nth == 0 || (t.Day()+6)/7 == m.nth)
 	if m.eitherDay {
 		return m.month[t.Month()] && (dom || dow)

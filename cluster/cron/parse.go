@@ -131,7 +131,7 @@ func (f *fieldSpec) validateItem(item string) error {
 			return fmt.Errorf("%q: want a step of 1 to %d after /", item, f.max)
 		}
 	}
-	if span == "*" || span == "?" && !stepped && f.special != nil {
+	if span == "*" || (span == "?" && !stepped && f.special != nil) {
 		return nil
 	}
 	low, high, ranged := strings.Cut(span, "-")

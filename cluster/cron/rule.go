@@ -119,7 +119,8 @@ func ResolveLocalTime(local time.Time, zone *time.Location) time.Time {
 		if !jumps {
 			return at.Add(fraction)
 		}
-		if t = jump; local.Before(wallClock(t)) {
+		t = jump
+		if local.Before(wallClock(t)) {
 			return t
 		}
 	}

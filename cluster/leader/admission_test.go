@@ -19,7 +19,8 @@ func TestEveryCommandDeclaresItsClass(t *testing.T) {
 	kinds := new(fsmpb.Command).ProtoReflect().Descriptor().Oneofs().ByName("kind").Fields()
 	for i := range kinds.Len() {
 		cmd := new(fsmpb.Command)
-		if cmd.ProtoReflect().Mutable(kinds.Get(i)); classifyDemand(cmd).class == undeclaredWork {
+		cmd.ProtoReflect().Mutable(kinds.Get(i))
+		if classifyDemand(cmd).class == undeclaredWork {
 			t.Errorf("%s: say in classifyDemand whether it adds tasks or bytes", kinds.Get(i).Name())
 		}
 	}
@@ -116,7 +117,8 @@ func checkChildTasksDeferred(t *testing.T, level uint32, reason fsm.HoldReason, 
 	entries, suspend := r.raft.entryCount(), &fsmpb.Suspend{Start: calls[100:]}
 	if inCheckpoint {
 		res, _, err := r.e.Propose(ctx, start(calls[100]))
-		if suspend.Start = nil; err != nil || res.Outcomes[0] == fsm.Accepted {
+		suspend.Start = nil
+		if err != nil || res.Outcomes[0] == fsm.Accepted {
 			t.Fatal(res.Outcomes, err)
 		}
 	}
@@ -169,7 +171,8 @@ func TestFollowUpsStopMultiplyingDuringAShortage(t *testing.T) {
 			time.Sleep(100 * time.Millisecond)
 		}
 		r.e.SetDiskLow(false)
-		if time.Sleep(time.Second); r.task(id).State != fsm.Running {
+		time.Sleep(time.Second)
+		if r.task(id).State != fsm.Running {
 			t.Error(invariant.Violation("S35", "with room, task %d is %v", id, r.task(id).State))
 		}
 	})

@@ -55,14 +55,16 @@ func (a *attemptSet) init(listed map[uint64]struct{}) {
 
 func (a *attemptSet) add(fence uint64) {
 	before := len(a.fences)
-	if a.fences[fence] = struct{}{}; len(a.fences) > before {
+	a.fences[fence] = struct{}{}
+	if len(a.fences) > before {
 		a.hash ^= splitmix64(fence)
 	}
 }
 
 func (a *attemptSet) remove(fence uint64) bool {
 	before := len(a.fences)
-	if delete(a.fences, fence); len(a.fences) == before {
+	delete(a.fences, fence)
+	if len(a.fences) == before {
 		return false
 	}
 	a.hash ^= splitmix64(fence)

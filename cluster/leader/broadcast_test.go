@@ -55,7 +55,8 @@ func TestBusyWorkerGetsBroadcastsOneAtATime(t *testing.T) {
 			t.Fatalf("then got %d assignments, the target of %d", len(b.Assignments), y.Extras.Target.Broadcast)
 		}
 		r.complete(s, held...) // frees the regular slot, but not the slot for targets
-		if b = r.next(s); len(b.Assignments) != 1 || isTarget(b.Assignments[0]) {
+		b = r.next(s)
+		if len(b.Assignments) != 1 || isTarget(b.Assignments[0]) {
 			t.Fatalf("for the freed slot got %d assignments", len(b.Assignments))
 		}
 		r.complete(s, y)

@@ -51,7 +51,7 @@ func TestChunksAlternateWithOtherWork(t *testing.T) {
 				}
 				got.WriteByte(' ')
 			}
-			if err != nil || got.String() != want+" " || r.raft.peakInFlight > 1 && !strings.Contains(arrivals, "S") {
+			if err != nil || got.String() != want+" " || (r.raft.peakInFlight > 1 && !strings.Contains(arrivals, "S")) {
 				t.Errorf("%s: entries %q, %d in flight, %v; want %q", arrivals, &got, r.raft.peakInFlight, err, want)
 			}
 		})

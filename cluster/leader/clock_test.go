@@ -189,7 +189,7 @@ func TestClockStepsWhenAMajorityAgreesForLongEnough(t *testing.T) {
 				}
 				h.advance(clockAdjustInterval)
 			}
-			if off := c.offset(test.clocks); got != test.after || got != never && off != 0 {
+			if off := c.offset(test.clocks); got != test.after || (got != never && off != 0) {
 				t.Errorf("stepped after %v to an offset of %v, want after %v", got, off, test.after)
 			}
 		})

@@ -76,7 +76,8 @@ func (l *leadership) buildEntry() (*inflightEntry, *fsm.Entry) {
 		l.addChunks(&d)
 	}
 	if p := l.oldestProposal(); !d.hasChunks {
-		if l.lastEntryHadLarge = p != nil && p.isLarge() && !(l.lastEntryHadLarge && len(l.reportingStreams) > 0); l.lastEntryHadLarge {
+		l.lastEntryHadLarge = p != nil && p.isLarge() && !(l.lastEntryHadLarge && len(l.reportingStreams) > 0)
+		if l.lastEntryHadLarge {
 			l.addProposal(&d, l.popProposal()) // reports fill the rest of the entry
 		}
 	}
@@ -94,7 +95,8 @@ func (l *leadership) buildEntry() (*inflightEntry, *fsm.Entry) {
 	if d.bytes == 0 {
 		l.addChunks(&d)
 	}
-	if l.chunks.inLastEntry = d.hasChunks; d.bytes == 0 {
+	l.chunks.inLastEntry = d.hasChunks
+	if d.bytes == 0 {
 		return nil, nil
 	}
 	return l.assembleEntry(&d)
@@ -103,7 +105,8 @@ func (l *leadership) buildEntry() (*inflightEntry, *fsm.Entry) {
 // backlogHasBytes reports whether the proposals in the backlog total at least the given size.
 func (l *leadership) backlogHasBytes(bytes int) bool {
 	for _, p := range l.backlog[l.backlogHead:] {
-		if bytes -= p.size; bytes <= 0 {
+		bytes -= p.size
+		if bytes <= 0 {
 			return true
 		}
 	}

@@ -150,7 +150,8 @@ func (f *Follow) collectChanges(t *fsm.Task) (u *FollowUpdate, grace time.Durati
 		}
 		u.Done, u.Task = true, t
 	case t.State.Terminal():
-		if grace = f.lastOutputGrace(t, completeFence); grace == 0 {
+		grace = f.lastOutputGrace(t, completeFence)
+		if grace == 0 {
 			u.Done, u.Task = true, t
 		} else {
 			u.Task = nil // report the terminal state together with the final output

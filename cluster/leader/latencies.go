@@ -137,7 +137,8 @@ func (l *latencyRecorder) recordFinishedTask(ev *fsm.Event) {
 		if l.numKinds >= maxTrackedNames {
 			kind = OverflowName
 		}
-		if states = q.Ended[kind]; states == nil {
+		states = q.Ended[kind]
+		if states == nil {
 			states = new([fsm.Cancelled + 1]uint64)
 			q.Ended[kind] = states
 			l.numKinds++

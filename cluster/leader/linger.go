@@ -77,7 +77,7 @@ func (r *returnTracker) stopWaiting(arrived uint64) {
 // linger timer accordingly.
 func (l *leadership) shouldLinger() bool {
 	if len(l.inflight) > 0 || !l.hasWork() || l.backlogHasBytes(minPipelinedBytes) ||
-		!l.callerReturns.isWaiting(l.inbox.arrived.Load()) && !l.reportReturns.isWaiting(l.reportsReceived) {
+		(!l.callerReturns.isWaiting(l.inbox.arrived.Load()) && !l.reportReturns.isWaiting(l.reportsReceived)) {
 		if l.lingerTimer != nil {
 			l.lingerTimer.Stop()
 			l.lingerTimer = nil

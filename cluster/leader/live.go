@@ -40,7 +40,7 @@ func positionAfter(o Output) outputPosition {
 type outputPosition struct{ fence, offset uint64 }
 
 func (p outputPosition) before(q outputPosition) bool {
-	return p.fence < q.fence || p.fence == q.fence && p.offset < q.offset
+	return p.fence < q.fence || (p.fence == q.fence && p.offset < q.offset)
 }
 
 // liveStore is the leader's in-memory store of progress, output and running steps.

@@ -98,7 +98,8 @@ func (l *leadership) planFromQueue(m *fsm.Machine, c *consumer, q *queueDemand) 
 func (l *leadership) planQueue(m *fsm.Machine, q *queueDemand, limit int) {
 	for _, r := range []*roundRobin{&q.streams, &q.polls} {
 		for k := r.n; k > 0 && r.n > 0 && q.needsConsumers(); k-- {
-			if limit--; limit < 0 {
+			limit--
+			if limit < 0 {
 				l.recheckQueueNow(q)
 				return
 			}

@@ -117,7 +117,8 @@ func TestRetryGetsTasksOfAbandonedPoll(t *testing.T) {
 		}
 		synctest.Wait()
 		n := r.raft.entryCount()
-		if r.poll(newPoll("other", 3, 0)); r.raft.entryCount() != n {
+		r.poll(newPoll("other", 3, 0))
+		if r.raft.entryCount() != n {
 			t.Errorf("a later poll without tasks wrote %d entries, want 0", r.raft.entryCount()-n)
 		}
 	})

@@ -52,7 +52,8 @@ func (k *pushLink) run(ctx context.Context) {
 			delay, refused = minRedialDelay, 0
 		}
 		if errors.Is(err, ErrConnRefused) {
-			if refused++; refused == refusalsUntilDead {
+			refused++
+			if refused == refusalsUntilDead {
 				k.l.expirePushWorker(k.addr)
 			}
 		} else {

@@ -29,7 +29,7 @@ func TestPushWorkerWithToken(t *testing.T) {
 			}
 			time.Sleep(2 * maxRedialDelay)
 			synctest.Wait()
-			if s := r.session("p"); (s != nil) != step.attached || s != nil && s.Token != 1 {
+			if s := r.session("p"); (s != nil) != step.attached || (s != nil && s.Token != 1) {
 				t.Errorf("with %s the worker has the session %+v", step.may, s)
 			}
 		}

@@ -144,7 +144,7 @@ func (l *leadership) isOverdue(s *session) bool {
 		return false
 	}
 	now := l.sessionNow()
-	if s.connRefused || s.disconnectedAt != 0 && now > s.disconnectedAt+disconnectGracePeriod {
+	if s.connRefused || (s.disconnectedAt != 0 && now > s.disconnectedAt+disconnectGracePeriod) {
 		return true
 	}
 	if s.pull && !s.sendsHeartbeats {

@@ -67,7 +67,8 @@ func (s *Stream) addAttempt(t *fsm.Task) {
 // updateHeldSlots recomputes the number of slots in use. A broadcast target does not count, and
 // stuck handlers do.
 func (s *Stream) updateHeldSlots() {
-	if s.consumer.held = s.attempts.len(); s.targetFence != 0 {
+	s.consumer.held = s.attempts.len()
+	if s.targetFence != 0 {
 		s.consumer.held--
 	}
 	for _, fence := range s.stuck {

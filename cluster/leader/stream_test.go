@@ -321,7 +321,8 @@ func TestNoMoreTasks(t *testing.T) {
 			t.Fatalf("with one task left: %+v", b)
 		}
 		r.complete(s, b.Assignments...)
-		if b = r.next(s); !b.NoMoreTasks || len(b.Outcomes) != 1 {
+		b = r.next(s)
+		if !b.NoMoreTasks || len(b.Outcomes) != 1 {
 			t.Errorf("with nothing left: %+v", b)
 		}
 		_ = plain

@@ -47,7 +47,7 @@ func (l *leadership) tickLimit(d *entryDraft) uint32 {
 	other := max(l.otherWork, l.cheapTransitions)
 	l.otherWork, l.cheapTransitions = 0, 0
 	idle := d.transitions == 0 && len(l.planned)+len(l.queuesToSpread) == 0 && l.e.mono() >= l.otherWorkUntil
-	if l.level < feature.TickLimits || idle && !l.isArchiveBehind() {
+	if l.level < feature.TickLimits || (idle && !l.isArchiveBehind()) {
 		return 0
 	}
 	return uint32(min(max(2*other, minTickTransitions), fsm.MaxTransitions/2))

@@ -30,7 +30,7 @@ type traceEventQueue struct {
 func (e *Engine) queueTraceEvents(a *fsm.Applied) {
 	for i := range a.Events {
 		ev := &a.Events[i]
-		if ev.Task == nil || ev.Kind == fsm.TaskTrimmed || ev.Due || ev.Task.Extras == nil || ev.Task.Extras.Trace == nil && ev.Task.Extras.Schedule == "" {
+		if ev.Task == nil || ev.Kind == fsm.TaskTrimmed || ev.Due || ev.Task.Extras == nil || (ev.Task.Extras.Trace == nil && ev.Task.Extras.Schedule == "") {
 			continue
 		}
 		select {

@@ -47,7 +47,8 @@ func (c *trimmedCache) addTrimmed(a *fsm.Applied) {
 		if ev.Kind != fsm.TaskTrimmed || ev.Trim == fsm.TrimDeleted {
 			continue
 		}
-		if c.count++; c.count%(trimmedSlots/trimmedCheckpoints) == 0 {
+		c.count++
+		if c.count%(trimmedSlots/trimmedCheckpoints) == 0 {
 			copy(c.checkpoints[:], c.checkpoints[1:])
 			c.checkpoints[trimmedCheckpoints] = a.Stamp
 		}
@@ -140,7 +141,8 @@ func (c *trimmedCache) get(id uint64) *fsm.Task {
 // taskRecord returns a task's record for a waiting client, from the state or, if it was recently
 // trimmed, from the cache. known is as in fsm.Machine.Task. The caller must hold State.mu.
 func (e *Engine) taskRecord(id uint64) (t *fsm.Task, known bool) {
-	if t, known = e.state.machine.Task(id); t == nil && known {
+	t, known = e.state.machine.Task(id)
+	if t == nil && known {
 		t = e.trimmed.get(id)
 	}
 	return t, known

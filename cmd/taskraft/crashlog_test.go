@@ -9,7 +9,8 @@ import (
 )
 
 func TestCrashIsAppendedToCrashLog(t *testing.T) {
-	if crashLog = os.Getenv("CRASH_LOG_OF_CHILD"); crashLog != "" {
+	crashLog = os.Getenv("CRASH_LOG_OF_CHILD")
+	if crashLog != "" {
 		enableCrashLog()
 		go panic("on purpose")
 		select {}

@@ -99,7 +99,7 @@ func TestLimitsAreReadFromTheDescription(t *testing.T) {
 		{"duration", "From 1 to 5 minutes.", valueRange{}},
 		{"int", "Any number.", valueRange{}},
 	} {
-		if got, ok := parseLimit(tt.scalar, tt.text); ok != (tt.want != valueRange{}) || ok && got != tt.want {
+		if got, ok := parseLimit(tt.scalar, tt.text); ok != (tt.want != valueRange{}) || (ok && got != tt.want) {
 			t.Errorf("%q: got %v, %v, want %v", tt.text, got, ok, tt.want)
 		}
 	}

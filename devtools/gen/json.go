@@ -104,7 +104,7 @@ func (g *jsonFile) emitWriteMessage(m *protogen.Message) {
 		case oneofIndex(f) >= 0:
 			g.line("if v, ok := m.%s.(*%s); ok {", f.Oneof.GoName, f.GoIdent)
 			value = "v." + f.GoName
-		case f.Desc.IsList() || f.Desc.IsMap() || f.Desc.Kind() == protoreflect.BytesKind && !f.Desc.HasPresence():
+		case f.Desc.IsList() || f.Desc.IsMap() || (f.Desc.Kind() == protoreflect.BytesKind && !f.Desc.HasPresence()):
 			g.line("if len(%s) > 0 {", value)
 		case f.Desc.HasPresence():
 			g.line("if %s != nil {", value)

@@ -36,7 +36,8 @@ func parseOption(f *protogen.Field) (taskOption, error) {
 	}
 	o := taskOption{Field: f, name: string(f.Desc.Name()), description: m[1], defaultValue: m[2], page: m[3]}
 	var stated bool
-	if o.valueRange, stated = parseLimit(o.scalarType(), o.description); o.hasLimit() && !stated {
+	o.valueRange, stated = parseLimit(o.scalarType(), o.description)
+	if o.hasLimit() && !stated {
 		return o, fmt.Errorf(`%s: state its limits once in the comment, as in "From 1 ms to 30 days.", "From 1 to 100." or "At most 128 bytes."`, f.Desc.FullName())
 	}
 	return o, nil

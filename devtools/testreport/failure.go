@@ -64,7 +64,7 @@ func collectFailures(s stage, tests []testResult, log string) (failures []*failu
 		}
 	}
 	// Test runners exit with status 1 when tests have failed. Any other status has another cause.
-	if s.status == 0 || s.status == 1 && len(failures) > 0 {
+	if s.status == 0 || (s.status == 1 && len(failures) > 0) {
 		return failures
 	}
 	f := &failure{stage: s.name, name: s.name, message: stageMessage(log), command: makeCommand(s.name, "")}
@@ -74,7 +74,8 @@ func collectFailures(s stage, tests []testResult, log string) (failures []*failu
 	case statusHung:
 		f.message = lastLines(log)
 	default:
-		if f.canRerun = slices.Contains(rerunStages, s.name); f.canRerun {
+		f.canRerun = slices.Contains(rerunStages, s.name)
+		if f.canRerun {
 			if evidence := findFinalEvidence(log); evidence != "" {
 				f.canRerun, f.message = false, evidence
 			}

@@ -82,7 +82,8 @@ func (p *goPackage) finishTest(e goEvent) testResult {
 	switch e.Action {
 	case "fail":
 		t.outcome, t.text, t.output, p.hasFailedTest = failed, goFailureMessage(p.path, output), output, true
-		if t.rerunScope = t.id; checksLeaks(p.path) {
+		t.rerunScope = t.id
+		if checksLeaks(p.path) {
 			t.rerunScope = p.path
 		}
 		if found := goShuffle.FindSubmatch(p.output[""]); found != nil {
@@ -114,7 +115,8 @@ func checksLeaks(dir string) bool {
 // those tests are rerun with the whole package.
 func (p *goPackage) attachTeardownOutput(tests []testResult) {
 	_, after, _ := strings.Cut("\n"+string(p.output[""]), "\nFAIL\n")
-	if after = lastLines(goStatusLine.ReplaceAllString(after, "")); after == "" {
+	after = lastLines(goStatusLine.ReplaceAllString(after, ""))
+	if after == "" {
 		return
 	}
 	for i := range tests {
@@ -130,7 +132,8 @@ func (p *goPackage) packageFailure(buildOutput string) []testResult {
 	t := testResult{id: p.path, name: p.path, outsideTest: true, outcome: failed}
 	var running []string
 	for _, name := range slices.Sorted(maps.Keys(p.output)) {
-		if t.output += string(p.output[name]); p.running[name] && !strings.Contains(name, "/") {
+		t.output += string(p.output[name])
+		if p.running[name] && !strings.Contains(name, "/") {
 			running = append(running, name)
 		}
 	}

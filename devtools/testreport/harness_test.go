@@ -68,7 +68,8 @@ type goTest struct{ name, action, output string }
 func goTestJSON(pkg, action string, tests ...goTest) string {
 	var b strings.Builder
 	emit := func(e goEvent) {
-		if e.Package = modulePrefix + pkg; e.Action != "" {
+		e.Package = modulePrefix + pkg
+		if e.Action != "" {
 			_ = json.NewEncoder(&b).Encode(e)
 		}
 	}

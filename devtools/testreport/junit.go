@@ -31,7 +31,7 @@ type junitMessage struct {
 // readJUnit reads the results of one pytest or Node process. For Node, suite is the path of the test file.
 func readJUnit(suite string, data []byte) []testResult {
 	data = bytes.Map(func(r rune) rune { // Node emits characters that XML forbids
-		if r < ' ' && r != '\n' || r == 0xFFFE || r == 0xFFFF {
+		if (r < ' ' && r != '\n') || r == 0xFFFE || r == 0xFFFF {
 			return ' '
 		}
 		return r

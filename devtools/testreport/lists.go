@@ -52,7 +52,8 @@ func readKnownFailures(path string) (map[string]string, error) {
 		if !ok {
 			return nil, fmt.Errorf("%s:%d: want the test's id, a colon, and the reason", path, n)
 		}
-		if known[name] = reason; len(known) > maxKnownFailures {
+		known[name] = reason
+		if len(known) > maxKnownFailures {
 			return nil, fmt.Errorf("%s:%d: more than %d known failures: fix one first", path, n, maxKnownFailures)
 		}
 	}
@@ -63,7 +64,8 @@ func readKnownFailures(path string) (map[string]string, error) {
 func listEntries(text string) iter.Seq2[int, string] {
 	return func(yield func(int, string) bool) {
 		for i, line := range strings.Split(text, "\n") {
-			if line = strings.TrimSpace(line); line != "" && line[0] != '#' && !yield(i+1, line) {
+			line = strings.TrimSpace(line)
+			if line != "" && line[0] != '#' && !yield(i+1, line) {
 				return
 			}
 		}

@@ -79,7 +79,7 @@ func (rt *rateTable) addRun(condition int, dir string) error {
 	}
 	messages := map[string][]string{}
 	for _, t := range r.tests {
-		if t.outsideTest && !t.unfinished || t.outcome == skipped {
+		if (t.outsideTest && !t.unfinished) || t.outcome == skipped {
 			continue
 		}
 		rt.rateFor(t.name).ran[condition]++
@@ -93,7 +93,7 @@ func (rt *rateTable) addRun(condition int, dir string) error {
 		if t.outsideTest && strings.HasPrefix(t.text, buildErrorPrefix) {
 			return fmt.Errorf("%s %s", t.name, shorten(t.text))
 		}
-		setupFailed = setupFailed || t.outsideTest && t.text != ""
+		setupFailed = setupFailed || (t.outsideTest && t.text != "")
 	}
 	if len(rt.byName) == 0 && !setupFailed && hasTestFramework(dir) {
 		return fmt.Errorf("no test was executed: all were skipped, none was selected, or they could not start; see %s", filepath.Join(dir, r.stages[0].name, "output.log"))
@@ -128,7 +128,8 @@ var raceAddress = regexp.MustCompile(` at 0x[0-9a-f]+ by goroutine \d+`)
 func (r *failureRate) recordFailure(condition int, f *failure, message, dir string) {
 	r.failed[condition]++
 	r.firstFailure, r.firstLogDir = cmp.Or(r.firstFailure, f), cmp.Or(r.firstLogDir, filepath.Join(dir, f.stage))
-	if message = shorten(raceAddress.ReplaceAllString(message, "")); len(r.messages) < maxMessages && !slices.Contains(r.messages, message) {
+	message = shorten(raceAddress.ReplaceAllString(message, ""))
+	if len(r.messages) < maxMessages && !slices.Contains(r.messages, message) {
 		r.messages = append(r.messages, message)
 	}
 }

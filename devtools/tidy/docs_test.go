@@ -58,7 +58,7 @@ func undocumentedNames(f *ast.File) []*ast.Ident {
 				names = append(names, decl.Name)
 			}
 		case *ast.GenDecl:
-			if decl.Tok == token.IMPORT || decl.Doc != nil && decl.Tok != token.TYPE {
+			if decl.Tok == token.IMPORT || (decl.Doc != nil && decl.Tok != token.TYPE) {
 				continue
 			}
 			for _, spec := range decl.Specs {

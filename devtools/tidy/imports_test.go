@@ -334,7 +334,7 @@ func (l layer) allows(from, imported string) bool {
 		relPath := strings.TrimPrefix(strings.TrimPrefix(imported, modulePath), "/")
 		return isWithin(relPath, from) || slices.ContainsFunc(l.local, func(allowed string) bool {
 			parent, recursive := strings.CutSuffix(allowed, "/…")
-			return relPath == allowed || recursive && isWithin(relPath, parent)
+			return relPath == allowed || (recursive && isWithin(relPath, parent))
 		})
 	case isStandardLibrary(imported):
 		return l.std == nil || slices.Contains(l.std, imported)

@@ -29,8 +29,8 @@ func TestFeatureLevelsAreNamedConstants(t *testing.T) {
 			}
 			ast.Inspect(f.File, func(n ast.Node) bool {
 				b, _ := n.(*ast.BinaryExpr)
-				if b != nil && calls(b.X, "FeatureLevel", "featureLevel") && isNumber(b.Y) ||
-					calls(n, "atLevel", "isBelowLevel", "checkVersion") && slices.ContainsFunc(n.(*ast.CallExpr).Args, isNumber) {
+				if (b != nil && calls(b.X, "FeatureLevel", "featureLevel") && isNumber(b.Y)) ||
+					(calls(n, "atLevel", "isBelowLevel", "checkVersion") && slices.ContainsFunc(n.(*ast.CallExpr).Args, isNumber)) {
 					t.Errorf("%s: use a constant of fsm/feature, so that a feature can move to another level", tree.position(f, n))
 				}
 				return true

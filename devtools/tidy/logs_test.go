@@ -29,7 +29,7 @@ func TestLogMessagesAreConstant(t *testing.T) {
 			t.Fatal(err)
 		}
 		first, _ := utf8.DecodeRuneInString(message)
-		if unicode.IsUpper(first) && !strings.HasPrefix(message, "SIG") || strings.HasSuffix(message, ".") {
+		if (unicode.IsUpper(first) && !strings.HasPrefix(message, "SIG")) || strings.HasSuffix(message, ".") {
 			t.Errorf("%s: log message %q: messages are lower-case phrases without a full stop", tree.position(f, call), message)
 		}
 	})

@@ -41,7 +41,8 @@ func TestStateChangesInOneFile(t *testing.T) {
 					where += " " + fn.Name.Name
 				}
 				for _, write := range findFieldWrites(state, decl, p.info) {
-					if used[where] = true; noTransition[where] == "" {
+					used[where] = true
+					if noTransition[where] == "" {
 						t.Errorf("%s sets Task.State: move the transition to fsm/lifecycle.go", tree.position(f, write))
 					}
 				}

@@ -34,7 +34,7 @@ var unfiltered = map[string][]string{
 func TestPortsReadThroughTheView(t *testing.T) {
 	tree, used := loadTree(t), make(map[string]bool)
 	for _, p := range tree.pkgs {
-		if !isWithin(p.path, "server/web") && !isWithin(p.path, "server/faktory") || p.path == "server/web/metrics" || p.path == "server/web/timeseries" {
+		if (!isWithin(p.path, "server/web") && !isWithin(p.path, "server/faktory")) || p.path == "server/web/metrics" || p.path == "server/web/timeseries" {
 			continue
 		}
 		for _, f := range p.files { // test files have no type information, so nothing in them matches

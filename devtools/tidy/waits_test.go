@@ -12,7 +12,7 @@ import (
 func TestNoTimeSleep(t *testing.T) {
 	tree := loadTree(t)
 	forEachCall(tree, func(f *sourceFile, call *ast.CallExpr, name string) {
-		if name != "time.Sleep" || f.test && (importsPackage(f, "testing/synctest") || hasSimulatesComment(tree, f, call)) {
+		if name != "time.Sleep" || (f.test && (importsPackage(f, "testing/synctest") || hasSimulatesComment(tree, f, call))) {
 			return
 		}
 		if f.test {
@@ -41,7 +41,7 @@ func TestSkipsGiveAReason(t *testing.T) {
 	tree := loadTree(t)
 	forEachCall(tree, func(f *sourceFile, call *ast.CallExpr, name string) {
 		method, ok := strings.CutPrefix(name, "testing.common.")
-		if ok && (method == "SkipNow" || method == "Skip" && len(call.Args) == 0) {
+		if ok && (method == "SkipNow" || (method == "Skip" && len(call.Args) == 0)) {
 			t.Errorf("%s: %s without a reason: say what is missing", tree.position(f, call), method)
 		}
 	})

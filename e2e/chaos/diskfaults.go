@@ -143,7 +143,7 @@ func fillAllDisks(ctx context.Context, inj *injector, f *checker.Fault) (string,
 func (n *nemesis) waitForAlarm(ctx context.Context, m *localcluster.Master, alarm string) error {
 	return localcluster.Poll(ctx, 20*time.Millisecond, m.Name+" raises "+alarm, func() bool {
 		s, err := m.Status(ctx)
-		return !m.Running() || err == nil && slices.Contains(s.GetAlarms(), alarm)
+		return !m.Running() || (err == nil && slices.Contains(s.GetAlarms(), alarm))
 	})
 }
 

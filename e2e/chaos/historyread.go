@@ -73,7 +73,8 @@ func readArchive(ctx context.Context, api taskraftv1.TaskServiceClient, k *check
 		for _, t := range page.GetTasks() {
 			k.Records[t.GetId()] = append(k.Records[t.GetId()], recordFingerprint(t, t.GetSpec().GetPayload()))
 		}
-		if req.PageToken = page.GetNextPageToken(); req.PageToken == "" {
+		req.PageToken = page.GetNextPageToken()
+		if req.PageToken == "" {
 			return err
 		}
 	}

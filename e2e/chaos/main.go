@@ -57,7 +57,8 @@ func main() {
 	if !*plain {
 		var status int
 		var ran bool
-		if status, ran, reason = netspace.Enter(); ran {
+		status, ran, reason = netspace.Enter()
+		if ran {
 			os.Exit(status)
 		}
 	}
@@ -206,7 +207,8 @@ func runInjectors(ctx context.Context, injectors []*injector, duration time.Dura
 	errs := make([]error, len(injectors))
 	for i, inj := range injectors {
 		working.Go(func() {
-			if errs[i] = inj.run(ctx, duration); errs[i] != nil {
+			errs[i] = inj.run(ctx, duration)
+			if errs[i] != nil {
 				stop(errs[i])
 			}
 		})

@@ -36,7 +36,8 @@ func run(released, current string) error {
 		var trials sync.WaitGroup
 		for i, binary := range []string{released, current} {
 			trials.Go(func() {
-				if got[i], errs[i] = runTrial(ctx, binary, s); errs[i] != nil {
+				got[i], errs[i] = runTrial(ctx, binary, s)
+				if errs[i] != nil {
 					errs[i] = fmt.Errorf("run %s tasks on %s: %w", s.name, binary, errs[i])
 				}
 			})

@@ -131,7 +131,8 @@ func (tb *testbed) start(ctx context.Context, o options) (err error) {
 		}
 		host, _, _ := net.SplitHostPort(m.HTTP) // the address is valid
 		tb.faktoryAddrs[m.Name] = net.JoinHostPort(host, strconv.Itoa(ports[i]))
-		if m.Args = []string{"--fwp-addr", tb.faktoryAddrs[m.Name]}; o.namespaces && !o.tokens {
+		m.Args = []string{"--fwp-addr", tb.faktoryAddrs[m.Name]}
+		if o.namespaces && !o.tokens {
 			m.Args = append(m.Args, "--insecure")
 		}
 	}

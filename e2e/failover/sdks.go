@@ -105,7 +105,8 @@ func (s *scriptSubmitter) submit(ctx context.Context, r *route) error {
 	}
 	_, sendErr := fmt.Fprintln(s.in, line.String())
 	response, err := s.lines.ReadString('\n') // if the process has exited, its last output explains more than sendErr
-	if response = strings.TrimSpace(response); response != "ok" && response != "" {
+	response = strings.TrimSpace(response)
+	if response != "ok" && response != "" {
 		return errors.New(response)
 	}
 	return errors.Join(sendErr, err)

@@ -101,7 +101,8 @@ func rollOut(ctx context.Context, c *localcluster.Cluster, o options) (v verdict
 		return v, err
 	}
 	masters, err := restartMasters(ctx, c, client.Config{Masters: c.Addrs()}, make([]string, o.masterRounds))
-	if fmt.Println(masters); err != nil || o.rounds == 0 {
+	fmt.Println(masters)
+	if err != nil || o.rounds == 0 {
 		return v, err
 	}
 	fleet, err := newWorkerFleet(c, o)

@@ -48,7 +48,8 @@ func (c *completionTracker) add(worker.Settled) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now := time.Now()
-	if c.n++; c.n > 1 && now.Sub(c.last) > c.gap {
+	c.n++
+	if c.n > 1 && now.Sub(c.last) > c.gap {
 		c.gap, c.gapEnd = now.Sub(c.last), now
 	}
 	c.last = now
@@ -158,7 +159,8 @@ func compareHashes(ctx context.Context, c *localcluster.Cluster, cl *client.Clie
 			if err != nil {
 				return false
 			}
-			if first = cmp.Or(first, h); h.GetHash() != first.GetHash() {
+			first = cmp.Or(first, h)
+			if h.GetHash() != first.GetHash() {
 				diverged = invariant.Violation("C1", "%s and %s have different hashes at index %d", c.Masters()[0].Name, m.Name, h.GetIndex())
 			}
 		}

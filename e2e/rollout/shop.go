@@ -124,7 +124,8 @@ func (s *shop) checkout(ctx context.Context, _ *worker.Task) (worker.Result, err
 // finish retries the dead letters, approves the workflows, and checks that every order has had its effects once.
 func (s *shop) finish(ctx context.Context, admin *client.Client) error {
 	s.stopOrders()
-	if s.ordering.Wait(); s.err != nil {
+	s.ordering.Wait()
+	if s.err != nil {
 		return fmt.Errorf("order %d: %w", s.orders, s.err)
 	}
 	for _, id := range s.workflows {

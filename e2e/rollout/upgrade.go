@@ -37,7 +37,8 @@ func upgrade(ctx context.Context, c *localcluster.Cluster, o options) (err error
 		return err
 	}
 	v, err := restartMasters(ctx, c, root, []string{"", o.released, ""})
-	if fmt.Println(v, "(upgrade from the released version, and back)"); err != nil {
+	fmt.Println(v, "(upgrade from the released version, and back)")
+	if err != nil {
 		return fmt.Errorf("upgrade from the released version and back: %w", err)
 	}
 	if err := submitFromShell(ctx, o.binary, root); err != nil {
@@ -87,7 +88,8 @@ func submitFromShell(ctx context.Context, binary string, root client.Config) err
 
 func runCLI(ctx context.Context, binary string, root client.Config, args ...string) error {
 	cmd := exec.CommandContext(ctx, binary, args...)
-	if cmd.Env = []string{"TASKRAFT_MASTERS=" + strings.Join(root.Masters, ",")}; root.ClusterKeyFile != "" {
+	cmd.Env = []string{"TASKRAFT_MASTERS=" + strings.Join(root.Masters, ",")}
+	if root.ClusterKeyFile != "" {
 		cmd.Env = append(cmd.Env, "TASKRAFT_CLUSTER_KEY_FILE="+root.ClusterKeyFile)
 	}
 	if out, err := cmd.CombinedOutput(); err != nil {

@@ -68,7 +68,8 @@ func (t *trial) measureDueBurst(ctx context.Context, c *localcluster.Cluster, fi
 	if err != nil {
 		return err
 	}
-	if *fillTime = time.Since(startTime); time.Until(second) < dueWarmup {
+	*fillTime = time.Since(startTime)
+	if time.Until(second) < dueWarmup {
 		return errDueTooEarly
 	}
 	cfg := t.fixedRateLoad(c)

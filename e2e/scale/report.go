@@ -58,7 +58,7 @@ func atMost(v float64) target  { return target{limit: v} }
 func atLeast(v float64) target { return target{v, true} }
 
 func (t target) isMetBy(v float64) bool {
-	return t.isMinimum && v >= t.limit || !t.isMinimum && v <= t.limit
+	return (t.isMinimum && v >= t.limit) || (!t.isMinimum && v <= t.limit)
 }
 
 func (t target) String() string {

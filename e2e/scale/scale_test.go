@@ -36,7 +36,7 @@ func TestParseOptions(t *testing.T) {
 		{"extra", "unexpected argument"},
 	} {
 		_, err := parseOptions(strings.Fields(tt.args))
-		if tt.want == "" && err != nil || tt.want != "" && (err == nil || !strings.Contains(err.Error(), tt.want)) {
+		if (tt.want == "" && err != nil) || (tt.want != "" && (err == nil || !strings.Contains(err.Error(), tt.want))) {
 			t.Errorf("%q: %v, want %q", tt.args, err, tt.want)
 		}
 	}

@@ -75,7 +75,8 @@ func countFirstMatches(ctx context.Context, c *client.Client, label, value strin
 			}
 		}
 		found += len(page)
-		if token = next; token == "" {
+		token = next
+		if token == "" {
 			break
 		}
 	}

@@ -131,7 +131,7 @@ func testFullQueue(r *caseRun) {
 	for i := range 3 {
 		gate := r.awaitOpenWait(id, fmt.Sprint("gate/", i)).GetTask()
 		r.awaitTask(id, "wait for room", func(t *taskraftv1.Task) bool {
-			return len(t.GetWaits()) == 1 && (i == 2 || t.GetHeldBy() == "queue_full" && t.GetFullQueue() == r.queue)
+			return len(t.GetWaits()) == 1 && (i == 2 || (t.GetHeldBy() == "queue_full" && t.GetFullQueue() == r.queue))
 		})
 		r.signal(gate, "open", fmt.Sprint(i))
 	}

@@ -84,7 +84,8 @@ func prepareEnv(t testing.TB, languages []string, masterArgs ...string) *testEnv
 		for _, w := range s.processes {
 			must(t, w.Kill())
 		}
-		if must(t, s.Close()); t.Failed() {
+		must(t, s.Close())
+		if t.Failed() {
 			t.Logf("data and logs are kept in %s", dir)
 		} else {
 			must(t, os.RemoveAll(dir))

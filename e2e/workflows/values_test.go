@@ -79,7 +79,8 @@ func testLargeValueRelay(t *testing.T, size int) {
 	}
 	for i, h := range sent {
 		record, err := h.Result()
-		if must(t, err); i == 1 {
+		must(t, err)
+		if i == 1 {
 			record, err = keys.Open(record)
 		}
 		if got := string(record.GetResult()); err != nil || got != `"`+text[5:]+`ptgTP"` {

@@ -25,7 +25,7 @@ func maskVariableParts(line string) string {
 // inWord specifies that a letter or digit precedes s.
 func scanToken(s string, inWord bool) (n int, varies bool) {
 	switch c := s[0]; {
-	case c == '"' || c == '`' || c == '\'' && !inWord:
+	case c == '"' || c == '`' || (c == '\'' && !inWord):
 		if end := strings.IndexByte(s[1:], c); end >= 0 {
 			return end + 2, true
 		}
@@ -34,7 +34,8 @@ func scanToken(s string, inWord bool) (n int, varies bool) {
 		return len(strings.TrimRight(path, ":,;.)")), true
 	case isNameByte(c):
 		word := s[:prefixLen(s, isNameByte)]
-		if word = strings.TrimRight(word, "."); word != "" {
+		word = strings.TrimRight(word, ".")
+		if word != "" {
 			return len(word), isVariable(word)
 		}
 		return prefixLen(s, isNameByte), false
@@ -62,6 +63,8 @@ func prefixLen(s string, accept func(byte) bool) int {
 
 func isDigit(c byte) bool { return '0' <= c && c <= '9' }
 
-func isAlphanumeric(c byte) bool { return isDigit(c) || 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' }
+func isAlphanumeric(c byte) bool {
+	return isDigit(c) || ('a' <= c && c <= 'z') || ('A' <= c && c <= 'Z')
+}
 
 func isNameByte(c byte) bool { return isAlphanumeric(c) || strings.IndexByte(`_./\@-+`, c) >= 0 }

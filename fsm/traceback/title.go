@@ -127,7 +127,7 @@ func messageTitle(line string) string {
 		}
 	}
 	name := leadingType(line)
-	if slices.Contains(genericTypes, name) || !strings.HasSuffix(name, "Error") && !strings.HasSuffix(name, "Exception") {
+	if slices.Contains(genericTypes, name) || (!strings.HasSuffix(name, "Error") && !strings.HasSuffix(name, "Exception")) {
 		name = ""
 	}
 	return command + cmp.Or(name, maskVariableParts(line))

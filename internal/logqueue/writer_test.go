@@ -18,7 +18,8 @@ func TestBlockedOutput(t *testing.T) {
 		var want strings.Builder
 		for i := range kept + extra {
 			line := fmt.Sprintf("%1023d\n", i)
-			if fmt.Fprint(w, line); i < kept {
+			fmt.Fprint(w, line)
+			if i < kept {
 				want.WriteString(line)
 			}
 			synctest.Wait()
@@ -49,7 +50,8 @@ func TestFailedWritesAreCounted(t *testing.T) {
 		w.ReportTo(log)
 		log.Info("one")
 		log.Info("two")
-		if w.Flush(); w.Dropped() != 2 {
+		w.Flush()
+		if w.Dropped() != 2 {
 			t.Errorf("%d lines dropped, want 2", w.Dropped())
 		}
 	})

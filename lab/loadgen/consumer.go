@@ -43,7 +43,7 @@ func (r *loadRun) handleTask(_ context.Context, t *worker.Task) (worker.Result, 
 // onOutcome counts a completion that a master has confirmed. DUPLICATE counts too, because it is
 // the response to a retry whose first response was lost.
 func (r *loadRun) onOutcome(s worker.Settled) {
-	if s.Verb != worker.VerbComplete || s.Outcome != taskraftv1.Outcome_ACCEPTED && s.Outcome != taskraftv1.Outcome_DUPLICATE {
+	if s.Verb != worker.VerbComplete || (s.Outcome != taskraftv1.Outcome_ACCEPTED && s.Outcome != taskraftv1.Outcome_DUPLICATE) {
 		r.rejections.Add(1)
 		return
 	}

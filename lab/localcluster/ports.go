@@ -45,7 +45,8 @@ func (s *portAllocator) allocate(n int) ([]int, error) {
 		switch {
 		case s.remaining > 0:
 			port := lowestPort + (s.block+1)*portsPerBlock - s.remaining
-			if s.remaining--; isPortFree(port) {
+			s.remaining--
+			if isPortFree(port) {
 				ports = append(ports, port)
 			}
 		case tried == numPortBlocks:
@@ -64,7 +65,8 @@ func (s *portAllocator) reserveNext() error {
 	if err != nil {
 		return err
 	}
-	if s.reservations, s.remaining = append(s.reservations, reservation), portsPerBlock; len(s.reservations) > maxReservations {
+	s.reservations, s.remaining = append(s.reservations, reservation), portsPerBlock
+	if len(s.reservations) > maxReservations {
 		err, s.reservations = s.reservations[0].Close(), s.reservations[1:]
 	}
 	return err

@@ -54,7 +54,7 @@ func (h *Histogram) Quantile(q float64) time.Duration {
 	var seen uint64
 	for i := range h.counts {
 		seen += h.counts[i].Load()
-		if seen > rank || seen == total && total > 0 {
+		if seen > rank || (seen == total && total > 0) {
 			return bucketMidpoint(i)
 		}
 	}

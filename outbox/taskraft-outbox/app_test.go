@@ -155,7 +155,8 @@ func (s *testApp) testOpenTransactions(t *testing.T) {
 				tx, err := s.db.BeginTx(t.Context(), nil)
 				must(t, err)
 				defer tx.Rollback()
-				if s.insert(t, tx, "uncommitted", 0, 1); i < 2 {
+				s.insert(t, tx, "uncommitted", 0, 1)
+				if i < 2 {
 					s.insert(t, s.db, queue, i*n, n)
 				}
 			}
@@ -260,7 +261,7 @@ func (s *testApp) testSchema(t *testing.T, c *localcluster.Cluster) {
 
 // testNoPlaintext checks that a URL that requires TLS does not connect to a server without TLS.
 func (s *testApp) testNoPlaintext(t *testing.T) {
-	if s.dialect == outbox.SQLite || s.dialect == outbox.MySQL && os.Getenv("MYSQLD") != "" {
+	if s.dialect == outbox.SQLite || (s.dialect == outbox.MySQL && os.Getenv("MYSQLD") != "") {
 		return // MySQL generates a certificate
 	}
 	address, _, _ := strings.Cut(s.address, "?")

@@ -79,5 +79,5 @@ func hasStrayAtSign(rest, query string) bool {
 	rest = strings.TrimPrefix(rest, "//")
 	name, _, _ := strings.Cut(query, "=")
 	end := strings.IndexAny(rest, "/#")
-	return end >= 0 && strings.Contains(rest[end:], "@") || strings.Contains(name, "@")
+	return (end >= 0 && strings.Contains(rest[end:], "@")) || strings.Contains(name, "@")
 }

@@ -73,7 +73,8 @@ func (p parameters) takeTLS() (o tlsOptions, err error) {
 	var disabledBy, enabledBy string
 	for _, key := range slices.Sorted(maps.Keys(tlsModes)) {
 		param, ok := p[key]
-		if delete(p, key); !ok {
+		delete(p, key)
+		if !ok {
 			continue
 		}
 		mode, ok := tlsModes[key][normalizeName(strings.ReplaceAll(param.value, " ", ""))]
@@ -122,7 +123,8 @@ func (o tlsOptions) config(host string) (*tls.Config, error) {
 		if err != nil {
 			return nil, fmt.Errorf("read the CA: %w", err)
 		}
-		if cfg.RootCAs = x509.NewCertPool(); !cfg.RootCAs.AppendCertsFromPEM(text) {
+		cfg.RootCAs = x509.NewCertPool()
+		if !cfg.RootCAs.AppendCertsFromPEM(text) {
 			return nil, fmt.Errorf("read the CA: %s has no PEM certificate", o.ca)
 		}
 	}

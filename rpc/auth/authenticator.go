@@ -174,7 +174,7 @@ func (a *Authenticator) identifyByBearer(line string, s CallCredentials) (*Calle
 // provisional, unless the token is known to have been removed, or belongs to another cluster.
 func (a *Authenticator) missingTokenError(removed *fsm.RemovedToken, t *trust.Token, id trust.Pin) error {
 	err := a.unknownTokenError(removed, t, id)
-	if g := a.cfg.Negotiator; removed != nil || t != nil && g != nil && !g.Trusts(t.Cluster()) {
+	if g := a.cfg.Negotiator; removed != nil || (t != nil && g != nil && !g.Trusts(t.Cluster())) {
 		return err
 	}
 	return provisionalError{err}

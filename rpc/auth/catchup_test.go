@@ -29,7 +29,8 @@ type fakeReplica struct {
 }
 
 func (r *fakeReplica) CatchUp(ctx context.Context) error {
-	if r.numCatchUps++; r.leaderTokens == nil {
+	r.numCatchUps++
+	if r.leaderTokens == nil {
 		<-ctx.Done()
 		return ctx.Err()
 	}

@@ -57,7 +57,7 @@ func FuzzBearer(f *testing.F) {
 	f.Fuzz(func(t *testing.T, a, b string) {
 		one, two := CallCredentials{Authorization: []string{a}}, CallCredentials{Authorization: []string{a, b}}
 		line, err := one.bearer()
-		if err != nil || line != "" && (!strings.HasPrefix(line, tokenPrefix) || !strings.Contains(a, line)) {
+		if err != nil || (line != "" && (!strings.HasPrefix(line, tokenPrefix) || !strings.Contains(a, line))) {
 			t.Errorf("%q: got %q, %v", a, line, err)
 		}
 		if other, err := two.bearer(); err == nil && line != "" && other != line {

@@ -91,7 +91,8 @@ func (l *Logins) Code(c *Caller) (string, error) {
 		case now.After(other.expiry):
 			delete(l.codes, sum)
 		case other.token == w.token:
-			if numForToken++; numForToken == 1 || other.expiry.Before(l.codes[oldest].expiry) {
+			numForToken++
+			if numForToken == 1 || other.expiry.Before(l.codes[oldest].expiry) {
 				oldest = sum
 			}
 		}

@@ -147,7 +147,8 @@ func missingRoleError(t *fsm.Token, role rights.Role, queue string) error {
 	case undisclosedQueue:
 		object, allow = "the queue that this belongs to", allow+":QUEUE"
 	default:
-		if allow += ":" + queue; len(queue) > maxQueueNameBytes || strings.ContainsFunc(queue, isInvalidQueueRune) {
+		allow += ":" + queue
+		if len(queue) > maxQueueNameBytes || strings.ContainsFunc(queue, isInvalidQueueRune) {
 			object, allow = "a queue with an invalid name", ""
 		}
 	}

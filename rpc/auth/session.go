@@ -113,7 +113,7 @@ func (a *Authenticator) identifyBySession(s CallCredentials) (*Caller, error) {
 		purpose = passPurpose
 	}
 	in, err := decryptSession(a.cfg.Negotiator.Credentials, purpose, s.Session)
-	if err != nil || !s.Forwarded && time.Now().After(in.expiry) {
+	if err != nil || (!s.Forwarded && time.Now().After(in.expiry)) {
 		return nil, errSessionExpired
 	}
 	if in.root && !s.Forwarded {

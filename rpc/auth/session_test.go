@@ -164,7 +164,7 @@ func TestSessionsDuringKeyRotation(t *testing.T) {
 		{"the next key alone", after, byNext, true},
 	} {
 		c, err := tt.at.Identify(CallCredentials{Secure: true, Session: tt.cookie})
-		if (err == nil) != tt.want || tt.want && !c.May("admin", AllQueues) {
+		if (err == nil) != tt.want || (tt.want && !c.May("admin", AllQueues)) {
 			t.Errorf("%s: %v", tt.name, err)
 		}
 	}

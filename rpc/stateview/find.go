@@ -61,7 +61,8 @@ func (s Scope) mergeQueues(m *fsm.Machine, f *fsmpb.TaskFilter, before uint64, y
 		if !yield(h.task) {
 			return
 		}
-		if h.task, more = h.next(); !more {
+		h.task, more = h.next()
+		if !more {
 			heads = slices.Delete(heads, newest, newest+1)
 		}
 	}
@@ -111,7 +112,8 @@ func (s Scope) queues(m *fsm.Machine) iter.Seq[*fsm.Queue] {
 				if !s.Queue(q.Name) {
 					break
 				}
-				if last = q.Name; !yield(q) {
+				last = q.Name
+				if !yield(q) {
 					return
 				}
 			}

@@ -11,7 +11,8 @@ import (
 // Task returns a task, or nil. known is true for a task whose record has been removed, and false
 // for a task outside the scope.
 func (v View) Task(id uint64) (t *fsm.Task, known bool) {
-	if t, known = v.m.Task(id); t == nil || !v.scope.Task(t) {
+	t, known = v.m.Task(id)
+	if t == nil || !v.scope.Task(t) {
 		return nil, t == nil && known
 	}
 	return v.redact(t), true

@@ -96,7 +96,7 @@ func (v View) Tokens() iter.Seq[*fsm.Token] {
 // OwnWorker returns a worker whose id the caller may use, or nil if it is unknown or belongs to another token.
 func (v View) OwnWorker(id string) *fsm.Worker {
 	w, c := v.m.Worker(id), v.scope.caller
-	if w == nil || c == nil || c.Token != nil && w.Token != 0 && w.Token != c.Token.Number {
+	if w == nil || c == nil || (c.Token != nil && w.Token != 0 && w.Token != c.Token.Number) {
 		return nil
 	}
 	return w

@@ -44,7 +44,8 @@ func TestListsMatchPermissions(t *testing.T) {
 				}
 			}
 			for task := range v.Find(f, 0) {
-				if got = append(got, task.ID); (task.Payload != nil) != r.May(rights.Read, task.Queue) {
+				got = append(got, task.ID)
+				if (task.Payload != nil) != r.May(rights.Read, task.Queue) {
 					t.Fatalf("%v: a task in %s has the payload %q", grants, task.Queue, task.Payload)
 				}
 			}

@@ -75,7 +75,7 @@ func (s *Server) call(ctx context.Context, by caller, r apiRequest) error {
 	for {
 		err := s.callOnce(ctx, by, r, callpool.FormatHeader(number))
 		p, isAPIError := errors.AsType[*apiError](err)
-		if err == nil || isAPIError && !p.isRetryable() {
+		if err == nil || (isAPIError && !p.isRetryable()) {
 			return err
 		}
 		callpool.MarkRetry(number)

@@ -102,7 +102,8 @@ func (c *conn) execute(ctx context.Context, line string) bool {
 		c.caller.who = c.call.Caller()
 	}
 	if verb != "END" {
-		if c.commandCount++; c.commandCount == 2 && c.process != nil {
+		c.commandCount++
+		if c.commandCount == 2 && c.process != nil {
 			c.process.reusesConns.Store(true)
 		}
 	}
@@ -156,7 +157,7 @@ func (c *conn) watchDisconnect(ctx context.Context) (_ context.Context, stop fun
 	result := make(chan bool, 1)
 	go func() {
 		peeked, err := c.r.Peek(len("END"))
-		disconnected := string(peeked) == "END" || err != nil && !errors.Is(err, os.ErrDeadlineExceeded)
+		disconnected := string(peeked) == "END" || (err != nil && !errors.Is(err, os.ErrDeadlineExceeded))
 		if disconnected {
 			cancel()
 		}

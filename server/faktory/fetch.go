@@ -30,7 +30,8 @@ func (c *conn) fetch(ctx context.Context, queues []string) bool {
 	if len(queues) > maxFetchQueues {
 		return c.writeReply(errorReply(fmt.Sprintf("FETCH: got %d queues, want at most %d", len(queues), maxFetchQueues)))
 	}
-	if queues = uniqueQueueNames(queues); len(queues) > maxPollQueues { // no single poll names all of these queues, so the API cannot check every permission
+	queues = uniqueQueueNames(queues)
+	if len(queues) > maxPollQueues { // no single poll names all of these queues, so the API cannot check every permission
 		for _, q := range queues {
 			if err := c.authorize(rights.Work, q); err != nil {
 				return c.writeReply(c.replyForError(err))
@@ -82,7 +83,8 @@ func (d notDueError) Error() string { return "the job is due in " + time.Duratio
 func uniqueQueueNames(queues []string) []string {
 	var out []string
 	for _, q := range queues {
-		if q = queueName(q); !slices.Contains(out, q) {
+		q = queueName(q)
+		if !slices.Contains(out, q) {
 			out = append(out, q)
 		}
 	}

@@ -12,7 +12,8 @@ func isJSONList(b []byte) bool { return len(b) > 0 && b[0] == '[' }
 // The limit matters because a decoded list of tiny elements takes thirty times the memory of its
 // JSON. list must be valid JSON. Null or empty input counts as an empty list.
 func decodeListPrefix[T any](list []byte, limit int) (out []T, more bool, err error) {
-	if list = bytes.TrimSpace(list); len(list) == 0 || string(list) == "null" {
+	list = bytes.TrimSpace(list)
+	if len(list) == 0 || string(list) == "null" {
 		return nil, false, nil
 	}
 	if !isJSONList(list) {

@@ -144,7 +144,7 @@ func (m *mutation) matcher() func(*fsm.Task) bool {
 	re := compileGlob(m.Filter.Pattern)
 	return func(t *fsm.Task) bool {
 		jid, _ := submittedJID(t)
-		if m.Target != "dead" && t.Attempts > 0 != (m.Target == "retries") || len(m.jids) > 0 && !m.jids[jid] {
+		if (m.Target != "dead" && t.Attempts > 0 != (m.Target == "retries")) || (len(m.jids) > 0 && !m.jids[jid]) {
 			return false
 		}
 		if m.Filter.Type != "" { // jobs of different types can have the same kind
@@ -153,7 +153,7 @@ func (m *mutation) matcher() func(*fsm.Task) bool {
 			}
 		}
 		var compact bytes.Buffer // patterns are written for the JSON that Faktory stores
-		return m.Filter.Pattern == "" || json.Compact(&compact, t.Payload) == nil && re.Match(compact.Bytes())
+		return m.Filter.Pattern == "" || (json.Compact(&compact, t.Payload) == nil && re.Match(compact.Bytes()))
 	}
 }
 
@@ -166,7 +166,8 @@ func (c *conn) findJobs(ctx context.Context, filter *fsmpb.TaskFilter, matches f
 		err = c.s.readMonotonic(ctx, c.caller.scope(rights.Operate), func(m stateview.View) {
 			for t := range m.Find(filter, before) {
 				found = append(found, t)
-				if before = t.ID; len(found) == scanPageSize {
+				before = t.ID
+				if len(found) == scanPageSize {
 					more = true
 					return
 				}

@@ -26,7 +26,7 @@ func TestMappedNamesAreValid(t *testing.T) {
 		if !validTaskraftQueue.MatchString(queue) || !validWID.MatchString(workerName(name)) {
 			t.Fatalf("got queue %q and worker %q", queue, workerName(name))
 		}
-		if back := faktoryQueueName(queue); queueName(back) != queue || validFaktoryQueue.MatchString(name) && len(name) < 48 && queue != name && back != name {
+		if back := faktoryQueueName(queue); queueName(back) != queue || (validFaktoryQueue.MatchString(name) && len(name) < 48 && queue != name && back != name) {
 			t.Fatalf("%q is shown as %q", queue, back)
 		}
 	})

@@ -79,7 +79,7 @@ func (p *workerProcess) sendPoll(ctx context.Context, by caller, queues []string
 	out := new(taskraftv1.RequestTaskResponse)
 	p.outcomeUnknown = true
 	err = p.s.call(ctx, by, newAPIRequest("POST", "/v1/workers/"+url.PathEscape(p.id)+":poll", req, out))
-	if _, final := errors.AsType[*apiError](err); err == nil || final && ctx.Err() == nil {
+	if _, final := errors.AsType[*apiError](err); err == nil || (final && ctx.Err() == nil) {
 		p.outcomeUnknown = false
 	}
 	if err != nil {

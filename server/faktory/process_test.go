@@ -145,7 +145,7 @@ func TestFetchTasksSubmittedThroughAPI(t *testing.T) {
 			t.Fatal(err)
 		}
 		j := c.fetch("default")
-		if fmt.Sprint(j["args"]) != args || j["jobtype"] != "Send" && !strings.Contains(payload, "Other") {
+		if fmt.Sprint(j["args"]) != args || (j["jobtype"] != "Send" && !strings.Contains(payload, "Other")) {
 			t.Errorf("payload %s: fetched %v, want arguments %s", payload, j, args)
 		}
 		c.expect("+OK", fmt.Sprintf(`ACK {"jid":%q}`, j["jid"]))

@@ -94,7 +94,7 @@ func (c *conn) pushBatch(ctx context.Context, arg string) (reply, error) {
 			failed[jid] = err.Error()
 			continue
 		}
-		if len(chunk) == maxChunkJobs || len(chunk) > 0 && size+len(b) > maxChunkBytes {
+		if len(chunk) == maxChunkJobs || (len(chunk) > 0 && size+len(b) > maxChunkBytes) {
 			c.submitChunk(ctx, chunk, failed)
 			chunk, size = nil, 0
 		}

@@ -69,10 +69,10 @@ func isSigningKey(k jose.JSONWebKey) bool {
 func candidateKeys(issuer *fsmpb.Issuer, h jose.Header) (keys []crypto.PublicKey, matchedID bool) {
 	for _, text := range issuer.Keys {
 		var k jose.JSONWebKey
-		if k.UnmarshalJSON([]byte(text)) != nil || k.KeyID != h.KeyID && k.KeyID != "" && h.KeyID != "" {
+		if k.UnmarshalJSON([]byte(text)) != nil || (k.KeyID != h.KeyID && k.KeyID != "" && h.KeyID != "") {
 			continue
 		}
-		matchedID = matchedID || k.KeyID != "" && h.KeyID != ""
+		matchedID = matchedID || (k.KeyID != "" && h.KeyID != "")
 		if k.Algorithm == "" || k.Algorithm == h.Algorithm {
 			keys = append(keys, k.Key)
 		}

@@ -69,7 +69,7 @@ func (*Service) Discover(ctx context.Context, issuer *fsmpb.Issuer) error {
 		return err
 	}
 	if issuer.ClientId != "" {
-		if !isUsableEndpoint(found.AuthURL) || !isUsableEndpoint(found.TokenURL) || found.UserInfoURL != "" && !isUsableEndpoint(found.UserInfoURL) {
+		if !isUsableEndpoint(found.AuthURL) || !isUsableEndpoint(found.TokenURL) || (found.UserInfoURL != "" && !isUsableEndpoint(found.UserInfoURL)) {
 			return fmt.Errorf("%s has no https endpoints for signing in", issuer.Url)
 		}
 		issuer.AuthorizationUrl, issuer.TokenUrl, issuer.UserinfoUrl = found.AuthURL, found.TokenURL, found.UserInfoURL

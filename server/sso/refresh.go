@@ -57,7 +57,8 @@ func (s *Service) Run(ctx context.Context) {
 		latest[issuer.Name] = f
 		running.Go(func() {
 			defer close(f.done)
-			if f.err = s.refresh(ctx, issuer); f.err != nil && !warned && ctx.Err() == nil {
+			f.err = s.refresh(ctx, issuer)
+			if f.err != nil && !warned && ctx.Err() == nil {
 				s.log.Warn("failed to update issuer keys", "issuer", issuer.Name, "err", f.err)
 			}
 		})

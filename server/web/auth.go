@@ -124,7 +124,8 @@ func prepareAnonymous(w http.ResponseWriter, r *http.Request, c *limitedConn) *h
 func (g *requestGuard) reject(w http.ResponseWriter, r *http.Request, status int, err error) {
 	p := problem.Problem{Status: status, Detail: err.Error()}
 	if rejection, ok := errors.AsType[*auth.Rejection](err); ok {
-		if p.Reason = rejection.Reason; p.Reason == reason.NoLeader {
+		p.Reason = rejection.Reason
+		if p.Reason == reason.NoLeader {
 			p.Status, p.RetryAfter = http.StatusServiceUnavailable, time.Second
 		}
 		if rejection.Token != "" {

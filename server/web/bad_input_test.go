@@ -48,7 +48,8 @@ func TestMalformedBodiesAreRejected(t *testing.T) {
 	t.Run("F03/compressed", func(t *testing.T) {
 		m := &testMaster{t: t, addr: m.addr}
 		a := m.call("POST", "/tasks", "\x1f\x8b", "Content-Encoding", "gzip")
-		if m.wantProblem(a, 415, "UNSUPPORTED_MEDIA", "gzip"); a.header.Get("Accept-Encoding") != "identity" {
+		m.wantProblem(a, 415, "UNSUPPORTED_MEDIA", "gzip")
+		if a.header.Get("Accept-Encoding") != "identity" {
 			t.Errorf("headers %v", a.header)
 		}
 	})

@@ -126,7 +126,8 @@ func TestAmbiguousBodiesGetAWarning(t *testing.T) {
 	if got := a.header.Get(name); !strings.HasPrefix(got, "tasks[0].payload: ") || !strings.HasSuffix(got, "; and 6 more") {
 		t.Errorf("%s: %q", name, got)
 	}
-	if a = m.wantStatus(201, "POST", "/tasks", `{"payload": "aGVsbG8="}`); a.header.Get(name) != "" {
+	a = m.wantStatus(201, "POST", "/tasks", `{"payload": "aGVsbG8="}`)
+	if a.header.Get(name) != "" {
 		t.Errorf("%s: %q", name, a.header.Get(name))
 	}
 }

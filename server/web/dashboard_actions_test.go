@@ -159,10 +159,12 @@ func TestPauseCanBeUndone(t *testing.T) {
 	m.wantStatus(201, "POST", "/tasks", `{"queue": "mail", "kind": "send"}`)
 	_, page := m.visit("/ui/do", url.Values{"verb": {"queue.pause"}, "target": {"mail"}, "back": {"/ui/tasks"}})
 	mustContain(t, "a pause", page, "Done: mail paused.", ">Undo<")
-	if _, page = m.pressButton(page, "queue.resume"); strings.Contains(m.wantStatus(200, "GET", "/v1/queues/mail", "").stringAt("held_by"), "paused") {
+	_, page = m.pressButton(page, "queue.resume")
+	if strings.Contains(m.wantStatus(200, "GET", "/v1/queues/mail", "").stringAt("held_by"), "paused") {
 		t.Errorf("still paused: %s", page)
 	}
-	if _, page = m.visit("/ui/tasks?said=queue.pause.1&undo=queue.pause", nil); strings.Contains(page, ">Undo<") {
+	_, page = m.visit("/ui/tasks?said=queue.pause.1&undo=queue.pause", nil)
+	if strings.Contains(page, ">Undo<") {
 		t.Error("an address makes a button")
 	}
 }
@@ -191,7 +193,8 @@ func TestScheduleForm(t *testing.T) {
 			change.Set("version", f[2])
 		}
 	}
-	if _, page = m.visit("/ui/schedule", change); !strings.Contains(page, `id="s-full"`) {
+	_, page = m.visit("/ui/schedule", change)
+	if !strings.Contains(page, `id="s-full"`) {
 		t.Fatalf("not saved: %s", page)
 	}
 	got := m.wantStatus(200, "GET", "/v1/schedules/full", "")

@@ -56,13 +56,14 @@ func TestButtonsMatchPermissions(t *testing.T) {
 				at := slices.IndexFunc(rows, func(row []string) bool { return row[2] == x.request })
 				want := rows[at][4+i] == "queue" || role == "admin"
 				status, body := b.getPage(x.page)
-				if has := strings.Contains(body, `value="`+x.verb+`"`); status != http.StatusOK && want || has != want {
+				if has := strings.Contains(body, `value="`+x.verb+`"`); (status != http.StatusOK && want) || has != want {
 					t.Errorf("%s%s, %s: %d, has the button for %s: %v, want %v", role, scope, x.page, status, x.verb, has, want)
 				}
 				if want { // do not post the form, because the next role needs the same state
 					continue
 				}
-				if _, body = b.postForm("/ui/do", url.Values{"verb": {x.verb}, "target": {x.target}, "yes": {"1"}}); !strings.Contains(body, "taskraft token allow") {
+				_, body = b.postForm("/ui/do", url.Values{"verb": {x.verb}, "target": {x.target}, "yes": {"1"}})
+				if !strings.Contains(body, "taskraft token allow") {
 					t.Errorf("%s%s, %s without its button: %s", role, scope, x.verb, body)
 				}
 			}

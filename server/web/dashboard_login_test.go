@@ -82,14 +82,17 @@ func TestLoginAndLogoutAtEveryMaster(t *testing.T) {
 		}
 		// The leader authorizes the form's request, even if another master serves the page.
 		for queue, want := range map[string]string{"mail": "paused", "other": "ada may operate mail, not other"} {
-			if _, body = b.postForm("/ui/do", url.Values{"verb": {"queue.pause"}, "target": {queue}, "back": {"/ui/queues"}}); !strings.Contains(body, want) {
+			_, body = b.postForm("/ui/do", url.Values{"verb": {"queue.pause"}, "target": {queue}, "back": {"/ui/queues"}})
+			if !strings.Contains(body, want) {
 				t.Errorf("master %d, pause %s: want %q in %s", i, queue, want, body)
 			}
 		}
-		if status, _ = b.postForm("/ui/logout", nil); status != http.StatusOK {
+		status, _ = b.postForm("/ui/logout", nil)
+		if status != http.StatusOK {
 			t.Errorf("master %d, log out: %d", i, status)
 		}
-		if status, _ = b.getPage("/ui/"); status != http.StatusUnauthorized {
+		status, _ = b.getPage("/ui/")
+		if status != http.StatusUnauthorized {
 			t.Errorf("master %d, after the logout: %d", i, status)
 		}
 	}
@@ -221,7 +224,7 @@ func TestFailoverTicketsAreSingleUse(t *testing.T) {
 	} {
 		other := k.newBrowser(tt.at)
 		status, body := other.postForm("/ui/login", url.Values{"code": {tt.ticket}, "to": {"/ui/queues?lost=n1"}})
-		if status != tt.status || status == http.StatusOK && !strings.Contains(body, "n1 was lost") {
+		if status != tt.status || (status == http.StatusOK && !strings.Contains(body, "n1 was lost")) {
 			t.Errorf("%s: %d %s, want %d", tt.name, status, body, tt.status)
 		}
 	}

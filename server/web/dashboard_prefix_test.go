@@ -25,7 +25,8 @@ func TestDashboardWorksUnderPathPrefix(t *testing.T) {
 	for len(pending) > 0 {
 		at := pending[0]
 		pending = pending[1:]
-		if at, _, _ = strings.Cut(at, "#"); seen[at] {
+		at, _, _ = strings.Cut(at, "#")
+		if seen[at] {
 			continue
 		}
 		seen[at] = true

@@ -55,7 +55,8 @@ func TestButtonsChangeTasks(t *testing.T) {
 	wantField("3", "DEAD", "state")
 
 	status, page := m.visit("/ui/rerun/3", url.Values{"payload": {`{"to": `}})
-	if mustContain(t, "a broken payload", page, "not valid JSON"); status != http.StatusUnprocessableEntity {
+	mustContain(t, "a broken payload", page, "not valid JSON")
+	if status != http.StatusUnprocessableEntity {
 		t.Errorf("a broken payload has the status %d", status)
 	}
 	mustContain(t, "the form", m.mustGetPage("/ui/rerun/3"), "ada@example.com")

@@ -56,7 +56,8 @@ func (m *testMaster) readSSE(path, lastEventID string, n int) (got []map[string]
 			}
 			got = append(got, e)
 		case "": // an empty line completes the event
-			if id = next; len(got) == n {
+			id = next
+			if len(got) == n {
 				return got, id
 			}
 		default:

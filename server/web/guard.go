@@ -45,7 +45,8 @@ func (g *requestGuard) wrap(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		defer g.recoverPanic(w, r)
 		w.Header().Set("X-Content-Type-Options", "nosniff")
-		if r = g.authenticate(w, r); r == nil {
+		r = g.authenticate(w, r)
+		if r == nil {
 			return
 		}
 		if !g.isAllowedHost(r) {
@@ -85,7 +86,7 @@ func (g *requestGuard) isAllowedHost(r *http.Request) bool {
 			return true
 		}
 	}
-	return g.isKnownName(host) || r.TLS != nil && g.negotiator.HasCertFor(host)
+	return g.isKnownName(host) || (r.TLS != nil && g.negotiator.HasCertFor(host))
 }
 
 func writeWrongHost(w http.ResponseWriter, r *http.Request) {

@@ -26,7 +26,7 @@ func (c *originChecker) isAllowed(r *http.Request) bool {
 		post := *r
 		post.Method, r = http.MethodPost, &post
 	}
-	return c.direct.Check(r) == nil || r.Header.Get("Sec-Fetch-Site") == "" && c.isProxiedOrigin(r)
+	return c.direct.Check(r) == nil || (r.Header.Get("Sec-Fetch-Site") == "" && c.isProxiedOrigin(r))
 }
 
 // isProxiedOrigin reports whether the Origin is an address under which a proxy exposes this master,

@@ -90,7 +90,7 @@ func TestAmbiguousFramingIsRejected(t *testing.T) {
 			if resp.StatusCode != 400 || !resp.Close {
 				t.Errorf("got %s, close %v: want 400 and the end of the connection", resp.Status, resp.Close)
 			}
-			if rest, err := io.ReadAll(conn); len(rest) > 0 || err != nil && strings.Contains(err.Error(), "timeout") {
+			if rest, err := io.ReadAll(conn); len(rest) > 0 || (err != nil && strings.Contains(err.Error(), "timeout")) {
 				t.Errorf("the connection goes on with %q, %v", rest, err)
 			}
 			// A pipelining client still gets the responses to its earlier requests.

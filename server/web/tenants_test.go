@@ -252,7 +252,8 @@ func TestTenantsSeeNothingOfEachOther(t *testing.T) {
 					}
 					leaks := findTenantMarkers(them, request, body)
 					for _, m := range findTenantMarkers(us, request, body) {
-						if seen[m] = true; who != us && m == "acme-secret" { // this user does not have the read role
+						seen[m] = true
+						if who != us && m == "acme-secret" { // this user does not have the read role
 							leaks = append(leaks, m)
 						}
 					}
@@ -267,7 +268,7 @@ func TestTenantsSeeNothingOfEachOther(t *testing.T) {
 		if strings.HasPrefix(route, "GET /ui/login/") { // a sign-in ignores the caller's token
 			rejection = http.StatusUnauthorized
 		}
-		if len(got) == 0 || got[0] >= 300 && !slices.Equal(got, []int{rejection}) && !slices.Contains(got, 409) || slices.Contains(got, 500) {
+		if len(got) == 0 || (got[0] >= 300 && !slices.Equal(got, []int{rejection}) && !slices.Contains(got, 409)) || slices.Contains(got, 500) {
 			t.Errorf("%s was not played: it needs a row in parameters, variants or targets: got %v %.300s", route, got, cmp.Or(statuses[400], statuses[500]))
 		}
 	}

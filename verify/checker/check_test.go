@@ -244,7 +244,7 @@ func TestHistoryWithoutAppliedEntries(t *testing.T) {
 			h.Applied, h.Runs[2].Confirmed = nil, true
 			c.corrupt(h)
 			r := Check(h, floor)
-			if named := slices.ContainsFunc(r.Findings, func(f Finding) bool { return f.ID == c.id }); named != (c.id != "") || !named && len(r.Findings) > 0 {
+			if named := slices.ContainsFunc(r.Findings, func(f Finding) bool { return f.ID == c.id }); named != (c.id != "") || (!named && len(r.Findings) > 0) {
 				t.Errorf("found %v, want %q", r.Findings, c.id)
 			}
 		})

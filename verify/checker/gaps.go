@@ -31,7 +31,8 @@ func (r *Report) findGaps(h *History) {
 		longest, last := int64(0), acks[max(0, from-1)]
 		for _, at := range acks[from:] {
 			longest = max(longest, at-last)
-			if last = at; at > f.End {
+			last = at
+			if at > f.End {
 				break
 			}
 		}

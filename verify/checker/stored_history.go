@@ -51,7 +51,8 @@ func CheckStoredHistory(h *History) []Finding {
 func (r *Report) checkStoredHistory(h *History, log []Entry) {
 	deleted := make(map[uint64]bool)
 	for _, t := range h.Archived {
-		if deleted[t.Task] = t.Deletion == OK; deleted[t.Task] && t.Returned {
+		deleted[t.Task] = t.Deletion == OK
+		if deleted[t.Task] && t.Returned {
 			r.add("S41", "task %d was read after its deletion", t.Task)
 		}
 	}
@@ -109,7 +110,8 @@ func (r *Report) checkEventLog(k StoredHistory, log []Entry, deleted map[uint64]
 		if deleted[v.Task] && v.Text != "" && v.Type != "trimmed" { // the reason of a "trimmed" event only names a retention limit
 			r.add("S41", "%s has the text %q in the event %s of the deleted task %d", k.Master, v.Text, v.Type, v.Task)
 		}
-		if v.Text = ""; slices.Contains(compared, v.Type) {
+		v.Text = ""
+		if slices.Contains(compared, v.Type) {
 			got = append(got, v)
 		}
 	}

@@ -206,7 +206,8 @@ func (n *node) Rename(ctx context.Context, name string, parent fs.InodeEmbedder,
 	from, trashPath := filepath.Join(n.path(), name), ""
 	if info, err := os.Lstat(filepath.Join(to.path(), newName)); err == nil && !info.IsDir() {
 		var errno syscall.Errno
-		if trashPath, errno = n.disk.linkInTrash(filepath.Join(to.path(), newName)); errno != 0 {
+		trashPath, errno = n.disk.linkInTrash(filepath.Join(to.path(), newName))
+		if errno != 0 {
 			return errno
 		}
 	}

@@ -62,7 +62,8 @@ func (d *Disk) changeFile(n *node, off, length int64, do func() syscall.Errno) s
 	}
 	d.seq++
 	p.lastSeq = d.seq
-	if length = min(length, p.syncedSize-off); length > 0 {
+	length = min(length, p.syncedSize-off)
+	if length > 0 {
 		old := make([]byte, length)
 		read, err := p.file.ReadAt(old, off) // reads less after a truncation, which has already saved the rest
 		if err != nil && err != io.EOF {

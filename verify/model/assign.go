@@ -146,7 +146,7 @@ func (m *Machine) precedesInQueue(a, b *Task) bool {
 	}
 	if step := m.queues[a.Queue].settings.GetAgeing(); step > 0 && a.Priority != b.Priority {
 		ahead := int64(a.Priority-b.Priority)*step + b.Eligible - a.Eligible
-		return ahead > 0 || ahead == 0 && a.Eligible < b.Eligible
+		return ahead > 0 || (ahead == 0 && a.Eligible < b.Eligible)
 	}
 	return cmp.Or(cmp.Compare(b.Priority, a.Priority), byEligibleTime(a, b)) < 0
 }
@@ -198,7 +198,7 @@ func (m *Machine) canStart(s *session, t *Task, running runningCounts) bool {
 		return false
 	}
 	return s.hasLabels(t.Require) && m.usableResources(s).covers(t.needs) && s.caps.canRun(t) && running.hasCapacity(m, q, t.Key) &&
-		m.allowRate(q, false) && m.allowKeyRate(q, t.Key, false) && (t.ID == s.reservedTask && t.Crashes < soloAfter || !m.isLastStartReserved(s, q, running))
+		m.allowRate(q, false) && m.allowKeyRate(q, t.Key, false) && ((t.ID == s.reservedTask && t.Crashes < soloAfter) || !m.isLastStartReserved(s, q, running))
 }
 
 // startAttempt starts an attempt with the next fencing token (S6). An older token that was still

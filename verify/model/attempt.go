@@ -22,7 +22,7 @@ func (m *Machine) checkFence(r attemptReport) (t *Task, current bool, outcome st
 	if t == nil {
 		return nil, false, m.missingTaskOutcome(r.task)
 	}
-	if t.Fence == r.fence && t.Worker == r.worker && t.Boot == r.boot && (t.isHeld() || t.Redeemable && m.caller.hasRole("work", t.Queue)) {
+	if t.Fence == r.fence && t.Worker == r.worker && t.Boot == r.boot && (t.isHeld() || (t.Redeemable && m.caller.hasRole("work", t.Queue))) {
 		return t, true, ""
 	}
 	for _, e := range t.pastAttempts {

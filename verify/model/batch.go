@@ -83,7 +83,8 @@ func (m *Machine) submitBatch(c *fsmpb.Submit, r Result) Result {
 		r.Outcome, r.Batch, r.Count = "EXISTING", b.ID, n
 		return r
 	}
-	if m.checkCycles(c.GetTasks(), &r); r.Outcome != "ACCEPTED" {
+	m.checkCycles(c.GetTasks(), &r)
+	if r.Outcome != "ACCEPTED" {
 		return r
 	}
 	m.forEachRejection(c.GetTasks(), true, func(i int, outcome string, id uint64) {
@@ -92,7 +93,8 @@ func (m *Machine) submitBatch(c *fsmpb.Submit, r Result) Result {
 	if full := m.checkCallbackCapacity(spec.GetFollowUp(), spec.GetOnSuccess()); full != "" && r.Outcome == "ACCEPTED" {
 		r.Outcome = full
 	}
-	if m.claimBlobs(&r, c.GetTasks(), true); r.Outcome != "ACCEPTED" || n == 0 && m.level < 2 {
+	m.claimBlobs(&r, c.GetTasks(), true)
+	if r.Outcome != "ACCEPTED" || (n == 0 && m.level < 2) {
 		return r
 	}
 	b := m.addBatch(spec)
@@ -271,7 +273,8 @@ func (m *Machine) addChunk(b *Batch, c *fsmpb.StageBatch) {
 	b.chunks, b.Total, b.lastActive = append(b.chunks, c), b.Total+uint64(len(c.GetTasks())), m.now
 	parents := chunkParents{end: b.Total}
 	for _, s := range c.GetTasks() {
-		if b.hasDependencies = b.hasDependencies || len(s.GetAfterItems()) > 0; b.retainsRecords {
+		b.hasDependencies = b.hasDependencies || len(s.GetAfterItems()) > 0
+		if b.retainsRecords {
 			parents.parents = append(parents.parents, s.GetAfter()...)
 			continue
 		}
@@ -296,7 +299,7 @@ func (m *Machine) commitBatch(c *fsmpb.CommitBatch) Result {
 	case b == nil:
 		r.Outcome = "NO_BATCH"
 		return r
-	case b.Committed != 0 && b.digest != c.GetContentDigest(), b.Committed == 0 && (b.Total != c.GetTotal() || b.Total == 0 && m.level < 2):
+	case b.Committed != 0 && b.digest != c.GetContentDigest(), b.Committed == 0 && (b.Total != c.GetTotal() || (b.Total == 0 && m.level < 2)):
 		r.Outcome = "REQUEST_ID_CONFLICT"
 		return r
 	case b.Committed != 0:
@@ -306,7 +309,8 @@ func (m *Machine) commitBatch(c *fsmpb.CommitBatch) Result {
 		for _, chunk := range b.chunks {
 			specs = append(specs, chunk.GetTasks()...)
 		}
-		if r.Outcome, r.IDs = m.checkCommit(specs); r.Outcome != "ACCEPTED" {
+		r.Outcome, r.IDs = m.checkCommit(specs)
+		if r.Outcome != "ACCEPTED" {
 			return r
 		}
 		m.commit(b, c.GetContentDigest())
@@ -320,7 +324,8 @@ func (m *Machine) commitBatch(c *fsmpb.CommitBatch) Result {
 // task that holds its unique key, if any. Parents were already checked when the tasks were staged.
 func (m *Machine) checkCommit(specs []*fsmpb.TaskSpec) (outcome string, ids []uint64) {
 	r := Result{Outcome: "ACCEPTED", Outcomes: make([]string, len(specs))}
-	if m.checkCycles(specs, &r); r.Outcome != "ACCEPTED" {
+	m.checkCycles(specs, &r)
+	if r.Outcome != "ACCEPTED" {
 		return r.Outcome, r.IDs
 	}
 	outcome = "ACCEPTED"
@@ -396,7 +401,7 @@ func (m *Machine) releaseResults() (released bool) {
 // that no longer need to be retained.
 func (m *Machine) expireBatches() {
 	for id, b := range m.batches {
-		if b.Committed == 0 && b.lastActive+openBatchTimeout <= m.now || b.Finished != 0 && b.Finished+batchRetention <= m.now && b.Finished+b.keepResults <= m.now && !b.holdsResults() && !m.hasRetryableTask(b) {
+		if (b.Committed == 0 && b.lastActive+openBatchTimeout <= m.now) || (b.Finished != 0 && b.Finished+batchRetention <= m.now && b.Finished+b.keepResults <= m.now && !b.holdsResults() && !m.hasRetryableTask(b)) {
 			m.history.droppedBatches[id] = m.level >= 4
 			delete(m.batches, id)
 		}

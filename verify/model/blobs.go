@@ -128,7 +128,7 @@ func (m *Machine) collectBlobs() {
 		missing[ref] = true
 	}
 	m.blobs = slices.DeleteFunc(m.blobs, func(b *Blob) bool {
-		owned := missing[b.Ref] || b.Ref != "" && slices.ContainsFunc(b.attempts, m.isCurrentAttempt)
+		owned := missing[b.Ref] || (b.Ref != "" && slices.ContainsFunc(b.attempts, m.isCurrentAttempt))
 		delete(missing, b.Ref)
 		return !owned && b.Deadline <= m.now
 	})
@@ -142,7 +142,7 @@ func (m *Machine) collectBlobs() {
 func (m *Machine) producerUploaded(blobs ...string) bool {
 	return !slices.ContainsFunc(blobs, func(ref string) bool {
 		b := m.blob(ref)
-		return b == nil || m.caller != nil && !slices.Contains(b.tokens, m.caller.Number)
+		return b == nil || (m.caller != nil && !slices.Contains(b.tokens, m.caller.Number))
 	})
 }
 

@@ -30,7 +30,8 @@ const defaultBroadcastTimeout = 10 * minute
 // broadcast does not wait for a worker, and opens immediately.
 func (m *Machine) makeReady(t *Task) {
 	m.touch(t)
-	if t.State = Ready; t.broadcast == nil {
+	t.State = Ready
+	if t.broadcast == nil {
 		return
 	}
 	if expiry := t.expiryTime(); expiry != 0 && expiry <= m.now { // expired, but no tick has processed it yet
@@ -44,14 +45,16 @@ func (m *Machine) makeReady(t *Task) {
 // broadcast keeps them instead, and retries those that did not succeed.
 func (m *Machine) openBroadcast(t *Task) {
 	b := t.broadcast
-	if b.timeout = b.spec.GetPatience(); b.timeout <= 0 {
+	b.timeout = b.spec.GetPatience()
+	if b.timeout <= 0 {
 		b.timeout = max(defaultBroadcastTimeout, 2*t.Timeout)
 	}
 	t.State, t.started, t.Started = Running, true, m.now
 	t.Until = m.now + b.timeout
 	t.Deadline = t.Until
 	targets, _, _ := m.countTargets(t)
-	if b.setAction(false, targets > 0); !b.retrying {
+	b.setAction(false, targets > 0)
+	if !b.retrying {
 		b.audience = m.matchingWorkers(t)
 	}
 	switch matched := targets + len(b.audience); {

@@ -110,7 +110,7 @@ func (m *Machine) matches(t *Task, f *fsmpb.TaskFilter) bool {
 		return false
 	}
 	inState := len(f.GetStates()) == 0 || slices.ContainsFunc(f.GetStates(), func(s uint32) bool { return stateNames[s] == t.State })
-	inBatch := f.GetBatch() == 0 || t.Batch == f.GetBatch() && m.batches[f.GetBatch()] != nil
+	inBatch := f.GetBatch() == 0 || (t.Batch == f.GetBatch() && m.batches[f.GetBatch()] != nil)
 	hasLabels := !slices.ContainsFunc(f.GetLabels(), func(l *fsmpb.Label) bool {
 		return !slices.ContainsFunc(t.labels, func(o *fsmpb.Label) bool { return o.GetKey() == l.GetKey() && o.GetValue() == l.GetValue() })
 	})

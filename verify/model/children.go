@@ -159,7 +159,8 @@ func (m *Machine) rebalanceFanOuts() {
 	for t := m.nextFanOutMove(); t != nil && m.fanOutMovesLeft > 0; t = m.nextFanOutMove() {
 		m.fanOutMovesLeft--
 		m.touch(t)
-		if t.heldBack = !t.heldBack; t.heldBack {
+		t.heldBack = !t.heldBack
+		if t.heldBack {
 			t.State = Scheduled
 		} else if t.Eligible <= m.now {
 			t.Eligible = m.now

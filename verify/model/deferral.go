@@ -87,8 +87,8 @@ func (m *Machine) involvesOrderedQueue(t *Task, queue string) bool {
 	ordered := func(name string) bool {
 		return m.queues[name] != nil && m.queues[name].settings.GetOrdered() != unordered
 	}
-	return ordered(queue) || t.Key != "" && ordered(t.Queue) ||
-		t.isChild && m.findCallWait(t.Follows, t.ID) != nil && m.involvesOrderedQueue(m.tasks[t.Follows], queue)
+	return ordered(queue) || (t.Key != "" && ordered(t.Queue)) ||
+		(t.isChild && m.findCallWait(t.Follows, t.ID) != nil && m.involvesOrderedQueue(m.tasks[t.Follows], queue))
 }
 
 // deferCalls records the first call that an attempt had to omit. It does nothing if reason is nil.
@@ -157,7 +157,8 @@ func (m *Machine) admitDeferred() {
 }
 
 func (m *Machine) resumeDeferred(t *Task) {
-	if m.touch(t); t.suspended {
+	m.touch(t)
+	if t.suspended {
 		t.wake()
 	} else {
 		t.deferral = nil

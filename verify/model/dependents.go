@@ -12,7 +12,7 @@ import (
 // unsuccessfulParent returns the first failed parent that prevents a task's retry, or 0. It applies
 // only to a cancelled task or, from level 4 on, to one that died before its first attempt.
 func (m *Machine) unsuccessfulParent(t *Task) uint64 {
-	if m.level < 2 || t.afterRun || t.State != Cancelled && (m.level < 4 || t.State != Dead || t.Attempts > 0) {
+	if m.level < 2 || t.afterRun || (t.State != Cancelled && (m.level < 4 || t.State != Dead || t.Attempts > 0)) {
 		return 0
 	}
 	for _, id := range t.parents {

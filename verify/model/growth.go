@@ -37,7 +37,7 @@ func (m *Machine) recordGrowth(t *Task, followUps []*fsmpb.TaskSpec) {
 	for _, s := range followUps {
 		propagates := sourceGrows && s.GetQueue() != t.Queue
 		switch _, hasLimit := m.backlogLimits[s.GetQueue()]; {
-		case !m.inShortage || gain <= 0 && !propagates:
+		case !m.inShortage || (gain <= 0 && !propagates):
 		case !hasLimit:
 			m.backlogLimits[s.GetQueue()] = m.backlogBytes(s.GetQueue()) + m.headroom
 		case m.exceedsBacklogLimit(s.GetQueue()):

@@ -98,7 +98,7 @@ func (m *Machine) deleteQueue(c *fsmpb.DeleteQueue) Result {
 		}
 	}
 	schedules := m.countSchedules(name)
-	if unfinished+schedules > 0 || records > 0 && !c.GetRecords() {
+	if unfinished+schedules > 0 || (records > 0 && !c.GetRecords()) {
 		return Result{Outcome: "QUEUE_IN_USE", IDs: []uint64{unfinished, schedules, records}}
 	}
 	if read := m.all.sorted(func(t *Task) bool { return t.Queue == name && m.isNeededChild(t) }, byID); len(read) > 0 {

@@ -98,7 +98,7 @@ func (m *Machine) checkChild(t *Task) {
 func (m *Machine) checkCallers() {
 	for _, t := range m.live {
 		for _, w := range t.waits {
-			if child := m.tasks[w.task]; t.suspended && w.kind == stepCall && m.pendingReviews[w.task] == 0 && (child == nil || child.Terminal() && child.deferral == nil) {
+			if child := m.tasks[w.task]; t.suspended && w.kind == stepCall && m.pendingReviews[w.task] == 0 && (child == nil || (child.Terminal() && child.deferral == nil)) {
 				violatef("S35", "task %d waits for task %d, which has finished", t.ID, w.task)
 			}
 		}
@@ -115,7 +115,7 @@ func (m *Machine) recordRemovedState(id uint64, state string) {
 // hasFailed reports whether a task has finished without success, however long ago.
 func (m *Machine) hasFailed(id uint64) bool {
 	t := m.tasks[id]
-	return m.history.failed[id] || t != nil && t.Terminal() && t.State != Succeeded
+	return m.history.failed[id] || (t != nil && t.Terminal() && t.State != Succeeded)
 }
 
 // checkRetry checks that a late retry behaves like an early one (S34). The task's batch must still
@@ -145,7 +145,7 @@ func (m *Machine) checkOrder(t *Task) {
 		violatef("S27", "task %d starts after task %d of key %q", t.ID, last.highest, t.Key)
 	}
 	for _, o := range m.all {
-		blocks := !o.Terminal() || o.State == Dead && ordering == strictOrder && o.ReplacedBy == 0
+		blocks := !o.Terminal() || (o.State == Dead && ordering == strictOrder && o.ReplacedBy == 0)
 		if o.ID < t.ID && o.orderKey() == t.orderKey() && !o.nested && blocks {
 			violatef("S27", "task %d starts while task %d of key %q is %s", t.ID, o.ID, t.Key, o.State)
 		}
@@ -161,7 +161,8 @@ func (m *Machine) resetOrderHistory(queue string) {
 // assignVersion numbers a debounced submit. A submit with a token gets no version, because it
 // guarantees nothing about other tokens' tasks.
 func (m *Machine) assignVersion(t *Task) {
-	if m.history.submits++; m.caller == nil {
+	m.history.submits++
+	if m.caller == nil {
 		t.version = m.history.submits
 	}
 }

@@ -119,7 +119,8 @@ func matchRules(issuer *fsmpb.Issuer, claims []string) (matched, roles []string)
 func (m *Machine) setClaims(t *Token, claims []string) (changed bool) {
 	claims, roles := matchRules(m.issuers[t.Issuer], claims)
 	changed = !slices.Equal(claims, t.Claims) || !SameRoles(roles, t.May)
-	if t.Claims, t.May = claims, roles; len(claims) == 0 {
+	t.Claims, t.May = claims, roles
+	if len(claims) == 0 {
 		t.setSecrets(nil)
 	}
 	return changed

@@ -230,7 +230,7 @@ func (m *Machine) Apply(index, term uint64, entry []byte) (done *Applied, err er
 // propagate applies the consequences of finished tasks to their children, parents, dependents and
 // schedules.
 func (m *Machine) propagate() {
-	for again := true; again; again = len(m.pendingActions) > 0 || m.fanOutMovesLeft > 0 && m.nextFanOutMove() != nil {
+	for again := true; again; again = len(m.pendingActions) > 0 || (m.fanOutMovesLeft > 0 && m.nextFanOutMove() != nil) {
 		m.runPendingActions()
 		m.rebalanceFanOuts()
 		m.notifyDependents()
@@ -367,7 +367,8 @@ func (m *Machine) Task(id uint64) (t Task, known bool) {
 	if r := m.tasks[id]; r != nil {
 		t = *r
 		t.Steps, t.Deferred = r.describeSteps(), r.deferral != nil && (r.suspended || r.Terminal())
-		if t.Waiting = len(r.pendingParents) > 0 || r.heldBack; r.spec != nil {
+		t.Waiting = len(r.pendingParents) > 0 || r.heldBack
+		if r.spec != nil {
 			t = m.preview(r)
 		}
 		if t.broadcast != nil {

@@ -37,10 +37,10 @@ func (m *Machine) keyHeads() map[orderKey]*Task {
 	inProgress := func(t *Task) bool { return t.Attempts > 0 && !t.Terminal() }
 	heads := make(map[orderKey]*Task)
 	for _, t := range m.live {
-		if !m.isOrdered(t) || t.Terminal() && !m.blocksKey(t) {
+		if !m.isOrdered(t) || (t.Terminal() && !m.blocksKey(t)) {
 			continue
 		}
-		if first := heads[t.orderKey()]; first == nil || inProgress(t) && !inProgress(first) {
+		if first := heads[t.orderKey()]; first == nil || (inProgress(t) && !inProgress(first)) {
 			heads[t.orderKey()] = t
 		}
 	}

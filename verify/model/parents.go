@@ -143,7 +143,8 @@ func (m *Machine) notifyDependents() {
 			if (mustCancel || len(t.pendingParents) == 1) && !m.mayContinue(t.ID) {
 				return
 			}
-			if delete(t.pendingParents, parent); mustCancel {
+			delete(t.pendingParents, parent)
+			if mustCancel {
 				m.cancelWithParent(t, parent, parentState)
 				continue
 			}

@@ -119,7 +119,7 @@ func (m *Machine) keyLimit(q *queue, key string) int {
 		return queueLimit
 	}
 	own, err := strconv.ParseInt(found[1], 10, 32)
-	if err != nil || q.settings.MaxRunningPerKey != nil && int(own) > queueLimit {
+	if err != nil || (q.settings.MaxRunningPerKey != nil && int(own) > queueLimit) {
 		return queueLimit
 	}
 	return int(own)

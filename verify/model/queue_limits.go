@@ -60,7 +60,7 @@ func (s step) size() int {
 // replaces another, more is only the difference in size.
 func (m *Machine) chargeLoad(added queueLoads, queue string, more queueLoad) string {
 	q := m.queues[queue]
-	if q == nil || q.settings.MaxTasks == nil && q.settings.MaxBytes == nil {
+	if q == nil || (q.settings.MaxTasks == nil && q.settings.MaxBytes == nil) {
 		return ""
 	}
 	total := queueLoad{added[queue].tasks + more.tasks, added[queue].bytes + more.bytes}
@@ -69,7 +69,8 @@ func (m *Machine) chargeLoad(added queueLoads, queue string, more queueLoad) str
 		if t.Queue != queue || t.Terminal() {
 			continue
 		}
-		if total = (queueLoad{total.tasks + 1, total.bytes + m.weight(t)}); t.Of != 0 { // only the steps of a target count
+		total = (queueLoad{total.tasks + 1, total.bytes + m.weight(t)})
+		if t.Of != 0 { // only the steps of a target count
 			total = queueLoad{total.tasks - 1, total.bytes - len(t.Payload)}
 		}
 	}

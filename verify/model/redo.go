@@ -51,7 +51,7 @@ func (t *Task) hadSeen(d handlerAction, i int) bool {
 func (t *Task) wasHandled(failure int) bool {
 	for i, s := range t.steps {
 		first := !slices.ContainsFunc(t.steps[:i], func(o step) bool { return o.name == s.name && (o.kind == stepRun || o.kind == stepFailure) })
-		if (s.kind == stepCall || s.kind == stepAnswer || (s.kind == stepRun || s.kind == stepFailure) && first) && t.hadSeen(t.actionAt(i), failure) {
+		if (s.kind == stepCall || s.kind == stepAnswer || ((s.kind == stepRun || s.kind == stepFailure) && first)) && t.hadSeen(t.actionAt(i), failure) {
 			return true
 		}
 	}
@@ -73,7 +73,7 @@ func (m *Machine) isWanted(t *Task) bool {
 		return waits
 	}
 	for i, s := range caller.steps {
-		waits = waits || s.task == t.ID && s.error != "" && s.fence == 0 && !caller.wasHandled(i)
+		waits = waits || (s.task == t.ID && s.error != "" && s.fence == 0 && !caller.wasHandled(i))
 	}
 	return waits && m.isWanted(caller) && (caller.ReplacedBy == 0 || m.level < 5)
 }
@@ -109,12 +109,12 @@ func (t *Task) rewindTo(name string) {
 		if later {
 			s.skips = 0
 		}
-		if s.isPublished() || s.name != name && (!later || s.kind == stepSignal && s.error == "") {
+		if s.isPublished() || (s.name != name && (!later || (s.kind == stepSignal && s.error == ""))) {
 			kept = append(kept, s)
 		}
 	}
 	t.waits = slices.DeleteFunc(slices.Clone(t.waits), func(w *wait) bool {
-		return w.name == name || first >= 0 && t.hadSeen(handlerAction{wait: w, fence: w.fence}, first)
+		return w.name == name || (first >= 0 && t.hadSeen(handlerAction{wait: w, fence: w.fence}, first))
 	})
 	t.steps = kept
 	t.round++
@@ -141,7 +141,8 @@ func (m *Machine) retrySteps(t *Task) {
 			kept = append(kept, s)
 		}
 	}
-	if t.steps, t.waits = renumberSignals(kept), waits; len(waits) > 0 && m.level < 5 {
+	t.steps, t.waits = renumberSignals(kept), waits
+	if len(waits) > 0 && m.level < 5 {
 		m.pendingActions = append(m.pendingActions, pendingAction{"resume", t.ID})
 	}
 	t.republishOnReplay(func(s step) bool { return s.fence != 0 || s.wait != nil })
@@ -171,7 +172,8 @@ func (m *Machine) resumeChildren(caller *Task) {
 	var finished, toRetry []*wait
 	for _, w := range caller.calls() {
 		t := m.tasks[w.task]
-		switch w.resume = t != nil && t.State == Stopping && t.Stop == "cancelled"; {
+		w.resume = t != nil && t.State == Stopping && t.Stop == "cancelled"
+		switch {
 		case t != nil && !t.Terminal():
 		case t == nil || t.State == Succeeded || m.retryOutcome(t) == "FORGOTTEN":
 			finished = append(finished, w)

@@ -24,12 +24,12 @@ func (t *Task) isUntouched() bool {
 // canBeReplaced reports whether a debounced submit can supersede a task, either in place or with a
 // new task.
 func (m *Machine) canBeReplaced(t *Task) bool {
-	return t.isUntouched() || m.level >= 4 && t.broadcast == nil && t.Batch == 0
+	return t.isUntouched() || (m.level >= 4 && t.broadcast == nil && t.Batch == 0)
 }
 
 // isInProgress reports whether an older version of a key is allowed to finish, because a worker
 // holds it or it is a workflow that has started.
-func (t *Task) isInProgress() bool { return t.isHeld() || !t.Terminal() && t.isWorkflow() }
+func (t *Task) isInProgress() bool { return t.isHeld() || (!t.Terminal() && t.isWorkflow()) }
 
 // checkKeyAndLimits returns the outcome that rejects a spec because of its unique key or its
 // queue's limits, or "". For the earlier specs of the same submit, pendingSpecs holds the spec that
@@ -47,12 +47,13 @@ func (m *Machine) checkKeyAndLimits(s *fsmpb.TaskSpec, pendingSpecs map[string]*
 		pendingSpecs[key] = s
 		return m.chargeTask(added, s), 0
 	}
-	if !isReplacing(s) || earlier.GetBroadcast() != nil || earlier == nil && !m.canBeReplaced(t) {
+	if !isReplacing(s) || earlier.GetBroadcast() != nil || (earlier == nil && !m.canBeReplaced(t)) {
 		return "", 0
 	}
 	queue := earlier.GetQueue()
 	if earlier == nil {
-		if queue = t.Queue; m.caller != nil && m.caller.Number != t.Maker && !m.caller.hasRole("operate", queue) {
+		queue = t.Queue
+		if m.caller != nil && m.caller.Number != t.Maker && !m.caller.hasRole("operate", queue) {
 			return "KEY_TAKEN", 0
 		}
 	}
@@ -125,7 +126,8 @@ func (m *Machine) replace(t *Task, s *fsmpb.TaskSpec) {
 	if n.Eligible <= m.now { // keep an earlier position in the queue
 		n.Eligible, n.State = min(t.Eligible, m.now), Ready
 	}
-	if n.heldBack = t.heldBack; len(t.pendingParents) > 0 || n.heldBack {
+	n.heldBack = t.heldBack
+	if len(t.pendingParents) > 0 || n.heldBack {
 		n.State = Scheduled
 	}
 	n.Generation, n.Submitted, n.Maker = t.Generation, t.Submitted, t.Maker

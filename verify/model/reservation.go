@@ -34,7 +34,7 @@ func (m *Machine) startFilterWithReservation(s *session) func(*Task) bool {
 	if len(urgent) == 0 && keyAllows && free.covers(large.needs) && m.canStart(s, large, m.countRunning()) {
 		return func(t *Task) bool { return t == large }
 	}
-	return func(t *Task) bool { return t.Crashes < soloAfter && len(t.needs) == 0 || slices.Contains(urgent, t) }
+	return func(t *Task) bool { return (t.Crashes < soloAfter && len(t.needs) == 0) || slices.Contains(urgent, t) }
 }
 
 // comparesByPriority reports whether priority and age decide between two tasks, rather than the
@@ -67,7 +67,7 @@ func (m *Machine) couldRun(s *session, t *Task) bool {
 // keyAllowsStart reports whether the limits of its concurrency key allow a task to start.
 func (m *Machine) keyAllowsStart(t *Task, running runningCounts) bool {
 	q := m.queues[t.Queue]
-	return t.Key == "" || running[[2]string{q.name, t.Key}] < m.keyLimit(q, t.Key) && m.allowKeyRate(q, t.Key, false)
+	return t.Key == "" || (running[[2]string{q.name, t.Key}] < m.keyLimit(q, t.Key) && m.allowKeyRate(q, t.Key, false))
 }
 
 // currentReservation returns the task to which the session's reservation applies now, or nil. That
@@ -81,7 +81,7 @@ func (m *Machine) currentReservation(s *session) (t *Task, keyAllows bool) {
 	}
 	alike := func(o *Task) bool {
 		return o.Queue == t.Queue && o.Crashes < soloAfter && maps.Equal(o.needs, t.needs) && maps.Equal(labelSet(o.Require), labelSet(t.Require)) &&
-			slices.Equal(o.avoidedSessions, t.avoidedSessions) && (len(t.avoidedSessions) == 0 || o.Kind == t.Kind && o.Program == t.Program)
+			slices.Equal(o.avoidedSessions, t.avoidedSessions) && (len(t.avoidedSessions) == 0 || (o.Kind == t.Kind && o.Program == t.Program))
 	}
 	if first := m.nextTaskWith(s, alike, func(o *Task, running runningCounts) bool {
 		return s.caps.canRun(o) && m.keyAllowsStart(o, running) && !m.isThrottled(o)

@@ -108,9 +108,9 @@ func (m *Machine) startFilter(s *session) func(*Task) bool {
 	small := m.nextTask(s, func(t *Task) bool { return t.Crashes < soloAfter && len(t.needs) > 0 && free.covers(t.needs) })
 	large := m.nextTask(s, func(t *Task) bool { return t.Crashes < soloAfter && !free.covers(t.needs) })
 	waited := large != nil && m.now-large.Eligible >= maxOvertakeTime && (small == nil || m.startsBefore(s, large, small))
-	s.reserved = waited && (s.reserved || small != nil && !m.hasReservedSession(large.Queue))
+	s.reserved = waited && (s.reserved || (small != nil && !m.hasReservedSession(large.Queue)))
 	return func(t *Task) bool {
-		return t.Crashes < soloAfter && (len(t.needs) == 0 || !s.reserved && free.covers(t.needs))
+		return t.Crashes < soloAfter && (len(t.needs) == 0 || (!s.reserved && free.covers(t.needs)))
 	}
 }
 
@@ -141,7 +141,8 @@ func (m *Machine) checkResources() {
 			m.checkGPUs(s)
 		}
 		fits := s.resources.covers(taken)
-		if s.resourcesShrank = s.resourcesShrank && !fits; !fits && !s.resourcesShrank {
+		s.resourcesShrank = s.resourcesShrank && !fits
+		if !fits && !s.resourcesShrank {
 			violatef("S9", "session %d runs tasks that need %v, and has %v", s.id, taken, s.resources)
 		}
 	}

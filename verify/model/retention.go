@@ -44,7 +44,7 @@ func (m *Machine) recordKind(t *Task) int {
 // retainedUntil returns the time at which a finished task's record expires.
 func (m *Machine) retainedUntil(t *Task) int64 {
 	kind := m.recordKind(t)
-	if kind == retryRecord && t.State == Succeeded || t.isChild && m.recordNeeds[t.ID] == neededForRetry { // as long as it is needed
+	if (kind == retryRecord && t.State == Succeeded) || (t.isChild && m.recordNeeds[t.ID] == neededForRetry) { // as long as it is needed
 		return t.Finished + 36500*24*hour
 	}
 	settings := m.queues[t.Queue].settings
@@ -105,7 +105,8 @@ func (m *Machine) nextRecord(q *queue, kind int) (next *Task, over bool) {
 	kept := 0
 	for _, t := range m.all {
 		if t.Queue == q.name && t.Terminal() && m.recordKind(t) == kind {
-			if kept++; m.isTrimmable(t) && (next == nil || m.byRetention(t, next) < 0) {
+			kept++
+			if m.isTrimmable(t) && (next == nil || m.byRetention(t, next) < 0) {
 				next = t
 			}
 		}
@@ -127,7 +128,8 @@ func (m *Machine) nextQueueToTrim() (first *queue) {
 			continue
 		}
 		l := list{m.queues[t.Queue], m.recordKind(t)}
-		if kept[l]++; m.isTrimmable(t) {
+		kept[l]++
+		if m.isTrimmable(t) {
 			due[l] = earliest(due[l], m.retainedUntil(t))
 		}
 	}
@@ -147,7 +149,7 @@ func (m *Machine) nextQueueToTrim() (first *queue) {
 func (m *Machine) trimDue() {
 	for q := m.nextQueueToTrim(); q != nil; q = m.nextQueueToTrim() {
 		for kind := range usedRecord {
-			for next, over := m.nextRecord(q, kind); over || next != nil && m.retainedUntil(next) <= m.now; next, over = m.nextRecord(q, kind) {
+			for next, over := m.nextRecord(q, kind); over || (next != nil && m.retainedUntil(next) <= m.now); next, over = m.nextRecord(q, kind) {
 				if !m.evict(next, maxTrimsPerFinish+1) {
 					return
 				}

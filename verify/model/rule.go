@@ -136,7 +136,7 @@ func parseDayOfWeek(item string) (func(time.Time) bool, error) {
 	}
 	all, err := parseNumbers(name, 0, 6, weekdays)
 	return func(d time.Time) bool {
-		on := all[int(d.Weekday())] || d.Weekday() == time.Sunday && all[7]
+		on := all[int(d.Weekday())] || (d.Weekday() == time.Sunday && all[7])
 		return on && (!counted || (d.Day()+6)/7 == n) && (!last || d.AddDate(0, 0, 7).Month() != d.Month())
 	}, err
 }
@@ -196,5 +196,5 @@ func (r *Rule) matches(wall int64) bool {
 	date := time.Unix(wall*60, 0).UTC()
 	on := func(f func(time.Time) bool) bool { return f(date) }
 	day, weekday := slices.ContainsFunc(r.day, on), slices.ContainsFunc(r.weekday, on)
-	return r.month[int(date.Month())] && (day && weekday || r.eitherDay && (day || weekday))
+	return r.month[int(date.Month())] && ((day && weekday) || (r.eitherDay && (day || weekday)))
 }

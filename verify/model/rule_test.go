@@ -45,7 +45,8 @@ func TestRulesAgree(t *testing.T) {
 						t.Errorf("%s in %q after %v: %v, the product says %v", text, zone, at.UTC(), time.Unix(0, got).UTC(), next.UTC())
 						break
 					}
-					if at = next; at.Sub(begin) > 60*24*time.Hour {
+					at = next
+					if at.Sub(begin) > 60*24*time.Hour {
 						break
 					}
 				}

@@ -25,7 +25,7 @@ type capabilities struct {
 }
 
 func (c *capabilities) canRun(t *Task) bool {
-	if !c.steps && t.hasSteps() || !c.blobs && t.needsBlobs() {
+	if (!c.steps && t.hasSteps()) || (!c.blobs && t.needsBlobs()) {
 		return false
 	}
 	if len(c.kinds) > 0 && !slices.Contains(c.kinds, t.Kind) {
@@ -60,7 +60,8 @@ func (m *Machine) releaseTask(t *Task, h *fsmpb.Handback) {
 		s := m.sessions[t.Session]
 		s.caps.rejected = append(s.caps.rejected, taskType{t.Kind, t.Program})
 	case releaseUnhealthy:
-		if cause = "unwell"; m.countUnhealthyReleases(t) >= maxUnhealthyReleases {
+		cause = "unwell"
+		if m.countUnhealthyReleases(t) >= maxUnhealthyReleases {
 			m.failAttemptAs(t, "release", &fsmpb.Failure{Error: cmp.Or(h.GetDetail(), "worker unwell")})
 			return
 		}

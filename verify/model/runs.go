@@ -77,12 +77,13 @@ func (m *Machine) notifySchedules() {
 		open := m.unfinishedRuns(f.schedule)
 		next := slices.IndexFunc(open, func(t *Task) bool { return t.heldBack })
 		taken := slices.ContainsFunc(open, func(t *Task) bool { return !t.heldBack })
-		if next < 0 || taken && (s == nil || m.forbidsOverlap(f.schedule)) {
+		if next < 0 || (taken && (s == nil || m.forbidsOverlap(f.schedule))) {
 			continue
 		}
 		t := open[next]
 		m.touch(t)
-		if t.heldBack = false; t.Eligible <= m.now {
+		t.heldBack = false
+		if t.Eligible <= m.now {
 			t.Eligible = m.now
 			m.makeReady(t)
 		}

@@ -64,7 +64,7 @@ func (m *Machine) setSchedule(c *fsmpb.SetSchedule) Result {
 	}
 	s := m.schedules[c.GetSchedule()]
 	if s != nil && m.level >= 2 { // a new definition never resumes a paused schedule
-		spec.Paused = s.spec.GetPaused() || c.GetPaused() && c.GetReplace()
+		spec.Paused = s.spec.GetPaused() || (c.GetPaused() && c.GetReplace())
 	}
 	switch {
 	case s != nil && m.level >= 5 && c.GetReplace() && !m.isProtectedFromCaller(s) && s.Maker != 0 && m.tokenByNumber(s.Maker) == nil: // its token was removed, so it gets a new owner
@@ -160,11 +160,11 @@ func (m *Machine) fireOne(s *Schedule, i *fsmpb.FireItem) (outcome string, id ui
 		return "NO_SCHEDULE", 0
 	case s.Paused || s.Version != i.GetSpecVersion() || s.Planned != (at != 0) || s.Next != at:
 		return "FIRE_STALE", 0
-	case at > m.now || next != 0 && next <= max(at, s.From):
+	case at > m.now || (next != 0 && next <= max(at, s.From)):
 		return "FIRE_REFUSED", 0
 	}
 	late := at != 0 && at < m.now-misfireThreshold
-	if skip && !late || late && !skip && !s.catchesUp(next, m.now) {
+	if (skip && !late) || (late && !skip && !s.catchesUp(next, m.now)) {
 		return "FIRE_REFUSED", 0
 	}
 	m.checkFireDecision(s, i)
@@ -184,7 +184,8 @@ func (m *Machine) fireOne(s *Schedule, i *fsmpb.FireItem) (outcome string, id ui
 		s.From = at
 		s.InARow++
 		var ids []uint64
-		if outcome, ids = m.submitRuns(s, []int64{at}, false, enqueue); outcome != "ACCEPTED" {
+		outcome, ids = m.submitRuns(s, []int64{at}, false, enqueue)
+		if outcome != "ACCEPTED" {
 			m.recordSkip(s, at, outcome)
 		}
 		id = ids[0]
@@ -269,7 +270,8 @@ func (m *Machine) submitRuns(s *Schedule, times []int64, manual, enqueue bool) (
 		}
 		return "SCHEDULE_BUSY", []uint64{open[0].ID}
 	}
-	if outcome = m.checkRuns(s, len(times), manual); outcome != "" {
+	outcome = m.checkRuns(s, len(times), manual)
+	if outcome != "" {
 		if !manual {
 			s.Refused++
 		}
@@ -293,7 +295,8 @@ func (m *Machine) submitRuns(s *Schedule, times []int64, manual, enqueue bool) (
 		held := m.mustWaitForRuns(name)
 		t := m.addTask(spec)
 		t.Schedule, t.FireTime, t.Maker = name, at, s.Maker
-		if t.heldBack = held; held {
+		t.heldBack = held
+		if held {
 			t.State = Scheduled
 		}
 		if m.level < 4 {

@@ -134,7 +134,7 @@ func (m *Machine) reclaimFence(s *session, fence uint64) bool {
 		if t.isHeld() {
 			return t.Session == s.id && t.State == Running
 		}
-		if !t.Redeemable || !m.caller.hasRole("work", t.Queue) || t.Of == 0 && !m.countRunning().hasCapacity(m, m.queues[t.Queue], t.Key) || !m.freeResources(s).covers(t.needs) || m.anyGPUInUse(s, t.GPUs) {
+		if !t.Redeemable || !m.caller.hasRole("work", t.Queue) || (t.Of == 0 && !m.countRunning().hasCapacity(m, m.queues[t.Queue], t.Key)) || !m.freeResources(s).covers(t.needs) || m.anyGPUInUse(s, t.GPUs) {
 			return false
 		}
 		m.touch(t)
@@ -252,7 +252,7 @@ func (m *Machine) closeSession(id uint64, cause string) Result {
 				t.Solo++
 			}
 		}
-		if t.Solo >= poisonCrashes || t.Of != 0 && t.Crashes >= soloAfter+poisonCrashes {
+		if t.Solo >= poisonCrashes || (t.Of != 0 && t.Crashes >= soloAfter+poisonCrashes) {
 			m.finish(t, Dead, "poison")
 			continue
 		}

@@ -34,7 +34,8 @@ func (m *Machine) signal(c *fsmpb.Signal) Result {
 		if !m.maySend(t, c) {
 			return Result{Outcome: "NOT_PERMITTED"}
 		}
-		if r.IDs = []uint64{id}; m.caller != nil {
+		r.IDs = []uint64{id}
+		if m.caller != nil {
 			s.sender = m.caller.spec.GetName()
 		}
 	}
@@ -52,7 +53,8 @@ func (m *Machine) signal(c *fsmpb.Signal) Result {
 		for m.level >= 4 && t.findStep(s.stepKey) != nil {
 			s.index++
 		}
-		if r.Outcome = m.admitStep(t, s); r.Outcome == "ACCEPTED" {
+		r.Outcome = m.admitStep(t, s)
+		if r.Outcome == "ACCEPTED" {
 			m.deliver(t, s)
 			m.wakeIfNeeded(t, before)
 			if key := askKey(c); key != "" && m.requests[key] == nil {
@@ -70,7 +72,7 @@ func (m *Machine) maySend(t *Task, c *fsmpb.Signal) bool {
 		return false
 	}
 	byDefault := m.caller.number() == t.Maker || m.caller.hasRole("operate", t.Queue)
-	return m.caller.hasRole("signal", t.Queue) || byDefault && !m.queues[t.Queue].settings.GetRequireSignalRole()
+	return m.caller.hasRole("signal", t.Queue) || (byDefault && !m.queues[t.Queue].settings.GetRequireSignalRole())
 }
 
 func (t *Task) hasReceived(c *fsmpb.Signal) bool {
@@ -99,7 +101,7 @@ func (m *Machine) signalRecipient(c *fsmpb.Signal) *Task {
 	}
 	versions := m.all.sorted(func(t *Task) bool {
 		started := t != holder && !t.Terminal() && t.broadcast == nil && t.Batch == 0
-		return t.Unique == c.GetUniqueKey() && (t.ReplacedBy != 0 || started) && m.maySend(t, c) && (!t.Terminal() || holder != nil && slices.Contains(holder.parents, t.ID))
+		return t.Unique == c.GetUniqueKey() && (t.ReplacedBy != 0 || started) && m.maySend(t, c) && (!t.Terminal() || (holder != nil && slices.Contains(holder.parents, t.ID)))
 	}, byID)
 	for _, t := range append(versions, holder) {
 		if t != nil && t.hasReceived(c) {
@@ -154,7 +156,8 @@ func (t *Task) markUnreadSignals(read []*fsmpb.ReceivedSignals) (succeeds bool) 
 			if r.GetName() != s.name {
 				continue
 			}
-			if steps[i].unread = s.index >= r.GetCount(); steps[i].unread && r.GetNonePending() {
+			steps[i].unread = s.index >= r.GetCount()
+			if steps[i].unread && r.GetNonePending() {
 				return false
 			}
 		}

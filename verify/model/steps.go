@@ -138,7 +138,8 @@ func (m *Machine) checkpoint(c *fsmpb.Checkpoint) Result {
 			if m.level >= 4 && len(i.GetStart()) == 0 && i.GetDeferral() == nil {
 				m.recordStep(t, i)
 			}
-			if outcome = "STALE_TIMED_OUT"; t.Stop == "cancelled" {
+			outcome = "STALE_TIMED_OUT"
+			if t.Stop == "cancelled" {
 				outcome = "TASK_CANCELLED"
 			}
 		case current && !m.attemptUploaded(t, t.newCallBlobs(i.GetStart()...)):

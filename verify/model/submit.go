@@ -181,7 +181,8 @@ func (m *Machine) submit(c *fsmpb.Submit) Result {
 		}
 		digests[id] = s.GetContentDigest()
 	}
-	if m.claimBlobs(&r, c.GetTasks(), false); r.Outcome != "ACCEPTED" {
+	m.claimBlobs(&r, c.GetTasks(), false)
+	if r.Outcome != "ACCEPTED" {
 		return r
 	}
 	// the first task of this submit for each unique key, even if it finished immediately
@@ -219,7 +220,8 @@ func (m *Machine) submit(c *fsmpb.Submit) Result {
 		}
 		if t, f := m.tasks[r.IDs[i]], c.FanOut; f != nil { // a copy of a child task
 			t.Follows, t.isChild, t.depth, t.fanOut, t.fanOutLimit = f.GetCaller(), true, 1, f.GetGroup(), int(f.GetLimit())
-			if t.heldBack = m.mustWaitInFanOut(t); t.heldBack {
+			t.heldBack = m.mustWaitInFanOut(t)
+			if t.heldBack {
 				t.State = Scheduled
 			}
 		}
@@ -230,7 +232,8 @@ func (m *Machine) submit(c *fsmpb.Submit) Result {
 // createSubmitted adds and activates a task that the caller has submitted.
 func (m *Machine) createSubmitted(s *fsmpb.TaskSpec, resolve itemResolver) {
 	t := m.addTask(s)
-	if t.Maker = m.caller.number(); t.RequestID != "" {
+	t.Maker = m.caller.number()
+	if t.RequestID != "" {
 		m.requests[t.RequestID].creator = t.Maker
 	}
 	m.linkParents(t, s, resolve)

@@ -135,7 +135,7 @@ func (m *Machine) retryTask(t *Task, immediately bool) {
 		m.retryTarget(t)
 	}
 	// a task with a key is ordered by that key instead
-	t.heldBack = t.Key == "" && m.mustWaitForRuns(t.Schedule) || m.mustWaitInFanOut(t)
+	t.heldBack = (t.Key == "" && m.mustWaitForRuns(t.Schedule)) || m.mustWaitInFanOut(t)
 	m.startGeneration(t)
 	delete(m.pendingReviews, t.ID)
 	m.updateNesting(t)
@@ -218,7 +218,7 @@ func (m *Machine) tick(c *fsmpb.Tick) Result {
 		freed := m.level >= 4 && len(m.tasks)+len(m.batches) != records
 		released := !m.budgetExhausted && m.releaseResults()
 		again = freed || released || len(m.finishedParents) > 0 || m.nextDue(c.GetSpareBefore()) != nil ||
-			len(m.admissibleDeferred()) > 0 || m.reviewsLeft > 0 && len(m.pendingReviews) > 0 || m.fanOutMovesLeft > 0 && m.nextFanOutMove() != nil
+			len(m.admissibleDeferred()) > 0 || (m.reviewsLeft > 0 && len(m.pendingReviews) > 0) || (m.fanOutMovesLeft > 0 && m.nextFanOutMove() != nil)
 	}
 	m.releaseHeldQueues()
 	m.updateThrottles(c)
@@ -274,7 +274,7 @@ func (m *Machine) tickOnce(c *fsmpb.Tick) {
 func (m *Machine) nextDue(spareBefore int64) (first *Task) {
 	for _, t := range m.live {
 		at := t.dueTime()
-		if at == 0 || at > m.now || t.State == Running && at <= spareBefore {
+		if at == 0 || at > m.now || (t.State == Running && at <= spareBefore) {
 			continue
 		}
 		if first == nil || cmp.Or(cmp.Compare(at, first.dueTime()), byID(t, first)) < 0 {

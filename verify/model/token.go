@@ -49,7 +49,7 @@ func (t *Token) hasRole(role, queue string) bool {
 		name, queues, limited := strings.Cut(grant, ":")
 		return slices.Contains(impliedBy[role], name) && (!limited || slices.ContainsFunc(strings.Split(queues, ","), func(q string) bool {
 			prefix, isWildcard := strings.CutSuffix(q, "*")
-			return q == queue || isWildcard && strings.HasPrefix(queue, prefix)
+			return q == queue || (isWildcard && strings.HasPrefix(queue, prefix))
 		}))
 	})
 }
@@ -75,7 +75,7 @@ func (m *Machine) tokenByNumber(n uint64) *Token {
 // was removed since its permissions were checked. Revision 0 matches any revision.
 func (m *Machine) identifyCaller(c *fsmpb.Command) bool {
 	m.caller = m.tokenByNumber(c.GetToken())
-	return c.GetToken() == 0 || m.caller != nil && (c.GetTokenRevision() == 0 || c.GetTokenRevision() == m.caller.Revision)
+	return c.GetToken() == 0 || (m.caller != nil && (c.GetTokenRevision() == 0 || c.GetTokenRevision() == m.caller.Revision))
 }
 
 // isOtherTokensWorker reports whether a worker belongs to a token other than the caller's.
@@ -88,7 +88,7 @@ func (m *Machine) isOtherTokensWorker(worker string) bool {
 // mayWork reports whether the token of a session's worker has the role "work" in a queue.
 func (m *Machine) mayWork(s *session, queue string) bool {
 	n := m.workers[s.worker].Token
-	return n == 0 || m.tokenByNumber(n) != nil && m.tokenByNumber(n).hasRole("work", queue)
+	return n == 0 || (m.tokenByNumber(n) != nil && m.tokenByNumber(n).hasRole("work", queue))
 }
 
 // mayReceive reports whether permissions allow a session to run a broadcast. From level 4 on, a
@@ -98,7 +98,7 @@ func (m *Machine) mayReceive(s *session, t *Task) bool {
 	allowed := m.level < 4 || t.Maker == 0
 	role := submitRole(t.Kind)
 	for _, q := range s.queues {
-		if sender := m.tokenByNumber(t.Maker); q.GetQueue() == t.Queue || sender != nil && sender.hasRole(role, q.GetQueue()) {
+		if sender := m.tokenByNumber(t.Maker); q.GetQueue() == t.Queue || (sender != nil && sender.hasRole(role, q.GetQueue())) {
 			allowed = true
 		}
 	}
@@ -124,7 +124,7 @@ func (m *Machine) isProtectedFromCaller(s *Schedule) bool {
 // queue is unknown, so the caller must be able to watch all queues.
 func (m *Machine) isHiddenFromCaller(id, creator uint64) bool {
 	switch t := m.tasks[id]; {
-	case m.caller == nil || m.caller.Number == creator || t != nil && m.caller.Number == t.Maker:
+	case m.caller == nil || m.caller.Number == creator || (t != nil && m.caller.Number == t.Maker):
 		return false
 	case t == nil:
 		return !slices.ContainsFunc(m.caller.May, func(grant string) bool { return slices.Contains(impliedBy["watch"], grant) })

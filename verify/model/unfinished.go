@@ -87,7 +87,7 @@ func (m *Machine) batchesHaveWork() bool {
 
 // batchHasWork reports whether ticks have tasks of a batch to create or cancel.
 func (m *Machine) batchHasWork(b *Batch) bool {
-	return b.Committed != 0 && b.created < b.Total || slices.ContainsFunc(m.bulkOps, func(op *bulkOperation) bool { return op.batch == b })
+	return (b.Committed != 0 && b.created < b.Total) || slices.ContainsFunc(m.bulkOps, func(op *bulkOperation) bool { return op.batch == b })
 }
 
 // advanceBulkOps continues the matching bulk operations until the entry's budget is used up.
@@ -151,7 +151,7 @@ func (m *Machine) stillApplies(op *bulkOperation, id uint64) bool {
 // applyBulkOp applies a bulk operation to one of its tasks.
 func (m *Machine) applyBulkOp(op *bulkOperation, id uint64) {
 	applies, leftToParent := m.stillApplies(op, id), m.isRetriedViaParent(op, m.tasks[id])
-	done := applies || leftToParent && (op.change == nil || m.changeChild(m.tasks[id], op))
+	done := applies || (leftToParent && (op.change == nil || m.changeChild(m.tasks[id], op)))
 	if op.sweep != nil {
 		op.sweep.countTask(done)
 	}
@@ -174,20 +174,20 @@ func (m *Machine) applyBulkOp(op *bulkOperation, id uint64) {
 // isRetriedViaParent reports whether a bulk retry skips a child because an ancestor workflow is
 // also retried.
 func (m *Machine) isRetriedViaParent(op *bulkOperation, t *Task) bool {
-	if m.level < 5 || op.kind != bulkRetryDead && op.action != sweepRetry || t == nil || !t.isChild || !t.Terminal() || t.State == Succeeded || !m.isWanted(t) {
+	if m.level < 5 || (op.kind != bulkRetryDead && op.action != sweepRetry) || t == nil || !t.isChild || !t.Terminal() || t.State == Succeeded || !m.isWanted(t) {
 		return false
 	}
 	caller := m.tasks[t.Follows]
 	if !caller.Terminal() {
 		return caller.Attempts == 0
 	}
-	return caller.State == Dead && caller.Finished <= op.until && slices.Contains(op.initialTasks, caller.ID) || m.isRetriedViaParent(op, caller)
+	return (caller.State == Dead && caller.Finished <= op.until && slices.Contains(op.initialTasks, caller.ID)) || m.isRetriedViaParent(op, caller)
 }
 
 // closeFullOrderedQueue stops a bulk retry for an ordered queue if it has skipped a task only
 // because that queue is full. Later tasks would otherwise overtake the skipped one.
 func (m *Machine) closeFullOrderedQueue(op *bulkOperation, t *Task) {
-	if t == nil || m.level < 5 || op.action != sweepRetry && (op.kind != bulkRetryDead || t.State != Dead || t.Finished > op.until) {
+	if t == nil || m.level < 5 || (op.action != sweepRetry && (op.kind != bulkRetryDead || t.State != Dead || t.Finished > op.until)) {
 		return
 	}
 	queue := cmp.Or(op.change.GetQueue(), t.Queue)

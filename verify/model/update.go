@@ -72,7 +72,7 @@ func (m *Machine) checkHistoryMove(t *Task, c *fsmpb.Change, moverNumber uint64)
 		}
 	}
 	mover := m.tokenByNumber(moverNumber)
-	if moverNumber == 0 || !t.isWorkflow() || has(mover, "work") || has(mover, "operate") && (!guarded || has(mover, "signal")) {
+	if moverNumber == 0 || !t.isWorkflow() || has(mover, "work") || (has(mover, "operate") && (!guarded || has(mover, "signal"))) {
 		return ""
 	}
 	return "UNTRUSTED_STEPS"
@@ -151,7 +151,8 @@ func (m *Machine) applyChange(t *Task, c *fsmpb.Change) {
 		t.clearAttempt()
 		t.Eligible, t.State = at, Scheduled
 	default:
-		if t.Eligible = min(t.Eligible, m.now); len(t.pendingParents) == 0 && !t.heldBack {
+		t.Eligible = min(t.Eligible, m.now)
+		if len(t.pendingParents) == 0 && !t.heldBack {
 			t.State = Ready
 		}
 	}
@@ -163,7 +164,8 @@ func (m *Machine) changeChild(t *Task, op *bulkOperation) bool {
 	if !t.acceptsChange(c) || m.checkHistoryMove(t, c, op.token) != "" {
 		return false
 	}
-	if m.touch(t); t.deferral != nil {
+	m.touch(t)
+	if t.deferral != nil {
 		m.resumeDeferred(t)
 	}
 	if to := pickOption(c.Queue, nil, t.Queue); to != t.Queue {

@@ -105,7 +105,8 @@ func (m *Machine) writeBlob(upload uint64, c *fsmpb.WriteBlob) (outcome string) 
 	if int(c.GetOffset()) != len(b.Data) || len(c.GetData()) != min(blobChunkBytes, b.Size-len(b.Data)) {
 		return "CONFLICT"
 	}
-	switch b.Data = append(b.Data, c.GetData()...); {
+	b.Data = append(b.Data, c.GetData()...)
+	switch {
 	case len(b.Data) < b.Size:
 		b.Deadline = m.now + minute
 	case attempt.Task != 0 && !m.isCurrentAttempt(attempt):

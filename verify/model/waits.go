@@ -82,7 +82,8 @@ func (m *Machine) deliver(t *Task, s step) {
 	if w != nil {
 		m.closeWait(t, w)
 	}
-	if s.at = m.now; m.level >= 4 {
+	s.at = m.now
+	if m.level >= 4 {
 		s.fenceAtArrival, s.wait = m.lastFence, w
 	}
 	t.steps = append(slices.Clip(t.steps), s)
@@ -150,7 +151,7 @@ func (m *Machine) needsWakeup(t *Task, newSteps []step) (wake bool) {
 			wake = true
 		}
 	}
-	return wake || len(t.waits) == 0 && t.deferral == nil || t.wakeAt != 0 && t.wakeAt <= m.now
+	return wake || (len(t.waits) == 0 && t.deferral == nil) || (t.wakeAt != 0 && t.wakeAt <= m.now)
 }
 
 // newWait is a wait that was just opened, together with its request.
@@ -169,11 +170,13 @@ func (m *Machine) openWaits(t *Task, fence uint64, requested []*fsmpb.Park, omit
 	full, reason := make(map[string]bool), omitted
 	for _, p := range requested {
 		l := stepKey{p.GetKind(), p.GetIndex(), p.GetName()}
-		if alreadyRecorded = alreadyRecorded || t.findStep(l) != nil; t.findStep(l) != nil || t.findWait(l) != nil {
+		alreadyRecorded = alreadyRecorded || t.findStep(l) != nil
+		if t.findStep(l) != nil || t.findWait(l) != nil {
 			continue
 		}
 		if s := p.GetCall(); s != nil && m.level >= 5 && (t.isDeferredBy(fence) || full[s.GetQueue()] || !m.mayStartChild(t, s, added)) {
-			if full[s.GetQueue()] = true; reason == omitted {
+			full[s.GetQueue()] = true
+			if reason == omitted {
 				reason = &fsmpb.Deferral{Queue: s.GetQueue(), Bytes: int64(specLoad(s).bytes)}
 			}
 			continue
@@ -195,7 +198,8 @@ func (m *Machine) openWaits(t *Task, fence uint64, requested []*fsmpb.Park, omit
 		t.waits, opened = append(slices.Clip(t.waits), w), append(opened, newWait{w, p})
 		t.adoptGroupLimit(w)
 	}
-	if m.deferCalls(t, fence, reason); t.deferral != before {
+	m.deferCalls(t, fence, reason)
+	if t.deferral != before {
 		t.deferral.callsChecksum, t.deferral.firstRequest = t.missingCallsChecksum(requested, omitted), origin
 	}
 	for _, b := range opened {
@@ -206,7 +210,8 @@ func (m *Machine) openWaits(t *Task, fence uint64, requested []*fsmpb.Park, omit
 					first = s.wait
 				}
 			}
-			if b.limit = first.limit; t.deferral != nil { // all calls of a group count as started together
+			b.limit = first.limit
+			if t.deferral != nil { // all calls of a group count as started together
 				b.fence, b.since = first.fence, first.since
 			}
 			t.adoptGroupLimit(b.wait)
@@ -251,7 +256,8 @@ func (m *Machine) submitChildren(caller *Task, newWaits []newWait) {
 			}
 		}
 		t := m.addTaskWithID(b.task, s, m.now)
-		if t.Follows, t.Maker = caller.ID, caller.Maker; m.level >= 4 {
+		t.Follows, t.Maker = caller.ID, caller.Maker
+		if m.level >= 4 {
 			t.Maker, t.isChild = m.caller.number(), true
 			t.nested = t.Key == caller.Key && t.Queue == caller.Queue
 		}
@@ -260,7 +266,8 @@ func (m *Machine) submitChildren(caller *Task, newWaits []newWait) {
 			held[t.ID] = m.mustWaitInFanOut(t)
 			m.updateNesting(t)
 		}
-		if t.heldBack = held[t.ID]; t.heldBack {
+		t.heldBack = held[t.ID]
+		if t.heldBack {
 			t.State = Scheduled
 		}
 		m.activate(t)
@@ -302,7 +309,7 @@ func (m *Machine) suspend(t *Task, digest uint64, c *fsmpb.Suspend) {
 	if !t.isDeferredBy(fence) {
 		t.deferral = nil
 	}
-	wakeNow = wakeNow || madeProgress || cancelledCalls && t.deferral != nil || m.isExemptFromDeferral(t)
+	wakeNow = wakeNow || madeProgress || (cancelledCalls && t.deferral != nil) || m.isExemptFromDeferral(t)
 	if m.level >= 4 {
 		if len(newWaits) > 0 {
 			m.recordProgress(t)
@@ -310,7 +317,8 @@ func (m *Machine) suspend(t *Task, digest uint64, c *fsmpb.Suspend) {
 		m.fireTimers(t)
 		wakeNow = m.needsWakeup(t, slices.DeleteFunc(slices.Clone(t.steps), func(s step) bool { return s.fenceAtArrival < fence })) || wakeNow
 	}
-	if t.State, t.suspended = Scheduled, true; wakeNow {
+	t.State, t.suspended = Scheduled, true
+	if wakeNow {
 		m.wakeOrReserve(t)
 	} else if t.handler.fence == fence && t.handler.resumableFence == fence {
 		m.wakeWithoutEvent(t)
@@ -374,7 +382,8 @@ func (m *Machine) runPendingActions() {
 			m.resumeChildren(t)
 		case t.heldBack:
 			m.touch(t)
-			if t.heldBack = false; t.Eligible <= m.now {
+			t.heldBack = false
+			if t.Eligible <= m.now {
 				t.Eligible = m.now
 				m.makeReady(t)
 			}

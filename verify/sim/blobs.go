@@ -65,7 +65,8 @@ func (env *simEnv) withBlobs(c *fsmpb.Command, token uint64) *fsmpb.Command {
 	}
 	for _, i := range c.GetFail().GetItems() {
 		u := newUploader(i.Task, i.Fence)
-		if u.convertCalls(append(i.GetSuspend().GetStart(), i.Park)); i.Restart != nil {
+		u.convertCalls(append(i.GetSuspend().GetStart(), i.Park))
+		if i.Restart != nil {
 			i.Restart.PayloadBlob = u.maybeReplace(&i.Restart.Payload)
 		} else if i.Error != "" {
 			i.ResultBlob = u.maybeReplace(&i.Result)
@@ -73,7 +74,8 @@ func (env *simEnv) withBlobs(c *fsmpb.Command, token uint64) *fsmpb.Command {
 	}
 	for _, i := range c.GetCheckpoint().GetItems() {
 		u := newUploader(i.Task, i.Fence)
-		if u.convertCalls(i.Start); i.Result != nil {
+		u.convertCalls(i.Start)
+		if i.Result != nil {
 			i.ResultBlob = u.maybeReplace(&i.Result)
 		}
 	}
@@ -87,7 +89,8 @@ func (u uploader) convertCalls(waits []*fsmpb.Park) {
 }
 
 func (u uploader) convertSpec(s *fsmpb.TaskSpec) {
-	if u.queue = s.GetQueue(); s != nil && s.Broadcast == nil {
+	u.queue = s.GetQueue()
+	if s != nil && s.Broadcast == nil {
 		s.PayloadBlob, s.Attachments = u.maybeReplace(&s.Payload), u.randomAttachments()
 	}
 }
@@ -166,7 +169,8 @@ func (u uploader) chunk(ref string, data []byte, offset int) *fsmpb.WriteBlob {
 // proposeStep proposes one command of an upload. Most bypass the simulated network, so that they
 // arrive before the command that refers to the blob.
 func (u uploader) proposeStep(c *fsmpb.Command, accepted func(fsm.Result)) {
-	if c.Token = u.token; u.chance(0.02) {
+	c.Token = u.token
+	if u.chance(0.02) {
 		stampToken(c, u.table.Tokens().Named(tokenNames[0]))
 	}
 	propose := func() {

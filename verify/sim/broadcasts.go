@@ -38,7 +38,7 @@ func (c *client) changeBroadcasts() *fsmpb.Command {
 	env := c.env
 	var ids []uint64
 	for t := range env.table.TasksBefore(0) {
-		if t.Extras != nil && (t.Extras.Broadcast != nil || t.Extras.Target != nil && env.chance(0.3)) && env.chance(0.4) {
+		if t.Extras != nil && (t.Extras.Broadcast != nil || (t.Extras.Target != nil && env.chance(0.3))) && env.chance(0.4) {
 			ids = append(ids, t.ID)
 		}
 		if len(ids) > env.rng.IntN(3) {

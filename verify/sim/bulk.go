@@ -117,7 +117,8 @@ func (env *simEnv) compareWorkers() {
 	names := env.model.Workers()
 	n := 0
 	for w := range env.table.WorkersAfter("") {
-		if n++; n > len(names) || names[n-1] != w.Name {
+		n++
+		if n > len(names) || names[n-1] != w.Name {
 			failf("entry %d: worker %s, the model has %v", env.index, w.Name, names)
 		}
 		if diff := model.DiffWorker(toModelWorker(w), env.model.Worker(w.Name)); diff != "" {

@@ -281,7 +281,7 @@ func (c *client) handleResult(req *call, r fsm.Result) {
 		return
 	}
 	if req.result != nil {
-		if c.env.cover["clock jumped"] == 0 && !slices.Equal(req.result.IDs, r.IDs) || c.env.cover["clock jumped"] == 0 && req.result.Outcome != r.Outcome {
+		if (c.env.cover["clock jumped"] == 0 && !slices.Equal(req.result.IDs, r.IDs)) || (c.env.cover["clock jumped"] == 0 && req.result.Outcome != r.Outcome) {
 			failf("call %d was answered %v %v, and now %v %v (S3)", req.seq, req.result.Outcome, req.result.IDs, r.Outcome, r.IDs)
 		}
 		return

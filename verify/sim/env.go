@@ -240,7 +240,7 @@ type timerHeap []timer
 
 func (t timerHeap) Len() int { return len(t) }
 func (t timerHeap) Less(i, j int) bool {
-	return t[i].at < t[j].at || t[i].at == t[j].at && t[i].seq < t[j].seq
+	return t[i].at < t[j].at || (t[i].at == t[j].at && t[i].seq < t[j].seq)
 }
 func (t timerHeap) Swap(i, j int) { t[i], t[j] = t[j], t[i] }
 func (t *timerHeap) Push(x any)   { *t = append(*t, x.(timer)) }

@@ -98,7 +98,8 @@ func (f *frozenSeed) replay(t *testing.T) (states []frozenState) {
 		if err != nil {
 			t.Fatalf("entry %d: %v (C5)", i+1, err)
 		}
-		if m.Apply(uint64(i+1), entry.Term, e); m.FeatureLevel() > f.Level {
+		m.Apply(uint64(i+1), entry.Term, e)
+		if m.FeatureLevel() > f.Level {
 			break
 		}
 		s := frozenState{Hash: m.Hash()}
@@ -155,7 +156,8 @@ func freezeSeeds(t *testing.T) {
 			continue
 		}
 		r.env.trace = r
-		if playNamed(t, r.env, seed); r.atLevel < frozenEvery {
+		playNamed(t, r.env, seed)
+		if r.atLevel < frozenEvery {
 			continue
 		}
 		f := &frozenSeed{Level: uint16(*frozenLevel), Entries: r.entries}

@@ -133,7 +133,7 @@ func (env *simEnv) flush(sendReplies bool) {
 	spare := env.spareBefore(now)
 	lazy := env.cfg.largeVariant > 0 && env.chance(0.4) // so that more happens between two ticks
 	shortage := env.hasFeature(feature.Admission) && !env.faultsOver && env.now/(5*second)%4 == 0
-	if due := env.table.NextDueSparing(spare); due != 0 && due <= now && !lazy || shortage != (env.table.Shortage() != fsm.NotHeld) || env.chance(0.01) {
+	if due := env.table.NextDueSparing(spare); (due != 0 && due <= now && !lazy) || shortage != (env.table.Shortage() != fsm.NotHeld) || env.chance(0.01) {
 		tick := &fsmpb.Tick{SpareBefore: spare}
 		if env.hasFeature(feature.TickLimits) && env.index%3 == 0 {
 			tick.Most = fsm.MaxTransitions / 2
@@ -175,7 +175,7 @@ func (env *simEnv) spareBefore(now int64) int64 {
 // wrong number of tasks.
 func (env *simEnv) assignments() (add []proposal) {
 	for s := range env.table.Sessions() {
-		if s.Pull || !env.faultsOver && env.chance(env.cfg.lazyAssignRate) {
+		if s.Pull || (!env.faultsOver && env.chance(env.cfg.lazyAssignRate)) {
 			continue
 		}
 		n := env.table.Assignable(s.ID, s.Slots) + env.table.Reserved(s.ID)

@@ -47,7 +47,7 @@ func RunSeeds(p Plan) *Summary {
 		defer mu.Unlock()
 		sum.Complete = sum.Seeds >= minSeedsForCoverage
 		done := sum.Seeds >= p.Least && time.Since(start) >= p.For
-		if len(sum.Failures) >= p.Failures || done && (sum.Seeds >= maxSeedsForCoverage || len(sum.Missed()) == 0) {
+		if len(sum.Failures) >= p.Failures || (done && (sum.Seeds >= maxSeedsForCoverage || len(sum.Missed()) == 0)) {
 			return 0, false
 		}
 		sum.Seeds++

@@ -55,7 +55,7 @@ func featureNames() (names []string) {
 // featuresSetIn returns the features that a message sets.
 func featuresSetIn(prefix string, m proto.Message) (names []string) {
 	m.ProtoReflect().Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
-		if off := f.Kind() == protoreflect.BoolKind && !v.Bool() || f.Name() == "ordered" && v.Uint() == 0; !off {
+		if off := (f.Kind() == protoreflect.BoolKind && !v.Bool()) || (f.Name() == "ordered" && v.Uint() == 0); !off {
 			names = append(names, prefix+string(f.Name()))
 		}
 		return true
@@ -141,7 +141,8 @@ func (s *Summary) MissedPairs() (missed []string, possible int) {
 			if slices.Contains(unmodelledFeatures, name) || slices.Contains(impossiblePairs[name], action) {
 				continue
 			}
-			if possible++; s.Cover[name+pairSeparator+action] == 0 {
+			possible++
+			if s.Cover[name+pairSeparator+action] == 0 {
 				missed = append(missed, name+pairSeparator+action)
 			}
 		}

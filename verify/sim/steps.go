@@ -29,7 +29,7 @@ func (env *simEnv) checkSteps(t *fsm.Task) {
 		// the assignment may have been delayed for a long time
 		found := r.fence >= t.Fence || r.round != t.Steps().Round
 		for _, s := range t.Steps().Done {
-			found = found || s.Kind == fsm.StepRun && s.Name == r.name
+			found = found || (s.Kind == fsm.StepRun && s.Name == r.name)
 		}
 		if !found {
 			failf("task %d starts under fence %d without its step %s (S23)", t.ID, t.Fence, r.name)

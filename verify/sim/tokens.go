@@ -47,7 +47,8 @@ func (env *simEnv) changeToken(name string) {
 		sum := sha256.Sum256(fmt.Append(nil, name, env.rng.IntN(1000)))
 		return &fsmpb.TokenSecret{Id: sum[:16], Sum: sum[:], ClusterKey: sum[16:], Expires: expires}
 	}
-	if set.Secrets = append(set.Secrets, newSecret(0)); old != nil {
+	set.Secrets = append(set.Secrets, newSecret(0))
+	if old != nil {
 		set.Revision = old.Revision
 		kept := old.Secrets[len(old.Secrets)-1]
 		if string(kept.ID[:]) == string(set.Secrets[0].Id) {

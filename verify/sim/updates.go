@@ -12,7 +12,7 @@ import (
 // a filter.
 func (c *client) updateCommand() *fsmpb.Command {
 	env := c.env
-	if env.chance(0.7) || env.cfg.largeVariant > 0 && env.chance(0.9) {
+	if env.chance(0.7) || (env.cfg.largeVariant > 0 && env.chance(0.9)) {
 		return &fsmpb.Command{Kind: &fsmpb.Command_Update{Update: &fsmpb.Update{Tasks: c.randomTaskIDs(), Change: c.randomChange()}}}
 	}
 	sweep := &fsmpb.Sweep{What: c.randomFilter(), Action: uint32(fsm.SweepUpdate), Change: c.randomChange()}

@@ -348,7 +348,7 @@ func (w *worker) reportCommand(batch []*job, boot string) *fsmpb.Command {
 		c := &fsmpb.Complete{Worker: w.name, Boot: boot}
 		for _, j := range batch {
 			i := &fsmpb.Completion{Task: j.task, Fence: j.fence, Digest: j.digest, Result: fmt.Append(nil, j.digest)}
-			if short := w.env.table.Shortage() != fsm.NotHeld; w.env.cfg.batches && (j.digest%16 == 0 || short && j.digest%2 == 0) {
+			if short := w.env.table.Shortage() != fsm.NotHeld; w.env.cfg.batches && (j.digest%16 == 0 || (short && j.digest%2 == 0)) {
 				i.FollowUp = []*fsmpb.TaskSpec{{Queue: w.queues[0], Kind: "k"}}
 				if short {
 					i.FollowUp = append(i.FollowUp, &fsmpb.TaskSpec{Queue: w.queues[len(w.queues)-1], Kind: "k"})

@@ -59,7 +59,8 @@ func (w *worker) runWorkflow(j *job, t *fsm.Task) {
 		if env.hasFeature(feature.HandlerReports) && env.chance(0.5) {
 			suspend.Handler = w.suspendHandler(j)
 		} else if env.hasFeature(feature.KeptHandlers) && env.chance(0.5) {
-			if suspend.Keep = 1 + env.rng.Int64N(3*second); env.chance(0.3) {
+			suspend.Keep = 1 + env.rng.Int64N(3*second)
+			if env.chance(0.3) {
 				w.after(env.rng.Int64N(second), func() { w.checkpoint(j, &fsmpb.StepDone{Resume: true}, func() {}) })
 			}
 		}
@@ -107,7 +108,7 @@ func (w *worker) runNextEffect(j *job, t *fsm.Task) {
 	for n := range maxEffects {
 		name, tries, done := fmt.Sprint("e", n), uint32(0), false
 		for _, d := range t.Steps().Done {
-			done = done || d.Kind == fsm.StepRun && d.Name == name
+			done = done || (d.Kind == fsm.StepRun && d.Name == name)
 			if d.Kind == fsm.StepFailure && d.Name == name {
 				tries++
 			}
@@ -141,13 +142,13 @@ func (w *worker) randomWaits(t *fsm.Task) (all []*fsmpb.Park) {
 			p.Kind, p.Index = uint32(fsm.StepSignal), env.rng.Uint32N(2)
 		case n == 2:
 			p.Kind, p.Name = uint32(fsm.StepBackoff), "e0"
-		case (n > 3 || n == 3 && env.cfg.workflowHeavy) && strings.Count(path, "/") < maxDepth && env.countUnfinished() < maxBacklog:
+		case (n > 3 || (n == 3 && env.cfg.workflowHeavy)) && strings.Count(path, "/") < maxDepth && env.countUnfinished() < maxBacklog:
 			p.Kind, p.Name, p.Patience, p.NoInherit = uint32(fsm.StepCall), fmt.Sprint("c", env.rng.IntN(5)), 0, env.chance(0.2)
 			p.Call = &fsmpb.TaskSpec{Queue: w.queues[0], Kind: "k", Payload: []byte(path + "/" + p.Name), MaxAttempts: new(uint32(1))}
 			if env.chance(0.2) {
 				p.Call.Retain = new(int64(0))
 			}
-			if env.cfg.ordered && t.Extras != nil && (env.chance(0.4) || env.cfg.workflowHeavy && env.chance(0.7)) {
+			if env.cfg.ordered && t.Extras != nil && (env.chance(0.4) || (env.cfg.workflowHeavy && env.chance(0.7))) {
 				p.Call.ConcurrencyKey = t.Extras.ConcurrencyKey
 			}
 			if env.hasFeature(feature.PendingSignals) && env.chance(0.25) {
@@ -213,8 +214,9 @@ func (c *client) steerWorkflow(s *fsmpb.Signal) *fsmpb.Command {
 func (env *simEnv) randomSuspendedWithKey() (id uint64) {
 	n := 0
 	for t := range env.table.TasksBefore(0) {
-		if s := t.Steps(); s.Parked && (t.Extras.UniqueKey != "" || t.Extras.ConcurrencyKey != "" && len(s.Calls) > 0) {
-			if n++; env.rng.IntN(n) == 0 {
+		if s := t.Steps(); s.Parked && (t.Extras.UniqueKey != "" || (t.Extras.ConcurrencyKey != "" && len(s.Calls) > 0)) {
+			n++
+			if env.rng.IntN(n) == 0 {
 				id = t.ID
 			}
 		}
@@ -258,7 +260,7 @@ func (c *client) disturbWorkflow(t *fsm.Task, s *fsmpb.Signal) *fsmpb.Command {
 // checkInputs checks that retention has removed no input of an unfinished task in its first generation
 // (S26). An operator may have deleted one.
 func (env *simEnv) checkInputs(e fsm.Event) {
-	if e.Kind != fsm.TaskTrimmed || e.Trim == fsm.TrimDeleted || e.Task.Extras != nil && e.Task.Extras.Target != nil {
+	if e.Kind != fsm.TaskTrimmed || e.Trim == fsm.TrimDeleted || (e.Task.Extras != nil && e.Task.Extras.Target != nil) {
 		return
 	}
 	for _, id := range env.readers[e.Task.ID] {

@@ -121,7 +121,8 @@ func resolveProgram(name string) (string, error) {
 		if err != nil {
 			return "", fmt.Errorf("program %.64q: %w", name, errors.Unwrap(err))
 		}
-		if path = found; !filepath.IsAbs(path) {
+		path = found
+		if !filepath.IsAbs(path) {
 			return "", fmt.Errorf("program %.64q: found at %s, which is a relative path", name, path)
 		}
 	}

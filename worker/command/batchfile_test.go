@@ -14,7 +14,8 @@ func TestBatchArgumentsArePassedLiterally(t *testing.T) {
 		`%PATH%`: `"%%cd:~,%PATH%%cd:~,%"`, `dir\`: `"dir\\"`, `a\\"b\c`: `"a\\\\""b\c"`,
 	} {
 		got, err := batchCommandLine(`C:\R&D\run.bat`, []string{arg})
-		if want = `cmd.exe /d /v:OFF /e:ON /s /c ""C:\R&D\run.bat" ` + want + `"`; got != want || err != nil {
+		want = `cmd.exe /d /v:OFF /e:ON /s /c ""C:\R&D\run.bat" ` + want + `"`
+		if got != want || err != nil {
 			t.Errorf("%s: got %s (%v), want %s", arg, got, err, want)
 		}
 	}

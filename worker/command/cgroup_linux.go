@@ -97,7 +97,7 @@ func parseCgroupDir(own, mounts, controller string) (string, error) {
 			fields := strings.Fields(before) // id, parent, device, root, mount point …
 			// version 1 has a separate mount for each controller
 			options := strings.Split(strings.TrimSpace(after), ",")
-			if !strings.HasPrefix(after, kind) || len(fields) < 5 || controller != "" && !slices.Contains(options, controller) {
+			if !strings.HasPrefix(after, kind) || len(fields) < 5 || (controller != "" && !slices.Contains(options, controller)) {
 				continue
 			}
 			if below, err := filepath.Rel(fields[3], path); err == nil && below != ".." && !strings.HasPrefix(below, "../") {

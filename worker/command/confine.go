@@ -52,7 +52,8 @@ func (r *runner) probeHost() error {
 	if failure != nil && r.useCgroups && r.limits.Processes == 0 { // a container may forbid starting a process in a cgroup
 		r.useCgroups = false
 		cgroupErr := failure
-		if failure = r.probeNamespaces(); failure == nil {
+		failure = r.probeNamespaces()
+		if failure == nil {
 			r.log.Warn("commands run without their own cgroups: a process cannot be started in one", "err", cgroupErr)
 		}
 	}
@@ -72,7 +73,8 @@ func (r *runner) probeNamespaces() error {
 		return r.probeStart()
 	}
 	r.sandbox.namespaceErr = nil
-	if r.sandbox.namespaceErr = r.probeStart(); r.sandbox.namespaceErr == nil {
+	r.sandbox.namespaceErr = r.probeStart()
+	if r.sandbox.namespaceErr == nil {
 		return nil
 	}
 	return r.probeStart()

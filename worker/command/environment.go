@@ -18,7 +18,7 @@ func selectEnv(names []string, missing func(name string)) []string {
 		prefix, isPrefix := strings.CutSuffix(name, "*")
 		for _, kv := range os.Environ() {
 			key, _, _ := strings.Cut(kv, "=")
-			if isSameVariable(key, name) || isPrefix && strings.HasPrefix(key, prefix) && !isWorkerVariable(key) {
+			if isSameVariable(key, name) || (isPrefix && strings.HasPrefix(key, prefix) && !isWorkerVariable(key)) {
 				env = append(env, kv)
 			}
 		}

@@ -107,7 +107,8 @@ func TestFileCache(t *testing.T) {
 	var downloads []string
 	for _, key := range []string{"", "", "a", "a", "guess", "huge", "huge"} {
 		_, err := cache.fetch(t.Context(), cmdpayload.File{Blob: "ref", Cache: key}, func(context.Context, string) ([]byte, error) {
-			if downloads = append(downloads, key); key == "huge" {
+			downloads = append(downloads, key)
+			if key == "huge" {
 				return make([]byte, maxCacheBytes), nil
 			}
 			return []byte("x"), nil

@@ -55,7 +55,7 @@ func listedDevices() []string {
 // It returns "" if it can.
 func describeDeviceSharing(gpus int, devices []string) string {
 	switch {
-	case gpus <= 0 || devices == nil && gpus <= maxNumberedGPUs:
+	case gpus <= 0 || (devices == nil && gpus <= maxNumberedGPUs):
 		return ""
 	case devices != nil && gpus > len(devices):
 		return fmt.Sprintf("the worker has gpu=%d, but CUDA_VISIBLE_DEVICES lists only %d: list one device for each GPU, or lower --has gpu", gpus, len(devices))

@@ -54,7 +54,8 @@ func (b *tailBuffer) fittingTail() []byte {
 	for size := 0; from > 0; {
 		r, n := utf8.DecodeLastRune(tail[:from])
 		wasInvalid := invalid
-		if invalid = r == utf8.RuneError && n == 1; !invalid || !wasInvalid { // a run of invalid bytes becomes one replacement character
+		invalid = r == utf8.RuneError && n == 1
+		if !invalid || !wasInvalid { // a run of invalid bytes becomes one replacement character
 			size += jsonSize(r)
 		}
 		if size > b.maxBytes {

@@ -54,7 +54,8 @@ func isGroupRunning(pgid int) bool {
 		n := 0
 		for _, pid := range listPIDs() {
 			if p, ok := readProcStat(pid); ok && p.group == pgid {
-				if n++; !p.zombie {
+				n++
+				if !p.zombie {
 					return true
 				}
 			}

@@ -76,7 +76,8 @@ func (c *commandRegistry) setProcessGroup(runID string, pgid int) {
 	if c.guard != nil {
 		c.guard.close()
 	}
-	if c.guard, _ = startGuard(c.runIDPrefix); c.guard == nil {
+	c.guard, _ = startGuard(c.runIDPrefix)
+	if c.guard == nil {
 		return
 	}
 	for _, pgid := range c.live {

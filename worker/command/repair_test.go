@@ -25,7 +25,7 @@ func TestDiagnoseScript(t *testing.T) {
 		if err := os.WriteFile(path, []byte(text), 0o700); err != nil {
 			t.Fatal(err)
 		}
-		if got := diagnoseScript(path); !strings.Contains(got, want) || want == "" && got != "" {
+		if got := diagnoseScript(path); !strings.Contains(got, want) || (want == "" && got != "") {
 			t.Errorf("%q: got %q, want %q", text, got, want)
 		}
 	}

@@ -28,7 +28,8 @@ func (r *runner) supervise(ctx context.Context, cmd *exec.Cmd, t *worker.Task, w
 		return exitInfo{}, err
 	}
 	awaitExec, err := r.startCommand(cmd, ws)
-	if output.closeWriteEnds(); err != nil {
+	output.closeWriteEnds()
+	if err != nil {
 		output.drain()
 		return exitInfo{}, err
 	}
@@ -96,7 +97,7 @@ func (r *runner) waitAndCleanUp(ctx context.Context, cmd *exec.Cmd, t *worker.Ta
 	}
 	if drained := output.drain(); !drained || errors.Is(err, exec.ErrWaitDelay) {
 		r.killRun(runID)
-		killed = killed || tracked && !drained
+		killed = killed || (tracked && !drained)
 	}
 	if killed && ctx.Err() == nil {
 		r.warnAboutKilledLeftovers(ctx, t)

@@ -116,7 +116,7 @@ func (ep *endpoint) classifyFailure(ctx context.Context, task uint64, s requestS
 	if unreachable {
 		switch status := ep.probe(ctx); {
 		case suggestsDown(status):
-			if ep.crashes.recordCrash(task, s.wasUp) || e.taskIsCause && !e.probeWorks {
+			if ep.crashes.recordCrash(task, s.wasUp) || (e.taskIsCause && !e.probeWorks) {
 				return f.taskErr
 			}
 			if f.retryAfter > 0 {
@@ -173,7 +173,7 @@ func suggestsDown(status int) bool { return status == 0 || isGatewayStatus(statu
 // isGatewayStatus reports whether proxies return this status when they cannot reach the
 // application. The statuses from 520 are Cloudflare's.
 func isGatewayStatus(status int) bool {
-	return http.StatusBadGateway <= status && status <= http.StatusGatewayTimeout || 520 <= status && status <= 530
+	return (http.StatusBadGateway <= status && status <= http.StatusGatewayTimeout) || (520 <= status && status <= 530)
 }
 
 // probe sends a HEAD request to the endpoint, and returns its status, or 0 if there is no response.

@@ -71,7 +71,7 @@ func ParseURL(text string) (*url.URL, error) {
 	if err != nil {
 		return nil, fmt.Errorf("not a URL: %w", err)
 	}
-	if u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" || u.Fragment != "" {
+	if (u.Scheme != "http" && u.Scheme != "https") || u.Hostname() == "" || u.Fragment != "" {
 		return nil, errors.New("want http://HOST:PORT/PATH or https://…")
 	}
 	return u, nil

@@ -108,7 +108,8 @@ func errorDetail(resp *http.Response, res worker.Result) string {
 		return ""
 	}
 	line, _, _ := strings.Cut(strings.TrimSpace(string(res.Data)), "\n")
-	if line = strings.ToValidUTF8(line[:min(len(line), maxErrorLineBytes)], ""); line == "" {
+	line = strings.ToValidUTF8(line[:min(len(line), maxErrorLineBytes)], "")
+	if line == "" {
 		return ""
 	}
 	return ": " + line

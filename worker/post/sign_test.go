@@ -35,7 +35,7 @@ func TestProxy(t *testing.T) {
 			t.Fatal(err)
 		}
 		through, err := of(&http.Request{URL: u})
-		if err != nil || (through == nil) != (want == "") || through != nil && through.Host != want {
+		if err != nil || (through == nil) != (want == "") || (through != nil && through.Host != want) {
 			t.Errorf("%s goes through %v (%v), want %q", target, through, err, want)
 		}
 	}

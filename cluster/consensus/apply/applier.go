@@ -119,7 +119,7 @@ func (a *Applier) ApplyBatch(logs []*raft.Log) []any {
 		out[i] = notApplied{}
 	}
 	for done := 0; done < len(logs) && !a.failed; {
-		n := slices.IndexFunc(logs[done:], func(l *raft.Log) bool { return isLarge(l) || l.Type == raft.LogCommand && IsRestoreEntry(l.Data) })
+		n := slices.IndexFunc(logs[done:], func(l *raft.Log) bool { return isLarge(l) || (l.Type == raft.LogCommand && IsRestoreEntry(l.Data)) })
 		a.lookahead.start(logs[done+1:], logs[done].Index-1)
 		switch {
 		case n == 0 && isLarge(logs[done]):

@@ -102,7 +102,8 @@ func TestTokensArePublishedBeforeResponse(t *testing.T) {
 		}
 		logs = append(logs, &raft.Log{Index: uint64(i + 1), Term: 1, Type: raft.LogCommand, Data: b})
 	}
-	if a.ApplyBatch(logs); len(*faults) > 0 {
+	a.ApplyBatch(logs)
+	if len(*faults) > 0 {
 		t.Fatal(*faults)
 	}
 	if !slices.Equal(known, []int{1, 0}) {

@@ -26,7 +26,8 @@ func TestEntriesDecodedAhead(t *testing.T) {
 	logs[8].Data = logs[8].Data[:largeEntryBytes]
 	a, _, faults := newTestApplier()
 	a.DecodeAhead(logs[:1])
-	if a.DecodeAhead(lost[1:]); len(a.lookahead.pending) != maxLookaheadEntries {
+	a.DecodeAhead(lost[1:])
+	if len(a.lookahead.pending) != maxLookaheadEntries {
 		t.Errorf("%d entries are decoded ahead", len(a.lookahead.pending))
 	}
 	for i, answer := range a.ApplyBatch(logs) {

@@ -36,7 +36,8 @@ func (w *outputNotifier) entryApplied(events []fsm.Event, state fsm.Archive, now
 	if state.Retain < w.archiveRetention {
 		low, high = 1, math.MaxUint64
 	}
-	if w.erasuresSeen, w.archiveRetention = state.Erased, state.Retain; high > 0 && w.store != nil {
+	w.erasuresSeen, w.archiveRetention = state.Erased, state.Retain
+	if high > 0 && w.store != nil {
 		w.store.NotifyRemoved(low, high)
 	}
 }
@@ -44,7 +45,8 @@ func (w *outputNotifier) entryApplied(events []fsm.Event, state fsm.Archive, now
 // stateReplaced reports that any task may have been removed, because the state was replaced.
 func (w *outputNotifier) stateReplaced(state fsm.Archive, now int64) {
 	w.now.Store(now)
-	if w.erasuresSeen, w.archiveRetention = state.Erased, state.Retain; w.store != nil {
+	w.erasuresSeen, w.archiveRetention = state.Erased, state.Retain
+	if w.store != nil {
 		w.store.NotifyRemoved(1, math.MaxUint64)
 	}
 }

@@ -178,11 +178,12 @@ func (w *silenceWatch) runRound(ctx context.Context) {
 		w.quorumSince = time.Time{}
 		return
 	}
-	if w.quorumSince.IsZero() || w.yielding && !yielding {
+	if w.quorumSince.IsZero() || (w.yielding && !yielding) {
 		w.quorumSince = time.Now()
 	}
 	delay := time.Duration(rank) * w.stagger()
-	if w.yielding = yielding; yielding {
+	w.yielding = yielding
+	if yielding {
 		delay += beat // the followers' last contacts with the leader are at most one heartbeat apart
 	}
 	if time.Since(w.quorumSince) < delay {

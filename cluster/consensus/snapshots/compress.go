@@ -119,7 +119,8 @@ func appendRawFrame(dst, b []byte) []byte {
 		head := last | uint32(n)<<3
 		dst = append(dst, byte(head), byte(head>>8), byte(head>>16))
 		dst = append(dst, b[:n]...)
-		if b = b[n:]; last == 1 {
+		b = b[n:]
+		if last == 1 {
 			return dst
 		}
 	}

@@ -170,7 +170,8 @@ type boundedBuffer struct {
 }
 
 func (buf *boundedBuffer) Write(b []byte) (int, error) {
-	if buf.size += int64(len(b)); buf.size <= buf.maxSize {
+	buf.size += int64(len(b))
+	if buf.size <= buf.maxSize {
 		buf.frames = append(buf.frames, bytes.Clone(b))
 	} else {
 		buf.frames = nil

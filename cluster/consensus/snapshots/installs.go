@@ -53,7 +53,7 @@ func (i *Installs) Has(index uint64) bool { return index <= i.Raft.AppliedIndex(
 
 // Compacted implements transport.Replica.
 func (i *Installs) Compacted(index uint64) (end, term uint64) {
-	if first, err := i.Store.FirstIndex(); err != nil || first != 0 && first <= index {
+	if first, err := i.Store.FirstIndex(); err != nil || (first != 0 && first <= index) {
 		return 0, 0
 	}
 	s := peers.NewestSnapshot(i.Raft)

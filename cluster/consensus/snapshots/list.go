@@ -83,7 +83,7 @@ func (s *Store) removeReplaced() error {
 	last, passed := s.lastWritten.Load(), false
 	return s.removeUnless(func(_ int, meta *raft.SnapshotMeta) bool {
 		keep := !passed
-		passed = passed || last != nil && meta.ID == *last
+		passed = passed || (last != nil && meta.ID == *last)
 		return keep
 	})
 }

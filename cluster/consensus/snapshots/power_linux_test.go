@@ -134,7 +134,7 @@ func runPowerCutChild(t *testing.T, path, fullPath string, index uint64, stage s
 	want := m.Hash()
 	list, err := snaps.List()
 	closed := []uint64{0, 0, 1, 1, 3, 3, 3, 6}[index]
-	if err != nil || closed > 0 && (len(list) == 0 || list[0].Index != closed) || len(unfinishedSnapshots(t, path)) > 0 {
+	if err != nil || (closed > 0 && (len(list) == 0 || list[0].Index != closed)) || len(unfinishedSnapshots(t, path)) > 0 {
 		t.Fatalf("there are %v, %v, %v, the newest one must be %d", list, unfinishedSnapshots(t, path), err, closed)
 	}
 	for _, meta := range list {
@@ -153,7 +153,8 @@ func runPowerCutChild(t *testing.T, path, fullPath string, index uint64, stage s
 	sink := createSnapshot(t, snaps, index)
 	if stage != "begun" && stage != "checked" {
 		l := &LocalWriter{Store: &spill.Store{Spool: dir.Spool, Log: discardLogger}, Log: discardLogger}
-		if l.MinBytes = 1; !l.ShouldWriteLocal(m.Snapshot()) {
+		l.MinBytes = 1
+		if !l.ShouldWriteLocal(m.Snapshot()) {
 			t.Fatal("the snapshot would name no file")
 		}
 		if err := l.write(m.Snapshot(), sink.(*snapshotSink)); err != nil {

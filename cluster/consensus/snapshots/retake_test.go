@@ -24,7 +24,8 @@ func TestCorruptionStopsMasterOnlyAfterRetake(t *testing.T) {
 		}{{0, syscall.ENOSPC, false}, {0, nil, false}, {repeatedCorruptionWindow, nil, false}, {time.Minute, nil, true}} {
 			time.Sleep(step.after)
 			s.retake = func() error { return step.renewal }
-			if s.handleExpansionResult(fsm.ErrCorrupt); ended != step.ends {
+			s.handleExpansionResult(fsm.ErrCorrupt)
+			if ended != step.ends {
 				t.Fatalf("damage %d ends the master: %t, want %t", i, ended, step.ends)
 			}
 		}

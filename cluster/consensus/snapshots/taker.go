@@ -73,7 +73,8 @@ func (s *Taker) Run(ctx context.Context) {
 	for await.Sleep(ctx, aligned.Next(time.Second)) {
 		logBytes := s.Store.BytesSince(peers.NewestSnapshot(s.Raft).Index)
 		grown := logBytes - previousBytes
-		if previousBytes = logBytes; s.RestoreInProgress() || !s.exceedsThreshold(logBytes, grown) && (logBytes == 0 || time.Since(last) < s.Age) {
+		previousBytes = logBytes
+		if s.RestoreInProgress() || (!s.exceedsThreshold(logBytes, grown) && (logBytes == 0 || time.Since(last) < s.Age)) {
 			continue
 		}
 		if err := s.Take(ctx); err != nil {

@@ -62,7 +62,8 @@ func TestWhichSnapshotsAreDeferred(t *testing.T) {
 		"busy, on a low disk":   {grown: 100, low: true},
 	} {
 		s := NewTaker(Config{Bytes: 100 * quietSeconds, Local: new(LocalWriter), LowDisk: func() bool { return tt.low }})
-		if s.Local.lastWasLocal.Store(tt.local); s.canDefer(tt.grown) != tt.want {
+		s.Local.lastWasLocal.Store(tt.local)
+		if s.canDefer(tt.grown) != tt.want {
 			t.Errorf("%s: put off: %t", name, !tt.want)
 		}
 	}

@@ -105,7 +105,8 @@ func decodeEntry(b []byte, l *raft.Log) ([]byte, error) {
 	}
 	data := int64(binary.BigEndian.Uint32(b[17:]))
 	end := data + int64(binary.BigEndian.Uint32(b[21:]))
-	if b = b[entryHeaderBytes:]; end > int64(len(b)) {
+	b = b[entryHeaderBytes:]
+	if end > int64(len(b)) {
 		return nil, fmt.Errorf("%w: entry %d is cut off", errMalformedRequest, l.Index)
 	}
 	l.Extensions, l.Data = b[:data:data], b[data:end:end]

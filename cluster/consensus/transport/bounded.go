@@ -57,7 +57,8 @@ func (b *boundedConn) Read(p []byte) (int, error) {
 }
 
 func (b *boundedConn) Write(p []byte) (int, error) {
-	if b.bytesRead = 0; b.hasDeadline {
+	b.bytesRead = 0
+	if b.hasDeadline {
 		b.hasDeadline = false
 		_ = b.SetReadDeadline(time.Time{})
 	}

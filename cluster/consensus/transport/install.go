@@ -158,7 +158,7 @@ func skipEntriesInSnapshot(args *raft.AppendEntriesRequest, replica Replica) {
 	if covered > 0 {
 		lastTerm = args.Entries[covered-1].Term
 	}
-	if lastTerm > endTerm || last == end && lastTerm != endTerm {
+	if lastTerm > endTerm || (last == end && lastTerm != endTerm) {
 		return
 	}
 	if last < end {

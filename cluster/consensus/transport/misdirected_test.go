@@ -20,8 +20,8 @@ func TestClientsOfTheAPIAreToldThatThisIsTheRaftPort(t *testing.T) {
 		}
 		body, _ := io.ReadAll(resp.Body)
 		resp.Body.Close()
-		if grpc && (resp.Header.Get("Grpc-Status") != "12" || resp.Header.Get("Grpc-Message") != wrongPortMessage) ||
-			!grpc && (resp.StatusCode != http.StatusMisdirectedRequest || string(body) != wrongPortMessage+"\n") {
+		if (grpc && (resp.Header.Get("Grpc-Status") != "12" || resp.Header.Get("Grpc-Message") != wrongPortMessage)) ||
+			(!grpc && (resp.StatusCode != http.StatusMisdirectedRequest || string(body) != wrongPortMessage+"\n")) {
 			t.Errorf("gRPC %v: status %d, headers %v, body %q", grpc, resp.StatusCode, resp.Header, body)
 		}
 	}

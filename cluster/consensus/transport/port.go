@@ -190,7 +190,7 @@ func (p *Port) Close() error {
 func (p *Port) disconnect(to portState) *Raft {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.state == stateClosed || p.state == to || p.state == stateNew && to == stateIsolated {
+	if p.state == stateClosed || p.state == to || (p.state == stateNew && to == stateIsolated) {
 		return nil
 	}
 	p.state = to

@@ -126,7 +126,7 @@ func negotiateAppendFormat(c net.Conn) error {
 	if _, err := c.Write(mark); err != nil {
 		return err
 	}
-	if _, err := io.ReadFull(c, mark); isHangup(err) || err == nil && mark[0] != appendMagic {
+	if _, err := io.ReadFull(c, mark); isHangup(err) || (err == nil && mark[0] != appendMagic) {
 		return errOlderFollower
 	} else if err != nil {
 		return err
@@ -281,7 +281,8 @@ func (s *sender) readResponses() {
 		if q == nil {
 			return // Raft's next call fails, because the sender is closed
 		}
-		if q.err = err; err == nil {
+		q.err = err
+		if err == nil {
 			q.response = decodeResponse(&b)
 		}
 		close(q.done)
@@ -291,7 +292,8 @@ func (s *sender) readResponses() {
 		}
 		s.undelivered = append(s.undelivered, q)
 		s.mu.Unlock()
-		if s.deliverResponses(); !q.response.Success {
+		s.deliverResponses()
+		if !q.response.Success {
 			return
 		}
 	}
@@ -338,7 +340,7 @@ func (s *sender) deliverResponses() {
 func (s *sender) nextDeliverable() *pendingAppend {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if len(s.undelivered) == 0 || s.undelivered[0].response.Success && s.undelivered[0].lastIndex() > s.requestedIndex {
+	if len(s.undelivered) == 0 || (s.undelivered[0].response.Success && s.undelivered[0].lastIndex() > s.requestedIndex) {
 		return nil
 	}
 	q := s.undelivered[0]

@@ -357,7 +357,8 @@ func TestLeaderWritesSlowly(t *testing.T) {
 			t.Errorf("commit index %d before the entry is written", l.CommitIndex())
 		}
 		l.appendEntries(logs)
-		if synctest.Wait(); l.CommitIndex() != 2 {
+		synctest.Wait()
+		if l.CommitIndex() != 2 {
 			t.Errorf("commit index %d, want 2", l.CommitIndex())
 		}
 		l.commit(3)

@@ -108,7 +108,7 @@ func (p *Port) serveCalls(c *conn) {
 func (p *Port) handleCall(ctx context.Context, c *conn, f frame) []byte {
 	response := frame{kind: frameReply, callNumber: f.callNumber}
 	h, ok := p.handlers[f.method]
-	if !ok || h.access != Anyone && c.kind != KindPeer {
+	if !ok || (h.access != Anyone && c.kind != KindPeer) {
 		response.kind, response.body = frameUnknown, []byte("no such method for this caller")
 	} else {
 		if f.timeout > 0 {

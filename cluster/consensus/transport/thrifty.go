@@ -122,7 +122,8 @@ func (s *sender) deferIfReserve(leader Leader, commitTimeout time.Duration, now 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	remaining, wasDeferred := maxBatchDelay-now.Sub(s.sentAt), s.deferred
-	switch s.deferred, s.leader = commitTimeout > 0 && remaining > 0, leader; {
+	s.deferred, s.leader = commitTimeout > 0 && remaining > 0, leader
+	switch {
 	case s.deferred:
 		s.flushTimer.Reset(min(remaining, commitTimeout))
 	case wasDeferred:

@@ -51,7 +51,7 @@ func TestThrifty(t *testing.T) {
 				}
 				time.Sleep(maxBatchDelay)
 				for i, f := range l.followers {
-					if requests, last := f.received(); last != l.last || tt.each[i] && requests != n || !tt.each[i] && requests > n/10 {
+					if requests, last := f.received(); last != l.last || (tt.each[i] && requests != n) || (!tt.each[i] && requests > n/10) {
 						t.Errorf("follower %d has entry %d of %d, by %d requests", i, last, l.last, requests)
 					}
 				}

@@ -192,7 +192,8 @@ func TestInconclusiveRedialIsNotDeath(t *testing.T) {
 		n1 := listen(t, "n1/a", cfg)
 		dials := 0
 		addr := fakePeer(t, func(c net.Conn) {
-			if dials++; dials > 1 {
+			dials++
+			if dials > 1 {
 				second(c)
 				return
 			}

@@ -147,7 +147,8 @@ func TestMissingRecordsAreFetched(t *testing.T) {
 		link.down.Store(false)
 		w.runTasks("q", 500, 300)
 		time.Sleep(2 * time.Second)
-		if wantTaskCount(t, second, 2502); !second.Backfill().Done {
+		wantTaskCount(t, second, 2502)
+		if !second.Backfill().Done {
 			t.Errorf("the copy is %+v", second.Backfill())
 		}
 	})
@@ -192,7 +193,8 @@ func TestDeletedTasksAreRemovedFromFiles(t *testing.T) {
 		w.setRetainCount("gone", 0)
 		w.runTasks("gone", 5, 30) // in a new queue with the same name
 		seen := 0
-		if findAll(t, a, Query{Match: func(*fsm.Task) bool { seen++; return false }}); seen != 103 {
+		findAll(t, a, Query{Match: func(*fsm.Task) bool { seen++; return false }})
+		if seen != 103 {
 			t.Errorf("Match sees %d tasks, so the output of deleted ones would stay", seen)
 		}
 		wantTaskCount(t, a, 103)
@@ -232,7 +234,8 @@ func TestTasksExpire(t *testing.T) {
 		}
 		w.setArchiveRetention(0)
 		time.Sleep(time.Minute)
-		if wantTaskCount(t, a, 0); len(archivePaths(t, cfg.Dir)) > 0 {
+		wantTaskCount(t, a, 0)
+		if len(archivePaths(t, cfg.Dir)) > 0 {
 			t.Error("files are left of an archive that is off")
 		}
 	})
@@ -277,10 +280,12 @@ func TestBurstFromOneEntryIsNotDropped(t *testing.T) {
 		cfg.BeforeWrite = func() error { <-slow; return nil }
 		a := w.open(cfg)
 		w.runTasks("q", 500, 64<<10)
-		if w.setRetainCount("q", 0); !a.IsBehind() || a.Stats().Dropped != 0 {
+		w.setRetainCount("q", 0)
+		if !a.IsBehind() || a.Stats().Dropped != 0 {
 			t.Errorf("behind: %v, %+v", a.IsBehind(), a.Stats())
 		}
-		if time.Sleep(stallTimeout); a.IsBehind() {
+		time.Sleep(stallTimeout)
+		if a.IsBehind() {
 			t.Error("ticks would wait for a writer that has stalled")
 		}
 		close(slow)
@@ -361,7 +366,8 @@ func TestRecoversFromHungOrFailingDisk(t *testing.T) {
 			repair()
 			time.Sleep(5 * time.Minute)
 			synctest.Wait()
-			if wantTaskCount(t, a, 600); a.Stats().Err != nil {
+			wantTaskCount(t, a, 600)
+			if a.Stats().Err != nil {
 				t.Errorf("hangs %v: still %v", hangs, a.Stats().Err)
 			}
 			if bytes.Count(logged.Bytes(), []byte("tasks not archived")) != 1 {
@@ -378,7 +384,8 @@ func TestLostArchiveOfTheOnlyMasterIsReported(t *testing.T) {
 		a := w.open(w.config(t.TempDir() + "/new")) // an existing directory without a ledger would excuse any loss
 		w.runTasks("q", 5, 10)
 		time.Sleep(time.Minute)
-		if wantTaskCount(t, a, 5); a.Stats().LostAt.IsZero() {
+		wantTaskCount(t, a, 5)
+		if a.Stats().LostAt.IsZero() {
 			t.Error("the loss passes for expiry")
 		}
 	})

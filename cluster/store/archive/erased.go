@@ -71,7 +71,7 @@ func (a *Archive) mayHaveNewErasures(f *archiveFile) (affected bool, seen uint64
 	ids, seen := f.ids, a.state.Erased
 	a.mu.Unlock()
 	return !complete || slices.ContainsFunc(list, func(e *fsmpb.Erasure) bool {
-		return e.GetTask() == 0 || ids.min <= e.GetTask() && e.GetTask() <= ids.max
+		return e.GetTask() == 0 || (ids.min <= e.GetTask() && e.GetTask() <= ids.max)
 	}), seen
 }
 
@@ -89,7 +89,7 @@ func (a *Archive) trimErasedSet() {
 	oldest := a.state.Erased - uint64(len(a.state.Erasures))
 	for i := range a.series {
 		s := &a.series[i]
-		if len(s.batches) > 0 && s.batches[0].erasureCount < oldest || slices.ContainsFunc(s.files, func(f *archiveFile) bool { return f.erasureCount < oldest }) {
+		if (len(s.batches) > 0 && s.batches[0].erasureCount < oldest) || slices.ContainsFunc(s.files, func(f *archiveFile) bool { return f.erasureCount < oldest }) {
 			return
 		}
 	}

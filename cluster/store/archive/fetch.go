@@ -38,7 +38,8 @@ func (a *Archive) surveyPeers(ctx context.Context) (offers []peerOffer, worstErr
 	all := []Inventory{own}
 	for _, p := range a.cfg.Peers() {
 		v, err := p.Inventory(ctx)
-		if worstErr = backfill.WorseError(worstErr, err); err == nil {
+		worstErr = backfill.WorseError(worstErr, err)
+		if err == nil {
 			all, offers = append(all, v), append(offers, peerOffer{p, v.Have, v.Final[0] == unknownNumber})
 		}
 	}
@@ -106,7 +107,8 @@ func (a *Archive) spansToFetch(seriesID fsm.Series, offered spans) (spans, error
 	case a.diskBytes+2*max(a.targetFileBytes(), maxBatchBytes) <= a.limitBytes:
 		return want, nil
 	}
-	if want = a.missingSpans(seriesID).Intersect(offered); len(want) == 0 && a.diskLimited || len(want) > 0 && a.diskBytes > a.limitBytes {
+	want = a.missingSpans(seriesID).Intersect(offered)
+	if (len(want) == 0 && a.diskLimited) || (len(want) > 0 && a.diskBytes > a.limitBytes) {
 		a.wakeWriter()
 		return nil, errNoSpace
 	}

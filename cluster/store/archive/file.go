@@ -168,7 +168,8 @@ func (x *blockReader) readFilter(s fileHandle, e *blockInfo) (bloomFilter, error
 	if err != nil {
 		return nil, err
 	}
-	if new(blockInfo).read(c); len(c.Rest) < 8 {
+	new(blockInfo).read(c)
+	if len(c.Rest) < 8 {
 		return nil, segment.ErrDamaged
 	}
 	return c.Rest, nil
@@ -210,7 +211,8 @@ func (x *blockReader) scan(s fileHandle, f *archiveFile) error {
 	f.corrupt, err = segment.Salvage(s, begin, s.size, func(offset int64, k *segment.Block) {
 		if len(k.Body) > 0 && k.Body[0] == kindFilter {
 			c := segment.Cursor{Rest: k.Body[1:]}
-			if e.read(&c); c.Err == nil {
+			e.read(&c)
+			if c.Err == nil {
 				e.filterAt, e.recordsAt = offset, offset+k.Size()
 			}
 			return

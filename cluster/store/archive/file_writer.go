@@ -70,7 +70,8 @@ func (w *fileWriter) write(b []byte) error {
 // compressed.
 func appendRecords(to []byte, b *recordBatch, codec *segment.Codec) []byte {
 	start := len(to)
-	if to = segment.BeginBlock(to); codec == nil {
+	to = segment.BeginBlock(to)
+	if codec == nil {
 		to = append(append(to, kindRaw), b.raw...)
 	} else {
 		to = codec.Compress(append(to, kindZstd), b.raw)

@@ -75,7 +75,7 @@ func (e *blockInfo) add(t *fsm.Task) {
 func (e *blockInfo) idUpperBound(high uint64) uint64 {
 	i, found := slices.BinarySearch(e.buckets, high>>bucketBits)
 	switch {
-	case high < e.ids.min || i == 0 && !found:
+	case high < e.ids.min || (i == 0 && !found):
 		return 0
 	case found:
 		return min(high, e.ids.max)

@@ -99,7 +99,7 @@ func (a *Archive) mergeInventories(all []Inventory, fromAllMembers bool) {
 		for _, v := range all {
 			l.Gone[seriesID], have[seriesID] = l.Gone[seriesID].Plus(v.Gone[seriesID]...), have[seriesID].Plus(v.Have[seriesID]...)
 		}
-		restored = restored || len(have[seriesID]) > 0 && have[seriesID][0].From <= a.state.Inherited[seriesID]
+		restored = restored || (len(have[seriesID]) > 0 && have[seriesID][0].From <= a.state.Inherited[seriesID])
 	}
 	for seriesID := fsm.Series(0); fromAllMembers && seriesID < fsm.SeriesCount; seriesID++ {
 		before, inherited := a.state.Counts[seriesID], a.state.Inherited[seriesID]

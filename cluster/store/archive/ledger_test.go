@@ -45,7 +45,8 @@ func TestExpiredRecordsAreNotMissing(t *testing.T) {
 		a.Close()
 		old.down.Store(true)
 		a = w.open(cfg)
-		if wantTaskCount(t, a, 10); !a.Stats().LostAt.IsZero() {
+		wantTaskCount(t, a, 10)
+		if !a.Stats().LostAt.IsZero() {
 			t.Error("expiry passes for a loss")
 		}
 	})
@@ -101,7 +102,8 @@ func TestSmallArchiveBacksUpThroughItsPeer(t *testing.T) {
 		w.archives = []*Archive{a} // the peer lags
 		w.erase(1)
 		blocks, last, err := a.Export(t.Context(), stream, all, 1<<20)
-		if have, _ = a.Streams(); err != nil || last != all.To || !slices.Equal(have[stream], spans{all}) {
+		have, _ = a.Streams()
+		if err != nil || last != all.To || !slices.Equal(have[stream], spans{all}) {
 			t.Fatalf("has %v, exports up to %d; %v", have, last, err)
 		}
 		restored, counts := Open(w.config(t.TempDir())), [...]uint64{all.To, 0, 0}
@@ -127,7 +129,8 @@ func TestOneMastersEvictionDoesNotHideLoss(t *testing.T) {
 		time.Sleep(2 * time.Minute)
 		cfg.Peers = staticPeers(first, w.open(empty))
 		a := w.open(cfg)
-		if time.Sleep(time.Minute); a.Stats().LostAt.IsZero() {
+		time.Sleep(time.Minute)
+		if a.Stats().LostAt.IsZero() {
 			t.Error("the loss is not reported")
 		}
 	})
@@ -154,7 +157,8 @@ func TestRestoreReportsLostRecords(t *testing.T) {
 			})
 			done.Store(true)
 			time.Sleep(time.Minute)
-			if wantTaskCount(t, a, int(min(stored.To, 8)+1-stored.From)); err != nil || a.Stats().LostAt.IsZero() == lost {
+			wantTaskCount(t, a, int(min(stored.To, 8)+1-stored.From))
+			if err != nil || a.Stats().LostAt.IsZero() == lost {
 				t.Errorf("from %v: %v, %+v", stored, err, a.Stats())
 			}
 		})

@@ -76,7 +76,8 @@ func (a *Archive) load() error {
 	defer a.mu.Unlock()
 	for i := range a.series {
 		s := &a.series[i]
-		if s.foundAtStartup = s.coveredSpans(); l.Partial && len(s.foundAtStartup) > 0 {
+		s.foundAtStartup = s.coveredSpans()
+		if l.Partial && len(s.foundAtStartup) > 0 {
 			l.Floor[i] = s.foundAtStartup[0].From - 1
 		}
 	}

@@ -43,7 +43,8 @@ func (a *Archive) runMaintenance(ctx context.Context) {
 		}
 		m.markUnaffectedFiles()
 		for _, f := range m.filesNeedingWork() {
-			if m.postponeOnError(ctx, f, m.maintainFile(ctx, f)); ctx.Err() != nil {
+			m.postponeOnError(ctx, f, m.maintainFile(ctx, f))
+			if ctx.Err() != nil {
 				return
 			}
 		}
@@ -66,7 +67,7 @@ func (m *maintainer) findMergeablePair() []*archiveFile {
 		for i := 1; i < len(files); i++ {
 			f, g := files[i-1], files[i]
 			small := f.size+g.size <= m.targetFileBytes() && (f.count == 0 || period(g) <= period(f))
-			if (small && g.covers.Has(f.covers.Last()+1) || f.covers.Last() == g.covers.Last()) && ready(f) && ready(g) {
+			if ((small && g.covers.Has(f.covers.Last()+1)) || f.covers.Last() == g.covers.Last()) && ready(f) && ready(g) {
 				return []*archiveFile{f, g}
 			}
 		}
@@ -124,7 +125,7 @@ func (m *maintainer) throttle(ctx context.Context) error {
 // must hold mu.
 func (m *maintainer) mustRewrite(f *archiveFile) bool {
 	loadHasPassed := time.Since(m.lastRawWriteAt) > m.cfg.BatchAge
-	return f.corrupt || f.rawBlocks > 0 && loadHasPassed || f.count > 0 && f.finished.min+uint64(m.cfg.VerifyInterval) < m.expiryCutoff()
+	return f.corrupt || (f.rawBlocks > 0 && loadHasPassed) || (f.count > 0 && f.finished.min+uint64(m.cfg.VerifyInterval) < m.expiryCutoff())
 }
 
 // filesNeedingWork returns all files that need urgent maintenance, followed by at most one file
@@ -187,7 +188,8 @@ func (m *maintainer) maintainFile(ctx context.Context, f *archiveFile) error {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if f.erasureCount = erasureCount; verify {
+	f.erasureCount = erasureCount
+	if verify {
 		f.verifiedAt = time.Now()
 	}
 	return nil
@@ -255,7 +257,8 @@ func (m *maintainer) rewrite(ctx context.Context, files ...*archiveFile) error {
 	if err != nil {
 		return err
 	}
-	if next.rewrittenAt = time.Now(); !m.replaceFiles(next, files...) { // the file was removed during the rewrite
+	next.rewrittenAt = time.Now()
+	if !m.replaceFiles(next, files...) { // the file was removed during the rewrite
 		return removeIfExists(f.path)
 	}
 	for _, merged := range files[1:] {

@@ -76,7 +76,8 @@ func (a *Archive) Search(ctx context.Context, q Query) (SearchResult, error) {
 	}
 	done := make(chan struct{})
 	go func() { // exits when ctx is done, unless the disk hangs
-		if s.run(ctx); q.among == nil && s.hasRelevantGaps() {
+		s.run(ctx)
+		if q.among == nil && s.hasRelevantGaps() {
 			s.queryPeers(ctx)
 		}
 		slots <- s.blockReader
@@ -157,7 +158,8 @@ type sharedHandle struct {
 }
 
 func (s *sharedHandle) release() {
-	if s.refCount--; s.refCount <= 0 {
+	s.refCount--
+	if s.refCount <= 0 {
 		_ = s.Close() // the file was only read
 	}
 }
@@ -192,7 +194,8 @@ func (a *Archive) newSearch(q Query) *searchState {
 			continue
 		}
 		series := &a.series[seriesID]
-		if s.unsearched[seriesID] = a.absentSpans(seriesID); q.among != nil {
+		s.unsearched[seriesID] = a.absentSpans(seriesID)
+		if q.among != nil {
 			s.unsearched[seriesID] = q.among[seriesID].Minus(series.coveredSpans())
 		}
 		for _, f := range series.files {
@@ -320,7 +323,8 @@ func (s *searchState) expandFile(p *searchItem) error {
 			heap.Push(&s.pending, searchItem{maxID: top, file: p.file, source: shared, block: new(e), recordSpans: listed[i : i+1]})
 		}
 	}
-	if p.recordSpans = p.recordSpans.Minus(spans(nil).Plus(listed...)); salvaged || len(p.recordSpans) > 0 {
+	p.recordSpans = p.recordSpans.Minus(spans(nil).Plus(listed...))
+	if salvaged || len(p.recordSpans) > 0 {
 		return segment.ErrDamaged
 	}
 	return nil
@@ -342,7 +346,8 @@ func (s *searchState) collect(raw []byte, from uint64) error {
 	found = slices.CompactFunc(found, func(a, b Record) bool { return a.ID == b.ID })
 	bytes := 0
 	for i, r := range found {
-		if bytes += len(r.Payload) + len(r.Result); i+1 == s.Limit || bytes >= maxResultBytes || s.among != nil && bytes >= maxPeerPageBytes {
+		bytes += len(r.Payload) + len(r.Result)
+		if i+1 == s.Limit || bytes >= maxResultBytes || (s.among != nil && bytes >= maxPeerPageBytes) {
 			found, s.low, s.results.Low = slices.Delete(found, i+1, len(found)), r.ID, r.ID
 			break
 		}
@@ -353,7 +358,7 @@ func (s *searchState) collect(raw []byte, from uint64) error {
 
 func (s *searchState) matches(t *fsm.Task) bool {
 	return !s.expiry.isExpired(t) && t.Matches(s.Filter) &&
-		(s.UniqueKey == "" || t.Extras != nil && t.Extras.UniqueKey == s.UniqueKey)
+		(s.UniqueKey == "" || (t.Extras != nil && t.Extras.UniqueKey == s.UniqueKey))
 }
 
 func (s *searchState) result() SearchResult {

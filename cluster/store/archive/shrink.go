@@ -45,7 +45,7 @@ func (w *writer) updateLimit() {
 // without a ledger that they are missing nothing. The caller must hold mu.
 func (w *writer) isOldestExpired(s *seriesState) bool {
 	i := slices.IndexFunc(s.files, func(f *archiveFile) bool { return f.count > 0 })
-	return len(s.files) > 0 && w.state.Retain == 0 || i >= 0 && s.files[i].finished.max <= w.expiryCutoff()
+	return (len(s.files) > 0 && w.state.Retain == 0) || (i >= 0 && s.files[i].finished.max <= w.expiryCutoff())
 }
 
 // popRemovableFile removes the next expired or evicted file from its series and returns it, or

@@ -28,7 +28,7 @@ var (
 // WorseError returns the more severe of two errors of a pass. ErrDown ranks above nil, and below
 // every other error.
 func WorseError(a, b error) error {
-	if a == nil || b != nil && errors.Is(a, ErrDown) {
+	if a == nil || (b != nil && errors.Is(a, ErrDown)) {
 		return b
 	}
 	return a

@@ -26,7 +26,8 @@ func TestOpenRepairsFromMirrors(t *testing.T) {
 		{securityName, ":2", ":6"},
 	} {
 		good, _ := os.ReadFile(d.filePath(tt.file))
-		if removeFiles(tt.file)(t, path); tt.old != "" {
+		removeFiles(tt.file)(t, path)
+		if tt.old != "" {
 			mustWrite(t, d.filePath(tt.file), strings.Replace(string(good), tt.old, tt.damaged, 1))
 		}
 		if d.CheckIdentity() == nil {

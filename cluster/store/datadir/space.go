@@ -38,7 +38,7 @@ type Space struct {
 
 // IsLow reports whether new work should be rejected (DISK_LOW).
 func (s Space) IsLow() bool {
-	return s.AboveWatermark() < 0 || s.TotalInodes > 0 && s.FreeInodes < inodeWatermark
+	return s.AboveWatermark() < 0 || (s.TotalInodes > 0 && s.FreeInodes < inodeWatermark)
 }
 
 // IsExhausted reports whether space is so low that even the large values of running attempts must

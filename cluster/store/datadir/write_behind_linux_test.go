@@ -25,7 +25,7 @@ func TestGrowingSpoolIsWrittenBack(t *testing.T) {
 	}
 	defer spool.Close()
 	var fs unix.Statfs_t
-	if err := unix.Fstatfs(int(spool.Fd()), &fs); err != nil || fs.Type != unix.EXT4_SUPER_MAGIC && fs.Type != unix.XFS_SUPER_MAGIC {
+	if err := unix.Fstatfs(int(spool.Fd()), &fs); err != nil || (fs.Type != unix.EXT4_SUPER_MAGIC && fs.Type != unix.XFS_SUPER_MAGIC) {
 		t.Skip("not every file system writes a part of a file when it is asked to")
 	}
 	const size, piece = 16 * writebackChunkBytes, 100_000

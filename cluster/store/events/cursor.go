@@ -21,7 +21,7 @@ func (c Cursor) String() string {
 
 // Before reports whether c comes before d.
 func (c Cursor) Before(d Cursor) bool {
-	return c.Index < d.Index || c.Index == d.Index && c.Sub < d.Sub
+	return c.Index < d.Index || (c.Index == d.Index && c.Sub < d.Sub)
 }
 
 var errCursorSyntax = errors.New("want INDEX or INDEX.SUB")

@@ -108,7 +108,7 @@ func (d *diskWriter) stop() {
 // addPending records that n bytes were appended, and wakes the goroutine if necessary. The caller
 // must hold Ring.mu.
 func (d *diskWriter) addPending(n int) {
-	if d.pendingBytes == 0 || d.pendingBytes < maxChunkBytes && d.pendingBytes+n >= maxChunkBytes {
+	if d.pendingBytes == 0 || (d.pendingBytes < maxChunkBytes && d.pendingBytes+n >= maxChunkBytes) {
 		select {
 		case d.wakeup <- struct{}{}:
 		default:

@@ -95,7 +95,7 @@ func (r *Ring) runEraser(ctx context.Context) {
 	var triedAt time.Time
 	for sleep.For(ctx, aligned.Next(erasePollInterval)) == nil {
 		count := r.cfg.Erased.Count()
-		if count == done || time.Since(triedAt) < minEraseInterval && count < tried+fsm.KeepErasures/8 {
+		if count == done || (time.Since(triedAt) < minEraseInterval && count < tried+fsm.KeepErasures/8) {
 			continue
 		}
 		tried, triedAt = count, time.Now()
@@ -126,7 +126,8 @@ func (r *Ring) erasePass(ctx context.Context) (errs error) {
 			r.memoryEvents, r.memoryBytes = r.memoryEvents-r.chunks[0].events, r.memoryBytes-len(r.chunks[0].data)
 			r.chunks = slices.Delete(r.chunks, 0, 1)
 		}
-		if segments = slices.Clone(r.disk.segments); r.disk.writtenIndex < last {
+		segments = slices.Clone(r.disk.segments)
+		if r.disk.writtenIndex < last {
 			return errors.New("the newest events are not written yet")
 		}
 		return nil

@@ -23,7 +23,8 @@ func TestOlderEventsAreFetched(t *testing.T) {
 		r.SkipTo(2501)
 		appendEntries(r, 2502, 3000)
 		time.Sleep(time.Second)
-		if r.Close(); !r.Backfill().Done {
+		r.Close()
+		if !r.Backfill().Done {
 			t.Errorf("the copy is %+v", r.Backfill())
 		}
 		cfg.Peers = nil

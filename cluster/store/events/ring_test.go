@@ -77,12 +77,13 @@ func readAndVerify(t *testing.T, r *Ring, from Cursor, to uint64) (int, error) {
 				break
 			}
 			for at != e.Index || sub == uint32(at%5)+1 {
-				if at%3 != 0 && sub != uint32(at%5)+1 || at > e.Index {
+				if (at%3 != 0 && sub != uint32(at%5)+1) || at > e.Index {
 					t.Fatalf("event %s after %d.%d", e.Cursor(), at, sub)
 				}
 				at, sub = at+1, 0
 			}
-			if sub++; e.Sub != sub || e.Task != at*1000+uint64(sub)-1 || e.Now != int64(at) || e.Error != longText[:at%MaxErrorBytes] {
+			sub++
+			if e.Sub != sub || e.Task != at*1000+uint64(sub)-1 || e.Now != int64(at) || e.Error != longText[:at%MaxErrorBytes] {
 				t.Fatalf("event %s is %+v, want %d.%d", e.Cursor(), e, at, sub)
 			}
 			n++
@@ -283,7 +284,7 @@ func TestTornTail(t *testing.T) {
 		}
 		r := Open(cfg)
 		oldest, last := r.Range()
-		if want := map[bool]uint64{true: 40, false: 20}[n == len(good)]; oldest != 1 || last != 0 && last != want {
+		if want := map[bool]uint64{true: 40, false: 20}[n == len(good)]; oldest != 1 || (last != 0 && last != want) {
 			t.Fatalf("cut at %d of %d: %d to %d", n, len(good), oldest, last)
 		}
 		appendEntries(r, 1, 60)

@@ -63,7 +63,8 @@ func (r *Ring) buildSegment(blocks []byte, from, to uint64) (*segment, []byte, e
 		}
 		return err
 	})
-	if seg.size = int64(len(contents)); err == nil && seg.to != to {
+	seg.size = int64(len(contents))
+	if err == nil && seg.to != to {
 		err = fmt.Errorf("%w: its events end at entry %d instead of %d", format.ErrDamaged, seg.to, to)
 	}
 	return seg, contents, err

@@ -13,7 +13,7 @@ import (
 func (s *Store) checkOwner(f *inspectResult) error {
 	owner, want := string(f.stable[string(keyOwner)]), s.cfg.Owner
 	_, hasKind := f.stable[string(keyBackend)]
-	empty := s.span.empty() && (len(f.stable) == 0 || hasKind && len(f.stable) == 1)
+	empty := s.span.empty() && (len(f.stable) == 0 || (hasKind && len(f.stable) == 1))
 	switch {
 	case owner == want && (want != "" || empty):
 		return nil

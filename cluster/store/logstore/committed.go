@@ -32,7 +32,8 @@ func (s *Store) protectCommitted(from uint64) error {
 	if err != nil {
 		return err
 	}
-	if committed = max(committed, s.cfg.Committed()); from > committed {
+	committed = max(committed, s.cfg.Committed())
+	if from > committed {
 		return nil
 	}
 	s.cfg.OnReplaced(from, committed)

@@ -26,7 +26,8 @@ func TestMain(m *testing.M) {
 func runVictim(role, path string) {
 	writes := 0
 	s, err := Open(Config{Path: path, Owner: "c1/n1/x", BeforeWrite: func() error {
-		if writes++; role == "half a deletion" && writes == 10 {
+		writes++
+		if role == "half a deletion" && writes == 10 {
 			fmt.Println("ok")
 			select {}
 		}

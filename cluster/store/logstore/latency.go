@@ -29,7 +29,8 @@ func (l *latencyTracker) add(d time.Duration) {
 
 func (l *latencyTracker) percentiles() (p50, p99 time.Duration, total uint64) {
 	l.mu.Lock()
-	if total = l.total; total == l.cachedAtTotal {
+	total = l.total
+	if total == l.cachedAtTotal {
 		defer l.mu.Unlock()
 		return l.p50, l.p99, total
 	}

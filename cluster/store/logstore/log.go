@@ -73,7 +73,7 @@ func (s *Store) hasEntry(index uint64) bool {
 // nil if there was none.
 func (s *Store) Configuration() (*raft.Configuration, error) {
 	var l raft.Log
-	if err := s.GetLog(s.configIndex, &l); errors.Is(err, raft.ErrLogNotFound) || err == nil && l.Type != raft.LogConfiguration {
+	if err := s.GetLog(s.configIndex, &l); errors.Is(err, raft.ErrLogNotFound) || (err == nil && l.Type != raft.LogConfiguration) {
 		return nil, nil // the entry has since been deleted or replaced
 	} else if err != nil {
 		return nil, err

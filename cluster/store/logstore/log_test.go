@@ -74,7 +74,7 @@ func testDeleteRange(t *testing.T) {
 			if err := s.DeleteRange(tt.lo, tt.hi); err != nil {
 				t.Fatal(err)
 			}
-			if n := int(s.Stats().Writes - before); n < tt.transactions && s.wal == nil || tt.transactions == 0 && n > 0 {
+			if n := int(s.Stats().Writes - before); (n < tt.transactions && s.wal == nil) || (tt.transactions == 0 && n > 0) {
 				t.Errorf("%d transactions, want ≥ %d", n, tt.transactions)
 			}
 			wantLog(t, s, tt.first, tt.last, tt.size)

@@ -192,7 +192,7 @@ func (p *pageWalker) walk(id uint64, depth int, lo, hi []byte, visit elementVisi
 			next, nextChild, err = branchElement(b, i+1)
 			until = next
 		}
-		if bytes.Compare(key, lo) < 0 || until != nil && bytes.Compare(key, until) >= 0 {
+		if bytes.Compare(key, lo) < 0 || (until != nil && bytes.Compare(key, until) >= 0) {
 			return fmt.Errorf("page %d: keys are not in order at element %d: %w", id, i, errDamaged)
 		}
 		if err := p.walk(child, depth+1, key, until, visit); err != nil {
@@ -235,7 +235,7 @@ func walkLeaf(b []byte, id uint64, lo, hi []byte, visit elementVisitor) error {
 			return fmt.Errorf("page %d: element %d is outside the page: %w", id, i, errDamaged)
 		}
 		key, value := e[pos:pos+ksize], e[pos+ksize:pos+ksize+vsize]
-		if c := bytes.Compare(key, lo); c < 0 || c == 0 && i > 0 || hi != nil && bytes.Compare(key, hi) >= 0 {
+		if c := bytes.Compare(key, lo); c < 0 || (c == 0 && i > 0) || (hi != nil && bytes.Compare(key, hi) >= 0) {
 			return fmt.Errorf("page %d: keys are not in order at element %d: %w", id, i, errDamaged)
 		}
 		lo = key

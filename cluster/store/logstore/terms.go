@@ -96,7 +96,7 @@ func (s *Store) termStartTime(deleted []termStart, index, term uint64) (int64, e
 		return deleted[len(deleted)-1].startTime, nil
 	}
 	at, err := s.firstIndexOfTerm(term, first, index)
-	if err != nil || at == first && first > 1 && !known {
+	if err != nil || (at == first && first > 1 && !known) {
 		return 0, err // the term may have started before the log's first entry
 	}
 	var l raft.Log

@@ -122,7 +122,8 @@ func (s *Store) Add(chunks []Chunk, rules map[uint64]Rule) (Receipt, error) {
 				continue
 			}
 		}
-		if s.extendTail(c.sliceFrom(rule.Limit)); c.End {
+		s.extendTail(c.sliceFrom(rule.Limit))
+		if c.End {
 			s.enqueueTail(&r, c.Fence, rule.Durable, now)
 		}
 	}
@@ -132,7 +133,7 @@ func (s *Store) Add(chunks []Chunk, rules map[uint64]Rule) (Receipt, error) {
 // enqueue adds a chunk to the writer's open batch. The caller must hold mu.
 func (s *Store) enqueue(r *Receipt, c Chunk, durable bool, now int64) {
 	s.received += uint64(len(c.Data))
-	if r.err != nil || !durable && s.lossyBytes > maxLossyBytes {
+	if r.err != nil || (!durable && s.lossyBytes > maxLossyBytes) {
 		s.dropped += uint64(len(c.Data))
 		if r.err != nil || s.lossyBytes > maxLossyBytes+maxLossyBytes/8 {
 			s.horizon = max(s.horizon, now)
@@ -155,7 +156,8 @@ func (s *Store) enqueue(r *Receipt, c Chunk, durable bool, now int64) {
 	} else if !slices.Contains(r.batches, b) {
 		b.durable, r.batches = true, append(r.batches, b)
 	}
-	if b.closed = b.size >= maxBlockBytes; b.closed || durable {
+	b.closed = b.size >= maxBlockBytes
+	if b.closed || durable {
 		s.wakeWriter()
 	}
 }

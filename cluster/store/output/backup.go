@@ -66,7 +66,8 @@ func (s *Store) Import(_ context.Context, stream string, span segment.Span, read
 	if !ok {
 		return nil
 	}
-	if <-s.loaded; uint64(s.blocksToFetch(fileOffer{id: id, size: maxBlockBytes, next: min(span.To+1, maxFileBlocks)}).BitLen()) <= span.From {
+	<-s.loaded
+	if uint64(s.blocksToFetch(fileOffer{id: id, size: maxBlockBytes, next: min(span.To+1, maxFileBlocks)}).BitLen()) <= span.From {
 		return nil
 	}
 	blocks, err := read()

@@ -48,7 +48,8 @@ func (r *Reader) CatchUp(ctx context.Context) bool {
 	var responses []peerResponse
 	complete := r.queryAll(ctx, func(p Peer) peerResponse { return p.listFiles(ctx) }, func(a peerResponse) { responses = append(responses, a) })
 	for _, a := range responses {
-		if a.offers = slices.DeleteFunc(a.offers, r.store.hasAllBlocks); len(a.offers) == 0 {
+		a.offers = slices.DeleteFunc(a.offers, r.store.hasAllBlocks)
+		if len(a.offers) == 0 {
 			continue
 		}
 		_, err := runDiskOp(ctx, r.store, func() (any, error) { return nil, r.store.fetchOffers(ctx, a) })
@@ -123,7 +124,7 @@ func (s *Store) blocksToFetch(o fileOffer) *big.Int {
 	f := s.files[o.id]
 	_, tombstoned := s.tombstones[o.id]
 	fits := s.diskBytes+o.size <= s.limitBytes
-	skip := tombstoned || s.rejectionError() != nil || f != nil && (f.writeErr != nil || f.blockCount == f.nextBlock && f.nextBlock >= o.next)
+	skip := tombstoned || s.rejectionError() != nil || (f != nil && (f.writeErr != nil || (f.blockCount == f.nextBlock && f.nextBlock >= o.next)))
 	s.mu.Unlock()
 	switch {
 	case skip:

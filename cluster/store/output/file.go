@@ -116,7 +116,8 @@ func (s *Store) appendTo(f *outputFile, blocks []byte) error {
 	var blockErr error
 	_, err := segment.Scan(bytes.NewReader(blocks), 0, int64(len(blocks)), func(at int64, k *segment.Block) bool {
 		var extents []extent
-		if extents, _, blockErr = decodeExtents(k); blockErr != nil || f.index.blockOffset(k.From) != 0 {
+		extents, _, blockErr = decodeExtents(k)
+		if blockErr != nil || f.index.blockOffset(k.From) != 0 {
 			return blockErr == nil
 		}
 		b := blocks[at : at+k.Size()]

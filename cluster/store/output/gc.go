@@ -36,7 +36,7 @@ func (s *Store) runGC(ctx context.Context) {
 		s.removedMu.Unlock()
 		flagged := s.filesWhere(func(f *outputFile) bool {
 			// A removed task's output may still be in transit to a file that is growing.
-			f.needsGC = f.needsGC || removed.high > 0 && (!f.indexSaved || f.mayContain(removed))
+			f.needsGC = f.needsGC || (removed.high > 0 && (!f.indexSaved || f.mayContain(removed)))
 			return f.needsGC && time.Since(f.lastGCAt) >= s.cfg.MinGCInterval
 		})
 		old := s.filesWhere(func(f *outputFile) bool { return !f.needsGC && time.Since(f.lastGCAt) >= verifyInterval })
@@ -95,7 +95,7 @@ func (s *Store) rewriteWithout(f *outputFile, removed map[uint64]bool) error {
 	s.mu.Lock()
 	needsRepair := f.writeErr != nil || intact < f.size // the remains of a corrupt block may hold a deleted task's output
 	s.mu.Unlock()
-	if err != nil || !damaged && !needsRepair && len(removed) == 0 {
+	if err != nil || (!damaged && !needsRepair && len(removed) == 0) {
 		return err
 	}
 	if damaged {

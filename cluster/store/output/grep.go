@@ -70,7 +70,7 @@ func (g *Grep) Search(ctx context.Context, v *View, from Mark) (next Mark, done 
 			}
 			expected = Position{c.Fence, c.end()}
 		}
-		if !more && !g.finishLines(expected.Offset) || more && g.resumeAt != from && time.Now().After(g.Until) {
+		if (!more && !g.finishLines(expected.Offset)) || (more && g.resumeAt != from && time.Now().After(g.Until)) {
 			return g.resumeAt, false, nil
 		}
 	}

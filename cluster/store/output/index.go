@@ -47,7 +47,8 @@ func (m *fileSummary) addTask(task uint64) {
 	if i < len(m.tasks) && m.tasks[i].low <= task {
 		return
 	}
-	if m.tasks = slices.Insert(m.tasks, i, taskRange{task, task}); len(m.tasks) <= maxTaskRanges {
+	m.tasks = slices.Insert(m.tasks, i, taskRange{task, task})
+	if len(m.tasks) <= maxTaskRanges {
 		return
 	}
 	closest, gap := 0, func(i int) uint64 { return m.tasks[i+1].low - m.tasks[i].high }
@@ -247,7 +248,8 @@ func (s *Store) trimCache() {
 		if f.index == nil || !f.indexSaved {
 			continue
 		}
-		if runs += f.index.runs; runs > maxCachedRuns && f.ioMu.TryLock() {
+		runs += f.index.runs
+		if runs > maxCachedRuns && f.ioMu.TryLock() {
 			f.index = nil
 			f.ioMu.Unlock()
 		}

@@ -40,7 +40,8 @@ func (s *Store) updateLimit() {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.limitBytes = max(min(s.cfg.Bytes, limit), 0); limit >= min(s.cfg.Bytes, s.diskBytes+4*maxFileBytes) {
+	s.limitBytes = max(min(s.cfg.Bytes, limit), 0)
+	if limit >= min(s.cfg.Bytes, s.diskBytes+4*maxFileBytes) {
 		for _, id := range s.evicted {
 			delete(s.tombstones, id)
 		}

@@ -73,7 +73,8 @@ func (r *Reader) queryAll(ctx context.Context, query func(Peer) peerResponse, ha
 			}
 			handle(a)
 			r.failedPeers[a.from.ID] = false
-			if need -= int(boolToUint(a.from.Voter)); need == 0 {
+			need -= int(boolToUint(a.from.Voter))
+			if need == 0 {
 				timeout = time.After(stragglerTimeout)
 			}
 		case <-timeout:
@@ -149,7 +150,7 @@ func (r *Reader) IsCompleteSince(started int64) bool {
 func (r *Reader) View(ctx context.Context, task uint64, from Position, extra []Chunk) (*View, error) {
 	s, v := r.store, &View{reader: r, from: from}
 	add := func(src runSource) {
-		if src.task == task && (src.fence > from.Fence || src.fence == from.Fence && src.end() >= from.Offset) {
+		if src.task == task && (src.fence > from.Fence || (src.fence == from.Fence && src.end() >= from.Offset)) {
 			v.sources = append(v.sources, src)
 		}
 	}
@@ -277,10 +278,12 @@ func (r *Reader) readBlock(ctx context.Context, src *runSource) (k *segment.Bloc
 			continue
 		}
 		b, failure := p.getBlocks(ctx, id, new(big.Int).Lsh(big.NewInt(1), uint(number)))
-		if k = new(segment.Block); failure == nil && k.Read(bytes.NewReader(b), 0, int64(len(b))) == nil {
+		k = new(segment.Block)
+		if failure == nil && k.Read(bytes.NewReader(b), 0, int64(len(b))) == nil {
 			return k, nil
 		}
-		if r.failedPeers[p.ID] = failure != nil; failure != nil && p.ID == src.peer {
+		r.failedPeers[p.ID] = failure != nil
+		if failure != nil && p.ID == src.peer {
 			err = ErrBusy // the block exists, so it must not be reported as missing
 		}
 	}

@@ -67,7 +67,8 @@ func TestAcknowledgedOutputIsOnAMajority(t *testing.T) {
 			t.Fatal("no majority has answered")
 		}
 		g.wantComplete(r, 1, data)
-		if g.stop(1); g.store(2).NewReader().QueryPeers(t.Context(), 1) {
+		g.stop(1)
+		if g.store(2).NewReader().QueryPeers(t.Context(), 1) {
 			t.Error("one of three counts as a majority")
 		}
 	})
@@ -218,11 +219,13 @@ func TestOutputOfRemovedTasksIsErasedEverywhere(t *testing.T) {
 		deleted.Store(true)
 		g.store(0).NotifyRemoved(1, 1)
 		g.store(1).NotifyRemoved(1, 1)
-		if runBackgroundWork(); holders() != 1 {
+		runBackgroundWork()
+		if holders() != 1 {
 			t.Fatalf("%d disks have the output, want that of the stopped master", holders())
 		}
 		g.start(2)
-		if runBackgroundWork(); holders() != 0 {
+		runBackgroundWork()
+		if holders() != 0 {
 			t.Fatalf("%d disks have the output", holders())
 		}
 		for i := range 3 {

@@ -110,7 +110,7 @@ func (v *View) Read(ctx context.Context, from Position, maxBytes int) (chunks []
 		if s.fence > p.position.Fence {
 			p.position = Position{Fence: s.fence}
 		}
-		if s.fence != furthest.fence || s.end() > furthest.end() || s.end() == furthest.end() && s.last {
+		if s.fence != furthest.fence || s.end() > furthest.end() || (s.end() == furthest.end() && s.last) {
 			furthest = s.extent
 		}
 		if s.length > 0 && s.end() > p.position.Offset {

@@ -79,7 +79,7 @@ func (w *writer) nextBatch(age time.Duration) (*pendingBatch, <-chan time.Time) 
 	b.closed, w.writeStartedAt = true, time.Now()
 	rejected := time.Since(w.fileStartTime) > w.cfg.PollInterval && w.peerRejected.Swap(false)
 	_, tombstoned := w.tombstones[w.id]
-	if f := w.files[w.id]; tombstoned || rejected || f != nil && f.writeErr != nil || time.Since(w.fileStartTime) >= maxFileAge ||
+	if f := w.files[w.id]; tombstoned || rejected || (f != nil && f.writeErr != nil) || time.Since(w.fileStartTime) >= maxFileAge ||
 		w.blocks == maxFileBlocks || w.runs >= maxFileRuns || int64(w.fileBytes) >= min(maxFileBytes, w.limitBytes/8) {
 		w.rotate()
 	}
@@ -119,7 +119,8 @@ func (w *writer) write(ctx context.Context, b *pendingBatch) {
 		w.commitSlots <- struct{}{}
 		votes, voters := w.push(ctx, request)
 		w.wg.Go(func() {
-			if b.err = ErrNotStored; w.sync(f) == nil {
+			b.err = ErrNotStored
+			if w.sync(f) == nil {
 				b.err = w.awaitQuorum(votes, voters)
 			}
 			close(b.done)

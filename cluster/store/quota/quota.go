@@ -46,7 +46,8 @@ func (b *Budget) Limit(s Store, used int64, disk datadir.Space) int64 {
 	if atRisk && !b.atRisk {
 		b.Log.Warn("disk is filling up: the oldest stored output and archived tasks may be removed", slog.Uint64("free", disk.Free))
 	}
-	switch b.atRisk = atRisk; {
+	b.atRisk = atRisk
+	switch {
 	case spare >= 0:
 		b.shortageSince, b.limits = time.Time{}, [storeCount]int64{}
 		return used + spare + slackBytes
@@ -70,7 +71,8 @@ func (b *Budget) shrinkLimits(missing int64) {
 			limits[s], missing = used-reduction, missing-reduction
 		}
 	}
-	if b.shortageSince = time.Now(); missing <= marginBytes {
+	b.shortageSince = time.Now()
+	if missing <= marginBytes {
 		b.limits = limits
 	}
 }

@@ -79,7 +79,8 @@ func (p *piece) forEachExtent(s byteRange, f func(extent)) {
 		if from, to := max(s.offset, 0), min(s.end(), e.size); from < to {
 			f(extent{e.segment, byteRange{e.offset + from, to - from}})
 		}
-		if s.offset -= e.size; s.end() <= 0 {
+		s.offset -= e.size
+		if s.end() <= 0 {
 			break
 		}
 	}

@@ -71,7 +71,8 @@ func (s *segment) release(bytes int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.liveBytes -= bytes
-	if s.refCount--; s.refCount > 0 {
+	s.refCount--
+	if s.refCount > 0 {
 		return
 	}
 	if err := s.file.Close(); err != nil {

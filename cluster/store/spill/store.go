@@ -87,7 +87,7 @@ func (s *Store) Keep(b []byte) io.ReaderAt {
 func (s *Store) Gather(r io.ReaderAt) {
 	if p, ok := r.(*piece); ok {
 		p.relocate(s, func(from *segment) bool {
-			return from.isSparse() && s.diskSpace().AboveReserve() > 2*maxSegmentBytes || from.needsEvacuation && s.diskSpace().AboveWatermark() > maxSegmentBytes
+			return (from.isSparse() && s.diskSpace().AboveReserve() > 2*maxSegmentBytes) || (from.needsEvacuation && s.diskSpace().AboveWatermark() > maxSegmentBytes)
 		})
 	}
 }

@@ -95,7 +95,7 @@ func (c *Checker) lastCommitted() (logstore.Mark, error) {
 		last = logstore.Mark{Index: s.Index, Term: s.Term}
 	}
 	for _, at := range []uint64{persisted, last.Index} { // prefer the log, because a snapshot describes its last entry only partly
-		if m, err := c.Store.Mark(at); err != nil || at >= last.Index && m.Term != 0 {
+		if m, err := c.Store.Mark(at); err != nil || (at >= last.Index && m.Term != 0) {
 			return m, err
 		}
 	}

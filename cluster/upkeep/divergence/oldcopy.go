@@ -44,7 +44,8 @@ func (c *Checker) CheckData(snapshots []*raft.SnapshotMeta) error {
 	var oldCopyErr, conflictErr error
 	var wg sync.WaitGroup
 	wg.Go(func() {
-		if oldCopyErr = c.checkNotOldCopy(ctx, snapshots); oldCopyErr != nil {
+		oldCopyErr = c.checkNotOldCopy(ctx, snapshots)
+		if oldCopyErr != nil {
 			cancel()
 		}
 	})
@@ -66,7 +67,8 @@ func (c *Checker) checkNotOldCopy(ctx context.Context, snapshots []*raft.Snapsho
 	if err != nil {
 		return fault.FromDataDirError(err)
 	}
-	if end = max(end, floor); len(snapshots) > 0 {
+	end = max(end, floor)
+	if len(snapshots) > 0 {
 		end = max(end, snapshots[0].Index)
 	}
 	ctx, cancel := context.WithTimeout(ctx, peers.OptionalTimeout)
@@ -90,7 +92,7 @@ func (c *Checker) checkNotOldCopy(ctx context.Context, snapshots []*raft.Snapsho
 func (c *Checker) checkNotDuplicate(ctx context.Context) error {
 	old := c.Peers.OwnAddress()
 	moved, timeout := old != c.Self.Raft, peers.JoinerProbeTimeout
-	if old == "" || !moved && old == c.Bind {
+	if old == "" || (!moved && old == c.Bind) {
 		return nil
 	}
 	if !moved {

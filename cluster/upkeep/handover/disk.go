@@ -44,7 +44,8 @@ func (t *Transferrer) TransferOffSlowDisk(ctx context.Context) {
 		} else if writes > prevWrites {
 			slow++
 		}
-		if prevWrites = writes; slow < minSlowSeconds {
+		prevWrites = writes
+		if slow < minSlowSeconds {
 			continue
 		}
 		slow = 0
@@ -65,7 +66,8 @@ func (t *Transferrer) findFasterLeader(rf *raft.Raft, own time.Duration) (name s
 		if !ok || !status.Running || status.Fsync()*minSpeedup > own || logLag(end, t.Applier.Index(), status) > maxSuccessorLag {
 			continue
 		}
-		if fast++; status.Fsync() < best && !status.DiskLow { // a master with a low disk would hand leadership back
+		fast++
+		if status.Fsync() < best && !status.DiskLow { // a master with a low disk would hand leadership back
 			name, best = peers.NameOf(s.ID), status.Fsync()
 		}
 	}

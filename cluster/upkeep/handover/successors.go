@@ -58,7 +58,7 @@ func (t *Transferrer) selectSuccessors(responses peers.Responses, end peers.LogE
 	var problems []error
 	named := false
 	for _, s := range peers.Voters(rf) {
-		if s.ID == t.Peers.Self || to != "" && peers.NameOf(s.ID) != to {
+		if s.ID == t.Peers.Self || (to != "" && peers.NameOf(s.ID) != to) {
 			continue
 		}
 		named = true

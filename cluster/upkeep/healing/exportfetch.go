@@ -77,7 +77,8 @@ func fetchFromAnyPeer(ctx context.Context, p *peers.Roster, r exportRequest, use
 				errs = append(errs, fmt.Errorf("%s: %w", peers.NameOf(s.ID), err))
 			}
 		}
-		if remaining = busy; len(busy) > 0 && !await.Sleep(ctx, peers.RetryInterval) {
+		remaining = busy
+		if len(busy) > 0 && !await.Sleep(ctx, peers.RetryInterval) {
 			return errExportBusy
 		}
 	}

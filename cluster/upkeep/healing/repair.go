@@ -62,7 +62,8 @@ func (h *Healer) recordRepair(ctx context.Context, kind string, err error) bool 
 func (h *Healer) repairBlocks(ctx context.Context) {
 	for s := &h.scrubber; len(s.badBlocks) > 0; {
 		b := s.badBlocks[0]
-		if s.badBlocks = slices.Delete(s.badBlocks, 0, 1); !h.recordRepair(ctx, "tasks", h.repairBlock(ctx, b)) {
+		s.badBlocks = slices.Delete(s.badBlocks, 0, 1)
+		if !h.recordRepair(ctx, "tasks", h.repairBlock(ctx, b)) {
 			s.badBlocks = append(s.badBlocks, b)
 			return
 		}

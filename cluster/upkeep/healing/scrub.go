@@ -61,7 +61,8 @@ func (s *scrubber) newThrottle(ctx context.Context, rate int64) func(bytes int) 
 	unthrottled := 0
 	return func(bytes int) bool {
 		s.bytes.Add(uint64(bytes))
-		if unthrottled += bytes; unthrottled >= throttleBatchBytes {
+		unthrottled += bytes
+		if unthrottled >= throttleBatchBytes {
 			await.Sleep(ctx, time.Duration(float64(unthrottled)/float64(rate)*float64(time.Second)))
 			unthrottled = 0
 		}
@@ -145,7 +146,7 @@ func (h *Healer) scrubAll(ctx context.Context, throttle func(bytes int) bool) {
 		h.repairAll(ctx)
 	}
 	stableErr := h.Store.CheckStable() // the term and vote cannot be repaired, but the next write may replace them
-	s.badStableStore = isNew(s.badStableStore, "term and vote", stableErr) || s.badStableStore && stableErr != nil
+	s.badStableStore = isNew(s.badStableStore, "term and vote", stableErr) || (s.badStableStore && stableErr != nil)
 	if d := h.Store.Scrub(throttle); d != nil {
 		isNew(s.logDamage != nil, "log", d.Err)
 		s.logDamage = d
@@ -175,7 +176,7 @@ func (h *Healer) damagedBlocks(throttle func(bytes int) bool) iter.Seq2[fsm.Disk
 			if !ok {
 				return
 			}
-			if err := b.Check(&buf); err != nil && !yield(b, err) || !throttle(b.Size()) {
+			if err := b.Check(&buf); (err != nil && !yield(b, err)) || !throttle(b.Size()) {
 				return
 			}
 			cursor = next

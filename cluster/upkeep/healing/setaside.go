@@ -61,7 +61,8 @@ func SetAside(ctx context.Context, cfg *AsideConfig, damage error) error {
 		}
 	}
 	slices.Sort(addresses)
-	switch addresses = slices.Compact(addresses); {
+	addresses = slices.Compact(addresses)
+	switch {
 	case !dir.Identity().Formed():
 		return manual
 	case len(addresses) == 0:

@@ -67,7 +67,7 @@ func (h *Stores) Copying() bool {
 // isMissingHistory reports whether another master may have history that this master has not copied
 // yet. For a founding member, the comparison after each start counts only if it finds missing data.
 func (h *Stores) isMissingHistory(c CopyProgress) bool {
-	return !c.Done && (h.joined.Load() || h.untilRestored.Err() != nil && h.isRestorePending() || c.ArchivedTasks+c.OutputBytes+c.EventEntries > 0)
+	return !c.Done && (h.joined.Load() || (h.untilRestored.Err() != nil && h.isRestorePending()) || c.ArchivedTasks+c.OutputBytes+c.EventEntries > 0)
 }
 
 // Status describes this master's copy of the history.

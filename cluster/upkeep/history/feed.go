@@ -42,7 +42,7 @@ func (h *Stores) logIdentity() logIdentity {
 // state is up to date.
 func (id logIdentity) isFromOtherLog(from EventsStart) bool {
 	_, mark := from.Cursor.Unmarked()
-	return from.Issued && mark != id.mark || id.restored && from.Cursor.Index > id.index+maxCursorLead
+	return (from.Issued && mark != id.mark) || (id.restored && from.Cursor.Index > id.index+maxCursorLead)
 }
 
 func (h *Stores) otherLogError() error {
@@ -83,7 +83,8 @@ func (h *Stores) Feed(ctx context.Context, from EventsStart, f events.Filter) (*
 		if err := h.catchUpBriefly(ctx); err != nil {
 			return nil, err
 		}
-		if id = h.logIdentity(); id.isFromOtherLog(from) {
+		id = h.logIdentity()
+		if id.isFromOtherLog(from) {
 			return nil, h.otherLogError()
 		}
 	}

@@ -97,7 +97,7 @@ func (p historyPeer) markIfDown(err error) error {
 		return nil
 	}
 	status, fresh := p.h.Peers.FreshState(p.to.ID)
-	if l, _ := p.h.Leader.Get(); fresh && status.Running || l.Name == "" || l.Name == peers.NameOf(p.to.ID) {
+	if l, _ := p.h.Leader.Get(); (fresh && status.Running) || l.Name == "" || l.Name == peers.NameOf(p.to.ID) {
 		return err
 	}
 	return fmt.Errorf("%w: %w", backfill.ErrDown, err)

@@ -62,7 +62,8 @@ func (p archivePeer) ReleasedRead(ctx context.Context, r archive.ReadRequest) (b
 		if err := p.h.Peers.Call(ctx, p.to, methodArchiveRead, archivePartRequest{r, uint(len(block))}, &part); err != nil {
 			return nil, err
 		}
-		if size = part.Size; len(part.Data) == 0 || size > segment.BlockHeaderSize+segment.MaxBodyBytes {
+		size = part.Size
+		if len(part.Data) == 0 || size > segment.BlockHeaderSize+segment.MaxBodyBytes {
 			return nil, segment.ErrDamaged
 		}
 		block = append(block, part.Data...)

@@ -51,7 +51,8 @@ func (mgr *Coordinator) updateAddresses() {
 		addr := mgr.Self.Raft
 		if s.ID != mgr.Peers.Self {
 			status, ok := mgr.Peers.FreshState(s.ID)
-			if addr = mgr.Port.AddrOf(peers.Endpoint(s)); !ok || status.Raft != addr {
+			addr = mgr.Port.AddrOf(peers.Endpoint(s))
+			if !ok || status.Raft != addr {
 				continue
 			}
 		}

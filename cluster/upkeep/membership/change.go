@@ -111,7 +111,7 @@ func (mgr *Coordinator) dialBack(ctx context.Context, j *Joiner) (peers.Identity
 		return a, leader.ErrStopped
 	case err != nil:
 		return a, fmt.Errorf("%w: %s at %s: %w", fault.ErrUnreachable, j.Name, j.Raft, err)
-	case a.Name != j.Name || j.Incarnation != "" && a.Incarnation != j.Incarnation:
+	case a.Name != j.Name || (j.Incarnation != "" && a.Incarnation != j.Incarnation):
 		return a, fmt.Errorf("%w: %s/%s answers at %s, not %s/%s", fault.ErrCannotAdd, a.Name, a.Incarnation, j.Raft, j.Name, j.Incarnation)
 	case a.ClusterID != "" && a.ClusterID != mgr.Dir.Identity().ClusterID:
 		return a, fmt.Errorf("%w: %s belongs to cluster %s, this is %s", fault.ErrCannotAdd, j.Name, a.ClusterID, mgr.Dir.Identity().ClusterID)
@@ -305,7 +305,7 @@ func (mgr *Coordinator) checkHistoryWithout(ctx context.Context, leaving raft.Se
 			// use the last known status, because a master that has gone down has not finished
 			// either
 			status, _ := mgr.Peers.LastState(s.ID)
-			return s.ID != leaving.ID && (status.CopiesHistory || s.ID == mgr.Peers.Self && mgr.CopiesHistory())
+			return s.ID != leaving.ID && (status.CopiesHistory || (s.ID == mgr.Peers.Self && mgr.CopiesHistory()))
 		})
 		if i < 0 {
 			return nil

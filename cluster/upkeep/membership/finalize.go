@@ -68,7 +68,8 @@ func CheckDeadLettersKept(m *fsm.Machine, level uint32) error {
 	for queue, n := range m.DeadLossAt(uint16(level), 0) {
 		losses = append(losses, fmt.Sprintf("%d in queue %s", n, queue))
 	}
-	if slices.Sort(losses); len(losses) == 0 {
+	slices.Sort(losses)
+	if len(losses) == 0 {
 		return nil
 	}
 	return fmt.Errorf("%w to %d, whose limits would delete dead letters (%s): run taskraft cluster finalize --level %d, which keeps them",

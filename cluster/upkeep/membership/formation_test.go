@@ -46,7 +46,7 @@ func TestDecideFormation(t *testing.T) {
 			if got := errText(err); got != tt.refused {
 				t.Fatalf("refused with %q, want %q", got, tt.refused)
 			}
-			if (v.clusterID != "") != (tt.adopt != "") || tt.adopt != "new" && v.clusterID != tt.adopt {
+			if (v.clusterID != "") != (tt.adopt != "") || (tt.adopt != "new" && v.clusterID != tt.adopt) {
 				t.Fatalf("adopts %q, want %q", v.clusterID, tt.adopt)
 			}
 			if v.clusterID == "" {

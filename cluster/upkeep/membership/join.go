@@ -83,7 +83,7 @@ type joinPlan struct {
 func (mgr *Coordinator) joinPeers(ctx context.Context) error {
 	return mgr.join(ctx, joinPlan{request: mgr.Admit, seeds: mgr.Listed, isRetryable: func(err error) bool {
 		f, ok := errors.AsType[*fault.Error](err)
-		return ok && f.Kind == fault.NoLeader || errors.Is(err, fault.ErrUnreachable)
+		return (ok && f.Kind == fault.NoLeader) || errors.Is(err, fault.ErrUnreachable)
 	}})
 }
 

@@ -72,7 +72,8 @@ func (lk *Lock) Failed(name string, err error) {
 	if lk.failures == nil {
 		lk.failures = make(map[string]int)
 	}
-	if lk.failures[name]++; lk.failures[name] == failuresBeforeWarning {
+	lk.failures[name]++
+	if lk.failures[name] == failuresBeforeWarning {
 		lk.log.Warn("peer does not trust this master's credentials", slog.String("peer", name), slog.String("err", reason))
 	}
 }
@@ -222,7 +223,8 @@ func (mgr *Coordinator) checkMembers(ctx context.Context, findProblem func(peers
 		info, reason := mgr.Info(), ""
 		if s.ID != mgr.Peers.Self {
 			status, ok := responses[s.ID]
-			if info = status.Info; !ok {
+			info = status.Info
+			if !ok {
 				reason = "does not answer: start it, or remove it first"
 			}
 		}

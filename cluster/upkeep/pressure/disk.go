@@ -102,7 +102,8 @@ func (d *Disk) checkSpace(goodChecks int) int {
 		}
 		return 0
 	}
-	if goodChecks++; goodChecks >= spaceRecoveryChecks && d.low.Load() {
+	goodChecks++
+	if goodChecks >= spaceRecoveryChecks && d.low.Load() {
 		d.Log.Info("disk has space again", slog.Uint64("free", s.Free))
 		d.SetLow(false)
 		d.low.Store(false)

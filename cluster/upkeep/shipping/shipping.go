@@ -163,7 +163,8 @@ func (s *Service) startShipper(ctx context.Context) (stop func()) {
 				return nil
 			}
 			err := shipper.Flush(ctx, index)
-			if wg.Wait(); uploader != nil {
+			wg.Wait()
+			if uploader != nil {
 				err = errors.Join(err, s.uploadHistory(ctx, uploader))
 			}
 			return err

@@ -143,7 +143,8 @@ func (l *bucketList) remove(b *idBucket) bool {
 	if !found.hasSameKey(b) || found.ids&b.ids == 0 {
 		return false
 	}
-	if found.ids &^= b.ids; found.ids != 0 {
+	found.ids &^= b.ids
+	if found.ids != 0 {
 		return true
 	}
 	c.all = slices.Delete(c.all, int(c.start)+at, int(c.start)+at+1)

@@ -48,7 +48,8 @@ func (s *hashShard) homeIndex(slot uint64) int {
 }
 
 func (s *hashShard) nextIndex(i int) int {
-	if i++; i == len(s.slots) {
+	i++
+	if i == len(s.slots) {
 		return 0
 	}
 	return i
@@ -78,7 +79,8 @@ func (x *HashTable) Add(h Hash, id uint64) {
 		x.shards = new([hashShards]hashShard)
 	}
 	s := &x.shards[h%hashShards]
-	if s.n++; 6*s.n > 5*len(s.slots) {
+	s.n++
+	if 6*s.n > 5*len(s.slots) {
 		s.resize(len(s.slots) * 5 / 4)
 	}
 	s.insert(h.slot(id))
@@ -105,7 +107,8 @@ func (x *HashTable) Remove(h Hash, id uint64) {
 	}
 	s.slots[hole] = 0
 	x.n--
-	if s.n--; 6*s.n < len(s.slots) && len(s.slots) > minShardSlots {
+	s.n--
+	if 6*s.n < len(s.slots) && len(s.slots) > minShardSlots {
 		s.resize(len(s.slots) / 2)
 	}
 }

@@ -37,7 +37,7 @@ func TestIDListMatchesMap(t *testing.T) {
 			}
 			sorted := slices.Sorted(maps.Keys(want))
 			first, ok := list.First()
-			if !slices.Equal(slices.Collect(list.All), sorted) || ok != (len(sorted) > 0) || ok && first != sorted[0] {
+			if !slices.Equal(slices.Collect(list.All), sorted) || ok != (len(sorted) > 0) || (ok && first != sorted[0]) {
 				t.Fatalf("%d ids, round %d: the list differs from the map", ids, round)
 			}
 

@@ -119,7 +119,8 @@ func (s *IDSet) Add(id uint64) {
 			}
 		}
 		if len(b.list) < maxListIDs {
-			if b.list = append(b.list, offset); at < len(b.list)-1 {
+			b.list = append(b.list, offset)
+			if at < len(b.list)-1 {
 				copy(b.list[at+1:], b.list[at:])
 				b.list[at] = offset
 			}

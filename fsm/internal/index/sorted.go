@@ -99,7 +99,8 @@ func (s *Sorted) Remove(key Key) {
 		}
 	case s.first.ids&b.ids != 0:
 		s.n--
-		if s.first.ids &^= b.ids; s.first.ids == 0 && s.n > 0 {
+		s.first.ids &^= b.ids
+		if s.first.ids == 0 && s.n > 0 {
 			s.first = s.rest.popFirst()
 		}
 	}

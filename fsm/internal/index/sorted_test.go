@@ -34,21 +34,23 @@ func TestSortedTasksMatchSlice(t *testing.T) {
 			i, there := slices.BinarySearchFunc(want, p, Key.compare)
 			switch {
 			case rnd.IntN(2) == 0:
-				if o.Remove(p); there {
+				o.Remove(p)
+				if there {
 					want = slices.Delete(want, i, i+1)
 				}
 			default:
-				if o.Add(p); !there {
+				o.Add(p)
+				if !there {
 					want = slices.Insert(want, i, p)
 				}
 			}
 			first, ok := o.First()
-			if ok != (len(want) > 0) || ok && (first != want[0] || o.Last() != want[len(want)-1]) {
+			if ok != (len(want) > 0) || (ok && (first != want[0] || o.Last() != want[len(want)-1])) {
 				t.Fatalf("the list begins with %v, want %v", first, want)
 			}
 			p = at()
 			i, _ = slices.BinarySearchFunc(want, p, Key.compare)
-			if next, ok := o.Next(p); ok != (i < len(want)) || ok && next != want[i] {
+			if next, ok := o.Next(p); ok != (i < len(want)) || (ok && next != want[i]) {
 				t.Fatalf("%v comes after %v, want %v of %v", next, p, i, want)
 			}
 		}

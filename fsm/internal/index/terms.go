@@ -61,7 +61,8 @@ func (x *TermIndex) find(base uint64) (int, bool) {
 // order of ids.
 func (x *TermIndex) Add(id uint64, term []byte, getTerms TermsFunc) {
 	base, p := id>>BlockBits, x.seed.fingerprint(term)|posting(id%BlockIDs)
-	if x.ids.Add(id); !x.open.isOpenFor(base) {
+	x.ids.Add(id)
+	if !x.open.isOpenFor(base) {
 		if i, ok := x.find(base); ok {
 			b := &x.blocks[i]
 			at := b.search(p.fingerprint())
@@ -137,7 +138,8 @@ func (b *termBlock) deletePostings(shouldDelete func(posting) bool) {
 	b.unsharePostings()
 	kept, groupStart := b.postings[:0], posting(0)
 	for _, p := range b.postings {
-		if groupStart |= ^p & sameTermBit; !shouldDelete(p) {
+		groupStart |= ^p & sameTermBit
+		if !shouldDelete(p) {
 			kept, groupStart = append(kept, p&^groupStart), 0
 		}
 	}

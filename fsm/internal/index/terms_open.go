@@ -99,7 +99,8 @@ func (o *openBlock) sort() {
 }
 
 func (o *openBlock) reset() {
-	if o.entries, o.text = o.entries[:0], o.text[:0]; cap(o.text) > maxReusedTextBytes {
+	o.entries, o.text = o.entries[:0], o.text[:0]
+	if cap(o.text) > maxReusedTextBytes {
 		*o = openBlock{}
 	}
 }

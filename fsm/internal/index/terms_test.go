@@ -14,7 +14,8 @@ func collidingTerms() [][]byte {
 	for n := 0; ; n++ {
 		term := []byte(strconv.Itoa(n))
 		f := hashSeed{}.fingerprint(term)
-		if seen[f] = append(seen[f], term); len(seen[f]) == 3 {
+		seen[f] = append(seen[f], term)
+		if len(seen[f]) == 3 {
 			return seen[f]
 		}
 	}

@@ -128,7 +128,7 @@ func FuzzDecodeEntry(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		e, err := DecodeEntry(b)
 		if err != nil {
-			if e != nil || !errors.Is(err, base.ErrNewer) && !errors.Is(err, base.ErrCorrupt) {
+			if e != nil || (!errors.Is(err, base.ErrNewer) && !errors.Is(err, base.ErrCorrupt)) {
 				t.Fatalf("%v, %v", e, err)
 			}
 			return

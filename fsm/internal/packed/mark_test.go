@@ -10,7 +10,8 @@ func TestOutlineNumbersAreBoundedAndReused(t *testing.T) {
 		}
 	}
 	full := x.Acquire(new(int), maxOutlines)
-	if x.Release(7); full != 0 || x.Acquire(new(int), maxOutlines) != 7 {
+	x.Release(7)
+	if full != 0 || x.Acquire(new(int), maxOutlines) != 7 {
 		t.Errorf("a full table gave the number %d, or did not reuse one", full)
 	}
 }

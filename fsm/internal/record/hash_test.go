@@ -115,7 +115,8 @@ func TestHashCoversSteps(t *testing.T) {
 		if field.Anonymous {
 			continue
 		}
-		if change(reflect.ValueOf(&s).Elem().FieldByIndex(field.Index)); record(s, Wait{}) == base {
+		change(reflect.ValueOf(&s).Elem().FieldByIndex(field.Index))
+		if record(s, Wait{}) == base {
 			t.Errorf("another Step.%s has the same hash", field.Name)
 		}
 	}
@@ -124,7 +125,8 @@ func TestHashCoversSteps(t *testing.T) {
 		if field.Anonymous {
 			continue
 		}
-		if change(reflect.ValueOf(&w).Elem().FieldByIndex(field.Index)); record(Step{}, w) == base {
+		change(reflect.ValueOf(&w).Elem().FieldByIndex(field.Index))
+		if record(Step{}, w) == base {
 			t.Errorf("another Wait.%s has the same hash", field.Name)
 		}
 	}

@@ -35,7 +35,8 @@ func TestEveryOptionIsKept(t *testing.T) {
 		}
 		var e SnapshotEncoder
 		var r fsmpb.TaskRecord
-		if e.Task(task); proto.Unmarshal(e.Buf, &r) != nil || OptionsFromProto(&r, r.Queue) != o {
+		e.Task(task)
+		if proto.Unmarshal(e.Buf, &r) != nil || OptionsFromProto(&r, r.Queue) != o {
 			t.Errorf("%s is lost in a snapshot", field.Name)
 		}
 	}

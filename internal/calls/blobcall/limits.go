@@ -42,7 +42,8 @@ func (c *Client) Limits(ctx context.Context) (*taskraftv1.BlobStatus, error) {
 func (c *Client) Status(ctx context.Context) (blobs *taskraftv1.BlobStatus, err error) {
 	err = c.tracker.Do(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		s, err := taskraftv1.NewClusterServiceClient(conn).GetStatus(ctx, &taskraftv1.GetStatusRequest{})
-		if blobs = s.GetBlobs(); err != nil || blobs != nil || s.GetNewestFeatureLevel() < blobFeatureLevel {
+		blobs = s.GetBlobs()
+		if err != nil || blobs != nil || s.GetNewestFeatureLevel() < blobFeatureLevel {
 			return err
 		}
 		// Any master responds to GetStatus, including one that has not applied the feature level

@@ -135,7 +135,8 @@ func ForEachConcurrently[T any](items []T, transfer func(T) error) error {
 			}
 		})
 	}
-	if wg.Wait(); firstErr.Load() != nil {
+	wg.Wait()
+	if firstErr.Load() != nil {
 		return *firstErr.Load()
 	}
 	return nil

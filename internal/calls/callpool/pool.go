@@ -51,7 +51,8 @@ func (p *Pool) Put(c *taskraftv1.Call) {
 // another token. The retry of a pooled call therefore acknowledges nothing, and must follow the
 // first try well within fsm.KeepClient.
 func MarkRetry(c *taskraftv1.Call) {
-	if c.Repeat = true; IsPooled(c.ClientId) {
+	c.Repeat = true
+	if IsPooled(c.ClientId) {
 		c.AckedBelow = 1
 	}
 }

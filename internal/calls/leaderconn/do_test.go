@@ -124,7 +124,8 @@ func TestGaveUpErrorFields(t *testing.T) {
 			answers := 0
 			err := tracker.Do(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) error {
 				_, err := taskraftv1.NewTaskServiceClient(conn).GetTask(ctx, &taskraftv1.GetTaskRequest{Id: 1})
-				if answers++; answers == 3 {
+				answers++
+				if answers == 3 {
 					cancel()
 				}
 				return err

@@ -54,7 +54,7 @@ func (r *retryState) shouldRetryJWT(sent string, start time.Time, err error) boo
 		r.jwtExpiredAt = time.Now()
 	}
 	r.tracker.warnJWTExpired(err)
-	return r.tracker.cfg.AwaitJWT || renewable && time.Since(r.jwtExpiredAt) < jwtRenewalTimeout
+	return r.tracker.cfg.AwaitJWT || (renewable && time.Since(r.jwtExpiredAt) < jwtRenewalTimeout)
 }
 
 // jwtExpiredError returns the final error of a call that stops retrying while its JWT is rejected

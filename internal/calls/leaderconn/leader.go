@@ -204,7 +204,7 @@ type Position struct {
 
 // Before reports whether p is behind q in the same cluster.
 func (p Position) Before(q Position) bool {
-	return p.Cluster == q.Cluster && (p.Term < q.Term || p.Term == q.Term && p.Index < q.Index)
+	return p.Cluster == q.Cluster && (p.Term < q.Term || (p.Term == q.Term && p.Index < q.Index))
 }
 
 // PositionFromProto converts the API's message to a Position.

@@ -189,10 +189,12 @@ func TestHasOnlyNonMasters(t *testing.T) {
 				a, b := new(master), new(master)
 				tracker := &Tracker{rotation: []*master{a, b}}
 				tt.news(tracker, a, b)
-				if time.Sleep(nonMasterGracePeriod - time.Nanosecond); tracker.hasOnlyNonMasters() {
+				time.Sleep(nonMasterGracePeriod - time.Nanosecond)
+				if tracker.hasOnlyNonMasters() {
 					t.Error("hopeless too soon")
 				}
-				if time.Sleep(time.Nanosecond); tracker.hasOnlyNonMasters() != tt.want {
+				time.Sleep(time.Nanosecond)
+				if tracker.hasOnlyNonMasters() != tt.want {
 					t.Errorf("hopeless: %v, want %v", !tt.want, tt.want)
 				}
 			})

@@ -41,12 +41,14 @@ func TestProbeTimeoutGrowsWithSlowMaster(t *testing.T) {
 	tracker.mu.Unlock()
 	c.Masters[0].Freeze()
 	for _, want := range []time.Duration{2 * minProbeTimeout, 4 * minProbeTimeout} {
-		if m.probe(false); m.probeTimeout != want {
+		m.probe(false)
+		if m.probeTimeout != want {
 			t.Errorf("after no answer the next one has %v, want %v", m.probeTimeout, want)
 		}
 	}
 	c.Masters[0].Thaw()
-	if m.probe(false); m.probeTimeout >= 4*minProbeTimeout {
+	m.probe(false)
+	if m.probeTimeout >= 4*minProbeTimeout {
 		t.Errorf("after an answer at once the next one still has %v", m.probeTimeout)
 	}
 }

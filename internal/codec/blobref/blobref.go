@@ -50,7 +50,7 @@ func Size(ref string) int {
 
 // CheckSize returns an error that names the limit if a value is too large for a blob.
 func CheckSize(size int, sealed bool) error {
-	if size <= MaxSize || sealed && size <= MaxSealedSize {
+	if size <= MaxSize || (sealed && size <= MaxSealedSize) {
 		return nil
 	}
 	return fmt.Errorf("got %d bytes, want at most %d (16 MiB): store the data elsewhere, and pass its location", size, MaxSize)

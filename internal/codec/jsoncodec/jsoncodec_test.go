@@ -44,7 +44,7 @@ func randomMessage(rng *rand.Rand, prototype protoreflect.Message, depth int) pr
 	for i := range m.Descriptor().Fields().Len() {
 		f := m.Descriptor().Fields().Get(i)
 		switch {
-		case rng.IntN(3) > 0 || f.Message() != nil && depth == 0:
+		case rng.IntN(3) > 0 || (f.Message() != nil && depth == 0):
 		case f.IsMap():
 			for range rng.IntN(4) {
 				m.Mutable(f).Map().Set(randomValue(rng, f.MapKey(), nil, 0).MapKey(), randomValue(rng, f.MapValue(), nil, 0))

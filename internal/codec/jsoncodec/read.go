@@ -45,7 +45,8 @@ func (r *reader) skipSpace() {
 
 // consume skips c and returns true if c is the next token.
 func (r *reader) consume(c byte) bool {
-	if r.skipSpace(); len(r.rest) == 0 || r.rest[0] != c {
+	r.skipSpace()
+	if len(r.rest) == 0 || r.rest[0] != c {
 		return false
 	}
 	r.rest = r.rest[1:]
@@ -60,10 +61,12 @@ func (r *reader) expect(c byte) {
 
 // open consumes the start of an object or a list, and reports whether it has any items.
 func (r *reader) open(opening, closing byte) bool {
-	if r.expect(opening); r.consume(closing) {
+	r.expect(opening)
+	if r.consume(closing) {
 		return false
 	}
-	if r.depth++; r.depth > maxDepth {
+	r.depth++
+	if r.depth > maxDepth {
 		r.fail()
 	}
 	return !r.failed
@@ -177,7 +180,8 @@ func (r *reader) flag() bool {
 	rest, set := bytes.CutPrefix(r.rest, []byte("true"))
 	if !set {
 		var unset bool
-		if rest, unset = bytes.CutPrefix(r.rest, []byte("false")); !unset {
+		rest, unset = bytes.CutPrefix(r.rest, []byte("false"))
+		if !unset {
 			r.fail()
 			return false
 		}
@@ -197,7 +201,8 @@ func (r *reader) enum(values map[string]int32) int32 {
 // number reads an integer from 0 to maxValue, with or without quotes.
 func (r *reader) number(maxValue uint64) uint64 {
 	var digits []byte
-	if r.skipSpace(); len(r.rest) > 0 && r.rest[0] == '"' {
+	r.skipSpace()
+	if len(r.rest) > 0 && r.rest[0] == '"' {
 		digits = r.rawString()
 	} else {
 		n := 0
@@ -211,7 +216,7 @@ func (r *reader) number(maxValue uint64) uint64 {
 
 // parseDigits parses a decimal number. It fails on a leading zero, and on a value above maxValue.
 func (r *reader) parseDigits(digits []byte, maxValue uint64) (v uint64) {
-	if len(digits) == 0 || len(digits) > 1 && digits[0] == '0' {
+	if len(digits) == 0 || (len(digits) > 1 && digits[0] == '0') {
 		r.fail()
 	}
 	for _, c := range digits {
@@ -229,7 +234,8 @@ func (r *reader) uint64() uint64 { return r.number(math.MaxUint64) }
 func (r *reader) uint32() uint32 { return uint32(r.number(math.MaxUint32)) }
 
 func (r *reader) int32() int32 {
-	if r.skipSpace(); len(r.rest) > 1 && r.rest[0] == '-' && r.rest[1]-'0' <= 9 {
+	r.skipSpace()
+	if len(r.rest) > 1 && r.rest[0] == '-' && r.rest[1]-'0' <= 9 {
 		r.rest = r.rest[1:]
 		return int32(-int64(r.number(-math.MinInt32)))
 	}

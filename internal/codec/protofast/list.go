@@ -23,7 +23,8 @@ func NewListWithPointers[T any](items []T, pointers []*T) List[T] {
 // Reuse returns a list with capacity for n items. It reuses and overwrites the items of old if
 // there are enough, and otherwise allocates.
 func Reuse[T any](old []*T, n int) List[T] {
-	if old = old[:cap(old)]; n <= len(old) && !slices.Contains(old[:n], nil) {
+	old = old[:cap(old)]
+	if n <= len(old) && !slices.Contains(old[:n], nil) {
 		return List[T]{Items: old[:0], reused: true}
 	}
 	return NewList(make([]T, n))
@@ -36,7 +37,8 @@ func (l *List[T]) Full() bool { return len(l.Items) == cap(l.Items) }
 func (l *List[T]) Next() (item, previous *T) {
 	i := len(l.Items)
 	l.Items = l.Items[:i+1]
-	if item = l.Items[i]; l.reused {
+	item = l.Items[i]
+	if l.reused {
 		*item = *new(T)
 	}
 	if i > 0 {

@@ -35,7 +35,8 @@ func TestLengthPrefixIsMinimal(t *testing.T) {
 func TestWriterRejectsInvalidUTF8(t *testing.T) {
 	var w Writer
 	w.Text(1, "\xff")
-	if w.Text(2, "fine"); w.Err == nil {
+	w.Text(2, "fine")
+	if w.Err == nil {
 		t.Error("wrote a string that is not UTF-8")
 	}
 }
@@ -109,12 +110,12 @@ func TestAgreesWithProtowire(t *testing.T) {
 			b[i] = some[rng.IntN(1+rng.IntN(len(some)))]
 		}
 		want, n := protowire.ConsumeVarint(b)
-		if got, end := varint(b, 0); n < 0 && end <= len(b) || n >= 0 && (got != want || end != n) {
+		if got, end := varint(b, 0); (n < 0 && end <= len(b)) || (n >= 0 && (got != want || end != n)) {
 			t.Fatalf("%x begins with %d up to %d, want %d up to %d", b, got, end, want, n)
 		}
 		num, typ, n := protowire.ConsumeField(b)
 		r := Read(b)
-		if ok := r.Next(); ok != (n > 0 && num < 128 && typ <= protowire.BytesType) || ok && (r.Num != num || r.fieldEnd != n) {
+		if ok := r.Next(); ok != (n > 0 && num < 128 && typ <= protowire.BytesType) || (ok && (r.Num != num || r.fieldEnd != n)) {
 			t.Fatalf("%x: field %d up to %d (%t), want %d up to %d", b, r.Num, r.fieldEnd, ok, num, n)
 		}
 		if count, _ := Count(b, num); count > 0 != (n > 0) {

@@ -62,10 +62,12 @@ func (r *Reader) Next() bool {
 func varint(b []byte, offset int) (v uint64, end int) {
 	for shift := uint(0); uint(offset) < uint(len(b)); shift += 7 {
 		c := uint64(b[offset])
-		if offset++; shift == 63 && c > 1 {
+		offset++
+		if shift == 63 && c > 1 {
 			break
 		}
-		if v |= c & 0x7f << (shift & 63); c < 0x80 {
+		v |= c & 0x7f << (shift & 63)
+		if c < 0x80 {
 			return v, offset
 		}
 	}

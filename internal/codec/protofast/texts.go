@@ -45,7 +45,8 @@ func (w *Writer) texts(num protowire.Number, m map[string]string) {
 	type entry struct{ key, value string }
 	entries := make([]entry, 0, 8)
 	for key, value := range m {
-		if entries = append(entries, entry{key, value}); len(entries) == len(m) {
+		entries = append(entries, entry{key, value})
+		if len(entries) == len(m) {
 			break // detecting the end of the map costs as much as visiting an entry
 		}
 	}

@@ -10,7 +10,8 @@ func TestSlab(t *testing.T) {
 	for i := range first {
 		first[i] = 7
 	}
-	if second[0] = 8; first[0] != 7 || len(s.Taken()) != 1 {
+	second[0] = 8
+	if first[0] != 7 || len(s.Taken()) != 1 {
 		t.Errorf("the first item is %d with %d taken, want 7 and 1", first[0], len(s.Taken()))
 	}
 	s.Reset()
@@ -21,7 +22,8 @@ func TestSlab(t *testing.T) {
 		t.Error("appending to items reaches the next ones")
 	}
 	s.Take(maxRetainedCapacity + 1)
-	if s.Reset(); cap(s.items) != 0 {
+	s.Reset()
+	if cap(s.items) != 0 {
 		t.Errorf("room for %d items is kept, want none after a large use", cap(s.items))
 	}
 }

@@ -51,7 +51,7 @@ func (p *Payload) checkFiles() error {
 	}
 	names := make([]string, len(p.Files))
 	for i, f := range p.Files {
-		if _, _, ok := blobref.Parse(f.Blob); !ok && f.Blob != "" || f.Mode != f.Mode.Perm() {
+		if _, _, ok := blobref.Parse(f.Blob); (!ok && f.Blob != "") || f.Mode != f.Mode.Perm() {
 			return fmt.Errorf("files[%d]: want the reference of a blob, and a mode of at most 0777", i)
 		}
 		names[i] = f.Name

@@ -65,10 +65,12 @@ func Begin(socket, name string) (*Call, error) {
 	if err != nil {
 		return nil, errors.Join(err, conn.Close())
 	}
-	if c.Key, c.Left = answer.Key, answer.Left; !answer.Do && c.Left == nil {
+	c.Key, c.Left = answer.Key, answer.Left
+	if !answer.Do && c.Left == nil {
 		return nil, errors.Join(errors.New("the worker's answer is of another version"), conn.Close())
 	}
-	if c.MaxOutput = maxOutputBytes; answer.Large {
+	c.MaxOutput = maxOutputBytes
+	if answer.Large {
 		c.MaxOutput = maxLargeOutputBytes
 	}
 	return c, nil

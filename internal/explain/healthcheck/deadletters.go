@@ -14,7 +14,7 @@ const evictionReportPeriod = 3 * 24 * time.Hour
 // retention expired, unless the queue is configured to keep none.
 func (l *List) checkEvictedDeadLetters(q *taskraftv1.Queue) {
 	last, s := q.GetDeadEvictedTime(), q.GetSettings()
-	if last == nil || time.Since(last.AsTime()) > evictionReportPeriod || s != nil && s.RetainDeadCount != nil && s.GetRetainDeadCount() == 0 {
+	if last == nil || time.Since(last.AsTime()) > evictionReportPeriod || (s != nil && s.RetainDeadCount != nil && s.GetRetainDeadCount() == 0) {
 		return
 	}
 	advice, reason := "retry or delete dead tasks, or raise", "because its dead-letter queue was full"

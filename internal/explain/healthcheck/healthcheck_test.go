@@ -105,7 +105,8 @@ func TestTasksWaitingForBlobSpace(t *testing.T) {
 	c := newCluster("a", true, true, true)
 	c.Masters[0].Status.Blobs = &taskraftv1.BlobStatus{Waiting: 2}
 	var l healthcheck.List
-	if l.CheckMasters(c); len(l.Findings) != 1 || l.Findings[0].Text != "has no room for the large values of 2 running tasks" {
+	l.CheckMasters(c)
+	if len(l.Findings) != 1 || l.Findings[0].Text != "has no room for the large values of 2 running tasks" {
 		t.Errorf("got %v", l.Findings)
 	}
 }

@@ -62,7 +62,7 @@ func (r *EventReader) Facts() Facts {
 
 // Complete reports whether the last Read got all the events that existed at that time.
 func (r *EventReader) Complete() bool {
-	return r.done || r.taskEvents.caughtUp && r.relatedEvents.caughtUp
+	return r.done || (r.taskEvents.caughtUp && r.relatedEvents.caughtUp)
 }
 
 // Read reads further events. t is the task's record, which must have been fetched before this call.

@@ -118,7 +118,7 @@ func (syn *eventSynthesizer) addAttempts() {
 			syn.add(e.GetStartTime(), &taskraftv1.Event{Type: "assigned", Fence: e.GetFence(), WorkerId: e.GetWorkerId(), Attempt: uint32(max(number, 0))})
 		}
 		last := number == 0 && t.GetGeneration() > 1 // the last attempt of the previous generation
-		if syn.ended[e.GetFence()] || i == len(attempts)-1 && t.GetFinishTime() != nil && e.GetEndTime().AsTime().Equal(t.GetFinishTime().AsTime()) {
+		if syn.ended[e.GetFence()] || (i == len(attempts)-1 && t.GetFinishTime() != nil && e.GetEndTime().AsTime().Equal(t.GetFinishTime().AsTime())) {
 			continue
 		}
 		x := attemptEndEvent(e, last)

@@ -107,9 +107,9 @@ func (wb *workflowBuilder) entryForPart(p Part) (e Entry, shown bool) {
 			return e, false
 		}
 		if p.Suspended {
-			return e, p.Bad || p.Open && len(wb.task.GetWaits()) == 0
+			return e, p.Bad || (p.Open && len(wb.task.GetWaits()) == 0)
 		}
-		return e, p.Open || p.Bad || p.Why != "" || p.What != "waited "+whatNextAttempt && p.Took() >= minShownDuration
+		return e, p.Open || p.Bad || p.Why != "" || (p.What != "waited "+whatNextAttempt && p.Took() >= minShownDuration)
 	case Run:
 		return wb.attemptEntry(p)
 	}

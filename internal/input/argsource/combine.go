@@ -83,7 +83,8 @@ func Group(source Source, n int) Source {
 			}
 			group.Values = append(group.Values, in.Values...)
 			group.Blanks += in.Blanks
-			if count++; count == n {
+			count++
+			if count == n {
 				if !yield(group, nil) {
 					return
 				}

@@ -32,7 +32,8 @@ func Range(list string) (Source, error) {
 			return fallback
 		}
 		s := numbers{from: number(found[1], 0), step: number(found[3], 1)}
-		if s.to = number(found[2], s.from); s.step == 0 {
+		s.to = number(found[2], s.from)
+		if s.step == 0 {
 			return nil, fmt.Errorf("%q has a step of 0", part)
 		}
 		if s.to == s.from-1 && (s.from == 0 || s.from == 1) && found[3] == "" && !strings.Contains(part, "..") {

@@ -88,10 +88,11 @@ func NulSeparated(in io.Reader, name string, columns *regexp.Regexp) Source {
 				return
 			}
 			value := strings.TrimSuffix(string(item), "\x00")
-			if value != "" && !yield(splitColumns(value, columns, blanks), nil) || err != nil {
+			if (value != "" && !yield(splitColumns(value, columns, blanks), nil)) || err != nil {
 				return
 			}
-			if blanks++; value != "" {
+			blanks++
+			if value != "" {
 				blanks = 0
 			}
 		}

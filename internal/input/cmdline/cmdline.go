@@ -50,7 +50,7 @@ func findShellOperator(line []byte) string {
 			}
 		case c == '\\':
 			i++
-			commandStarted = commandStarted || i < len(line) && line[i] != '\n'
+			commandStarted = commandStarted || (i < len(line) && line[i] != '\n')
 		case c == '`':
 			return "`"
 		case c == '$' && i+1 < len(line) && line[i+1] == '(':

@@ -38,7 +38,8 @@ func FromPayload(kind string, payload []byte) string {
 func Join(words ...string) string {
 	quoted := make([]string, len(words))
 	for i, word := range words {
-		if quoted[i] = shellquote.Join(word); strings.HasPrefix(quoted[i], "#") {
+		quoted[i] = shellquote.Join(word)
+		if strings.HasPrefix(quoted[i], "#") {
 			quoted[i] = `\` + quoted[i]
 		}
 	}

@@ -15,7 +15,7 @@ func Summary(kind string, payload []byte) string {
 	text := FromPayload(kind, payload)
 	if text == "" {
 		text = Shorten(string(payload[:min(len(payload), 4*maxSummaryBytes+1)]), 4*maxSummaryBytes)
-		if !utf8.ValidString(text) || strings.ContainsFunc(text, func(r rune) bool { return r < '\t' || r > '\r' && r < ' ' }) {
+		if !utf8.ValidString(text) || strings.ContainsFunc(text, func(r rune) bool { return r < '\t' || (r > '\r' && r < ' ') }) {
 			return ""
 		}
 		text = strings.Join(strings.Fields(text), " ")

@@ -39,7 +39,7 @@ func isBashOnly(n syntax.Node) bool {
 		return true
 	case *syntax.Redirect:
 		return n.Op == syntax.RdrAll || n.Op == syntax.AppAll || n.Op == syntax.WordHdoc ||
-			n.Op == syntax.DplOut && strings.Trim(n.Word.Lit(), "0123456789-") != ""
+			(n.Op == syntax.DplOut && strings.Trim(n.Word.Lit(), "0123456789-") != "")
 	case *syntax.BinaryCmd:
 		return n.Op == syntax.PipeAll
 	case *syntax.SglQuoted:
@@ -52,8 +52,8 @@ func isBashOnly(n syntax.Node) bool {
 		return n.Append || n.Index != nil
 	case *syntax.ParamExp:
 		return n.Excl || n.Index != nil || n.Slice != nil || n.Repl != nil ||
-			n.Exp != nil && strings.ContainsAny(n.Exp.Op.String(), "^,@") ||
-			n.Param != nil && slices.Contains(bashVariables, n.Param.Value)
+			(n.Exp != nil && strings.ContainsAny(n.Exp.Op.String(), "^,@")) ||
+			(n.Param != nil && slices.Contains(bashVariables, n.Param.Value))
 	case *syntax.WordIter:
 		return slices.ContainsFunc(n.Items, expandsBraces)
 	case *syntax.CallExpr:

@@ -32,7 +32,7 @@ func TestLostWorkIsReported(t *testing.T) {
 		`x {} >> out 2> "$TMPDIR/$$"`: "",
 	} {
 		warnings, err := Parse(Command{Argv: []string{"sh", "-c", script}}, Options{}).Bind(inputWith("a"))
-		if got := strings.Join(warnings, "\n"); err != nil || !strings.Contains(got, want) || want == "" && got != "" {
+		if got := strings.Join(warnings, "\n"); err != nil || !strings.Contains(got, want) || (want == "" && got != "") {
 			t.Errorf("%s: got %q, %v; want %q", script, got, err, want)
 		}
 	}

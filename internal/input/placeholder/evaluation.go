@@ -47,7 +47,7 @@ func (s *script) nodeHazard(n syntax.Node, below nodePath) hazard {
 		switch {
 		case n.Exp != nil && n.Exp.Word == child:
 			return hazardIf(strings.HasSuffix(n.Exp.Op.String(), "=") && n.Param != nil && slices.Contains(s.evaluated, n.Param.Value), inEvaluatedVar)
-		case n.Repl == nil || n.Repl.Orig != child && n.Repl.With != child:
+		case n.Repl == nil || (n.Repl.Orig != child && n.Repl.With != child):
 			return inSubscript
 		}
 	case *syntax.ArrayElem:
@@ -112,7 +112,7 @@ func (s *script) isArithmeticOperand(name string) bool {
 		}
 		found := false
 		syntax.Walk(n, func(n syntax.Node) bool {
-			found = found || isNode[*syntax.Lit](n) && ownText(n) == name
+			found = found || (isNode[*syntax.Lit](n) && ownText(n) == name)
 			param, ok := n.(*syntax.ParamExp)
 			return !isNode[*syntax.CmdSubst](n) && (!ok || !param.Length)
 		})
@@ -128,7 +128,7 @@ func (s *script) isArithmeticOperand(name string) bool {
 func (s *script) commandArgs(call *syntax.CallExpr) (argv []string, words []*syntax.Word) {
 	for i, w := range call.Args {
 		text := s.unquotedText(w)
-		if len(argv) > 0 || text != "command" && text != "builtin" && (i == 0 || !strings.HasPrefix(text, "-")) {
+		if len(argv) > 0 || (text != "command" && text != "builtin" && (i == 0 || !strings.HasPrefix(text, "-"))) {
 			argv, words = append(argv, text), append(words, w)
 		}
 	}
@@ -156,8 +156,8 @@ func argumentHazard(argv []string, i int) hazard {
 	// isOptionValue reports whether argv[i] is the value of an option with one of the letters.
 	isOptionValue := func(letters string) bool {
 		before := argv[i-1]
-		return strings.HasPrefix(before, "-") && strings.ContainsAny(before[len(before)-1:], letters) ||
-			len(argv[i]) > 2 && argv[i][0] == '-' && strings.ContainsAny(argv[i][1:2], letters)
+		return (strings.HasPrefix(before, "-") && strings.ContainsAny(before[len(before)-1:], letters)) ||
+			(len(argv[i]) > 2 && argv[i][0] == '-' && strings.ContainsAny(argv[i][1:2], letters))
 	}
 	switch argv[0] {
 	case "eval", "alias", "complete", "bind", "fc":
@@ -187,7 +187,7 @@ func argumentHazard(argv []string, i int) hazard {
 		if i == 1 && strings.HasPrefix(strings.TrimPrefix(argv[i], "-"), valueSentinel) { // the value could be -vNAME
 			return inFormat
 		}
-		return hazardIf(i == 2 && argv[1] == "-v" || i == 1 && strings.HasPrefix(argv[1], "-v"), inVariableName)
+		return hazardIf((i == 2 && argv[1] == "-v") || (i == 1 && strings.HasPrefix(argv[1], "-v")), inVariableName)
 	}
 	return hazardIf(isScript(argv, i), inNestedShell)
 }

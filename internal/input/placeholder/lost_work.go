@@ -25,7 +25,7 @@ func (t *Template) lostWorkWarnings(hasInputs bool) (warnings []string) {
 	for n := range syntax.Preorder(s.file) {
 		switch n := n.(type) {
 		case *syntax.Stmt:
-			splitsWord = splitsWord || n.Background && ampersandInWordPattern.MatchString(s.source[n.Semicolon.Offset()-1:])
+			splitsWord = splitsWord || (n.Background && ampersandInWordPattern.MatchString(s.source[n.Semicolon.Offset()-1:]))
 		case *syntax.CallExpr:
 			if len(n.Args) > 0 {
 				calls[n.Args[0].Lit()] = true
@@ -42,7 +42,7 @@ func (t *Template) lostWorkWarnings(hasInputs bool) (warnings []string) {
 	if splitsWord {
 		warnings = append(warnings, "& within a word starts a background job: quote it if it is text, as in a URL")
 	}
-	ownDir := t.options.OwnDir && !strings.HasPrefix(overwritten, "/") ||
+	ownDir := (t.options.OwnDir && !strings.HasPrefix(overwritten, "/")) ||
 		calls["cd"] || calls["pushd"] || slices.ContainsFunc(t.dir, func(p fragment) bool { return p.isPlaceholder })
 	if hasInputs && overwritten != "" && !ownDir {
 		warnings = append(warnings, "every task overwrites "+overwritten+": put {#} in its name, or redirect the output of the whole run")

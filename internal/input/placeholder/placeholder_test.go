@@ -44,7 +44,7 @@ func TestExpand(t *testing.T) {
 		{"x {%}", inputWith("a"), "job slot"},
 	} {
 		argv, err := bindAndExpand(strings.Fields(c.argv), Options{}, c.in)
-		if got := strings.Join(argv, "|"); err == nil && got != c.want || err != nil && !strings.Contains(err.Error(), c.want) {
+		if got := strings.Join(argv, "|"); (err == nil && got != c.want) || (err != nil && !strings.Contains(err.Error(), c.want)) {
 			t.Errorf("%s with %q: got %q, %v; want %q", c.argv, c.in.Values, got, err, c.want)
 		}
 	}

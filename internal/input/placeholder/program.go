@@ -38,7 +38,7 @@ func firstOperand(argv []string, at int) (i int, isCode bool) {
 	for i = at + 1; i < len(argv) && (strings.HasPrefix(argv[i], "-") || strings.HasPrefix(argv[i], "+")); i++ {
 		option := argv[i]
 		isCode = isCode || commandOptionPattern.MatchString(option)
-		if option == "--rcfile" || option == "--init-file" || !strings.HasPrefix(option, "--") && strings.ContainsAny(option, "oO") { // as in -o pipefail
+		if option == "--rcfile" || option == "--init-file" || (!strings.HasPrefix(option, "--") && strings.ContainsAny(option, "oO")) { // as in -o pipefail
 			i++
 		}
 	}
@@ -97,7 +97,7 @@ func scriptFileIndex(argv []string) int {
 	if len(argv) > 0 && (argv[0] == "." || argv[0] == "source") {
 		at = 0
 	}
-	if at < 0 || at > 0 && !slices.Contains(wrappers, path.Base(argv[0])) {
+	if at < 0 || (at > 0 && !slices.Contains(wrappers, path.Base(argv[0]))) {
 		return -1
 	}
 	i, command := firstOperand(argv, at)

@@ -154,7 +154,8 @@ func (w word) bindScript(shell string) error {
 		case i == len(w)-1 && at.isProgram():
 			reason = asProgram
 		default:
-			if p.quoting, reason = s.quotingAt(at); reason == "" && p.modifier != "#" { // {#} is a number, and so is safe
+			p.quoting, reason = s.quotingAt(at)
+			if reason == "" && p.modifier != "#" { // {#} is a number, and so is safe
 				reason = s.evaluationHazard(at)
 			}
 		}
@@ -219,13 +220,15 @@ func (s *script) quotingHazard(at nodePath) hazard {
 	for i, n := range at[:len(at)-1] {
 		switch n := n.(type) {
 		case *syntax.CmdSubst:
-			if inQuotes = false; n.Backquotes && strings.Contains(s.source[n.Left.Offset():min(int(n.Right.Offset()), len(s.source))], `\`) {
+			inQuotes = false
+			if n.Backquotes && strings.Contains(s.source[n.Left.Offset():min(int(n.Right.Offset()), len(s.source))], `\`) {
 				return inBackquotes
 			}
 		case *syntax.DblQuoted:
 			inQuotes = true
 		case *syntax.Redirect:
-			if inQuotes = n.Hdoc == at[i+1]; !inQuotes && (n.Op == syntax.Hdoc || n.Op == syntax.DashHdoc) {
+			inQuotes = n.Hdoc == at[i+1]
+			if !inQuotes && (n.Op == syntax.Hdoc || n.Op == syntax.DashHdoc) {
 				return inUnknownContext
 			}
 		case *syntax.ParamExp:
@@ -250,7 +253,7 @@ func expansionQuotingHazard(n *syntax.ParamExp, above, below nodePath, inQuotes 
 		return inQuotedExpansion
 	case pattern && slices.ContainsFunc(above, func(n syntax.Node) bool { r, ok := n.(*syntax.Redirect); return ok && r.Hdoc != nil }):
 		return inHereDocPattern
-	case !inQuotes && !isNode[*syntax.Assign](above.ancestor(1)) && (op == "=" || n.Repl != nil && n.Repl.With == below[0]):
+	case !inQuotes && !isNode[*syntax.Assign](above.ancestor(1)) && (op == "=" || (n.Repl != nil && n.Repl.With == below[0])):
 		return inSplitExpansion
 	}
 	return ""

@@ -89,7 +89,7 @@ func parseWord(text, replace string, columns []string, script bool) (w word) {
 	from := 0
 	for i := 0; i < len(text); {
 		p, found := placeholderAt(text[i:], replace, columns)
-		if !found || script && isShellExpansion(text, i) { // ${name} is left to the shell
+		if !found || (script && isShellExpansion(text, i)) { // ${name} is left to the shell
 			i++
 			continue
 		}
@@ -121,8 +121,8 @@ func placeholderAt(text, replace string, columns []string) (fragment, bool) {
 	if replace != "" && found[0] == "{}" {
 		return fragment{}, false
 	}
-	number, _ := strconv.Atoi(found[2])                                                              // 0 if there is none
-	if isColumn && (number > len(columns) || found[3] != "" && columnIndex(columns, found[3]) < 0) { // as in {2024} and {No.}
+	number, _ := strconv.Atoi(found[2])                                                                // 0 if there is none
+	if isColumn && (number > len(columns) || (found[3] != "" && columnIndex(columns, found[3]) < 0)) { // as in {2024} and {No.}
 		return named, true
 	}
 	return fragment{text: found[0], isPlaceholder: true, index: number, column: found[3], modifier: found[1] + found[4]}, true
@@ -180,7 +180,8 @@ func (t *Template) Bind(first argsource.Input) (warnings []string, err error) {
 			if suggestion := suggest.Closest(p.column, slices.Values(first.Names)); suggestion != "" {
 				return nil, fmt.Errorf("%s: there is no such column (did you mean {%s}?)", p.text, suggestion)
 			}
-			if p.isPlaceholder = false; first.Names != nil {
+			p.isPlaceholder = false
+			if first.Names != nil {
 				unknownColumn = p.text
 				warnings = append(warnings, fmt.Sprintf("%s is not a column, and is passed as text", p.text))
 			}

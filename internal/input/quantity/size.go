@@ -35,7 +35,7 @@ func ParseSize(s string) (int64, error) {
 		}
 	}
 	unit, ok := sizeUnits[name]
-	if !ok || unit == 1 && strings.Contains(number, ".") {
+	if !ok || (unit == 1 && strings.Contains(number, ".")) {
 		return 0, invalid
 	}
 	n, _ := new(big.Rat).SetString(number) // sizePattern has validated the number

@@ -37,7 +37,8 @@ func (t cellType) parse(cell string) (any, error) {
 	text := strings.TrimSpace(cell)
 	switch t {
 	case asNumber:
-		if text = strings.TrimPrefix(text, "+"); !jsonNumberPattern.MatchString(text) {
+		text = strings.TrimPrefix(text, "+")
+		if !jsonNumberPattern.MatchString(text) {
 			return nil, fmt.Errorf("%.40q is not a number such as 1234.5: use a decimal point, and no thousands separators, units or leading zeros", cell)
 		}
 		return json.Number(text), nil

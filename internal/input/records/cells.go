@@ -75,7 +75,8 @@ var (
 // read returns the next data row, which is valid until the next call, or io.EOF. It rejects a final
 // row of totals, which would otherwise become a task.
 func (r *cellReader) read() (line int, cells []string, err error) {
-	if line, cells, r.lookahead = r.lookaheadLine, r.lookahead, nil; cells == nil {
+	line, cells, r.lookahead = r.lookaheadLine, r.lookahead, nil
+	if cells == nil {
 		if line, cells, err = r.skipToData(); err != nil {
 			return 0, nil, err
 		}

@@ -92,7 +92,8 @@ func (o Options) hasHeader(head []byte) bool {
 // whitespace trimmed.
 func significantLines(head []byte) (lines [][]byte) {
 	for line := range bytes.FieldsFuncSeq(head, func(r rune) bool { return r == '\n' || r == '\r' }) {
-		if line = bytes.TrimSpace(bytes.TrimPrefix(line, []byte("\ufeff"))); len(line) > 0 && line[0] != '#' {
+		line = bytes.TrimSpace(bytes.TrimPrefix(line, []byte("\ufeff")))
+		if len(line) > 0 && line[0] != '#' {
 			lines = append(lines, line)
 		}
 	}

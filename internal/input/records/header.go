@@ -71,10 +71,11 @@ func (o Options) findHeaderWith(separator rune, head []byte) header {
 		if o.countKnownKeys(cells) > 0 {
 			return header{line, separator, cells, extraRowLine}
 		}
-		if !slices.ContainsFunc(cells, isNonBlank) || strings.HasPrefix(cells[0], "#") || declared && line == 1 {
+		if !slices.ContainsFunc(cells, isNonBlank) || strings.HasPrefix(cells[0], "#") || (declared && line == 1) {
 			continue
 		}
-		if titles++; titles == 2 {
+		titles++
+		if titles == 2 {
 			extraRowLine = line
 		}
 	}
@@ -116,7 +117,8 @@ func (o Options) columnPath(name string) (path []string, unambiguous bool) {
 func (o Options) countKnownKeys(cells []string) (n int) {
 	for _, cell := range cells {
 		key, _, _ := strings.Cut(cell, ".")
-		if key = normalizeKey(key); slices.Contains(o.Keys, key) || slices.Contains(o.Keys, columnAliases[key]) {
+		key = normalizeKey(key)
+		if slices.Contains(o.Keys, key) || slices.Contains(o.Keys, columnAliases[key]) {
 			n++
 		}
 	}

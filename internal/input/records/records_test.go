@@ -239,7 +239,7 @@ func TestAmbiguousInputIsRejected(t *testing.T) {
 			o.Name = tt.file
 			_, err := readAll(tt.text, o)
 			parseErr, ok := errors.AsType[*Error](err)
-			if !ok || parseErr.Line != tt.line && tt.name != "aliases that grow" || !strings.Contains(err.Error(), tt.want) {
+			if !ok || (parseErr.Line != tt.line && tt.name != "aliases that grow") || !strings.Contains(err.Error(), tt.want) {
 				t.Errorf("error %v, want line %d and %q", err, tt.line, tt.want)
 			}
 		})
@@ -260,7 +260,7 @@ func TestSuspiciousRecordsGetWarnings(t *testing.T) {
 		"a,kind,,\n#ff0000,paint\n":   "",
 	} {
 		for r, err := range Read(strings.NewReader(text), testOptions) {
-			if got := strings.Join(r.Doubts, "\n"); err != nil || !strings.Contains(got, want) || want == "" && got != "" {
+			if got := strings.Join(r.Doubts, "\n"); err != nil || !strings.Contains(got, want) || (want == "" && got != "") {
 				t.Errorf("%q: warnings %q, error %v, want %q", text, got, err, want)
 			}
 		}
@@ -323,7 +323,8 @@ func (r *repeatReader) Read(p []byte) (int, error) {
 		return 0, io.EOF
 	}
 	n := copy(p, r.text[r.offset:])
-	if r.offset += n; r.offset == len(r.text) {
+	r.offset += n
+	if r.offset == len(r.text) {
 		r.offset = 0
 		r.n--
 	}
@@ -353,7 +354,8 @@ func BenchmarkRead(b *testing.B) {
 						if err != nil {
 							b.Fatal(err)
 						}
-						if n++; n%1000 == 0 {
+						n++
+						if n%1000 == 0 {
 							var m runtime.MemStats
 							runtime.ReadMemStats(&m)
 							peak = max(peak, m.HeapInuse)

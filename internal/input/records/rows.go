@@ -124,11 +124,12 @@ func guessHeader(head []byte) header {
 			}
 			line, _ := rows.FieldPos(0)
 			n := len(slices.DeleteFunc(slices.Clone(cells), func(cell string) bool { return !isNonBlank(cell) }))
-			if n == 0 || strings.HasPrefix(cells[0], "#") || declared && line == 1 {
+			if n == 0 || strings.HasPrefix(cells[0], "#") || (declared && line == 1) {
 				continue
 			}
 			h := header{line: line, separator: separator, cells: cells}
-			if seen++; seen == 1 {
+			seen++
+			if seen == 1 {
 				first = h
 			} else if len(cells) == len(first.cells) && !isNonBlank(first.cells[0]) && rowNumberPattern.MatchString(cells[0]) {
 				h = first // the header of a table with an unnamed index column
@@ -157,7 +158,8 @@ func tableRows(r *cellReader, warnings []string) (func() (Row, error), error) {
 	var names []string
 	last := 0 // the index of the last named column
 	for i, name := range r.header.cells {
-		if name = strings.TrimSpace(name); name == "" {
+		name = strings.TrimSpace(name)
+		if name == "" {
 			continue
 		}
 		last = i

@@ -33,7 +33,8 @@ func TestValidButSuspiciousInputGetsOneWarning(t *testing.T) {
 			keys := []string{"a", "b"}
 			var ofRecords, ofRows []string
 			for r, err := range Read(strings.NewReader(text), Options{Name: name, Keys: keys}) {
-				if ofRecords = append(ofRecords, r.Doubts...); err != nil {
+				ofRecords = append(ofRecords, r.Doubts...)
+				if err != nil {
 					t.Errorf("%q: %v", text, err)
 				}
 			}

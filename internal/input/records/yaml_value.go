@@ -73,7 +73,8 @@ func (c *yamlConverter) convert(n *yaml.Node) (any, error) {
 	if c.aliasBudget < 0 {
 		return nil, errorAtLine(n.Line, "aliases make the document too large: use fewer aliases, or split it")
 	}
-	if c.depth++; c.depth > maxDepth {
+	c.depth++
+	if c.depth > maxDepth {
 		return nil, errorAtLine(n.Line, "more than %d levels of nesting, or an alias that refers to itself", maxDepth)
 	}
 	defer func() { c.depth-- }()
@@ -207,7 +208,7 @@ func convertScalar(n *yaml.Node, keepText bool) (any, error) {
 // sides of a point. It keeps all digits.
 func jsonNumber(text string) (n json.Number, ok bool) {
 	m := yamlNumber.FindStringSubmatch(text)
-	if m == nil || m[2] == "" && len(m[3]) < 2 {
+	if m == nil || (m[2] == "" && len(m[3]) < 2) {
 		return "", false
 	}
 	sign, whole, fraction, exponent := strings.TrimPrefix(m[1], "+"), m[2], m[3], m[4]

@@ -61,7 +61,8 @@ func ExplainYAMLError(err error, text []byte) (line int, cause string) {
 	line, cause = 1, strings.TrimPrefix(err.Error(), "yaml: ")
 	if m := errorLinePattern.FindStringSubmatch(cause); m != nil {
 		line, _ = strconv.Atoi(m[1])
-		if cause = cause[len(m[0]):]; offByOnePattern.MatchString(cause) {
+		cause = cause[len(m[0]):]
+		if offByOnePattern.MatchString(cause) {
 			line++
 		}
 	}

@@ -91,7 +91,7 @@ func FuzzCut(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, s string) {
 		raw := strings.TrimSpace(s)
-		if !json.Valid([]byte(s)) || raw[0] != '{' && raw[0] != '[' {
+		if !json.Valid([]byte(s)) || (raw[0] != '{' && raw[0] != '[') {
 			return
 		}
 		var got []string

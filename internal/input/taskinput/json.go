@@ -115,7 +115,8 @@ func cutValue(s []byte) (value, rest []byte) {
 			depth++
 			continue
 		case '}', ']':
-			if depth--; depth < 0 { // a number or literal ends at its container's bracket
+			depth--
+			if depth < 0 { // a number or literal ends at its container's bracket
 				return s[:i], s[i:]
 			}
 		case ',', ':', ' ', '\t', '\r', '\n':

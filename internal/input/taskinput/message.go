@@ -42,10 +42,12 @@ func fieldError(path, format string, args ...any) error {
 
 // readMessage decodes a JSON object into m. path locates the object in errors.
 func (r *reader) readMessage(path string, raw []byte, m protoreflect.Message) error {
-	if raw = unwrapEmbeddedJSON(raw, '{'); raw[0] != '{' {
+	raw = unwrapEmbeddedJSON(raw, '{')
+	if raw[0] != '{' {
 		return fieldError(path, "got %s, want an object%s", describeValue(raw), messageExamples[m.Descriptor().FullName()])
 	}
-	if r.depth++; r.depth > maxNestingDepth {
+	r.depth++
+	if r.depth > maxNestingDepth {
 		return fieldError(path, "objects are nested more than %d levels deep", maxNestingDepth)
 	}
 	defer func() { r.depth-- }()
@@ -224,7 +226,8 @@ func (r *reader) readValue(path string, raw []byte, f protoreflect.FieldDescript
 
 // readMap decodes a map with string keys.
 func (r *reader) readMap(path string, raw []byte, dst protoreflect.Map, f protoreflect.FieldDescriptor) error {
-	if raw = unwrapEmbeddedJSON(raw, '{'); raw[0] != '{' {
+	raw = unwrapEmbeddedJSON(raw, '{')
+	if raw[0] != '{' {
 		return fieldError(path, `got %s, want an object like {"name": "value"}`, describeValue(raw))
 	}
 	for key, value := range members(raw) {

@@ -83,7 +83,8 @@ func (p *payloadState) decode(r *reader, raw []byte) ([]byte, error) {
 		p.isJSON, p.isCommand = true, true
 		return parseArgv(p.path, raw)
 	case "text":
-		if raw = normalizeScalar(raw, protoreflect.StringKind); raw[0] != '"' {
+		raw = normalizeScalar(raw, protoreflect.StringKind)
+		if raw[0] != '"' {
 			return nil, fieldError(p.path, "got %s, want text, or the key \"json\" for any value", describeValue(raw))
 		}
 		s, ok := decodeString(raw)
@@ -183,7 +184,7 @@ func (p *payloadState) finish(m protoreflect.Message) error {
 func splitCommand(path string, spec *taskraftv1.TaskSpec) error {
 	if line := spec.GetCmd(); line != "" {
 		cmdPath := joinPath(path, "cmd")
-		if k := spec.GetKind(); k != "" && k != commandKind || len(spec.GetPayload()) > 0 || spec.GetContentType() != "" {
+		if k := spec.GetKind(); (k != "" && k != commandKind) || len(spec.GetPayload()) > 0 || spec.GetContentType() != "" {
 			return fieldError(cmdPath, "it sets kind, payload and content_type, so it cannot be combined with them")
 		}
 		words, err := cmdline.Split(line)

@@ -74,7 +74,7 @@ func usesExtendedPayload(data []byte, m proto.Message) bool {
 	}
 	for key, value := range members(skipSpace(data)) {
 		name := string(key[1 : len(key)-1])
-		if slices.Contains(extraTaskKeys, name) || name == "payload" && (value[0] == '{' || value[0] == '[') {
+		if slices.Contains(extraTaskKeys, name) || (name == "payload" && (value[0] == '{' || value[0] == '[')) {
 			return true
 		}
 	}

@@ -115,7 +115,7 @@ func parseEnum(path string, raw []byte, d protoreflect.EnumDescriptor) (protoref
 	for i := range d.Values().Len() {
 		v := d.Values().Get(i)
 		name := string(v.Name())
-		if isText && (s == name || v.Number() != 0 && s == strings.TrimPrefix(name, common)) {
+		if isText && (s == name || (v.Number() != 0 && s == strings.TrimPrefix(name, common))) {
 			return protoreflect.ValueOfEnum(v.Number()), nil
 		}
 		if v.Number() != 0 {

@@ -71,7 +71,7 @@ func anyTaskSuspicious(tasks ...*taskraftv1.TaskSpec) bool {
 		if t.GetKind() == "" && t.GetCmd() == "" && len(t.GetPayload()) == 0 { // cmd may have been an empty string
 			return true
 		}
-		if mayBePlainText(t.GetPayload()) || len(t.GetOnSuccess()) > 0 && anyTaskSuspicious(t.GetOnSuccess()...) || len(t.GetOnDead()) > 0 && anyTaskSuspicious(t.GetOnDead()...) {
+		if mayBePlainText(t.GetPayload()) || (len(t.GetOnSuccess()) > 0 && anyTaskSuspicious(t.GetOnSuccess()...)) || (len(t.GetOnDead()) > 0 && anyTaskSuspicious(t.GetOnDead()...)) {
 			return true
 		}
 	}

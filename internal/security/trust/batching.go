@@ -52,7 +52,8 @@ func (c *batchingConn) Write(b []byte) (int, error) {
 		return c.Conn.Write(b)
 	}
 	if len(*c.batch)+len(b) > maxBatchBytes {
-		if c.flushLocked(); c.err != nil {
+		c.flushLocked()
+		if c.err != nil {
 			return 0, c.err
 		}
 	}
@@ -98,13 +99,15 @@ func (c *batchingConn) Read(b []byte) (int, error) {
 		}
 		c.readBuf = readBufPool.Get().(*[]byte)
 		n, err := c.Conn.Read(*c.readBuf)
-		if c.unread, c.moreAvailable = (*c.readBuf)[:n], n > len(b); n == 0 {
+		c.unread, c.moreAvailable = (*c.readBuf)[:n], n > len(b)
+		if n == 0 {
 			c.releaseReadBuf()
 			return 0, err
 		} // an error that came with data recurs on the next read
 	}
 	n := copy(b, c.unread)
-	if c.unread = c.unread[n:]; len(c.unread) == 0 {
+	c.unread = c.unread[n:]
+	if len(c.unread) == 0 {
 		c.releaseReadBuf()
 	}
 	return n, nil

@@ -97,7 +97,7 @@ func (s secrets) pin() Pin {
 
 // trusts reports whether the cluster key with this pin is trusted.
 func (s secrets) trusts(pin Pin) bool {
-	return s.token != nil && s.token.cluster == pin || slices.Contains(s.cas, pin) ||
+	return (s.token != nil && s.token.cluster == pin) || slices.Contains(s.cas, pin) ||
 		slices.ContainsFunc(s.keys, func(k *Key) bool { return k.pin == pin })
 }
 

@@ -31,7 +31,7 @@ func TestCiphertextIsInvalidAfterItsKeyIsRemoved(t *testing.T) {
 		{"empty", "test", "", creds(old), false},
 	} {
 		text, err := tt.by.Decrypt(tt.purpose, tt.encrypted)
-		if (err == nil) != tt.want || tt.want && string(text) != "text" {
+		if (err == nil) != tt.want || (tt.want && string(text) != "text") {
 			t.Errorf("%s: got %q, %v", tt.name, text, err)
 		}
 	}

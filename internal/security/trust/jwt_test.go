@@ -54,15 +54,18 @@ func TestJWTAndCAFileAreReloaded(t *testing.T) {
 
 		r.write(someJWT + "2")
 		writeTestFile(t, ca, string(old.Certificate())+string(next.Certificate()), 0o644)
-		if r.secretsAfter(2 * pollInterval); p.JWT() != someJWT+"2" || !p.Trusts(next.pin) || !open() {
+		r.secretsAfter(2 * pollInterval)
+		if p.JWT() != someJWT+"2" || !p.Trusts(next.pin) || !open() {
 			t.Error("want the new JWT and both keys, on the same connection")
 		}
-		if r.write(""); !p.RereadJWT() || p.JWT() != someJWT+"2" {
+		r.write("")
+		if !p.RereadJWT() || p.JWT() != someJWT+"2" {
 			t.Error("a file that is being written has replaced the JWT")
 		}
 		r.write(someJWT + "3")
 		writeTestFile(t, ca, string(next.Certificate()), 0o644)
-		if r.secretsAfter(2 * pollInterval); p.Trusts(old.pin) || open() {
+		r.secretsAfter(2 * pollInterval)
+		if p.Trusts(old.pin) || open() {
 			t.Error("the old key is still trusted")
 		}
 		if log := r.log.take(); strings.Contains(log, "eyJ") {

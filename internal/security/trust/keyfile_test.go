@@ -54,7 +54,7 @@ func TestTokenFile(t *testing.T) {
 			t.Fatal(err)
 		}
 		_, err := FromTokenFile(path, "")
-		if (err == nil) != (x.want == "") || err != nil && (!strings.Contains(err.Error(), x.want) || strings.Contains(err.Error(), line[8:20])) {
+		if (err == nil) != (x.want == "") || (err != nil && (!strings.Contains(err.Error(), x.want) || strings.Contains(err.Error(), line[8:20]))) {
 			t.Errorf("%s: %v, want %q", x.name, err, x.want)
 		}
 	}
@@ -78,7 +78,7 @@ func TestKeyFileContents(t *testing.T) {
 		{"a token", NewToken(Pin{}), "line 1: not a cluster key", 0},
 	} {
 		has, err := parseKeys(x.text)
-		if len(has.keys) != x.keys || (err == nil) != (x.want == "") || err != nil && !strings.Contains(err.Error(), x.want) {
+		if len(has.keys) != x.keys || (err == nil) != (x.want == "") || (err != nil && !strings.Contains(err.Error(), x.want)) {
 			t.Errorf("%s: %d keys, %v; want %d, %q", x.name, len(has.keys), err, x.keys, x.want)
 		}
 	}

@@ -30,7 +30,7 @@ func TestReadPasswords(t *testing.T) {
 			t.Fatal(err)
 		}
 		got, err := ReadPasswords(path, c.tokens)
-		if !slices.Equal(got, c.want) || (err == nil) != (c.why == "") || err != nil && !strings.Contains(err.Error(), c.why) {
+		if !slices.Equal(got, c.want) || (err == nil) != (c.why == "") || (err != nil && !strings.Contains(err.Error(), c.why)) {
 			t.Errorf("%s: %q, %v; want %q, %s", c.name, got, err, c.want, c.why)
 		}
 	}

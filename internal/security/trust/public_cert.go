@@ -81,7 +81,8 @@ func (p *Public) watchFiles(ctx context.Context, log *slog.Logger) {
 		c, err := p.parse(content)
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		if p.broken = err != nil; p.broken {
+		p.broken = err != nil
+		if p.broken {
 			log.Error("cannot reload the TLS certificate: keeping the previous one", slog.Any("err", err))
 			return
 		}

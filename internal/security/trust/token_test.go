@@ -112,7 +112,7 @@ func TestTokenHolderVerifiesServer(t *testing.T) {
 			t.Fatal(err)
 		}
 		conn, err := holder.Secure(t.Context(), GRPC, raw)
-		if (err == nil) != (c.want == "") || c.want != "-" && Explain(err) != c.want {
+		if (err == nil) != (c.want == "") || (c.want != "-" && Explain(err) != c.want) {
 			t.Errorf("%s: %v, explained as %q; want %q", c.name, err, Explain(err), c.want)
 		}
 		if err == nil {

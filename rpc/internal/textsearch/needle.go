@@ -67,7 +67,8 @@ func (n *Needle) inLiteral(data []byte) bool {
 func unescape(out, data []byte) []byte {
 	for {
 		before, after, found := bytes.Cut(data, []byte{'\\'})
-		if out = append(out, before...); !found || len(after) == 0 {
+		out = append(out, before...)
+		if !found || len(after) == 0 {
 			return out
 		}
 		r, rest := decodeEscape(after)

@@ -13,7 +13,7 @@ func negotiateMediaType(headers []string) string {
 	for _, h := range headers {
 		for _, part := range splitOutsideQuotes(h, ',') {
 			media, parameters, err := mime.ParseMediaType(part)
-			if err != nil || media != mimeJSON && media != mimeNDJSON && media != mimeSSE {
+			if err != nil || (media != mimeJSON && media != mimeNDJSON && media != mimeSSE) {
 				continue
 			}
 			q := 1.0

@@ -193,7 +193,8 @@ func (h *Handler) serveWithRetries(w http.ResponseWriter, req *apiRequest) {
 				h.redirect(w, req, leader)
 				return
 			}
-			switch forwardErr = h.forwarder.forward(w, req, leader); {
+			forwardErr = h.forwarder.forward(w, req, leader)
+			switch {
 			case forwardErr == nil:
 				return
 			case errors.Is(forwardErr, errLeaderless):
@@ -201,7 +202,7 @@ func (h *Handler) serveWithRetries(w http.ResponseWriter, req *apiRequest) {
 				return
 			}
 		}
-		if errors.Is(forwardErr, errLeaderReplaced) || req.maybeApplied && !extended {
+		if errors.Is(forwardErr, errLeaderReplaced) || (req.maybeApplied && !extended) {
 			// Restart the timeout. The time at the old leader, which is long for a poll, was not
 			// spent on finding a leader.
 			extended = true
@@ -272,7 +273,8 @@ func handleError(ctx context.Context, _ *runtime.ServeMux, _ runtime.Marshaler, 
 		case errors.Is(withheld, errRetryRejected):
 			p = outcomeUnknownProblem
 		case withheld != nil:
-			if t.retryErr = err; errors.Is(withheld, errInterrupted) {
+			t.retryErr = err
+			if errors.Is(withheld, errInterrupted) {
 				t.req.markMaybeApplied()
 			}
 			return

@@ -54,7 +54,8 @@ func (req *apiRequest) parseHeaders() *problem.Problem {
 		return p
 	}
 	req.headers.wait = preferredWait(req.Header.Values("Prefer"))
-	if req.headers.isWebSocket = isWebSocketHandshake(req.Request); !req.headers.isWebSocket {
+	req.headers.isWebSocket = isWebSocketHandshake(req.Request)
+	if !req.headers.isWebSocket {
 		req.headers.accept = negotiateMediaType(req.Header.Values("Accept"))
 	}
 	req.headers.acceptsBlobs = req.Header.Get("Taskraft-Blobs") != ""

@@ -43,7 +43,8 @@ type pipeListener struct {
 
 func (l *pipeListener) Accept() (net.Conn, error) {
 	c := l.conn
-	if l.conn = nil; c == nil {
+	l.conn = nil
+	if c == nil {
 		return nil, net.ErrClosed
 	}
 	return c, nil
@@ -159,7 +160,8 @@ func TestTransferWaitsForReplacedLeader(t *testing.T) {
 			defer h.Close()
 			r, w := httptest.NewRequest("POST", transferPath, strings.NewReader("{}")), httptest.NewRecorder()
 			r.Header.Set("Content-Type", mimeJSON)
-			if h.ServeHTTP(w, r); w.Code != want {
+			h.ServeHTTP(w, r)
+			if w.Code != want {
 				t.Errorf("a leader that answers after %v: got %d %s, want %d", answersAfter, w.Code, w.Body, want)
 			}
 		})

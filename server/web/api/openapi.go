@@ -128,12 +128,12 @@ func (e endpoint) submitsTask() bool {
 }
 
 func (e endpoint) takesIdempotencyKey() bool {
-	return e.submitsTask() || e.method == "post" && e.path == "/v1/batches"
+	return e.submitsTask() || (e.method == "post" && e.path == "/v1/batches")
 }
 
 // supportsPreferWait reports whether the operation honours Prefer: wait.
 func (e endpoint) supportsPreferWait() bool {
-	return e.submitsTask() || e.method == "get" && (strings.HasSuffix(e.path, "/tasks/{id}") || e.path == "/v1/batches/{id}")
+	return e.submitsTask() || (e.method == "get" && (strings.HasSuffix(e.path, "/tasks/{id}") || e.path == "/v1/batches/{id}"))
 }
 
 func (e endpoint) isWebSocket() bool {
@@ -162,7 +162,7 @@ func (e endpoint) extraParameters() (all []any) {
 			headerParameter(callHeader, "CLIENT NUMBER UNANSWERED: a random client id of 32 hexadecimal digits, the number of this call, and the lowest call number that has no response yet. This makes the request safe to retry. Append the word again in a retry."),
 			headerParameter(nonceHeader, "16 random hexadecimal digits, the same in all retries of a call. It tells identical calls of forked processes apart."))
 	}
-	if e.submitsTask() || strings.HasSuffix(e.path, ":poll") || e.method == "get" && (strings.Contains(e.path, "/tasks") || strings.Contains(e.path, "/broadcasts")) {
+	if e.submitsTask() || strings.HasSuffix(e.path, ":poll") || (e.method == "get" && (strings.Contains(e.path, "/tasks") || strings.Contains(e.path, "/broadcasts"))) {
 		all = append(all, headerParameter("Taskraft-Blobs", "1 if the client can download large values, which responses then name in payload_blob and result_blob."))
 	}
 	switch e.path {

@@ -93,7 +93,8 @@ func convertOperation(op jsonObject) {
 // for problems. The default is JSON.
 func takeMediaTypes(op jsonObject, key string) []any {
 	media, ok := op[key].([]any)
-	if delete(op, key); !ok {
+	delete(op, key)
+	if !ok {
 		return []any{mimeJSON}
 	}
 	return slices.DeleteFunc(media, func(m any) bool { return m == mimeProblem })

@@ -108,7 +108,7 @@ func (e endpoint) responses(generated, definitions jsonObject) jsonObject {
 		if strings.HasSuffix(e.path, ":follow") {
 			all["204"] = jsonObject{"description": "Last-Event-ID is the task's last event."}
 		}
-	case e.takesIdempotencyKey() || e.method == "post" && e.path == "/v1/schedules":
+	case e.takesIdempotencyKey() || (e.method == "post" && e.path == "/v1/schedules"):
 		headers = append(headers, "Location")
 		add("200", "The same request was already accepted.")
 		add("201", "Accepted, and on disk on a quorum of the masters.")

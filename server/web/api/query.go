@@ -111,7 +111,7 @@ func findField(m protoreflect.MessageDescriptor, path []string) protoreflect.Fie
 // the call would otherwise take effect.
 func checkDryRun(u *url.URL, m any) error {
 	validated, supported := m.(interface{ GetValidateOnly() bool })
-	if u.RawQuery == "" || supported && validated.GetValidateOnly() {
+	if u.RawQuery == "" || (supported && validated.GetValidateOnly()) {
 		return nil
 	}
 	values := u.Query()

@@ -114,7 +114,8 @@ func (req *apiRequest) cloneForTry(ctx context.Context, t *localTry) *http.Reque
 	if r.Method == http.MethodHead {
 		r.Method = http.MethodGet // net/http omits the response body
 	}
-	if r.Header.Del("Accept"); req.headers.accept != "" {
+	r.Header.Del("Accept")
+	if req.headers.accept != "" {
 		r.Header.Set("Accept", req.headers.accept)
 	}
 	if req.streamed {
@@ -140,7 +141,7 @@ const redirectParam = "redirect"
 // finish. It leaves other URLs unchanged.
 func rewriteToWait(u *url.URL, wait time.Duration) {
 	collection, id, ok := strings.Cut(strings.TrimPrefix(strings.TrimPrefix(u.Path, "/v1"), "/"), "/")
-	if !ok || collection != "tasks" && collection != "batches" || strings.ContainsAny(id, ":/") {
+	if !ok || (collection != "tasks" && collection != "batches") || strings.ContainsAny(id, ":/") {
 		return
 	}
 	u.Path, u.RawPath = "/v1/"+collection+"/"+id+":wait", ""

@@ -72,7 +72,7 @@ func (req *apiRequest) withholdReason(status int, problemReason string) error {
 		return errNotLeader
 	case problemReason == reason.OutcomeUnknown && !req.forwarded && req.isIdempotent():
 		return errInterrupted
-	case problemReason != "" && req.maybeApplied && (req.hasLocalCallID() || req.deduplicated && busy):
+	case problemReason != "" && req.maybeApplied && (req.hasLocalCallID() || (req.deduplicated && busy)):
 		// A rejection, for example by a rate limit, promises that nothing was stored, but the first
 		// try may have been applied.
 		return errRetryRejected
@@ -101,7 +101,7 @@ func (req *apiRequest) isRetryable() bool {
 	case http.MethodGet, http.MethodHead, http.MethodDelete, http.MethodPatch:
 		return !req.streamed
 	}
-	return req.isIdempotent() || !req.streamed && req.URL.Path != batchesPath && (req.headers.idempotencyKey != "" || req.headers.call != nil)
+	return req.isIdempotent() || (!req.streamed && req.URL.Path != batchesPath && (req.headers.idempotencyKey != "" || req.headers.call != nil))
 }
 
 // batchesPath is the path for submitting batches, whose message has no field for a call id.

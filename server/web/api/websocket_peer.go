@@ -101,7 +101,8 @@ func (s *socketPeer) Receive(m proto.Message) error {
 // readMessage returns the next message, truncated to one byte more than the limit. The result is
 // valid until the next call.
 func (s *socketPeer) readMessage() ([]byte, error) {
-	if s.in.Reset(); s.in.Cap() > maxRetainedBufferBytes {
+	s.in.Reset()
+	if s.in.Cap() > maxRetainedBufferBytes {
 		s.in = bytes.Buffer{}
 	}
 	_, message, err := s.conn.Reader(s.ctx)

@@ -156,7 +156,8 @@ func (h *Handler) matchingTasks(ctx context.Context, verb, target string, limit 
 			return nil, err
 		}
 		all = append(all, page.GetTasks()...)
-		if token = page.GetNextPageToken(); token == "" || len(all) >= limit {
+		token = page.GetNextPageToken()
+		if token == "" || len(all) >= limit {
 			return all, nil
 		}
 	}

@@ -46,7 +46,8 @@ func layOutBar(parts []barSegment) []barSegment {
 	left := uint64(0)
 	for i := range parts {
 		p := &parts[i]
-		if p.Left = left; p.Count > 0 {
+		p.Left = left
+		if p.Count > 0 {
 			p.Width = max(1000*p.Count/total, 6)
 		}
 		left += p.Width
@@ -159,7 +160,8 @@ func (h *Handler) batchFailures(r *http.Request, id uint64) (out []batchFailure,
 	groups := make(map[batchFailure]*batchFailure)
 	h.readState(r.Context(), func(m stateview.View) {
 		for t := range m.Find(&fsmpb.TaskFilter{Batch: id, States: []uint32{uint32(fsm.Dead)}}, 0) {
-			if scanned++; scanned > maxScannedTasks {
+			scanned++
+			if scanned > maxScannedTasks {
 				truncated = true
 				return
 			}

@@ -72,7 +72,8 @@ func (s *callbackSearch) advance(m stateview.View, b *fsm.Batch) (more bool) {
 	for t := range takeFirst(m.Find(&fsmpb.TaskFilter{Until: b.FinishedAt}, 0), 1) {
 		last = t.ID
 	}
-	if s.next = max(s.next, b.First+b.Total); s.next > last {
+	s.next = max(s.next, b.First+b.Total)
+	if s.next > last {
 		return false
 	}
 	end := min(last, s.next+callbackIDsPerLock-1)

@@ -70,11 +70,12 @@ func (s *sampler) takeSample(ctx context.Context, now time.Time) {
 	s.h.seriesStore.RemoveErrors(s.h.cfg.Node.Erased().Has)
 	submitted, prevSubmitted, prevTime := step.Submitted, s.submitted, s.lastSample
 	s.submitted, s.lastSample = submitted, now
-	if s.isBehind(ctx) || prevTime.IsZero() && step.Leader == "" { // a starting master replays its log first
+	if s.isBehind(ctx) || (prevTime.IsZero() && step.Leader == "") { // a starting master replays its log first
 		s.lastSample, s.freshSamples = time.Time{}, 0
 		return
 	}
-	if s.freshSamples++; s.freshSamples < minFreshSamples {
+	s.freshSamples++
+	if s.freshSamples < minFreshSamples {
 		s.lastSample = time.Time{}
 		return
 	}

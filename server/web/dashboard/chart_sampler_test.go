@@ -213,7 +213,8 @@ func TestSparklines(t *testing.T) {
 	if got := fmt.Sprint(values[len(values)-3:], sum, peak); got != "[-1 6 7] 13 7" {
 		t.Errorf("mail: %s", got)
 	}
-	if values, _, _ = x.values(&x.workers, "w"); fmt.Sprint(values[len(values)-2:]) != "[4 2]" {
+	values, _, _ = x.values(&x.workers, "w")
+	if fmt.Sprint(values[len(values)-2:]) != "[4 2]" {
 		t.Errorf("w: %v", values)
 	}
 	put(330+sparklineStepSeconds*sparklinePoints, 0, 0)
@@ -267,7 +268,8 @@ func BenchmarkCharts(b *testing.B) {
 	for now.Before(time.Now()) {
 		h.cfg.Node.(*fakeNode).endings = endings
 		s.takeSample(b.Context(), now)
-		if now = now.Add(10 * time.Minute); time.Since(now) < time.Hour {
+		now = now.Add(10 * time.Minute)
+		if time.Since(now) < time.Hour {
 			now = now.Add(timeseries.StepLength - 10*time.Minute)
 		}
 	}

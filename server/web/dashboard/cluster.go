@@ -141,7 +141,8 @@ var notableCounters = []explainedCounter{
 func nonzeroNotableCounters(all map[string]uint64) []explainedCounter {
 	var out []explainedCounter
 	for _, c := range notableCounters {
-		if c.Value = all[c.Name]; c.Value > 0 {
+		c.Value = all[c.Name]
+		if c.Value > 0 {
 			out = append(out, c)
 		}
 	}

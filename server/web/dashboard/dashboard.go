@@ -310,8 +310,10 @@ func (h *Handler) pageHandler(name string, load func(*http.Request) (title strin
 		v := h.newPageView(r, name, title)
 		s, ok := data.(stillPage)
 		v.Data, v.Index, v.Refreshable = data, index, !ok || !s.Still()
-		if v.Said = doneMessage(r.URL.Query().Get("said")); v.Said != "" {
-			if v.Undo = h.undos.get(r.URL.Query().Get("undo")); v.Undo != nil {
+		v.Said = doneMessage(r.URL.Query().Get("said"))
+		if v.Said != "" {
+			v.Undo = h.undos.get(r.URL.Query().Get("undo"))
+			if v.Undo != nil {
 				v.Said = cmp.Or(v.Undo.Said, v.Said)
 			}
 		}
@@ -324,7 +326,7 @@ func (h *Handler) newPageView(r *http.Request, name, title string) *pageView {
 	leader, _ := h.cfg.Node.Leader()
 	caller, health := auth.FromContext(r.Context()), h.health.get(r.Context())
 	v := &pageView{
-		viewer: viewer{caller, caller != nil && caller.HasBrowserSession() || r.Header.Get(auth.UIHeader) != ""},
+		viewer: viewer{caller, (caller != nil && caller.HasBrowserSession()) || r.Header.Get(auth.UIHeader) != ""},
 		Page:   name, Title: title, Name: h.cfg.Name, Leader: leader,
 		Root: relativeRoot(r), Here: strings.TrimPrefix(r.URL.RequestURI(), "/"), Static: "ui/static/" + staticAssets.version,
 		Term: pos.Term, Index: pos.Index, Age: pos.Age, Stale: pos.Age > 2*time.Second || leader.Name == "", Trouble: newHealthBanner(health, requestViewer(r)),

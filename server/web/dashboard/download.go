@@ -89,7 +89,7 @@ func workerAPIParams(q url.Values) url.Values {
 func (h *Handler) serveDownload(w http.ResponseWriter, r *http.Request) {
 	name, format, _ := strings.Cut(r.PathValue("file"), ".")
 	list, ok := downloadSpecs[name]
-	if !ok || format != "csv" && format != "json" {
+	if !ok || (format != "csv" && format != "json") {
 		h.showError(w, r, http.StatusNotFound, "There is no list with this name to export.")
 		return
 	}

@@ -64,14 +64,15 @@ func (h *Handler) taskStackTrace(ctx context.Context, t *taskraftv1.Task) *stack
 // parseStackTrace splits an error into blocks, and returns nil for an empty error. Library frames
 // are collapsed only if there is also an application frame.
 func parseStackTrace(text string) *stackTrace {
-	if text = strings.TrimSpace(text); text == "" {
+	text = strings.TrimSpace(text)
+	if text == "" {
 		return nil
 	}
 	t := &stackTrace{Headline: traceback.Headline(text)}
 	_, rest, _ := strings.Cut(text, "\n")
 	parts, hasOwnFrame := traceback.Parse(strings.TrimLeft(rest, "\r\n")), false
 	for _, p := range parts {
-		hasOwnFrame = hasOwnFrame || p.Language != 0 && !p.Library
+		hasOwnFrame = hasOwnFrame || (p.Language != 0 && !p.Library)
 	}
 	for _, p := range parts {
 		sort := "own"

@@ -78,7 +78,8 @@ func (r *reverseEventReader) next() ([]*taskraftv1.Event, error) {
 	if err != nil {
 		return nil, err
 	}
-	switch r.position = from; {
+	r.position = from
+	switch {
 	case len(cursors) > targetEventsPerSpan:
 		r.spanEntries = max(r.spanEntries/2, 1)
 	case len(cursors) < targetEventsPerSpan/4 && time.Since(start) < targetSpanDuration:

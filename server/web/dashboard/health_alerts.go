@@ -29,7 +29,7 @@ type alert struct {
 // sorted by category, and then newest first.
 func (h *Handler) findAlerts(ctx context.Context) (out []alert) {
 	for _, c := range h.listCauses(ctx, "") {
-		if !c.New() || c.Dead == 0 && time.Since(c.Last) > time.Hour {
+		if !c.New() || (c.Dead == 0 && time.Since(c.Last) > time.Hour) {
 			continue
 		}
 		for _, queue := range c.Queues() {
@@ -55,7 +55,8 @@ func (h *Handler) findAlerts(ctx context.Context) (out []alert) {
 				if run.Task == 0 {
 					continue
 				}
-				if outcomes = append(outcomes, run.State); consecutiveFailures(outcomes) == len(outcomes) {
+				outcomes = append(outcomes, run.State)
+				if consecutiveFailures(outcomes) == len(outcomes) {
 					since = run.At
 				}
 			}
@@ -93,7 +94,8 @@ func visibleAlerts(s *healthSnapshot, who viewer) (out []alert) {
 	}
 	for i := range out {
 		a := &out[i]
-		if a.Key = a.category + " " + a.Key; a.category == "schedule" { // a schedule's Since moves as its history is trimmed, so the count marks what is new
+		a.Key = a.category + " " + a.Key
+		if a.category == "schedule" { // a schedule's Since moves as its history is trimmed, so the count marks what is new
 			a.Key += " " + strconv.Itoa(a.Others)
 		}
 	}

@@ -73,7 +73,8 @@ func TestBanner(t *testing.T) {
 	}
 	var typed healthcheck.List
 	typed.CheckQueues([]*taskraftv1.Queue{{Name: "mail", Unserved: []*taskraftv1.Unserved{{Kind: "<b>send</b>", Tasks: 3}}}})
-	if html = h.renderBanner(&healthSnapshot{results: typed}, rootViewer); !strings.Contains(html, "&lt;b&gt;send") || strings.Contains(html, "<b>send") {
+	html = h.renderBanner(&healthSnapshot{results: typed}, rootViewer)
+	if !strings.Contains(html, "&lt;b&gt;send") || strings.Contains(html, "<b>send") {
 		t.Errorf("a kind is not text: %s", html)
 	}
 	lacking := healthcheck.List{Findings: allFindings()[:1]}

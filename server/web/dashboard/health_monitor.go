@@ -51,7 +51,8 @@ func newHealthMonitor() *healthMonitor {
 func (m *healthMonitor) peek() (latest *healthSnapshot, idle bool, updated <-chan struct{}) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if idle = m.latest == nil || time.Since(m.lastRequest) > healthIdleTimeout; idle {
+	idle = m.latest == nil || time.Since(m.lastRequest) > healthIdleTimeout
+	if idle {
 		select {
 		case m.wake <- struct{}{}:
 		default: // a wakeup is already pending
@@ -103,7 +104,7 @@ func (m *healthMonitor) publish(s *healthSnapshot) {
 func (m *healthMonitor) observeLeader(l leader.Leader, first bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if first || l.Name != m.tenure.Name || l.Name != "" && l.Term != m.tenure.Term { // without a leader, ignore the terms of failed elections
+	if first || l.Name != m.tenure.Name || (l.Name != "" && l.Term != m.tenure.Term) { // without a leader, ignore the terms of failed elections
 		m.tenure = leaderTenure{l, time.Now(), !first || l.Name == ""}
 	}
 }

@@ -168,7 +168,8 @@ func (h *Handler) allWorkers(ctx context.Context, lead leader.Leader) []*taskraf
 			return all
 		}
 		all = append(all, resp.GetWorkers()...)
-		if token = resp.GetNextPageToken(); token == "" {
+		token = resp.GetNextPageToken()
+		if token == "" {
 			return all
 		}
 	}

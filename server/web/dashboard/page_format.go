@@ -112,7 +112,8 @@ func formatNumber(n any) string {
 // formatDuration formats a duration with a precision that suits its size. A negative duration
 // counts as zero.
 func formatDuration(d time.Duration) string {
-	switch d = max(d, 0); {
+	d = max(d, 0)
+	switch {
 	case d < time.Millisecond:
 		return d.Round(time.Microsecond).String()
 	case d < time.Second:

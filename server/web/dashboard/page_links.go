@@ -21,7 +21,8 @@ func takeFirst[T any](all iter.Seq[T], n int) iter.Seq[T] {
 	return func(yield func(T) bool) {
 		remaining := n
 		for x := range all {
-			if remaining--; remaining < 0 || !yield(x) {
+			remaining--
+			if remaining < 0 || !yield(x) {
 				return
 			}
 		}

@@ -68,7 +68,8 @@ func (h *Handler) serveLive(w http.ResponseWriter, r *http.Request) {
 		step, stepAdded := h.seriesStore.Newest()
 		update := liveUpdate{Name: h.cfg.Name, Leader: leader.Name, Term: max(leader.Term, pos.Term), Index: pos.Index, Step: step}
 		changed := update != last
-		if sub++; update.Index != last.Index {
+		sub++
+		if update.Index != last.Index {
 			sub = 0
 		}
 		last = update

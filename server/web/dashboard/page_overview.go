@@ -62,7 +62,8 @@ func (h *Handler) allQueues(ctx context.Context) ([]*taskraftv1.Queue, error) {
 			return nil, err
 		}
 		all = append(all, resp.GetQueues()...)
-		if token = resp.GetNextPageToken(); token == "" || len(all) >= 2000 {
+		token = resp.GetNextPageToken()
+		if token == "" || len(all) >= 2000 {
 			return all, nil
 		}
 	}

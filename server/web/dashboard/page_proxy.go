@@ -26,8 +26,8 @@ func isSecureContext(r *http.Request) bool {
 		host = r.Host
 	}
 	ip := net.ParseIP(strings.Trim(host, "[]"))
-	loopback := strings.EqualFold(host, "localhost") || ip != nil && ip.IsLoopback()
-	return r.TLS != nil && !isProxied(r) || loopback && !isProxied(r) || strings.EqualFold(r.Header.Get("X-Forwarded-Proto"), "https")
+	loopback := strings.EqualFold(host, "localhost") || (ip != nil && ip.IsLoopback())
+	return (r.TLS != nil && !isProxied(r)) || (loopback && !isProxied(r)) || strings.EqualFold(r.Header.Get("X-Forwarded-Proto"), "https")
 }
 
 // urlScheme returns the scheme for URLs of the other masters, which use TLS if this master does.

@@ -90,7 +90,8 @@ func (h *Handler) handleSetLimits(w http.ResponseWriter, r *http.Request) {
 		if v == f.Get("was_"+field.Name) {
 			continue
 		}
-		switch mask = append(mask, field.Name); {
+		mask = append(mask, field.Name)
+		switch {
 		case v == "": // a field that is in the mask but has no value is reset
 		case strings.HasPrefix(field.Name, "rate"):
 			settings[field.Name] = f.parseRate(field.Name)

@@ -43,7 +43,8 @@ func (f *scheduleForm) editTask(task map[string]any, old *taskraftv1.TaskSpec) {
 		return f.Has(name) && normalizer.Replace(f.Get(name)) != normalizer.Replace(shown[name])
 	}
 	if edited("queue", inputNormalizer) {
-		if task["queue"] = f.trimmed("queue"); task["queue"] == "" {
+		task["queue"] = f.trimmed("queue")
+		if task["queue"] == "" {
 			delete(task, "queue")
 		}
 	}
@@ -54,7 +55,8 @@ func (f *scheduleForm) editTask(task map[string]any, old *taskraftv1.TaskSpec) {
 	typed := f.taskSpec()
 	copyFields := func(names ...string) {
 		for _, name := range names {
-			if task[name] = typed[name]; task[name] == nil {
+			task[name] = typed[name]
+			if task[name] == nil {
 				delete(task, name)
 			}
 		}

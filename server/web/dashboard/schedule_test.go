@@ -54,7 +54,7 @@ func TestSchedulePreviewTimes(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			f := newScheduleForm(&form{Values: url.Values{"cron": {tt.cron}, "time_zone": {tt.zone}}}, false)
 			f.previewTimes()
-			if len(f.Next) != tt.times || f.Never != (tt.times == 0 && tt.wrong == "") || (tt.wrong != "") != f.Bad() || tt.wrong != "" && f.Wrong[tt.wrong] == "" {
+			if len(f.Next) != tt.times || f.Never != (tt.times == 0 && tt.wrong == "") || (tt.wrong != "") != f.Bad() || (tt.wrong != "" && f.Wrong[tt.wrong] == "") {
 				t.Errorf("got %d times, never %v, wrong %v", len(f.Next), f.Never, f.Wrong)
 			}
 		})

@@ -51,7 +51,8 @@ func (h *Handler) handleSearch(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 		s := newSearcher(h, r, text)
-		if p.Groups = s.searchAll(); len(p.Groups) == 0 && s.category != "" { // the first word may be part of the text, and not a category
+		p.Groups = s.searchAll()
+		if len(p.Groups) == 0 && s.category != "" { // the first word may be part of the text, and not a category
 			s = &searcher{h: h, r: r, text: text, lowerText: strings.ToLower(text)}
 			p.Groups = s.searchAll()
 		}
@@ -73,7 +74,7 @@ func (p *searchPage) soleResultURL(hasCategory bool) string {
 	var exact, all []searchResult
 	for _, g := range p.Groups {
 		for _, i := range g.Items {
-			if !slices.ContainsFunc(all, func(x searchResult) bool { return x.To == i.To || i.task != 0 && x.task == i.task }) {
+			if !slices.ContainsFunc(all, func(x searchResult) bool { return x.To == i.To || (i.task != 0 && x.task == i.task) }) {
 				all = append(all, i)
 			}
 			if i.Exact {

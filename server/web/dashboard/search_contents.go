@@ -31,7 +31,8 @@ func (s *searcher) findErrors() searchGroup {
 		if !similar && !strings.Contains(title, s.lowerText) && !strings.Contains(strings.ToLower(c.Message), s.lowerText) {
 			continue
 		}
-		if g.More = len(g.Items) == maxResultsPerGroup; g.More {
+		g.More = len(g.Items) == maxResultsPerGroup
+		if g.More {
 			break
 		}
 		note := plural(int(c.Failures), "failure") + " in " + strings.Join(c.Queues(), ", ")

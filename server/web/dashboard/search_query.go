@@ -46,7 +46,8 @@ func newSearcher(h *Handler, r *http.Request, text string) *searcher {
 func (s *searcher) searchAll() []searchGroup {
 	var ids []searchGroup
 	s.readState(func(m stateview.View) { ids = []searchGroup{s.findTasksByID(m), s.findBatchByID(m)} })
-	if ids = nonEmptyGroups(ids); len(ids) > 0 {
+	ids = nonEmptyGroups(ids)
+	if len(ids) > 0 {
 		return ids
 	}
 	var out []searchGroup

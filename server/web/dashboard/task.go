@@ -52,7 +52,7 @@ func (v *taskView) Waiting() bool { return slices.Contains(waitingStates, v.GetS
 // Suspended reports whether the task is a workflow that waits for a step, or for capacity to start
 // its child tasks.
 func (v *taskView) Suspended() bool {
-	return v.GetParkedFor() != nil || timeline.DeferralReason(v.Task) != "" && v.GetState() != taskraftv1.TaskState_READY
+	return v.GetParkedFor() != nil || (timeline.DeferralReason(v.Task) != "" && v.GetState() != taskraftv1.TaskState_READY)
 }
 
 // Delayed reports whether only its start time or its backoff keeps the task from being ready.

@@ -69,14 +69,16 @@ func parseTaskFilter(q url.Values) *taskFilter {
 	}
 	for _, list := range q["state"] {
 		for state := range strings.SplitSeq(list, ",") {
-			if state = strings.ToUpper(strings.TrimSpace(state)); state != "" && !slices.Contains(f.States, state) {
+			state = strings.ToUpper(strings.TrimSpace(state))
+			if state != "" && !slices.Contains(f.States, state) {
 				f.States = append(f.States, state)
 			}
 		}
 	}
 	for field := range f.fields {
 		for _, v := range q[field.Name] {
-			if v = strings.TrimSpace(v); v != "" && (len(field.Values) == 0 || field.Name == "label") {
+			v = strings.TrimSpace(v)
+			if v != "" && (len(field.Values) == 0 || field.Name == "label") {
 				field.Values = append(field.Values, v)
 			}
 		}

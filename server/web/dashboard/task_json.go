@@ -39,7 +39,7 @@ func writePrettyJSON(b *strings.Builder, raw json.RawMessage, depth int) (endsIn
 			return true
 		}
 	}
-	forceInline := depth == maxIndentDepth || raw[0] != '{' && raw[0] != '['
+	forceInline := depth == maxIndentDepth || (raw[0] != '{' && raw[0] != '[')
 	if line, short := inlineJSON(raw, forceInline); short || forceInline {
 		b.WriteString(line)
 		return false
@@ -77,7 +77,8 @@ func inlineJSON(raw []byte, force bool) (line string, short bool) {
 	var open []json.Delim // the brackets that enclose the next token
 	for expectKey, separator := false, ""; ; {
 		token, err := d.Token()
-		if short = short && b.Len() <= maxInlineJSONWidth; err != nil || !short && !force {
+		short = short && b.Len() <= maxInlineJSONWidth
+		if err != nil || (!short && !force) {
 			return b.String(), short
 		}
 		if delim, ok := token.(json.Delim); ok && (delim == '}' || delim == ']') {

@@ -142,12 +142,14 @@ func (c *outputCard) read(reader *outputReader, from uint64, mark string, fold b
 		data := chunk.GetData()[min(position, chunkEnd(chunk))-chunk.GetOffset():]
 		data = data[:min(len(data), remaining)]
 		text, stderr, position = append(text, data...), isStderr(chunk), position+uint64(len(data))
-		c.Stderr = c.Stderr || stderr && len(data) > 0
-		if remaining -= len(data); remaining == 0 {
+		c.Stderr = c.Stderr || (stderr && len(data) > 0)
+		remaining -= len(data)
+		if remaining == 0 {
 			break
 		}
 	}
-	if skipTo(position); remaining > 0 {
+	skipTo(position)
+	if remaining > 0 {
 		skipTo(c.GetSize())
 	}
 	folded := 0

@@ -64,7 +64,8 @@ func (o *outputReader) download(w http.ResponseWriter, fence uint64, part string
 			panic(http.ErrAbortHandler) // so that the browser reports a failed download
 		}
 		skipTo(c.GetOffset())
-		if at = chunkEnd(c); part == "output" || isStderr(c) == (part == "stderr") {
+		at = chunkEnd(c)
+		if part == "output" || isStderr(c) == (part == "stderr") {
 			_, _ = w.Write(c.GetData()) // if the browser has disconnected, the next read fails
 		}
 	}

@@ -64,7 +64,8 @@ func (o *outputReader) chunks(fence, offset uint64, size int32) iter.Seq2[*taskr
 					return
 				}
 			}
-			if token = resp.GetNextPageToken(); token == "" {
+			token = resp.GetNextPageToken()
+			if token == "" {
 				return
 			}
 		}

@@ -72,7 +72,8 @@ func newTextBlock(title, part string, data []byte, fromEnd bool) *textBlock {
 	shown = revealInvisible(strings.TrimRight(shown, "\n"))
 	x.Lines = strings.Count(shown, "\n") + 1
 	at := foldOffset(shown, fromEnd)
-	if x.Open, x.Folded = shown[:at], shown[at:]; fromEnd {
+	x.Open, x.Folded = shown[:at], shown[at:]
+	if fromEnd {
 		x.Open, x.Folded = x.Folded, x.Open
 	}
 	return x

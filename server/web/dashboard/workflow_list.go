@@ -124,7 +124,7 @@ func (h *Handler) findWorkflows(ctx context.Context, p *workflowListPage, filter
 			}
 		})
 		for _, c := range found {
-			if len(p.Rows) == pageSize || len(p.Rows) > 0 && time.Since(start) > workflowScanTimeout {
+			if len(p.Rows) == pageSize || (len(p.Rows) > 0 && time.Since(start) > workflowScanTimeout) {
 				p.Next = p.tabURL(p.Tab, c.id+1)
 				return nil
 			}

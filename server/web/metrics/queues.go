@@ -39,14 +39,15 @@ func (c *collector) collectQueues(s metricSink, now int64) {
 	stateNamesQueues, n := false, 0
 	other := &fsm.Queue{Name: leader.OverflowName}
 	_, _ = c.node.Read(context.Background(), leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) {
-		if stateNamesQueues = m.FeatureLevel() >= feature.NamedQueues; stateNamesQueues {
+		stateNamesQueues = m.FeatureLevel() >= feature.NamedQueues
+		if stateNamesQueues {
 			other.SubmittedTotal, other.TrimmedTotal = m.UnnamedTotals()
 		}
 	})
 	hasOther := other.SubmittedTotal > 0
 	cluster.EachQueue(c.node, func(q *fsm.Queue) {
 		n++
-		if stateNamesQueues && q.Named || !stateNamesQueues && n <= fsm.MaxNamedQueues {
+		if (stateNamesQueues && q.Named) || (!stateNamesQueues && n <= fsm.MaxNamedQueues) {
 			s.queue(q, now)
 			return
 		}

@@ -30,7 +30,8 @@ func (l *errorLog) load(dir string) {
 		if e == nil {
 			continue
 		}
-		if l.put(e); e.Last.After(l.loadedThrough) && e.Last.Before(time.Now()) {
+		l.put(e)
+		if e.Last.After(l.loadedThrough) && e.Last.Before(time.Now()) {
 			l.loadedThrough = e.Last
 		}
 	}

@@ -68,7 +68,8 @@ func appendAttempts(b []byte, queues []Queue, limit int) []byte {
 	for i, q := range queues {
 		if a := q.Attempts; a != nil {
 			longer := binary.AppendUvarint(binary.AppendUvarint(b, uint64(i)), a.Failed)
-			if longer = appendHistogram(appendHistogram(longer, a.Runs[:]), a.Waits[:]); len(longer) > limit {
+			longer = appendHistogram(appendHistogram(longer, a.Runs[:]), a.Waits[:])
+			if len(longer) > limit {
 				break
 			}
 			b = longer

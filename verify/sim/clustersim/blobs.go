@@ -81,7 +81,8 @@ func (c *submitter) uploadBlob(ctx context.Context, task, fence uint64) string {
 		chunk := &fsmpb.WriteBlob{Upload: first.res.IDs[0], Offset: uint32(at), Data: data[at:min(at+fsm.BlobChunk, len(data))], Blob: ref}
 		last, _ = c.propose(ctx, &fsmpb.Command{Kind: &fsmpb.Command_WriteBlob{WriteBlob: chunk}})
 	}
-	if c.reached("upload answered " + last.res.Outcome.String()); last.res.Outcome == fsm.Accepted && last.pos.Term != first.pos.Term {
+	c.reached("upload answered " + last.res.Outcome.String())
+	if last.res.Outcome == fsm.Accepted && last.pos.Term != first.pos.Term {
 		c.reached("upload continued by another leader")
 	}
 	return ref

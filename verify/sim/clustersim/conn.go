@@ -34,7 +34,7 @@ func (c *conn) Write(b []byte) (int, error) {
 	switch {
 	case c.in.readClosed:
 		return 0, net.ErrClosed
-	case c.out.writeClosed || c.out.readClosed && !c.out.link.cut && !c.remote.poweredOff:
+	case c.out.writeClosed || (c.out.readClosed && !c.out.link.cut && !c.remote.poweredOff):
 		c.in.reset() // readers must fail too, or gRPC would keep using a dead connection
 		return 0, &net.OpError{Op: "write", Net: "tcp", Err: syscall.EPIPE}
 	}
@@ -104,7 +104,7 @@ func (p *pipe) wake() {
 
 func (p *pipe) send(c chunk) {
 	c.arrival = p.net.arrivalTime(p.link)
-	p.carriesSnapshot = p.carriesSnapshot || len(c.data) > 0 && c.data[0] == rpcInstallSnapshot
+	p.carriesSnapshot = p.carriesSnapshot || (len(c.data) > 0 && c.data[0] == rpcInstallSnapshot)
 	if p.carriesSnapshot && p.net.rng.Float64() < p.link.stallRate {
 		c.arrival = c.arrival.Add(2*time.Second + time.Duration(p.net.rng.Int64N(int64(8*time.Second))))
 	}
@@ -114,7 +114,8 @@ func (p *pipe) send(c chunk) {
 	if n := len(p.queue); n > 0 && c.arrival.Before(p.queue[n-1].arrival) {
 		c.arrival = p.queue[n-1].arrival
 	}
-	if p.queue = append(p.queue, c); len(p.queue) == 1 {
+	p.queue = append(p.queue, c)
+	if len(p.queue) == 1 {
 		p.wake()
 	}
 }

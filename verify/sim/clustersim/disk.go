@@ -61,7 +61,8 @@ func (d *disk) beforeWrite() error {
 	d.mu.Lock()
 	wait := max(time.Until(d.hangUntil), 0) + d.delay
 	d.mu.Unlock()
-	if d.sleep(wait); d.isDead() {
+	d.sleep(wait)
+	if d.isDead() {
 		return nil
 	}
 	if wait > maxHangTime {
@@ -303,6 +304,6 @@ func (l persistentFiles) ReadDir(name string) ([]fs.DirEntry, error) {
 	list, err := fs.ReadDir(l.FS, name)
 	return slices.DeleteFunc(list, func(e fs.DirEntry) bool {
 		spare := name == "wal" && filepath.Ext(e.Name()) != ".wal"
-		return spare || e.Name() == raftDBName && name == "." || strings.HasPrefix(e.Name(), datadir.SpoolPrefix)
+		return spare || (e.Name() == raftDBName && name == ".") || strings.HasPrefix(e.Name(), datadir.SpoolPrefix)
 	}), err
 }

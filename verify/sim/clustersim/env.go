@@ -103,7 +103,7 @@ func (env *simEnv) randomDuration(r *rand.Rand, limit time.Duration) time.Durati
 // attemptDuration returns how long an attempt runs. A first attempt is occasionally long, and later
 // attempts often are, so that a worker that was presumed lost reports while the new attempt runs.
 func (env *simEnv) attemptDuration(r *rand.Rand, attempt int) time.Duration {
-	if long := r.IntN(20); long == 0 || attempt > 1 && long < 10 {
+	if long := r.IntN(20); long == 0 || (attempt > 1 && long < 10) {
 		return env.randomDuration(r, 12*time.Second)
 	}
 	return env.randomDuration(r, 300*time.Millisecond)

@@ -54,7 +54,7 @@ func RunSeeds(p Plan, runSeed func(seed uint64) Report) *Summary {
 		mu.Lock()
 		defer mu.Unlock()
 		done := sum.Seeds >= p.Least && time.Since(start) >= p.For
-		if len(sum.Failures) >= p.Failures || done && (sum.Seeds >= maxSeedsForCoverage || len(sum.missed()) == 0) {
+		if len(sum.Failures) >= p.Failures || (done && (sum.Seeds >= maxSeedsForCoverage || len(sum.missed()) == 0)) {
 			return 0, false
 		}
 		sum.Seeds++

@@ -236,7 +236,8 @@ func (m *master) handleExit(proc *masterProcess, cause error) {
 		m.reached("flipped bit refused")
 		nextDisk = diskCopy{dir: proc.intactDir}
 	case ok && fatal.Kind == masterfault.Disk && strings.Contains(cause.Error(), "restart this node"):
-		if m.reached("master ended for a new start"); m.restarts.Add(1) > maxRestarts {
+		m.reached("master ended for a new start")
+		if m.restarts.Add(1) > maxRestarts {
 			m.failf("%s ended %d times for a new start: %v", masterName(m.index), maxRestarts+1, cause)
 		}
 	case ok && fatal.Kind == masterfault.Disk && m.hasBitRot.Load():

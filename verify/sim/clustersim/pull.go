@@ -54,7 +54,8 @@ func (p *workerProcess) poll(ctx context.Context) error {
 		r, _, err := n.Poll(ctx, request)
 		return pollResult{r.Tasks, before, p.runningFences(n)}, err
 	})
-	if p.pollSucceeded = err == nil; err != nil {
+	p.pollSucceeded = err == nil
+	if err != nil {
 		return err
 	}
 	if len(a.tasks) > 0 {

@@ -32,7 +32,8 @@ func (p *program) checkCallRate() {
 	if now := time.Now(); now.Sub(p.since) >= time.Second {
 		p.since, p.attempts = now, 0
 	}
-	if p.attempts++; p.attempts == maxCallsPerSecond {
+	p.attempts++
+	if p.attempts == maxCallsPerSecond {
 		p.failf("%s has asked %d times within a second: it runs in a circle", p.name, maxCallsPerSecond)
 	}
 }
@@ -41,7 +42,7 @@ func (p *program) checkCallRate() {
 // next master as the leader. It does so only until redirectLoopUntil.
 func (p *program) redirectInLoop(conn *grpc.ClientConn, err error) error {
 	code := leaderconn.Reason(err)
-	if code != reason.NoLeader && code != reason.NotLeader || time.Now().UnixNano() > p.redirectLoopUntil.Load() {
+	if (code != reason.NoLeader && code != reason.NotLeader) || time.Now().UnixNano() > p.redirectLoopUntil.Load() {
 		return err
 	}
 	i := slices.IndexFunc(p.masters, func(m *master) bool { return strings.HasSuffix(conn.Target(), m.apiHost.addr) })

@@ -40,7 +40,7 @@ func TestRestoreIsAtomic(t *testing.T) {
 					tookEffect[restored]++
 				})
 			}
-			if tookEffect[true] == 0 || tookEffect[false] == 0 && victims[0] == 0 {
+			if tookEffect[true] == 0 || (tookEffect[false] == 0 && victims[0] == 0) {
 				t.Errorf("restores by whether they took effect: %v; want crashes before and after the commit", tookEffect)
 			}
 		})

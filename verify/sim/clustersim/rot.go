@@ -60,7 +60,8 @@ func (m *master) hasHealed(oldNode *cluster.Node, scrubs uint64) bool {
 	if n == nil {
 		return false
 	}
-	if scrubs++; n != oldNode { // one scrub may already have been in progress
+	scrubs++
+	if n != oldNode { // one scrub may already have been in progress
 		scrubs = 0
 	}
 	s, leader := n.Status(), m.leaderNode()

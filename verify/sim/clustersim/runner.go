@@ -152,7 +152,7 @@ func (e *heartbeatRecorder) RecvMsg(m any) error {
 		return err
 	}
 	w, ok := m.(*taskraftv1.MasterMessage)
-	if !ok || w.Attached == nil && w.Heartbeat == nil {
+	if !ok || (w.Attached == nil && w.Heartbeat == nil) {
 		return nil
 	}
 	e.mu.Lock()

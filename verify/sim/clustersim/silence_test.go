@@ -99,7 +99,8 @@ func (c scriptedCluster) measureFailover(fault func(leader *master)) time.Durati
 	start := time.Now()
 	fault(leader)
 	for !slices.ContainsFunc(followers, (*master).isLeader) {
-		if time.Sleep(time.Millisecond); time.Since(start) > 10*time.Second {
+		time.Sleep(time.Millisecond)
+		if time.Since(start) > 10*time.Second {
 			c.t.Fatal("no new leader")
 		}
 	}
@@ -162,7 +163,8 @@ func TestSilentLeaderAndSilentFollower(t *testing.T) {
 				c.cutLinks(m, true, true, scriptedFaultDuration)
 				c.cutLinks(followers[0], true, true, scriptedFaultDuration)
 			})
-			if gaps = append(gaps, took); took > maxFastFailover || c.highestTerm() != term+1 {
+			gaps = append(gaps, took)
+			if took > maxFastFailover || c.highestTerm() != term+1 {
 				c.t.Errorf("a new leader after %v and %d elections, want one within %v", took, c.highestTerm()-term, maxFastFailover)
 			}
 		}

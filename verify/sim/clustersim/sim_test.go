@@ -168,7 +168,8 @@ func TestNetwork(t *testing.T) {
 		cutFor := time.Minute
 		time.AfterFunc(cutFor, func() { n.updateLink(a, b, func(l *link) { l.cut = false }) })
 		sent = time.Now()
-		if read(); time.Since(sent) < cutFor {
+		read()
+		if time.Since(sent) < cutFor {
 			t.Error("something arrived over a link that was cut")
 		}
 		n.updateLink(a, b, func(l *link) { l.narrowUntil = time.Now().Add(cutFor) })

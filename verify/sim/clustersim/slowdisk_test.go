@@ -37,7 +37,7 @@ func TestSlowLeaderHandsOver(t *testing.T) {
 				time.Sleep(watched - time.Since(start))
 				synctest.Wait()
 				leader, _ = c.leaderAndFollowers()
-				if n, delay := c.highestTerm()-term, tt.delays[slices.Index(masters, leader)]; n != tt.elections || n > 0 && delay > 0 {
+				if n, delay := c.highestTerm()-term, tt.delays[slices.Index(masters, leader)]; n != tt.elections || (n > 0 && delay > 0) {
 					c.t.Errorf("%d elections, want %d; the leader's writes take %v", n, tt.elections, delay)
 				}
 			})

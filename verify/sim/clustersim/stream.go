@@ -81,7 +81,7 @@ func (p *workerProcess) forwardMessages(ctx context.Context, w *streamConn) {
 			heartbeatSeq: b.HeartbeatSeq, attachAgain: b.AttachAgain,
 		}
 		_, dead := p.masters[w.master].runningNode()
-		if dead == nil || !p.canReach(w.master) || !p.faultsOver.Load() && rng.Float64() < p.swarm.callLossRate/20 {
+		if dead == nil || !p.canReach(w.master) || (!p.faultsOver.Load() && rng.Float64() < p.swarm.callLossRate/20) {
 			p.reached("stream broken")
 			return
 		}

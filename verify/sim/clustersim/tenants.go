@@ -68,7 +68,8 @@ func (c *tenant) getToken(ctx context.Context) {
 // proposeWithToken sends a command with the tenant's token, and reports whether it was accepted.
 func (c *tenant) proposeWithToken(ctx context.Context, cmd *fsmpb.Command) (fsm.Result, bool) {
 	a, _ := c.propose(ctx, cmd)
-	if c.reached("tenant answered " + a.res.Outcome.String()); a.res.Outcome == fsm.TokenChanged {
+	c.reached("tenant answered " + a.res.Outcome.String())
+	if a.res.Outcome == fsm.TokenChanged {
 		c.token = leader.Token{}
 	}
 	return a.res, a.res.Outcome == fsm.Accepted

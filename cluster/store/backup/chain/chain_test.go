@@ -33,7 +33,8 @@ func TestPointInTimeAndRetention(t *testing.T) {
 		w.files[other.Name()], w.files["c1/notes.txt"] = nil, nil
 		w.cfg.FullInterval, w.cfg.Retention = time.Minute, 2*time.Minute
 		_, stop := w.startShipper()
-		if advance(time.Hour); len(w.storedFiles()) > 0 {
+		advance(time.Hour)
+		if len(w.storedFiles()) > 0 {
 			t.Fatal("an unused cluster was backed up")
 		}
 		hashes := make(map[time.Time]uint64)
@@ -55,14 +56,16 @@ func TestPointInTimeAndRetention(t *testing.T) {
 		w.setFault(storeIsDown)
 		before := len(w.storedFiles())
 		_, stop = w.startShipper()
-		if stop(); len(w.storedFiles()) != before {
+		stop()
+		if len(w.storedFiles()) != before {
 			t.Error("files were deleted without a new full backup")
 		}
 		w.setFault(nil)
 		w.cfg.FullInterval = time.Hour
 		_, stop = w.startShipper()
 		w.wantCaughtUp(2)
-		if stop(); len(w.files) != len(w.storedFiles())+2 || len(w.storedFiles()) > 6 {
+		stop()
+		if len(w.files) != len(w.storedFiles())+2 || len(w.storedFiles()) > 6 {
 			t.Errorf("%d files remain, %d of them ours", len(w.files), len(w.storedFiles()))
 		}
 	})

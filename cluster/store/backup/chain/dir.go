@@ -106,7 +106,7 @@ func (d Dir) List(_ context.Context, dir string) (map[string]int64, error) {
 	}
 	sizes := make(map[string]int64)
 	for _, sub := range dirs {
-		if !sub.IsDir() || sub.Name() == "lost+found" || dir != "" && sub.Name() != dir {
+		if !sub.IsDir() || sub.Name() == "lost+found" || (dir != "" && sub.Name() != dir) {
 			continue
 		}
 		entries, err := os.ReadDir(d.path(sub.Name()))

@@ -77,7 +77,8 @@ func (r Repository) Replay(ctx context.Context, files []File, until time.Time, s
 			if err := s.apply(entries, until); err != nil {
 				return nil, fmt.Errorf("replay %s: %w", f.Name(), err)
 			}
-			if at, _, _ = s.Machine.Position(); at < f.Last {
+			at, _, _ = s.Machine.Position()
+			if at < f.Last {
 				break
 			}
 		}

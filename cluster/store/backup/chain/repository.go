@@ -76,7 +76,7 @@ func (r Repository) List(ctx context.Context, cluster string) ([]File, error) {
 	}
 	var files []File
 	for name, size := range sizes {
-		if f, ok := parseName(name); ok && (cluster == "" && f.Kind != History || f.Cluster == cluster) {
+		if f, ok := parseName(name); ok && ((cluster == "" && f.Kind != History) || f.Cluster == cluster) {
 			f.Size = size
 			files = append(files, f)
 		}
@@ -112,7 +112,8 @@ func (r Repository) Write(ctx context.Context, f File, content []byte) (File, er
 		_, err := w.Write(content)
 		return err
 	})
-	if f.Size = int64(stored.Len()); err != nil {
+	f.Size = int64(stored.Len())
+	if err != nil {
 		return f, err
 	}
 	return f, r.uploadAndVerify(ctx, f, bytes.NewReader(stored.Bytes()))

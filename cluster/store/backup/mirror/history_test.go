@@ -96,13 +96,15 @@ func TestStoreTracksHistoryChanges(t *testing.T) {
 		}
 		for n := range uint64(40) {
 			source.data[n], source.have = 'x', segment.Between(0, n)
-			if pass(true); n < filesPerMerge && counters.Bytes.Load() != n+1 {
+			pass(true)
+			if n < filesPerMerge && counters.Bytes.Load() != n+1 {
 				t.Fatalf("%d bytes are uploaded for %d", counters.Bytes.Load(), n+1)
 			}
 			u = NewUploader(cfg, "c", counters, discardLogger, source) // simulates a new leader
 		}
 		files := pass(true)
-		if restores("merged", 40); len(files) > filesPerMerge {
+		restores("merged", 40)
+		if len(files) > filesPerMerge {
 			t.Errorf("%d files", len(files))
 		}
 		for _, path := range files {

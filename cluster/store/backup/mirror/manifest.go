@@ -22,7 +22,8 @@ const manifestStream = "manifest"
 func (u *Uploader) writeManifest(ctx context.Context, retained map[string]segment.Spans, s State) error {
 	listed := map[string]segment.Spans{}
 	for stream, spans := range retained {
-		if spans = spans.Intersect(u.currentSpans(stream)); len(spans) > 0 {
+		spans = spans.Intersect(u.currentSpans(stream))
+		if len(spans) > 0 {
 			listed[stream] = spans
 		}
 	}

@@ -78,7 +78,8 @@ func (u *Uploader) Age() time.Duration {
 func (u *Uploader) Pass(ctx context.Context, s State) (firstErr error) {
 	u.lastSuccessAt.CompareAndSwap(nil, new(time.Now()))
 	defer func() {
-		if u.failing = firstErr != nil; !u.failing {
+		u.failing = firstErr != nil
+		if !u.failing {
 			u.lastSuccessAt.Store(new(time.Now()))
 		}
 	}()
@@ -186,7 +187,8 @@ func (u *Uploader) upload(ctx context.Context, source Source, stream string, hav
 			if err != nil {
 				return err
 			}
-			if u.counters.Bytes.Add(uint64(f.Size)); !u.failing { // the first pass can take hours
+			u.counters.Bytes.Add(uint64(f.Size))
+			if !u.failing { // the first pass can take hours
 				u.lastSuccessAt.Store(new(time.Now()))
 			}
 			want.From = last + 1

@@ -40,11 +40,12 @@ func New(c Config) (*Store, error) {
 	if err := s3utils.CheckValidBucketName(bucket); err != nil {
 		return nil, fmt.Errorf("invalid bucket: %w", err)
 	}
-	if prefix = strings.Trim(prefix, "/"); prefix != "" {
+	prefix = strings.Trim(prefix, "/")
+	if prefix != "" {
 		prefix += "/"
 	}
 	u, err := url.Parse(c.Endpoint)
-	if err != nil || u.Scheme != "https" && u.Scheme != "http" || strings.TrimSuffix(c.Endpoint, "/") != u.Scheme+"://"+u.Host {
+	if err != nil || (u.Scheme != "https" && u.Scheme != "http") || strings.TrimSuffix(c.Endpoint, "/") != u.Scheme+"://"+u.Host {
 		return nil, errors.New("an S3 store needs an endpoint of the form https://HOST[:PORT]")
 	}
 	creds, err := c.credentials()

@@ -171,7 +171,8 @@ func TestBlocksAreWrittenAhead(t *testing.T) {
 		add(100 << 10)
 	}
 	for tail().end+500 < tail().skipFillUntil {
-		if add(100); tail().writtenUpTo != tail().end {
+		add(100)
+		if tail().writtenUpTo != tail().end {
 			t.Fatalf("a frame near a large one, which ends at byte %d, was written ahead up to %d", tail().end, tail().writtenUpTo)
 		}
 	}

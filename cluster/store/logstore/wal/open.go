@@ -283,7 +283,7 @@ func (l *Log) replayFrame(s *segment, fr frame, check func(*raft.Log) error) err
 	switch fr.kind {
 	case kindBatch:
 		return walkBatch(fr.payload, func(e *raft.Log, offset int) error {
-			if e.Index == 0 || l.first != 0 && e.Index != l.last+1 {
+			if e.Index == 0 || (l.first != 0 && e.Index != l.last+1) {
 				return fmt.Errorf("entry %d after entry %d: %w", e.Index, l.last, ErrDamaged)
 			}
 			if err := check(e); err != nil {

@@ -150,7 +150,7 @@ func (s *sparePool) removeUnreusable() {
 func (s *sparePool) release(all bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if len(s.files) < 2 || !all && time.Since(s.files[0].idleSince) < spareIdleTimeout {
+	if len(s.files) < 2 || (!all && time.Since(s.files[0].idleSince) < spareIdleTimeout) {
 		return
 	}
 	n := 1

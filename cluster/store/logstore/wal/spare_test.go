@@ -23,7 +23,8 @@ func listLogFiles(t *testing.T, l *Log) (all []os.FileInfo, spare int) {
 	for _, name := range append(names, kept...) {
 		info, err := os.Stat(name)
 		must(t, err)
-		if all = append(all, info); filepath.Ext(name) != segmentSuffix {
+		all = append(all, info)
+		if filepath.Ext(name) != segmentSuffix {
 			spare++
 		}
 	}
@@ -67,7 +68,8 @@ func TestSegmentFilesAreReused(t *testing.T) {
 		t.Errorf("%d files of %d bytes, there were %d", len(after), l.FileBytes(), len(before))
 	}
 	last := l.Last()
-	if l = reopen(t, l); l.First() != last || l.Last() != last {
+	l = reopen(t, l)
+	if l.First() != last || l.Last() != last {
 		t.Errorf("entries %d to %d, want %d alone", l.First(), l.Last(), last)
 	}
 }

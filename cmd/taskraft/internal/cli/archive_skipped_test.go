@@ -42,7 +42,8 @@ func TestBulkRetriesNameArchivedTasks(t *testing.T) {
 	do("task kill "+task).wantCode(t, exit.OK)
 	for archived := ""; archived == ""; { // the batch keeps its records in memory for a second
 		r := do("task list -o name --archived --batch " + batch)
-		if archived = r.out; r.code != exit.OK {
+		archived = r.out
+		if r.code != exit.OK {
 			t.Fatalf("%+v", r)
 		}
 	}

@@ -25,7 +25,7 @@ func suggestedCommands(t *testing.T, stderr string) (out [][]string) {
 func wantSuggestion(t *testing.T, typed, stderr, want string) {
 	t.Helper()
 	got := suggestedCommands(t, stderr)
-	if want == "" && len(got) > 0 || want != "" && (len(got) != 1 || !slices.Equal(got[0], shellWords(t, want))) {
+	if (want == "" && len(got) > 0) || (want != "" && (len(got) != 1 || !slices.Equal(got[0], shellWords(t, want)))) {
 		t.Errorf("%s: want the suggestion %q in:\n%s", typed, want, stderr)
 	}
 }

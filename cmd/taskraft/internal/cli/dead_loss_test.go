@@ -22,7 +22,7 @@ func TestChangesCountDeadLetters(t *testing.T) {
 	do := func(line, out, warning string) {
 		t.Helper()
 		r := run(t, append(strings.Fields(line), "--masters", addr)...)
-		if r.code != exit.OK || !strings.Contains(r.out, out) || !strings.Contains(r.errOut, warning) || warning == "" && strings.Contains(r.errOut, "dead letter") {
+		if r.code != exit.OK || !strings.Contains(r.out, out) || !strings.Contains(r.errOut, warning) || (warning == "" && strings.Contains(r.errOut, "dead letter")) {
 			t.Fatalf("%s: want %q and the warning %q, got %+v", line, out, warning, r)
 		}
 	}

@@ -43,7 +43,8 @@ func TestHelpFitsTheTerminal(t *testing.T) {
 			t.Fatal(err)
 		}
 		for line := range strings.Lines(out.String()) {
-			if line = strings.TrimSuffix(line, "\n"); show.Width(line) > app.HelpWidth {
+			line = strings.TrimSuffix(line, "\n")
+			if show.Width(line) > app.HelpWidth {
 				t.Errorf("%s: %d columns: %s", cmd.CommandPath(), show.Width(line), line)
 			}
 		}
@@ -74,7 +75,8 @@ func TestHelpGroupsTheCommands(t *testing.T) {
 	rest := help
 	for _, want := range []string{"\nEveryday commands:", "\n  submit ", "\n  task ", "\nCluster operations:", "\n  bench ", "\n  completion "} {
 		var found bool
-		if _, rest, found = strings.Cut(rest, want); !found {
+		_, rest, found = strings.Cut(rest, want)
+		if !found {
 			t.Fatalf("%q is missing or out of order:\n%s", want, help)
 		}
 	}

@@ -23,7 +23,7 @@ func TestRunWarnsAboutGNUParallelSyntax(t *testing.T) {
 		`awk,$1 > 2`: "", `sed,s|a|b|;`: "", `jq,.a | .b`: "", `find,{},-name,*.log,-exec,true,;`: "", `grep,a$`: "",
 	} {
 		r := runIn(t, nil, "", slices.Concat([]string{"run", "--dry-run"}, strings.Split(line, ","), []string{":::", "a"})...)
-		if !strings.Contains(r.errOut, want) || want == "" && r.errOut != "" || (r.code != exit.OK) != strings.HasPrefix(line, "rm") {
+		if !strings.Contains(r.errOut, want) || (want == "" && r.errOut != "") || (r.code != exit.OK) != strings.HasPrefix(line, "rm") {
 			t.Errorf("%s: want %q; exit code %d\n%s", line, want, r.code, r.errOut)
 		}
 	}

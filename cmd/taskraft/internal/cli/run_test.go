@@ -115,7 +115,7 @@ func TestRunWarnsAboutDifferencesFromLocalShell(t *testing.T) {
 		{"", []string{"-n2", "x", "--ids={}", ":::", "a", "b"}, "one argument"},
 	} {
 		r := runIn(t, []string{c.env}, "", append([]string{"run", "--dry-run", "-o", "jsonl"}, c.args...)...)
-		if r.code != exit.OK || !strings.Contains(r.errOut, c.want) || c.want == "" && r.errOut != "" || strings.Contains(r.out+r.errOut, "hidden") {
+		if r.code != exit.OK || !strings.Contains(r.errOut, c.want) || (c.want == "" && r.errOut != "") || strings.Contains(r.out+r.errOut, "hidden") {
 			t.Errorf("%q: exit code %d, want %q in %q\n%.500s", c.args, r.code, c.want, r.errOut, r.out)
 		}
 	}

@@ -106,7 +106,7 @@ func (srv *fakeSubmitServer) check(tasks []*taskraftv1.TaskSpec) error {
 			return leaderconntest.Status(codes.AlreadyExists, reason.RequestIDConflict, item)
 		}
 		kindsInCall[t.GetRequestId()] = t.GetKind()
-		full = full || srv.requestIDsFull && !known
+		full = full || (srv.requestIDsFull && !known)
 	}
 	if full {
 		return leaderconntest.Status(codes.ResourceExhausted, reason.RequestIDsFull, nil)

@@ -93,7 +93,7 @@ func TestRules(t *testing.T) {
 		"0 0 3 ? * FRI#2 2027 a":     "sixth time field",
 	} {
 		jobs, left, err := Read(strings.NewReader(line), false)
-		if err != nil || len(jobs) == 1 && jobs[0].Rule != want || len(jobs) == 0 && !strings.Contains(left[0].Why, want) {
+		if err != nil || (len(jobs) == 1 && jobs[0].Rule != want) || (len(jobs) == 0 && !strings.Contains(left[0].Why, want)) {
 			t.Errorf("%s: got %+v %v %v, want %s", line, jobs, left, err, want)
 		}
 	}

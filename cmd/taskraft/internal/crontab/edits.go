@@ -31,7 +31,8 @@ func MatchEditedJobs(before, after []Job) map[int]int {
 		for from, o := range old {
 			p := pair{from: from, to: to}
 			if before[from].Rule != after[to].Rule {
-				if p.otherRule = 1; o.program != f.program {
+				p.otherRule = 1
+				if o.program != f.program {
 					continue
 				}
 			}

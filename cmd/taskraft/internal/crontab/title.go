@@ -54,7 +54,8 @@ func programAndTitle(line string) (program, title string) {
 			title += "-" + words[1]
 		}
 		title = invalidNameCharsPattern.ReplaceAllString(strings.ToLower(title), "-")
-		if title = strings.Trim(title[:min(len(title), maxTitleLen)], "-"); title != "" {
+		title = strings.Trim(title[:min(len(title), maxTitleLen)], "-")
+		if title != "" {
 			return program, title
 		}
 	}

@@ -24,7 +24,7 @@ func TestWarning(t *testing.T) {
 		if len(jobs) != 1 {
 			t.Fatalf("%s: left out %v, error %v", c.command, left, err)
 		}
-		if got := jobs[0].Warning(); !strings.Contains(got, c.want) || c.want == "" && got != "" {
+		if got := jobs[0].Warning(); !strings.Contains(got, c.want) || (c.want == "" && got != "") {
 			t.Errorf("%s: got %q, want %q", c.command, got, c.want)
 		}
 	}

@@ -57,7 +57,7 @@ func targetFromEnv(env func(string) string, log *slog.Logger) *exportTarget {
 		text = scheme + text
 	}
 	u, err := url.Parse(text)
-	if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
+	if err != nil || u.Host == "" || (u.Scheme != "http" && u.Scheme != "https") {
 		log.Warn("no spans are exported: the endpoint is not an http or https URL", "variable", name)
 		return nil
 	}
@@ -78,7 +78,7 @@ func isExportEnabled(get func(string) string, log *slog.Logger) bool {
 			log.Warn("ignoring an unknown span exporter", "variable", exporterVar, "got", name, "want", "otlp or none")
 		}
 	}
-	return slices.Contains(names, "otlp") || hasEndpoint && len(names) == 0
+	return slices.Contains(names, "otlp") || (hasEndpoint && len(names) == 0)
 }
 
 // protocolFromEnv returns the protocol that is configured for traces, or else the general protocol.

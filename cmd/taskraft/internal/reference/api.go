@@ -204,7 +204,8 @@ func fieldType(f protoreflect.FieldDescriptor) string {
 	}
 	text := f.Kind().String()
 	if named != nil {
-		if text = string(named.Name()); named.ParentFile().Package() == f.ParentFile().Package() {
+		text = string(named.Name())
+		if named.ParentFile().Package() == f.ParentFile().Package() {
 			text = link(text, text)
 		}
 	}

@@ -121,7 +121,8 @@ func flagTable(flags []*pflag.Flag, aliases ...app.Alias) string {
 			name = code("-"+f.Shorthand) + ", " + name
 		}
 		usage, variable, ok := strings.Cut(usage, " [TASKRAFT_")
-		if usage = sentence(usage); ok {
+		usage = sentence(usage)
+		if ok {
 			usage += " Environment variable: " + code("TASKRAFT_"+strings.TrimSuffix(variable, "]")) + "."
 		}
 		t.addRow(name, usage)

@@ -56,7 +56,7 @@ func sentence(text string) string {
 	if text == "" {
 		return ""
 	}
-	if first, _, _ := strings.Cut(text, " "); first == strings.ToLower(first) && text[0] < 0x80 && !strings.Contains(first, ":") || strings.HasSuffix(first, ":") {
+	if first, _, _ := strings.Cut(text, " "); (first == strings.ToLower(first) && text[0] < 0x80 && !strings.Contains(first, ":")) || strings.HasSuffix(first, ":") {
 		text = strings.ToUpper(text[:1]) + text[1:]
 	}
 	return strings.TrimSuffix(text, ".") + "."

@@ -26,7 +26,7 @@ func CheckDialAddr(s string) error {
 	if err != nil {
 		return err
 	}
-	if ip := net.ParseIP(host); host == "" || ip != nil && ip.IsUnspecified() {
+	if ip := net.ParseIP(host); host == "" || (ip != nil && ip.IsUnspecified()) {
 		return &Invalid{Problem: "not an address to connect to", Want: "host:port", Do: "use a host name or address that other machines can reach"}
 	}
 	return nil
@@ -132,5 +132,5 @@ func IsUnspecified(addr string) bool {
 		return false
 	}
 	ip := net.ParseIP(host)
-	return host == "" || ip != nil && ip.IsUnspecified()
+	return host == "" || (ip != nil && ip.IsUnspecified())
 }

@@ -48,7 +48,7 @@ func (t Table) Bind(flags *pflag.FlagSet) {
 // usage returns the row's description for --help.
 func (r *Row) usage() string {
 	text := r.Doc
-	if r.Default != "" && !r.IsSwitch() || r.Default == "true" {
+	if (r.Default != "" && !r.IsSwitch()) || r.Default == "true" {
 		text += " (default " + r.Default + ")"
 	}
 	if r.Env != "" {
@@ -173,7 +173,7 @@ func (r *Row) argPositions(args []string) string {
 			break
 		}
 		name, short, _ := splitFlag(arg)
-		if name == r.Flag || r.Short != "" && strings.HasPrefix(short, r.Short) {
+		if name == r.Flag || (r.Short != "" && strings.HasPrefix(short, r.Short)) {
 			positions = append(positions, fmt.Sprint(i+1))
 		}
 	}

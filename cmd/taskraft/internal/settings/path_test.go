@@ -18,7 +18,7 @@ func TestPathWithVariable(t *testing.T) {
 	} {
 		var got string
 		err := Path(&got).Set([]string{path})
-		if want == "" && got != path || want != "" && (err == nil || !strings.Contains(err.Error(), want)) {
+		if (want == "" && got != path) || (want != "" && (err == nil || !strings.Contains(err.Error(), want))) {
 			t.Errorf("%s: got %q and error %v, want error %q", path, got, err, want)
 		}
 	}

@@ -60,7 +60,7 @@ func FitColumns(layouts []ColumnLayout, widths []int, totalWidth int) (kept, nar
 				victim = pos
 			}
 		}
-		if need <= totalWidth || victim < 0 || need-flexible <= totalWidth && !layouts[kept[victim]].Void {
+		if need <= totalWidth || victim < 0 || (need-flexible <= totalWidth && !layouts[kept[victim]].Void) {
 			return kept, shrink(layouts, widths, kept, need-totalWidth)
 		}
 		kept = slices.Delete(kept, victim, victim+1)

@@ -71,7 +71,7 @@ func TestScreenPassesNoControlsExceptColours(t *testing.T) {
 		for {
 			before, behind, found := strings.Cut(left, "\x1b")
 			for _, r := range before {
-				if isControl(r) && r != '\n' && r != '\t' || r == utf8.RuneError {
+				if (isControl(r) && r != '\n' && r != '\t') || r == utf8.RuneError {
 					t.Fatalf("%q is left in %q", r, out.String())
 				}
 			}

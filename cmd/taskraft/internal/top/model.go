@@ -105,7 +105,8 @@ func (m *Model) Update(msg tea.Msg) (tea.Model, tea.Cmd) {
 // applyRefresh records the result of a refresh. If the refresh failed, the previous queues and
 // workers stay on display.
 func (m *Model) applyRefresh(r refreshDoneMsg) {
-	if m.refreshErr = r.err; r.err != nil && m.snapshot != nil {
+	m.refreshErr = r.err
+	if r.err != nil && m.snapshot != nil {
 		old := m.history.last
 		r.snapshot.Queues, r.snapshot.Workers = old.Queues, old.Workers
 	}
@@ -132,7 +133,8 @@ func (m *Model) handleKey(k string) tea.Cmd {
 	case "?", "h":
 		m.showHelp = !m.showHelp
 	case "p", "space":
-		if m.paused = !m.paused; !m.paused && m.history.last != nil {
+		m.paused = !m.paused
+		if !m.paused && m.history.last != nil {
 			m.snapshot = m.history.last
 		}
 	case "1", "2", "3", "4", "5", "6", "7":

@@ -63,7 +63,8 @@ func NewReader(c *client.Client, known []string) Reader {
 		wg.Wait()
 		snap.At = time.Now()
 		for i, hidden := range []*string{&snap.NoQueues, &snap.NoWorkers, &snap.NoTasks, &snap.NoFailures, &snap.NoBatches} {
-			if *hidden = deniedMessage(errs[i]); *hidden != "" {
+			*hidden = deniedMessage(errs[i])
+			if *hidden != "" {
 				errs[i] = nil
 			}
 		}

@@ -64,7 +64,7 @@ func (m *Model) handleTimelineKey(k string) (handled bool, cmd tea.Cmd) {
 func (m *Model) drawTimeline(height int) []string {
 	tl := m.snapshot.Life
 	switch {
-	case tl == nil || tl.Fault == "" && tl.Task.GetId() != m.timelineTask:
+	case tl == nil || (tl.Fault == "" && tl.Task.GetId() != m.timelineTask):
 		return []string{"", " " + faintStyle.Render(fmt.Sprintf("asking for task %d …", m.timelineTask))}
 	case tl.Fault != "":
 		return []string{"", " " + badStyle.Render(show.Truncate(fmt.Sprintf("task %d: %s", m.timelineTask, tl.Fault), m.width-2))}
@@ -145,7 +145,7 @@ func (m *Model) drawTimelineRows(tl *TaskTimeline, height int) []string {
 	var short, long []string
 	for _, p := range tl.Folded(max(height, 12)) {
 		at := p.From.In(zone)
-		if d := at.Format("Jan _2"); d != day && d != tl.To.In(zone).Format("Jan _2") || day != "" && d != day {
+		if d := at.Format("Jan _2"); (d != day && d != tl.To.In(zone).Format("Jan _2")) || (day != "" && d != day) {
 			short, long, day = append(short, " "+faintStyle.Render(d)), append(long, " "+faintStyle.Render(d)), d
 		}
 		took := ""

@@ -55,7 +55,8 @@ func (r *timelineReader) read(ctx context.Context, c *client.Client, id uint64) 
 	}
 	if removed { // the task's events may still be retained
 		facts := r.trail.Facts()
-		if t = timeline.TaskFromEvents(id, facts.Events); t == nil {
+		t = timeline.TaskFromEvents(id, facts.Events)
+		if t == nil {
 			return &TaskTimeline{Fault: shortError(e)}
 		}
 		return &TaskTimeline{Life: timeline.Build(t, timeline.Facts{Events: facts.Events, Leaders: facts.Leaders}, time.Now()), Task: t}

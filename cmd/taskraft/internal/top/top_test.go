@@ -238,7 +238,8 @@ func TestRefreshes(t *testing.T) {
 	if m.snapshot != shown || !strings.Contains(renderScreen(t, m), "PAUSED") {
 		t.Error("a paused screen moves")
 	}
-	if press(m, "p"); m.snapshot == shown {
+	press(m, "p")
+	if m.snapshot == shown {
 		t.Error("it does not go on after the pause")
 	}
 	for _, k := range []string{"q", "ctrl+c", "esc"} {

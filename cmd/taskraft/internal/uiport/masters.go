@@ -66,7 +66,8 @@ func (m *MasterTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	for {
 		resp, err := m.transport.RoundTrip(m.creds.WithJWT(r))
 		readOnly := r.Method == http.MethodGet || r.Method == http.MethodHead
-		if tries--; err == nil || !readOnly || tries <= 0 || r.Context().Err() != nil {
+		tries--
+		if err == nil || !readOnly || tries <= 0 || r.Context().Err() != nil {
 			return resp, err
 		}
 	}

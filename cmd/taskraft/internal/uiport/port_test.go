@@ -153,7 +153,8 @@ func (b *closingBody) Read(p []byte) (int, error) {
 		return 0, http.ErrBodyReadAfterClose
 	}
 	n := copy(p, b.rest)
-	if b.rest = b.rest[n:]; b.rest == "" {
+	b.rest = b.rest[n:]
+	if b.rest == "" {
 		return n, io.EOF
 	}
 	return n, nil

@@ -174,7 +174,8 @@ func handleFan(ctx context.Context, in fanOutInput) (_ int, err error) {
 	texts, sizes := make([]string, in.N), make([]int, in.N)
 	var g errgroup.Group
 	for i := range sizes {
-		if sizes[i] = in.Size; in.Native {
+		sizes[i] = in.Size
+		if in.Native {
 			g.Go(func() (err error) { texts[i], err = padTask.Call(ctx, fmt.Sprint("pad/", i), in.Size); return err })
 		}
 	}

@@ -59,7 +59,8 @@ func toLinearRGB(t *testing.T, hex string) (out [3]float64) {
 	}
 	for i := range out {
 		c := float64(n>>(16-8*i)&255) / 255
-		if out[i] = c / 12.92; c > 0.04045 {
+		out[i] = c / 12.92
+		if c > 0.04045 {
 			out[i] = math.Pow((c+0.055)/1.055, 2.4)
 		}
 	}

@@ -61,7 +61,8 @@ func (h *Heat) Draw() template.HTML {
 		for b := low; b <= high && column != nil; b++ {
 			n := column[b]
 			r.Cells = append(r.Cells, tableCell{h.Ranges[b], formatGrouped(float64(n))})
-			if sum += n; n > 0 {
+			sum += n
+			if n > 0 {
 				shade := 0
 				for shade < shadeCount-1 && n >= thresholds[shade+1] {
 					shade++

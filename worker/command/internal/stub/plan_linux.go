@@ -113,7 +113,8 @@ func (c *planCodec) text(s *string) {
 
 func codeList[T any](c *planCodec, items *[]T, item func(*T)) {
 	n := uint64(len(*items))
-	if c.number(&n); !c.writing {
+	c.number(&n)
+	if !c.writing {
 		*items = make([]T, n)
 	}
 	for i := range *items {

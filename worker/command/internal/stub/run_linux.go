@@ -34,7 +34,8 @@ func Outcome(reports []byte) (op string, errno syscall.Errno) {
 		return "the helper that starts it has exited", syscall.EAGAIN
 	}
 	if reports[0] == reportReady {
-		if reports = reports[1:]; len(reports) == 0 {
+		reports = reports[1:]
+		if len(reports) == 0 {
 			return "", 0
 		}
 	}

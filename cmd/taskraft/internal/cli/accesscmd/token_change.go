@@ -35,7 +35,7 @@ The roles are:` + rolesHelp,
 		Args: f.args("allow"), Names: a.TokenNames,
 		Check: func() []settings.Problem {
 			switch {
-			case len(f.may) == 0 && (only || !f.expires.isSet && !f.rate.isSet && len(f.from) == 0 && !anywhere):
+			case len(f.may) == 0 && (only || (!f.expires.isSet && !f.rate.isSet && len(f.from) == 0 && !anywhere)):
 				return []settings.Problem{{Where: "--may", Problem: "missing", Want: "ROLE or ROLE:QUEUE,…", Do: "for example --may submit:mail; --help lists the roles"}}
 			case len(f.from) > 0 && anywhere:
 				return []settings.Problem{{Where: "--from", Problem: "given together with --from-anywhere", Want: "one of them", Do: "choose one"}}

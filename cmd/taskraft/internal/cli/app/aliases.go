@@ -157,7 +157,7 @@ func ExpandAliases(root *cobra.Command, args []string) []string {
 		// The last word is still being typed.
 		return slices.Concat(args[:1], expandFlags(expandCommand(root, args[1:last])), args[last:])
 	}
-	if len(args) > 0 && subcommand(root, args[0]) == nil && (len(args) == 1 || IsFlag(args[1]) && !HasWord("-h --help", args[1])) {
+	if len(args) > 0 && subcommand(root, args[0]) == nil && (len(args) == 1 || (IsFlag(args[1]) && !HasWord("-h --help", args[1]))) {
 		// A group's alias without a verb implies "list", as in `taskraft queues`.
 		if group := subcommand(root, resolveCommand(root, args[0])...); group != root && subcommand(group, "list") != nil {
 			if cmd, _ := expandCommand(root, args); cmd == group {

@@ -31,7 +31,7 @@ func (a *App) chooseCluster(c Spec) []settings.Problem {
 	a.Cluster = ""
 	file, name := c.Rows.Find("clusters"), a.Config.cluster
 	switch {
-	case file == nil || c.Rows.Find("cluster") == nil || name == "" && (c.Queue == nil || a.Config.Clusters == ""):
+	case file == nil || c.Rows.Find("cluster") == nil || (name == "" && (c.Queue == nil || a.Config.Clusters == "")):
 		return nil
 	case c.Rows.Find("masters").Origin().Kind == "flag":
 		if name != "" {

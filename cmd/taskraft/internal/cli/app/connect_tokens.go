@@ -154,7 +154,7 @@ func (t *TokenClient) Remove(ctx context.Context, name string, pauseSchedules bo
 		if maybeApplied && status.Code(err) == codes.NotFound {
 			return resp, nil
 		}
-		maybeApplied = maybeApplied || err != nil && leaderconn.MayHaveApplied(err)
+		maybeApplied = maybeApplied || (err != nil && leaderconn.MayHaveApplied(err))
 		return resp, err
 	})
 	return err

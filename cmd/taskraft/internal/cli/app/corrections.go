@@ -44,7 +44,8 @@ func (a *App) reportUsage(problems []settings.Problem) {
 	var best guess
 	for _, g := range guesses {
 		for _, words := range g.commands {
-			if words = withoutMistakes(root, ExpandAliases(root, words)); len(words) > 0 && a.IsValidCommand(words) {
+			words = withoutMistakes(root, ExpandAliases(root, words))
+			if len(words) > 0 && a.IsValidCommand(words) {
 				best.commands, best.reason = append(best.commands, words), g.reason
 			}
 		}
@@ -187,7 +188,7 @@ func guessSubmit(root *cobra.Command, typed []string) guess {
 			command.args, command.program = nil, typed[i:]
 			later := l.Options[len(command.Options):]
 			ourFlags := len(later) > 0 && !slices.ContainsFunc(later, func(o Option) bool { return FindFlag(l.cmd, o.Name) == nil })
-			if len(g.commands) == 0 || !hasJSON && !ourFlags {
+			if len(g.commands) == 0 || (!hasJSON && !ourFlags) {
 				g.commands = append(g.commands, command.words())
 			}
 			break

@@ -62,7 +62,8 @@ func (a *App) ConfirmResume(ctx context.Context, c *client.Client, f DeadLetterL
 		for _, name := range queues {
 			ctx, cancel := a.CallContext(ctx)
 			n, err := c.PreviewResumeQueue(ctx, name)
-			if cancel(); err != nil {
+			cancel()
+			if err != nil {
 				return 0, err
 			}
 			total += n

@@ -66,7 +66,8 @@ func shellMistake(l CommandLine) (warning string, suggestion []string) {
 	var inputs []string
 	if isRun(l.cmd) {
 		_, hasShellFlag := l.get("--shell")
-		if l.program, inputs = CutInputs(l.program); hasShellFlag || len(l.program) == 0 || IsScript(l.program) {
+		l.program, inputs = CutInputs(l.program)
+		if hasShellFlag || len(l.program) == 0 || IsScript(l.program) {
 			return "", nil
 		}
 	}

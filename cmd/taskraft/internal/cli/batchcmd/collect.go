@@ -132,7 +132,8 @@ func CollectFeed(ctx context.Context, a *app.App, c *client.Client, feed *Feed, 
 			})
 		}
 		if errors.Is(err, client.ErrOutputIncomplete) || exit.HasReason(err, reason.Forgotten) {
-			if sum.incomplete++; sum.incomplete <= maxListedFailures {
+			sum.incomplete++
+			if sum.incomplete <= maxListedFailures {
 				progress.printAbove(func() { a.Info("taskraft: input %d: %v", ended.Place+1, err) })
 			}
 		} else if err != nil {
@@ -219,7 +220,8 @@ func (s *runSummary) add(t *taskraftv1.Task) {
 	case taskraftv1.TaskState_CANCELLED:
 		s.cancelled++
 	default:
-		if s.dead++; len(s.failed) < maxListedFailures {
+		s.dead++
+		if len(s.failed) < maxListedFailures {
 			s.failed = append(s.failed, t)
 		}
 	}

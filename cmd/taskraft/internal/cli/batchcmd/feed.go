@@ -79,7 +79,8 @@ func (f *Feed) await(ctx context.Context, ready func() bool) (bool, error) {
 	for {
 		f.mu.Lock()
 		ok, closed, err, changed := ready(), f.closed, f.err, f.changed
-		if f.mu.Unlock(); ok {
+		f.mu.Unlock()
+		if ok {
 			return true, nil
 		} else if closed {
 			return false, err

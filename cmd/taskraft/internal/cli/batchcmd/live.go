@@ -50,7 +50,8 @@ type printedOutput struct {
 // aboveProgress, and write errors are passed to fail.
 func (p *taskPrinter) followLive(ctx context.Context, aboveProgress func(func()), fail func(error)) *liveOutput {
 	l := &liveOutput{printer: p, aboveProgress: aboveProgress, fail: fail, tasks: make(map[uint64]*liveTask)}
-	if l.capacity = maxFollowedTasks; p.flags.Ordered {
+	l.capacity = maxFollowedTasks
+	if p.flags.Ordered {
 		l.capacity = 1
 	}
 	l.followMore(ctx)
@@ -94,7 +95,8 @@ func (l *liveOutput) follow(ctx context.Context, id uint64, printed *printedOutp
 			return
 		}
 		if task == nil {
-			if task, minFence = u.Task, taskcmd.LastFence(u.Task); task.GetAttempt() == nil {
+			task, minFence = u.Task, taskcmd.LastFence(u.Task)
+			if task.GetAttempt() == nil {
 				minFence++
 			}
 		}
@@ -117,7 +119,8 @@ func (l *liveOutput) follow(ctx context.Context, id uint64, printed *printedOutp
 			}
 			partial[i] = append(partial[i], o.Data...)
 			n := bytes.LastIndexByte(partial[i], '\n') + 1
-			if l.aboveProgress(func() { _, err = l.printer.streams(task)[i].Write(partial[i][:n]) }); err != nil {
+			l.aboveProgress(func() { _, err = l.printer.streams(task)[i].Write(partial[i][:n]) })
+			if err != nil {
 				l.fail(err)
 				return
 			}

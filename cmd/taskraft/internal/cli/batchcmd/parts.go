@@ -169,7 +169,8 @@ func CancelParts(ctx context.Context, a *app.App, c *client.Client, parts Parts,
 	for _, b := range slices.Backward(parts) {
 		ctx, cancel := a.CallContext(ctx)
 		_, n, err := c.CancelBatch(ctx, b.GetId(), cancelReason)
-		if cancel(); err != nil {
+		cancel()
+		if err != nil {
 			return count, err
 		}
 		count += n

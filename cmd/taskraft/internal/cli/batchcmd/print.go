@@ -80,7 +80,7 @@ func (p *taskPrinter) print(ctx context.Context, t *taskraftv1.Task, printed pri
 	default:
 		return p.printRemaining(ctx, t, printed)
 	}
-	if p.list == nil || err != nil && !errors.Is(err, client.ErrOutputIncomplete) {
+	if p.list == nil || (err != nil && !errors.Is(err, client.ErrOutputIncomplete)) {
 		return err
 	}
 	runTime, _ := taskcmd.RunTime(t, time.Now())

@@ -83,7 +83,8 @@ func (p *batchProgress) poll(ctx context.Context) {
 	p.parts = append(p.parts, p.feed.currentParts()[len(p.parts):]...)
 	err := RefreshParts(ctx, p.app, p.client, p.parts)
 	wasNoLeader := p.noLeader
-	if p.noLeader = errors.Is(err, client.ErrNoLeader) && ctx.Err() == nil; p.noLeader && !wasNoLeader {
+	p.noLeader = errors.Is(err, client.ErrNoLeader) && ctx.Err() == nil
+	if p.noLeader && !wasNoLeader {
 		p.printAbove(func() {
 			p.app.Info("taskraft: no leader for %s; still waiting for batch %d", p.app.Config.CallTimeout, p.parts[0].GetId())
 		})
@@ -92,7 +93,8 @@ func (p *batchProgress) poll(ctx context.Context) {
 		return // a persistent error also fails the wait, which reports it
 	}
 	all, now := p.parts.Sum(), time.Now()
-	if all.Total = max(all.GetTotal(), p.feed.total); p.onPoll != nil {
+	all.Total = max(all.GetTotal(), p.feed.total)
+	if p.onPoll != nil {
 		p.onPoll(all)
 	}
 	if all.GetRunning() == 0 && finishedCount(all) == p.finishedAtStart {

@@ -22,7 +22,8 @@ type Spool struct {
 
 // Add appends data.
 func (s *Spool) Add(data []byte) (err error) {
-	if s.Tail = append(s.Tail, data...); len(s.Tail) < spoolMemoryBytes {
+	s.Tail = append(s.Tail, data...)
+	if len(s.Tail) < spoolMemoryBytes {
 		return nil
 	}
 	if s.file == nil {

@@ -113,7 +113,7 @@ func remoteTarget(ctx context.Context, a *app.App, masters []string, f *drillFla
 func hasCaughtUp(ctx context.Context, a *app.App, c *client.Client, addr string) bool {
 	v := survey.Collect(ctx, a, c)
 	for _, m := range v.Masters {
-		if m.Answer.GetLeader().GetGrpc() == addr && m.Answer.GetServing() || m.Address == addr && m.Reachable {
+		if (m.Answer.GetLeader().GetGrpc() == addr && m.Answer.GetServing()) || (m.Address == addr && m.Reachable) {
 			return v.Leader != "" && m.Lag < maxCaughtUpLag
 		}
 	}

@@ -28,7 +28,7 @@ func TestDrillReportsViolations(t *testing.T) {
 			v := &drillView{Kills: 1}
 			v.checkHistory(h.Faults, h)
 			err := v.violationError()
-			if v.Checked != 1 || (err == nil) != (c.want == "") || err != nil && !strings.HasPrefix(err.Error(), c.want) {
+			if v.Checked != 1 || (err == nil) != (c.want == "") || (err != nil && !strings.HasPrefix(err.Error(), c.want)) {
 				t.Errorf("%d checked, %v; want 1, %q", v.Checked, err, c.want)
 			}
 		})

@@ -46,7 +46,8 @@ type archiveValue struct {
 }
 
 func (v *archiveValue) Set(texts []string) error {
-	if v.isSet = true; texts[0] == "off" || texts[0] == "0" {
+	v.isSet = true
+	if texts[0] == "off" || texts[0] == "0" {
 		return nil
 	}
 	return settings.Duration(&v.retain, time.Minute, 10*365*24*time.Hour).Set(texts)
@@ -125,7 +126,8 @@ func applyRetention(ctx context.Context, a *app.App, c *client.Client, f *retent
 	if f.archive.isSet && err == nil {
 		retain, err = f.archive.retain, c.SetArchive(ctx, f.archive.retain)
 	}
-	if v.Archive = int64(retain / time.Second); f.countSet && err == nil {
+	v.Archive = int64(retain / time.Second)
+	if f.countSet && err == nil {
 		v.Ended = nil
 		v.Retain, err = c.SetRetention(ctx, f.count)
 	}

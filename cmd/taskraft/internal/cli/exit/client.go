@@ -208,7 +208,7 @@ func ExtractHint(code int, err error, hint string) *Failure {
 
 // NeedsUpgrade reports whether a call, or one of its fields, was rejected for the cluster's feature level.
 func NeedsUpgrade(err error) bool {
-	return HasReason(err, reason.LevelRefused) || HasReason(err, reason.InvalidField) && strings.Contains(err.Error(), "needs feature level")
+	return HasReason(err, reason.LevelRefused) || (HasReason(err, reason.InvalidField) && strings.Contains(err.Error(), "needs feature level"))
 }
 
 // HasReason reports whether the masters rejected a call for a reason of rpc/reason.

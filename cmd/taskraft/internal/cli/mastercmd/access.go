@@ -80,7 +80,7 @@ func (m *masterConfig) checkSameUser(add addProblemFunc) {
 	case m.hasClusterKey:
 		add(m.sameUserRow, "a master with a cluster key authenticates clients by key or token", "", "one of them", "remove either --same-user or --cluster-key-file")
 	case !settings.IsLoopback(m.grpcAddr) || !settings.IsLoopback(m.raftAddr) || !settings.IsLoopback(m.httpAddr) ||
-		m.fwpAddr != "" && !settings.IsLoopback(m.fwpAddr):
+		(m.fwpAddr != "" && !settings.IsLoopback(m.fwpAddr)):
 		add(m.sameUserRow, "cannot identify the users of clients on other machines", "", "loopback addresses", "listen on 127.0.0.1, or use --cluster-key-file FILE instead")
 	}
 }

@@ -20,7 +20,8 @@ type hostResolver interface {
 // checkMaster validates the combination of a master's settings. With a cluster key, it first
 // derives the default listen addresses from --peers.
 func checkMaster(a *app.App, m *masterConfig, dns hostResolver) []settings.Problem {
-	if m.hasClusterKey = a.Config.KeyFile != ""; m.hasClusterKey {
+	m.hasClusterKey = a.Config.KeyFile != ""
+	if m.hasClusterKey {
 		m.deriveListenAddrs()
 	}
 	var out []settings.Problem
@@ -35,7 +36,7 @@ func checkMaster(a *app.App, m *masterConfig, dns hostResolver) []settings.Probl
 	m.checkPeers(add)
 	m.checkAdvertised(add)
 	out = append(out, m.checkResolvable(dns)...)
-	if n := len(m.peers); n == 2 && m.allowTwoNodes || n > 2 && n%2 == 0 {
+	if n := len(m.peers); (n == 2 && m.allowTwoNodes) || (n > 2 && n%2 == 0) {
 		a.Warn("%s: %d masters tolerate no more failures than %d: use an odd number", m.peersRow.Where(), n, n-1)
 	}
 	return out

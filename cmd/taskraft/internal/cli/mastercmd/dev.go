@@ -142,7 +142,8 @@ func chooseDevPorts(dir string, keep bool, masters int) (devState, error) {
 	}
 	s = devState{Masters: masters, FirstPort: FirstPort}
 	for firstBusyAddr(s.FirstPort, masters) != "" {
-		if s.FirstPort += clusterPortStep; s.FirstPort > FirstPort+maxPortTries*clusterPortStep {
+		s.FirstPort += clusterPortStep
+		if s.FirstPort > FirstPort+maxPortTries*clusterPortStep {
 			return s, exit.With(exit.Bind, "stop other local clusters", "no free ports from %d in steps of %d", FirstPort, clusterPortStep)
 		}
 	}

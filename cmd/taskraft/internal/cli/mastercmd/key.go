@@ -33,7 +33,7 @@ func newNegotiator(a *app.App, m *masterConfig) (*trust.Negotiator, error) {
 // allowsPlaintext reports whether this master may use plaintext while the cluster is not locked.
 // That requires loopback addresses or --insecure.
 func (m *masterConfig) allowsPlaintext() bool {
-	return m.insecure || settings.IsLoopback(m.grpcAddr) && settings.IsLoopback(m.raftAddr) && settings.IsLoopback(m.httpAddr)
+	return m.insecure || (settings.IsLoopback(m.grpcAddr) && settings.IsLoopback(m.raftAddr) && settings.IsLoopback(m.httpAddr))
 }
 
 // deriveListenAddrs changes the listen addresses that were left at their defaults to the host of

@@ -11,7 +11,8 @@ func (m *masterConfig) sharedSettings() map[string]string {
 	if b := &m.backups; b.location != "" {
 		values["backup-store"], values["backup-endpoint"], values["backup-key-file"] = path.Clean(b.location), path.Clean(b.s3.Endpoint), b.KeyID()
 		values["backup-interval"], values["backup-log-interval"], values["backup-retention"] = b.FullInterval, b.LogInterval, b.Retention
-		if values["backup-history"] = b.History; b.History { // a leader uploads only its own output and events
+		values["backup-history"] = b.History
+		if b.History { // a leader uploads only its own output and events
 			values["output-bytes"], values["event-bytes"] = m.outputBytes, m.eventBytes
 		}
 	}

@@ -194,7 +194,8 @@ func (f *queueFlags) settings() client.QueueSettings {
 	if f.hasSignalRole {
 		s.RequireSignalRole = &f.signalRole
 	}
-	if s.Archive = client.Archiving(slices.Index(app.ArchiveChoices, f.archive) + 1); f.hasArchivePayloads {
+	s.Archive = client.Archiving(slices.Index(app.ArchiveChoices, f.archive) + 1)
+	if f.hasArchivePayloads {
 		s.ArchivePayloads = &f.archivePayloads
 	}
 	if f.hasRetainCount {

@@ -179,7 +179,8 @@ func (b *commandBuilder) bind(first argsource.Input) error {
 }
 
 func (b *commandBuilder) build(in argsource.Input) (t runTask, err error) {
-	if b.count++; b.count == 1 {
+	b.count++
+	if b.count == 1 {
 		if err := b.bind(in); err != nil {
 			return t, err
 		}
@@ -281,7 +282,8 @@ func printCommands(a *app.App, f *runFlags) error {
 		for _, name := range app.SortedKeys(t.expanded.Env) {
 			line += name + "=" + cmdline.Join(t.expanded.Env[name]) + " "
 		}
-		if line += cmdline.Join(t.expanded.Argv...); t.expanded.Dir != "" {
+		line += cmdline.Join(t.expanded.Argv...)
+		if t.expanded.Dir != "" {
 			line = "(cd " + cmdline.Join(t.expanded.Dir) + " && " + line + ")"
 		}
 		_, err := fmt.Fprintln(out, line)

@@ -236,10 +236,12 @@ func (r *runner) lockInput(t *client.Task) {
 		r.lockedKeys, r.unlockedGroups = make(map[uint64]bool), uint64(r.plan.total)
 	}
 	key := hashInput(t.Labels[batchcmd.InputLabel])
-	if r.unlockedGroups--; r.flags.inputs.maxArgs > 1 {
+	r.unlockedGroups--
+	if r.flags.inputs.maxArgs > 1 {
 		key = r.unlockedGroups
 	}
-	if t.UniqueKey = ""; !r.lockedKeys[key] {
+	t.UniqueKey = ""
+	if !r.lockedKeys[key] {
 		r.lockedKeys[key], t.UniqueKey = true, fmt.Sprintf("%s%s:%x", batchcmd.RunKeyPrefix, r.plan.lineDigest, key)
 	}
 }

@@ -86,7 +86,8 @@ func (l *fileLister) list(in argsource.Input, number int) (files []cmdpayload.Fi
 		if other := l.returned[local]; other != 0 {
 			return nil, nil, fmt.Errorf("--return: input %d also returns %s: make the name unique, for example with {#}, or end it with / if it is a directory", other, name)
 		}
-		if l.returned[local] = number; l.sources[local] != "" {
+		l.returned[local] = number
+		if l.sources[local] != "" {
 			return nil, nil, overwriteError(l.sources[local])
 		}
 	}
@@ -123,7 +124,8 @@ func (l *fileLister) expand(flag string, texts []string, in argsource.Input, num
 
 func cleanNames(flag string, names []string) ([]string, error) {
 	for i, name := range names {
-		if name = filepath.ToSlash(name); !slices.Contains(strings.Split(name, "/"), "..") { // path.Clean would misinterpret .. after a symbolic link
+		name = filepath.ToSlash(name)
+		if !slices.Contains(strings.Split(name, "/"), "..") { // path.Clean would misinterpret .. after a symbolic link
 			names[i] = path.Clean(name)
 		}
 		if err := cmdpayload.CheckName(names[i]); err != nil {
@@ -142,7 +144,8 @@ func (l *fileLister) describe(name string, isBaseFile bool) (cmdpayload.File, er
 		return f, nil
 	}
 	source := l.realPath(name)
-	if l.sources[source] = name; l.returned[source] != 0 {
+	l.sources[source] = name
+	if l.returned[source] != 0 {
 		return f, overwriteError(name)
 	}
 	data, info, err := cmdpayload.ReadFile(os.OpenFile, name)

@@ -115,8 +115,8 @@ func (f *feeder) drive(ctx context.Context, collectFlags batchcmd.CollectFlags, 
 		if !more && len(f.watched) == 0 {
 			return nil
 		}
-		if hasSkipped := len(f.skipped) > 0; retry == nil && (hasSkipped || more && f.hasCapacity()) {
-			if hasSkipped && !f.retrySkipped(ctx, ids) || !hasSkipped && !f.addPart(ctx) {
+		if hasSkipped := len(f.skipped) > 0; retry == nil && (hasSkipped || (more && f.hasCapacity())) {
+			if (hasSkipped && !f.retrySkipped(ctx, ids)) || (!hasSkipped && !f.addPart(ctx)) {
 				retry = time.After(feedRetryDelay)
 			}
 			if len(ended) == 0 {
@@ -179,7 +179,8 @@ func (f *feeder) hasCapacity() bool {
 // addPart submits the next part, or stops the feeder. It returns false if it should be called again
 // after a delay.
 func (f *feeder) addPart(ctx context.Context) bool {
-	if f.stopped = len(f.watched) == 0 && f.usage.clusterBytes > f.inputBudget(); f.stopped {
+	f.stopped = len(f.watched) == 0 && f.usage.clusterBytes > f.inputBudget()
+	if f.stopped {
 		f.app.Warn("the files of failed tasks fill half of the cluster's --blob-bytes: fix the failures, delete those tasks, or raise the limit")
 		return true
 	}
@@ -214,7 +215,8 @@ func (f *feeder) stopIfFailedOrCancelled(ctx context.Context, collectFlags batch
 		return batchcmd.Halt(ctx, f.app, f.client, f.batches, collectFlags)
 	case cancelledBatch != 0:
 		b, err := f.client.Batch(ctx, cancelledBatch)
-		if f.stopped = batchcmd.WasCancelled(b); f.stopped {
+		f.stopped = batchcmd.WasCancelled(b)
+		if f.stopped {
 			_, err = batchcmd.CancelParts(ctx, f.app, f.client, f.batches, b.GetReason())
 		}
 		return err

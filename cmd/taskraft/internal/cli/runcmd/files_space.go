@@ -28,10 +28,12 @@ func (u *blobUsage) add(refs []string, delta int) {
 	}
 	for _, ref := range refs {
 		size, before := blobref.Size(ref), u.refCounts[ref]
-		if u.refCounts[ref] += delta; before+delta == 0 {
+		u.refCounts[ref] += delta
+		if before+delta == 0 {
 			delete(u.refCounts, ref)
 		}
-		if u.queueBytes += int64(delta * size); before == 0 || before+delta == 0 {
+		u.queueBytes += int64(delta * size)
+		if before == 0 || before+delta == 0 {
 			u.clusterBytes += int64(delta * max(size, minBlobCharge))
 		}
 	}

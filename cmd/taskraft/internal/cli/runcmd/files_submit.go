@@ -109,7 +109,8 @@ func (f *feeder) submitNextPart(ctx context.Context, upload bool) (*taskraftv1.B
 		}
 	}
 	if isOutOfSpace(err) && upload && len(f.watched) == 0 { // no task of this run will free any space
-		if f.partTaskLimit = max(len(part)/2, 1); len(part) == 1 && !f.reportedFull && !f.flags.detach {
+		f.partTaskLimit = max(len(part)/2, 1)
+		if len(part) == 1 && !f.reportedFull && !f.flags.detach {
 			f.reportedFull = true
 			f.app.Info("taskraft: waiting for room: %v", err)
 		}
@@ -133,7 +134,7 @@ func (f *feeder) submitNextPart(ctx context.Context, upload bool) (*taskraftv1.B
 // parts with --detach. After those it returns a nil batch.
 func (f *feeder) nextInitialPart(ctx context.Context) (*taskraftv1.Batch, partOrigin, error) {
 	needed := len(f.batches) == 0 || f.flags.detach
-	for needed || f.attached && f.existingParts == len(f.batches) {
+	for needed || (f.attached && f.existingParts == len(f.batches)) {
 		singleTask := f.partTaskLimit == 1
 		b, origin, err := f.submitNextPart(ctx, needed)
 		switch tryLater := isOutOfSpace(err) || exit.HasReason(err, reason.NoBlob); {

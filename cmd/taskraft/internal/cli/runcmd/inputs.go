@@ -110,7 +110,8 @@ func (s *inputSources) open() (argsource.Source, error) {
 	for words := f.words; len(words) > 0; {
 		separator, paired := strings.CutSuffix(words[0], "+")
 		var values []string
-		if values, words = app.CutInputs(words[1:]); separator == ":::" {
+		values, words = app.CutInputs(words[1:])
+		if separator == ":::" {
 			s.push(argsource.Values(values, f.separator()), paired)
 			continue
 		}

@@ -69,7 +69,8 @@ func baseTask(a *app.App, f *runFlags) (client.Task, error) {
 
 // withCommand returns a copy of t with the input label and the payload for one input.
 func withCommand(t client.Task, input string, payload []byte) client.Task {
-	if t.Payload = payload; input != "" {
+	t.Payload = payload
+	if input != "" {
 		labels := map[string]string{batchcmd.InputLabel: input}
 		maps.Copy(labels, t.Labels)
 		t.Labels = labels
@@ -108,11 +109,13 @@ func planRun(a *app.App, f *runFlags) (*runPlan, error) {
 	var record []byte
 	size := 0
 	err = forEachCommand(a, f, func(t runTask) error {
-		if size += t.size(); len(p.partSizes) == 0 || p.partSizes[len(p.partSizes)-1] == maxPartTasks || size > maxPartBytes {
+		size += t.size()
+		if len(p.partSizes) == 0 || p.partSizes[len(p.partSizes)-1] == maxPartTasks || size > maxPartBytes {
 			p.partSizes, size = append(p.partSizes, 0), t.size()
 		}
 		p.partSizes[len(p.partSizes)-1]++
-		if p.total++; f.files.hasFiles() {
+		p.total++
+		if f.files.hasFiles() {
 			p.sources = t.sources
 			before := p.fileUsage.queueBytes
 			p.fileUsage.add(attachmentRefs(t.files), 1)

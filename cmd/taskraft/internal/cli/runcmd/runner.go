@@ -118,11 +118,12 @@ func (r *runner) wait(ctx context.Context) (reported bool, err error) {
 		code := exit.Classify(err).Code
 		return code == exit.Dead || code == exit.Cancelled || errors.Is(err, client.ErrOutputIncomplete), err
 	}
-	if collectFlags.Quiet = collectFlags.Quiet || r.plan.noInputs; !collectFlags.Quiet && !r.attached {
+	collectFlags.Quiet = collectFlags.Quiet || r.plan.noInputs
+	if !collectFlags.Quiet && !r.attached {
 		r.app.Info("batch %d: %s", r.batches[0].GetId(), phrase.Plural(r.plan.total, "task"))
 	}
 	if r.feeder != nil {
-		collectFlags.Live = collectFlags.Live || r.plan.noInputs && live
+		collectFlags.Live = collectFlags.Live || (r.plan.noInputs && live)
 		return r.feeder.collect(ctx, collectFlags)
 	}
 	return batchcmd.Collect(ctx, r.app, r.client, r.batches, collectFlags)

@@ -74,7 +74,8 @@ func (r *runner) submit(ctx context.Context) error {
 		if len(r.batches) == 0 && origin == partCreated {
 			r.warnOfOtherToken(ctx, b, startTime)
 		}
-		if r.batches = append(r.batches, b); origin != partCreated {
+		r.batches = append(r.batches, b)
+		if origin != partCreated {
 			r.existingParts = len(r.batches)
 		}
 		if len(r.plan.partSizes) > 1 && !r.flags.collect.Quiet {
@@ -113,7 +114,8 @@ func (r *runner) submittedCount() (n int) {
 // rewind restarts the submission at the first part.
 func (r *runner) rewind() {
 	r.plan.rewind()
-	if r.lockedKeys = nil; r.feeder != nil {
+	r.lockedKeys = nil
+	if r.feeder != nil {
 		r.feeder.pending = nil
 	}
 }

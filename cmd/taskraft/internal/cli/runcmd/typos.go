@@ -32,7 +32,7 @@ func warnOfTypos(a *app.App, f *runFlags) {
 		}
 		name, _, _ := strings.Cut(word, "=")
 		for _, row := range rows {
-			if name == "--"+row.Flag || row.Short != "" && strings.TrimRight(name, "0123456789") == "-"+row.Short {
+			if name == "--"+row.Flag || (row.Short != "" && strings.TrimRight(name, "0123456789") == "-"+row.Short) {
 				a.Warn("%q comes after :::, so it is an input: flags go before the command", word)
 			}
 		}
@@ -68,7 +68,7 @@ func (f *runFlags) checkProgram() error {
 		return nil
 	}
 	program := f.command[0]
-	if app.HasWord("cd export source . exit exec eval set unset", program) || app.ShellAssignmentPattern.MatchString(program) && !app.AllExist(f.command[:1]) {
+	if app.HasWord("cd export source . exit exec eval set unset", program) || (app.ShellAssignmentPattern.MatchString(program) && !app.AllExist(f.command[:1])) {
 		return exit.With(exit.Usage, "add --shell, or use --env or --dir", "%s is not a program", phrase.Quoted(program))
 	}
 	return app.CheckOneCommand(f.command)

@@ -146,7 +146,8 @@ func setScheduleKey(s *client.Schedule, key string, raw json.RawMessage) error {
 			err = fmt.Errorf("got %q, want a whole number", text)
 		}
 	case "paused":
-		if s.Paused = text == "true"; !s.Paused && text != "false" {
+		s.Paused = text == "true"
+		if !s.Paused && text != "false" {
 			err = fmt.Errorf("got %q, want true or false", text)
 		}
 	}

@@ -162,11 +162,11 @@ func (t *importedCrontab) matchSchedules(existing []*taskraftv1.Schedule) []*tas
 		for i, j := range t.jobs {
 			digest := t.legacyName(j)
 			for k, s := range existing {
-				if matches[i] != nil || taken[k] || pass.sameRule && old[k].Rule != j.Rule {
+				if matches[i] != nil || taken[k] || (pass.sameRule && old[k].Rule != j.Rule) {
 					continue
 				}
-				isCandidate := scheduleImportID(s) == t.importID() || scheduleImportID(s) == "" && strings.HasPrefix(s.GetName(), digest) ||
-					pass.otherFile && t.isFromOtherFile(s)
+				isCandidate := scheduleImportID(s) == t.importID() || (scheduleImportID(s) == "" && strings.HasPrefix(s.GetName(), digest)) ||
+					(pass.otherFile && t.isFromOtherFile(s))
 				if isCandidate && sameCommand(old[k], j) && (!pass.sameSettings || t.sameSettings(s, j)) {
 					matches[i], taken[k] = s, true
 				}
@@ -202,7 +202,7 @@ func assignScheduleNames(a *app.App, t *importedCrontab, existing []*taskraftv1.
 	for i, s := range t.matchSchedules(existing) {
 		j, old := t.jobs[i], importedJob(s)
 		edited := s != nil && !sameCommand(old, j)
-		if s == nil || edited && t.keep { // with --keep, an edited line may be a different job, so the old schedule must stay
+		if s == nil || (edited && t.keep) { // with --keep, an edited line may be a different job, so the old schedule must stay
 			base := t.prefix + "-" + j.Title()
 			names[i] = base
 			for n := 2; taken[names[i]]; n++ {

@@ -25,7 +25,7 @@ func currentSource(ctx context.Context, a *app.App, c *client.Client, from strin
 	callCtx, cancel := a.CallContext(ctx)
 	defer cancel()
 	leader, err := c.Leader(callCtx)
-	if err != nil && !errors.Is(err, client.ErrNoLeader) || ctx.Err() != nil {
+	if (err != nil && !errors.Is(err, client.ErrNoLeader)) || ctx.Err() != nil {
 		return backupSource{}, cmp.Or(ctx.Err(), err)
 	}
 	if err != nil && c.Unreachable() != nil {

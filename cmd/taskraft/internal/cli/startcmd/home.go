@@ -72,7 +72,8 @@ func loadHome(a *app.App, f *startFlags) (*clusterHome, error) {
 	default:
 		h.Join = f.join
 	}
-	if h.Name = cmp.Or(f.name, h.Name, shortHostname()); settings.Match("a name", mastercmd.NamePattern)(h.Name) != nil {
+	h.Name = cmp.Or(f.name, h.Name, shortHostname())
+	if settings.Match("a name", mastercmd.NamePattern)(h.Name) != nil {
 		return nil, exit.With(exit.Usage, "add --name n1", "the host name %q is not valid as the name of a master", h.Name)
 	}
 	if a.Config.KeyFile != "" {

@@ -281,7 +281,8 @@ func waitBroadcast(ctx context.Context, a *app.App, c *client.Client, id uint64)
 			if t.GetFinishTime() != nil {
 				return cmp.Or(loadTargetResults(ctx, a, c, targets), display.printOutcome(t, targets))
 			}
-			if interval = min(2*interval, maxPollInterval); changed {
+			interval = min(2*interval, maxPollInterval)
+			if changed {
 				interval = minPollInterval
 			}
 		}

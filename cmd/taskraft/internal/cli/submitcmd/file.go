@@ -63,7 +63,8 @@ func (files *taskFiles) check() error {
 				checked = nil
 			}
 		}
-		if in.checked = checked; checked != nil {
+		in.checked = checked
+		if checked != nil {
 			remaining -= checked.bytes
 		}
 	}

@@ -43,7 +43,8 @@ func (c *checkedTasks) add(t fileTask, limit int) (kept bool) {
 		c.bytes += len(warning)
 	}
 	c.lines, c.bytes = append(c.lines, t.location.Line), c.bytes+overheadPerTask
-	if c.pending.Tasks = append(c.pending.Tasks, t.spec); len(c.pending.Tasks) == checkedGroupSize {
+	c.pending.Tasks = append(c.pending.Tasks, t.spec)
+	if len(c.pending.Tasks) == checkedGroupSize {
 		encoded, err := grpccodec.Proto{}.Marshal(&c.pending)
 		if err != nil {
 			return false

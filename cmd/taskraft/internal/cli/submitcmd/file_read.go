@@ -78,7 +78,7 @@ func RecordOptions(list string, more ...string) records.Options {
 	for i := range fields.Len() {
 		f := fields.Get(i)
 		o.Keys = append(o.Keys, string(f.Name()))
-		if f.Kind() == protoreflect.StringKind || f.IsMap() && f.MapValue().Kind() == protoreflect.StringKind {
+		if f.Kind() == protoreflect.StringKind || (f.IsMap() && f.MapValue().Kind() == protoreflect.StringKind) {
 			o.Texts = append(o.Texts, string(f.Name()), f.JSONName())
 		}
 		scalar := f.Kind() != protoreflect.MessageKind || f.Message().ParentFile().Package() == "google.protobuf" // durations and times count as scalars

@@ -75,7 +75,7 @@ func TestReadTasks(t *testing.T) {
 			if diff := cmp.Diff(tt.want, got); diff != "" {
 				t.Errorf("tasks (-want +got):\n%s", diff)
 			}
-			if (failed == nil) != (tt.err == "") || failed != nil && !strings.Contains(failed.Error(), tt.err) {
+			if (failed == nil) != (tt.err == "") || (failed != nil && !strings.Contains(failed.Error(), tt.err)) {
 				t.Errorf("error %v, want %q", failed, tt.err)
 			}
 		})

@@ -163,7 +163,7 @@ func (s *submitter) finish(ctx context.Context, f *Flags) error {
 	if err := s.flush(ctx); err != nil {
 		return s.abort(err)
 	}
-	if !f.wait && !f.Follow || len(s.ids) == 0 { // there are no ids if an earlier submit has sent all tasks
+	if (!f.wait && !f.Follow) || len(s.ids) == 0 { // there are no ids if an earlier submit has sent all tasks
 		return s.close()
 	}
 	ctx, cancel := app.WithWaitLimit(ctx, f.waitTimeout)

@@ -66,7 +66,7 @@ func HasUnreadStdin(a *app.App) (unread, inherited bool) {
 // warnAboutStdin warns if standard input has data that the submit does not pass to the task. There
 // is no warning inside a shell loop, unless the submit waits for the task.
 func warnAboutStdin(a *app.App, f *Flags) {
-	if f.Stdin || f.payloadFile != "" || len(f.files) > 0 || len(f.argv) == 0 && f.payload != "" {
+	if f.Stdin || f.payloadFile != "" || len(f.files) > 0 || (len(f.argv) == 0 && f.payload != "") {
 		return
 	}
 	if unread, inherited := HasUnreadStdin(a); unread && (!inherited || f.wait || f.Follow) {

@@ -22,5 +22,5 @@ func pipeHasData(f *os.File, timeout time.Duration) bool {
 		return false
 	}
 	info, err := f.Stat() // systems other than Linux also report EOF as readable, but Stat gives the pipe's size
-	return runtime.GOOS == "linux" || err == nil && info.Size() > 0
+	return runtime.GOOS == "linux" || (err == nil && info.Size() > 0)
 }

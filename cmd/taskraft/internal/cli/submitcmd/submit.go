@@ -186,7 +186,7 @@ func (f *Flags) checkArgs(cmd *cobra.Command, args []string) []settings.Problem 
 		f.files = append(f.files, args...)
 		return nil
 	}
-	if beforeDash := args[:max(dash, 0)]; dash < 0 && len(args) > 0 || len(beforeDash) > 0 {
+	if beforeDash := args[:max(dash, 0)]; (dash < 0 && len(args) > 0) || len(beforeDash) > 0 {
 		return []settings.Problem{{
 			Where: "arguments", Problem: "not a flag", Got: fmt.Sprintf("%q", args), Want: "-- PROGRAM ARG…",
 			Do: "put -- before the command",
@@ -290,7 +290,7 @@ func checkFollow(a *app.App, f *Flags) []settings.Problem {
 // printsOutput reports whether the command prints its task's output after submitting the task.
 func (f *Flags) printsOutput() bool {
 	single := f.count == 1 && f.batch == "" && len(f.files) == 0 && !f.broadcast.selector.isSet
-	return f.Follow && f.batch == "" || f.wait && single && (len(f.argv) > 0 || f.kind == taskcmd.ProgramKind)
+	return (f.Follow && f.batch == "") || (f.wait && single && (len(f.argv) > 0 || f.kind == taskcmd.ProgramKind))
 }
 
 // BuildTask returns the task that the flags describe. It reads the payload from a file or from

@@ -17,7 +17,8 @@ const maxShownWarnings = 5
 // Add reports the warnings about one record.
 func (w *Warnings) Add(location Location, texts []string) {
 	for _, text := range texts {
-		if w.count++; w.count <= maxShownWarnings {
+		w.count++
+		if w.count <= maxShownWarnings {
 			w.App.Warn("%s: %s", location, text)
 		}
 	}

@@ -95,7 +95,7 @@ func (v *Cluster) nameUnreachable(ctx context.Context, c *client.Client) {
 func (v *Cluster) MergeMembers(members []*taskraftv1.Member) {
 	for _, member := range members {
 		i := slices.IndexFunc(v.Masters, func(m *Master) bool {
-			return m.Name == member.GetName() || !m.Reachable && m.Address == member.GetGrpc()
+			return m.Name == member.GetName() || (!m.Reachable && m.Address == member.GetGrpc())
 		})
 		if i < 0 {
 			v.Masters = append(v.Masters, &Master{Name: member.GetName(), Address: cmp.Or(member.GetGrpc(), member.GetRaft()), Error: "does not answer the others"})
@@ -188,7 +188,7 @@ func compareNames(a, b string) int {
 	switch {
 	case a == b:
 		return 0
-	case b == "" || a != "" && a < b:
+	case b == "" || (a != "" && a < b):
 		return -1
 	}
 	return 1

@@ -44,7 +44,8 @@ func (e *WaitExplainer) Explain(ctx context.Context, c *client.Client, subject s
 	previous := e.reportedKeys
 	e.reportedKeys = nil
 	for _, r := range reasons {
-		if e.reportedKeys = append(e.reportedKeys, r.key); !slices.Contains(previous, r.key) {
+		e.reportedKeys = append(e.reportedKeys, r.key)
+		if !slices.Contains(previous, r.key) {
 			e.printReason(ctx, c, subject, r)
 		}
 	}
@@ -67,15 +68,16 @@ func (e *WaitExplainer) selectReasons(tasks []*taskraftv1.Task, withTransient bo
 		// waiting for the phase to end.
 		prevAttempts, seen := before[t.GetId()]
 		rejected := lastRejectedAttempt(t)
-		if rejected != nil && (transient && t.GetState() == taskraftv1.TaskState_READY || t.GetState() == taskraftv1.TaskState_RUNNING && seen && prevAttempts != t.GetAttempts()) {
+		if rejected != nil && ((transient && t.GetState() == taskraftv1.TaskState_READY) || (t.GetState() == taskraftv1.TaskState_RUNNING && seen && prevAttempts != t.GetAttempts())) {
 			r.text, transient = "no worker has been able to run it so far"+rejectionSuffix(t), false
 		}
-		if r.key = r.text; rejected != nil && strings.HasSuffix(r.text, rejected.GetError()) {
+		r.key = r.text
+		if rejected != nil && strings.HasSuffix(r.text, rejected.GetError()) {
 			r.key = rejected.GetError()
 		}
 		same := func(other waitReason) bool {
 			needs := t.GetWaitsForWorker()
-			return other.key == r.key || needs != "" && needs == other.task.GetWaitsForWorker()
+			return other.key == r.key || (needs != "" && needs == other.task.GetWaitsForWorker())
 		}
 		switch i := slices.IndexFunc(reasons, same); {
 		case r.text == "":

@@ -102,7 +102,8 @@ func withFinalNewline(a *app.App, write func() error) error {
 	out := &lineTracker{to: a.Out}
 	a.Out = out
 	err := write()
-	if a.Out = out.to; out.lineOpen {
+	a.Out = out.to
+	if out.lineOpen {
 		_, newlineErr := fmt.Fprintln(a.Out)
 		return cmp.Or(newlineErr, err)
 	}

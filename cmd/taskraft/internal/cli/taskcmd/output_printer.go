@@ -104,7 +104,8 @@ func (p *outputPrinter) switchAttempt(fence uint64, number int) {
 	if fence == p.current.fence {
 		return
 	}
-	if p.reportDropped(); p.current.fence != 0 {
+	p.reportDropped()
+	if p.current.fence != 0 {
 		p.printNotice("attempt %d", number)
 		p.earlierAttempts = append(p.earlierAttempts, p.current)
 	}
@@ -140,7 +141,8 @@ func forEachWithTimeout[T any](ctx context.Context, a *app.App, items func(conte
 	timer := time.AfterFunc(a.Config.CallTimeout, func() { cancel(context.DeadlineExceeded) })
 	defer timer.Stop()
 	for item, err := range items(readCtx) {
-		if timer.Stop(); err == nil {
+		timer.Stop()
+		if err == nil {
 			err = visit(item)
 		}
 		if err != nil {
@@ -162,17 +164,18 @@ func (p *outputPrinter) finish(ctx context.Context, c *client.Client, opts ...cl
 	if err != nil {
 		return err
 	}
-	if p.task = t; t.GetSpec().GetKind() == ProgramKind {
+	p.task = t
+	if t.GetSpec().GetKind() == ProgramKind {
 		return p.finishCommand()
 	}
 	p.reportDropped()
-	complete := p.current.fence == LastFence(t) && p.current.hasEndMark || !t.GetSpec().GetCompleteOutput() || t.GetState() != taskraftv1.TaskState_SUCCEEDED
+	complete := (p.current.fence == LastFence(t) && p.current.hasEndMark) || !t.GetSpec().GetCompleteOutput() || t.GetState() != taskraftv1.TaskState_SUCCEEDED
 	if !complete && p.current.fence != LastFence(t) { // only the masters know whether the last attempt wrote nothing
 		last, err := LastAttemptOutput(ctx, p.app, c, t, opts...)
 		if err != nil && !isOutputUnavailable(err) {
 			return err
 		}
-		complete = err != nil || last.GetComplete() && last.GetSize() == 0
+		complete = err != nil || (last.GetComplete() && last.GetSize() == 0)
 	}
 	return cmp.Or(printRecordedResult(p.app, t), p.checkComplete(complete || LastFence(t) == 0))
 }
@@ -192,7 +195,7 @@ func (p *outputPrinter) finishCommand() error {
 		rest := []client.Output{{Fence: last.fence, Data: stdout[last.stdoutBytes:]}, {Fence: last.fence, Data: stderr[last.stderrBytes:], Stderr: true}}
 		return cmp.Or(p.printUpdate(client.Update{Output: rest}), p.checkComplete(true))
 	}
-	if !p.printedAny || reported && last.stdoutBytes+last.stderrBytes == 0 {
+	if !p.printedAny || (reported && last.stdoutBytes+last.stderrBytes == 0) {
 		if recorded == nil {
 			p.reportDropped()
 			return cmp.Or(printRecordedResult(p.app, t), p.checkComplete(true))
@@ -201,7 +204,7 @@ func (p *outputPrinter) finishCommand() error {
 		return cmp.Or(printRecordedOutput(p.app, recorded), p.checkComplete(recorded.isComplete()))
 	}
 	p.reportDropped()
-	if reported && (last.pendingDropped > 0 || !last.hasEndMark && !last.hasGaps && last.stdoutBytes+last.stderrBytes < recorded.minSize()) {
+	if reported && (last.pendingDropped > 0 || (!last.hasEndMark && !last.hasGaps && last.stdoutBytes+last.stderrBytes < recorded.minSize())) {
 		p.printNotice("the end of the output, from the task's result:")
 		return cmp.Or(printRecordedOutput(p.app, recorded), p.checkComplete(false))
 	}

@@ -129,7 +129,8 @@ An archived task is retried by its id only, without its archived dependents.`,
 			if dash := cmd.ArgsLenAtDash(); dash > 0 {
 				args, payload.argv = args[:dash], args[dash:]
 			}
-			if ids, bad = bulk.parseIDs(args, "taskraft task retry 1042"); bad != nil {
+			ids, bad = bulk.parseIDs(args, "taskraft task retry 1042")
+			if bad != nil {
 				return bad
 			}
 			if len(ids) == 0 && single.AnySetByFlag() {

@@ -15,7 +15,8 @@ func searchTasks(ctx context.Context, a *app.App, c *client.Client, s client.Sea
 	const pageSize = 500
 	found := 0
 	for {
-		if s.Size = pageSize; limit > 0 {
+		s.Size = pageSize
+		if limit > 0 {
 			s.Size = min(pageSize, limit-found)
 		}
 		callCtx, cancel := a.CallContext(ctx)
@@ -34,7 +35,7 @@ func searchTasks(ctx context.Context, a *app.App, c *client.Client, s client.Sea
 			a.Warn("%s", page.GetWarning())
 		}
 		found, s.Token = found+len(page.GetTasks()), page.GetNextPageToken()
-		if s.Token == "" || limit > 0 && found >= limit {
+		if s.Token == "" || (limit > 0 && found >= limit) {
 			return s.Token != "", warned, nil
 		}
 		if page.GetSearchedTo() != 0 && app.IsTerminal(a.Err) {

@@ -53,7 +53,7 @@ func (f *changeFlags) check() []settings.Problem {
 	if c.KeepStart && (c.RunNow || c.Delay != 0 || !c.RunAt.IsZero()) {
 		return []settings.Problem{{Where: "--keep-start", Problem: "given together with a new start time", Do: "choose one"}}
 	}
-	if c.RunNow && (c.Delay != 0 || !c.RunAt.IsZero()) || c.Delay != 0 && !c.RunAt.IsZero() {
+	if (c.RunNow && (c.Delay != 0 || !c.RunAt.IsZero())) || (c.Delay != 0 && !c.RunAt.IsZero()) {
 		return []settings.Problem{{Where: "--now, --delay, --at", Problem: "more than one start time", Want: "one of them", Do: "choose one"}}
 	}
 	return nil
@@ -94,7 +94,8 @@ const maxPreviewTasks = 20
 // runOrPreview carries out a bulk update or retry, or previews it with --dry-run. If the filter
 // names no state, the preview lists the tasks in defaultStates.
 func runOrPreview(ctx context.Context, a *app.App, c *client.Client, f *bulkFlags, defaultStates []string, s bulkOperation) error {
-	if s.skipConfirm = f.skipConfirm; !f.dryRun {
+	s.skipConfirm = f.skipConfirm
+	if !f.dryRun {
 		return runBulkOperation(ctx, a, c, s)
 	}
 	flushWarnings := a.DeferWarnings()
@@ -108,7 +109,8 @@ func runOrPreview(ctx context.Context, a *app.App, c *client.Client, f *bulkFlag
 	if len(f.filter.States) == 0 && !strings.Contains(" "+f.filterFlags.terms, " state=") {
 		f.filter.States = defaultStates
 	}
-	if f.archivedSet = !strings.Contains(f.filterFlags.terms, "archived="); n > 0 {
+	f.archivedSet = !strings.Contains(f.filterFlags.terms, "archived=")
+	if n > 0 {
 		err = listTasks(ctx, a, c, &f.filterFlags, maxPreviewTasks)
 	}
 	a.Info("%s, nothing was %s", s.formatCount(n), s.pastVerb)

@@ -18,7 +18,7 @@ func expiresBefore(t *taskraftv1.Task, start time.Time) bool {
 		return limit > 0 && time.Until(start).Round(time.Second) >= limit
 	}
 	expires := t.GetAttempts() == 0 && t.GetExpireTime() != nil && !start.Before(t.GetExpireTime().AsTime())
-	return expires || t.GetDeadlineTime() != nil && !start.Before(t.GetDeadlineTime().AsTime())
+	return expires || (t.GetDeadlineTime() != nil && !start.Before(t.GetDeadlineTime().AsTime()))
 }
 
 // warnIfLeavingOrderedQueue warns if moving t to the queue to takes it out of an ordered queue that
@@ -66,7 +66,8 @@ func warnAboutMatches(ctx context.Context, a *app.App, c *client.Client, filter 
 	defer cancel()
 	seen, checked, checkStart := 0, make(map[string]bool), !start.IsZero()
 	for t, err := range c.List(ctx, filter) {
-		if seen++; err != nil || seen > maxSampledTasks {
+		seen++
+		if err != nil || seen > maxSampledTasks {
 			return
 		}
 		warnIfLeavingOrderedQueue(ctx, a, c, t, changes.Queue, checked)

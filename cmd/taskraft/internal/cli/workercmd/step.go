@@ -100,7 +100,8 @@ type outputRecorder struct {
 }
 
 func (r *outputRecorder) Write(b []byte) (int, error) {
-	if r.totalBytes += int64(len(b)); r.totalBytes <= r.maxBytes {
+	r.totalBytes += int64(len(b))
+	if r.totalBytes <= r.maxBytes {
 		r.buf = append(r.buf, b...)
 	}
 	return r.to.Write(b)
