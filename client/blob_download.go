@@ -49,7 +49,9 @@ func (c *Client) Load(ctx context.Context, t *taskraftv1.Task) (*taskraftv1.Task
 	})
 	for _, s := range large {
 		if len(s.GetResult()) > 0 {
-			s.ResultBlob, s.Bundle, s.BundleOffset = "", "", 0
+			s.ResultBlob = ""
+			s.Bundle = ""
+			s.BundleOffset = 0
 		}
 	}
 	return t, err

@@ -54,7 +54,9 @@ func newNonce() uint64 {
 func (c *callTracker) renewClientID() {
 	c.clientID = make([]byte, 16)
 	rand.Read(c.clientID)
-	c.nextSeq, c.oldestPending, c.finished = 1, 1, [callWindow / 64]uint64{}
+	c.nextSeq = 1
+	c.oldestPending = 1
+	c.finished = [callWindow / 64]uint64{}
 }
 
 // start returns the number for a new call. It blocks while the oldest unfinished call is callWindow
@@ -93,7 +95,8 @@ func (c *callTracker) finish(seq uint64) {
 	c.finished[seq/64%(callWindow/64)] |= 1 << (seq % 64)
 	before := c.oldestPending
 	for c.oldestPending < c.nextSeq {
-		word, bit := &c.finished[c.oldestPending/64%(callWindow/64)], uint64(1)<<(c.oldestPending%64)
+		word := &c.finished[c.oldestPending/64%(callWindow/64)]
+		bit := uint64(1) << (c.oldestPending % 64)
 		if *word&bit == 0 {
 			break
 		}

@@ -71,7 +71,8 @@ func New(cfg Config) (*Client, error) {
 	c.onWarning = cfg.warningHandler()
 	c.tracker.Store(newCallTracker())
 	c.closeCtx, c.cancelCloseCtx = context.WithCancel(withoutCallTimeout(context.Background()))
-	c.batcher.client, c.batcher.separateCallSem = c, make(chan struct{}, blobcall.MaxConcurrentTransfers)
+	c.batcher.client = c
+	c.batcher.separateCallSem = make(chan struct{}, blobcall.MaxConcurrentTransfers)
 	c.watcher.init(c)
 	return c, nil
 }
@@ -202,7 +203,9 @@ func sendNumbered[Resp positionedResponse](ctx context.Context, c *Client, track
 		return resp, fmt.Errorf("%s: too many calls are in progress: %w", op, err)
 	}
 	defer tracker.finish(n.seq)
-	maybeApplied, nonce, level := false, newNonce(), requiredLevel(ctx)
+	maybeApplied := false
+	nonce := newNonce()
+	level := requiredLevel(ctx)
 	err = c.leaderConn.Do(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		if err := c.checkVersion(ctx, conn, level); err != nil {
 			return err

@@ -58,7 +58,10 @@ func OpenCluster(file, cluster string, cfg Config) (*Client, error) {
 }
 
 func openMappedCluster(file string, clusterMap *clustermap.Map, cluster *clustermap.Cluster, cfg Config) (*Client, error) {
-	cfg.Masters, cfg.Token, cfg.TokenFile, cfg.ClusterKeyFile = cluster.Masters, "", cluster.TokenFile, cluster.ClusterKeyFile
+	cfg.Masters = cluster.Masters
+	cfg.Token = ""
+	cfg.TokenFile = cluster.TokenFile
+	cfg.ClusterKeyFile = cluster.ClusterKeyFile
 	cfg.CAFile = cluster.CAFile
 	c, err := New(cfg)
 	if err != nil {

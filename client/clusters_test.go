@@ -62,7 +62,8 @@ func TestTasksAreRoutedToTheirQueuesCluster(t *testing.T) {
 
 // A client that calls only one cluster needs no token for the others.
 func TestOpenClusterOpensOnlyOneCluster(t *testing.T) {
-	m, file := tasktest.Start(t), filepath.Join(t.TempDir(), "clusters.json")
+	m := tasktest.Start(t)
+	file := filepath.Join(t.TempDir(), "clusters.json")
 	clusterMap, err := json.Marshal(map[string]any{
 		"clusters": map[string]any{"a": map[string]any{"masters": m.Addrs()}, "b": map[string]any{"masters": []string{"127.0.0.1:1"}, "token_file": "none"}},
 		"queues":   map[string]any{"mail": "b", "*": "a"},

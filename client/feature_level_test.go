@@ -25,7 +25,9 @@ func TestOlderMasterGetsNoOptionThatItWouldIgnore(t *testing.T) {
 		mutations.Add(1)
 		return &taskraftv1.SubmitTaskResponse{Id: 1, Position: state.cluster.Position(1)}, nil
 	}
-	c, ctx, task := newClient(t, state.cluster.Addrs()...), t.Context(), Task{Deadline: time.Hour}
+	c := newClient(t, state.cluster.Addrs()...)
+	ctx := t.Context()
+	task := Task{Deadline: time.Hour}
 	rejected := func(_ any, err error) {
 		t.Helper()
 		if err == nil || !strings.Contains(err.Error(), "with feature level 4") || mutations.Load() > 0 {

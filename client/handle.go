@@ -152,7 +152,10 @@ func (h *Handle) finish(record *taskraftv1.Task, err error) {
 	if err == nil {
 		err = Success(record)
 	}
-	h.stage, h.record, h.err, h.task = stageFinished, record, err, Task{}
+	h.stage = stageFinished
+	h.record = record
+	h.err = err
+	h.task = Task{}
 	if h.stopAfterFunc != nil {
 		h.stopAfterFunc()
 	}

@@ -183,7 +183,8 @@ func (cursor *outputCursor) advance(chunks []*taskraftv1.OutputChunk) []Output {
 		if c.GetOffset() > cursor.offset {
 			o.Dropped = c.GetOffset() - cursor.offset
 		}
-		cursor.fence, cursor.offset = c.GetFence(), c.GetOffset()+uint64(len(c.GetData()))
+		cursor.fence = c.GetFence()
+		cursor.offset = c.GetOffset() + uint64(len(c.GetData()))
 		out = append(out, o)
 	}
 	return out

@@ -166,7 +166,9 @@ func (s *QueueSettings) toProto() *taskraftv1.QueueSettings {
 	if s.Archive != 0 {
 		m.Archive = new(taskraftv1.Archiving(s.Archive))
 	}
-	m.Weights, m.Rate, m.RatePerKey = s.Weights, s.Rate.toProto(), s.RatePerKey.toProto()
+	m.Weights = s.Weights
+	m.Rate = s.Rate.toProto()
+	m.RatePerKey = s.RatePerKey.toProto()
 	return m
 }
 

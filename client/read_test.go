@@ -76,7 +76,8 @@ func TestListFetchesAllPages(t *testing.T) {
 		resp := &taskraftv1.ListTasksResponse{Position: state.cluster.Position(1)}
 		switch r.GetPageToken() {
 		case "":
-			resp.Tasks, resp.NextPageToken = []*taskraftv1.Task{{Id: 9}, {Id: 8}}, "8"
+			resp.Tasks = []*taskraftv1.Task{{Id: 9}, {Id: 8}}
+			resp.NextPageToken = "8"
 		case "8":
 			resp.NextPageToken = "5" // a page before the last may be empty
 		case "5":

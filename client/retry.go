@@ -71,7 +71,8 @@ func (c *Client) RetryWith(ctx context.Context, id uint64, o RetryOptions) (*tas
 			return nil, err
 		}
 		spec := old.GetTask().GetSpec()
-		newSpec.Queue, newSpec.ContentType = cmp.Or(o.Changes.Queue, spec.GetQueue()), cmp.Or(o.Payload.ContentType, spec.GetContentType())
+		newSpec.Queue = cmp.Or(o.Changes.Queue, spec.GetQueue())
+		newSpec.ContentType = cmp.Or(o.Payload.ContentType, spec.GetContentType())
 	}
 	large, err := c.extractLargePayloads(ctx, op, "payload", newSpec)
 	if err != nil {

@@ -75,7 +75,9 @@ func newSyncSubmit(ctx context.Context, t Task) *syncSubmit {
 
 // recycle returns s to the pool. The caller must have received the result from s.done.
 func (s *syncSubmit) recycle() {
-	s.ctx, s.task, s.barrier = nil, Task{}, nil
+	s.ctx = nil
+	s.task = Task{}
+	s.barrier = nil
 	syncSubmitPool.Put(s)
 }
 

@@ -197,7 +197,8 @@ func (b *submitBatcher) dequeue(batch *submitGroup) bool {
 				break
 			}
 			if t, wanted := s.markSent(); wanted {
-				batch.submitters, batch.tasks = append(batch.submitters, s.submitter), append(batch.tasks, t)
+				batch.submitters = append(batch.submitters, s.submitter)
+				batch.tasks = append(batch.tasks, t)
 				bytes += s.size
 			}
 		}

@@ -131,10 +131,15 @@ func (t *Task) Spec() *taskraftv1.TaskSpec {
 // fillSpec copies t into s, which must be empty.
 func (t *Task) fillSpec(s *taskraftv1.TaskSpec) {
 	t.fillPlain(s)
-	s.Queue, s.Payload, s.Priority, s.Broadcast = t.Queue, t.Payload, t.Priority, t.Broadcast.spec()
+	s.Queue = t.Queue
+	s.Payload = t.Payload
+	s.Priority = t.Priority
+	s.Broadcast = t.Broadcast.spec()
 	s.After, s.AfterItems = t.dependencyIDs(), t.AfterItems
 	s.OnSuccess, s.OnDead = toSpecs(t.OnSuccess), toSpecs(t.OnDead)
-	s.Require, s.Labels, s.Needs = t.Require, t.Labels, t.Needs
+	s.Require = t.Require
+	s.Labels = t.Labels
+	s.Needs = t.Needs
 	s.Traceparent, s.Tracestate = t.Traceparent, t.Tracestate
 	s.PayloadBlob, s.Attachments = t.PayloadBlob, t.Attachments
 	t.fillOnExisting(s)

@@ -41,7 +41,9 @@ type taskWatcher struct {
 }
 
 func (w *taskWatcher) init(client *Client) {
-	w.client, w.handles, w.subscribed = client, make(map[uint64][]*Handle), make(map[uint64]struct{})
+	w.client = client
+	w.handles = make(map[uint64][]*Handle)
+	w.subscribed = make(map[uint64]struct{})
 	w.wakeup = make(chan struct{}, 1)
 }
 

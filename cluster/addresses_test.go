@@ -62,7 +62,9 @@ func TestMastersFindEachOtherAtNewAddresses(t *testing.T) {
 
 	// A copy of a running master must not be mistaken for that master at a new address.
 	clone := c.cfgs[i]
-	clone.DataDir, clone.Bind, clone.Peers = filepath.Join(t.TempDir(), "copy"), freeAddr(t), slices.Clone(moved)
+	clone.DataDir = filepath.Join(t.TempDir(), "copy")
+	clone.Bind = freeAddr(t)
+	clone.Peers = slices.Clone(moved)
 	clone.Peers[i].Raft = clone.Bind
 	c.stop(i)
 	if err := os.CopyFS(clone.DataDir, os.DirFS(c.cfgs[i].DataDir)); err != nil {

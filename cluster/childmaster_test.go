@@ -196,7 +196,10 @@ func TestChildMaster(t *testing.T) {
 		t.Fatal(err)
 	}
 	cfg := DefaultConfig()
-	cfg.Name, cfg.DataDir, cfg.Peers, cfg.Heartbeat = cc.Name, cc.Dir, cc.Peers, longHeartbeat
+	cfg.Name = cc.Name
+	cfg.DataDir = cc.Dir
+	cfg.Peers = cc.Peers
+	cfg.Heartbeat = longHeartbeat
 	cfg.Bind = cfg.self().Raft
 	cfg.Logger = slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelInfo}))
 	n, err := Start(t.Context(), cfg)

@@ -36,7 +36,9 @@ func TestLogIsKeptDuringASnapshotTransfer(t *testing.T) {
 	release := make(chan struct{})
 	c := newTestCluster(t, 3, func(i int, cfg *Config) {
 		withSteadyLeader(i, cfg)
-		cfg.SnapshotBytes, cfg.TailBytes, cfg.hooks.minTrailingEntries = 1<<30, 0, 1
+		cfg.SnapshotBytes = 1 << 30
+		cfg.TailBytes = 0
+		cfg.hooks.minTrailingEntries = 1
 		cfg.hooks.dial = func(ctx context.Context, addr string) (net.Conn, error) {
 			conn, err := new(net.Dialer).DialContext(ctx, "tcp", addr)
 			if to := slow.Load(); err == nil && to != nil && *to == addr {

@@ -35,7 +35,10 @@ func TestConfigValidate(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.id, func(t *testing.T) {
 			c := DefaultConfig()
-			c.Name, c.DataDir, c.Bind, c.Logger = "n1", "data", "127.0.0.1:7401", slog.Default()
+			c.Name = "n1"
+			c.DataDir = "data"
+			c.Bind = "127.0.0.1:7401"
+			c.Logger = slog.Default()
 			c.Peers = []peers.Peer{{Name: "n1", Raft: "127.0.0.1:7401"}, {Name: "n2", Raft: "127.0.0.1:7411"}, {Name: "n3", Raft: "127.0.0.1:7421"}}
 			tt.change(&c)
 			got := errText(c.validate())

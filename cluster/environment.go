@@ -64,7 +64,10 @@ func (c *Config) Simulate(env Environment) {
 		},
 		restored: env.Restored,
 		archive: func(a *archive.Config) { // shorter periods, because a simulation lasts only minutes
-			a.PollInterval, a.BatchAge, a.FileAge, a.RewriteInterval = time.Second, 4*time.Second, 30*time.Second, 10*time.Second
+			a.PollInterval = time.Second
+			a.BatchAge = 4 * time.Second
+			a.FileAge = 30 * time.Second
+			a.RewriteInterval = 10 * time.Second
 		},
 	}
 }

@@ -191,7 +191,11 @@ func TestSlowEventReaderDoesNotBlockCompaction(t *testing.T) {
 	}
 	c := newTestCluster(t, 1, func(_ int, cfg *Config) {
 		cfg.SnapshotBytes, cfg.TailBytes = 1<<16, 0
-		cfg.hooks.events = func(e *events.Config) { e.MemoryEvents, e.DiskBytes, e.SegmentBytes = 500, 128<<10, 32<<10 }
+		cfg.hooks.events = func(e *events.Config) {
+			e.MemoryEvents = 500
+			e.DiskBytes = 128 << 10
+			e.SegmentBytes = 32 << 10
+		}
 	})
 	n := c.start(0)
 	c.leader()

@@ -202,7 +202,8 @@ func TestEditedPeersDoNotStopAMemberOrAddOne(t *testing.T) {
 		defer logged.mu.Unlock()
 		return strings.Contains(fmt.Sprint(logged.w), "--peers does not change the members")
 	})
-	c.cfgs, c.nodes = append(c.cfgs, testConfig(t, list, 1)), append(c.nodes, nil)
+	c.cfgs = append(c.cfgs, testConfig(t, list, 1))
+	c.nodes = append(c.nodes, nil)
 	if err := awaitFault(t, c.start(1), fault.Identity); !strings.Contains(err.Error(), "start this one with --join") {
 		t.Errorf("the new master exited with %v", err)
 	}

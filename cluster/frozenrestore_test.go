@@ -119,7 +119,8 @@ func freezeSpilled(t *testing.T) (backupFile []byte) {
 	for i := range frozenBacklog {
 		spec := &fsmpb.TaskSpec{Queue: "backlog", Kind: "resize", Payload: fmt.Appendf(nil, "image %d", i%1000)}
 		if i%1000 == 7 {
-			spec.RequestId, spec.Labels = fmt.Sprint("upload-", i), []*fsmpb.Label{{Key: "tenant", Value: "7"}}
+			spec.RequestId = fmt.Sprint("upload-", i)
+			spec.Labels = []*fsmpb.Label{{Key: "tenant", Value: "7"}}
 		}
 		specs = append(specs, spec)
 		if len(specs) == backlogBatchSize {

@@ -50,7 +50,9 @@ func TestLeaderWithoutBackupStoreRaisesAlarm(t *testing.T) {
 	c := newTestCluster(t, 3, func(i int, cfg *Config) {
 		cfg.Shared = map[string]string{"same": "", "store": ""}
 		if i == 0 {
-			cfg.Backups.Repository, cfg.Backups.LogInterval, cfg.Shared["store"] = repo, time.Hour, "dir"
+			cfg.Backups.Repository = repo
+			cfg.Backups.LogInterval = time.Hour
+			cfg.Shared["store"] = "dir"
 		}
 	})
 	c.startAll()

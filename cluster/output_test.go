@@ -46,13 +46,18 @@ func TestOutputLivesAsLongAsItsTask(t *testing.T) {
 	c := newTestCluster(t, 3, func(i int, cfg *Config) {
 		withSteadyLeader(i, cfg)
 		cfg.hooks.output = func(o *output.Config) {
-			o.PollInterval, o.BatchAge, o.MinGCInterval, o.FetchInterval = 20*time.Millisecond, 0, 0, time.Second
+			o.PollInterval = 20 * time.Millisecond
+			o.BatchAge = 0
+			o.MinGCInterval = 0
+			o.FetchInterval = time.Second
 			o.BeforeWrite = func() error { <-hung; return nil }
 		}
 	})
 	c.startAll()
 	c.propose(&fsmpb.Command{Kind: &fsmpb.Command_SetQueue{SetQueue: &fsmpb.SetQueue{Queue: "default", Settings: &fsmpb.QueueSettings{RetainCount: new(uint64(1))}}}})
-	kept, erased, deleted := c.runTaskWithOutput("a"), c.runTaskWithOutput("b"), c.runTaskWithOutput("c")
+	kept := c.runTaskWithOutput("a")
+	erased := c.runTaskWithOutput("b")
+	deleted := c.runTaskWithOutput("c")
 	close(hung)
 	eventually(t, "output on all masters, and two archived tasks", func() bool {
 		return c.countOutputCopies(kept)+c.countOutputCopies(erased)+c.countOutputCopies(deleted) == 9 && !hasTask(c.nodes[c.leader()], erased)

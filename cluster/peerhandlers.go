@@ -37,7 +37,9 @@ func (n *Node) handlePing(ctx context.Context, from transport.Caller, _ struct{}
 		Undecided: n.divergence.Undecided(), CopiesHistory: n.history.Copying(), BacksUp: n.cfg.Backups.Store != nil, Shared: n.cfg.Shared,
 	}
 	if rn := n.raftNode.Load(); rn != nil {
-		p.Running, p.Term, p.Log = n.members.HasLog(), rn.raft.CurrentTerm(), peers.EndOfLog(rn.raft)
+		p.Running = n.members.HasLog()
+		p.Term = rn.raft.CurrentTerm()
+		p.Log = peers.EndOfLog(rn.raft)
 	}
 	if l, _ := n.leader.Get(); l.Self {
 		p.Serves = l.Term

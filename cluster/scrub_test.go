@@ -24,8 +24,13 @@ import (
 // withTasksOnDisk makes a master spill nearly all tasks, and scrub its files only on request.
 func withTasksOnDisk(i int, cfg *Config) {
 	withSteadyLeader(i, cfg)
-	cfg.PayloadMemory, cfg.TailBytes, cfg.ScrubRate, cfg.ScrubInterval = 0, 0, 1<<30, time.Hour
-	cfg.hooks.minLocalBytes, cfg.hooks.minTrailingEntries, cfg.hooks.segmentBytes = 1, 2, 1<<20
+	cfg.PayloadMemory = 0
+	cfg.TailBytes = 0
+	cfg.ScrubRate = 1 << 30
+	cfg.ScrubInterval = time.Hour
+	cfg.hooks.minLocalBytes = 1
+	cfg.hooks.minTrailingEntries = 2
+	cfg.hooks.segmentBytes = 1 << 20
 }
 
 func (c *testCluster) mustPropose(cmd *fsmpb.Command) {

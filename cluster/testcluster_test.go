@@ -59,7 +59,9 @@ func newTestCluster(t *testing.T, n int, adjust func(i int, c *Config)) *testClu
 
 func testConfig(t *testing.T, list []peers.Peer, i int) Config {
 	cfg := DefaultConfig()
-	cfg.Name, cfg.Bind, cfg.Peers = list[i].Name, list[i].Raft, list
+	cfg.Name = list[i].Name
+	cfg.Bind = list[i].Raft
+	cfg.Peers = list
 	cfg.GRPC, cfg.HTTP = "grpc."+cfg.Name+":1", "http."+cfg.Name+":2"
 	cfg.DataDir = filepath.Join(t.TempDir(), cfg.Name)
 	cfg.Version = "test"
@@ -269,7 +271,9 @@ func (c *testCluster) checkDigestsEqual() {
 			if some && sum != first {
 				c.t.Fatal(invariant.Violation("C1", "digests differ at index %d", index))
 			}
-			first, at, some = sum, index, true
+			first = sum
+			at = index
+			some = true
 		}
 		return true
 	})

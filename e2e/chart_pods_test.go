@@ -34,7 +34,8 @@ type probeSpec struct {
 func TestChartRuns(t *testing.T) {
 	t.Parallel()
 	manifest := renderChart(t, map[string]any{"workers": map[string]any{"replicas": 1, "image": "x", "allowCommands": []any{"gzip"}}}, chartTemplates...)
-	master, worker := parseContainer(t, manifest, "StatefulSet"), parseContainer(t, manifest, "Deployment")
+	master := parseContainer(t, manifest, "StatefulSet")
+	worker := parseContainer(t, manifest, "Deployment")
 	r := newMachineNetwork(t)
 	key := filepath.Join(r.sharedDir, "cluster.key")
 	if out, err := exec.CommandContext(t.Context(), binary, "key", "new", key).CombinedOutput(); err != nil {

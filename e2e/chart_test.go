@@ -277,7 +277,8 @@ type valuesSchema struct {
 
 func (s valuesSchema) checkSameKeys(t *testing.T, path string, values map[string]any) {
 	t.Helper()
-	known, used := slices.Sorted(maps.Keys(s.Properties)), slices.Sorted(maps.Keys(values))
+	known := slices.Sorted(maps.Keys(s.Properties))
+	used := slices.Sorted(maps.Keys(values))
 	if diff := cmp.Diff(known, used); diff != "" {
 		t.Errorf("%s: the schema has other keys (-schema +values)\n%s", path, diff)
 	}

@@ -28,7 +28,9 @@ func TestConfinedWorker(t *testing.T) {
 	cl := newClient(t, c.Addrs())
 	ctx := withTimeout(t, 2*time.Minute)
 	dir := t.TempDir()
-	results, token, config := filepath.Join(dir, "results"), filepath.Join(dir, "token"), filepath.Join(dir, "worker.yaml")
+	results := filepath.Join(dir, "results")
+	token := filepath.Join(dir, "token")
+	config := filepath.Join(dir, "worker.yaml")
 	must(t, os.Mkdir(results, 0o700))
 	must(t, os.WriteFile(token, []byte("secret"), 0o600))
 	must(t, os.WriteFile(config, []byte("worker:\n  confine: true\n  allow_write: ["+results+"]\n  cgroup: true\n"), 0o600))
@@ -68,7 +70,9 @@ func TestWorkerEnvironmentIsHiddenFromPrograms(t *testing.T) {
 			exe, attributes := nonRootBinary(t)
 			logs, logWriter := io.Pipe()
 			cmd := exec.Command(exe, "worker", "run", "--allow-command", "true", "--masters", fakeMaster.Addr().String())
-			cmd.Dir, cmd.SysProcAttr, cmd.Stderr = "/", attributes, logWriter
+			cmd.Dir = "/"
+			cmd.SysProcAttr = attributes
+			cmd.Stderr = logWriter
 			cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=/", tt.env}
 			must(t, cmd.Start())
 			conn, err := fakeMaster.Accept() // the worker connects after it has finished its setup

@@ -152,7 +152,8 @@ func TestLoginSurvivesLeaderKill(t *testing.T) {
 	c, key, ada := startDashboardWithKey(t)
 	leader, err := c.Leader(withTimeout(t, time.Minute))
 	must(t, err)
-	b, leaderOnlyTab := newTrustingBrowser(t, 1280, 860), newTrustingBrowser(t, 1280, 860, leader)
+	b := newTrustingBrowser(t, 1280, 860)
+	leaderOnlyTab := newTrustingBrowser(t, 1280, 860, leader)
 	for _, b := range []*browser{b, leaderOnlyTab} {
 		b.open(dashboardURL(leader) + "queues")
 		b.logIn(requestLoginCode(t, c, leader, ada))

@@ -35,7 +35,9 @@ func newStore(t *testing.T) *store {
 	s.deploy("41")
 	startWorker(t, c, "cron-1", c.Addrs(), "--queue", "reports", "--slots", "4")
 	cfg := worker.DefaultConfig()
-	cfg.Masters, cfg.ID, cfg.Slots = c.Addrs(), "media-1", 40
+	cfg.Masters = c.Addrs()
+	cfg.ID = "media-1"
+	cfg.Slots = 40
 	cfg.Queues = []worker.Queue{{Name: "thumbnails"}, {Name: "imports"}, {Name: "orders"}}
 	cfg.Handlers = map[string]worker.Handler{"resize": s.resize, "import": s.importRow, "fulfil": handleFulfil, "pack": handlePack}
 	done := make(chan error, 1)

@@ -228,7 +228,8 @@ func checkHostileTextsEscaped(t *testing.T, b *browser, url string) {
 			}
 			return r
 		}, text)
-		kind, payload := jsonQuote(printable), base64.StdEncoding.EncodeToString([]byte(text))
+		kind := jsonQuote(printable)
+		payload := base64.StdEncoding.EncodeToString([]byte(text))
 		lastID = mustHTTP(t, 201, "POST", url+"/tasks", `{"queue": "hostile", "kind": `+kind+`, "payload": "`+payload+`", "content_type": `+kind+`}`).stringField("id")
 		poll := mustHTTP(t, 200, "POST", url+"/v1/workers/h:poll", `{"boot_id": "h", "queues": [{"queue": "hostile"}], "max": 1, "poll_seq": "`+lastID+`", "wait": "20s"}`)
 		x := poll.body["assignments"].([]any)[0].(map[string]any)
@@ -276,7 +277,8 @@ func jsonQuote(s string) string {
 // leader and one by a follower. Both must keep updating.
 func TestDashboardSurvivesLeaderKill(t *testing.T) {
 	c := newCluster(t)
-	leaderTab, followerTab := newBrowser(t, 1280, 860), newBrowser(t, 1280, 860)
+	leaderTab := newBrowser(t, 1280, 860)
+	followerTab := newBrowser(t, 1280, 860)
 	var leader *localcluster.Master
 	for stable := false; !stable; { // on a busy machine the leader may change during the setup
 		var err error

@@ -161,7 +161,9 @@ func TestDashboardAfterABadDeployment(t *testing.T) {
 	recordPage("pipeline")
 	checkListPausesUpdates(t, s, b)
 	recordPage("tasks")
-	pages["workflow"], pages["limits"], pages["rerun"] = s.url+"/ui/tasks/"+order, s.url+"/ui/limits/mail", s.url+"/ui/rerun/"+ledger
+	pages["workflow"] = s.url + "/ui/tasks/" + order
+	pages["limits"] = s.url + "/ui/limits/mail"
+	pages["rerun"] = s.url + "/ui/rerun/" + ledger
 	pages["workflows"] = s.url + "/ui/workflows"
 	pages["backfill"] = s.url + "/ui/backfill/sitemap"
 	for name, url := range pages {

@@ -26,7 +26,10 @@ func TestDebounceThroughALeaderKill(t *testing.T) {
 			go func() { killed <- leader.Kill() }()
 		}
 		task := commandTask(t, "search", "", "echo", fmt.Sprint("change ", n+1))
-		task.UniqueKey, task.OnExisting, task.Delay, task.AtLatest = "reindex-7", client.Replace, 5*time.Second, 10*time.Minute
+		task.UniqueKey = "reindex-7"
+		task.OnExisting = client.Replace
+		task.Delay = 5 * time.Second
+		task.AtLatest = 10 * time.Minute
 		r, err := cl.Submit(withTimeout(t, time.Minute), task)
 		must(t, err)
 		if again := n > 0; r.ID != 1 || r.Replaced != again || r.Existing != again {

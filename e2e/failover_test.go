@@ -162,7 +162,8 @@ func checkWorkerKill(t *testing.T, c *localcluster.Cluster, restart bool) {
 // fault, and the time until another leader served.
 func logFaultTimings(t *testing.T, faults []faultRecord, tally *localcluster.Tally) {
 	t.Helper()
-	gaps, leaders := make(map[string][]time.Duration), make(map[string][]time.Duration)
+	gaps := make(map[string][]time.Duration)
+	leaders := make(map[string][]time.Duration)
 	var kinds []string
 	for _, f := range faults {
 		if gaps[f.kind] == nil {

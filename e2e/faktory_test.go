@@ -35,7 +35,8 @@ func TestFaktoryLibrary(t *testing.T) {
 	must(t, err)
 
 	cmd := exec.CommandContext(withTimeout(t, 3*time.Minute), "node", script, "tcp://"+faktoryAddr(t, c, followers[0]), "300")
-	cmd.Env, cmd.Stderr = append(os.Environ(), "NODE_PATH="+libraries), os.Stderr
+	cmd.Env = append(os.Environ(), "NODE_PATH="+libraries)
+	cmd.Stderr = os.Stderr
 	out, err := cmd.StdoutPipe()
 	must(t, err)
 	must(t, cmd.Start())

@@ -156,7 +156,8 @@ func readTrace(t *testing.T, prefix string) []syscallLine {
 			if p == nil {
 				continue // a signal, or a call that was interrupted by the process's exit
 			}
-			start, duration := parseSecondsAsNanos(t, p[1]), parseSecondsAsNanos(t, p[5])
+			start := parseSecondsAsNanos(t, p[1])
+			duration := parseSecondsAsNanos(t, p[5])
 			lines = append(lines, syscallLine{name: p[2], file: p[3], text: p[4], start: time.Unix(0, start), end: time.Unix(0, start+duration)})
 		}
 		must(t, in.Err())

@@ -40,7 +40,9 @@ func (cli *isolatedCLI) try(stdin, line string) (string, error) {
 	var out bytes.Buffer
 	cmd := exec.CommandContext(withTimeout(cli.t, 3*time.Minute), binary, strings.Fields(line)...)
 	cmd.Env, cmd.Dir = cli.env, cli.dir
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(stdin), &out, &out
+	cmd.Stdin = strings.NewReader(stdin)
+	cmd.Stdout = &out
+	cmd.Stderr = &out
 	err := localcluster.RunInNetwork(cli.netNamespace, cmd.Run)
 	return out.String(), err
 }
@@ -95,7 +97,8 @@ func TestLoginAndCLIThroughAnIngress(t *testing.T) {
 			must(t, err)
 			t.Cleanup(func() { must(t, proxy.Kill()) })
 
-			provider, providerCA := ssotest.Start(t), filepath.Join(t.TempDir(), "provider.pem")
+			provider := ssotest.Start(t)
+			providerCA := filepath.Join(t.TempDir(), "provider.pem")
 			must(t, os.WriteFile(providerCA, []byte(provider.CA), 0o600))
 			provider.SetUser(ssotest.Claims{"sub": "ada", "email": "ada@example.com", "email_verified": true}, nil)
 			admin("issuer set corp", "--client-id", ssotest.ClientID, "--url", provider.URL, "--redirect-url", proxy.URL+"/ui/login/callback", "--provider-ca", providerCA)

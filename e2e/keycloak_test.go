@@ -53,7 +53,8 @@ type ssoFixture struct {
 
 func newSSOFixture(t *testing.T) *ssoFixture {
 	s := &ssoFixture{t: t, configDir: t.TempDir()}
-	secret, secretFile := rand.Text(), filepath.Join(t.TempDir(), "oidc.secret")
+	secret := rand.Text()
+	secretFile := filepath.Join(t.TempDir(), "oidc.secret")
 	must(t, os.WriteFile(secretFile, []byte(secret+"\n"), 0o600))
 	s.key, _ = newKey(t)
 	s.cluster = newClusterWithKey(t, binary, s.key, "--http-host", dashboardHost, "--oidc-secret-file", secretFile)
@@ -103,7 +104,8 @@ func (s *ssoFixture) runAsAdmin(line string, more ...string) string {
 // runAsUser runs a CLI command with only the credentials that taskraft login has saved.
 func (s *ssoFixture) runAsUser(stdin, line string) (string, error) {
 	cmd := exec.CommandContext(withTimeout(s.t, time.Minute), binary, strings.Fields(line)...)
-	cmd.Env, cmd.Stdin = []string{"XDG_CONFIG_HOME=" + s.configDir}, strings.NewReader(stdin)
+	cmd.Env = []string{"XDG_CONFIG_HOME=" + s.configDir}
+	cmd.Stdin = strings.NewReader(stdin)
 	out, err := cmd.CombinedOutput()
 	return string(out), err
 }
@@ -132,7 +134,8 @@ func (b *browser) fillKeycloakForm(user string) {
 
 // signInAcrossFailover starts a sign-in at the leader, and kills the leader before the callback.
 func (s *ssoFixture) signInAcrossFailover(b *browser) {
-	t, targetURL := s.t, s.url+"/ui/tasks?queue=billing.invoices&state=ready"
+	t := s.t
+	targetURL := s.url + "/ui/tasks?queue=billing.invoices&state=ready"
 	leader, err := s.cluster.Leader(withTimeout(t, time.Minute))
 	must(t, err)
 	s.preferred.Store(leader)

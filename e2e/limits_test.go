@@ -32,7 +32,8 @@ func TestLimitsHoldAcrossLeaderKills(t *testing.T) {
 	must(t, err)
 	_, err = cl.UpdateQueue(t.Context(), "slow", client.QueueSettings{Rate: &client.RateLimit{Tokens: 1, Period: interval, Burst: 1}})
 	must(t, err)
-	lock, startLog := filepath.Join(c.Dir(), "lock"), filepath.Join(c.Dir(), "begun")
+	lock := filepath.Join(c.Dir(), "lock")
+	startLog := filepath.Join(c.Dir(), "begun")
 	exclusiveScript := "mkdir " + lock + " && sleep 0.02 && rmdir " + lock
 	logStartScript := "date +%s%N >> " + startLog
 	var ids []uint64

@@ -16,7 +16,8 @@ import (
 // TestBackupPage takes a backup of one cluster and restores it into another.
 func TestBackupPage(t *testing.T) {
 	t.Parallel()
-	blocks, dir := readTestedBlocks(t, "docs/operate/backup.md", 2), t.TempDir()
+	blocks := readTestedBlocks(t, "docs/operate/backup.md", 2)
+	dir := t.TempDir()
 	runTestedBlock(t, newCluster(t), dir, blocks[0])
 	restored := newCluster(t)
 	runTestedBlock(t, restored, dir, blocks[1])

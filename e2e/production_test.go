@@ -40,7 +40,10 @@ func TestProductionPage(t *testing.T) {
 		boot(name)
 	}
 	for _, block := range machineBlockPattern.FindAllStringSubmatch(page, -1) {
-		fresh, machines, language, text := block[1] != "", strings.Fields(block[2]), block[3], block[4]
+		fresh := block[1] != ""
+		machines := strings.Fields(block[2])
+		language := block[3]
+		text := block[4]
 		if len(machines) == 0 {
 			t.Errorf("the page does not say where this runs:\n%s", text)
 		}

@@ -46,7 +46,9 @@ func runPage(t *testing.T, page string) {
 		}
 	})
 	cmd := exec.CommandContext(withTimeout(t, 3*time.Minute), "bash", "-euxo", "pipefail")
-	cmd.Dir, cmd.Env, cmd.Stdin = repoRoot, env, bytes.NewReader(block[1])
+	cmd.Dir = repoRoot
+	cmd.Env = env
+	cmd.Stdin = bytes.NewReader(block[1])
 	out, err := cmd.CombinedOutput()
 	if err != nil {
 		t.Fatalf("%v\n%s", err, out)

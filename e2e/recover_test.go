@@ -28,7 +28,8 @@ func TestRecoverDrill(t *testing.T) {
 	survivor, err := c.Leader(ctx) // the leader's disk has every acknowledged task
 	must(t, err)
 	must(t, c.Close())
-	dir, file := filepath.Join(c.Dir(), survivor.Name), filepath.Join(t.TempDir(), "rest.backup")
+	dir := filepath.Join(c.Dir(), survivor.Name)
+	file := filepath.Join(t.TempDir(), "rest.backup")
 
 	recoverFrom := func(code int, want string, args ...string) string {
 		t.Helper()

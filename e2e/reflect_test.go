@@ -96,7 +96,8 @@ func (r *reflectionClient) call(ctx context.Context, name, body string) string {
 		r.t.Fatalf("%s has no method %s", service, method)
 	}
 	types := dynamicpb.NewTypes(files)
-	in, out := dynamicpb.NewMessage(m.Input()), dynamicpb.NewMessage(m.Output())
+	in := dynamicpb.NewMessage(m.Input())
+	out := dynamicpb.NewMessage(m.Output())
 	must(r.t, protojson.UnmarshalOptions{Resolver: types}.Unmarshal([]byte(body), in))
 	if m.IsStreamingClient() {
 		stream, err := r.conn.NewStream(ctx, &grpc.StreamDesc{ClientStreams: true}, "/"+name)

@@ -71,7 +71,10 @@ func newRunDir(t *testing.T, c *localcluster.Cluster) (dir string, start func(li
 	must(t, os.Symlink(program, filepath.Join(home, "taskraft")))
 	return dir, func(line string) *shellProcess {
 		l := &shellProcess{cmd: exec.CommandContext(withTimeout(t, 5*time.Minute), "bash", "-c", line)}
-		l.cmd.Dir, l.cmd.Stdout, l.cmd.Stderr, l.cmd.SysProcAttr = dir, &l.stdout, &l.stderr, &syscall.SysProcAttr{Setpgid: true}
+		l.cmd.Dir = dir
+		l.cmd.Stdout = &l.stdout
+		l.cmd.Stderr = &l.stderr
+		l.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 		l.cmd.Env = []string{"PATH=" + home + ":" + os.Getenv("PATH"), "HOME=" + home, "LC_ALL=C", "TASKRAFT_MASTERS=" + strings.Join(c.Addrs(), ",")}
 		l.cmd.Cancel = func() error { return syscall.Kill(-l.cmd.Process.Pid, syscall.SIGKILL) }
 		must(t, l.cmd.Start())
@@ -127,7 +130,8 @@ func TestRunMatchesGNUParallel(t *testing.T) {
 		t.Helper()
 		must(t, localcluster.Poll(ctx, 20*time.Millisecond, what, func() bool { return reached(queue()) }))
 	}
-	tasks, succeededBefore := queue().GetSubmittedTotal(), queue().GetSucceeded()
+	tasks := queue().GetSubmittedTotal()
+	succeededBefore := queue().GetSucceeded()
 	must(t, os.Remove(filepath.Join(dir, "gate")))
 	lines := make([]*shellProcess, len(gnuParallelCases))
 	gated := len(lines) - 1

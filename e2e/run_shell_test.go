@@ -67,7 +67,8 @@ func TestRunMatchesBash(t *testing.T) {
 			_, sh := newRunDir(t, c)
 			return sh(fmt.Sprintf("(:\n%s\n%s\n); code=$?; find . -type f -exec cksum {} + | sort; exit $code", row.before, line))
 		}
-		bash, ours := start(row.bash), start("taskraft run -k --quiet "+row.args)
+		bash := start(row.bash)
+		ours := start("taskraft run -k --quiet " + row.args)
 		must(t, bash.cmd.Wait())
 		ours.expectExit(t, row.code, bash.stdout.String(), row.says)
 		if row.says == "" && strings.Contains(ours.stderr.String(), "warning") {

@@ -32,7 +32,9 @@ func TestScheduleFiresOnceAcrossLeaderFaults(t *testing.T) {
 		early := time.Duration(rand.Int64N(int64(time.Second)))
 		tick := time.Now().Add(time.Second).Truncate(period).Add(period)
 		sleepFor(t, time.Until(tick.Add(-early)))
-		faultName, inject, undo := "killed", leader.Kill, leader.Start
+		faultName := "killed"
+		inject := leader.Kill
+		undo := leader.Start
 		if n%4 == 3 {
 			faultName = "frozen"
 			inject = func() error { return leader.Process().Signal(syscall.SIGSTOP) }

@@ -20,7 +20,8 @@ func TestSDKPackagesNeedNoGo(t *testing.T) {
 	must(t, err)
 	program, err := filepath.Abs(binary)
 	must(t, err)
-	python, dist := filepath.Join(root, ".tools/venv/bin/python"), t.TempDir()
+	python := filepath.Join(root, ".tools/venv/bin/python")
+	dist := t.TempDir()
 	runInDir(t, root, os.Environ(), python, "scripts/sdk-packages.py", "v0.3.0-rc.1", dist,
 		runtime.GOOS+"/"+runtime.GOARCH+"="+program, "windows/arm64=LICENSE")
 

@@ -38,7 +38,9 @@ func TestRollingUpgrade(t *testing.T) {
 	next := buildNextVersion(t)
 	t.Parallel() // after the build, which would starve the parallel tests
 	c := newCluster(t)
-	n1, n2, n3 := c.Masters()[0], c.Masters()[1], c.Masters()[2]
+	n1 := c.Masters()[0]
+	n2 := c.Masters()[1]
+	n3 := c.Masters()[2]
 	for _, id := range []string{"w1", "w2"} {
 		startWorker(t, c, id, c.Addrs(), "--queue", "load", "--slots", "4")
 	}

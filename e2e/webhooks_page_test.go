@@ -40,7 +40,9 @@ kill $!
 	script = strings.NewReplacer("3000", strconv.Itoa(ports[0]), "examples/", examples+"/").Replace(script)
 	cmd := exec.CommandContext(withTimeout(t, time.Minute), "bash", "-euxo", "pipefail")
 	cmd.Env = append(os.Environ(), "TASKRAFT_MASTERS="+strings.Join(c.Addrs(), ","), "PATH="+filepath.Dir(c.Binary())+":"+os.Getenv("PATH"))
-	cmd.Dir, cmd.Stdin, cmd.WaitDelay = c.Dir(), strings.NewReader(script), time.Second
+	cmd.Dir = c.Dir()
+	cmd.Stdin = strings.NewReader(script)
+	cmd.WaitDelay = time.Second
 	out, err := cmd.CombinedOutput()
 	t.Logf("\n%s", out)
 	must(t, err)

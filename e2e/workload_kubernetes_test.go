@@ -81,7 +81,8 @@ func startKubernetes(t *testing.T, p *workloadPod, tools string) func(script str
 	signing, password := p.path("signing.key"), rand.Text()
 	must(t, os.WriteFile(signing, pem.EncodeToMemory(&pem.Block{Type: "RSA PRIVATE KEY", Bytes: x509.MarshalPKCS1PrivateKey(key)}), 0o600))
 	must(t, os.WriteFile(p.path("users"), []byte(password+",admin,1,system:masters\n"), 0o600))
-	etcd, peer := fmt.Sprint("http://127.0.0.1:", ports[0]), fmt.Sprint("http://127.0.0.1:", ports[1])
+	etcd := fmt.Sprint("http://127.0.0.1:", ports[0])
+	peer := fmt.Sprint("http://127.0.0.1:", ports[1])
 	p.startProcess("etcd", tools+"/etcd", "--data-dir", p.path("etcd"), "--listen-client-urls", etcd, "--advertise-client-urls", etcd,
 		"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer, "--initial-cluster", "default="+peer)
 	p.startProcess("kube-apiserver", tools+"/kube-apiserver", "--etcd-servers", etcd, "--cert-dir", p.dir,

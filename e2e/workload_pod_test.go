@@ -73,7 +73,9 @@ func (p *workloadPod) runAsAdmin(script string, env ...string) string {
 	p.t.Helper()
 	cmd := exec.CommandContext(withTimeout(p.t, time.Minute), "bash", "-euo", "pipefail", "-c", `taskraft() { "$0" "$@"; }; `+script, p.cluster.Binary())
 	var stderr strings.Builder
-	cmd.Dir, cmd.Stderr, cmd.Env = p.dir, &stderr, append(append(os.Environ(), env...), p.env[0], "TASKRAFT_CLUSTER_KEY_FILE="+p.key)
+	cmd.Dir = p.dir
+	cmd.Stderr = &stderr
+	cmd.Env = append(append(os.Environ(), env...), p.env[0], "TASKRAFT_CLUSTER_KEY_FILE="+p.key)
 	out, err := cmd.Output()
 	if err != nil {
 		p.t.Fatalf("%s: %v\n%s", script, err, &stderr)
@@ -145,7 +147,9 @@ func (p *workloadPod) startGo(id uint64) {
 		}
 	}
 	cfg := worker.DefaultConfig()
-	cfg.Masters, cfg.TokenFile, cfg.CAFile = p.cluster.Addrs(), p.path("token"), p.path("ca.pem")
+	cfg.Masters = p.cluster.Addrs()
+	cfg.TokenFile = p.path("token")
+	cfg.CAFile = p.path("ca.pem")
 	cfg.Queues, cfg.Logger = []worker.Queue{{Name: "go"}}, slog.New(slog.NewTextHandler(log, nil))
 	cfg.Default = func(attempt context.Context, _ *worker.Task) (worker.Result, error) {
 		n := 0

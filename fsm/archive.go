@@ -142,7 +142,9 @@ func (m *Machine) eraseExternalCopies(id uint64) {
 // feature.KeptHistory, it starts an empty archive.
 func (m *Machine) rebaseArchive(origin string, index uint64) {
 	if a := &m.archive; m.atLevel(feature.KeptHistory) && origin != "" {
-		a.Origin, a.OriginIndex, a.Inherited = origin, index, a.Counts
+		a.Origin = origin
+		a.OriginIndex = index
+		a.Inherited = a.Counts
 	} else {
 		*a = Archive{Retain: a.Retain}
 		m.blobs.archivedOwners = newValueOwnerIndex()
@@ -181,7 +183,9 @@ func (a *Archive) toRecord() *fsmpb.ArchiveRecord {
 	}
 	r := &fsmpb.ArchiveRecord{Retain: a.Retain, Counts: encodeSeriesCounts(a.Counts), Erased: a.Erased, Erasures: a.Erasures}
 	if a.Origin != "" {
-		r.Origin, r.OriginIndex, r.Inherited = a.Origin, a.OriginIndex, encodeSeriesCounts(a.Inherited)
+		r.Origin = a.Origin
+		r.OriginIndex = a.OriginIndex
+		r.Inherited = encodeSeriesCounts(a.Inherited)
 	}
 	return r
 }

@@ -208,7 +208,9 @@ func (b *batchState) specAt(position uint64) *fsmpb.TaskSpec {
 // empty batch succeeds immediately.
 func (m *Machine) commitStagedTasks(b *batchState, digest uint64) {
 	rec := m.batches.edit(b)
-	rec.digest, rec.committedAt, rec.first = digest, m.now, m.lastTask+1
+	rec.digest = digest
+	rec.committedAt = m.now
+	rec.first = m.lastTask + 1
 	m.lastTask += rec.total
 	m.indexDeferredTasks(b)
 	m.reindexBatch(b)

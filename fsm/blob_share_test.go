@@ -70,7 +70,8 @@ func newBlobShareTest(t *testing.T, level uint32, units uint64) *blobShareTest {
 func (w *blobShareTest) uploadUnits(open *fsmpb.OpenBlob, units int) string {
 	w.uploads++
 	ref := fmt.Sprintf("v%d-%d", w.uploads, units*blobUnitBytes)
-	open.Size, open.First = uint32(units*blobUnitBytes), &fsmpb.WriteBlob{Data: make([]byte, units*blobUnitBytes), Blob: ref}
+	open.Size = uint32(units * blobUnitBytes)
+	open.First = &fsmpb.WriteBlob{Data: make([]byte, units*blobUnitBytes), Blob: ref}
 	if w.do(openBlobCmd(open)).Outcome != Accepted {
 		return ""
 	}

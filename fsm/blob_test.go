@@ -105,7 +105,8 @@ const testBlobSize = 2*BlobChunk + 1
 func (w *blobTest) upload(attempt *Task) string {
 	w.Helper()
 	data := bytes.Repeat([]byte{byte(len(w.values)), 1, 2}, testBlobSize)[:testBlobSize]
-	ref, open := fmt.Sprintf("%x-%d", sha256.Sum256(data), len(data)), &fsmpb.OpenBlob{Size: testBlobSize}
+	ref := fmt.Sprintf("%x-%d", sha256.Sum256(data), len(data))
+	open := &fsmpb.OpenBlob{Size: testBlobSize}
 	w.values[ref] = data
 	if attempt != nil {
 		open.Task, open.Fence = attempt.ID, attempt.Fence
@@ -175,7 +176,9 @@ func TestAnAttemptOwnsItsUploads(t *testing.T) {
 	w := newBlobTest(t)
 	foreign := w.upload(nil)
 	task := w.start(&fsmpb.TaskSpec{Timeout: new(int64(Hour)), Retain: new(int64(0))})
-	step, unused, result := w.upload(task), w.upload(task), w.upload(task)
+	step := w.upload(task)
+	unused := w.upload(task)
+	result := w.upload(task)
 	w.want(NoBlob, stepCmd("w/b", &fsmpb.StepDone{Task: 1, Fence: 1, Name: "s", ResultBlob: foreign}))
 	w.advance(2 * KeepBlob)
 	w.want(Accepted, stepCmd("w/b", &fsmpb.StepDone{Task: 1, Fence: 1, Name: "s", ResultBlob: step}))
@@ -212,7 +215,10 @@ func TestOlderWorkersGetNoBlobs(t *testing.T) {
 func TestBlobLimitAtLevel5(t *testing.T) {
 	w := newBlobTestAt(t, 5)
 	w.do(&fsmpb.Command{Kind: &fsmpb.Command_SetRetention{SetRetention: &fsmpb.SetRetention{BlobBytes: new(uint64(4 * testBlobSize))}}})
-	dead, done, running, waiting := w.upload(nil), w.upload(nil), w.upload(nil), w.upload(nil)
+	dead := w.upload(nil)
+	done := w.upload(nil)
+	running := w.upload(nil)
+	waiting := w.upload(nil)
 	w.apply(submitCmd(&fsmpb.TaskSpec{PayloadBlob: dead}), killCmd("", 1))
 	w.finish(w.start(&fsmpb.TaskSpec{PayloadBlob: done}), "")
 	task := w.start(&fsmpb.TaskSpec{PayloadBlob: running})

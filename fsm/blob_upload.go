@@ -97,7 +97,10 @@ func (m *Machine) writeBlob(upload uint64, c *fsmpb.WriteBlob) Outcome {
 		m.blobs.chunks.Set(id, &blobChunk{id, c.Data})
 		b.Written, b.Deadline = b.Written+n, base.AddTime(m.now, KeepUpload)
 		if last {
-			b.Blob, b.Deadline, b.Task, b.Fence = c.Blob, 0, 0, 0
+			b.Blob = c.Blob
+			b.Deadline = 0
+			b.Task = 0
+			b.Fence = 0
 		}
 		m.blobs.put(old, b)
 	}

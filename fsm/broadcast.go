@@ -158,7 +158,9 @@ func (m *Machine) finishBroadcast(q *queueState, old *Task, s State, cause Cause
 		t.EditResultFields().Error = deadBroadcastError(b, reason)
 	}
 	if s != Succeeded { // after a success, the rest of the audience still gets its targets
-		b.Audience, b.Action, b.ActionDone = nil, ActionNone, 0
+		b.Audience = nil
+		b.Action = ActionNone
+		b.ActionDone = 0
 	}
 	m.finishTask(q, old, &t, s, cause, reason)
 }

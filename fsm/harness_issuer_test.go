@@ -51,7 +51,8 @@ func logoutCmd(line string) *fsmpb.Command {
 func (o storyArgs) issuer() *fsmpb.Command {
 	c := issuerCmd(o.m, o.positional[0], o.positional[1:]...)
 	issuer := c.GetSetIssuer()
-	issuer.Url, issuer.KeysFetched = cmp.Or(o.values["url"], providerURL), o.now
+	issuer.Url = cmp.Or(o.values["url"], providerURL)
+	issuer.KeysFetched = o.now
 	issuer.AllowUnverifiedEmail = o.values["email"] == "unverified"
 	if _, ok := o.values["revision"]; ok {
 		issuer.Revision = o.num("revision")
@@ -69,7 +70,9 @@ func (o storyArgs) login() *fsmpb.Command {
 
 // signOn returns a random command about issuers, people or workloads.
 func (c *commandGenerator) signOn() *fsmpb.Command {
-	issuer, subject, line := c.pick("corp", "corp", "corp", "partner"), c.pick("ada", "bob", "t1"), c.pick("a", "b", "c", "d", "e", "f")
+	issuer := c.pick("corp", "corp", "corp", "partner")
+	subject := c.pick("ada", "bob", "t1")
+	line := c.pick("a", "b", "c", "d", "e", "f")
 	groups := slices.DeleteFunc([]string{"ops", "dev", "qa"}, func(string) bool { return c.oneIn(3) })
 	switch n := c.between(0, 11); {
 	case n == 0:

@@ -252,12 +252,21 @@ func dumpIndexes(m *Machine) indexDump {
 	for name, q := range m.queueStates {
 		x.Children[name] = fmt.Sprint(q.childLengths)
 		x.Packed[name], x.Left[name] = q.deferred, q.departedKeys
-		x.Packed[name+" targets"], x.Bytes[name+" targets"], x.Packed[name+" beside"] = q.targets.tasks, q.targets.bytes, q.runningBroadcasts
-		x.Counts[name], x.Bytes[name], x.Bytes[name+" live"] = q.counts, q.retained[ordinaryRecord].size.records+q.retained[ordinaryRecord].size.blobs, q.liveBytes
-		x.Terminal[name], x.Eligible[name], x.Eligible[name+" gated"] = collectKeys(&q.retained[ordinaryRecord].order), q.eligible, q.restricted
+		x.Packed[name+" targets"] = q.targets.tasks
+		x.Bytes[name+" targets"] = q.targets.bytes
+		x.Packed[name+" beside"] = q.runningBroadcasts
+		x.Counts[name] = q.counts
+		x.Bytes[name] = q.retained[ordinaryRecord].size.records + q.retained[ordinaryRecord].size.blobs
+		x.Bytes[name+" live"] = q.liveBytes
+		x.Terminal[name] = collectKeys(&q.retained[ordinaryRecord].order)
+		x.Eligible[name] = q.eligible
+		x.Eligible[name+" gated"] = q.restricted
 		for class := range numRecordClasses {
 			k, at := &q.retained[class], fmt.Sprint(name, " class ", class)
-			x.Terminal[at], x.Bytes[at], x.Packed[at], x.Packed[at+" of all"] = collectKeys(&k.order), k.size.records+k.size.blobs, k.count, m.retention.counts[class]
+			x.Terminal[at] = collectKeys(&k.order)
+			x.Bytes[at] = k.size.records + k.size.blobs
+			x.Packed[at] = k.count
+			x.Packed[at+" of all"] = m.retention.counts[class]
 		}
 		pools := map[string]*readyPool{"": &q.unrestricted}
 		maps.Copy(pools, q.pools)
@@ -279,7 +288,9 @@ func dumpIndexes(m *Machine) indexDump {
 				at := fmt.Sprint(at, "/", class.String(), class.child)
 				x.Eligible[at] = c.tasks
 				for of, f := range map[string]*readyList{"beside": &c.shared, "alone": &c.exclusive} {
-					x.Ready[at+"/"+of], x.Ready[at+"/"+of+"/heads"], x.Eligible[at+"/"+of] = ids(&f.plain), ids(&f.firstPerLane), f.eligible
+					x.Ready[at+"/"+of] = ids(&f.plain)
+					x.Ready[at+"/"+of+"/heads"] = ids(&f.firstPerLane)
+					x.Eligible[at+"/"+of] = f.eligible
 				}
 			}
 		}
@@ -291,7 +302,8 @@ func dumpIndexes(m *Machine) indexDump {
 			slices.SortFunc(state.Lanes, slices.Compare)
 			x.Keys[name+"/"+k.name], x.Terminal[name+"/"+k.name+" line"] = state, collectKeys(&k.line)
 		}
-		x.Ready[name+" failed firsts"], x.Packed[name+" dead firsts"] = slices.Collect(q.failedHeads.From(0)), q.deadHeadCount
+		x.Ready[name+" failed firsts"] = slices.Collect(q.failedHeads.From(0))
+		x.Packed[name+" dead firsts"] = q.deadHeadCount
 	}
 	x.Children["staged bytes"] = fmt.Sprint(m.batches.stagedByQueue, m.batches.stagedByCreator)
 	for queue, g := range m.requests.groups {
@@ -302,8 +314,11 @@ func dumpIndexes(m *Machine) indexDump {
 		x.Fired["versions of "+key] = slices.Collect(ids.From(0))
 	}
 	for id, s := range m.sessions.states {
-		x.Held[s.rec.Worker+"/"+string(rune('0'+id))], x.Alone[id] = pairs(&s.held), s.solo
-		x.Pairs[id], x.Weighted[id], x.Abilities[id] = s.labelKeys, s.weighted, s.capabilities.Key()
+		x.Held[s.rec.Worker+"/"+string(rune('0'+id))] = pairs(&s.held)
+		x.Alone[id] = s.solo
+		x.Pairs[id] = s.labelKeys
+		x.Weighted[id] = s.weighted
+		x.Abilities[id] = s.capabilities.Key()
 	}
 	for id, s := range m.sessions.states {
 		x.Reserved[id], x.Taken[id] = s.targets, s.usedByAttempts
@@ -421,7 +436,8 @@ func checkMachine(tb reporter, m *Machine) {
 func diffIndexes(a, b indexDump) (diff string) {
 	fieldsOfB := reflect.ValueOf(b)
 	for field, value := range reflect.ValueOf(a).Fields() {
-		x, y := value.Interface(), fieldsOfB.FieldByIndex(field.Index).Interface()
+		x := value.Interface()
+		y := fieldsOfB.FieldByIndex(field.Index).Interface()
 		if reflect.DeepEqual(x, y) {
 			continue
 		}
@@ -635,7 +651,11 @@ func checkSameApplied(tb reporter, want, got *Applied) {
 		if e.Due {
 			e.Task = new(*e.Task)
 			x := e.Task.EditExtras()
-			e.Task.Payload, e.Task.RequestID, e.Task.SubmittedAt, x.Labels, x.Trace = nil, "", 0, nil, nil
+			e.Task.Payload = nil
+			e.Task.RequestID = ""
+			e.Task.SubmittedAt = 0
+			x.Labels = nil
+			x.Trace = nil
 			e.Task.RehashSubmitted()
 		}
 		return e

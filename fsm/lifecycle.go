@@ -238,7 +238,8 @@ func (m *Machine) openBroadcast(q *queueState, old, t *Task, kind EventKind) {
 		b.Patience = max(DefaultPatience, base.AddTime(t.Timeout, t.Timeout))
 	}
 	b.Until = base.AddTime(m.now, b.Patience)
-	t.State, t.Attempt = Running, &Attempt{StartedAt: m.now, Deadline: b.Until}
+	t.State = Running
+	t.Attempt = &Attempt{StartedAt: m.now, Deadline: b.Until}
 	if b.Targets > 0 {
 		b.Action, b.ActionDone = ActionRetry, 0
 	} else {
@@ -397,7 +398,9 @@ func (m *Machine) failAttempt(q *queueState, old *Task, f failureReport) {
 // failure. The exception is a task that unhealthy workers have handed back too often in a row. That
 // attempt fails, because the task may be what makes the workers unhealthy.
 func (m *Machine) handBack(q *queueState, old *Task, c *fsmpb.Handback) {
-	cause, detail, t := CauseReleased, Clip(c.GetDetail(), MaxError), *old
+	cause := CauseReleased
+	detail := Clip(c.GetDetail(), MaxError)
+	t := *old
 	switch HandbackReason(c.GetReason()) {
 	case HandbackCannotRun:
 		cause = CauseCannot
@@ -426,7 +429,9 @@ func (m *Machine) suspendTask(q *queueState, old, t *Task) {
 // wakeTask makes a suspended task Ready, at its old position in the queue. t is a draft of old.
 func (m *Machine) wakeTask(q *queueState, old, t *Task) {
 	s := t.EditSteps()
-	s.Parked, s.WakeAt, s.Handler.Reserved = false, 0, false
+	s.Parked = false
+	s.WakeAt = 0
+	s.Handler.Reserved = false
 	s.Handler.ReplayAt = 0
 	t.State = Ready
 	m.put(q, old, t)
@@ -558,7 +563,9 @@ func (m *Machine) cancelTask(q *queueState, old *Task, reason string) {
 func (m *Machine) cancelBroadcast(q *queueState, old *Task, reason string) {
 	t := *old
 	b := t.EditBroadcast()
-	b.Audience, b.Action, b.ActionDone = nil, ActionCancel, 0
+	b.Audience = nil
+	b.Action = ActionCancel
+	b.ActionDone = 0
 	t.State, t.Attempt = Stopping, &Attempt{StopCause: CauseCancelled}
 	t.SetReason(reason)
 	m.put(q, old, &t)
@@ -632,7 +639,8 @@ func (m *Machine) retryTarget(q *queueState, target *Task) int64 {
 		b.Until = until
 		startGeneration(&t, m.now)
 		m.sweeps.removeTask(t.ID)
-		t.State, t.Attempt = Running, &Attempt{StartedAt: m.now, Deadline: until}
+		t.State = Running
+		t.Attempt = &Attempt{StartedAt: m.now, Deadline: until}
 		m.holdRequest(&t)
 		defer m.emit(Event{Kind: TaskReady, Task: &t})
 	}
@@ -647,8 +655,14 @@ func (m *Machine) retryTarget(q *queueState, target *Task) int64 {
 // startGeneration resets the draft t for its next generation.
 func startGeneration(t *Task, now int64) {
 	t.Generation++
-	t.State, t.EligibleAt, t.ExpiresAt, t.FinishedAt = Ready, now, 0, 0
-	t.Attempts, t.Failures, t.Crashes, t.SoloCrashes = 0, 0, 0, 0
+	t.State = Ready
+	t.EligibleAt = now
+	t.ExpiresAt = 0
+	t.FinishedAt = 0
+	t.Attempts = 0
+	t.Failures = 0
+	t.Crashes = 0
+	t.SoloCrashes = 0
 	t.SetResult(&record.NoResultFields, "")
 	t.ClearDeferral()
 	if t.Extras != nil && len(t.Extras.Avoids) > 0 {

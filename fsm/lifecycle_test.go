@@ -200,7 +200,9 @@ func lifeExpiry(w *testMachine) (Outcome, bool) {
 func (w *testMachine) submitLifeTask(spec *fsmpb.TaskSpec, attempt bool) {
 	if spec != nil {
 		spec.UniqueKey = lifeKey
-		spec.MaxAttempts, spec.Timeout, spec.Retain = proto.Uint32(9), proto.Int64(10*Minute), proto.Int64(Hour)
+		spec.MaxAttempts = proto.Uint32(9)
+		spec.Timeout = proto.Int64(10 * Minute)
+		spec.Retain = proto.Int64(Hour)
 	}
 	w.do(openCmd(&fsmpb.OpenSession{Worker: "w00", Boot: "a", Steps: true}))
 	w.do(openCmd(&fsmpb.OpenSession{Worker: "w01", Boot: "a", Steps: true}))

@@ -212,7 +212,9 @@ func checkGolden(t *testing.T, name string, c *fsmpb.Command) {
 func setLevel4Fields(c *fsmpb.Command) {
 	c.Call.Digest = 0x0102030405060708
 	if s := c.GetSetQueue().GetSettings(); s != nil {
-		s.RetainDead, s.RetainDeadCount, s.RetainDeadBytes = new(int64(9)), new(uint64(10)), new(uint64(11))
+		s.RetainDead = new(int64(9))
+		s.RetainDeadCount = new(uint64(10))
+		s.RetainDeadBytes = new(uint64(11))
 		s.RequireSignalRole, s.Ordered = new(true), new(uint32(OrderedStrictly))
 		s.KeepOutput = new(uint64(12))
 		s.Archive, s.ArchivePayloads = new(uint32(ArchiveFailed)), new(false)
@@ -226,7 +228,12 @@ func setLevel4Fields(c *fsmpb.Command) {
 	if t := c.GetTriggerSchedule(); t != nil {
 		t.FireTimes, t.Backfill = []int64{testStartTime}, true
 	}
-	wait := func(p *fsmpb.Park) { p.Index, p.Group, p.Limit, p.NoInherit = 1, "g", 2, true }
+	wait := func(p *fsmpb.Park) {
+		p.Index = 1
+		p.Group = "g"
+		p.Limit = 2
+		p.NoInherit = true
+	}
 	var setNestedFields func(m protoreflect.Message)
 	setNestedFields = func(m protoreflect.Message) {
 		if spec, ok := m.Interface().(*fsmpb.TaskSpec); ok {
@@ -252,7 +259,9 @@ func setLevel4Fields(c *fsmpb.Command) {
 		f.Restart = &fsmpb.Restart{Payload: []byte("p"), ContentType: "t", Received: []*fsmpb.Amount{{Name: "go", Amount: 2}}}
 	case *fsmpb.Command_Checkpoint:
 		s := k.Checkpoint.Items[0]
-		s.Error, s.Index, s.Start = "no", 1, []*fsmpb.Park{proto.CloneOf(everyCommand()["fail"].GetFail().Items[0].Park)}
+		s.Error = "no"
+		s.Index = 1
+		s.Start = []*fsmpb.Park{proto.CloneOf(everyCommand()["fail"].GetFail().Items[0].Park)}
 		s.ConcurrentFailures = 2
 		wait(s.Start[0])
 	case *fsmpb.Command_Delete:
@@ -266,7 +275,9 @@ func setLevel4Fields(c *fsmpb.Command) {
 	case *fsmpb.Command_Retry:
 		k.Retry.FromStep, k.Retry.Change = "s", everyChange()
 	case *fsmpb.Command_Sweep:
-		k.Sweep.Action, k.Sweep.Change, k.Sweep.Dependents = uint32(SweepRetry), everyChange(), true
+		k.Sweep.Action = uint32(SweepRetry)
+		k.Sweep.Change = everyChange()
+		k.Sweep.Dependents = true
 		k.Sweep.What.Runs = []uint64{5, 2}
 	}
 	setNestedFields(c.ProtoReflect())
@@ -309,23 +320,31 @@ func setLevel5Fields(c *fsmpb.Command) {
 	})
 	switch k := c.Kind.(type) {
 	case *fsmpb.Command_Submit:
-		k.Submit.Maker, k.Submit.FanOut = new(uint64(4)), &fsmpb.FanOutPlace{Caller: 1, Group: "g", Limit: 2}
+		k.Submit.Maker = new(uint64(4))
+		k.Submit.FanOut = &fsmpb.FanOutPlace{Caller: 1, Group: "g", Limit: 2}
 		k.Submit.Signal = &fsmpb.Signal{Task: 1, Name: "s", Payload: []byte("1"), ContentType: "text/plain", UniqueKey: "u", RequestId: "r"}
 	case *fsmpb.Command_Complete:
 		k.Complete.Items[0].Signals = []*fsmpb.ReceivedSignals{{Name: "s", Count: 1, NonePending: true}}
 	case *fsmpb.Command_SetQueue:
-		k.SetQueue.Settings.KeepSteps, k.SetQueue.Settings.KeyLimits = new(true), map[string]uint32{"k": 2}
+		k.SetQueue.Settings.KeepSteps = new(true)
+		k.SetQueue.Settings.KeyLimits = map[string]uint32{"k": 2}
 	case *fsmpb.Command_Delete:
 		k.Delete.KeySlot = 5
 	case *fsmpb.Command_SetToken:
 		k.SetToken.Issuer, k.SetToken.Subject = "k8s", "pod"
 	case *fsmpb.Command_Fail:
 		f := k.Fail.Items[0]
-		f.Suspend.Deferral, f.Suspend.Keep, f.Elsewhere = deferral, 7, true
-		f.Park.CancelSignal, f.Suspend.Start[0].CancelSignal, f.Suspend.Cancel[0].CancelSignal = "undo", "undo", "undo"
+		f.Suspend.Deferral = deferral
+		f.Suspend.Keep = 7
+		f.Elsewhere = true
+		f.Park.CancelSignal = "undo"
+		f.Suspend.Start[0].CancelSignal = "undo"
+		f.Suspend.Cancel[0].CancelSignal = "undo"
 	case *fsmpb.Command_Checkpoint:
 		s := k.Checkpoint.Items[0]
-		s.Deferral, s.Resume, s.Start[0].CancelSignal = deferral, true, "undo"
+		s.Deferral = deferral
+		s.Resume = true
+		s.Start[0].CancelSignal = "undo"
 	case *fsmpb.Command_Tick:
 		k.Tick.Shortage, k.Tick.Headroom = uint32(HeldByDisk), 6
 	}
@@ -343,17 +362,22 @@ func TestLevel5Golden(t *testing.T) {
 func setLevel6Fields(c *fsmpb.Command) {
 	switch k := c.Kind.(type) {
 	case *fsmpb.Command_Retry:
-		k.Retry.Archived, k.Retry.ArchivedBlobs = []byte("records"), []string{"more-1"}
+		k.Retry.Archived = []byte("records")
+		k.Retry.ArchivedBlobs = []string{"more-1"}
 	case *fsmpb.Command_Fail:
 		f := k.Fail.Items[0]
 		f.Suspend.Handler = &fsmpb.SuspendedHandler{Kept: true, ReplayAfter: 8, CutOff: true}
-		f.Park.InputDigest, f.Suspend.Start[0].InputDigest, f.Suspend.Cancel[0].InputDigest = 9, 9, 9
+		f.Park.InputDigest = 9
+		f.Suspend.Start[0].InputDigest = 9
+		f.Suspend.Cancel[0].InputDigest = 9
 		f.Step, f.StepElapsed = "s", 10
 	case *fsmpb.Command_Checkpoint:
 		s := k.Checkpoint.Items[0]
 		s.Handler = &fsmpb.HandlerReport{Dropped: true, Settled: true, CutOff: true}
 		s.Start[0].InputDigest = 9
-		s.Publish, s.Answers, s.Nested = 2, "r", true
+		s.Publish = 2
+		s.Answers = "r"
+		s.Nested = true
 		s.Elapsed = 10
 	case *fsmpb.Command_Signal:
 		k.Signal.Ask = true
@@ -372,9 +396,11 @@ func setLevel6Fields(c *fsmpb.Command) {
 	case *fsmpb.Command_SetToken:
 		k.SetToken.Pattern = true
 	case *fsmpb.Command_SetIssuer:
-		k.SetIssuer.AllowUnverifiedEmail, k.SetIssuer.Rules[0].Pattern = true, true
+		k.SetIssuer.AllowUnverifiedEmail = true
+		k.SetIssuer.Rules[0].Pattern = true
 	case *fsmpb.Command_Login:
-		k.Login.Addresses, k.Login.UnverifiedEmail = []string{"ada@example.com"}, true
+		k.Login.Addresses = []string{"ada@example.com"}
+		k.Login.UnverifiedEmail = true
 	}
 }
 

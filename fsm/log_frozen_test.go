@@ -48,7 +48,8 @@ func TestFrozenLogs(t *testing.T) {
 // checkEveryCommand checks that the stories use every kind of command, so that the frozen logs of
 // the next release are complete.
 func checkEveryCommand(t *testing.T, stories []*story) {
-	kinds, seen := (&fsmpb.Command{}).ProtoReflect().Descriptor().Oneofs().ByName("kind"), map[string]bool{}
+	kinds := (&fsmpb.Command{}).ProtoReflect().Descriptor().Oneofs().ByName("kind")
+	seen := map[string]bool{}
 	for _, s := range stories {
 		for _, b := range s.log {
 			e, err := DecodeEntry(b)

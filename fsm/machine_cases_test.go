@@ -84,7 +84,9 @@ func TestBatchFinishesDespiteLostResponses(t *testing.T) {
 	}
 	s := w.do(openCmd(&fsmpb.OpenSession{Worker: "w1", Boot: "b", Slots: slots, Queues: []*fsmpb.QueueWeight{{Queue: "q", Weight: 1}}})).Session.ID
 	random := &commandGenerator{seed: 16}
-	repeated, lost, completed := 0, 0, map[uint64]bool{}
+	repeated := 0
+	lost := 0
+	completed := map[uint64]bool{}
 	for rounds := 0; w.m.Batch(b).FinishedAt == 0; rounds++ {
 		if rounds > n {
 			t.Fatalf("the batch does not end: %v", w.m.Batch(b).Counts)

@@ -28,7 +28,8 @@ func TestSchedulesLeaveRoomForOthers(t *testing.T) {
 	}
 	for level, forOthers := range map[uint32]Outcome{5: SchedulesFull, 6: Accepted} {
 		w := newMachineAtLevel(t, level)
-		greedy, other := callerWithToken(w, "greedy"), callerWithToken(w, "other")
+		greedy := callerWithToken(w, "greedy")
+		other := callerWithToken(w, "other")
 		for i := range MaxSchedules {
 			if r := w.do(greedy(schedule(fmt.Sprint(i), "a"))); r.Outcome != Accepted {
 				t.Fatalf("level %d, schedule %d: %v", level, i, r.Outcome)
@@ -52,7 +53,8 @@ func TestStagedDataLeavesRoomForOthers(t *testing.T) {
 	payload := make([]byte, 1<<20-1<<10)
 	for level, want := range map[uint32][]uint64{5: {256, 0, 0, 0, 0}, 6: {256, 0, 0, 128, 64}} {
 		w := newMachineAtLevel(t, level)
-		greedy, other := callerWithToken(w, "greedy"), callerWithToken(w, "other")
+		greedy := callerWithToken(w, "greedy")
+		other := callerWithToken(w, "other")
 		// fill returns how many chunks of almost 1 MiB a new batch can stage. It bypasses the
 		// codec, so that the chunks share their payload.
 		fill := func(as func(*fsmpb.Command) *fsmpb.Command, queue string) (chunks uint64) {

@@ -22,7 +22,8 @@ func (m *Machine) tick(c *fsmpb.Tick) Result {
 		reserved = max(m.budget-limit, 0)
 	}
 	m.budget -= reserved
-	m.admission.shortage, m.admission.growth.headroom = HoldReason(c.GetShortage()), c.GetHeadroom()
+	m.admission.shortage = HoldReason(c.GetShortage())
+	m.admission.growth.headroom = c.GetHeadroom()
 	m.expireTokens() // regardless of the remaining budget
 	if m.atLevel(feature.KeyWindows) {
 		m.expireRequests(limit)

@@ -35,7 +35,10 @@ type queueHead struct {
 // findHead fills in h with the first tasks of h.queue for a session.
 func (m *Machine) findHead(s *sessionState, h *queueHead) {
 	q := h.queue
-	h.shared, h.exclusive, h.fitting, h.tooLarge = index.Key{}, index.Key{}, index.Key{}, index.Key{}
+	h.shared = index.Key{}
+	h.exclusive = index.Key{}
+	h.fitting = index.Key{}
+	h.tooLarge = index.Key{}
 	if q.eligible == 0 {
 		return
 	}
@@ -57,7 +60,9 @@ func (m *Machine) findHead(s *sessionState, h *queueHead) {
 		}
 	})
 	if !mayStart { // no task can start, but a reservation can begin
-		h.shared, h.exclusive, h.fitting = index.Key{}, index.Key{}, index.Key{}
+		h.shared = index.Key{}
+		h.exclusive = index.Key{}
+		h.fitting = index.Key{}
 	}
 }
 

@@ -247,7 +247,9 @@ func queueRateIntervals(rec *queueRecord) (every, burst int64) {
 
 func rateIntervals(limit *fsmpb.RateLimit) (every, burst int64) {
 	r := proto.CloneOf(limit)
-	r.Tokens, r.Period, r.Burst = max(r.Tokens, 1), max(r.Period, 1), max(r.Burst, 1)
+	r.Tokens = max(r.Tokens, 1)
+	r.Period = max(r.Period, 1)
+	r.Burst = max(r.Burst, 1)
 	every = (r.Period + int64(r.Tokens) - 1) / int64(r.Tokens)
 	return every, every * int64(r.Burst-1)
 }

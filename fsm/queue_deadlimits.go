@@ -110,7 +110,8 @@ func (m *Machine) DeadLossOfQueue(c *fsmpb.SetQueue, now int64) uint64 {
 	if q == nil {
 		return 0
 	}
-	before, after := q.deadLimits(), deadLimitsFromSettings(mergeSettings(q.rec.settings, c.GetSettings(), c.GetUnset()), m.level)
+	before := q.deadLimits()
+	after := deadLimitsFromSettings(mergeSettings(q.rec.settings, c.GetSettings(), c.GetUnset()), m.level)
 	if q.rec.retentionPaused {
 		if c.Paused == nil || *c.Paused {
 			return 0

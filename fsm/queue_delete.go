@@ -25,7 +25,8 @@ func (m *Machine) deleteQueue(c *fsmpb.DeleteQueue) Result {
 	case q == nil:
 		return Result{Outcome: NoQueue}
 	}
-	unfinished, schedules := uint64(q.unfinishedCount())+m.countStagedForQueue(name), uint64(0)
+	unfinished := uint64(q.unfinishedCount()) + m.countStagedForQueue(name)
+	schedules := uint64(0)
 	m.schedules.records.Scan(func(_ string, s *Schedule) bool {
 		if queueName(s.Task.GetQueue()) == name {
 			schedules++
@@ -43,7 +44,9 @@ func (m *Machine) deleteQueue(c *fsmpb.DeleteQueue) Result {
 		m.eraseQueue(name)
 	}
 	rec := m.editQueue(q)
-	rec.deleting, rec.paused, rec.retentionPaused = true, false, false
+	rec.deleting = true
+	rec.paused = false
+	rec.retentionPaused = false
 	m.replaceSettings(q, &fsmpb.QueueSettings{})
 	m.trimDue(q)
 	return Result{Outcome: Accepted, Count: records}

@@ -8,7 +8,9 @@ import (
 
 func TestAShortageHoldsQueuesThatMultiply(t *testing.T) {
 	const backlog, rounds = 30, 250
-	a, b, c := &fsmpb.TaskSpec{Queue: "a"}, &fsmpb.TaskSpec{Queue: "b"}, &fsmpb.TaskSpec{Queue: "c"}
+	a := &fsmpb.TaskSpec{Queue: "a"}
+	b := &fsmpb.TaskSpec{Queue: "b"}
+	c := &fsmpb.TaskSpec{Queue: "c"}
 	type next = map[string][]*fsmpb.TaskSpec
 	for name, tt := range map[string]struct {
 		next next

@@ -44,7 +44,8 @@ func (q *queueState) applyKeyLimits() {
 		q.defaultKeyLimit = int(*s.MaxRunningPerKey)
 		q.maxKeyLimit = q.defaultKeyLimit
 	case Ordering(s.GetOrdered()) != Unordered:
-		q.defaultKeyLimit, q.maxKeyLimit = DefaultRunningPerKey, DefaultRunningPerKey
+		q.defaultKeyLimit = DefaultRunningPerKey
+		q.maxKeyLimit = DefaultRunningPerKey
 	default:
 		q.defaultKeyLimit, q.maxKeyLimit = DefaultRunningPerKey, math.MaxInt
 	}

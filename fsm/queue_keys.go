@@ -29,7 +29,9 @@ func (q *queueState) ensureKey(name string) *concurrencyKey {
 	} else {
 		k = new(concurrencyKey)
 	}
-	k.name, k.queue, k.atLimit = name, q, q.defaultKeyLimit == 0 && name != ""
+	k.name = name
+	k.queue = q
+	k.atLimit = q.defaultKeyLimit == 0 && name != ""
 	if q.keys == nil {
 		q.keys = make(map[string]*concurrencyKey)
 	}

@@ -207,7 +207,8 @@ func (m *Machine) changeOrdering(q *queueState, to Ordering) {
 // or nil. Ids follow the indexes, so a task of an ordered queue waits for the previous task with
 // its key, in addition to its parents.
 func (m *Machine) findCycleWithKeyOrder(n int, spec func(int) *fsmpb.TaskSpec) []uint64 {
-	last, previous := make(map[*queueState]map[string]uint32), make(map[int]uint32)
+	last := make(map[*queueState]map[string]uint32)
+	previous := make(map[int]uint32)
 	for i := range n {
 		s := spec(i)
 		q := m.queueStates[queueName(s.GetQueue())]

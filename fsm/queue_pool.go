@@ -214,7 +214,8 @@ func (q *queueState) ensurePool(t *Task) *readyPool {
 		}
 	}
 	if q.pools == nil {
-		q.pools, q.poolsByLabel = make(map[string]*readyPool), make(map[string][]*readyPool)
+		q.pools = make(map[string]*readyPool)
+		q.poolsByLabel = make(map[string][]*readyPool)
 	}
 	q.pools[p.name] = p
 	q.poolsByLabel[p.label] = append(q.poolsByLabel[p.label], p)

@@ -121,7 +121,9 @@ func (m *Machine) advanceRelisting(r *fsmpb.Relisting, floor int) {
 	}
 	for r.Next != 0 || r.New != current {
 		if r.Next == 0 {
-			r.Old, r.New, r.Next = r.New, current, r.Last
+			r.Old = r.New
+			r.New = current
+			r.Next = r.Last
 		}
 		s := m.buildQuery(&fsmpb.TaskFilter{Queue: r.Queue, States: states, First: r.First, Last: r.Next})
 		for id := range s.Descending {

@@ -37,7 +37,8 @@ func (m *Machine) setQueue(c *fsmpb.SetQueue) Result {
 	resumesRetention := q.rec.retentionPaused && c.Paused != nil && !*c.Paused
 	if c.Paused != nil {
 		rec := m.editQueue(q)
-		rec.paused, rec.retentionPaused = *c.Paused, rec.retentionPaused && !resumesRetention
+		rec.paused = *c.Paused
+		rec.retentionPaused = rec.retentionPaused && !resumesRetention
 	}
 	if changes {
 		m.replaceSettings(q, settings)
@@ -69,7 +70,9 @@ func (q *queueState) countRearranged(s *fsmpb.QueueSettings) (n int64) {
 // replaceSettings replaces a queue's settings, and updates the indexes that depend on them. The
 // queue may have waiting and running tasks.
 func (m *Machine) replaceSettings(q *queueState, settings *fsmpb.QueueSettings) {
-	defaultKeyLimit, maxKeyLimit, retainDead := q.defaultKeyLimit, q.maxKeyLimit, q.deadLimits().age
+	defaultKeyLimit := q.defaultKeyLimit
+	maxKeyLimit := q.maxKeyLimit
+	retainDead := q.deadLimits().age
 	minOrdinaryAge := q.policy().minOrdinaryAge()
 	limits := q.rec.settings.KeyLimits
 	apply := func() {

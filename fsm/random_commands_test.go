@@ -129,7 +129,8 @@ func (c *commandGenerator) spec() *fsmpb.TaskSpec {
 		s.After, s.AfterRun = []uint64{c.id(), c.id()}[:c.between(1, 2)], c.oneIn(2)
 	}
 	if c.oneIn(6) {
-		s.OnSuccess, s.OnDead = []*fsmpb.TaskSpec{{Kind: "succeeded", RequestId: "r1"}}, []*fsmpb.TaskSpec{{Kind: "dead", Queue: "new", UniqueKey: "u1"}}
+		s.OnSuccess = []*fsmpb.TaskSpec{{Kind: "succeeded", RequestId: "r1"}}
+		s.OnDead = []*fsmpb.TaskSpec{{Kind: "dead", Queue: "new", UniqueKey: "u1"}}
 	}
 	if c.oneIn(4) {
 		s.Labels = singleLabel(c.pick("a", "b"), c.pick("1", "2"))
@@ -195,7 +196,9 @@ func (c *commandGenerator) settings() *fsmpb.SetQueue {
 	case 0:
 		q.Settings.RetainCount, q.Settings.RetainBytes = new(uint64(c.between(0, 5))), proto.Uint64(9)
 		if c.m.atLevel(feature.DeadRetention) && c.oneIn(2) {
-			q.Settings.RetainDead, q.Settings.RetainDeadCount, q.Settings.RetainDeadBytes = new(c.between(0, 60)*Second), new(uint64(c.between(0, 5))), new(uint64(c.between(0, 60)))
+			q.Settings.RetainDead = new(c.between(0, 60) * Second)
+			q.Settings.RetainDeadCount = new(uint64(c.between(0, 5)))
+			q.Settings.RetainDeadBytes = new(uint64(c.between(0, 60)))
 		}
 	case 1:
 		q.Settings.MaxRunning = new(uint32(c.between(0, 3)))
@@ -304,7 +307,9 @@ func (c *commandGenerator) open() *fsmpb.OpenSession {
 func (c *commandGenerator) handback(task, fence uint64) *fsmpb.Handback {
 	h := &fsmpb.Handback{Task: task, Fence: fence}
 	if c.m.atLevel(2) && !c.oneIn(3) {
-		h.Reason, h.Detail, h.Program = uint32(c.between(0, int64(HandbackUnwell))), "why", c.pick("", "ls", "cp")
+		h.Reason = uint32(c.between(0, int64(HandbackUnwell)))
+		h.Detail = "why"
+		h.Program = c.pick("", "ls", "cp")
 	}
 	return h
 }
@@ -331,7 +336,10 @@ func (c *commandGenerator) waits() (all []*fsmpb.Park) {
 	for range c.between(1, 3) {
 		p := &fsmpb.Park{Kind: uint32(min(c.between(2, 5), int64(StepCall))), Name: c.pick("a", "b", "c"), Patience: c.between(0, 20) * Second}
 		if StepKind(p.Kind) == StepCall {
-			p.Call, p.Patience, p.Group, p.Limit = c.spec(), 0, c.pick("", "g", "g"), uint32(c.between(0, 2))
+			p.Call = c.spec()
+			p.Patience = 0
+			p.Group = c.pick("", "g", "g")
+			p.Limit = uint32(c.between(0, 2))
 			p.Call.Kind = "completed"
 		}
 		all = append(all, p)

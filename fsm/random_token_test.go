@@ -70,7 +70,9 @@ func (c *commandGenerator) withCaller(cmd *fsmpb.Command) *fsmpb.Command {
 	if u := cmd.GetUpdateSession(); u != nil {
 		u.Queues = slices.DeleteFunc(u.Queues, forbidden)
 	}
-	cmd.Token, cmd.TokenRevision, cmd.Principal = t.Number, t.Revision, "client:"+t.Name
+	cmd.Token = t.Number
+	cmd.TokenRevision = t.Revision
+	cmd.Principal = "client:" + t.Name
 	switch c.between(0, 11) {
 	case 0:
 		cmd.TokenRevision++

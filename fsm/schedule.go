@@ -73,8 +73,15 @@ func (m *Machine) setSchedule(c *fsmpb.SetSchedule) Result {
 			old = m.schedules.eraseRunErrors(old, func(uint64) bool { return true })
 		}
 		next := *old
-		next.Cron, next.TimeZone, next.Task, next.Maker, next.Jitter = s.Cron, s.TimeZone, s.Task, s.Maker, s.Jitter
-		next.Misfire, next.MaxMisfires, next.Overlap, next.Paused = s.Misfire, s.MaxMisfires, s.Overlap, s.Paused
+		next.Cron = s.Cron
+		next.TimeZone = s.TimeZone
+		next.Task = s.Task
+		next.Maker = s.Maker
+		next.Jitter = s.Jitter
+		next.Misfire = s.Misfire
+		next.MaxMisfires = s.MaxMisfires
+		next.Overlap = s.Overlap
+		next.Paused = s.Paused
 		s = &next
 	}
 	if exists && s.hasSameFireTimes(old) && m.atLevel(feature.KeptFireTimes) {
@@ -110,11 +117,15 @@ func (m *Machine) scheduleTemplate(spec *fsmpb.TaskSpec) *fsmpb.TaskSpec {
 	}
 	if spec.RequestId != "" || spec.RunAt != 0 || len(spec.After)+len(spec.AfterItems)+len(spec.OnSuccess)+len(spec.OnDead)+len(spec.Traceparent) > 0 {
 		spec = proto.CloneOf(spec)
-		spec.After, spec.AfterItems, spec.AfterRun = nil, nil, false
+		spec.After = nil
+		spec.AfterItems = nil
+		spec.AfterRun = false
 		if !m.atLevel(feature.ScheduleRuns) {
 			spec.OnSuccess, spec.OnDead = nil, nil
 		}
-		spec.RequestId, spec.ContentDigest, spec.RunAt = "", 0, 0
+		spec.RequestId = ""
+		spec.ContentDigest = 0
+		spec.RunAt = 0
 		spec.Traceparent, spec.Tracestate = nil, ""
 	}
 	return spec
@@ -150,7 +161,10 @@ func (m *Machine) pauseSchedule(c *fsmpb.PauseSchedule) Result {
 // replanSchedule stores s as a new version whose fire times start again from the current time. It
 // discards the next fire time that the leader had computed.
 func (m *Machine) replanSchedule(old, s *Schedule) {
-	s.Planned, s.NextFire, s.PlanFrom, s.CaughtUp = false, 0, m.now, 0
+	s.Planned = false
+	s.NextFire = 0
+	s.PlanFrom = m.now
+	s.CaughtUp = 0
 	m.putScheduleVersion(old, s)
 }
 

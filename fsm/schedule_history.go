@@ -67,7 +67,8 @@ func (m *Machine) processFinishedRuns() {
 		e := m.schedules.finishedRuns[i]
 		if old := m.Schedule(e.schedule); old != nil {
 			s := *old
-			s.History, s.LastRun = record.AppendCopy(s.History, e.Run, KeepRuns), e.Run
+			s.History = record.AppendCopy(s.History, e.Run, KeepRuns)
+			s.LastRun = e.Run
 			m.schedules.records.Set(s.Name, &s) // this affects no index
 		}
 		m.releaseRun(e.schedule)

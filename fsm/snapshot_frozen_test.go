@@ -32,7 +32,9 @@ func TestFrozenLocalSnapshots(t *testing.T) {
 			b = b[size+int(n):]
 			return p
 		}
-		local, full, disk := next(), next(), new(fakeDisk)
+		local := next()
+		full := next()
+		disk := new(fakeDisk)
 		for len(b) > 0 {
 			disk.pieces = append(disk.pieces, next())
 		}
@@ -67,7 +69,8 @@ func freezeLocalSnapshot(t *testing.T, dir string) {
 	for i, s := range specs {
 		s.Payload = binary.BigEndian.AppendUint64(nil, uint64(i))
 		if i%50 == 7 {
-			s.Labels, s.RequestId = []*fsmpb.Label{{Key: "of", Value: "some"}}, string(rune('a'+i/50))
+			s.Labels = []*fsmpb.Label{{Key: "of", Value: "some"}}
+			s.RequestId = string(rune('a' + i/50))
 		}
 	}
 	w.apply(submitCmd(specs...))

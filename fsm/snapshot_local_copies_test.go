@@ -36,7 +36,9 @@ func newStateWithSucceededTasks(tb testing.TB) *testMachine {
 
 // A local snapshot allocates far less memory than the size of the blocks that it writes.
 func TestBlocksShareABuffer(t *testing.T) {
-	s, piece, kept := newStateWithSucceededTasks(t).m.Snapshot(), bytes.NewReader(nil), uint64(0)
+	s := newStateWithSucceededTasks(t).m.Snapshot()
+	piece := bytes.NewReader(nil)
+	kept := uint64(0)
 	if _, err := s.WriteTo(io.Discard); err != nil { // triggers protobuf's lazy initialization
 		t.Fatal(err)
 	}

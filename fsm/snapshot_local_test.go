@@ -25,9 +25,11 @@ func newStateWithSpilledTasks(tb testing.TB, disk *fakeDisk) *testMachine {
 	for n := 0; n < tasks; n += benchBatchSize {
 		specs := benchSpecs(benchBatchSize)
 		for i, s := range specs {
-			s.Payload, s.Retain = binary.BigEndian.AppendUint64(nil, uint64(n+i)), new(int64(Hour))
+			s.Payload = binary.BigEndian.AppendUint64(nil, uint64(n+i))
+			s.Retain = new(int64(Hour))
 			if i%100 == 7 {
-				s.Labels, s.RequestId = []*fsmpb.Label{{Key: "of", Value: "some"}}, strconv.Itoa(n+i)
+				s.Labels = []*fsmpb.Label{{Key: "of", Value: "some"}}
+				s.RequestId = strconv.Itoa(n + i)
 			}
 		}
 		w.apply(submitCmd(specs...))

@@ -93,7 +93,9 @@ func (v *v2Loader) loadSpilled(l *snapshotLoader, r *fsmpb.SpilledRecord) error 
 		if r.Tasks[i/8]>>(i%8)&1 == 0 {
 			continue
 		}
-		from, to, entry := le.Uint32(tail[4*i:]), le.Uint32(tail[4*i+4:]), tail[offsets+bytesPerTask*i:]
+		from := le.Uint32(tail[4*i:])
+		to := le.Uint32(tail[4*i+4:])
+		entry := tail[offsets+bytesPerTask*i:]
 		if from > to || to > r.Payloads {
 			return base.ErrInconsistent
 		}
@@ -226,7 +228,9 @@ func (g *v2Group) decodeTask(at int, id uint64) *Task {
 	if c.Failed() || min(requestID, result) < 0 || uint64(requestID)+uint64(result) > uint64(len(c.Rest())) {
 		return nil
 	}
-	t.FinishedAt, t.Ended, t.RequestID = e.At, []EndedAttempt{e}, string(c.Take(int(requestID)))
+	t.FinishedAt = e.At
+	t.Ended = []EndedAttempt{e}
+	t.RequestID = string(c.Take(int(requestID)))
 	if result > 0 || template.ResultContentType != "" {
 		t.ResultFields = &ResultFields{Result: record.CloneBytes(c.Take(int(result))), ResultContentType: template.ResultContentType}
 	}

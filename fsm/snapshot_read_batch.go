@@ -67,7 +67,9 @@ func (l *snapshotLoader) finishBatches() error {
 	// ends maps the first id of each range of deferred tasks to the range's end.
 	complete, ends := true, make(map[uint64]uint64)
 	l.m.batches.records.Scan(func(id uint64, r *batchRecord) bool {
-		b, staged, count := l.m.batches.states[id], r.createdCount, uint64(0)
+		b := l.m.batches.states[id]
+		staged := r.createdCount
+		count := uint64(0)
 		if n := len(r.chunks); n > 0 {
 			staged = r.chunks[n-1].end()
 		}

@@ -59,7 +59,10 @@ const (
 // point (C1).
 func (m *Machine) Rebase(point RebasePoint) {
 	backupIndex := m.index
-	m.index, m.term, m.lock, m.restoreID = point.Index, point.Term, point.Lock, point.RestoreID
+	m.index = point.Index
+	m.term = point.Term
+	m.lock = point.Lock
+	m.restoreID = point.RestoreID
 	m.raiseLevel(max(m.level, point.Level))
 	if m.atLevel(feature.RestoreIdentity) {
 		m.extendLineage(point)

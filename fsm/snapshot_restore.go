@@ -83,7 +83,8 @@ func readFrame(r io.Reader, b *bytes.Buffer) (payload []byte, isTrailer bool, er
 	if err := readFull(r, head[:]); err != nil {
 		return nil, false, err
 	}
-	n, sum := binary.BigEndian.Uint32(head[:]), binary.BigEndian.Uint32(head[4:])
+	n := binary.BigEndian.Uint32(head[:])
+	sum := binary.BigEndian.Uint32(head[4:])
 	isTrailer = n == 0
 	if isTrailer {
 		n = 8 * uint32(numCountedKinds)

@@ -23,7 +23,9 @@ func TestHashReflectsEarlierOutcomes(t *testing.T) {
 		w.apply(tickCmd())
 		return w.m
 	}
-	first, again, other := run(true), run(true), run(false)
+	first := run(true)
+	again := run(true)
+	other := run(false)
 	if first.Hash() != again.Hash() {
 		t.Error("the same log gave two hashes")
 	}

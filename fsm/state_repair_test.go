@@ -86,7 +86,9 @@ func TestEveryByteOfABlockIsRepaired(t *testing.T) {
 
 // A peer does not supply items that it cannot read itself, and corruption in transit is detected.
 func TestRepairTakesOnlyIntactCopies(t *testing.T) {
-	s, peer, intact := newCorruptibleState(2), newCorruptibleState(2), newCorruptibleState(2)
+	s := newCorruptibleState(2)
+	peer := newCorruptibleState(2)
+	intact := newCorruptibleState(2)
 	s.pieces[0][10] ^= 1
 	peer.pieces[0][10] ^= 1
 	block := s.corruptBlocks()[0]

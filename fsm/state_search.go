@@ -78,12 +78,16 @@ func (m *Machine) firstSubmittedAt(at int64) uint64 {
 func (m *Machine) nextSubmitTime(id uint64) (at int64, ok bool) {
 	next := uint64(math.MaxUint64)
 	if t := m.tasks.Next(id); t != nil {
-		next, at, ok = t.ID, t.SubmittedAt, true
+		next = t.ID
+		at = t.SubmittedAt
+		ok = true
 	}
 	m.batches.active.Scan(func(_ uint64, b *batchState) bool {
 		r := b.rec
 		if first := max(id, r.first+r.createdCount); first < r.first+r.total && first < next {
-			next, at, ok = first, r.committedAt, true
+			next = first
+			at = r.committedAt
+			ok = true
 		}
 		return true
 	})

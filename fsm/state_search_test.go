@@ -177,7 +177,10 @@ func TestLabelsInOlderBlocks(t *testing.T) {
 	submit := func(from, to, shift int) {
 		specs := benchSpecs(to - from)
 		for i, s := range specs {
-			s.UniqueKey, s.Replace, s.Delay, s.Labels = strconv.Itoa(from+i), true, Hour, label((from+i)*shift)
+			s.UniqueKey = strconv.Itoa(from + i)
+			s.Replace = true
+			s.Delay = Hour
+			s.Labels = label((from + i) * shift)
 		}
 		w.applyDecoded(&Entry{Header: Header{Level: Level, Term: 1, Now: w.now}, Commands: []*fsmpb.Command{submitCmd(specs...)}})
 		packAll(w.m)

@@ -180,7 +180,8 @@ func (w *testMachine) drain(queue string) (ids []uint64) {
 			if binary.BigEndian.Uint64(task.Payload) != task.ID {
 				w.Fatalf("task %d starts with the payload %.8x", task.ID, task.Payload)
 			}
-			ids, items = append(ids, task.ID), append(items, &fsmpb.Completion{Task: task.ID, Fence: task.Fence, Digest: 1})
+			ids = append(ids, task.ID)
+			items = append(items, &fsmpb.Completion{Task: task.ID, Fence: task.Fence, Digest: 1})
 		}
 		if len(items) == 0 {
 			return ids

@@ -28,7 +28,9 @@ func TestDueTasksStayPacked(t *testing.T) {
 		"has expired":     {change: func(_ int, s *fsmpb.TaskSpec) { s.ExpiresIn = Second / 2 }, reads: true, writes: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			records, packed, disk := newTestMachine(t), newTestMachine(t), new(fakeDisk)
+			records := newTestMachine(t)
+			packed := newTestMachine(t)
+			disk := new(fakeDisk)
 			records.raiseLevel()
 			packed.raiseLevel()
 			packed.m.Spill(disk.spill(0))

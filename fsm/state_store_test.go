@@ -69,7 +69,9 @@ func randomTask(id uint64, rnd *rand.Rand) *Task {
 		t.RequestID, t.Extras = "request", &TaskExtras{RareExtras: &record.NoRareExtras, ConcurrencyKey: "k", Labels: slices.Repeat([]Label{{Key: "of", Value: strconv.Itoa(int(id))}}, 1+rnd.IntN(3))}
 	}
 	if rnd.IntN(2) == 0 {
-		t.State, t.Attempts, t.FinishedAt = Succeeded, 1, 20
+		t.State = Succeeded
+		t.Attempts = 1
+		t.FinishedAt = 20
 		t.Ended = []EndedAttempt{{Fence: id, Worker: "w" + strconv.Itoa(rnd.IntN(3)), Boot: "b", Digest: rnd.Uint64(), At: 20, StartedAt: 19}}
 		t.ResultFields = &ResultFields{Result: make([]byte, 1+rnd.IntN(2*minReadBytes)), ResultContentType: "text/plain"}
 	}

@@ -86,7 +86,8 @@ func (m *Machine) checkCallbackQueues(lists ...[]*fsmpb.TaskSpec) Outcome {
 // the key, earlier is that task's spec. Otherwise earlier is nil, and holder is the id of the
 // stored task that holds the key.
 func (e *admissionCheck) checkTakenKey(spec, earlier *fsmpb.TaskSpec, holder uint64) (Outcome, uint64) {
-	queue, frees := earlier.GetQueue(), queueLength{1, e.m.specBytes(earlier)}
+	queue := earlier.GetQueue()
+	frees := queueLength{1, e.m.specBytes(earlier)}
 	if earlier == nil {
 		t := e.m.holderToReplace(spec)
 		if t == nil {

@@ -30,8 +30,10 @@ func TestBackoff(t *testing.T) {
 		}
 	}
 	rapid.Check(t, func(t *rapid.T) {
-		task, k := rapid.Uint64().Draw(t, "task"), rapid.Uint32Min(1).Draw(t, "k")
-		first, limit := rapid.Int64Min(0).Draw(t, "base"), rapid.Int64Min(0).Draw(t, "limit")
+		task := rapid.Uint64().Draw(t, "task")
+		k := rapid.Uint32Min(1).Draw(t, "k")
+		first := rapid.Int64Min(0).Draw(t, "base")
+		limit := rapid.Int64Min(0).Draw(t, "limit")
 		d := first
 		for range min(k-1, 64) {
 			d = min(base.AddTime(d, d), limit)

@@ -154,7 +154,8 @@ func (m *Machine) closeCall(s *Steps, w *Wait, child *Task) {
 			step.Error, step.Omitted = Clip(step.Error, minChildErrorBytes), true
 		}
 	case child.Blobs().GetResult() != "" && m.atLevel(feature.OwnedResults) && !base.Mutated("S53"):
-		step.Blob, step.ContentType = child.Blobs().Result, child.ResultContentType
+		step.Blob = child.Blobs().Result
+		step.ContentType = child.ResultContentType
 	case child.Blobs().GetResult() != "":
 		step.Blob, step.Omitted = child.Blobs().Result, true
 	case s.Size()+len(child.Result) <= maxCopiedResultBytes:

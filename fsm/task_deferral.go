@@ -134,7 +134,8 @@ func (m *Machine) findDeferredCalls(caller *Task, fresh []*fsmpb.Park, shortage 
 			continue
 		}
 		if omitted == nil {
-			omitted, deferral = make(callSet), cmp.Or(currentDeferral(caller), &fsmpb.Deferral{Reason: uint32(reason), Queue: line.queue, Bytes: size})
+			omitted = make(callSet)
+			deferral = cmp.Or(currentDeferral(caller), &fsmpb.Deferral{Reason: uint32(reason), Queue: line.queue, Bytes: size})
 		}
 		omitted[StepKey{Name: p.Name, Index: p.Index}] = true
 	}

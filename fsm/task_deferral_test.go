@@ -68,7 +68,8 @@ func TestAQueueFullOfCallersAdmitsTheirChildren(t *testing.T) {
 func TestARetryResumesTheFailuresOfEveryWave(t *testing.T) {
 	w := newWorkflowTest(t)
 	w.setQueueSettings(DefaultQueue, &fsmpb.QueueSettings{MaxTasks: new(uint64(1))})
-	id, calls := w.submit(&fsmpb.TaskSpec{}), fanOutCalls(4, 0, &fsmpb.TaskSpec{})
+	id := w.submit(&fsmpb.TaskSpec{})
+	calls := fanOutCalls(4, 0, &fsmpb.TaskSpec{})
 	for i := range calls {
 		w.suspend(id, calls[i:]...)
 		w.failPermanently(uint64(2 + i))
@@ -109,7 +110,8 @@ func TestADeferredCallIsNoReactionToAFailure(t *testing.T) {
 func TestAFullQueueDefersOnlyItsOwnCalls(t *testing.T) {
 	w := newWorkflowTest(t)
 	w.setQueueSettings("full", &fsmpb.QueueSettings{MaxBytes: new(uint64(10))})
-	id, calls := w.submit(&fsmpb.TaskSpec{}), fanOutCalls(4, 0, &fsmpb.TaskSpec{Queue: "full", Payload: make([]byte, 6)})
+	id := w.submit(&fsmpb.TaskSpec{})
+	calls := fanOutCalls(4, 0, &fsmpb.TaskSpec{Queue: "full", Payload: make([]byte, 6)})
 	calls[2].Call, calls[3].Call = &fsmpb.TaskSpec{Queue: "full"}, &fsmpb.TaskSpec{Queue: "free"}
 	w.suspend(id, calls...)
 	w.wantHistory(id, "c0? c3?")
@@ -117,7 +119,9 @@ func TestAFullQueueDefersOnlyItsOwnCalls(t *testing.T) {
 }
 
 func TestFirstTaskOfKeyIsAdmittedBeforeLaterOnes(t *testing.T) {
-	w, keyed, plain := newWorkflowTest(t), &fsmpb.TaskSpec{ConcurrencyKey: "k"}, &fsmpb.TaskSpec{}
+	w := newWorkflowTest(t)
+	keyed := &fsmpb.TaskSpec{ConcurrencyKey: "k"}
+	plain := &fsmpb.TaskSpec{}
 	first, other := w.submit(keyed), w.submit(plain)
 	w.setQueueSettings(DefaultQueue, &fsmpb.QueueSettings{Ordered: new(uint32(Ordered)), MaxTasks: new(uint64(2))})
 	w.suspend(first, fanOutCalls(1, 0, plain)...)
@@ -132,7 +136,8 @@ func TestFullCallbackQueueRejectsSubmits(t *testing.T) {
 	w := newWorkflowTest(t)
 	w.setQueueSettings("next", &fsmpb.QueueSettings{MaxTasks: new(uint64(1))})
 	next := []*fsmpb.TaskSpec{{Queue: "next"}}
-	first, second := w.submit(&fsmpb.TaskSpec{OnSuccess: next}), w.submit(&fsmpb.TaskSpec{OnSuccess: next})
+	first := w.submit(&fsmpb.TaskSpec{OnSuccess: next})
+	second := w.submit(&fsmpb.TaskSpec{OnSuccess: next})
 	w.succeed(first, "")
 	for _, c := range []*fsmpb.Command{
 		submitCmd(&fsmpb.TaskSpec{OnSuccess: next}), submitBatchCmd(&fsmpb.BatchSpec{FollowUp: next}), openBatchCmd(&fsmpb.BatchSpec{OnSuccess: next}),
@@ -156,7 +161,8 @@ func TestDeferredCallerWakesWhenOrderingApplies(t *testing.T) {
 	} {
 		for _, running := range []bool{false, true} {
 			t.Run(fmt.Sprint(name, "/running=", running), func(t *testing.T) {
-				w, call := newWorkflowTest(t), fanOutCalls(1, 0, &fsmpb.TaskSpec{Queue: "full"})
+				w := newWorkflowTest(t)
+				call := fanOutCalls(1, 0, &fsmpb.TaskSpec{Queue: "full"})
 				w.setQueueSettings("ordered", ordered)
 				w.setQueueSettings("full", &fsmpb.QueueSettings{MaxTasks: new(uint64(1))})
 				w.do(submitCmd(&fsmpb.TaskSpec{}, &fsmpb.TaskSpec{ConcurrencyKey: "k"}))

@@ -42,7 +42,8 @@ func FuzzFingerprint(f *testing.F) {
 			}
 			return r
 		}, Clip(text, 100))
-		a, b := plain+" "+strings.Repeat("1", 1+int(n%3)), plain+" "+strings.Repeat("9", 1+int(n/64))
+		a := plain + " " + strings.Repeat("1", 1+int(n%3))
+		b := plain + " " + strings.Repeat("9", 1+int(n/64))
 		if Fingerprint(a) != Fingerprint(b) {
 			t.Fatalf("%q and %q differ: %q, %q", a, b, Fingerprint(a), Fingerprint(b))
 		}

@@ -55,7 +55,9 @@ func (m *Machine) canAddFollowUpQueues(lists ...[]*fsmpb.TaskSpec) bool {
 // clearTaskIdentity removes a spec's request id and unique key, which could get it rejected or
 // match it with an existing task.
 func clearTaskIdentity(spec *fsmpb.TaskSpec) {
-	spec.RequestId, spec.UniqueKey, spec.UniqueUntilStart = "", "", false
+	spec.RequestId = ""
+	spec.UniqueKey = ""
+	spec.UniqueUntilStart = false
 }
 
 // takeFollowUps returns the follow-ups of t, a draft that has just finished. It removes them from

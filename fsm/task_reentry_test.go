@@ -37,7 +37,9 @@ func TestEveryRetryKeepsTheLimitOfAFanOut(t *testing.T) {
 func TestChildInheritsOrderPositionOfItsCaller(t *testing.T) {
 	w, keyed := newWorkflowTest(t), &fsmpb.TaskSpec{ConcurrencyKey: "k"}
 	w.setQueueSettings(DefaultQueue, &fsmpb.QueueSettings{Ordered: new(uint32(Ordered))})
-	first, second, child := w.submit(keyed), w.submit(keyed), uint64(3)
+	first := w.submit(keyed)
+	second := w.submit(keyed)
+	child := uint64(3)
 	behind := func(id, want uint64) {
 		t.Helper()
 		checkMachine(t, w.m)
@@ -65,7 +67,8 @@ func TestChildInheritsOrderPositionOfItsCaller(t *testing.T) {
 }
 
 func TestASignalByKeyReachesTheVersionThatWaits(t *testing.T) {
-	w, version := newWorkflowTest(t), &fsmpb.TaskSpec{UniqueKey: "u", Replace: true}
+	w := newWorkflowTest(t)
+	version := &fsmpb.TaskSpec{UniqueKey: "u", Replace: true}
 	older := w.submit(version)
 	w.suspend(older, signalWait("approve", 0))
 	newer := w.submit(version)
@@ -92,7 +95,8 @@ func TestASignalByKeyReachesATaskThatHasReleasedIt(t *testing.T) {
 }
 
 func TestTheChildOfAReplacedWorkflowIsNotRetried(t *testing.T) {
-	w, version := newWorkflowTest(t), &fsmpb.TaskSpec{UniqueKey: "u", Replace: true}
+	w := newWorkflowTest(t)
+	version := &fsmpb.TaskSpec{UniqueKey: "u", Replace: true}
 	w.suspend(w.submit(version), fanOutCalls(1, 0, &fsmpb.TaskSpec{})...)
 	w.failPermanently(2)
 	w.failPermanently(1)

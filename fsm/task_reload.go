@@ -36,7 +36,8 @@ func (m *Machine) retryWithArchived(id uint64, c *fsmpb.Retry, opts retryOptions
 	if o != Accepted && m.isMissing(id) { // if the task exists, an identical retry may have loaded it and released the blobs
 		return o, 0
 	}
-	records, callers := m.currentRecords(archived.GetTasks()), m.currentRecords(archived.GetCallers())
+	records := m.currentRecords(archived.GetTasks())
+	callers := m.currentRecords(archived.GetCallers())
 	opts.callers = make(map[uint64]*Task)
 	for _, t := range callers {
 		opts.callers[t.ID] = t

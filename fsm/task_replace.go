@@ -174,7 +174,10 @@ func (m *Machine) replaceWaitingTask(old *Task, spec *fsmpb.TaskSpec, from *task
 	t.Options = q.internOptions(m.resolveOptions(spec, q.rec, old.Maker))
 	t.Generation, t.SubmittedAt = old.Generation, old.SubmittedAt
 	x := t.Extras
-	x.After, x.AfterRun, x.Waiting, x.Steps = old.Extras.After, old.Extras.AfterRun, old.Extras.Waiting, old.Extras.Steps
+	x.After = old.Extras.After
+	x.AfterRun = old.Extras.AfterRun
+	x.Waiting = old.Extras.Waiting
+	x.Steps = old.Extras.Steps
 	x.ReadsInputs = old.Extras.ReadsInputs
 	t.EligibleAt = capStartTime(t.EligibleAt, old.SubmittedAt, spec)
 	if t.EligibleAt <= m.now {

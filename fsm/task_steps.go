@@ -21,7 +21,9 @@ const ErrorNotInTime = "not in time"
 func setRestartInput(t *Task, c *fsmpb.Change) {
 	if s := t.Steps(); t.HasRestarted() {
 		done := slices.Clone(s.Done)
-		done[0].Result, done[0].Blob, done[0].ContentType = c.Payload, c.PayloadBlob, firstSet(c.ContentType, nil, t.ContentType)
+		done[0].Result = c.Payload
+		done[0].Blob = c.PayloadBlob
+		done[0].ContentType = firstSet(c.ContentType, nil, t.ContentType)
 		t.ReplaceSteps(done, slices.Collect(s.Open()))
 	}
 }
@@ -67,7 +69,9 @@ func withoutResults(s *Steps) []Step {
 	done := prunedForReaders(s)
 	for i := range done {
 		if d := &done[i]; !d.Unreceived && !d.IsPublished() {
-			d.Result, d.Blob, d.ContentType = nil, "", ""
+			d.Result = nil
+			d.Blob = ""
+			d.ContentType = ""
 			d.Bundle, d.BundleOffset = "", 0
 		}
 	}
@@ -115,7 +119,9 @@ func (m *Machine) recordStep(old *Task, c *fsmpb.StepDone) Outcome {
 	}
 	s := Step{StepKey: StepKey{Kind: StepRun, Name: c.GetName()}, Result: c.GetResult(), Blob: c.GetResultBlob(), ContentType: c.GetContentType(), At: m.now, Fence: c.GetFence()}
 	if c.GetError() != "" {
-		s.Kind, s.Index, s.Error = StepFailure, c.GetIndex(), Clip(c.GetError(), MaxError)
+		s.Kind = StepFailure
+		s.Index = c.GetIndex()
+		s.Error = Clip(c.GetError(), MaxError)
 	}
 	steps := old.Steps()
 	if o := compareStep(steps, &s); o != Accepted {

@@ -217,7 +217,9 @@ func (m *Machine) restartWorkflow(q *queueState, old *Task, digest uint64, c *fs
 	t := *old
 	t.EndAttempt(EndedAttempt{Cause: CauseParked, Verb: VerbFail, Digest: digest, At: m.now})
 	t.SetResult(&record.NoResultFields, "")
-	t.Failures, t.Crashes, t.SoloCrashes = 0, 0, 0
+	t.Failures = 0
+	t.Crashes = 0
+	t.SoloCrashes = 0
 	t.ReplaceSteps(done, nil).Round++
 	q.updateTaskClass(&t)
 	m.requeueAfter(q, old, &t, 0, CauseParked) // requeue at the back, so that a restart loop cannot starve other tasks

@@ -30,7 +30,10 @@ func (m *Machine) submit(c *fsmpb.Submit) Result {
 	}
 	from := &taskOrigin{itemIDs: r.IDs, creator: firstSet(c.Maker, nil, m.callerToken()), releasesRequests: c.GetUntil() != 0}
 	if f := c.FanOut; f != nil && m.wasIssued(f.Caller) { // treat the tasks like children that are retried after their caller has continued
-		from.follows, from.called, from.depth, from.fanOut = f.Caller, true, 1, record.NewFanOut(f.Group, f.Limit)
+		from.follows = f.Caller
+		from.called = true
+		from.depth = 1
+		from.fanOut = record.NewFanOut(f.Group, f.Limit)
 	}
 	m.createAll(specs, order, &r, from)
 	return r
@@ -91,7 +94,9 @@ func (m *Machine) submitBatch(c *fsmpb.Submit, r Result) Result {
 		for i := range r.IDs {
 			r.Outcomes[i], r.IDs[i] = Existing, b.rec.first+uint64(i)
 		}
-		r.Outcome, r.Batch, r.Count = Existing, b.rec.id, b.rec.total
+		r.Outcome = Existing
+		r.Batch = b.rec.id
+		r.Count = b.rec.total
 		return r
 	}
 	for _, spec := range specs {
@@ -166,7 +171,9 @@ func (m *Machine) checkSubmit(specs []*fsmpb.TaskSpec, order []int, r *Result, a
 		}
 		if len(spec.GetAfter()) > 0 {
 			if parent, missing := m.findMissingParent(spec); missing {
-				r.Outcomes[i], r.IDs[i], outcome = NoParent, parent, NoParent
+				r.Outcomes[i] = NoParent
+				r.IDs[i] = parent
+				outcome = NoParent
 				continue
 			}
 		}
@@ -177,7 +184,9 @@ func (m *Machine) checkSubmit(specs []*fsmpb.TaskSpec, order []int, r *Result, a
 					r.Outcomes[i], outcome = KeyTaken, KeyTaken
 					continue
 				}
-				digest, seen, r.IDs[i] = req.digest, true, req.task
+				digest = req.digest
+				seen = true
+				r.IDs[i] = req.task
 			}
 			if seen {
 				if digest != spec.GetContentDigest() && !base.Mutated("S3") {
@@ -195,7 +204,9 @@ func (m *Machine) checkSubmit(specs []*fsmpb.TaskSpec, order []int, r *Result, a
 			}
 		}
 		if o, holder := admission.checkTask(spec); o != Accepted {
-			r.Outcomes[i], r.IDs[i], outcome = o, holder, o
+			r.Outcomes[i] = o
+			r.IDs[i] = holder
+			outcome = o
 		}
 	}
 	if noBlob && outcome == Accepted { // checked last, so that a client uploads nothing for a call that fails anyway

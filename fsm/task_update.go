@@ -92,7 +92,8 @@ func changesQueue(t *Task, c *fsmpb.Change) bool {
 // resume. It leaves the start time of such a child unchanged.
 func (m *Machine) applyChange(old *Task, c *fsmpb.Change) {
 	from := m.queueStates[old.Queue]
-	q, start := from, cmp.Or(c.RunAt, base.AddTime(m.now, max(c.GetDelay(), 0)))
+	q := from
+	start := cmp.Or(c.RunAt, base.AddTime(m.now, max(c.GetDelay(), 0)))
 	if changesQueue(old, c) {
 		q = m.ensureQueue(queueName(*c.Queue))
 	}
@@ -119,7 +120,8 @@ func (m *Machine) applyChange(old *Task, c *fsmpb.Change) {
 			t.EditExtras().Blobs = record.NewBlobs(c.PayloadBlob, b.GetResult(), b.GetAttachments())
 		}
 		t.Payload, o.HasBlobs = c.Payload, t.NeedsBlobs()
-		o.ContentType, o.Program = firstSet(c.ContentType, nil, o.ContentType), c.Program
+		o.ContentType = firstSet(c.ContentType, nil, o.ContentType)
+		o.Program = c.Program
 	}
 	t.Options = q.internOptions(o)
 	if t.Unfinished() {

@@ -382,7 +382,8 @@ func TestChildTasksInheritFromCaller(t *testing.T) {
 	w := newWorkflowTest(t)
 	id := w.submit(&fsmpb.TaskSpec{Priority: new(int32(7)), Traceparent: []byte("trace"), Labels: []*fsmpb.Label{{Key: "a", Value: "1"}, {Key: "b", Value: "1"}}})
 	own, apart := callWait("own"), callWait("apart")
-	own.Call.Priority, own.Call.Labels = new(int32(0)), []*fsmpb.Label{{Key: "b", Value: "2"}}
+	own.Call.Priority = new(int32(0))
+	own.Call.Labels = []*fsmpb.Label{{Key: "b", Value: "2"}}
 	apart.NoInherit = true
 	w.suspend(id, callWait("plain"), own, apart)
 	for i, want := range []string{"7 [{a 1} {b 1}] true", "0 [{a 1} {b 2}] true", "0 [] false"} {

@@ -40,14 +40,16 @@ func (m *Machine) expireTokens() {
 			expired = append(expired, t)
 			draft.Remove(t.Name)
 		} else {
-			kind, expiredSecrets = TokenSet, slices.DeleteFunc(slices.Clone(t.Secrets), next.HasSecret)
+			kind = TokenSet
+			expiredSecrets = slices.DeleteFunc(slices.Clone(t.Secrets), next.HasSecret)
 			next.Revision++
 			draft.Put(&next)
 		}
 		if t.Person == nil { // no tombstones for people, whose daily logins would evict those of revoked tokens
 			draft.AddTombstone(tokens.NewTombstone(t.Name, expiredSecrets, RemovedToken{At: m.now, By: m.principal, Expired: true, Renewed: !remove}))
 		}
-		touched, changed = append(touched, t), append(changed, Event{Kind: kind, Name: t.Name})
+		touched = append(touched, t)
+		changed = append(changed, Event{Kind: kind, Name: t.Name})
 	}
 	draft.DropExpiredTombstones(m.now)
 	m.replaceTokens(draft)

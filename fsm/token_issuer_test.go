@@ -12,8 +12,12 @@ import (
 // restoreInto restores a backup into a cluster, and returns the resulting state.
 func restoreInto(backup, cluster *testMachine, keepTokens bool) *Machine {
 	backup.Helper()
-	m, point := mustRestore(backup, snapshotBytes(backup, backup.m)), cluster.m.RebasePoint()
-	point.Index, point.Term, point.Now, point.KeepTokens = 5000, 9, cluster.now, keepTokens
+	m := mustRestore(backup, snapshotBytes(backup, backup.m))
+	point := cluster.m.RebasePoint()
+	point.Index = 5000
+	point.Term = 9
+	point.Now = cluster.now
+	point.KeepTokens = keepTokens
 	m.Rebase(point)
 	checkMachine(backup, m)
 	checkPeople(backup, m)
@@ -42,7 +46,9 @@ func TestRebaseIssuers(t *testing.T) {
 	backup.do(loginCmd("corp", "bob", "bob", "ops"))
 	backup.do(tokenCmd(&fsmpb.SetToken{Name: "pod", Issuer: "corp", Subject: "pod", Rights: []string{"work"}}))
 
-	otherRules, otherURL, sameSubject := issuerCmd(New(), "corp", "dev/watch"), issuerCmd(New(), "corp", "ops/admin"), loginCmd("corp", "ada", "new", "dev")
+	otherRules := issuerCmd(New(), "corp", "dev/watch")
+	otherURL := issuerCmd(New(), "corp", "ops/admin")
+	sameSubject := loginCmd("corp", "ada", "new", "dev")
 	otherURL.GetSetIssuer().Url, sameSubject.GetLogin().Name = "https://other.example", "ada2"
 	const corp = "corp at " + providerURL
 	for _, tt := range []struct {
@@ -103,7 +109,8 @@ func TestRebaseKeepsForbiddenSchedulesStopped(t *testing.T) {
 	ci := &fsmpb.SetToken{Name: "ci", Rights: []string{"submit"}, Secrets: []*fsmpb.TokenSecret{newTestSecret("ci", 0)}}
 	backup.wantOutcome(Accepted, tokenCmd(ci))
 	backup.addScheduleAs("ci")
-	ci.Revision, ci.Rights = backup.m.Tokens().Named("ci").Revision, []string{"watch"}
+	ci.Revision = backup.m.Tokens().Named("ci").Revision
+	ci.Rights = []string{"watch"}
 	backup.wantOutcome(Accepted, tokenCmd(ci))
 	for _, keep := range []bool{false, true} {
 		m := restoreInto(backup, newTestMachine(t), keep)

@@ -12,7 +12,8 @@ import (
 // keeps its number, so the person keeps ownership of their tasks and schedules.
 func (m *Machine) login(c *fsmpb.Login) Result {
 	binding, secret := Binding{Issuer: c.GetIssuer(), Subject: c.GetSubject()}, tokens.SecretFromProto(c.GetSecret())
-	issuer, old := m.allTokens.Issuer(binding.Issuer), m.allTokens.BoundTo(binding)
+	issuer := m.allTokens.Issuer(binding.Issuer)
+	old := m.allTokens.BoundTo(binding)
 	switch {
 	case issuer == nil || issuer.Url != c.GetUrl():
 		return Result{Outcome: NoIssuer}

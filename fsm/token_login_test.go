@@ -133,7 +133,8 @@ func TestExpiredLoginsLeaveNoTombstones(t *testing.T) {
 func TestRolesInManyQueues(t *testing.T) {
 	var groups, rules []string
 	for i := range 70 {
-		groups, rules = append(groups, fmt.Sprint(i)), append(rules, fmt.Sprintf("%d/work:q%d", i, i))
+		groups = append(groups, fmt.Sprint(i))
+		rules = append(rules, fmt.Sprintf("%d/work:q%d", i, i))
 	}
 	w := newStateWithIssuer(t, rules...)
 	w.wantOutcome(Accepted, loginCmd("corp", "ada", "a", groups...))

@@ -12,7 +12,9 @@ import (
 func (m *Machine) setToken(c *fsmpb.SetToken) Result {
 	next, old := tokens.FromSpec(c), m.allTokens.Named(c.GetName())
 	if old != nil && old.Person != nil {
-		next.Person, next.Rights, next.Secrets = old.Person, old.Rights, old.Secrets
+		next.Person = old.Person
+		next.Rights = old.Rights
+		next.Secrets = old.Secrets
 	}
 	switch {
 	case old != nil && old.SameAccess(next):
@@ -30,9 +32,13 @@ func (m *Machine) setToken(c *fsmpb.SetToken) Result {
 	draft := m.allTokens.Clone()
 	if old == nil {
 		m.lastToken++
-		next.Number, next.MadeAt, next.MadeBy = m.lastToken, m.now, m.principal
+		next.Number = m.lastToken
+		next.MadeAt = m.now
+		next.MadeBy = m.principal
 	} else {
-		next.Number, next.MadeAt, next.MadeBy = old.Number, old.MadeAt, old.MadeBy
+		next.Number = old.Number
+		next.MadeAt = old.MadeAt
+		next.MadeBy = old.MadeBy
 		replaced := slices.DeleteFunc(slices.Clone(old.Secrets), next.HasSecret)
 		if len(replaced) > 0 {
 			draft.AddTombstone(tokens.NewTombstone(old.Name, replaced, RemovedToken{At: m.now, By: m.principal, Renewed: true}))

@@ -37,7 +37,9 @@ func (m *Machine) setPush(c *fsmpb.SetPush) Result {
 		p.Token = m.callerToken()
 	}
 	if ok {
-		p.Worker, p.AddedAt, p.Token = old.Worker, old.AddedAt, old.Token
+		p.Worker = old.Worker
+		p.AddedAt = old.AddedAt
+		p.Token = old.Token
 	}
 	m.sessions.pushes.Set(p.Addr, &p)
 	m.emit(Event{Kind: PushChanged, Name: p.Addr})

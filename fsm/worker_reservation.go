@@ -77,7 +77,8 @@ func (m *Machine) newReservation(s *sessionState, heads []queueHead) (r reservat
 		t, _ := m.tasks.Get(h.tooLarge.ID)
 		// Under a limit, the large task may never be startable at a moment when a smaller task
 		// fits.
-		contested, first := h.queue.limitsStarts() || t.ConcurrencyKey() != "", true
+		contested := h.queue.limitsStarts() || t.ConcurrencyKey() != ""
+		first := true
 		for j := range heads {
 			if small := (taskCandidate{heads[j].queue, heads[j].fitting, heads[j].index}); small.task.ID != 0 {
 				contested = true

@@ -102,7 +102,9 @@ func TestLargeTaskDoesNotStarve(t *testing.T) {
 // room too.
 func TestSessionThatFreesResourcesSoonerIsReserved(t *testing.T) {
 	f := newWorkerFarm(t)
-	slow, quick, spare := f.addWorker("slow", 2, 0), f.addWorker("quick", 2, 0), f.addWorker("spare", 2, 0)
+	slow := f.addWorker("slow", 2, 0)
+	quick := f.addWorker("quick", 2, 0)
+	spare := f.addWorker("spare", 2, 0)
 	f.submit(1, "training", "", 1, 0)
 	f.do(assignCmd(slow, 1))
 	f.advance(10 * Minute)
@@ -140,7 +142,9 @@ func TestReservedSessionKeepsKeyRotation(t *testing.T) {
 		f.advance(Second)
 		return f.do(submitCmd(&fsmpb.TaskSpec{Queue: queue, ConcurrencyKey: key, Needs: gpuAmounts(cards), Priority: new(int32(1))})).IDs[0]
 	}
-	light, other, heavy := urgent("rendering", "light", 0), urgent("training", "", 0), urgent("rendering", "heavy", 1)
+	light := urgent("rendering", "light", 0)
+	other := urgent("training", "", 0)
+	heavy := urgent("rendering", "heavy", 1)
 	var got []uint64
 	for _, started := range f.do(assignCmd(s, 3)).Tasks {
 		got = append(got, started.ID)

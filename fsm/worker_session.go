@@ -115,7 +115,10 @@ func (s *sessionState) freeSlots() int {
 
 func (s *sessionState) view() *Session {
 	c := s.rec.Session
-	c.Held, c.StuckSlots, c.Drained, c.Token = s.held.Len(), s.stuckSlots(), s.drained, s.token
+	c.Held = s.held.Len()
+	c.StuckSlots = s.stuckSlots()
+	c.Drained = s.drained
+	c.Token = s.token
 	c.Taken = s.usedAmounts()
 	return &c
 }
@@ -142,7 +145,8 @@ func (m *Machine) openSession(c *fsmpb.OpenSession) Result {
 		return Result{Outcome: BootReplaced}
 	}
 	if w != nil && w.session != nil {
-		sameBoot, isOpen := w.rec.boot == c.GetBoot(), w.session.rec.Ending == CauseNone
+		sameBoot := w.rec.boot == c.GetBoot()
+		isOpen := w.session.rec.Ending == CauseNone
 		switch {
 		case isOpen && sameBoot:
 			return m.attach(w.session, c)
@@ -170,12 +174,17 @@ func (m *Machine) openSession(c *fsmpb.OpenSession) Result {
 func (m *Machine) attach(s *sessionState, c *fsmpb.OpenSession) Result {
 	m.claimWorker(s)
 	rec := m.sessions.edit(s)
-	rec.Labels, rec.Draining, rec.Pull = c.GetLabels(), false, c.GetPull()
+	rec.Labels = c.GetLabels()
+	rec.Draining = false
+	rec.Pull = c.GetPull()
 	rec.Slots, rec.TTL = clampSlots(c.GetSlots()), c.GetTtl()
 	if rec.TTL <= 0 {
 		rec.TTL = SessionTTL
 	}
-	rec.Host, rec.PID, rec.Version, rec.Push = c.GetHost(), c.GetPid(), c.GetVersion(), c.GetPush()
+	rec.Host = c.GetHost()
+	rec.PID = c.GetPid()
+	rec.Version = c.GetVersion()
+	rec.Push = c.GetPush()
 	if rec.Push != "" {
 		m.sessions.recordPushWorker(s)
 	}

@@ -66,7 +66,9 @@ func (b *backoffTable) waitUntil(tag string, until time.Time) *queueBackoff {
 		q = new(queueBackoff)
 		b.queues[tag] = q
 	}
-	q.waiting, q.until, b.hasNewBackoff = true, until, true
+	q.waiting = true
+	q.until = until
+	b.hasNewBackoff = true
 	return q
 }
 

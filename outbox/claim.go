@@ -74,7 +74,10 @@ func (t *outboxTable) claimRows(ctx context.Context, wanted []row, deadline int6
 		err = tx.query("SELECT id, CASE WHEN sent_at IS NULL THEN 1 ELSE 0 END, COALESCE(NOW - sent_at, 0), sent_until FROM taskraft_outbox WHERE seq IN "+
 			seqList(c.rows)+" ORDER BY seq", []any{&got.id, &got.isFirstSend, &sent, &got.sentUntil}, func() {
 			r := &c.rows[i]
-			r.id, r.isFirstSend, r.sinceFirstSend, r.sentUntil = got.id, got.isFirstSend, time.Duration(sent)*time.Millisecond, got.sentUntil
+			r.id = got.id
+			r.isFirstSend = got.isFirstSend
+			r.sinceFirstSend = time.Duration(sent) * time.Millisecond
+			r.sentUntil = got.sentUntil
 			i++
 			if r.sentIDs == "" {
 				r.sentUntil = max(r.sentUntil, deadline)

@@ -57,7 +57,8 @@ func (t *outboxTable) readPage(ctx context.Context, limit int, skipped []string)
 		var held int64
 		size := 0
 		err := tx.query(find+" ORDER BY seq LIMIT "+strconv.Itoa(limit), []any{&r.seq, &r.size, &r.holder, &held, &r.sentIDs}, func() {
-			r.leaseRemaining, r.invalidErr = time.Duration(held)*time.Millisecond, nil
+			r.leaseRemaining = time.Duration(held) * time.Millisecond
+			r.invalidErr = nil
 			if r.size > maxRowBytes {
 				r.invalidErr = fmt.Errorf("task: got %d bytes of JSON, want at most %d", r.size, maxRowBytes)
 			} else if size += r.size; size > maxPageBytes && len(page) > 0 {

@@ -97,7 +97,9 @@ func (c *claim) retainIDs(ctx context.Context, rows []row, retention time.Durati
 			withoutDeadline = append(withoutDeadline, r)
 			continue
 		}
-		withDeadline, ids, until = append(withDeadline, r), append(ids, r.id), max(until, r.sentUntil)
+		withDeadline = append(withDeadline, r)
+		ids = append(ids, r.id)
+		until = max(until, r.sentUntil)
 	}
 	if err := c.remove(ctx, withoutDeadline); err != nil || len(withDeadline) == 0 {
 		return err

@@ -84,7 +84,8 @@ func TestChangesAreAudited(t *testing.T) {
 func TestReadersAreAudited(t *testing.T) {
 	k := startKeyedMaster(t)
 	ctx := t.Context()
-	reader, watcher := k.dialWithTokenCert(k.createToken("reader", "read")), k.dialWithTokenCert(k.createToken("watcher", "watch"))
+	reader := k.dialWithTokenCert(k.createToken("reader", "read"))
+	watcher := k.dialWithTokenCert(k.createToken("watcher", "watch"))
 	first := submit(t, k.testMaster, &taskraftv1.TaskSpec{Queue: "mail", Kind: "send", Payload: []byte("secret")})
 	empty := submit(t, k.testMaster, &taskraftv1.TaskSpec{Queue: "empty", Kind: "send"})
 	a := pullTask(t, k.testMaster, "w1", 1, "mail")

@@ -58,7 +58,8 @@ func TestNoPrivilegeEscalation(t *testing.T) {
 // A worker can register and remove its own address, but no other.
 func TestPushWorkerRegistersOnlyItself(t *testing.T) {
 	k := startKeyedMaster(t)
-	a, b := k.dialWithTokenCert(k.createToken("a", "work:mail")), k.dialWithTokenCert(k.createToken("b", "work:mail"))
+	a := k.dialWithTokenCert(k.createToken("a", "work:mail"))
+	b := k.dialWithTokenCert(k.createToken("b", "work:mail"))
 	port := k.fillPlaceholders("{closed}")
 	for _, c := range []struct {
 		host string
@@ -105,7 +106,8 @@ func TestForbiddenFollowUpFailsOnlyItsAttempt(t *testing.T) {
 // A worker id, its attempts, a request id and a task belong to the token that created them.
 func TestTokenCannotUseResourcesOfAnotherToken(t *testing.T) {
 	k := startKeyedMaster(t)
-	a, b := k.dialWithTokenCert(k.createToken("a", "submit:mail", "work:mail")), k.dialWithTokenCert(k.createToken("b", "submit:pay", "work:mail"))
+	a := k.dialWithTokenCert(k.createToken("a", "submit:mail", "work:mail"))
+	b := k.dialWithTokenCert(k.createToken("b", "submit:pay", "work:mail"))
 	own, err := a.SubmitTask(t.Context(), &taskraftv1.SubmitTaskRequest{Task: &taskraftv1.TaskSpec{Queue: "mail", RequestId: "r", Payload: []byte("secret")}})
 	if err != nil {
 		t.Fatal(err)
@@ -148,7 +150,8 @@ func TestTokenCannotUseResourcesOfAnotherToken(t *testing.T) {
 // of a task's contents.
 func TestWatchersSeeNoContent(t *testing.T) {
 	k := startKeyedMaster(t)
-	watch, read := k.dialWithTokenCert(k.createToken("watch", "watch:mail")), k.dialWithTokenCert(k.createToken("read", "read:mail"))
+	watch := k.dialWithTokenCert(k.createToken("watch", "watch:mail"))
+	read := k.dialWithTokenCert(k.createToken("read", "read:mail"))
 	id := submit(t, k.testMaster, &taskraftv1.TaskSpec{Queue: "mail", Payload: []byte("secret"), MaxAttempts: new(int32(1))})
 	submit(t, k.testMaster, &taskraftv1.TaskSpec{Queue: "pay"})
 	a := pullTask(t, k.testMaster, "w1", 1, "mail")

@@ -66,7 +66,9 @@ func (s *Server) redact(ctx context.Context, call *auth.Call, resp any) {
 		r.redactTask(m.GetTask())
 		if !r.canRead(m.GetTask()) {
 			for _, x := range m.GetTargets() {
-				x.Result, x.ResultBlob, x.Error = nil, "", ""
+				x.Result = nil
+				x.ResultBlob = ""
+				x.Error = ""
 			}
 		}
 	case *taskraftv1.FollowTaskResponse:
@@ -141,7 +143,11 @@ func (r *redactor) redactTaskWith(x *taskraftv1.Task, isCreator func() bool) {
 
 func clearTaskContent(x *taskraftv1.Task) {
 	x.ResultRestricted = len(x.Result)+len(x.ResultBlob) > 0
-	x.Result, x.ResultBlob, x.Error, x.Superseded, x.Summary = nil, "", "", nil, ""
+	x.Result = nil
+	x.ResultBlob = ""
+	x.Error = ""
+	x.Superseded = nil
+	x.Summary = ""
 	clearStepContent(x.Steps)
 	for _, e := range x.Ended {
 		e.Error = ""

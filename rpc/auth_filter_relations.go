@@ -32,7 +32,9 @@ func (r *redactor) redactSpec(spec *taskraftv1.TaskSpec, isCreator func() bool) 
 	if hidden(spec) {
 		role = rights.Watch
 		for _, s := range all {
-			s.Payload, s.PayloadBlob, s.Attachments = nil, "", nil
+			s.Payload = nil
+			s.PayloadBlob = ""
+			s.Attachments = nil
 		}
 	}
 	for _, callback := range all[1:] {

@@ -74,7 +74,8 @@ func startKeyedMaster(t *testing.T, configure ...func(*cluster.Config)) *keyedMa
 		change(&cfg)
 	}
 	rc := rpc.DefaultConfig()
-	rc.Logger, rc.Negotiator = slog.New(slog.NewTextHandler(log, nil)), cfg.Negotiator
+	rc.Logger = slog.New(slog.NewTextHandler(log, nil))
+	rc.Negotiator = cfg.Negotiator
 	rc.SSO = func(n *cluster.Node) rpc.SSO { return sso.New(n, cfg.Logger) }
 	s := servertest.Start(t, server.Config{Node: cfg, API: rc}, server.Addrs{GRPC: servertest.AnyPort})
 	s.AwaitLeadership(t)

@@ -40,7 +40,10 @@ func TestWhoAmI(t *testing.T) {
 func TestAuthenticationFailuresGiveReason(t *testing.T) {
 	k := startKeyedMaster(t)
 	ctx := t.Context()
-	good, removed, renewed, elsewhere := k.createToken("good", "watch"), k.createToken("removed", "watch"), k.createToken("renewed", "watch"), ""
+	good := k.createToken("good", "watch")
+	removed := k.createToken("removed", "watch")
+	renewed := k.createToken("renewed", "watch")
+	elsewhere := ""
 	if resp, err := k.CreateToken(ctx, &taskraftv1.CreateTokenRequest{Name: "elsewhere", May: []string{"watch"}, From: []string{"10.0.0.0/8", "::1"}}); err != nil {
 		t.Fatal(err)
 	} else {
@@ -111,7 +114,8 @@ func TestCallsAreCancelledWhenTokenLosesPermission(t *testing.T) {
 	id := submit(t, k.testMaster, &taskraftv1.TaskSpec{Queue: "mail"})
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
-	watcher, stays := k.dialWithTokenCert(k.createToken("watcher", "watch", "work")), k.dialWithTokenCert(k.createToken("stays", "watch"))
+	watcher := k.dialWithTokenCert(k.createToken("watcher", "watch", "work"))
+	stays := k.dialWithTokenCert(k.createToken("stays", "watch"))
 	follow := func(m *testMaster) func() error {
 		s, err := m.WatchEvents(ctx, &taskraftv1.WatchEventsRequest{})
 		if err != nil {

@@ -25,7 +25,8 @@ func newSchedule(name, cron, payload string) *taskraftv1.CreateScheduleRequest {
 // A producer sees, replaces and deletes its own schedules, and no others in the same queue.
 func TestSchedulesBelongToTheirToken(t *testing.T) {
 	k, ctx := startKeyedMaster(t), t.Context()
-	mine, theirs := scheduleClient(k.dialWithBearer(k.createToken("mine", "submit:mail"))), scheduleClient(k.dialWithBearer(k.createToken("theirs", "submit:mail")))
+	mine := scheduleClient(k.dialWithBearer(k.createToken("mine", "submit:mail")))
+	theirs := scheduleClient(k.dialWithBearer(k.createToken("theirs", "submit:mail")))
 	want := func(code codes.Code) func(any, error) {
 		return func(_ any, err error) {
 			t.Helper()
@@ -64,7 +65,8 @@ func TestSchedulesCountAgainstTokenRate(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	slow, debt := k.dialWithBearer(resp.GetSecret()), &taskraftv1.SubmitTasksRequest{}
+	slow := k.dialWithBearer(resp.GetSecret())
+	debt := &taskraftv1.SubmitTasksRequest{}
 	for range 1000 {
 		debt.Tasks = append(debt.Tasks, &taskraftv1.TaskSpec{Queue: "other", Kind: "k"})
 	}
@@ -104,7 +106,8 @@ func TestSchedulesCountAgainstTokenRate(t *testing.T) {
 // submit role is not enough.
 func TestBroadcastStaysInItsQueues(t *testing.T) {
 	k, ctx := startKeyedMaster(t), t.Context()
-	prod, team := k.dialWithBearer(k.createToken("workers", "work")), k.dialWithBearer(k.createToken("team", "command:sandbox", "submit:prod"))
+	prod := k.dialWithBearer(k.createToken("workers", "work"))
+	team := k.dialWithBearer(k.createToken("team", "command:sandbox", "submit:prod"))
 	if _, err := prod.RequestTask(ctx, &taskraftv1.RequestTaskRequest{
 		WorkerId: "w1", BootId: "b", Max: 1, PollSeq: 1, Queues: []*taskraftv1.QueueWeight{{Queue: "prod"}}, Ttl: durationpb.New(10 * time.Minute), Wait: durationpb.New(0),
 	}); err != nil {

@@ -14,13 +14,16 @@ import (
 
 func TestArchivedValuesAreDownloadedLikeLiveOnes(t *testing.T) {
 	k := startKeyedMaster(t)
-	m, watcher, reader := k.testMaster, k.dialWithTokenCert(k.createToken("watcher", "watch:q")), k.dialWithTokenCert(k.createToken("reader", "read:q"))
+	m := k.testMaster
+	watcher := k.dialWithTokenCert(k.createToken("watcher", "watch:q"))
+	reader := k.dialWithTokenCert(k.createToken("reader", "read:q"))
 	archiveDead(t, m, "q", true)
 	archiveDead(t, m, "private", false)
 	large := bytes.Repeat(largeDocument, 4)
 	ref := mustUpload(t, m, &v1.Upload{}, large)
 	last := submit(t, m, &v1.TaskSpec{Queue: "q", Attachments: []string{ref}})
-	first, private := submitKilled(t, m, &v1.TaskSpec{Queue: "q", PayloadBlob: ref}), submitKilled(t, m, &v1.TaskSpec{Queue: "private", PayloadBlob: ref})
+	first := submitKilled(t, m, &v1.TaskSpec{Queue: "q", PayloadBlob: ref})
+	private := submitKilled(t, m, &v1.TaskSpec{Queue: "private", PayloadBlob: ref})
 	check := func(where string) {
 		for _, id := range []uint64{first, last} {
 			if got, err := download(t, reader, id, 0, ref); !bytes.Equal(got, large) {

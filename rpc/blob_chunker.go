@@ -52,7 +52,9 @@ func (c *chunker) next(upload uint64) (*fsmpb.WriteBlob, error) {
 			return nil, err
 		}
 		n := copy(free, c.unread)
-		free, c.unread, c.read = free[n:], c.unread[n:], c.read+n
+		free = free[n:]
+		c.unread = c.unread[n:]
+		c.read = c.read + n
 	}
 	if c.read == c.size && c.hashPrefix != nil {
 		c.sum.Reset()

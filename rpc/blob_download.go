@@ -82,9 +82,13 @@ func (s *Server) findBlob(ctx context.Context, req *taskraftv1.DownloadBlobReque
 			return value, err
 		}
 	}
-	payload, result, all := t.Blobs().GetPayload(), t.Blobs().GetResult(), t.OwnedBlobs()
+	payload := t.Blobs().GetPayload()
+	result := t.Blobs().GetResult()
+	all := t.OwnedBlobs()
 	if req.GetInput() != 0 {
-		payload, result, all = in.GetPayloadBlob(), in.GetResultBlob(), []string{in.GetPayloadBlob(), in.GetResultBlob()}
+		payload = in.GetPayloadBlob()
+		result = in.GetResultBlob()
+		all = []string{in.GetPayloadBlob(), in.GetResultBlob()}
 	}
 	ref := cmp.Or(map[string]string{"payload": payload, "result": result}[req.GetBlob()], req.GetBlob())
 	if err := s.checkDownload(ctx, t, in != nil || (!t.State.Terminal() && req.GetBlob() != "result")); err != nil {

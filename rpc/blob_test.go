@@ -106,7 +106,8 @@ func TestInvalidBlobReferencesAreRejected(t *testing.T) {
 
 func TestBlobDigestGrantsNoAccess(t *testing.T) {
 	k := startKeyedMaster(t)
-	owner, other := k.dialWithTokenCert(k.createToken("owner", "submit:mail")), k.dialWithTokenCert(k.createToken("other", "submit:mail", "watch:mail", "work:own", "submit:own"))
+	owner := k.dialWithTokenCert(k.createToken("owner", "submit:mail"))
+	other := k.dialWithTokenCert(k.createToken("other", "submit:mail", "watch:mail", "work:own", "submit:own"))
 	secret := submit(t, owner, &taskraftv1.TaskSpec{Queue: "mail"})
 	finishWithDocument(t, k.testMaster, "mail")
 	ref := blobref.Of(largeDocument)

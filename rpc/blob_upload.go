@@ -84,7 +84,9 @@ func (s *Server) UploadBlob(stream uploadStream) (err error) {
 	}
 	out := &taskraftv1.UploadBlobResponse{Blob: chunks.ref, Position: s.position(pos)}
 	if id != 0 && chunks.read < chunks.size {
-		out.Blob, out.Id, out.Offset = "", id, uint32(chunks.read)
+		out.Blob = ""
+		out.Id = id
+		out.Offset = uint32(chunks.read)
 	}
 	return stream.SendAndClose(out)
 }

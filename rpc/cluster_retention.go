@@ -34,7 +34,8 @@ func (s *Server) SetRetention(ctx context.Context, req *taskraftv1.SetRetentionR
 	case !s.hasFeatureLevel(ctx, feature.Blobs):
 		return nil, featureLevelError(feature.Blobs, "a limit for large values")
 	}
-	set, out := &fsmpb.SetRetention{Count: req.GetRetainCount(), BlobBytes: req.BlobBytes}, new(taskraftv1.SetRetentionResponse)
+	set := &fsmpb.SetRetention{Count: req.GetRetainCount(), BlobBytes: req.BlobBytes}
+	out := new(taskraftv1.SetRetentionResponse)
 	if _, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Linearizable}, func(m *fsm.Machine) {
 		out.RetainCount = m.RetainCount()
 		out.BlobBytes = uint64(m.BlobUsage().Limit)

@@ -87,8 +87,11 @@ func toAPITask(t *fsm.Task, withContent bool) *taskraftv1.Task {
 	}
 	if t.Extras != nil {
 		addTaskExtras(out, t.Extras)
-		out.Steps, out.Waits, out.ParkedFor = toAPISteps(t, withContent), toAPIOpenWaits(t, withContent), toAPIStepWait(t.Steps().BlockingWait())
-		out.DeadlineTime, out.ReplacedBy = toTimestamp(t.Extras.TimeLimitAt), t.Extras.ReplacedBy
+		out.Steps = toAPISteps(t, withContent)
+		out.Waits = toAPIOpenWaits(t, withContent)
+		out.ParkedFor = toAPIStepWait(t.Steps().BlockingWait())
+		out.DeadlineTime = toTimestamp(t.Extras.TimeLimitAt)
+		out.ReplacedBy = t.Extras.ReplacedBy
 		if t.Extras.Called {
 			out.Caller = t.Extras.Follows
 		}
@@ -112,7 +115,9 @@ func toAPITask(t *fsm.Task, withContent bool) *taskraftv1.Task {
 		})
 	}
 	if x := t.Extras; x != nil {
-		out.Batch, out.Follows, out.FollowsBatch = x.Batch, x.Follows, x.FollowsBatch
+		out.Batch = x.Batch
+		out.Follows = x.Follows
+		out.FollowsBatch = x.FollowsBatch
 		addRelations(out.Spec, x, withContent)
 	}
 	if !withContent {
@@ -120,7 +125,9 @@ func toAPITask(t *fsm.Task, withContent bool) *taskraftv1.Task {
 	}
 	out.Spec.Payload, out.Result = t.Payload, t.Result
 	if b := t.Blobs(); b != nil {
-		out.Spec.PayloadBlob, out.ResultBlob, out.Spec.Attachments = b.Payload, b.Result, b.Attachments
+		out.Spec.PayloadBlob = b.Payload
+		out.ResultBlob = b.Result
+		out.Spec.Attachments = b.Attachments
 	}
 	for _, r := range t.Superseded() {
 		out.Superseded = append(out.Superseded, &taskraftv1.Superseded{
@@ -205,8 +212,13 @@ func (s *Server) toAssignments(storage []taskraftv1.Assignment, tasks []*fsm.Tas
 	var labels map[string]string
 	for i, t := range tasks {
 		a := &storage[i]
-		a.Task, a.Fence, a.Queue, a.Kind = t.ID, t.Fence, t.Queue, t.Kind
-		a.Payload, a.ContentType, a.Attempt = t.Payload, t.ContentType, t.Attempts
+		a.Task = t.ID
+		a.Fence = t.Fence
+		a.Queue = t.Queue
+		a.Kind = t.Kind
+		a.Payload = t.Payload
+		a.ContentType = t.ContentType
+		a.Attempt = t.Attempts
 		if x := t.Extras; x != nil && x.Target != nil {
 			a.Broadcast = x.Target.Broadcast
 		}
@@ -215,9 +227,15 @@ func (s *Server) toAssignments(storage []taskraftv1.Assignment, tasks []*fsm.Tas
 			timeout, submitted = duration(left), toTimestamp(t.SubmittedAt)
 		}
 		a.Timeout, a.SubmitTime = timeout, submitted
-		a.SelfFence, a.CompleteOutput, a.Failures, a.MaxAttempts = t.SelfFence, t.CompleteOutput, t.Failures, t.MaxAttempts
+		a.SelfFence = t.SelfFence
+		a.CompleteOutput = t.CompleteOutput
+		a.Failures = t.Failures
+		a.MaxAttempts = t.MaxAttempts
 		if x := t.Extras; x != nil {
-			a.Schedule, a.FireTime, a.Gpus, a.Revision = x.Schedule, toTimestamp(x.FireTime), x.GPUs.Numbers(), x.Revision
+			a.Schedule = x.Schedule
+			a.FireTime = toTimestamp(x.FireTime)
+			a.Gpus = x.GPUs.Numbers()
+			a.Revision = x.Revision
 			a.Traceparent, a.Tracestate = s.cfg.Tracing.attemptContext(t)
 			a.PayloadBlob = t.InputBlob()
 			a.TimeoutIsFinal = t.IsPastTimeLimit(t.Deadline)

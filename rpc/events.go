@@ -105,7 +105,8 @@ func (s *Server) ListEvents(ctx context.Context, req *taskraftv1.ListEventsReque
 		return nil, s.toStatus(err)
 	}
 	defer feed.Close()
-	out, page := &taskraftv1.ListEventsResponse{}, eventPage{limit: size, visible: newRowFilter(ctx, rights.Watch)}
+	out := &taskraftv1.ListEventsResponse{}
+	page := eventPage{limit: size, visible: newRowFilter(ctx, rights.Watch)}
 	waiting, cancel := context.WithTimeout(ctx, time.Duration(wait))
 	defer cancel()
 	for start := time.Now(); !page.isFull(); {

@@ -164,7 +164,8 @@ func (s *Server) bindToSubject(ctx context.Context, v *violations, set *fsmpb.Se
 	literal := known.BoundTo(fsm.Binding{Issuer: set.Issuer, Subject: set.Subject})
 	repeated := literal != nil && literal.Name == set.Name
 	set.Pattern = wildcard.IsPattern(set.Subject) && !repeated
-	issuer, other := known.Issuer(set.Issuer), known.BoundTo(fsm.Binding{Issuer: set.Issuer, Subject: set.Subject, Pattern: set.Pattern})
+	issuer := known.Issuer(set.Issuer)
+	other := known.BoundTo(fsm.Binding{Issuer: set.Issuer, Subject: set.Subject, Pattern: set.Pattern})
 	switch {
 	case set.Issuer == "" || set.Subject == "":
 		v.add("issuer", "want both an issuer and a subject, or neither")

@@ -195,7 +195,10 @@ func (v *violations) parseCertificates(field, text string) string {
 func toAPIIssuer(i *fsmpb.Issuer) *taskraftv1.Issuer {
 	out := &taskraftv1.Issuer{Name: i.Name, Url: i.Url, Audience: i.Audience, KeysFetchTime: toTimestamp(i.KeysFetched), ProviderCa: i.Ca}
 	if i.ClientId != "" {
-		out.ClientId, out.RedirectUrl, out.Scopes, out.LoginFor = i.ClientId, i.RedirectUrl, i.Scopes, durationpb.New(time.Duration(i.LoginFor))
+		out.ClientId = i.ClientId
+		out.RedirectUrl = i.RedirectUrl
+		out.Scopes = i.Scopes
+		out.LoginFor = durationpb.New(time.Duration(i.LoginFor))
 		out.AllowUnverifiedEmail = i.AllowUnverifiedEmail
 	}
 	for _, r := range i.Rules {

@@ -13,7 +13,9 @@ import (
 
 // The frozen data of level 5 has the issuer corp, and a user named ada@example.com.
 func TestIssuersAtLevel5(t *testing.T) {
-	k, idp, ctx := startKeyedMaster(t, withReleasedData(t, 5)), ssotest.Start(t), t.Context()
+	k := startKeyedMaster(t, withReleasedData(t, 5))
+	idp := ssotest.Start(t)
+	ctx := t.Context()
 	_, err := k.SetIssuerRule(ctx, &taskraftv1.SetIssuerRuleRequest{Name: "corp", Claim: "groups=team-*", May: []string{"watch"}})
 	wantStatus(t, err, codes.FailedPrecondition, reason.LevelRefused, "")
 	_, err = k.CreateToken(ctx, &taskraftv1.CreateTokenRequest{Name: "jobs", May: []string{"work"}, Issuer: "corp", Subject: "job-*"})

@@ -130,6 +130,8 @@ func (o *taskOutput) useResult(at output.Position, prevFence uint64) uint64 {
 	}
 	c.Data, c.End = nil, true
 	o.view.Replace(a.Fence, append(chunks, c))
-	a.Size, a.Missing, a.Complete = c.Offset, 0, true
+	a.Size = c.Offset
+	a.Missing = 0
+	a.Complete = true
 	return a.Fence
 }

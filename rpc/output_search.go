@@ -110,7 +110,8 @@ func (s *Server) searchOutput(ctx context.Context, q *outputSearch) (more bool, 
 			}
 			q.numSearched++
 		}
-		q.tasks.before, q.mark = reader.SkipTasksWithoutOutput(q.tasks.low), output.Mark{}
+		q.tasks.before = reader.SkipTasksWithoutOutput(q.tasks.low)
+		q.mark = output.Mark{}
 		more = q.tasks.before > 1
 		if !more || time.Now().After(q.grep.Until) {
 			return more, nil

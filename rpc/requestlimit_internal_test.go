@@ -88,7 +88,8 @@ func TestCompressedMessagesWait(t *testing.T) {
 				t.Error(err)
 			}
 		}
-		unary, stream := &callReservation{limiter: &in}, &callReservation{limiter: &in, isStream: true}
+		unary := &callReservation{limiter: &in}
+		stream := &callReservation{limiter: &in, isStream: true}
 		receive(stream, gzipBytes(nil))
 
 		var calls sync.WaitGroup
@@ -148,7 +149,8 @@ func TestMessagesAreChargedTheirDecodedSize(t *testing.T) {
 		for _, stream := range []bool{false, true} {
 			var in requestLimiter
 			in.usedBytes.Store(maxInflightBytes - 2*decoded)
-			first, second := &callReservation{limiter: &in, isStream: stream}, &callReservation{limiter: &in, isStream: stream}
+			first := &callReservation{limiter: &in, isStream: stream}
+			second := &callReservation{limiter: &in, isStream: stream}
 			for i, step := range []struct {
 				call    *callReservation
 				message []byte

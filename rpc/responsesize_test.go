@@ -105,7 +105,9 @@ func TestPagesOfLargeRecordsStayUnderMessageLimit(t *testing.T) {
 		}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			got, pages, token := 0, 0, ""
+			got := 0
+			pages := 0
+			token := ""
 			for {
 				answer, n, next, err := c.page(t.Context(), token)
 				if err != nil {
@@ -114,7 +116,9 @@ func TestPagesOfLargeRecordsStayUnderMessageLimit(t *testing.T) {
 				if size := proto.Size(answer); size > defaultClientMaxBytes {
 					t.Errorf("page %d has %d bytes", pages+1, size)
 				}
-				got, pages, token = got+n, pages+1, next
+				got = got + n
+				pages = pages + 1
+				token = next
 				if next == "" {
 					break
 				}

@@ -34,7 +34,8 @@ func describeShortening(s fsm.Shortening) string {
 	if s.OnlyValues {
 		subject = "the payloads, results and steps of " + subject
 	}
-	before, after := formatRetention(s.Before.Longest()), formatRetention(s.After.Longest())
+	before := formatRetention(s.Before.Longest())
+	after := formatRetention(s.After.Longest())
 	switch shorter := s.After.Longest() < s.Before.Longest(); {
 	case shorter && s.LowerLimits:
 		return fmt.Sprintf("keeps %s for at most %s instead of %s, and loses those beyond its limit on their number or size at once", subject, after, before)

@@ -15,7 +15,8 @@ func days(n int) *durationpb.Duration { return durationpb.New(time.Duration(n) *
 
 func TestSettingsThatShortenRetentionWarn(t *testing.T) {
 	const remedy = "; its own retention settings override the archive's period: to use that period, set the queue's archive to all (--archive all)"
-	all, none := new(taskraftv1.Archiving_ARCHIVING_ALL), new(taskraftv1.Archiving_ARCHIVING_NONE)
+	all := new(taskraftv1.Archiving_ARCHIVING_ALL)
+	none := new(taskraftv1.Archiving_ARCHIVING_NONE)
 	m := startMaster(t)
 	for i, tt := range []struct {
 		before, change *taskraftv1.QueueSettings

@@ -25,7 +25,9 @@ const (
 func (s *Server) CreateSchedule(ctx context.Context, req *taskraftv1.CreateScheduleRequest) (*taskraftv1.CreateScheduleResponse, error) {
 	var v violations
 	set := s.parseScheduleSpec(&v, req.GetSpec())
-	set.Schedule, set.Replace, set.Paused = req.GetName(), req.GetReplace(), req.GetPaused()
+	set.Schedule = req.GetName()
+	set.Replace = req.GetReplace()
+	set.Paused = req.GetPaused()
 	cmd := newCommand(ctx, &v, req.GetCall())
 	cmd.Kind = &fsmpb.Command_SetSchedule{SetSchedule: set}
 	if name := req.GetName(); scheduleNameRule.matches(name) && !queueNameRule.matches(name) && s.isBelowLevel(&v, feature.ScheduleNames) {
@@ -105,7 +107,8 @@ func (s *Server) ListSchedules(ctx context.Context, req *taskraftv1.ListSchedule
 		return nil, err
 	}
 	var page []*fsm.Schedule
-	out, visible := &taskraftv1.ListSchedulesResponse{}, newRowFilter(ctx, rights.Watch)
+	out := &taskraftv1.ListSchedulesResponse{}
+	visible := newRowFilter(ctx, rights.Watch)
 	pos, err := s.node.Read(ctx, leader.ReadOptions{Level: level, MinIndex: req.GetMinIndex()}, func(m *fsm.Machine) {
 		for c := range m.SchedulesAfter(after) {
 			if !visible.allowsQueue(scheduleQueue(c)) && !visible.caller.IsCreator(c.Maker) {

@@ -91,7 +91,8 @@ func (v *violations) parseFireTime(field string, in *timestamppb.Timestamp) time
 // parseBackfillRange validates the range of a backfill. The range must be in the past, because the
 // schedule itself fires for future times.
 func (v *violations) parseBackfillRange(from, to *timestamppb.Timestamp) (start, end time.Time) {
-	start, end = v.parseFireTime("start_time", from), v.parseFireTime("end_time", to)
+	start = v.parseFireTime("start_time", from)
+	end = v.parseFireTime("end_time", to)
 	switch {
 	case from == nil || to == nil:
 	case !end.After(start):

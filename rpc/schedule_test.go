@@ -44,7 +44,8 @@ func TestBadSchedules(t *testing.T) {
 		{"", "parents", "spec.task.after", with(func(s *taskraftv1.ScheduleSpec) { s.Task.After = []uint64{1} })},
 		{"", "negative jitter", "spec.jitter", with(func(s *taskraftv1.ScheduleSpec) { s.Jitter = durationpb.New(-time.Second) })},
 		{"", "jitter beyond the expiry", "spec.jitter", with(func(s *taskraftv1.ScheduleSpec) {
-			s.Jitter, s.Task.ExpiresIn = durationpb.New(time.Hour), durationpb.New(time.Minute)
+			s.Jitter = durationpb.New(time.Hour)
+			s.Task.ExpiresIn = durationpb.New(time.Minute)
 		})},
 		{"E12", "misfire policy", "spec.misfire", with(func(s *taskraftv1.ScheduleSpec) { s.Misfire = 99 })},
 		{"E12", "overlap policy", "spec.overlap", with(func(s *taskraftv1.ScheduleSpec) { s.Overlap = 99 })},
@@ -96,7 +97,8 @@ func TestScheduleLifecycle(t *testing.T) {
 	ctx := t.Context()
 	req := newScheduleRequest("s", "@every 1s")
 	req.Spec.Overlap = taskraftv1.OverlapPolicy_OVERLAP_SKIP
-	req.Spec.Task.Kind, req.Spec.Task.Timeout = "poll", durationpb.New(time.Minute)
+	req.Spec.Task.Kind = "poll"
+	req.Spec.Task.Timeout = durationpb.New(time.Minute)
 	made, err := c.CreateSchedule(ctx, req)
 	if err != nil || made.GetExisting() || len(made.GetSchedule().GetNextTimes()) != 5 {
 		t.Fatalf("create: %v, %v", made, err)

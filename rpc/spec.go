@@ -53,7 +53,8 @@ func (s *Server) parseSpecInto(out *fsmpb.TaskSpec, v *violations, in *taskraftv
 	if in.GetCmd() != "" {
 		v.parseCommandLine("cmd", in, out)
 	}
-	out.PayloadBlob, out.Attachments = in.GetPayloadBlob(), in.GetAttachments()
+	out.PayloadBlob = in.GetPayloadBlob()
+	out.Attachments = in.GetAttachments()
 	if in.GetBroadcast() == nil || s.checkNoBlobs(v, "", "a broadcast", in) {
 		s.checkValue(v, "payload", out.Payload, out.PayloadBlob, s.cfg.MaxPayload)
 		s.checkBlobRefs(v, "attachments", out.Attachments...)
@@ -242,7 +243,8 @@ func (v *violations) parseLabels(field string, labels map[string]string) []*fsmp
 	if len(labels) > maxLabels {
 		v.add(field, "got %d, want at most %d", len(labels), maxLabels)
 	}
-	all, out := make([]fsmpb.Label, len(labels)), make([]*fsmpb.Label, 0, len(labels))
+	all := make([]fsmpb.Label, len(labels))
+	out := make([]*fsmpb.Label, 0, len(labels))
 	for key, value := range labels {
 		switch {
 		case key == "" || len(key) > maxLabelKeyBytes || strings.Contains(key, "\x00"):

@@ -20,7 +20,8 @@ func TestStartTimesAreConvertedAfterClockWasAhead(t *testing.T) {
 			Applied:   func(cluster.AppliedEntry) {},
 		})
 	})
-	updated, parent := submit(t, m, &v1.TaskSpec{}), submit(t, m, &v1.TaskSpec{Queue: "flows"})
+	updated := submit(t, m, &v1.TaskSpec{})
+	parent := submit(t, m, &v1.TaskSpec{Queue: "flows"})
 	fence := pullTask(t, m, "w", 1, "flows").GetFence()
 	ahead.Store(0)
 

@@ -68,7 +68,8 @@ func (s *Server) checkReplaceLevel(ctx context.Context, specs []*fsmpb.TaskSpec)
 // same call.
 func replaceAcrossQueuesError(index int, id uint64, queue string) error {
 	item := strconv.Itoa(index)
-	meta, holder := map[string]string{"item": item, "queue": queue}, "an earlier task in the call"
+	meta := map[string]string{"item": item, "queue": queue}
+	holder := "an earlier task in the call"
 	if id != 0 {
 		meta["id"] = strconv.FormatUint(id, 10)
 		holder = "task " + meta["id"]

@@ -92,7 +92,8 @@ func followUpDigest(sum uint64, specs []*fsmpb.TaskSpec) uint64 {
 func missingParentError(res fsm.Result, first int) error {
 	for i, o := range res.Outcomes {
 		if o == fsm.NoParent {
-			item, parent := strconv.Itoa(first+i), strconv.FormatUint(res.IDs[i], 10)
+			item := strconv.Itoa(first + i)
+			parent := strconv.FormatUint(res.IDs[i], 10)
 			return statusError(codes.NotFound, reason.ParentNotFound, "tasks["+item+"].after: there is no task "+parent,
 				map[string]string{"item": item, "id": parent})
 		}

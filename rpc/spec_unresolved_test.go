@@ -26,7 +26,8 @@ func TestGetReturnsEveryOption(t *testing.T) {
 		Traceparent: "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01", Tracestate: "a=b",
 	}
 	unique := proto.Clone(plain).(*taskraftv1.TaskSpec)
-	unique.UniqueKey, unique.UniqueUntil = "u", taskraftv1.UniqueUntil_UNIQUE_UNTIL_START
+	unique.UniqueKey = "u"
+	unique.UniqueUntil = taskraftv1.UniqueUntil_UNIQUE_UNTIL_START
 	broadcast := &taskraftv1.TaskSpec{Queue: "q", Broadcast: &taskraftv1.BroadcastSpec{
 		Selector: map[string]string{"role": "web"}, Require: 2, Deadline: durationpb.New(time.Hour), LateJoiners: true,
 	}}
@@ -64,12 +65,18 @@ func TestGetReturnsEveryOption(t *testing.T) {
 
 	parent := submit(t, m, &taskraftv1.TaskSpec{Queue: "q"})
 	task := proto.Clone(unique).(*taskraftv1.TaskSpec)
-	task.RequestId, task.After, task.AfterPolicy = "r", []uint64{parent}, taskraftv1.AfterPolicy_AFTER_RUN
+	task.RequestId = "r"
+	task.After = []uint64{parent}
+	task.AfterPolicy = taskraftv1.AfterPolicy_AFTER_RUN
 	traced := proto.Clone(broadcast).(*taskraftv1.TaskSpec) // a follow-up would otherwise inherit the task's trace
-	traced.Traceparent, traced.Tracestate = plain.GetTraceparent(), plain.GetTracestate()
-	task.OnSuccess, task.OnDead = []*taskraftv1.TaskSpec{plain}, []*taskraftv1.TaskSpec{plain, traced}
+	traced.Traceparent = plain.GetTraceparent()
+	traced.Tracestate = plain.GetTracestate()
+	task.OnSuccess = []*taskraftv1.TaskSpec{plain}
+	task.OnDead = []*taskraftv1.TaskSpec{plain, traced}
 	ref := mustUpload(t, m, &taskraftv1.Upload{}, largeDocument)
-	task.Payload, task.PayloadBlob, task.Attachments = nil, ref, []string{ref}
+	task.Payload = nil
+	task.PayloadBlob = ref
+	task.Attachments = []string{ref}
 	got, err := taskraftv1.NewTaskServiceClient(m.conn).GetTask(blobAwareContext(t), &taskraftv1.GetTaskRequest{Id: submit(t, m, task)})
 	if err != nil {
 		t.Fatal(err)

@@ -30,7 +30,9 @@ func TestMasterWithoutQuorumNeverReportsNotFound(t *testing.T) {
 		}
 		cfg.Peers = append(cfg.Peers, cluster.Peer{Name: name, Raft: addr})
 	}
-	cfg.Name, cfg.DataDir, cfg.Logger = "n1", t.TempDir()+"/n1", slog.New(slog.DiscardHandler)
+	cfg.Name = "n1"
+	cfg.DataDir = t.TempDir() + "/n1"
+	cfg.Logger = slog.New(slog.DiscardHandler)
 	cfg.Bind = cfg.Peers[0].Raft
 	rc := rpc.DefaultConfig()
 	rc.Logger = cfg.Logger

@@ -199,7 +199,10 @@ func (s *Server) GetTask(ctx context.Context, req *taskraftv1.GetTaskRequest) (*
 		return &taskraftv1.GetTaskResponse{Task: out, Position: s.position(pos)}, nil
 	}
 	out := s.toLiveTask(found, true)
-	out.WaitsFor, out.WaitsForWorker, out.KeptUntil, out.WaitsBehind = uint32(waits), needs, toTimestamp(keptUntil), behind
+	out.WaitsFor = uint32(waits)
+	out.WaitsForWorker = needs
+	out.KeptUntil = toTimestamp(keptUntil)
+	out.WaitsBehind = behind
 	out.HeldBy = heldBy
 	return &taskraftv1.GetTaskResponse{Task: out, Position: s.position(pos)}, nil
 }
@@ -381,9 +384,11 @@ func keyHeldError(holder uint64, advice string, meta map[string]string) error {
 // command was rejected, so it omits the task's state if that has since changed to one that would be
 // accepted.
 func (s *Server) wrongStateMessage(ctx context.Context, cmd *fsmpb.Command, id uint64) string {
-	rule, accepted := "only finished tasks can be deleted", []fsm.State{fsm.Succeeded, fsm.Dead, fsm.Cancelled}
+	rule := "only finished tasks can be deleted"
+	accepted := []fsm.State{fsm.Succeeded, fsm.Dead, fsm.Cancelled}
 	if cmd.GetRetry() != nil {
-		rule, accepted = "only DEAD or CANCELLED tasks can be retried", accepted[1:]
+		rule = "only DEAD or CANCELLED tasks can be retried"
+		accepted = accepted[1:]
 	}
 	var t *fsm.Task
 	_, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) { t, _ = m.Task(id) })

@@ -143,7 +143,8 @@ func TestDeletionReachesTheArchive(t *testing.T) {
 	archiveDead(t, m, "a", true)
 	archiveDead(t, m, "b", true)
 	first := submitKilled(t, m, &v1.TaskSpec{Queue: "a", RequestId: "r"})
-	second, ofQueue := submitKilled(t, m, &v1.TaskSpec{Queue: "a"}), submitKilled(t, m, &v1.TaskSpec{Queue: "b"})
+	second := submitKilled(t, m, &v1.TaskSpec{Queue: "a"})
+	ofQueue := submitKilled(t, m, &v1.TaskSpec{Queue: "b"})
 	promised := submitKilled(t, m, &v1.TaskSpec{Queue: "a", Retain: durationpb.New(1e12)})
 	if got, err := m.WaitTask(t.Context(), &v1.WaitTaskRequest{Id: first}); err != nil || !got.GetDone() {
 		t.Errorf("%v, %v", got, err)
@@ -187,7 +188,8 @@ func TestArchiveKeepsPermissions(t *testing.T) {
 	k := startKeyedMaster(t)
 	archiveDead(t, k.testMaster, "mail", true)
 	archiveDead(t, k.testMaster, "pay", true)
-	maker, watcher := k.dialWithTokenCert(k.createToken("maker", "submit:mail")), k.dialWithTokenCert(k.createToken("watcher", "watch:mail"))
+	maker := k.dialWithTokenCert(k.createToken("maker", "submit:mail"))
+	watcher := k.dialWithTokenCert(k.createToken("watcher", "watch:mail"))
 	own := submit(t, maker, &v1.TaskSpec{Queue: "mail", Payload: []byte("secret")})
 	if _, err := k.KillTask(t.Context(), &v1.KillTaskRequest{Id: own}); err != nil {
 		t.Fatal(err)
@@ -262,7 +264,8 @@ func TestWaitersGetArchivedResults(t *testing.T) {
 	var ids []uint64
 	payload := make([]byte, 60<<10) // in total more than fits into the cache of removed records, or into one search
 	for i, queue := range append([]string{"bare"}, slices.Repeat([]string{"kept"}, 430)...) {
-		id, worker := submit(t, m, &v1.TaskSpec{Queue: queue, Payload: payload}), fmt.Sprint("w", i)
+		id := submit(t, m, &v1.TaskSpec{Queue: queue, Payload: payload})
+		worker := fmt.Sprint("w", i)
 		complete(t, m, worker, id, pullTask(t, m, worker, 1, queue).GetFence(), fmt.Sprint(id))
 		ids = append(ids, id)
 	}

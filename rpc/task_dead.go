@@ -28,7 +28,8 @@ func (s *Server) ListDead(ctx context.Context, req *taskraftv1.ListDeadRequest) 
 	if err := v.err(); err != nil {
 		return nil, err
 	}
-	out, visible := &taskraftv1.ListDeadResponse{}, newRowFilter(ctx, rights.Read)
+	out := &taskraftv1.ListDeadResponse{}
+	visible := newRowFilter(ctx, rights.Read)
 	var page pageBudget
 	hidden := 0
 	pos, err := s.node.Read(ctx, leader.ReadOptions{Level: level, MinIndex: req.GetMinIndex()}, func(m *fsm.Machine) {
@@ -69,7 +70,8 @@ func (s *Server) ListDeadGroups(ctx context.Context, req *taskraftv1.ListDeadGro
 	if err := v.err(); err != nil {
 		return nil, err
 	}
-	out, visible := &taskraftv1.ListDeadGroupsResponse{}, newRowFilter(ctx, rights.Read)
+	out := &taskraftv1.ListDeadGroupsResponse{}
+	visible := newRowFilter(ctx, rights.Read)
 	last := uint64(0)
 	var page pageBudget
 	pos, err := s.node.Read(ctx, leader.ReadOptions{Level: level, MinIndex: req.GetMinIndex()}, func(m *fsm.Machine) {

@@ -15,7 +15,8 @@ import (
 func (s *Server) ListInputs(ctx context.Context, req *taskraftv1.ListInputsRequest) (*taskraftv1.ListInputsResponse, error) {
 	var v violations
 	v.checkID(req.GetId())
-	size, scope := v.parsePageSize(req.GetPageSize()), "inputs of "+strconv.FormatUint(req.GetId(), 10)
+	size := v.parsePageSize(req.GetPageSize())
+	scope := "inputs of " + strconv.FormatUint(req.GetId(), 10)
 	after, ok := decodePageToken(req.GetPageToken(), scope) // the last input's id, or the number of children already returned
 	children := req.GetChildren()
 	if !ok || (len(children) > 0 && after > uint64(len(children))) {
@@ -80,7 +81,9 @@ func toAPIInput(m *fsm.Machine, t *fsm.Task, id uint64) *taskraftv1.Input {
 		return &taskraftv1.Input{Id: id, Unavailable: inputForbidden}
 	}
 	out := toAPIInputOutcome(in)
-	out.Payload, out.PayloadBlob, out.ContentType = in.Payload, in.Blobs().GetPayload(), in.ContentType
+	out.Payload = in.Payload
+	out.PayloadBlob = in.Blobs().GetPayload()
+	out.ContentType = in.ContentType
 	return out
 }
 

@@ -57,7 +57,8 @@ func (s *Server) ListQueues(ctx context.Context, req *taskraftv1.ListQueuesReque
 	if err := v.err(); err != nil {
 		return nil, err
 	}
-	out, visible := &taskraftv1.ListQueuesResponse{}, newRowFilter(ctx, rights.Watch)
+	out := &taskraftv1.ListQueuesResponse{}
+	visible := newRowFilter(ctx, rights.Watch)
 	var page pageBudget
 	pos, err := s.node.Read(ctx, leader.ReadOptions{Level: level, MinIndex: req.GetMinIndex()}, func(m *fsm.Machine) {
 		presence := m.Presence()

@@ -27,7 +27,8 @@ func TestHistoryIsNotTrustedInAnotherQueue(t *testing.T) {
 		}
 		team := k.dialWithTokenCert(k.createToken("team", "submit:orders,drafts", "operate:drafts", "work:drafts"))
 		ok(k.UpdateQueue(ctx, &v1.UpdateQueueRequest{Name: "orders", Settings: &v1.QueueSettings{RequireSignalRole: new(true)}}))
-		draft, move := &v1.TaskSpec{Queue: "drafts", Kind: "order"}, &v1.TaskChanges{Queue: new("orders")}
+		draft := &v1.TaskSpec{Queue: "drafts", Kind: "order"}
+		move := &v1.TaskChanges{Queue: new("orders")}
 		forged := submit(t, team, draft)
 		a := pullTask(t, team, "forger", 1, "drafts")
 		ok(team.RecordSteps(ctx, &v1.RecordStepsRequest{WorkerId: "forger", BootId: "forger-boot", Steps: []*v1.StepDone{{Task: forged, Fence: a.GetFence(), Name: "paid"}}}))

@@ -92,7 +92,9 @@ func checkCopyable(req *taskraftv1.RetryTaskRequest, r archive.Record) error {
 // applied.
 func copySpec(req *taskraftv1.RetryTaskRequest, r archive.Record) *taskraftv1.TaskSpec {
 	spec, c := toAPITask(r.Task, true).GetSpec(), req.GetChanges()
-	spec.RequestId, spec.After, spec.AfterPolicy = "", nil, 0
+	spec.RequestId = ""
+	spec.After = nil
+	spec.AfterPolicy = 0
 	if r.QueueRetain {
 		spec.Retain = nil
 	}

@@ -145,7 +145,9 @@ func (q *taskSearch) merge(found *archive.SearchResult) {
 // scanState calls take for each matching task in the state, while holding the state's lock, until
 // take returns false or limit has elapsed. All matches with an id of low or higher have been taken.
 func (s *Server) scanState(ctx context.Context, q *taskSearch, limit time.Duration, take func(*waitExplainer, *fsm.Task) bool) (pos leader.Position, low uint64, timedOut bool, err error) {
-	f, match, start := q.filter, q.filter.matcher(), time.Now()
+	f := q.filter
+	match := q.filter.matcher()
+	start := time.Now()
 	large := &largeValueSearch{filter: f, read: s.readValue}
 	for read, before := q.read, q.before; ; read = (leader.ReadOptions{Level: leader.Stale}) {
 		paused := false
@@ -155,7 +157,9 @@ func (s *Server) scanState(ctx context.Context, q *taskSearch, limit time.Durati
 			if f.archived != nil && *f.archived {
 				return
 			}
-			tasks, bytes, explainer := 0, 0, waitExplainer{m: m}
+			tasks := 0
+			bytes := 0
+			explainer := waitExplainer{m: m}
 			histories := 0
 			for t := range q.visible.find(m, f.TaskFilter, before) {
 				batchFull := (q.alwaysYield || f.needsScan()) && (tasks >= scanBatchTasks || bytes >= scanBatchBytes)
@@ -168,14 +172,18 @@ func (s *Server) scanState(ctx context.Context, q *taskSearch, limit time.Durati
 					matches, known = large.cachedMatch(f.largeValues(t))
 				}
 				if !known {
-					paused, owner, unread = true, t.ID, f.largeValues(t)
+					paused = true
+					owner = t.ID
+					unread = f.largeValues(t)
 					return
 				}
 				if matches && !take(&explainer, t) {
 					low = t.ID + 1
 					return
 				}
-				before, tasks, bytes = t.ID, tasks+1, bytes+len(t.Payload)+len(t.Result)
+				before = t.ID
+				tasks = tasks + 1
+				bytes = bytes + len(t.Payload) + len(t.Result)
 				histories += t.Steps().MemorySize()
 			}
 		})

@@ -13,7 +13,8 @@ func TestTextFiltersSearchLargeValues(t *testing.T) {
 	archiveDead(t, m, "q", true)
 	const address = `ada@ex\u0061mple.org`
 	acrossChunks := slices.Concat(largeDocument[:fsm.BlobChunk-5], []byte(address), largeDocument)
-	with, without := mustUpload(t, m, &v1.Upload{}, acrossChunks), mustUpload(t, m, &v1.Upload{}, largeDocument)
+	with := mustUpload(t, m, &v1.Upload{}, acrossChunks)
+	without := mustUpload(t, m, &v1.Upload{}, largeDocument)
 	var want []uint64
 	for range 3 {
 		small := submit(t, m, &v1.TaskSpec{Queue: "q", Payload: []byte(address)})

@@ -227,7 +227,9 @@ func toAPIStepWait(w *fsm.Wait) *taskraftv1.StepWait {
 // signals have supplied.
 func clearStepContent(all []*taskraftv1.Step) {
 	for _, s := range all {
-		s.Result, s.ResultBlob, s.Error = nil, "", ""
+		s.Result = nil
+		s.ResultBlob = ""
+		s.Error = ""
 		s.Bundle, s.BundleOffset = "", 0
 		s.RequestId = ""
 	}

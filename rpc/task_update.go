@@ -161,7 +161,9 @@ func (s *Server) parseRetryChanges(v *violations, req *taskraftv1.RetryTaskReque
 	if out == nil {
 		out = new(fsmpb.Change)
 	}
-	out.Payload, out.PayloadBlob, out.ContentType = req.Payload, req.PayloadBlob, req.ContentType
+	out.Payload = req.Payload
+	out.PayloadBlob = req.PayloadBlob
+	out.ContentType = req.ContentType
 	return out
 }
 

@@ -126,7 +126,9 @@ func setsStartTime(c *fsmpb.Change) bool {
 // warnOfEarlyStarts warns of tasks that a bulk retry starts before they were due. Call it before
 // the retry.
 func (s *Server) warnOfEarlyStarts(ctx context.Context, v *violations, filter *fsmpb.TaskFilter) {
-	checked, early, now := 0, 0, s.node.Now()
+	checked := 0
+	early := 0
+	now := s.node.Now()
 	s.readForWarnings(ctx, func(m *fsm.Machine) {
 		for t := range m.Find(filter, 0) {
 			checked++

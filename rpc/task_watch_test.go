@@ -67,7 +67,9 @@ func TestWatchTasks(t *testing.T) {
 	var got taskraftv1.WatchTasksResponse
 	for len(got.GetEnded())+len(got.GetForgotten())+len(got.GetUnknown()) < 3 {
 		resp := w.mustRecv()
-		got.Ended, got.Forgotten, got.Unknown = append(got.GetEnded(), resp.GetEnded()...), append(got.GetForgotten(), resp.GetForgotten()...), append(got.GetUnknown(), resp.GetUnknown()...)
+		got.Ended = append(got.GetEnded(), resp.GetEnded()...)
+		got.Forgotten = append(got.GetForgotten(), resp.GetForgotten()...)
+		got.Unknown = append(got.GetUnknown(), resp.GetUnknown()...)
 	}
 	if len(got.GetEnded()) != 1 || got.GetEnded()[0].GetId() != ended || string(got.GetEnded()[0].GetResult()) != "HELLO" || len(got.GetEnded()[0].GetSpec().GetPayload()) != 0 {
 		t.Errorf("ended %v, want task %d with its result and without its payload", got.GetEnded(), ended)

@@ -27,7 +27,8 @@ func suspend(t *testing.T, m *testMaster, a *taskraftv1.Assignment, start ...*ta
 // another queue.
 func TestChildTaskBelongsToWorkerToken(t *testing.T) {
 	k := startKeyedMaster(t)
-	shop, worker := k.dialWithTokenCert(k.createToken("shop", "submit:default")), k.dialWithTokenCert(k.createToken("worker", "work:default", "submit:payments"))
+	shop := k.dialWithTokenCert(k.createToken("shop", "submit:default"))
+	worker := k.dialWithTokenCert(k.createToken("worker", "work:default", "submit:payments"))
 	order := submit(t, shop, &spec{})
 	a := pullSteps(t, worker, 1)
 	call := func(queue string) []*taskraftv1.Park {
@@ -57,8 +58,10 @@ func TestChildTaskBelongsToWorkerToken(t *testing.T) {
 
 func TestSignalPermissions(t *testing.T) {
 	k := startKeyedMaster(t)
-	shop, operator := k.dialWithTokenCert(k.createToken("shop", "submit:default")), k.dialWithTokenCert(k.createToken("operator", "operate"))
-	approver, other := k.dialWithTokenCert(k.createToken("approver", "signal:default")), k.dialWithTokenCert(k.createToken("other", "signal:mail"))
+	shop := k.dialWithTokenCert(k.createToken("shop", "submit:default"))
+	operator := k.dialWithTokenCert(k.createToken("operator", "operate"))
+	approver := k.dialWithTokenCert(k.createToken("approver", "signal:default"))
+	other := k.dialWithTokenCert(k.createToken("other", "signal:mail"))
 	id := submit(t, shop, &spec{UniqueKey: "order-17"})
 	signal := func(who *testMaster) error {
 		resp, err := who.SignalTask(t.Context(), &taskraftv1.SignalTaskRequest{UniqueKey: "order-17", Name: "approve"})
@@ -102,7 +105,8 @@ func TestSignalPermissions(t *testing.T) {
 
 func TestSignalWithStartRequiresSubmitAndSignal(t *testing.T) {
 	k := startKeyedMaster(t)
-	shop, other := k.dialWithTokenCert(k.createToken("shop", "submit")), k.dialWithTokenCert(k.createToken("other", "submit"))
+	shop := k.dialWithTokenCert(k.createToken("shop", "submit"))
+	other := k.dialWithTokenCert(k.createToken("other", "submit"))
 	send := func(who *testMaster, key string, start *spec) (*taskraftv1.SignalTaskResponse, error) {
 		return who.SignalTask(t.Context(), &taskraftv1.SignalTaskRequest{UniqueKey: key, Name: "go", Start: start})
 	}
@@ -137,7 +141,8 @@ func TestSignalsCountTowardsTheRate(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	slow, id := k.dialWithTokenCert(token.GetSecret()), submit(t, k.testMaster, &spec{})
+	slow := k.dialWithTokenCert(token.GetSecret())
+	id := submit(t, k.testMaster, &spec{})
 	for n := 0; n < 1000 && err == nil; n++ {
 		_, err = slow.SignalTask(t.Context(), &taskraftv1.SignalTaskRequest{Id: id, Name: "tick"})
 	}
@@ -147,7 +152,8 @@ func TestSignalsCountTowardsTheRate(t *testing.T) {
 // Naming a task as a dependency grants no access to its result.
 func TestListInputsChecksPermissions(t *testing.T) {
 	k := startKeyedMaster(t)
-	shop, worker := k.dialWithTokenCert(k.createToken("shop", "submit")), k.dialWithTokenCert(k.createToken("worker", "work"))
+	shop := k.dialWithTokenCert(k.createToken("shop", "submit"))
+	worker := k.dialWithTokenCert(k.createToken("worker", "work"))
 	parents := []uint64{submit(t, k.testMaster, &spec{}), submit(t, shop, &spec{Payload: []byte("in")}), submit(t, shop, &spec{})}
 	child := submit(t, shop, &spec{Queue: "later", After: parents})
 	for i := range parents {
@@ -258,7 +264,8 @@ func TestCancelSignalOfARevokedToken(t *testing.T) {
 func TestReportHandlersTreatsOtherQueuesAsFinished(t *testing.T) {
 	k := startKeyedMaster(t)
 	worker := k.dialWithTokenCert(k.createToken("worker", "work:default"))
-	own, foreign := submit(t, k.testMaster, &spec{}), submit(t, k.testMaster, &spec{Queue: "payments"})
+	own := submit(t, k.testMaster, &spec{})
+	foreign := submit(t, k.testMaster, &spec{Queue: "payments"})
 	got, err := worker.ReportHandlers(t.Context(), &taskraftv1.ReportHandlersRequest{WorkerId: "w1", BootId: "b", Kept: []uint64{own, foreign}})
 	if err != nil || len(got.GetGone()) != 1 || got.GetGone()[0] != foreign {
 		t.Errorf("got %v, %v, want only task %d", got, err, foreign)

@@ -153,7 +153,9 @@ func (s *Server) WhoAmI(ctx context.Context, _ *taskraftv1.WhoAmIRequest) (*task
 	out := &taskraftv1.WhoAmIResponse{Principal: principal(ctx, nil), May: []string{string(rights.Admin)}}
 	if call := tokenCallFrom(ctx); call != nil {
 		t := call.Caller().Token
-		out.Token, out.May, out.ExpireTime = t.Name, t.Rights.Strings(), toTimestamp(t.Expires)
+		out.Token = t.Name
+		out.May = t.Rights.Strings()
+		out.ExpireTime = toTimestamp(t.Expires)
 		if login, ok := call.Caller().Login(); ok {
 			out.ExpireTime = toTimestamp(login.Expires)
 		}

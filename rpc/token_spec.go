@@ -85,7 +85,9 @@ func (s *Server) parseOrCreateSecret(v *violations, in *taskraftv1.NewSecret) (l
 	if err != nil {
 		panic(err) // unreachable: NewToken has just created it
 	}
-	id, sum, key := t.ID(), t.Sum(), t.Cluster()
+	id := t.ID()
+	sum := t.Sum()
+	key := t.Cluster()
 	return line, &fsmpb.TokenSecret{Id: id[:], Sum: sum[:], ClusterKey: key[:]}
 }
 
@@ -104,7 +106,9 @@ func toAPIToken(t *fsm.Token) *taskraftv1.Token {
 		for _, x := range t.Secrets {
 			end = max(end, x.Expires)
 		}
-		out.LoginTime, out.Claims, out.LoginExpireTime = toTimestamp(p.LoginAt), p.Claims, toTimestamp(end)
+		out.LoginTime = toTimestamp(p.LoginAt)
+		out.Claims = p.Claims
+		out.LoginExpireTime = toTimestamp(end)
 		out.Addresses = p.Addresses
 		return out
 	}

@@ -187,7 +187,10 @@ func (s *Server) parseCompletion(level func() uint32, out *fsmpb.Completion, c *
 	if len(c.GetContentType()) > tasklimit.MaxContentType {
 		return invalidFieldError("completion.content_type", "too long")
 	}
-	out.Task, out.Fence, out.Result, out.ContentType = c.GetTask(), c.GetFence(), c.GetResult(), c.GetContentType()
+	out.Task = c.GetTask()
+	out.Fence = c.GetFence()
+	out.Result = c.GetResult()
+	out.ContentType = c.GetContentType()
 	out.Digest = emptyResultDigest
 	if len(c.GetResult())+len(c.GetContentType()) > 0 {
 		out.Digest = digestParts(c.GetResult(), []byte(c.GetContentType()))

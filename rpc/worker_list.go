@@ -128,14 +128,26 @@ func (s *Server) toAPIWorker(w *fsm.Worker, held []*fsm.Task) *taskraftv1.Worker
 	if r == nil {
 		return out
 	}
-	out.Session, out.Mode, out.Labels, out.Slots, out.Held = r.ID, sessionMode(r), r.Labels, uint32(r.Slots), uint32(r.Held)
-	out.Ttl, out.Host, out.Pid, out.Version, out.OpenTime = duration(r.TTL), r.Host, r.PID, r.Version, toTimestamp(r.OpenedAt)
+	out.Session = r.ID
+	out.Mode = sessionMode(r)
+	out.Labels = r.Labels
+	out.Slots = uint32(r.Slots)
+	out.Held = uint32(r.Held)
+	out.Ttl = duration(r.TTL)
+	out.Host = r.Host
+	out.Pid = r.PID
+	out.Version = r.Version
+	out.OpenTime = toTimestamp(r.OpenedAt)
 	out.Push = r.Push
-	out.AssignedTotal, out.CompletedTotal, out.FailedTotal = r.AssignedTotal, r.CompletedTotal, r.FailedTotal
+	out.AssignedTotal = r.AssignedTotal
+	out.CompletedTotal = r.CompletedTotal
+	out.FailedTotal = r.FailedTotal
 	for _, q := range r.Queues {
 		out.Queues = append(out.Queues, &taskraftv1.QueueWeight{Queue: q.Queue, Weight: q.Weight})
 	}
-	out.Kinds, out.Programs, out.Stuck = r.Kinds, r.Programs, uint32(r.StuckSlots)
+	out.Kinds = r.Kinds
+	out.Programs = r.Programs
+	out.Stuck = uint32(r.StuckSlots)
 	out.Steps = r.Steps
 	out.Has, out.Taken = amountsToMap(r.Has), usedResources(r)
 	for _, class := range r.Refused {

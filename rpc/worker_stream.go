@@ -255,7 +255,9 @@ func toOutcomeReplies(storage []taskraftv1.OutcomeReply, in []leader.TaskOutcome
 	out := make([]*taskraftv1.OutcomeReply, len(in))
 	for i, o := range in {
 		r := &storage[i]
-		r.Task, r.Fence, r.Outcome = o.Task, o.Fence, toAPIOutcome(o.Outcome)
+		r.Task = o.Task
+		r.Fence = o.Fence
+		r.Outcome = toAPIOutcome(o.Outcome)
 		out[i] = r
 	}
 	return out

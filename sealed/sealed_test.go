@@ -71,7 +71,9 @@ func TestCiphertextIsBoundToQueueKindAndPurpose(t *testing.T) {
 		"payload": func(r *taskraftv1.Task) { r.Spec.Payload[9]++ },
 		"length":  func(r *taskraftv1.Task) { r.Spec.Payload = r.Spec.Payload[:3] },
 		"role": func(r *taskraftv1.Task) {
-			r.Result, r.ResultContentType, r.Spec.Payload = r.Spec.Payload, r.Spec.ContentType, nil
+			r.Result = r.Spec.Payload
+			r.ResultContentType = r.Spec.ContentType
+			r.Spec.Payload = nil
 		},
 	} {
 		r := sealedRecord(t, keys, task)

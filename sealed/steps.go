@@ -46,7 +46,8 @@ func (s *stepSealer) OpenCall(t *taskraftv1.TaskSpec, r worker.Result) (worker.R
 func (s *stepSealer) OpenInput(in worker.Input) (worker.Input, error) {
 	spec := &taskraftv1.TaskSpec{Queue: in.Queue, Kind: in.Kind, Payload: in.Payload, ContentType: in.ContentType}
 	decrypted, err := s.keys.Open(&taskraftv1.Task{Id: in.ID, State: in.State, Spec: spec, Result: in.Result.Data, ResultContentType: in.Result.ContentType})
-	in.Payload, in.ContentType = decrypted.GetSpec().GetPayload(), decrypted.GetSpec().GetContentType()
+	in.Payload = decrypted.GetSpec().GetPayload()
+	in.ContentType = decrypted.GetSpec().GetContentType()
 	in.Result = worker.Result{Data: decrypted.GetResult(), ContentType: decrypted.GetResultContentType()}
 	return in, err
 }

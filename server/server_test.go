@@ -28,7 +28,10 @@ func listen(t *testing.T, addrs Addrs) *Listeners {
 
 func testConfig(t *testing.T, raft string) Config {
 	node, api := cluster.DefaultConfig(), rpc.DefaultConfig()
-	node.Name, node.DataDir, node.Bind, node.GRPC = "n1", t.TempDir(), raft, "127.0.0.1:1"
+	node.Name = "n1"
+	node.DataDir = t.TempDir()
+	node.Bind = raft
+	node.GRPC = "127.0.0.1:1"
 	node.Peers = []cluster.Peer{{Name: "n1", Raft: raft}}
 	node.Logger = slog.New(slog.DiscardHandler)
 	api.Logger = node.Logger
@@ -91,10 +94,12 @@ func TestShutdown(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			var calls []string
-			http, fwp := fakeFrontend{"http", &calls, make(chan error)}, fakeFrontend{"fwp", &calls, make(chan error)}
+			http := fakeFrontend{"http", &calls, make(chan error)}
+			fwp := fakeFrontend{"fwp", &calls, make(chan error)}
 			l := listen(t, Addrs{GRPC: anyPort, HTTP: anyPort, FWP: anyPort})
 			cfg := testConfig(t, freeAddress(t))
-			cfg.LastCalls, cfg.Stopping = tt.lastCalls, func() { calls = append(calls, "stopping") }
+			cfg.LastCalls = tt.lastCalls
+			cfg.Stopping = func() { calls = append(calls, "stopping") }
 			cfg.Frontends = func(*Config, *cluster.Node, *rpc.Server) Frontends { return Frontends{HTTP: http, FWP: fwp} }
 			s, err := Start(t.Context(), cfg, l)
 			if err != nil {

@@ -23,7 +23,9 @@ func (d *Definition[In, Out]) Task(in In, opts ...Option) (client.Task, error) {
 	if err != nil {
 		return t, fmt.Errorf("encode the payload of a task of kind %s: %w", d.kind, err)
 	}
-	t.Kind, t.Payload, t.ContentType = d.kind, payload, d.codec.ContentType()
+	t.Kind = d.kind
+	t.Payload = payload
+	t.ContentType = d.codec.ContentType()
 	return t, nil
 }
 

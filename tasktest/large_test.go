@@ -48,7 +48,9 @@ func echoPayload(_ context.Context, t *worker.Task) (worker.Result, error) {
 func TestLargeValuesOnEveryPath(t *testing.T) {
 	m := tasktest.Start(t)
 	m.Work(worker.Config{Default: echoPayload})
-	c, ctx, size := m.Client(), t.Context(), minLargeBytes
+	c := m.Client()
+	ctx := t.Context()
+	size := minLargeBytes
 	next := func() client.Task { size++; return client.Task{Payload: patternBytes(size - 1)} }
 	wantEchoed := func(what string, id uint64, err error) {
 		t.Helper()
@@ -127,7 +129,8 @@ func TestOversizeErrorsNameTheLimit(t *testing.T) {
 }
 
 func TestLargeWorkflow(t *testing.T) {
-	child, agent := task.Define[string, string]("child"), task.Define[string, string]("agent")
+	child := task.Define[string, string]("child")
+	agent := task.Define[string, string]("agent")
 	text := func(size int) string { return string(patternBytes(size)) }
 	for name, maxKept := range map[string]int{"replayed": -1, "kept": 1} {
 		t.Run(name, func(t *testing.T) {

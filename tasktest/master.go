@@ -117,7 +117,9 @@ func (m *Master) startServer() (*server.Server, error) {
 	nodeCfg.Name, nodeCfg.DataDir = "n1", filepath.Join(m.cfg.Dir, "n1")
 	nodeCfg.Bind, nodeCfg.GRPC = m.raftAddr, m.grpcAddr
 	nodeCfg.Peers = []cluster.Peer{{Name: nodeCfg.Name, Raft: m.raftAddr}}
-	nodeCfg.Heartbeat, nodeCfg.Version, nodeCfg.Logger = heartbeatTimeout, "tasktest", m.cfg.Logger
+	nodeCfg.Heartbeat = heartbeatTimeout
+	nodeCfg.Version = "tasktest"
+	nodeCfg.Logger = m.cfg.Logger
 	apiCfg := rpc.DefaultConfig()
 	apiCfg.Logger = m.cfg.Logger
 	if m.cfg.MaxPayload > 0 {

@@ -15,7 +15,10 @@ import (
 
 func TestElsewhereDoesNotUseUpAttempts(t *testing.T) {
 	for attempts, failure := range map[int]error{1: worker.Permanent(errors.New("no mount")), 2: worker.RetryAfter(errors.New("no mount"), time.Millisecond)} {
-		m, busy, failed, free := tasktest.Start(t), make(chan int, 1), make(chan int, 9), make(chan int)
+		m := tasktest.Start(t)
+		busy := make(chan int, 1)
+		failed := make(chan int, 9)
+		free := make(chan int)
 		submit := func() uint64 {
 			r, err := flow.Submit(t.Context(), m.Client(), 0, func(t *client.Task) { t.MaxAttempts = attempts })
 			if err != nil {

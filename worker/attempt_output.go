@@ -95,7 +95,9 @@ func (o *attemptOutput) appendToTail(s taskraftv1.OutputStream, p []byte) {
 		c := o.writableChunk(s)
 		n := min(len(p), o.buffer.chunkBytes-len(c.GetData()))
 		c.Data = append(c.Data, p[:n]...)
-		p, o.nextOffset, o.bufferedBytes = p[n:], o.nextOffset+uint64(n), o.bufferedBytes+n
+		p = p[n:]
+		o.nextOffset = o.nextOffset + uint64(n)
+		o.bufferedBytes = o.bufferedBytes + n
 	}
 	n := 0
 	for ; o.bufferedBytes > o.buffer.tailBytes && n < len(o.chunks)-1; n++ {

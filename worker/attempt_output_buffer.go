@@ -95,7 +95,9 @@ func (b *outputBuffer) resend(o *attemptOutput) {
 	if o.pending {
 		return
 	}
-	o.sentOffset, o.progressSent, o.endSent = o.nextOffset, false, false
+	o.sentOffset = o.nextOffset
+	o.progressSent = false
+	o.endSent = false
 	if len(o.chunks) > 0 {
 		o.sentOffset = o.chunks[0].GetOffset()
 	}
@@ -186,7 +188,11 @@ func (b *outputBuffer) evict(now time.Time) {
 		o := b.retained[n]
 		b.retainedBytes -= o.bufferedBytes + attemptOverheadBytes
 		delete(b.attempts, o.fence)
-		o.chunks, o.bufferedBytes, o.sentOffset, o.endSent, o.progressSent = nil, 0, o.nextOffset, true, true
+		o.chunks = nil
+		o.bufferedBytes = 0
+		o.sentOffset = o.nextOffset
+		o.endSent = true
+		o.progressSent = true
 	}
 	if n > 0 {
 		clear(b.retained[:n])

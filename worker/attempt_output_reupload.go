@@ -16,7 +16,8 @@ import (
 // retainAcked adds acknowledged chunks to outputUpload.recent, and trims that to the newest
 // tailBytes. The caller must hold outputBuffer.mu.
 func (o *attemptOutput) retainAcked(chunks []*taskraftv1.OutputChunk) {
-	recent, remaining := append(o.upload.recent, chunks...), o.buffer.tailBytes
+	recent := append(o.upload.recent, chunks...)
+	remaining := o.buffer.tailBytes
 	first := len(recent)
 	for ; first > 0 && remaining > 0; first-- {
 		c := recent[first-1]
@@ -67,7 +68,8 @@ func (u *outputUploader) takeReuploads() (chunks []*taskraftv1.OutputChunk) {
 			break
 		}
 		for _, c := range u.reuploads[fence] {
-			chunks, remaining = append(chunks, c), remaining-len(c.GetData())-chunkOverheadBytes
+			chunks = append(chunks, c)
+			remaining = remaining - len(c.GetData()) - chunkOverheadBytes
 		}
 		delete(u.reuploads, fence)
 	}

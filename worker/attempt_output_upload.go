@@ -133,7 +133,9 @@ func (o *attemptOutput) dequeue(n int) {
 		size += len(c.GetData())
 	}
 	clear(u.chunks[:n])
-	u.chunks, u.inFlight, u.bytes = u.chunks[n:], 0, u.bytes-size
+	u.chunks = u.chunks[n:]
+	u.inFlight = 0
+	u.bytes = u.bytes - size
 	o.buffer.uploads.bytes -= size
 	if u.dequeued != nil {
 		close(u.dequeued)

@@ -99,10 +99,13 @@ func (u *outputUploader) nextBatch() (from []*attemptOutput, chunks []*taskraftv
 	for remaining := maxUploadRequestBytes; remaining > 0 && len(u.waiting) > 0; {
 		o := u.waiting[0]
 		u.waiting[0] = nil
-		u.waiting, o.upload.listed, from = u.waiting[1:], false, append(from, o)
+		u.waiting = u.waiting[1:]
+		o.upload.listed = false
+		from = append(from, o)
 		for ; remaining > 0 && o.upload.inFlight < len(o.upload.chunks); o.upload.inFlight++ {
 			c := o.upload.chunks[o.upload.inFlight]
-			chunks, remaining = append(chunks, c), remaining-len(c.GetData())-chunkOverheadBytes
+			chunks = append(chunks, c)
+			remaining = remaining - len(c.GetData()) - chunkOverheadBytes
 		}
 		if o.upload.inFlight < len(o.upload.chunks) {
 			u.add(o, 0)

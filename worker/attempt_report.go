@@ -76,7 +76,11 @@ func buildReport(a *attempt, res Result, err error, maxResult int) report {
 	if err == nil {
 		if err = checkResult(res, maxResult); err == nil {
 			c := &a.success
-			c.Task, c.Fence, c.Result, c.ContentType, c.FollowUp = t.ID, t.Fence, res.Data, res.ContentType, res.FollowUp
+			c.Task = t.ID
+			c.Fence = t.Fence
+			c.Result = res.Data
+			c.ContentType = res.ContentType
+			c.FollowUp = res.FollowUp
 			return report{complete: c}
 		}
 		res, err = Result{}, Permanent(err)
@@ -115,11 +119,13 @@ func buildReport(a *attempt, res Result, err error, maxResult int) report {
 // cause of a release only if its reason is UNWELL, but count several such releases in a row as a
 // failure. Only the task's first attempt therefore uses that reason.
 func outageReport(t *Task, err error) report {
-	r, cause := releaseReport(t), cmp.Or(truncateUTF8(err.Error(), maxReleaseDetailBytes), "outage")
+	r := releaseReport(t)
+	cause := cmp.Or(truncateUTF8(err.Error(), maxReleaseDetailBytes), "outage")
 	if s, ok := errors.AsType[snoozeError](err); ok {
 		r = report{fail: &taskraftv1.Failure{Task: t.ID, Fence: t.Fence, Error: cause, Snooze: true, RetryAfter: clampDelay(s.d)}}
 	} else if t.Attempt == 1 {
-		r.release.Reason, r.release.Detail = taskraftv1.HandbackReason_UNWELL, cause
+		r.release.Reason = taskraftv1.HandbackReason_UNWELL
+		r.release.Detail = cause
 	}
 	r.pauseReason = cause
 	return r

@@ -30,7 +30,9 @@ type selfFenceLease struct {
 func (l *selfFenceLease) onAttached(sent time.Time, ttl time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.sendTimes, l.firstSeq, l.ttl = l.sendTimes[:0], 1, ttl
+	l.sendTimes = l.sendTimes[:0]
+	l.firstSeq = 1
+	l.ttl = ttl
 	l.renew(sent)
 }
 

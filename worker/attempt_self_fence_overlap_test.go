@@ -88,7 +88,9 @@ func TestSelfFencedExecutionsDoNotOverlap(t *testing.T) {
 			}
 			line := &partitionableLink{connected: make(chan struct{})}
 			line.heal()
-			began, ended, next := make(chan struct{}), make(chan time.Time, 1), make(chan time.Time, 1)
+			began := make(chan struct{})
+			ended := make(chan time.Time, 1)
+			next := make(chan time.Time, 1)
 			settled := make(chan worker.Settled, 1)
 			m.Work(worker.Config{
 				ID: "cut", Slots: 1, TTL: time.Second, Queues: []worker.Queue{{Name: "q"}},

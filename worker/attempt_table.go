@@ -110,7 +110,9 @@ func newAttemptTable(base context.Context, worker string, slots int, run func(*a
 		run: run, base: base, worker: worker, log: slog.Default(), output: newOutputBuffer(slots),
 		held: map[uint64]*attempt{}, pool: slotPool{slots: slots}, broadcastPool: slotPool{slots: 1}, ready: make(chan struct{}, 1),
 	}
-	t.pool.wake.L, t.broadcastPool.wake.L, t.lease.expire = &t.mu, &t.mu, t.selfFenceAll
+	t.pool.wake.L = &t.mu
+	t.broadcastPool.wake.L = &t.mu
+	t.lease.expire = t.selfFenceAll
 	return t
 }
 
@@ -190,7 +192,9 @@ func (t *attemptTable) newAttempt(as *taskraftv1.Assignment, now time.Time) *att
 		a.timeout = as.GetTimeout().AsDuration()
 		a.task.Deadline = now.Add(a.timeout)
 	}
-	a.ctx.base, a.ctx.attempt, a.ctx.timeout.deadline = t.base, a, a.task.Deadline
+	a.ctx.base = t.base
+	a.ctx.attempt = a
+	a.ctx.timeout.deadline = a.task.Deadline
 	if as.GetTraceparent() != "" {
 		a.ctx.base, a.traced = withTrace(t.base, as)
 	}

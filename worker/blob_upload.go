@@ -82,7 +82,9 @@ func withoutDrainCancel(ctx context.Context) (context.Context, func()) {
 // paused, until the masters revoke the attempt. If timeout is not 0, it returns errBlobStorageFull
 // after retrying for that long.
 func uploadBlob(ctx context.Context, data []byte, timeout time.Duration) (string, error) {
-	w, t, ref := recorderFrom(ctx).w, TaskOf(ctx), blobref.Of(data)
+	w := recorderFrom(ctx).w
+	t := TaskOf(ctx)
+	ref := blobref.Of(data)
 	uploadCtx, stop := withoutDrainCancel(ctx)
 	defer stop()
 	timer := &attemptFrom(ctx).ctx.timeout

@@ -116,7 +116,10 @@ func (w *worker) run(ctx context.Context) error {
 		return fmt.Errorf("start worker: %w", err)
 	}
 	defer f.Close()
-	w.log, w.leaderConn, w.creds, w.blobs = cfg.Logger, f, creds, blobcall.New(f)
+	w.log = cfg.Logger
+	w.leaderConn = f
+	w.creds = creds
+	w.blobs = blobcall.New(f)
 	w.sendGoodbye, w.noMoreTasks = make(chan struct{}), make(chan struct{})
 	w.host, _ = os.Hostname() // only shown to operators
 	if p := cfg.TracerProvider; p != nil {
@@ -126,7 +129,8 @@ func (w *worker) run(ctx context.Context) error {
 	recorder := &stepRecorder{w: w, workerCtx: workerCtx, masters: f}
 	w.table = newAttemptTable(context.WithValue(workerCtx, recorderKey{}, recorder), cfg.ID, cfg.Slots, w.execute)
 	awaitUploads := w.table.output.startUploads(workerCtx, w.writeOutput)
-	w.kept.maxCount, w.kept.maxBytes = max(cfg.MaxKept, 0), max(cfg.MaxKeptBytes, 0)
+	w.kept.maxCount = max(cfg.MaxKept, 0)
+	w.kept.maxBytes = max(cfg.MaxKeptBytes, 0)
 	w.handlerReporter = handlerReporter{w: w, wakeup: make(chan struct{}, 1)}
 	recorder.sending.Go(func() { w.handlerReporter.run(workerCtx) })
 	defer func() {

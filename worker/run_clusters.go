@@ -50,8 +50,12 @@ func runClusters(ctx context.Context, cfg Config, bootID string) error {
 			continue
 		}
 		clusterCfg := cfg
-		clusterCfg.Queues, clusterCfg.Masters = queues[cluster.Name], cluster.Masters
-		clusterCfg.Token, clusterCfg.TokenFile, clusterCfg.ClusterKeyFile, clusterCfg.CAFile = "", cluster.TokenFile, cluster.ClusterKeyFile, cluster.CAFile
+		clusterCfg.Queues = queues[cluster.Name]
+		clusterCfg.Masters = cluster.Masters
+		clusterCfg.Token = ""
+		clusterCfg.TokenFile = cluster.TokenFile
+		clusterCfg.ClusterKeyFile = cluster.ClusterKeyFile
+		clusterCfg.CAFile = cluster.CAFile
 		clusterCfg.Logger = cfg.Logger.With("cluster", cluster.Name)
 		w := &worker{cfg: clusterCfg, bootID: bootID, home: &homeCluster{cluster.Name, clusterMap}, balancer: balancer}
 		wg.Go(func() {

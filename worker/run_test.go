@@ -45,7 +45,9 @@ func TestRunsATask(t *testing.T) {
 	if left := time.Until(task.Deadline); left > time.Minute || left < 30*time.Second {
 		t.Errorf("deadline in %s, want about a minute", left)
 	}
-	task.Deadline, task.SubmitTime, task.Payload = time.Time{}, time.Time{}, nil
+	task.Deadline = time.Time{}
+	task.SubmitTime = time.Time{}
+	task.Payload = nil
 	if diff := cmp.Diff(Task{ID: 1, Fence: 101, Attempt: 1, Worker: "w1", Queue: "q", Kind: "k"}, task); diff != "" {
 		t.Error(diff)
 	}

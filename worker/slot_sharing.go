@@ -119,7 +119,10 @@ func (b *slotBalancer) rebalance(now time.Time) time.Duration {
 		b.lastRotation = now
 		return slotRotationInterval
 	}
-	free, sum, full := make([]int, b.clusterCount), 0, false // free and sum count unused slots
+	// free and sum count unused slots
+	free := make([]int, b.clusterCount)
+	sum := 0
+	full := false
 	for i, t := range b.tables {
 		_, free[i] = t.sampleSlots()
 		sum += free[i]
@@ -170,7 +173,9 @@ func (b *slotBalancer) reclaim(now time.Time) time.Duration {
 		return remaining
 	}
 	b.lastReclaim = now
-	fairShare, largest, largestSlots := max(b.slots/b.clusterCount, 1), 0, 0
+	fairShare := max(b.slots/b.clusterCount, 1)
+	largest := 0
+	largestSlots := 0
 	for i, t := range b.tables {
 		if slots, _ := t.sampleSlots(); slots > largestSlots {
 			largest, largestSlots = i, slots

@@ -86,14 +86,18 @@ func (s *stream) sendSlotState(extra *taskraftv1.WorkerMessage) bool {
 // progress, the state of the slots, a heartbeat or a goodbye.
 func (s *stream) sendReports(batch []*attempt, extra *taskraftv1.WorkerMessage) error {
 	// Pending output goes first, because the rest of an attempt's output accompanies its report.
-	m, count, bytes := &taskraftv1.WorkerMessage{Progress: extra.GetProgress(), Output: extra.GetOutput()}, 0, 0
+	m := &taskraftv1.WorkerMessage{Progress: extra.GetProgress(), Output: extra.GetOutput()}
+	count := 0
+	bytes := 0
 	m.Withheld = extra.Withheld // must precede the reports, whose slots the master would refill immediately
 	for _, a := range batch {
 		if count == maxBatchReports || (count > 0 && bytes+a.size() > maxBatchBytes) {
 			if err := s.grpc.Send(m); err != nil {
 				return err
 			}
-			m, count, bytes = &taskraftv1.WorkerMessage{}, 0, 0
+			m = &taskraftv1.WorkerMessage{}
+			count = 0
+			bytes = 0
 		}
 		count, bytes = count+1, bytes+a.size()
 		if o := a.out.Load(); o != nil { // an attempt's output precedes its report
@@ -110,7 +114,9 @@ func (s *stream) sendReports(batch []*attempt, extra *taskraftv1.WorkerMessage) 
 			m.Releases = append(m.Releases, a.release)
 		}
 	}
-	m.Heartbeat, m.Stuck, m.Goodbye = extra.GetHeartbeat(), extra.GetStuck(), extra.GetGoodbye()
+	m.Heartbeat = extra.GetHeartbeat()
+	m.Stuck = extra.GetStuck()
+	m.Goodbye = extra.GetGoodbye()
 	m.Running = extra.GetRunning()
 	if count == 0 && m.Heartbeat == nil && m.Stuck == nil && m.Withheld == nil && !m.Goodbye && len(m.Progress)+len(m.Output) == 0 {
 		return nil

@@ -176,7 +176,8 @@ func TestWorkflowOnPushWorker(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	double, sum := task.Define[int, int]("double"), task.Define[[]int, []int]("sum")
+	double := task.Define[int, int]("double")
+	sum := task.Define[[]int, []int]("sum")
 	m.Work(worker.Config{Push: &worker.Push{Listener: listener}, Handlers: task.Handlers(
 		task.Handle(double, func(ctx context.Context, n int) (int, error) {
 			if err := worker.Sleep(ctx, "nap", time.Millisecond); err != nil {

@@ -161,7 +161,8 @@ func (p *generatedTask) execNode(ctx context.Context, f handlerNode) (any, error
 }
 
 func (p *generatedTask) runChildren(ctx context.Context, f handlerNode) (_ []string, err error) {
-	got, failures := make([]string, len(f.children)), make(chan error, len(f.children))
+	got := make([]string, len(f.children))
+	failures := make(chan error, len(f.children))
 	defer func() {
 		switch {
 		case err == nil || p.checkKillPoint("unwinding") != nil:
@@ -252,7 +253,8 @@ func (f handlerNode) expected() (result string, effects []string) {
 
 func checkGeneratedTask(t *testing.T, run func(*generatedTask) string, seed uint64, p *generatedTask) {
 	result, effects := p.root.expected()
-	want, killAt := fmt.Sprint(result, " <nil> ", strings.Join(effects, ",")), p.killAt
+	want := fmt.Sprint(result, " <nil> ", strings.Join(effects, ","))
+	killAt := p.killAt
 	if got := run(p); got != want {
 		t.Error(invariant.Violation("S45", "seed %d, %s, killed %q:\n got %s\nwant %s", seed, p.mode.name, killAt, got, want))
 	}

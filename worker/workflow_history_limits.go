@@ -53,7 +53,9 @@ func (z *historySize) add(s *taskraftv1.Step) {
 // given feature level. It returns "" if the history is within all limits.
 func (z historySize) exceededLimit(count int, level uint32) string {
 	maxCount, maxBytes := maxSteps, maxStepBytes
-	bytes, results, counted := z.bytes, z.blobBytes, "results"
+	bytes := z.bytes
+	results := z.blobBytes
+	counted := "results"
 	switch {
 	case level < feature.Workflows:
 		maxCount, maxBytes = maxBasicSteps, maxBasicStepBytes

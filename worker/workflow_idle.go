@@ -115,7 +115,9 @@ func (op *operation) block(ctx context.Context, caller goroutineID) {
 		h.wakeup = make(chan struct{})
 		h.firstBlocked = time.Now()
 	}
-	wake, handlerCtx, cancelled := h.wakeup, handlerContext(ctx), ctx.Done()
+	wake := h.wakeup
+	handlerCtx := handlerContext(ctx)
+	cancelled := ctx.Done()
 	if ctx.Err() == context.DeadlineExceeded { // a deadline does not finish a wait; see observeDeadline
 		cancelled = nil
 	}

@@ -272,7 +272,9 @@ func (k *keptHandler) awaitAttempt() {
 		return
 	}
 	h := k.history
-	a, wake, requested := k.attempt.Load(), h.wakeup, k.resumeRequested
+	a := k.attempt.Load()
+	wake := h.wakeup
+	requested := k.resumeRequested
 	k.resumeRequested = true
 	h.mu.Unlock()
 	defer h.mu.Lock()

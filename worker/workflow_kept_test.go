@@ -173,7 +173,9 @@ func TestKeptHandlerSeesCancellation(t *testing.T) {
 // expiry cannot be the reason for a drop.
 func TestKeptHandlerIsDroppedOnEvictionOrCancel(t *testing.T) {
 	t.Parallel()
-	m, causes, waiting := tasktest.Start(t), make(chan string, 2), make(chan bool, 2)
+	m := tasktest.Start(t)
+	causes := make(chan string, 2)
+	waiting := make(chan bool, 2)
 	m.Work(worker.Config{MaxKept: 10, MaxKeptBytes: 3 << 20, Handlers: task.Handlers(task.Handle(flow, func(ctx context.Context, n int) (string, error) {
 		var steps sync.WaitGroup
 		for i := range 4000 {

@@ -114,7 +114,9 @@ func (h History) toAssignment() (*taskraftv1.Assignment, error) {
 		case taskraftv1.StepKind_STEP_ANSWER:
 			continue
 		case taskraftv1.StepKind_STEP_RESTART:
-			a.Payload, a.ContentType, a.PayloadBlob = s.GetResult(), s.GetContentType(), s.GetResultBlob()
+			a.Payload = s.GetResult()
+			a.ContentType = s.GetContentType()
+			a.PayloadBlob = s.GetResultBlob()
 		}
 		a.Steps = append(a.Steps, s)
 	}

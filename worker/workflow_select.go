@@ -60,7 +60,9 @@ func (h *history) awaitWinner(ctx context.Context, op *operation, cases []select
 	if winner >= 0 || err != nil {
 		return winner, err
 	}
-	caller, name, saga := currentGoroutine(), cases[0].parts[0].park.GetName(), sagaFrom(ctx)
+	caller := currentGoroutine()
+	name := cases[0].parts[0].park.GetName()
+	saga := sagaFrom(ctx)
 	if h.hasNewSignalWait(cases) && !saga.isStopped() {
 		if err := h.admit(ctx, name); err != nil {
 			return -1, err

@@ -94,6 +94,7 @@ func (h *history) setFailedStep(f *taskraftv1.Failure, err error) {
 		}
 	}
 	if culprit.name != "" {
-		f.Step, f.StepElapsed = culprit.name, durationpb.New(time.Since(culprit.startTime))
+		f.Step = culprit.name
+		f.StepElapsed = durationpb.New(time.Since(culprit.startTime))
 	}
 }

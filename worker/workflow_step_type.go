@@ -19,7 +19,9 @@ const claimTimeout = 5 * time.Second
 // On a conflict the handler gets ErrParked, so that it neither falls back nor compensates, and its
 // task fails permanently.
 func (h *history) checkStepType(ctx context.Context, id stepID, timeout time.Duration) error {
-	other, was, is := stepID{kind: taskraftv1.StepKind_STEP_CALL, name: id.name}, "child task", "step"
+	other := stepID{kind: taskraftv1.StepKind_STEP_CALL, name: id.name}
+	was := "child task"
+	is := "step"
 	if id.kind == other.kind {
 		other.kind, was, is = taskraftv1.StepKind_STEP_RUN, is, was
 	}

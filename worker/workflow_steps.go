@@ -256,7 +256,8 @@ func withoutParkCancel(ctx context.Context) (context.Context, context.CancelFunc
 		}
 	}
 	propagate()
-	stop, stopAttempt := context.AfterFunc(ctx, propagate), context.AfterFunc(handlerCtx, func() {
+	stop := context.AfterFunc(ctx, propagate)
+	stopAttempt := context.AfterFunc(handlerCtx, func() {
 		if isParked(context.Cause(ctx)) {
 			cancel(context.Cause(handlerCtx))
 		}

@@ -332,7 +332,9 @@ func (h *history) takePendingWaits(ctx context.Context) (*taskraftv1.Suspend, er
 	// cancellation
 	h.addSignalWaits()
 	s := &taskraftv1.Suspend{Start: h.pendingStarts, Cancel: h.pendingCancels}
-	h.pendingStarts, h.pendingCancels, h.awaitedSignals = nil, nil, nil
+	h.pendingStarts = nil
+	h.pendingCancels = nil
+	h.awaitedSignals = nil
 	h.mu.Unlock()
 	var err error
 	s.Start, err = uploadLargePayloads(ctx, s.GetStart())

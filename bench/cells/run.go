@@ -153,7 +153,9 @@ func (l *load) sampleUsage(ctx context.Context, dir string) (a usageSample, err 
 func (r *runStats) copyTo(out *Result) {
 	out.SubmitP50, out.SubmitP99 = millis(r.submitLatency.Quantile(0.5)), millis(r.submitLatency.Quantile(0.99))
 	out.StartP50, out.StartP99 = millis(r.startLatency.Quantile(0.5)), millis(r.startLatency.Quantile(0.99))
-	out.Acknowledged, out.Completed, out.Unfinished = r.acked.Load(), r.completed.Load(), r.unfinished()
+	out.Acknowledged = r.acked.Load()
+	out.Completed = r.completed.Load()
+	out.Unfinished = r.unfinished()
 	out.Repeated, out.SubmitErrors = r.repeated.Load(), r.submitErrors.Load()
 	if err := r.lastError.Load(); err != nil {
 		out.LastError = (*err).Error()

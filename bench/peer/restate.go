@@ -49,7 +49,9 @@ func StartRestate(ctx context.Context, dir string) (Servers, error) {
 		return Servers{}, err
 	}
 	var nodes [3]daemon
-	fabric, ingress, admin := ports[:3], ports[3:6], ports[6:]
+	fabric := ports[:3]
+	ingress := ports[3:6]
+	admin := ports[6:]
 	servers := Servers{Addrs: []string{loopbackAddr(admin[0])}, Stop: func() (err error) {
 		for _, n := range nodes {
 			if n.process != nil {

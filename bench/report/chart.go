@@ -69,7 +69,8 @@ func (f *File) caption() string {
 
 // drawPanel draws the bars of one cell, starting at y, and returns the y coordinate below them.
 func drawPanel(b *strings.Builder, y int, c cells.Cell, bars []SummaryLine) int {
-	unit, digits := "tasks accepted, executed and confirmed per second; longer is better", 0
+	unit := "tasks accepted, executed and confirmed per second; longer is better"
+	digits := 0
 	switch c.Kind {
 	case cells.Latency:
 		unit, digits = "submit acknowledged, median in ms; shorter is better", 2

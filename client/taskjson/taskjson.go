@@ -98,7 +98,8 @@ func checkRepresentable(prefix string, spec *taskraftv1.TaskSpec) error {
 func Overlay(t client.Task, spec *taskraftv1.TaskSpec) client.Task {
 	overlayPlain(&t, spec)
 	t.Queue = cmp.Or(spec.GetQueue(), t.Queue)
-	t.Traceparent, t.Tracestate = spec.GetTraceparent(), spec.GetTracestate()
+	t.Traceparent = spec.GetTraceparent()
+	t.Tracestate = spec.GetTracestate()
 	if spec.GetUniqueKey() != "" {
 		t.UniqueUntilStart = spec.GetUniqueUntil() == taskraftv1.UniqueUntil_UNIQUE_UNTIL_START
 	}
@@ -123,7 +124,8 @@ func Overlay(t client.Task, spec *taskraftv1.TaskSpec) client.Task {
 		t.Priority = spec.Priority
 	}
 	if b := spec.GetBackoff(); b != nil {
-		t.BackoffBase, t.BackoffMax = b.GetBase().AsDuration(), b.GetMax().AsDuration()
+		t.BackoffBase = b.GetBase().AsDuration()
+		t.BackoffMax = b.GetMax().AsDuration()
 	}
 	if len(spec.GetAfter()) > 0 {
 		t.After = spec.GetAfter()

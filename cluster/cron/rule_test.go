@@ -111,7 +111,8 @@ func TestImpossibleDateNeverFires(t *testing.T) {
 
 // TestLatest compares Latest with an enumeration.
 func TestLatest(t *testing.T) {
-	from, to := mustParseTime(t, "2026-10-20T03:10:00Z"), mustParseTime(t, "2026-10-27T00:00:00Z")
+	from := mustParseTime(t, "2026-10-20T03:10:00Z")
+	to := mustParseTime(t, "2026-10-27T00:00:00Z")
 	for _, expr := range []string{"*/7 * * * *", "30 2 * * *", "0 0 1 * *", "@every 11m"} {
 		r := mustParse(t, expr, "Europe/Berlin")
 		var all []time.Time

@@ -215,7 +215,9 @@ func TestLevel1LogHasNoNewerFields(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
 		h := hello("w", "b", 2, "q")
-		h.Kinds, h.Programs, h.Stuck = []string{"", "mail"}, []string{"ls"}, []uint64{7}
+		h.Kinds = []string{"", "mail"}
+		h.Programs = []string{"ls"}
+		h.Stuck = []uint64{7}
 		s := r.attach(h)
 		r.submit("q", 3)
 		if got := r.next(s).Assignments; len(got) != 1 {

@@ -221,7 +221,8 @@ func (l *leadership) admitChildTasks(token, task, fence uint64, start []*fsmpb.P
 			admitted, deferral = start, nil
 		}
 		if limited := l.chargeRateLimit(token, countWithCallbacks(fsmpb.ChildSpecs(admitted)), false); limited != nil {
-			admitted, deferral = slices.DeleteFunc(slices.Clone(admitted), isCall), &fsmpb.Deferral{Reason: uint32(fsm.HeldByTokenRate), Wait: int64(limited.Wait)}
+			admitted = slices.DeleteFunc(slices.Clone(admitted), isCall)
+			deferral = &fsmpb.Deferral{Reason: uint32(fsm.HeldByTokenRate), Wait: int64(limited.Wait)}
 		}
 	}
 	if deferral != nil { // copy it, because it may belong to the state

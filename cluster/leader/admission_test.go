@@ -114,7 +114,8 @@ func checkChildTasksDeferred(t *testing.T, level uint32, reason fsm.HoldReason, 
 	r.e.SetDiskLow(reason == fsm.HeldByDisk)
 	r.e.SetMemoryLow(reason == fsm.HeldByMemory)
 	r.apply(start(calls[:100]...)) // these children are admitted even during a shortage
-	entries, suspend := r.raft.entryCount(), &fsmpb.Suspend{Start: calls[100:]}
+	entries := r.raft.entryCount()
+	suspend := &fsmpb.Suspend{Start: calls[100:]}
 	if inCheckpoint {
 		res, _, err := r.e.Propose(ctx, start(calls[100]))
 		suspend.Start = nil

@@ -62,7 +62,10 @@ func (l *leadership) openSessionCommand(ctx context.Context, h Hello, takeover, 
 		Host: h.Host, Pid: h.PID, Version: h.Version, Push: h.Push,
 	}
 	if l.featureLevel() >= feature.TaskMatching {
-		open.Kinds, open.Programs, open.Steps, open.Stuck = h.Kinds, h.Programs, h.Steps, h.Stuck
+		open.Kinds = h.Kinds
+		open.Programs = h.Programs
+		open.Steps = h.Steps
+		open.Stuck = h.Stuck
 		open.Has, open.Blobs = h.Has, h.Blobs && l.featureLevel() >= feature.Blobs
 	}
 	return &fsmpb.Command{Principal: TokenFromContext(ctx).Principal("worker:" + h.Worker), Kind: &fsmpb.Command_OpenSession{OpenSession: open}}
@@ -152,7 +155,9 @@ func (l *leadership) registerStream(m *fsm.Machine, pending *pendingAttach, res 
 		token: pending.token, principal: pending.token.Principal("worker:" + rec.Worker), wake: notify.NewWakeup(), unblocked: notify.NewWakeup(),
 	}
 	s.consumer = consumer{session: rec.ID, stream: s, slots: max(rec.Slots-pending.hello.Withheld, 0), hadTask: rec.AssignedTotal > 0}
-	pending.stream, sess.stream, sess.detached = s, s, false
+	pending.stream = s
+	sess.stream = s
+	sess.detached = false
 	s.drained, s.stuck = rec.Drained, pending.hello.Stuck
 	s.outdatedAtLevel = pending.hello.outdatedAtLevel(rec)
 	s.updateBlocked()

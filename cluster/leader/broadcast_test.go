@@ -99,7 +99,9 @@ func TestBroadcastsReachPollsAndReattachedStreams(t *testing.T) {
 		}
 		waits := make(chan PollResult, 1)
 		go func() {
-			poll.Seq, poll.Wait, poll.Held = 3, time.Minute, sortedFences(res.Tasks)
+			poll.Seq = 3
+			poll.Wait = time.Minute
+			poll.Held = sortedFences(res.Tasks)
 			res, _, _ := r.e.Poll(t.Context(), poll)
 			waits <- res
 		}()

@@ -40,7 +40,8 @@ func (l *leadership) addChunks(d *entryDraft) {
 		}
 		l.addProposal(d, p)
 	}
-	c.backlog, d.hasChunks = slices.Delete(c.backlog, 0, n), d.bytes > before
+	c.backlog = slices.Delete(c.backlog, 0, n)
+	d.hasChunks = d.bytes > before
 	c.inbox.waiting.Add(int64(-n))
 }
 

@@ -100,7 +100,10 @@ func (c *clusterClock) beginTerm(stateNow int64, clocks Clocks) {
 	case m.reached.Abs() > maxClockDistance:
 		wall += int64(m.reached)
 	}
-	c.base, c.baseMono, c.slew, c.behindBy = max(stateNow, wall, 1), c.src.mono(), 0, 0
+	c.base = max(stateNow, wall, 1)
+	c.baseMono = c.src.mono()
+	c.slew = 0
+	c.behindBy = 0
 	c.lastStamp = max(c.lastStamp, stateNow)
 	c.checkedOrigin.Store(c.src.origin() - int64(c.downtime))
 }
@@ -118,7 +121,9 @@ func (c *clusterClock) advanceTo(stateNow int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if mono := c.src.mono(); c.valueAt(mono) < stateNow {
-		c.base, c.baseMono, c.slew = stateNow, mono, 0
+		c.base = stateNow
+		c.baseMono = mono
+		c.slew = 0
 	}
 	c.lastStamp = max(c.lastStamp, stateNow)
 }
@@ -132,7 +137,10 @@ func (c *clusterClock) adjust(clocks Clocks) (step time.Duration) {
 	mono, m := c.src.mono(), clocks.majority()
 	now := c.valueAt(mono)
 	ahead := m.distance(time.Duration(now - c.src.wall()))
-	c.base, c.baseMono, c.slew, c.slewDivisor = now, mono, -int64(ahead), normalSlewDivisor
+	c.base = now
+	c.baseMono = mono
+	c.slew = -int64(ahead)
+	c.slewDivisor = normalSlewDivisor
 	switch {
 	case m.agree && ahead > farAheadThreshold:
 		c.slewDivisor = farAheadSlewDivisor
@@ -164,7 +172,10 @@ func (c *clusterClock) step(by time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	mono := c.src.mono()
-	c.base, c.baseMono, c.slew, c.behindBy = c.valueAt(mono)+int64(by), mono, 0, 0
+	c.base = c.valueAt(mono) + int64(by)
+	c.baseMono = mono
+	c.slew = 0
+	c.behindBy = 0
 	c.downtime = 0
 	c.sleptAtLastStep = c.src.slept()
 }

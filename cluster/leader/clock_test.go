@@ -211,7 +211,9 @@ func TestClockStepDoesNotTimeOutRunningAttempts(t *testing.T) {
 		s := r.attach(h)
 		cmd := submitTo("q", 3)
 		tasks := cmd.GetSubmit().Tasks
-		tasks[0].Timeout, tasks[1].Timeout, tasks[2].Delay = new(int64(5*time.Minute)), new(int64(5*time.Minute)), int64(7*time.Hour)
+		tasks[0].Timeout = new(int64(5 * time.Minute))
+		tasks[1].Timeout = new(int64(5 * time.Minute))
+		tasks[2].Delay = int64(7 * time.Hour)
 		tasks[2].Timeout = new(int64(time.Hour))
 		if _, _, err := r.e.Propose(t.Context(), cmd); err != nil {
 			t.Fatal(err)

@@ -150,7 +150,9 @@ func (l *leadership) dropPlan(c *consumer) {
 		l.recheckQueueNow(tc.queue)
 	}
 	c.reserved -= c.planned
-	c.plan, c.planned, c.targetPlanned = nil, 0, false
+	c.plan = nil
+	c.planned = 0
+	c.targetPlanned = false
 }
 
 // updateRoundRobins adds the consumer's subscriptions to the round robins if it has a free

@@ -130,7 +130,9 @@ func (f *fakeRaft) run() {
 		<-resumed
 		f.mu.Lock()
 		f.inFlight--
-		term, verdict, applies := f.term, f.failWith, f.applyFailed
+		term := f.term
+		verdict := f.failWith
+		applies := f.applyFailed
 		f.mu.Unlock()
 		if f.replay != nil {
 			f.replay()

@@ -125,7 +125,9 @@ func (l *leadership) assembleEntry(d *entryDraft) (*inflightEntry, *fsm.Entry) {
 		clear(l.commandsByPhase[c])
 		l.commandsByPhase[c] = l.commandsByPhase[c][:0]
 	}
-	f.bytes, f.stamp, f.builtAt = d.bytes, l.e.clock.nextStamp(), l.e.mono()
+	f.bytes = d.bytes
+	f.stamp = l.e.clock.nextStamp()
+	f.builtAt = l.e.mono()
 	entry := &fsm.Entry{
 		Header:   fsm.Header{Level: l.level, Term: l.term, Now: f.stamp},
 		Commands: make([]*fsmpb.Command, len(f.commands)),
@@ -191,7 +193,8 @@ func (l *leadership) addProposal(d *entryDraft, p *proposal) {
 func (l *leadership) addReports(d *entryDraft) {
 	bytes, transitions := maxEntryBytes, maxProposalTransitions
 	if l.oldestProposal() != nil {
-		bytes, transitions = max(maxReportBytes, d.bytes), max(maxReportTransitions, d.transitions)
+		bytes = max(maxReportBytes, d.bytes)
+		transitions = max(maxReportTransitions, d.transitions)
 	}
 	n := 0
 	for n < len(l.reportingStreams) {
@@ -274,5 +277,7 @@ func (l *leadership) failQueued(err error) {
 		l.popProposal().reject(err)
 	}
 	l.chunks.close(err)
-	l.reportingStreams, l.sessionsToExpire, l.firstHeartbeats = nil, nil, nil
+	l.reportingStreams = nil
+	l.sessionsToExpire = nil
+	l.firstHeartbeats = nil
 }

@@ -184,10 +184,14 @@ func (f *Follow) lastOutputGrace(t *fsm.Task, completeFence uint64) time.Duratio
 // resentOutputGrace returns how much longer to wait for the first output of an attempt that started
 // under another leader. It returns 0 if the worker no longer has that output.
 func (f *Follow) resentOutputGrace(t *fsm.Task, completeFence uint64) time.Duration {
-	fence, startedAt, endedAt := t.Fence, t.StartedAt, f.l.loadedAt
+	fence := t.Fence
+	startedAt := t.StartedAt
+	endedAt := f.l.loadedAt
 	if n := len(t.Ended); fence == 0 && n > 0 {
 		last := &t.Ended[n-1]
-		fence, startedAt, endedAt = last.Fence, last.StartedAt, last.At
+		fence = last.Fence
+		startedAt = last.StartedAt
+		endedAt = last.At
 	}
 	if f.opts.NoOutput || fence == 0 || fence == completeFence || startedAt > f.l.loadedAt || endedAt < f.l.loadedAt-int64(outputResendWindow) {
 		return 0

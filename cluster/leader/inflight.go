@@ -139,7 +139,9 @@ func (l *leadership) settleEntry(f *inflightEntry) {
 // entry afterwards.
 func (l *leadership) recycleEntry(f *inflightEntry) {
 	clear(f.commands)
-	f.commands, f.future, f.settled = f.commands[:0], nil, false
+	f.commands = f.commands[:0]
+	f.future = nil
+	f.settled = false
 	if len(l.freeEntries) < 2*maxInFlight {
 		l.freeEntries = append(l.freeEntries, f)
 	}

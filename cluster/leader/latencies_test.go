@@ -17,7 +17,8 @@ func TestHistogramBuckets(t *testing.T) {
 				continue
 			}
 			s := float64(max(ns, 0)) / 1e9
-			above, below := math.Exp2(float64(i+FirstBucketExponent)/4), math.Exp2(float64(i-1+FirstBucketExponent)/4)
+			above := math.Exp2(float64(i+FirstBucketExponent) / 4)
+			below := math.Exp2(float64(i-1+FirstBucketExponent) / 4)
 			if (s > above && i != NumBuckets-1) || (s <= below*(1-1e-12) && i != 0) {
 				t.Errorf("%v s is in the bucket of %v to %v s", s, below, above)
 			}

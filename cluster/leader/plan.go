@@ -32,7 +32,8 @@ func (l *leadership) updatePlans(m *fsm.Machine) {
 	}
 	clear(l.changedQueues)
 	clear(l.consumersToRecheck)
-	l.changedQueues, l.consumersToRecheck = l.changedQueues[:0], l.consumersToRecheck[:0]
+	l.changedQueues = l.changedQueues[:0]
+	l.consumersToRecheck = l.consumersToRecheck[:0]
 }
 
 // recheckClearingSessions schedules a recheck of the sessions that are keeping slots free for a

@@ -122,7 +122,8 @@ func (l *leadership) ensurePollSession(ctx context.Context, p Poll) (*fsm.Sessio
 	h := p.Hello
 	token := TokenFromContext(ctx)
 	l.e.state.mu.RLock()
-	rec, err := l.e.state.machine.SessionOf(h.Worker), token.checkWorkerOwner(l.e.state.machine, h.Worker)
+	rec := l.e.state.machine.SessionOf(h.Worker)
+	err := token.checkWorkerOwner(l.e.state.machine, h.Worker)
 	l.e.state.mu.RUnlock()
 	if err != nil {
 		return nil, err

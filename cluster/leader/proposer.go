@@ -210,7 +210,11 @@ func (l *leadership) commit(ctx context.Context, cmd *fsmpb.Command, hooks apply
 		return fsm.Result{}, Position{}, fmt.Errorf("propose %d bytes: %w", size, errTooLarge)
 	}
 	p := l.e.newProposal()
-	p.cmd, p.phase, p.size, p.transitions, p.hooks = cmd, commandPhase(cmd), size, estimateTransitions(cmd), hooks
+	p.cmd = cmd
+	p.phase = commandPhase(cmd)
+	p.size = size
+	p.transitions = estimateTransitions(cmd)
+	p.hooks = hooks
 	p.state.Store(proposalQueued)
 	if err := l.enqueue(p); err != nil {
 		l.e.recycleProposal(p)

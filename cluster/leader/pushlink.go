@@ -44,7 +44,9 @@ type pushLink struct {
 // address is removed from the state.
 func (k *pushLink) run(ctx context.Context) {
 	defer k.cancel()
-	refused, delay, warned := 0, minRedialDelay, false
+	refused := 0
+	delay := minRedialDelay
+	warned := false
 	for ctx.Err() == nil {
 		start := k.l.e.mono()
 		err := k.attach(ctx)
@@ -84,7 +86,9 @@ func (k *pushLink) attach(ctx context.Context) error {
 	defer w.Close()
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
-	k.worker, k.fail, k.activeCalls = w, fail, make(map[uint64]bool)
+	k.worker = w
+	k.fail = fail
+	k.activeCalls = make(map[uint64]bool)
 	hello, err := k.describe(ctx)
 	if err != nil {
 		return err

@@ -46,7 +46,9 @@ type scheduler struct {
 }
 
 func (s *scheduler) init() {
-	s.schedulesChanged, s.invalidRules, s.throttledUntil = notify.NewWakeup(), make(map[string]bool), make(map[uint64]int64)
+	s.schedulesChanged = notify.NewWakeup()
+	s.invalidRules = make(map[string]bool)
+	s.throttledUntil = make(map[uint64]int64)
 	s.fireLock = make(chan struct{}, 1)
 }
 

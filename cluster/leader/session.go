@@ -84,11 +84,16 @@ func (l *leadership) trackSession(rec *fsm.Session) *session {
 		l.sessionsByID[rec.ID] = s
 		l.sessionsByWorker[rec.Worker] = s
 	}
-	s.ttl, s.pull, s.pushAddr, s.connRefused = time.Duration(rec.TTL), rec.Pull, rec.Push, false
+	s.ttl = time.Duration(rec.TTL)
+	s.pull = rec.Pull
+	s.pushAddr = rec.Push
+	s.connRefused = false
 	s.token = rec.Token
 	s.sendsHeartbeats = s.sendsHeartbeats || rec.Beats
 	s.draining, s.disconnectedAt = rec.Draining, 0
-	s.lastContact, s.aliveUntil, s.detached = l.sessionNow(), 0, false
+	s.lastContact = l.sessionNow()
+	s.aliveUntil = 0
+	s.detached = false
 	return s
 }
 
@@ -160,7 +165,8 @@ func (l *leadership) isOverdue(s *session) bool {
 func (l *leadership) checkTakeover(ctx context.Context, worker, boot string) (bool, error) {
 	t := l.e.state
 	t.mu.RLock()
-	ownerErr, replaced := TokenFromContext(ctx).checkWorkerOwner(t.machine, worker), t.machine.IsBootRetired(worker, boot)
+	ownerErr := TokenFromContext(ctx).checkWorkerOwner(t.machine, worker)
+	replaced := t.machine.IsBootRetired(worker, boot)
 	t.mu.RUnlock()
 	if ownerErr != nil {
 		return false, ownerErr

@@ -77,7 +77,9 @@ func (c *trimmedCache) readAndAdd(removed fsm.Removed) {
 func (c *trimmedCache) applyErasures(archive fsm.Archive) {
 	list, complete := archive.ErasuresSince(c.erasuresSeen)
 	if !complete {
-		list, c.slots, c.bytes = nil, nil, 0
+		list = nil
+		c.slots = nil
+		c.bytes = 0
 		c.byKey = nil
 	}
 	c.erasuresSeen = archive.Erased

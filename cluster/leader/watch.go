@@ -82,7 +82,8 @@ func (w *Watch) findFinished(waiters []*taskWaiter) (done []*taskWaiter, found [
 		}
 		t, known := w.e.taskRecord(x.id)
 		if t == nil || t.State.Terminal() {
-			done, found = append(done, x), append(found, Ended{ID: x.id, Task: t, Known: known})
+			done = append(done, x)
+			found = append(found, Ended{ID: x.id, Task: t, Known: known})
 		}
 	}
 	return done, found

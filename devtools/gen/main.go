@@ -69,7 +69,8 @@ func writeSection(p *protogen.Plugin, path, section string) error {
 }
 
 func replaceSection(text, section string) (string, error) {
-	begin, end := strings.Index(text, beginMarker), strings.Index(text, endMarker)
+	begin := strings.Index(text, beginMarker)
+	end := strings.Index(text, endMarker)
 	if begin < 0 || end < begin || !strings.Contains(text[begin:end], "\n") {
 		return "", fmt.Errorf("want a line with %q and a later line with %q", beginMarker, endMarker)
 	}

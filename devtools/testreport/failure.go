@@ -60,7 +60,9 @@ func collectFailures(s stage, tests []testResult, log string) (failures []*failu
 			f.failedSubtests = append(f.failedSubtests, t.name)
 		}
 		if evidence != "" && (f.canRerun || f.message == "") {
-			f.name, f.message, f.canRerun = t.name, evidence, false
+			f.name = t.name
+			f.message = evidence
+			f.canRerun = false
 		}
 	}
 	// Test runners exit with status 1 when tests have failed. Any other status has another cause.

@@ -81,7 +81,10 @@ func (p *goPackage) finishTest(e goEvent) testResult {
 	output := string(p.output[e.Test])
 	switch e.Action {
 	case "fail":
-		t.outcome, t.text, t.output, p.hasFailedTest = failed, goFailureMessage(p.path, output), output, true
+		t.outcome = failed
+		t.text = goFailureMessage(p.path, output)
+		t.output = output
+		p.hasFailedTest = true
 		t.rerunScope = t.id
 		if checksLeaks(p.path) {
 			t.rerunScope = p.path
@@ -141,7 +144,9 @@ func (p *goPackage) packageFailure(buildOutput string) []testResult {
 	case buildOutput != "":
 		t.text = buildErrorPrefix + buildOutput
 	case len(running) > 0:
-		t.name, t.text, t.unfinished = p.path+" "+strings.Join(running, ", "), "did not finish", true
+		t.name = p.path + " " + strings.Join(running, ", ")
+		t.text = "did not finish"
+		t.unfinished = true
 		// log.Fatal and os.Exit leave no other trace. After a panic, the last lines are only its stacks.
 		if last := lastLines(goStatusLine.ReplaceAllString(string(p.output[running[0]]), "")); last != "" && findFinalEvidence(t.output) == "" {
 			t.text += "; its last output: " + last

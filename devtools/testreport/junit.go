@@ -68,7 +68,9 @@ func (c junitCase) toResult(suite string) testResult {
 		t.id, t.name = suite, suite+" "+c.Name
 	case c.Class == "": // pytest could not import the file
 		file, _ := splitPythonName(c.Name)
-		t.id, t.name, t.outsideTest = file, file, true
+		t.id = file
+		t.name = file
+		t.outsideTest = true
 	default:
 		file, class := splitPythonName(c.Class)
 		function, _, _ := strings.Cut(c.Name, "[")
@@ -89,7 +91,9 @@ func (c junitCase) toResult(suite string) testResult {
 		if strings.HasPrefix(m.Message, "failed on teardown") {
 			t.rerunScope = ""
 		}
-		t.outcome, t.text, t.output = failed, cmp.Or(t.text, m.Message), t.output+m.Message+"\n"+m.Text+"\n"
+		t.outcome = failed
+		t.text = cmp.Or(t.text, m.Message)
+		t.output = t.output + m.Message + "\n" + m.Text + "\n"
 	}
 	return t
 }

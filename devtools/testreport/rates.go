@@ -127,7 +127,8 @@ var raceAddress = regexp.MustCompile(` at 0x[0-9a-f]+ by goroutine \d+`)
 
 func (r *failureRate) recordFailure(condition int, f *failure, message, dir string) {
 	r.failed[condition]++
-	r.firstFailure, r.firstLogDir = cmp.Or(r.firstFailure, f), cmp.Or(r.firstLogDir, filepath.Join(dir, f.stage))
+	r.firstFailure = cmp.Or(r.firstFailure, f)
+	r.firstLogDir = cmp.Or(r.firstLogDir, filepath.Join(dir, f.stage))
 	message = shorten(raceAddress.ReplaceAllString(message, ""))
 	if len(r.messages) < maxMessages && !slices.Contains(r.messages, message) {
 		r.messages = append(r.messages, message)
@@ -147,7 +148,8 @@ func (rt *rateTable) summary(testArgs string) string {
 			tests++
 		}
 		if r.failures() > 0 {
-			head, command := oneLine(r.name)+": "+r.formatFractions(), r.firstFailure.command
+			head := oneLine(r.name) + ": " + r.formatFractions()
+			command := r.firstFailure.command
 			if strings.HasPrefix(command, "make ") {
 				command += testArgsSuffix(testArgs)
 			}

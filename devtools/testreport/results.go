@@ -138,7 +138,8 @@ func readTests(dir string) (tests []testResult, err error) {
 		}
 		data, err := os.ReadFile(filepath.Join(dir, path))
 		found := read(suite, data)
-		tests, explained[suite] = append(tests, found...), slices.ContainsFunc(found, func(t testResult) bool { return t.outcome == failed })
+		tests = append(tests, found...)
+		explained[suite] = slices.ContainsFunc(found, func(t testResult) bool { return t.outcome == failed })
 		return err
 	})
 	for _, suite := range failedSuites {

@@ -11,7 +11,9 @@ import (
 
 func TestPackagesAreDocumented(t *testing.T) {
 	for _, p := range loadTree(t).pkgs {
-		handWritten, documented, hasDocFile := 0, false, false
+		handWritten := 0
+		documented := false
+		hasDocFile := false
 		for _, f := range p.files {
 			if f.test || f.generated {
 				continue

@@ -32,7 +32,9 @@ func TestPortRanges(t *testing.T) {
 func startSuite(t *testing.T, preset string) string {
 	t.Helper()
 	cmd := exec.Command("bash", "-ec", "RANDOM=1; source scripts/ports.sh; printenv TASKRAFT_TEST_PORT; exec cat")
-	cmd.Dir, cmd.Env, cmd.Stderr = repoRoot, append(os.Environ(), "TASKRAFT_TEST_PORT="+preset), t.Output()
+	cmd.Dir = repoRoot
+	cmd.Env = append(os.Environ(), "TASKRAFT_TEST_PORT="+preset)
+	cmd.Stderr = t.Output()
 	stdin, err := cmd.StdinPipe()
 	if err != nil {
 		t.Fatal(err)

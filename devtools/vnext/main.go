@@ -59,7 +59,8 @@ func writeOverlay(dir string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	source, overlay := filepath.Join(dir, "log.pb.go.txt"), filepath.Join(dir, "overlay.json")
+	source := filepath.Join(dir, "log.pb.go.txt")
+	overlay := filepath.Join(dir, "overlay.json")
 	replace, err := json.Marshal(map[string]map[string]string{"Replace": {"fsm/fsmpb/log.pb.go": source}})
 	if err != nil {
 		return "", err

@@ -82,7 +82,8 @@ func readArchive(ctx context.Context, api taskraftv1.TaskServiceClient, k *check
 
 // readOutputs reads concurrently, because each read that finds a gap waits seconds for the other masters.
 func readOutputs(ctx context.Context, api taskraftv1.TaskServiceClient, tasks []checker.ArchivedTask, k *checker.StoredHistory) error {
-	pages, errs := make([]*taskraftv1.ReadOutputResponse, len(tasks)), make([]error, len(tasks))
+	pages := make([]*taskraftv1.ReadOutputResponse, len(tasks))
+	errs := make([]error, len(tasks))
 	var reading sync.WaitGroup
 	semaphore := make(chan struct{}, 32)
 	for i, t := range tasks {

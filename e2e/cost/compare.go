@@ -21,7 +21,9 @@ func compare(w io.Writer, results []result) error {
 	fmt.Fprintf(w, "%-28s %11s %11s %7s\n", "per task, on three masters", "release", "current", "ratio")
 	for _, r := range results {
 		for _, name := range []string{allocations, bytesAllocated, bytesWritten, instructions, cpuTime} {
-			title, released, current := r.scenario+": "+name, r.released[name], r.current[name]
+			title := r.scenario + ": " + name
+			released := r.released[name]
+			current := r.current[name]
 			if released <= 0 || current <= 0 {
 				fmt.Fprintf(w, "%-28s %11s\n", title, "not counted")
 				if name != instructions && name != cpuTime {

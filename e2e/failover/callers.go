@@ -60,7 +60,9 @@ func (c *caller) run(ctx context.Context, current *atomic.Pointer[route]) {
 		}
 		c.mu.Lock()
 		if now := time.Now(); err == nil {
-			c.longestGap, c.lastAck, c.lastRoute = max(c.longestGap, now.Sub(c.lastAck)), now, r
+			c.longestGap = max(c.longestGap, now.Sub(c.lastAck))
+			c.lastAck = now
+			c.lastRoute = r
 		} else if c.failedCalls++; c.failedCalls <= 5 {
 			fmt.Fprintf(os.Stderr, "failover: a call failed: %s: %v\n", c.name, err)
 		}

@@ -118,7 +118,10 @@ func restartMasters(ctx context.Context, c *localcluster.Cluster, cfg client.Con
 	})
 	done.mu.Lock()
 	defer done.mu.Unlock()
-	v.submitted, v.failed, v.completed, v.gap = int(submitted.Load()), int(failed.Load()), done.n, done.gap
+	v.submitted = int(submitted.Load())
+	v.failed = int(failed.Load())
+	v.completed = done.n
+	v.gap = done.gap
 	v.gapEnd = done.gapEnd
 	if v.failed > 0 {
 		err = errors.Join(err, errors.New("restarts of masters have cost calls"))

@@ -120,7 +120,9 @@ func (b *bench) unbatchedLoad(c *localcluster.Cluster) loadgen.Config {
 }
 
 func (b *bench) completeLoadConfig(c *localcluster.Cluster, cfg loadgen.Config) loadgen.Config {
-	cfg.Masters, cfg.Payload, cfg.Logger = c.Addrs(), defaultPayloadBytes, slog.New(slog.DiscardHandler)
+	cfg.Masters = c.Addrs()
+	cfg.Payload = defaultPayloadBytes
+	cfg.Logger = slog.New(slog.DiscardHandler)
 	cfg.Warmup, cfg.Duration = b.measure/5, b.measure
 	return cfg
 }

@@ -75,7 +75,8 @@ func plot(b *strings.Builder, points []costPoint) {
 		drawText(b, "note", marginLeft-10, y(v)+4, "end", formatNumber(v))
 	}
 	empty := points[0].cost
-	low, high := y(empty*(1-maxCostIncreasePercent/100.0)), y(empty*(1+maxCostIncreasePercent/100.0))
+	low := y(empty * (1 - maxCostIncreasePercent/100.0))
+	high := y(empty * (1 + maxCostIncreasePercent/100.0))
 	fmt.Fprintf(b, `<rect class="band" x="%d" y="%.1f" width="%d" height="%.1f"/>`+"\n", marginLeft, high, chartWidth-marginLeft-marginRight, low-high)
 	var line strings.Builder
 	for i, p := range points {

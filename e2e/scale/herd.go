@@ -28,7 +28,8 @@ func (b *bench) measureThunderingHerd(ctx context.Context, c *localcluster.Clust
 		return err
 	}
 	leader, changes := pool.leader(), pool.leaderChanges()
-	startTime, before := time.Now(), clusterUsage(c).CPU-leader.Process().Usage().CPU
+	startTime := time.Now()
+	before := clusterUsage(c).CPU - leader.Process().Usage().CPU
 	if err := leader.Kill(); err != nil {
 		return err
 	}

@@ -56,7 +56,10 @@ func (b *bench) measureHugeBacklog(ctx context.Context) error {
 func (b *bench) rateWithBacklog(ctx context.Context, n int, measure time.Duration, filled func(context.Context, *localcluster.Cluster) error) (perSecond float64, err error) {
 	err = b.withKeyedCluster(ctx, 3, b.keyFile, nil, func(ctx context.Context, c *localcluster.Cluster) error {
 		cfg := b.batchedLoad(c)
-		cfg.Slots, cfg.Payload, cfg.Duration, cfg.Caller.ClusterKeyFile = hugeSlots, hugePayloadBytes, measure, b.keyFile
+		cfg.Slots = hugeSlots
+		cfg.Payload = hugePayloadBytes
+		cfg.Duration = measure
+		cfg.Caller.ClusterKeyFile = b.keyFile
 		if n > 0 {
 			cfg.Backlog, cfg.Fill = n, true
 			cfg.Filled = func(ctx context.Context) error {

@@ -77,7 +77,9 @@ func (b *bench) measureIdle(ctx context.Context) error {
 		failed := make(chan error, fewWorkers)
 		for i := range fewWorkers {
 			cfg := worker.DefaultConfig()
-			cfg.Masters, cfg.ID, cfg.Slots = c.Addrs(), fmt.Sprintf("idle-%d", i), 4
+			cfg.Masters = c.Addrs()
+			cfg.ID = fmt.Sprintf("idle-%d", i)
+			cfg.Slots = 4
 			cfg.Logger = slog.New(slog.DiscardHandler)
 			cfg.Default = func(context.Context, *worker.Task) (worker.Result, error) { return worker.Result{}, nil }
 			running.Go(func() {

@@ -26,7 +26,10 @@ const (
 func (b *bench) measureLargeBacklog(ctx context.Context) error {
 	return b.withCluster(ctx, 3, []string{"--snapshot-bytes", frequentSnapshotBytes}, func(ctx context.Context, c *localcluster.Cluster) error {
 		cfg := b.batchedLoad(c)
-		cfg.Backlog, cfg.Fill, cfg.Duration, cfg.Warmup = b.queued, true, time.Millisecond, time.Millisecond
+		cfg.Backlog = b.queued
+		cfg.Fill = true
+		cfg.Duration = time.Millisecond
+		cfg.Warmup = time.Millisecond
 		cfg.Filled = func(ctx context.Context) error { return b.measureListsAndSnapshots(ctx, c) }
 		r, err := loadgen.Run(ctx, cfg)
 		if err == nil && r.Lost > 0 {
@@ -138,7 +141,8 @@ func (b *bench) measureSnapshotImpact(ctx context.Context, c *localcluster.Clust
 		return err
 	}
 	w.stop()
-	idleP99, snapshotP99 := w.outsideSnapshot.Quantile(0.99), w.duringSnapshot.Quantile(0.99)
+	idleP99 := w.outsideSnapshot.Quantile(0.99)
+	snapshotP99 := w.duringSnapshot.Quantile(0.99)
 	b.reportFigure("submit p99 without snapshots", millis(idleP99), "ms")
 	if w.duringSnapshot.Count() == 0 {
 		b.logf("no snapshot was taken in that time")

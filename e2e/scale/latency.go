@@ -23,7 +23,9 @@ const (
 // fixedRateLoad returns a load of single submits at the rate of -rate.
 func (t *trial) fixedRateLoad(c *localcluster.Cluster) loadgen.Config {
 	cfg := t.completeLoadConfig(c, singleArrival.load)
-	cfg.Shape, cfg.Rate, cfg.Warmup = t.shape, t.rate, max(cfg.Warmup, time.Second)
+	cfg.Shape = t.shape
+	cfg.Rate = t.rate
+	cfg.Warmup = max(cfg.Warmup, time.Second)
 	return cfg
 }
 

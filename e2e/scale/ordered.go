@@ -33,7 +33,8 @@ func (b *bench) measureOrdered(ctx context.Context) error {
 			cfg := b.batchedLoad(c)
 			cfg.Keys, cfg.Prepare = orderedKeys, q.prepare
 			o, err := b.runLoad(ctx, c, cfg)
-			q.rates, q.costs = append(q.rates, o.perSecond), append(q.costs, float64(o.cost)/1e3)
+			q.rates = append(q.rates, o.perSecond)
+			q.costs = append(q.costs, float64(o.cost)/1e3)
 			b.logf("%s: %.0f lifecycles/s", q.name, o.perSecond)
 			return err
 		})
@@ -67,7 +68,8 @@ func (b *bench) blockKeys(ctx context.Context, c *client.Client, queue string) e
 		return err
 	}
 	const perCall = 1000
-	total, data := orderedKeys+b.queued/perCall*perCall, make([]byte, defaultPayloadBytes)
+	total := orderedKeys + b.queued/perCall*perCall
+	data := make([]byte, defaultPayloadBytes)
 	for first := 0; first < total; first += perCall {
 		tasks := make([]client.Task, perCall)
 		for i := range tasks {

@@ -107,7 +107,9 @@ type taskRounds struct {
 
 func (r *taskRounds) startWorker(ctx context.Context, fail context.CancelCauseFunc, i int) {
 	cfg := worker.DefaultConfig()
-	cfg.Masters, cfg.ID, cfg.Slots = r.c.Addrs(), fmt.Sprintf("round-%d", i), 1
+	cfg.Masters = r.c.Addrs()
+	cfg.ID = fmt.Sprintf("round-%d", i)
+	cfg.Slots = 1
 	cfg.Queues = []worker.Queue{{Name: roundQueue}}
 	cfg.Logger = slog.New(slog.DiscardHandler)
 	cfg.Default = r.holdTask

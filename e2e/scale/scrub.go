@@ -36,9 +36,12 @@ func (b *bench) measureScrub(ctx context.Context) error {
 			return err
 		}
 		b.logf("%s: %.0f/s, scrubbed %.1f MiB/s, shipped %.1f MiB/s", upkeepModes[k].name, n, read, written)
-		perSecond[k], scrubbed[k], shipped[k] = append(perSecond[k], n), append(scrubbed[k], read), append(shipped[k], written)
+		perSecond[k] = append(perSecond[k], n)
+		scrubbed[k] = append(scrubbed[k], read)
+		shipped[k] = append(shipped[k], written)
 	}
-	what, base := fmt.Sprintf("lifecycles/s with %s queued, ", formatCount(b.queued)), median(perSecond[0])
+	what := fmt.Sprintf("lifecycles/s with %s queued, ", formatCount(b.queued))
+	base := median(perSecond[0])
 	b.reportFigure(what+upkeepModes[0].name, base, "/s")
 	b.reportWithTarget(what+upkeepModes[1].name, median(perSecond[1]), "/s", atLeast(0.95*base))
 	b.reportFigure("scrubbed by each master meanwhile", median(scrubbed[1]), "MiB/s")

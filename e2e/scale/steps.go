@@ -92,7 +92,11 @@ func (b *bench) withWorker(ctx context.Context, c *localcluster.Cluster, n int, 
 		}
 	}
 	cfg := worker.DefaultConfig()
-	cfg.Masters, cfg.ID, cfg.Slots, cfg.Logger, cfg.Default = c.Addrs(), "steps", min(n, stepSlots), slog.New(slog.DiscardHandler), handler
+	cfg.Masters = c.Addrs()
+	cfg.ID = "steps"
+	cfg.Slots = min(n, stepSlots)
+	cfg.Logger = slog.New(slog.DiscardHandler)
+	cfg.Default = handler
 	cfg.DrainTimeout = time.Millisecond
 	workerCtx, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup

@@ -107,7 +107,9 @@ func (b *bench) measureTLSCluster(ctx context.Context, keyFile string) (s tlsRes
 		if err != nil {
 			return err
 		}
-		s.batched, s.single, s.submit = many.perSecond, one.perSecond, millis(alone.Submits.Quantile(0.5))
+		s.batched = many.perSecond
+		s.single = one.perSecond
+		s.submit = millis(alone.Submits.Quantile(0.5))
 		s.gap, err = b.medianGap(ctx, c, keyFile)
 		return err
 	}

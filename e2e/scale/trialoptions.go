@@ -64,7 +64,8 @@ func (o *trialOptions) resolve(short bool) error {
 	if o.valueBytes < 8 {
 		return errors.New("value must be at least 8 bytes")
 	}
-	defaultShapes, defaultArrivals := strings.Join(shape.Names(), ","), "batched,single"
+	defaultShapes := strings.Join(shape.Names(), ",")
+	defaultArrivals := "batched,single"
 	if short {
 		defaultShapes, defaultArrivals = "bare,ordinary", "batched"
 	}

@@ -83,7 +83,9 @@ func (t *trial) measureSmallTasks(ctx context.Context, c *localcluster.Cluster, 
 
 // measureValueMemory measures how much large payloads add to the memory of the largest master.
 func (t *trial) measureValueMemory(ctx context.Context, c *localcluster.Cluster) error {
-	total, before, startTime := valueTotalBytes, clusterUsage(c), time.Now()
+	total := valueTotalBytes
+	before := clusterUsage(c)
+	startTime := time.Now()
 	if t.short {
 		total /= 16
 	}
@@ -94,7 +96,8 @@ func (t *trial) measureValueMemory(ctx context.Context, c *localcluster.Cluster)
 	if err := errors.Join(waitForSnapshots(ctx, c), sleep.For(ctx, t.measure)); err != nil {
 		return err
 	}
-	what, after := fmt.Sprintf("%d MiB of values add to ", total>>20), clusterUsage(c)
+	what := fmt.Sprintf("%d MiB of values add to ", total>>20)
+	after := clusterUsage(c)
 	t.record(metric{name: what + "the anonymous RSS", unit: "MiB", want: atMost(100)}, mib(after.AnonRSS-before.AnonRSS))
 	t.record(metric{name: what + "the peak RSS", unit: "MiB"}, mib(after.PeakRSS-before.PeakRSS))
 	return nil

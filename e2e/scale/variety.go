@@ -24,9 +24,12 @@ func (b *bench) measureManyQueues(ctx context.Context) error {
 		s := &spreads[i%len(spreads)]
 		err := b.withKeyedCluster(ctx, 3, b.keyFile, nil, func(ctx context.Context, c *localcluster.Cluster) error {
 			cfg := b.batchedLoad(c)
-			cfg.Queues, cfg.Keys, cfg.Caller.ClusterKeyFile = s.queues, s.keys, b.keyFile
+			cfg.Queues = s.queues
+			cfg.Keys = s.keys
+			cfg.Caller.ClusterKeyFile = b.keyFile
 			o, err := b.runLoad(ctx, c, cfg)
-			s.rates, s.costs = append(s.rates, o.perSecond), append(s.costs, float64(o.cost)/1e3)
+			s.rates = append(s.rates, o.perSecond)
+			s.costs = append(s.costs, float64(o.cost)/1e3)
 			b.logf("%s: %.0f lifecycles/s", s.name, o.perSecond)
 			return err
 		})

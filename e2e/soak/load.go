@@ -28,7 +28,10 @@ func runLoad(ctx context.Context, cl *client.Client, masters []string, duration 
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	cfg := worker.DefaultConfig()
-	cfg.Masters, cfg.ID, cfg.Slots, cfg.Logger = masters, "soak", tasksPerRound, slog.New(slog.DiscardHandler)
+	cfg.Masters = masters
+	cfg.ID = "soak"
+	cfg.Slots = tasksPerRound
+	cfg.Logger = slog.New(slog.DiscardHandler)
 	cfg.Queues = []worker.Queue{{Name: queueName}}
 	cfg.Handlers = map[string]worker.Handler{"succeed": handle, "fail": handle}
 	working.Go(func() { cancel(worker.Run(ctx, cfg)) })

@@ -114,7 +114,9 @@ func testFanOut(r *caseRun, n, size int, native bool) {
 // attempt. The handler fails once, to force a replay.
 func testReorderedChildren(r *caseRun, native bool) {
 	t := r.newTask("reordered", native)
-	t.MaxAttempts, t.BackoffBase, t.BackoffMax = 3, 10*time.Millisecond, 10*time.Millisecond
+	t.MaxAttempts = 3
+	t.BackoffBase = 10 * time.Millisecond
+	t.BackoffMax = 10 * time.Millisecond
 	r.expectResult(r.submit(t), `["1 x","2 xx","2 xx","3 xxx","4 xxxx"]`)
 }
 
@@ -166,7 +168,9 @@ func testStepPolicy(r *caseRun) {
 
 func submitSaga(r *caseRun, mode string) uint64 {
 	t := r.newTask("saga", mode)
-	t.MaxAttempts, t.BackoffBase, t.BackoffMax = 3, 10*time.Millisecond, 10*time.Millisecond
+	t.MaxAttempts = 3
+	t.BackoffBase = 10 * time.Millisecond
+	t.BackoffMax = 10 * time.Millisecond
 	return r.submit(t)
 }
 

@@ -94,7 +94,9 @@ func testLargeValueRelay(t *testing.T, size int) {
 func (r *caseRun) startLastRelayWorker(keys *sealed.Keys) <-chan uint64 {
 	arrived, stopped := make(chan uint64, 1000), make(chan error)
 	cfg := worker.DefaultConfig()
-	cfg.Masters, cfg.Queues, cfg.Logger = r.env.Addrs(), []worker.Queue{{Name: "relay.go"}}, slog.New(slog.DiscardHandler)
+	cfg.Masters = r.env.Addrs()
+	cfg.Queues = []worker.Queue{{Name: "relay.go"}}
+	cfg.Logger = slog.New(slog.DiscardHandler)
 	cfg.Handlers = task.Handlers(task.Handle(task.Define[string, string]("plain"), func(ctx context.Context, text string) (string, error) {
 		kept, err := worker.Step(ctx, "keep", func(context.Context) (string, error) { return text[1:] + "g", nil })
 		if err == nil {

@@ -25,7 +25,8 @@ func main() {
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	addrs, token := strings.Split(*masters, ","), os.Getenv("TASKRAFT_TOKEN")
+	addrs := strings.Split(*masters, ",")
+	token := os.Getenv("TASKRAFT_TOKEN")
 	var err error
 	if flag.NArg() > 0 {
 		err = placeOrders(ctx, client.Config{Masters: addrs, Token: token}, flag.Args())

@@ -21,7 +21,8 @@ func main() {
 	work := flag.Bool("work", false, "run the carts instead of serving the pages")
 	id := flag.String("id", "", "the worker's id (default: a random one)")
 	flag.Parse()
-	addrs, token := strings.Split(*masters, ","), os.Getenv("TASKRAFT_TOKEN")
+	addrs := strings.Split(*masters, ",")
+	token := os.Getenv("TASKRAFT_TOKEN")
 	if *work {
 		ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 		defer stop()

@@ -14,7 +14,10 @@ import (
 func (r *loadRun) runWorker(ctx context.Context, i, slots int) error {
 	cfg := worker.DefaultConfig()
 	caller := &r.cfg.Caller
-	cfg.Masters, cfg.ClusterKeyFile, cfg.Token, cfg.TokenFile = r.cfg.Masters, caller.ClusterKeyFile, caller.Token, caller.TokenFile
+	cfg.Masters = r.cfg.Masters
+	cfg.ClusterKeyFile = caller.ClusterKeyFile
+	cfg.Token = caller.Token
+	cfg.TokenFile = caller.TokenFile
 	cfg.ID = fmt.Sprintf("%s-%d", r.queues[0], i)
 	for j, q := range r.queues {
 		// A session may name at most 64 queues. If there are enough queues, each is therefore

@@ -43,7 +43,11 @@ func TestJournalReadsAppendedLines(t *testing.T) {
 		t.Errorf("first line (-want +got):\n%s", diff)
 	}
 	add(`:04:06Z","task":8,"fence":10,"attempt":2,"verb":"fail","outcome":"ACCEPTED"}` + "\n")
-	want.Time, want.Task, want.Fence, want.Attempt, want.Verb = want.Time.Add(time.Second), 8, 10, 2, "fail"
+	want.Time = want.Time.Add(time.Second)
+	want.Task = 8
+	want.Fence = 10
+	want.Attempt = 2
+	want.Verb = "fail"
 	if diff := cmp.Diff([]Settled{want}, read()); diff != "" {
 		t.Errorf("line written in two parts (-want +got):\n%s", diff)
 	}

@@ -65,7 +65,8 @@ func (s *portAllocator) reserveNext() error {
 	if err != nil {
 		return err
 	}
-	s.reservations, s.remaining = append(s.reservations, reservation), portsPerBlock
+	s.reservations = append(s.reservations, reservation)
+	s.remaining = portsPerBlock
 	if len(s.reservations) > maxReservations {
 		err, s.reservations = s.reservations[0].Close(), s.reservations[1:]
 	}

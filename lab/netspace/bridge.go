@@ -109,7 +109,9 @@ func (s *Bridge) Home(node string) *os.File { return s.namespaces[node] }
 // Place assigns a master its namespace and addresses. Call it before the master's first start.
 func (s *Bridge) Place(m *localcluster.Master) error {
 	m.Net = s.namespaces[m.Name]
-	m.GRPC, m.Raft, m.HTTP = s.addr(m.Name)+":7400", s.addr(m.Name)+":7401", s.addr(m.Name)+":7402"
+	m.GRPC = s.addr(m.Name) + ":7400"
+	m.Raft = s.addr(m.Name) + ":7401"
+	m.HTTP = s.addr(m.Name) + ":7402"
 	return nil
 }
 

@@ -136,7 +136,10 @@ func runRelay(ctx context.Context, s *relaySettings) error {
 		slog.Info("parameters of the database URL do not apply to a relay", "names", strings.Join(db.ignored, ","))
 	}
 	cfg := client.DefaultConfig()
-	cfg.TokenFile, cfg.ClusterKeyFile, cfg.CAFile, cfg.Logger = s.tokenFile, s.keyFile, s.caFile, slog.Default()
+	cfg.TokenFile = s.tokenFile
+	cfg.ClusterKeyFile = s.keyFile
+	cfg.CAFile = s.caFile
+	cfg.Logger = slog.Default()
 	if s.masters != "" {
 		cfg.Masters = strings.Split(s.masters, ",")
 	}

@@ -91,7 +91,9 @@ func (p parameters) takeTLS() (o tlsOptions, err error) {
 	if disabledBy != "" && enabledBy != "" {
 		return o, fmt.Errorf("the parameter %s requires TLS, but %s turns it off", enabledBy, disabledBy)
 	}
-	o.ca, o.cert, o.key = p.take("sslrootcert", "sslca"), p.take("sslcert"), p.take("sslkey")
+	o.ca = p.take("sslrootcert", "sslca")
+	o.cert = p.take("sslcert")
+	o.key = p.take("sslkey")
 	if o.ca == "" && o.key == "" { // in Prisma, sslcert is the server's CA
 		o.ca, o.cert = o.cert, ""
 		if _, err := os.Stat(o.ca); err != nil && filepath.IsLocal(o.ca) { // Prisma's paths are relative to its own directory

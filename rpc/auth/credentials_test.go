@@ -55,7 +55,8 @@ func FuzzBearer(f *testing.F) {
 		f.Add(s, s)
 	}
 	f.Fuzz(func(t *testing.T, a, b string) {
-		one, two := CallCredentials{Authorization: []string{a}}, CallCredentials{Authorization: []string{a, b}}
+		one := CallCredentials{Authorization: []string{a}}
+		two := CallCredentials{Authorization: []string{a, b}}
 		line, err := one.bearer()
 		if err != nil || (line != "" && (!strings.HasPrefix(line, tokenPrefix) || !strings.Contains(a, line))) {
 			t.Errorf("%q: got %q, %v", a, line, err)

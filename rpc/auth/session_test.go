@@ -145,7 +145,9 @@ func mustCode(t *testing.T, p *testMaster, c *Caller) string {
 // when the key that encrypted them is removed, because a thief of that key could have forged them.
 func TestSessionsDuringKeyRotation(t *testing.T) {
 	old, next := newClusterKey(t), newClusterKey(t)
-	before, between, after := newTestMaster(t, old, next), newTestMaster(t, next, old), newTestMaster(t, next)
+	before := newTestMaster(t, old, next)
+	between := newTestMaster(t, next, old)
+	after := newTestMaster(t, next)
 	root, err := before.Identify(CallCredentials{Secure: true, Who: trust.Identity{Role: trust.Root}})
 	if err != nil {
 		t.Fatal(err)

@@ -131,7 +131,9 @@ func (r *recentAttempts) add(key reservation, a *attempt) {
 		r.current = nil
 	}
 	if r.current == nil || time.Since(r.rotatedAt) > replicationLag {
-		r.previous, r.current, r.rotatedAt = r.current, make(map[reservation]*attempt), time.Now()
+		r.previous = r.current
+		r.current = make(map[reservation]*attempt)
+		r.rotatedAt = time.Now()
 	}
 	r.current[key] = a
 }

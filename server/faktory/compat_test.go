@@ -98,7 +98,10 @@ func TestActiveJob(t *testing.T) {
 // A connected process keeps its job whether or not it sends BEAT. A crashed process loses its job.
 func TestBusyWorkerKeepsItsJob(t *testing.T) {
 	m := startMasters(t, 1, func(c *faktory.Config) { c.Silence = time.Second })[0]
-	busy, crashes, brief, next := m.dialWorker(t, "busy"), m.dialWorker(t, "crashes"), m.dialWorker(t, "brief"), m.dialWorker(t, "next")
+	busy := m.dialWorker(t, "busy")
+	crashes := m.dialWorker(t, "crashes")
+	brief := m.dialWorker(t, "brief")
+	next := m.dialWorker(t, "next")
 	for wid, c := range map[string]*testClient{"busy": busy, "crashes": crashes, "brief": brief} {
 		next.expect("+OK", `PUSH {"jid":"job-of-`+wid+`","jobtype":"a","args":[],"reserve_for":3600}`)
 		c.fetch("default")
@@ -149,7 +152,8 @@ func TestLateReportIsRejected(t *testing.T) {
 // A line full of tiny values is rejected before the values are decoded.
 func TestLongListsTakeLittleMemory(t *testing.T) {
 	c := startMasters(t, 1, nil)[0].dialWorker(t, "floods")
-	zeros, texts := strings.Repeat("0,", 2_000_000)+"0", strings.Repeat(`"",`, 1_300_000)+`""`
+	zeros := strings.Repeat("0,", 2_000_000) + "0"
+	texts := strings.Repeat(`"",`, 1_300_000) + `""`
 	job := `{"jid":"12345678","jobtype":"a","args":[` + zeros + `]}`
 	for line, want := range map[string]string{
 		"PUSH " + job:           "-ERR the job has 4000",

@@ -208,7 +208,8 @@ func newJobFailure(t *fsm.Task) *jobFailure {
 			f.At, f.Next = formatTime(e.At), formatTime(t.EligibleAt)
 			f.Type, f.Message, _ = strings.Cut(e.Error, ": ")
 			if e.Cause == fsm.CauseTimedOut {
-				f.Type, f.Message = "ReservationExpired", "the job ran longer than its reserve_for"
+				f.Type = "ReservationExpired"
+				f.Message = "the job ran longer than its reserve_for"
 			}
 			break
 		}

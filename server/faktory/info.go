@@ -66,7 +66,9 @@ func (c *conn) info(ctx context.Context, _ string) (reply, error) {
 	}
 	scope, workers := c.caller.scope(rights.Watch), map[string]bool{}
 	if scope.All() { // all tenants contribute to these figures
-		out.Server.Connections, out.Server.Commands, out.Server.Memory = c.s.connCount.Load(), c.s.commandCount.Load(), processMemoryBytes()>>20
+		out.Server.Connections = c.s.connCount.Load()
+		out.Server.Commands = c.s.commandCount.Load()
+		out.Server.Memory = processMemoryBytes() >> 20
 		workers = c.s.connectedProcesses()
 	}
 	err := c.s.readMonotonic(ctx, scope, func(m stateview.View) {
@@ -114,8 +116,12 @@ func (t *taskInfo) count(m stateview.View) {
 			}
 		}
 	}
-	t.Count, t.Default, t.Enqueued, t.Failures = len(t.Queues), t.Queues[defaultQueue], all[fsm.Ready], all[fsm.Dead]
-	scheduled, working := all[fsm.Scheduled]-retries, all[fsm.Running]+all[fsm.Stopping]
+	t.Count = len(t.Queues)
+	t.Default = t.Queues[defaultQueue]
+	t.Enqueued = all[fsm.Ready]
+	t.Failures = all[fsm.Dead]
+	scheduled := all[fsm.Scheduled] - retries
+	working := all[fsm.Running] + all[fsm.Stopping]
 	t.Sets = map[string]int64{"scheduled": scheduled, "retries": retries, "dead": all[fsm.Dead], "working": working}
 	t.Older = map[string]setSize{"Scheduled": {scheduled}, "Retries": {retries}, "Dead": {all[fsm.Dead]}, "Busy": {working}, "Working": {working}}
 }

@@ -75,7 +75,9 @@ func runMaster(t *testing.T, peers []cluster.Peer, i int, change func(*faktory.C
 		change(&port)
 	}
 	cfg := cluster.DefaultConfig()
-	cfg.Name, cfg.DataDir, cfg.Peers = peers[i].Name, t.TempDir(), peers
+	cfg.Name = peers[i].Name
+	cfg.DataDir = t.TempDir()
+	cfg.Peers = peers
 	cfg.Bind = peers[i].Raft
 	cfg.Negotiator, cfg.Logger = port.Negotiator, port.Logger
 	for _, change := range configure {

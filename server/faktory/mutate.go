@@ -107,7 +107,9 @@ func (m *mutation) validate() error {
 		return clientError("MUTATE: target: want scheduled, retries or dead")
 	}
 	if m.Do == "clear" { // clear takes no filter
-		m.Filter.JIDs, m.Filter.Type, m.Filter.Pattern = nil, "", ""
+		m.Filter.JIDs = nil
+		m.Filter.Type = ""
+		m.Filter.Pattern = ""
 	}
 	jids, more, err := decodeListPrefix[string](m.Filter.JIDs, maxBatchJobs)
 	if more || err != nil || len(m.Filter.Pattern) > maxPatternBytes {
@@ -115,7 +117,9 @@ func (m *mutation) validate() error {
 	}
 	m.jids = make(map[string]bool, len(jids))
 	for _, jid := range jids { // as in Faktory, jids take precedence over the rest of the filter
-		m.jids[jidKey(jid)], m.Filter.Type, m.Filter.Pattern = true, "", ""
+		m.jids[jidKey(jid)] = true
+		m.Filter.Type = ""
+		m.Filter.Pattern = ""
 	}
 	return nil
 }

@@ -50,7 +50,8 @@ func TestProcessFetchesEachJobOnceAcrossMasters(t *testing.T) {
 	got := map[any]int{}
 	var wg sync.WaitGroup
 	for i := range 9 {
-		c, reports := masters[i%3].dialWorker(t, "shares"), masters[(i+1)%3].dialWorker(t, "shares")
+		c := masters[i%3].dialWorker(t, "shares")
+		reports := masters[(i+1)%3].dialWorker(t, "shares")
 		wg.Go(func() {
 			for j := c.fetch("default"); j != nil; j = c.fetch("default") {
 				mu.Lock()
@@ -92,7 +93,8 @@ func TestUndeliveredJobGoesToNextWorker(t *testing.T) {
 // On every master, BEAT tells a process that an operator has drained or removed it.
 func TestDrainAndRemove(t *testing.T) {
 	masters := startMasters(t, 3, nil)
-	c, other := masters[0].dialWorker(t, "drained"), masters[1].dialWorker(t, "drained")
+	c := masters[0].dialWorker(t, "drained")
+	other := masters[1].dialWorker(t, "drained")
 	workers := taskraftv1.NewWorkerServiceClient(masters[0].api)
 	c.expect("+OK", `PUSH {"jid":"keeps-it","jobtype":"a","args":[]}`)
 	if j := c.fetch(""); j == nil {
@@ -136,7 +138,8 @@ func eventually(t *testing.T, want string, get func() string) {
 // Faktory workers can run tasks that were submitted through Taskraft's own API.
 func TestFetchTasksSubmittedThroughAPI(t *testing.T) {
 	m := startMasters(t, 1, nil)[0]
-	c, tasks := m.dialWorker(t, "works"), taskraftv1.NewTaskServiceClient(m.api)
+	c := m.dialWorker(t, "works")
+	tasks := taskraftv1.NewTaskServiceClient(m.api)
 	for payload, args := range map[string]string{
 		``: "[]", `[1,"a"]`: "[1 a]", `{"to":"ann"}`: "[map[to:ann]]", `7`: "[7]", "plain text": "[plain text]",
 		`{"jobtype":"Other","args":[3]}`: "[3]",

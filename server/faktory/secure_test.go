@@ -71,7 +71,9 @@ func (m *testMaster) createToken(t *testing.T, name, line string, permissions ..
 	if err != nil {
 		t.Fatal(err)
 	}
-	id, cluster, sum := token.ID(), token.Cluster(), token.Sum()
+	id := token.ID()
+	cluster := token.Cluster()
+	sum := token.Sum()
 	if _, err := taskraftv1.NewTokenServiceClient(m.api).CreateToken(auth.NewContext(t.Context(), m.root), &taskraftv1.CreateTokenRequest{
 		Name: name, May: permissions, NewSecret: &taskraftv1.NewSecret{Id: id[:], ClusterKey: cluster[:], Sum: sum[:]},
 	}); err != nil {
@@ -124,7 +126,8 @@ func TestTokenAsPassword(t *testing.T) {
 	}
 	c.expect("-ERR mails may not operate", `QUEUE PAUSE *`)
 
-	tokens, root := taskraftv1.NewTokenServiceClient(m.api), auth.NewContext(t.Context(), m.root)
+	tokens := taskraftv1.NewTokenServiceClient(m.api)
+	root := auth.NewContext(t.Context(), m.root)
 	if _, err := tokens.UpdateToken(root, &taskraftv1.UpdateTokenRequest{Name: "mails", May: []string{"watch"}}); err != nil {
 		t.Fatal(err)
 	}

@@ -81,7 +81,8 @@ type Server struct {
 
 // NewServer returns a server. Call Serve to start it.
 func NewServer(cfg Config) *Server {
-	cfg.Silence, cfg.MaxPayload = cmp.Or(cfg.Silence, defaultSilence), cmp.Or(cfg.MaxPayload, fsm.MaxPayload)
+	cfg.Silence = cmp.Or(cfg.Silence, defaultSilence)
+	cfg.MaxPayload = cmp.Or(cfg.MaxPayload, fsm.MaxPayload)
 	s := &Server{cfg: cfg, startTime: time.Now(), conns: map[net.Conn]struct{}{}, processes: map[processKey]*workerProcess{}}
 	s.ctx, s.cancelConns = context.WithCancel(context.Background())
 	s.pollCtx, s.cancelPolls = context.WithCancel(context.Background())

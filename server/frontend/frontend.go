@@ -27,7 +27,9 @@ type Config struct {
 
 // New creates the servers. It is the function for server.Config.Frontends.
 func (c Config) New(cfg *server.Config, node *cluster.Node, api *rpc.Server) server.Frontends {
-	negotiator, owner, log := cfg.API.Negotiator, cfg.API.Owner, cfg.API.Logger
+	negotiator := cfg.API.Negotiator
+	owner := cfg.API.Owner
+	log := cfg.API.Logger
 	http := web.NewServer(web.Config{
 		Node: node, Conn: api.Local(), Callers: api.Authenticator(), Name: cfg.Node.Name, Hosts: c.HTTPHosts, Advertised: cfg.Node.HTTP,
 		MaxPayload: max(cfg.API.MaxPayload, cfg.API.MaxResult), Negotiator: negotiator, Logger: log, Debug: c.Debug, OIDCSecretFile: c.OIDCSecretFile,

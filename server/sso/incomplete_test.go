@@ -24,7 +24,8 @@ func TestProviderFailureLeavesTokensUnchanged(t *testing.T) {
 	n := newNode(t)
 	go n.Run(t.Context())
 	n.allow(t, "groups=billing", "roles=staff")
-	ada, inBilling := claims{"sub": "ada", "roles": "staff"}, claims{"sub": "ada", "groups": "billing"}
+	ada := claims{"sub": "ada", "roles": "staff"}
+	inBilling := claims{"sub": "ada", "groups": "billing"}
 	signed := func(changes claims) http.HandlerFunc {
 		return respond(200, "application/jwt; charset=utf-8", n.idp.Sign(inBilling, claims{"aud": ssotest.ClientID}, changes))
 	}

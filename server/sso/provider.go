@@ -72,7 +72,9 @@ func (*Service) Discover(ctx context.Context, issuer *fsmpb.Issuer) error {
 		if !isUsableEndpoint(found.AuthURL) || !isUsableEndpoint(found.TokenURL) || (found.UserInfoURL != "" && !isUsableEndpoint(found.UserInfoURL)) {
 			return fmt.Errorf("%s has no https endpoints for signing in", issuer.Url)
 		}
-		issuer.AuthorizationUrl, issuer.TokenUrl, issuer.UserinfoUrl = found.AuthURL, found.TokenURL, found.UserInfoURL
+		issuer.AuthorizationUrl = found.AuthURL
+		issuer.TokenUrl = found.TokenURL
+		issuer.UserinfoUrl = found.UserInfoURL
 	}
 	if fixed {
 		return nil

@@ -134,7 +134,8 @@ func (s SignIn) Finish(ctx context.Context, callback url.Values, browser, addr s
 		login.Warning = warning
 		s.log.Warn("sign-in with incomplete claims", "issuer", issuer.Name, "subject", user.subject, "err", warning)
 	}
-	login.Token, login.Until = trust.NewToken(s.negotiator.Pin()), time.Now().Add(time.Duration(issuer.LoginFor))
+	login.Token = trust.NewToken(s.negotiator.Pin())
+	login.Until = time.Now().Add(time.Duration(issuer.LoginFor))
 	token, err := trust.ParseToken(login.Token)
 	if err != nil {
 		return login, err
@@ -146,13 +147,16 @@ func (s SignIn) Finish(ctx context.Context, callback url.Values, browser, addr s
 // logIn proposes a login with a new secret. It does so even if no rule matches, because that
 // command revokes the user's earlier logins.
 func (s SignIn) logIn(ctx context.Context, user userClaims, token *trust.Token, addr string) error {
-	id, sum, key := token.ID(), token.Sum(), token.Cluster()
+	id := token.ID()
+	sum := token.Sum()
+	key := token.Cluster()
 	login := &fsmpb.Login{
 		Issuer: user.issuer.Name, Url: user.issuer.Url, Subject: user.subject, Name: user.tokenName(), Claims: user.matchedRules(),
 		Secret: &fsmpb.TokenSecret{Id: id[:], Sum: sum[:], ClusterKey: key[:]},
 	}
 	if s.node.FeatureLevel() >= feature.Addresses {
-		login.Addresses, login.UnverifiedEmail = user.addresses(), user.issuer.AllowUnverifiedEmail
+		login.Addresses = user.addresses()
+		login.UnverifiedEmail = user.issuer.AllowUnverifiedEmail
 	}
 	outcome, err := propose(ctx, s.node, &fsmpb.Command{Principal: "client:" + addr, Kind: &fsmpb.Command_Login{Login: login}})
 	switch {

@@ -30,7 +30,8 @@ func TestBearerJWTs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, now := newNode(t), time.Now().Unix()
 		with := func(name string, value any) string { return n.idp.Sign(podClaims, ssotest.Claims{name: value}) }
-		good, other := strings.Split(n.idp.Sign(podClaims), "."), strings.Split(with("sub", "admin"), ".")
+		good := strings.Split(n.idp.Sign(podClaims), ".")
+		other := strings.Split(with("sub", "admin"), ".")
 		own := ed25519.NewKeyFromSeed(make([]byte, 32))
 		for token, want := range map[string]string{
 			with("aud", []string{"vault", "taskraft"}):          "corp/pod",
@@ -117,7 +118,9 @@ func BenchmarkAuthenticate(b *testing.B) {
 	n, negotiator := newNode(b), newNegotiator()
 	line := trust.NewToken(negotiator.Pin())
 	token := must(trust.ParseToken(line))
-	id, sum, pin := token.ID(), token.Sum(), negotiator.Pin()
+	id := token.ID()
+	sum := token.Sum()
+	pin := negotiator.Pin()
 	for _, set := range []*fsmpb.SetToken{
 		{Name: "a", Secrets: []*fsmpb.TokenSecret{{Id: id[:], Sum: sum[:], ClusterKey: pin[:]}}},
 		{Name: "b", Issuer: "corp", Subject: "pod"},

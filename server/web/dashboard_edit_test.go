@@ -65,7 +65,8 @@ func TestScheduleEditChangesOnlyEditedFields(t *testing.T) {
 				return task
 			}
 			m.wantStatus(201, "POST", "/v1/schedules", `{"name": "`+tt.name+`", "spec": {"cron": "@yearly", "task": {"queue": "q", `+tt.task+`}}}`)
-			want, form := stored(), uneditedForm(m.mustGetPage("/ui/schedule?name="+tt.name))
+			want := stored()
+			form := uneditedForm(m.mustGetPage("/ui/schedule?name=" + tt.name))
 			maps.Copy(want, tt.changes)
 			maps.Copy(form, url.Values{tt.field: {tt.value}, "overlap": {"OVERLAP_SKIP"}, "misfire": {"MISFIRE_LAST"}, "do": {"save"}})
 			_, page := m.visit("/ui/schedule", form)

@@ -104,12 +104,14 @@ func TestLoginAndLogoutAtEveryMaster(t *testing.T) {
 // A login code works once, at any master, and grants no more permissions than its creator has.
 func TestLoginCodesAreSingleUse(t *testing.T) {
 	k := startKeyedCluster(t, 3)
-	ada, mail := k.createToken("ada", "watch"), k.createToken("mail", "submit:mail")
+	ada := k.createToken("ada", "watch")
+	mail := k.createToken("mail", "submit:mail")
 	for _, m := range k.masters {
 		k.awaitCatchUp(m)
 	}
 	here, other := k.newBrowser(k.masters[0]), k.newBrowser(k.masters[1])
-	code, moved := k.createLoginCode(here.master, ada), k.createLoginCode(here.master, ada)
+	code := k.createLoginCode(here.master, ada)
+	moved := k.createLoginCode(here.master, ada)
 	for _, tt := range []struct {
 		name   string
 		b      *testBrowser
@@ -238,7 +240,8 @@ func TestFailoverTicketsAreSingleUse(t *testing.T) {
 // Browsers send cookies to every port of a host, and one host may run several clusters.
 func TestLoginsToTwoClustersCoexist(t *testing.T) {
 	one, two := startKeyedCluster(t, 1), startKeyedCluster(t, 1)
-	b, other := one.newBrowser(one.masters[0]), two.newBrowser(two.masters[0])
+	b := one.newBrowser(one.masters[0])
+	other := two.newBrowser(two.masters[0])
 	other.client.Jar = b.client.Jar
 	b.logIn("")
 	other.logIn("")

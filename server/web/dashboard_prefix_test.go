@@ -21,7 +21,8 @@ func TestDashboardWorksUnderPathPrefix(t *testing.T) {
 	defer proxy.Close()
 	links := regexp.MustCompile(`<(?:a|link|script|form) [^>]*?(?:href|src|action)="([^"]*)"`)
 	root := regexp.MustCompile(`<base href="([^"]*)">`)
-	seen, pending := map[string]bool{}, []string{proxy.URL + "/some/where/", proxy.URL + "/some/where/ui", proxy.URL + "/some/where/ui/tasks/" + id}
+	seen := map[string]bool{}
+	pending := []string{proxy.URL + "/some/where/", proxy.URL + "/some/where/ui", proxy.URL + "/some/where/ui/tasks/" + id}
 	for len(pending) > 0 {
 		at := pending[0]
 		pending = pending[1:]

@@ -110,7 +110,8 @@ func TestBackfillForm(t *testing.T) {
 	_, page := m.visit("/ui/backfill/nightly", url.Values{"start_time": {fmt.Sprint(year-3, "-01-01T00:00")}, "end_time": {fmt.Sprint(year-1, "-01-01T00:00")}})
 	mustContain(t, "the preview", page, "Submit 2 tasks", "03:00 JST")
 	m.wantStatus(404, "GET", "/v1/tasks/1", "")
-	start, end := fmt.Sprint(year-3, "-01-01T00:00:00+09:00"), fmt.Sprint(year-1, "-01-01T00:00:00+09:00")
+	start := fmt.Sprint(year-3, "-01-01T00:00:00+09:00")
+	end := fmt.Sprint(year-1, "-01-01T00:00:00+09:00")
 	mustContain(t, "the preview", page, `name="previewed" value="`+start+" "+end)
 	m.visit("/ui/backfill/nightly", url.Values{"start_time": {start}, "end_time": {end}, "previewed": {start + " " + end}})
 	for range 2 {

@@ -7,7 +7,8 @@ import (
 
 func TestDebugPathsRequireTheAdminRole(t *testing.T) {
 	k := startKeyedCluster(t, 1)
-	operator, admin := k.createToken("operator", "operate"), k.createToken("admin", "admin")
+	operator := k.createToken("operator", "operate")
+	admin := k.createToken("admin", "admin")
 	for _, tt := range []struct {
 		token, method, path string
 		want                int

@@ -131,7 +131,8 @@ func (p *framingParser) finishLine() bool {
 	case stateHead:
 		switch {
 		case line != "" && !p.sawRequestLine:
-			p.sawRequestLine, p.isHTTP10 = true, !truncated && strings.HasSuffix(line, " HTTP/1.0")
+			p.sawRequestLine = true
+			p.isHTTP10 = !truncated && strings.HasSuffix(line, " HTTP/1.0")
 		case line != "":
 			p.parseHeaderField(line, truncated)
 		case p.sawRequestLine: // an empty line ends the head, but is skipped before the request line

@@ -47,7 +47,9 @@ func (m *testMaster) runOneTask(queue, kind string, seq int, succeed bool) {
 	verb, report := "complete", "completion"
 	extraFields := ""
 	if !succeed {
-		verb, report, extraFields = "fail", "failure", `, "error": "no", "permanent": true`
+		verb = "fail"
+		report = "failure"
+		extraFields = `, "error": "no", "permanent": true`
 	}
 	m.wantStatus(200, "POST", "/v1/workers/w:"+verb, fmt.Sprintf(`{"boot_id": "b", %q: {"task": %q, "fence": %q%s}}`, report, x["task"], x["fence"], extraFields))
 }

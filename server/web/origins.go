@@ -38,7 +38,8 @@ func (c *originChecker) isProxiedOrigin(r *http.Request) bool {
 	if err != nil || origin.Host == "" {
 		return false
 	}
-	forwardedHost, scheme := firstHeaderValue(r, "X-Forwarded-Host"), firstHeaderValue(r, "X-Forwarded-Proto")
+	forwardedHost := firstHeaderValue(r, "X-Forwarded-Host")
+	scheme := firstHeaderValue(r, "X-Forwarded-Proto")
 	switch {
 	case scheme != "" && !strings.EqualFold(scheme, origin.Scheme):
 		return false

@@ -17,7 +17,8 @@ func TestRestartedMasterDoesNotServeStaleState(t *testing.T) {
 	}
 	t.Parallel()
 	k := startKeyedCluster(t, 3)
-	revoked, valid := k.createToken("old", "read"), k.createToken("new", "read")
+	revoked := k.createToken("old", "read")
+	valid := k.createToken("new", "read")
 	task := "/v1/tasks/" + k.postAsRoot("/v1/tasks", "{}", "id")
 	k.awaitCatchUp(k.masters[1])
 	if _, _, err := k.masters[1].node.Compact(t.Context()); err != nil {

@@ -74,7 +74,8 @@ func TestRemoveUsersByEmailAddress(t *testing.T) {
 		c.idp.SetUser(adaClaimsWith(changes), nil)
 		return c.cliToken()
 	}
-	unverified, noEmail := signIn("a", ssotest.Claims{"email_verified": nil}), signIn("b", ssotest.Claims{"email": nil})
+	unverified := signIn("a", ssotest.Claims{"email_verified": nil})
+	noEmail := signIn("b", ssotest.Claims{"email": nil})
 	signIn("c", ssotest.Claims{})
 	c.expect(200, `"removed":["ada@example.com"]`)(200, c.adminCall("DELETE", "/v1/tokens/ada@example.com?exact=true", ""))
 	verified := signIn("c", ssotest.Claims{})

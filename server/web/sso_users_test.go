@@ -16,7 +16,8 @@ func TestSignInThroughFailover(t *testing.T) {
 	c.postAsRoot("/v1/tasks", `{"queue": "payroll"}`, "id")
 	first, b := c.masters[0], c.newBrowser(c.masters[0])
 	c.expect(401, `href="https://tasks.example/ui/login/sso?issuer=corp&amp;to=%2Fui%2Fqueues"`)(b.getPage("/ui/queues"))
-	callback, otherTab := b.visitProvider("/ui/queues"), b.visitProvider("https://elsewhere.example/ui/x")
+	callback := b.visitProvider("/ui/queues")
+	otherTab := b.visitProvider("https://elsewhere.example/ui/x")
 
 	first.stop()
 	c.masters = c.masters[1:]
@@ -123,7 +124,9 @@ func TestLoginsAreRevokedOrExpire(t *testing.T) {
 	})
 
 	c.idp.SetUser(adaClaims, nil)
-	b, copied, cli := c.newBrowser(m), c.newBrowser(m), c.cliToken()
+	b := c.newBrowser(m)
+	copied := c.newBrowser(m)
+	cli := c.cliToken()
 	c.expect(200)(b.signIn())
 	site := &url.URL{Scheme: "https", Host: m.addr}
 	copied.client.Jar.SetCookies(site, b.client.Jar.Cookies(site))

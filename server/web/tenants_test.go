@@ -264,7 +264,8 @@ func TestTenantsSeeNothingOfEachOther(t *testing.T) {
 			}
 		}
 		// A route counts as tested if it has served a tenant, or has rejected all of them.
-		got, rejection := slices.Sorted(maps.Keys(statuses)), http.StatusForbidden
+		got := slices.Sorted(maps.Keys(statuses))
+		rejection := http.StatusForbidden
 		if strings.HasPrefix(route, "GET /ui/login/") { // a sign-in ignores the caller's token
 			rejection = http.StatusUnauthorized
 		}

@@ -60,7 +60,8 @@ func TestTunnelThroughFollowerHasCallersPermissions(t *testing.T) {
 	from := func(name, address string) string {
 		return k.postAsRoot("/v1/tokens", fmt.Sprintf(`{"name": %q, "may": ["submit:mail"], "from": [%q]}`, name, address), "secret")
 	}
-	outside, inside := from("outside", "127.0.0.9"), from("inside", "127.0.0.1")
+	outside := from("outside", "127.0.0.9")
+	inside := from("inside", "127.0.0.1")
 	if err := submitThrough(t, url, outside, "mail"); err != nil {
 		t.Error(err)
 	}

@@ -106,7 +106,8 @@ func TestWebSocketsWorkAtEveryMaster(t *testing.T) {
 	masters := startMasters(t, 3)
 	for i, m := range masters[:2] {
 		name := fmt.Sprint("q", i)
-		results, work := m.openSocket("/v1/tasks:watch"), m.openSocket("/v1/workers:work")
+		results := m.openSocket("/v1/tasks:watch")
+		work := m.openSocket("/v1/workers:work")
 		work.send(attachFormat, name, name, "")
 		work.readUntil("attached")
 		id := m.wantStatus(201, "POST", "/v1/tasks", `{"queue": "`+name+`", "text": "in"}`).stringAt("id")
@@ -147,7 +148,8 @@ func TestWebSocketsWorkAtEveryMaster(t *testing.T) {
 	// An attempt outlives its leader: the worker attaches again, and reports to the next leader.
 	m := masters[1]
 	id := m.wantStatus(201, "POST", "/v1/tasks", `{"queue": "moving"}`).stringAt("id")
-	results, work := m.openSocket("/v1/tasks:watch"), m.openSocket("/v1/workers:work")
+	results := m.openSocket("/v1/tasks:watch")
+	work := m.openSocket("/v1/workers:work")
 	results.readUntil("position")
 	work.send(attachFormat, "w", "moving", "")
 	fence := work.readUntil("assignments").stringAt("fence")
@@ -155,7 +157,8 @@ func TestWebSocketsWorkAtEveryMaster(t *testing.T) {
 	work.awaitClose()
 	results.awaitClose()
 	m.wantStatus(200, "GET", "/v1/tasks/"+id, "") // waits until the next leader is serving
-	results, work = m.openSocket("/v1/tasks:watch"), m.openSocket("/v1/workers:work")
+	results = m.openSocket("/v1/tasks:watch")
+	work = m.openSocket("/v1/workers:work")
 	results.send(`{"ids": [%s]}`, id)
 	work.send(attachFormat, "w", "moving", fence)
 	work.send(`{"completions": [{"task": %s, "fence": %s}]}`, id, fence)
@@ -207,7 +210,8 @@ func TestWebSocketRejectsInvalidInput(t *testing.T) {
 
 func TestWebSocketPermissions(t *testing.T) {
 	k := startKeyedCluster(t, 3)
-	worker, other := k.createToken("worker", "work:mail"), k.createToken("other", "watch:other")
+	worker := k.createToken("worker", "work:mail")
+	other := k.createToken("other", "watch:other")
 	id := k.postAsRoot("/v1/tasks", `{"queue": "secret"}`, "id")
 	open := func(m *testMaster, token, path string) (*testSocket, *http.Response) {
 		options := &websocket.DialOptions{HTTPClient: k.anonClient, HTTPHeader: http.Header{}}

@@ -184,7 +184,11 @@ func TestCorruptedHistories(t *testing.T) {
 		"a fire time passed over":    {"S11", func(h *History) { changeEntry(h, 7, func(e *Entry) { e.Entry = encodeEntry(7, planFirstFire(8)) }) }},
 		"a stale read":               {"S12", func(h *History) { h.Ops[5].State = model.Running }},
 		"an older table":             {"S12", func(h *History) { h.Ops[3].Index, h.Ops[4].Index = 3, 2 }},
-		"a read before any submit":   {"S12", func(h *History) { h.Ops[3].Task, h.Ops[3].Call, h.Ops[3].Return = 2, -2, -1 }},
+		"a read before any submit": {"S12", func(h *History) {
+			h.Ops[3].Task = 2
+			h.Ops[3].Call = -2
+			h.Ops[3].Return = -1
+		}},
 		"cancelled and assigned": {"S14", func(h *History) {
 			changeEntry(h, 2, func(e *Entry) { e.Events[0].Kind = "stopping"; e.Events[0].Task = 2 })
 		}},

@@ -139,7 +139,10 @@ func (c *cluster) restoreBackup() {
 	c.restart()
 	point := c.machine.RebasePoint()
 	c.index++
-	point.Index, point.Term, point.Now, point.Origin = c.index, 1, c.now, "earlier"
+	point.Index = c.index
+	point.Term = 1
+	point.Now = c.now
+	point.Origin = "earlier"
 	c.machine.Rebase(point)
 	c.openSession()
 }
@@ -158,7 +161,9 @@ func (c *cluster) storeValue(text string, owner *fsmpb.OpenBlob) (wireValue, boo
 	}
 	data := []byte(text + strings.Repeat(" ", largeValueBytes-len(text)))
 	ref := fmt.Sprintf("%x-%d", sha256.Sum256(data), len(data))
-	owner.Size, owner.Blob, owner.First = largeValueBytes, ref, &fsmpb.WriteBlob{Data: data, Blob: ref}
+	owner.Size = largeValueBytes
+	owner.Blob = ref
+	owner.First = &fsmpb.WriteBlob{Data: data, Blob: ref}
 	_, owner.NoDisk = c.diskState()
 	outcome := c.apply(&fsmpb.Command{Kind: &fsmpb.Command_OpenBlob{OpenBlob: owner}}).Outcome
 	return wireValue{blob: ref}, outcome == fsm.Accepted || outcome == fsm.Existing

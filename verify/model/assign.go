@@ -214,7 +214,11 @@ func (m *Machine) startAttempt(s *session, t *Task) {
 	}
 	m.lastFence++
 	t.clearAttempt()
-	t.State, t.Fence, t.Session, t.Worker, t.Boot = Running, m.lastFence, s.id, s.worker, s.boot
+	t.State = Running
+	t.Fence = m.lastFence
+	t.Session = s.id
+	t.Worker = s.worker
+	t.Boot = s.boot
 	t.Started, t.Deadline = m.now, m.now+t.Timeout
 	if t.Of != 0 {
 		t.Deadline = min(t.Deadline, t.Until)

@@ -119,7 +119,8 @@ func (m *Machine) complete(c *fsmpb.Complete) Result {
 			outcome = "ACCEPTED"
 			t.endAttempt(m.now, "completed", "complete", i.GetDigest())
 			t.Result, t.Error = i.GetResult(), ""
-			t.ResultBlob, t.Attachments = i.GetResultBlob(), slices.Concat(t.Attachments, i.GetAttachments())
+			t.ResultBlob = i.GetResultBlob()
+			t.Attachments = slices.Concat(t.Attachments, i.GetAttachments())
 			t.submittingFollowUps = len(i.GetFollowUp()) > 0
 			m.finish(t, Succeeded, "")
 			m.submitFollowUps(i.GetFollowUp(), t.ID, 0, m.caller.number())

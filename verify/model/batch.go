@@ -80,7 +80,9 @@ func (m *Machine) submitBatch(c *fsmpb.Submit, r Result) Result {
 		for i := range r.IDs {
 			r.Outcomes[i], r.IDs[i] = "EXISTING", b.First+uint64(i)
 		}
-		r.Outcome, r.Batch, r.Count = "EXISTING", b.ID, n
+		r.Outcome = "EXISTING"
+		r.Batch = b.ID
+		r.Count = n
 		return r
 	}
 	m.checkCycles(c.GetTasks(), &r)
@@ -88,7 +90,9 @@ func (m *Machine) submitBatch(c *fsmpb.Submit, r Result) Result {
 		return r
 	}
 	m.forEachRejection(c.GetTasks(), true, func(i int, outcome string, id uint64) {
-		r.Outcome, r.Outcomes[i], r.IDs[i] = outcome, outcome, id
+		r.Outcome = outcome
+		r.Outcomes[i] = outcome
+		r.IDs[i] = id
 	})
 	if full := m.checkCallbackCapacity(spec.GetFollowUp(), spec.GetOnSuccess()); full != "" && r.Outcome == "ACCEPTED" {
 		r.Outcome = full
@@ -144,14 +148,19 @@ func (m *Machine) addBatch(spec *fsmpb.BatchSpec) *Batch {
 // commit adds the tasks of a batch, with consecutive ids. Each task is SCHEDULED until its record
 // is created.
 func (m *Machine) commit(b *Batch, digest uint64) {
-	b.digest, b.Committed, b.First = digest, m.now, m.lastTask+1
+	b.digest = digest
+	b.Committed = m.now
+	b.First = m.lastTask + 1
 	for _, c := range b.chunks {
 		for _, s := range c.GetTasks() {
 			s = proto.CloneOf(s)
 			s.RequestId = ""
 			m.lastTask++
 			t := m.buildTask(m.lastTask, s, m.now)
-			t.State, t.Batch, t.spec, t.Maker = Scheduled, b.ID, s, b.Maker
+			t.State = Scheduled
+			t.Batch = b.ID
+			t.spec = s
+			t.Maker = b.Maker
 			m.put(t)
 		}
 	}
@@ -175,7 +184,9 @@ func (m *Machine) createNextRecord(b *Batch) {
 	s := old.spec
 	t := m.addTaskWithID(old.ID, s, b.Committed)
 	b.created++
-	t.Batch, t.hasDependents, t.Maker = b.ID, old.hasDependents, b.Maker
+	t.Batch = b.ID
+	t.hasDependents = old.hasDependents
+	t.Maker = b.Maker
 	m.linkParents(t, s, b.taskID)
 	m.activate(t)
 	b.initialized++
@@ -199,7 +210,9 @@ func (m *Machine) materialize(id uint64) *Task {
 func (m *Machine) preview(t *Task) Task {
 	b := m.batches[t.Batch]
 	next := m.buildTask(t.ID, t.spec, b.Committed)
-	next.State, next.Batch, next.Maker = Scheduled, b.ID, b.Maker
+	next.State = Scheduled
+	next.Batch = b.ID
+	next.Maker = b.Maker
 	next.Waiting = slices.ContainsFunc(parentIDs(t.spec, b.taskID), func(id uint64) bool {
 		return m.tasks[id] != nil && !m.tasks[id].Terminal()
 	})
@@ -249,7 +262,9 @@ func (m *Machine) stageChunk(b *Batch, c *fsmpb.StageBatch, r *Result) {
 	r.Outcome = "ACCEPTED"
 	for i, s := range c.GetTasks() {
 		if parent, missing := m.findMissingParent(s); missing {
-			r.Outcome, r.Outcomes[i], r.IDs[i] = "NO_PARENT", "NO_PARENT", parent
+			r.Outcome = "NO_PARENT"
+			r.Outcomes[i] = "NO_PARENT"
+			r.IDs[i] = parent
 		}
 	}
 	var staged []*fsmpb.TaskSpec
@@ -270,7 +285,9 @@ func (m *Machine) stageChunk(b *Batch, c *fsmpb.StageBatch, r *Result) {
 // records may be removed before the commit.
 func (m *Machine) addChunk(b *Batch, c *fsmpb.StageBatch) {
 	c = proto.CloneOf(c)
-	b.chunks, b.Total, b.lastActive = append(b.chunks, c), b.Total+uint64(len(c.GetTasks())), m.now
+	b.chunks = append(b.chunks, c)
+	b.Total = b.Total + uint64(len(c.GetTasks()))
+	b.lastActive = m.now
 	parents := chunkParents{end: b.Total}
 	for _, s := range c.GetTasks() {
 		b.hasDependencies = b.hasDependencies || len(s.GetAfterItems()) > 0

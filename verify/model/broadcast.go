@@ -49,7 +49,9 @@ func (m *Machine) openBroadcast(t *Task) {
 	if b.timeout <= 0 {
 		b.timeout = max(defaultBroadcastTimeout, 2*t.Timeout)
 	}
-	t.State, t.started, t.Started = Running, true, m.now
+	t.State = Running
+	t.started = true
+	t.Started = m.now
 	t.Until = m.now + b.timeout
 	t.Deadline = t.Until
 	targets, _, _ := m.countTargets(t)
@@ -104,7 +106,8 @@ func (m *Machine) countTargets(t *Task) (targets, acked, failed int) {
 	if !t.broadcast.hadTargets {
 		return 0, 0, 0
 	}
-	acked, failed = t.broadcast.removedTargets[0], t.broadcast.removedTargets[1]
+	acked = t.broadcast.removedTargets[0]
+	failed = t.broadcast.removedTargets[1]
 	targets = acked + failed
 	for _, o := range m.all {
 		switch {
@@ -170,7 +173,9 @@ func (b *broadcast) changeMatcher(target *Task) func(Change) bool {
 
 // setAction sets the action to apply to all targets.
 func (b *broadcast) setAction(cancel, retry bool) {
-	b.cancelling, b.retrying, b.remaining = cancel, retry, nil
+	b.cancelling = cancel
+	b.retrying = retry
+	b.remaining = nil
 }
 
 // oldestBusyBroadcast returns the oldest broadcast that has targets to create or update, or nil.
@@ -265,7 +270,9 @@ func (m *Machine) cancelBroadcast(t *Task, reason string) {
 	b := t.broadcast
 	m.touch(t)
 	t.clearAttempt()
-	t.State, t.Stop, t.Reason = Stopping, "cancelled", reason
+	t.State = Stopping
+	t.Stop = "cancelled"
+	t.Reason = reason
 	b.audience = nil
 	b.setAction(true, false)
 	m.finishBroadcastIfDecided(t)

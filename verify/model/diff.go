@@ -132,7 +132,9 @@ func DiffSchedule(have, want Schedule) string {
 func DiffSweep(have, want Sweep) string {
 	var d diff
 	if want.spansEntries {
-		have.Finished, have.Cancelled, have.Ended = want.Finished, want.Cancelled, want.Ended
+		have.Finished = want.Finished
+		have.Cancelled = want.Cancelled
+		have.Ended = want.Ended
 		have.spansEntries = true
 	}
 	diffField(&d, "record", have, want)

@@ -107,7 +107,8 @@ func (m *Machine) purgeToken(t *Token) {
 func matchRules(issuer *fsmpb.Issuer, claims []string) (matched, roles []string) {
 	for _, rule := range issuer.GetRules() {
 		if slices.Contains(claims, rule.GetClaim()) {
-			matched, roles = append(matched, rule.GetClaim()), append(roles, rule.GetRights()...)
+			matched = append(matched, rule.GetClaim())
+			roles = append(roles, rule.GetRights()...)
 		}
 	}
 	slices.Sort(matched)

@@ -38,14 +38,18 @@ func (m *Machine) wakeOrReserve(t *Task) {
 	switch s := m.sessions[t.handler.session]; {
 	case t.handler.reserved && isKept && t.wakeAt > m.now:
 	case !t.handler.reserved && isKept && s != nil && !s.draining && !m.workers[s.worker].Drained:
-		t.handler.reserved, t.wakeAt = true, m.now+second/10+int64(len(t.steps))*second/2000
+		t.handler.reserved = true
+		t.wakeAt = m.now + second/10 + int64(len(t.steps))*second/2000
 	default:
 		t.wake()
 	}
 }
 
 func (t *Task) wake() {
-	t.State, t.suspended, t.wakeAt, t.handler.reserved = Ready, false, 0, false
+	t.State = Ready
+	t.suspended = false
+	t.wakeAt = 0
+	t.handler.reserved = false
 	t.handler.replayAt = 0
 }
 

@@ -196,7 +196,8 @@ func (m *Machine) Apply(index, term uint64, entry []byte) (done *Applied, err er
 		switch p := recover().(type) {
 		case nil:
 		case unmodelled:
-			done, err = nil, fmt.Errorf("entry %d: %s: %w", index, string(p), ErrUnmodelled)
+			done = nil
+			err = fmt.Errorf("entry %d: %s: %w", index, string(p), ErrUnmodelled)
 		case *Violation:
 			done, err = nil, fmt.Errorf("entry %d: %w", index, p)
 		default:

@@ -100,7 +100,9 @@ func (m *Machine) chargeStart(s *session, t *Task, mayStart func(*Task) bool) {
 			qs.pass[t.Queue] = qs.lastPass + baseStride/uint64(min(q.GetWeight(), baseStride))
 		}
 		for _, o := range s.queues {
-			pair, x, y := [2]string{q.GetQueue(), o.GetQueue()}, int64(q.GetWeight()), int64(o.GetWeight())
+			pair := [2]string{q.GetQueue(), o.GetQueue()}
+			x := int64(q.GetWeight())
+			y := int64(o.GetWeight())
 			if !qs.drifts.recordStart(pair, x, y, t.Queue, ready[pair[0]] && ready[pair[1]]) {
 				violatef("S9", "a session with weights %d for %s and %d for %s starts task after task of %s", x, pair[0], y, pair[1], t.Queue)
 			}

@@ -215,7 +215,11 @@ func (m *Machine) restart(t *Task, i *fsmpb.Failure) {
 		m.abandonChild(w.task)
 	}
 	t.endAttempt(m.now, "parked", "fail", i.GetDigest())
-	t.steps, t.waits, t.Result, t.ResultBlob, t.Error = renumberSignals(steps), nil, nil, "", ""
+	t.steps = renumberSignals(steps)
+	t.waits = nil
+	t.Result = nil
+	t.ResultBlob = ""
+	t.Error = ""
 	t.round++
 	m.recordProgress(t)
 	m.requeueAt(t, m.now)

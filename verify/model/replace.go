@@ -130,9 +130,18 @@ func (m *Machine) replace(t *Task, s *fsmpb.TaskSpec) {
 	if len(t.pendingParents) > 0 || n.heldBack {
 		n.State = Scheduled
 	}
-	n.Generation, n.Submitted, n.Maker = t.Generation, t.Submitted, t.Maker
-	n.Schedule, n.FireTime, n.Follows, n.FollowsBatch = t.Schedule, t.FireTime, t.Follows, t.FollowsBatch
-	n.afterRun, n.parents, n.pendingParents, n.hasDependents, n.steps = t.afterRun, t.parents, t.pendingParents, t.hasDependents, t.steps
+	n.Generation = t.Generation
+	n.Submitted = t.Submitted
+	n.Maker = t.Maker
+	n.Schedule = t.Schedule
+	n.FireTime = t.FireTime
+	n.Follows = t.Follows
+	n.FollowsBatch = t.FollowsBatch
+	n.afterRun = t.afterRun
+	n.parents = t.parents
+	n.pendingParents = t.pendingParents
+	n.hasDependents = t.hasDependents
+	n.steps = t.steps
 	n.readsInputs, n.round = t.readsInputs, t.round
 	n.displaced = t.displaced || n.Key != t.Key
 	m.expireTaskRequest(t)

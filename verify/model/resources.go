@@ -93,7 +93,9 @@ func (m *Machine) setStuck(s *session, fences []uint64) {
 			}
 		}
 	}
-	s.stuck, s.stuckNeeds, s.stuckGPUs = fences, needs, gpus
+	s.stuck = fences
+	s.stuckNeeds = needs
+	s.stuckGPUs = gpus
 }
 
 // startFilter returns a predicate for the tasks that may start alongside the session's running

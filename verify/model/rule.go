@@ -79,7 +79,9 @@ func parseNumbers(field string, low, high int, names []string) (map[int]bool, er
 	all := make(map[int]bool)
 	for item := range strings.SplitSeq(field, ",") {
 		span, step, stepped := strings.Cut(item, "/")
-		increment, from, to := 1, low, high
+		increment := 1
+		from := low
+		to := high
 		var err error
 		if stepped {
 			if increment, err = strconv.Atoi(step); err != nil || increment < 1 {
@@ -195,6 +197,7 @@ func (r *Rule) matches(wall int64) bool {
 	}
 	date := time.Unix(wall*60, 0).UTC()
 	on := func(f func(time.Time) bool) bool { return f(date) }
-	day, weekday := slices.ContainsFunc(r.day, on), slices.ContainsFunc(r.weekday, on)
+	day := slices.ContainsFunc(r.day, on)
+	weekday := slices.ContainsFunc(r.weekday, on)
 	return r.month[int(date.Month())] && ((day && weekday) || (r.eitherDay && (day || weekday)))
 }

@@ -52,7 +52,8 @@ func (m *Machine) recordSkip(s *Schedule, at int64, reason string) {
 	}
 	run := Run{FireTime: at, At: m.now, Skipped: reason, Count: 1}
 	if n := len(s.History); n > 0 && s.History[n-1].Skipped == reason {
-		run.FireTime, run.Count = s.History[n-1].FireTime, s.History[n-1].Count+1
+		run.FireTime = s.History[n-1].FireTime
+		run.Count = s.History[n-1].Count + 1
 		s.History = s.History[:n-1]
 	}
 	s.appendHistory(run)

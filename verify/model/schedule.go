@@ -57,8 +57,14 @@ func (m *Machine) setSchedule(c *fsmpb.SetSchedule) Result {
 		spec.Task = new(fsmpb.TaskSpec)
 	}
 	template := spec.Task // clear the fields that can apply to only one task
-	template.RequestId, template.ContentDigest, template.RunAt, template.Traceparent, template.Tracestate = "", 0, 0, nil, ""
-	template.After, template.AfterItems, template.AfterRun = nil, nil, false
+	template.RequestId = ""
+	template.ContentDigest = 0
+	template.RunAt = 0
+	template.Traceparent = nil
+	template.Tracestate = ""
+	template.After = nil
+	template.AfterItems = nil
+	template.AfterRun = false
 	if m.level < 4 {
 		template.OnSuccess, template.OnDead = nil, nil
 	}
@@ -86,7 +92,9 @@ func (m *Machine) setSchedule(c *fsmpb.SetSchedule) Result {
 	// From level 7 on, a run that is due is dropped only if the fire times change.
 	continues := m.level >= 7 && s.spec != nil &&
 		s.spec.GetCron() == spec.GetCron() && s.spec.GetTimeZone() == spec.GetTimeZone() && s.Paused == spec.GetPaused()
-	s.spec, s.rule, s.Maker = spec, rule, m.caller.number()
+	s.spec = spec
+	s.rule = rule
+	s.Maker = m.caller.number()
 	m.markQueueUsed(spec.GetTask().GetQueue())
 	if continues {
 		m.lastVersion++
@@ -101,7 +109,10 @@ func (m *Machine) setSchedule(c *fsmpb.SetSchedule) Result {
 func (m *Machine) restartSchedule(s *Schedule) {
 	m.lastVersion++
 	s.Version, s.Paused = m.lastVersion, s.spec.GetPaused()
-	s.Planned, s.Next, s.From, s.InARow = false, 0, m.now, 0
+	s.Planned = false
+	s.Next = 0
+	s.From = m.now
+	s.InARow = 0
 }
 
 // pauseSchedule pauses a schedule, or resumes it from the current time. Fire times during a pause
@@ -154,7 +165,9 @@ func (m *Machine) fire(c *fsmpb.Fire) Result {
 }
 
 func (m *Machine) fireOne(s *Schedule, i *fsmpb.FireItem) (outcome string, id uint64) {
-	at, next, skip := i.GetFireTime(), i.GetNextFire(), i.GetSkip()
+	at := i.GetFireTime()
+	next := i.GetNextFire()
+	skip := i.GetSkip()
 	switch {
 	case s == nil:
 		return "NO_SCHEDULE", 0
@@ -168,7 +181,9 @@ func (m *Machine) fireOne(s *Schedule, i *fsmpb.FireItem) (outcome string, id ui
 		return "FIRE_REFUSED", 0
 	}
 	m.checkFireDecision(s, i)
-	s.Planned, s.Next, outcome = true, next, "ACCEPTED"
+	s.Planned = true
+	s.Next = next
+	outcome = "ACCEPTED"
 	switch {
 	case skip:
 		s.LeftOut++
@@ -294,7 +309,9 @@ func (m *Machine) submitRuns(s *Schedule, times []int64, manual, enqueue bool) (
 		}
 		held := m.mustWaitForRuns(name)
 		t := m.addTask(spec)
-		t.Schedule, t.FireTime, t.Maker = name, at, s.Maker
+		t.Schedule = name
+		t.FireTime = at
+		t.Maker = s.Maker
 		t.heldBack = held
 		if held {
 			t.State = Scheduled

@@ -89,7 +89,9 @@ func (m *Machine) openSession(c *fsmpb.OpenSession) Result {
 
 func (m *Machine) configureSession(s *session, queues []*fsmpb.QueueWeight, labels map[string]string, slots uint32) {
 	oldQueues := s.queues
-	s.queues, s.labels, s.slots = nil, labels, int(slots)
+	s.queues = nil
+	s.labels = labels
+	s.slots = int(slots)
 	for _, q := range queues {
 		if !s.serves(q.GetQueue()) { // ignore duplicates of a queue
 			s.queues = append(s.queues, &fsmpb.QueueWeight{Queue: q.GetQueue(), Weight: max(q.GetWeight(), 1)})
@@ -146,7 +148,9 @@ func (m *Machine) reclaimFence(s *session, fence uint64) bool {
 				t.Solo--
 			}
 		}
-		t.State, t.Session, t.Redeemable = Running, s.id, false
+		t.State = Running
+		t.Session = s.id
+		t.Redeemable = false
 		return true
 	}
 	return false
@@ -161,7 +165,9 @@ func (m *Machine) updateSession(c *fsmpb.UpdateSession) Result {
 	if m.isOtherTokensWorker(s.worker) {
 		return Result{Outcome: "OTHER_TOKEN"}
 	}
-	queues, labels, slots := s.queues, s.labels, uint32(s.slots)
+	queues := s.queues
+	labels := s.labels
+	slots := uint32(s.slots)
 	if len(c.GetQueues()) > 0 {
 		queues = c.GetQueues()
 	}
@@ -256,7 +262,9 @@ func (m *Machine) closeSession(id uint64, cause string) Result {
 			m.finish(t, Dead, "poison")
 			continue
 		}
-		t.State, t.Session, t.Redeemable = Ready, 0, true
+		t.State = Ready
+		t.Session = 0
+		t.Redeemable = true
 		if cause == "taken_over" || cause == "removed" || cause == "revoked" {
 			t.clearAttempt()
 		}

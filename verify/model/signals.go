@@ -174,7 +174,8 @@ func (m *Machine) sendCancelSignal(t *Task) bool {
 	if t.cancelSignal == "" || !started {
 		return false
 	}
-	revoked, guarded := t.Maker != 0 && from == nil, m.queues[t.Queue].settings.GetRequireSignalRole()
+	revoked := t.Maker != 0 && from == nil
+	guarded := m.queues[t.Queue].settings.GetRequireSignalRole()
 	if (revoked && m.level < 6) || (guarded && (revoked || !from.hasRole("signal", t.Queue))) {
 		if m.level >= 6 {
 			t.Error = "cancelled without its cancel signal: its queue requires the role signal, and the token that called it is revoked or lacks that role"

@@ -185,7 +185,9 @@ func (m *Machine) recordStep(t *Task, i *fsmpb.StepDone) string {
 	}
 	s := step{stepKey: stepKey{kind: stepRun, name: i.GetName()}, result: string(i.GetResult()), blob: i.GetResultBlob(), fence: i.GetFence(), at: m.now}
 	if i.GetError() != "" {
-		s.kind, s.index, s.error = stepFailure, i.GetIndex(), i.GetError()
+		s.kind = stepFailure
+		s.index = i.GetIndex()
+		s.error = i.GetError()
 	}
 	outcome := m.admitStep(t, s)
 	if outcome == "ACCEPTED" {
@@ -220,7 +222,11 @@ func (m *Machine) finishSteps(t *Task) {
 	for _, w := range t.calls() {
 		m.abandonChild(w.task)
 	}
-	t.waits, t.suspended, t.wakeAt, t.heldBack, t.handler = t.calls(), false, 0, false, keptHandler{}
+	t.waits = t.calls()
+	t.suspended = false
+	t.wakeAt = 0
+	t.heldBack = false
+	t.handler = keptHandler{}
 	if t.State == Succeeded || m.level < 4 { // no retry will resume the calls
 		t.waits = nil
 	}
@@ -228,7 +234,9 @@ func (m *Machine) finishSteps(t *Task) {
 		t.steps = withoutSupersededValues(t.steps)
 		for i := range t.steps {
 			if !t.steps[i].unread && !t.steps[i].isPublished() {
-				t.steps[i].result, t.steps[i].blob, t.steps[i].contentType = "", "", ""
+				t.steps[i].result = ""
+				t.steps[i].blob = ""
+				t.steps[i].contentType = ""
 			}
 		}
 	}

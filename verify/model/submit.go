@@ -151,11 +151,15 @@ func (m *Machine) submit(c *fsmpb.Submit) Result {
 		m.cancelEncountered()
 	}
 	submitOrder := checkDependencies(c.GetTasks(), &r)
-	digests, pendingSpecs, added := make(map[string]uint64), make(map[string]*fsmpb.TaskSpec), make(queueLoads)
+	digests := make(map[string]uint64)
+	pendingSpecs := make(map[string]*fsmpb.TaskSpec)
+	added := make(queueLoads)
 	for _, i := range submitOrder {
 		s := c.GetTasks()[i]
 		if parent, missing := m.findMissingParent(s); missing {
-			r.Outcome, r.Outcomes[i], r.IDs[i] = "NO_PARENT", "NO_PARENT", parent
+			r.Outcome = "NO_PARENT"
+			r.Outcomes[i] = "NO_PARENT"
+			r.IDs[i] = parent
 			continue
 		}
 		id := s.GetRequestId()
@@ -165,11 +169,15 @@ func (m *Machine) submit(c *fsmpb.Submit) Result {
 				r.Outcome, r.Outcomes[i] = "KEY_TAKEN", "KEY_TAKEN"
 				continue
 			}
-			digest, hasDigest, r.IDs[i] = old.digest, true, old.task
+			digest = old.digest
+			hasDigest = true
+			r.IDs[i] = old.task
 		}
 		if !hasDigest {
 			if outcome, holder := m.checkKeyAndLimits(s, pendingSpecs, added); outcome != "" {
-				r.Outcome, r.Outcomes[i], r.IDs[i] = outcome, outcome, holder
+				r.Outcome = outcome
+				r.Outcomes[i] = outcome
+				r.IDs[i] = holder
 			}
 		}
 		if id == "" {
@@ -219,7 +227,11 @@ func (m *Machine) submit(c *fsmpb.Submit) Result {
 			t.Maker = c.GetMaker()
 		}
 		if t, f := m.tasks[r.IDs[i]], c.FanOut; f != nil { // a copy of a child task
-			t.Follows, t.isChild, t.depth, t.fanOut, t.fanOutLimit = f.GetCaller(), true, 1, f.GetGroup(), int(f.GetLimit())
+			t.Follows = f.GetCaller()
+			t.isChild = true
+			t.depth = 1
+			t.fanOut = f.GetGroup()
+			t.fanOutLimit = int(f.GetLimit())
 			t.heldBack = m.mustWaitInFanOut(t)
 			if t.heldBack {
 				t.State = Scheduled
@@ -310,9 +322,16 @@ func (m *Machine) activate(t *Task) {
 func (m *Machine) submitFollowUps(specs []*fsmpb.TaskSpec, task, batch, creator uint64) {
 	for _, s := range specs {
 		s = proto.CloneOf(s)
-		s.RequestId, s.UniqueKey, s.UniqueUntilStart, s.After, s.AfterItems = "", "", false, nil, nil
+		s.RequestId = ""
+		s.UniqueKey = ""
+		s.UniqueUntilStart = false
+		s.After = nil
+		s.AfterItems = nil
 		t := m.addTask(s)
-		t.Follows, t.FollowsBatch, t.Maker, t.readsInputs = task, batch, creator, m.level >= 4
+		t.Follows = task
+		t.FollowsBatch = batch
+		t.Maker = creator
+		t.readsInputs = m.level >= 4
 		if b := m.batches[batch]; b != nil && t.readsInputs {
 			t.batchInputs = [2]uint64{b.First, b.First + b.Total}
 		}

@@ -146,7 +146,9 @@ func (m *Machine) retryTarget(target *Task) {
 		target.Until = t.Until
 	case Dead, Cancelled:
 		m.startGeneration(t)
-		t.State, t.started, t.Started = Running, true, m.now
+		t.State = Running
+		t.started = true
+		t.Started = m.now
 		t.Until, t.Deadline = target.Until, target.Until
 	}
 	m.touch(t)

@@ -178,8 +178,15 @@ func (t *Task) endAttempt(now int64, cause, verb string, digest uint64) {
 
 // clearAttempt clears the current attempt, which invalidates its fencing token.
 func (t *Task) clearAttempt() {
-	t.Fence, t.Session, t.Worker, t.Boot = 0, 0, "", ""
-	t.Started, t.Deadline, t.Alone, t.Redeemable, t.Stop = 0, 0, false, false, ""
+	t.Fence = 0
+	t.Session = 0
+	t.Worker = ""
+	t.Boot = ""
+	t.Started = 0
+	t.Deadline = 0
+	t.Alone = false
+	t.Redeemable = false
+	t.Stop = ""
 	t.SelfFence = false
 }
 
@@ -187,7 +194,10 @@ func (t *Task) clearAttempt() {
 func (m *Machine) finish(t *Task, state, reason string) {
 	m.touch(t)
 	t.clearAttempt()
-	t.State, t.Reason, t.Finished, t.pendingParents = state, reason, m.now, nil
+	t.State = state
+	t.Reason = reason
+	t.Finished = m.now
+	t.pendingParents = nil
 	t.deferral = nil
 	m.expireTaskRequest(t)
 	m.scheduleNotification(t)

@@ -61,10 +61,15 @@ func (m *Machine) cancelOne(id uint64, reason string) string {
 		m.cancelBroadcast(t, reason)
 	case t.State == Running:
 		m.touch(t)
-		t.State, t.Stop, t.Reason, t.Deadline = Stopping, "cancelled", reason, m.now+stopGracePeriod
+		t.State = Stopping
+		t.Stop = "cancelled"
+		t.Reason = reason
+		t.Deadline = m.now + stopGracePeriod
 	case t.State == Stopping: // already stopping after a timeout, and now also cancelled
 		m.touch(t)
-		t.Stop, t.Reason, t.Deadline = "cancelled", reason, m.now+stopGracePeriod
+		t.Stop = "cancelled"
+		t.Reason = reason
+		t.Deadline = m.now + stopGracePeriod
 	default:
 		m.finish(t, Cancelled, reason)
 	}
@@ -158,9 +163,19 @@ func (m *Machine) startGeneration(t *Task) {
 	m.removeFromSweeps(t.ID)
 	t.Generation++
 	t.displaced, t.deferral = true, nil
-	t.State, t.Eligible, t.Finished, t.Expires = Ready, m.now, 0, 0
-	t.Attempts, t.Failures, t.Crashes, t.Solo, t.started = 0, 0, 0, 0, false
-	t.Result, t.ResultBlob, t.Error, t.Reason = nil, "", "", ""
+	t.State = Ready
+	t.Eligible = m.now
+	t.Finished = 0
+	t.Expires = 0
+	t.Attempts = 0
+	t.Failures = 0
+	t.Crashes = 0
+	t.Solo = 0
+	t.started = false
+	t.Result = nil
+	t.ResultBlob = ""
+	t.Error = ""
+	t.Reason = ""
 	if t.timeLimit != 0 {
 		t.LimitAt = m.now + t.timeLimit
 	}
@@ -236,7 +251,10 @@ func (m *Machine) tickOnce(c *fsmpb.Tick) {
 			m.timeOutBroadcast(t)
 		case t.State == Running:
 			m.touch(t)
-			t.State, t.Stop, t.Reason, t.Deadline = Stopping, "timed_out", "timed_out", m.now+stopGracePeriod
+			t.State = Stopping
+			t.Stop = "timed_out"
+			t.Reason = "timed_out"
+			t.Deadline = m.now + stopGracePeriod
 			t.Failures++ // the failure counts now (S8), but the next attempt waits for the worker to stop
 			t.Error = "attempt timed out"
 		case t.State == Stopping:

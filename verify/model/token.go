@@ -183,12 +183,17 @@ func (m *Machine) setToken(c *fsmpb.SetToken) Result {
 		return Result{Outcome: "TOKENS_FULL"}
 	}
 	next := &Token{Revision: c.GetRevision() + 1, May: c.GetRights(), Lines: len(c.GetSecrets()), Rate: c.GetRate(), spec: c}
-	next.Issuer, next.Subject, next.Pattern = c.GetIssuer(), c.GetSubject(), c.GetPattern()
+	next.Issuer = c.GetIssuer()
+	next.Subject = c.GetSubject()
+	next.Pattern = c.GetPattern()
 	if old == nil {
 		m.lastToken++
 		next.Number = m.lastToken
 	} else {
-		next.Number, next.Claims, next.LoginAt, next.retainUntil = old.Number, old.Claims, old.LoginAt, old.retainUntil
+		next.Number = old.Number
+		next.Claims = old.Claims
+		next.LoginAt = old.LoginAt
+		next.retainUntil = old.retainUntil
 		next.Addresses = old.Addresses
 		m.retireSecrets(old.spec, func(s *fsmpb.TokenSecret) bool { return !hasSecret(c, s) })
 	}

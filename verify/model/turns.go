@@ -118,7 +118,9 @@ func (m *Machine) takeTurn(s *session, t *Task, mayStart func(*Task) bool) {
 // could start, neither may get ahead of its share by more than one start of each (S24). A key that
 // was held back may start one task immediately, and its share counts from that start.
 func (m *Machine) checkTurns(s *session, k *keyTurns, t *Task, mayStart func(*Task) bool) {
-	q, running, heads := m.queues[t.Queue], m.countRunning(), m.keyHeads()
+	q := m.queues[t.Queue]
+	running := m.countRunning()
+	heads := m.keyHeads()
 	couldStart := map[string]bool{t.Key: true}
 	for _, o := range m.live {
 		if o.Queue == t.Queue && o.Priority == t.Priority && o.State == Ready && o.Of == 0 && mayStart(o) && !couldStart[o.Key] && !m.waitsBehindHead(o, heads) {

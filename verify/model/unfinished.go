@@ -150,7 +150,8 @@ func (m *Machine) stillApplies(op *bulkOperation, id uint64) bool {
 
 // applyBulkOp applies a bulk operation to one of its tasks.
 func (m *Machine) applyBulkOp(op *bulkOperation, id uint64) {
-	applies, leftToParent := m.stillApplies(op, id), m.isRetriedViaParent(op, m.tasks[id])
+	applies := m.stillApplies(op, id)
+	leftToParent := m.isRetriedViaParent(op, m.tasks[id])
 	done := applies || (leftToParent && (op.change == nil || m.changeChild(m.tasks[id], op)))
 	if op.sweep != nil {
 		op.sweep.countTask(done)

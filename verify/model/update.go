@@ -136,14 +136,18 @@ func (m *Machine) applyChange(t *Task, c *fsmpb.Change) {
 		if m.level >= 5 && len(t.steps) > 0 && t.steps[0].kind == stepRestart {
 			t.steps = slices.Clone(t.steps)
 			s := &t.steps[0]
-			input, s.result, s.blob = s.result+s.blob, string(c.Payload), c.PayloadBlob
+			input = s.result + s.blob
+			s.result = string(c.Payload)
+			s.blob = c.PayloadBlob
 			s.contentType = pickOption(c.ContentType, nil, t.ContentType)
 		}
 		if m.level >= 5 && input != string(c.Payload)+c.PayloadBlob {
 			t.Revision++
 		}
 		t.PayloadBlob = c.PayloadBlob
-		t.Payload, t.Program, t.ContentType = string(c.Payload), c.Program, pickOption(c.ContentType, nil, t.ContentType)
+		t.Payload = string(c.Payload)
+		t.Program = c.Program
+		t.ContentType = pickOption(c.ContentType, nil, t.ContentType)
 	}
 	switch at := max(c.RunAt, m.now+c.GetDelay()); {
 	case c.Delay == nil && c.RunAt == 0:

@@ -22,7 +22,9 @@ func (m *Machine) BlobSpace() (n int64) {
 }
 
 func (m *Machine) openBlob(c *fsmpb.OpenBlob) Result {
-	size, attempt, q := int(c.GetSize()), Grant{c.GetTask(), c.GetFence()}, m.queues[c.GetQueue()]
+	size := int(c.GetSize())
+	attempt := Grant{c.GetTask(), c.GetFence()}
+	q := m.queues[c.GetQueue()]
 	queue := cmp.Or(c.GetQueue(), "default")
 	if t := m.tasks[attempt.Task]; t != nil {
 		queue = t.Queue
@@ -121,7 +123,8 @@ func (m *Machine) writeBlob(upload uint64, c *fsmpb.WriteBlob) (outcome string) 
 
 // recordUpload records that the caller has uploaded a blob, either for an attempt or as a producer.
 func (m *Machine) recordUpload(b *Blob, attempt Grant) {
-	b.tokens, b.attempts = append(b.tokens, m.caller.number()), append(b.attempts, attempt)
+	b.tokens = append(b.tokens, m.caller.number())
+	b.attempts = append(b.attempts, attempt)
 	if attempt.Task == 0 {
 		b.Deadline = m.now + 10*minute
 	}

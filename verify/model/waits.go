@@ -163,7 +163,9 @@ type newWait struct {
 // openWaits opens the requested waits that are new. alreadyRecorded reports whether the history
 // already has the step of a requested wait.
 func (m *Machine) openWaits(t *Task, fence uint64, requested []*fsmpb.Park, omitted *fsmpb.Deferral) (opened []newWait, alreadyRecorded bool) {
-	added, before, origin := make(queueLoads), t.deferral, wait{fence: fence, since: m.now}
+	added := make(queueLoads)
+	before := t.deferral
+	origin := wait{fence: fence, since: m.now}
 	if before != nil && before.callsChecksum == t.missingCallsChecksum(requested, omitted) {
 		origin = before.firstRequest
 	}
@@ -189,18 +191,23 @@ func (m *Machine) openWaits(t *Task, fence uint64, requested []*fsmpb.Park, omit
 			w.until = m.now + p.GetPatience()
 		}
 		if m.level >= 4 {
-			w.fence, w.group, w.limit, t.Failures = fence, p.GetGroup(), int(p.GetLimit()), 0
+			w.fence = fence
+			w.group = p.GetGroup()
+			w.limit = int(p.GetLimit())
+			t.Failures = 0
 		}
 		if m.level >= 5 && l.kind == stepCall {
 			w.fence, w.since = origin.fence, origin.since
 		}
 		m.touch(t)
-		t.waits, opened = append(slices.Clip(t.waits), w), append(opened, newWait{w, p})
+		t.waits = append(slices.Clip(t.waits), w)
+		opened = append(opened, newWait{w, p})
 		t.adoptGroupLimit(w)
 	}
 	m.deferCalls(t, fence, reason)
 	if t.deferral != before {
-		t.deferral.callsChecksum, t.deferral.firstRequest = t.missingCallsChecksum(requested, omitted), origin
+		t.deferral.callsChecksum = t.missingCallsChecksum(requested, omitted)
+		t.deferral.firstRequest = origin
 	}
 	for _, b := range opened {
 		if m.level >= 5 && b.group != "" {
@@ -244,7 +251,11 @@ func (m *Machine) submitChildren(caller *Task, newWaits []newWait) {
 			continue
 		}
 		s := proto.CloneOf(b.spec.GetCall())
-		s.RequestId, s.UniqueKey, s.UniqueUntilStart, s.After, s.AfterItems = "", "", false, nil, nil
+		s.RequestId = ""
+		s.UniqueKey = ""
+		s.UniqueUntilStart = false
+		s.After = nil
+		s.AfterItems = nil
 		if m.level >= 4 && !b.spec.GetNoInherit() {
 			if s.Priority == nil && caller.Priority != 0 {
 				s.Priority = new(caller.Priority)
@@ -262,7 +273,10 @@ func (m *Machine) submitChildren(caller *Task, newWaits []newWait) {
 			t.nested = t.Key == caller.Key && t.Queue == caller.Queue
 		}
 		if m.level >= 5 {
-			t.depth, t.fanOut, t.fanOutLimit, t.cancelSignal = caller.nestingDepth()+1, b.group, b.limit, b.spec.GetCancelSignal()
+			t.depth = caller.nestingDepth() + 1
+			t.fanOut = b.group
+			t.fanOutLimit = b.limit
+			t.cancelSignal = b.spec.GetCancelSignal()
 			held[t.ID] = m.mustWaitInFanOut(t)
 			m.updateNesting(t)
 		}
@@ -284,14 +298,19 @@ func (m *Machine) suspend(t *Task, digest uint64, c *fsmpb.Suspend) {
 	}
 	fence := t.Fence
 	if c.GetKeep() > 0 {
-		t.handler.fence, t.handler.session, t.wakeAt = fence, t.Session, m.now+c.GetKeep()
+		t.handler.fence = fence
+		t.handler.session = t.Session
+		t.wakeAt = m.now + c.GetKeep()
 	}
 	if c.GetHandler() != nil {
 		m.recordSuspendedHandler(t, c.GetHandler())
 	}
 	t.endAttempt(m.now, "parked", "fail", digest)
 	t.clearAttempt()
-	t.Result, t.ResultBlob, t.Error, t.Reason = nil, "", "", ""
+	t.Result = nil
+	t.ResultBlob = ""
+	t.Error = ""
+	t.Reason = ""
 	calls := len(t.calls())
 	for _, p := range c.GetCancel() {
 		w := t.findWait(stepKey{p.GetKind(), p.GetIndex(), p.GetName()})

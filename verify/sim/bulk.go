@@ -31,7 +31,9 @@ func (c *client) randomFilter() *fsmpb.TaskFilter {
 	}
 	switch env.rng.IntN(7) {
 	case 0:
-		f.Queue, f.Worker, f.States = "", env.randomWorker().name, nil
+		f.Queue = ""
+		f.Worker = env.randomWorker().name
+		f.States = nil
 	case 1:
 		f.First, f.Last = newest-min(newest, env.rng.Uint64N(8)), newest
 	case 2:

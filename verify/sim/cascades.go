@@ -173,13 +173,15 @@ func (run *cascadeRun) runHandlers(n uint32) int {
 		apply = run.applyInFullEntry
 	}
 	tasks := apply(&fsmpb.Command{Kind: &fsmpb.Command_Assign{Assign: &fsmpb.Assign{Session: 1, N: n}}}).Tasks
-	done, running := &fsmpb.Complete{Worker: "w", Boot: "b"}, make(map[uint64]uint32)
+	done := &fsmpb.Complete{Worker: "w", Boot: "b"}
+	running := make(map[uint64]uint32)
 	for _, t := range tasks {
 		running[t.Extras.Follows]++
 		if running[t.Extras.Follows] > run.limit {
 			failf("task %d starts beyond the limit of its fan-out (S37)", t.ID)
 		}
-		kind, calls := "leaf", map[string]int{"root": run.parts, "part": run.leaves}[t.Kind]
+		kind := "leaf"
+		calls := map[string]int{"root": run.parts, "part": run.leaves}[t.Kind]
 		if t.Kind == "root" {
 			kind = "part"
 		}

@@ -114,7 +114,9 @@ func (c *client) nextCommand() *fsmpb.Command {
 func (c *client) debounce(specs []*fsmpb.TaskSpec) {
 	for _, s := range specs {
 		if n := s.ContentDigest; s.UniqueKey != "" && n%2 == 0 && c.env.atLevel2() {
-			s.Replace, s.AtLatest, s.Payload = true, int64(n/2%4)*3*second, fmt.Appendf(nil, "%d", n%1000)
+			s.Replace = true
+			s.AtLatest = int64(n/2%4) * 3 * second
+			s.Payload = fmt.Appendf(nil, "%d", n%1000)
 		}
 	}
 }

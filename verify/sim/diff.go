@@ -45,16 +45,23 @@ func toModelTask(t *fsm.Task) model.Task {
 	if t.Extras != nil {
 		out.Key, out.ReplacedBy = t.Extras.ConcurrencyKey, t.Extras.ReplacedBy
 		out.Unique, out.UntilStart = t.Extras.UniqueKey, t.Extras.UntilStart
-		out.Batch, out.Follows, out.FollowsBatch = t.Extras.Batch, t.Extras.Follows, t.Extras.FollowsBatch
+		out.Batch = t.Extras.Batch
+		out.Follows = t.Extras.Follows
+		out.FollowsBatch = t.Extras.FollowsBatch
 		out.Waiting, out.LimitAt = t.Extras.Waiting, t.Extras.TimeLimitAt
 		out.Schedule, out.FireTime = t.Extras.Schedule, t.Extras.FireTime
 		out.Revision, out.Deferred = t.Extras.Revision, t.WaitsForRoom() != nil
 		out.GPUs = t.Extras.GPUs.Numbers()
 		if b := t.Extras.Broadcast; b != nil {
-			out.Until, out.Targets, out.Acked, out.Failed = b.Until, int(b.Targets), int(b.Acked), int(b.Failed)
+			out.Until = b.Until
+			out.Targets = int(b.Targets)
+			out.Acked = int(b.Acked)
+			out.Failed = int(b.Failed)
 		}
 		if x := t.Extras.Target; x != nil {
-			out.Of, out.For, out.Until = x.Broadcast, x.Worker, x.Until
+			out.Of = x.Broadcast
+			out.For = x.Worker
+			out.Until = x.Until
 		}
 	}
 	return out

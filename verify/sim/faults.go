@@ -73,7 +73,10 @@ func (env *simEnv) drain() {
 	}
 	for _, w := range env.workers {
 		w.token = "" // the cluster key has every permission
-		w.frozenUntil, w.labels["gpu"], w.queues, w.resources = 0, "a100", []string{"a", "b"}, maxResources()
+		w.frozenUntil = 0
+		w.labels["gpu"] = "a100"
+		w.queues = []string{"a", "b"}
+		w.resources = maxResources()
 		if w.alive {
 			w.attach()
 		} else {

@@ -40,7 +40,10 @@ func (env *simEnv) startLargeWork() {
 var largeTaskGenerators = []func(c *client, i int) *fsmpb.TaskSpec{
 	func(c *client, i int) *fsmpb.TaskSpec { // ordinary tasks, but without request ids and unique keys, because only a few of those exist
 		s := c.randomSpec()
-		s.RequestId, s.UniqueKey, s.UniqueUntilStart, s.Broadcast = "", "", false, nil
+		s.RequestId = ""
+		s.UniqueKey = ""
+		s.UniqueUntilStart = false
+		s.Broadcast = nil
 		if i > 0 && c.env.cfg.parents && c.env.chance(0.1) {
 			s.AfterItems = []uint32{c.env.rng.Uint32N(uint32(i))}
 		}

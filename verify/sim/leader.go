@@ -52,7 +52,9 @@ func commandRank(c *fsmpb.Command) int {
 func (env *simEnv) elect() {
 	l := &env.leader
 	l.term++
-	l.up, l.termStart, l.inbox = true, env.now, nil
+	l.up = true
+	l.termStart = env.now
+	l.inbox = nil
 	l.lastHeartbeats = make(map[uint64]int64)
 	for s := range env.table.Sessions() { // each session has a full TTL from now on
 		l.lastHeartbeats[s.ID] = env.now

@@ -65,7 +65,8 @@ func featuresSetIn(prefix string, m proto.Message) (names []string) {
 
 // causingAction returns the operator's action that caused a task's event, or "".
 func causingAction(e fsm.Event, c *fsmpb.Command) string {
-	stopped, retried := e.Kind == fsm.TaskFinished || e.Kind == fsm.TaskStopping, e.Kind == fsm.TaskReady || e.Kind == fsm.TaskScheduled
+	stopped := e.Kind == fsm.TaskFinished || e.Kind == fsm.TaskStopping
+	retried := e.Kind == fsm.TaskReady || e.Kind == fsm.TaskScheduled
 	switch {
 	case e.Changed&fsm.ChangedQueue != 0:
 		return "move"

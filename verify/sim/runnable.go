@@ -82,7 +82,8 @@ func (w *worker) releaseItem(j *job) *fsmpb.Handback {
 	h := &fsmpb.Handback{Task: j.task, Fence: j.fence}
 	switch j.verb {
 	case "unwell":
-		h.Reason, h.Detail = uint32(fsm.HandbackUnwell), fmt.Sprint("no memory at ", w.name)
+		h.Reason = uint32(fsm.HandbackUnwell)
+		h.Detail = fmt.Sprint("no memory at ", w.name)
 	case "cannot run":
 		h.Reason, h.Program = uint32(fsm.HandbackCannotRun), j.program
 	}

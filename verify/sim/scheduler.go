@@ -172,7 +172,8 @@ func (c *client) scheduleCommand() *fsmpb.Command {
 	}
 	trigger := &fsmpb.TriggerSchedule{Schedule: name}
 	if env.hasFeature(feature.ScheduleRuns) && env.chance(0.5) {
-		trigger.Backfill, trigger.FireTimes = env.chance(0.6), []int64{epoch - 9*second}
+		trigger.Backfill = env.chance(0.6)
+		trigger.FireTimes = []int64{epoch - 9*second}
 		for n := env.rng.Int64N(4); n > 0 && trigger.Backfill; n-- {
 			trigger.FireTimes = append(trigger.FireTimes, epoch-n*second)
 		}
@@ -191,7 +192,8 @@ func (c *client) randomSchedule(name string) *fsmpb.SetSchedule {
 		Schedule: name, Cron: []string{"@every 1s", "@every 3s", "@every 7s", "* * * * *", "30 2 * * *", "*/20 9-17 * * MON-FRI"}[env.rng.IntN(6)],
 		TimeZone: "Europe/Berlin", Task: &fsmpb.TaskSpec{Queue: "a", RequestId: "of one task"}, Replace: env.chance(0.7),
 	}
-	s.Misfire, s.Overlap = env.cfg.schedulePolicies%3, env.cfg.schedulePolicies/3%3
+	s.Misfire = env.cfg.schedulePolicies % 3
+	s.Overlap = env.cfg.schedulePolicies / 3 % 3
 	if s.Misfire == uint32(fsm.MisfireAll) {
 		s.MaxMisfires = 1 + env.cfg.schedulePolicies%4
 	}
@@ -219,7 +221,8 @@ func (env *simEnv) addRunOptions(s *fsmpb.SetSchedule) {
 		s.Jitter = 4 * second
 	}
 	if env.chance(0.2) {
-		s.Task.OnSuccess, s.Task.OnDead = []*fsmpb.TaskSpec{{Queue: "b"}}, []*fsmpb.TaskSpec{{Queue: "a"}}
+		s.Task.OnSuccess = []*fsmpb.TaskSpec{{Queue: "b"}}
+		s.Task.OnDead = []*fsmpb.TaskSpec{{Queue: "a"}}
 	}
 	if env.chance(0.1) {
 		s.Task.ExpiresIn = 6 * second

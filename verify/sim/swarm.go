@@ -96,8 +96,14 @@ func randomSwarm(r *rand.Rand) swarm {
 const workflowSeedInterval = 5
 
 func (s *swarm) enableWorkflowMix(r *rand.Rand) {
-	s.workflowHeavy, s.steps, s.ordered, s.unique, s.oldLevel = true, true, true, true, false
-	s.lengthLimits, s.updateRate, s.bulkRate = r.IntN(2) == 0, 0.1, 0.05
+	s.workflowHeavy = true
+	s.steps = true
+	s.ordered = true
+	s.unique = true
+	s.oldLevel = false
+	s.lengthLimits = r.IntN(2) == 0
+	s.updateRate = 0.1
+	s.bulkRate = 0.05
 	s.tokens = s.tokens || r.IntN(2) == 0
 	s.duration += 20 * second
 }

@@ -110,7 +110,8 @@ func (w *worker) authorize(c *fsmpb.Command) bool {
 
 // impersonateWorker sends a command on behalf of a worker, but with a random token.
 func (env *simEnv) impersonateWorker() {
-	victim, t := env.randomWorker(), env.table.Tokens().Named(tokenNames[env.rng.IntN(len(tokenNames))])
+	victim := env.randomWorker()
+	t := env.table.Tokens().Named(tokenNames[env.rng.IntN(len(tokenNames))])
 	if t == nil || !victim.alive || !t.Rights.May("work", "b") {
 		return
 	}
@@ -148,10 +149,14 @@ func (env *simEnv) compareTokens() {
 	}
 	for t := range env.table.Tokens().All() {
 		have := model.Token{Number: t.Number, Revision: t.Revision, Lines: len(t.Secrets), Rate: t.Rate}
-		have.May, have.Issuer, have.Subject = t.Rights.Strings(), t.Issuer, t.Subject
+		have.May = t.Rights.Strings()
+		have.Issuer = t.Issuer
+		have.Subject = t.Subject
 		have.Pattern = t.Pattern
 		if t.Person != nil {
-			have.Claims, have.Addresses, have.LoginAt = t.Person.Claims, t.Person.Addresses, t.Person.LoginAt
+			have.Claims = t.Person.Claims
+			have.Addresses = t.Person.Addresses
+			have.LoginAt = t.Person.LoginAt
 		}
 		if diff := model.DiffToken(have, env.model.Token(t.Name)); diff != "" {
 			failf("entry %d: token %s: %s", env.index, t.Name, diff)
@@ -183,7 +188,10 @@ func (c *client) authenticate() bool {
 		return false
 	}
 	if t != nil && t.Number != c.tokenNumber {
-		c.tokenNumber, c.seq, c.openCalls, c.answeredCalls = t.Number, 0, nil, nil
+		c.tokenNumber = t.Number
+		c.seq = 0
+		c.openCalls = nil
+		c.answeredCalls = nil
 	}
 	return true
 }

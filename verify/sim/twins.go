@@ -81,7 +81,8 @@ func (run *twinRun) applyBoth(c *fsmpb.Command) fsm.Result { return run.applyEac
 // applyEach applies to each state machine its own form of a command, and compares the results.
 func (run *twinRun) applyEach(keeping, archiving *fsmpb.Command) fsm.Result {
 	run.now += millisecond
-	want, got := run.apply(run.keeping, keeping), run.apply(run.archiving, archiving)
+	want := run.apply(run.keeping, keeping)
+	got := run.apply(run.archiving, archiving)
 	if keeping.GetCancel() != nil || keeping.GetOpenBlob() != nil { // these results may differ, because a finished task or a blob may exist only in the archive
 		return want
 	}

@@ -77,7 +77,8 @@ func (env *simEnv) addOpaqueContent(s *fsmpb.TaskSpec) {
 		s.Payload, s.ContentType = fmt.Append(nil, env.rng.Uint32()), []string{"text/plain", fsm.SealedType}[env.rng.IntN(2)]
 	}
 	if env.chance(0.1) {
-		s.Traceparent, s.Tracestate = fmt.Appendf(nil, "%025d", env.rng.Uint32()), "k=v"
+		s.Traceparent = fmt.Appendf(nil, "%025d", env.rng.Uint32())
+		s.Tracestate = "k=v"
 	}
 }
 

@@ -48,7 +48,9 @@ func (env *simEnv) startUsers() {
 		env.after(second, c.run)
 
 		w := newWorker(env, "of-"+name)
-		w.token, env.workers, env.workersByName[w.name] = name, append(env.workers, w), w
+		w.token = name
+		env.workers = append(env.workers, w)
+		env.workersByName[w.name] = w
 		env.after(second, w.start)
 	}
 }
@@ -87,7 +89,8 @@ func (env *simEnv) changeIssuer() {
 }
 
 func (env *simEnv) signIn() {
-	issuer, subject := randomChoice(env, issuerNames), randomChoice(env, subjects)
+	issuer := randomChoice(env, issuerNames)
+	subject := randomChoice(env, subjects)
 	sum := sha256.Sum256(fmt.Append(nil, "login", env.rng.IntN(300)))
 	login := &fsmpb.Login{
 		Issuer: issuer, Url: env.issuerURL(issuer), Subject: subject, Name: subject,
@@ -120,7 +123,9 @@ func (env *simEnv) changeBoundToken() {
 		return
 	}
 	if old := env.table.Tokens().Named(set.Name); old != nil {
-		set.Revision, set.Subject, set.Rate = old.Revision, old.Subject, env.rng.Uint32N(3)
+		set.Revision = old.Revision
+		set.Subject = old.Subject
+		set.Rate = env.rng.Uint32N(3)
 		set.Pattern = old.Pattern
 	}
 	if env.hasFeature(feature.Wildcards) && env.chance(0.3) {

@@ -97,7 +97,11 @@ func (w *worker) start() {
 		return
 	}
 	w.boots++
-	w.alive, w.frozenUntil, w.session, w.jobs, w.pollSeq = true, 0, 0, nil, 0
+	w.alive = true
+	w.frozenUntil = 0
+	w.session = 0
+	w.jobs = nil
+	w.pollSeq = 0
 	w.attach()
 	w.sendHeartbeat()
 	if w.pull {
@@ -372,7 +376,10 @@ func (w *worker) reportCommand(batch []*job, boot string) *fsmpb.Command {
 		f := &fsmpb.Failure{Task: j.task, Fence: j.fence, Digest: j.digest, Error: "no", Elsewhere: w.env.hasFeature(feature.Avoidance) && j.digest%5 == 0}
 		switch {
 		case j.verb == "park":
-			f.Error, f.Park, f.Suspend, f.Restart = "", j.suspension.GetPark(), j.suspension.GetSuspend(), j.suspension.GetRestart()
+			f.Error = ""
+			f.Park = j.suspension.GetPark()
+			f.Suspend = j.suspension.GetSuspend()
+			f.Restart = j.suspension.GetRestart()
 		case j.verb == "permanent":
 			f.Permanent = true
 		case j.verb == "snooze":

@@ -48,7 +48,8 @@ func (w *worker) runWorkflow(j *job, t *fsm.Task) {
 	switch {
 	case j.verb != "complete":
 	case env.chance(0.05) && s.Round < 2:
-		j.verb, j.suspension = "park", &fsmpb.Failure{Restart: &fsmpb.Restart{Payload: []byte("again"), Received: []*fsmpb.Amount{{Name: "s0", Amount: 1}}}}
+		j.verb = "park"
+		j.suspension = &fsmpb.Failure{Restart: &fsmpb.Restart{Payload: []byte("again"), Received: []*fsmpb.Amount{{Name: "s0", Amount: 1}}}}
 	case env.chance(0.5):
 		suspend := &fsmpb.Suspend{Start: w.randomWaits(t), Deferral: env.maybeRateLimit()}
 		for w := range s.Open() {
@@ -106,7 +107,9 @@ func (env *simEnv) maybeRateLimit() *fsmpb.Deferral {
 func (w *worker) runNextEffect(j *job, t *fsm.Task) {
 	env := w.env
 	for n := range maxEffects {
-		name, tries, done := fmt.Sprint("e", n), uint32(0), false
+		name := fmt.Sprint("e", n)
+		tries := uint32(0)
+		done := false
 		for _, d := range t.Steps().Done {
 			done = done || (d.Kind == fsm.StepRun && d.Name == name)
 			if d.Kind == fsm.StepFailure && d.Name == name {
@@ -143,7 +146,10 @@ func (w *worker) randomWaits(t *fsm.Task) (all []*fsmpb.Park) {
 		case n == 2:
 			p.Kind, p.Name = uint32(fsm.StepBackoff), "e0"
 		case (n > 3 || (n == 3 && env.cfg.workflowHeavy)) && strings.Count(path, "/") < maxDepth && env.countUnfinished() < maxBacklog:
-			p.Kind, p.Name, p.Patience, p.NoInherit = uint32(fsm.StepCall), fmt.Sprint("c", env.rng.IntN(5)), 0, env.chance(0.2)
+			p.Kind = uint32(fsm.StepCall)
+			p.Name = fmt.Sprint("c", env.rng.IntN(5))
+			p.Patience = 0
+			p.NoInherit = env.chance(0.2)
 			p.Call = &fsmpb.TaskSpec{Queue: w.queues[0], Kind: "k", Payload: []byte(path + "/" + p.Name), MaxAttempts: new(uint32(1))}
 			if env.chance(0.2) {
 				p.Call.Retain = new(int64(0))
@@ -248,7 +254,9 @@ func (c *client) disturbWorkflow(t *fsm.Task, s *fsmpb.Signal) *fsmpb.Command {
 	case t.State.Terminal():
 		return &fsmpb.Command{Kind: &fsmpb.Command_Retry{Retry: &fsmpb.Retry{Tasks: ids}}}
 	case len(waits) > 0 && t.Extras.ReplacedBy != 0:
-		s.Task, s.UniqueKey, s.Name = 0, t.Extras.UniqueKey, waits[0].Name
+		s.Task = 0
+		s.UniqueKey = t.Extras.UniqueKey
+		s.Name = waits[0].Name
 		return &fsmpb.Command{Kind: &fsmpb.Command_Signal{Signal: s}}
 	case len(waits) > 0 && t.Extras.UniqueKey != "":
 		newer := &fsmpb.TaskSpec{Queue: t.Queue, Kind: "k", UniqueKey: t.Extras.UniqueKey, Replace: true}

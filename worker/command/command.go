@@ -200,7 +200,8 @@ func (r *runner) handle(ctx context.Context, t *worker.Task) (worker.Result, err
 // result and error.
 func (r *runner) execute(ctx context.Context, t *worker.Task, p *payload, path string, ws workspace) (worker.Result, error) {
 	runID := ws.runID
-	stdout, stderr := newTailBuffer(r.maxOutputBytes), newTailBuffer(r.maxOutputBytes)
+	stdout := newTailBuffer(r.maxOutputBytes)
+	stderr := newTailBuffer(r.maxOutputBytes)
 	steps := r.startStepServer(ctx, runID)
 	defer steps.close()
 	cmd := &exec.Cmd{

@@ -146,7 +146,9 @@ func TestResult(t *testing.T) {
 	r := newTestRunner(t, "*")
 	dir := t.TempDir()
 	p := sh(`cat; echo out; echo err >&2; pwd; echo $LEVEL $TASKRAFT_TASK $TASKRAFT_FENCE $TASKRAFT_ATTEMPT $TASKRAFT_WORKER`)
-	p.Stdin, p.Dir, p.Env = "in\n", dir, env{"LEVEL": "9"}
+	p.Stdin = "in\n"
+	p.Dir = dir
+	p.Env = env{"LEVEL": "9"}
 	got, err := runPayload(t, t.Context(), r, p)
 	if err != nil {
 		t.Fatal(err)

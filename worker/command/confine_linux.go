@@ -103,8 +103,10 @@ func (s *sandbox) configure(plan *stub.Plan, attr *syscall.SysProcAttr, dir stri
 		plan.SharedAccess = writeAccess & s.handledAccess
 	}
 	if os.Geteuid() != 0 { // an unprivileged process can change mounts only in a user namespace
-		attr.Cloneflags, attr.AmbientCaps = attr.Cloneflags|unix.CLONE_NEWUSER, []uintptr{unix.CAP_SYS_ADMIN}
-		plan.MapIDs, plan.Keep = []uint64{uint64(os.Geteuid()), uint64(os.Getegid())}, 0
+		attr.Cloneflags = attr.Cloneflags | unix.CLONE_NEWUSER
+		attr.AmbientCaps = []uintptr{unix.CAP_SYS_ADMIN}
+		plan.MapIDs = []uint64{uint64(os.Geteuid()), uint64(os.Getegid())}
+		plan.Keep = 0
 	}
 }
 

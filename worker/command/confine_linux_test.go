@@ -33,7 +33,8 @@ func newRunnerOrSkip(t *testing.T, cfg Config) *runner {
 
 // Each file operation is denied to a sandboxed command, and works without the sandbox.
 func TestConfinedFiles(t *testing.T) {
-	confined, free := newRunnerOrSkip(t, Config{Confine: true}), newTestRunner(t, "*")
+	confined := newRunnerOrSkip(t, Config{Confine: true})
+	free := newTestRunner(t, "*")
 	dir := t.TempDir()
 	p := payload{Env: env{"SECRET": filepath.Join(dir, "token"), "OUTSIDE": dir, "WORKER": strconv.Itoa(os.Getpid())}}
 	if err := os.WriteFile(p.Env["SECRET"], []byte("secret"), 0o600); err != nil {
@@ -69,7 +70,8 @@ func TestConfinedFiles(t *testing.T) {
 func TestConfinedInterpreter(t *testing.T) {
 	r := newRunnerOrSkip(t, Config{Confine: true})
 	dir := t.TempDir()
-	shell, script := filepath.Join(dir, "shell"), filepath.Join(dir, "script")
+	shell := filepath.Join(dir, "shell")
+	script := filepath.Join(dir, "script")
 	text, err := os.ReadFile("/bin/sh")
 	if err == nil {
 		err = errors.Join(os.WriteFile(shell, text, 0o755), os.WriteFile(script, []byte("#!"+shell+"\necho ran\n"), 0o755))

@@ -79,7 +79,8 @@ func TestConfinedCalls(t *testing.T) {
 		}
 		os.Exit(0)
 	}
-	confined, free := newRunnerOrSkip(t, Config{Confine: true}), newTestRunner(t, "*")
+	confined := newRunnerOrSkip(t, Config{Confine: true})
+	free := newTestRunner(t, "*")
 	for name := range syscallProbes {
 		t.Run(name, func(t *testing.T) {
 			p := payload{Argv: []string{os.Args[0], "-test.run=^TestConfinedCalls$"}, Env: env{"COMMAND_TEST_CALL": name}}

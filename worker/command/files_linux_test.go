@@ -26,7 +26,8 @@ func TestReturnedFiles(t *testing.T) {
 		`truncate -s 16777217 d/out`:       "16 MiB",
 	} {
 		p := sh(`printf %s "$PWD"; ` + text)
-		p.Files, p.Return = []cmdpayload.File{{Name: "in/empty"}}, []string{"d/out"}
+		p.Files = []cmdpayload.File{{Name: "in/empty"}}
+		p.Return = []string{"d/out"}
 		res, err := runPayload(t, t.Context(), newTestRunner(t, "*"), p)
 		if !strings.Contains(fmt.Sprint(err), cmp.Or(want, "<nil>")) || (len(res.Returned) == 1) != (want == "") {
 			t.Errorf("%s: got %v and %v, want %q", text, res.Returned, err, want)
@@ -63,7 +64,8 @@ func TestRunAsReturnsNoHardLink(t *testing.T) {
 	r := newRunnerOrSkip(t, Config{Allow: []string{"*"}, RunAs: unprivilegedUser(t).Username})
 	for verb, want := range map[string]string{"mv": "<nil>", "ln": "is a link"} {
 		p := sh(verb + " in/a out/b")
-		p.Files, p.Return = []cmdpayload.File{{Name: "in/a", Mode: 0o600}}, []string{"out/b"}
+		p.Files = []cmdpayload.File{{Name: "in/a", Mode: 0o600}}
+		p.Return = []string{"out/b"}
 		if _, err := runPayload(t, t.Context(), r, p); !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("%s: got %v, want %s", verb, err, want)
 		}

@@ -49,7 +49,8 @@ func startProcess(cmd *exec.Cmd) error {
 		if err != nil {
 			return fmt.Errorf("find cmd.exe: %w", err)
 		}
-		cmd.Path, cmd.SysProcAttr.CmdLine = filepath.Join(system, "cmd.exe"), line
+		cmd.Path = filepath.Join(system, "cmd.exe")
+		cmd.SysProcAttr.CmdLine = line
 	}
 	if err := cmd.Start(); err != nil {
 		return err

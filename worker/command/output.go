@@ -113,7 +113,8 @@ func (rec rawResult) toResult(maxOutputBytes int) commandResult {
 	stdout.maxBytes, stderr.maxBytes = maxOutputBytes, maxOutputBytes
 	res.Stdout, res.StdoutBytes, res.StdoutDropped = stdout.text()
 	res.Stderr, res.StderrBytes, res.StderrDropped = stderr.text()
-	res.StdoutTruncated, res.StderrTruncated = res.StdoutDropped > 0, res.StderrDropped > 0
+	res.StdoutTruncated = res.StdoutDropped > 0
+	res.StderrTruncated = res.StderrDropped > 0
 	return res
 }
 

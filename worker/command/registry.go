@@ -174,7 +174,8 @@ func (c *commandRegistry) scanForLeftovers() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	found += c.reapOrphans()
-	c.scanScheduled, c.scanDelay = false, max(minScanInterval, scanIntervalFactor*time.Since(start))
+	c.scanScheduled = false
+	c.scanDelay = max(minScanInterval, scanIntervalFactor*time.Since(start))
 	if found > 0 {
 		c.scheduleScan()
 	}

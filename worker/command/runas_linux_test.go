@@ -50,7 +50,8 @@ func publicTempDir(t *testing.T) string {
 
 func TestRunAs(t *testing.T) {
 	u := unprivilegedUser(t)
-	as, free := newRunnerOrSkip(t, Config{RunAs: u.Username}), newTestRunner(t, "*")
+	as := newRunnerOrSkip(t, Config{RunAs: u.Username})
+	free := newTestRunner(t, "*")
 	got, err := runPayload(t, t.Context(), as, sh(`id -u; id -g; echo $HOME $USER; grep -E 'Cap(Prm|Eff)|NoNewPrivs' /proc/self/status; touch file && ls`))
 	want := strings.Join([]string{
 		u.Uid, u.Gid, u.HomeDir + " " + u.Username, "CapPrm:\t0000000000000000", "CapEff:\t0000000000000000", "NoNewPrivs:\t1", "file", "",
@@ -126,7 +127,8 @@ func TestReadRunIDOfOtherUser(t *testing.T) {
 		t.Fatal(err)
 	}
 	cmd := exec.Command("cat")
-	cmd.Env, cmd.SysProcAttr = []string{runIDEnvPrefix + "a-b"}, &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: uint32(id), Gid: uint32(id)}}
+	cmd.Env = []string{runIDEnvPrefix + "a-b"}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: uint32(id), Gid: uint32(id)}}
 	in, err1 := cmd.StdinPipe()
 	out, err2 := cmd.StdoutPipe()
 	if err := errors.Join(err1, err2, cmd.Start()); err != nil {

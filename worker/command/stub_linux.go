@@ -57,7 +57,10 @@ func (r *runner) prepareCmd(cmd *exec.Cmd, ws workspace) (awaitExec func() error
 	if r.isolatesCommands() { // a new session has no controlling terminal
 		cmd.SysProcAttr.Setpgid, cmd.SysProcAttr.Setsid = false, true
 	}
-	cmd.Path, cmd.Args, cmd.Dir, cmd.ExtraFiles = "/proc/self/exe", []string{stub.Name}, "", files
+	cmd.Path = "/proc/self/exe"
+	cmd.Args = []string{stub.Name}
+	cmd.Dir = ""
+	cmd.ExtraFiles = files
 	cmd.Env = slices.Concat(stub.Environ, []string{runIDEnvPrefix + ws.runID})
 	return func() error {
 		closeFiles()
@@ -72,7 +75,8 @@ func socketPair() (*net.UnixConn, *os.File, error) {
 	if err != nil {
 		return nil, nil, fmt.Errorf("create a socket: %w", err)
 	}
-	workerEnd, stubEnd := os.NewFile(uintptr(fds[0]), "stub"), os.NewFile(uintptr(fds[1]), "worker")
+	workerEnd := os.NewFile(uintptr(fds[0]), "stub")
+	stubEnd := os.NewFile(uintptr(fds[1]), "worker")
 	defer workerEnd.Close()
 	conn, err := net.FileConn(workerEnd) // a net.Conn waits without blocking a thread
 	if err != nil {

@@ -19,7 +19,9 @@ import (
 
 // A sandboxed command can change the mode, owner and times of writable files, and of no others.
 func TestConfinedMetadata(t *testing.T) {
-	outside, readable, writable := t.TempDir(), t.TempDir(), t.TempDir()
+	outside := t.TempDir()
+	readable := t.TempDir()
+	writable := t.TempDir()
 	r := newRunnerOrSkip(t, Config{Confine: true, AllowRead: []string{readable}, AllowWrite: []string{writable}})
 	if err := r.sandbox.namespaceErr; err != nil {
 		t.Skipf("this machine has no namespaces for programs: %v", err)
@@ -135,7 +137,9 @@ func TestNoThreadOfTheWorkerIsConfined(t *testing.T) {
 // even with limits under which the Go runtime could not run.
 func TestStubLeavesNoTrace(t *testing.T) {
 	p := sh(`ls /proc/$$/fd; env | grep -E '^GO(GC|DEBUG|MAXPROCS)=|STUB'; ulimit -Sn; grep -E 'SigBlk|SigIgn' /proc/self/status; cat; echo "$0" "$1"`)
-	p.Argv, p.Stdin, p.Env = append(p.Argv, "", strings.Repeat("é ", 30_000)), "input\n", env{"GOGC": "7"}
+	p.Argv = append(p.Argv, "", strings.Repeat("é ", 30_000))
+	p.Stdin = "input\n"
+	p.Env = env{"GOGC": "7"}
 	want, err := runPayload(t, t.Context(), newTestRunner(t, "*"), p)
 	if err != nil {
 		t.Fatal(err)

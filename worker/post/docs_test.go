@@ -38,7 +38,8 @@ func TestDocumentedFunctionsVerifySignatures(t *testing.T) {
 		t.Fatal(err)
 	}
 	body := []byte("{\"to\": \"é\"}\x00\xff")
-	key, other := []byte(strings.Repeat("k", 32)), []byte(strings.Repeat("o", 32))
+	key := []byte(strings.Repeat("k", 32))
+	other := []byte(strings.Repeat("o", 32))
 	call := func(at time.Time, sent []byte, keys ...[]byte) []string {
 		h := http.Header{}
 		sign(h, keys, "17-abc", at, body)
@@ -49,7 +50,9 @@ func TestDocumentedFunctionsVerifySignatures(t *testing.T) {
 	}
 	now := time.Now()
 	unsigned := call(now, body, key)
-	unsigned[0], unsigned[1], unsigned[2] = "", "", ""
+	unsigned[0] = ""
+	unsigned[1] = ""
+	unsigned[2] = ""
 	calls, err := json.Marshal([][]string{
 		call(now, body, key),
 		call(now, body, other, key), // during a key rotation

@@ -155,7 +155,8 @@ func TestResponseStatuses(t *testing.T) {
 	elsewhere := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { t.Error("a redirect was followed") }))
 	defer elsewhere.Close()
 	m, s := startAppAndWorker(t, func(w http.ResponseWriter, r *http.Request) {
-		status, second := r.Header.Get("Taskraft-Kind"), r.Header.Get("Taskraft-Attempt") != "1"
+		status := r.Header.Get("Taskraft-Kind")
+		second := r.Header.Get("Taskraft-Attempt") != "1"
 		w.Header().Set("Location", elsewhere.URL)
 		if second && status != "404" {
 			return // the retry succeeds

@@ -92,7 +92,9 @@ func New(ctx context.Context, cfg Config) *Applier {
 
 // SetHistoryStores sets the stores that receive the history. Call it before Raft starts.
 func (a *Applier) SetHistoryStores(ring *events.Ring, taskArchive *archive.Archive, out *output.Store) {
-	a.events.ring, a.archive, a.output.store = ring, taskArchive, out
+	a.events.ring = ring
+	a.archive = taskArchive
+	a.output.store = out
 }
 
 // SetMinSnapshotIndex makes Restore reject snapshots that end before index. It is for use while

@@ -58,7 +58,8 @@ func (s *AttemptStats) addFailure(f Failure) {
 			s.Failures[i] = s.Failures[2*i]
 			s.Failures[i].Count *= 2
 		}
-		s.Failures, s.extraPerSample = s.Failures[:maxFailureSamples/2], 2*s.extraPerSample+1
+		s.Failures = s.Failures[:maxFailureSamples/2]
+		s.extraPerSample = 2*s.extraPerSample + 1
 	}
 	f.Count = 1
 	s.Failures = append(s.Failures, f)

@@ -18,7 +18,8 @@ func taskWithAttempt(o *fsm.Options, state fsm.State, took time.Duration, cause 
 }
 
 func TestAttemptStats(t *testing.T) {
-	mail, bill := &fsm.Options{Queue: "mail", Kind: "send"}, &fsm.Options{Queue: "bill", Kind: "send"}
+	mail := &fsm.Options{Queue: "mail", Kind: "send"}
+	bill := &fsm.Options{Queue: "bill", Kind: "send"}
 	var e attemptCounter
 	e.countEvents([]fsm.Event{
 		{Kind: fsm.TaskFinished, Fence: 1, Task: taskWithAttempt(mail, fsm.Succeeded, 300*time.Microsecond, fsm.CauseCompleted)},
@@ -30,7 +31,9 @@ func TestAttemptStats(t *testing.T) {
 		{Kind: fsm.TaskSubmitted, Task: &fsm.Task{Options: bill, State: fsm.Ready}},
 	})
 	want := []AttemptStats{{Queue: "mail", Kind: "send", Succeeded: 1, Dead: 1}, {Queue: "bill", Kind: "send", Cancelled: 1}}
-	want[0].Runs[0], want[0].Runs[3], want[1].Runs[RunBuckets-1] = 1, 2, 1
+	want[0].Runs[0] = 1
+	want[0].Runs[3] = 2
+	want[1].Runs[RunBuckets-1] = 1
 	want[0].Waits[0] = 2
 	want[0].Failures = []Failure{{At: 1000 + 5*fsm.Millisecond, Count: 1}}
 	want[1].Failures = []Failure{{At: 1000 + 30*24*fsm.Hour, Count: 1}}

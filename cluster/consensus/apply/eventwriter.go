@@ -78,9 +78,15 @@ func canEncodeAsRepeat(a, b *fsm.Event) bool {
 func fillTaskEvent(v *events.Event, ev *fsm.Event, command *fsmpb.Command) {
 	t := ev.Task
 	v.Type = taskEventType(ev, command)
-	v.Task, v.Generation, v.State, v.Attempt = t.ID, t.Generation, t.State, t.Attempts
+	v.Task = t.ID
+	v.Generation = t.Generation
+	v.State = t.State
+	v.Attempt = t.Attempts
 	v.Queue, v.Kind = t.Queue, t.Kind
-	v.Fence, v.Session, v.Cause, v.Outcome = ev.Fence, ev.Session, ev.Cause, ev.Outcome
+	v.Fence = ev.Fence
+	v.Session = ev.Session
+	v.Cause = ev.Cause
+	v.Outcome = ev.Outcome
 	if ev.Fence != 0 {
 		v.Worker = eventWorker(ev)
 	}
@@ -257,12 +263,19 @@ func isReadyAfterDependencies(ev *fsm.Event, command *fsmpb.Command) bool {
 func fillNonTaskEvent(v *events.Event, ev *fsm.Event, command *fsmpb.Command, result *fsm.Result) {
 	switch ev.Kind {
 	case fsm.ArchivedDeleted:
-		v.Type, v.Task, v.Queue = events.Deleted, ev.ID, ev.Name
+		v.Type = events.Deleted
+		v.Task = ev.ID
+		v.Queue = ev.Name
 	case fsm.SessionOpened:
-		v.Type, v.Session, v.Worker = events.SessionOpened, ev.Session, ev.Name
+		v.Type = events.SessionOpened
+		v.Session = ev.Session
+		v.Worker = ev.Name
 		v.Detail = truncateText(command.GetOpenSession().GetHost())
 	case fsm.SessionClosed:
-		v.Type, v.Session, v.Worker, v.Cause = events.SessionClosed, ev.Session, ev.Name, ev.Cause
+		v.Type = events.SessionClosed
+		v.Session = ev.Session
+		v.Worker = ev.Name
+		v.Cause = ev.Cause
 		if ev.Cause == fsm.CauseExpired {
 			v.Type = events.SessionExpired
 		}
@@ -288,20 +301,30 @@ func fillNonTaskEvent(v *events.Event, ev *fsm.Event, command *fsmpb.Command, re
 		v.Schedule = ev.Name
 		v.Type, v.Detail = describeScheduleChange(command)
 	case fsm.BatchAccepted:
-		v.Type, v.Batch, v.Count = events.BatchCreated, ev.Batch, result.Count
+		v.Type = events.BatchCreated
+		v.Batch = ev.Batch
+		v.Count = result.Count
 	case fsm.BatchCancelled:
-		v.Type, v.Batch, v.Count = events.BatchCancelled, ev.Batch, result.Count
+		v.Type = events.BatchCancelled
+		v.Batch = ev.Batch
+		v.Count = result.Count
 		v.Reason = truncateText(command.GetCancelBatch().GetReason())
 	case fsm.BatchFinished:
 		v.Type, v.Batch = events.BatchFinished, ev.Batch
 	case fsm.SweepStarted:
 		c := command.GetSweep()
-		v.Type, v.Number, v.Count, v.Reason, v.Queue = events.SweepStarted, result.IDs[0], result.Count, truncateText(c.GetReason()), c.GetWhat().GetQueue()
+		v.Type = events.SweepStarted
+		v.Number = result.IDs[0]
+		v.Count = result.Count
+		v.Reason = truncateText(c.GetReason())
+		v.Queue = c.GetWhat().GetQueue()
 		if action := fsm.SweepAction(c.GetAction()); action != fsm.SweepCancel {
 			v.Detail = action.String()
 		}
 	case fsm.DeadRetried:
-		v.Type, v.Count, v.Queue = events.DeadRetried, result.Count, command.GetRetryDead().GetQueue()
+		v.Type = events.DeadRetried
+		v.Count = result.Count
+		v.Queue = command.GetRetryDead().GetQueue()
 	case fsm.MemberChanged:
 		v.Type, v.Member = events.MemberSet, ev.Name
 		if command.GetRemoveMember() != nil {
@@ -329,7 +352,8 @@ func fillNonTaskEvent(v *events.Event, ev *fsm.Event, command *fsmpb.Command, re
 		}
 	case fsm.IssuerSet:
 		i := command.GetSetIssuer()
-		v.Type, v.Detail = events.IssuerSet, fmt.Sprintf("%s (rules: %d, keys: %d)", ev.Name, len(i.GetRules()), len(i.GetKeys()))
+		v.Type = events.IssuerSet
+		v.Detail = fmt.Sprintf("%s (rules: %d, keys: %d)", ev.Name, len(i.GetRules()), len(i.GetKeys()))
 	case fsm.IssuerRemoved:
 		v.Type, v.Detail = events.IssuerRemoved, ev.Name
 	case fsm.TokenRemoved:
@@ -337,7 +361,8 @@ func fillNonTaskEvent(v *events.Event, ev *fsm.Event, command *fsmpb.Command, re
 	case fsm.TokenExpired:
 		v.Type, v.Detail = events.TokenExpired, ev.Name
 	case fsm.LevelRaised:
-		v.Type, v.Number = events.LevelRaised, uint64(command.GetFinalize().GetLevel())
+		v.Type = events.LevelRaised
+		v.Number = uint64(command.GetFinalize().GetLevel())
 	}
 }
 

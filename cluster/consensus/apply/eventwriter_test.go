@@ -39,7 +39,9 @@ func TestEveryKindIsRecorded(t *testing.T) {
 // The first entry of a term has no commands. It can still emit QueueOpened, for a key whose rate
 // limit has refilled during the election.
 func TestEntryWithoutCommands(t *testing.T) {
-	m, now, index := fsm.New(), int64(1_750_000_000*fsm.Second), uint64(0)
+	m := fsm.New()
+	now := int64(1_750_000_000 * fsm.Second)
+	index := uint64(0)
 	w := eventWriter{ring: newMemoryRing()}
 	apply := func(commands ...*fsmpb.Command) *fsm.Applied {
 		index++
@@ -82,7 +84,8 @@ func TestRepeatEncodingMatchesFullEncoding(t *testing.T) {
 		}
 		return done
 	}
-	queues, workers := []*fsmpb.QueueWeight{{Queue: "a"}, {Queue: "b"}}, []string{"v", "w"}
+	queues := []*fsmpb.QueueWeight{{Queue: "a"}, {Queue: "b"}}
+	workers := []string{"v", "w"}
 	apply(&fsmpb.Command{Kind: &fsmpb.Command_SetQueue{SetQueue: &fsmpb.SetQueue{Queue: "a", Settings: &fsmpb.QueueSettings{RetainCount: new(uint64(20))}}}})
 	for _, w := range workers {
 		apply(&fsmpb.Command{Kind: &fsmpb.Command_OpenSession{OpenSession: &fsmpb.OpenSession{Worker: w, Boot: "x", Slots: 40, Queues: queues}}})
@@ -106,7 +109,8 @@ func TestRepeatEncodingMatchesFullEncoding(t *testing.T) {
 		results := apply(next...).Results[len(next)-len(workers):]
 		next = nil
 		for i, w := range workers {
-			done, failed := &fsmpb.Complete{Worker: w, Boot: "x"}, &fsmpb.Fail{Worker: w, Boot: "x"}
+			done := &fsmpb.Complete{Worker: w, Boot: "x"}
+			failed := &fsmpb.Fail{Worker: w, Boot: "x"}
 			for _, task := range results[i].Tasks {
 				if rng.IntN(8) == 0 {
 					failed.Items = append(failed.Items, &fsmpb.Failure{Task: task.ID, Fence: task.Fence, Error: "no"})
@@ -170,7 +174,9 @@ func BenchmarkEvents(b *testing.B) {
 						ID: 1_000_000 + i, State: fsm.Succeeded, Generation: 1, Attempts: 1, Attempt: &worker, ResultFields: &fsm.ResultFields{},
 						Options: &fsm.Options{Queue: "bench-" + strconv.Itoa(int(i)%queues), Kind: "noop"},
 					}
-					ev.ID, ev.Options, ev.Ordinary = ev.Task.ID, ev.Task.Options, true
+					ev.ID = ev.Task.ID
+					ev.Options = ev.Task.Options
+					ev.Ordinary = true
 					if ev.Session != 0 {
 						ev.Fence = 2_000_000 + i
 					}

@@ -31,7 +31,8 @@ func (w *outputNotifier) entryApplied(events []fsm.Event, state fsm.Archive, now
 	}
 	listed := uint64(len(state.Erasures))
 	for _, e := range state.Erasures[listed-min(state.Erased-w.erasuresSeen, listed):] { // the erasure of a whole queue has no task id, so it covers all ids
-		low, high = min(low, max(e.GetTask(), 1)), max(high, cmp.Or(e.GetTask(), math.MaxUint64))
+		low = min(low, max(e.GetTask(), 1))
+		high = max(high, cmp.Or(e.GetTask(), math.MaxUint64))
 	}
 	if state.Retain < w.archiveRetention {
 		low, high = 1, math.MaxUint64

@@ -125,11 +125,15 @@ func toRecordedResult(r *fsm.Result) recordedResult {
 func toRecordedEvent(e fsm.Event) recordedEvent {
 	out := recordedEvent{Kind: e.Kind.String(), Cause: e.Cause.String(), Fence: e.Fence, Session: e.Session}
 	if t := e.Task; t != nil {
-		out.Task, out.State, out.Generation = t.ID, t.State.String(), t.Generation
+		out.Task = t.ID
+		out.State = t.State.String()
+		out.Generation = t.Generation
 		if e.Kind == fsm.TaskTrimmed { // only some masters have the other fields of a trimmed task
 			return out
 		}
-		out.Failures, out.Crashes, out.RequestID = t.Failures, t.Crashes, t.RequestID
+		out.Failures = t.Failures
+		out.Crashes = t.Crashes
+		out.RequestID = t.RequestID
 		if t.Extras != nil {
 			out.Schedule = t.Extras.Schedule
 		}

@@ -45,8 +45,10 @@ func TestRestoreEntryFormat(t *testing.T) {
 func TestRestoreStage(t *testing.T) {
 	file := buildBackup(t, submitCommand("a"))
 	size := int64(len(file))
-	head, tail := RestoreEntry{ID: RestoreID{1}, Data: file[:20]}, RestoreEntry{ID: RestoreID{1}, Offset: 20, Data: file[20:]}
-	commit, other := RestoreEntry{ID: RestoreID{1}, Offset: size, Commit: true}, RestoreEntry{ID: RestoreID{2}, Data: file[:20]}
+	head := RestoreEntry{ID: RestoreID{1}, Data: file[:20]}
+	tail := RestoreEntry{ID: RestoreID{1}, Offset: 20, Data: file[20:]}
+	commit := RestoreEntry{ID: RestoreID{1}, Offset: size, Commit: true}
+	other := RestoreEntry{ID: RestoreID{2}, Data: file[:20]}
 	for name, tt := range map[string]struct {
 		entries     []RestoreEntry
 		newTerm     bool // the last entry has a later term

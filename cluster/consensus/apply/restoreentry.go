@@ -76,7 +76,8 @@ func decodeRestoreEntry(b []byte) (RestoreEntry, error) {
 		e.Data = rest
 	case b[1] == restoreKindCommit && len(rest) == 9 && rest[8]&^(flagKeepTokens|flagPaused) == 0:
 		e.Commit, e.Now = true, int64(binary.BigEndian.Uint64(rest))
-		e.KeepTokens, e.Paused = rest[8]&flagKeepTokens != 0, rest[8]&flagPaused != 0
+		e.KeepTokens = rest[8]&flagKeepTokens != 0
+		e.Paused = rest[8]&flagPaused != 0
 	default:
 		return RestoreEntry{}, fmt.Errorf("restore entry of kind %d: %w", b[1], fsm.ErrNewer)
 	}

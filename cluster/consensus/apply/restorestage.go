@@ -74,8 +74,13 @@ func (s *RestoreStage) Apply(ctx context.Context, l *raft.Log, current *fsm.Mach
 		return nil, fmt.Errorf("read the backup in the log: %w", err)
 	}
 	at := current.RebasePoint()
-	at.Index, at.Term, at.Now, at.Origin = l.Index, l.Term, e.Now, origin
-	at.KeepTokens, at.Paused, at.RestoreID = e.KeepTokens, e.Paused, string(e.ID[:])
+	at.Index = l.Index
+	at.Term = l.Term
+	at.Now = e.Now
+	at.Origin = origin
+	at.KeepTokens = e.KeepTokens
+	at.Paused = e.Paused
+	at.RestoreID = string(e.ID[:])
 	restored.Rebase(at)
 	return restored, nil
 }

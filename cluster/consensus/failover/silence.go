@@ -105,7 +105,8 @@ func (w *silenceWatch) check(ctx context.Context) time.Duration {
 		w.lastHeard, w.probingSince = at, time.Time{}
 	}
 	beat := w.period.heartbeatInterval()
-	quiet, probeAfter := min(time.Since(w.lastHeard), time.Since(w.awakeSince)), beat*3/2
+	quiet := min(time.Since(w.lastHeard), time.Since(w.awakeSince))
+	probeAfter := beat * 3 / 2
 	if quiet < probeAfter {
 		w.probingSince = time.Time{}
 		w.clearSuspicion()
@@ -228,7 +229,9 @@ func (f *Watcher) answerSilence(q silenceQuery) silenceView {
 		return a
 	}
 	timedOut := f.Raft.State() == raft.Candidate && time.Since(f.Port.LastHeard(q.Leader)) >= f.period.length(f.FsyncP99())
-	a.InTerm, a.Log, a.Absent = true, peers.EndOfLog(f.Raft), f.absent.list()
+	a.InTerm = true
+	a.Log = peers.EndOfLog(f.Raft)
+	a.Absent = f.absent.list()
 	a.Silent = timedOut || f.isSuspected(electionKey{q.Leader, q.Term})
 	return a
 }

@@ -66,8 +66,12 @@ func (p *Roster) Adopt(self datadir.State, known datadir.Members) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.Self = raft.ServerID(self.ServerID())
-	p.states, p.servingTerms, p.appliedIndexes = map[raft.ServerID]State{}, map[raft.ServerID]uint64{}, map[raft.ServerID]uint64{}
-	p.initial, p.saved, p.advertised = InitialConfiguration(self).Servers, known, map[raft.ServerID]string{}
+	p.states = map[raft.ServerID]State{}
+	p.servingTerms = map[raft.ServerID]uint64{}
+	p.appliedIndexes = map[raft.ServerID]uint64{}
+	p.initial = InitialConfiguration(self).Servers
+	p.saved = known
+	p.advertised = map[raft.ServerID]string{}
 }
 
 // Start makes the roster use Raft's configuration as the member list.

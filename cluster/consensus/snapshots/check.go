@@ -70,7 +70,8 @@ func checkStateFile(dir string, meta *raft.SnapshotMeta, progress func(bytes int
 		return false, err
 	}
 	defer f.Close()
-	r, sum := bufio.NewReaderSize(pacedReader{f, progress}, 64<<10), crc64.New(crc64.MakeTable(crc64.ECMA))
+	r := bufio.NewReaderSize(pacedReader{f, progress}, 64<<10)
+	sum := crc64.New(crc64.MakeTable(crc64.ECMA))
 	local = isLocal(r)
 	size, err := r.WriteTo(sum)
 	if err == nil && (size != meta.Size || !bytes.Equal(sum.Sum(nil), stored.CRC)) {

@@ -94,7 +94,9 @@ func (i *Installs) recordRejection(index, applied uint64, now time.Time) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	if i.rejections == 0 || i.stalledAt != applied || now.Sub(i.lastRejected) > maxRejectionGap {
-		i.stalledAt, i.firstRejected, i.rejections = applied, now, 0
+		i.stalledAt = applied
+		i.firstRejected = now
+		i.rejections = 0
 	}
 	i.lastRejected = now
 	i.rejections++

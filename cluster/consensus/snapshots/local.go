@@ -184,7 +184,9 @@ func ReadState(r io.ReadCloser, s *fsm.Spill) (*fsm.Machine, error) {
 		return nil, err
 	}
 	defer files.Close()
-	s.Open, s.Beside, s.Prefetch = files.Open, runConcurrently, spill.Prefetch
+	s.Open = files.Open
+	s.Beside = runConcurrently
+	s.Prefetch = spill.Prefetch
 	defer func() { s.Open = nil }()
 	m := l.readWithIndexCache(s)
 	l.store.lacksIndexCache.Store(m == nil)

@@ -31,7 +31,8 @@ func (t StateWriter) Persist(sink raft.SnapshotSink) error {
 	if !ok || t.Local == nil {
 		return t.persist(sink, false)
 	}
-	local, request := t.Local.ShouldWriteLocal(t.Frozen), t.Local.sweepRequest.Swap(nil)
+	local := t.Local.ShouldWriteLocal(t.Frozen)
+	request := t.Local.sweepRequest.Swap(nil)
 	if request == nil {
 		return t.persist(sink, local)
 	}

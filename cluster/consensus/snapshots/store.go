@@ -101,7 +101,10 @@ type Owner struct {
 // Attach connects the store to a master that runs until ctx is done.
 func (s *Store) Attach(ctx context.Context, o Owner) {
 	s.logUnknownFiles(o.Log)
-	s.env, s.retake, s.fatal, s.scrub = localEnv{o.Dir, ctx, o.Log}, o.Retake, o.Fatal, o.Scrub
+	s.env = localEnv{o.Dir, ctx, o.Log}
+	s.retake = o.Retake
+	s.fatal = o.Fatal
+	s.scrub = o.Scrub
 }
 
 // NewestBytes returns the size of the newest snapshot including its linked files, or 0 if there is

@@ -75,7 +75,9 @@ func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.App
 		}
 	}
 	f, err := p.AppendPipeline.AppendEntries(args, resp)
-	p.last, p.lastSentAt, p.lastFuture = current, time.Now(), f
+	p.last = current
+	p.lastSentAt = time.Now()
+	p.lastFuture = f
 	return f, err
 }
 

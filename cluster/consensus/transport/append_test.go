@@ -41,7 +41,8 @@ func TestTrimEntries(t *testing.T) {
 // TestAppendEntriesAreBounded sends more entries than fit into one request, both directly and
 // through a pipeline, and checks how many arrive.
 func TestAppendEntriesAreBounded(t *testing.T) {
-	from, to := listen(t, "n1/a", testConfig()), listen(t, "n2/b", testConfig())
+	from := listen(t, "n1/a", testConfig())
+	to := listen(t, "n2/b", testConfig())
 	sender, err := from.Raft(nil)
 	if err != nil {
 		t.Fatal(err)
@@ -93,7 +94,8 @@ func TestAppendEntriesAreBounded(t *testing.T) {
 // The library stops reading responses after one from a later term, and then waits forever for space
 // in its pipeline. Closing the transport must unblock that call, or Raft never shuts down.
 func TestCloseUnblocksPipeline(t *testing.T) {
-	from, to := listen(t, "n1/a", testConfig()), listen(t, "n2/b", testConfig())
+	from := listen(t, "n1/a", testConfig())
+	to := listen(t, "n2/b", testConfig())
 	sender, err := from.Raft(nil)
 	if err != nil {
 		t.Fatal(err)

@@ -43,7 +43,8 @@ func (b *prefixedConn) Read(p []byte) (int, error) { return b.reader.Read(p) }
 func (r *Raft) serveAppends(c *conn) error {
 	from := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(c.peer.ID), Addr: []byte(JoinAddr(c.peer.ID, c.peer.Addr))}
 	limited := &boundedConn{Conn: c, port: c.port}
-	in, out := bufio.NewReader(limited), append(make([]byte, 0, responseBytes), appendMagic)
+	in := bufio.NewReader(limited)
+	out := append(make([]byte, 0, responseBytes), appendMagic)
 	answers := make(chan raft.RPCResponse, 1)
 	for {
 		_ = c.SetWriteDeadline(time.Now().Add(rpcTimeout)) // if the connection is closed, the write fails

@@ -107,7 +107,8 @@ func TestCallErrors(t *testing.T) {
 // Calls reach a peer again after it has restarted.
 func TestCallReconnects(t *testing.T) {
 	ctx := testContext(t)
-	n1, n2 := listen(t, "n1/a", testConfig()), listen(t, "n2/b", testConfig())
+	n1 := listen(t, "n1/a", testConfig())
+	n2 := listen(t, "n2/b", testConfig())
 	to := n2.self()
 	if err := ping(ctx, n1, to); err != nil {
 		t.Fatal(err)
@@ -143,7 +144,8 @@ func TestSilentConnectionIsReplaced(t *testing.T) {
 }
 
 func BenchmarkCall(b *testing.B) {
-	n1, n2 := listen(b, "n1/a", testConfig()), listen(b, "n2/b", testConfig())
+	n1 := listen(b, "n1/a", testConfig())
+	n2 := listen(b, "n2/b", testConfig())
 	to := n2.self()
 	b.ReportAllocs()
 	for b.Loop() {

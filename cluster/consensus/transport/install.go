@@ -165,5 +165,7 @@ func skipEntriesInSnapshot(args *raft.AppendEntriesRequest, replica Replica) {
 		args.LeaderCommitIndex = 0 // the snapshot is already beyond this request
 	}
 	// With a previous index of 0, the library does not look for a previous entry.
-	args.PrevLogEntry, args.PrevLogTerm, args.Entries = 0, 0, args.Entries[covered:]
+	args.PrevLogEntry = 0
+	args.PrevLogTerm = 0
+	args.Entries = args.Entries[covered:]
 }

@@ -117,7 +117,9 @@ func startFollower(t *testing.T, useLibrary bool) *testFollower {
 	}
 	c := raft.DefaultConfig()
 	c.LocalID, c.LogOutput = n1.tr.id, io.Discard
-	c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = time.Hour, time.Hour, time.Hour
+	c.HeartbeatTimeout = time.Hour
+	c.ElectionTimeout = time.Hour
+	c.LeaderLeaseTimeout = time.Hour
 	logs, snaps := monotonicStore{n1.store}, raft.NewInmemSnapshotStore()
 	if err := raft.BootstrapCluster(c, logs, n1.store, snaps, tr, conf); err != nil {
 		t.Fatal(err)

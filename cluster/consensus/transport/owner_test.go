@@ -28,7 +28,9 @@ func TestMasterOfAnotherUser(t *testing.T) {
 		})
 		return c, err
 	}
-	n1, n2, n3 := listen(t, "n1/a", owned), listen(t, "n2/b", owned), listen(t, "n3/c", foreign)
+	n1 := listen(t, "n1/a", owned)
+	n2 := listen(t, "n2/b", owned)
+	n3 := listen(t, "n3/c", foreign)
 	if err := ping(ctx, n1, n2.self()); err != nil {
 		t.Errorf("a master of the same user: %v", err)
 	}

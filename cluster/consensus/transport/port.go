@@ -155,7 +155,9 @@ func (p *Port) open(from portState) error {
 	if err != nil {
 		return err
 	}
-	p.ln, p.boundAddr, p.state = ln, ln.Addr().String(), stateOpen
+	p.ln = ln
+	p.boundAddr = ln.Addr().String()
+	p.state = stateOpen
 	if p.cfg.Advertise == "" {
 		p.cfg.Advertise = p.boundAddr
 	}

@@ -12,7 +12,8 @@ import (
 
 func TestUnadoptedAnswersOnlyIdentify(t *testing.T) {
 	ctx := testContext(t)
-	n1, blank := listen(t, "n1/a", testConfig()), listen(t, "", testConfig())
+	n1 := listen(t, "n1/a", testConfig())
+	blank := listen(t, "", testConfig())
 	var from Caller
 	if err := n1.Call(ctx, Peer{Addr: blank.Addr()}, "identify", struct{}{}, &from); err != nil {
 		t.Fatal(err)
@@ -204,7 +205,8 @@ func TestSecondProcessIsRefused(t *testing.T) {
 // The connections of a dead process do not lock out its successor, even if they were never seen to
 // close.
 func TestRestartReplacesDeadProcess(t *testing.T) {
-	n2, n1 := listen(t, "n2/b", testConfig()), listen(t, "n1/a", testConfig())
+	n2 := listen(t, "n2/b", testConfig())
+	n1 := listen(t, "n1/a", testConfig())
 	dead, a := rawHello(t, n2.Addr(), hello{KindWatch, testClusterID, "n1/a", "n2/b", "before", n1.Addr()})
 	if a.reason != 0 {
 		t.Fatalf("refused: %+v", a)
@@ -217,7 +219,9 @@ func TestRestartReplacesDeadProcess(t *testing.T) {
 
 func TestIsolateAndResume(t *testing.T) {
 	ctx := testContext(t)
-	n1, n2, n3 := listen(t, "n1/a", testConfig()), listen(t, "n2/b", testConfig()), listen(t, "n3/c", testConfig())
+	n1 := listen(t, "n1/a", testConfig())
+	n2 := listen(t, "n2/b", testConfig())
+	n3 := listen(t, "n3/c", testConfig())
 	for _, pair := range [][2]*Port{{n1, n2}, {n2, n1}} {
 		if err := ping(ctx, pair[0], pair[1].self()); err != nil {
 			t.Fatal(err)
@@ -282,7 +286,8 @@ func TestRejectedDial(t *testing.T) {
 }
 
 func TestClosedPort(t *testing.T) {
-	n1, n2 := listen(t, "n1/a", testConfig()), listen(t, "n2/b", testConfig())
+	n1 := listen(t, "n1/a", testConfig())
+	n2 := listen(t, "n2/b", testConfig())
 	if err := n1.Close(); err != nil {
 		t.Fatal(err)
 	}

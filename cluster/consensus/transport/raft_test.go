@@ -61,7 +61,9 @@ func (m *member) start(t *testing.T, conf raft.Configuration, logs raft.LogStore
 	c := raft.DefaultConfig()
 	c.LocalID = m.tr.id
 	c.LogOutput = io.Discard
-	c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = time.Second, time.Second, time.Second
+	c.HeartbeatTimeout = time.Second
+	c.ElectionTimeout = time.Second
+	c.LeaderLeaseTimeout = time.Second
 	if change != nil {
 		change(c)
 	}

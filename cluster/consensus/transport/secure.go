@@ -13,7 +13,9 @@ func (c *Config) applyNegotiator() {
 	if c.Negotiator == nil {
 		return
 	}
-	negotiator, dial, listen := c.Negotiator, c.Dial, c.Listen
+	negotiator := c.Negotiator
+	dial := c.Dial
+	listen := c.Listen
 	c.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
 		return negotiator.Dial(ctx, trust.Raft, func(ctx context.Context) (net.Conn, error) { return dial(ctx, addr) })
 	}

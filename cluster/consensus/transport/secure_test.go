@@ -40,7 +40,8 @@ func configWithNegotiator(g *trust.Negotiator) Config {
 func TestAllKindsAreSecured(t *testing.T) {
 	ctx := testContext(t)
 	k := newKey(t)
-	n1, n2 := listen(t, "n1/a", configWithNegotiator(newMasterNegotiator(t, k))), listen(t, "n2/b", configWithNegotiator(newMasterNegotiator(t, k)))
+	n1 := listen(t, "n1/a", configWithNegotiator(newMasterNegotiator(t, k)))
+	n2 := listen(t, "n2/b", configWithNegotiator(newMasterNegotiator(t, k)))
 	if err := ping(ctx, n1, n2.self()); err != nil {
 		t.Errorf("call: %v", err)
 	}
@@ -80,7 +81,8 @@ func TestIdleUnauthenticatedConnectionsDoNotBlockMembers(t *testing.T) {
 	const maxStrangers = 128
 	negotiator := newMasterNegotiator(t, k)
 	negotiator.SetBudget(preauth.NewBudget(preauth.MaxBytes, maxStrangers))
-	n1, n2 := listen(t, "n1/a", configWithNegotiator(newMasterNegotiator(t, k))), listen(t, "n2/b", configWithNegotiator(negotiator))
+	n1 := listen(t, "n1/a", configWithNegotiator(newMasterNegotiator(t, k)))
+	n2 := listen(t, "n2/b", configWithNegotiator(negotiator))
 	stranger := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 9)}}
 	for range 3 * maxStrangers {
 		c, err := stranger.DialContext(ctx, "tcp", n2.Addr())

@@ -254,7 +254,9 @@ func (s *sender) write(timeout time.Duration) {
 		return
 	}
 	q.args.LeaderCommitIndex, q.sent = s.commit, now
-	s.batch, s.sentAt, s.inFlight = nil, now, append(s.inFlight, q)
+	s.batch = nil
+	s.sentAt = now
+	s.inFlight = append(s.inFlight, q)
 	if len(s.inFlight) == 1 {
 		_ = s.c.SetReadDeadline(now.Add(rpcTimeout))
 	}

@@ -112,7 +112,8 @@ func newFakeLeader(t *testing.T, latencies ...time.Duration) *fakeLeader {
 		go f.serve(t)
 		go l.consume(f)
 		l.tr.pipelines[&pipeline{AppendPipeline: f.sender}] = struct{}{}
-		l.followers, l.members.Servers = append(l.followers, f), append(l.members.Servers, raft.Server{ID: f.to})
+		l.followers = append(l.followers, f)
+		l.members.Servers = append(l.members.Servers, raft.Server{ID: f.to})
 	}
 	l.appendEntries(nil)
 	time.Sleep(time.Second)

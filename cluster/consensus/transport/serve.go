@@ -109,7 +109,8 @@ func (p *Port) handleCall(ctx context.Context, c *conn, f frame) []byte {
 	response := frame{kind: frameReply, callNumber: f.callNumber}
 	h, ok := p.handlers[f.method]
 	if !ok || (h.access != Anyone && c.kind != KindPeer) {
-		response.kind, response.body = frameUnknown, []byte("no such method for this caller")
+		response.kind = frameUnknown
+		response.body = []byte("no such method for this caller")
 	} else {
 		if f.timeout > 0 {
 			var cancel context.CancelFunc

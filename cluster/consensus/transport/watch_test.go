@@ -213,7 +213,8 @@ func TestInconclusiveRedialIsNotDeath(t *testing.T) {
 }
 
 func TestWatchEndsWithItsContext(t *testing.T) {
-	n1, n2 := listen(t, "n1/a", testConfig()), listen(t, "n2/b", testConfig())
+	n1 := listen(t, "n1/a", testConfig())
+	n2 := listen(t, "n2/b", testConfig())
 	w, err := n1.Watch(testContext(t), n2.self())
 	if err != nil {
 		t.Fatal(err)

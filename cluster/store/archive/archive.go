@@ -252,7 +252,9 @@ func (a *Archive) ResetState(state fsm.Archive, now int64) {
 }
 
 func (a *Archive) setState(state fsm.Archive, now int64) {
-	a.state, a.stateTime, a.stateTimeAt = state, now, time.Now()
+	a.state = state
+	a.stateTime = now
+	a.stateTimeAt = time.Now()
 	if state.Erased > a.erased.total {
 		a.erased.update(&state)
 	}
@@ -366,7 +368,8 @@ func (a *Archive) Stats() Stats {
 			all.merge(&b.recordBounds)
 		}
 		if expired := a.expiryCutoff(); all.finished.max > expired {
-			st.Tasks[seriesID], st.Oldest[seriesID] = all.count, time.Unix(0, int64(max(all.finished.min, expired)))
+			st.Tasks[seriesID] = all.count
+			st.Oldest[seriesID] = time.Unix(0, int64(max(all.finished.min, expired)))
 		}
 		if until := a.ledger.EvictedUntil[seriesID]; until > a.expiryCutoff() && a.ledger.Floor[seriesID] > a.erased.allUpTo[seriesID] {
 			st.ShortUntil[seriesID] = time.Unix(0, int64(until))

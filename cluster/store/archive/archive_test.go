@@ -470,7 +470,9 @@ func TestDeletedTasksDoNotCountAsMissing(t *testing.T) {
 	withTestEnv(t, func(t *testing.T, w *testEnv) {
 		whole, cfg := w.open(w.config(t.TempDir())), w.config(t.TempDir())
 		var current atomic.Bool
-		cfg.Peers, cfg.IsCurrent, cfg.RewriteInterval = staticPeers(whole), current.Load, time.Hour
+		cfg.Peers = staticPeers(whole)
+		cfg.IsCurrent = current.Load
+		cfg.RewriteInterval = time.Hour
 		behind := w.open(cfg)
 		w.setRetainCount("q", 0)
 		w.runTasks("q", 1, 30)

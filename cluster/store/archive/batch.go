@@ -78,7 +78,9 @@ func (b *recordBatch) add(p *recordPacker, r Record) {
 	b.raw = binary.AppendVarint(binary.AppendUvarint(b.raw, step), int64(r.ID-b.lastID))
 	b.raw = append(binary.AppendUvarint(b.raw, uint64(len(r.head))), r.head...)
 	b.raw = append(binary.AppendUvarint(b.raw, uint64(len(payload))), payload...)
-	b.lastNumber, b.lastID, b.To = number, r.ID, max(b.To, number)
+	b.lastNumber = number
+	b.lastID = r.ID
+	b.To = max(b.To, number)
 	b.blockInfo.add(r.Task)
 	b.keys.add(r.Task)
 }

@@ -23,7 +23,9 @@ func fillArchive(b *testing.B, w *testEnv, a *Archive, n uint64) {
 	state := w.m.Archive()
 	for id := uint64(1); id <= n; id++ {
 		t := *template
-		t.ID, t.SubmittedAt, t.FinishedAt = id, time.Now().UnixNano(), time.Now().UnixNano()
+		t.ID = id
+		t.SubmittedAt = time.Now().UnixNano()
+		t.FinishedAt = time.Now().UnixNano()
 		t.Extras = &fsm.TaskExtras{RareExtras: new(fsm.RareExtras), Labels: []fsm.Label{{Key: "order", Value: strconv.FormatUint(id, 10)}, {Key: "tenant", Value: strconv.FormatUint(id%100, 10)}}}
 		t.Payload = fmt.Appendf(nil, `{"to": "customer-%d@example.org", "order": %d, "token": "%016x%016x", "cents": %d, "currency": "EUR", `+
 			`"template": "invoice", "locale": "en-GB", "subject": "Your invoice is ready", "attach": true}`,

@@ -20,7 +20,9 @@ type erasedSet struct {
 
 func (s *erasedSet) update(state *fsm.Archive) {
 	if s.tasks == nil {
-		s.tasks, s.buckets, s.queues = make(map[uint64]bool), make(map[uint64]bool), make(map[string][]uint64)
+		s.tasks = make(map[uint64]bool)
+		s.buckets = make(map[uint64]bool)
+		s.queues = make(map[string][]uint64)
 		s.reloaded = make(map[uint64][]uint64)
 	}
 	list, _ := state.ErasuresSince(s.total)
@@ -31,7 +33,8 @@ func (s *erasedSet) update(state *fsm.Archive) {
 		case e.GetTask() == 0:
 			s.queues[e.GetQueue()] = e.GetCounts()
 		case fsm.IsReload(e):
-			s.reloaded[e.GetTask()], s.buckets[e.GetTask()>>bucketBits] = e.GetCounts(), true
+			s.reloaded[e.GetTask()] = e.GetCounts()
+			s.buckets[e.GetTask()>>bucketBits] = true
 		default:
 			s.tasks[e.GetTask()], s.buckets[e.GetTask()>>bucketBits] = true, true
 		}

@@ -40,7 +40,8 @@ func (a *Archive) surveyPeers(ctx context.Context) (offers []peerOffer, worstErr
 		v, err := p.Inventory(ctx)
 		worstErr = backfill.WorseError(worstErr, err)
 		if err == nil {
-			all, offers = append(all, v), append(offers, peerOffer{p, v.Have, v.Final[0] == unknownNumber})
+			all = append(all, v)
+			offers = append(offers, peerOffer{p, v.Have, v.Final[0] == unknownNumber})
 		}
 	}
 	a.mergeInventories(all, worstErr == nil && a.isStateCurrent())

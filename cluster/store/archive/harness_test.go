@@ -96,7 +96,8 @@ func (w *testEnv) runTasks(queue string, n, size int) (ids []uint64) {
 			})
 		}
 		ids = append(ids, w.apply(&fsmpb.Command{Kind: &fsmpb.Command_Submit{Submit: submit}}).IDs...)
-		complete, fail := &fsmpb.Complete{Worker: worker, Boot: open.Boot}, &fsmpb.Fail{Worker: worker, Boot: open.Boot}
+		complete := &fsmpb.Complete{Worker: worker, Boot: open.Boot}
+		fail := &fsmpb.Fail{Worker: worker, Boot: open.Boot}
 		for _, t := range w.apply(&fsmpb.Command{Kind: &fsmpb.Command_Assign{Assign: &fsmpb.Assign{Session: session, N: 100}}}).Tasks {
 			if t.ID%5 == 0 {
 				fail.Items = append(fail.Items, &fsmpb.Failure{Task: t.ID, Fence: t.Fence, Error: "no such host", Permanent: true})
@@ -114,7 +115,9 @@ func (w *testEnv) runTasks(queue string, n, size int) (ids []uint64) {
 
 func (w *testEnv) config(dir string) Config {
 	cfg := DefaultConfig()
-	cfg.Dir, cfg.Owner, cfg.Logger = dir, "cluster", slog.New(slog.NewTextHandler(w.t.Output(), nil))
+	cfg.Dir = dir
+	cfg.Owner = "cluster"
+	cfg.Logger = slog.New(slog.NewTextHandler(w.t.Output(), nil))
 	return cfg
 }
 

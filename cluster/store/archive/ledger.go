@@ -102,7 +102,8 @@ func (a *Archive) mergeInventories(all []Inventory, fromAllMembers bool) {
 		restored = restored || (len(have[seriesID]) > 0 && have[seriesID][0].From <= a.state.Inherited[seriesID])
 	}
 	for seriesID := fsm.Series(0); fromAllMembers && seriesID < fsm.SeriesCount; seriesID++ {
-		before, inherited := a.state.Counts[seriesID], a.state.Inherited[seriesID]
+		before := a.state.Counts[seriesID]
+		inherited := a.state.Inherited[seriesID]
 		if len(have[seriesID]) > 0 {
 			before = have[seriesID][0].From - 1
 		}
@@ -157,7 +158,8 @@ func (w *writer) saveLedger() {
 	if err != nil || unused || bytes.Equal(body, w.savedLedger) {
 		return
 	}
-	path, k := filepath.Join(w.cfg.Dir, ledgerFileName), segment.Block{Body: body}
+	path := filepath.Join(w.cfg.Dir, ledgerFileName)
+	k := segment.Block{Body: body}
 	if err = os.MkdirAll(w.cfg.Dir, 0o700); err == nil {
 		err = segment.ReplaceFile(path, k.Append(nil))
 	}

@@ -106,7 +106,8 @@ func TestSmallArchiveBacksUpThroughItsPeer(t *testing.T) {
 		if err != nil || last != all.To || !slices.Equal(have[stream], spans{all}) {
 			t.Fatalf("has %v, exports up to %d; %v", have, last, err)
 		}
-		restored, counts := Open(w.config(t.TempDir())), [...]uint64{all.To, 0, 0}
+		restored := Open(w.config(t.TempDir()))
+		counts := [...]uint64{all.To, 0, 0}
 		defer restored.Close()
 		restored.ResetState(fsm.Archive{Retain: fsm.Hour, Origin: "old", Counts: counts, Inherited: counts}, time.Now().UnixNano())
 		if err := restored.Import(t.Context(), stream, all, func() ([]byte, error) { return blocks, nil }); err != nil {
@@ -121,8 +122,12 @@ func TestOneMastersEvictionDoesNotHideLoss(t *testing.T) {
 		away := new(flakyPeer)
 		away.down.Store(true)
 		dir := t.TempDir() // an existing directory without a ledger would excuse any loss
-		small, empty, cfg := w.config(dir+"/small"), w.config(dir+"/empty"), w.config(dir+"/new")
-		small.Bytes, small.Peers, empty.Peers = 1, away.peers, away.peers
+		small := w.config(dir + "/small")
+		empty := w.config(dir + "/empty")
+		cfg := w.config(dir + "/new")
+		small.Bytes = 1
+		small.Peers = away.peers
+		empty.Peers = away.peers
 		first := w.open(small)
 		w.setRetainCount("q", 0)
 		w.runTasks("q", 10, 30)

@@ -21,7 +21,8 @@ func listFiles(dir string) (files []*archiveFile, leftovers []string, err error)
 	list, err := os.ReadDir(dir)
 	for _, e := range list {
 		prefix, _, _ := strings.Cut(e.Name(), "-")
-		series, path := slices.Index(seriesNames[:], prefix), filepath.Join(dir, e.Name())
+		series := slices.Index(seriesNames[:], prefix)
+		path := filepath.Join(dir, e.Name())
 		switch {
 		case series < 0 || !e.Type().IsRegular():
 		case strings.HasSuffix(path, fileSuffix):

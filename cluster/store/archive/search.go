@@ -269,7 +269,9 @@ func (s *searchState) stopIfTimedOut(start time.Time, top uint64) bool {
 	if top >= s.High || s.For == 0 || time.Since(start) < s.For {
 		return false
 	}
-	s.low, s.results.Low, s.results.TimedOut = top+1, top+1, true
+	s.low = top + 1
+	s.results.Low = top + 1
+	s.results.TimedOut = true
 	return true
 }
 
@@ -348,7 +350,9 @@ func (s *searchState) collect(raw []byte, from uint64) error {
 	for i, r := range found {
 		bytes += len(r.Payload) + len(r.Result)
 		if i+1 == s.Limit || bytes >= maxResultBytes || (s.among != nil && bytes >= maxPeerPageBytes) {
-			found, s.low, s.results.Low = slices.Delete(found, i+1, len(found)), r.ID, r.ID
+			found = slices.Delete(found, i+1, len(found))
+			s.low = r.ID
+			s.results.Low = r.ID
 			break
 		}
 	}

@@ -279,7 +279,9 @@ func (w *writer) closeFile(seriesID fsm.Series) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.diskBytes += g.out.size - g.file.size
-	g.file.size, g.file.entries, g.file.growing = g.out.size, nil, false
+	g.file.size = g.out.size
+	g.file.entries = nil
+	g.file.growing = false
 	return nil
 }
 

@@ -33,7 +33,9 @@ func (s *Set) load(state *fsm.Archive, reset bool) {
 	defer s.mu.Unlock()
 	list, _ := state.ErasuresSince(s.count.Swap(state.Erased))
 	if reset {
-		list, s.tasks, s.queues = state.Erasures, map[uint64]bool{}, map[string]uint64{}
+		list = state.Erasures
+		s.tasks = map[uint64]bool{}
+		s.queues = map[string]uint64{}
 	}
 	for _, e := range list {
 		switch {

@@ -124,8 +124,11 @@ func (d *diskWriter) discardSegments() {
 		d.discardCount++
 	}
 	d.dropOldest(len(d.segments))
-	d.lastChunk, d.lastChunkBytes, d.lastChunkEvents = nil, 0, 0
-	d.writtenIndex, d.pendingBytes = d.ring.chunks[0].from-1, d.ring.memoryBytes
+	d.lastChunk = nil
+	d.lastChunkBytes = 0
+	d.lastChunkEvents = 0
+	d.writtenIndex = d.ring.chunks[0].from - 1
+	d.pendingBytes = d.ring.memoryBytes
 	d.epoch++
 	select {
 	case d.wakeup <- struct{}{}:
@@ -281,7 +284,8 @@ func (d *diskWriter) nextBlock(includeEmpty bool) (pendingBlock, bool) {
 		}
 		p := pendingBlock{chunk: c, from: d.writtenIndex + 1, to: c.to, records: c.data, events: c.events, chunkBytesEnd: len(c.data), chunkEventsEnd: c.events, epoch: d.epoch}
 		if c == d.lastChunk {
-			p.records, p.events = c.data[d.lastChunkBytes:], c.events-d.lastChunkEvents
+			p.records = c.data[d.lastChunkBytes:]
+			p.events = c.events - d.lastChunkEvents
 		}
 		if len(p.records) == 0 && !includeEmpty {
 			continue
@@ -317,7 +321,9 @@ func (d *diskWriter) writeBlock(p pendingBlock) error {
 	seg.index = addToIndex(seg.index, p.from, seg.size)
 	seg.size += k.Size()
 	seg.to, d.writtenIndex = p.to, p.to
-	d.lastChunk, d.lastChunkBytes, d.lastChunkEvents = p.chunk, p.chunkBytesEnd, p.chunkEventsEnd
+	d.lastChunk = p.chunk
+	d.lastChunkBytes = p.chunkBytesEnd
+	d.lastChunkEvents = p.chunkEventsEnd
 	d.pendingBytes = max(d.pendingBytes-len(p.records), 0)
 	d.enforceSizeLimit()
 	return nil

@@ -111,8 +111,12 @@ func (e *Encoder) AddSimilar(task, fence uint64, queue, kind string) {
 func (e *Encoder) AddAlternating(task, fence uint64, queue, kind string) {
 	last := &e.pair[e.last]
 	e.last = 1 - e.last
-	v, mask := &e.pair[e.last], e.pairDiff&^(hasTask|hasFence|hasQueue|hasKind)
-	v.Task, v.Fence, v.Queue, v.Kind = task, fence, queue, kind
+	v := &e.pair[e.last]
+	mask := e.pairDiff &^ (hasTask | hasFence | hasQueue | hasKind)
+	v.Task = task
+	v.Fence = fence
+	v.Queue = queue
+	v.Kind = kind
 	if task != last.Task {
 		mask |= hasTask
 	}

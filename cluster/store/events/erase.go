@@ -40,7 +40,9 @@ func (e *Event) hasTaskTexts() bool {
 
 func (e *Event) withoutTexts() *Event {
 	redacted := *e
-	redacted.Error, redacted.Reason, redacted.Detail = "", "", ""
+	redacted.Error = ""
+	redacted.Reason = ""
+	redacted.Detail = ""
 	redacted.Step = ""
 	return &redacted
 }
@@ -72,7 +74,8 @@ func appendRedacted(to, records []byte, redact func(*Event) *Event) (_ []byte, e
 			})
 			record, _ = enc.Record()
 		}
-		to, records = append(binary.AppendUvarint(to, uint64(len(record))), record...), rest
+		to = append(binary.AppendUvarint(to, uint64(len(record))), record...)
+		records = rest
 	}
 	return to, events, nil
 }
@@ -123,7 +126,8 @@ func (r *Ring) erasePass(ctx context.Context) (errs error) {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		for len(r.chunks) > 1 && r.chunks[0].to <= r.disk.writtenIndex {
-			r.memoryEvents, r.memoryBytes = r.memoryEvents-r.chunks[0].events, r.memoryBytes-len(r.chunks[0].data)
+			r.memoryEvents = r.memoryEvents - r.chunks[0].events
+			r.memoryBytes = r.memoryBytes - len(r.chunks[0].data)
 			r.chunks = slices.Delete(r.chunks, 0, 1)
 		}
 		segments = slices.Clone(r.disk.segments)
@@ -157,7 +161,8 @@ func (r *Ring) eraseChunks() error {
 		}
 		r.mu.Lock()
 		if i := slices.Index(r.chunks, c); i >= 0 {
-			r.chunks[i], r.memoryBytes = &chunk{c.from, c.to, c.events, data}, r.memoryBytes+len(data)-len(c.data)
+			r.chunks[i] = &chunk{c.from, c.to, c.events, data}
+			r.memoryBytes = r.memoryBytes + len(data) - len(c.data)
 		}
 		r.mu.Unlock()
 	}

@@ -18,7 +18,8 @@ func TestOlderEventsAreFetched(t *testing.T) {
 		whole, cfg := openRing(t, smallConfig(t)), smallConfig(t)
 		appendEntries(whole, 1, 3000)
 		mustFlush(t, whole)
-		cfg.Owner, cfg.Peers = "c/n2", func() ([]Peer, error) { return []Peer{whole}, nil }
+		cfg.Owner = "c/n2"
+		cfg.Peers = func() ([]Peer, error) { return []Peer{whole}, nil }
 		r := openRing(t, cfg)
 		r.SkipTo(2501)
 		appendEntries(r, 2502, 3000)

@@ -87,6 +87,8 @@ func (seg *segment) truncateTornTail() error {
 	if err == nil && end < seg.size {
 		err = f.Truncate(end)
 	}
-	seg.to, seg.size, seg.index = to, end, offsets
+	seg.to = to
+	seg.size = end
+	seg.index = offsets
 	return err
 }

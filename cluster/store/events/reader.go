@@ -112,7 +112,9 @@ func (x *pageReader) readFromDisk(seg *segment, offsets []blockOffset, size int6
 		if err != nil {
 			return recordPage{}, err
 		}
-		x.segment, x.file, x.fileOffset = seg, f, 0
+		x.segment = seg
+		x.file = f
+		x.fileOffset = 0
 	}
 	if x.fileOffset == 0 {
 		if offsets == nil {

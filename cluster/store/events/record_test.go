@@ -50,15 +50,29 @@ func TestCursor(t *testing.T) {
 func randomizeEvent(rng *rand.Rand, v *Event) {
 	text := func() string { return strings.Repeat("x", rng.IntN(3)) + fmt.Sprint(rng.IntN(2)) }
 	v.Type = Type(1 + rng.IntN(int(typeEnd)-1))
-	v.Principal, v.Queue, v.Kind, v.Worker = text(), text(), text(), text()
-	v.Task, v.Fence, v.Session = rng.Uint64N(9), rng.Uint64(), rng.Uint64N(3)
-	v.Generation, v.Attempt, v.State = rng.Uint32N(2), rng.Uint32N(3), fsm.State(rng.IntN(8))
+	v.Principal = text()
+	v.Queue = text()
+	v.Kind = text()
+	v.Worker = text()
+	v.Task = rng.Uint64N(9)
+	v.Fence = rng.Uint64()
+	v.Session = rng.Uint64N(3)
+	v.Generation = rng.Uint32N(2)
+	v.Attempt = rng.Uint32N(3)
+	v.State = fsm.State(rng.IntN(8))
 	if rng.IntN(2) == 0 {
 		return
 	}
 	v.Cause, v.Outcome = fsm.Cause(rng.IntN(9)), fsm.Outcome(rng.IntN(20))
-	v.Error, v.Reason, v.Schedule, v.Member, v.Detail = text(), text(), text(), text(), text()
-	v.Batch, v.Broadcast, v.Number, v.Count = rng.Uint64N(2), rng.Uint64N(2), rng.Uint64N(1<<40), rng.Uint64N(9)
+	v.Error = text()
+	v.Reason = text()
+	v.Schedule = text()
+	v.Member = text()
+	v.Detail = text()
+	v.Batch = rng.Uint64N(2)
+	v.Broadcast = rng.Uint64N(2)
+	v.Number = rng.Uint64N(1 << 40)
+	v.Count = rng.Uint64N(9)
 	v.Step, v.StepElapsed = text(), rng.Int64N(3)<<32
 }
 
@@ -76,21 +90,36 @@ func TestRecordsRoundTrip(t *testing.T) {
 			v := enc.Next()
 			randomizeEvent(rng, v)
 			if last := &again.pair[again.last]; sub > 0 && rng.IntN(2) == 0 {
-				task, fence, queue, kind := v.Task, v.Fence, v.Queue, v.Kind
+				task := v.Task
+				fence := v.Fence
+				queue := v.Queue
+				kind := v.Kind
 				*v = *last
-				v.Task, v.Fence, v.Queue, v.Kind = task, fence, queue, kind
+				v.Task = task
+				v.Fence = fence
+				v.Queue = queue
+				v.Kind = kind
 				again.AddSimilar(task, fence, queue, kind)
 			} else if other := &again.pair[1-again.last]; other.Type != 0 && sub > 0 && rng.IntN(2) == 0 {
-				task, fence, queue, kind := v.Task, v.Fence, v.Queue, v.Kind
+				task := v.Task
+				fence := v.Fence
+				queue := v.Queue
+				kind := v.Kind
 				*v = *other
-				v.Task, v.Fence, v.Queue, v.Kind = task, fence, queue, kind
+				v.Task = task
+				v.Fence = fence
+				v.Queue = queue
+				v.Kind = kind
 				again.AddAlternating(task, fence, queue, kind)
 			} else {
 				*again.Next() = *v
 				again.Add()
 			}
 			w := *v
-			w.Index, w.Term, w.Now, w.Sub = index, term, now, uint32(sub+1)
+			w.Index = index
+			w.Term = term
+			w.Now = now
+			w.Sub = uint32(sub + 1)
 			want = append(want, w)
 			enc.Add()
 		}

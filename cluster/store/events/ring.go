@@ -189,7 +189,9 @@ func (r *Ring) SkipTo(index uint64) {
 		return
 	}
 	r.lastIndex = index
-	r.chunks, r.memoryEvents, r.memoryBytes = []*chunk{newChunk(index)}, 0, 0
+	r.chunks = []*chunk{newChunk(index)}
+	r.memoryEvents = 0
+	r.memoryBytes = 0
 	r.disk.discardSegments()
 	r.backfill.Restart()
 	r.wakeReaders()

@@ -63,7 +63,9 @@ func readAndVerify(t *testing.T, r *Ring, from Cursor, to uint64) (int, error) {
 	defer cancel()
 	s := r.Stream(from, Filter{})
 	defer s.Close()
-	at, sub, n := from.Index, from.Sub, 0
+	at := from.Index
+	sub := from.Sub
+	n := 0
 	for s.Cursor().Index <= to {
 		if err := s.More(ctx); err != nil {
 			return n, err

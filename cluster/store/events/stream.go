@@ -47,7 +47,8 @@ func (s *Stream) More(ctx context.Context) error {
 	}
 	p, err := s.reader.read(ctx)
 	for compacted := (*CompactedError)(nil); s.fromOldest && errors.As(err, &compacted); {
-		s.reader.nextIndex, s.position = compacted.Oldest, Cursor{Index: compacted.Oldest}
+		s.reader.nextIndex = compacted.Oldest
+		s.position = Cursor{Index: compacted.Oldest}
 		p, err = s.reader.read(ctx)
 	}
 	if err != nil {

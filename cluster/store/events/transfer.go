@@ -58,7 +58,8 @@ func (r *Ring) buildSegment(blocks []byte, from, to uint64) (*segment, []byte, e
 	seg := &segment{path: segmentPath(r.cfg.Dir, from), from: from, to: from - 1, firstBlockAt: int64(len(contents))}
 	err := format.ForEachBlock(blocks, func(k *format.Block) (err error) {
 		if k.From == seg.to+1 && seg.to < to {
-			seg.index, seg.to = addToIndex(seg.index, k.From, int64(len(contents))), min(k.To, to)
+			seg.index = addToIndex(seg.index, k.From, int64(len(contents)))
+			seg.to = min(k.To, to)
 			contents, err = r.appendBlock(contents, k.Body, k.From, seg.to)
 		}
 		return err

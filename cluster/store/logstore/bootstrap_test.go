@@ -22,7 +22,8 @@ type raftDeps struct {
 func newRaftDeps() *raftDeps {
 	n := &raftDeps{conf: raft.DefaultConfig(), snaps: raft.NewInmemSnapshotStore()}
 	n.conf.LocalID = "n1/x"
-	n.conf.HeartbeatTimeout, n.conf.ElectionTimeout = 50*time.Millisecond, 50*time.Millisecond
+	n.conf.HeartbeatTimeout = 50 * time.Millisecond
+	n.conf.ElectionTimeout = 50 * time.Millisecond
 	n.conf.LeaderLeaseTimeout = 50 * time.Millisecond
 	n.conf.Logger = hclog.NewNullLogger()
 	var addr raft.ServerAddress

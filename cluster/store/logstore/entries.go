@@ -116,7 +116,8 @@ func (s *Store) saveBackendKind(text string) error {
 
 func (s *Store) useBolt(sp logSpan) {
 	s.backend, s.span = s.db, sp
-	s.maxDeleteEntries, s.maxDeleteBytes = boltDeleteEntries, boltDeleteBytes
+	s.maxDeleteEntries = boltDeleteEntries
+	s.maxDeleteBytes = boltDeleteBytes
 }
 
 func (s *Store) walPath() string { return filepath.Join(filepath.Dir(s.cfg.Path), "wal") }

@@ -39,7 +39,9 @@ func (l *latencyTracker) percentiles() (p50, p99 time.Duration, total uint64) {
 	slices.Sort(durations)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.p50, l.p99, l.cachedAtTotal = durations[len(durations)/2], durations[len(durations)*99/100], total
+	l.p50 = durations[len(durations)/2]
+	l.p99 = durations[len(durations)*99/100]
+	l.cachedAtTotal = total
 	return l.p50, l.p99, total
 }
 

@@ -230,7 +230,9 @@ func walkLeaf(b []byte, id uint64, lo, hi []byte, visit elementVisitor) error {
 		}
 		e := b[at:]
 		flags := native.Uint32(e)
-		pos, ksize, vsize := uint64(native.Uint32(e[4:])), uint64(native.Uint32(e[8:])), uint64(native.Uint32(e[12:]))
+		pos := uint64(native.Uint32(e[4:]))
+		ksize := uint64(native.Uint32(e[8:]))
+		vsize := uint64(native.Uint32(e[12:]))
 		if pos+ksize+vsize > uint64(len(e)) || flags > flagBucket || ksize == 0 {
 			return fmt.Errorf("page %d: element %d is outside the page: %w", id, i, errDamaged)
 		}

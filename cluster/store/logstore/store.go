@@ -138,7 +138,9 @@ type Stats struct {
 func (s *Store) Stats() Stats {
 	var st Stats
 	s.mu.RLock()
-	st.First, st.Last, st.Bytes = s.span.first, s.span.last(), s.span.bytesAfter(0)
+	st.First = s.span.first
+	st.Last = s.span.last()
+	st.Bytes = s.span.bytesAfter(0)
 	s.mu.RUnlock()
 	st.FileBytes = s.fileBytes()
 	st.FsyncP50, st.FsyncP99, st.Writes = s.latency.percentiles()

@@ -47,7 +47,9 @@ func (r *outputRun) extend(c Chunk) bool {
 	if c.Fence != r.fence || c.Offset != r.end() || r.last {
 		return false
 	}
-	r.length, r.last, c.End = r.length+uint64(len(c.Data)), c.End, false
+	r.length = r.length + uint64(len(c.Data))
+	r.last = c.End
+	c.End = false
 	if len(c.Data) > 0 {
 		r.chunks = append(r.chunks, c)
 	}

@@ -72,7 +72,8 @@ func (s *Store) fetchOffers(ctx context.Context, a peerResponse) error {
 		return a.err
 	}
 	s.AdvanceHorizon(a.horizon)
-	offers, remaining := slices.DeleteFunc(a.offers, s.hasAllBlocks), uint64(0)
+	offers := slices.DeleteFunc(a.offers, s.hasAllBlocks)
+	remaining := uint64(0)
 	for _, o := range offers {
 		remaining += uint64(o.size)
 	}

@@ -89,7 +89,10 @@ func (s *Store) putBlocks(id fileID, blocks []byte) (*outputFile, error) {
 			err = cmp.Or(err, f.writeErr)
 		} else if err == nil {
 			f = s.newFile(id)
-			f.index, f.grownAt, f.lastGCAt, s.files[id] = newFileIndex(), time.Now(), time.Now(), f
+			f.index = newFileIndex()
+			f.grownAt = time.Now()
+			f.lastGCAt = time.Now()
+			s.files[id] = f
 			f.needsGC = true // a task may have been removed while its output was in transit
 		}
 		s.mu.Unlock()
@@ -238,7 +241,9 @@ func (s *Store) removeFile(f *outputFile) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.files, f.id)
-	f.removed, f.index, s.diskBytes = true, nil, s.diskBytes-f.size
+	f.removed = true
+	f.index = nil
+	s.diskBytes = s.diskBytes - f.size
 	return nil
 }
 

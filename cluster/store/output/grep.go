@@ -51,7 +51,9 @@ type Grep struct {
 // Search searches a view, starting at a mark. If it stops before the end, it returns the mark at
 // which to resume. Its errors are those of View.Read.
 func (g *Grep) Search(ctx context.Context, v *View, from Mark) (next Mark, done bool, err error) {
-	g.needle, g.resumeAt, g.partialLines = g.foldCase([]byte(g.Text)), from, [2]Chunk{}
+	g.needle = g.foldCase([]byte(g.Text))
+	g.resumeAt = from
+	g.partialLines = [2]Chunk{}
 	at := from.Position()
 	for expected, more := at, true; more; {
 		var chunks []Chunk
@@ -121,7 +123,8 @@ func (g *Grep) finishLine(i int, at uint64) bool {
 		}
 		g.Lines = append(g.Lines, Line{line.Task, line.Fence, line.Attempt, line.Stream, excerpt(line.Data, utf8.RuneCount(before))})
 	}
-	line.Data, g.resumeAt.Offsets[i] = line.Data[:0], max(g.resumeAt.Offsets[i], at)
+	line.Data = line.Data[:0]
+	g.resumeAt.Offsets[i] = max(g.resumeAt.Offsets[i], at)
 	return true
 }
 

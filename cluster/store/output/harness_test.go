@@ -30,7 +30,9 @@ func newTestCluster(t *testing.T, n int, adjust func(i int, cfg *Config)) *testC
 	g := &testCluster{t: t, stores: make([]atomic.Pointer[Store], n)}
 	for i := range n {
 		cfg := DefaultConfig()
-		cfg.Dir, cfg.Owner, cfg.Logger = t.TempDir(), "cluster", slog.New(slog.DiscardHandler)
+		cfg.Dir = t.TempDir()
+		cfg.Owner = "cluster"
+		cfg.Logger = slog.New(slog.DiscardHandler)
 		cfg.Peers = func() []Peer { return g.peersOf(i) }
 		if adjust != nil {
 			adjust(i, &cfg)

@@ -51,7 +51,8 @@ func (m *fileSummary) addTask(task uint64) {
 	if len(m.tasks) <= maxTaskRanges {
 		return
 	}
-	closest, gap := 0, func(i int) uint64 { return m.tasks[i+1].low - m.tasks[i].high }
+	closest := 0
+	gap := func(i int) uint64 { return m.tasks[i+1].low - m.tasks[i].high }
 	for i := range maxTaskRanges {
 		if gap(i) < gap(closest) {
 			closest = i
@@ -79,7 +80,10 @@ func (x *fileIndex) blockOffset(block uint64) int64 {
 
 // add records a block at the end of a file, in both the index and the summary.
 func (x *fileIndex) add(m *fileSummary, at int64, k *segment.Block, extents []extent) {
-	m.size, m.blockCount, m.nextBlock, m.newestBlockTime = at+k.Size(), m.blockCount+1, max(m.nextBlock, k.From+1), max(m.newestBlockTime, int64(k.To))
+	m.size = at + k.Size()
+	m.blockCount = m.blockCount + 1
+	m.nextBlock = max(m.nextBlock, k.From+1)
+	m.newestBlockTime = max(m.newestBlockTime, int64(k.To))
 	x.offsets = append(x.offsets, make([]int64, int(m.nextBlock)-len(x.offsets))...)
 	x.offsets[k.From], x.runs = at, x.runs+len(extents)
 	for _, e := range extents {
@@ -110,7 +114,10 @@ func (s *Store) setIndex(f *outputFile, x *fileIndex, m fileSummary, saved bool)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.diskBytes += m.size - f.size
-	f.index, f.fileSummary, f.indexSaved, f.usedAt = x, m, saved, time.Now()
+	f.index = x
+	f.fileSummary = m
+	f.indexSaved = saved
+	f.usedAt = time.Now()
 }
 
 // loadIndex loads a file's index into memory, and rebuilds it if necessary. The caller must hold

@@ -50,7 +50,8 @@ func (r *Reader) QueryPeers(ctx context.Context, task uint64) bool {
 	ctx, cancel := context.WithTimeout(ctx, quorumTimeout)
 	defer cancel()
 	return r.queryAll(ctx, func(p Peer) peerResponse { return p.listExtents(ctx, task) }, func(a peerResponse) {
-		r.remote, r.horizon = append(r.remote, a.found...), max(r.horizon, a.horizon)
+		r.remote = append(r.remote, a.found...)
+		r.horizon = max(r.horizon, a.horizon)
 	})
 }
 
@@ -251,7 +252,8 @@ func (r *Reader) loadChunks(ctx context.Context, src *runSource) ([]Chunk, error
 		if runs, err := r.store.decodeRuns(k); err == nil {
 			d.runs = runs
 		}
-		i, r.cache = 0, slices.Insert(r.cache[:min(len(r.cache), maxCachedBlocks-1)], 0, d)
+		i = 0
+		r.cache = slices.Insert(r.cache[:min(len(r.cache), maxCachedBlocks-1)], 0, d)
 	}
 	for _, candidate := range r.cache[i].runs {
 		if candidate.extent == src.extent {

@@ -18,7 +18,9 @@ import (
 func TestOutputSurvivesLeaderChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const tasks, steps, step = 200, 20, 500
-		g, leader, all := newTestCluster(t, 3, nil), 0, randomBytes(1, tasks+steps*step)
+		g := newTestCluster(t, 3, nil)
+		leader := 0
+		all := randomBytes(1, tasks+steps*step)
 		outputOf := func(task uint64) []byte { return all[task:][:steps*step] }
 		for n := range steps {
 			from := max(n*step-100, 0) // workers resend some output
@@ -203,7 +205,8 @@ func TestOutputOfRemovedTasksIsErasedEverywhere(t *testing.T) {
 				return nil, nil
 			}
 		})
-		secret, other := randomBytes(1, maxBlockBytes+100_000), randomBytes(2, 1000)
+		secret := randomBytes(1, maxBlockBytes+100_000)
+		other := randomBytes(2, 1000)
 		holders := func() (n int) {
 			for _, cfg := range g.cfgs {
 				for _, b := range dataFiles(t, cfg.Dir) {

@@ -141,7 +141,9 @@ func (p *readPage) add(chunks []Chunk) bool {
 			}
 			part := c.sliceFrom(p.position.Offset)
 			part = part.sliceBefore(part.Offset + p.remainingBytes)
-			p.chunks, p.position.Offset, p.remainingBytes = append(p.chunks, part), part.end(), p.remainingBytes-uint64(len(part.Data))
+			p.chunks = append(p.chunks, part)
+			p.position.Offset = part.end()
+			p.remainingBytes = p.remainingBytes - uint64(len(part.Data))
 		}
 	}
 	return true

@@ -87,7 +87,10 @@ func (w *writer) nextBatch(age time.Duration) (*pendingBatch, <-chan time.Time) 
 }
 
 func (w *writer) rotate() {
-	w.fileStartTime, w.blocks, w.runs, w.fileBytes = time.Now(), 0, 0, 0
+	w.fileStartTime = time.Now()
+	w.blocks = 0
+	w.runs = 0
+	w.fileBytes = 0
 	w.id = fileID{max(uint64(w.fileStartTime.UnixNano()), w.id.time+1), rand.Uint64()}
 }
 
@@ -97,12 +100,16 @@ func (w *writer) write(ctx context.Context, b *pendingBatch) {
 	request := appendNumbers(nil, opPut, w.id.time, w.id.random, boolToUint(b.durable))
 	head := len(request)
 	request = w.appendBlock(request, w.blocks, now, b.runs)
-	w.blocks, w.runs, w.fileBytes = w.blocks+1, w.runs+len(b.runs), w.fileBytes+len(request)-head
+	w.blocks = w.blocks + 1
+	w.runs = w.runs + len(b.runs)
+	w.fileBytes = w.fileBytes + len(request) - head
 	f, err := w.putBlocks(w.id, request[head:])
 
 	w.mu.Lock()
 	w.batches = slices.Delete(w.batches, 0, 1)
-	w.backlogBytes, w.lossyBytes, w.writeStartedAt = w.backlogBytes-b.size, w.lossyBytes-b.lossyBytes, time.Time{}
+	w.backlogBytes = w.backlogBytes - b.size
+	w.lossyBytes = w.lossyBytes - b.lossyBytes
+	w.writeStartedAt = time.Time{}
 	if err != nil {
 		w.horizon = max(w.horizon, now)
 		for _, r := range b.runs {
@@ -171,7 +178,9 @@ func peersForQuorum(others int) int { return (others + 1) / 2 }
 // awaitQuorum waits until enough of the other voters have stored a block. It returns ErrNotStored
 // if rejections rule out a quorum, and ErrBusy after other failures.
 func (w *writer) awaitQuorum(votes <-chan error, voters int) error {
-	stored, rejected, need := 0, 0, peersForQuorum(voters)
+	stored := 0
+	rejected := 0
+	need := peersForQuorum(voters)
 	for i := 0; i < voters && stored < need; i++ {
 		if err := <-votes; err == nil {
 			stored++

@@ -61,7 +61,9 @@ func (k *Block) Read(r io.ReaderAt, offset, size int64) error {
 	if length > MaxBodyBytes || offset+BlockHeaderSize+int64(length) > size {
 		return ErrDamaged
 	}
-	k.Count, k.From, k.To = binary.BigEndian.Uint32(head[8:]), binary.BigEndian.Uint64(head[12:]), binary.BigEndian.Uint64(head[20:])
+	k.Count = binary.BigEndian.Uint32(head[8:])
+	k.From = binary.BigEndian.Uint64(head[12:])
+	k.To = binary.BigEndian.Uint64(head[20:])
 	k.Body = slices.Grow(k.Body[:0], int(length))[:length]
 	if n, err := r.ReadAt(k.Body, offset+BlockHeaderSize); n < len(k.Body) {
 		return wrapEOF(err)

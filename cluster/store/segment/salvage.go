@@ -31,7 +31,8 @@ func Salvage(r io.ReaderAt, begin, size int64, visit func(offset int64, k *Block
 // claimedSize interprets b as a block header. It returns the block's size, and whether the header
 // is plausible.
 func claimedSize(b []byte) (size int64, plausible bool) {
-	length, count := binary.BigEndian.Uint32(b[4:]), binary.BigEndian.Uint32(b[8:])
+	length := binary.BigEndian.Uint32(b[4:])
+	count := binary.BigEndian.Uint32(b[8:])
 	return BlockHeaderSize + int64(length), length > 0 && length <= MaxBodyBytes && count <= maxCount && binary.BigEndian.Uint64(b[12:]) <= maxPosition
 }
 

@@ -92,7 +92,8 @@ func (l *Links) link(s *segment) (uint64, error) {
 		l.fileNumbers = make(map[*segment]uint64)
 	}
 	s.acquire()
-	l.fileNumbers[s], l.linked = number, append(l.linked, linkedSegment{segment: s})
+	l.fileNumbers[s] = number
+	l.linked = append(l.linked, linkedSegment{segment: s})
 	return number, nil
 }
 

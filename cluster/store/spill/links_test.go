@@ -36,9 +36,12 @@ func wantPiece(t *testing.T, r io.ReaderAt, want []byte) {
 // The pieces that a snapshot names can be opened after the writing process has exited, can be named
 // by the next snapshot, and outlive both the process and the snapshot.
 func TestLinkedPiecesOutliveProcessAndSnapshot(t *testing.T) {
-	old, snapshot, next := t.TempDir(), t.TempDir(), t.TempDir()
+	old := t.TempDir()
+	snapshot := t.TempDir()
+	next := t.TempDir()
 	s := newStore(old)
-	first, second := bytes.Repeat([]byte("a"), 100), bytes.Repeat([]byte("b"), 200)
+	first := bytes.Repeat([]byte("a"), 100)
+	second := bytes.Repeat([]byte("b"), 200)
 	pieces := []io.ReaderAt{s.Keep(first), s.Keep(second)}
 	links := &Links{Dir: snapshot, Store: s}
 	var names [][]byte

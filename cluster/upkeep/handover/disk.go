@@ -59,7 +59,9 @@ func (t *Transferrer) TransferOffSlowDisk(ctx context.Context) {
 // findFasterLeader returns the name of the voter with the fastest disk, if a quorum of the voters
 // writes at least minSpeedup times as fast as the latency own. Otherwise it returns "".
 func (t *Transferrer) findFasterLeader(rf *raft.Raft, own time.Duration) (name string) {
-	voters, fast, best := peers.Voters(rf), 0, own
+	voters := peers.Voters(rf)
+	fast := 0
+	best := own
 	end := peers.EndOfLog(rf)
 	for _, s := range voters {
 		status, ok := t.Peers.FreshState(s.ID)

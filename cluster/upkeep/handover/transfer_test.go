@@ -118,7 +118,9 @@ func newRaftCluster(t *testing.T) *raftCluster {
 	for _, s := range conf.Servers {
 		c := raft.DefaultConfig()
 		c.LocalID, c.Logger = s.ID, hclog.NewNullLogger()
-		c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = raftTimeout, raftTimeout, raftTimeout
+		c.HeartbeatTimeout = raftTimeout
+		c.ElectionTimeout = raftTimeout
+		c.LeaderLeaseTimeout = raftTimeout
 		store, snaps := raft.NewInmemStore(), raft.NewInmemSnapshotStore()
 		if err := raft.BootstrapCluster(c, store, store, snaps, r.transports[s.ID], conf); err != nil {
 			t.Fatal(err)

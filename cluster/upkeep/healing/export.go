@@ -161,7 +161,8 @@ func (h *Healer) writeExport(e *exportJob) error {
 	if err != nil {
 		return err
 	}
-	all, chunk := io.MultiReader(bytes.NewReader(head), content), make([]byte, exportChunkBytes)
+	all := io.MultiReader(bytes.NewReader(head), content)
+	chunk := make([]byte, exportChunkBytes)
 	for {
 		n, readErr := io.ReadFull(all, chunk)
 		if err := e.send(chunk[:n]); err != nil {

@@ -13,7 +13,10 @@ import (
 // own directory, because record numbers are only meaningful within one cluster.
 func (h *Stores) openArchive(clusterID string) {
 	cfg := archive.DefaultConfig()
-	cfg.Dir, cfg.Owner, cfg.Bytes, cfg.Logger = filepath.Join(h.Dir.ArchivePath(), clusterID), clusterID, h.ArchiveBytes, h.Log
+	cfg.Dir = filepath.Join(h.Dir.ArchivePath(), clusterID)
+	cfg.Owner = clusterID
+	cfg.Bytes = h.ArchiveBytes
+	cfg.Logger = h.Log
 	cfg.IsCurrent, cfg.IsRestoring = h.CaughtUp, h.isRestorePending
 	cfg.Space = func(used int64) (total, limit int64, err error) {
 		s, err := h.Disk.Measure()

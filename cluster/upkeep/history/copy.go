@@ -33,13 +33,17 @@ type CopyProgress struct {
 
 // Copy returns this master's progress in copying the history.
 func (h *Stores) Copy() CopyProgress {
-	a, o, r := h.archive.Load(), h.output.Load(), h.ring.Load()
+	a := h.archive.Load()
+	o := h.output.Load()
+	r := h.ring.Load()
 	if a == nil || o == nil || r == nil {
 		return CopyProgress{}
 	}
 	c := CopyProgress{Done: true, Waiting: true}
 	add := func(remaining *uint64, p backfill.Progress) {
-		*remaining, c.Done, c.Err = *remaining+p.Left, c.Done && p.Done, backfill.WorseError(c.Err, p.Err)
+		*remaining = *remaining + p.Left
+		c.Done = c.Done && p.Done
+		c.Err = backfill.WorseError(c.Err, p.Err)
 		c.Waiting = c.Waiting && (p.Done || errors.Is(p.Err, backfill.ErrDown))
 	}
 	add(&c.ArchivedTasks, a.Backfill())

@@ -13,7 +13,9 @@ import (
 
 func (h *Stores) ringConfig(owner string, inherited bool) events.Config {
 	cfg := events.DefaultConfig()
-	cfg.Dir, cfg.Owner, cfg.Logger = h.Dir.EventsPath(), owner, h.Log
+	cfg.Dir = h.Dir.EventsPath()
+	cfg.Owner = owner
+	cfg.Logger = h.Log
 	cfg.DiskBytes, cfg.Erased = h.EventBytes, h.Applier.Erased()
 	cfg.OnCorruption = h.FoundDamage
 	cfg.SegmentBytes = max(min(cfg.SegmentBytes, cfg.DiskBytes/4), 1)

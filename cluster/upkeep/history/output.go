@@ -30,8 +30,13 @@ const (
 // meaningful within one cluster.
 func (h *Stores) openOutput(clusterID string) {
 	cfg := output.DefaultConfig()
-	cfg.Dir, cfg.Owner, cfg.Bytes, cfg.Logger = filepath.Join(h.Dir.OutputPath(), clusterID), clusterID, h.OutputBytes, h.Log
-	cfg.Peers, cfg.FindRemoved, cfg.IsCurrent = h.outputPeers, h.findDeletedTasks, h.CaughtUp
+	cfg.Dir = filepath.Join(h.Dir.OutputPath(), clusterID)
+	cfg.Owner = clusterID
+	cfg.Bytes = h.OutputBytes
+	cfg.Logger = h.Log
+	cfg.Peers = h.outputPeers
+	cfg.FindRemoved = h.findDeletedTasks
+	cfg.IsCurrent = h.CaughtUp
 	cfg.OnCorruption = h.FoundDamage
 	cfg.Limit = func(used int64) (int64, error) {
 		s, err := h.Disk.Measure()

@@ -52,7 +52,8 @@ func (h *Stores) Run(ctx context.Context) {
 	state := h.State.Archive()
 	if state.Origin != "" {
 		cfg := h.ringConfig(state.Origin, true)
-		cfg.Dir, cfg.Until = filepath.Join(cfg.Dir, inheritedDir), state.OriginIndex
+		cfg.Dir = filepath.Join(cfg.Dir, inheritedDir)
+		cfg.Until = state.OriginIndex
 		h.inherited.ring.Store(events.Open(cfg))
 		defer h.inherited.ring.Load().Close()
 	}

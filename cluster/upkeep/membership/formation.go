@@ -228,7 +228,9 @@ func (mgr *Coordinator) Info() peers.Info {
 		Raft: mgr.Self.Raft, GRPC: mgr.GRPC, HTTP: mgr.HTTP,
 	}
 	if g := mgr.Negotiator; g != nil {
-		m.Key, m.Plain, m.Strict = g.Pin().Short(), g.AllowsPlaintext(), g.IsStrict()
+		m.Key = g.Pin().Short()
+		m.Plain = g.AllowsPlaintext()
+		m.Strict = g.IsStrict()
 	}
 	return m
 }

@@ -47,10 +47,16 @@ func (mgr *Coordinator) Members(ctx context.Context) []Member {
 		x.Leader = x.Name == leader.Name
 		x.GRPC, x.HTTP = mgr.Locate(s.ID)
 		if s.ID == mgr.Peers.Self {
-			x.Reachable, x.AppliedIndex, x.Version, x.Level = true, mgr.Applier.Index(), mgr.Version, fsm.Level
+			x.Reachable = true
+			x.AppliedIndex = mgr.Applier.Index()
+			x.Version = mgr.Version
+			x.Level = fsm.Level
 		} else if status, ok := mgr.Peers.LastState(s.ID); ok {
 			x.Reachable = time.Since(status.At) < peers.PongTTL
-			x.AppliedIndex, x.ClockOffset, x.Version, x.Level = status.Applied, status.Offset, status.Version, status.Level
+			x.AppliedIndex = status.Applied
+			x.ClockOffset = status.Offset
+			x.Version = status.Version
+			x.Level = status.Level
 		}
 		out = append(out, x)
 	}

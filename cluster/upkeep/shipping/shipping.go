@@ -104,7 +104,9 @@ func (s *Service) Stats() Stats {
 	}
 	backsUp := func(o raft.Server) bool { status, _ := s.Peers.LastState(o.ID); return status.BacksUp }
 	if since := s.leaderSince.Load(); since != nil && slices.ContainsFunc(s.Peers.Others(), backsUp) {
-		out.Age, out.FullAge, out.Stale = time.Since(*since), time.Since(*since), true
+		out.Age = time.Since(*since)
+		out.FullAge = time.Since(*since)
+		out.Stale = true
 	}
 	return out
 }

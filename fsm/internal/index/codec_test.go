@@ -29,8 +29,12 @@ func TestFrozenCopiesIgnoreLaterChanges(t *testing.T) {
 		var terms TermIndex
 		of := func(id uint64) [][]byte { return [][]byte{strconv.AppendUint(nil, id%3, 10)} }
 		for round := range 30 {
-			frozenSet, frozenList, frozenTerms := set.Freeze(), list.Freeze(), terms.Freeze()
-			wantSet, wantList, wantFound := slices.Collect(set.From(0)), list.keys(), findIDs(&terms, of(1)[0], of)
+			frozenSet := set.Freeze()
+			frozenList := list.Freeze()
+			frozenTerms := terms.Freeze()
+			wantSet := slices.Collect(set.From(0))
+			wantList := list.keys()
+			wantFound := findIDs(&terms, of(1)[0], of)
 			for range rnd.IntN(2000) {
 				id := 1 + rnd.Uint64N(ids)
 				if first, ok := list.First(); ok && round%4 == 3 {
@@ -52,7 +56,9 @@ func TestFrozenCopiesIgnoreLaterChanges(t *testing.T) {
 				frozenList.Encode(e, nil, nil)
 				frozenTerms.Encode(e)
 			})
-			gotSet, gotList, gotTerms := DecodeIDSet(d), DecodeSorted(d), DecodeTermIndex(d)
+			gotSet := DecodeIDSet(d)
+			gotList := DecodeSorted(d)
+			gotTerms := DecodeTermIndex(d)
 			if d.Err() != nil || !slices.Equal(slices.Collect(gotSet.From(0)), wantSet) || gotSet.Len() != len(wantSet) {
 				t.Fatalf("%d ids, round %d: the set has changed: %v", ids, round, d.Err())
 			}
@@ -60,7 +66,9 @@ func TestFrozenCopiesIgnoreLaterChanges(t *testing.T) {
 				t.Fatalf("%d ids, round %d: the list or the terms have changed", ids, round)
 			}
 			if round%5 == 4 {
-				set, list, terms = gotSet, gotList, gotTerms
+				set = gotSet
+				list = gotList
+				terms = gotTerms
 			}
 		}
 	}

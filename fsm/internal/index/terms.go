@@ -184,7 +184,9 @@ func (b *termBlock) search(fingerprint posting) int {
 func (x *TermIndex) match(b *termBlock, term []byte, getTerms TermsFunc, f func(from, to int, group bool)) {
 	all, fingerprint := b.postings, x.seed.fingerprint(term)
 	for from := b.search(fingerprint); from < len(all) && all[from].fingerprint() == fingerprint; {
-		to, collisions, hasTerm := from+1, 0, false
+		to := from + 1
+		collisions := 0
+		hasTerm := false
 		if id := b.base<<BlockBits | uint64(all[from].offset()); x.ids.Has(id) {
 			for _, idTerm := range getTerms(id) {
 				if x.seed.fingerprint(idTerm) == fingerprint {

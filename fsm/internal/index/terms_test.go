@@ -35,7 +35,9 @@ func TestTermSearchIsExact(t *testing.T) {
 	terms := append(collidingTerms(), []byte("a"), []byte("b"))
 	for seed := range uint64(6) {
 		var x TermIndex
-		rnd, has, ids := rand.New(rand.NewPCG(seed, 1)), map[uint64][][]byte{}, []uint64{}
+		rnd := rand.New(rand.NewPCG(seed, 1))
+		has := map[uint64][][]byte{}
+		ids := []uint64{}
 		of := func(id uint64) [][]byte { return has[id] }
 		draw := func() [][]byte {
 			return slices.DeleteFunc(slices.Clone(terms), func([]byte) bool { return rnd.IntN(3) > 0 })

@@ -153,11 +153,20 @@ func (d *Decoder) poisonSlabs() {
 	for i := range specs {
 		s := &specs[i]
 		s.Reset()
-		s.Queue, s.Kind, s.Payload, s.RequestId, s.Delay, s.ContentDigest = "!", "!", []byte("!"), "!", 1, 1
+		s.Queue = "!"
+		s.Kind = "!"
+		s.Payload = []byte("!")
+		s.RequestId = "!"
+		s.Delay = 1
+		s.ContentDigest = 1
 	}
 	for i := range completions {
 		c := &completions[i]
 		c.Reset()
-		c.Task, c.Fence, c.Digest, c.Result, c.ContentType = 1, 1, 1, []byte("!"), "!"
+		c.Task = 1
+		c.Fence = 1
+		c.Digest = 1
+		c.Result = []byte("!")
+		c.ContentType = "!"
 	}
 }

@@ -35,7 +35,9 @@ func checkEncodesLikeProtobuf(tb testing.TB, cmds []*fsmpb.Command) {
 func TestFastEncoderMatchesProtobuf(t *testing.T) {
 	checkEncodesLikeProtobuf(t, fastPathCommands())
 	all := goldenCommands(t)
-	submit, complete, assign := all["submit"].GetSubmit(), all["complete"].GetComplete(), all["assign"].GetAssign()
+	submit := all["submit"].GetSubmit()
+	complete := all["complete"].GetComplete()
+	assign := all["assign"].GetAssign()
 	for _, c := range []struct {
 		full proto.Message
 		in   func(proto.Message) *fsmpb.Command

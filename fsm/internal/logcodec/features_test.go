@@ -29,7 +29,8 @@ func TestFieldLevelsMatchReleases(t *testing.T) {
 		try = func(m protoreflect.Message, path []string) {
 			for i := range m.Descriptor().Fields().Len() {
 				f := m.Descriptor().Fields().Get(i)
-				name, inside := string(f.Parent().Name()+"."+f.Name()), setArbitraryValue(m, f)
+				name := string(f.Parent().Name() + "." + f.Name())
+				inside := setArbitraryValue(m, f)
 				switch _, exceeds := Exceeds(c, level); {
 				case exceeds == slices.Contains(known, name):
 					t.Errorf("%s in %v exceeds level %d: %t; begin the comment behind it in log.proto with feature.NAME (C5)", name, path, level, exceeds)

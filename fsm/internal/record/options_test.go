@@ -11,7 +11,8 @@ import (
 
 func TestEveryOptionIsKept(t *testing.T) {
 	for field := range reflect.TypeFor[Options]().Fields() {
-		o, bare := Options{Queue: "q", Timeout: 1, MaxAttempts: 1}, Options{Queue: "q", Timeout: 1, MaxAttempts: 1}
+		o := Options{Queue: "q", Timeout: 1, MaxAttempts: 1}
+		bare := Options{Queue: "q", Timeout: 1, MaxAttempts: 1}
 		switch v := reflect.ValueOf(&o).Elem().FieldByIndex(field.Index); v.Kind() {
 		case reflect.Bool:
 			v.SetBool(true)

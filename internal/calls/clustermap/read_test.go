@@ -29,7 +29,8 @@ func readSharedCases(t *testing.T) (c sharedCases) {
 }
 
 func TestRead(t *testing.T) {
-	c, file := readSharedCases(t), filepath.Join(t.TempDir(), "clusters.json")
+	c := readSharedCases(t)
+	file := filepath.Join(t.TempDir(), "clusters.json")
 	if err := os.WriteFile(file, c.Map, 0o600); err != nil {
 		t.Fatal(err)
 	}

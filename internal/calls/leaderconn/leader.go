@@ -79,7 +79,10 @@ func (t *Tracker) learnLocked(info *taskraftv1.LeaderInfo, from string) {
 	default:
 		return
 	}
-	known.term, known.leader, known.name, known.http = info.GetTerm(), leader, info.GetName(), info.GetHttp()
+	known.term = info.GetTerm()
+	known.leader = leader
+	known.name = info.GetName()
+	known.http = info.GetHttp()
 	t.followLeader()
 }
 
@@ -136,7 +139,10 @@ func (t *Tracker) markHung(m *master) {
 	if t.current.master != m {
 		return
 	}
-	t.known.leader, t.known.name, t.known.http = "", "", "" // keep the term, in which other masters may name m again
+	// keep the term, in which other masters may name m again
+	t.known.leader = ""
+	t.known.name = ""
+	t.known.http = ""
 	t.beginLeadership(nil)
 }
 

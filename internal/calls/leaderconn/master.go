@@ -386,7 +386,8 @@ func (m *master) probe(isFollower bool) {
 		return
 	}
 	if m.ctx.Err() == nil {
-		m.probeTimeout, m.lastProbeTimeout = min(2*m.probeTimeout, maxProbeTimeout), time.Now()
+		m.probeTimeout = min(2*m.probeTimeout, maxProbeTimeout)
+		m.lastProbeTimeout = time.Now()
 		m.recordActivity() // the delay before the next probe starts here
 		m.tracker.markHung(m)
 	}

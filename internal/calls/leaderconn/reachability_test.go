@@ -116,7 +116,9 @@ func TestUnreachableGivesReason(t *testing.T) {
 
 // A call fails before its context is done only if it can never succeed.
 func TestCallsToNonMastersFailEarly(t *testing.T) {
-	web, other, dead := startHTTPServer(t), startOtherGRPCServer(t), testport.Address(t)
+	web := startHTTPServer(t)
+	other := startOtherGRPCServer(t)
+	dead := testport.Address(t)
 	for _, tt := range []struct {
 		name     string
 		masters  []string

@@ -59,7 +59,9 @@ func Format(sc trace.SpanContext) (parent, state string) {
 	if !sc.IsValid() {
 		return "", ""
 	}
-	t, s, p := sc.TraceID(), sc.SpanID(), [len(parentTemplate)]byte([]byte(parentTemplate))
+	t := sc.TraceID()
+	s := sc.SpanID()
+	p := [len(parentTemplate)]byte([]byte(parentTemplate))
 	hex.Encode(p[3:], t[:])
 	hex.Encode(p[36:], s[:])
 	p[54] = '0' + byte(sc.TraceFlags()&(trace.FlagsSampled|trace.FlagsRandom))

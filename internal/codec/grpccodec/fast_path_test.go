@@ -14,7 +14,8 @@ import (
 
 // hotMessages returns the messages that make up most of the traffic under load, each with n tasks.
 func hotMessages(n int) []proto.Message {
-	replies, reports := new(taskraftv1.MasterMessage), new(taskraftv1.WorkerMessage)
+	replies := new(taskraftv1.MasterMessage)
+	reports := new(taskraftv1.WorkerMessage)
 	for i := range n {
 		replies.Outcomes = append(replies.Outcomes, &taskraftv1.OutcomeReply{Task: uint64(i), Fence: 1, Outcome: taskraftv1.Outcome_ACCEPTED})
 		reports.Completions = append(reports.Completions, &taskraftv1.Completion{Task: uint64(i), Fence: 1, Result: []byte("ok")})
@@ -27,7 +28,8 @@ func TestHotMessagesUseFastPath(t *testing.T) {
 	keyed := submitMessage(minFastPathTasks).(*taskraftv1.SubmitTasksRequest)
 	for _, task := range keyed.Tasks {
 		task.ConcurrencyKey, task.UniqueKey = "customer-7", "order-12"
-		task.Labels, task.Traceparent = map[string]string{"tenant": "7", "order": "12", "urgent": ""}, "00-1"
+		task.Labels = map[string]string{"tenant": "7", "order": "12", "urgent": ""}
+		task.Traceparent = "00-1"
 	}
 	for _, m := range append(hotMessages(minFastPathTasks), keyed) {
 		b, ok := writeFast(m, fastSizeBound(m))
@@ -101,7 +103,8 @@ func TestFits(t *testing.T) {
 // the fast path.
 func fullyPopulatedMessages() map[proto.Message]func(proto.Message) proto.Message {
 	spec := &taskraftv1.TaskSpec{Queue: "mail"}
-	minute, now := durationpb.New(90e9), &timestamppb.Timestamp{Seconds: 1_800_000_000, Nanos: 7}
+	minute := durationpb.New(90e9)
+	now := &timestamppb.Timestamp{Seconds: 1_800_000_000, Nanos: 7}
 	return map[proto.Message]func(proto.Message) proto.Message{
 		&taskraftv1.TaskSpec{
 			PayloadBlob: "a-1", Attachments: []string{"b-2", ""},

@@ -126,7 +126,8 @@ func TestAppendDeclinesInvalidMessages(t *testing.T) {
 // readLikeProtojson reports whether the codec accepts data. It fails the test if protojson decodes
 // data differently.
 func readLikeProtojson(t *testing.T, data []byte, prototype proto.Message) bool {
-	got, want := prototype.ProtoReflect().New().Interface(), prototype.ProtoReflect().New().Interface()
+	got := prototype.ProtoReflect().New().Interface()
+	want := prototype.ProtoReflect().New().Interface()
 	scratch := bytes.Clone(data)
 	if !Read(scratch, got) {
 		return false

@@ -140,7 +140,9 @@ func (r *Reader) Blob() []byte {
 func Count(b []byte, want protowire.Number) (n int, only bool) {
 	only = true
 	for len(b) > 0 {
-		num, typ, size := protowire.Number(b[0]>>3), protowire.Type(b[0]&7), 0
+		num := protowire.Number(b[0] >> 3)
+		typ := protowire.Type(b[0] & 7)
+		size := 0
 		if body, from := varint(b, 1); b[0] < 0x80 && num > 0 && typ == protowire.BytesType && from <= len(b) && body <= uint64(len(b)-from) {
 			size = from + int(body)
 		} else {

@@ -18,7 +18,8 @@ func (s *Slab[T]) Take(n int) []T {
 	from := len(s.items)
 	if n > cap(s.items)-from {
 		// Start a new array. Items in the old one stay valid.
-		s.items, from = make([]T, 0, max(n, min(2*cap(s.items), maxRetainedCapacity), minCapacity)), 0
+		s.items = make([]T, 0, max(n, min(2*cap(s.items), maxRetainedCapacity), minCapacity))
+		from = 0
 	}
 	s.items = s.items[:from+n]
 	return s.items[from : from+n : from+n]

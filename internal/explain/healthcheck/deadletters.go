@@ -17,9 +17,11 @@ func (l *List) checkEvictedDeadLetters(q *taskraftv1.Queue) {
 	if last == nil || time.Since(last.AsTime()) > evictionReportPeriod || (s != nil && s.RetainDeadCount != nil && s.GetRetainDeadCount() == 0) {
 		return
 	}
-	advice, reason := "retry or delete dead tasks, or raise", "because its dead-letter queue was full"
+	advice := "retry or delete dead tasks, or raise"
+	reason := "because its dead-letter queue was full"
 	if s != nil && (s.RetainDeadCount != nil || s.RetainDeadBytes != nil) {
-		advice, reason = "if that is not intended, raise", "to stay within the configured limits"
+		advice = "if that is not intended, raise"
+		reason = "to stay within the configured limits"
 	}
 	l.Add(Note, "dead_letters", "", advice+" --retain-dead-count and --retain-dead-bytes with taskraft queue set "+q.GetName(),
 		"queue %s has evicted %s %s, most recently at %s",

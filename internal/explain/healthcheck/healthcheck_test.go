@@ -21,7 +21,8 @@ func newCluster(leader string, responds ...bool) *healthcheck.Cluster {
 		name := string('a' + rune(i))
 		m := healthcheck.Master{Name: name, Address: name + ":1", Error: "connection refused"}
 		if up {
-			m.Status, m.Error = &taskraftv1.GetStatusResponse{Name: name, ClusterId: "c", FeatureLevel: 1}, ""
+			m.Status = &taskraftv1.GetStatusResponse{Name: name, ClusterId: "c", FeatureLevel: 1}
+			m.Error = ""
 		}
 		c.Masters = append(c.Masters, m)
 		if leader != "" {

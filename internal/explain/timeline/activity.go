@@ -30,7 +30,9 @@ func Activities(t *taskraftv1.Task, children int) (out []Part) {
 			calls = append(calls, p)
 			continue
 		case taskraftv1.StepKind_STEP_BACKOFF:
-			p.What, p.Bad, p.Text = "retrying step", true, lastStepError(t, p.Name)
+			p.What = "retrying step"
+			p.Bad = true
+			p.Text = lastStepError(t, p.Name)
 			p.Why = fmt.Sprintf("try %d", w.GetIndex()+2)
 		case taskraftv1.StepKind_STEP_SLEEP:
 			p.What = "in sleep"

@@ -16,7 +16,8 @@ const whyResumed = "its worker reconnected and resumed it"
 func (b *lifeBuilder) startAttempt(e *taskraftv1.Event) {
 	at := e.GetTime().AsTime()
 	if connectedAt, ok := b.connectedAt[e.GetWorkerId()]; ok && at.Sub(connectedAt) < time.Second && at.Sub(b.parts[b.openIndex].From) > time.Second && b.parts[b.openIndex].Why == "" {
-		b.parts[b.openIndex].Why, b.parts[b.openIndex].Worker = "until this worker connected:", e.GetWorkerId()
+		b.parts[b.openIndex].Why = "until this worker connected:"
+		b.parts[b.openIndex].Worker = e.GetWorkerId()
 	}
 	if e.GetAttempt() > b.lastAttempt+1 && b.openIndex >= 0 {
 		b.markGap(b.lastAttempt+1, e.GetAttempt()-1)
@@ -36,7 +37,10 @@ func (b *lifeBuilder) startAttempt(e *taskraftv1.Event) {
 // of which nothing is recorded.
 func (b *lifeBuilder) markGap(first, last uint32) {
 	p := &b.parts[b.openIndex]
-	p.Kind, p.What, p.Why, p.Until = Gap, fmt.Sprintf("attempts %d to %d", first, last), "no longer recorded", time.Time{}
+	p.Kind = Gap
+	p.What = fmt.Sprintf("attempts %d to %d", first, last)
+	p.Why = "no longer recorded"
+	p.Until = time.Time{}
 	if first == last {
 		p.What = fmt.Sprintf("attempt %d", first)
 	}

@@ -143,7 +143,8 @@ func (s *eventStream) read(ctx context.Context, list Lister, req *taskraftv1.Lis
 		if until == 0 {
 			until = resp.GetPosition().GetIndex()
 		}
-		s.events, s.cursor = append(s.events, resp.GetEvents()...), resp.GetNext()
+		s.events = append(s.events, resp.GetEvents()...)
+		s.cursor = resp.GetNext()
 		req.PageSize = min(2*req.GetPageSize(), pageSize) // there may be more events than expected
 		if n := len(s.events); n > maxEvents {
 			s.events = slices.Delete(s.events, maxEvents/4, n-maxEvents*3/4)

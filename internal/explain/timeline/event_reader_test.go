@@ -68,13 +68,23 @@ func newBusyEventLog() *fakeEventLog {
 		}
 		switch i {
 		case 500:
-			e.Task, e.Type, e.Generation, e.State = 7, "created", 1, ready
+			e.Task = 7
+			e.Type = "created"
+			e.Generation = 1
+			e.State = ready
 			e.Principal = "client:ada"
 		case 600:
-			e.Task, e.Type, e.Queue = 0, "queue_paused", "q"
+			e.Task = 0
+			e.Type = "queue_paused"
+			e.Queue = "q"
 			e.Principal = "client:bo"
 		case 1500:
-			e.Task, e.Type, e.Generation, e.Attempt, e.Fence, e.WorkerId = 7, "assigned", 1, 1, 1, "w1"
+			e.Task = 7
+			e.Type = "assigned"
+			e.Generation = 1
+			e.Attempt = 1
+			e.Fence = 1
+			e.WorkerId = "w1"
 		}
 		r.add(e)
 	}
@@ -112,7 +122,9 @@ func TestEventReaderReadsIncrementally(t *testing.T) {
 
 	// The next Read fetches only the new events.
 	r.add(&event{Task: 7, Type: "completed", Generation: 1, Fence: 1, Cause: "completed", Time: at(1700 * time.Second), Term: 3})
-	x.State, x.Attempt, x.FinishTime = succeeded, nil, at(1700*time.Second)
+	x.State = succeeded
+	x.Attempt = nil
+	x.FinishTime = at(1700 * time.Second)
 	want = append(want[:4], "+16m40s attempt 1 on w1 completed after 11m40s", "+28m20s succeeded")
 	if diff := cmp.Diff(want, life()); diff != "" {
 		t.Errorf("at its end (-want +got):\n%s", diff)

@@ -21,13 +21,21 @@ func TaskFromEvents(id uint64, events []*taskraftv1.Event) *taskraftv1.Task {
 		if t == nil {
 			return nil
 		}
-		t.Generation, t.State, t.Attempts, t.Batch, t.Schedule = e.GetGeneration(), e.GetState(), e.GetAttempt(), e.GetBatch(), e.GetSchedule()
+		t.Generation = e.GetGeneration()
+		t.State = e.GetState()
+		t.Attempts = e.GetAttempt()
+		t.Batch = e.GetBatch()
+		t.Schedule = e.GetSchedule()
 		t.Spec.Queue, t.Spec.Kind = e.GetQueue(), e.GetKind()
 		switch e.GetType() {
 		case "completed", "dead", "cancelled", "expired":
-			t.FinishTime, t.Reason, t.Error = timestamppb.New(e.GetTime().AsTime()), e.GetReason(), e.GetError()
+			t.FinishTime = timestamppb.New(e.GetTime().AsTime())
+			t.Reason = e.GetReason()
+			t.Error = e.GetError()
 		case "retried":
-			t.FinishTime, t.Reason, t.Error = nil, "", ""
+			t.FinishTime = nil
+			t.Reason = ""
+			t.Error = ""
 		}
 	}
 	if t.GetFinishTime() == nil {

@@ -20,7 +20,8 @@ func (r *EventReader) findLeaders(ctx context.Context, list Lister, t *taskraftv
 	}
 	last, term := now.GetPosition().GetIndex(), now.GetPosition().GetTerm()
 	if n := len(r.taskEvents.events); n > 0 && r.hasReadFinish(t) {
-		last, term = r.taskEvents.events[n-1].GetIndex(), r.taskEvents.events[n-1].GetTerm()
+		last = r.taskEvents.events[n-1].GetIndex()
+		term = r.taskEvents.events[n-1].GetTerm()
 	}
 	if r.term == 0 {
 		r.term = term

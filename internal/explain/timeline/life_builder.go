@@ -59,7 +59,9 @@ func (b *lifeBuilder) addEvent(e *taskraftv1.Event) {
 	case eventStepRecorded:
 		p := Part{From: at, What: "step recorded:", Cause: eventStepRecorded, Name: e.GetDetail()}
 		if e.GetError() != "" {
-			p.What, p.Text, p.Bad = "step failed:", e.GetError(), true
+			p.What = "step failed:"
+			p.Text = e.GetError()
+			p.Bad = true
 		}
 		b.addMoment(p)
 	case eventSignalled:
@@ -161,11 +163,16 @@ func (b *lifeBuilder) addSubmit(e *taskraftv1.Event) {
 	t, p := b.task, Part{From: e.GetTime().AsTime(), What: "submitted", By: requester(e)}
 	switch {
 	case t.GetSchedule() != "":
-		p.What, p.Name, p.By = "submitted by schedule", t.GetSchedule(), ""
+		p.What = "submitted by schedule"
+		p.Name = t.GetSchedule()
+		p.By = ""
 	case t.GetFollows() != 0:
-		p.What, p.Task, p.By = "submitted by task", t.GetFollows(), ""
+		p.What = "submitted by task"
+		p.Task = t.GetFollows()
+		p.By = ""
 	case t.GetFollowsBatch() != 0:
-		p.What, p.By = fmt.Sprintf("submitted when batch %d ended", t.GetFollowsBatch()), ""
+		p.What = fmt.Sprintf("submitted when batch %d ended", t.GetFollowsBatch())
+		p.By = ""
 	}
 	b.addMoment(p)
 }
@@ -186,7 +193,8 @@ func (b *lifeBuilder) addFinish(e *taskraftv1.Event, workerLost bool) {
 		}
 	}
 	if workerLost && e.GetWorkerId() != "" {
-		p.Why, p.Worker = "the result came from a worker whose session had expired:", e.GetWorkerId()
+		p.Why = "the result came from a worker whose session had expired:"
+		p.Worker = e.GetWorkerId()
 	}
 	b.addMoment(p)
 	if e.GetGeneration() < b.task.GetGeneration() { // it was retried later

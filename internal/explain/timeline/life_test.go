@@ -260,13 +260,17 @@ func checkContiguous(t *testing.T, l *timeline.Life) {
 // taskWithHundredAttempts returns a dead task whose 100 attempts all failed alike, except for one
 // that timed out.
 func taskWithHundredAttempts() (*task, timeline.Facts) {
-	x, f := &task{Id: 7, Generation: 1, State: dead, SubmitTime: at(0), Attempts: 100, Failures: 100, FinishTime: at(200*time.Second - time.Second)}, timeline.Facts{}
+	x := &task{Id: 7, Generation: 1, State: dead, SubmitTime: at(0), Attempts: 100, Failures: 100, FinishTime: at(200*time.Second - time.Second)}
+	f := timeline.Facts{}
 	f.Events = append(f.Events, eventAt(0, &event{Type: "created", State: ready}))
 	for i := range uint32(100) {
-		begin, e := time.Duration(2*i)*time.Second, &event{Type: "failed", State: scheduled, Fence: uint64(i + 1), Cause: "failed", Error: fmt.Sprintf("port %d is closed", i)}
+		begin := time.Duration(2*i) * time.Second
+		e := &event{Type: "failed", State: scheduled, Fence: uint64(i + 1), Cause: "failed", Error: fmt.Sprintf("port %d is closed", i)}
 		switch i {
 		case 41:
-			e.Type, e.Cause, e.Error = "timed_out", "timed_out", "attempt timed out"
+			e.Type = "timed_out"
+			e.Cause = "timed_out"
+			e.Error = "attempt timed out"
 		case 99:
 			e.Type, e.Reason = "dead", "max_attempts"
 		}

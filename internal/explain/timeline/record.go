@@ -136,7 +136,8 @@ func (syn *eventSynthesizer) addAttempts() {
 // record has the time of the retry only until the next attempt starts, so afterwards that attempt's
 // start is used.
 func (syn *eventSynthesizer) addManualRetry(later []*taskraftv1.EndedAttempt) {
-	at, e := syn.task.GetEligibleTime(), &taskraftv1.Event{Type: "retried", State: taskraftv1.TaskState_READY}
+	at := syn.task.GetEligibleTime()
+	e := &taskraftv1.Event{Type: "retried", State: taskraftv1.TaskState_READY}
 	switch {
 	case len(later) > 0:
 		at, e.Detail = later[0].GetStartTime(), detailUnknown
@@ -181,7 +182,9 @@ func (syn *eventSynthesizer) addFinish() {
 		e.Type = "expired"
 	}
 	if n := len(t.GetEnded()); n > 0 && t.GetEnded()[n-1].GetEndTime().AsTime().Equal(t.GetFinishTime().AsTime()) {
-		e.Fence, e.Cause, e.WorkerId = t.GetEnded()[n-1].GetFence(), t.GetEnded()[n-1].GetCause(), t.GetEnded()[n-1].GetWorkerId()
+		e.Fence = t.GetEnded()[n-1].GetFence()
+		e.Cause = t.GetEnded()[n-1].GetCause()
+		e.WorkerId = t.GetEnded()[n-1].GetWorkerId()
 	}
 	syn.add(t.GetFinishTime(), e)
 }

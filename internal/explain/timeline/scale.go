@@ -23,10 +23,12 @@ func NewScale(parts []Part, minShare float64) *Scale {
 	}
 	totalSeconds := periods[len(periods)-1].To.Sub(periods[0].From).Seconds()
 	for i := range periods {
-		s.times, s.positions = append(s.times, periods[i].From), append(s.positions, sum)
+		s.times = append(s.times, periods[i].From)
+		s.positions = append(s.positions, sum)
 		sum += max(periods[i].Took().Seconds()/max(totalSeconds, 1e-9), minShare)
 	}
-	s.times, s.positions = append(s.times, periods[len(periods)-1].To), append(s.positions, sum)
+	s.times = append(s.times, periods[len(periods)-1].To)
+	s.positions = append(s.positions, sum)
 	for i := range s.positions {
 		s.positions[i] /= sum
 	}

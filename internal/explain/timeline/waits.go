@@ -137,7 +137,8 @@ func (b *lifeBuilder) explainReadyWait(p *Part) {
 	case q.GetHeldBy() == "paused":
 		p.Why = "the queue is paused"
 	case b.task.GetWaitsForWorker() != "":
-		p.Why, p.Text = "no connected worker can run it; it needs", b.task.GetWaitsForWorker()
+		p.Why = "no connected worker can run it; it needs"
+		p.Text = b.task.GetWaitsForWorker()
 	case DeferralReason(b.task) != "":
 		p.Why = "the queue's tasks add to the stored data, and " + DeferralReason(b.task)
 	case q.GetHeldBy() == "concurrency":
@@ -145,9 +146,11 @@ func (b *lifeBuilder) explainReadyWait(p *Part) {
 	case q.GetHeldBy() == "rate":
 		p.Why = "the queue is at its rate limit"
 	case spec.GetConcurrencyKey() != "" && perKey > 0:
-		p.Why, p.Text = fmt.Sprintf("at most %d tasks with its concurrency key run at a time:", perKey), spec.GetConcurrencyKey()
+		p.Why = fmt.Sprintf("at most %d tasks with its concurrency key run at a time:", perKey)
+		p.Text = spec.GetConcurrencyKey()
 	default:
-		p.Why, p.Bad = "the workers are busy, or other tasks are ahead of it", false
+		p.Why = "the workers are busy, or other tasks are ahead of it"
+		p.Bad = false
 	}
 }
 

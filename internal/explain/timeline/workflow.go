@@ -128,7 +128,9 @@ func (wb *workflowBuilder) attemptEntry(p Part) (e Entry, shown bool) {
 		e.What, e.Why = "handler", ""
 		return e, len(wb.task.GetRunningSteps()) == 0
 	case p.Cause == "parked", p.Cause == "completed", p.Cause == "":
-		e.What, e.State, e.Cause = whatOutside, "", "completed"
+		e.What = whatOutside
+		e.State = ""
+		e.Cause = "completed"
 		stepsKnown := len(wb.recordedAt) > 0 && !p.From.Before(wb.retriedAt)
 		return e, stepsKnown && e.Took() >= minShownDuration
 	case wb.shownAsTry[p.Fence], p.Cause == "failed" && wb.onlyPropagatesError(p):

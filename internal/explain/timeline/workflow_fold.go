@@ -94,7 +94,8 @@ func (w *Workflow) fold(s entrySpan) Entry {
 	f.Name = entries[0].Name + " … " + entries[len(entries)-1].Name
 	switch {
 	case len(kinds) == 1 && kinds[whatChild]:
-		f.What, f.Below = fmt.Sprintf("%d child tasks", len(entries)), slices.Concat(failed, open)
+		f.What = fmt.Sprintf("%d child tasks", len(entries))
+		f.Below = slices.Concat(failed, open)
 	case len(kinds) == 1 && kinds[whatStep]:
 		f.What = fmt.Sprintf("%d more steps", len(entries))
 	default:

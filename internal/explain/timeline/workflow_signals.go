@@ -70,14 +70,19 @@ func (wb *workflowBuilder) setSignalStates() {
 		}
 		switch {
 		case e.Step.GetUnreceived():
-			e.State, e.Why, e.Bad = Unread, "the workflow has finished without it", true
+			e.State = Unread
+			e.Why = "the workflow has finished without it"
+			e.Bad = true
 		case e.State != "":
 		case receipts.isReceived(e.Step):
 			e.State = "received"
 		case receipts.isUnread(e.Step):
-			e.State, e.Why, e.Bad = Unread, "no wait has taken it", true
+			e.State = Unread
+			e.Why = "no wait has taken it"
+			e.Bad = true
 		default:
-			e.State, e.Why = "sent", "no wait was open for it; the handler may have taken it later"
+			e.State = "sent"
+			e.Why = "no wait was open for it; the handler may have taken it later"
 		}
 		e.Redo = e.Redo && e.State != Unread
 	}

@@ -104,7 +104,9 @@ func (wb *workflowBuilder) addStep(position int, s *taskraftv1.Step) {
 	case taskraftv1.StepKind_STEP_CALL:
 		wb.addChild(e)
 	case taskraftv1.StepKind_STEP_SLEEP:
-		e.Kind, e.What, e.Redo = Wait, whatSleep, true
+		e.Kind = Wait
+		e.What = whatSleep
+		e.Redo = true
 		wb.Entries = append(wb.Entries, e)
 	case taskraftv1.StepKind_STEP_SIGNAL, taskraftv1.StepKind_STEP_REPEATED_SIGNAL:
 		wb.addSignal(e)
@@ -113,7 +115,8 @@ func (wb *workflowBuilder) addStep(position int, s *taskraftv1.Step) {
 	case taskraftv1.StepKind_STEP_VALUE:
 		wb.addValue(e)
 	case taskraftv1.StepKind_STEP_RESTART:
-		e.What, e.Why = "restarted with a new input", "the history before it was dropped"
+		e.What = "restarted with a new input"
+		e.Why = "the history before it was dropped"
 		wb.restartedAt = at
 		wb.Entries = append(wb.Entries, e)
 	}
@@ -125,9 +128,13 @@ func (wb *workflowBuilder) addStep(position int, s *taskraftv1.Step) {
 // addTry adds a recorded try of a step. The record has only the time at which the try finished.
 func (wb *workflowBuilder) addTry(e Entry) {
 	wb.setTryStart(&e, wb.tryStart[recordedTry{e.Name, e.To.UnixNano()}])
-	e.Kind, e.Cause, e.Redo = Run, "completed", true
+	e.Kind = Run
+	e.Cause = "completed"
+	e.Redo = true
 	if e.Step.GetKind() == taskraftv1.StepKind_STEP_FAILURE {
-		e.Cause, e.State, e.Bad = "failed", "failed", true
+		e.Cause = "failed"
+		e.State = "failed"
+		e.Bad = true
 		wb.lastError = e.Text
 		wb.FailedTries++
 	}
@@ -151,7 +158,9 @@ func (wb *workflowBuilder) attachTry(try Entry) {
 		tries = append(tries, asTryEntry(*step, 1))
 	}
 	tries = append(tries, asTryEntry(try, len(tries)+1))
-	try.What, try.From, try.Redo = whatStep, step.From, try.Redo || step.Redo
+	try.What = whatStep
+	try.From = step.From
+	try.Redo = try.Redo || step.Redo
 	*step = try
 	step.Text, step.Below = "", tries
 }
@@ -159,13 +168,19 @@ func (wb *workflowBuilder) attachTry(try Entry) {
 // asTryEntry converts an entry to the form in which it is listed below its step. The step's own
 // entry keeps the result.
 func asTryEntry(e Entry, number int) Entry {
-	e.What, e.Name, e.Redo, e.Step = fmt.Sprint("try ", number), "", false, nil
+	e.What = fmt.Sprint("try ", number)
+	e.Name = ""
+	e.Redo = false
+	e.Step = nil
 	e.State = cmp.Or(e.State, "succeeded")
 	return e
 }
 
 func (wb *workflowBuilder) addChild(e Entry) {
-	e.Kind, e.What, e.Task, e.Redo = Run, whatChild, e.Step.GetTask(), true
+	e.Kind = Run
+	e.What = whatChild
+	e.Task = e.Step.GetTask()
+	e.Redo = true
 	// The error of a call starts with the child's state. Any other error is meant for old workers,
 	// and says that the result is omitted.
 	state, message, _ := strings.Cut(e.Text, ": ")
@@ -173,13 +188,23 @@ func (wb *workflowBuilder) addChild(e Entry) {
 	case wb.errorsHidden:
 		e.Kind, e.State = Wait, "finished"
 	case state == taskraftv1.TaskState_CANCELLED.String():
-		e.Cause, e.State, e.Text, e.Bad = "cancelled", "cancelled", message, true
+		e.Cause = "cancelled"
+		e.State = "cancelled"
+		e.Text = message
+		e.Bad = true
 	case state == taskraftv1.TaskState_DEAD.String():
-		e.Cause, e.State, e.Text, e.Bad = "failed", "failed", message, true
+		e.Cause = "failed"
+		e.State = "failed"
+		e.Text = message
+		e.Bad = true
 	case e.Step.GetOmitted():
-		e.Cause, e.Text, e.Why = "completed", "", "see that task for its result"
+		e.Cause = "completed"
+		e.Text = ""
+		e.Why = "see that task for its result"
 	case e.Text != "":
-		e.Cause, e.State, e.Bad = "failed", "failed", true
+		e.Cause = "failed"
+		e.State = "failed"
+		e.Bad = true
 	default:
 		e.Cause = "completed"
 	}
@@ -209,7 +234,9 @@ func (wb *workflowBuilder) addOpenEntries() {
 	for _, w := range openWaits(wb.task) {
 		e := Entry{Part: Part{Kind: Wait, From: w.GetSince().AsTime(), To: wb.Life.To, Name: w.GetName(), Task: w.GetTask()}, State: "unfinished", Redo: w.GetTask() != 0}
 		if wb.Life.Live {
-			e.Open, e.State, e.Until = true, "waiting", toTime(w.GetUntil())
+			e.Open = true
+			e.State = "waiting"
+			e.Until = toTime(w.GetUntil())
 		}
 		switch w.GetKind() {
 		case taskraftv1.StepKind_STEP_BACKOFF:
@@ -257,7 +284,9 @@ func (wb *workflowBuilder) markRetrying(wait Entry) {
 	if len(step.Below) == 0 {
 		step.Below = []Entry{asTryEntry(*step, 1)}
 	}
-	step.To, step.Until, step.Open = wait.To, wait.Until, true
+	step.To = wait.To
+	step.Until = wait.Until
+	step.Open = true
 	step.State, step.Text = "retrying", ""
 }
 
@@ -266,7 +295,9 @@ func (wb *workflowBuilder) finishSteps() {
 	for _, i := range wb.stepIndex {
 		step := &wb.Entries[i]
 		if step.Bad && !step.Open && wb.willRetry(step.Step) {
-			step.State, step.Open, step.To = "retrying", true, wb.Life.To
+			step.State = "retrying"
+			step.Open = true
+			step.To = wb.Life.To
 		}
 		if step.Bad {
 			step.Step = nil // a failed try's result is only the SDK's bookkeeping

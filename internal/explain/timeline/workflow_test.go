@@ -171,7 +171,9 @@ func TestFoldedWorkflowKeepsNotableEntries(t *testing.T) {
 		}
 		switch i {
 		case 5000:
-			s.Kind, s.Error, s.Result = taskraftv1.StepKind_STEP_FAILURE, "down", []byte(`{"final":true}`)
+			s.Kind = taskraftv1.StepKind_STEP_FAILURE
+			s.Error = "down"
+			s.Result = []byte(`{"final":true}`)
 		case 19_800:
 			s.Error = "DEAD: no mailbox"
 		}

@@ -47,7 +47,8 @@ type trySpan struct {
 // readTries extracts from the events the start times of tries, and the attempts that finished
 // during a try.
 func (wb *workflowBuilder) readTries(events []*taskraftv1.Event) {
-	wb.tryStart, wb.shownAsTry = make(map[recordedTry]time.Time), make(map[uint64]bool)
+	wb.tryStart = make(map[recordedTry]time.Time)
+	wb.shownAsTry = make(map[uint64]bool)
 	endings := make(map[uint64]*taskraftv1.Event)
 	for _, e := range events {
 		switch {

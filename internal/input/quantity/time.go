@@ -76,7 +76,8 @@ func parseTimestampParts(date, clock, zone string, local *time.Location) (time.T
 	case m != nil:
 		text += m[1] + ":" + m[2]
 	default:
-		layout, text = "2006-01-02T15:04:05.999999999 MST", text+" "+strings.ToUpper(zone)
+		layout = "2006-01-02T15:04:05.999999999 MST"
+		text = text + " " + strings.ToUpper(zone)
 	}
 	t, err := time.ParseInLocation(layout, text, local)
 	if err != nil {

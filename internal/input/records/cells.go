@@ -32,7 +32,10 @@ func newCellReader(t *textReader, h header) *cellReader {
 		in = io.TeeReader(t, r.raw)
 	}
 	rows := csv.NewReader(in)
-	rows.Comma, rows.FieldsPerRecord, rows.ReuseRecord, rows.TrimLeadingSpace = h.separator, -1, true, h.hasSpaceAfterSeparators()
+	rows.Comma = h.separator
+	rows.FieldsPerRecord = -1
+	rows.ReuseRecord = true
+	rows.TrimLeadingSpace = h.hasSpaceAfterSeparators()
 	r.rows = rows
 	return r
 }
@@ -75,7 +78,9 @@ var (
 // read returns the next data row, which is valid until the next call, or io.EOF. It rejects a final
 // row of totals, which would otherwise become a task.
 func (r *cellReader) read() (line int, cells []string, err error) {
-	line, cells, r.lookahead = r.lookaheadLine, r.lookahead, nil
+	line = r.lookaheadLine
+	cells = r.lookahead
+	r.lookahead = nil
 	if cells == nil {
 		if line, cells, err = r.skipToData(); err != nil {
 			return 0, nil, err

@@ -27,7 +27,8 @@ func (h header) width() int {
 // checkRow rejects a line that is not a data row, and would otherwise become a task.
 func (h header) checkRow(line int, cells []string) error {
 	first := strings.TrimSpace(cells[0])
-	onlyFirstCell, short := !slices.ContainsFunc(cells[1:], isNonBlank), len(cells) < h.width()
+	onlyFirstCell := !slices.ContainsFunc(cells[1:], isNonBlank)
+	short := len(cells) < h.width()
 	switch {
 	case onlyFirstCell && strings.HasPrefix(first, string(markdownFence)):
 		return errorAtLine(line, "a Markdown code fence: remove it")

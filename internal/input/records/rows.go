@@ -145,7 +145,9 @@ func guessHeader(head []byte) header {
 // newHeadCSVReader returns a CSV reader for the start of a text that tolerates any use of quotes.
 func newHeadCSVReader(head []byte, separator rune) *csv.Reader {
 	rows := csv.NewReader(&textReader{in: bufio.NewReaderSize(bytes.NewReader(head), headBytes), atLineStart: true, recordBudget: headBytes})
-	rows.Comma, rows.FieldsPerRecord, rows.LazyQuotes = separator, -1, true
+	rows.Comma = separator
+	rows.FieldsPerRecord = -1
+	rows.LazyQuotes = true
 	return rows
 }
 
@@ -188,7 +190,8 @@ func tableRows(r *cellReader, warnings []string) (func() (Row, error), error) {
 				return row, err
 			}
 			if !warned && decimalCommaPattern.MatchString(cell) {
-				warned, row.Doubts = true, append(row.Doubts, fmt.Sprintf("%s is passed as written, with its comma: most programs expect numbers such as 1234.5", cell))
+				warned = true
+				row.Doubts = append(row.Doubts, fmt.Sprintf("%s is passed as written, with its comma: most programs expect numbers such as 1234.5", cell))
 			}
 			row.Values = append(row.Values, cell)
 		}

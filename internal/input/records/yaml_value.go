@@ -211,7 +211,10 @@ func jsonNumber(text string) (n json.Number, ok bool) {
 	if m == nil || (m[2] == "" && len(m[3]) < 2) {
 		return "", false
 	}
-	sign, whole, fraction, exponent := strings.TrimPrefix(m[1], "+"), m[2], m[3], m[4]
+	sign := strings.TrimPrefix(m[1], "+")
+	whole := m[2]
+	fraction := m[3]
+	exponent := m[4]
 	if whole == "" {
 		whole = "0"
 	}

@@ -157,7 +157,8 @@ func encodeCommandPayload(argv []string) []byte {
 // implies.
 func (p *payloadState) finish(m protoreflect.Message) error {
 	fields := m.Descriptor().Fields()
-	kind, contentType := fields.ByName("kind"), fields.ByName("content_type")
+	kind := fields.ByName("kind")
+	contentType := fields.ByName("content_type")
 	if p.emptyCmdPath != "" && p.key == "" && !m.Has(kind) {
 		return fieldError(p.emptyCmdPath, `got "", want a program and its arguments`)
 	}
@@ -191,7 +192,10 @@ func splitCommand(path string, spec *taskraftv1.TaskSpec) error {
 		if err != nil {
 			return fieldError(cmdPath, "got %s: %v", quoteClipped(line), err)
 		}
-		spec.Cmd, spec.Kind, spec.Payload, spec.ContentType = "", commandKind, encodeCommandPayload(words), jsonContentType
+		spec.Cmd = ""
+		spec.Kind = commandKind
+		spec.Payload = encodeCommandPayload(words)
+		spec.ContentType = jsonContentType
 	}
 	for _, followUps := range []struct {
 		key   string

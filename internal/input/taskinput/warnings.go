@@ -99,7 +99,9 @@ func isBinary(data []byte) bool {
 // switches between the three classes at most maxChanges times.
 func looksLikeWords(s string, maxChanges int) bool {
 	const upper, lower, digit = 1, 2, 4
-	changes, last, all := 0, 0, 0
+	changes := 0
+	last := 0
+	all := 0
 	for i := range len(s) {
 		class := 0
 		switch c := s[i]; {

@@ -64,7 +64,9 @@ func TestTokenFile(t *testing.T) {
 }
 
 func TestKeyFileContents(t *testing.T) {
-	a, b, c := NewKey(), NewKey(), NewKey()
+	a := NewKey()
+	b := NewKey()
+	c := NewKey()
 	for _, x := range []struct {
 		name, text, want string
 		keys             int

@@ -187,7 +187,8 @@ func TestCertificateDatesAreIgnored(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		server, client := newTestCreds(t, Master, k), newTestCreds(t, Master, k).Client(Raft)
+		server := newTestCreds(t, Master, k)
+		client := newTestCreds(t, Master, k).Client(Raft)
 		server.certs[k.pin] = made
 		client.Time = func() time.Time { return now }
 		client.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return made, nil }
@@ -201,10 +202,12 @@ func TestCertificateDatesAreIgnored(t *testing.T) {
 // directions.
 func TestUnlocked(t *testing.T) {
 	k := newTestKey(t)
-	open, caller := NewNegotiator(newTestCreds(t, Master, k), false), NewNegotiator(newTestCreds(t, Master, k), false)
+	open := NewNegotiator(newTestCreds(t, Master, k), false)
+	caller := NewNegotiator(newTestCreds(t, Master, k), false)
 	open.SetLocked(false)
 	caller.SetLocked(false)
-	withKey, without := startEchoServer(t, open, Raft), startEchoServer(t, nil, Raft)
+	withKey := startEchoServer(t, open, Raft)
+	without := startEchoServer(t, nil, Raft)
 	for name, addr := range map[string]string{"with a key": withKey, "without": without} {
 		if got, err := sendHelloAndClose(caller.Dial(t.Context(), Raft, dialTo(addr))); err != nil || got != "hello\n" {
 			t.Errorf("to a master %s: %q, %v", name, got, err)
@@ -268,7 +271,8 @@ func TestLockClosesUnauthenticatedTLSConnections(t *testing.T) {
 		}
 		return conn
 	}
-	stranger, root := call(&tls.Config{InsecureSkipVerify: true}), call(newTestCreds(t, Root, k).Client(HTTP))
+	stranger := call(&tls.Config{InsecureSkipVerify: true})
+	root := call(newTestCreds(t, Root, k).Client(HTTP))
 	if talks := g.PlaintextPeers(); len(talks) > 0 {
 		t.Errorf("with TLS alone, %v spoke plain text", talks)
 	}

@@ -47,7 +47,8 @@ func writeCertPair(t *testing.T, certFile, keyFile, name string, end time.Time) 
 func newCertPair(t *testing.T, name string, end time.Time) (certFile, keyFile string) {
 	t.Helper()
 	dir := t.TempDir()
-	certFile, keyFile = filepath.Join(dir, "tls.crt"), filepath.Join(dir, "tls.key")
+	certFile = filepath.Join(dir, "tls.crt")
+	keyFile = filepath.Join(dir, "tls.key")
 	writeCertPair(t, certFile, keyFile, name, end)
 	return certFile, keyFile
 }

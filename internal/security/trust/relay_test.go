@@ -84,7 +84,8 @@ func TestRelayLearnsOfTheAuthentication(t *testing.T) {
 func TestRelayedConnectionClosesWhenItsKeyIsRemoved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		old, next := NewKey(), NewKey()
-		master, other := newWatchedFile(t, loadMaster, old, next), newWatchedFile(t, loadMaster, old)
+		master := newWatchedFile(t, loadMaster, old, next)
+		other := newWatchedFile(t, loadMaster, old)
 		r := relayTo(t, master.creds, other.creds, other.creds)
 		master.write(next)
 		master.secretsAfter(pollInterval + 2*settleDelay)

@@ -88,7 +88,9 @@ func loadMaster(path string) (*Credentials, error) { return MasterFromKeyFile(pa
 // New content is used once two reads have seen it. Invalid content is logged once.
 func TestKeyFileIsReloaded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		old, next, half := NewKey(), NewKey(), NewKey()
+		old := NewKey()
+		next := NewKey()
+		half := NewKey()
 		r := newWatchedFile(t, loadMaster, old)
 		r.write(old, next)
 		if got := r.secretsAfter(pollInterval / 2); got != formatPins(t, old) {
@@ -185,7 +187,8 @@ func connect(t *testing.T, server, client *Credentials) (here, there *Conn, err 
 func TestConnectionsCloseWhenTheirKeyIsRemoved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		old, next := NewKey(), NewKey()
-		server, client := newWatchedFile(t, loadMaster, old, next), newWatchedFile(t, loadMaster, old, next)
+		server := newWatchedFile(t, loadMaster, old, next)
+		client := newWatchedFile(t, loadMaster, old, next)
 		_, before, err := connect(t, server.creds, client.creds)
 		if err != nil {
 			t.Fatal(err)

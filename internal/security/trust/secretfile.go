@@ -87,7 +87,9 @@ func (f *secretFile) readText() (string, error) {
 	if err != nil {
 		return "", err
 	}
-	text, forbidden, verb := string(textfile.Decode(data)), os.FileMode(0o006), "read"
+	text := string(textfile.Decode(data))
+	forbidden := os.FileMode(0o006)
+	verb := "read"
 	if f.holdsJWT(text) {
 		forbidden, verb = 0o002, "replace"
 	}

@@ -61,7 +61,9 @@ func acceptOne(t *testing.T, g *Negotiator, service Service, c *tls.Config) (pee
 // A token that the cluster knows authenticates at the client ports, but never at the Raft port.
 func TestTokensOpenOnlyClientPorts(t *testing.T) {
 	k, other := newTestKey(t), newTestKey(t)
-	known, unknown, foreign := newTestToken(t, k), newTestToken(t, k), newTestToken(t, other)
+	known := newTestToken(t, k)
+	unknown := newTestToken(t, k)
+	foreign := newTestToken(t, other)
 	g := NewNegotiator(newTestCreds(t, Master, k), false)
 	g.SetTokenLookup(func(id Pin) bool { return id == known.ID() || id == foreign.ID() })
 	for _, service := range []Service{Raft, GRPC, HTTP} {
@@ -182,8 +184,13 @@ func gotGreeting(c net.Conn, err error) bool {
 // A push worker with a token accepts only the masters of its cluster. Masters accept a worker that
 // has the cluster key or a known token. During a rotation, either key works in both directions.
 func TestPushWorkers(t *testing.T) {
-	k, next, other := newTestKey(t), newTestKey(t), newTestKey(t)
-	known, late, unknown, foreign := newTestToken(t, k), newTestToken(t, next), newTestToken(t, k), newTestToken(t, other)
+	k := newTestKey(t)
+	next := newTestKey(t)
+	other := newTestKey(t)
+	known := newTestToken(t, k)
+	late := newTestToken(t, next)
+	unknown := newTestToken(t, k)
+	foreign := newTestToken(t, other)
 	negotiator := func(keys ...*Key) *Negotiator {
 		g := NewNegotiator(newTestCreds(t, Master, keys...), false)
 		g.SetTokenLookup(func(id Pin) bool { return id == known.ID() || id == late.ID() || id == foreign.ID() })

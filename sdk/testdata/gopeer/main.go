@@ -95,7 +95,8 @@ func work(masters []string) error {
 		stop()
 	}()
 	cfg := worker.DefaultConfig()
-	cfg.Masters, cfg.Queues = masters, []worker.Queue{{Name: "go"}, {Name: "relay"}}
+	cfg.Masters = masters
+	cfg.Queues = []worker.Queue{{Name: "go"}, {Name: "relay"}}
 	handleGreet := func(_ context.Context, name string) (string, error) { return "Hello, " + name, nil }
 	cfg.Handlers = task.Handlers(task.Handle(goSend, handleSend), task.Handle(goGreet, handleGreet),
 		task.Handle(goAsk, handleAsk), task.Handle(relay, handleRelay))

@@ -46,7 +46,9 @@ func parseFollowCursor(id string) (followCursor, error) {
 func (c *followCursor) advance(m *taskraftv1.FollowTaskResponse) string {
 	before := *c
 	if t := m.GetTask(); t != nil {
-		c.generation, c.attempts, c.state = t.GetGeneration(), t.GetAttempts(), t.GetState()
+		c.generation = t.GetGeneration()
+		c.attempts = t.GetAttempts()
+		c.state = t.GetState()
 		if *c == before && !m.GetDone() {
 			m.Task = nil
 		}
@@ -59,7 +61,8 @@ func (c *followCursor) advance(m *taskraftv1.FollowTaskResponse) string {
 	}
 	if n := len(m.GetOutput()); n > 0 {
 		last := m.GetOutput()[n-1]
-		c.fence, c.offset = last.GetFence(), last.GetOffset()+uint64(len(last.GetData()))
+		c.fence = last.GetFence()
+		c.offset = last.GetOffset() + uint64(len(last.GetData()))
 	}
 	c.finished = m.GetDone()
 	return c.String()

@@ -52,7 +52,9 @@ func newForwarder(name string, negotiator *trust.Negotiator, currentLeader leade
 		ErrorLog:      nil,
 		Rewrite: func(r *httputil.ProxyRequest) {
 			fwd := r.In.Context().Value(forwardStateKey{}).(*forwardState)
-			r.Out.URL.Scheme, r.Out.URL.Host, r.Out.Host = "http", fwd.leaderAddr, fwd.leaderAddr
+			r.Out.URL.Scheme = "http"
+			r.Out.URL.Host = fwd.leaderAddr
+			r.Out.Host = fwd.leaderAddr
 			r.SetXForwarded()
 			r.Out.Header.Set(forwardedHeader, name)
 			setCallHeaders(r.Out.Header, fwd.req.headers.call)
@@ -186,7 +188,9 @@ func (h *Handler) redirect(w http.ResponseWriter, req *apiRequest, l leader.Lead
 	u := *req.URL
 	q := u.Query()
 	q.Del(redirectParam)
-	u.Scheme, u.Host, u.RawQuery = req.scheme(), l.HTTP, q.Encode()
+	u.Scheme = req.scheme()
+	u.Host = l.HTTP
+	u.RawQuery = q.Encode()
 	w.Header().Set("Location", u.String())
 	problem.Write(w, problem.Problem{
 		Status: http.StatusTemporaryRedirect, Reason: reason.NotLeader, Detail: l.Name + " is the leader",

@@ -75,7 +75,9 @@ func applyHeaders(ctx context.Context, m any) error {
 	}
 	if m, ok := m.(*taskraftv1.FollowTaskRequest); ok && headersFromContext(ctx).lastEventID != "" {
 		cursor := headersFromContext(ctx).cursor
-		m.Fence, m.Offset, m.Resumed = cursor.fence, cursor.offset, true
+		m.Fence = cursor.fence
+		m.Offset = cursor.offset
+		m.Resumed = true
 	}
 	key, call := headersFromContext(ctx).idempotencyKey, headersFromContext(ctx).call
 	if t, ok := ctx.Value(localTryKey{}).(*localTry); ok {

@@ -61,7 +61,9 @@ func awaitLeaderLoss(ctx context.Context, l leader.Leader, grace time.Duration, 
 		current, changed := currentLeader()
 		switch {
 		case current.Name != "" && current.Term > l.Term:
-			timeout, cause, changed = time.After(grace), errLeaderReplaced, nil
+			timeout = time.After(grace)
+			cause = errLeaderReplaced
+			changed = nil
 		case current.Name != "":
 			timeout = nil
 		case timeout == nil:

@@ -70,7 +70,8 @@ func TestRequestAtSilentLeaderIsRetried(t *testing.T) {
 		ms   = time.Millisecond
 		call = "0123456789abcdef0123456789abcdef 1 1"
 	)
-	first, second := leader.Leader{Name: "n1", HTTP: "n1:1", Term: 1}, leader.Leader{Name: "n2", HTTP: "n2:1", Term: 2}
+	first := leader.Leader{Name: "n1", HTTP: "n1:1", Term: 1}
+	second := leader.Leader{Name: "n2", HTTP: "n2:1", Term: 2}
 	type leaderChange struct {
 		after     time.Duration
 		newLeader leader.Leader
@@ -158,7 +159,8 @@ func TestTransferWaitsForReplacedLeader(t *testing.T) {
 				}
 			}})
 			defer h.Close()
-			r, w := httptest.NewRequest("POST", transferPath, strings.NewReader("{}")), httptest.NewRecorder()
+			r := httptest.NewRequest("POST", transferPath, strings.NewReader("{}"))
+			w := httptest.NewRecorder()
 			r.Header.Set("Content-Type", mimeJSON)
 			h.ServeHTTP(w, r)
 			if w.Code != want {

@@ -66,7 +66,8 @@ func convertField(field jsonObject) {
 }
 
 func convertOperation(op jsonObject) {
-	consumes, produces := takeMediaTypes(op, "consumes"), takeMediaTypes(op, "produces")
+	consumes := takeMediaTypes(op, "consumes")
+	produces := takeMediaTypes(op, "produces")
 	var parameters []any
 	for _, p := range op["parameters"].([]any) {
 		p := p.(jsonObject)

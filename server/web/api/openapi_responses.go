@@ -97,7 +97,8 @@ func (e endpoint) responses(generated, definitions jsonObject) jsonObject {
 	}
 	switch {
 	case e.isWebSocket():
-		schema, headers = schema["properties"].(jsonObject)["result"].(jsonObject), []string{leaderHeader}
+		schema = schema["properties"].(jsonObject)["result"].(jsonObject)
+		headers = []string{leaderHeader}
 		add("101", "The WebSocket is open.")
 	case e.isDownload():
 		schema, headers = rawBytesSchema, []string{leaderHeader}

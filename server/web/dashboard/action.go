@@ -96,7 +96,9 @@ func (h *Handler) handleAction(w http.ResponseWriter, r *http.Request) {
 		h.showError(w, r, http.StatusBadRequest, "Invalid form data: "+err.Error())
 		return
 	}
-	verb, targets, back := r.PostForm.Get("verb"), r.PostForm["target"], returnURL(r.PostForm.Get("back"))
+	verb := r.PostForm.Get("verb")
+	targets := r.PostForm["target"]
+	back := returnURL(r.PostForm.Get("back"))
 	a, ok := actions[verb]
 	if !ok || len(targets) == 0 {
 		h.showError(w, r, http.StatusBadRequest, "Select at least one item first.")
@@ -126,7 +128,8 @@ func (h *Handler) handleAction(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if verb == "task.retry" && len(targets) == 1 && result.returnedID != targets[0] && result.returnedID != "" { // retrying an archived task creates a copy
-		back, undo = "/ui/tasks/"+url.PathEscape(result.returnedID), undoAction{}
+		back = "/ui/tasks/" + url.PathEscape(result.returnedID)
+		undo = undoAction{}
 	}
 	if verb == "schedule.trigger" && result.createdTask != "" { // undo cancels the task that the trigger has created
 		undo = undoAction{Verb: "task.cancel", Targets: []string{result.createdTask}}
@@ -176,7 +179,9 @@ func (o *actionResult) add(target string, resp *httprecord.Response, isBulk bool
 	if isBulk {
 		n, _ = strconv.Atoi(fields.Count) // the response omits a count of 0
 	}
-	o.count, o.index, o.createdTask = o.count+n, resp.Header.Get("Taskraft-Index"), fields.Task
+	o.count = o.count + n
+	o.index = resp.Header.Get("Taskraft-Index")
+	o.createdTask = fields.Task
 	o.returnedID = fields.ID
 }
 

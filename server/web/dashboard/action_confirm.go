@@ -104,7 +104,9 @@ func (h *Handler) previewAction(r *http.Request, c *confirmation) (status int, m
 			return http.StatusConflict, "Nothing to do: no task matches any more. This action leaves out archived tasks."
 		}
 	}
-	c.Sorted, c.First, c.Groups = len(all), all[:min(len(all), previewTaskCount)], groupByQueueAndState(all)
+	c.Sorted = len(all)
+	c.First = all[:min(len(all), previewTaskCount)]
+	c.Groups = groupByQueueAndState(all)
 	return 0, ""
 }
 
@@ -206,7 +208,8 @@ func groupByQueueAndState(tasks []*taskraftv1.Task) []affectedGroup {
 	for _, t := range tasks {
 		i := slices.IndexFunc(out, func(g affectedGroup) bool { return g.Queue == t.GetSpec().GetQueue() && g.State == t.GetState() })
 		if i < 0 {
-			i, out = len(out), append(out, affectedGroup{Queue: t.GetSpec().GetQueue(), State: t.GetState()})
+			i = len(out)
+			out = append(out, affectedGroup{Queue: t.GetSpec().GetQueue(), State: t.GetState()})
 		}
 		out[i].Count++
 	}

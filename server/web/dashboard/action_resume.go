@@ -11,7 +11,9 @@ import (
 // confirmResume shows a confirmation page if resuming the queues would restart their paused
 // retention and so delete dead letters. It reports whether it has shown the page.
 func (h *Handler) confirmResume(w http.ResponseWriter, r *http.Request, queues []string, back string) bool {
-	v, lost, now := h.newPageView(r, "confirm", "Resume, and delete expired dead letters?"), uint64(0), time.Now().UnixNano()
+	v := h.newPageView(r, "confirm", "Resume, and delete expired dead letters?")
+	lost := uint64(0)
+	now := time.Now().UnixNano()
 	for _, name := range queues {
 		if v.May("operate", name) {
 			h.readState(r.Context(), func(m stateview.View) {

@@ -51,7 +51,9 @@ func (h *Handler) AskToLogIn(w http.ResponseWriter, r *http.Request, p problem.P
 func (h *Handler) showLogin(w http.ResponseWriter, r *http.Request, status int, v loginPage) {
 	v.Root, v.Static = relativeRoot(r), "ui/static/"+staticAssets.version
 	if v.To != "" && r.Header.Get(auth.UIHeader) == "" { // a browser behind taskraft ui cannot log in itself
-		v.Form, v.CLI, v.SignIn = v.To != cliLoginPath, v.To == cliLoginPath, h.signInLinks(v.To)
+		v.Form = v.To != cliLoginPath
+		v.CLI = v.To == cliLoginPath
+		v.SignIn = h.signInLinks(v.To)
 	}
 	if !isProxied(r) {
 		v.Master = r.Host

@@ -58,7 +58,8 @@ func (h *Handler) serveCLILoginForm(w http.ResponseWriter, r *http.Request) {
 }
 
 func (h *Handler) beginSignIn(w http.ResponseWriter, r *http.Request) {
-	to, browser := parseLocalURL(r.URL.Query().Get("to")).String(), rand.Text()
+	to := parseLocalURL(r.URL.Query().Get("to")).String()
+	browser := rand.Text()
 	if len(to) > maxReturnURLBytes {
 		to = "/ui/"
 	}
@@ -141,11 +142,13 @@ func (h *Handler) readyForSignIn(w http.ResponseWriter, r *http.Request) bool {
 
 func (h *Handler) showSignInError(w http.ResponseWriter, r *http.Request, to string, err error) {
 	h.cfg.Callers.AuditRejection(r.Method+" "+r.URL.Path, r.RemoteAddr, err)
-	status, page := authErrorStatus(err), loginPage{To: parseLocalURL(to).String(), Why: err.Error()}
+	status := authErrorStatus(err)
+	page := loginPage{To: parseLocalURL(to).String(), Why: err.Error()}
 	switch rejection, ok := errors.AsType[*auth.Rejection](err); {
 	case !ok:
 		h.cfg.Logger.Error("sign-in failed", "err", err)
-		status, page.Why = http.StatusInternalServerError, "The sign-in failed. The log of the master "+h.cfg.Name+" has the cause."
+		status = http.StatusInternalServerError
+		page.Why = "The sign-in failed. The log of the master " + h.cfg.Name + " has the cause."
 	case rejection.Reason == reason.ProviderFailed:
 		status = http.StatusFailedDependency // not 502, because proxies would replace that page
 	case rejection.Reason == reason.TokenRefused, rejection.Reason == reason.TokenExpired:

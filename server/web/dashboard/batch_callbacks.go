@@ -77,7 +77,8 @@ func (s *callbackSearch) advance(m stateview.View, b *fsm.Batch) (more bool) {
 		return false
 	}
 	end := min(last, s.next+callbackIDsPerLock-1)
-	s.found, s.next = append(s.found, matchingCallbacks(m, b.ID, &fsmpb.TaskFilter{First: s.next, Last: end})...), end+1
+	s.found = append(s.found, matchingCallbacks(m, b.ID, &fsmpb.TaskFilter{First: s.next, Last: end})...)
+	s.next = end + 1
 	return end < last
 }
 

@@ -68,7 +68,9 @@ func (h *Handler) runSampler(ctx context.Context) {
 func (s *sampler) takeSample(ctx context.Context, now time.Time) {
 	step, workers := s.readStep()
 	s.h.seriesStore.RemoveErrors(s.h.cfg.Node.Erased().Has)
-	submitted, prevSubmitted, prevTime := step.Submitted, s.submitted, s.lastSample
+	submitted := step.Submitted
+	prevSubmitted := s.submitted
+	prevTime := s.lastSample
 	s.submitted, s.lastSample = submitted, now
 	if s.isBehind(ctx) || (prevTime.IsZero() && step.Leader == "") { // a starting master replays its log first
 		s.lastSample, s.freshSamples = time.Time{}, 0

@@ -344,7 +344,9 @@ func BenchmarkOverview(b *testing.B) {
 	}
 	h.queues = list
 	page := h.pageHandler("overview", h.loadOverview)
-	size, before, n := 0, cpuTime(), 0
+	size := 0
+	before := cpuTime()
+	n := 0
 	for b.Loop() {
 		if n%15 == 0 {
 			h.chartCache.entries = nil

@@ -57,7 +57,9 @@ func (h *Handler) loadClusterPage(r *http.Request) (string, any, error) {
 	for _, m := range s.cluster.Masters {
 		row := newMasterRow(m, p.Leads.Name)
 		if i := slices.IndexFunc(addresses, func(x cluster.Member) bool { return x.Name == m.Name }); i >= 0 {
-			row.HTTP, row.GRPC, row.Voter = addresses[i].HTTP, addresses[i].GRPC, addresses[i].Voter
+			row.HTTP = addresses[i].HTTP
+			row.GRPC = addresses[i].GRPC
+			row.Voter = addresses[i].Voter
 			row.Page = urlScheme(r) + row.HTTP + "/ui/"
 		}
 		if i := slices.IndexFunc(members, func(x *taskraftv1.Member) bool { return x.GetName() == m.Name }); i >= 0 && row.Answers {

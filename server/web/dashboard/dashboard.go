@@ -309,7 +309,9 @@ func (h *Handler) pageHandler(name string, load func(*http.Request) (title strin
 		}
 		v := h.newPageView(r, name, title)
 		s, ok := data.(stillPage)
-		v.Data, v.Index, v.Refreshable = data, index, !ok || !s.Still()
+		v.Data = data
+		v.Index = index
+		v.Refreshable = !ok || !s.Still()
 		v.Said = doneMessage(r.URL.Query().Get("said"))
 		if v.Said != "" {
 			v.Undo = h.undos.get(r.URL.Query().Get("undo"))
@@ -324,7 +326,8 @@ func (h *Handler) pageHandler(name string, load func(*http.Request) (title strin
 func (h *Handler) newPageView(r *http.Request, name, title string) *pageView {
 	pos := h.cfg.Node.Position()
 	leader, _ := h.cfg.Node.Leader()
-	caller, health := auth.FromContext(r.Context()), h.health.get(r.Context())
+	caller := auth.FromContext(r.Context())
+	health := h.health.get(r.Context())
 	v := &pageView{
 		viewer: viewer{caller, (caller != nil && caller.HasBrowserSession()) || r.Header.Get(auth.UIHeader) != ""},
 		Page:   name, Title: title, Name: h.cfg.Name, Leader: leader,

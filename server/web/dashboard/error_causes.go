@@ -128,7 +128,9 @@ func (h *Handler) listCauses(ctx context.Context, queue string) []*errorCause {
 		if queue == "" || e.Queue == queue {
 			c := causeFor(newCauseID(e.Kind, e.Title))
 			c.Steps = append(c.Steps, e.Steps...)
-			c.counted, c.Failures, c.Workers = append(c.counted, e), c.Failures+e.Count, append(c.Workers, e.Workers...)
+			c.counted = append(c.counted, e)
+			c.Failures = c.Failures + e.Count
+			c.Workers = append(c.Workers, e.Workers...)
 			c.add(queueKind{e.Queue, e.Kind}, e.First, e.Last, e.Example)
 		}
 	}
@@ -227,7 +229,9 @@ func (h *Handler) allDeadGroups(ctx context.Context) []deadGroup {
 		cached = nil
 	}
 	c.origins = make(map[originKey]*errorOrigin)
-	c.groups, c.expiry, c.erasedCount = nil, time.Time{}, erased
+	c.groups = nil
+	c.expiry = time.Time{}
+	c.erasedCount = erased
 	for after, more := uint64(0), true; more; {
 		more = false
 		_, _ = stateview.Everything.Read(ctx, h.cfg.Node, 0, func(m stateview.View) { // the error is ignored, as in readState

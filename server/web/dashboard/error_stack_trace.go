@@ -40,7 +40,8 @@ func (b traceBlock) Lines() (out []traceLine) {
 }
 
 func (h *Handler) taskStackTrace(ctx context.Context, t *taskraftv1.Task) *stackTrace {
-	trace, title := parseStackTrace(t.GetError()), traceback.Title(t.GetError())
+	trace := parseStackTrace(t.GetError())
+	title := traceback.Title(t.GetError())
 	if trace == nil {
 		return nil
 	}
@@ -70,7 +71,8 @@ func parseStackTrace(text string) *stackTrace {
 	}
 	t := &stackTrace{Headline: traceback.Headline(text)}
 	_, rest, _ := strings.Cut(text, "\n")
-	parts, hasOwnFrame := traceback.Parse(strings.TrimLeft(rest, "\r\n")), false
+	parts := traceback.Parse(strings.TrimLeft(rest, "\r\n"))
+	hasOwnFrame := false
 	for _, p := range parts {
 		hasOwnFrame = hasOwnFrame || (p.Language != 0 && !p.Library)
 	}

@@ -62,7 +62,9 @@ func (r *reverseEventReader) done() bool { return !(events.Cursor{Index: r.oldes
 
 // next returns the matching events of the next older span, newest first.
 func (r *reverseEventReader) next() ([]*taskraftv1.Event, error) {
-	from, to, start := events.Cursor{Index: r.oldest}, r.position, time.Now()
+	from := events.Cursor{Index: r.oldest}
+	to := r.position
+	start := time.Now()
 	last := to.Index // the newest entry of the span
 	if to.Sub == 0 {
 		last--

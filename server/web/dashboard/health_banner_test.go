@@ -19,8 +19,13 @@ func allFindings() []healthcheck.Finding {
 	status := func(name string) *taskraftv1.GetStatusResponse {
 		return &taskraftv1.GetStatusResponse{Name: name, ClusterId: "c", FeatureLevel: 1, Security: "mixed"}
 	}
-	a, b, c := status("a"), status("b"), status("c")
-	a.Alarms, b.Role, b.ClusterId, c.Role = append(cluster.AllAlarms(), "ON_FIRE"), "isolated", "other", "joining"
+	a := status("a")
+	b := status("b")
+	c := status("c")
+	a.Alarms = append(cluster.AllAlarms(), "ON_FIRE")
+	b.Role = "isolated"
+	b.ClusterId = "other"
+	c.Role = "joining"
 	a.Warnings = cluster.AllWarnings()
 	a.Archive = &taskraftv1.ArchiveStatus{TasksRemovedUntil: timestamppb.Now()}
 	a.Blobs = &taskraftv1.BlobStatus{Waiting: 1}

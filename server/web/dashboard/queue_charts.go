@@ -23,7 +23,9 @@ func (h *Handler) drawQueue(scope stateview.Scope, span *timeSpan, queue string,
 		}
 		return chart.Missing
 	})})
-	failures.Unit, failures.Least, failures.Sparse = "%", 4, true
+	failures.Unit = "%"
+	failures.Least = 4
+	failures.Sparse = true
 	waits := t.percentileChart("waits", "Wait time", func(s *timeseries.Step) *timeseries.Histogram { return &queueAttempts(s, queue).Waits })
 	runs := t.percentileChart("runtimes", "Run time", func(s *timeseries.Step) *timeseries.Histogram { return &queueAttempts(s, queue).Runs })
 	trend := h.scopedTrend(scope, queue)
@@ -73,6 +75,8 @@ func (t *stepSeries) percentileChart(id, title string, histogram func(*timeserie
 		chart.Line{Name: "p95", Class: "q1", Values: quantile(0.95, unit)},
 		chart.Line{Name: "p99", Class: "q0 dash2", Values: quantile(0.99, unit)},
 	)
-	c.Unit, c.Least, c.Sparse = name, 1, true
+	c.Unit = name
+	c.Least = 1
+	c.Sparse = true
 	return c
 }

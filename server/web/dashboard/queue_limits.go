@@ -38,7 +38,8 @@ func (h *Handler) loadLimitsForm(r *http.Request) (string, any, error) {
 	if err != nil {
 		return "", nil, err
 	}
-	f, s := &limitsForm{&form{Values: url.Values{}}, r.PathValue("name")}, resp.GetQueue().GetSettings()
+	f := &limitsForm{&form{Values: url.Values{}}, r.PathValue("name")}
+	s := resp.GetQueue().GetSettings()
 	for name, n := range map[string]uint64{"max_running": uint64(s.GetMaxRunning()), "max_running_per_key": uint64(s.GetMaxRunningPerKey()), "max_tasks": s.GetMaxTasks()} {
 		if n > 0 {
 			f.Set(name, fmt.Sprint(n))
@@ -83,7 +84,8 @@ func (h *Handler) handleSetLimits(w http.ResponseWriter, r *http.Request) {
 	if !ok {
 		return
 	}
-	f, settings := &limitsForm{typed, r.PathValue("name")}, make(map[string]any)
+	f := &limitsForm{typed, r.PathValue("name")}
+	settings := make(map[string]any)
 	var mask []string
 	for _, field := range limitFields {
 		v := f.trimmed(field.Name)

@@ -59,7 +59,9 @@ func (h *Handler) queueTrends() map[string]queueTrend {
 			if i == 0 {
 				t.Attempts = found.Attempts
 			}
-			t.Failing, t.Waiting, t.Running = cmp.Or(t.Failing, found.Failing), cmp.Or(t.Waiting, found.Waiting), cmp.Or(t.Running, found.Running)
+			t.Failing = cmp.Or(t.Failing, found.Failing)
+			t.Waiting = cmp.Or(t.Waiting, found.Waiting)
+			t.Running = cmp.Or(t.Running, found.Running)
 			c.merged[name] = t
 		}
 	}

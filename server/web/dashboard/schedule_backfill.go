@@ -81,7 +81,8 @@ func (h *Handler) handleBackfill(w http.ResponseWriter, r *http.Request) {
 		redirect(w, r, withParam("/ui/schedules", "after", apiResp.Header.Get("Taskraft-Index")))
 		return
 	default:
-		f.Times, f.Previewed = formatInZone(toTimes(resp.GetFireTimes()), f.Zone), true
+		f.Times = formatInZone(toTimes(resp.GetFireTimes()), f.Zone)
+		f.Previewed = true
 	}
 	h.redisplayForm(w, r, apiResp.Status, "backfill", f.title(), f)
 }

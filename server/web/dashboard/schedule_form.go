@@ -103,7 +103,9 @@ func (f *scheduleForm) previewTimes() {
 		f.setError("cron", capitalize(err.Error()))
 		return
 	}
-	f.Zone, f.Next, f.Looked = zoneName(zone), formatInZone(parsed.Upcoming(time.Now(), previewFireTimes), zone), rule+" "+zone
+	f.Zone = zoneName(zone)
+	f.Next = formatInZone(parsed.Upcoming(time.Now(), previewFireTimes), zone)
+	f.Looked = rule + " " + zone
 	f.Never = len(f.Next) == 0
 }
 

@@ -48,7 +48,9 @@ func (f *scheduleForm) editTask(task map[string]any, old *taskraftv1.TaskSpec) {
 			delete(task, "queue")
 		}
 	}
-	cmd, kind, payload := edited("cmd", textAreaNormalizer), edited("kind", inputNormalizer), edited("payload", textAreaNormalizer)
+	cmd := edited("cmd", textAreaNormalizer)
+	kind := edited("kind", inputNormalizer)
+	payload := edited("payload", textAreaNormalizer)
 	if !cmd && !kind && !payload {
 		return
 	}

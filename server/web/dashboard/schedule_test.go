@@ -63,7 +63,8 @@ func TestSchedulePreviewTimes(t *testing.T) {
 
 // An older run that was retried does not hide the failure of the newest.
 func TestScheduleNewestRun(t *testing.T) {
-	retried, dead := &taskraftv1.ScheduleRun{Task: 1, State: taskraftv1.TaskState_SUCCEEDED}, &taskraftv1.ScheduleRun{Task: 2, State: taskraftv1.TaskState_DEAD}
+	retried := &taskraftv1.ScheduleRun{Task: 1, State: taskraftv1.TaskState_SUCCEEDED}
+	dead := &taskraftv1.ScheduleRun{Task: 2, State: taskraftv1.TaskState_DEAD}
 	row := scheduleRow{Schedule: &taskraftv1.Schedule{LastRun: retried, History: []*taskraftv1.ScheduleRun{retried, {Skipped: "OVERLAP"}, dead}}}
 	if got := row.NewestRun(); got != dead {
 		t.Errorf("got %v, want %v", got, dead)

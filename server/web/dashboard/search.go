@@ -56,7 +56,9 @@ func (h *Handler) handleSearch(w http.ResponseWriter, r *http.Request) {
 			s = &searcher{h: h, r: r, text: text, lowerText: strings.ToLower(text)}
 			p.Groups = s.searchAll()
 		}
-		p.Cut, p.Further, p.FurtherOutput = s.notices, s.continueURL, s.continueOutputURL
+		p.Cut = s.notices
+		p.Further = s.continueURL
+		p.FurtherOutput = s.continueOutputURL
 		if to := p.soleResultURL(s.category != ""); to != "" {
 			redirect(w, r, "/"+to)
 			return
@@ -106,7 +108,9 @@ func filterListURL(text string) string {
 		name, known := filterParamsByTerm[m[1]+strings.TrimRight(m[2], "=")]
 		value := unquote(m[3])
 		if key, isLabel := strings.CutPrefix(m[1], "label."); isLabel {
-			name, known, value = "label", true, formatLabel(unquote(key), value)
+			name = "label"
+			known = true
+			value = formatLabel(unquote(key), value)
 		}
 		if !known {
 			return ""

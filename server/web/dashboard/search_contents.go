@@ -61,7 +61,8 @@ func (s *searcher) findInContents() []searchGroup {
 		tasks.Items = append(tasks.Items, newTaskResult(t.GetId(), taskNote(t), s.excerpt(append(texts, string(t.GetResult()))...)))
 	}
 	if to := resp.GetSearchedTo(); to != 0 {
-		s.notices, s.continueURL = append(s.notices, "Payloads, results and errors: searched back to task "+formatNumber(to)+"."), tasks.All
+		s.notices = append(s.notices, "Payloads, results and errors: searched back to task "+formatNumber(to)+".")
+		s.continueURL = tasks.All
 	}
 	s.addWarning(resp.GetWarning())
 	tasks.More = len(tasks.Items) == maxResultsPerGroup && resp.GetNextPageToken() != ""

@@ -55,7 +55,8 @@ func (s *searcher) findBatchesByName(m stateview.View) searchGroup {
 		return g
 	}
 	for b := range takeFirst(m.Batches(), maxScannedNames) {
-		to, id := "ui/batches/"+strconv.FormatUint(b.ID, 10), "batch "+strconv.FormatUint(b.ID, 10)
+		to := "ui/batches/" + strconv.FormatUint(b.ID, 10)
+		id := "batch " + strconv.FormatUint(b.ID, 10)
 		if b.RequestID == s.text {
 			g.Items = slices.Insert(g.Items, 0, searchResult{To: to, Text: id, Note: "by its idempotency key", Exact: true})
 		} else if b.Name != "" && !g.add(s, to, b.Name, id) {

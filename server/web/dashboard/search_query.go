@@ -109,7 +109,8 @@ func (s *searcher) findTasksByID(m stateview.View) searchGroup {
 			continue
 		}
 		seen[by.id] = true
-		text, note := "task "+strconv.FormatUint(by.id, 10), "its record was removed"
+		text := "task " + strconv.FormatUint(by.id, 10)
+		note := "its record was removed"
 		if t != nil {
 			note = strings.ToLower(t.State.String()) + ", queue " + t.Queue
 		}

@@ -126,7 +126,9 @@ func (h *Handler) loadTaskPage(r *http.Request) (string, any, error) {
 	v.Life.Reading = !complete
 	v.Texts, v.Values = taskTextBlocks(t, output, v.Output.hasCompleteLastAttempt(t)), publishedValues(t, v.Life.Flow)
 	h.addPreviews(r, id, v.allTextBlocks())
-	v.Trace, v.Graph, v.Place = h.taskStackTrace(ctx, t), h.loadPipeline(ctx, t, v.Related), h.describeQueuePosition(ctx, t)
+	v.Trace = h.taskStackTrace(ctx, t)
+	v.Graph = h.loadPipeline(ctx, t, v.Related)
+	v.Place = h.describeQueuePosition(ctx, t)
 	for _, x := range v.Texts {
 		x.To = fmt.Sprintf("ui/tasks/%d/%s", id, x.Part)
 	}

@@ -51,7 +51,8 @@ func (h *Handler) downloadBlob(w http.ResponseWriter, from *http.Request, t *tas
 		ref = "payload"
 	}
 	r := from.Clone(from.Context())
-	r.URL, r.Header = &url.URL{Path: fmt.Sprintf("/v1/tasks/%d/blobs/%s", t.GetId(), ref)}, http.Header{}
+	r.URL = &url.URL{Path: fmt.Sprintf("/v1/tasks/%d/blobs/%s", t.GetId(), ref)}
+	r.Header = http.Header{}
 	h.cfg.API.ServeHTTP(w, r)
 }
 

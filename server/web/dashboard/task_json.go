@@ -94,7 +94,9 @@ func inlineJSON(raw []byte, force bool) (line string, short bool) {
 				continue
 			}
 			if isOpening := ok; isOpening {
-				open, separator, expectKey = append(open, delim), "", delim == '{'
+				open = append(open, delim)
+				separator = ""
+				expectKey = delim == '{'
 				continue
 			}
 		}

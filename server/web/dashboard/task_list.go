@@ -84,7 +84,9 @@ func (h *Handler) loadTaskList(r *http.Request) (string, any, error) {
 		p.Tabs = p.tabs()
 		return "Tasks", p, err
 	}
-	p.Tasks, p.SearchedTo, p.Warning = resp.GetTasks(), resp.GetSearchedTo(), resp.GetWarning()
+	p.Tasks = resp.GetTasks()
+	p.SearchedTo = resp.GetSearchedTo()
+	p.Warning = resp.GetWarning()
 	p.counts = h.countByState(r.Context(), p.Filter)
 	p.Tabs = p.tabs()
 	if q.Get("page") != "" {

@@ -107,12 +107,16 @@ func newOutputCard(t *taskraftv1.Task, a *taskraftv1.AttemptOutput) *outputCard 
 	}
 	for _, e := range t.GetEnded() {
 		if e.GetFence() == a.GetFence() {
-			c.Outcome, c.Worker, c.Note = e.GetCause(), e.GetWorkerId(), e.GetError()
+			c.Outcome = e.GetCause()
+			c.Worker = e.GetWorkerId()
+			c.Note = e.GetError()
 		}
 	}
 	switch p := parseCommandResult(t, t.GetResult()); {
 	case t.GetFinishTime() == nil && t.GetAttempt().GetFence() == a.GetFence():
-		c.Outcome, c.Worker, c.Note = "running", t.GetAttempt().GetWorkerId(), ""
+		c.Outcome = "running"
+		c.Worker = t.GetAttempt().GetWorkerId()
+		c.Note = ""
 	case p != nil && t.GetFinishTime() != nil && a.GetFence() == lastFence(t):
 		c.Note = p.exitSummary()
 	}
@@ -124,7 +128,9 @@ func newOutputCard(t *taskraftv1.Task, a *taskraftv1.AttemptOutput) *outputCard 
 func (c *outputCard) read(reader *outputReader, from uint64, mark string, fold bool) error {
 	var lines []styledText
 	var text []byte // contiguous bytes of one stream; buffered because chunks may split characters and lines
-	position, remaining, stderr := from, outputCardBytes, false
+	position := from
+	remaining := outputCardBytes
+	stderr := false
 	skipTo := func(offset uint64) {
 		lines, text = appendLines(lines, text, stderr, mark), nil
 		if offset > position {
@@ -141,7 +147,9 @@ func (c *outputCard) read(reader *outputReader, from uint64, mark string, fold b
 		}
 		data := chunk.GetData()[min(position, chunkEnd(chunk))-chunk.GetOffset():]
 		data = data[:min(len(data), remaining)]
-		text, stderr, position = append(text, data...), isStderr(chunk), position+uint64(len(data))
+		text = append(text, data...)
+		stderr = isStderr(chunk)
+		position = position + uint64(len(data))
 		c.Stderr = c.Stderr || (stderr && len(data) > 0)
 		remaining -= len(data)
 		if remaining == 0 {

@@ -119,7 +119,8 @@ func layOutPipeline(ids []uint64, parents map[uint64][]uint64, describe func(uin
 			columns[e[1]] = max(columns[e[1]], columns[e[0]]+1)
 		}
 	}
-	heights, rows := make([]int, slices.Max(columns)+1), make([]int, len(ids))
+	heights := make([]int, slices.Max(columns)+1)
+	rows := make([]int, len(ids))
 	for i, column := range columns {
 		rows[i] = heights[column]
 		heights[column]++
@@ -132,7 +133,9 @@ func layOutPipeline(ids []uint64, parents map[uint64][]uint64, describe func(uin
 	}
 	for _, e := range edges {
 		from, to := p.Boxes[e[0]], p.Boxes[e[1]]
-		x, y, endY := from.X+boxWidth, from.Y+boxHeight/2, to.Y+boxHeight/2
+		x := from.X + boxWidth
+		y := from.Y + boxHeight/2
+		endY := to.Y + boxHeight/2
 		p.Edges = append(p.Edges, fmt.Sprintf("M%d %dC%d %d %d %d %d %dm-6 -4l6 4l-6 4", x, y, x+columnGap/2, y, to.X-columnGap/2, endY, to.X, endY))
 	}
 	return p

@@ -77,7 +77,9 @@ func (x *textBlock) setPreview(head []byte) {
 	shown := newTextBlock(x.Title, x.Part, head, false)
 	x.Cut, x.Binary = len(head) < x.Size, shown.Binary
 	if !x.Binary {
-		x.Open, x.Folded, x.Lines = shown.Open, shown.Folded, shown.Lines
+		x.Open = shown.Open
+		x.Folded = shown.Folded
+		x.Lines = shown.Lines
 	}
 }
 

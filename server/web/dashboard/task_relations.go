@@ -97,7 +97,9 @@ func (b *relationBuilder) newNode(id uint64) taskNode {
 // newGroup returns a group with nodes for the first tasks, unsuccessful ones first, and counts for
 // the rest. It reorders ids.
 func (b *relationBuilder) newGroup(title string, ids []uint64) relationGroup {
-	g, rest, states := relationGroup{Title: title}, make(map[string]int), make(map[uint64]string, len(ids))
+	g := relationGroup{Title: title}
+	rest := make(map[string]int)
+	states := make(map[uint64]string, len(ids))
 	for _, id := range ids {
 		states[id] = b.taskState(id)
 	}

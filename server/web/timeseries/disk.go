@@ -34,7 +34,9 @@ type diskWriter struct {
 }
 
 func (d *diskWriter) start(st *Store, dir string, log *slog.Logger) {
-	d.store, d.dir, d.log = st, dir, log
+	d.store = st
+	d.dir = dir
+	d.log = log
 	d.wakeup, d.stopping = make(chan struct{}, 1), make(chan struct{})
 	d.loaded, d.done = make(chan struct{}), make(chan struct{})
 	if dir == "" {

@@ -49,7 +49,9 @@ type errorLog struct {
 // RecordFailure counts a failure. It ignores a failure that an earlier process has already counted,
 // because a master replays the end of its log when it starts.
 func (st *Store) RecordFailure(key ErrorKey, f cluster.Failure) {
-	l, at, n := &st.errors, time.Unix(0, f.At), uint64(f.Count)
+	l := &st.errors
+	at := time.Unix(0, f.At)
+	n := uint64(f.Count)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !at.After(l.loadedThrough) {
@@ -60,7 +62,9 @@ func (st *Store) RecordFailure(key ErrorKey, f cluster.Failure) {
 		e = &Error{ErrorKey: key, First: at}
 		l.put(e)
 	}
-	e.Count, e.Last, e.Example = e.Count+n, at, f.Task
+	e.Count = e.Count + n
+	e.Last = at
+	e.Example = f.Task
 	if len(e.Workers) < maxWorkersPerError && !slices.Contains(e.Workers, f.Worker) {
 		e.Workers = append(e.Workers, f.Worker)
 	}
@@ -127,7 +131,9 @@ func (l *errorLog) list() []Error {
 			continue
 		}
 		x := *e
-		x.Workers, x.Minutes, x.Hours = slices.Clone(e.Workers), slices.Clone(e.Minutes), slices.Clone(e.Hours)
+		x.Workers = slices.Clone(e.Workers)
+		x.Minutes = slices.Clone(e.Minutes)
+		x.Hours = slices.Clone(e.Hours)
 		x.Steps = slices.Clone(e.Steps)
 		out = append(out, x)
 	}

@@ -12,7 +12,9 @@ import (
 // TestErrorsSurviveARestart also checks that failures that the master replays are not counted
 // twice.
 func TestErrorsSurviveARestart(t *testing.T) {
-	dir, key, began := t.TempDir(), ErrorKey{"mail", "send", "mailbox # is full"}, time.Unix(hourStart(3*time.Hour), 0)
+	dir := t.TempDir()
+	key := ErrorKey{"mail", "send", "mailbox # is full"}
+	began := time.Unix(hourStart(3*time.Hour), 0)
 	fail := func(h *Store, task uint64, after time.Duration, worker string) {
 		h.RecordFailure(key, cluster.Failure{Task: task, At: began.Add(after).UnixNano(), Worker: worker, Count: 2})
 	}

@@ -72,7 +72,9 @@ func (c *submitter) feedArchive(ctx context.Context) {
 func (c *submitter) submitShortLived(ctx context.Context) {
 	specs := []*fsmpb.TaskSpec{{}, {Require: []*fsmpb.Label{{Key: "no", Value: "worker"}}, ExpiresIn: fsm.Second}}
 	for i, s := range specs {
-		s.Queue, s.Kind, s.Retain = "a", "k", new(int64(shortRetention))
+		s.Queue = "a"
+		s.Kind = "k"
+		s.Retain = new(int64(shortRetention))
 		s.RequestId, s.Payload = fmt.Sprintf("%s-%d-%d", c.name, c.seq+1, i), fmt.Append(nil, c.rng.Uint64())
 	}
 	start := nowNanos()

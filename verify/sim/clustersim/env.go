@@ -181,7 +181,8 @@ func (env *simEnv) simulate() {
 	}
 	for i := range env.swarm.workers {
 		w := newWorker(env, i)
-		env.workers, env.callers = append(env.workers, w), append(env.callers, w.caller)
+		env.workers = append(env.workers, w)
+		env.callers = append(env.callers, w.caller)
 		workers.Go(func() { w.run(ctx) })
 	}
 	faultCtx, stopFaults := context.WithTimeout(ctx, env.swarm.duration)
@@ -239,7 +240,13 @@ func (env *simEnv) heal() {
 	env.faultsOver.Store(true)
 	env.net.mu.Lock()
 	for _, l := range env.net.links {
-		l.cut, l.reject, l.lossRate, l.lateRate, l.stallRate, l.cloggedUntil, l.narrowUntil = false, false, 0, 0, 0, time.Time{}, time.Time{}
+		l.cut = false
+		l.reject = false
+		l.lossRate = 0
+		l.lateRate = 0
+		l.stallRate = 0
+		l.cloggedUntil = time.Time{}
+		l.narrowUntil = time.Time{}
 		for p := range l.pipes {
 			p.resend(time.Now())
 		}

@@ -154,11 +154,15 @@ func (j *journal) recordEvent(e cluster.AppliedEntry, v *fsm.Event) {
 func toCheckerEvent(v *fsm.Event) checker.Event {
 	out := checker.Event{Kind: v.Kind.String(), Cause: v.Cause.String(), Fence: v.Fence, Session: v.Session}
 	if t := v.Task; t != nil {
-		out.Task, out.State, out.Generation = t.ID, t.State.String(), t.Generation
+		out.Task = t.ID
+		out.State = t.State.String()
+		out.Generation = t.Generation
 		if v.Kind == fsm.TaskTrimmed { // the other fields are available only on some masters
 			return out
 		}
-		out.Failures, out.Crashes, out.RequestID = t.Failures, t.Crashes, t.RequestID
+		out.Failures = t.Failures
+		out.Crashes = t.Crashes
+		out.RequestID = t.RequestID
 		if intentKey, ok := bytes.CutPrefix(t.Payload, []byte(intentPrefix)); ok {
 			out.Intent = string(intentKey)
 		}

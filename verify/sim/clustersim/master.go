@@ -166,15 +166,26 @@ func (m *master) removeDisk(proc *masterProcess) {
 
 func (m *master) config(proc *masterProcess) cluster.Config {
 	c := cluster.DefaultConfig()
-	c.Name, c.Bind, c.DataDir = masterName(m.index), raftAddress(m.index), proc.disk.dir
-	c.GRPC, c.HTTP, c.Version = apiAddress(m.index), masterName(m.index)+":2", "sim"
+	c.Name = masterName(m.index)
+	c.Bind = raftAddress(m.index)
+	c.DataDir = proc.disk.dir
+	c.GRPC = apiAddress(m.index)
+	c.HTTP = masterName(m.index) + ":2"
+	c.Version = "sim"
 	for i := range m.swarm.masters {
 		c.Peers = append(c.Peers, cluster.Peer{Name: masterName(i), Raft: raftAddress(i)})
 	}
-	c.SnapshotBytes, c.SnapshotAge, c.TailBytes = m.swarm.snapshotBytes, m.swarm.snapshotAge, m.swarm.tailBytes
-	c.EventBytes, c.QueueDepth, c.SessionTTL, c.ObservedDeath = 1<<20, 1024, sessionTTL, m.swarm.observedDeath
+	c.SnapshotBytes = m.swarm.snapshotBytes
+	c.SnapshotAge = m.swarm.snapshotAge
+	c.TailBytes = m.swarm.tailBytes
+	c.EventBytes = 1 << 20
+	c.QueueDepth = 1024
+	c.SessionTTL = sessionTTL
+	c.ObservedDeath = m.swarm.observedDeath
 	c.Logger, c.Negotiator = m.log, proc.negotiator
-	c.Admit, c.AutoRejoin, c.ScrubInterval = m.requestJoin, proc.intactDir == "", m.swarm.scrubInterval
+	c.Admit = m.requestJoin
+	c.AutoRejoin = proc.intactDir == ""
+	c.ScrubInterval = m.swarm.scrubInterval
 	if proc.joins {
 		c.Join, c.Rejoin = m.requestJoin, true
 	}

@@ -30,7 +30,9 @@ func TestClusterKeyRotation(t *testing.T) {
 	}
 	dir := inMemoryDir(t)
 	synctest.Test(t, func(t *testing.T) {
-		file, old, next := filepath.Join(dir, "cluster.key"), trust.NewKey(), trust.NewKey()
+		file := filepath.Join(dir, "cluster.key")
+		old := trust.NewKey()
+		next := trust.NewKey()
 		write := func(lines ...string) {
 			if err := os.WriteFile(file, []byte(strings.Join(lines, "\n")), 0o600); err != nil {
 				t.Fatal(err)

@@ -26,7 +26,9 @@ func TestSlowLeaderHandsOver(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			withScriptedCluster(t, *firstSeed, len(tt.delays), nil, func(c scriptedCluster) {
 				leader, followers := c.leaderAndFollowers()
-				masters, term, start := append([]*master{leader}, followers...), c.highestTerm(), time.Now()
+				masters := append([]*master{leader}, followers...)
+				term := c.highestTerm()
+				start := time.Now()
 				for i, m := range masters {
 					m.updateDisk(func(d *disk) { d.delay = tt.delays[i] })
 					time.AfterFunc(tt.lasts, func() { m.updateDisk(func(d *disk) { d.delay = 0 }) })

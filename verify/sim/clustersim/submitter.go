@@ -108,7 +108,9 @@ func (c *submitter) submit(ctx context.Context) {
 	case a.res.Outcome != fsm.Accepted || len(a.res.IDs) != 1:
 		c.failf("a submit was answered %v %v", a.res.Outcome, a.res.Outcomes)
 	default:
-		op.Outcome, op.Task, op.Index = checker.OK, a.res.IDs[0], a.pos.Index
+		op.Outcome = checker.OK
+		op.Task = a.res.IDs[0]
+		op.Index = a.pos.Index
 		c.lastSeenIndex = max(c.lastSeenIndex, a.pos.Index)
 	}
 	c.journal.recordCall(op)
@@ -149,7 +151,9 @@ func (c *submitter) get(ctx context.Context) {
 	} else if t == nil {
 		c.failf("task %d was acknowledged, and %s does not know it at entry %d (S1)", id, masterName(c.leader), pos.Index)
 	} else {
-		op.Outcome, op.State, op.Index = checker.OK, t.State.String(), pos.Index
+		op.Outcome = checker.OK
+		op.State = t.State.String()
+		op.Index = pos.Index
 		if t.State == fsm.Succeeded {
 			op.Result = string(t.Result)
 		}

@@ -84,7 +84,9 @@ func (c *tenant) newTask(item int) *fsmpb.TaskSpec {
 
 func (c *tenant) debounce(ctx context.Context) {
 	s := c.newTask(0)
-	s.UniqueKey, s.Replace, s.Delay = []string{c.name, "shared"}[c.rng.IntN(2)], true, int64(c.randomDuration(c.rng, 5*time.Second))
+	s.UniqueKey = []string{c.name, "shared"}[c.rng.IntN(2)]
+	s.Replace = true
+	s.Delay = int64(c.randomDuration(c.rng, 5*time.Second))
 	r, ok := c.proposeWithToken(ctx, &fsmpb.Command{Kind: &fsmpb.Command_Submit{Submit: &fsmpb.Submit{Tasks: []*fsmpb.TaskSpec{s}}}})
 	if ok && r.Outcomes[0] == fsm.Replaced {
 		c.reached("task debounced")

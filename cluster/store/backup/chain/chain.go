@@ -28,7 +28,9 @@ func Chains(files []File) []Chain {
 		}
 		c := Chain{Full: f, End: f, Until: f.Time, files: files}
 		for l := range c.logFiles() {
-			c.End, c.Until, c.LogBytes = l, laterTime(c.Until, l.Time), c.LogBytes+l.Size
+			c.End = l
+			c.Until = laterTime(c.Until, l.Time)
+			c.LogBytes = c.LogBytes + l.Size
 		}
 		all = append(all, c)
 	}

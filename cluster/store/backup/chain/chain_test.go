@@ -220,7 +220,8 @@ func TestRetentionIgnoresAnAbandonedTimeline(t *testing.T) {
 
 func TestEncryptionAndKeyRotation(t *testing.T) {
 	withTestEnv(t, func(t *testing.T, w *testEnv) {
-		old, next := strings.Repeat("A", 43)+"=\n", strings.Repeat("E", 43)+"=\n"
+		old := strings.Repeat("A", 43) + "=\n"
+		next := strings.Repeat("E", 43) + "=\n"
 		use := func(text string) {
 			keys, err := keyring.Parse(text)
 			must(t, err)

@@ -83,7 +83,8 @@ func (w *testEnv) Entry(index uint64) (Entry, error) {
 func (w *testEnv) Freeze(context.Context) (backup.Info, func(io.Writer) error, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	s, info := w.machine.Snapshot(), backup.Info{ClusterID: "c1", Index: uint64(len(w.entries)), TakenAt: time.Now()}
+	s := w.machine.Snapshot()
+	info := backup.Info{ClusterID: "c1", Index: uint64(len(w.entries)), TakenAt: time.Now()}
 	return info, func(to io.Writer) error { return backup.Write(to, info, s) }, nil
 }
 

@@ -139,14 +139,21 @@ func (s *Shipper) resume(ctx context.Context) error {
 		s.restorableAt, s.fullAt = now, now
 		return nil
 	}
-	s.timeline, s.gaplessAfter, s.shipped = datadir.NewID(), applied, applied
+	s.timeline = datadir.NewID()
+	s.gaplessAfter = applied
+	s.shipped = applied
 	if len(chains) == 0 {
 		return nil
 	}
 	c := chains[0]
-	s.restorableAt, s.fullAt = now.Add(min(0, c.Until.Sub(clusterNow))), now.Add(min(0, c.Full.Time.Sub(clusterNow)))
+	s.restorableAt = now.Add(min(0, c.Until.Sub(clusterNow)))
+	s.fullAt = now.Add(min(0, c.Full.Time.Sub(clusterNow)))
 	if canResume {
-		s.timeline, s.gaplessAfter, s.shipped, s.full, s.logBytes = c.Full.Timeline, c.Full.Last, c.End.Last, c.Full, c.LogBytes
+		s.timeline = c.Full.Timeline
+		s.gaplessAfter = c.Full.Last
+		s.shipped = c.End.Last
+		s.full = c.Full
+		s.logBytes = c.LogBytes
 		s.unverifiedFull = &c.Full
 	}
 	return nil

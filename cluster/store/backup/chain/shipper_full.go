@@ -34,7 +34,8 @@ func (s *Shipper) runFullBackups(ctx context.Context) {
 		case s.isFullBackupDue():
 			err = s.takeFullBackup(ctx)
 		case time.Since(auditedAt) >= auditInterval:
-			auditedAt, err = time.Now(), errors.Join(s.audit(ctx), s.verifyInheritedBackup(ctx))
+			auditedAt = time.Now()
+			err = errors.Join(s.audit(ctx), s.verifyInheritedBackup(ctx))
 		}
 		if s.reportFailure(ctx, err) {
 			delay = min(max(2*delay, s.cfg.LogInterval), maxBackoffIntervals*s.cfg.LogInterval)
@@ -63,7 +64,12 @@ func (s *Shipper) takeFullBackup(ctx context.Context) error {
 	}
 	s.unverifiedFull = nil
 	s.counters.Bytes.Add(uint64(f.Size))
-	s.updateProgress(func() { s.full, s.logBytes, s.fullAt, s.restorableAt = f, 0, start, laterTime(s.restorableAt, start) })
+	s.updateProgress(func() {
+		s.full = f
+		s.logBytes = 0
+		s.fullAt = start
+		s.restorableAt = laterTime(s.restorableAt, start)
+	})
 	s.log.Info("full backup stored", slog.Uint64("index", f.Last), slog.Int64("bytes", f.Size), slog.Duration("dur", time.Since(start)))
 	for _, old := range expiredFiles(files, f, f.Time.Add(-s.cfg.Retention)) {
 		if err := s.cfg.Remove(ctx, old); err != nil { // a bucket may lock its objects for longer than the retention

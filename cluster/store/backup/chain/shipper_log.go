@@ -92,7 +92,9 @@ func (s *Shipper) buildLogFile(ctx context.Context, from, to uint64) (File, []by
 	if err := z.Close(); err != nil {
 		return f, nil, err
 	}
-	f.Last, f.Mark, f.Time = last.Index, last.fingerprint(), s.source.Now()
+	f.Last = last.Index
+	f.Mark = last.fingerprint()
+	f.Time = s.source.Now()
 	if e, err := fsm.DecodeEntry(lastData); err == nil { // fails if no entry has a timestamp
 		f.Time = time.Unix(0, e.Now)
 	}

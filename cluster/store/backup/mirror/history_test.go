@@ -72,7 +72,10 @@ func restoreFakeSource(t *testing.T, r chain.Repository, state fsm.Archive) (*fa
 
 func TestStoreTracksHistoryChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		dir, source, counters, erased := t.TempDir(), new(fakeSource), new(chain.Counters), uint64(0)
+		dir := t.TempDir()
+		source := new(fakeSource)
+		counters := new(chain.Counters)
+		erased := uint64(0)
 		cfg := chain.Config{Repository: chain.Repository{Store: chain.Dir(dir)}, Retention: time.Hour}
 		u := NewUploader(cfg, "c", counters, discardLogger, source)
 		pass := func(complete bool) (files []string) {
@@ -119,7 +122,9 @@ func TestStoreTracksHistoryChanges(t *testing.T) {
 		}
 		restores("with a damaged file", 39)
 
-		source.data[3], source.data[4], erased = 0, 0, fsm.KeepErasures+1
+		source.data[3] = 0
+		source.data[4] = 0
+		erased = fsm.KeepErasures + 1
 		restores("with forgotten deletions", 0)
 		pass(true)
 		restores("after many deletions", 38)

@@ -128,7 +128,9 @@ func (u *Uploader) refreshListing(ctx context.Context) error {
 	}
 	u.deletions.files, files = splitDeletionFiles(files)
 	u.deletions.listed = true
-	u.files, u.listedAt, u.lastManifest = map[string][]*storedFile{}, time.Now(), nil
+	u.files = map[string][]*storedFile{}
+	u.listedAt = time.Now()
+	u.lastManifest = nil
 	for _, f := range files {
 		u.files[f.Timeline] = append(u.files[f.Timeline], &storedFile{File: f})
 	}

@@ -113,7 +113,8 @@ func decodeEntry(b []byte, index uint64, out *raft.Log) error {
 	if len(b) < entryHeaderSize || int64(len(b)) < entryLen(b) {
 		return fmt.Errorf("entry %d is truncated: %w", index, ErrDamaged)
 	}
-	data, ext := int(binary.LittleEndian.Uint32(b[16:])), int(binary.LittleEndian.Uint32(b[20:]))
+	data := int(binary.LittleEndian.Uint32(b[16:]))
+	ext := int(binary.LittleEndian.Uint32(b[20:]))
 	*out = raft.Log{
 		Index: index, Term: binary.LittleEndian.Uint64(b), Type: raft.LogType(b[24]),
 		Extensions: b[entryHeaderSize : entryHeaderSize+ext : entryHeaderSize+ext],
@@ -130,7 +131,8 @@ func walkBatch(payload []byte, visit func(l *raft.Log, offset int) error) error 
 	if len(payload) < batchHeaderSize {
 		return fmt.Errorf("batch of %d bytes: %w", len(payload), ErrDamaged)
 	}
-	index, n := binary.LittleEndian.Uint64(payload), binary.LittleEndian.Uint32(payload[8:])
+	index := binary.LittleEndian.Uint64(payload)
+	n := binary.LittleEndian.Uint32(payload[8:])
 	pos := batchHeaderSize
 	var l raft.Log
 	for range n {

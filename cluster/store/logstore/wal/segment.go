@@ -53,7 +53,8 @@ func readHeader(f io.ReaderAt) (h segmentHeader, err error) {
 	if !bytes.Equal(b[:8], magic[:]) {
 		return h, fmt.Errorf("not a log segment: %w", ErrDamaged)
 	}
-	stored, computed := binary.LittleEndian.Uint32(b[60:]), crc32.Checksum(b[:60], castagnoli)
+	stored := binary.LittleEndian.Uint32(b[60:])
+	computed := crc32.Checksum(b[:60], castagnoli)
 	if stored != computed {
 		return h, fmt.Errorf("header checksum mismatch (stored %08x, computed %08x): %w", stored, computed, ErrDamaged)
 	}

@@ -103,7 +103,8 @@ func (s *sparePool) recycle(old []*segment, syncDir func() error) error {
 	var kept []spareFile
 	parent := filepath.Dir(s.dir)
 	for _, o := range old {
-		from, to := filepath.Join(s.dir, segmentName(o.number)), filepath.Join(parent, fmt.Sprint(recycledPrefix, o.number))
+		from := filepath.Join(s.dir, segmentName(o.number))
+		to := filepath.Join(parent, fmt.Sprint(recycledPrefix, o.number))
 		if o.size == s.size && os.Rename(from, to) == nil {
 			kept = append(kept, spareFile{to, time.Now(), true, o.number, o.encode()})
 		} else if err := os.Remove(from); err != nil && !errors.Is(err, fs.ErrNotExist) {

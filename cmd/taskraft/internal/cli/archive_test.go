@@ -97,7 +97,8 @@ func TestArchiveExport(t *testing.T) {
 
 func TestExportWithARestrictedToken(t *testing.T) {
 	dir := t.TempDir()
-	key, token := filepath.Join(dir, "cluster.key"), filepath.Join(dir, "support.token")
+	key := filepath.Join(dir, "cluster.key")
+	token := filepath.Join(dir, "support.token")
 	run(t, "key", "new", key).wantCode(t, exit.OK)
 	m := startSoloMaster(t, "--cluster-key-file", key)
 	admin := func(args ...string) {

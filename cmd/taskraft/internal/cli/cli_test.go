@@ -91,7 +91,9 @@ func writeTempFile(t *testing.T, name, text string) string {
 }
 
 func TestNoTwoSettingsShareAName(t *testing.T) {
-	flags, envs, paths := map[string]bool{}, map[string]bool{}, map[string]bool{}
+	flags := map[string]bool{}
+	envs := map[string]bool{}
+	paths := map[string]bool{}
 	for _, r := range allSettings(new(app.Config)) {
 		for name, seen := range map[string]map[string]bool{r.Flag: flags, r.Env: envs, r.Path: paths} {
 			if name != "" && seen[name] {

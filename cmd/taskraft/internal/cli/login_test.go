@@ -97,7 +97,8 @@ func TestCredentialPrecedence(t *testing.T) {
 	line := func(name string) string { return m.createToken(t, name, "read") }
 	runIn(t, env, line("context"), "login", "--masters", m.addr).wantCode(t, exit.OK)
 	file := writeTempFile(t, "a.token", "# for the test\n"+line("file")+"\n")
-	variable, settings := "TASKRAFT_TOKEN="+line("variable"), writeTempFile(t, "taskraft.yaml", "token_file: "+file)
+	variable := "TASKRAFT_TOKEN=" + line("variable")
+	settings := writeTempFile(t, "taskraft.yaml", "token_file: "+file)
 	keyed := writeTempFile(t, "key.yaml", "cluster_key_file: "+m.keyFile)
 	for _, tt := range []struct {
 		name string

@@ -71,7 +71,8 @@ func startSoloMaster(t *testing.T, args ...string) *soloMaster {
 
 func TestCustomTLSCertificate(t *testing.T) {
 	dir := t.TempDir()
-	key, cert := filepath.Join(dir, "cluster.key"), filepath.Join(dir, "web.pem")
+	key := filepath.Join(dir, "cluster.key")
+	cert := filepath.Join(dir, "web.pem")
 	run(t, "key", "new", key).wantCode(t, exit.OK)
 	run(t, "key", "cert", cert, "--cluster-key-file", key, "--for", "1h").wantCode(t, exit.OK) // any certificate and key will do
 	m := startSoloMaster(t, "--cluster-key-file", key, "--tls-cert", cert, "--tls-key", cert)
@@ -98,7 +99,9 @@ func TestCustomTLSCertificate(t *testing.T) {
 
 func TestMasterRejectsUnusableCertificates(t *testing.T) {
 	dir := t.TempDir()
-	key, one, other := filepath.Join(dir, "cluster.key"), filepath.Join(dir, "one.pem"), filepath.Join(dir, "other.pem")
+	key := filepath.Join(dir, "cluster.key")
+	one := filepath.Join(dir, "one.pem")
+	other := filepath.Join(dir, "other.pem")
 	run(t, "key", "new", key).wantCode(t, exit.OK)
 	for _, file := range []string{one, other} {
 		run(t, "key", "cert", file, "--cluster-key-file", key).wantCode(t, exit.OK)
@@ -195,7 +198,8 @@ func TestSameUserIsRejectedWithKeyOrRemoteClients(t *testing.T) {
 // been renamed.
 func TestAuditLog(t *testing.T) {
 	dir := t.TempDir()
-	key, path := filepath.Join(dir, "cluster.key"), filepath.Join(dir, "audit.log")
+	key := filepath.Join(dir, "cluster.key")
+	path := filepath.Join(dir, "audit.log")
 	run(t, "key", "new", key).wantCode(t, exit.OK)
 	m := startSoloMaster(t, "--cluster-key-file", key, "--audit-log", path)
 	await := func(name string) {

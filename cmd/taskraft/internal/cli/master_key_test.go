@@ -12,7 +12,8 @@ import (
 
 func TestKeyCommands(t *testing.T) {
 	dir := t.TempDir()
-	key, cert := filepath.Join(dir, "cluster.key"), filepath.Join(dir, "curl.pem")
+	key := filepath.Join(dir, "cluster.key")
+	cert := filepath.Join(dir, "curl.pem")
 	run(t, "key", "new", key).wantCode(t, exit.OK, "has cluster key ")
 	run(t, "key", "new", key).wantCode(t, exit.Conflict, "exists", "would lose it")
 	run(t, "key", "new").wantCode(t, exit.Usage, "missing")

@@ -79,7 +79,8 @@ func (srv *fakeSubmitServer) submit(tasks []*taskraftv1.TaskSpec) (resp *taskraf
 				srv.idsByRequestID[t.GetRequestId()] = id
 			}
 		}
-		resp.Ids, resp.Existing = append(resp.Ids, id), append(resp.Existing, known)
+		resp.Ids = append(resp.Ids, id)
+		resp.Existing = append(resp.Existing, known)
 	}
 	return resp, lost, nil
 }
@@ -175,7 +176,9 @@ func TestSubmitResumesAfterLostResponse(t *testing.T) {
 				file, want := taskLines(tt.tasks, tt.more)
 				want = slices.DeleteFunc(want, func(kind string) bool { return tt.held != "" && "key-"+kind[1:] == tt.held })
 				srv := newFakeSubmitServer(t)
-				srv.loseResponseKind, srv.applyLostCall, srv.takenUniqueKey = fmt.Sprintf("k%d", tt.lose), apply, tt.held
+				srv.loseResponseKind = fmt.Sprintf("k%d", tt.lose)
+				srv.applyLostCall = apply
+				srv.takenUniqueKey = tt.held
 				args := []string{"submit", "-f", writeTempFile(t, "tasks.jsonl", file), "--masters", srv.cluster.Masters[0].Addr}
 				broken := run(t, args...)
 				broken.wantCode(t, exit.Error, fmt.Sprintf("%d tasks accepted", tt.done), fmt.Sprintf("tasks.jsonl:%d\n", tt.done), "--continue "+tt.position)
@@ -201,7 +204,8 @@ func TestSubmitResumesAfterLostResponse(t *testing.T) {
 func TestSubmitResumeRejectsChangedFile(t *testing.T) {
 	srv := newFakeSubmitServer(t)
 	id := strings.Repeat("A", 26)
-	srv.kinds, srv.idsByRequestID = []string{"other"}, map[string]uint64{id: 1}
+	srv.kinds = []string{"other"}
+	srv.idsByRequestID = map[string]uint64{id: 1}
 	file, _ := taskLines(2, func(int) string { return "" })
 	r := run(t, "submit", "-f", writeTempFile(t, "tasks.jsonl", file), "--masters", srv.cluster.Masters[0].Addr, "--continue", "0+2@"+id)
 	r.wantCode(t, exit.Conflict, "tasks.jsonl:1: this task differs from the one submitted earlier", "--continue 0+2@"+id)
@@ -214,7 +218,9 @@ func TestSubmitResumeRejectsChangedFile(t *testing.T) {
 // position.
 func TestSubmitResumeWhenRequestIDsAreFull(t *testing.T) {
 	srv := newFakeSubmitServer(t)
-	srv.requestIDsFull, srv.loseResponseKind, srv.applyLostCall = true, "k501", true
+	srv.requestIDsFull = true
+	srv.loseResponseKind = "k501"
+	srv.applyLostCall = true
 	file, _ := taskLines(600, func(int) string { return "" })
 	r := run(t, "submit", "-f", writeTempFile(t, "tasks.jsonl", file), "--masters", srv.cluster.Masters[0].Addr)
 	r.wantCode(t, exit.Error, "submitted up to", "it is unknown whether the next 100 tasks arrived",

@@ -106,7 +106,9 @@ func Read(in io.Reader, system bool) (jobs []Job, skipped []Skipped, err error) 
 // applyEnv configures a job with the variables that the lines above it have set.
 func (j *Job) applyEnv(env map[string]string) error {
 	j.Env = maps.Clone(env)
-	j.Zone, j.Dir, j.Shell = env["CRON_TZ"], env["HOME"], "sh"
+	j.Zone = env["CRON_TZ"]
+	j.Dir = env["HOME"]
+	j.Shell = "sh"
 	if shell := env["SHELL"]; shell != "" {
 		j.Shell = shell
 	}

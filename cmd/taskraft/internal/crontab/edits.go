@@ -87,7 +87,9 @@ func diceCoefficient(a, b []string) float64 {
 		case a[0] > b[0]:
 			b = b[1:]
 		default:
-			a, b, shared = a[1:], b[1:], shared+2
+			a = a[1:]
+			b = b[1:]
+			shared = shared + 2
 		}
 	}
 	return float64(shared) / float64(max(total, 1))

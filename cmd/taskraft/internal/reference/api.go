@@ -125,7 +125,9 @@ func toSlice[T any](list interface {
 func (p *apiPage) addService(service protoreflect.ServiceDescriptor) {
 	p.services = append(p.services, "## "+string(service.Name()), renderComment(service))
 	for _, m := range toSlice(service.Methods()) {
-		name, endpoint, binding := string(m.Name()), "gRPC only", "Available over gRPC only."
+		name := string(m.Name())
+		endpoint := "gRPC only"
+		binding := "Available over gRPC only."
 		if i := slices.IndexFunc(p.routes, func(r route) bool { return r.Selector == string(m.FullName()) }); i >= 0 {
 			endpoint, binding = p.routes[i].String(), describeRoute(p.routes[i])
 			if m.IsStreamingClient() && m.IsStreamingServer() {

@@ -80,7 +80,8 @@ func renderReasons() (string, error) {
 // reasonRow returns the table row for a reason. It derives the HTTP status and the exit code by
 // calling the code of the HTTP API and the CLI.
 func reasonRow(spec *ast.ValueSpec) ([]string, error) {
-	name, comment := literalValue(spec), reasonCommentPattern.FindStringSubmatch(spec.Doc.Text())
+	name := literalValue(spec)
+	comment := reasonCommentPattern.FindStringSubmatch(spec.Doc.Text())
 	if comment == nil {
 		return nil, fmt.Errorf("its comment must match %s", reasonCommentPattern)
 	}

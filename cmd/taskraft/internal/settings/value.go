@@ -128,7 +128,9 @@ func OneOf(words ...string) func(string) error {
 			near = lower
 		}
 		if near != "" {
-			e.Do, e.Wrong, e.Right = "did you mean "+near+"?", s, near
+			e.Do = "did you mean " + near + "?"
+			e.Wrong = s
+			e.Right = near
 		}
 		return e
 	}

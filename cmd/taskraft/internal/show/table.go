@@ -116,7 +116,9 @@ func (g *grid) markEmptyColumns(rows [][]cell) {
 
 // keepColumns drops all other columns, and prevents the remaining columns from being dropped later.
 func (g *grid) keepColumns(columns []int) {
-	g.layouts, g.alignRight, g.widths = selectIndexes(g.layouts, columns), selectIndexes(g.alignRight, columns), selectIndexes(g.widths, columns)
+	g.layouts = selectIndexes(g.layouts, columns)
+	g.alignRight = selectIndexes(g.alignRight, columns)
+	g.widths = selectIndexes(g.widths, columns)
 	for i := range g.layouts {
 		g.layouts[i].Drop, g.layouts[i].Void = 0, false
 	}

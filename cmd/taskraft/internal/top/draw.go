@@ -153,7 +153,9 @@ func (m *Model) drawTabs() string {
 
 // drawPage renders the current page.
 func (m *Model) drawPage(height int) []string {
-	snap, offset, order := m.snapshot, m.offset[m.page], m.sortColumn()
+	snap := m.snapshot
+	offset := m.offset[m.page]
+	order := m.sortColumn()
 	switch m.page {
 	case failuresPage:
 		return m.highlightSelection(m.withEmptyMessage(drawTable(failureColumns(snap.At), m.sortedFailures(), max(offset-height+2, 0), m.width, height, order), cmp.Or(snap.NoFailures, "no dead tasks")), height)

@@ -124,10 +124,14 @@ func (h *history) detectChanges(snap *Snapshot) {
 		h.addNotice(snap.At, true, "no leader")
 	case leader == nil:
 	case h.leader == "":
-		h.leader, h.term, h.leaderless = leader.Name, leader.Term, false
+		h.leader = leader.Name
+		h.term = leader.Term
+		h.leaderless = false
 	case leader.Name != h.leader || leader.Term != h.term:
 		from := h.leader
-		h.leader, h.term, h.leaderless = leader.Name, leader.Term, false
+		h.leader = leader.Name
+		h.term = leader.Term
+		h.leaderless = false
 		if from == leader.Name {
 			h.addNotice(snap.At, false, "%s leads again, in term %d", leader.Name, leader.Term)
 		} else {

@@ -71,7 +71,8 @@ func (m *Model) Init() tea.Cmd { return m.startRefresh() }
 func (m *Model) startRefresh() tea.Cmd {
 	m.refreshing = true
 	want := ReadOptions{Tasks: m.page == tasksPage && m.timelineTask == 0, Life: m.timelineTask}
-	want.Failures, want.Batches = m.page == failuresPage && m.timelineTask == 0, m.page == batchesPage && m.timelineTask == 0
+	want.Failures = m.page == failuresPage && m.timelineTask == 0
+	want.Batches = m.page == batchesPage && m.timelineTask == 0
 	return func() tea.Msg {
 		start := time.Now()
 		snap, err := m.read(m.ctx, want)

@@ -97,7 +97,8 @@ func (m *Model) drawTimelineBar(tl *TaskTimeline) string {
 		if p.Kind == timeline.Moment {
 			continue
 		}
-		from, to := int(scale.At(p.From)*float64(width)), int(scale.At(p.To)*float64(width))
+		from := int(scale.At(p.From) * float64(width))
+		to := int(scale.At(p.To) * float64(width))
 		for col := from; col < min(max(to, from+1), width); col++ {
 			cells[col] = p
 		}
@@ -141,12 +142,16 @@ func partStyle(p *timeline.Part) lipgloss.Style {
 // the result still fits into height.
 func (m *Model) drawTimelineRows(tl *TaskTimeline, height int) []string {
 	const timeWidth = 25
-	zone, textWidth, day := m.now().Location(), max(m.width-timeWidth-9, 10), ""
+	zone := m.now().Location()
+	textWidth := max(m.width-timeWidth-9, 10)
+	day := ""
 	var short, long []string
 	for _, p := range tl.Folded(max(height, 12)) {
 		at := p.From.In(zone)
 		if d := at.Format("Jan _2"); (d != day && d != tl.To.In(zone).Format("Jan _2")) || (day != "" && d != day) {
-			short, long, day = append(short, " "+faintStyle.Render(d)), append(long, " "+faintStyle.Render(d)), d
+			short = append(short, " "+faintStyle.Render(d))
+			long = append(long, " "+faintStyle.Render(d))
+			day = d
 		}
 		took := ""
 		if p.Kind != timeline.Moment {

@@ -110,7 +110,9 @@ func TestScreens(t *testing.T) {
 		m.feedSnapshot(snap)
 		snap = snapshotAt(31)
 		snap.Masters[0] = Master{Address: snap.Masters[0].Address, Fault: "connection refused"}
-		snap.Masters[1].Leads, snap.Masters[1].Role, snap.Masters[1].Lag = true, "leader", 0
+		snap.Masters[1].Leads = true
+		snap.Masters[1].Role = "leader"
+		snap.Masters[1].Lag = 0
 		snap.Masters[1].Term, snap.Masters[2].Term = 3, 3
 		m.feedSnapshot(snap)
 	}
@@ -193,11 +195,15 @@ func TestLeadershipNotices(t *testing.T) {
 	silent.Masters[0] = Master{Address: silent.Masters[0].Address, Fault: "no answer"}
 	m.feedSnapshot(silent)
 	back := snapshotAt(4)
-	back.Masters[0].Term, back.Masters[1].Term, back.Masters[2].Term = 3, 3, 3
+	back.Masters[0].Term = 3
+	back.Masters[1].Term = 3
+	back.Masters[2].Term = 3
 	m.feedSnapshot(back)
 	moved := snapshotAt(5)
 	moved.Masters[0].Leads, moved.Masters[0].Role = false, "follower"
-	moved.Masters[2].Leads, moved.Masters[2].Role, moved.Masters[2].Term = true, "leader", 4
+	moved.Masters[2].Leads = true
+	moved.Masters[2].Role = "leader"
+	moved.Masters[2].Term = 4
 	m.feedSnapshot(moved)
 	var got []string
 	for _, n := range m.history.notices {
@@ -260,7 +266,8 @@ func TestForbiddenListsAreExplained(t *testing.T) {
 	}
 	m := modelAfter(80, 24, 1)
 	snap := snapshotAt(2)
-	snap.Workers, snap.NoWorkers = nil, "ada may watch build, not all queues"
+	snap.Workers = nil
+	snap.NoWorkers = "ada may watch build, not all queues"
 	m.feedSnapshot(snap)
 	if s := renderScreen(t, m); strings.Contains(s, "!") || !strings.Contains(s, "mail") {
 		t.Errorf("the queues are gone, or something is said to be wrong:\n%s", s)

@@ -70,7 +70,8 @@ func PaceCollector() {
 // collect is runtime.GC. In a busy process that function returns seconds after its collection has
 // ended, so lowering GOGC must not wait for it.
 func growAddressSpace(collect func()) {
-	cycles, live := readMetric(gcCyclesMetric), readMetric("/gc/heap/live:bytes")
+	cycles := readMetric(gcCyclesMetric)
+	live := readMetric("/gc/heap/live:bytes")
 	scanned := live + readMetric("/gc/scan/stack:bytes") + readMetric("/gc/scan/globals:bytes")
 	debug.SetGCPercent(currentTargetGCPercent() + int(hugePageStepBytes*100/max(scanned, 1)))
 	block := reserveHugePages()

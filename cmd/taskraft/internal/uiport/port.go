@@ -49,8 +49,11 @@ func Listen(ctx context.Context, masters *MasterTransport) (*Port, error) {
 	p.proxy = &httputil.ReverseProxy{
 		Transport: masters, FlushInterval: -1, ErrorLog: slog.NewLogLogger(slog.DiscardHandler, 0),
 		Rewrite: func(r *httputil.ProxyRequest) {
-			r.Out.URL.Scheme, r.Out.URL.Host, r.Out.Host = "http", "masters", "localhost" // a host name that every master accepts
-			r.SetXForwarded()                                                             // tells the dashboard to leave failover to this proxy
+			// a host name that every master accepts
+			r.Out.URL.Scheme = "http"
+			r.Out.URL.Host = "masters"
+			r.Out.Host = "localhost"
+			r.SetXForwarded() // tells the dashboard to leave failover to this proxy
 			r.Out.Header.Set(auth.UIHeader, "1")
 			// ServeHTTP has already checked the cookie and the origin, and the connection to the
 			// master proves the user's identity.

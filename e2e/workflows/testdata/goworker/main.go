@@ -44,7 +44,9 @@ func route[In, Out any](kind string, h func(context.Context, In) (Out, error)) t
 
 func main() {
 	cfg := worker.DefaultConfig()
-	cfg.Masters, cfg.ID, cfg.Slots = strings.Split(os.Getenv("TASKRAFT_MASTERS"), ","), os.Getenv("WORKER"), 64
+	cfg.Masters = strings.Split(os.Getenv("TASKRAFT_MASTERS"), ",")
+	cfg.ID = os.Getenv("WORKER")
+	cfg.Slots = 64
 	cfg.Token = os.Getenv("TASKRAFT_TOKEN")
 	cfg.Queues = []worker.Queue{{Name: os.Getenv("QUEUE")}}
 	cfg.Handlers = task.Handlers(

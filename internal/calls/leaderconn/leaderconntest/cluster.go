@@ -81,7 +81,11 @@ func (c *Cluster) Lead(m *Master) {
 // Restore simulates a restore from a backup: the cluster gets a new id, term 1, and m as its
 // leader.
 func (c *Cluster) Restore(id string, m *Master) {
-	c.update(func() { c.id, c.term, c.leader = id, 1, m })
+	c.update(func() {
+		c.id = id
+		c.term = 1
+		c.leader = m
+	})
 }
 
 // update runs change under the lock, and wakes the watch streams.

@@ -68,13 +68,17 @@ func (m *Master) Start() {
 	}()
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.server, m.listener, m.served = s, listener, served
+	m.server = s
+	m.listener = listener
+	m.served = served
 }
 
 // Kill closes the listener and all connections immediately, as kill -9 does.
 func (m *Master) Kill() {
 	m.mu.Lock()
-	s, listener, served := m.server, m.listener, m.served
+	s := m.server
+	listener := m.listener
+	served := m.served
 	m.server = nil
 	m.mu.Unlock()
 	if s == nil {

@@ -113,7 +113,9 @@ func TestHeat(t *testing.T) {
 			h.Columns[i] = make([]uint64, 24)
 		}
 	}
-	h.Columns[5][7], h.Columns[5][9], h.Columns[29][8] = 12345, 1, 70
+	h.Columns[5][7] = 12345
+	h.Columns[5][9] = 1
+	h.Columns[29][8] = 70
 	h.Columns[6][23] = 2
 	html := string(h.Draw())
 	for _, want := range []string{`data-th="1.2 h and more">2<`, `data-th="64 ms to 128 ms">12 345<`, `data-th="256 ms to 512 ms">1<`, `data-th="128 ms to 256 ms">70<`, `class="heat3"`, "12\u202f418 attempts"} {

@@ -83,7 +83,9 @@ func (c *Lines) Draw() template.HTML {
 		p.Grid = append(p.Grid, label{Y: pixelY(s, v), Text: formatAxisValue(v)})
 	}
 	if s.isCompressed() {
-		p.Limit, p.LimitY, p.LimitHeight = formatAxisValue(s.limit), pixelY(s, s.limit), pixelY(s, s.limit)-topMargin
+		p.Limit = formatAxisValue(s.limit)
+		p.LimitY = pixelY(s, s.limit)
+		p.LimitHeight = pixelY(s, s.limit) - topMargin
 		p.Grid = append(p.Grid, label{Y: topMargin, Text: formatAxisValue(s.top)})
 		p.Bursts = c.burstLabels(s)
 	}
@@ -154,7 +156,10 @@ func pixelY(s scale, v float64) float64 { return topMargin + plotHeight*(1-s.hei
 // isolated value becomes a dot.
 func svgPath(values []float64, s scale, sparse bool) string {
 	b := make([]byte, 0, 6*len(values))
-	flat, prevY, prevStep, open := 0, 0, 0, false
+	flat := 0
+	prevY := 0
+	prevStep := 0
+	open := false
 	flushFlat := func() {
 		if flat > 0 {
 			b = strconv.AppendInt(append(b, 'h'), int64(flat), 10)
@@ -177,7 +182,9 @@ func svgPath(values []float64, s scale, sparse bool) string {
 			flushFlat()
 			b = fmt.Appendf(b, "l%d %d", (i-prevStep)*unitsPerStep, nextY-prevY)
 		}
-		prevY, prevStep, open = nextY, i, true
+		prevY = nextY
+		prevStep = i
+		open = true
 	}
 	flushFlat()
 	return string(b)

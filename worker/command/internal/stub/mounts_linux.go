@@ -11,7 +11,8 @@ import (
 // protect a file's mode, owner, times or extended attributes, but a read-only mount does.
 func (p *Plan) isolateMounts() {
 	if len(p.MapIDs) > 0 { // the worker cannot write the id maps, because its children are not dumpable until their exec
-		user, group := strconv.FormatUint(p.MapIDs[0], 10), strconv.FormatUint(p.MapIDs[1], 10)
+		user := strconv.FormatUint(p.MapIDs[0], 10)
+		group := strconv.FormatUint(p.MapIDs[1], 10)
 		mustWriteFile("/proc/self/setgroups", "deny")
 		mustWriteFile("/proc/self/uid_map", user+" "+user+" 1")
 		mustWriteFile("/proc/self/gid_map", group+" "+group+" 1")

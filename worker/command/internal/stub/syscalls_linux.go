@@ -70,9 +70,13 @@ func (p *Plan) buildSyscalls() (s syscallList) {
 }
 
 func (s *syscallList) addSetUser(user, group uint64, groups []uint64) {
-	setgroups, setgid, setuid := uintptr(unix.SYS_SETGROUPS), uintptr(unix.SYS_SETGID), uintptr(unix.SYS_SETUID)
+	setgroups := uintptr(unix.SYS_SETGROUPS)
+	setgid := uintptr(unix.SYS_SETGID)
+	setuid := uintptr(unix.SYS_SETUID)
 	if runtime.GOARCH == "386" || runtime.GOARCH == "arm" { // the default calls take 16-bit ids there
-		setgroups, setgid, setuid = 206, 214, 213
+		setgroups = 206
+		setgid = 214
+		setuid = 213
 	}
 	ids := make([]uint32, len(groups))
 	for i, id := range groups {
@@ -88,7 +92,8 @@ func (s *syscallList) addSandbox(filter string, keep uint64) {
 	s.add("close inherited files", unix.SYS_CLOSE_RANGE, SocketFD, 1<<31-1, unix.CLOSE_RANGE_CLOEXEC)
 	s.add("apply Landlock", unix.SYS_LANDLOCK_RESTRICT_SELF, RulesetFD)
 
-	header, sets := &unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}, new([2]unix.CapUserData)
+	header := &unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}
+	sets := new([2]unix.CapUserData)
 	must("read capabilities", unix.Capget(header, &sets[0]))
 	low := sets[0].Permitted & uint32(keep)
 	*sets = [2]unix.CapUserData{{Effective: low, Permitted: low}}

@@ -45,11 +45,13 @@ func checkRole(s string) error {
 	}
 	invalid := &settings.Invalid{Problem: "no such role", Want: strings.Join(roles, ", ")}
 	if name, value, found := strings.Cut(s, "="); found && slices.Contains(roles, name) {
-		invalid.Problem, invalid.Do = "separate the role from its queues with a colon", "write "+name+":"+value
+		invalid.Problem = "separate the role from its queues with a colon"
+		invalid.Do = "write " + name + ":" + value
 		return invalid
 	}
 	if words := strings.FieldsFunc(role, func(r rune) bool { return r == ',' || r == ' ' }); len(words) > 1 && slices.Contains(roles, words[0]) {
-		invalid.Problem, invalid.Do = "several roles in one flag", "write --may "+strings.Join(words, " --may ")
+		invalid.Problem = "several roles in one flag"
+		invalid.Do = "write --may " + strings.Join(words, " --may ")
 		return invalid
 	}
 	suggestion := strings.ToLower(strings.TrimSpace(role))

@@ -188,7 +188,8 @@ func expandCommand(cmd *cobra.Command, args []string) (*cobra.Command, []string)
 		if target == nil {
 			break
 		}
-		cmd, args = subcommand(cmd, target...), slices.Replace(args, i, i+1, target...)
+		cmd = subcommand(cmd, target...)
+		args = slices.Replace(args, i, i+1, target...)
 		i += len(target) - 1
 	}
 	return cmd, args

@@ -84,7 +84,10 @@ func (c *Caller) ClientConfig(masters []string) (client.Config, error) {
 // loaded.
 func (c *Caller) ConfigureWorker(cfg *worker.Config) error {
 	_, err := c.Credentials("")
-	cfg.ClusterKeyFile, cfg.Token, cfg.TokenFile, cfg.CAFile = c.KeyFile, c.Token, c.tokenFile, c.caFile
+	cfg.ClusterKeyFile = c.KeyFile
+	cfg.Token = c.Token
+	cfg.TokenFile = c.tokenFile
+	cfg.CAFile = c.caFile
 	return err
 }
 

@@ -180,7 +180,8 @@ func guessSubmit(root *cobra.Command, typed []string) guess {
 		if len(args) == 2 {
 			handler = handler.with("--payload", args[1])
 		}
-		g.commands, g.reason = append(g.commands, handler.words()), g.reason+"select a handler with --kind, or "
+		g.commands = append(g.commands, handler.words())
+		g.reason = g.reason + "select a handler with --kind, or "
 	}
 	g.reason += "put -- before the command"
 	for i := range typed { // the flags after the program's name belong to the program

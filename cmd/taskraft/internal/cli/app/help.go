@@ -76,7 +76,8 @@ func usageText(cmd *cobra.Command, width int) string {
 	if aliases := Aliases(cmd); len(aliases) > 0 {
 		var names, texts []string
 		for _, alias := range aliases {
-			names, texts = append(names, "  "+alias.Typed), append(texts, "same as "+alias.Means)
+			names = append(names, "  "+alias.Typed)
+			texts = append(texts, "same as "+alias.Means)
 		}
 		b.WriteString("\nAliases:\n" + formatTwoColumns(names, texts, width))
 	}
@@ -120,7 +121,8 @@ func formatFlags(flags *pflag.FlagSet, width int) string {
 		if f.Shorthand != "" {
 			name = "  -" + f.Shorthand + ", --" + f.Name
 		}
-		names, texts = append(names, strings.TrimRight(name+" "+value, " ")), append(texts, text)
+		names = append(names, strings.TrimRight(name+" "+value, " "))
+		texts = append(texts, text)
 	})
 	return formatTwoColumns(names, texts, width)
 }

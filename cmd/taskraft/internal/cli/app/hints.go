@@ -79,7 +79,8 @@ func (a *App) CommandLine() CommandLine { return splitCommandLine(a.Program.comm
 // withConnectionFlags adds this invocation's connection flags to a suggested command, so that it
 // calls the same cluster.
 func (a *App) withConnectionFlags(words []string) []string {
-	current, suggested := a.CommandLine(), splitCommandLine(a.Program.commandTree(), words)
+	current := a.CommandLine()
+	suggested := splitCommandLine(a.Program.commandTree(), words)
 	inherited := slices.DeleteFunc(current.Options, func(o Option) bool {
 		_, set := suggested.get(o.Name)
 		return set || !slices.Contains(connectionFlags, o.Name) || FindFlag(suggested.cmd, o.Name) == nil

@@ -88,7 +88,8 @@ func shellMistake(l CommandLine) (warning string, suggestion []string) {
 		l.program = slices.Concat([]string{"env"}, l.program, inputs)
 		return noShell + phrase.Quoted(program) + " is taken as the name of a program", l.words()
 	case hasSpace && len(l.program) == 1 && !strings.ContainsAny(name, `/\`):
-		warning, script = noShell+phrase.Quoted(program)+" is taken as the name of a program", l.program
+		warning = noShell + phrase.Quoted(program) + " is taken as the name of a program"
+		script = l.program
 	case HasWord("cd export source", program):
 		warning = noShell + "the shell builtin " + program + " is not available"
 	case operator >= 0:

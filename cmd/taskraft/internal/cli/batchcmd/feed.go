@@ -78,7 +78,10 @@ func (f *Feed) currentParts() Parts {
 func (f *Feed) await(ctx context.Context, ready func() bool) (bool, error) {
 	for {
 		f.mu.Lock()
-		ok, closed, err, changed := ready(), f.closed, f.err, f.changed
+		ok := ready()
+		closed := f.closed
+		err := f.err
+		changed := f.changed
 		f.mu.Unlock()
 		if ok {
 			return true, nil

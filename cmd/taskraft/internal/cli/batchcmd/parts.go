@@ -112,7 +112,8 @@ func (p Parts) Sum() *taskraftv1.Batch {
 		all.Dead += b.GetDead()
 		all.Cancelled += b.GetCancelled()
 		all.State = min(all.State, b.GetState())
-		all.CancelTime, all.Reason = cmp.Or(all.CancelTime, b.GetCancelTime()), cmp.Or(all.Reason, b.GetReason())
+		all.CancelTime = cmp.Or(all.CancelTime, b.GetCancelTime())
+		all.Reason = cmp.Or(all.Reason, b.GetReason())
 		if all.FinishTime != nil && (b.GetFinishTime() == nil || b.GetFinishTime().AsTime().After(all.FinishTime.AsTime())) {
 			all.FinishTime = b.GetFinishTime()
 		}

@@ -109,7 +109,8 @@ func (p *batchProgress) poll(ctx context.Context) {
 	defer p.mu.Unlock()
 	switch {
 	case p.line != nil:
-		p.text, p.drawnAt = progressBar(finishedCount(all), all.GetTotal(), p.line.Width-len(text)-4)+text, now
+		p.text = progressBar(finishedCount(all), all.GetTotal(), p.line.Width-len(text)-4) + text
+		p.drawnAt = now
 		p.line.Set(p.text)
 	case !p.quiet && now.Sub(p.printedAt) >= plainProgressInterval:
 		p.printedAt = now

@@ -120,7 +120,8 @@ func (f *benchFlags) shapeProblems() []settings.Problem {
 		problem.Problem = "would leave its tasks in the cluster for up to 30 days"
 	case s == shape.Delayed && f.killLeader > 0:
 		problem.Problem = "completes no tasks, so --kill-leader has no pause to measure"
-		problem.Want, problem.Do = "bare, kinds, ordinary or keyed", "choose another shape"
+		problem.Want = "bare, kinds, ordinary or keyed"
+		problem.Do = "choose another shape"
 	default:
 		return nil
 	}

@@ -194,7 +194,9 @@ func (b *benchRun) drillView(r *loadgen.Report) *drillView {
 	for _, g := range b.gaps {
 		v.Gaps = append(v.Gaps, millis(g))
 	}
-	v.GapP50, v.GapP99, v.GapMax = millis(percentile(b.gaps, 50)), millis(percentile(b.gaps, 99)), millis(percentile(b.gaps, 100))
+	v.GapP50 = millis(percentile(b.gaps, 50))
+	v.GapP99 = millis(percentile(b.gaps, 99))
+	v.GapMax = millis(percentile(b.gaps, 100))
 	return v
 }
 

@@ -87,9 +87,11 @@ func remoteTarget(ctx context.Context, a *app.App, masters []string, f *drillFla
 			return nil
 		}
 	}
-	kill, thaw := shell("--kill-command", f.faultCommand), (func(context.Context) error)(nil)
+	kill := shell("--kill-command", f.faultCommand)
+	thaw := (func(context.Context) error)(nil)
 	if f.freeze {
-		kill, thaw = shell("--freeze-command", f.faultCommand), shell("--thaw-command", f.thawCommand)
+		kill = shell("--freeze-command", f.faultCommand)
+		thaw = shell("--thaw-command", f.thawCommand)
 	}
 	return &faultTarget{
 		name: leader.Name, inject: kill, thaw: thaw,

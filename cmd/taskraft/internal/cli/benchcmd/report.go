@@ -74,7 +74,9 @@ func (b *benchRun) view(r *loadgen.Report) *benchView {
 		BenchCPU: seconds(b.cpu.own),
 	}
 	if b.cluster != nil {
-		v.Masters, v.FileSystem, v.FsyncP50 = len(b.cluster.Masters()), b.fs, millis(b.fsync)
+		v.Masters = len(b.cluster.Masters())
+		v.FileSystem = b.fs
+		v.FsyncP50 = millis(b.fsync)
 		v.ObservedDeath = &f.observedDeath
 		if f.killLeader == 0 { // the CPU time of a killed process is lost
 			cpu := seconds(b.cpu.masters)
@@ -86,7 +88,9 @@ func (b *benchRun) view(r *loadgen.Report) *benchView {
 		}
 	}
 	p50, longest := b.gapStats()
-	v.LeaderKills, v.GapP50, v.GapMax = len(b.gaps), millis(p50), millis(longest)
+	v.LeaderKills = len(b.gaps)
+	v.GapP50 = millis(p50)
+	v.GapMax = millis(longest)
 	for _, g := range b.gaps {
 		v.Gaps = append(v.Gaps, millis(g))
 	}
@@ -133,7 +137,9 @@ func (v *benchView) describeLoad() string {
 
 func (v *benchView) describe(w io.Writer) error {
 	ms := func(p50, p99 float64) string { return fmt.Sprintf("p50 %.2f ms, p99 %.2f ms", p50, p99) }
-	storage, cpu, gaps := "", fmt.Sprintf("this process %.1f s", v.BenchCPU), ""
+	storage := ""
+	cpu := fmt.Sprintf("this process %.1f s", v.BenchCPU)
+	gaps := ""
 	if v.Masters > 0 {
 		storage = fmt.Sprintf("%d started, %s, fsync p50 %.2f ms", v.Masters, v.FileSystem, v.FsyncP50)
 	}

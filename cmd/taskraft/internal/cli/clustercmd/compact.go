@@ -82,7 +82,8 @@ func compactMasters(ctx context.Context, a *app.App, c *client.Client, masters [
 		cancel()
 		v := compactView{Name: m.Name, Address: m.Address, Before: got.GetBytesBefore(), After: got.GetBytesAfter()}
 		if err != nil {
-			v.Error, firstErr = survey.ShortError(err, a.Config.CallTimeout), cmp.Or(firstErr, err)
+			v.Error = survey.ShortError(err, a.Config.CallTimeout)
+			firstErr = cmp.Or(firstErr, err)
 		}
 		if err := list.Add(v); err != nil {
 			return err

@@ -46,7 +46,8 @@ func TestHealthFindings(t *testing.T) {
 		"new alarm":   {withAlarm("ON_FIRE"), "problem  alarm: n2 raises the alarm ON_FIRE", false},
 		"isolated":    {func(v *survey.Cluster, _ []*M, _ *taskraftv1.Worker) { v.Masters[1].Answer.Role = "isolated" }, "problem  isolated: n2", false},
 		"unknown key": {func(v *survey.Cluster, _ []*M, _ *taskraftv1.Worker) {
-			v.Masters[1].Answer.Alarms, v.Masters[1].Answer.UnknownKeyIssuers = []string{"ISSUER_KEY_UNKNOWN"}, []string{"k8s"}
+			v.Masters[1].Answer.Alarms = []string{"ISSUER_KEY_UNKNOWN"}
+			v.Masters[1].Answer.UnknownKeyIssuers = []string{"k8s"}
 		}, "problem  issuer_key: n2 rejects JWTs that are signed with an unknown key, for the issuer k8s; fetch the keys with taskraft issuer set k8s --unset keys", false},
 		"clock": {func(_ *survey.Cluster, ms []*M, _ *taskraftv1.Worker) {
 			ms[1].ClockOffset = durationpb.New(-time.Minute)
@@ -105,7 +106,9 @@ func TestHealthSkipsDeniedReads(t *testing.T) {
 }
 
 func markUnreachable(v *survey.Cluster, ms []*taskraftv1.Member, i int) {
-	v.Masters[i].Answer, v.Masters[i].Reachable, v.Masters[i].Error = nil, false, "connection refused"
+	v.Masters[i].Answer = nil
+	v.Masters[i].Reachable = false
+	v.Masters[i].Error = "connection refused"
 	ms[i].Reachable = false
 }
 

@@ -94,7 +94,8 @@ type recoverView struct {
 }
 
 func (v *recoverView) describe(w io.Writer) error {
-	file, next := "none written yet", "if no other directory has a later entry, and a majority is permanently lost: "+v.Next
+	file := "none written yet"
+	next := "if no other directory has a later entry, and a majority is permanently lost: " + v.Next
 	if v.File != "" {
 		file = fmt.Sprintf("%s, %d bytes; %s is retired", v.File, v.Size, v.Dir)
 		next = "form a new cluster with empty data directories, then: " + v.Next

@@ -116,7 +116,8 @@ func applyRetention(ctx context.Context, a *app.App, c *client.Client, f *retent
 	ctx, cancel := a.CallContext(ctx)
 	defer cancel()
 	v := &retentionView{Ended: new(status.GetEndedTasks()), Retain: status.GetRetainCount()}
-	v.BlobLimit, v.BlobsUsed = status.GetBlobs().GetLimit(), status.GetBlobs().GetUsed()
+	v.BlobLimit = status.GetBlobs().GetLimit()
+	v.BlobsUsed = status.GetBlobs().GetUsed()
 	if v.BlobsUsed > 0 {
 		v.BlobHolders = topBlobUsage(ctx, a, c)
 	}

@@ -54,7 +54,10 @@ func TestOwnPeerNameNeedNotResolveYet(t *testing.T) {
 			grpcAddr: ":7400", raftAddr: ":7401", httpAddr: ":7402", advertiseGRPC: c.advertised, insecure: true,
 		}
 		m.rows()
-		m.grpcAddr, m.raftAddr, m.httpAddr, m.advertiseGRPC = ":7400", ":7401", ":7402", c.advertised
+		m.grpcAddr = ":7400"
+		m.raftAddr = ":7401"
+		m.httpAddr = ":7402"
+		m.advertiseGRPC = c.advertised
 		var got []string
 		m.checkAdvertised(func(_ *settings.Row, problem, value, _, _ string) { got = append(got, problem+" "+value) })
 		for _, p := range m.checkResolvable(emptyResolver{}) {

@@ -100,7 +100,10 @@ func (b *BackupConfig) Open(a *app.App, location string) (r chain.Repository, er
 		return r, nil
 	}
 	c := b.s3
-	c.URL, c.AccessKey, c.SecretKey, c.SessionToken = location, a.Getenv("AWS_ACCESS_KEY_ID"), a.Getenv("AWS_SECRET_ACCESS_KEY"), a.Getenv("AWS_SESSION_TOKEN")
+	c.URL = location
+	c.AccessKey = a.Getenv("AWS_ACCESS_KEY_ID")
+	c.SecretKey = a.Getenv("AWS_SECRET_ACCESS_KEY")
+	c.SessionToken = a.Getenv("AWS_SESSION_TOKEN")
 	if r.Store, err = s3.New(c); err != nil {
 		return r, exit.With(exit.Usage, "set --backup-endpoint, and either --backup-credentials-file, --backup-instance-role, or AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY", "backup store: %w", err)
 	}

@@ -145,7 +145,9 @@ func (m *masterConfig) checkAdvertised(add addProblemFunc) {
 			add(x.row, "missing, and --"+x.listens.Flag+" is a wildcard address", phrase.Quoted(x.listened), "an address that clients can reach", "add --"+x.row.Flag+" HOST:PORT")
 		}
 	}
-	grpc, raft, http := m.advertisedAddr(m.advertiseGRPC, m.grpcAddr), cmp.Or(m.advertiseRaft, m.ownPeerAddr()), m.advertisedAddr(m.advertiseHTTP, m.httpAddr)
+	grpc := m.advertisedAddr(m.advertiseGRPC, m.grpcAddr)
+	raft := cmp.Or(m.advertiseRaft, m.ownPeerAddr())
+	http := m.advertisedAddr(m.advertiseHTTP, m.httpAddr)
 	if raft == "" && len(m.join) > 0 {
 		raft = m.raftAddr
 	}

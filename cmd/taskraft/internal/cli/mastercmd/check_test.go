@@ -14,7 +14,9 @@ func TestEvenNumberOfMastersOnlyWarns(t *testing.T) {
 	a := &app.App{IO: app.IO{Err: &errOut}}
 	m := new(masterConfig)
 	m.rows()
-	m.name, m.raftAddr, m.grpcAddr = "n1", "127.0.0.1:7401", "127.0.0.1:7400"
+	m.name = "n1"
+	m.raftAddr = "127.0.0.1:7401"
+	m.grpcAddr = "127.0.0.1:7400"
 	m.peers = []string{"n1=127.0.0.1:7401", "n2=127.0.0.1:7411", "n3=127.0.0.1:7421", "n4=127.0.0.1:7431"}
 	if bad := checkMaster(a, m, net.DefaultResolver); len(bad) > 0 {
 		t.Errorf("four masters are refused: %v", bad)

@@ -182,7 +182,9 @@ func newDevCluster(a *app.App, dir string, state devState, f *devFlags) *devClus
 	for i := range state.Masters {
 		name := fmt.Sprintf("n%d", i+1)
 		first := state.FirstPort + i*masterPortStep
-		grpc, raft, http := loopbackAddr(first), loopbackAddr(first+1), loopbackAddr(first+2)
+		grpc := loopbackAddr(first)
+		raft := loopbackAddr(first + 1)
+		http := loopbackAddr(first + 2)
 		peers = append(peers, name+"="+raft)
 		d.addrs = append(d.addrs, grpc)
 		d.masters = append(d.masters, &devProcess{name: name, grpc: grpc, raft: raft, http: http})
@@ -212,7 +214,10 @@ func newDevCluster(a *app.App, dir string, state devState, f *devFlags) *devClus
 			ch.args = append(ch.args, "--cluster-key-file", a.Config.KeyFile)
 		}
 	}
-	d.queues, d.slots, d.dir, d.keepData = app.QueueWeightsValue{P: &f.queues}.String(), f.slots, dir, f.keepDir != ""
+	d.queues = app.QueueWeightsValue{P: &f.queues}.String()
+	d.slots = f.slots
+	d.dir = dir
+	d.keepData = f.keepDir != ""
 	return d
 }
 

@@ -47,7 +47,9 @@ func TestDoctorFindings(t *testing.T) {
 			a.Config.Output = "table"
 			m := new(masterConfig)
 			m.dataDir, m.raftTiming = t.TempDir(), "wan"
-			m.grpcAddr, m.raftAddr, m.httpAddr = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
+			m.grpcAddr = "127.0.0.1:0"
+			m.raftAddr = "127.0.0.1:0"
+			m.httpAddr = "127.0.0.1:0"
 			if err := c.spoil(m); err != nil {
 				t.Fatal(err)
 			}

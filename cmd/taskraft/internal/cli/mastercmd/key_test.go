@@ -21,7 +21,9 @@ func TestListenAddressesFollowPeersWithClusterKey(t *testing.T) {
 		a := &app.App{IO: app.IO{Err: new(strings.Builder)}}
 		a.Config.KeyFile = "key"
 		m := new(masterConfig)
-		rows, flags, args := m.rows(), pflag.NewFlagSet("master", pflag.ContinueOnError), []string{"--name=n1", "--data-dir=d", "--peers=n1=" + c.own}
+		rows := m.rows()
+		flags := pflag.NewFlagSet("master", pflag.ContinueOnError)
+		args := []string{"--name=n1", "--data-dir=d", "--peers=n1=" + c.own}
 		rows.Bind(flags)
 		if err := flags.Parse(args); err != nil {
 			t.Fatal(err)

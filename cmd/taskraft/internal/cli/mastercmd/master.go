@@ -277,7 +277,10 @@ func (m *masterConfig) ownPeerAddr() string {
 
 func (m *masterConfig) clusterConfig(version string) cluster.Config {
 	cfg := cluster.DefaultConfig()
-	cfg.Name, cfg.DataDir, cfg.Peers, cfg.Version = m.name, m.dataDir, m.peerList(), version
+	cfg.Name = m.name
+	cfg.DataDir = m.dataDir
+	cfg.Peers = m.peerList()
+	cfg.Version = version
 	cfg.Bind = m.raftAddr
 	cfg.Advertise = m.advertiseRaft
 	if cfg.Advertise == "" {
@@ -288,11 +291,15 @@ func (m *masterConfig) clusterConfig(version string) cluster.Config {
 	cfg.ObservedDeath = m.observedDeath
 	cfg.AllowTwo = m.allowTwoNodes
 	cfg.Rejoin, cfg.AwaitRestore = m.rejoin, m.awaitRestore
-	cfg.AutoJoin, cfg.AutoRejoin, cfg.RemoveReplacedAfter = m.autoJoin, m.autoRejoin, m.removeReplacedAfter
+	cfg.AutoJoin = m.autoJoin
+	cfg.AutoRejoin = m.autoRejoin
+	cfg.RemoveReplacedAfter = m.removeReplacedAfter
 	cfg.ScrubRate, cfg.ScrubInterval = m.scrubRate, m.scrubInterval
 	cfg.Backups, cfg.Shared = m.backups.Config, m.sharedSettings()
 	cfg.SessionTTL = m.sessionTTL
-	cfg.SnapshotBytes, cfg.TailBytes, cfg.EventBytes = m.snapshotBytes, m.tailBytes, m.eventBytes
+	cfg.SnapshotBytes = m.snapshotBytes
+	cfg.TailBytes = m.tailBytes
+	cfg.EventBytes = m.eventBytes
 	cfg.ArchiveBytes, cfg.OutputBytes = m.archiveBytes, m.outputBytes
 	cfg.PayloadMemory = m.payloadMemory
 	return cfg

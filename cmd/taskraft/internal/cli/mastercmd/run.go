@@ -115,12 +115,20 @@ func runMaster(ctx context.Context, a *app.App, m *masterConfig, rows settings.T
 // cluster key, and spans is nil without tracing.
 func serverConfig(a *app.App, m *masterConfig, addrs server.Addrs, negotiator *trust.Negotiator, spans *rpc.Tracing, sources debug.Sources, log *slog.Logger) server.Config {
 	api := rpc.DefaultConfig()
-	api.MaxPayload, api.MaxResult, api.Logger = int(m.maxPayload), int(m.maxResult), log
-	api.Tracing, api.Negotiator, api.Owner, api.Audit = spans, negotiator, m.owner, m.audit
+	api.MaxPayload = int(m.maxPayload)
+	api.MaxResult = int(m.maxResult)
+	api.Logger = log
+	api.Tracing = spans
+	api.Negotiator = negotiator
+	api.Owner = m.owner
+	api.Audit = m.audit
 	api.SSO = func(n *cluster.Node) rpc.SSO { return sso.New(n, log) }
 
 	node := m.clusterConfig(a.Version)
-	node.Logger, node.Negotiator, node.Owner, node.PushDialer = log, negotiator, m.owner, rpc.NewPushDialer(api)
+	node.Logger = log
+	node.Negotiator = negotiator
+	node.Owner = m.owner
+	node.PushDialer = rpc.NewPushDialer(api)
 	node.GRPC = m.advertisedAddr(m.advertiseGRPC, bind.WithBoundPort(m.grpcAddr, addrs.GRPC))
 	node.HTTP = m.advertisedAddr(m.advertiseHTTP, bind.WithBoundPort(m.httpAddr, addrs.HTTP))
 	node.DroppedLogLines = a.LogQueue.Dropped

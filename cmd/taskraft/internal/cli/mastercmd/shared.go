@@ -9,8 +9,12 @@ import (
 func (m *masterConfig) sharedSettings() map[string]string {
 	values := map[string]any{"raft-timing": m.raftTiming, "max-payload": m.maxPayload, "max-result": m.maxResult, "session-ttl": m.sessionTTL, "backup-store": ""}
 	if b := &m.backups; b.location != "" {
-		values["backup-store"], values["backup-endpoint"], values["backup-key-file"] = path.Clean(b.location), path.Clean(b.s3.Endpoint), b.KeyID()
-		values["backup-interval"], values["backup-log-interval"], values["backup-retention"] = b.FullInterval, b.LogInterval, b.Retention
+		values["backup-store"] = path.Clean(b.location)
+		values["backup-endpoint"] = path.Clean(b.s3.Endpoint)
+		values["backup-key-file"] = b.KeyID()
+		values["backup-interval"] = b.FullInterval
+		values["backup-log-interval"] = b.LogInterval
+		values["backup-retention"] = b.Retention
 		values["backup-history"] = b.History
 		if b.History { // a leader uploads only its own output and events
 			values["output-bytes"], values["event-bytes"] = m.outputBytes, m.eventBytes

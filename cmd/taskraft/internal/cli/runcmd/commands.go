@@ -246,7 +246,9 @@ func (b *commandBuilder) buildPayload(t *runTask, join func(dir, path string) st
 	c := t.expanded
 	p := &cmdpayload.Payload{Argv: slices.Clone(c.Argv), Env: maps.Clone(c.Env), Dir: cmp.Or(c.Dir, b.cwd), Stdin: b.stdin}
 	if b.files != nil { // paths stay relative to the task's private directory
-		p.Dir, p.Files, p.Return = "", t.files, t.returned
+		p.Dir = ""
+		p.Files = t.files
+		p.Return = t.returned
 		return p
 	}
 	if !filepath.IsAbs(p.Dir) {

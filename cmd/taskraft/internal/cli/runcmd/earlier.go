@@ -233,7 +233,8 @@ func (r *runner) listRunTasks(ctx context.Context, run batchcmd.Parts, states ..
 // from the last group.
 func (r *runner) lockInput(t *client.Task) {
 	if r.lockedKeys == nil {
-		r.lockedKeys, r.unlockedGroups = make(map[uint64]bool), uint64(r.plan.total)
+		r.lockedKeys = make(map[uint64]bool)
+		r.unlockedGroups = uint64(r.plan.total)
 	}
 	key := hashInput(t.Labels[batchcmd.InputLabel])
 	r.unlockedGroups--
@@ -242,7 +243,8 @@ func (r *runner) lockInput(t *client.Task) {
 	}
 	t.UniqueKey = ""
 	if !r.lockedKeys[key] {
-		r.lockedKeys[key], t.UniqueKey = true, fmt.Sprintf("%s%s:%x", batchcmd.RunKeyPrefix, r.plan.lineDigest, key)
+		r.lockedKeys[key] = true
+		t.UniqueKey = fmt.Sprintf("%s%s:%x", batchcmd.RunKeyPrefix, r.plan.lineDigest, key)
 	}
 }
 

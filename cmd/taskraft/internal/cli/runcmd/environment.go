@@ -57,7 +57,8 @@ func (b *commandBuilder) adapt(p *cmdpayload.Payload, t *runTask) {
 		p.Env[cmdpayload.RequiredEnvVariable] = strings.Join(required, " ")
 	}
 	if b.useBash && p.Argv[0] == "sh" {
-		p.Argv, p.Env["IN_BASH"] = slices.Insert(p.Argv, 2, cmdline.ViaBash), cmdline.InBash
+		p.Argv = slices.Insert(p.Argv, 2, cmdline.ViaBash)
+		p.Env["IN_BASH"] = cmdline.InBash
 		t.expanded.Argv[0] = "bash"
 	}
 }

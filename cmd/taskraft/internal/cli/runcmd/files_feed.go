@@ -49,10 +49,12 @@ type feeder struct {
 
 // collect prints the run's output while it submits the remaining parts and fetches the files.
 func (f *feeder) collect(ctx context.Context, collectFlags batchcmd.CollectFlags) (reported bool, err error) {
-	f.feed, f.watched = batchcmd.NewFeed(f.batches, f.plan.total), make(map[uint64]fileTask)
+	f.feed = batchcmd.NewFeed(f.batches, f.plan.total)
+	f.watched = make(map[uint64]fileTask)
 	ctx, stop := context.WithCancelCause(ctx)
 	var wg sync.WaitGroup
-	ids, ended := make(chan uint64, maxWatchedTasks), make(chan client.Ended, collectBatchSize)
+	ids := make(chan uint64, maxWatchedTasks)
+	ended := make(chan client.Ended, collectBatchSize)
 	wg.Go(func() { f.watch(ctx, ids, ended, stop) })
 	wg.Go(func() {
 		defer close(ids)

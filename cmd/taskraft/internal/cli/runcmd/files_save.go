@@ -124,9 +124,11 @@ func (d *returnDir) saveFile(r returnedFiles, file commandresult.File) (err erro
 	var suffix, cause string
 	switch {
 	case d.isInput(file.Name):
-		suffix, cause = fmt.Sprint(".task", r.task), "it would overwrite a transferred file"
+		suffix = fmt.Sprint(".task", r.task)
+		cause = "it would overwrite a transferred file"
 	case !d.claim(file):
-		suffix, cause = fmt.Sprint(".task", r.task), "another task has returned that name"
+		suffix = fmt.Sprint(".task", r.task)
+		cause = "another task has returned that name"
 	}
 	if alreadyCollected {
 		return nil

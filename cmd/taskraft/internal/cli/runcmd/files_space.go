@@ -52,7 +52,8 @@ func (f *feeder) readLimits(ctx context.Context) error {
 	}
 	// if the token may not read the queue, rejected submits enforce its limit
 	q, _ := f.client.Queue(ctx, f.plan.queue(), client.WithLinearizable())
-	f.clusterLimit, f.queueLimit = int64(status.GetLimit()), cmp.Or(int64(q.GetSettings().GetMaxBytes()), math.MaxInt64)
+	f.clusterLimit = int64(status.GetLimit())
+	f.queueLimit = cmp.Or(int64(q.GetSettings().GetMaxBytes()), math.MaxInt64)
 	switch p := f.plan; {
 	case p.largestTaskBytes > f.clusterLimit:
 		return exit.With(exit.Usage, "taskraft cluster retention --blob-bytes SIZE", "a task with its files has %d bytes, and the cluster's --blob-bytes is %d", p.largestTaskBytes, f.clusterLimit)

@@ -125,7 +125,8 @@ func (f *feeder) submitNextPart(ctx context.Context, upload bool) (*taskraftv1.B
 	if n != len(part) { // an earlier client split the run differently, which is not a change of options
 		origin = partExisted
 	}
-	f.pending, f.partTaskLimit = slices.Delete(f.pending, 0, n), min(f.partTaskLimit+1, maxFilePartTasks)
+	f.pending = slices.Delete(f.pending, 0, n)
+	f.partTaskLimit = min(f.partTaskLimit+1, maxFilePartTasks)
 	return b, origin, nil
 }
 

@@ -62,8 +62,11 @@ type runPlan struct {
 // baseTask returns a task with the options that all tasks of a run share.
 func baseTask(a *app.App, f *runFlags) (client.Task, error) {
 	t, err := submitcmd.BuildTask(a, &f.task)
-	t.Kind, t.ContentType, t.CompleteOutput = taskcmd.ProgramKind, taskcmd.JSONType, true
-	t.Timeout, t.MaxAttempts = cmp.Or(t.Timeout, batchcmd.RunTimeout), cmp.Or(t.MaxAttempts, 1)
+	t.Kind = taskcmd.ProgramKind
+	t.ContentType = taskcmd.JSONType
+	t.CompleteOutput = true
+	t.Timeout = cmp.Or(t.Timeout, batchcmd.RunTimeout)
+	t.MaxAttempts = cmp.Or(t.MaxAttempts, 1)
 	return t, err
 }
 

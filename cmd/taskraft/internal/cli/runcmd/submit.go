@@ -94,7 +94,8 @@ func (r *runner) hasDifferentOptions(ctx context.Context, first *taskraftv1.Batc
 	if origin != partHadDifferentOptions && r.adopted == nil {
 		return false
 	}
-	old, wanted := batchcmd.FirstTaskSpec(ctx, r.app, r.client, first), r.plan.base
+	old := batchcmd.FirstTaskSpec(ctx, r.app, r.client, first)
+	wanted := r.plan.base
 	if r.adopted == nil && old.GetLabels()[batchcmd.DigestLabel] == wanted.Labels[batchcmd.DigestLabel] {
 		return true
 	}

@@ -147,7 +147,8 @@ func (t *importedCrontab) isFromOtherFile(s *taskraftv1.Schedule) bool {
 // keeps its schedule's history and paused state. Jobs with an unchanged command are matched first,
 // even if their lines have moved. Edited jobs are then matched with the remaining schedules.
 func (t *importedCrontab) matchSchedules(existing []*taskraftv1.Schedule) []*taskraftv1.Schedule {
-	matches, taken := make([]*taskraftv1.Schedule, len(t.jobs)), make([]bool, len(existing))
+	matches := make([]*taskraftv1.Schedule, len(t.jobs))
+	taken := make([]bool, len(existing))
 	old := make([]crontab.Job, len(existing))
 	for k, s := range existing {
 		old[k] = importedJob(s)
@@ -177,7 +178,8 @@ func (t *importedCrontab) matchSchedules(existing []*taskraftv1.Schedule) []*tas
 	var scheduleIndexes, jobIndexes []int // the indexes of before in existing, and of after in t.jobs
 	for k, s := range existing {
 		if !taken[k] && scheduleImportID(s) == t.importID() {
-			before, scheduleIndexes = append(before, old[k]), append(scheduleIndexes, k)
+			before = append(before, old[k])
+			scheduleIndexes = append(scheduleIndexes, k)
 		}
 	}
 	for i, j := range t.jobs {

@@ -195,7 +195,8 @@ tasks.`,
 
 func printHistory(a *app.App, s *taskraftv1.Schedule) error {
 	type R = *taskraftv1.ScheduleRun
-	now, task := time.Now(), func(r R) string { return phrase.NonZero(r.GetTask()) }
+	now := time.Now()
+	task := func(r R) string { return phrase.NonZero(r.GetTask()) }
 	list := show.NewList(a.Printer(), "runs", task, []show.Column[R]{
 		{Head: "FIRE TIME", Cell: func(r R) string {
 			if r.GetFireTime() == nil {

@@ -163,7 +163,8 @@ func (v *BackupView) describe(w io.Writer) error {
 
 func snapshotInspectCommand(a *app.App, name, short string, verify bool) *cobra.Command {
 	var from storeFlags
-	rows, long := a.Config.OutputRows(), `Show where and when a backup was taken, its queues with their tasks by state, and its
+	rows := a.Config.OutputRows()
+	long := `Show where and when a backup was taken, its queues with their tasks by state, and its
 schedules. This reads the whole backup, and needs no running cluster.`
 	if verify {
 		rows = slices.Concat(replayRows(&from), rows)

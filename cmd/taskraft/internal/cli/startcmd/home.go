@@ -84,7 +84,9 @@ func loadHome(a *app.App, f *startFlags) (*clusterHome, error) {
 			return nil, err
 		}
 	}
-	h.Host, h.Port, h.Slots = cmp.Or(f.host, h.Host), cmp.Or(f.port, h.Port), cmp.Or(f.slots, h.Slots)
+	h.Host = cmp.Or(f.host, h.Host)
+	h.Port = cmp.Or(f.port, h.Port)
+	h.Slots = cmp.Or(f.slots, h.Slots)
 	h.NoWorker = f.noWorker || (h.NoWorker && f.slots == 0)
 	h.mergeFlags(f.forwarded)
 	if err := h.checkLostData(); err != nil {

@@ -42,7 +42,8 @@ func (c *checkedTasks) add(t fileTask, limit int) (kept bool) {
 	for _, warning := range t.warnings {
 		c.bytes += len(warning)
 	}
-	c.lines, c.bytes = append(c.lines, t.location.Line), c.bytes+overheadPerTask
+	c.lines = append(c.lines, t.location.Line)
+	c.bytes = c.bytes + overheadPerTask
 	c.pending.Tasks = append(c.pending.Tasks, t.spec)
 	if len(c.pending.Tasks) == checkedGroupSize {
 		encoded, err := grpccodec.Proto{}.Marshal(&c.pending)

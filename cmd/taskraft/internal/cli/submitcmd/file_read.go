@@ -73,7 +73,8 @@ func RecordOptions(list string, more ...string) records.Options {
 	for _, key := range []string{"payload", "text", "json", "cmd", "argv"} {
 		o.Exact = append(o.Exact, key, "task."+key) // a schedule has its task under a key
 	}
-	o.Texts, o.Values = []string{"text", "argv", "selector"}, []string{"payload", "json"}
+	o.Texts = []string{"text", "argv", "selector"}
+	o.Values = []string{"payload", "json"}
 	fields := new(taskraftv1.TaskSpec).ProtoReflect().Descriptor().Fields()
 	for i := range fields.Len() {
 		f := fields.Get(i)

@@ -102,7 +102,8 @@ func (s *submitter) sendGroup(ctx context.Context, group []client.Task, location
 		s.progress.current = resumePosition{done: s.progress.current.done + len(group)}
 		s.progress.lastSubmitted = locations[len(locations)-1]
 	} else if errors.Is(err, client.ErrUncertain) {
-		s.progress.current.uncertain, s.progress.current.groupID = len(group), id
+		s.progress.current.uncertain = len(group)
+		s.progress.current.groupID = id
 	}
 	return receipts, err
 }
@@ -146,7 +147,8 @@ func removeGroupID(group []client.Task, id string) (changed bool) {
 // repeated.
 func (s *submitter) resolveUncertainGroup(ctx context.Context) error {
 	f := &s.progress
-	group, locations := make([]client.Task, len(f.uncertainGroup)), make([]Location, len(f.uncertainGroup))
+	group := make([]client.Task, len(f.uncertainGroup))
+	locations := make([]Location, len(f.uncertainGroup))
 	for i, t := range f.uncertainGroup {
 		group[i], locations[i] = t.Task, t.location
 	}
@@ -157,7 +159,8 @@ func (s *submitter) resolveUncertainGroup(ctx context.Context) error {
 			return err
 		}
 		if accepted {
-			f.current, f.lastSubmitted = resumePosition{done: f.tasksRead}, locations[len(locations)-1]
+			f.current = resumePosition{done: f.tasksRead}
+			f.lastSubmitted = locations[len(locations)-1]
 			s.app.Info("%s up to %s were already submitted", phrase.Plural(len(group), "task"), f.lastSubmitted)
 			return nil
 		}

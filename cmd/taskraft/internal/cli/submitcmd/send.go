@@ -81,7 +81,8 @@ func (s *submitter) add(ctx context.Context, t client.Task, location ...Location
 			return err
 		}
 	}
-	s.group, s.locations = append(s.group, t), append(s.locations, location...)
+	s.group = append(s.group, t)
+	s.locations = append(s.locations, location...)
 	s.groupBytes += size
 	if len(s.group) >= maxGroupTasks {
 		return s.flush(ctx)
@@ -96,7 +97,9 @@ func (s *submitter) flush(ctx context.Context) error {
 	ctx, cancel := s.app.SubmitContext(ctx, s.group...)
 	defer cancel()
 	group, locations := s.group, s.locations
-	s.group, s.groupBytes, s.locations = s.group[:0], 0, s.locations[:0]
+	s.group = s.group[:0]
+	s.groupBytes = 0
+	s.locations = s.locations[:0]
 	receipts, err := s.sendGroup(ctx, group, locations, rand.Text())
 	if err != nil {
 		return addLocationsToError(err, locations)

@@ -131,7 +131,9 @@ func QueryMaster(ctx context.Context, c *client.Client, addr string) *Master {
 		m.Error = ShortError(err, queryTimeout)
 		return m
 	}
-	m.Name, m.Reachable, m.Answer = s.GetName(), true, s
+	m.Name = s.GetName()
+	m.Reachable = true
+	m.Answer = s
 	return m
 }
 

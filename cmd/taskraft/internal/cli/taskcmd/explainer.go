@@ -69,7 +69,8 @@ func (e *WaitExplainer) selectReasons(tasks []*taskraftv1.Task, withTransient bo
 		prevAttempts, seen := before[t.GetId()]
 		rejected := lastRejectedAttempt(t)
 		if rejected != nil && ((transient && t.GetState() == taskraftv1.TaskState_READY) || (t.GetState() == taskraftv1.TaskState_RUNNING && seen && prevAttempts != t.GetAttempts())) {
-			r.text, transient = "no worker has been able to run it so far"+rejectionSuffix(t), false
+			r.text = "no worker has been able to run it so far" + rejectionSuffix(t)
+			transient = false
 		}
 		r.key = r.text
 		if rejected != nil && strings.HasSuffix(r.text, rejected.GetError()) {

@@ -39,7 +39,8 @@ func (p *outputPrinter) checkEndMarks(ctx context.Context, c *client.Client, opt
 			p.printNotice("attempt %d: its end is not marked, so output after the first %s may be lost", printed.number, phrase.Plural(int(printed.size), "byte"))
 		default:
 			p.printNotice("attempt %d: any output after the first %s is lost", printed.number, phrase.Plural(int(printed.size), "byte"))
-			p.endLost, p.workerCrashed = true, p.workerCrashed || (ended != nil && !reported)
+			p.endLost = true
+			p.workerCrashed = p.workerCrashed || (ended != nil && !reported)
 		}
 	}
 	return nil

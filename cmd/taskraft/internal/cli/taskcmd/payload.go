@@ -65,6 +65,8 @@ func SetProgram(t *client.Task, p *cmdpayload.Payload) error {
 	if err != nil {
 		return exit.With(exit.Usage, "", "the command: %w", err)
 	}
-	t.Kind, t.Payload, t.ContentType = ProgramKind, payload, JSONType
+	t.Kind = ProgramKind
+	t.Payload = payload
+	t.ContentType = JSONType
 	return nil
 }

@@ -99,7 +99,10 @@ func buildRetryPayload(ctx context.Context, a *app.App, c *client.Client, id uin
 
 func taskRetryCommand(a *app.App) *cobra.Command {
 	var ids []uint64
-	f, changes, payload, bulk := new(retryFlags), new(changeFlags), new(payloadFlags), new(bulkFlags)
+	f := new(retryFlags)
+	changes := new(changeFlags)
+	payload := new(payloadFlags)
+	bulk := new(bulkFlags)
 	single := settings.Table{
 		{Flag: "at-once", Value: settings.Switch(&f.atOnce), Doc: "run without waiting for the tasks' own dependencies, and even if their workflow has gone on without them or --from keeps compensated steps"},
 		{Flag: "from", Arg: "STEP", Value: settings.Text(&f.fromStep, nil), Doc: "redo this workflow step and all that came after it, under new step keys", Example: "charge"},

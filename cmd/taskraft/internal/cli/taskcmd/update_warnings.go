@@ -64,7 +64,9 @@ func warnAboutMatches(ctx context.Context, a *app.App, c *client.Client, filter 
 	a.CatchUp(ctx, c) // without a leader, the change itself fails
 	ctx, cancel := a.CallContext(ctx)
 	defer cancel()
-	seen, checked, checkStart := 0, make(map[string]bool), !start.IsZero()
+	seen := 0
+	checked := make(map[string]bool)
+	checkStart := !start.IsZero()
 	for t, err := range c.List(ctx, filter) {
 		seen++
 		if err != nil || seen > maxSampledTasks {

@@ -24,7 +24,9 @@ func SpecFields(spec *taskraftv1.TaskSpec) []string {
 	if spec.GetDelay() != nil {
 		start = FormatDuration(spec.GetDelay()) + " after its submit"
 	}
-	priority, attempts, backoff := "", "", ""
+	priority := ""
+	attempts := ""
+	backoff := ""
 	if spec.Priority != nil {
 		priority = strconv.Itoa(int(spec.GetPriority()))
 	}

@@ -65,7 +65,9 @@ func (c *confineConfig) check(processLimitRow *settings.Row, hasProcessLimit boo
 
 // apply copies the settings into cfg, with absolute paths.
 func (c *confineConfig) apply(cfg *command.Config) error {
-	cfg.Confine, cfg.RunAs, cfg.ControlGroup = c.confine, c.runAs, c.cgroup
+	cfg.Confine = c.confine
+	cfg.RunAs = c.runAs
+	cfg.ControlGroup = c.cgroup
 	for _, paths := range []struct {
 		from []string
 		to   *[]string

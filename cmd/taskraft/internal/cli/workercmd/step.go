@@ -74,7 +74,9 @@ func runStep(a *app.App, name string, argv []string, noOutput bool) error {
 	signal.Notify(make(chan os.Signal, 1), app.StopSignals...)
 	out := &outputRecorder{to: a.Out, maxBytes: call.MaxOutput}
 	cmd := exec.Command(argv[0], argv[1:]...)
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = a.In, out, a.Err
+	cmd.Stdin = a.In
+	cmd.Stdout = out
+	cmd.Stderr = a.Err
 	cmd.Env = append(os.Environ(), stepport.KeyVariable+"="+call.Key)
 	if err := cmd.Run(); err != nil {
 		if exitErr, ok := errors.AsType[*exec.ExitError](err); ok && exitErr.ExitCode() > 0 {

@@ -232,12 +232,18 @@ func runWorker(ctx context.Context, a *app.App, w *workerConfig, mastersFromFlag
 	if !mastersFromFlag {
 		cfg.Clusters = a.Config.Clusters
 	}
-	cfg.Masters, cfg.ID, cfg.Queues, cfg.Slots, cfg.Labels = a.Config.Masters, w.id, w.queues, w.slots, w.labels
+	cfg.Masters = a.Config.Masters
+	cfg.ID = w.id
+	cfg.Queues = w.queues
+	cfg.Slots = w.slots
+	cfg.Labels = w.labels
 	if err := w.sandbox.checkTokenFiles(&cfg); err != nil {
 		return err
 	}
 	cfg.Has = w.has
-	cfg.TTL, cfg.DrainTimeout, cfg.ExitWhenDone = w.ttl, w.drainTimeout, w.exitWhenDone
+	cfg.TTL = w.ttl
+	cfg.DrainTimeout = w.drainTimeout
+	cfg.ExitWhenDone = w.exitWhenDone
 	cfg.Version, cfg.Logger = a.Version, log
 	if cfg.ID == "" {
 		cfg.ID = defaultWorkerID()
@@ -282,7 +288,9 @@ func (w *workerConfig) setHandlers(cfg *worker.Config, programs command.Config) 
 		cfg.Handlers = map[string]worker.Handler{taskcmd.ProgramKind: rejectProgram}
 		return nil
 	}
-	programs.Allow, programs.PassEnv, programs.Limits = w.allowedPrograms, w.passEnv, w.limits
+	programs.Allow = w.allowedPrograms
+	programs.PassEnv = w.passEnv
+	programs.Limits = w.limits
 	programs.GPUs = int(min(w.has["gpu"], math.MaxInt32))
 	if err := w.sandbox.apply(&programs); err != nil {
 		return err
