@@ -61,8 +61,11 @@ func (t *outboxTable) readPage(ctx context.Context, limit int, skipped []string)
 			r.invalidErr = nil
 			if r.size > maxRowBytes {
 				r.invalidErr = fmt.Errorf("task: got %d bytes of JSON, want at most %d", r.size, maxRowBytes)
-			} else if size += r.size; size > maxPageBytes && len(page) > 0 {
-				truncated = true
+			} else {
+				size += r.size
+				if size > maxPageBytes && len(page) > 0 {
+					truncated = true
+				}
 			}
 			if !truncated {
 				page = append(page, r)

@@ -54,7 +54,7 @@ func (c *chunker) next(upload uint64) (*fsmpb.WriteBlob, error) {
 		n := copy(free, c.unread)
 		free = free[n:]
 		c.unread = c.unread[n:]
-		c.read = c.read + n
+		c.read += n
 	}
 	if c.read == c.size && c.hashPrefix != nil {
 		c.sum.Reset()

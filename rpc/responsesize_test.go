@@ -116,8 +116,8 @@ func TestPagesOfLargeRecordsStayUnderMessageLimit(t *testing.T) {
 				if size := proto.Size(answer); size > defaultClientMaxBytes {
 					t.Errorf("page %d has %d bytes", pages+1, size)
 				}
-				got = got + n
-				pages = pages + 1
+				got += n
+				pages++
 				token = next
 				if next == "" {
 					break

@@ -182,7 +182,7 @@ func (s *Server) scanState(ctx context.Context, q *taskSearch, limit time.Durati
 					return
 				}
 				before = t.ID
-				tasks = tasks + 1
+				tasks++
 				bytes = bytes + len(t.Payload) + len(t.Result)
 				histories += t.Steps().MemorySize()
 			}

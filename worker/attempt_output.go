@@ -96,8 +96,8 @@ func (o *attemptOutput) appendToTail(s taskraftv1.OutputStream, p []byte) {
 		n := min(len(p), o.buffer.chunkBytes-len(c.GetData()))
 		c.Data = append(c.Data, p[:n]...)
 		p = p[n:]
-		o.nextOffset = o.nextOffset + uint64(n)
-		o.bufferedBytes = o.bufferedBytes + n
+		o.nextOffset += uint64(n)
+		o.bufferedBytes += n
 	}
 	n := 0
 	for ; o.bufferedBytes > o.buffer.tailBytes && n < len(o.chunks)-1; n++ {

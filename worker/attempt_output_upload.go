@@ -135,7 +135,7 @@ func (o *attemptOutput) dequeue(n int) {
 	clear(u.chunks[:n])
 	u.chunks = u.chunks[n:]
 	u.inFlight = 0
-	u.bytes = u.bytes - size
+	u.bytes -= size
 	o.buffer.uploads.bytes -= size
 	if u.dequeued != nil {
 		close(u.dequeued)

@@ -27,9 +27,9 @@ func countEvent(kind uint32, event uint64, pids []int) (stop func() (uint64, err
 		for _, f := range counters {
 			var got struct{ Value, Enabled, Running uint64 }
 			err = errors.Join(err, binary.Read(f, binary.NativeEndian, &got), f.Close())
-			sum = sum + got.Value
-			enabled = enabled + got.Enabled
-			running = running + got.Running
+			sum += got.Value
+			enabled += got.Enabled
+			running += got.Running
 		}
 		if err == nil && running < enabled-enabled/1000 {
 			err = errors.New("the CPU's counters were available for only part of the time")

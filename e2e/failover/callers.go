@@ -63,8 +63,11 @@ func (c *caller) run(ctx context.Context, current *atomic.Pointer[route]) {
 			c.longestGap = max(c.longestGap, now.Sub(c.lastAck))
 			c.lastAck = now
 			c.lastRoute = r
-		} else if c.failedCalls++; c.failedCalls <= 5 {
-			fmt.Fprintf(os.Stderr, "failover: a call failed: %s: %v\n", c.name, err)
+		} else {
+			c.failedCalls++
+			if c.failedCalls <= 5 {
+				fmt.Fprintf(os.Stderr, "failover: a call failed: %s: %v\n", c.name, err)
+			}
 		}
 		c.mu.Unlock()
 	}

@@ -28,9 +28,12 @@ func (s Scope) Find(m *fsm.Machine, f *fsmpb.TaskFilter, before uint64) iter.Seq
 				if !yield(t) {
 					return
 				}
-			} else if skipped++; skipped == maxSkipped {
-				s.mergeQueues(m, f, t.ID, yield)
-				return
+			} else {
+				skipped++
+				if skipped == maxSkipped {
+					s.mergeQueues(m, f, t.ID, yield)
+					return
+				}
 			}
 		}
 	}

@@ -286,7 +286,7 @@ func (m *Machine) stageChunk(b *Batch, c *fsmpb.StageBatch, r *Result) {
 func (m *Machine) addChunk(b *Batch, c *fsmpb.StageBatch) {
 	c = proto.CloneOf(c)
 	b.chunks = append(b.chunks, c)
-	b.Total = b.Total + uint64(len(c.GetTasks()))
+	b.Total += uint64(len(c.GetTasks()))
 	b.lastActive = m.now
 	parents := chunkParents{end: b.Total}
 	for _, s := range c.GetTasks() {

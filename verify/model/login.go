@@ -47,7 +47,7 @@ func (m *Machine) login(c *fsmpb.Login) Result {
 	t.recordAddresses(c.GetAddresses())
 	secrets := append(t.spec.GetSecrets(), secret)
 	t.setSecrets(secrets[max(0, len(secrets)-maxLogins):])
-	t.Revision = t.Revision + 1
+	t.Revision++
 	t.LoginAt = m.now
 	t.retainUntil = m.now + userRetention
 	m.closeUnauthorizedSessions(t.Number)

@@ -78,9 +78,12 @@ func (all outputPipes) drain() (reachedEOF bool) {
 		for !isClosedWithin(p.done, pipePollInterval) {
 			if p.writing.Load() && p.copied.Load() < ownOutputEnd {
 				remaining = max(remaining, 4*pipePollInterval)
-			} else if remaining -= pipePollInterval; remaining <= 0 {
-				reachedEOF = false
-				break
+			} else {
+				remaining -= pipePollInterval
+				if remaining <= 0 {
+					reachedEOF = false
+					break
+				}
 			}
 		}
 		_ = p.r.Close()

@@ -105,8 +105,11 @@ func (r *Replica) ConfirmTerm(ctx context.Context, term uint64) error {
 	for range others {
 		if err := <-answers; err != nil {
 			problems = append(problems, err)
-		} else if needed--; needed == 0 {
-			return nil
+		} else {
+			needed--
+			if needed == 0 {
+				return nil
+			}
 		}
 	}
 	if rf.State() != raft.Leader || rf.CurrentTerm() != term {

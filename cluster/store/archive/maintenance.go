@@ -327,7 +327,7 @@ func (a *Archive) replaceFiles(next *archiveFile, files ...*archiveFile) bool {
 	for _, f := range files {
 		if i := slices.Index(s.files, f); i >= 0 {
 			s.files = slices.Delete(s.files, i, i+1)
-			a.diskBytes = a.diskBytes - f.size
+			a.diskBytes -= f.size
 		}
 	}
 	if next != nil {

@@ -47,7 +47,7 @@ func (r *outputRun) extend(c Chunk) bool {
 	if c.Fence != r.fence || c.Offset != r.end() || r.last {
 		return false
 	}
-	r.length = r.length + uint64(len(c.Data))
+	r.length += uint64(len(c.Data))
 	r.last = c.End
 	c.End = false
 	if len(c.Data) > 0 {

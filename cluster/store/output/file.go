@@ -243,7 +243,7 @@ func (s *Store) removeFile(f *outputFile) error {
 	delete(s.files, f.id)
 	f.removed = true
 	f.index = nil
-	s.diskBytes = s.diskBytes - f.size
+	s.diskBytes -= f.size
 	return nil
 }
 

@@ -81,7 +81,7 @@ func (x *fileIndex) blockOffset(block uint64) int64 {
 // add records a block at the end of a file, in both the index and the summary.
 func (x *fileIndex) add(m *fileSummary, at int64, k *segment.Block, extents []extent) {
 	m.size = at + k.Size()
-	m.blockCount = m.blockCount + 1
+	m.blockCount++
 	m.nextBlock = max(m.nextBlock, k.From+1)
 	m.newestBlockTime = max(m.newestBlockTime, int64(k.To))
 	x.offsets = append(x.offsets, make([]int64, int(m.nextBlock)-len(x.offsets))...)

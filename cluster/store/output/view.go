@@ -143,7 +143,7 @@ func (p *readPage) add(chunks []Chunk) bool {
 			part = part.sliceBefore(part.Offset + p.remainingBytes)
 			p.chunks = append(p.chunks, part)
 			p.position.Offset = part.end()
-			p.remainingBytes = p.remainingBytes - uint64(len(part.Data))
+			p.remainingBytes -= uint64(len(part.Data))
 		}
 	}
 	return true

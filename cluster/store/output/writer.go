@@ -100,15 +100,15 @@ func (w *writer) write(ctx context.Context, b *pendingBatch) {
 	request := appendNumbers(nil, opPut, w.id.time, w.id.random, boolToUint(b.durable))
 	head := len(request)
 	request = w.appendBlock(request, w.blocks, now, b.runs)
-	w.blocks = w.blocks + 1
-	w.runs = w.runs + len(b.runs)
+	w.blocks++
+	w.runs += len(b.runs)
 	w.fileBytes = w.fileBytes + len(request) - head
 	f, err := w.putBlocks(w.id, request[head:])
 
 	w.mu.Lock()
 	w.batches = slices.Delete(w.batches, 0, 1)
-	w.backlogBytes = w.backlogBytes - b.size
-	w.lossyBytes = w.lossyBytes - b.lossyBytes
+	w.backlogBytes -= b.size
+	w.lossyBytes -= b.lossyBytes
 	w.writeStartedAt = time.Time{}
 	if err != nil {
 		w.horizon = max(w.horizon, now)

@@ -41,7 +41,7 @@ func (h *Stores) Copy() CopyProgress {
 	}
 	c := CopyProgress{Done: true, Waiting: true}
 	add := func(remaining *uint64, p backfill.Progress) {
-		*remaining = *remaining + p.Left
+		*remaining += p.Left
 		c.Done = c.Done && p.Done
 		c.Err = backfill.WorseError(c.Err, p.Err)
 		c.Waiting = c.Waiting && (p.Done || errors.Is(p.Err, backfill.ErrDown))

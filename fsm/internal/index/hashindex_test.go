@@ -23,9 +23,12 @@ func TestHashTableMatchesMap(t *testing.T) {
 		if old, there := want[id]; there {
 			x.Remove(old, id)
 			delete(want, id)
-		} else if x.Remove(h, id); i/10_000%2 == 0 {
-			x.Add(h, id)
-			want[id] = h
+		} else {
+			x.Remove(h, id)
+			if i/10_000%2 == 0 {
+				x.Add(h, id)
+				want[id] = h
+			}
 		}
 		if i%50 != 0 {
 			continue

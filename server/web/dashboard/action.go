@@ -179,7 +179,7 @@ func (o *actionResult) add(target string, resp *httprecord.Response, isBulk bool
 	if isBulk {
 		n, _ = strconv.Atoi(fields.Count) // the response omits a count of 0
 	}
-	o.count = o.count + n
+	o.count += n
 	o.index = resp.Header.Get("Taskraft-Index")
 	o.createdTask = fields.Task
 	o.returnedID = fields.ID

@@ -129,7 +129,7 @@ func (h *Handler) listCauses(ctx context.Context, queue string) []*errorCause {
 			c := causeFor(newCauseID(e.Kind, e.Title))
 			c.Steps = append(c.Steps, e.Steps...)
 			c.counted = append(c.counted, e)
-			c.Failures = c.Failures + e.Count
+			c.Failures += e.Count
 			c.Workers = append(c.Workers, e.Workers...)
 			c.add(queueKind{e.Queue, e.Kind}, e.First, e.Last, e.Example)
 		}

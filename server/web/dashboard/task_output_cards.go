@@ -149,7 +149,7 @@ func (c *outputCard) read(reader *outputReader, from uint64, mark string, fold b
 		data = data[:min(len(data), remaining)]
 		text = append(text, data...)
 		stderr = isStderr(chunk)
-		position = position + uint64(len(data))
+		position += uint64(len(data))
 		c.Stderr = c.Stderr || (stderr && len(data) > 0)
 		remaining -= len(data)
 		if remaining == 0 {

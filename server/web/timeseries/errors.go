@@ -62,7 +62,7 @@ func (st *Store) RecordFailure(key ErrorKey, f cluster.Failure) {
 		e = &Error{ErrorKey: key, First: at}
 		l.put(e)
 	}
-	e.Count = e.Count + n
+	e.Count += n
 	e.Last = at
 	e.Example = f.Task
 	if len(e.Workers) < maxWorkersPerError && !slices.Contains(e.Workers, f.Worker) {

@@ -30,7 +30,7 @@ func Chains(files []File) []Chain {
 		for l := range c.logFiles() {
 			c.End = l
 			c.Until = laterTime(c.Until, l.Time)
-			c.LogBytes = c.LogBytes + l.Size
+			c.LogBytes += l.Size
 		}
 		all = append(all, c)
 	}

@@ -89,7 +89,7 @@ func diceCoefficient(a, b []string) float64 {
 		default:
 			a = a[1:]
 			b = b[1:]
-			shared = shared + 2
+			shared += 2
 		}
 	}
 	return float64(shared) / float64(max(total, 1))

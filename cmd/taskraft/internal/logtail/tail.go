@@ -26,7 +26,7 @@ func (t *Tail) Write(record []byte) (int, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.records = append(t.records, bytes.Clone(record))
-	t.size = t.size + len(record)
+	t.size += len(record)
 	for t.size > t.limit {
 		t.size -= len(t.records[0])
 		t.records[0], t.records = nil, t.records[1:]

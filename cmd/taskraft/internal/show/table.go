@@ -52,8 +52,11 @@ func (g *grid) print(w io.Writer, rows [][]cell, termWidth int) error {
 	widths := g.widths
 	if termWidth > 0 && g.stream {
 		g.grow(rows, termWidth)
-	} else if g.measure(rows); termWidth > 0 {
-		_, widths = FitColumns(g.layouts, widths, termWidth)
+	} else {
+		g.measure(rows)
+		if termWidth > 0 {
+			_, widths = FitColumns(g.layouts, widths, termWidth)
+		}
 	}
 	out := bufio.NewWriter(w)
 	for _, row := range rows {

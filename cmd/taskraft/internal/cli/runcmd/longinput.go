@@ -22,8 +22,11 @@ func encodeWithInput(p *cmdpayload.Payload, input string) ([]byte, error) {
 	limit := blobcall.AlwaysInlineBytes
 	if offset := strings.Index(strings.Join(p.Argv, " "), input); offset < 0 {
 		p.Env[batchcmd.InputVariable] = input
-	} else if p.Env[batchcmd.InputRangeVariable] = fmt.Sprint(offset, len(input)); len(withoutInput) > limit {
-		limit = maxCommandBytes
+	} else {
+		p.Env[batchcmd.InputRangeVariable] = fmt.Sprint(offset, len(input))
+		if len(withoutInput) > limit {
+			limit = maxCommandBytes
+		}
 	}
 	if data, err := p.Encode(); err != nil || len(data) <= limit {
 		return data, err

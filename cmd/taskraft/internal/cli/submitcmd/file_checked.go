@@ -43,7 +43,7 @@ func (c *checkedTasks) add(t fileTask, limit int) (kept bool) {
 		c.bytes += len(warning)
 	}
 	c.lines = append(c.lines, t.location.Line)
-	c.bytes = c.bytes + overheadPerTask
+	c.bytes += overheadPerTask
 	c.pending.Tasks = append(c.pending.Tasks, t.spec)
 	if len(c.pending.Tasks) == checkedGroupSize {
 		encoded, err := grpccodec.Proto{}.Marshal(&c.pending)

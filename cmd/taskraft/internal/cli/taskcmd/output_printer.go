@@ -81,7 +81,7 @@ func (p *outputPrinter) printUpdate(u client.Update) error {
 
 func (p *outputPrinter) printChunk(o client.Output) error {
 	p.switchAttempt(o.Fence, o.Attempt)
-	p.current.pendingDropped = p.current.pendingDropped + o.Dropped
+	p.current.pendingDropped += o.Dropped
 	p.current.hasEndMark = p.current.hasEndMark || o.End
 	p.current.size += o.Dropped + uint64(len(o.Data))
 	if len(o.Data) == 0 {
@@ -118,7 +118,7 @@ func (p *outputPrinter) switchAttempt(fence uint64, number int) {
 func (p *outputPrinter) reportDropped() {
 	if n := p.current.pendingDropped; n > 0 {
 		p.printNotice("%d bytes before this are lost", n)
-		p.lostBytes = p.lostBytes + n
+		p.lostBytes += n
 		p.current.pendingDropped = 0
 		p.current.hasGaps = true
 	}
