@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+	"slices"
 	"testing"
 	"unicode/utf8"
 
@@ -296,5 +297,34 @@ func TestRejectedFireStillAdvancesSchedule(t *testing.T) {
 	s := w.m.Schedule("s")
 	if r.Outcomes[0] != QueuesFull || s.NextFire != w.now+1 || s.RefusedTotal != 1 || s.LastRefusal != QueuesFull {
 		t.Errorf("%v, %+v", r.Outcomes, s)
+	}
+}
+
+// A session whose slots are all taken can also hold the target of a broadcast. None of its tasks may
+// keep it alive beside the worker's next session.
+func TestFullSessionIsRemovedAtOnce(t *testing.T) {
+	for name, cmd := range map[string]*fsmpb.Command{
+		"takeover": openCmd(&fsmpb.OpenSession{Worker: "w", Boot: "b", Slots: 1, Takeover: true}),
+		"removal":  {Kind: &fsmpb.Command_RemoveWorker{RemoveWorker: &fsmpb.RemoveWorker{Worker: "w", Force: true}}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newTestMachine(t)
+			w.raiseLevel()
+			w.do(openCmd(&fsmpb.OpenSession{Worker: "w", Boot: "a", Slots: MaxSlots}))
+			w.do(submitCmd(slices.Repeat([]*fsmpb.TaskSpec{{}}, MaxSlots)...))
+			w.do(assignCmd(1, MaxSlots))
+			w.do(submitCmd(&fsmpb.TaskSpec{Broadcast: &fsmpb.BroadcastSpec{}}))
+			w.do(assignCmd(1, 0))
+			if held := w.m.Session(1).Held; held != MaxSlots+1 {
+				t.Fatalf("the session holds %d tasks, want %d", held, MaxSlots+1)
+			}
+			if r := w.do(cmd); r.Outcome != Accepted {
+				t.Fatal(r.Outcome)
+			}
+			if s := w.m.Session(1); s != nil {
+				t.Errorf("the old session still holds %d tasks", s.Held)
+			}
+			checkMachine(t, w.m)
+		})
 	}
 }

@@ -173,8 +173,7 @@ func (m *Machine) removeWorker(c *fsmpb.RemoveWorker) Result {
 	})
 	m.emit(Event{Kind: WorkerChanged, Name: w.rec.name})
 	if s != nil {
-		m.markSessionClosed(s, CauseRemoved)
-		m.returnHeldTasks(s, MaxSlots)
+		m.removeSession(s, CauseRemoved)
 	}
 	m.voidOtherProcesses(w.rec.name, "")
 	return Result{Outcome: Accepted}

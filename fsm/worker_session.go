@@ -153,8 +153,7 @@ func (m *Machine) openSession(c *fsmpb.OpenSession) Result {
 		case isOpen && !c.GetTakeover():
 			return Result{Outcome: WorkerIDInUse}
 		default:
-			m.markSessionClosed(w.session, CauseTakenOver)
-			m.returnHeldTasks(w.session, MaxSlots)
+			m.removeSession(w.session, CauseTakenOver)
 		}
 	}
 	w = m.registerProcess(w, c.GetWorker(), c.GetBoot())

@@ -19,6 +19,18 @@ func (m *Machine) closeSession(id uint64, cause Cause) Result {
 	return Result{Outcome: Accepted}
 }
 
+// removeSession closes a session and returns all of its tasks regardless of the entry's budget,
+// because a worker must never have two sessions. A session can hold a broadcast's target in
+// addition to MaxSlots other tasks.
+func (m *Machine) removeSession(s *sessionState, cause Cause) {
+	m.markSessionClosed(s, cause)
+	n := MaxSlots
+	if m.atLevel(feature.FullTakeovers) {
+		n = s.held.Len()
+	}
+	m.returnHeldTasks(s, n)
+}
+
 // markSessionClosed marks a session as closed, so that it gets no more tasks. Its tasks are then
 // returned by returnHeldTasks. If the session is already closed, it keeps the first cause.
 func (m *Machine) markSessionClosed(s *sessionState, cause Cause) {

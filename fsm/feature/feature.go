@@ -106,4 +106,5 @@ const (
 	KeptStarts    = 7 // a retry can keep the start time of a task that has never started
 	ScheduleNames = 7 // the name of a schedule can have upper case and 128 bytes
 	KeptFireTimes = 7 // replacing a schedule without changing its times keeps the runs that are due
+	FullTakeovers = 7 // taking over or removing a worker returns all of its session's tasks, also beyond MaxSlots
 )
