@@ -88,7 +88,8 @@ func parseShorthand(r *Rule, expr string) (*Rule, error) {
 	if !ok {
 		return nil, fmt.Errorf("%s is not supported, want five fields, @every DURATION, @hourly, @daily, @weekly, @monthly or @yearly", expr)
 	}
-	r.expr, r.byWallClock = expanded, name != "@hourly"
+	r.expr = expanded
+	r.byWallClock = !strings.EqualFold(expr, "@hourly")
 	return r, nil
 }
 

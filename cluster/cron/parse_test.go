@@ -3,6 +3,7 @@ package cron
 import (
 	"strings"
 	"testing"
+	"time"
 )
 
 // Each error names the invalid field and the values that it accepts.
@@ -61,4 +62,20 @@ func FuzzParse(f *testing.F) {
 			now = next
 		}
 	})
+}
+
+func TestShorthandsIgnoreCase(t *testing.T) {
+	for shorthand := range shorthands {
+		lower, errLower := Parse(shorthand, "Europe/Berlin")
+		upper, errUpper := Parse(strings.ToUpper(shorthand), "Europe/Berlin")
+		if errLower != nil || errUpper != nil {
+			t.Fatalf("%s: %v, in upper case: %v", shorthand, errLower, errUpper)
+		}
+		// It is 02:00 in Berlin for the first time. An hour later, it is 02:00 again.
+		from := time.Date(2026, time.October, 25, 0, 0, 0, 0, time.UTC)
+		want, _ := lower.Next(from)
+		if got, _ := upper.Next(from); !got.Equal(want) {
+			t.Errorf("%s fires at %s, but in upper case at %s", shorthand, want, got)
+		}
+	}
 }
