@@ -318,3 +318,15 @@ func TestCheckStableFindsADeletedFile(t *testing.T) {
 		t.Error("the check has passed")
 	}
 }
+
+func TestCheckStableFindsACorruptValue(t *testing.T) {
+	for _, key := range [][]byte{keyCurrentTerm, keyFloor, keyTerms} {
+		s := openOwned(t, Config{})
+		if err := s.db.Set(key, []byte("a value without a checksum")); err != nil {
+			t.Fatal(err)
+		}
+		if s.CheckStable() == nil {
+			t.Errorf("%s: the check has passed", key)
+		}
+	}
+}

@@ -80,7 +80,7 @@ func (s *Store) CheckStable() error {
 	if _, err := os.Stat(s.cfg.Path); errors.Is(err, os.ErrNotExist) { // a deleted file stays readable while it is open
 		return err
 	}
-	for _, key := range [][]byte{keyCurrentTerm, keyVote, keyOwner, keyBackend, keyFloor, keyCommitted, keyErased} {
+	for _, key := range [][]byte{keyCurrentTerm, keyVote, keyOwner, keyBackend, keyFloor, keyCommitted, keyErased, keyTerms} {
 		err := s.guard.read(func() error {
 			withChecksum, err := s.db.Get(key)
 			if err == nil {
