@@ -224,11 +224,16 @@ func (l *callConn) send(ctx context.Context, f frame) error {
 	if err != nil {
 		return err
 	}
+	l.writeMu.Lock()
+	defer l.writeMu.Unlock()
+	// A failed write closes the connection that all calls share. A call that has expired while it
+	// waited for the lock must therefore not start to write.
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	l.writeMu.Lock()
-	defer l.writeMu.Unlock()
+	if !time.Now().Before(deadline) {
+		return context.DeadlineExceeded
+	}
 	if err := l.c.SetWriteDeadline(deadline); err != nil {
 		return ErrConnLost
 	}

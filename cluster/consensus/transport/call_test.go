@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -152,5 +154,24 @@ func BenchmarkCall(b *testing.B) {
 		if err := ping(b.Context(), n1, to); err != nil {
 			b.Fatal(err)
 		}
+	}
+}
+
+func TestCallThatExpiresBeforeItsWriteKeepsTheConnection(t *testing.T) {
+	n1, n2 := listen(t, "n1/a", testConfig()), listen(t, "n2/b", testConfig())
+	if err := n1.Call(testContext(t), n2.self(), "echo", echoMessage{}, new(echoMessage)); err != nil {
+		t.Fatal(err)
+	}
+	n1.mu.Lock()
+	shared := slices.Collect(maps.Values(n1.callConns))[0]
+	n1.mu.Unlock()
+
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
+	defer cancel()
+	shared.writeMu.Lock()
+	context.AfterFunc(ctx, shared.writeMu.Unlock)
+	err := n1.Call(ctx, n2.self(), "echo", echoMessage{}, new(echoMessage))
+	if !errors.Is(err, context.DeadlineExceeded) || errors.Is(err, ErrConnLost) {
+		t.Errorf("got %v, want only an expired deadline", err)
 	}
 }
