@@ -40,9 +40,9 @@ func FormatApproxDuration(d time.Duration) string {
 		return "-"
 	case d < 0:
 		return "-" + FormatApproxDuration(-d)
-	case d < time.Millisecond:
+	case d.Round(time.Microsecond) < time.Millisecond:
 		return fmt.Sprintf("%.0fµs", float64(d)/1e3)
-	case d < time.Second:
+	case d.Round(time.Millisecond) < time.Second:
 		return fmt.Sprintf("%.3gms", float64(d)/1e6)
 	case d < time.Minute:
 		return fmt.Sprintf("%.3gs", d.Seconds())
