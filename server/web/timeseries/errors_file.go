@@ -56,6 +56,9 @@ func (l *errorLog) save(dir string, minInterval time.Duration) error {
 		return root.Rename(temporary, errorsFile)
 	})
 	if err != nil {
+		l.mu.Lock()
+		l.dirty = true // the file is still out of date
+		l.mu.Unlock()
 		return fmt.Errorf("write %s: %w", errorsFile, err)
 	}
 	return nil

@@ -1,7 +1,10 @@
 package timeseries
 
 import (
+	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"testing"
 	"time"
@@ -61,5 +64,19 @@ func TestQuantile(t *testing.T) {
 	h := Histogram{4: 90, 11: 10} // 8 to 16 ms, and 1 to 2 s
 	if median, high := h.Quantile(0.5), h.Quantile(0.95); median < 8e6 || median > 16e6 || high < 1024e6 || high > 2048e6 {
 		t.Errorf("the median is %v and the 95th percentile %v", median, high)
+	}
+}
+
+func TestFailedSaveOfErrorsIsRetried(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "history")
+	log := errorLog{dirty: true}
+	if log.save(dir, 0) == nil {
+		t.Fatal("saved into a directory that does not exist")
+	}
+	if err := errors.Join(os.Mkdir(dir, 0o700), log.save(dir, 0)); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := os.Stat(filepath.Join(dir, errorsFile)); err != nil {
+		t.Error(err)
 	}
 }
