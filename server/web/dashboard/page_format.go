@@ -103,7 +103,7 @@ func formatContent(b []byte) string {
 // formatNumber formats an integer with narrow spaces as thousands separators.
 func formatNumber(n any) string {
 	s := fmt.Sprint(n)
-	for i := len(s) - 3; i > 0; i -= 3 {
+	for i := len(s) - 3; i > 0 && s[i-1] != '-'; i -= 3 {
 		s = s[:i] + "\u202f" + s[i:]
 	}
 	return s
