@@ -107,7 +107,7 @@ func (n *fakeNode) assign(tb testing.TB, tasks uint32) {
 var rootViewer = viewer{caller: new(auth.Caller)}
 
 func newTestHandler(tb testing.TB, n Node) *Handler {
-	h := &Handler{cfg: Config{Node: n}, seriesStore: timeseries.Open("", slog.New(slog.DiscardHandler)), sparklines: newSparklineStore()}
+	h := &Handler{cfg: Config{Node: n}, seriesStore: timeseries.Open("", slog.New(slog.DiscardHandler)), sparklines: newSparklineStore(), health: newHealthMonitor()}
 	tb.Cleanup(h.seriesStore.Close)
 	return h
 }
@@ -343,6 +343,7 @@ func BenchmarkOverview(b *testing.B) {
 		list.response.Queues = append(list.response.Queues, &taskraftv1.Queue{Name: endings[i].Queue, Ready: uint64(i), Running: 1, Succeeded: 500_000})
 	}
 	h.queues = list
+	h.health.publish(new(healthSnapshot))
 	page := h.pageHandler("overview", h.loadOverview)
 	size := 0
 	before := cpuTime()
