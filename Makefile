@@ -313,7 +313,7 @@ cost: test-build ## a task's allocations, bytes and instructions are less than 5
 cases: export PACKAGE_TIMEOUT ?= 90m
 cases: build ## the known failure cases of other queues at full size (about half an hour)
 	$(TOOLS) gotestsum
-	$(LONG) cases sh -c 'scripts/gotest.sh -v cases-fsm ./fsm -count=1 -full -run "FencesNeverRepeat|ThoughAnswersAreLost|RetentionBounds|CountersEqual" && \
+	$(LONG) cases sh -c 'scripts/gotest.sh -v cases-fsm ./fsm -count=1 -full -run "FencesNeverRepeat|DespiteLostResponses|RetentionBounds|CountersEqual" && \
 		E2E_BINARY="$(CURDIR)/$(BIN)" scripts/gotest.sh -v cases-e2e ./e2e -count=1 -changes 1000 -run ConsumeThroughLeaderChanges'
 
 .PHONY: mutants

@@ -207,7 +207,7 @@ plan_e2e() {
 	program curl curl
 	program ps procps
 	program git git
-	if e2e_runs 'Dashboard|Login|UICommand|LifeOfATask|Keycloak'; then
+	if e2e_runs 'Dashboard|Login|UICommand|Keycloak'; then
 		program chromium chromium fonts-dejavu-core
 		npm_set axe
 	fi
@@ -215,7 +215,7 @@ plan_e2e() {
 	! e2e_runs Ingress || plan ingress
 	! e2e_runs OpenAPI || npm_set typescript
 	! e2e_runs Faktory || npm_set faktory
-	! e2e_runs 'PostPage|PageExamples' || program php php-cli
+	! e2e_runs 'WebhooksPage|PageExamples' || program php php-cli
 	! e2e_runs TestTop || program tmux tmux
 	! e2e_runs 'Sync|PackageUnits' || program strace strace
 	! e2e_runs RunMatches || program parallel parallel

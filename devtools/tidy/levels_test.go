@@ -11,6 +11,11 @@ import (
 	"github.com/taskraft/taskraft/fsm/feature"
 )
 
+var (
+	levelGetters  = []string{"FeatureLevel", "featureLevel"}            // methods that return a level
+	levelCheckers = []string{"atLevel", "isBelowLevel", "checkVersion"} // methods that take a level
+)
+
 func TestFeatureLevelsAreNamedConstants(t *testing.T) {
 	tree := loadTree(t)
 	isNumber := func(e ast.Expr) bool { _, ok := e.(*ast.BasicLit); return ok }
@@ -29,8 +34,8 @@ func TestFeatureLevelsAreNamedConstants(t *testing.T) {
 			}
 			ast.Inspect(f.File, func(n ast.Node) bool {
 				b, _ := n.(*ast.BinaryExpr)
-				if (b != nil && calls(b.X, "FeatureLevel", "featureLevel") && isNumber(b.Y)) ||
-					(calls(n, "atLevel", "isBelowLevel", "checkVersion") && slices.ContainsFunc(n.(*ast.CallExpr).Args, isNumber)) {
+				if (b != nil && calls(b.X, levelGetters...) && isNumber(b.Y)) ||
+					(calls(n, levelCheckers...) && slices.ContainsFunc(n.(*ast.CallExpr).Args, isNumber)) {
 					t.Errorf("%s: use a constant of fsm/feature, so that a feature can move to another level", tree.position(f, n))
 				}
 				return true

@@ -43,7 +43,7 @@ func TestCPUBreakdown(t *testing.T) {
 	for stage, want := range map[string]string{
 		"page faults":        "0.00 2.00 0.00 0.00 2.00",
 		"encode and propose": "2.00 0.00 0.00 0.00 2.00",
-		"apply: table":       "2.00 0.00 0.00 0.00 2.00",
+		"apply: state":       "2.00 0.00 0.00 0.00 2.00",
 		"load":               "0.00 0.00 2.00 0.00 2.00",
 		"the rest":           "0.00 0.00 0.00 2.00 2.00",
 		"all":                "4.00 2.00 2.00 2.00 10.00",
