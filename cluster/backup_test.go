@@ -38,7 +38,7 @@ func TestBackupAndRestore(t *testing.T) {
 	}
 	for _, bad := range [][]byte{nil, []byte("hello, this is no backup"), file.Bytes()[:file.Len()/2], flipMiddleBit(file.Bytes())} {
 		if _, err := lead.Restore(t.Context(), bytes.NewReader(bad)); !errors.Is(err, backup.ErrNotBackup) && !errors.Is(err, backup.ErrDamaged) {
-			t.Errorf("B19: %d bytes that are no whole backup: %v", len(bad), err)
+			t.Errorf("%d bytes that are no whole backup: %v", len(bad), err)
 		}
 	}
 	cluster := lead.ClusterID()

@@ -88,12 +88,12 @@ func TestInvalidJoinersAreRejected(t *testing.T) {
 		})
 	}
 	live := c.cfgs[1]
-	refused("D02 name of a live member", func(cfg *Config) { cfg.Name = "n2" },
+	refused("name of a live member", func(cfg *Config) { cfg.Name = "n2" },
 		"n2 is n2@"+live.Bind+", incarnation "+c.nodes[1].dir.Identity().Incarnation)
-	refused("D02 rejoin while the member lives", func(cfg *Config) { cfg.Name, cfg.Rejoin = "n2", true }, "is alive at "+live.Bind)
+	refused("rejoin while the member lives", func(cfg *Config) { cfg.Name, cfg.Rejoin = "n2", true }, "is alive at "+live.Bind)
 	refused("gRPC address of a member", func(cfg *Config) { cfg.GRPC = live.GRPC }, "is n2's")
-	refused("D04 address that cannot be dialled back", func(cfg *Config) { cfg.Advertise = freeAddr(t) }, fault.ErrUnreachable.Error())
-	refused("D04 somebody else answers", func(cfg *Config) { cfg.Advertise = live.Bind }, "answers at "+live.Bind)
+	refused("address that cannot be dialled back", func(cfg *Config) { cfg.Advertise = freeAddr(t) }, fault.ErrUnreachable.Error())
+	refused("somebody else answers", func(cfg *Config) { cfg.Advertise = live.Bind }, "answers at "+live.Bind)
 	c.submit("the cluster works on")
 }
 

@@ -95,10 +95,10 @@ func checkInvalidRestoresRejected(t *testing.T, c *localcluster.Cluster, validBa
 		code      int
 		want      string
 	}{
-		{"B19 no archive", write("text", []byte("hello, this is no backup at all")), 10, "not a backup"},
-		{"B19 truncated", write("short", data[:len(data)/2]), 10, "damaged"},
-		{"B19 one bit", write("bit", append(append([]byte(nil), data[:100]...), append([]byte{data[100] ^ 1}, data[101:]...)...)), 10, "damaged"},
-		{"B19 not empty", validBackup, 6, "not empty"},
+		{"no archive", write("text", []byte("hello, this is no backup at all")), 10, "not a backup"},
+		{"truncated", write("short", data[:len(data)/2]), 10, "damaged"},
+		{"one bit", write("bit", append(append([]byte(nil), data[:100]...), append([]byte{data[100] ^ 1}, data[101:]...)...)), 10, "damaged"},
+		{"not empty", validBackup, 6, "not empty"},
 		{"missing", filepath.Join(dir, "none"), 10, "no such file"},
 	} {
 		cmd := exec.CommandContext(withTimeout(t, time.Minute), binary, "snapshot", "restore", tt.file, "--masters", strings.Join(c.Addrs(), ","))

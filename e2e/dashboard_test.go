@@ -89,7 +89,7 @@ func TestDashboard(t *testing.T) {
 	}
 	t.Run("live", func(t *testing.T) { checkLiveUpdates(t, b, url) })
 	t.Run("actions", func(t *testing.T) { checkActions(t, b, url) })
-	t.Run("F09", func(t *testing.T) { checkHostileTextsEscaped(t, b, url) })
+	t.Run("hostile texts", func(t *testing.T) { checkHostileTextsEscaped(t, b, url) })
 	b.checkNoErrors()
 	b.mu.Lock()
 	for _, r := range b.requestURLs {

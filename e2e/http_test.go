@@ -147,7 +147,7 @@ func TestFollowerHTTP(t *testing.T) {
 	}
 	mustHTTP(t, 200, "GET", url+"/tasks/"+a.stringField("id"), "")
 	mustHTTP(t, 200, "GET", url+"/v1/tasks/"+a.stringField("id")+"?consistency=stale&min_index="+a.header.Get("Taskraft-Index"), "")
-	mustHTTP(t, 200, "POST", url+"/v1/tasks/"+a.stringField("id")+":cancel", `{"reason": "F11"}`, "Origin", url)
+	mustHTTP(t, 200, "POST", url+"/v1/tasks/"+a.stringField("id")+":cancel", `{"reason": "sent to a follower"}`, "Origin", url)
 	if got := mustHTTP(t, 307, "POST", url+"/v1/tasks?redirect=1", `{}`); got.header.Get("Location") != leaderURL+"/v1/tasks" {
 		t.Errorf("Location %q, want %s/v1/tasks", got.header.Get("Location"), leaderURL)
 	}

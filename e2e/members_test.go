@@ -136,11 +136,11 @@ func TestUnsafeMembershipChangesAreRejected(t *testing.T) {
 		code int
 		want string
 	}{
-		{"D02 name of a live member", []string{"--name", "n2", "--join", c.Addrs()[0], "--raft-addr", addr(0)}, 13, "n2 is n2@" + live.Raft},
-		{"D02 rejoin while it lives", []string{"--name", "n2", "--join", c.Addrs()[0], "--raft-addr", addr(0), "--rejoin"}, 13, "is alive at " + live.Raft},
-		{"D04 cannot be dialled back", []string{"--name", "n4", "--join", c.Addrs()[0], "--raft-addr", addr(0), "--advertise-raft", addr(3)}, 13, "cannot reach the master"},
-		{"D03 by a follower, name taken", []string{"--name", "n3", "--join", c.Addrs()[2], "--raft-addr", addr(0)}, 13, "n3 is n3@"},
-		{"A15 both ways at once", []string{"--name", "n4", "--join", c.Addrs()[0], "--peers", "n4=" + addr(0), "--raft-addr", addr(0)}, 2, "choose one of --join and --peers"},
+		{"name of a live member", []string{"--name", "n2", "--join", c.Addrs()[0], "--raft-addr", addr(0)}, 13, "n2 is n2@" + live.Raft},
+		{"rejoin while it lives", []string{"--name", "n2", "--join", c.Addrs()[0], "--raft-addr", addr(0), "--rejoin"}, 13, "is alive at " + live.Raft},
+		{"cannot be dialled back", []string{"--name", "n4", "--join", c.Addrs()[0], "--raft-addr", addr(0), "--advertise-raft", addr(3)}, 13, "cannot reach the master"},
+		{"by a follower, name taken", []string{"--name", "n3", "--join", c.Addrs()[2], "--raft-addr", addr(0)}, 13, "n3 is n3@"},
+		{"both ways at once", []string{"--name", "n4", "--join", c.Addrs()[0], "--peers", "n4=" + addr(0), "--raft-addr", addr(0)}, 2, "choose one of --join and --peers"},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -166,7 +166,7 @@ func TestUnsafeMembershipChangesAreRejected(t *testing.T) {
 		}
 		out, err := exec.CommandContext(withTimeout(t, time.Minute), binary, "cluster", "remove", m.Name, "--masters", strings.Join(c.Addrs(), ",")).CombinedOutput()
 		if err == nil || !strings.Contains(string(out), "lose its quorum") {
-			t.Errorf("D05: the last follower that answers was removed: %v\n%s", err, out)
+			t.Errorf("the last follower that answers was removed: %v\n%s", err, out)
 		}
 	}
 	if s := awaitStatus(t, leader); !s.GetServing() {

@@ -27,55 +27,55 @@ type spec = taskraftv1.TaskSpec
 // badSpecs lists invalid task specs. Each is rejected with an INVALID_ARGUMENT status that names
 // the field.
 var badSpecs = []struct {
-	row, name, field string
-	spec             *spec
+	name, field string
+	spec        *spec
 }{
-	{"E02", "long queue", "queue", &spec{Queue: strings.Repeat("a", 256)}},
-	{"E02", "path", "queue", &spec{Queue: "../etc"}},
-	{"E02", "control", "queue", &spec{Queue: "a\x07b"}},
-	{"E02", "right-to-left override", "queue", &spec{Queue: "a\u202eb"}},
-	{"E02", "homoglyph", "queue", &spec{Queue: "mаil"}},
-	{"E02", "leading dot", "queue", &spec{Queue: ".mail"}},
-	{"E04", "payload over the limit", "payload", &spec{Payload: make([]byte, 1<<20+1)}},
-	{"E08", "negative timeout", "timeout", &spec{Timeout: durationpb.New(-time.Second)}},
-	{"E08", "zero timeout", "timeout", &spec{Timeout: durationpb.New(0)}},
-	{"E08", "300 years", "timeout", &spec{Timeout: &durationpb.Duration{Seconds: 300 * 365 * 86400}}},
-	{"E08", "sign mismatch", "timeout", &spec{Timeout: &durationpb.Duration{Seconds: 1, Nanos: -1}}},
-	{"E08", "seconds overflow", "expires_in", &spec{ExpiresIn: &durationpb.Duration{Seconds: math.MaxInt64}}},
-	{"E08", "a delay of 101 years", "delay", &spec{Start: &taskraftv1.TaskSpec_Delay{Delay: days(101 * 365)}}},
-	{"E09", "invalid nanos", "run_at", &spec{Start: &taskraftv1.TaskSpec_RunAt{RunAt: &timestamppb.Timestamp{Nanos: 2e9}}}},
-	{"E09", "year 9999", "run_at", &spec{Start: &taskraftv1.TaskSpec_RunAt{RunAt: timestamppb.New(time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC))}}},
-	{"E10", "priority -101", "priority", &spec{Priority: proto.Int32(-101)}},
-	{"E10", "priority 256", "priority", &spec{Priority: proto.Int32(256)}},
-	{"E10", "priority max", "priority", &spec{Priority: proto.Int32(math.MaxInt32)}},
-	{"E11", "no attempts", "max_attempts", &spec{MaxAttempts: proto.Int32(0)}},
-	{"E11", "negative attempts", "max_attempts", &spec{MaxAttempts: proto.Int32(-1)}},
-	{"E11", "too many attempts", "max_attempts", &spec{MaxAttempts: proto.Int32(1e9)}},
-	{"E11", "zero base", "backoff.base", &spec{Backoff: &taskraftv1.Backoff{Base: durationpb.New(0)}}},
-	{"E26", "17 required labels", "require", &spec{Require: manyLabels(17)}},
-	{"E26", "empty required key", "require", &spec{Require: map[string]string{"": "v"}}},
-	{"E26", "long required value", "require[zone]", &spec{Require: map[string]string{"zone": strings.Repeat("v", 257)}}},
-	{"E26", "NUL in a required value", "require[zone]", &spec{Require: map[string]string{"zone": "\x00"}}},
-	{"", "needs of 9 names", "needs", &spec{Needs: map[string]uint64{"a": 1, "b": 1, "c": 1, "d": 1, "e": 1, "f": 1, "g": 1, "h": 1, "i": 1}}},
-	{"", "needs without a name", "needs", &spec{Needs: map[string]uint64{"": 1}}},
-	{"", "control character in needs", "needs", &spec{Needs: map[string]uint64{"a\nb": 1}}},
-	{"", "needs of a broadcast", "broadcast", &spec{Needs: map[string]uint64{"gpu": 1}, Broadcast: &taskraftv1.BroadcastSpec{}}},
-	{"", "long unique key", "unique_key", &spec{UniqueKey: strings.Repeat("k", 129)}},
-	{"E12", "unknown unique_until", "unique_until", &spec{UniqueKey: "k", UniqueUntil: 99}},
-	{"", "unique_until without a key", "unique_until", &spec{UniqueUntil: taskraftv1.UniqueUntil_UNIQUE_UNTIL_START}},
-	{"E12", "unknown on_existing", "on_existing", &spec{UniqueKey: "k", OnExisting: 99}},
-	{"", "on_existing without a key", "on_existing", &spec{OnExisting: taskraftv1.OnExisting_ON_EXISTING_REPLACE}},
-	{"", "replace with parents", "on_existing", &spec{UniqueKey: "k", OnExisting: taskraftv1.OnExisting_ON_EXISTING_REPLACE, After: []uint64{1}}},
-	{"", "replace by a broadcast", "on_existing", &spec{UniqueKey: "k", OnExisting: taskraftv1.OnExisting_ON_EXISTING_REPLACE, Broadcast: &taskraftv1.BroadcastSpec{}}},
-	{"", "at_latest without replace", "at_latest", &spec{UniqueKey: "k", AtLatest: durationpb.New(time.Second)}},
-	{"E08", "zero at_latest", "at_latest", &spec{UniqueKey: "k", OnExisting: taskraftv1.OnExisting_ON_EXISTING_REPLACE, AtLatest: durationpb.New(0)}},
-	{"", "at_latest before the delay", "at_latest", &spec{
+	{"long queue", "queue", &spec{Queue: strings.Repeat("a", 256)}},
+	{"path", "queue", &spec{Queue: "../etc"}},
+	{"control", "queue", &spec{Queue: "a\x07b"}},
+	{"right-to-left override", "queue", &spec{Queue: "a\u202eb"}},
+	{"homoglyph", "queue", &spec{Queue: "mаil"}},
+	{"leading dot", "queue", &spec{Queue: ".mail"}},
+	{"payload over the limit", "payload", &spec{Payload: make([]byte, 1<<20+1)}},
+	{"negative timeout", "timeout", &spec{Timeout: durationpb.New(-time.Second)}},
+	{"zero timeout", "timeout", &spec{Timeout: durationpb.New(0)}},
+	{"300 years", "timeout", &spec{Timeout: &durationpb.Duration{Seconds: 300 * 365 * 86400}}},
+	{"sign mismatch", "timeout", &spec{Timeout: &durationpb.Duration{Seconds: 1, Nanos: -1}}},
+	{"seconds overflow", "expires_in", &spec{ExpiresIn: &durationpb.Duration{Seconds: math.MaxInt64}}},
+	{"a delay of 101 years", "delay", &spec{Start: &taskraftv1.TaskSpec_Delay{Delay: days(101 * 365)}}},
+	{"invalid nanos", "run_at", &spec{Start: &taskraftv1.TaskSpec_RunAt{RunAt: &timestamppb.Timestamp{Nanos: 2e9}}}},
+	{"year 9999", "run_at", &spec{Start: &taskraftv1.TaskSpec_RunAt{RunAt: timestamppb.New(time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC))}}},
+	{"priority -101", "priority", &spec{Priority: proto.Int32(-101)}},
+	{"priority 256", "priority", &spec{Priority: proto.Int32(256)}},
+	{"priority max", "priority", &spec{Priority: proto.Int32(math.MaxInt32)}},
+	{"no attempts", "max_attempts", &spec{MaxAttempts: proto.Int32(0)}},
+	{"negative attempts", "max_attempts", &spec{MaxAttempts: proto.Int32(-1)}},
+	{"too many attempts", "max_attempts", &spec{MaxAttempts: proto.Int32(1e9)}},
+	{"zero base", "backoff.base", &spec{Backoff: &taskraftv1.Backoff{Base: durationpb.New(0)}}},
+	{"17 required labels", "require", &spec{Require: manyLabels(17)}},
+	{"empty required key", "require", &spec{Require: map[string]string{"": "v"}}},
+	{"long required value", "require[zone]", &spec{Require: map[string]string{"zone": strings.Repeat("v", 257)}}},
+	{"NUL in a required value", "require[zone]", &spec{Require: map[string]string{"zone": "\x00"}}},
+	{"needs of 9 names", "needs", &spec{Needs: map[string]uint64{"a": 1, "b": 1, "c": 1, "d": 1, "e": 1, "f": 1, "g": 1, "h": 1, "i": 1}}},
+	{"needs without a name", "needs", &spec{Needs: map[string]uint64{"": 1}}},
+	{"control character in needs", "needs", &spec{Needs: map[string]uint64{"a\nb": 1}}},
+	{"needs of a broadcast", "broadcast", &spec{Needs: map[string]uint64{"gpu": 1}, Broadcast: &taskraftv1.BroadcastSpec{}}},
+	{"long unique key", "unique_key", &spec{UniqueKey: strings.Repeat("k", 129)}},
+	{"unknown unique_until", "unique_until", &spec{UniqueKey: "k", UniqueUntil: 99}},
+	{"unique_until without a key", "unique_until", &spec{UniqueUntil: taskraftv1.UniqueUntil_UNIQUE_UNTIL_START}},
+	{"unknown on_existing", "on_existing", &spec{UniqueKey: "k", OnExisting: 99}},
+	{"on_existing without a key", "on_existing", &spec{OnExisting: taskraftv1.OnExisting_ON_EXISTING_REPLACE}},
+	{"replace with parents", "on_existing", &spec{UniqueKey: "k", OnExisting: taskraftv1.OnExisting_ON_EXISTING_REPLACE, After: []uint64{1}}},
+	{"replace by a broadcast", "on_existing", &spec{UniqueKey: "k", OnExisting: taskraftv1.OnExisting_ON_EXISTING_REPLACE, Broadcast: &taskraftv1.BroadcastSpec{}}},
+	{"at_latest without replace", "at_latest", &spec{UniqueKey: "k", AtLatest: durationpb.New(time.Second)}},
+	{"zero at_latest", "at_latest", &spec{UniqueKey: "k", OnExisting: taskraftv1.OnExisting_ON_EXISTING_REPLACE, AtLatest: durationpb.New(0)}},
+	{"at_latest before the delay", "at_latest", &spec{
 		UniqueKey: "k", OnExisting: taskraftv1.OnExisting_ON_EXISTING_REPLACE, AtLatest: durationpb.New(time.Second),
 		Start: &taskraftv1.TaskSpec_Delay{Delay: durationpb.New(time.Minute)},
 	}},
-	{"", "long concurrency key", "concurrency_key", &spec{ConcurrencyKey: strings.Repeat("k", 129)}},
-	{"", "control character in a key", "concurrency_key", &spec{ConcurrencyKey: "a\nb"}},
-	{"E11", "max below base", "backoff.max", &spec{Backoff: &taskraftv1.Backoff{Base: durationpb.New(time.Minute), Max: durationpb.New(time.Second)}}},
+	{"long concurrency key", "concurrency_key", &spec{ConcurrencyKey: strings.Repeat("k", 129)}},
+	{"control character in a key", "concurrency_key", &spec{ConcurrencyKey: "a\nb"}},
+	{"max below base", "backoff.max", &spec{Backoff: &taskraftv1.Backoff{Base: durationpb.New(time.Minute), Max: durationpb.New(time.Second)}}},
 }
 
 func manyLabels(n int) map[string]string {
@@ -89,7 +89,7 @@ func manyLabels(n int) map[string]string {
 func TestBadSpecs(t *testing.T) {
 	m := startMaster(t)
 	for _, c := range badSpecs {
-		t.Run(c.row+"/"+c.name, func(t *testing.T) {
+		t.Run(c.name, func(t *testing.T) {
 			_, err := m.SubmitTask(t.Context(), &taskraftv1.SubmitTaskRequest{Task: c.spec})
 			wantStatus(t, err, codes.InvalidArgument, reason.InvalidField, c.field)
 		})
@@ -99,7 +99,7 @@ func TestBadSpecs(t *testing.T) {
 		good[i] = &spec{}
 	}
 	good[17] = &spec{Start: &taskraftv1.TaskSpec_RunAt{RunAt: &timestamppb.Timestamp{Nanos: -1}}}
-	t.Run("E07", func(t *testing.T) {
+	t.Run("empty, oversized and partly invalid lists", func(t *testing.T) {
 		_, err := m.SubmitTasks(t.Context(), &taskraftv1.SubmitTasksRequest{})
 		wantStatus(t, err, codes.InvalidArgument, reason.InvalidField, "tasks")
 		_, err = m.SubmitTasks(t.Context(), &taskraftv1.SubmitTasksRequest{Tasks: make([]*spec, 10_001)})
@@ -107,13 +107,13 @@ func TestBadSpecs(t *testing.T) {
 		_, err = m.SubmitTasks(t.Context(), &taskraftv1.SubmitTasksRequest{Tasks: good})
 		wantStatus(t, err, codes.InvalidArgument, reason.InvalidField, "tasks[17].run_at")
 	})
-	t.Run("E04/message over 4 MiB", func(t *testing.T) {
+	t.Run("message over 4 MiB", func(t *testing.T) {
 		_, err := m.SubmitTask(t.Context(), &taskraftv1.SubmitTaskRequest{Task: &spec{Payload: make([]byte, 4<<20+1)}})
 		if status.Code(err) != codes.ResourceExhausted {
 			t.Errorf("got %v", err)
 		}
 	})
-	t.Run("E01", func(t *testing.T) {
+	t.Run("no task", func(t *testing.T) {
 		_, err := m.SubmitTask(t.Context(), &taskraftv1.SubmitTaskRequest{})
 		wantStatus(t, err, codes.InvalidArgument, reason.InvalidField, "task")
 	})
@@ -124,23 +124,21 @@ func TestBadSpecs(t *testing.T) {
 }
 
 func TestPastStartTimeMeansNow(t *testing.T) {
-	t.Run("E09", func(t *testing.T) {
-		m := startMaster(t)
-		var held []uint64
-		for i, year := range []int{1, 1500, 1970, 2001} { // nanoseconds cannot express the first two
-			id := submit(t, m, &spec{Start: &taskraftv1.TaskSpec_RunAt{RunAt: timestamppb.New(time.Date(year, 1, 1, 0, 0, 0, 0, time.UTC))}})
-			a := pullTask(t, m, "w1", uint64(i+1), "default", held...)
-			if a.GetTask() != id {
-				t.Errorf("year %d: got task %d, want %d", year, a.GetTask(), id)
-			}
-			held = append(held, a.GetFence())
+	m := startMaster(t)
+	var held []uint64
+	for i, year := range []int{1, 1500, 1970, 2001} { // nanoseconds cannot express the first two
+		id := submit(t, m, &spec{Start: &taskraftv1.TaskSpec_RunAt{RunAt: timestamppb.New(time.Date(year, 1, 1, 0, 0, 0, 0, time.UTC))}})
+		a := pullTask(t, m, "w1", uint64(i+1), "default", held...)
+		if a.GetTask() != id {
+			t.Errorf("year %d: got task %d, want %d", year, a.GetTask(), id)
 		}
-	})
+		held = append(held, a.GetFence())
+	}
 }
 
 func TestRequestIDs(t *testing.T) {
 	m := startMaster(t)
-	t.Run("E13", func(t *testing.T) {
+	t.Run("reused request id", func(t *testing.T) {
 		first := submit(t, m, &spec{RequestId: "r1", Payload: []byte("a")})
 		same, err := m.SubmitTask(t.Context(), &taskraftv1.SubmitTaskRequest{Task: &spec{RequestId: "r1", Payload: []byte("a")}})
 		if err != nil || same.GetId() != first || !same.GetExisting() {
@@ -242,105 +240,105 @@ func TestBadCalls(t *testing.T) {
 	queues := []*taskraftv1.QueueWeight{{Queue: "default"}}
 	submit(t, m, &spec{})
 	cases := []struct {
-		row, name string
-		call      func(ctx context.Context) error
-		code      codes.Code
-		reason    string
-		field     string
+		name   string
+		call   func(ctx context.Context) error
+		code   codes.Code
+		reason string
+		field  string
 	}{
-		{"E12", "unknown enum", func(ctx context.Context) error {
+		{"unknown enum", func(ctx context.Context) error {
 			_, err := m.GetTask(ctx, &taskraftv1.GetTaskRequest{Id: 1, Consistency: 99})
 			return err
 		}, codes.InvalidArgument, reason.InvalidField, "consistency"},
-		{"E15", "unknown id", func(ctx context.Context) error {
+		{"unknown id", func(ctx context.Context) error {
 			_, err := m.GetTask(ctx, &taskraftv1.GetTaskRequest{Id: 999})
 			return err
 		}, codes.NotFound, reason.TaskNotFound, ""},
-		{"E15", "no id", func(ctx context.Context) error {
+		{"no id", func(ctx context.Context) error {
 			_, err := m.CancelTask(ctx, &taskraftv1.CancelTaskRequest{})
 			return err
 		}, codes.InvalidArgument, reason.InvalidField, "id"},
-		{"E15", "cancel unknown id", func(ctx context.Context) error {
+		{"cancel unknown id", func(ctx context.Context) error {
 			_, err := m.CancelTask(ctx, &taskraftv1.CancelTaskRequest{Id: 999})
 			return err
 		}, codes.NotFound, reason.TaskNotFound, ""},
-		{"E18", "result over the limit", func(ctx context.Context) error {
+		{"result over the limit", func(ctx context.Context) error {
 			_, err := m.CompleteTask(ctx, &taskraftv1.CompleteTaskRequest{WorkerId: "w", BootId: "b", Completion: &taskraftv1.Completion{Task: 1, Fence: 1, Result: make([]byte, 1<<20+1)}})
 			return err
 		}, codes.ResourceExhausted, reason.InvalidField, ""},
-		{"E15", "follow task 0", func(ctx context.Context) error {
+		{"follow task 0", func(ctx context.Context) error {
 			stream, err := m.FollowTask(ctx, &taskraftv1.FollowTaskRequest{})
 			if err == nil {
 				_, err = stream.Recv()
 			}
 			return err
 		}, codes.InvalidArgument, reason.InvalidField, "id"},
-		{"E15", "follow a task that never was", func(ctx context.Context) error {
+		{"follow a task that never was", func(ctx context.Context) error {
 			stream, err := m.FollowTask(ctx, &taskraftv1.FollowTaskRequest{Id: 1 << 60})
 			if err == nil {
 				_, err = stream.Recv()
 			}
 			return err
 		}, codes.NotFound, reason.TaskNotFound, ""},
-		{"transfer", "to nobody", func(ctx context.Context) error {
+		{"transfer to nobody", func(ctx context.Context) error {
 			_, err := m.TransferLeadership(ctx, &taskraftv1.TransferLeadershipRequest{To: "n9"})
 			return err
 		}, codes.NotFound, reason.MemberNotFound, ""},
-		{"transfer", "without another voter", func(ctx context.Context) error {
+		{"transfer without another voter", func(ctx context.Context) error {
 			_, err := m.TransferLeadership(ctx, &taskraftv1.TransferLeadershipRequest{})
 			return err
 		}, codes.FailedPrecondition, reason.NoSuccessor, ""},
-		{"finalize", "no level", func(ctx context.Context) error {
+		{"finalize with no level", func(ctx context.Context) error {
 			_, err := m.Finalize(ctx, &taskraftv1.FinalizeRequest{})
 			return err
 		}, codes.InvalidArgument, reason.InvalidField, "level"},
-		{"finalize", "level beyond 16 bits", func(ctx context.Context) error {
+		{"finalize to a level beyond 16 bits", func(ctx context.Context) error {
 			_, err := m.Finalize(ctx, &taskraftv1.FinalizeRequest{Level: 1 << 16})
 			return err
 		}, codes.InvalidArgument, reason.InvalidField, "level"},
-		{"D07", "a level that nobody knows", func(ctx context.Context) error {
+		{"finalize to an unknown level", func(ctx context.Context) error {
 			_, err := m.Finalize(ctx, &taskraftv1.FinalizeRequest{Level: 99, ValidateOnly: true})
 			return err
 		}, codes.FailedPrecondition, reason.LevelRefused, ""},
-		{"E19", "max 0", func(ctx context.Context) error {
+		{"max 0", func(ctx context.Context) error {
 			_, err := m.RequestTask(ctx, &taskraftv1.RequestTaskRequest{WorkerId: "w", BootId: "b", Queues: queues, PollSeq: 1})
 			return err
 		}, codes.InvalidArgument, reason.InvalidField, "max"},
-		{"E19", "no queues", func(ctx context.Context) error {
+		{"no queues", func(ctx context.Context) error {
 			_, err := m.RequestTask(ctx, &taskraftv1.RequestTaskRequest{WorkerId: "w", BootId: "b", Max: 1, PollSeq: 1})
 			return err
 		}, codes.InvalidArgument, reason.InvalidField, "queues"},
-		{"E26", "too many labels", func(ctx context.Context) error {
+		{"too many labels", func(ctx context.Context) error {
 			_, err := m.RequestTask(ctx, &taskraftv1.RequestTaskRequest{WorkerId: "w", BootId: "b", Queues: queues, Max: 1, PollSeq: 1, Labels: manyLabels(65)})
 			return err
 		}, codes.InvalidArgument, reason.InvalidField, "labels"},
-		{"E26", "long value", func(ctx context.Context) error {
+		{"long value", func(ctx context.Context) error {
 			_, err := m.RequestTask(ctx, &taskraftv1.RequestTaskRequest{WorkerId: "w", BootId: "b", Queues: queues, Max: 1, PollSeq: 1, Labels: map[string]string{"zone": strings.Repeat("v", 64<<10)}})
 			return err
 		}, codes.InvalidArgument, reason.InvalidField, "labels[zone]"},
-		{"E27", "negative page", func(ctx context.Context) error {
+		{"negative page", func(ctx context.Context) error {
 			_, err := m.ListTasks(ctx, &taskraftv1.ListTasksRequest{PageSize: -1})
 			return err
 		}, codes.InvalidArgument, reason.InvalidField, "page_size"},
-		{"E27", "foreign token", func(ctx context.Context) error {
+		{"foreign token", func(ctx context.Context) error {
 			_, err := m.ListTasks(ctx, &taskraftv1.ListTasksRequest{PageToken: "AAAA"})
 			return err
 		}, codes.InvalidArgument, reason.InvalidField, "page_token"},
-		{"E27", "filter of brackets", func(ctx context.Context) error {
+		{"filter of brackets", func(ctx context.Context) error {
 			_, err := m.ListTasks(ctx, &taskraftv1.ListTasksRequest{Filter: strings.Repeat("(", 10_000)})
 			return err
 		}, codes.InvalidArgument, reason.InvalidField, "filter"},
-		{"E27", "filter with an unknown state", func(ctx context.Context) error {
+		{"filter with an unknown state", func(ctx context.Context) error {
 			_, err := m.ListTasks(ctx, &taskraftv1.ListTasksRequest{Filter: "state=SLEEPING"})
 			return err
 		}, codes.InvalidArgument, reason.InvalidField, "filter"},
 	}
 	for _, c := range cases {
-		t.Run(c.row+"/"+c.name, func(t *testing.T) {
+		t.Run(c.name, func(t *testing.T) {
 			wantStatus(t, c.call(t.Context()), c.code, c.reason, c.field)
 		})
 	}
-	t.Run("E19/clamped", func(t *testing.T) {
+	t.Run("excessive max and wait, and unknown queue", func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 		defer cancel()
 		resp, err := m.RequestTask(ctx, &taskraftv1.RequestTaskRequest{WorkerId: "w", BootId: "b", Queues: queues, Slots: 1, Max: 1e6, PollSeq: 1, Wait: durationpb.New(time.Hour)})
@@ -363,7 +361,7 @@ func TestReportsWithWrongFences(t *testing.T) {
 	if a.GetTask() != id || b.GetTask() != other {
 		t.Fatalf("assigned %d and %d", a.GetTask(), b.GetTask())
 	}
-	t.Run("E16", func(t *testing.T) {
+	t.Run("fence of no attempt of the worker", func(t *testing.T) {
 		for name, fence := range map[string]uint64{"zero": 0, "newer than issued": math.MaxUint64, "another task's": b.GetFence()} {
 			if o := complete(t, m, "w1", id, fence, "x"); o != taskraftv1.Outcome_UNKNOWN_TASK {
 				t.Errorf("%s: %v, want UNKNOWN_TASK", name, o)
@@ -373,7 +371,7 @@ func TestReportsWithWrongFences(t *testing.T) {
 			t.Errorf("another worker's fence: %v, want UNKNOWN_TASK", o)
 		}
 	})
-	t.Run("E17", func(t *testing.T) {
+	t.Run("repeated and late completions", func(t *testing.T) {
 		for i, want := range []struct {
 			result  string
 			outcome taskraftv1.Outcome
@@ -393,19 +391,19 @@ func TestReportsWithWrongFences(t *testing.T) {
 
 func TestTransportRejectsMalformedCalls(t *testing.T) {
 	m := startMaster(t)
-	t.Run("E03", func(t *testing.T) {
+	t.Run("invalid UTF-8", func(t *testing.T) {
 		err := m.conn.Invoke(t.Context(), "/taskraft.v1.QueueService/GetQueue", []byte("\x0a\x02\xff\xfe"), &taskraftv1.GetQueueResponse{}, grpc.ForceCodec(rawCodec{}))
 		if status.Code(err) != codes.Internal {
 			t.Errorf("invalid UTF-8: %v, want INTERNAL from the transport", err)
 		}
 	})
-	t.Run("E22", func(t *testing.T) {
+	t.Run("32 KiB of metadata", func(t *testing.T) {
 		ctx := metadata.AppendToOutgoingContext(t.Context(), "x-large", strings.Repeat("x", 32<<10))
 		if _, err := m.GetStatus(ctx, &taskraftv1.GetStatusRequest{}); err == nil {
 			t.Error("32 KiB of metadata were accepted")
 		}
 	})
-	t.Run("E23", func(t *testing.T) {
+	t.Run("unknown method", func(t *testing.T) {
 		for _, method := range []string{"/taskraft.v1.TaskService/Steal", "/nobody/Home", "//", "/taskraft.v1.TaskService//GetTask"} {
 			err := m.conn.Invoke(t.Context(), method, &taskraftv1.GetTaskRequest{}, &taskraftv1.GetTaskResponse{})
 			if status.Code(err) != codes.Unimplemented {

@@ -148,32 +148,32 @@ func TestBadBatches(t *testing.T) {
 	}
 	parents := make([]uint32, 10_001)
 	cases := []struct {
-		row, name, field string
-		code             codes.Code
-		reason           string
-		batch            *taskraftv1.BatchSpec
-		tasks            []*spec
+		name, field string
+		code        codes.Code
+		reason      string
+		batch       *taskraftv1.BatchSpec
+		tasks       []*spec
 	}{
-		{"E07", "bad item in a later message", "tasks[1500].priority", codes.InvalidArgument, reason.InvalidField, nil, at(2000, 1500, func(s *spec) { s.Priority = new(int32(101)) })},
-		{"E02", "name", "batch.name", codes.InvalidArgument, reason.InvalidField, &taskraftv1.BatchSpec{Name: "a\x07"}, bulkSpecs(1, nil)},
-		{"E13", "request id of a task", "tasks[0].request_id", codes.InvalidArgument, reason.InvalidField, nil, at(2, 0, func(s *spec) { s.RequestId = "r" })},
-		{"E25", "itself", "tasks[3].after_items", codes.InvalidArgument, reason.InvalidField, nil, at(5, 3, func(s *spec) { s.AfterItems = []uint32{3} })},
-		{"E25", "circle of three, staged", "tasks[100].after_items", codes.InvalidArgument, reason.InvalidField, nil, bulkSpecs(3000, func(i int, s *spec) {
+		{"bad item in a later message", "tasks[1500].priority", codes.InvalidArgument, reason.InvalidField, nil, at(2000, 1500, func(s *spec) { s.Priority = new(int32(101)) })},
+		{"name", "batch.name", codes.InvalidArgument, reason.InvalidField, &taskraftv1.BatchSpec{Name: "a\x07"}, bulkSpecs(1, nil)},
+		{"request id of a task", "tasks[0].request_id", codes.InvalidArgument, reason.InvalidField, nil, at(2, 0, func(s *spec) { s.RequestId = "r" })},
+		{"itself", "tasks[3].after_items", codes.InvalidArgument, reason.InvalidField, nil, at(5, 3, func(s *spec) { s.AfterItems = []uint32{3} })},
+		{"circle of three, staged", "tasks[100].after_items", codes.InvalidArgument, reason.InvalidField, nil, bulkSpecs(3000, func(i int, s *spec) {
 			if next := map[int]uint32{100: 1500, 1500: 2999, 2999: 100}[i]; next != 0 {
 				s.AfterItems = []uint32{next}
 			}
 		})},
-		{"E25", "too many", "tasks[0].after", codes.InvalidArgument, reason.InvalidField, nil, at(1, 0, func(s *spec) { s.AfterItems = parents })},
-		{"E25", "missing parent, staged", "", codes.NotFound, reason.ParentNotFound, nil, at(1500, 1200, func(s *spec) { s.After = []uint64{4711} })},
-		{"E25", "place beyond the end, staged", "", codes.InvalidArgument, reason.InvalidField, nil, at(1500, 2, func(s *spec) { s.AfterItems = []uint32{1500} })},
-		{"E12", "policy", "tasks[0].after_policy", codes.InvalidArgument, reason.InvalidField, nil, at(1, 0, func(s *spec) { s.AfterPolicy = 99 })},
-		{"E07", "follow-up with a unique key", "batch.on_success[0].unique_key", codes.InvalidArgument, reason.InvalidField, &taskraftv1.BatchSpec{OnSuccess: []*spec{{UniqueKey: "x"}}}, bulkSpecs(1, nil)},
-		{"E07", "follow-up of a task with a unique key", "tasks[0].on_dead[0].unique_key", codes.InvalidArgument, reason.InvalidField, nil, bulkSpecs(1, func(_ int, s *spec) { s.OnDead = []*spec{{UniqueKey: "x"}} })},
-		{"E07", "follow-up with a request id", "batch.follow_up[0].request_id", codes.InvalidArgument, reason.InvalidField, &taskraftv1.BatchSpec{FollowUp: []*spec{{RequestId: "x"}}}, bulkSpecs(1, nil)},
-		{"E07", "too many follow-ups", "batch.on_success", codes.InvalidArgument, reason.InvalidField, &taskraftv1.BatchSpec{OnSuccess: bulkSpecs(101, nil)}, bulkSpecs(1, nil)},
+		{"too many", "tasks[0].after", codes.InvalidArgument, reason.InvalidField, nil, at(1, 0, func(s *spec) { s.AfterItems = parents })},
+		{"missing parent, staged", "", codes.NotFound, reason.ParentNotFound, nil, at(1500, 1200, func(s *spec) { s.After = []uint64{4711} })},
+		{"place beyond the end, staged", "", codes.InvalidArgument, reason.InvalidField, nil, at(1500, 2, func(s *spec) { s.AfterItems = []uint32{1500} })},
+		{"policy", "tasks[0].after_policy", codes.InvalidArgument, reason.InvalidField, nil, at(1, 0, func(s *spec) { s.AfterPolicy = 99 })},
+		{"follow-up with a unique key", "batch.on_success[0].unique_key", codes.InvalidArgument, reason.InvalidField, &taskraftv1.BatchSpec{OnSuccess: []*spec{{UniqueKey: "x"}}}, bulkSpecs(1, nil)},
+		{"follow-up of a task with a unique key", "tasks[0].on_dead[0].unique_key", codes.InvalidArgument, reason.InvalidField, nil, bulkSpecs(1, func(_ int, s *spec) { s.OnDead = []*spec{{UniqueKey: "x"}} })},
+		{"follow-up with a request id", "batch.follow_up[0].request_id", codes.InvalidArgument, reason.InvalidField, &taskraftv1.BatchSpec{FollowUp: []*spec{{RequestId: "x"}}}, bulkSpecs(1, nil)},
+		{"too many follow-ups", "batch.on_success", codes.InvalidArgument, reason.InvalidField, &taskraftv1.BatchSpec{OnSuccess: bulkSpecs(101, nil)}, bulkSpecs(1, nil)},
 	}
 	for _, c := range cases {
-		t.Run(c.row+"/"+c.name, func(t *testing.T) {
+		t.Run(c.name, func(t *testing.T) {
 			_, err := sendBatch(t.Context(), m, c.batch, c.tasks, 1000)
 			wantStatus(t, err, c.code, c.reason, c.field)
 		})

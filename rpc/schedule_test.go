@@ -25,41 +25,41 @@ func TestBadSchedules(t *testing.T) {
 		return r
 	}
 	for _, tt := range []struct {
-		row, name, field string
-		req              *taskraftv1.CreateScheduleRequest
+		name, field string
+		req         *taskraftv1.CreateScheduleRequest
 	}{
-		{"E24", "six fields", "spec.cron", newScheduleRequest("s", "* * * * * *")},
-		{"E24", "minute 61", "spec.cron", newScheduleRequest("s", "61 * * * *")},
-		{"E24", "every nanosecond", "spec.cron", newScheduleRequest("s", "@every 1ns")},
-		{"E24", "reboot", "spec.cron", newScheduleRequest("s", "@reboot")},
-		{"A26", "zone", "spec.time_zone", with(func(s *taskraftv1.ScheduleSpec) { s.TimeZone = "Mars/Base" })},
-		{"", "name", "name", newScheduleRequest("../x", "@daily")},
-		{"", "no spec", "spec", &taskraftv1.CreateScheduleRequest{Name: "s"}},
-		{"", "no task", "spec.task", with(func(s *taskraftv1.ScheduleSpec) { s.Task = nil })},
-		{"", "bad task", "spec.task.queue", with(func(s *taskraftv1.ScheduleSpec) { s.Task.Queue = "Ä" })},
-		{"", "time of the task", "spec.task.run_at", with(func(s *taskraftv1.ScheduleSpec) {
+		{"six fields", "spec.cron", newScheduleRequest("s", "* * * * * *")},
+		{"minute 61", "spec.cron", newScheduleRequest("s", "61 * * * *")},
+		{"every nanosecond", "spec.cron", newScheduleRequest("s", "@every 1ns")},
+		{"reboot", "spec.cron", newScheduleRequest("s", "@reboot")},
+		{"zone", "spec.time_zone", with(func(s *taskraftv1.ScheduleSpec) { s.TimeZone = "Mars/Base" })},
+		{"name", "name", newScheduleRequest("../x", "@daily")},
+		{"no spec", "spec", &taskraftv1.CreateScheduleRequest{Name: "s"}},
+		{"no task", "spec.task", with(func(s *taskraftv1.ScheduleSpec) { s.Task = nil })},
+		{"bad task", "spec.task.queue", with(func(s *taskraftv1.ScheduleSpec) { s.Task.Queue = "Ä" })},
+		{"time of the task", "spec.task.run_at", with(func(s *taskraftv1.ScheduleSpec) {
 			s.Task.Start = &taskraftv1.TaskSpec_RunAt{RunAt: timestamppb.Now()}
 		})},
-		{"", "request id", "spec.task.request_id", with(func(s *taskraftv1.ScheduleSpec) { s.Task.RequestId = "r" })},
-		{"", "parents", "spec.task.after", with(func(s *taskraftv1.ScheduleSpec) { s.Task.After = []uint64{1} })},
-		{"", "negative jitter", "spec.jitter", with(func(s *taskraftv1.ScheduleSpec) { s.Jitter = durationpb.New(-time.Second) })},
-		{"", "jitter beyond the expiry", "spec.jitter", with(func(s *taskraftv1.ScheduleSpec) {
+		{"request id", "spec.task.request_id", with(func(s *taskraftv1.ScheduleSpec) { s.Task.RequestId = "r" })},
+		{"parents", "spec.task.after", with(func(s *taskraftv1.ScheduleSpec) { s.Task.After = []uint64{1} })},
+		{"negative jitter", "spec.jitter", with(func(s *taskraftv1.ScheduleSpec) { s.Jitter = durationpb.New(-time.Second) })},
+		{"jitter beyond the expiry", "spec.jitter", with(func(s *taskraftv1.ScheduleSpec) {
 			s.Jitter = durationpb.New(time.Hour)
 			s.Task.ExpiresIn = durationpb.New(time.Minute)
 		})},
-		{"E12", "misfire policy", "spec.misfire", with(func(s *taskraftv1.ScheduleSpec) { s.Misfire = 99 })},
-		{"E12", "overlap policy", "spec.overlap", with(func(s *taskraftv1.ScheduleSpec) { s.Overlap = 99 })},
-		{"", "max without all", "spec.max_misfires", with(func(s *taskraftv1.ScheduleSpec) { s.MaxMisfires = 3 })},
-		{"", "max", "spec.max_misfires", with(func(s *taskraftv1.ScheduleSpec) {
+		{"misfire policy", "spec.misfire", with(func(s *taskraftv1.ScheduleSpec) { s.Misfire = 99 })},
+		{"overlap policy", "spec.overlap", with(func(s *taskraftv1.ScheduleSpec) { s.Overlap = 99 })},
+		{"max without all", "spec.max_misfires", with(func(s *taskraftv1.ScheduleSpec) { s.MaxMisfires = 3 })},
+		{"max", "spec.max_misfires", with(func(s *taskraftv1.ScheduleSpec) {
 			s.Misfire, s.MaxMisfires = taskraftv1.MisfirePolicy_MISFIRE_ALL, 1001
 		})},
 	} {
-		t.Run(tt.row+" "+tt.name, func(t *testing.T) {
+		t.Run(tt.name, func(t *testing.T) {
 			_, err := c.CreateSchedule(t.Context(), tt.req)
 			wantStatus(t, err, codes.InvalidArgument, reason.InvalidField, tt.field)
 		})
 	}
-	t.Run("E24 30 February", func(t *testing.T) {
+	t.Run("30 February", func(t *testing.T) {
 		resp, err := c.CreateSchedule(t.Context(), newScheduleRequest("never", "0 0 30 2 *"))
 		if err != nil || resp.GetWarning() != "0 0 30 2 * never fires in the next 10 years" || len(resp.GetSchedule().GetNextTimes()) != 0 {
 			t.Errorf("got %v, %v", resp, err)

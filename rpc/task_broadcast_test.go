@@ -83,18 +83,18 @@ func TestBadBroadcasts(t *testing.T) {
 		many[string(c)] = ""
 	}
 	for _, c := range []struct {
-		row, name, field string
-		b                *taskraftv1.BroadcastSpec
+		name, field string
+		b           *taskraftv1.BroadcastSpec
 	}{
-		{"E26", "17 labels", "broadcast.selector", &taskraftv1.BroadcastSpec{Selector: many}},
-		{"E26", "long key", "broadcast.selector", &taskraftv1.BroadcastSpec{Selector: map[string]string{strings.Repeat("k", 65): ""}}},
-		{"E26", "long value", "broadcast.selector[k]", &taskraftv1.BroadcastSpec{Selector: map[string]string{"k": strings.Repeat("v", 257)}}},
-		{"E26", "NUL", "broadcast.selector[k]", &taskraftv1.BroadcastSpec{Selector: map[string]string{"k": "a\x00"}}},
-		{"E08", "negative deadline", "broadcast.deadline", &taskraftv1.BroadcastSpec{Deadline: durationpb.New(-time.Second)}},
-		{"E08", "deadline of a year", "broadcast.deadline", &taskraftv1.BroadcastSpec{Deadline: durationpb.New(365 * 24 * time.Hour)}},
-		{"E11", "too many required", "broadcast.require", &taskraftv1.BroadcastSpec{Require: 1_000_001}},
+		{"17 labels", "broadcast.selector", &taskraftv1.BroadcastSpec{Selector: many}},
+		{"long key", "broadcast.selector", &taskraftv1.BroadcastSpec{Selector: map[string]string{strings.Repeat("k", 65): ""}}},
+		{"long value", "broadcast.selector[k]", &taskraftv1.BroadcastSpec{Selector: map[string]string{"k": strings.Repeat("v", 257)}}},
+		{"NUL", "broadcast.selector[k]", &taskraftv1.BroadcastSpec{Selector: map[string]string{"k": "a\x00"}}},
+		{"negative deadline", "broadcast.deadline", &taskraftv1.BroadcastSpec{Deadline: durationpb.New(-time.Second)}},
+		{"deadline of a year", "broadcast.deadline", &taskraftv1.BroadcastSpec{Deadline: durationpb.New(365 * 24 * time.Hour)}},
+		{"too many required", "broadcast.require", &taskraftv1.BroadcastSpec{Require: 1_000_001}},
 	} {
-		t.Run(c.row+"/"+c.name, func(t *testing.T) {
+		t.Run(c.name, func(t *testing.T) {
 			_, err := m.SubmitTask(t.Context(), &taskraftv1.SubmitTaskRequest{Task: &spec{Broadcast: c.b}})
 			wantStatus(t, err, codes.InvalidArgument, reason.InvalidField, c.field)
 		})

@@ -98,7 +98,7 @@ func TestWorkerPages(t *testing.T) {
 // Invalid operator calls about workers are rejected.
 func TestBadWorkerCalls(t *testing.T) {
 	m := startMaster(t)
-	t.Run("E27", func(t *testing.T) {
+	t.Run("invalid page token and size", func(t *testing.T) {
 		_, err := m.ListWorkers(t.Context(), &taskraftv1.ListWorkersRequest{PageToken: "((("})
 		wantStatus(t, err, codes.InvalidArgument, reason.InvalidField, "page_token")
 		_, err = m.ListWorkers(t.Context(), &taskraftv1.ListWorkersRequest{PageSize: -1})

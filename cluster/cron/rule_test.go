@@ -30,65 +30,65 @@ func mustParseTime(t *testing.T, text string) time.Time {
 // irregularities of the calendar (S11).
 func TestFireTimesAcrossClockJumps(t *testing.T) {
 	tests := []struct {
-		row, name, expr, zone, after string
-		want                         []string // UTC
+		name, expr, zone, after string
+		want                    []string // UTC
 	}{
 		{
-			"G04", "a time in a gap runs once, right after it", "30 2 * * *", "Europe/Berlin", "2026-03-28T12:00:00Z",
+			"a time in a gap runs once, right after it", "30 2 * * *", "Europe/Berlin", "2026-03-28T12:00:00Z",
 			[]string{"2026-03-29T01:00:00Z", "2026-03-30T00:30:00Z"},
 		},
 		{
-			"G04", "several times in a gap run once together", "*/20 2 * * *", "Europe/Berlin", "2026-03-29T00:00:00Z",
+			"several times in a gap run once together", "*/20 2 * * *", "Europe/Berlin", "2026-03-29T00:00:00Z",
 			[]string{"2026-03-29T01:00:00Z", "2026-03-30T00:00:00Z", "2026-03-30T00:20:00Z"},
 		},
 		{
-			"G04", "a time in a gap and one at its end are one", "0 2,3 * * *", "Europe/Berlin", "2026-03-29T00:00:00Z",
+			"a time in a gap and one at its end are one", "0 2,3 * * *", "Europe/Berlin", "2026-03-29T00:00:00Z",
 			[]string{"2026-03-29T01:00:00Z", "2026-03-30T00:00:00Z", "2026-03-30T01:00:00Z"},
 		},
 		{
-			"G04", "a gap takes nothing from every hour", "30 * * * *", "Europe/Berlin", "2026-03-29T00:00:00Z",
+			"a gap takes nothing from every hour", "30 * * * *", "Europe/Berlin", "2026-03-29T00:00:00Z",
 			[]string{"2026-03-29T00:30:00Z", "2026-03-29T01:30:00Z"},
 		},
 		{
-			"G04", "a time that comes twice runs the first time", "30 2 * * *", "Europe/Berlin", "2026-10-24T12:00:00Z",
+			"a time that comes twice runs the first time", "30 2 * * *", "Europe/Berlin", "2026-10-24T12:00:00Z",
 			[]string{"2026-10-25T00:30:00Z", "2026-10-26T01:30:00Z"},
 		},
 		{
-			"G04", "every hour runs in both passes", "30 * * * *", "Europe/Berlin", "2026-10-25T00:00:00Z",
+			"every hour runs in both passes", "30 * * * *", "Europe/Berlin", "2026-10-25T00:00:00Z",
 			[]string{"2026-10-25T00:30:00Z", "2026-10-25T01:30:00Z", "2026-10-25T02:30:00Z"},
 		},
 		{
-			"G04", "asked in the second pass", "45 2 * * *", "Europe/Berlin", "2026-10-25T01:10:00Z",
+			"asked in the second pass", "45 2 * * *", "Europe/Berlin", "2026-10-25T01:10:00Z",
 			[]string{"2026-10-26T01:45:00Z"},
 		},
 		{
-			"G04", "half an hour of daylight saving", "15 2 * * *", "Australia/Lord_Howe", "2026-10-03T12:00:00Z",
+			"half an hour of daylight saving", "15 2 * * *", "Australia/Lord_Howe", "2026-10-03T12:00:00Z",
 			[]string{"2026-10-03T15:30:00Z", "2026-10-04T15:15:00Z"},
 		},
 		{
-			"G04", "a whole day is missing", "0 9 * * *", "Pacific/Apia", "2011-12-29T10:00:00Z",
+			"a whole day is missing", "0 9 * * *", "Pacific/Apia", "2011-12-29T10:00:00Z",
 			[]string{"2011-12-29T19:00:00Z", "2011-12-30T10:00:00Z", "2011-12-30T19:00:00Z"},
 		},
 		{
-			"G04", "29 Feb", "0 12 29 2 *", "UTC", "2096-02-29T12:00:00Z",
+			"29 Feb", "0 12 29 2 *", "UTC", "2096-02-29T12:00:00Z",
 			[]string{"2104-02-29T12:00:00Z", "2108-02-29T12:00:00Z"},
 		},
 		{
-			"G04", "around a leap second", "* * * * *", "UTC", "2016-12-31T23:58:59.5Z",
+			"around a leap second", "* * * * *", "UTC", "2016-12-31T23:58:59.5Z",
 			[]string{"2016-12-31T23:59:00Z", "2017-01-01T00:00:00Z"},
 		},
 		{
-			"G04", "the zone's rules changed", "0 12 * * *", "Europe/Istanbul", "2016-10-29T12:00:00Z",
+			"the zone's rules changed", "0 12 * * *", "Europe/Istanbul", "2016-10-29T12:00:00Z",
 			[]string{"2016-10-30T09:00:00Z"},
 		},
-		{"", "either day suffices", "0 0 13 * FRI", "UTC", "2026-02-10T00:00:00Z", []string{"2026-02-13T00:00:00Z", "2026-02-20T00:00:00Z"}},
-		{"", "last day of the month", "0 0 L * *", "UTC", "2028-02-01T00:00:00Z", []string{"2028-02-29T00:00:00Z", "2028-03-31T00:00:00Z"}},
-		{"", "third Friday", "0 0 * * FRI#3", "UTC", "2026-01-01T00:00:00Z", []string{"2026-01-16T00:00:00Z"}},
-		{"", "an interval counts from 1970", "@every 90s", "Europe/Berlin", "2026-01-01T00:00:10Z", []string{"2026-01-01T00:01:30Z", "2026-01-01T00:03:00Z"}},
-		{"", "@daily is midnight in the zone", "@daily", "Asia/Kathmandu", "2026-01-01T00:00:00Z", []string{"2026-01-01T18:15:00Z"}},
+		{"either day suffices", "0 0 13 * FRI", "UTC", "2026-02-10T00:00:00Z", []string{"2026-02-13T00:00:00Z", "2026-02-20T00:00:00Z"}},
+		{"last day of the month", "0 0 L * *", "UTC", "2028-02-01T00:00:00Z", []string{"2028-02-29T00:00:00Z", "2028-03-31T00:00:00Z"}},
+		{"third Friday", "0 0 * * FRI#3", "UTC", "2026-01-01T00:00:00Z", []string{"2026-01-16T00:00:00Z"}},
+		{"an interval counts from 1970", "@every 90s", "Europe/Berlin", "2026-01-01T00:00:10Z", []string{"2026-01-01T00:01:30Z", "2026-01-01T00:03:00Z"}},
+		{"@daily is midnight in the zone", "@daily", "Asia/Kathmandu", "2026-01-01T00:00:00Z", []string{"2026-01-01T18:15:00Z"}},
 	}
 	for _, tt := range tests {
-		t.Run(tt.row+" "+tt.name, func(t *testing.T) {
+		t.Run(tt.name, func(t *testing.T) {
 			var got []string
 			for _, at := range mustParse(t, tt.expr, tt.zone).Upcoming(mustParseTime(t, tt.after), len(tt.want)) {
 				got = append(got, at.Format(time.RFC3339))

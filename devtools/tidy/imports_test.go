@@ -216,7 +216,6 @@ var layers = []layer{
 	{dir: "verify/faultdisk", local: []string{}, external: []string{"github.com/hanwen/go-fuse"}, reason: "a disk knows nothing of what is stored on it"},
 	{dir: "internal/calls/tracing", external: openTelemetry, reason: "clients and workers import it: a program that does not trace links no SDK"},
 	{dir: "verify/equivalence", local: []string{"fsm", "fsm/fsmpb", "verify/sim"}, external: []string{}, reason: "it sees the state machine as its callers do"},
-	{dir: "verify/badinput", external: []string{}, reason: "a list, and a test that reads sources"},
 	{
 		dir: "verify/model", local: []string{"fsm/fsmpb"}, external: []string{"google.golang.org/protobuf"},
 		reason: "a model that shares code with what it judges shares its bugs",

@@ -15,37 +15,37 @@ import (
 func TestMalformedBodiesAreRejected(t *testing.T) {
 	m := startMaster(t)
 	tests := []struct {
-		id, name, path, body string
-		word                 string
+		name, path, body string
+		word             string
 	}{
-		{"F01", "no JSON", "/tasks", `{"cmd": `, "after 8 bytes"},
-		{"F01", "no object", "/tasks", `[]`, "want an object"},
-		{"F01", "trailing data", "/tasks", `{} {}`, "(line 1:4)"},
-		{"F01", "trailing data, whole message", "/v1/tasks:batch", `{} x`, "(line 1:4)"},
-		{"F01", "duplicate key", "/tasks", `{"kind": "a", "kind": "b"}`, "kind"},
-		{"F01", "duplicate key of a map", "/tasks", `{"require": {"a": "1", "a": "2"}}`, "duplicate"},
-		{"F01", "unknown field", "/tasks", `{"kynd": "a"}`, "kynd"},
-		{"F01", "NaN", "/v1/workers/w:heartbeat", `{"boot_id": "b", "progress": [{"fraction": NaN}]}`, "(line 1:"},
-		{"F01", "1e400", "/tasks", `{"priority": 1e400}`, "1e400"},
-		{"F01", "depth 10,001", "/tasks", strings.Repeat(`{"on_success":[`, 10_001), "depth"},
-		{"F01", "wrong type", "/tasks", `{"priority": "high"}`, "priority"},
-		{"F01", "control character", "/tasks", "{\"kind\": \"\x01\"}", "(line 1:"},
-		{"F01", "invalid UTF-8", "/tasks", "{\"kind\": \"\xff\"}", "UTF-8"},
+		{"no JSON", "/tasks", `{"cmd": `, "after 8 bytes"},
+		{"no object", "/tasks", `[]`, "want an object"},
+		{"trailing data", "/tasks", `{} {}`, "(line 1:4)"},
+		{"trailing data, whole message", "/v1/tasks:batch", `{} x`, "(line 1:4)"},
+		{"duplicate key", "/tasks", `{"kind": "a", "kind": "b"}`, "kind"},
+		{"duplicate key of a map", "/tasks", `{"require": {"a": "1", "a": "2"}}`, "duplicate"},
+		{"unknown field", "/tasks", `{"kynd": "a"}`, "kynd"},
+		{"NaN", "/v1/workers/w:heartbeat", `{"boot_id": "b", "progress": [{"fraction": NaN}]}`, "(line 1:"},
+		{"1e400", "/tasks", `{"priority": 1e400}`, "1e400"},
+		{"depth 10,001", "/tasks", strings.Repeat(`{"on_success":[`, 10_001), "depth"},
+		{"wrong type", "/tasks", `{"priority": "high"}`, "priority"},
+		{"control character", "/tasks", "{\"kind\": \"\x01\"}", "(line 1:"},
+		{"invalid UTF-8", "/tasks", "{\"kind\": \"\xff\"}", "UTF-8"},
 	}
 	for _, tt := range tests {
-		t.Run(tt.id+"/"+tt.name, func(t *testing.T) {
+		t.Run(tt.name, func(t *testing.T) {
 			m := &testMaster{t: t, addr: m.addr}
 			m.wantProblem(m.call("POST", tt.path, tt.body), 400, "MALFORMED_REQUEST", tt.word)
 		})
 	}
-	t.Run("F03/content types", func(t *testing.T) {
+	t.Run("content types", func(t *testing.T) {
 		m := &testMaster{t: t, addr: m.addr}
 		for _, media := range []string{"", "text/plain", "application/x-www-form-urlencoded", "application/", "application/x-ndjson"} {
 			m.wantProblem(m.call("POST", "/tasks", `{}`, "Content-Type", media), 415, "UNSUPPORTED_MEDIA", "application/json")
 		}
 		m.wantStatus(201, "POST", "/tasks", `{}`, "Content-Type", "application/json; charset=utf-8")
 	})
-	t.Run("F03/compressed", func(t *testing.T) {
+	t.Run("compressed", func(t *testing.T) {
 		m := &testMaster{t: t, addr: m.addr}
 		a := m.call("POST", "/tasks", "\x1f\x8b", "Content-Encoding", "gzip")
 		m.wantProblem(a, 415, "UNSUPPORTED_MEDIA", "gzip")
@@ -53,7 +53,7 @@ func TestMalformedBodiesAreRejected(t *testing.T) {
 			t.Errorf("headers %v", a.header)
 		}
 	})
-	t.Run("F02/1 MiB and more", func(t *testing.T) {
+	t.Run("1 MiB and more", func(t *testing.T) {
 		m := &testMaster{t: t, addr: m.addr}
 		m.wantProblem(m.call("POST", "/tasks", `{"kind": "`+strings.Repeat("x", 1<<20)+`"}`), 413, "BODY_TOO_LARGE", "1048576")
 	})
@@ -110,29 +110,29 @@ func TestSlowAndEndlessRequestsAreRejected(t *testing.T) {
 	m := startMaster(t)
 	head := "POST /tasks HTTP/1.1\r\nHost: " + m.addr + "\r\nContent-Type: application/json\r\n"
 	tests := []struct {
-		id, name string
-		write    func(net.Conn)
-		status   int
+		name   string
+		write  func(net.Conn)
+		status int
 	}{
-		{"F05", "headers drip", func(c net.Conn) { drip(c, "GET / HTTP/1.1\r\nX: ") }, 0},
-		{"F05", "body drips", func(c net.Conn) { drip(c, head+"Content-Length: 100000\r\n\r\n") }, 408},
-		{"F02", "endless chunks", func(c net.Conn) {
+		{"headers drip", func(c net.Conn) { drip(c, "GET / HTTP/1.1\r\nX: ") }, 0},
+		{"body drips", func(c net.Conn) { drip(c, head+"Content-Length: 100000\r\n\r\n") }, 408},
+		{"endless chunks", func(c net.Conn) {
 			_, err := io.WriteString(c, head+"Transfer-Encoding: chunked\r\n\r\n")
 			for err == nil {
 				_, err = fmt.Fprintf(c, "10000\r\n%s\r\n", strings.Repeat("x", 0x10000))
 			}
 		}, 413},
-		{"F02", "shorter than its Content-Length", func(c net.Conn) {
+		{"shorter than its Content-Length", func(c net.Conn) {
 			io.WriteString(c, head+"Content-Length: 10\r\n\r\n{}")
 			c.(*net.TCPConn).CloseWrite()
 		}, 400},
-		{"F02", "wrong Content-Length", func(c net.Conn) { io.WriteString(c, head+"Content-Length: -5\r\n\r\n{}") }, 400},
-		{"F08", "absolute form of another host", func(c net.Conn) {
+		{"wrong Content-Length", func(c net.Conn) { io.WriteString(c, head+"Content-Length: -5\r\n\r\n{}") }, 400},
+		{"absolute form of another host", func(c net.Conn) {
 			io.WriteString(c, "GET http://attacker.example/v1/tasks HTTP/1.1\r\nHost: "+m.addr+"\r\n\r\n")
 		}, 421},
 	}
 	for _, tt := range tests {
-		t.Run(tt.id+"/"+tt.name, func(t *testing.T) {
+		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
 			m := &testMaster{t: t, addr: m.addr}
 			status, took := m.sendRaw(tt.write)
@@ -147,40 +147,39 @@ func TestSlowAndEndlessRequestsAreRejected(t *testing.T) {
 func TestHostAndOriginChecks(t *testing.T) {
 	m := startMaster(t)
 	for _, tt := range []struct {
-		id     string
 		header []string
 		status int
 		reason string
 	}{
-		{"F07", []string{"Origin", "https://attacker.example"}, 403, "CROSS_ORIGIN"},
-		{"F07", []string{"Origin", "null"}, 403, "CROSS_ORIGIN"},
-		{"F07", []string{"Sec-Fetch-Site", "cross-site"}, 403, "CROSS_ORIGIN"},
-		{"F07", []string{"Sec-Fetch-Site", "same-site"}, 403, "CROSS_ORIGIN"},
-		{"F07", []string{"Sec-Fetch-Site", "same-origin", "Origin", "http://" + m.addr}, 201, ""},
-		{"F07", nil, 201, ""},
+		{[]string{"Origin", "https://attacker.example"}, 403, "CROSS_ORIGIN"},
+		{[]string{"Origin", "null"}, 403, "CROSS_ORIGIN"},
+		{[]string{"Sec-Fetch-Site", "cross-site"}, 403, "CROSS_ORIGIN"},
+		{[]string{"Sec-Fetch-Site", "same-site"}, 403, "CROSS_ORIGIN"},
+		{[]string{"Sec-Fetch-Site", "same-origin", "Origin", "http://" + m.addr}, 201, ""},
+		{nil, 201, ""},
 		// Without TLS, and except on loopback, a browser sends only Origin.
-		{"F07", []string{"Host", "tasks.example:7402", "Origin", "http://tasks.example:7402"}, 201, ""},
-		{"F07", []string{"Host", "tasks.example:7402", "Origin", "http://tasks.example:8080"}, 403, "CROSS_ORIGIN"},
+		{[]string{"Host", "tasks.example:7402", "Origin", "http://tasks.example:7402"}, 201, ""},
+		{[]string{"Host", "tasks.example:7402", "Origin", "http://tasks.example:8080"}, 403, "CROSS_ORIGIN"},
 		// A proxy that rewrites the Host header.
-		{"F07", []string{"Origin", "http://tasks.example"}, 201, ""},
-		{"F07", []string{"Origin", "http://tasks.example:8080"}, 403, "CROSS_ORIGIN"},
-		{"F07", []string{"Origin", "http://localhost"}, 403, "CROSS_ORIGIN"},
-		{"F07", []string{"Origin", "http://tasks.example:8080", "X-Forwarded-Host", "tasks.example:8080"}, 201, ""},
-		{"F07", []string{"Origin", "https://tasks.example", "X-Forwarded-Host", "Tasks.Example:443, inner", "X-Forwarded-Proto", "https"}, 201, ""},
-		{"F07", []string{"Origin", "http://tasks.example", "X-Forwarded-Host", "tasks.example", "X-Forwarded-Proto", "https"}, 403, "CROSS_ORIGIN"},
-		{"F07", []string{"Origin", "http://192.0.2.1", "X-Forwarded-Host", "192.0.2.1"}, 201, ""},
-		{"F07", []string{"Origin", "http://attacker.example", "X-Forwarded-Host", "attacker.example"}, 403, "CROSS_ORIGIN"},
-		{"F07", []string{"Origin", "http://attacker.example", "X-Forwarded-Host", "tasks.example"}, 403, "CROSS_ORIGIN"},
-		{"F07", []string{"Origin", "http://tasks.example", "Sec-Fetch-Site", "same-site"}, 403, "CROSS_ORIGIN"},
-		{"F08", []string{"Host", "attacker.example"}, 421, "WRONG_HOST"},
-		{"F08", []string{"Host", "192.0.2.1:7402"}, 421, "WRONG_HOST"},
-		{"F08", []string{"Host", "localhost.attacker.example"}, 421, "WRONG_HOST"},
-		{"F08", []string{"Host", ""}, 201, ""},
-		{"F08", []string{"Host", "localhost:1"}, 201, ""},
-		{"F08", []string{"Host", "[::1]:7402"}, 201, ""},
-		{"F08", []string{"Host", "Tasks.Example"}, 201, ""},
+		{[]string{"Origin", "http://tasks.example"}, 201, ""},
+		{[]string{"Origin", "http://tasks.example:8080"}, 403, "CROSS_ORIGIN"},
+		{[]string{"Origin", "http://localhost"}, 403, "CROSS_ORIGIN"},
+		{[]string{"Origin", "http://tasks.example:8080", "X-Forwarded-Host", "tasks.example:8080"}, 201, ""},
+		{[]string{"Origin", "https://tasks.example", "X-Forwarded-Host", "Tasks.Example:443, inner", "X-Forwarded-Proto", "https"}, 201, ""},
+		{[]string{"Origin", "http://tasks.example", "X-Forwarded-Host", "tasks.example", "X-Forwarded-Proto", "https"}, 403, "CROSS_ORIGIN"},
+		{[]string{"Origin", "http://192.0.2.1", "X-Forwarded-Host", "192.0.2.1"}, 201, ""},
+		{[]string{"Origin", "http://attacker.example", "X-Forwarded-Host", "attacker.example"}, 403, "CROSS_ORIGIN"},
+		{[]string{"Origin", "http://attacker.example", "X-Forwarded-Host", "tasks.example"}, 403, "CROSS_ORIGIN"},
+		{[]string{"Origin", "http://tasks.example", "Sec-Fetch-Site", "same-site"}, 403, "CROSS_ORIGIN"},
+		{[]string{"Host", "attacker.example"}, 421, "WRONG_HOST"},
+		{[]string{"Host", "192.0.2.1:7402"}, 421, "WRONG_HOST"},
+		{[]string{"Host", "localhost.attacker.example"}, 421, "WRONG_HOST"},
+		{[]string{"Host", ""}, 201, ""},
+		{[]string{"Host", "localhost:1"}, 201, ""},
+		{[]string{"Host", "[::1]:7402"}, 201, ""},
+		{[]string{"Host", "Tasks.Example"}, 201, ""},
 	} {
-		t.Run(tt.id+"/"+strings.Join(tt.header, " "), func(t *testing.T) {
+		t.Run(strings.Join(tt.header, " "), func(t *testing.T) {
 			m := &testMaster{t: t, addr: m.addr}
 			a := m.call("POST", "/tasks", `{}`, tt.header...)
 			if tt.status == 201 && a.status == 201 {

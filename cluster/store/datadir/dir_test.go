@@ -133,29 +133,29 @@ func TestBadInput(t *testing.T) {
 		parts []string
 	}{
 		{
-			"B01/missing", in("data"), nil,
+			"missing", in("data"), nil,
 			Options{Name: "n1", measureSpace: ampleSpace},
 			Disk,
 			[]string{"no data at", "--peers", "--join"},
 		},
 		{
-			"B01/empty", withPrivateMode(fresh), nil,
+			"empty", withPrivateMode(fresh), nil,
 			Options{Name: "n1", measureSpace: ampleSpace},
 			Disk,
 			[]string{"no data at", "--peers", "--join"},
 		},
 		{
-			"B02/file", in("data"), func(t *testing.T, path string) { mustWrite(t, path, "x") }, createOptions("n1"),
+			"file", in("data"), func(t *testing.T, path string) { mustWrite(t, path, "x") }, createOptions("n1"),
 			Disk,
 			[]string{"is a file", "--data-dir"},
 		},
 		{
-			"B02/under a file", in("file/data"), func(t *testing.T, path string) { mustWrite(t, filepath.Dir(path), "x") }, createOptions("n1"),
+			"under a file", in("file/data"), func(t *testing.T, path string) { mustWrite(t, filepath.Dir(path), "x") }, createOptions("n1"),
 			Disk,
 			[]string{"not a directory", "--data-dir"},
 		},
 		{
-			"B02/symlink loop", in("data"), func(t *testing.T, path string) {
+			"symlink loop", in("data"), func(t *testing.T, path string) {
 				if err := os.Symlink(path, path); err != nil {
 					t.Fatal(err)
 				}
@@ -163,9 +163,9 @@ func TestBadInput(t *testing.T) {
 			Disk,
 			[]string{"too many levels of symbolic links", "--data-dir"},
 		},
-		{"B02/read-only", fresh, mountReadOnly, createOptions("n1"), Disk, []string{"read-only", "remount"}},
+		{"read-only", fresh, mountReadOnly, createOptions("n1"), Disk, []string{"read-only", "remount"}},
 		{
-			"B03/not owner", fresh, func(t *testing.T, path string) {
+			"not owner", fresh, func(t *testing.T, path string) {
 				if os.Geteuid() != 0 {
 					t.Skip("only root can give a directory away")
 				}
@@ -176,11 +176,11 @@ func TestBadInput(t *testing.T) {
 			Disk,
 			[]string{"mode 0700", "uid 4711", "uid 0"},
 		},
-		{"B03/others can write", fresh, chmod(0o707), createOptions("n1"), Disk, []string{"mode 0707", "chmod 700"}},
-		{"B05/raft.db deleted", newFormedDir, removeFiles("raft.db"), createOptions("n1"), Disk, []string{"data lost", "c1"}},
-		{"B06/identity deleted", newFormedDir, removeFiles("identity.json", "identity.json.copy"), createOptions("n1"), Disk, []string{"identity.json", "missing beside an existing raft.db", "backup"}},
+		{"others can write", fresh, chmod(0o707), createOptions("n1"), Disk, []string{"mode 0707", "chmod 700"}},
+		{"raft.db deleted", newFormedDir, removeFiles("raft.db"), createOptions("n1"), Disk, []string{"data lost", "c1"}},
+		{"identity deleted", newFormedDir, removeFiles("identity.json", "identity.json.copy"), createOptions("n1"), Disk, []string{"identity.json", "missing beside an existing raft.db", "backup"}},
 		{
-			"B06/only snapshots left", newFormedDir, func(t *testing.T, path string) {
+			"only snapshots left", newFormedDir, func(t *testing.T, path string) {
 				removeFiles("identity.json", "identity.json.copy")(t, path)
 				removeFiles("raft.db")(t, path)
 				if err := os.MkdirAll(filepath.Join(path, "snapshots", "2-1-1"), 0o700); err != nil {
@@ -190,9 +190,9 @@ func TestBadInput(t *testing.T) {
 			Disk,
 			[]string{"missing beside an existing snapshots"},
 		},
-		{"B11/another node", newFormedDir, nil, createOptions("n2"), Identity, []string{`"n1"`, `"n2"`, "c1"}},
+		{"another node", newFormedDir, nil, createOptions("n2"), Identity, []string{`"n1"`, `"n2"`, "c1"}},
 		{
-			"B14/disk full at start", newFormedDir, nil,
+			"disk full at start", newFormedDir, nil,
 			Options{Name: "n1", measureSpace: func(string) (Space, error) { return Space{Free: 63 * mib, Total: gib}, nil }},
 			Disk,
 			[]string{"63 MiB free", "≥ 64 MiB free"},
@@ -252,12 +252,12 @@ func TestSpaceLow(t *testing.T) {
 		want bool
 	}{
 		{"plenty", Space{Free: 10 * gib, Total: 100 * gib}, false},
-		{"B14/under 512 MiB", Space{Free: 512*mib - 1, Total: gib}, true},
+		{"under 512 MiB", Space{Free: 512*mib - 1, Total: gib}, true},
 		{"exactly 512 MiB", Space{Free: 512 * mib, Total: gib}, false},
-		{"B14/under 5 %", Space{Free: 2 * gib, Total: 50 * gib}, true},
+		{"under 5 %", Space{Free: 2 * gib, Total: 50 * gib}, true},
 		{"a large disk that other data fills", Space{Free: 4 * gib, Total: 1000 * gib}, false},
 		{"and little is left of it", Space{Free: 3 * gib, Total: 1000 * gib}, true},
-		{"B15/inodes", inodes(Space{Free: 10 * gib, Total: 100 * gib}, 3), true},
+		{"inodes", inodes(Space{Free: 10 * gib, Total: 100 * gib}, 3), true},
 		{"inodes left", inodes(Space{Free: 10 * gib, Total: 100 * gib}, 300), false},
 	} {
 		if got := tt.s.IsLow(); got != tt.want {

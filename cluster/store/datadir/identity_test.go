@@ -48,7 +48,7 @@ func TestAdoptRejectsInvalidCluster(t *testing.T) {
 	if err := d.Adopt("c1", self); err != nil {
 		t.Fatal(err)
 	}
-	t.Run("B11", func(t *testing.T) {
+	t.Run("another cluster id", func(t *testing.T) {
 		wantError(t, d.Adopt("c2", self), Identity, "cluster ids differ", "c1", "c2")
 	})
 	wantError(t, d.Adopt("c1", self[:1]), Identity, "c1")

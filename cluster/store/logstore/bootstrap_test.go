@@ -153,11 +153,11 @@ func testOwner(t *testing.T) {
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
-	t.Run("B11", func(t *testing.T) {
+	t.Run("owner in another cluster", func(t *testing.T) {
 		_, err := Open(Config{Path: path, Owner: "c2/n1/x"})
 		wantError(t, err, datadir.Identity, "c1/n1/x", "c2/n1/x")
 	})
-	t.Run("B06", func(t *testing.T) {
+	t.Run("no owner", func(t *testing.T) {
 		_, err := Open(Config{Path: path})
 		wantError(t, err, datadir.Identity, "c1/n1/x", "no cluster")
 	})

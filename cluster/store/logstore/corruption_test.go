@@ -110,41 +110,41 @@ func TestBadInput(t *testing.T) {
 		kind  datadir.Kind
 		parts []string
 	}{
-		{"B05/deleted", func(t *testing.T, path string) { os.Remove(path) }, datadir.Disk, []string{"data lost", "c1/n1/x"}},
-		{"B07/0 bytes", resize(func(int64) int64 { return 0 }), datadir.Disk, []string{"0 bytes", "damaged"}},
-		{"B07/one byte", resize(func(int64) int64 { return 1 }), datadir.Disk, []string{"truncated"}},
-		{"B07/half", resize(func(size int64) int64 { return 50 * 4096 }), datadir.Disk, []string{"truncated: 204800 bytes", "damaged"}},
-		{"B07/one byte less", resize(func(size int64) int64 { return size - 1 }), datadir.Disk, []string{"truncated"}},
-		{"B07/random", overwrite(random), datadir.Disk, []string{"no bolt meta page", "damaged"}},
-		{"B07/zeros", overwrite(func() []byte { return make([]byte, 1<<20) }), datadir.Disk, []string{"no bolt meta page"}},
-		{"B07/text", overwrite(func() []byte { return []byte("hello") }), datadir.Disk, []string{"truncated"}},
-		{"B07/older bolt version", poke(20, 1), datadir.Disk, []string{"bolt file version 1 is not supported (want 2)"}},
-		{"B07/second meta page lost", poke(4096, make([]byte, 4096)...), datadir.Disk, []string{"no bolt meta page at byte 4096"}},
-		{"B07/directory", func(t *testing.T, path string) {
+		{"deleted", func(t *testing.T, path string) { os.Remove(path) }, datadir.Disk, []string{"data lost", "c1/n1/x"}},
+		{"0 bytes", resize(func(int64) int64 { return 0 }), datadir.Disk, []string{"0 bytes", "damaged"}},
+		{"one byte", resize(func(int64) int64 { return 1 }), datadir.Disk, []string{"truncated"}},
+		{"half", resize(func(size int64) int64 { return 50 * 4096 }), datadir.Disk, []string{"truncated: 204800 bytes", "damaged"}},
+		{"one byte less", resize(func(size int64) int64 { return size - 1 }), datadir.Disk, []string{"truncated"}},
+		{"random", overwrite(random), datadir.Disk, []string{"no bolt meta page", "damaged"}},
+		{"zeros", overwrite(func() []byte { return make([]byte, 1<<20) }), datadir.Disk, []string{"no bolt meta page"}},
+		{"text", overwrite(func() []byte { return []byte("hello") }), datadir.Disk, []string{"truncated"}},
+		{"older bolt version", poke(20, 1), datadir.Disk, []string{"bolt file version 1 is not supported (want 2)"}},
+		{"second meta page lost", poke(4096, make([]byte, 4096)...), datadir.Disk, []string{"no bolt meta page at byte 4096"}},
+		{"directory", func(t *testing.T, path string) {
 			if err := errors.Join(os.Remove(path), os.Mkdir(path, 0o700)); err != nil {
 				t.Fatal(err)
 			}
 		}, datadir.Disk, []string{"not a file"}},
-		{"B07/free list of another program", saveFreelist, datadir.Disk, []string{"written by another program"}},
-		{"B07/a bucket too many", editBolt(func(tx *bbolt.Tx) error { _, err := tx.CreateBucket([]byte("more")); return err }), datadir.Disk, []string{`unexpected bucket "more"`}},
-		{"B07/a bucket too few", editBolt(func(tx *bbolt.Tx) error { return tx.DeleteBucket([]byte("conf")) }), datadir.Disk, []string{"1 buckets"}},
-		{"B08/entry", func(t *testing.T, path string) { flipBitAtText(t, path, markerText) }, datadir.Disk, []string{"entry 2000 checksum mismatch (stored ", ", computed ", "damaged"}},
-		{"B08/vote", func(t *testing.T, path string) { flipBitAtText(t, path, "n1/aa") }, datadir.Disk, []string{`"LastVote" checksum mismatch`}},
-		{"B08/hole", editBolt(func(tx *bbolt.Tx) error { return tx.Bucket([]byte("logs")).Delete(indexKey(1234)) }), datadir.Disk, []string{"entry 1234 is missing, after 1233 comes 1235"}},
-		{"B08/entry under another index", editBolt(func(tx *bbolt.Tx) error {
+		{"free list of another program", saveFreelist, datadir.Disk, []string{"written by another program"}},
+		{"a bucket too many", editBolt(func(tx *bbolt.Tx) error { _, err := tx.CreateBucket([]byte("more")); return err }), datadir.Disk, []string{`unexpected bucket "more"`}},
+		{"a bucket too few", editBolt(func(tx *bbolt.Tx) error { return tx.DeleteBucket([]byte("conf")) }), datadir.Disk, []string{"1 buckets"}},
+		{"flipped bit in an entry", func(t *testing.T, path string) { flipBitAtText(t, path, markerText) }, datadir.Disk, []string{"entry 2000 checksum mismatch (stored ", ", computed ", "damaged"}},
+		{"flipped bit in the vote", func(t *testing.T, path string) { flipBitAtText(t, path, "n1/aa") }, datadir.Disk, []string{`"LastVote" checksum mismatch`}},
+		{"hole", editBolt(func(tx *bbolt.Tx) error { return tx.Bucket([]byte("logs")).Delete(indexKey(1234)) }), datadir.Disk, []string{"entry 1234 is missing, after 1233 comes 1235"}},
+		{"entry under another index", editBolt(func(tx *bbolt.Tx) error {
 			b := tx.Bucket([]byte("logs"))
 			return b.Put(indexKey(3001), bytes.Clone(b.Get(indexKey(3000))))
 		}), datadir.Disk, []string{"entry 3001 says it is entry 3000"}},
-		{"B08/garbage for an entry", editBolt(func(tx *bbolt.Tx) error {
+		{"garbage for an entry", editBolt(func(tx *bbolt.Tx) error {
 			return tx.Bucket([]byte("logs")).Put(indexKey(3001), []byte("\xdf\xff\xff\xff\xff garbage"))
 		}), datadir.Disk, []string{"entry 3001"}},
-		{"B08/entry without checksum", editBolt(func(tx *bbolt.Tx) error {
+		{"entry without checksum", editBolt(func(tx *bbolt.Tx) error {
 			return tx.Bucket([]byte("logs")).Put(indexKey(3001), []byte("\x81\xa5Index\xcd\x0b\xb9"))
 		}), datadir.Disk, []string{"entry 3001: no checksum"}},
-		{"B11/another owner", editBolt(func(tx *bbolt.Tx) error {
+		{"another owner", editBolt(func(tx *bbolt.Tx) error {
 			return tx.Bucket([]byte("conf")).Put(keyOwner, addValueChecksum(keyOwner, []byte("c2/n2/y")))
 		}), datadir.Identity, []string{"c1/n1/x", "c2/n2/y", "not from one directory"}},
-		{"B11/no owner", editBolt(func(tx *bbolt.Tx) error { return tx.Bucket([]byte("conf")).Delete(keyOwner) }), datadir.Identity, []string{"c1/n1/x"}},
+		{"no owner", editBolt(func(tx *bbolt.Tx) error { return tx.Bucket([]byte("conf")).Delete(keyOwner) }), datadir.Identity, []string{"c1/n1/x"}},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			cfg := populatedBoltConfig(t)

@@ -41,13 +41,13 @@ func TestBadSegments(t *testing.T) {
 		kind  datadir.Kind
 		parts []string
 	}{
-		{"B05/deleted", func(t *testing.T, cfg Config) { os.RemoveAll(filepath.Dir(firstSegment(cfg))) }, datadir.Disk, []string{"data lost", "c1/n1/x"}},
-		{"B07/no segment", func(t *testing.T, cfg Config) { os.Remove(firstSegment(cfg)) }, datadir.Disk, []string{"no log segment", "damaged"}},
-		{"B07/0 bytes", func(t *testing.T, cfg Config) { os.Truncate(firstSegment(cfg), 0) }, datadir.Disk, []string{"truncated", "damaged"}},
-		{"B07/half", func(t *testing.T, cfg Config) { os.Truncate(firstSegment(cfg), 100_000) }, datadir.Disk, []string{"100000 bytes instead of", "damaged"}},
-		{"B07/text", func(t *testing.T, cfg Config) { os.WriteFile(firstSegment(cfg), make([]byte, 200), 0o600) }, datadir.Disk, []string{"not a log segment", "damaged"}},
-		{"B08/entry", func(t *testing.T, cfg Config) { flipBitAtText(t, firstSegment(cfg), markerText) }, datadir.Disk, []string{"is invalid", "damaged"}},
-		{"B11/another log", func(t *testing.T, cfg Config) {
+		{"deleted", func(t *testing.T, cfg Config) { os.RemoveAll(filepath.Dir(firstSegment(cfg))) }, datadir.Disk, []string{"data lost", "c1/n1/x"}},
+		{"no segment", func(t *testing.T, cfg Config) { os.Remove(firstSegment(cfg)) }, datadir.Disk, []string{"no log segment", "damaged"}},
+		{"0 bytes", func(t *testing.T, cfg Config) { os.Truncate(firstSegment(cfg), 0) }, datadir.Disk, []string{"truncated", "damaged"}},
+		{"half", func(t *testing.T, cfg Config) { os.Truncate(firstSegment(cfg), 100_000) }, datadir.Disk, []string{"100000 bytes instead of", "damaged"}},
+		{"text", func(t *testing.T, cfg Config) { os.WriteFile(firstSegment(cfg), make([]byte, 200), 0o600) }, datadir.Disk, []string{"not a log segment", "damaged"}},
+		{"flipped bit in an entry", func(t *testing.T, cfg Config) { flipBitAtText(t, firstSegment(cfg), markerText) }, datadir.Disk, []string{"is invalid", "damaged"}},
+		{"another log", func(t *testing.T, cfg Config) {
 			other := populatedWALConfig(t)
 			if err := errors.Join(os.RemoveAll(filepath.Dir(firstSegment(cfg))), os.Rename(filepath.Dir(firstSegment(other)), filepath.Dir(firstSegment(cfg)))); err != nil {
 				t.Fatal(err)

@@ -11,7 +11,7 @@ import (
 // Open removes the leftovers of a first start that crashed, and creates the file again.
 func TestInterruptedCreation(t *testing.T) {
 	for name, left := range map[string]string{"empty": "", "half": string(make([]byte, 6000)), "garbage": "garbage"} {
-		t.Run("B07/"+name, func(t *testing.T) {
+		t.Run(name, func(t *testing.T) {
 			path := tempPath(t)
 			if err := os.WriteFile(path+createSuffix, []byte(left), 0o600); err != nil {
 				t.Fatal(err)

@@ -167,7 +167,7 @@ func TestResumeWaitsForAllHungWrites(t *testing.T) {
 func TestHangLimit(t *testing.T) { eachKind(t, testHangLimit) }
 
 func testHangLimit(t *testing.T) {
-	t.Run("B16", func(t *testing.T) {
+	t.Run("hung write", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			h := newHangingStore(t)
 			h.gate = make(chan struct{})
@@ -272,15 +272,15 @@ func testWriteErrors(t *testing.T) {
 			return s.Set(keyVoteCand, []byte("n2"))
 		},
 	}
-	for id, fault := range map[string]func() error{
-		"B14/ENOSPC": func() error { return syscall.ENOSPC },
-		"B15/EDQUOT": func() error { return syscall.EDQUOT },
-		"B15/EIO":    func() error { return syscall.EIO },
-		"B15/EROFS":  func() error { return syscall.EROFS },
-		"B15/panic":  func() error { panic("page 7 already freed") },
+	for faultName, fault := range map[string]func() error{
+		"ENOSPC": func() error { return syscall.ENOSPC },
+		"EDQUOT": func() error { return syscall.EDQUOT },
+		"EIO":    func() error { return syscall.EIO },
+		"EROFS":  func() error { return syscall.EROFS },
+		"panic":  func() error { panic("page 7 already freed") },
 	} {
 		for name, call := range calls {
-			t.Run(id+"/"+name, func(t *testing.T) {
+			t.Run(faultName+"/"+name, func(t *testing.T) {
 				f := newFatalSpy(t)
 				s := openOwned(t, Config{OnFatal: f.report})
 				storeEntries(t, s, 1, 10, 10)
@@ -288,7 +288,7 @@ func testWriteErrors(t *testing.T) {
 				f.wantBlocksUntilClose(func() error { return call(s) }, s)
 				err := f.wait()
 				wantError(t, err, datadir.Disk, s.cfg.Path)
-				if id != "B15/panic" && !errors.Is(err, fault()) {
+				if faultName != "panic" && !errors.Is(err, fault()) {
 					t.Errorf("fatal = %v, want %v in it", err, fault())
 				}
 				s.cfg.BeforeWrite = nil

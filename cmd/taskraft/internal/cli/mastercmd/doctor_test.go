@@ -26,20 +26,20 @@ func TestDoctorFindings(t *testing.T) {
 	}{
 		"new directory": {func(m *masterConfig) error { m.dataDir = filepath.Join(m.dataDir, "new"); return nil }, "does not exist yet", 0},
 		"no directory":  {func(m *masterConfig) error { m.dataDir = ""; return nil }, "healthy: no --data-dir given", 0},
-		"B02 a file": {func(m *masterConfig) error {
+		"a file": {func(m *masterConfig) error {
 			m.dataDir = filepath.Join(m.dataDir, "f")
 			return os.WriteFile(m.dataDir, nil, 0o600)
 		}, "is not a directory", 1},
-		"B03 open to all": {func(m *masterConfig) error { return os.Chmod(m.dataDir, 0o777) }, "is writable by other users", 1},
+		"open to all": {func(m *masterConfig) error { return os.Chmod(m.dataDir, 0o777) }, "is writable by other users", 1},
 		"condemned": {func(m *masterConfig) error {
 			return os.WriteFile(filepath.Join(m.dataDir, "condemned"), []byte("the table differs\n"), 0o600)
 		}, "must not be used: the table differs", 1},
-		"backup store":     {func(m *masterConfig) error { m.backups.location = t.TempDir(); return nil }, "healthy", 0},
-		"no backup store":  {func(m *masterConfig) error { m.backups.location = filepath.Join(m.dataDir, "b"); return nil }, "cannot be used as a backup store", 1},
-		"no such parent":   {func(m *masterConfig) error { m.dataDir = filepath.Join(m.dataDir, "a", "b"); return nil }, "is not writable", 1},
-		"A09 port in use":  {func(m *masterConfig) error { m.grpcAddr = busy.Addr().String(); return nil }, "address in use", 1},
-		"A11 not our host": {func(m *masterConfig) error { m.raftAddr = "192.0.2.1:7401"; return nil }, "is not an address of this machine", 1},
-		"nothing":          {func(*masterConfig) error { return nil }, "durable write", 0},
+		"backup store":    {func(m *masterConfig) error { m.backups.location = t.TempDir(); return nil }, "healthy", 0},
+		"no backup store": {func(m *masterConfig) error { m.backups.location = filepath.Join(m.dataDir, "b"); return nil }, "cannot be used as a backup store", 1},
+		"no such parent":  {func(m *masterConfig) error { m.dataDir = filepath.Join(m.dataDir, "a", "b"); return nil }, "is not writable", 1},
+		"port in use":     {func(m *masterConfig) error { m.grpcAddr = busy.Addr().String(); return nil }, "address in use", 1},
+		"not our host":    {func(m *masterConfig) error { m.raftAddr = "192.0.2.1:7401"; return nil }, "is not an address of this machine", 1},
+		"nothing":         {func(*masterConfig) error { return nil }, "durable write", 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var out strings.Builder
