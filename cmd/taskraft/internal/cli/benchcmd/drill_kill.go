@@ -77,21 +77,11 @@ func remoteTarget(ctx context.Context, a *app.App, masters []string, f *drillFla
 		c.Close()
 		return nil, err
 	}
-	shell := func(flag, command string) func(context.Context) error {
-		return func(ctx context.Context) error {
-			cmd := exec.CommandContext(ctx, "sh", "-c", command)
-			cmd.Env = append(os.Environ(), "TASKRAFT_LEADER="+leader.Name, "TASKRAFT_LEADER_GRPC="+leader.Addr)
-			if out, err := cmd.CombinedOutput(); err != nil {
-				return exit.With(exit.Error, "run the --kill-command manually to see why it fails", "%s: %w: %s", flag, err, strings.TrimSpace(string(out)))
-			}
-			return nil
-		}
-	}
-	kill := shell("--kill-command", f.faultCommand)
+	kill := shellAction("--kill-command", f.faultCommand, leader.Name, leader.Addr)
 	thaw := (func(context.Context) error)(nil)
 	if f.freeze {
-		kill = shell("--freeze-command", f.faultCommand)
-		thaw = shell("--thaw-command", f.thawCommand)
+		kill = shellAction("--freeze-command", f.faultCommand, leader.Name, leader.Addr)
+		thaw = shellAction("--thaw-command", f.thawCommand, leader.Name, leader.Addr)
 	}
 	return &faultTarget{
 		name: leader.Name, inject: kill, thaw: thaw,
@@ -108,6 +98,21 @@ func remoteTarget(ctx context.Context, a *app.App, masters []string, f *drillFla
 			return nil
 		},
 	}, nil
+}
+
+// shellAction returns a function that runs the shell command of a flag, with the leader's name and
+// address in its environment.
+func shellAction(flag, command, leaderName, leaderAddr string) func(context.Context) error {
+	return func(ctx context.Context) error {
+		cmd := exec.CommandContext(ctx, "sh", "-c", command)
+		cmd.Env = append(os.Environ(), "TASKRAFT_LEADER="+leaderName, "TASKRAFT_LEADER_GRPC="+leaderAddr)
+		out, err := cmd.CombinedOutput()
+		if err != nil {
+			hint := "run the " + flag + " manually to see why it fails"
+			return exit.With(exit.Error, hint, "%s: %w: %s", flag, err, strings.TrimSpace(string(out)))
+		}
+		return nil
+	}
 }
 
 // hasCaughtUp reports whether the master at addr is reachable and lags less than maxCaughtUpLag

@@ -1,9 +1,11 @@
 package benchcmd
 
 import (
+	"errors"
 	"strings"
 	"testing"
 
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
 	"github.com/taskraft/taskraft/verify/checker"
 )
 
@@ -32,5 +34,22 @@ func TestDrillReportsViolations(t *testing.T) {
 				t.Errorf("%d checked, %v; want 1, %q", v.Checked, err, c.want)
 			}
 		})
+	}
+}
+
+func TestFailedFaultCommandNamesItsFlag(t *testing.T) {
+	for _, flag := range []string{"--kill-command", "--freeze-command", "--thaw-command"} {
+		action := shellAction(flag, "echo cannot reach $TASKRAFT_LEADER; exit 3", "n2", "n2:7400")
+		err := action(t.Context())
+		failure, ok := errors.AsType[*exit.Failure](err)
+		if !ok {
+			t.Fatalf("%s: got %v, want a failure with a hint", flag, err)
+		}
+		if want := flag + ": exit status 3: cannot reach n2"; failure.Err.Error() != want {
+			t.Errorf("got %q, want %q", failure.Err, want)
+		}
+		if !strings.Contains(failure.Try, flag) {
+			t.Errorf("the hint %q does not name %s", failure.Try, flag)
+		}
 	}
 }
