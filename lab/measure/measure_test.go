@@ -90,6 +90,50 @@ func TestSemaphoreWakesWaiter(t *testing.T) {
 	taken.Wait()
 }
 
+// A cancelled waiter takes no permits, and does not block the waiters behind it.
+func TestSemaphoreDropsCancelledWaiter(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := NewSemaphore(1)
+		ctx, cancel := context.WithCancel(t.Context())
+		go s.Take(ctx, 2)
+		synctest.Wait()
+		var served atomic.Bool
+		go func() { served.Store(s.Take(t.Context(), 1)) }()
+		synctest.Wait()
+		cancel()
+		synctest.Wait()
+		if !served.Load() {
+			t.Fatal("the cancelled waiter blocks the next waiter")
+		}
+		s.Give(2)
+		if s.free != 2 {
+			t.Errorf("%d permits are free, want 2", s.free)
+		}
+	})
+}
+
+// If a waiter is cancelled and served at the same time, it either reports or releases its permit.
+func TestSemaphoreLosesNoPermitToCancellation(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for range 100 {
+			s := NewSemaphore(0)
+			ctx, cancel := context.WithCancel(t.Context())
+			go func() {
+				if s.Take(ctx, 1) {
+					s.Give(1)
+				}
+			}()
+			synctest.Wait()
+			cancel()
+			s.Give(1)
+			synctest.Wait()
+			if s.free != 1 {
+				t.Fatalf("%d permits are free, want 1", s.free)
+			}
+		}
+	})
+}
+
 func TestFlagsOmitLocalPaths(t *testing.T) {
 	flags := flag.NewFlagSet("", flag.ContinueOnError)
 	flags.String("data", "", "")

@@ -2,6 +2,7 @@ package measure
 
 import (
 	"context"
+	"slices"
 	"sync"
 )
 
@@ -21,7 +22,7 @@ type waiter struct {
 // NewSemaphore returns a Semaphore with n permits.
 func NewSemaphore(n int) *Semaphore { return &Semaphore{free: n} }
 
-// Take waits for n permits. It returns false if ctx is done first.
+// Take waits for n permits. If ctx is done first, it takes none and returns false.
 func (s *Semaphore) Take(ctx context.Context, n int) bool {
 	if ctx.Err() != nil {
 		return false
@@ -39,8 +40,23 @@ func (s *Semaphore) Take(ctx context.Context, n int) bool {
 	case <-w.ready:
 		return true
 	case <-ctx.Done():
+		s.abandon(w)
 		return false
 	}
+}
+
+// abandon removes a cancelled waiter. If the waiter has been served meanwhile, abandon releases its
+// permits.
+func (s *Semaphore) abandon(w waiter) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	i := slices.Index(s.waiters, w)
+	if i >= 0 {
+		s.waiters = slices.Delete(s.waiters, i, i+1)
+	} else {
+		s.free += w.n
+	}
+	s.serveWaiters() // the next waiter may need fewer permits
 }
 
 // Give releases n permits.
@@ -48,6 +64,11 @@ func (s *Semaphore) Give(n int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.free += n
+	s.serveWaiters()
+}
+
+// serveWaiters gives the free permits to the oldest waiters. The caller must hold s.mu.
+func (s *Semaphore) serveWaiters() {
 	for len(s.waiters) > 0 && s.free >= s.waiters[0].n {
 		s.free -= s.waiters[0].n
 		close(s.waiters[0].ready)
