@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -382,5 +383,18 @@ func TestLoad(t *testing.T) {
 	}
 	if r := Check(got, nil); len(r.Findings) > 0 || r.Counts["entry replayed"] != 7 || r.Counts["acknowledged"] != 2 {
 		t.Errorf("found %v after %v, want nothing", r.Findings, r.Counts)
+	}
+}
+
+// A file that cannot be read must not pass for an empty file, which has no violations.
+func TestLoadReportsReadErrors(t *testing.T) {
+	dir := t.TempDir()
+	// A directory can be opened, but not read.
+	if err := os.Mkdir(filepath.Join(dir, "runs.jsonl"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	_, err := Load(dir)
+	if err == nil || !strings.Contains(err.Error(), "runs.jsonl") {
+		t.Errorf("got %v, want an error that names runs.jsonl", err)
 	}
 }

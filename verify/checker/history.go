@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -151,8 +152,11 @@ func readJSONLines[T any](path string, into *[]T) error {
 	lines := bufio.NewReaderSize(f, 1<<20)
 	for {
 		text, err := lines.ReadBytes('\n')
+		if errors.Is(err, io.EOF) { // possibly in the middle of a line
+			return nil
+		}
 		if err != nil {
-			return nil // end of file, possibly in the middle of a line
+			return fmt.Errorf("read history: %w", err)
 		}
 		var v T
 		if err := json.Unmarshal(text, &v); err != nil {
