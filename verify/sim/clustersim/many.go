@@ -98,6 +98,17 @@ func (s *Summary) missed() (names []string) {
 	return names
 }
 
+// reachedCount returns how many of the required situations the seeds have reached.
+func (s *Summary) reachedCount() int {
+	count := 0
+	for _, name := range mustReach {
+		if s.Cover[name] > 0 {
+			count++
+		}
+	}
+	return count
+}
+
 func (s *Summary) add(r Report) {
 	s.Entries += r.Entries
 	s.Tasks += r.Tasks
@@ -123,7 +134,7 @@ func (s *Summary) Print(w io.Writer, cover bool) {
 	}
 	fmt.Fprintf(w, "sim-cluster: %d seeds in %.1f s (%.2f seeds/s), %d entries, %d tasks, %.1f simulated hours, %d of %d situations met\n",
 		s.Seeds, s.Took.Seconds(), float64(s.Seeds)/s.Took.Seconds(), s.Entries, s.Tasks, s.Simulated.Hours(),
-		len(mustReach)-len(s.Missed), len(mustReach))
+		s.reachedCount(), len(mustReach))
 	for _, r := range s.Failures {
 		fmt.Fprintf(w, "sim-cluster: FAILED seed %d: %s\n", r.Seed, strings.Join(r.Problems, "; "))
 		fmt.Fprintf(w, "sim-cluster:   again: go test ./verify/sim/clustersim -run TestSeeds -v -args -seed %d -times 20\n", r.Seed)

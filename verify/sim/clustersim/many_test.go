@@ -1,6 +1,10 @@
 package clustersim
 
-import "testing"
+import (
+	"fmt"
+	"strings"
+	"testing"
+)
 
 // If a run has missed a situation by chance, it continues with more seeds. It fails if the
 // situation is never reached.
@@ -33,5 +37,18 @@ func TestRareSituationsGetMoreSeeds(t *testing.T) {
 		if sum.Seeds != tt.seeds || sum.Failed() != tt.failed {
 			t.Errorf("%s: %d seeds, failed %t; want %d, %t", tt.name, sum.Seeds, sum.Failed(), tt.seeds, tt.failed)
 		}
+	}
+}
+
+// A run that is too short to require every situation still reports how many it has reached.
+func TestShortRunCountsOnlyReachedSituations(t *testing.T) {
+	sum := RunSeeds(Plan{First: 1, Least: 2, Jobs: 1, Failures: 1}, func(seed uint64) Report {
+		return Report{Seed: seed, Cover: map[string]uint64{mustReach[seed]: 1, "not required": 1}}
+	})
+	var out strings.Builder
+	sum.Print(&out, false)
+	want := fmt.Sprintf(" 2 of %d situations met", len(mustReach))
+	if !strings.Contains(out.String(), want) {
+		t.Errorf("got %q, want %q in it", out.String(), want)
 	}
 }
