@@ -66,7 +66,6 @@ type Report struct {
 	Seed      uint64
 	Err       error // the violation, or nil
 	Entries   uint64
-	Tasks     int
 	Simulated int64 // nanoseconds
 	Cover     Coverage
 }
