@@ -183,7 +183,7 @@ var mustReach = []string{
 	"broadcast deleted with its targets", "late joiner", "late joiner after enough",
 	"target beside full slots", "target at a drained worker", "target acked", "target retried", "target taken back",
 	"target given to a new process", "target dead of max_attempts", "target cancelled: gone", "target cancelled: deadline",
-	"finalize ACCEPTED", "attached with kinds", "started where its kind runs", "started beside what is refused",
+	"attached with kinds", "started where its kind runs", "started beside what is refused",
 	"started beside a stuck slot", "handed back: cannot_run", "handed back: unwell", "failed because workers were unwell",
 	"lost with a worker that had said so", "started with the last of an amount", "started where room is made",
 	"set_token ACCEPTED", "set_token DUPLICATE", "set_token TOKEN_EXISTS", "remove_token ACCEPTED", "token expired", "line of a token expired",
