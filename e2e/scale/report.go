@@ -73,7 +73,10 @@ func formatNumber(v float64) string {
 	if v == 0 {
 		return "0"
 	}
-	digits := max(0, 2-int(math.Floor(math.Log10(math.Abs(v)))))
+	if v < 0 {
+		return "-" + formatNumber(-v)
+	}
+	digits := max(0, 2-int(math.Floor(math.Log10(v))))
 	text := strconv.FormatFloat(v, 'f', digits, 64)
 	whole, fraction, found := strings.Cut(text, ".")
 	for i := len(whole) - 3; i > 0; i -= 3 {

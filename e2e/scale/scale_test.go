@@ -66,6 +66,7 @@ func TestBacklogSizes(t *testing.T) {
 func TestFormatNumber(t *testing.T) {
 	for v, want := range map[float64]string{
 		0: "0", 0.0123: "0.0123", 0.5: "0.500", 1.5: "1.50", 12.34: "12.3", 123.4: "123", 1234: "1,234", 1234567: "1,234,567",
+		-0.5: "-0.500", -123: "-123", -1234: "-1,234", -123456: "-123,456",
 	} {
 		if got := formatNumber(v); got != want {
 			t.Errorf("%v is written %q, want %q", v, got, want)
