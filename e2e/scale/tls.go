@@ -113,7 +113,8 @@ func (b *bench) measureTLSCluster(ctx context.Context, keyFile string) (s tlsRes
 		s.gap, err = b.medianGap(ctx, c, keyFile)
 		return err
 	}
-	return s, b.withKeyedCluster(ctx, 3, keyFile, nil, use)
+	err = b.withKeyedCluster(ctx, 3, keyFile, nil, use)
+	return s, err
 }
 
 func (b *bench) medianGap(ctx context.Context, c *localcluster.Cluster, keyFile string) (float64, error) {
