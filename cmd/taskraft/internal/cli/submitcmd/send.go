@@ -32,7 +32,7 @@ type Receipt struct {
 type submitter struct {
 	app              *app.App
 	client           *client.Client
-	ids              []uint64 // the accepted tasks, for --wait and --follow
+	ids              []uint64 // the accepted tasks, only with --wait and --follow
 	accepted         int
 	list             *show.List[Receipt]
 	out              *bufio.Writer // buffers the output of list; flushed by recordReceipts
@@ -114,11 +114,11 @@ func (s *submitter) flush(ctx context.Context) error {
 	return nil
 }
 
-// recordReceipts records the ids of accepted tasks, and prints them unless the submitter is silent.
+// recordReceipts prints the ids of accepted tasks. A silent submitter keeps the ids instead, to
+// wait for the tasks. No other submitter keeps them, because its input may be endless.
 func (s *submitter) recordReceipts(receipts []client.Receipt) error {
 	for _, r := range receipts {
 		s.accepted++
-		s.ids = append(s.ids, r.ID)
 		if r.Existing && s.app.Printer().IsHumanReadable() {
 			if err := s.out.Flush(); err != nil { // the notice must appear after the earlier ids
 				return err
@@ -126,6 +126,7 @@ func (s *submitter) recordReceipts(receipts []client.Receipt) error {
 			s.app.Info("task %d already exists: %s", r.ID, describeExisting(r))
 		}
 		if s.silent {
+			s.ids = append(s.ids, r.ID)
 			continue
 		}
 		if err := s.list.Add(Receipt{strconv.FormatUint(r.ID, 10), r.Existing, r.Replaced}); err != nil {
