@@ -78,7 +78,7 @@ func parseOptions(args []string) (options, error) {
 	flags.BoolVar(&o.short, "short", false, "everything small: about eight minutes in all")
 	flags.IntVar(&o.queued, "queued", 1_000_000, "the largest backlog, in tasks of 256 bytes; the step huge has five times as many of 1 KiB, and memory, search, restart and due use -payload")
 	flags.StringVar(&o.against, "against", "", "the binary of an earlier version; the steps from throughput on alternate between both binaries")
-	flags.IntVar(&o.workers, "workers", 10_000, "workers in the steps workers and reconnect")
+	flags.IntVar(&o.workers, "workers", 10_000, "workers in the steps workers, reconnect, tls and steps")
 	flags.IntVar(&o.kills, "kills", 3, "kills of the leader with the largest backlog")
 	flags.DurationVar(&o.measure, "measure", 10*time.Second, "how long a load is measured")
 	o.trialOptions.defineFlags(flags)
@@ -109,6 +109,10 @@ func parseOptions(args []string) (options, error) {
 			return o, fmt.Errorf("there is no step %q: want %s", name, strings.Join(names, ","))
 		}
 		o.only = append(o.only, name)
+	}
+	comparesWorkers := slices.Contains(o.only, "workers") || slices.Contains(o.only, "tls")
+	if comparesWorkers && o.workers <= fewWorkers {
+		return o, fmt.Errorf("workers must be above %d, the baseline of the steps workers and tls", fewWorkers)
 	}
 	if o.short {
 		o.queued, o.workers = min(o.queued, 100_000), min(o.workers, 1000)
