@@ -65,10 +65,19 @@ func (p *Public) parse(content fileContent) (*tls.Certificate, error) {
 	}
 	chain, key, _ := strings.Cut(content.text, fileSeparator)
 	c, err := tls.X509KeyPair([]byte(chain), []byte(key))
+	if err != nil && isEncryptedPEM(key) {
+		err = errors.New("the private key is encrypted: remove its passphrase with openssl pkey")
+	}
 	if err != nil {
 		return nil, fmt.Errorf("%s with %s: %w", p.certFile, p.key.path, err)
 	}
 	return &c, nil
+}
+
+// isEncryptedPEM reports whether text has a private key that needs a passphrase, in the format of
+// PKCS #8 or of RFC 1421.
+func isEncryptedPEM(text string) bool {
+	return strings.Contains(text, "BEGIN ENCRYPTED PRIVATE KEY") || strings.Contains(text, "Proc-Type: 4,ENCRYPTED")
 }
 
 // watchFiles reloads the certificate when its files change, until ctx is done. If the new files are

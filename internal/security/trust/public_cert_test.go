@@ -156,6 +156,43 @@ func TestInvalidCertPairsAreRejected(t *testing.T) {
 	}
 }
 
+// The error for a file in another format names the file.
+func TestCertFilesMustBeUnencryptedPEM(t *testing.T) {
+	certFile, keyFile := newCertPair(t, "tasks.example", time.Now().Add(time.Hour))
+	pair := mustReadPublicCert(t, certFile, keyFile).certificate()
+	keyDER, err := x509.MarshalPKCS8PrivateKey(pair.PrivateKey)
+	if err != nil {
+		t.Fatal(err)
+	}
+	write := func(text string) string {
+		return writeTestFile(t, filepath.Join(t.TempDir(), "file"), text, 0o600)
+	}
+	writePEM := func(blockType string, headers map[string]string) string {
+		block := &pem.Block{Type: blockType, Headers: headers, Bytes: []byte("opaque bytes")}
+		return write(string(pem.EncodeToMemory(block)))
+	}
+	legacyHeaders := map[string]string{"Proc-Type": "4,ENCRYPTED", "DEK-Info": "AES-256-CBC,00"}
+	for _, tt := range []struct{ name, cert, key, want string }{
+		{"empty certificate", write(""), keyFile, "PEM data in certificate"},
+		{"empty key", certFile, write(""), "PEM data in key"},
+		{"DER certificate", write(string(pair.Leaf.Raw)), keyFile, "PEM data in certificate"},
+		{"DER key", certFile, write(string(keyDER)), "PEM data in key"},
+		{"junk in the certificate", writePEM("CERTIFICATE", nil), keyFile, "malformed certificate"},
+		{"junk in the key", certFile, writePEM("PRIVATE KEY", nil), "failed to parse private key"},
+		{"encrypted PKCS #8 key", certFile, writePEM("ENCRYPTED PRIVATE KEY", nil), "key is encrypted"},
+		{"encrypted SEC 1 key", certFile, writePEM("EC PRIVATE KEY", legacyHeaders), "key is encrypted"},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			_, err := ReadPublicCert(tt.cert, tt.key)
+			for _, want := range []string{tt.want, tt.key} {
+				if err == nil || !strings.Contains(err.Error(), want) {
+					t.Errorf("got %v, want %q in it", err, want)
+				}
+			}
+		})
+	}
+}
+
 // A new pair takes effect promptly. An invalid or half-written pair leaves the old one in use.
 func TestPublicCertificateIsReloaded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
