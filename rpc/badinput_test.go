@@ -3,8 +3,15 @@ package rpc_test
 import (
 	"bytes"
 	"context"
+	"errors"
+	"io"
 	"math"
+	"net"
+	"net/http"
+	"os"
+	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -160,6 +167,51 @@ func TestRequestIDs(t *testing.T) {
 			t.Errorf("repeat gave %v %v, want id %d", second, err, first.GetId())
 		}
 	})
+}
+
+func TestConcurrentSubmitsWithOneRequestIDCreateOneTask(t *testing.T) {
+	m := startMaster(t)
+	responses := make([]*taskraftv1.SubmitTaskResponse, 1000)
+	var wg sync.WaitGroup
+	for i := range responses {
+		wg.Go(func() {
+			resp, err := m.SubmitTask(t.Context(), &taskraftv1.SubmitTaskRequest{Task: &spec{RequestId: "r"}})
+			if err != nil {
+				t.Error(err)
+			}
+			responses[i] = resp
+		})
+	}
+	wg.Wait()
+	created := 0
+	for _, resp := range responses {
+		if resp.GetId() != responses[0].GetId() {
+			t.Fatalf("got tasks %d and %d, want one task", responses[0].GetId(), resp.GetId())
+		}
+		if !resp.GetExisting() {
+			created++
+		}
+	}
+	if created != 1 {
+		t.Errorf("%d responses report a new task, want 1", created)
+	}
+}
+
+// A submit creates a deleted queue again, without its earlier settings.
+func TestSubmitToDeletedQueueRecreatesIt(t *testing.T) {
+	m := startMaster(t)
+	settings := &taskraftv1.QueueSettings{MaxTasks: proto.Uint64(1)}
+	if _, err := m.UpdateQueue(t.Context(), &taskraftv1.UpdateQueueRequest{Name: "q", Settings: settings}); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := deleteQueue(t, m, "q", false); err != nil {
+		t.Fatal(err)
+	}
+	first := submit(t, m, &spec{Queue: "q"})
+	submit(t, m, &spec{Queue: "q"}) // the deleted limit would reject this task
+	if got := pullTask(t, m, "w1", 1, "q").GetTask(); got != first {
+		t.Errorf("got task %d, want %d", got, first)
+	}
 }
 
 // A batch that does not fit is rejected as a whole, with a retry delay.
@@ -411,6 +463,74 @@ func TestTransportRejectsMalformedCalls(t *testing.T) {
 			}
 		}
 	})
+}
+
+// The test uses net/http, because a gRPC client would not send these requests.
+func TestMalformedMessagesAreRejected(t *testing.T) {
+	m := startMaster(t)
+	transport := &http.Transport{Protocols: new(http.Protocols)}
+	transport.Protocols.SetUnencryptedHTTP2(true)
+	conn, err := transport.NewClientConn(t.Context(), "http", m.conn.Target())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	url := "http://" + m.conn.Target() + taskraftv1.QueueService_GetQueue_FullMethodName
+	// A message is a compression flag, a length of four bytes, and the encoded request.
+	for _, tt := range []struct {
+		name, encoding, body string
+		want                 codes.Code
+	}{
+		{"unknown compression", "br", "\x01\x00\x00\x00\x03\x0a\x01q", codes.Unimplemented},
+		{"compressed without an encoding", "identity", "\x01\x00\x00\x00\x03\x0a\x01q", codes.Internal},
+		{"no protobuf", "identity", "\x00\x00\x00\x00\x03\xff\xff\xff", codes.Internal},
+		{"truncated length", "identity", "\x00\x00\x00", codes.Internal},
+		{"truncated message", "identity", "\x00\x00\x00\x00\x03\x0a", codes.Internal},
+		{"length of 3 GiB", "identity", "\x00\xc0\x00\x00\x00", codes.ResourceExhausted},
+		{"valid request for an unknown queue", "identity", "\x00\x00\x00\x00\x03\x0a\x01q", codes.NotFound},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			req, err := http.NewRequestWithContext(t.Context(), "POST", url, strings.NewReader(tt.body))
+			if err != nil {
+				t.Fatal(err)
+			}
+			req.Header.Set("Content-Type", "application/grpc")
+			req.Header.Set("Grpc-Encoding", tt.encoding)
+			resp, err := conn.RoundTrip(req)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer resp.Body.Close()
+			if got := resp.Header.Get("Grpc-Status"); got != strconv.Itoa(int(tt.want)) {
+				t.Errorf("got status %q (%s), want %d", got, resp.Header.Get("Grpc-Message"), tt.want)
+			}
+		})
+	}
+}
+
+func TestConnectionWithAnotherProtocolIsClosed(t *testing.T) {
+	m := startMaster(t)
+	const preface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
+	junk := strings.Repeat("\xde\xad\xbe\xef", 16)
+	for name, sent := range map[string]string{"junk": junk, "junk after the preface": preface + junk} {
+		t.Run(name, func(t *testing.T) {
+			conn, err := net.Dial("tcp", m.conn.Target())
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer conn.Close()
+			if err := conn.SetDeadline(time.Now().Add(5 * time.Second)); err != nil {
+				t.Fatal(err)
+			}
+			if _, err := io.WriteString(conn, sent); err != nil {
+				t.Fatal(err)
+			}
+			if _, err := io.Copy(io.Discard, conn); errors.Is(err, os.ErrDeadlineExceeded) {
+				t.Error("the master keeps the connection open")
+			}
+			submit(t, m, &spec{}) // other connections are still served
+		})
+	}
 }
 
 // rawCodec sends bytes unchanged, and decodes responses as protobuf.
