@@ -13,6 +13,7 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/bind"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
+	"github.com/taskraft/taskraft/internal/security/trust"
 )
 
 // validMasterArgs returns the arguments of a master that would start, followed by more.
@@ -150,6 +151,28 @@ var (
 	wantDurationError = []string{"--session-ttl (or master.session_ttl, or TASKRAFT_SESSION_TTL)", "duration like 500ms, min 1s max 24h"}
 	wantSizeError     = []string{"--snapshot-bytes", "64KiB to 64GiB"}
 )
+
+// No flag takes a token, because other users can read a process's arguments. The error must not
+// copy the token into a log.
+func TestTokenAsFlagIsRejectedAndNotShown(t *testing.T) {
+	token := trust.NewToken(trust.Pin{1})
+	for _, args := range [][]string{
+		{"task", "list", "--token", token},
+		{"task", "list", "--token=" + token},
+		{"task", "list", "--token-file", token},
+		{"task", "get", "7", "--token", token},
+		{"submit", "--token", token},
+		{"worker", "run", "--allow-command", "*", "--token", token},
+	} {
+		t.Run(strings.ReplaceAll(strings.Join(args, " "), token, "TOKEN"), func(t *testing.T) {
+			r := run(t, append(args, "--masters", "127.0.0.1:1")...)
+			r.wantCode(t, exit.Usage, "--token")
+			if output := r.out + r.errOut; strings.Contains(output, token[8:20]) {
+				t.Errorf("the output shows the token:\n%s", output)
+			}
+		})
+	}
+}
 
 // One run reports each problem on its own line, and does not create the data directory.
 func TestAllProblemsAreReportedInOneRun(t *testing.T) {
