@@ -25,6 +25,7 @@ func (s *Server) RecordSteps(ctx context.Context, req *taskraftv1.RecordStepsReq
 		v.add("steps", "got %d, want 1 to %d", n, fsm.MaxSlots)
 	}
 	c := &fsmpb.Checkpoint{Worker: req.GetWorkerId(), Boot: req.GetBootId()}
+	level := s.node.FeatureLevel()
 	failures, published := false, false
 	for i, step := range req.GetSteps() {
 		at := "steps[" + strconv.Itoa(i) + "]."
@@ -40,7 +41,7 @@ func (s *Server) RecordSteps(ctx context.Context, req *taskraftv1.RecordStepsReq
 		c.Items = append(c.Items, &fsmpb.StepDone{
 			Task: step.GetTask(), Fence: step.GetFence(), Name: step.GetName(), Result: step.GetResult(), ResultBlob: step.GetResultBlob(), ContentType: step.GetContentType(),
 			Error: fsm.Clip(step.GetError(), fsm.MaxError), Index: step.GetIndex(), ConcurrentFailures: step.GetConcurrentFailures(),
-			Publish: step.GetPublish(), Nested: step.GetNested(), Answers: step.GetAnswers(), Elapsed: s.parseStepElapsed(step.GetElapsed()),
+			Publish: step.GetPublish(), Nested: step.GetNested(), Answers: step.GetAnswers(), Elapsed: parseStepElapsed(level, step.GetElapsed()),
 		})
 	}
 	if err := v.err(); err != nil {

@@ -271,7 +271,6 @@ func (s *Server) parseFailure(f *taskraftv1.Failure) (*fsmpb.Failure, error) {
 		Snooze: f.GetSnooze(), Result: f.GetResult(), ResultBlob: f.GetResultBlob(), ContentType: f.GetContentType(),
 		Digest: digestParts([]byte(text), append(flags, f.GetResultBlob()...), f.GetResult(), []byte(f.GetContentType())),
 	}
-	s.addFailedStep(item, f)
 	return item, nil
 }
 

@@ -4,13 +4,16 @@ import (
 	"context"
 	"strings"
 	"testing"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -34,6 +37,31 @@ func TestInvalidPushReportFailsAttemptPermanently(t *testing.T) {
 		}
 		if f := r.Failed; f.Task != 7 || f.Fence != 9 || !f.Permanent || !strings.Contains(f.Error, "refused the report") {
 			t.Errorf("%s: reported as %v", name, f)
+		}
+	}
+}
+
+// The converter of push reports has no node, so it must use the feature level of the leader's call.
+func TestPushFailureNamesItsStep(t *testing.T) {
+	w := &pushWorker{converter: &Server{cfg: DefaultConfig()}}
+	task := &fsm.Task{ID: 7, Attempt: &fsm.Attempt{Fence: 9}}
+	failure := &taskraftv1.Failure{Error: "no", Step: "book", StepElapsed: durationpb.New(time.Second)}
+	resp := &taskraftv1.DoTaskResponse{Report: &taskraftv1.DoTaskResponse_Failure{Failure: failure}}
+	for _, tt := range []struct {
+		level   uint32
+		step    string
+		elapsed time.Duration
+	}{
+		{feature.Values, "book", time.Second},
+		{feature.Values - 1, "", 0},
+	} {
+		r, err := w.parseReport(tt.level, task, resp)
+		if err != nil {
+			t.Fatal(err)
+		}
+		f := r.Failed
+		if f.GetError() != "no" || f.GetStep() != tt.step || f.GetStepElapsed() != int64(tt.elapsed) {
+			t.Errorf("level %d: got %v, want the step %q after %v", tt.level, f, tt.step, tt.elapsed)
 		}
 	}
 }

@@ -47,11 +47,11 @@ func (s *Server) parseFailureReport(ctx context.Context, f *taskraftv1.Failure) 
 		item, err := s.parseSuspensionForCaller(ctx, f)
 		return unsuccessfulReport{failure: item}, err
 	}
-	if !isCannotRun(f) && !f.GetElsewhere() {
-		item, err := s.parseFailure(f)
-		return unsuccessfulReport{failure: item}, err
+	var t *fsm.Task
+	if isCannotRun(f) { // only a failure that becomes a release needs its task
+		t = s.localTask(ctx, f.GetTask())
 	}
-	return s.parseFailureAtLevel(s.node.FeatureLevel(), s.localTask(ctx, f.GetTask()), f)
+	return s.parseFailureAtLevel(s.node.FeatureLevel(), t, f)
 }
 
 // parseReleaseReport converts a release (a Handback) that a worker sends in its own call.
@@ -69,8 +69,8 @@ type unsuccessfulReport struct {
 	release *fsmpb.Handback
 }
 
-// parseFailureAtLevel converts a failure of t. From feature level 2 on, a failure that means that
-// the worker cannot run the task becomes a release.
+// parseFailureAtLevel converts a failure of t, which may be nil. From feature level 2 on, a failure
+// that means that the worker cannot run the task becomes a release.
 func (s *Server) parseFailureAtLevel(level uint32, t *fsm.Task, f *taskraftv1.Failure) (unsuccessfulReport, error) {
 	if isSuspension(f) {
 		item, err := s.parseSuspension(level, f)
@@ -84,6 +84,7 @@ func (s *Server) parseFailureAtLevel(level uint32, t *fsm.Task, f *taskraftv1.Fa
 	item, err := s.parseFailure(f)
 	if err == nil {
 		item.Elsewhere = f.GetElsewhere() && level >= feature.Avoidance
+		addFailedStep(level, item, f)
 	}
 	return unsuccessfulReport{failure: item}, err
 }

@@ -13,21 +13,22 @@ import (
 // addFailedStep adds the step that a failure names to item, if the feature level allows it. An
 // invalid name is dropped, because it is only displayed and must not cost the worker its report.
 // The digest does not cover the step, so a repeated report without it is still a duplicate.
-func (s *Server) addFailedStep(item *fsmpb.Failure, f *taskraftv1.Failure) {
-	if f.GetStep() == "" || s.node.FeatureLevel() < feature.Values {
+func addFailedStep(level uint32, item *fsmpb.Failure, f *taskraftv1.Failure) {
+	if f.GetStep() == "" || level < feature.Values {
 		return
 	}
 	var v violations
 	v.checkStepName("failure.step", f.GetStep())
 	if v.err() == nil {
-		item.Step, item.StepElapsed = f.GetStep(), s.parseStepElapsed(f.GetStepElapsed())
+		item.Step = f.GetStep()
+		item.StepElapsed = parseStepElapsed(level, f.GetStepElapsed())
 	}
 }
 
 // parseStepElapsed converts a step's running time to nanoseconds. It returns 0, which means
 // unknown, if the time is unset or negative, or the feature level does not support it.
-func (s *Server) parseStepElapsed(d *durationpb.Duration) int64 {
-	if d == nil || d.AsDuration() < 0 || s.node.FeatureLevel() < feature.Values {
+func parseStepElapsed(level uint32, d *durationpb.Duration) int64 {
+	if d == nil || d.AsDuration() < 0 || level < feature.Values {
 		return 0
 	}
 	return int64(max(d.AsDuration(), time.Nanosecond))
