@@ -102,7 +102,7 @@ func (s *Server) ListSchedules(ctx context.Context, req *taskraftv1.ListSchedule
 	var v violations
 	level := v.parseConsistency(req.GetConsistency(), leader.Stale)
 	size := v.parsePageSize(req.GetPageSize())
-	after := v.parseNamePageToken(req.GetPageToken())
+	after := v.parseNamePageToken(req.GetPageToken(), &scheduleNameRule)
 	if err := v.err(); err != nil {
 		return nil, err
 	}

@@ -139,10 +139,11 @@ func (v *violations) parseMaxMisfires(n int32, policy fsm.Misfire) uint32 {
 	return uint32(max(n, 0))
 }
 
-// parseNamePageToken decodes a page token that holds the last name of the previous page.
-func (v *violations) parseNamePageToken(token string) string {
+// parseNamePageToken decodes a page token that holds the last name of the previous page. rule is
+// the syntax of the names in the list.
+func (v *violations) parseNamePageToken(token string, rule *nameRule) string {
 	after, err := base64.RawURLEncoding.DecodeString(token)
-	if err != nil || (len(after) > 0 && !queueNameRule.matches(string(after))) {
+	if err != nil || (len(after) > 0 && !rule.matches(string(after))) {
 		v.add("page_token", "not a page token for this list: start again without one")
 	}
 	return string(after)

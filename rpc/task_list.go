@@ -53,7 +53,7 @@ func (s *Server) ListQueues(ctx context.Context, req *taskraftv1.ListQueuesReque
 	var v violations
 	level := v.parseConsistency(req.GetConsistency(), leader.Stale)
 	size := v.parsePageSize(req.GetPageSize())
-	after := v.parseNamePageToken(req.GetPageToken())
+	after := v.parseNamePageToken(req.GetPageToken(), &queueNameRule)
 	if err := v.err(); err != nil {
 		return nil, err
 	}
