@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"net"
-	"os"
 	"path/filepath"
 	"sync"
 
@@ -13,8 +12,8 @@ import (
 )
 
 // stepServer serves the requests of one command and its descendants for the steps, inputs and
-// published values of its task. `taskraft step` connects to its Unix socket, whose name contains
-// the command's random run id.
+// published values of its task. `taskraft step` connects to its Unix socket, which belongs to the
+// command's user.
 type stepServer struct {
 	ctx      context.Context // the handler's context
 	listener net.Listener
@@ -36,9 +35,9 @@ func (r *runner) startStepServer(ctx context.Context, runID string) *stepServer 
 	if len(path) > maxSocketPathBytes {
 		path = filepath.Join("/tmp", filepath.Base(path))
 	}
-	socket, err := net.Listen("unix", path)
-	if err == nil && r.runAs != nil { // open the socket to the other user; only its name restricts access
-		err = os.Chmod(path, 0o666)
+	socket, err := listenPrivately(path)
+	if err == nil {
+		err = r.runAs.chown(path)
 	}
 	if err != nil {
 		if socket != nil {
