@@ -186,7 +186,9 @@ func isInterruption(ctx context.Context, err error) bool {
 		return true
 	}
 	_, snoozed := errors.AsType[snoozeError](err)
-	return isParked(err) || (!IsPermanent(err) && (snoozed || errors.Is(err, ErrLost) || releaseReason(err) != 0))
+	_, outage := errors.AsType[outageError](err)
+	usesNoAttempt := snoozed || outage || errors.Is(err, ErrLost) || releaseReason(err) != 0
+	return isParked(err) || (usesNoAttempt && !IsPermanent(err))
 }
 
 // trackUnrecordedFailure stores a step's error that the masters do not record. Sagas and the
