@@ -34,14 +34,14 @@ type attempt struct {
 	payloadBlob         string // reference of a large payload; see loadBlobs
 	revision            uint32 // of the payload
 	stage               attemptStage
-	noKeep              bool        // the handler must not outlive this attempt
-	timeoutIsFinal      bool        // the timeout is the task's deadline, so no retry follows it
-	lentToKept          bool        // a keptHandler has used this attempt
-	traced              bool        // ctx carries a trace context
-	selfFence           bool        // the attempt is cancelled when the self-fence lease expires
-	completeOutput      bool        // none of the output may be dropped
-	stuckCheckScheduled bool        // see watchForStuck
-	stuck               atomic.Bool // listed in attemptTable.stuck
+	noKeep              bool // the handler must not outlive this attempt
+	timeoutIsFinal      bool // the timeout is the task's deadline, so no retry follows it
+	lentToKept          bool // a keptHandler has used this attempt
+	traced              bool // ctx carries a trace context
+	selfFence           bool // the attempt is cancelled when the self-fence lease expires
+	completeOutput      bool // none of the output may be dropped
+	stuckCheckScheduled bool // see watchForStuck
+	stuck               bool // listed in attemptTable.stuck; guarded by attemptTable.mu
 	report
 	success  taskraftv1.Completion // storage for the usual report, which saves an allocation
 	attachMu sync.Mutex            // guards success.Attachments while the handler runs

@@ -81,10 +81,10 @@ func (t *attemptTable) runAttempt(p *slotPool, a *attempt) {
 			t.logFailure(a, r)
 		}
 		a.ctx.cancelWith(nil)
-		if a.stuck.Load() {
+		t.mu.Lock()
+		if a.stuck {
 			t.clearStuck(a)
 		}
-		t.mu.Lock()
 		p.busy--
 		t.returnOwedSlot(p)
 		if !a.lentToKept {

@@ -40,7 +40,12 @@ func (t *attemptTable) checkStuck(a *attempt, since time.Time) {
 	if a.stage != stageRunning || t.closed {
 		return
 	}
-	a.stuck.Store(true)
+	t.markStuck(a, since)
+}
+
+// markStuck adds the attempt's slot to t.stuck. The caller must hold t.mu.
+func (t *attemptTable) markStuck(a *attempt, since time.Time) {
+	a.stuck = true
 	t.stuck = append(t.stuck, stuckSlot{fence: a.task.Fence, since: since, broadcast: a.task.Broadcast != 0})
 	t.onStuckChange(a, 1)
 	time.AfterFunc(stuckLogThreshold-stuckThreshold, func() { t.logStuck(a, since) })
@@ -66,15 +71,16 @@ func (t *attemptTable) stuckIndex(a *attempt) int {
 	return slices.IndexFunc(t.stuck, func(s stuckSlot) bool { return s.fence == a.task.Fence })
 }
 
-// clearStuck removes the slot of a handler that has finally returned from t.stuck.
+// clearStuck removes the slot of a handler that has finally returned from t.stuck. The caller must
+// hold t.mu, which clearStuck releases while it logs.
 func (t *attemptTable) clearStuck(a *attempt) {
-	t.mu.Lock()
 	i := t.stuckIndex(a)
 	slot := t.stuck[i]
 	t.stuck = slices.Delete(t.stuck, i, i+1)
 	t.onStuckChange(a, -1)
-	t.mu.Unlock()
 	if slot.logged {
+		t.mu.Unlock()
+		defer t.mu.Lock()
 		t.log.Info("stuck handler has returned", "worker", t.worker, "task", a.task.ID,
 			"attempt", a.task.Attempt, "kind", a.task.Kind, "dur", time.Since(slot.since))
 	}

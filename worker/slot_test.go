@@ -205,6 +205,24 @@ func TestStoppedHandlerIsNotStuck(t *testing.T) {
 	})
 }
 
+// A slot that is marked as stuck just after its handler has returned does not stay stuck.
+func TestSlotMarkedStuckWhileItsHandlerReturns(t *testing.T) {
+	withSlotFixture(t, 1, func(r *slotFixture) {
+		r.assign(1, "hang", time.Minute, 0)
+		r.table.mu.Lock() // as checkStuck does
+		a := r.table.held[101]
+		returned := a.ctx.Done()
+		r.release <- struct{}{}
+		<-returned
+		r.table.markStuck(a, time.Now())
+		r.table.mu.Unlock()
+		r.wantReports(sentReport{Task: 1, Verb: VerbComplete})
+		if got := r.table.stuckFences(); len(got) != 0 {
+			t.Errorf("stuck after its return: %v", got)
+		}
+	})
+}
+
 // The pauses of an unwell worker grow while it stays unwell, and shrink after successes. During a
 // pause it runs nothing, and releases assignments after a delay.
 func TestUnwellWorkerPauses(t *testing.T) {
