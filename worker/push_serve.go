@@ -57,10 +57,9 @@ type pushExecutor struct {
 // servePush registers the worker's address with the cluster, and serves the leader's calls until
 // ctx is done, the goodbye has been sent, or an error occurs.
 func (w *worker) servePush(ctx context.Context) error {
-	e := &pushExecutor{w: w, goodbyeSent: make(chan struct{})}
+	e := w.executor
 	server := newPushServer(w.creds)
 	taskraftv1.RegisterTaskExecutorServer(server, e)
-	w.expectsLeaderCall = e.expectsCall
 	errs := make(chan error, 3)
 	var helpers sync.WaitGroup
 	helpers.Go(func() { errs <- server.Serve(w.cfg.Push.Listener) })

@@ -2,6 +2,7 @@ package worker
 
 import (
 	"context"
+	"log/slog"
 	"net"
 	"sync/atomic"
 	"testing"
@@ -303,6 +304,30 @@ func TestPushAcceptsOnlyMasters(t *testing.T) {
 				t.Errorf("a worker with %s is called: %v, want %s", name, err, want)
 			}
 			conn.Close()
+		}
+	}
+}
+
+// A push worker may shut down before its server has started. The race detector checks this test.
+func TestPushWorkerStopsWhileItStarts(t *testing.T) {
+	ms := newFakeMasters(t, 1)
+	ms.Call = func(ctx context.Context, _ *leaderconntest.Master, _ proto.Message) (proto.Message, error) {
+		<-ctx.Done() // the registration never finishes
+		return nil, ctx.Err()
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	for range 20 {
+		l, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			t.Fatal(err)
+		}
+		err = Run(ctx, Config{
+			Masters: ms.Addrs(), Push: &Push{Listener: l}, Logger: slog.New(slog.DiscardHandler),
+			Default: func(context.Context, *Task) (Result, error) { return Result{}, nil },
+		})
+		if err != nil {
+			t.Fatal(err)
 		}
 	}
 }

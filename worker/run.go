@@ -59,12 +59,12 @@ type worker struct {
 	handlerReporter handlerReporter
 	runningSteps    runningSteps
 
-	sendGoodbye       chan struct{} // closed when the goodbye is to be sent
-	noMoreTasks       chan struct{} // closed when the masters report that no tasks are left
-	noMoreTasksOnce   sync.Once
-	streamOpen        atomic.Bool // a stream is attached, or about to be
-	goodbyeSent       atomic.Bool
-	expectsLeaderCall func() bool // push workers only: reports whether a leader is likely to call soon
+	sendGoodbye     chan struct{} // closed when the goodbye is to be sent
+	noMoreTasks     chan struct{} // closed when the masters report that no tasks are left
+	noMoreTasksOnce sync.Once
+	streamOpen      atomic.Bool // a stream is attached, or about to be
+	goodbyeSent     atomic.Bool
+	executor        *pushExecutor // nil unless this is a push worker
 
 	reserveMu sync.Mutex // prevents concurrent calls of ReserveResult from counting the same free space
 }
@@ -147,6 +147,7 @@ func (w *worker) run(ctx context.Context) error {
 	connect := w.runStreams
 	if cfg.Push != nil {
 		w.table.pushMode, w.table.output.streamless = true, true
+		w.executor = &pushExecutor{w: w, goodbyeSent: make(chan struct{})}
 		connect = w.servePush
 	}
 	connErr := make(chan error, 1)
@@ -208,7 +209,7 @@ func (w *worker) flushKeptHandlers(ctx context.Context) {
 // awaitGoodbye waits up to goodbyeTimeout for the goodbye to be delivered, if the worker is
 // connected. It then stops the connection and returns its error.
 func (w *worker) awaitGoodbye(connErr <-chan error, stop context.CancelFunc) error {
-	if w.streamOpen.Load() || (w.expectsLeaderCall != nil && w.expectsLeaderCall()) {
+	if w.streamOpen.Load() || (w.executor != nil && w.executor.expectsCall()) {
 		timer := time.NewTimer(goodbyeTimeout)
 		defer timer.Stop()
 		select {
