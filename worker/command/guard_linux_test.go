@@ -105,7 +105,7 @@ func guardPID(runIDPrefix string) int {
 
 // A guard that was killed is replaced when the next command starts.
 func TestGuardIsReplaced(t *testing.T) {
-	c := &commandRegistry{runIDPrefix: "replaced-", live: map[string]int{}}
+	c := &commandRegistry{runIDPrefix: "replaced-", killByRunID: killByRunID, live: map[string]int{}}
 	t.Cleanup(func() {
 		if c.guard != nil {
 			c.guard.close()

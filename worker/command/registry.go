@@ -26,6 +26,8 @@ const (
 type commandRegistry struct {
 	runIDPrefix string // random prefix of all run ids of this process
 	log         atomic.Pointer[slog.Logger]
+	// killByRunID is the function of that name, which scans use. Tests replace it.
+	killByRunID func(prefix string, shouldKill func(runID string) bool) int
 
 	mu            sync.Mutex
 	lastNumber    uint64
@@ -34,11 +36,17 @@ type commandRegistry struct {
 	guard         *guard         // nil if there is no guard
 	cgroups       *cgroupParent  // nil unless commands get their own cgroups
 	scanScheduled bool           // a scan is scheduled or running
+	scanOutdated  bool           // a command has finished since the last scan started
 	scanDelay     time.Duration  // delay before the next scan
 	orphans       map[int]bool   // zombies seen by the previous reapOrphans
 }
 
-var registry = commandRegistry{runIDPrefix: rand.Text() + "-", live: map[string]int{}, scanDelay: minScanInterval}
+var registry = commandRegistry{
+	runIDPrefix: rand.Text() + "-",
+	killByRunID: killByRunID,
+	live:        map[string]int{},
+	scanDelay:   minScanInterval,
+}
 
 // ensureGuard starts the guard process if there is none.
 func (c *commandRegistry) ensureGuard() error {
@@ -105,6 +113,7 @@ func (c *commandRegistry) unregister(runID string) {
 	if len(c.live) == 0 {
 		c.stopLaunching()
 	}
+	c.scanOutdated = true
 	c.scheduleScan()
 }
 
@@ -159,10 +168,13 @@ func (c *commandRegistry) scheduleScan() {
 }
 
 // scanForLeftovers kills the processes that finished commands have left behind, and reaps orphans.
-// It schedules another scan if it has found any.
+// It schedules another scan if it has found any, or if a command has finished in the meantime.
 func (c *commandRegistry) scanForLeftovers() {
+	c.mu.Lock()
+	c.scanOutdated = false
+	c.mu.Unlock()
 	start := time.Now()
-	found := killByRunID(c.runIDPrefix, func(runID string) bool {
+	found := c.killByRunID(c.runIDPrefix, func(runID string) bool {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		_, running := c.live[runID]
@@ -176,7 +188,7 @@ func (c *commandRegistry) scanForLeftovers() {
 	found += c.reapOrphans()
 	c.scanScheduled = false
 	c.scanDelay = max(minScanInterval, scanIntervalFactor*time.Since(start))
-	if found > 0 {
+	if found > 0 || c.scanOutdated {
 		c.scheduleScan()
 	}
 }
