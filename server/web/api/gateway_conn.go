@@ -64,7 +64,7 @@ func (s *firstMessageStream) SendMsg(m any) error {
 }
 
 // applyHeaders copies values from the HTTP request's headers into the request message m: the resume
-// position, the idempotency key or the call id. It also normalizes the update mask of queue
+// position, the idempotency key and the call id. It also normalizes the update mask of queue
 // settings, and rejects an unsupported dry run.
 func applyHeaders(ctx context.Context, m any) error {
 	if m, ok := m.(*taskraftv1.UpdateQueueRequest); ok {
@@ -113,7 +113,7 @@ func applyHeaders(ctx context.Context, m any) error {
 		return malformedError("Idempotency-Key: differs from request_id")
 	}
 	*id = key
-	return nil
+	return setCallField(m, call) // the key alone may expire before a retry reaches the next leader
 }
 
 // topLevelPaths reduces each path in a mask to its first element, which names a queue setting. The
