@@ -24,7 +24,7 @@ const (
 	// leaderHeader has the leader's URL.
 	leaderHeader = "Taskraft-Leader"
 	// warningHeader reports which values in the request body were ambiguous, and how they were
-	// interpreted. It also has the warnings of a retry or an update.
+	// interpreted. It also has the warnings of a retry, an update, or a submit that waits.
 	warningHeader = "Taskraft-Warning"
 	// forwardedHeader is a request header that names the master that has forwarded the request.
 	forwardedHeader = "Taskraft-Forwarded"
@@ -53,6 +53,13 @@ type taskWithWarnings interface {
 	GetWarnings() []string
 }
 
+// addResponseWarnings adds warnings to the warningHeader of the request that ctx belongs to.
+func addResponseWarnings(ctx context.Context, warnings []string) {
+	if t, ok := ctx.Value(localTryKey{}).(*localTry); ok {
+		t.addWarnings(warnings)
+	}
+}
+
 // decorateResponse sets the status and the headers for a response message, before the gateway
 // writes the message.
 func decorateResponse(ctx context.Context, w http.ResponseWriter, m proto.Message) error {
@@ -64,9 +71,7 @@ func decorateResponse(ctx context.Context, w http.ResponseWriter, m proto.Messag
 		setPositionHeaders(h, m.GetPosition())
 	}
 	if m, ok := m.(taskWithWarnings); ok {
-		if t, ok := ctx.Value(localTryKey{}).(*localTry); ok {
-			t.addWarnings(m.GetWarnings())
-		}
+		addResponseWarnings(ctx, m.GetWarnings())
 	}
 	if wait := headersFromContext(ctx).wait; wait > 0 {
 		if pattern, _ := runtime.HTTPPathPattern(ctx); strings.HasSuffix(pattern, ":wait") {

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
@@ -21,9 +22,14 @@ func (h *Handler) submitAndWait(w http.ResponseWriter, r *http.Request, req *api
 		h.mux.ServeHTTP(w, r)
 		return
 	}
-	ctx := r.Context()
+	// Pass the trace context on as metadata, as the gateway's own handlers do.
+	ctx, err := runtime.AnnotateContext(r.Context(), h.mux, r, taskraftv1.TaskService_SubmitTask_FullMethodName)
+	if err != nil {
+		handleError(r.Context(), h.mux, plainMarshaler, w, r, err)
+		return
+	}
 	spec := &taskraftv1.TaskSpec{}
-	err := plainMarshaler.NewDecoder(r.Body).Decode(spec)
+	err = plainMarshaler.NewDecoder(r.Body).Decode(spec)
 	if errors.Is(err, io.EOF) {
 		err = errors.New("the body is empty, want a task")
 	}
@@ -37,6 +43,7 @@ func (h *Handler) submitAndWait(w http.ResponseWriter, r *http.Request, req *api
 		handleError(ctx, h.mux, plainMarshaler, w, r, err)
 		return
 	}
+	addResponseWarnings(ctx, receipt.GetWarnings())
 	setPositionHeaders(w.Header(), receipt.GetPosition())
 	w.Header().Set("Location", collection+"/"+strconv.FormatUint(receipt.GetId(), 10))
 	waitResp, err := tasks.WaitTask(ctx, &taskraftv1.WaitTaskRequest{Id: receipt.GetId(), Timeout: durationpb.New(req.headers.wait)})
