@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"syscall"
 
 	"github.com/tink-crypto/tink-go/v2/daead"
 	"github.com/tink-crypto/tink-go/v2/daead/aessiv"
@@ -42,7 +43,11 @@ func NewKeys(file string) error {
 	if err != nil {
 		return err
 	}
-	if err := writeSyncClose(f, text); err != nil {
+	err = writeSyncClose(f, text)
+	if err == nil {
+		err = syncDir(filepath.Dir(file))
+	}
+	if err != nil {
 		return errors.Join(err, os.Remove(file))
 	}
 	return nil
@@ -72,6 +77,9 @@ func AddKey(file string) error {
 	}
 	if err != nil {
 		return errors.Join(err, os.Remove(f.Name()))
+	}
+	if err := syncDir(filepath.Dir(file)); err != nil {
+		return fmt.Errorf("%s has the new key, but a power failure may lose it: %w", file, err)
 	}
 	return nil
 }
@@ -105,6 +113,31 @@ func writeSyncClose(f *os.File, text []byte) error {
 	}
 	return errors.Join(err, f.Close())
 }
+
+// syncDir makes the creation or renaming of a file in dir durable. It does nothing where that is
+// impossible: on Windows, on file systems that cannot sync directories, and in a directory that the
+// user may write but not read.
+func syncDir(dir string) error {
+	if runtime.GOOS == "windows" {
+		return nil
+	}
+	d, err := os.Open(dir)
+	if errors.Is(err, os.ErrPermission) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	defer d.Close()
+	err = syncOpenDir(d)
+	if errors.Is(err, syscall.EINVAL) || errors.Is(err, errors.ErrUnsupported) {
+		return nil
+	}
+	return err
+}
+
+// syncOpenDir fsyncs an open directory. Tests replace it.
+var syncOpenDir = (*os.File).Sync
 
 func readKeyset(file string) (*keyset.Handle, os.FileMode, error) {
 	f, err := os.Open(file)
