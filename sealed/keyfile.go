@@ -8,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
-	"syscall"
 
 	"github.com/tink-crypto/tink-go/v2/daead"
 	"github.com/tink-crypto/tink-go/v2/daead/aessiv"
@@ -17,6 +16,7 @@ import (
 	"github.com/tink-crypto/tink-go/v2/insecuresecretdataaccess"
 	"github.com/tink-crypto/tink-go/v2/keyset"
 
+	"github.com/taskraft/taskraft/internal/dirsync"
 	"github.com/taskraft/taskraft/internal/input/textfile"
 )
 
@@ -114,30 +114,8 @@ func writeSyncClose(f *os.File, text []byte) error {
 	return errors.Join(err, f.Close())
 }
 
-// syncDir makes the creation or renaming of a file in dir durable. It does nothing where that is
-// impossible: on Windows, on file systems that cannot sync directories, and in a directory that the
-// user may write but not read.
-func syncDir(dir string) error {
-	if runtime.GOOS == "windows" {
-		return nil
-	}
-	d, err := os.Open(dir)
-	if errors.Is(err, os.ErrPermission) {
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-	defer d.Close()
-	err = syncOpenDir(d)
-	if errors.Is(err, syscall.EINVAL) || errors.Is(err, errors.ErrUnsupported) {
-		return nil
-	}
-	return err
-}
-
-// syncOpenDir fsyncs an open directory. Tests replace it.
-var syncOpenDir = (*os.File).Sync
+// syncDir makes a new or renamed key file durable. Tests replace it.
+var syncDir = dirsync.Sync
 
 func readKeyset(file string) (*keyset.Handle, os.FileMode, error) {
 	f, err := os.Open(file)

@@ -2,22 +2,17 @@ package sealed
 
 import (
 	"errors"
-	"os"
 	"path/filepath"
-	"runtime"
 	"syscall"
 	"testing"
 )
 
 // replaceDirSync makes sync stand in for the fsync of a directory until the test finishes.
-func replaceDirSync(t *testing.T, sync func(*os.File) error) {
+func replaceDirSync(t *testing.T, sync func(dir string) error) {
 	t.Helper()
-	if runtime.GOOS == "windows" {
-		t.Skip("Windows cannot sync a directory")
-	}
-	original := syncOpenDir
-	syncOpenDir = sync
-	t.Cleanup(func() { syncOpenDir = original })
+	original := syncDir
+	syncDir = sync
+	t.Cleanup(func() { syncDir = original })
 }
 
 // The directory of a key file is synced after the new key has become visible in it.
@@ -25,16 +20,16 @@ func TestNewKeyIsDurable(t *testing.T) {
 	dir := t.TempDir()
 	file := filepath.Join(dir, "sealing.json")
 	durableKeys := 0
-	replaceDirSync(t, func(d *os.File) error {
-		if d.Name() != dir {
-			t.Errorf("synced %s, want %s", d.Name(), dir)
+	replaceDirSync(t, func(synced string) error {
+		if synced != dir {
+			t.Errorf("synced %s, want %s", synced, dir)
 		}
 		keys, _, err := readKeyset(file)
 		if err != nil {
 			return err
 		}
 		durableKeys = keys.Len()
-		return d.Sync()
+		return nil
 	})
 	for i, write := range []func(string) error{NewKeys, AddKey} {
 		if err := write(file); err != nil || durableKeys != i+1 {
@@ -43,19 +38,18 @@ func TestNewKeyIsDurable(t *testing.T) {
 	}
 }
 
-// A failed sync is an error, unless the file system cannot sync directories. It never costs a key
-// that already existed.
+// A failed sync is an error, and never costs a key that already existed.
 func TestFailedDirectorySync(t *testing.T) {
 	var syncErr error
-	replaceDirSync(t, func(*os.File) error { return syncErr })
+	replaceDirSync(t, func(string) error { return syncErr })
 	file := filepath.Join(t.TempDir(), "sealing.json")
 	syncErr = syscall.EIO
 	if err := NewKeys(file); !errors.Is(err, syscall.EIO) {
 		t.Errorf("NewKeys with an I/O error: %v", err)
 	}
-	syncErr = syscall.EINVAL
+	syncErr = nil
 	if err := NewKeys(file); err != nil {
-		t.Fatalf("NewKeys without support for the sync: %v", err)
+		t.Fatalf("NewKeys after the failure: %v", err)
 	}
 	syncErr = syscall.EIO
 	if err := AddKey(file); !errors.Is(err, syscall.EIO) {

@@ -116,7 +116,7 @@ var layers = []layer{
 	},
 	{dir: "task", local: []string{"internal/calls/handlerinfo", "client", "worker", "rpc/taskraftv1"}, external: []string{}, reason: noServerReason},
 	{
-		dir: "sealed", local: []string{"client", "internal/input/textfile", "worker", "rpc/taskraftv1"}, external: []string{"github.com/tink-crypto/tink-go", "google.golang.org/protobuf"},
+		dir: "sealed", local: []string{"client", "internal/dirsync", "internal/input/textfile", "worker", "rpc/taskraftv1"}, external: []string{"github.com/tink-crypto/tink-go", "google.golang.org/protobuf"},
 		reason: noServerReason,
 	},
 	{
@@ -159,6 +159,7 @@ var layers = []layer{
 	{dir: "internal/clock/aligned", local: []string{}, external: []string{}, reason: "it tells a time"},
 	{dir: "internal/explain/timeline", local: []string{"rpc/taskraftv1"}, external: grpcModules, reason: "it tells what it is given, to pages and to terminals"},
 	{dir: "internal/logqueue", local: []string{}, external: []string{}, reason: "it passes lines on"},
+	{dir: "internal/dirsync", local: []string{}, external: []string{}, reason: "SDKs write their key files with it"},
 	{dir: "internal/notify", local: []string{}, external: []string{}, std: []string{"sync"}, reason: "it wakes goroutines, and knows nothing of their work"},
 	{dir: "internal/calls/blobcall", local: []string{"internal/calls/leaderconn", "internal/codec/blobref", "rpc/taskraftv1"}, external: grpcModules, reason: noServerReason},
 	{dir: "internal/calls/callpool", local: []string{"rpc/taskraftv1"}, external: []string{}, reason: "it numbers calls, and makes none"},
@@ -168,7 +169,7 @@ var layers = []layer{
 	{dir: "internal/testing/testport", local: []string{}, external: []string{}, reason: "tasktest links it into users' tests"},
 	{dir: "internal/clock/sleep", local: []string{}, external: []string{}, std: []string{"context", "time"}, reason: "it waits, and does nothing else"},
 	{dir: "internal/clock/suspended", local: []string{}, external: []string{"golang.org/x/sys"}, reason: "it reads two clocks of the kernel"},
-	{dir: "internal/security/trust", local: []string{"internal/input/textfile", "internal/security/preauth"}, external: []string{}, reason: "keys and TLS come from the standard library alone, and SDKs import them"},
+	{dir: "internal/security/trust", local: []string{"internal/dirsync", "internal/input/textfile", "internal/security/preauth"}, external: []string{}, reason: "keys and TLS come from the standard library alone, and SDKs import them"},
 	{dir: "internal/security/preauth", local: []string{}, external: []string{}, reason: "it counts bytes, and knows no protocol"},
 	{dir: "internal/security/people", local: []string{"rpc/taskraftv1"}, external: []string{}, reason: "the masters and the CLI find a person in the same way"},
 	{dir: "internal/security/localuser", local: []string{}, external: []string{"golang.org/x/sys"}, reason: "it asks the kernel, and nobody else"},

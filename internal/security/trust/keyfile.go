@@ -4,6 +4,9 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
+
+	"github.com/taskraft/taskraft/internal/dirsync"
 )
 
 // maxKeys is how many cluster keys a file may hold: the current key and, during a rotation, a
@@ -58,7 +61,11 @@ func WriteSecret(path, text string) error {
 	if err == nil {
 		err = f.Sync()
 	}
-	if err = errors.Join(err, f.Close()); err != nil {
+	err = errors.Join(err, f.Close())
+	if err == nil {
+		err = dirsync.Sync(filepath.Dir(path))
+	}
+	if err != nil {
 		return errors.Join(err, os.Remove(path))
 	}
 	return nil

@@ -5,10 +5,12 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"runtime"
 
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
+	"github.com/taskraft/taskraft/internal/dirsync"
 )
 
 // checkPrivate rejects a regular file that all users of the machine can read or write. It accepts
@@ -67,6 +69,9 @@ func (f *tokenFile) write(line string) error {
 	}
 	if err == nil {
 		err = f.file.Sync()
+	}
+	if err == nil && f.created {
+		err = dirsync.Sync(filepath.Dir(f.name))
 	}
 	if err != nil {
 		return exit.With(exit.Data, "generate a new secret with taskraft token renew", "write the token: %w", err)
