@@ -660,7 +660,7 @@ func checkSameApplied(tb reporter, want, got *Applied) {
 		}
 		return e
 	})
-	if diff := gocmp.Diff(want, got, protocmp.Transform(), cmpopts.EquateEmpty(), normalizeExtras, due, cmpopts.IgnoreUnexported(Event{}), gocmp.AllowUnexported(Task{}, TaskExtras{}, RareExtras{}, Steps{}, record.HandlerState{}, record.HandlerReports{}), cmpopts.IgnoreFields(TaskExtras{}, "shared", "sharedHash")); diff != "" {
+	if diff := gocmp.Diff(want, got, protocmp.Transform(), cmpopts.EquateEmpty(), normalizeExtras, due, cmpopts.IgnoreUnexported(Event{}), gocmp.AllowUnexported(Task{}, TaskExtras{}, RareExtras{}, Steps{}, record.HandlerState{}, record.HandlerReports{}), cmpopts.IgnoreFields(TaskExtras{}, "sharedNumber", "sharedHash")); diff != "" {
 		tb.Fatalf("two machines answer differently (-one +other):\n%s", diff)
 	}
 }
