@@ -21,10 +21,10 @@ var (
 	ErrNoAnswer = errors.New("the request has no answer")
 )
 
-// initialAnswerTimeout is how long the AskTask call itself waits for the answer, before Ask
+// askCallTimeout is how long the AskTask call itself waits for the answer, before Ask
 // continues with reads. It is short because AskTask is a numbered call, and an unfinished numbered
 // call blocks later calls once the call window is full.
-const initialAnswerTimeout = 50 * time.Millisecond
+const askCallTimeout = 50 * time.Millisecond
 
 // Ask sends a signal to a task as a request, and waits until the task's handler answers it (see
 // worker.NextRequest). It fails with [ErrRejected] if the handler rejects the request, and with
@@ -42,7 +42,7 @@ func (c *Client) Ask(ctx context.Context, s Signal) (Value, error) {
 	resp, err := sendSignal(ctx, c, op, s, func(ctx context.Context, conn grpc.ClientConnInterface, req *taskraftv1.SignalTaskRequest) (*taskraftv1.AskTaskResponse, error) {
 		return taskraftv1.NewTaskServiceClient(conn).AskTask(ctx, &taskraftv1.AskTaskRequest{
 			Id: req.Id, UniqueKey: req.UniqueKey, Name: req.Name, Payload: req.Payload, ContentType: req.ContentType,
-			RequestId: req.RequestId, Start: req.Start, Call: req.Call, Timeout: durationpb.New(initialAnswerTimeout),
+			RequestId: req.RequestId, Start: req.Start, Call: req.Call, Timeout: durationpb.New(askCallTimeout),
 		})
 	})
 	switch {

@@ -67,9 +67,9 @@ func (c *Client) LoadResult(ctx context.Context, t *taskraftv1.Task) (*taskraftv
 	return t, c.resolveBlob(ctx, t.GetId(), 0, &t.ResultBlob, &t.Result)
 }
 
-// loadAfterRead takes the results of a call that has read a task record, and downloads the record's
+// loadUnlessKeepReferences takes the results of a call that has read a task record, and downloads the record's
 // large values. It returns t and err unchanged if the read failed or Config.KeepReferences is set.
-func (c *Client) loadAfterRead(ctx context.Context, t *taskraftv1.Task, err error) (*taskraftv1.Task, error) {
+func (c *Client) loadUnlessKeepReferences(ctx context.Context, t *taskraftv1.Task, err error) (*taskraftv1.Task, error) {
 	if err != nil || c.keepReferences {
 		return t, err
 	}

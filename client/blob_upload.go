@@ -16,9 +16,9 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// maxUploadRounds limits how many times one call uploads its blobs. One round may not be enough,
+// maxUploadTries limits how many times one call uploads its blobs. One round may not be enough,
 // because uploads expire and a concurrent submit can consume them.
-const maxUploadRounds = 50
+const maxUploadTries = 50
 
 // minClusterBlobBytes is the lowest limit that a cluster can have for the total size of large
 // values.
@@ -90,9 +90,9 @@ func (c *Client) checkTotalSize(ctx context.Context, op string, uploads []blobUp
 // largePayloads are the payloads that a call sends as blobs.
 type largePayloads struct {
 	uploads []blobUpload
-	// hasCallerRefs is true if the caller has supplied blob references of its own. The Client does
+	// hasUserBlobRefs is true if the caller has supplied blob references of its own. The Client does
 	// not have their bytes, so it cannot upload them again.
-	hasCallerRefs bool
+	hasUserBlobRefs bool
 }
 
 // extractLargePayloads replaces each payload in specs that is too large to send inline with a blob
@@ -101,7 +101,7 @@ type largePayloads struct {
 func (c *Client) extractLargePayloads(ctx context.Context, op, fieldName string, specs ...*taskraftv1.TaskSpec) (large largePayloads, _ error) {
 	var seen map[[2]string]bool
 	for i, s := range specs {
-		large.hasCallerRefs = large.hasCallerRefs || s.PayloadBlob != "" || len(s.Attachments) > 0
+		large.hasUserBlobRefs = large.hasUserBlobRefs || s.PayloadBlob != "" || len(s.Attachments) > 0
 		if len(s.Payload) <= blobcall.AlwaysInlineBytes || s.Broadcast != nil {
 			continue
 		}
@@ -141,13 +141,13 @@ func (c *Client) blobLimits(ctx context.Context) (*taskraftv1.BlobStatus, error)
 // after the masters have reported a missing blob, so that rejected and duplicate calls cost no
 // upload.
 func mutateWithBlobs[Resp positionedResponse](ctx context.Context, c *Client, op string, large largePayloads, call mutation[Resp]) (Resp, error) {
-	if large.hasCallerRefs || large.uploads != nil {
+	if large.hasUserBlobRefs || large.uploads != nil {
 		ctx = withRequiredLevel(ctx, feature.Blobs)
 	}
 	var backoff leaderconn.Backoff
 	for round := 0; ; round++ {
 		resp, err := mutate(ctx, c, op, call)
-		if large.uploads == nil || !hasReason(err, reason.NoBlob) || round == maxUploadRounds || (large.hasCallerRefs && round > 0) {
+		if large.uploads == nil || !hasReason(err, reason.NoBlob) || round == maxUploadTries || (large.hasUserBlobRefs && round > 0) {
 			return resp, err
 		}
 		if round > 0 {

@@ -9,9 +9,9 @@ import (
 )
 
 const (
-	// callWindow limits how far call numbers may run ahead of the oldest unfinished call. The state
+	// callWindowSize limits how far call numbers may run ahead of the oldest unfinished call. The state
 	// machine stores that many outcomes for each client.
-	callWindow = 1024
+	callWindowSize = 1024
 	// clientIDIdleTimeout is the time without calls after which the Client takes a new client id,
 	// because the state machine evicts idle clients after an hour.
 	clientIDIdleTimeout = 30 * time.Minute
@@ -23,10 +23,10 @@ type callTracker struct {
 	mu             sync.Mutex
 	clientID       []byte // 16 random bytes; replaced, but never modified in place
 	nextSeq        uint64
-	oldestPending  uint64                  // all calls with lower numbers have finished
-	finished       [callWindow / 64]uint64 // ring buffer with one bit for each call from oldestPending on
-	lastStart      time.Time               // when the latest call started
-	windowAdvanced chan struct{}           // closed when oldestPending rises; nil if no call is waiting
+	oldestPending  uint64                      // all calls with lower numbers have finished
+	finishedBitmap [callWindowSize / 64]uint64 // ring buffer with one bit for each call from oldestPending on
+	lastStart      time.Time                   // when the latest call started
+	windowAdvanced chan struct{}               // closed when oldestPending rises; nil if no call is waiting
 }
 
 // callNumber identifies a mutating call in the state machine.
@@ -56,15 +56,15 @@ func (c *callTracker) renewClientID() {
 	rand.Read(c.clientID)
 	c.nextSeq = 1
 	c.oldestPending = 1
-	c.finished = [callWindow / 64]uint64{}
+	c.finishedBitmap = [callWindowSize / 64]uint64{}
 }
 
-// start returns the number for a new call. It blocks while the oldest unfinished call is callWindow
+// start returns the number for a new call. It blocks while the oldest unfinished call is callWindowSize
 // numbers behind. The caller must pass the sequence number to finish.
 func (c *callTracker) start(ctx context.Context) (callNumber, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for c.nextSeq-c.oldestPending >= callWindow {
+	for c.nextSeq-c.oldestPending >= callWindowSize {
 		if c.windowAdvanced == nil {
 			c.windowAdvanced = make(chan struct{})
 		}
@@ -92,10 +92,10 @@ func (c *callTracker) start(ctx context.Context) (callNumber, error) {
 func (c *callTracker) finish(seq uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.finished[seq/64%(callWindow/64)] |= 1 << (seq % 64)
+	c.finishedBitmap[seq/64%(callWindowSize/64)] |= 1 << (seq % 64)
 	before := c.oldestPending
 	for c.oldestPending < c.nextSeq {
-		word := &c.finished[c.oldestPending/64%(callWindow/64)]
+		word := &c.finishedBitmap[c.oldestPending/64%(callWindowSize/64)]
 		bit := uint64(1) << (c.oldestPending % 64)
 		if *word&bit == 0 {
 			break

@@ -36,13 +36,13 @@ func TestAckedBelowFollowsTheOldestCall(t *testing.T) {
 // The ring buffer of finished calls can be reused many times.
 func TestCallWindowWrapsAround(t *testing.T) {
 	c := newCallTracker()
-	for range 3 * callWindow {
+	for range 3 * callWindowSize {
 		a, b := mustStart(t, c), mustStart(t, c)
 		c.finish(b.seq)
 		c.finish(a.seq)
 	}
-	if got := c.ackedBelow(); got != 6*callWindow+1 {
-		t.Fatalf("acked below %d, want %d", got, 6*callWindow+1)
+	if got := c.ackedBelow(); got != 6*callWindowSize+1 {
+		t.Fatalf("acked below %d, want %d", got, 6*callWindowSize+1)
 	}
 }
 
@@ -52,7 +52,7 @@ func TestFullCallWindowBlocksNewCalls(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCallTracker()
 		stuck := mustStart(t, c)
-		for range callWindow - 1 {
+		for range callWindowSize - 1 {
 			c.finish(mustStart(t, c).seq)
 		}
 		got := make(chan callNumber)
@@ -69,8 +69,8 @@ func TestFullCallWindowBlocksNewCalls(t *testing.T) {
 			t.Fatalf("got %v", err)
 		}
 		c.finish(stuck.seq)
-		if n := <-got; n.seq != callWindow+1 {
-			t.Fatalf("number %d, want %d", n.seq, callWindow+1)
+		if n := <-got; n.seq != callWindowSize+1 {
+			t.Fatalf("number %d, want %d", n.seq, callWindowSize+1)
 		}
 	})
 }

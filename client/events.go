@@ -87,7 +87,7 @@ func (c *Client) Events(ctx context.Context, q EventQuery) iter.Seq2[*taskraftv1
 			yield(nil, invalidArgument(op, bad...))
 			return
 		}
-		r := eventReader{c: c, yield: yield, follow: q.Follow, compactedMasters: make(map[grpc.ClientConnInterface]bool), req: &taskraftv1.WatchEventsRequest{
+		r := eventReader{c: c, yield: yield, follow: q.Follow, mastersMissingEvent: make(map[grpc.ClientConnInterface]bool), req: &taskraftv1.WatchEventsRequest{
 			Since: q.Since, Task: q.Task, Queue: q.Queue, WorkerId: q.Worker, Batch: q.Batch, Types: q.Types, Limit: int64(q.Limit), Once: !q.Follow,
 		}}
 		if !q.Follow && c.CatchUp(ctx) {
@@ -131,10 +131,10 @@ type eventReader struct {
 	req       *taskraftv1.WatchEventsRequest // advanced after each event, so that a new stream resumes there
 	clusterID string
 
-	compactedMasters map[grpc.ClientConnInterface]bool // masters that no longer retain the next event
-	oldestIndex      uint64                            // the lowest index that those masters retain
-	lastErr          error
-	compacted        *CompactedError
+	mastersMissingEvent map[grpc.ClientConnInterface]bool // masters that no longer retain the next event
+	oldestIndex         uint64                            // the lowest index that those masters retain
+	lastErr             error
+	compacted           *CompactedError
 }
 
 // stream is a leaderconn.Call that yields the events of one master. It returns nil if all events
@@ -178,7 +178,7 @@ func (r *eventReader) yieldEvents(m *taskraftv1.WatchEventsResponse) (done bool,
 	}
 	r.clusterID = id
 	for _, e := range m.GetEvents() {
-		clear(r.compactedMasters)
+		clear(r.mastersMissingEvent)
 		r.req.Since = e.GetCursor()
 		if !r.yield(e, nil) {
 			return true, nil
@@ -204,14 +204,14 @@ func (r *eventReader) yieldEvents(m *taskraftv1.WatchEventsResponse) (done bool,
 func (r *eventReader) handleCompacted(conn grpc.ClientConnInterface, err error) error {
 	e, _ := errors.AsType[*Error](wrapError("", err, false))
 	oldest, _ := strconv.ParseUint(e.Metadata[reason.MetaOldest], 10, 64)
-	if len(r.compactedMasters) == 0 || oldest < r.oldestIndex {
+	if len(r.mastersMissingEvent) == 0 || oldest < r.oldestIndex {
 		r.oldestIndex = oldest
 	}
 	r.lastErr = err
-	if restored := e.Metadata[reason.MetaRestored] != ""; restored || r.compactedMasters[conn] || len(r.c.leaderConn.Masters()) == 1 {
+	if restored := e.Metadata[reason.MetaRestored] != ""; restored || r.mastersMissingEvent[conn] || len(r.c.leaderConn.Masters()) == 1 {
 		r.compacted = &CompactedError{Since: r.req.Since, Oldest: r.oldestIndex, Restored: restored}
 		return nil
 	}
-	r.compactedMasters[conn] = true
+	r.mastersMissingEvent[conn] = true
 	return leaderconn.ErrStaleResponse
 }

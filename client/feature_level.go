@@ -56,9 +56,9 @@ func (c *Client) checkVersion(ctx context.Context, conn grpc.ClientConnInterface
 	return rejection.Err()
 }
 
-// tasksLevel returns the highest feature level among those options of the tasks that an older
+// featureLevelForTasks returns the highest feature level among those options of the tasks that an older
 // release of the master would ignore. It returns 0 if the tasks use no such option.
-func tasksLevel(tasks []Task) (level uint32) {
+func featureLevelForTasks(tasks []Task) (level uint32) {
 	for i := range tasks {
 		level = max(level, tasks[i].featureLevel())
 	}
@@ -66,18 +66,18 @@ func tasksLevel(tasks []Task) (level uint32) {
 }
 
 func (t *Task) featureLevel() uint32 {
-	return max(t.plainLevel(), tasksLevel(t.OnSuccess), tasksLevel(t.OnDead))
+	return max(t.plainLevel(), featureLevelForTasks(t.OnSuccess), featureLevelForTasks(t.OnDead))
 }
 
 func (b *Batch) featureLevel() (level uint32) {
 	if b.KeepResults != 0 {
 		level = feature.Output
 	}
-	return max(level, tasksLevel(b.Tasks), tasksLevel(b.FollowUp), tasksLevel(b.OnSuccess))
+	return max(level, featureLevelForTasks(b.Tasks), featureLevelForTasks(b.FollowUp), featureLevelForTasks(b.OnSuccess))
 }
 
-// settingsLevel is like tasksLevel, for the names of queue settings.
-func settingsLevel(names []string) (level uint32) {
+// featureLevelForSettings is like featureLevelForTasks, for the names of queue settings.
+func featureLevelForSettings(names []string) (level uint32) {
 	levels := map[string]uint32{
 		"keep_steps": feature.KeptSteps, "key_limits": feature.KeyOverrides,
 		"ordered": feature.OrderedQueues, "require_signal_role": feature.NarrowRoles, "keep_output": feature.Output,

@@ -38,10 +38,10 @@ type Handle struct {
 type submitStage uint8
 
 const (
-	stageQueued   submitStage = iota // not sent yet
-	stageSent                        // sent, but without a response yet
-	stageAccepted                    // accepted, but the task has not finished
-	stageFinished
+	submitQueued   submitStage = iota // not sent yet
+	submitSent                        // sent, but without a response yet
+	submitAccepted                    // accepted, but the task has not finished
+	submitFinished
 )
 
 // SubmitAsync starts to submit a task and returns immediately. The Handle tracks the task until the
@@ -87,14 +87,14 @@ func (c *Client) bindContext(ctx context.Context, h *Handle) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.stopAfterFunc = stop
-	return h.stage != stageFinished
+	return h.stage != submitFinished
 }
 
 // abandon finishes h with the error of its context, and stops watching its task. If the submit has
 // been sent but has no response, the error matches ErrUncertain.
 func (c *Client) abandon(h *Handle, cause error) {
 	h.mu.Lock()
-	if h.stage == stageSent {
+	if h.stage == submitSent {
 		cause = fmt.Errorf("%w: %w", ErrUncertain, cause)
 	}
 	h.mu.Unlock()
@@ -108,10 +108,10 @@ func (c *Client) abandon(h *Handle, cause error) {
 func (h *Handle) markSent() (Task, bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.stage != stageQueued {
+	if h.stage != submitQueued {
 		return Task{}, false
 	}
-	h.stage = stageSent
+	h.stage = submitSent
 	return h.task, true
 }
 
@@ -128,8 +128,8 @@ func (h *Handle) accept(r Receipt) {
 		endSpan(h.span, nil, tracing.Uint64Attribute(tracing.TaskKey, r.ID))
 		h.span = nil
 	}
-	if h.stage != stageFinished {
-		h.stage = stageAccepted
+	if h.stage != submitFinished {
+		h.stage = submitAccepted
 		close(h.accepted)
 	}
 }
@@ -140,9 +140,9 @@ func (h *Handle) finish(record *taskraftv1.Task, err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	switch h.stage {
-	case stageFinished:
+	case submitFinished:
 		return
-	case stageQueued, stageSent:
+	case submitQueued, submitSent:
 		close(h.accepted)
 		if h.span != nil {
 			endSpan(h.span, err)
@@ -152,7 +152,7 @@ func (h *Handle) finish(record *taskraftv1.Task, err error) {
 	if err == nil {
 		err = Success(record)
 	}
-	h.stage = stageFinished
+	h.stage = submitFinished
 	h.record = record
 	h.err = err
 	h.task = Task{}

@@ -283,7 +283,7 @@ func (c *Client) UpdateQueue(ctx context.Context, name string, s QueueSettings) 
 	if bad != nil {
 		return nil, invalidArgument(op, bad...)
 	}
-	ctx = withRequiredLevel(ctx, settingsLevel(mask.GetPaths()))
+	ctx = withRequiredLevel(ctx, featureLevelForSettings(mask.GetPaths()))
 	resp, err := mutate(ctx, c, op, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.UpdateQueueResponse, error) {
 		return taskraftv1.NewQueueServiceClient(conn).UpdateQueue(ctx, &taskraftv1.UpdateQueueRequest{Name: name, Settings: m, UpdateMask: mask, Call: call})
 	})

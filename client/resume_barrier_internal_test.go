@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// The barrier waits for the last caller to resume, but for at most maxResumeWait.
+// The barrier waits for the last caller to resume, but for at most maxWakeupWait.
 func TestResumeBarrierWaitsForLastCaller(t *testing.T) {
 	for _, tt := range []struct {
 		callers []time.Duration
@@ -14,10 +14,10 @@ func TestResumeBarrierWaitsForLastCaller(t *testing.T) {
 	}{
 		{nil, 0},
 		{[]time.Duration{0, 30, 20}, 30},
-		{[]time.Duration{10, time.Hour}, maxResumeWait},
+		{[]time.Duration{10, time.Hour}, maxWakeupWait},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			r, start := newResumeBarrier(), time.Now()
+			r, start := newWakeupBarrier(), time.Now()
 			for _, after := range tt.callers {
 				r.add()
 				time.AfterFunc(after, r.done)

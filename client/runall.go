@@ -64,7 +64,7 @@ func (c *Client) RunAll(ctx context.Context, tasks iter.Seq[Task], opts ...RunOp
 // TryAll is like [Client.RunAll], for an input that can yield errors in place of tasks. Each such
 // error is yielded as the result for its position in the input.
 func (c *Client) TryAll(ctx context.Context, tasks iter.Seq2[Task, error], opts ...RunOption) iter.Seq2[Ended, error] {
-	return c.runAll(ctx, opts, func(r *runState) {
+	return c.runAll(ctx, opts, func(r *runAllIteration) {
 		for t, err := range tasks {
 			h := r.nextHandle(t)
 			switch {
@@ -82,7 +82,7 @@ func (c *Client) TryAll(ctx context.Context, tasks iter.Seq2[Task, error], opts 
 // WaitAll is like [Client.RunAll] for tasks that already exist, such as the tasks of a batch. It waits for all of
 // them on one stream.
 func (c *Client) WaitAll(ctx context.Context, ids iter.Seq[uint64], opts ...RunOption) iter.Seq2[Ended, error] {
-	return c.runAll(ctx, opts, func(r *runState) {
+	return c.runAll(ctx, opts, func(r *runAllIteration) {
 		for id := range ids {
 			h := r.nextHandle(Task{})
 			if h == nil {
@@ -100,19 +100,19 @@ func (c *Client) WaitAll(ctx context.Context, ids iter.Seq[uint64], opts ...RunO
 
 // runAll calls start in a separate goroutine, and yields the results of the handles that start
 // creates with nextHandle.
-func (c *Client) runAll(ctx context.Context, opts []RunOption, start func(*runState)) iter.Seq2[Ended, error] {
+func (c *Client) runAll(ctx context.Context, opts []RunOption, start func(*runAllIteration)) iter.Seq2[Ended, error] {
 	o := runOptions{maxInFlight: defaultMaxInFlight}
 	for _, opt := range opts {
 		opt(&o)
 	}
 	return func(yield func(Ended, error) bool) {
 		ctx, stop := context.WithCancelCause(withoutCallTimeout(ctx))
-		r := &runState{ctx: ctx, ordered: o.ordered, finished: make(chan *Handle, o.maxInFlight), inFlight: make(chan struct{}, o.maxInFlight), inputTotal: make(chan int, 1)}
+		r := &runAllIteration{ctx: ctx, ordered: o.ordered, finished: make(chan *Handle, o.maxInFlight), inFlight: make(chan struct{}, o.maxInFlight), inputTotal: make(chan int, 1)}
 		var reader sync.WaitGroup
 		defer reader.Wait()
 		defer stop(errStopped)
 		reader.Go(func() {
-			defer func() { r.inputTotal <- r.started }()
+			defer func() { r.inputTotal <- r.numHandles }()
 			start(r)
 		})
 		r.collect(func(e Ended, err error) bool {
@@ -123,19 +123,19 @@ func (c *Client) runAll(ctx context.Context, opts []RunOption, start func(*runSt
 	}
 }
 
-// runState holds the state of one RunAll, TryAll or WaitAll iteration.
-type runState struct {
+// runAllIteration holds the state of one RunAll, TryAll or WaitAll iteration.
+type runAllIteration struct {
 	ctx        context.Context
 	ordered    bool
 	finished   chan *Handle  // has capacity for all handles in flight
 	inFlight   chan struct{} // semaphore with one element for each handle in flight
-	started    int           // number of handles created; owned by the goroutine that reads the input
+	numHandles int           // number of handles created; owned by the goroutine that reads the input
 	inputTotal chan int      // receives the final value of started when the input is exhausted
 }
 
 // nextHandle waits until the in-flight limit allows another task, and returns the handle for the
 // next input position. It returns nil if the iteration has stopped.
-func (r *runState) nextHandle(t Task) *Handle {
+func (r *runAllIteration) nextHandle(t Task) *Handle {
 	select {
 	case r.inFlight <- struct{}{}:
 	case <-r.ctx.Done():
@@ -143,13 +143,13 @@ func (r *runState) nextHandle(t Task) *Handle {
 	if r.ctx.Err() != nil {
 		return nil
 	}
-	r.started++
-	return newHandle(t, r.started-1, r.finished)
+	r.numHandles++
+	return newHandle(t, r.numHandles-1, r.finished)
 }
 
 // collect yields the results of finished handles, until the input is exhausted and all its results
 // have been yielded.
-func (r *runState) collect(yield func(Ended, error) bool) {
+func (r *runAllIteration) collect(yield func(Ended, error) bool) {
 	inputTotal := r.inputTotal
 	outOfOrder := make(map[int]*Handle) // keyed by input position
 	for yielded, total := 0, -1; total < 0 || yielded < total; {

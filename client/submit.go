@@ -53,10 +53,10 @@ func (c *Client) submit(ctx context.Context, t *Task) (Receipt, error) {
 type syncSubmit struct {
 	ctx   context.Context // the caller's context
 	task  Task
-	stage atomic.Uint32 // a submitStage: stageQueued, stageSent, or stageFinished if abandoned before it was sent
+	stage atomic.Uint32 // a submitStage: submitQueued, submitSent, or submitFinished if abandoned before it was sent
 	done  chan submitResult
 
-	barrier *resumeBarrier // set by the batcher before it delivers the result
+	barrier *wakeupBarrier // set by the batcher before it delivers the result
 }
 
 type submitResult struct {
@@ -69,7 +69,7 @@ var syncSubmitPool = sync.Pool{New: func() any { return &syncSubmit{done: make(c
 func newSyncSubmit(ctx context.Context, t Task) *syncSubmit {
 	s := syncSubmitPool.Get().(*syncSubmit)
 	s.ctx, s.task = ctx, t
-	s.stage.Store(uint32(stageQueued))
+	s.stage.Store(uint32(submitQueued))
 	return s
 }
 
@@ -82,7 +82,7 @@ func (s *syncSubmit) recycle() {
 }
 
 func (s *syncSubmit) markSent() (Task, bool) {
-	return s.task, s.ctx.Err() == nil && s.stage.CompareAndSwap(uint32(stageQueued), uint32(stageSent))
+	return s.task, s.ctx.Err() == nil && s.stage.CompareAndSwap(uint32(submitQueued), uint32(submitSent))
 }
 
 func (s *syncSubmit) callerContext() context.Context { return s.ctx }
@@ -95,7 +95,7 @@ func (s *syncSubmit) reject(err error) { s.done <- submitResult{err: err} }
 // queued, and returns the result if that has just arrived. Otherwise it returns an error, which
 // matches ErrUncertain if the task has been sent.
 func (s *syncSubmit) abandon(ctx context.Context, leaderConn *leaderconn.Tracker) (Receipt, error) {
-	unsent := s.stage.CompareAndSwap(uint32(stageQueued), uint32(stageFinished))
+	unsent := s.stage.CompareAndSwap(uint32(submitQueued), uint32(submitFinished))
 	select {
 	case result := <-s.done: // the result arrived at the same moment
 		return result.receipt, result.err

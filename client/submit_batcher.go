@@ -161,7 +161,7 @@ func (b *submitBatcher) run() {
 	batch := submitGroupPool.Get().(*submitGroup)
 	defer submitGroupPool.Put(batch)
 	for b.dequeue(batch) {
-		start, barrier := time.Now(), newResumeBarrier()
+		start, barrier := time.Now(), newWakeupBarrier()
 		for _, s := range batch.submitters {
 			if s, isSync := s.(*syncSubmit); isSync {
 				s.barrier = barrier

@@ -253,7 +253,7 @@ func (c *Client) submitMany(ctx context.Context, tasks []Task, until *timestampp
 	if bad := c.checkTasks(tasks, "tasks"); bad != nil {
 		return nil, invalidArgument(op, bad...)
 	}
-	ctx = withRequiredLevel(ctx, tasksLevel(tasks))
+	ctx = withRequiredLevel(ctx, featureLevelForTasks(tasks))
 	specSlab := specSlabPool.Get().(*slab.Slab[taskraftv1.TaskSpec])
 	req := taskraftv1.SubmitTasksRequest{Tasks: fillSpecs(specSlab.Take(len(tasks)), tasks), Until: until}
 	large, err := c.extractLargePayloads(ctx, op, "tasks[].payload", req.Tasks...)
@@ -297,7 +297,7 @@ func (c *Client) Get(ctx context.Context, id uint64, opts ...ReadOption) (*taskr
 	resp, err := read(ctx, c, "get task", o, func(ctx context.Context, conn grpc.ClientConnInterface) (*taskraftv1.GetTaskResponse, error) {
 		return taskraftv1.NewTaskServiceClient(conn).GetTask(ctx, &taskraftv1.GetTaskRequest{Id: id, Consistency: o.consistency, MinIndex: o.minIndex})
 	})
-	return c.loadAfterRead(ctx, resp.GetTask(), err)
+	return c.loadUnlessKeepReferences(ctx, resp.GetTask(), err)
 }
 
 // Find is like [Client.Get], for the unfinished task that has a unique key. If there is no such
@@ -314,7 +314,7 @@ func (c *Client) Find(ctx context.Context, uniqueKey string, opts ...ReadOption)
 	resp, err := read(ctx, c, op, o, func(ctx context.Context, conn grpc.ClientConnInterface) (*taskraftv1.GetTaskResponse, error) {
 		return taskraftv1.NewTaskServiceClient(conn).GetTask(ctx, &taskraftv1.GetTaskRequest{UniqueKey: uniqueKey, Consistency: o.consistency, MinIndex: o.minIndex})
 	})
-	return c.loadAfterRead(ctx, resp.GetTask(), err)
+	return c.loadUnlessKeepReferences(ctx, resp.GetTask(), err)
 }
 
 // List iterates over the tasks that match filter (see [TaskFilter]), newest id first, without

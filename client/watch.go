@@ -67,7 +67,7 @@ func (w *taskWatcher) watch(handles []*Handle) {
 	defer w.mu.Unlock()
 	for _, h := range handles {
 		h.mu.Lock()
-		id, finished := h.receipt.ID, h.stage == stageFinished
+		id, finished := h.receipt.ID, h.stage == submitFinished
 		h.mu.Unlock()
 		if finished {
 			continue

@@ -20,7 +20,7 @@ func TestHungArchiveDoesNotBlockCommits(t *testing.T) {
 	hang := sync.OnceFunc(func() { close(hung); <-released })
 	c := newTestCluster(t, 1, func(_ int, cfg *Config) {
 		cfg.SnapshotBytes = 8 << 20
-		cfg.hooks.archive = func(a *archive.Config) { a.HangTimeout, a.BeforeWrite = 0, func() error { hang(); return nil } }
+		cfg.hooks.tuneArchive = func(a *archive.Config) { a.HangTimeout, a.BeforeWrite = 0, func() error { hang(); return nil } }
 	})
 	n := c.start(0)
 	c.leader()

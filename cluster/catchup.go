@@ -30,13 +30,13 @@ const (
 
 // catchUpState lets concurrent callers of CatchUp share one read index request to the leader.
 type catchUpState struct {
-	requestMu     chanmutex.Mutex
-	roundsStarted atomic.Uint64             // number of read index requests started
-	lastSuccess   atomic.Pointer[time.Time] // start time of the last successful CatchUp, or nil
+	requestMu       chanmutex.Mutex
+	requestsStarted atomic.Uint64             // number of read index requests started
+	lastSuccess     atomic.Pointer[time.Time] // start time of the last successful CatchUp, or nil
 
 	// The number of the last successful request, and the index that it returned. Both are guarded
 	// by requestMu.
-	answeredRound, readIndex uint64
+	lastAnsweredRequest, readIndex uint64
 }
 
 // CatchUp waits until this node's state has every change that was acknowledged before the call. If
@@ -92,20 +92,20 @@ func (n *Node) catchUpLoop(ctx context.Context) {
 // for a leader until ctx is done.
 func (n *Node) acknowledgedIndex(ctx context.Context) (uint64, error) {
 	c := &n.catchUp
-	startedBefore := c.roundsStarted.Load()
+	startedBefore := c.requestsStarted.Load()
 	select {
 	case c.requestMu <- struct{}{}:
 		defer c.requestMu.Unlock()
 	case <-ctx.Done():
 		return 0, ctx.Err()
 	}
-	for c.answeredRound <= startedBefore {
+	for c.lastAnsweredRequest <= startedBefore {
 		l, changed := n.leader.Get()
 		var retry <-chan time.Time
 		if l.Name != "" {
-			round := c.roundsStarted.Add(1)
+			request := c.requestsStarted.Add(1)
 			if index, err := n.requestReadIndex(ctx, l); err == nil {
-				c.answeredRound, c.readIndex = round, index
+				c.lastAnsweredRequest, c.readIndex = request, index
 				break
 			}
 			retry = time.After(catchUpRetryDelay)

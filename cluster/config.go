@@ -95,7 +95,7 @@ type Config struct {
 	LogStore string
 	// SnapshotBytes and SnapshotAge trigger snapshots. A snapshot is due when the log has grown by
 	// SnapshotBytes since the last one, or when the last one is older than SnapshotAge and there
-	// are new entries. See thresholdBytes and staggerBytes in package snapshots for how the size is
+	// are new entries. See scaleThreshold and staggerThreshold in package snapshots for how the size is
 	// adjusted.
 	SnapshotBytes int64
 	SnapshotAge   time.Duration
@@ -141,17 +141,17 @@ type Config struct {
 
 // testHooks let tests inject faults between the node and its disk and network.
 type testHooks struct {
-	beforeWrite   func() error
-	beforePong    func(context.Context)
-	writeDeadline time.Duration
-	minStagger    time.Duration
-	space         func() (datadir.Space, error)
-	probe         func(dir string) (fs string, fsyncP50 time.Duration, err error)
-	dial          func(ctx context.Context, addr string) (net.Conn, error)
-	events        func(*events.Config)
-	archive       func(*archive.Config)
-	output        func(*output.Config)
-	memory        func() pressure.Usage
+	beforeWrite        func() error
+	beforePong         func(context.Context)
+	writeDeadline      time.Duration
+	minElectionStagger time.Duration
+	space              func() (datadir.Space, error)
+	probeDisk          func(dir string) (fs string, fsyncP50 time.Duration, err error)
+	dial               func(ctx context.Context, addr string) (net.Conn, error)
+	tuneEvents         func(*events.Config)
+	tuneArchive        func(*archive.Config)
+	tuneOutput         func(*output.Config)
+	memory             func() pressure.Usage
 
 	// The remaining hooks are for simulators. See Environment.
 	listen             func(addr string) (net.Listener, error)
@@ -160,8 +160,8 @@ type testHooks struct {
 	segmentBytes       int64
 	minTrailingEntries uint64
 	minLocalBytes      int64
-	applied            func(l *raft.Log, done *fsm.Applied, hash uint64)
-	restored           func(index uint64)
+	onApplied          func(l *raft.Log, done *fsm.Applied, hash uint64)
+	onRestored         func(index uint64)
 	beforeRaftPanic    func()
 }
 

@@ -210,7 +210,7 @@ func TestShortHeartbeatNeedsAFastDisk(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			c := newTestCluster(t, 1, func(_ int, cfg *Config) {
 				cfg.Heartbeat = tt.heartbeat
-				cfg.hooks.probe = func(string) (string, time.Duration, error) { return "ext4", tt.took, tt.err }
+				cfg.hooks.probeDisk = func(string) (string, time.Duration, error) { return "ext4", tt.took, tt.err }
 			})
 			n, err := Start(t.Context(), c.cfgs[0])
 			c.nodes[0] = n

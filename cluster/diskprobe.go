@@ -16,21 +16,21 @@ const (
 	tooSlowDiskFraction = 0.4 // a node refuses to start if the median is higher
 )
 
-// maxProbedHeartbeat is the longest heartbeat timeout for which the disk is measured at startup.
+// maxHeartbeatForDiskCheck is the longest heartbeat timeout for which the disk is measured at startup.
 // Longer timeouts tolerate a slow disk.
-const maxProbedHeartbeat = 250 * time.Millisecond
+const maxHeartbeatForDiskCheck = 250 * time.Millisecond
 
 // checkDiskLatency measures the disk at startup if the heartbeat timeout is short, because a slow
 // disk would then cause endless elections. It uses the median of a few writes. That is less
 // informative than the 99th percentile of many writes, but a brief load on the disk does not raise
 // it.
 func (n *Node) checkDiskLatency() error {
-	if n.cfg.Heartbeat > maxProbedHeartbeat {
+	if n.cfg.Heartbeat > maxHeartbeatForDiskCheck {
 		return nil
 	}
 	probe := datadir.Probe
-	if n.cfg.hooks.probe != nil {
-		probe = n.cfg.hooks.probe
+	if n.cfg.hooks.probeDisk != nil {
+		probe = n.cfg.hooks.probeDisk
 	}
 	_, p50, err := probe(n.cfg.DataDir)
 	if err != nil {

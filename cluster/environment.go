@@ -55,15 +55,15 @@ func (c *Config) Simulate(env Environment) {
 	c.hooks = testHooks{
 		dial: env.Dial, listen: env.Listen, now: env.WallClock, beforeWrite: env.BeforeWrite, disk: env.Disk,
 		segmentBytes: env.SegmentBytes, minTrailingEntries: env.MinTrailingEntries, space: env.Space, beforeRaftPanic: runtime.Goexit,
-		applied: func(l *raft.Log, done *fsm.Applied, hash uint64) {
+		onApplied: func(l *raft.Log, done *fsm.Applied, hash uint64) {
 			e := AppliedEntry{Index: l.Index, Term: l.Term, Done: done, Hash: hash}
 			if done != nil {
 				e.Data = l.Data
 			}
 			env.Applied(e)
 		},
-		restored: env.Restored,
-		archive: func(a *archive.Config) { // shorter periods, because a simulation lasts only minutes
+		onRestored: env.Restored,
+		tuneArchive: func(a *archive.Config) { // shorter periods, because a simulation lasts only minutes
 			a.PollInterval = time.Second
 			a.BatchAge = 4 * time.Second
 			a.FileAge = 30 * time.Second

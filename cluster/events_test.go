@@ -191,7 +191,7 @@ func TestSlowEventReaderDoesNotBlockCompaction(t *testing.T) {
 	}
 	c := newTestCluster(t, 1, func(_ int, cfg *Config) {
 		cfg.SnapshotBytes, cfg.TailBytes = 1<<16, 0
-		cfg.hooks.events = func(e *events.Config) {
+		cfg.hooks.tuneEvents = func(e *events.Config) {
 			e.MemoryEvents = 500
 			e.DiskBytes = 128 << 10
 			e.SegmentBytes = 32 << 10

@@ -27,7 +27,7 @@ func newArchiveDisk() *archiveDisk {
 }
 
 func (d *archiveDisk) attach(_ int, cfg *Config) {
-	cfg.hooks.archive = func(a *archive.Config) {
+	cfg.hooks.tuneArchive = func(a *archive.Config) {
 		a.HangTimeout = time.Hour
 		a.PollInterval = 100 * time.Millisecond
 		a.BeforeWrite = d.beforeWrite
@@ -80,7 +80,7 @@ func TestStopDiscardsASnapshotThatWaitsForTheArchive(t *testing.T) {
 	disk.fails.Store(true) // the writer of the stopped master must not write any more
 	close(disk.release)
 
-	c.cfgs[0].hooks.archive = nil
+	c.cfgs[0].hooks.tuneArchive = nil
 	n = c.start(0)
 	c.submit("")
 	if s := n.ArchiveStats(); s.Tasks[fsm.SeriesFailed] != tasks || s.Missing > 0 {

@@ -20,7 +20,7 @@ func TestNoRemovalWhileHistoryIsCopied(t *testing.T) {
 	var stuck atomic.Bool
 	stuck.Store(true)
 	at := c.addJoiner("n2")
-	c.cfgs[at].hooks.archive = func(a *archive.Config) { a.IsCurrent = func() bool { return !stuck.Load() } }
+	c.cfgs[at].hooks.tuneArchive = func(a *archive.Config) { a.IsCurrent = func() bool { return !stuck.Load() } }
 	joined := c.start(at)
 	c.awaitVoters("n1", "n2")
 	if err := lead.RemoveMember(t.Context(), "n1"); !errors.Is(err, fault.ErrChangeInProgress) || !slices.Contains(joined.Status().Alarms, AlarmHistoryCopying) {
@@ -35,7 +35,7 @@ func TestForcedRemovalWhileHistoryIsCopied(t *testing.T) {
 	lead := c.start(0)
 	c.leader()
 	at := c.addJoiner("n2")
-	c.cfgs[at].hooks.archive = func(a *archive.Config) { a.IsCurrent = func() bool { return false } }
+	c.cfgs[at].hooks.tuneArchive = func(a *archive.Config) { a.IsCurrent = func() bool { return false } }
 	copying := c.start(at)
 	c.awaitVoters("n1", "n2")
 	c.start(c.addJoiner("n3"))

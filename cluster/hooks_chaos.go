@@ -15,16 +15,16 @@ import (
 // buildHooks delays each write of the archive by the duration in the tap file archive-<pid>.
 func buildHooks() testHooks {
 	delay := func() error {
-		time.Sleep(readTapDuration("archive")) // simulates a slow disk
+		time.Sleep(readInjectedDuration("archive")) // simulates a slow disk
 		return nil
 	}
-	return testHooks{archive: func(cfg *archive.Config) { cfg.BeforeWrite = delay }}
+	return testHooks{tuneArchive: func(cfg *archive.Config) { cfg.BeforeWrite = delay }}
 }
 
-// readTapDuration returns the duration in the file <name>-<pid>, in the directory that the
+// readInjectedDuration returns the duration in the file <name>-<pid>, in the directory that the
 // environment variable CHAOS_TAP names. It returns 0 if there is no such file, or while the file is
 // being written.
-func readTapDuration(name string) time.Duration {
+func readInjectedDuration(name string) time.Duration {
 	text, err := os.ReadFile(filepath.Join(os.Getenv("CHAOS_TAP"), fmt.Sprintf("%s-%d", name, os.Getpid())))
 	if err != nil {
 		return 0

@@ -42,13 +42,13 @@ type leadershipWatch struct {
 	termsServed atomic.Uint64 // number of terms in which this node has served as the leader
 
 	mu       sync.Mutex
-	latest   leadershipClaim
+	latest   leadershipStatus
 	isolated bool
 }
 
-// leadershipClaim is Raft's last notification about this node's leadership. Each notification
+// leadershipStatus is Raft's last notification about this node's leadership. Each notification
 // increments generation, because a second "true" means that leadership was lost and won again.
-type leadershipClaim struct {
+type leadershipStatus struct {
 	isLeader   bool
 	generation uint64
 	term       uint64
@@ -65,7 +65,7 @@ func (w *leadershipWatch) receiveNotifications(ctx context.Context, notifyCh <-c
 		select {
 		case isLeader := <-notifyCh:
 			w.mu.Lock()
-			w.latest = leadershipClaim{isLeader: isLeader, generation: w.latest.generation + 1, term: w.raft.CurrentTerm()}
+			w.latest = leadershipStatus{isLeader: isLeader, generation: w.latest.generation + 1, term: w.raft.CurrentTerm()}
 			w.mu.Unlock()
 			w.wake.Notify()
 		case <-ctx.Done():
@@ -84,8 +84,8 @@ func (w *leadershipWatch) setIsolated(isolated bool) {
 	w.wake.Notify()
 }
 
-// currentClaim returns Raft's last notification. An isolated node never counts as the leader.
-func (w *leadershipWatch) currentClaim() leadershipClaim {
+// currentStatus returns Raft's last notification. An isolated node never counts as the leader.
+func (w *leadershipWatch) currentStatus() leadershipStatus {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	c := w.latest
@@ -95,7 +95,7 @@ func (w *leadershipWatch) currentClaim() leadershipClaim {
 
 // run starts and stops the engine to match the current claim, until ctx is done.
 func (w *leadershipWatch) run(ctx context.Context) {
-	var serving leadershipClaim
+	var serving leadershipStatus
 	defer func() {
 		if serving.isLeader {
 			w.engine.End(w.remoteLeader())
@@ -103,9 +103,9 @@ func (w *leadershipWatch) run(ctx context.Context) {
 	}()
 	var retry <-chan time.Time
 	for {
-		c := w.currentClaim()
+		c := w.currentStatus()
 		if serving.isLeader && c != serving {
-			serving = leadershipClaim{}
+			serving = leadershipStatus{}
 			w.engine.End(w.remoteLeader())
 			w.log.Debug("leadership lost", slog.Uint64("term", c.term))
 		}
@@ -113,7 +113,7 @@ func (w *leadershipWatch) run(ctx context.Context) {
 		if c.isLeader && !serving.isLeader {
 			if w.beginServing(ctx, c) {
 				serving = c
-			} else if w.currentClaim().isLeader {
+			} else if w.currentStatus().isLeader {
 				retry = time.After(beginRetryDelay)
 			}
 		}
@@ -129,7 +129,7 @@ func (w *leadershipWatch) run(ctx context.Context) {
 
 // beginServing starts the engine for the claimed term, and reports whether that succeeded. After a
 // failure, it stops the engine and tries to transfer leadership to another master.
-func (w *leadershipWatch) beginServing(ctx context.Context, c leadershipClaim) bool {
+func (w *leadershipWatch) beginServing(ctx context.Context, c leadershipStatus) bool {
 	w.readClocks(ctx)
 	err := w.engine.Begin(c.term)
 	if err == nil {
@@ -137,7 +137,7 @@ func (w *leadershipWatch) beginServing(ctx context.Context, c leadershipClaim) b
 		return true
 	}
 	w.engine.End(w.remoteLeader())
-	if w.currentClaim() != c || ctx.Err() != nil {
+	if w.currentStatus() != c || ctx.Err() != nil {
 		return false // leadership was lost in the meantime, so there is none to transfer
 	}
 	w.log.Warn("failed to start serving as leader", slog.Uint64("term", c.term), slog.Any("err", err))
@@ -148,7 +148,7 @@ func (w *leadershipWatch) beginServing(ctx context.Context, c leadershipClaim) b
 }
 
 // publishLeader publishes which master is the leader, as far as this node knows.
-func (w *leadershipWatch) publishLeader(serving leadershipClaim) {
+func (w *leadershipWatch) publishLeader(serving leadershipStatus) {
 	var current leader.Leader
 	if serving.isLeader {
 		current = leader.Leader{Name: peers.NameOf(w.self), Term: serving.term, Self: true}

@@ -45,7 +45,7 @@ func TestOutputLivesAsLongAsItsTask(t *testing.T) {
 	hung := make(chan struct{})
 	c := newTestCluster(t, 3, func(i int, cfg *Config) {
 		withSteadyLeader(i, cfg)
-		cfg.hooks.output = func(o *output.Config) {
+		cfg.hooks.tuneOutput = func(o *output.Config) {
 			o.PollInterval = 20 * time.Millisecond
 			o.BatchAge = 0
 			o.MinGCInterval = 0

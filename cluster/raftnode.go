@@ -43,7 +43,7 @@ func (n *Node) newRaftNode(r *raft.Raft, tr *transport.Raft, snaps *snapshots.St
 		},
 		failover: failover.New(failover.Config{
 			Raft: r, Transport: tr, Port: n.port, Peers: n.peers, Log: n.log, FsyncP99: n.fsyncP99, LastVoteTerm: n.store.LastVoteTerm,
-			MinStagger: n.cfg.hooks.minStagger, Heartbeat: n.cfg.Heartbeat,
+			MinStagger: n.cfg.hooks.minElectionStagger, Heartbeat: n.cfg.Heartbeat,
 		}),
 		snapshots: snapshots.NewTaker(snapshots.Config{
 			Raft: r, Self: n.peers.Self, Store: n.store, Snapshots: snaps, Local: n.localWriter, LowDisk: n.disk.Low, RestoreInProgress: n.applier.IsRestoring, Log: n.log,

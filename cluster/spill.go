@@ -18,12 +18,12 @@ import (
 func (n *Node) newSpillFactory() func() *fsm.Spill {
 	n.spills = n.newSpillStore()
 	onLost := func(err *fsm.SpillError) { n.crash(&fault.Error{Kind: fault.Disk, Err: err}) }
-	var rejectedBytes atomic.Int64 // bytes that failed to spill since the last success
+	var failedBytes atomic.Int64 // bytes that failed to spill since the last success
 	keep := func(b []byte) io.ReaderAt {
 		piece := n.spills.Keep(b)
 		if piece != nil {
-			rejectedBytes.Store(0)
-		} else if rejectedBytes.Add(int64(len(b))) > maxRejectedSpillBytes && n.memory.LowNow() {
+			failedBytes.Store(0)
+		} else if failedBytes.Add(int64(len(b))) > maxFailedSpillBytes && n.memory.LowNow() {
 			n.crash(&fault.Error{Kind: fault.Disk, Err: errSpillNoSpace})
 		}
 		return piece
@@ -33,9 +33,9 @@ func (n *Node) newSpillFactory() func() *fsm.Spill {
 	}
 }
 
-// maxRejectedSpillBytes is how many bytes of tasks may fail to spill while memory is low. Beyond
+// maxFailedSpillBytes is how many bytes of tasks may fail to spill while memory is low. Beyond
 // that, the master exits with an explanation, before the kernel kills it without one.
-const maxRejectedSpillBytes = 8 << 20
+const maxFailedSpillBytes = 8 << 20
 
 var errSpillNoSpace = errors.New("tasks cannot be written to the data directory and do not fit into memory: free up space on its file system")
 

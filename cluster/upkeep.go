@@ -17,9 +17,9 @@ import (
 	"github.com/taskraft/taskraft/cluster/upkeep/shipping"
 )
 
-// upkeep holds the subsystems that keep a master and its cluster healthy. Each subsystem owns its
+// maintenanceSubsystems holds the subsystems that keep a master and its cluster healthy. Each subsystem owns its
 // state, and receives its dependencies when the node wires it.
-type upkeep struct {
+type maintenanceSubsystems struct {
 	disk       *pressure.Disk
 	memory     *pressure.Memory
 	lock       *membership.Lock
@@ -33,15 +33,15 @@ type upkeep struct {
 	shipping   *shipping.Service
 }
 
-// wireUpkeep builds the subsystems that need the log or the port, in order of their dependencies.
-func (n *Node) wireUpkeep() {
+// wireMaintenanceSubsystems builds the subsystems that need the log or the port, in order of their dependencies.
+func (n *Node) wireMaintenanceSubsystems() {
 	c := &n.cfg
 	n.history = history.New(history.Config{
 		ArchiveBytes: c.ArchiveBytes, OutputBytes: c.OutputBytes, EventBytes: c.EventBytes, Backups: c.Backups, Log: n.log,
 		Dir: n.dir, Disk: n.disk, Peers: n.peers, Applier: n.applier, State: n.state, Leader: n.leader,
 		CatchUp: n.CatchUp, CaughtUp: n.CaughtUp, WallClock: c.wallClock, LogBytesSince: n.store.BytesSince,
 		FoundDamage: func(what string, err error) { n.healer.ReportDamage(what, err) },
-		TuneArchive: c.hooks.archive, TuneOutput: c.hooks.output, TuneEvents: c.hooks.events,
+		TuneArchive: c.hooks.tuneArchive, TuneOutput: c.hooks.tuneOutput, TuneEvents: c.hooks.tuneEvents,
 	})
 	n.handover = handover.New(handover.Config{
 		Name: c.Name, Heartbeat: c.Heartbeat, Log: n.log,
@@ -85,7 +85,7 @@ func (n *Node) wireUpkeep() {
 
 // run runs the background work of the subsystems until ctx is done. It is called once Raft has
 // started.
-func (u *upkeep) run(ctx context.Context) {
+func (u *maintenanceSubsystems) run(ctx context.Context) {
 	var wg sync.WaitGroup
 	wg.Go(func() { u.disk.Run(ctx, u.handover.TransferOffFullDisk) })
 	wg.Go(func() { u.memory.Run(ctx) })

@@ -6,4 +6,4 @@ import "time"
 
 // wallClock returns the time of the machine's wall clock, skewed by the duration in the tap file
 // clock-<pid>.
-func wallClock() time.Time { return time.Now().Add(readTapDuration("clock")) }
+func wallClock() time.Time { return time.Now().Add(readInjectedDuration("clock")) }

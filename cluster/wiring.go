@@ -64,7 +64,7 @@ func (n *Node) wireApplier() {
 		OnApplied: n.engine.Applied, OnReplaced: n.onStateReplaced, OnClusterChange: n.onPeersChanged, OnClusterLock: n.lock.Applied, Fatal: n.fail,
 		GetLog:       func(index uint64, l *raft.Log) error { return n.store.GetLog(index, l) },
 		AwaitHistory: func() error { return n.history.AwaitDurable(n.ctx) },
-		ApplyHook:    n.cfg.hooks.applied, RestoreHook: n.cfg.hooks.restored,
+		ApplyHook:    n.cfg.hooks.onApplied, RestoreHook: n.cfg.hooks.onRestored,
 	})
 	n.cfg.Negotiator.SetTokenLookup(func(id trust.Pin) bool {
 		tokens, _ := n.tokens.Get()

@@ -62,8 +62,8 @@ type batchRecord struct {
 	keepResults     int64 // see batch_results.go
 	resultsReleased bool
 
-	maxParentItem uint64        // one more than the highest index in any task's AfterItems
-	chunks        []*batchChunk // the chunks that still contain tasks without records
+	parentIndexLimit uint64        // one more than the highest index in any task's AfterItems
+	chunks           []*batchChunk // the chunks that still contain tasks without records
 }
 
 // batchRequestKey is the idempotency key of a batch. Request ids are scoped to the token that

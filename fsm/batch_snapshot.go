@@ -59,7 +59,7 @@ func encodeBatch(b *batchRecord) *fsmpb.BatchRecord {
 		First: b.first, Total: b.total, Unpacked: b.createdCount,
 		GoneSucceeded: uint64(b.trimmed[Succeeded]), GoneDead: uint64(b.trimmed[Dead]), GoneCancelled: uint64(b.trimmed[Cancelled]),
 		CancelReason: b.cancelReason, CancelledAt: b.cancelledAt, CancelFrom: b.cancelFrom,
-		FollowUp: b.followUp, OnSuccess: b.onSuccess, Widest: b.maxParentItem, Maker: b.creator, KeepsTasks: b.pinsInputs,
+		FollowUp: b.followUp, OnSuccess: b.onSuccess, Widest: b.parentIndexLimit, Maker: b.creator, KeepsTasks: b.pinsInputs,
 		KeepResults: b.keepResults, ResultsReleased: b.resultsReleased,
 	}
 }
@@ -72,7 +72,7 @@ func decodeBatch(r *fsmpb.BatchRecord, epoch uint64) *batchRecord {
 		openedAt: r.OpenedAt, touchedAt: r.TouchedAt, committedAt: r.CommittedAt, finishedAt: r.FinishedAt,
 		first: r.First, total: r.Total, createdCount: r.Unpacked,
 		cancelReason: r.CancelReason, cancelledAt: r.CancelledAt, cancelFrom: r.CancelFrom,
-		followUp: r.FollowUp, onSuccess: r.OnSuccess, maxParentItem: r.Widest, creator: r.Maker, pinsInputs: r.KeepsTasks,
+		followUp: r.FollowUp, onSuccess: r.OnSuccess, parentIndexLimit: r.Widest, creator: r.Maker, pinsInputs: r.KeepsTasks,
 		keepResults: r.KeepResults, resultsReleased: r.ResultsReleased,
 	}
 	b.trimmed[Succeeded] = int64(r.GoneSucceeded)

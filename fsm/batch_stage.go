@@ -121,7 +121,7 @@ func (m *Machine) addChunk(b *batchState, digest uint64, specs []*fsmpb.TaskSpec
 			spec.After = slices.DeleteFunc(spec.After, m.hasSucceeded)
 		}
 		for _, item := range spec.GetAfterItems() {
-			rec.maxParentItem = max(rec.maxParentItem, uint64(item)+1)
+			rec.parentIndexLimit = max(rec.parentIndexLimit, uint64(item)+1)
 		}
 	}
 	ch := newBatchChunk(rec.total, digest, specs)
@@ -163,7 +163,7 @@ func (m *Machine) commitBatch(c *fsmpb.CommitBatch) Result {
 	case b.rec.total != c.GetTotal() || (b.rec.total == 0 && !m.atLevel(feature.EmptyBatches)):
 		r.Outcome = RequestIDConflict
 		return r
-	case b.rec.maxParentItem > b.rec.total:
+	case b.rec.parentIndexLimit > b.rec.total:
 		r.Outcome = NoParent
 		return r
 	case b.rec.total == 0 && !m.canAddFollowUpQueues(b.rec.followUp, b.rec.onSuccess):
@@ -188,7 +188,7 @@ func (m *Machine) commitBatch(c *fsmpb.CommitBatch) Result {
 // findBatchCycle returns the indexes of a batch's tasks that wait for each other in a cycle, or
 // nil.
 func (m *Machine) findBatchCycle(b *batchState) []uint64 {
-	if b.rec.maxParentItem == 0 {
+	if b.rec.parentIndexLimit == 0 {
 		return nil
 	}
 	return m.findCycleWithKeyOrder(int(b.rec.total), func(i int) *fsmpb.TaskSpec { return b.specAt(uint64(i)) })

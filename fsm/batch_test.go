@@ -281,7 +281,7 @@ func TestRetryDeadByTicks(t *testing.T) {
 	w.now += Second
 	again := w.do(assignCmd(1, 1)).Tasks[0]
 	w.do(failCmd("w", die(again))) // the bulk retry must not retry this task again
-	for len(w.m.dead.retries) > 0 {
+	for len(w.m.deadLetters.retries) > 0 {
 		checkMachine(t, w.m)
 		w.do(tickCmd())
 	}
@@ -390,8 +390,8 @@ func TestBulkRetryOfBroadcasts(t *testing.T) {
 		w.do(submitCmd(specs...))
 	}
 	w.do(&fsmpb.Command{Kind: &fsmpb.Command_RetryDead{RetryDead: &fsmpb.RetryDead{Queue: "q"}}})
-	for len(w.m.dead.retries) > 0 {
-		if again := len(w.m.dead.retries[0].Again); again > MaxTransitions {
+	for len(w.m.deadLetters.retries) > 0 {
+		if again := len(w.m.deadLetters.retries[0].Again); again > MaxTransitions {
 			t.Fatalf("%d are remembered, want those of one entry at most", again)
 		}
 		w.now += Second

@@ -191,9 +191,9 @@ func (x *blobTable) attemptOwns(t *Task, refs ...string) bool {
 	return true
 }
 
-// attemptOwnsCalls reports whether t's current attempt has uploaded all blobs of the child tasks
+// attemptOwnsChildBlobs reports whether t's current attempt has uploaded all blobs of the child tasks
 // that the waits start.
-func (x *blobTable) attemptOwnsCalls(t *Task, waits []*fsmpb.Park) bool {
+func (x *blobTable) attemptOwnsChildBlobs(t *Task, waits []*fsmpb.Park) bool {
 	return !slices.ContainsFunc(waits, func(p *fsmpb.Park) bool {
 		return !x.attemptOwns(t, record.BlobRefs(record.BlobsFromSpec(p.GetCall()))...)
 	})
@@ -223,7 +223,7 @@ type BlobUsage struct {
 
 // BlobUsage returns the storage that blobs use.
 func (m *Machine) BlobUsage() BlobUsage {
-	return BlobUsage{m.blobs.usedBytes, m.blobs.limitBytes(), m.blobs.rejectedUploads, m.admission.starts.countHeldForBlobs()}
+	return BlobUsage{m.blobs.usedBytes, m.blobs.limitBytes(), m.blobs.rejectedUploads, m.admission.startLimits.countHeldForBlobs()}
 }
 
 // Blobs yields the records of the blobs and of the uploads in progress, oldest first. The caller

@@ -11,10 +11,10 @@ import (
 // than the queue in need loses no tasks, because a full archive would not retain their values. Dead
 // letters, and the tasks that they need for a retry, are never evicted.
 
-// evictionKey returns a finished task's key in the eviction lists, or false if the task does not
+// blobEvictionKey returns a finished task's key in the eviction lists, or false if the task does not
 // belong there. A task that is retained for a retry is listed too, because its workflow or batch
 // may be cancelled later.
-func evictionKey(t *Task, class recordClass) (_ index.Key, ok bool) {
+func blobEvictionKey(t *Task, class recordClass) (_ index.Key, ok bool) {
 	if t.Extras.IsPlain() || (t.Blobs() == nil && len(t.Steps().OwnedBlobs()) == 0) {
 		return index.Key{}, false
 	}
@@ -22,29 +22,29 @@ func evictionKey(t *Task, class recordClass) (_ index.Key, ok bool) {
 	if len(t.OutcomeBlobs()) > 0 {
 		key.At = base.AddTime(key.At, KeepResultBlob)
 	}
-	return key, class == ordinaryRecord || (class == retryInput && (t.Extras.Called || t.Extras.Batch != 0))
+	return key, class == ordinaryRecord || (class == keptForRetry && (t.Extras.Called || t.Extras.Batch != 0))
 }
 
 // addEvictable adds a finished task to the eviction lists, if it belongs there.
 func (x *blobTable) addEvictable(t *Task, class recordClass) {
-	if key, ok := evictionKey(t, class); ok {
+	if key, ok := blobEvictionKey(t, class); ok {
 		x.ensureEvictionLists(t.Queue)[class].Add(key)
-		x.addEvictableLevel5(t, class, key)
+		x.addClusterWideEvictable(t, class, key)
 	}
 }
 
 // removeEvictable is the inverse of addEvictable.
 func (x *blobTable) removeEvictable(t *Task, class recordClass) {
-	key, ok := evictionKey(t, class)
+	key, ok := blobEvictionKey(t, class)
 	if !ok {
 		return
 	}
 	lists := x.ensureEvictionLists(t.Queue)
 	lists[class].Remove(key)
-	if lists[ordinaryRecord].Len()+lists[retryInput].Len() == 0 {
+	if lists[ordinaryRecord].Len()+lists[keptForRetry].Len() == 0 {
 		delete(x.evictable, t.Queue)
 	}
-	x.removeEvictableLevel5(t, class, key)
+	x.removeClusterWideEvictable(t, class, key)
 }
 
 // evictionLists holds the finished tasks that may be evicted to free their blobs. It has one list
@@ -100,7 +100,7 @@ func (m *Machine) nextEvictionVictim(queue string, bytes int64) *Task {
 // listed task to the task that must be removed to free it. Each listed task that is examined costs
 // one unit of the entry's budget.
 func (m *Machine) firstEvictionVictim(lists *evictionLists, victimFor func(listed uint64) *Task) *Task {
-	for _, class := range []recordClass{ordinaryRecord, retryInput} {
+	for _, class := range []recordClass{ordinaryRecord, keptForRetry} {
 		for it := range lists[class].From(index.Key{}) {
 			if it.At > m.now || m.budget <= 0 {
 				break
@@ -133,7 +133,7 @@ func (m *Machine) evictionVictimFor(id uint64) *Task {
 // retains the task.
 func (m *Machine) retainingTask(id uint64) *Task {
 	t, _ := m.tasks.Get(id)
-	for m.recordClassOf(t) == retryInput && t.IsChild() {
+	for m.recordClassOf(t) == keptForRetry && t.IsChild() {
 		t, _ = m.tasks.Get(t.Extras.Follows)
 		if t == nil || t.State != Cancelled {
 			return nil
@@ -145,7 +145,7 @@ func (m *Machine) retainingTask(id uint64) *Task {
 // isKeptForCancelledBatch reports whether t is retained for a retry only because of the callback of
 // a cancelled batch.
 func (m *Machine) isKeptForCancelledBatch(t *Task) bool {
-	if m.recordClassOf(t) != retryInput || t.Extras.IsPlain() || m.retention.pinnedTasks[t.ID].strongest() != noPin {
+	if m.recordClassOf(t) != keptForRetry || t.Extras.IsPlain() || m.retention.pinnedTasks[t.ID].strongest() != noPin {
 		return false
 	}
 	b := m.batches.states[t.Extras.Batch]

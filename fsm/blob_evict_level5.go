@@ -5,20 +5,20 @@ import "github.com/taskraft/taskraft/fsm/internal/index"
 // Below level 6, all queues share one limit for blobs, the uploads of attempts can be rejected too,
 // and the oldest evictable task of any queue is evicted first.
 
-func (x *blobTable) addEvictableLevel5(t *Task, class recordClass, key index.Key) {
+func (x *blobTable) addClusterWideEvictable(t *Task, class recordClass, key index.Key) {
 	if class == ordinaryRecord || t.Extras.Called {
 		x.allEvictable[class].Add(key)
 	}
 }
 
-func (x *blobTable) removeEvictableLevel5(t *Task, class recordClass, key index.Key) {
+func (x *blobTable) removeClusterWideEvictable(t *Task, class recordClass, key index.Key) {
 	if class == ordinaryRecord || t.Extras.Called {
 		x.allEvictable[class].Remove(key)
 	}
 }
 
-// admitBlobLevel5 implements admitBlob below level 6.
-func (m *Machine) admitBlobLevel5(bytes int64, fromAttempt bool) bool {
+// admitBlobWithoutShares implements admitBlob below level 6.
+func (m *Machine) admitBlobWithoutShares(bytes int64, fromAttempt bool) bool {
 	limit := m.blobs.limitBytes()
 	if fromAttempt {
 		limit += limit / 4

@@ -121,10 +121,10 @@ func (x *blobTable) fitsShare(queue string, bytes int64) bool {
 	return x.accounts.chargedBytes(queue)+bytes <= x.shareBytes(queue)
 }
 
-// fitsReserve reports whether a queue's attempts can add the given number of bytes without the
+// fitsShareWithReserve reports whether a queue's attempts can add the given number of bytes without the
 // queue being throttled. Attempts may exceed the queue's share by a quarter of the limit, so that a
 // full backlog drains at full speed.
-func (x *blobTable) fitsReserve(queue string, bytes int64) bool {
+func (x *blobTable) fitsShareWithReserve(queue string, bytes int64) bool {
 	total := x.accounts.chargedBytes(queue) + bytes
 	return total == 0 || total <= x.shareBytes(queue)+x.limitBytes()/4
 }

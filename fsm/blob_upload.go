@@ -60,9 +60,9 @@ func (m *Machine) openBlob(c *fsmpb.OpenBlob) Result {
 func (m *Machine) admitBlob(queue string, bytes int64, fromAttempt bool) bool {
 	switch {
 	case !m.atLevel(feature.Shares):
-		return m.admitBlobLevel5(bytes, fromAttempt)
+		return m.admitBlobWithoutShares(bytes, fromAttempt)
 	case fromAttempt:
-		return m.evictUntilFits(queue, bytes, m.blobs.fitsReserve) || !base.Mutated("S51")
+		return m.evictUntilFits(queue, bytes, m.blobs.fitsShareWithReserve) || !base.Mutated("S51")
 	}
 	return bytes <= m.blobs.limitBytes() && m.evictUntilFits(queue, bytes, m.blobs.fitsShare)
 }

@@ -50,7 +50,7 @@ func (m *Machine) extendTargetDeadline(q *queueState, old *Task, until int64) {
 // even when all other slots are in use.
 func (m *Machine) startTarget(s *sessionState) []*Task {
 	for len(m.broadcasts.readyTargets) > 0 && m.budget > 0 {
-		q, t := m.nextTarget(s)
+		q, t := m.nextBroadcastTarget(s)
 		if t == nil {
 			return nil
 		}
@@ -67,9 +67,9 @@ func (m *Machine) startTarget(s *sessionState) []*Task {
 	return nil
 }
 
-// nextTarget returns the first target that may start in the session now.
-func (m *Machine) nextTarget(s *sessionState) (q *queueState, t *Task) {
-	if s.targets > 0 || s.solo > 0 || s.rec.Draining || s.rec.Ending != CauseNone || (base.Mutated("B3") && s.freeSlots() == 0) {
+// nextBroadcastTarget returns the first target that may start in the session now.
+func (m *Machine) nextBroadcastTarget(s *sessionState) (q *queueState, t *Task) {
+	if s.targets > 0 || s.soloAttempts > 0 || s.rec.Draining || s.rec.Ending != CauseNone || (base.Mutated("B3") && s.freeSlots() == 0) {
 		return nil, nil
 	}
 	ready := m.broadcasts.readyTargets[s.rec.Worker]
@@ -95,7 +95,7 @@ func (m *Machine) CanStartTarget(session uint64) bool {
 	if s == nil {
 		return false
 	}
-	_, t := m.nextTarget(s)
+	_, t := m.nextBroadcastTarget(s)
 	return t != nil
 }
 

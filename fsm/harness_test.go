@@ -220,9 +220,9 @@ func dumpIndexes(m *Machine) indexDump {
 		Pairs: map[uint64][]string{}, Weighted: map[uint64]bool{},
 		Abilities: map[uint64]string{},
 		Held:      map[string][][2]uint64{}, Lost: map[string][][2]uint64{}, Alone: map[uint64]int{},
-		Due: collectKeys(&m.due), Timeouts: collectKeys(&m.timeouts), Names: slices.Concat(dumpDueNames(m), dumpDueQueues(m)), Large: m.retention.largeQueues.Items(), Fires: m.schedules.byPlanTime.Items(), Fired: map[string][]uint64{}, Clearing: m.sessions.clearing.Keys(), MakeRoom: m.sessions.makingRoom.Keys(), Taken: map[uint64][]uint64{}, Ends: m.sessions.ending.Keys(), NextDue: m.NextDue(),
+		Due: collectKeys(&m.due), Timeouts: collectKeys(&m.timeouts), Names: slices.Concat(dumpDueNames(m), dumpDueQueues(m)), Large: m.retention.highLimitQueues.Items(), Fires: m.schedules.byPlanTime.Items(), Fired: map[string][]uint64{}, Clearing: m.sessions.clearingForSoloTask.Keys(), MakeRoom: m.sessions.reservingResources.Keys(), Taken: map[uint64][]uint64{}, Ends: m.sessions.ending.Keys(), NextDue: m.NextDue(),
 		Batches: map[uint64][Cancelled + 1]int64{}, BatchIDs: m.batches.byRequest, Tokens: dumpTokenIndexes(m), BatchDue: collectKeys(&m.batches.due), ResultsDue: collectKeys(&m.batches.resultsDue), Busy: m.batches.active.Keys(), Staged: m.batches.staged,
-		Kids: map[uint64][]uint64{}, Notifying: map[uint64][]uint64{}, Waits: m.dependencies.pendingParents, Packed: map[string]int64{}, Dead: map[uint64][]index.Key{}, DeadIDs: m.dead.groupOfTask.Keys(),
+		Kids: map[uint64][]uint64{}, Notifying: map[uint64][]uint64{}, Waits: m.dependencies.pendingParents, Packed: map[string]int64{}, Dead: map[uint64][]index.Key{}, DeadIDs: m.deadLetters.groupOfTask.Keys(),
 		Unique: dumpUniqueKeys(m), Named: maps.Clone(m.dependencies.stagedRefs), Search: dumpSearchSets(m), Sweeping: slices.Clone(m.sweeps.active),
 		Hash: m.Hash(), Dependents: map[uint64][]uint64{}, Users: m.queueUsers, Idle: m.idleQueues.Items(), NamedQueues: m.namedQueueCount,
 		Pinned: map[string][]uint64{}, Targets: map[uint64][]uint64{}, Pursuing: m.broadcasts.active.Keys(), Late: collectKeys(&m.broadcasts.joinable), Reserved: map[uint64]int{},
@@ -235,7 +235,7 @@ func dumpIndexes(m *Machine) indexDump {
 		x.Children[fmt.Sprint("reserved for ", session)] = fmt.Sprint(slices.Collect(ids.From(0)))
 	}
 	for key, s := range m.childTasks.fanOuts {
-		x.Children[fmt.Sprint(key)] = fmt.Sprint(s.placed, s.unstarted.Keys(), s.held.Keys())
+		x.Children[fmt.Sprint(key)] = fmt.Sprint(s.admittedCount, s.unstarted.Keys(), s.held.Keys())
 	}
 	ids := func(o *index.Sorted) (ids []uint64) {
 		for _, it := range collectKeys(o) {
@@ -251,7 +251,7 @@ func dumpIndexes(m *Machine) indexDump {
 	}
 	for name, q := range m.queueStates {
 		x.Children[name] = fmt.Sprint(q.childLengths)
-		x.Packed[name], x.Left[name] = q.deferred, q.departedKeys
+		x.Packed[name], x.Left[name] = q.deferred, q.drainedKeys
 		x.Packed[name+" targets"] = q.targets.tasks
 		x.Bytes[name+" targets"] = q.targets.bytes
 		x.Packed[name+" beside"] = q.runningBroadcasts
@@ -288,22 +288,22 @@ func dumpIndexes(m *Machine) indexDump {
 				at := fmt.Sprint(at, "/", class.String(), class.child)
 				x.Eligible[at] = c.tasks
 				for of, f := range map[string]*readyList{"beside": &c.shared, "alone": &c.exclusive} {
-					x.Ready[at+"/"+of] = ids(&f.plain)
+					x.Ready[at+"/"+of] = ids(&f.withoutKey)
 					x.Ready[at+"/"+of+"/heads"] = ids(&f.firstPerLane)
 					x.Eligible[at+"/"+of] = f.eligible
 				}
 			}
 		}
 		for _, k := range q.keys {
-			state := keyDump{Held: k.held, AtLimit: k.atLimit}
+			state := keyDump{Held: k.running, AtLimit: k.atLimit}
 			for _, ln := range k.lanes {
 				state.Lanes = append(state.Lanes, ids(&ln.ready))
 			}
 			slices.SortFunc(state.Lanes, slices.Compare)
-			x.Keys[name+"/"+k.name], x.Terminal[name+"/"+k.name+" line"] = state, collectKeys(&k.line)
+			x.Keys[name+"/"+k.name], x.Terminal[name+"/"+k.name+" line"] = state, collectKeys(&k.orderedTasks)
 		}
-		x.Ready[name+" failed firsts"] = slices.Collect(q.failedHeads.From(0))
-		x.Packed[name+" dead firsts"] = q.deadHeadCount
+		x.Ready[name+" failed firsts"] = slices.Collect(q.blockingTasks.From(0))
+		x.Packed[name+" dead firsts"] = q.deadBlockingCount
 	}
 	x.Children["staged bytes"] = fmt.Sprint(m.batches.stagedByQueue, m.batches.stagedByCreator)
 	for queue, g := range m.requests.groups {
@@ -315,7 +315,7 @@ func dumpIndexes(m *Machine) indexDump {
 	}
 	for id, s := range m.sessions.states {
 		x.Held[s.rec.Worker+"/"+string(rune('0'+id))] = pairs(&s.held)
-		x.Alone[id] = s.solo
+		x.Alone[id] = s.soloAttempts
 		x.Pairs[id] = s.labelKeys
 		x.Weighted[id] = s.weighted
 		x.Abilities[id] = s.capabilities.Key()
@@ -338,7 +338,7 @@ func dumpIndexes(m *Machine) indexDump {
 	for id, b := range m.batches.states {
 		x.Batches[id] = b.counts
 	}
-	m.dead.groups.Scan(func(key uint64, g *deadGroupIndex) bool {
+	m.deadLetters.groups.Scan(func(key uint64, g *deadGroupIndex) bool {
 		x.Dead[key] = collectKeys(&g.tasks)
 		return true
 	})
@@ -395,7 +395,7 @@ func dumpDueNames(m *Machine) []dueName {
 		all.Set(name)
 	}
 	for _, g := range m.requests.groups {
-		for number := range g.free.All {
+		for number := range g.expirable.All {
 			r := m.requests.Head(number)
 			if _, twice := all.Set(dueName{r.expiry(g.window), dueRequest, r.id}); twice {
 				panic("a request id is due twice")
@@ -468,7 +468,7 @@ func recountTasks(tb reporter, m *Machine) {
 		last = t.ID
 		if !t.State.Terminal() {
 			live[t.Queue] += int64(len(t.Payload)) + record.InputBlobBytes(t.Blobs())
-			if m.hasAttemptSinceLevel6(t) {
+			if m.lastAttemptEndedSinceLevel6(t) {
 				live[t.Queue] += int64(len(t.Result)) + record.BlobSize(t.Blobs().GetResult())
 			}
 			for _, ref := range t.Steps().OwnedBlobs() {
@@ -523,7 +523,7 @@ func recountTasks(tb reporter, m *Machine) {
 		if q.LiveBytes != live[q.Name] {
 			tb.Fatalf("queue %s says %d bytes live, recount %d", q.Name, q.LiveBytes, live[q.Name])
 		}
-		if q.Counts != counts[q.Name] || q.SubmittedTotal+uint64(m.queueStates[q.Name].rec.netMoved) != total[q.Name]+q.TrimmedTotal {
+		if q.Counts != counts[q.Name] || q.SubmittedTotal+uint64(m.queueStates[q.Name].rec.netTasksMovedIn) != total[q.Name]+q.TrimmedTotal {
 			tb.Fatalf("queue %s says %v, %d submitted, %d trimmed; recount %v, %d",
 				q.Name, q.Counts, q.SubmittedTotal, q.TrimmedTotal, counts[q.Name], total[q.Name])
 		}
@@ -567,7 +567,7 @@ func dumpSearchSets(m *Machine) map[string][]uint64 {
 			}
 		}
 	}
-	m.dead.groups.Scan(func(key uint64, g *deadGroupIndex) bool {
+	m.deadLetters.groups.Scan(func(key uint64, g *deadGroupIndex) bool {
 		add("group "+strconv.FormatUint(key, 16), &g.ids)
 		return true
 	})
@@ -609,7 +609,7 @@ func checkParents(tb reporter, m *Machine, t *Task) {
 func checkHeldCall(tb reporter, m *Machine, t *Task) {
 	tb.Helper()
 	if m.atLevel(5) {
-		if f := t.Extras.FanOut; f == nil || (m.childTasks.fanOuts[fanOutKey{t.Extras.Follows, f.Group}].placed == 0 && !m.HasPendingWork()) {
+		if f := t.Extras.FanOut; f == nil || (m.childTasks.fanOuts[fanOutKey{t.Extras.Follows, f.Group}].admittedCount == 0 && !m.HasPendingWork()) {
 			tb.Fatalf("S37: task %d is held although no task of its fan-out has a place", t.ID)
 		}
 		return

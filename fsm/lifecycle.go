@@ -274,7 +274,7 @@ func (m *Machine) addTarget(q *queueState, t *Task, worker string) {
 // startAttempt assigns a Ready task to a session under a new fence, and returns the new record. An
 // older fence that was still redeemable becomes void.
 func (m *Machine) startAttempt(s *sessionState, q *queueState, old *Task, solo bool) *Task {
-	m.emitVoidIfRedeemable(old)
+	m.emitVoidForLostAttempt(old)
 	if !base.Mutated("M6") || old.Attempts == 0 {
 		m.lastFence++ // S6: a fence is never reused
 	}
@@ -344,23 +344,23 @@ func (m *Machine) completeAttempt(q *queueState, old *Task, c *fsmpb.Completion)
 
 // failureReport is a worker's report that a valid attempt has failed.
 type failureReport struct {
-	verb        Verb
-	digest      uint64
-	err         string
-	permanent   bool
-	snooze      bool
-	elsewhere   bool
-	retryAfter  int64
-	result      []byte
-	blob        string
-	contentType string
+	verb           Verb
+	digest         uint64
+	err            string
+	permanent      bool
+	snooze         bool
+	retryElsewhere bool
+	retryAfter     int64
+	result         []byte
+	blob           string
+	contentType    string
 }
 
 // failAttempt finishes an attempt without success. The task is retried after a delay, unless the
 // failure is permanent or this was its last attempt (S8).
 func (m *Machine) failAttempt(q *queueState, old *Task, f failureReport) {
 	t, cause := *old, CauseFailed
-	if f.elsewhere && m.avoidSession(q, &t) && f.permanent {
+	if f.retryElsewhere && m.avoidSession(q, &t) && f.permanent {
 		t.EndAttempt(EndedAttempt{Cause: CauseReleased, Verb: f.verb, Digest: f.digest, At: m.now, Error: f.err})
 		m.requeue(q, old, &t, CauseReleased)
 		return
@@ -404,7 +404,7 @@ func (m *Machine) handBack(q *queueState, old *Task, c *fsmpb.Handback) {
 	switch HandbackReason(c.GetReason()) {
 	case HandbackCannotRun:
 		cause = CauseCannot
-		m.learnProgram(q, &t, c.GetProgram())
+		m.setMissingProgram(q, &t, c.GetProgram())
 		m.sessions.rejectClass(m.sessions.states[old.Session], t.Class())
 	case HandbackUnwell:
 		cause = CauseUnwell
@@ -536,7 +536,7 @@ func (m *Machine) restoreAttempt(s *sessionState, q *queueState, old *Task) {
 
 // voidRedeemable voids the redeemable fence of a Ready task. The task stays in its queue.
 func (m *Machine) voidRedeemable(q *queueState, old *Task) {
-	m.emitVoidIfRedeemable(old)
+	m.emitVoidForLostAttempt(old)
 	t := *old
 	t.ClearAttempt()
 	m.put(q, old, &t)
@@ -554,7 +554,7 @@ func (m *Machine) cancelTask(q *queueState, old *Task, reason string) {
 		m.startStopping(q, old, &t, CauseCancelled, reason)
 		return
 	}
-	m.emitVoidIfRedeemable(old)
+	m.emitVoidForLostAttempt(old)
 	t.ClearAttempt()
 	m.finishTask(q, old, &t, Cancelled, CauseCancelled, reason)
 }
@@ -578,7 +578,7 @@ func (m *Machine) cancelBroadcast(q *queueState, old *Task, reason string) {
 // killTask makes a task Dead that is not running on any worker. It is then retained like a task
 // whose attempts have failed.
 func (m *Machine) killTask(q *queueState, old *Task, reason string) {
-	m.emitVoidIfRedeemable(old)
+	m.emitVoidForLostAttempt(old)
 	t := *old
 	t.ClearAttempt()
 	m.finishTask(q, old, &t, Dead, CauseCancelled, reason)
@@ -597,9 +597,9 @@ func (m *Machine) retryTask(q *queueState, old *Task, opts retryOptions) {
 	if opts.held || (!opts.atOnce && m.waitForParentsAgain(&t)) {
 		t.State = Scheduled
 	}
-	m.holdRequest(&t)
+	m.preventRequestExpiry(&t)
 	m.sweeps.removeTask(t.ID)
-	m.childTasks.visits.Delete(t.ID)
+	m.childTasks.pendingVisits.Delete(t.ID)
 	if t.Extras != nil && t.Extras.Batch != 0 {
 		m.reopenBatch(&t)
 	}
@@ -641,7 +641,7 @@ func (m *Machine) retryTarget(q *queueState, target *Task) int64 {
 		m.sweeps.removeTask(t.ID)
 		t.State = Running
 		t.Attempt = &Attempt{StartedAt: m.now, Deadline: until}
-		m.holdRequest(&t)
+		m.preventRequestExpiry(&t)
 		defer m.emit(Event{Kind: TaskReady, Task: &t})
 	}
 	m.put(q, old, &t)
@@ -732,7 +732,7 @@ func (m *Machine) finishTask(q *queueState, old, t *Task, s State, cause Cause, 
 	}
 	m.put(q, old, t)
 	m.emit(Event{Kind: TaskFinished, Cause: cause, Task: t, Fence: old.Fence, Session: old.Session})
-	m.freeRequest(t)
+	m.allowRequestExpiry(t)
 	m.onParentFinished(t)
 	m.onRunFinished(t)
 	if !t.Extras.IsPlain() && t.Extras.Follows != 0 {
@@ -756,9 +756,9 @@ func (m *Machine) emitVoid(t *Task, cause Cause) {
 	m.emit(Event{Kind: AttemptVoid, Cause: cause, Task: t, Fence: t.Fence, Session: t.Session})
 }
 
-// emitVoidIfRedeemable emits the event that t's redeemable fence has become void, if t has such a
+// emitVoidForLostAttempt emits the event that t's redeemable fence has become void, if t has such a
 // fence.
-func (m *Machine) emitVoidIfRedeemable(t *Task) {
+func (m *Machine) emitVoidForLostAttempt(t *Task) {
 	if t.Redeemable {
 		m.emitVoid(t, t.Ended[len(t.Ended)-1].Cause)
 	}

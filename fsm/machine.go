@@ -31,7 +31,7 @@ type Machine struct {
 	removedQueueTotals queueTotals // the counters of queues that have been removed
 	unnamedQueueTotals queueTotals // see queue_named.go
 	archive            Archive
-	level6From         int64 // see task_weight.go
+	level6UpgradeTime  int64 // see task_weight.go
 	hashChain, hashSum base.Hash
 
 	// The tables that all subjects use. Snapshot copies them in constant time. Tasks, requests and
@@ -50,7 +50,7 @@ type Machine struct {
 	blobs        blobTable
 	broadcasts   broadcastIndex
 	childTasks   childTaskState
-	dead         deadLetterTable
+	deadLetters  deadLetterTable
 	dependencies dependencyGraph
 	retention    retentionState
 	schedules    scheduleTable
@@ -116,7 +116,7 @@ func New() *Machine {
 		blobs:        newBlobTable(),
 		broadcasts:   newBroadcastIndex(),
 		childTasks:   newChildTaskState(),
-		dead:         newDeadLetterTable(),
+		deadLetters:  newDeadLetterTable(),
 		dependencies: newDependencyGraph(),
 		retention:    newRetentionState(),
 		schedules:    newScheduleTable(),
@@ -151,12 +151,12 @@ func (m *Machine) Apply(index, term uint64, e *Entry) *Applied {
 	m.entryBuffers.reset()
 	m.budget = MaxTransitions
 	accesses := m.tasks.Accesses()
-	m.childTasks.visited, m.childTasks.balanced = 0, 0
+	m.childTasks.visitCount, m.childTasks.rebalanceCount = 0, 0
 	previousEvents := len(m.events)
 	m.events = slices.Grow(m.events[:0], expectedEvents(e))
 	if m.refillingKeys.Len() > 0 {
 		m.commandIndex = 0
-		m.openThrottledKeys()
+		m.unblockThrottledKeys()
 	}
 	a.Results = make([]Result, len(e.Commands))
 	for i, c := range e.Commands {
@@ -188,7 +188,7 @@ func (m *Machine) TaskAccesses() int { return m.taskAccesses }
 // CascadeProgress returns how much work the last entry has done on cascades: the number of child
 // tasks that it has visited, and the number that have gained or lost a place in their fan-out.
 func (m *Machine) CascadeProgress() (visits, places int) {
-	return m.childTasks.visited, m.childTasks.balanced
+	return m.childTasks.visitCount, m.childTasks.rebalanceCount
 }
 
 // spendBudget charges transitions to the entry's budget from level 5 on. Below that level, the work
@@ -203,7 +203,7 @@ func (m *Machine) spendBudget(transitions int) {
 // dependents and schedules. Later ticks do the work that exceeds the entry's budget.
 func (m *Machine) propagateChanges() {
 	for len(m.childTasks.work)+len(m.schedules.finishedRuns) > 0 || (m.dependencies.endedParents.Len()+m.childTasks.unbalanced.Len() > 0 && m.budget > 0) {
-		m.settleCalls()
+		m.runChildTaskActions()
 		m.balanceFanOuts()
 		m.notifyChildren()
 		m.processFinishedRuns()
@@ -347,7 +347,7 @@ func (m *Machine) executeCommand(c *fsmpb.Command) Result {
 	case *fsmpb.Command_ReleaseAttachments:
 		return m.releaseAttachments(k.ReleaseAttachments)
 	default:
-		return m.applyNextLevel(c)
+		return m.applyVNextCommand(c)
 	}
 }
 

@@ -45,7 +45,7 @@ const (
 	// A step that has already had its effect is recorded even if it exceeds the limits, up to this
 	// margin. Workers check the limits before they start a step, but cannot know what else arrives
 	// while the step runs.
-	stepSlack             = 1000
+	stepLimitMargin       = 1000
 	maxInlineHistoryBytes = MaxStepBytes + 1<<20
 
 	// partsPerTransition is the number of steps, waits or parents of a task whose traversal costs

@@ -2,9 +2,9 @@ package fsm
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
-	"slices"
 	"testing"
 	"unicode/utf8"
 

@@ -8,7 +8,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// applyNextLevel applies the commands that only the build tag vnext adds.
-func (m *Machine) applyNextLevel(c *fsmpb.Command) Result {
+// applyVNextCommand applies the commands that only the build tag vnext adds.
+func (m *Machine) applyVNextCommand(c *fsmpb.Command) Result {
 	panic(fmt.Sprintf("command of kind %T", c.Kind))
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-func (m *Machine) applyNextLevel(c *fsmpb.Command) Result {
+func (m *Machine) applyVNextCommand(c *fsmpb.Command) Result {
 	k, ok := c.Kind.(*fsmpb.Command_Led)
 	if !ok {
 		panic(fmt.Sprintf("command of kind %T", c.Kind))

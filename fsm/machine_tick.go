@@ -66,13 +66,13 @@ func (m *Machine) tickOnce(spareBefore int64) {
 		m.handleDueTask(it)
 	}
 	m.continueCapacityReview()
-	m.admitDeferred()
+	m.admitCapacityWaiters()
 	m.balanceFanOuts()
 	m.continueVisits()
 	m.continueRelistings()
 	m.continueFanOutUpgrade()
 	for m.budget > 0 {
-		m.queueDueRequests()
+		m.moveRequestsToDueNames()
 		it, ok := m.nextDueName()
 		if !ok || it.at > m.now {
 			break
@@ -117,13 +117,13 @@ func (m *Machine) continuePendingWork() {
 // HasPendingWork reports whether earlier entries have left work for ticks to continue.
 func (m *Machine) HasPendingWork() bool {
 	return m.admission.hasWork() || m.batches.hasWork() || m.broadcasts.hasWork() || m.childTasks.hasWork() ||
-		m.dead.hasWork() || m.dependencies.hasWork() || m.retention.hasWork() || m.sessions.hasWork() || m.sweeps.hasWork()
+		m.deadLetters.hasWork() || m.dependencies.hasWork() || m.retention.hasWork() || m.sessions.hasWork() || m.sweeps.hasWork()
 }
 
 // nextDueTask returns the task that is due next. It ignores timeouts at or before spareBefore.
-func (m *Machine) nextDueTask(spareBefore int64) (index.Key, bool) {
+func (m *Machine) nextDueTask(skipTimeoutsUpTo int64) (index.Key, bool) {
 	next, ok := m.due.First()
-	it, hasTimeout := m.timeouts.firstAfter(spareBefore)
+	it, hasTimeout := m.timeouts.firstAfter(skipTimeoutsUpTo)
 	if hasTimeout && (!ok || it.Before(next)) {
 		return it, true
 	}
@@ -198,8 +198,8 @@ func (m *Machine) NextDue() int64 { return m.NextDueSparing(0) }
 
 // NextDueSparing is like NextDue for Ticks that skip the timeouts at or before the given time.
 func (m *Machine) NextDueSparing(before int64) int64 {
-	if m.HasPendingWork() || len(m.releasableGrowthHolds()) > 0 ||
-		m.exceedsClusterRetention(ordinaryRecord) || m.exceedsClusterRetention(deadLetter) || m.exceedsClusterRetention(deadDependent) || m.exceedsClusterRetention(retryInput) {
+	if m.HasPendingWork() || len(m.resumableQueues()) > 0 ||
+		m.exceedsClusterRetention(ordinaryRecord) || m.exceedsClusterRetention(deadLetter) || m.exceedsClusterRetention(cancelledDependent) || m.exceedsClusterRetention(keptForRetry) {
 		return m.now
 	}
 	next := int64(0)

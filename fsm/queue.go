@@ -73,9 +73,9 @@ type queueRecord struct {
 	// concurrency key → when its token bucket is full again; see queue_keyrate.go
 	keyFullAt ordered.Map[string, int64]
 
-	deadEvicted   uint64 // see Queue.DeadEvicted
-	deadEvictedAt int64
-	netMoved      int64 // tasks moved into the queue, minus tasks moved out of it
+	deadEvicted     uint64 // see Queue.DeadEvicted
+	deadEvictedAt   int64
+	netTasksMovedIn int64 // tasks moved into the queue, minus tasks moved out of it
 
 	retentionPaused bool // see pauseRetention
 }
@@ -92,7 +92,7 @@ type queueState struct {
 	keyRate         tokenRate
 	ageing          int64
 	fairShare       bool                     // concurrency keys take turns; see queue_fairshare.go
-	departedKeys    map[priorityKey]struct{} // keys that still have a turn, but no waiting tasks
+	drainedKeys     map[priorityKey]struct{} // keys that still have a turn, but no waiting tasks
 
 	unrestricted      readyPool             // ready tasks that require no labels and no resources
 	pools             map[string]*readyPool // the other ready tasks, by poolKey
@@ -101,26 +101,26 @@ type queueState struct {
 	keys              map[string]*concurrencyKey
 	eligible          int // ready tasks that the limits per key allow to start
 	restricted        int // the eligible tasks that require labels or resources
-	surplus           int // how far eligible overstates the keys' limits, because each lane of a key is counted separately
+	eligibleOvercount int // how far eligible overstates the keys' limits, because each lane of a key is counted separately
 	throttledKeyCount int // keys whose tasks wait for a rate token
-	gains             uint64
+	eligibleIncreases uint64
 
-	ordering      Ordering    // see queue_order.go
-	failedHeads   index.IDSet // the first tasks of keys' lines that have failed
-	deadHeadCount int64       // how many of failedHeads are Dead
+	ordering          Ordering    // see queue_order.go
+	blockingTasks     index.IDSet // the first tasks of keys' lines that have failed
+	deadBlockingCount int64       // how many of blockingTasks are Dead
 
-	retained          [numRecordClasses]retentionList
-	blobBytes         [Cancelled + 1]int64 // see Queue.BlobBytes
-	liveBytes         int64                // see Queue.LiveBytes
-	counts            [Cancelled + 1]int64
-	deferred          int64         // tasks of batches that have no records yet; see batch_stage.go
-	ids               index.IDSet   // the ids of all of the queue's tasks
-	largeRetainLimit  int64         // the queue's key in retentionState.largeQueues, or 0 if absent
-	runningBroadcasts int64         // running broadcasts and targets
-	targets           queueLength   // unfinished targets of broadcasts
-	childLengths      []queueLength // unfinished child tasks, by depth, starting at depth 1
-	readByCallers     int64         // see countReadByCaller
-	interned          optionsInterner
+	retained           [numRecordClasses]retentionList
+	blobBytes          [Cancelled + 1]int64 // see Queue.BlobBytes
+	liveBytes          int64                // see Queue.LiveBytes
+	counts             [Cancelled + 1]int64
+	deferred           int64         // tasks of batches that have no records yet; see batch_stage.go
+	ids                index.IDSet   // the ids of all of the queue's tasks
+	largeRetainLimit   int64         // the queue's key in retentionState.highLimitQueues, or 0 if absent
+	runningBroadcasts  int64         // running broadcasts and targets
+	targets            queueLength   // unfinished targets of broadcasts
+	childLengths       []queueLength // unfinished child tasks, by depth, starting at depth 1
+	neededChildResults int64         // see countNeededChildResult
+	interned           optionsInterner
 }
 
 func newQueueState(m *Machine, rec *queueRecord) *queueState {
@@ -144,7 +144,7 @@ func (q *queueState) applySettings() {
 
 // allowedStarts returns how many tasks the queue's own limits allow to start now.
 func (m *Machine) allowedStarts(q *queueState) int {
-	if q.rec.paused || m.admission.isHeldForGrowth(q) {
+	if q.rec.paused || m.admission.isStoppedByShortage(q) {
 		return 0
 	}
 	allowed := q.maxRunning
@@ -167,14 +167,14 @@ func (m *Machine) queueHoldReason(q *queueState) HoldReason {
 	switch {
 	case q.rec.paused:
 		return HeldByPause
-	case m.admission.isHeldForGrowth(q):
+	case m.admission.isStoppedByShortage(q):
 		return m.admission.shortage
 	case q.runningCount() >= q.maxRunning:
 		return HeldByConcurrency
 	case q.rate.interval != 0 && m.availableRateTokens(q) == 0:
 		return HeldByRate
 	case q.eligible > 0 && m.countHeldTasks(q) == q.eligible:
-		return m.admission.starts.newTaskHoldReason(q)
+		return m.admission.startLimits.newTaskHoldReason(q)
 	}
 	return NotHeld
 }
@@ -187,7 +187,7 @@ func (m *Machine) viewQueue(q *queueState) *Queue {
 		TerminalBytes: q.retainedBytes(), LiveBytes: q.liveBytes, SubmittedTotal: q.rec.submitted, TrimmedTotal: q.rec.trimmed,
 		HeldBy: m.queueHoldReason(q), Wanted: m.wantedSlots(q), TrimmedBy: q.rec.trimmedBy, IdleSince: q.rec.idleSince, Named: q.rec.named,
 		DeadEvicted: q.rec.deadEvicted, DeadEvictedAt: q.rec.deadEvictedAt,
-		BlockedKeys: int64(q.failedHeads.Len()), DeadKeys: q.deadHeadCount, RetentionPaused: q.rec.retentionPaused,
+		BlockedKeys: int64(q.blockingTasks.Len()), DeadKeys: q.deadBlockingCount, RetentionPaused: q.rec.retentionPaused,
 		RequestIDs: m.requests.countInQueue(q.rec.name),
 	}
 	v.TrimmedBy[TrimAge] = v.TrimmedTotal - v.TrimmedBy[TrimCount] - v.TrimmedBy[TrimBytes] - v.TrimmedBy[TrimDeleted]

@@ -40,7 +40,7 @@ func (m *Machine) startTasks(s *sessionState, n int) []*Task {
 			heads.refresh(m, s, 0) // a task that finishes may change other queues
 			continue
 		}
-		if m.cancelIfMarked(c.queue, t) || m.visitBeforeStart(t) {
+		if m.cancelIfMarked(c.queue, t) || m.runPendingVisitAffecting(t) {
 			heads.refresh(m, s, 0)
 			continue
 		}
@@ -54,7 +54,7 @@ func (m *Machine) startTasks(s *sessionState, n int) []*Task {
 		assigned = append(assigned, started)
 		m.limitStarts(started)
 		if c.task.ID == s.rec.RoomFor {
-			m.setMakesRoom(s, roomTarget{})
+			m.setReservation(s, reservationSetting{})
 		}
 		if solo || len(assigned) == n {
 			break
@@ -82,13 +82,13 @@ func (m *Machine) chooseTask(s *sessionState, heads []queueHead) taskCandidate {
 		}
 	}
 	best, solo, soloWaits, makeRoom := m.findCandidates(s, heads)
-	m.setMakesRoom(s, makeRoom)
+	m.setReservation(s, makeRoom)
 	if !soloWaits {
-		m.sessions.setClearing(s, false)
+		m.sessions.setClearingForSoloTask(s, false)
 		return best
 	}
 	if s.held.Len() == 0 {
-		m.sessions.setClearing(s, false)
+		m.sessions.setClearingForSoloTask(s, false)
 		if m.startsBefore(s, solo, best) {
 			return solo
 		}
@@ -97,8 +97,8 @@ func (m *Machine) chooseTask(s *sessionState, heads []queueHead) taskCandidate {
 	if s.rec.Clearing {
 		return taskCandidate{}
 	}
-	if m.startsBefore(s, solo, best) && !m.sessions.isClearingFor(solo.queue) {
-		m.sessions.setClearing(s, true)
+	if m.startsBefore(s, solo, best) && !m.sessions.isClearingForSoloTask(solo.queue) {
+		m.sessions.setClearingForSoloTask(s, true)
 		return taskCandidate{}
 	}
 	return best

@@ -24,8 +24,8 @@ const (
 // capacityLine identifies a line of tasks that wait for capacity. Callers that have waited for a
 // rate limit have an empty queue name, and so find capacity.
 type capacityLine struct {
-	queue string
-	depth uint32 // the depth of the child tasks
+	queue      string
+	childDepth uint32 // the depth of the child tasks
 }
 
 // capacityRequest is a task's entry in a line.
@@ -36,21 +36,21 @@ type capacityRequest struct {
 }
 
 func (a capacityRequest) before(b capacityRequest) bool {
-	return cmp.Or(cmp.Compare(a.queue, b.queue), cmp.Compare(a.depth, b.depth), cmp.Compare(a.task, b.task)) < 0
+	return cmp.Or(cmp.Compare(a.queue, b.queue), cmp.Compare(a.childDepth, b.childDepth), cmp.Compare(a.task, b.task)) < 0
 }
 
 // Shortage returns the resource that the leader was low on at the last tick, or NotHeld.
 func (m *Machine) Shortage() HoldReason { return m.admission.shortage }
 
 // DiskExhausted reports whether the leader's disk was nearly full at the last tick.
-func (m *Machine) DiskExhausted() bool { return m.admission.starts.exhausted }
+func (m *Machine) DiskExhausted() bool { return m.admission.startLimits.exhausted }
 
 // childHoldReason returns the reason why a queue cannot admit the added child tasks, or NotHeld if
 // it can.
 func (m *Machine) childHoldReason(line capacityLine, added queueLength, shortage HoldReason) HoldReason {
 	q, total := m.queueStates[line.queue], added
 	if q != nil {
-		total = total.plus(q.lengthAtDepth(line.depth))
+		total = total.plus(q.lengthAtDepth(line.childDepth))
 	}
 	if total.tasks == 1 { // a child that exceeds a limit by itself would wait forever
 		total.bytes = 0
@@ -84,7 +84,7 @@ func (m *Machine) mayDeadlockOnCapacity(caller *Task, queue string) bool {
 		if !caller.IsChild() {
 			break
 		}
-		caller, _ = m.findOpenCall(caller.Extras.Follows, caller.ID)
+		caller, _ = m.findWaitingCaller(caller.Extras.Follows, caller.ID)
 	}
 	return m.isOrdered(queue)
 }
@@ -112,7 +112,7 @@ func (m *Machine) onDeferredChildDeleted(t *Task) {
 	}
 }
 
-// admissionDue returns the time at which admitDeferred has work, or 0 if it has none until a queue
+// admissionDue returns the time at which admitCapacityWaiters has work, or 0 if it has none until a queue
 // gains capacity.
 func (m *Machine) admissionDue() int64 {
 	for r := range m.admission.lineHeads {
@@ -123,9 +123,9 @@ func (m *Machine) admissionDue() int64 {
 	return 0
 }
 
-// admitDeferred lets as many tasks of each line continue as there is capacity for, within the
+// admitCapacityWaiters lets as many tasks of each line continue as there is capacity for, within the
 // entry's budget.
-func (m *Machine) admitDeferred() {
+func (m *Machine) admitCapacityWaiters() {
 	if m.admission.admitAt > m.now {
 		return
 	}

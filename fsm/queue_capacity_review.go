@@ -10,21 +10,21 @@ import "github.com/taskraft/taskraft/fsm/fsmpb"
 // turn of an ordered key.
 func (m *Machine) reviewCapacityWaits(t *Task) {
 	if m.admission.waiting.Len() > 0 && (len(t.Steps().Calls) > 0 || t.Deferral() != nil) && m.mayDeadlockOnCapacity(t, "") {
-		m.admission.beginReview()
+		m.admission.beginDeadlockCheck()
 	}
 }
 
 // continueCapacityReview continues a review within the entry's budget.
 func (m *Machine) continueCapacityReview() {
-	for m.budget > 0 && m.admission.review != nil {
-		cursor := m.admission.review
+	for m.budget > 0 && m.admission.deadlockCursor != nil {
+		cursor := m.admission.deadlockCursor
 		r := m.admission.requestFrom(capacityRequest{capacityLine: capacityLine{cursor.Queue, cursor.Depth}, task: cursor.Task})
 		if r.task == 0 {
-			m.admission.review = nil
+			m.admission.deadlockCursor = nil
 			return
 		}
 		m.budget--
-		m.admission.review = &fsmpb.RoomPlace{Queue: r.queue, Depth: r.depth, Task: r.task + 1}
+		m.admission.deadlockCursor = &fsmpb.RoomPlace{Queue: r.queue, Depth: r.childDepth, Task: r.task + 1}
 		if t, _ := m.tasks.Get(r.task); m.isExemptFromCapacityWait(t) {
 			m.endCapacityWait(t)
 		}

@@ -8,11 +8,11 @@ import (
 // admissionState holds back the work that accepted tasks create, when a queue is full or the leader is low on disk or
 // memory (S35).
 type admissionState struct {
-	shortage HoldReason       // the resource that the leader was low on at the last tick
-	admitAt  int64            // when capacity may be offered again; see Machine.admitDeferred
-	growth   growthLimits     // limits how far follow-ups grow queues during a shortage; see queue_growth.go
-	starts   startLimits      // limits how many tasks a queue without capacity starts; see queue_starts.go
-	review   *fsmpb.RoomPlace // the cursor of the deadlock check in queue_capacity_review.go, or nil; immutable
+	shortage       HoldReason       // the resource that the leader was low on at the last tick
+	admitAt        int64            // when capacity may be offered again; see Machine.admitCapacityWaiters
+	growth         growthLimits     // limits how far follow-ups grow queues during a shortage; see queue_growth.go
+	startLimits    startLimits      // limits how many tasks a queue without capacity starts; see queue_starts.go
+	deadlockCursor *fsmpb.RoomPlace // the cursor of the deadlock check in queue_capacity_review.go, or nil; immutable
 
 	// An index.
 	waiting ordered.Set[capacityRequest] // the tasks that wait for capacity, in one line per queue and depth
@@ -20,9 +20,9 @@ type admissionState struct {
 
 func newAdmissionState() admissionState {
 	return admissionState{
-		growth:  growthLimits{ceilings: ordered.NewMap[string, int64](), holds: ordered.NewMap[string, []string]()},
-		starts:  newStartLimits(),
-		waiting: ordered.NewSet(capacityRequest.before),
+		growth:      growthLimits{ceilings: ordered.NewMap[string, int64](), stoppedQueues: ordered.NewMap[string, []string]()},
+		startLimits: newStartLimits(),
+		waiting:     ordered.NewSet(capacityRequest.before),
 	}
 }
 
@@ -30,13 +30,13 @@ func newAdmissionState() admissionState {
 func (x *admissionState) snapshot(meta *fsmpb.Meta) {
 	meta.Shortage = uint32(x.shortage)
 	meta.AdmitAt = x.admitAt
-	meta.RoomReview = x.review
+	meta.RoomReview = x.deadlockCursor
 	meta.Headroom = x.growth.headroom
-	x.starts.snapshot(meta)
+	x.startLimits.snapshot(meta)
 	for queue, size := range x.growth.ceilings.Scan {
 		meta.Ceilings = append(meta.Ceilings, &fsmpb.QueueCeiling{Queue: queue, Size: size})
 	}
-	for queue, grown := range x.growth.holds.Scan {
+	for queue, grown := range x.growth.stoppedQueues.Scan {
 		meta.Holds = append(meta.Holds, &fsmpb.QueueHold{Queue: queue, Feeds: grown})
 	}
 }
@@ -45,19 +45,19 @@ func (x *admissionState) snapshot(meta *fsmpb.Meta) {
 func (x *admissionState) loadMeta(meta *fsmpb.Meta) {
 	x.shortage = HoldReason(meta.Shortage)
 	x.admitAt = meta.AdmitAt
-	x.review = meta.RoomReview
+	x.deadlockCursor = meta.RoomReview
 	x.growth.headroom = meta.Headroom
-	x.starts.loadMeta(meta)
+	x.startLimits.loadMeta(meta)
 	for _, c := range meta.Ceilings {
 		x.growth.ceilings.Set(c.Queue, c.Size)
 	}
 	for _, h := range meta.Holds {
-		x.growth.holds.Set(h.Queue, h.Feeds)
+		x.growth.stoppedQueues.Set(h.Queue, h.Feeds)
 	}
 }
 
 // hasWork reports whether ticks have to continue a deadlock check.
-func (x *admissionState) hasWork() bool { return x.review != nil }
+func (x *admissionState) hasWork() bool { return x.deadlockCursor != nil }
 
 // indexTask updates the indexes for the change of a task from old to t. Either may be absent.
 func (x *admissionState) indexTask(old, t *Task) {
@@ -95,23 +95,23 @@ func (x *admissionState) hasWaiters(line capacityLine) bool {
 // lineHeads yields the first request of each line.
 func (x *admissionState) lineHeads(yield func(capacityRequest) bool) {
 	for r := x.firstFrom(capacityLine{}); r.task != 0 && yield(r); {
-		r = x.firstFrom(capacityLine{r.queue, r.depth + 1})
+		r = x.firstFrom(capacityLine{r.queue, r.childDepth + 1})
 	}
 }
 
-// isHeldForGrowth reports whether a queue may start no task, because it has grown during a shortage, or its follow-ups
+// isStoppedByShortage reports whether a queue may start no task, because it has grown during a shortage, or its follow-ups
 // have filled another queue.
-func (x *admissionState) isHeldForGrowth(q *queueState) bool {
+func (x *admissionState) isStoppedByShortage(q *queueState) bool {
 	if x.shortage == NotHeld {
 		return false
 	}
-	_, held := x.growth.holds.Get(q.rec.name)
-	return held || x.starts.holdsAll(q)
+	_, held := x.growth.stoppedQueues.Get(q.rec.name)
+	return held || x.startLimits.blocksAllStarts(q)
 }
 
-// beginReview makes ticks check all waiting tasks for deadlocks, starting from the first.
-func (x *admissionState) beginReview() {
+// beginDeadlockCheck makes ticks check all waiting tasks for deadlocks, starting from the first.
+func (x *admissionState) beginDeadlockCheck() {
 	if x.waiting.Len() > 0 {
-		x.review = new(fsmpb.RoomPlace)
+		x.deadlockCursor = new(fsmpb.RoomPlace)
 	}
 }

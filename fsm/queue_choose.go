@@ -23,13 +23,13 @@ type taskCandidate struct {
 
 // queueHead holds the first tasks of one queue for a session. shared is the first task that may run
 // concurrently with others, and exclusive the first that must run alone. Among the tasks that
-// request resources, fitting is the first that fits into the session now, and tooLarge the first
+// request resources, fitting is the first that fits into the session now, and firstTooLarge the first
 // that does not.
 type queueHead struct {
-	queue             *queueState
-	shared, exclusive index.Key
-	index             int // the queue's position in the session's list of queues
-	fitting, tooLarge index.Key
+	queue                       *queueState
+	shared, exclusive           index.Key
+	index                       int // the queue's position in the session's list of queues
+	firstFitting, firstTooLarge index.Key
 }
 
 // findHead fills in h with the first tasks of h.queue for a session.
@@ -37,8 +37,8 @@ func (m *Machine) findHead(s *sessionState, h *queueHead) {
 	q := h.queue
 	h.shared = index.Key{}
 	h.exclusive = index.Key{}
-	h.fitting = index.Key{}
-	h.tooLarge = index.Key{}
+	h.firstFitting = index.Key{}
+	h.firstTooLarge = index.Key{}
 	if q.eligible == 0 {
 		return
 	}
@@ -54,15 +54,15 @@ func (m *Machine) findHead(s *sessionState, h *queueHead) {
 		case len(p.needs) == 0:
 			h.shared = q.earlier(x, h.shared)
 		case s.countFitting(p.needs, 1) > 0:
-			h.fitting = q.earlier(x, h.fitting)
+			h.firstFitting = q.earlier(x, h.firstFitting)
 		default:
-			h.tooLarge = q.earlier(x, h.tooLarge)
+			h.firstTooLarge = q.earlier(x, h.firstTooLarge)
 		}
 	})
 	if !mayStart { // no task can start, but a reservation can begin
 		h.shared = index.Key{}
 		h.exclusive = index.Key{}
-		h.fitting = index.Key{}
+		h.firstFitting = index.Key{}
 	}
 }
 
@@ -87,7 +87,7 @@ func (m *Machine) appendQueueHeads(s *sessionState, to []queueHead) []queueHead 
 //
 // The tasks within each queue are compared first. Keys take turns within a queue, while age decides
 // between queues, so a single pass over all tasks could pick a key out of turn (S24).
-func (m *Machine) findCandidates(s *sessionState, heads []queueHead) (best, solo taskCandidate, soloWaits bool, makeRoom roomTarget) {
+func (m *Machine) findCandidates(s *sessionState, heads []queueHead) (best, solo taskCandidate, soloWaits bool, makeRoom reservationSetting) {
 	hasResources := len(s.rec.Has) > 0
 	var reserved reservation
 	switch {
@@ -97,9 +97,9 @@ func (m *Machine) findCandidates(s *sessionState, heads []queueHead) (best, solo
 		if reserved.queue == nil {
 			reserved = m.newReservation(s, heads)
 		}
-		makeRoom = roomTarget{reserved.queue != nil, reserved.task.ID}
+		makeRoom = reservationSetting{reserved.queue != nil, reserved.task.ID}
 	default:
-		makeRoom.on = m.shouldMakeRoom(s, heads)
+		makeRoom.on = m.shouldReserveResources(s, heads)
 	}
 	reservedNext := hasResources && m.isReservedTaskNext(s, heads, reserved)
 	for i := range heads {
@@ -111,7 +111,7 @@ func (m *Machine) findCandidates(s *sessionState, heads []queueHead) (best, solo
 		case reservedNext:
 			shared = index.Key{}
 		case hasResources && (!makeRoom.on || m.outranksReservation(s, h, reserved)):
-			shared = h.queue.earlier(shared, h.fitting)
+			shared = h.queue.earlier(shared, h.firstFitting)
 		}
 		if c := (taskCandidate{h.queue, shared, h.index}); shared.ID != 0 && m.startsBefore(s, c, best) {
 			best = c
@@ -131,20 +131,20 @@ func (m *Machine) findCandidates(s *sessionState, heads []queueHead) (best, solo
 // firstInPool returns the first shared and the first exclusive task of a pool, among the classes
 // that the session can run.
 func (m *Machine) firstInPool(s *sessionState, q *queueState, p *readyPool) (firstShared, firstExclusive index.Key) {
-	held := m.admission.starts.newTaskHoldReason(q) != NotHeld
+	held := m.admission.startLimits.newTaskHoldReason(q) != NotHeld
 	switch c := p.recent; {
 	case p.tasks == 0:
 		return firstShared, firstExclusive
 	case held:
 	case len(p.inUse) == 1:
 		if s.capabilities.Runs(c.class.Class) {
-			return q.first(&c.shared), q.first(&c.exclusive)
+			return q.firstReady(&c.shared), q.firstReady(&c.exclusive)
 		}
 		return firstShared, firstExclusive
 	case s.capabilities == nil:
 		return q.firstIn(&p.shared), q.firstIn(&p.exclusive)
 	case !s.capabilities.hasFewerClassesThan(&p.classIndex):
-		reads := len(p.inUse) / classesPerRead
+		reads := len(p.inUse) / classChecksPerTaskRead
 		shared, foundShared := m.firstRunnable(s, q, &p.shared, reads)
 		exclusive, foundExclusive := m.firstRunnable(s, q, &p.exclusive, reads)
 		if foundShared && foundExclusive {
@@ -152,15 +152,15 @@ func (m *Machine) firstInPool(s *sessionState, q *queueState, p *readyPool) (fir
 		}
 	}
 	for c := range p.runnableClasses(s.capabilities, held) {
-		firstShared = q.earlier(q.first(&c.shared), firstShared)
-		firstExclusive = q.earlier(q.first(&c.exclusive), firstExclusive)
+		firstShared = q.earlier(q.firstReady(&c.shared), firstShared)
+		firstExclusive = q.earlier(q.firstReady(&c.exclusive), firstExclusive)
 	}
 	return firstShared, firstExclusive
 }
 
-// classesPerRead is the number of classes that can be examined in the time that it takes to read
+// classChecksPerTaskRead is the number of classes that can be examined in the time that it takes to read
 // one task.
-const classesPerRead = 16
+const classChecksPerTaskRead = 16
 
 // firstRunnable is like queueState.firstIn for a merged list and a session that cannot run every
 // class. It has to read tasks to learn their classes. If that would take more than the given number
@@ -231,9 +231,9 @@ const queueStride = 1 << 20
 // turn is served first. A queue that has had no tasks for a while does not catch up.
 func (rec *sessionRecord) queueTurn(queueIndex int) uint64 {
 	if base.Mutated("W5") {
-		return rec.served[queueIndex]
+		return rec.queueTurns[queueIndex]
 	}
-	return max(rec.served[queueIndex], rec.servedAll)
+	return max(rec.queueTurns[queueIndex], rec.currentTurn)
 }
 
 // chargeStart accounts for the start of t. It takes a rate token from the queue and from the task's
@@ -247,8 +247,8 @@ func (m *Machine) chargeStart(s *sessionState, c taskCandidate, t *Task) {
 	if s.weighted {
 		rec := m.sessions.edit(s)
 		at := rec.queueTurn(c.index)
-		rec.servedAll = at
-		rec.served[c.index] = at + queueStride/uint64(min(rec.Queues[c.index].Weight, queueStride))
+		rec.currentTurn = at
+		rec.queueTurns[c.index] = at + queueStride/uint64(min(rec.Queues[c.index].Weight, queueStride))
 	}
 }
 
@@ -260,7 +260,7 @@ func (m *Machine) Demand(queue string, a *Capabilities) Demand {
 		return Demand{Room: math.MaxInt}
 	}
 	d := Demand{
-		Ready: q.eligible, Restricted: q.restricted, Room: m.allowedStarts(q), Gains: q.gains,
+		Ready: q.eligible, Restricted: q.restricted, Room: m.allowedStarts(q), Gains: q.eligibleIncreases,
 		Unfinished: q.unfinishedCount(), Avoiding: q.avoidingPools > 0,
 	}
 	if a != nil {
@@ -269,7 +269,7 @@ func (m *Machine) Demand(queue string, a *Capabilities) Demand {
 			d.Unfinished -= q.countNotRunnable(a)
 		}
 	}
-	if m.admission.starts.newTaskHoldReason(q) != NotHeld { // an upper bound is enough, because Assignable has the final say
+	if m.admission.startLimits.newTaskHoldReason(q) != NotHeld { // an upper bound is enough, because Assignable has the final say
 		d.Ready = min(d.Ready, q.eligible-m.countHeldTasks(q))
 		d.Restricted = min(d.Restricted, d.Ready)
 	}
@@ -303,7 +303,7 @@ func (m *Machine) Assignable(session uint64, limit int) int {
 		return 0
 	}
 	best, solo, soloWaits, makeRoom := m.findCandidates(s, m.appendQueueHeads(s, make([]queueHead, 0, 4)))
-	minResult := int(base.Bit(makeRoom != roomTarget{s.rec.MakesRoom, s.rec.RoomFor}))
+	minResult := int(base.Bit(makeRoom != reservationSetting{s.rec.MakesRoom, s.rec.RoomFor}))
 	switch {
 	case !soloWaits:
 	case s.held.Len() == 0 && m.startsBefore(s, solo, best):
@@ -311,7 +311,7 @@ func (m *Machine) Assignable(session uint64, limit int) int {
 	case s.held.Len() == 0:
 	case s.rec.Clearing:
 		return minResult
-	case m.startsBefore(s, solo, best) && !m.sessions.isClearingFor(solo.queue):
+	case m.startsBefore(s, solo, best) && !m.sessions.isClearingForSoloTask(solo.queue):
 		return 1
 	}
 	if best.queue == nil {
@@ -331,7 +331,7 @@ func (m *Machine) countMatching(s *sessionState, enough int, makeRoom bool) int 
 		if q == nil || q.eligible == 0 {
 			continue
 		}
-		held := m.admission.starts.newTaskHoldReason(q) != NotHeld
+		held := m.admission.startLimits.newTaskHoldReason(q) != NotHeld
 		matching := q.unrestricted.countEligible(s.capabilities, held)
 		q.forEachMatchingPool(s, func(p *readyPool) {
 			switch {

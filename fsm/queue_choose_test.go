@@ -45,7 +45,7 @@ func naiveAssignment(m *Machine, id uint64, n int) (want []uint64, known bool) {
 		return nil, true
 	}
 	c := naiveDispatcher{
-		m: m, s: s, running: map[string]int{}, rateAt: map[string]int64{}, served: slices.Clone(s.rec.served), servedAll: s.rec.servedAll,
+		m: m, s: s, running: map[string]int{}, rateAt: map[string]int64{}, served: slices.Clone(s.rec.queueTurns), servedAll: s.rec.currentTurn,
 		turns: map[tenantKey]int64{}, keyAt: map[tenantKey]int64{},
 		weighted: slices.ContainsFunc(s.rec.Queues, func(q QueueWeight) bool { return q.Weight != s.rec.Queues[0].Weight }),
 	}
@@ -67,7 +67,7 @@ func naiveAssignment(m *Machine, id uint64, n int) (want []uint64, known bool) {
 		switch {
 		case t.State == Ready && len(t.Needs()) > 0 && t.EligibleAt <= m.now-ClearAfter && c.queueIndex(t) >= 0:
 			return nil, false // smaller tasks may be held back for this task
-		case t.State == Ready && len(t.Needs()) > 0 && m.atLevel(feature.Reservations) && m.sessions.makingRoom.Len() > 0:
+		case t.State == Ready && len(t.Needs()) > 0 && m.atLevel(feature.Reservations) && m.sessions.reservingResources.Len() > 0:
 			return nil, false // a reservation may have passed to this task
 		case t.Target() != nil && t.State == Ready && t.Target().Until <= m.now:
 			return nil, false // its expiry may finish its broadcast, and so a batch

@@ -187,12 +187,12 @@ func (f *readyList) unmerge() {
 
 // firstPerPriority yields the first task of each priority, highest priority first.
 func (f *readyList) firstPerPriority(yield func(index.Key) bool) {
-	if f.plain.Len()+f.firstPerLane.Len() == 0 {
+	if f.withoutKey.Len()+f.firstPerLane.Len() == 0 {
 		return
 	}
 	next := index.Key{Priority: math.MaxInt32, At: math.MinInt64}
 	for {
-		a, hasA := f.plain.Next(next)
+		a, hasA := f.withoutKey.Next(next)
 		b, hasB := f.firstPerLane.Next(next)
 		if hasB && (!hasA || b.Before(a)) {
 			a, hasA = b, true
@@ -206,7 +206,7 @@ func (f *readyList) firstPerPriority(yield func(index.Key) bool) {
 
 // firstWithPriority returns the first task with the given priority.
 func (f *readyList) firstWithPriority(priority int32) (index.Key, bool) {
-	a, hasA := f.plain.FirstWithPriority(priority)
+	a, hasA := f.withoutKey.FirstWithPriority(priority)
 	b, hasB := f.firstPerLane.FirstWithPriority(priority)
 	if hasB && (!hasA || b.Before(a)) {
 		return b, true
@@ -254,7 +254,7 @@ func (p *readyPool) firstTasks(q *queueState) [2]index.Key {
 	case 0:
 		return [2]index.Key{}
 	case 1:
-		return [2]index.Key{q.first(&p.recent.shared), q.first(&p.recent.exclusive)}
+		return [2]index.Key{q.firstReady(&p.recent.shared), q.firstReady(&p.recent.exclusive)}
 	default:
 		return [2]index.Key{q.firstIn(&p.shared), q.firstIn(&p.exclusive)}
 	}
@@ -298,7 +298,7 @@ func (s *classIndex) countEligible(a *Capabilities, held bool) (n int) {
 // countHeldTasks returns how many of the queue's eligible tasks wait because the queue is held for
 // lack of capacity.
 func (m *Machine) countHeldTasks(q *queueState) int {
-	if m.admission.starts.newTaskHoldReason(q) == NotHeld {
+	if m.admission.startLimits.newTaskHoldReason(q) == NotHeld {
 		return 0
 	}
 	n := q.unrestricted.countNewTasks()

@@ -120,25 +120,25 @@ func (m *Machine) DeadLossOfQueue(c *fsmpb.SetQueue, now int64) uint64 {
 		return 0
 	}
 	var dead deadLetterLists
-	for class := deadLetter; class <= deadDependent; class++ {
+	for class := deadLetter; class <= cancelledDependent; class++ {
 		for it := range q.retained[class].order.From(index.Key{}) {
 			t, _ := m.tasks.Get(it.ID)
 			m.addDeadLetter(&dead, t, after)
 		}
 	}
-	return m.lossWithClusterLimit(dead.countLost(after, now), m.RetainCount(), q)
+	return m.countLostWithClusterLimit(dead.countLost(after, now), m.RetainCount(), q)
 }
 
 // DeadLossOfRetention returns how many dead letters retention would delete after a SetRetention.
 func (m *Machine) DeadLossOfRetention(c *fsmpb.SetRetention) uint64 {
-	return m.lossWithClusterLimit([2]uint64{}, cmp.Or(c.GetCount(), m.retention.defaultMaxCount()), nil)
+	return m.countLostWithClusterLimit([2]uint64{}, cmp.Or(c.GetCount(), m.retention.defaultMaxCount()), nil)
 }
 
-// lossWithClusterLimit combines the loss of the changed queue, which may be nil, with the effect of
+// countLostWithClusterLimit combines the loss of the changed queue, which may be nil, with the effect of
 // the limit over all queues. The records of other queues whose retention is paused count towards
 // that limit, but are not deleted.
-func (m *Machine) lossWithClusterLimit(queueLoss [2]uint64, limit uint64, changed *queueState) (lost uint64) {
-	for i, class := range [...]recordClass{deadLetter, deadDependent} {
+func (m *Machine) countLostWithClusterLimit(queueLoss [2]uint64, limit uint64, changed *queueState) (lost uint64) {
+	for i, class := range [...]recordClass{deadLetter, cancelledDependent} {
 		all, paused := uint64(m.retention.counts[class]), uint64(0)
 		m.queues.Scan(func(name string, rec *queueRecord) bool {
 			if rec.retentionPaused && m.queueStates[name] != changed {
@@ -159,7 +159,7 @@ func (m *Machine) DeadLossAt(level uint16, now int64) map[string]uint64 {
 	for _, state := range [...]State{Dead, Cancelled} {
 		for id := range m.searchIndex.InState(state).From(0) {
 			t, _ := m.tasks.Get(id)
-			if t.Target() != nil || (state == Cancelled && !wasCancelledWithParent(t)) || m.recordClassOf(t) == neededRecord {
+			if t.Target() != nil || (state == Cancelled && !wasCancelledWithParent(t)) || m.recordClassOf(t) == pinnedRecord {
 				continue
 			}
 			if dead[t.Queue] == nil {

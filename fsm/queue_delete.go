@@ -37,8 +37,8 @@ func (m *Machine) deleteQueue(c *fsmpb.DeleteQueue) Result {
 	if unfinished+schedules > 0 || (records > 0 && !c.GetRecords()) {
 		return Result{Outcome: QueueInUse, IDs: []uint64{unfinished, schedules, records}}
 	}
-	if q.readByCallers > 0 && m.atLevel(feature.OwnedResults) {
-		return Result{Outcome: QueueInUse, IDs: []uint64{0, 0, 0, uint64(q.readByCallers)}}
+	if q.neededChildResults > 0 && m.atLevel(feature.OwnedResults) {
+		return Result{Outcome: QueueInUse, IDs: []uint64{0, 0, 0, uint64(q.neededChildResults)}}
 	}
 	if erase {
 		m.eraseQueue(name)

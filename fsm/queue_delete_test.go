@@ -48,7 +48,7 @@ func newMachineWithPinnedInput(t *testing.T, batches int) *testMachine {
 	w.do(assignCmd(1, 1))
 	w.do(completeCmd("w1/a", &fsmpb.Completion{Task: parent, Fence: w.task(parent).Fence}))
 	w.do(killCmd("", child))
-	if class := w.m.recordClassOf(w.task(parent)); class != retryInput {
+	if class := w.m.recordClassOf(w.task(parent)); class != keptForRetry {
 		t.Fatalf("the parent is in list %d, want it kept for a retry", class)
 	}
 	for range batches {

@@ -74,7 +74,7 @@ func (q *queueState) readyListKey(k *concurrencyKey, it index.Key) index.Key {
 
 // joinRounds gives a key its first turn at a priority, unless it already has a turn.
 func (q *queueState) joinRounds(k *concurrencyKey, priority int32) {
-	delete(q.departedKeys, priorityKey{priority, k.name})
+	delete(q.drainedKeys, priorityKey{priority, k.name})
 	i, found := q.rec.findRounds(priority)
 	if found {
 		if _, has := q.rec.rounds[i].turns.Get(k.name); has {
@@ -105,28 +105,28 @@ func (q *queueState) roundsHash(r *roundState) base.Hash {
 	return base.Hash(1).Text(q.rec.name).Word(uint64(uint32(r.priority))).Word(uint64(r.lastTurn))
 }
 
-// markIfDeparted adds a key to q.departedKeys if it has no waiting task of the given priority. The
+// markKeyIfDrained adds a key to q.departedKeys if it has no waiting task of the given priority. The
 // key keeps its turn until the queue's next start, so that a task that is replaced by another does
 // not lose its turn.
-func (q *queueState) markIfDeparted(k *concurrencyKey, priority int32) {
+func (q *queueState) markKeyIfDrained(k *concurrencyKey, priority int32) {
 	for _, ln := range k.lanes {
 		if _, found := ln.first(priority); found {
 			return
 		}
 	}
-	if q.departedKeys == nil {
-		q.departedKeys = make(map[priorityKey]struct{})
+	if q.drainedKeys == nil {
+		q.drainedKeys = make(map[priorityKey]struct{})
 	}
-	q.departedKeys[priorityKey{priority, k.name}] = struct{}{}
+	q.drainedKeys[priorityKey{priority, k.name}] = struct{}{}
 }
 
-// dropDepartedKeys drops the turns of the keys that have no waiting tasks.
-func (m *Machine) dropDepartedKeys(q *queueState) {
-	if len(q.departedKeys) == 0 {
+// dropDrainedKeys drops the turns of the keys that have no waiting tasks.
+func (m *Machine) dropDrainedKeys(q *queueState) {
+	if len(q.drainedKeys) == 0 {
 		return
 	}
 	rec := m.editQueue(q)
-	for k := range q.departedKeys { // order-free: each key is independent
+	for k := range q.drainedKeys { // order-free: each key is independent
 		i, _ := rec.findRounds(k.priority)
 		r := &rec.rounds[i]
 		at, _ := r.turns.Delete(k.key)
@@ -136,7 +136,7 @@ func (m *Machine) dropDepartedKeys(q *queueState) {
 			rec.rounds = slices.Delete(rec.rounds, i, i+1)
 		}
 	}
-	clear(q.departedKeys)
+	clear(q.drainedKeys)
 }
 
 // takeTurn advances the turn of the key of a task that is about to start, and reorders all of the
@@ -146,7 +146,7 @@ func (m *Machine) takeTurn(q *queueState, t *Task) {
 	if !q.fairShare {
 		return
 	}
-	m.dropDepartedKeys(q)
+	m.dropDrainedKeys(q)
 	k := q.ensureKey(t.ConcurrencyKey())
 	k.updateLaneHeads(q, t.Priority, (*readyList).remove)
 	rec := m.editQueue(q)
@@ -173,9 +173,9 @@ func (k *concurrencyKey) updateLaneHeads(q *queueState, priority int32, change f
 	}
 }
 
-// changeShare turns fair sharing on or off, and rearranges all ready tasks accordingly. apply must
+// switchFairShare turns fair sharing on or off, and rearranges all ready tasks accordingly. apply must
 // install the new settings. The cost is O(keys), whatever the backlog.
-func (q *queueState) changeShare(apply func()) {
+func (q *queueState) switchFairShare(apply func()) {
 	pools := []*readyPool{&q.unrestricted}
 	for _, p := range q.pools { // order-free: each pool is independent
 		pools = append(pools, p)
@@ -185,17 +185,17 @@ func (q *queueState) changeShare(apply func()) {
 	}
 	q.updateAllLaneHeads((*readyList).remove)
 	if q.fairShare {
-		q.moveToPlain()
+		q.moveKeylessTasksFromLanes()
 	}
 	q.clearRounds()
 	apply()
 	if q.fairShare {
 		for _, p := range pools {
-			q.movePlainToLanes(p)
+			q.moveKeylessTasksToLanes(p)
 		}
 		for _, k := range q.keys { // order-free: each has a turn and lanes of its own
 			for _, ln := range k.lanes {
-				ln.forEachFirst(func(it index.Key) { q.joinRounds(k, it.Priority) })
+				ln.forEachFirstPerPriority(func(it index.Key) { q.joinRounds(k, it.Priority) })
 			}
 		}
 	}
@@ -211,30 +211,30 @@ func (q *queueState) updateAllLaneHeads(change func(*readyList, *index.Sorted, i
 	for _, k := range q.keys { // order-free: each has lanes of its own
 		for _, ln := range k.lanes {
 			if !k.atLimit {
-				ln.forEachFirst(func(it index.Key) { change(ln.list, &ln.list.firstPerLane, q.readyListKey(k, it)) })
+				ln.forEachFirstPerPriority(func(it index.Key) { change(ln.list, &ln.list.firstPerLane, q.readyListKey(k, it)) })
 			}
 		}
 	}
 }
 
-// movePlainToLanes moves a pool's tasks without a concurrency key into the lanes of the empty key.
-func (q *queueState) movePlainToLanes(p *readyPool) {
+// moveKeylessTasksToLanes moves a pool's tasks without a concurrency key into the lanes of the empty key.
+func (q *queueState) moveKeylessTasksToLanes(p *readyPool) {
 	for _, c := range p.inUse { // order-free: each has lanes of its own
 		for _, f := range []*readyList{&c.shared, &c.exclusive} {
-			if f.plain.Len() > 0 {
+			if f.withoutKey.Len() > 0 {
 				ln := q.ensureKey("").ensureLane(p, f)
-				ln.ready, f.plain = f.plain, index.Sorted{}
+				ln.ready, f.withoutKey = f.withoutKey, index.Sorted{}
 				ln.eligible = ln.ready.Len()
 			}
 		}
 	}
 }
 
-// moveToPlain is the inverse of movePlainToLanes for all pools.
-func (q *queueState) moveToPlain() {
+// moveKeylessTasksFromLanes is the inverse of moveKeylessTasksToLanes for all pools.
+func (q *queueState) moveKeylessTasksFromLanes() {
 	if k := q.keys[""]; k != nil {
 		for _, ln := range k.lanes {
-			ln.list.plain = ln.ready
+			ln.list.withoutKey = ln.ready
 		}
 		delete(q.keys, "")
 		*k = concurrencyKey{}
@@ -255,7 +255,7 @@ func (q *queueState) clearRounds() {
 			return true
 		})
 	}
-	rec.rounds, q.departedKeys = nil, nil
+	rec.rounds, q.drainedKeys = nil, nil
 }
 
 func encodeRounds(all []roundState) (out []*fsmpb.RoundsRecord) {
@@ -284,8 +284,8 @@ func (q *queueState) loadRounds(records []*fsmpb.RoundsRecord) error {
 	return nil
 }
 
-// findDepartedKeys rebuilds q.departedKeys, once the tasks of a snapshot are loaded.
-func (q *queueState) findDepartedKeys() {
+// rebuildDrainedKeys rebuilds q.departedKeys, once the tasks of a snapshot are loaded.
+func (q *queueState) rebuildDrainedKeys() {
 	for i := range q.rec.rounds {
 		r := &q.rec.rounds[i]
 		r.turns.Scan(func(key string, _ int64) bool {
@@ -293,7 +293,7 @@ func (q *queueState) findDepartedKeys() {
 			if k == nil {
 				k = &concurrencyKey{name: key}
 			}
-			q.markIfDeparted(k, r.priority)
+			q.markKeyIfDrained(k, r.priority)
 			return true
 		})
 	}

@@ -21,12 +21,12 @@ const recordOverheadBytes = 512
 // growthLimits tracks the queues that follow-ups have grown during a shortage. Its maps are empty
 // unless there is a shortage.
 type growthLimits struct {
-	headroom int64
-	ceilings ordered.Map[string, int64]    // queue → its size when follow-ups first grew it, plus the headroom
-	holds    ordered.Map[string, []string] // held queue → the grown queues that it waits for
+	headroom      int64
+	ceilings      ordered.Map[string, int64]    // queue → its size when follow-ups first grew it, plus the headroom
+	stoppedQueues ordered.Map[string, []string] // held queue → the grown queues that it waits for
 }
 
-func (m *Machine) queueSize(name string) int64 {
+func (m *Machine) backlogBytes(name string) int64 {
 	q := m.queueStates[name]
 	if q == nil {
 		return 0
@@ -36,7 +36,7 @@ func (m *Machine) queueSize(name string) int64 {
 
 func (m *Machine) isAboveCeiling(queue string) bool {
 	ceiling, _ := m.admission.growth.ceilings.Get(queue)
-	return m.queueSize(queue) > ceiling
+	return m.backlogBytes(queue) > ceiling
 }
 
 // forEachSpecWithCallbacks calls do for each spec, and recursively for its OnSuccess and OnDead
@@ -62,24 +62,24 @@ func (m *Machine) limitGrowth(t *Task, followUps []*fsmpb.TaskSpec) {
 	_, hasGrown := g.ceilings.Get(t.Queue)
 	forEachSpecWithCallbacks(followUps, func(s *fsmpb.TaskSpec) {
 		name := queueName(s.GetQueue())
-		awaited, _ := g.holds.Get(t.Queue)
+		awaited, _ := g.stoppedQueues.Get(t.Queue)
 		switch _, known := g.ceilings.Get(name); {
 		case gain <= 0 && (!hasGrown || name == t.Queue):
 		case !known:
-			g.ceilings.Set(name, m.queueSize(name)+g.headroom)
+			g.ceilings.Set(name, m.backlogBytes(name)+g.headroom)
 		case m.isAboveCeiling(name) && !slices.Contains(awaited, name):
-			g.holds.Set(t.Queue, append(slices.Clip(awaited), name))
+			g.stoppedQueues.Set(t.Queue, append(slices.Clip(awaited), name))
 		}
 	})
 }
 
-// releasableGrowthHolds returns the held queues that may start tasks again.
-func (m *Machine) releasableGrowthHolds() []string {
-	if m.admission.growth.holds.Len() == 0 {
+// resumableQueues returns the held queues that may start tasks again.
+func (m *Machine) resumableQueues() []string {
+	if m.admission.growth.stoppedQueues.Len() == 0 {
 		return nil
 	}
 	var queues []string
-	for queue, grown := range m.admission.growth.holds.Scan {
+	for queue, grown := range m.admission.growth.stoppedQueues.Scan {
 		if m.admission.shortage == NotHeld || !slices.ContainsFunc(grown, m.isAboveCeiling) {
 			queues = append(queues, queue)
 		}
@@ -90,8 +90,8 @@ func (m *Machine) releasableGrowthHolds() []string {
 // releaseGrowthHolds releases the queues that may start tasks again, and clears the ceilings once
 // the shortage is over. It runs at the end of every tick.
 func (m *Machine) releaseGrowthHolds() {
-	for _, name := range m.releasableGrowthHolds() {
-		m.admission.growth.holds.Delete(name)
+	for _, name := range m.resumableQueues() {
+		m.admission.growth.stoppedQueues.Delete(name)
 		if m.queueStates[name] != nil {
 			m.emit(Event{Kind: QueueOpened, Name: name})
 		}

@@ -79,9 +79,9 @@ func (m *Machine) countServedQueues(queues []QueueWeight, sign int) {
 	}
 }
 
-// beginLevel2 initializes the idle times and the named counters of all queues, at the upgrade to
+// initIdleAndNamedQueues initializes the idle times and the named counters of all queues, at the upgrade to
 // level 2.
-func (m *Machine) beginLevel2() {
+func (m *Machine) initIdleAndNamedQueues() {
 	for _, name := range m.queues.Keys() {
 		q := m.queueStates[name]
 		m.updateIdle(q)

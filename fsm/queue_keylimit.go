@@ -77,13 +77,13 @@ func (m *Machine) HeldBy(t *Task) HoldReason {
 	if reason := m.queueHoldReason(q); reason != NotHeld {
 		return reason
 	}
-	if reason := m.admission.starts.newTaskHoldReason(q); reason != NotHeld && !m.continuesWork(t) {
+	if reason := m.admission.startLimits.newTaskHoldReason(q); reason != NotHeld && !m.isPartOfStartedWorkflow(t) {
 		return reason
 	}
 	switch k := q.keys[t.ConcurrencyKey()]; {
 	case k == nil || k.name == "":
 		return NotHeld
-	case k.held >= q.keyLimit(k.name):
+	case k.running >= q.keyLimit(k.name):
 		return HeldByKeyConcurrency
 	case q.keyOpensAt(k.name) > m.now:
 		return HeldByKeyRate

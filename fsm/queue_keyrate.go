@@ -98,9 +98,9 @@ func (m *Machine) setKeyOpensAt(q *queueState, k *concurrencyKey, at int64) {
 // without entries, there may be any number of them. Dropping them late has no other effect.
 const maxDroppedBucketsPerEntry = 1 << 10
 
-// openThrottledKeys unblocks the keys that have a rate token again, and drops the buckets that are
+// unblockThrottledKeys unblocks the keys that have a rate token again, and drops the buckets that are
 // full.
-func (m *Machine) openThrottledKeys() {
+func (m *Machine) unblockThrottledKeys() {
 	lastQueue := ""
 	for {
 		it, found := m.throttledKeys.Min()

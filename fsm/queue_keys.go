@@ -61,7 +61,7 @@ func (q *queueState) dropKey(k *concurrencyKey) {
 	delete(q.keys, k.name)
 	k.queue = nil // recentKeys may still refer to the key
 	k.inlineLane.ready.Free()
-	k.line.Free()
+	k.orderedTasks.Free()
 	if len(q.m.freeKeys) < maxFreeKeys {
 		k.name = ""
 		q.m.freeKeys = append(q.m.freeKeys, k)
@@ -118,7 +118,7 @@ func (ln *keyLane) remove(q *queueState, k *concurrencyKey, it index.Key) {
 		}
 	}
 	if q.fairShare && !found {
-		q.markIfDeparted(k, it.Priority)
+		q.markKeyIfDrained(k, it.Priority)
 	}
 }
 
@@ -127,8 +127,8 @@ func (ln *keyLane) first(priority int32) (index.Key, bool) {
 	return ln.ready.FirstWithPriority(priority)
 }
 
-// forEachFirst calls f with the first task of every priority in the lane.
-func (ln *keyLane) forEachFirst(f func(index.Key)) {
+// forEachFirstPerPriority calls f with the first task of every priority in the lane.
+func (ln *keyLane) forEachFirstPerPriority(f func(index.Key)) {
 	it, ok := ln.ready.First()
 	for ok {
 		f(it)
@@ -140,9 +140,9 @@ func (ln *keyLane) forEachFirst(f func(index.Key)) {
 // lanes are taken out of their ready lists. It also drops empty lanes, and the key itself if it is
 // no longer used.
 func (q *queueState) updateKey(k *concurrencyKey) {
-	freeSlots := max(q.keyLimit(k.name)-k.held, 0)
+	freeSlots := max(q.keyLimit(k.name)-k.running, 0)
 	if base.Mutated("S9") {
-		freeSlots = max(q.keyLimit(k.name)+1-k.held, 0)
+		freeSlots = max(q.keyLimit(k.name)+1-k.running, 0)
 	}
 	opensAt := q.keyOpensAt(k.name)
 	switch {
@@ -156,7 +156,7 @@ func (q *queueState) updateKey(k *concurrencyKey) {
 	if blocked := freeSlots == 0; blocked != k.atLimit {
 		k.atLimit = blocked
 		for _, ln := range k.lanes {
-			ln.forEachFirst(func(it index.Key) {
+			ln.forEachFirstPerPriority(func(it index.Key) {
 				if blocked {
 					ln.list.remove(&ln.list.firstPerLane, q.readyListKey(k, it))
 				} else {
@@ -181,14 +181,14 @@ func (q *queueState) updateKey(k *concurrencyKey) {
 	}
 	clear(k.lanes[len(remaining):])
 	k.lanes = remaining
-	q.surplus -= k.surplus
-	k.surplus = max(eligible-freeSlots, 0)
-	q.surplus += k.surplus
+	q.eligibleOvercount -= k.eligibleOvercount
+	k.eligibleOvercount = max(eligible-freeSlots, 0)
+	q.eligibleOvercount += k.eligibleOvercount
 	if len(k.lanes) == 0 {
 		opensAt = 0
 	}
 	q.m.setKeyOpensAt(q, k, opensAt)
-	if len(k.lanes) == 0 && k.held == 0 && k.line.Len() == 0 {
+	if len(k.lanes) == 0 && k.running == 0 && k.orderedTasks.Len() == 0 {
 		q.dropKey(k)
 	}
 }
@@ -213,5 +213,5 @@ func (q *queueState) isWithinLimits(t *Task) bool {
 		return true
 	}
 	k := q.keys[t.Extras.ConcurrencyKey]
-	return k == nil || k.held < q.keyLimit(k.name)
+	return k == nil || k.running < q.keyLimit(k.name)
 }

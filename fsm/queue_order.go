@@ -33,13 +33,13 @@ func specFollowsKeyOrder(spec *fsmpb.TaskSpec) bool {
 
 // blocksKey reports whether t is Dead and stays in its key's line.
 func (m *Machine) blocksKey(t *Task) bool {
-	return t.State == Dead && followsKeyOrder(t) && m.queueStates[t.Queue].linePosition(t).ID != 0
+	return t.State == Dead && followsKeyOrder(t) && m.queueStates[t.Queue].keyOrderPosition(t).ID != 0
 }
 
-// linePosition returns the sort key of a task in its line, given that followsKeyOrder(t) is true.
+// keyOrderPosition returns the sort key of a task in its line, given that followsKeyOrder(t) is true.
 // The ID is 0 if the task is in no line. A Dead task that a newer task has replaced does not block
 // its line, because it cannot be retried.
-func (q *queueState) linePosition(t *Task) index.Key {
+func (q *queueState) keyOrderPosition(t *Task) index.Key {
 	switch {
 	case q.ordering == Unordered, base.Mutated("S27") && t.State == Scheduled && t.Attempts > 0:
 	case t.Unfinished() && t.Attempts > 0:
@@ -50,31 +50,31 @@ func (q *queueState) linePosition(t *Task) index.Key {
 	return index.Key{}
 }
 
-// lineHead returns the id of the first task in a key's line. It returns 0 if the line is empty, and
+// firstInKeyOrder returns the id of the first task in a key's line. It returns 0 if the line is empty, and
 // while a snapshot is being loaded.
-func (q *queueState) lineHead(k *concurrencyKey) uint64 {
+func (q *queueState) firstInKeyOrder(k *concurrencyKey) uint64 {
 	if q.m.loading {
 		return 0
 	}
-	it, _ := k.line.First()
+	it, _ := k.orderedTasks.First()
 	return it.ID
 }
 
 // indexLine implements indexReady for a task that follows the key order of an ordered queue.
 func (q *queueState) indexLine(old, t *Task) {
-	from, to := q.linePosition(old), q.linePosition(t)
+	from, to := q.keyOrderPosition(old), q.keyOrderPosition(t)
 	if from.ID|to.ID == 0 {
 		return
 	}
 	k := q.taskKey(t)
-	oldHead := q.lineHead(k)
+	oldHead := q.firstInKeyOrder(k)
 	if to.ID != 0 && to != from {
-		k.line.Add(to)
+		k.orderedTasks.Add(to)
 	}
 	if from.ID != 0 && to != from {
-		k.line.Remove(from)
+		k.orderedTasks.Remove(from)
 	}
-	newHead := q.lineHead(k)
+	newHead := q.firstInKeyOrder(k)
 	if oldHead == t.ID {
 		q.countFailedHead(old, -1)
 	}
@@ -88,13 +88,13 @@ func (q *queueState) indexLine(old, t *Task) {
 // indexDeferred adds a deferred task of a batch to its key's line, or removes it.
 func (q *queueState) indexDeferred(id uint64, key string, add bool) {
 	k := q.ensureKey(key)
-	oldHead := q.lineHead(k)
+	oldHead := q.firstInKeyOrder(k)
 	if add {
-		k.line.Add(index.Key{ID: id})
+		k.orderedTasks.Add(index.Key{ID: id})
 	} else {
-		k.line.Remove(index.Key{ID: id})
+		k.orderedTasks.Remove(index.Key{ID: id})
 	}
-	q.updateLineHead(k, id, oldHead, q.lineHead(k))
+	q.updateLineHead(k, id, oldHead, q.firstInKeyOrder(k))
 }
 
 // updateLineHead updates the indexes after a change to one task, which may have moved the head of
@@ -107,7 +107,7 @@ func (q *queueState) updateLineHead(k *concurrencyKey, changed, oldHead, newHead
 	if oldHead != newHead && newHead != changed {
 		q.indexLineHead(newHead, 1)
 	}
-	if k.queue != nil && k.line.Len() == 0 {
+	if k.queue != nil && k.orderedTasks.Len() == 0 {
 		q.updateKey(k)
 	}
 }
@@ -136,14 +136,14 @@ func (q *queueState) indexInLane(t *Task, sign int) {
 // -1. It ignores a task that has not failed.
 func (q *queueState) countFailedHead(t *Task, sign int) {
 	if t.State == Dead {
-		q.deadHeadCount += int64(sign)
+		q.deadBlockingCount += int64(sign)
 	}
 	switch {
 	case t.State != Dead && t.Failures == 0:
 	case sign > 0:
-		q.failedHeads.Add(t.ID)
+		q.blockingTasks.Add(t.ID)
 	default:
-		q.failedHeads.Remove(t.ID)
+		q.blockingTasks.Remove(t.ID)
 	}
 }
 
@@ -153,7 +153,7 @@ func (q *queueState) indexAllLineHeads(sign int) {
 		return
 	}
 	for _, k := range q.keys { // order-free: each has a line and lanes of its own
-		q.indexLineHead(q.lineHead(k), sign)
+		q.indexLineHead(q.firstInKeyOrder(k), sign)
 	}
 }
 
@@ -165,11 +165,11 @@ func (m *Machine) changeOrdering(q *queueState, to Ordering) {
 		return
 	}
 	if from == Unordered {
-		m.admission.beginReview()
+		m.admission.beginDeadlockCheck()
 	}
 	q.indexAllLineHeads(-1)
 	for _, k := range q.keys { // order-free: each key is independent
-		k.line = index.Sorted{}
+		k.orderedTasks = index.Sorted{}
 	}
 	states := []uint32{uint32(Scheduled), uint32(Running), uint32(Stopping), uint32(Dead)}
 	if len(q.keys) > 0 { // otherwise no ready task has a key
@@ -177,7 +177,7 @@ func (m *Machine) changeOrdering(q *queueState, to Ordering) {
 	}
 	s := m.buildQuery(&fsmpb.TaskFilter{Queue: q.rec.name, States: states})
 	for id := range s.IDs().From(0) {
-		t := m.taskHead(id)
+		t := m.taskMetadata(id)
 		if !followsKeyOrder(t) {
 			continue
 		}
@@ -188,8 +188,8 @@ func (m *Machine) changeOrdering(q *queueState, to Ordering) {
 			t, _ = m.tasks.Get(id) // load the payload, which counts towards the size of the retention list
 			m.moveRecord(t, class, m.recordClassOf(t))
 		}
-		if position := q.linePosition(t); position.ID != 0 {
-			q.taskKey(t).line.Add(position)
+		if position := q.keyOrderPosition(t); position.ID != 0 {
+			q.taskKey(t).orderedTasks.Add(position)
 		}
 		switch {
 		case from == Unordered:
@@ -239,21 +239,21 @@ func (m *Machine) WaitsBehind(t *Task) uint64 {
 	if q.ordering == Unordered || !t.IsPending() || !followsKeyOrder(t) {
 		return 0
 	}
-	if first := q.lineHead(q.keys[t.ConcurrencyKey()]); first != t.ID {
+	if first := q.firstInKeyOrder(q.keys[t.ConcurrencyKey()]); first != t.ID {
 		return first
 	}
 	return 0
 }
 
-// overtakesByMove reports whether a bulk update would move t to another queue, and leave behind the
+// moveBreaksKeyOrder reports whether a bulk update would move t to another queue, and leave behind the
 // task that t waits for. The update proceeds in id order, so the head of the line stays if it is
 // older than t or is not pending.
-func (m *Machine) overtakesByMove(t *Task, c *fsmpb.Change) bool {
+func (m *Machine) moveBreaksKeyOrder(t *Task, c *fsmpb.Change) bool {
 	if c == nil || !changesQueue(t, c) {
 		return false
 	}
 	id := m.WaitsBehind(t)
-	return id != 0 && (id < t.ID || !m.taskHead(id).IsPending())
+	return id != 0 && (id < t.ID || !m.taskMetadata(id).IsPending())
 }
 
 // BlockedKey is a key of an ordered queue whose first task has failed.
@@ -269,12 +269,12 @@ func (p Presence) BlockedKeys(queue string, n int) (out []BlockedKey) {
 	if q == nil {
 		return nil
 	}
-	for id := range q.failedHeads.From(0) {
+	for id := range q.blockingTasks.From(0) {
 		if len(out) == n {
 			break
 		}
 		t, _ := p.m.tasks.Get(id)
-		out = append(out, BlockedKey{t.ConcurrencyKey(), t, q.keys[t.ConcurrencyKey()].line.Len() - 1})
+		out = append(out, BlockedKey{t.ConcurrencyKey(), t, q.keys[t.ConcurrencyKey()].orderedTasks.Len() - 1})
 	}
 	return out
 }

@@ -16,7 +16,7 @@ func (m *Machine) isNestedUnder(caller *Task, queue, key string) bool {
 		if caller.Queue == queue && caller.ConcurrencyKey() == key && caller.Attempts > 0 {
 			return true
 		}
-		caller, _ = m.findOpenCall(caller.Extras.Follows, caller.ID)
+		caller, _ = m.findWaitingCaller(caller.Extras.Follows, caller.ID)
 	}
 	return false
 }
@@ -27,7 +27,7 @@ func (m *Machine) updateNested(old *Task) {
 	if !old.IsChild() || old.ConcurrencyKey() == "" || old.Broadcast() != nil || !m.atLevel(feature.Cascades) || base.Mutated("S27b") {
 		return
 	}
-	caller, _ := m.findOpenCall(old.Extras.Follows, old.ID)
+	caller, _ := m.findWaitingCaller(old.Extras.Follows, old.ID)
 	if nested := m.isNestedUnder(caller, old.Queue, old.ConcurrencyKey()); nested != old.Extras.Nested {
 		t := *old
 		t.EditExtras().Nested = nested

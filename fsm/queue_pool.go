@@ -25,18 +25,18 @@ import (
 
 // readyPool holds the ready tasks that require the same labels and request the same resources.
 type readyPool struct {
-	name    string
-	require []Label
-	needs   []Amount
-	avoids  avoidance
-	label   string // the pool's key in queueState.poolsByLabel; empty if it requires no label
-	tasks   int
+	name            string
+	require         []Label
+	needs           []Amount
+	avoidedSessions avoidedSessions
+	label           string // the pool's key in queueState.poolsByLabel; empty if it requires no label
+	tasks           int
 	classIndex
 }
 
 // readyList holds the ready tasks of a class in the order in which they start.
 type readyList struct {
-	plain        index.Sorted
+	withoutKey   index.Sorted
 	firstPerLane index.Sorted
 	exclusive    bool // the tasks must run alone
 	eligible     int  // tasks that the limits per key allow to start
@@ -48,16 +48,16 @@ type readyList struct {
 // concurrencyKey is the state of a key that is in use by a ready or running task, or by a task in
 // its line.
 type concurrencyKey struct {
-	name       string
-	queue      *queueState // nil once the key is dropped
-	held       int         // the number of RUNNING and STOPPING tasks
-	atLimit    bool
-	opensAt    int64      // the key's time in Machine.throttledKeys, or 0 if absent
-	surplus    int        // the key's contribution to queueState.surplus
-	lanes      []*keyLane // no lane is empty
-	inlineLane keyLane    // storage for one of lanes, because most keys have only one; unused if its list is nil
+	name              string
+	queue             *queueState // nil once the key is dropped
+	running           int         // the number of RUNNING and STOPPING tasks
+	atLimit           bool
+	opensAt           int64      // the key's time in Machine.throttledKeys, or 0 if absent
+	eligibleOvercount int        // the key's contribution to queueState.eligibleOvercount
+	lanes             []*keyLane // no lane is empty
+	inlineLane        keyLane    // storage for one of lanes, because most keys have only one; unused if its list is nil
 
-	line index.Sorted // see queue_order.go
+	orderedTasks index.Sorted // see queue_order.go
 }
 
 // keyLane holds the ready tasks of one ready list that have the same concurrency key.
@@ -125,14 +125,14 @@ func (q *queueState) reindexReady(p *readyPool, old, t *Task) {
 
 func (q *queueState) addReady(p *readyPool, t *Task) {
 	f := q.listFor(p, t)
-	f.add(&f.plain, readyKey(t))
+	f.add(&f.withoutKey, readyKey(t))
 	p.countTask(1)
 	q.countEligible(p, f, 1)
 }
 
 func (q *queueState) removeReady(p *readyPool, t *Task) {
 	f := q.listFor(p, t)
-	f.remove(&f.plain, readyKey(t))
+	f.remove(&f.withoutKey, readyKey(t))
 	p.countTask(-1)
 	q.countEligible(p, f, -1)
 }
@@ -145,7 +145,7 @@ func (q *queueState) countEligible(p *readyPool, f *readyList, n int) {
 		p.eligible += n
 	}
 	if n > 0 {
-		q.gains++
+		q.eligibleIncreases++
 	}
 	if p != &q.unrestricted {
 		q.restricted += n
@@ -183,7 +183,7 @@ func (q *queueState) indexReadyExtras(old, t *Task, wasListed, isListed bool) {
 			p.countTask(1)
 		}
 		if key != "" {
-			k.held += heldDelta
+			k.running += heldDelta
 		}
 		q.updateKey(k)
 		p.dropEmptyClass()
@@ -204,7 +204,7 @@ func (q *queueState) ensurePool(t *Task) *readyPool {
 	if p := q.pools[name]; p != nil {
 		return p
 	}
-	p := &readyPool{name: name, require: x.Require, needs: x.Needs, avoids: taskAvoidance(t)}
+	p := &readyPool{name: name, require: x.Require, needs: x.Needs, avoidedSessions: avoidedSessionsOf(t)}
 	q.avoidingPools += min(len(x.Avoids), 1)
 	fewest := math.MaxInt
 	for _, label := range x.Require {
@@ -228,7 +228,7 @@ func (q *queueState) dropPool(p *readyPool) {
 		return
 	}
 	delete(q.pools, p.name)
-	q.avoidingPools -= min(len(p.avoids.sessions), 1)
+	q.avoidingPools -= min(len(p.avoidedSessions.sessions), 1)
 	others := q.poolsByLabel[p.label]
 	if i := slices.Index(others, p); len(others) > 1 {
 		q.poolsByLabel[p.label] = slices.Delete(others, i, i+1)
@@ -245,7 +245,7 @@ func (q *queueState) forEachMatchingPool(s *sessionState, f func(*readyPool)) {
 	}
 	visit := func(pools []*readyPool) {
 		for _, p := range pools {
-			if s.hasLabels(p.require) && s.canEverFit(p.needs) && !q.shouldSkipSession(s, p.avoids, p.require, p.needs) {
+			if s.hasLabels(p.require) && s.canEverFit(p.needs) && !q.shouldSkipSession(s, p.avoidedSessions, p.require, p.needs) {
 				f(p)
 			}
 		}
@@ -258,13 +258,13 @@ func (q *queueState) forEachMatchingPool(s *sessionState, f func(*readyPool)) {
 	}
 }
 
-// first returns the first task of a ready list. The ID is 0 if the list is empty.
-func (q *queueState) first(f *readyList) index.Key {
+// firstReady returns the first task of a ready list. The ID is 0 if the list is empty.
+func (q *queueState) firstReady(f *readyList) index.Key {
 	if f.firstPerLane.Len() == 0 && q.ageing == 0 {
-		it, _ := f.plain.First()
+		it, _ := f.withoutKey.First()
 		return it
 	}
-	return q.earlier(q.firstIn(&f.plain), q.firstIn(&f.firstPerLane))
+	return q.earlier(q.firstIn(&f.withoutKey), q.firstIn(&f.firstPerLane))
 }
 
 // earlier returns whichever of two tasks starts first.

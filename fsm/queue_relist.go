@@ -15,20 +15,20 @@ import (
 // again by the end, the relisting starts over. Retention removes nothing while a relisting is in
 // progress.
 
-// relistingOverdraft is how far the entry that starts a relisting may exceed its budget. Most
+// relistingExtraBudget is how far the entry that starts a relisting may exceed its budget. Most
 // relistings are small, and should not pause retention just because their entry is full.
-const relistingOverdraft = 2 * MaxTransitions
+const relistingExtraBudget = 2 * MaxTransitions
 
 // relistedValue identifies a value whose change causes a relisting: a batch's pin, or one of a
 // queue's two age limits.
 type relistedValue struct {
-	batch    uint64
-	queue    string
-	ordinary bool
+	batch              uint64
+	queue              string
+	isOrdinaryAgeLimit bool
 }
 
 func (v relistedValue) key() string {
-	if v.ordinary {
+	if v.isOrdinaryAgeLimit {
 		return "ordinary/" + v.queue
 	}
 	return strconv.FormatUint(v.batch, 10) + "/" + v.queue
@@ -42,19 +42,19 @@ func relistingKey(r *fsmpb.Relisting) string {
 // these may be the old limits.
 func (q *queueState) deadLimitsFor(t *Task) deadLimits {
 	l := q.deadLimits()
-	l.age = q.m.retention.effectiveValue(relistedValue{queue: q.rec.name}, t.ID, l.age)
+	l.age = q.m.retention.valueAppliedToTask(relistedValue{queue: q.rec.name}, t.ID, l.age)
 	return l
 }
 
-// listedOrdinaryAge returns the age limit under which an ordinary record is currently listed.
-func (q *queueState) listedOrdinaryAge(o *Options, id uint64) int64 {
-	value := relistedValue{queue: q.rec.name, ordinary: true}
-	return ordinaryAge(o, q.m.retention.effectiveValue(value, id, q.policy().minOrdinaryAge()))
+// indexedAgeLimit returns the age limit under which an ordinary record is currently listed.
+func (q *queueState) indexedAgeLimit(o *Options, id uint64) int64 {
+	value := relistedValue{queue: q.rec.name, isOrdinaryAgeLimit: true}
+	return ordinaryAge(o, q.m.retention.valueAppliedToTask(value, id, q.policy().minOrdinaryAge()))
 }
 
-// relistingsForLifetimes returns the relistings that apply each queue's period to its finished tasks at the upgrade to
+// relistingsForRetentionUpgrade returns the relistings that apply each queue's period to its finished tasks at the upgrade to
 // level 7.
-func (m *Machine) relistingsForLifetimes() (relistings []*fsmpb.Relisting) {
+func (m *Machine) relistingsForRetentionUpgrade() (relistings []*fsmpb.Relisting) {
 	m.queues.Scan(func(name string, _ *queueRecord) bool {
 		if q := m.queueStates[name]; q.counts[Succeeded]+q.counts[Cancelled] > 0 {
 			relistings = append(relistings, &fsmpb.Relisting{Queue: name, Ordinary: true})
@@ -64,9 +64,9 @@ func (m *Machine) relistingsForLifetimes() (relistings []*fsmpb.Relisting) {
 	return relistings
 }
 
-// relist starts relistings after some values have changed. In each relisting, the caller must set
+// repositionRecords starts relistings after some values have changed. In each relisting, the caller must set
 // New to the value before the change, as if a pass for that value had just finished.
-func (m *Machine) relist(relistings ...*fsmpb.Relisting) {
+func (m *Machine) repositionRecords(relistings ...*fsmpb.Relisting) {
 	m.startRelistings(m.registerRelistings(relistings))
 }
 
@@ -85,7 +85,7 @@ func (m *Machine) registerRelistings(relistings []*fsmpb.Relisting) (added []*fs
 
 // startRelistings makes the first pass of relistings that were just registered.
 func (m *Machine) startRelistings(relistings []*fsmpb.Relisting) {
-	floor := -relistingOverdraft
+	floor := -relistingExtraBudget
 	if m.loading || !m.atLevel(feature.Cascades) {
 		floor = math.MinInt
 	}
@@ -130,16 +130,16 @@ func (m *Machine) advanceRelisting(r *fsmpb.Relisting, floor int) {
 			if m.budget <= floor {
 				return
 			}
-			m.relistRecord(id, func() { r.Next = id - 1 })
+			m.repositionRecord(id, func() { r.Next = id - 1 })
 		}
 		r.Next = 0
 	}
 	m.retention.relistings.Delete(relistingKey(r))
 }
 
-// relistRecord calls change, which affects the position of a finished task's record, and moves the
+// repositionRecord calls change, which affects the position of a finished task's record, and moves the
 // record accordingly.
-func (m *Machine) relistRecord(id uint64, change func()) {
+func (m *Machine) repositionRecord(id uint64, change func()) {
 	m.spendBudget(1)
 	t, _ := m.tasks.Get(id)
 	if t.Target() != nil { // a target is listed with its broadcast

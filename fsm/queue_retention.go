@@ -84,7 +84,7 @@ func (m *Machine) trimNext(q *queueState, class recordClass) {
 	if reason == TrimAge && q.retentionKey(class, t).At > m.now {
 		reason = TrimCount // the cluster-wide limit
 	}
-	if (class == deadLetter || class == deadDependent) && reason != TrimDeleted && it.At > m.now {
+	if (class == deadLetter || class == cancelledDependent) && reason != TrimDeleted && it.At > m.now {
 		rec := m.editQueue(q)
 		rec.deadEvicted++
 		rec.deadEvictedAt = m.now
@@ -99,7 +99,7 @@ func (m *Machine) taskToTrim(q *queueState, class recordClass, it index.Key) *Ta
 	if !ok || class != ordinaryRecord || it.At == math.MaxInt64 { // the finish time cannot be derived from an expiry that has overflowed
 		return m.entryBuffers.read(m.tasks, it.ID)
 	}
-	finishedAt := it.At - q.listedOrdinaryAge(m.summarizer.OptionsOf(summary), it.ID)
+	finishedAt := it.At - q.indexedAgeLimit(m.summarizer.OptionsOf(summary), it.ID)
 	return m.summarizer.StandIn(it.ID, summary, finishedAt, m.entryBuffers.next())
 }
 
@@ -132,7 +132,7 @@ func (q *queueState) trimReason(class recordClass) TrimReason {
 	switch {
 	case q.rec.deleting:
 		return TrimDeleted
-	case class == neededRecord, q.rec.retentionPaused:
+	case class == pinnedRecord, q.rec.retentionPaused:
 		return TrimAge
 	case uint64(k.count) > count:
 		return TrimCount

@@ -45,7 +45,7 @@ func (m *Machine) FinishedTasks() (n int) {
 // at least one of them can be removed.
 func (m *Machine) exceedsClusterRetention(class recordClass) bool {
 	return m.retention.counts[class] > 0 && uint64(m.retention.counts[class]) > m.RetainCount() &&
-		m.atLevel(feature.ClusterRetention) && class != neededRecord && m.retention.dueQueues[class].Len() > 0
+		m.atLevel(feature.ClusterRetention) && class != pinnedRecord && m.retention.dueQueues[class].Len() > 0
 }
 
 // trimCluster removes at most n records that exceed the cluster-wide limit, and returns how many it

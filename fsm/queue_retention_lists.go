@@ -16,15 +16,15 @@ type recordClass uint8
 const (
 	ordinaryRecord recordClass = iota
 	deadLetter                 // DEAD tasks
-	// deadDependent is for tasks that were cancelled because a parent did not succeed. A retry of
+	// cancelledDependent is for tasks that were cancelled because a parent did not succeed. A retry of
 	// the parent brings them back, so the settings for dead letters apply to them too.
-	deadDependent
-	// retryInput is for ordinary records that a Dead or Cancelled task needs if it is retried. The settings
+	cancelledDependent
+	// keptForRetry is for ordinary records that a Dead or Cancelled task needs if it is retried. The settings
 	// for dead letters apply to them, too.
-	retryInput
-	// neededRecord is for records that an unfinished task needs, and for Dead tasks that block
+	keptForRetry
+	// pinnedRecord is for records that an unfinished task needs, and for Dead tasks that block
 	// their keys. Only the deletion of the queue removes such a record.
-	neededRecord
+	pinnedRecord
 	numRecordClasses
 )
 
@@ -51,13 +51,13 @@ func (m *Machine) recordClassOf(t *Task) recordClass {
 	}
 	switch pin := m.retention.strongestPin(t); {
 	case pin == firmPin, m.blocksKey(t):
-		return neededRecord
+		return pinnedRecord
 	case t.State == Dead:
 		return deadLetter
 	case wasCancelledWithParent(t):
-		return deadDependent
+		return cancelledDependent
 	case pin == loosePin:
-		return retryInput
+		return keptForRetry
 	}
 	return ordinaryRecord
 }
@@ -65,14 +65,14 @@ func (m *Machine) recordClassOf(t *Task) recordClass {
 // retentionKey returns a record's key in its retention list. The key's At is the time at which the
 // record expires.
 func (q *queueState) retentionKey(class recordClass, t *Task) index.Key {
-	retain := q.listedOrdinaryAge(t.Options, t.ID)
+	retain := q.indexedAgeLimit(t.Options, t.ID)
 	switch {
 	case class == ordinaryRecord:
-	case class == neededRecord:
+	case class == pinnedRecord:
 		return index.Key{ID: t.ID}
 	case q.m.retention.awaitsRetry(class, t):
 		retain = unlimitedAge
-	case class != retryInput:
+	case class != keptForRetry:
 		return index.Key{At: q.deadLimitsFor(t).expiry(t), ID: t.ID}
 	default: // the record must expire, because a cancelled task and its batch pin each other
 		retain = max(retain, q.deadLimitsFor(t).age)
@@ -150,7 +150,7 @@ func (m *Machine) addRetained(q *queueState, class recordClass, t *Task) {
 		k.order.Add(q.retentionKey(class, t))
 		m.blobs.addEvictable(t, class)
 	}
-	q.countReadByCaller(class, t, 1)
+	q.countNeededChildResult(class, t, 1)
 }
 
 // removeRetained is the inverse of addRetained.
@@ -166,13 +166,13 @@ func (m *Machine) removeRetained(q *queueState, class recordClass, t *Task) {
 		k.order.Remove(q.retentionKey(class, t))
 		m.blobs.removeEvictable(t, class)
 	}
-	q.countReadByCaller(class, t, -1)
+	q.countNeededChildResult(class, t, -1)
 }
 
 // reorderDeadLetters rebuilds the order of a queue's lists of dead letters from the current limits.
 // It does not need to know the old keys.
 func (m *Machine) reorderDeadLetters(q *queueState) {
-	for class := deadLetter; class < neededRecord; class++ {
+	for class := deadLetter; class < pinnedRecord; class++ {
 		var order index.Sorted
 		for it := range q.retained[class].order.From(index.Key{}) {
 			t, _ := m.tasks.Get(it.ID)

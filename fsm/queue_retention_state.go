@@ -16,20 +16,20 @@ type retentionState struct {
 	relistings ordered.Map[string, *fsmpb.Relisting] // changes of a pin or a setting that ticks are still applying; see queue_relist.go
 
 	// Indexes.
-	counts        [numRecordClasses]int64     // finished tasks over all queues
-	dueQueues     [numRecordClasses]queueHeap // ordered by the time at which each queue's next record is removed
-	longestQueues [numRecordClasses]queueHeap // the same queues, ordered by the negated number of their removable records
-	largeQueues   ordered.Set[dueName]        // the queues whose own limits exceed DefaultRetainAll, ordered by that limit
-	pinnedTasks   map[uint64]pinCounts        // reference counts of the tasks whose records others need; see task_inputs.go
-	pinnedBatches map[uint64]pinCounts        // pins on all tasks of a batch
+	counts          [numRecordClasses]int64     // finished tasks over all queues
+	dueQueues       [numRecordClasses]queueHeap // ordered by the time at which each queue's next record is removed
+	longestQueues   [numRecordClasses]queueHeap // the same queues, ordered by the negated number of their removable records
+	highLimitQueues ordered.Set[dueName]        // the queues whose own limits exceed DefaultRetainAll, ordered by that limit
+	pinnedTasks     map[uint64]pinCounts        // reference counts of the tasks whose records others need; see task_inputs.go
+	pinnedBatches   map[uint64]pinCounts        // pins on all tasks of a batch
 }
 
 func newRetentionState() retentionState {
 	return retentionState{
-		relistings:    ordered.NewMap[string, *fsmpb.Relisting](),
-		largeQueues:   newDueNames(),
-		pinnedTasks:   make(map[uint64]pinCounts),
-		pinnedBatches: make(map[uint64]pinCounts),
+		relistings:      ordered.NewMap[string, *fsmpb.Relisting](),
+		highLimitQueues: newDueNames(),
+		pinnedTasks:     make(map[uint64]pinCounts),
+		pinnedBatches:   make(map[uint64]pinCounts),
 	}
 }
 
@@ -89,7 +89,7 @@ func (x *retentionState) strongestPin(t *Task) pinStrength {
 	}
 	if !t.Extras.IsPlain() && t.Extras.Batch != 0 {
 		batchPin := x.pinnedBatches[t.Extras.Batch].strongest()
-		p = max(p, pinStrength(x.effectiveValue(relistedValue{batch: t.Extras.Batch}, t.ID, int64(batchPin))))
+		p = max(p, pinStrength(x.valueAppliedToTask(relistedValue{batch: t.Extras.Batch}, t.ID, int64(batchPin))))
 	}
 	return p
 }
@@ -98,12 +98,12 @@ func (x *retentionState) strongestPin(t *Task) pinStrength {
 // retried needs it. The record is then that task's input, or a child task that the retry would
 // resume.
 func (x *retentionState) awaitsRetry(class recordClass, t *Task) bool {
-	return (class == retryInput && t.State == Succeeded) || (t.IsChild() && x.strongestPin(t) == loosePin)
+	return (class == keptForRetry && t.State == Succeeded) || (t.IsChild() && x.strongestPin(t) == loosePin)
 }
 
-// effectiveValue returns the value of a batch's pin or a queue's setting that applies to one finished task. During a
+// valueAppliedToTask returns the value of a batch's pin or a queue's setting that applies to one finished task. During a
 // relisting, the tasks that it has not reached still have the old value. Otherwise it returns current.
-func (x *retentionState) effectiveValue(v relistedValue, id uint64, current int64) int64 {
+func (x *retentionState) valueAppliedToTask(v relistedValue, id uint64, current int64) int64 {
 	if x.relistings.Len() == 0 {
 		return current
 	}
@@ -120,13 +120,13 @@ func (x *retentionState) effectiveValue(v relistedValue, id uint64, current int6
 // defaultMaxCount returns DefaultRetainAll, or the limit of a single queue if that is higher.
 func (x *retentionState) defaultMaxCount() uint64 {
 	limit := uint64(DefaultRetainAll)
-	if it, ok := x.largeQueues.Max(); ok {
+	if it, ok := x.highLimitQueues.Max(); ok {
 		limit = max(limit, uint64(it.at))
 	}
 	return limit
 }
 
-// indexQueueLimit updates largeQueues after a change of a queue's settings.
+// indexQueueLimit updates highLimitQueues after a change of a queue's settings.
 func (x *retentionState) indexQueueLimit(q *queueState) {
 	limit := int64(0)
 	if n := min(max(q.rec.settings.GetRetainCount(), q.rec.settings.GetRetainDeadCount()), 1<<63-1); n > DefaultRetainAll {
@@ -136,10 +136,10 @@ func (x *retentionState) indexQueueLimit(q *queueState) {
 		return
 	}
 	if q.largeRetainLimit != 0 {
-		x.largeQueues.Delete(dueName{at: q.largeRetainLimit, name: q.rec.name})
+		x.highLimitQueues.Delete(dueName{at: q.largeRetainLimit, name: q.rec.name})
 	}
 	if limit != 0 {
-		x.largeQueues.Set(dueName{at: limit, name: q.rec.name})
+		x.highLimitQueues.Set(dueName{at: limit, name: q.rec.name})
 	}
 	q.largeRetainLimit = limit
 }

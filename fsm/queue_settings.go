@@ -30,7 +30,7 @@ func (m *Machine) setQueue(c *fsmpb.SetQueue) Result {
 		return Result{Outcome: WeightsFull}
 	case m.queueStates[name] == nil && !m.makeRoomForQueues(1, nil, nil):
 		return Result{Outcome: QueuesFull}
-	case m.atLevel(feature.Cascades) && m.queueStates[name].countRearranged(settings) > MaxRearranged:
+	case m.atLevel(feature.Cascades) && m.queueStates[name].countToReindex(settings) > MaxRearranged:
 		return Result{Outcome: BacklogTooLarge}
 	}
 	q := m.ensureQueue(name)
@@ -51,10 +51,10 @@ func (m *Machine) setQueue(c *fsmpb.SetQueue) Result {
 	return Result{Outcome: Accepted}
 }
 
-// countRearranged returns how many tasks or keys of the queue would have to be indexed again under
+// countToReindex returns how many tasks or keys of the queue would have to be indexed again under
 // the settings s. q may be nil. This work cannot be spread over several entries, because dispatch
 // needs all of a queue's indexes in the same form (S36).
-func (q *queueState) countRearranged(s *fsmpb.QueueSettings) (n int64) {
+func (q *queueState) countToReindex(s *fsmpb.QueueSettings) (n int64) {
 	if q == nil {
 		return 0
 	}
@@ -79,11 +79,11 @@ func (m *Machine) replaceSettings(q *queueState, settings *fsmpb.QueueSettings) 
 		m.editQueue(q).settings = settings
 		q.applySettings()
 	}
-	m.dropDepartedKeys(q)
+	m.dropDrainedKeys(q)
 	if settings.GetShare() == q.fairShare {
 		apply()
 	} else {
-		q.changeShare(apply)
+		q.switchFairShare(apply)
 	}
 	m.changeRate(q, newTokenRate(settings.GetRate()))
 	if m.changeKeyRate(q, newTokenRate(settings.GetRatePerKey())) || q.defaultKeyLimit != defaultKeyLimit || q.maxKeyLimit != maxKeyLimit {
@@ -98,7 +98,7 @@ func (m *Machine) replaceSettings(q *queueState, settings *fsmpb.QueueSettings) 
 	if q.policy().minOrdinaryAge() != minOrdinaryAge {
 		relistings = append(relistings, &fsmpb.Relisting{Queue: q.rec.name, Ordinary: true, New: minOrdinaryAge})
 	}
-	m.relist(relistings...)
+	m.repositionRecords(relistings...)
 	m.changeOrdering(q, Ordering(settings.GetOrdered()))
 	m.retention.indexQueueLimit(q)
 	m.requests.setWindow(q.rec.name, m.requestWindow(q.rec.name))
@@ -170,10 +170,10 @@ func (m *Machine) raiseLevel(level uint16) {
 	m.level = level
 	var relistings []*fsmpb.Relisting
 	if crosses(feature.Lifetimes) { // must precede any migration that moves a record
-		relistings = m.registerRelistings(m.relistingsForLifetimes())
+		relistings = m.registerRelistings(m.relistingsForRetentionUpgrade())
 	}
 	if crosses(feature.QueueRemoval) {
-		m.beginLevel2()
+		m.initIdleAndNamedQueues()
 	}
 	if crosses(feature.DeadRetention) {
 		m.separateDeadLetters()
@@ -197,7 +197,7 @@ func (m *Machine) raiseLevel(level uint16) {
 		m.recordLevel6Start()
 	}
 	if crosses(feature.KeyWindows) {
-		m.unqueueDueRequests()
+		m.moveRequestsFromDueNames()
 	}
 	m.startRelistings(relistings)
 }

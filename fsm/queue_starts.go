@@ -25,16 +25,16 @@ import (
 // starts the next.
 const heldStartInterval = 10 * Second
 
-// continuesWork reports whether t belongs to a workflow that has already started.
-func (m *Machine) continuesWork(t *Task) bool { return m.readyClassOf(t).continuesWork() }
+// isPartOfStartedWorkflow reports whether t belongs to a workflow that has already started.
+func (m *Machine) isPartOfStartedWorkflow(t *Task) bool { return m.readyClassOf(t).continuesWork() }
 
 // capacityShortage returns the resource that a queue is short of, or NotHeld.
 func (m *Machine) capacityShortage(queue string) HoldReason {
-	ceiling, known := m.admission.starts.ceilings.Get(queue)
+	ceiling, known := m.admission.startLimits.ceilings.Get(queue)
 	switch {
 	case known && m.admission.shortage != NotHeld && m.storedBytes(queue) > ceiling:
 		return m.admission.shortage
-	case !m.blobs.fitsReserve(queue, 0):
+	case !m.blobs.fitsShareWithReserve(queue, 0):
 		return HeldByBlobs
 	}
 	return NotHeld
@@ -48,14 +48,14 @@ func (m *Machine) storedBytes(queue string) int64 {
 	if q == nil {
 		return 0
 	}
-	needed := max(q.retained[neededRecord].size.records-DefaultRetainBytes, 0)
+	needed := max(q.retained[pinnedRecord].size.records-DefaultRetainBytes, 0)
 	return q.liveBytes + q.blobBytes[Succeeded] + q.blobBytes[Dead] + q.blobBytes[Cancelled] + needed
 }
 
-// lowerCeiling updates a queue's ceiling when a task starts. The ceiling is the smallest size that
+// tightenSizeLimit updates a queue's ceiling when a task starts. The ceiling is the smallest size that
 // the queue has had at any start during this shortage, plus the headroom.
-func (m *Machine) lowerCeiling(queue string) {
-	ceilings, ceiling := m.admission.starts.ceilings, m.storedBytes(queue)+m.admission.growth.headroom
+func (m *Machine) tightenSizeLimit(queue string) {
+	ceilings, ceiling := m.admission.startLimits.ceilings, m.storedBytes(queue)+m.admission.growth.headroom
 	if old, known := ceilings.Get(queue); !known || ceiling < old {
 		ceilings.Set(queue, ceiling)
 	}
@@ -67,8 +67,8 @@ func (m *Machine) exemptFromGrowth(t *Task) {
 	if m.admission.shortage == NotHeld {
 		return
 	}
-	if ceiling, known := m.admission.starts.ceilings.Get(t.Queue); known {
-		m.admission.starts.ceilings.Set(t.Queue, ceiling+m.liveBytes(t))
+	if ceiling, known := m.admission.startLimits.ceilings.Get(t.Queue); known {
+		m.admission.startLimits.ceilings.Set(t.Queue, ceiling+m.liveBytes(t))
 	}
 }
 
@@ -78,29 +78,29 @@ func (m *Machine) limitStarts(t *Task) {
 		return
 	}
 	if m.admission.shortage != NotHeld {
-		m.lowerCeiling(t.Queue)
+		m.tightenSizeLimit(t.Queue)
 	}
-	m.holdIfShort(t, t.Queue)
-	if h, held := m.admission.starts.holds.Get(t.Queue); held && !m.continuesWork(t) {
+	m.throttleIfOutOfSpace(t, t.Queue)
+	if h, held := m.admission.startLimits.holds.Get(t.Queue); held && !m.isPartOfStartedWorkflow(t) {
 		h.task, h.since = t.ID, m.now
-		m.admission.starts.holds.Set(t.Queue, h)
+		m.admission.startLimits.holds.Set(t.Queue, h)
 	}
 }
 
-// holdIfShort holds the queue of t if shortQueue, which may be the same queue, is short of capacity
+// throttleIfOutOfSpace holds the queue of t if shortQueue, which may be the same queue, is short of capacity
 // even after finished tasks have been evicted.
-func (m *Machine) holdIfShort(t *Task, shortQueue string) {
-	m.evictUntilFits(shortQueue, 0, m.blobs.fitsReserve)
+func (m *Machine) throttleIfOutOfSpace(t *Task, shortQueue string) {
+	m.evictUntilFits(shortQueue, 0, m.blobs.fitsShareWithReserve)
 	reason := m.capacityShortage(shortQueue)
 	if reason == NotHeld {
 		return
 	}
-	h, held := m.admission.starts.holds.Get(t.Queue)
+	h, held := m.admission.startLimits.holds.Get(t.Queue)
 	if !held {
 		h.task, h.since = t.ID, m.now
 	}
 	h.shortQueue, h.reason = shortQueue, reason
-	m.admission.starts.holds.Set(t.Queue, h)
+	m.admission.startLimits.holds.Set(t.Queue, h)
 }
 
 // limitChildBlobs holds the queue of the outermost workflow if new child tasks have blobs, and
@@ -111,7 +111,7 @@ func (m *Machine) limitChildBlobs(caller *Task, calls []*fsmpb.Park) {
 	}
 	for _, p := range calls {
 		if record.BlobsFromSpec(p.GetCall()) != nil {
-			m.holdIfShort(m.outermostCaller(caller), queueName(p.Call.GetQueue()))
+			m.throttleIfOutOfSpace(m.outermostCaller(caller), queueName(p.Call.GetQueue()))
 		}
 	}
 }
@@ -120,7 +120,7 @@ func (m *Machine) limitChildBlobs(caller *Task, calls []*fsmpb.Park) {
 // workflows. It returns caller if there is none.
 func (m *Machine) outermostCaller(caller *Task) *Task {
 	for n := 0; caller.IsChild() && n < maxAncestors; n++ {
-		above, _ := m.findOpenCall(caller.Extras.Follows, caller.ID)
+		above, _ := m.findWaitingCaller(caller.Extras.Follows, caller.ID)
 		if above == nil {
 			break
 		}
@@ -142,10 +142,10 @@ func (m *Machine) reviewHold(h startHold) startHold {
 
 // startHoldsDue returns when a tick has to review the holds, or 0.
 func (m *Machine) startHoldsDue() (due int64) {
-	if m.admission.starts.holds.Len() == 0 {
+	if m.admission.startLimits.holds.Len() == 0 {
 		return 0
 	}
-	for _, h := range m.admission.starts.holds.Scan {
+	for _, h := range m.admission.startLimits.holds.Scan {
 		if m.reviewHold(h) != h {
 			return m.now
 		}
@@ -159,7 +159,7 @@ func (m *Machine) startHoldsDue() (due int64) {
 // reviewStartHolds updates or releases the start holds at the end of every tick. exhausted
 // specifies whether the tick reports that the leader's disk is nearly full.
 func (m *Machine) reviewStartHolds(exhausted bool) {
-	starts := &m.admission.starts
+	starts := &m.admission.startLimits
 	diskChanged := starts.exhausted != exhausted
 	starts.exhausted = exhausted
 	if m.admission.shortage == NotHeld {

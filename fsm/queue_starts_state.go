@@ -66,8 +66,8 @@ func (x *startLimits) newTaskHoldReason(q *queueState) HoldReason {
 	return NotHeld
 }
 
-// holdsAll reports whether a queue starts no task at all, because it would fill the disk.
-func (x *startLimits) holdsAll(q *queueState) bool {
+// blocksAllStarts reports whether a queue starts no task at all, because it would fill the disk.
+func (x *startLimits) blocksAllStarts(q *queueState) bool {
 	if !x.exhausted {
 		return false
 	}

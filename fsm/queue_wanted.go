@@ -8,7 +8,7 @@ package fsm
 // queue would seem to need no workers between two tokens, and an autoscaler that follows this
 // number would stop its last worker.
 func (m *Machine) wantedSlots(q *queueState) int64 {
-	start := min(q.eligible-q.surplus, q.eligible-m.countHeldTasks(q), m.allowedStarts(q))
+	start := min(q.eligible-q.eligibleOvercount, q.eligible-m.countHeldTasks(q), m.allowedStarts(q))
 	held := m.queueHoldReason(q)
 	if start == 0 && ((held == HeldByRate && q.eligible > 0) || (held != HeldByPause && q.throttledKeyCount > 0 && q.runningCount() == 0)) {
 		start = 1

@@ -57,7 +57,7 @@ func (m *Machine) fireSchedule(it *fsmpb.FireItem) (Outcome, uint64) {
 		s.PlanFrom = at
 		s.CaughtUp++
 		var ids []uint64
-		o, ids = m.submitRuns(&s, runRequest{times: []int64{at}, queued: queued})
+		o, ids = m.submitRuns(&s, runRequest{times: []int64{at}, waitOnOverlap: queued})
 		id = ids[0]
 	}
 	if next == 0 || next > m.now {
@@ -82,19 +82,19 @@ func (s *Schedule) catchesUp(next, now int64) bool {
 
 // runRequest describes the tasks that a schedule is to submit, and what has caused them.
 type runRequest struct {
-	times  []int64 // one task for each fire time; 0 stands for a task without a fire time
-	manual bool    // a caller has triggered the tasks, instead of the clock
-	queued bool    // the overlap policy neither skips the tasks nor cancels others for them
+	times         []int64 // one task for each fire time; 0 stands for a task without a fire time
+	manual        bool    // a caller has triggered the tasks, instead of the clock
+	waitOnOverlap bool    // the overlap policy neither skips the tasks nor cancels others for them
 }
 
-func (l runRequest) isBackfill() bool { return l.manual && l.queued }
+func (l runRequest) isBackfill() bool { return l.manual && l.waitOnOverlap }
 
 // submitRuns submits either all of the requested tasks or none, as the schedule's overlap policy
 // allows. It records the result in s, which the caller must store. If it submits nothing, it
 // returns a single id, which is that of the unfinished task that prevents the run, or 0.
 func (m *Machine) submitRuns(s *Schedule, req runRequest) (Outcome, []uint64) {
 	unfinished := m.schedules.unfinishedRuns[s.Name]
-	if unfinished.Len() > 0 && s.Overlap == OverlapSkip && !req.queued {
+	if unfinished.Len() > 0 && s.Overlap == OverlapSkip && !req.waitOnOverlap {
 		if !req.manual {
 			s.OverlapsTotal++
 			m.recordSkip(s, req.times[0], ScheduleBusy)
@@ -115,7 +115,7 @@ func (m *Machine) submitRuns(s *Schedule, req runRequest) (Outcome, []uint64) {
 		s.LastRefusal = o
 		return o, []uint64{0}
 	}
-	if unfinished.Len() > 0 && s.Overlap == OverlapCancelOld && !req.queued {
+	if unfinished.Len() > 0 && s.Overlap == OverlapCancelOld && !req.waitOnOverlap {
 		s.cancelBelow = m.lastTask + 1
 		m.cancelOldRuns(s)
 	}
@@ -202,7 +202,7 @@ func (m *Machine) triggerSchedule(c *fsmpb.TriggerSchedule) Result {
 	if !ok {
 		return Result{Outcome: NoSchedule}
 	}
-	req := runRequest{times: c.GetFireTimes(), manual: true, queued: c.GetBackfill()}
+	req := runRequest{times: c.GetFireTimes(), manual: true, waitOnOverlap: c.GetBackfill()}
 	if len(req.times) == 0 {
 		req.times = []int64{0}
 	}

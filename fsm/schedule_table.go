@@ -70,8 +70,8 @@ func (x *scheduleTable) eraseRunErrors(old *Schedule, selected func(task uint64)
 	return &s
 }
 
-// owners returns the numbers of the tokens that own a schedule.
-func (x *scheduleTable) owners() map[uint64]bool {
+// ownerTokens returns the numbers of the tokens that own a schedule.
+func (x *scheduleTable) ownerTokens() map[uint64]bool {
 	owners := make(map[uint64]bool)
 	for _, s := range x.records.Values() {
 		owners[s.Maker] = true

@@ -96,14 +96,14 @@ func (m *Machine) Snapshot() *Snapshot {
 	meta := &fsmpb.Meta{
 		Index: m.index, Term: m.term, Now: m.now, Level: uint32(m.level),
 		LastTask: m.lastTask, LastFence: m.lastFence, LastToken: m.lastToken,
-		HashChain: uint64(m.hashChain), HashSum: uint64(m.totalSum()),
+		HashChain: uint64(m.hashChain), HashSum: uint64(m.totalHashSum()),
 		RemovedSubmitted: m.removedQueueTotals.submitted, RemovedTrimmed: m.removedQueueTotals.trimmed,
 		UnnamedSubmitted: m.unnamedQueueTotals.submitted, UnnamedTrimmed: m.unnamedQueueTotals.trimmed,
 		Locked: m.lock.Locked, LockChanges: m.lock.Changes,
-		RestoreId: []byte(m.restoreID), Restores: m.restores, Archive: m.archive.toRecord(), Level6From: m.level6From,
+		RestoreId: []byte(m.restoreID), Restores: m.restores, Archive: m.archive.toRecord(), Level6From: m.level6UpgradeTime,
 	}
 	m.admission.snapshot(meta)
-	m.dead.snapshot(meta)
+	m.deadLetters.snapshot(meta)
 	m.retention.snapshot(meta)
 	return &Snapshot{
 		meta:     meta,

@@ -78,14 +78,14 @@ func (m *Machine) SnapshotWithIndexes() *Snapshot {
 
 func (m *Machine) freezeIndexes() *frozenIndexes {
 	if !m.atLevel(feature.KeyWindows) && !base.Mutated("C3") {
-		m.unqueueDueRequests() // the cache stores only the lists of the request groups
+		m.moveRequestsFromDueNames() // the cache stores only the lists of the request groups
 	}
 	x := &frozenIndexes{search: m.searchIndex.Freeze(), due: m.due.Freeze(), requestsByID: &m.requests.byID}
 	for _, q := range m.queueStates { // order-free: each is read into its own queue
 		x.queues = append(x.queues, q.freezeIndexes())
 	}
 	for queue, g := range m.requests.groups { // order-free: they are read into a map
-		x.groups = append(x.groups, frozenRequestGroup{queue, g.count, g.free.Freeze()})
+		x.groups = append(x.groups, frozenRequestGroup{queue, g.count, g.expirable.Freeze()})
 	}
 	return x
 }
@@ -100,7 +100,7 @@ func (q *queueState) freezeIndexes() frozenQueue {
 	}
 	for _, c := range q.unrestricted.inUse {
 		if !c.class.child {
-			frozen.ready = append(frozen.ready, frozenClass{c.class.Class, c.shared.plain.Freeze()})
+			frozen.ready = append(frozen.ready, frozenClass{c.class.Class, c.shared.withoutKey.Freeze()})
 		}
 	}
 	return frozen
@@ -151,7 +151,7 @@ func (s *Snapshot) writeTaskIndexes(e *index.Encoder) {
 	for id := range x.search.InState(Scheduled).From(0) {
 		listed.Add(id)
 	}
-	runs := cachedRunWriter{e: e, numbers: map[any]int{nil: 0}}
+	runs := cachedRunWriter{e: e, numberByOptions: map[any]int{nil: 0}}
 	for id, outline := range s.tasks.SimpleItems {
 		if listed.Has(id) {
 			runs.add(id, outline)

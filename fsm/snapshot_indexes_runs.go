@@ -13,20 +13,20 @@ import (
 
 // cachedRunWriter writes the runs of task ids at the end of an index cache.
 type cachedRunWriter struct {
-	e       *index.Encoder
-	numbers map[any]int // outline → its number
+	e               *index.Encoder
+	numberByOptions map[any]int // outline → its number
 
 	first, length uint64 // the current run, which has not been written yet
-	outline       any
+	runOptions    any
 	written       uint64 // the id after the last written run
 }
 
 // add adds an id, which must be greater than all earlier ids.
 func (w *cachedRunWriter) add(id uint64, outline any) {
-	if id != w.first+w.length || outline != w.outline {
+	if id != w.first+w.length || outline != w.runOptions {
 		w.flush()
 		w.first = id
-		w.outline = outline
+		w.runOptions = outline
 	}
 	w.length++
 }
@@ -37,12 +37,12 @@ func (w *cachedRunWriter) flush() {
 	}
 	w.e.Uvarint(w.length)
 	w.e.Uvarint(w.first - w.written)
-	if number, known := w.numbers[w.outline]; known {
+	if number, known := w.numberByOptions[w.runOptions]; known {
 		w.e.Len(number)
 	} else {
-		w.e.Len(len(w.numbers))
-		w.e.Text(string(w.outline.(*Options).AppendPacked(nil)))
-		w.numbers[w.outline] = len(w.numbers)
+		w.e.Len(len(w.numberByOptions))
+		w.e.Text(string(w.runOptions.(*Options).AppendPacked(nil)))
+		w.numberByOptions[w.runOptions] = len(w.numberByOptions)
 	}
 	w.written = w.first + w.length
 	w.length = 0
@@ -55,15 +55,15 @@ func (w *cachedRunWriter) finish() {
 
 // cachedRunReader reads the runs that a cachedRunWriter has written.
 type cachedRunReader struct {
-	d        *index.Decoder
-	outlines []any // by number
+	d               *index.Decoder
+	optionsByNumber []any // by number
 
 	next, remaining uint64 // the next id of the current run, and how many remain; remaining is 0 after the last run
-	outline         any
+	runOptions      any
 }
 
 func newCachedRunReader(d *index.Decoder) *cachedRunReader {
-	r := &cachedRunReader{d: d, outlines: []any{nil}}
+	r := &cachedRunReader{d: d, optionsByNumber: []any{nil}}
 	r.readRun()
 	return r
 }
@@ -75,22 +75,22 @@ func (r *cachedRunReader) readRun() {
 	}
 	r.next += r.d.Uvarint()
 	number := r.d.Uvarint()
-	if number >= uint64(len(r.outlines)) {
-		number = uint64(len(r.outlines))
-		r.outlines = append(r.outlines, record.UnpackOptions([]byte(r.d.Text())))
+	if number >= uint64(len(r.optionsByNumber)) {
+		number = uint64(len(r.optionsByNumber))
+		r.optionsByNumber = append(r.optionsByNumber, record.UnpackOptions([]byte(r.d.Text())))
 	}
-	r.outline = r.outlines[number]
+	r.runOptions = r.optionsByNumber[number]
 	if r.d.Err() != nil {
 		r.remaining = 0
 	}
 }
 
-// take implements packed.LoadOptions.Cached. It must be called with ascending ids.
-func (r *cachedRunReader) take(id uint64) (outline any, ok bool) {
+// consumeIfCached implements packed.LoadOptions.Cached. It must be called with ascending ids.
+func (r *cachedRunReader) consumeIfCached(id uint64) (outline any, ok bool) {
 	if r.remaining == 0 || id != r.next {
 		return nil, false
 	}
-	outline = r.outline
+	outline = r.runOptions
 	r.next++
 	r.remaining--
 	if r.remaining == 0 {

@@ -33,7 +33,7 @@ func (l *snapshotLoader) initPackedLoaders() error {
 		if err := l.loadIndexes(); err != nil {
 			return err
 		}
-		forTasks.Cached = l.cache.tasks.take
+		forTasks.Cached = l.cache.tasks.consumeIfCached
 		forRequests.Cached = func(number uint64) (any, bool) { return nil, l.cache.requests.Has(number) }
 	}
 	l.packed = packedLoaders{

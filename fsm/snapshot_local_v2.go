@@ -27,11 +27,11 @@ type v2Loader struct {
 	page       [v2IDsPerPage]*Task // the tasks of the current page that have been read
 	pageNumber uint64
 	groups     []*fsmpb.GroupRecord
-	groupCache map[uint32]*v2Group // keyed by group number
+	groupCache map[uint32]*v2SucceededTasks // keyed by group number
 }
 
-// v2Group is a group of tasks that have succeeded in their first attempt.
-type v2Group struct {
+// v2SucceededTasks is a group of tasks that have succeeded in their first attempt.
+type v2SucceededTasks struct {
 	*fsmpb.Group
 	templates []*Task // hold the options, the worker and the result's content type
 	extras    []*TaskExtras
@@ -153,7 +153,7 @@ func (v *v2Loader) loadGrouped(l *snapshotLoader, r *fsmpb.GroupedRecord) error 
 
 // readGroup returns a decoded group. The cache has capacity for as many groups as the tasks of one
 // page can belong to.
-func (v *v2Loader) readGroup(l *snapshotLoader, number uint32) (*v2Group, error) {
+func (v *v2Loader) readGroup(l *snapshotLoader, number uint32) (*v2SucceededTasks, error) {
 	if g := v.groupCache[number]; g != nil {
 		return g, nil
 	}
@@ -169,16 +169,16 @@ func (v *v2Loader) readGroup(l *snapshotLoader, number uint32) (*v2Group, error)
 			return nil, packed.WrapCorrupt(err)
 		}
 	}
-	g, err := decodeV2Group(l.m, b)
+	g, err := decodeV2SucceededTasks(l.m, b)
 	if v.groupCache == nil || len(v.groupCache) == v2IDsPerPage {
-		v.groupCache = make(map[uint32]*v2Group)
+		v.groupCache = make(map[uint32]*v2SucceededTasks)
 	}
 	v.groupCache[number] = g
 	return g, err
 }
 
-func decodeV2Group(m *Machine, b []byte) (*v2Group, error) {
-	g := &v2Group{Group: new(fsmpb.Group), extras: []*TaskExtras{nil}}
+func decodeV2SucceededTasks(m *Machine, b []byte) (*v2SucceededTasks, error) {
+	g := &v2SucceededTasks{Group: new(fsmpb.Group), extras: []*TaskExtras{nil}}
 	if err := proto.Unmarshal(b, g.Group); err != nil {
 		return nil, packed.WrapCorrupt(err)
 	}
@@ -204,7 +204,7 @@ func decodeV2Group(m *Machine, b []byte) (*v2Group, error) {
 // decodeTask returns the task at an index of the group, and gives it the id. It returns nil if the
 // group is malformed. The encoded tasks are followed by their start offsets, of 2 bytes each and in
 // reverse order.
-func (g *v2Group) decodeTask(at int, id uint64) *Task {
+func (g *v2SucceededTasks) decodeTask(at int, id uint64) *Task {
 	n := int(g.Tasks)
 	start := func(at int) int {
 		if at == n {

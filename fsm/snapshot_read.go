@@ -244,13 +244,13 @@ func (l *snapshotLoader) loadMeta(r *fsmpb.Meta) error {
 	m.unnamedQueueTotals = queueTotals{r.UnnamedSubmitted, r.UnnamedTrimmed}
 	m.lock = Lock{r.Locked, r.LockChanges}
 	m.restoreID = string(r.RestoreId)
-	m.level6From = r.Level6From
+	m.level6UpgradeTime = r.Level6From
 
 	m.admission.loadMeta(r)
 	m.batches.loadMeta(r)
 	m.blobs.loadMeta(r)
 	m.childTasks.loadMeta(r)
-	m.dead.loadMeta(r)
+	m.deadLetters.loadMeta(r)
 	m.dependencies.loadMeta(r)
 	m.retention.loadMeta(r)
 	m.schedules.loadMeta(r)
@@ -293,7 +293,7 @@ func (l *snapshotLoader) loadQueue(r *fsmpb.QueueRecord) error {
 		l.m.setIdleSince(q, r.IdleSince)
 	}
 	q.applySettings()
-	q.rec.netMoved, q.ordering = r.Moved, Ordering(r.Settings.GetOrdered())
+	q.rec.netTasksMovedIn, q.ordering = r.Moved, Ordering(r.Settings.GetOrdered())
 	l.m.retention.indexQueueLimit(q)
 	q.rate, q.keyRate = newTokenRate(r.Settings.GetRate()), newTokenRate(r.Settings.GetRatePerKey())
 	l.m.setNameDue(dueToken, r.Name, 0, r.RateDry)
@@ -375,8 +375,8 @@ func (l *snapshotLoader) finish(counts []byte, r io.Reader) error {
 	if l.cache != nil { // the cached tasks were not read, so only their number is checked
 		l.m.hashSum = l.wantSum - l.m.blobs.recordsHash
 	}
-	if l.m.totalSum() != l.wantSum {
-		return fmt.Errorf("snapshot's tasks have hash %x, not %x: %w", l.m.totalSum(), l.wantSum, ErrCorrupt)
+	if l.m.totalHashSum() != l.wantSum {
+		return fmt.Errorf("snapshot's tasks have hash %x, not %x: %w", l.m.totalHashSum(), l.wantSum, ErrCorrupt)
 	}
 	slices.SortFunc(l.attempts, func(a, b *Task) int { return cmp.Compare(a.Fence, b.Fence) })
 	last := uint64(0)
@@ -409,20 +409,20 @@ func (l *snapshotLoader) finish(counts []byte, r io.Reader) error {
 		q := l.m.queueStates[name]
 		l.m.retention.indexQueue(q)
 		q.indexAllLineHeads(1)
-		q.findDepartedKeys()
+		q.rebuildDrainedKeys()
 		trimmed -= rec.trimmed
 		total := rec.trimmed
 		for _, n := range q.counts {
 			total += uint64(n)
 		}
-		conserved = conserved && total == rec.submitted+uint64(rec.netMoved) // S16
+		conserved = conserved && total == rec.submitted+uint64(rec.netTasksMovedIn) // S16
 		conserved = conserved && (rec.idleSince != 0) == (l.m.atLevel(feature.QueueRemoval) && l.m.isIdle(q))
 		return true
 	})
 	if !conserved || trimmed != 0 {
 		return fmt.Errorf("snapshot's queues miss tasks: %w", ErrCorrupt)
 	}
-	if l.m.totalSum() != l.wantSum { // indexing gave a round-robin turn to a waiting key that had none in the snapshot
+	if l.m.totalHashSum() != l.wantSum { // indexing gave a round-robin turn to a waiting key that had none in the snapshot
 		return fmt.Errorf("snapshot's queues miss turns: %w", ErrCorrupt)
 	}
 	l.m.sessions.workers.Scan(func(name string, _ *workerRecord) bool {

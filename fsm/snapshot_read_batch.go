@@ -43,7 +43,7 @@ func (l *snapshotLoader) loadBatchChunk(r *fsmpb.ChunkRecord) error {
 			return base.ErrInconsistent
 		}
 		for _, item := range spec.GetAfterItems() {
-			if uint64(item) >= b.rec.maxParentItem {
+			if uint64(item) >= b.rec.parentIndexLimit {
 				return base.ErrInconsistent
 			}
 		}

@@ -44,7 +44,7 @@ func (l *snapshotLoader) loadIndexes() error {
 	for range d.Items() {
 		queue := d.Text()
 		cache.groupCounts[queue] = int(d.Uvarint())
-		m.requests.groups[queue] = &requestGroup{free: index.DecodeIDList(d)}
+		m.requests.groups[queue] = &requestGroup{expirable: index.DecodeIDList(d)}
 	}
 	cache.search = search.Decode(d)
 	m.due.Sorted = index.DecodeSorted(d)
@@ -89,7 +89,7 @@ func (q *queueState) loadIndexes(d *index.Decoder) cachedQueue {
 func (q *queueState) addReadyList(class Class, tasks index.Sorted) {
 	p := &q.unrestricted
 	list := &p.ensureClass(readyClass{Class: class}).shared
-	list.plain = tasks
+	list.withoutKey = tasks
 	if list.merged != nil {
 		list.merge(list.merged)
 	}
@@ -119,7 +119,7 @@ func (l *snapshotLoader) finishIndexes() error {
 	for queue, g := range m.requests.groups { // order-free: each iteration changes only its own group and a sum
 		g.count = cache.groupCounts[queue]
 		requests += g.count
-		m.requests.findFirstFree(queue, g)
+		m.requests.updateFirstExpirable(queue, g)
 		m.requests.setWindow(queue, m.requestWindow(queue))
 	}
 	tasksMatch := cache.tasks.remaining == 0 && tasks == int64(m.tasks.Len())

@@ -83,7 +83,7 @@ func (m *Machine) Rebase(point RebasePoint) {
 		m.markSessionClosed(s, CauseClosed)
 		m.returnHeldTasks(s, s.held.Len())
 	}
-	for _, t := range m.redeemableTasks() {
+	for _, t := range m.tasksWithLostAttempts() {
 		m.voidRedeemable(m.queueStates[t.Queue], t)
 	}
 	if m.atLevel(feature.RestoreIdentity) {
@@ -124,20 +124,20 @@ func (m *Machine) pauseAll() {
 // rebaseTokens installs own, the tokens of the target cluster. Unless keep is set, it drops the
 // backup's tokens, because some of them may have been revoked after the backup. The backup's tasks
 // still contain its token numbers, so those numbers are not given to other tokens.
-func (m *Machine) rebaseTokens(own *Tokens, keep bool) {
-	if m.lastToken == 0 && (own == nil || own.Len()+len(own.Issuers()) == 0) {
+func (m *Machine) rebaseTokens(targetTokens *Tokens, keepBackupTokens bool) {
+	if m.lastToken == 0 && (targetTokens == nil || targetTokens.Len()+len(targetTokens.Issuers()) == 0) {
 		return
 	}
 	m.lastToken = (m.lastToken/rebaseIDStep + 1) * rebaseIDStep
 	draft := new(Tokens).Clone()
-	if keep {
+	if keepBackupTokens {
 		draft = m.allTokens.Clone()
 	}
-	if own != nil {
-		for _, issuer := range own.Issuers() {
+	if targetTokens != nil {
+		for _, issuer := range targetTokens.Issuers() {
 			m.rebaseIssuer(draft, issuer)
 		}
-		for t := range own.All() {
+		for t := range targetTokens.All() {
 			if other := draft.BoundTo(t.Binding); other != nil {
 				draft.Remove(other.Name)
 			}
@@ -152,7 +152,7 @@ func (m *Machine) rebaseTokens(own *Tokens, keep bool) {
 			draft.Put(&next)
 		}
 	}
-	owners := m.schedules.owners()
+	owners := m.schedules.ownerTokens()
 	for t := range m.allTokens.All() {
 		if m.atLevel(feature.RestoredRoles) && owners[t.Number] && draft.Numbered(t.Number) == nil { // as in dropTokens
 			m.pauseSchedulesOf(t, false)
@@ -161,9 +161,9 @@ func (m *Machine) rebaseTokens(own *Tokens, keep bool) {
 	m.replaceTokens(draft)
 }
 
-// redeemableTasks returns the tasks whose lost attempt could still be completed, sorted by id. It
+// tasksWithLostAttempts returns the tasks whose lost attempt could still be completed, sorted by id. It
 // reads no other task, because most of a backlog is on disk.
-func (m *Machine) redeemableTasks() []*Task {
+func (m *Machine) tasksWithLostAttempts() []*Task {
 	var out []*Task
 	for _, lost := range m.sessions.lostFences { // order-free: sorted below
 		for _, id := range lost.All() {

@@ -24,7 +24,7 @@ func queueToProto(q *queueRecord) *fsmpb.QueueRecord {
 		IdleSince: q.idleSince, Deleting: q.deleting, Named: q.named,
 		TrimmedCount: q.trimmedBy[TrimCount], TrimmedBytes: q.trimmedBy[TrimBytes], TrimmedDeleted: q.trimmedBy[TrimDeleted],
 		Rounds: encodeRounds(q.rounds), Spent: encodeKeyTimes(q.keyFullAt), DeadEvicted: q.deadEvicted, DeadEvictedAt: q.deadEvictedAt,
-		Moved: q.netMoved, RetentionPaused: q.retentionPaused,
+		Moved: q.netTasksMovedIn, RetentionPaused: q.retentionPaused,
 	}
 }
 

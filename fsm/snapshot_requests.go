@@ -106,8 +106,8 @@ func (l *snapshotLoader) addRequest(r *requestRecord) error {
 		requests.add(r)
 		requests.PackAndCompact()
 	}
-	if !l.isRequestHeld(r) {
-		requests.setFree(r, l.m.requestWindow(r.queue))
+	if !l.isRequestInUse(r) {
+		requests.markExpirable(r, l.m.requestWindow(r.queue))
 	}
 	return nil
 }
@@ -119,9 +119,9 @@ func (l *snapshotLoader) isRequestConsistent(r *requestRecord) bool {
 	return l.m.requests.get(r.id) == nil && (t == nil || t.RequestID == r.id || (t.Extras != nil && t.Extras.UniqueKey != ""))
 }
 
-// isRequestHeld reports whether the task of a request is unfinished, and was not replaced by a
+// isRequestInUse reports whether the task of a request is unfinished, and was not replaced by a
 // later submit. For most requests it need not read the task.
-func (l *snapshotLoader) isRequestHeld(r *requestRecord) bool {
+func (l *snapshotLoader) isRequestInUse(r *requestRecord) bool {
 	if l.cache != nil { // the loader has not seen all tasks, but checks only a few requests
 		return l.cache.search.IsUnfinished(r.task) && l.m.tasks.Head(r.task).RequestID == r.id
 	}

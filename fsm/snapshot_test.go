@@ -114,7 +114,7 @@ func (w *testMachine) addSampleBatches() {
 	w.m.retention.indexQueue(w.m.queueStates[t.Queue])
 	w.m.onParentFinished(&ended)
 	w.m.notifyChildrenOf(parent, 1)
-	w.m.dead.retries = append(w.m.dead.retries, &fsmpb.DeadRetry{What: &fsmpb.RetryDead{Queue: "gone"}, Until: 1, Cursor: 2})
+	w.m.deadLetters.retries = append(w.m.deadLetters.retries, &fsmpb.DeadRetry{What: &fsmpb.RetryDead{Queue: "gone"}, Until: 1, Cursor: 2})
 }
 
 // TestSnapshotGolden pins the snapshot format. It also checks that the bytes depend only on the

@@ -103,8 +103,8 @@ func checkTaskEnums(r *fsmpb.TaskRecord) error {
 // on.
 func (l *snapshotLoader) areStepsConsistent(t *Task) bool {
 	s := t.Steps()
-	ok := l.m.historyUsage(s).steps <= MaxSteps+stepSlack+1 && s.WakeAt >= 0 && (s.Parked || s.WakeAt == 0) && (!s.Parked || (t.State == Scheduled && !t.IsBlocked()))
-	ok = ok && (!s.Handler.Reserved || s.WakeAt != 0) && s.Handler.Lapses <= maxLapses
+	ok := l.m.historyUsage(s).steps <= MaxSteps+stepLimitMargin+1 && s.WakeAt >= 0 && (s.Parked || s.WakeAt == 0) && (!s.Parked || (t.State == Scheduled && !t.IsBlocked()))
+	ok = ok && (!s.Handler.Reserved || s.WakeAt != 0) && s.Handler.Lapses <= maxNeedlessKeeps
 	ok = ok && (s.Handler.ReplayAt == 0 || (s.Handler.ReplayAt > 0 && s.Parked && !s.Handler.Reserved))
 	for _, w := range s.Waits {
 		ok = ok && w.Until >= 0

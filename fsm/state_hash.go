@@ -44,15 +44,15 @@ func (m *Machine) extendHashChain(a *Applied) {
 	m.hashChain = h
 }
 
-// totalSum returns the hash sum of all tasks and blobs, which is the part of the state hash that
+// totalHashSum returns the hash sum of all tasks and blobs, which is the part of the state hash that
 // Restore recomputes.
-func (m *Machine) totalSum() base.Hash { return m.hashSum + m.blobs.recordsHash }
+func (m *Machine) totalHashSum() base.Hash { return m.hashSum + m.blobs.recordsHash }
 
 // Hash returns the state hash after the last entry. The order of its inputs is frozen, and
 // interleaves the counters of the older subjects. A new subject must append a call of its
 // addToHash, which must leave the hash unchanged while the subject is unused.
 func (m *Machine) Hash() uint64 {
-	h := m.hashChain.Word(uint64(m.totalSum())).Word(uint64(m.now)).
+	h := m.hashChain.Word(uint64(m.totalHashSum())).Word(uint64(m.now)).
 		Word(m.lastTask).Word(m.lastFence).Word(m.sessions.lastID).Word(m.batches.lastID).Word(m.retention.trimmed)
 	for _, n := range []int{
 		m.tasks.Len(), m.queues.Len(), m.sessions.records.Len(), m.sessions.workers.Len(), m.requests.Len(), m.clients.Len(),
@@ -65,12 +65,12 @@ func (m *Machine) Hash() uint64 {
 	}
 	h = m.restores.addTo(h)
 	h = m.dependencies.addToHash(h)
-	if n := m.childTasks.visits.Len() + m.retention.relistings.Len(); n > 0 || m.admission.shortage != NotHeld {
+	if n := m.childTasks.pendingVisits.Len() + m.retention.relistings.Len(); n > 0 || m.admission.shortage != NotHeld {
 		h = h.Word(uint64(n)).Word(uint64(m.admission.shortage))
 	}
 	h = m.blobs.addToHash(h)
 	h = m.retention.addToHash(h)
-	h = m.admission.starts.addToHash(h)
+	h = m.admission.startLimits.addToHash(h)
 	if a := &m.archive; !a.isUnused() {
 		h = h.Word(uint64(a.Retain)).Word(a.Counts[SeriesSucceeded]).Word(a.Counts[SeriesFailed]).Word(a.Erased)
 	}

@@ -23,9 +23,9 @@ func (m *Machine) put(q *queueState, old, t *Task) {
 func (m *Machine) afterTaskChange(q *queueState, old, t *Task) {
 	m.budget--
 	if old != nil && old.Fence == 0 && t.Fence == 0 { // a task with an attempt is in memory anyway
-		m.spendOnSize(old)
+		m.spendBudgetForPayload(old)
 		if old.State != t.State { // not for each arriving signal or result, which usually finds the history in memory
-			m.spendOnHistory(old)
+			m.spendBudgetForHistory(old)
 		}
 	}
 	m.rehash(old, t)
@@ -43,16 +43,16 @@ const bytesPerTransition = 4 << 10
 // summary.
 const _ = uint(bytesPerTransition - record.MaxSummarizedBytes)
 
-// spendOnSize charges the entry's budget for the size of a task, which may have been read from disk
+// spendBudgetForPayload charges the entry's budget for the size of a task, which may have been read from disk
 // and stays in memory until the entry is applied.
-func (m *Machine) spendOnSize(t *Task) {
+func (m *Machine) spendBudgetForPayload(t *Task) {
 	if n := (len(t.Payload) + len(t.Result)) / bytesPerTransition; n > 0 && t.Target() == nil { // targets share a payload
 		m.spendBudget(n)
 	}
 }
 
-// spendOnHistory is like spendOnSize for the steps and waits of a task.
-func (m *Machine) spendOnHistory(t *Task) {
+// spendBudgetForHistory is like spendBudgetForPayload for the steps and waits of a task.
+func (m *Machine) spendBudgetForHistory(t *Task) {
 	if s := t.Steps(); s.Len() > 0 && m.atLevel(feature.LongHistories) {
 		m.spendBudget(s.Size()/bytesPerTransition + s.Len()/partsPerTransition)
 	}
@@ -64,8 +64,8 @@ func (m *Machine) spendOnHistory(t *Task) {
 func (m *Machine) exchangeTask(old, t *Task) {
 	from, q := m.queueStates[old.Queue], m.queueStates[t.Queue]
 	m.budget--
-	m.spendOnSize(old)
-	m.spendOnHistory(old)
+	m.spendBudgetForPayload(old)
+	m.spendBudgetForHistory(old)
 	m.tasks.Set(t.ID, t)
 	m.hashSum -= old.Hash()
 	m.rehash(nil, t)
@@ -88,8 +88,8 @@ func (m *Machine) exchangeTask(old, t *Task) {
 
 // drop removes a finished task from the store, the hash and the indexes.
 func (m *Machine) drop(q *queueState, t *Task) {
-	m.spendOnSize(t)
-	m.spendOnHistory(t)
+	m.spendBudgetForPayload(t)
+	m.spendBudgetForHistory(t)
 	m.tasks.Delete(t.ID)
 	m.hashSum -= t.Hash()
 	q.counts[t.State]--
@@ -100,7 +100,7 @@ func (m *Machine) drop(q *queueState, t *Task) {
 	}
 	m.indexRetained(q, t, &record.Absent)
 	if t.State == Dead {
-		m.dead.remove(t)
+		m.deadLetters.remove(t)
 		q.unindexReady(t)
 	}
 	m.searchIndex.Remove(&q.ids, t)

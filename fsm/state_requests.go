@@ -22,12 +22,12 @@ type requestTable struct {
 type requestGroup struct {
 	count int
 
-	// free holds the numbers of the requests that may be dropped when they expire, except for those
+	// expirable holds the numbers of the requests that may be dropped when they expire, except for those
 	// that are already in Machine.dueNames.
-	free      index.IDList
-	firstFree *requestRecord // nil if free is empty
-	window    int64          // valid while firstFree is set
-	due       int64          // when firstFree expires; 0 means never
+	expirable      index.IDList
+	firstExpirable *requestRecord // nil if free is empty
+	window         int64          // valid while firstExpirable is set
+	due            int64          // when firstExpirable expires; 0 means never
 }
 
 func newRequestTable() requestTable {
@@ -88,31 +88,31 @@ func (x *requestTable) countInQueue(queue string) int {
 	return 0
 }
 
-// setFree marks a request as free, so that it expires at the end of its queue's window.
-func (x *requestTable) setFree(r *requestRecord, window int64) {
+// markExpirable marks a request as free, so that it expires at the end of its queue's window.
+func (x *requestTable) markExpirable(r *requestRecord, window int64) {
 	g := x.groups[r.queue]
-	g.free.Add(r.number)
-	if g.firstFree == nil || r.number < g.firstFree.number {
-		g.firstFree = r
+	g.expirable.Add(r.number)
+	if g.firstExpirable == nil || r.number < g.firstExpirable.number {
+		g.firstExpirable = r
 		g.window = window
 		x.indexGroup(r.queue, g)
 	}
 }
 
-// unsetFree undoes setFree. The request need not be free.
-func (x *requestTable) unsetFree(r *requestRecord) {
+// unmarkExpirable undoes markExpirable. The request need not be free.
+func (x *requestTable) unmarkExpirable(r *requestRecord) {
 	g := x.groups[r.queue]
-	g.free.Remove(r.number)
-	if g.firstFree != nil && r.number == g.firstFree.number {
-		x.findFirstFree(r.queue, g)
+	g.expirable.Remove(r.number)
+	if g.firstExpirable != nil && r.number == g.firstExpirable.number {
+		x.updateFirstExpirable(r.queue, g)
 	}
 }
 
-// findFirstFree updates firstFree after a change of a group's free requests.
-func (x *requestTable) findFirstFree(queue string, g *requestGroup) {
-	g.firstFree = nil
-	if number, ok := g.free.First(); ok {
-		g.firstFree = x.Head(number)
+// updateFirstExpirable updates firstExpirable after a change of a group's free requests.
+func (x *requestTable) updateFirstExpirable(queue string, g *requestGroup) {
+	g.firstExpirable = nil
+	if number, ok := g.expirable.First(); ok {
+		g.firstExpirable = x.Head(number)
 	}
 	x.indexGroup(queue, g)
 }
@@ -130,8 +130,8 @@ func (x *requestTable) setWindow(queue string, window int64) {
 func (x *requestTable) indexGroup(queue string, g *requestGroup) {
 	oldDue := g.due
 	g.due = 0
-	if g.firstFree != nil {
-		g.due = g.firstFree.expiry(g.window)
+	if g.firstExpirable != nil {
+		g.due = g.firstExpirable.expiry(g.window)
 	}
 	updateDueName(x.due, dueRequest, queue, oldDue, g.due)
 }
@@ -146,7 +146,7 @@ func (x *requestTable) nextDeadline() int64 {
 // must exist.
 func (x *requestTable) nextToExpire() *requestRecord {
 	it, _ := x.due.Min()
-	return x.groups[it.name].firstFree
+	return x.groups[it.name].firstExpirable
 }
 
 // requestFormat implements packed.Format for requests.

@@ -20,7 +20,7 @@ func (m *Machine) buildQuery(f *fsmpb.TaskFilter) search.Query {
 		}
 	}
 	if f.GetGroup() != 0 {
-		if g, ok := m.dead.groups.Get(f.GetGroup()); ok {
+		if g, ok := m.deadLetters.groups.Get(f.GetGroup()); ok {
 			s.Require(&g.ids)
 		} else {
 			s.Require(nil)
@@ -32,7 +32,7 @@ func (m *Machine) buildQuery(f *fsmpb.TaskFilter) search.Query {
 
 // labelTerms implements index.TermsFunc.
 func (m *Machine) labelTerms(id uint64) [][]byte {
-	if t := m.taskHead(id); t != nil {
+	if t := m.taskMetadata(id); t != nil {
 		return search.Terms(t.Labels())
 	}
 	return nil

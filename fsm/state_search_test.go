@@ -78,7 +78,7 @@ func checkSearches(tb reporter, m *Machine) {
 	tb.Helper()
 	c := &commandGenerator{seed: m.index, m: m}
 	filters := []*fsmpb.TaskFilter{{}, c.filter(), c.filter()}
-	if key, _, ok := m.dead.groups.Min(); ok {
+	if key, _, ok := m.deadLetters.groups.Min(); ok {
 		filters = append(filters, &fsmpb.TaskFilter{Group: key})
 	}
 	for _, f := range filters {

@@ -80,7 +80,7 @@ func TestRepairKeepsTheMark(t *testing.T) {
 	items, _ := peer.Supply(s.Salvage(block))
 	s.apply(tickCommand())
 	peer.apply(tickCommand())
-	if !s.Repair(block, items) || s.taskHead(1).State != Ready || !bytes.Equal(s.fullSnapshot(t), peer.fullSnapshot(t)) {
+	if !s.Repair(block, items) || s.taskMetadata(1).State != Ready || !bytes.Equal(s.fullSnapshot(t), peer.fullSnapshot(t)) {
 		t.Error("the tables differ after the repair")
 	}
 }
@@ -92,7 +92,7 @@ func TestNoMarksBelowFeatureLevel(t *testing.T) {
 	s.level = feature.MarkedRows - 1
 	s.apply(submitCmd(&fsmpb.TaskSpec{Delay: 1}))
 	s.apply(tickCommand())
-	if len(s.pieces) != 2 || s.taskHead(1).State != Ready {
-		t.Errorf("the task is %s after %d writes, want that it is rewritten as ready", s.taskHead(1).State, len(s.pieces))
+	if len(s.pieces) != 2 || s.taskMetadata(1).State != Ready {
+		t.Errorf("the task is %s after %d writes, want that it is rewritten as ready", s.taskMetadata(1).State, len(s.pieces))
 	}
 }

@@ -17,8 +17,8 @@ type entryBuffers struct {
 }
 
 const (
-	maxEntryBuffers   = MaxTransitions
-	heldPerAllocation = 32
+	maxEntryBuffers           = MaxTransitions
+	removedTasksPerAllocation = 32
 )
 
 // read returns a task without its payload. The task is valid only until the next entry is applied.
@@ -46,7 +46,7 @@ func (b *entryBuffers) next() *record.Buffer {
 // hold keeps a task that is about to be removed readable, for its event.
 func (b *entryBuffers) hold(tasks taskTable, id uint64) *packed.Held[Task] {
 	if len(b.held) == cap(b.held) {
-		b.held = make([]packed.Held[Task], 0, heldPerAllocation)
+		b.held = make([]packed.Held[Task], 0, removedTasksPerAllocation)
 	}
 	b.held = append(b.held, tasks.Hold(id))
 	return &b.held[len(b.held)-1]

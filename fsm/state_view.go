@@ -31,8 +31,8 @@ func (m *Machine) Task(id uint64) (t *Task, known bool) {
 	return t, m.wasIssued(id)
 }
 
-// taskHead is like packed.Store.Head, but also finds the deferred tasks of batches.
-func (m *Machine) taskHead(id uint64) *Task {
+// taskMetadata is like packed.Store.Head, but also finds the deferred tasks of batches.
+func (m *Machine) taskMetadata(id uint64) *Task {
 	if t := m.tasks.Head(id); t != nil {
 		return t
 	}
@@ -121,9 +121,9 @@ func (m *Machine) ClearingSessions() iter.Seq[uint64] {
 			more = yield(id)
 			return more
 		}
-		m.sessions.clearing.Scan(each)
+		m.sessions.clearingForSoloTask.Scan(each)
 		if more {
-			m.sessions.makingRoom.Scan(each)
+			m.sessions.reservingResources.Scan(each)
 		}
 	}
 }

@@ -31,9 +31,9 @@ func askKey(c *fsmpb.Signal) string {
 	return "\x01" + signalReceipt(c.GetUniqueKey()+"\x00"+c.GetName(), c.GetRequestId())
 }
 
-// findDeliveredAsk returns the idempotency record of an ask that was already delivered, or nil. Its
+// findAskIdempotencyRecord returns the idempotency record of an ask that was already delivered, or nil. Its
 // task may have been trimmed.
-func (m *Machine) findDeliveredAsk(c *fsmpb.Signal) *requestRecord {
+func (m *Machine) findAskIdempotencyRecord(c *fsmpb.Signal) *requestRecord {
 	key := askKey(c)
 	if key == "" {
 		return nil
@@ -41,9 +41,9 @@ func (m *Machine) findDeliveredAsk(c *fsmpb.Signal) *requestRecord {
 	return m.requests.get(key)
 }
 
-// repeatAskOfRemovedTask returns the result of a repeated ask whose task has been trimmed. The
+// duplicateAskResult returns the result of a repeated ask whose task has been trimmed. The
 // archive may have the answer.
-func (m *Machine) repeatAskOfRemovedTask(r *requestRecord) Result {
+func (m *Machine) duplicateAskResult(r *requestRecord) Result {
 	if r.creator != m.callerToken() && !m.callerMay(rights.Read, r.queue) {
 		return Result{Outcome: NotPermitted}
 	}
@@ -70,7 +70,7 @@ func (m *Machine) recordAsk(t *Task, c *fsmpb.Signal) {
 	}
 	r := &requestRecord{id: key, task: t.ID, createdAt: m.now, creator: m.callerToken(), queue: t.Queue}
 	m.requests.add(r)
-	m.requests.setFree(r, m.requestWindow(r.queue))
+	m.requests.markExpirable(r, m.requestWindow(r.queue))
 }
 
 // HasReceived reports whether a task has received the signal with this name and request id,

@@ -106,7 +106,7 @@ func (m *Machine) endWithoutSuccess(t *Task, c *fsmpb.Failure) {
 func reportedFailure(c *fsmpb.Failure) failureReport {
 	return failureReport{
 		verb: VerbFail, digest: c.GetDigest(), err: Clip(c.GetError(), MaxError),
-		permanent: c.GetPermanent(), snooze: c.GetSnooze(), elsewhere: c.GetElsewhere(), retryAfter: c.GetRetryAfter(),
+		permanent: c.GetPermanent(), snooze: c.GetSnooze(), retryElsewhere: c.GetElsewhere(), retryAfter: c.GetRetryAfter(),
 		result: c.GetResult(), blob: c.GetResultBlob(), contentType: c.GetContentType(),
 	}
 }

@@ -18,16 +18,16 @@ const (
 	maxAvoidingPools = 256
 )
 
-// avoidance lists the sessions that the tasks of a pool avoid, with the class of those tasks.
-type avoidance struct {
+// avoidedSessions lists the sessions that the tasks of a pool avoid, with the class of those tasks.
+type avoidedSessions struct {
 	sessions []uint64
 	class    Class // always has Steps set, because a ready task can gain steps
 }
 
-func taskAvoidance(t *Task) avoidance {
+func avoidedSessionsOf(t *Task) avoidedSessions {
 	class := t.Class()
 	class.Steps, class.Blobs = true, false
-	return avoidance{t.Extras.Avoids, class}
+	return avoidedSessions{t.Extras.Avoids, class}
 }
 
 // poolKey returns the key of t's pool, or "" for the unrestricted pool.
@@ -53,20 +53,20 @@ func (m *Machine) avoidSession(q *queueState, t *Task) bool {
 		return false
 	}
 	x := t.EditExtras()
-	i, known := slices.BinarySearch(x.Avoids, t.Session)
-	if known || len(x.Avoids) == maxAvoidedSessions {
+	i, alreadyAvoided := slices.BinarySearch(x.Avoids, t.Session)
+	if alreadyAvoided || len(x.Avoids) == maxAvoidedSessions {
 		return false
 	}
 	x.Avoids = slices.Insert(slices.Clone(x.Avoids), i, t.Session)
-	return q.hasOtherSession(m.sessions.states[t.Session], taskAvoidance(t), x.Require, x.Needs)
+	return q.hasOtherSession(m.sessions.states[t.Session], avoidedSessionsOf(t), x.Require, x.Needs)
 }
 
 // shouldSkipSession reports whether tasks with the avoidance a wait for a session other than s.
-func (q *queueState) shouldSkipSession(s *sessionState, a avoidance, require []Label, needs []Amount) bool {
+func (q *queueState) shouldSkipSession(s *sessionState, a avoidedSessions, require []Label, needs []Amount) bool {
 	return slices.Contains(a.sessions, s.rec.ID) && q.hasOtherSession(s, a, require, needs) && !base.Mutated("S47")
 }
 
-func (q *queueState) hasOtherSession(avoided *sessionState, a avoidance, require []Label, needs []Amount) bool {
+func (q *queueState) hasOtherSession(avoided *sessionState, a avoidedSessions, require []Label, needs []Amount) bool {
 	a.class.Blobs = avoided.rec.Blobs        // a ready task can also gain blobs
 	for id, s := range q.m.sessions.states { // order-free: any matching session gives the same result
 		if s.takesTasks() && !slices.Contains(a.sessions, id) && s.couldRun(a.class, require, needs) &&

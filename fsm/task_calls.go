@@ -44,7 +44,7 @@ func (m *Machine) submitCalls(q *queueState, caller *Task, waits []*Wait, reques
 		}
 		fanOut := record.NewFanOut(w.Group, w.Limit)
 		m.createTaskWithID(w.Task, spec, &taskOrigin{
-			follows: caller.ID, called: true, creator: m.callerToken(), fallbackQueue: q,
+			predecessorID: caller.ID, called: true, creator: m.callerToken(), fallbackQueue: q,
 			depth: caller.Depth() + 1, cancelSignal: requests[i].GetCancelSignal(),
 			fanOut: fanOut, held: m.childTasks.isFanOutFull(caller.ID, fanOut),
 			nested: m.isNestedUnder(caller, queueName(spec.GetQueue()), spec.GetConcurrencyKey()),
@@ -102,9 +102,9 @@ func unifyGroupLimits(open, added []*Wait) {
 	}
 }
 
-// findOpenCall returns the caller and its open call of a child. It returns nil for both if the
+// findWaitingCaller returns the caller and its open call of a child. It returns nil for both if the
 // caller does not wait for that child.
-func (m *Machine) findOpenCall(caller, child uint64) (*Task, *Wait) {
+func (m *Machine) findWaitingCaller(caller, child uint64) (*Task, *Wait) {
 	if !m.searchIndex.HasFinished(caller) {
 		if t, ok := m.tasks.Get(caller); ok {
 			if w := t.Steps().FindCall(child); w != nil {
@@ -118,13 +118,13 @@ func (m *Machine) findOpenCall(caller, child uint64) (*Task, *Wait) {
 // notifyCaller reports the outcome of a finished child to its caller, if the caller still waits for
 // it. A caller that was retried is not told of a cancellation that it is about to undo.
 func (m *Machine) notifyCaller(child *Task) {
-	resumer, _ := m.childTasks.visits.Get(child.ID)
-	switch caller, w := m.findOpenCall(child.Extras.Follows, child.ID); {
+	resumer, _ := m.childTasks.pendingVisits.Get(child.ID)
+	switch caller, w := m.findWaitingCaller(child.Extras.Follows, child.ID); {
 	case w == nil:
 	case m.atLevel(feature.Cascades) && (w.Resume || (child.State == Cancelled && (caller.Attempts == 0 || resumer != 0))):
 		m.childTasks.planVisit(child.ID, caller.ID)
 	case w.Resume:
-		m.childTasks.work = append(m.childTasks.work, callWork{actionResumeCalls, caller.ID})
+		m.childTasks.work = append(m.childTasks.work, childTaskAction{actionResumeCalls, caller.ID})
 	default:
 		m.deliverChildOutcome(caller, w, child)
 	}
@@ -134,7 +134,7 @@ func (m *Machine) notifyCaller(child *Task) {
 func (m *Machine) deliverChildOutcome(caller *Task, w *Wait, child *Task) {
 	t, s := m.editForArrival(caller)
 	m.closeCall(s, w, child)
-	m.storeArrivals(caller, t)
+	m.storeAndWakeIfNeeded(caller, t)
 }
 
 // closeCall records the outcome of a child task as a step in s. child is nil if its record has been

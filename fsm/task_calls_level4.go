@@ -11,8 +11,8 @@ import (
 // position among the caller's open calls. Old logs need these rules. The current rules are in
 // task_cascade.go and task_fanout.go.
 
-// doCallWork performs one callWork item, other than a visit, for settleCalls.
-func (m *Machine) doCallWork(work callWork) {
+// runChildTaskActionLevel4 performs one childTaskAction item, other than a visit, for runChildTaskActions.
+func (m *Machine) runChildTaskActionLevel4(work childTaskAction) {
 	switch t, ok := m.tasks.Get(work.task); {
 	case !ok || t.State.Terminal() || t.Cancelling():
 	case work.action == actionCancelChild:
@@ -41,7 +41,7 @@ func (m *Machine) submitCallsLevel4(q *queueState, caller *Task, waits []*Wait, 
 		}
 		key := spec.GetConcurrencyKey()
 		m.createTaskWithID(w.Task, spec, &taskOrigin{
-			follows: caller.ID, called: true, creator: m.callerToken(), fallbackQueue: q, held: held[w.Task],
+			predecessorID: caller.ID, called: true, creator: m.callerToken(), fallbackQueue: q, held: held[w.Task],
 			nested: key != "" && key == caller.ConcurrencyKey() && queueName(spec.GetQueue()) == caller.Queue,
 		})
 	}
@@ -72,7 +72,7 @@ func (m *Machine) releaseNextHeldCall(s *Steps, closed *Wait) {
 		}
 		n++
 		if n == closed.Limit {
-			m.childTasks.work = append(m.childTasks.work, callWork{actionReleaseChild, w.Task})
+			m.childTasks.work = append(m.childTasks.work, childTaskAction{actionReleaseChild, w.Task})
 			return
 		}
 	}
@@ -105,7 +105,7 @@ func (m *Machine) resumeCalls(old *Task) {
 		m.closeCall(s, w, child)
 	}
 	held := heldCalls(s)
-	m.storeArrivals(old, t)
+	m.storeAndWakeIfNeeded(old, t)
 	for _, id := range toRetry {
 		if child, ok := m.tasks.Get(id); ok && child.State.Terminal() {
 			m.retryTask(m.queueStates[child.Queue], child, retryOptions{held: held[id]})

@@ -13,17 +13,17 @@ import (
 // From level 6 on, such a child cannot be deleted while its caller is unfinished, and a caller that
 // has lost such a child cannot be retried.
 
-// isReadByCaller reports whether t, a finished task of the given retention class, is a child whose
+// isChildResultNeeded reports whether t, a finished task of the given retention class, is a child whose
 // result an unfinished task reads.
-func isReadByCaller(class recordClass, t *Task) bool {
-	return class == neededRecord && t.State == Succeeded && t.IsChild() && !base.Mutated("S53b")
+func isChildResultNeeded(class recordClass, t *Task) bool {
+	return class == pinnedRecord && t.State == Succeeded && t.IsChild() && !base.Mutated("S53b")
 }
 
-// countReadByCaller adds sign to the queue's count of such children if isReadByCaller is true for
+// countNeededChildResult adds sign to the queue's count of such children if isChildResultNeeded is true for
 // t.
-func (q *queueState) countReadByCaller(class recordClass, t *Task, sign int64) {
-	if isReadByCaller(class, t) {
-		q.readByCallers += sign
+func (q *queueState) countNeededChildResult(class recordClass, t *Task, sign int64) {
+	if isChildResultNeeded(class, t) {
+		q.neededChildResults += sign
 	}
 }
 

@@ -8,9 +8,9 @@ import (
 
 // childTaskState holds the pending work of cascades over child tasks, and the state of fan-outs.
 type childTaskState struct {
-	// visits maps each child that a cascade has yet to check to the caller that may resume it, or
+	// pendingVisits maps each child that a cascade has yet to check to the caller that may resume it, or
 	// to 0.
-	visits ordered.Map[uint64, uint64]
+	pendingVisits ordered.Map[uint64, uint64]
 	// upgradeCursor is the highest ID of a caller whose fan-outs are not upgraded to level 5 yet,
 	// or 0.
 	upgradeCursor uint64
@@ -18,54 +18,54 @@ type childTaskState struct {
 	// Indexes.
 	fanOuts map[fanOutKey]*fanOutState // the groups of child tasks with a concurrency limit; see task_fanout.go
 	// unbalanced holds the fan-outs in which a held child should get a place, keyed by that child.
-	unbalanced ordered.Map[uint64, *fanOutState]
-	unhandled  unhandledCallCache // caches the failed children that a retry of one caller would resume
+	unbalanced     ordered.Map[uint64, *fanOutState]
+	unhandledCalls unhandledCallCache // caches the failed children that a retry of one caller would resume
 
 	// The following fields belong to the entry being applied.
-	work     []callWork // work lists the changes to children that Machine.settleCalls makes after the command.
-	visited  int        // how many children cascades have checked
-	balanced int        // how many children have gained or lost a place in a fan-out
+	work           []childTaskAction // work lists the changes to children that Machine.runChildTaskActions makes after the command.
+	visitCount     int               // how many children cascades have checked
+	rebalanceCount int               // how many children have gained or lost a place in a fan-out
 }
 
 func newChildTaskState() childTaskState {
 	return childTaskState{
-		visits:     ordered.NewMap[uint64, uint64](),
-		fanOuts:    make(map[fanOutKey]*fanOutState),
-		unbalanced: ordered.NewMap[uint64, *fanOutState](),
+		pendingVisits: ordered.NewMap[uint64, uint64](),
+		fanOuts:       make(map[fanOutKey]*fanOutState),
+		unbalanced:    ordered.NewMap[uint64, *fanOutState](),
 	}
 }
 
 // childTaskSnapshot is the childTaskState's part of a Snapshot.
 type childTaskSnapshot struct {
-	visits        ordered.Map[uint64, uint64]
+	pendingVisits ordered.Map[uint64, uint64]
 	upgradeCursor uint64
 }
 
 // snapshot returns a copy of the replicated fields in constant time.
 func (x *childTaskState) snapshot() childTaskSnapshot {
-	return childTaskSnapshot{ordered.Copy(x.visits), x.upgradeCursor}
+	return childTaskSnapshot{ordered.Copy(x.pendingVisits), x.upgradeCursor}
 }
 
 func (s childTaskSnapshot) addToMeta(meta *fsmpb.Meta) {
-	meta.Visits = flattenPairs(s.visits)
+	meta.Visits = flattenPairs(s.pendingVisits)
 	meta.OldCallers = s.upgradeCursor
 }
 
 func (x *childTaskState) loadMeta(meta *fsmpb.Meta) {
-	loadPairs(x.visits, meta.Visits)
+	loadPairs(x.pendingVisits, meta.Visits)
 	x.upgradeCursor = meta.OldCallers
 }
 
 // hasWork reports whether ticks have to continue a cascade, the balancing of a fan-out, or the upgrade to level 5.
 func (x *childTaskState) hasWork() bool {
-	return x.visits.Len() > 0 || x.unbalanced.Len() > 0 || x.upgradeCursor != 0
+	return x.pendingVisits.Len() > 0 || x.unbalanced.Len() > 0 || x.upgradeCursor != 0
 }
 
 // planVisit queues a visit, which compares a child task with its caller. resumer is the caller's ID
 // if the visit may retry the child, and otherwise 0.
 func (x *childTaskState) planVisit(child, resumer uint64) {
-	x.visits.Set(child, resumer)
-	x.work = append(x.work, callWork{actionVisitChild, child})
+	x.pendingVisits.Set(child, resumer)
+	x.work = append(x.work, childTaskAction{actionVisitChild, child})
 }
 
 // isFanOutFull reports whether a new child in a caller's fan-out f has to wait for a place. f may
@@ -75,7 +75,7 @@ func (x *childTaskState) isFanOutFull(caller uint64, f *FanOut) bool {
 		return false
 	}
 	s := x.fanOuts[fanOutKey{caller, f.Group}]
-	return s != nil && (s.placed >= int(f.Limit) || s.held.Len() > 0)
+	return s != nil && (s.admittedCount >= int(f.Limit) || s.held.Len() > 0)
 }
 
 // retriedCallMustWait reports whether t is a child task whose retry has to wait for a place in its fan-out.
@@ -99,22 +99,22 @@ func (x *childTaskState) indexTask(old, t *Task) {
 	x.unbalanced.Delete(first)
 	_, wasHeld := s.held.Delete(t.ID)
 	if !wasHeld && old.Unfinished() && old.Extras.FanOut != nil {
-		s.placed--
+		s.admittedCount--
 		s.unstarted.Delete(t.ID)
 	}
 	if t.IsBlocked() {
 		s.held.Set(t.ID, f.Limit)
 	} else if t.Unfinished() {
-		s.placed++
+		s.admittedCount++
 		if t.IsPending() && t.Attempts == 0 {
 			s.unstarted.Set(t.ID, struct{}{})
 		}
 	}
 	last, _, _ := s.unstarted.Max()
 	switch first, limit, hasHeld := s.held.Min(); {
-	case hasHeld && (s.placed < int(limit) || last > first):
+	case hasHeld && (s.admittedCount < int(limit) || last > first):
 		x.unbalanced.Set(first, s)
-	case !hasHeld && s.placed == 0:
+	case !hasHeld && s.admittedCount == 0:
 		delete(x.fanOuts, key)
 	}
 }

@@ -14,15 +14,15 @@ import (
 //
 // A visit compares the current state of the child with the current state of its caller. The order
 // of visits therefore does not matter, and neither do changes since they were planned.
-// childTaskState.visits stores the id of the caller if the visit may resume the child, and
+// childTaskState.pendingVisits stores the id of the caller if the visit may resume the child, and
 // otherwise 0.
 
 // maxAncestors bounds a walk from a task up through its callers.
 const maxAncestors = 64
 
-// callWork is an action on one task that a change of another task requires. The actions run in
+// childTaskAction is an action on one task that a change of another task requires. The actions run in
 // order after the command, so that no transition starts inside another.
-type callWork struct {
+type childTaskAction struct {
 	action callAction
 	task   uint64
 }
@@ -44,7 +44,7 @@ func (m *Machine) abandonCalls(calls []*Wait) {
 		if m.atLevel(feature.Cascades) {
 			m.childTasks.planVisit(w.Task, 0)
 		} else {
-			m.childTasks.work = append(m.childTasks.work, callWork{actionCancelChild, w.Task})
+			m.childTasks.work = append(m.childTasks.work, childTaskAction{actionCancelChild, w.Task})
 		}
 	}
 }
@@ -60,26 +60,26 @@ func (m *Machine) resumeChildren(caller *Task) {
 	}
 }
 
-// renestTree updates the nesting of a task, and plans visits that do the same for all its
+// updateNestedInSubtree updates the nesting of a task, and plans visits that do the same for all its
 // descendants.
-func (m *Machine) renestTree(t *Task) {
+func (m *Machine) updateNestedInSubtree(t *Task) {
 	if !m.atLevel(feature.Cascades) {
 		return
 	}
 	m.updateNested(t)
 	m.spendBudget(len(t.Steps().Calls) / partsPerTransition)
 	for _, w := range t.Steps().Calls {
-		resumer, _ := m.childTasks.visits.Get(w.Task)
+		resumer, _ := m.childTasks.pendingVisits.Get(w.Task)
 		m.childTasks.planVisit(w.Task, resumer)
 	}
 }
 
-// settleCalls performs the work that the last command has planned, so that a small cascade never
+// runChildTaskActions performs the work that the last command has planned, so that a small cascade never
 // waits behind a large one.
-func (m *Machine) settleCalls() {
+func (m *Machine) runChildTaskActions() {
 	for i := 0; i < len(m.childTasks.work); i++ { // the slice grows during the loop
 		if work := m.childTasks.work[i]; work.action != actionVisitChild {
-			m.doCallWork(work)
+			m.runChildTaskActionLevel4(work)
 		} else if m.budget > 0 || base.Mutated("S36") {
 			m.visitChild(work.task)
 		}
@@ -91,42 +91,42 @@ func (m *Machine) settleCalls() {
 // walked depth first and few visits are planned at a time.
 func (m *Machine) continueVisits() {
 	planned := len(m.childTasks.work)
-	for m.budget > 0 && m.childTasks.visits.Len() > 0 {
-		id, _, _ := m.childTasks.visits.Max()
+	for m.budget > 0 && m.childTasks.pendingVisits.Len() > 0 {
+		id, _, _ := m.childTasks.pendingVisits.Max()
 		m.visitChild(id)
 	}
-	m.childTasks.work = m.childTasks.work[:planned] // otherwise settleCalls would exceed the tick's share of the budget
+	m.childTasks.work = m.childTasks.work[:planned] // otherwise runChildTaskActions would exceed the tick's share of the budget
 }
 
-// visitBeforeStart performs a planned visit of t or of one of its callers, because that visit could
+// runPendingVisitAffecting performs a planned visit of t or of one of its callers, because that visit could
 // prevent t from starting (S14). It reports whether there was such a visit.
-func (m *Machine) visitBeforeStart(t *Task) bool {
-	for n := 0; m.childTasks.visits.Len() > 0 && t != nil && t.IsChild() && n < maxAncestors; n++ {
+func (m *Machine) runPendingVisitAffecting(t *Task) bool {
+	for n := 0; m.childTasks.pendingVisits.Len() > 0 && t != nil && t.IsChild() && n < maxAncestors; n++ {
 		if m.visitChild(t.ID) {
 			return true
 		}
-		t, _ = m.findOpenCall(t.Extras.Follows, t.ID)
+		t, _ = m.findWaitingCaller(t.Extras.Follows, t.ID)
 	}
 	return false
 }
 
 // visitChild performs the planned visit of a child, and reports whether one was planned.
 func (m *Machine) visitChild(id uint64) bool {
-	resumer, planned := m.childTasks.visits.Delete(id)
+	resumer, planned := m.childTasks.pendingVisits.Delete(id)
 	if !planned {
 		return false
 	}
 	m.budget--
-	m.childTasks.visited++
+	m.childTasks.visitCount++
 	t, ok := m.tasks.Get(id)
 	if !ok || t.State.Terminal() || t.Cancelling() {
-		if caller, w := m.findOpenCall(resumer, id); w != nil && caller.Attempts > 0 {
+		if caller, w := m.findWaitingCaller(resumer, id); w != nil && caller.Attempts > 0 {
 			m.resumeCall(caller, w, t)
 		}
-	} else if _, w := m.findOpenCall(t.Extras.Follows, id); w != nil {
-		m.renestTree(t)
+	} else if _, w := m.findWaitingCaller(t.Extras.Follows, id); w != nil {
+		m.updateNestedInSubtree(t)
 	} else {
-		m.dismissChild(t)
+		m.stopAbandonedChild(t)
 	}
 	return true
 }

@@ -51,10 +51,10 @@ func (m *Machine) deadGroupID(t *Task) uint64 { return GroupID(t.Queue, t.Kind, 
 // indexDeadTask updates the groups of dead tasks when t replaces old.
 func (m *Machine) indexDeadTask(old, t *Task) {
 	if old.State == Dead {
-		m.dead.remove(old)
+		m.deadLetters.remove(old)
 	}
 	if t.State == Dead {
-		m.dead.add(t, m.deadGroupID(t))
+		m.deadLetters.add(t, m.deadGroupID(t))
 	}
 }
 
@@ -69,7 +69,7 @@ func (m *Machine) finishDeadRetries() {
 
 // regroupDead moves every dead task to its group of feature level 4.
 func (m *Machine) regroupDead() {
-	for _, id := range m.dead.groupOfTask.Keys() {
+	for _, id := range m.deadLetters.groupOfTask.Keys() {
 		t, _ := m.tasks.Get(id)
 		m.indexDeadTask(t, t)
 	}
@@ -84,7 +84,7 @@ func (g *deadGroupIndex) matches(key uint64, c *fsmpb.RetryDead) bool {
 // DeadGroups yields the groups that c would retry and whose id is greater than after, in id order.
 func (m *Machine) DeadGroups(c *fsmpb.RetryDead, after uint64) iter.Seq[*DeadGroup] {
 	return func(yield func(*DeadGroup) bool) {
-		m.dead.groups.Ascend(after, func(key uint64, g *deadGroupIndex) bool {
+		m.deadLetters.groups.Ascend(after, func(key uint64, g *deadGroupIndex) bool {
 			return key == after || !g.matches(key, c) || yield(m.viewDead(key, g))
 		})
 	}
@@ -104,8 +104,8 @@ func (m *Machine) viewDead(key uint64, g *deadGroupIndex) *DeadGroup {
 // below the id before, or at the newest task if before is 0.
 func (m *Machine) DeadBefore(c *fsmpb.RetryDead, before uint64) iter.Seq[*Task] {
 	return func(yield func(*Task) bool) {
-		m.dead.groupOfTask.Descend(before-1, func(id, key uint64) bool {
-			if g, _ := m.dead.groups.Get(key); !g.matches(key, c) {
+		m.deadLetters.groupOfTask.Descend(before-1, func(id, key uint64) bool {
+			if g, _ := m.deadLetters.groups.Get(key); !g.matches(key, c) {
 				return true
 			}
 			t, _ := m.tasks.Get(id)
@@ -139,10 +139,10 @@ func (m *Machine) retryDead(c *fsmpb.RetryDead) Result {
 	if r.Count == 0 {
 		return r
 	}
-	if len(m.dead.retries) >= MaxDeadRetries {
+	if len(m.deadLetters.retries) >= MaxDeadRetries {
 		return Result{Outcome: RetriesFull}
 	}
-	m.dead.retries = append(m.dead.retries[:len(m.dead.retries):len(m.dead.retries)], &fsmpb.DeadRetry{What: c, Until: m.now})
+	m.deadLetters.retries = append(m.deadLetters.retries[:len(m.deadLetters.retries):len(m.deadLetters.retries)], &fsmpb.DeadRetry{What: c, Until: m.now})
 	m.emit(Event{Kind: DeadRetried})
 	m.continueDeadRetries()
 	m.continueDependentRetries()
@@ -154,11 +154,11 @@ func (m *Machine) retryDead(c *fsmpb.RetryDead) Result {
 // because a retried task can die again at the same timestamp, as a broadcast without matching
 // workers does.
 func (m *Machine) continueDeadRetries() {
-	for m.budget > 0 && len(m.dead.retries) > 0 {
-		r := m.dead.retries[0]
-		key, g := m.dead.nextGroup(r)
+	for m.budget > 0 && len(m.deadLetters.retries) > 0 {
+		r := m.deadLetters.retries[0]
+		key, g := m.deadLetters.nextGroup(r)
 		if g == nil {
-			m.dead.retries = m.dead.retries[1:]
+			m.deadLetters.retries = m.deadLetters.retries[1:]
 			continue
 		}
 		next := &fsmpb.DeadRetry{What: r.What, Until: r.Until, Cursor: key, Again: r.Again, Full: r.Full}
@@ -182,7 +182,7 @@ func (m *Machine) continueDeadRetries() {
 			m.budget--
 		}
 		if !proto.Equal(next, r) {
-			m.dead.retries = append([]*fsmpb.DeadRetry{next}, m.dead.retries[1:]...)
+			m.deadLetters.retries = append([]*fsmpb.DeadRetry{next}, m.deadLetters.retries[1:]...)
 		}
 	}
 }

@@ -28,7 +28,7 @@ func (m *Machine) ForecastDead(c *fsmpb.RetryDead, f *DeadForecast, limit int) (
 		f.keys, f.added = map[string]bool{}, map[string]queueLength{}
 	}
 	failed := func(p Parent) bool { return m.hasFailed(p.Task) && !f.retriedIDs.Has(p.Task) }
-	m.dead.groups.Ascend(f.group, func(key uint64, g *deadGroupIndex) bool {
+	m.deadLetters.groups.Ascend(f.group, func(key uint64, g *deadGroupIndex) bool {
 		if !g.matches(key, c) {
 			return true
 		}
@@ -36,7 +36,7 @@ func (m *Machine) ForecastDead(c *fsmpb.RetryDead, f *DeadForecast, limit int) (
 			f.group, f.last = key, index.Key{}
 		}
 		for it := range g.tasks.From(index.Key{At: f.last.At, ID: f.last.ID + 1}) {
-			if t, _ := m.tasks.Get(it.ID); !m.isAbandoned(t, nil) && !slices.ContainsFunc(m.parentsRequiredForRetry(t), failed) && f.admit(m.queueStates[t.Queue], t) {
+			if t, _ := m.tasks.Get(it.ID); !m.isAbandoned(t, nil) && !slices.ContainsFunc(m.parentsToCheckBeforeRetry(t), failed) && f.reserveKeyAndCapacity(m.queueStates[t.Queue], t) {
 				f.retriedIDs.Add(t.ID)
 				f.Retried++
 			} else {
@@ -53,9 +53,9 @@ func (m *Machine) ForecastDead(c *fsmpb.RetryDead, f *DeadForecast, limit int) (
 	return limit > 0
 }
 
-// admit reports whether t can be retried, given the unique keys and queue capacity that the earlier
+// reserveKeyAndCapacity reports whether t can be retried, given the unique keys and queue capacity that the earlier
 // tasks of the forecast use. If so, it reserves t's key and capacity. A target needs neither.
-func (f *DeadForecast) admit(q *queueState, t *Task) bool {
+func (f *DeadForecast) reserveKeyAndCapacity(q *queueState, t *Task) bool {
 	if slices.Contains(f.fullQueues, t.Queue) {
 		return false
 	}

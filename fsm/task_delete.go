@@ -27,7 +27,7 @@ func (m *Machine) deleteTasks(c *fsmpb.Delete) Result {
 			outcomes[i] = NotTerminal
 		case m.dependencies.isAwaited(id), t.Extras != nil && m.isHeldByBroadcast(t):
 			outcomes[i] = TaskAwaited
-		case isReadByCaller(m.recordClassOf(t), t) && m.atLevel(feature.OwnedResults):
+		case isChildResultNeeded(m.recordClassOf(t), t) && m.atLevel(feature.OwnedResults):
 			outcomes[i] = TaskAwaited
 		case m.batches.isInUnfinishedBatch(t) && !m.blocksKey(t): // a task that blocks its key must be deletable, or the batch could never finish
 			outcomes[i] = BatchUnfinished

@@ -12,12 +12,12 @@ import (
 // taskOrigin holds the information about a new task that its spec does not contain, such as the
 // batch, task or schedule that created it.
 type taskOrigin struct {
-	batch        uint64 // 0 without a batch
-	batchFirstID uint64 // id of the batch's first task
-	submittedAt  int64  // 0 means now
-	itemIDs      []uint64
-	follows      uint64
-	followsBatch *batchRecord
+	batch         uint64 // 0 without a batch
+	batchFirstID  uint64 // id of the batch's first task
+	submittedAt   int64  // 0 means now
+	idsInSubmit   []uint64
+	predecessorID uint64
+	followsBatch  *batchRecord
 	// called means that follows is the task's caller. held means that the task waits for a place in
 	// its fan-out.
 	called, held bool
@@ -42,7 +42,7 @@ func (o *taskOrigin) itemID(item uint32) uint64 {
 	if o.batchFirstID != 0 {
 		return o.batchFirstID + uint64(item)
 	}
-	return o.itemIDs[item]
+	return o.idsInSubmit[item]
 }
 
 // newExtras returns the extras of a new task, which are nil for most tasks. It does not change the
@@ -50,7 +50,7 @@ func (o *taskOrigin) itemID(item uint32) uint64 {
 func (m *Machine) newExtras(spec *fsmpb.TaskSpec, q *queueState, from *taskOrigin) *TaskExtras {
 	parents := len(spec.GetAfter()) + len(spec.GetAfterItems())
 	blobs := record.BlobsFromSpec(spec)
-	plain := blobs == nil && from.batch|from.follows == 0 && from.followsBatch == nil && from.schedule == "" &&
+	plain := blobs == nil && from.batch|from.predecessorID == 0 && from.followsBatch == nil && from.schedule == "" &&
 		spec.GetDeadline() <= 0 && spec.GetUniqueKey() == "" && spec.GetBroadcast() == nil &&
 		parents+len(spec.GetOnSuccess())+len(spec.GetOnDead())+len(spec.GetRequire())+len(spec.GetNeeds()) == 0
 	if plain && len(spec.GetLabels())+len(spec.GetTraceparent()) == 0 {
@@ -65,7 +65,7 @@ func (m *Machine) newExtras(spec *fsmpb.TaskSpec, q *queueState, from *taskOrigi
 	x.RareExtras = &RareExtras{
 		Require: record.LabelsFromProto(spec.GetRequire()), Needs: record.AmountsFromProto(spec.GetNeeds()),
 		UniqueKey: spec.GetUniqueKey(), UntilStart: spec.GetUniqueKey() != "" && spec.GetUniqueUntilStart(),
-		Batch: from.batch, Follows: from.follows, Called: from.called, Nested: from.nested, Waiting: from.held,
+		Batch: from.batch, Follows: from.predecessorID, Called: from.called, Nested: from.nested, Waiting: from.held,
 		Depth: from.depth, FanOut: from.fanOut, CancelSignal: from.cancelSignal, Blobs: blobs,
 		Schedule: from.schedule, FireTime: from.fireTime,
 		OnSuccess: spec.GetOnSuccess(), OnDead: spec.GetOnDead(),

@@ -21,9 +21,9 @@ type fanOutKey struct {
 
 // fanOutState is an index of a fan-out's unfinished children.
 type fanOutState struct {
-	placed    int                           // number of children that are not held
-	unstarted ordered.Map[uint64, struct{}] // the placed children that can still lose their places
-	held      ordered.Map[uint64, uint32]   // child → its limit
+	admittedCount int                           // number of children that are not held
+	unstarted     ordered.Map[uint64, struct{}] // the placed children that can still lose their places
+	held          ordered.Map[uint64, uint32]   // child → its limit
 }
 
 // joinGroups gives new calls the limit of their group's first call. If calls were deferred, the new
@@ -58,9 +58,9 @@ func joinGroups(s *Steps, added []*Wait, deferred bool) {
 // balanceFanOuts gives places to the held children that should have them, within the entry's budget.
 func (m *Machine) balanceFanOuts() {
 	for m.budget > 0 && m.childTasks.unbalanced.Len() > 0 {
-		m.childTasks.balanced++
+		m.childTasks.rebalanceCount++
 		first, s, _ := m.childTasks.unbalanced.Min()
-		if t, _ := m.tasks.Get(first); s.placed < int(t.Extras.FanOut.Limit) {
+		if t, _ := m.tasks.Get(first); s.admittedCount < int(t.Extras.FanOut.Limit) {
 			m.unblockTask(m.queueStates[t.Queue], t)
 			continue
 		}

@@ -32,7 +32,7 @@ func (m *Machine) submitTaskFollowUps(q *queueState, t *Task, maker uint64, next
 	if len(next) == 0 {
 		return
 	}
-	m.submitFollowUps(q, &taskOrigin{follows: t.ID, creator: maker}, next)
+	m.submitFollowUps(q, &taskOrigin{predecessorID: t.ID, creator: maker}, next)
 	m.limitGrowth(t, next)
 	if m.atLevel(feature.Workflows) {
 		m.repinTask(t.ID, firmPin, noPin)

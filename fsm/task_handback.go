@@ -15,10 +15,10 @@ func consecutiveUnhealthy(t *Task) (n int) {
 	return n
 }
 
-// learnProgram sets the program of the draft t if its submit did not specify one, which is the case
+// setMissingProgram sets the program of the draft t if its submit did not specify one, which is the case
 // for tasks submitted at feature level 1. From then on, only sessions that run the program get the
 // task.
-func (m *Machine) learnProgram(q *queueState, t *Task, program string) {
+func (m *Machine) setMissingProgram(q *queueState, t *Task, program string) {
 	if t.Program != "" || program == "" || t.Kind != KindCommand {
 		return
 	}

@@ -50,7 +50,7 @@ func (m *Machine) canAddWaits(s *Steps, fresh []*fsmpb.Park) bool {
 	}
 	steps, bytes := MaxSteps, MaxStepBytes
 	if m.atLevel(feature.LongHistories) {
-		steps, bytes = MaxSteps+stepSlack, m.historyByteLimit()
+		steps, bytes = MaxSteps+stepLimitMargin, m.historyByteLimit()
 	}
 	return len(fresh) == 0 || (use.steps+len(fresh) <= steps && use.bytes <= bytes && waits <= MaxWaits)
 }
@@ -77,7 +77,7 @@ func (m *Machine) canAddEarlySignal(s *Steps, size int) bool {
 // one of its waits.
 func (m *Machine) canAddAwaitedSignal(s *Steps, size int) bool {
 	use := m.historyUsage(s)
-	if m.atLevel(feature.LongHistories) && use.steps > MaxSteps+stepSlack/2 {
+	if m.atLevel(feature.LongHistories) && use.steps > MaxSteps+stepLimitMargin/2 {
 		return false
 	}
 	return use.inline <= maxInlineHistoryBytes || use.bytes+size <= MaxStepBytes

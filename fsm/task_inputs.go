@@ -59,7 +59,7 @@ func (p pinCounts) replace(oldPin, newPin pinStrength) pinCounts {
 	return p
 }
 
-func setPins(counts map[uint64]pinCounts, key uint64, p pinCounts) {
+func storePinCounts(counts map[uint64]pinCounts, key uint64, p pinCounts) {
 	counts[key] = p
 	if p == (pinCounts{}) {
 		delete(counts, key)
@@ -70,9 +70,9 @@ func setPins(counts map[uint64]pinCounts, key uint64, p pinCounts) {
 func (m *Machine) repinTask(id uint64, oldPin, newPin pinStrength) {
 	before := m.retention.pinnedTasks[id]
 	after := before.replace(oldPin, newPin)
-	set := func() { setPins(m.retention.pinnedTasks, id, after) }
+	set := func() { storePinCounts(m.retention.pinnedTasks, id, after) }
 	if before.strongest() != after.strongest() && m.searchIndex.HasFinished(id) {
-		m.relistRecord(id, set)
+		m.repositionRecord(id, set)
 	} else if oldPin != newPin {
 		set()
 	}
@@ -84,8 +84,8 @@ func (m *Machine) repinBatchTasks(batch, first, n uint64, oldPin, newPin pinStre
 		return
 	}
 	before := m.retention.pinnedBatches[batch]
-	setPins(m.retention.pinnedBatches, batch, before.replace(oldPin, newPin))
-	m.relist(&fsmpb.Relisting{Batch: batch, First: first, Last: first + n - 1, New: int64(before.strongest())})
+	storePinCounts(m.retention.pinnedBatches, batch, before.replace(oldPin, newPin))
+	m.repositionRecords(&fsmpb.Relisting{Batch: batch, First: first, Last: first + n - 1, New: int64(before.strongest())})
 }
 
 // indexPins updates the pins that a task holds when t replaces old. Either task may be
@@ -160,7 +160,7 @@ func (r *batchRecord) requiredPin() pinStrength {
 	switch {
 	case !r.pinsInputs || r.committedAt == 0:
 		return noPin
-	case r.holdsResults(), followed && r.finishedAt == 0, r.createdCount < r.total && r.maxParentItem > 0:
+	case r.holdsResults(), followed && r.finishedAt == 0, r.createdCount < r.total && r.parentIndexLimit > 0:
 		return firmPin
 	case followed:
 		return loosePin

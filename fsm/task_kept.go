@@ -17,16 +17,16 @@ import (
 const (
 	// These set the length of a reservation. A task waits for a busy worker several times as long
 	// as a replay on another worker would take.
-	baseReservation, reservationPerStep = 100 * Millisecond, Millisecond / 2
-	// maxLapses caps the backoff after lapses at 64 attempts.
-	maxLapses = 7
+	baseReservationTime, reservationTimePerStep = 100 * Millisecond, Millisecond / 2
+	// maxNeedlessKeeps caps the backoff after lapses at 64 attempts.
+	maxNeedlessKeeps = 7
 )
 
-// backOffKeeping advises workers against keeping the task's handler for some attempts, starting at
+// adviseAgainstKeepingHandler advises workers against keeping the task's handler for some attempts, starting at
 // the given one. The number of attempts doubles with each lapse. A kept handler may hold a lock or
 // a connection that its child task is waiting for.
-func backOffKeeping(k *record.HandlerState, attempt uint32) {
-	k.Lapses = min(k.Lapses+1, maxLapses)
+func adviseAgainstKeepingHandler(k *record.HandlerState, attempt uint32) {
+	k.Lapses = min(k.Lapses+1, maxNeedlessKeeps)
 	k.AdvisedFrom = attempt + 1<<(k.Lapses-1)
 }
 
@@ -35,7 +35,7 @@ func backOffKeeping(k *record.HandlerState, attempt uint32) {
 func (m *Machine) suspendHandler(old *Task, s *Steps, c *fsmpb.Suspend) (resumeRequested bool) {
 	k := &s.Handler
 	if old.WasKeptNeedlessly() {
-		backOffKeeping(k, old.Attempts)
+		adviseAgainstKeepingHandler(k, old.Attempts)
 	} else if old.KeptAttempt() != nil {
 		k.Lapses = 0
 	}
@@ -45,7 +45,7 @@ func (m *Machine) suspendHandler(old *Task, s *Steps, c *fsmpb.Suspend) (resumeR
 	case k.Reported:
 		m.recordSuspendedHandler(k, old.Fence, c.GetHandler())
 	case c.GetKeep() > 0:
-		m.wakeAfterKeep(s, c.GetKeep())
+		m.wakeWhenKeepTimeExpires(s, c.GetKeep())
 	default:
 		return false
 	}
@@ -53,10 +53,10 @@ func (m *Machine) suspendHandler(old *Task, s *Steps, c *fsmpb.Suspend) (resumeR
 	return k.Asked == old.Fence
 }
 
-// reserveForKeptHandler reports whether t, a draft that should wake, stays parked and reserved for
+// reserveForHandlerSession reports whether t, a draft that should wake, stays parked and reserved for
 // its kept handler. t must have its own copy of the steps. The handler runs in either case, so its
 // replay timer is cancelled.
-func (m *Machine) reserveForKeptHandler(t *Task) bool {
+func (m *Machine) reserveForHandlerSession(t *Task) bool {
 	s := t.Steps()
 	if s.Handler.Reserved {
 		return s.WakeAt > m.now && t.KeptAttempt() != nil
@@ -66,7 +66,7 @@ func (m *Machine) reserveForKeptHandler(t *Task) bool {
 	if t.KeptAttempt() == nil || session == nil || session.rec.Draining || session.drained {
 		return false
 	}
-	s.Handler.Reserved, s.WakeAt = true, base.AddTime(m.now, baseReservation+reservationPerStep*int64(len(s.Done)))
+	s.Handler.Reserved, s.WakeAt = true, base.AddTime(m.now, baseReservationTime+reservationTimePerStep*int64(len(s.Done)))
 	m.emit(Event{Kind: SessionAwaited, Session: s.Handler.Session})
 	return true
 }
@@ -74,7 +74,7 @@ func (m *Machine) reserveForKeptHandler(t *Task) bool {
 // wakeOrReserve stores t, a draft of a parked task whose handler has to run, as reserved or as
 // Ready. t must have its own copy of the steps.
 func (m *Machine) wakeOrReserve(q *queueState, old, t *Task) {
-	if m.reserveForKeptHandler(t) {
+	if m.reserveForHandlerSession(t) {
 		m.put(q, old, t)
 	} else {
 		m.wakeTask(q, old, t)

@@ -45,7 +45,7 @@ func (m *Machine) applyHandlerReport(old *Task, o Outcome, c *fsmpb.StepDone) Ou
 	s := t.EditSteps()
 	s.Handler.Apply(fence, c.GetHandler())
 	if advice, _ := old.KeepAdvice(); advice > 0 && old.KeptAttempt() != nil && t.KeptAttempt() == nil {
-		backOffKeeping(&s.Handler, old.Attempts+1)
+		adviseAgainstKeepingHandler(&s.Handler, old.Attempts+1)
 	}
 	if c.GetResume() {
 		s.Handler.Asked = fence
@@ -70,10 +70,10 @@ func (m *Machine) moveToBackOfQueue(t *Task) {
 	}
 }
 
-// checkReplayTimer reports whether the replay timer of t has fired, in which case it marks the
+// fireReplayTimerIfDue reports whether the replay timer of t has fired, in which case it marks the
 // handler as lost. If only a worker check is due and passes, it rearms the timer. t must be a
 // parked draft with its own copy of the steps.
-func (m *Machine) checkReplayTimer(t *Task) bool {
+func (m *Machine) fireReplayTimerIfDue(t *Task) bool {
 	k := &t.Steps().Handler
 	if k.ReplayAt == 0 || k.ReplayAt > m.now {
 		return false

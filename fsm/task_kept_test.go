@@ -53,7 +53,7 @@ func TestAKeptHandlerGetsItsTaskFirst(t *testing.T) {
 
 	w.suspendKeepingHandler(id, "b")
 	w.sendSignal(id, "b")
-	w.advance(2 * baseReservation)
+	w.advance(2 * baseReservationTime)
 	if got := w.do(assignCmd(2, 1)).Tasks; len(got) != 1 || got[0].ResumedFence() != 0 {
 		t.Errorf("after the reservation, the other worker got %v, want a replay", got)
 	}

@@ -43,9 +43,9 @@ func (m *Machine) hasFailed(parent uint64) bool {
 	return lost && !base.Mutated("S34")
 }
 
-// parentsRequiredForRetry returns the parents that must not have failed if t is to be retried.
+// parentsToCheckBeforeRetry returns the parents that must not have failed if t is to be retried.
 // Before level 2, a retried task does not wait for its parents.
-func (m *Machine) parentsRequiredForRetry(t *Task) []Parent {
+func (m *Machine) parentsToCheckBeforeRetry(t *Task) []Parent {
 	diedWaiting := t.State == Dead && t.Attempts == 0 && m.atLevel(feature.LateRetries)
 	if !requiresParentSuccess(t) || !m.atLevel(feature.RetryDependents) || (t.State != Cancelled && !diedWaiting) {
 		return nil
@@ -55,7 +55,7 @@ func (m *Machine) parentsRequiredForRetry(t *Task) []Parent {
 
 // parentBlockingRetry returns a failed parent that prevents a retry of t, or 0 if there is none.
 func (m *Machine) parentBlockingRetry(t *Task) uint64 {
-	parents := m.parentsRequiredForRetry(t)
+	parents := m.parentsToCheckBeforeRetry(t)
 	if i := slices.IndexFunc(parents, func(p Parent) bool { return m.hasFailed(p.Task) }); i >= 0 {
 		return parents[i].Task
 	}

@@ -21,10 +21,10 @@ import (
 
 // finishedParent is the progress of notifying the children of a finished task. It is immutable.
 type finishedParent struct {
-	generation   uint32
-	state        State
-	lastNotified uint64 // id of the last child that was notified, or 0
-	lastToNotify uint64
+	generation     uint32
+	state          State
+	lastNotifiedID uint64 // id of the last child that was notified, or 0
+	lastIDToNotify uint64
 }
 
 // resolveParents returns the parents of a new task with their current generations, sorted by id and
@@ -53,7 +53,7 @@ func (m *Machine) resolveParents(spec *fsmpb.TaskSpec, from *taskOrigin) []Paren
 // children are being notified.
 func (m *Machine) isEdgePending(p Parent, child uint64) (pending, notifying bool) {
 	if r, ok := m.dependencies.endedParents.Get(p.Task); ok && r.generation == p.Generation {
-		pending = r.lastNotified < child && child <= r.lastToNotify
+		pending = r.lastNotifiedID < child && child <= r.lastIDToNotify
 		return pending, pending
 	}
 	if t, ok := m.tasks.Get(p.Task); ok {
@@ -118,7 +118,7 @@ func insertSortedID(ids []uint64, id uint64) []uint64 {
 	return slices.Insert(ids, i, id)
 }
 
-// onParentFinished starts notifying the children of a finished task. It stores as lastToNotify a
+// onParentFinished starts notifying the children of a finished task. It stores as lastIDToNotify a
 // child that still waits, because a state that is restored from a snapshot does not list the
 // others.
 func (m *Machine) onParentFinished(t *Task) {
@@ -137,7 +137,7 @@ func (m *Machine) onParentFinished(t *Task) {
 		return
 	}
 	m.dependencies.notifying[t.ID] = children
-	m.dependencies.endedParents.Set(t.ID, &finishedParent{generation: t.Generation, state: t.State, lastToNotify: children[len(children)-1]})
+	m.dependencies.endedParents.Set(t.ID, &finishedParent{generation: t.Generation, state: t.State, lastIDToNotify: children[len(children)-1]})
 }
 
 // notifyChildren continues the notifications that onParentFinished started, within the entry's
@@ -163,7 +163,7 @@ func (m *Machine) notifyChildren() {
 // a restore from a snapshot.
 func (m *Machine) notifyChildrenOf(parent uint64, n int) {
 	r, _ := m.dependencies.endedParents.Get(parent)
-	children, after := m.dependencies.notifying[parent], r.lastNotified
+	children, after := m.dependencies.notifying[parent], r.lastNotifiedID
 	for i, child := range children {
 		t := m.waitingTask(child)
 		if t == nil {
@@ -171,7 +171,7 @@ func (m *Machine) notifyChildrenOf(parent uint64, n int) {
 		}
 		if n == 0 {
 			m.dependencies.notifying[parent] = children[i:]
-			m.dependencies.endedParents.Set(parent, &finishedParent{generation: r.generation, state: r.state, lastNotified: after, lastToNotify: r.lastToNotify})
+			m.dependencies.endedParents.Set(parent, &finishedParent{generation: r.generation, state: r.state, lastNotifiedID: after, lastIDToNotify: r.lastIDToNotify})
 			return
 		}
 		n--

@@ -65,7 +65,7 @@ func (s dependencySnapshot) write(b *snapshotWriter) {
 
 // finishedParentToProto returns the snapshot record of a finished parent whose dependents are being notified.
 func finishedParentToProto(parent uint64, r *finishedParent) *fsmpb.ReleaseRecord {
-	return &fsmpb.ReleaseRecord{Parent: parent, Generation: r.generation, State: uint32(r.state), After: r.lastNotified, Last: r.lastToNotify}
+	return &fsmpb.ReleaseRecord{Parent: parent, Generation: r.generation, State: uint32(r.state), After: r.lastNotifiedID, Last: r.lastIDToNotify}
 }
 
 func (x *dependencyGraph) loadMeta(meta *fsmpb.Meta) {
@@ -85,7 +85,7 @@ func (x *dependencyGraph) load(r *fsmpb.ReleaseRecord) error {
 		return fmt.Errorf("state %d: %w", r.State, ErrNewer)
 	}
 	last, _, _ := x.endedParents.Max()
-	x.endedParents.Set(r.Parent, &finishedParent{generation: r.Generation, state: State(r.State), lastNotified: r.After, lastToNotify: r.Last})
+	x.endedParents.Set(r.Parent, &finishedParent{generation: r.Generation, state: State(r.State), lastNotifiedID: r.After, lastIDToNotify: r.Last})
 	return consistentIf(r.Parent > last && r.After < r.Last && State(r.State).Terminal())
 }
 

@@ -10,9 +10,9 @@ import (
 	"github.com/taskraft/taskraft/fsm/rights"
 )
 
-// reentryOutcome decides whether an existing task may enter a queue through a retry or a move. c
+// checkRetryOrMove decides whether an existing task may enter a queue through a retry or a move. c
 // may be nil. mover is the number of the token that requested it, or 0.
-func (m *Machine) reentryOutcome(t *Task, c *fsmpb.Change, mover uint64) Outcome {
+func (m *Machine) checkRetryOrMove(t *Task, c *fsmpb.Change, mover uint64) Outcome {
 	name, size := destinationQueue(t, c), m.reentryBytes(t)
 	if c != nil && c.Payload != nil {
 		size += int64(len(c.Payload)-len(t.Payload)) + record.BlobSize(c.PayloadBlob) - record.BlobSize(t.Blobs().GetPayload())

@@ -63,7 +63,7 @@ func (m *Machine) retryWithArchived(id uint64, c *fsmpb.Retry, opts retryOptions
 	}
 	for _, t := range slices.Backward(all) {
 		if o == Accepted {
-			m.commitReload(t)
+			m.finalizeReloadedTask(t)
 		} else {
 			m.unloadTask(t)
 		}
@@ -164,7 +164,7 @@ func (m *Machine) reloadTask(r *Task) (*Task, Outcome) {
 		m.batches.edit(batch).trimmed[t.State]--
 		m.updateBatchDue(batch)
 	}
-	m.editQueue(q).netMoved++
+	m.editQueue(q).netTasksMovedIn++
 	m.retention.indexQueue(q)
 	m.updateIdle(q)
 	return &t, Accepted
@@ -174,14 +174,14 @@ func (m *Machine) reloadTask(r *Task) (*Task, Outcome) {
 func (m *Machine) unloadTask(t *Task) {
 	q := m.queueStates[t.Queue]
 	m.drop(q, t)
-	m.editQueue(q).netMoved--
+	m.editQueue(q).netTasksMovedIn--
 	m.retention.indexQueue(q)
 	m.updateIdle(q)
 }
 
-// commitReload erases the archive's copy of a reloaded task that stays in the state. It marks the
+// finalizeReloadedTask erases the archive's copy of a reloaded task that stays in the state. It marks the
 // task's absent parents as lost, because their outcomes are no longer known (S34).
-func (m *Machine) commitReload(t *Task) {
+func (m *Machine) finalizeReloadedTask(t *Task) {
 	m.recordErasure(&fsmpb.Erasure{Task: t.ID, Counts: encodeSeriesCounts(m.archive.Counts)})
 	if requiresParentSuccess(t) {
 		m.markMissingParentsLost(t)

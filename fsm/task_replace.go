@@ -183,7 +183,7 @@ func (m *Machine) replaceWaitingTask(old *Task, spec *fsmpb.TaskSpec, from *task
 	if t.EligibleAt <= m.now {
 		t.EligibleAt = min(old.EligibleAt, m.now) // a task that waits for a worker keeps its position in the queue
 	}
-	m.freeRequest(old)
+	m.allowRequestExpiry(old)
 	m.registerRequestID(t, spec, m.callerToken(), from)
 	m.admitReplacement(old, t)
 }

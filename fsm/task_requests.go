@@ -66,20 +66,20 @@ func (m *Machine) registerRequestID(t *Task, spec *fsmpb.TaskSpec, creator uint6
 	m.requests.add(r)
 }
 
-// freeRequest lets the request id of a finished task expire at the end of its window. It drops the
+// allowRequestExpiry lets the request id of a finished task expire at the end of its window. It drops the
 // id immediately if that time has passed.
-func (m *Machine) freeRequest(t *Task) {
+func (m *Machine) allowRequestExpiry(t *Task) {
 	if r := m.requestOf(t); r != nil {
 		if m.isRequestExpired(r) {
 			m.dropRequest(r)
 			return
 		}
-		m.requests.setFree(r, m.requestWindow(r.queue))
+		m.requests.markExpirable(r, m.requestWindow(r.queue))
 	}
 }
 
-// holdRequest prevents the request id of a retried task from expiring.
-func (m *Machine) holdRequest(t *Task) {
+// preventRequestExpiry prevents the request id of a retried task from expiring.
+func (m *Machine) preventRequestExpiry(t *Task) {
 	if r := m.requestOf(t); r != nil {
 		m.stopExpiry(r)
 	}
@@ -141,9 +141,9 @@ func (m *Machine) dropRequest(r *requestRecord) {
 	m.requests.remove(r)
 }
 
-// stopExpiry undoes freeRequest.
+// stopExpiry undoes allowRequestExpiry.
 func (m *Machine) stopExpiry(r *requestRecord) {
-	m.requests.unsetFree(r)
+	m.requests.unmarkExpirable(r)
 	if !m.atLevel(feature.KeyWindows) {
 		m.setNameDue(dueRequest, r.id, r.expiry(KeepRequestID), 0)
 	}

@@ -16,10 +16,10 @@ func (m *Machine) canAddRequests(n int) bool {
 	return m.requests.Len()+n <= maxUnpackedRequestIDs
 }
 
-// queueDueRequests moves the request ids that expire first to the due names, if they have expired
+// moveRequestsToDueNames moves the request ids that expire first to the due names, if they have expired
 // and no other name is due earlier. Ids with the same expiry time are then dropped in alphabetical
 // order.
-func (m *Machine) queueDueRequests() {
+func (m *Machine) moveRequestsToDueNames() {
 	at := m.requests.nextDeadline()
 	if at == 0 || at > m.now || m.atLevel(feature.KeyWindows) {
 		return
@@ -29,19 +29,19 @@ func (m *Machine) queueDueRequests() {
 	}
 	for m.requests.nextDeadline() == at {
 		r := m.requests.nextToExpire()
-		m.requests.unsetFree(r)
+		m.requests.unmarkExpirable(r)
 		m.setNameDue(dueRequest, r.id, 0, at)
 	}
 }
 
-// unqueueDueRequests undoes queueDueRequests, which affects no decision. A master that has loaded a
+// moveRequestsFromDueNames undoes moveRequestsToDueNames, which affects no decision. A master that has loaded a
 // snapshot has no request ids among its due names, so the index cache and the upgrade to level 6
 // must not leave any there (C1).
-func (m *Machine) unqueueDueRequests() {
+func (m *Machine) moveRequestsFromDueNames() {
 	for _, it := range m.dueNames.Items() {
 		if it.kind == dueRequest {
 			m.dueNames.Delete(it)
-			m.requests.setFree(m.requests.get(it.name), KeepRequestID)
+			m.requests.markExpirable(m.requests.get(it.name), KeepRequestID)
 		}
 	}
 }

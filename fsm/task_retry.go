@@ -79,7 +79,7 @@ func (m *Machine) retryOne(t *Task, opts retryOptions) Outcome {
 	m.retryTask(m.queueStates[t.Queue], t, opts)
 	if opts.change != nil {
 		retried, _ := m.tasks.Get(t.ID)
-		m.applyChange(retried, m.resolveKeptStart(opts.change, t))
+		m.applyChange(retried, m.resolveKeepStartOption(opts.change, t))
 	}
 	if opts.dependents {
 		m.dependencies.planRetry(t.ID)
@@ -121,7 +121,7 @@ func (m *Machine) retryOutcomeWith(t *Task, opts retryOptions) Outcome {
 	if !m.isUniqueKeyFree(t) {
 		return UniqueKeyTaken
 	}
-	return m.reentryOutcome(t, opts.change, opts.mover)
+	return m.checkRetryOrMove(t, opts.change, opts.mover)
 }
 
 // wasCancelledWithParent reports whether t was cancelled before it started, because a parent did
@@ -158,7 +158,7 @@ func (m *Machine) waitForParentsAgain(t *Task) bool {
 // A task stays cancelled if another of its parents has failed, or if it cannot be retried. Bulk
 // retries of dead tasks run first, because they may retry that other parent.
 func (m *Machine) continueDependentRetries() {
-	for m.budget > 0 && len(m.dead.retries) == 0 {
+	for m.budget > 0 && len(m.deadLetters.retries) == 0 {
 		parent, after, ok := m.dependencies.retriedParents.Min()
 		if !ok {
 			return

@@ -61,8 +61,8 @@ func (m *Machine) resumesWithCaller(t *Task, dead *fsmpb.DeadRetry) bool {
 			return t.Attempts == 0
 		}
 		if dead != nil && t.State == Dead && t.FinishedAt <= dead.Until {
-			key, _ := m.dead.groupOfTask.Get(t.ID)
-			if g, _ := m.dead.groups.Get(key); g.matches(key, dead.What) {
+			key, _ := m.deadLetters.groupOfTask.Get(t.ID)
+			if g, _ := m.deadLetters.groups.Get(key); g.matches(key, dead.What) {
 				return true
 			}
 		}

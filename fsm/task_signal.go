@@ -19,8 +19,8 @@ func (m *Machine) signal(c *fsmpb.Signal) Result {
 	if !m.atLevel(feature.Workflows) {
 		return m.signalLevel3(c)
 	}
-	if r := m.findDeliveredAsk(c); r != nil && m.tasks.Head(r.task) == nil {
-		return m.repeatAskOfRemovedTask(r)
+	if r := m.findAskIdempotencyRecord(c); r != nil && m.tasks.Head(r.task) == nil {
+		return m.duplicateAskResult(r)
 	}
 	return m.signalTask(m.signalRecipient(c, m.signalPermission(c)), c)
 }
@@ -90,7 +90,7 @@ func (m *Machine) signalRecipient(c *fsmpb.Signal, permitted func(*Task) bool) u
 	case !m.atLevel(feature.VersionSignals) || base.Mutated("W7"):
 		return m.TaskOfUniqueKey(c.GetUniqueKey())
 	}
-	if r := m.findDeliveredAsk(c); r != nil {
+	if r := m.findAskIdempotencyRecord(c); r != nil {
 		return r.task
 	}
 	return m.findRecipientByKey(c, permitted)
@@ -172,7 +172,7 @@ func (m *Machine) recordSignal(old *Task, c *fsmpb.Signal) Outcome {
 func (m *Machine) deliverSignal(old *Task, step Step) {
 	t, s := m.editForArrival(old)
 	m.recordArrival(s, step, s.FindWait(step.StepKey))
-	m.storeArrivals(old, t)
+	m.storeAndWakeIfNeeded(old, t)
 	m.emit(Event{Kind: StepRecorded, Task: t, Name: step.Name})
 }
 

@@ -79,10 +79,10 @@ func markUnreceived(t *Task, positions []int) {
 	t.ReplaceSteps(done, t.Steps().Calls)
 }
 
-// dismissChild stops a child task that its caller has abandoned. A child that has started and has a
+// stopAbandonedChild stops a child task that its caller has abandoned. A child that has started and has a
 // cancel signal receives that signal, and any other child is cancelled. The signal's sender is the
 // token that created the child.
-func (m *Machine) dismissChild(t *Task) {
+func (m *Machine) stopAbandonedChild(t *Task) {
 	if t.Extras.CancelSignal == "" || (t.Attempts == 0 && !t.IsWorkflow()) {
 		m.cancelTask(m.queueStates[t.Queue], t, ReasonCaller)
 		return
@@ -96,13 +96,13 @@ func (m *Machine) dismissChild(t *Task) {
 		sender != nil && restricted && !sender.May(rights.Signal, t.Queue):
 		m.cancelWithoutSignal(t, "its queue requires the role signal, and the token that called it is revoked or lacks that role")
 	case hasSignal(s, step.Name, step.RequestID):
-		m.renestTree(t)
+		m.updateNestedInSubtree(t)
 	case !m.canAddCancelSignal(s, &step):
 		m.cancelWithoutSignal(t, "its history is full")
 	default:
 		m.deliverSignal(t, step)
 		t, _ = m.tasks.Get(t.ID)
-		m.renestTree(t)
+		m.updateNestedInSubtree(t)
 	}
 }
 

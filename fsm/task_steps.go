@@ -66,7 +66,7 @@ func (m *Machine) finishHistory(q *queueState, t *Task) {
 // withoutResults returns the history of a succeeded task without its results, except for unreceived
 // signals, published values and answers, which clients may still read.
 func withoutResults(s *Steps) []Step {
-	done := prunedForReaders(s)
+	done := withLatestValuesOnly(s)
 	for i := range done {
 		if d := &done[i]; !d.Unreceived && !d.IsPublished() {
 			d.Result = nil
@@ -128,7 +128,7 @@ func (m *Machine) recordStep(old *Task, c *fsmpb.StepDone) Outcome {
 		return o
 	}
 	use := m.historyUsage(steps)
-	if use.steps >= MaxSteps+stepSlack || use.bytes > m.historyByteLimit() {
+	if use.steps >= MaxSteps+stepLimitMargin || use.bytes > m.historyByteLimit() {
 		return StepsFull
 	}
 	switch {
@@ -158,7 +158,7 @@ func (m *Machine) recordStep(old *Task, c *fsmpb.StepDone) Outcome {
 	}
 	m.emit(recorded)
 	if mustBundle { // evict blobs as for an upload by the attempt
-		m.evictUntilFits(t.Queue, 0, m.blobs.fitsReserve)
+		m.evictUntilFits(t.Queue, 0, m.blobs.fitsShareWithReserve)
 	}
 	return Accepted
 }

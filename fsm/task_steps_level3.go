@@ -91,7 +91,7 @@ func (m *Machine) parkLevel3(q *queueState, old *Task, digest uint64, p *fsmpb.P
 	s.AddWaits([]*Wait{w})
 	m.suspendTask(q, old, &t)
 	if w.Task != 0 {
-		m.createTaskWithID(w.Task, childSpec(p), &taskOrigin{follows: t.ID, creator: t.Maker, fallbackQueue: q})
+		m.createTaskWithID(w.Task, childSpec(p), &taskOrigin{predecessorID: t.ID, creator: t.Maker, fallbackQueue: q})
 	}
 }
 

@@ -33,7 +33,7 @@ func (m *Machine) prepareStepsForRetry(q *queueState, t *Task, from string) {
 	}
 	s = t.ReplaceSteps(m.withoutUnhandledFailures(t.Steps()))
 	if len(s.Calls) > 0 && !m.atLevel(feature.Cascades) {
-		m.childTasks.work = append(m.childTasks.work, callWork{actionResumeCalls, t.ID})
+		m.childTasks.work = append(m.childTasks.work, childTaskAction{actionResumeCalls, t.ID})
 	}
 	// the handler may not have seen the other steps
 	t.RepublishAfter(func(d *Step) bool { return d.Fence != 0 || d.Ends != nil })
@@ -90,7 +90,7 @@ func (m *Machine) isAbandoned(t *Task, archived map[uint64]*Task) bool {
 			return caller.Steps().FindCall(t.ID) == nil
 		case caller.IsReplaced() && m.atLevel(feature.Cascades): // the caller cannot be retried (S28)
 			return true
-		case caller.Steps().FindCall(t.ID) == nil && !m.childTasks.unhandled.lookup(caller.Steps())[t.ID]:
+		case caller.Steps().FindCall(t.ID) == nil && !m.childTasks.unhandledCalls.lookup(caller.Steps())[t.ID]:
 			return true
 		}
 		t = caller
@@ -197,7 +197,7 @@ func (m *Machine) restartWorkflow(q *queueState, old *Task, digest uint64, c *fs
 	}
 	done := []Step{{StepKey: StepKey{Kind: StepRestart}, Result: c.GetPayload(), Blob: c.GetPayloadBlob(), ContentType: c.GetContentType(), At: m.now, Fence: old.Fence}}
 	var receipts []byte
-	for _, d := range prunedForReaders(old.Steps()) {
+	for _, d := range withLatestValuesOnly(old.Steps()) {
 		switch {
 		case d.IsPublished():
 			done = append(done, d)

@@ -28,9 +28,9 @@ func (m *Machine) submit(c *fsmpb.Submit) Result {
 	if r.Outcome != Accepted {
 		return r
 	}
-	from := &taskOrigin{itemIDs: r.IDs, creator: firstSet(c.Maker, nil, m.callerToken()), releasesRequests: c.GetUntil() != 0}
+	from := &taskOrigin{idsInSubmit: r.IDs, creator: firstSet(c.Maker, nil, m.callerToken()), releasesRequests: c.GetUntil() != 0}
 	if f := c.FanOut; f != nil && m.wasIssued(f.Caller) { // treat the tasks like children that are retried after their caller has continued
-		from.follows = f.Caller
+		from.predecessorID = f.Caller
 		from.called = true
 		from.depth = 1
 		from.fanOut = record.NewFanOut(f.Group, f.Limit)
@@ -72,7 +72,7 @@ func (m *Machine) createAll(specs []*fsmpb.TaskSpec, order []int, r *Result, fro
 				continue
 			}
 		}
-		from.held = m.childTasks.isFanOutFull(from.follows, from.fanOut)
+		from.held = m.childTasks.isFanOutFull(from.predecessorID, from.fanOut)
 		r.Outcomes[i], r.IDs[i] = Accepted, m.createTask(spec, from)
 		if key := spec.GetUniqueKey(); key != "" && len(specs) > 1 {
 			if created == nil {
@@ -166,7 +166,7 @@ func (m *Machine) checkSubmit(specs []*fsmpb.TaskSpec, order []int, r *Result, a
 				r.Outcomes[i], outcome = QueuesFull, QueuesFull
 			}
 		}
-		if b := record.BlobsFromSpec(spec); b != nil && !m.isRequestStable(spec.GetRequestId()) && !m.callerMayUseBlobs(b) {
+		if b := record.BlobsFromSpec(spec); b != nil && !m.hasUnexpiredRequest(spec.GetRequestId()) && !m.callerMayUseBlobs(b) {
 			noBlob = true
 		}
 		if len(spec.GetAfter()) > 0 {
@@ -215,9 +215,9 @@ func (m *Machine) checkSubmit(specs []*fsmpb.TaskSpec, order []int, r *Result, a
 	return outcome
 }
 
-// isRequestStable reports whether a request id is stored, and will stay stored until the end of the
+// hasUnexpiredRequest reports whether a request id is stored, and will stay stored until the end of the
 // command. An expired id is dropped as soon as an earlier spec replaces its task.
-func (m *Machine) isRequestStable(id string) bool {
+func (m *Machine) hasUnexpiredRequest(id string) bool {
 	if id == "" {
 		return false
 	}

@@ -139,7 +139,7 @@ func (m *Machine) continueSweeps() {
 // changeSweptTask updates or retries one task of a sweep, and reports whether that succeeded.
 func (m *Machine) changeSweptTask(rec *sweepRecord, t *Task) bool {
 	if rec.action == SweepUpdate {
-		return !m.overtakesByMove(t, rec.change) && m.updateTask(t, rec.change, rec.mover) == Accepted
+		return !m.moveBreaksKeyOrder(t, rec.change) && m.updateTask(t, rec.change, rec.mover) == Accepted
 	}
 	return m.retryInBulk(t, retryOptions{dependents: rec.dependents, change: rec.change, mover: rec.mover}, nil, &rec.fullQueues)
 }

@@ -22,7 +22,7 @@ func heldUniqueKey(t *Task) string {
 // TaskOfUniqueKey returns the id of the task that holds a unique key, or 0 if the key is free.
 func (m *Machine) TaskOfUniqueKey(key string) uint64 {
 	for id := range m.uniqueKeys.holders.Find(m.uniqueKeys.holders.HashKey(key)) {
-		if t := m.taskHead(id); t != nil && t.Extras.UniqueKey == key { // t is nil while its batch is being committed
+		if t := m.taskMetadata(id); t != nil && t.Extras.UniqueKey == key { // t is nil while its batch is being committed
 			return id
 		}
 	}

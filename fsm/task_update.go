@@ -49,7 +49,7 @@ func (m *Machine) updateTask(t *Task, c *fsmpb.Change, mover uint64) Outcome {
 		return NotChangeable
 	}
 	if changesQueue(t, c) {
-		if o := m.reentryOutcome(t, c, mover); o != Accepted {
+		if o := m.checkRetryOrMove(t, c, mover); o != Accepted {
 			return o
 		}
 	}
@@ -72,8 +72,8 @@ func allowsChange(t *Task, c *fsmpb.Change) bool {
 // would start it before it was due.
 func StartsEarlyOnRetry(t *Task, now int64) bool { return t.Attempts == 0 && t.EligibleAt > now }
 
-// resolveKeptStart returns the change for the retry of a finished task, with a start time in place of keep_start.
-func (m *Machine) resolveKeptStart(c *fsmpb.Change, t *Task) *fsmpb.Change {
+// resolveKeepStartOption returns the change for the retry of a finished task, with a start time in place of keep_start.
+func (m *Machine) resolveKeepStartOption(c *fsmpb.Change, t *Task) *fsmpb.Change {
 	if !c.KeepStart || changesStart(c) || !StartsEarlyOnRetry(t, m.now) {
 		return c
 	}
@@ -127,19 +127,19 @@ func (m *Machine) applyChange(old *Task, c *fsmpb.Change) {
 	if t.Unfinished() {
 		m.exchangeTask(old, t)
 	} else {
-		m.exchangeFinished(old, t)
+		m.exchangeFinishedTask(old, t)
 	}
 	starts := changesStart(c) && t.Unfinished()
 	if starts {
 		t = m.reschedule(q, t, start)
 	}
 	if q != from {
-		m.editQueue(from).netMoved--
-		m.editQueue(q).netMoved++
+		m.editQueue(from).netTasksMovedIn--
+		m.editQueue(q).netTasksMovedIn++
 		m.updateIdle(from)
 		m.updateIdle(q)
 		if t.ConcurrencyKey() != "" && t.Unfinished() {
-			m.renestTree(t)
+			m.updateNestedInSubtree(t)
 			m.reviewCapacityWaits(t)
 		}
 	}
@@ -148,9 +148,9 @@ func (m *Machine) applyChange(old *Task, c *fsmpb.Change) {
 	m.emit(Event{Kind: TaskUpdated, Task: t, Changed: Changed(set), Name: from.rec.name})
 }
 
-// exchangeFinished is like exchangeTask for a finished task, which is also in the indexes of
+// exchangeFinishedTask is like exchangeTask for a finished task, which is also in the indexes of
 // retention and of dead tasks.
-func (m *Machine) exchangeFinished(old, t *Task) {
+func (m *Machine) exchangeFinishedTask(old, t *Task) {
 	from, q := m.queueStates[old.Queue], m.queueStates[t.Queue]
 	m.removeRetained(from, m.recordClassOf(old), old)
 	m.exchangeTask(old, t)

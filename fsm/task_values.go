@@ -26,8 +26,8 @@ const (
 	maxRejectionBytes = 1 << 10 // limits the reason with which a handler rejects a request
 
 	// Pruning rewrites the history, so it is postponed until there is this much to drop.
-	maxOutdatedBytes = 256 << 10
-	spareAnswers     = 250
+	maxOutdatedBytes  = 256 << 10
+	maxSurplusAnswers = 250
 
 	// A record must stay small. Once the inline values and answers exceed maxInlinePublishedBytes,
 	// a result larger than maxSmallPublishedBytes is stored as a blob.
@@ -108,30 +108,30 @@ func (m *Machine) addPublished(old *Task, step Step) Outcome {
 	q, t := m.queueStates[old.Queue], *old
 	t.EditSteps().Add(step)
 	use := t.Steps().Published()
-	if use.Outdated > maxOutdatedBytes || use.Answers > KeptAnswers+spareAnswers || use.AnswerBytes > 2*KeptAnswerBytes {
+	if use.Outdated > maxOutdatedBytes || use.Answers > KeptAnswers+maxSurplusAnswers || use.AnswerBytes > 2*KeptAnswerBytes {
 		t.RewriteSteps(prunePublished(t.Steps().Done, step.Fence))
 	}
 	q.updateTaskClass(&t)
 	m.put(q, old, &t)
 	m.emit(Event{Kind: StepRecorded, Task: &t, Fence: step.Fence, Name: step.Name})
 	if storeAsBlob { // evict blobs as for an upload by the attempt
-		m.evictUntilFits(t.Queue, 0, m.blobs.fitsReserve)
+		m.evictUntilFits(t.Queue, 0, m.blobs.fitsShareWithReserve)
 	}
 	return Accepted
 }
 
-// keptVersions records which versions of one value prunePublished has kept.
-type keptVersions struct {
-	latest   bool
-	replayed bool // the latest version that a replay skips
-	settled  bool // the latest version that a replay skips even if the current attempt fails
+// keptValueVersions records which versions of one value prunePublished has kept.
+type keptValueVersions struct {
+	hasLatest          bool
+	hasReplaySkip      bool // the latest version that a replay skips
+	hasFinalReplaySkip bool // the latest version that a replay skips even if the current attempt fails
 }
 
 // prunePublished returns a history without old answers and replaced values. A replaced value that a
 // replay needs is kept, without its result. fence identifies the current attempt.
 func prunePublished(done []Step, fence uint64) []Step {
 	kept := make([]Step, 0, len(done))
-	values := make(map[string]keptVersions)
+	values := make(map[string]keptValueVersions)
 	answered := make(map[[2]string]bool) // the names and request ids of the answers that are dropped
 	answers, answerBytes := 0, int64(0)
 	// followed is set once the backward scan has passed a step of the current attempt that is not a
@@ -144,12 +144,12 @@ func prunePublished(done []Step, fence uint64) []Step {
 			before := values[d.Name]
 			replayed := d.Ordinal > 0
 			settled := replayed && (followed || d.Fence != fence)
-			after := keptVersions{latest: true, replayed: before.replayed || replayed, settled: before.settled || settled}
+			after := keptValueVersions{hasLatest: true, hasReplaySkip: before.hasReplaySkip || replayed, hasFinalReplaySkip: before.hasFinalReplaySkip || settled}
 			if after == before {
 				continue
 			}
 			values[d.Name] = after
-			if before.latest {
+			if before.hasLatest {
 				d = Step{StepKey: d.StepKey, At: d.At, Fence: d.Fence, Ordinal: d.Ordinal, Omitted: true}
 			}
 		case d.Kind == StepAnswer:
@@ -168,9 +168,9 @@ func prunePublished(done []Step, fence uint64) []Step {
 	return kept
 }
 
-// prunedForReaders returns a copy of a history that will not be replayed, with only the latest
+// withLatestValuesOnly returns a copy of a history that will not be replayed, with only the latest
 // value of each name.
-func prunedForReaders(s *Steps) []Step {
+func withLatestValuesOnly(s *Steps) []Step {
 	done := slices.Clone(s.Done)
 	if s.Published().Steps == 0 {
 		return done

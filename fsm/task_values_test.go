@@ -103,7 +103,7 @@ func TestLimitOfValueNames(t *testing.T) {
 }
 
 func TestOldAnswersDoNotPileUp(t *testing.T) {
-	const requests = KeptAnswers + spareAnswers + 10
+	const requests = KeptAnswers + maxSurplusAnswers + 10
 	answerTo := func(n int) []byte { return append(bytes.Repeat([]byte("x"), 2000), fmt.Sprint(n)...) }
 	w := newWorkflowTest(t)
 	id := w.ask("cart", "0").IDs[0]
@@ -115,7 +115,7 @@ func TestOldAnswersDoNotPileUp(t *testing.T) {
 	check := func(when string) {
 		t.Helper()
 		task := w.task(id)
-		if use := task.Steps().Published(); use.Answers > KeptAnswers+spareAnswers || use.Inline > 2*maxInlinePublishedBytes {
+		if use := task.Steps().Published(); use.Answers > KeptAnswers+maxSurplusAnswers || use.Inline > 2*maxInlinePublishedBytes {
 			t.Errorf("%s: %+v", when, use)
 		}
 		for n := requests - KeptAnswers; n < requests; n++ {

@@ -58,12 +58,12 @@ func (m *Machine) editForArrival(old *Task) (*Task, *Steps) {
 	return &t, s
 }
 
-// storeArrivals stores t, a draft with newly arrived steps, and wakes it if it is parked and its
+// storeAndWakeIfNeeded stores t, a draft with newly arrived steps, and wakes it if it is parked and its
 // handler has to run.
-func (m *Machine) storeArrivals(old, t *Task) {
+func (m *Machine) storeAndWakeIfNeeded(old, t *Task) {
 	q, s := m.queueStates[t.Queue], t.Steps()
 	q.updateTaskClass(t)
-	if s.Parked && (m.shouldWake(t, s.Done[len(old.Steps().Done):]) || m.checkReplayTimer(t)) {
+	if s.Parked && (m.shouldWake(t, s.Done[len(old.Steps().Done):]) || m.fireReplayTimerIfDue(t)) {
 		m.wakeOrReserve(q, old, t)
 		return
 	}
@@ -106,7 +106,7 @@ func (m *Machine) wakeDue(old *Task) {
 	t := *old
 	m.fireDueTimers(t.EditSteps())
 	expireDeferralDelay(&t, m.now)
-	m.storeArrivals(old, &t)
+	m.storeAndWakeIfNeeded(old, &t)
 }
 
 // filterNewWaits returns the requested waits that a task has not started yet, omitting invalid
@@ -198,7 +198,7 @@ func (m *Machine) startWaitsWhileRunning(old *Task, c *fsmpb.StepDone) Outcome {
 	if !m.canAddWaits(old.Steps(), fresh) {
 		return StepsFull
 	}
-	if !m.blobs.attemptOwnsCalls(old, fresh) {
+	if !m.blobs.attemptOwnsChildBlobs(old, fresh) {
 		return NoBlob
 	}
 	q, t := m.queueStates[old.Queue], *old
@@ -220,8 +220,8 @@ func (m *Machine) startWaitsWhileRunning(old *Task, c *fsmpb.StepDone) Outcome {
 // parkAttempt finishes an attempt whose handler is waiting, which does not count as a failure. If
 // an awaited step has already arrived, the task is ready again immediately.
 func (m *Machine) parkAttempt(q *queueState, old *Task, digest uint64, c *fsmpb.Suspend) {
-	if !m.blobs.attemptOwnsCalls(old, c.GetStart()) {
-		if fresh, _ := filterNewWaits(old.Steps(), c.GetStart()); !m.blobs.attemptOwnsCalls(old, fresh) {
+	if !m.blobs.attemptOwnsChildBlobs(old, c.GetStart()) {
+		if fresh, _ := filterNewWaits(old.Steps(), c.GetStart()); !m.blobs.attemptOwnsChildBlobs(old, fresh) {
 			m.failForUnownedBlob(old, digest)
 			return
 		}
@@ -256,7 +256,7 @@ func (m *Machine) parkAttempt(q *queueState, old *Task, digest uint64, c *fsmpb.
 	if resumeRequested && !arrived {
 		m.moveToBackOfQueue(&t)
 	}
-	if (arrived || resumeRequested) && !m.reserveForKeptHandler(&t) {
+	if (arrived || resumeRequested) && !m.reserveForHandlerSession(&t) {
 		s.WakeAt = 0
 		m.requeue(q, old, &t, CauseParked)
 	} else {

@@ -9,14 +9,16 @@ import "github.com/taskraft/taskraft/fsm/internal/base"
 
 // recordLevel6Start records the time of the upgrade to level 6.
 func (m *Machine) recordLevel6Start() {
-	m.level6From = 1
+	m.level6UpgradeTime = 1
 	if m.tasks.Len() > 0 {
-		m.level6From = m.now + 1
+		m.level6UpgradeTime = m.now + 1
 	}
 }
 
 // isSinceLevel6 reports whether data that was stored at this time was stored at level 6 or later.
-func (m *Machine) isSinceLevel6(at int64) bool { return m.level6From != 0 && at >= m.level6From }
+func (m *Machine) isSinceLevel6(at int64) bool {
+	return m.level6UpgradeTime != 0 && at >= m.level6UpgradeTime
+}
 
 // liveBytes returns the number of bytes that t counts towards its queue's max_bytes, which is 0
 // unless t is unfinished.
@@ -35,14 +37,14 @@ func (m *Machine) bytesInQueue(t *Task) int64 {
 	if base.Mutated("S50") {
 		return n - w.Large
 	}
-	if w.Result > 0 && (t.State.Terminal() || !m.hasAttemptSinceLevel6(t)) {
+	if w.Result > 0 && (t.State.Terminal() || !m.lastAttemptEndedSinceLevel6(t)) {
 		n -= w.Result
 	}
 	return n
 }
 
-// hasAttemptSinceLevel6 reports whether an attempt of t has finished since the upgrade to level 6.
-func (m *Machine) hasAttemptSinceLevel6(t *Task) bool {
+// lastAttemptEndedSinceLevel6 reports whether an attempt of t has finished since the upgrade to level 6.
+func (m *Machine) lastAttemptEndedSinceLevel6(t *Task) bool {
 	return len(t.Ended) > 0 && m.isSinceLevel6(t.Ended[len(t.Ended)-1].At)
 }
 

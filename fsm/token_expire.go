@@ -17,7 +17,7 @@ func (m *Machine) expireTokens() {
 	draft := m.allTokens.Clone()
 	var changed []Event
 	var touched, expired []*Token
-	owners := m.schedules.owners()
+	owners := m.schedules.ownerTokens()
 	for t := range m.allTokens.All() {
 		next := *t
 		next.Secrets = slices.DeleteFunc(slices.Clone(t.Secrets), func(s TokenSecret) bool { return isExpired(s.Expires) })

@@ -69,7 +69,7 @@ func (m *Machine) ensureTokenCapacity() bool {
 		return true
 	}
 	var idle *Token
-	owners := m.schedules.owners()
+	owners := m.schedules.ownerTokens()
 	for t := range m.allTokens.All() {
 		if t.Person != nil && len(t.Secrets) == 0 && !owners[t.Number] && (idle == nil || t.Person.LoginAt < idle.Person.LoginAt) {
 			idle = t

@@ -68,7 +68,7 @@ func (m *Machine) dropTokens(draft *Tokens, kind EventKind, pauseSchedules bool,
 	}
 	m.replaceTokens(draft)
 	m.closeUnauthorizedSessions(removed...)
-	owners := m.schedules.owners()
+	owners := m.schedules.ownerTokens()
 	for _, t := range removed {
 		if owners[t.Number] {
 			m.pauseSchedulesOf(t, pauseSchedules)

@@ -145,7 +145,7 @@ func (m *Machine) setDrained(w *workerState, on bool) {
 	if w.session != nil {
 		w.session.drained = on
 		if on {
-			m.stopClearing(w.session)
+			m.stopWithholdingTasks(w.session)
 		}
 		changed.Session = w.session.rec.ID
 	}

@@ -24,30 +24,30 @@ func (m *Machine) setSessionQueues(s *sessionState, queues []*fsmpb.QueueWeight)
 	m.countServedQueues(served, 1)
 	m.countServedQueues(old, -1)
 	s.queues = make([]*queueState, len(served))
-	s.updateWeighted()
-	rec.carryOverServed(old, s.weighted)
+	s.detectUnequalWeights()
+	rec.preserveQueueTurns(old, s.weighted)
 }
 
-// updateWeighted records whether the weights of the session's queues differ. Equal weights have no
+// detectUnequalWeights records whether the weights of the session's queues differ. Equal weights have no
 // effect.
-func (s *sessionState) updateWeighted() {
+func (s *sessionState) detectUnequalWeights() {
 	s.weighted = slices.ContainsFunc(s.rec.Queues, func(q QueueWeight) bool { return q.Weight != s.rec.Queues[0].Weight })
 }
 
-// carryOverServed preserves each queue's progress in the weighted rotation when the session's
+// preserveQueueTurns preserves each queue's progress in the weighted rotation when the session's
 // queues change. A new queue starts level with the others.
-func (rec *sessionRecord) carryOverServed(old []QueueWeight, weighted bool) {
-	oldServed := rec.served
-	rec.served = nil
+func (rec *sessionRecord) preserveQueueTurns(old []QueueWeight, weighted bool) {
+	oldServed := rec.queueTurns
+	rec.queueTurns = nil
 	if !weighted {
-		rec.servedAll = 0
+		rec.currentTurn = 0
 		return
 	}
-	rec.served = make([]uint64, len(rec.Queues))
+	rec.queueTurns = make([]uint64, len(rec.Queues))
 	for i, q := range rec.Queues {
 		j := slices.IndexFunc(old, func(o QueueWeight) bool { return o.Queue == q.Queue })
 		if j >= 0 && j < len(oldServed) {
-			rec.served[i] = oldServed[j]
+			rec.queueTurns[i] = oldServed[j]
 		}
 	}
 }

@@ -17,8 +17,8 @@ import (
 // Tasks with the same labels and needs can use the same freed resources, so the reservation passes
 // to the first of them.
 
-// minRoomWait is the minimum estimate of the time that a session needs to make room.
-const minRoomWait = ClearAfter / 2
+// minTimeToFit is the minimum estimate of the time that a session needs to make room.
+const minTimeToFit = ClearAfter / 2
 
 // reservation identifies the task that a session makes room for. Its queue is nil if there is none.
 type reservation struct {
@@ -39,7 +39,7 @@ func (m *Machine) currentReservation(s *sessionState) reservation {
 	}
 	q := m.queueStates[t.Queue]
 	i := slices.IndexFunc(s.rec.Queues, func(served QueueWeight) bool { return served.Queue == t.Queue })
-	if i < 0 || q.rec.paused || !s.capabilities.Runs(t.Class()) || q.shouldSkipSession(s, taskAvoidance(t), t.Extras.Require, t.Needs()) {
+	if i < 0 || q.rec.paused || !s.capabilities.Runs(t.Class()) || q.shouldSkipSession(s, avoidedSessionsOf(t), t.Extras.Require, t.Needs()) {
 		return reservation{}
 	}
 	if p := q.pools[poolKey(t)]; p != nil {
@@ -70,22 +70,22 @@ func (m *Machine) holdsKey(s *sessionState, queue, key string) bool {
 func (m *Machine) newReservation(s *sessionState, heads []queueHead) (r reservation) {
 	for i := range heads {
 		h := &heads[i]
-		large := taskCandidate{h.queue, h.tooLarge, h.index}
-		if h.tooLarge.ID == 0 || m.eligibleSince(h.queue, h.tooLarge) > m.now-ClearAfter || !m.startsBefore(s, large, r.taskCandidate) {
+		large := taskCandidate{h.queue, h.firstTooLarge, h.index}
+		if h.firstTooLarge.ID == 0 || m.eligibleSince(h.queue, h.firstTooLarge) > m.now-ClearAfter || !m.startsBefore(s, large, r.taskCandidate) {
 			continue
 		}
-		t, _ := m.tasks.Get(h.tooLarge.ID)
+		t, _ := m.tasks.Get(h.firstTooLarge.ID)
 		// Under a limit, the large task may never be startable at a moment when a smaller task
 		// fits.
 		contested := h.queue.limitsStarts() || t.ConcurrencyKey() != ""
 		first := true
 		for j := range heads {
-			if small := (taskCandidate{heads[j].queue, heads[j].fitting, heads[j].index}); small.task.ID != 0 {
+			if small := (taskCandidate{heads[j].queue, heads[j].firstFitting, heads[j].index}); small.task.ID != 0 {
 				contested = true
 				first = first && !(s.ordersByPriority(small, large) && m.startsBefore(s, small, large))
 			}
 		}
-		if contested && first && m.makesRoomSooner(s, t) {
+		if contested && first && m.fitsSoonerThanElsewhere(s, t) {
 			r = reservation{large, t.Needs(), false}
 		}
 	}
@@ -98,12 +98,12 @@ func (s *sessionState) ordersByPriority(a, b taskCandidate) bool {
 	return a.queue == b.queue || !s.weighted
 }
 
-// makesRoomSooner reports whether no other session is reserved for t, or s is likely to have room
+// fitsSoonerThanElsewhere reports whether no other session is reserved for t, or s is likely to have room
 // much sooner than those that are: twice as soon if there is one, four times as soon if there are
 // two, and so on. The other sessions stay reserved, because the estimate may be wrong.
-func (m *Machine) makesRoomSooner(s *sessionState, t *Task) bool {
+func (m *Machine) fitsSoonerThanElsewhere(s *sessionState, t *Task) bool {
 	others, soonest := 0, int64(0)
-	m.sessions.makingRoom.Scan(func(_ uint64, o *sessionState) bool {
+	m.sessions.reservingResources.Scan(func(_ uint64, o *sessionState) bool {
 		if o != s && o.rec.RoomFor == t.ID && m.currentReservation(o).queue != nil {
 			others++
 			soonest = base.Earliest(soonest, m.estimateTimeToFit(o, t.Needs()))
@@ -125,7 +125,7 @@ func (m *Machine) estimateTimeToFit(s *sessionState, needs []Amount) int64 {
 	remaining := func(t *Task) int64 { return min(m.now-t.StartedAt, t.Deadline-m.now) }
 	slices.SortFunc(running, func(a, b *Task) int { return cmp.Compare(remaining(a), remaining(b)) })
 	later := sessionState{rec: s.rec, held: s.held, usedByAttempts: slices.Clone(s.usedByAttempts)}
-	wait := int64(minRoomWait)
+	wait := int64(minTimeToFit)
 	for _, t := range running {
 		if later.countFitting(needs, 1) > 0 {
 			break
@@ -139,8 +139,8 @@ func (m *Machine) estimateTimeToFit(s *sessionState, needs []Amount) int64 {
 // outranksReservation reports whether a queue's first fitting task has a higher priority than the
 // reserved task, and so may take the freed resources.
 func (m *Machine) outranksReservation(s *sessionState, h *queueHead, r reservation) bool {
-	return r.queue != nil && h.fitting.ID != 0 && s.ordersByPriority(taskCandidate{h.queue, h.fitting, h.index}, r.taskCandidate) &&
-		h.queue.agedPriority(h.fitting, m.now) > r.queue.agedPriority(r.task, m.now)
+	return r.queue != nil && h.firstFitting.ID != 0 && s.ordersByPriority(taskCandidate{h.queue, h.firstFitting, h.index}, r.taskCandidate) &&
+		h.queue.agedPriority(h.firstFitting, m.now) > r.queue.agedPriority(r.task, m.now)
 }
 
 // isReservedTaskNext reports whether the task that the session is reserved for can start, and no
@@ -158,11 +158,11 @@ func (r reservation) fitsIn(s *sessionState) bool {
 // the last allowed start for another session whose reserved task fits.
 func (m *Machine) mayStartIn(s *sessionState, q *queueState) bool {
 	room := m.allowedStarts(q)
-	if room != 1 || m.sessions.makingRoom.Len() == 0 {
+	if room != 1 || m.sessions.reservingResources.Len() == 0 {
 		return room > 0
 	}
 	reserved := false
-	m.sessions.makingRoom.Scan(func(_ uint64, o *sessionState) bool {
+	m.sessions.reservingResources.Scan(func(_ uint64, o *sessionState) bool {
 		if o != s {
 			r := m.currentReservation(o)
 			reserved = r.queue == q && r.fitsIn(o)
@@ -176,7 +176,7 @@ func (m *Machine) mayStartIn(s *sessionState, q *queueState) bool {
 // that arrives within ClearAfter. A session may start a reservation in such a queue without waiting
 // for the token, because other tasks could take each token as soon as it arrives.
 func (m *Machine) canStartSoon(q *queueState) bool {
-	return !q.rec.paused && !m.admission.isHeldForGrowth(q) && q.runningCount() < q.maxRunning &&
+	return !q.rec.paused && !m.admission.isStoppedByShortage(q) && q.runningCount() < q.maxRunning &&
 		(q.rate.interval == 0 || q.rec.rateFullAt-q.rate.burstWindow <= base.AddTime(m.now, ClearAfter))
 }
 
@@ -184,14 +184,14 @@ func (q *queueState) limitsStarts() bool {
 	return q.rate.interval != 0 || q.rec.settings.MaxRunning != nil
 }
 
-// setRoomFor sets the task that a session is reserved for, or clears it if id is 0. If a start in
+// setReservedTask sets the task that a session is reserved for, or clears it if id is 0. If a start in
 // the former task's queue was saved for that task, other sessions can now use it.
-func (m *Machine) setRoomFor(s *sessionState, id uint64) {
+func (m *Machine) setReservedTask(s *sessionState, id uint64) {
 	if s.rec.RoomFor == id {
 		return
 	}
 	if t, ok := m.tasks.Get(s.rec.RoomFor); ok && t.State == Ready && m.allowedStarts(m.queueStates[t.Queue]) == 1 {
-		m.queueStates[t.Queue].gains++
+		m.queueStates[t.Queue].eligibleIncreases++
 		m.emit(Event{Kind: QueueOpened, Name: t.Queue})
 	}
 	m.sessions.edit(s).RoomFor = id

@@ -20,44 +20,44 @@ const MaxAmounts = 8
 // fit. After that, one session at a time makes room for it.
 const ClearAfter = Minute
 
-// shouldMakeRoom reports whether the session must get no tasks that need resources, so that a large
+// shouldReserveResources reports whether the session must get no tasks that need resources, so that a large
 // task will eventually fit. That is the case if the large task is first, has waited for ClearAfter,
 // and no other session of its queue is making room. Tasks that need no resources still start. This
 // is the rule before level 4. For later levels, see worker_reservation.go.
-func (m *Machine) shouldMakeRoom(s *sessionState, heads []queueHead) bool {
+func (m *Machine) shouldReserveResources(s *sessionState, heads []queueHead) bool {
 	var fits, large taskCandidate
 	for i := range heads {
 		h := &heads[i]
-		if c := (taskCandidate{h.queue, h.fitting, h.index}); h.fitting.ID != 0 && m.startsBefore(s, c, fits) {
+		if c := (taskCandidate{h.queue, h.firstFitting, h.index}); h.firstFitting.ID != 0 && m.startsBefore(s, c, fits) {
 			fits = c
 		}
-		if c := (taskCandidate{h.queue, h.tooLarge, h.index}); h.tooLarge.ID != 0 && m.startsBefore(s, c, large) {
+		if c := (taskCandidate{h.queue, h.firstTooLarge, h.index}); h.firstTooLarge.ID != 0 && m.startsBefore(s, c, large) {
 			large = c
 		}
 	}
 	if large.queue == nil || m.eligibleSince(large.queue, large.task) > m.now-ClearAfter || !m.startsBefore(s, large, fits) {
 		return false
 	}
-	return s.rec.MakesRoom || (fits.queue != nil && !m.sessions.isMakingRoomFor(large.queue))
+	return s.rec.MakesRoom || (fits.queue != nil && !m.sessions.isReservingResourcesFor(large.queue))
 }
 
-// roomTarget specifies whether a session makes room and, from level 4 on, for which task.
-type roomTarget struct {
+// reservationSetting specifies whether a session makes room and, from level 4 on, for which task.
+type reservationSetting struct {
 	on   bool
 	task uint64
 }
 
-func (m *Machine) setMakesRoom(s *sessionState, to roomTarget) {
-	m.setRoomFor(s, to.task)
+func (m *Machine) setReservation(s *sessionState, to reservationSetting) {
+	m.setReservedTask(s, to.task)
 	on := to.on
 	if s.rec.MakesRoom == on {
 		return
 	}
 	m.sessions.edit(s).MakesRoom = on
 	if on {
-		m.sessions.makingRoom.Set(s.rec.ID, s)
+		m.sessions.reservingResources.Set(s.rec.ID, s)
 	} else {
-		m.sessions.makingRoom.Delete(s.rec.ID)
+		m.sessions.reservingResources.Delete(s.rec.ID)
 	}
 }
 

@@ -83,19 +83,19 @@ type sessionRecord struct {
 	// If the weights differ, served holds each queue's progress in the weighted rotation, and
 	// servedAll that of the whole rotation. Unlike the other slices, served belongs to the epoch,
 	// and is changed in place.
-	served    []uint64
-	servedAll uint64
+	queueTurns  []uint64
+	currentTurn uint64
 }
 
 // sessionState is a session in memory: its record and the attempts that it holds.
 type sessionState struct {
-	rec     *sessionRecord
-	held    index.FenceList
-	solo    int           // number of held attempts that must run alone: 0 or 1
-	targets int           // number of held targets of broadcasts: 0 or 1
-	queues  []*queueState // parallel to rec.Queues; an item is nil until its queue exists
-	drained bool          // copied from the worker's record
-	token   uint64        // copied from the worker's record
+	rec          *sessionRecord
+	held         index.FenceList
+	soloAttempts int           // number of held attempts that must run alone: 0 or 1
+	targets      int           // number of held targets of broadcasts: 0 or 1
+	queues       []*queueState // parallel to rec.Queues; an item is nil until its queue exists
+	drained      bool          // copied from the worker's record
+	token        uint64        // copied from the worker's record
 
 	weighted  bool     // whether the queues' weights differ
 	labelKeys []string // the labels as Label.Append encodes them, sorted
@@ -107,7 +107,7 @@ type sessionState struct {
 // freeSlots returns how many more tasks the session may get. It does not count the extra slot that
 // is reserved for targets of broadcasts.
 func (s *sessionState) freeSlots() int {
-	if s.rec.Draining || s.drained || s.rec.Ending != CauseNone || s.solo > 0 {
+	if s.rec.Draining || s.drained || s.rec.Ending != CauseNone || s.soloAttempts > 0 {
 		return 0
 	}
 	return max(s.rec.Slots-(s.held.Len()-s.targets)-s.stuckSlots(), 0)
@@ -256,7 +256,7 @@ func (m *Machine) updateSession(c *fsmpb.UpdateSession) Result {
 	}
 	if c.GetDraining() && !s.rec.Draining {
 		m.sessions.edit(s).Draining = true
-		m.stopClearing(s)
+		m.stopWithholdingTasks(s)
 	}
 	if len(c.GetLabels()) > 0 && !maps.Equal(c.GetLabels(), s.rec.Labels) {
 		m.sessions.edit(s).Labels = c.GetLabels()

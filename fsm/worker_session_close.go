@@ -37,7 +37,7 @@ func (m *Machine) markSessionClosed(s *sessionState, cause Cause) {
 	if s.rec.Ending != CauseNone {
 		return
 	}
-	m.stopClearing(s)
+	m.stopWithholdingTasks(s)
 	m.sessions.edit(s).Ending = cause
 	m.sessions.ending.Set(s.rec.ID, s)
 	if cause == CauseClosed && s.rec.Push != "" {
@@ -65,9 +65,9 @@ func (m *Machine) returnHeldTasks(s *sessionState, n int) {
 	})
 }
 
-// stopClearing stops withholding tasks from a session, both for a task that must run alone and for
+// stopWithholdingTasks stops withholding tasks from a session, both for a task that must run alone and for
 // a large task.
-func (m *Machine) stopClearing(s *sessionState) {
-	m.sessions.setClearing(s, false)
-	m.setMakesRoom(s, roomTarget{})
+func (m *Machine) stopWithholdingTasks(s *sessionState) {
+	m.sessions.setClearingForSoloTask(s, false)
+	m.setReservation(s, reservationSetting{})
 }

@@ -68,7 +68,7 @@ func (x *sessionTable) loadSession(r *fsmpb.SessionRecord) error {
 	}
 	s := &sessionState{drained: w.rec.drained, token: w.rec.token, rec: sessionFromProto(r, x.epoch)}
 	s.queues = make([]*queueState, len(s.rec.Queues))
-	s.updateWeighted()
+	s.detectUnequalWeights()
 	s.indexLabels()
 	s.capabilities = newCapabilities(s.rec)
 	s.usedByAttempts = make([]uint64, len(s.rec.Has))
@@ -79,10 +79,10 @@ func (x *sessionTable) loadSession(r *fsmpb.SessionRecord) error {
 	x.records.Set(r.Id, s.rec)
 	x.states[r.Id] = s
 	if r.Clearing {
-		x.clearing.Set(r.Id, s)
+		x.clearingForSoloTask.Set(r.Id, s)
 	}
 	if r.MakesRoom {
-		x.makingRoom.Set(r.Id, s)
+		x.reservingResources.Set(r.Id, s)
 	}
 	if r.Ending {
 		x.ending.Set(r.Id, s)
@@ -105,7 +105,7 @@ func sessionToProto(s *sessionRecord) *fsmpb.SessionRecord {
 		AssignedTotal: s.AssignedTotal, PollSeq: s.PollSeq, PollTasks: s.PollTasks,
 		CompletedTotal: s.CompletedTotal, FailedTotal: s.FailedTotal, Push: s.Push,
 		Ending: s.Ending != CauseNone, EndingCause: uint32(s.Ending),
-		Served: s.served, ServedAll: s.servedAll,
+		Served: s.queueTurns, ServedAll: s.currentTurn,
 		Kinds: s.Kinds, Programs: s.Programs, Steps: s.Steps, Blobs: s.Blobs, Stuck: s.Stuck,
 		Has: record.AmountsToProto(s.Has), MakesRoom: s.MakesRoom, RoomFor: s.RoomFor,
 	}
@@ -122,7 +122,7 @@ func sessionToProto(s *sessionRecord) *fsmpb.SessionRecord {
 }
 
 func sessionFromProto(r *fsmpb.SessionRecord, epoch uint64) *sessionRecord {
-	s := &sessionRecord{epoch: epoch, served: r.Served, servedAll: r.ServedAll, Session: Session{
+	s := &sessionRecord{epoch: epoch, queueTurns: r.Served, currentTurn: r.ServedAll, Session: Session{
 		ID: r.Id, Worker: r.Worker, Boot: r.Boot, Labels: r.Labels, Slots: int(r.Slots), TTL: r.Ttl,
 		Draining: r.Draining, Pull: r.Pull, Beats: r.Beats, Clearing: r.Clearing,
 		Host: r.Host, PID: r.Pid, Version: r.Version, OpenedAt: r.OpenedAt,

@@ -18,28 +18,28 @@ type sessionTable struct {
 	epoch   uint64                              // rises with each snapshot; a record from an earlier epoch is copied before a change
 
 	// Indexes.
-	states       map[uint64]*sessionState           // by ID
-	workerStates map[string]*workerState            // by name
-	lostFences   map[string]*index.FenceList        // worker → the lost attempts that it may still redeem
-	clearing     ordered.Map[uint64, *sessionState] // the sessions that are emptied for a task that must run alone
-	makingRoom   ordered.Map[uint64, *sessionState] // the sessions that keep resources free for a large task
-	ending       ordered.Map[uint64, *sessionState] // the closed sessions that still hold tasks
-	reserved     map[uint64]*index.IDSet            // session → the tasks that wait for their kept handlers there; see task_kept.go
+	states              map[uint64]*sessionState           // by ID
+	workerStates        map[string]*workerState            // by name
+	lostFences          map[string]*index.FenceList        // worker → the lost attempts that it may still redeem
+	clearingForSoloTask ordered.Map[uint64, *sessionState] // the sessions that are emptied for a task that must run alone
+	reservingResources  ordered.Map[uint64, *sessionState] // the sessions that keep resources free for a large task
+	ending              ordered.Map[uint64, *sessionState] // the closed sessions that still hold tasks
+	reserved            map[uint64]*index.IDSet            // session → the tasks that wait for their kept handlers there; see task_kept.go
 }
 
 func newSessionTable() sessionTable {
 	return sessionTable{
-		records:      ordered.NewMap[uint64, *sessionRecord](),
-		workers:      ordered.NewMap[string, *workerRecord](),
-		pushes:       ordered.NewMap[string, *Push](),
-		epoch:        1,
-		states:       make(map[uint64]*sessionState),
-		workerStates: make(map[string]*workerState),
-		lostFences:   make(map[string]*index.FenceList),
-		clearing:     ordered.NewMap[uint64, *sessionState](),
-		makingRoom:   ordered.NewMap[uint64, *sessionState](),
-		ending:       ordered.NewMap[uint64, *sessionState](),
-		reserved:     make(map[uint64]*index.IDSet),
+		records:             ordered.NewMap[uint64, *sessionRecord](),
+		workers:             ordered.NewMap[string, *workerRecord](),
+		pushes:              ordered.NewMap[string, *Push](),
+		epoch:               1,
+		states:              make(map[uint64]*sessionState),
+		workerStates:        make(map[string]*workerState),
+		lostFences:          make(map[string]*index.FenceList),
+		clearingForSoloTask: ordered.NewMap[uint64, *sessionState](),
+		reservingResources:  ordered.NewMap[uint64, *sessionState](),
+		ending:              ordered.NewMap[uint64, *sessionState](),
+		reserved:            make(map[uint64]*index.IDSet),
 	}
 }
 
@@ -51,7 +51,7 @@ func (x *sessionTable) edit(s *sessionState) *sessionRecord {
 	if s.rec.epoch != x.epoch {
 		c := *s.rec
 		c.epoch = x.epoch
-		c.served = slices.Clone(c.served)
+		c.queueTurns = slices.Clone(c.queueTurns)
 		s.rec = &c
 		x.records.Set(c.ID, s.rec)
 	}
@@ -79,7 +79,7 @@ func (x *sessionTable) indexHeld(old, t *Task) {
 		s.held.Remove(old.Fence)
 		s.releaseAmounts(old.Needs())
 		if old.Solo {
-			s.solo--
+			s.soloAttempts--
 		}
 		if old.Target() != nil {
 			s.targets--
@@ -90,7 +90,7 @@ func (x *sessionTable) indexHeld(old, t *Task) {
 		s.held.Add(t.Fence, t.ID)
 		s.acquireAmounts(t.Needs())
 		if t.Solo {
-			s.solo++
+			s.soloAttempts++
 		}
 		if t.Target() != nil {
 			s.targets++
@@ -143,24 +143,24 @@ func (x *sessionTable) findLostAttempt(worker string, fence uint64) (task uint64
 	return f.Get(fence)
 }
 
-// setClearing starts or stops the clearing of a session. A clearing session gets no tasks until it
+// setClearingForSoloTask starts or stops the clearing of a session. A clearing session gets no tasks until it
 // is empty, so that a task can run alone in it.
-func (x *sessionTable) setClearing(s *sessionState, on bool) {
+func (x *sessionTable) setClearingForSoloTask(s *sessionState, on bool) {
 	if s.rec.Clearing == on {
 		return
 	}
 	x.edit(s).Clearing = on
 	if on {
-		x.clearing.Set(s.rec.ID, s)
+		x.clearingForSoloTask.Set(s.rec.ID, s)
 	} else {
-		x.clearing.Delete(s.rec.ID)
+		x.clearingForSoloTask.Delete(s.rec.ID)
 	}
 }
 
-// isClearingFor reports whether a session that serves the queue is being cleared already.
-func (x *sessionTable) isClearingFor(q *queueState) bool {
+// isClearingForSoloTask reports whether a session that serves the queue is being cleared already.
+func (x *sessionTable) isClearingForSoloTask(q *queueState) bool {
 	found := false
-	x.clearing.Scan(func(_ uint64, s *sessionState) bool {
+	x.clearingForSoloTask.Scan(func(_ uint64, s *sessionState) bool {
 		for _, served := range s.rec.Queues {
 			found = found || served.Queue == q.rec.name
 		}
@@ -169,10 +169,10 @@ func (x *sessionTable) isClearingFor(q *queueState) bool {
 	return found
 }
 
-// isMakingRoomFor reports whether a session that serves the queue already keeps resources free for a large task.
-func (x *sessionTable) isMakingRoomFor(q *queueState) bool {
+// isReservingResourcesFor reports whether a session that serves the queue already keeps resources free for a large task.
+func (x *sessionTable) isReservingResourcesFor(q *queueState) bool {
 	found := false
-	x.makingRoom.Scan(func(_ uint64, s *sessionState) bool {
+	x.reservingResources.Scan(func(_ uint64, s *sessionState) bool {
 		found = slices.ContainsFunc(s.rec.Queues, func(served QueueWeight) bool { return served.Queue == q.rec.name })
 		return !found
 	})

@@ -18,11 +18,11 @@ const (
 
 // sqlSyntax holds the SQL fragments that differ between the databases.
 type sqlSyntax struct {
-	// now is an expression for the database's time, which all relays share, in Unix milliseconds.
+	// nowExpr is an expression for the database's time, which all relays share, in Unix milliseconds.
 	// It avoids local time, in which an hour repeats when daylight saving ends.
-	now string
-	// size is an expression for the size of the task column in bytes.
-	size string
+	nowExpr string
+	// sizeExpr is an expression for the size of the task column in bytes.
+	sizeExpr string
 	// beginRead and beginWrite start a transaction. The isolation level is set for each
 	// transaction, because the connection may belong to the application's pool, or be shared
 	// through PgBouncer.
@@ -45,19 +45,19 @@ var (
 
 var syntaxes = map[Dialect]sqlSyntax{
 	PostgreSQL: {
-		now: "(extract(epoch from now()) * 1000)::bigint", size: "octet_length(task::text)",
+		nowExpr: "(extract(epoch from now()) * 1000)::bigint", sizeExpr: "octet_length(task::text)",
 		beginRead: beginPostgreSQL, beginWrite: beginPostgreSQL,
 		table: "taskraft_outbox", deleteFrom: "DELETE FROM taskraft_outbox", lockClause: " FOR UPDATE SKIP LOCKED",
 	},
 	MySQL: {
-		now: "(TIMESTAMPDIFF(MICROSECOND, '1970-01-01 00:00:00', UTC_TIMESTAMP(3)) DIV 1000)", size: "LENGTH(task)",
+		nowExpr: "(TIMESTAMPDIFF(MICROSECOND, '1970-01-01 00:00:00', UTC_TIMESTAMP(3)) DIV 1000)", sizeExpr: "LENGTH(task)",
 		beginRead: beginMySQL, beginWrite: beginMySQL,
 		table:      "taskraft_outbox FORCE INDEX (PRIMARY)",
 		deleteFrom: "DELETE taskraft_outbox FROM taskraft_outbox FORCE INDEX (PRIMARY)", // only this form accepts an index hint
 		lockClause: " FOR UPDATE SKIP LOCKED",
 	},
 	SQLite: {
-		now: "CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER)", size: "length(CAST(task AS BLOB))",
+		nowExpr: "CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER)", sizeExpr: "length(CAST(task AS BLOB))",
 		beginRead: []string{"BEGIN"}, beginWrite: []string{"BEGIN IMMEDIATE"},
 		table: "taskraft_outbox", deleteFrom: "DELETE FROM taskraft_outbox",
 	},
@@ -106,7 +106,7 @@ func (d Dialect) validate() error {
 // dialect.
 func (d Dialect) translate(statement string) string {
 	s := syntaxes[d]
-	statement = strings.NewReplacer("NOW", s.now, "SIZE", s.size, "TABLE", s.table, "REMOVE", s.deleteFrom).Replace(statement)
+	statement = strings.NewReplacer("NOW", s.nowExpr, "SIZE", s.sizeExpr, "TABLE", s.table, "REMOVE", s.deleteFrom).Replace(statement)
 	if d != PostgreSQL {
 		return statement
 	}

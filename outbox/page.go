@@ -77,7 +77,7 @@ func (t *outboxTable) readPage(ctx context.Context, limit int, skipped []string)
 		return err
 	})
 	if err != nil {
-		return nil, false, fmt.Errorf("find rows: %w", t.withAdvice(err))
+		return nil, false, fmt.Errorf("find rows: %w", t.explainMissingTable(err))
 	}
 	return page, truncated, nil
 }

@@ -143,7 +143,7 @@ func (r *relay) freeIDs(ctx context.Context, c *claim, rows []row) {
 			}
 			until = max(until, row.sentUntil)
 		}
-		freed, err := r.freeIDsAfter(ctx, until, ids)
+		freed, err := r.freeIDsIfDeadlinePassed(ctx, until, ids)
 		if err != nil && ctx.Err() == nil {
 			r.Logger.Warn("failed to free request ids of the outbox", "ids", len(ids), "err", err)
 		}
@@ -158,9 +158,9 @@ func (r *relay) freeIDs(ctx context.Context, c *claim, rows []row) {
 	}
 }
 
-// freeIDsAfter frees ids if the masters' time is past until, and reports whether the ids need no
+// freeIDsIfDeadlinePassed frees ids if the masters' time is past until, and reports whether the ids need no
 // further work.
-func (r *relay) freeIDsAfter(ctx context.Context, until int64, ids []string) (bool, error) {
+func (r *relay) freeIDsIfDeadlinePassed(ctx context.Context, until int64, ids []string) (bool, error) {
 	if r.clock.masterTime.UnixMilli() <= until {
 		if err := r.forgetRequests(ctx); err != nil {
 			return false, err

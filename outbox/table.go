@@ -76,8 +76,8 @@ func (t *outboxTable) transact(ctx context.Context, begin []string, body func(*t
 // missingTablePattern matches each database's error for a missing table. The drivers share no error type.
 var missingTablePattern = regexp.MustCompile(`taskraft_outbox['"] does(n't| not) exist|no such table: taskraft_outbox`)
 
-// withAdvice adds the remedy to the error for a missing table.
-func (t *outboxTable) withAdvice(err error) error {
+// explainMissingTable adds the remedy to the error for a missing table.
+func (t *outboxTable) explainMissingTable(err error) error {
 	if !missingTablePattern.MatchString(err.Error()) {
 		return err
 	}

@@ -84,7 +84,7 @@ type batchReceiver struct {
 	queues   []string  // the queue of each task; consecutive equal names share one string
 	sum      hash.Hash // covers the batch spec and all tasks received so far
 	buffer   []byte    // for encoding the next task
-	trace    submitTrace
+	trace    submitTraceState
 
 	warnings []string // about all tasks so far
 }

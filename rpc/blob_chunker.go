@@ -32,10 +32,10 @@ type chunker struct {
 
 	multipart bool // the stream may end after any chunk
 	skipBytes int  // leading bytes of the stream that the upload already has
-	// hashPrefix adds the upload's chunks up to an offset to sum. It is nil if sum already covers
+	// hashStoredChunks adds the upload's chunks up to an offset to sum. It is nil if sum already covers
 	// them.
-	hashPrefix func(end int, sum hash.Hash) error
-	recvErr    error // the error that ended the stream, such as io.EOF
+	hashStoredChunks func(end int, sum hash.Hash) error
+	recvErr          error // the error that ended the stream, such as io.EOF
 }
 
 // atPartEnd reports whether the stream carries one part of a multipart upload, and has no more
@@ -56,9 +56,9 @@ func (c *chunker) next(upload uint64) (*fsmpb.WriteBlob, error) {
 		c.unread = c.unread[n:]
 		c.read += n
 	}
-	if c.read == c.size && c.hashPrefix != nil {
+	if c.read == c.size && c.hashStoredChunks != nil {
 		c.sum.Reset()
-		if err := c.hashPrefix(int(chunk.Offset), c.sum); err != nil {
+		if err := c.hashStoredChunks(int(chunk.Offset), c.sum); err != nil {
 			return nil, err
 		}
 	}

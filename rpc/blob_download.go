@@ -25,7 +25,7 @@ func (s *Server) DownloadBlob(req *taskraftv1.DownloadBlobRequest, stream grpc.S
 	if err != nil {
 		return err
 	}
-	blob := &blobReader{s: s, task: cmp.Or(req.GetInput(), req.GetId()), ref: value.storedIn}
+	blob := &blobReader{s: s, task: cmp.Or(req.GetInput(), req.GetId()), ref: value.containingBlob}
 	end := value.offset + blobref.Size(value.ref)
 	for at := value.offset; at < end; {
 		skipped := at % fsm.BlobChunk
@@ -46,10 +46,10 @@ func (s *Server) DownloadBlob(req *taskraftv1.DownloadBlobRequest, stream grpc.S
 }
 
 // valueLocation locates the large value ref. The value is either a blob of its own, or starts at
-// offset in storedIn, a blob that bundles many step results.
+// offset in containingBlob, a blob that bundles many step results.
 type valueLocation struct {
-	ref, storedIn string
-	offset        int
+	ref, containingBlob string
+	offset              int
 }
 
 // findBlob returns the location of the value that a request names, after checking that the caller
@@ -94,13 +94,13 @@ func (s *Server) findBlob(ctx context.Context, req *taskraftv1.DownloadBlobReque
 	if err := s.checkDownload(ctx, t, in != nil || (!t.State.Terminal() && req.GetBlob() != "result")); err != nil {
 		return value, err
 	}
-	value = valueLocation{ref: ref, storedIn: ref}
+	value = valueLocation{ref: ref, containingBlob: ref}
 	if step := t.Steps().FindBundled(ref); step != nil && req.GetInput() == 0 {
-		value.storedIn, value.offset = step.Bundle, int(step.BundleOffset)
+		value.containingBlob, value.offset = step.Bundle, int(step.BundleOffset)
 	}
 	awaited := slices.Contains(t.OutcomeBlobs(), ref) && s.node.Now() <= t.FinishedAt+fsm.KeepResultBlob
 	switch {
-	case !slices.Contains(all, value.storedIn):
+	case !slices.Contains(all, value.containingBlob):
 		return value, blobGoneError(cmp.Or(req.GetInput(), t.ID), "has no blob "+quoted(ref))
 	case !hasValues && !awaited: // even if another task has the same bytes
 		return value, blobGoneError(t.ID, "has been removed by retention, and was not archived with its large values")
@@ -126,11 +126,11 @@ func (s *Server) checkDownload(ctx context.Context, t *fsm.Task, neededToRun boo
 	if neededToRun && call != nil && call.Caller().May(rights.Work, t.Queue) {
 		return call.Want(rights.Work, t.Queue)
 	}
-	return s.checkRead(ctx, t)
+	return s.checkAndAuditRead(ctx, t)
 }
 
-// checkRead checks that the caller may read a task's result, and records the read in the audit log.
-func (s *Server) checkRead(ctx context.Context, t *fsm.Task) error {
+// checkAndAuditRead checks that the caller may read a task's result, and records the read in the audit log.
+func (s *Server) checkAndAuditRead(ctx context.Context, t *fsm.Task) error {
 	call := tokenCallFrom(ctx)
 	if call == nil || call.Caller().IsCreator(t.Maker) {
 		return nil

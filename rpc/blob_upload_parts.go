@@ -35,7 +35,7 @@ func (s *Server) resumeUpload(ctx context.Context, u *taskraftv1.Upload, chunks 
 	}
 	chunks.read = written
 	chunks.skipBytes = written - int(u.GetOffset())
-	chunks.hashPrefix = func(end int, sum hash.Hash) error { return s.hashUpload(ctx, u.GetId(), end, sum) }
+	chunks.hashStoredChunks = func(end int, sum hash.Hash) error { return s.hashUpload(ctx, u.GetId(), end, sum) }
 	return pos, nil
 }
 

@@ -13,10 +13,10 @@ import (
 // rosterAddresses holds the addresses of all masters, as comma-separated lists.
 type rosterAddresses struct{ grpc, http string }
 
-// watchRoster polls the membership until ctx is done, so that WatchLeader and HTTPMembers report
+// pollMemberAddresses polls the membership until ctx is done, so that WatchLeader and HTTPMembers report
 // added, moved and removed masters. Otherwise a client that knows only the leader could not find
 // the other masters after the leader fails.
-func (s *Server) watchRoster(ctx context.Context) {
+func (s *Server) pollMemberAddresses(ctx context.Context) {
 	for tick := time.Tick(250 * time.Millisecond); ; {
 		select {
 		case <-tick:

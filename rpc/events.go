@@ -25,7 +25,7 @@ const (
 	// eventScanTimeout is how long ListEvents may scan for a first matching event.
 	eventScanTimeout = time.Second
 
-	sinceOldest, sinceNow, sinceInherited = "oldest", "now", "before-restore"
+	sinceOldest, sinceNow, sinceBeforeRestore = "oldest", "now", "before-restore"
 )
 
 // eventQuery has the fields that ListEventsRequest and WatchEventsRequest share.
@@ -45,7 +45,7 @@ func (v *violations) parseEventQuery(q eventQuery) (cluster.EventsFrom, events.F
 	switch q.GetSince() {
 	case "", sinceOldest:
 		from.Oldest = true
-	case sinceInherited:
+	case sinceBeforeRestore:
 		from.Oldest, from.Inherited = true, true
 	case sinceNow:
 		from.Now = true

@@ -139,8 +139,8 @@ func applyIssuerRule(i *fsmpb.Issuer, req *taskraftv1.SetIssuerRuleRequest) erro
 // subdomains. A wildcard elsewhere would admit look-alike domains, which anybody can register.
 var addressPattern = regexp.MustCompile(`^[^@]+@(\*\.)?([^@*]+)$`)
 
-// hasOneOwner reports whether all addresses that match a pattern are in the domain of one owner.
-func hasOneOwner(pattern string) bool {
+// matchesSingleDomainOwner reports whether all addresses that match a pattern are in the domain of one owner.
+func matchesSingleDomainOwner(pattern string) bool {
 	parts := addressPattern.FindStringSubmatch(people.LowerASCII(pattern))
 	if parts == nil {
 		return false
@@ -157,7 +157,7 @@ func (v *violations) checkClaimWildcards(claim string) {
 	switch {
 	case wildcard.IsPattern(name):
 		v.add("claim", "got %s, want a * only in the value", quoted(claim))
-	case isAddress && wildcard.IsPattern(value) && !hasOneOwner(value):
+	case isAddress && wildcard.IsPattern(value) && !matchesSingleDomainOwner(value):
 		v.add("claim", "got %s, which could match the domains of others: want a pattern such as *@example.com or *@*.example.com", quoted(claim))
 	}
 }

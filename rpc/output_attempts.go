@@ -99,14 +99,14 @@ func (o *taskOutput) resultFence() uint64 {
 	return 0
 }
 
-// useResult substitutes a command's result for the stored output of its last attempt, if only the
+// useResultAsOutput substitutes a command's result for the stored output of its last attempt, if only the
 // result has all of the output. It returns the attempt's fencing token if it did so, and otherwise
 // 0.
 //
 // A result does not record how stdout and stderr were interleaved, so a reader must not switch
-// between the store and the result within an attempt. prevFence is the value that useResult
+// between the store and the result within an attempt. prevFence is the value that useResultAsOutput
 // returned for the previous page.
-func (o *taskOutput) useResult(at output.Position, prevFence uint64) uint64 {
+func (o *taskOutput) useResultAsOutput(at output.Position, prevFence uint64) uint64 {
 	n := len(o.attempts)
 	if o.task.Kind != commandresult.Kind || n == 0 {
 		return 0

@@ -36,7 +36,7 @@ func (s *Server) ReadOutput(ctx context.Context, req *taskraftv1.ReadOutputReque
 	var at output.Position
 	var fromResult uint64
 	scope := fmt.Sprint(req.GetId(), req.GetAttempt(), req.GetFence())
-	v.parseNumbersToken(req.GetPageToken(), scope, &at.Fence, &at.Offset, &fromResult)
+	v.parseNumericPageToken(req.GetPageToken(), scope, &at.Fence, &at.Offset, &fromResult)
 	if err := v.err(); err != nil {
 		return nil, err
 	}
@@ -48,7 +48,7 @@ func (s *Server) ReadOutput(ctx context.Context, req *taskraftv1.ReadOutputReque
 		at.Fence = o.selectAttempt(req.GetAttempt(), cmp.Or(at.Fence, req.GetFence()))
 		at.Offset = max(at.Offset, req.GetOffset())
 	}
-	fromResult = o.useResult(at, fromResult)
+	fromResult = o.useResultAsOutput(at, fromResult)
 	chunks, next, more, err := o.view.Read(ctx, at, int(min(cmp.Or(req.GetPageSize(), defaultOutputPageBytes), maxOutputPageBytes)))
 	if err != nil {
 		return nil, s.toStatus(err)
@@ -57,7 +57,7 @@ func (s *Server) ReadOutput(ctx context.Context, req *taskraftv1.ReadOutputReque
 		Output: toAPIOutputChunks(chunks), Attempts: o.attempts[max(len(o.attempts)-maxOutputAttempts, 0):], Position: s.position(pos),
 	}
 	if more {
-		out.NextPageToken = encodeNumbersToken(scope, next.Fence, next.Offset, fromResult)
+		out.NextPageToken = encodeNumericPageToken(scope, next.Fence, next.Offset, fromResult)
 	}
 	return out, nil
 }
@@ -107,9 +107,9 @@ func toAPIOutputChunks(chunks []output.Chunk) []*taskraftv1.OutputChunk {
 	return out
 }
 
-// encodeNumbersToken encodes numbers as a page token. The token includes a checksum of scope, which
+// encodeNumericPageToken encodes numbers as a page token. The token includes a checksum of scope, which
 // identifies the request that the token is valid for.
-func encodeNumbersToken(scope string, numbers ...uint64) string {
+func encodeNumericPageToken(scope string, numbers ...uint64) string {
 	b := binary.BigEndian.AppendUint32(nil, crc32.ChecksumIEEE([]byte(scope)))
 	for _, n := range numbers {
 		b = binary.BigEndian.AppendUint64(b, n)
@@ -117,7 +117,7 @@ func encodeNumbersToken(scope string, numbers ...uint64) string {
 	return base64.RawURLEncoding.EncodeToString(b)
 }
 
-func (v *violations) parseNumbersToken(token, scope string, numbers ...*uint64) {
+func (v *violations) parseNumericPageToken(token, scope string, numbers ...*uint64) {
 	if token == "" {
 		return
 	}

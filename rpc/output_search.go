@@ -31,7 +31,7 @@ const (
 // at mark.
 type outputSearch struct {
 	tasks       taskSearch
-	mark        output.Mark
+	resumeAt    output.Mark
 	grep        output.Grep
 	numSearched uint64
 	warning     string
@@ -51,7 +51,7 @@ func (s *Server) SearchOutput(ctx context.Context, req *taskraftv1.SearchOutputR
 		grep: output.Grep{Text: req.GetText(), IgnoreCase: req.GetIgnoreCase(), Limit: v.parsePageSize(req.GetPageSize())},
 	}
 	scope := fmt.Sprintln(req.GetText(), req.GetIgnoreCase(), req.GetFilter())
-	v.parseNumbersToken(req.GetPageToken(), scope, &q.tasks.before, &q.mark.Fence, &q.mark.Offsets[0], &q.mark.Offsets[1])
+	v.parseNumericPageToken(req.GetPageToken(), scope, &q.tasks.before, &q.resumeAt.Fence, &q.resumeAt.Offsets[0], &q.resumeAt.Offsets[1])
 	if err := v.err(); err != nil {
 		return nil, err
 	}
@@ -66,7 +66,7 @@ func (s *Server) SearchOutput(ctx context.Context, req *taskraftv1.SearchOutputR
 		})
 	}
 	if more {
-		out.NextPageToken = encodeNumbersToken(scope, q.tasks.before, q.mark.Fence, q.mark.Offsets[0], q.mark.Offsets[1])
+		out.NextPageToken = encodeNumericPageToken(scope, q.tasks.before, q.resumeAt.Fence, q.resumeAt.Offsets[0], q.resumeAt.Offsets[1])
 	}
 	return out, nil
 }
@@ -86,32 +86,32 @@ func (s *Server) searchOutput(ctx context.Context, q *outputSearch) (more bool, 
 			return false, err
 		}
 		if q.warning == "" {
-			q.warning = s.unstoredOutputWarning(ctx, q.tasks.tasks)
+			q.warning = s.outputNotStoredWarning(ctx, q.tasks.tasks)
 		}
 		for i, t := range q.tasks.tasks {
 			if q.tasks.before != t.GetId()+1 {
-				q.tasks.before, q.mark = t.GetId()+1, output.Mark{}
+				q.tasks.before, q.resumeAt = t.GetId()+1, output.Mark{}
 			}
 			if i > 0 && time.Now().After(q.grep.Until) {
 				return true, nil
 			}
-			view, err := reader.View(ctx, t.GetId(), q.mark.Position(), nil)
+			view, err := reader.View(ctx, t.GetId(), q.resumeAt.Position(), nil)
 			if err != nil {
 				return false, err
 			}
 			// A view that starts at a mark reports the output before the mark as missing, so check
 			// only full views.
-			if q.mark == (output.Mark{}) && slices.ContainsFunc(view.Attempts(), func(a output.Attempt) bool { return a.Missing > 0 }) {
+			if q.resumeAt == (output.Mark{}) && slices.ContainsFunc(view.Attempts(), func(a output.Attempt) bool { return a.Missing > 0 }) {
 				q.warning = cmp.Or(q.warning, outputGapsWarning)
 			}
 			var done bool
-			if q.mark, done, err = q.grep.Search(ctx, view, q.mark); !done {
+			if q.resumeAt, done, err = q.grep.Search(ctx, view, q.resumeAt); !done {
 				return true, err
 			}
 			q.numSearched++
 		}
-		q.tasks.before = reader.SkipTasksWithoutOutput(q.tasks.low)
-		q.mark = output.Mark{}
+		q.tasks.before = reader.SkipTasksWithoutOutput(q.tasks.lowestSearchedID)
+		q.resumeAt = output.Mark{}
 		more = q.tasks.before > 1
 		if !more || time.Now().After(q.grep.Until) {
 			return more, nil
@@ -119,9 +119,9 @@ func (s *Server) searchOutput(ctx context.Context, q *outputSearch) (more bool, 
 	}
 }
 
-// unstoredOutputWarning returns a warning about a setting that prevents the output of some of the
+// outputNotStoredWarning returns a warning about a setting that prevents the output of some of the
 // tasks from being stored, or "" if there is no such setting.
-func (s *Server) unstoredOutputWarning(ctx context.Context, tasks []*taskraftv1.Task) (warning string) {
+func (s *Server) outputNotStoredWarning(ctx context.Context, tasks []*taskraftv1.Task) (warning string) {
 	// The error is ignored: the search has just read the state, and its result is valid without the
 	// warning.
 	_, _ = s.node.Read(ctx, leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) {

@@ -56,9 +56,9 @@ func describeUnmetNeeds(m *fsm.Machine, t *fsm.Task) string {
 // waitExplainer determines why the tasks of one page have not started. Adjacent tasks in a list
 // often have the same requirements, and then share one search of the sessions.
 type waitExplainer struct {
-	m         *fsm.Machine
-	last      *fsm.Task
-	lastNeeds string // the result of describeUnmetNeeds for last
+	m           *fsm.Machine
+	cachedTask  *fsm.Task
+	cachedNeeds string // the result of describeUnmetNeeds for last
 }
 
 // explain returns a task's unmet requirements and the hold that delays it. Either may be "".
@@ -66,8 +66,8 @@ func (w *waitExplainer) explain(t *fsm.Task) (needs, heldBy string) {
 	if t.State != fsm.Ready {
 		return "", fsm.HoldReason(t.WaitsForRoom().GetReason()).String()
 	}
-	if w.last == nil || !t.NeedsSameWorker(w.last) {
-		w.last, w.lastNeeds = t, describeUnmetNeeds(w.m, t)
+	if w.cachedTask == nil || !t.NeedsSameWorker(w.cachedTask) {
+		w.cachedTask, w.cachedNeeds = t, describeUnmetNeeds(w.m, t)
 	}
-	return w.lastNeeds, w.m.HeldBy(t).String()
+	return w.cachedNeeds, w.m.HeldBy(t).String()
 }

@@ -76,11 +76,11 @@ func (l *requestLimiter) wrapStream(s grpc.ServerStream) (grpc.ServerStream, fun
 
 type limitedStream struct {
 	grpc.ServerStream
-	call *callReservation
+	reservation *callReservation
 }
 
 func (s limitedStream) RecvMsg(m any) error {
-	return s.call.receive(s.Context(), s.ServerStream.RecvMsg, m)
+	return s.reservation.receive(s.Context(), s.ServerStream.RecvMsg, m)
 }
 
 // callReservation is one call's share of maxInflightBytes. It covers the call's latest message,
@@ -106,7 +106,7 @@ func (c *callReservation) receive(ctx context.Context, decode func(any) error, t
 			rejection = c.decodeCompressed(ctx, encoded, to)
 			return false
 		}
-		rejection = c.admit(encoded, to, c.isStream)
+		rejection = c.reserveForDecoding(encoded, to, c.isStream)
 		return rejection == nil
 	}})
 	return cmp.Or(rejection, err)
@@ -121,15 +121,15 @@ func (c *callReservation) decodeCompressed(ctx context.Context, compressed []byt
 	}
 	err := c.limiter.inflater.inflate(ctx, compressed, func(decompressed mem.BufferSlice) error {
 		return grpccodec.Proto{}.Unmarshal(decompressed, &grpccodec.Incoming{Message: to, Accept: func(encoded []byte) bool {
-			rejection = c.admit(encoded, to, false)
+			rejection = c.reserveForDecoding(encoded, to, false)
 			return rejection == nil
 		}})
 	})
 	return cmp.Or(rejection, err)
 }
 
-// admit reserves the memory that a message will need once it is decoded.
-func (c *callReservation) admit(encoded []byte, to any, exempt bool) error {
+// reserveForDecoding reserves the memory that a message will need once it is decoded.
+func (c *callReservation) reserveForDecoding(encoded []byte, to any, exempt bool) error {
 	var f grpccodec.Footprint
 	if m, ok := to.(proto.Message); ok && len(encoded) > smallMessageBytes {
 		f = grpccodec.EstimateFootprint(encoded, m, maxMessageParts)

@@ -17,7 +17,7 @@ import (
 // shortens retention.
 func queueRetentionWarnings(m *fsm.Machine, set *fsmpb.SetQueue) (warnings []string) {
 	for _, s := range m.ShorteningsOfQueue(set) {
-		text := fmt.Sprintf("queue %s %s", set.GetQueue(), describeShortening(s))
+		text := fmt.Sprintf("queue %s %s", set.GetQueue(), describeShorterRetention(s))
 		if s.ByNamedPeriod {
 			text += "; its own retention settings override the archive's period: to use that period, set the queue's archive to all (--archive all)"
 		}
@@ -26,7 +26,7 @@ func queueRetentionWarnings(m *fsm.Machine, set *fsmpb.SetQueue) (warnings []str
 	return warnings
 }
 
-func describeShortening(s fsm.Shortening) string {
+func describeShorterRetention(s fsm.Shortening) string {
 	subject := joinStates(s.States) + " tasks"
 	if s.OnlyExisting {
 		subject += " that were submitted before this change"

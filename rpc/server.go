@@ -162,7 +162,7 @@ func NewServer(node *cluster.Node, cfg Config) *Server {
 	ctx, cancel := context.WithCancel(context.Background())
 	s.stopBackground = cancel
 	s.wg.Go(func() { s.reportHealth(ctx) })
-	s.wg.Go(func() { s.watchRoster(ctx) })
+	s.wg.Go(func() { s.pollMemberAddresses(ctx) })
 	if s.sso != nil {
 		s.wg.Go(func() { s.sso.Run(ctx) })
 	}

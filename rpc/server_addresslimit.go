@@ -16,8 +16,8 @@ type addrLimiter struct {
 }
 
 type addrSlots struct {
-	taken    chan struct{}
-	refCount int // connections that hold or await a slot; guarded by addrLimiter.mu
+	semaphore chan struct{}
+	refCount  int // connections that hold or await a slot; guarded by addrLimiter.mu
 }
 
 // acquire waits for a slot for the connection's address, and returns a function that the caller
@@ -30,7 +30,7 @@ func (l *addrLimiter) acquire(conn net.Conn, closed <-chan struct{}) (release fu
 	}
 	s := l.addrs[ip]
 	if s == nil {
-		s = &addrSlots{taken: make(chan struct{}, maxNewPerAddr)}
+		s = &addrSlots{semaphore: make(chan struct{}, maxNewPerAddr)}
 		l.addrs[ip] = s
 	}
 	s.refCount++
@@ -44,9 +44,9 @@ func (l *addrLimiter) acquire(conn net.Conn, closed <-chan struct{}) (release fu
 		}
 	}
 	select {
-	case s.taken <- struct{}{}:
+	case s.semaphore <- struct{}{}:
 		return func() {
-			<-s.taken
+			<-s.semaphore
 			unref()
 		}, true
 	case <-closed:

@@ -46,7 +46,7 @@ type meteredConn struct {
 
 // anonymousCall is a stream without a valid credential.
 type anonymousCall struct {
-	claim       *preauth.Claim
+	memoryClaim *preauth.Claim
 	abort       func()
 	sizeLimited bool // whether maxAnonymousMessageBytes applies
 	dataBytes   int  // only gRPC's reading goroutine uses it
@@ -72,11 +72,11 @@ func (c *meteredConn) beginAnonymousCall(ctx context.Context, header metadata.MD
 			c.Close()
 		}
 	}}
-	call.claim = c.budget.Claim(c.RemoteAddr(), anonymousCallBytes+metadataBytes(header), call.abort)
+	call.memoryClaim = c.budget.Claim(c.RemoteAddr(), anonymousCallBytes+metadataBytes(header), call.abort)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.calls == nil {
-		call.claim.Release()
+		call.memoryClaim.Release()
 		return ctx
 	}
 	c.calls[c.newestStreamID] = call
@@ -141,7 +141,7 @@ func (c *meteredConn) chargeData(h frameHeader) {
 	if call.sizeLimited && call.dataBytes > maxAnonymousMessageBytes {
 		call.abort()
 	}
-	call.claim.Grow(h.payloadBytes)
+	call.memoryClaim.Grow(h.payloadBytes)
 }
 
 func (c *meteredConn) endCall(streamID uint32) {
@@ -151,7 +151,7 @@ func (c *meteredConn) endCall(streamID uint32) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if call := c.calls[streamID]; call != nil {
-		call.claim.Release()
+		call.memoryClaim.Release()
 		delete(c.calls, streamID)
 		c.hasCalls.Store(len(c.calls) > 0)
 	}
@@ -161,7 +161,7 @@ func (c *meteredConn) endCall(streamID uint32) {
 func (c *meteredConn) Close() error {
 	c.mu.Lock()
 	for _, call := range c.calls {
-		call.claim.Release()
+		call.memoryClaim.Release()
 	}
 	c.calls = nil
 	c.mu.Unlock()

@@ -38,7 +38,7 @@ type connLimiter struct {
 	negotiator                       *trust.Negotiator
 	owner                            *localuser.Owner // used only without a negotiator
 	addrs                            addrLimiter      // used only with a negotiator
-	slots                            chan struct{}
+	newConnSlots                     chan struct{}
 	closed                           chan struct{}
 	closeOnce                        sync.Once
 }
@@ -48,7 +48,7 @@ func newConnLimiter(negotiator *trust.Negotiator, owner *localuser.Owner) *connL
 		negotiator:           negotiator,
 		owner:                owner,
 		TransportCredentials: insecure.NewCredentials(),
-		slots:                make(chan struct{}, maxNewConns), closed: make(chan struct{}),
+		newConnSlots:         make(chan struct{}, maxNewConns), closed: make(chan struct{}),
 	}
 }
 
@@ -97,13 +97,13 @@ func (l *connLimiter) awaitSlot(conn net.Conn) (release func(), _ error) {
 		}
 	}
 	select {
-	case l.slots <- struct{}{}:
+	case l.newConnSlots <- struct{}{}:
 	case <-l.closed:
 		releaseAddr()
 		return nil, grpc.ErrServerStopped
 	}
 	release = sync.OnceFunc(func() {
-		<-l.slots
+		<-l.newConnSlots
 		releaseAddr()
 	})
 	if isPeerClosed(conn) { // the client disconnected while it waited

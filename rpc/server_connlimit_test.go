@@ -106,7 +106,7 @@ func TestConnLimiterSkipsClosedConnection(t *testing.T) {
 		far.Close()
 		near.Close()
 	}
-	if n := len(l.slots); n > 1 {
+	if n := len(l.newConnSlots); n > 1 {
 		t.Errorf("%d slots are taken, want 1", n)
 	}
 }

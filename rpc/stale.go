@@ -30,7 +30,7 @@ func (s *Server) readFresh(ctx context.Context, req any, read func() (any, error
 		return read()
 	}
 	resp, err := read()
-	if (caughtUp && !s.leaderMayHave(err)) || !dependsOnState(err) {
+	if (caughtUp && !s.mayBeStaleNotFound(err)) || !resultDependsOnState(err) {
 		return resp, err
 	}
 	if err := s.catchUp(ctx); err != nil {
@@ -39,9 +39,9 @@ func (s *Server) readFresh(ctx context.Context, req any, read func() (any, error
 	return read()
 }
 
-// dependsOnState reports whether the outcome of a read can depend on this master's state. err is
+// resultDependsOnState reports whether the outcome of a read can depend on this master's state. err is
 // the read's error, and may be nil.
-func dependsOnState(err error) bool {
+func resultDependsOnState(err error) bool {
 	if err == nil {
 		return true
 	}
@@ -49,9 +49,9 @@ func dependsOnState(err error) bool {
 	return errReason != reason.NotLeader && errReason != reason.NoLeader && !auth.IsTemporary(err) && status.Code(err) != codes.InvalidArgument
 }
 
-// leaderMayHave reports whether err is a "not found" that may be outdated, because another master
+// mayBeStaleNotFound reports whether err is a "not found" that may be outdated, because another master
 // is the leader.
-func (s *Server) leaderMayHave(err error) bool {
+func (s *Server) mayBeStaleNotFound(err error) bool {
 	if status.Code(err) != codes.NotFound || errorReason(err) == reason.Forgotten {
 		return false
 	}

@@ -49,7 +49,7 @@ func (s *Server) SubmitTask(ctx context.Context, req *taskraftv1.SubmitTaskReque
 	trace := s.startSubmitTrace(ctx)
 	trace.setContexts([]*taskraftv1.TaskSpec{req.GetTask()}, specs)
 	s.finalizeSpecs(specs...)
-	s.warnOfReplacedKinds(ctx, &v, specs)
+	s.warnIfReplacingOtherKind(ctx, &v, specs)
 	res, pos, err := s.submit(ctx, cmd)
 	trace.end(res, err)
 	if err != nil {
@@ -85,7 +85,7 @@ func (s *Server) SubmitTasks(ctx context.Context, req *taskraftv1.SubmitTasksReq
 	trace := s.startSubmitTrace(ctx)
 	trace.setContexts(req.GetTasks(), specs)
 	s.finalizeSpecs(specs...)
-	s.warnOfReplacedKinds(ctx, &v, specs)
+	s.warnIfReplacingOtherKind(ctx, &v, specs)
 	res, pos, err := s.submit(ctx, cmd)
 	trace.end(res, err)
 	if err != nil {
@@ -224,7 +224,7 @@ func (s *Server) WaitTask(ctx context.Context, req *taskraftv1.WaitTaskRequest) 
 		if err != nil {
 			return nil, err
 		}
-		if !hasOutcome(r) {
+		if !canAnswerWait(r) {
 			return nil, resultNotArchivedError(r.ID)
 		}
 		return &taskraftv1.WaitTaskResponse{Task: toAPIArchivedTask(r, true), Done: true, Position: s.position(pos)}, nil
@@ -324,7 +324,7 @@ func (s *Server) proposeForTask(ctx context.Context, cmd *fsmpb.Command, id uint
 					"the task depends on task "+meta["parent"]+", which did not succeed and has been removed: to run it anyway, retry it with at_once", meta)
 			}
 		}
-		return 0, nil, nil, s.explainForgotten(ctx, id, outcomeError(o, meta))
+		return 0, nil, nil, s.explainRemovedTask(ctx, id, outcomeError(o, meta))
 	}
 	if cmd.GetDelete() != nil {
 		return o, nil, s.position(pos), nil

@@ -80,9 +80,9 @@ func authorizeDelete(a *accessRequest) error {
 	return err
 }
 
-// hasOutcome reports whether a record can be the response to a wait. A success whose result was
+// canAnswerWait reports whether a record can be the response to a wait. A success whose result was
 // removed cannot, because it would look like a success with an empty result.
-func hasOutcome(r archive.Record) bool { return !r.WithoutPayload || r.State != fsm.Succeeded }
+func canAnswerWait(r archive.Record) bool { return !r.WithoutPayload || r.State != fsm.Succeeded }
 
 // findTask returns a task from the state or from the archive, or a status that explains why there
 // is none.
@@ -198,7 +198,7 @@ func ReadArchive(ctx context.Context, dir, filter string) iter.Seq2[*taskraftv1.
 		for err == nil && q.High > 0 {
 			var found archive.SearchResult
 			found, err = a.Search(ctx, q)
-			err = cmp.Or(err, large.filterCandidates(ctx, &found, time.Now().Add(searchTimeout)))
+			err = cmp.Or(err, large.removeNonMatching(ctx, &found, time.Now().Add(searchTimeout)))
 			for _, r := range found.Records {
 				t := toAPIArchivedTask(r, true)
 				err = cmp.Or(err, inlineArchivedValues(ctx, a, t))

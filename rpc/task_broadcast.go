@@ -44,7 +44,7 @@ func (s *Server) GetBroadcast(ctx context.Context, req *taskraftv1.GetBroadcastR
 	v.checkID(req.GetId())
 	level := v.parseConsistency(req.GetConsistency(), leader.Linearizable)
 	size := v.parsePageSize(req.GetPageSize())
-	after := v.parseTargetToken(req.GetPageToken())
+	after := v.parseBroadcastPageToken(req.GetPageToken())
 	if err := v.err(); err != nil {
 		return nil, err
 	}
@@ -61,7 +61,7 @@ func (s *Server) GetBroadcast(ctx context.Context, req *taskraftv1.GetBroadcastR
 		for t := range m.Targets(broadcast.ID, after) {
 			row := toAPITarget(m, t)
 			if len(out.Targets) == size || !page.add(row) {
-				out.NextPageToken = encodeTargetToken(after)
+				out.NextPageToken = encodeBroadcastPageToken(after)
 				return
 			}
 			after = t.ID
@@ -72,7 +72,7 @@ func (s *Server) GetBroadcast(ctx context.Context, req *taskraftv1.GetBroadcastR
 	case err != nil:
 		return nil, s.toStatus(err)
 	case broadcast == nil:
-		return nil, s.explainForgotten(ctx, req.GetId(), taskNotFoundError(req.GetId(), known))
+		return nil, s.explainRemovedTask(ctx, req.GetId(), taskNotFoundError(req.GetId(), known))
 	case broadcast.Extras == nil || broadcast.Extras.Broadcast == nil:
 		return nil, statusError(codes.FailedPrecondition, reason.NotBroadcast, "the task is not a broadcast", map[string]string{"id": strconv.FormatUint(broadcast.ID, 10)})
 	}
@@ -131,13 +131,13 @@ func addTaskExtras(out *taskraftv1.Task, x *fsm.TaskExtras) {
 	}
 }
 
-// encodeTargetToken returns the page token for a list of targets, which holds the task id of the
+// encodeBroadcastPageToken returns the page token for a list of targets, which holds the task id of the
 // last target returned.
-func encodeTargetToken(after uint64) string {
+func encodeBroadcastPageToken(after uint64) string {
 	return base64.RawURLEncoding.EncodeToString([]byte(strconv.FormatUint(after, 10)))
 }
 
-func (v *violations) parseTargetToken(token string) uint64 {
+func (v *violations) parseBroadcastPageToken(token string) uint64 {
 	if token == "" {
 		return 0
 	}

@@ -75,7 +75,7 @@ func (s *Server) startSweep(ctx context.Context, v *violations, cmd *fsmpb.Comma
 		return 0, 0, nil, err
 	}
 	if sweep.Action == uint32(fsm.SweepRetry) && !setsStartTime(sweep.Change) {
-		s.warnOfEarlyStarts(ctx, v, sweep.What)
+		s.warnIfRetryStartsEarly(ctx, v, sweep.What)
 	}
 	if countOnly {
 		pos, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Linearizable}, func(m *fsm.Machine) {

@@ -13,7 +13,7 @@ import (
 func CheckTask(t *taskraftv1.TaskSpec) error {
 	var v violations
 	mostPermissiveServer().parseSpec(&v, "", t)
-	return v.plainError()
+	return v.nonStatusError()
 }
 
 // CheckSchedule validates a schedule without a cluster. It returns the spec in the normalized form
@@ -22,7 +22,7 @@ func CheckSchedule(name string, spec *taskraftv1.ScheduleSpec) (*taskraftv1.Sche
 	var v violations
 	v.checkScheduleName("name", name)
 	set := mostPermissiveServer().parseScheduleSpec(&v, spec)
-	if err := v.plainError(); err != nil {
+	if err := v.nonStatusError(); err != nil {
 		return nil, err
 	}
 	return toAPISchedule(&fsm.Schedule{
@@ -35,9 +35,9 @@ func CheckSchedule(name string, spec *taskraftv1.ScheduleSpec) (*taskraftv1.Sche
 // that a master can have.
 func mostPermissiveServer() *Server { return &Server{cfg: Config{MaxPayload: fsm.MaxPayload}} }
 
-// plainError returns the violations as an ordinary error instead of a status, or nil if there are
+// nonStatusError returns the violations as an ordinary error instead of a status, or nil if there are
 // none.
-func (v *violations) plainError() error {
+func (v *violations) nonStatusError() error {
 	if len(v.listed) == 0 {
 		return nil
 	}

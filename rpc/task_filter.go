@@ -76,10 +76,10 @@ func (v *violations) parseFilter(s string) *taskFilter {
 
 // filterParser parses a filter expression from left to right.
 type filterParser struct {
-	rest     string
-	out      *taskFilter
-	numTerms int
-	seen     []string // names of the terms so far, which must not repeat
+	rest      string
+	out       *taskFilter
+	numTerms  int
+	seenTerms []string // names of the terms so far, which must not repeat
 }
 
 // nextTerm advances to the next term, and reports whether there is one. It rejects an AND without a
@@ -142,10 +142,10 @@ func (p *filterParser) parseTerm() error {
 	if value == "" {
 		return fmt.Errorf("term %s: want a value", quoted(termText))
 	}
-	if slices.Contains(p.seen, name) {
+	if slices.Contains(p.seenTerms, name) {
 		return fmt.Errorf("term %s: %s appears twice", quoted(termText), name)
 	}
-	p.seen = append(p.seen, name)
+	p.seenTerms = append(p.seenTerms, name)
 	return p.setCondition(termText, name, value)
 }
 

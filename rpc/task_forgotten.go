@@ -33,9 +33,9 @@ func (s *Server) deletedError(ctx context.Context, id uint64) error {
 	return forgottenError(id, reason.RecordDeleted, "task %d was deleted", id)
 }
 
-// explainForgotten replaces the message of a FORGOTTEN status if the task is archived or was deleted. It
+// explainRemovedTask replaces the message of a FORGOTTEN status if the task is archived or was deleted. It
 // returns any other status unchanged.
-func (s *Server) explainForgotten(ctx context.Context, id uint64, rejection error) error {
+func (s *Server) explainRemovedTask(ctx context.Context, id uint64, rejection error) error {
 	if errorReason(rejection) != reason.Forgotten {
 		return rejection
 	}

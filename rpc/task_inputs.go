@@ -58,7 +58,7 @@ func (s *Server) ListInputs(ctx context.Context, req *taskraftv1.ListInputsReque
 	case err != nil:
 		return nil, s.toStatus(err)
 	case t == nil:
-		return nil, s.explainForgotten(ctx, req.GetId(), taskNotFoundError(req.GetId(), known))
+		return nil, s.explainRemovedTask(ctx, req.GetId(), taskNotFoundError(req.GetId(), known))
 	}
 	out.Position = s.position(pos)
 	return out, nil

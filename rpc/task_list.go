@@ -39,11 +39,11 @@ func (s *Server) ListTasks(ctx context.Context, req *taskraftv1.ListTasksRequest
 		return nil, s.toStatus(err)
 	}
 	out := &taskraftv1.ListTasksResponse{Tasks: q.tasks, Position: s.position(q.position), Warning: q.warning}
-	if q.low > 1 {
-		out.NextPageToken = encodePageToken(q.low, req.GetFilter())
+	if q.lowestSearchedID > 1 {
+		out.NextPageToken = encodePageToken(q.lowestSearchedID, req.GetFilter())
 	}
 	if q.timedOut {
-		out.SearchedTo = q.low
+		out.SearchedTo = q.lowestSearchedID
 	}
 	return out, nil
 }

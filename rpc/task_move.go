@@ -29,7 +29,7 @@ func (s *Server) checkBulkMove(ctx context.Context, f *taskFilter, c *fsmpb.Chan
 	}
 	var untrusted error
 	mover := leader.TokenFromContext(ctx).Number
-	_, _, _, err := s.scanState(ctx, &taskSearch{filter: f, alwaysYield: true}, math.MaxInt64, func(w *waitExplainer, t *fsm.Task) bool {
+	_, _, _, err := s.scanState(ctx, &taskSearch{filter: f, alwaysScanInBatches: true}, math.MaxInt64, func(w *waitExplainer, t *fsm.Task) bool {
 		if o := w.m.TrustOutcome(t, c.GetQueue(), mover); o != fsm.Accepted {
 			untrusted = outcomeError(o, map[string]string{"id": strconv.FormatUint(t.ID, 10)})
 		}

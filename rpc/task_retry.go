@@ -75,7 +75,7 @@ func (s *Server) RetryTask(ctx context.Context, req *taskraftv1.RetryTaskRequest
 	if err != nil {
 		return nil, err
 	}
-	v.warnOfPostponement(t)
+	v.warnIfPostponedPastDeadline(t)
 	return &taskraftv1.RetryTaskResponse{Task: t, Position: pos, Warnings: v.warnings}, nil
 }
 

@@ -40,7 +40,7 @@ func (s *Server) checkArchivedRetry(ctx context.Context, req *taskraftv1.RetryTa
 	case req.GetAtOnce():
 		return nil
 	}
-	return s.checkNewestVersion(ctx, r.Task)
+	return s.checkNewestWithUniqueKey(ctx, r.Task)
 }
 
 // cannotRetryError returns the error that an archived task cannot be retried. detail completes the
@@ -62,10 +62,10 @@ func missingRecordError(id, other uint64) error {
 		other, fsm.MaxReloaded))
 }
 
-// checkNewestVersion rejects the retry of an archived task unless it is the newest task with its
+// checkNewestWithUniqueKey rejects the retry of an archived task unless it is the newest task with its
 // unique key (S28). A debounced submit cannot mark an archived record as replaced, so this searches
 // for a later task.
-func (s *Server) checkNewestVersion(ctx context.Context, t *fsm.Task) error {
+func (s *Server) checkNewestWithUniqueKey(ctx context.Context, t *fsm.Task) error {
 	if t.Extras == nil || t.Extras.UniqueKey == "" || t.Extras.Batch != 0 {
 		return nil
 	}
@@ -75,9 +75,9 @@ func (s *Server) checkNewestVersion(ctx context.Context, t *fsm.Task) error {
 		deleted = m.MayHaveDeletedSuccessor(t)
 	})
 	later := &taskFilter{TaskFilter: &fsmpb.TaskFilter{First: t.ID + 1}, uniqueKey: t.Extras.UniqueKey}
-	q := &taskSearch{low: math.MaxUint64}
-	for err == nil && !held && len(q.tasks) == 0 && q.low > later.First {
-		q = &taskSearch{filter: later, before: q.low, size: 1}
+	q := &taskSearch{lowestSearchedID: math.MaxUint64}
+	for err == nil && !held && len(q.tasks) == 0 && q.lowestSearchedID > later.First {
+		q = &taskSearch{filter: later, before: q.lowestSearchedID, size: 1}
 		err = s.searchTasks(ctx, q)
 		complete = complete && q.warning == ""
 	}

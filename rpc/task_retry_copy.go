@@ -24,7 +24,7 @@ func (s *Server) retryAsCopy(ctx context.Context, cmd *fsmpb.Command, req *taskr
 		return nil, err
 	}
 	var v violations
-	spec := copySpec(req, r)
+	spec := specForRetryCopy(req, r)
 	specs := []*fsmpb.TaskSpec{s.parseSpec(&v, "", spec)}
 	if err := v.err(); err != nil {
 		return nil, err
@@ -88,9 +88,9 @@ func checkCopyable(req *taskraftv1.RetryTaskRequest, r archive.Record) error {
 	return nil
 }
 
-// copySpec returns the spec for the copy of an archived task, with the changes of the retry
+// specForRetryCopy returns the spec for the copy of an archived task, with the changes of the retry
 // applied.
-func copySpec(req *taskraftv1.RetryTaskRequest, r archive.Record) *taskraftv1.TaskSpec {
+func specForRetryCopy(req *taskraftv1.RetryTaskRequest, r archive.Record) *taskraftv1.TaskSpec {
 	spec, c := toAPITask(r.Task, true).GetSpec(), req.GetChanges()
 	spec.RequestId = ""
 	spec.After = nil

@@ -17,17 +17,17 @@ import (
 )
 
 const (
-	// maxInlineRecordBytes is the size up to which a retry's records are sent inside its command
+	// maxInlineArchivedBytes is the size up to which a retry's records are sent inside its command
 	// instead of as blobs.
-	maxInlineRecordBytes = fsm.BlobChunk
-	// maxReloadedBytes is the total size of records at which a retry stops adding more.
-	maxReloadedBytes = 64 << 20
+	maxInlineArchivedBytes = fsm.BlobChunk
+	// maxRetryRecordBytes is the total size of records at which a retry stops adding more.
+	maxRetryRecordBytes = 64 << 20
 	// maxMissingRecords is the number of missing records after which a retry stops looking for
 	// further ones.
 	maxMissingRecords = 1000
-	// roundsPerGeneration is more than the number of rounds that a task's step keys can have used
+	// stepKeyRoundsPerRetry is more than the number of rounds that a task's step keys can have used
 	// in one generation.
-	roundsPerGeneration = 1 << 20
+	stepKeyRoundsPerRetry = 1 << 20
 )
 
 // reloader collects the archived records that a retry has to load back into the state.
@@ -36,7 +36,7 @@ type reloader struct {
 	records     *fsmpb.ArchivedTasks
 	recordBytes int
 
-	values     map[string]bool // references of the records' blobs
+	blobRefs   map[string]bool // references of the records' blobs
 	valueBytes int64
 	blobLimit  int64 // 0 until it has been looked up
 }
@@ -47,14 +47,14 @@ func (s *Server) attachArchived(ctx context.Context, retry *fsmpb.Retry, r archi
 	// Upload without the caller's token. The caller may have no permission to read the values, and
 	// must not gain it as their uploader.
 	ctx = leader.WithToken(ctx, leader.Token{})
-	rl := &reloader{s: s, records: &fsmpb.ArchivedTasks{Erased: erased}, values: map[string]bool{}}
+	rl := &reloader{s: s, records: &fsmpb.ArchivedTasks{Erased: erased}, blobRefs: map[string]bool{}}
 	if archived {
 		if err := rl.addTask(ctx, retry, r); err != nil {
 			return err
 		}
 	}
 	if !retry.AtOnce {
-		if err := rl.addCallers(ctx, r.Task); err != nil {
+		if err := rl.addAncestors(ctx, r.Task); err != nil {
 			return err
 		}
 	}
@@ -63,10 +63,10 @@ func (s *Server) attachArchived(ctx context.Context, retry *fsmpb.Retry, r archi
 			return err
 		}
 	}
-	return rl.attach(ctx, retry, r.Queue)
+	return rl.storeInRetry(ctx, retry, r.Queue)
 }
 
-func (rl *reloader) add(to *[]*fsmpb.ArchivedTask, r archive.Record) error {
+func (rl *reloader) addRecord(to *[]*fsmpb.ArchivedTask, r archive.Record) error {
 	a, err := fsm.ArchivedTaskToProto(r.Task, r.Number)
 	if err != nil {
 		return rl.s.toStatus(err)
@@ -77,7 +77,7 @@ func (rl *reloader) add(to *[]*fsmpb.ArchivedTask, r archive.Record) error {
 }
 
 func (rl *reloader) isFull() bool {
-	return len(rl.records.Tasks)+len(rl.records.Callers) >= fsm.MaxReloaded || rl.recordBytes >= maxReloadedBytes
+	return len(rl.records.Tasks)+len(rl.records.Callers) >= fsm.MaxReloaded || rl.recordBytes >= maxRetryRecordBytes
 }
 
 // addTask adds the task to retry.
@@ -85,7 +85,7 @@ func (rl *reloader) addTask(ctx context.Context, retry *fsmpb.Retry, r archive.R
 	if r.WithoutPayload { // The archive has not kept the task's steps, so there is no step to go back to. The task starts at an unused round, so that no step key repeats an earlier one.
 		retry.FromStep = ""
 		if r.HasSteps {
-			r.EditSteps().Round = r.Generation * roundsPerGeneration
+			r.EditSteps().Round = r.Generation * stepKeyRoundsPerRetry
 		}
 	}
 	kept := fsm.WithoutDiscarded(r.Task, retry.FromStep, retry.Change)
@@ -93,7 +93,7 @@ func (rl *reloader) addTask(ctx context.Context, retry *fsmpb.Retry, r archive.R
 	case err != nil:
 		return err
 	case missingRef == "":
-		return rl.add(&rl.records.Tasks, r)
+		return rl.addRecord(&rl.records.Tasks, r)
 	case slices.Contains(kept.Blobs().GetAttachments(), missingRef):
 		return cannotRetryError(r.ID, "its files were not kept: submit it again")
 	case missingRef == kept.Blobs().GetPayload() || missingRef == kept.InputBlob():
@@ -104,16 +104,16 @@ func (rl *reloader) addTask(ctx context.Context, retry *fsmpb.Retry, r archive.R
 	}
 }
 
-// addCallers adds the archived ancestors of a child task. It stops at the first ancestor that is
+// addAncestors adds the archived ancestors of a child task. It stops at the first ancestor that is
 // not DEAD or CANCELLED.
-func (rl *reloader) addCallers(ctx context.Context, t *fsm.Task) error {
+func (rl *reloader) addAncestors(ctx context.Context, t *fsm.Task) error {
 	for t.IsChild() && !rl.isFull() {
 		r, archived, err := rl.findTask(ctx, t.Extras.Follows)
 		if r.Task == nil || !r.State.Terminal() || r.State == fsm.Succeeded {
 			return err
 		}
 		if archived {
-			if err := rl.add(&rl.records.Callers, r); err != nil {
+			if err := rl.addRecord(&rl.records.Callers, r); err != nil {
 				return err
 			}
 		}
@@ -140,7 +140,7 @@ func (rl *reloader) addRelated(ctx context.Context, retry *fsmpb.Retry, t *fsm.T
 		if r.Task != nil && !archived {
 			continue
 		}
-		switch ok, err := rl.prepare(ctx, r); {
+		switch ok, err := rl.prepareRelatedTask(ctx, r); {
 		case err != nil:
 			return err
 		case !ok && needed:
@@ -150,7 +150,7 @@ func (rl *reloader) addRelated(ctx context.Context, retry *fsmpb.Retry, t *fsm.T
 			continue
 		}
 		added[id] = r.Task
-		if err := rl.add(&rl.records.Tasks, r); err != nil {
+		if err := rl.addRecord(&rl.records.Tasks, r); err != nil {
 			return err
 		}
 	}
@@ -166,14 +166,14 @@ func (rl *reloader) findTask(ctx context.Context, id uint64) (r archive.Record, 
 	return r, archived, err
 }
 
-// prepare reports whether a record, which may be empty, can be loaded together with the task to
+// prepareRelatedTask reports whether a record, which may be empty, can be loaded together with the task to
 // retry. It also uploads the record's large values.
-func (rl *reloader) prepare(ctx context.Context, r archive.Record) (ok bool, err error) {
+func (rl *reloader) prepareRelatedTask(ctx context.Context, r archive.Record) (ok bool, err error) {
 	if r.Task == nil || r.WithoutPayload || r.Broadcast() != nil {
 		return false, nil
 	}
 	if r.State != fsm.Succeeded && !r.IsReplaced() { // once the task is back in the state, any caller could retry it (S28)
-		err = rl.s.checkNewestVersion(ctx, r.Task)
+		err = rl.s.checkNewestWithUniqueKey(ctx, r.Task)
 	}
 	if errorReason(err) == reason.Outdated {
 		return false, nil
@@ -209,8 +209,8 @@ func (rl *reloader) uploadValues(ctx context.Context, t *fsm.Task) (missingRef s
 // fail.
 func (rl *reloader) checkBlobLimit(t *fsm.Task) error {
 	for _, ref := range t.OwnedBlobs() {
-		if !rl.values[ref] {
-			rl.values[ref] = true
+		if !rl.blobRefs[ref] {
+			rl.blobRefs[ref] = true
 			rl.valueBytes += int64(blobref.Size(ref))
 		}
 	}
@@ -228,9 +228,9 @@ func (rl *reloader) checkBlobLimit(t *fsm.Task) error {
 	return nil
 }
 
-// attach stores the collected records in the retry, inline if they are small and otherwise as
+// storeInRetry stores the collected records in the retry, inline if they are small and otherwise as
 // blobs.
-func (rl *reloader) attach(ctx context.Context, retry *fsmpb.Retry, queue string) error {
+func (rl *reloader) storeInRetry(ctx context.Context, retry *fsmpb.Retry, queue string) error {
 	if rl.recordBytes == 0 {
 		return nil
 	}
@@ -238,7 +238,7 @@ func (rl *reloader) attach(ctx context.Context, retry *fsmpb.Retry, queue string
 	if err != nil {
 		return rl.s.toStatus(err)
 	}
-	if len(encoded) <= maxInlineRecordBytes {
+	if len(encoded) <= maxInlineArchivedBytes {
 		retry.Archived = encoded
 		return nil
 	}

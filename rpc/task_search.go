@@ -59,26 +59,26 @@ func (f *taskFilter) matcher() func(*fsm.Task) bool {
 // taskSearch holds the parameters and the results of a search for one page of tasks. The search
 // covers the state and the archive, in descending order of id.
 type taskSearch struct {
-	read        leader.ReadOptions
-	filter      *taskFilter
-	visible     rowFilter
-	before      uint64 // only ids below this; 0 starts at the newest task
-	size        int
-	withContent bool // include payloads and results
-	alwaysYield bool // release the state's lock at intervals, even if the filter needs no scan
+	read                leader.ReadOptions
+	filter              *taskFilter
+	visible             rowFilter
+	before              uint64 // only ids below this; 0 starts at the newest task
+	size                int
+	withContent         bool // include payloads and results
+	alwaysScanInBatches bool // release the state's lock at intervals, even if the filter needs no scan
 
-	tasks    []*taskraftv1.Task
-	low      uint64 // tasks has all matches with this id or higher. If low is above 1, there may be more matches.
-	timedOut bool
-	warning  string
-	position leader.Position
+	tasks            []*taskraftv1.Task
+	lowestSearchedID uint64 // tasks has all matches with this id or higher. If low is above 1, there may be more matches.
+	timedOut         bool
+	warning          string
+	position         leader.Position
 }
 
 // searchTasks runs a search and stores the results in q. It reads the state before the archive, so
 // that a task that is archived concurrently is found twice instead of being missed.
 func (s *Server) searchTasks(ctx context.Context, q *taskSearch) (err error) {
 	var page pageBudget
-	q.position, q.low, q.timedOut, err = s.scanState(ctx, q, searchTimeout, func(explainer *waitExplainer, t *fsm.Task) bool {
+	q.position, q.lowestSearchedID, q.timedOut, err = s.scanState(ctx, q, searchTimeout, func(explainer *waitExplainer, t *fsm.Task) bool {
 		if len(q.tasks) == q.size {
 			return false
 		}
@@ -96,14 +96,14 @@ func (s *Server) searchTasks(ctx context.Context, q *taskSearch) (err error) {
 	}
 	match, start := q.filter.candidateMatcher(), time.Now()
 	found, err := s.node.SearchArchive(ctx, archive.Query{
-		Low: q.low, High: q.before - 1, Filter: q.filter.TaskFilter, UniqueKey: q.filter.uniqueKey, Limit: q.size + 1, For: searchTimeout,
+		Low: q.lowestSearchedID, High: q.before - 1, Filter: q.filter.TaskFilter, UniqueKey: q.filter.uniqueKey, Limit: q.size + 1, For: searchTimeout,
 		Match: func(t *fsm.Task) bool { return q.visible.allowsQueue(t.Queue) && match(t) },
 	})
 	if err != nil {
 		return err
 	}
 	large := &largeValueSearch{filter: q.filter, read: s.readValue}
-	if err := large.filterCandidates(ctx, &found, start.Add(searchTimeout)); err != nil {
+	if err := large.removeNonMatching(ctx, &found, start.Add(searchTimeout)); err != nil {
 		return err
 	}
 	if large.skipped {
@@ -119,8 +119,8 @@ func (q *taskSearch) merge(found *archive.SearchResult) {
 	if found.Incomplete {
 		q.warning = incompleteArchiveWarning
 	}
-	if found.Low > q.low {
-		q.low, q.timedOut = found.Low, found.TimedOut
+	if found.Low > q.lowestSearchedID {
+		q.lowestSearchedID, q.timedOut = found.Low, found.TimedOut
 	}
 	for _, r := range found.Records {
 		row := toAPIArchivedTask(r, q.withContent)
@@ -131,12 +131,12 @@ func (q *taskSearch) merge(found *archive.SearchResult) {
 	q.tasks = slices.CompactFunc(q.tasks, func(a, b *taskraftv1.Task) bool { return a.GetId() == b.GetId() })
 	var page pageBudget
 	for i, t := range q.tasks {
-		if t.GetId() < q.low {
+		if t.GetId() < q.lowestSearchedID {
 			q.tasks = q.tasks[:i]
 			return
 		}
 		if i == q.size || (len(found.Records) > 0 && !page.add(t)) {
-			q.tasks, q.low, q.timedOut = q.tasks[:i], q.tasks[i-1].GetId(), false
+			q.tasks, q.lowestSearchedID, q.timedOut = q.tasks[:i], q.tasks[i-1].GetId(), false
 			return
 		}
 	}
@@ -162,7 +162,7 @@ func (s *Server) scanState(ctx context.Context, q *taskSearch, limit time.Durati
 			explainer := waitExplainer{m: m}
 			histories := 0
 			for t := range q.visible.find(m, f.TaskFilter, before) {
-				batchFull := (q.alwaysYield || f.needsScan()) && (tasks >= scanBatchTasks || bytes >= scanBatchBytes)
+				batchFull := (q.alwaysScanInBatches || f.needsScan()) && (tasks >= scanBatchTasks || bytes >= scanBatchBytes)
 				paused = batchFull || histories >= stateview.HistoryBytes
 				if paused {
 					return

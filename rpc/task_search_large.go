@@ -29,8 +29,8 @@ type largeValueSearch struct {
 	// read returns a value, or nil bytes if the value no longer exists.
 	read func(ctx context.Context, task uint64, ref string) ([]byte, error)
 
-	results map[largeValue]bool
-	skipped bool // at least one value no longer existed
+	containsText map[largeValue]bool
+	skipped      bool // at least one value no longer existed
 }
 
 // largeValues returns the large values that could make t match the filter.
@@ -48,7 +48,7 @@ func (f *taskFilter) largeValues(t *fsm.Task) (values []largeValue) {
 }
 
 // candidateMatcher is like matcher, but also accepts tasks whose large values may match. Pass the
-// scan's results to largeValueSearch.filterCandidates.
+// scan's results to largeValueSearch.removeNonMatching.
 func (f *taskFilter) candidateMatcher() func(*fsm.Task) bool {
 	match := f.matcher()
 	return func(t *fsm.Task) bool { return match(t) || f.largeValues(t) != nil }
@@ -64,11 +64,11 @@ func valueContains(needle *textsearch.Needle, kind string, data []byte) bool {
 // cachedMatch reports whether any of the values contains the text, using only earlier results.
 // known is false if the answer requires reading a value.
 func (l *largeValueSearch) cachedMatch(values []largeValue) (matches, known bool) {
-	if slices.ContainsFunc(values, func(v largeValue) bool { return l.results[v] }) {
+	if slices.ContainsFunc(values, func(v largeValue) bool { return l.containsText[v] }) {
 		return true, true
 	}
 	return false, !slices.ContainsFunc(values, func(v largeValue) bool {
-		_, searched := l.results[v]
+		_, searched := l.containsText[v]
 		return !searched
 	})
 }
@@ -76,29 +76,29 @@ func (l *largeValueSearch) cachedMatch(values []largeValue) (matches, known bool
 // matches reports whether any of a task's values contains the text. It reads the values that have
 // no cached result.
 func (l *largeValueSearch) matches(ctx context.Context, task uint64, values []largeValue) (bool, error) {
-	if l.results == nil {
-		l.results = make(map[largeValue]bool)
+	if l.containsText == nil {
+		l.containsText = make(map[largeValue]bool)
 	}
 	for _, v := range values {
-		if _, searched := l.results[v]; !searched {
+		if _, searched := l.containsText[v]; !searched {
 			data, err := l.read(ctx, task, v.ref)
 			if err != nil {
 				return false, err
 			}
 			l.skipped = l.skipped || data == nil
-			l.results[v] = valueContains(l.filter.text.Clone(), v.kind, data)
+			l.containsText[v] = valueContains(l.filter.text.Clone(), v.kind, data)
 		}
-		if l.results[v] {
+		if l.containsText[v] {
 			return true, nil
 		}
 	}
 	return false, nil
 }
 
-// filterCandidates removes the records that were found only because they have large values, unless
+// removeNonMatching removes the records that were found only because they have large values, unless
 // one of those values contains the text. At the deadline, it leaves the remaining records to the
 // next page.
-func (l *largeValueSearch) filterCandidates(ctx context.Context, found *archive.SearchResult, deadline time.Time) error {
+func (l *largeValueSearch) removeNonMatching(ctx context.Context, found *archive.SearchResult, deadline time.Time) error {
 	match, candidates := l.filter.matcher(), found.Records
 	found.Records = nil
 	for i, r := range candidates {

@@ -88,7 +88,7 @@ func (s *Server) sendSignal(ctx context.Context, req signalRequest, ask bool) (_
 		id = res.IDs[0]
 	}
 	if res.Outcome != fsm.Accepted && res.Outcome != fsm.Duplicate {
-		return nil, s.explainForgotten(ctx, id, signalError(res.Outcome, id, req))
+		return nil, s.explainRemovedTask(ctx, id, signalError(res.Outcome, id, req))
 	}
 	return &taskraftv1.SignalTaskResponse{Outcome: toAPIOutcome(res.Outcome), Position: s.position(pos), Id: id, Started: submitted}, nil
 }

@@ -35,7 +35,7 @@ func (s *Server) UpdateTask(ctx context.Context, req *taskraftv1.UpdateTaskReque
 	if err != nil {
 		return nil, err
 	}
-	v.warnOfPostponement(t)
+	v.warnIfPostponedPastDeadline(t)
 	return &taskraftv1.UpdateTaskResponse{Task: t, Position: pos, Warnings: v.warnings}, nil
 }
 

@@ -182,7 +182,7 @@ func (s *Server) awaitValue(ctx context.Context, id uint64, q fsm.ValueQuery, wa
 			return nil, err
 		}
 	}
-	if err := s.checkRead(ctx, r.Task); err != nil { // the task may have moved to another queue during the wait
+	if err := s.checkAndAuditRead(ctx, r.Task); err != nil { // the task may have moved to another queue during the wait
 		return nil, err
 	}
 	if r.WithoutPayload {

@@ -40,7 +40,7 @@ func (s *Server) StartWaits(ctx context.Context, req *taskraftv1.StartWaitsReque
 		return nil, featureLevelError(feature.Workflows, "starting waits")
 	}
 	if slices.ContainsFunc(req.GetStart(), hasInputDigest) && !s.hasFeatureLevel(ctx, feature.InputDigests) {
-		dropInputDigests(start)
+		clearChildInputDigests(start)
 	}
 	s.finalizeSpecs(fsmpb.ChildSpecs(start)...)
 	outcomes, pos, err := s.proposeCheckpoint(ctx, &fsmpb.Checkpoint{
@@ -59,10 +59,10 @@ func isSuspension(f *taskraftv1.Failure) bool {
 	return f.GetPark() != nil || f.GetSuspend() != nil || f.GetRestart() != nil
 }
 
-// parseSuspensionForCaller is parseSuspension for a report that a worker sends in its own call, as
+// parseAndAuthorizeSuspension is parseSuspension for a report that a worker sends in its own call, as
 // opposed to a push worker. It determines the feature level, and fails the task permanently if the
 // caller may not submit the child tasks.
-func (s *Server) parseSuspensionForCaller(ctx context.Context, f *taskraftv1.Failure) (*fsmpb.Failure, error) {
+func (s *Server) parseAndAuthorizeSuspension(ctx context.Context, f *taskraftv1.Failure) (*fsmpb.Failure, error) {
 	level := uint32(feature.Workflows)
 	if needsKeptHandlers(f) {
 		level = feature.KeptHandlers
@@ -114,11 +114,11 @@ func (s *Server) parseSuspension(level uint32, f *taskraftv1.Failure) (*fsmpb.Fa
 		return s.permanentFailure(f, err)
 	}
 	if level < feature.InputDigests {
-		dropInputDigests(append(slices.Clip(item.GetSuspend().GetStart()), item.Park))
+		clearChildInputDigests(append(slices.Clip(item.GetSuspend().GetStart()), item.Park))
 	}
 	item.Digest = suspensionDigest(item, p)
 	item.Task, item.Fence = f.GetTask(), f.GetFence()
-	setPrograms(item.Calls())
+	setCommandPrograms(item.Calls())
 	if s.node != nil { // for a push worker there is no node, and the leader converts the start times
 		s.node.ConvertStartTimes(item.Calls())
 	}
@@ -140,7 +140,7 @@ func needsKeptHandlers(f *taskraftv1.Failure) bool {
 
 func hasInputDigest(p *taskraftv1.Park) bool { return p.GetInputDigest() != 0 }
 
-func dropInputDigests(waits []*fsmpb.Park) {
+func clearChildInputDigests(waits []*fsmpb.Park) {
 	for _, p := range waits {
 		if p != nil {
 			p.InputDigest = 0

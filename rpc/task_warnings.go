@@ -19,8 +19,8 @@ import (
 const (
 	sharedKeysRemedy = "all kinds and queues share the unique keys, so put the kind into the key"
 	keepStartRemedy  = "to keep the original start time, retry with keep_start (--keep-start)"
-	// maxCheckedRetries limits the tasks that a bulk retry reads in order to warn of early starts.
-	maxCheckedRetries = 2000
+	// maxTasksCheckedForWarning limits the tasks that a bulk retry reads in order to warn of early starts.
+	maxTasksCheckedForWarning = 2000
 	// maxUsualDelay is the longest delay that causes no warning: a leap year, plus a day for
 	// daylight saving time. A longer delay is often in the wrong unit.
 	maxUsualDelay = 367 * 24 * time.Hour
@@ -40,8 +40,8 @@ func (v *violations) warnOfEarlyExpiry(spec *fsmpb.TaskSpec) {
 	}
 }
 
-// warnOfPostponement warns of an updated or retried task that expires, or reaches its deadline, before its start time.
-func (v *violations) warnOfPostponement(t *taskraftv1.Task) {
+// warnIfPostponedPastDeadline warns of an updated or retried task that expires, or reaches its deadline, before its start time.
+func (v *violations) warnIfPostponedPastDeadline(t *taskraftv1.Task) {
 	if t.GetState() != taskraftv1.TaskState_SCHEDULED {
 		return
 	}
@@ -57,9 +57,9 @@ func describeTask(kind, queue string) string {
 	return fmt.Sprintf("a task of kind %s in queue %s", quoted(kind), queue)
 }
 
-// describeHolder is describeTask for the task that holds a unique key. It omits the kind and queue
+// describeUniqueKeyHolder is describeTask for the task that holds a unique key. It omits the kind and queue
 // if the caller may not see that task.
-func describeHolder(ctx context.Context, holder *fsm.Task) string {
+func describeUniqueKeyHolder(ctx context.Context, holder *fsm.Task) string {
 	if !canSeeTask(ctx, holder) {
 		return "a task of another kind or queue"
 	}
@@ -92,15 +92,15 @@ func (s *Server) warnOfKeyCollisions(ctx context.Context, v *violations, specs [
 			}
 			if holder.Kind != spec.Kind || holder.Queue != spec.Queue {
 				v.warn(fmt.Sprintf("%s was not submitted, because %s has its unique key: %s",
-					describeTask(spec.Kind, spec.Queue), describeHolder(ctx, holder), sharedKeysRemedy))
+					describeTask(spec.Kind, spec.Queue), describeUniqueKeyHolder(ctx, holder), sharedKeysRemedy))
 			}
 		}
 	})
 }
 
-// warnOfReplacedKinds warns of debounced tasks that replace a task of another kind. Call it before
+// warnIfReplacingOtherKind warns of debounced tasks that replace a task of another kind. Call it before
 // the submit.
-func (s *Server) warnOfReplacedKinds(ctx context.Context, v *violations, specs []*fsmpb.TaskSpec) {
+func (s *Server) warnIfReplacingOtherKind(ctx context.Context, v *violations, specs []*fsmpb.TaskSpec) {
 	if !slices.ContainsFunc(specs, (*fsmpb.TaskSpec).GetReplace) {
 		return
 	}
@@ -111,7 +111,7 @@ func (s *Server) warnOfReplacedKinds(ctx context.Context, v *violations, specs [
 			}
 			if holder, _ := m.Task(m.TaskOfUniqueKey(spec.UniqueKey)); holder != nil && holder.Kind != spec.Kind {
 				v.warn(fmt.Sprintf("%s has replaced %s with the same unique key: %s",
-					describeTask(spec.Kind, spec.Queue), describeHolder(ctx, holder), sharedKeysRemedy))
+					describeTask(spec.Kind, spec.Queue), describeUniqueKeyHolder(ctx, holder), sharedKeysRemedy))
 			}
 		}
 	})
@@ -123,16 +123,16 @@ func setsStartTime(c *fsmpb.Change) bool {
 	return c != nil && (c.Delay != nil || c.RunAt != 0 || c.KeepStart)
 }
 
-// warnOfEarlyStarts warns of tasks that a bulk retry starts before they were due. Call it before
+// warnIfRetryStartsEarly warns of tasks that a bulk retry starts before they were due. Call it before
 // the retry.
-func (s *Server) warnOfEarlyStarts(ctx context.Context, v *violations, filter *fsmpb.TaskFilter) {
+func (s *Server) warnIfRetryStartsEarly(ctx context.Context, v *violations, filter *fsmpb.TaskFilter) {
 	checked := 0
 	early := 0
 	now := s.node.Now()
 	s.readForWarnings(ctx, func(m *fsm.Machine) {
 		for t := range m.Find(filter, 0) {
 			checked++
-			if checked > maxCheckedRetries {
+			if checked > maxTasksCheckedForWarning {
 				return
 			}
 			if fsm.StartsEarlyOnRetry(t, now) {
@@ -140,7 +140,7 @@ func (s *Server) warnOfEarlyStarts(ctx context.Context, v *violations, filter *f
 			}
 		}
 	})
-	switch complete := checked <= maxCheckedRetries; {
+	switch complete := checked <= maxTasksCheckedForWarning; {
 	case complete && early > 0:
 		v.warn(fmt.Sprintf("the retry starts %d of these tasks now, before they are due: %s", early, keepStartRemedy))
 	case early > 0:

@@ -139,7 +139,7 @@ func (s *Server) readArchivedResults(ctx context.Context, ids []uint64) (ended [
 	}
 	tasks := make(map[uint64]*fsm.Task, len(found.Records))
 	for _, r := range found.Records {
-		if hasOutcome(r) {
+		if canAnswerWait(r) {
 			tasks[r.ID] = r.Task
 		}
 	}

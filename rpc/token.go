@@ -16,9 +16,9 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// defaultKeepOld is how long a token's previous secret stays valid after a renewal, unless the
+// defaultOldSecretLifetime is how long a token's previous secret stays valid after a renewal, unless the
 // request sets another time.
-const defaultKeepOld = 7 * 24 * time.Hour
+const defaultOldSecretLifetime = 7 * 24 * time.Hour
 
 // CreateToken creates a token.
 func (s *Server) CreateToken(ctx context.Context, req *taskraftv1.CreateTokenRequest) (*taskraftv1.CreateTokenResponse, error) {
@@ -107,7 +107,7 @@ func (s *Server) RenewToken(ctx context.Context, req *taskraftv1.RenewTokenReque
 	if old.Issuer != "" {
 		v.add("name", "the token has no secret to rotate, because it authenticates through the issuer %s", old.Issuer)
 	}
-	keep := int64(defaultKeepOld)
+	keep := int64(defaultOldSecretLifetime)
 	if req.GetKeepOld() != nil {
 		keep = v.duration("keep_old", req.GetKeepOld(), 0, year)
 	}

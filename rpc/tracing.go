@@ -26,35 +26,35 @@ func NewTracing(p trace.TracerProvider) *Tracing { return &Tracing{p.Tracer(trac
 
 // traceContext is a task's trace context, in the form that the log stores.
 type traceContext struct {
-	parent []byte
-	state  string
+	traceparent []byte
+	tracestate  string
 }
 
-func packContext(sc trace.SpanContext) traceContext {
+func toLogTraceContext(sc trace.SpanContext) traceContext {
 	parent, state := tracing.Pack(sc)
 	return traceContext{parent, state}
 }
 
-// submitTrace holds the spans and trace contexts of one submit.
-type submitTrace struct {
-	tracer      trace.Tracer      // nil if this master creates no spans
-	callContext trace.SpanContext // from the call's metadata
-	hasShared   bool
-	shared      traceContext // for tasks without their own context; valid if hasShared is set
-	spans       []acceptSpan
+// submitTraceState holds the spans and trace contexts of one submit.
+type submitTraceState struct {
+	tracer           trace.Tracer      // nil if this master creates no spans
+	callContext      trace.SpanContext // from the call's metadata
+	hasSharedContext bool
+	shared           traceContext // for tasks without their own context; valid if hasSharedContext is set
+	spans            []acceptSpan
 }
 
 // acceptSpan is the span for accepting the task at index item, or all tasks of the submit if item
 // is negative.
 type acceptSpan struct {
 	trace.Span
-	item int
+	taskIndex int
 }
 
 // startSubmitTrace starts tracing a submit. Only the leader creates spans, because any other master
 // redirects the caller.
-func (s *Server) startSubmitTrace(ctx context.Context) submitTrace {
-	st := submitTrace{callContext: incomingSpanContext(ctx)}
+func (s *Server) startSubmitTrace(ctx context.Context) submitTraceState {
+	st := submitTraceState{callContext: incomingSpanContext(ctx)}
 	if t := s.cfg.Tracing; t != nil {
 		if l, _ := s.node.Leader(); l.Self {
 			st.tracer = t.tracer
@@ -74,7 +74,7 @@ func incomingSpanContext(ctx context.Context) trace.SpanContext {
 
 // setContexts sets the trace contexts of a call's tasks and their follow-ups. Call it after
 // computing the content digests, because a trace context is not part of a task's identity.
-func (st *submitTrace) setContexts(in []*taskraftv1.TaskSpec, out []*fsmpb.TaskSpec) {
+func (st *submitTraceState) setContexts(in []*taskraftv1.TaskSpec, out []*fsmpb.TaskSpec) {
 	for i, spec := range out {
 		var at traceContext
 		if own := specSpanContext(in[i]); own.IsValid() {
@@ -82,7 +82,7 @@ func (st *submitTrace) setContexts(in []*taskraftv1.TaskSpec, out []*fsmpb.TaskS
 		} else {
 			at = st.sharedContext(len(out))
 		}
-		spec.Traceparent, spec.Tracestate = at.parent, at.state
+		spec.Traceparent, spec.Tracestate = at.traceparent, at.tracestate
 		setFollowUpContexts(in[i].GetOnSuccess(), spec.GetOnSuccess(), at)
 		setFollowUpContexts(in[i].GetOnDead(), spec.GetOnDead(), at)
 	}
@@ -90,40 +90,40 @@ func (st *submitTrace) setContexts(in []*taskraftv1.TaskSpec, out []*fsmpb.TaskS
 
 // sharedContext returns the trace context for tasks that have none of their own. The first call
 // starts its span.
-func (st *submitTrace) sharedContext(tasks int) traceContext {
-	if !st.hasShared {
+func (st *submitTraceState) sharedContext(tasks int) traceContext {
+	if !st.hasSharedContext {
 		item := -1
 		if tasks == 1 {
 			item = 0
 		}
-		st.hasShared, st.shared = true, st.startSpan(st.callContext, item)
+		st.hasSharedContext, st.shared = true, st.startSpan(st.callContext, item)
 	}
 	return st.shared
 }
 
 // startSpan starts an accept span as a child of parent, or as the root of a new trace if parent is
 // not valid. It returns the context for the task, which is parent itself if no span is recorded.
-func (st *submitTrace) startSpan(parent trace.SpanContext, item int) traceContext {
+func (st *submitTraceState) startSpan(parent trace.SpanContext, item int) traceContext {
 	if st.tracer == nil {
-		return packContext(parent)
+		return toLogTraceContext(parent)
 	}
 	_, span := st.tracer.Start(trace.ContextWithRemoteSpanContext(context.Background(), parent), tracing.AcceptSpan,
 		trace.WithSpanKind(trace.SpanKindServer))
 	if !span.SpanContext().IsSampled() {
-		return packContext(parent)
+		return toLogTraceContext(parent)
 	}
 	st.spans = append(st.spans, acceptSpan{span, item})
-	return packContext(span.SpanContext())
+	return toLogTraceContext(span.SpanContext())
 }
 
 // end ends the spans with the submit's result.
-func (st *submitTrace) end(res fsm.Result, err error) {
+func (st *submitTraceState) end(res fsm.Result, err error) {
 	for _, s := range st.spans {
 		switch {
 		case err != nil:
 			s.SetStatus(codes.Error, err.Error())
-		case s.item >= 0 && s.item < len(res.IDs):
-			s.SetAttributes(tracing.Uint64Attribute(tracing.TaskKey, res.IDs[s.item]))
+		case s.taskIndex >= 0 && s.taskIndex < len(res.IDs):
+			s.SetAttributes(tracing.Uint64Attribute(tracing.TaskKey, res.IDs[s.taskIndex]))
 		default:
 			s.SetAttributes(tracing.TasksKey.Int(max(len(res.IDs), int(res.Count))))
 		}
@@ -145,9 +145,9 @@ func setFollowUpContexts(in []*taskraftv1.TaskSpec, out []*fsmpb.TaskSpec, inher
 	for i, spec := range out {
 		at := inherited
 		if own := specSpanContext(in[i]); own.IsValid() {
-			at = packContext(own)
+			at = toLogTraceContext(own)
 		}
-		spec.Traceparent, spec.Tracestate = at.parent, at.state
+		spec.Traceparent, spec.Tracestate = at.traceparent, at.tracestate
 	}
 }
 

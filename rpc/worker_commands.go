@@ -20,7 +20,7 @@ func (s *Server) setProgramsIfSupported(specs []*fsmpb.TaskSpec) {
 			continue
 		}
 		if s.node.FeatureLevel() >= feature.TaskMatching {
-			setPrograms(specs[i:])
+			setCommandPrograms(specs[i:])
 		}
 		return
 	}
@@ -38,11 +38,11 @@ func (v *violations) checkNames(field string, names []string, maxBytes int) []st
 	return names
 }
 
-func setPrograms(specs []*fsmpb.TaskSpec) {
+func setCommandPrograms(specs []*fsmpb.TaskSpec) {
 	for _, spec := range specs {
 		spec.Program = commandProgram(spec.GetKind(), spec.GetContentType(), spec.GetPayload())
-		setPrograms(spec.GetOnSuccess())
-		setPrograms(spec.GetOnDead())
+		setCommandPrograms(spec.GetOnSuccess())
+		setCommandPrograms(spec.GetOnDead())
 	}
 }
 

@@ -44,16 +44,16 @@ func (s *Server) ReportHandlers(ctx context.Context, req *taskraftv1.ReportHandl
 			return nil, err
 		}
 	}
-	gone, err := s.goneTasks(ctx, req.GetKept())
+	gone, err := s.tasksNoLongerRunnable(ctx, req.GetKept())
 	if err != nil {
 		return nil, s.toStatus(err)
 	}
 	return &taskraftv1.ReportHandlersResponse{Gone: gone, Position: s.position(s.node.Position())}, nil
 }
 
-// goneTasks returns those of the tasks that the caller will not run again. A task in a queue where
+// tasksNoLongerRunnable returns those of the tasks that the caller will not run again. A task in a queue where
 // the caller has no work role is reported like a finished task.
-func (s *Server) goneTasks(ctx context.Context, ids []uint64) (gone []uint64, err error) {
+func (s *Server) tasksNoLongerRunnable(ctx context.Context, ids []uint64) (gone []uint64, err error) {
 	if len(ids) == 0 {
 		return nil, nil
 	}

@@ -154,12 +154,12 @@ func (w *pushWorker) parseReport(level uint32, t *fsm.Task, resp *taskraftv1.DoT
 			err = checkFollowUpLevel(level, r.Done.FollowUp)
 		}
 		if err == nil && level >= feature.TaskMatching {
-			setPrograms(r.Done.FollowUp)
+			setCommandPrograms(r.Done.FollowUp)
 		}
 	case *taskraftv1.DoTaskResponse_Failure:
-		end, err = w.converter.parseFailureAtLevel(level, t, x.Failure)
+		end, err = w.converter.parseFailureAtFeatureLevel(level, t, x.Failure)
 	default:
-		end, err = w.converter.parseReleaseAtLevel(level, t, resp.GetRelease())
+		end, err = w.converter.parseReleaseAtFeatureLevel(level, t, resp.GetRelease())
 	}
 	r.Failed, r.Back = end.failure, end.release
 	if err == nil {

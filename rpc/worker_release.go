@@ -12,10 +12,10 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// cannotRunPatterns match the failures that mean that a worker has no handler for a kind, or cannot
+// cannotRunErrorPatterns match the failures that mean that a worker has no handler for a kind, or cannot
 // run a program. The SDKs of feature level 1 report those texts, because they cannot release a task
 // with a reason.
-var cannotRunPatterns = []struct {
+var cannotRunErrorPatterns = []struct {
 	permanent bool
 	text      *regexp.Regexp
 }{
@@ -33,7 +33,7 @@ func isCannotRun(f *taskraftv1.Failure) bool {
 		(!strings.HasPrefix(text, "no handler ") && !strings.HasPrefix(text, "program ") && !strings.HasPrefix(text, "start ")) {
 		return false
 	}
-	for _, r := range cannotRunPatterns {
+	for _, r := range cannotRunErrorPatterns {
 		if f.GetPermanent() == r.permanent && r.text.MatchString(text) {
 			return true
 		}
@@ -44,22 +44,22 @@ func isCannotRun(f *taskraftv1.Failure) bool {
 // parseFailureReport converts a failure that a worker sends in its own call.
 func (s *Server) parseFailureReport(ctx context.Context, f *taskraftv1.Failure) (unsuccessfulReport, error) {
 	if isSuspension(f) {
-		item, err := s.parseSuspensionForCaller(ctx, f)
+		item, err := s.parseAndAuthorizeSuspension(ctx, f)
 		return unsuccessfulReport{failure: item}, err
 	}
 	var t *fsm.Task
 	if isCannotRun(f) { // only a failure that becomes a release needs its task
 		t = s.localTask(ctx, f.GetTask())
 	}
-	return s.parseFailureAtLevel(s.node.FeatureLevel(), t, f)
+	return s.parseFailureAtFeatureLevel(s.node.FeatureLevel(), t, f)
 }
 
 // parseReleaseReport converts a release (a Handback) that a worker sends in its own call.
 func (s *Server) parseReleaseReport(ctx context.Context, h *taskraftv1.Handback) (unsuccessfulReport, error) {
 	if h.GetReason() == taskraftv1.HandbackReason_HANDBACK_REASON_UNSPECIFIED {
-		return unsuccessfulReport{release: newHandback(h.GetTask(), h.GetFence())}, nil
+		return unsuccessfulReport{release: newRelease(h.GetTask(), h.GetFence())}, nil
 	}
-	return s.parseReleaseAtLevel(s.node.FeatureLevel(), s.localTask(ctx, h.GetTask()), h)
+	return s.parseReleaseAtFeatureLevel(s.node.FeatureLevel(), s.localTask(ctx, h.GetTask()), h)
 }
 
 // unsuccessfulReport is the log form of a report of an attempt that did not succeed. Only one of
@@ -69,15 +69,15 @@ type unsuccessfulReport struct {
 	release *fsmpb.Handback
 }
 
-// parseFailureAtLevel converts a failure of t, which may be nil. From feature level 2 on, a failure
+// parseFailureAtFeatureLevel converts a failure of t, which may be nil. From feature level 2 on, a failure
 // that means that the worker cannot run the task becomes a release.
-func (s *Server) parseFailureAtLevel(level uint32, t *fsm.Task, f *taskraftv1.Failure) (unsuccessfulReport, error) {
+func (s *Server) parseFailureAtFeatureLevel(level uint32, t *fsm.Task, f *taskraftv1.Failure) (unsuccessfulReport, error) {
 	if isSuspension(f) {
 		item, err := s.parseSuspension(level, f)
 		return unsuccessfulReport{failure: item}, err
 	}
 	if level >= feature.TaskMatching && isCannotRun(f) {
-		return s.parseReleaseAtLevel(level, t, &taskraftv1.Handback{
+		return s.parseReleaseAtFeatureLevel(level, t, &taskraftv1.Handback{
 			Task: f.GetTask(), Fence: f.GetFence(), Reason: taskraftv1.HandbackReason_CANNOT_RUN, Detail: f.GetError(),
 		})
 	}
@@ -89,10 +89,10 @@ func (s *Server) parseFailureAtLevel(level uint32, t *fsm.Task, f *taskraftv1.Fa
 	return unsuccessfulReport{failure: item}, err
 }
 
-// parseReleaseAtLevel converts a release of t, which may be nil. At feature level 1 the log cannot
+// parseReleaseAtFeatureLevel converts a release of t, which may be nil. At feature level 1 the log cannot
 // store a release's reason. A release with a reason then becomes a failure, because otherwise the
 // same worker would immediately get the task again.
-func (s *Server) parseReleaseAtLevel(level uint32, t *fsm.Task, h *taskraftv1.Handback) (unsuccessfulReport, error) {
+func (s *Server) parseReleaseAtFeatureLevel(level uint32, t *fsm.Task, h *taskraftv1.Handback) (unsuccessfulReport, error) {
 	reason := fsm.HandbackStopped
 	switch h.GetReason() {
 	case taskraftv1.HandbackReason_CANNOT_RUN:
@@ -100,7 +100,7 @@ func (s *Server) parseReleaseAtLevel(level uint32, t *fsm.Task, h *taskraftv1.Ha
 	case taskraftv1.HandbackReason_UNWELL:
 		reason = fsm.HandbackUnwell
 	default: // treat an unknown, newer reason as a plain release
-		return unsuccessfulReport{release: newHandback(h.GetTask(), h.GetFence())}, nil
+		return unsuccessfulReport{release: newRelease(h.GetTask(), h.GetFence())}, nil
 	}
 	if level < feature.TaskMatching {
 		item, err := s.parseFailure(&taskraftv1.Failure{Task: h.GetTask(), Fence: h.GetFence(), Error: h.GetDetail()})

@@ -63,22 +63,22 @@ func TestReleaseWithReasonAtEachLevel(t *testing.T) {
 	s := &Server{cfg: DefaultConfig()}
 	task := &fsm.Task{ID: 7, Options: &fsm.Options{Kind: fsm.KindCommand}, Payload: []byte(`{"argv":["ls","-l"]}`)}
 	cannot := &taskraftv1.Handback{Task: 7, Fence: 9, Reason: taskraftv1.HandbackReason_CANNOT_RUN, Detail: "no ls"}
-	if end, err := s.parseReleaseAtLevel(1, task, cannot); err != nil || end.release != nil || end.failure.GetError() != "no ls" || end.failure.GetFence() != 9 {
+	if end, err := s.parseReleaseAtFeatureLevel(1, task, cannot); err != nil || end.release != nil || end.failure.GetError() != "no ls" || end.failure.GetFence() != 9 {
 		t.Errorf("at level 1: %+v, %v", end, err)
 	}
-	end, err := s.parseReleaseAtLevel(2, task, cannot)
+	end, err := s.parseReleaseAtFeatureLevel(2, task, cannot)
 	if err != nil || end.failure != nil || end.release.GetReason() != uint32(fsm.HandbackCannotRun) || end.release.GetProgram() != "ls" || end.release.GetDetail() != "no ls" {
 		t.Errorf("at level 2: %+v, %v", end, err)
 	}
 	newer := &taskraftv1.Handback{Task: 7, Fence: 9, Reason: 99}
-	if end, err := s.parseReleaseAtLevel(2, task, newer); err != nil || end.release == nil || end.release.GetReason() != 0 {
+	if end, err := s.parseReleaseAtFeatureLevel(2, task, newer); err != nil || end.release == nil || end.release.GetReason() != 0 {
 		t.Errorf("a reason of a newer version: %+v, %v", end, err)
 	}
 	refusal := &taskraftv1.Failure{Task: 7, Fence: 9, Error: `program "ls" is not allowed at this worker`, Permanent: true}
-	if end, err := s.parseFailureAtLevel(1, task, refusal); err != nil || !end.failure.GetPermanent() {
+	if end, err := s.parseFailureAtFeatureLevel(1, task, refusal); err != nil || !end.failure.GetPermanent() {
 		t.Errorf("a released worker's refusal at level 1: %+v, %v", end, err)
 	}
-	if end, err := s.parseFailureAtLevel(2, task, refusal); err != nil || end.release.GetReason() != uint32(fsm.HandbackCannotRun) || end.release.GetFence() != 9 {
+	if end, err := s.parseFailureAtFeatureLevel(2, task, refusal); err != nil || end.release.GetReason() != uint32(fsm.HandbackCannotRun) || end.release.GetFence() != 9 {
 		t.Errorf("a released worker's refusal at level 2: %+v, %v", end, err)
 	}
 }

@@ -52,9 +52,9 @@ type workerReports struct {
 	completions []*fsmpb.Completion
 	failures    []*fsmpb.Failure
 	releases    []*fsmpb.Handback
-	// indexes has, for completions, failures and releases in that order, the index in outcomes of
+	// outcomeIndexes has, for completions, failures and releases in that order, the index in outcomes of
 	// each item.
-	indexes [3][]int
+	outcomeIndexes [3][]int
 }
 
 func (s *Server) parseReports(ctx context.Context, req *taskraftv1.ReportTasksRequest) (*workerReports, error) {
@@ -100,7 +100,7 @@ func (s *Server) parseReports(ctx context.Context, req *taskraftv1.ReportTasksRe
 // addOutcomeSlot appends an outcome for an attempt, and ties it to the next item of a list. list is
 // an index into r.indexes.
 func (r *workerReports) addOutcomeSlot(list int, task, fence uint64) {
-	r.indexes[list] = append(r.indexes[list], len(r.outcomes))
+	r.outcomeIndexes[list] = append(r.outcomeIndexes[list], len(r.outcomes))
 	r.outcomes = append(r.outcomes, &taskraftv1.OutcomeReply{Task: task, Fence: fence})
 }
 
@@ -138,10 +138,10 @@ func (r *workerReports) setOutcomes(cmd *fsmpb.Command, res fsm.Result) bool {
 	case *fsmpb.Command_Release:
 		list = 2
 	}
-	if len(res.Outcomes) != len(r.indexes[list]) {
+	if len(res.Outcomes) != len(r.outcomeIndexes[list]) {
 		return false
 	}
-	for i, at := range r.indexes[list] {
+	for i, at := range r.outcomeIndexes[list] {
 		r.outcomes[at].Outcome = toAPIOutcome(res.Outcomes[i])
 	}
 	return true

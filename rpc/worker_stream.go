@@ -242,7 +242,7 @@ func countFitting(tasks []*fsm.Task) int {
 	return len(tasks)
 }
 
-func newHandback(task, fence uint64) *fsmpb.Handback {
+func newRelease(task, fence uint64) *fsmpb.Handback {
 	return &fsmpb.Handback{Task: task, Fence: fence}
 }
 

@@ -25,16 +25,16 @@ type Frontend interface {
 // Each is nil unless its port is open.
 type Frontends struct{ HTTP, FWP Frontend }
 
-// edge is the set of running servers on the client ports. A master replaces it after each period of
+// edgeServers is the set of running servers on the client ports. A master replaces it after each period of
 // isolation.
-type edge struct {
+type edgeServers struct {
 	servers []Frontend // each server calls the handlers of the previous one
 	failed  chan error
 	serving sync.WaitGroup
 }
 
-func openEdge(cfg *Config, node *cluster.Node, l *Listeners) *edge {
-	e := &edge{failed: make(chan error, 1)}
+func startEdgeServers(cfg *Config, node *cluster.Node, l *Listeners) *edgeServers {
+	e := &edgeServers{failed: make(chan error, 1)}
 	api := rpc.NewServer(node, cfg.API)
 	var frontends Frontends
 	if cfg.Frontends != nil {
@@ -42,11 +42,11 @@ func openEdge(cfg *Config, node *cluster.Node, l *Listeners) *edge {
 	}
 	e.serve("gRPC", api, l.grpc)
 	e.serve("HTTP", frontends.HTTP, l.http)
-	e.serve("the Faktory protocol", frontends.FWP, l.fwp)
+	e.serve("the Faktory protocol", frontends.FWP, l.faktory)
 	return e
 }
 
-func (e *edge) serve(protocol string, f Frontend, l net.Listener) {
+func (e *edgeServers) serve(protocol string, f Frontend, l net.Listener) {
 	if l == nil {
 		return
 	}
@@ -62,7 +62,7 @@ func (e *edge) serve(protocol string, f Frontend, l net.Listener) {
 }
 
 // stop waits for running calls until ctx is done. When it returns, the ports are free.
-func (e *edge) stop(ctx context.Context) {
+func (e *edgeServers) stop(ctx context.Context) {
 	for _, f := range slices.Backward(e.servers) {
 		f.Stop(ctx)
 	}
@@ -70,7 +70,7 @@ func (e *edge) stop(ctx context.Context) {
 }
 
 // close is like stop, but does not wait for running calls.
-func (e *edge) close() {
+func (e *edgeServers) close() {
 	for _, f := range slices.Backward(e.servers) {
 		f.Close()
 	}

@@ -12,8 +12,8 @@ type Addrs struct{ GRPC, HTTP, FWP string }
 
 // Listeners are a master's bound client ports.
 type Listeners struct {
-	grpc, http, fwp net.Listener // nil if the port is not opened
-	addrs           Addrs
+	grpc, http, faktory net.Listener // nil if the port is not opened
+	addrs               Addrs
 }
 
 // BindError reports an address that could not be bound.
@@ -37,7 +37,7 @@ func Listen(ctx context.Context, addrs Addrs) (*Listeners, error) {
 		name     string
 		addr     *string
 		listener *net.Listener
-	}{{"grpc", &l.addrs.GRPC, &l.grpc}, {"http", &l.addrs.HTTP, &l.http}, {"fwp", &l.addrs.FWP, &l.fwp}} {
+	}{{"grpc", &l.addrs.GRPC, &l.grpc}, {"http", &l.addrs.HTTP, &l.http}, {"fwp", &l.addrs.FWP, &l.faktory}} {
 		if *port.addr == "" {
 			continue
 		}
@@ -56,7 +56,7 @@ func (l *Listeners) Addrs() Addrs { return l.addrs }
 // Close releases ports that were not passed to Start.
 func (l *Listeners) Close() error {
 	var errs []error
-	for _, bound := range []net.Listener{l.grpc, l.http, l.fwp} {
+	for _, bound := range []net.Listener{l.grpc, l.http, l.faktory} {
 		if bound != nil {
 			errs = append(errs, bound.Close())
 		}

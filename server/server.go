@@ -30,13 +30,13 @@ type Config struct {
 
 // Server is a running master.
 type Server struct {
-	cfg      Config
-	node     *cluster.Node
-	addrs    Addrs
-	edge     *edge // nil while the node is isolated; only run uses it
-	shutdown context.CancelFunc
-	done     chan struct{}
-	err      error // set before done is closed
+	cfg         Config
+	node        *cluster.Node
+	addrs       Addrs
+	edgeServers *edgeServers // nil while the node is isolated; only run uses it
+	shutdown    context.CancelFunc
+	done        chan struct{}
+	err         error // set before done is closed
 }
 
 // Start starts the node and serves clients on the listeners, which it takes over even if it
@@ -51,7 +51,7 @@ func Start(ctx context.Context, cfg Config, l *Listeners) (*Server, error) {
 	}
 	running, shutdown := context.WithCancel(context.WithoutCancel(ctx))
 	s := &Server{cfg: cfg, node: node, addrs: l.Addrs(), shutdown: shutdown, done: make(chan struct{})}
-	s.edge = openEdge(&s.cfg, node, l)
+	s.edgeServers = startEdgeServers(&s.cfg, node, l)
 	go func() {
 		defer close(s.done)
 		s.err = s.run(running)
@@ -86,26 +86,26 @@ func (s *Server) run(ctx context.Context) error {
 	log, name := s.cfg.Node.Logger, s.cfg.Node.Name
 	for {
 		isolated, changed := s.node.Isolated()
-		if isolated && s.edge != nil {
+		if isolated && s.edgeServers != nil {
 			log.Warn("isolated: gRPC and HTTP are closed", "node", name)
-			s.closeEdge()
+			s.closeEdgeServers()
 		}
-		if !isolated && s.edge == nil {
+		if !isolated && s.edgeServers == nil {
 			l, err := Listen(ctx, s.addrs)
 			if err != nil {
 				return errors.Join(err, s.stop())
 			}
-			s.edge = openEdge(&s.cfg, s.node, l)
+			s.edgeServers = startEdgeServers(&s.cfg, s.node, l)
 			log.Info("gRPC and HTTP are open again", "node", name)
 		}
 		var failed <-chan error
-		if s.edge != nil {
-			failed = s.edge.failed
+		if s.edgeServers != nil {
+			failed = s.edgeServers.failed
 		}
 		select {
 		case <-changed:
 		case <-s.node.Done():
-			s.closeEdge()
+			s.closeEdgeServers()
 			return s.node.Err()
 		case err := <-failed:
 			return errors.Join(err, s.stop())
@@ -126,12 +126,12 @@ func (s *Server) stop() error {
 	ctx, cancel := context.WithTimeout(context.Background(), s.cfg.HandOver)
 	defer cancel()
 	err := s.node.Stop(ctx)
-	if s.edge != nil && s.cfg.LastCalls > 0 {
+	if s.edgeServers != nil && s.cfg.LastCalls > 0 {
 		ctx, cancel := context.WithTimeout(context.Background(), s.cfg.LastCalls)
 		defer cancel()
-		s.edge.stop(ctx)
+		s.edgeServers.stop(ctx)
 	} else {
-		s.closeEdge()
+		s.closeEdgeServers()
 	}
 	if err == nil {
 		s.cfg.Node.Logger.Info("stopped", "node", s.cfg.Node.Name)
@@ -139,9 +139,9 @@ func (s *Server) stop() error {
 	return err
 }
 
-func (s *Server) closeEdge() {
-	if s.edge != nil {
-		s.edge.close()
-		s.edge = nil
+func (s *Server) closeEdgeServers() {
+	if s.edgeServers != nil {
+		s.edgeServers.close()
+		s.edgeServers = nil
 	}
 }

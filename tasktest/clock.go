@@ -21,7 +21,7 @@ var errNotRunning = errors.New("the master is not running")
 
 // Now returns the master's time, which is ahead of real time by the total that has been skipped.
 func (m *Master) Now() time.Time {
-	return time.Now().Add(time.Duration(m.skipped.Load()))
+	return time.Now().Add(time.Duration(m.clockOffset.Load()))
 }
 
 // Advance moves the master's clock forward by d, in almost no real time. Delays, backoffs, sleeps,
@@ -33,17 +33,17 @@ func (m *Master) Now() time.Time {
 // expire. Only the master's clock moves. In a handler, time.Now and the timeout of an attempt still
 // follow real time.
 func (m *Master) Advance(ctx context.Context, d time.Duration) error {
-	goal := m.jumped.Load() + int64(d)
+	goal := m.totalAdvanced.Load() + int64(d)
 	for {
 		o, err := m.observe(ctx)
 		switch {
 		case err != nil:
 		case o.busy:
 			err = sleep.For(ctx, pollInterval)
-		case m.jumped.Load() >= goal:
+		case m.totalAdvanced.Load() >= goal:
 			return nil
 		default:
-			err = m.jumpTo(ctx, o.node, cmp.Or(o.nextDue, math.MaxInt64), goal)
+			err = m.advanceClockTo(ctx, o.node, cmp.Or(o.nextDue, math.MaxInt64), goal)
 		}
 		if err != nil {
 			return fmt.Errorf("advance the test master's clock: %w", err)
@@ -58,7 +58,7 @@ func (m *Master) SkipWaits() {
 	m.skipLoops.Go(func() {
 		for sleep.For(m.closeCtx, pollInterval) == nil {
 			if o, err := m.observe(m.closeCtx); err == nil && !o.busy && o.sleeping && !o.awaitingSignal {
-				_ = m.jumpTo(m.closeCtx, o.node, o.nextDue, math.MaxInt64) // if the master is down, the next poll tries again
+				_ = m.advanceClockTo(m.closeCtx, o.node, o.nextDue, math.MaxInt64) // if the master is down, the next poll tries again
 			}
 		}
 	})
@@ -121,16 +121,16 @@ func canStart(state *fsm.Machine, t *fsm.Task) bool {
 	return !lacksWorker && state.HeldBy(t) == 0 && state.WaitsBehind(t) == 0
 }
 
-// jumpTo moves a node's clock forward to target, in Unix nanoseconds. It stops early where m.jumped
+// advanceClockTo moves a node's clock forward to target, in Unix nanoseconds. It stops early where m.jumped
 // reaches goal.
-func (m *Master) jumpTo(ctx context.Context, node *cluster.Node, target, goal int64) error {
+func (m *Master) advanceClockTo(ctx context.Context, node *cluster.Node, target, maxTotalAdvanced int64) error {
 	m.skipMu.Lock()
 	defer m.skipMu.Unlock()
-	nanos := max(min(target-node.Now(), goal-m.jumped.Load()), 0)
+	nanos := max(min(target-node.Now(), maxTotalAdvanced-m.totalAdvanced.Load()), 0)
 	if err := m.skipLocked(ctx, node, nanos); err != nil {
 		return err
 	}
-	m.jumped.Add(nanos)
+	m.totalAdvanced.Add(nanos)
 	return nil
 }
 
@@ -146,7 +146,7 @@ func (m *Master) restoreClock(ctx context.Context, node *cluster.Node) error {
 func (m *Master) skipLocked(ctx context.Context, node *cluster.Node, nanos int64) error {
 	ahead, err := node.SkipTime(ctx, time.Duration(nanos))
 	if err == nil {
-		m.skipped.Store(int64(ahead))
+		m.clockOffset.Store(int64(ahead))
 	}
 	return err
 }

@@ -50,8 +50,8 @@ type Master struct {
 	cancelCloseCtx context.CancelFunc
 	skipLoops      sync.WaitGroup // the goroutines of SkipWaits
 	skipMu         sync.Mutex     // held while the clock is moved
-	skipped        atomic.Int64   // nanoseconds by which the master's clock is ahead
-	jumped         atomic.Int64   // nanoseconds that Advance and SkipWaits have skipped, without the clock's drift
+	clockOffset    atomic.Int64   // nanoseconds by which the master's clock is ahead
+	totalAdvanced  atomic.Int64   // nanoseconds that Advance and SkipWaits have skipped, without the clock's drift
 
 	mu      sync.Mutex
 	srv     *server.Server // nil while the master is stopped
@@ -142,7 +142,7 @@ func (m *Master) startServer() (*server.Server, error) {
 	if err := awaitLeadership(ctx, s.Node()); err != nil {
 		return nil, errors.Join(err, s.Stop())
 	}
-	if m.skipped.Load() > 0 {
+	if m.clockOffset.Load() > 0 {
 		if err := m.restoreClock(ctx, s.Node()); err != nil {
 			return nil, errors.Join(err, s.Stop())
 		}

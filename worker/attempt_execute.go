@@ -16,7 +16,7 @@ func (w *worker) execute(a *attempt) report {
 			w.reruns.add(a.task.ID, r.rerun)
 			return releaseReport(&a.task)
 		}
-		r = w.runKept(a, r.rerun)
+		r = w.runAsKeptHandler(a, r.rerun)
 	}
 	return r
 }
@@ -24,7 +24,7 @@ func (w *worker) execute(a *attempt) report {
 // runOrResume resumes a kept handler, or runs the handler from the top.
 func (w *worker) runOrResume(a *attempt) report {
 	if h := w.reruns.take(a); h != nil {
-		return w.runKept(a, h)
+		return w.runAsKeptHandler(a, h)
 	}
 	h := a.history.Load()
 	if h == nil {
@@ -40,8 +40,8 @@ func (w *worker) runOrResume(a *attempt) report {
 	switch {
 	case h.resumedFence != 0: // the history is partial, and the next assignment will have all of it
 		return releaseReport(&a.task)
-	case h.keepAdvice > 0 && w.cfg.MaxKept > 0 && !h.secondRun: // a second run may still need its attempt after it is dropped
-		return w.runKept(a, h)
+	case h.advisedKeepTime > 0 && w.cfg.MaxKept > 0 && !h.secondRun: // a second run may still need its attempt after it is dropped
+		return w.runAsKeptHandler(a, h)
 	}
 	return w.runHandler(&a.ctx, a)
 }
@@ -60,7 +60,7 @@ func (w *worker) handle(ctx context.Context, a *attempt) (r report) {
 	t := &a.task
 	defer func() {
 		if p := recover(); p != nil {
-			r = w.reportAfterReturn(ctx, Result{}, panicError(p))
+			r = w.buildExitReport(ctx, Result{}, panicError(p))
 		}
 	}()
 	h := w.cfg.Handlers[t.Kind]
@@ -75,15 +75,15 @@ func (w *worker) handle(ctx context.Context, a *attempt) (r report) {
 		return buildReport(a, Result{}, err, w.cfg.MaxResult)
 	}
 	res, err := h(ctx, t)
-	return w.reportAfterReturn(ctx, res, err)
+	return w.buildExitReport(ctx, res, err)
 }
 
-// reportAfterReturn builds the report for a handler that has returned res and err. For a workflow,
+// buildExitReport builds the report for a handler that has returned res and err. For a workflow,
 // the report can also suspend the task or request a rerun.
-func (w *worker) reportAfterReturn(ctx context.Context, res Result, err error) report {
+func (w *worker) buildExitReport(ctx context.Context, res Result, err error) report {
 	h := existingHistory(ctx)
 	if h == nil {
-		return w.reportResult(ctx, res, err)
+		return w.buildResultReport(ctx, res, err)
 	}
 	h.indexOnce.Do(h.buildIndex)
 	if replay := recorderFrom(ctx).replay; replay != nil {
@@ -100,9 +100,9 @@ func (w *worker) reportAfterReturn(ctx context.Context, res Result, err error) r
 		h.kept.reportExit(e)
 		return releaseReport(&a.task)
 	case !e.suspend || (override != nil && !isParked(override)):
-		r := w.reportResult(ctx, res, err)
+		r := w.buildResultReport(ctx, res, err)
 		if r.complete != nil {
-			h.reportSignals(ctx, r.complete)
+			h.addReceivedSignalCounts(ctx, r.complete)
 			h.warnAboutUnawaitedCalls(ctx)
 		}
 		if r.fail != nil {
@@ -115,16 +115,16 @@ func (w *worker) reportAfterReturn(ctx context.Context, res Result, err error) r
 		}
 		return releaseReport(&a.task)
 	}
-	failure, err := h.buildSuspension(ctx, err, e.maybeCutOff)
+	failure, err := h.buildSuspension(ctx, err, e.maybeInterrupted)
 	if err != nil {
-		return w.reportResult(ctx, res, err)
+		return w.buildResultReport(ctx, res, err)
 	}
 	return report{fail: failure}
 }
 
-// reportResult builds the report for a handler that has succeeded or failed, as opposed to being
+// buildResultReport builds the report for a handler that has succeeded or failed, as opposed to being
 // suspended.
-func (w *worker) reportResult(ctx context.Context, res Result, err error) (r report) {
+func (w *worker) buildResultReport(ctx context.Context, res Result, err error) (r report) {
 	a := attemptFrom(ctx)
 	if err == nil {
 		err = Permanent(w.home.checkSameCluster(res.FollowUp...))

@@ -40,15 +40,15 @@ const (
 type outputBuffer struct {
 	tailBytes, chunkBytes int             // size limits for one attempt's buffered output, and for one chunk
 	uploads               *outputUploader // if nil, all output is sent on the stream
-	streamless            bool            // true for a push worker, which has no stream
+	hasNoStream           bool            // true for a push worker, which has no stream
 
-	mu            sync.Mutex // lock order: after attemptTable.mu
-	attempts      map[uint64]*attemptOutput
-	pending       []*attemptOutput // attempts that have something to send
-	retained      []*attemptOutput // attempts whose outcomes have arrived, oldest first
-	retainedBytes int
-	credit        int
-	creditTime    time.Time
+	mu                sync.Mutex // lock order: after attemptTable.mu
+	attempts          map[uint64]*attemptOutput
+	pending           []*attemptOutput // attempts that have something to send
+	retained          []*attemptOutput // attempts whose outcomes have arrived, oldest first
+	retainedBytes     int
+	finalOutputCredit int
+	creditTime        time.Time
 
 	ready chan struct{} // signalled when pending is not empty
 }
@@ -57,14 +57,14 @@ func newOutputBuffer(slots int) *outputBuffer {
 	tailBytes := min(max(totalTailBytes/slots, minTailBytes), maxTailBytes)
 	return &outputBuffer{
 		tailBytes: tailBytes, chunkBytes: min(maxChunkBytes, tailBytes/2), attempts: make(map[uint64]*attemptOutput),
-		credit: maxCreditBytes, creditTime: time.Now(), ready: make(chan struct{}, 1),
+		finalOutputCredit: maxCreditBytes, creditTime: time.Now(), ready: make(chan struct{}, 1),
 	}
 }
 
 // enqueue adds o to the pending list, unless it is already there or the worker has no stream. The
 // caller must hold b.mu.
 func (b *outputBuffer) enqueue(o *attemptOutput) {
-	if !o.pending && !b.streamless {
+	if !o.pending && !b.hasNoStream {
 		o.pending = true
 		b.pending = append(b.pending, o)
 		b.signal()
@@ -139,23 +139,23 @@ func (b *outputBuffer) collect(m *taskraftv1.WorkerMessage) {
 func (b *outputBuffer) appendFinal(o *attemptOutput, out []*taskraftv1.OutputChunk) ([]*taskraftv1.OutputChunk, int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if !o.creditCharged && !b.chargeCredit(o) && !o.upload.complete {
+	if !o.creditCharged && !b.chargeFinalOutput(o) && !o.upload.complete {
 		o.sentOffset = o.nextOffset
 	}
 	o.creditCharged = false
 	return o.appendUnsent(out, maxTailBytes)
 }
 
-// chargeCredit refills the credit, and deducts the size of o's unsent output from it. It returns
+// chargeFinalOutput refills the credit, and deducts the size of o's unsent output from it. It returns
 // false and deducts nothing if the credit is too low. The caller must hold b.mu.
-func (b *outputBuffer) chargeCredit(o *attemptOutput) bool {
+func (b *outputBuffer) chargeFinalOutput(o *attemptOutput) bool {
 	now := time.Now()
-	b.credit = min(b.credit+int(now.Sub(b.creditTime).Seconds()*creditBytesPerSecond), maxCreditBytes)
+	b.finalOutputCredit = min(b.finalOutputCredit+int(now.Sub(b.creditTime).Seconds()*creditBytesPerSecond), maxCreditBytes)
 	b.creditTime = now
 	unsent := int(min(o.nextOffset-o.sentOffset, uint64(o.bufferedBytes)))
-	o.creditCharged = b.credit >= unsent
+	o.creditCharged = b.finalOutputCredit >= unsent
 	if o.creditCharged {
-		b.credit -= unsent
+		b.finalOutputCredit -= unsent
 	}
 	return o.creditCharged
 }
@@ -174,7 +174,7 @@ func (b *outputBuffer) retain(o *attemptOutput) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	now := time.Now()
-	o.expires, o.upload.recent = now.Add(outputRetention), nil // a new stream resends the buffered tail instead
+	o.expires, o.upload.recentlyAcked = now.Add(outputRetention), nil // a new stream resends the buffered tail instead
 	b.retained = append(b.retained, o)
 	b.retainedBytes += o.bufferedBytes + attemptOverheadBytes
 	b.evict(now)

@@ -13,10 +13,10 @@ import (
 // during an upload, and output that is written during the election displaces the tail. An upload
 // therefore retains the most recently acknowledged chunks, and sends them again to the next leader.
 
-// retainAcked adds acknowledged chunks to outputUpload.recent, and trims that to the newest
+// retainAcked adds acknowledged chunks to outputUpload.recentlyAcked, and trims that to the newest
 // tailBytes. The caller must hold outputBuffer.mu.
 func (o *attemptOutput) retainAcked(chunks []*taskraftv1.OutputChunk) {
-	recent := append(o.upload.recent, chunks...)
+	recent := append(o.upload.recentlyAcked, chunks...)
 	remaining := o.buffer.tailBytes
 	first := len(recent)
 	for ; first > 0 && remaining > 0; first-- {
@@ -29,7 +29,7 @@ func (o *attemptOutput) retainAcked(chunks []*taskraftv1.OutputChunk) {
 		}
 		remaining -= len(c.GetData()) + chunkOverheadBytes
 	}
-	o.upload.recent = slices.Clone(recent[first:])
+	o.upload.recentlyAcked = slices.Clone(recent[first:])
 }
 
 // queueReuploads queues the retained chunks of all attempts to be uploaded again. The caller must
@@ -37,7 +37,7 @@ func (o *attemptOutput) retainAcked(chunks []*taskraftv1.OutputChunk) {
 func (b *outputBuffer) queueReuploads() {
 	u := b.uploads
 	for fence, o := range b.attempts {
-		for _, c := range o.upload.recent {
+		for _, c := range o.upload.recentlyAcked {
 			if listed := u.reuploads[fence]; len(listed) == 0 || chunkEnd(c) > chunkEnd(listed[len(listed)-1]) {
 				u.reuploads[fence] = append(listed, c)
 				trySignal(u.ready)

@@ -25,7 +25,7 @@ func TestUploadedOutputIsResentToNewLeader(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				b := newOutputBuffer(1)
-				b.streamless = tt.streamless
+				b.hasNoStream = tt.streamless
 				var got []*taskraftv1.OutputChunk
 				term := uint64(1)
 				t.Cleanup(b.startUploads(t.Context(), func(_ context.Context, chunks []*taskraftv1.OutputChunk) []*taskraftv1.OutputLimit {
@@ -68,7 +68,7 @@ func TestRetainedAckedOutputIsBounded(t *testing.T) {
 	for i := range uint64(3) {
 		o.retainAcked([]*taskraftv1.OutputChunk{{Offset: i * maxUploadChunkBytes, Data: make([]byte, maxUploadChunkBytes)}})
 	}
-	if r := o.upload.recent; len(r) != 1 || len(r[0].Data) != minTailBytes || chunkEnd(r[0]) != 3*maxUploadChunkBytes {
+	if r := o.upload.recentlyAcked; len(r) != 1 || len(r[0].Data) != minTailBytes || chunkEnd(r[0]) != 3*maxUploadChunkBytes {
 		t.Errorf("%d chunks, the first of %d bytes up to %d", len(r), len(r[0].Data), chunkEnd(r[0]))
 	}
 }

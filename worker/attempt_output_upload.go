@@ -33,9 +33,9 @@ type outputUpload struct {
 	inFlight     int    // number of leading chunks that are in a request
 	bytes        int    // size of chunks, including chunkOverheadBytes for each
 	storedOffset uint64 // offset after the last byte that the masters have stored
-	listed       bool   // in outputUploader.waiting
+	isScheduled  bool   // in outputUploader.waiting
 
-	recent []*taskraftv1.OutputChunk // see retainAcked
+	recentlyAcked []*taskraftv1.OutputChunk // see retainAcked
 
 	dequeued chan struct{} // closed when chunks are removed; nil if no goroutine is waiting
 }
@@ -49,7 +49,7 @@ func chunkEnd(c *taskraftv1.OutputChunk) uint64 { return c.GetOffset() + uint64(
 // flush.
 func (o *attemptOutput) offerToUpload(s taskraftv1.OutputStream, p []byte) {
 	b, u := o.buffer, &o.upload
-	if !u.active && !u.limitReached && !o.isUploadFull() && (u.complete || b.streamless || o.bufferedBytes+len(p) > b.tailBytes/2) {
+	if !u.active && !u.limitReached && !o.isUploadFull() && (u.complete || b.hasNoStream || o.bufferedBytes+len(p) > b.tailBytes/2) {
 		o.startUpload()
 	}
 	for u.active && !u.closed && o.isUploadFull() {
@@ -164,14 +164,14 @@ func (o *attemptOutput) stopUpload() {
 // stored: the task is then released instead of completed.
 func (o *attemptOutput) flush(t *Task, r report) report {
 	b, u := o.buffer, &o.upload
-	inResult := u.complete && !b.streamless && t.Kind == commandresult.Kind && resultHasAllOutput(r)
+	inResult := u.complete && !b.hasNoStream && t.Kind == commandresult.Kind && resultHasAllOutput(r)
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if o.ended { // the attempt has already been released
 		return r
 	}
 	o.ended = true
-	byStream := !u.active && !b.streamless && (u.complete || b.uploads == nil || b.chargeCredit(o))
+	byStream := !u.active && !b.hasNoStream && (u.complete || b.uploads == nil || b.chargeFinalOutput(o))
 	if o.nextOffset == 0 || byStream || (inResult && len(o.chunks) > 0 && o.chunks[0].GetOffset() <= u.storedOffset) {
 		return r // the remaining output is sent with the report
 	}

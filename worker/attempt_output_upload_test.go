@@ -98,7 +98,7 @@ func TestUploadStopsAtTheLimit(t *testing.T) {
 	for _, streamless := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			r := newUploadFixture(t, true, 1000)
-			r.buffer.streamless = streamless
+			r.buffer.hasNoStream = streamless
 			close(r.respond)
 			final := <-r.run(largeOutput, "")
 			if !streamless {
@@ -130,7 +130,7 @@ func TestOutputInTheResultNeedsNoCall(t *testing.T) {
 func TestOutputWithoutCreditIsUploaded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newUploadFixture(t, false, 1<<20)
-		r.buffer.credit = 0
+		r.buffer.finalOutputCredit = 0
 		close(r.respond)
 		<-r.run([]byte("hi"), "")
 		r.receiveFinal()

@@ -27,7 +27,7 @@ type outputUploader struct {
 	mu        *sync.Mutex     // outputBuffer.mu
 	send      func(context.Context, []*taskraftv1.OutputChunk) []*taskraftv1.OutputLimit
 	ready     chan struct{} // signalled when output is queued
-	urgent    chan struct{} // signalled when the queued output should be sent without delay
+	sendNow   chan struct{} // signalled when the queued output should be sent without delay
 
 	waiting []*attemptOutput
 	bytes   int // total size of all upload queues
@@ -40,7 +40,7 @@ type outputUploader struct {
 // startUploads starts the buffer's uploader, which runs until workerCtx is done. The returned
 // function waits for it to exit.
 func (b *outputBuffer) startUploads(workerCtx context.Context, send func(context.Context, []*taskraftv1.OutputChunk) []*taskraftv1.OutputLimit) (wait func()) {
-	b.uploads = &outputUploader{workerCtx: workerCtx, mu: &b.mu, send: send, ready: make(chan struct{}, 1), urgent: make(chan struct{}, 1)}
+	b.uploads = &outputUploader{workerCtx: workerCtx, mu: &b.mu, send: send, ready: make(chan struct{}, 1), sendNow: make(chan struct{}, 1)}
 	b.uploads.reuploads = map[uint64][]*taskraftv1.OutputChunk{}
 	var wg sync.WaitGroup
 	wg.Go(b.uploads.run)
@@ -49,8 +49,8 @@ func (b *outputBuffer) startUploads(workerCtx context.Context, send func(context
 
 // add records that the upload of o has grown by bytes, and schedules it. The caller must hold u.mu.
 func (u *outputUploader) add(o *attemptOutput, bytes int) {
-	if !o.upload.listed {
-		o.upload.listed, u.waiting = true, append(u.waiting, o)
+	if !o.upload.isScheduled {
+		o.upload.isScheduled, u.waiting = true, append(u.waiting, o)
 		trySignal(u.ready)
 	}
 	u.bytes += bytes
@@ -59,7 +59,7 @@ func (u *outputUploader) add(o *attemptOutput, bytes int) {
 	}
 }
 
-func (u *outputUploader) expedite() { trySignal(u.urgent) }
+func (u *outputUploader) expedite() { trySignal(u.sendNow) }
 
 // trySignal sends on c, which must have a buffer, unless a signal is already pending.
 func trySignal(c chan struct{}) {
@@ -77,7 +77,7 @@ func (u *outputUploader) run() {
 			return
 		}
 		select {
-		case <-u.urgent:
+		case <-u.sendNow:
 		case <-time.After(flushInterval):
 		case <-u.workerCtx.Done():
 			return
@@ -100,7 +100,7 @@ func (u *outputUploader) nextBatch() (from []*attemptOutput, chunks []*taskraftv
 		o := u.waiting[0]
 		u.waiting[0] = nil
 		u.waiting = u.waiting[1:]
-		o.upload.listed = false
+		o.upload.isScheduled = false
 		from = append(from, o)
 		for ; remaining > 0 && o.upload.inFlight < len(o.upload.chunks); o.upload.inFlight++ {
 			c := o.upload.chunks[o.upload.inFlight]

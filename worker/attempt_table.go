@@ -36,7 +36,7 @@ type attempt struct {
 	stage               attemptStage
 	noKeep              bool // the handler must not outlive this attempt
 	timeoutIsFinal      bool // the timeout is the task's deadline, so no retry follows it
-	lentToKept          bool // a keptHandler has used this attempt
+	usedByKeptHandler   bool // a keptHandler has used this attempt
 	traced              bool // ctx carries a trace context
 	selfFence           bool // the attempt is cancelled when the self-fence lease expires
 	completeOutput      bool // none of the output may be dropped
@@ -46,12 +46,12 @@ type attempt struct {
 	success  taskraftv1.Completion // storage for the usual report, which saves an allocation
 	attachMu sync.Mutex            // guards success.Attachments while the handler runs
 
-	history     atomic.Pointer[history] // nil if the task has no steps and the handler has used none
-	buffer      *outputBuffer
-	out         atomic.Pointer[attemptOutput] // nil until the handler reports output or progress
-	outputEnded atomic.Bool                   // further output is discarded
-	progressed  atomic.Bool                   // a step or a wait has reset the task's failure count
-	errorLogged atomic.Bool                   // the middleware Log has logged the handler's error
+	history           atomic.Pointer[history] // nil if the task has no steps and the handler has used none
+	buffer            *outputBuffer
+	out               atomic.Pointer[attemptOutput] // nil until the handler reports output or progress
+	outputEnded       atomic.Bool                   // further output is discarded
+	failureCountReset atomic.Bool                   // a step or a wait has reset the task's failure count
+	errorLogged       atomic.Bool                   // the middleware Log has logged the handler's error
 }
 
 // attemptTable holds the attempts of a worker by fence, runs them in its slots, and queues their
@@ -68,15 +68,15 @@ type attemptTable struct {
 
 	progressWarning sync.Once
 
-	mu          sync.Mutex
-	held        map[uint64]*attempt
-	heldHash    uint64     // XOR of splitmix64 of the held fences
-	reportBytes int        // total size of the held reports
-	active      int        // number of queued or running attempts
-	outbox      []*attempt // finished attempts whose reports have not been sent on the current stream
-	pushMode    bool       // the leader fetches reports, so there is no stream and no outbox
-	draining    bool
-	changed     chan struct{} // closed at the next change; nil when no goroutine waits
+	mu             sync.Mutex
+	held           map[uint64]*attempt
+	heldFencesHash uint64     // XOR of splitmix64 of the held fences
+	reportBytes    int        // total size of the held reports
+	active         int        // number of queued or running attempts
+	outbox         []*attempt // finished attempts whose reports have not been sent on the current stream
+	pushMode       bool       // the leader fetches reports, so there is no stream and no outbox
+	draining       bool
+	changed        chan struct{} // closed at the next change; nil when no goroutine waits
 
 	pool          slotPool
 	broadcastPool slotPool // one extra slot, so that a busy worker receives broadcasts too
@@ -91,8 +91,8 @@ type attemptTable struct {
 	nextPause   atomic.Int64 // length of the next pause in nanoseconds; 0 if the worker is healthy
 	resumeTimer *time.Timer
 
-	stuck        []stuckSlot
-	stuckChanges uint64
+	stuck            []stuckSlot
+	stuckSlotChanges uint64
 
 	balancer    *slotBalancer // nil unless the slots are shared with the tables of other clusters
 	unusedSlots int           // slots that no task has used since the last sampleSlots
@@ -141,7 +141,7 @@ func (t *attemptTable) assign(in []*taskraftv1.Assignment) {
 		}
 		a := t.newAttempt(as, now)
 		t.held[a.task.Fence] = a
-		t.heldHash ^= splitmix64(a.task.Fence)
+		t.heldFencesHash ^= splitmix64(a.task.Fence)
 		t.active++
 		if t.draining {
 			t.finish(a, releaseReport(&a.task))
@@ -183,8 +183,8 @@ func (t *attemptTable) newAttempt(as *taskraftv1.Assignment, now time.Time) *att
 	}
 	if len(as.GetSteps())+len(as.GetWaits())+len(as.GetPublished()) > 0 || as.GetRound() > 0 || as.GetResumes() != 0 {
 		a.history.Store(&history{
-			steps: as.GetSteps(), waits: as.GetWaits(), round: as.GetRound(), resumedFence: as.GetResumes(),
-			keepAdvice: as.GetKeep().AsDuration(), secondRun: as.GetSecondRun(), publishState: newPublishState(as.GetPublished()),
+			steps: as.GetSteps(), waits: as.GetWaits(), stepKeyRound: as.GetRound(), resumedFence: as.GetResumes(),
+			advisedKeepTime: as.GetKeep().AsDuration(), secondRun: as.GetSecondRun(), publishState: newPublishState(as.GetPublished()),
 		})
 		as.Steps, as.Waits = nil, nil
 	}
@@ -233,7 +233,7 @@ func (t *attemptTable) applyOutcomes(in []*taskraftv1.OutcomeReply, settled []Se
 			continue
 		}
 		delete(t.held, a.task.Fence)
-		t.heldHash ^= splitmix64(a.task.Fence)
+		t.heldFencesHash ^= splitmix64(a.task.Fence)
 		t.reportBytes -= a.size()
 		if o := a.out.Load(); o != nil {
 			t.output.retain(o)
@@ -331,7 +331,7 @@ func (t *attemptTable) swapOutbox(spare []*attempt) []*attempt {
 func (t *attemptTable) heldSummary() (count int, hash uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return len(t.held), t.heldHash
+	return len(t.held), t.heldFencesHash
 }
 
 // failLargestReport replaces the largest held report with a permanent failure that quotes cause. It

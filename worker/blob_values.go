@@ -101,7 +101,7 @@ func checkValueSize(ctx context.Context, name string, v Result, maxInline int) (
 // reference.
 func (h *history) uploadStepIfLarge(ctx context.Context, step *taskraftv1.StepDone) error {
 	size := len(step.GetResult())
-	if size <= maxInlineStepBytes && (size <= largeHistoryMaxInlineBytes || !h.mustSaveInlineSpace(ctx)) {
+	if size <= maxInlineStepBytes && (size <= largeHistoryMaxInlineBytes || !h.needsLowerInlineLimit(ctx)) {
 		return nil
 	}
 	name := fmt.Sprintf("result of step %q", step.GetName())
@@ -113,9 +113,9 @@ func (h *history) uploadStepIfLarge(ctx context.Context, step *taskraftv1.StepDo
 	return err
 }
 
-// mustSaveInlineSpace reports whether the history is so large that medium-sized step results should
+// needsLowerInlineLimit reports whether the history is so large that medium-sized step results should
 // be blobs too. See largeHistoryBytes.
-func (h *history) mustSaveInlineSpace(ctx context.Context) bool {
+func (h *history) needsLowerInlineLimit(ctx context.Context) bool {
 	h.mu.Lock()
 	bytes := h.size.bytes
 	h.mu.Unlock()

@@ -47,7 +47,7 @@ type pushExecutor struct {
 	cluster         string    // id of the cluster that the worker serves
 	rejectedCluster string    // id of the last other cluster that called, to log it only once
 	term            uint64    // the highest leader term seen from cluster
-	lastCall        time.Time // when a leader last called
+	lastLeaderCall  time.Time // when a leader last called
 	announcedBlobs  bool      // whether the last Describe announced support for blobs
 	reportedState   slotState // what the leader has been told since the last Describe
 
@@ -104,7 +104,7 @@ func (e *pushExecutor) stop(server *grpc.Server) {
 func (e *pushExecutor) expectsCall() bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	return time.Since(e.lastCall) < leaderCallWindow
+	return time.Since(e.lastLeaderCall) < leaderCallWindow
 }
 
 // checkCaller rejects calls from another cluster or a deposed leader, and calls that are meant for
@@ -124,7 +124,7 @@ func (e *pushExecutor) checkCaller(from *taskraftv1.Caller, bootID string) error
 	if from.GetTerm() > e.term {
 		e.w.log.Info("called by a new leader", "worker", e.w.cfg.ID, "term", from.GetTerm())
 	}
-	e.term, e.lastCall = from.GetTerm(), time.Now()
+	e.term, e.lastLeaderCall = from.GetTerm(), time.Now()
 	return nil
 }
 
@@ -135,7 +135,7 @@ func (e *pushExecutor) Describe(_ context.Context, req *taskraftv1.DescribeReque
 		return nil, err
 	}
 	e.mu.Lock()
-	e.reportedState = slotState{stuckChanges: e.w.table.slotState().stuckChanges}
+	e.reportedState = slotState{stuckSlotChanges: e.w.table.slotState().stuckSlotChanges}
 	blobs := e.w.canReachMasters()
 	e.announcedBlobs = blobs
 	e.mu.Unlock()
@@ -228,7 +228,7 @@ func (e *pushExecutor) Check(ctx context.Context, req *taskraftv1.CheckRequest) 
 		return &taskraftv1.CheckResponse{Draining: true, Goodbye: true}, nil
 	case blobs != e.w.canReachMasters():
 		return nil, status.Error(codes.Aborted, "the worker can now download blobs: attach again")
-	case current.stuckChanges != reported.stuckChanges || (!current.unavailable && (reported.unavailable || current.repairedCount != reported.repairedCount)):
+	case current.stuckSlotChanges != reported.stuckSlotChanges || (!current.unavailable && (reported.unavailable || current.repairedCount != reported.repairedCount)):
 		return nil, status.Error(codes.Aborted, "the state of the slots has changed: attach again")
 	}
 	e.mu.Lock()

@@ -127,7 +127,7 @@ func (w *worker) run(ctx context.Context) error {
 	}
 	workerCtx, stop := context.WithCancel(context.WithoutCancel(ctx))
 	recorder := &stepRecorder{w: w, workerCtx: workerCtx, masters: f}
-	w.table = newAttemptTable(context.WithValue(workerCtx, recorderKey{}, recorder), cfg.ID, cfg.Slots, w.execute)
+	w.table = newAttemptTable(context.WithValue(workerCtx, stepRecorderKey{}, recorder), cfg.ID, cfg.Slots, w.execute)
 	awaitUploads := w.table.output.startUploads(workerCtx, w.writeOutput)
 	w.kept.maxCount = max(cfg.MaxKept, 0)
 	w.kept.maxBytes = max(cfg.MaxKeptBytes, 0)
@@ -146,7 +146,7 @@ func (w *worker) run(ctx context.Context) error {
 
 	connect := w.runStreams
 	if cfg.Push != nil {
-		w.table.pushMode, w.table.output.streamless = true, true
+		w.table.pushMode, w.table.output.hasNoStream = true, true
 		w.executor = &pushExecutor{w: w, goodbyeSent: make(chan struct{})}
 		connect = w.servePush
 	}

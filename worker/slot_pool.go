@@ -87,7 +87,7 @@ func (t *attemptTable) runAttempt(p *slotPool, a *attempt) {
 		}
 		p.busy--
 		t.returnOwedSlot(p)
-		if !a.lentToKept {
+		if !a.usedByKeptHandler {
 			a.task.Payload = nil
 		}
 		if a.stage == stageRunning { // otherwise the attempt has already been released

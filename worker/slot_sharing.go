@@ -30,10 +30,10 @@ type slotBalancer struct {
 	tables []*attemptTable
 	spare  int // slots that tables have returned, for tables[turn]
 
-	wakeup       chan struct{} // signalled when a table is full or has returned slots
-	turn         int
-	lastRotation time.Time
-	lastReclaim  time.Time
+	wakeup         chan struct{} // signalled when a table is full or has returned slots
+	recipientIndex int
+	lastRotation   time.Time
+	lastReclaim    time.Time
 }
 
 func newSlotBalancer(slots, clusterCount int) *slotBalancer {
@@ -115,7 +115,7 @@ func (b *slotBalancer) rebalance(now time.Time) time.Duration {
 	b.spare = 0
 	b.mu.Unlock()
 	if spare > 0 {
-		b.tables[b.turn].grantSlots(spare)
+		b.tables[b.recipientIndex].grantSlots(spare)
 		b.lastRotation = now
 		return slotRotationInterval
 	}
@@ -137,7 +137,7 @@ func (b *slotBalancer) rebalance(now time.Time) time.Duration {
 		if remaining := slotRotationInterval - now.Sub(b.lastRotation); remaining > 0 {
 			return remaining
 		}
-		b.turn, b.lastRotation = (b.turn+1)%b.clusterCount, now
+		b.recipientIndex, b.lastRotation = (b.recipientIndex+1)%b.clusterCount, now
 	}
 	b.spreadFreeSlots(free, sum)
 	return slotRotationInterval
@@ -147,7 +147,7 @@ func (b *slotBalancer) rebalance(now time.Time) time.Duration {
 // the tables from index turn on, one slot each.
 func (b *slotBalancer) spreadFreeSlots(free []int, sum int) {
 	target := func(i int) int {
-		if (i-b.turn+b.clusterCount)%b.clusterCount < sum%b.clusterCount {
+		if (i-b.recipientIndex+b.clusterCount)%b.clusterCount < sum%b.clusterCount {
 			return sum/b.clusterCount + 1
 		}
 		return sum / b.clusterCount
@@ -182,9 +182,9 @@ func (b *slotBalancer) reclaim(now time.Time) time.Duration {
 		}
 	}
 	for i := 1; i <= b.clusterCount; i++ {
-		next := (b.turn + i) % b.clusterCount
+		next := (b.recipientIndex + i) % b.clusterCount
 		if slots, _ := b.tables[next].sampleSlots(); slots < fairShare {
-			b.turn = next
+			b.recipientIndex = next
 			b.tables[largest].setOwedSlots(max(min(slots, fairShare-slots, largestSlots-fairShare), 1))
 			return slotReclaimInterval
 		}

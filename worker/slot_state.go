@@ -17,15 +17,15 @@ func (t *attemptTable) announceSlotState() {
 
 // slotState is the state of the slots that the worker tells the masters in addition to its reports.
 type slotState struct {
-	unavailable   bool   // the worker takes no tasks, because it is draining or paused
-	stuckChanges  uint64 // number of changes to the set of stuck slots
-	withheld      int    // number of slots that currently belong to other clusters
-	repairedCount uint64 // see repairChecks.repairedCount
+	unavailable      bool   // the worker takes no tasks, because it is draining or paused
+	stuckSlotChanges uint64 // number of changes to the set of stuck slots
+	withheld         int    // number of slots that currently belong to other clusters
+	repairedCount    uint64 // see repairChecks.repairedCount
 }
 
 // slotStateLocked returns the state of the slots. The caller must hold t.mu.
 func (t *attemptTable) slotStateLocked() slotState {
-	return slotState{t.draining || t.paused, t.stuckChanges, t.withheldSlots(), t.repairs.repairedCount}
+	return slotState{t.draining || t.paused, t.stuckSlotChanges, t.withheldSlots(), t.repairs.repairedCount}
 }
 
 func (t *attemptTable) slotState() slotState {

@@ -94,7 +94,7 @@ func (t *attemptTable) onStuckChange(a *attempt, delta int) {
 		t.broadcastPool.slots += delta
 		t.wakeOne(&t.broadcastPool)
 	} else {
-		t.stuckChanges++
+		t.stuckSlotChanges++
 	}
 	t.announceSlotState()
 }

@@ -66,7 +66,7 @@ func (s *stream) sendSlotState(extra *taskraftv1.WorkerMessage) bool {
 	}
 	previous := s.reportedState
 	s.reportedState = state
-	if state.stuckChanges != previous.stuckChanges {
+	if state.stuckSlotChanges != previous.stuckSlotChanges {
 		extra.Stuck = &taskraftv1.StuckSlots{Fences: s.w.table.stuckFences()}
 	}
 	if state.withheld != previous.withheld {

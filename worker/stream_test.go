@@ -292,8 +292,8 @@ func TestPendingReportsAreBounded(t *testing.T) {
 	if kept >= maxPendingReportBytes/size+1 || kept < maxPendingReportBytes/size-1 || kept+dropped != tasks {
 		t.Fatalf("%d results kept, %d handed back", kept, dropped)
 	}
-	if got := tb.applyMessage(m, nil); len(got) != tasks || tb.reportBytes != 0 || tb.heldHash != 0 || len(tb.held) != 0 {
-		t.Fatalf("%d settled; left: %d bytes, hash %x, %d held", len(got), tb.reportBytes, tb.heldHash, len(tb.held))
+	if got := tb.applyMessage(m, nil); len(got) != tasks || tb.reportBytes != 0 || tb.heldFencesHash != 0 || len(tb.held) != 0 {
+		t.Fatalf("%d settled; left: %d bytes, hash %x, %d held", len(got), tb.reportBytes, tb.heldFencesHash, len(tb.held))
 	}
 	tb.close(true)
 }

@@ -53,7 +53,7 @@ func (a *attempt) isLast() bool {
 	if a.task.MaxAttempts == 0 {
 		return false
 	}
-	if a.progressed.Load() {
+	if a.failureCountReset.Load() {
 		return a.task.MaxAttempts == 1
 	}
 	return a.task.Failures+1 >= a.task.MaxAttempts

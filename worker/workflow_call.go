@@ -94,7 +94,7 @@ func startCalls(ctx context.Context, name string, parks []*taskraftv1.Park) []*F
 		err = h.claimCalls(parks)
 	}
 	for i := 0; i < len(parks) && err == nil; i++ {
-		err = h.checkClaimedCall(ctx, parks[i], inputs[i])
+		err = h.checkCallAgainstHistory(ctx, parks[i], inputs[i])
 	}
 	if err == nil {
 		err = h.queueWaits(ctx, name, parks...)
@@ -140,9 +140,9 @@ func prepareCall(ctx context.Context, p *taskraftv1.Park) (err error) {
 	return checkStepName(p.GetName())
 }
 
-// checkClaimedCall runs the checks that depend on the recorded call, and therefore need the name
+// checkCallAgainstHistory runs the checks that depend on the recorded call, and therefore need the name
 // that claimCalls has assigned.
-func (h *history) checkClaimedCall(ctx context.Context, p *taskraftv1.Park, input []byte) error {
+func (h *history) checkCallAgainstHistory(ctx context.Context, p *taskraftv1.Park, input []byte) error {
 	if err := h.checkInput(ctx, p, input); err != nil {
 		return err
 	}

@@ -17,24 +17,24 @@ import (
 // maxCallsInWarning limits how many calls the warning about unawaited child tasks lists.
 const maxCallsInWarning = 5
 
-// callChecks is the part of a history that detects child tasks whose inputs are mixed up in a
+// childTaskChecks is the part of a history that detects child tasks whose inputs are mixed up in a
 // replay, and child tasks that the handler never waits for. It is guarded by history.mu.
-type callChecks struct {
-	inputDigests map[string]uint64 // by call name: the digest of the input that started the call
-	displaced    map[displacedInput]changedCall
-	unawaited    map[string]bool // unfinished calls that the handler has neither waited for nor cancelled
+type childTaskChecks struct {
+	inputDigests  map[string]uint64 // by call name: the digest of the input that started the call
+	changedInputs map[recordedInputKey]changedInputCall
+	unawaited     map[string]bool // unfinished calls that the handler has neither waited for nor cancelled
 }
 
-// displacedInput identifies the recorded input of a call to which this run has passed a different
+// recordedInputKey identifies the recorded input of a call to which this run has passed a different
 // input.
-type displacedInput struct {
+type recordedInputKey struct {
 	stem   string // nameStem of the call's name
 	digest uint64
 }
 
-// changedCall is a call whose input differs from the recorded input. It still gets the result of
+// changedInputCall is a call whose input differs from the recorded input. It still gets the result of
 // the recorded input.
-type changedCall struct {
+type changedInputCall struct {
 	name          string
 	contentDigest uint64 // unorderedDigest of the current input
 }
@@ -86,15 +86,15 @@ func (h *history) compareInput(p *taskraftv1.Park, input []byte) (warn bool, err
 		return false, nil
 	}
 	if recorded != 0 {
-		warn = len(h.displaced) == 0
-		mapPut(&h.displaced, displacedInput{nameStem(name), recorded}, changedCall{name, unorderedDigest(input)})
+		warn = len(h.changedInputs) == 0
+		mapPut(&h.changedInputs, recordedInputKey{nameStem(name), recorded}, changedInputCall{name, unorderedDigest(input)})
 		return warn, nil
 	}
 	done, _ := h.find(parkID(p))
 	if _, open := h.openWaits[parkID(p)]; open || done != nil { // the call was started without a digest
 		return false, nil
 	}
-	first, repeated := h.displaced[displacedInput{nameStem(name), digest}]
+	first, repeated := h.changedInputs[recordedInputKey{nameStem(name), digest}]
 	if repeated && first.contentDigest != unorderedDigest(input) {
 		h.mismatchErr = Permanent(fmt.Errorf("this replay passes call %q the input that is recorded for call %q: "+
 			"name calls after their items instead of their positions, or fix the order in a step", name, first.name))

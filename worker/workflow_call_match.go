@@ -13,16 +13,16 @@ import (
 // different name than the recorded one. Such a call swaps names with the call that is recorded with
 // its input. A swap neither adds nor removes a name, so no input runs twice.
 
-// callMatches is the part of a history that finds recorded calls by their inputs. It is guarded by history.mu.
-type callMatches struct {
-	recordedNames map[string]string // maps the handler's name for a swapped call to its name in the history
-	handlerNames  map[string]string // the inverse of recordedNames
-	siblings      map[siblingKey][]string
+// childTaskMatcher is the part of a history that finds recorded calls by their inputs. It is guarded by history.mu.
+type childTaskMatcher struct {
+	toHistoryName map[string]string // maps the handler's name for a swapped call to its name in the history
+	toHandlerName map[string]string // the inverse of toHistoryName
+	loopCalls     map[loopCallKey][]string
 }
 
-// siblingKey identifies the recorded calls that have the same input, were started at the same time,
+// loopCallKey identifies the recorded calls that have the same input, were started at the same time,
 // and have names that differ only in their digits.
-type siblingKey struct {
+type loopCallKey struct {
 	stem      string
 	startTime int64 // Unix time in nanoseconds; 0 if this attempt has started the calls
 	digest    uint64
@@ -43,7 +43,7 @@ func (h *history) claimCalls(calls []*taskraftv1.Park) error {
 	if len(calls) > 0 && calls[0].GetGroup() != "" {
 		h.matchFanOut(calls)
 	} else if len(calls) > 0 {
-		h.matchSibling(calls[0])
+		h.matchLoopCall(calls[0])
 	}
 	for _, p := range calls {
 		p.Name = h.recordedName(p.GetName())
@@ -54,17 +54,17 @@ func (h *history) claimCalls(calls []*taskraftv1.Park) error {
 	return nil
 }
 
-func (h *history) recordedName(name string) string { return cmp.Or(h.recordedNames[name], name) }
+func (h *history) recordedName(name string) string { return cmp.Or(h.toHistoryName[name], name) }
 
 // swapNames maps the handler's call name to recorded, which must be unclaimed. The call that was
 // mapped to recorded gets the history name that name had before.
 func (h *history) swapNames(name, recorded string) {
-	owner := cmp.Or(h.handlerNames[recorded], recorded)
+	owner := cmp.Or(h.toHandlerName[recorded], recorded)
 	vacated := h.recordedName(name)
-	mapPut(&h.recordedNames, owner, vacated)
-	mapPut(&h.handlerNames, vacated, owner)
-	mapPut(&h.recordedNames, name, recorded)
-	mapPut(&h.handlerNames, recorded, name)
+	mapPut(&h.toHistoryName, owner, vacated)
+	mapPut(&h.toHandlerName, vacated, owner)
+	mapPut(&h.toHistoryName, name, recorded)
+	mapPut(&h.toHandlerName, recorded, name)
 }
 
 // matchFanOut matches each input that has changed its position in a fan-out with the call that is
@@ -99,21 +99,21 @@ func (h *history) matchFanOut(calls []*taskraftv1.Park) {
 	}
 }
 
-// matchSibling matches a single call whose input has changed with a call that is recorded with that
+// matchLoopCall matches a single call whose input has changed with a call that is recorded with that
 // input. It ignores calls that were started at a different time, because in a sequential loop a
 // timestamp in an input can have advanced to the timestamp of a later call.
-func (h *history) matchSibling(p *taskraftv1.Park) {
+func (h *history) matchLoopCall(p *taskraftv1.Park) {
 	own := h.recordedName(p.GetName())
 	if digest := h.inputDigests[own]; digest == 0 || digest == p.GetInputDigest() || h.claimed[callID(own)] {
 		return
 	}
-	if h.siblings == nil {
-		h.indexSiblings()
+	if h.loopCalls == nil {
+		h.indexLoopCalls()
 	}
-	key := h.makeSiblingKey(own, p.GetInputDigest())
-	for len(h.siblings[key]) > 0 {
-		name := h.siblings[key][0]
-		h.siblings[key] = h.siblings[key][1:]
+	key := h.makeLoopCallKey(own, p.GetInputDigest())
+	for len(h.loopCalls[key]) > 0 {
+		name := h.loopCalls[key][0]
+		h.loopCalls[key] = h.loopCalls[key][1:]
 		if !h.claimed[callID(name)] {
 			h.swapNames(p.GetName(), name)
 			return
@@ -121,21 +121,21 @@ func (h *history) matchSibling(p *taskraftv1.Park) {
 	}
 }
 
-func (h *history) indexSiblings() {
-	h.siblings = make(map[siblingKey][]string)
+func (h *history) indexLoopCalls() {
+	h.loopCalls = make(map[loopCallKey][]string)
 	for name, digest := range h.inputDigests {
-		key := h.makeSiblingKey(name, digest)
-		h.siblings[key] = append(h.siblings[key], name)
+		key := h.makeLoopCallKey(name, digest)
+		h.loopCalls[key] = append(h.loopCalls[key], name)
 	}
-	for _, names := range h.siblings {
+	for _, names := range h.loopCalls {
 		slices.Sort(names) // makes the matching independent of map order
 	}
 }
 
-func (h *history) makeSiblingKey(name string, digest uint64) siblingKey {
+func (h *history) makeLoopCallKey(name string, digest uint64) loopCallKey {
 	since := h.openWaits[callID(name)].GetSince()
 	if done, _ := h.find(callID(name)); done != nil {
 		since = done.GetSince()
 	}
-	return siblingKey{stem: nameStem(name), startTime: since.AsTime().UnixNano(), digest: digest}
+	return loopCallKey{stem: nameStem(name), startTime: since.AsTime().UnixNano(), digest: digest}
 }

@@ -63,7 +63,7 @@ func isPackageOnStack() bool {
 // contextWatchFrom returns the contextWatch of the handler that owns ctx.
 func contextWatchFrom(ctx context.Context) *contextWatch {
 	if k := keptHandlerFrom(ctx); k != nil {
-		return &k.watch
+		return &k.ctxWatch
 	}
 	return &attemptFrom(ctx).ctx.watch
 }

@@ -37,7 +37,7 @@ func (e *parkError) Is(target error) bool {
 	if h := e.dropped; h != nil && target == ErrParked {
 		h.mu.Lock()
 		defer h.mu.Unlock()
-		h.allowBranch(currentGoroutine())
+		h.allowGoroutine(currentGoroutine())
 	}
 	return false
 }
@@ -59,14 +59,14 @@ func isRecordedFailure(err error) bool {
 	return isCallError || isStepError || errors.Is(err, ErrNotInTime)
 }
 
-// branchState records how one goroutine of a dropped handler has encountered ErrParked.
-type branchState uint8
+// goroutineState records how one goroutine of a dropped handler has encountered ErrParked.
+type goroutineState uint8
 
 const (
 	// it may have been busy outside steps, or have received ErrParked from another goroutine
-	branchUnknown branchState = iota
-	branchParked              // a step or wait has returned ErrParked to it
-	branchAllowed             // it has checked for ErrParked with errors.Is, and may continue
+	goroutineUnknown goroutineState = iota
+	goroutineParked                 // a step or wait has returned ErrParked to it
+	goroutineAllowed                // it has checked for ErrParked with errors.Is, and may continue
 )
 
 // dropState is the part of a history that tracks a dropped handler. A handler is dropped when it is
@@ -74,20 +74,20 @@ const (
 // be suspended. dropState is guarded by history.mu.
 type dropState struct {
 	dropped           bool
-	branches          map[goroutineID]branchState
-	allowAll          bool              // branches in the state branchUnknown may continue too
+	goroutineStates   map[goroutineID]goroutineState
+	allowAll          bool              // branches in the state goroutineUnknown may continue too
 	parkedContexts    []context.Context // contexts of the waits that have returned ErrParked
-	firstRejectedStep string            // the first step that admitStep did not start
+	firstRejectedStep string            // the first step that checkMayRunStep did not start
 	overdueTimer      *time.Timer       // calls warnIfOverdue
 
-	idleBeforeDrop time.Duration // how long the handler had been idle when it was dropped
-	quietSince     time.Time     // time of the drop, or the end of a step that was running then
-	hasLateBranch  bool          // an unknown branch still had work to do after the drop
-	maxLag         time.Duration // the longest delay from quietSince until a late branch appeared
-	hasLateFailure bool          // a late branch has received a recorded failure
-	// onLate is nil until the handler has returned. It is called if a goroutine that outlives the
+	idleBeforeDrop          time.Duration // how long the handler had been idle when it was dropped
+	quietSince              time.Time     // time of the drop, or the end of a step that was running then
+	hasLateGoroutine        bool          // an unknown branch still had work to do after the drop
+	maxLag                  time.Duration // the longest delay from quietSince until a late branch appeared
+	lateGoroutineSawFailure bool          // a late branch has received a recorded failure
+	// onLateGoroutine is nil until the handler has returned. It is called if a goroutine that outlives the
 	// handler becomes the first late branch.
-	onLate func()
+	onLateGoroutine func()
 }
 
 // drop makes all current and future waits return ErrParked. The caller must hold h.mu.
@@ -100,59 +100,59 @@ func (h *history) drop() {
 	if h.busyCount == 0 {
 		h.idleBeforeDrop = time.Since(h.lastActive)
 	}
-	h.allowAll = len(h.hiddenErrors) > 0 || (h.plan.failing && h.sawFailure) // the handler has a real error to handle
+	h.allowAll = len(h.maskedStepErrors) > 0 || (h.plan.hadConcurrentFailure && h.sawFailure) // the handler has a real error to handle
 	h.wakeAll()
 	if h.idleTimer != nil {
 		h.idleTimer.Stop()
 	}
 }
 
-// allowBranch lets a goroutine of a dropped handler continue. Allowing the root goroutine also
+// allowGoroutine lets a goroutine of a dropped handler continue. Allowing the root goroutine also
 // allows all unknown branches. The caller must hold h.mu.
-func (h *history) allowBranch(caller goroutineID) {
+func (h *history) allowGoroutine(caller goroutineID) {
 	if h.dropped {
-		mapPut(&h.branches, caller, branchAllowed)
+		mapPut(&h.goroutineStates, caller, goroutineAllowed)
 		h.allowAll = h.allowAll || caller == rootGoroutine
 	}
 }
 
-// parkBranch marks the calling goroutine of a dropped handler as parked, and returns the error for
+// parkGoroutine marks the calling goroutine of a dropped handler as parked, and returns the error for
 // its wait. The caller must hold h.mu.
-func (h *history) parkBranch(ctx context.Context, caller goroutineID, name string) error {
-	mapPut(&h.branches, caller, branchParked)
+func (h *history) parkGoroutine(ctx context.Context, caller goroutineID, name string) error {
+	mapPut(&h.goroutineStates, caller, goroutineParked)
 	h.parkedContexts = append(h.parkedContexts, ctx)
-	if h.concurrent && h.overdueTimer == nil && h.onLate == nil {
+	if h.concurrent && h.overdueTimer == nil && h.onLateGoroutine == nil {
 		h.overdueTimer = time.AfterFunc(overdueWarningDelay, func() { h.warnIfOverdue(ctx, name) })
 	}
 	return &parkError{name: name, dropped: h}
 }
 
-// admit decides whether the calling goroutine may start a step or a wait. It returns ErrParked if
+// checkMayStart decides whether the calling goroutine may start a step or a wait. It returns ErrParked if
 // the handler is dropped and the goroutine is not allowed to continue. The caller must hold h.mu.
-func (h *history) admit(ctx context.Context, name string) error {
+func (h *history) checkMayStart(ctx context.Context, name string) error {
 	if !h.dropped {
 		return nil
 	}
 	caller := currentGoroutine()
-	state := h.branches[caller]
-	if state == branchParked {
-		return h.parkBranch(ctx, caller, name)
+	state := h.goroutineStates[caller]
+	if state == goroutineParked {
+		return h.parkGoroutine(ctx, caller, name)
 	}
 	op := operationFrom(ctx)
 	inRunningStep := op != nil && op.running && !op.hasWaited
-	if (state == branchAllowed || h.allowAll || inRunningStep) && h.kept.hasAttempt() && h.onLate == nil {
+	if (state == goroutineAllowed || h.allowAll || inRunningStep) && h.kept.hasAttempt() && h.onLateGoroutine == nil {
 		return nil
 	}
-	h.recordLateBranch()
-	return h.parkBranch(ctx, caller, name)
+	h.recordLateGoroutine()
+	return h.parkGoroutine(ctx, caller, name)
 }
 
-// admitStep is like admit, but decides whether a step's function may be called. It acquires h.mu.
-func (h *history) admitStep(ctx context.Context, name string) error {
+// checkMayRunStep is like admit, but decides whether a step's function may be called. It acquires h.mu.
+func (h *history) checkMayRunStep(ctx context.Context, name string) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	op := operationFrom(ctx)
-	err := h.admit(op.outer.innerContext(ctx), name)
+	err := h.checkMayStart(op.outer.innerContext(ctx), name)
 	op.running = err == nil
 	if err != nil && h.firstRejectedStep == "" {
 		h.firstRejectedStep = name
@@ -160,13 +160,13 @@ func (h *history) admitStep(ctx context.Context, name string) error {
 	return err
 }
 
-// recordLateBranch records that a goroutine still had work to do after the drop, and how late it
+// recordLateGoroutine records that a goroutine still had work to do after the drop, and how late it
 // was. The caller must hold h.mu.
-func (h *history) recordLateBranch() {
-	if h.onLate != nil && !h.hasLateBranch {
-		h.onLate()
+func (h *history) recordLateGoroutine() {
+	if h.onLateGoroutine != nil && !h.hasLateGoroutine {
+		h.onLateGoroutine()
 	}
-	h.hasLateBranch = true
+	h.hasLateGoroutine = true
 	h.maxLag = max(h.maxLag, time.Since(h.quietSince))
 }
 
@@ -175,8 +175,8 @@ func (h *history) recordLateBranch() {
 func (h *history) recordBackgroundWork() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.onLate != nil {
-		h.recordLateBranch()
+	if h.onLateGoroutine != nil {
+		h.recordLateGoroutine()
 	}
 }
 
@@ -184,7 +184,7 @@ func (h *history) recordBackgroundWork() {
 // still occupies its slot.
 func (h *history) warnIfOverdue(ctx context.Context, wait string) {
 	h.mu.Lock()
-	overdue := h.busyCount == 0 && !h.allowAll && h.onLate == nil
+	overdue := h.busyCount == 0 && !h.allowAll && h.onLateGoroutine == nil
 	h.mu.Unlock()
 	if overdue {
 		fmt.Fprintf(Output(ctx, Stderr), "the wait %q returned ErrParked %v ago, but the task cannot be suspended until its handler returns: "+
@@ -192,10 +192,10 @@ func (h *history) warnIfOverdue(ctx context.Context, wait string) {
 	}
 }
 
-// meansSuspension reports whether the handler's return value err, which may be nil, is only a
+// returnedDueToSuspension reports whether the handler's return value err, which may be nil, is only a
 // consequence of ErrParked. The caller must hold h.mu.
-func (h *history) meansSuspension(err error) bool {
-	if h.branches[rootGoroutine] == branchParked && (!h.concurrent || err == nil) {
+func (h *history) returnedDueToSuspension(err error) bool {
+	if h.goroutineStates[rootGoroutine] == goroutineParked && (!h.concurrent || err == nil) {
 		return true
 	}
 	if errors.Is(err, context.Canceled) && !isRecordedFailure(err) && h.wasCancelledByPark() {

@@ -24,12 +24,12 @@ func (r *stepRecorder) callLeader(ctx context.Context, call leaderconn.Call) err
 }
 
 func (r *stepRecorder) hasWorkflows(ctx context.Context) (bool, error) {
-	return r.hasLevel(ctx, feature.Workflows)
+	return r.hasFeatureLevel(ctx, feature.Workflows)
 }
 
-// hasLevel reports whether the cluster has reached a feature level. Levels are never lowered, so
-// hasLevel queries the masters only if the cached level is too low.
-func (r *stepRecorder) hasLevel(ctx context.Context, level uint32) (bool, error) {
+// hasFeatureLevel reports whether the cluster has reached a feature level. Levels are never lowered, so
+// hasFeatureLevel queries the masters only if the cached level is too low.
+func (r *stepRecorder) hasFeatureLevel(ctx context.Context, level uint32) (bool, error) {
 	if r.level.Load() >= level {
 		return true, nil
 	}
@@ -51,11 +51,11 @@ func (r *stepRecorder) fetchLevel(ctx context.Context, conn grpc.ClientConnInter
 // features, where a level that is too low is harmless.
 func (r *stepRecorder) recentLevel() uint32 {
 	const maxAge, timeout = 5 * time.Second, 3 * time.Second
-	if at := r.levelFetchTime.Load(); r.level.Load() < feature.HandlerReports && (at == nil || time.Since(*at) > maxAge) {
+	if at := r.featureLevelFetchTime.Load(); r.level.Load() < feature.HandlerReports && (at == nil || time.Since(*at) > maxAge) {
 		ctx, cancel := context.WithTimeout(r.workerCtx, timeout)
 		defer cancel()
 		_ = r.masters.Do(ctx, r.fetchLevel) // errors are ignored, because a suspension must not wait for the masters
-		r.levelFetchTime.Store(new(time.Now()))
+		r.featureLevelFetchTime.Store(new(time.Now()))
 	}
 	return r.level.Load()
 }
@@ -70,7 +70,7 @@ func requireLevel(ctx context.Context, level uint32, what string) error {
 	if attemptFrom(ctx) == nil {
 		return errNoHandler
 	}
-	ok, err := recorderFrom(ctx).hasLevel(ctx, level)
+	ok, err := recorderFrom(ctx).hasFeatureLevel(ctx, level)
 	if err == nil && !ok {
 		err = Permanent(fmt.Errorf("%s needs feature level %d: upgrade the masters and run taskraft cluster finalize", what, level))
 	}

@@ -22,7 +22,7 @@ type Future[T any] struct {
 type Waitable interface {
 	// Cancel abandons the wait. See [Future.Cancel].
 	Cancel()
-	waitParts() ([]*futurePart, error)
+	partsOrError() ([]*futurePart, error)
 }
 
 // futurePart is a single wait within a Future. It is guarded by history.mu.
@@ -52,7 +52,7 @@ func (h *history) newFuture(p *taskraftv1.Park) *Future[*taskraftv1.Step] {
 	}}
 }
 
-func (f *Future[T]) waitParts() ([]*futurePart, error) { return f.parts, f.err }
+func (f *Future[T]) partsOrError() ([]*futurePart, error) { return f.parts, f.err }
 
 // Get returns the result of the wait. If the wait has not finished, Get either blocks or returns
 // [ErrParked], which the handler must return. Get can be called repeatedly.

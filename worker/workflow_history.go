@@ -36,16 +36,16 @@ func (id stepID) toPark() *taskraftv1.Park {
 type history struct {
 	steps []*taskraftv1.Step     // recorded by earlier attempts
 	waits []*taskraftv1.StepWait // started by earlier attempts, and still open
-	// round counts the task's restarts and its retries from a step.
-	round uint32
+	// stepKeyRound counts the task's restarts and its retries from a step.
+	stepKeyRound uint32
 
 	// kept is nil unless the handler can outlive its attempt. Each further attempt of a kept
 	// handler extends the history, with mu held and while no operation is running.
-	kept         *keptHandler
-	keepAdvice   time.Duration // how long the masters advise keeping the handler
-	secondRun    bool          // the masters marked the attempt as a second run, and the history has not grown since
-	plan         rerunPlan
-	resumedFence uint64 // fence of the attempt whose history this one continues; 0 if this history is complete
+	kept            *keptHandler
+	advisedKeepTime time.Duration // how long the masters advise keeping the handler
+	secondRun       bool          // the masters marked the attempt as a second run, and the history has not grown since
+	plan            rerunPlan
+	resumedFence    uint64 // fence of the attempt whose history this one continues; 0 if this history is complete
 
 	indexOnce       sync.Once
 	positions       map[stepID]int    // index of each step in steps
@@ -73,15 +73,15 @@ type history struct {
 	unrecordedFailures []string           // names of the steps without a policy whose last try has failed
 	compensationNames  map[string]int     // by compensation name: how many steps and compensations use it
 	lastRecordedName   string             // name of the latest step that this handler has recorded
-	claimWakeup        chan struct{}      // closed when an id is claimed; nil if no goroutine is waiting for that
+	stepIDClaimed      chan struct{}      // closed when an id is claimed; nil if no goroutine is waiting for that
 	mismatchErr        error              // set if the handler contradicts its history; see checkStepType
 	waitState
 	markerState
 	activityState
 	dropState
 	deliveryOrder
-	callChecks
-	callMatches
+	childTaskChecks
+	childTaskMatcher
 	publishState
 	stepTries
 }
@@ -140,7 +140,7 @@ func (h *history) merge(steps []*taskraftv1.Step, waits []*taskraftv1.StepWait) 
 		h.steps = append(h.steps, s)
 		if id.kind == taskraftv1.StepKind_STEP_RUN && s.GetSince() == nil { // with Since, it started before a failure
 			if _, retried := h.positions[stepID{kind: taskraftv1.StepKind_STEP_FAILURE, name: id.name}]; !retried {
-				h.lastEffectEnd = len(h.steps)
+				h.positionAfterSuccess = len(h.steps)
 			}
 		}
 		if id.kind == taskraftv1.StepKind_STEP_SIGNAL && s.GetError() == "" {
@@ -162,13 +162,13 @@ func (h *history) merge(steps []*taskraftv1.Step, waits []*taskraftv1.StepWait) 
 	}
 }
 
-// extend adds update, the partial history of a kept handler's next attempt, to h. It returns false
+// mergeNextAttempt adds update, the partial history of a kept handler's next attempt, to h. It returns false
 // if the masters deferred child tasks for lack of capacity, because only a replay starts those
 // again. The caller must hold h.mu.
-func (h *history) extend(update *history) bool {
+func (h *history) mergeNextAttempt(update *history) bool {
 	started, length := h.openWaits, len(h.steps)
 	h.merge(update.steps, update.waits)
-	h.keepAdvice = update.keepAdvice
+	h.advisedKeepTime = update.advisedKeepTime
 	h.secondRun = h.secondRun && len(h.steps) == length
 	h.recorded = nil
 	h.sawFailure = false
@@ -246,9 +246,9 @@ func (h *history) claim(id stepID) error {
 		return Permanent(fmt.Errorf("step %q is used twice in one attempt", id.name))
 	}
 	mapPut(&h.claimed, id, true)
-	if h.claimWakeup != nil {
-		close(h.claimWakeup)
-		h.claimWakeup = nil
+	if h.stepIDClaimed != nil {
+		close(h.stepIDClaimed)
+		h.stepIDClaimed = nil
 	}
 	return nil
 }

@@ -13,11 +13,11 @@ import (
 // Limits of a task's history. The basic limits apply below feature level 4, and the others from
 // that level on.
 const (
-	maxBasicSteps     = 1000
-	maxBasicStepBytes = 1 << 20
-	maxSteps          = 20_000
-	maxStepBytes      = 2 << 20
-	maxStepBlobBytes  = 64 << 20
+	maxStepsBelowLevel4     = 1000
+	maxStepBytesBelowLevel4 = 1 << 20
+	maxSteps                = 20_000
+	maxStepBytes            = 2 << 20
+	maxStepBlobBytes        = 64 << 20
 )
 
 // historySize measures the steps of a history for the history's limits.
@@ -26,8 +26,8 @@ type historySize struct {
 	blobBytes   int // size of the blob results, except those of child tasks
 	resultBytes int // the part of bytes taken by the results of step functions
 
-	earlySignals int // number of signals that arrived before the handler waited for them
-	earlyBytes   int // the part of bytes taken by early signals
+	earlySignalCount int // number of signals that arrived before the handler waited for them
+	earlySignalBytes int // the part of bytes taken by early signals
 }
 
 func (z *historySize) add(s *taskraftv1.Step) {
@@ -43,8 +43,8 @@ func (z *historySize) add(s *taskraftv1.Step) {
 		z.resultBytes += result
 	case taskraftv1.StepKind_STEP_SIGNAL, taskraftv1.StepKind_STEP_REPEATED_SIGNAL:
 		if s.GetError() == "" && s.GetSince() == nil {
-			z.earlySignals++
-			z.earlyBytes += size
+			z.earlySignalCount++
+			z.earlySignalBytes += size
 		}
 	}
 }
@@ -58,10 +58,10 @@ func (z historySize) exceededLimit(count int, level uint32) string {
 	counted := "results"
 	switch {
 	case level < feature.Workflows:
-		maxCount, maxBytes = maxBasicSteps, maxBasicStepBytes
+		maxCount, maxBytes = maxStepsBelowLevel4, maxStepBytesBelowLevel4
 	case level >= feature.LongHistories:
-		count -= z.earlySignals
-		bytes -= z.earlyBytes + z.resultBytes
+		count -= z.earlySignalCount
+		bytes -= z.earlySignalBytes + z.resultBytes
 		// maxStepBytes of inline results are allowed in addition to the blobs, as at lower levels
 		results += max(z.resultBytes-maxStepBytes, 0)
 		counted = "names, errors and signals"
@@ -103,7 +103,7 @@ func checkHistoryLimits(ctx context.Context, name string, count int, size histor
 	if size.exceededLimit(count, r.level.Load()) == "" {
 		return nil
 	}
-	if _, err := r.hasLevel(ctx, feature.LongHistories); err != nil {
+	if _, err := r.hasFeatureLevel(ctx, feature.LongHistories); err != nil {
 		return err
 	}
 	if limit := size.exceededLimit(count, r.level.Load()); limit != "" {

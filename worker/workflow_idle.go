@@ -10,16 +10,16 @@ import (
 // blocked waits. An idle handler is either kept (workflow_kept.go) or dropped (workflow_drop.go).
 
 const (
-	// branchIdleDelay postpones idleness, so that the handler's other goroutines can reach their
+	// concurrentIdleDelay postpones idleness, so that the handler's other goroutines can reach their
 	// next operation.
-	branchIdleDelay = time.Millisecond
-	// failureIdleDelay replaces branchIdleDelay after a failure. It lets a goroutine return that
+	concurrentIdleDelay = time.Millisecond
+	// failureIdleDelay replaces concurrentIdleDelay after a failure. It lets a goroutine return that
 	// failure to an errgroup before another goroutine returns ErrParked, because the group keeps
 	// only its first error.
 	failureIdleDelay = 50 * time.Millisecond
-	// busyIdleDelay is how long waits block while a step is still running. The limit breaks a
+	// runningStepIdleDelay is how long waits block while a step is still running. The limit breaks a
 	// deadlock in which the step needs a lock that a waiting goroutine holds.
-	busyIdleDelay = 10 * time.Second
+	runningStepIdleDelay = 10 * time.Second
 )
 
 // operation is a call by a handler that needs a valid attempt, such as a step or a wait. It is
@@ -49,13 +49,13 @@ type activityState struct {
 	nestedWait bool // the handler has waited inside a step, so only a replay can continue it
 	sawFailure bool // the handler has received a recorded failure in this attempt
 
-	busyCount    int // number of operations that are not blocked
-	blocked      map[*operation]bool
-	wakeup       chan struct{} // closed to wake the blocked operations
-	firstBlocked time.Time
-	lastActive   time.Time // when an operation last started or finished
-	idleAt       time.Time
-	idleTimer    *time.Timer
+	busyCount      int // number of operations that are not blocked
+	blocked        map[*operation]bool
+	wakeup         chan struct{} // closed to wake the blocked operations
+	firstBlockTime time.Time
+	lastActive     time.Time // when an operation last started or finished
+	idleAt         time.Time
+	idleTimer      *time.Timer
 }
 
 // beginOperation starts an operation. If the task of a kept handler is suspended, it blocks until
@@ -113,12 +113,12 @@ func (op *operation) block(ctx context.Context, caller goroutineID) {
 	h.nestedWait = h.nestedWait || op.outer != nil
 	if h.wakeup == nil {
 		h.wakeup = make(chan struct{})
-		h.firstBlocked = time.Now()
+		h.firstBlockTime = time.Now()
 	}
 	wake := h.wakeup
 	handlerCtx := handlerContext(ctx)
 	cancelled := ctx.Done()
-	if ctx.Err() == context.DeadlineExceeded { // a deadline does not finish a wait; see observeDeadline
+	if ctx.Err() == context.DeadlineExceeded { // a deadline does not finish a wait; see handleContextDeadline
 		cancelled = nil
 	}
 	if !h.concurrent {
@@ -170,11 +170,11 @@ func (h *history) checkIdle() {
 	switch {
 	case !h.isBlockedInSlot():
 	case h.busyCount > 0:
-		h.scheduleIdle(busyIdleDelay)
+		h.scheduleIdle(runningStepIdleDelay)
 	case h.concurrent && h.sawFailure:
 		h.scheduleIdle(failureIdleDelay)
 	case h.concurrent:
-		h.scheduleIdle(branchIdleDelay)
+		h.scheduleIdle(concurrentIdleDelay)
 	default:
 		h.idleAt = time.Time{}
 		h.becomeIdle()

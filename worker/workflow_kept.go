@@ -15,10 +15,10 @@ import (
 )
 
 const (
-	// keepTimeoutDivisor limits how long a handler that runs under its own timeout is kept. The
+	// timeoutToKeepTimeRatio limits how long a handler that runs under its own timeout is kept. The
 	// timeout was meant for a single attempt, so the handler is kept only for the timeout divided
 	// by this number.
-	keepTimeoutDivisor = 10
+	timeoutToKeepTimeRatio = 10
 	// unwindTimeout is how long a handler that was dropped between two attempts has to return
 	// before its context is cancelled.
 	unwindTimeout = 10 * time.Second
@@ -34,7 +34,7 @@ type keptHandler struct {
 	level       uint32                  // the cluster's feature level
 	attempt     atomic.Pointer[attempt] // the latest attempt
 	baseCtx     keptContext
-	watch       contextWatch
+	ctxWatch    contextWatch
 	ctx         context.Context
 	cancel      context.CancelCauseFunc
 	startTime   time.Time
@@ -45,7 +45,7 @@ type keptHandler struct {
 	suspended       bool
 	resumeRequested bool      // the masters have been asked to wake the task
 	discarded       bool      // the handler was dropped while it had no attempt
-	keepDeadline    time.Time // see keepTimeoutDivisor; zero means no limit
+	keepDeadline    time.Time // see timeoutToKeepTimeRatio; zero means no limit
 	expiryTimer     *time.Timer
 
 	// Guarded by keptSet.mu.
@@ -54,9 +54,9 @@ type keptHandler struct {
 	protectedUntil time.Time
 }
 
-// runKept starts the handler in its own goroutine, so that it can be kept, and returns the report
+// runAsKeptHandler starts the handler in its own goroutine, so that it can be kept, and returns the report
 // of its first attempt.
-func (w *worker) runKept(a *attempt, h *history) report {
+func (w *worker) runAsKeptHandler(a *attempt, h *history) report {
 	k := &keptHandler{w: w, history: h, startTime: time.Now(), idle: make(chan struct{}, 1), finalReport: make(chan report, 1)}
 	k.level = recorderFrom(&a.ctx).recentLevel()
 	k.attempt.Store(a)
@@ -76,7 +76,7 @@ func (w *worker) runKept(a *attempt, h *history) report {
 
 // serve waits until the handler returns or is suspended, and returns the report of its attempt.
 func (k *keptHandler) serve(a *attempt) report {
-	a.lentToKept = true
+	a.usedByKeptHandler = true
 	for {
 		select {
 		case r := <-k.finalReport:
@@ -96,7 +96,7 @@ func (k *keptHandler) serve(a *attempt) report {
 // keepDuration returns how long the handler should be kept, which is not positive if it should not
 // be kept. The caller must hold history.mu.
 func (k *keptHandler) keepDuration() time.Duration {
-	keep := max(k.history.keepAdvice, k.history.plan.keep)
+	keep := max(k.history.advisedKeepTime, k.history.plan.keepTime)
 	if !k.keepDeadline.IsZero() {
 		keep = min(keep, time.Until(k.keepDeadline))
 	}
@@ -119,9 +119,9 @@ func (k *keptHandler) trySuspend(a *attempt) bool {
 		return false
 	case h.nestedWait || h.callsDeferred: // only a replay can continue the handler
 		return false
-	case h.plan.mayFail || len(h.hiddenErrors)+len(h.unrecordedFailures) > 0: // the handler may need the attempt to report a failure
+	case h.plan.mayFailConcurrently || len(h.maskedStepErrors)+len(h.unrecordedFailures) > 0: // the handler may need the attempt to report a failure
 		return false
-	case h.mismatchErr != nil || slices.ContainsFunc(h.pendingStarts, h.callChangesType):
+	case h.mismatchErr != nil || slices.ContainsFunc(h.pendingStarts, h.callConflictsWithStep):
 		return false
 	case !k.w.kept.add(k, a.payloadSize()+h.size.bytes+h.size.blobBytes+h.childBytes, h.secondRun):
 		return false
@@ -136,16 +136,16 @@ func (k *keptHandler) trySuspend(a *attempt) bool {
 func (k *keptHandler) holdSlot(a *attempt) {
 	h := k.history
 	h.mu.Lock()
-	hold := h.plan.hold
+	hold := h.plan.slotHoldTime
 	if h.stepCount > h.plan.stepCount { // a slow goroutine has reached its next step in time
-		hold -= (lagFactor - 1) * h.plan.lag
+		hold -= (rerunLagMultiplier - 1) * h.plan.lag
 	}
 	if deadline, ok := a.ctx.Deadline(); ok {
-		available := deadline.Sub(h.firstBlocked)
+		available := deadline.Sub(h.firstBlockTime)
 		needed := min(h.plan.lag*3/2, available/10*9)
 		hold = min(hold, max(available/2, needed))
 	}
-	remaining := hold - time.Since(h.firstBlocked)
+	remaining := hold - time.Since(h.firstBlockTime)
 	// false if the handler has been active since the idle signal
 	idle := h.busyCount == 0 && h.isBlockedInSlot() && !time.Now().Before(h.idleAt)
 	if idle && remaining <= 0 {
@@ -180,7 +180,7 @@ func (k *keptHandler) buildSuspension(a *attempt) report {
 	}
 	keep := max(k.keepDuration(), minDelay)
 	if k.level >= feature.HandlerReports {
-		s.Handler = &taskraftv1.SuspendedHandler{Kept: true, ReplayAfter: durationpb.New(keep + secondRunDelay)}
+		s.Handler = &taskraftv1.SuspendedHandler{Kept: true, ReplayAfter: durationpb.New(keep + delayBeforeSecondRun)}
 	} else { // the masters wake the task after keep, and the handler is dropped in that attempt
 		s.Keep = durationpb.New(keep)
 		if k.keepDeadline.IsZero() {
@@ -202,11 +202,11 @@ func (k *keptHandler) resume(a *attempt, update *history) bool {
 	h := k.history
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if update.resumedFence != k.attempt.Load().task.Fence || k.ctx.Err() != nil || !h.extend(update) {
+	if update.resumedFence != k.attempt.Load().task.Fence || k.ctx.Err() != nil || !h.mergeNextAttempt(update) {
 		return false
 	}
-	if time.Since(k.startTime) >= rerunLifetime { // otherwise a loop of short waits would be kept forever, and the code before it would never be replayed
-		h.plan = rerunPlan{failing: h.plan.failing, mayFail: h.plan.mayFail}
+	if time.Since(k.startTime) >= rerunPlanLifetime { // otherwise a loop of short waits would be kept forever, and the code before it would never be replayed
+		h.plan = rerunPlan{hadConcurrentFailure: h.plan.hadConcurrentFailure, mayFailConcurrently: h.plan.mayFailConcurrently}
 	}
 	k.expiryTimer.Stop()
 	k.attempt.Store(a)
@@ -244,12 +244,12 @@ func (k *keptHandler) discard() {
 // reportExit tells the masters whether a discarded handler, which has now returned, needs a second
 // run.
 func (k *keptHandler) reportExit(e handlerExit) {
-	slowBranch := e.rerun != nil && e.rerun.lag > lagTolerance
+	hasSlowGoroutine := e.rerun != nil && e.rerun.lag > lagTolerance
 	switch {
 	case k.ctx.Err() != nil:
-	case slowBranch || (!e.suspend && !k.history.secondRun):
+	case hasSlowGoroutine || (!e.suspend && !k.history.secondRun):
 		k.report(&taskraftv1.HandlerReport{Resume: true})
-	case !e.maybeCutOff:
+	case !e.maybeInterrupted:
 		k.report(&taskraftv1.HandlerReport{Settled: true})
 	}
 }

@@ -72,7 +72,7 @@ func (r *handlerReporter) flush(ctx context.Context) int {
 // discardFinished cancels and discards the kept handlers whose tasks have been cancelled or have
 // passed their deadlines.
 func (r *handlerReporter) discardFinished(ctx context.Context) {
-	for batch := range slices.Chunk(r.w.kept.checkableTasks(), maxHandlerReports) {
+	for batch := range slices.Chunk(r.w.kept.tasksToPoll(), maxHandlerReports) {
 		for _, id := range r.call(ctx, &taskraftv1.ReportHandlersRequest{Kept: batch}).GetGone() {
 			if k := r.w.kept.take(id); k != nil {
 				k.cancel(ErrCancelled)

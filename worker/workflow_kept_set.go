@@ -27,7 +27,7 @@ type keptSet struct {
 
 // add adds a handler of the given size, and returns false if it cannot be kept. The set may exceed
 // its limits afterwards, so the caller must then call evict. A second run may exceed maxCount, and
-// is protected from eviction for secondRunHoldTime.
+// is protected from eviction for secondRunInSlotWaitTime.
 func (s *keptSet) add(k *keptHandler, bytes int, secondRun bool) bool {
 	bytes = max(bytes, minKeptBytes)
 	id := k.attempt.Load().task.ID
@@ -41,7 +41,7 @@ func (s *keptSet) add(k *keptHandler, bytes int, secondRun bool) bool {
 		return false
 	}
 	if secondRun {
-		k.protectedUntil = time.Now().Add(secondRunHoldTime)
+		k.protectedUntil = time.Now().Add(secondRunInSlotWaitTime)
 	}
 	mapPut(&s.byTask, id, k)
 	k.element = s.byAge.PushBack(k)
@@ -108,9 +108,9 @@ func (s *keptSet) remove(k *keptHandler, a *attempt) bool {
 	return true
 }
 
-// checkableTasks returns the ids of the tasks whose kept handlers were started at a feature level
+// tasksToPoll returns the ids of the tasks whose kept handlers were started at a feature level
 // that supports ReportHandlers.
-func (s *keptSet) checkableTasks() (ids []uint64) {
+func (s *keptSet) tasksToPoll() (ids []uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for id, k := range s.byTask {

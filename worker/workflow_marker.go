@@ -19,9 +19,9 @@ import (
 type markerState struct {
 	markerMu sync.Mutex // held while a marker is being recorded
 
-	lastEffectEnd    int // position after the last step that succeeded at its first try
-	trailingFailures int // number of failures given to the handler whose positions are at or after lastEffectEnd
-	markedFailures   int // how many of those failures a marker of this attempt follows
+	positionAfterSuccess int // position after the last step that succeeded at its first try
+	failuresSinceSuccess int // number of failures given to the handler whose positions are at or after positionAfterSuccess
+	failuresBeforeMarker int // how many of those failures a marker of this attempt follows
 }
 
 // markerSuffix matches the names of the markers of all SDKs.
@@ -57,13 +57,13 @@ func (h *history) claimMarker(kind taskraftv1.StepKind, name, note string) stepI
 // caller must hold h.mu.
 func (h *history) observeFailure(position int) {
 	h.sawFailure = true
-	h.reachedPosition = max(h.reachedPosition, position+1)
-	if h.dropped && !h.allowAll && h.branches[currentGoroutine()] == branchUnknown { // an errgroup would discard this failure
-		h.hasLateFailure = true
-		h.recordLateBranch()
+	h.receivedStepsEnd = max(h.receivedStepsEnd, position+1)
+	if h.dropped && !h.allowAll && h.goroutineStates[currentGoroutine()] == goroutineUnknown { // an errgroup would discard this failure
+		h.lateGoroutineSawFailure = true
+		h.recordLateGoroutine()
 	}
-	if position >= h.lastEffectEnd {
-		h.trailingFailures++
+	if position >= h.positionAfterSuccess {
+		h.failuresSinceSuccess++
 	}
 }
 
@@ -75,10 +75,10 @@ func (h *history) hasPendingChildCancel() bool {
 	return slices.ContainsFunc(h.pendingCancels, func(p *taskraftv1.Park) bool { return p.GetKind() == taskraftv1.StepKind_STEP_CALL })
 }
 
-// applyCancels suspends the task briefly if the handler has cancelled a child task, because only a
+// flushChildCancels suspends the task briefly if the handler has cancelled a child task, because only a
 // suspension carries cancellations to the masters. It is called before a step, so that the child
 // does not keep running while that step undoes its work.
-func (h *history) applyCancels(ctx context.Context, name string) error {
+func (h *history) flushChildCancels(ctx context.Context, name string) error {
 	if !h.hasPendingChildCancel() || ctx.Value(stepNameKey{}) != nil {
 		return nil
 	}
@@ -94,7 +94,7 @@ func (h *history) markStepStart(ctx context.Context, name string) error {
 	h.markerMu.Lock()
 	defer h.markerMu.Unlock()
 	h.mu.Lock()
-	needed := h.trailingFailures > h.markedFailures
+	needed := h.failuresSinceSuccess > h.failuresBeforeMarker
 	h.mu.Unlock()
 	if !needed {
 		return nil
@@ -112,13 +112,13 @@ func (h *history) markStepStart(ctx context.Context, name string) error {
 // received so far.
 func (h *history) recordMarker(ctx context.Context, marker *taskraftv1.StepDone) error {
 	h.mu.Lock()
-	failures := h.trailingFailures
+	failures := h.failuresSinceSuccess
 	h.mu.Unlock()
 	if _, err := h.recordStep(ctx, marker); err != nil {
 		return err
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.markedFailures = max(h.markedFailures, failures)
+	h.failuresBeforeMarker = max(h.failuresBeforeMarker, failures)
 	return nil
 }

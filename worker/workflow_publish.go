@@ -28,7 +28,7 @@ func Publish(ctx context.Context, name string, value any) error {
 		return err
 	}
 	step := &taskraftv1.StepDone{Name: name, Nested: ctx.Value(stepNameKey{}) != nil}
-	if replayed := h.numberPublish(step); replayed {
+	if replayed := h.assignPublishSeq(step); replayed {
 		return nil
 	}
 	if err := encodeValue(ctx, step, value); err != nil {
@@ -39,9 +39,9 @@ func Publish(ctx context.Context, name string, value any) error {
 
 // publishState is the part of a history that tracks published values. It is guarded by history.mu.
 type publishState struct {
-	published       map[string]*taskraftv1.Published // by name: the earlier calls of Publish, which a replay skips
-	publishCounts   map[string]uint32                // by name: how often this run has called Publish outside steps
-	reachedPosition int                              // position after the latest step that the handler has received
+	published        map[string]*taskraftv1.Published // by name: the earlier calls of Publish, which a replay skips
+	publishCounts    map[string]uint32                // by name: how often this run has called Publish outside steps
+	receivedStepsEnd int                              // position after the latest step that the handler has received
 }
 
 func newPublishState(earlier []*taskraftv1.Published) (p publishState) {
@@ -51,11 +51,11 @@ func newPublishState(earlier []*taskraftv1.Published) (p publishState) {
 	return p
 }
 
-// numberPublish assigns the next sequence number to a call of Publish, and reports whether an
+// assignPublishSeq assigns the next sequence number to a call of Publish, and reports whether an
 // earlier run has already made that call. A call does not count as replayed if the handler has
 // received a step that is later than the recorded value. The handler has then taken a different
 // path, for example after a retry or a change of its code.
-func (h *history) numberPublish(step *taskraftv1.StepDone) (replayed bool) {
+func (h *history) assignPublishSeq(step *taskraftv1.StepDone) (replayed bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	name := step.GetName()
@@ -65,7 +65,7 @@ func (h *history) numberPublish(step *taskraftv1.StepDone) (replayed bool) {
 	}
 	mapPut(&h.publishCounts, name, step.GetPublish())
 	earlier := h.published[name]
-	return step.GetPublish() <= earlier.GetCount() && h.reachedPosition <= int(earlier.GetPosition())
+	return step.GetPublish() <= earlier.GetCount() && h.receivedStepsEnd <= int(earlier.GetPosition())
 }
 
 // encodeValue encodes a published value or an answer as JSON, seals it, and stores it as the result
@@ -85,7 +85,7 @@ func encodeValue(ctx context.Context, step *taskraftv1.StepDone, value any) erro
 func (h *history) recordPublished(ctx context.Context, step *taskraftv1.StepDone) error {
 	defer h.beginOperation(ctx).end()
 	h.mu.Lock()
-	err := h.admit(ctx, step.GetName())
+	err := h.checkMayStart(ctx, step.GetName())
 	h.mu.Unlock()
 	if err != nil {
 		return err

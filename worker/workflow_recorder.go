@@ -30,8 +30,8 @@ type stepRecorder struct {
 	masters   masterCaller
 	replay    *replayEnv // nil except in a Replay
 
-	level          atomic.Uint32             // the highest feature level that the cluster is known to have
-	levelFetchTime atomic.Pointer[time.Time] // when recentLevel last queried the masters
+	level                 atomic.Uint32             // the highest feature level that the cluster is known to have
+	featureLevelFetchTime atomic.Pointer[time.Time] // when recentLevel last queried the masters
 
 	mu      sync.Mutex
 	queue   []*pendingStep
@@ -50,9 +50,11 @@ type pendingStep struct {
 	done chan error
 }
 
-type recorderKey struct{}
+type stepRecorderKey struct{}
 
-func recorderFrom(ctx context.Context) *stepRecorder { return ctx.Value(recorderKey{}).(*stepRecorder) }
+func recorderFrom(ctx context.Context) *stepRecorder {
+	return ctx.Value(stepRecorderKey{}).(*stepRecorder)
+}
 
 // enqueue queues a step, which is recorded after all steps that were queued before it. The step is
 // resent until a master responds.

@@ -70,7 +70,7 @@ func Replay(ctx context.Context, handler Handler, history History) (ReplayReport
 	defer stop()
 	recorder := &stepRecorder{w: w, workerCtx: workerCtx, masters: masters, replay: masters}
 	recorder.level.Store(feature.Values)
-	base := context.WithValue(workerCtx, recorderKey{}, recorder)
+	base := context.WithValue(workerCtx, stepRecorderKey{}, recorder)
 	w.table = newAttemptTable(base, w.cfg.ID, 1, w.execute)
 	a := w.table.newAttempt(assignment, time.Now())
 	defer a.ctx.cancelWith(nil)
@@ -165,7 +165,7 @@ func (h *history) unusedSteps(sealer Sealer) (names []string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, s := range h.steps {
-		if h.isUnused(s.GetKind(), s.GetName()) && !wasNested(s, sealer) {
+		if h.isUnused(s.GetKind(), s.GetName()) && !isNestedStep(s, sealer) {
 			names = append(names, s.GetName())
 		}
 	}
@@ -196,9 +196,9 @@ func (h *history) isUnused(kind taskraftv1.StepKind, name string) bool {
 	return !claimed && !markerSuffix.MatchString(name)
 }
 
-// wasNested reports whether a step was recorded inside another step. It needs the sealer because
+// isNestedStep reports whether a step was recorded inside another step. It needs the sealer because
 // the content type of an encrypted result is inside the ciphertext.
-func wasNested(s *taskraftv1.Step, sealer Sealer) bool {
+func isNestedStep(s *taskraftv1.Step, sealer Sealer) bool {
 	if s.GetKind() != taskraftv1.StepKind_STEP_RUN {
 		return s.GetContentType() == nestedStepContentType
 	}

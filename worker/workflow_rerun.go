@@ -18,42 +18,42 @@ import (
 // for a minute.
 
 const (
-	secondRunKeepTime = time.Minute // the time that a second run allows for work outside steps
+	secondRunWaitTime = time.Minute // the time that a second run allows for work outside steps
 	maxRerunKeepTime  = 10 * time.Minute
-	// secondRunHoldTime replaces secondRunKeepTime for a handler that cannot be kept. It is shorter
+	// secondRunInSlotWaitTime replaces secondRunWaitTime for a handler that cannot be kept. It is shorter
 	// because no signal or result reaches a handler that stays in its slot.
-	secondRunHoldTime = 5 * time.Second
-	// A rerun adds lagFactor times the observed lag of a late goroutine to its waits. Lags that
+	secondRunInSlotWaitTime = 5 * time.Second
+	// A rerun adds rerunLagMultiplier times the observed lag of a late goroutine to its waits. Lags that
 	// differ by at most lagTolerance count as equal.
-	lagFactor    = 4
-	lagTolerance = 50 * time.Millisecond
+	rerunLagMultiplier = 4
+	lagTolerance       = 50 * time.Millisecond
 )
 
 // Tests shorten these.
 var (
-	minRerunWaitTime    = 500 * time.Millisecond // minimum time for which the waits of a rerun block
-	secondRunDelay      = 10 * time.Second       // delay between a drop and the second run
-	rerunLifetime       = maxRerunKeepTime       // how long a rerun's plan can keep the handler
-	overdueWarningDelay = secondRunKeepTime      // delay between ErrParked and the warning that the handler has not returned
+	minRerunWaitTime     = 500 * time.Millisecond // minimum time for which the waits of a rerun block
+	delayBeforeSecondRun = 10 * time.Second       // delay between a drop and the second run
+	rerunPlanLifetime    = maxRerunKeepTime       // how long a rerun's plan can keep the handler
+	overdueWarningDelay  = secondRunWaitTime      // delay between ErrParked and the warning that the handler has not returned
 )
 
 // rerunPlan holds the parameters of a rerun, which are derived from the previous run. It is zero in
 // the first run of an attempt.
 type rerunPlan struct {
-	keep, hold time.Duration // how long waits block if the handler is kept, and if it stays in its slot
+	keepTime, slotHoldTime time.Duration // how long waits block if the handler is kept, and if it stays in its slot
 	// lag is the longest delay of a late goroutine in the earlier runs.
-	lag       time.Duration
-	stepCount int  // the most steps and waits that an earlier run has reached
-	failing   bool // an earlier run failed in one branch while another branch was waiting
-	mayFail   bool // this run may fail that way, and then needs an attempt
+	lag                  time.Duration
+	stepCount            int  // the most steps and waits that an earlier run has reached
+	hadConcurrentFailure bool // an earlier run failed in one branch while another branch was waiting
+	mayFailConcurrently  bool // this run may fail that way, and then needs an attempt
 }
 
 // handlerExit describes what the worker must do after a handler has returned.
 type handlerExit struct {
-	discarded   bool       // the handler was discarded, so there is no attempt to report
-	suspend     bool       // suspend the task, regardless of the handler's return value
-	maybeCutOff bool       // the drop may have interrupted one of the handler's branches
-	rerun       *rerunPlan // if set, rerun the handler instead of suspending the task
+	discarded        bool       // the handler was discarded, so there is no attempt to report
+	suspend          bool       // suspend the task, regardless of the handler's return value
+	maybeInterrupted bool       // the drop may have interrupted one of the handler's branches
+	rerun            *rerunPlan // if set, rerun the handler instead of suspending the task
 }
 
 // classifyExit interprets the return of a handler with err. It also drops the handler, so that any
@@ -62,50 +62,50 @@ func (h *history) classifyExit(ctx context.Context, err error) handlerExit {
 	defer h.beginOperation(ctx).end()
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	suspend := h.meansSuspension(err)
+	suspend := h.returnedDueToSuspension(err)
 	if h.dropped && !suspend && err == nil { // the handler may have ignored the errors of its goroutines
-		suspend = h.admit(ctx, "its result") != nil
+		suspend = h.checkMayStart(ctx, "its result") != nil
 	}
 	failing := !suspend && (isRecordedFailure(err) || (h.stepErr != nil && errors.Is(err, h.stepErr)))
-	e := handlerExit{discarded: !h.kept.hasAttempt(), suspend: suspend || (h.hasLateBranch && !h.allowAll)}
+	e := handlerExit{discarded: !h.kept.hasAttempt(), suspend: suspend || (h.hasLateGoroutine && !h.allowAll)}
 	if h.dropped && e.suspend {
-		e.maybeCutOff = !h.secondRun && h.mayBeCutOff(handlerContext(ctx))
-		if h.needsRerun() || (failing && !h.plan.failing) {
+		e.maybeInterrupted = !h.secondRun && h.mayHaveInterruptedGoroutine(handlerContext(ctx))
+		if h.needsRerun() || (failing && !h.plan.hadConcurrentFailure) {
 			e.rerun = h.planRerun(ctx, failing)
 		}
 	}
-	if e.discarded && h.hasLateBranch && h.allowAll { // with an attempt, the late branch would have continued
+	if e.discarded && h.hasLateGoroutine && h.allowAll { // with an attempt, the late branch would have continued
 		e.suspend = false
 	}
 	h.drop()
-	h.onLate = func() {}
+	h.onLateGoroutine = func() {}
 	if h.overdueTimer != nil {
 		h.overdueTimer.Stop()
 	}
 	return e
 }
 
-// mayBeCutOff reports whether the drop may have interrupted a goroutine of a handler that has
+// mayHaveInterruptedGoroutine reports whether the drop may have interrupted a goroutine of a handler that has
 // returned. The caller must hold h.mu.
-func (h *history) mayBeCutOff(handlerCtx context.Context) bool {
+func (h *history) mayHaveInterruptedGoroutine(handlerCtx context.Context) bool {
 	// An errgroup cancels its context when Wait returns. A derived context that is still live thus
 	// suggests that the handler has not waited for its goroutines.
 	unjoined := slices.ContainsFunc(h.parkedContexts, func(ctx context.Context) bool {
 		return ctx.Err() == nil && ctx.Done() != nil && ctx.Done() != handlerCtx.Done()
 	})
-	return h.hasLateBranch || unjoined || contextWatchFrom(handlerCtx).usedByOtherGoroutine.Load() || h.wasCancelledByPark() || (h.concurrent && h.sawFailure)
+	return h.hasLateGoroutine || unjoined || contextWatchFrom(handlerCtx).usedByOtherGoroutine.Load() || h.wasCancelledByPark() || (h.concurrent && h.sawFailure)
 }
 
 // needsRerun reports whether the handler could make more progress if its waits blocked longer. The
 // caller must hold h.mu.
 func (h *history) needsRerun() bool {
 	switch {
-	case len(h.hiddenErrors) > 0:
+	case len(h.maskedStepErrors) > 0:
 		return false
-	case h.plan.keep == 0:
-		return h.hasLateBranch || h.secondRun
+	case h.plan.keepTime == 0:
+		return h.hasLateGoroutine || h.secondRun
 	}
-	return h.hasLateBranch && (h.stepCount > h.plan.stepCount || h.maxLag > 2*h.plan.lag+lagTolerance)
+	return h.hasLateGoroutine && (h.stepCount > h.plan.stepCount || h.maxLag > 2*h.plan.lag+lagTolerance)
 }
 
 // planRerun computes the plan for the next run from this run's observations. The caller must hold
@@ -113,22 +113,22 @@ func (h *history) needsRerun() bool {
 func (h *history) planRerun(ctx context.Context, failing bool) *rerunPlan {
 	keep, hold := minRerunWaitTime, minRerunWaitTime
 	if h.secondRun {
-		keep, hold = secondRunKeepTime, secondRunHoldTime
+		keep, hold = secondRunWaitTime, secondRunInSlotWaitTime
 	}
 	if len(recorderFrom(ctx).w.cfg.Middleware) > 0 { // middleware may hold a lock that other tasks need
 		keep = hold
 	}
-	if h.plan.keep == 0 && h.maxLag > lagTolerance { // maxLag excludes the time for which a kept first run was idle before its drop
+	if h.plan.keepTime == 0 && h.maxLag > lagTolerance { // maxLag excludes the time for which a kept first run was idle before its drop
 		keep += h.idleBeforeDrop
 		hold += h.idleBeforeDrop
 	}
 	return &rerunPlan{
-		keep:      min(max(keep, h.plan.keep)+lagFactor*h.maxLag, maxRerunKeepTime),
-		hold:      max(hold, h.plan.hold) + lagFactor*h.maxLag,
-		lag:       max(h.maxLag, h.plan.lag),
-		stepCount: max(h.stepCount, h.plan.stepCount),
-		failing:   failing || h.plan.failing,
-		mayFail:   failing || h.hasLateFailure || h.plan.mayFail,
+		keepTime:             min(max(keep, h.plan.keepTime)+rerunLagMultiplier*h.maxLag, maxRerunKeepTime),
+		slotHoldTime:         max(hold, h.plan.slotHoldTime) + rerunLagMultiplier*h.maxLag,
+		lag:                  max(h.maxLag, h.plan.lag),
+		stepCount:            max(h.stepCount, h.plan.stepCount),
+		hadConcurrentFailure: failing || h.plan.hadConcurrentFailure,
+		mayFailConcurrently:  failing || h.lateGoroutineSawFailure || h.plan.mayFailConcurrently,
 	}
 }
 
@@ -138,13 +138,13 @@ func (h *history) newRerunHistory(ctx context.Context, plan rerunPlan) *history 
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for h.busyCount > 0 && ctx.Err() == nil {
-		h.sleepUnlocked(branchIdleDelay)
+		h.sleepUnlocked(concurrentIdleDelay)
 	}
 	if ctx.Err() != nil {
 		return nil
 	}
 	steps := slices.DeleteFunc(slices.Concat(h.steps, h.recorded), func(s *taskraftv1.Step) bool { return s == nil })
-	next := &history{steps: steps, waits: h.waits, round: h.round, keepAdvice: h.keepAdvice, secondRun: h.secondRun, plan: plan}
+	next := &history{steps: steps, waits: h.waits, stepKeyRound: h.stepKeyRound, advisedKeepTime: h.advisedKeepTime, secondRun: h.secondRun, plan: plan}
 	next.indexOnce.Do(next.buildIndex)
 	next.callsDeferred = h.callsDeferred
 	next.failedTryCount = h.failedTryCount

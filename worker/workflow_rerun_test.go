@@ -8,13 +8,13 @@ import (
 func init() {
 	minRerunWaitTime = 50 * time.Millisecond
 	overdueWarningDelay = 300 * time.Millisecond
-	secondRunDelay = 500 * time.Millisecond
+	delayBeforeSecondRun = 500 * time.Millisecond
 }
 
 // ShortenRerunLifetime makes the plan of a rerun expire when its first wait finishes. It changes a
 // global variable, so the test must not be parallel.
 func ShortenRerunLifetime(t *testing.T) {
-	before := rerunLifetime
-	t.Cleanup(func() { rerunLifetime = before })
-	rerunLifetime = 0
+	before := rerunPlanLifetime
+	t.Cleanup(func() { rerunPlanLifetime = before })
+	rerunPlanLifetime = 0
 }

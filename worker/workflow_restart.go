@@ -32,7 +32,7 @@ func Restart(ctx context.Context, payload []byte, contentType string) error {
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if err := h.admit(ctx, "restart"); err != nil {
+	if err := h.checkMayStart(ctx, "restart"); err != nil {
 		return err
 	}
 	return &parkError{name: "restart", largePayload: large, restart: &taskraftv1.Restart{

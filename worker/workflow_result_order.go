@@ -13,8 +13,8 @@ import (
 // each goroutine gets a short head start before the next result is delivered.
 
 const (
-	maxHeadStart    = time.Millisecond
-	headStartBudget = 50 * time.Millisecond // total for a replay, so head starts are shorter in a long history
+	maxDeliveryGap    = time.Millisecond
+	deliveryGapBudget = 50 * time.Millisecond // total for a replay, so head starts are shorter in a long history
 	// resultOrderTimeout is how long a result waits for the handler to request earlier results. It
 	// is halved each time that it expires.
 	resultOrderTimeout = 200 * time.Millisecond
@@ -23,12 +23,12 @@ const (
 // deliveryOrder is the part of a history that delivers results in order. It is guarded by
 // history.mu.
 type deliveryOrder struct {
-	turns         []*deliveryTurn // the waiting goroutines, sorted by position
-	delivered     map[int]bool    // the delivered positions at or after cursor
-	cursor        int             // positions before cursor no longer delay any result
-	skipCount     int
-	lastRecipient goroutineID
-	headStartTime time.Time // when the current head start began
+	turns                []*deliveryTurn // the waiting goroutines, sorted by position
+	delivered            map[int]bool    // the delivered positions at or after cursor
+	firstPendingPosition int             // positions before cursor no longer delay any result
+	skipCount            int
+	lastRecipient        goroutineID
+	deliveryGapStart     time.Time // when the current head start began
 }
 
 // deliveryTurn represents a goroutine that is waiting to receive the result at a position.
@@ -37,9 +37,9 @@ type deliveryTurn struct {
 	wakeup   chan struct{} // signalled when this turn may have become the first
 }
 
-// awaitTurn blocks until the calling goroutine may receive the result at a position. The root
+// awaitDeliveryTurn blocks until the calling goroutine may receive the result at a position. The root
 // goroutine never waits.
-func (h *history) awaitTurn(position int) {
+func (h *history) awaitDeliveryTurn(position int) {
 	caller := currentGoroutine()
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -49,17 +49,17 @@ func (h *history) awaitTurn(position int) {
 	}
 	h.concurrent = true
 	if caller != h.lastRecipient {
-		h.headStartTime = time.Now()
+		h.deliveryGapStart = time.Now()
 	}
 	turn := &deliveryTurn{position: position, wakeup: make(chan struct{}, 1)}
 	i, _ := slices.BinarySearchFunc(h.turns, position, func(t *deliveryTurn, position int) int { return t.position - position })
 	h.turns = slices.Insert(h.turns, i, turn)
-	h.awaitFirst(turn)
+	h.awaitEarlierResults(turn)
 	h.turns = h.turns[1:]
 	h.lastRecipient = caller
 	h.markDelivered(position)
 	if len(h.turns) > 0 {
-		h.headStartTime = time.Now()
+		h.deliveryGapStart = time.Now()
 		select {
 		case h.turns[0].wakeup <- struct{}{}:
 		default:
@@ -67,11 +67,11 @@ func (h *history) awaitTurn(position int) {
 	}
 }
 
-// awaitFirst blocks until no other result has to be delivered before turn. The caller must hold
-// h.mu, which awaitFirst releases while it waits.
-func (h *history) awaitFirst(turn *deliveryTurn) {
+// awaitEarlierResults blocks until no other result has to be delivered before turn. The caller must hold
+// h.mu, which awaitEarlierResults releases while it waits.
+func (h *history) awaitEarlierResults(turn *deliveryTurn) {
 	for since := time.Now(); ; {
-		headStart := min(maxHeadStart, headStartBudget/time.Duration(max(h.stepCount, 1)))
+		gap := min(maxDeliveryGap, deliveryGapBudget/time.Duration(max(h.stepCount, 1)))
 		switch {
 		case h.turns[0] != turn:
 			h.mu.Unlock()
@@ -80,15 +80,15 @@ func (h *history) awaitFirst(turn *deliveryTurn) {
 			since = time.Now()
 		case h.dropped:
 			return
-		case time.Since(h.headStartTime) < headStart:
-			h.sleepUnlocked(headStart)
-		case !h.expectsBefore(turn.position):
+		case time.Since(h.deliveryGapStart) < gap:
+			h.sleepUnlocked(gap)
+		case !h.expectsResultBefore(turn.position):
 			return
 		case time.Since(since) < resultOrderTimeout>>h.skipCount:
-			h.sleepUnlocked(headStart)
+			h.sleepUnlocked(gap)
 		default:
 			h.skipCount++
-			h.cursor = turn.position
+			h.firstPendingPosition = turn.position
 		}
 	}
 }
@@ -108,22 +108,22 @@ func (h *history) sleepUnlocked(d time.Duration) {
 // markDelivered records that the handler has received the result at a position. The caller must
 // hold h.mu.
 func (h *history) markDelivered(position int) {
-	h.reachedPosition = max(h.reachedPosition, position+1)
-	if position == h.cursor {
-		h.cursor++
-	} else if position > h.cursor {
+	h.receivedStepsEnd = max(h.receivedStepsEnd, position+1)
+	if position == h.firstPendingPosition {
+		h.firstPendingPosition++
+	} else if position > h.firstPendingPosition {
 		mapPut(&h.delivered, position, true)
 	}
 }
 
-// expectsBefore reports whether the handler is still expected to request a result before position,
+// expectsResultBefore reports whether the handler is still expected to request a result before position,
 // and advances the cursor to that result. The caller must hold h.mu.
-func (h *history) expectsBefore(position int) bool {
-	for ; h.cursor < position; h.cursor++ {
-		if !h.delivered[h.cursor] && h.expectsStep(h.stepAt(h.cursor)) {
+func (h *history) expectsResultBefore(position int) bool {
+	for ; h.firstPendingPosition < position; h.firstPendingPosition++ {
+		if !h.delivered[h.firstPendingPosition] && h.expectsStep(h.stepAt(h.firstPendingPosition)) {
 			return true
 		}
-		delete(h.delivered, h.cursor)
+		delete(h.delivered, h.firstPendingPosition)
 	}
 	return false
 }

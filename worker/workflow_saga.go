@@ -195,7 +195,7 @@ func (s *Saga) compensate(ctx context.Context, cause error) error {
 		defer s.history.mu.Unlock()
 		s.history.compensating += n
 		if n > 0 && s.history.dropped {
-			s.history.allowBranch(currentGoroutine())
+			s.history.allowGoroutine(currentGoroutine())
 		}
 	}
 	addCompensating(1)
@@ -224,7 +224,7 @@ func (s *Saga) compensationCause(err error) error {
 	if s.misuseErr != nil {
 		err = s.misuseErr
 	}
-	suspended := s.misuseErr == nil && s.history.meansSuspension(err)
+	suspended := s.misuseErr == nil && s.history.returnedDueToSuspension(err)
 	s.history.mu.Unlock()
 	if suspended {
 		err = s.hiddenFailure()
@@ -261,7 +261,7 @@ func (s *Saga) hiddenFailure() error {
 	s.history.mu.Lock()
 	defer s.history.mu.Unlock()
 	for _, name := range s.steps {
-		if err := s.history.hiddenErrors[name]; IsPermanent(err) {
+		if err := s.history.maskedStepErrors[name]; IsPermanent(err) {
 			return err
 		}
 	}
@@ -299,7 +299,7 @@ func (s *Saga) stop(ctx context.Context, cause error) error {
 	h.mu.Lock()
 	h.cancelWaits(s.waits...)
 	for _, name := range s.steps {
-		delete(h.hiddenErrors, name)
+		delete(h.maskedStepErrors, name)
 	}
 	h.mu.Unlock()
 	if err := h.recordPermanentErrors(ctx); err != nil || (len(s.pendingCompensations()) == 0 && !h.hasPendingChildCancel()) {
@@ -313,7 +313,7 @@ func (s *Saga) stop(ctx context.Context, cause error) error {
 	if len(s.pendingCompensations()) > 0 {
 		return nil
 	}
-	return h.applyCancels(ctx, "saga") // if a child has already succeeded, the replay adds its compensation
+	return h.flushChildCancels(ctx, "saga") // if a child has already succeeded, the replay adds its compensation
 }
 
 // recordCause records the saga's marker, whose result is the reason for compensating.

@@ -36,7 +36,7 @@ type sealerKey struct{}
 // WithSealer returns a copy of ctx in which s encrypts the handler's steps. It is meant for
 // [Middleware].
 func WithSealer(ctx context.Context, s Sealer) context.Context {
-	if r, ok := ctx.Value(recorderKey{}).(*stepRecorder); ok && r.replay != nil {
+	if r, ok := ctx.Value(stepRecorderKey{}).(*stepRecorder); ok && r.replay != nil {
 		r.replay.setSealer(s)
 	}
 	return context.WithValue(ctx, sealerKey{}, s)

@@ -29,7 +29,7 @@ func selectAndRead(ctx context.Context, futures []Waitable, read func(context.Co
 	cases := make([]selectCase, len(futures))
 	for i, f := range futures {
 		var err error
-		if cases[i].parts, err = f.waitParts(); err != nil {
+		if cases[i].parts, err = f.partsOrError(); err != nil {
 			return -1, err
 		}
 	}
@@ -47,7 +47,7 @@ func selectAndRead(ctx context.Context, futures []Waitable, read func(context.Co
 		return -1, err
 	}
 	read(op.innerContext(ctx))
-	h.awaitTurn(cases[winner].position)
+	h.awaitDeliveryTurn(cases[winner].position)
 	return winner, nil
 }
 
@@ -56,7 +56,7 @@ func selectAndRead(ctx context.Context, futures []Waitable, read func(context.Co
 func (h *history) awaitWinner(ctx context.Context, op *operation, cases []selectCase) (int, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	winner, err := h.chooseAndReport(op.innerContext(ctx), cases)
+	winner, err := h.chooseWinnerAndReportSkips(op.innerContext(ctx), cases)
 	if winner >= 0 || err != nil {
 		return winner, err
 	}
@@ -64,13 +64,13 @@ func (h *history) awaitWinner(ctx context.Context, op *operation, cases []select
 	name := cases[0].parts[0].park.GetName()
 	saga := sagaFrom(ctx)
 	if h.hasNewSignalWait(cases) && !saga.isStopped() {
-		if err := h.admit(ctx, name); err != nil {
+		if err := h.checkMayStart(ctx, name); err != nil {
 			return -1, err
 		}
 	}
 	markAwaited(cases, true)
 	defer markAwaited(cases, false)
-	for ; winner < 0 && err == nil; winner, err = h.chooseAndReport(op.innerContext(ctx), cases) {
+	for ; winner < 0 && err == nil; winner, err = h.chooseWinnerAndReportSkips(op.innerContext(ctx), cases) {
 		h.registerSignalWaits(cases, saga)
 		if handlerContext(ctx).Err() != nil {
 			h.drop()
@@ -79,10 +79,10 @@ func (h *history) awaitWinner(ctx context.Context, op *operation, cases []select
 		case saga.isStopped():
 			return -1, &parkError{name: name}
 		case h.dropped:
-			return -1, h.parkBranch(ctx, caller, name)
+			return -1, h.parkGoroutine(ctx, caller, name)
 		case ctx.Err() == context.Canceled:
 			return -1, &parkError{name: name}
-		case !h.observeDeadline(ctx, name):
+		case !h.handleContextDeadline(ctx, name):
 			op.block(ctx, caller)
 			h.kept.awaitAttempt()
 		}
@@ -90,12 +90,12 @@ func (h *history) awaitWinner(ctx context.Context, op *operation, cases []select
 	return winner, err
 }
 
-// chooseAndReport calls choose, and then reports the signals that were skipped, which must happen
-// before the task is suspended. The caller must hold h.mu, which chooseAndReport releases while it
+// chooseWinnerAndReportSkips calls choose, and then reports the signals that were skipped, which must happen
+// before the task is suspended. The caller must hold h.mu, which chooseWinnerAndReportSkips releases while it
 // reports.
-func (h *history) chooseAndReport(ctx context.Context, cases []selectCase) (int, error) {
+func (h *history) chooseWinnerAndReportSkips(ctx context.Context, cases []selectCase) (int, error) {
 	for {
-		winner := h.choose(cases)
+		winner := h.chooseWinner(cases)
 		skipped := h.takeSkipped(cases)
 		if len(skipped) == 0 {
 			return winner, nil
@@ -117,19 +117,19 @@ func markAwaited(cases []selectCase, awaited bool) {
 	}
 }
 
-// observeDeadline handles a wait whose context has a deadline other than the attempt's. Such a
+// handleContextDeadline handles a wait whose context has a deadline other than the attempt's. Such a
 // deadline cannot finish the wait, because it starts anew in every replay, and is usually meant as
 // a timeout for one run of the handler. It only limits how long the handler is kept, and causes one
 // warning unless it comes from Timeout.
 //
-// The caller must hold h.mu. observeDeadline reports whether it has released h.mu temporarily.
-func (h *history) observeDeadline(ctx context.Context, name string) (released bool) {
+// The caller must hold h.mu. handleContextDeadline reports whether it has released h.mu temporarily.
+func (h *history) handleContextDeadline(ctx context.Context, name string) (released bool) {
 	deadline, ok := ctx.Deadline()
 	if !ok || isAttemptDeadline(ctx, deadline) {
 		return false
 	}
 	if k := h.kept; k != nil {
-		k.keepDeadline = k.startTime.Add(deadline.Sub(k.startTime) / keepTimeoutDivisor)
+		k.keepDeadline = k.startTime.Add(deadline.Sub(k.startTime) / timeoutToKeepTimeRatio)
 	}
 	if middlewareDeadline, _ := ctx.Value(timeoutKey{}).(time.Time); h.deadlineWarned || deadline.Equal(middlewareDeadline) {
 		return false
@@ -160,7 +160,7 @@ func (h *history) registerSignalWaits(cases []selectCase, saga *Saga) {
 	for _, c := range cases {
 		for _, s := range c.signals {
 			if saga.isStopped() {
-				mapPut(&h.abandoned, s.park.GetName(), true)
+				mapPut(&h.abandonedSignals, s.park.GetName(), true)
 				continue
 			}
 			mapPut(&h.awaitedSignals, parkID(s.park), s)
@@ -173,20 +173,20 @@ func (h *history) registerSignalWaits(cases []selectCase, saga *Saga) {
 
 // selectCase is the state of one future of a Select, as evaluated against the history.
 type selectCase struct {
-	parts      []*futurePart
-	found      []*taskraftv1.Step // for each part, the step that finished it, or nil
-	positions  []int              // positions of the steps in found
-	incomplete bool
-	position   int // position of the last part to finish
+	parts          []*futurePart
+	finishingSteps []*taskraftv1.Step // for each part, the step that finished it, or nil
+	positions      []int              // positions of the steps in found
+	incomplete     bool
+	position       int // position of the last part to finish
 
 	nextIndex map[string]uint32 // by signal name: the index after the signals in found
 	signals   []awaitedSignal   // signals that have not arrived
 	skipped   []skippedSignal
 }
 
-// choose finds the complete case that finished first, marks its steps as received by the handler,
+// chooseWinner finds the complete case that finished first, marks its steps as received by the handler,
 // and returns its index. It returns -1 if no case is complete. The caller must hold h.mu.
-func (h *history) choose(cases []selectCase) int {
+func (h *history) chooseWinner(cases []selectCase) int {
 	winner := -1
 	for i := range cases {
 		c := &cases[i]
@@ -204,13 +204,13 @@ func (h *history) choose(cases []selectCase) int {
 			switch {
 			case p.done != nil || p.cancelled:
 			case i == winner:
-				p.done, p.position = c.found[j], c.positions[j]
+				p.done, p.position = c.finishingSteps[j], c.positions[j]
 				h.observeStep(p.done)
 				if p.done.GetError() != "" {
 					h.observeFailure(p.position)
 				}
 			case p.signal != nil:
-				mapPut(&h.abandoned, p.park.GetName(), true)
+				mapPut(&h.abandonedSignals, p.park.GetName(), true)
 			}
 		}
 	}
@@ -223,19 +223,19 @@ func (h *history) choose(cases []selectCase) int {
 // evaluateCase looks up the parts of c in the history, without marking anything as received. The
 // caller must hold h.mu.
 func (h *history) evaluateCase(c *selectCase) {
-	*c = selectCase{parts: c.parts, found: make([]*taskraftv1.Step, len(c.parts)), positions: make([]int, len(c.parts)), position: -1}
+	*c = selectCase{parts: c.parts, finishingSteps: make([]*taskraftv1.Step, len(c.parts)), positions: make([]int, len(c.parts)), position: -1}
 	for i, p := range c.parts {
 		switch {
 		case p.done != nil:
-			c.found[i], c.positions[i] = p.done, p.position
+			c.finishingSteps[i], c.positions[i] = p.done, p.position
 		case p.cancelled:
 			continue
 		case p.signal != nil:
-			c.found[i], c.positions[i] = h.findNextSignal(c, p)
+			c.finishingSteps[i], c.positions[i] = h.findNextSignal(c, p)
 		default:
-			c.found[i], c.positions[i] = h.find(parkID(p.park))
+			c.finishingSteps[i], c.positions[i] = h.find(parkID(p.park))
 		}
-		c.incomplete = c.incomplete || c.found[i] == nil
+		c.incomplete = c.incomplete || c.finishingSteps[i] == nil
 		c.position = max(c.position, c.positions[i])
 	}
 }

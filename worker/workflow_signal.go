@@ -67,7 +67,7 @@ func nextSignalStep[T any](ctx context.Context, name string, timeout time.Durati
 	f := h.newFuture(&taskraftv1.Park{Kind: taskraftv1.StepKind_STEP_SIGNAL, Name: name})
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	f.parts[0].signal = &signalWait{timeout: timeout, createdAt: h.lastSeenTime, afterStep: h.lastRecordedName, check: check, rejectInvalid: rejectInvalid}
+	f.parts[0].signal = &signalWait{timeout: timeout, createdAt: h.lastSeenTime, precedingStep: h.lastRecordedName, check: check, rejectInvalid: rejectInvalid}
 	return Then(f, func(_ context.Context, done *taskraftv1.Step) (*taskraftv1.Step, error) {
 		if done.GetError() != "" {
 			return nil, ErrNotInTime
@@ -106,7 +106,7 @@ func readSignal[T any](_ context.Context, s *taskraftv1.Step) (Signal[T], error)
 type signalWait struct {
 	timeout       time.Duration
 	createdAt     time.Time // history.lastSeenTime when the handler created the wait
-	afterStep     string    // history.lastRecordedName when the handler created the wait
+	precedingStep string    // history.lastRecordedName when the handler created the wait
 	check         func(*taskraftv1.Step) error
 	rejectInvalid bool // reject the requests that check makes the wait skip
 }
@@ -117,10 +117,10 @@ type awaitedSignal struct {
 	createdAt time.Time
 }
 
-// replaces reports whether s needs a new timer instead of the open wait w, because w started
+// needsNewTimer reports whether s needs a new timer instead of the open wait w, because w started
 // exactly when s was created but has a different timeout. The times can be equal because one
 // suspension can both start a wait and finish the sleep that wins the race against it.
-func (s awaitedSignal) replaces(w *taskraftv1.StepWait) bool {
+func (s awaitedSignal) needsNewTimer(w *taskraftv1.StepWait) bool {
 	var length time.Duration
 	if w.GetUntil() != nil {
 		length = w.GetUntil().AsTime().Sub(w.GetSince().AsTime())
@@ -134,24 +134,24 @@ type skippedSignal struct {
 	rejectInvalid bool // as in signalWait
 }
 
-// isInheritedTimer reports whether a timer that started at since belongs to an earlier, abandoned
+// isTimerOfAbandonedWait reports whether a timer that started at since belongs to an earlier, abandoned
 // wait for the same signal, rather than to the wait created at createdAt. The caller must hold
 // h.mu.
-func (h *history) isInheritedTimer(name string, since, createdAt time.Time) bool {
-	return h.abandoned[name] && since.Before(createdAt)
+func (h *history) isTimerOfAbandonedWait(name string, since, createdAt time.Time) bool {
+	return h.abandonedSignals[name] && since.Before(createdAt)
 }
 
 // findNextSignal returns the step that finishes the signal wait p, and its position. That step is a
 // decodable signal or a timeout. If there is none, it returns nil and adds the missing signal to c.
 // The caller must hold h.mu.
 func (h *history) findNextSignal(c *selectCase, p *futurePart) (*taskraftv1.Step, int) {
-	if ran, _ := h.find(stepID{kind: taskraftv1.StepKind_STEP_RUN, name: p.signal.afterStep}); ran != nil && ran.GetTime().AsTime().After(p.signal.createdAt) {
+	if ran, _ := h.find(stepID{kind: taskraftv1.StepKind_STEP_RUN, name: p.signal.precedingStep}); ran != nil && ran.GetTime().AsTime().After(p.signal.createdAt) {
 		p.signal.createdAt = ran.GetTime().AsTime() // a kept handler learns this time late, but must agree with a replay
 	}
 	id, remaining := parkID(p.park), p.signal.timeout
 	for id.index = max(h.received[id.name], c.nextIndex[id.name]); ; id.index++ {
 		mapPut(&c.nextIndex, id.name, id.index+1)
-		mapPut(&h.examined, id.name, max(h.examined[id.name], id.index+1))
+		mapPut(&h.examinedSignals, id.name, max(h.examinedSignals[id.name], id.index+1))
 		s, position := h.find(id)
 		if s == nil {
 			park := id.toPark()
@@ -162,7 +162,7 @@ func (h *history) findNextSignal(c *selectCase, p *futurePart) (*taskraftv1.Step
 			return nil, 0
 		}
 		timed := s.GetSince() != nil
-		inherited := timed && h.isInheritedTimer(id.name, s.GetSince().AsTime(), p.signal.createdAt)
+		inherited := timed && h.isTimerOfAbandonedWait(id.name, s.GetSince().AsTime(), p.signal.createdAt)
 		if s.GetError() != "" {
 			if inherited {
 				continue

@@ -30,20 +30,20 @@ func MayFinish(ctx context.Context, name string) (bool, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	none := h.nextSignalIndex[name] <= h.received[name]
-	mapPut(&h.nonePending, name, none)
+	mapPut(&h.noPendingSignal, name, none)
 	return none, nil
 }
 
-// reportSignals adds to a completion how many signals of each name the handler has received, and
+// addReceivedSignalCounts adds to a completion how many signals of each name the handler has received, and
 // warns about any that it has not.
-func (h *history) reportSignals(ctx context.Context, c *taskraftv1.Completion) {
+func (h *history) addReceivedSignalCounts(ctx context.Context, c *taskraftv1.Completion) {
 	h.mu.Lock()
-	names := slices.AppendSeq(slices.Collect(maps.Keys(h.nextSignalIndex)), maps.Keys(h.nonePending))
+	names := slices.AppendSeq(slices.Collect(maps.Keys(h.nextSignalIndex)), maps.Keys(h.noPendingSignal))
 	slices.Sort(names)
 	var unreceived []string
 	for _, name := range slices.Compact(names) {
-		c.Signals = append(c.Signals, &taskraftv1.ReceivedSignals{Name: name, Count: h.received[name], NonePending: h.nonePending[name]})
-		if h.nextSignalIndex[name] > h.received[name] && !h.nonePending[name] {
+		c.Signals = append(c.Signals, &taskraftv1.ReceivedSignals{Name: name, Count: h.received[name], NonePending: h.noPendingSignal[name]})
+		if h.nextSignalIndex[name] > h.received[name] && !h.noPendingSignal[name] {
 			unreceived = append(unreceived, name)
 		}
 	}

@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	maxBasicSleep = 365 * 24 * time.Hour
-	maxSleep      = 100 * maxBasicSleep
+	maxSleepBelowLevel4 = 365 * 24 * time.Hour
+	maxSleep            = 100 * maxSleepBelowLevel4
 )
 
 // Sleep is a durable timer: it waits for d, up to 100 years, without occupying a slot. The handler
@@ -49,7 +49,7 @@ func checkWaitDuration(ctx context.Context, name string, d time.Duration) error 
 	switch {
 	case d > maxSleep:
 		return Permanent(fmt.Errorf("wait %q lasts %d days, want at most 100 years", name, d/(24*time.Hour)))
-	case d > maxBasicSleep:
+	case d > maxSleepBelowLevel4:
 		return requireWorkflows(ctx, "a wait of more than a year")
 	}
 	return nil

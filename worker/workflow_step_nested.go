@@ -6,8 +6,8 @@ import "context"
 // A replay skips such a step together with the outer step's function. All SDKs use the same value.
 const nestedStepContentType = "application/json; nested=1"
 
-// recordNesting records whether the handler is calling the named step inside another step.
-func (h *history) recordNesting(ctx context.Context, name string) {
+// recordWhetherNested records whether the handler is calling the named step inside another step.
+func (h *history) recordWhetherNested(ctx context.Context, name string) {
 	nested := ctx.Value(stepNameKey{}) != nil
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -146,7 +146,7 @@ func (h *history) formatFailure(err error) string {
 		fmt.Formatter
 	}](err)
 	h.mu.Lock()
-	fits := h.size.bytes-h.size.earlyBytes < maxTracedHistoryBytes && len(text)+len(stackHeading) < maxErrorBytes
+	fits := h.size.bytes-h.size.earlySignalBytes < maxTracedHistoryBytes && len(text)+len(stackHeading) < maxErrorBytes
 	h.mu.Unlock()
 	if !ok || !fits {
 		return text
@@ -209,7 +209,7 @@ func (h *history) trackUnrecordedFailure(name string, index uint32, err error) {
 	h.stepErr = err
 	h.sawFailure = true
 	if h.dropped || len(h.blocked) > 0 {
-		mapPut(&h.hiddenErrors, name, err)
+		mapPut(&h.maskedStepErrors, name, err)
 	}
 }
 
@@ -237,7 +237,7 @@ func (h *history) failStep(name string, index uint32, text string, position int)
 	mapPut(&h.nextTryIndex, name, index+1)
 	h.observeFailure(position)
 	if h.allowAll {
-		mapPut(&h.hiddenErrors, name, err)
+		mapPut(&h.maskedStepErrors, name, err)
 	}
 	return err
 }

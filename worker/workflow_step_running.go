@@ -15,9 +15,9 @@ const maxReportedSteps = 16
 
 // runningSteps lists the steps whose functions a worker is running, so that operators can see where a handler hangs.
 type runningSteps struct {
-	mu       sync.Mutex
-	steps    list.List // of runningStep, oldest first
-	reported bool      // the previous heartbeat listed at least one step
+	mu                    sync.Mutex
+	steps                 list.List // of runningStep, oldest first
+	lastHeartbeatHadSteps bool      // the previous heartbeat listed at least one step
 }
 
 type runningStep struct {
@@ -45,10 +45,10 @@ func (r *runningSteps) remove(step *list.Element) {
 func (r *runningSteps) heartbeatList() *taskraftv1.RunningSteps {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.steps.Len() == 0 && !r.reported {
+	if r.steps.Len() == 0 && !r.lastHeartbeatHadSteps {
 		return nil
 	}
-	r.reported = r.steps.Len() > 0
+	r.lastHeartbeatHadSteps = r.steps.Len() > 0
 	out := new(taskraftv1.RunningSteps)
 	perAttempt := make(map[uint64]int)
 	for e := r.steps.Front(); e != nil; e = e.Next() {

@@ -8,9 +8,9 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// claimTimeout is how long checkStepType waits for another goroutine of the handler to claim a
+// stepConflictTimeout is how long checkStepType waits for another goroutine of the handler to claim a
 // recorded step.
-const claimTimeout = 5 * time.Second
+const stepConflictTimeout = 5 * time.Second
 
 // checkStepType prevents a new step from repeating the effect of a recorded child task of the same
 // name, and the reverse. Such a conflict means that the handler's code has changed, unless the
@@ -36,10 +36,10 @@ func (h *history) checkStepType(ctx context.Context, id stepID, timeout time.Dur
 				"restore the old code for this task, or use another name to do it again", id.name, was, is))
 			break
 		}
-		if h.claimWakeup == nil {
-			h.claimWakeup = make(chan struct{})
+		if h.stepIDClaimed == nil {
+			h.stepIDClaimed = make(chan struct{})
 		}
-		claimed, handlerCtx := h.claimWakeup, handlerContext(ctx)
+		claimed, handlerCtx := h.stepIDClaimed, handlerContext(ctx)
 		h.mu.Unlock()
 		select {
 		case <-claimed:
@@ -61,9 +61,9 @@ func (h *history) isRecordedButUnclaimed(id stepID) bool {
 	return (done != nil || h.openWaits[id] != nil) && !h.claimed[id]
 }
 
-// callChangesType reports whether p is a call with the name of a recorded step that this run has
+// callConflictsWithStep reports whether p is a call with the name of a recorded step that this run has
 // not claimed. The caller must hold h.mu.
-func (h *history) callChangesType(p *taskraftv1.Park) bool {
+func (h *history) callConflictsWithStep(p *taskraftv1.Park) bool {
 	return p.GetCall() != nil && h.isRecordedButUnclaimed(stepID{kind: taskraftv1.StepKind_STEP_RUN, name: p.GetName()})
 }
 

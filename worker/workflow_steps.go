@@ -43,7 +43,7 @@ func runStep[T any](ctx context.Context, name string, policy *StepPolicy, do fun
 	if err != nil {
 		return out, err
 	}
-	h.recordNesting(ctx, name)
+	h.recordWhetherNested(ctx, name)
 	defer h.enterSagas(ctx, name)()
 	var data []byte
 	err = h.runTries(ctx, name, policy, done != nil, func(ctx context.Context) (err error) {
@@ -67,7 +67,7 @@ func runStep[T any](ctx context.Context, name string, policy *StepPolicy, do fun
 		if err != nil {
 			return out, err
 		}
-		defer h.awaitTurn(position)
+		defer h.awaitDeliveryTurn(position)
 		h.mu.Lock()
 		h.lastRecordedName = name
 		h.mu.Unlock()
@@ -77,7 +77,7 @@ func runStep[T any](ctx context.Context, name string, policy *StepPolicy, do fun
 	h.observeStep(done)
 	position := h.positions[id]
 	h.mu.Unlock()
-	defer h.awaitTurn(position)
+	defer h.awaitDeliveryTurn(position)
 	opened, err := sealerFrom(ctx).OpenStep(Result{Data: done.GetResult(), ContentType: done.GetContentType()})
 	return decodeStepResult[T](name, opened, err)
 }
@@ -100,13 +100,13 @@ func (e *encodeError) Unwrap() error { return e.err }
 // tasks, which would otherwise be delayed by the step. If it succeeds, the caller must call
 // endStep.
 func (h *history) beginStep(ctx context.Context, name string) error {
-	if err := h.admitStep(ctx, name); err != nil {
+	if err := h.checkMayRunStep(ctx, name); err != nil {
 		return err
 	}
-	if err := h.checkStepType(ctx, stepID{kind: taskraftv1.StepKind_STEP_RUN, name: name}, claimTimeout); err != nil {
+	if err := h.checkStepType(ctx, stepID{kind: taskraftv1.StepKind_STEP_RUN, name: name}, stepConflictTimeout); err != nil {
 		return err
 	}
-	if err := h.applyCancels(ctx, name); err != nil {
+	if err := h.flushChildCancels(ctx, name); err != nil {
 		return err
 	}
 	if err := h.reserveSteps(ctx, name, 1); err != nil {
@@ -146,7 +146,7 @@ func (h *history) endStep(name string, err error) {
 		h.quietSince = time.Now()
 	}
 	delete(h.permanentErrors, name)
-	delete(h.hiddenErrors, name)
+	delete(h.maskedStepErrors, name)
 	if err != nil {
 		h.stepCount--
 	}
@@ -165,7 +165,7 @@ func (h *history) recordStep(ctx context.Context, step *taskraftv1.StepDone) (po
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if !h.kept.hasAttempt() {
-		return 0, h.admit(ctx, step.GetName())
+		return 0, h.checkMayStart(ctx, step.GetName())
 	}
 	if before, ran := h.failedTriesAtStart[step.GetName()]; ran {
 		step.ConcurrentFailures = h.failedTryCount - before
@@ -186,7 +186,7 @@ func (h *history) recordStep(ctx context.Context, step *taskraftv1.StepDone) (po
 		h.recorded[index] = nil
 		return 0, err
 	}
-	attemptFrom(ctx).progressed.Store(true)
+	attemptFrom(ctx).failureCountReset.Store(true)
 	return len(h.steps) + index, nil
 }
 
@@ -292,7 +292,7 @@ func StepKey(ctx context.Context) string {
 		}
 		return key
 	}
-	if round := a.history.Load().round; round > 0 {
+	if round := a.history.Load().stepKeyRound; round > 0 {
 		key += "-r" + strconv.FormatUint(uint64(round), 10)
 	}
 	return key + "/" + name

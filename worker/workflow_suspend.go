@@ -24,7 +24,7 @@ const (
 	// for a StartWaits request, because a report shares its message with others.
 	maxStartsPerMessage   = 1000
 	maxStartBytes         = 768 << 10
-	maxReportedStartBytes = maxFollowUpBytes + 1<<10
+	maxStartBytesInReport = maxFollowUpBytes + 1<<10
 )
 
 // waitState is the part of a history that tracks waits. All fields except flushMu are guarded by
@@ -38,17 +38,17 @@ type waitState struct {
 
 	callsDeferred bool // the masters have no capacity for more child tasks of this attempt
 
-	awaitedSignals map[stepID]awaitedSignal
-	received       map[string]uint32 // by name: the index of the next signal to receive
-	examined       map[string]uint32 // by name: how many signals any wait has examined, for a ReplayReport
-	abandoned      map[string]bool   // signal names for which the handler has abandoned a wait
-	nonePending    map[string]bool   // signal names for which MayFinish has returned true
-	reportedSkips  map[*taskraftv1.Step]bool
+	awaitedSignals   map[stepID]awaitedSignal
+	received         map[string]uint32 // by name: the index of the next signal to receive
+	examinedSignals  map[string]uint32 // by name: how many signals any wait has examined, for a ReplayReport
+	abandonedSignals map[string]bool   // signal names for which the handler has abandoned a wait
+	noPendingSignal  map[string]bool   // signal names for which MayFinish has returned true
+	reportedSkips    map[*taskraftv1.Step]bool
 
 	// by step name: errors that occurred during another branch's wait, which an errgroup may
 	// discard
-	hiddenErrors   map[string]error
-	deadlineWarned bool
+	maskedStepErrors map[string]error
+	deadlineWarned   bool
 
 	sagaErr error // the error that interrupted a saga's compensations; the next attempt continues them
 	// compensating is the number of sagas that are compensating. A history limit may have caused
@@ -76,7 +76,7 @@ func (h *history) queueWaits(ctx context.Context, name string, parks ...*taskraf
 	})
 	var admitErr error
 	if len(parks) > 0 {
-		admitErr = h.admit(ctx, name)
+		admitErr = h.checkMayStart(ctx, name)
 	}
 	h.mu.Unlock()
 	if len(parks) == 0 || admitErr != nil {
@@ -117,14 +117,14 @@ func (h *history) suspendFor(ctx context.Context, p *taskraftv1.Park) error {
 func (h *history) cancelPart(p *futurePart) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if p.done != nil || p.cancelled || h.admit(context.Background(), p.park.GetName()) != nil {
+	if p.done != nil || p.cancelled || h.checkMayStart(context.Background(), p.park.GetName()) != nil {
 		return
 	}
 	p.cancelled = true
 	id := parkID(p.park)
 	h.markCallAwaited(id)
 	if p.signal != nil {
-		mapPut(&h.abandoned, id.name, true)
+		mapPut(&h.abandonedSignals, id.name, true)
 	} else if _, open := h.openWaits[id]; open {
 		h.pendingCancels = append(h.pendingCancels, id.toPark())
 	} else if i := slices.Index(h.pendingStarts, p.park); i >= 0 {
@@ -143,7 +143,7 @@ func (h *history) cancelWaits(ids ...stepID) {
 		h.markCallAwaited(id)
 		if id.kind == taskraftv1.StepKind_STEP_SIGNAL {
 			delete(h.awaitedSignals, id)
-			mapPut(&h.abandoned, id.name, true)
+			mapPut(&h.abandonedSignals, id.name, true)
 		} else {
 			wanted[id] = true
 		}
@@ -221,7 +221,7 @@ func countFitting(parks []*taskraftv1.Park, maxBytes int) int {
 }
 
 func (h *history) sendStartWaits(ctx context.Context, r *stepRecorder, req *taskraftv1.StartWaitsRequest) (err error) {
-	if err := h.checkCallTypes(ctx, req.GetStart(), claimTimeout); err != nil {
+	if err := h.checkCallTypes(ctx, req.GetStart(), stepConflictTimeout); err != nil {
 		return err
 	}
 	if req.Start, err = uploadLargePayloads(ctx, req.GetStart()); err != nil {
@@ -239,7 +239,7 @@ func (h *history) sendStartWaits(ctx context.Context, r *stepRecorder, req *task
 		defer h.mu.Unlock()
 		h.callsDeferred = resp.GetDeferred()
 		if !h.callsDeferred {
-			attemptFrom(ctx).progressed.Store(true)
+			attemptFrom(ctx).failureCountReset.Store(true)
 		}
 		return stepOutcomeError("", resp.GetOutcome())
 	}
@@ -251,8 +251,8 @@ func (h *history) sendStartWaits(ctx context.Context, r *stepRecorder, req *task
 
 // buildSuspension builds the report that suspends or restarts the task of a dropped handler.
 // returned is the handler's error, and may be nil. If buildSuspension returns an error, the attempt
-// finishes with that error instead. If maybeCutOff is set, the report requests a second run.
-func (h *history) buildSuspension(ctx context.Context, returned error, maybeCutOff bool) (*taskraftv1.Failure, error) {
+// finishes with that error instead. If maybeInterrupted is set, the report requests a second run.
+func (h *history) buildSuspension(ctx context.Context, returned error, maybeInterrupted bool) (*taskraftv1.Failure, error) {
 	if e, ok := errors.AsType[*parkError](returned); ok && e.restart != nil {
 		return restartReport(ctx, e)
 	}
@@ -270,11 +270,11 @@ func (h *history) buildSuspension(ctx context.Context, returned error, maybeCutO
 	s.Handler = new(taskraftv1.SuspendedHandler)
 	switch {
 	case h.secondRun:
-	case maybeCutOff || h.hasLateBranch || contextWatchFrom(ctx).usedByOtherGoroutine.Load():
+	case maybeInterrupted || h.hasLateGoroutine || contextWatchFrom(ctx).usedByOtherGoroutine.Load():
 		s.Handler.CutOff = true
-		s.Handler.ReplayAfter = durationpb.New(secondRunDelay)
+		s.Handler.ReplayAfter = durationpb.New(delayBeforeSecondRun)
 	default:
-		h.onLate = func() { r.w.handlerReporter.enqueue(t, &taskraftv1.HandlerReport{Resume: true}) }
+		h.onLateGoroutine = func() { r.w.handlerReporter.enqueue(t, &taskraftv1.HandlerReport{Resume: true}) }
 	}
 	return &taskraftv1.Failure{Task: t.ID, Fence: t.Fence, Suspend: s}, nil
 }
@@ -284,9 +284,9 @@ func (h *history) buildLegacySuspension(ctx context.Context, s *taskraftv1.Suspe
 	t := TaskOf(ctx)
 	f := &taskraftv1.Failure{Task: t.ID, Fence: t.Fence}
 	h.mu.Lock()
-	singleBasicWait := len(h.openWaits) == 0 && len(s.GetStart()) == 1 && isBasicPark(s.GetStart()[0])
+	singleSimpleWait := len(h.openWaits) == 0 && len(s.GetStart()) == 1 && isSupportedBelowLevel4(s.GetStart()[0])
 	h.mu.Unlock()
-	if !singleBasicWait {
+	if !singleSimpleWait {
 		ok, err := recorderFrom(ctx).hasWorkflows(ctx)
 		if err != nil {
 			return nil, err
@@ -296,7 +296,7 @@ func (h *history) buildLegacySuspension(ctx context.Context, s *taskraftv1.Suspe
 			return f, nil
 		}
 	}
-	if len(s.GetStart()) == 0 || !isBasicPark(s.GetStart()[0]) {
+	if len(s.GetStart()) == 0 || !isSupportedBelowLevel4(s.GetStart()[0]) {
 		return nil, requireWorkflows(ctx, "waiting for a second signal of one name")
 	}
 	f.Park = s.GetStart()[0] // below level 4, waits are started one at a time
@@ -311,8 +311,8 @@ func (h *history) takePendingWaits(ctx context.Context) (*taskraftv1.Suspend, er
 	h.mu.Lock()
 	h.flushMu.Unlock()
 	var hidden []error
-	for _, name := range slices.Sorted(maps.Keys(h.hiddenErrors)) {
-		hidden = append(hidden, h.hiddenErrors[name])
+	for _, name := range slices.Sorted(maps.Keys(h.maskedStepErrors)) {
+		hidden = append(hidden, h.maskedStepErrors[name])
 	}
 	starts := slices.Clone(h.pendingStarts)
 	h.mu.Unlock()
@@ -322,7 +322,7 @@ func (h *history) takePendingWaits(ctx context.Context) (*taskraftv1.Suspend, er
 	if h.checkCallTypes(ctx, starts, 0) != nil {
 		return nil, h.overridingError()
 	}
-	if countFitting(starts, maxReportedStartBytes) < len(starts) {
+	if countFitting(starts, maxStartBytesInReport) < len(starts) {
 		if err := h.flushWaits(ctx); err != nil {
 			return nil, err
 		}
@@ -341,8 +341,8 @@ func (h *history) takePendingWaits(ctx context.Context) (*taskraftv1.Suspend, er
 	return s, err
 }
 
-// isBasicPark reports whether masters below feature.Workflows support the wait p.
-func isBasicPark(p *taskraftv1.Park) bool {
+// isSupportedBelowLevel4 reports whether masters below feature.Workflows support the wait p.
+func isSupportedBelowLevel4(p *taskraftv1.Park) bool {
 	return p.GetKind() != taskraftv1.StepKind_STEP_BACKOFF && p.GetIndex() == 0 && p.GetGroup() == "" && !p.GetNoInherit() && p.GetCancelSignal() == ""
 }
 
@@ -351,10 +351,10 @@ func isBasicPark(p *taskraftv1.Park) bool {
 func (h *history) addSignalWaits() {
 	for _, w := range h.waits {
 		id := stepID{w.GetKind(), w.GetName(), w.GetIndex()}
-		if id.kind != taskraftv1.StepKind_STEP_SIGNAL || !h.abandoned[id.name] {
+		if id.kind != taskraftv1.StepKind_STEP_SIGNAL || !h.abandonedSignals[id.name] {
 			continue
 		}
-		if s, awaited := h.awaitedSignals[id]; !awaited || h.isInheritedTimer(id.name, w.GetSince().AsTime(), s.createdAt) || s.replaces(w) {
+		if s, awaited := h.awaitedSignals[id]; !awaited || h.isTimerOfAbandonedWait(id.name, w.GetSince().AsTime(), s.createdAt) || s.needsNewTimer(w) {
 			h.pendingCancels = append(h.pendingCancels, id.toPark())
 		} else {
 			delete(h.awaitedSignals, id)
@@ -363,7 +363,7 @@ func (h *history) addSignalWaits() {
 	for _, id := range slices.SortedFunc(maps.Keys(h.awaitedSignals), func(a, b stepID) int {
 		return cmp.Or(cmp.Compare(a.name, b.name), cmp.Compare(a.index, b.index))
 	}) {
-		if _, open := h.openWaits[id]; !open || h.abandoned[id.name] {
+		if _, open := h.openWaits[id]; !open || h.abandonedSignals[id.name] {
 			h.pendingStarts = append(h.pendingStarts, h.awaitedSignals[id].park)
 		}
 	}

@@ -18,18 +18,18 @@ const maxInterval = 365 * 24 * time.Hour
 
 // fieldSpec describes the syntax of one of the five fields of an expression.
 type fieldSpec struct {
-	name     string
-	min, max int
-	names    []string       // symbolic names of the values, starting at min
-	special  *regexp.Regexp // matches the L, W and # forms that this field allows
+	name              string
+	min, max          int
+	names             []string       // symbolic names of the values, starting at min
+	specialDayPattern *regexp.Regexp // matches the L, W and # forms that this field allows
 }
 
 var fields = [5]fieldSpec{
 	{name: "minute", max: 59},
 	{name: "hour", max: 23},
-	{name: "day of month", min: 1, max: 31, special: regexp.MustCompile(`^(L|([1-9]|[12][0-9]|3[01])W)$`)},
+	{name: "day of month", min: 1, max: 31, specialDayPattern: regexp.MustCompile(`^(L|([1-9]|[12][0-9]|3[01])W)$`)},
 	{name: "month", min: 1, max: 12, names: strings.Fields("JAN FEB MAR APR MAY JUN JUL AUG SEP OCT NOV DEC")},
-	{name: "day of week", max: 7, names: strings.Fields("SUN MON TUE WED THU FRI SAT"), special: regexp.MustCompile(`^[0-7](L|#[1-5])$`)},
+	{name: "day of week", max: 7, names: strings.Fields("SUN MON TUE WED THU FRI SAT"), specialDayPattern: regexp.MustCompile(`^[0-7](L|#[1-5])$`)},
 }
 
 // shorthands maps each named rule to its five-field expression.
@@ -115,7 +115,7 @@ var zoneCache sync.Map
 // validate checks the text of a field, which is a comma-separated list of items.
 func (f *fieldSpec) validate(s string) error {
 	for item := range strings.SplitSeq(s, ",") {
-		if f.special != nil && f.special.MatchString(f.nameToNumber(item)) {
+		if f.specialDayPattern != nil && f.specialDayPattern.MatchString(f.nameToNumber(item)) {
 			continue
 		}
 		if err := f.validateItem(item); err != nil {
@@ -132,7 +132,7 @@ func (f *fieldSpec) validateItem(item string) error {
 			return fmt.Errorf("%q: want a step of 1 to %d after /", item, f.max)
 		}
 	}
-	if span == "*" || (span == "?" && !stepped && f.special != nil) {
+	if span == "*" || (span == "?" && !stepped && f.specialDayPattern != nil) {
 		return nil
 	}
 	low, high, ranged := strings.Cut(span, "-")

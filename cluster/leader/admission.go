@@ -18,19 +18,19 @@ import (
 type admissionState struct {
 	rateLimiter tokenRateLimiter
 	tokens      atomic.Pointer[fsm.Tokens] // the state's tokens, readable without State.mu
-	// appliedShortage is the shortage that the last applied Tick reported. Guarded by
+	// shortageInState is the shortage that the last applied Tick reported. Guarded by
 	// leadership.mu.
-	appliedShortage fsm.HoldReason
-	// appliedDiskExhausted is the disk exhaustion that the last applied Tick reported. Guarded by
+	shortageInState fsm.HoldReason
+	// diskExhaustedInState is the disk exhaustion that the last applied Tick reported. Guarded by
 	// leadership.mu.
-	appliedDiskExhausted bool
+	diskExhaustedInState bool
 }
 
 // observeState copies the parts of the state that admission needs.
 func (a *admissionState) observeState(m *fsm.Machine) {
 	a.tokens.Store(m.Tokens())
-	a.appliedShortage = m.Shortage()
-	a.appliedDiskExhausted = m.DiskExhausted()
+	a.shortageInState = m.Shortage()
+	a.diskExhaustedInState = m.DiskExhausted()
 }
 
 // shortage returns the resource that this master is low on, and the error with which to reject new
@@ -57,7 +57,7 @@ func (e *Engine) setShortageFlag(flag *atomic.Bool, on bool) {
 // isDiskExhausted returns the value for Tick.exhausted: whether the disk is so full that accepted
 // work must wait too. The caller must hold l.mu.
 func (l *leadership) isDiskExhausted() bool {
-	return l.e.diskExhausted.Load() && l.e.diskLow.Load() && l.level >= feature.Shares
+	return l.e.diskExhausted.Load() && l.e.diskLow.Load() && l.appliedFeatureLevel >= feature.Shares
 }
 
 // shortageHeadroomBytes is how much follow-ups, or steps and results, may add to a queue during a
@@ -67,10 +67,10 @@ const shortageHeadroomBytes = 16 << 20
 // nextTickTime returns the cluster time at which the next Tick is due, or 0 if none is. Ticks also
 // report shortages to the state machine, so one is due immediately when a shortage starts or ends.
 func (l *leadership) nextTickTime() int64 {
-	if shortage, _ := l.e.shortage(); shortage != l.appliedShortage && l.level >= feature.Admission {
+	if shortage, _ := l.e.shortage(); shortage != l.shortageInState && l.appliedFeatureLevel >= feature.Admission {
 		return 1
 	}
-	if l.isDiskExhausted() != l.appliedDiskExhausted {
+	if l.isDiskExhausted() != l.diskExhaustedInState {
 		return 1
 	}
 	return l.nextDue
@@ -82,10 +82,10 @@ func (l *leadership) admit(ctx context.Context, cmd *fsmpb.Command, d commandDem
 	switch d.class {
 	case upkeepWork:
 		return cmd, nil
-	case acceptedWork:
+	case workerReport:
 		l.admitReports(cmd.Token, cmd.GetComplete().GetItems(), cmd.GetFail().GetItems())
 		return l.admitCheckpoint(cmd), nil
-	case acceptedUpload:
+	case ongoingUpload:
 		return cmd, l.admitUpload(cmd.GetOpenBlob())
 	}
 	if _, shortageErr := l.e.shortage(); shortageErr != nil && !l.isAwaited(cmp.Or(cmd.GetSignal(), cmd.GetSubmit().GetSignal())) {
@@ -93,7 +93,7 @@ func (l *leadership) admit(ctx context.Context, cmd *fsmpb.Command, d commandDem
 			return nil, cmp.Or(err, shortageErr)
 		}
 	}
-	if limited := l.chargeRateLimit(cmd.Token, d.tasks, d.continuation); limited != nil {
+	if limited := l.chargeRateLimit(cmd.Token, d.tasks, d.alreadyAdmitted); limited != nil {
 		return nil, limited
 	}
 	return cmd, nil
@@ -108,7 +108,7 @@ func (l *leadership) admitUpload(open *fsmpb.OpenBlob) error {
 		return nil
 	}
 	l.mu.Lock()
-	hasShares, exhausted := l.level >= feature.Shares, l.isDiskExhausted()
+	hasShares, exhausted := l.appliedFeatureLevel >= feature.Shares, l.isDiskExhausted()
 	l.mu.Unlock()
 	if !hasShares || (exhausted && open == nil) {
 		return ErrDiskLow

@@ -20,7 +20,7 @@ func TestEveryCommandDeclaresItsClass(t *testing.T) {
 	for i := range kinds.Len() {
 		cmd := new(fsmpb.Command)
 		cmd.ProtoReflect().Mutable(kinds.Get(i))
-		if classifyDemand(cmd).class == undeclaredWork {
+		if classifyDemand(cmd).class == unclassifiedWork {
 			t.Errorf("%s: say in classifyDemand whether it adds tasks or bytes", kinds.Get(i).Name())
 		}
 	}

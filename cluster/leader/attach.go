@@ -46,11 +46,11 @@ type Attached struct {
 // the command is applied. The stream therefore starts with the session's attempts at that log
 // index, and receives every later change as an event.
 type pendingAttach struct {
-	hello     Hello
-	token     Token
-	level     uint32  // the feature level before the command was built
-	stream    *Stream // set under leadership.mu when the stream is registered
-	abandoned bool    // the caller has stopped waiting
+	hello        Hello
+	token        Token
+	featureLevel uint32  // the feature level before the command was built
+	stream       *Stream // set under leadership.mu when the stream is registered
+	abandoned    bool    // the caller has stopped waiting
 }
 
 // openSessionCommand builds the command that registers a worker process. It omits capabilities that
@@ -76,7 +76,7 @@ func (l *leadership) openSessionCommand(ctx context.Context, h Hello, takeover, 
 func (l *leadership) featureLevel() uint32 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return uint32(l.level)
+	return uint32(l.appliedFeatureLevel)
 }
 
 func toProtoQueueWeights(in []fsm.QueueWeight) []*fsmpb.QueueWeight {
@@ -100,11 +100,11 @@ func (e *Engine) Attach(ctx context.Context, h Hello) (*Stream, error) {
 	if err != nil {
 		return nil, err
 	}
-	takeover, err := l.checkTakeover(ctx, h.Worker, h.Boot)
+	takeover, err := l.canReplaceSession(ctx, h.Worker, h.Boot)
 	if err != nil {
 		return nil, err
 	}
-	pending := &pendingAttach{hello: h, token: TokenFromContext(ctx), level: l.featureLevel()}
+	pending := &pendingAttach{hello: h, token: TokenFromContext(ctx), featureLevel: l.featureLevel()}
 	res, _, err := l.propose(ctx, l.openSessionCommand(ctx, h, takeover, false), applyHooks{attach: pending})
 	if err != nil {
 		l.abandonAttach(pending)
@@ -154,24 +154,24 @@ func (l *leadership) registerStream(m *fsm.Machine, pending *pendingAttach, res 
 		l: l, session: sess, slots: rec.Slots, ttl: sess.ttl, exitWhenDone: pending.hello.ExitWhenDone,
 		token: pending.token, principal: pending.token.Principal("worker:" + rec.Worker), wake: notify.NewWakeup(), unblocked: notify.NewWakeup(),
 	}
-	s.consumer = consumer{session: rec.ID, stream: s, slots: max(rec.Slots-pending.hello.Withheld, 0), hadTask: rec.AssignedTotal > 0}
+	s.consumer = consumer{session: rec.ID, stream: s, slots: max(rec.Slots-pending.hello.Withheld, 0), wasEverAssigned: rec.AssignedTotal > 0}
 	pending.stream = s
 	sess.stream = s
 	sess.detached = false
-	s.drained, s.stuck = rec.Drained, pending.hello.Stuck
-	s.outdatedAtLevel = pending.hello.outdatedAtLevel(rec)
+	s.drained, s.stuckHandlerFences = rec.Drained, pending.hello.Stuck
+	s.reregistrationLevel = pending.hello.reregistrationLevel(rec)
 	s.updateBlocked()
 	s.resync(m, pending.hello, res.Aborts)
 	s.updateHeldSlots()
 	l.subscribe(m, &s.consumer, rec.Queues)
 	if s.exitWhenDone {
 		l.exitWhenDone[&s.consumer] = struct{}{}
-		l.notifyIfExhausted(&s.consumer)
+		l.notifyIfQueuesFinished(&s.consumer)
 	}
 	l.flushLater(s)
 	l.e.counters.attaches.Add(1)
-	if pending.level < uint32(l.level) {
-		l.renewIfOutdated(sess)
+	if pending.featureLevel < uint32(l.appliedFeatureLevel) {
+		l.reregisterIfOutdated(sess)
 	}
 }
 

@@ -12,25 +12,25 @@ type attemptSet struct {
 	fences map[uint64]struct{}
 	hash   uint64 // XOR of splitmix64 of the fences
 
-	// sentDigests holds the digest of the set after each delivery, starting with the last delivery
+	// sentChecksums holds the digest of the set after each delivery, starting with the last delivery
 	// before the previous heartbeat. Deliveries arrive in order, so a worker that is in sync
 	// matches one of the digests.
-	sentDigests []attemptDigest
-	overflowed  bool // sentDigests was truncated, so the next heartbeat cannot be checked
+	sentChecksums      []attemptSetChecksum
+	checksumsTruncated bool // sentChecksums was truncated, so the next heartbeat cannot be checked
 
 	// aborted holds the session time of each abort whose attempt the worker has not reported yet. A
 	// heartbeat may or may not include such an attempt.
-	aborted    map[uint64]time.Duration
-	mismatches int
+	aborted              map[uint64]time.Duration
+	mismatchedHeartbeats int
 }
 
-type attemptDigest struct {
+type attemptSetChecksum struct {
 	n    int
 	hash uint64
 }
 
 const (
-	maxSentDigests = 1024
+	maxSentChecksums = 1024
 	// abortGracePeriod is how long mismatches are ignored after an abort.
 	abortGracePeriod = 30 * time.Second
 )
@@ -50,7 +50,7 @@ func (a *attemptSet) init(listed map[uint64]struct{}) {
 	for f := range listed {
 		hash ^= splitmix64(f)
 	}
-	a.sentDigests = append(a.sentDigests, attemptDigest{len(listed), hash})
+	a.sentChecksums = append(a.sentChecksums, attemptSetChecksum{len(listed), hash})
 }
 
 func (a *attemptSet) add(fence uint64) {
@@ -80,32 +80,32 @@ func (a *attemptSet) markAborted(fence uint64, now time.Duration) {
 
 // markSent records that all changes to the set so far are being delivered to the worker.
 func (a *attemptSet) markSent() {
-	digest := attemptDigest{len(a.fences), a.hash}
-	if a.sentDigests[len(a.sentDigests)-1] == digest {
+	checksum := attemptSetChecksum{len(a.fences), a.hash}
+	if a.sentChecksums[len(a.sentChecksums)-1] == checksum {
 		return
 	}
-	if len(a.sentDigests) == maxSentDigests {
-		a.sentDigests, a.overflowed = a.sentDigests[:0], true
+	if len(a.sentChecksums) == maxSentChecksums {
+		a.sentChecksums, a.checksumsTruncated = a.sentChecksums[:0], true
 	}
-	a.sentDigests = append(a.sentDigests, digest)
+	a.sentChecksums = append(a.sentChecksums, checksum)
 }
 
 // checkHeartbeat compares the count and hash in a heartbeat with the set. It returns true if they
 // have differed in two consecutive heartbeats, in which case the worker should attach again.
 func (a *attemptSet) checkHeartbeat(n int, hash uint64, now time.Duration) bool {
-	match := slices.Contains(a.sentDigests, attemptDigest{n, hash})
-	a.sentDigests = append(a.sentDigests[:0], a.sentDigests[len(a.sentDigests)-1])
+	match := slices.Contains(a.sentChecksums, attemptSetChecksum{n, hash})
+	a.sentChecksums = append(a.sentChecksums[:0], a.sentChecksums[len(a.sentChecksums)-1])
 	for f, at := range a.aborted {
 		if now-at > abortGracePeriod {
 			delete(a.aborted, f)
 		}
 	}
-	if match || a.overflowed || len(a.aborted) > 0 {
-		a.overflowed, a.mismatches = false, 0
+	if match || a.checksumsTruncated || len(a.aborted) > 0 {
+		a.checksumsTruncated, a.mismatchedHeartbeats = false, 0
 		return false
 	}
-	a.mismatches++
-	return a.mismatches >= 2
+	a.mismatchedHeartbeats++
+	return a.mismatchedHeartbeats >= 2
 }
 
 // splitmix64 is the SplitMix64 mixing function (Steele, Lea and Flood). Workers compute their hash

@@ -29,28 +29,28 @@ func (l *leadership) recheckAllWorkers() {
 	}
 }
 
-// planTarget plans an Assign for a consumer whose worker has a target waiting.
-func (l *leadership) planTarget(m *fsm.Machine, c *consumer) {
-	if c.targetPlanned || c.targetInFlight || !m.CanStartTarget(c.session) {
+// planBroadcastTask plans an Assign for a consumer whose worker has a target waiting.
+func (l *leadership) planBroadcastTask(m *fsm.Machine, c *consumer) {
+	if c.broadcastPlanned || c.broadcastInFlight || !m.CanStartTarget(c.session) {
 		return
 	}
 	if c.poll != nil {
-		c.targetPlanned = true
+		c.broadcastPlanned = true
 		c.poll.wake.Notify()
 		return
 	}
-	l.addPlanned(c)
-	c.targetPlanned = true
+	l.queueForAssign(c)
+	c.broadcastPlanned = true
 }
 
-// addPlanned lists a stream's consumer for an Assign in the next entry. It must be called before
+// queueForAssign lists a stream's consumer for an Assign in the next entry. It must be called before
 // the plan is extended, because a consumer with a plan is taken to be listed already.
-func (l *leadership) addPlanned(c *consumer) {
-	if c.stream != nil && c.planned == 0 && !c.targetPlanned {
+func (l *leadership) queueForAssign(c *consumer) {
+	if c.stream != nil && c.planned == 0 && !c.broadcastPlanned {
 		l.planned = append(l.planned, c)
 	}
 }
 
-// isTarget reports whether t is the target of a broadcast, and therefore uses the session's extra
+// isBroadcastTask reports whether t is the target of a broadcast, and therefore uses the session's extra
 // slot.
-func isTarget(t *fsm.Task) bool { return t.Extras != nil && t.Extras.Target != nil }
+func isBroadcastTask(t *fsm.Task) bool { return t.Extras != nil && t.Extras.Target != nil }

@@ -25,7 +25,7 @@ func (r *rig) broadcast(queue string) uint64 {
 func deliveredTarget(t *testing.T, b Delivery) *fsm.Task {
 	t.Helper()
 	for _, x := range b.Assignments {
-		if isTarget(x) {
+		if isBroadcastTask(x) {
 			return x
 		}
 	}
@@ -56,7 +56,7 @@ func TestBusyWorkerGetsBroadcastsOneAtATime(t *testing.T) {
 		}
 		r.complete(s, held...) // frees the regular slot, but not the slot for targets
 		b = r.next(s)
-		if len(b.Assignments) != 1 || isTarget(b.Assignments[0]) {
+		if len(b.Assignments) != 1 || isBroadcastTask(b.Assignments[0]) {
 			t.Fatalf("for the freed slot got %d assignments", len(b.Assignments))
 		}
 		r.complete(s, y)
@@ -90,7 +90,7 @@ func TestBroadcastsReachPollsAndReattachedStreams(t *testing.T) {
 		r.complete(s, x)
 		poll.Seq = 2 // the target has been waiting for this poll
 		res, _, err := r.e.Poll(t.Context(), poll)
-		if err != nil || len(res.Tasks) != 1 || !isTarget(res.Tasks[0]) {
+		if err != nil || len(res.Tasks) != 1 || !isBroadcastTask(res.Tasks[0]) {
 			t.Fatalf("the poll got %v, %v", res.Tasks, err)
 		}
 		same, _, err := r.e.Poll(t.Context(), poll)

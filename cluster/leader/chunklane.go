@@ -12,9 +12,9 @@ import (
 // work, and never cause a second entry in flight. As a result, the latency of a small command does
 // not grow with the number of uploads.
 type chunkLane struct {
-	inbox       *inbox
-	backlog     []*proposal // drained from the inbox, oldest first
-	inLastEntry bool        // the previous entry contained chunks
+	inbox              *inbox
+	backlog            []*proposal // drained from the inbox, oldest first
+	lastEntryHadChunks bool        // the previous entry contained chunks
 }
 
 func (c *chunkLane) hasWaiting() bool { return c.inbox.waiting.Load() > 0 }

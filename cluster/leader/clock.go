@@ -29,10 +29,10 @@ const (
 	// normally 1%. A clock that is ahead of an agreeing majority runs at half speed. That doubles
 	// timeouts and halves rate limits, so a clock that is ahead by more than farAheadThreshold
 	// slows down by only a tenth.
-	normalSlewDivisor   = 100
-	aheadSlewDivisor    = 2
-	farAheadSlewDivisor = 10
-	farAheadThreshold   = 10 * time.Minute
+	normalSlewDivisor       = 100
+	slewDivisorWhenAhead    = 2
+	slewDivisorWhenFarAhead = 10
+	farAheadThreshold       = 10 * time.Minute
 )
 
 // timeSource provides the system clocks. Tests substitute their own.
@@ -51,16 +51,16 @@ func systemTimeSource() timeSource {
 	}
 }
 
-// origin returns the wall time at which the monotonic clock was 0. It changes when the wall clock jumps.
-func (s timeSource) origin() int64 { return s.wall() - int64(s.mono()) }
+// wallAtMonoZero returns the wall time at which the monotonic clock was 0. It changes when the wall clock jumps.
+func (s timeSource) wallAtMonoZero() int64 { return s.wall() - int64(s.mono()) }
 
 // clusterClock produces cluster time while this master is the leader. Within a term, its value is
 // base plus the elapsed monotonic time, corrected toward the wall clocks of a majority. It never
 // goes backwards, so no single wall clock is trusted to move it forward.
 type clusterClock struct {
-	src           timeSource
-	skipped       atomic.Int64 // nanoseconds that SkipTime has added to src.wall
-	checkedOrigin atomic.Int64 // src.origin() when the clock was last compared with the majority's
+	src                   timeSource
+	skipped               atomic.Int64 // nanoseconds that SkipTime has added to src.wall
+	checkedWallAtMonoZero atomic.Int64 // src.origin() when the clock was last compared with the majority's
 
 	mu          sync.Mutex
 	base        int64         // the clock's value at baseMono
@@ -69,13 +69,13 @@ type clusterClock struct {
 	slewDivisor int64         // limits the correction to the elapsed time divided by slewDivisor
 	lastStamp   int64         // the latest stamp issued
 
-	behindBy    time.Duration // how far the clock is behind the majority, or 0
-	behindSince time.Duration // monotonic time since which behindBy has been stable
+	lagBehindMajority time.Duration // how far the clock is behind the majority, or 0
+	lagStableSince    time.Duration // monotonic time since which lagBehindMajority has been stable
 
 	// Downtime and sleep can explain a large step. Both are measured from the last step, or from
 	// the start of the term.
-	downtime        time.Duration // time before the term, if it started without a majority of the clocks
-	sleptAtLastStep time.Duration // src.slept() at the last step or the start of the term
+	downtime              time.Duration // time before the term, if it started without a majority of the clocks
+	suspendedTimeBaseline time.Duration // src.slept() at the last step or the start of the term
 }
 
 func newClusterClock(src timeSource) *clusterClock {
@@ -92,26 +92,26 @@ func (c *clusterClock) beginTerm(stateNow int64, clocks Clocks) {
 	defer c.mu.Unlock()
 	wall := c.src.wall()
 	c.downtime = 0
-	c.sleptAtLastStep = c.src.slept()
+	c.suspendedTimeBaseline = c.src.slept()
 	switch m := clocks.majority(); {
-	case !m.known && stateNow > 0:
+	case !m.hasMajority && stateNow > 0:
 		c.downtime = max(time.Duration(wall-stateNow), 0)
 		wall = stateNow
-	case m.reached.Abs() > maxClockDistance:
-		wall += int64(m.reached)
+	case m.lowerBound.Abs() > maxClockDistance:
+		wall += int64(m.lowerBound)
 	}
 	c.base = max(stateNow, wall, 1)
 	c.baseMono = c.src.mono()
 	c.slew = 0
-	c.behindBy = 0
+	c.lagBehindMajority = 0
 	c.lastStamp = max(c.lastStamp, stateNow)
-	c.checkedOrigin.Store(c.src.origin() - int64(c.downtime))
+	c.checkedWallAtMonoZero.Store(c.src.wallAtMonoZero() - int64(c.downtime))
 }
 
-// mayBeBehind reports whether this master's wall clock has jumped forward since the last comparison
+// hasWallJumpedForward reports whether this master's wall clock has jumped forward since the last comparison
 // with the other masters' clocks.
-func (c *clusterClock) mayBeBehind() bool {
-	return time.Duration(c.src.origin()-c.checkedOrigin.Load()) > clockTolerance
+func (c *clusterClock) hasWallJumpedForward() bool {
+	return time.Duration(c.src.wallAtMonoZero()-c.checkedWallAtMonoZero.Load()) > clockTolerance
 }
 
 // advanceTo moves the clock forward to the state machine's time if it is behind. It is needed
@@ -142,26 +142,26 @@ func (c *clusterClock) adjust(clocks Clocks) (step time.Duration) {
 	c.slew = -int64(ahead)
 	c.slewDivisor = normalSlewDivisor
 	switch {
-	case m.agree && ahead > farAheadThreshold:
-		c.slewDivisor = farAheadSlewDivisor
-	case m.agree && ahead > clockTolerance:
-		c.slewDivisor = aheadSlewDivisor
-	case m.agree && ahead < -clockTolerance:
+	case m.clocksAgree && ahead > farAheadThreshold:
+		c.slewDivisor = slewDivisorWhenFarAhead
+	case m.clocksAgree && ahead > clockTolerance:
+		c.slewDivisor = slewDivisorWhenAhead
+	case m.clocksAgree && ahead < -clockTolerance:
 		return c.confirmStep(-ahead, mono)
 	}
-	c.behindBy = 0
+	c.lagBehindMajority = 0
 	return 0
 }
 
 // confirmStep returns behind, or 0 if that is a large unexplained step on which the majority has
 // not yet agreed for largeStepDelay.
 func (c *clusterClock) confirmStep(behind, mono time.Duration) time.Duration {
-	if c.behindBy == 0 || (behind-c.behindBy).Abs() > clockTolerance {
-		c.behindSince = mono
+	if c.lagBehindMajority == 0 || (behind-c.lagBehindMajority).Abs() > clockTolerance {
+		c.lagStableSince = mono
 	}
-	c.behindBy = behind
-	explained := c.downtime + c.src.slept() - c.sleptAtLastStep
-	if behind-explained > largeStepThreshold && mono-c.behindSince < largeStepDelay {
+	c.lagBehindMajority = behind
+	explained := c.downtime + c.src.slept() - c.suspendedTimeBaseline
+	if behind-explained > largeStepThreshold && mono-c.lagStableSince < largeStepDelay {
 		return 0
 	}
 	return behind
@@ -175,9 +175,9 @@ func (c *clusterClock) step(by time.Duration) {
 	c.base = c.valueAt(mono) + int64(by)
 	c.baseMono = mono
 	c.slew = 0
-	c.behindBy = 0
+	c.lagBehindMajority = 0
 	c.downtime = 0
-	c.sleptAtLastStep = c.src.slept()
+	c.suspendedTimeBaseline = c.src.slept()
 }
 
 func (c *clusterClock) valueAt(mono time.Duration) int64 {

@@ -27,12 +27,12 @@ func (e *Engine) ToClusterTime(at int64) int64 {
 	if lead <= clockTolerance || wait <= 0 {
 		return at
 	}
-	return at + int64(remainingLead(lead, wait))
+	return at + int64(predictClockLead(lead, wait))
 }
 
-// remainingLead predicts how far the clock is still ahead after adjust has slewed it for the
+// predictClockLead predicts how far the clock is still ahead after adjust has slewed it for the
 // elapsed time.
-func remainingLead(lead, elapsed time.Duration) time.Duration {
-	lost := min(max(lead-farAheadThreshold, 0), elapsed/farAheadSlewDivisor)
-	return max(lead-lost-(elapsed-lost*farAheadSlewDivisor)/aheadSlewDivisor, 0)
+func predictClockLead(lead, elapsed time.Duration) time.Duration {
+	lost := min(max(lead-farAheadThreshold, 0), elapsed/slewDivisorWhenFarAhead)
+	return max(lead-lost-(elapsed-lost*slewDivisorWhenFarAhead)/slewDivisorWhenAhead, 0)
 }

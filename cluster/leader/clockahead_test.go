@@ -12,7 +12,7 @@ func TestRemainingLeadPredictsClock(t *testing.T) {
 		clocks := Clocks{Voters: 1}
 		c.beginTerm(int64(lead), clocks)
 		for ; elapsed < 3*time.Hour; elapsed += clockAdjustInterval {
-			if got, want := remainingLead(lead, elapsed), c.offset(clocks); (got - want).Abs() > clockTolerance {
+			if got, want := predictClockLead(lead, elapsed), c.offset(clocks); (got - want).Abs() > clockTolerance {
 				t.Fatalf("of %v, %v is left after %v, but %v was predicted", lead, want, elapsed, got)
 			}
 			c.adjust(clocks)

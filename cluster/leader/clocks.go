@@ -14,10 +14,10 @@ type Clocks struct {
 // majorityTime bounds the time according to a majority of the clocks, as offsets from this master's
 // clock. With an odd number of voters that have all responded, both bounds are the median.
 type majorityTime struct {
-	known     bool          // a majority has responded; otherwise both bounds are the earliest clock
-	reached   time.Duration // a majority of the clocks is at or after this offset
-	notPassed time.Duration // a majority of the clocks is at or before this offset
-	agree     bool          // a majority is within clockTolerance of each other
+	hasMajority bool          // a majority has responded; otherwise both bounds are the earliest clock
+	lowerBound  time.Duration // a majority of the clocks is at or after this offset
+	upperBound  time.Duration // a majority of the clocks is at or before this offset
+	clocksAgree bool          // a majority is within clockTolerance of each other
 }
 
 // HasMajority reports whether a majority of the clocks is known.
@@ -32,11 +32,11 @@ func (c Clocks) sorted() []time.Duration {
 func (c Clocks) majority() majorityTime {
 	all, quorum := c.sorted(), c.Voters/2+1
 	if !c.HasMajority() {
-		return majorityTime{reached: all[0], notPassed: all[0]}
+		return majorityTime{lowerBound: all[0], upperBound: all[0]}
 	}
-	m := majorityTime{known: true, reached: all[len(all)-quorum], notPassed: all[quorum-1]}
+	m := majorityTime{hasMajority: true, lowerBound: all[len(all)-quorum], upperBound: all[quorum-1]}
 	for i, latest := range all[quorum-1:] {
-		m.agree = m.agree || latest <= all[i]+clockTolerance
+		m.clocksAgree = m.clocksAgree || latest <= all[i]+clockTolerance
 	}
 	return m
 }
@@ -45,10 +45,10 @@ func (c Clocks) majority() majorityTime {
 // duration if it is behind a majority. It returns 0 if t is within the bounds, or if the majority
 // is unknown.
 func (m majorityTime) distance(t time.Duration) time.Duration {
-	if !m.known {
+	if !m.hasMajority {
 		return 0
 	}
-	return t - min(max(t, m.reached), m.notPassed)
+	return t - min(max(t, m.lowerBound), m.upperBound)
 }
 
 // isSkewed reports whether this master's clock differs from the median of the known clocks by more

@@ -35,7 +35,7 @@ func (l *leadership) skipTime(skip skipRequest) (grace time.Duration) {
 	c := l.e.clock
 	grace = l.stepClock(skip.by)
 	ahead := c.skipped.Add(c.Now() - c.src.wall())
-	c.checkedOrigin.Store(c.src.origin())
+	c.checkedWallAtMonoZero.Store(c.src.wallAtMonoZero())
 	skip.result <- time.Duration(ahead)
 	return grace
 }

@@ -20,7 +20,7 @@ const (
 // suspended. Delays, deadlines and retention are measured from the command's entry, so a clock step
 // right after the entry would shorten them (S10).
 func (l *leadership) awaitClock(ctx context.Context) error {
-	for l.e.clock.mayBeBehind() {
+	for l.e.clock.hasWallJumpedForward() {
 		select {
 		case l.clockCheckRequests <- struct{}{}:
 		case <-l.closed:
@@ -50,12 +50,12 @@ func (l *leadership) watchClock() {
 		case <-l.closed:
 			return
 		}
-		origin := l.e.clock.src.origin()
+		wallAtMonoZero := l.e.clock.src.wallAtMonoZero()
 		if by := l.adjustClock(); by > 0 {
 			graceTimer.Reset(l.stepClock(by))
 			l.e.log.Warn("cluster time moved forward to the masters' clocks", slog.Duration("dur", by))
 		}
-		l.e.clock.checkedOrigin.Store(origin)
+		l.e.clock.checkedWallAtMonoZero.Store(wallAtMonoZero)
 		l.logTimeOffset()
 	}
 }
@@ -65,7 +65,7 @@ func (l *leadership) watchClock() {
 // pause of this process.
 func (l *leadership) adjustClock() time.Duration {
 	clocks := l.e.replicator.PeerClocks()
-	if l.e.clock.mayBeBehind() {
+	if l.e.clock.hasWallJumpedForward() {
 		clocks = l.readClocks()
 	}
 	by := l.e.clock.adjust(clocks)
@@ -91,12 +91,12 @@ func (l *leadership) readClocks() Clocks {
 // logTimeOffset logs when cluster time starts or stops differing from the masters' clocks.
 func (l *leadership) logTimeOffset() {
 	switch offset, differs := l.e.TimeOffset(); {
-	case differs == l.timeDiffers:
+	case differs == l.loggedTimeOffset:
 	case differs:
-		l.timeDiffers = true
+		l.loggedTimeOffset = true
 		l.e.log.Warn("cluster time differs from the masters' clocks", slog.Duration("offset", offset))
 	default:
-		l.timeDiffers = false
+		l.loggedTimeOffset = false
 		l.e.log.Info("cluster time agrees with the masters' clocks again")
 	}
 }
@@ -118,17 +118,17 @@ func (l *leadership) stepClock(by time.Duration) (grace time.Duration) {
 	defer l.mu.Unlock()
 	before := l.e.clock.Now()
 	l.e.clock.step(by)
-	l.spareBefore = l.e.clock.Now()
-	grace = max(l.e.cfg.SessionTTL, l.sparedUntil-l.sessionNow())
+	l.postponeTimeoutsUpTo = l.e.clock.Now()
+	grace = max(l.e.cfg.SessionTTL, l.timeoutGraceEnd-l.sessionNow())
 	for id := range l.sessionsByID { // order-free: computes a maximum
 		for held := range t.machine.HeldTasks(id) {
-			if held.Deadline <= l.spareBefore {
+			if held.Deadline <= l.postponeTimeoutsUpTo {
 				grace = max(grace, time.Duration(held.Deadline-before))
 			}
 		}
 	}
-	l.sparedUntil = l.sessionNow() + grace
-	l.nextDue = t.machine.NextDueSparing(l.spareBefore)
+	l.timeoutGraceEnd = l.sessionNow() + grace
+	l.nextDue = t.machine.NextDueSparing(l.postponeTimeoutsUpTo)
 	l.nextDueChanged.Notify()
 	l.schedulesChanged.Notify()
 	return grace
@@ -143,7 +143,7 @@ func (l *leadership) endTimeoutGrace() {
 	defer t.mu.RUnlock()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.spareBefore = 0
+	l.postponeTimeoutsUpTo = 0
 	l.nextDue = t.machine.NextDue()
 	l.nextDueChanged.Notify()
 }

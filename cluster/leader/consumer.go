@@ -5,63 +5,63 @@ import "github.com/taskraft/taskraft/fsm"
 // queueDemand tracks how many tasks of a queue are available to the consumers that share one
 // fsm.Capabilities.
 type queueDemand struct {
-	name    string
-	ability *fsm.Capabilities
-	applied fsm.Demand // the state machine's counts after the last apply
-	// hasUntriedConsumers is set if some tasks require labels or resources, and a consumer that has
+	name         string
+	capabilities *fsm.Capabilities
+	stateCounts  fsm.Demand // the state machine's counts after the last apply
+	// mayHaveMatchingConsumer is set if some tasks require labels or resources, and a consumer that has
 	// not been tried yet may match them.
-	hasUntriedConsumers bool
-	incoming            int // tasks that in-flight submits will make ready
-	reserved            int // tasks claimed by planned or in-flight assignments
-	streams, polls      roundRobin
-	consumers           int // number of subscriptions, including those outside the round robins
-	submitIndex         int // index in the latest result of expectSubmitted, if included there
-	applySeq            uint64
-	needsRecheck        bool
-	needsSpread         bool
+	mayHaveMatchingConsumer bool
+	incomingTasks           int // tasks that in-flight submits will make ready
+	reserved                int // tasks claimed by planned or in-flight assignments
+	streams, polls          roundRobin
+	consumers               int // number of subscriptions, including those outside the round robins
+	submitIndex             int // index in the latest result of expectSubmitted, if included there
+	lastChangedApply        uint64
+	needsRecheck            bool
+	needsDistribution       bool
 }
 
 // unreserved returns how many tasks can be assigned and are not yet reserved. If includeIncoming is
 // set, the tasks of in-flight submits count too.
 func (q *queueDemand) unreserved(includeIncoming bool) int {
-	n := q.applied.Ready
+	n := q.stateCounts.Ready
 	if includeIncoming {
-		n += q.incoming
+		n += q.incomingTasks
 	}
-	return max(min(n, q.applied.Room)-q.reserved, 0)
+	return max(min(n, q.stateCounts.Room)-q.reserved, 0)
 }
 
 // needsConsumers reports whether it is worth trying the consumers in turn: the queue has unreserved
 // tasks, and not all of them have requirements that no consumer meets.
 func (q *queueDemand) needsConsumers() bool {
-	return q.unreserved(false) > 0 && (q.hasUntriedConsumers || q.applied.Ready-q.applied.Restricted > q.reserved)
+	return q.unreserved(false) > 0 && (q.mayHaveMatchingConsumer || q.stateCounts.Ready-q.stateCounts.Restricted > q.reserved)
 }
 
 // consumer is a stream or a waiting poll that can receive tasks.
 type consumer struct {
-	session        uint64
-	stream         *Stream // exactly one of stream and poll is set
-	poll           *pendingPoll
-	slots          int
-	held           int // slots in use according to the state after the last apply
-	reported       int // reports in flight, each of which frees a slot
-	reserved       int // slots claimed by planned or in-flight assignments
-	plan           []taskCount
-	planned        int // slots claimed for the next entry
-	subscriptions  []subscription
-	hadTask        bool // the session has been assigned a task before
-	blocked        bool // draining, running a solo task, or proposing its poll
-	targetPlanned  bool // the plan includes the target of a broadcast
-	targetInFlight bool // an Assign for a broadcast target is in flight
-	removed        bool
-	applySeq       uint64
+	session           uint64
+	stream            *Stream // exactly one of stream and poll is set
+	poll              *pendingPoll
+	slots             int
+	slotsInUse        int // slots in use according to the state after the last apply
+	reportsInFlight   int // reports in flight, each of which frees a slot
+	reserved          int // slots claimed by planned or in-flight assignments
+	plan              []taskCount
+	planned           int // slots claimed for the next entry
+	subscriptions     []subscription
+	wasEverAssigned   bool // the session has been assigned a task before
+	assignmentsPaused bool // draining, running a solo task, or proposing its poll
+	broadcastPlanned  bool // the plan includes the target of a broadcast
+	broadcastInFlight bool // an Assign for a broadcast target is in flight
+	removed           bool
+	lastQueuedApply   uint64
 }
 
 func (c *consumer) freeSlots() int {
-	if c.blocked || c.removed {
+	if c.assignmentsPaused || c.removed {
 		return 0
 	}
-	return max(min(c.slots, c.slots-c.held+c.reported)-c.reserved, 0)
+	return max(min(c.slots, c.slots-c.slotsInUse+c.reportsInFlight)-c.reserved, 0)
 }
 
 // taskCount is a number of tasks in one queue, either planned for a consumer or expected from a
@@ -73,10 +73,10 @@ type taskCount struct {
 
 // reservation records the slots and tasks that an in-flight Assign has claimed.
 type reservation struct {
-	consumer *consumer
-	n        int
-	target   bool
-	queues   []taskCount
+	consumer         *consumer
+	n                int
+	hasBroadcastTask bool
+	queues           []taskCount
 }
 
 // subscription links a consumer to one of its queues.
@@ -125,21 +125,21 @@ func (s *subscription) roundRobin() *roundRobin {
 }
 
 func (q *queueDemand) refresh(m *fsm.Machine) {
-	d := m.Demand(q.name, q.ability)
-	if d.Restricted > 0 && (d.Gains != q.applied.Gains || d.Room > q.applied.Room) {
-		q.hasUntriedConsumers = true
+	d := m.Demand(q.name, q.capabilities)
+	if d.Restricted > 0 && (d.Gains != q.stateCounts.Gains || d.Room > q.stateCounts.Room) {
+		q.mayHaveMatchingConsumer = true
 	}
-	q.applied = d
+	q.stateCounts = d
 }
 
-// hasExhaustedQueues reports whether the consumer has had a task, and its queues have no unfinished
+// areQueuesFinished reports whether the consumer has had a task, and its queues have no unfinished
 // tasks left.
-func (c *consumer) hasExhaustedQueues() bool {
-	if !c.hadTask {
+func (c *consumer) areQueuesFinished() bool {
+	if !c.wasEverAssigned {
 		return false
 	}
 	for i := range c.subscriptions {
-		if c.subscriptions[i].queue.applied.Unfinished > 0 {
+		if c.subscriptions[i].queue.stateCounts.Unfinished > 0 {
 			return false
 		}
 	}

@@ -23,6 +23,6 @@ func (e *Engine) Contact(session uint64) (Contact, bool) {
 	}
 	return Contact{
 		Silent:   l.sessionNow() - s.lastContact,
-		Attached: s.stream != nil || s.poll != nil || (s.pull && !l.isUnresponsive(s)),
+		Attached: s.stream != nil || s.poll != nil || (s.usesPolling && !l.isUnresponsive(s)),
 	}, true
 }

@@ -11,7 +11,7 @@ type counters struct {
 	attaches, expiredSessions atomic.Uint64
 	heartbeats                atomic.Uint64
 	overloaded, slowConsumers atomic.Uint64
-	mismatches                atomic.Uint64
+	reattachRequests          atomic.Uint64
 	droppedTraceEvents        atomic.Uint64 // events that never reached Config.TraceEvents
 }
 
@@ -31,7 +31,7 @@ func (e *Engine) Counters() map[string]uint64 {
 		"heartbeats":           c.heartbeats.Load(),
 		"proposals_overloaded": c.overloaded.Load(),
 		"slow_consumers":       c.slowConsumers.Load(),
-		"attach_again":         c.mismatches.Load(),
+		"attach_again":         c.reattachRequests.Load(),
 		"steps_unobserved":     c.droppedTraceEvents.Load(),
 	}
 }

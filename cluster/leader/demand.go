@@ -10,14 +10,14 @@ import (
 type workClass uint8
 
 const (
-	undeclaredWork workClass = iota // treated as newWork
+	unclassifiedWork workClass = iota // treated as newWork
 	// newWork adds tasks or bytes. It can be rejected, because the caller can retry.
 	newWork
-	// acceptedWork is a worker's report, which is never rejected. Its child tasks can be deferred.
-	acceptedWork
-	// acceptedUpload is a blob of a running attempt, or a later chunk of any upload. It is only
+	// workerReport is a worker's report, which is never rejected. Its child tasks can be deferred.
+	workerReport
+	// ongoingUpload is a blob of a running attempt, or a later chunk of any upload. It is only
 	// held back when the disk is exhausted.
-	acceptedUpload
+	ongoingUpload
 	// upkeepWork frees space or manages the cluster. It only adds records whose number has a fixed
 	// limit.
 	upkeepWork
@@ -25,10 +25,10 @@ const (
 
 // commandDemand describes the load that a command puts on the cluster, for admission control.
 type commandDemand struct {
-	class        workClass
-	tasks        int  // tasks to charge to the token's rate limit
-	continuation bool // the command continues a call that the rate limit has already admitted
-	bulk         bool // the number of tasks is only known from the result
+	class            workClass
+	tasks            int  // tasks to charge to the token's rate limit
+	alreadyAdmitted  bool // the command continues a call that the rate limit has already admitted
+	chargeAfterApply bool // the number of tasks is only known from the result
 }
 
 func classifyDemand(cmd *fsmpb.Command) commandDemand {
@@ -38,7 +38,7 @@ func classifyDemand(cmd *fsmpb.Command) commandDemand {
 	case *fsmpb.Command_OpenBatch:
 		return commandDemand{class: newWork, tasks: countBatchCallbacks(k.OpenBatch.GetBatch())}
 	case *fsmpb.Command_StageBatch:
-		return commandDemand{class: newWork, tasks: countWithCallbacks(k.StageBatch.GetTasks()), continuation: true}
+		return commandDemand{class: newWork, tasks: countWithCallbacks(k.StageBatch.GetTasks()), alreadyAdmitted: true}
 	case *fsmpb.Command_TriggerSchedule:
 		return commandDemand{class: newWork, tasks: max(len(k.TriggerSchedule.GetFireTimes()), 1)}
 	case *fsmpb.Command_Fire: // each schedule is charged to its own token in limitToRate
@@ -51,23 +51,23 @@ func classifyDemand(cmd *fsmpb.Command) commandDemand {
 		return commandDemand{class: newWork, tasks: len(k.Update.GetTasks())}
 	case *fsmpb.Command_OpenBlob:
 		if k.OpenBlob.GetTask() != 0 {
-			return commandDemand{class: acceptedUpload}
+			return commandDemand{class: ongoingUpload}
 		}
 		return commandDemand{class: newWork}
 	case *fsmpb.Command_WriteBlob:
 		if len(k.WriteBlob.GetData()) == 0 { // an empty chunk ends the upload
 			return commandDemand{class: upkeepWork}
 		}
-		return commandDemand{class: acceptedUpload}
+		return commandDemand{class: ongoingUpload}
 	case *fsmpb.Command_RetryDead:
-		return commandDemand{class: newWork, bulk: true}
+		return commandDemand{class: newWork, chargeAfterApply: true}
 	case *fsmpb.Command_Sweep:
 		if fsm.SweepAction(k.Sweep.GetAction()) == fsm.SweepCancel {
 			return commandDemand{class: upkeepWork}
 		}
-		return commandDemand{class: newWork, bulk: true}
+		return commandDemand{class: newWork, chargeAfterApply: true}
 	case *fsmpb.Command_Complete, *fsmpb.Command_Fail, *fsmpb.Command_Checkpoint, *fsmpb.Command_Release:
-		return commandDemand{class: acceptedWork}
+		return commandDemand{class: workerReport}
 	case *fsmpb.Command_CommitBatch, // the batch's tasks are already stored, and cannot finish without the commit
 		*fsmpb.Command_Cancel, *fsmpb.Command_CancelBatch, *fsmpb.Command_Kill, *fsmpb.Command_Delete, *fsmpb.Command_ForgetRequests,
 		*fsmpb.Command_Assign, *fsmpb.Command_Tick, *fsmpb.Command_ReleaseAttachments,
@@ -80,7 +80,7 @@ func classifyDemand(cmd *fsmpb.Command) commandDemand {
 		*fsmpb.Command_SetMember, *fsmpb.Command_RemoveMember, *fsmpb.Command_Finalize:
 		return commandDemand{class: upkeepWork}
 	}
-	return commandDemand{class: undeclaredWork}
+	return commandDemand{class: unclassifiedWork}
 }
 
 // countWithCallbacks counts tasks together with their OnSuccess and OnDead callbacks, recursively.

@@ -22,17 +22,17 @@ import (
 // A consumer is a stream or a waiting poll. Its subscriptions are in the round robins while it has
 // a free slot, so the cost of assigning a task does not depend on the number of idle workers.
 type dispatcher struct {
-	queues             map[string][]*queueDemand // keyed by queue name, with one element per ability
-	planned            []*consumer               // consumers with a plan for the next entry
-	applySeq           uint64                    // counts applies, to mark objects that the current apply has already listed
-	changedQueues      []*queueDemand            // demands that the current apply has changed
-	lastChangedQueue   string                    // the last queue passed to markQueueChanged
-	lastChangedSeq     uint64                    // applySeq at that call
-	consumersToRecheck []*consumer               // consumers whose free slots may have changed in this apply
-	queuesToSpread     []*queueDemand            // demands whose tasks addAssigns will distribute
-	queuesToRecheck    []*queueDemand            // demands for which not every consumer has been tried
-	streamsToFlush     []*Stream
-	exitWhenDone       map[*consumer]struct{} // consumers to notify when their queues have no tasks left
+	queues                map[string][]*queueDemand // keyed by queue name, with one element per ability
+	planned               []*consumer               // consumers with a plan for the next entry
+	applyCount            uint64                    // counts applies, to mark objects that the current apply has already listed
+	changedQueues         []*queueDemand            // demands that the current apply has changed
+	lastChangedQueue      string                    // the last queue passed to markQueueChanged
+	lastChangedQueueApply uint64                    // applySeq at that call
+	consumersToRecheck    []*consumer               // consumers whose free slots may have changed in this apply
+	queuesToDistribute    []*queueDemand            // demands whose tasks addAssigns will distribute
+	queuesToRecheck       []*queueDemand            // demands for which not every consumer has been tried
+	streamsToFlush        []*Stream
+	exitWhenDone          map[*consumer]struct{} // consumers to notify when their queues have no tasks left
 }
 
 func (d *dispatcher) init() {
@@ -43,10 +43,10 @@ func (d *dispatcher) init() {
 // getOrCreateDemand returns the demand of a queue for an ability, and creates it for the first
 // consumer.
 func (l *leadership) getOrCreateDemand(m *fsm.Machine, name string, a *fsm.Capabilities) *queueDemand {
-	i := slices.IndexFunc(l.queues[name], func(q *queueDemand) bool { return q.ability.Key() == a.Key() })
+	i := slices.IndexFunc(l.queues[name], func(q *queueDemand) bool { return q.capabilities.Key() == a.Key() })
 	if i < 0 {
 		i = len(l.queues[name])
-		l.queues[name] = append(l.queues[name], &queueDemand{name: name, ability: a})
+		l.queues[name] = append(l.queues[name], &queueDemand{name: name, capabilities: a})
 	}
 	q := l.queues[name][i]
 	if q.consumers == 0 {
@@ -57,7 +57,7 @@ func (l *leadership) getOrCreateDemand(m *fsm.Machine, name string, a *fsm.Capab
 
 // dropIfUnused deletes a demand that has no consumers, no tasks in flight and no pending recheck.
 func (l *leadership) dropIfUnused(q *queueDemand) {
-	if q.consumers > 0 || q.incoming > 0 || q.reserved > 0 || q.needsRecheck {
+	if q.consumers > 0 || q.incomingTasks > 0 || q.reserved > 0 || q.needsRecheck {
 		return
 	}
 	remaining := slices.DeleteFunc(l.queues[q.name], func(other *queueDemand) bool { return other == q })
@@ -71,18 +71,18 @@ func (l *leadership) dropIfUnused(q *queueDemand) {
 // markQueueChanged records that the current apply has changed a queue. It has no effect on a queue
 // without consumers.
 func (l *leadership) markQueueChanged(name string) {
-	if l.lastChangedSeq == l.applySeq && l.lastChangedQueue == name {
+	if l.lastChangedQueueApply == l.applyCount && l.lastChangedQueue == name {
 		return
 	}
-	l.lastChangedSeq, l.lastChangedQueue = l.applySeq, name
+	l.lastChangedQueueApply, l.lastChangedQueue = l.applyCount, name
 	for _, q := range l.queues[name] {
 		l.markDemandChanged(q)
 	}
 }
 
 func (l *leadership) markDemandChanged(q *queueDemand) {
-	if q.applySeq != l.applySeq {
-		q.applySeq = l.applySeq
+	if q.lastChangedApply != l.applyCount {
+		q.lastChangedApply = l.applyCount
 		l.changedQueues = append(l.changedQueues, q)
 	}
 }
@@ -90,8 +90,8 @@ func (l *leadership) markDemandChanged(q *queueDemand) {
 // recheckConsumer schedules a recheck of a consumer for the end of this apply, because its free
 // slots may have changed.
 func (l *leadership) recheckConsumer(c *consumer) {
-	if c.applySeq != l.applySeq {
-		c.applySeq = l.applySeq
+	if c.lastQueuedApply != l.applyCount {
+		c.lastQueuedApply = l.applyCount
 		l.consumersToRecheck = append(l.consumersToRecheck, c)
 	}
 }
@@ -99,9 +99,9 @@ func (l *leadership) recheckConsumer(c *consumer) {
 // subscribe adds a consumer to its queues.
 func (l *leadership) subscribe(m *fsm.Machine, c *consumer, queues []fsm.QueueWeight) {
 	c.subscriptions = make([]subscription, len(queues))
-	ability := m.Capabilities(c.session)
+	capabilities := m.Capabilities(c.session)
 	for i, w := range queues {
-		q := l.getOrCreateDemand(m, w.Queue, ability)
+		q := l.getOrCreateDemand(m, w.Queue, capabilities)
 		q.consumers++
 		c.subscriptions[i] = subscription{consumer: c, queue: q}
 	}
@@ -152,7 +152,7 @@ func (l *leadership) dropPlan(c *consumer) {
 	c.reserved -= c.planned
 	c.plan = nil
 	c.planned = 0
-	c.targetPlanned = false
+	c.broadcastPlanned = false
 }
 
 // updateRoundRobins adds the consumer's subscriptions to the round robins if it has a free
@@ -183,7 +183,7 @@ func (l *leadership) reserveTasks(c *consumer, q *queueDemand, n int) {
 }
 
 func (l *leadership) reserveSlots(c *consumer, n int) {
-	l.addPlanned(c)
+	l.queueForAssign(c)
 	c.reserved += n
 	c.planned += n
 	l.updateRoundRobins(c)
@@ -192,8 +192,8 @@ func (l *leadership) reserveSlots(c *consumer, n int) {
 // releaseReservation releases the slots and tasks that an in-flight Assign had claimed.
 func (l *leadership) releaseReservation(r *reservation) {
 	r.consumer.reserved -= r.n
-	if r.target {
-		r.consumer.targetInFlight = false
+	if r.hasBroadcastTask {
+		r.consumer.broadcastInFlight = false
 	}
 	for _, tc := range r.queues {
 		tc.queue.reserved -= tc.n
@@ -224,7 +224,7 @@ func (l *leadership) expectSubmitted(specs []*fsmpb.TaskSpec) []taskCount {
 		}
 		class := fsm.Class{Kind: spec.GetKind(), Program: spec.GetProgram()}
 		for _, q := range l.queues[name] {
-			if !q.ability.Runs(class) {
+			if !q.capabilities.Runs(class) {
 				continue
 			}
 			if q.submitIndex >= len(counts) || counts[q.submitIndex].queue != q {
@@ -234,9 +234,9 @@ func (l *leadership) expectSubmitted(specs []*fsmpb.TaskSpec) []taskCount {
 		}
 	}
 	for _, tc := range counts {
-		tc.queue.incoming += tc.n
+		tc.queue.incomingTasks += tc.n
 		if tc.queue.streams.n > 0 {
-			l.spreadLater(tc.queue)
+			l.distributeLater(tc.queue)
 		}
 	}
 	return counts
@@ -255,11 +255,11 @@ func isUnconstrained(spec *fsmpb.TaskSpec) bool {
 		len(spec.GetRequire())+len(spec.GetNeeds())+len(spec.GetAfter())+len(spec.GetAfterItems()) == 0
 }
 
-// spreadLater makes addAssigns distribute the queue's tasks when it completes the entry.
-func (l *leadership) spreadLater(q *queueDemand) {
-	if !q.needsSpread {
-		q.needsSpread = true
-		l.queuesToSpread = append(l.queuesToSpread, q)
+// distributeLater makes addAssigns distribute the queue's tasks when it completes the entry.
+func (l *leadership) distributeLater(q *queueDemand) {
+	if !q.needsDistribution {
+		q.needsDistribution = true
+		l.queuesToDistribute = append(l.queuesToDistribute, q)
 	}
 }
 
@@ -271,16 +271,16 @@ func (l *leadership) addAssigns(d *entryDraft) {
 	for _, c := range l.planned {
 		budget -= c.planned
 	}
-	for _, q := range l.queuesToSpread {
-		q.needsSpread = false
-		budget -= l.spreadTasks(q, min(q.unreserved(true), budget))
+	for _, q := range l.queuesToDistribute {
+		q.needsDistribution = false
+		budget -= l.distributeTasks(q, min(q.unreserved(true), budget))
 	}
-	clear(l.queuesToSpread)
-	l.queuesToSpread = l.queuesToSpread[:0]
+	clear(l.queuesToDistribute)
+	l.queuesToDistribute = l.queuesToDistribute[:0]
 	postponed := l.planned[:0]
 	for _, c := range l.planned {
 		switch {
-		case c.planned == 0 && !c.targetPlanned: // the consumer was removed, or its plan was dropped
+		case c.planned == 0 && !c.broadcastPlanned: // the consumer was removed, or its plan was dropped
 		case d.transitions+c.planned > fsm.MaxTransitions && d.transitions > 0:
 			postponed = append(postponed, c)
 		default:
@@ -296,16 +296,16 @@ func (l *leadership) addAssign(d *entryDraft, c *consumer) {
 		Principal: l.principal,
 		Kind:      &fsmpb.Command_Assign{Assign: &fsmpb.Assign{Session: c.session, N: uint32(c.planned)}},
 	}
-	l.commandsByPhase[phaseAssign] = append(l.commandsByPhase[phaseAssign], entryCommand{cmd: cmd, reservation: reservation{consumer: c, n: c.planned, target: c.targetPlanned, queues: c.plan}})
+	l.commandsByPhase[phaseAssign] = append(l.commandsByPhase[phaseAssign], entryCommand{cmd: cmd, reservation: reservation{consumer: c, n: c.planned, hasBroadcastTask: c.broadcastPlanned, queues: c.plan}})
 	d.add(maxAssignBytes+len(l.principal), c.planned+1)
 	c.plan, c.planned = nil, 0
-	c.targetPlanned, c.targetInFlight = false, c.targetInFlight || c.targetPlanned
+	c.broadcastPlanned, c.broadcastInFlight = false, c.broadcastInFlight || c.broadcastPlanned
 	l.e.counters.assigns.Add(1)
 }
 
-// spreadTasks distributes up to n tasks of a queue evenly over the streams with free slots, in
+// distributeTasks distributes up to n tasks of a queue evenly over the streams with free slots, in
 // round-robin order. It returns the number of tasks planned.
-func (l *leadership) spreadTasks(q *queueDemand, n int) int {
+func (l *leadership) distributeTasks(q *queueDemand, n int) int {
 	remaining := n
 	for remaining > 0 && q.streams.n > 0 {
 		k := q.streams.n

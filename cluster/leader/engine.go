@@ -190,7 +190,7 @@ func (e *Engine) Applied(a *fsm.Applied) {
 // Restored must be called from the callback of [State.Replace], after the state machine has been
 // replaced.
 func (e *Engine) Restored() {
-	e.waiters.restored(e.state.machine)
+	e.waiters.recheckAfterRestore(e.state.machine)
 	if l := e.leadership.Load(); l != nil {
 		l.reload(e.state.machine)
 	}

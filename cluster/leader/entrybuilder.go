@@ -19,13 +19,13 @@ const (
 
 // entryBuilder holds the work that is waiting for the next entry, and the entries in flight.
 type entryBuilder struct {
-	backlog           []*proposal // drained from the inbox; valid from backlogHead on, oldest first
-	backlogHead       int
-	reportingStreams  []*Stream // streams with reports to propose, oldest first
-	sessionsToExpire  []*session
-	firstHeartbeats   []*session // sessions whose first heartbeat must be recorded in the log
-	lastEntryHadLarge bool       // the previous entry started with a large proposal
-	chunks            chunkLane
+	backlog                   []*proposal // drained from the inbox; valid from backlogHead on, oldest first
+	backlogHead               int
+	reportingStreams          []*Stream // streams with reports to propose, oldest first
+	sessionsToExpire          []*session
+	firstHeartbeatsToRecord   []*session // sessions whose first heartbeat must be recorded in the log
+	lastEntryHadLargeProposal bool       // the previous entry started with a large proposal
+	chunks                    chunkLane
 
 	toSettle      chan *inflightEntry // passes entries to awaitEntries, in log order
 	inflight      []*inflightEntry    // entries whose result is not yet known, in log order
@@ -41,7 +41,7 @@ func (b *entryBuilder) init() { b.toSettle = make(chan *inflightEntry, 16*maxInF
 // entryDraft tracks the size of the entry being built.
 type entryDraft struct {
 	bytes, transitions int
-	ticks              int // 1 if the entry has a Tick, which counts as one transition
+	tickTransitions    int // 1 if the entry has a Tick, which counts as one transition
 	hasChunks          bool
 }
 
@@ -60,7 +60,7 @@ func (l *leadership) buildEntry() (*inflightEntry, *fsm.Entry) {
 		return nil, nil
 	}
 	l.backlog = l.inbox.drain(l.backlog)
-	if len(l.inflight) >= eagerInFlight && !l.backlogHasBytes(minPipelinedBytes) {
+	if len(l.inflight) >= maxInFlightIfSmallBacklog && !l.backlogHasBytes(minPipelinedBytes) {
 		return nil, nil
 	}
 	if l.shouldLinger() {
@@ -72,12 +72,12 @@ func (l *leadership) buildEntry() (*inflightEntry, *fsm.Entry) {
 	var d entryDraft
 	l.addSessionExpirations(&d)
 	l.addFirstHeartbeats(&d)
-	if !l.chunks.inLastEntry {
+	if !l.chunks.lastEntryHadChunks {
 		l.addChunks(&d)
 	}
 	if p := l.oldestProposal(); !d.hasChunks {
-		l.lastEntryHadLarge = p != nil && p.isLarge() && !(l.lastEntryHadLarge && len(l.reportingStreams) > 0)
-		if l.lastEntryHadLarge {
+		l.lastEntryHadLargeProposal = p != nil && p.isLarge() && !(l.lastEntryHadLargeProposal && len(l.reportingStreams) > 0)
+		if l.lastEntryHadLargeProposal {
 			l.addProposal(&d, l.popProposal()) // reports fill the rest of the entry
 		}
 	}
@@ -95,7 +95,7 @@ func (l *leadership) buildEntry() (*inflightEntry, *fsm.Entry) {
 	if d.bytes == 0 {
 		l.addChunks(&d)
 	}
-	l.chunks.inLastEntry = d.hasChunks
+	l.chunks.lastEntryHadChunks = d.hasChunks
 	if d.bytes == 0 {
 		return nil, nil
 	}
@@ -129,13 +129,13 @@ func (l *leadership) assembleEntry(d *entryDraft) (*inflightEntry, *fsm.Entry) {
 	f.stamp = l.e.clock.nextStamp()
 	f.builtAt = l.e.mono()
 	entry := &fsm.Entry{
-		Header:   fsm.Header{Level: l.level, Term: l.term, Now: f.stamp},
+		Header:   fsm.Header{Level: l.appliedFeatureLevel, Term: l.term, Now: f.stamp},
 		Commands: make([]*fsmpb.Command, len(f.commands)),
 	}
 	for i := range f.commands {
 		entry.Commands[i] = f.commands[i].cmd
 	}
-	l.countOtherWork(d, f.builtAt)
+	l.countForegroundWork(d, f.builtAt)
 	l.inflight = append(l.inflight, f)
 	l.inflightBytes += f.bytes
 	l.e.counters.entries.Add(1)
@@ -182,7 +182,7 @@ func (l *leadership) addProposal(d *entryDraft, p *proposal) {
 	}
 	x := entryCommand{cmd: p.cmd, proposal: p}
 	if s := p.cmd.GetSubmit(); s != nil {
-		x.incoming = l.expectSubmitted(s.GetTasks())
+		x.submittedTasks = l.expectSubmitted(s.GetTasks())
 	}
 	l.commandsByPhase[p.phase] = append(l.commandsByPhase[p.phase], x)
 	d.add(p.size, p.transitions)
@@ -214,13 +214,13 @@ func (l *leadership) addReports(d *entryDraft) {
 }
 
 func (l *leadership) addTick(d *entryDraft) {
-	l.tickInFlight, d.ticks = true, 1
-	cmd := &fsmpb.Command{Principal: l.principal, Kind: &fsmpb.Command_Tick{Tick: &fsmpb.Tick{SpareBefore: l.spareBefore, Most: l.tickLimit(d)}}}
-	if shortage, _ := l.e.shortage(); shortage != fsm.NotHeld && l.level >= feature.Admission {
+	l.tickInFlight, d.tickTransitions = true, 1
+	cmd := &fsmpb.Command{Principal: l.principal, Kind: &fsmpb.Command_Tick{Tick: &fsmpb.Tick{SpareBefore: l.postponeTimeoutsUpTo, Most: l.tickLimit(d)}}}
+	if shortage, _ := l.e.shortage(); shortage != fsm.NotHeld && l.appliedFeatureLevel >= feature.Admission {
 		cmd.GetTick().Shortage, cmd.GetTick().Headroom = uint32(shortage), shortageHeadroomBytes
 	}
 	cmd.GetTick().Exhausted = l.isDiskExhausted()
-	l.commandsByPhase[phaseTick] = append(l.commandsByPhase[phaseTick], entryCommand{cmd: cmd, tick: true})
+	l.commandsByPhase[phaseTick] = append(l.commandsByPhase[phaseTick], entryCommand{cmd: cmd, isTick: true})
 	d.add(len(l.principal)+38, 1)
 	l.e.counters.ticks.Add(1)
 }
@@ -233,7 +233,7 @@ func (l *leadership) addSessionExpirations(d *entryDraft) {
 			s.expiring = false
 			continue
 		}
-		if s.draining && l.level >= feature.TaskMatching { // the entry that recorded the drain may have failed
+		if s.draining && l.appliedFeatureLevel >= feature.TaskMatching { // the entry that recorded the drain may have failed
 			cmd := updateSessionCommand(l.ctx, s.worker, &fsmpb.UpdateSession{Session: s.id, Draining: true})
 			l.commandsByPhase[phaseSession] = append(l.commandsByPhase[phaseSession], entryCommand{cmd: cmd})
 			d.add(len(cmd.GetPrincipal())+24, 1)
@@ -250,7 +250,7 @@ func (l *leadership) addSessionExpirations(d *entryDraft) {
 
 // addFirstHeartbeats adds commands that record which pull sessions have sent their first heartbeat.
 func (l *leadership) addFirstHeartbeats(d *entryDraft) {
-	for _, s := range l.firstHeartbeats {
+	for _, s := range l.firstHeartbeatsToRecord {
 		if l.sessionsByID[s.id] != s {
 			continue
 		}
@@ -258,13 +258,13 @@ func (l *leadership) addFirstHeartbeats(d *entryDraft) {
 		l.commandsByPhase[phaseSession] = append(l.commandsByPhase[phaseSession], entryCommand{cmd: cmd, firstHeartbeat: s})
 		d.add(len(cmd.GetPrincipal())+24, 1)
 	}
-	l.firstHeartbeats = l.firstHeartbeats[:0]
+	l.firstHeartbeatsToRecord = l.firstHeartbeatsToRecord[:0]
 }
 
 // hasWork reports whether buildEntry would find any work other than chunks.
 func (l *leadership) hasWork() bool {
 	at := l.nextTickTime()
-	return l.inbox.waiting.Load() > 0 || len(l.reportingStreams) > 0 || len(l.sessionsToExpire) > 0 || len(l.firstHeartbeats) > 0 || len(l.planned) > 0 ||
+	return l.inbox.waiting.Load() > 0 || len(l.reportingStreams) > 0 || len(l.sessionsToExpire) > 0 || len(l.firstHeartbeatsToRecord) > 0 || len(l.planned) > 0 ||
 		(at != 0 && !l.tickInFlight && at <= l.e.clock.Now() && l.tickDelay() <= 0)
 }
 
@@ -279,5 +279,5 @@ func (l *leadership) failQueued(err error) {
 	l.chunks.close(err)
 	l.reportingStreams = nil
 	l.sessionsToExpire = nil
-	l.firstHeartbeats = nil
+	l.firstHeartbeatsToRecord = nil
 }

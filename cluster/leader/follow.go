@@ -14,9 +14,9 @@ import (
 // final output of a task that has just finished. The worker resends that output when it attaches.
 const followGracePeriod = 3 * time.Second
 
-// outputResendWindow is how long after the end of an attempt its worker can still resend the
+// workerOutputRetention is how long after the end of an attempt its worker can still resend the
 // output.
-const outputResendWindow = 10 * time.Second
+const workerOutputRetention = 10 * time.Second
 
 // FollowOptions specifies where a Follow starts and what it reports.
 type FollowOptions struct {
@@ -132,7 +132,7 @@ func (f *Follow) waitForChange(ctx context.Context, grace time.Duration) error {
 // It returns nil if nothing has changed, or if the update must wait for output that may still
 // arrive. In the second case, grace is the remaining time to wait.
 func (f *Follow) collectChanges(t *fsm.Task) (u *FollowUpdate, grace time.Duration) {
-	out, completeFence, progress := f.l.live.read(f.id, f.position)
+	out, endedOutputFence, progress := f.l.live.read(f.id, f.position)
 	u = &FollowUpdate{Current: t, Output: out}
 	if t.State != f.state || t.Fence != f.fence {
 		u.Task = t
@@ -143,14 +143,14 @@ func (f *Follow) collectChanges(t *fsm.Task) (u *FollowUpdate, grace time.Durati
 	switch {
 	case f.opts.Once:
 		if len(out) == 0 {
-			grace = f.resentOutputGrace(t, completeFence)
+			grace = f.resentOutputGrace(t, endedOutputFence)
 		}
 		if grace > 0 {
 			return nil, grace
 		}
 		u.Done, u.Task = true, t
 	case t.State.Terminal():
-		grace = f.lastOutputGrace(t, completeFence)
+		grace = f.lastOutputGrace(t, endedOutputFence)
 		if grace == 0 {
 			u.Done, u.Task = true, t
 		} else {
@@ -173,9 +173,9 @@ func (f *Follow) collectChanges(t *fsm.Task) (u *FollowUpdate, grace time.Durati
 }
 
 // lastOutputGrace returns how much longer to wait for the last output of a terminal task.
-func (f *Follow) lastOutputGrace(t *fsm.Task, completeFence uint64) time.Duration {
+func (f *Follow) lastOutputGrace(t *fsm.Task, endedOutputFence uint64) time.Duration {
 	n := len(t.Ended)
-	if !f.opts.Resumed || f.opts.NoOutput || n == 0 || completeFence == t.Ended[n-1].Fence {
+	if !f.opts.Resumed || f.opts.NoOutput || n == 0 || endedOutputFence == t.Ended[n-1].Fence {
 		return 0
 	}
 	return max(followGracePeriod-(f.e.mono()-f.l.startedAt), 0)
@@ -183,7 +183,7 @@ func (f *Follow) lastOutputGrace(t *fsm.Task, completeFence uint64) time.Duratio
 
 // resentOutputGrace returns how much longer to wait for the first output of an attempt that started
 // under another leader. It returns 0 if the worker no longer has that output.
-func (f *Follow) resentOutputGrace(t *fsm.Task, completeFence uint64) time.Duration {
+func (f *Follow) resentOutputGrace(t *fsm.Task, endedOutputFence uint64) time.Duration {
 	fence := t.Fence
 	startedAt := t.StartedAt
 	endedAt := f.l.loadedAt
@@ -193,7 +193,7 @@ func (f *Follow) resentOutputGrace(t *fsm.Task, completeFence uint64) time.Durat
 		startedAt = last.StartedAt
 		endedAt = last.At
 	}
-	if f.opts.NoOutput || fence == 0 || fence == completeFence || startedAt > f.l.loadedAt || endedAt < f.l.loadedAt-int64(outputResendWindow) {
+	if f.opts.NoOutput || fence == 0 || fence == endedOutputFence || startedAt > f.l.loadedAt || endedAt < f.l.loadedAt-int64(workerOutputRetention) {
 		return 0
 	}
 	return max(followGracePeriod-(f.e.mono()-f.l.startedAt), 0)

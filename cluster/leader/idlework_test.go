@@ -30,25 +30,25 @@ func (r *rig) checkNoIdleSlots() {
 		if n := r.state.machine.Assignable(s.id, fsm.MaxSlots); n > 0 {
 			r.t.Errorf("worker %s could have %d tasks more", s.worker, n)
 			c := &s.stream.consumer
-			r.t.Logf("consumer: free %d slots %d held %d reported %d reserved %d blocked %v", c.freeSlots(), c.slots, c.held, c.reported, c.reserved, c.blocked)
+			r.t.Logf("consumer: free %d slots %d held %d reported %d reserved %d blocked %v", c.freeSlots(), c.slots, c.slotsInUse, c.reportsInFlight, c.reserved, c.assignmentsPaused)
 			for i := range c.subscriptions {
 				q := c.subscriptions[i].queue
-				r.t.Logf("  queue %s demand %+v search %v reserved %d incoming %d subscribed %v consumers %d known %v; table %+v", q.name, q.applied, q.hasUntriedConsumers, q.reserved, q.incoming, c.subscriptions[i].next != nil, q.streams.n, slices.Contains(l.queues[q.name], q), r.state.machine.Queue(q.name))
+				r.t.Logf("  queue %s demand %+v search %v reserved %d incoming %d subscribed %v consumers %d known %v; table %+v", q.name, q.stateCounts, q.mayHaveMatchingConsumer, q.reserved, q.incomingTasks, c.subscriptions[i].next != nil, q.streams.n, slices.Contains(l.queues[q.name], q), r.state.machine.Queue(q.name))
 			}
 		}
-		if s.stream.consumer.reserved != 0 || s.stream.consumer.reported != 0 {
-			r.t.Errorf("worker %s: %d reserved and %d freeing at rest", s.worker, s.stream.consumer.reserved, s.stream.consumer.reported)
+		if s.stream.consumer.reserved != 0 || s.stream.consumer.reportsInFlight != 0 {
+			r.t.Errorf("worker %s: %d reserved and %d freeing at rest", s.worker, s.stream.consumer.reserved, s.stream.consumer.reportsInFlight)
 		}
-		if rec := r.state.machine.Session(s.id); rec.Held != s.stream.attempts.len() || rec.Held != s.stream.consumer.held {
+		if rec := r.state.machine.Session(s.id); rec.Held != s.stream.attempts.len() || rec.Held != s.stream.consumer.slotsInUse {
 			r.t.Errorf("worker %s holds %d, the stream thinks %d", s.worker, rec.Held, s.stream.attempts.len())
 		}
 	}
 	for _, q := range slices.Concat(slices.Collect(maps.Values(l.queues))...) {
-		if q.reserved != 0 || q.incoming != 0 {
-			r.t.Errorf("queue %s: %d reserved and %d incoming at rest", q.name, q.reserved, q.incoming)
+		if q.reserved != 0 || q.incomingTasks != 0 {
+			r.t.Errorf("queue %s: %d reserved and %d incoming at rest", q.name, q.reserved, q.incomingTasks)
 		}
-		if d := r.state.machine.Demand(q.name, q.ability); d != q.applied {
-			r.t.Errorf("queue %s demands %+v, the line thinks %+v", q.name, d, q.applied)
+		if d := r.state.machine.Demand(q.name, q.capabilities); d != q.stateCounts {
+			r.t.Errorf("queue %s demands %+v, the line thinks %+v", q.name, d, q.stateCounts)
 		}
 	}
 }

@@ -26,9 +26,9 @@ type entryCommand struct {
 	report         inflightReport
 	reservation    reservation
 	expire         *session
-	tick           bool
+	isTick         bool
 	firstHeartbeat *session    // the session that the command marks as sending heartbeats
-	incoming       []taskCount // for a submit, the tasks that it adds to each queue
+	submittedTasks []taskCount // for a submit, the tasks that it adds to each queue
 }
 
 // findInflight returns the in-flight entry that was just applied, or nil if the applied entry is
@@ -93,18 +93,18 @@ func (l *leadership) failEntry(f *inflightEntry, err error) {
 			x.firstHeartbeat.sendsHeartbeats = false // the next heartbeat tries again
 		}
 	}
-	l.recheckPlanned(f)
+	l.recheckReservations(f)
 }
 
-// recheckPlanned schedules a recheck of the queues from which an entry's assignments were planned,
+// recheckReservations schedules a recheck of the queues from which an entry's assignments were planned,
 // and of the consumers that were to receive a broadcast target. It is for entries that did not pass
 // through applied, which normally does this.
-func (l *leadership) recheckPlanned(f *inflightEntry) {
+func (l *leadership) recheckReservations(f *inflightEntry) {
 	for i := range f.commands {
 		for _, tc := range f.commands[i].reservation.queues {
 			l.recheckQueue(tc.queue)
 		}
-		if r := &f.commands[i].reservation; r.target {
+		if r := &f.commands[i].reservation; r.hasBroadcastTask {
 			l.consumersToRecheck = append(l.consumersToRecheck, r.consumer)
 		}
 	}
@@ -117,8 +117,8 @@ func (l *leadership) settleEntry(f *inflightEntry) {
 	l.inflightBytes -= f.bytes
 	for i := range f.commands {
 		x := &f.commands[i]
-		for _, tc := range x.incoming {
-			tc.queue.incoming -= tc.n
+		for _, tc := range x.submittedTasks {
+			tc.queue.incomingTasks -= tc.n
 			l.dropIfUnused(tc.queue)
 		}
 		switch {
@@ -128,7 +128,7 @@ func (l *leadership) settleEntry(f *inflightEntry) {
 			l.releaseReservation(&x.reservation)
 		case x.expire != nil:
 			x.expire.expiring = false
-		case x.tick:
+		case x.isTick:
 			l.tickInFlight, l.lastTickAt = false, l.e.mono()
 			l.nextDueChanged.Notify()
 		}

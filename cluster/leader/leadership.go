@@ -30,7 +30,7 @@ type leadership struct {
 	loadedAt           int64            // the state machine's time when the leadership was loaded
 	workReady          notify.Wakeup    // wakes the proposer
 	nextDueChanged     notify.Wakeup    // wakes the timer loop
-	pushesChanged      notify.Wakeup    // the list of push workers has changed
+	pushWorkersChanged notify.Wakeup    // the list of push workers has changed
 	clockCheckRequests chan struct{}    // unbuffered; see awaitClock
 	skipRequests       chan skipRequest // unbuffered
 
@@ -41,13 +41,13 @@ type leadership struct {
 	scheduler
 	admissionState
 	lingerState
-	nextDue         int64         // cluster time of the next Tick, or 0 for none
-	spareBefore     int64         // Ticks postpone timeouts that were due up to this cluster time; 0 for none
-	sparedUntil     time.Duration // session time at which the grace period for timeouts ends after a step of the clock
-	tickRetryAt     time.Duration // monotonic time at which Ticks resume after a failed entry
-	closeCause      error         // the reason for closing, or nil if leadership was lost
-	didCloseStreams bool
-	timeDiffers     bool // cluster time differs from the masters' clocks; used only by watchClock
+	nextDue              int64         // cluster time of the next Tick, or 0 for none
+	postponeTimeoutsUpTo int64         // Ticks postpone timeouts that were due up to this cluster time; 0 for none
+	timeoutGraceEnd      time.Duration // session time at which the grace period for timeouts ends after a step of the clock
+	tickRetryAt          time.Duration // monotonic time at which Ticks resume after a failed entry
+	closeCause           error         // the reason for closing, or nil if leadership was lost
+	didCloseStreams      bool
+	loggedTimeOffset     bool // cluster time differs from the masters' clocks; used only by watchClock
 }
 
 func newLeadership(e *Engine, term uint64) *leadership {
@@ -55,7 +55,7 @@ func newLeadership(e *Engine, term uint64) *leadership {
 		e: e, term: term,
 		closed: make(chan struct{}), streamsClosed: make(chan struct{}),
 		inbox: newInbox(e.cfg.QueueDepth), readRounds: newReadRounds(), live: newLiveStore(), startedAt: e.mono(),
-		workReady: notify.NewWakeup(), nextDueChanged: notify.NewWakeup(), pushesChanged: notify.NewWakeup(), clockCheckRequests: make(chan struct{}),
+		workReady: notify.NewWakeup(), nextDueChanged: notify.NewWakeup(), pushWorkersChanged: notify.NewWakeup(), clockCheckRequests: make(chan struct{}),
 		skipRequests: make(chan skipRequest),
 	}
 	l.ctx, l.cancel = context.WithCancel(context.Background())
@@ -88,9 +88,9 @@ func (l *leadership) load(m *fsm.Machine) {
 	defer l.mu.Unlock()
 	l.loadSessions(m)
 	_, _, l.loadedAt = m.Position()
-	l.spareBefore = l.loadedAt
+	l.postponeTimeoutsUpTo = l.loadedAt
 	l.observeState(m)
-	l.nextDue = m.NextDueSparing(l.spareBefore)
+	l.nextDue = m.NextDueSparing(l.postponeTimeoutsUpTo)
 }
 
 // reload reinitializes the leadership after the state machine has been replaced. It closes all
@@ -108,10 +108,10 @@ func (l *leadership) reload(m *fsm.Machine) {
 	}
 	l.loadSessions(m)
 	l.observeState(m)
-	l.nextDue = m.NextDueSparing(l.spareBefore)
+	l.nextDue = m.NextDueSparing(l.postponeTimeoutsUpTo)
 	l.nextDueChanged.Notify()
 	l.schedulesChanged.Notify()
-	l.pushesChanged.Notify()
+	l.pushWorkersChanged.Notify()
 }
 
 // close stops serving, and fails the queued proposals and the polls. If the new leader or a cause
@@ -156,7 +156,7 @@ func (l *leadership) closeStreams(to Leader, cause error) {
 		case cause != nil:
 			l.closeStream(s.stream, cause)
 		default:
-			s.stream.outbox.moved = &to
+			s.stream.outbox.newLeader = &to
 			l.closeStream(s.stream, &NotLeaderError{Leader: to})
 		}
 	}
@@ -174,8 +174,8 @@ func (l *leadership) closingError(to Leader) error {
 func (l *leadership) applied(m *fsm.Machine, a *fsm.Applied) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.applySeq++
-	l.cheapTransitions += max(len(a.Events)-m.TaskAccesses(), 0)
+	l.applyCount++
+	l.transitionsWithoutReads += max(len(a.Events)-m.TaskAccesses(), 0)
 	l.updateFeatureLevel(m.FeatureLevel())
 	l.observeState(m) // must precede the results, so that a caller's next submit sees a token's new rate limit
 	for i := range a.Events {
@@ -195,7 +195,7 @@ func (l *leadership) applied(m *fsm.Machine, a *fsm.Applied) {
 		l.settleEntry(f)
 	}
 	l.updatePlans(m)
-	if next := m.NextDueSparing(l.spareBefore); next != l.nextDue {
+	if next := m.NextDueSparing(l.postponeTimeoutsUpTo); next != l.nextDue {
 		l.nextDue = next
 		l.nextDueChanged.Notify()
 	}
@@ -210,7 +210,7 @@ func (l *leadership) handleEvent(m *fsm.Machine, ev *fsm.Event) {
 	if ev.Task != nil {
 		l.markQueueChanged(ev.Options.Queue)
 		l.live.notifyChanged(ev.ID)
-		if !ev.Ordinary && isTarget(ev.Task) {
+		if !ev.Ordinary && isBroadcastTask(ev.Task) {
 			l.recheckWorker(ev.Task.Extras.Target.Worker)
 		}
 	}
@@ -256,7 +256,7 @@ func (l *leadership) handleEvent(m *fsm.Machine, ev *fsm.Event) {
 	case fsm.TokenSet: // the token's workers may now be permitted to run waiting targets
 		l.recheckAllWorkers()
 	case fsm.PushChanged:
-		l.pushesChanged.Notify()
+		l.pushWorkersChanged.Notify()
 	case fsm.WorkerChanged:
 		l.handleWorkerChanged(m, ev.Session)
 	}

@@ -7,13 +7,13 @@ const (
 	// the latency of the last entry, because two separate entries would have been committed by
 	// then.
 	maxLinger = 3 * time.Millisecond
-	// minStreak is the number of consecutive entries whose callers must all have returned before
+	// scoreToLinger is the number of consecutive entries whose callers must all have returned before
 	// the next entry waits for them.
-	minStreak = 8
-	// missPenalty is subtracted from the streak when a caller does not return. Independent callers,
-	// which return only by chance, then rarely reach minStreak. Callers in a loop soon share an
+	scoreToLinger = 8
+	// lateCallerPenalty is subtracted from the streak when a caller does not return. Independent callers,
+	// which return only by chance, then rarely reach scoreToLinger. Callers in a loop soon share an
 	// entry again after one of them was late.
-	missPenalty = 3
+	lateCallerPenalty = 3
 	// maxLingerCallers is the largest number of callers and assigned tasks in an entry for which
 	// the next entry waits. With more, entries are large enough without lingering.
 	maxLingerCallers = 128
@@ -32,44 +32,44 @@ const (
 // consistently returned immediately. If a caller does not return, the delay is paid once. Lingering
 // then resumes only after all callers have returned a few more times.
 type lingerState struct {
-	callerReturns    returnTracker // tracks the callers of propose
-	reportReturns    returnTracker // tracks the tasks assigned to streams, each of which returns as a report
-	reportsReceived  uint64        // total number of items that streams have reported
-	lastEntryLatency time.Duration // from build to apply
-	lingerTimer      *time.Timer   // ends the wait; nil if no entry is lingering
+	proposalLoops    closedLoopTracker // tracks the callers of propose
+	reportLoops      closedLoopTracker // tracks the tasks assigned to streams, each of which returns as a report
+	reportsReceived  uint64            // total number of items that streams have reported
+	lastEntryLatency time.Duration     // from build to apply
+	lingerTimer      *time.Timer       // ends the wait; nil if no entry is lingering
 }
 
-// returnTracker tracks whether the callers that received an entry's results return with new
+// closedLoopTracker tracks whether the callers that received an entry's results return with new
 // commands.
-type returnTracker struct {
-	expected      uint64 // number of callers in the last entry
-	arrivedBefore uint64 // total arrivals before those callers received their results
-	streak        int    // entries whose callers all returned, minus the penalties for misses
+type closedLoopTracker struct {
+	expectedCommands      uint64 // number of callers in the last entry
+	arrivalsBeforeResults uint64 // total arrivals before those callers received their results
+	closedLoopScore       int    // entries whose callers all returned, minus the penalties for misses
 }
 
 // recordEntry updates the streak, and starts waiting for the callers of a new entry. answered is
 // their number, and arrived is the total number of arrivals before they received their results.
-func (r *returnTracker) recordEntry(answered int, arrived uint64) {
+func (r *closedLoopTracker) recordEntry(answered int, arrived uint64) {
 	switch {
-	case r.expected == 0:
-	case arrived-r.arrivedBefore >= r.expected:
-		r.streak = min(r.streak+1, minStreak)
+	case r.expectedCommands == 0:
+	case arrived-r.arrivalsBeforeResults >= r.expectedCommands:
+		r.closedLoopScore = min(r.closedLoopScore+1, scoreToLinger)
 	default:
-		r.streak = max(r.streak-missPenalty, 0)
+		r.closedLoopScore = max(r.closedLoopScore-lateCallerPenalty, 0)
 	}
-	r.expected, r.arrivedBefore = uint64(answered), arrived
+	r.expectedCommands, r.arrivalsBeforeResults = uint64(answered), arrived
 }
 
-// isWaiting reports whether the callers have been returning reliably, and some of them have not
+// expectsMoreCommands reports whether the callers have been returning reliably, and some of them have not
 // returned yet.
-func (r *returnTracker) isWaiting(arrived uint64) bool {
-	return r.streak == minStreak && arrived-r.arrivedBefore < r.expected
+func (r *closedLoopTracker) expectsMoreCommands(arrived uint64) bool {
+	return r.closedLoopScore == scoreToLinger && arrived-r.arrivalsBeforeResults < r.expectedCommands
 }
 
-// stopWaiting gives up on the missing callers, and applies the penalty for a miss.
-func (r *returnTracker) stopWaiting(arrived uint64) {
-	if r.isWaiting(arrived) {
-		r.expected, r.streak = 0, minStreak-missPenalty
+// recordTimeout gives up on the missing callers, and applies the penalty for a miss.
+func (r *closedLoopTracker) recordTimeout(arrived uint64) {
+	if r.expectsMoreCommands(arrived) {
+		r.expectedCommands, r.closedLoopScore = 0, scoreToLinger-lateCallerPenalty
 	}
 }
 
@@ -77,7 +77,7 @@ func (r *returnTracker) stopWaiting(arrived uint64) {
 // linger timer accordingly.
 func (l *leadership) shouldLinger() bool {
 	if len(l.inflight) > 0 || !l.hasWork() || l.backlogHasBytes(minPipelinedBytes) ||
-		(!l.callerReturns.isWaiting(l.inbox.arrived.Load()) && !l.reportReturns.isWaiting(l.reportsReceived)) {
+		(!l.proposalLoops.expectsMoreCommands(l.inbox.arrived.Load()) && !l.reportLoops.expectsMoreCommands(l.reportsReceived)) {
 		if l.lingerTimer != nil {
 			l.lingerTimer.Stop()
 			l.lingerTimer = nil
@@ -93,8 +93,8 @@ func (l *leadership) shouldLinger() bool {
 func (l *leadership) stopLingering() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.callerReturns.stopWaiting(l.inbox.arrived.Load())
-	l.reportReturns.stopWaiting(l.reportsReceived)
+	l.proposalLoops.recordTimeout(l.inbox.arrived.Load())
+	l.reportLoops.recordTimeout(l.reportsReceived)
 	l.workReady.Notify()
 }
 
@@ -114,6 +114,6 @@ func (l *leadership) recordResponses(f *inflightEntry, arrived uint64) {
 	if callers+tasks > maxLingerCallers {
 		callers, tasks = 0, 0
 	}
-	l.callerReturns.recordEntry(callers, arrived)
-	l.reportReturns.recordEntry(tasks, l.reportsReceived)
+	l.proposalLoops.recordEntry(callers, arrived)
+	l.reportLoops.recordEntry(tasks, l.reportsReceived)
 }

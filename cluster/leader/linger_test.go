@@ -32,7 +32,7 @@ func TestReturningCallersShareEntries(t *testing.T) {
 		defer r.close()
 		r.raft.latency = commitLatency
 		r.submitInLoops(5, 50)
-		if n, most := r.raft.entryCount(), 50+4*minStreak; n > most { // without lingering, each round takes two entries
+		if n, most := r.raft.entryCount(), 50+4*scoreToLinger; n > most { // without lingering, each round takes two entries
 			t.Errorf("5 callers with 50 tasks each took %d entries, want at most %d", n, most)
 		}
 	})
@@ -44,7 +44,7 @@ func TestMissingCallerIsAwaitedOnce(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
 		r.raft.latency = commitLatency
-		r.submitInLoops(2, 2*minStreak)
+		r.submitInLoops(2, 2*scoreToLinger)
 		for i, most := range []time.Duration{commitLatency + maxLinger, commitLatency, commitLatency} {
 			before := time.Now()
 			r.submit("q", 1)
@@ -78,7 +78,7 @@ func TestTasksAndSubmitsShareEntries(t *testing.T) {
 			<-time.After(commitLatency / 5)
 		}
 		<-done
-		if n, most := r.raft.entryCount(), 50+4*minStreak; n > most { // without lingering, each task takes two entries
+		if n, most := r.raft.entryCount(), 50+4*scoreToLinger; n > most { // without lingering, each task takes two entries
 			t.Errorf("50 tasks took %d entries, want at most %d", n, most)
 		}
 	})

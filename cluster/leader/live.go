@@ -57,14 +57,14 @@ type liveStore struct {
 }
 
 type liveTask struct {
-	id            uint64
-	element       *list.Element
-	progress      *Progress // immutable
-	chunks        []Output  // ordered by position; their data is immutable
-	bytes         int
-	end           outputPosition // the position after the last chunk
-	completeFence uint64         // fence of the attempt whose output is complete
-	follows       []*Follow
+	id               uint64
+	element          *list.Element
+	progress         *Progress // immutable
+	chunks           []Output  // ordered by position; their data is immutable
+	bytes            int
+	end              outputPosition // the position after the last chunk
+	endedOutputFence uint64         // fence of the attempt whose output is complete
+	follows          []*Follow
 }
 
 func newLiveStore() *liveStore {
@@ -118,8 +118,8 @@ func (v *liveStore) appendOutput(t *liveTask, o Output) {
 		o.Offset = t.end.offset
 	}
 	if o.End {
-		t.completeFence = o.Fence
-		if n := len(t.chunks); n > 0 && t.end == positionAfter(o) { // mark the chunk, because the next attempt overwrites completeFence
+		t.endedOutputFence = o.Fence
+		if n := len(t.chunks); n > 0 && t.end == positionAfter(o) { // mark the chunk, because the next attempt overwrites endedOutputFence
 			t.chunks[n-1].End = true
 		}
 	}
@@ -185,7 +185,7 @@ func (v *liveStore) notifyChanged(id uint64) {
 
 // read returns a task's output after position p, the fence of the attempt whose output is complete,
 // and the latest progress.
-func (v *liveStore) read(id uint64, p outputPosition) (out []Output, completeFence uint64, progress *Progress) {
+func (v *liveStore) read(id uint64, p outputPosition) (out []Output, endedOutputFence uint64, progress *Progress) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	t := v.tasks[id]
@@ -201,7 +201,7 @@ func (v *liveStore) read(id uint64, p outputPosition) (out []Output, completeFen
 		}
 		out = append(out, o)
 	}
-	return out, t.completeFence, t.progress
+	return out, t.endedOutputFence, t.progress
 }
 
 // allOutput returns all of a task's output in the store. The last chunk has End set if its
@@ -214,7 +214,7 @@ func (v *liveStore) allOutput(id uint64) []Output {
 		return nil
 	}
 	out := slices.Clone(t.chunks)
-	if n := len(out); n > 0 && out[n-1].Fence == t.completeFence {
+	if n := len(out); n > 0 && out[n-1].Fence == t.endedOutputFence {
 		out[n-1].End = true
 	}
 	return out

@@ -39,12 +39,12 @@ type outbox struct {
 	heartbeatSeq uint64
 	attachAgain  bool
 	noMoreTasks  bool
-	moved        *Leader
+	newLeader    *Leader
 }
 
 func (o *outbox) isEmpty() bool {
 	return len(o.assignments) == 0 && len(o.outcomes) == 0 && len(o.aborts) == 0 &&
-		o.heartbeatSeq == 0 && !o.attachAgain && !o.noMoreTasks && o.moved == nil
+		o.heartbeatSeq == 0 && !o.attachAgain && !o.noMoreTasks && o.newLeader == nil
 }
 
 func (o *outbox) len() int { return len(o.assignments) + len(o.outcomes) + len(o.aborts) }
@@ -53,7 +53,7 @@ func (o *outbox) len() int { return len(o.assignments) + len(o.outcomes) + len(o
 func (o *outbox) toDelivery(d *Delivery) {
 	*d = Delivery{
 		Assignments: o.assignments, Outcomes: o.outcomes, Aborts: o.aborts,
-		HeartbeatSeq: o.heartbeatSeq, AttachAgain: o.attachAgain, NoMoreTasks: o.noMoreTasks, Moved: o.moved,
+		HeartbeatSeq: o.heartbeatSeq, AttachAgain: o.attachAgain, NoMoreTasks: o.noMoreTasks, Moved: o.newLeader,
 	}
 }
 
@@ -74,8 +74,8 @@ func (l *leadership) flushLater(s *Stream) {
 func (l *leadership) flushStreams() {
 	for _, s := range l.streamsToFlush {
 		s.needsFlush = false
-		if s.unreadSince == 0 && !s.outbox.isEmpty() {
-			s.unreadSince = max(l.sessionNow(), 1)
+		if s.outboxUnreadSince == 0 && !s.outbox.isEmpty() {
+			s.outboxUnreadSince = max(l.sessionNow(), 1)
 		}
 		s.wake.Notify()
 	}
@@ -89,7 +89,7 @@ func (l *leadership) checkStream(s *Stream) {
 	now := l.sessionNow()
 	switch {
 	case s.outbox.len() > 4*s.slots+maxUnacked,
-		s.unreadSince != 0 && now-s.unreadSince > s.session.ttl:
+		s.outboxUnreadSince != 0 && now-s.outboxUnreadSince > s.session.ttl:
 		l.e.counters.slowConsumers.Add(1)
 		l.closeStream(s, ErrSlowConsumer)
 	case s.entryFailedAt != 0 && now-s.entryFailedAt > failedEntryGracePeriod:

@@ -15,18 +15,18 @@ func (l *leadership) updatePlans(m *fsm.Machine) {
 	finished := false
 	for _, q := range l.changedQueues {
 		q.refresh(m)
-		finished = finished || q.applied.Unfinished == 0
+		finished = finished || q.stateCounts.Unfinished == 0
 	}
 	if len(l.changedQueues) > 0 {
-		l.recheckClearingSessions(m)
+		l.recheckWithheldSessions(m)
 	}
 	for _, c := range l.consumersToRecheck {
-		l.planConsumer(m, c)
+		l.planTasksForConsumer(m, c)
 	}
 	for _, q := range l.changedQueues {
 		l.planQueue(m, q, maxConsumersPerApply)
 	}
-	l.planRechecked(m, maxConsumersPerApply)
+	l.planQueuesToRecheck(m, maxConsumersPerApply)
 	if finished {
 		l.notifyNoMoreTasks()
 	}
@@ -36,21 +36,21 @@ func (l *leadership) updatePlans(m *fsm.Machine) {
 	l.consumersToRecheck = l.consumersToRecheck[:0]
 }
 
-// recheckClearingSessions schedules a recheck of the sessions that are keeping slots free for a
+// recheckWithheldSessions schedules a recheck of the sessions that are keeping slots free for a
 // solo task. If that task has left its queue, they can take tasks from all their queues again.
-func (l *leadership) recheckClearingSessions(m *fsm.Machine) {
+func (l *leadership) recheckWithheldSessions(m *fsm.Machine) {
 	for id := range m.ClearingSessions() {
 		l.recheckSession(l.sessionsByID[id])
 	}
 }
 
-// planConsumer plans tasks for a consumer that may have free slots.
-func (l *leadership) planConsumer(m *fsm.Machine, c *consumer) {
+// planTasksForConsumer plans tasks for a consumer that may have free slots.
+func (l *leadership) planTasksForConsumer(m *fsm.Machine, c *consumer) {
 	if c.removed {
 		return
 	}
-	l.planTarget(m, c)
-	l.planResumed(m, c)
+	l.planBroadcastTask(m, c)
+	l.planResumableWorkflows(m, c)
 	for i := range c.subscriptions {
 		if c.freeSlots() == 0 {
 			return
@@ -61,15 +61,15 @@ func (l *leadership) planConsumer(m *fsm.Machine, c *consumer) {
 			if !l.planFromQueue(m, c, q) {
 				return
 			}
-		case q.applied.Restricted > 0:
-			q.hasUntriedConsumers = true // the tasks planned for other consumers may be ones that only this consumer can run
+		case q.stateCounts.Restricted > 0:
+			q.mayHaveMatchingConsumer = true // the tasks planned for other consumers may be ones that only this consumer can run
 		}
 	}
 }
 
-// planResumed reserves slots for the tasks whose handlers the consumer's worker has kept alive. No
+// planResumableWorkflows reserves slots for the tasks whose handlers the consumer's worker has kept alive. No
 // queueDemand counts these tasks, and any Assign for the session wakes them.
-func (l *leadership) planResumed(m *fsm.Machine, c *consumer) {
+func (l *leadership) planResumableWorkflows(m *fsm.Machine, c *consumer) {
 	if n := min(m.Reserved(c.session)-c.reserved, c.freeSlots()); n > 0 {
 		l.reserveSlots(c, n)
 		if c.poll != nil {
@@ -108,10 +108,10 @@ func (l *leadership) planQueue(m *fsm.Machine, q *queueDemand, limit int) {
 		}
 	}
 	if q.unreserved(false) > 0 {
-		q.hasUntriedConsumers = false
+		q.mayHaveMatchingConsumer = false
 	}
-	if q.applied.Avoiding && q.consumers > 0 {
-		q.hasUntriedConsumers = true
+	if q.stateCounts.Avoiding && q.consumers > 0 {
+		q.mayHaveMatchingConsumer = true
 		l.recheckQueue(q)
 	}
 }
@@ -131,7 +131,7 @@ func (l *leadership) recheckQueue(q *queueDemand) {
 	}
 }
 
-func (l *leadership) planRechecked(m *fsm.Machine, limit int) {
+func (l *leadership) planQueuesToRecheck(m *fsm.Machine, limit int) {
 	if len(l.queuesToRecheck) == 0 {
 		return
 	}
@@ -160,11 +160,11 @@ func (l *leadership) recheckPending() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, c := range l.consumersToRecheck { // left by an entry that failed
-		l.planConsumer(t.machine, c)
+		l.planTasksForConsumer(t.machine, c)
 	}
 	clear(l.consumersToRecheck)
 	l.consumersToRecheck = l.consumersToRecheck[:0]
-	l.planRechecked(t.machine, 1<<20)
+	l.planQueuesToRecheck(t.machine, 1<<20)
 	if len(l.planned) > 0 {
 		l.workReady.Notify()
 	}
@@ -177,13 +177,13 @@ const sessionCheckInterval = 250 * time.Millisecond
 // tasks.
 func (l *leadership) notifyNoMoreTasks() {
 	for c := range l.exitWhenDone {
-		l.notifyIfExhausted(c)
+		l.notifyIfQueuesFinished(c)
 	}
 }
 
-func (l *leadership) notifyIfExhausted(c *consumer) {
+func (l *leadership) notifyIfQueuesFinished(c *consumer) {
 	switch {
-	case !c.hasExhaustedQueues():
+	case !c.areQueuesFinished():
 	case c.poll != nil:
 		c.poll.noMoreTasks = true
 		c.poll.wake.Notify()

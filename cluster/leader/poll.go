@@ -44,14 +44,14 @@ type pendingPoll struct {
 	hasUnlistedAttempts bool          // the session holds attempts that the poll does not list
 	wake                notify.Wakeup // signals a change of the guarded fields below
 
-	outdatedAtLevel uint16 // see Hello.outdatedAtLevel
+	reregistrationLevel uint16 // see Hello.reregistrationLevel
 
 	// Guarded by leadership.mu.
-	consumer    consumer
-	recheck     bool // an earlier poll of the session may have been assigned tasks
-	noMoreTasks bool
-	outdated    bool  // see renewIfOutdated
-	err         error // the error with which the poll has failed
+	consumer             consumer
+	mayHaveAssignedTasks bool // an earlier poll of the session may have been assigned tasks
+	noMoreTasks          bool
+	mustReregister       bool  // see reregisterIfOutdated
+	err                  error // the error with which the poll has failed
 }
 
 // Poll opens the worker's session if necessary, and waits up to p.Wait for tasks.
@@ -134,12 +134,12 @@ func (l *leadership) ensurePollSession(ctx context.Context, p Poll) (*fsm.Sessio
 	var cmd *fsmpb.Command
 	switch {
 	case rec == nil || rec.Boot != h.Boot || rec.Ending != fsm.CauseNone:
-		takeover, err := l.checkTakeover(ctx, h.Worker, h.Boot)
+		takeover, err := l.canReplaceSession(ctx, h.Worker, h.Boot)
 		if err != nil {
 			return nil, err
 		}
 		cmd = l.openSessionCommand(ctx, h, takeover, true)
-	case l.featureLevel() >= uint32(h.outdatedAtLevel(rec)), token.Number != 0 && token.Number != rec.Token:
+	case l.featureLevel() >= uint32(h.reregistrationLevel(rec)), token.Number != 0 && token.Number != rec.Token:
 		cmd = l.openSessionCommand(ctx, h, false, true)
 	case rec.Slots != h.Slots || !slices.Equal(rec.Queues, h.Queues) || (len(h.Labels) > 0 && !maps.Equal(rec.Labels, h.Labels)):
 		cmd = updateSessionCommand(ctx, h.Worker, &fsmpb.UpdateSession{
@@ -204,17 +204,17 @@ func (l *leadership) addPoll(session uint64, p Poll) (*pendingPoll, error) {
 	}
 	w := &pendingPoll{
 		session: s, seq: p.Seq, ttl: s.ttl, hasUnlistedAttempts: l.e.state.machine.HasUnlisted(session, p.Held), wake: notify.NewWakeup(),
-		recheck:         s.proposedPoll != nil, // only a later entry can reveal which tasks the proposed poll gets
-		outdatedAtLevel: p.outdatedAtLevel(rec),
+		mayHaveAssignedTasks: s.proposedPoll != nil, // only a later entry can reveal which tasks the proposed poll gets
+		reregistrationLevel:  p.reregistrationLevel(rec),
 	}
-	w.consumer = consumer{session: session, poll: w, slots: p.Max, hadTask: rec.AssignedTotal > 0}
+	w.consumer = consumer{session: session, poll: w, slots: p.Max, wasEverAssigned: rec.AssignedTotal > 0}
 	s.poll = w
 	l.keepAlive(s)
 	l.subscribe(l.e.state.machine, &w.consumer, rec.Queues)
-	l.planConsumer(l.e.state.machine, &w.consumer)
+	l.planTasksForConsumer(l.e.state.machine, &w.consumer)
 	if p.ExitWhenDone {
 		l.exitWhenDone[&w.consumer] = struct{}{}
-		l.notifyIfExhausted(&w.consumer)
+		l.notifyIfQueuesFinished(&w.consumer)
 	}
 	return w, nil
 }
@@ -225,10 +225,10 @@ func (l *leadership) resumePoll(w *pendingPoll) {
 	defer l.e.state.mu.RUnlock()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	w.consumer.blocked = false
+	w.consumer.assignmentsPaused = false
 	if !w.consumer.removed {
 		l.updateRoundRobins(&w.consumer)
-		l.planConsumer(l.e.state.machine, &w.consumer)
+		l.planTasksForConsumer(l.e.state.machine, &w.consumer)
 	}
 }
 
@@ -247,12 +247,12 @@ func (l *leadership) nextPollAction(w *pendingPoll) (pollAction, error) {
 	switch {
 	case w.err != nil:
 		return 0, w.err
-	case w.consumer.planned > 0 || w.recheck || w.consumer.targetPlanned:
-		w.recheck, w.consumer.targetPlanned = false, false
-		w.consumer.blocked = true // until the proposal returns
+	case w.consumer.planned > 0 || w.mayHaveAssignedTasks || w.consumer.broadcastPlanned:
+		w.mayHaveAssignedTasks, w.consumer.broadcastPlanned = false, false
+		w.consumer.assignmentsPaused = true // until the proposal returns
 		l.updateRoundRobins(&w.consumer)
 		return pollPropose, nil
-	case w.noMoreTasks || w.outdated:
+	case w.noMoreTasks || w.mustReregister:
 		return pollReturnEmpty, nil
 	}
 	return pollKeepWaiting, nil
@@ -306,7 +306,7 @@ func (l *leadership) maxPollTasks(p Poll) int {
 // confirmed this master's leadership.
 func (l *leadership) emptyPollResult(ctx context.Context, w *pendingPoll, batch *batchWatch) (PollResult, Position, error) {
 	l.mu.Lock()
-	r := PollResult{TTL: w.ttl, NoMoreTasks: w.consumer.hasExhaustedQueues()}
+	r := PollResult{TTL: w.ttl, NoMoreTasks: w.consumer.areQueuesFinished()}
 	l.mu.Unlock()
 	if batch != nil {
 		r.NoMoreTasks = batch.isFinished()
@@ -329,7 +329,7 @@ func (l *leadership) pollApplied(w *pendingPoll) {
 		w.session.proposedPoll = nil
 	}
 	if current := w.session.poll; current != nil && current != w {
-		current.recheck = true
+		current.mayHaveAssignedTasks = true
 		current.wake.Notify()
 	}
 }
@@ -404,9 +404,9 @@ func (e *Engine) Heartbeat(ctx context.Context, worker, boot string, held []uint
 		return nil, 0, &RejectedError{Outcome: fsm.NoSession}
 	}
 	l.keepAlive(s)
-	if s.pull && !s.sendsHeartbeats {
+	if s.usesPolling && !s.sendsHeartbeats {
 		s.sendsHeartbeats = true
-		l.firstHeartbeats = append(l.firstHeartbeats, s)
+		l.firstHeartbeatsToRecord = append(l.firstHeartbeatsToRecord, s)
 		l.workReady.Notify()
 	}
 	e.counters.heartbeats.Add(1)
@@ -418,7 +418,7 @@ func (l *leadership) keepWorkerAlive(ctx context.Context, worker, boot string) {
 	token := TokenFromContext(ctx).Number
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if s := l.sessionsByWorker[worker]; s != nil && s.boot == boot && (token == 0 || token == s.token) {
+	if s := l.sessionsByWorker[worker]; s != nil && s.bootID == boot && (token == 0 || token == s.token) {
 		l.keepAlive(s)
 	}
 }

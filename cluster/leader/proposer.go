@@ -11,16 +11,16 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// Limits of the proposer. Every entry costs each master an fsync. Once eagerInFlight entries are in
+// Limits of the proposer. Every entry costs each master an fsync. Once maxInFlightIfSmallBacklog entries are in
 // flight, the next entry therefore waits until it has minPipelinedBytes. That delays callers less
 // than the fsyncs of many small entries would.
 const (
-	eagerInFlight     = 1         // entries that may be in flight regardless of their size
-	maxInFlight       = 4         // entries that may be in flight if the backlog is large
-	minPipelinedBytes = 64 << 10  // backlog size that justifies another entry in flight
-	maxInFlightBytes  = 4 << 20   // total size of the entries in flight
-	maxEntryBytes     = 256 << 10 // size of an entry with several commands
-	maxCommandBytes   = 1280 << 10
+	maxInFlightIfSmallBacklog = 1         // entries that may be in flight regardless of their size
+	maxInFlight               = 4         // entries that may be in flight if the backlog is large
+	minPipelinedBytes         = 64 << 10  // backlog size that justifies another entry in flight
+	maxInFlightBytes          = 4 << 20   // total size of the entries in flight
+	maxEntryBytes             = 256 << 10 // size of an entry with several commands
+	maxCommandBytes           = 1280 << 10
 
 	defaultQueueDepth = 8192
 )
@@ -191,7 +191,7 @@ func (l *leadership) propose(ctx context.Context, cmd *fsmpb.Command, hooks appl
 	}
 	res, pos, err := l.commit(ctx, admitted, hooks)
 	switch {
-	case d.bulk:
+	case d.chargeAfterApply:
 		l.chargeRateLimit(cmd.Token, int(res.Count), true)
 	case res.Outcome == fsm.NoBlob, slices.Contains(res.Outcomes, fsm.NoBlob): // refund the charge, because the caller uploads the blob and retries
 		l.chargeRateLimit(cmd.Token, -d.tasks, true)
@@ -305,7 +305,7 @@ func (l *leadership) awaitEntries() {
 		if !f.settled {
 			if err == nil { // applied, but this leadership did not observe the apply
 				l.deliverResults(nil, f, a)
-				l.recheckPlanned(f)
+				l.recheckReservations(f)
 				l.flushStreams()
 			} else {
 				l.failEntry(f, err)

@@ -50,7 +50,7 @@ func (r *rig) proposeAsync(ctx context.Context, cmds ...*fsmpb.Command) (wait fu
 func (r *rig) fillPipeline() (wait func() []error) {
 	r.raft.pause()
 	var cmds []*fsmpb.Command
-	for range eagerInFlight {
+	for range maxInFlightIfSmallBacklog {
 		cmds = append(cmds, submitTo("fill", 1))
 	}
 	return r.proposeAsync(r.t.Context(), cmds...)
@@ -80,7 +80,7 @@ func TestQueuedCommandsShareNextEntry(t *testing.T) {
 		if len(entries) != 1 || len(entries[0].Commands) != 100 {
 			t.Errorf("got %d entries, want one of 100 commands", len(entries))
 		}
-		if r.raft.peakInFlight > eagerInFlight {
+		if r.raft.peakInFlight > maxInFlightIfSmallBacklog {
 			t.Errorf("%d entries were in flight", r.raft.peakInFlight)
 		}
 	})
@@ -99,8 +99,8 @@ func TestLargeProposalsFillThePipeline(t *testing.T) {
 			cmds = append(cmds, c)
 		}
 		wait := r.proposeAsync(t.Context(), cmds...)
-		if got := r.raft.entryCount() - n; got != maxInFlight-eagerInFlight {
-			t.Errorf("%d more entries went into flight, want %d", got, maxInFlight-eagerInFlight)
+		if got := r.raft.entryCount() - n; got != maxInFlight-maxInFlightIfSmallBacklog {
+			t.Errorf("%d more entries went into flight, want %d", got, maxInFlight-maxInFlightIfSmallBacklog)
 		}
 		r.raft.resume()
 		for _, err := range append(filled(), wait()...) {

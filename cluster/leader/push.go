@@ -97,7 +97,7 @@ func (l *leadership) runPushLinks() {
 			}
 		}
 		select {
-		case <-l.pushesChanged:
+		case <-l.pushWorkersChanged:
 		case <-l.closed:
 			cancel()
 			return

@@ -31,7 +31,7 @@ type pushLink struct {
 
 	// The following fields belong to the current attachment.
 	worker      PushWorker
-	boot        string
+	bootID      string
 	tokenID     [16]byte // id of the token secret that the worker has proved, or zero
 	stream      *Stream
 	fail        context.CancelCauseFunc
@@ -100,7 +100,7 @@ func (k *pushLink) attach(ctx context.Context) error {
 	if k.stream, err = k.l.e.Attach(ctx, hello); err != nil {
 		return err
 	}
-	k.boot = hello.Boot
+	k.bootID = hello.Boot
 	defer k.wg.Wait()
 	defer fail(nil)
 	defer k.stream.Close()
@@ -164,7 +164,7 @@ func (k *pushLink) startAttempt(ctx context.Context, t *fsm.Task, join bool) {
 func (k *pushLink) runAttempt(ctx context.Context, t *fsm.Task, join bool) {
 	caller := k.caller
 	caller.Level = k.l.featureLevel()
-	r, err := k.worker.Do(ctx, caller, k.boot, t, k.l.e.clock.Now(), join)
+	r, err := k.worker.Do(ctx, caller, k.bootID, t, k.l.e.clock.Now(), join)
 	switch {
 	case errors.Is(err, ErrNoExecution):
 		return
@@ -205,7 +205,7 @@ func (k *pushLink) runAttempt(ctx context.Context, t *fsm.Task, join bool) {
 func (k *pushLink) abort(ctx context.Context, a Abort) {
 	callCtx, cancel := context.WithTimeout(ctx, pushCallTimeout)
 	defer cancel()
-	if err := k.worker.Stop(callCtx, k.caller, k.boot, a); err != nil {
+	if err := k.worker.Stop(callCtx, k.caller, k.bootID, a); err != nil {
 		k.fail(err)
 		return
 	}
@@ -218,7 +218,7 @@ func (k *pushLink) abort(ctx context.Context, a Abort) {
 func (k *pushLink) sendOutcomes(ctx context.Context, outcomes []TaskOutcome) {
 	ctx, cancel := context.WithTimeout(ctx, pushCallTimeout)
 	defer cancel()
-	if _, err := k.worker.Check(ctx, k.caller, k.boot, outcomes); err != nil {
+	if _, err := k.worker.Check(ctx, k.caller, k.bootID, outcomes); err != nil {
 		k.fail(err)
 	}
 }
@@ -230,7 +230,7 @@ func (k *pushLink) keepAlive(ctx context.Context) {
 	hadSteps := true // an earlier link may have left running steps to clear
 	for ctx.Err() == nil {
 		callCtx, cancel := context.WithTimeout(ctx, k.stream.Attached().HeartbeatEvery+pushCallTimeout)
-		state, err := k.worker.Check(callCtx, k.caller, k.boot, nil)
+		state, err := k.worker.Check(callCtx, k.caller, k.bootID, nil)
 		cancel()
 		if err != nil {
 			k.fail(err)

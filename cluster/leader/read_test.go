@@ -125,7 +125,7 @@ func TestReadWaitsForMinIndex(t *testing.T) {
 		if err != nil || p.Index != pos.Index+2 || time.Since(before) != 2*time.Second {
 			t.Errorf("got %+v, %v after %v", p, err, time.Since(before))
 		}
-		if n := r.e.waiters.total.Load(); n != 0 {
+		if n := r.e.waiters.numWaiters.Load(); n != 0 {
 			t.Errorf("%d waiters are left", n)
 		}
 	})
@@ -174,7 +174,7 @@ func TestWaitTask(t *testing.T) {
 		if _, ok := errors.AsType[*NotLeaderError](err); !ok {
 			t.Errorf("leadership moved: %v", err)
 		}
-		if n := r.e.waiters.total.Load(); n != 0 {
+		if n := r.e.waiters.numWaiters.Load(); n != 0 {
 			t.Errorf("%d waiters are left", n)
 		}
 	})

@@ -87,7 +87,7 @@ func (l *leadership) addStreamReports(d *entryDraft, s *Stream, bytes, transitio
 		return d.bytes == 0 || (d.bytes+size <= bytes && d.transitions < transitions)
 	}
 	worker := s.session.worker
-	frame := len(s.principal) + len(worker) + len(s.session.boot) + 48
+	frame := len(s.principal) + len(worker) + len(s.session.bootID) + 48
 	done := takeWhile(p.done, func(c *fsmpb.Completion) bool {
 		size := reportItemOverheadBytes + len(c.GetResult()) + len(c.GetContentType()) + len(c.GetResultBlob())
 		for _, ref := range c.GetAttachments() {
@@ -108,7 +108,7 @@ func (l *leadership) addStreamReports(d *entryDraft, s *Stream, bytes, transitio
 	if len(done) > 0 {
 		p.done = p.done[len(done):]
 		l.addReport(d, s, len(done), frame, &fsmpb.Command{Kind: &fsmpb.Command_Complete{
-			Complete: &fsmpb.Complete{Worker: worker, Boot: s.session.boot, Items: done},
+			Complete: &fsmpb.Complete{Worker: worker, Boot: s.session.bootID, Items: done},
 		}})
 	}
 	failed := takeWhile(p.failed, func(f *fsmpb.Failure) bool {
@@ -125,14 +125,14 @@ func (l *leadership) addStreamReports(d *entryDraft, s *Stream, bytes, transitio
 	if len(failed) > 0 {
 		p.failed = p.failed[len(failed):]
 		l.addReport(d, s, len(failed), frame, &fsmpb.Command{Kind: &fsmpb.Command_Fail{
-			Fail: &fsmpb.Fail{Worker: worker, Boot: s.session.boot, Items: failed},
+			Fail: &fsmpb.Fail{Worker: worker, Boot: s.session.bootID, Items: failed},
 		}})
 	}
 	released := takeWhile(p.released, func(*fsmpb.Handback) bool { return d.tryAdd(fits, reportItemOverheadBytes) })
 	if len(released) > 0 {
 		p.released = p.released[len(released):]
 		l.addReport(d, s, len(released), frame, &fsmpb.Command{Kind: &fsmpb.Command_Release{
-			Release: &fsmpb.Release{Worker: worker, Boot: s.session.boot, Items: released},
+			Release: &fsmpb.Release{Worker: worker, Boot: s.session.bootID, Items: released},
 		}})
 	}
 	if p.len() > 0 {
@@ -175,11 +175,11 @@ func (l *leadership) addReport(d *entryDraft, s *Stream, n, frame int, cmd *fsmp
 		l.flushStreams()
 	}
 	c := &s.consumer
-	c.reported += n
+	c.reportsInFlight += n
 	l.updateRoundRobins(c)
 	for i := range c.subscriptions {
 		if q := c.subscriptions[i].queue; c.freeSlots() > 0 && q.unreserved(true) > 0 {
-			l.spreadLater(q)
+			l.distributeLater(q)
 		}
 	}
 }
@@ -188,7 +188,7 @@ func (l *leadership) addReport(d *entryDraft, s *Stream, n, frame int, cmd *fsmp
 // it freed.
 func (l *leadership) settleReport(r *inflightReport) {
 	c := &r.stream.consumer
-	c.reported -= r.n
+	c.reportsInFlight -= r.n
 	if !c.removed {
 		l.updateRoundRobins(c)
 		l.recheckConsumer(c)
@@ -264,7 +264,7 @@ func (s *Stream) Heartbeat(seq uint64, count int, hash uint64) {
 	s.outbox.heartbeatSeq = seq
 	if s.attempts.checkHeartbeat(count, hash, l.sessionNow()) {
 		s.outbox.attachAgain = true
-		l.e.counters.mismatches.Add(1)
+		l.e.counters.reattachRequests.Add(1)
 	}
 	switch {
 	case heartbeatInterval(s.session.ttl) < 2*sessionCheckInterval, !s.heartbeatDeferred && len(l.deferredHeartbeats) == maxDeferredHeartbeats:

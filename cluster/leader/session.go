@@ -14,25 +14,25 @@ import (
 // from. Heartbeats do not go through the log. The exception is the first heartbeat of a pull
 // session, which is recorded so that the next leader also expects heartbeats.
 type sessionTracker struct {
-	level              uint16
-	principal          string // the principal of the leader's own commands
-	sessionsByID       map[uint64]*session
-	sessionsByWorker   map[string]*session
-	deferredHeartbeats []*Stream // streams whose heartbeats the next checkSessions acknowledges
+	appliedFeatureLevel uint16
+	principal           string // the principal of the leader's own commands
+	sessionsByID        map[uint64]*session
+	sessionsByWorker    map[string]*session
+	deferredHeartbeats  []*Stream // streams whose heartbeats the next checkSessions acknowledges
 
 	// Sessions are timed by a separate clock, the session time. It advances by at most twice
 	// sessionCheckInterval between two calls of checkSessions. If this process is paused, and so
 	// cannot receive heartbeats, every deadline moves back and no session expires because of the
 	// pause.
-	sessionTime     time.Duration // session time at the last check
-	sessionTimeMono time.Duration // monotonic time at the last check
+	sessionTime time.Duration // session time at the last check
+	lastCheckAt time.Duration // monotonic time at the last check
 }
 
 // session is the leader's record of a worker process.
 type session struct {
 	id              uint64
 	worker          string
-	boot            string
+	bootID          string
 	token           uint64 // number of the process's token, or 0
 	ttl             time.Duration
 	lastContact     time.Duration // session time of the last message from the worker
@@ -42,7 +42,7 @@ type session struct {
 	proposedPoll    *pendingPoll  // the last poll that was proposed, until it is applied
 	lastPollSeq     uint64        // the highest Seq of the session's polls
 	detached        bool          // the session's stream was closed
-	pull            bool
+	usesPolling     bool
 	sendsHeartbeats bool          // the pull session sends heartbeats, so it expires without them
 	expiring        bool          // an ExpireSession is in progress
 	pushAddr        string        // address of a push worker
@@ -62,9 +62,9 @@ func heartbeatInterval(ttl time.Duration) time.Duration { return min(ttl/4, 2*ti
 // loadSessions starts tracking the sessions in the state, and grants each a full TTL.
 func (l *leadership) loadSessions(m *fsm.Machine) {
 	l.sessionTracker.init()
-	l.level = m.FeatureLevel()
+	l.appliedFeatureLevel = m.FeatureLevel()
 	l.principal = "master:" + l.e.cfg.Name
-	l.sessionTimeMono = l.e.mono()
+	l.lastCheckAt = l.e.mono()
 	for rec := range m.Sessions() {
 		if rec.Ending == fsm.CauseNone {
 			l.trackSession(rec)
@@ -80,12 +80,12 @@ func (l *leadership) loadSessions(m *fsm.Machine) {
 func (l *leadership) trackSession(rec *fsm.Session) *session {
 	s := l.sessionsByID[rec.ID]
 	if s == nil {
-		s = &session{id: rec.ID, worker: rec.Worker, boot: rec.Boot}
+		s = &session{id: rec.ID, worker: rec.Worker, bootID: rec.Boot}
 		l.sessionsByID[rec.ID] = s
 		l.sessionsByWorker[rec.Worker] = s
 	}
 	s.ttl = time.Duration(rec.TTL)
-	s.pull = rec.Pull
+	s.usesPolling = rec.Pull
 	s.pushAddr = rec.Push
 	s.connRefused = false
 	s.token = rec.Token
@@ -125,7 +125,7 @@ func (l *leadership) sessionNow() time.Duration {
 	if mutant.On("M7") {
 		return time.Duration(l.e.cfg.Wall().UnixNano())
 	}
-	return l.sessionTime + min(l.e.mono()-l.sessionTimeMono, 2*sessionCheckInterval)
+	return l.sessionTime + min(l.e.mono()-l.lastCheckAt, 2*sessionCheckInterval)
 }
 
 // keepAlive records contact with a session's worker.
@@ -137,7 +137,7 @@ func (l *leadership) isUnresponsive(s *session) bool {
 		return false
 	}
 	interval := heartbeatInterval(s.ttl)
-	if s.pull { // a pull worker chooses its own heartbeat interval
+	if s.usesPolling { // a pull worker chooses its own heartbeat interval
 		interval = max(interval, s.ttl/8)
 	}
 	return l.sessionNow()-s.lastContact > 2*interval+interval/4
@@ -152,17 +152,17 @@ func (l *leadership) isOverdue(s *session) bool {
 	if s.connRefused || (s.disconnectedAt != 0 && now > s.disconnectedAt+disconnectGracePeriod) {
 		return true
 	}
-	if s.pull && !s.sendsHeartbeats {
+	if s.usesPolling && !s.sendsHeartbeats {
 		return s.aliveUntil != 0 && now > s.aliveUntil && now > s.lastContact+s.ttl
 	}
 	return now > s.lastContact+s.ttl
 }
 
-// checkTakeover reports whether a new process of a worker should immediately replace the session of
+// canReplaceSession reports whether a new process of a worker should immediately replace the session of
 // an old one. That is allowed only if the old process has lost its stream or is unresponsive. If
-// the new process cannot attach, checkTakeover returns an error, so that the rejection costs no log
+// the new process cannot attach, canReplaceSession returns an error, so that the rejection costs no log
 // entry.
-func (l *leadership) checkTakeover(ctx context.Context, worker, boot string) (bool, error) {
+func (l *leadership) canReplaceSession(ctx context.Context, worker, boot string) (bool, error) {
 	t := l.e.state
 	t.mu.RLock()
 	ownerErr := TokenFromContext(ctx).checkWorkerOwner(t.machine, worker)
@@ -177,7 +177,7 @@ func (l *leadership) checkTakeover(ctx context.Context, worker, boot string) (bo
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	s := l.sessionsByWorker[worker]
-	if s == nil || s.boot == boot {
+	if s == nil || s.bootID == boot {
 		return false, nil
 	}
 	if s.detached || l.isUnresponsive(s) {
@@ -191,7 +191,7 @@ func (l *leadership) checkTakeover(ctx context.Context, worker, boot string) (bo
 func (l *leadership) checkSessions() {
 	l.mu.Lock()
 	mono := l.e.mono()
-	l.sessionTime, l.sessionTimeMono = l.sessionNow(), mono
+	l.sessionTime, l.lastCheckAt = l.sessionNow(), mono
 	deferred := l.deferredHeartbeats
 	l.deferredHeartbeats = nil
 	var pulls []*session
@@ -203,7 +203,7 @@ func (l *leadership) checkSessions() {
 		case s.expiring:
 		case l.isOverdue(s):
 			l.expireSession(s)
-		case s.pull && !s.sendsHeartbeats && s.poll == nil && l.sessionTime > s.lastContact+s.ttl && l.sessionTime > s.aliveUntil:
+		case s.usesPolling && !s.sendsHeartbeats && s.poll == nil && l.sessionTime > s.lastContact+s.ttl && l.sessionTime > s.aliveUntil:
 			pulls = append(pulls, s)
 		}
 	}
@@ -215,7 +215,7 @@ func (l *leadership) checkSessions() {
 		s.wake.Notify()
 	}
 	if len(pulls) > 0 {
-		l.checkPullSessions(pulls)
+		l.checkPollingSessions(pulls)
 	}
 }
 
@@ -238,7 +238,7 @@ const disconnectGracePeriod = time.Second
 // holds a task with self_fence, which no other worker may start earlier. It also applies to a push
 // worker, whose link soon detects a dead process.
 func (l *leadership) handleStreamClosed(m *fsm.Machine, s *session) {
-	if l.level < feature.TaskMatching || !s.draining || s.stream != nil || s.pushAddr != "" || l.sessionsByID[s.id] != s {
+	if l.appliedFeatureLevel < feature.TaskMatching || !s.draining || s.stream != nil || s.pushAddr != "" || l.sessionsByID[s.id] != s {
 		return
 	}
 	for t := range m.HeldTasks(s.id) {
@@ -249,9 +249,9 @@ func (l *leadership) handleStreamClosed(m *fsm.Machine, s *session) {
 	s.disconnectedAt = max(l.sessionNow(), 1)
 }
 
-// checkPullSessions computes the lifetime of pull sessions that send no heartbeats, and expires
+// checkPollingSessions computes the lifetime of pull sessions that send no heartbeats, and expires
 // those that are overdue. Such a session lives until the last deadline of its attempts.
-func (l *leadership) checkPullSessions(pulls []*session) {
+func (l *leadership) checkPollingSessions(pulls []*session) {
 	t := l.e.state
 	t.mu.RLock()
 	defer t.mu.RUnlock()
@@ -262,8 +262,8 @@ func (l *leadership) checkPullSessions(pulls []*session) {
 		last := s.lastContact + s.ttl
 		for held := range t.machine.HeldTasks(s.id) {
 			last = max(last, l.sessionTime+time.Duration(held.Deadline-now))
-			if held.Deadline <= l.spareBefore {
-				last = max(last, l.sparedUntil)
+			if held.Deadline <= l.postponeTimeoutsUpTo {
+				last = max(last, l.timeoutGraceEnd)
 			}
 		}
 		s.aliveUntil = last + fsm.PullSessionSlop

@@ -83,7 +83,7 @@ func TestLeaderPauseDoesNotAllowTakeover(t *testing.T) {
 	if l.isUnresponsive(s) {
 		t.Error("two heartbeats count as missed, though they could not be received")
 	}
-	if _, err := l.checkTakeover(t.Context(), "w", "b2"); rejectionOutcome(err) != fsm.WorkerIDInUse {
+	if _, err := l.canReplaceSession(t.Context(), "w", "b2"); rejectionOutcome(err) != fsm.WorkerIDInUse {
 		t.Errorf("got %v", err)
 	}
 }

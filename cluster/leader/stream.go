@@ -28,24 +28,24 @@ type Stream struct {
 	unblocked notify.Wakeup // wakes a blocked Report or Goodbye
 
 	// The rest is guarded by leadership.mu.
-	consumer          consumer
-	outbox            outbox
-	attempts          attemptSet
-	delivery          Delivery // the last result of Next, whose slices are reused
-	spareOutbox       outbox
-	needsFlush        bool // the stream is in dispatcher.streamsToFlush
-	err               error
-	soloFence         uint64 // fence of the running solo task, or 0
-	targetFence       uint64 // fence of the running broadcast target, or 0
-	sentNoMoreTasks   bool
-	heartbeatDeferred bool // the stream is in sessionTracker.deferredHeartbeats
+	consumer           consumer
+	outbox             outbox
+	attempts           attemptSet
+	delivery           Delivery // the last result of Next, whose slices are reused
+	spareOutbox        outbox
+	needsFlush         bool // the stream is in dispatcher.streamsToFlush
+	err                error
+	exclusiveTaskFence uint64 // fence of the running solo task, or 0
+	broadcastTaskFence uint64 // fence of the running broadcast target, or 0
+	sentNoMoreTasks    bool
+	heartbeatDeferred  bool // the stream is in sessionTracker.deferredHeartbeats
 
-	draining        bool          // the worker process is stopping
-	drained         bool          // an operator has drained the worker
-	stuck           []uint64      // void fences whose handlers have not returned; each occupies a slot
-	outdatedAtLevel uint16        // see Hello.outdatedAtLevel
-	entryFailedAt   time.Duration // session time when an entry with the stream's reports failed, or 0
-	unreadSince     time.Duration // session time since which the outbox has been unread, or 0 if it is empty
+	draining            bool          // the worker process is stopping
+	drained             bool          // an operator has drained the worker
+	stuckHandlerFences  []uint64      // void fences whose handlers have not returned; each occupies a slot
+	reregistrationLevel uint16        // see Hello.reregistrationLevel
+	entryFailedAt       time.Duration // session time when an entry with the stream's reports failed, or 0
+	outboxUnreadSince   time.Duration // session time since which the outbox has been unread, or 0 if it is empty
 
 	reports          pendingReports
 	hasQueuedReports bool // the stream is in entryBuilder.reportingStreams
@@ -54,12 +54,12 @@ type Stream struct {
 
 func (s *Stream) addAttempt(t *fsm.Task) {
 	s.attempts.add(t.Fence)
-	if isTarget(t) {
-		s.targetFence = t.Fence
+	if isBroadcastTask(t) {
+		s.broadcastTaskFence = t.Fence
 	}
 	s.updateHeldSlots()
 	if t.Solo {
-		s.soloFence = t.Fence
+		s.exclusiveTaskFence = t.Fence
 		s.updateBlocked()
 	}
 }
@@ -67,19 +67,21 @@ func (s *Stream) addAttempt(t *fsm.Task) {
 // updateHeldSlots recomputes the number of slots in use. A broadcast target does not count, and
 // stuck handlers do.
 func (s *Stream) updateHeldSlots() {
-	s.consumer.held = s.attempts.len()
-	if s.targetFence != 0 {
-		s.consumer.held--
+	s.consumer.slotsInUse = s.attempts.len()
+	if s.broadcastTaskFence != 0 {
+		s.consumer.slotsInUse--
 	}
-	for _, fence := range s.stuck {
+	for _, fence := range s.stuckHandlerFences {
 		if !s.attempts.has(fence) {
-			s.consumer.held++
+			s.consumer.slotsInUse++
 		}
 	}
 }
 
 // updateBlocked recomputes whether the stream is excluded from assignments.
-func (s *Stream) updateBlocked() { s.consumer.blocked = s.draining || s.drained || s.soloFence != 0 }
+func (s *Stream) updateBlocked() {
+	s.consumer.assignmentsPaused = s.draining || s.drained || s.exclusiveTaskFence != 0
+}
 
 // handleWorkerChanged updates the consumer of a worker that an operator has drained, resumed or
 // removed.
@@ -99,7 +101,7 @@ func (l *leadership) handleWorkerChanged(m *fsm.Machine, id uint64) {
 
 // sendAssignment queues a newly assigned task for delivery to its worker.
 func (l *leadership) sendAssignment(s *Stream, t *fsm.Task) {
-	s.consumer.hadTask = true
+	s.consumer.wasEverAssigned = true
 	s.addAttempt(t)
 	s.outbox.assignments = append(s.outbox.assignments, t)
 	l.recheckConsumer(&s.consumer)
@@ -120,12 +122,12 @@ func (l *leadership) removeAttempt(s *Stream, fence uint64) {
 	if !s.attempts.remove(fence) {
 		return
 	}
-	if s.targetFence == fence {
-		s.targetFence = 0
+	if s.broadcastTaskFence == fence {
+		s.broadcastTaskFence = 0
 	}
 	s.updateHeldSlots()
-	if s.soloFence == fence {
-		s.soloFence = 0
+	if s.exclusiveTaskFence == fence {
+		s.exclusiveTaskFence = 0
 		s.updateBlocked()
 	}
 	l.updateRoundRobins(&s.consumer)
@@ -187,7 +189,7 @@ func (s *Stream) takeDelivery() (*Delivery, error) {
 	s.outbox, s.spareOutbox = s.spareOutbox, s.outbox
 	s.spareOutbox.toDelivery(&s.delivery)
 	s.outbox.reset()
-	s.unreadSince = 0
+	s.outboxUnreadSince = 0
 	s.attempts.markSent()
 	if n := len(s.delivery.Outcomes); n > 0 {
 		s.unacked -= n
@@ -222,21 +224,21 @@ func (s *Stream) Drain(ctx context.Context) error {
 
 // Stuck sets the void fences whose handlers have not returned. Each of them occupies a slot.
 func (s *Stream) Stuck(ctx context.Context, fences []uint64) error {
-	s.setStuck(fences)
+	s.setStuckHandlers(fences)
 	if s.l.featureLevel() < feature.TaskMatching {
 		return nil
 	}
 	err := s.proposeSessionChange(ctx, updateSessionCommand(ctx, s.session.worker, &fsmpb.UpdateSession{
 		Session: s.session.id, Stuck: &fsmpb.StuckSlots{Fences: fences},
 	}))
-	s.setStuck(fences) // recheck, because the state machine may now assign more tasks
+	s.setStuckHandlers(fences) // recheck, because the state machine may now assign more tasks
 	return err
 }
 
-func (s *Stream) setStuck(fences []uint64) {
+func (s *Stream) setStuckHandlers(fences []uint64) {
 	s.l.mu.Lock()
 	defer s.l.mu.Unlock()
-	s.stuck = fences
+	s.stuckHandlerFences = fences
 	s.updateHeldSlots()
 	s.l.updateRoundRobins(&s.consumer)
 	s.l.recheckConsumer(&s.consumer)
@@ -253,7 +255,7 @@ func (s *Stream) Withhold(slots int) {
 	defer s.l.mu.Unlock()
 	s.consumer.slots = max(s.slots-slots, 0)
 	s.l.updateRoundRobins(&s.consumer)
-	s.l.planConsumer(s.l.e.state.machine, &s.consumer)
+	s.l.planTasksForConsumer(s.l.e.state.machine, &s.consumer)
 	if len(s.l.planned) > 0 {
 		s.l.workReady.Notify()
 	}

@@ -13,8 +13,8 @@ import (
 
 const (
 	minTickTransitions = 256
-	// otherWorkWindow is how long Ticks stay limited after the last other work.
-	otherWorkWindow = time.Second
+	// foregroundActivityWindow is how long Ticks stay limited after the last other work.
+	foregroundActivityWindow = time.Second
 
 	// Ticks can remove records faster than the archive can write them. While the archive is behind,
 	// Ticks are limited in size and run archiveTickInterval apart. They do not stop, because
@@ -25,29 +25,29 @@ const (
 
 // tickBudget measures the other work with which Ticks share the entries.
 type tickBudget struct {
-	otherWork        int           // transitions of other commands since the last Tick
-	cheapTransitions int           // transitions since the last Tick that read no record, and so took almost no time
-	otherWorkUntil   time.Duration // monotonic time until which more work is expected
-	lastTickAt       time.Duration // monotonic time
+	foregroundTransitions   int           // transitions of other commands since the last Tick
+	transitionsWithoutReads int           // transitions since the last Tick that read no record, and so took almost no time
+	foregroundActiveUntil   time.Duration // monotonic time until which more work is expected
+	lastTickAt              time.Duration // monotonic time
 }
 
 func (l *leadership) isArchiveBehind() bool {
 	return l.e.cfg.ArchiveBehind != nil && l.e.cfg.ArchiveBehind()
 }
 
-func (b *tickBudget) countOtherWork(d *entryDraft, now time.Duration) {
-	if n := d.transitions - d.ticks; n > 0 {
-		b.otherWork, b.otherWorkUntil = b.otherWork+n, now+otherWorkWindow
+func (b *tickBudget) countForegroundWork(d *entryDraft, now time.Duration) {
+	if n := d.transitions - d.tickTransitions; n > 0 {
+		b.foregroundTransitions, b.foregroundActiveUntil = b.foregroundTransitions+n, now+foregroundActivityWindow
 	}
 }
 
 // tickLimit returns the transition limit (Tick.most) for a Tick that is added to d, where 0 means
 // no limit. It resets the counts of other work.
 func (l *leadership) tickLimit(d *entryDraft) uint32 {
-	other := max(l.otherWork, l.cheapTransitions)
-	l.otherWork, l.cheapTransitions = 0, 0
-	idle := d.transitions == 0 && len(l.planned)+len(l.queuesToSpread) == 0 && l.e.mono() >= l.otherWorkUntil
-	if l.level < feature.TickLimits || (idle && !l.isArchiveBehind()) {
+	other := max(l.foregroundTransitions, l.transitionsWithoutReads)
+	l.foregroundTransitions, l.transitionsWithoutReads = 0, 0
+	idle := d.transitions == 0 && len(l.planned)+len(l.queuesToDistribute) == 0 && l.e.mono() >= l.foregroundActiveUntil
+	if l.appliedFeatureLevel < feature.TickLimits || (idle && !l.isArchiveBehind()) {
 		return 0
 	}
 	return uint32(min(max(2*other, minTickTransitions), fsm.MaxTransitions/2))

@@ -18,9 +18,9 @@ func TestTicksAreLimitedDuringOtherWork(t *testing.T) {
 		delay  time.Duration
 		want   uint32
 	}{
-		{"soon after a submit", true, otherWorkWindow / 2, minTickTransitions},
-		{"idle", true, 2 * otherWorkWindow, 0},
-		{"older masters know no limit", false, otherWorkWindow / 2, 0},
+		{"soon after a submit", true, foregroundActivityWindow / 2, minTickTransitions},
+		{"idle", true, 2 * foregroundActivityWindow, 0},
+		{"older masters know no limit", false, foregroundActivityWindow / 2, 0},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -89,14 +89,14 @@ func TestTickLimitGrowsForCheapTransitions(t *testing.T) {
 		r.e.state.mu.Unlock()
 		c := submitTo("reminders", 1000)
 		for _, spec := range c.GetSubmit().Tasks {
-			spec.Delay = int64(otherWorkWindow / 2)
+			spec.Delay = int64(foregroundActivityWindow / 2)
 		}
 		c.GetSubmit().Tasks[0].Delay /= 2 // an earlier tick uses up the large limit that the submit causes
 		if _, _, err := r.e.Propose(t.Context(), c); err != nil {
 			t.Fatal(err)
 		}
 		_, n := r.raft.entriesSince(0)
-		time.Sleep(otherWorkWindow)
+		time.Sleep(foregroundActivityWindow)
 		entries, _ := r.raft.entriesSince(n + 1)
 		var limits []uint32
 		for _, e := range entries {

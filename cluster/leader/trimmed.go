@@ -4,7 +4,7 @@ import "github.com/taskraft/taskraft/fsm"
 
 const (
 	trimmedSlots         = 1 << 16
-	trimmedCheckpoints   = 8
+	trimSampleIntervals  = 8
 	maxTrimmedBytes      = 16 << 20
 	trimmedOverheadBytes = 256 // estimated size of a record without its payload, result and steps
 )
@@ -23,10 +23,10 @@ type trimmedCache struct {
 	erasuresSeen uint64 // number of the archive's erasures that have been applied
 	reader       fsm.RemovedReader
 
-	count int // total number of records trimmed
-	// checkpoints holds the cluster times at which count passed evenly spaced values, oldest first.
+	totalTrimmed int // total number of records trimmed
+	// trimTimeSamples holds the cluster times at which count passed evenly spaced values, oldest first.
 	// At least trimmedSlots records have been trimmed since the oldest.
-	checkpoints [trimmedCheckpoints + 1]int64
+	trimTimeSamples [trimSampleIntervals + 1]int64
 }
 
 // trimmedSlot stores a record together with its size. By the time the record is evicted it has left
@@ -47,12 +47,12 @@ func (c *trimmedCache) addTrimmed(a *fsm.Applied) {
 		if ev.Kind != fsm.TaskTrimmed || ev.Trim == fsm.TrimDeleted {
 			continue
 		}
-		c.count++
-		if c.count%(trimmedSlots/trimmedCheckpoints) == 0 {
-			copy(c.checkpoints[:], c.checkpoints[1:])
-			c.checkpoints[trimmedCheckpoints] = a.Stamp
+		c.totalTrimmed++
+		if c.totalTrimmed%(trimmedSlots/trimSampleIntervals) == 0 {
+			copy(c.trimTimeSamples[:], c.trimTimeSamples[1:])
+			c.trimTimeSamples[trimSampleIntervals] = a.Stamp
 		}
-		if ev.Task.FinishedAt >= c.checkpoints[0] {
+		if ev.Task.FinishedAt >= c.trimTimeSamples[0] {
 			c.readAndAdd(ev.Removed())
 			needsRelease = true
 		} else if c.bytes > 0 {

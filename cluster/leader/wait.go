@@ -13,7 +13,7 @@ import (
 // waiterRegistry tracks the calls that are waiting for a log index to be applied, for a task or
 // batch to finish, or for a task's value. Engine.Applied wakes them, on every master.
 type waiterRegistry struct {
-	total atomic.Int64 // number of waiters; lets applied skip the lock
+	numWaiters atomic.Int64 // number of waiters; lets applied skip the lock
 
 	mu         sync.Mutex
 	indexes    []*indexWaiter
@@ -50,7 +50,7 @@ func newWaiterRegistry() *waiterRegistry {
 
 // applied wakes the waiters that an entry has satisfied. The caller must hold State.mu.
 func (w *waiterRegistry) applied(a *fsm.Applied) {
-	if w.total.Load() == 0 {
+	if w.numWaiters.Load() == 0 {
 		return
 	}
 	w.mu.Lock()
@@ -106,7 +106,7 @@ func (w *waiterRegistry) wakeQueryWaiters(ev *fsm.Event) {
 
 // adjustCounts updates the counts when a task waiter is added (delta 1) or removed (delta -1).
 func (w *waiterRegistry) adjustCounts(x *taskWaiter, delta int) {
-	w.total.Add(int64(delta))
+	w.numWaiters.Add(int64(delta))
 	if x.query != nil {
 		w.numQueries += delta
 	}
@@ -118,14 +118,14 @@ func (w *waiterRegistry) wakeIndexWaiters(index uint64) {
 			return false
 		}
 		close(x.done)
-		w.total.Add(-1)
+		w.numWaiters.Add(-1)
 		return true
 	})
 }
 
-// restored rechecks all waiters after the state machine has been replaced. The caller must hold
+// recheckAfterRestore rechecks all waiters after the state machine has been replaced. The caller must hold
 // State.mu.
-func (w *waiterRegistry) restored(m *fsm.Machine) {
+func (w *waiterRegistry) recheckAfterRestore(m *fsm.Machine) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	index, _, _ := m.Position()
@@ -150,7 +150,7 @@ func (w *waiterRegistry) addIndex(index uint64) *indexWaiter {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.indexes = append(w.indexes, x)
-	w.total.Add(1)
+	w.numWaiters.Add(1)
 	return x
 }
 
@@ -159,7 +159,7 @@ func (w *waiterRegistry) removeIndex(x *indexWaiter) {
 	defer w.mu.Unlock()
 	if i := slices.Index(w.indexes, x); i >= 0 {
 		w.indexes = slices.Delete(w.indexes, i, i+1)
-		w.total.Add(-1)
+		w.numWaiters.Add(-1)
 	}
 }
 

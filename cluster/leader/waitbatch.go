@@ -19,7 +19,7 @@ func (w *waiterRegistry) addBatch(id uint64) *batchWaiter {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.batches[id] = append(w.batches[id], x)
-	w.total.Add(1)
+	w.numWaiters.Add(1)
 	return x
 }
 
@@ -27,7 +27,7 @@ func (w *waiterRegistry) addBatch(id uint64) *batchWaiter {
 func (w *waiterRegistry) wakeBatchWaiters(id uint64) {
 	for _, x := range w.batches[id] {
 		close(x.done)
-		w.total.Add(-1)
+		w.numWaiters.Add(-1)
 	}
 	delete(w.batches, id)
 }
@@ -40,7 +40,7 @@ func (w *waiterRegistry) removeBatch(x *batchWaiter) {
 	if i < 0 {
 		return
 	}
-	w.total.Add(-1)
+	w.numWaiters.Add(-1)
 	if len(list) == 1 {
 		delete(w.batches, x.id)
 		return

@@ -19,12 +19,12 @@ func Sync(dir string) error {
 		defer d.Close()
 		err = d.Sync()
 	}
-	if isImpossible(err) {
+	if isSyncUnsupported(err) {
 		return nil
 	}
 	return err
 }
 
-func isImpossible(err error) bool {
+func isSyncUnsupported(err error) bool {
 	return errors.Is(err, os.ErrPermission) || errors.Is(err, syscall.EINVAL) || errors.Is(err, errors.ErrUnsupported)
 }

@@ -20,13 +20,13 @@ const (
 type Writer struct {
 	out io.Writer
 
-	mu       sync.Mutex
-	log      *slog.Logger
-	lines    [][]byte
-	size     int           // total bytes in lines
-	drained  chan struct{} // closed when drain returns; nil if drain is not running
-	dropped  uint64
-	reported uint64 // how many of the dropped lines have been reported
+	mu            sync.Mutex
+	log           *slog.Logger
+	lines         [][]byte
+	size          int           // total bytes in lines
+	drained       chan struct{} // closed when drain returns; nil if drain is not running
+	dropped       uint64
+	reportedDrops uint64 // how many of the dropped lines have been reported
 }
 
 // New returns a Writer to out. Call Flush before the process exits.
@@ -112,7 +112,7 @@ func (w *Writer) recordWrite(err error) (log *slog.Logger, n uint64) {
 	if err != nil {
 		w.dropped++
 	} else if len(w.lines) == 0 && w.log != nil {
-		n, w.reported = w.dropped-w.reported, w.dropped
+		n, w.reportedDrops = w.dropped-w.reportedDrops, w.dropped
 	}
 	return w.log, n
 }

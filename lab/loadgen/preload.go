@@ -27,7 +27,7 @@ func Preload(ctx context.Context, cfg Config, n int, adjust func(*client.Task)) 
 }
 
 func (p *producer) preload(ctx context.Context, n uint64, adjust func(*client.Task), fail context.CancelCauseFunc) {
-	for first := p.reserveNumbers(); first <= n; first = p.reserveNumbers() {
+	for first := p.reserveTaskNumbers(); first <= n; first = p.reserveTaskNumbers() {
 		p.prepare(first, p.now())
 		tasks := p.tasks[:min(uint64(len(p.tasks)), n-first+1)]
 		if adjust != nil {

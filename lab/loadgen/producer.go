@@ -45,7 +45,7 @@ func (r *loadRun) newProducer(index int) *producer {
 func (p *producer) produce(ctx, callCtx context.Context) {
 	ids := make([]uint64, 0, len(p.tasks))
 	for p.backlogLimit.Take(ctx, len(p.tasks)) {
-		first := p.reserveNumbers()
+		first := p.reserveTaskNumbers()
 		start, err := p.pace(ctx, first)
 		if err != nil {
 			return
@@ -76,8 +76,8 @@ func (p *producer) produce(ctx, callCtx context.Context) {
 	}
 }
 
-// reserveNumbers allocates the sequence numbers for the tasks of one call, and returns the first.
-func (p *producer) reserveNumbers() uint64 {
+// reserveTaskNumbers allocates the sequence numbers for the tasks of one call, and returns the first.
+func (p *producer) reserveTaskNumbers() uint64 {
 	n := uint64(len(p.tasks))
 	return p.lastTaskNumber.Add(n) - n + 1
 }

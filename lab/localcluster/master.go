@@ -37,13 +37,13 @@ type Master struct {
 	// Args are extra flags for this master only.
 	Args []string
 
-	cluster         *Cluster
-	joined          bool       // the master joined an existing cluster
-	membershipFlags []string   // the flags with which the master founds or joins the cluster; nil means --peers
-	mu              sync.Mutex // guards the fields below
-	key             clusterKey // the key that the current process was started with
-	process         *Process
-	conn            *grpc.ClientConn
+	cluster               *Cluster
+	joinedExistingCluster bool       // the master joined an existing cluster
+	membershipFlags       []string   // the flags with which the master founds or joins the cluster; nil means --peers
+	mu                    sync.Mutex // guards the fields below
+	key                   clusterKey // the key that the current process was started with
+	process               *Process
+	conn                  *grpc.ClientConn
 }
 
 // Start starts the master's process. Any previous process must have exited.

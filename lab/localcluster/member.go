@@ -16,7 +16,7 @@ func (c *Cluster) Join(name string) (*Master, error) {
 	}
 	m := &Master{
 		Name: name, GRPC: loopbackAddr(ports[0]), Raft: loopbackAddr(ports[1]), HTTP: loopbackAddr(ports[2]),
-		cluster: c, joined: true, membershipFlags: []string{"--join", strings.Join(c.Addrs(), ",")},
+		cluster: c, joinedExistingCluster: true, membershipFlags: []string{"--join", strings.Join(c.Addrs(), ",")},
 	}
 	if err := m.Start(); err != nil {
 		return nil, err
@@ -44,7 +44,7 @@ func (m *Master) Reset() error {
 // Rejoin makes the master start with --rejoin from now on, as it must after losing its data.
 func (m *Master) Rejoin() {
 	m.membershipFlags = []string{"--peers", m.cluster.peersFlag(), "--rejoin"}
-	if m.joined {
+	if m.joinedExistingCluster {
 		m.membershipFlags = []string{"--join", strings.Join(m.cluster.Addrs(), ","), "--rejoin"}
 	}
 }

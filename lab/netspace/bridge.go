@@ -22,11 +22,11 @@ import (
 // address that no node has. The packets are then lost in that direction, as on a broken wire, and
 // no connection is notified.
 type Bridge struct {
-	number       int // selects this cluster's subnet, bridge name and link names
-	nodes        []string
-	namespaces   map[string]*os.File // keyed by node; Here has no entry
-	ownNamespace *os.File
-	slowed       bool
+	number            int // selects this cluster's subnet, bridge name and link names
+	nodes             []string
+	namespaces        map[string]*os.File // keyed by node; Here has no entry
+	ownNamespace      *os.File
+	isDelayingPackets bool
 }
 
 // The nodes other than the masters. A master's node has the master's name.
@@ -147,21 +147,21 @@ func (s *Bridge) Heal() error {
 			return err
 		}
 	}
-	if !s.slowed {
+	if !s.isDelayingPackets {
 		return nil
 	}
-	s.slowed = false
+	s.isDelayingPackets = false
 	return s.runOnEachMaster("tc", "qdisc", "del", "dev", "eth0", "root")
 }
 
 // Slow delays the packets that masters send, and drops the fraction loss of them. It needs tc with
 // netem.
 func (s *Bridge) Slow(delay time.Duration, loss float64) error {
-	s.slowed = true
+	s.isDelayingPackets = true
 	err := s.runOnEachMaster("tc", "qdisc", "replace", "dev", "eth0", "root", "netem",
 		"delay", fmt.Sprintf("%dus", delay.Microseconds()), "loss", fmt.Sprintf("%.1f%%", 100*loss))
 	if err != nil {
-		s.slowed = false
+		s.isDelayingPackets = false
 		return fmt.Errorf("%w: tc has no netem here", errors.ErrUnsupported)
 	}
 	return nil

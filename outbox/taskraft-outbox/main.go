@@ -96,7 +96,7 @@ func redactArg(arg string) string {
 // relaySettings holds the flags of the run command.
 type relaySettings struct {
 	database, masters, tokenFile, keyFile, caFile string
-	pollInterval, keepIDs                         time.Duration
+	pollInterval, dedupWindow                     time.Duration
 }
 
 func relayFlags() (*relaySettings, *flag.FlagSet) {
@@ -109,7 +109,7 @@ func relayFlags() (*relaySettings, *flag.FlagSet) {
 	f.StringVar(&s.caFile, "ca-file", os.Getenv("TASKRAFT_CA_FILE"), "file with the output of taskraft key ca, if the token is a JWT [TASKRAFT_CA_FILE]")
 	f.StringVar(&s.keyFile, "cluster-key-file", os.Getenv("TASKRAFT_CLUSTER_KEY_FILE"), "file with the cluster key [TASKRAFT_CLUSTER_KEY_FILE]")
 	f.DurationVar(&s.pollInterval, "every", 200*time.Millisecond, "polling interval when the table is empty")
-	f.DurationVar(&s.keepIDs, "keep-ids", time.Minute, "deduplication window: how long a row that reappears still maps to the same task, 10s to 1h")
+	f.DurationVar(&s.dedupWindow, "keep-ids", time.Minute, "deduplication window: how long a row that reappears still maps to the same task, 10s to 1h")
 	f.Usage = func() {
 		fmt.Fprint(f.Output(), usage)
 		f.PrintDefaults()
@@ -148,5 +148,5 @@ func runRelay(ctx context.Context, s *relaySettings) error {
 		return err
 	}
 	defer c.Close()
-	return outbox.Relay(ctx, outbox.Config{DB: db.DB, Dialect: db.dialect, SearchPath: db.searchPath, Client: c, Every: s.pollInterval, KeepIDs: s.keepIDs})
+	return outbox.Relay(ctx, outbox.Config{DB: db.DB, Dialect: db.dialect, SearchPath: db.searchPath, Client: c, Every: s.pollInterval, KeepIDs: s.dedupWindow})
 }

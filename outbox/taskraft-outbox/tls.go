@@ -43,19 +43,19 @@ var tlsModes = map[string]map[string]tlsMode{
 		"true": tlsRequire, "1": tlsRequire, "false": tlsDisable, "0": tlsDisable,
 		`{"rejectunauthorized":true}`: tlsVerifyFull, `{"rejectunauthorized":false}`: tlsRequire, // mysql2 for Node.js
 	},
-	"sslverifyservercert": booleanModes(tlsVerifyFull, tlsUnset), // MariaDB
-	"sslverify":           booleanModes(tlsVerifyFull, tlsUnset), // Rails
-	"sslverifycert":       booleanModes(tlsVerifyCA, tlsUnset),   // this and the next three are for SQLAlchemy's MySQL drivers
-	"sslverifyidentity":   booleanModes(tlsVerifyFull, tlsUnset),
-	"sslcheckhostname":    booleanModes(tlsVerifyFull, tlsRequire),
-	"ssldisabled":         booleanModes(tlsDisable, tlsUnset),
+	"sslverifyservercert": boolToTLSMode(tlsVerifyFull, tlsUnset), // MariaDB
+	"sslverify":           boolToTLSMode(tlsVerifyFull, tlsUnset), // Rails
+	"sslverifycert":       boolToTLSMode(tlsVerifyCA, tlsUnset),   // this and the next three are for SQLAlchemy's MySQL drivers
+	"sslverifyidentity":   boolToTLSMode(tlsVerifyFull, tlsUnset),
+	"sslcheckhostname":    boolToTLSMode(tlsVerifyFull, tlsRequire),
+	"ssldisabled":         boolToTLSMode(tlsDisable, tlsUnset),
 	"tls": { // Go's MySQL driver
 		"true": tlsVerifyFull, "1": tlsVerifyFull, "false": tlsDisable, "0": tlsDisable, "skipverify": tlsRequire, "preferred": tlsPrefer,
 	},
 }
 
-// booleanModes returns the modes for the values of a boolean parameter.
-func booleanModes(on, off tlsMode) map[string]tlsMode {
+// boolToTLSMode returns the modes for the values of a boolean parameter.
+func boolToTLSMode(on, off tlsMode) map[string]tlsMode {
 	return map[string]tlsMode{"true": on, "1": on, "false": off, "0": off}
 }
 

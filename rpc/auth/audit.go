@@ -90,7 +90,7 @@ const (
 	maxTrackedReads = 10_000
 )
 
-type readKey struct{ by, ip, queue string }
+type readKey struct{ callerName, ip, queue string }
 
 // readTracker records when each read was last logged.
 type readTracker struct {

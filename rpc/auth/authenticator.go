@@ -41,11 +41,11 @@ type Authenticator struct {
 	stop context.CancelFunc
 	wg   sync.WaitGroup
 
-	// rejections and exposures have separate rate limits, so that a flood of rejected calls cannot
+	// rejectionLog and exposures have separate rate limits, so that a flood of rejected calls cannot
 	// keep exposed tokens out of the log.
-	rejections, exposures logLimiter
-	reads                 readTracker
-	lastConfirmed         atomic.Pointer[time.Time] // when a quorum last confirmed that this master is the leader
+	rejectionLog, exposedTokenLog logLimiter
+	reads                         readTracker
+	lastConfirmed                 atomic.Pointer[time.Time] // when a quorum last confirmed that this master is the leader
 
 	mu        sync.Mutex
 	openCalls map[*Call]struct{}
@@ -56,7 +56,7 @@ func New(cfg Config) *Authenticator {
 	if cfg.Audit == nil {
 		cfg.Audit = cfg.Logger
 	}
-	a := &Authenticator{cfg: cfg, rejections: logLimiter{log: cfg.Audit}, exposures: logLimiter{log: cfg.Logger}, openCalls: make(map[*Call]struct{})}
+	a := &Authenticator{cfg: cfg, rejectionLog: logLimiter{log: cfg.Audit}, exposedTokenLog: logLimiter{log: cfg.Logger}, openCalls: make(map[*Call]struct{})}
 	ctx, cancel := context.WithCancel(context.Background())
 	a.stop = cancel
 	a.wg.Go(func() { a.watchTokens(ctx) })
@@ -67,8 +67,8 @@ func New(cfg Config) *Authenticator {
 func (a *Authenticator) Close() {
 	a.stop()
 	a.wg.Wait()
-	a.rejections.close()
-	a.exposures.close()
+	a.rejectionLog.close()
+	a.exposedTokenLog.close()
 }
 
 // maxTokensAge is how long a master that cannot catch up with a leader trusts the tokens that it
@@ -152,7 +152,7 @@ func (a *Authenticator) identifyByID(s CallCredentials) (*Caller, error) {
 	known, outdated := a.tokens()
 	t := known.WithID(s.Who.Token)
 	if t == nil {
-		return nil, a.missingTokenError(known.RemovedWithID(s.Who.Token), nil, s.Who.Token)
+		return nil, a.rejectUnknownToken(known.RemovedWithID(s.Who.Token), nil, s.Who.Token)
 	}
 	return a.newTokenCaller(t, s, outdated, func(x fsm.TokenSecret) bool { return x.ID == s.Who.Token })
 }
@@ -167,13 +167,13 @@ func (a *Authenticator) identifyByBearer(line string, s CallCredentials) (*Calle
 	if err != nil {
 		return nil, errCorruptToken
 	}
-	return nil, a.missingTokenError(known.RemovedWithSum(sum), token, token.ID())
+	return nil, a.rejectUnknownToken(known.RemovedWithSum(sum), token, token.ID())
 }
 
-// missingTokenError returns the rejection for a token that is not in the state. The rejection is
+// rejectUnknownToken returns the rejection for a token that is not in the state. The rejection is
 // provisional, unless the token is known to have been removed, or belongs to another cluster.
-func (a *Authenticator) missingTokenError(removed *fsm.RemovedToken, t *trust.Token, id trust.Pin) error {
-	err := a.unknownTokenError(removed, t, id)
+func (a *Authenticator) rejectUnknownToken(removed *fsm.RemovedToken, t *trust.Token, id trust.Pin) error {
+	err := a.explainUnknownToken(removed, t, id)
 	if g := a.cfg.Negotiator; removed != nil || (t != nil && g != nil && !g.Trusts(t.Cluster())) {
 		return err
 	}

@@ -17,8 +17,8 @@ type Call struct {
 	caller atomic.Pointer[Caller] // written only with mu held
 	expiry *time.Timer            // cancels the call when its JWT expires; nil without a JWT
 
-	mu       sync.Mutex
-	required map[roleInQueue]struct{}
+	mu            sync.Mutex
+	requiredRoles map[roleInQueue]struct{}
 }
 
 type roleInQueue struct {
@@ -31,7 +31,7 @@ type roleInQueue struct {
 // End.
 func (a *Authenticator) Begin(ctx context.Context, c *Caller) (context.Context, *Call, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
-	call := &Call{auth: a, cancel: cancel, required: make(map[roleInQueue]struct{})}
+	call := &Call{auth: a, cancel: cancel, requiredRoles: make(map[roleInQueue]struct{})}
 	call.caller.Store(c)
 	a.mu.Lock()
 	a.openCalls[call] = struct{}{}
@@ -41,7 +41,7 @@ func (a *Authenticator) Begin(ctx context.Context, c *Caller) (context.Context, 
 		return nil, nil, err
 	}
 	if !c.jwtExpiry.IsZero() {
-		call.expiry = time.AfterFunc(time.Until(c.jwtExpiry), func() { cancel(errJWTOutlived) })
+		call.expiry = time.AfterFunc(time.Until(c.jwtExpiry), func() { cancel(errJWTExpiredDuringCall) })
 	}
 	return ctx, call, nil
 }
@@ -66,13 +66,13 @@ func (c *Call) Want(role rights.Role, queue string) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	w := roleInQueue{role, queue}
-	if _, granted := c.required[w]; granted {
+	if _, granted := c.requiredRoles[w]; granted {
 		return nil
 	}
 	if err := c.Caller().Want(role, queue); err != nil {
 		return err
 	}
-	c.required[w] = struct{}{}
+	c.requiredRoles[w] = struct{}{}
 	return nil
 }
 
@@ -98,9 +98,9 @@ func (c *Call) Revalidate() error {
 		return tokenRejection(c.Caller().Token.Name, "was revoked with its issuer")
 	}
 	if !current.jwtExpiry.IsZero() && current.Token.Number != c.Caller().Token.Number {
-		return c.auth.temporaryIfReplaying(provisionalError{errRebound})
+		return c.auth.temporaryIfReplaying(provisionalError{errSubjectReassigned})
 	}
-	for w := range c.required {
+	for w := range c.requiredRoles {
 		if err := current.Want(w.role, w.queue); err != nil {
 			return c.auth.temporaryIfReplaying(err)
 		}

@@ -23,10 +23,10 @@ type Replica interface {
 const (
 	// catchUpTimeout is how long a call waits by default for its master to catch up.
 	catchUpTimeout = 300 * time.Millisecond
-	// confirmationTTL is how long a leader relies on a quorum's confirmation of its leadership, so
+	// leadershipConfirmationTTL is how long a leader relies on a quorum's confirmation of its leadership, so
 	// that a flood of invalid tokens does not cost a round trip each. An unresponsive leader is
 	// replaced no sooner than after three times this long.
-	confirmationTTL = 100 * time.Millisecond
+	leadershipConfirmationTTL = 100 * time.Millisecond
 )
 
 var errCatchingUp = &Rejection{Reason: reason.NoLeader, Message: "this master has not caught up with a leader, " +
@@ -58,7 +58,7 @@ func (a *Authenticator) catchUp(limit time.Duration) error {
 		return nil
 	}
 	start, isLeader := time.Now(), a.cfg.IsLeader()
-	if at := a.lastConfirmed.Load(); isLeader && at != nil && start.Sub(*at) < confirmationTTL {
+	if at := a.lastConfirmed.Load(); isLeader && at != nil && start.Sub(*at) < leadershipConfirmationTTL {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), limit)

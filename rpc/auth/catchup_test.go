@@ -139,7 +139,7 @@ func TestLeaderConfirmsOnceForManyUnknownTokens(t *testing.T) {
 			if table.numCatchUps != want {
 				t.Errorf("leads %v: %d questions, want %d", leads, table.numCatchUps, want)
 			}
-			time.Sleep(confirmationTTL)
+			time.Sleep(leadershipConfirmationTTL)
 			table.leaderTokens = nil // as if the leader had been paused, and possibly replaced
 			if _, err := a.Identify(byTLS); !IsTemporary(err) {
 				t.Errorf("leads %v, without a majority: %v", leads, err)

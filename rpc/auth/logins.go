@@ -19,8 +19,8 @@ const (
 	CodeTTL = 5 * time.Minute
 	// maxCodesPerToken limits the unused codes of one token. A further code replaces the oldest.
 	maxCodesPerToken = 8
-	// maxUsedTickets limits the used tickets that are remembered until they expire.
-	maxUsedTickets = 4096
+	// maxUsedLoginTickets limits the used tickets that are remembered until they expire.
+	maxUsedLoginTickets = 4096
 
 	codeAlphabet = "abcdefghijkmnpqrstuvwxyz23456789" // without easily confused characters
 	codeLength   = 12                                 // 60 bits
@@ -193,7 +193,7 @@ func (l *Logins) redeem(code string) (s session, putBack func(), err error) {
 	if w, known := l.codes[sum]; known {
 		delete(l.codes, sum)
 		if now.Before(w.expiry) {
-			return w.session, l.withLock(func() { l.codes[sum] = w }), nil
+			return w.session, l.wrapWithLock(func() { l.codes[sum] = w }), nil
 		}
 	}
 	b, err := l.auth.cfg.Negotiator.Decrypt(ticketPurpose, code)
@@ -210,15 +210,15 @@ func (l *Logins) redeem(code string) (s session, putBack func(), err error) {
 	switch _, used := l.usedTickets[sum]; {
 	case used || now.After(until):
 		return session{}, nil, errBadCode
-	case len(l.usedTickets) >= maxUsedTickets:
+	case len(l.usedTickets) >= maxUsedLoginTickets:
 		return session{}, nil, errTooManyLogins
 	}
 	l.usedTickets[sum] = until
-	return parseSession(b[:sessionBytes]), l.withLock(func() { delete(l.usedTickets, sum) }), nil
+	return parseSession(b[:sessionBytes]), l.wrapWithLock(func() { delete(l.usedTickets, sum) }), nil
 }
 
-// withLock returns a function that calls f with mu held.
-func (l *Logins) withLock(f func()) func() {
+// wrapWithLock returns a function that calls f with mu held.
+func (l *Logins) wrapWithLock(f func()) func() {
 	return func() {
 		l.mu.Lock()
 		defer l.mu.Unlock()

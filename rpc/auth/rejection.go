@@ -49,16 +49,16 @@ func (a *Authenticator) rejectExposedToken(line string, from net.Addr) error {
 		if t.Person != nil {
 			r.Message = "the login of " + t.Name + " was sent in plaintext and is compromised; revoke it, and sign in again: taskraft token remove " + t.Name
 		}
-		if a.exposures.allow() {
+		if a.exposedTokenLog.allow() {
 			a.cfg.Logger.Warn("token exposed in plain text: renew it", "token", t.Name, "caller", from)
 		}
 	}
 	return r
 }
 
-// unknownTokenError returns a rejection that explains what happened to a token or secret that is
+// explainUnknownToken returns a rejection that explains what happened to a token or secret that is
 // not in the state. removed is nil if the state has no record of its removal.
-func (a *Authenticator) unknownTokenError(removed *fsm.RemovedToken, t *trust.Token, id trust.Pin) error {
+func (a *Authenticator) explainUnknownToken(removed *fsm.RemovedToken, t *trust.Token, id trust.Pin) error {
 	switch {
 	case removed == nil:
 	case removed.Renewed:

@@ -25,7 +25,7 @@ type logLimiter struct {
 // AuditRejection writes to the audit log that a call was rejected. It logs nothing if this master
 // just could not check the token yet, or if the call merely outlasted a valid JWT.
 func (a *Authenticator) AuditRejection(method, addr string, err error) {
-	if errors.Is(err, errCatchingUp) || errors.Is(err, errAwaitsRestore) || errors.Is(err, errJWTOutlived) || !a.rejections.allow() {
+	if errors.Is(err, errCatchingUp) || errors.Is(err, errAwaitsRestore) || errors.Is(err, errJWTExpiredDuringCall) || !a.rejectionLog.allow() {
 		return
 	}
 	log := a.cfg.Audit

@@ -29,17 +29,17 @@ const sessionTTL = 12 * time.Hour
 // The encryption purposes of a session. They differ so that a browser's session cannot be used as a
 // pass between masters, or the other way round.
 const (
-	sessionPurpose = "session 1"
-	passPurpose    = "pass 1"
+	sessionPurpose         = "session 1"
+	forwardedCallerPurpose = "pass 1"
 )
 
 // session records who has logged in, and until when. Masters do not store sessions. They encrypt
 // them with the cluster key, so that every master can read the sessions that the others have
 // issued.
 type session struct {
-	root   bool      // logged in with the cluster key instead of a token
-	token  trust.Pin // the id of the token's secret
-	expiry time.Time // unused in a pass, which lasts as long as its request
+	usesClusterKey bool      // logged in with the cluster key instead of a token
+	token          trust.Pin // the id of the token's secret
+	expiry         time.Time // unused in a pass, which lasts as long as its request
 }
 
 // newSession returns a session for c that expires at end.
@@ -51,15 +51,15 @@ func (s session) encrypt(p *trust.Credentials, purpose string) (string, error) {
 
 func (s session) append(b []byte) []byte {
 	kind := byte(tokenSessionKind)
-	if s.root {
-		kind = rootSessionKind
+	if s.usesClusterKey {
+		kind = clusterKeySessionKind
 	}
 	return binary.BigEndian.AppendUint64(append(append(b, kind), s.token[:]...), uint64(s.expiry.Unix()))
 }
 
 const (
-	tokenSessionKind = 't'
-	rootSessionKind  = 'k'
+	tokenSessionKind      = 't'
+	clusterKeySessionKind = 'k'
 
 	sessionBytes = 1 + len(trust.Pin{}) + 8
 )
@@ -78,13 +78,13 @@ func decryptSession(p *trust.Credentials, purpose, encrypted string) (s session,
 // parseSession decodes the output of session.append.
 func parseSession(b []byte) session {
 	end := sessionBytes - 8
-	return session{b[0] == rootSessionKind, trust.Pin(b[1:end]), time.Unix(int64(binary.BigEndian.Uint64(b[end:])), 0)}
+	return session{b[0] == clusterKeySessionKind, trust.Pin(b[1:end]), time.Unix(int64(binary.BigEndian.Uint64(b[end:])), 0)}
 }
 
 // Pass returns the value of PassHeader for a request that a master forwards for a caller with a
 // token. The receiving master looks the token up itself.
 func (c *Caller) Pass(p *trust.Credentials) (string, error) {
-	return newSession(c, time.Time{}).encrypt(p, passPurpose)
+	return newSession(c, time.Time{}).encrypt(p, forwardedCallerPurpose)
 }
 
 // HasBrowserSession reports whether the caller authenticated with a browser's session.
@@ -110,13 +110,13 @@ var errSessionExpired = &Rejection{Reason: reason.TokenRefused, Message: "the se
 func (a *Authenticator) identifyBySession(s CallCredentials) (*Caller, error) {
 	purpose := sessionPurpose
 	if s.Forwarded {
-		purpose = passPurpose
+		purpose = forwardedCallerPurpose
 	}
 	in, err := decryptSession(a.cfg.Negotiator.Credentials, purpose, s.Session)
 	if err != nil || (!s.Forwarded && time.Now().After(in.expiry)) {
 		return nil, errSessionExpired
 	}
-	if in.root && !s.Forwarded {
+	if in.usesClusterKey && !s.Forwarded {
 		return &Caller{creds: s}, nil
 	}
 	s.Who = trust.Identity{Role: trust.Holder, Token: in.token}

@@ -33,13 +33,13 @@ func MayBeNewKey(err error) bool {
 	return errors.Is(err, ErrUnknownKey) || errors.Is(err, ErrBadSignature)
 }
 
-// errJWTOutlived cancels a call that lasts longer than its JWT, which happens to every long stream
+// errJWTExpiredDuringCall cancels a call that lasts longer than its JWT, which happens to every long stream
 // of a workload.
-var errJWTOutlived = &Rejection{Reason: reason.TokenExpired, Message: "the JWT expired during the call: continue with a new one"}
+var errJWTExpiredDuringCall = &Rejection{Reason: reason.TokenExpired, Message: "the JWT expired during the call: continue with a new one"}
 
-// errRebound cancels a call whose JWT's subject has been bound to another token. Clients retry it,
+// errSubjectReassigned cancels a call whose JWT's subject has been bound to another token. Clients retry it,
 // as after an expiry.
-var errRebound = &Rejection{Reason: reason.TokenExpired, Message: "another token was bound to the JWT's subject during the call: call again"}
+var errSubjectReassigned = &Rejection{Reason: reason.TokenExpired, Message: "another token was bound to the JWT's subject during the call: call again"}
 
 // errNoIssuers has the reason of a call without credentials, because the JWT may be meant for a proxy.
 var errNoIssuers = &Rejection{Reason: reason.NoClusterKey, Message: "authentication required: the call has only a JWT, and this cluster has no issuer. " +

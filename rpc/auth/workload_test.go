@@ -22,7 +22,7 @@ type expiringJWTs time.Time
 
 func (p expiringJWTs) Verify(string, *fsm.Tokens) (fsm.Binding, time.Time, error) {
 	if time.Now().After(time.Time(p)) {
-		return fsm.Binding{}, time.Time{}, errJWTOutlived
+		return fsm.Binding{}, time.Time{}, errJWTExpiredDuringCall
 	}
 	return fsm.Binding{Issuer: "corp", Subject: "pod"}, time.Time(p), nil
 }

@@ -20,10 +20,10 @@ type Conn struct {
 	unary             map[string]unaryMethod
 	streams           map[string]streamMethod
 
-	mu     sync.Mutex // serializes addHandler and Close
-	closed context.Context
-	close  context.CancelFunc
-	wg     sync.WaitGroup // counts the running stream handlers
+	mu             sync.Mutex // serializes addHandler and Close
+	closeCtx       context.Context
+	cancelCloseCtx context.CancelFunc
+	wg             sync.WaitGroup // counts the running stream handlers
 }
 
 type unaryMethod struct {
@@ -39,7 +39,7 @@ type streamMethod struct {
 // New returns a connection without services. Its handlers run inside the given interceptors.
 func New(unary grpc.UnaryServerInterceptor, stream grpc.StreamServerInterceptor) *Conn {
 	c := &Conn{unaryInterceptor: unary, streamInterceptor: stream, unary: make(map[string]unaryMethod), streams: make(map[string]streamMethod)}
-	c.closed, c.close = context.WithCancel(context.Background())
+	c.closeCtx, c.cancelCloseCtx = context.WithCancel(context.Background())
 	return c
 }
 
@@ -56,7 +56,7 @@ func (c *Conn) RegisterService(d *grpc.ServiceDesc, impl any) {
 // Close cancels every stream and waits for its handler. Later calls fail with UNAVAILABLE.
 func (c *Conn) Close() {
 	c.mu.Lock()
-	c.close()
+	c.cancelCloseCtx()
 	c.mu.Unlock()
 	c.wg.Wait()
 }
@@ -65,7 +65,7 @@ func (c *Conn) Close() {
 func (c *Conn) addHandler() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.closed.Err() != nil {
+	if c.closeCtx.Err() != nil {
 		return false
 	}
 	c.wg.Add(1)
@@ -78,7 +78,7 @@ func (c *Conn) Invoke(ctx context.Context, method string, args, reply any, _ ...
 	switch {
 	case !ok:
 		return unknownMethodError(method)
-	case c.closed.Err() != nil:
+	case c.closeCtx.Err() != nil:
 		return errClosed
 	}
 	decode := func(in any) error { return copyMessage(in, args) }

@@ -34,7 +34,7 @@ func (c *Conn) Serve(ctx context.Context, method string, peer Peer) error {
 	defer c.wg.Done()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(c.closed, func() {
+	defer context.AfterFunc(c.closeCtx, func() {
 		cancel()
 		peer.Abort()
 	})()

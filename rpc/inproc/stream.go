@@ -32,7 +32,7 @@ func (c *Conn) NewStream(ctx context.Context, _ *grpc.StreamDesc, method string,
 		return nil, errClosed
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	detach := context.AfterFunc(c.closed, cancel)
+	detach := context.AfterFunc(c.closeCtx, cancel)
 	s := &stream{
 		ctx: serverContext(ctx), toServer: make(chan proto.Message), toClient: make(chan proto.Message),
 		sendClosed: make(chan struct{}), done: make(chan struct{}),

@@ -11,9 +11,9 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// maxSkipped is how many tasks of other queues Find skips before it switches to searching each of
+// maxSkippedTasks is how many tasks of other queues Find skips before it switches to searching each of
 // the scope's queues separately.
-const maxSkipped = 64
+const maxSkippedTasks = 64
 
 // Find is m.Find restricted to the scope's queues. Its cost does not grow with the backlog of other
 // queues.
@@ -30,7 +30,7 @@ func (s Scope) Find(m *fsm.Machine, f *fsmpb.TaskFilter, before uint64) iter.Seq
 				}
 			} else {
 				skipped++
-				if skipped == maxSkipped {
+				if skipped == maxSkippedTasks {
 					s.mergeQueues(m, f, t.ID, yield)
 					return
 				}

@@ -48,15 +48,15 @@ func (s Scope) isCreator(maker uint64) bool {
 
 // Key identifies a scope in a cache. Scopes with equal keys cover the same records.
 type Key struct {
-	all             bool
-	role            rights.Role
-	token, revision uint64
+	allQueues                  bool
+	role                       rights.Role
+	tokenNumber, tokenRevision uint64
 }
 
 // Key returns the scope's key, which changes with the roles of the caller's token.
 func (s Scope) Key() Key {
 	if s.All() || s.caller == nil || s.caller.CheckUpToDate() != nil {
-		return Key{all: s.All()}
+		return Key{allQueues: s.All()}
 	}
-	return Key{role: s.role, token: s.caller.Token.Number, revision: s.caller.Token.Revision}
+	return Key{role: s.role, tokenNumber: s.caller.Token.Number, tokenRevision: s.caller.Token.Revision}
 }

@@ -75,7 +75,7 @@ const HistoryBytes = 32 << 20
 // Sample returns a view whose lists of tasks stop once their histories exceed HistoryBytes. It is
 // for hints, which need not be complete.
 func (v View) Sample() View {
-	v.sample = true
+	v.limitHistoryBytes = true
 	return v
 }
 
@@ -87,7 +87,7 @@ func (v View) filterTasks(all iter.Seq[*fsm.Task]) iter.Seq[*fsm.Task] {
 				return
 			}
 			histories += t.Steps().MemorySize()
-			if v.sample && histories >= HistoryBytes {
+			if v.limitHistoryBytes && histories >= HistoryBytes {
 				return
 			}
 		}

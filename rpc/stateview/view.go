@@ -18,9 +18,9 @@ type Node interface {
 // View is a state machine without the records outside a scope. Its methods are otherwise those of
 // fsm.Machine. It is valid only during the call of Read that provides it.
 type View struct {
-	m      *fsm.Machine
-	scope  Scope
-	sample bool // see Sample
+	m                 *fsm.Machine
+	scope             Scope
+	limitHistoryBytes bool // see Sample
 }
 
 // Read performs a stale read. It calls f with a view of the master's local state, once that has

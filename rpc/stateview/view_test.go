@@ -14,7 +14,7 @@ import (
 func TestListsMatchPermissions(t *testing.T) {
 	queues := []string{"a", "a-b", "a.x", "a.x.y", "a.z", "b", "c", "c.x"}
 	var specs []*fsmpb.TaskSpec
-	for _, q := range slices.Repeat(queues, 2*maxSkipped) {
+	for _, q := range slices.Repeat(queues, 2*maxSkippedTasks) {
 		specs = append(specs, &fsmpb.TaskSpec{Queue: q, Payload: []byte("secret")})
 	}
 	m := fsm.New()

@@ -131,6 +131,6 @@ func (s *Server) heartbeatLoop() {
 // crashed, onDisconnect sends a heartbeat, which starts the TTL after which its jobs are requeued.
 func (p *workerProcess) onDisconnect() {
 	if p.sentBeat.Load() && p.sentFetch.Load() && p.reusesConns.Load() && p.s.ctx.Err() == nil {
-		_ = p.s.heartbeat(p.s.ctx, *p.latestCaller.Load(), p.id, p.boot) // on error, the jobs stay reserved for their reserve_for
+		_ = p.s.heartbeat(p.s.ctx, *p.latestCaller.Load(), p.id, p.bootID) // on error, the jobs stay reserved for their reserve_for
 	}
 }

@@ -70,15 +70,15 @@ func (p *apiError) isStalePoll() bool {
 // call sends a request, and retries it until it succeeds, the API rejects it permanently, or ctx is
 // done. All tries carry the same call id, so that the cluster recognizes duplicates.
 func (s *Server) call(ctx context.Context, by caller, r apiRequest) error {
-	number := s.callIDs.Take()
-	defer s.callIDs.Put(number)
+	callID := s.callIDs.Take()
+	defer s.callIDs.Put(callID)
 	for {
-		err := s.callOnce(ctx, by, r, callpool.FormatHeader(number))
+		err := s.callWithoutRetry(ctx, by, r, callpool.FormatHeader(callID))
 		p, isAPIError := errors.AsType[*apiError](err)
 		if err == nil || (isAPIError && !p.isRetryable()) {
 			return err
 		}
-		callpool.MarkRetry(number)
+		callpool.MarkRetry(callID)
 		select {
 		case <-time.After(retryDelay):
 		case <-ctx.Done():
@@ -152,8 +152,8 @@ func (s *Server) observeIndex(index uint64) {
 	}
 }
 
-// callOnce sends a request without retrying. number is the value of its call id header.
-func (s *Server) callOnce(ctx context.Context, by caller, r apiRequest, number string) (err error) {
+// callWithoutRetry sends a request without retrying. number is the value of its call id header.
+func (s *Server) callWithoutRetry(ctx context.Context, by caller, r apiRequest, callID string) (err error) {
 	var body []byte
 	if r.in != nil {
 		if body, err = protojson.Marshal(r.in); err != nil {
@@ -165,7 +165,7 @@ func (s *Server) callOnce(ctx context.Context, by caller, r apiRequest, number s
 		return fmt.Errorf("make a call: %w", err)
 	}
 	req.RemoteAddr = by.addr
-	req.Header.Set("Taskraft-Call", number)
+	req.Header.Set("Taskraft-Call", callID)
 	if r.in != nil {
 		req.Header.Set("Content-Type", "application/json")
 	}

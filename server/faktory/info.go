@@ -72,7 +72,7 @@ func (c *conn) info(ctx context.Context, _ string) (reply, error) {
 		workers = c.s.connectedProcesses()
 	}
 	err := c.s.readMonotonic(ctx, scope, func(m stateview.View) {
-		out.Tasks.count(m)
+		out.Tasks.countTasks(m)
 		for s := range m.Sessions() { // count the workers of other masters only, because this master knows its own connections better than the state does
 			if s.Labels["client"] == "faktory" && s.Worker != workerID(s.Boot, c.s.cfg.Name) {
 				workers[s.Boot] = true
@@ -99,7 +99,7 @@ func (s *Server) connectedProcesses() map[string]bool {
 	return names
 }
 
-func (t *taskInfo) count(m stateview.View) {
+func (t *taskInfo) countTasks(m stateview.View) {
 	var all [fsm.Cancelled + 1]int64
 	for q := range m.Queues() {
 		t.Queues[faktoryQueueName(q.Name)] = q.Counts[fsm.Ready]

@@ -61,7 +61,7 @@ func (p *workerProcess) sendPoll(ctx context.Context, by caller, queues []string
 	if err := p.initStartIndex(ctx, by); err != nil {
 		return nil, err
 	}
-	held, err := p.heldFences(ctx, by)
+	held, err := p.heldFencingTokens(ctx, by)
 	if err != nil {
 		return nil, err
 	}
@@ -70,7 +70,7 @@ func (p *workerProcess) sendPoll(ctx context.Context, by caller, queues []string
 	}
 	p.slots = max(p.slots, uint32(len(held))+n)
 	req := &taskraftv1.RequestTaskRequest{
-		BootId: p.boot, Max: n, Slots: p.slots, PollSeq: p.pollSeq, Held: held, Labels: p.labels(),
+		BootId: p.bootID, Max: n, Slots: p.slots, PollSeq: p.pollSeq, Held: held, Labels: p.labels(),
 		Wait: durationpb.New(wait), Ttl: durationpb.New(p.s.cfg.Silence),
 	}
 	for _, q := range queues {
@@ -87,7 +87,7 @@ func (p *workerProcess) sendPoll(ctx context.Context, by caller, queues []string
 	}
 	got := make([]*assignment, len(out.GetAssignments()))
 	for i, a := range out.GetAssignments() {
-		got[i] = &assignment{a, p.id, p.boot, p.s.observedIndex.Load()}
+		got[i] = &assignment{a, p.id, p.bootID, p.s.observedIndex.Load()}
 	}
 	p.unappliedAssignments = append(p.unappliedAssignments, got...)
 	return got, nil
@@ -101,7 +101,7 @@ func (p *workerProcess) initStartIndex(ctx context.Context, by caller) error {
 		return nil
 	}
 	if p.s.observedIndex.Load() == 0 { // to learn an index, report on a task that does not exist: every response has an index
-		req := &taskraftv1.ReportTasksRequest{BootId: p.boot, Releases: []*taskraftv1.Handback{{}}}
+		req := &taskraftv1.ReportTasksRequest{BootId: p.bootID, Releases: []*taskraftv1.Handback{{}}}
 		if err := p.s.call(ctx, by, newAPIRequest("POST", "/v1/workers/"+url.PathEscape(p.id)+":report", req, nil)); err != nil {
 			return err
 		}
@@ -110,9 +110,9 @@ func (p *workerProcess) initStartIndex(ctx context.Context, by caller) error {
 	return nil
 }
 
-// heldFences returns the fencing tokens of the attempts that the process has received and not yet
+// heldFencingTokens returns the fencing tokens of the attempts that the process has received and not yet
 // reported on.
-func (p *workerProcess) heldFences(ctx context.Context, by caller) (fences []uint64, err error) {
+func (p *workerProcess) heldFencingTokens(ctx context.Context, by caller) (fences []uint64, err error) {
 	err = p.s.readAtIndex(ctx, by.scope(rights.Work), p.startIndex, func(m stateview.View) {
 		if w := m.OwnWorker(p.id); w != nil && w.Session != nil {
 			if !p.outcomeUnknown {
@@ -147,21 +147,21 @@ func (p *workerProcess) release(by caller, jobs []*assignment) {
 	if len(jobs) == 0 {
 		return
 	}
-	req := &taskraftv1.ReportTasksRequest{BootId: p.boot}
+	req := &taskraftv1.ReportTasksRequest{BootId: p.bootID}
 	for _, a := range jobs {
 		req.Releases = append(req.Releases, &taskraftv1.Handback{Task: a.GetTask(), Fence: a.GetFence(), Detail: "the client did not take it"})
 	}
-	p.report(by, req)
+	p.reportUndelivered(by, req)
 }
 
 // fail fails or snoozes the attempt of a task that cannot be delivered to a client.
 func (p *workerProcess) fail(by caller, a *assignment, f *taskraftv1.Failure) {
 	f.Task, f.Fence = a.GetTask(), a.GetFence()
-	p.report(by, &taskraftv1.ReportTasksRequest{BootId: p.boot, Failures: []*taskraftv1.Failure{f}})
+	p.reportUndelivered(by, &taskraftv1.ReportTasksRequest{BootId: p.bootID, Failures: []*taskraftv1.Failure{f}})
 }
 
-// report sends a report that no client is waiting for, and logs any error.
-func (p *workerProcess) report(by caller, req *taskraftv1.ReportTasksRequest) {
+// reportUndelivered sends a report that no client is waiting for, and logs any error.
+func (p *workerProcess) reportUndelivered(by caller, req *taskraftv1.ReportTasksRequest) {
 	ctx, cancel := context.WithTimeout(p.s.pollCtx, releaseTimeout)
 	defer cancel()
 	err := p.s.call(ctx, by, newAPIRequest("POST", "/v1/workers/"+url.PathEscape(p.id)+":report", req, nil))

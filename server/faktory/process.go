@@ -14,9 +14,9 @@ import (
 const (
 	// fetchTimeout is how long a FETCH waits for a job.
 	fetchTimeout = 2 * time.Second
-	// roundTimeSlice is how long a poll may wait while other FETCHes of the process need different
+	// pollTimeSlice is how long a poll may wait while other FETCHes of the process need different
 	// queues.
-	roundTimeSlice = 100 * time.Millisecond
+	pollTimeSlice = 100 * time.Millisecond
 	// defaultSilence is the default of Config.Silence. It exceeds the 60 seconds within which
 	// Faktory expects a BEAT.
 	defaultSilence = 75 * time.Second
@@ -35,11 +35,11 @@ type processKey struct {
 // process fetch concurrently, but a worker may have only one poll in flight, so pollLoop merges
 // their FETCHes.
 type workerProcess struct {
-	s         *Server
-	key       processKey
-	id, boot  string
-	hello     helloMessage
-	connCount int // guarded by Server.mu
+	s          *Server
+	key        processKey
+	id, bootID string
+	hello      helloMessage
+	connCount  int // guarded by Server.mu
 
 	latestCaller        atomic.Pointer[caller] // the caller of the newest connection
 	sentBeat, sentFetch atomic.Bool            // whether it has ever sent BEAT, and FETCH
@@ -94,7 +94,7 @@ func (s *Server) acquireProcess(c *conn) *workerProcess {
 	defer s.mu.Unlock()
 	p := s.processes[k]
 	if p == nil {
-		p = &workerProcess{s: s, key: k, id: workerID(k.wid, s.cfg.Name), boot: k.wid, hello: c.hello, pollSeq: uint64(time.Now().UnixNano())}
+		p = &workerProcess{s: s, key: k, id: workerID(k.wid, s.cfg.Name), bootID: k.wid, hello: c.hello, pollSeq: uint64(time.Now().UnixNano())}
 		s.processes[k] = p
 	}
 	p.connCount++
@@ -223,7 +223,7 @@ func (p *workerProcess) nextRound() pollRound {
 		if slices.Equal(f.queueSet, r.first.queueSet) {
 			r.maxJobs++
 		} else {
-			r.wait = min(r.wait, roundTimeSlice)
+			r.wait = min(r.wait, pollTimeSlice)
 		}
 	}
 	return r

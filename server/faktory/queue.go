@@ -14,9 +14,9 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// latency handles QUEUE LATENCY. The reply has the number of seconds that the oldest ready job of
+// handleQueueLatency handles QUEUE LATENCY. The reply has the number of seconds that the oldest ready job of
 // each queue has waited.
-func (c *conn) latency(ctx context.Context, names []string) (reply, error) {
+func (c *conn) handleQueueLatency(ctx context.Context, names []string) (reply, error) {
 	out := make(map[string]float64)
 	for _, name := range names {
 		if err := c.authorize(rights.Watch, queueName(name)); err != nil {
@@ -46,7 +46,7 @@ func (c *conn) queue(ctx context.Context, arg string) (reply, error) {
 		args[0] = strings.ToUpper(args[0])
 	}
 	if len(args) > 0 && args[0] == "LATENCY" && !slices.Contains(args, "*") {
-		return c.latency(ctx, args[1:])
+		return c.handleQueueLatency(ctx, args[1:])
 	}
 	verb := ""
 	if len(args) > 1 {

@@ -14,8 +14,8 @@ import (
 const AnyPort = "127.0.0.1:0"
 
 const (
-	waitTimeout      = time.Minute // for an election, and for the node to stop
-	lastCallsTimeout = 10 * time.Second
+	waitTimeout  = time.Minute // for an election, and for the node to stop
+	drainTimeout = 10 * time.Second
 )
 
 // Master is a running master.
@@ -40,7 +40,7 @@ func Start(t testing.TB, cfg server.Config, addrs server.Addrs) *Master {
 	}
 	m := &Master{Addrs: listeners.Addrs()}
 	cfg.Node.GRPC, cfg.Node.HTTP = m.Addrs.GRPC, m.Addrs.HTTP
-	cfg.HandOver, cfg.LastCalls = waitTimeout, lastCallsTimeout
+	cfg.HandOver, cfg.LastCalls = waitTimeout, drainTimeout
 	newFrontends := cfg.Frontends
 	cfg.Frontends = func(cfg *server.Config, node *cluster.Node, api *rpc.Server) (f server.Frontends) {
 		if newFrontends != nil {

@@ -32,7 +32,7 @@ func (s SignIn) identify(ctx context.Context, issuer *fsmpb.Issuer, f flowState,
 		extra, userInfoErr = s.userInfo(ctx, user, tokens.AccessToken)
 		user.sources = append(user.sources, extra)
 	}
-	warning, err = s.checkComplete(user, userInfoErr)
+	warning, err = s.checkClaimsComplete(user, userInfoErr)
 	return user, warning, err
 }
 

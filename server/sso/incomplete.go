@@ -10,18 +10,18 @@ import (
 	"github.com/taskraft/taskraft/rpc/reason"
 )
 
-// checkComplete rejects a sign-in whose claims are incomplete because of the provider. A sign-in
+// checkClaimsComplete rejects a sign-in whose claims are incomplete because of the provider. A sign-in
 // replaces the roles of all the user's logins and schedules, so incomplete claims would remove
-// roles that the user should keep. If the sign-in grants some roles and removes none, checkComplete
+// roles that the user should keep. If the sign-in grants some roles and removes none, checkClaimsComplete
 // only returns a warning. However, a failure of the UserInfo endpoint always rejects the sign-in if
 // a claim that has a rule is missing.
-func (s SignIn) checkComplete(user userClaims, userInfoErr error) (warning string, err error) {
+func (s SignIn) checkClaimsComplete(user userClaims, userInfoErr error) (warning string, err error) {
 	matched := user.matchedRules()
 	tokens, _ := s.node.Tokens()
 	old := tokens.BoundTo(fsm.Binding{Issuer: user.issuer.Name, Subject: user.subject})
-	lost := lostClaims(old, matched)
+	lost := noLongerMatchingClaims(old, matched)
 
-	if withheld := user.withheldClaims(); len(withheld) > 0 {
+	if withheld := user.distributedClaims(); len(withheld) > 0 {
 		warning = fmt.Sprintf("the provider has sent only a reference for the claim %s, as Entra ID does for people in more than 200 groups (group overage): "+
 			"have it send only the groups that are assigned to the application, or use rules for app roles", strings.Join(withheld, ", "))
 		if len(matched) == 0 || slices.ContainsFunc(withheld, func(name string) bool { return slices.Contains(lost, name) }) {
@@ -41,9 +41,9 @@ func (s SignIn) checkComplete(user userClaims, userInfoErr error) (warning strin
 	return failure, nil
 }
 
-// lostClaims returns the names of the claims that give the token old its roles, and that no longer
+// noLongerMatchingClaims returns the names of the claims that give the token old its roles, and that no longer
 // match. old may be nil.
-func lostClaims(old *fsm.Token, matched []string) (names []string) {
+func noLongerMatchingClaims(old *fsm.Token, matched []string) (names []string) {
 	if old == nil || old.Person == nil {
 		return nil
 	}

@@ -33,7 +33,7 @@ type Service struct {
 	node          Node
 	log           *slog.Logger
 	verified      jwtCache
-	unknown       unknownKeyTracker
+	unknownKeys   unknownKeyTracker
 	fetchRequests chan fetchRequest
 }
 

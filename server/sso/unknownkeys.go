@@ -44,12 +44,12 @@ func (k *unknownKeyTracker) record(issuers []*fsmpb.Issuer) {
 // issuersWithUnknownKeys returns the names of the issuers that have had a recent rejection, and no new keys since.
 func (s *Service) issuersWithUnknownKeys() []string {
 	tokens, _ := s.node.Tokens()
-	s.unknown.mu.Lock()
-	defer s.unknown.mu.Unlock()
-	maps.DeleteFunc(s.unknown.latest, func(name string, r keyRejection) bool {
+	s.unknownKeys.mu.Lock()
+	defer s.unknownKeys.mu.Unlock()
+	maps.DeleteFunc(s.unknownKeys.latest, func(name string, r keyRejection) bool {
 		return time.Since(r.at) >= unknownKeyAlarmDuration || !slices.Equal(r.keys, tokens.Issuer(name).GetKeys())
 	})
-	return slices.Sorted(maps.Keys(s.unknown.latest))
+	return slices.Sorted(maps.Keys(s.unknownKeys.latest))
 }
 
 // isPlausible reports whether a JWT would authenticate a workload of an issuer, if its signature

@@ -117,8 +117,8 @@ func (u userClaims) missingClaims() []string {
 	})
 }
 
-// withheldClaims returns the missing claims that the user does have, according to the provider.
-func (u userClaims) withheldClaims() []string {
+// distributedClaims returns the missing claims that the user does have, according to the provider.
+func (u userClaims) distributedClaims() []string {
 	return slices.DeleteFunc(u.missingClaims(), func(name string) bool {
 		return !slices.ContainsFunc(u.sources, func(c claims) bool { return c.isDistributed(name) })
 	})

@@ -55,7 +55,7 @@ func (s *Service) FetchKeys(ctx context.Context, raw string) {
 	}
 	tokens, _ = s.node.Tokens() // another issuer with this URL may have fetched the key
 	if _, err := verifyWorkload(raw, tokens); auth.MayBeNewKey(err) {
-		s.unknown.record(stuck)
+		s.unknownKeys.record(stuck)
 	}
 }
 

@@ -13,9 +13,9 @@ import (
 // from one of this master's own pages. Without TLS, the Origin header is all that a browser sends
 // about that page.
 type originChecker struct {
-	direct      http.CrossOriginProtection
-	proxyNames  []string               // the host names under which proxies expose this master
-	isKnownName func(host string) bool // accepts proxyNames and the master's other names
+	sameOriginCheck http.CrossOriginProtection
+	proxyNames      []string               // the host names under which proxies expose this master
+	isKnownName     func(host string) bool // accepts proxyNames and the master's other names
 }
 
 // isAllowed reports whether a request is read-only, does not come from a browser, or comes from a
@@ -26,7 +26,7 @@ func (c *originChecker) isAllowed(r *http.Request) bool {
 		post := *r
 		post.Method, r = http.MethodPost, &post
 	}
-	return c.direct.Check(r) == nil || (r.Header.Get("Sec-Fetch-Site") == "" && c.isProxiedOrigin(r))
+	return c.sameOriginCheck.Check(r) == nil || (r.Header.Get("Sec-Fetch-Site") == "" && c.isProxiedOrigin(r))
 }
 
 // isProxiedOrigin reports whether the Origin is an address under which a proxy exposes this master,

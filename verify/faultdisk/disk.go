@@ -29,7 +29,7 @@ type Disk struct {
 	mu            sync.Mutex
 	faultsChanged *sync.Cond
 	faults        Faults
-	hits          int                         // operations that the faults have affected since the last Set
+	affectedOps   int                         // operations that the faults have affected since the last Set
 	seq           int                         // the sequence number of the latest change
 	pending       map[uint64]*unsyncedChanges // unsynced changes, by inode
 }
@@ -80,7 +80,7 @@ func (d *Disk) Close() error {
 func (d *Disk) Set(f Faults) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.faults, d.hits = f, 0
+	d.faults, d.affectedOps = f, 0
 	d.faultsChanged.Broadcast()
 }
 
@@ -88,7 +88,7 @@ func (d *Disk) Set(f Faults) {
 func (d *Disk) Hits() int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.hits
+	return d.affectedOps
 }
 
 // injectFault applies the current faults to an operation. It may block, and returns the error with
@@ -97,7 +97,7 @@ func (d *Disk) injectFault(o operationKind) syscall.Errno {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.faults.Hang {
-		d.hits++
+		d.affectedOps++
 		for d.faults.Hang {
 			d.faultsChanged.Wait()
 		}
@@ -106,7 +106,7 @@ func (d *Disk) injectFault(o operationKind) syscall.Errno {
 	errno := syscall.Errno(0)
 	switch {
 	case o == opSync && f.SyncDelay > 0:
-		d.hits++
+		d.affectedOps++
 		d.mu.Unlock()
 		<-time.After(f.SyncDelay)
 		d.mu.Lock()
@@ -119,7 +119,7 @@ func (d *Disk) injectFault(o operationKind) syscall.Errno {
 		errno = syscall.ENOSPC
 	}
 	if errno != 0 {
-		d.hits++
+		d.affectedOps++
 	}
 	return errno
 }

@@ -38,8 +38,8 @@ func (a *archive) eraseQueue(name string) {
 
 // currentRecord returns the model's copy of a record that a command carries, or nil if the carried
 // record is outdated.
-func (a *archive) currentRecord(carried *fsmpb.ArchivedTask) *Task {
-	if t := a.records[carried.GetTask().GetId()]; t != nil && !a.loaded[toArchivedID(carried)] {
+func (a *archive) currentRecord(inCommand *fsmpb.ArchivedTask) *Task {
+	if t := a.records[inCommand.GetTask().GetId()]; t != nil && !a.loaded[toArchivedID(inCommand)] {
 		return new(*t)
 	}
 	return nil
@@ -47,7 +47,7 @@ func (a *archive) currentRecord(carried *fsmpb.ArchivedTask) *Task {
 
 // retryArchived is retryByID for a command that carries archived records.
 func (m *Machine) retryArchived(id uint64, c *fsmpb.Retry) (outcome string, cause uint64) {
-	complete := m.claimForLeader(c.GetArchivedBlobs())
+	complete := m.claimBlobsOfAnyUploader(c.GetArchivedBlobs())
 	if !complete && m.tasks[id] == nil {
 		return "NO_BLOB", 0
 	}
@@ -80,7 +80,7 @@ func (m *Machine) retryArchived(id uint64, c *fsmpb.Retry) (outcome string, caus
 			loaded[other.ID] = toArchivedID(a)
 		}
 	}
-	outcome, cause = "NOT_CHANGEABLE", m.missingTask(t, c, loaded)
+	outcome, cause = "NOT_CHANGEABLE", m.findMissingTaskForRetry(t, c, loaded)
 	if cause == 0 {
 		outcome, cause = m.retryByID(id, c)
 	}
@@ -96,9 +96,9 @@ func (m *Machine) retryArchived(id uint64, c *fsmpb.Retry) (outcome string, caus
 	return outcome, cause
 }
 
-// claimForLeader reports whether all the blobs exist, regardless of their uploader. If so, it
+// claimBlobsOfAnyUploader reports whether all the blobs exist, regardless of their uploader. If so, it
 // clears their deadlines.
-func (m *Machine) claimForLeader(blobs []string) bool {
+func (m *Machine) claimBlobsOfAnyUploader(blobs []string) bool {
 	if slices.ContainsFunc(blobs, func(ref string) bool { return m.blob(ref) == nil }) {
 		return false
 	}
@@ -114,7 +114,7 @@ func (t *Task) blobsAfterRetry(c *fsmpb.Retry) []string {
 		after.rewindTo(c.GetFromStep())
 	}
 	if change := c.GetChange(); change != nil && change.Payload != nil {
-		after.steps = slices.DeleteFunc(slices.Clone(after.steps), func(s step) bool { return s.kind == stepRestart && s.blob != change.PayloadBlob })
+		after.steps = slices.DeleteFunc(slices.Clone(after.steps), func(s step) bool { return s.kind == stepKindRestart && s.blob != change.PayloadBlob })
 		if after.PayloadBlob != change.PayloadBlob {
 			after.PayloadBlob = ""
 		}
@@ -127,13 +127,13 @@ func (m *Machine) loadArchived(t *Task, blobs []string) string {
 	switch {
 	case t.broadcast != nil || t.Of != 0:
 		return "NOT_CHANGEABLE"
-	case !m.claimForLeader(blobs):
+	case !m.claimBlobsOfAnyUploader(blobs):
 		return "NO_BLOB"
 	}
 	t.deferral, t.submittingFollowUps = nil, false
 	t.version = 0 // the leader searches the archive for a later version
 	m.ensureQueue(t.Queue).idleSince = 0
-	m.put(t)
+	m.putTask(t)
 	m.touch(t)
 	delete(m.history.failed, t.ID)
 	delete(m.history.droppedBatches, t.Batch)
@@ -147,15 +147,15 @@ func (m *Machine) loadArchived(t *Task, blobs []string) string {
 // unless the task has succeeded or runs regardless of their outcome.
 func (m *Machine) assumeAbsentParentsFailed(t *Task) {
 	for _, id := range t.parents {
-		if m.tasks[id] == nil && t.State != Succeeded && !t.afterRun {
+		if m.tasks[id] == nil && t.State != Succeeded && !t.runsIfParentFails {
 			m.history.failed[id] = true
 		}
 	}
 }
 
-// missingTask returns the first task that the retry of the loaded task t needs and that has no
+// findMissingTaskForRetry returns the first task that the retry of the loaded task t needs and that has no
 // record, or 0.
-func (m *Machine) missingTask(t *Task, c *fsmpb.Retry, loaded map[uint64]archivedID) uint64 {
+func (m *Machine) findMissingTaskForRetry(t *Task, c *fsmpb.Retry, loaded map[uint64]archivedID) uint64 {
 	if t.State == Succeeded {
 		return 0
 	}
@@ -170,7 +170,7 @@ func (m *Machine) missingTask(t *Task, c *fsmpb.Retry, loaded map[uint64]archive
 	if t.Follows != 0 && !t.isChild {
 		inputs = append(inputs, t.Follows)
 	}
-	for id := t.batchInputs[0]; id < t.batchInputs[1]; id++ {
+	for id := t.followedBatchIDRange[0]; id < t.followedBatchIDRange[1]; id++ {
 		inputs = append(inputs, id)
 	}
 	if i := slices.IndexFunc(inputs, func(id uint64) bool { return m.tasks[id] == nil }); i >= 0 {
@@ -182,7 +182,7 @@ func (m *Machine) missingTask(t *Task, c *fsmpb.Retry, loaded map[uint64]archive
 func (m *Machine) missingChild(t *Task, loaded map[uint64]archivedID) uint64 {
 	var children []uint64
 	for i, s := range t.steps {
-		if s.kind == stepCall && (s.childOwnsBlob || (s.error != "" && s.fence == 0 && !t.wasHandled(i))) {
+		if s.kind == stepKindCall && (s.childOwnsBlob || (s.error != "" && s.fence == 0 && !t.wasHandled(i))) {
 			children = append(children, s.task)
 		}
 	}

@@ -12,12 +12,12 @@ func (m *Machine) assign(c *fsmpb.Assign) Result {
 	if s == nil {
 		return Result{Outcome: "NO_SESSION"}
 	}
-	m.cancelEncountered()
+	m.applyPendingCancelsEarly()
 	return Result{Outcome: "ACCEPTED", Got: append(m.startTarget(s), m.startTasks(s, int(c.GetN()))...)}
 }
 
 // startTasks assigns up to n tasks to a session, each time choosing the first task that may start
-// there (S9). A task that has crashed soloAfter times must run alone, so only an empty session
+// there (S9). A task that has crashed crashesBeforeSolo times must run alone, so only an empty session
 // takes it. To become empty, one busy session stops taking tasks, while the other sessions continue
 // with the next tasks.
 func (m *Machine) startTasks(s *session, n int) []Grant {
@@ -36,7 +36,7 @@ func (m *Machine) startTasks(s *session, n int) []Grant {
 		if first {
 			m.wakeReserved(s, min(n, s.slots-busy))
 		}
-		solo := m.nextTask(s, func(t *Task) bool { return t.Crashes >= soloAfter })
+		solo := m.nextTask(s, func(t *Task) bool { return t.Crashes >= crashesBeforeSolo })
 		mayStart := m.startFilter(s)
 		t := m.nextTask(s, mayStart)
 		if len(held) == 0 || solo == nil {
@@ -52,7 +52,7 @@ func (m *Machine) startTasks(s *session, n int) []Grant {
 		case solo == nil || (t != nil && m.startsBefore(s, t, solo)):
 		case len(held) == 0:
 			t = solo
-		case !m.hasClearingSession(solo.Queue):
+		case !m.hasSessionEmptyingForSolo(solo.Queue):
 			s.clearing = true
 			return grants
 		}
@@ -66,7 +66,7 @@ func (m *Machine) startTasks(s *session, n int) []Grant {
 			m.expire(t)
 			continue
 		}
-		if t.isChild && slices.ContainsFunc(append([]*Task{t}, m.waitingAncestors(t)...), func(o *Task) bool { return o.isChild && m.reviewChild(o.ID) }) {
+		if t.isChild && slices.ContainsFunc(append([]*Task{t}, m.waitingAncestors(t)...), func(o *Task) bool { return o.isChild && m.reconcileChild(o.ID) }) {
 			continue
 		}
 		m.chargeStart(s, t, mayStart)
@@ -86,7 +86,7 @@ func (m *Machine) startTasks(s *session, n int) []Grant {
 // queue precedes.
 func (m *Machine) nextSoloTask(s *session, mayStart func(*Task) bool) (best *Task) {
 	for _, q := range s.queues {
-		solo := m.nextTask(s, func(t *Task) bool { return t.Queue == q.GetQueue() && t.Crashes >= soloAfter })
+		solo := m.nextTask(s, func(t *Task) bool { return t.Queue == q.GetQueue() && t.Crashes >= crashesBeforeSolo })
 		other := m.nextTask(s, func(t *Task) bool { return t.Queue == q.GetQueue() && mayStart(t) })
 		if solo != nil && (other == nil || m.precedesInQueue(solo, other)) && (best == nil || m.startsBefore(s, solo, best)) {
 			best = solo
@@ -104,12 +104,12 @@ func (m *Machine) nextTask(s *session, match func(*Task) bool) *Task {
 // nextTaskWith is nextTask with a custom check in place of Machine.canStart.
 func (m *Machine) nextTaskWith(s *session, match func(*Task) bool, canStart func(*Task, runningCounts) bool) (best *Task) {
 	heads := make(map[lane]*Task)
-	running, keyHeads := m.countRunning(), m.keyHeads()
+	running, keyHeads := m.countRunning(), m.firstTaskPerKey()
 	for _, t := range m.live {
-		if t.State != Ready || t.Of != 0 || !match(t) || m.awaitsCancel(t.ID) || m.waitsBehindHead(t, keyHeads) {
+		if t.State != Ready || t.Of != 0 || !match(t) || m.awaitsCancel(t.ID) || m.waitsForEarlierTaskOfKey(t, keyHeads) {
 			continue
 		}
-		in := m.taskLane(t)
+		in := m.startOrderLane(t)
 		if head := heads[in]; (head == nil || m.comesAfterInLane(head, t)) && canStart(t, running) {
 			heads[in] = t
 		}
@@ -160,7 +160,7 @@ func (m *Machine) startsBefore(s *session, a, b *Task) bool {
 	switch {
 	case a.Queue == b.Queue:
 		return m.precedesInQueue(a, b)
-	case s.shares.pass != nil:
+	case s.shares.virtualTimes != nil:
 		return s.shares.comesFirst(s.queues, a.Queue, b.Queue)
 	}
 	return cmp.Or(cmp.Compare(m.agedPriority(b), m.agedPriority(a)), byEligibleTime(a, b)) < 0
@@ -175,9 +175,9 @@ func (m *Machine) agedPriority(t *Task) int64 {
 	return int64(t.Priority)
 }
 
-// hasClearingSession reports whether a session that serves the queue has stopped taking tasks so
+// hasSessionEmptyingForSolo reports whether a session that serves the queue has stopped taking tasks so
 // that a task can run alone in it.
-func (m *Machine) hasClearingSession(queue string) bool {
+func (m *Machine) hasSessionEmptyingForSolo(queue string) bool {
 	for _, s := range m.sessions {
 		if s.clearing && s.serves(queue) {
 			return true
@@ -194,11 +194,11 @@ func (s *session) serves(queue string) bool {
 // the resources that the task needs are free.
 func (m *Machine) canStart(s *session, t *Task, running runningCounts) bool {
 	q := m.queues[t.Queue]
-	if !s.serves(t.Queue) || q.paused || m.heldForGrowth[q.name] != nil || m.waitsForCapacity(t) || m.avoidsSession(t, s) {
+	if !s.serves(t.Queue) || q.paused || m.stoppedForOverfilling[q.name] != nil || m.waitsForCapacity(t) || m.avoidsSession(t, s) {
 		return false
 	}
 	return s.hasLabels(t.Require) && m.usableResources(s).covers(t.needs) && s.caps.canRun(t) && running.hasCapacity(m, q, t.Key) &&
-		m.allowRate(q, false) && m.allowKeyRate(q, t.Key, false) && ((t.ID == s.reservedTask && t.Crashes < soloAfter) || !m.isLastStartReserved(s, q, running))
+		m.allowRate(q, false) && m.allowKeyRate(q, t.Key, false) && ((t.ID == s.reservedTask && t.Crashes < crashesBeforeSolo) || !m.isLastStartReserved(s, q, running))
 }
 
 // startAttempt starts an attempt with the next fencing token (S6). An older token that was still
@@ -224,13 +224,13 @@ func (m *Machine) startAttempt(s *session, t *Task) {
 		t.Deadline = min(t.Deadline, t.Until)
 	}
 	t.Deadline = earliest(t.Deadline, t.LimitAt)
-	t.Alone = t.Crashes >= soloAfter && t.Of == 0 // a target cannot move to another worker
+	t.Alone = t.Crashes >= crashesBeforeSolo && t.Of == 0 // a target cannot move to another worker
 	t.SelfFence = m.queues[t.Queue].settings.GetSelfFence()
 	t.Attempts++
 	t.started = true
 	if m.level >= 5 && t.Attempts == 1 { // only a retried task has child tasks at its first attempt
 		for _, w := range t.calls() {
-			m.scheduleReview(w.task, t.ID)
+			m.scheduleReconcile(w.task, t.ID)
 		}
 	}
 }

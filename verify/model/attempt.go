@@ -18,7 +18,7 @@ type attemptReport struct {
 // or if it was lost with its session and the caller can redeem it. Otherwise outcome is the
 // response to the report.
 func (m *Machine) checkFence(r attemptReport) (t *Task, current bool, outcome string) {
-	t = m.materialize(r.task)
+	t = m.ensureTaskRecord(r.task)
 	if t == nil {
 		return nil, false, m.missingTaskOutcome(r.task)
 	}
@@ -124,7 +124,7 @@ func (m *Machine) complete(c *fsmpb.Complete) Result {
 			t.submittingFollowUps = len(i.GetFollowUp()) > 0
 			m.finish(t, Succeeded, "")
 			m.submitFollowUps(i.GetFollowUp(), t.ID, 0, m.caller.number())
-			m.recordGrowth(t, i.GetFollowUp())
+			m.limitFollowUpGrowth(t, i.GetFollowUp())
 			t.submittingFollowUps = false
 		}
 		r.Outcomes = append(r.Outcomes, outcome)
@@ -171,7 +171,7 @@ func (m *Machine) failAttempt(t *Task, i *fsmpb.Failure) { m.failAttemptAs(t, "f
 func (m *Machine) failAttemptAs(t *Task, verb string, i *fsmpb.Failure) {
 	if i.GetElsewhere() && t.State == Running && t.Of == 0 && !slices.Contains(t.avoidedSessions, t.Session) {
 		t.avoidedSessions = slices.Sorted(slices.Values(append(slices.Clip(t.avoidedSessions), t.Session)))
-		if i.GetPermanent() && m.hasAlternative(t, m.sessions[t.Session]) {
+		if i.GetPermanent() && m.canRunElsewhere(t, m.sessions[t.Session]) {
 			m.touch(t)
 			t.endAttempt(m.now, "released", verb, i.GetDigest())
 			t.clearAttempt()

@@ -161,7 +161,7 @@ func (m *Machine) commit(b *Batch, digest uint64) {
 			t.Batch = b.ID
 			t.spec = s
 			t.Maker = b.Maker
-			m.put(t)
+			m.putTask(t)
 		}
 	}
 	b.chunks = nil
@@ -197,9 +197,9 @@ func (m *Machine) createNextRecord(b *Batch) {
 
 func (b *Batch) taskID(item uint32) uint64 { return b.First + uint64(item) }
 
-// materialize returns the task that a command refers to, or nil. If the task has no record yet,
+// ensureTaskRecord returns the task that a command refers to, or nil. If the task has no record yet,
 // materialize first creates the records of its batch up to and including that task.
-func (m *Machine) materialize(id uint64) *Task {
+func (m *Machine) ensureTaskRecord(id uint64) *Task {
 	for t := m.tasks[id]; t != nil && t.spec != nil; t = m.tasks[id] {
 		m.createNextRecord(m.batches[t.Batch])
 	}
@@ -403,9 +403,9 @@ func (m *Machine) finishBatchIfDone(b *Batch) {
 
 func (b *Batch) holdsResults() bool { return b.keepResults > 0 && !b.released }
 
-// releaseResults releases the results of the batches whose retention time has passed, and reports
+// expireBatchResults releases the results of the batches whose retention time has passed, and reports
 // whether there were any.
-func (m *Machine) releaseResults() (released bool) {
+func (m *Machine) expireBatchResults() (released bool) {
 	for _, b := range m.batches {
 		if b.holdsResults() && b.Finished != 0 && b.Finished+b.keepResults <= m.now {
 			b.released, released = true, true

@@ -48,9 +48,9 @@ func (m *Machine) blobCapacity() int64 { return cmp.Or(m.blobLimit, 2<<30) }
 
 // isWithinShare reports whether a queue would exceed its share by at most excess bytes after
 // storing the number of bytes in more.
-func (m *Machine) isWithinShare(queue string, more, excess int64) bool {
+func (m *Machine) isWithinShare(queue string, addedBytes, allowedExcess int64) bool {
 	if len(m.blobs) == 0 {
-		return more <= m.blobCapacity()+excess
+		return addedBytes <= m.blobCapacity()+allowedExcess
 	}
 	charges := m.BlobCharges()
 	others := m.BlobSpace() - charges[queue]
@@ -59,14 +59,14 @@ func (m *Machine) isWithinShare(queue string, more, excess int64) bool {
 			others -= max(n-m.blobCapacity(), 0)
 		}
 	}
-	own := charges[queue] + more
-	return own == 0 || own+max(others, 0)*4/5 <= m.blobCapacity()+excess
+	own := charges[queue] + addedBytes
+	return own == 0 || own+max(others, 0)*4/5 <= m.blobCapacity()+allowedExcess
 }
 
 // evictForShare removes records until isWithinShare holds, and reports whether it succeeded.
-func (m *Machine) evictForShare(queue string, more, excess int64) bool {
-	for !m.isWithinShare(queue, more, excess) {
-		t := m.nextShareEviction(queue, more)
+func (m *Machine) evictForShare(queue string, addedBytes, allowedExcess int64) bool {
+	for !m.isWithinShare(queue, addedBytes, allowedExcess) {
+		t := m.nextShareEviction(queue, addedBytes)
 		if t == nil {
 			return false
 		}
@@ -93,7 +93,7 @@ func (m *Machine) nextShareEviction(queue string, more int64) *Task {
 // cancelled batch that has no dead tasks.
 func (m *Machine) isOnlyNeededByCancelledBatch(t *Task) bool {
 	b := m.batches[t.Batch]
-	if m.level < 6 || b == nil || b.Cancelled == 0 || m.recordKind(t) != retryRecord || m.recordNeeds[t.ID] != unneeded {
+	if m.level < 6 || b == nil || b.Cancelled == 0 || m.recordKind(t) != keptForRetryRecord || m.recordNeeds[t.ID] != unneeded {
 		return false
 	}
 	return !slices.ContainsFunc(m.all, func(o *Task) bool { return o.Batch == t.Batch && o.State == Dead })

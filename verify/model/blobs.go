@@ -201,7 +201,7 @@ func (m *Machine) trimRecord(t *Task) {
 
 // nextBlobEviction returns the record to remove next in order to free the blobs of the tasks that
 // among selects, or nil.
-func (m *Machine) nextBlobEviction(among func(*Task) bool) *Task {
+func (m *Machine) nextBlobEviction(match func(*Task) bool) *Task {
 	removableAt := func(t *Task) int64 {
 		if len(t.awaitedBlobs()) > 0 {
 			return t.Finished + minute
@@ -210,14 +210,14 @@ func (m *Machine) nextBlobEviction(among func(*Task) bool) *Task {
 	}
 	m.computeRecordNeeds()
 	records := m.all.sorted(func(t *Task) bool {
-		return among(t) && m.isTrimmable(t) && len(t.blobs()) > 0 && removableAt(t) <= m.now
+		return match(t) && m.isTrimmable(t) && len(t.blobs()) > 0 && removableAt(t) <= m.now
 	}, func(a, b *Task) int { return cmp.Or(cmp.Compare(removableAt(a), removableAt(b)), byID(a, b)) })
 	ordinary := func(t *Task) bool { return m.isTrimmable(t) && m.recordKind(t) == otherRecord }
 	if i := slices.IndexFunc(records, ordinary); i >= 0 {
 		return records[i]
 	}
 	for _, t := range records {
-		for t.isChild && m.recordKind(t) == retryRecord && m.tasks[t.Follows] != nil && m.tasks[t.Follows].State == Cancelled {
+		for t.isChild && m.recordKind(t) == keptForRetryRecord && m.tasks[t.Follows] != nil && m.tasks[t.Follows].State == Cancelled {
 			t = m.tasks[t.Follows]
 		}
 		if ordinary(t) || (m.isTrimmable(t) && m.isOnlyNeededByCancelledBatch(t)) {

@@ -26,8 +26,8 @@ type Sweep struct {
 }
 
 // countTask counts a task that the sweep has processed.
-func (s *Sweep) countTask(cancelled bool) {
-	if cancelled {
+func (s *Sweep) countTask(changed bool) {
+	if changed {
 		s.Cancelled++
 	} else {
 		s.Ended++
@@ -40,7 +40,7 @@ func (m *Machine) sweep(c *fsmpb.Sweep) Result {
 	matched := m.all.sorted(func(t *Task) bool { return !t.Terminal() && m.matches(t, filter) }, byID)
 	ahead := 0
 	for _, k := range m.bulkOps {
-		if k.kind == bulkSweep && m.isUrgentSweep(k.action, k.sweep.Matched) == m.isUrgentSweep(c.GetAction(), uint64(len(matched))) {
+		if k.kind == bulkSweep && m.isPrioritySweep(k.action, k.sweep.Matched) == m.isPrioritySweep(c.GetAction(), uint64(len(matched))) {
 			ahead++
 		}
 	}
@@ -65,9 +65,9 @@ func (m *Machine) sweep(c *fsmpb.Sweep) Result {
 	return Result{Outcome: "ACCEPTED", IDs: []uint64{s.ID}, Count: s.Matched}
 }
 
-// isUrgentSweep reports whether a sweep runs ahead of the others. From level 6 on, small
+// isPrioritySweep reports whether a sweep runs ahead of the others. From level 6 on, small
 // cancellations do.
-func (m *Machine) isUrgentSweep(action uint32, matched uint64) bool {
+func (m *Machine) isPrioritySweep(action uint32, matched uint64) bool {
 	return m.level >= 6 && action == sweepCancel && matched <= 1000
 }
 
@@ -147,8 +147,8 @@ func (m *Machine) retryDead(c *fsmpb.RetryDead) Result {
 
 // finishDeadRetries completes all bulk retries of dead tasks, ignoring the entry's budget.
 func (m *Machine) finishDeadRetries() {
-	transitions, exhausted := m.transitions, m.budgetExhausted
-	m.transitions, m.budgetExhausted = math.MinInt32, false
+	transitions, exhausted := m.budgetUsed, m.budgetExhausted
+	m.budgetUsed, m.budgetExhausted = math.MinInt32, false
 	m.advanceBulkOps(func(k *bulkOperation) bool { return k.kind == bulkRetryDead })
-	m.transitions, m.budgetExhausted = transitions, exhausted
+	m.budgetUsed, m.budgetExhausted = transitions, exhausted
 }

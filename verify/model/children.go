@@ -45,7 +45,7 @@ func (m *Machine) updateNesting(t *Task) {
 func (m *Machine) updateNestingRecursively(t *Task) {
 	m.updateNesting(t)
 	for _, w := range t.calls() {
-		m.scheduleReview(w.task, m.pendingReviews[w.task])
+		m.scheduleReconcile(w.task, m.pendingReconciles[w.task])
 	}
 }
 
@@ -54,25 +54,25 @@ func (m *Machine) abandonChild(child uint64) {
 	if m.level < 5 {
 		m.pendingActions = append(m.pendingActions, pendingAction{"cancel", child})
 	} else {
-		m.scheduleReview(child, 0)
+		m.scheduleReconcile(child, 0)
 	}
 }
 
-// scheduleReview schedules a call of reviewChild. resumedBy is the parent that resumes the child,
+// scheduleReconcile schedules a call of reconcileChild. resumedBy is the parent that resumes the child,
 // or 0.
-func (m *Machine) scheduleReview(child, resumedBy uint64) {
-	m.pendingReviews[child] = resumedBy
+func (m *Machine) scheduleReconcile(child, resumedBy uint64) {
+	m.pendingReconciles[child] = resumedBy
 	m.pendingActions = append(m.pendingActions, pendingAction{"review", child})
 }
 
-// reviewChild compares a child with its parent, and cancels or resumes the child as needed. It does
+// reconcileChild compares a child with its parent, and cancels or resumes the child as needed. It does
 // nothing and returns false unless a review is pending.
-func (m *Machine) reviewChild(id uint64) bool {
-	resumedBy, due := m.pendingReviews[id]
+func (m *Machine) reconcileChild(id uint64) bool {
+	resumedBy, due := m.pendingReconciles[id]
 	if due {
-		m.reviewsLeft--
+		m.reconcilesLeft--
 	}
-	delete(m.pendingReviews, id)
+	delete(m.pendingReconciles, id)
 	t, w := m.tasks[id], m.findCallWait(resumedBy, id)
 	switch active := t != nil && !t.Terminal() && !t.isCancelling(); {
 	case !due:
@@ -99,10 +99,10 @@ func (m *Machine) reviewChild(id uint64) bool {
 	return due
 }
 
-// reviewAll runs the pending reviews during a tick, newest task first.
-func (m *Machine) reviewAll() {
-	for len(m.pendingReviews) > 0 && m.reviewsLeft > 0 {
-		m.reviewChild(slices.Max(slices.Collect(maps.Keys(m.pendingReviews))))
+// reconcilePendingChildren runs the pending reviews during a tick, newest task first.
+func (m *Machine) reconcilePendingChildren() {
+	for len(m.pendingReconciles) > 0 && m.reconcilesLeft > 0 {
+		m.reconcileChild(slices.Max(slices.Collect(maps.Keys(m.pendingReconciles))))
 	}
 }
 
@@ -131,9 +131,9 @@ func (m *Machine) mustWaitInFanOut(t *Task) bool {
 	return len(admitted) >= t.fanOutLimit || len(held) > 0
 }
 
-// nextFanOutMove returns a held child that should be admitted, or a younger admitted child that
+// nextChildToAdmitOrHold returns a held child that should be admitted, or a younger admitted child that
 // must first be held back in its favour. It returns nil if all fan-outs are balanced.
-func (m *Machine) nextFanOutMove() *Task {
+func (m *Machine) nextChildToAdmitOrHold() *Task {
 	for _, t := range m.live {
 		if !t.heldBack || t.fanOutLimit == 0 {
 			continue
@@ -156,8 +156,8 @@ func (m *Machine) nextFanOutMove() *Task {
 
 // rebalanceFanOuts admits the oldest children of each fan-out, up to its concurrency limit.
 func (m *Machine) rebalanceFanOuts() {
-	for t := m.nextFanOutMove(); t != nil && m.fanOutMovesLeft > 0; t = m.nextFanOutMove() {
-		m.fanOutMovesLeft--
+	for t := m.nextChildToAdmitOrHold(); t != nil && m.fanOutChangesLeft > 0; t = m.nextChildToAdmitOrHold() {
+		m.fanOutChangesLeft--
 		m.touch(t)
 		t.heldBack = !t.heldBack
 		if t.heldBack {
@@ -169,9 +169,9 @@ func (m *Machine) rebalanceFanOuts() {
 	}
 }
 
-// copyFanOutLimits copies the group and concurrency limit of each call to its child task, when the
+// migrateFanOutLimits copies the group and concurrency limit of each call to its child task, when the
 // cluster reaches level 5.
-func (m *Machine) copyFanOutLimits() {
+func (m *Machine) migrateFanOutLimits() {
 	for _, caller := range m.all {
 		calls := caller.calls()
 		for _, s := range caller.steps {

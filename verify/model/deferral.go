@@ -113,7 +113,7 @@ func (m *Machine) deferCalls(t *Task, fence uint64, reason *fsmpb.Deferral) {
 func (t *Task) missingCallsChecksum(requested []*fsmpb.Park, omitted *fsmpb.Deferral) uint64 {
 	sum, counted := omitted.GetCalls(), make(map[stepKey]bool)
 	for _, p := range requested {
-		if l := (stepKey{p.GetKind(), p.GetIndex(), p.GetName()}); l.kind == stepCall && t.findStep(l) == nil && t.findWait(l) == nil && !counted[l] {
+		if l := (stepKey{p.GetKind(), p.GetIndex(), p.GetName()}); l.kind == stepKindCall && t.findStep(l) == nil && t.findWait(l) == nil && !counted[l] {
 			digest := sha256.Sum256([]byte(p.GetName()))
 			sum, counted[l] = sum+binary.BigEndian.Uint64(digest[:8]), true
 		}
@@ -162,7 +162,7 @@ func (m *Machine) resumeDeferred(t *Task) {
 		t.wake()
 	} else {
 		t.deferral = nil
-		m.scheduleReview(t.ID, t.Follows)
+		m.scheduleReconcile(t.ID, t.Follows)
 	}
 }
 

@@ -12,7 +12,7 @@ import (
 // unsuccessfulParent returns the first failed parent that prevents a task's retry, or 0. It applies
 // only to a cancelled task or, from level 4 on, to one that died before its first attempt.
 func (m *Machine) unsuccessfulParent(t *Task) uint64 {
-	if m.level < 2 || t.afterRun || (t.State != Cancelled && (m.level < 4 || t.State != Dead || t.Attempts > 0)) {
+	if m.level < 2 || t.runsIfParentFails || (t.State != Cancelled && (m.level < 4 || t.State != Dead || t.Attempts > 0)) {
 		return 0
 	}
 	for _, id := range t.parents {
@@ -45,10 +45,10 @@ func (m *Machine) retryDependents(id uint64) {
 
 // nextDependent returns the first dependent of parent with an id above after that was cancelled
 // because a parent did not succeed, or nil.
-func (m *Machine) nextDependent(parent, after uint64) (first *Task) {
+func (m *Machine) nextDependent(parent, afterID uint64) (first *Task) {
 	for _, t := range m.all {
 		dependent := t.State == Cancelled && t.Reason == "parent" && t.Error != "" && t.Attempts == 0 && slices.Contains(t.parents, parent)
-		if dependent && t.ID > after && (first == nil || t.ID < first.ID) {
+		if dependent && t.ID > afterID && (first == nil || t.ID < first.ID) {
 			first = t
 		}
 	}

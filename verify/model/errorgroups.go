@@ -60,21 +60,21 @@ var (
 		regexp.MustCompile(`^(panic\(|(runtime|image|net|encoding|reflect|sync|strings|slices)[./]|github.com/taskraft/taskraft/(worker|task\.|client\.))|@v|/vendor/`), false,
 	}
 
-	groupHead    = regexp.MustCompile(`(?s)^[\w.]*ExceptionGroup: .*?\n\nMember 1 of \d+: `)
-	deadChild    = regexp.MustCompile(`^TaskDead: task \d+ is DEAD: `)
-	sdkFrame     = regexp.MustCompile(`^    at .*(node_modules.taskraft|sdk.typescript.dist)[/\\]`)
-	errorType    = regexp.MustCompile(`(?m)^(?:Caused by:? )?([\w.]+)(?:: | \(|$)`)
-	runtimeError = regexp.MustCompile(`^.*runtime error: (.*)`)
-	exitStatus   = regexp.MustCompile(`^(?:\S*[/\\])?(\S*: exit status \d+(?:: )?)(.*)`)
-	specificType = regexp.MustCompile(`^([\w.]+(?:Error|Exception))(?:: | \(|$)`)
-	wordPattern  = regexp.MustCompile(`"[^"]*"|\B'[^']*'|` + "`[^`]*`" + `|/(?:\S*[^\s:,;.)])?|[\w./\\@+-]*[\w/\\@+-]`)
-	variableWord = regexp.MustCompile(`^["'/` + "`" + `]|[0-9@\\]|\.[a-z]|/.*/`)
+	exceptionGroupPrefix = regexp.MustCompile(`(?s)^[\w.]*ExceptionGroup: .*?\n\nMember 1 of \d+: `)
+	deadChild            = regexp.MustCompile(`^TaskDead: task \d+ is DEAD: `)
+	sdkFrame             = regexp.MustCompile(`^    at .*(node_modules.taskraft|sdk.typescript.dist)[/\\]`)
+	errorType            = regexp.MustCompile(`(?m)^(?:Caused by:? )?([\w.]+)(?:: | \(|$)`)
+	runtimeError         = regexp.MustCompile(`^.*runtime error: (.*)`)
+	exitStatus           = regexp.MustCompile(`^(?:\S*[/\\])?(\S*: exit status \d+(?:: )?)(.*)`)
+	specificType         = regexp.MustCompile(`^([\w.]+(?:Error|Exception))(?:: | \(|$)`)
+	wordPattern          = regexp.MustCompile(`"[^"]*"|\B'[^']*'|` + "`[^`]*`" + `|/(?:\S*[^\s:,;.)])?|[\w./\\@+-]*[\w/\\@+-]`)
+	variableWord         = regexp.MustCompile(`^["'/` + "`" + `]|[0-9@\\]|\.[a-z]|/.*/`)
 )
 
 // errorTitle returns the type of an error and the application's innermost frame. Without a stack
 // trace it returns a specific error type, or else the constant words of the first line.
 func errorTitle(text string) string {
-	if head := groupHead.FindString(text); head != "" {
+	if head := exceptionGroupPrefix.FindString(text); head != "" {
 		return errorTitle(text[len(head):])
 	}
 	for _, f := range []*stackFormat{&pythonStack, &nodeStack, &goStack} {
@@ -93,7 +93,7 @@ func errorTitle(text string) string {
 	if m := specificType.FindStringSubmatch(line); m != nil && !slices.Contains([]string{"RuntimeError", "RuntimeException", "StandardError"}, m[1]) {
 		return command + m[1]
 	}
-	return command + constantWords(line)
+	return command + maskVariableWords(line)
 }
 
 // culpritFrame describes the application's innermost frame in the first stack trace. If there is no
@@ -127,12 +127,12 @@ func (f *stackFormat) errorType(text string) string {
 		return cmp.Or(append(errorType.FindStringSubmatch(text), "", "")[1], "Error")
 	}
 	if m := runtimeError.FindStringSubmatch(text); m != nil {
-		return "panic: " + constantWords(m[1])
+		return "panic: " + maskVariableWords(m[1])
 	}
 	return "panic"
 }
 
-func constantWords(line string) string {
+func maskVariableWords(line string) string {
 	line = wordPattern.ReplaceAllStringFunc(line, func(token string) string {
 		if variableWord.MatchString(token) {
 			return "#"

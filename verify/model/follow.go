@@ -40,8 +40,8 @@ func (m *Machine) Follow(changes func(command int, task uint64) (Change, bool), 
 // FollowCascades limits how many children the next entry reviews, and how many it admits to or
 // holds back from fan-outs. The model itself decides which children these are, and what happens to
 // them.
-func (m *Machine) FollowCascades(reviews, moves int) {
-	m.reviewsLeft, m.fanOutMovesLeft = reviews, moves
+func (m *Machine) FollowCascades(reconciles, moves int) {
+	m.reconcilesLeft, m.fanOutChangesLeft = reconciles, moves
 }
 
 // observedChange returns the change that the current command has made to a task in the real state
@@ -62,20 +62,20 @@ func (m *Machine) mayContinue(id uint64) bool {
 // mayContinueIf is mayContinue for a task that the same command may also have changed in another
 // way. isExpected recognizes the change that the caller is about to make.
 func (m *Machine) mayContinueIf(id uint64, isExpected func(Change) bool) bool {
-	m.transitions++
+	m.budgetUsed++
 	switch {
-	case !m.hadPendingWork && len(m.touched) < minChangesBeforeStop:
+	case !m.hadPendingWork && len(m.touched) < minChangesBeforeEntryStops:
 		return true
 	case m.observedChanges == nil && len(m.touched) >= maxUnobservedChanges:
 		panic(unmodelled("what one entry cuts off"))
 	case m.observedChanges == nil:
 		return true
 	}
-	if c, changed := m.observedChange(id); m.transitions > maxTransitions || !changed || !isExpected(c) {
+	if c, changed := m.observedChange(id); m.budgetUsed > maxTransitions || !changed || !isExpected(c) {
 		m.budgetExhausted = true
 	}
 	if m.budgetExhausted {
-		m.transitions-- // not counted, because the entry may continue after a tick that has stopped at its own limit
+		m.budgetUsed-- // not counted, because the entry may continue after a tick that has stopped at its own limit
 	}
 	return !m.budgetExhausted
 }

@@ -25,9 +25,9 @@ func (m *Machine) exceedsBacklogLimit(queue string) bool {
 	return m.backlogBytes(queue) > m.backlogLimits[queue]
 }
 
-// recordGrowth runs after a task's follow-ups are submitted. During a shortage, it sets a backlog
+// limitFollowUpGrowth runs after a task's follow-ups are submitted. During a shortage, it sets a backlog
 // limit for each queue that they grow, and holds the task's queue once such a limit is exceeded.
-func (m *Machine) recordGrowth(t *Task, followUps []*fsmpb.TaskSpec) {
+func (m *Machine) limitFollowUpGrowth(t *Task, followUps []*fsmpb.TaskSpec) {
 	gain := -bytesPerTask - len(t.Payload)
 	for i := 0; i < len(followUps); i++ {
 		gain += bytesPerTask + len(followUps[i].GetPayload())
@@ -41,7 +41,7 @@ func (m *Machine) recordGrowth(t *Task, followUps []*fsmpb.TaskSpec) {
 		case !hasLimit:
 			m.backlogLimits[s.GetQueue()] = m.backlogBytes(s.GetQueue()) + m.headroom
 		case m.exceedsBacklogLimit(s.GetQueue()):
-			m.heldForGrowth[t.Queue] = append(m.heldForGrowth[t.Queue], s.GetQueue())
+			m.stoppedForOverfilling[t.Queue] = append(m.stoppedForOverfilling[t.Queue], s.GetQueue())
 		}
 	}
 }
@@ -51,9 +51,9 @@ func (m *Machine) recordGrowth(t *Task, followUps []*fsmpb.TaskSpec) {
 func (m *Machine) releaseHeldQueues() {
 	if !m.inShortage {
 		clear(m.backlogLimits)
-		clear(m.heldForGrowth)
+		clear(m.stoppedForOverfilling)
 	}
-	maps.DeleteFunc(m.heldForGrowth, func(_ string, destinations []string) bool {
+	maps.DeleteFunc(m.stoppedForOverfilling, func(_ string, destinations []string) bool {
 		return !slices.ContainsFunc(destinations, m.exceedsBacklogLimit)
 	})
 }

@@ -98,7 +98,7 @@ func (m *Machine) checkChild(t *Task) {
 func (m *Machine) checkCallers() {
 	for _, t := range m.live {
 		for _, w := range t.waits {
-			if child := m.tasks[w.task]; t.suspended && w.kind == stepCall && m.pendingReviews[w.task] == 0 && (child == nil || (child.Terminal() && child.deferral == nil)) {
+			if child := m.tasks[w.task]; t.suspended && w.kind == stepKindCall && m.pendingReconciles[w.task] == 0 && (child == nil || (child.Terminal() && child.deferral == nil)) {
 				violatef("S35", "task %d waits for task %d, which has finished", t.ID, w.task)
 			}
 		}
@@ -124,7 +124,7 @@ func (m *Machine) checkRetry(t *Task, immediately bool) {
 	if m.history.droppedBatches[t.Batch] {
 		violatef("S34", "task %d is retried, and its batch %d is gone", t.ID, t.Batch)
 	}
-	if m.level >= 4 && !immediately && !t.afterRun && t.Attempts == 0 && slices.ContainsFunc(t.parents, m.hasFailed) {
+	if m.level >= 4 && !immediately && !t.runsIfParentFails && t.Attempts == 0 && slices.ContainsFunc(t.parents, m.hasFailed) {
 		violatef("S34", "task %d is retried although one of its parents %v has failed", t.ID, t.parents)
 	}
 }

@@ -6,18 +6,18 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// keptHandler is a task's record of its kept handler. From feature level 5 on, a worker may keep
+// suspendedHandler is a task's record of its kept handler. From feature level 5 on, a worker may keep
 // the handler of a suspended task in memory (S45).
 
-type keptHandler struct {
+type suspendedHandler struct {
 	fence, session uint64 // the attempt that was suspended with its handler kept, and its session
 	resumableFence uint64 // an attempt whose handler has reported that it can continue
 	reserved       bool   // the task is reserved for that session
 
 	// The remaining fields are used from level 6 on.
-	droppedFence, settledFence uint64 // an attempt whose handler is no longer in memory, and one whose handler has no work left
-	replayAt                   int64  // when the task is replayed in case the handler's unfinished work was lost; 0: never
-	replayLimit                int64  // replayAt is postponed up to this time while the session exists
+	droppedFence, idleHandlerFence uint64 // an attempt whose handler is no longer in memory, and one whose handler has no work left
+	replayAt                       int64  // when the task is replayed in case the handler's unfinished work was lost; 0: never
+	replayLimit                    int64  // replayAt is postponed up to this time while the session exists
 }
 
 // keptAttempt returns the task's last finished attempt, and reports whether its handler is still
@@ -30,9 +30,9 @@ func (t *Task) keptAttempt() (pastAttempt, bool) {
 	return last, last.fence == t.handler.fence && last.fence != t.handler.droppedFence
 }
 
-// wakeOrReserve makes a suspended task ready. If an available worker has kept the handler, it first
+// wakePreferringLastWorker makes a suspended task ready. If an available worker has kept the handler, it first
 // reserves the task for that worker for a short time.
-func (m *Machine) wakeOrReserve(t *Task) {
+func (m *Machine) wakePreferringLastWorker(t *Task) {
 	_, isKept := t.keptAttempt()
 	t.handler.replayAt = 0
 	switch s := m.sessions[t.handler.session]; {
@@ -53,13 +53,13 @@ func (t *Task) wake() {
 	t.handler.replayAt = 0
 }
 
-// wakeWithoutEvent is wakeOrReserve for a task of which no wait has finished. If the task needs a
+// wakeWithoutEvent is wakePreferringLastWorker for a task of which no wait has finished. If the task needs a
 // replay, it moves to the back of its queue.
 func (m *Machine) wakeWithoutEvent(t *Task) {
 	if _, isKept := t.keptAttempt(); !isKept {
 		t.Eligible = m.now
 	}
-	m.wakeOrReserve(t)
+	m.wakePreferringLastWorker(t)
 }
 
 // recordSuspendedHandler records the state in which a running attempt leaves its handler when it
@@ -69,7 +69,7 @@ func (m *Machine) recordSuspendedHandler(t *Task, h *fsmpb.SuspendedHandler) {
 	if !h.GetKept() {
 		t.handler.droppedFence = t.Fence
 	}
-	if h.GetReplayAfter() > 0 && t.handler.settledFence != t.Fence {
+	if h.GetReplayAfter() > 0 && t.handler.idleHandlerFence != t.Fence {
 		t.handler.replayLimit = m.now + h.GetReplayAfter()
 		m.postponeReplay(t)
 	}
@@ -112,13 +112,13 @@ func (m *Machine) applyHandlerReport(c *fsmpb.Checkpoint, i *fsmpb.StepDone) str
 			t.handler.droppedFence = i.GetFence()
 		}
 		if i.GetHandler().GetSettled() {
-			t.handler.settledFence, t.handler.replayAt = i.GetFence(), 0
+			t.handler.idleHandlerFence, t.handler.replayAt = i.GetFence(), 0
 		}
 		if i.GetResume() {
 			t.handler.resumableFence = i.GetFence()
 		}
 		if t.handler.reserved {
-			m.wakeOrReserve(t)
+			m.wakePreferringLastWorker(t)
 		} else if t.suspended && i.GetResume() {
 			m.wakeWithoutEvent(t)
 		}

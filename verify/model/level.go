@@ -30,7 +30,7 @@ func (m *Machine) finalize(c *fsmpb.Finalize) Result {
 		m.finishDeadRetries()
 	}
 	if m.level < 5 && c.GetLevel() >= 5 {
-		m.copyFanOutLimits()
+		m.migrateFanOutLimits()
 	}
 	if m.level < 6 && c.GetLevel() >= 6 && len(m.tasks) > 0 {
 		m.upgradedAt = m.now

@@ -44,7 +44,7 @@ func (m *Machine) login(c *fsmpb.Login) Result {
 		t = m.addUser(c)
 	}
 	m.setClaims(t, claims)
-	t.recordAddresses(c.GetAddresses())
+	t.addLoginAddresses(c.GetAddresses())
 	secrets := append(t.spec.GetSecrets(), secret)
 	t.setSecrets(secrets[max(0, len(secrets)-maxLogins):])
 	t.Revision++
@@ -54,7 +54,7 @@ func (m *Machine) login(c *fsmpb.Login) Result {
 	return Result{Outcome: "ACCEPTED"}
 }
 
-func (t *Token) recordAddresses(latest []string) {
+func (t *Token) addLoginAddresses(latest []string) {
 	if len(t.Addresses) > maxOldAddresses {
 		t.Addresses = t.Addresses[:maxOldAddresses]
 	}

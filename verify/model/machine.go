@@ -26,7 +26,7 @@ const (
 	clientRetention          = hour
 	workerRetention          = 24 * hour
 	maxPastAttempts          = 16
-	soloAfter                = 2
+	crashesBeforeSolo        = 2
 	poisonCrashes            = 3
 	defaultTTL               = 10 * second
 	maxClientCalls           = 1024
@@ -58,13 +58,13 @@ type Machine struct {
 	bulkOps         []*bulkOperation
 	retriedParents  map[uint64]uint64 // for each retried task, the last dependent that was processed
 
-	pendingReviews map[uint64]uint64 // for each child to review, the parent that resumes it, or 0
-	inShortage     bool              // the leader is low on disk or memory
-	nextAdmission  int64             // the earliest time at which more deferred tasks are admitted
+	pendingReconciles map[uint64]uint64 // for each child to review, the parent that resumes it, or 0
+	inShortage        bool              // the leader is low on disk or memory
+	nextAdmission     int64             // the earliest time at which more deferred tasks are admitted
 
-	headroom      int // see growth.go
-	backlogLimits map[string]int
-	heldForGrowth map[string][]string // for each held queue, the queues that its follow-ups have overfilled
+	headroom              int // see growth.go
+	backlogLimits         map[string]int
+	stoppedForOverfilling map[string][]string // for each held queue, the queues that its follow-ups have overfilled
 
 	throttles     map[string]*startThrottle // see throttle.go
 	storageLimits map[string]int
@@ -87,24 +87,24 @@ type Machine struct {
 	members            map[string]member // by name
 
 	// The remaining fields describe the entry being applied.
-	touched                      map[uint64]bool
-	caller                       *Token // the token of the current command; nil: it has none
-	submitUntil                  int64  // the until time of the latest submit
-	pendingActions               []pendingAction
-	finishedRuns                 []finishedRun
-	recordNeeds, batchNeeds      map[uint64]recordNeed // see computeRecordNeeds
-	commandIndex                 int                   // index of the command being applied
-	transitions                  int                   // the number of task changes that could have been left to the next entry
-	budgetExhausted              bool                  // the entry leaves its remaining work to the next entry
-	reviewsLeft, fanOutMovesLeft int                   // see FollowCascades
-	hadPendingWork               bool                  // earlier entries have left pending work
-	observedChanges              func(command int, task uint64) (Change, bool)
+	touched                           map[uint64]bool
+	caller                            *Token // the token of the current command; nil: it has none
+	submitUntil                       int64  // the until time of the latest submit
+	pendingActions                    []pendingAction
+	finishedRuns                      []finishedRun
+	recordNeeds, batchNeeds           map[uint64]recordNeed // see computeRecordNeeds
+	commandIndex                      int                   // index of the command being applied
+	budgetUsed                        int                   // the number of task changes that could have been left to the next entry
+	budgetExhausted                   bool                  // the entry leaves its remaining work to the next entry
+	reconcilesLeft, fanOutChangesLeft int                   // see FollowCascades
+	hadPendingWork                    bool                  // earlier entries have left pending work
+	observedChanges                   func(command int, task uint64) (Change, bool)
 }
 
 // New returns an empty state machine.
 func New() *Machine {
 	return &Machine{
-		reviewsLeft: math.MaxInt, fanOutMovesLeft: math.MaxInt,
+		reconcilesLeft: math.MaxInt, fanOutChangesLeft: math.MaxInt,
 		level: 1, members: make(map[string]member),
 		tasks:       make(map[uint64]*Task),
 		queues:      make(map[string]*queue),
@@ -117,17 +117,17 @@ func New() *Machine {
 		touched:     make(map[uint64]bool),
 		recordNeeds: make(map[uint64]recordNeed), batchNeeds: make(map[uint64]recordNeed),
 
-		schedules:       make(map[string]*Schedule),
-		batches:         make(map[uint64]*Batch),
-		tokens:          make(map[string]*Token),
-		issuers:         make(map[string]*fsmpb.Issuer),
-		retiredSecrets:  make(map[string]int64),
-		finishedParents: make(map[uint64]string),
-		pendingReviews:  make(map[uint64]uint64),
-		backlogLimits:   make(map[string]int),
-		throttles:       make(map[string]*startThrottle), storageLimits: make(map[string]int),
-		heldForGrowth:  make(map[string][]string),
-		retriedParents: make(map[uint64]uint64),
+		schedules:         make(map[string]*Schedule),
+		batches:           make(map[uint64]*Batch),
+		tokens:            make(map[string]*Token),
+		issuers:           make(map[string]*fsmpb.Issuer),
+		retiredSecrets:    make(map[string]int64),
+		finishedParents:   make(map[uint64]string),
+		pendingReconciles: make(map[uint64]uint64),
+		backlogLimits:     make(map[string]int),
+		throttles:         make(map[string]*startThrottle), storageLimits: make(map[string]int),
+		stoppedForOverfilling: make(map[string][]string),
+		retriedParents:        make(map[uint64]uint64),
 	}
 }
 
@@ -206,7 +206,7 @@ func (m *Machine) Apply(index, term uint64, entry []byte) (done *Applied, err er
 	}()
 	m.now = max(m.now, now)
 	clear(m.touched)
-	m.transitions, m.budgetExhausted = 0, false
+	m.budgetUsed, m.budgetExhausted = 0, false
 	for i, c := range commands {
 		m.commandIndex = i
 		done.Results = append(done.Results, m.applyOnce(c))
@@ -219,7 +219,7 @@ func (m *Machine) Apply(index, term uint64, entry []byte) (done *Applied, err er
 	m.updateIdleTimes()
 	m.checkResources()
 	m.checkUniqueKeys()
-	m.checkHeldRuns()
+	m.checkHeldBackScheduleTasks()
 	m.checkCallers()
 	m.FollowCascades(math.MaxInt, math.MaxInt)
 	done.Left = m.describePendingWork()
@@ -231,7 +231,7 @@ func (m *Machine) Apply(index, term uint64, entry []byte) (done *Applied, err er
 // propagate applies the consequences of finished tasks to their children, parents, dependents and
 // schedules.
 func (m *Machine) propagate() {
-	for again := true; again; again = len(m.pendingActions) > 0 || (m.fanOutMovesLeft > 0 && m.nextFanOutMove() != nil) {
+	for again := true; again; again = len(m.pendingActions) > 0 || (m.fanOutChangesLeft > 0 && m.nextChildToAdmitOrHold() != nil) {
 		m.runPendingActions()
 		m.rebalanceFanOuts()
 		m.notifyDependents()

@@ -31,9 +31,9 @@ func (m *Machine) blocksKey(t *Task) bool {
 	return t.State == Dead && t.ReplacedBy == 0 && m.isOrdered(t) && m.queues[t.Queue].settings.GetOrdered() == strictOrder
 }
 
-// keyHeads returns the head of each key, which is the task that may run. It is the oldest started
+// firstTaskPerKey returns the head of each key, which is the task that may run. It is the oldest started
 // and unfinished task, or else the oldest task that is unfinished or blocks the key.
-func (m *Machine) keyHeads() map[orderKey]*Task {
+func (m *Machine) firstTaskPerKey() map[orderKey]*Task {
 	inProgress := func(t *Task) bool { return t.Attempts > 0 && !t.Terminal() }
 	heads := make(map[orderKey]*Task)
 	for _, t := range m.live {
@@ -47,7 +47,7 @@ func (m *Machine) keyHeads() map[orderKey]*Task {
 	return heads
 }
 
-func (m *Machine) waitsBehindHead(t *Task, heads map[orderKey]*Task) bool {
+func (m *Machine) waitsForEarlierTaskOfKey(t *Task, heads map[orderKey]*Task) bool {
 	return m.isOrdered(t) && heads[t.orderKey()] != t
 }
 
@@ -57,15 +57,15 @@ func (m *Machine) leavesHeadBehind(t *Task, c *fsmpb.Change) bool {
 	if pickOption(c.Queue, nil, t.Queue) == t.Queue || !m.isOrdered(t) {
 		return false
 	}
-	first := m.keyHeads()[t.orderKey()]
+	first := m.firstTaskPerKey()[t.orderKey()]
 	return first.ID < t.ID || !first.isWaiting()
 }
 
 // Behind maps each waiting task that is not the head of its key to the id of that head.
 func (m *Machine) Behind() map[uint64]uint64 {
-	behind, heads := make(map[uint64]uint64), m.keyHeads()
+	behind, heads := make(map[uint64]uint64), m.firstTaskPerKey()
 	for _, t := range m.all {
-		if t.isWaiting() && m.waitsBehindHead(t, heads) {
+		if t.isWaiting() && m.waitsForEarlierTaskOfKey(t, heads) {
 			behind[t.ID] = heads[t.orderKey()].ID
 		}
 	}
@@ -74,7 +74,7 @@ func (m *Machine) Behind() map[uint64]uint64 {
 
 // BlockedKeys counts a queue's keys whose head has failed, and those among them whose head is dead.
 func (m *Machine) BlockedKeys(queue string) (failed, dead int64) {
-	for _, t := range m.keyHeads() {
+	for _, t := range m.firstTaskPerKey() {
 		if t.Queue == queue && (t.State == Dead || t.Failures > 0) {
 			failed++
 		}

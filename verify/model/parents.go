@@ -89,18 +89,18 @@ func (m *Machine) linkParents(t *Task, s *fsmpb.TaskSpec, resolve itemResolver) 
 	if len(s.GetAfter())+len(s.GetAfterItems()) == 0 {
 		return
 	}
-	t.afterRun, t.pendingParents, t.parents = s.GetAfterRun(), make(map[uint64]bool), parentIDs(s, resolve)
+	t.runsIfParentFails, t.pendingParents, t.parents = s.GetAfterRun(), make(map[uint64]bool), parentIDs(s, resolve)
 	t.readsInputs = m.level >= 4
 	failedParent, parentState := uint64(0), ""
 	for _, id := range t.parents {
 		p := m.tasks[id]
-		if p == nil && !t.afterRun {
+		if p == nil && !t.runsIfParentFails {
 			m.recordRemovedState(id, "forgotten")
 		}
 		switch {
 		case p != nil && !p.Terminal():
 			t.pendingParents[id], p.hasDependents = true, true
-		case p != nil && p.State == Succeeded, t.afterRun, failedParent != 0:
+		case p != nil && p.State == Succeeded, t.runsIfParentFails, failedParent != 0:
 		case p == nil:
 			failedParent, parentState = id, "forgotten"
 		default:
@@ -139,7 +139,7 @@ func (m *Machine) notifyDependents() {
 		parent := slices.Min(slices.Collect(maps.Keys(m.finishedParents)))
 		parentState := m.finishedParents[parent]
 		for _, t := range m.all.sorted(func(t *Task) bool { return t.pendingParents[parent] }, byID) {
-			mustCancel := parentState != Succeeded && !t.afterRun
+			mustCancel := parentState != Succeeded && !t.runsIfParentFails
 			if (mustCancel || len(t.pendingParents) == 1) && !m.mayContinue(t.ID) {
 				return
 			}

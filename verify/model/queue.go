@@ -14,9 +14,9 @@ type queue struct {
 	name         string
 	paused       bool
 	settings     *fsmpb.QueueSettings
-	rateTime     int64               // the time by which the rate limiter had earned all the tokens taken so far
-	keyRateTimes map[string]int64    // like rateTime, for the rate limit of each concurrency key
-	turns        map[int32]*keyTurns // by priority
+	rateTime     int64                     // the time by which the rate limiter had earned all the tokens taken so far
+	keyRateTimes map[string]int64          // like rateTime, for the rate limit of each concurrency key
+	turns        map[int32]*fairShareState // by priority
 
 	idleSince int64 // since when the queue has been unused; 0: it is in use
 }

@@ -58,12 +58,12 @@ func (s step) size() int {
 // chargeLoad adds the load named more to added, which holds the load of the command so far. It
 // returns "QUEUE_FULL" if the total does not fit into the queue, and otherwise "". For a task that
 // replaces another, more is only the difference in size.
-func (m *Machine) chargeLoad(added queueLoads, queue string, more queueLoad) string {
+func (m *Machine) chargeLoad(added queueLoads, queue string, extra queueLoad) string {
 	q := m.queues[queue]
 	if q == nil || (q.settings.MaxTasks == nil && q.settings.MaxBytes == nil) {
 		return ""
 	}
-	total := queueLoad{added[queue].tasks + more.tasks, added[queue].bytes + more.bytes}
+	total := queueLoad{added[queue].tasks + extra.tasks, added[queue].bytes + extra.bytes}
 	added[queue] = total
 	for _, t := range m.live {
 		if t.Queue != queue || t.Terminal() {
@@ -74,8 +74,8 @@ func (m *Machine) chargeLoad(added queueLoads, queue string, more queueLoad) str
 			total = queueLoad{total.tasks - 1, total.bytes - len(t.Payload)}
 		}
 	}
-	tooMany := q.settings.MaxTasks != nil && total.tasks > int(q.settings.GetMaxTasks()) && more.tasks > 0
-	tooLarge := q.settings.MaxBytes != nil && total.bytes > int(q.settings.GetMaxBytes()) && (more.tasks > 0 || more.bytes > 0)
+	tooMany := q.settings.MaxTasks != nil && total.tasks > int(q.settings.GetMaxTasks()) && extra.tasks > 0
+	tooLarge := q.settings.MaxBytes != nil && total.bytes > int(q.settings.GetMaxBytes()) && (extra.tasks > 0 || extra.bytes > 0)
 	if tooMany || tooLarge {
 		return "QUEUE_FULL"
 	}

@@ -14,11 +14,11 @@ const baseStride = 1 << 20
 
 // queueShares implements stride scheduling among a session's queues. pass is nil if their weights
 // are equal. The queue with the lowest pass comes first. A queue that had no tasks for a while does
-// not catch up, because its pass is raised to lastPass, the pass of the queue that was served last.
+// not catch up, because its pass is raised to lastServedTime, the pass of the queue that was served last.
 type queueShares struct {
-	pass     map[string]uint64
-	lastPass uint64
-	drifts   pairDrifts
+	virtualTimes   map[string]uint64
+	lastServedTime uint64
+	drifts         pairDrifts
 }
 
 // pairDrifts tracks, for pairs of queues or of concurrency keys, how far the first is ahead of the
@@ -61,20 +61,20 @@ func (qs *queueShares) setQueues(oldQueues, queues []*fsmpb.QueueWeight) {
 	}
 	qs.drifts = make(pairDrifts)
 	if !slices.ContainsFunc(queues, func(q *fsmpb.QueueWeight) bool { return q.GetWeight() != queues[0].GetWeight() }) {
-		qs.pass, qs.lastPass = nil, 0
+		qs.virtualTimes, qs.lastServedTime = nil, 0
 		return
 	}
-	old := qs.pass
-	qs.pass = make(map[string]uint64)
+	old := qs.virtualTimes
+	qs.virtualTimes = make(map[string]uint64)
 	for _, q := range queues {
-		qs.pass[q.GetQueue()] = old[q.GetQueue()]
+		qs.virtualTimes[q.GetQueue()] = old[q.GetQueue()]
 	}
 }
 
 // comesFirst reports whether queue a is served before queue b. In a tie, the earlier queue in the
 // session's list wins.
 func (qs *queueShares) comesFirst(queues []*fsmpb.QueueWeight, a, b string) bool {
-	x, y := max(qs.pass[a], qs.lastPass), max(qs.pass[b], qs.lastPass)
+	x, y := max(qs.virtualTimes[a], qs.lastServedTime), max(qs.virtualTimes[b], qs.lastServedTime)
 	if x != y {
 		return x < y
 	}
@@ -86,7 +86,7 @@ func (qs *queueShares) comesFirst(queues []*fsmpb.QueueWeight, a, b string) bool
 // have tasks, neither may get ahead of its share by more than one start of each (S9).
 func (m *Machine) chargeStart(s *session, t *Task, mayStart func(*Task) bool) {
 	qs := &s.shares
-	if qs.pass == nil {
+	if qs.virtualTimes == nil {
 		return
 	}
 	ready := make(map[string]bool)
@@ -96,8 +96,8 @@ func (m *Machine) chargeStart(s *session, t *Task, mayStart func(*Task) bool) {
 	}
 	for _, q := range s.queues {
 		if q.GetQueue() == t.Queue {
-			qs.lastPass = max(qs.pass[t.Queue], qs.lastPass)
-			qs.pass[t.Queue] = qs.lastPass + baseStride/uint64(min(q.GetWeight(), baseStride))
+			qs.lastServedTime = max(qs.virtualTimes[t.Queue], qs.lastServedTime)
+			qs.virtualTimes[t.Queue] = qs.lastServedTime + baseStride/uint64(min(q.GetWeight(), baseStride))
 		}
 		for _, o := range s.queues {
 			pair := [2]string{q.GetQueue(), o.GetQueue()}

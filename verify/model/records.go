@@ -38,8 +38,8 @@ func (l *taskList) sorted(match func(*Task) bool, compare func(a, b *Task) int) 
 	return found
 }
 
-// put adds a task's record, or replaces the record with its id.
-func (m *Machine) put(t *Task) {
+// putTask adds a task's record, or replaces the record with its id.
+func (m *Machine) putTask(t *Task) {
 	m.tasks[t.ID] = t
 	m.all.put(t)
 	m.live.put(t)

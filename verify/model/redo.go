@@ -27,40 +27,44 @@ func (t *Task) actionAt(i int) handlerAction {
 
 // firstTry returns the position of the first try of the step at position i.
 func (t *Task) firstTry(i int) int {
-	isTry := func(s step) bool { return s.kind == stepRun || s.kind == stepFailure || s.kind == stepBackoff }
+	isTry := func(s step) bool {
+		return s.kind == stepKindResult || s.kind == stepKindFailedTry || s.kind == stepKindRetryDelay
+	}
 	if !isTry(t.steps[i]) {
 		return i
 	}
 	return slices.IndexFunc(t.steps, func(s step) bool { return isTry(s) && s.name == t.steps[i].name })
 }
 
-// hadSeen reports whether the handler had seen the step at position i when it started d.
-func (t *Task) hadSeen(d handlerAction, i int) bool {
+// startedAfterSeeing reports whether the handler had seen the step at position i when it started d.
+func (t *Task) startedAfterSeeing(action handlerAction, i int) bool {
 	s := t.steps[i]
 	if s.fenceAtArrival != 0 {
-		return d.fence > s.fenceAtArrival
+		return action.fence > s.fenceAtArrival
 	}
-	if d.wait != nil {
-		return d.wait.since >= s.at
+	if action.wait != nil {
+		return action.wait.since >= s.at
 	}
-	return d.position > i
+	return action.position > i
 }
 
 // wasHandled reports whether the handler started a step or a child task, or answered a request,
 // after it had seen the failure at the given position.
 func (t *Task) wasHandled(failure int) bool {
 	for i, s := range t.steps {
-		first := !slices.ContainsFunc(t.steps[:i], func(o step) bool { return o.name == s.name && (o.kind == stepRun || o.kind == stepFailure) })
-		if (s.kind == stepCall || s.kind == stepAnswer || ((s.kind == stepRun || s.kind == stepFailure) && first)) && t.hadSeen(t.actionAt(i), failure) {
+		first := !slices.ContainsFunc(t.steps[:i], func(o step) bool {
+			return o.name == s.name && (o.kind == stepKindResult || o.kind == stepKindFailedTry)
+		})
+		if (s.kind == stepKindCall || s.kind == stepKindAnswer || ((s.kind == stepKindResult || s.kind == stepKindFailedTry) && first)) && t.startedAfterSeeing(t.actionAt(i), failure) {
 			return true
 		}
 	}
-	return slices.ContainsFunc(t.calls(), func(w *wait) bool { return t.hadSeen(handlerAction{wait: w, fence: w.fence}, failure) })
+	return slices.ContainsFunc(t.calls(), func(w *wait) bool { return t.startedAfterSeeing(handlerAction{wait: w, fence: w.fence}, failure) })
 }
 
-// isWanted reports whether t's parent workflow waits for t, or would after a retry. It is true for
+// isWantedByParent reports whether t's parent workflow waits for t, or would after a retry. It is true for
 // a task that is not a child.
-func (m *Machine) isWanted(t *Task) bool {
+func (m *Machine) isWantedByParent(t *Task) bool {
 	if !t.isChild {
 		return true
 	}
@@ -75,14 +79,14 @@ func (m *Machine) isWanted(t *Task) bool {
 	for i, s := range caller.steps {
 		waits = waits || (s.task == t.ID && s.error != "" && s.fence == 0 && !caller.wasHandled(i))
 	}
-	return waits && m.isWanted(caller) && (caller.ReplacedBy == 0 || m.level < 5)
+	return waits && m.isWantedByParent(caller) && (caller.ReplacedBy == 0 || m.level < 5)
 }
 
 // hasUnhandledFailure reports whether a step has only failed, and its last failure was not handled.
 func (t *Task) hasUnhandledFailure(name string) bool {
 	for i, s := range slices.Backward(t.steps) {
-		if s.name == name && (s.kind == stepRun || s.kind == stepFailure) {
-			return s.kind == stepFailure && !t.wasHandled(i)
+		if s.name == name && (s.kind == stepKindResult || s.kind == stepKindFailedTry) {
+			return s.kind == stepKindFailedTry && !t.wasHandled(i)
 		}
 	}
 	return false
@@ -101,20 +105,20 @@ func (t *Task) rewindTo(name string) {
 	first := slices.IndexFunc(t.steps, func(s step) bool { return s.name == name && !s.isPublished() })
 	var kept []step
 	for i, s := range t.steps {
-		isRequest := func(o step) bool { return o.kind == stepSignal && o.name == name && o.requestID == s.requestID }
-		if s.kind == stepAnswer && s.name == name && slices.ContainsFunc(t.steps, isRequest) {
+		isRequest := func(o step) bool { return o.kind == stepKindSignal && o.name == name && o.requestID == s.requestID }
+		if s.kind == stepKindAnswer && s.name == name && slices.ContainsFunc(t.steps, isRequest) {
 			continue
 		}
-		later := first >= 0 && s.kind != stepRestart && t.hadSeen(t.actionAt(t.firstTry(i)), first)
+		later := first >= 0 && s.kind != stepKindRestart && t.startedAfterSeeing(t.actionAt(t.firstTry(i)), first)
 		if later {
 			s.skips = 0
 		}
-		if s.isPublished() || (s.name != name && (!later || (s.kind == stepSignal && s.error == ""))) {
+		if s.isPublished() || (s.name != name && (!later || (s.kind == stepKindSignal && s.error == ""))) {
 			kept = append(kept, s)
 		}
 	}
 	t.waits = slices.DeleteFunc(slices.Clone(t.waits), func(w *wait) bool {
-		return w.name == name || (first >= 0 && t.hadSeen(handlerAction{wait: w, fence: w.fence}, first))
+		return w.name == name || (first >= 0 && t.startedAfterSeeing(handlerAction{wait: w, fence: w.fence}, first))
 	})
 	t.steps = kept
 	t.round++
@@ -130,9 +134,9 @@ func (m *Machine) retrySteps(t *Task) {
 		child := m.tasks[s.task]
 		switch {
 		case m.level < 4 && s.error != "":
-		case (s.kind == stepFailure || s.kind == stepBackoff) && t.hasUnhandledFailure(s.name):
-		case s.kind == stepSignal && s.error != "" && !t.wasHandled(i):
-		case s.kind == stepCall && s.error != "" && s.fence == 0 && child != nil && !t.wasHandled(i):
+		case (s.kind == stepKindFailedTry || s.kind == stepKindRetryDelay) && t.hasUnhandledFailure(s.name):
+		case s.kind == stepKindSignal && s.error != "" && !t.wasHandled(i):
+		case s.kind == stepKindCall && s.error != "" && s.fence == 0 && child != nil && !t.wasHandled(i):
 			if s.wait == nil {
 				s.wait = &wait{stepKey: s.stepKey, since: s.at, task: s.task}
 			}
@@ -147,7 +151,7 @@ func (m *Machine) retrySteps(t *Task) {
 	}
 	t.republishOnReplay(func(s step) bool { return s.fence != 0 || s.wait != nil })
 	for _, w := range waits {
-		t.adoptGroupLimit(w)
+		t.inheritFanOutLimit(w)
 	}
 }
 
@@ -156,7 +160,7 @@ func (m *Machine) retrySteps(t *Task) {
 func renumberSignals(steps []step) []step {
 	count := make(map[string]uint32)
 	for i, s := range steps {
-		if s.kind == stepSignal {
+		if s.kind == stepKindSignal {
 			steps[i].index = count[s.name]
 			count[s.name]++
 		}
@@ -200,14 +204,14 @@ func (m *Machine) resumeChildren(caller *Task) {
 // the handler has not received, and the published values and answers.
 func (m *Machine) restart(t *Task, i *fsmpb.Failure) {
 	c := i.GetRestart()
-	steps := []step{{stepKey: stepKey{kind: stepRestart}, result: string(c.GetPayload()), blob: c.GetPayloadBlob(), fence: t.Fence, at: m.now}}
+	steps := []step{{stepKey: stepKey{kind: stepKindRestart}, result: string(c.GetPayload()), blob: c.GetPayloadBlob(), fence: t.Fence, at: m.now}}
 	for _, s := range withoutSupersededValues(t.steps) {
 		received := slices.ContainsFunc(c.GetReceived(), func(r *fsmpb.Amount) bool { return r.GetName() == s.name && uint64(s.index) < r.GetAmount() })
-		pending := s.kind == stepSignal && s.error == "" && !received
+		pending := s.kind == stepKindSignal && s.error == "" && !received
 		s.wait = nil
 		if s.isPublished() || pending {
 			steps = append(steps, s)
-		} else if s.requestID != "" && s.kind == stepSignal {
+		} else if s.requestID != "" && s.kind == stepKindSignal {
 			t.received = append(slices.Clip(t.received), [2]string{s.name, s.requestID})
 		}
 	}

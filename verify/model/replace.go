@@ -15,16 +15,16 @@ func isReplacing(s *fsmpb.TaskSpec) bool {
 	return s.GetReplace() && s.GetBroadcast() == nil && len(s.GetAfter()) == 0 && len(s.GetAfterItems()) == 0
 }
 
-// isUntouched reports whether a task is unfinished, has never been assigned to a worker, and is not
+// isUnstartedPlainTask reports whether a task is unfinished, has never been assigned to a worker, and is not
 // part of a batch or broadcast.
-func (t *Task) isUntouched() bool {
+func (t *Task) isUnstartedPlainTask() bool {
 	return !t.Terminal() && !t.started && t.Attempts == 0 && len(t.pastAttempts) == 0 && t.broadcast == nil && t.Of == 0 && t.Batch == 0
 }
 
 // canBeReplaced reports whether a debounced submit can supersede a task, either in place or with a
 // new task.
 func (m *Machine) canBeReplaced(t *Task) bool {
-	return t.isUntouched() || (m.level >= 4 && t.broadcast == nil && t.Batch == 0)
+	return t.isUnstartedPlainTask() || (m.level >= 4 && t.broadcast == nil && t.Batch == 0)
 }
 
 // isInProgress reports whether an older version of a key is allowed to finish, because a worker
@@ -84,7 +84,7 @@ func (m *Machine) debounce(s *fsmpb.TaskSpec) (outcome string, id uint64) {
 		return t.Unique == s.GetUniqueKey() && t != holder && t.State != Succeeded && m.canBeReplaced(t) &&
 			(m.caller == nil || m.caller.Number == t.Maker || m.caller.hasRole("operate", t.Queue))
 	}, byID)
-	inPlace := holder != nil && holder.isUntouched() && !slices.ContainsFunc(older, func(t *Task) bool { return t.isInProgress() && !holder.pendingParents[t.ID] })
+	inPlace := holder != nil && holder.isUnstartedPlainTask() && !slices.ContainsFunc(older, func(t *Task) bool { return t.isInProgress() && !holder.pendingParents[t.ID] })
 	outcome, id = "ACCEPTED", m.lastTask+1
 	if inPlace {
 		outcome, id = "REPLACED", holder.ID
@@ -137,7 +137,7 @@ func (m *Machine) replace(t *Task, s *fsmpb.TaskSpec) {
 	n.FireTime = t.FireTime
 	n.Follows = t.Follows
 	n.FollowsBatch = t.FollowsBatch
-	n.afterRun = t.afterRun
+	n.runsIfParentFails = t.runsIfParentFails
 	n.parents = t.parents
 	n.pendingParents = t.pendingParents
 	n.hasDependents = t.hasDependents

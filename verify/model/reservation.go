@@ -17,7 +17,7 @@ func (m *Machine) startFilterWithReservation(s *session) func(*Task) bool {
 	free := m.freeResources(s)
 	if len(s.resources) == 0 {
 		s.clearReservation()
-		return func(t *Task) bool { return t.Crashes < soloAfter && len(t.needs) == 0 }
+		return func(t *Task) bool { return t.Crashes < crashesBeforeSolo && len(t.needs) == 0 }
 	}
 	large, keyAllows := m.currentReservation(s)
 	s.clearReservation()
@@ -27,20 +27,22 @@ func (m *Machine) startFilterWithReservation(s *session) func(*Task) bool {
 		large, keyAllows = m.chooseReservation(s, small), true
 	}
 	if large == nil {
-		return func(t *Task) bool { return t.Crashes < soloAfter && free.covers(t.needs) }
+		return func(t *Task) bool { return t.Crashes < crashesBeforeSolo && free.covers(t.needs) }
 	}
 	s.reserved, s.reservedTask = true, large.ID
 	urgent := slices.DeleteFunc(small, func(t *Task) bool { return !m.outranks(s, t, large) })
 	if len(urgent) == 0 && keyAllows && free.covers(large.needs) && m.canStart(s, large, m.countRunning()) {
 		return func(t *Task) bool { return t == large }
 	}
-	return func(t *Task) bool { return (t.Crashes < soloAfter && len(t.needs) == 0) || slices.Contains(urgent, t) }
+	return func(t *Task) bool {
+		return (t.Crashes < crashesBeforeSolo && len(t.needs) == 0) || slices.Contains(urgent, t)
+	}
 }
 
 // comparesByPriority reports whether priority and age decide between two tasks, rather than the
 // weights of their queues.
 func (s *session) comparesByPriority(a, b *Task) bool {
-	return a.Queue == b.Queue || s.shares.pass == nil
+	return a.Queue == b.Queue || s.shares.virtualTimes == nil
 }
 
 func (m *Machine) outranks(s *session, a, b *Task) bool {
@@ -51,7 +53,7 @@ func (m *Machine) outranks(s *session, a, b *Task) bool {
 // that must run alone.
 func (m *Machine) nextTaskPerQueue(s *session, match func(*Task) bool, canStart func(*Task, runningCounts) bool) (all []*Task) {
 	for _, q := range s.queues {
-		if t := m.nextTaskWith(s, func(t *Task) bool { return t.Queue == q.GetQueue() && t.Crashes < soloAfter && match(t) }, canStart); t != nil {
+		if t := m.nextTaskWith(s, func(t *Task) bool { return t.Queue == q.GetQueue() && t.Crashes < crashesBeforeSolo && match(t) }, canStart); t != nil {
 			all = append(all, t)
 		}
 	}
@@ -76,11 +78,11 @@ func (m *Machine) keyAllowsStart(t *Task, running runningCounts) bool {
 // in use in this session.
 func (m *Machine) currentReservation(s *session) (t *Task, keyAllows bool) {
 	t = m.tasks[s.reservedTask]
-	if t == nil || t.State != Ready || t.Crashes >= soloAfter || len(t.needs) == 0 || !m.couldRun(s, t) {
+	if t == nil || t.State != Ready || t.Crashes >= crashesBeforeSolo || len(t.needs) == 0 || !m.couldRun(s, t) {
 		return nil, false
 	}
 	alike := func(o *Task) bool {
-		return o.Queue == t.Queue && o.Crashes < soloAfter && maps.Equal(o.needs, t.needs) && maps.Equal(labelSet(o.Require), labelSet(t.Require)) &&
+		return o.Queue == t.Queue && o.Crashes < crashesBeforeSolo && maps.Equal(o.needs, t.needs) && maps.Equal(labelSet(o.Require), labelSet(t.Require)) &&
 			slices.Equal(o.avoidedSessions, t.avoidedSessions) && (len(t.avoidedSessions) == 0 || (o.Kind == t.Kind && o.Program == t.Program))
 	}
 	if first := m.nextTaskWith(s, alike, func(o *Task, running runningCounts) bool {
@@ -110,7 +112,7 @@ func (m *Machine) chooseReservation(s *session, small []*Task) (best *Task) {
 	canStartSoon := func(t *Task, running runningCounts) bool {
 		q := m.queues[t.Queue]
 		next, _ := m.nextRateTime(q.settings.GetRate(), q.rateTime)
-		if m.heldForGrowth[q.name] != nil || m.waitsForCapacity(t) {
+		if m.stoppedForOverfilling[q.name] != nil || m.waitsForCapacity(t) {
 			return false
 		}
 		return m.couldRun(s, t) && running.hasCapacity(m, q, "") && m.keyAllowsStart(t, running) && next <= m.now+maxOvertakeTime
@@ -192,7 +194,7 @@ func (m *Machine) isLastStartReserved(s *session, q *queue, running runningCount
 // is reserved, unless it has a higher priority or must run alone (S31).
 func (m *Machine) checkReserved(s *session, t *Task) {
 	large := m.tasks[s.reservedTask]
-	if large != nil && t != large && len(t.needs) > 0 && t.Crashes < soloAfter && m.agedPriority(t) <= m.agedPriority(large) {
+	if large != nil && t != large && len(t.needs) > 0 && t.Crashes < crashesBeforeSolo && m.agedPriority(t) <= m.agedPriority(large) {
 		violatef("S31", "session %d is reserved for task %d, and starts task %d", s.id, large.ID, t.ID)
 	}
 }

@@ -107,12 +107,12 @@ func (m *Machine) startFilter(s *session) func(*Task) bool {
 		return m.startFilterWithReservation(s)
 	}
 	free := m.freeResources(s)
-	small := m.nextTask(s, func(t *Task) bool { return t.Crashes < soloAfter && len(t.needs) > 0 && free.covers(t.needs) })
-	large := m.nextTask(s, func(t *Task) bool { return t.Crashes < soloAfter && !free.covers(t.needs) })
+	small := m.nextTask(s, func(t *Task) bool { return t.Crashes < crashesBeforeSolo && len(t.needs) > 0 && free.covers(t.needs) })
+	large := m.nextTask(s, func(t *Task) bool { return t.Crashes < crashesBeforeSolo && !free.covers(t.needs) })
 	waited := large != nil && m.now-large.Eligible >= maxOvertakeTime && (small == nil || m.startsBefore(s, large, small))
 	s.reserved = waited && (s.reserved || (small != nil && !m.hasReservedSession(large.Queue)))
 	return func(t *Task) bool {
-		return t.Crashes < soloAfter && (len(t.needs) == 0 || (!s.reserved && free.covers(t.needs)))
+		return t.Crashes < crashesBeforeSolo && (len(t.needs) == 0 || (!s.reserved && free.covers(t.needs)))
 	}
 }
 

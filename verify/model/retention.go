@@ -17,9 +17,9 @@ const maxTrimsPerFinish = 4
 const (
 	otherRecord = iota
 	deadRecord
-	dependentRecord // cancelled because of a parent; retained like a dead task
-	retryRecord     // any other record that a retry would need; retained like a dead task
-	usedRecord      // needed by unfinished work, so retention never removes it
+	cancelledDependentRecord // cancelled because of a parent; retained like a dead task
+	keptForRetryRecord       // any other record that a retry would need; retained like a dead task
+	inUseRecord              // needed by unfinished work, so retention never removes it
 )
 
 // recordKind returns the kind of a record. A target has the kind of its broadcast.
@@ -30,13 +30,13 @@ func (m *Machine) recordKind(t *Task) int {
 	switch needLevel := max(m.recordNeeds[t.ID], m.batchNeeds[t.Batch]); {
 	case m.level < 3 || !t.Terminal():
 	case needLevel == neededNow, m.blocksKey(t):
-		return usedRecord
+		return inUseRecord
 	case t.State == Dead:
 		return deadRecord
 	case t.State == Cancelled && t.Reason == "parent" && t.Error != "" && t.Attempts == 0 && len(t.parents) > 0:
-		return dependentRecord
+		return cancelledDependentRecord
 	case needLevel == neededForRetry:
-		return retryRecord
+		return keptForRetryRecord
 	}
 	return otherRecord
 }
@@ -44,7 +44,7 @@ func (m *Machine) recordKind(t *Task) int {
 // retainedUntil returns the time at which a finished task's record expires.
 func (m *Machine) retainedUntil(t *Task) int64 {
 	kind := m.recordKind(t)
-	if (kind == retryRecord && t.State == Succeeded) || (t.isChild && m.recordNeeds[t.ID] == neededForRetry) { // as long as it is needed
+	if (kind == keptForRetryRecord && t.State == Succeeded) || (t.isChild && m.recordNeeds[t.ID] == neededForRetry) { // as long as it is needed
 		return t.Finished + 36500*24*hour
 	}
 	settings := m.queues[t.Queue].settings
@@ -52,14 +52,14 @@ func (m *Machine) retainedUntil(t *Task) int64 {
 	if m.level >= 7 && t.usesQueueRetention { // the queue's current period applies if it is longer
 		asOther = max(asOther, pickOption(nil, settings.Retain, 24*hour))
 	}
-	if kind == otherRecord || (kind != retryRecord && !t.usesQueueRetention) {
+	if kind == otherRecord || (kind != keptForRetryRecord && !t.usesQueueRetention) {
 		return t.Finished + asOther
 	}
 	asDead := pickOption(settings.RetainDead, settings.Retain, 14*24*hour)
 	if m.level >= 4 && settings.RetainDead == nil {
 		asDead = max(asDead, 14*24*hour)
 	}
-	if kind == retryRecord {
+	if kind == keptForRetryRecord {
 		return t.Finished + max(asDead, asOther)
 	}
 	return t.Finished + asDead
@@ -82,14 +82,14 @@ func (m *Machine) maxQueueRecords(q *queue, kind int) int {
 
 // trimQueue removes records above the queue's limits, at most maxTrims of each kind.
 func (m *Machine) trimQueue(q *queue, maxTrims int) {
-	for kind := range usedRecord {
-		m.trimKind(q, kind, maxTrims)
+	for kind := range inUseRecord {
+		m.trimRecordsOfKind(q, kind, maxTrims)
 	}
 }
 
-// trimKind removes records of one kind above the queue's limit, earliest expiry first. For a
+// trimRecordsOfKind removes records of one kind above the queue's limit, earliest expiry first. For a
 // broadcast, it removes the targets, newest first, and then the broadcast itself.
-func (m *Machine) trimKind(q *queue, kind int, maxTrims int) {
+func (m *Machine) trimRecordsOfKind(q *queue, kind int, maxTrims int) {
 	for ; maxTrims > 0 && len(m.tasks) > m.maxQueueRecords(q, kind); maxTrims-- {
 		next, over := m.nextRecord(q, kind)
 		if !over || !m.evict(next, maxTrims) {
@@ -124,7 +124,7 @@ func (m *Machine) nextQueueToTrim() (first *queue) {
 	m.computeRecordNeeds()
 	kept, due := make(map[list]int), make(map[list]int64)
 	for _, t := range m.all {
-		if !t.Terminal() || m.recordKind(t) == usedRecord {
+		if !t.Terminal() || m.recordKind(t) == inUseRecord {
 			continue
 		}
 		l := list{m.queues[t.Queue], m.recordKind(t)}
@@ -148,7 +148,7 @@ func (m *Machine) nextQueueToTrim() (first *queue) {
 // trimDue removes excess and expired records, queue by queue.
 func (m *Machine) trimDue() {
 	for q := m.nextQueueToTrim(); q != nil; q = m.nextQueueToTrim() {
-		for kind := range usedRecord {
+		for kind := range inUseRecord {
 			for next, over := m.nextRecord(q, kind); over || (next != nil && m.retainedUntil(next) <= m.now); next, over = m.nextRecord(q, kind) {
 				if !m.evict(next, maxTrimsPerFinish+1) {
 					return
@@ -191,7 +191,7 @@ func (m *Machine) maxClusterRecords() int {
 // removed before the next dead letter.
 func (m *Machine) trimCluster(maxTrims int, rescan bool) {
 	limit := m.maxClusterRecords()
-	for kind := 0; kind < usedRecord; kind++ {
+	for kind := 0; kind < inUseRecord; kind++ {
 		for ; m.level >= 2 && len(m.tasks) > limit && maxTrims > 0; maxTrims-- {
 			m.computeRecordNeeds()
 			records, kept := 0, make(map[string]int)

@@ -19,7 +19,7 @@ type taskType struct{ kind, program string }
 // capabilities describes which tasks a session can run.
 type capabilities struct {
 	kinds, programs []string
-	rejected        []taskType
+	unrunnableTypes []taskType
 	blobs           bool
 	steps           bool // the worker supports steps; any other worker would repeat the recorded steps
 }
@@ -34,7 +34,7 @@ func (c *capabilities) canRun(t *Task) bool {
 	if t.Program != "" && len(c.programs) > 0 && !slices.Contains(c.programs, t.Program) {
 		return false
 	}
-	return !slices.Contains(c.rejected, taskType{t.Kind, t.Program})
+	return !slices.Contains(c.unrunnableTypes, taskType{t.Kind, t.Program})
 }
 
 // The reasons for which a worker releases a task.
@@ -58,7 +58,7 @@ func (m *Machine) releaseTask(t *Task, h *fsmpb.Handback) {
 			t.Program = h.GetProgram() // the submit did not specify the program
 		}
 		s := m.sessions[t.Session]
-		s.caps.rejected = append(s.caps.rejected, taskType{t.Kind, t.Program})
+		s.caps.unrunnableTypes = append(s.caps.unrunnableTypes, taskType{t.Kind, t.Program})
 	case releaseUnhealthy:
 		cause = "unwell"
 		if m.countUnhealthyReleases(t) >= maxUnhealthyReleases {
@@ -98,9 +98,9 @@ func (m *Machine) countStuckSlots(s *session) (n int) {
 	return n
 }
 
-// hasAlternative reports whether a session that the task does not avoid could run it (S47). That
+// canRunElsewhere reports whether a session that the task does not avoid could run it (S47). That
 // must still hold after the task gains steps, or blobs that the avoided session could read.
-func (m *Machine) hasAlternative(t *Task, avoided *session) bool {
+func (m *Machine) canRunElsewhere(t *Task, avoided *session) bool {
 	for id, s := range m.sessions {
 		caps := s.caps
 		caps.blobs = true // blob support is compared with the avoided session below
@@ -113,5 +113,5 @@ func (m *Machine) hasAlternative(t *Task, avoided *session) bool {
 }
 
 func (m *Machine) avoidsSession(t *Task, s *session) bool {
-	return slices.ContainsFunc(t.avoidedSessions, func(id uint64) bool { return m.sessions[id] == s }) && m.hasAlternative(t, s)
+	return slices.ContainsFunc(t.avoidedSessions, func(id uint64) bool { return m.sessions[id] == s }) && m.canRunElsewhere(t, s)
 }

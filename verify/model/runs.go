@@ -91,9 +91,9 @@ func (m *Machine) notifySchedules() {
 	}
 }
 
-// checkHeldRuns checks that a schedule's task is held back only while another of its tasks is
+// checkHeldBackScheduleTasks checks that a schedule's task is held back only while another of its tasks is
 // unfinished and not held (S30).
-func (m *Machine) checkHeldRuns() {
+func (m *Machine) checkHeldBackScheduleTasks() {
 	waits, hasTurn := make(map[string]uint64), make(map[string]bool)
 	for _, t := range m.live {
 		switch {
@@ -116,7 +116,7 @@ func (m *Machine) checkHeldRuns() {
 // of tasks with a key.
 func (m *Machine) checkOverlap(t *Task) {
 	covered := func(t *Task) bool {
-		return t.ID > m.schedules[t.Schedule].exclusiveAfter && (t.Generation == 1 || t.Key == "")
+		return t.ID > m.schedules[t.Schedule].noOverlapAfterID && (t.Generation == 1 || t.Key == "")
 	}
 	if !m.forbidsOverlap(t.Schedule) || !covered(t) {
 		return

@@ -36,8 +36,8 @@ type Schedule struct {
 	spec *fsmpb.SetSchedule
 	rule *Rule
 
-	exclusiveAfter uint64 // the highest task id that the overlap guarantee does not cover
-	replacedUpTo   uint64 // the schedule's unfinished tasks up to this id still have to be cancelled; 0: none
+	noOverlapAfterID  uint64 // the highest task id that the overlap guarantee does not cover
+	cancelTasksUpToID uint64 // the schedule's unfinished tasks up to this id still have to be cancelled; 0: none
 }
 
 // Violation is the error for a log entry that violates an invariant, regardless of how the state
@@ -87,7 +87,7 @@ func (m *Machine) setSchedule(c *fsmpb.SetSchedule) Result {
 		panic(unmodelled(err.Error()))
 	}
 	if s.spec.GetOverlap() == overlapAllow {
-		s.exclusiveAfter = m.lastTask
+		s.noOverlapAfterID = m.lastTask
 	}
 	// From level 7 on, a run that is due is dropped only if the fire times change.
 	continues := m.level >= 7 && s.spec != nil &&
@@ -177,7 +177,7 @@ func (m *Machine) fireOne(s *Schedule, i *fsmpb.FireItem) (outcome string, id ui
 		return "FIRE_REFUSED", 0
 	}
 	late := at != 0 && at < m.now-misfireThreshold
-	if (skip && !late) || (late && !skip && !s.catchesUp(next, m.now)) {
+	if (skip && !late) || (late && !skip && !s.allowsLateFire(next, m.now)) {
 		return "FIRE_REFUSED", 0
 	}
 	m.checkFireDecision(s, i)
@@ -211,8 +211,8 @@ func (m *Machine) fireOne(s *Schedule, i *fsmpb.FireItem) (outcome string, id ui
 	return outcome, id
 }
 
-// catchesUp reports whether the misfire policy allows a missed fire time to create a task.
-func (s *Schedule) catchesUp(next, now int64) bool {
+// allowsLateFire reports whether the misfire policy allows a missed fire time to create a task.
+func (s *Schedule) allowsLateFire(next, now int64) bool {
 	switch s.spec.GetMisfire() {
 	case misfireSkip:
 		return false
@@ -285,7 +285,7 @@ func (m *Machine) submitRuns(s *Schedule, times []int64, manual, enqueue bool) (
 		}
 		return "SCHEDULE_BUSY", []uint64{open[0].ID}
 	}
-	outcome = m.checkRuns(s, len(times), manual)
+	outcome = m.checkScheduleSubmit(s, len(times), manual)
 	if outcome != "" {
 		if !manual {
 			s.Refused++
@@ -293,7 +293,7 @@ func (m *Machine) submitRuns(s *Schedule, times []int64, manual, enqueue bool) (
 		return outcome, []uint64{0}
 	}
 	if s.spec.GetOverlap() == overlapCancelOld && !enqueue {
-		s.replacedUpTo = m.lastTask
+		s.cancelTasksUpToID = m.lastTask
 		m.cancelReplaced(s)
 	}
 	for _, at := range times {
@@ -317,7 +317,7 @@ func (m *Machine) submitRuns(s *Schedule, times []int64, manual, enqueue bool) (
 			t.State = Scheduled
 		}
 		if m.level < 4 {
-			s.exclusiveAfter = t.ID
+			s.noOverlapAfterID = t.ID
 		}
 		s.LastTask, ids = t.ID, append(ids, t.ID)
 		s.Fired++
@@ -329,11 +329,11 @@ func (m *Machine) submitRuns(s *Schedule, times []int64, manual, enqueue bool) (
 // cancelReplaced cancels the tasks that a newer task of the schedule replaces, until the entry's
 // budget is used up.
 func (m *Machine) cancelReplaced(s *Schedule) {
-	if s.replacedUpTo == 0 {
+	if s.cancelTasksUpToID == 0 {
 		return
 	}
 	for _, t := range m.unfinishedRuns(s.spec.GetSchedule()) {
-		if t.ID > s.replacedUpTo || t.isCancelling() {
+		if t.ID > s.cancelTasksUpToID || t.isCancelling() {
 			continue
 		}
 		if !m.mayContinueIf(t.ID, Change.stopped) {
@@ -341,7 +341,7 @@ func (m *Machine) cancelReplaced(s *Schedule) {
 		}
 		m.cancelOne(t.ID, "overlapped")
 	}
-	s.replacedUpTo = 0
+	s.cancelTasksUpToID = 0
 }
 
 // lacksPermission reports whether a schedule's token is no longer permitted to submit its task.
@@ -356,8 +356,8 @@ func (m *Machine) lacksPermission(s *Schedule) bool {
 	return false
 }
 
-// checkRuns returns the outcome that prevents a schedule from submitting n tasks, or "".
-func (m *Machine) checkRuns(s *Schedule, n int, manual bool) string {
+// checkScheduleSubmit returns the outcome that prevents a schedule from submitting n tasks, or "".
+func (m *Machine) checkScheduleSubmit(s *Schedule, n int, manual bool) string {
 	task := s.spec.GetTask()
 	if !manual && m.lacksPermission(s) {
 		return "TOKEN_CHANGED"

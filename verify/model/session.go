@@ -191,7 +191,7 @@ func (m *Machine) updateSession(c *fsmpb.UpdateSession) Result {
 	}
 	r := Result{Outcome: "ACCEPTED", Session: s.id}
 	if c.GetPollSeq() > 0 {
-		m.cancelEncountered()
+		m.applyPendingCancelsEarly()
 		r.Got = m.poll(s, c)
 	}
 	return r
@@ -258,7 +258,7 @@ func (m *Machine) closeSession(id uint64, cause string) Result {
 				t.Solo++
 			}
 		}
-		if t.Solo >= poisonCrashes || (t.Of != 0 && t.Crashes >= soloAfter+poisonCrashes) {
+		if t.Solo >= poisonCrashes || (t.Of != 0 && t.Crashes >= crashesBeforeSolo+poisonCrashes) {
 			m.finish(t, Dead, "poison")
 			continue
 		}

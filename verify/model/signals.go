@@ -18,7 +18,7 @@ func (m *Machine) signal(c *fsmpb.Signal) Result {
 	if earlierAsk != nil {
 		id = earlierAsk.task
 	}
-	t := m.materialize(id)
+	t := m.ensureTaskRecord(id)
 	if t == nil && earlierAsk != nil {
 		if m.caller.number() != earlierAsk.creator && !m.caller.hasRole("read", earlierAsk.queue) {
 			return Result{Outcome: "NOT_PERMITTED"}
@@ -29,7 +29,7 @@ func (m *Machine) signal(c *fsmpb.Signal) Result {
 		return Result{Outcome: m.missingTaskOutcome(id)}
 	}
 	var r Result
-	s := step{stepKey: stepKey{kind: stepSignal, name: c.GetName()}, result: string(c.GetPayload()), requestID: c.GetRequestId()}
+	s := step{stepKey: stepKey{kind: stepKindSignal, name: c.GetName()}, result: string(c.GetPayload()), requestID: c.GetRequestId()}
 	if m.level >= 4 {
 		if !m.maySend(t, c) {
 			return Result{Outcome: "NOT_PERMITTED"}
@@ -84,7 +84,7 @@ func (w *wait) hasTimedOut(now int64) bool { return w.until != 0 && w.until <= n
 
 // awaitsSignal reports whether a task is waiting for the next signal with the given name.
 func (m *Machine) awaitsSignal(t *Task, name string) bool {
-	for l := (stepKey{kind: stepSignal, name: name}); ; l.index++ {
+	for l := (stepKey{kind: stepKindSignal, name: name}); ; l.index++ {
 		if w := t.findWait(l); t.findStep(l) == nil && (w == nil || !w.hasTimedOut(m.now)) {
 			return w != nil
 		}
@@ -109,7 +109,7 @@ func (m *Machine) signalRecipient(c *fsmpb.Signal) *Task {
 		}
 	}
 	for _, t := range versions {
-		if !t.isCancelling() && slices.ContainsFunc(t.waits, func(w *wait) bool { return w.kind == stepSignal && w.name == c.GetName() && !w.hasTimedOut(m.now) }) {
+		if !t.isCancelling() && slices.ContainsFunc(t.waits, func(w *wait) bool { return w.kind == stepKindSignal && w.name == c.GetName() && !w.hasTimedOut(m.now) }) {
 			return t
 		}
 	}
@@ -148,7 +148,7 @@ func (m *Machine) signalOrStart(c *fsmpb.Signal, s *fsmpb.TaskSpec) Result {
 func (t *Task) markUnreadSignals(read []*fsmpb.ReceivedSignals) (succeeds bool) {
 	steps := slices.Clone(t.steps)
 	for i, s := range steps {
-		if s.kind != stepSignal || s.error != "" {
+		if s.kind != stepKindSignal || s.error != "" {
 			continue
 		}
 		steps[i].unread = s.fenceAtArrival >= t.Fence
@@ -169,8 +169,8 @@ func (t *Task) markUnreadSignals(read []*fsmpb.ReceivedSignals) (succeeds bool) 
 // sendCancelSignal sends a started child its cancel signal, once per generation, if its parent has
 // requested that and is permitted to. It reports false if the child must be cancelled instead.
 func (m *Machine) sendCancelSignal(t *Task) bool {
-	started := t.Attempts > 0 || len(t.waits) > 0 || slices.ContainsFunc(t.steps, func(s step) bool { return s.kind != stepSignal })
-	s, from := step{stepKey: stepKey{kind: stepSignal, name: t.cancelSignal}, requestID: fmt.Sprint("cancellation ", t.Generation)}, m.tokenByNumber(t.Maker)
+	started := t.Attempts > 0 || len(t.waits) > 0 || slices.ContainsFunc(t.steps, func(s step) bool { return s.kind != stepKindSignal })
+	s, from := step{stepKey: stepKey{kind: stepKindSignal, name: t.cancelSignal}, requestID: fmt.Sprint("cancellation ", t.Generation)}, m.tokenByNumber(t.Maker)
 	if t.cancelSignal == "" || !started {
 		return false
 	}

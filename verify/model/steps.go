@@ -13,15 +13,15 @@ import (
 
 // The kinds of steps, as the log numbers them.
 const (
-	stepRun     = 1
-	stepSleep   = 2
-	stepSignal  = 3
-	stepCall    = 4
-	stepFailure = 5
-	stepBackoff = 6
-	stepRestart = 8
-	stepValue   = 9
-	stepAnswer  = 10
+	stepKindResult     = 1
+	stepKindSleep      = 2
+	stepKindSignal     = 3
+	stepKindCall       = 4
+	stepKindFailedTry  = 5
+	stepKindRetryDelay = 6
+	stepKindRestart    = 8
+	stepKindValue      = 9
+	stepKindAnswer     = 10
 )
 
 // stepKey identifies a step within its task.
@@ -183,15 +183,15 @@ func (m *Machine) recordStep(t *Task, i *fsmpb.StepDone) string {
 	if i.GetPublish() > 0 {
 		return m.publish(t, i)
 	}
-	s := step{stepKey: stepKey{kind: stepRun, name: i.GetName()}, result: string(i.GetResult()), blob: i.GetResultBlob(), fence: i.GetFence(), at: m.now}
+	s := step{stepKey: stepKey{kind: stepKindResult, name: i.GetName()}, result: string(i.GetResult()), blob: i.GetResultBlob(), fence: i.GetFence(), at: m.now}
 	if i.GetError() != "" {
-		s.kind = stepFailure
+		s.kind = stepKindFailedTry
 		s.index = i.GetIndex()
 		s.error = i.GetError()
 	}
 	outcome := m.admitStep(t, s)
 	if outcome == "ACCEPTED" {
-		failures := slices.DeleteFunc(slices.Clone(t.steps), func(o step) bool { return o.kind != stepFailure || o.fence != s.fence })
+		failures := slices.DeleteFunc(slices.Clone(t.steps), func(o step) bool { return o.kind != stepKindFailedTry || o.fence != s.fence })
 		if n := min(int(i.GetConcurrentFailures()), len(failures)); n > 0 { // the step started before the handler saw these failures
 			s.wait = &wait{stepKey: s.stepKey, fence: s.fence, since: failures[len(failures)-n].at - 1}
 		}
@@ -226,7 +226,7 @@ func (m *Machine) finishSteps(t *Task) {
 	t.suspended = false
 	t.wakeAt = 0
 	t.heldBack = false
-	t.handler = keptHandler{}
+	t.handler = suspendedHandler{}
 	if t.State == Succeeded || m.level < 4 { // no retry will resume the calls
 		t.waits = nil
 	}

@@ -148,7 +148,7 @@ func (m *Machine) submit(c *fsmpb.Submit) Result {
 		return m.submitBatch(c, r)
 	}
 	if slices.ContainsFunc(c.GetTasks(), isReplacing) {
-		m.cancelEncountered()
+		m.applyPendingCancelsEarly()
 	}
 	submitOrder := checkDependencies(c.GetTasks(), &r)
 	digests := make(map[string]uint64)
@@ -205,7 +205,7 @@ func (m *Machine) submit(c *fsmpb.Submit) Result {
 			r.Outcomes[i], r.IDs[i] = m.debounce(s)
 			continue
 		}
-		if t := m.uniqueKeyHolder(s.GetUniqueKey()); t != nil && isReplacing(s) && t.isUntouched() {
+		if t := m.uniqueKeyHolder(s.GetUniqueKey()); t != nil && isReplacing(s) && t.isUnstartedPlainTask() {
 			m.replace(t, s)
 			r.Outcomes[i], r.IDs[i] = "REPLACED", t.ID
 			continue
@@ -261,7 +261,7 @@ func (m *Machine) addTask(s *fsmpb.TaskSpec) *Task {
 
 func (m *Machine) addTaskWithID(id uint64, s *fsmpb.TaskSpec, at int64) *Task {
 	t := m.buildTask(id, s, at)
-	m.put(t)
+	m.putTask(t)
 	m.markQueueUsed(t.Queue)
 	m.touch(t)
 	if _, known := m.storageLimits[t.Queue]; known && m.inShortage {
@@ -333,7 +333,7 @@ func (m *Machine) submitFollowUps(specs []*fsmpb.TaskSpec, task, batch, creator 
 		t.Maker = creator
 		t.readsInputs = m.level >= 4
 		if b := m.batches[batch]; b != nil && t.readsInputs {
-			t.batchInputs = [2]uint64{b.First, b.First + b.Total}
+			t.followedBatchIDRange = [2]uint64{b.First, b.First + b.Total}
 		}
 		m.activate(t)
 	}

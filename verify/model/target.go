@@ -21,7 +21,7 @@ func (m *Machine) addTarget(t *Task, worker string) {
 		Queue: t.Queue, Kind: t.Kind, ContentType: t.ContentType, Payload: t.Payload, Program: t.Program, Maker: t.Maker, Priority: t.Priority, Timeout: t.Timeout, MaxAttempts: t.MaxAttempts,
 		BackoffBase: t.BackoffBase, BackoffMax: t.BackoffMax, Retain: t.Retain, Submitted: m.now, Eligible: m.now,
 	}
-	m.put(target)
+	m.putTask(target)
 	m.touch(target)
 }
 

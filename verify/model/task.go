@@ -82,10 +82,10 @@ type Task struct {
 	broadcast         *broadcast      // nil unless the task is a broadcast
 	spec              *fsmpb.TaskSpec // set while a batch's task has no record yet; see Machine.createRecords
 
-	afterRun       bool // the task runs even if a parent does not succeed
-	parents        []uint64
-	pendingParents map[uint64]bool // the unfinished parents
-	hasDependents  bool            // another task depends, or depended, on this one
+	runsIfParentFails bool // the task runs even if a parent does not succeed
+	parents           []uint64
+	pendingParents    map[uint64]bool // the unfinished parents
+	hasDependents     bool            // another task depends, or depended, on this one
 
 	steps     []step
 	waits     []*wait // the open waits
@@ -100,7 +100,7 @@ type Task struct {
 	submittingFollowUps bool  // the task has finished, and its follow-ups are about to be submitted
 	timeLimit           int64 // the maximum duration of a generation
 
-	batchInputs [2]uint64 // the half-open range of ids of the batch that the task follows
+	followedBatchIDRange [2]uint64 // the half-open range of ids of the batch that the task follows
 
 	pastAttempts []pastAttempt
 	started      bool // the task has started in this generation, so expires_in no longer applies
@@ -113,7 +113,7 @@ type Task struct {
 	deferral        *deferral
 	depth           int
 	fanOut          string
-	handler         keptHandler
+	handler         suspendedHandler
 	avoidedSessions []uint64 // sessions in which the task failed, and which may have caused that
 	cancelSignal    string   // the signal that the task gets instead of being cancelled by its parent
 	fanOutLimit     int      // the concurrency limit of the task's fan-out
@@ -157,7 +157,7 @@ func (t *Task) isWaiting() bool { return t.State == Scheduled || t.State == Read
 func (t *Task) isWorkflow() bool { return t.hasSteps() || len(t.waits) > 0 }
 
 func (t *Task) hasSteps() bool {
-	return slices.ContainsFunc(t.steps, func(s step) bool { return s.kind != stepSignal })
+	return slices.ContainsFunc(t.steps, func(s step) bool { return s.kind != stepKindSignal })
 }
 
 func byFence(a, b *Task) int { return cmp.Compare(a.Fence, b.Fence) }
@@ -218,7 +218,7 @@ func (m *Machine) finish(t *Task, state, reason string) {
 	m.trimQueue(m.queues[t.Queue], maxTrimsPerFinish)
 	m.trimCluster(maxTrimsPerFinish, false)
 	m.submitFollowUps(followUps, t.ID, 0, t.Maker)
-	m.recordGrowth(t, followUps)
+	m.limitFollowUpGrowth(t, followUps)
 	t.submittingFollowUps = before
 	m.finishBatchIfDone(m.batches[t.Batch])
 }
@@ -230,7 +230,7 @@ func (m *Machine) dropRecord(t *Task) {
 	m.touch(t)
 	m.remove(t.ID)
 	if t.deferral != nil {
-		m.scheduleReview(t.ID, t.Follows)
+		m.scheduleReconcile(t.ID, t.Follows)
 	}
 	if b := m.batches[t.Batch]; b != nil {
 		b.removedCounts[t.State]++

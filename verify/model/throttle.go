@@ -11,16 +11,16 @@ import (
 
 // startThrottle is the state of a queue whose starts are throttled.
 type startThrottle struct {
-	fullQueue   string // the queue that lacks capacity, which may be another queue
-	grown       bool   // fullQueue has used up its headroom during a shortage of disk space
-	awaitedTask uint64 // no new task starts while this task is unfinished; 0: one may start
-	until       int64  // when the wait for awaitedTask times out
+	fullQueue        string // the queue that lacks capacity, which may be another queue
+	overStorageLimit bool   // fullQueue has used up its headroom during a shortage of disk space
+	awaitedTask      uint64 // no new task starts while this task is unfinished; 0: one may start
+	until            int64  // when the wait for awaitedTask times out
 }
 
 // isNewWork reports whether a task is not part of a workflow that has already started.
 func (m *Machine) isNewWork(t *Task) bool {
 	for _, s := range t.steps {
-		if s.kind != stepSignal {
+		if s.kind != stepKindSignal {
 			return false
 		}
 	}
@@ -41,7 +41,7 @@ func (m *Machine) isThrottled(t *Task) bool {
 
 func (m *Machine) isStoppedForDisk(queue string) bool {
 	p := m.throttles[queue]
-	return p != nil && m.diskExhausted && p.grown && p.fullQueue == queue
+	return p != nil && m.diskExhausted && p.overStorageLimit && p.fullQueue == queue
 }
 
 // storedBytes returns the weight of a queue's unfinished tasks plus the size of its finished tasks'
@@ -59,14 +59,14 @@ func (m *Machine) storedBytes(queue string) (n int) {
 	return n
 }
 
-// hasGrown reports whether a queue's attempts have used up the headroom of the current shortage.
-func (m *Machine) hasGrown(queue string) bool {
+// exceedsStorageLimit reports whether a queue's attempts have used up the headroom of the current shortage.
+func (m *Machine) exceedsStorageLimit(queue string) bool {
 	limit, known := m.storageLimits[queue]
 	return known && m.inShortage && m.storedBytes(queue) > limit
 }
 
 func (m *Machine) lacksCapacity(queue string) bool {
-	return m.hasGrown(queue) || !m.isWithinShare(queue, 0, m.blobCapacity()/4)
+	return m.exceedsStorageLimit(queue) || !m.isWithinShare(queue, 0, m.blobCapacity()/4)
 }
 
 // throttleAfterStart updates the throttle of a queue after one of its tasks has started.
@@ -88,7 +88,7 @@ func (m *Machine) throttleAfterStart(t *Task) {
 }
 
 // throttleAfterCalls updates the throttles after a task has created child tasks.
-func (m *Machine) throttleAfterCalls(caller *Task, newWaits []newWait) {
+func (m *Machine) throttleAfterCalls(caller *Task, newWaits []openedWait) {
 	for _, b := range newWaits {
 		if s := b.spec.GetCall(); m.level >= 6 && len(specBlobs(s)) > 0 {
 			outermost := caller
@@ -110,7 +110,7 @@ func (m *Machine) throttleIfFull(t *Task, fullQueue string) {
 	if m.throttles[t.Queue] == nil {
 		m.throttles[t.Queue] = &startThrottle{awaitedTask: t.ID, until: m.now + 10*second}
 	}
-	m.throttles[t.Queue].fullQueue, m.throttles[t.Queue].grown = fullQueue, m.hasGrown(fullQueue)
+	m.throttles[t.Queue].fullQueue, m.throttles[t.Queue].overStorageLimit = fullQueue, m.exceedsStorageLimit(fullQueue)
 }
 
 // updateThrottles runs at the end of a tick. It removes the throttles that are no longer needed,
@@ -122,7 +122,7 @@ func (m *Machine) updateThrottles(c *fsmpb.Tick) {
 	}
 	maps.DeleteFunc(m.throttles, func(_ string, p *startThrottle) bool { return !m.lacksCapacity(p.fullQueue) })
 	for _, p := range m.throttles {
-		p.grown = m.hasGrown(p.fullQueue)
+		p.overStorageLimit = m.exceedsStorageLimit(p.fullQueue)
 		if t := m.tasks[p.awaitedTask]; t == nil || t.Terminal() || p.until <= m.now {
 			p.awaitedTask = 0
 		}

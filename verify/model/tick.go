@@ -30,7 +30,7 @@ func cancelReason(reason string) string { return cmp.Or(reason, "cancelled") }
 func (m *Machine) kill(c *fsmpb.Kill) Result {
 	r := Result{Outcome: "ACCEPTED"}
 	for _, id := range c.GetTasks() {
-		t, outcome := m.materialize(id), "ACCEPTED"
+		t, outcome := m.ensureTaskRecord(id), "ACCEPTED"
 		switch {
 		case t == nil:
 			outcome = m.missingTaskOutcome(id)
@@ -49,7 +49,7 @@ func (m *Machine) kill(c *fsmpb.Kill) Result {
 }
 
 func (m *Machine) cancelOne(id uint64, reason string) string {
-	t := m.materialize(id)
+	t := m.ensureTaskRecord(id)
 	switch {
 	case t == nil:
 		return m.missingTaskOutcome(id)
@@ -99,13 +99,13 @@ func (m *Machine) retry(c *fsmpb.Retry) Result {
 
 // retryByID retries one task of a command. cause is the task that a rejection names, or 0.
 func (m *Machine) retryByID(id uint64, c *fsmpb.Retry) (outcome string, cause uint64) {
-	t := m.materialize(id)
+	t := m.ensureTaskRecord(id)
 	switch {
 	case t == nil:
 		return m.missingTaskOutcome(id), 0
 	case c.GetFromStep() != "" && (t.State == Dead || t.State == Cancelled) && !t.hasStep(c.GetFromStep()):
 		return "NO_STEP", 0
-	case (t.State == Dead || t.State == Cancelled) && !m.isWanted(t) && !c.GetAtOnce():
+	case (t.State == Dead || t.State == Cancelled) && !m.isWantedByParent(t) && !c.GetAtOnce():
 		return "ABANDONED", 0
 	case m.unsuccessfulParent(t) != 0 && !c.GetAtOnce():
 		return "PARENT_FAILED", m.unsuccessfulParent(t)
@@ -142,7 +142,7 @@ func (m *Machine) retryTask(t *Task, immediately bool) {
 	// a task with a key is ordered by that key instead
 	t.heldBack = (t.Key == "" && m.mustWaitForRuns(t.Schedule)) || m.mustWaitInFanOut(t)
 	m.startGeneration(t)
-	delete(m.pendingReviews, t.ID)
+	delete(m.pendingReconciles, t.ID)
 	m.updateNesting(t)
 	if !immediately || slices.ContainsFunc(t.parents, func(id uint64) bool { // no task may overtake an older version
 		o := m.tasks[id]
@@ -189,7 +189,7 @@ func (m *Machine) startGeneration(t *Task) {
 func (m *Machine) deleteTasks(c *fsmpb.Delete) Result {
 	r := Result{Outcome: "ACCEPTED"}
 	for _, id := range c.GetTasks() {
-		t := m.materialize(id)
+		t := m.ensureTaskRecord(id)
 		outcome := "ACCEPTED"
 		if c.GetArchived() || m.level >= 5 {
 			delete(m.archive.records, id)
@@ -231,9 +231,9 @@ func (m *Machine) tick(c *fsmpb.Tick) Result {
 		m.tickOnce(c)
 		// records that the removed ones needed may now be removable
 		freed := m.level >= 4 && len(m.tasks)+len(m.batches) != records
-		released := !m.budgetExhausted && m.releaseResults()
+		released := !m.budgetExhausted && m.expireBatchResults()
 		again = freed || released || len(m.finishedParents) > 0 || m.nextDue(c.GetSpareBefore()) != nil ||
-			len(m.admissibleDeferred()) > 0 || (m.reviewsLeft > 0 && len(m.pendingReviews) > 0) || (m.fanOutMovesLeft > 0 && m.nextFanOutMove() != nil)
+			len(m.admissibleDeferred()) > 0 || (m.reconcilesLeft > 0 && len(m.pendingReconciles) > 0) || (m.fanOutChangesLeft > 0 && m.nextChildToAdmitOrHold() != nil)
 	}
 	m.releaseHeldQueues()
 	m.updateThrottles(c)
@@ -275,7 +275,7 @@ func (m *Machine) tickOnce(c *fsmpb.Tick) {
 	}
 	m.admitDeferred()
 	m.rebalanceFanOuts()
-	m.reviewAll()
+	m.reconcilePendingChildren()
 	for _, name := range m.Schedules() {
 		m.cancelReplaced(m.schedules[name])
 	}

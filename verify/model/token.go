@@ -33,8 +33,8 @@ type Token struct {
 	retainUntil int64
 }
 
-// impliedBy maps each role to the roles that include it.
-var impliedBy = map[string][]string{
+// rolesThatGrant maps each role to the roles that include it.
+var rolesThatGrant = map[string][]string{
 	"watch": {"watch", "read", "operate", "admin"}, "operate": {"operate", "admin"}, "submit": {"submit", "command", "admin"}, "work": {"work", "admin"},
 	"read":    {"read", "operate", "admin"},
 	"command": {"command", "admin"},
@@ -47,7 +47,7 @@ var impliedBy = map[string][]string{
 func (t *Token) hasRole(role, queue string) bool {
 	return t == nil || slices.ContainsFunc(t.May, func(grant string) bool {
 		name, queues, limited := strings.Cut(grant, ":")
-		return slices.Contains(impliedBy[role], name) && (!limited || slices.ContainsFunc(strings.Split(queues, ","), func(q string) bool {
+		return slices.Contains(rolesThatGrant[role], name) && (!limited || slices.ContainsFunc(strings.Split(queues, ","), func(q string) bool {
 			prefix, isWildcard := strings.CutSuffix(q, "*")
 			return q == queue || (isWildcard && strings.HasPrefix(queue, prefix))
 		}))
@@ -127,7 +127,7 @@ func (m *Machine) isHiddenFromCaller(id, creator uint64) bool {
 	case m.caller == nil || m.caller.Number == creator || (t != nil && m.caller.Number == t.Maker):
 		return false
 	case t == nil:
-		return !slices.ContainsFunc(m.caller.May, func(grant string) bool { return slices.Contains(impliedBy["watch"], grant) })
+		return !slices.ContainsFunc(m.caller.May, func(grant string) bool { return slices.Contains(rolesThatGrant["watch"], grant) })
 	default:
 		return !m.caller.hasRole("watch", t.Queue)
 	}

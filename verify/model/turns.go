@@ -30,8 +30,8 @@ func (a virtualTime) next(weight int64) virtualTime {
 	return virtualTime{a.round + 1, 0, 1}
 }
 
-// keyTurns tracks the turns of the keys within one priority of a queue.
-type keyTurns struct {
+// fairShareState tracks the turns of the keys within one priority of a queue.
+type fairShareState struct {
 	latest virtualTime            // the latest turn taken
 	next   map[string]virtualTime // the next turn of each key
 	served map[string]bool        // the keys that have started a task, and have been able to start one ever since
@@ -39,13 +39,13 @@ type keyTurns struct {
 }
 
 // ensureTurns returns the turns of a priority, and creates them on first use.
-func (q *queue) ensureTurns(priority int32) *keyTurns {
+func (q *queue) ensureTurns(priority int32) *fairShareState {
 	if q.turns == nil {
-		q.turns = make(map[int32]*keyTurns)
+		q.turns = make(map[int32]*fairShareState)
 	}
 	k := q.turns[priority]
 	if k == nil {
-		k = &keyTurns{latest: virtualTime{0, 0, 1}, next: make(map[string]virtualTime), served: make(map[string]bool), drifts: make(pairDrifts)}
+		k = &fairShareState{latest: virtualTime{0, 0, 1}, next: make(map[string]virtualTime), served: make(map[string]bool), drifts: make(pairDrifts)}
 		q.turns[priority] = k
 	}
 	return k
@@ -63,13 +63,13 @@ func (m *Machine) keyTurn(t *Task) virtualTime {
 	return k.latest.next(q.weight(t.Key))
 }
 
-// refreshTurns assigns turns to the keys that have appeared since the last start, and removes the
+// refreshFairShares assigns turns to the keys that have appeared since the last start, and removes the
 // turns of keys that have no more waiting tasks.
-func (m *Machine) refreshTurns(q *queue) {
+func (m *Machine) refreshFairShares(q *queue) {
 	waiting := make(map[int32]map[string]bool)
-	heads := m.keyHeads()
+	heads := m.firstTaskPerKey()
 	for _, t := range m.live {
-		if t.Queue == q.name && t.State == Ready && t.Of == 0 && !m.waitsBehindHead(t, heads) {
+		if t.Queue == q.name && t.State == Ready && t.Of == 0 && !m.waitsForEarlierTaskOfKey(t, heads) {
 			if waiting[t.Priority] == nil {
 				waiting[t.Priority] = make(map[string]bool)
 			}
@@ -92,7 +92,7 @@ func (m *Machine) reconfigureTurns(q *queue, share bool) {
 		q.turns = nil
 		return
 	}
-	m.refreshTurns(q)
+	m.refreshFairShares(q)
 	for _, k := range q.turns {
 		k.drifts, k.served = make(pairDrifts), make(map[string]bool)
 	}
@@ -105,30 +105,30 @@ func (m *Machine) takeTurn(s *session, t *Task, mayStart func(*Task) bool) {
 	if !q.settings.GetShare() {
 		return
 	}
-	m.refreshTurns(q)
+	m.refreshFairShares(q)
 	k := q.ensureTurns(t.Priority)
-	m.checkTurns(s, k, t, mayStart)
+	m.checkKeyFairness(s, k, t, mayStart)
 	if k.next[t.Key].compare(k.latest) > 0 {
 		k.latest = k.next[t.Key]
 	}
 	k.next[t.Key] = k.latest.next(q.weight(t.Key))
 }
 
-// checkTurns checks the weights independently of the turns. While two keys both have tasks that
+// checkKeyFairness checks the weights independently of the turns. While two keys both have tasks that
 // could start, neither may get ahead of its share by more than one start of each (S24). A key that
 // was held back may start one task immediately, and its share counts from that start.
-func (m *Machine) checkTurns(s *session, k *keyTurns, t *Task, mayStart func(*Task) bool) {
+func (m *Machine) checkKeyFairness(s *session, k *fairShareState, t *Task, mayStart func(*Task) bool) {
 	q := m.queues[t.Queue]
 	running := m.countRunning()
-	heads := m.keyHeads()
+	heads := m.firstTaskPerKey()
 	couldStart := map[string]bool{t.Key: true}
 	for _, o := range m.live {
-		if o.Queue == t.Queue && o.Priority == t.Priority && o.State == Ready && o.Of == 0 && mayStart(o) && !couldStart[o.Key] && !m.waitsBehindHead(o, heads) {
+		if o.Queue == t.Queue && o.Priority == t.Priority && o.State == Ready && o.Of == 0 && mayStart(o) && !couldStart[o.Key] && !m.waitsForEarlierTaskOfKey(o, heads) {
 			couldStart[o.Key] = m.canStart(s, o, running)
 		}
 	}
 	maps.DeleteFunc(k.served, func(key string, _ bool) bool { return !couldStart[key] })
-	if m.level < 4 && t.Crashes >= soloAfter { // the task may start out of turn, so the shares count from here
+	if m.level < 4 && t.Crashes >= crashesBeforeSolo { // the task may start out of turn, so the shares count from here
 		clear(k.served)
 	}
 	for _, a := range slices.Sorted(maps.Keys(k.next)) {
@@ -148,7 +148,7 @@ type lane struct {
 	priority          int32
 }
 
-func (m *Machine) taskLane(t *Task) lane {
+func (m *Machine) startOrderLane(t *Task) lane {
 	if !m.queues[t.Queue].settings.GetShare() {
 		return lane{queue: t.Queue}
 	}

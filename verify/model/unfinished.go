@@ -15,9 +15,9 @@ import (
 // entries have left pending work.
 
 const (
-	maxTransitions       = 4096
-	minChangesBeforeStop = 500  // an entry changes at least this many tasks before it may stop, whatever the changes are
-	maxUnobservedChanges = 2000 // without Follow, the model assumes that an entry does not stop before this many
+	maxTransitions             = 4096
+	minChangesBeforeEntryStops = 500  // an entry changes at least this many tasks before it may stop, whatever the changes are
+	maxUnobservedChanges       = 2000 // without Follow, the model assumes that an entry does not stop before this many
 )
 
 // The kinds of bulk operations, in the order in which a tick continues them.
@@ -94,7 +94,7 @@ func (m *Machine) batchHasWork(b *Batch) bool {
 func (m *Machine) advanceBulkOps(match func(*bulkOperation) bool) {
 	var urgent, others []*bulkOperation
 	for _, op := range m.bulkOps {
-		if op.kind == bulkSweep && m.isUrgentSweep(op.action, op.sweep.Matched) {
+		if op.kind == bulkSweep && m.isPrioritySweep(op.action, op.sweep.Matched) {
 			urgent = append(urgent, op)
 		} else {
 			others = append(others, op)
@@ -141,9 +141,9 @@ func (m *Machine) stillApplies(op *bulkOperation, id uint64) bool {
 	case op.action == sweepUpdate:
 		return m.updateOutcome(t, op.change, op.token) == "ACCEPTED" && !m.leavesHeadBehind(t, op.change)
 	case op.action == sweepRetry:
-		return m.retryOutcomeWith(t, op.change, op.token) == "ACCEPTED" && m.isWanted(t) && m.unsuccessfulParent(t) == 0
+		return m.retryOutcomeWith(t, op.change, op.token) == "ACCEPTED" && m.isWantedByParent(t) && m.unsuccessfulParent(t) == 0
 	case op.kind == bulkRetryDead:
-		return t.State == Dead && t.Finished <= op.until && m.retryOutcome(t) == "ACCEPTED" && m.isWanted(t) && m.unsuccessfulParent(t) == 0
+		return t.State == Dead && t.Finished <= op.until && m.retryOutcome(t) == "ACCEPTED" && m.isWantedByParent(t) && m.unsuccessfulParent(t) == 0
 	}
 	return !t.Terminal() && !t.isCancelling()
 }
@@ -175,7 +175,7 @@ func (m *Machine) applyBulkOp(op *bulkOperation, id uint64) {
 // isRetriedViaParent reports whether a bulk retry skips a child because an ancestor workflow is
 // also retried.
 func (m *Machine) isRetriedViaParent(op *bulkOperation, t *Task) bool {
-	if m.level < 5 || (op.kind != bulkRetryDead && op.action != sweepRetry) || t == nil || !t.isChild || !t.Terminal() || t.State == Succeeded || !m.isWanted(t) {
+	if m.level < 5 || (op.kind != bulkRetryDead && op.action != sweepRetry) || t == nil || !t.isChild || !t.Terminal() || t.State == Succeeded || !m.isWantedByParent(t) {
 		return false
 	}
 	caller := m.tasks[t.Follows]
@@ -192,7 +192,7 @@ func (m *Machine) closeFullOrderedQueue(op *bulkOperation, t *Task) {
 		return
 	}
 	queue := cmp.Or(op.change.GetQueue(), t.Queue)
-	if m.retryOutcomeWith(t, op.change, op.token) == "QUEUE_FULL" && m.isWanted(t) && m.unsuccessfulParent(t) == 0 &&
+	if m.retryOutcomeWith(t, op.change, op.token) == "QUEUE_FULL" && m.isWantedByParent(t) && m.unsuccessfulParent(t) == 0 &&
 		m.queues[queue].settings.GetOrdered() != unordered && !slices.Contains(op.closedQueues, queue) {
 		op.closedQueues = append(op.closedQueues, queue)
 	}
@@ -215,11 +215,11 @@ func (op *bulkOperation) drop(id uint64) {
 	op.remaining = slices.Delete(slices.Clone(op.remaining), i, i+1)
 }
 
-// cancelEncountered immediately cancels the tasks that a bulk operation still has to cancel, and
+// applyPendingCancelsEarly immediately cancels the tasks that a bulk operation still has to cancel, and
 // that the current command encountered while it searched for tasks to start or replace. Expired
 // tasks expire instead. It follows the order of the real state machine, which determines the ids of
 // the follow-ups.
-func (m *Machine) cancelEncountered() {
+func (m *Machine) applyPendingCancelsEarly() {
 	type found struct {
 		k     *bulkOperation
 		id    uint64
@@ -283,14 +283,14 @@ func (m *Machine) describePendingWork() (names []string) {
 		}
 	}
 	for _, s := range m.schedules {
-		if s.replacedUpTo != 0 {
+		if s.cancelTasksUpToID != 0 {
 			names = append(names, "replaced tasks of a schedule")
 		}
 	}
 	if len(m.finishedParents) > 0 {
 		names = append(names, "children")
 	}
-	if len(m.pendingReviews) > 0 || m.nextFanOutMove() != nil {
+	if len(m.pendingReconciles) > 0 || m.nextChildToAdmitOrHold() != nil {
 		names = append(names, "a cascade")
 	}
 	if len(m.retriedParents) > 0 {

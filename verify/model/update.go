@@ -18,7 +18,7 @@ const (
 func (m *Machine) updateTasks(c *fsmpb.Update) Result {
 	r := Result{Outcome: "ACCEPTED"}
 	for _, id := range c.GetTasks() {
-		t, outcome := m.materialize(id), m.missingTaskOutcome(id)
+		t, outcome := m.ensureTaskRecord(id), m.missingTaskOutcome(id)
 		if t != nil {
 			outcome = m.updateOutcome(t, c.GetChange(), m.caller.number())
 		}
@@ -133,7 +133,7 @@ func (m *Machine) applyChange(t *Task, c *fsmpb.Change) {
 	t.MaxAttempts = max(pickOption(c.MaxAttempts, nil, t.MaxAttempts), t.Failures+1)
 	if c.Payload != nil {
 		input := t.Payload + t.PayloadBlob
-		if m.level >= 5 && len(t.steps) > 0 && t.steps[0].kind == stepRestart {
+		if m.level >= 5 && len(t.steps) > 0 && t.steps[0].kind == stepKindRestart {
 			t.steps = slices.Clone(t.steps)
 			s := &t.steps[0]
 			input = s.result + s.blob

@@ -11,7 +11,7 @@ import (
 // From level 6 on, a handler can publish values and answer requests (S55). The simulated histories
 // are so short that values are pruned only at a restart or a success.
 
-func (s step) isPublished() bool { return s.kind == stepValue || s.kind == stepAnswer }
+func (s step) isPublished() bool { return s.kind == stepKindValue || s.kind == stepKindAnswer }
 
 // DescribeReplay returns the text that follows a value in Task.Steps if a replay skips the given
 // number of calls that publish it.
@@ -24,13 +24,13 @@ func DescribeReplay(calls uint32) string {
 
 // publish adds a value, unless the same attempt has already published this value or a later one.
 func (m *Machine) publish(t *Task, i *fsmpb.StepDone) string {
-	s := step{stepKey: stepKey{kind: stepValue, index: 1, name: i.GetName()}, result: string(i.GetResult()), blob: i.GetResultBlob(), fence: i.GetFence(), at: m.now}
+	s := step{stepKey: stepKey{kind: stepKindValue, index: 1, name: i.GetName()}, result: string(i.GetResult()), blob: i.GetResultBlob(), fence: i.GetFence(), at: m.now}
 	if !i.GetNested() {
 		s.skips = i.GetPublish()
 	}
 	repeated := false
 	for _, earlier := range t.steps {
-		if earlier.kind != stepValue || earlier.name != s.name {
+		if earlier.kind != stepKindValue || earlier.name != s.name {
 			continue
 		}
 		s.index = earlier.index + 1
@@ -61,11 +61,11 @@ func (m *Machine) answerRequest(t *Task, i *fsmpb.StepDone) string {
 	has := func(kind uint32) bool {
 		return slices.ContainsFunc(t.steps, func(s step) bool { return s.kind == kind && s.name == i.GetName() && s.requestID == i.GetAnswers() })
 	}
-	if has(stepAnswer) || !has(stepSignal) {
+	if has(stepKindAnswer) || !has(stepKindSignal) {
 		return "DUPLICATE"
 	}
 	return m.addPublished(t, step{
-		stepKey: stepKey{kind: stepAnswer, name: i.GetName()}, requestID: i.GetAnswers(),
+		stepKey: stepKey{kind: stepKindAnswer, name: i.GetName()}, requestID: i.GetAnswers(),
 		result: string(i.GetResult()), blob: i.GetResultBlob(), error: i.GetError(), fence: i.GetFence(), at: m.now,
 	})
 }
@@ -82,16 +82,16 @@ func (m *Machine) addPublished(t *Task, s step) string {
 
 // republishOnReplay makes a replay publish values again. Of the steps that among selects, it
 // affects the values that follow the last step of another kind.
-func (t *Task) republishOnReplay(among func(step) bool) {
+func (t *Task) republishOnReplay(match func(step) bool) {
 	from := 0
 	for i, s := range t.steps {
-		if s.kind != stepValue && among(s) {
+		if s.kind != stepKindValue && match(s) {
 			from = i
 		}
 	}
 	t.steps = slices.Clone(t.steps)
 	for i := from; i < len(t.steps); i++ {
-		if among(t.steps[i]) {
+		if match(t.steps[i]) {
 			t.steps[i].skips = 0
 		}
 	}
@@ -102,7 +102,7 @@ func (t *Task) republishOnReplay(among func(step) bool) {
 func withoutSupersededValues(steps []step) (kept []step) {
 	for i, s := range steps {
 		s.skips = 0
-		if s.kind != stepValue || !slices.ContainsFunc(steps[i+1:], func(o step) bool { return o.kind == stepValue && o.name == s.name }) {
+		if s.kind != stepKindValue || !slices.ContainsFunc(steps[i+1:], func(o step) bool { return o.kind == stepKindValue && o.name == s.name }) {
 			kept = append(kept, s)
 		}
 	}

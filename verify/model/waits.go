@@ -29,16 +29,16 @@ type pendingAction struct {
 }
 
 func (t *Task) calls() []*wait {
-	calls := slices.DeleteFunc(slices.Clone(t.waits), func(w *wait) bool { return w.kind != stepCall })
+	calls := slices.DeleteFunc(slices.Clone(t.waits), func(w *wait) bool { return w.kind != stepKindCall })
 	slices.SortFunc(calls, func(a, b *wait) int { return cmp.Compare(a.task, b.task) })
 	return calls
 }
 
 func (t *Task) timersAndSignals() []*wait {
-	return slices.DeleteFunc(slices.Clone(t.waits), func(w *wait) bool { return w.kind == stepCall })
+	return slices.DeleteFunc(slices.Clone(t.waits), func(w *wait) bool { return w.kind == stepKindCall })
 }
 
-func (t *Task) groupCalls(name string) []*wait {
+func (t *Task) callsInGroup(name string) []*wait {
 	return slices.DeleteFunc(t.calls(), func(w *wait) bool { return w.group != name })
 }
 
@@ -70,7 +70,7 @@ func (t *Task) firstTimer() (first *wait) {
 // level 5 on, rebalanceFanOuts does that.
 func (m *Machine) closeWait(t *Task, w *wait) {
 	t.waits = slices.DeleteFunc(slices.Clone(t.waits), func(o *wait) bool { return o == w })
-	if rest := t.groupCalls(w.group); w.limit > 0 && len(rest) >= w.limit && m.level < 5 {
+	if rest := t.callsInGroup(w.group); w.limit > 0 && len(rest) >= w.limit && m.level < 5 {
 		m.pendingActions = append(m.pendingActions, pendingAction{"release", rest[w.limit-1].task})
 	}
 }
@@ -93,7 +93,7 @@ func (m *Machine) deliver(t *Task, s step) {
 func (m *Machine) fireTimers(t *Task) {
 	for w := t.firstTimer(); w != nil && w.until <= m.now; w = t.firstTimer() {
 		s := step{stepKey: w.stepKey}
-		if w.kind == stepSignal {
+		if w.kind == stepKindSignal {
 			s.error = "not in time"
 		}
 		m.deliver(t, s)
@@ -122,7 +122,7 @@ func (m *Machine) fireTimersBeforeStep(t *Task) int {
 // after the index from require that. It also handles the replay timer of a kept handler.
 func (m *Machine) wakeIfNeeded(t *Task, from int) {
 	if t.suspended && m.needsWakeup(t, t.steps[from:]) {
-		m.wakeOrReserve(t)
+		m.wakePreferringLastWorker(t)
 	} else if t.suspended && t.handler.replayAt != 0 && t.handler.replayAt <= m.now {
 		if m.now < t.handler.replayLimit && m.sessions[t.handler.session] != nil {
 			m.postponeReplay(t)
@@ -141,8 +141,8 @@ func (m *Machine) needsWakeup(t *Task, newSteps []step) (wake bool) {
 		switch {
 		case s.wait == nil || s.fence != 0:
 		case s.wait.group != "":
-			wake = wake || len(t.groupCalls(s.wait.group)) == 0
-		case s.kind == stepCall && s.error == "" && len(t.calls()) > 64:
+			wake = wake || len(t.callsInGroup(s.wait.group)) == 0
+		case s.kind == stepKindCall && s.error == "" && len(t.calls()) > 64:
 			if _, isKept := t.keptAttempt(); isKept && !t.handler.reserved {
 				t.wakeAt = earliest(t.wakeAt, m.now+int64(len(t.calls()))*second/10_000)
 			}
@@ -154,15 +154,15 @@ func (m *Machine) needsWakeup(t *Task, newSteps []step) (wake bool) {
 	return wake || (len(t.waits) == 0 && t.deferral == nil) || (t.wakeAt != 0 && t.wakeAt <= m.now)
 }
 
-// newWait is a wait that was just opened, together with its request.
-type newWait struct {
+// openedWait is a wait that was just opened, together with its request.
+type openedWait struct {
 	*wait
 	spec *fsmpb.Park
 }
 
 // openWaits opens the requested waits that are new. alreadyRecorded reports whether the history
 // already has the step of a requested wait.
-func (m *Machine) openWaits(t *Task, fence uint64, requested []*fsmpb.Park, omitted *fsmpb.Deferral) (opened []newWait, alreadyRecorded bool) {
+func (m *Machine) openWaits(t *Task, fence uint64, requested []*fsmpb.Park, omitted *fsmpb.Deferral) (opened []openedWait, alreadyRecorded bool) {
 	added := make(queueLoads)
 	before := t.deferral
 	origin := wait{fence: fence, since: m.now}
@@ -184,10 +184,10 @@ func (m *Machine) openWaits(t *Task, fence uint64, requested []*fsmpb.Park, omit
 			continue
 		}
 		w := &wait{stepKey: l, since: m.now}
-		if l.kind == stepCall {
+		if l.kind == stepKindCall {
 			m.lastTask++
 			w.task = m.lastTask
-		} else if p.GetPatience() > 0 || l.kind != stepSignal {
+		} else if p.GetPatience() > 0 || l.kind != stepKindSignal {
 			w.until = m.now + p.GetPatience()
 		}
 		if m.level >= 4 {
@@ -196,13 +196,13 @@ func (m *Machine) openWaits(t *Task, fence uint64, requested []*fsmpb.Park, omit
 			w.limit = int(p.GetLimit())
 			t.Failures = 0
 		}
-		if m.level >= 5 && l.kind == stepCall {
+		if m.level >= 5 && l.kind == stepKindCall {
 			w.fence, w.since = origin.fence, origin.since
 		}
 		m.touch(t)
 		t.waits = append(slices.Clip(t.waits), w)
-		opened = append(opened, newWait{w, p})
-		t.adoptGroupLimit(w)
+		opened = append(opened, openedWait{w, p})
+		t.inheritFanOutLimit(w)
 	}
 	m.deferCalls(t, fence, reason)
 	if t.deferral != before {
@@ -211,7 +211,7 @@ func (m *Machine) openWaits(t *Task, fence uint64, requested []*fsmpb.Park, omit
 	}
 	for _, b := range opened {
 		if m.level >= 5 && b.group != "" {
-			first := t.groupCalls(b.group)[0]
+			first := t.callsInGroup(b.group)[0]
 			for _, s := range t.steps {
 				if s.wait != nil && s.wait.group == b.group && s.task < first.task {
 					first = s.wait
@@ -221,27 +221,27 @@ func (m *Machine) openWaits(t *Task, fence uint64, requested []*fsmpb.Park, omit
 			if t.deferral != nil { // all calls of a group count as started together
 				b.fence, b.since = first.fence, first.since
 			}
-			t.adoptGroupLimit(b.wait)
+			t.inheritFanOutLimit(b.wait)
 		}
 	}
 	return opened, alreadyRecorded
 }
 
-// adoptGroupLimit gives an open wait the concurrency limit of the oldest open call in its group.
-func (t *Task) adoptGroupLimit(w *wait) {
-	if w.kind == stepCall && w.group != "" {
-		w.limit = t.groupCalls(w.group)[0].limit
+// inheritFanOutLimit gives an open wait the concurrency limit of the oldest open call in its group.
+func (t *Task) inheritFanOutLimit(w *wait) {
+	if w.kind == stepKindCall && w.group != "" {
+		w.limit = t.callsInGroup(w.group)[0].limit
 	}
 }
 
 // exceedsGroupLimit reports whether a call must wait for earlier calls of its group.
 func (t *Task) exceedsGroupLimit(w *wait) bool {
-	return w.limit > 0 && slices.Index(t.groupCalls(w.group), w) >= w.limit
+	return w.limit > 0 && slices.Index(t.callsInGroup(w.group), w) >= w.limit
 }
 
 // submitChildren creates the child tasks of new calls. From level 4 on, they belong to the worker's
 // token, and inherit the parent's priority and labels.
-func (m *Machine) submitChildren(caller *Task, newWaits []newWait) {
+func (m *Machine) submitChildren(caller *Task, newWaits []openedWait) {
 	held := make(map[uint64]bool)
 	for _, b := range newWaits {
 		held[b.task] = caller.exceedsGroupLimit(b.wait)
@@ -314,7 +314,7 @@ func (m *Machine) suspend(t *Task, digest uint64, c *fsmpb.Suspend) {
 	calls := len(t.calls())
 	for _, p := range c.GetCancel() {
 		w := t.findWait(stepKey{p.GetKind(), p.GetIndex(), p.GetName()})
-		if w != nil && w.kind == stepCall {
+		if w != nil && w.kind == stepKindCall {
 			t.steps = append(slices.Clip(t.steps), step{stepKey: w.stepKey, error: "CANCELLED: caller", fence: fence, task: w.task, at: m.now, wait: w})
 			m.abandonChild(w.task)
 		}
@@ -323,7 +323,7 @@ func (m *Machine) suspend(t *Task, digest uint64, c *fsmpb.Suspend) {
 		}
 	}
 	cancelledCalls := len(t.calls()) < calls
-	madeProgress := t.isDeferredBy(fence) && slices.ContainsFunc(t.steps, func(s step) bool { return s.fence == fence && s.kind != stepValue })
+	madeProgress := t.isDeferredBy(fence) && slices.ContainsFunc(t.steps, func(s step) bool { return s.fence == fence && s.kind != stepKindValue })
 	newWaits, wakeNow := m.openWaits(t, fence, c.GetStart(), c.GetDeferral())
 	if !t.isDeferredBy(fence) {
 		t.deferral = nil
@@ -338,7 +338,7 @@ func (m *Machine) suspend(t *Task, digest uint64, c *fsmpb.Suspend) {
 	}
 	t.State, t.suspended = Scheduled, true
 	if wakeNow {
-		m.wakeOrReserve(t)
+		m.wakePreferringLastWorker(t)
 	} else if t.handler.fence == fence && t.handler.resumableFence == fence {
 		m.wakeWithoutEvent(t)
 	}
@@ -353,9 +353,9 @@ func (m *Machine) notifyParent(t *Task) {
 		return
 	}
 	for _, w := range caller.calls() {
-		undone := t.State == Cancelled && (caller.Attempts == 0 || m.pendingReviews[t.ID] != 0)
+		undone := t.State == Cancelled && (caller.Attempts == 0 || m.pendingReconciles[t.ID] != 0)
 		if w.task == t.ID && m.level >= 5 && (w.resume || undone) {
-			m.scheduleReview(t.ID, caller.ID)
+			m.scheduleReconcile(t.ID, caller.ID)
 		} else if w.task == t.ID && w.resume {
 			m.pendingActions = append(m.pendingActions, pendingAction{"resume", caller.ID})
 		} else if w.task == t.ID {
@@ -391,8 +391,8 @@ func (m *Machine) runPendingActions() {
 		m.pendingActions = m.pendingActions[1:]
 		switch t := m.tasks[c.task]; {
 		case c.verb == "review":
-			if m.reviewsLeft > 0 {
-				m.reviewChild(c.task)
+			if m.reconcilesLeft > 0 {
+				m.reconcileChild(c.task)
 			}
 		case t == nil || t.Terminal() || t.Stop == "cancelled":
 		case c.verb == "cancel":

@@ -111,7 +111,7 @@ func (env *simEnv) compareEntry(done *fsm.Applied, want *model.Applied) {
 			env.coverBroadcast(e, want.Commands[e.Command])
 			env.compareTask(e.Task.ID)
 		}
-		env.coverLevel2(e, want.Commands[e.Command])
+		env.coverFeatureLevel2(e, want.Commands[e.Command])
 		env.coverUsers(e, want.Commands[e.Command])
 		env.coverToken(e, want.Commands[e.Command])
 	}

@@ -13,11 +13,11 @@ import (
 // archive stores the tasks that a state machine has archived with their payloads. It erases
 // nothing, like a master that lags far behind.
 type archive struct {
-	reader fsm.RemovedReader
-	failed []archivedTask // the unsuccessful tasks, in all generations, oldest first
-	latest map[uint64]archivedTask
-	values map[ownedValue][]byte
-	counts [fsm.SeriesCount]uint64
+	reader       fsm.RemovedReader
+	failed       []archivedTask // the unsuccessful tasks, in all generations, oldest first
+	latestByTask map[uint64]archivedTask
+	values       map[ownedValue][]byte
+	counts       [fsm.SeriesCount]uint64
 }
 
 type archivedTask struct {
@@ -31,7 +31,7 @@ type ownedValue struct {
 }
 
 func newArchive() *archive {
-	return &archive{latest: make(map[uint64]archivedTask), values: make(map[ownedValue][]byte)}
+	return &archive{latestByTask: make(map[uint64]archivedTask), values: make(map[ownedValue][]byte)}
 }
 
 // record stores the tasks and values that an entry has archived.
@@ -49,7 +49,7 @@ func (a *archive) record(done *fsm.Applied) {
 			failf("read an archived task: %v", err)
 		}
 		r := archivedTask{task.Detach(), a.counts[fsm.SeriesOf(e.Task)]}
-		a.latest[r.ID] = r
+		a.latestByTask[r.ID] = r
 		if r.State != fsm.Succeeded {
 			a.failed = append(a.failed, r)
 		}
@@ -124,13 +124,13 @@ func (a *archive) attachRecords(m *fsm.Machine, retry *fsmpb.Retry, t *fsm.Task,
 // comes from the archive.
 func (a *archive) find(m *fsm.Machine, id uint64) (t *fsm.Task, r *archivedTask) {
 	t, _ = m.Task(id)
-	if latest, ok := a.latest[id]; t == nil && ok {
+	if latest, ok := a.latestByTask[id]; t == nil && ok {
 		return latest.Task, &latest
 	}
 	return t, nil
 }
 
-func (env *simEnv) canReload() bool {
+func (env *simEnv) canRetryArchived() bool {
 	return env.hasFeature(feature.Reloads) && len(env.archive.failed) > 0
 }
 

@@ -54,7 +54,7 @@ func (env *simEnv) withBlobs(c *fsmpb.Command, token uint64) *fsmpb.Command {
 		return uploader{simEnv: env, token: token, task: task, fence: fence}
 	}
 	for _, s := range append(c.GetSubmit().GetTasks(), c.GetStageBatch().GetTasks()...) {
-		newUploader(0, 0).convertSpec(s)
+		newUploader(0, 0).addBlobsToSpec(s)
 	}
 	if change := c.GetRetry().GetChange(); change.GetPayload() != nil {
 		change.PayloadBlob = newUploader(0, 0).maybeReplace(&change.Payload)
@@ -65,7 +65,7 @@ func (env *simEnv) withBlobs(c *fsmpb.Command, token uint64) *fsmpb.Command {
 	}
 	for _, i := range c.GetFail().GetItems() {
 		u := newUploader(i.Task, i.Fence)
-		u.convertCalls(append(i.GetSuspend().GetStart(), i.Park))
+		u.addBlobsToChildSpecs(append(i.GetSuspend().GetStart(), i.Park))
 		if i.Restart != nil {
 			i.Restart.PayloadBlob = u.maybeReplace(&i.Restart.Payload)
 		} else if i.Error != "" {
@@ -74,7 +74,7 @@ func (env *simEnv) withBlobs(c *fsmpb.Command, token uint64) *fsmpb.Command {
 	}
 	for _, i := range c.GetCheckpoint().GetItems() {
 		u := newUploader(i.Task, i.Fence)
-		u.convertCalls(i.Start)
+		u.addBlobsToChildSpecs(i.Start)
 		if i.Result != nil {
 			i.ResultBlob = u.maybeReplace(&i.Result)
 		}
@@ -82,13 +82,13 @@ func (env *simEnv) withBlobs(c *fsmpb.Command, token uint64) *fsmpb.Command {
 	return c
 }
 
-func (u uploader) convertCalls(waits []*fsmpb.Park) {
+func (u uploader) addBlobsToChildSpecs(waits []*fsmpb.Park) {
 	for _, p := range waits {
-		u.convertSpec(p.GetCall())
+		u.addBlobsToSpec(p.GetCall())
 	}
 }
 
-func (u uploader) convertSpec(s *fsmpb.TaskSpec) {
+func (u uploader) addBlobsToSpec(s *fsmpb.TaskSpec) {
 	u.queue = s.GetQueue()
 	if s != nil && s.Broadcast == nil {
 		s.PayloadBlob, s.Attachments = u.maybeReplace(&s.Payload), u.randomAttachments()

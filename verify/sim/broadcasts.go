@@ -33,8 +33,8 @@ func (c *client) makeBroadcast(s *fsmpb.TaskSpec) {
 // roleLabels are the values of the workers' label "role". Initially no worker has the last one.
 var roleLabels = []string{"web", "db", "spare"}
 
-// changeBroadcasts returns a command that cancels, retries or deletes broadcasts or targets.
-func (c *client) changeBroadcasts() *fsmpb.Command {
+// broadcastOperatorCommand returns a command that cancels, retries or deletes broadcasts or targets.
+func (c *client) broadcastOperatorCommand() *fsmpb.Command {
 	env := c.env
 	var ids []uint64
 	for t := range env.table.TasksBefore(0) {

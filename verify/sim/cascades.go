@@ -11,13 +11,13 @@ import (
 	"github.com/taskraft/taskraft/verify/model"
 )
 
-// One entry may read and write at most maxTouched task records, plus touchedPerCommand for each of
+// One entry may read and write at most maxRecordsPerEntry task records, plus extraRecordsPerCommand for each of
 // its commands.
-const maxTouched, touchedPerCommand = 8 * fsm.MaxTransitions, 16
+const maxRecordsPerEntry, extraRecordsPerCommand = 8 * fsm.MaxTransitions, 16
 
 // checkCost checks that the cost of the last entry was not proportional to the backlog (S36).
 func checkCost(m *fsm.Machine, e *fsm.Entry) {
-	if m.FeatureLevel() >= feature.Cascades && m.TaskAccesses() > maxTouched+touchedPerCommand*len(e.Commands) {
+	if m.FeatureLevel() >= feature.Cascades && m.TaskAccesses() > maxRecordsPerEntry+extraRecordsPerCommand*len(e.Commands) {
 		failf("an entry has touched %d records (S36): %.200v", m.TaskAccesses(), e.Commands)
 	}
 }

@@ -60,7 +60,7 @@ func (c *client) nextCommand() *fsmpb.Command {
 			return &fsmpb.Command{Kind: &fsmpb.Command_Kill{Kill: &fsmpb.Kill{Tasks: c.randomTaskIDs()}}}
 		}
 		return c.retryCommand()
-	case env.canReload() && env.chance(0.08):
+	case env.canRetryArchived() && env.chance(0.08):
 		return c.retryArchived()
 	case env.hasFeature(feature.Updates) && env.chance(env.cfg.updateRate):
 		return c.updateCommand()
@@ -69,7 +69,7 @@ func (c *client) nextCommand() *fsmpb.Command {
 	case env.chance(env.cfg.operatorRate):
 		return c.workerCommand()
 	case env.cfg.broadcasts && env.chance(0.04):
-		return c.changeBroadcasts()
+		return c.broadcastOperatorCommand()
 	case env.hasSteps() && env.chance(0.1), env.hasSteps() && env.hasFeature(feature.Workflows) && env.chance(0.2):
 		return c.signalCommand()
 	case env.hasFeature(feature.Cascades) && len(env.workflows) > 0 && env.chance(0.03):
@@ -212,7 +212,7 @@ func (c *client) randomSpec() *fsmpb.TaskSpec {
 // not exist.
 func (c *client) addDependencies(specs []*fsmpb.TaskSpec) {
 	for _, s := range specs {
-		if !c.env.cfg.parents || c.env.chance(0.7) {
+		if !c.env.cfg.dependencies || c.env.chance(0.7) {
 			continue
 		}
 		s.AfterRun = c.env.chance(0.3)

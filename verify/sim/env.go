@@ -96,8 +96,8 @@ func runAtLevel(level uint32, seed uint64, trace io.Writer) (r Report) {
 	if seed%smallTreeSeedInterval == 1 {
 		env.runCascades(smallTree)
 	}
-	if seed%twinsSeedInterval == 0 && level >= feature.Reloads {
-		env.runTwins()
+	if seed%archiveComparisonSeedInterval == 0 && level >= feature.Reloads {
+		env.runArchiveComparison()
 	}
 	return r
 }
@@ -111,7 +111,7 @@ func newSimEnv(seed uint64, trace io.Writer) *simEnv {
 		ackedSteps: make(map[uint64][]ackedStep), effects: make(map[string]uint64), readers: make(map[uint64][]uint64), rules: make(map[string]*model.Rule), workersByName: make(map[string]*worker),
 	}
 	if seed%crowdEvery == 0 {
-		env.cfg.enableCrowd(rng)
+		env.cfg.enableThousandsOfWorkers(rng)
 	}
 	if seed%largeSeedInterval == largeSeedInterval/2 {
 		env.cfg.enableLargeWork(seed)
@@ -120,7 +120,7 @@ func newSimEnv(seed uint64, trace io.Writer) *simEnv {
 		env.cfg.enableWorkflowMix(rng)
 	}
 	env.cfg.users = seed%userSeedInterval == 3
-	if seed%blobSeedInterval == 2 && env.cfg.largeVariant == 0 && seed%crowdEvery != 0 { // with large batches or thousands of workers, the model would be too slow
+	if seed%blobSeedInterval == 2 && env.cfg.largeWorkKind == 0 && seed%crowdEvery != 0 { // with large batches or thousands of workers, the model would be too slow
 		env.cfg.blobs, env.cfg.oldLevel = true, false
 	}
 	env.tracef("%+v", env.cfg)
@@ -147,7 +147,7 @@ func (env *simEnv) play() {
 	env.scheduleUpgrade()
 	env.configureQueues()
 	env.upgradeToLevel2()
-	env.changeLock()
+	env.toggleTLSOnly()
 	env.changeRetention()
 	env.changeDeadRetention()
 	env.changeShares()

@@ -22,12 +22,12 @@ func (s *swarm) enableLargeWork(seed uint64) {
 	s.bulkRate = 0 // one bulk retry at a time
 	s.tokens, s.lengthLimits = false, false
 	s.steps = false // cascades.go covers the cascades that span entries
-	s.largeVariant = 1 + int(seed/largeSeedInterval)%(2*len(largeTaskGenerators)+2)
+	s.largeWorkKind = 1 + int(seed/largeSeedInterval)%(2*len(largeTaskGenerators)+2)
 }
 
 // startLargeWork starts the seed's large batch or broadcast, if it has one.
 func (env *simEnv) startLargeWork() {
-	switch n := env.cfg.largeVariant - 1; {
+	switch n := env.cfg.largeWorkKind - 1; {
 	case n < 0:
 	case n/2 < len(largeTaskGenerators):
 		env.after(second, func() { env.growLargeBatch(largeTaskGenerators[n/2], n%2 == 0) })
@@ -44,7 +44,7 @@ var largeTaskGenerators = []func(c *client, i int) *fsmpb.TaskSpec{
 		s.UniqueKey = ""
 		s.UniqueUntilStart = false
 		s.Broadcast = nil
-		if i > 0 && c.env.cfg.parents && c.env.chance(0.1) {
+		if i > 0 && c.env.cfg.dependencies && c.env.chance(0.1) {
 			s.AfterItems = []uint32{c.env.rng.Uint32N(uint32(i))}
 		}
 		return s

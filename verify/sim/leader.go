@@ -132,8 +132,8 @@ func (env *simEnv) flush(sendReplies bool) {
 	}
 	env.leader.inbox = slices.Clone(env.leader.inbox[len(batch):])
 	now := env.stateTime()
-	spare := env.spareBefore(now)
-	lazy := env.cfg.largeVariant > 0 && env.chance(0.4) // so that more happens between two ticks
+	spare := env.timeoutGraceCutoff(now)
+	lazy := env.cfg.largeWorkKind > 0 && env.chance(0.4) // so that more happens between two ticks
 	shortage := env.hasFeature(feature.Admission) && !env.faultsOver && env.now/(5*second)%4 == 0
 	if due := env.table.NextDueSparing(spare); (due != 0 && due <= now && !lazy) || shortage != (env.table.Shortage() != fsm.NotHeld) || env.chance(0.01) {
 		tick := &fsmpb.Tick{SpareBefore: spare}
@@ -164,9 +164,9 @@ func (env *simEnv) flush(sendReplies bool) {
 // at the start of the term plus the time since then, and never comes from a wall clock.
 func (env *simEnv) stateTime() int64 { return env.leader.baseTime + env.now - env.leader.termStart }
 
-// spareBefore returns the time up to which a tick spares timeouts, because they fell due while
+// timeoutGraceCutoff returns the time up to which a tick spares timeouts, because they fell due while
 // there was no leader.
-func (env *simEnv) spareBefore(now int64) int64 {
+func (env *simEnv) timeoutGraceCutoff(now int64) int64 {
 	if now < env.leader.baseTime+sessionTTL && env.leader.term > 1 {
 		return env.leader.baseTime
 	}
@@ -177,7 +177,7 @@ func (env *simEnv) spareBefore(now int64) int64 {
 // wrong number of tasks.
 func (env *simEnv) assignments() (add []proposal) {
 	for s := range env.table.Sessions() {
-		if s.Pull || (!env.faultsOver && env.chance(env.cfg.lazyAssignRate)) {
+		if s.Pull || (!env.faultsOver && env.chance(env.cfg.skipAssignRate)) {
 			continue
 		}
 		n := env.table.Assignable(s.ID, s.Slots) + env.table.Reserved(s.ID)

@@ -48,8 +48,8 @@ func (env *simEnv) upgradeToLevel2() {
 	env.every(20*second, raise)
 }
 
-// changeLock periodically locks and unlocks the cluster.
-func (env *simEnv) changeLock() {
+// toggleTLSOnly periodically locks and unlocks the cluster.
+func (env *simEnv) toggleTLSOnly() {
 	locked := false
 	env.every(25*second, func() {
 		if env.atLevel2() {
@@ -127,8 +127,8 @@ func (c *client) createOrDeleteQueue() *fsmpb.Command {
 	return &fsmpb.Command{Kind: &fsmpb.Command_DeleteQueue{DeleteQueue: &fsmpb.DeleteQueue{Queue: name, Records: c.env.chance(0.7)}}}
 }
 
-// coverLevel2 records the coverage of situations that exist from feature level 2 on.
-func (env *simEnv) coverLevel2(e fsm.Event, c *fsmpb.Command) {
+// coverFeatureLevel2 records the coverage of situations that exist from feature level 2 on.
+func (env *simEnv) coverFeatureLevel2(e fsm.Event, c *fsmpb.Command) {
 	env.coverRuns(e, c)
 	switch {
 	case e.Kind == fsm.TaskTrimmed && e.Trim == fsm.TrimCount:

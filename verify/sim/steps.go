@@ -86,11 +86,11 @@ func (w *worker) randomWait(name string) *fsmpb.Park {
 }
 
 // signalCommand returns a signal for a task that may wait for it, or another command from
-// steerWorkflow.
+// signalOrControlWorkflow.
 func (c *client) signalCommand() *fsmpb.Command {
 	s := &fsmpb.Signal{Task: c.randomTaskIDs()[0], Name: fmt.Sprint("s", c.env.rng.IntN(maxSteps)), Payload: fmt.Append(nil, c.env.rng.IntN(2))}
 	if c.env.hasFeature(feature.Workflows) {
-		return c.steerWorkflow(s)
+		return c.signalOrControlWorkflow(s)
 	}
 	return &fsmpb.Command{Kind: &fsmpb.Command_Signal{Signal: s}}
 }

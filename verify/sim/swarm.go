@@ -29,7 +29,7 @@ type swarm struct {
 	workerFreezeInterval    int64
 	clockJumps              bool
 	snapshotRate            float64 // for each entry: the state is written to a snapshot and restored
-	lazyAssignRate          float64 // for each free session: an entry assigns nothing to it
+	skipAssignRate          float64 // for each free session: an entry assigns nothing to it
 	staleReportRate         float64 // how often old reports are repeated, possibly with changes
 	limits, labels          bool
 	pullRate                float64 // for each worker: it polls for tasks
@@ -40,7 +40,7 @@ type swarm struct {
 	schedulePolicies        uint32 // selects the misfire and overlap policies of most schedules
 	unique                  bool
 	batches                 bool
-	parents                 bool
+	dependencies            bool
 	bulkRate                float64 // for each client call: a sweep or bulk retry
 	operatorRate            float64 // for each client call: a drain or removal of a worker
 	weights                 bool    // sessions give their queues different weights
@@ -59,7 +59,7 @@ type swarm struct {
 	defaults                bool    // queues set default options for their tasks
 	updateRate              float64 // for each client call: an update
 	workflowHeavy           bool    // see enableWorkflowMix
-	largeVariant            int     // the variant of work that exceeds one entry; 0: none
+	largeWorkKind           int     // the variant of work that exceeds one entry; 0: none
 }
 
 func randomSwarm(r *rand.Rand) swarm {
@@ -81,9 +81,9 @@ func randomSwarm(r *rand.Rand) swarm {
 		lossRate: rate(0.3), duplicateRate: rate(0.5), maxDelay: (1 + r.Int64N(200)) * millisecond, lateRate: rate(0.1),
 		leaderCrashInterval: every(3*second, 40*second), workerCrashInterval: every(3*second, 40*second),
 		workerFreezeInterval: every(5*second, 40*second), clockJumps: r.IntN(4) == 0,
-		snapshotRate: rate(0.04), lazyAssignRate: rate(0.8), staleReportRate: rate(0.5),
+		snapshotRate: rate(0.04), skipAssignRate: rate(0.8), staleReportRate: rate(0.5),
 		limits: on(), labels: on(), pullRate: rate(1), shortTimeouts: on(), cancelRate: rate(0.4),
-		smallRetention: on(), schedules: on(), schedulePolicies: r.Uint32N(9), unique: on(), batches: on(), parents: on(),
+		smallRetention: on(), schedules: on(), schedulePolicies: r.Uint32N(9), unique: on(), batches: on(), dependencies: on(),
 		bulkRate: rate(0.15), operatorRate: rate(0.1), weights: on(), ageing: on(), broadcasts: on(),
 		kinds: on(), oldLevel: r.IntN(3) == 0, tokens: on(), steps: on(), resources: on(), shares: on(),
 		ordered: on(), lengthLimits: r.IntN(3) == 0, defaults: on(), updateRate: rate(0.25),
@@ -112,7 +112,7 @@ func (s *swarm) enableWorkflowMix(r *rand.Rand) {
 // this many.
 const crowdEvery = 500
 
-func (s *swarm) enableCrowd(r *rand.Rand) {
+func (s *swarm) enableThousandsOfWorkers(r *rand.Rand) {
 	s.workers, s.duration = 1000+r.IntN(2000), 4*second
 	s.broadcasts = false // the model scans every task, and would be too slow with thousands of targets
 }

@@ -13,12 +13,12 @@ import (
 	"github.com/taskraft/taskraft/verify/model"
 )
 
-const twinsSeedInterval = 4 // one in this many seeds runs the twins
+const archiveComparisonSeedInterval = 4 // one in this many seeds runs the twins
 
-// twinRun applies the same commands to one state machine that keeps all records, and to one that
+// archiveComparison applies the same commands to one state machine that keeps all records, and to one that
 // archives them after a minute. Every retry must have the same result and the same effects in both
 // (S54).
-type twinRun struct {
+type archiveComparison struct {
 	env                *simEnv
 	keeping, archiving *fsm.Machine
 	archive            *archive
@@ -27,8 +27,8 @@ type twinRun struct {
 	lastTask           uint64
 }
 
-func (env *simEnv) runTwins() {
-	run := &twinRun{env: env, keeping: fsm.New(), archiving: fsm.New(), archive: newArchive(), now: epoch}
+func (env *simEnv) runArchiveComparison() {
+	run := &archiveComparison{env: env, keeping: fsm.New(), archiving: fsm.New(), archive: newArchive(), now: epoch}
 	run.applyBoth(&fsmpb.Command{Kind: &fsmpb.Command_SetMember{SetMember: &fsmpb.SetMember{Name: "n1", Level: fsm.Level}}})
 	run.applyBoth(&fsmpb.Command{Kind: &fsmpb.Command_Finalize{Finalize: &fsmpb.Finalize{Level: fsm.Level}}})
 	run.applyBoth(&fsmpb.Command{Kind: &fsmpb.Command_SetArchive{SetArchive: &fsmpb.SetArchive{Retain: fsm.DefaultArchiveFor}}})
@@ -56,15 +56,15 @@ func (env *simEnv) runTwins() {
 	}
 }
 
-func (run *twinRun) randomTaskID() uint64 { return 1 + run.env.rng.Uint64N(run.lastTask) }
+func (run *archiveComparison) randomTaskID() uint64 { return 1 + run.env.rng.Uint64N(run.lastTask) }
 
-func (run *twinRun) setRetention(m *fsm.Machine, d int64) {
+func (run *archiveComparison) setRetention(m *fsm.Machine, d int64) {
 	set := &fsmpb.QueueSettings{Retain: &d, RetainDead: &d, Archive: new(uint32(fsm.ArchiveAll))}
 	run.apply(m, &fsmpb.Command{Kind: &fsmpb.Command_SetQueue{SetQueue: &fsmpb.SetQueue{Queue: "a", Settings: set}}})
 }
 
 // apply applies a command to one state machine.
-func (run *twinRun) apply(m *fsm.Machine, c *fsmpb.Command) fsm.Result {
+func (run *archiveComparison) apply(m *fsm.Machine, c *fsmpb.Command) fsm.Result {
 	run.index++
 	done := m.Apply(run.index, 1, &fsm.Entry{Header: fsm.Header{Level: 1, Term: 1, Now: run.now}, Commands: []*fsmpb.Command{proto.CloneOf(c)}})
 	if m == run.archiving {
@@ -76,10 +76,10 @@ func (run *twinRun) apply(m *fsm.Machine, c *fsmpb.Command) fsm.Result {
 	return done.Results[0]
 }
 
-func (run *twinRun) applyBoth(c *fsmpb.Command) fsm.Result { return run.applyEach(c, c) }
+func (run *archiveComparison) applyBoth(c *fsmpb.Command) fsm.Result { return run.applyEach(c, c) }
 
 // applyEach applies to each state machine its own form of a command, and compares the results.
-func (run *twinRun) applyEach(keeping, archiving *fsmpb.Command) fsm.Result {
+func (run *archiveComparison) applyEach(keeping, archiving *fsmpb.Command) fsm.Result {
 	run.now += millisecond
 	want := run.apply(run.keeping, keeping)
 	got := run.apply(run.archiving, archiving)
@@ -94,7 +94,7 @@ func (run *twinRun) applyEach(keeping, archiving *fsmpb.Command) fsm.Result {
 
 // randomValue returns an inline value, or uploads a blob and returns its reference. The upload is
 // for an attempt, or for a producer if attempt is nil.
-func (run *twinRun) randomValue(attempt *fsm.Task) (inline []byte, ref string) {
+func (run *archiveComparison) randomValue(attempt *fsm.Task) (inline []byte, ref string) {
 	data := strconv.AppendInt(nil, run.env.rng.Int64N(20), 10)
 	if run.env.chance(0.6) {
 		return data, ""
@@ -112,14 +112,14 @@ func uploadCommand(queue string, data []byte) *fsmpb.Command {
 	return &fsmpb.Command{Kind: &fsmpb.Command_OpenBlob{OpenBlob: open}}
 }
 
-func (run *twinRun) randomSpec(attempt *fsm.Task) *fsmpb.TaskSpec {
+func (run *archiveComparison) randomSpec(attempt *fsm.Task) *fsmpb.TaskSpec {
 	s := &fsmpb.TaskSpec{Queue: "a", MaxAttempts: new(uint32(1))}
 	s.Payload, s.PayloadBlob = run.randomValue(attempt)
 	return s
 }
 
 // submit adds a batch of tasks with random dependencies and callbacks.
-func (run *twinRun) submit() {
+func (run *archiveComparison) submit() {
 	s := new(fsmpb.Submit)
 	callback := []*fsmpb.TaskSpec{{Queue: "a"}}
 	for i := range uint32(4) {
@@ -140,7 +140,7 @@ func (run *twinRun) submit() {
 }
 
 // runHandlers runs the handlers of the ready tasks, which must be the same in both state machines.
-func (run *twinRun) runHandlers() {
+func (run *archiveComparison) runHandlers() {
 	rng := run.env.rng
 	for _, t := range run.applyBoth(&fsmpb.Command{Kind: &fsmpb.Command_Assign{Assign: &fsmpb.Assign{Session: 1, N: 100}}}).Tasks {
 		run.compare(t.ID)
@@ -170,7 +170,7 @@ func (run *twinRun) runHandlers() {
 	}
 }
 
-func (run *twinRun) retry(id uint64) {
+func (run *archiveComparison) retry(id uint64) {
 	t, archived := run.archive.find(run.archiving, id)
 	retry := &fsmpb.Retry{Tasks: []uint64{id}, AtOnce: run.env.chance(0.2)}
 	if done := t.Steps().Done; len(done) > 0 && run.env.chance(0.3) {
@@ -190,7 +190,7 @@ func (run *twinRun) retry(id uint64) {
 
 // compare compares a task in both state machines, and checks the bytes of its values. The task and
 // its values may be in the archive.
-func (run *twinRun) compare(id uint64) {
+func (run *archiveComparison) compare(id uint64) {
 	want, _ := run.keeping.Task(id)
 	got, _ := run.archive.find(run.archiving, id)
 	if got == nil {
@@ -206,7 +206,7 @@ func (run *twinRun) compare(id uint64) {
 	}
 }
 
-func (run *twinRun) compareAll() {
+func (run *archiveComparison) compareAll() {
 	for id := range run.lastTask {
 		run.compare(id + 1)
 	}

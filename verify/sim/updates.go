@@ -12,12 +12,12 @@ import (
 // a filter.
 func (c *client) updateCommand() *fsmpb.Command {
 	env := c.env
-	if env.chance(0.7) || (env.cfg.largeVariant > 0 && env.chance(0.9)) {
+	if env.chance(0.7) || (env.cfg.largeWorkKind > 0 && env.chance(0.9)) {
 		return &fsmpb.Command{Kind: &fsmpb.Command_Update{Update: &fsmpb.Update{Tasks: c.randomTaskIDs(), Change: c.randomChange()}}}
 	}
 	sweep := &fsmpb.Sweep{What: c.randomFilter(), Action: uint32(fsm.SweepUpdate), Change: c.randomChange()}
 	sweep.What.States = []uint32{uint32(fsm.Scheduled), uint32(fsm.Ready)}
-	if env.cfg.largeVariant == 0 && env.countUnfinished() < maxBacklog && env.chance(0.5) {
+	if env.cfg.largeWorkKind == 0 && env.countUnfinished() < maxBacklog && env.chance(0.5) {
 		sweep.Action, sweep.Dependents = uint32(fsm.SweepRetry), env.chance(0.5)
 		sweep.What.States = []uint32{uint32(fsm.Dead), uint32(fsm.Cancelled)}[:1+env.rng.IntN(2)]
 		if group := c.randomRetryDead().GetGroup(); group != 0 && env.chance(0.3) {

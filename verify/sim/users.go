@@ -41,7 +41,7 @@ func (env *simEnv) startUsers() {
 	env.every(2*second, env.changeIssuer)
 	env.every(second/3, env.signIn)
 	env.every(3*second, env.signOut)
-	env.every(3*second, env.changeBoundToken)
+	env.every(3*second, env.changeSSOToken)
 	for _, name := range []string{"ada", "bob"} {
 		c := newClient(env, len(env.clients))
 		c.token, env.clients = name, append(env.clients, c)
@@ -114,9 +114,9 @@ func (env *simEnv) signOut() {
 	}
 }
 
-// changeBoundToken binds a token to a workload, or changes or revokes the token of a user or
+// changeSSOToken binds a token to a workload, or changes or revokes the token of a user or
 // workload.
-func (env *simEnv) changeBoundToken() {
+func (env *simEnv) changeSSOToken() {
 	set := &fsmpb.SetToken{Name: randomChoice(env, subjects), Issuer: randomChoice(env, issuerNames), Subject: "pod", Rights: randomChoice(env, ruleRoles)}
 	if env.chance(0.2) {
 		env.sendWithoutReply(&fsmpb.Command{Kind: &fsmpb.Command_RemoveToken{RemoveToken: &fsmpb.RemoveToken{Name: set.Name, PauseSchedules: env.chance(0.5)}}})

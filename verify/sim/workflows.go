@@ -172,8 +172,8 @@ func (w *worker) randomWaits(t *fsm.Task) (all []*fsmpb.Park) {
 	return all
 }
 
-// steerWorkflow sends a signal, or cancels or retries a task that has steps.
-func (c *client) steerWorkflow(s *fsmpb.Signal) *fsmpb.Command {
+// signalOrControlWorkflow sends a signal, or cancels or retries a task that has steps.
+func (c *client) signalOrControlWorkflow(s *fsmpb.Signal) *fsmpb.Command {
 	env := c.env
 	if n := len(env.workflows); n > 0 && env.chance(0.8) {
 		s.Task = env.workflows[max(0, n-1-env.rng.IntN(8))]
@@ -184,7 +184,7 @@ func (c *client) steerWorkflow(s *fsmpb.Signal) *fsmpb.Command {
 	t, _ := env.table.Task(s.Task)
 	switch {
 	case t != nil && env.cfg.workflowHeavy && env.chance(0.5):
-		return c.disturbWorkflow(t, s)
+		return c.retryReplaceOrMoveWorkflow(t, s)
 	case t != nil && (t.State == fsm.Dead || t.State == fsm.Cancelled):
 		r := &fsmpb.Retry{Tasks: []uint64{t.ID}}
 		if done := t.Steps().Done; len(done) > 0 && env.chance(0.3) {
@@ -242,9 +242,9 @@ func (env *simEnv) replaceAndSignal(t *fsm.Task) {
 	env.propose(&fsmpb.Command{Kind: &fsmpb.Command_Signal{Signal: &fsmpb.Signal{UniqueKey: key, Name: w.Name}}}, nil)
 }
 
-// disturbWorkflow returns a command that retries a workflow and its children in random order,
+// retryReplaceOrMoveWorkflow returns a command that retries a workflow and its children in random order,
 // replaces it, signals it by its key, or moves it or one of its children.
-func (c *client) disturbWorkflow(t *fsm.Task, s *fsmpb.Signal) *fsmpb.Command {
+func (c *client) retryReplaceOrMoveWorkflow(t *fsm.Task, s *fsmpb.Signal) *fsmpb.Command {
 	env, ids := c.env, []uint64{t.ID}
 	for _, w := range t.Steps().Calls {
 		ids = append(ids, w.Task)

@@ -72,7 +72,7 @@ func (a allowlist) lookup(ctx context.Context, name string) (string, error) {
 		}
 	}
 	if err != nil {
-		return "", cannotRunUntilFound(name, err)
+		return "", cannotRunUntilProgramFound(name, err)
 	}
 	return path, nil
 }

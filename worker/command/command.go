@@ -76,22 +76,22 @@ type Config struct {
 const (
 	defaultGrace        = 5 * time.Second
 	defaultMaxResult    = 64 << 10
-	minMaxResult        = 8 << 10
+	minResultLimitBytes = 8 << 10
 	resultOverheadBytes = 4 << 10 // size of a result without the output
 )
 
 // runner runs the commands of one handler that New has returned.
 type runner struct {
-	allow          allowlist
-	grace          time.Duration
-	stuckTimeout   time.Duration // how long after SIGKILL a command is logged as stuck
-	maxOutputBytes int           // for each output stream in the result, as encoded in JSON
-	env            []string
-	devices        []string // see listedDevices
-	cache          fileCache
-	oom            oomCounter
-	limits         Limits
-	log            *slog.Logger
+	allow           allowlist
+	killGracePeriod time.Duration
+	stuckTimeout    time.Duration // how long after SIGKILL a command is logged as stuck
+	maxOutputBytes  int           // for each output stream in the result, as encoded in JSON
+	env             []string
+	devices         []string // see listedDevices
+	cache           fileCache
+	oom             oomCounter
+	limits          Limits
+	log             *slog.Logger
 
 	sandbox        *sandbox // nil if commands are not sandboxed
 	runAs          *account // nil for the worker's own user
@@ -142,14 +142,14 @@ func newRunner(cfg Config) (*runner, error) {
 	if cfg.Grace < 0 {
 		err = errors.Join(err, fmt.Errorf("grace: got %s, want 0 or more", cfg.Grace))
 	}
-	if cfg.MaxResult < minMaxResult || cfg.MaxResult > 1<<20 {
-		err = errors.Join(err, fmt.Errorf("max result: got %d bytes, want %d to %d", cfg.MaxResult, minMaxResult, 1<<20))
+	if cfg.MaxResult < minResultLimitBytes || cfg.MaxResult > 1<<20 {
+		err = errors.Join(err, fmt.Errorf("max result: got %d bytes, want %d to %d", cfg.MaxResult, minResultLimitBytes, 1<<20))
 	}
 	if err = errors.Join(err, cfg.Limits.validate(), cfg.checkConfinement()); err != nil {
 		return nil, err
 	}
 	r := &runner{
-		allow: allow, limits: cfg.Limits, grace: cfg.Grace, stuckTimeout: 5 * time.Second,
+		allow: allow, limits: cfg.Limits, killGracePeriod: cfg.Grace, stuckTimeout: 5 * time.Second,
 		maxOutputBytes: (cfg.MaxResult - resultOverheadBytes) / 2, log: cfg.Logger, stop: cfg.Stop, stopNow: cfg.StopNow,
 		signalGroup: signalGroup, killRun: killRun, env: selectEnv(defaultPassEnv, nil), devices: listedDevices(),
 	}

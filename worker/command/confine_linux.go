@@ -20,12 +20,12 @@ const canConfine = true
 
 // sandbox holds the Landlock, seccomp and namespace settings for sandboxed commands.
 type sandbox struct {
-	read, write   []string
-	granted       []string // the paths of read that come from Config.AllowRead
-	handledAccess uint64   // the file access rights that this kernel's Landlock can restrict
-	scoped        uint64   // Landlock scopes, which limit signals and abstract sockets to the sandbox
-	seccompFilter string   // the encoded BPF program
-	namespaceErr  error    // why commands cannot get their own namespaces; nil if they can
+	read, write    []string
+	granted        []string // the paths of read that come from Config.AllowRead
+	handledAccess  uint64   // the file access rights that this kernel's Landlock can restrict
+	landlockScopes uint64   // Landlock scopes, which limit signals and abstract sockets to the sandbox
+	seccompFilter  string   // the encoded BPF program
+	namespaceErr   error    // why commands cannot get their own namespaces; nil if they can
 }
 
 const (
@@ -64,7 +64,7 @@ func newSandbox(read, write []string) (*sandbox, error) {
 		s.handledAccess &^= unix.LANDLOCK_ACCESS_FS_IOCTL_DEV
 	}
 	if version >= landlockScopeVersion {
-		s.scoped = unix.LANDLOCK_SCOPE_SIGNAL | unix.LANDLOCK_SCOPE_ABSTRACT_UNIX_SOCKET
+		s.landlockScopes = unix.LANDLOCK_SCOPE_SIGNAL | unix.LANDLOCK_SCOPE_ABSTRACT_UNIX_SOCKET
 	}
 	filter, err := buildSeccompFilter()
 	if err != nil {
@@ -82,7 +82,7 @@ func (s *sandbox) warnAboutGaps(log *slog.Logger, otherUser bool) {
 		log.Warn("sandboxed commands can change the mode, owner and times of their user's files anywhere, and use its System V IPC: preventing this requires CAP_SYS_ADMIN as root, or else user namespaces",
 			"err", s.namespaceErr)
 	}
-	if s.scoped == 0 && !otherUser {
+	if s.landlockScopes == 0 && !otherUser {
 		log.Warn("sandboxed commands can signal the worker and other processes of its user: preventing this requires Linux 6.12 or later")
 	}
 }
@@ -155,7 +155,7 @@ func landlockCreateRuleset(rules *unix.LandlockRulesetAttr, flags uintptr) (int,
 // newRuleset returns the Landlock ruleset for one command. It allows the sandbox's paths, the
 // program's file, and everything in dir. The ruleset has no effect until the stub applies it.
 func (s *sandbox) newRuleset(program, dir string) (*os.File, error) {
-	fd, err := landlockCreateRuleset(&unix.LandlockRulesetAttr{Handled_access_fs: s.handledAccess, Scoped: s.scoped}, 0)
+	fd, err := landlockCreateRuleset(&unix.LandlockRulesetAttr{Handled_access_fs: s.handledAccess, Scoped: s.landlockScopes}, 0)
 	if err != nil {
 		return nil, fmt.Errorf("confine: make rules: %w", err)
 	}

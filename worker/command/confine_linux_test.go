@@ -91,7 +91,7 @@ func TestConfinedInterpreter(t *testing.T) {
 
 func TestConfinedSignals(t *testing.T) {
 	confined := newRunnerOrSkip(t, Config{Confine: true})
-	if confined.sandbox.scoped == 0 {
+	if confined.sandbox.landlockScopes == 0 {
 		t.Skip("this kernel cannot keep signals in")
 	}
 	p := sh(`kill -0 $WORKER`)

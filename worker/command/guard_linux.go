@@ -102,9 +102,9 @@ func reportStopSignals(signals <-chan os.Signal, notices io.Writer) {
 
 // guard is the worker's connection to the guard process.
 type guard struct {
-	groups   *os.File // carries a command's process group id when it starts, and the negated id when it exits
-	notices  *os.File
-	lastStop time.Time // time of the latest stop signal that the guard has reported
+	pgidPipe       *os.File // carries a command's process group id when it starts, and the negated id when it exits
+	stopSignalPipe *os.File
+	lastStop       time.Time // time of the latest stop signal that the guard has reported
 }
 
 // startGuard starts the guard for the commands whose run ids have this prefix. It returns nil for
@@ -128,7 +128,7 @@ func startGuard(runIDPrefix string) (*guard, error) {
 		return nil, errors.Join(fmt.Errorf("start the guard of programs: %w", err), toGuard.Close(), fromGuard.Close())
 	}
 	go func() { _ = cmd.Wait() }() // the intermediate process exits immediately; the pipe shows whether the guard runs
-	return &guard{groups: toGuard, notices: fromGuard}, nil
+	return &guard{pgidPipe: toGuard, stopSignalPipe: fromGuard}, nil
 }
 
 // send sends process group ids to the guard. It returns false if the guard has exited.
@@ -137,7 +137,7 @@ func (g *guard) send(pgids ...int) bool {
 	for _, pgid := range pgids {
 		b = binary.NativeEndian.AppendUint32(b, uint32(int32(pgid)))
 	}
-	conn, err := g.groups.SyscallConn()
+	conn, err := g.pgidPipe.SyscallConn()
 	if err != nil {
 		return false
 	}
@@ -152,7 +152,7 @@ func (g *guard) send(pgids ...int) bool {
 
 // stopTime returns when the guard last received a stop signal, or zero if it never has.
 func (g *guard) stopTime() time.Time {
-	conn, err := g.notices.SyscallConn()
+	conn, err := g.stopSignalPipe.SyscallConn()
 	if err != nil {
 		return g.lastStop
 	}
@@ -169,4 +169,4 @@ func (g *guard) stopTime() time.Time {
 	return g.lastStop
 }
 
-func (g *guard) close() { _ = errors.Join(g.groups.Close(), g.notices.Close()) }
+func (g *guard) close() { _ = errors.Join(g.pgidPipe.Close(), g.stopSignalPipe.Close()) }

@@ -35,11 +35,11 @@ func reserveThreads() {
 // registered, which keeps that thread alive.
 func (c *commandRegistry) launch(start func()) {
 	c.mu.Lock()
-	if c.starts == nil {
-		c.starts = make(chan func())
-		go launchLoop(c.starts)
+	if c.launchRequests == nil {
+		c.launchRequests = make(chan func())
+		go launchLoop(c.launchRequests)
 	}
-	starts := c.starts
+	starts := c.launchRequests
 	c.mu.Unlock()
 	done := make(chan struct{})
 	starts <- func() {
@@ -60,8 +60,8 @@ func launchLoop(starts <-chan func()) {
 // stopLaunching releases the launch thread. It is called when no command remains. The caller must
 // hold c.mu.
 func (c *commandRegistry) stopLaunching() {
-	if c.starts != nil {
-		close(c.starts)
-		c.starts = nil
+	if c.launchRequests != nil {
+		close(c.launchRequests)
+		c.launchRequests = nil
 	}
 }

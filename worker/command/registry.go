@@ -29,16 +29,16 @@ type commandRegistry struct {
 	// killByRunID is the function of that name, which scans use. Tests replace it.
 	killByRunID func(prefix string, shouldKill func(runID string) bool) int
 
-	mu            sync.Mutex
-	lastNumber    uint64
-	live          map[string]int // process group by run id; 0 until the command has started
-	starts        chan func()    // see launch; nil while no command is running
-	guard         *guard         // nil if there is no guard
-	cgroups       *cgroupParent  // nil unless commands get their own cgroups
-	scanScheduled bool           // a scan is scheduled or running
-	scanOutdated  bool           // a command has finished since the last scan started
-	scanDelay     time.Duration  // delay before the next scan
-	orphans       map[int]bool   // zombies seen by the previous reapOrphans
+	mu                sync.Mutex
+	lastRunNumber     uint64
+	live              map[string]int // process group by run id; 0 until the command has started
+	launchRequests    chan func()    // see launch; nil while no command is running
+	guard             *guard         // nil if there is no guard
+	cgroups           *cgroupParent  // nil unless commands get their own cgroups
+	scanScheduled     bool           // a scan is scheduled or running
+	needsLeftoverScan bool           // a command has finished since the last scan started
+	scanDelay         time.Duration  // delay before the next scan
+	orphans           map[int]bool   // zombies seen by the previous reapOrphans
 }
 
 var registry = commandRegistry{
@@ -65,8 +65,8 @@ func (c *commandRegistry) ensureGuard() error {
 func (c *commandRegistry) register() string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.lastNumber++
-	runID := c.runIDPrefix + strconv.FormatUint(c.lastNumber, 36)
+	c.lastRunNumber++
+	runID := c.runIDPrefix + strconv.FormatUint(c.lastRunNumber, 36)
 	c.live[runID] = 0
 	return runID
 }
@@ -113,7 +113,7 @@ func (c *commandRegistry) unregister(runID string) {
 	if len(c.live) == 0 {
 		c.stopLaunching()
 	}
-	c.scanOutdated = true
+	c.needsLeftoverScan = true
 	c.scheduleScan()
 }
 
@@ -171,7 +171,7 @@ func (c *commandRegistry) scheduleScan() {
 // It schedules another scan if it has found any, or if a command has finished in the meantime.
 func (c *commandRegistry) scanForLeftovers() {
 	c.mu.Lock()
-	c.scanOutdated = false
+	c.needsLeftoverScan = false
 	c.mu.Unlock()
 	start := time.Now()
 	found := c.killByRunID(c.runIDPrefix, func(runID string) bool {
@@ -188,7 +188,7 @@ func (c *commandRegistry) scanForLeftovers() {
 	found += c.reapOrphans()
 	c.scanScheduled = false
 	c.scanDelay = max(minScanInterval, scanIntervalFactor*time.Since(start))
-	if found > 0 || c.scanOutdated {
+	if found > 0 || c.needsLeftoverScan {
 		c.scheduleScan()
 	}
 }

@@ -17,18 +17,18 @@ import (
 // file, such as the interpreter.
 const startRetryInterval = 30 * time.Second
 
-// cannotRunUntilFound wraps err so that the worker declines the program until it can be found and
+// cannotRunUntilProgramFound wraps err so that the worker declines the program until it can be found and
 // executed.
-func cannotRunUntilFound(name string, err error) error {
+func cannotRunUntilProgramFound(name string, err error) error {
 	return worker.CannotRunUntil(err, func() bool {
 		_, err := resolveProgram(name)
 		return err == nil
 	})
 }
 
-// cannotRunUntilChanged wraps err so that the worker declines a program that failed to start until
+// cannotRunUntilProgramChanges wraps err so that the worker declines a program that failed to start until
 // its file changes, or for startRetryInterval.
-func cannotRunUntilChanged(name string, err error) error {
+func cannotRunUntilProgramChanges(name string, err error) error {
 	path, _ := resolveProgram(name) // after an error, path is "", which has an empty fingerprint
 	if fault := diagnoseScript(path); fault != "" {
 		err = fmt.Errorf("start %s: %s", name, fault)

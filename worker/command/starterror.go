@@ -51,7 +51,7 @@ func classifyStartError(t *worker.Task, p *payload, err error) error {
 	case isAny(err, permanentStartErrors):
 		return worker.Permanent(err)
 	case isAny(err, cannotRunStartErrors):
-		return cannotRunUntilChanged(p.Argv[0], err)
+		return cannotRunUntilProgramChanges(p.Argv[0], err)
 	}
 	return deferToOtherWorker(t, err)
 }
@@ -90,7 +90,7 @@ func (r *runner) explainStartError(t *worker.Task, p *payload, ws workspace, err
 	case denied && r.runAs != nil && p.Dir != "": // the program may be fine, because the task chose the directory
 		return deferToOtherWorker(t, fmt.Errorf("start %s: %w (does %s have access to dir, %s?)", name, err, r.runAs.name, p.Dir))
 	case denied && r.sandbox != nil && (p.Dir == "" || canEnterDir(p.Dir)):
-		return cannotRunUntilChanged(name, fmt.Errorf("start %s: %w (use --allow-read to let sandboxed commands read it and the interpreter in its first line)", name, err))
+		return cannotRunUntilProgramChanges(name, fmt.Errorf("start %s: %w (use --allow-read to let sandboxed commands read it and the interpreter in its first line)", name, err))
 	}
 	return classifyStartError(t, p, err)
 }

@@ -15,21 +15,21 @@ import (
 // when they are told to stop. The task is therefore released. If it is uncertain whether the
 // command was signalled, it is better to run the task again than to count partial work as complete.
 const (
-	// stopEffectWindow is the time after the worker's stop within which any exit of a command is
+	// exitAfterShutdownWindow is the time after the worker's stop within which any exit of a command is
 	// attributed to that stop.
-	stopEffectWindow = time.Second
+	exitAfterShutdownWindow = time.Second
 	// serviceStopWindow is the most time between the signals to the worker and to its guard for
 	// them to count as a stop of the whole service.
 	serviceStopWindow = 5 * time.Second
 
 	// A command may exit before the worker learns of its own stop, so the worker waits briefly
-	// before it reports. After a stop signal it waits for signalStopWait. After any other exit it
-	// waits for the running time divided by exitStopWaitDivisor, up to maxExitStopWait. It does not
+	// before it reports. After a stop signal it waits for shutdownWaitAfterSignal. After any other exit it
+	// waits for the running time divided by runTimeToShutdownWaitRatio, up to maxShutdownWaitAfterExit. It does not
 	// wait after commands shorter than shortRunThreshold, which would reduce throughput.
-	signalStopWait      = 500 * time.Millisecond
-	maxExitStopWait     = 100 * time.Millisecond
-	exitStopWaitDivisor = 50
-	shortRunThreshold   = 250 * time.Millisecond
+	shutdownWaitAfterSignal    = 500 * time.Millisecond
+	maxShutdownWaitAfterExit   = 100 * time.Millisecond
+	runTimeToShutdownWaitRatio = 50
+	shortRunThreshold          = 250 * time.Millisecond
 )
 
 // mayBeStoppedWithWorker reports whether a command that the worker did not stop may have exited
@@ -39,23 +39,23 @@ func (r *runner) mayBeStoppedWithWorker(ctx context.Context, e exitInfo, res com
 		return false
 	}
 	if e.workerStopTime.IsZero() {
-		return r.waitForStop(ctx, stopWaitTime(res, elapsed))
+		return r.waitForStop(ctx, shutdownWaitTime(res, elapsed))
 	}
-	if exitedOnStopSignal(res) || time.Since(e.workerStopTime) < stopEffectWindow {
+	if exitedOnStopSignal(res) || time.Since(e.workerStopTime) < exitAfterShutdownWindow {
 		return true
 	}
 	return registry.stopTime().Sub(e.workerStopTime).Abs() < serviceStopWindow
 }
 
-// stopWaitTime returns how long to wait for the worker's own stop after a command has exited.
-func stopWaitTime(res commandResult, elapsed time.Duration) time.Duration {
+// shutdownWaitTime returns how long to wait for the worker's own stop after a command has exited.
+func shutdownWaitTime(res commandResult, elapsed time.Duration) time.Duration {
 	switch {
 	case exitedOnStopSignal(res):
-		return signalStopWait
+		return shutdownWaitAfterSignal
 	case elapsed < shortRunThreshold:
 		return 0
 	}
-	return min(elapsed/exitStopWaitDivisor, maxExitStopWait)
+	return min(elapsed/runTimeToShutdownWaitRatio, maxShutdownWaitAfterExit)
 }
 
 // exitedOnStopSignal reports whether a command was killed by SIGTERM, SIGINT or SIGHUP, or exited

@@ -96,11 +96,11 @@ func TestStopWaitTime(t *testing.T) {
 		{ran: time.Millisecond, want: 0},
 		{ran: 200 * time.Millisecond, want: 0, code: 1},
 		{ran: time.Second, want: 20 * time.Millisecond},
-		{ran: time.Hour, want: maxExitStopWait},
-		{ran: time.Millisecond, want: signalStopWait, code: 143},
-		{ran: time.Millisecond, want: signalStopWait, code: 129},
+		{ran: time.Hour, want: maxShutdownWaitAfterExit},
+		{ran: time.Millisecond, want: shutdownWaitAfterSignal, code: 143},
+		{ran: time.Millisecond, want: shutdownWaitAfterSignal, code: 129},
 	} {
-		if got := stopWaitTime(commandResult{ExitCode: tt.code}, tt.ran); got != tt.want {
+		if got := shutdownWaitTime(commandResult{ExitCode: tt.code}, tt.ran); got != tt.want {
 			t.Errorf("exit code %d after %s: held for %s, want %s", tt.code, tt.ran, got, tt.want)
 		}
 	}

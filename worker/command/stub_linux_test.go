@@ -126,7 +126,7 @@ func TestNoThreadOfTheWorkerIsConfined(t *testing.T) {
 	if err != nil || got.Stdout != filters+"\n" {
 		t.Errorf("the worker's threads have %q filters (%v), want %s", got.Stdout, err, filters)
 	}
-	if r.sandbox.scoped != 0 {
+	if r.sandbox.landlockScopes != 0 {
 		if got, _ := runPayload(t, t.Context(), r, sh(`for t in /proc/$PPID/task/*; do kill -0 ${t##*/} && echo $t; done`)); got.Stdout != "" {
 			t.Errorf("it can signal %s", got.Stdout)
 		}

@@ -46,7 +46,7 @@ func (r *runner) supervise(ctx context.Context, cmd *exec.Cmd, t *worker.Task, w
 	if e.cause == nil {
 		return e, execErr
 	}
-	grace := r.grace
+	grace := r.killGracePeriod
 	if errors.Is(e.cause, worker.ErrSelfFenced) {
 		grace = 0 // the task may be about to start elsewhere
 	} else {

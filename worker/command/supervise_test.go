@@ -53,7 +53,7 @@ func TestTimeoutKillsCommandAndChildren(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			r := newTestRunner(t, "*")
 			if tt.signal != "SIGKILL" {
-				r.grace = testTimeout
+				r.killGracePeriod = testTimeout
 			}
 			pids := filepath.Join(t.TempDir(), "pids")
 			p := sh(tt.script)
@@ -123,7 +123,7 @@ func TestStuckProgramKeepsItsSlot(t *testing.T) {
 		close(reported)
 		return len(p), nil
 	}), nil))
-	r.grace, r.stuckTimeout = time.Millisecond, time.Millisecond
+	r.killGracePeriod, r.stuckTimeout = time.Millisecond, time.Millisecond
 	// Ignore all signals, as a process in an uninterruptible system call does.
 	r.signalGroup, r.killRun = func(int, syscall.Signal) {}, func(string) {}
 	pids := filepath.Join(t.TempDir(), "pids")

@@ -18,9 +18,9 @@ type suspicionLevel int
 
 const (
 	levelUnsuspected suspicionLevel = iota
-	// At levelWatched, a HEAD request precedes the task's request, and the task rises further only
+	// At levelProbedFirst, a HEAD request precedes the task's request, and the task rises further only
 	// if that found the application up.
-	levelWatched
+	levelProbedFirst
 	// At levelIsolated, tasks are also sent one at a time, and a crash uses one of the task's
 	// attempts.
 	levelIsolated
@@ -38,7 +38,7 @@ type crashDetector struct {
 
 // beginRequest prepares the request of a task according to its suspicion level. Unless it returns
 // an error, the caller must call done after the request.
-func (ep *endpoint) beginRequest(ctx context.Context, task uint64) (s requestStart, done func(), err error) {
+func (ep *endpoint) beginRequest(ctx context.Context, task uint64) (s requestStartState, done func(), err error) {
 	c := &ep.crashes
 	c.mu.Lock()
 	level := c.levels[task]
@@ -46,14 +46,14 @@ func (ep *endpoint) beginRequest(ctx context.Context, task uint64) (s requestSta
 	done = func() {}
 	if level == levelIsolated {
 		if !c.isolationMu.TryLock() { // blocking here would count against the task's timeout
-			return requestStart{}, nil, errIsolatedTaskRunning
+			return requestStartState{}, nil, errIsolatedTaskRunning
 		}
 		done = c.isolationMu.Unlock
 	}
 	// The task is sent even if the probe fails, because some endpoints fail every HEAD request.
-	wasUp := level >= levelWatched && !suggestsDown(ep.probe(ctx))
+	wasUp := level >= levelProbedFirst && !suggestsDown(ep.probe(ctx))
 	s = ep.health.startRequest()
-	s.wasUp = wasUp
+	s.appWasUp = wasUp
 	return s, done, nil
 }
 

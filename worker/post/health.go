@@ -32,25 +32,25 @@ const (
 // endpointHealth summarizes recent responses, to distinguish an outage of the endpoint from
 // failures of single tasks.
 type endpointHealth struct {
-	mu           sync.Mutex
-	lastSuccess  time.Time            // start time of the latest successful request
-	failingSince time.Time            // time of the first failure after the last success
-	failing      map[uint64]bool      // tasks that have failed since then, up to outageTaskThreshold
-	suspects     map[uint64]time.Time // by task: the time of its last failure that could have been an outage
-	newFailures  int                  // number of tasks that have failed for the first time since the last success
-	lastLogged   time.Time            // when a likely outage was last logged
-	lastProbeOK  time.Time            // when a HEAD request last reached the application
+	mu               sync.Mutex
+	lastSuccess      time.Time            // start time of the latest successful request
+	failingSince     time.Time            // time of the first failure after the last success
+	failing          map[uint64]bool      // tasks that have failed since then, up to outageTaskThreshold
+	suspects         map[uint64]time.Time // by task: the time of its last failure that could have been an outage
+	newlyFailedTasks int                  // number of tasks that have failed for the first time since the last success
+	lastLogged       time.Time            // when a likely outage was last logged
+	lastProbeOK      time.Time            // when a HEAD request last reached the application
 }
 
-// requestStart records the start time of a request, and the endpoint's state at that time.
-type requestStart struct {
+// requestStartState records the start time of a request, and the endpoint's state at that time.
+type requestStartState struct {
 	time, lastSuccess time.Time
-	wasUp             bool // a HEAD request has just reached the application
+	appWasUp          bool // a HEAD request has just reached the application
 }
 
 // failureEvidence is what endpointHealth knows about the cause of one failure.
 type failureEvidence struct {
-	repeated      bool          // the task is already a suspect from an earlier failure
+	failedBefore  bool          // the task is already a suspect from an earlier failure
 	taskIsCause   bool          // another task has succeeded since that failure, so this task is the cause
 	failingTasks  int           // number of different tasks that have failed since the last success, including this one
 	failingFor    time.Duration // time since the first of those failures
@@ -66,19 +66,19 @@ func (h *endpointHealth) recordSuccess(task uint64, startTime time.Time) {
 		h.lastSuccess = startTime
 	}
 	clear(h.failing)
-	h.newFailures = 0
+	h.newlyFailedTasks = 0
 	delete(h.suspects, task)
 }
 
 // startRequest captures the state at the start of a request. A success that arrives later proves
 // nothing about that request, which may have hit the last moment of an outage.
-func (h *endpointHealth) startRequest() requestStart {
+func (h *endpointHealth) startRequest() requestStartState {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return requestStart{time: time.Now(), lastSuccess: h.lastSuccess}
+	return requestStartState{time: time.Now(), lastSuccess: h.lastSuccess}
 }
 
-func (h *endpointHealth) recordFailure(task uint64, s requestStart, now time.Time) failureEvidence {
+func (h *endpointHealth) recordFailure(task uint64, s requestStartState, now time.Time) failureEvidence {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if len(h.failing) == 0 {
@@ -93,18 +93,18 @@ func (h *endpointHealth) recordFailure(task uint64, s requestStart, now time.Tim
 	}
 	h.suspects[task] = now
 	if !repeated {
-		h.newFailures++
+		h.newlyFailedTasks++
 	}
 	return failureEvidence{
-		repeated: repeated, taskIsCause: repeated && s.lastSuccess.After(before), failingTasks: len(h.failing),
-		failingFor: now.Sub(h.failingSince), shouldPause: !repeated && h.newFailures%tasksPerPause == 0, recentSuccess: now.Sub(s.lastSuccess) < recentWindow,
+		failedBefore: repeated, taskIsCause: repeated && s.lastSuccess.After(before), failingTasks: len(h.failing),
+		failingFor: now.Sub(h.failingSince), shouldPause: !repeated && h.newlyFailedTasks%tasksPerPause == 0, recentSuccess: now.Sub(s.lastSuccess) < recentWindow,
 		probeWorks: now.Sub(h.lastProbeOK) < recentWindow,
 	}
 }
 
 // classifyFailure returns the handler's error for a failed request. That error uses an attempt only
 // if the task is the likely cause.
-func (ep *endpoint) classifyFailure(ctx context.Context, task uint64, s requestStart, f requestFailure) error {
+func (ep *endpoint) classifyFailure(ctx context.Context, task uint64, s requestStartState, f requestFailure) error {
 	denied := f.status == http.StatusUnauthorized || f.status == http.StatusForbidden || f.status == http.StatusProxyAuthRequired
 	busy := f.status == http.StatusTooManyRequests || f.status == http.StatusServiceUnavailable
 	unreachable := suggestsDown(f.status)
@@ -116,7 +116,7 @@ func (ep *endpoint) classifyFailure(ctx context.Context, task uint64, s requestS
 	if unreachable {
 		switch status := ep.probe(ctx); {
 		case suggestsDown(status):
-			if ep.crashes.recordCrash(task, s.wasUp) || (e.taskIsCause && !e.probeWorks) {
+			if ep.crashes.recordCrash(task, s.appWasUp) || (e.taskIsCause && !e.probeWorks) {
 				return f.taskErr
 			}
 			if f.retryAfter > 0 {
@@ -136,7 +136,7 @@ func (ep *endpoint) classifyFailure(ctx context.Context, task uint64, s requestS
 	case e.taskIsCause:
 		return f.taskErr
 	case busy && e.failingTasks >= outageTaskThreshold:
-	case !denied, e.recentSuccess && e.repeated && e.failingTasks == 1:
+	case !denied, e.recentSuccess && e.failedBefore && e.failingTasks == 1:
 		return f.taskErr
 	}
 	return ep.postpone(snooze, e)

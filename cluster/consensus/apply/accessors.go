@@ -21,7 +21,7 @@ func (a *Applier) Now() int64 { return a.output.now.Load() }
 
 // IsRestoring reports whether a restore is in progress. Its entries must stay in the log until it
 // finishes.
-func (a *Applier) IsRestoring() bool { return a.staging.Load() }
+func (a *Applier) IsRestoring() bool { return a.restoring.Load() }
 
 // SnapshotEnd returns the last entry of the snapshot that the state was last restored from, or nil.
 func (a *Applier) SnapshotEnd() *peers.LogEnd { return a.snapshotEnd.Load() }

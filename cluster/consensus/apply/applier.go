@@ -81,7 +81,7 @@ type Applier struct {
 	// has been sent to the applier.
 	index, term atomic.Uint64
 	level       atomic.Uint32                // the state's feature level
-	staging     atomic.Bool                  // mirrors stage.isActive for other goroutines
+	restoring   atomic.Bool                  // mirrors stage.isActive for other goroutines
 	snapshotEnd atomic.Pointer[peers.LogEnd] // the last entry of the snapshot that the state was last restored from
 }
 
@@ -276,7 +276,7 @@ func (a *Applier) callApplyHook(m *fsm.Machine, l *raft.Log, done *fsm.Applied) 
 // being staged. The caller holds the state's write lock.
 func (a *Applier) publishPosition(m *fsm.Machine, index, term uint64) {
 	a.level.Store(uint32(m.FeatureLevel()))
-	a.staging.Store(a.stage.isActive())
+	a.restoring.Store(a.stage.isActive())
 	a.index.Store(index)
 	if a.term.Swap(term) != term {
 		a.OnClusterChange()

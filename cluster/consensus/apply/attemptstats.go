@@ -31,7 +31,7 @@ type AttemptStats struct {
 	// originated.
 	PassedOn uint32
 
-	extraPerSample uint32 // the number of failures that each sample represents, minus one
+	skippedPerSample uint32 // the number of failures that each sample represents, minus one
 }
 
 // Failure is an attempt that failed or timed out, or a failed try of a step.
@@ -49,7 +49,7 @@ const maxFailureSamples = 512
 // addFailure adds a failure to the sample. When the sample is full, it drops every second element,
 // and doubles the weight of the others.
 func (s *AttemptStats) addFailure(f Failure) {
-	if n := len(s.Failures); n > 0 && s.Failures[n-1].Count <= s.extraPerSample {
+	if n := len(s.Failures); n > 0 && s.Failures[n-1].Count <= s.skippedPerSample {
 		s.Failures[n-1].Count++
 		return
 	}
@@ -59,14 +59,16 @@ func (s *AttemptStats) addFailure(f Failure) {
 			s.Failures[i].Count *= 2
 		}
 		s.Failures = s.Failures[:maxFailureSamples/2]
-		s.extraPerSample = 2*s.extraPerSample + 1
+		s.skippedPerSample = 2*s.skippedPerSample + 1
 	}
 	f.Count = 1
 	s.Failures = append(s.Failures, f)
 }
 
-// toBucket returns the index in AttemptStats.Runs for a duration in nanoseconds.
-func toBucket(d int64) int { return min(bits.Len64(uint64(max(d, 0))/fsm.Millisecond), RunBuckets-1) }
+// durationBucket returns the index in AttemptStats.Runs for a duration in nanoseconds.
+func durationBucket(d int64) int {
+	return min(bits.Len64(uint64(max(d, 0))/fsm.Millisecond), RunBuckets-1)
+}
 
 // RunBuckets is the number of buckets in AttemptStats.Runs. The last bucket begins at 70 minutes.
 const RunBuckets = 24
@@ -125,12 +127,12 @@ func (c *attemptCounter) countAttempt(ev *fsm.Event) {
 	a := &ev.Task.Ended[n-1]
 	switch a.Cause {
 	case fsm.CauseParked: // otherwise only the failures of workflows that wait would be counted
-		c.statsFor(ev.Task.Options).Runs[toBucket(a.At-a.StartedAt)]++
+		c.statsFor(ev.Task.Options).Runs[durationBucket(a.At-a.StartedAt)]++
 	case fsm.CauseCompleted, fsm.CauseFailed, fsm.CauseTimedOut:
 		stats := c.statsFor(ev.Task.Options)
-		stats.Runs[toBucket(a.At-a.StartedAt)]++
+		stats.Runs[durationBucket(a.At-a.StartedAt)]++
 		if ev.Kind == fsm.TaskFinished && !leader.WasSuspended(ev.Task) { // for a task that will be retried, EligibleAt already refers to the next attempt
-			stats.Waits[toBucket(a.StartedAt-ev.Task.EligibleAt)]++
+			stats.Waits[durationBucket(a.StartedAt-ev.Task.EligibleAt)]++
 		}
 		switch failed, origin := leader.FailedAttempt(ev); {
 		case failed && origin != nil:

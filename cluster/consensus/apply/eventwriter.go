@@ -39,10 +39,10 @@ func (w *eventWriter) writeEntry(done *fsm.Applied, commands []*fsmpb.Command, n
 		switch {
 		case !ev.Ordinary:
 			last, previous = nil, nil
-		case last != nil && canEncodeAsRepeat(last, ev):
+		case last != nil && areSimilarEvents(last, ev):
 			w.enc.AddSimilar(ev.ID, ev.Fence, ev.Options.Queue, ev.Options.Kind)
 			continue
-		case previous != nil && canEncodeAsRepeat(previous, ev):
+		case previous != nil && areSimilarEvents(previous, ev):
 			w.enc.AddAlternating(ev.ID, ev.Fence, ev.Options.Queue, ev.Options.Kind)
 			last, previous = previous, last
 			continue
@@ -68,9 +68,9 @@ func (w *eventWriter) writeEntry(done *fsm.Applied, commands []*fsmpb.Command, n
 	}
 }
 
-// canEncodeAsRepeat reports whether two ordinary events differ only in the fields that
+// areSimilarEvents reports whether two ordinary events differ only in the fields that
 // Encoder.AddSimilar takes.
-func canEncodeAsRepeat(a, b *fsm.Event) bool {
+func areSimilarEvents(a, b *fsm.Event) bool {
 	return a.Kind == b.Kind && a.Command == b.Command && a.Session == b.Session && a.Trim == b.Trim
 }
 

@@ -24,10 +24,10 @@ type lookahead struct {
 
 // pendingDecode is a large entry that may be decoded in the background.
 type pendingDecode struct {
-	index   uint64
-	data    *byte // identifies the entry, because a later leader may replace the entry at an index
-	decoder *fsm.Decoder
-	entry   func() (*fsm.Entry, error) // decodes the entry, or waits for the goroutine that is decoding it
+	index    uint64
+	dataAddr *byte // identifies the entry, because a later leader may replace the entry at an index
+	decoder  *fsm.Decoder
+	entry    func() (*fsm.Entry, error) // decodes the entry, or waits for the goroutine that is decoding it
 }
 
 var decoderPool = sync.Pool{New: func() any { return new(fsm.Decoder) }}
@@ -71,7 +71,7 @@ func (la *lookahead) take(l *raft.Log) *pendingDecode {
 	la.mu.Lock()
 	defer la.mu.Unlock()
 	for i, d := range la.pending {
-		if d.index == l.Index && d.data == &l.Data[0] {
+		if d.index == l.Index && d.dataAddr == &l.Data[0] {
 			la.pending = slices.Delete(la.pending, i, i+1)
 			return d
 		}

@@ -88,7 +88,7 @@ func (s *RestoreStage) Apply(ctx context.Context, l *raft.Log, current *fsm.Mach
 // readBackup reads the staged backup into a new state machine. origin is the id of the cluster that
 // the backup was taken from.
 func (s *RestoreStage) readBackup(ctx context.Context, spill *fsm.Spill) (m *fsm.Machine, origin string, err error) {
-	a, err := backup.Open(io.NewSectionReader(&stagedFile{stage: s}, 0, s.size))
+	a, err := backup.Open(io.NewSectionReader(&stagedFile{restore: s}, 0, s.size))
 	if err != nil {
 		return nil, "", err
 	}
@@ -98,14 +98,14 @@ func (s *RestoreStage) readBackup(ctx context.Context, spill *fsm.Spill) (m *fsm
 
 // stagedFile reads the backup file from the log, and caches one part at a time.
 type stagedFile struct {
-	stage *RestoreStage
-	part  RestoreEntry
+	restore *RestoreStage
+	part    RestoreEntry
 }
 
 // ReadAt implements io.ReaderAt, except that it is not safe for concurrent use.
 func (f *stagedFile) ReadAt(b []byte, offset int64) (n int, err error) {
 	for n < len(b) {
-		if offset >= f.stage.size {
+		if offset >= f.restore.size {
 			return n, io.EOF
 		}
 		if offset < f.part.Offset || offset >= f.part.Offset+int64(len(f.part.Data)) {
@@ -121,13 +121,13 @@ func (f *stagedFile) ReadAt(b []byte, offset int64) (n int, err error) {
 
 // load reads the part that contains the byte at an offset.
 func (f *stagedFile) load(at int64) (err error) {
-	parts := f.stage.parts
+	parts := f.restore.parts
 	i, found := slices.BinarySearchFunc(parts, at, func(p stagedPart, at int64) int { return cmp.Compare(p.offset, at) })
 	if !found {
 		i--
 	}
 	var l raft.Log
-	if err := f.stage.GetLog(parts[i].index, &l); err != nil {
+	if err := f.restore.GetLog(parts[i].index, &l); err != nil {
 		return err
 	}
 	f.part, err = decodeRestoreEntry(l.Data)

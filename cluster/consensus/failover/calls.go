@@ -12,9 +12,9 @@ import (
 
 // Names of the calls that followers make to each other.
 const (
-	methodDeath   = "death-report"
-	methodStands  = "stands"
-	methodSilence = "leader-silent"
+	methodDeath       = "death-report"
+	methodIsCandidate = "stands"
+	methodSilence     = "leader-silent"
 )
 
 // Register registers the handlers for the calls of other voters. current returns the Watcher, or
@@ -29,13 +29,13 @@ func Register(p *transport.Port, current func() *Watcher, enabled bool) {
 		w.HandleReport(from.ID, r)
 		return struct{}{}, nil
 	})
-	transport.Handle(p, transport.Members, methodStands, func(_ context.Context, _ transport.Caller, after Death) (bool, error) {
+	transport.Handle(p, transport.Members, methodIsCandidate, func(_ context.Context, _ transport.Caller, after Death) (bool, error) {
 		w := current()
 		return w != nil && w.HasStood(after), nil
 	})
 	transport.Handle(p, transport.Members, methodSilence, func(_ context.Context, _ transport.Caller, q silenceQuery) (silenceView, error) {
 		if w := current(); w != nil && enabled {
-			return w.answerSilence(q), nil
+			return w.handleSilenceQuery(q), nil
 		}
 		return silenceView{}, nil
 	})
@@ -46,10 +46,10 @@ func sendReport(ctx context.Context, p *peers.Roster, to raft.Server, d DeathRep
 	return p.Call(ctx, to, methodDeath, d, nil)
 }
 
-// queryStands asks a voter whether it has stood for election after a death. Errors count as no,
+// askIfCandidate asks a voter whether it has stood for election after a death. Errors count as no,
 // because the first release does not support the call.
-func queryStands(ctx context.Context, p *peers.Roster, to raft.Server, after Death) bool {
+func askIfCandidate(ctx context.Context, p *peers.Roster, to raft.Server, after Death) bool {
 	var yes bool
-	err := p.Call(ctx, to, methodStands, after, &yes)
+	err := p.Call(ctx, to, methodIsCandidate, after, &yes)
 	return err == nil && yes
 }

@@ -57,13 +57,13 @@ type silenceWatch struct {
 	leader   watchedLeader
 	requests *sync.WaitGroup // tracks probes of the leader, and queries to other voters
 
-	lastHeard    time.Time      // the last time that the leader showed a sign of life
-	awakeSince   time.Time      // since when this process has run without being paused
-	probingSince time.Time      // when the first probe of the current silence was due, or zero
-	probeSentAt  time.Time      // when the outstanding probe was sent, or zero if there is none
-	probeResults chan time.Time // receives the time of a probe's response, or zero if the probe failed
-	quorumSince  time.Time      // since when a quorum has considered the leader silent, or zero
-	yielding     bool           // a higher-ranked voter does not consider the leader silent yet
+	lastHeard               time.Time      // the last time that the leader showed a sign of life
+	unpausedSince           time.Time      // since when this process has run without being paused
+	probingSince            time.Time      // when the first probe of the current silence was due, or zero
+	probeSentAt             time.Time      // when the outstanding probe was sent, or zero if there is none
+	probeResults            chan time.Time // receives the time of a probe's response, or zero if the probe failed
+	quorumAgreedAt          time.Time      // since when a quorum has considered the leader silent, or zero
+	awaitingBetterCandidate bool           // a higher-ranked voter does not consider the leader silent yet
 
 	// sawPeerInTerm is set if another follower was still in the leader's term during the current
 	// silence. If none was, this follower may be back from a partition, and may have read old
@@ -76,7 +76,7 @@ type silenceWatch struct {
 // silent at the end.
 func (f *Watcher) watchSilence(ctx context.Context, t watchedLeader) (w *silenceWatch, silent bool) {
 	now := time.Now()
-	w = &silenceWatch{Watcher: f, leader: t, requests: new(sync.WaitGroup), lastHeard: now, awakeSince: now, probeResults: make(chan time.Time, 1)}
+	w = &silenceWatch{Watcher: f, leader: t, requests: new(sync.WaitGroup), lastHeard: now, unpausedSince: now, probeResults: make(chan time.Time, 1)}
 	defer f.absent.clear()
 	defer w.requests.Wait()
 	timer := time.NewTimer(0)
@@ -93,7 +93,7 @@ func (f *Watcher) watchSilence(ctx context.Context, t watchedLeader) (w *silence
 			return w, f.isSuspected(t.key())
 		}
 		if now := time.Now(); now.Sub(due) > f.period.heartbeatInterval() {
-			w.awakeSince = now // this process was paused, and may have unread heartbeats
+			w.unpausedSince = now // this process was paused, and may have unread heartbeats
 		}
 	}
 }
@@ -105,7 +105,7 @@ func (w *silenceWatch) check(ctx context.Context) time.Duration {
 		w.lastHeard, w.probingSince = at, time.Time{}
 	}
 	beat := w.period.heartbeatInterval()
-	quiet := min(time.Since(w.lastHeard), time.Since(w.awakeSince))
+	quiet := min(time.Since(w.lastHeard), time.Since(w.unpausedSince))
 	probeAfter := beat * 3 / 2
 	if quiet < probeAfter {
 		w.probingSince = time.Time{}
@@ -120,19 +120,19 @@ func (w *silenceWatch) check(ctx context.Context) time.Duration {
 	if w.probeSentAt.IsZero() {
 		w.probe(ctx)
 	}
-	if remaining := w.period.length(w.FsyncP99()) - probeAfter - time.Since(w.probingSince); remaining > 0 {
+	if remaining := w.period.currentTimeout(w.FsyncP99()) - probeAfter - time.Since(w.probingSince); remaining > 0 {
 		w.clearSuspicion()
 		return min(remaining, beat/2)
 	}
-	w.setSuspicion(suspicion{w.leader.key(), time.Now()})
+	w.setSuspicion(leaderSuspicion{w.leader.key(), time.Now()})
 	w.runRound(ctx)
 	return beat / 10
 }
 
 // clearSuspicion withdraws the suspicion that the leader is silent, if there is one.
 func (w *silenceWatch) clearSuspicion() {
-	w.quorumSince = time.Time{}
-	w.setSuspicion(suspicion{})
+	w.quorumAgreedAt = time.Time{}
+	w.setSuspicion(leaderSuspicion{})
 }
 
 // probe asks the leader in the background whether it is still the leader. The call bypasses Raft's
@@ -155,7 +155,7 @@ func (w *silenceWatch) probe(ctx context.Context) {
 // failed. A late response counts as a pause of the leader, unless this process was itself paused.
 func (w *silenceWatch) handleProbeResult(answered time.Time) {
 	if !answered.IsZero() {
-		if answered.Sub(w.probeSentAt) > w.period.heartbeatInterval()/2 && w.awakeSince.Before(w.probeSentAt) {
+		if answered.Sub(w.probeSentAt) > w.period.heartbeatInterval()/2 && w.unpausedSince.Before(w.probeSentAt) {
 			w.period.recordPause(answered.Sub(w.probeSentAt) + w.period.heartbeatInterval()*3/2)
 		}
 		w.lastHeard, w.probingSince = answered, time.Time{}
@@ -172,40 +172,40 @@ func (w *silenceWatch) runRound(ctx context.Context) {
 	rank, yielding := poll.rank(w.Peers.Self, voters)
 	paused := time.Since(start) > 2*beat
 	if paused {
-		w.awakeSince = time.Now()
+		w.unpausedSince = time.Now()
 	}
 	leaderResponded := len(w.probeResults) > 0 || w.Port.LastHeard(string(w.leader.server.ID)).After(w.lastHeard)
 	if poll.countSilent() <= len(voters)/2 || poll.hasRival() || paused || leaderResponded {
-		w.quorumSince = time.Time{}
+		w.quorumAgreedAt = time.Time{}
 		return
 	}
-	if w.quorumSince.IsZero() || (w.yielding && !yielding) {
-		w.quorumSince = time.Now()
+	if w.quorumAgreedAt.IsZero() || (w.awaitingBetterCandidate && !yielding) {
+		w.quorumAgreedAt = time.Now()
 	}
-	delay := time.Duration(rank) * w.stagger()
-	w.yielding = yielding
+	delay := time.Duration(rank) * w.electionStagger()
+	w.awaitingBetterCandidate = yielding
 	if yielding {
 		delay += beat // the followers' last contacts with the leader are at most one heartbeat apart
 	}
-	if time.Since(w.quorumSince) < delay {
+	if time.Since(w.quorumAgreedAt) < delay {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, beat) // after that, the responses would be stale
 	defer cancel()
 	if w.standForElection(ctx, w.leader) {
-		w.stoodAfterSilence.Add(1)
+		w.electionsAfterSilentLeader.Add(1)
 		w.Log.Warn("leader is silent, standing for election",
 			slog.String("leader", peers.NameOf(w.leader.server.ID)), slog.Duration("dur", time.Since(w.lastHeard).Round(time.Millisecond)))
 	}
 }
 
-// suspicion records that this follower considers a leader silent, and when it last confirmed that.
-type suspicion struct {
+// leaderSuspicion records that this follower considers a leader silent, and when it last confirmed that.
+type leaderSuspicion struct {
 	leader electionKey
 	at     time.Time
 }
 
-func (f *Watcher) setSuspicion(s suspicion) {
+func (f *Watcher) setSuspicion(s leaderSuspicion) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.suspicion = s
@@ -220,15 +220,15 @@ func (f *Watcher) isSuspected(leader electionKey) bool {
 	return s.leader == leader && time.Since(s.at) < 2*f.period.heartbeatInterval() && !f.Port.LastHeard(leader.leader).After(s.at)
 }
 
-// answerSilence handles another voter's silenceQuery. A voter whose Raft timer has already expired
+// handleSilenceQuery handles another voter's silenceQuery. A voter whose Raft timer has already expired
 // is a candidate and watches no leader, but it still agrees if it has not heard from the leader for
 // the silence period.
-func (f *Watcher) answerSilence(q silenceQuery) silenceView {
+func (f *Watcher) handleSilenceQuery(q silenceQuery) silenceView {
 	a := silenceView{Stands: f.HasStood(Death{Leader: q.Leader, Term: q.Term})}
 	if f.Raft.CurrentTerm() != q.Term {
 		return a
 	}
-	timedOut := f.Raft.State() == raft.Candidate && time.Since(f.Port.LastHeard(q.Leader)) >= f.period.length(f.FsyncP99())
+	timedOut := f.Raft.State() == raft.Candidate && time.Since(f.Port.LastHeard(q.Leader)) >= f.period.currentTimeout(f.FsyncP99())
 	a.InTerm = true
 	a.Log = peers.EndOfLog(f.Raft)
 	a.Absent = f.absent.list()
@@ -236,10 +236,10 @@ func (f *Watcher) answerSilence(q silenceQuery) silenceView {
 	return a
 }
 
-// checkFalseSuspicion checks in the background whether a leader that was deposed for its silence
+// checkIfLeaderWasOnlySlow checks in the background whether a leader that was deposed for its silence
 // was only slow. That is the case if it responds before Raft's own timers would have replaced it,
 // and the silence period is then lengthened.
-func (f *Watcher) checkFalseSuspicion(ctx context.Context, t watchedLeader, lastHeard time.Time) {
+func (f *Watcher) checkIfLeaderWasOnlySlow(ctx context.Context, t watchedLeader, lastHeard time.Time) {
 	f.background.Go(func() {
 		ctx, cancel := context.WithDeadline(ctx, lastHeard.Add(2*f.period.timeout))
 		defer cancel()
@@ -251,7 +251,7 @@ func (f *Watcher) checkFalseSuspicion(ctx context.Context, t watchedLeader, last
 		if f.Raft.CurrentTerm() > t.term || f.HasStood(Death{Leader: string(t.server.ID), Term: t.term}) {
 			f.period.recordFalseSuspicion()
 			f.Log.Warn("replaced leader was only slow, lengthening the silence period",
-				slog.String("leader", peers.NameOf(t.server.ID)), slog.Duration("dur", f.period.length(f.FsyncP99())))
+				slog.String("leader", peers.NameOf(t.server.ID)), slog.Duration("dur", f.period.currentTimeout(f.FsyncP99())))
 		}
 	})
 }

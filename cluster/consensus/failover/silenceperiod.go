@@ -36,10 +36,10 @@ type leaderPause struct {
 // heartbeatInterval returns the time between two heartbeats.
 func (p *silencePeriod) heartbeatInterval() time.Duration { return p.timeout / HeartbeatsPerTimeout }
 
-// length returns the silence period. That is the longest of three heartbeats, three times the
+// currentTimeout returns the silence period. That is the longest of three heartbeats, three times the
 // leader's typical pause, and eight times the 99th percentile of fsync. It is doubled after a false
 // suspicion. The result is capped at Raft's own timeout, but is never below minSilencePeriod.
-func (p *silencePeriod) length(fsyncP99 time.Duration) time.Duration {
+func (p *silencePeriod) currentTimeout(fsyncP99 time.Duration) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	d := max(3*p.heartbeatInterval(), 3*p.typicalPause(), 8*fsyncP99)

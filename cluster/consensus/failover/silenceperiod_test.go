@@ -36,7 +36,7 @@ func TestSilencePeriod(t *testing.T) {
 					p.recordFalseSuspicion()
 				}
 				time.Sleep(tt.later)
-				if got := p.length(tt.fsync); got != tt.want {
+				if got := p.currentTimeout(tt.fsync); got != tt.want {
 					t.Errorf("got %v, want %v", got, tt.want)
 				}
 			})

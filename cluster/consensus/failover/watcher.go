@@ -45,20 +45,20 @@ type Watcher struct {
 	period silencePeriod
 	absent absentVoters
 
-	wake            notify.Wakeup // notified when the leader, the term or the members may have changed
-	stoodAfterDeath atomic.Uint64 // elections that this node has started after a death
-	yielded         atomic.Uint64 // elections that this node has left to another candidate
-	watching        atomic.Bool   // a connection to the leader's process is open
+	wake                     notify.Wakeup // notified when the leader, the term or the members may have changed
+	electionsAfterLeaderExit atomic.Uint64 // elections that this node has started after a death
+	electionsYielded         atomic.Uint64 // elections that this node has left to another candidate
+	watching                 atomic.Bool   // a connection to the leader's process is open
 
-	stoodAfterSilence atomic.Uint64  // elections that this node has started after a silence
-	background        sync.WaitGroup // goroutines that Run waits for
+	electionsAfterSilentLeader atomic.Uint64  // elections that this node has started after a silence
+	background                 sync.WaitGroup // goroutines that Run waits for
 
-	mu            sync.Mutex
-	reports       map[Death]map[raft.ServerID]peers.LogEnd
-	reportArrived notify.Wakeup
-	lastStood     electionKey
-	lastStoodAt   time.Time
-	suspicion     suspicion
+	mu             sync.Mutex
+	reports        map[Death]map[raft.ServerID]peers.LogEnd
+	reportArrived  notify.Wakeup
+	lastElection   electionKey
+	lastElectionAt time.Time
+	suspicion      leaderSuspicion
 }
 
 // New returns a Watcher. Until Run is called, it only responds to other masters.
@@ -82,7 +82,7 @@ type Stats struct {
 
 // Stats returns the counts since the Watcher was created.
 func (f *Watcher) Stats() Stats {
-	return Stats{AfterDeath: f.stoodAfterDeath.Load(), AfterSilence: f.stoodAfterSilence.Load(), Passed: f.yielded.Load(), Watching: f.watching.Load()}
+	return Stats{AfterDeath: f.electionsAfterLeaderExit.Load(), AfterSilence: f.electionsAfterSilentLeader.Load(), Passed: f.electionsYielded.Load(), Watching: f.watching.Load()}
 }
 
 // Death identifies the exit of a leader's process, by the leader's server id, the boot id of the
@@ -119,8 +119,8 @@ const (
 	// minElectionInterval is the minimum time between two elections that a Watcher starts.
 	minElectionInterval = 5 * time.Second
 	// drainTimeout bounds the wait for the messages that the leader had sent before it died.
-	drainTimeout = 50 * time.Millisecond
-	rewatchDelay = 100 * time.Millisecond
+	drainTimeout    = 50 * time.Millisecond
+	watchRetryDelay = 100 * time.Millisecond
 	// idlePollInterval is how long a node that watches no leader waits for a wakeup before it
 	// checks again. Every change in the log causes a wakeup. But a node may also become a voter
 	// through a snapshot, whose configuration Raft adopts after restoring the state, without any
@@ -134,10 +134,10 @@ func (f *Watcher) Run(ctx context.Context) {
 	for {
 		if t, ok := f.Target(); ok {
 			switch died, silent := f.watchLeader(ctx, t); {
-			case died && f.standAfterFailedCandidate(ctx, t):
-				f.stoodAfterDeath.Add(1)
-			case !died && silent && f.standAfterFailedCandidate(ctx, t):
-				f.stoodAfterSilence.Add(1)
+			case died && f.retryLostElection(ctx, t):
+				f.electionsAfterLeaderExit.Add(1)
+			case !died && silent && f.retryLostElection(ctx, t):
+				f.electionsAfterSilentLeader.Add(1)
 			}
 			f.wake.Notify() // the calls above may have consumed the wakeup for a new leader
 		}
@@ -190,7 +190,7 @@ func (f *Watcher) watchLeader(runCtx context.Context, t watchedLeader) (died, si
 	watch, silent := f.watchSilence(ctx, t)
 	wg.Wait()
 	if silent && !died && watch.sawPeerInTerm.Load() {
-		f.checkFalseSuspicion(runCtx, t, watch.lastHeard)
+		f.checkIfLeaderWasOnlySlow(runCtx, t, watch.lastHeard)
 	}
 	return died, silent
 }
@@ -212,7 +212,7 @@ func (f *Watcher) watchProcess(ctx context.Context, t watchedLeader) (died bool)
 			}
 		}
 		f.Log.Debug("failed to watch leader", slog.String("leader", string(t.server.ID)), slog.Any("err", err))
-		await.Sleep(ctx, rewatchDelay)
+		await.Sleep(ctx, watchRetryDelay)
 	}
 	return false
 }
@@ -243,7 +243,7 @@ func (f *Watcher) reportDeath(ctx context.Context, t watchedLeader, d transport.
 	f.awaitTurn(ctx, t, key)
 	// The other voters need this report even if this node stands before the report has been sent,
 	// so allow one more turn for sending.
-	defer time.AfterFunc(f.stagger(), cancel).Stop()
+	defer time.AfterFunc(f.electionStagger(), cancel).Stop()
 	wg.Wait()
 }
 
@@ -257,13 +257,13 @@ func (f *Watcher) awaitTurn(ctx context.Context, t watchedLeader, key Death) {
 			if quorumSince.IsZero() {
 				quorumSince = time.Now()
 			}
-			wait := time.Duration(rank) * f.stagger()
+			wait := time.Duration(rank) * f.electionStagger()
 			remaining := wait - time.Since(quorumSince)
 			if remaining <= 0 {
 				if rank > 0 && f.hasRival(ctx, key) {
-					f.yielded.Add(1)
+					f.electionsYielded.Add(1)
 				} else if f.standForElection(ctx, t) {
-					f.stoodAfterDeath.Add(1)
+					f.electionsAfterLeaderExit.Add(1)
 				}
 				return
 			}
@@ -282,14 +282,14 @@ func (f *Watcher) awaitTurn(ctx context.Context, t watchedLeader, key Death) {
 // candidate with a stalled disk sends nothing. A second candidate would split the vote, and only
 // Raft's timers would resolve that.
 func (f *Watcher) hasRival(ctx context.Context, key Death) bool {
-	ctx, cancel := context.WithTimeout(ctx, f.stagger())
+	ctx, cancel := context.WithTimeout(ctx, f.electionStagger())
 	defer cancel()
 	f.mu.Lock()
 	observers := maps.Clone(f.reports[key])
 	f.mu.Unlock()
 	return slices.ContainsFunc(peers.Voters(f.Raft), func(s raft.Server) bool {
 		_, observes := observers[s.ID]
-		return observes && s.ID != f.Peers.Self && queryStands(ctx, f.Peers, s, key)
+		return observes && s.ID != f.Peers.Self && askIfCandidate(ctx, f.Peers, s, key)
 	})
 }
 
@@ -297,20 +297,20 @@ func (f *Watcher) hasRival(ctx context.Context, key Death) bool {
 func (f *Watcher) HasStood(after Death) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.lastStood == electionKey{after.Leader, after.Term}
+	return f.lastElection == electionKey{after.Leader, after.Term}
 }
 
-// stagger returns the length of a turn: how long each observer waits for the observer that ranks
+// electionStagger returns the length of a turn: how long each observer waits for the observer that ranks
 // before it.
-func (f *Watcher) stagger() time.Duration { return max(f.MinStagger, 8*f.FsyncP99()) }
+func (f *Watcher) electionStagger() time.Duration { return max(f.MinStagger, 8*f.FsyncP99()) }
 
-// standAfterFailedCandidate stands for election if another observer has stood and lost, because
+// retryLostElection stands for election if another observer has stood and lost, because
 // this node's log grew after both had reported their log ends. That attempt has started a new term,
 // in which no other node would stand before Raft's timers expire. If the attempt has succeeded
 // instead, the winner announces itself long before this node's turn.
-func (f *Watcher) standAfterFailedCandidate(ctx context.Context, t watchedLeader) (stood bool) {
+func (f *Watcher) retryLostElection(ctx context.Context, t watchedLeader) (stood bool) {
 	position := slices.IndexFunc(peers.Voters(f.Raft), func(s raft.Server) bool { return s.ID == f.Peers.Self })
-	turn := time.After(time.Duration(position+1) * f.stagger())
+	turn := time.After(time.Duration(position+1) * f.electionStagger())
 	for {
 		if _, leader := f.Raft.LeaderWithID(); leader != "" || f.Raft.State() != raft.Follower || f.Raft.CurrentTerm() > t.term+1 {
 			return false
@@ -321,7 +321,7 @@ func (f *Watcher) standAfterFailedCandidate(ctx context.Context, t watchedLeader
 			if voted, err := f.LastVoteTerm(); err == nil && voted <= t.term && f.Raft.CurrentTerm() == t.term+1 {
 				// Stand within one turn or not at all, because another master may be the leader by
 				// then.
-				ctx, cancel := context.WithTimeout(ctx, f.stagger())
+				ctx, cancel := context.WithTimeout(ctx, f.electionStagger())
 				defer cancel()
 				return f.timeoutNow(ctx, electionKey{string(t.server.ID), t.term + 1})
 			}
@@ -379,10 +379,10 @@ func (f *Watcher) standForElection(ctx context.Context, t watchedLeader) (stood 
 // so at most once for each key, and at most once in minElectionInterval.
 func (f *Watcher) timeoutNow(ctx context.Context, key electionKey) (stood bool) {
 	f.mu.Lock()
-	previous, previousAt := f.lastStood, f.lastStoodAt
+	previous, previousAt := f.lastElection, f.lastElectionAt
 	allowed := key != previous && (previousAt.IsZero() || time.Since(previousAt) >= minElectionInterval)
 	if allowed {
-		f.lastStood, f.lastStoodAt = key, time.Now()
+		f.lastElection, f.lastElectionAt = key, time.Now()
 	}
 	f.mu.Unlock()
 	if !allowed {
@@ -397,7 +397,7 @@ func (f *Watcher) timeoutNow(ctx context.Context, key electionKey) (stood bool) 
 	f.Log.Debug("failed to stand for election", slog.Any("err", err))
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.lastStood, f.lastStoodAt = previous, previousAt // Raft was busy, so undo the record: the others must not wait for this node
+	f.lastElection, f.lastElectionAt = previous, previousAt // Raft was busy, so undo the record: the others must not wait for this node
 	return false
 }
 

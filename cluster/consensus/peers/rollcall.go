@@ -14,7 +14,7 @@ type Responses map[raft.ServerID]State
 // RollCall pings all other members concurrently, and returns those that respond within timeout.
 // After OptionalTimeout, it returns as soon as enough reports true, so that an unreachable member
 // does not delay a caller that does not need it. If enough is nil, RollCall waits for every member.
-func (p *Roster) RollCall(ctx context.Context, timeout time.Duration, enough func(Responses) bool) Responses {
+func (p *Roster) RollCall(ctx context.Context, timeout time.Duration, isEnough func(Responses) bool) Responses {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	type result struct {
@@ -27,7 +27,7 @@ func (p *Roster) RollCall(ctx context.Context, timeout time.Duration, enough fun
 		go func() { results <- result{o.ID, p.Ping(ctx, o)} }()
 	}
 	var grace <-chan time.Time
-	if enough != nil {
+	if isEnough != nil {
 		grace = time.After(OptionalTimeout)
 	}
 	got, graceOver := Responses{}, false
@@ -43,7 +43,7 @@ func (p *Roster) RollCall(ctx context.Context, timeout time.Duration, enough fun
 			}
 			got[r.from], _ = p.LastState(r.from)
 		}
-		if graceOver && enough(got) {
+		if graceOver && isEnough(got) {
 			cancel()
 		}
 	}

@@ -55,9 +55,9 @@ const (
 	PingTimeout  = time.Second // bounds one round of pings
 	// PongTTL is how long after a pong its sender counts as reachable.
 	PongTTL = 3 * PingInterval
-	// pongsUntilRemoved is the number of consecutive pongs in which the leader must deny this
+	// nonMemberPongLimit is the number of consecutive pongs in which the leader must deny this
 	// node's membership before the node considers itself removed.
-	pongsUntilRemoved = 2
+	nonMemberPongLimit = 2
 )
 
 // Adopt initializes the roster from this master's cluster identity and the saved information about
@@ -159,7 +159,7 @@ func (p *Roster) Ping(ctx context.Context, to raft.Server) error {
 			p.nonMemberPongs = 0
 		}
 	}
-	removed := p.nonMemberPongs >= pongsUntilRemoved
+	removed := p.nonMemberPongs >= nonMemberPongLimit
 	p.mu.Unlock()
 	if removed {
 		p.Removed()

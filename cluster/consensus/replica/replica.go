@@ -162,15 +162,15 @@ type entryFuture struct {
 	replica  *Replica
 	isolated <-chan struct{} // closed when the node isolates itself
 
-	done    chan struct{}
-	applied *fsm.Applied
-	err     error
+	done   chan struct{}
+	result *fsm.Applied
+	err    error
 }
 
 // resolve waits for Raft's response. Raft may never respond for an entry that was committed while
 // it was shutting down (hashicorp/raft#498), so Wait also has other ways to return.
 func (f *entryFuture) resolve(af raft.ApplyFuture) {
-	f.applied, f.err = f.replica.outcome(af)
+	f.result, f.err = f.replica.outcome(af)
 	f.replica.inFlight.Add(-1)
 	close(f.done)
 }
@@ -182,7 +182,7 @@ func (f *entryFuture) Wait() (*fsm.Applied, error) {
 	}
 	select {
 	case <-f.done:
-		return f.applied, f.err
+		return f.result, f.err
 	case <-f.isolated:
 		return nil, fmt.Errorf("%w: the disk is unresponsive", leader.ErrUncertain)
 	case <-f.replica.Closing:

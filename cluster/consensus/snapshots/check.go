@@ -70,7 +70,7 @@ func checkStateFile(dir string, meta *raft.SnapshotMeta, progress func(bytes int
 		return false, err
 	}
 	defer f.Close()
-	r := bufio.NewReaderSize(pacedReader{f, progress}, 64<<10)
+	r := bufio.NewReaderSize(progressReader{f, progress}, 64<<10)
 	sum := crc64.New(crc64.MakeTable(crc64.ECMA))
 	local = isLocal(r)
 	size, err := r.WriteTo(sum)
@@ -92,7 +92,7 @@ func (s *Store) checkLinkedFiles(dir string, progress func(bytes int) bool) erro
 		return err
 	}
 	defer f.Close()
-	return checkContent(pacedReader{f, progress}, &fsm.Spill{Open: files.Open}, progress)
+	return checkContent(progressReader{f, progress}, &fsm.Spill{Open: files.Open}, progress)
 }
 
 // checkContent verifies the checksums inside a compressed snapshot.
@@ -110,14 +110,14 @@ func checkContent(r io.Reader, s *fsm.Spill, progress func(bytes int) bool) erro
 	})
 }
 
-// pacedReader reports the number of bytes that it reads to progress, and fails once progress
+// progressReader reports the number of bytes that it reads to progress, and fails once progress
 // returns false.
-type pacedReader struct {
+type progressReader struct {
 	r        io.Reader
 	progress func(bytes int) bool
 }
 
-func (p pacedReader) Read(b []byte) (int, error) {
+func (p progressReader) Read(b []byte) (int, error) {
 	if !p.progress(0) {
 		return 0, errCheckStopped
 	}

@@ -12,22 +12,22 @@ import (
 const (
 	// frameBytes is how much of a snapshot is compressed at a time.
 	frameBytes = 1 << 20
-	// rawFramesAfterMiss is how many frames are stored uncompressed after a frame that compressed
+	// rawFramesAfterPoorCompression is how many frames are stored uncompressed after a frame that compressed
 	// poorly. Payloads make up most of a large state, and images or compressed or encrypted
 	// payloads take as long to compress as everything else.
-	rawFramesAfterMiss = 15
+	rawFramesAfterPoorCompression = 15
 )
 
-// maxRatioPercent is the percentage of its length to which a frame must shrink for compression to
+// maxCompressedPercent is the percentage of its length to which a frame must shrink for compression to
 // be worthwhile.
-type maxRatioPercent int
+type maxCompressedPercent int
 
 const (
-	// transferMaxRatio is for snapshots that are sent over a network, or kept for a long time.
-	transferMaxRatio maxRatioPercent = 75
-	// localMaxRatio is for a master's own snapshots. A busy master writes one every few seconds,
+	// transferMaxCompressedPercent is for snapshots that are sent over a network, or kept for a long time.
+	transferMaxCompressedPercent maxCompressedPercent = 75
+	// localMaxCompressedPercent is for a master's own snapshots. A busy master writes one every few seconds,
 	// and few of them are ever sent.
-	localMaxRatio maxRatioPercent = 50
+	localMaxCompressedPercent maxCompressedPercent = 50
 )
 
 // compressor is a writer that emits zstd frames (RFC 8878), which every version of Taskraft and of
@@ -35,14 +35,14 @@ const (
 type compressor struct {
 	w             io.Writer
 	z             *zstd.Encoder
-	maxRatio      maxRatioPercent
+	maxRatio      maxCompressedPercent
 	in            []byte // the input of the current frame
 	out           []byte
 	rawFramesLeft int // the number of further frames to store uncompressed
 }
 
 // newCompressor returns a compressor that uses a single goroutine. Call Flush after the last write.
-func newCompressor(w io.Writer, maxRatio maxRatioPercent) (*compressor, error) {
+func newCompressor(w io.Writer, maxRatio maxCompressedPercent) (*compressor, error) {
 	z, err := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(frameBytes))
 	return &compressor{w: w, z: z, maxRatio: maxRatio}, err
 }
@@ -73,7 +73,7 @@ func (c *compressor) Flush() error {
 	} else {
 		c.out = c.z.EncodeAll(c.in, c.out[:0])
 		if len(c.out) > len(c.in)*int(c.maxRatio)/100 {
-			c.rawFramesLeft = rawFramesAfterMiss
+			c.rawFramesLeft = rawFramesAfterPoorCompression
 		}
 	}
 	c.in = c.in[:0]
@@ -82,7 +82,7 @@ func (c *compressor) Flush() error {
 }
 
 // compressTo calls write with a writer that compresses to w.
-func compressTo(w io.Writer, maxRatio maxRatioPercent, write func(io.Writer) error) error {
+func compressTo(w io.Writer, maxRatio maxCompressedPercent, write func(io.Writer) error) error {
 	c, err := newCompressor(w, maxRatio)
 	if err != nil {
 		return err

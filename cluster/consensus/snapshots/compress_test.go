@@ -30,7 +30,7 @@ func TestCompressorIsDeterministic(t *testing.T) {
 	}
 	var first, second bytes.Buffer
 	for _, out := range []*bytes.Buffer{&first, &second} {
-		if err := compressTo(out, transferMaxRatio, func(w io.Writer) error {
+		if err := compressTo(out, transferMaxCompressedPercent, func(w io.Writer) error {
 			_, err := w.Write(in)
 			return err
 		}); err != nil {
@@ -64,11 +64,11 @@ func TestCompressor(t *testing.T) {
 		"text":             {text(5 * frameBytes), 1, frameBytes / 100},
 		"one frame":        {noise(frameBytes), frameBytes, frameBytes + 100},
 		"noise":            {noise(20*frameBytes + 7), 20 * frameBytes, 20*frameBytes + 2000},
-		"noise, then text": {append(noise(frameBytes), text(40*frameBytes)...), (1 + rawFramesAfterMiss) * frameBytes, (2 + rawFramesAfterMiss) * frameBytes},
+		"noise, then text": {append(noise(frameBytes), text(40*frameBytes)...), (1 + rawFramesAfterPoorCompression) * frameBytes, (2 + rawFramesAfterPoorCompression) * frameBytes},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var out bytes.Buffer
-			c, err := newCompressor(&out, transferMaxRatio)
+			c, err := newCompressor(&out, transferMaxCompressedPercent)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -128,7 +128,7 @@ func (s *Store) handleExpansionResult(err error) {
 		s.fatal(&fault.Error{Kind: fault.Disk, Err: fmt.Errorf("make a whole snapshot: %w", err)})
 	default:
 		s.env.log.Warn("snapshot is damaged, taking a new one", slog.Any("err", err))
-		if err := s.retake(); err != nil {
+		if err := s.replaceCorruptSnapshot(); err != nil {
 			s.env.log.Warn("failed to take snapshot", slog.Any("err", err))
 			await.Sleep(s.env.ctx, snapshotRetryDelay)
 			return
@@ -144,7 +144,7 @@ func expandTo(ctx context.Context, w io.Writer, r io.Reader, files *spill.Files)
 		return err
 	}
 	defer closeReader()
-	return compressTo(w, transferMaxRatio, func(w io.Writer) error {
+	return compressTo(w, transferMaxCompressedPercent, func(w io.Writer) error {
 		return (&fsm.Spill{Open: files.Open}).Whole(plain, await.Writer{Ctx: ctx, To: w})
 	})
 }

@@ -29,7 +29,7 @@ type Installs struct {
 	installed, skipped atomic.Uint64 // the results of Counts
 
 	mu                          sync.Mutex
-	stalledAt                   uint64    // the applied index at the last rejection of a snapshot
+	stalledIndex                uint64    // the applied index at the last rejection of a snapshot
 	firstRejected, lastRejected time.Time // the times of the first and the last rejection at that index
 	rejections                  int       // the number of rejections at that index
 }
@@ -93,8 +93,8 @@ func (i *Installs) Spool() (transport.Spool, error) { return i.Dir.Spool() }
 func (i *Installs) recordRejection(index, applied uint64, now time.Time) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	if i.rejections == 0 || i.stalledAt != applied || now.Sub(i.lastRejected) > maxRejectionGap {
-		i.stalledAt = applied
+	if i.rejections == 0 || i.stalledIndex != applied || now.Sub(i.lastRejected) > maxRejectionGap {
+		i.stalledIndex = applied
 		i.firstRejected = now
 		i.rejections = 0
 	}

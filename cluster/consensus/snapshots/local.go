@@ -48,14 +48,14 @@ type LocalWriter struct {
 	Log      *slog.Logger
 	LowDisk  func() bool
 
-	sealRequested    atomic.Bool                  // seal the active spill files before the next snapshot, so that they can be deleted
-	checkAll         atomic.Bool                  // read back the disk copies of all blocks in memory, instead of a fraction
-	linksUnsupported atomic.Bool                  // the file system does not support hard links
-	lastWasLocal     atomic.Bool                  // the last snapshot was local
-	sweepRequest     atomic.Pointer[SweepRequest] // the request for the next snapshot, or nil
+	sealRequested       atomic.Bool                  // seal the active spill files before the next snapshot, so that they can be deleted
+	verifyAllDiskCopies atomic.Bool                  // read back the disk copies of all blocks in memory, instead of a fraction
+	linksUnsupported    atomic.Bool                  // the file system does not support hard links
+	lastWasLocal        atomic.Bool                  // the last snapshot was local
+	sweepRequest        atomic.Pointer[SweepRequest] // the request for the next snapshot, or nil
 
-	round     uint32 // counts the local snapshots
-	forceFull bool   // a piece could not be moved out of an unlinked file, so the next snapshot must be full
+	sequenceNumber uint32 // counts the local snapshots
+	forceFull      bool   // a piece could not be moved out of an unlinked file, so the next snapshot must be full
 }
 
 // SealIfRequested seals the active spill files if the next snapshot is going to sweep them. No
@@ -94,14 +94,14 @@ func (l *LocalWriter) prepareForFull(s *fsm.Snapshot) {
 func (l *LocalWriter) write(s *fsm.Snapshot, sink *snapshotSink) error {
 	links := &spill.Links{Dir: sink.dir(), Store: l.Store}
 	defer links.Close()
-	c, err := newCompressor(sink, localMaxRatio)
+	c, err := newCompressor(sink, localMaxCompressedPercent)
 	if err != nil {
 		return err
 	}
-	l.round++
+	l.sequenceNumber++
 	var damaged error
 	_, err = s.WriteLocal(&rawHeaderWriter{compressor: c}, fsm.Local{
-		Keep: l.Store.Keep, Name: links.Name, Turn: l.round, CheckAll: l.checkAll.Load(),
+		Keep: l.Store.Keep, Name: links.Name, Turn: l.sequenceNumber, CheckAll: l.verifyAllDiskCopies.Load(),
 		Damaged: func(err error) { damaged = err },
 	})
 	if damaged != nil {
@@ -154,8 +154,8 @@ type LocalSnapshot struct {
 // Dir returns the directory of the snapshot's files.
 func (l *LocalSnapshot) Dir() string { return filepath.Join(l.store.path, l.meta.ID) }
 
-// localEnv holds the dependencies for opening the files of local snapshots.
-type localEnv struct {
+// localSnapshotDeps holds the dependencies for opening the files of local snapshots.
+type localSnapshotDeps struct {
 	dir *datadir.Dir // nil if no later snapshot will be taken of the restored state
 	ctx context.Context
 	log *slog.Logger
@@ -197,7 +197,7 @@ func ReadState(r io.ReadCloser, s *fsm.Spill) (*fsm.Machine, error) {
 		}
 	}
 	l.store.newestBytes.Store(l.meta.Size + files.Size())
-	l.store.newestExclusiveBytes.Store(l.meta.Size + indexCacheBytes(l.Dir()))
+	l.store.newestBytesWithoutLinks.Store(l.meta.Size + indexCacheBytes(l.Dir()))
 	return m, nil
 }
 

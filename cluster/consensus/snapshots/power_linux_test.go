@@ -119,7 +119,7 @@ func runPowerCutChild(t *testing.T, path, fullPath string, index uint64, stage s
 	}
 	defer dir.Close()
 	snaps := openTestStore(t, path)
-	snaps.env = localEnv{dir, t.Context(), discardLogger}
+	snaps.env = localSnapshotDeps{dir, t.Context(), discardLogger}
 	store := &spill.Store{Spool: dir.Spool, Log: discardLogger}
 	spills := func() *fsm.Spill { return &fsm.Spill{Keep: store.Keep, Join: spill.Join} }
 	f, err := os.Open(fullPath)

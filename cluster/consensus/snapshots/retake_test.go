@@ -16,14 +16,14 @@ import (
 func TestCorruptionStopsMasterOnlyAfterRetake(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ended := false
-		s := &Store{env: localEnv{ctx: t.Context(), log: slog.New(slog.DiscardHandler)}, fatal: func(*fault.Error) { ended = true }}
+		s := &Store{env: localSnapshotDeps{ctx: t.Context(), log: slog.New(slog.DiscardHandler)}, fatal: func(*fault.Error) { ended = true }}
 		for i, step := range []struct {
 			after   time.Duration
 			renewal error
 			ends    bool
 		}{{0, syscall.ENOSPC, false}, {0, nil, false}, {repeatedCorruptionWindow, nil, false}, {time.Minute, nil, true}} {
 			time.Sleep(step.after)
-			s.retake = func() error { return step.renewal }
+			s.replaceCorruptSnapshot = func() error { return step.renewal }
 			s.handleExpansionResult(fsm.ErrCorrupt)
 			if ended != step.ends {
 				t.Fatalf("damage %d ends the master: %t, want %t", i, ended, step.ends)

@@ -49,7 +49,7 @@ func (t StateWriter) Persist(sink raft.SnapshotSink) error {
 // snapshot does not take cores from other work. A restart replays only the entries after the newest
 // snapshot, so the history of earlier entries must be durable before the sink is closed (S33).
 func (t StateWriter) persist(sink raft.SnapshotSink, local bool) error {
-	write := func() error { return t.write(sink, localMaxRatio) }
+	write := func() error { return t.write(sink, localMaxCompressedPercent) }
 	if local {
 		write = func() error { return t.Local.write(t.Frozen, sink.(*snapshotSink)) }
 	} else if t.Local != nil {
@@ -74,7 +74,7 @@ func (t StateWriter) persist(sink raft.SnapshotSink, local bool) error {
 	return sink.Close()
 }
 
-func (t StateWriter) write(w io.Writer, maxRatio maxRatioPercent) error {
+func (t StateWriter) write(w io.Writer, maxRatio maxCompressedPercent) error {
 	return compressTo(w, maxRatio, func(w io.Writer) error {
 		_, err := t.Frozen.WriteTo(w)
 		return err

@@ -34,10 +34,10 @@ type Store struct {
 	path      string
 	onDurable func(index uint64) error
 	log       hclog.Logger
-	env       localEnv
+	env       localSnapshotDeps
 
-	newestBytes          atomic.Int64 // the size of the newest snapshot including its linked files, or 0 if there is none
-	newestExclusiveBytes atomic.Int64 // the size of the newest snapshot without the linked files, but with its index cache
+	newestBytes             atomic.Int64 // the size of the newest snapshot including its linked files, or 0 if there is none
+	newestBytesWithoutLinks atomic.Int64 // the size of the newest snapshot without the linked files, but with its index cache
 	// this master has started from the newest snapshot, which is local and has no usable index
 	// cache
 	lacksIndexCache atomic.Bool
@@ -47,12 +47,12 @@ type Store struct {
 	expandMu chanmutex.Mutex // held while a local snapshot is being expanded into a full one
 	// HeldBytes is the size up to which an expanded snapshot is buffered in memory. It is
 	// maxBufferedBytes, except in tests.
-	HeldBytes int64
-	retake    func() error // takes a new snapshot to replace a corrupt one
+	HeldBytes              int64
+	replaceCorruptSnapshot func() error // takes a new snapshot to replace a corrupt one
 	// when a snapshot was last retaken because of corruption, or nil if one has been sent since
-	retakenAt atomic.Pointer[time.Time]
-	fatal     func(*fault.Error)
-	scrub     notify.Wakeup // notified when a snapshot cannot be opened
+	retakenAt    atomic.Pointer[time.Time]
+	fatal        func(*fault.Error)
+	wakeScrubber notify.Wakeup // notified when a snapshot cannot be opened
 
 	mu          sync.Mutex
 	activeSinks map[string]bool // the directory names of the sinks that are in use
@@ -83,7 +83,7 @@ func Open(parent string, onDurable func(index uint64) error, log hclog.Logger) (
 	}
 	if len(list) > 0 {
 		s.newestBytes.Store(list[0].Size)
-		s.newestExclusiveBytes.Store(list[0].Size)
+		s.newestBytesWithoutLinks.Store(list[0].Size)
 		s.newestIndex.Store(list[0].Index)
 	}
 	return s, nil
@@ -101,10 +101,10 @@ type Owner struct {
 // Attach connects the store to a master that runs until ctx is done.
 func (s *Store) Attach(ctx context.Context, o Owner) {
 	s.logUnknownFiles(o.Log)
-	s.env = localEnv{o.Dir, ctx, o.Log}
-	s.retake = o.Retake
+	s.env = localSnapshotDeps{o.Dir, ctx, o.Log}
+	s.replaceCorruptSnapshot = o.Retake
 	s.fatal = o.Fatal
-	s.scrub = o.Scrub
+	s.wakeScrubber = o.Scrub
 }
 
 // NewestBytes returns the size of the newest snapshot including its linked files, or 0 if there is
@@ -138,7 +138,7 @@ func (s *Store) Create(version raft.SnapshotVersion, index, term uint64, c raft.
 func (s *Store) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	meta, source, err := s.FileSnapshotStore.Open(id)
 	if err != nil {
-		s.scrub.Notify()
+		s.wakeScrubber.Notify()
 		return nil, nil, err
 	}
 	r := bufio.NewReader(source)
@@ -202,7 +202,7 @@ func (s *snapshotSink) Write(p []byte) (int, error) {
 // but not the snapshot's own directory, so Close does that. Otherwise a power cut could leave an
 // empty snapshot, after the log before it has been deleted.
 func (s *snapshotSink) Close() error {
-	if err := s.trickle(); err != nil {
+	if err := s.flushGradually(); err != nil {
 		return errors.Join(err, s.Cancel())
 	}
 	err := s.SnapshotSink.Close()
@@ -211,7 +211,7 @@ func (s *snapshotSink) Close() error {
 	}
 	if err == nil {
 		s.store.newestBytes.Store(s.size + s.linkedBytes)
-		s.store.newestExclusiveBytes.Store(s.size + indexCacheBytes(filepath.Join(s.store.path, s.ID())))
+		s.store.newestBytesWithoutLinks.Store(s.size + indexCacheBytes(filepath.Join(s.store.path, s.ID())))
 		s.store.lacksIndexCache.Store(false)
 		s.store.newestIndex.Store(s.index)
 		s.store.lastWritten.Store(new(s.ID()))
@@ -231,8 +231,8 @@ func (s *snapshotSink) Close() error {
 	return err
 }
 
-// trickle gradually writes back state.bin, which Raft is about to sync. See datadir.FlushGradually.
-func (s *snapshotSink) trickle() error {
+// flushGradually gradually writes back state.bin, which Raft is about to sync. See datadir.FlushGradually.
+func (s *snapshotSink) flushGradually() error {
 	f, err := os.Open(filepath.Join(s.dir(), "state.bin"))
 	if err != nil {
 		// Ignore the error. The file has moved if this is Raft's second Close of the sink, and

@@ -22,7 +22,7 @@ import (
 
 // WriteFull writes the snapshot as a full snapshot, which is the form that is sent to other
 // masters.
-func (t StateWriter) WriteFull(w io.Writer) error { return t.write(w, transferMaxRatio) }
+func (t StateWriter) WriteFull(w io.Writer) error { return t.write(w, transferMaxCompressedPercent) }
 
 // MinTrailingEntries is the minimum number of log entries that are retained before a snapshot.
 const MinTrailingEntries = 128
@@ -90,40 +90,42 @@ func (s *Taker) Run(ctx context.Context) {
 	}
 }
 
-// quietSeconds defines a quiet master: one whose log takes more than this many seconds to grow by
+// quietLogGrowthSeconds defines a quiet master: one whose log takes more than this many seconds to grow by
 // Config.Bytes.
-const quietSeconds = 64
+const quietLogGrowthSeconds = 64
 
 // exceedsThreshold reports whether logBytes of log since the last snapshot trigger the next one.
 // grown is the growth of the log during the last second.
 func (s *Taker) exceedsThreshold(logBytes, grown int64) bool {
 	members := s.Raft.GetConfiguration().Configuration().Servers
 	bytes := s.Bytes
-	if s.canDefer(grown) {
-		bytes = thresholdBytes(bytes, s.Snapshots.newestExclusiveBytes.Load())
+	if s.canPostponeSnapshot(grown) {
+		bytes = scaleThreshold(bytes, s.Snapshots.newestBytesWithoutLinks.Load())
 	}
-	return logBytes >= staggerBytes(bytes, members, s.Self)
+	return logBytes >= staggerThreshold(bytes, members, s.Self)
 }
 
-// canDefer reports whether the snapshot of a large state may be postponed. It is not postponed if
+// canPostponeSnapshot reports whether the snapshot of a large state may be postponed. It is not postponed if
 // disk space is low. Nor is a local snapshot on a quiet master, because it writes little of the
 // state and shortens the next restart.
-func (s *Taker) canDefer(grown int64) bool {
-	cheap := 0 <= grown && grown < s.Bytes/quietSeconds && s.Local != nil && s.Local.lastWasLocal.Load()
+func (s *Taker) canPostponeSnapshot(grown int64) bool {
+	cheap := 0 <= grown && grown < s.Bytes/quietLogGrowthSeconds && s.Local != nil && s.Local.lastWasLocal.Load()
 	return !cheap && !s.LowDisk()
 }
 
-// thresholdBytes returns how much log triggers the next snapshot, if the last one wrote size bytes.
+// scaleThreshold returns how much log triggers the next snapshot, if the last one wrote size bytes.
 // That is three times size, so that rewriting a large state does not cost more than the work on it.
 // The files that a local snapshot links do not count, because each is written only once. The result
 // is at least bytes, and at most four times bytes, because a restart replays all of that log.
-func thresholdBytes(bytes, size int64) int64 { return max(bytes, min(3*size, 4*bytes)) }
+func scaleThreshold(baseBytes, lastSnapshotBytes int64) int64 {
+	return max(baseBytes, min(3*lastSnapshotBytes, 4*baseBytes))
+}
 
-// staggerBytes lowers the threshold bytes by one eighth for each member before self, down to one
+// staggerThreshold lowers the threshold bytes by one eighth for each member before self, down to one
 // half. All members apply the same entries at the same time, and a master that is writing a
 // snapshot is slow to acknowledge entries and to take over from a dead leader. Staggering the
 // snapshots keeps the other masters at full speed.
-func staggerBytes(bytes int64, members []raft.Server, self raft.ServerID) int64 {
+func staggerThreshold(bytes int64, members []raft.Server, self raft.ServerID) int64 {
 	position := slices.IndexFunc(members, func(s raft.Server) bool { return s.ID == self })
 	return bytes - int64(min(max(position, 0), 4))*(bytes/8)
 }
@@ -197,8 +199,8 @@ func (s *Taker) requestSnapshot(ctx context.Context) error {
 // Replace takes a snapshot that verifies the disk copies of all blocks in memory, and then removes
 // the older snapshots.
 func (s *Taker) Replace(ctx context.Context) error {
-	s.Local.checkAll.Store(true)
-	defer s.Local.checkAll.Store(false)
+	s.Local.verifyAllDiskCopies.Store(true)
+	defer s.Local.verifyAllDiskCopies.Store(false)
 	if err := s.Take(ctx); err != nil {
 		return err
 	}

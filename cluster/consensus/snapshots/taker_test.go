@@ -9,7 +9,7 @@ import (
 
 func TestLargeStatesAreWrittenLessOften(t *testing.T) {
 	for size, want := range map[int64]int64{0: 100, 33: 100, 50: 150, 133: 399, 134: 400, 1 << 40: 400} {
-		if got := thresholdBytes(100, size); got != want {
+		if got := scaleThreshold(100, size); got != want {
 			t.Errorf("after a snapshot of %d bytes the next comes with %d of log, want %d", size, got, want)
 		}
 	}
@@ -41,11 +41,11 @@ func TestSnapshotsAreStaggered(t *testing.T) {
 		members = append(members, raft.Server{ID: raft.ServerID(fmt.Sprint("n", i))})
 	}
 	for i, want := range []int64{800, 700, 600, 500, 400, 400, 400} {
-		if got := staggerBytes(800, members, members[i].ID); got != want {
+		if got := staggerThreshold(800, members, members[i].ID); got != want {
 			t.Errorf("member %d: after %d bytes, want %d", i, got, want)
 		}
 	}
-	if got := staggerBytes(800, members, "stranger"); got != 800 {
+	if got := staggerThreshold(800, members, "stranger"); got != 800 {
 		t.Errorf("no member: after %d bytes, want 800", got)
 	}
 }
@@ -61,9 +61,9 @@ func TestWhichSnapshotsAreDeferred(t *testing.T) {
 		"quiet, but whole":      {want: true},
 		"busy, on a low disk":   {grown: 100, low: true},
 	} {
-		s := NewTaker(Config{Bytes: 100 * quietSeconds, Local: new(LocalWriter), LowDisk: func() bool { return tt.low }})
+		s := NewTaker(Config{Bytes: 100 * quietLogGrowthSeconds, Local: new(LocalWriter), LowDisk: func() bool { return tt.low }})
 		s.Local.lastWasLocal.Store(tt.local)
-		if s.canDefer(tt.grown) != tt.want {
+		if s.canPostponeSnapshot(tt.grown) != tt.want {
 			t.Errorf("%s: put off: %t", name, !tt.want)
 		}
 	}

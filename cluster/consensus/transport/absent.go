@@ -18,7 +18,7 @@ type absentFollowers struct {
 	mu            sync.Mutex
 	isReplicating func(to raft.ServerID, term uint64) bool // if nil, no call is blocked
 	// a channel for each absent follower, which is closed when the follower responds
-	returned map[raft.ServerID]chan struct{}
+	backOnline map[raft.ServerID]chan struct{}
 }
 
 // SetReplicationCheck sets a function that reports whether Raft is still the leader of a term and
@@ -34,12 +34,12 @@ func (r *Raft) SetReplicationCheck(f func(to raft.ServerID, term uint64) bool) {
 func (a *absentFollowers) recordHeartbeat(id raft.ServerID, answered bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	switch returned, absent := a.returned[id]; {
+	switch returned, absent := a.backOnline[id]; {
 	case absent && answered:
 		close(returned)
-		delete(a.returned, id)
+		delete(a.backOnline, id)
 	case !absent && !answered:
-		a.returned[id] = make(chan struct{})
+		a.backOnline[id] = make(chan struct{})
 	}
 }
 
@@ -50,7 +50,7 @@ const absencePollInterval = 50 * time.Millisecond
 // the follower in term, or if closed is closed.
 func (a *absentFollowers) awaitReturn(id raft.ServerID, term uint64, closed <-chan struct{}) {
 	a.mu.Lock()
-	returned, isReplicating := a.returned[id], a.isReplicating
+	returned, isReplicating := a.backOnline[id], a.isReplicating
 	a.mu.Unlock()
 	if returned == nil || isReplicating == nil {
 		return

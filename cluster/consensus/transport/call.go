@@ -41,13 +41,13 @@ func (p *Port) Call(ctx context.Context, to Peer, method string, args, reply any
 // CallBulk is like Call, for a HandleBytes method that transfers a lot of data. Bulk calls use a
 // separate connection, so that pings and term confirmations never wait behind them.
 func (p *Port) CallBulk(ctx context.Context, to Peer, method string, args []byte) ([]byte, error) {
-	return p.call(ctx, route{Peer: to, bulk: true}, method, args)
+	return p.call(ctx, route{Peer: to, forBulkCalls: true}, method, args)
 }
 
 // route identifies one of the connections for calls to a peer.
 type route struct {
 	Peer
-	bulk bool
+	forBulkCalls bool
 }
 
 func (p *Port) call(ctx context.Context, to route, method string, body []byte) ([]byte, error) {
@@ -87,10 +87,10 @@ type callConn struct {
 
 	writeMu sync.Mutex // serializes the writing of frames
 
-	mu          sync.Mutex
-	lastCall    uint64                // the number of the most recent call
-	pending     map[uint64]chan frame // a buffered reply channel for each call number, or nil once the connection is closed
-	silentSince time.Time             // the start of the first call that was abandoned since the last reply, or zero
+	mu             sync.Mutex
+	lastCallNumber uint64                // the number of the most recent call
+	pending        map[uint64]chan frame // a buffered reply channel for each call number, or nil once the connection is closed
+	silentSince    time.Time             // the start of the first call that was abandoned since the last reply, or zero
 }
 
 // getCallConn returns the connection for a route. The first caller dials, and the others wait for
@@ -192,8 +192,8 @@ func (l *callConn) call(ctx context.Context, f frame) (frame, error) {
 		l.mu.Unlock()
 		return frame{}, ErrConnLost
 	}
-	l.lastCall++
-	f.callNumber = l.lastCall
+	l.lastCallNumber++
+	f.callNumber = l.lastCallNumber
 	l.pending[f.callNumber] = answer
 	l.mu.Unlock()
 	if err := l.send(ctx, f); err != nil {

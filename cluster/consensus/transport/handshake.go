@@ -48,10 +48,10 @@ const (
 var errNotHandshake = errors.New("not a taskraft handshake")
 
 // versionError reports a well-formed frame of another version.
-type versionError struct{ got uint8 }
+type versionError struct{ peerVersion uint8 }
 
 func (e versionError) Error() string {
-	return fmt.Sprintf("handshake version %d, this node speaks %d", e.got, handshakeVersion)
+	return fmt.Sprintf("handshake version %d, this node speaks %d", e.peerVersion, handshakeVersion)
 }
 
 // hello is the first frame on a connection, sent by the caller.

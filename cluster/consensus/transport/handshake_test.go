@@ -52,7 +52,7 @@ func TestHelloGarbage(t *testing.T) {
 		}
 	}
 	var other versionError
-	if _, err := readHello(strings.NewReader(handshakeMagic + "\x07\x01\x00\x02zz")); !errors.As(err, &other) || other.got != 7 {
+	if _, err := readHello(strings.NewReader(handshakeMagic + "\x07\x01\x00\x02zz")); !errors.As(err, &other) || other.peerVersion != 7 {
 		t.Errorf("version 7: %v", err)
 	}
 }

@@ -118,7 +118,7 @@ func New(cfg Config) (*Port, error) {
 	if cfg.Listen == nil {
 		cfg.Listen = func(addr string) (net.Listener, error) { return net.Listen("tcp", addr) }
 	}
-	cfg.applyNegotiator()
+	cfg.addTLSNegotiation()
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}

@@ -95,7 +95,7 @@ func (p *Port) Raft(log hclog.Logger) (*Raft, error) {
 		}),
 	}
 	r.pacer = heartbeatPacer{interval: p.cfg.HeartbeatInterval, epoch: aligned.Epoch, stop: r.done}
-	r.absent.returned = map[raft.ServerID]chan struct{}{}
+	r.absent.backOnline = map[raft.ServerID]chan struct{}{}
 	p.raft = r
 	return r, nil
 }

@@ -7,9 +7,9 @@ import (
 	"github.com/taskraft/taskraft/internal/security/trust"
 )
 
-// applyNegotiator wraps Dial and Listen, so that connections in both directions pass the Negotiator before the
+// addTLSNegotiation wraps Dial and Listen, so that connections in both directions pass the Negotiator before the
 // hello.
-func (c *Config) applyNegotiator() {
+func (c *Config) addTLSNegotiation() {
 	if c.Negotiator == nil {
 		return
 	}

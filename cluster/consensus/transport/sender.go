@@ -212,7 +212,7 @@ func (s *sender) sendAhead(logs []*raft.Log, commit uint64) {
 	if s.batch != nil {
 		bytes += s.batch.bytes
 	}
-	canSend := s.followsEnd(logs) && (bytes <= maxSendAheadBytes || s.end.index <= commit) && len(s.window) < maxInFlight
+	canSend := s.continuesSentEntries(logs) && (bytes <= maxSendAheadBytes || s.end.index <= commit) && len(s.window) < maxInFlight
 	if canSend {
 		s.commit = max(s.commit, commit)
 		s.addToBatch(logs)
@@ -236,9 +236,9 @@ func (s *sender) writeAndUnlock(timeout time.Duration) {
 	s.write(timeout)
 }
 
-// followsEnd reports whether the leader's new entries directly follow s.end, in the sender's term.
+// continuesSentEntries reports whether the leader's new entries directly follow s.end, in the sender's term.
 // The caller holds mu.
-func (s *sender) followsEnd(logs []*raft.Log) bool {
+func (s *sender) continuesSentEntries(logs []*raft.Log) bool {
 	return logs[0].Term == s.term && logs[0].Index == s.end.index+1
 }
 

@@ -18,7 +18,7 @@ const spareConnsPerPeer = 3
 type spareConn struct {
 	*conn
 	readDone chan struct{} // closed when the pending read has returned
-	dead     bool          // valid once readDone is closed
+	broken   bool          // valid once readDone is closed
 }
 
 // MaintainSpareConns opens spare raft connections to the given peers, and closes those to any other
@@ -65,8 +65,8 @@ func (p *Port) addSpareConn(to Peer, c *conn) bool {
 	p.mu.Unlock()
 	return p.spawn(func() {
 		_, err := io.ReadFull(c, make([]byte, 1))
-		r.dead = !errors.Is(err, os.ErrDeadlineExceeded)
-		if r.dead {
+		r.broken = !errors.Is(err, os.ErrDeadlineExceeded)
+		if r.broken {
 			c.Close()
 			p.mu.Lock()
 			p.spareConns[to] = slices.DeleteFunc(p.spareConns[to], func(o *spareConn) bool { return o == r })
@@ -91,7 +91,7 @@ func (p *Port) takeSpareConn(to Peer) *conn {
 		// Interrupt the pending read. If the connection is closed, the read has ended anyway.
 		_ = r.SetReadDeadline(time.Unix(1, 0))
 		<-r.readDone
-		if !r.dead && r.SetReadDeadline(time.Time{}) == nil {
+		if !r.broken && r.SetReadDeadline(time.Time{}) == nil {
 			return r.conn
 		}
 		r.Close()

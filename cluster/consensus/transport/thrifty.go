@@ -21,10 +21,10 @@ import (
 const (
 	// maxBatchDelay is the longest time for which an entry is withheld from a follower in reserve.
 	maxBatchDelay = 10 * time.Millisecond
-	// maxThriftyLatency is the time within which a quorum must respond for entries to be deferred
+	// maxQuorumLatencyForBatching is the time within which a quorum must respond for entries to be deferred
 	// at all. With a slower network or slower disks, deferring would save few requests, and it is
 	// better to let all followers race.
-	maxThriftyLatency = 2 * time.Millisecond
+	maxQuorumLatencyForBatching = 2 * time.Millisecond
 )
 
 // Leader is the part of the leader's Raft that the transport uses.
@@ -56,22 +56,22 @@ type rankedFollower struct {
 	delay time.Duration
 }
 
-// unknownDelay is the delay of a follower that cannot be relied on for the next commit.
-const unknownDelay = time.Hour
+// unknownResponseTime is the delay of a follower that cannot be relied on for the next commit.
+const unknownResponseTime = time.Hour
 
 // SendAhead sends new entries to the followers while the leader writes them, or defers them for the
 // followers in reserve. The leader's main loop calls it just before the write.
 func (r *Raft) SendAhead(leader Leader, logs []*raft.Log) {
 	now, commit := time.Now(), leader.CommitIndex()
 	all, needed := r.rankFollowers(leader.GetConfiguration().Configuration(), logs, now)
-	thrifty := needed > 0 && needed <= len(all) && all[needed-1].delay <= maxThriftyLatency &&
+	thrifty := needed > 0 && needed <= len(all) && all[needed-1].delay <= maxQuorumLatencyForBatching &&
 		logs[len(logs)-1].Type != raft.LogConfiguration
 	for i, f := range all {
 		var commitTimeout time.Duration
 		if thrifty && i >= needed {
 			commitTimeout = 2*all[needed-1].delay + time.Millisecond
 		}
-		if !f.deferIfReserve(leader, commitTimeout, now) {
+		if !f.deferIfNotNeededForQuorum(leader, commitTimeout, now) {
 			f.sendAhead(logs, commit)
 		}
 	}
@@ -83,7 +83,7 @@ func (r *Raft) rankFollowers(members raft.Configuration, logs []*raft.Log, now t
 	r.mu.Lock()
 	for p := range r.pipelines {
 		if s, ok := p.AppendPipeline.(*sender); ok {
-			all = append(all, rankedFollower{s, unknownDelay})
+			all = append(all, rankedFollower{s, unknownResponseTime})
 		}
 	}
 	r.mu.Unlock()
@@ -107,18 +107,18 @@ func (s *sender) expectedDelay(logs []*raft.Log, now time.Time) time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
-	case s.avgLatency == 0 || !s.followsEnd(logs):
-		return unknownDelay
+	case s.avgLatency == 0 || !s.continuesSentEntries(logs):
+		return unknownResponseTime
 	case len(s.inFlight) > 0:
 		return max(s.avgLatency, now.Sub(s.inFlight[0].sent))
 	}
 	return s.avgLatency
 }
 
-// deferIfReserve decides whether to withhold the newest entries from this follower, and reports the
+// deferIfNotNeededForQuorum decides whether to withhold the newest entries from this follower, and reports the
 // decision. commitTimeout is how long the other followers have to commit the entries before they
 // are sent anyway. It is 0 for a follower that is not in reserve, from which nothing is withheld.
-func (s *sender) deferIfReserve(leader Leader, commitTimeout time.Duration, now time.Time) bool {
+func (s *sender) deferIfNotNeededForQuorum(leader Leader, commitTimeout time.Duration, now time.Time) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	remaining, wasDeferred := maxBatchDelay-now.Sub(s.sentAt), s.deferred

@@ -28,7 +28,7 @@ func TestThrifty(t *testing.T) {
 		{name: "five", takes: []time.Duration{quickLatency, slowLatency, slowLatency, quickLatency}, each: []bool{true, false, false, true}},
 		{name: "two", takes: []time.Duration{quickLatency}, each: []bool{true}},
 		{name: "the quickest has no vote", takes: []time.Duration{quickLatency / 2, slowLatency, quickLatency}, nonvoter: 1, each: []bool{false, false, true}},
-		{name: "slow disks", takes: []time.Duration{2 * maxThriftyLatency, 2 * maxThriftyLatency}, each: []bool{true, true}},
+		{name: "slow disks", takes: []time.Duration{2 * maxQuorumLatencyForBatching, 2 * maxQuorumLatencyForBatching}, each: []bool{true, true}},
 		{name: "few entries", takes: []time.Duration{slowLatency, quickLatency}, pause: maxBatchDelay, each: []bool{true, true}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

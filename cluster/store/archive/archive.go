@@ -129,7 +129,7 @@ type seriesState struct {
 	// some of them again.
 	foundAtStartup spans
 	unopened       []*archiveFile // files that failed to load because of a read error
-	evicted        fileSummary    // covers the files evicted for space since startup
+	evictedSummary fileSummary    // covers the files evicted for space since startup
 }
 
 func newArchive(cfg Config) *Archive {
@@ -371,7 +371,7 @@ func (a *Archive) Stats() Stats {
 			st.Tasks[seriesID] = all.count
 			st.Oldest[seriesID] = time.Unix(0, int64(max(all.finished.min, expired)))
 		}
-		if until := a.ledger.EvictedUntil[seriesID]; until > a.expiryCutoff() && a.ledger.Floor[seriesID] > a.erased.allUpTo[seriesID] {
+		if until := a.ledger.EvictedUntil[seriesID]; until > a.expiryCutoff() && a.ledger.Floor[seriesID] > a.erased.allErasedUpTo[seriesID] {
 			st.ShortUntil[seriesID] = time.Unix(0, int64(until))
 		}
 		st.Missing += a.missingSpans(seriesID).Count()

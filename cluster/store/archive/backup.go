@@ -18,7 +18,7 @@ func (a *Archive) Streams() (available, retained map[string]segment.Spans) {
 	available, retained = map[string]spans{}, map[string]spans{}
 	for seriesID := range fsm.SeriesCount {
 		name := seriesNames[seriesID]
-		available[name] = a.series[seriesID].coveredSpans().Intersect(segment.Between(a.erased.allUpTo[seriesID]+1, a.state.Counts[seriesID]))
+		available[name] = a.series[seriesID].coveredSpans().Intersect(segment.Between(a.erased.allErasedUpTo[seriesID]+1, a.state.Counts[seriesID]))
 		retained[name] = available[name].Plus(a.absentSpans(seriesID)...)
 		for _, o := range a.offers {
 			available[name] = available[name].Plus(o.have[seriesID].Intersect(retained[name])...)
@@ -84,7 +84,7 @@ func (a *Archive) Import(_ context.Context, stream string, span Span, read func(
 	a.addFileMu.Lock()
 	defer a.addFileMu.Unlock()
 	a.mu.Lock()
-	first := max(span.From, a.erased.allUpTo[seriesID]+1, a.ledger.Floor[seriesID]+1)
+	first := max(span.From, a.erased.allErasedUpTo[seriesID]+1, a.ledger.Floor[seriesID]+1)
 	want := segment.Between(first, min(span.To, a.state.Inherited[seriesID])).Minus(a.series[seriesID].coveredSpans())
 	ready := a.loaded && (!a.diskLimited || a.diskBytes+a.targetFileBytes() <= a.limitBytes)
 	a.mu.Unlock()

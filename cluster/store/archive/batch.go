@@ -68,7 +68,7 @@ func (b *recordBatch) add(p *recordPacker, r Record) {
 	if !r.Extras.IsPlain() && r.Extras.Target != nil { // the broadcast stores the payload
 		payload = nil
 	}
-	if isValue(r.Task) && b.count > 0 && number == b.lastNumber {
+	if isLargeValueRecord(r.Task) && b.count > 0 && number == b.lastNumber {
 		payload = nil
 	}
 	if r.head == nil {
@@ -107,7 +107,7 @@ func forEachRecord(u *fsm.Unpacker, raw []byte, from, low, high uint64, visit fu
 		if t == nil {
 			return segment.ErrDamaged
 		}
-		if isValue(t) {
+		if isLargeValueRecord(t) {
 			t.Payload = lastPayload
 		}
 		visit(Record{Task: t, WithoutPayload: step&1 != 0, Number: number})

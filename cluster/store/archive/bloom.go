@@ -17,13 +17,13 @@ const keysPerWord = 4
 
 // The kinds of terms.
 const (
-	termQueue = iota + 1
-	termKind
-	termWorker
-	termUniqueKey
-	termBatch
-	termGroup
-	termLimited
+	fieldQueue = iota + 1
+	fieldKind
+	fieldWorker
+	fieldUniqueKey
+	fieldBatch
+	fieldDeadGroup
+	fieldHasArchiveLimit
 )
 
 func numberKey(kind, n uint64) uint64 {
@@ -41,7 +41,7 @@ type bloomKeys struct {
 	keys                []uint64
 	queue, kind, worker string
 	batch               uint64
-	limited             bool
+	hasArchiveLimitKey  bool
 }
 
 func (l *bloomKeys) add(t *fsm.Task) {
@@ -50,15 +50,15 @@ func (l *bloomKeys) add(t *fsm.Task) {
 			l.keys, *last = append(l.keys, textKey(kind, current)), current
 		}
 	}
-	addText(termQueue, &l.queue, t.Queue)
-	addText(termKind, &l.kind, t.Kind)
-	addText(termWorker, &l.worker, t.LastWorker())
+	addText(fieldQueue, &l.queue, t.Queue)
+	addText(fieldKind, &l.kind, t.Kind)
+	addText(fieldWorker, &l.worker, t.LastWorker())
 	if group := t.DeadGroup(); group != 0 {
-		l.keys = append(l.keys, numberKey(termGroup, group))
+		l.keys = append(l.keys, numberKey(fieldDeadGroup, group))
 	}
-	if t.ArchiveLimit > 0 && !l.limited {
-		l.keys = append(l.keys, limitedKey)
-		l.limited = true
+	if t.ArchiveLimit > 0 && !l.hasArchiveLimitKey {
+		l.keys = append(l.keys, archiveLimitKey)
+		l.hasArchiveLimitKey = true
 	}
 	x := t.Extras
 	if x == nil {
@@ -68,10 +68,10 @@ func (l *bloomKeys) add(t *fsm.Task) {
 		l.keys = append(l.keys, labelKey(label.Key, label.Value))
 	}
 	if x.UniqueKey != "" {
-		l.keys = append(l.keys, textKey(termUniqueKey, x.UniqueKey))
+		l.keys = append(l.keys, textKey(fieldUniqueKey, x.UniqueKey))
 	}
 	if x.Batch != l.batch {
-		l.keys, l.batch = append(l.keys, numberKey(termBatch, x.Batch)), x.Batch
+		l.keys, l.batch = append(l.keys, numberKey(fieldBatch, x.Batch)), x.Batch
 	}
 }
 
@@ -79,12 +79,12 @@ func (l *bloomKeys) add(t *fsm.Task) {
 // match.
 func (q *Query) requiredKeys() (keys []uint64) {
 	f := q.Filter
-	for kind, text := range [...]string{termQueue: f.GetQueue(), termKind: f.GetKind(), termWorker: f.GetWorker(), termUniqueKey: q.UniqueKey} {
+	for kind, text := range [...]string{fieldQueue: f.GetQueue(), fieldKind: f.GetKind(), fieldWorker: f.GetWorker(), fieldUniqueKey: q.UniqueKey} {
 		if text != "" {
 			keys = append(keys, textKey(uint64(kind), text))
 		}
 	}
-	for kind, n := range [...]uint64{termBatch: f.GetBatch(), termGroup: f.GetGroup()} {
+	for kind, n := range [...]uint64{fieldBatch: f.GetBatch(), fieldDeadGroup: f.GetGroup()} {
 		if n != 0 {
 			keys = append(keys, numberKey(uint64(kind), n))
 		}

@@ -10,12 +10,12 @@ import (
 // erasedSet is the set of deleted records. Searches skip them immediately, and the maintainer later
 // rewrites their files.
 type erasedSet struct {
-	total    uint64 // the number of erasures applied to the set
-	tasks    map[uint64]bool
-	buckets  map[uint64]bool
-	queues   map[string][]uint64     // for each series, the queue's last deleted record number
-	reloaded map[uint64][]uint64     // like queues, for a task that a retry has reloaded
-	allUpTo  [fsm.SeriesCount]uint64 // every record up to this number is deleted
+	total         uint64 // the number of erasures applied to the set
+	tasks         map[uint64]bool
+	buckets       map[uint64]bool
+	queues        map[string][]uint64     // for each series, the queue's last deleted record number
+	reloadedTasks map[uint64][]uint64     // like queues, for a task that a retry has reloaded
+	allErasedUpTo [fsm.SeriesCount]uint64 // every record up to this number is deleted
 }
 
 func (s *erasedSet) update(state *fsm.Archive) {
@@ -23,17 +23,17 @@ func (s *erasedSet) update(state *fsm.Archive) {
 		s.tasks = make(map[uint64]bool)
 		s.buckets = make(map[uint64]bool)
 		s.queues = make(map[string][]uint64)
-		s.reloaded = make(map[uint64][]uint64)
+		s.reloadedTasks = make(map[uint64][]uint64)
 	}
 	list, _ := state.ErasuresSince(s.total)
 	for _, e := range list {
 		switch {
 		case e.GetQueue() == fsm.EveryQueue:
-			copy(s.allUpTo[:], e.GetCounts())
+			copy(s.allErasedUpTo[:], e.GetCounts())
 		case e.GetTask() == 0:
 			s.queues[e.GetQueue()] = e.GetCounts()
 		case fsm.IsReload(e):
-			s.reloaded[e.GetTask()] = e.GetCounts()
+			s.reloadedTasks[e.GetTask()] = e.GetCounts()
 			s.buckets[e.GetTask()>>bucketBits] = true
 		default:
 			s.tasks[e.GetTask()], s.buckets[e.GetTask()>>bucketBits] = true, true
@@ -45,17 +45,17 @@ func (s *erasedSet) update(state *fsm.Archive) {
 func (s *erasedSet) has(number uint64, t *fsm.Task) bool {
 	series := int(seriesForRecord(t))
 	within := func(upTo []uint64) bool { return series < len(upTo) && number <= upTo[series] }
-	return s.tasks[t.ID] || within(s.allUpTo[:]) || within(s.queues[t.Queue]) || within(s.reloaded[t.ID])
+	return s.tasks[t.ID] || within(s.allErasedUpTo[:]) || within(s.queues[t.Queue]) || within(s.reloadedTasks[t.ID])
 }
 
 // mayAffectBlock reports whether a block may contain a deleted record.
 func (s *erasedSet) mayAffectBlock(series fsm.Series, e *blockInfo, filter bloomFilter) bool {
 	for queue, upTo := range s.queues {
-		if int(series) < len(upTo) && e.From <= upTo[series] && filter.mayContain([]uint64{textKey(termQueue, queue)}) {
+		if int(series) < len(upTo) && e.From <= upTo[series] && filter.mayContain([]uint64{textKey(fieldQueue, queue)}) {
 			return true
 		}
 	}
-	return e.From <= s.allUpTo[series] || slices.ContainsFunc(e.buckets, func(bucket uint64) bool { return s.buckets[bucket] })
+	return e.From <= s.allErasedUpTo[series] || slices.ContainsFunc(e.buckets, func(bucket uint64) bool { return s.buckets[bucket] })
 }
 
 // isErased reports whether a record was deleted.
@@ -86,7 +86,7 @@ func (a *Archive) isEraseOverdue(n uint64) bool { return a.state.Erased > n+fsm.
 // trimErasedSet bounds the size of the erased set. It drops the erasures that the state machine has
 // forgotten, once every file and batch reflects them. The caller must hold mu.
 func (a *Archive) trimErasedSet() {
-	if len(a.erased.tasks)+len(a.erased.queues)+len(a.erased.reloaded) <= 2*fsm.KeepErasures {
+	if len(a.erased.tasks)+len(a.erased.queues)+len(a.erased.reloadedTasks) <= 2*fsm.KeepErasures {
 		return
 	}
 	oldest := a.state.Erased - uint64(len(a.state.Erasures))
@@ -96,6 +96,6 @@ func (a *Archive) trimErasedSet() {
 			return
 		}
 	}
-	a.erased = erasedSet{allUpTo: a.erased.allUpTo}
+	a.erased = erasedSet{allErasedUpTo: a.erased.allErasedUpTo}
 	a.erased.update(&a.state)
 }

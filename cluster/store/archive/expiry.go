@@ -13,8 +13,8 @@ import (
 // but does not reflect their own limits. The maintainer finds those records when it verifies the
 // file, by a key in the Bloom filter of each block that has such a record.
 
-// limitedKey is in the Bloom filter of a block if one of its records has its own limit.
-var limitedKey = numberKey(termLimited, 1)
+// archiveLimitKey is in the Bloom filter of a block if one of its records has its own limit.
+var archiveLimitKey = numberKey(fieldHasArchiveLimit, 1)
 
 // expiryCheck decides which records have expired at a given moment. Its zero value expires nothing.
 type expiryCheck struct {
@@ -56,22 +56,22 @@ func (r Record) KeptUntil(period int64) int64 {
 	return r.FinishedAt + period
 }
 
-// limitSetter makes copies of tasks with ArchiveLimit set. Consecutive tasks that share their
+// archiveLimitSetter makes copies of tasks with ArchiveLimit set. Consecutive tasks that share their
 // options also share the modified options, because a packer caches options by address.
-type limitSetter struct {
-	original, limited *fsm.Options
-	task              fsm.Task
+type archiveLimitSetter struct {
+	original, modified *fsm.Options
+	task               fsm.Task
 }
 
 // withLimit returns a copy of t with ArchiveLimit set to limit. The copy is valid until the next
 // call.
-func (l *limitSetter) withLimit(t *fsm.Task, limit int64) *fsm.Task {
-	if t.Options != l.original || l.limited.ArchiveLimit != limit {
+func (l *archiveLimitSetter) withLimit(t *fsm.Task, limit int64) *fsm.Task {
+	if t.Options != l.original || l.modified.ArchiveLimit != limit {
 		l.original = t.Options
-		l.limited = new(*t.Options)
-		l.limited.ArchiveLimit = limit
+		l.modified = new(*t.Options)
+		l.modified.ArchiveLimit = limit
 	}
 	l.task = *t
-	l.task.Options = l.limited
+	l.task.Options = l.modified
 	return &l.task
 }

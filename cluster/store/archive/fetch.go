@@ -65,7 +65,7 @@ func (f *fetcher) fetchMissing(ctx context.Context) (worstErr error) {
 	}
 	var offers []peerOffer
 	f.mu.Lock()
-	needsRecords := slices.ContainsFunc(seriesByPriority[:], func(seriesID fsm.Series) bool { return len(f.spansToSeek(seriesID)) > 0 })
+	needsRecords := slices.ContainsFunc(seriesByPriority[:], func(seriesID fsm.Series) bool { return len(f.wantedSpans(seriesID)) > 0 })
 	f.mu.Unlock()
 	if needsRecords {
 		offers, worstErr = f.surveyPeers(ctx)
@@ -85,14 +85,14 @@ func (f *fetcher) fetchMissing(ctx context.Context) (worstErr error) {
 	return worstErr
 }
 
-// spansToSeek returns the records to request from the other masters. Until the backfill is done,
+// wantedSpans returns the records to request from the other masters. Until the backfill is done,
 // they include all records from before a restore that this master does not have: those may exist
 // although they count as gone, if the backup store was configured late. The caller must hold mu.
-func (a *Archive) spansToSeek(seriesID fsm.Series) spans {
+func (a *Archive) wantedSpans(seriesID fsm.Series) spans {
 	if a.Backfill().Done {
 		return a.absentSpans(seriesID)
 	}
-	return segment.Between(a.erased.allUpTo[seriesID]+1, a.state.Inherited[seriesID]).Minus(a.series[seriesID].coveredSpans()).Plus(a.absentSpans(seriesID)...)
+	return segment.Between(a.erased.allErasedUpTo[seriesID]+1, a.state.Inherited[seriesID]).Minus(a.series[seriesID].coveredSpans()).Plus(a.absentSpans(seriesID)...)
 }
 
 // spansToFetch returns the offered records that this master needs and has space for. Evicted
@@ -101,7 +101,7 @@ func (a *Archive) spansToSeek(seriesID fsm.Series) spans {
 func (a *Archive) spansToFetch(seriesID fsm.Series, offered spans) (spans, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	want := a.spansToSeek(seriesID).Intersect(offered)
+	want := a.wantedSpans(seriesID).Intersect(offered)
 	switch {
 	case len(want) == 0, a.err != nil:
 		return nil, a.err
@@ -190,8 +190,8 @@ func (a *Archive) fetchBatch(ctx context.Context, x *blockReader, peer Peer, r R
 		return nil, err
 	}
 	covers := Span{From: x.block.From, To: x.block.To}
-	if !(spans{covers}).Has(r.requiredNumber()) {
-		return nil, fmt.Errorf("got the records %d to %d, want %d", covers.From, covers.To, r.requiredNumber())
+	if !(spans{covers}).Has(r.requiredRecordNumber()) {
+		return nil, fmt.Errorf("got the records %d to %d, want %d", covers.From, covers.To, r.requiredRecordNumber())
 	}
 	return a.filterRecords(x, raw, covers, r.Span)
 }

@@ -78,7 +78,7 @@ func (a *Archive) absentSpans(seriesID fsm.Series) spans {
 	if a.state.Retain == 0 {
 		return nil
 	}
-	return segment.Between(a.erased.allUpTo[seriesID]+1, a.state.Counts[seriesID]).Minus(a.ledger.Gone[seriesID]).Minus(a.series[seriesID].coveredSpans())
+	return segment.Between(a.erased.allErasedUpTo[seriesID]+1, a.state.Counts[seriesID]).Minus(a.ledger.Gone[seriesID]).Minus(a.series[seriesID].coveredSpans())
 }
 
 // missingSpans returns the absent records that eviction does not explain. The caller must hold mu.

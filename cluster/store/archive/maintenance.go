@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	// restFactor is the ratio of the maintainer's sleeping time to its working time.
-	restFactor = 4
+	// sleepToWorkRatio is the ratio of the maintainer's sleeping time to its working time.
+	sleepToWorkRatio = 4
 	// retryIntervals is how long the maintainer waits before it retries a file, in units of
 	// Config.PollInterval.
 	retryIntervals = 12
@@ -112,10 +112,10 @@ func (m *maintainer) markUnaffectedFiles() {
 	}
 }
 
-// throttle sleeps in proportion to the time that the maintainer has worked. See restFactor.
+// throttle sleeps in proportion to the time that the maintainer has worked. See sleepToWorkRatio.
 func (m *maintainer) throttle(ctx context.Context) error {
 	if worked := time.Since(m.workingSince); worked > 5*time.Millisecond {
-		_ = sleep.For(ctx, restFactor*min(worked, time.Second))
+		_ = sleep.For(ctx, sleepToWorkRatio*min(worked, time.Second))
 		m.workingSince = time.Now()
 	}
 	return ctx.Err()
@@ -206,7 +206,7 @@ func (m *maintainer) inspectBlock(src fileHandle, series fsm.Series, e *blockInf
 	touched := m.erased.mayAffectBlock(series, e, filter)
 	expiry := m.currentExpiry()
 	m.mu.Unlock()
-	touched = touched || (verify && filter.mayContain([]uint64{limitedKey}))
+	touched = touched || (verify && filter.mayContain([]uint64{archiveLimitKey}))
 	if !touched && verify {
 		return false, m.block.Read(src, e.recordsAt, src.size)
 	} else if !touched {

@@ -39,8 +39,8 @@ type Query struct {
 	Limit int           // the maximum number of records to return
 	For   time.Duration // time after which the search returns a partial result; 0 for no limit
 
-	values bool                    // set for a ValueQuery
-	among  *[fsm.SeriesCount]spans // restricts a peer's search to the records that the peer is missing
+	searchesValues bool                    // set for a ValueQuery
+	onlyRecords    *[fsm.SeriesCount]spans // restricts a peer's search to the records that the peer is missing
 }
 
 // SearchResult is one page of a search's matches.
@@ -62,7 +62,7 @@ func (a *Archive) Search(ctx context.Context, q Query) (SearchResult, error) {
 		return s.result(), nil
 	}
 	slots := a.searchSlots
-	if q.among != nil {
+	if q.onlyRecords != nil {
 		slots = a.peerSlots
 	} else if q.Low == q.High {
 		slots = a.lookupSlots
@@ -77,7 +77,7 @@ func (a *Archive) Search(ctx context.Context, q Query) (SearchResult, error) {
 	done := make(chan struct{})
 	go func() { // exits when ctx is done, unless the disk hangs
 		s.run(ctx)
-		if q.among == nil && s.hasRelevantGaps() {
+		if q.onlyRecords == nil && s.hasRelevantGaps() {
 			s.queryPeers(ctx)
 		}
 		slots <- s.blockReader
@@ -195,8 +195,8 @@ func (a *Archive) newSearch(q Query) *searchState {
 		}
 		series := &a.series[seriesID]
 		s.unsearched[seriesID] = a.absentSpans(seriesID)
-		if q.among != nil {
-			s.unsearched[seriesID] = q.among[seriesID].Minus(series.coveredSpans())
+		if q.onlyRecords != nil {
+			s.unsearched[seriesID] = q.onlyRecords[seriesID].Minus(series.coveredSpans())
 		}
 		for _, f := range series.files {
 			if s.overlaps(&f.recordBounds) && len(s.relevantSpans(seriesID, f.covers)) > 0 {
@@ -215,10 +215,10 @@ func (a *Archive) newSearch(q Query) *searchState {
 
 // relevantSpans returns the subset of x that the search covers.
 func (s *searchState) relevantSpans(seriesID fsm.Series, x spans) spans {
-	if s.among == nil {
+	if s.onlyRecords == nil {
 		return x
 	}
-	return x.Intersect(s.among[seriesID])
+	return x.Intersect(s.onlyRecords[seriesID])
 }
 
 // mayMatchSeries reports whether a series can contain matches.
@@ -228,8 +228,8 @@ func (s *searchState) mayMatchSeries(series fsm.Series) bool {
 	switch {
 	case f.WaitsFor != "" || s.low > s.High:
 		return false
-	case s.values || series == fsm.SeriesValues:
-		return s.values && series == fsm.SeriesValues
+	case s.searchesValues || series == fsm.SeriesValues:
+		return s.searchesValues && series == fsm.SeriesValues
 	case series == fsm.SeriesSucceeded:
 		return allowsState(fsm.Succeeded) && f.Group == 0
 	}
@@ -349,7 +349,7 @@ func (s *searchState) collect(raw []byte, from uint64) error {
 	bytes := 0
 	for i, r := range found {
 		bytes += len(r.Payload) + len(r.Result)
-		if i+1 == s.Limit || bytes >= maxResultBytes || (s.among != nil && bytes >= maxPeerPageBytes) {
+		if i+1 == s.Limit || bytes >= maxResultBytes || (s.onlyRecords != nil && bytes >= maxPeerPageBytes) {
 			found = slices.Delete(found, i+1, len(found))
 			s.low = r.ID
 			s.results.Low = r.ID

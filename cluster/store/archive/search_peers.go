@@ -37,8 +37,8 @@ type FindRequest struct {
 // Find runs a peer's search, and returns one block of records whose numbers are encoded relative to
 // 0. The block has all matches whose IDs are at least its From field.
 func (a *Archive) Find(ctx context.Context, r FindRequest) ([]byte, error) {
-	q := Query{Low: r.Low, High: r.High, Filter: new(fsmpb.TaskFilter), UniqueKey: r.UniqueKey, Limit: maxPeerPageRecords, For: peerPageTimeout, among: &r.Among}
-	q.values = len(r.Among[fsm.SeriesValues]) > 0
+	q := Query{Low: r.Low, High: r.High, Filter: new(fsmpb.TaskFilter), UniqueKey: r.UniqueKey, Limit: maxPeerPageRecords, For: peerPageTimeout, onlyRecords: &r.Among}
+	q.searchesValues = len(r.Among[fsm.SeriesValues]) > 0
 	if err := proto.Unmarshal(r.Filter, q.Filter); err != nil {
 		return nil, err
 	}
@@ -66,7 +66,7 @@ func (s *searchState) hasRelevantGaps() bool {
 	defer a.mu.Unlock()
 	for i := range s.unsearched {
 		s.unsearched[i] = s.unsearched[i].Minus(a.ledger.Gone[i])
-		if evicted := &a.series[i].evicted; !s.overlaps(&evicted.recordBounds) {
+		if evicted := &a.series[i].evictedSummary; !s.overlaps(&evicted.recordBounds) {
 			s.unsearched[i] = s.unsearched[i].Minus(evicted.covers)
 		}
 	}

@@ -19,8 +19,8 @@ type ReadRequest struct {
 	First bool `json:",omitempty"`
 }
 
-// requiredNumber returns the record number that the response must cover.
-func (r ReadRequest) requiredNumber() uint64 {
+// requiredRecordNumber returns the record number that the response must cover.
+func (r ReadRequest) requiredRecordNumber() uint64 {
 	if r.First {
 		return r.Span.From
 	}
@@ -41,7 +41,7 @@ func (a *Archive) Read(ctx context.Context, r ReadRequest) ([]byte, error) {
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	b, err := a.readBatchContaining(x, r.Series, r.requiredNumber(), r.Span)
+	b, err := a.readBatchContaining(x, r.Series, r.requiredRecordNumber(), r.Span)
 	if err != nil {
 		return nil, err
 	}

@@ -80,11 +80,11 @@ func (w *writer) recordEviction(s *seriesState, f *archiveFile) {
 	if w.diskLimited {
 		w.ledger.LostAt = time.Now()
 		w.cfg.Logger.Warn("oldest archived tasks removed: the disk is nearly full", slog.String("series", seriesNames[f.series]), slog.Uint64("count", f.count), slog.Int64("bytes", f.size))
-	} else if s.evicted.count == 0 {
+	} else if s.evictedSummary.count == 0 {
 		w.cfg.Logger.Warn("archive has reached its size limit: the oldest tasks are removed before they expire", slog.String("series", seriesNames[f.series]), slog.Int64("limit", w.limitBytes))
 	}
-	s.evicted.merge(&f.recordBounds)
-	s.evicted.covers = s.evicted.covers.Plus(f.covers...)
+	s.evictedSummary.merge(&f.recordBounds)
+	s.evictedSummary.covers = s.evictedSummary.covers.Plus(f.covers...)
 	w.ledger.Floor[f.series] = max(w.ledger.Floor[f.series], f.covers.Last())
 	w.ledger.EvictedUntil[f.series] = max(w.ledger.EvictedUntil[f.series], f.finished.max)
 }

@@ -58,21 +58,21 @@ func (a *Archive) addTask(seriesID fsm.Series, e *fsm.Event, number uint64) {
 
 // taskReader reads unread tasks into batches, using reusable buffers.
 type taskReader struct {
-	removed fsm.RemovedReader
-	packer  recordPacker
-	limits  limitSetter
+	recordReader fsm.RemovedReader
+	packer       recordPacker
+	limitSetter  archiveLimitSetter
 }
 
 // read adds the tasks with IDs in [low, high] to a batch. If a task cannot be read, it stops and
 // returns the error together with the tasks after that task.
 func (x *taskReader) read(into *recordBatch, tasks []unreadTask, low, high uint64) (rest []unreadTask, _ error) {
-	defer x.removed.Release()
+	defer x.recordReader.Release()
 	for i := range tasks {
 		u := &tasks[i]
 		if u.id < low || u.id > high {
 			continue
 		}
-		t, head, err := x.removed.Read(u.Removed)
+		t, head, err := x.recordReader.Read(u.Removed)
 		if err != nil {
 			return tasks[i+1:], fmt.Errorf("read task %d: %w", u.id, err)
 		}
@@ -81,7 +81,7 @@ func (x *taskReader) read(into *recordBatch, tasks []unreadTask, low, high uint6
 			head = nil
 		}
 		if u.limit > 0 {
-			t = x.limits.withLimit(t, u.limit)
+			t = x.limitSetter.withLimit(t, u.limit)
 			head = nil
 		}
 		into.add(&x.packer, Record{t, u.withoutPayload, u.number, head})

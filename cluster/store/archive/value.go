@@ -16,7 +16,7 @@ import (
 // ValueQuery selects the part of a task's blob that starts at offset, a multiple of
 // fsm.ValuePartBytes. The part's bytes are the payload of the resulting record.
 func ValueQuery(task uint64, ref string, offset int) Query {
-	return Query{Low: task, High: task, UniqueKey: partKey(ref, offset), Limit: 1, values: true}
+	return Query{Low: task, High: task, UniqueKey: partKey(ref, offset), Limit: 1, searchesValues: true}
 }
 
 // ReadValue returns a task's blob, whose size is given, or nil if any part of it is not in the
@@ -34,10 +34,10 @@ func (a *Archive) ReadValue(ctx context.Context, task uint64, ref string, size i
 
 func partKey(ref string, offset int) string { return fmt.Sprint(ref, "@", offset) }
 
-func isValue(t *fsm.Task) bool { return t.State == 0 }
+func isLargeValueRecord(t *fsm.Task) bool { return t.State == 0 }
 
 func seriesForRecord(t *fsm.Task) fsm.Series {
-	if isValue(t) {
+	if isLargeValueRecord(t) {
 		return fsm.SeriesValues
 	}
 	return fsm.SeriesOf(t)

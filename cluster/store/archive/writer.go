@@ -218,15 +218,15 @@ func (w *writer) write(seriesID fsm.Series, b *recordBatch) (err error) {
 		}
 		w.compressDebtUntil = w.compressDebtUntil.Add(min(time.Since(start), compressBurst) * compressTimeDivisor)
 	}
-	if w.publish(g, b, codec == nil) {
+	if w.moveBatchToFile(g, b, codec == nil) {
 		return w.closeFile(seriesID)
 	}
 	return nil
 }
 
-// publish atomically moves a written batch's records from the backlog to their file, and reports
+// moveBatchToFile atomically moves a written batch's records from the backlog to their file, and reports
 // whether the file is full.
-func (w *writer) publish(g *activeFile, b *recordBatch, raw bool) (full bool) {
+func (w *writer) moveBatchToFile(g *activeFile, b *recordBatch, raw bool) (full bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	f, s := g.file, &w.series[g.file.series]

@@ -61,14 +61,14 @@ type Mark uint32
 // InheritedMark is the Mark of the events from before a restore. No cluster uses it as its own.
 const InheritedMark Mark = 4001
 
-// markUnit is the multiplier of a Mark in SUB. It is far greater than the number of events in one
+// markMultiplier is the multiplier of a Mark in SUB. It is far greater than the number of events in one
 // entry.
-const markUnit = 1_000_000
+const markMultiplier = 1_000_000
 
 // Marked returns the cursor with a mark added, which is the form that readers see.
-func (c Cursor) Marked(m Mark) Cursor { return Cursor{c.Index, c.Sub + uint32(m)*markUnit} }
+func (c Cursor) Marked(m Mark) Cursor { return Cursor{c.Index, c.Sub + uint32(m)*markMultiplier} }
 
 // Unmarked is the inverse of Marked.
 func (c Cursor) Unmarked() (Cursor, Mark) {
-	return Cursor{c.Index, c.Sub % markUnit}, Mark(c.Sub / markUnit)
+	return Cursor{c.Index, c.Sub % markMultiplier}, Mark(c.Sub / markMultiplier)
 }

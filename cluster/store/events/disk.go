@@ -261,13 +261,13 @@ func (d *diskWriter) closeActiveFile() {
 
 // pendingBlock is the part of a chunk that is written as the next block.
 type pendingBlock struct {
-	chunk          *chunk
-	from, to       uint64
-	records        []byte
-	events         int
-	chunkBytesEnd  int // the chunk's bytes up to the end of this block
-	chunkEventsEnd int // the chunk's events up to the end of this block
-	epoch          int
+	chunk              *chunk
+	from, to           uint64
+	records            []byte
+	events             int
+	chunkBytesWritten  int // the chunk's bytes up to the end of this block
+	chunkEventsWritten int // the chunk's events up to the end of this block
+	epoch              int
 }
 
 // nextBlock returns the next block to write, if any. If includeEmpty is set, it also returns a
@@ -282,7 +282,7 @@ func (d *diskWriter) nextBlock(includeEmpty bool) (pendingBlock, bool) {
 		if c.to <= d.writtenIndex {
 			continue
 		}
-		p := pendingBlock{chunk: c, from: d.writtenIndex + 1, to: c.to, records: c.data, events: c.events, chunkBytesEnd: len(c.data), chunkEventsEnd: c.events, epoch: d.epoch}
+		p := pendingBlock{chunk: c, from: d.writtenIndex + 1, to: c.to, records: c.data, events: c.events, chunkBytesWritten: len(c.data), chunkEventsWritten: c.events, epoch: d.epoch}
 		if c == d.lastChunk {
 			p.records = c.data[d.lastChunkBytes:]
 			p.events = c.events - d.lastChunkEvents
@@ -322,8 +322,8 @@ func (d *diskWriter) writeBlock(p pendingBlock) error {
 	seg.size += k.Size()
 	seg.to, d.writtenIndex = p.to, p.to
 	d.lastChunk = p.chunk
-	d.lastChunkBytes = p.chunkBytesEnd
-	d.lastChunkEvents = p.chunkEventsEnd
+	d.lastChunkBytes = p.chunkBytesWritten
+	d.lastChunkEvents = p.chunkEventsWritten
 	d.pendingBytes = max(d.pendingBytes-len(p.records), 0)
 	d.enforceSizeLimit()
 	return nil

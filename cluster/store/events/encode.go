@@ -43,11 +43,11 @@ const (
 
 // Encoder builds records. It reuses its buffer for each record.
 type Encoder struct {
-	buf      []byte
-	pair     [2]Event // the current and the previous event, which swap places
-	last     int
-	pairDiff uint64 // mask of the fields in which the pair differs
-	count    int
+	buf         []byte
+	lastTwo     [2]Event // the current and the previous event, which swap places
+	last        int
+	lastTwoDiff uint64 // mask of the fields in which the pair differs
+	count       int
 }
 
 // Begin starts the record of an entry.
@@ -55,30 +55,30 @@ func (e *Encoder) Begin(index, term uint64, now int64) {
 	e.buf = binary.AppendUvarint(e.buf[:0], index)
 	e.buf = binary.AppendUvarint(e.buf, term)
 	e.buf = binary.AppendUvarint(e.buf, uint64(now))
-	e.pair[e.last] = Event{}
+	e.lastTwo[e.last] = Event{}
 	e.count = 0
 }
 
 // Next returns an empty event for the caller to fill in before calling Add.
 func (e *Encoder) Next() *Event {
-	v := &e.pair[1-e.last]
+	v := &e.lastTwo[1-e.last]
 	*v = Event{}
 	return v
 }
 
 // Add adds the event that Next returned.
 func (e *Encoder) Add() {
-	last := &e.pair[e.last]
+	last := &e.lastTwo[e.last]
 	e.last = 1 - e.last
-	e.pairDiff = diffMask(&e.pair[e.last], last)
-	e.buf = appendEvent(e.buf, e.pairDiff, &e.pair[e.last], last)
+	e.lastTwoDiff = diffMask(&e.lastTwo[e.last], last)
+	e.buf = appendEvent(e.buf, e.lastTwoDiff, &e.lastTwo[e.last], last)
 	e.count++
 }
 
 // AddSimilar adds a copy of the last event with the given fields replaced. Most events of an entry
 // have that form, and it is cheaper than Next and Add.
 func (e *Encoder) AddSimilar(task, fence uint64, queue, kind string) {
-	v, mask := &e.pair[e.last], uint64(0)
+	v, mask := &e.lastTwo[e.last], uint64(0)
 	taskDelta, fenceDelta := int64(task-v.Task), int64(fence-v.Fence)
 	if taskDelta != 0 {
 		v.Task, mask = task, hasTask
@@ -109,10 +109,10 @@ func (e *Encoder) AddSimilar(task, fence uint64, queue, kind string) {
 // added. In a full queue, events for finished tasks alternate with events for removed records. Next
 // must not have been called since the last Add.
 func (e *Encoder) AddAlternating(task, fence uint64, queue, kind string) {
-	last := &e.pair[e.last]
+	last := &e.lastTwo[e.last]
 	e.last = 1 - e.last
-	v := &e.pair[e.last]
-	mask := e.pairDiff &^ (hasTask | hasFence | hasQueue | hasKind)
+	v := &e.lastTwo[e.last]
+	mask := e.lastTwoDiff &^ (hasTask | hasFence | hasQueue | hasKind)
 	v.Task = task
 	v.Fence = fence
 	v.Queue = queue
@@ -257,10 +257,10 @@ func diffMask(v, last *Event) (mask uint64) {
 	if v.Generation != last.Generation {
 		mask |= hasGeneration
 	}
-	return mask | rareDiffMask(v, last)
+	return mask | diffMaskOfRareFields(v, last)
 }
 
-func rareDiffMask(v, last *Event) (mask uint64) {
+func diffMaskOfRareFields(v, last *Event) (mask uint64) {
 	if v.Error != last.Error {
 		mask |= hasError
 	}

@@ -89,7 +89,7 @@ func TestRecordsRoundTrip(t *testing.T) {
 		for sub := range 1 + rng.IntN(20) {
 			v := enc.Next()
 			randomizeEvent(rng, v)
-			if last := &again.pair[again.last]; sub > 0 && rng.IntN(2) == 0 {
+			if last := &again.lastTwo[again.last]; sub > 0 && rng.IntN(2) == 0 {
 				task := v.Task
 				fence := v.Fence
 				queue := v.Queue
@@ -100,7 +100,7 @@ func TestRecordsRoundTrip(t *testing.T) {
 				v.Queue = queue
 				v.Kind = kind
 				again.AddSimilar(task, fence, queue, kind)
-			} else if other := &again.pair[1-again.last]; other.Type != 0 && sub > 0 && rng.IntN(2) == 0 {
+			} else if other := &again.lastTwo[1-again.last]; other.Type != 0 && sub > 0 && rng.IntN(2) == 0 {
 				task := v.Task
 				fence := v.Fence
 				queue := v.Queue

@@ -11,8 +11,8 @@ var keyCommitted = []byte("taskraft/committed")
 // RaiseCommitted durably records that the entries up to index are committed. The stored index may
 // lag behind the true commit index. Entries after it can be replaced under Raft's usual rules.
 func (s *Store) RaiseCommitted(index uint64) error {
-	s.floorMu.Lock()
-	defer s.floorMu.Unlock()
+	s.metadataMu.Lock()
+	defer s.metadataMu.Unlock()
 	before, err := s.GetUint64(keyCommitted)
 	if err != nil || index <= before {
 		return err

@@ -11,8 +11,8 @@ var keyFloor = []byte("taskraft/floor")
 // RaiseFloor durably records that a snapshot up to index is complete. Call it before deleting the
 // log that the snapshot replaces.
 func (s *Store) RaiseFloor(index uint64) error {
-	s.floorMu.Lock()
-	defer s.floorMu.Unlock()
+	s.metadataMu.Lock()
+	defer s.metadataMu.Unlock()
 	floor, err := s.GetUint64(keyFloor)
 	if err != nil || index <= floor {
 		return err

@@ -18,11 +18,11 @@ var ErrClosed = errors.New("the log store is closed")
 // failStopGuard makes a store fail-stop. It monitors the duration of writes, and blocks all calls
 // after the first failure.
 type failStopGuard struct {
-	path            string
-	deadline, limit time.Duration
-	onHang          func(error)
-	onResume        func(time.Duration)
-	onFatal         func(error)
+	path                string
+	deadline, hangLimit time.Duration
+	onHang              func(error)
+	onResume            func(time.Duration)
+	onFatal             func(error)
 
 	mu         sync.Mutex   // held while onHang and onResume run, so that they alternate
 	hungWrites atomic.Int32 // writes past the deadline; modified under mu
@@ -36,7 +36,7 @@ type failStopGuard struct {
 
 func newGuard(c *Config) *failStopGuard {
 	return &failStopGuard{
-		path: c.Path, deadline: c.WriteDeadline, limit: c.HangLimit,
+		path: c.Path, deadline: c.WriteDeadline, hangLimit: c.HangLimit,
 		onHang: c.OnHang, onResume: c.OnResume, onFatal: c.OnFatal,
 		failedCh: make(chan struct{}), closed: make(chan struct{}),
 	}
@@ -145,8 +145,8 @@ func (w *writeWatchdog) check() {
 	now := time.Now()
 	w.runningTime += min(now.Sub(w.lastCheck), 2*g.checkInterval())
 	w.lastCheck = now
-	if w.runningTime >= g.limit {
-		g.markFailed(fmt.Errorf("%s: log store write exceeded %v: check the disk", w.operation, g.limit))
+	if w.runningTime >= g.hangLimit {
+		g.markFailed(fmt.Errorf("%s: log store write exceeded %v: check the disk", w.operation, g.hangLimit))
 		return
 	}
 	if w.runningTime >= g.deadline && !w.hung {

@@ -47,7 +47,7 @@ const (
 
 var errDamaged = wal.ErrDamaged
 
-var native = binary.NativeEndian
+var nativeEndian = binary.NativeEndian
 
 // newPageWalker checks the file's size and both meta pages, and returns a walker for the newer
 // tree.
@@ -94,23 +94,23 @@ func readMeta(file io.ReaderAt, offset int64) (boltMeta, error) {
 		}
 		return boltMeta{}, fmt.Errorf("read meta page: %w", err)
 	}
-	if native.Uint32(b[16:]) != boltMagic || native.Uint16(b[8:]) != flagMeta {
+	if nativeEndian.Uint32(b[16:]) != boltMagic || nativeEndian.Uint16(b[8:]) != flagMeta {
 		return boltMeta{}, fmt.Errorf("no bolt meta page at byte %d: %w", offset, errDamaged)
 	}
-	if v := native.Uint32(b[20:]); v != boltVersion {
+	if v := nativeEndian.Uint32(b[20:]); v != boltVersion {
 		return boltMeta{}, fmt.Errorf("bolt file version %d is not supported (want %d): %w", v, boltVersion, errDamaged)
 	}
 	h := fnv.New64a()
 	h.Write(b[pageHeaderBytes:metaChecksumAt])
-	if stored, computed := native.Uint64(b[metaChecksumAt:]), h.Sum64(); stored != computed {
+	if stored, computed := nativeEndian.Uint64(b[metaChecksumAt:]), h.Sum64(); stored != computed {
 		return boltMeta{}, fmt.Errorf("meta page at byte %d checksum mismatch (stored %016x, computed %016x): %w", offset, stored, computed, errDamaged)
 	}
 	m := boltMeta{
-		pageSize: uint64(native.Uint32(b[24:])),
-		root:     native.Uint64(b[32:]),
-		freelist: native.Uint64(b[48:]),
-		limit:    native.Uint64(b[56:]),
-		txid:     native.Uint64(b[64:]),
+		pageSize: uint64(nativeEndian.Uint32(b[24:])),
+		root:     nativeEndian.Uint64(b[32:]),
+		freelist: nativeEndian.Uint64(b[48:]),
+		limit:    nativeEndian.Uint64(b[56:]),
+		txid:     nativeEndian.Uint64(b[64:]),
 	}
 	if m.pageSize < minPageSize || m.pageSize > maxPageSize || m.pageSize&(m.pageSize-1) != 0 {
 		return boltMeta{}, fmt.Errorf("page size %d: %w", m.pageSize, errDamaged)
@@ -137,9 +137,9 @@ func (p *pageWalker) readPage(id uint64, depth int) ([]byte, error) {
 	if _, err := p.file.ReadAt(b, int64(id*p.pageSize)); err != nil {
 		return nil, fmt.Errorf("read page %d: %w", id, err)
 	}
-	overflow := uint64(native.Uint32(b[12:]))
-	if native.Uint64(b) != id || id+overflow >= p.limit || overflow*p.pageSize > maxPageBytes {
-		return nil, fmt.Errorf("page %d says it is page %d with %d more: %w", id, native.Uint64(b), overflow, errDamaged)
+	overflow := uint64(nativeEndian.Uint32(b[12:]))
+	if nativeEndian.Uint64(b) != id || id+overflow >= p.limit || overflow*p.pageSize > maxPageBytes {
+		return nil, fmt.Errorf("page %d says it is page %d with %d more: %w", id, nativeEndian.Uint64(b), overflow, errDamaged)
 	}
 	for i := id; i <= id+overflow; i++ {
 		if p.seen[i/64]&(1<<(i%64)) != 0 {
@@ -173,10 +173,10 @@ func (p *pageWalker) walk(id uint64, depth int, lo, hi []byte, visit elementVisi
 	if err != nil {
 		return err
 	}
-	if native.Uint16(b[8:]) != flagBranch {
+	if nativeEndian.Uint16(b[8:]) != flagBranch {
 		return walkLeaf(b, id, lo, hi, visit)
 	}
-	n := int(native.Uint16(b[10:]))
+	n := int(nativeEndian.Uint16(b[10:]))
 	if n == 0 {
 		return fmt.Errorf("page %d: a branch without children: %w", id, errDamaged)
 	}
@@ -210,29 +210,29 @@ func branchElement(b []byte, i int) (key []byte, child uint64, err error) {
 		return nil, 0, fmt.Errorf("element %d is outside the page: %w", i, errDamaged)
 	}
 	e := b[at:]
-	pos, size := uint64(native.Uint32(e)), uint64(native.Uint32(e[4:]))
+	pos, size := uint64(nativeEndian.Uint32(e)), uint64(nativeEndian.Uint32(e[4:]))
 	if pos+size > uint64(len(e)) || size == 0 {
 		return nil, 0, fmt.Errorf("element %d is outside the page: %w", i, errDamaged)
 	}
-	return e[pos : pos+size], native.Uint64(e[8:]), nil
+	return e[pos : pos+size], nativeEndian.Uint64(e[8:]), nil
 }
 
 // walkLeaf visits the elements of a leaf page, which may be inlined in a bucket's value.
 func walkLeaf(b []byte, id uint64, lo, hi []byte, visit elementVisitor) error {
-	if len(b) < pageHeaderBytes || native.Uint16(b[8:]) != flagLeaf {
+	if len(b) < pageHeaderBytes || nativeEndian.Uint16(b[8:]) != flagLeaf {
 		return fmt.Errorf("page %d is neither branch nor leaf: %w", id, errDamaged)
 	}
-	n := int(native.Uint16(b[10:]))
+	n := int(nativeEndian.Uint16(b[10:]))
 	for i := range n {
 		at := pageHeaderBytes + i*elementHeaderBytes
 		if at+elementHeaderBytes > len(b) {
 			return fmt.Errorf("page %d: element %d is outside the page: %w", id, i, errDamaged)
 		}
 		e := b[at:]
-		flags := native.Uint32(e)
-		pos := uint64(native.Uint32(e[4:]))
-		ksize := uint64(native.Uint32(e[8:]))
-		vsize := uint64(native.Uint32(e[12:]))
+		flags := nativeEndian.Uint32(e)
+		pos := uint64(nativeEndian.Uint32(e[4:]))
+		ksize := uint64(nativeEndian.Uint32(e[8:]))
+		vsize := uint64(nativeEndian.Uint32(e[12:]))
 		if pos+ksize+vsize > uint64(len(e)) || flags > flagBucket || ksize == 0 {
 			return fmt.Errorf("page %d: element %d is outside the page: %w", id, i, errDamaged)
 		}
@@ -253,7 +253,7 @@ func (p *pageWalker) walkBucket(value []byte, visit elementVisitor) error {
 	if len(value) < bucketHeaderBytes {
 		return fmt.Errorf("bucket of %d bytes: %w", len(value), errDamaged)
 	}
-	if root := native.Uint64(value); root != 0 {
+	if root := nativeEndian.Uint64(value); root != 0 {
 		return p.walk(root, 1, nil, nil, visit) // the buffer for depth 0 holds the parent's page
 	}
 	return walkLeaf(value[bucketHeaderBytes:], 0, nil, nil, visit)

@@ -13,8 +13,8 @@ import (
 // it does not stop the store, because the entries have usually been applied, and compaction can
 // remove them.
 type Corruption struct {
-	Err   error
-	place ScrubPosition
+	Err         error
+	logPosition ScrubPosition
 }
 
 // ScrubPosition identifies a part of the log: a segment number for a WAL, or an entry's index for
@@ -53,7 +53,7 @@ func (s *Store) Scrub(onRead func(bytes int) bool) (newest *Corruption) {
 
 // CompactionTargetFor is like CompactionTarget for the position of a corruption.
 func (s *Store) CompactionTargetFor(d *Corruption) (through uint64, gone bool, err error) {
-	return s.CompactionTarget(d.place)
+	return s.CompactionTarget(d.logPosition)
 }
 
 // CompactionTarget returns the index through which the log must be compacted to remove a position.

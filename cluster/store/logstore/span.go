@@ -5,8 +5,8 @@ import "sort"
 // logSpan tracks the range of entries in the log, and their cumulative sizes. The zero value is an
 // empty log.
 type logSpan struct {
-	first uint64 // index of the first entry; 0 if the log is empty
-	base  int64  // the cumulative size before the first entry
+	first            uint64 // index of the first entry; 0 if the log is empty
+	bytesBeforeFirst int64  // the cumulative size before the first entry
 	// ends holds the cumulative size through each entry.
 	ends []int64
 }
@@ -28,7 +28,7 @@ func (s *logSpan) has(index uint64) bool {
 // first entry.
 func (s *logSpan) bytesThrough(index uint64) int64 {
 	if s.empty() || index < s.first {
-		return s.base
+		return s.bytesBeforeFirst
 	}
 	return s.ends[min(index, s.last())-s.first]
 }
@@ -72,7 +72,7 @@ func (s *logSpan) dropThrough(index uint64) {
 		*s = logSpan{}
 		return
 	}
-	s.base = s.bytesThrough(index)
+	s.bytesBeforeFirst = s.bytesThrough(index)
 	s.ends = s.ends[index-s.first+1:]
 	s.first = index + 1
 }
@@ -100,7 +100,7 @@ func (s *logSpan) tailStart(n int64) uint64 {
 		return 0
 	}
 	limit := s.bytesThrough(s.last()) - n
-	if s.base >= limit {
+	if s.bytesBeforeFirst >= limit {
 		return s.first
 	}
 	i := sort.Search(len(s.ends), func(i int) bool { return s.ends[i] >= limit })

@@ -41,7 +41,7 @@ type Store struct {
 	voteMu          sync.Mutex
 	pendingVoteTerm *uint64 // a vote's term, buffered until its candidate arrives
 
-	floorMu chanmutex.Mutex // serializes updates of the floor, the commit index and keyTerms
+	metadataMu chanmutex.Mutex // serializes updates of the floor, the commit index and keyTerms
 
 	closeOnce sync.Once
 }
@@ -83,7 +83,7 @@ func Open(cfg Config) (*Store, error) {
 	s := &Store{
 		cfg: cfg, db: db, guard: newGuard(&cfg),
 		cache:    newEntryCache(cfg.CacheEntries, cfg.CacheBytes),
-		appendMu: chanmutex.New(), floorMu: chanmutex.New(),
+		appendMu: chanmutex.New(), metadataMu: chanmutex.New(),
 	}
 	err = s.openBackend(inspected)
 	if err == nil {

@@ -126,8 +126,8 @@ func unixNanoOrZero(t time.Time) int64 {
 // saveTermStarts records where the terms of the entries in [lo, hi] started. Those entries are the
 // prefix of the log that is about to be deleted.
 func (s *Store) saveTermStarts(lo, hi uint64) error {
-	s.floorMu.Lock()
-	defer s.floorMu.Unlock()
+	s.metadataMu.Lock()
+	defer s.metadataMu.Unlock()
 	starts, err := s.loadTermStarts(lo)
 	if err != nil {
 		return err
@@ -160,8 +160,8 @@ func (s *Store) saveTermStarts(lo, hi uint64) error {
 // clearTermStarts discards the recorded terms. It is called when another master's snapshot replaces
 // the log, whose entries may not belong to the new history.
 func (s *Store) clearTermStarts() error {
-	s.floorMu.Lock()
-	defer s.floorMu.Unlock()
+	s.metadataMu.Lock()
+	defer s.metadataMu.Unlock()
 	value, err := s.get(keyTerms)
 	if err != nil || len(value) <= termsHeaderSize {
 		return err

@@ -13,9 +13,9 @@ const (
 	maxTailBytes      = 64 << 10
 	maxTotalTailBytes = 32 << 20
 	// Above maxBacklogBytes of unwritten output, durable output is rejected with ErrBusy. Above
-	// maxLossyBytes of unwritten non-durable output, further non-durable output is dropped.
+	// maxNonDurableBytes of unwritten non-durable output, further non-durable output is dropped.
 	maxBacklogBytes    = 48 << 20
-	maxLossyBytes      = 16 << 20
+	maxNonDurableBytes = 16 << 20
 	chunkOverheadBytes = 96 // charged for each chunk in addition to its data
 )
 
@@ -57,14 +57,14 @@ type Rule struct {
 
 // pendingBatch is a block that has not been written yet.
 type pendingBatch struct {
-	runs             []*outputRun
-	byTask           map[uint64][]*outputRun
-	size, lossyBytes int
-	startTime        time.Time
-	closed           bool
-	durable          bool
-	done             chan struct{} // closed when err is final
-	err              error
+	runs                  []*outputRun
+	byTask                map[uint64][]*outputRun
+	size, nonDurableBytes int
+	startTime             time.Time
+	closed                bool
+	durable               bool
+	done                  chan struct{} // closed when err is final
+	err                   error
 }
 
 // attemptTail holds the newest output of an attempt that has exceeded its limit.
@@ -133,10 +133,10 @@ func (s *Store) Add(chunks []Chunk, rules map[uint64]Rule) (Receipt, error) {
 // enqueue adds a chunk to the writer's open batch. The caller must hold mu.
 func (s *Store) enqueue(r *Receipt, c Chunk, durable bool, now int64) {
 	s.received += uint64(len(c.Data))
-	if r.err != nil || (!durable && s.lossyBytes > maxLossyBytes) {
+	if r.err != nil || (!durable && s.nonDurableBytes > maxNonDurableBytes) {
 		s.dropped += uint64(len(c.Data))
-		if r.err != nil || s.lossyBytes > maxLossyBytes+maxLossyBytes/8 {
-			s.horizon = max(s.horizon, now)
+		if r.err != nil || s.nonDurableBytes > maxNonDurableBytes+maxNonDurableBytes/8 {
+			s.lossHorizon = max(s.lossHorizon, now)
 			return
 		}
 		c.Offset, c.Data = c.end(), nil // store an empty chunk, so that readers know how much is missing
@@ -152,7 +152,7 @@ func (s *Store) enqueue(r *Receipt, c Chunk, durable bool, now int64) {
 	}
 	b.size, s.backlogBytes = b.size+size, s.backlogBytes+size
 	if !durable {
-		b.lossyBytes, s.lossyBytes = b.lossyBytes+size, s.lossyBytes+size
+		b.nonDurableBytes, s.nonDurableBytes = b.nonDurableBytes+size, s.nonDurableBytes+size
 	} else if !slices.Contains(r.batches, b) {
 		b.durable, r.batches = true, append(r.batches, b)
 	}
@@ -208,9 +208,9 @@ func (s *Store) enqueueTail(r *Receipt, fence uint64, durable bool, now int64) {
 	}
 }
 
-// flushOrphanedTails stores the tails of attempts that have finished without a last chunk, as after
+// flushTailsOfFinishedAttempts stores the tails of attempts that have finished without a last chunk, as after
 // a worker's crash.
-func (s *Store) flushOrphanedTails(running func(task, fence uint64) bool) {
+func (s *Store) flushTailsOfFinishedAttempts(running func(task, fence uint64) bool) {
 	s.mu.Lock()
 	tasks := make(map[uint64]uint64, len(s.tails))
 	for fence, t := range s.tails {

@@ -31,7 +31,7 @@ type extent struct {
 	offset, length uint64
 	attempt        uint32
 	block          uint16
-	last           bool
+	endsAttempt    bool
 }
 
 func (e *extent) end() uint64 { return e.offset + e.length }
@@ -44,11 +44,11 @@ func newRun(c Chunk) outputRun {
 
 // extend appends a chunk if it continues the run, and reports whether it did.
 func (r *outputRun) extend(c Chunk) bool {
-	if c.Fence != r.fence || c.Offset != r.end() || r.last {
+	if c.Fence != r.fence || c.Offset != r.end() || r.endsAttempt {
 		return false
 	}
 	r.length += uint64(len(c.Data))
-	r.last = c.End
+	r.endsAttempt = c.End
 	c.End = false
 	if len(c.Data) > 0 {
 		r.chunks = append(r.chunks, c)
@@ -71,12 +71,12 @@ func boolToUint(set bool) uint64 {
 }
 
 func (e *extent) append(b []byte) []byte {
-	return appendNumbers(b, e.task, e.fence, uint64(e.attempt), e.offset, e.length, boolToUint(e.last))
+	return appendNumbers(b, e.task, e.fence, uint64(e.attempt), e.offset, e.length, boolToUint(e.endsAttempt))
 }
 
 func readExtent(d *segment.Cursor, block uint64) extent {
 	return extent{
-		task: d.Number(), fence: d.Number(), attempt: uint32(d.Number()), offset: d.Number(), length: d.Number(), last: d.Number() == 1,
+		task: d.Number(), fence: d.Number(), attempt: uint32(d.Number()), offset: d.Number(), length: d.Number(), endsAttempt: d.Number() == 1,
 		block: uint16(block),
 	}
 }

@@ -33,7 +33,7 @@ type fileOffer struct {
 
 func (p Peer) listFiles(ctx context.Context) peerResponse {
 	a := peerResponse{from: p}
-	a.horizon, a.err = p.listPaged(ctx, opFiles, 0, func(id fileID, d *segment.Cursor) {
+	a.lossHorizon, a.err = p.listPaged(ctx, opFiles, 0, func(id fileID, d *segment.Cursor) {
 		a.offers = append(a.offers, fileOffer{id, int64(d.Number()), d.Number(), min(d.Number(), maxFileBlocks)})
 	})
 	return a
@@ -71,7 +71,7 @@ func (s *Store) fetchOffers(ctx context.Context, a peerResponse) error {
 	if a.err != nil {
 		return a.err
 	}
-	s.AdvanceHorizon(a.horizon)
+	s.AdvanceHorizon(a.lossHorizon)
 	offers := slices.DeleteFunc(a.offers, s.hasAllBlocks)
 	remaining := uint64(0)
 	for _, o := range offers {

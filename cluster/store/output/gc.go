@@ -42,9 +42,9 @@ func (s *Store) runGC(ctx context.Context) {
 		old := s.filesWhere(func(f *outputFile) bool { return !f.needsGC && time.Since(f.lastGCAt) >= verifyInterval })
 		start := time.Now()
 		for _, f := range append(flagged, old...) {
-			s.recordGC(f, false)
+			s.setGCStatus(f, false)
 			if err := s.collectGarbage(ctx, f); err != nil {
-				s.recordGC(f, true)
+				s.setGCStatus(f, true)
 				s.cfg.Logger.Debug("failed to garbage collect output file", slog.String("file", f.path), slog.Any("err", err))
 				break
 			}
@@ -55,7 +55,7 @@ func (s *Store) runGC(ctx context.Context) {
 	}
 }
 
-func (s *Store) recordGC(f *outputFile, needsGC bool) {
+func (s *Store) setGCStatus(f *outputFile, needsGC bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	f.needsGC, f.lastGCAt = needsGC, time.Now()

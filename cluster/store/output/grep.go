@@ -61,7 +61,7 @@ func (g *Grep) Search(ctx context.Context, v *View, from Mark) (next Mark, done 
 			return from, false, err
 		}
 		for _, c := range chunks {
-			if expected != (Position{c.Fence, c.Offset}) && !g.finishLines(expected.Offset) { // no line continues across a gap
+			if expected != (Position{c.Fence, c.Offset}) && !g.searchPartialLines(expected.Offset) { // no line continues across a gap
 				return g.resumeAt, false, nil
 			}
 			if c.Fence != g.resumeAt.Fence {
@@ -72,18 +72,18 @@ func (g *Grep) Search(ctx context.Context, v *View, from Mark) (next Mark, done 
 			}
 			expected = Position{c.Fence, c.end()}
 		}
-		if (!more && !g.finishLines(expected.Offset)) || (more && g.resumeAt != from && time.Now().After(g.Until)) {
+		if (!more && !g.searchPartialLines(expected.Offset)) || (more && g.resumeAt != from && time.Now().After(g.Until)) {
 			return g.resumeAt, false, nil
 		}
 	}
 	return Mark{}, true, nil
 }
 
-// searchChunk searches the lines that a chunk completes. Like finishLine, it returns false if a
+// searchChunk searches the lines that a chunk completes. Like searchPartialLine, it returns false if a
 // match does not fit into Limit.
 func (g *Grep) searchChunk(c Chunk) bool {
 	i := int(c.Stream & 1)
-	if other := &g.partialLines[1-i]; (len(other.Data) == 0 || c.Offset-other.Offset > longLineBytes) && !g.finishLine(1-i, c.end()) {
+	if other := &g.partialLines[1-i]; (len(other.Data) == 0 || c.Offset-other.Offset > longLineBytes) && !g.searchPartialLine(1-i, c.end()) {
 		return false
 	}
 	line := &g.partialLines[i]
@@ -98,7 +98,7 @@ func (g *Grep) searchChunk(c Chunk) bool {
 			break
 		}
 		found := len(g.Lines)
-		if !g.finishLine(i, c.Offset) {
+		if !g.searchPartialLine(i, c.Offset) {
 			return false
 		}
 		if !hasNewline && len(g.Lines) == found {
@@ -110,11 +110,13 @@ func (g *Grep) searchChunk(c Chunk) bool {
 	return true
 }
 
-func (g *Grep) finishLines(at uint64) bool { return g.finishLine(1, at) && g.finishLine(0, at) }
+func (g *Grep) searchPartialLines(at uint64) bool {
+	return g.searchPartialLine(1, at) && g.searchPartialLine(0, at)
+}
 
-// finishLine searches the unfinished line of stream i, whose next line starts at or after the
+// searchPartialLine searches the unfinished line of stream i, whose next line starts at or after the
 // offset at. It returns false if the line matches but Lines is full.
-func (g *Grep) finishLine(i int, at uint64) bool {
+func (g *Grep) searchPartialLine(i int, at uint64) bool {
 	line := &g.partialLines[i]
 	folded := g.foldCase(line.Data)
 	if before, _, found := bytes.Cut(folded, g.needle); found {

@@ -12,7 +12,7 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/segment"
 )
 
-// horizonFileName names a file that has only a segment header, whose From field is Store.horizon.
+// horizonFileName names a file that has only a segment header, whose From field is Store.lossHorizon.
 const horizonFileName = "horizon"
 
 // load loads the files of earlier runs. Output that it cannot read counts as lost.
@@ -65,8 +65,8 @@ func (s *Store) loadHorizon(path string) error {
 		return err
 	}
 	h, _, err := fileFormat.ReadHeader(bytes.NewReader(b))
-	s.savedHorizon = int64(h.From)
-	s.AdvanceHorizon(s.savedHorizon)
+	s.savedLossHorizon = int64(h.From)
+	s.AdvanceHorizon(s.savedLossHorizon)
 	return err
 }
 
@@ -74,13 +74,13 @@ func (s *Store) loadHorizon(path string) error {
 // caller must hold evictMu.
 func (s *Store) saveHorizon() {
 	s.mu.Lock()
-	at := s.horizon
+	at := s.lossHorizon
 	s.mu.Unlock()
-	if at == s.savedHorizon {
+	if at == s.savedLossHorizon {
 		return
 	}
 	header := fileFormat.AppendHeader(nil, segment.Header{Owner: s.cfg.Owner, From: uint64(at)})
 	if s.replaceFile(filepath.Join(s.cfg.Dir, horizonFileName), header) == nil {
-		s.savedHorizon = at
+		s.savedLossHorizon = at
 	}
 }

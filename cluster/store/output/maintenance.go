@@ -21,7 +21,7 @@ func (s *Store) waitForTick(ctx context.Context) bool {
 // runMaintenance periodically runs the cheap background tasks.
 func (s *Store) runMaintenance(ctx context.Context) {
 	for s.waitForTick(ctx) {
-		s.flushOrphanedTails(s.cfg.IsRunning)
+		s.flushTailsOfFinishedAttempts(s.cfg.IsRunning)
 		s.updateLimit()
 		s.evictToLimit()
 		s.saveIndexes(indexSaveDelay)

@@ -113,5 +113,5 @@ func (s *Store) encodeListPage(after fileID, tasks taskRange, item func([]byte, 
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return append(appendNumbers(nil, uint64(s.horizon), boolToUint(len(files) > 0)), items...)
+	return append(appendNumbers(nil, uint64(s.lossHorizon), boolToUint(len(files) > 0)), items...)
 }

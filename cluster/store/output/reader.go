@@ -20,16 +20,16 @@ const (
 
 // Reader reads stored output. It is not safe for concurrent use.
 type Reader struct {
-	store       *Store
-	remote      []runSource     // the runs that QueryPeers has found
-	horizon     int64           // the latest horizon among the peers
-	failedPeers map[string]bool // peers that did not respond
-	cache       []decodedBlock
+	store           *Store
+	remote          []locatedRun    // the runs that QueryPeers has found
+	peerLossHorizon int64           // the latest horizon among the peers
+	failedPeers     map[string]bool // peers that did not respond
+	cache           []decodedBlock
 }
 
-// runSource is a run and the location of its data, which is either in the run's chunks or in a
+// locatedRun is a run and the location of its data, which is either in the run's chunks or in a
 // file.
-type runSource struct {
+type locatedRun struct {
 	outputRun
 	file fileID
 	peer string // the peer that has the file; "" for this master
@@ -51,7 +51,7 @@ func (r *Reader) QueryPeers(ctx context.Context, task uint64) bool {
 	defer cancel()
 	return r.queryAll(ctx, func(p Peer) peerResponse { return p.listExtents(ctx, task) }, func(a peerResponse) {
 		r.remote = append(r.remote, a.found...)
-		r.horizon = max(r.horizon, a.horizon)
+		r.peerLossHorizon = max(r.peerLossHorizon, a.lossHorizon)
 	})
 }
 
@@ -89,18 +89,18 @@ func (r *Reader) queryAll(ctx context.Context, query func(Peer) peerResponse, ha
 
 // peerResponse lists either a peer's runs of a task, or its files.
 type peerResponse struct {
-	from    Peer
-	found   []runSource
-	offers  []fileOffer
-	horizon int64
-	err     error
+	from        Peer
+	found       []locatedRun
+	offers      []fileOffer
+	lossHorizon int64
+	err         error
 }
 
 func (p Peer) listExtents(ctx context.Context, task uint64) peerResponse {
 	a := peerResponse{from: p}
-	a.horizon, a.err = p.listPaged(ctx, opExtents, task, func(id fileID, d *segment.Cursor) {
+	a.lossHorizon, a.err = p.listPaged(ctx, opExtents, task, func(id fileID, d *segment.Cursor) {
 		for range d.Count() {
-			a.found = append(a.found, runSource{outputRun{extent: readExtent(d, d.Number())}, id, p.ID})
+			a.found = append(a.found, locatedRun{outputRun{extent: readExtent(d, d.Number())}, id, p.ID})
 		}
 	})
 	return a
@@ -143,23 +143,23 @@ func (r *Reader) SkipTasksWithoutOutput(before uint64) (lowered uint64) {
 func (r *Reader) IsCompleteSince(started int64) bool {
 	r.store.mu.Lock()
 	defer r.store.mu.Unlock()
-	return started > max(r.horizon, r.store.horizon)
+	return started > max(r.peerLossHorizon, r.store.lossHorizon)
 }
 
 // View returns a task's current output from a position onward, merged with the caller's extra
 // chunks. It fails with ErrBusy or the context's error.
 func (r *Reader) View(ctx context.Context, task uint64, from Position, extra []Chunk) (*View, error) {
 	s, v := r.store, &View{reader: r, from: from}
-	add := func(src runSource) {
+	add := func(src locatedRun) {
 		if src.task == task && (src.fence > from.Fence || (src.fence == from.Fence && src.end() >= from.Offset)) {
 			v.sources = append(v.sources, src)
 		}
 	}
 	for _, c := range extra {
-		add(runSource{outputRun: newRun(c)})
+		add(locatedRun{outputRun: newRun(c)})
 	}
 	for _, pending := range s.unwrittenRuns(task) { // read memory first, because runs move from there to the files
-		add(runSource{outputRun: pending})
+		add(locatedRun{outputRun: pending})
 	}
 	written, err := s.writtenExtents(ctx, task)
 	if err != nil {
@@ -167,7 +167,7 @@ func (r *Reader) View(ctx context.Context, task uint64, from Position, extra []C
 	}
 	for id, extents := range written {
 		for _, e := range extents {
-			add(runSource{outputRun: outputRun{extent: e}, file: id})
+			add(locatedRun{outputRun: outputRun{extent: e}, file: id})
 		}
 	}
 	for _, src := range r.remote {
@@ -238,7 +238,7 @@ func (s *Store) extentsIn(f *outputFile, task uint64) []extent {
 }
 
 // loadChunks returns the data of a run, or no chunks if no master can read it.
-func (r *Reader) loadChunks(ctx context.Context, src *runSource) ([]Chunk, error) {
+func (r *Reader) loadChunks(ctx context.Context, src *locatedRun) ([]Chunk, error) {
 	if src.file == (fileID{}) || src.length == 0 {
 		return src.chunks, nil
 	}
@@ -264,7 +264,7 @@ func (r *Reader) loadChunks(ctx context.Context, src *runSource) ([]Chunk, error
 }
 
 // readBlock reads a run's block from this master's disk, or else from any other master.
-func (r *Reader) readBlock(ctx context.Context, src *runSource) (k *segment.Block, err error) {
+func (r *Reader) readBlock(ctx context.Context, src *locatedRun) (k *segment.Block, err error) {
 	id, number := src.file, uint64(src.block)
 	if src.peer == "" {
 		k, err = runDiskOp(ctx, r.store, func() (found *segment.Block, _ error) {

@@ -95,29 +95,29 @@ type Store struct {
 	backfill     *backfill.Loop
 	codecBuffers sync.Pool // of *codecBuffer
 
-	evictMu      sync.Mutex // held while files are evicted, and while the horizon is saved
-	savedHorizon int64      // the horizon on disk
+	evictMu          sync.Mutex // held while files are evicted, and while the horizon is saved
+	savedLossHorizon int64      // the horizon on disk
 
 	// removedMu guards removedTasks. The applier takes this lock instead of mu, which readers hold
 	// while they scan long indexes.
 	removedMu    sync.Mutex
 	removedTasks taskRange // tasks removed since the last garbage collection round; zero if none
 
-	mu             sync.Mutex      // never held during I/O
-	batches        []*pendingBatch // not yet written, oldest first
-	backlogBytes   int             // the size of batches
-	lossyBytes     int             // the non-durable part of backlogBytes
-	tails          map[uint64]*attemptTail
-	files          map[fileID]*outputFile
-	tombstones     map[fileID]time.Time // removed files that must not be fetched again
-	pushesInFlight map[string]int       // blocks being pushed, by peer
-	diskBytes      int64
-	limitBytes     int64
-	lostAt         time.Time // when a file was last evicted for lack of free space
-	evicted        []fileID  // the files evicted for that reason, until there is space again
-	// horizon is a time on the clock of Config.Now. An attempt that started before it may have lost
+	mu              sync.Mutex      // never held during I/O
+	batches         []*pendingBatch // not yet written, oldest first
+	backlogBytes    int             // the size of batches
+	nonDurableBytes int             // the non-durable part of backlogBytes
+	tails           map[uint64]*attemptTail
+	files           map[fileID]*outputFile
+	tombstones      map[fileID]time.Time // removed files that must not be fetched again
+	pushesInFlight  map[string]int       // blocks being pushed, by peer
+	diskBytes       int64
+	limitBytes      int64
+	lostAt          time.Time // when a file was last evicted for lack of free space
+	evicted         []fileID  // the files evicted for that reason, until there is space again
+	// lossHorizon is a time on the clock of Config.Now. An attempt that started before it may have lost
 	// output without a recorded gap.
-	horizon           int64
+	lossHorizon       int64
 	received, dropped uint64
 	err               error
 	writeStartedAt    time.Time // of the writer's current write; zero while it is idle
@@ -224,7 +224,7 @@ func (s *Store) rejectionError() error {
 func (s *Store) AdvanceHorizon(at int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.horizon = max(s.horizon, at)
+	s.lossHorizon = max(s.lossHorizon, at)
 }
 
 // Stats describes a store.

@@ -134,7 +134,7 @@ func TestHungDiskDoesNotBlockWriters(t *testing.T) {
 	hung := make(chan struct{})
 	g := newTestCluster(t, 1, func(_ int, cfg *Config) { cfg.BeforeWrite = func() error { <-hung; return nil } })
 	defer close(hung)
-	data := make([]byte, maxLossyBytes+2<<20)
+	data := make([]byte, maxNonDurableBytes+2<<20)
 	must(t, g.write(0, lossyRule, 1, 0, data, true))
 	if _, a := g.readAndVerify(g.store(0).NewReader(), 1, data); a.Missing == 0 || a.Missing != g.store(0).Stats().Dropped || !a.Ended {
 		t.Errorf("%+v, %+v", a, g.store(0).Stats())

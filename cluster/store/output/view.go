@@ -16,25 +16,25 @@ type Position struct{ Fence, Offset uint64 }
 type View struct {
 	reader  *Reader
 	from    Position
-	sources []runSource // sorted by position; among equals, the cheapest to read comes first
+	sources []locatedRun // sorted by position; among equals, the cheapest to read comes first
 }
 
 func (v *View) sort() {
-	slices.SortStableFunc(v.sources, func(a, b runSource) int {
+	slices.SortStableFunc(v.sources, func(a, b locatedRun) int {
 		return cmp.Or(cmp.Compare(a.fence, b.fence), cmp.Compare(a.offset, b.offset))
 	})
 }
 
 // KeepOnly removes all attempts but one from the view.
 func (v *View) KeepOnly(fence uint64) {
-	v.sources = slices.DeleteFunc(v.sources, func(s runSource) bool { return s.fence != fence })
+	v.sources = slices.DeleteFunc(v.sources, func(s locatedRun) bool { return s.fence != fence })
 }
 
 // Replace replaces an attempt's output in the view by the given chunks.
 func (v *View) Replace(fence uint64, chunks []Chunk) {
-	v.sources = slices.DeleteFunc(v.sources, func(s runSource) bool { return s.fence == fence })
+	v.sources = slices.DeleteFunc(v.sources, func(s locatedRun) bool { return s.fence == fence })
 	for _, c := range chunks {
-		v.sources = append(v.sources, runSource{outputRun: newRun(c)})
+		v.sources = append(v.sources, locatedRun{outputRun: newRun(c)})
 	}
 	v.sort()
 }
@@ -83,14 +83,14 @@ func (v *View) Attempts() []Attempt {
 		}
 		if a := &all[len(all)-1]; !a.Ended {
 			a.Missing += s.offset - min(s.offset, a.Size)
-			a.Size, a.Ended = max(a.Size, s.end()), s.last
+			a.Size, a.Ended = max(a.Size, s.end()), s.endsAttempt
 		}
 	}
 	return all
 }
 
-// readPage collects the chunks of one Read.
-type readPage struct {
+// pageBuilder collects the chunks of one Read.
+type pageBuilder struct {
 	chunks         []Chunk
 	position       Position
 	remainingBytes uint64
@@ -100,7 +100,7 @@ type readPage struct {
 // and the position after it. If a chunk starts after the end of the previous chunk, the output
 // between them is missing. Read fails with ErrBusy or the context's error.
 func (v *View) Read(ctx context.Context, from Position, maxBytes int) (chunks []Chunk, next Position, more bool, err error) {
-	p := readPage{position: from, remainingBytes: uint64(maxBytes)}
+	p := pageBuilder{position: from, remainingBytes: uint64(maxBytes)}
 	var furthest extent // the current attempt's furthest extent so far
 	for i := range v.sources {
 		s := &v.sources[i]
@@ -110,7 +110,7 @@ func (v *View) Read(ctx context.Context, from Position, maxBytes int) (chunks []
 		if s.fence > p.position.Fence {
 			p.position = Position{Fence: s.fence}
 		}
-		if s.fence != furthest.fence || s.end() > furthest.end() || (s.end() == furthest.end() && s.last) {
+		if s.fence != furthest.fence || s.end() > furthest.end() || (s.end() == furthest.end() && s.endsAttempt) {
 			furthest = s.extent
 		}
 		if s.length > 0 && s.end() > p.position.Offset {
@@ -129,11 +129,11 @@ func (v *View) Read(ctx context.Context, from Position, maxBytes int) (chunks []
 	return p.chunks, p.position, false, nil
 }
 
-func (p *readPage) isFull() bool { return p.remainingBytes == 0 || len(p.chunks) >= maxPageChunks }
+func (p *pageBuilder) isFull() bool { return p.remainingBytes == 0 || len(p.chunks) >= maxPageChunks }
 
 // add appends the parts of chunks that lie after the page's position, and reports whether they all
 // fit.
-func (p *readPage) add(chunks []Chunk) bool {
+func (p *pageBuilder) add(chunks []Chunk) bool {
 	for _, c := range chunks {
 		for c.end() > p.position.Offset {
 			if p.isFull() {
@@ -151,15 +151,15 @@ func (p *readPage) add(chunks []Chunk) bool {
 
 // finishAttempt marks the end of an attempt's output. If output is missing at the end, it appends
 // an empty chunk to show that.
-func (p *readPage) finishAttempt(e *extent) {
+func (p *pageBuilder) finishAttempt(e *extent) {
 	switch n := len(p.chunks); {
 	case n > 0 && p.chunks[n-1].Fence == e.fence && p.position.Offset == e.end():
-		p.chunks[n-1].End = e.last
-	case p.position.Offset < e.end(), p.position.Offset == e.end() && e.last && e.end() > 0:
-		p.chunks = append(p.chunks, Chunk{Task: e.task, Fence: e.fence, Attempt: e.attempt, Offset: e.end(), End: e.last})
+		p.chunks[n-1].End = e.endsAttempt
+	case p.position.Offset < e.end(), p.position.Offset == e.end() && e.endsAttempt && e.end() > 0:
+		p.chunks = append(p.chunks, Chunk{Task: e.task, Fence: e.fence, Attempt: e.attempt, Offset: e.end(), End: e.endsAttempt})
 		p.position.Offset = e.end()
 	}
-	if e.last {
+	if e.endsAttempt {
 		p.position = Position{Fence: e.fence + 1}
 	}
 }

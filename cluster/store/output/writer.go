@@ -28,8 +28,8 @@ const (
 // writer turns batches into blocks.
 type writer struct {
 	*Store
-	commitSlots chan struct{}
-	wg          sync.WaitGroup
+	quorumWaitSlots chan struct{}
+	wg              sync.WaitGroup
 	// peerRejected is set when a block missed its quorum and a peer rejected it. A peer rejects the
 	// whole file after a failed write, so the writer then starts a new file.
 	peerRejected atomic.Bool
@@ -41,7 +41,7 @@ type writer struct {
 }
 
 func newWriter(s *Store) *writer {
-	return &writer{Store: s, commitSlots: make(chan struct{}, maxCommits)}
+	return &writer{Store: s, quorumWaitSlots: make(chan struct{}, maxCommits)}
 }
 
 func (w *writer) run(ctx context.Context) {
@@ -58,7 +58,7 @@ func (w *writer) run(ctx context.Context) {
 		case <-ctx.Done():
 		}
 	}
-	w.flushOrphanedTails(func(_, _ uint64) bool { return false })
+	w.flushTailsOfFinishedAttempts(func(_, _ uint64) bool { return false })
 	for b, _ := w.nextBatch(0); b != nil; b, _ = w.nextBatch(0) {
 		w.write(ctx, b)
 	}
@@ -108,10 +108,10 @@ func (w *writer) write(ctx context.Context, b *pendingBatch) {
 	w.mu.Lock()
 	w.batches = slices.Delete(w.batches, 0, 1)
 	w.backlogBytes -= b.size
-	w.lossyBytes -= b.lossyBytes
+	w.nonDurableBytes -= b.nonDurableBytes
 	w.writeStartedAt = time.Time{}
 	if err != nil {
-		w.horizon = max(w.horizon, now)
+		w.lossHorizon = max(w.lossHorizon, now)
 		for _, r := range b.runs {
 			w.dropped += r.length
 		}
@@ -123,7 +123,7 @@ func (w *writer) write(ctx context.Context, b *pendingBatch) {
 		b.err = ErrNotStored
 		close(b.done)
 	case b.durable:
-		w.commitSlots <- struct{}{}
+		w.quorumWaitSlots <- struct{}{}
 		votes, voters := w.push(ctx, request)
 		w.wg.Go(func() {
 			b.err = ErrNotStored
@@ -131,7 +131,7 @@ func (w *writer) write(ctx context.Context, b *pendingBatch) {
 				b.err = w.awaitQuorum(votes, voters)
 			}
 			close(b.done)
-			<-w.commitSlots
+			<-w.quorumWaitSlots
 		})
 	default:
 		w.push(ctx, request)

@@ -60,7 +60,7 @@ func nextIntactBlock(r io.ReaderAt, corruptAt, size int64) (int64, error) {
 				continue
 			}
 			if err = k.Read(r, at, size); err == nil && at != end {
-				err = other.Read(lengthOverride{r, corruptAt, uint32(at - corruptAt - BlockHeaderSize)}, corruptAt, size)
+				err = other.Read(lengthPatchingReader{r, corruptAt, uint32(at - corruptAt - BlockHeaderSize)}, corruptAt, size)
 				if next := at + claimed; (at > end || !trusted) && (next == size || other.Read(r, next, size) == nil) {
 					err = nil
 				}
@@ -73,14 +73,14 @@ func nextIntactBlock(r io.ReaderAt, corruptAt, size int64) (int64, error) {
 	return size, nil
 }
 
-// lengthOverride is a reader that replaces the length in the header of the block at offset.
-type lengthOverride struct {
+// lengthPatchingReader is a reader that replaces the length in the header of the block at offset.
+type lengthPatchingReader struct {
 	r      io.ReaderAt
 	offset int64
 	length uint32
 }
 
-func (x lengthOverride) ReadAt(b []byte, offset int64) (int, error) {
+func (x lengthPatchingReader) ReadAt(b []byte, offset int64) (int, error) {
 	n, err := x.r.ReadAt(b, offset)
 	if offset == x.offset {
 		binary.BigEndian.PutUint32(b[4:], x.length)

@@ -52,12 +52,12 @@ type Checker struct {
 	Config
 	ctx context.Context // cancelled when the master starts to shut down
 
-	compareRequested notify.Wakeup // signals that the committed entries may differ from the other masters'
-	undecided        atomic.Bool
-	aheadOfLeader    atomic.Bool                  // this master has applied entries that the leader does not have; see Contradicts
-	stopping         atomic.Bool                  // this master is stopping permanently
-	snapshotAtStart  atomic.Pointer[peers.LogEnd] // the last entry of the newest snapshot found at startup
-	stoppedMembers   sync.Map                     // maps the raft.ServerID of each permanently stopped member to its atRiskRange
+	compareRequested   notify.Wakeup // signals that the committed entries may differ from the other masters'
+	hashesLackMajority atomic.Bool
+	aheadOfLeader      atomic.Bool                  // this master has applied entries that the leader does not have; see Contradicts
+	stopping           atomic.Bool                  // this master is stopping permanently
+	startupSnapshotEnd atomic.Pointer[peers.LogEnd] // the last entry of the newest snapshot found at startup
+	stoppedMembers     sync.Map                     // maps the raft.ServerID of each permanently stopped member to its atRiskRange
 }
 
 // New returns a Checker. ctx must be cancelled when the master starts to shut down.
@@ -85,7 +85,7 @@ func (c *Checker) Run(ctx context.Context) {
 
 // Undecided reports whether this master is the leader, and has found differing state hashes of
 // which none has a majority.
-func (c *Checker) Undecided() bool { return c.undecided.Load() }
+func (c *Checker) Undecided() bool { return c.hashesLackMajority.Load() }
 
 // Diverged reports whether masters differ, and no majority has decided between them.
 func (c *Checker) Diverged() bool { return c.hashesUndecided() || c.aheadOfLeader.Load() }

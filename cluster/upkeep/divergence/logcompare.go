@@ -38,35 +38,37 @@ type logResponse struct{ Last, Asked logstore.Mark }
 
 // logComparison is the result of comparing this master's committed entries with the other voters'.
 type logComparison struct {
-	members       int
-	noReply       int           // voters that did not respond, or have no entries yet
-	tooOld        int           // the voters in noReply whose version does not support the query
-	conflicting   []raft.Server // voters that have different entries
-	firstConflict uint64        // the lowest index that is known to differ
-	matchingUpTo  []uint64      // for each matching voter, the last index that it is known to share
-	ahead         int           // voters that are too far ahead to compare
+	numVoters         int
+	numUnresponsive   int           // voters that did not respond, or have no entries yet
+	numUnsupported    int           // the voters in numUnresponsive whose version does not support the query
+	conflicting       []raft.Server // voters that have different entries
+	firstConflict     uint64        // the lowest index that is known to differ
+	lastSharedIndexes []uint64      // for each matching voter, the last index that it is known to share
+	numTooFarAhead    int           // voters that are too far ahead to compare
 }
 
 // isOutvoted reports whether a majority continues without this master's entries.
 func (c *logComparison) isOutvoted() bool {
-	return len(c.conflicting) > 0 && len(c.conflicting)+c.ahead > c.members/2
+	return len(c.conflicting) > 0 && len(c.conflicting)+c.numTooFarAhead > c.numVoters/2
 }
 
 // canContinue reports whether no voter conflicts, or whether a majority, including this master,
 // shares its entries. A voter whose log ends before the conflict does not count.
 func (c *logComparison) canContinue() bool {
 	agree := 1
-	for _, to := range c.matchingUpTo {
+	for _, to := range c.lastSharedIndexes {
 		if to >= c.firstConflict {
 			agree++
 		}
 	}
-	return len(c.conflicting) == 0 || agree > c.members/2
+	return len(c.conflicting) == 0 || agree > c.numVoters/2
 }
 
 // noResponses reports whether there are other voters, and each of them either did not respond or
 // has no entries yet. A voter whose version does not support the query counts as having responded.
-func (c *logComparison) noResponses() bool { return c.members > 1 && c.noReply-c.tooOld == c.members-1 }
+func (c *logComparison) noResponses() bool {
+	return c.numVoters > 1 && c.numUnresponsive-c.numUnsupported == c.numVoters-1
+}
 
 const (
 	compareTimeout = 300 * time.Millisecond
@@ -91,7 +93,7 @@ func (c *Checker) lastCommitted() (logstore.Mark, error) {
 	}
 	var last logstore.Mark
 	c.State.View(func(m *fsm.Machine) { last.Index, last.Term, _ = m.Position() })
-	if s := c.snapshotAtStart.Load(); s != nil && s.Index > last.Index {
+	if s := c.startupSnapshotEnd.Load(); s != nil && s.Index > last.Index {
 		last = logstore.Mark{Index: s.Index, Term: s.Term}
 	}
 	for _, at := range []uint64{persisted, last.Index} { // prefer the log, because a snapshot describes its last entry only partly
@@ -155,7 +157,7 @@ func (c *Checker) compareLogs(ctx context.Context, timeout time.Duration) (logCo
 	}
 	wg.Wait()
 	return await.Value(ctx, func() (logComparison, error) {
-		h := logComparison{members: len(others) + 1, tooOld: int(old.Load())}
+		h := logComparison{numVoters: len(others) + 1, numUnsupported: int(old.Load())}
 		for i, a := range responses {
 			if err := c.tallyResponse(&h, last, others[i], a); err != nil {
 				return h, err
@@ -169,7 +171,7 @@ func (c *Checker) compareLogs(ctx context.Context, timeout time.Duration) (logCo
 // compares the entries at the highest index that both masters know to be committed.
 func (c *Checker) tallyResponse(h *logComparison, last logstore.Mark, peer raft.Server, a *logResponse) (err error) {
 	if a == nil || a.Last.Index == 0 {
-		h.noReply++
+		h.numUnresponsive++
 		return nil
 	}
 	own, theirs := last, a.Asked
@@ -185,10 +187,10 @@ func (c *Checker) tallyResponse(h *logComparison, last logstore.Mark, peer raft.
 	}
 	switch {
 	case !known && a.Last.Index > last.Index:
-		h.ahead++
+		h.numTooFarAhead++
 	case !known:
 	case same:
-		h.matchingUpTo = append(h.matchingUpTo, own.Index)
+		h.lastSharedIndexes = append(h.lastSharedIndexes, own.Index)
 	default:
 		h.conflicting = append(h.conflicting, peer)
 		if h.firstConflict == 0 || own.Index < h.firstConflict {
@@ -231,8 +233,8 @@ func (c *Checker) checkLogAtStartup(ctx context.Context) error {
 		case err != nil:
 			return fault.FromDataDirError(err)
 		case h.isOutvoted():
-			return &fault.Error{Kind: fault.Disk, Err: c.condemnAndNotify(c.describeOutvoted(&h))}
-		case h.canContinue() || h.noReply == 0:
+			return &fault.Error{Kind: fault.Disk, Err: c.condemnAndNotify(c.describeLostEntries(&h))}
+		case h.canContinue() || h.numUnresponsive == 0:
 			c.notifyConflicting(h.conflicting)
 			return nil
 		case time.Now().After(deadline) || !await.Sleep(ctx, peers.RetryInterval):
@@ -243,9 +245,9 @@ func (c *Checker) checkLogAtStartup(ctx context.Context) error {
 	}
 }
 
-// describeOutvoted returns the entries that are at risk if the majority continues, and an error
+// describeLostEntries returns the entries that are at risk if the majority continues, and an error
 // with instructions for the operator.
-func (c *Checker) describeOutvoted(h *logComparison) (atRiskRange, error) {
+func (c *Checker) describeLostEntries(h *logComparison) (atRiskRange, error) {
 	last, err := await.Value(c.ctx, c.lastCommitted)
 	reason := fmt.Errorf("the other masters have lost committed entries that this one has, up to %d, perhaps because one was started from an old copy of its data: "+
 		"save its tasks with taskraft cluster recover --data-dir %s FILE, then empty the directory and start with --rejoin", last.Index, c.DataDir)
@@ -285,7 +287,7 @@ func (c *Checker) compareLogsLoop(ctx context.Context) {
 		case err != nil:
 			c.Log.Warn("failed to compare committed entries", slog.Any("err", err))
 		case h.isOutvoted():
-			c.stopPermanently(c.describeOutvoted(&h))
+			c.stopPermanently(c.describeLostEntries(&h))
 			return
 		case h.canContinue():
 			c.aheadOfLeader.Store(false)

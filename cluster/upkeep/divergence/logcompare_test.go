@@ -32,7 +32,7 @@ func TestMajorityDecidesLogConflict(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			h := logComparison{members: 3}
+			h := logComparison{numVoters: 3}
 			for _, a := range tt.answers {
 				if err := (*Checker)(nil).tallyResponse(&h, last, raft.Server{}, a); err != nil {
 					t.Fatal(err)
@@ -52,10 +52,10 @@ func TestNoResponsesExcludesOldVersions(t *testing.T) {
 		h    logComparison
 		want bool
 	}{
-		"nobody answers":        {logComparison{members: 3, noReply: 2}, true},
-		"one answers":           {logComparison{members: 3, noReply: 1}, false},
-		"one is of old version": {logComparison{members: 3, noReply: 2, tooOld: 1}, false},
-		"there is nobody else":  {logComparison{members: 1}, false},
+		"nobody answers":        {logComparison{numVoters: 3, numUnresponsive: 2}, true},
+		"one answers":           {logComparison{numVoters: 3, numUnresponsive: 1}, false},
+		"one is of old version": {logComparison{numVoters: 3, numUnresponsive: 2, numUnsupported: 1}, false},
+		"there is nobody else":  {logComparison{numVoters: 1}, false},
 		"nothing is committed":  {logComparison{}, false},
 	} {
 		if got := tt.h.noResponses(); got != tt.want {

@@ -27,7 +27,7 @@ func (c *Checker) CheckData(snapshots []*raft.SnapshotMeta) error {
 		return fault.FromDataDirError(err)
 	}
 	if len(snapshots) > 0 {
-		c.snapshotAtStart.Store(&peers.LogEnd{Term: snapshots[0].Term, Index: snapshots[0].Index})
+		c.startupSnapshotEnd.Store(&peers.LogEnd{Term: snapshots[0].Term, Index: snapshots[0].Index})
 		if members == nil {
 			members = &snapshots[0].Configuration
 		}

@@ -25,12 +25,12 @@ func (c *Checker) compareHashesLoop(ctx context.Context) {
 	for await.Sleep(ctx, aligned.Next(peers.PingInterval)) {
 		if l, _ := c.Leader.Get(); !l.Self {
 			logged = false
-			c.undecided.Store(false)
+			c.hashesLackMajority.Store(false)
 			continue
 		}
 		index, differ := c.findDivergence()
 		undecided := differ && !c.resolveDivergence(ctx, index)
-		c.undecided.Store(undecided)
+		c.hashesLackMajority.Store(undecided)
 		if undecided && !logged {
 			c.Log.Error("the masters' states differ, and no majority agrees: compare them with cluster digest", slog.Uint64("index", index))
 		}
@@ -43,7 +43,7 @@ func (c *Checker) compareHashesLoop(ctx context.Context) {
 func (c *Checker) hashesUndecided() bool {
 	l, _ := c.Leader.Get()
 	if l.Self || l.Name == "" {
-		return c.undecided.Load()
+		return c.hashesLackMajority.Load()
 	}
 	for _, s := range c.Peers.Others() {
 		if peers.NameOf(s.ID) == l.Name {

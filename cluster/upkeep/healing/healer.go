@@ -26,7 +26,7 @@ import (
 const (
 	methodExport     = "export"
 	methodExportRead = "export-read"
-	methodNudge      = "nudge"
+	methodAppendNoop = "nudge"
 )
 
 // Config holds the dependencies of a Healer. The settings in the first group are documented in
@@ -65,7 +65,7 @@ type Healer struct {
 // New returns a Healer. ctx must be cancelled when the master starts to shut down. New logs and
 // counts the repairs that were made when the data directory was opened.
 func New(ctx context.Context, cfg Config) *Healer {
-	h := &Healer{Config: cfg, ctx: ctx, scrubber: scrubber{due: notify.NewWakeup()}, exports: exportServer{jobs: make(chan *exportJob)}}
+	h := &Healer{Config: cfg, ctx: ctx, scrubber: scrubber{urgentScrubRequested: notify.NewWakeup()}, exports: exportServer{jobs: make(chan *exportJob)}}
 	for _, damage := range h.Dir.Repaired() {
 		h.recordDamage("identity", damage)
 		h.recordRepair(ctx, "identity", nil)
@@ -77,7 +77,7 @@ func New(ctx context.Context, cfg Config) *Healer {
 func (h *Healer) Register(p *transport.Port) {
 	transport.Handle(p, transport.Members, methodExport, h.handleExport)
 	transport.Handle(p, transport.Members, methodExportRead, h.handleExportRead)
-	transport.Handle(p, transport.Members, methodNudge, h.handleNudge)
+	transport.Handle(p, transport.Members, methodAppendNoop, h.handleAppendNoop)
 }
 
 // Run scrubs, repairs and serves exports until ctx is done. Call it once Raft has started.
@@ -89,7 +89,7 @@ func (h *Healer) Run(ctx context.Context) {
 }
 
 // ScrubDue returns the wakeup that starts an urgent scrub.
-func (h *Healer) ScrubDue() notify.Wakeup { return h.scrubber.due }
+func (h *Healer) ScrubDue() notify.Wakeup { return h.scrubber.urgentScrubRequested }
 
 // Stats counts the scrubber's work since the master started.
 type Stats struct {
@@ -100,5 +100,5 @@ type Stats struct {
 // Stats returns the current counts.
 func (h *Healer) Stats() Stats {
 	s := &h.scrubber
-	return Stats{Scrubs: s.passes.Load(), Bytes: s.bytes.Load(), Found: s.found.Load(), Repaired: s.repaired.Load(), Damaged: s.alarm.Load()}
+	return Stats{Scrubs: s.passes.Load(), Bytes: s.bytes.Load(), Found: s.found.Load(), Repaired: s.repaired.Load(), Damaged: s.hasUnrepairedDamage.Load()}
 }

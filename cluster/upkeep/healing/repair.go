@@ -40,7 +40,7 @@ func (h *Healer) repairAll(ctx context.Context) {
 		s.logDamage = nil
 	}
 	s.loggedFailure = s.loggedFailure && s.hasRepairableDamage()
-	s.alarm.Store(s.hasRepairableDamage() || s.badStableStore)
+	s.hasUnrepairedDamage.Store(s.hasRepairableDamage() || s.badStableStore)
 }
 
 // recordRepair logs and counts the result of a repair, and reports whether it succeeded. Repeated
@@ -134,9 +134,9 @@ func (h *Healer) ApplyBeyond(ctx context.Context, index uint64) error {
 		var err error
 		others := h.Peers.Others()
 		if i := slices.IndexFunc(others, func(s raft.Server) bool { return peers.NameOf(s.ID) == l.Name }); i >= 0 {
-			err = h.Peers.Call(ctx, others[i], methodNudge, struct{}{}, nil)
+			err = h.Peers.Call(ctx, others[i], methodAppendNoop, struct{}{}, nil)
 		} else {
-			_, err = h.handleNudge(ctx, transport.Caller{}, struct{}{})
+			_, err = h.handleAppendNoop(ctx, transport.Caller{}, struct{}{})
 		}
 		if err != nil {
 			return err
@@ -146,8 +146,8 @@ func (h *Healer) ApplyBeyond(ctx context.Context, index uint64) error {
 	return err
 }
 
-// handleNudge appends an entry that changes nothing, by rewriting the leader's own member record.
-func (h *Healer) handleNudge(ctx context.Context, _ transport.Caller, _ struct{}) (struct{}, error) {
+// handleAppendNoop appends an entry that changes nothing, by rewriting the leader's own member record.
+func (h *Healer) handleAppendNoop(ctx context.Context, _ transport.Caller, _ struct{}) (struct{}, error) {
 	own := h.State.Member(h.Name)
 	if own == nil {
 		return struct{}{}, h.Replica.NotLeader()

@@ -38,8 +38,8 @@ const (
 )
 
 type scrubber struct {
-	due   notify.Wakeup // signals that a reader has found corruption
-	alarm atomic.Bool
+	urgentScrubRequested notify.Wakeup // signals that a reader has found corruption
+	hasUnrepairedDamage  atomic.Bool
 
 	passes, bytes, found, repaired atomic.Uint64
 
@@ -73,7 +73,7 @@ func (s *scrubber) newThrottle(ctx context.Context, rate int64) func(bytes int) 
 // NoteDamage starts an urgent scrub if err means that spilled tasks could not be read.
 func (h *Healer) NoteDamage(err error) {
 	if _, ok := errors.AsType[*fsm.SpillError](err); ok {
-		h.scrubber.due.Notify()
+		h.scrubber.urgentScrubRequested.Notify()
 	}
 }
 
@@ -81,7 +81,7 @@ func (h *Healer) NoteDamage(err error) {
 // scrub, because the disk may have more.
 func (h *Healer) ReportDamage(kind string, err error) {
 	h.recordDamage(kind, err)
-	h.scrubber.due.Notify()
+	h.scrubber.urgentScrubRequested.Notify()
 }
 
 // recordDamage logs and counts a corruption.
@@ -106,7 +106,7 @@ func (h *Healer) runScrubber(ctx context.Context) {
 		select {
 		case <-next.C:
 			rate = h.ScrubRate
-		case <-h.scrubber.due:
+		case <-h.scrubber.urgentScrubRequested:
 			rate = h.ScrubRate * urgentRateFactor
 		case <-retry:
 		case <-ctx.Done():
@@ -137,7 +137,7 @@ func (h *Healer) scrubAll(ctx context.Context, throttle func(bytes int) bool) {
 		if err == nil || known || ctx.Err() != nil {
 			return false
 		}
-		s.alarm.Store(true)
+		s.hasUnrepairedDamage.Store(true)
 		h.recordDamage(kind, err)
 		return true
 	}

@@ -113,7 +113,7 @@ func awaitQuorum(ctx context.Context, cfg *AsideConfig, own datadir.State, addre
 // low. It does nothing unless this master is a voter with an intact copy of all committed data.
 func (h *Healer) RemoveAsides() {
 	voter := slices.ContainsFunc(h.Peers.Servers(), func(s raft.Server) bool { return s.ID == h.Peers.Self && s.Suffrage == raft.Voter })
-	if l, _ := h.Leader.Get(); !voter || l.Name == "" || !h.CaughtUp() || h.scrubber.alarm.Load() {
+	if l, _ := h.Leader.Get(); !voter || l.Name == "" || !h.CaughtUp() || h.scrubber.hasUnrepairedDamage.Load() {
 		return
 	}
 	for _, a := range h.Dir.ListSetAside() {

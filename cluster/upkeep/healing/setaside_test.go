@@ -71,7 +71,7 @@ func TestAsidesAreRemovedOnlyByAHealthyVoter(t *testing.T) {
 		"behind":    {AsideRetention, func(f healerFixture) { f.master.Behind.Store(true) }, 1},
 		"no leader": {AsideRetention, func(f healerFixture) { f.Leader.Set(leader.Leader{}) }, 1},
 		"no voter":  {AsideRetention, func(f healerFixture) { f.Peers.Start(nil) }, 1},
-		"damaged":   {AsideRetention, func(f healerFixture) { f.scrubber.alarm.Store(true) }, 1},
+		"damaged":   {AsideRetention, func(f healerFixture) { f.scrubber.hasUnrepairedDamage.Store(true) }, 1},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			f := startHealers(t, 1)[0]

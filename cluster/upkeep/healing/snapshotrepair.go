@@ -64,7 +64,7 @@ func (h *Healer) RepairSnapshot(snaps *snapshots.Store, tr raft.Transport) (dama
 		return snaps.ReplaceAll(header.Snapshot, r, tr)
 	})
 	if !h.recordRepair(h.ctx, "snapshot", err) {
-		h.scrubber.due.Notify()
+		h.scrubber.urgentScrubRequested.Notify()
 		return true, nil
 	}
 	return false, fault.FromDataDirError(h.Dir.ClearSuspect())

@@ -53,7 +53,7 @@ func (h *Stores) Copy() CopyProgress {
 		add(&c.EventEntries, old.Backfill())
 	}
 	if h.untilRestored.Err() != nil && h.isRestorePending() {
-		add(&c.BackupBytes, h.inherited.restore.Progress())
+		add(&c.BackupBytes, h.inherited.restoreLoop.Progress())
 	}
 	if errors.Is(c.Err, backfill.ErrDown) && h.Peers.AllRunning() { // the master that was down is back
 		c.Waiting, c.Err = false, nil
@@ -94,7 +94,7 @@ func (h *Stores) Status() Status {
 		})
 		s.Copy = &c
 	}
-	skipped := cmp.Or(h.inherited.skippedAt.Load(), new(time.Time))
+	skipped := cmp.Or(h.inherited.backupFilesSkippedAt.Load(), new(time.Time))
 	s.Lost = min(time.Since(s.Archive.LostAt), time.Since(s.Output.LostAt), time.Since(*skipped)) < lostAlarmDuration
 	return s
 }

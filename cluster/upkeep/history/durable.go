@@ -17,9 +17,9 @@ import (
 // snapshot on. A snapshot therefore waits until they are durable (S33). Stored output does not come
 // from the log, so it needs no such wait.
 
-// unsavedRetryInterval is how often the stores are flushed again after a snapshot has stopped
+// flushRetryInterval is how often the stores are flushed again after a snapshot has stopped
 // waiting for them.
-const unsavedRetryInterval = 5 * time.Second
+const flushRetryInterval = 5 * time.Second
 
 var errLogFillsDisk = errors.New("the log would fill the disk")
 
@@ -67,7 +67,7 @@ func (h *Stores) watchLogGrowth(ctx context.Context, from uint64, abort context.
 // RetryUnsaved periodically flushes the stores while Status.Unsaved is set, and clears it once a
 // flush succeeds. It runs until ctx is done.
 func (h *Stores) RetryUnsaved(ctx context.Context) {
-	for await.Sleep(ctx, unsavedRetryInterval) {
+	for await.Sleep(ctx, flushRetryInterval) {
 		if unsaved := h.unsavedSnapshots.Load(); unsaved > 0 && h.Flush(ctx) == nil {
 			h.unsavedSnapshots.Add(-unsaved)
 		}

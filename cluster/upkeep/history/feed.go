@@ -45,7 +45,7 @@ func (id logIdentity) isFromOtherLog(from EventsStart) bool {
 	return (from.Issued && mark != id.mark) || (id.restored && from.Cursor.Index > id.index+maxCursorLead)
 }
 
-func (h *Stores) otherLogError() error {
+func (h *Stores) restoredClusterError() error {
 	oldest, _ := h.EventRange()
 	return &events.CompactedError{Oldest: oldest, Restored: true}
 }
@@ -60,7 +60,7 @@ func (h *Stores) catchUpBriefly(ctx context.Context) error {
 func (h *Stores) CheckMinIndex(ctx context.Context, index uint64) error {
 	at := EventsStart{Cursor: events.Cursor{Index: index}}
 	if index > 0 && h.logIdentity().isFromOtherLog(at) && h.catchUpBriefly(ctx) == nil && h.logIdentity().isFromOtherLog(at) {
-		return h.otherLogError()
+		return h.restoredClusterError()
 	}
 	return nil
 }
@@ -85,7 +85,7 @@ func (h *Stores) Feed(ctx context.Context, from EventsStart, f events.Filter) (*
 		}
 		id = h.logIdentity()
 		if id.isFromOtherLog(from) {
-			return nil, h.otherLogError()
+			return nil, h.restoredClusterError()
 		}
 	}
 	from.Cursor, _ = from.Cursor.Unmarked()
@@ -108,7 +108,7 @@ func (f *Feed) More(ctx context.Context) error {
 	err := f.stores.MoreEvents(ctx, f.Stream)
 	current := f.stores.logIdentity()
 	if current.restored {
-		return f.stores.otherLogError()
+		return f.stores.restoredClusterError()
 	}
 	f.log.restorable = current.restorable
 	return err

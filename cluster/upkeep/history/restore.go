@@ -30,16 +30,16 @@ const (
 
 // inheritedHistory is the history of the cluster from whose backup this cluster was restored.
 type inheritedHistory struct {
-	ring      atomic.Pointer[events.Ring] // nil unless this cluster was restored from another one
-	restore   *backfill.Loop
-	skippedAt atomic.Pointer[time.Time] // when files of the backup store were found to be unusable
+	ring                 atomic.Pointer[events.Ring] // nil unless this cluster was restored from another one
+	restoreLoop          *backfill.Loop
+	backupFilesSkippedAt atomic.Pointer[time.Time] // when files of the backup store were found to be unusable
 }
 
 // isRestorePending reports whether this master still has to read the history from the backup store,
 // assuming that the cluster was restored. A master that joined later copies the history from its
 // peers instead.
 func (h *Stores) isRestorePending() bool {
-	return h.Backups.Store != nil && h.Backups.History && !h.joined.Load() && !h.inherited.restore.Progress().Done
+	return h.Backups.Store != nil && h.Backups.History && !h.joined.Load() && !h.inherited.restoreLoop.Progress().Done
 }
 
 // Run waits until a backup is restored, and then restores the history that belongs to that backup.
@@ -57,7 +57,7 @@ func (h *Stores) Run(ctx context.Context) {
 		h.inherited.ring.Store(events.Open(cfg))
 		defer h.inherited.ring.Load().Close()
 	}
-	h.inherited.restore.Run(ctx, time.Hour, func(ctx context.Context) error {
+	h.inherited.restoreLoop.Run(ctx, time.Hour, func(ctx context.Context) error {
 		switch {
 		case state.Origin == "" || !h.isRestorePending():
 			return nil
@@ -73,16 +73,16 @@ func (h *Stores) restoreHistory(ctx context.Context, state *fsm.Archive) error {
 	if _, err := os.Stat(done); err == nil {
 		return nil
 	}
-	if failed := h.inherited.restore.Progress().Err; failed != nil && !errors.Is(failed, backfill.ErrBehind) {
+	if failed := h.inherited.restoreLoop.Progress().Err; failed != nil && !errors.Is(failed, backfill.ErrBehind) {
 		await.Sleep(ctx, restoreRetryDelay)
 	}
 	err := mirror.Restore{
-		Repository: h.Backups.Repository, Origin: state.Origin, Archive: h.State.Archive, Left: h.inherited.restore.SetRemaining, Log: h.Log,
+		Repository: h.Backups.Repository, Origin: state.Origin, Archive: h.State.Archive, Left: h.inherited.restoreLoop.SetRemaining, Log: h.Log,
 		Sources: []mirror.Source{h.archive.Load(), h.output.Load(), h.inherited.ring.Load()},
 	}.Run(ctx)
 	switch {
 	case errors.Is(err, mirror.ErrSkipped):
-		h.inherited.skippedAt.Store(new(time.Now()))
+		h.inherited.backupFilesSkippedAt.Store(new(time.Now()))
 		fallthrough
 	case errors.Is(err, mirror.ErrNoHistory): // the next start tries again
 		h.Log.Warn("failed to restore history", slog.String("of", state.Origin), slog.Any("err", err))

@@ -58,11 +58,11 @@ type Stores struct {
 	archive atomic.Pointer[archive.Archive]
 	output  atomic.Pointer[output.Store]
 
-	quota         quota.Budget
-	joined        atomic.Bool // this master is not a founding member
-	inherited     inheritedHistory
-	untilRestored context.Context // cancelled once the state has been restored from a backup
-	markRestored  context.CancelFunc
+	quota               quota.Budget
+	joined              atomic.Bool // this master is not a founding member
+	inherited           inheritedHistory
+	untilRestored       context.Context // cancelled once the state has been restored from a backup
+	cancelUntilRestored context.CancelFunc
 
 	unsavedSnapshots atomic.Int64 // snapshots that did not wait for the stores, since the last successful retry
 }
@@ -70,8 +70,8 @@ type Stores struct {
 // New returns Stores that are not yet open, because the master may not belong to a cluster yet.
 func New(cfg Config) *Stores {
 	h := &Stores{Config: cfg}
-	h.inherited.restore, h.quota.Log = backfill.NewLoop(), cfg.Log
-	h.untilRestored, h.markRestored = context.WithCancel(context.Background())
+	h.inherited.restoreLoop, h.quota.Log = backfill.NewLoop(), cfg.Log
+	h.untilRestored, h.cancelUntilRestored = context.WithCancel(context.Background())
 	return h
 }
 
@@ -99,7 +99,7 @@ func (h *Stores) Close() {
 }
 
 // Restored notifies the stores that the state has been restored from a backup.
-func (h *Stores) Restored() { h.markRestored() }
+func (h *Stores) Restored() { h.cancelUntilRestored() }
 
 // Output returns the output store, or nil before Open.
 func (h *Stores) Output() *output.Store { return h.output.Load() }

@@ -40,7 +40,7 @@ func (mgr *Coordinator) AddMember(ctx context.Context, j Joiner) (Admission, err
 		id := raft.ServerID(j.Name + "/" + j.Incarnation)
 		conf := rf.GetConfiguration()
 		index := conf.Index()
-		present, predecessor, err := findSeat(mgr.atCurrentAddresses(conf.Configuration().Servers), id, j)
+		present, predecessor, err := matchJoinerToMembers(mgr.atCurrentAddresses(conf.Configuration().Servers), id, j)
 		if err == nil && !present {
 			err = mgr.checkJoiner(identity, id)
 		}
@@ -120,10 +120,10 @@ func (mgr *Coordinator) dialBack(ctx context.Context, j *Joiner) (peers.Identity
 	return a, nil
 }
 
-// findSeat checks a joiner against the current members. It reports whether the joiner is already a
+// matchJoinerToMembers checks a joiner against the current members. It reports whether the joiner is already a
 // member, and otherwise returns the member of the same name that it replaces, if any. It fails if
 // the name or the address is taken, or if another member is not yet a voter.
-func findSeat(servers []raft.Server, id raft.ServerID, j Joiner) (present bool, predecessor raft.Server, err error) {
+func matchJoinerToMembers(servers []raft.Server, id raft.ServerID, j Joiner) (present bool, predecessor raft.Server, err error) {
 	for _, s := range servers {
 		same := peers.NameOf(s.ID) == j.Name
 		switch {

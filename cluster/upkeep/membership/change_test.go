@@ -35,7 +35,7 @@ func TestFindSeatForJoiner(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			present, predecessor, err := findSeat(tt.servers, raft.ServerID(tt.j.Name+"/"+tt.j.Incarnation), tt.j)
+			present, predecessor, err := matchJoinerToMembers(tt.servers, raft.ServerID(tt.j.Name+"/"+tt.j.Incarnation), tt.j)
 			if !errors.Is(err, tt.want) {
 				t.Fatalf("got %v, want %v", err, tt.want)
 			}

@@ -36,7 +36,7 @@ func (mgr *Coordinator) form(ctx context.Context) (isFounder bool, err error) {
 	for {
 		own := mgr.identity()
 		responses := mgr.Peers.IdentifyAll(ctx, own.List)
-		if mgr.AutoJoin && mgr.Admit != nil && slices.ContainsFunc(responses, func(a *peers.Identity) bool { return isLatecomer(own, a) }) {
+		if mgr.AutoJoin && mgr.Admit != nil && slices.ContainsFunc(responses, func(a *peers.Identity) bool { return wasFormedWithoutSelf(own, a) }) {
 			return false, mgr.joinPeers(ctx)
 		}
 		v, err := decideFormation(own, responses)
@@ -48,7 +48,7 @@ func (mgr *Coordinator) form(ctx context.Context) (isFounder bool, err error) {
 				return false, fault.FromDataDirError(err)
 			}
 			mgr.Log.Info("cluster formed", slog.String("cluster", v.clusterID), slog.Int("masters", len(v.peers)))
-			return v.decidedHere, nil
+			return v.isFounder, nil
 		}
 		if !await.Sleep(ctx, peers.RetryInterval) {
 			return false, ctx.Err()
@@ -59,9 +59,9 @@ func (mgr *Coordinator) form(ctx context.Context) (isFounder bool, err error) {
 // formationDecision is the cluster that a master should adopt. An empty clusterID means that it
 // must ask again.
 type formationDecision struct {
-	clusterID   string
-	peers       []datadir.Peer
-	decidedHere bool // this master made the decision, instead of learning it from a peer
+	clusterID string
+	peers     []datadir.Peer
+	isFounder bool // this master made the decision, instead of learning it from a peer
 }
 
 // decideFormation evaluates one round of identify responses, which are in the order of own.List. A
@@ -95,7 +95,7 @@ func decideFormation(own peers.Identity, responses []*peers.Identity) (formation
 	if !complete || own.List[0].Name != own.Name {
 		return formationDecision{}, nil
 	}
-	v := formationDecision{clusterID: datadir.NewID(), decidedHere: true}
+	v := formationDecision{clusterID: datadir.NewID(), isFounder: true}
 	for i, p := range own.List {
 		incarnation := own.Incarnation
 		if a := responses[i]; a != nil {
@@ -235,9 +235,9 @@ func (mgr *Coordinator) Info() peers.Info {
 	return m
 }
 
-// isLatecomer reports whether the responding master belongs to a cluster of which this master is
+// wasFormedWithoutSelf reports whether the responding master belongs to a cluster of which this master is
 // not a founding member.
-func isLatecomer(own peers.Identity, a *peers.Identity) bool {
+func wasFormedWithoutSelf(own peers.Identity, a *peers.Identity) bool {
 	return a != nil && a.ClusterID != "" &&
 		(a.Joined || !slices.ContainsFunc(a.Formed, func(p datadir.Peer) bool { return p.Incarnation == own.Incarnation }))
 }

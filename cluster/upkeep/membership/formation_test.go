@@ -55,8 +55,8 @@ func TestDecideFormation(t *testing.T) {
 			if diff := cmp.Diff(formed, v.peers); diff != "" {
 				t.Errorf("list (-want +got):\n%s", diff)
 			}
-			if v.decidedHere != (tt.adopt == "new") {
-				t.Errorf("fixed = %v", v.decidedHere)
+			if v.isFounder != (tt.adopt == "new") {
+				t.Errorf("fixed = %v", v.isFounder)
 			}
 		})
 	}

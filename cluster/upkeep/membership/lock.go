@@ -166,7 +166,7 @@ func (mgr *Coordinator) recordLock(ctx context.Context) {
 	if !due() { // an operator has changed the lock first, and may have unlocked the cluster
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, recordInterval)
+	ctx, cancel := context.WithTimeout(ctx, memberSyncInterval)
 	defer cancel()
 	if _, _, err := mgr.Propose(ctx, mgr.lockCommand(true)); err != nil {
 		mgr.Log.Debug("failed to record the lock", slog.Any("err", err)) // the next round of recordMembers retries

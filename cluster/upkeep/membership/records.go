@@ -78,14 +78,14 @@ func (mgr *Coordinator) Locate(id raft.ServerID) (grpc, http string) {
 	return "", ""
 }
 
-// recordInterval is how often the member records are checked in the absence of a wakeup. It also
+// memberSyncInterval is how often the member records are checked in the absence of a wakeup. It also
 // limits each proposal.
-const recordInterval = 10 * time.Second
+const memberSyncInterval = 10 * time.Second
 
 // recordMembers keeps the member records in the state in sync with the Raft configuration and the
 // members' pongs, whenever this master is the leader.
 func (mgr *Coordinator) recordMembers(ctx context.Context) {
-	tick := time.NewTicker(recordInterval)
+	tick := time.NewTicker(memberSyncInterval)
 	defer tick.Stop()
 	for {
 		if l, _ := mgr.Leader.Get(); l.Self {
@@ -128,7 +128,7 @@ func (mgr *Coordinator) recordAll(ctx context.Context) {
 // caller should then stop: either leadership was lost, or the next round retries.
 func (mgr *Coordinator) recordOne(ctx context.Context, name string, cmd *fsmpb.Command) bool {
 	cmd.Principal = "master:" + mgr.Self.Name
-	ctx, cancel := context.WithTimeout(ctx, recordInterval)
+	ctx, cancel := context.WithTimeout(ctx, memberSyncInterval)
 	defer cancel()
 	res, _, err := mgr.Propose(ctx, cmd)
 	if err != nil || res.Outcome != fsm.Accepted {

@@ -27,8 +27,8 @@ type Disk struct {
 
 	space atomic.Pointer[datadir.Space] // the last measurement
 
-	low  atomic.Bool
-	slow atomic.Bool
+	low          atomic.Bool
+	fsyncTooSlow atomic.Bool
 }
 
 const (
@@ -67,7 +67,7 @@ func (d *Disk) Filling() bool {
 }
 
 // Slow reports whether writes take too long for Raft's heartbeat timeout.
-func (d *Disk) Slow() bool { return d.slow.Load() }
+func (d *Disk) Slow() bool { return d.fsyncTooSlow.Load() }
 
 // Space returns the last measurement, which is zero before the first.
 func (d *Disk) Space() *datadir.Space { return cmp.Or(d.space.Load(), new(datadir.Space)) }
@@ -115,8 +115,8 @@ func (d *Disk) checkSpace(goodChecks int) int {
 func (d *Disk) checkLatency() {
 	p99 := d.FsyncP99()
 	slow := p99 > d.Limit
-	if slow && !d.slow.Load() {
+	if slow && !d.fsyncTooSlow.Load() {
 		d.Log.Warn("disk is too slow for the raft heartbeat interval", slog.Duration("p99", p99), slog.Duration("limit", d.Limit))
 	}
-	d.slow.Store(slow)
+	d.fsyncTooSlow.Store(slow)
 }

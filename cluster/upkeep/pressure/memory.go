@@ -20,10 +20,10 @@ type Memory struct {
 	setLow  func(bool) // starts or stops rejecting submits
 	log     *slog.Logger
 	Measure func() Usage
-	collect func() // runs the garbage collector, so that freed memory shows in the measurement
+	runGC   func() // runs the garbage collector, so that freed memory shows in the measurement
 
-	low     atomic.Bool
-	filling atomic.Bool
+	low           atomic.Bool
+	nearWatermark atomic.Bool
 }
 
 // Usage is the size of the live heap at the last garbage collection, and the process's memory
@@ -48,7 +48,7 @@ const (
 
 // NewMemory returns a Memory that calls setLow whenever it starts or stops rejecting submits.
 func NewMemory(setLow func(bool), log *slog.Logger) *Memory {
-	return &Memory{setLow: setLow, log: log, Measure: measureMemory, collect: runtime.GC}
+	return &Memory{setLow: setLow, log: log, Measure: measureMemory, runGC: runtime.GC}
 }
 
 // Run monitors the memory until ctx is done.
@@ -56,7 +56,7 @@ func (w *Memory) Run(ctx context.Context) {
 	lastGC := time.Now()
 	for {
 		if w.low.Load() && time.Since(lastGC) >= forcedGCInterval {
-			w.collect()
+			w.runGC()
 			lastGC = time.Now()
 		}
 		w.check()
@@ -70,7 +70,7 @@ func (w *Memory) Run(ctx context.Context) {
 func (w *Memory) Low() bool { return w.low.Load() }
 
 // Filling reports whether memory use is approaching the watermark, and submits are still accepted.
-func (w *Memory) Filling() bool { return w.filling.Load() && !w.Low() }
+func (w *Memory) Filling() bool { return w.nearWatermark.Load() && !w.Low() }
 
 // LowNow measures whether memory is above the watermark.
 func (w *Memory) LowNow() bool { return w.Measure().exceeds(memoryWatermarkPercent) }
@@ -80,9 +80,9 @@ func (w *Memory) check() {
 	m := w.Measure()
 	switch {
 	case m.exceeds(memoryWarningPercent):
-		w.filling.Store(true)
+		w.nearWatermark.Store(true)
 	case !m.exceeds(memoryWarningClearPercent):
-		w.filling.Store(false)
+		w.nearWatermark.Store(false)
 	}
 	switch {
 	case m.exceeds(memoryWatermarkPercent) && !w.low.Load():

@@ -31,8 +31,8 @@ const (
 
 // Erasure is a round of erasure that is in progress.
 type Erasure struct {
-	deletions uint64 // fsm.Archive.Erased before the cut
-	cut       logstore.ScrubPosition
+	deletions     uint64 // fsm.Archive.Erased before the cut
+	logEndAtStart logstore.ScrubPosition
 }
 
 // eraseLoop runs rounds of erasure until ctx is done.
@@ -88,7 +88,7 @@ func (c *Compactor) BeginErasure(ctx context.Context) (*Erasure, error) {
 // an error.
 func (c *Compactor) FinishErasure(ctx context.Context, e *Erasure) error {
 	lastIndexBeforeCut := func() (uint64, error) { // returns 0 once the log has been compacted past the cut
-		through, gone, err := c.Store.CompactionTarget(e.cut)
+		through, gone, err := c.Store.CompactionTarget(e.logEndAtStart)
 		if through == 0 && !gone { // an installed snapshot has emptied the log, but its files are still there
 			through = c.Applier.Index()
 		}

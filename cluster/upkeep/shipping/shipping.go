@@ -159,7 +159,7 @@ func (s *Service) startShipper(ctx context.Context) (stop func()) {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), shipperStopTimeout)
 		defer cancel()
 		err := await.Call(ctx, func() error {
-			index, unused := s.position()
+			index, unused := s.appliedIndexAndUnused()
 			if faulty || unused {
 				wg.Wait()
 				return nil
@@ -181,7 +181,7 @@ func (s *Service) startShipper(ctx context.Context) (stop func()) {
 // cluster is unused.
 func (s *Service) uploadHistoryLoop(ctx context.Context, u *mirror.Uploader) {
 	for ok := true; ok; ok = await.Sleep(ctx, s.Backups.LogInterval) {
-		if _, unused := s.position(); unused {
+		if _, unused := s.appliedIndexAndUnused(); unused {
 			continue
 		}
 		if err := s.uploadHistory(ctx, u); err != nil && ctx.Err() == nil {
@@ -227,8 +227,8 @@ func (s *Service) trackRecentIndex(ctx context.Context) {
 	}
 }
 
-// position returns the last applied index, and whether the cluster has never been used.
-func (s *Service) position() (index uint64, unused bool) {
+// appliedIndexAndUnused returns the last applied index, and whether the cluster has never been used.
+func (s *Service) appliedIndexAndUnused() (index uint64, unused bool) {
 	s.State.View(func(m *fsm.Machine) {
 		index, _, _ = m.Position()
 		unused = m.NeverUsed()

@@ -80,7 +80,7 @@ func NewMasters(t *testing.T, n int) []*Master {
 		m.ctx, m.cancel = context.WithCancel(context.Background())
 		m.openStores(clusterID, members)
 		m.Peers = network.NewMember(t, m.Dir.Identity(), members[i].Raft)
-		m.wire()
+		m.createComponents()
 		t.Cleanup(m.Stop)
 	}
 	return masters
@@ -97,7 +97,7 @@ func (m *Master) openStores(clusterID string, members []datadir.Peer) {
 	m.Kept.Attach(m.ctx, snapshots.Owner{Dir: m.Dir, Log: m.Log, Scrub: notify.NewWakeup(), Fatal: m.fail, Retake: func() error { return errors.ErrUnsupported }})
 }
 
-func (m *Master) wire() {
+func (m *Master) createComponents() {
 	fsync := func() time.Duration { return 0 }
 	machine := fsm.New()
 	m.State = leader.NewState(machine)

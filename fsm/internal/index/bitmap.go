@@ -6,8 +6,8 @@ package index
 type Bitmap struct {
 	blocks map[uint64]*BlockMask
 
-	recentBase uint64
-	recent     *BlockMask // cached bitmap of the block recentBase, or nil
+	cachedBase  uint64
+	cachedBlock *BlockMask // cached bitmap of the block cachedBase, or nil
 }
 
 var emptyMask BlockMask
@@ -15,14 +15,14 @@ var emptyMask BlockMask
 // block returns the bitmap of a block. If the block has no ids, it returns &emptyMask, which must
 // not be changed.
 func (m *Bitmap) block(base uint64) *BlockMask {
-	if m.recent == nil || m.recentBase != base {
+	if m.cachedBlock == nil || m.cachedBase != base {
 		found := m.blocks[base]
 		if found == nil {
 			return &emptyMask
 		}
-		m.recent, m.recentBase = found, base
+		m.cachedBlock, m.cachedBase = found, base
 	}
-	return m.recent
+	return m.cachedBlock
 }
 
 // Add adds an id.

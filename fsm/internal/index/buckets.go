@@ -21,16 +21,18 @@ const maxChunkBuckets = 128
 
 // bucketChunk is a contiguous run of the buckets of a bucketList.
 type bucketChunk struct {
-	all    []idBucket
+	slots  []idBucket
 	start  int32 // the buckets before this index have been removed
 	shared bool  // the backing array is shared with a frozen copy
 }
 
-func (c *bucketChunk) buckets() []idBucket { return c.all[c.start:] }
+func (c *bucketChunk) buckets() []idBucket { return c.slots[c.start:] }
 
-func (c *bucketChunk) last() *idBucket { return &c.all[len(c.all)-1] }
+func (c *bucketChunk) last() *idBucket { return &c.slots[len(c.slots)-1] }
 
-func (l *bucketList) empty() bool { return l == nil || len(l.chunks) == 0 || len(l.chunks[0].all) == 0 }
+func (l *bucketList) empty() bool {
+	return l == nil || len(l.chunks) == 0 || len(l.chunks[0].slots) == 0
+}
 
 // last returns the last bucket. The list must not be empty.
 func (l *bucketList) last() *idBucket { return l.chunks[len(l.chunks)-1].last() }
@@ -90,8 +92,8 @@ func (l *bucketList) findOrInsert(b *idBucket) *idBucket {
 		return c.insert(at, b)
 	}
 	half := c.start + maxChunkBuckets/2
-	upper := bucketChunk{all: slices.Clone(c.all[half:])}
-	c.all = c.all[:half]
+	upper := bucketChunk{slots: slices.Clone(c.slots[half:])}
+	c.slots = c.slots[:half]
 	l.chunks = slices.Insert(l.chunks, chunk+1, upper)
 	return l.findOrInsert(b)
 }
@@ -103,17 +105,17 @@ func (l *bucketList) chunkForAppend() *bucketChunk {
 	case n == 0:
 		l.chunks = append(l.chunks, bucketChunk{})
 	case len(l.chunks[n-1].buckets()) == maxChunkBuckets:
-		l.chunks = append(l.chunks, bucketChunk{all: make([]idBucket, 0, maxChunkBuckets)})
+		l.chunks = append(l.chunks, bucketChunk{slots: make([]idBucket, 0, maxChunkBuckets)})
 	}
 	return l.writableChunk(len(l.chunks) - 1)
 }
 
 // insert inserts an empty bucket with the sort key of b at an index, and returns the new bucket.
 func (c *bucketChunk) insert(at int, b *idBucket) *idBucket {
-	if len(c.all) == cap(c.all) && int(c.start) > len(c.all)/4 {
-		c.all, c.start = c.all[:copy(c.all, c.buckets())], 0
+	if len(c.slots) == cap(c.slots) && int(c.start) > len(c.slots)/4 {
+		c.slots, c.start = c.slots[:copy(c.slots, c.buckets())], 0
 	}
-	c.all = append(c.all, idBucket{})
+	c.slots = append(c.slots, idBucket{})
 	from := c.buckets()[at:]
 	if len(from) > 1 {
 		copy(from[1:], from)
@@ -147,12 +149,12 @@ func (l *bucketList) remove(b *idBucket) bool {
 	if found.ids != 0 {
 		return true
 	}
-	c.all = slices.Delete(c.all, int(c.start)+at, int(c.start)+at+1)
+	c.slots = slices.Delete(c.slots, int(c.start)+at, int(c.start)+at+1)
 	switch remaining := len(c.buckets()); {
 	case remaining == 0:
 		l.removeChunk(chunk)
-	case remaining < cap(c.all)/8 && len(l.chunks) > 1: // shrink the array, so that a few buckets do not pin a full chunk's memory
-		*c = bucketChunk{all: slices.Clone(c.buckets())}
+	case remaining < cap(c.slots)/8 && len(l.chunks) > 1: // shrink the array, so that a few buckets do not pin a full chunk's memory
+		*c = bucketChunk{slots: slices.Clone(c.buckets())}
 	}
 	return true
 }
@@ -163,9 +165,9 @@ func (l *bucketList) popFirst() idBucket {
 		l.unshareChunks()
 	}
 	c := &l.chunks[0]
-	b := c.all[c.start]
+	b := c.slots[c.start]
 	c.start++
-	if int(c.start) == len(c.all) {
+	if int(c.start) == len(c.slots) {
 		l.removeChunk(0)
 	}
 	return b
@@ -176,7 +178,7 @@ func (l *bucketList) popFirst() idBucket {
 func (l *bucketList) removeChunk(chunk int) {
 	switch {
 	case len(l.chunks) == 1:
-		l.chunks[0] = bucketChunk{all: l.chunks[0].all[:0], shared: l.chunks[0].shared}
+		l.chunks[0] = bucketChunk{slots: l.chunks[0].slots[:0], shared: l.chunks[0].shared}
 	case chunk == 0:
 		l.chunks[0] = bucketChunk{}
 		l.chunks = l.chunks[1:]

@@ -32,7 +32,7 @@ func (l *bucketList) unshareChunks() {
 func (l *bucketList) writableChunk(i int) *bucketChunk {
 	c := &l.chunks[i]
 	if c.shared {
-		*c = bucketChunk{all: slices.Clone(c.buckets())}
+		*c = bucketChunk{slots: slices.Clone(c.buckets())}
 	}
 	return c
 }
@@ -80,7 +80,7 @@ func DecodeSorted(d *Decoder) (s Sorted) {
 				s.rest = new(bucketList)
 			}
 			c := s.rest.chunkForAppend()
-			c.all = append(c.all, b)
+			c.slots = append(c.slots, b)
 		}
 		s.n += bits.OnesCount32(b.ids)
 	}

@@ -93,7 +93,7 @@ func TestSortedTasksAsQueue(t *testing.T) {
 		})
 		capacity := 0
 		for _, c := range o.rest.chunks {
-			capacity += cap(c.all)
+			capacity += cap(c.slots)
 		}
 		if capacity > 9*len(want)+4*maxChunkBuckets {
 			t.Fatalf("round %d: room for %d buckets with %d tasks", round, capacity, len(want))

@@ -62,7 +62,7 @@ func (x *TermIndex) find(base uint64) (int, bool) {
 func (x *TermIndex) Add(id uint64, term []byte, getTerms TermsFunc) {
 	base, p := id>>BlockBits, x.seed.fingerprint(term)|posting(id%BlockIDs)
 	x.ids.Add(id)
-	if !x.open.isOpenFor(base) {
+	if !x.open.isFilling(base) {
 		if i, ok := x.find(base); ok {
 			b := &x.blocks[i]
 			at := b.search(p.fingerprint())
@@ -111,7 +111,7 @@ func (x *TermIndex) Update(id uint64, before [][]byte, getTerms TermsFunc) {
 	isStale := func(p posting) bool { return p.offset() == uint16(id%BlockIDs) && changed[p.fingerprint()] }
 	if i, ok := x.find(id >> BlockBits); ok {
 		x.blocks[i].deletePostings(isStale)
-	} else if x.open.isOpenFor(id >> BlockBits) {
+	} else if x.open.isFilling(id >> BlockBits) {
 		x.open.deletePostings(isStale)
 	}
 	for _, term := range after {
@@ -151,7 +151,7 @@ func (b *termBlock) deletePostings(shouldDelete func(posting) bool) {
 func (x *TermIndex) sealOpenBlock() {
 	var live BlockMask
 	base := x.open.base
-	if n := x.ids.blockLen(base); n > 0 && x.open.isOpenFor(base) {
+	if n := x.ids.blockLen(base); n > 0 && x.open.isFilling(base) {
 		x.ids.Block(base, &live)
 		i, _ := x.find(base)
 		x.blocks = slices.Insert(x.blocks, i, termBlock{base: base, postings: x.open.buildPostings(&live), idCount: n})
@@ -214,7 +214,7 @@ func (x *TermIndex) CandidateBlocks(term []byte, low, high uint64) (bases []uint
 			bases = append(bases, b.base)
 		}
 	}
-	if base := x.open.base; x.open.isOpenFor(base) && low <= base && base <= high {
+	if base := x.open.base; x.open.isFilling(base) && low <= base && base <= high {
 		at, _ := slices.BinarySearch(bases, base)
 		bases = slices.Insert(bases, at, base)
 	}
@@ -232,7 +232,7 @@ func (x *TermIndex) Block(term []byte, base uint64, getTerms TermsFunc) (found B
 				add(p)
 			}
 		})
-	} else if x.open.isOpenFor(base) {
+	} else if x.open.isFilling(base) {
 		x.open.match(term, x.seed.fingerprint(term), add)
 	}
 	return found

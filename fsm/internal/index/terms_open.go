@@ -22,7 +22,7 @@ type termEntry struct {
 // maxReusedTextBytes is the largest text buffer that the next open block reuses.
 const maxReusedTextBytes = 1 << 20
 
-func (o *openBlock) isOpenFor(base uint64) bool { return o.base == base && len(o.entries) > 0 }
+func (o *openBlock) isFilling(base uint64) bool { return o.base == base && len(o.entries) > 0 }
 func (o *openBlock) term(e termEntry) []byte    { return o.text[e.from:e.to] }
 
 func (o *openBlock) add(p posting, term []byte) {

@@ -23,16 +23,16 @@ func Exceeds(c *fsmpb.Command, level uint16) (r Requirement, exceeds bool) {
 	if level >= feature.Newest {
 		return r, false
 	}
-	r = valueRequirement(c)
+	r = newerValueRequirement(c)
 	if r.Level > level {
 		return r, true
 	}
 	return commandLevels.exceeds(c.ProtoReflect(), level)
 }
 
-// valueRequirement returns the requirement of a command that puts a newer value into an older
+// newerValueRequirement returns the requirement of a command that puts a newer value into an older
 // field. It returns the zero value if the command has no such value.
-func valueRequirement(c *fsmpb.Command) (r Requirement) {
+func newerValueRequirement(c *fsmpb.Command) (r Requirement) {
 	switch k := c.Kind.(type) {
 	case *fsmpb.Command_SetQueue:
 		fields := (*fsmpb.QueueSettings)(nil).ProtoReflect().Descriptor().Fields()
@@ -71,10 +71,10 @@ func requiredLevel(f protoreflect.FieldDescriptor) uint16 {
 
 // messageLevels lists the fields of a message type that were added after level 1, or that contain such fields. Exceeds
 // checks only these, because a cluster can run at an old level for a long time.
-type messageLevels struct{ fields []fieldLevel }
+type messageLevels struct{ fields []versionedField }
 
-// fieldLevel is a protobuf field with the feature level that added it.
-type fieldLevel struct {
+// versionedField is a protobuf field with the feature level that added it.
+type versionedField struct {
 	protoreflect.FieldDescriptor
 	level  uint16
 	nested *messageLevels // the levels within the field's message type, or nil if it has no added fields
@@ -91,7 +91,7 @@ func buildMessageLevels(d protoreflect.MessageDescriptor, cache map[protoreflect
 	l := new(messageLevels)
 	cache[d.FullName()] = l
 	for i := range d.Fields().Len() {
-		f := fieldLevel{FieldDescriptor: d.Fields().Get(i)}
+		f := versionedField{FieldDescriptor: d.Fields().Get(i)}
 		f.level = requiredLevel(f)
 		if f.Message() != nil && !f.IsMap() {
 			f.nested = buildMessageLevels(f.Message(), cache)

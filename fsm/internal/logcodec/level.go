@@ -13,6 +13,6 @@ import (
 // version for upgrade tests (docs/operate/upgrade.md).
 const Level = feature.Newest
 
-// unknownInNext checks the commands that the build tag vnext adds for unknown fields. This build
+// hasUnknownVNextField checks the commands that the build tag vnext adds for unknown fields. This build
 // has no such commands.
-func unknownInNext(*fsmpb.Command) bool { return false }
+func hasUnknownVNextField(*fsmpb.Command) bool { return false }

@@ -11,7 +11,7 @@ import (
 // SetMember.version, whose messages devtools/vnext generates.
 const Level = feature.Newest + 1
 
-func unknownInNext(c *fsmpb.Command) bool {
+func hasUnknownVNextField(c *fsmpb.Command) bool {
 	k, ok := c.Kind.(*fsmpb.Command_Led)
 	return ok && HasUnknownFields(k.Led)
 }

@@ -28,7 +28,7 @@ func rejectUnknownFields(body *fsmpb.Commands) error {
 // rejectUnknownInCommand returns base.ErrNewer if a command has an unknown field or kind, and
 // base.ErrCorrupt if it has no kind. i is the command's index, for the error text.
 func rejectUnknownInCommand(i int, c *fsmpb.Command) error {
-	if HasUnknownFields(c) || (c.Call != nil && HasUnknownFields(c.Call)) || unknownInKind(c) {
+	if HasUnknownFields(c) || (c.Call != nil && HasUnknownFields(c.Call)) || hasUnknownBodyField(c) {
 		return fmt.Errorf("command %d: unknown kind or field: %w", i, base.ErrNewer)
 	}
 	if c.Kind == nil {
@@ -37,13 +37,13 @@ func rejectUnknownInCommand(i int, c *fsmpb.Command) error {
 	return nil
 }
 
-// unknownInKind reports whether the message in a command's Kind has an unknown field or enum value,
+// hasUnknownBodyField reports whether the message in a command's Kind has an unknown field or enum value,
 // at any depth.
-func unknownInKind(c *fsmpb.Command) bool {
+func hasUnknownBodyField(c *fsmpb.Command) bool {
 	switch k := c.Kind.(type) {
 	case *fsmpb.Command_Submit:
 		return HasUnknownFields(k.Submit) || UnknownInSpecs(k.Submit.Tasks) ||
-			(k.Submit.Batch != nil && unknownInBatch(k.Submit.Batch)) ||
+			(k.Submit.Batch != nil && hasUnknownBatchField(k.Submit.Batch)) ||
 			(k.Submit.FanOut != nil && HasUnknownFields(k.Submit.FanOut)) || (k.Submit.Signal != nil && HasUnknownFields(k.Submit.Signal))
 	case *fsmpb.Command_Assign:
 		return HasUnknownFields(k.Assign)
@@ -53,7 +53,7 @@ func unknownInKind(c *fsmpb.Command) bool {
 		})
 	case *fsmpb.Command_Fail:
 		return HasUnknownFields(k.Fail) || slices.ContainsFunc(k.Fail.Items, func(f *fsmpb.Failure) bool {
-			return HasUnknownFields(f) || (f.Park != nil && unknownInPark(f.Park)) || (f.Suspend != nil && unknownInSuspend(f.Suspend)) ||
+			return HasUnknownFields(f) || (f.Park != nil && hasUnknownParkField(f.Park)) || (f.Suspend != nil && hasUnknownSuspendField(f.Suspend)) ||
 				(f.Restart != nil && (HasUnknownFields(f.Restart) || AnyHasUnknownFields(f.Restart.Received)))
 		})
 	case *fsmpb.Command_Release:
@@ -67,7 +67,7 @@ func unknownInKind(c *fsmpb.Command) bool {
 		return HasUnknownFields(u) || AnyHasUnknownFields(u.Queues) || (u.PollHeld != nil && HasUnknownFields(u.PollHeld)) ||
 			(u.Stuck != nil && HasUnknownFields(u.Stuck))
 	case *fsmpb.Command_SetQueue:
-		return HasUnknownFields(k.SetQueue) || unknownInSettings(k.SetQueue.Settings) ||
+		return HasUnknownFields(k.SetQueue) || hasUnknownSettingsField(k.SetQueue.Settings) ||
 			slices.ContainsFunc(k.SetQueue.Unset, isUnknownSetting)
 	case *fsmpb.Command_DeleteQueue:
 		return HasUnknownFields(k.DeleteQueue)
@@ -76,13 +76,13 @@ func unknownInKind(c *fsmpb.Command) bool {
 	case *fsmpb.Command_Kill:
 		return HasUnknownFields(k.Kill)
 	case *fsmpb.Command_Retry:
-		return HasUnknownFields(k.Retry) || unknownInChange(k.Retry.Change)
+		return HasUnknownFields(k.Retry) || hasUnknownChangeField(k.Retry.Change)
 	case *fsmpb.Command_Update:
-		return HasUnknownFields(k.Update) || unknownInChange(k.Update.Change)
+		return HasUnknownFields(k.Update) || hasUnknownChangeField(k.Update.Change)
 	case *fsmpb.Command_Delete:
 		return HasUnknownFields(k.Delete)
 	case *fsmpb.Command_Sweep:
-		return HasUnknownFields(k.Sweep) || k.Sweep.Action > uint32(SweepRetry) || unknownInChange(k.Sweep.Change) ||
+		return HasUnknownFields(k.Sweep) || k.Sweep.Action > uint32(SweepRetry) || hasUnknownChangeField(k.Sweep.Change) ||
 			(k.Sweep.What != nil && (HasUnknownFields(k.Sweep.What) || AnyHasUnknownFields(k.Sweep.What.Labels)))
 	case *fsmpb.Command_CloseSession:
 		return HasUnknownFields(k.CloseSession)
@@ -117,11 +117,11 @@ func unknownInKind(c *fsmpb.Command) bool {
 	case *fsmpb.Command_ForgetRequests:
 		return HasUnknownFields(k.ForgetRequests)
 	case *fsmpb.Command_SetToken:
-		return unknownInToken(k.SetToken)
+		return hasUnknownTokenField(k.SetToken)
 	case *fsmpb.Command_RemoveToken:
 		return HasUnknownFields(k.RemoveToken)
 	case *fsmpb.Command_SetIssuer:
-		return unknownInIssuer(k.SetIssuer)
+		return hasUnknownIssuerField(k.SetIssuer)
 	case *fsmpb.Command_RemoveIssuer:
 		return HasUnknownFields(k.RemoveIssuer)
 	case *fsmpb.Command_Login:
@@ -129,7 +129,7 @@ func unknownInKind(c *fsmpb.Command) bool {
 	case *fsmpb.Command_Logout:
 		return HasUnknownFields(k.Logout)
 	case *fsmpb.Command_OpenBatch:
-		return HasUnknownFields(k.OpenBatch) || (k.OpenBatch.Batch != nil && unknownInBatch(k.OpenBatch.Batch))
+		return HasUnknownFields(k.OpenBatch) || (k.OpenBatch.Batch != nil && hasUnknownBatchField(k.OpenBatch.Batch))
 	case *fsmpb.Command_StageBatch:
 		return HasUnknownFields(k.StageBatch) || UnknownInSpecs(k.StageBatch.Tasks)
 	case *fsmpb.Command_CommitBatch:
@@ -140,7 +140,7 @@ func unknownInKind(c *fsmpb.Command) bool {
 		return HasUnknownFields(k.RetryDead)
 	case *fsmpb.Command_Checkpoint:
 		return HasUnknownFields(k.Checkpoint) || slices.ContainsFunc(k.Checkpoint.Items, func(s *fsmpb.StepDone) bool {
-			return HasUnknownFields(s) || slices.ContainsFunc(s.Start, unknownInPark) || unknownInDeferral(s.Deferral) ||
+			return HasUnknownFields(s) || slices.ContainsFunc(s.Start, hasUnknownParkField) || hasUnknownDeferralField(s.Deferral) ||
 				(s.Handler != nil && HasUnknownFields(s.Handler))
 		})
 	case *fsmpb.Command_Signal:
@@ -158,38 +158,38 @@ func unknownInKind(c *fsmpb.Command) bool {
 	case *fsmpb.Command_ReleaseAttachments:
 		return HasUnknownFields(k.ReleaseAttachments)
 	}
-	return unknownInNext(c)
+	return hasUnknownVNextField(c)
 }
 
-func unknownInToken(t *fsmpb.SetToken) bool {
+func hasUnknownTokenField(t *fsmpb.SetToken) bool {
 	return HasUnknownFields(t) || AnyHasUnknownFields(t.Secrets)
 }
 
-func unknownInIssuer(i *fsmpb.Issuer) bool {
+func hasUnknownIssuerField(i *fsmpb.Issuer) bool {
 	return HasUnknownFields(i) || AnyHasUnknownFields(i.Rules)
 }
 
-func unknownInChange(c *fsmpb.Change) bool { return c != nil && HasUnknownFields(c) }
+func hasUnknownChangeField(c *fsmpb.Change) bool { return c != nil && HasUnknownFields(c) }
 
-func unknownInPark(p *fsmpb.Park) bool {
+func hasUnknownParkField(p *fsmpb.Park) bool {
 	return HasUnknownFields(p) || p.Kind > uint32(record.LastWaitKind) ||
 		(p.Call != nil && UnknownInSpecs([]*fsmpb.TaskSpec{p.Call}))
 }
 
-func unknownInSuspend(s *fsmpb.Suspend) bool {
-	return HasUnknownFields(s) || slices.ContainsFunc(s.Start, unknownInPark) || slices.ContainsFunc(s.Cancel, unknownInPark) ||
-		unknownInDeferral(s.Deferral) || (s.Handler != nil && HasUnknownFields(s.Handler))
+func hasUnknownSuspendField(s *fsmpb.Suspend) bool {
+	return HasUnknownFields(s) || slices.ContainsFunc(s.Start, hasUnknownParkField) || slices.ContainsFunc(s.Cancel, hasUnknownParkField) ||
+		hasUnknownDeferralField(s.Deferral) || (s.Handler != nil && HasUnknownFields(s.Handler))
 }
 
-func unknownInDeferral(d *fsmpb.Deferral) bool {
+func hasUnknownDeferralField(d *fsmpb.Deferral) bool {
 	return d != nil && (HasUnknownFields(d) || d.Reason > uint32(lastHoldReason))
 }
 
-func unknownInBroadcast(s *fsmpb.BroadcastSpec) bool {
+func hasUnknownBroadcastField(s *fsmpb.BroadcastSpec) bool {
 	return HasUnknownFields(s) || AnyHasUnknownFields(s.Selector)
 }
 
-func unknownInSettings(s *fsmpb.QueueSettings) bool {
+func hasUnknownSettingsField(s *fsmpb.QueueSettings) bool {
 	return s != nil && (HasUnknownFields(s) || s.GetOrdered() > uint32(OrderedStrictly) || s.GetArchive() > uint32(ArchiveNone) ||
 		(s.Rate != nil && HasUnknownFields(s.Rate)) ||
 		(s.RatePerKey != nil && HasUnknownFields(s.RatePerKey)))
@@ -205,12 +205,12 @@ func isUnknownSetting(n uint32) bool {
 func UnknownInSpecs(specs []*fsmpb.TaskSpec) bool {
 	return slices.ContainsFunc(specs, func(s *fsmpb.TaskSpec) bool {
 		return HasUnknownFields(s) || AnyHasUnknownFields(s.Require) || AnyHasUnknownFields(s.Needs) ||
-			AnyHasUnknownFields(s.Labels) || (s.Broadcast != nil && unknownInBroadcast(s.Broadcast)) ||
+			AnyHasUnknownFields(s.Labels) || (s.Broadcast != nil && hasUnknownBroadcastField(s.Broadcast)) ||
 			UnknownInSpecs(s.OnSuccess) || UnknownInSpecs(s.OnDead)
 	})
 }
 
-func unknownInBatch(b *fsmpb.BatchSpec) bool {
+func hasUnknownBatchField(b *fsmpb.BatchSpec) bool {
 	return HasUnknownFields(b) || UnknownInSpecs(b.FollowUp) || UnknownInSpecs(b.OnSuccess)
 }
 

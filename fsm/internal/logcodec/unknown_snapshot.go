@@ -17,12 +17,12 @@ func UnknownInRecord(r *fsmpb.Record) bool {
 	case *fsmpb.Record_Meta:
 		return HasUnknownFields(k.Meta) || slices.ContainsFunc(k.Meta.DeadRetries, func(r *fsmpb.DeadRetry) bool {
 			return HasUnknownFields(r) || (r.What != nil && HasUnknownFields(r.What))
-		}) || unknownInTokens(k.Meta) || AnyHasUnknownFields(k.Meta.Restores) || AnyHasUnknownFields(k.Meta.Relistings) ||
-			AnyHasUnknownFields(k.Meta.StartHolds) || unknownInArchive(k.Meta.Archive)
+		}) || hasUnknownTokenTableField(k.Meta) || AnyHasUnknownFields(k.Meta.Restores) || AnyHasUnknownFields(k.Meta.Relistings) ||
+			AnyHasUnknownFields(k.Meta.StartHolds) || hasUnknownArchiveField(k.Meta.Archive)
 	case *fsmpb.Record_Member:
 		return HasUnknownFields(k.Member) || (k.Member.Member != nil && HasUnknownFields(k.Member.Member))
 	case *fsmpb.Record_Queue:
-		return HasUnknownFields(k.Queue) || unknownInSettings(k.Queue.Settings) || AnyHasUnknownFields(k.Queue.Spent) ||
+		return HasUnknownFields(k.Queue) || hasUnknownSettingsField(k.Queue.Settings) || AnyHasUnknownFields(k.Queue.Spent) ||
 			slices.ContainsFunc(k.Queue.Rounds, func(r *fsmpb.RoundsRecord) bool {
 				return HasUnknownFields(r) || AnyHasUnknownFields(r.Turns)
 			})
@@ -49,7 +49,7 @@ func UnknownInRecord(r *fsmpb.Record) bool {
 	case *fsmpb.Record_Schedule:
 		return HasUnknownFields(k.Schedule) || (k.Schedule.Task != nil && UnknownInSpecs([]*fsmpb.TaskSpec{k.Schedule.Task}))
 	case *fsmpb.Record_Sweep:
-		return HasUnknownFields(k.Sweep) || k.Sweep.Action > uint32(SweepRetry) || unknownInChange(k.Sweep.Change)
+		return HasUnknownFields(k.Sweep) || k.Sweep.Action > uint32(SweepRetry) || hasUnknownChangeField(k.Sweep.Change)
 	case *fsmpb.Record_Push:
 		return HasUnknownFields(k.Push)
 	case *fsmpb.Record_Blob:
@@ -71,25 +71,25 @@ func UnknownInRecord(r *fsmpb.Record) bool {
 	}
 }
 
-func unknownInTokens(r *fsmpb.Meta) bool {
-	return AnyHasUnknownFields(r.RemovedTokens) || slices.ContainsFunc(r.Issuers, unknownInIssuer) ||
+func hasUnknownTokenTableField(r *fsmpb.Meta) bool {
+	return AnyHasUnknownFields(r.RemovedTokens) || slices.ContainsFunc(r.Issuers, hasUnknownIssuerField) ||
 		slices.ContainsFunc(r.Tokens, func(t *fsmpb.TokenRecord) bool {
-			return HasUnknownFields(t) || (t.Token != nil && unknownInToken(t.Token))
+			return HasUnknownFields(t) || (t.Token != nil && hasUnknownTokenField(t.Token))
 		})
 }
 
 // UnknownInExtras reports whether the rare extras of a task in a snapshot have an unknown field.
 func UnknownInExtras(r *fsmpb.TaskRecord) bool {
-	return AnyHasUnknownFields(r.Require) || AnyHasUnknownFields(r.Needs) || unknownInSteps(r) ||
+	return AnyHasUnknownFields(r.Require) || AnyHasUnknownFields(r.Needs) || hasUnknownStepField(r) ||
 		(r.Target != nil && HasUnknownFields(r.Target)) ||
 		(r.Blobs != nil && HasUnknownFields(r.Blobs)) ||
-		(r.Deferral != nil && (HasUnknownFields(r.Deferral) || unknownInDeferral(r.Deferral.What))) ||
-		(r.Broadcast != nil && (HasUnknownFields(r.Broadcast) || (r.Broadcast.Spec != nil && unknownInBroadcast(r.Broadcast.Spec))))
+		(r.Deferral != nil && (HasUnknownFields(r.Deferral) || hasUnknownDeferralField(r.Deferral.What))) ||
+		(r.Broadcast != nil && (HasUnknownFields(r.Broadcast) || (r.Broadcast.Spec != nil && hasUnknownBroadcastField(r.Broadcast.Spec))))
 }
 
-// unknownInSteps reports whether the steps or waits of a task's record have an unknown field or
+// hasUnknownStepField reports whether the steps or waits of a task's record have an unknown field or
 // kind.
-func unknownInSteps(r *fsmpb.TaskRecord) bool {
+func hasUnknownStepField(r *fsmpb.TaskRecord) bool {
 	unknown := func(w *fsmpb.WaitRecord) bool {
 		return w != nil && (HasUnknownFields(w) || w.Kind > uint32(record.LastWaitKind))
 	}
@@ -101,6 +101,6 @@ func unknownInSteps(r *fsmpb.TaskRecord) bool {
 	return unknown(r.Wait) || slices.ContainsFunc(r.MoreWaits, unknown) || (r.Kept != nil && HasUnknownFields(r.Kept))
 }
 
-func unknownInArchive(a *fsmpb.ArchiveRecord) bool {
+func hasUnknownArchiveField(a *fsmpb.ArchiveRecord) bool {
 	return a != nil && (HasUnknownFields(a) || AnyHasUnknownFields(a.Erasures) || AnyHasUnknownFields(a.ValueOwners))
 }

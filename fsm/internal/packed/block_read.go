@@ -20,9 +20,9 @@ const (
 	// block's heads or payloads have cost as much as reading all of them, they are read in full.
 	// Retention over many queues causes such reads.
 	readCostBytes = 16 << 10
-	// maxUncopiedPayloadBytes is the total size up to which the payloads of a block in memory are
+	// maxZeroCopyBytes is the total size up to which the payloads of a block in memory are
 	// returned without a copy. One long-running task can therefore keep this much memory alive.
-	maxUncopiedPayloadBytes = 64 << 10
+	maxZeroCopyBytes = 64 << 10
 )
 
 var errMalformed = errors.New("a block is malformed")
@@ -81,7 +81,7 @@ func (r *blockReader) readItem(b *block, id uint64, at int, part Part) (head, pa
 		payload = zeroPayload[:size]
 	case b.extent != nil:
 		payload, err = r.readPayload(b, int(b.headBytes)+int(payloadOffset), int(size), sum)
-	case r.lendsPayloads || len(b.payloads) <= maxUncopiedPayloadBytes || b.itemCount == 1:
+	case r.lendsPayloads || len(b.payloads) <= maxZeroCopyBytes || b.itemCount == 1:
 		payload = b.payloads[payloadOffset : payloadOffset+size : payloadOffset+size]
 	default:
 		payload = bytes.Clone(b.payloads[payloadOffset : payloadOffset+size])

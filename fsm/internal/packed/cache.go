@@ -12,9 +12,9 @@ type Locker interface {
 // itemCache holds large packed items that were read recently, so that they are not decoded for each
 // read. It is cleared when it is full, and once every longRecordGracePeriod.
 type itemCache[T any] struct {
-	items     map[uint64]cachedItem[T]
-	bytes     int64
-	clearedAt int64 // on the state machine's clock
+	items       map[uint64]cachedItem[T]
+	bytes       int64
+	lastResetAt int64 // on the state machine's clock
 }
 
 type cachedItem[T any] struct {
@@ -22,7 +22,7 @@ type cachedItem[T any] struct {
 	part Part
 }
 
-func (c *itemCache[T]) clear(now int64) { *c = itemCache[T]{clearedAt: now} }
+func (c *itemCache[T]) reset(now int64) { *c = itemCache[T]{lastResetAt: now} }
 
 // evict removes an item that has changed.
 func (c *itemCache[T]) evict(id uint64) {
@@ -47,8 +47,8 @@ func (s *pagedStore[T]) unpackCached(id uint64, loc location, part Part) *T {
 	size := int64(s.format.MemorySize(item))
 	s.lockCache()
 	defer s.unlockCache()
-	if s.cache.bytes+size > s.packer.recordLimit(longQueue)/2 {
-		s.cache.clear(s.packer.now)
+	if s.cache.bytes+size > s.packer.recordLimit(longRecordQueue)/2 {
+		s.cache.reset(s.packer.now)
 	}
 	if s.cache.items == nil {
 		s.cache.items = make(map[uint64]cachedItem[T])

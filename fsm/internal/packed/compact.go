@@ -28,9 +28,9 @@ func (s *pagedStore[T]) compact(number uint32) error {
 	return nil
 }
 
-// isStale reports whether a block has items that have been replaced or deleted, or is in memory
+// isWorthCompacting reports whether a block has items that have been replaced or deleted, or is in memory
 // only because the disk was full.
-func (p *packer) isStale(b *block) bool {
+func (p *packer) isWorthCompacting(b *block) bool {
 	if b == nil {
 		return false
 	}
@@ -40,7 +40,7 @@ func (p *packer) isStale(b *block) bool {
 // StaleBlocks yields the number of each block that is worth compacting, and the percentage of its items that are live.
 func (s *pagedStore[T]) StaleBlocks(yield func(number uint32, livePercent int) bool) {
 	for number, b := range s.blocks {
-		if s.packer.isStale(b) && !yield(uint32(number), 100*int(b.liveCount)/int(b.itemCount)) {
+		if s.packer.isWorthCompacting(b) && !yield(uint32(number), 100*int(b.liveCount)/int(b.itemCount)) {
 			return
 		}
 	}
@@ -49,7 +49,7 @@ func (s *pagedStore[T]) StaleBlocks(yield func(number uint32, livePercent int) b
 // CompactIfStale turns the live items of a block into records, if StaleBlocks would still yield the
 // block. A block that cannot be read is not freed.
 func (s *pagedStore[T]) CompactIfStale(number uint32) error {
-	if int(number) >= len(s.blocks) || !s.packer.isStale(s.blocks[number]) {
+	if int(number) >= len(s.blocks) || !s.packer.isWorthCompacting(s.blocks[number]) {
 		return nil
 	}
 	return s.compact(number)

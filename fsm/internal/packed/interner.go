@@ -7,7 +7,7 @@ type Interner[V comparable] struct {
 	entries      []internedValue[V]
 	numbers      map[V]uint32
 	freeNumbers  []uint32
-	recentNumber uint32 // the most recently acquired number, or 0
+	lastAcquired uint32 // the most recently acquired number, or 0
 }
 
 type internedValue[V comparable] struct {
@@ -18,7 +18,7 @@ type internedValue[V comparable] struct {
 // Acquire adds a reference to a value, and returns the value's number. It returns 0 if a new number
 // would exceed limit.
 func (t *Interner[V]) Acquire(value V, limit int) uint32 {
-	n := t.recentNumber
+	n := t.lastAcquired
 	if n == 0 || t.Value(n) != value {
 		n = t.numbers[value]
 	}
@@ -40,7 +40,7 @@ func (t *Interner[V]) Acquire(value V, limit int) uint32 {
 		t.entries[n-1].value = value
 	}
 	t.entries[n-1].refCount++
-	t.recentNumber = n
+	t.lastAcquired = n
 	return n
 }
 
@@ -55,7 +55,7 @@ func (t *Interner[V]) Release(n uint32) {
 		delete(t.numbers, entry.value)
 		*entry = internedValue[V]{}
 		t.freeNumbers = append(t.freeNumbers, n)
-		t.recentNumber = 0
+		t.lastAcquired = 0
 	}
 }
 

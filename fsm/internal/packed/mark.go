@@ -8,18 +8,20 @@ package packed
 // The offset of a head is below BlockBytes, which leaves these bits of location.offsetAndFlags
 // free.
 const (
-	markBit     = 1 << 31                // the item is marked; local snapshots store this bit
-	simpleBit   = 1 << 30                // Format.IsSimple is true for the item; local snapshots do not store this bit
-	outlineMask = simpleBit - BlockBytes // a number from packer.outlines, or 0; local snapshots do not store these bits
+	markBit           = 1 << 31                    // the item is marked; local snapshots store this bit
+	simpleItemBit     = 1 << 30                    // Format.IsSimple is true for the item; local snapshots do not store this bit
+	outlineNumberMask = simpleItemBit - BlockBytes // a number from packer.outlines, or 0; local snapshots do not store these bits
 )
 
-const maxOutlines = outlineMask / BlockBytes
+const maxOutlines = outlineNumberMask / BlockBytes
 
 // offset returns where the item's head starts in its block.
 func (loc location) offset() uint32 { return loc.offsetAndFlags % BlockBytes }
 
 // outlineNumber returns the number of the item's Format.Outline in packer.outlines, or 0 if it has none.
-func (loc location) outlineNumber() uint32 { return loc.offsetAndFlags & outlineMask / BlockBytes }
+func (loc location) outlineNumber() uint32 {
+	return loc.offsetAndFlags & outlineNumberMask / BlockBytes
+}
 
 // isMarked reports whether Store.Mark was called for the item.
 func (loc location) isMarked() bool { return loc.offsetAndFlags&markBit != 0 }
@@ -42,5 +44,5 @@ func (s *pagedStore[T]) Mark(id uint64) {
 	locations := &s.pageFor(id).locations
 	loc := &locations.items[locations.used.rank(uint8(id))]
 	s.packer.outlines.Release(loc.outlineNumber())
-	loc.offsetAndFlags = loc.offsetAndFlags&^outlineMask | markBit
+	loc.offsetAndFlags = loc.offsetAndFlags&^outlineNumberMask | markBit
 }

@@ -4,7 +4,7 @@ import "testing"
 
 func TestOutlineNumbersAreBoundedAndReused(t *testing.T) {
 	var x Interner[any]
-	for n := range uint32(outlineMask / BlockBytes) {
+	for n := range uint32(outlineNumberMask / BlockBytes) {
 		if r := (location{offsetAndFlags: BlockBytes - 1 | x.Acquire(new(int), maxOutlines)*BlockBytes}); r.outlineNumber() != n+1 || r.isMarked() || r.offset() != BlockBytes-1 {
 			t.Fatalf("outline %d makes the row %+v", n+1, r)
 		}

@@ -28,8 +28,8 @@ const (
 	finishedGracePeriod = 5 * base.Second
 	// longRecordGracePeriod is how long a long record must stay unchanged before it is packed.
 	longRecordGracePeriod = 5 * base.Second
-	// minLongLimitBytes is the lower bound of the memory limit for long records.
-	minLongLimitBytes = 32 << 20
+	// minLongRecordBudgetBytes is the lower bound of the memory limit for long records.
+	minLongRecordBudgetBytes = 32 << 20
 	// maxSparseBlocks is how many blocks may be half empty before one is compacted. The delay lets
 	// the blocks of draining queues become empty without compaction.
 	maxSparseBlocks = 64
@@ -45,15 +45,15 @@ var memoryLimitFactors = [NumClasses]int64{Waiting: 1, Finished: 3}
 
 // packer holds the state for packing and compaction, which read-only copies of a store do not need.
 type packer struct {
-	accesses int // reads and writes of single items during exclusive use
+	accessCount int // reads and writes of single items during exclusive use
 
-	config       *Config // if nil, all blocks stay in memory
-	limitDivisor int64   // the store's limits are maxRecordBytes and Config.Above divided by this
+	config             *Config // if nil, all blocks stay in memory
+	memoryLimitDivisor int64   // the store's limits are maxRecordBytes and Config.Above divided by this
 
 	now           int64 // the time passed to the last Store.SetFinished
 	finishedCount int64 // the number of Finished items at that time
 
-	canPackLong bool // see Store.PackLong
+	canPackLongRecords bool // see Store.PackLong
 
 	queues       [numQueueKinds]packQueue // the records that wait to be packed
 	memoryBytes  [NumClasses]int64        // the size of the blocks in memory
@@ -91,7 +91,7 @@ func (s *pagedStore[T]) PackAndCompact() {
 		switch {
 		case queue.weight() <= limit:
 		case class != Finished:
-			s.packDownTo(kind, max(limit-packStepBytes/packer.limitDivisor, 0))
+			s.packDownTo(kind, max(limit-packStepBytes/packer.memoryLimitDivisor, 0))
 		case !packer.finishedRecordsFit():
 			s.packDownTo(kind, max(queue.weight()-maxRecordBytes, 0))
 		default:
@@ -101,8 +101,8 @@ func (s *pagedStore[T]) PackAndCompact() {
 		}
 	}
 	s.packLongRecords()
-	if s.cache.clearedAt < packer.now-longRecordGracePeriod {
-		s.cache.clear(packer.now)
+	if s.cache.lastResetAt < packer.now-longRecordGracePeriod {
+		s.cache.reset(packer.now)
 	}
 }
 
@@ -110,25 +110,25 @@ func (s *pagedStore[T]) PackAndCompact() {
 // those that have stopped changing.
 func (s *pagedStore[T]) packLongRecords() {
 	packer := s.packer
-	queue := &packer.queues[longQueue]
-	if !packer.canPackLong || len(queue.fifo) == 0 {
+	queue := &packer.queues[longRecordQueue]
+	if !packer.canPackLongRecords || len(queue.fifo) == 0 {
 		return
 	}
-	s.packDownTo(longQueue, packer.recordLimit(longQueue))
+	s.packDownTo(longRecordQueue, packer.recordLimit(longRecordQueue))
 	floor := max(queue.weight()-maxRecordBytes, 0) // bounds the latency of an entry
 	for queue.weight() > floor && queue.fifo[0].addedAt < packer.now-longRecordGracePeriod {
-		s.packOldest(longQueue)
+		s.packOldest(longRecordQueue)
 	}
 }
 
 // PackLong sets whether long records may be packed.
-func (s *pagedStore[T]) PackLong(allowed bool) { s.packer.canPackLong = allowed }
+func (s *pagedStore[T]) PackLong(allowed bool) { s.packer.canPackLongRecords = allowed }
 
 // PackAll packs all records of a class that can be packed, and the long records of all classes.
 func (s *pagedStore[T]) PackAll(class Class) {
 	s.packDownTo(queueKind(class), 0)
-	if s.packer.canPackLong {
-		s.packDownTo(longQueue, 0)
+	if s.packer.canPackLongRecords {
+		s.packDownTo(longRecordQueue, 0)
 	}
 }
 
@@ -157,14 +157,14 @@ func (p *packer) recordLimit(kind queueKind) int64 {
 		return 0
 	case kind == queueKind(Finished):
 		return BlockBytes
-	case kind == longQueue && p.config == nil:
-		return 2 * minLongLimitBytes
-	case kind == longQueue:
-		return max(2*p.config.Above, minLongLimitBytes)
+	case kind == longRecordQueue && p.config == nil:
+		return 2 * minLongRecordBudgetBytes
+	case kind == longRecordQueue:
+		return max(2*p.config.Above, minLongRecordBudgetBytes)
 	case p.config == nil:
-		return maxRecordBytes / p.limitDivisor
+		return maxRecordBytes / p.memoryLimitDivisor
 	}
-	return min(max(p.config.Above/2, packStepBytes), maxRecordBytes) / p.limitDivisor
+	return min(max(p.config.Above/2, packStepBytes), maxRecordBytes) / p.memoryLimitDivisor
 }
 
 // packDownTo packs the oldest records of a queue until the queue's weight is at most bytes.
@@ -178,7 +178,7 @@ func (s *pagedStore[T]) packDownTo(kind queueKind, bytes int64) {
 // packOldest removes the oldest entry from a queue, and adds its record to the current block. A
 // long record gets a block of its own, which is finished immediately.
 func (s *pagedStore[T]) packOldest(kind queueKind) {
-	id, item := s.dequeue(kind)
+	id, item := s.dequeueForPacking(kind)
 	if item == nil {
 		return
 	}
@@ -192,7 +192,7 @@ func (s *pagedStore[T]) packOldest(kind queueKind) {
 	s.encoder.AppendHead(&w.HeadWriter, item)
 	w.finishItem()
 	s.summarize(item)
-	if kind == longQueue {
+	if kind == longRecordQueue {
 		s.finishBlock()
 	}
 }
@@ -238,7 +238,7 @@ func (p *packer) spillUsage(class Class) int64 {
 
 // shouldSpill reports whether new blocks of a class go to disk when the class uses this many bytes.
 func (p *packer) shouldSpill(class Class, bytes int64) bool {
-	return p.config != nil && p.config.Keep != nil && bytes >= p.config.Above/p.limitDivisor*memoryLimitFactors[class]
+	return p.config != nil && p.config.Keep != nil && bytes >= p.config.Above/p.memoryLimitDivisor*memoryLimitFactors[class]
 }
 
 // addBlock registers a new block and returns its number. The caller must add locations that point into it.
@@ -263,7 +263,7 @@ func (s *pagedStore[T]) addLocation(p *page[T], id uint64, loc location, outline
 		loc.offsetAndFlags |= s.packer.outlines.Acquire(outline, maxOutlines) * BlockBytes
 	}
 	if simple {
-		loc.offsetAndFlags |= simpleBit
+		loc.offsetAndFlags |= simpleItemBit
 	}
 	p.locations.set(uint8(id), loc)
 	s.blocks[loc.block].liveCount++

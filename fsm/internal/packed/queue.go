@@ -5,18 +5,18 @@ package packed
 type queueKind uint8
 
 const (
-	longQueue     = queueKind(NumClasses) // the records of all classes for which Format.IsLong is true
-	numQueueKinds = longQueue + 1
+	longRecordQueue = queueKind(NumClasses) // the records of all classes for which Format.IsLong is true
+	numQueueKinds   = longRecordQueue + 1
 )
 
-// staleEntryBytes is the weight of an entry whose record is no longer in the queue. Charging for
+// staleQueueEntryBytes is the weight of an entry whose record is no longer in the queue. Charging for
 // such entries bounds their number.
-const staleEntryBytes = 256
+const staleQueueEntryBytes = 256
 
 // packQueue lists the records that wait to be packed.
 type packQueue struct {
-	fifo  []queuedRecord // oldest first; at least one entry for each record
-	array []queuedRecord // the backing array of fifo
+	fifo         []queuedRecord // oldest first; at least one entry for each record
+	backingArray []queuedRecord // the backing array of fifo
 
 	records int64
 	bytes   int64 // the sum of the records' current Format.MemorySize
@@ -29,16 +29,18 @@ type queuedRecord struct {
 }
 
 // weight returns the memory that packing the whole queue would free.
-func (q *packQueue) weight() int64 { return q.bytes + staleEntryBytes*(int64(len(q.fifo))-q.records) }
+func (q *packQueue) weight() int64 {
+	return q.bytes + staleQueueEntryBytes*(int64(len(q.fifo))-q.records)
+}
 
 // add appends an entry. It reuses the space of the entries that were removed from the front of the
 // queue.
 func (q *packQueue) add(entry queuedRecord) {
 	if n := len(q.fifo); n == cap(q.fifo) {
-		if len(q.array) <= n*3/2 || len(q.array) > 8*(n+BlockItems) {
-			q.array = make([]queuedRecord, 2*(n+1))
+		if len(q.backingArray) <= n*3/2 || len(q.backingArray) > 8*(n+BlockItems) {
+			q.backingArray = make([]queuedRecord, 2*(n+1))
 		}
-		q.fifo = q.array[:copy(q.array, q.fifo)]
+		q.fifo = q.backingArray[:copy(q.backingArray, q.fifo)]
 	}
 	q.fifo = append(q.fifo, entry)
 }
@@ -51,15 +53,15 @@ func (s *pagedStore[T]) classifyRecord(item *T) (queueKind, int64) {
 	case size == 0:
 		return 0, 0
 	case s.format.IsLong(item):
-		return longQueue, size
+		return longRecordQueue, size
 	}
 	return queueKind(s.format.Class(item)), size
 }
 
-// enqueue adds a new record to its queue. If an earlier version of the item still has an entry
+// enqueueForPacking adds a new record to its queue. If an earlier version of the item still has an entry
 // there, the record reuses that entry and is flagged as changed, so that dequeue gives it a second
 // chance.
-func (s *pagedStore[T]) enqueue(p *page[T], id uint64, item *T) {
+func (s *pagedStore[T]) enqueueForPacking(p *page[T], id uint64, item *T) {
 	kind, size := s.classifyRecord(item)
 	if size == 0 {
 		return
@@ -85,10 +87,10 @@ func (s *pagedStore[T]) subtractFromQueue(item *T) {
 	}
 }
 
-// dequeue removes the oldest entry of a queue, and returns the entry's record if it should be
+// dequeueForPacking removes the oldest entry of a queue, and returns the entry's record if it should be
 // packed now. A record that has changed since its entry was added moves to the back instead,
 // because it will probably change again.
-func (s *pagedStore[T]) dequeue(kind queueKind) (id uint64, item *T) {
+func (s *pagedStore[T]) dequeueForPacking(kind queueKind) (id uint64, item *T) {
 	queue := &s.packer.queues[kind]
 	id = queue.fifo[0].id
 	queue.fifo = queue.fifo[1:]
@@ -109,7 +111,7 @@ func (s *pagedStore[T]) dequeue(kind queueKind) (id uint64, item *T) {
 	queue.records--
 	queue.bytes -= size
 	if p.changed.has(uint8(id)) {
-		s.enqueue(p, id, item)
+		s.enqueueForPacking(p, id, item)
 		return id, nil
 	}
 	return id, item

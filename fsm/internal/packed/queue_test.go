@@ -44,7 +44,7 @@ func TestGrownRecordsArePacked(t *testing.T) {
 			s.Set(id, &testItem{title: text, long: long})
 			s.PackAndCompact()
 		}
-		if left := notes - s.Stats().Items; left*size > minLongLimitBytes {
+		if left := notes - s.Stats().Items; left*size > minLongRecordBudgetBytes {
 			t.Errorf("long %t: %d records of 1 MiB are left", long, left)
 		}
 	}

@@ -67,7 +67,7 @@ func (p *packer) toDiskWithSharedPayloads() *block {
 	b := w.newBlockWithoutData()
 	parts := []extentRange{{size: int64(b.headBytes)}} // a range with a nil extent refers to w.Buf
 	for i := 0; i < len(w.items); {
-		run, n := p.takeAdjacentOrigins(w.items[i:])
+		run, n := p.takeContiguousPayloadRange(w.items[i:])
 		if payloads := w.payloads[i : i+n]; !p.matchesPayloads(run, payloads) {
 			run = extentRange{offset: int64(len(w.Buf))}
 			for _, payload := range payloads {
@@ -94,9 +94,9 @@ func (p *packer) toDiskWithSharedPayloads() *block {
 	return b
 }
 
-// takeAdjacentOrigins removes the payload origins of the leading items whose payloads are adjacent
+// takeContiguousPayloadRange removes the payload origins of the leading items whose payloads are adjacent
 // on disk. It returns the combined range, and the number of those items.
-func (p *packer) takeAdjacentOrigins(items []blockItem) (run extentRange, n int) {
+func (p *packer) takeContiguousPayloadRange(items []blockItem) (run extentRange, n int) {
 	for ; n < len(items); n++ {
 		switch next := p.payloadOrigins[items[n].id]; {
 		case n == 0:

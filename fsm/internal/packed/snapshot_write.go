@@ -80,7 +80,7 @@ func (s *pagedStore[T]) WriteLocal(local Local, sink SnapshotSink[T]) error {
 		if item != nil {
 			return flush() && sink.Record(item)
 		}
-		for _, n := range [...]uint64{id - lastID, positions[loc.block], uint64(loc.offsetAndFlags &^ (simpleBit | outlineMask))} {
+		for _, n := range [...]uint64{id - lastID, positions[loc.block], uint64(loc.offsetAndFlags &^ (simpleItemBit | outlineNumberMask))} {
 			run = binary.AppendUvarint(run, n)
 		}
 		lastID = id
@@ -99,7 +99,7 @@ func (s *pagedStore[T]) SimpleItems(yield func(id uint64, outline any) bool) {
 			if n := loc.outlineNumber(); n > 0 {
 				outline = s.copiedOutlines[n-1].value
 			}
-			if loc.offsetAndFlags&simpleBit != 0 && !yield(p.number<<pageIDBits|uint64(low), outline) {
+			if loc.offsetAndFlags&simpleItemBit != 0 && !yield(p.number<<pageIDBits|uint64(low), outline) {
 				return
 			}
 		}

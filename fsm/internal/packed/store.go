@@ -12,7 +12,7 @@ type pagedStore[T any] struct {
 	pages  []numberedPage[T] // sorted by number; no page is empty
 	blocks []*block          // indexed by number; nil if the number is not in use
 	count  int
-	owner  *pageOwner
+	owner  *copyOnWriteOwner
 	packer *packer // nil in a copy, which is read-only
 
 	copiedOutlines []internedValue[any] // in a copy, the values of packer.outlines
@@ -29,7 +29,7 @@ const NoMemory = math.MaxInt64
 
 // New returns an empty store. Its memory limits, such as Config.Above, are divided by divisor.
 func New[T any](format Format[T], divisor int64) Store[T] {
-	s := &pagedStore[T]{format: format, encoder: format.NewEncoder(), packer: &packer{limitDivisor: divisor}}
+	s := &pagedStore[T]{format: format, encoder: format.NewEncoder(), packer: &packer{memoryLimitDivisor: divisor}}
 	s.sharedReader = s.newReader()
 	return s
 }
@@ -39,9 +39,9 @@ const (
 	idsPerPage = 1 << pageIDBits
 )
 
-// pageOwner identifies the version of a store that may change a page in place. Other versions must
+// copyOnWriteOwner identifies the version of a store that may change a page in place. Other versions must
 // copy the page first.
-type pageOwner struct{ _ byte }
+type copyOnWriteOwner struct{ _ byte }
 
 // numberedPage is a page together with its number, which is any of its ids shifted right by
 // pageIDBits.
@@ -53,7 +53,7 @@ type numberedPage[T any] struct {
 // page holds the items whose IDs differ only in their lowest pageIDBits bits. An item has either a
 // record or a location.
 type page[T any] struct {
-	owner     *pageOwner
+	owner     *copyOnWriteOwner
 	records   sparseArray[*T]
 	locations sparseArray[location]
 	queued    [numQueueKinds]pageBits // the IDs that have an entry in each of packer.queues
@@ -66,7 +66,7 @@ type location struct{ block, offsetAndFlags uint32 }
 
 // Copy returns a read-only copy, which other goroutines may use while s changes.
 func (s *pagedStore[T]) Copy() Store[T] {
-	s.owner = new(pageOwner)
+	s.owner = new(copyOnWriteOwner)
 	// Forget the origins, so that later blocks share only payloads that the copy has too, and a
 	// long attempt does not keep an old file alive.
 	s.packer.payloadOrigins = nil
@@ -111,7 +111,7 @@ func (s *pagedStore[T]) pageFor(id uint64) *page[T] {
 
 // Set stores an item as a record, and replaces any existing item with that ID.
 func (s *pagedStore[T]) Set(id uint64, item *T) {
-	s.countAccess()
+	s.incrementAccessCount()
 	p := s.pageFor(id)
 	s.recordPayloadOrigin(p, id, item)
 	if old, ok := p.records.set(uint8(id), item); ok {
@@ -119,7 +119,7 @@ func (s *pagedStore[T]) Set(id uint64, item *T) {
 	} else if !s.removeLocation(p, id) {
 		s.count++
 	}
-	s.enqueue(p, id, item)
+	s.enqueueForPacking(p, id, item)
 }
 
 // Delete removes an item, which must exist.

@@ -26,11 +26,11 @@ func (s *pagedStore[T]) reader() *itemReader[T] {
 func (s *pagedStore[T]) SetExclusive(exclusive bool) { s.packer.exclusive = exclusive }
 
 // Accesses returns how many reads and writes of single items there have been during exclusive use.
-func (s *pagedStore[T]) Accesses() int { return s.packer.accesses }
+func (s *pagedStore[T]) Accesses() int { return s.packer.accessCount }
 
-func (s *pagedStore[T]) countAccess() {
+func (s *pagedStore[T]) incrementAccessCount() {
 	if s.packer != nil && s.packer.exclusive {
-		s.packer.accesses++
+		s.packer.accessCount++
 	}
 }
 
@@ -68,7 +68,7 @@ func (s *pagedStore[T]) read(id uint64, part Part) *T {
 // find returns either the record or the location of an item. It returns neither if the item does
 // not exist.
 func (s *pagedStore[T]) find(id uint64) (record *T, loc location, packed bool) {
-	s.countAccess()
+	s.incrementAccessCount()
 	i, ok := s.findPage(id >> pageIDBits)
 	if !ok {
 		return nil, loc, false
@@ -126,8 +126,8 @@ func (p *page[T]) visit(id uint64, f func(id uint64, record *T, loc location) bo
 	return !ok || f(id, nil, loc)
 }
 
-// withUnpacking wraps f in a callback for forEachEntry that decodes packed items first.
-func (s *pagedStore[T]) withUnpacking(r *itemReader[T], part Part, f func(uint64, *T) bool) func(uint64, *T, location) bool {
+// unpackingVisitor wraps f in a callback for forEachEntry that decodes packed items first.
+func (s *pagedStore[T]) unpackingVisitor(r *itemReader[T], part Part, f func(uint64, *T) bool) func(uint64, *T, location) bool {
 	return func(id uint64, item *T, loc location) bool {
 		if item == nil {
 			item = s.mustUnpack(r, id, loc, part)
@@ -141,12 +141,12 @@ func (s *pagedStore[T]) withUnpacking(r *itemReader[T], part Part, f func(uint64
 func (s *pagedStore[T]) Scan(f func(id uint64, item *T) bool) {
 	r := s.newReader()
 	r.buffer = 0
-	s.forEachEntry(0, s.withUnpacking(r, WithPayload, f))
+	s.forEachEntry(0, s.unpackingVisitor(r, WithPayload, f))
 }
 
 // Next returns the first item whose ID is at least from, or nil. As with Head, its payload is not read.
 func (s *pagedStore[T]) Next(from uint64) (next *T) {
-	s.forEachEntry(from, s.withUnpacking(s.reader(), WithoutPayload, func(_ uint64, item *T) bool {
+	s.forEachEntry(from, s.unpackingVisitor(s.reader(), WithoutPayload, func(_ uint64, item *T) bool {
 		next = item
 		return false
 	}))
@@ -160,7 +160,7 @@ func (s *pagedStore[T]) Descend(from uint64, f func(id uint64, item *T) bool) {
 	if ok {
 		i++
 	}
-	visit := s.withUnpacking(s.reader(), WithPayload, f)
+	visit := s.unpackingVisitor(s.reader(), WithPayload, f)
 	for _, p := range slices.Backward(s.pages[:i]) {
 		for id := min(from, p.number<<pageIDBits|(idsPerPage-1)); id>>pageIDBits == p.number; id-- {
 			if !p.visit(id, visit) {

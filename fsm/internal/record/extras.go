@@ -17,7 +17,7 @@ type TaskExtras struct {
 	*RareExtras            // never nil; &NoRareExtras if the task has none
 
 	sharedNumber uint16    // see SharedNumber
-	sharedHash   base.Hash // caches hashSubmitted if the extras are shared
+	sharedHash   base.Hash // caches hashStableFields if the extras are shared
 }
 
 // RareExtras holds the extras that link a task to other tasks, or that have their own indexes.

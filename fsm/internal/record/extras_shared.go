@@ -29,7 +29,7 @@ func (s *SharedExtras) Add(x *TaskExtras) {
 		*s = make(SharedExtras)
 	}
 	x.sharedNumber = uint16(len(*s) + 1)
-	x.sharedHash = x.hashSubmitted()
+	x.sharedHash = x.hashStableFields()
 	(*s)[x.ConcurrencyKey] = x
 }
 

@@ -17,10 +17,10 @@ func TestSharedExtrasAreBounded(t *testing.T) {
 	}
 }
 
-// TestIsEmptyCoversEveryRareField sets each field of RareExtras in turn, and checks that isEmpty
+// TestIsEmptyCoversEveryRareField sets each field of RareExtras in turn, and checks that hasNoFieldSet
 // notices it.
 func TestIsEmptyCoversEveryRareField(t *testing.T) {
-	if !reflect.ValueOf(NoRareExtras).IsZero() || !NoRareExtras.isEmpty() {
+	if !reflect.ValueOf(NoRareExtras).IsZero() || !NoRareExtras.hasNoFieldSet() {
 		t.Errorf("plain tasks have the extras %+v", NoRareExtras)
 	}
 	for f := range reflect.TypeFor[RareExtras]().Fields() {
@@ -39,7 +39,7 @@ func TestIsEmptyCoversEveryRareField(t *testing.T) {
 		default:
 			v.Set(reflect.ValueOf(7).Convert(f.Type))
 		}
-		if x.isEmpty() {
+		if x.hasNoFieldSet() {
 			t.Errorf("extras with %s are taken for none", f.Name)
 		}
 	}

@@ -11,11 +11,11 @@ import (
 // in memory.
 const CheapReplaySteps = 20
 
-// baseKeepDuration and keepDurationPerStep determine how long a suspended handler stays in memory.
+// baseKeepAlive and keepAlivePerStep determine how long a suspended handler stays in memory.
 // The duration grows with the history, so that a replay is short compared with the wait before it.
 const (
-	baseKeepDuration    = base.Second
-	keepDurationPerStep = 5 * base.Millisecond
+	baseKeepAlive    = base.Second
+	keepAlivePerStep = 5 * base.Millisecond
 )
 
 // HandlerState describes the latest handler of a task that stayed in its worker's memory during a
@@ -139,7 +139,7 @@ func (t *Task) KeepAdvice() (keep int64, allowed bool) {
 	case len(s.Done) < CheapReplaySteps || t.Attempts < s.Handler.AdvisedFrom:
 		return 0, true
 	default:
-		return baseKeepDuration + keepDurationPerStep*int64(len(s.Done)), true
+		return baseKeepAlive + keepAlivePerStep*int64(len(s.Done)), true
 	}
 }
 

@@ -13,11 +13,11 @@ func (t *Task) Hash() base.Hash { return t.submittedHash + t.HashChanging() }
 
 // RehashSubmitted computes and caches the part of Hash that HashChanging does not cover. Call it for a new task, and for
 // a draft whose payload, options or keys have changed.
-func (t *Task) RehashSubmitted() { t.submittedHash = t.hashSubmitted() }
+func (t *Task) RehashSubmitted() { t.submittedHash = t.hashStableFields() }
 
-// hashSubmitted hashes the fields that no transition changes. Its result is cached, so these fields
+// hashStableFields hashes the fields that no transition changes. Its result is cached, so these fields
 // are rarely hashed again.
-func (t *Task) hashSubmitted() base.Hash {
+func (t *Task) hashStableFields() base.Hash {
 	o := t.Options
 	h := base.Hash(0).Word(t.ID).Word(uint64(t.SubmittedAt)).Bytes(t.Payload).
 		Text(o.Queue).Text(o.Kind).Text(o.ContentType).Text(t.RequestID).
@@ -30,11 +30,11 @@ func (t *Task) hashSubmitted() base.Hash {
 	if t.Extras.sharedNumber != 0 {
 		return h + t.Extras.sharedHash - noExtrasHash
 	}
-	return h + t.Extras.hashSubmitted() - noExtrasHash
+	return h + t.Extras.hashStableFields() - noExtrasHash
 }
 
-// hashSubmitted hashes the extras that no transition changes.
-func (x *TaskExtras) hashSubmitted() base.Hash {
+// hashStableFields hashes the extras that no transition changes.
+func (x *TaskExtras) hashStableFields() base.Hash {
 	h := base.Hash(0).Word(x.Batch).Word(x.Follows).Word(x.FollowsBatch).Word(uint64(x.FireTime)).
 		Word(base.Bit(x.UntilStart) | base.Bit(x.AfterRun)<<1).
 		Text(x.ConcurrencyKey).Text(x.UniqueKey).Text(x.Schedule).Text(x.pool)
@@ -48,9 +48,9 @@ func (x *TaskExtras) hashSubmitted() base.Hash {
 	return h
 }
 
-// noExtrasHash is the hash of empty extras. Task.hashSubmitted subtracts it, so that a task with
+// noExtrasHash is the hash of empty extras. Task.hashStableFields subtracts it, so that a task with
 // empty extras, which a transition may have added, has the same hash as a task without extras.
-var noExtrasHash = (&TaskExtras{RareExtras: &NoRareExtras}).hashSubmitted()
+var noExtrasHash = (&TaskExtras{RareExtras: &NoRareExtras}).hashStableFields()
 
 // HashChanging hashes the fields that transitions change.
 func (t *Task) HashChanging() base.Hash {

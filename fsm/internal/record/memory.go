@@ -11,9 +11,9 @@ const (
 	waitBytes   = 128
 	parentBytes = 16
 
-	// longTaskParts is the total number of steps, waits and parents above which a task counts as
+	// longTaskThreshold is the total number of steps, waits and parents above which a task counts as
 	// long.
-	longTaskParts = 64
+	longTaskThreshold = 64
 )
 
 // MemorySize estimates the memory of a decoded task in bytes. It returns 0 for a task that must not
@@ -44,5 +44,5 @@ func (s *Steps) overhead() int { return stepBytes*len(s.Done) + waitBytes*(len(s
 // IsLong reports whether t has many steps, waits and parents. Each of them can cause a read of t,
 // so a long task is costly to keep packed.
 func (t *Task) IsLong() bool {
-	return !t.Extras.IsPlain() && t.Steps().Len()+len(t.Extras.After) > longTaskParts
+	return !t.Extras.IsPlain() && t.Steps().Len()+len(t.Extras.After) > longTaskThreshold
 }

@@ -31,7 +31,7 @@ func TestEveryOptionIsKept(t *testing.T) {
 			continue
 		}
 		task := &Task{Options: &o, Attempt: &NoAttempt, ResultFields: &NoResultFields}
-		if task.hashSubmitted() == (&Task{Options: &bare}).hashSubmitted() {
+		if task.hashStableFields() == (&Task{Options: &bare}).hashStableFields() {
 			t.Errorf("%s is not in the state hash", field.Name)
 		}
 		var e SnapshotEncoder

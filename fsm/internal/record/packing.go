@@ -13,8 +13,8 @@ import (
 // These flags specify which optional parts a packed task has.
 const (
 	hasResult = 1 << iota
-	hasOrdinaryExtras
-	hasOtherExtras
+	hasFixedLayoutExtras
+	hasProtobufExtras
 )
 
 // Packer encodes the heads of tasks. A head has every field except the ID and the payload. The zero
@@ -36,10 +36,10 @@ func (p *Packer) AppendHead(w *packed.HeadWriter, t *Task) {
 	}
 	switch x := t.Extras; {
 	case x == nil:
-	case x.IsPlain() || x.isOrdinary():
-		flags |= hasOrdinaryExtras
+	case x.IsPlain() || x.fitsFixedLayout():
+		flags |= hasFixedLayoutExtras
 	default:
-		flags |= hasOtherExtras
+		flags |= hasProtobufExtras
 	}
 	w.Uvarint(uint64(t.State)<<3 | flags)
 	w.Bytes(p.packedOptions(t.Options))
@@ -72,9 +72,9 @@ func (p *Packer) AppendHead(w *packed.HeadWriter, t *Task) {
 		w.String(t.Reason)
 	}
 	switch x := t.Extras; {
-	case flags&hasOrdinaryExtras != 0:
-		x.appendOrdinary(w)
-	case flags&hasOtherExtras != 0:
+	case flags&hasFixedLayoutExtras != 0:
+		x.appendFixedLayout(w)
+	case flags&hasProtobufExtras != 0:
 		w.Message(x.toProto())
 		if x.Steps != nil {
 			w.Message(x.Steps.toProto())
@@ -168,11 +168,11 @@ func (u *Unpacker) Unpack(id uint64, head, payload []byte, into *Buffer) *Task {
 		u.resultType = t.ResultContentType
 	}
 	switch {
-	case flags&hasOrdinaryExtras != 0 && into != nil:
+	case flags&hasFixedLayoutExtras != 0 && into != nil:
 		t.Extras = into.extras.decode(&r)
-	case flags&hasOrdinaryExtras != 0:
+	case flags&hasFixedLayoutExtras != 0:
 		t.Extras = new(ordinaryExtras).decode(&r)
-	case flags&hasOtherExtras != 0:
+	case flags&hasProtobufExtras != 0:
 		var record fsmpb.TaskRecord
 		if proto.Unmarshal(r.Take(len(r.Rest())), &record) != nil {
 			return nil

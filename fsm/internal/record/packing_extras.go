@@ -18,8 +18,8 @@ type ordinaryExtras struct {
 	rare        *RareExtras // reused by the next decode
 }
 
-// isOrdinary reports whether x has only fields that appendOrdinary writes.
-func (x *RareExtras) isOrdinary() bool {
+// fitsFixedLayout reports whether x has only fields that appendFixedLayout writes.
+func (x *RareExtras) fitsFixedLayout() bool {
 	return x.Schedule == "" && x.pool == "" && x.Follows|x.FollowsBatch|uint64(x.FireTime) == 0 && !x.AfterRun && !x.Waiting &&
 		x.Broadcast == nil && x.Target == nil && x.Steps == nil && x.Revision == 0 && x.Depth == 0 && x.FanOut == nil &&
 		x.Deferral == nil && x.CancelSignal == "" &&
@@ -28,11 +28,11 @@ func (x *RareExtras) isOrdinary() bool {
 		len(x.Avoids)+len(x.Require)+len(x.Needs)+len(x.After)+len(x.OnSuccess)+len(x.OnDead)+len(x.Superseded) == 0
 }
 
-func (x *RareExtras) isEmpty() bool {
-	return x.Batch == 0 && x.UniqueKey == "" && !x.UntilStart && x.TimeLimit|x.TimeLimitAt == 0 && x.isOrdinary()
+func (x *RareExtras) hasNoFieldSet() bool {
+	return x.Batch == 0 && x.UniqueKey == "" && !x.UntilStart && x.TimeLimit|x.TimeLimitAt == 0 && x.fitsFixedLayout()
 }
 
-func (x *TaskExtras) appendOrdinary(w *packed.HeadWriter) {
+func (x *TaskExtras) appendFixedLayout(w *packed.HeadWriter) {
 	var trace Trace
 	if x.Trace != nil {
 		trace = *x.Trace
@@ -52,7 +52,7 @@ func (x *TaskExtras) appendOrdinary(w *packed.HeadWriter) {
 	}
 }
 
-// decode is the inverse of appendOrdinary. The extras must be the last part of the head.
+// decode is the inverse of appendFixedLayout. The extras must be the last part of the head.
 func (o *ordinaryExtras) decode(r *packed.HeadReader) *TaskExtras {
 	x := &o.TaskExtras
 	batch := r.Uvarint()

@@ -34,7 +34,7 @@ func setNonZero(v reflect.Value) {
 
 // TestPackingKeepsEachField sets each field in turn, and checks that it survives packing. The test
 // fails for a new field of a task until that field is packed, and for a new field of the extras
-// until isOrdinary knows it.
+// until fitsFixedLayout knows it.
 func TestPackingKeepsEachField(t *testing.T) {
 	for _, part := range []func(*Task) any{
 		func(x *Task) any { return x },
@@ -55,7 +55,7 @@ func TestPackingKeepsEachField(t *testing.T) {
 				} else {
 					field.Set(reflect.MakeSlice(f.Type, 1, 1))
 				}
-				if task.Extras.isOrdinary() {
+				if task.Extras.fitsFixedLayout() {
 					t.Errorf("extras with %s are taken for ordinary", f.Name)
 				}
 				continue

@@ -92,7 +92,7 @@ func ExtrasFromProto(r *fsmpb.TaskRecord) *TaskExtras {
 		})
 	}
 	x.pool = poolName(x.Require, x.Needs)
-	if x.isEmpty() {
+	if x.hasNoFieldSet() {
 		x.RareExtras = &NoRareExtras
 	}
 	return x

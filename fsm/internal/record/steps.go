@@ -175,7 +175,7 @@ func (s *Steps) Find(key StepKey) *Step {
 // is safe because only the newest version of a task is ever changed.
 func (s *Steps) Add(step Step) {
 	if step.IsPublished() {
-		s.countPublished(&step)
+		s.updatePublishedUsage(&step)
 	}
 	s.Done = append(s.Done, step)
 	s.keyHashes = append(s.keyHashes, step.hashByte())

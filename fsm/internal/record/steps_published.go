@@ -32,8 +32,8 @@ type PublishedUsage struct {
 // Published returns the counts and sizes of the values and answers.
 func (s *Steps) Published() PublishedUsage { return s.published }
 
-// countPublished counts a value or an answer that is about to be added.
-func (s *Steps) countPublished(step *Step) {
+// updatePublishedUsage counts a value or an answer that is about to be added.
+func (s *Steps) updatePublishedUsage(step *Step) {
 	p := &s.published
 	p.Steps++
 	p.Inline += step.Size()

@@ -59,13 +59,13 @@ func (x *Summarizer) Summarize(t *Task) (s packed.Summary, ok bool) {
 	return s, true
 }
 
-func internedNumbers(s *packed.Summary) (options, status uint32) {
+func decodeInternedRefs(s *packed.Summary) (options, status uint32) {
 	return uint32(binary.LittleEndian.Uint16(s[10:])), uint32(binary.LittleEndian.Uint16(s[12:]))
 }
 
 // Release implements packed.Summarizer.
 func (x *Summarizer) Release(s packed.Summary) {
-	options, status := internedNumbers(&s)
+	options, status := decodeInternedRefs(&s)
 	x.options.Release(options)
 	x.statuses.Release(status)
 }
@@ -75,14 +75,14 @@ func (x *Summarizer) Shared() int { return x.options.Len() + x.statuses.Len() }
 
 // OptionsOf returns the options of a summarized task.
 func (x *Summarizer) OptionsOf(s packed.Summary) *Options {
-	number, _ := internedNumbers(&s)
+	number, _ := decodeInternedRefs(&s)
 	return x.options.Value(number)
 }
 
 // StandIn builds a placeholder for a summarized task in a buffer. The placeholder has only the
 // task's ID, options, state, generation, attempts, last worker, finish time, hash and RecordBytes.
 func (x *Summarizer) StandIn(id uint64, s packed.Summary, finishedAt int64, into *Buffer) *Task {
-	optionsNumber, statusNumber := internedNumbers(&s)
+	optionsNumber, statusNumber := decodeInternedRefs(&s)
 	options := x.options.Value(optionsNumber)
 	status := x.statuses.Value(statusNumber)
 	size := int(binary.LittleEndian.Uint16(s[8:]))

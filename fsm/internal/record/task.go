@@ -37,7 +37,7 @@ type Task struct {
 
 	Ended []EndedAttempt // oldest first, at most KeepEnded
 
-	submittedHash base.Hash // caches hashSubmitted, so that removing a task need not read its payload
+	submittedHash base.Hash // caches hashStableFields, so that removing a task need not read its payload
 }
 
 // Absent is the placeholder for the old version of a new task, and for the new version of a removed
@@ -135,7 +135,7 @@ func (t *Task) WithoutPayload() *Task {
 	if len(c.Result) > 0 {
 		c.EditResultFields().Result = nil
 	}
-	if x := c.Extras; !x.IsPlain() && !x.isOrdinary() {
+	if x := c.Extras; !x.IsPlain() && !x.fitsFixedLayout() {
 		x = c.EditExtras()
 		x.Steps = nil
 		x.Superseded = nil

@@ -16,7 +16,7 @@ type Index struct {
 	termBuffer []byte          // scratch space for encoding one term
 	workers    idSets          // keyed by the worker that holds a task, or held it last
 	waits      idSets          // keyed by the step that a suspended task waits for
-	empty      index.IDSet     // always empty
+	emptySet   index.IDSet     // always empty
 }
 
 // NewIndex returns an empty index.
@@ -110,8 +110,8 @@ func (x *Index) removeQueueAndKind(queue *index.IDSet, id uint64, kind string) {
 	x.kinds.remove(kind, id)
 }
 
-// maxIndexedCalls is how many open calls of a suspended task are indexed for searches.
-const maxIndexedCalls = 16
+// maxIndexedChildWaits is how many open calls of a suspended task are indexed for searches.
+const maxIndexedChildWaits = 16
 
 // awaitedNames returns the sorted names of the waits by which a search finds a suspended task.
 func awaitedNames(s *record.Steps) (names []string) {
@@ -119,7 +119,7 @@ func awaitedNames(s *record.Steps) (names []string) {
 		return nil
 	}
 	for w := range s.Open() {
-		if len(names) == len(s.Waits)+maxIndexedCalls {
+		if len(names) == len(s.Waits)+maxIndexedChildWaits {
 			break
 		}
 		names = append(names, w.Name)

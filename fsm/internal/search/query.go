@@ -61,7 +61,7 @@ func (x *Index) Query(f *fsmpb.TaskFilter, lastID uint64, getTerms index.TermsFu
 
 // Require restricts the query to the IDs in a set. If set is nil, nothing matches.
 func (q *Query) Require(set *index.IDSet) {
-	q.required = append(q.required, cmp.Or(set, &q.index.empty))
+	q.required = append(q.required, cmp.Or(set, &q.index.emptySet))
 }
 
 // From excludes the IDs below first.

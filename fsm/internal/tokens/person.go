@@ -7,10 +7,10 @@ import (
 	"github.com/taskraft/taskraft/fsm/rights"
 )
 
-// numPermanentAddresses is how many of a person's earliest email addresses are retained
+// numOriginalEmailsKept is how many of a person's earliest email addresses are retained
 // permanently. Users can often edit their address at the provider, and must not be able to make the
 // token lose the original address.
-const numPermanentAddresses = 4
+const numOriginalEmailsKept = 4
 
 // Person is the part of a token that single sign-on maintains. It is immutable.
 type Person struct {
@@ -28,7 +28,7 @@ func (p *Person) hasClaim(claim string) bool {
 // AddressesAfter returns the addresses to store after a login: the person's earliest addresses,
 // followed by the other addresses in login.
 func (p *Person) AddressesAfter(login []string) []string {
-	all := slices.Clone(p.Addresses[:min(len(p.Addresses), numPermanentAddresses)])
+	all := slices.Clone(p.Addresses[:min(len(p.Addresses), numOriginalEmailsKept)])
 	for _, address := range login {
 		if !slices.Contains(all, address) {
 			all = append(all, address)

@@ -58,10 +58,10 @@ func (e *authError) Is(target error) bool { return target == e.sentinel }
 // created.
 const tokenPropagationDelay = 300 * time.Millisecond
 
-// mayLackNewToken reports whether m may have returned err only because it is a follower that has
+// mayBeUnreplicatedToken reports whether m may have returned err only because it is a follower that has
 // not applied the creation of the token yet. It is true for at most tokenPropagationDelay after the
 // first such rejection.
-func (r *retryState) mayLackNewToken(m *master, err error) bool {
+func (r *retryState) mayBeUnreplicatedToken(m *master, err error) bool {
 	if status.Code(err) != codes.Unauthenticated || Reason(err) == reason.TLSOnly || r.tracker.cfg.Credentials == nil || r.tracker.isLeader(m) {
 		return false
 	}

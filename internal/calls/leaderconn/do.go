@@ -118,7 +118,7 @@ func (r *retryState) tryOnce(to target, call Call) (done bool, err error) {
 	noLeader := r.noLeader
 	r.errorClass = classify(err)
 	r.retryable = r.retryable || r.shouldRetryJWT(jwt, start, err)
-	if !r.retryable && (r.dropOutdatedConns(start, err) || r.mayLackNewToken(to.master, err) || r.tracker.detectNonMaster(r.ctx, to.master, err)) {
+	if !r.retryable && (r.dropOutdatedConns(start, err) || r.mayBeUnreplicatedToken(to.master, err) || r.tracker.detectNonMaster(r.ctx, to.master, err)) {
 		r.errorClass = errorClass{retryable: true, noLeader: true}
 	}
 	r.outcomeUnknown = r.outcomeUnknown || r.maybeApplied

@@ -16,11 +16,11 @@ var errNewLeader = errors.New("another master is now the leader")
 // knownLeader is the latest leader that the Tracker knows of. Within one cluster, its term never
 // decreases.
 type knownLeader struct {
-	cluster string
-	term    uint64
-	leader  string // gRPC address; empty if the leader of this term is unknown
-	name    string
-	http    string
+	cluster  string
+	term     uint64
+	leader   string // gRPC address; empty if the leader of this term is unknown
+	name     string
+	httpAddr string
 }
 
 // leadership is the period from one known leader to the next.
@@ -34,7 +34,7 @@ func (t *Tracker) Leader() *taskraftv1.LeaderInfo {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	known := t.known
-	return &taskraftv1.LeaderInfo{Name: known.name, Grpc: known.leader, Http: known.http, Term: known.term, ClusterId: known.cluster}
+	return &taskraftv1.LeaderInfo{Name: known.name, Grpc: known.leader, Http: known.httpAddr, Term: known.term, ClusterId: known.cluster}
 }
 
 // Learn updates the known leader and the set of masters from a LeaderInfo that arrived on a stream.
@@ -82,7 +82,7 @@ func (t *Tracker) learnLocked(info *taskraftv1.LeaderInfo, from string) {
 	known.term = info.GetTerm()
 	known.leader = leader
 	known.name = info.GetName()
-	known.http = info.GetHttp()
+	known.httpAddr = info.GetHttp()
 	t.followLeader()
 }
 
@@ -142,7 +142,7 @@ func (t *Tracker) markHung(m *master) {
 	// keep the term, in which other masters may name m again
 	t.known.leader = ""
 	t.known.name = ""
-	t.known.http = ""
+	t.known.httpAddr = ""
 	t.beginLeadership(nil)
 }
 

@@ -33,13 +33,13 @@ func (t *Tracker) handleWatchMessage(m *master, info *taskraftv1.LeaderInfo) {
 	m.finishFirstWatch()
 	wasUsable := t.isUsable(m)
 	m.cluster = info.GetClusterId()
-	if !t.isUsable(m) && t.known.cluster != "" && !t.isRestoredCluster(m) {
+	if !t.isUsable(m) && t.known.cluster != "" && !t.hasReplacedKnownCluster(m) {
 		m.up = false
 		m.downReason = "is not a member of this cluster"
 		return
 	}
 	m.up = true
-	m.wasMember = true
+	m.wasClusterMember = true
 	m.reachedDirectly = m.reachedDirectly || m.relayAddr() == ""
 	t.learnLocked(info, m.addr)
 	if !wasUsable && t.current.master == m {
@@ -47,12 +47,12 @@ func (t *Tracker) handleWatchMessage(m *master, info *taskraftv1.LeaderInfo) {
 	}
 }
 
-// isRestoredCluster reports whether the different cluster at m has replaced the known one, as after
+// hasReplacedKnownCluster reports whether the different cluster at m has replaced the known one, as after
 // a restore. It has if it holds the same cluster key and the address of a former member, and no
 // other master responds. The caller must hold mu.
-func (t *Tracker) isRestoredCluster(m *master) bool {
+func (t *Tracker) hasReplacedKnownCluster(m *master) bool {
 	otherUp := slices.ContainsFunc(t.rotation, func(other *master) bool { return other != m && other.up && t.isUsable(other) })
-	return t.cfg.Credentials != nil && m.wasMember && m.cluster != "" && !otherUp
+	return t.cfg.Credentials != nil && m.wasClusterMember && m.cluster != "" && !otherUp
 }
 
 // handleWatchError clears m's cluster id when its watch stream fails, because a different process
@@ -68,7 +68,7 @@ func (t *Tracker) handleWatchError(m *master, conn *grpc.ClientConn, err error) 
 			m.reroute(defaultRelay)
 		}
 	}
-	if m.wasMember && status.Code(err) == codes.Unauthenticated {
+	if m.wasClusterMember && status.Code(err) == codes.Unauthenticated {
 		m.cluster = t.known.cluster
 	}
 }
@@ -82,7 +82,7 @@ func (t *Tracker) awaitLeaderConfirmation(ctx context.Context) {
 	t.mu.Unlock()
 	if pending {
 		select {
-		case <-m.firstWatch.Done():
+		case <-m.firstWatchCtx.Done():
 		case <-ctx.Done():
 		}
 	}
@@ -100,11 +100,11 @@ func (t *Tracker) awaitAddress(addr string) {
 		}
 		t.mu.Unlock()
 		if pending {
-			<-m.firstWatch.Done()
+			<-m.firstWatchCtx.Done()
 		}
 	}
 	for _, relay := range t.possibleRelays(addr) {
-		<-relay.firstWatch.Done()
+		<-relay.firstWatchCtx.Done()
 	}
 }
 

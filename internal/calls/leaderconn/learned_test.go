@@ -54,7 +54,7 @@ func TestARestoreAtLearnedAddressesIsFollowedWithTheKey(t *testing.T) {
 	eventually(t, "the learned member has reported its cluster", func() bool {
 		tracker.mu.Lock()
 		defer tracker.mu.Unlock()
-		return tracker.masters[c.Masters[1].Addr].wasMember
+		return tracker.masters[c.Masters[1].Addr].wasClusterMember
 	})
 	for _, m := range c.Masters {
 		m.Kill()

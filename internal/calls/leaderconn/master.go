@@ -75,13 +75,13 @@ type master struct {
 
 	// cluster is the cluster id that the open watch stream has reported. See Tracker.isUsable. It
 	// is guarded by Tracker.mu.
-	cluster   string
-	wasMember bool          // it has reported the known cluster at some time; guarded by Tracker.mu
-	rewatch   chan struct{} // interrupts the backoff before the next watch stream
+	cluster          string
+	wasClusterMember bool          // it has reported the known cluster at some time; guarded by Tracker.mu
+	rewatch          chan struct{} // interrupts the backoff before the next watch stream
 
-	// firstWatch is done once the watch stream has delivered its first message or error, or after
+	// firstWatchCtx is done once the watch stream has delivered its first message or error, or after
 	// firstWatchTimeout.
-	firstWatch       context.Context
+	firstWatchCtx    context.Context
 	finishFirstWatch context.CancelFunc
 
 	pendingCalls atomic.Int64 // calls that have no response yet
@@ -121,7 +121,7 @@ func newMaster(tracker *Tracker, addr string) (*master, error) {
 	}
 	m.conn.Store(conn)
 	m.ctx, m.stop = context.WithCancel(tracker.ctx)
-	m.firstWatch, m.finishFirstWatch = context.WithTimeout(m.ctx, firstWatchTimeout)
+	m.firstWatchCtx, m.finishFirstWatch = context.WithTimeout(m.ctx, firstWatchTimeout)
 	m.calls = newCancelScope(m.ctx)
 	m.leaderCalls = newCancelScope(m.calls.ctx)
 	return m, nil
@@ -307,14 +307,14 @@ func (m *master) NewStream(ctx context.Context, desc *grpc.StreamDesc, method st
 // trackedStream stops counting as a pending call when its first RecvMsg returns.
 type trackedStream struct {
 	grpc.ClientStream
-	m        *master
-	received bool // used only by the receiving goroutine
+	m             *master
+	firstRecvDone bool // used only by the receiving goroutine
 }
 
 func (s *trackedStream) RecvMsg(msg any) error {
 	err := s.ClientStream.RecvMsg(msg)
-	if !s.received {
-		s.received = true
+	if !s.firstRecvDone {
+		s.firstRecvDone = true
 		s.m.pendingCalls.Add(-1)
 		s.m.recordActivity()
 	}

@@ -81,7 +81,7 @@ func (t *Tracker) tunnelIfNeeded(m *master) {
 	if m == nil || t.isUsable(m) || m.reachedDirectly || m.relayAddr() != "" {
 		return
 	}
-	connecting := m.downReason == "" && (m.firstWatch.Err() == nil || m.acceptedAt.Load() != 0 || len(t.cfg.Dial) > 0)
+	connecting := m.downReason == "" && (m.firstWatchCtx.Err() == nil || m.acceptedAt.Load() != 0 || len(t.cfg.Dial) > 0)
 	i := slices.IndexFunc(t.rotation, func(other *master) bool { return other.up && t.isConfigured(other) })
 	if !connecting && i >= 0 {
 		t.log.Debug("opening a tunnel", "addr", m.addr, "through", t.rotation[i].addr)

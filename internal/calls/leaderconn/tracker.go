@@ -58,7 +58,7 @@ type Tracker struct {
 
 	mu            sync.Mutex
 	masters       map[string]*master
-	unwatched     map[string]*master // other addresses that were passed to Conn; never used by Do
+	adHocMasters  map[string]*master // other addresses that were passed to Conn; never used by Do
 	rotation      []*master          // round-robin order; copy-on-write
 	rotationIndex int
 	known         knownLeader
@@ -90,7 +90,7 @@ func New(cfg Config) (*Tracker, error) {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
-	tracker := &Tracker{cfg: cfg, log: cfg.Logger, startTime: time.Now(), masters: map[string]*master{}, unwatched: map[string]*master{}, rotationIndex: rand.IntN(maxMasters)}
+	tracker := &Tracker{cfg: cfg, log: cfg.Logger, startTime: time.Now(), masters: map[string]*master{}, adHocMasters: map[string]*master{}, rotationIndex: rand.IntN(maxMasters)}
 	tracker.outerTLS = outer
 	tracker.ctx, tracker.stop = context.WithCancel(context.Background())
 	tracker.current = &leadership{superseded: make(chan struct{})}
@@ -114,7 +114,7 @@ func (t *Tracker) Close() {
 	for _, m := range t.masters {
 		m.close()
 	}
-	for _, m := range t.unwatched {
+	for _, m := range t.adHocMasters {
 		m.close()
 	}
 	t.mu.Unlock()
@@ -146,20 +146,20 @@ func (t *Tracker) Conn(addr string) (grpc.ClientConnInterface, error) {
 		t.tunnelIfNeeded(m)
 		return m, nil
 	}
-	if m := t.unwatched[addr]; m != nil {
+	if m := t.adHocMasters[addr]; m != nil {
 		return m, nil
 	}
 	if t.ctx.Err() != nil {
 		return nil, errClosed
 	}
-	if len(t.unwatched) >= maxMasters {
-		return nil, fmt.Errorf("too many master addresses: %d", len(t.unwatched))
+	if len(t.adHocMasters) >= maxMasters {
+		return nil, fmt.Errorf("too many master addresses: %d", len(t.adHocMasters))
 	}
 	m, err := newMaster(t, addr)
 	if err != nil {
 		return nil, err
 	}
-	t.unwatched[addr] = m
+	t.adHocMasters[addr] = m
 	return m, nil
 }
 

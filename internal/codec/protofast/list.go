@@ -4,8 +4,8 @@ import "slices"
 
 // List is preallocated memory for the messages of a repeated field.
 type List[T any] struct {
-	Items  []*T // the decoded items; the spare capacity points to the unused ones
-	reused bool
+	Items         []*T // the decoded items; the spare capacity points to the unused ones
+	hasStaleItems bool
 }
 
 // NewList returns a list that decodes into items, which must be zeroed.
@@ -25,7 +25,7 @@ func NewListWithPointers[T any](items []T, pointers []*T) List[T] {
 func Reuse[T any](old []*T, n int) List[T] {
 	old = old[:cap(old)]
 	if n <= len(old) && !slices.Contains(old[:n], nil) {
-		return List[T]{Items: old[:0], reused: true}
+		return List[T]{Items: old[:0], hasStaleItems: true}
 	}
 	return NewList(make([]T, n))
 }
@@ -38,7 +38,7 @@ func (l *List[T]) Next() (item, previous *T) {
 	i := len(l.Items)
 	l.Items = l.Items[:i+1]
 	item = l.Items[i]
-	if l.reused {
+	if l.hasStaleItems {
 		*item = *new(T)
 	}
 	if i > 0 {

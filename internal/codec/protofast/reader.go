@@ -13,13 +13,13 @@ import (
 type Reader struct {
 	Num protowire.Number // number of the current field
 
-	buf       []byte
-	bodyStart int // offset of the current field's body
-	fieldEnd  int // offset just past the current field
-	typ       protowire.Type
-	value     uint64    // the current field's value, if it is numeric
-	seen      [2]uint64 // bit set of the field numbers read so far, all below 128
-	failed    bool
+	buf        []byte
+	bodyStart  int // offset of the current field's body
+	fieldEnd   int // offset just past the current field
+	typ        protowire.Type
+	value      uint64    // the current field's value, if it is numeric
+	seenFields [2]uint64 // bit set of the field numbers read so far, all below 128
+	failed     bool
 }
 
 // Read returns a Reader for the encoded message b.
@@ -33,7 +33,7 @@ func (r *Reader) Next() bool {
 	}
 	tag, offset := varint(b, offset)
 	num := tag >> 3
-	seen, bit := &r.seen[num/64%2], uint64(1)<<(num%64)
+	seen, bit := &r.seenFields[num/64%2], uint64(1)<<(num%64)
 	if num == 0 || num >= 128 || *seen&bit != 0 {
 		r.failed = true
 		return false
@@ -83,7 +83,7 @@ func (r *Reader) Fail() { r.failed = true }
 // Again allows the current field to occur again, as a repeated field does. If ok is false, the
 // reader fails.
 func (r *Reader) Again(ok bool) {
-	r.seen[r.Num/64] &^= 1 << (r.Num % 64)
+	r.seenFields[r.Num/64] &^= 1 << (r.Num % 64)
 	r.failed = r.failed || !ok
 }
 

@@ -8,18 +8,18 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// whyResumed is the Why of the part that continues an attempt after its worker has reconnected.
-const whyResumed = "its worker reconnected and resumed it"
+// resumedExplanation is the Why of the part that continues an attempt after its worker has reconnected.
+const resumedExplanation = "its worker reconnected and resumed it"
 
 // startAttempt begins the part for an attempt. If its worker connected just before, after a long
 // wait, it records that as the explanation of the wait.
-func (b *lifeBuilder) startAttempt(e *taskraftv1.Event) {
+func (b *timelineBuilder) startAttempt(e *taskraftv1.Event) {
 	at := e.GetTime().AsTime()
-	if connectedAt, ok := b.connectedAt[e.GetWorkerId()]; ok && at.Sub(connectedAt) < time.Second && at.Sub(b.parts[b.openIndex].From) > time.Second && b.parts[b.openIndex].Why == "" {
-		b.parts[b.openIndex].Why = "until this worker connected:"
-		b.parts[b.openIndex].Worker = e.GetWorkerId()
+	if connectedAt, ok := b.connectedAt[e.GetWorkerId()]; ok && at.Sub(connectedAt) < time.Second && at.Sub(b.parts[b.currentPeriodIndex].From) > time.Second && b.parts[b.currentPeriodIndex].Why == "" {
+		b.parts[b.currentPeriodIndex].Why = "until this worker connected:"
+		b.parts[b.currentPeriodIndex].Worker = e.GetWorkerId()
 	}
-	if e.GetAttempt() > b.lastAttempt+1 && b.openIndex >= 0 {
+	if e.GetAttempt() > b.lastAttempt+1 && b.currentPeriodIndex >= 0 {
 		b.markGap(b.lastAttempt+1, e.GetAttempt()-1)
 	}
 	p := Part{Kind: Run, From: at, What: "attempt", Worker: e.GetWorkerId(), Attempt: e.GetAttempt(), Fence: e.GetFence()}
@@ -28,15 +28,15 @@ func (b *lifeBuilder) startAttempt(e *taskraftv1.Event) {
 		b.lastAttempt = e.GetAttempt()
 	}
 	if e.GetType() == "resumed" {
-		p.Why = whyResumed
+		p.Why = resumedExplanation
 	}
-	b.openPart(p)
+	b.beginPeriod(p)
 }
 
 // markGap turns the open wait into a Gap that stands for the attempts numbered first through last,
 // of which nothing is recorded.
-func (b *lifeBuilder) markGap(first, last uint32) {
-	p := &b.parts[b.openIndex]
+func (b *timelineBuilder) markGap(first, last uint32) {
+	p := &b.parts[b.currentPeriodIndex]
 	p.Kind = Gap
 	p.What = fmt.Sprintf("attempts %d to %d", first, last)
 	p.Why = "no longer recorded"
@@ -48,19 +48,19 @@ func (b *lifeBuilder) markGap(first, last uint32) {
 
 // finishAttempt closes the open attempt. It prefers the error in the task's record, because events
 // truncate errors.
-func (b *lifeBuilder) finishAttempt(e *taskraftv1.Event) {
-	if b.openIndex < 0 || b.parts[b.openIndex].Kind != Run {
+func (b *timelineBuilder) finishAttempt(e *taskraftv1.Event) {
+	if b.currentPeriodIndex < 0 || b.parts[b.currentPeriodIndex].Kind != Run {
 		return
 	}
 	at := e.GetTime().AsTime()
-	for i := len(b.parts) - 1; i > b.openIndex; i-- {
+	for i := len(b.parts) - 1; i > b.currentPeriodIndex; i-- {
 		if b.parts[i].Why == stopTexts["timed_out"] && at.Sub(b.parts[i].From) < time.Second {
 			// the attempt stopped promptly, so its outcome "timed out" suffices
 			b.parts = slices.Delete(b.parts, i, i+1)
 		}
 	}
-	p := &b.parts[b.openIndex]
-	b.closePart(at)
+	p := &b.parts[b.currentPeriodIndex]
+	b.endPeriod(at)
 	p.Cause, p.Text = e.GetCause(), e.GetError()
 	if p.Cause == "" {
 		p.Cause = e.GetType()

@@ -35,7 +35,7 @@ var relatedEventTypes = []string{"queue_paused", "queue_resumed", "queue_set", "
 // EventReader incrementally reads the events that concern one task. The zero value is ready to use.
 // It is not safe for concurrent use.
 type EventReader struct {
-	knownFrom                 time.Time
+	oldestRetainedTime        time.Time
 	taskEvents, relatedEvents eventStream
 	leaderChanges             []*taskraftv1.Event
 	term                      uint64 // the term up to which leader changes have been searched
@@ -52,10 +52,10 @@ type eventStream struct {
 
 // Facts returns the events that have been read, as input for [Build].
 func (r *EventReader) Facts() Facts {
-	f := Facts{KnownFrom: r.knownFrom, Leaders: slices.Clone(r.leaderChanges)}
+	f := Facts{KnownFrom: r.oldestRetainedTime, Leaders: slices.Clone(r.leaderChanges)}
 	f.Events = slices.Concat(r.taskEvents.events, r.relatedEvents.events)
 	slices.SortStableFunc(f.Events, func(a, b *taskraftv1.Event) int {
-		return cmp.Or(cmp.Compare(a.GetIndex(), b.GetIndex()), cmp.Compare(offsetInEntry(a), offsetInEntry(b)))
+		return cmp.Or(cmp.Compare(a.GetIndex(), b.GetIndex()), cmp.Compare(positionInLogEntry(a), positionInLogEntry(b)))
 	})
 	return f
 }
@@ -92,7 +92,7 @@ func (r *EventReader) read(ctx context.Context, list Lister, t *taskraftv1.Task)
 		}
 		r.taskEvents.cursor, r.relatedEvents.cursor = from, from
 	}
-	if end := t.GetFinishTime(); end != nil && end.AsTime().Before(r.knownFrom) { // none of the task's events are retained
+	if end := t.GetFinishTime(); end != nil && end.AsTime().Before(r.oldestRetainedTime) { // none of the task's events are retained
 		r.taskEvents.caughtUp, r.relatedEvents.caughtUp = true, true
 		return nil
 	}
@@ -164,8 +164,8 @@ func cursorIndex(cursor string) uint64 {
 	return n
 }
 
-// offsetInEntry returns the position of an event among the events of its log entry.
-func offsetInEntry(e *taskraftv1.Event) uint64 {
+// positionInLogEntry returns the position of an event among the events of its log entry.
+func positionInLogEntry(e *taskraftv1.Event) uint64 {
 	_, sub, _ := strings.Cut(e.GetCursor(), ".")
 	n, _ := strconv.ParseUint(sub, 10, 32) // a master's cursor is well formed
 	return n
@@ -180,7 +180,7 @@ func (r *EventReader) findStartCursor(ctx context.Context, list Lister, submitte
 	}
 	first := resp.GetEvents()[0]
 	if first.GetTime().AsTime().After(submitted) {
-		r.knownFrom = first.GetTime().AsTime()
+		r.oldestRetainedTime = first.GetTime().AsTime()
 		r.term = first.GetTerm()
 		return strconv.FormatUint(first.GetIndex(), 10), nil
 	}

@@ -36,7 +36,7 @@ func (l *Life) mergeShortWaits() []Part {
 	short := l.To.Sub(l.From) / 50
 	for i := range l.Parts {
 		p := &l.Parts[i]
-		if n := len(out) - 1; n >= 0 && isPlainWorkerWait(p) && out[n].Kind == Wait && out[n].Task == 0 && p.Took() < max(short, out[n].Took()/4) {
+		if n := len(out) - 1; n >= 0 && isUnexplainedWorkerWait(p) && out[n].Kind == Wait && out[n].Task == 0 && p.Took() < max(short, out[n].Took()/4) {
 			out[n].To = p.To
 			continue
 		}
@@ -45,8 +45,8 @@ func (l *Life) mergeShortWaits() []Part {
 	return out
 }
 
-// isPlainWorkerWait reports whether p is a finished wait for a worker that has no explanation.
-func isPlainWorkerWait(p *Part) bool {
+// isUnexplainedWorkerWait reports whether p is a finished wait for a worker that has no explanation.
+func isUnexplainedWorkerWait(p *Part) bool {
 	return p.Kind == Wait && !p.Open && p.Why == "" && p.What == "waited "+workerWait.What
 }
 
@@ -74,11 +74,11 @@ func foldMoments(parts []Part) []Part {
 	return out
 }
 
-// attemptSpan is the range of parts from one attempt up to the next.
-type attemptSpan struct{ from, to int }
+// attemptRange is the range of parts from one attempt up to the next.
+type attemptRange struct{ from, to int }
 
-func splitByAttempt(parts []Part) []attemptSpan {
-	var out []attemptSpan
+func splitByAttempt(parts []Part) []attemptRange {
+	var out []attemptRange
 	for i := range parts {
 		if parts[i].Kind != Run {
 			continue
@@ -86,7 +86,7 @@ func splitByAttempt(parts []Part) []attemptSpan {
 		if len(out) > 0 {
 			out[len(out)-1].to = i
 		}
-		out = append(out, attemptSpan{i, len(parts)})
+		out = append(out, attemptRange{i, len(parts)})
 	}
 	return out
 }
@@ -97,7 +97,7 @@ func similarityKey(parts []Part) string {
 	var b strings.Builder
 	for i := range parts {
 		p := &parts[i]
-		if isPlainWorkerWait(p) {
+		if isUnexplainedWorkerWait(p) {
 			continue
 		}
 		fmt.Fprint(&b, p.Kind, p.Open, p.Cause, "\x00", p.What, "\x00", p.Why, "\x00", p.Text, "\x00")
@@ -139,8 +139,8 @@ func foldSimilarAttempts(parts []Part) []Part {
 // they are similar.
 func foldMiddle(parts []Part, limit int) []Part {
 	spans := splitByAttempt(parts)
-	first := slices.IndexFunc(spans, func(r attemptSpan) bool { return r.to > limit/3 })
-	last := slices.IndexFunc(spans, func(r attemptSpan) bool { return len(parts)-r.from <= limit/2 })
+	first := slices.IndexFunc(spans, func(r attemptRange) bool { return r.to > limit/3 })
+	last := slices.IndexFunc(spans, func(r attemptRange) bool { return len(parts)-r.from <= limit/2 })
 	if first < 0 || last < 0 || last-first < 2 {
 		return parts
 	}

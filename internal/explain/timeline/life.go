@@ -87,21 +87,21 @@ type Facts struct {
 // Build returns the timeline of a task up to now. The record t must not be older than the events in
 // f.
 func Build(t *taskraftv1.Task, f Facts, now time.Time) *Life {
-	b := lifeBuilder{task: t, facts: f, now: now, openIndex: -1}
+	b := timelineBuilder{task: t, facts: f, now: now, currentPeriodIndex: -1}
 	if t.GetFinishTime() != nil {
 		b.now = t.GetFinishTime().AsTime()
 	}
-	for _, e := range completeEvents(t, f) {
+	for _, e := range fillInMissingEvents(t, f) {
 		b.addEvent(e)
 	}
 	l := &Life{From: t.GetSubmitTime().AsTime(), To: b.now, Live: t.GetFinishTime() == nil, KnownFrom: f.KnownFrom}
-	b.describeOpenPart()
+	b.describeCurrentPeriod()
 	l.Parts = b.parts
 	for i := range l.Parts {
 		switch p := &l.Parts[i]; p.Kind {
 		case Run:
 			l.Ran += p.Took()
-			if p.Why != whyResumed {
+			if p.Why != resumedExplanation {
 				l.Attempts++
 			}
 		case Wait, Gap:

@@ -10,48 +10,48 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// lifeBuilder converts a task's events into parts, one event at a time.
-type lifeBuilder struct {
+// timelineBuilder converts a task's events into parts, one event at a time.
+type timelineBuilder struct {
 	task  *taskraftv1.Task
 	facts Facts
 	now   time.Time
 
-	parts       []Part
-	openIndex   int                  // index of the wait or attempt in progress, or -1
-	lastAttempt uint32               // number of the latest attempt in this generation
-	connectedAt map[string]time.Time // workers that have connected during the open wait
-	queuePaused bool                 // the queue was paused during the open wait
+	parts              []Part
+	currentPeriodIndex int                  // index of the wait or attempt in progress, or -1
+	lastAttempt        uint32               // number of the latest attempt in this generation
+	connectedAt        map[string]time.Time // workers that have connected during the open wait
+	queuePaused        bool                 // the queue was paused during the open wait
 }
 
-func (b *lifeBuilder) addEvent(e *taskraftv1.Event) {
+func (b *timelineBuilder) addEvent(e *taskraftv1.Event) {
 	at := e.GetTime().AsTime()
 	switch e.GetType() {
 	case "created":
 		b.addSubmit(e)
-		b.beginWait(at, b.waitAfter(e))
+		b.beginWait(at, b.newWaitAfterEvent(e))
 	case "ready":
 		b.beginWait(at, workerWait)
 	case "replaced":
 		b.addMoment(Part{From: at, What: "replaced by a later submit", By: requester(e)})
-		b.beginWait(at, b.waitAfter(e))
+		b.beginWait(at, b.newWaitAfterEvent(e))
 	case "updated":
 		b.addMoment(Part{From: at, What: "updated", Text: e.GetDetail(), By: requester(e)})
-		if b.openIndex < 0 || b.parts[b.openIndex].Kind != Wait || strings.Contains(e.GetDetail(), "run_at=") {
-			b.beginWait(at, b.waitAfter(e))
+		if b.currentPeriodIndex < 0 || b.parts[b.currentPeriodIndex].Kind != Wait || strings.Contains(e.GetDetail(), "run_at=") {
+			b.beginWait(at, b.newWaitAfterEvent(e))
 		}
 	case "retried":
 		b.lastAttempt = 0
-		b.addMoment(Part{From: at, What: whatRetried, By: requester(e), Why: onlyIf(e.GetDetail() == detailUnknown, "at this time or earlier")})
-		b.beginWait(at, b.waitAfter(e))
+		b.addMoment(Part{From: at, What: manualRetryTitle, By: requester(e), Why: onlyIf(e.GetDetail() == detailUnknown, "at this time or earlier")})
+		b.beginWait(at, b.newWaitAfterEvent(e))
 	case "assigned", "resumed":
 		b.startAttempt(e)
 	case "stopping":
 		b.addMoment(Part{From: at, What: "told to stop", Why: stopTexts[e.GetCause()], Text: b.userReason(e.GetReason()), By: requester(e), Bad: true})
 	case "failed", "snoozed", "released", "timed_out", "requeued", "parked":
 		b.finishAttempt(e)
-		b.beginWait(at, b.waitAfter(e))
+		b.beginWait(at, b.newWaitAfterEvent(e))
 	case "completed", "dead", "cancelled", "expired":
-		workerLost := e.GetType() == "completed" && (b.openIndex < 0 || b.parts[b.openIndex].Kind != Run)
+		workerLost := e.GetType() == "completed" && (b.currentPeriodIndex < 0 || b.parts[b.currentPeriodIndex].Kind != Run)
 		b.finishAttempt(e)
 		b.addFinish(e, workerLost)
 	case "refused":
@@ -65,7 +65,7 @@ func (b *lifeBuilder) addEvent(e *taskraftv1.Event) {
 		}
 		b.addMoment(p)
 	case eventSignalled:
-		b.addMoment(Part{From: at, What: whatSignalSent, Cause: eventSignalled, Name: e.GetDetail(), By: requester(e)})
+		b.addMoment(Part{From: at, What: signalSentTitle, Cause: eventSignalled, Name: e.GetDetail(), By: requester(e)})
 	default:
 		b.addRelatedEvent(e)
 	}
@@ -73,9 +73,9 @@ func (b *lifeBuilder) addEvent(e *taskraftv1.Event) {
 
 // addRelatedEvent handles an event that is not the task's own: a leader change, or an event of a
 // queue or worker that may explain the open wait.
-func (b *lifeBuilder) addRelatedEvent(e *taskraftv1.Event) {
+func (b *timelineBuilder) addRelatedEvent(e *taskraftv1.Event) {
 	at := e.GetTime().AsTime()
-	waiting := b.openIndex >= 0 && b.parts[b.openIndex].Kind == Wait
+	waiting := b.currentPeriodIndex >= 0 && b.parts[b.currentPeriodIndex].Kind == Wait
 	switch {
 	case e.GetType() == LeaderChanged && len(b.parts) > 0:
 		b.addMoment(Part{From: at, What: fmt.Sprintf("new leader in term %d:", e.GetTerm()), Name: cmp.Or(e.GetMember(), "not known")})
@@ -98,30 +98,30 @@ func (b *lifeBuilder) addRelatedEvent(e *taskraftv1.Event) {
 }
 
 // addMoment appends a part without a duration.
-func (b *lifeBuilder) addMoment(p Part) {
+func (b *timelineBuilder) addMoment(p Part) {
 	p.To = p.From
-	if last := len(b.parts) - 1; b.openIndex == last && last >= 0 && p.What == whatSignalSent && b.parts[last].From.Equal(p.From) {
+	if last := len(b.parts) - 1; b.currentPeriodIndex == last && last >= 0 && p.What == signalSentTitle && b.parts[last].From.Equal(p.From) {
 		b.parts = slices.Insert(b.parts, last, p) // the signal ended the previous wait, so it precedes the open part
-		b.openIndex++
+		b.currentPeriodIndex++
 		return
 	}
 	b.parts = append(b.parts, p)
 }
 
-// openPart closes the open part, and appends p as the new open part.
-func (b *lifeBuilder) openPart(p Part) {
-	b.closePart(p.From)
+// beginPeriod closes the open part, and appends p as the new open part.
+func (b *timelineBuilder) beginPeriod(p Part) {
+	b.endPeriod(p.From)
 	p.Open = true
-	b.openIndex = len(b.parts)
+	b.currentPeriodIndex = len(b.parts)
 	b.parts = append(b.parts, p)
 }
 
-// closePart closes the open part, if there is one. It drops a wait of zero duration.
-func (b *lifeBuilder) closePart(at time.Time) {
-	if b.openIndex < 0 {
+// endPeriod closes the open part, if there is one. It drops a wait of zero duration.
+func (b *timelineBuilder) endPeriod(at time.Time) {
+	if b.currentPeriodIndex < 0 {
 		return
 	}
-	p := &b.parts[b.openIndex]
+	p := &b.parts[b.currentPeriodIndex]
 	p.To, p.Open = at, false
 	if p.Kind == Wait {
 		p.What = "waited " + p.What
@@ -129,26 +129,26 @@ func (b *lifeBuilder) closePart(at time.Time) {
 			p.Why, p.Bad = "the queue was paused", true
 		}
 		if !p.To.After(p.From) {
-			b.parts = slices.Delete(b.parts, b.openIndex, b.openIndex+1)
+			b.parts = slices.Delete(b.parts, b.currentPeriodIndex, b.currentPeriodIndex+1)
 		}
 	}
-	b.openIndex, b.queuePaused = -1, false
+	b.currentPeriodIndex, b.queuePaused = -1, false
 	clear(b.connectedAt)
 }
 
 // beginWait opens the wait p, unless the open part is already a wait for the same thing.
-func (b *lifeBuilder) beginWait(at time.Time, p Part) {
-	if b.openIndex >= 0 && b.parts[b.openIndex].Kind == Wait && b.parts[b.openIndex].What == p.What && b.parts[b.openIndex].Name == p.Name {
+func (b *timelineBuilder) beginWait(at time.Time, p Part) {
+	if b.currentPeriodIndex >= 0 && b.parts[b.currentPeriodIndex].Kind == Wait && b.parts[b.currentPeriodIndex].What == p.What && b.parts[b.currentPeriodIndex].Name == p.Name {
 		return
 	}
 	p.Kind, p.From = Wait, at
-	b.openPart(p)
+	b.beginPeriod(p)
 }
 
 // The What of a signal, which the handler may never receive, and of a manual retry.
 const (
-	whatSignalSent = "signal sent:"
-	whatRetried    = "retried manually"
+	signalSentTitle  = "signal sent:"
+	manualRetryTitle = "retried manually"
 )
 
 // The types of the events about a workflow's history, which are also the Cause of their parts.
@@ -159,7 +159,7 @@ const (
 
 // addSubmit adds the moment at which the task was submitted, and names the client, schedule, task
 // or batch that submitted it.
-func (b *lifeBuilder) addSubmit(e *taskraftv1.Event) {
+func (b *timelineBuilder) addSubmit(e *taskraftv1.Event) {
 	t, p := b.task, Part{From: e.GetTime().AsTime(), What: "submitted", By: requester(e)}
 	switch {
 	case t.GetSchedule() != "":
@@ -179,9 +179,9 @@ func (b *lifeBuilder) addSubmit(e *taskraftv1.Event) {
 
 // addFinish adds the moment at which the task finished. workerLost means that the result came from
 // a worker whose session had expired.
-func (b *lifeBuilder) addFinish(e *taskraftv1.Event, workerLost bool) {
+func (b *timelineBuilder) addFinish(e *taskraftv1.Event, workerLost bool) {
 	at := e.GetTime().AsTime()
-	b.closePart(at)
+	b.endPeriod(at)
 	p := Part{From: at, What: finishTexts[e.GetType()], Cause: e.GetType(), Bad: e.GetType() != "completed"}
 	if p.Bad {
 		p.Why, p.Text = reasonTexts[e.GetReason()], b.userReason(e.GetReason())
@@ -203,7 +203,7 @@ func (b *lifeBuilder) addFinish(e *taskraftv1.Event, workerLost bool) {
 }
 
 // userReason returns reason if a user wrote it, and "" if it is one of the masters' own codes.
-func (b *lifeBuilder) userReason(reason string) string {
+func (b *timelineBuilder) userReason(reason string) string {
 	if _, builtin := reasonTexts[reason]; builtin {
 		return ""
 	}

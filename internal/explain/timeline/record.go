@@ -12,14 +12,14 @@ import (
 // determine.
 const detailUnknown = "unknown"
 
-// completeEvents returns the events in f, merged in order with events that are synthesized from the
+// fillInMissingEvents returns the events in f, merged in order with events that are synthesized from the
 // task's record to replace those that are no longer retained.
-func completeEvents(t *taskraftv1.Task, f Facts) []*taskraftv1.Event {
-	syn := eventSynthesizer{task: t, started: make(map[uint64]bool), ended: make(map[uint64]bool), steps: make(map[string]bool)}
+func fillInMissingEvents(t *taskraftv1.Task, f Facts) []*taskraftv1.Event {
+	syn := eventSynthesizer{task: t, hasStartEventByFence: make(map[uint64]bool), hasEndEventByFence: make(map[uint64]bool), steps: make(map[string]bool)}
 	for _, e := range f.Events {
 		syn.observe(e)
 	}
-	if !syn.created {
+	if !syn.hasSubmitEvent {
 		syn.addSubmit()
 	}
 	syn.addAttempts()
@@ -29,8 +29,8 @@ func completeEvents(t *taskraftv1.Task, f Facts) []*taskraftv1.Event {
 	syn.addWaits()
 	syn.addFinish()
 	syn.addLeaderChanges(f)
-	slices.SortStableFunc(syn.missing, func(a, b *taskraftv1.Event) int { return a.GetTime().AsTime().Compare(b.GetTime().AsTime()) })
-	return mergeByTime(f.Events, syn.missing)
+	slices.SortStableFunc(syn.synthesized, func(a, b *taskraftv1.Event) int { return a.GetTime().AsTime().Compare(b.GetTime().AsTime()) })
+	return mergeByTime(f.Events, syn.synthesized)
 }
 
 // addLeaderChanges adds the leader changes that happened during the task's life, after the term of
@@ -44,7 +44,7 @@ func (syn *eventSynthesizer) addLeaderChanges(f Facts) {
 	for _, e := range f.Leaders {
 		at := e.GetTime().AsTime()
 		if e.GetTerm() > term && at.After(syn.task.GetSubmitTime().AsTime()) && (end == nil || at.Before(end.AsTime())) {
-			syn.missing = append(syn.missing, e)
+			syn.synthesized = append(syn.synthesized, e)
 		}
 	}
 }
@@ -65,29 +65,29 @@ func mergeByTime(retained, missing []*taskraftv1.Event) []*taskraftv1.Event {
 // eventSynthesizer reconstructs, from a task's record, the events that are missing from the event
 // log.
 type eventSynthesizer struct {
-	task              *taskraftv1.Task
-	missing           []*taskraftv1.Event
-	created, finished bool
-	retried           bool // the retry that started the current generation has an event
-	started, ended    map[uint64]bool
-	steps             map[string]bool
+	task                                     *taskraftv1.Task
+	synthesized                              []*taskraftv1.Event
+	hasSubmitEvent, hasFinishEvent           bool
+	hasRetryEvent                            bool // the retry that started the current generation has an event
+	hasStartEventByFence, hasEndEventByFence map[uint64]bool
+	steps                                    map[string]bool
 }
 
 // observe records that an event is retained, so that it is not synthesized again.
 func (syn *eventSynthesizer) observe(e *taskraftv1.Event) {
 	switch e.GetType() {
 	case "created":
-		syn.created = true
+		syn.hasSubmitEvent = true
 	case "retried":
-		syn.retried = syn.retried || e.GetGeneration() == syn.task.GetGeneration()
+		syn.hasRetryEvent = syn.hasRetryEvent || e.GetGeneration() == syn.task.GetGeneration()
 	case "assigned", "resumed":
-		syn.started[e.GetFence()] = true
-		delete(syn.ended, e.GetFence())
+		syn.hasStartEventByFence[e.GetFence()] = true
+		delete(syn.hasEndEventByFence, e.GetFence())
 	case "completed", "dead", "cancelled", "expired":
-		syn.finished = syn.finished || e.GetGeneration() == syn.task.GetGeneration()
-		syn.ended[e.GetFence()] = true
+		syn.hasFinishEvent = syn.hasFinishEvent || e.GetGeneration() == syn.task.GetGeneration()
+		syn.hasEndEventByFence[e.GetFence()] = true
 	case "failed", "snoozed", "released", "timed_out", "requeued", "parked":
-		syn.ended[e.GetFence()] = true
+		syn.hasEndEventByFence[e.GetFence()] = true
 	case "step_recorded", "signalled":
 		syn.steps[e.GetType()+e.GetDetail()] = true
 	}
@@ -98,7 +98,7 @@ func (syn *eventSynthesizer) add(at *timestamppb.Timestamp, e *taskraftv1.Event)
 	if e.Generation == 0 {
 		e.Generation = syn.task.GetGeneration()
 	}
-	syn.missing = append(syn.missing, e)
+	syn.synthesized = append(syn.synthesized, e)
 }
 
 // addAttempts adds the missing start and end events of attempts. The record keeps the last 16
@@ -108,17 +108,17 @@ func (syn *eventSynthesizer) addAttempts() {
 	number := int(t.GetAttempts()) - len(attempts) // number of the attempt before the first recorded one
 	if a := t.GetAttempt(); a != nil {
 		number--
-		if !syn.started[a.GetFence()] {
+		if !syn.hasStartEventByFence[a.GetFence()] {
 			syn.add(a.GetStartTime(), &taskraftv1.Event{Type: "assigned", Fence: a.GetFence(), WorkerId: a.GetWorkerId(), Attempt: a.GetNumber()})
 		}
 	}
 	for i, e := range attempts {
 		number++
-		if !syn.started[e.GetFence()] && e.GetStartTime() != nil {
+		if !syn.hasStartEventByFence[e.GetFence()] && e.GetStartTime() != nil {
 			syn.add(e.GetStartTime(), &taskraftv1.Event{Type: "assigned", Fence: e.GetFence(), WorkerId: e.GetWorkerId(), Attempt: uint32(max(number, 0))})
 		}
 		last := number == 0 && t.GetGeneration() > 1 // the last attempt of the previous generation
-		if syn.ended[e.GetFence()] || (i == len(attempts)-1 && t.GetFinishTime() != nil && e.GetEndTime().AsTime().Equal(t.GetFinishTime().AsTime())) {
+		if syn.hasEndEventByFence[e.GetFence()] || (i == len(attempts)-1 && t.GetFinishTime() != nil && e.GetEndTime().AsTime().Equal(t.GetFinishTime().AsTime())) {
 			continue
 		}
 		x := attemptEndEvent(e, last)
@@ -126,7 +126,7 @@ func (syn *eventSynthesizer) addAttempts() {
 			x.Generation = t.GetGeneration() - 1
 		}
 		syn.add(e.GetEndTime(), x)
-		if last && !syn.retried {
+		if last && !syn.hasRetryEvent {
 			syn.addManualRetry(attempts[i+1:])
 		}
 	}
@@ -169,7 +169,7 @@ func attemptEndEvent(a *taskraftv1.EndedAttempt, last bool) *taskraftv1.Event {
 // addFinish adds the event with which the task finished, if it is missing.
 func (syn *eventSynthesizer) addFinish() {
 	t := syn.task
-	if t.GetFinishTime() == nil || syn.finished {
+	if t.GetFinishTime() == nil || syn.hasFinishEvent {
 		return
 	}
 	e := &taskraftv1.Event{Type: "cancelled", State: t.GetState(), Reason: t.GetReason(), Error: t.GetError()}

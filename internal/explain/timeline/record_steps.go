@@ -27,7 +27,7 @@ func (syn *eventSynthesizer) addSteps() {
 // addWaits fills in what each synthesized suspension was waiting for, and adds an event for the end
 // of the wait.
 func (syn *eventSynthesizer) addWaits() {
-	for _, e := range syn.missing {
+	for _, e := range syn.synthesized {
 		if e.GetType() != "parked" {
 			continue
 		}
@@ -36,7 +36,7 @@ func (syn *eventSynthesizer) addWaits() {
 			e.Detail = formatWaitDetail(w.GetKind(), w.GetName(), w.GetTask())
 			continue
 		}
-		s := syn.wakingStep(e.GetTime().AsTime(), next)
+		s := syn.findStepThatEndedWait(e.GetTime().AsTime(), next)
 		if s == nil {
 			continue
 		}
@@ -58,10 +58,10 @@ func (syn *eventSynthesizer) nextAttemptStart(fence uint64) time.Time {
 	return toTime(syn.task.GetAttempt().GetStartTime())
 }
 
-// wakingStep returns the last step that ended a wait between two attempts, or nil. until is zero if
+// findStepThatEndedWait returns the last step that ended a wait between two attempts, or nil. until is zero if
 // there is no second attempt. Older histories do not mark the steps that ended a wait, in which
 // case it returns the first step that arrived.
-func (syn *eventSynthesizer) wakingStep(from, until time.Time) (found *taskraftv1.Step) {
+func (syn *eventSynthesizer) findStepThatEndedWait(from, until time.Time) (found *taskraftv1.Step) {
 	for _, s := range syn.task.GetSteps() {
 		if s.GetFence() != 0 {
 			continue

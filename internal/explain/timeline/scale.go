@@ -9,8 +9,8 @@ import (
 // duration, but has a minimum, so that three short attempts stay visible after three days of
 // waiting.
 type Scale struct {
-	times     []time.Time // the start of each part with a duration, and the end of the last
-	positions []float64
+	boundaryTimes []time.Time // the start of each part with a duration, and the end of the last
+	positions     []float64
 }
 
 // NewScale returns a scale for parts. minShare is the minimum width of a part, as a fraction of the
@@ -23,11 +23,11 @@ func NewScale(parts []Part, minShare float64) *Scale {
 	}
 	totalSeconds := periods[len(periods)-1].To.Sub(periods[0].From).Seconds()
 	for i := range periods {
-		s.times = append(s.times, periods[i].From)
+		s.boundaryTimes = append(s.boundaryTimes, periods[i].From)
 		s.positions = append(s.positions, sum)
 		sum += max(periods[i].Took().Seconds()/max(totalSeconds, 1e-9), minShare)
 	}
-	s.times = append(s.times, periods[len(periods)-1].To)
+	s.boundaryTimes = append(s.boundaryTimes, periods[len(periods)-1].To)
 	s.positions = append(s.positions, sum)
 	for i := range s.positions {
 		s.positions[i] /= sum
@@ -37,13 +37,13 @@ func NewScale(parts []Part, minShare float64) *Scale {
 
 // At returns the position of a time.
 func (s *Scale) At(t time.Time) float64 {
-	i, _ := slices.BinarySearchFunc(s.times, t, time.Time.Compare)
+	i, _ := slices.BinarySearchFunc(s.boundaryTimes, t, time.Time.Compare)
 	switch {
-	case len(s.times) == 0 || i == 0:
+	case len(s.boundaryTimes) == 0 || i == 0:
 		return 0
-	case i == len(s.times):
+	case i == len(s.boundaryTimes):
 		return 1
 	}
-	part := s.times[i].Sub(s.times[i-1]).Seconds()
-	return s.positions[i-1] + (s.positions[i]-s.positions[i-1])*t.Sub(s.times[i-1]).Seconds()/max(part, 1e-9)
+	part := s.boundaryTimes[i].Sub(s.boundaryTimes[i-1]).Seconds()
+	return s.positions[i-1] + (s.positions[i]-s.positions[i-1])*t.Sub(s.boundaryTimes[i-1]).Seconds()/max(part, 1e-9)
 }

@@ -15,11 +15,11 @@ import (
 // workerWait is the wait of a READY task.
 var workerWait = Part{What: "for a worker"}
 
-// whatNextAttempt is the What of a wait between attempts.
-const whatNextAttempt = "for the next attempt"
+// nextAttemptTitle is the What of a wait between attempts.
+const nextAttemptTitle = "for the next attempt"
 
-// waitAfter returns the wait that begins with an event.
-func (b *lifeBuilder) waitAfter(e *taskraftv1.Event) Part {
+// newWaitAfterEvent returns the wait that begins with an event.
+func (b *timelineBuilder) newWaitAfterEvent(e *taskraftv1.Event) Part {
 	parents := len(b.task.GetSpec().GetAfter())
 	switch {
 	case e.GetType() == "parked":
@@ -27,15 +27,15 @@ func (b *lifeBuilder) waitAfter(e *taskraftv1.Event) Part {
 		p.Suspended = true
 		return p
 	case e.GetDetail() == detailUnknown:
-		return Part{What: whatNextAttempt}
+		return Part{What: nextAttemptTitle}
 	case e.GetState() == taskraftv1.TaskState_READY:
 		return workerWait
 	case e.GetState() == taskraftv1.TaskState_RUNNING: // a broadcast has no attempts of its own
 		return Part{What: "for its target workers"}
 	case e.GetType() == "failed", e.GetType() == "timed_out":
-		return Part{What: whatNextAttempt, Why: "retry backoff"}
+		return Part{What: nextAttemptTitle, Why: "retry backoff"}
 	case e.GetType() == "snoozed":
-		return Part{What: whatNextAttempt, Why: "snoozed by its handler"}
+		return Part{What: nextAttemptTitle, Why: "snoozed by its handler"}
 	case parents == 1:
 		return Part{What: "for task", Task: b.task.GetSpec().GetAfter()[0]}
 	case parents > 1:
@@ -47,7 +47,7 @@ func (b *lifeBuilder) waitAfter(e *taskraftv1.Event) Part {
 	case e.GetType() == "created", e.GetType() == "replaced":
 		return Part{What: "for its start time", Why: "submitted with a delay"}
 	}
-	return Part{What: whatNextAttempt}
+	return Part{What: nextAttemptTitle}
 }
 
 // parseSuspension returns the wait of a suspended task, from the Event.detail that names what it
@@ -75,12 +75,12 @@ func parseSuspension(detail string) Part {
 	return Part{What: "as its handler asked"}
 }
 
-// describeOpenPart completes the open part with the current state of the task and its queue.
-func (b *lifeBuilder) describeOpenPart() {
-	if b.openIndex < 0 {
+// describeCurrentPeriod completes the open part with the current state of the task and its queue.
+func (b *timelineBuilder) describeCurrentPeriod() {
+	if b.currentPeriodIndex < 0 {
 		return
 	}
-	p, t := &b.parts[b.openIndex], b.task
+	p, t := &b.parts[b.currentPeriodIndex], b.task
 	p.To = b.now
 	if p.Kind == Run {
 		p.Until = toTime(t.GetAttempt().GetDeadline())
@@ -103,7 +103,7 @@ func (b *lifeBuilder) describeOpenPart() {
 			p.Why = fmt.Sprintf("%d of them have not finished", t.GetWaitsFor())
 		}
 	case taskraftv1.TaskState_READY:
-		b.explainReadyWait(p)
+		b.explainWhyNotStarted(p)
 	}
 	if e := t.GetExpireTime(); e != nil && t.GetAttempts() == 0 && p.Until.IsZero() {
 		p.Until = e.AsTime()
@@ -129,8 +129,8 @@ func DeferralReason(t *taskraftv1.Task) string {
 	return ""
 }
 
-// explainReadyWait sets the reason why a READY task has not started.
-func (b *lifeBuilder) explainReadyWait(p *Part) {
+// explainWhyNotStarted sets the reason why a READY task has not started.
+func (b *timelineBuilder) explainWhyNotStarted(p *Part) {
 	q, spec := b.facts.Queue, b.task.GetSpec()
 	p.Bad = true
 	switch perKey := q.GetSettings().GetMaxRunningPerKey(); {

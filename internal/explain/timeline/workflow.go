@@ -59,19 +59,19 @@ func BuildWorkflow(t *taskraftv1.Task, f Facts, now time.Time) *Workflow {
 		wb.addStep(i, s)
 	}
 	wb.addFailedAttempts(math.MaxUint64)
-	wb.addOpenEntries()
+	wb.addUnfinishedEntries()
 	wb.addTimeOutsideSteps()
 	wb.finishSteps()
 	wb.setSignalStates()
-	wb.addLifeParts()
+	wb.addNonStepEntries()
 	slices.SortStableFunc(wb.Entries, func(a, b Entry) int { return a.From.Compare(b.From) })
 	slices.SortFunc(wb.Values, func(a, b Entry) int { return strings.Compare(a.Name, b.Name) })
 	return &wb.Workflow
 }
 
-// addLifeParts adds the parts of the Life that the steps do not explain. Parts that can trigger a
+// addNonStepEntries adds the parts of the Life that the steps do not explain. Parts that can trigger a
 // step, such as the submit or a retry, are put first, because the step can have the same time.
-func (wb *workflowBuilder) addLifeParts() {
+func (wb *workflowBuilder) addNonStepEntries() {
 	var first, rest []Entry
 	for _, p := range wb.Life.Parts {
 		e, shown := wb.entryForPart(p)
@@ -100,16 +100,16 @@ func (wb *workflowBuilder) entryForPart(p Part) (e Entry, shown bool) {
 		}
 		return e, true
 	case Wait:
-		if latestAtOrBefore(wb.workedAt, p.To).After(p.From) { // the EventReader has dropped the events of attempts within this wait
+		if latestAtOrBefore(wb.attemptStepTimes, p.To).After(p.From) { // the EventReader has dropped the events of attempts within this wait
 			return e, false
 		}
-		if p.What == "waited "+whatNextAttempt && !p.Bad && wb.backoffFrom[p.From.UnixNano()] { // hidden, like the backoff of a step's retry policy
+		if p.What == "waited "+nextAttemptTitle && !p.Bad && wb.isFailedInStepEndTime[p.From.UnixNano()] { // hidden, like the backoff of a step's retry policy
 			return e, false
 		}
 		if p.Suspended {
 			return e, p.Bad || (p.Open && len(wb.task.GetWaits()) == 0)
 		}
-		return e, p.Open || p.Bad || p.Why != "" || (p.What != "waited "+whatNextAttempt && p.Took() >= minShownDuration)
+		return e, p.Open || p.Bad || p.Why != "" || (p.What != "waited "+nextAttemptTitle && p.Took() >= minShownDuration)
 	case Run:
 		return wb.attemptEntry(p)
 	}
@@ -120,7 +120,7 @@ func (wb *workflowBuilder) entryForPart(p Part) (e Entry, shown bool) {
 func (wb *workflowBuilder) attemptEntry(p Part) (e Entry, shown bool) {
 	e = Entry{Part: p, State: p.Outcome()}
 	e.What = "attempt"
-	if last := latestAtOrBefore(wb.recordedAt, p.To); last.After(p.From) {
+	if last := latestAtOrBefore(wb.stepTimes, p.To); last.After(p.From) {
 		e.From = last
 	}
 	switch {
@@ -128,12 +128,12 @@ func (wb *workflowBuilder) attemptEntry(p Part) (e Entry, shown bool) {
 		e.What, e.Why = "handler", ""
 		return e, len(wb.task.GetRunningSteps()) == 0
 	case p.Cause == "parked", p.Cause == "completed", p.Cause == "":
-		e.What = whatOutside
+		e.What = outsideStepsTitle
 		e.State = ""
 		e.Cause = "completed"
-		stepsKnown := len(wb.recordedAt) > 0 && !p.From.Before(wb.retriedAt)
+		stepsKnown := len(wb.stepTimes) > 0 && !p.From.Before(wb.retriedAt)
 		return e, stepsKnown && e.Took() >= minShownDuration
-	case wb.shownAsTry[p.Fence], p.Cause == "failed" && wb.onlyPropagatesError(p):
+	case wb.failedInStepByFence[p.Fence], p.Cause == "failed" && wb.onlyPropagatesError(p):
 		return e, false
 	case p.Cause == "failed", p.Cause == "timed_out":
 		wb.FailedAttempts++
@@ -168,13 +168,13 @@ func (wb *workflowBuilder) onlyPropagatesError(p Part) bool {
 // if the record no longer has that step or signal.
 func (wb *workflowBuilder) entryForDroppedStep(p Part) (e Entry, shown bool) {
 	e = Entry{Part: p}
-	if isMarker(taskraftv1.StepKind_STEP_RUN, p.Name) {
+	if isBookkeepingStep(taskraftv1.StepKind_STEP_RUN, p.Name) {
 		return e, false
 	}
 	if len(wb.task.GetSteps()) == 0 && wb.task.GetGeneration() <= 1 { // the record was removed, or has dropped all steps
 		return e, true
 	}
-	if p.Cause != eventStepRecorded || !p.From.Before(wb.retriedAt) || latestAtOrBefore(wb.recordedAt, p.From).Equal(p.From) {
+	if p.Cause != eventStepRecorded || !p.From.Before(wb.retriedAt) || latestAtOrBefore(wb.stepTimes, p.From).Equal(p.From) {
 		return e, false
 	}
 	if _, published := wb.valueIndex[p.Name]; published { // the events of published values look like those of steps

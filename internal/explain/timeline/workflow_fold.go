@@ -22,7 +22,7 @@ const (
 // entries, and the latest of those that are open or bad. Entries of the kind Fold summarize the
 // rest.
 func (w *Workflow) Folded(limit int) []Entry {
-	spans := w.spans()
+	spans := w.groupEntries()
 	keep := make([]bool, len(spans))
 	notableBudget := limit / 4
 	for i, s := range slices.Backward(spans) {
@@ -39,34 +39,34 @@ func (w *Workflow) Folded(limit int) []Entry {
 			i++
 			s.to = spans[i].to
 		}
-		out = append(out, w.fold(s))
+		out = append(out, w.summarizeRange(s))
 	}
 	return out
 }
 
 func isNotable(e Entry) bool { return e.Open || e.Bad }
 
-// entrySpan is a range of Workflow.Entries.
-type entrySpan struct{ from, to int }
+// entryRange is a range of Workflow.Entries.
+type entryRange struct{ from, to int }
 
-// spans returns one span for each entry, except that a long run of child tasks shares one span.
-func (w *Workflow) spans() (out []entrySpan) {
+// groupEntries returns one span for each entry, except that a long run of child tasks shares one span.
+func (w *Workflow) groupEntries() (out []entryRange) {
 	for from := 0; from < len(w.Entries); {
 		to := from
-		for to < len(w.Entries) && w.Entries[to].What == whatChild {
+		for to < len(w.Entries) && w.Entries[to].What == childTaskTitle {
 			to++
 		}
 		if to-from < minFoldedChildren {
 			to = from + 1
 		}
-		out = append(out, entrySpan{from, to})
+		out = append(out, entryRange{from, to})
 		from = to
 	}
 	return out
 }
 
-// fold returns one entry for a span.
-func (w *Workflow) fold(s entrySpan) Entry {
+// summarizeRange returns one entry for a span.
+func (w *Workflow) summarizeRange(s entryRange) Entry {
 	entries := w.Entries[s.from:s.to]
 	if len(entries) == 1 {
 		return entries[0].WithFewTries()
@@ -82,7 +82,7 @@ func (w *Workflow) fold(s entrySpan) Entry {
 		f.Open = f.Open || e.Open
 		f.Bad = f.Bad || e.Bad
 		kinds[e.What] = true
-		states[e.countedAs()]++
+		states[e.summaryState()]++
 		if e.Bad && len(failed) < maxChildExamples {
 			failed = append(failed, *e)
 		}
@@ -93,10 +93,10 @@ func (w *Workflow) fold(s entrySpan) Entry {
 	f.What = fmt.Sprintf("%d more entries", len(entries))
 	f.Name = entries[0].Name + " … " + entries[len(entries)-1].Name
 	switch {
-	case len(kinds) == 1 && kinds[whatChild]:
+	case len(kinds) == 1 && kinds[childTaskTitle]:
 		f.What = fmt.Sprintf("%d child tasks", len(entries))
 		f.Below = slices.Concat(failed, open)
-	case len(kinds) == 1 && kinds[whatStep]:
+	case len(kinds) == 1 && kinds[stepTitle]:
 		f.What = fmt.Sprintf("%d more steps", len(entries))
 	default:
 		f.Name = ""
@@ -114,8 +114,8 @@ func (w *Workflow) fold(s entrySpan) Entry {
 	return f
 }
 
-// countedAs returns the state under which a Fold counts the entry.
-func (e *Entry) countedAs() string {
+// summaryState returns the state under which a Fold counts the entry.
+func (e *Entry) summaryState() string {
 	switch {
 	case e.Open:
 		return "unfinished"
@@ -129,7 +129,7 @@ func (e *Entry) countedAs() string {
 // tries.
 func (e Entry) WithFewTries() Entry {
 	n := len(e.Below)
-	if e.What != whatStep || n <= maxTriesShown+1 {
+	if e.What != stepTitle || n <= maxTriesShown+1 {
 		return e
 	}
 	middle := e.Below[1 : n-maxTriesShown+2]

@@ -10,13 +10,13 @@ import (
 // Unread is the State of a signal that the handler is known not to have received.
 const Unread = "unread"
 
-// signalRequest identifies a signal that can be answered.
-type signalRequest struct{ name, id string }
+// signalReplyKey identifies a signal that can be answered.
+type signalReplyKey struct{ name, id string }
 
 // addSignal adds the entry for a signal, including the wait that it ended, or for the timeout of a
 // wait for a signal.
 func (wb *workflowBuilder) addSignal(e Entry) {
-	e.What, e.Redo = whatSignal, e.Step.GetIndex() == 0
+	e.What, e.Redo = signalTitle, e.Step.GetIndex() == 0
 	e.By = wb.senders[e.To.UnixNano()]
 	if sender := e.Step.GetSender(); sender != "" {
 		e.By = "client:" + sender + "/"
@@ -31,14 +31,14 @@ func (wb *workflowBuilder) addSignal(e Entry) {
 		e.State, e.Text = "timed out", ""
 	}
 	if id := e.Step.GetRequestId(); id != "" {
-		wb.requestIndex[signalRequest{e.Name, id}] = len(wb.Entries)
+		wb.signalIndex[signalReplyKey{e.Name, id}] = len(wb.Entries)
 	}
 	wb.Entries = append(wb.Entries, e)
 }
 
-// addAnswer puts an answer below the entry of its signal. If the history no longer has the signal,
+// addSignalReply puts an answer below the entry of its signal. If the history no longer has the signal,
 // or the handler did other work in between, the answer gets its own entry.
-func (wb *workflowBuilder) addAnswer(e Entry) {
+func (wb *workflowBuilder) addSignalReply(e Entry) {
 	e.What, e.From = "answered", e.To
 	switch {
 	case wb.errorsHidden:
@@ -46,13 +46,13 @@ func (wb *workflowBuilder) addAnswer(e Entry) {
 	case e.Text != "":
 		e.What = "rejected"
 	}
-	i, known := wb.requestIndex[signalRequest{e.Name, e.Step.GetRequestId()}]
+	i, known := wb.signalIndex[signalReplyKey{e.Name, e.Step.GetRequestId()}]
 	if known && wb.Entries[i].State == "" {
 		wb.Entries[i].State = "received"
 	}
-	if !known || wb.lastWork > wb.Entries[i].Position {
+	if !known || wb.lastNonSignalPosition > wb.Entries[i].Position {
 		e.What += " the signal"
-		wb.lastWork = e.Position
+		wb.lastNonSignalPosition = e.Position
 		wb.Entries = append(wb.Entries, e)
 		return
 	}
@@ -65,7 +65,7 @@ func (wb *workflowBuilder) setSignalStates() {
 	receipts := newSignalReceipts(wb.task)
 	for i := range wb.Entries {
 		e := &wb.Entries[i]
-		if e.What != whatSignal || e.Step == nil {
+		if e.What != signalTitle || e.Step == nil {
 			continue
 		}
 		switch {
@@ -104,30 +104,30 @@ func UnreadSignals(t *taskraftv1.Task) (names []string) {
 // handler takes an early signal from its history without notifying the masters, so isReceived and
 // isUnread can both be false.
 type signalReceipts struct {
-	receivedBelow map[string]uint32 // by name: the signals below this index have been received
-	lastStart     time.Time         // start of the latest attempt; zero if there was none
+	receivedCountByName map[string]uint32 // by name: the signals below this index have been received
+	lastStart           time.Time         // start of the latest attempt; zero if there was none
 }
 
 func newSignalReceipts(t *taskraftv1.Task) signalReceipts {
-	r := signalReceipts{receivedBelow: make(map[string]uint32), lastStart: toTime(t.GetAttempt().GetStartTime())}
+	r := signalReceipts{receivedCountByName: make(map[string]uint32), lastStart: toTime(t.GetAttempt().GetStartTime())}
 	if ended := t.GetEnded(); t.GetAttempt() == nil && len(ended) > 0 {
 		r.lastStart = toTime(ended[len(ended)-1].GetStartTime())
 	}
 	for _, w := range openWaits(t) {
 		if IsSignal(w.GetKind()) {
-			r.receivedBelow[w.GetName()] = max(r.receivedBelow[w.GetName()], w.GetIndex())
+			r.receivedCountByName[w.GetName()] = max(r.receivedCountByName[w.GetName()], w.GetIndex())
 		}
 	}
 	for _, s := range t.GetSteps() {
 		if IsSignal(s.GetKind()) && (s.GetSince() != nil || s.GetAnswered()) {
-			r.receivedBelow[s.GetName()] = max(r.receivedBelow[s.GetName()], s.GetIndex()+1)
+			r.receivedCountByName[s.GetName()] = max(r.receivedCountByName[s.GetName()], s.GetIndex()+1)
 		}
 	}
 	return r
 }
 
 func (r signalReceipts) isReceived(s *taskraftv1.Step) bool {
-	return s.GetIndex() < r.receivedBelow[s.GetName()]
+	return s.GetIndex() < r.receivedCountByName[s.GetName()]
 }
 
 // isUnread reports whether the handler is known not to have received a signal. It relies on the

@@ -13,12 +13,12 @@ import (
 
 // The What of the entries that come from a task's history.
 const (
-	whatStep    = "step"
-	whatChild   = "child task"
-	whatSleep   = "sleep"
-	whatSignal  = "signal"
-	whatPublish = "published"
-	whatOutside = "ran outside steps"
+	stepTitle         = "step"
+	childTaskTitle    = "child task"
+	sleepTitle        = "sleep"
+	signalTitle       = "signal"
+	publishedTitle    = "published"
+	outsideStepsTitle = "ran outside steps"
 )
 
 // workflowBuilder converts a task's steps and waits into the entries of a Workflow.
@@ -29,55 +29,55 @@ type workflowBuilder struct {
 	errorsHidden bool // see Facts.ErrorsHidden
 
 	attemptStart map[uint64]time.Time // keyed by fencing token
-	// recordedAt holds the times of all steps, and workedAt those of the steps that attempts
+	// stepTimes holds the times of all steps, and attemptStepTimes those of the steps that attempts
 	// recorded. Both are sorted.
-	recordedAt, workedAt   []time.Time
-	senders                map[int64]string      // senders from the events, keyed by the signal's UnixNano
-	stepIndex              map[string]int        // index in Entries, keyed by step name
-	requestIndex           map[signalRequest]int // index in Entries of each signal that can be answered
-	valueIndex             map[string]int        // index in Values, keyed by name
-	finishedBackoffs       map[string]uint32     // number of finished backoffs, keyed by step name
-	latest                 time.Time             // the latest time of the steps added so far
-	lastWork               int                   // history position of the last entry that is not a signal
-	lastError              string                // the latest error of a try or a child task
-	restartedAt, retriedAt time.Time             // the latest of each; zero if it never happened
+	stepTimes, attemptStepTimes []time.Time
+	senders                     map[int64]string       // senders from the events, keyed by the signal's UnixNano
+	stepIndex                   map[string]int         // index in Entries, keyed by step name
+	signalIndex                 map[signalReplyKey]int // index in Entries of each signal that can be answered
+	valueIndex                  map[string]int         // index in Values, keyed by name
+	finishedBackoffs            map[string]uint32      // number of finished backoffs, keyed by step name
+	latestStepTime              time.Time              // the latest time of the steps added so far
+	lastNonSignalPosition       int                    // history position of the last entry that is not a signal
+	lastError                   string                 // the latest error of a try or a child task
+	restartedAt, retriedAt      time.Time              // the latest of each; zero if it never happened
 }
 
 func newWorkflowBuilder(t *taskraftv1.Task, l *Life) *workflowBuilder {
 	wb := &workflowBuilder{
-		Workflow: Workflow{Life: l}, task: t, latest: l.From,
+		Workflow: Workflow{Life: l}, task: t, latestStepTime: l.From,
 		attemptStart: make(map[uint64]time.Time),
-		senders:      make(map[int64]string), stepIndex: make(map[string]int), requestIndex: make(map[signalRequest]int), valueIndex: make(map[string]int), finishedBackoffs: make(map[string]uint32),
+		senders:      make(map[int64]string), stepIndex: make(map[string]int), signalIndex: make(map[signalReplyKey]int), valueIndex: make(map[string]int), finishedBackoffs: make(map[string]uint32),
 	}
 	wb.Entries = make([]Entry, 0, len(t.GetSteps())+len(t.GetWaits()))
 	for i := range l.Parts {
 		switch p := &l.Parts[i]; {
-		case p.Kind == Run && p.Why != whyResumed:
+		case p.Kind == Run && p.Why != resumedExplanation:
 			wb.attemptStart[p.Fence] = p.From
 		case p.Cause == eventSignalled:
 			wb.senders[p.From.UnixNano()] = p.By
-		case p.What == whatRetried:
+		case p.What == manualRetryTitle:
 			wb.retriedAt = p.From
 		}
 	}
 	for _, s := range t.GetSteps() {
-		wb.recordedAt = append(wb.recordedAt, s.GetTime().AsTime())
+		wb.stepTimes = append(wb.stepTimes, s.GetTime().AsTime())
 		if s.GetFence() != 0 {
-			wb.workedAt = append(wb.workedAt, s.GetTime().AsTime())
+			wb.attemptStepTimes = append(wb.attemptStepTimes, s.GetTime().AsTime())
 		}
 	}
-	slices.SortFunc(wb.recordedAt, time.Time.Compare)
-	slices.SortFunc(wb.workedAt, time.Time.Compare)
+	slices.SortFunc(wb.stepTimes, time.Time.Compare)
+	slices.SortFunc(wb.attemptStepTimes, time.Time.Compare)
 	return wb
 }
 
-// markerNamePattern matches the names of the steps and sleeps that the SDKs record for their own
+// bookkeepingStepPattern matches the names of the steps and sleeps that the SDKs record for their own
 // bookkeeping.
-var markerNamePattern = regexp.MustCompile(` \((?:started|after cancelling|checking waits)(?: \d+)?\)$`)
+var bookkeepingStepPattern = regexp.MustCompile(` \((?:started|after cancelling|checking waits)(?: \d+)?\)$`)
 
-func isMarker(kind taskraftv1.StepKind, name string) bool {
-	mayBeMarker := kind == taskraftv1.StepKind_STEP_RUN || kind == taskraftv1.StepKind_STEP_SLEEP
-	return mayBeMarker && strings.HasSuffix(name, ")") && markerNamePattern.MatchString(name)
+func isBookkeepingStep(kind taskraftv1.StepKind, name string) bool {
+	mayBeBookkeeping := kind == taskraftv1.StepKind_STEP_RUN || kind == taskraftv1.StepKind_STEP_SLEEP
+	return mayBeBookkeeping && strings.HasSuffix(name, ")") && bookkeepingStepPattern.MatchString(name)
 }
 
 // addStep adds the step at a position of the history.
@@ -87,14 +87,14 @@ func (wb *workflowBuilder) addStep(position int, s *taskraftv1.Step) {
 	if s.GetSince() != nil {
 		e.From = s.GetSince().AsTime()
 	}
-	if isMarker(s.GetKind(), s.GetName()) {
+	if isBookkeepingStep(s.GetKind(), s.GetName()) {
 		return
 	}
 	if s.GetKind() != taskraftv1.StepKind_STEP_RESTART {
 		wb.addFailedAttempts(s.GetFence())
 	}
 	if !IsSignal(s.GetKind()) && s.GetKind() != taskraftv1.StepKind_STEP_ANSWER {
-		wb.lastWork = position
+		wb.lastNonSignalPosition = position
 	}
 	switch s.GetKind() {
 	case taskraftv1.StepKind_STEP_RUN, taskraftv1.StepKind_STEP_FAILURE:
@@ -105,13 +105,13 @@ func (wb *workflowBuilder) addStep(position int, s *taskraftv1.Step) {
 		wb.addChild(e)
 	case taskraftv1.StepKind_STEP_SLEEP:
 		e.Kind = Wait
-		e.What = whatSleep
+		e.What = sleepTitle
 		e.Redo = true
 		wb.Entries = append(wb.Entries, e)
 	case taskraftv1.StepKind_STEP_SIGNAL, taskraftv1.StepKind_STEP_REPEATED_SIGNAL:
 		wb.addSignal(e)
 	case taskraftv1.StepKind_STEP_ANSWER:
-		wb.addAnswer(e)
+		wb.addSignalReply(e)
 	case taskraftv1.StepKind_STEP_VALUE:
 		wb.addValue(e)
 	case taskraftv1.StepKind_STEP_RESTART:
@@ -120,8 +120,8 @@ func (wb *workflowBuilder) addStep(position int, s *taskraftv1.Step) {
 		wb.restartedAt = at
 		wb.Entries = append(wb.Entries, e)
 	}
-	if at.After(wb.latest) {
-		wb.latest = at
+	if at.After(wb.latestStepTime) {
+		wb.latestStepTime = at
 	}
 }
 
@@ -146,7 +146,7 @@ func (wb *workflowBuilder) addTry(e Entry) {
 func (wb *workflowBuilder) attachTry(try Entry) {
 	i, known := wb.stepIndex[try.Name]
 	if !known {
-		try.What = whatStep
+		try.What = stepTitle
 		wb.stepIndex[try.Name] = len(wb.Entries)
 		wb.Entries = append(wb.Entries, try)
 		wb.Steps++
@@ -158,7 +158,7 @@ func (wb *workflowBuilder) attachTry(try Entry) {
 		tries = append(tries, asTryEntry(*step, 1))
 	}
 	tries = append(tries, asTryEntry(try, len(tries)+1))
-	try.What = whatStep
+	try.What = stepTitle
 	try.From = step.From
 	try.Redo = try.Redo || step.Redo
 	*step = try
@@ -178,7 +178,7 @@ func asTryEntry(e Entry, number int) Entry {
 
 func (wb *workflowBuilder) addChild(e Entry) {
 	e.Kind = Run
-	e.What = whatChild
+	e.What = childTaskTitle
 	e.Task = e.Step.GetTask()
 	e.Redo = true
 	// The error of a call starts with the child's state. Any other error is meant for old workers,
@@ -216,7 +216,7 @@ func (wb *workflowBuilder) addChild(e Entry) {
 }
 
 func (wb *workflowBuilder) addValue(e Entry) {
-	e.What, e.From = whatPublish, e.To
+	e.What, e.From = publishedTitle, e.To
 	if version := e.Step.GetIndex(); version > 1 {
 		e.Why = fmt.Sprint("version ", version)
 	}
@@ -229,8 +229,8 @@ func (wb *workflowBuilder) addValue(e Entry) {
 	wb.Values = append(wb.Values, e)
 }
 
-// addOpenEntries adds the unfinished waits and the running steps.
-func (wb *workflowBuilder) addOpenEntries() {
+// addUnfinishedEntries adds the unfinished waits and the running steps.
+func (wb *workflowBuilder) addUnfinishedEntries() {
 	for _, w := range openWaits(wb.task) {
 		e := Entry{Part: Part{Kind: Wait, From: w.GetSince().AsTime(), To: wb.Life.To, Name: w.GetName(), Task: w.GetTask()}, State: "unfinished", Redo: w.GetTask() != 0}
 		if wb.Life.Live {
@@ -243,14 +243,14 @@ func (wb *workflowBuilder) addOpenEntries() {
 			wb.markRetrying(e)
 			continue
 		case taskraftv1.StepKind_STEP_CALL:
-			e.What = whatChild
+			e.What = childTaskTitle
 			wb.Children++
 		case taskraftv1.StepKind_STEP_SLEEP:
-			e.What = whatSleep
+			e.What = sleepTitle
 		default:
-			e.What = whatSignal
+			e.What = signalTitle
 		}
-		if !isMarker(w.GetKind(), e.Name) {
+		if !isBookkeepingStep(w.GetKind(), e.Name) {
 			wb.Entries = append(wb.Entries, e)
 		}
 	}

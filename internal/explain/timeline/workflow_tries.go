@@ -30,25 +30,25 @@ type failedAttempt struct {
 
 // tryEvents holds the information about the tries of steps that only events provide.
 type tryEvents struct {
-	tryStart     map[recordedTry]time.Time
-	failedInStep []failedAttempt // the attempts that have no entry yet, in order
-	shownAsTry   map[uint64]bool // the fencing tokens of all attempts that failed in a step
-	backoffFrom  map[int64]bool  // the times at which those attempts finished, as UnixNano
-	tries        []trySpan
+	tryStart              map[recordedTry]time.Time
+	failedInStep          []failedAttempt // the attempts that have no entry yet, in order
+	failedInStepByFence   map[uint64]bool // the fencing tokens of all attempts that failed in a step
+	isFailedInStepEndTime map[int64]bool  // the times at which those attempts finished, as UnixNano
+	tries                 []trySpan
 }
 
 // trySpan is the period of one try.
 type trySpan struct {
-	from, to time.Time
-	fence    uint64
-	reported bool // the start comes from an event, and is not estimated
+	from, to     time.Time
+	fence        uint64
+	startIsExact bool // the start comes from an event, and is not estimated
 }
 
 // readTries extracts from the events the start times of tries, and the attempts that finished
 // during a try.
 func (wb *workflowBuilder) readTries(events []*taskraftv1.Event) {
 	wb.tryStart = make(map[recordedTry]time.Time)
-	wb.shownAsTry = make(map[uint64]bool)
+	wb.failedInStepByFence = make(map[uint64]bool)
 	endings := make(map[uint64]*taskraftv1.Event)
 	for _, e := range events {
 		switch {
@@ -61,7 +61,7 @@ func (wb *workflowBuilder) readTries(events []*taskraftv1.Event) {
 	if len(endings) == 0 {
 		return
 	}
-	wb.backoffFrom = make(map[int64]bool)
+	wb.isFailedInStepEndTime = make(map[int64]bool)
 	recorded := make(map[attemptStep]bool) // includes steps that returned after their attempt's timeout
 	for _, s := range wb.task.GetSteps() {
 		if s.GetKind() == taskraftv1.StepKind_STEP_RUN || s.GetKind() == taskraftv1.StepKind_STEP_FAILURE {
@@ -72,8 +72,8 @@ func (wb *workflowBuilder) readTries(events []*taskraftv1.Event) {
 		e := endings[p.Fence]
 		if e != nil && p.Kind == Run && p.Cause == e.GetCause() && !recorded[attemptStep{e.GetStep(), p.Fence}] {
 			wb.failedInStep = append(wb.failedInStep, failedAttempt{Part: p, step: e.GetStep(), stepStart: stepStartTime(e)})
-			wb.shownAsTry[p.Fence] = true
-			wb.backoffFrom[p.To.UnixNano()] = true
+			wb.failedInStepByFence[p.Fence] = true
+			wb.isFailedInStepEndTime[p.To.UnixNano()] = true
 		}
 	}
 }
@@ -89,14 +89,14 @@ func stepStartTime(e *taskraftv1.Event) time.Time {
 // setTryStart sets the start of a try. If no start was reported, the try starts with its attempt or
 // at the previous step, whichever is later.
 func (wb *workflowBuilder) setTryStart(try *Entry, reported time.Time) {
-	try.From = cmp.Or(reported, wb.latest)
+	try.From = cmp.Or(reported, wb.latestStepTime)
 	if start := wb.attemptStart[try.Fence]; start.After(try.From) {
 		try.From = start
 	}
 	if try.From.After(try.To) {
 		try.From = try.To
 	}
-	wb.tries = append(wb.tries, trySpan{from: try.From, to: try.To, fence: try.Fence, reported: !reported.IsZero()})
+	wb.tries = append(wb.tries, trySpan{from: try.From, to: try.To, fence: try.Fence, startIsExact: !reported.IsZero()})
 }
 
 // addFailedAttempts adds the attempts that failed during a step and have a fencing token below
@@ -113,7 +113,7 @@ func (wb *workflowBuilder) addFailedAttempts(before uint64) {
 		wb.setTryStart(&try, a.stepStart)
 		wb.FailedAttempts++
 		if a.From.Before(wb.retriedAt) { // the retry may have rerun the steps before it
-			try.What = whatStep
+			try.What = stepTitle
 			wb.Entries = append(wb.Entries, try)
 			continue
 		}
@@ -128,9 +128,9 @@ func (wb *workflowBuilder) addTimeOutsideSteps() {
 	var busyUntil time.Time
 	for _, try := range wb.tries {
 		start, known := wb.attemptStart[try.fence]
-		from := slices.MaxFunc([]time.Time{start, busyUntil, latestAtOrBefore(wb.workedAt, try.from)}, time.Time.Compare)
-		if known && try.reported && try.from.Sub(from) >= minShownDuration && !from.Before(wb.retriedAt) {
-			wb.Entries = append(wb.Entries, Entry{Part: Part{Kind: Run, From: from, To: try.from, What: whatOutside, Cause: "completed", Fence: try.fence}})
+		from := slices.MaxFunc([]time.Time{start, busyUntil, latestAtOrBefore(wb.attemptStepTimes, try.from)}, time.Time.Compare)
+		if known && try.startIsExact && try.from.Sub(from) >= minShownDuration && !from.Before(wb.retriedAt) {
+			wb.Entries = append(wb.Entries, Entry{Part: Part{Kind: Run, From: from, To: try.from, What: outsideStepsTitle, Cause: "completed", Fence: try.fence}})
 		}
 		if try.to.After(busyUntil) {
 			busyUntil = try.to

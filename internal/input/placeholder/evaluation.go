@@ -46,7 +46,7 @@ func (s *script) nodeHazard(n syntax.Node, below nodePath) hazard {
 	case *syntax.ParamExp:
 		switch {
 		case n.Exp != nil && n.Exp.Word == child:
-			return hazardIf(strings.HasSuffix(n.Exp.Op.String(), "=") && n.Param != nil && slices.Contains(s.evaluated, n.Param.Value), inEvaluatedVar)
+			return hazardIf(strings.HasSuffix(n.Exp.Op.String(), "=") && n.Param != nil && slices.Contains(s.evaluatingVariables, n.Param.Value), inEvaluatedVar)
 		case n.Repl == nil || (n.Repl.Orig != child && n.Repl.With != child):
 			return inSubscript
 		}
@@ -59,9 +59,9 @@ func (s *script) nodeHazard(n syntax.Node, below nodePath) hazard {
 		if n.Name != nil && !slices.ContainsFunc(below, isNode[*syntax.CmdSubst]) && s.isArithmeticOperand(n.Name.Value) {
 			return inArithmetic
 		}
-		return hazardIf(n.Name != nil && slices.Contains(s.evaluated, n.Name.Value), inEvaluatedVar)
+		return hazardIf(n.Name != nil && slices.Contains(s.evaluatingVariables, n.Name.Value), inEvaluatedVar)
 	case *syntax.WordIter:
-		return hazardIf(slices.Contains(s.evaluated, n.Name.Value), inEvaluatedVar)
+		return hazardIf(slices.Contains(s.evaluatingVariables, n.Name.Value), inEvaluatedVar)
 	case *syntax.DeclClause:
 		return s.declarationHazard(n, child.(*syntax.Assign))
 	case *syntax.BinaryTest:
@@ -112,7 +112,7 @@ func (s *script) isArithmeticOperand(name string) bool {
 		}
 		found := false
 		syntax.Walk(n, func(n syntax.Node) bool {
-			found = found || (isNode[*syntax.Lit](n) && ownText(n) == name)
+			found = found || (isNode[*syntax.Lit](n) && leafText(n) == name)
 			param, ok := n.(*syntax.ParamExp)
 			return !isNode[*syntax.CmdSubst](n) && (!ok || !param.Length)
 		})
@@ -202,7 +202,7 @@ func (s *script) declarationHazard(n *syntax.DeclClause, arg *syntax.Assign) haz
 	if !assigns || !syntax.ValidName(name) {
 		return inVariableName
 	}
-	return hazardIf(strings.ContainsAny(s.optionLetters(n), "aAinEF") || slices.Contains(s.evaluated, name), inEvaluatedVar)
+	return hazardIf(strings.ContainsAny(s.optionLetters(n), "aAinEF") || slices.Contains(s.evaluatingVariables, name), inEvaluatedVar)
 }
 
 // optionLetters returns the letters of a declaration's options.
@@ -218,7 +218,7 @@ func (s *script) optionLetters(n *syntax.DeclClause) (letters string) {
 // readDeclarations finds the variables that evaluate their values, and whether the script exports
 // functions.
 func (s *script) readDeclarations() {
-	s.evaluated = slices.Clone(evaluatedVariables)
+	s.evaluatingVariables = slices.Clone(evaluatedVariables)
 	for n := range syntax.Preorder(s.file) {
 		declaration, ok := n.(*syntax.DeclClause)
 		if !ok {
@@ -228,7 +228,7 @@ func (s *script) readDeclarations() {
 		s.exportsFunctions = s.exportsFunctions || strings.Contains(options, "f")
 		for _, arg := range declaration.Args {
 			if arg.Name != nil && (strings.ContainsAny(options, "inEF") || declaration.Variant.Value == "nameref") {
-				s.evaluated = append(s.evaluated, arg.Name.Value)
+				s.evaluatingVariables = append(s.evaluatingVariables, arg.Name.Value)
 			}
 		}
 	}

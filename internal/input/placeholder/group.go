@@ -3,8 +3,8 @@ package placeholder
 import "regexp"
 
 var (
-	endsInName     = regexp.MustCompile(`[\pL\pN_./-]["']*$`)
-	beginsWithName = regexp.MustCompile(`^["']*[\pL\pN_./-]`)
+	nameCharAtEndPattern   = regexp.MustCompile(`[\pL\pN_./-]["']*$`)
+	nameCharAtStartPattern = regexp.MustCompile(`^["']*[\pL\pN_./-]`)
 )
 
 // CheckGroups checks the template for use with inputs that are groups of values. It warns about a
@@ -17,7 +17,7 @@ func (t *Template) CheckGroups() (warnings []string, err error) {
 			switch p := &w[i]; {
 			case !p.isPlaceholder || p.index != 0 || p.modifier == "#":
 			case script && p.quoting == wholeWord, !script && w.isSinglePlaceholder():
-			case endsInName.MatchString(w[i-1].text) || beginsWithName.MatchString(w[i+1].text):
+			case nameCharAtEndPattern.MatchString(w[i-1].text) || nameCharAtStartPattern.MatchString(w[i+1].text):
 				return nil, inGroupName.errorFor(p)
 			default:
 				warnings = []string{p.text + " joins the inputs of -n into one argument: write it as a word by itself, without quotes, for one argument each"}

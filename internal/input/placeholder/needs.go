@@ -44,7 +44,7 @@ func (s *Scanner) Scan(argv []string, dir string) Needs {
 	}
 	s.argv, s.dir = slices.Clone(argv), dir
 	s.cached = Needs{Script: at, Programs: []string{argv[0]}}
-	r := needsWalker{Needs: &s.cached, scanner: s, dir: dir, known: make(map[string]bool)}
+	r := needsWalker{Needs: &s.cached, scanner: s, dir: dir, seenVariables: make(map[string]bool)}
 	if at == 0 {
 		r.walkScriptFile(argv, nil)
 	} else if parsed, err := parseScript(word{{text: argv[at]}}, shell); err == nil { // otherwise the shell reports the error
@@ -58,20 +58,20 @@ func (s *Scanner) Scan(argv []string, dir string) Needs {
 // requirements.
 type needsWalker struct {
 	*Needs
-	scanner       *Scanner
-	dir           string // empty if unknown
-	inFile        bool
-	known         map[string]bool
-	sourced       bool
-	mayHaveExited bool // the script may have exited successfully before this point
-	uncalledFuncs []*syntax.FuncDecl
+	scanner        *Scanner
+	dir            string // empty if unknown
+	inScriptFile   bool
+	seenVariables  map[string]bool
+	hasSourcedCode bool
+	mayHaveExited  bool // the script may have exited successfully before this point
+	uncalledFuncs  []*syntax.FuncDecl
 }
 
 // recordAssignments records the variables that a command's arguments set, as in env NAME=VALUE sh.
 func (r *needsWalker) recordAssignments(argv []string) {
 	for _, arg := range argv {
 		if name, _, assigns := strings.Cut(arg, "="); assigns {
-			r.known[name] = true
+			r.seenVariables[name] = true
 		}
 	}
 }
@@ -80,19 +80,19 @@ func (r *needsWalker) recordAssignments(argv []string) {
 // the command's path in the calling script, if any.
 func (r *needsWalker) walkScriptFile(argv []string, at nodePath) {
 	i := findScriptFile(argv)
-	if i < 0 || r.inFile {
+	if i < 0 || r.inScriptFile {
 		return
 	}
 	script := r.scanner.load(r.dir, argv[i])
 	if script == nil || !(startsShell(argv) || startsShell(script.shebang)) {
 		return
 	}
-	inner := needsWalker{Needs: new(Needs), inFile: true, known: maps.Clone(r.known)}
-	inner.sourced = r.sourced || loadsProfile(argv[:i]) || loadsProfile(script.shebang)
+	inner := needsWalker{Needs: new(Needs), inScriptFile: true, seenVariables: maps.Clone(r.seenVariables)}
+	inner.hasSourcedCode = r.hasSourcedCode || loadsProfile(argv[:i]) || loadsProfile(script.shebang)
 	inner.recordAssignments(argv[:i])
 	if call, ok := at.ancestor(0).(*syntax.CallExpr); ok {
 		for _, assignment := range call.Assigns {
-			inner.known[assignment.Name.Value] = true
+			inner.seenVariables[assignment.Name.Value] = true
 		}
 	}
 	inner.walk(script.file)
@@ -147,13 +147,13 @@ func (r *needsWalker) leaveNode(at nodePath) {
 			op = n.Exp.Op.String()
 		}
 		if n.Param != nil && strings.HasSuffix(op, "?") {
-			r.known[n.Param.Value] = true
+			r.seenVariables[n.Param.Value] = true
 		} else if n.Param != nil {
 			r.recordRead(at, n.Param.Value, strings.ContainsAny(op, "-+=") || at.toleratesEmpty(n.Param.Value))
 		}
 	case *syntax.Word:
 		if sum, ok := at.ancestor(1).(*syntax.BinaryArithm); ok && sum.Op == syntax.Assgn && sum.X == n {
-			r.known[n.Lit()] = true
+			r.seenVariables[n.Lit()] = true
 		} else if isArithmetic(at.ancestor(1)) {
 			r.recordRead(at, n.Lit(), false)
 		}
@@ -165,14 +165,14 @@ func (r *needsWalker) leaveNode(at nodePath) {
 		case n.Append, n.Naked && declaration != nil && declaration.Variant.Value == "export":
 			r.recordRead(at, n.Name.Value, true)
 		default:
-			r.known[n.Name.Value] = true
+			r.seenVariables[n.Name.Value] = true
 		}
 	case *syntax.Stmt:
 		r.Background = r.Background || n.Background
 	case *syntax.ProcSubst:
 		r.Background = r.Background || n.Op == syntax.CmdOut
 	case *syntax.WordIter:
-		r.known[n.Name.Value] = true
+		r.seenVariables[n.Name.Value] = true
 	case *syntax.CallExpr:
 		if len(n.Args) > 0 {
 			r.recordCall(n.Args[0].Lit(), n.Args[1:])
@@ -186,7 +186,7 @@ func (r *needsWalker) recordCall(program string, args []*syntax.Word) {
 	r.Programs = append(r.Programs, program)
 	switch program {
 	case ".", "source", "eval":
-		r.sourced = true
+		r.hasSourcedCode = true
 	case "cd", "pushd":
 		r.dir = ""
 	case "exit", "return", "continue", "break":
@@ -197,20 +197,20 @@ func (r *needsWalker) recordCall(program string, args []*syntax.Word) {
 		r.Background = false
 	case "printf":
 		if len(args) > 1 && args[0].Lit() == "-v" {
-			r.known[args[1].Lit()] = true
+			r.seenVariables[args[1].Lit()] = true
 		}
 	case "read", "mapfile", "readarray", "getopts", "unset":
 		for _, arg := range args {
-			r.known[arg.Lit()] = true
+			r.seenVariables[arg.Lit()] = true
 		}
 	}
 }
 
 func (r *needsWalker) recordRead(at nodePath, name string, optional bool) {
-	if syntax.ValidName(name) && !r.known[name] {
-		r.known[name] = true
-		optional = optional || (r.inFile && (r.mayHaveExited || at.isConditional())) // a file often has branches for other uses
-		r.Variables = append(r.Variables, Variable{Name: name, Optional: optional, Sourced: r.sourced})
+	if syntax.ValidName(name) && !r.seenVariables[name] {
+		r.seenVariables[name] = true
+		optional = optional || (r.inScriptFile && (r.mayHaveExited || at.isConditional())) // a file often has branches for other uses
+		r.Variables = append(r.Variables, Variable{Name: name, Optional: optional, Sourced: r.hasSourcedCode})
 	}
 }
 

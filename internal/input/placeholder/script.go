@@ -19,8 +19,8 @@ type script struct {
 	marker      *regexp.Regexp
 	markerPaths map[int]nodePath // keyed by the index of the fragment
 
-	evaluated        []string // variables that evaluate the text assigned to them
-	exportsFunctions bool
+	evaluatingVariables []string // variables that evaluate the text assigned to them
+	exportsFunctions    bool
 }
 
 // nodePath is a path in the syntax tree, from the root down to one node. Usually that node is, or
@@ -75,7 +75,7 @@ func parseScript(w word, shell string) (*script, error) {
 			return true
 		}
 		at = append(at, n)
-		for _, found := range s.marker.FindAllStringSubmatch(ownText(n), -1) {
+		for _, found := range s.marker.FindAllStringSubmatch(leafText(n), -1) {
 			i, _ := strconv.Atoi(found[1]) // the marker was formatted above
 			s.markerPaths[i] = slices.Clone(at)
 		}
@@ -85,8 +85,8 @@ func parseScript(w word, shell string) (*script, error) {
 	return s, nil
 }
 
-// ownText returns the text of a node that can contain a marker, or "" for other nodes.
-func ownText(n syntax.Node) string {
+// leafText returns the text of a node that can contain a marker, or "" for other nodes.
+func leafText(n syntax.Node) string {
 	switch n := n.(type) {
 	case *syntax.Lit:
 		return n.Value
@@ -187,10 +187,10 @@ func (s *script) quotingAt(at nodePath) (quoting, hazard) {
 	}
 	w, ok := at.ancestor(1).(*syntax.Word)
 	if !ok {
-		return unsplit, ""
+		return noWordSplitting, ""
 	}
 	if isArithmetic(at.ancestor(2)) || isHereDoc(at.ancestor(2), w) {
-		return unsplit, ""
+		return noWordSplitting, ""
 	}
 	if strings.Contains(braceRangePattern.FindString(s.unquotedText(w)), valueSentinel) {
 		return 0, inBraceRange
@@ -276,10 +276,10 @@ func (s *script) unquotedText(n syntax.Node) string {
 	case *syntax.SglQuoted:
 		return s.marker.ReplaceAllString(n.Value, valueSentinel)
 	case *syntax.ParamExp:
-		if s.marker.MatchString(ownText(n)) {
+		if s.marker.MatchString(leafText(n)) {
 			return valueSentinel
 		}
-		return "$" + strings.Trim(ownText(n), "${}")
+		return "$" + strings.Trim(leafText(n), "${}")
 	default:
 		return "$"
 	}

@@ -61,11 +61,11 @@ func (w word) expandScript(argv []string, at int, copyParams bool, in argsource.
 type quoting uint8
 
 const (
-	unquoted     quoting = iota
-	wholeWord            // unquoted, and an argument by itself
-	singleQuotes         // '…'
-	dollarQuotes         // $'…'
-	unsplit              // in double quotes, a here-document or arithmetic
+	unquoted        quoting = iota
+	wholeWord               // unquoted, and an argument by itself
+	singleQuotes            // '…'
+	dollarQuotes            // $'…'
+	noWordSplitting         // in double quotes, a here-document or arithmetic
 )
 
 // quote returns shell code that expands to exactly the values of the referenced parameters. The
@@ -74,7 +74,7 @@ const (
 func (q quoting) quote(references []string) string {
 	joined := strings.Join(references, " ")
 	switch {
-	case q == unsplit, q == wholeWord && joined == "":
+	case q == noWordSplitting, q == wholeWord && joined == "":
 		return joined
 	case q == wholeWord:
 		return `"` + strings.Join(references, `" "`) + `"`

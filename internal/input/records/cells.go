@@ -15,7 +15,7 @@ type cellReader struct {
 	text   *textReader
 	rows   *csv.Reader
 	header header
-	notes  noteFinder
+	notes  nonDataRowFinder
 	raw    *bytes.Buffer // raw text of the last row; nil if bare quotes in cells are errors
 
 	rowCount      int      // data rows read so far

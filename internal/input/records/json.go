@@ -18,10 +18,10 @@ var curlyQuotePattern = regexp.MustCompile(`^([^"]|"([^"\\]|\\.)*")*[“”„�
 
 // jsonReader reads a stream of JSON values, or the elements of one list.
 type jsonReader struct {
-	text          *textReader
-	dec           *json.Decoder
-	openingTokens int // 0 for a stream, 1 for a list, 3 for a list under a key
-	opened        bool
+	text           *textReader
+	dec            *json.Decoder
+	openingTokens  int // 0 for a stream, 1 for a list, 3 for a list under a key
+	skippedOpening bool
 }
 
 func newJSONReader(t *textReader, openingTokens int) nextFunc {
@@ -59,7 +59,7 @@ func (j *jsonReader) next() (Record, error) {
 
 // skipOpening consumes the tokens before the first element, on its first call.
 func (j *jsonReader) skipOpening() error {
-	for ; j.openingTokens > 0 && !j.opened; j.opened = true {
+	for ; j.openingTokens > 0 && !j.skippedOpening; j.skippedOpening = true {
 		for range j.openingTokens {
 			if _, err := j.dec.Token(); err != nil {
 				return err
@@ -85,7 +85,7 @@ func (j *jsonReader) checkClosing() error {
 	if _, err := j.dec.Token(); !errors.Is(err, io.EOF) {
 		return errors.New("text after the end of the list")
 	}
-	j.text.empty = false
+	j.text.mustHaveRecords = false
 	return nil
 }
 

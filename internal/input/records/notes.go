@@ -13,21 +13,21 @@ var (
 	unitPattern         = regexp.MustCompile(`^(-|\([\pL%°/]+\)|\[[\pL%°/]+\])$`)
 )
 
-// noteFinder finds rows that fit the table but look like notes about it: units, sums and footers.
+// nonDataRowFinder finds rows that fit the table but look like notes about it: units, sums and footers.
 // Such rows may be data, so it only warns. It does not read ahead, because a footer can have
 // several lines, and input from a pipe must not stall.
-type noteFinder struct {
+type nonDataRowFinder struct {
 	sawFirstRow bool
-	seen        []string // kinds of notes already reported, or shown to be data by the first row
+	seenKinds   []string // kinds of notes already reported, or shown to be data by the first row
 }
 
-func (f *noteFinder) warnings(cells []string, separator rune) []string {
-	kind, first := noteKind(cells), !f.sawFirstRow
+func (f *nonDataRowFinder) warnings(cells []string, separator rune) []string {
+	kind, first := describeNonDataRow(cells), !f.sawFirstRow
 	f.sawFirstRow = true
-	if kind != "" && slices.Contains(f.seen, kind) {
+	if kind != "" && slices.Contains(f.seenKinds, kind) {
 		return nil
 	} else if kind != "" {
-		f.seen = append(f.seen, kind)
+		f.seenKinds = append(f.seenKinds, kind)
 	}
 	switch {
 	case first && len(cells) > 1 && allMatch(cells, unitPattern):
@@ -38,8 +38,8 @@ func (f *noteFinder) warnings(cells []string, separator rune) []string {
 	return []string{fmt.Sprintf("%.60q looks like %s, but is read as data: remove the row if it is not data", strings.Join(cells, string(separator)), kind)}
 }
 
-// noteKind describes the kind of note that a non-empty row looks like, or returns "".
-func noteKind(cells []string) string {
+// describeNonDataRow describes the kind of note that a non-empty row looks like, or returns "".
+func describeNonDataRow(cells []string) string {
 	switch first := strings.TrimSpace(cells[0]); {
 	case exportFooterPattern.MatchString(first):
 		return "the footer of an export"

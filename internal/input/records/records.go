@@ -82,7 +82,7 @@ func Read(in io.Reader, o Options) iter.Seq2[Record, error] {
 			if r, err = read(); err == nil && !yield(r, nil) {
 				return
 			}
-			if errors.Is(err, io.EOF) && n == 0 && text.empty {
+			if errors.Is(err, io.EOF) && n == 0 && text.mustHaveRecords {
 				err = ErrEmpty // for example, a file of comments
 			}
 		}

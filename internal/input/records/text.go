@@ -24,14 +24,14 @@ var (
 // Each Read returns at most one line. A parser therefore never reads past its current line, which
 // keeps the line number accurate for its errors.
 type textReader struct {
-	in           *bufio.Reader
-	line         int  // line number of the bytes returned last
-	atLineStart  bool // the last Read finished a line
-	recordLine   int  // the line after the previous record
-	recordBudget int  // bytes that may still be read before the next record must begin
-	empty        bool // true unless a list has been read, which is valid without records
-	utf16        bool
-	err          error // the read error other than io.EOF, if any
+	in              *bufio.Reader
+	line            int  // line number of the bytes returned last
+	atLineStart     bool // the last Read finished a line
+	recordLine      int  // the line after the previous record
+	recordBudget    int  // bytes that may still be read before the next record must begin
+	mustHaveRecords bool // true unless a list has been read, which is valid without records
+	utf16           bool
+	err             error // the read error other than io.EOF, if any
 }
 
 // NewTextReader returns a reader that decodes a text of at most MaxRecordBytes to UTF-8 without a
@@ -49,7 +49,7 @@ func newTextReader(in io.Reader) (*textReader, error) {
 	if kind := binaryFileKind(head); kind != "" {
 		return nil, errorAtLine(0, "this is %s: save or unpack it as text, for example as CSV", kind)
 	}
-	t := &textReader{atLineStart: true, empty: true, recordBudget: MaxRecordBytes}
+	t := &textReader{atLineStart: true, mustHaveRecords: true, recordBudget: MaxRecordBytes}
 	var decoder transform.Transformer = encoding.UTF8Validator
 	if order, isUTF16 := byteOrder(head); isUTF16 {
 		t.utf16, decoder = true, unicode.UTF16(order, unicode.IgnoreBOM).NewDecoder()

@@ -67,7 +67,7 @@ func (y *yamlReader) readDocument() error {
 	}
 	switch {
 	case root.Kind == yaml.SequenceNode:
-		y.pending, y.text.empty = root.Content, false
+		y.pending, y.text.mustHaveRecords = root.Content, false
 	case root.Kind != yaml.ScalarNode || root.Tag != "!!null":
 		y.pending = []*yaml.Node{root}
 	}

@@ -127,7 +127,7 @@ func (c *yamlConverter) convertMapping(n *yaml.Node) (map[string]any, error) {
 			return nil, errorAtLine(key.Line, "%s: duplicate key", name)
 		}
 		if c.aliasDepth == 0 {
-			c.warnings = append(c.warnings, memberWarnings(n, key, value)...)
+			c.warnings = append(c.warnings, missingValueWarnings(n, key, value)...)
 		}
 		if object[name], err = c.convertMember(name, value); err != nil {
 			return nil, err

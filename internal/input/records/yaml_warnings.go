@@ -27,8 +27,8 @@ func scalarWarnings(n *yaml.Node) []string {
 	return nil
 }
 
-// memberWarnings warns about a key whose intended value YAML has interpreted as its own syntax.
-func memberWarnings(mapping, key, value *yaml.Node) []string {
+// missingValueWarnings warns about a key whose intended value YAML has interpreted as its own syntax.
+func missingValueWarnings(mapping, key, value *yaml.Node) []string {
 	switch comment := cmp.Or(key.LineComment, value.LineComment); {
 	case !isOmitted(value):
 	case unspacedCommentPattern.MatchString(comment):

@@ -47,11 +47,11 @@ func ParseTask(data []byte) (spec *taskraftv1.TaskSpec, warnings []string, err e
 func Unmarshal(data []byte, m proto.Message) (warnings []string, err error) {
 	data = bytes.TrimPrefix(data, []byte("\ufeff")) // some editors write an invisible byte order mark
 	decoded := jsoncodec.Read(data, m)
-	if decoded && !isSuspicious(m) {
+	if decoded && !needsSecondPass(m) {
 		return nil, nil
 	}
 	syntaxErr := validateJSON(data)
-	if !decoded && (syntaxErr != nil || !usesExtendedPayload(data, m)) && protojson.Unmarshal(data, m) == nil && !isSuspicious(m) {
+	if !decoded && (syntaxErr != nil || !usesExtendedPayload(data, m)) && protojson.Unmarshal(data, m) == nil && !needsSecondPass(m) {
 		return nil, nil
 	}
 	if syntaxErr != nil {

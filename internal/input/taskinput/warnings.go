@@ -39,26 +39,26 @@ func (r *reader) warnIfPlainText(path string, raw []byte) {
 	r.warn(path, "%s is decoded as base64, to the bytes %s; %s for the text itself", quoteClipped(s), bytes, advice)
 }
 
-// isSuspicious reports whether a decoded message needs a second look by the lenient reader: some
+// needsSecondPass reports whether a decoded message needs a second look by the lenient reader: some
 // base64 in it may have been plain text, a task has nothing to run, or a condition may be empty. It
 // inspects the decoded message, so it costs almost nothing.
-func isSuspicious(m proto.Message) bool {
+func needsSecondPass(m proto.Message) bool {
 	switch m := m.(type) {
 	case *taskraftv1.TaskSpec:
-		return anyTaskSuspicious(m)
+		return anyTaskNeedsSecondPass(m)
 	case *taskraftv1.SubmitTasksRequest:
-		return anyTaskSuspicious(m.GetTasks()...)
+		return anyTaskNeedsSecondPass(m.GetTasks()...)
 	case *taskraftv1.SubmitBatchRequest:
-		return anyTaskSuspicious(m.GetTasks()...) || anyTaskSuspicious(m.GetBatch().GetFollowUp()...) || anyTaskSuspicious(m.GetBatch().GetOnSuccess()...)
+		return anyTaskNeedsSecondPass(m.GetTasks()...) || anyTaskNeedsSecondPass(m.GetBatch().GetFollowUp()...) || anyTaskNeedsSecondPass(m.GetBatch().GetOnSuccess()...)
 	case *taskraftv1.RetryDeadRequest: // an empty condition decodes like a missing one
 		return true
 	case *taskraftv1.CreateScheduleRequest:
-		return anyTaskSuspicious(m.GetSpec().GetTask())
+		return anyTaskNeedsSecondPass(m.GetSpec().GetTask())
 	case *taskraftv1.CompleteTaskRequest:
-		return mayBePlainText(m.GetCompletion().GetResult()) || anyTaskSuspicious(m.GetCompletion().GetFollowUp()...)
+		return mayBePlainText(m.GetCompletion().GetResult()) || anyTaskNeedsSecondPass(m.GetCompletion().GetFollowUp()...)
 	case *taskraftv1.ReportTasksRequest:
 		return slices.ContainsFunc(m.GetCompletions(), func(c *taskraftv1.Completion) bool {
-			return mayBePlainText(c.GetResult()) || anyTaskSuspicious(c.GetFollowUp()...)
+			return mayBePlainText(c.GetResult()) || anyTaskNeedsSecondPass(c.GetFollowUp()...)
 		}) || slices.ContainsFunc(m.GetFailures(), func(f *taskraftv1.Failure) bool { return mayBePlainText(f.GetResult()) })
 	case *taskraftv1.FailTaskRequest:
 		return mayBePlainText(m.GetFailure().GetResult())
@@ -66,12 +66,12 @@ func isSuspicious(m proto.Message) bool {
 	return false
 }
 
-func anyTaskSuspicious(tasks ...*taskraftv1.TaskSpec) bool {
+func anyTaskNeedsSecondPass(tasks ...*taskraftv1.TaskSpec) bool {
 	for _, t := range tasks {
 		if t.GetKind() == "" && t.GetCmd() == "" && len(t.GetPayload()) == 0 { // cmd may have been an empty string
 			return true
 		}
-		if mayBePlainText(t.GetPayload()) || (len(t.GetOnSuccess()) > 0 && anyTaskSuspicious(t.GetOnSuccess()...)) || (len(t.GetOnDead()) > 0 && anyTaskSuspicious(t.GetOnDead()...)) {
+		if mayBePlainText(t.GetPayload()) || (len(t.GetOnSuccess()) > 0 && anyTaskNeedsSecondPass(t.GetOnSuccess()...)) || (len(t.GetOnDead()) > 0 && anyTaskNeedsSecondPass(t.GetOnDead()...)) {
 			return true
 		}
 	}

@@ -28,11 +28,11 @@ func Find(all []*taskraftv1.Token, name string) (found Found) {
 		case t.GetLoginTime() == nil || !strings.Contains(name, "@"):
 		case isKnownAs(t, address):
 			found.Tokens = append(found.Tokens, t)
-		case len(t.GetAddresses()) == 0 && isNamedAtIssuer(t):
+		case len(t.GetAddresses()) == 0 && hasUsernameAtIssuerName(t):
 			found.WithoutAddress = append(found.WithoutAddress, t.GetName())
 		}
 	}
-	if len(found.Tokens) == 1 && found.Tokens[0].GetName() == name && isNamedAtIssuer(found.Tokens[0]) {
+	if len(found.Tokens) == 1 && found.Tokens[0].GetName() == name && hasUsernameAtIssuerName(found.Tokens[0]) {
 		found.WithoutAddress = nil // the name was not an email address
 	}
 	return found
@@ -67,7 +67,7 @@ func isKnownAs(person *taskraftv1.Token, address string) bool {
 	// Sign-ins below feature level 6 record no address, but the name may be derived from one.
 	// Different addresses can yield the same name, so this is the last resort.
 	names := []string{NameByAddress(address), NameAtIssuer(address, person.GetIssuer())}
-	return slices.Contains(names, person.GetName()) || slices.Contains(names, withoutSuffix(person.GetName()))
+	return slices.Contains(names, person.GetName()) || slices.Contains(names, trimNumericSuffix(person.GetName()))
 }
 
 // sameAddress compares addresses more loosely than an issuer's rules do, which is safe because it
@@ -78,14 +78,14 @@ func sameAddress(own, wanted string) bool {
 	return strings.EqualFold(own, wanted) || strings.EqualFold(guest, wanted)
 }
 
-// isNamedAtIssuer reports whether a user's token name has the form USERNAME@ISSUER.
-func isNamedAtIssuer(person *taskraftv1.Token) bool {
+// hasUsernameAtIssuerName reports whether a user's token name has the form USERNAME@ISSUER.
+func hasUsernameAtIssuerName(person *taskraftv1.Token) bool {
 	username, _, _ := strings.Cut(person.GetName(), "@")
 	name := NameAtIssuer(username, person.GetIssuer())
-	return name == person.GetName() || name == withoutSuffix(person.GetName())
+	return name == person.GetName() || name == trimNumericSuffix(person.GetName())
 }
 
 // nameSuffixPattern matches the suffix that the state machine adds to a name that is already taken.
 var nameSuffixPattern = regexp.MustCompile(`-[0-9]+$`)
 
-func withoutSuffix(name string) string { return nameSuffixPattern.ReplaceAllString(name, "") }
+func trimNumericSuffix(name string) string { return nameSuffixPattern.ReplaceAllString(name, "") }

@@ -10,21 +10,21 @@ import (
 // more than a thousand clients.
 const MaxBytes = 128 << 20
 
-// heavyShare defines a heavy source: one that holds more than 1/heavyShare of the budget. Fewer
-// than heavyShare sources can be heavy, so the heaviest is quick to find.
-const heavyShare = 16
+// largeSourceDivisor defines a heavy source: one that holds more than 1/largeSourceDivisor of the budget. Fewer
+// than largeSourceDivisor sources can be heavy, so the heaviest is quick to find.
+const largeSourceDivisor = 16
 
 // Budget is the memory that unauthenticated clients may hold together. It is safe for concurrent use.
 type Budget struct {
 	maxBytes      int
 	minClaimBytes int
 
-	mu        sync.Mutex
-	usedBytes int
-	evictions uint64
-	claims    list.List          // of *Claim, oldest first
-	sources   map[string]*source // by IP address
-	heavy     map[*source]struct{}
+	mu           sync.Mutex
+	usedBytes    int
+	evictions    uint64
+	claims       list.List          // of *Claim, oldest first
+	sources      map[string]*source // by IP address
+	largeSources map[*source]struct{}
 }
 
 // source holds the claims of one IP address.
@@ -40,9 +40,9 @@ type Claim struct {
 	evict  func()
 
 	// The fields below are guarded by budget.mu.
-	source             *source // nil after the release or eviction
-	bytes              int
-	inBudget, inSource *list.Element
+	source                       *source // nil after the release or eviction
+	bytes                        int
+	budgetElement, sourceElement *list.Element
 }
 
 // NewBudget returns a budget of maxBytes. It also holds at most maxClaims claims, because each
@@ -52,7 +52,7 @@ func NewBudget(maxBytes, maxClaims int) *Budget {
 		maxBytes:      maxBytes,
 		minClaimBytes: maxBytes / maxClaims,
 		sources:       make(map[string]*source),
-		heavy:         make(map[*source]struct{}),
+		largeSources:  make(map[*source]struct{}),
 	}
 }
 
@@ -67,8 +67,8 @@ func (b *Budget) Claim(client net.Addr, bytes int, evict func()) *Claim {
 		c.source = &source{host: host}
 		b.sources[host] = c.source
 	}
-	c.inBudget = b.claims.PushBack(c)
-	c.inSource = c.source.claims.PushBack(c)
+	c.budgetElement = b.claims.PushBack(c)
+	c.sourceElement = c.source.claims.PushBack(c)
 	b.charge(c.source, c.chargedBytes())
 	b.mu.Unlock()
 	b.evictExcess()
@@ -133,7 +133,7 @@ func (b *Budget) evictExcess() {
 func (b *Budget) nextToEvict() *Claim {
 	claims := &b.claims
 	maxUsed := 0
-	for s := range b.heavy {
+	for s := range b.largeSources {
 		if s.usedBytes > maxUsed {
 			claims = &s.claims
 			maxUsed = s.usedBytes
@@ -145,8 +145,8 @@ func (b *Budget) nextToEvict() *Claim {
 func (b *Budget) remove(c *Claim) {
 	s := c.source
 	c.source = nil
-	b.claims.Remove(c.inBudget)
-	s.claims.Remove(c.inSource)
+	b.claims.Remove(c.budgetElement)
+	s.claims.Remove(c.sourceElement)
 	b.charge(s, -c.chargedBytes())
 	if s.claims.Len() == 0 {
 		delete(b.sources, s.host)
@@ -156,9 +156,9 @@ func (b *Budget) remove(c *Claim) {
 func (b *Budget) charge(s *source, bytes int) {
 	b.usedBytes += bytes
 	s.usedBytes += bytes
-	if s.usedBytes > b.maxBytes/heavyShare {
-		b.heavy[s] = struct{}{}
+	if s.usedBytes > b.maxBytes/largeSourceDivisor {
+		b.largeSources[s] = struct{}{}
 	} else {
-		delete(b.heavy, s)
+		delete(b.largeSources, s)
 	}
 }

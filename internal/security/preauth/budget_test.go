@@ -64,13 +64,13 @@ func TestReleasedClaimHoldsNothing(t *testing.T) {
 	released.Release()
 	l.claim("oversized", "10.0.0.1", 100).Grow(1)
 	l.want(t, "oversized")
-	if b := l.budget; b.usedBytes != 0 || len(b.sources) != 0 || len(b.heavy) != 0 {
-		t.Errorf("%d bytes, %d sources and %d heavy sources are left", b.usedBytes, len(b.sources), len(b.heavy))
+	if b := l.budget; b.usedBytes != 0 || len(b.sources) != 0 || len(b.largeSources) != 0 {
+		t.Errorf("%d bytes, %d sources and %d heavy sources are left", b.usedBytes, len(b.sources), len(b.largeSources))
 	}
 }
 
 func TestConnIsChargedWhileItIsAnonymous(t *testing.T) {
-	const maxCharge = socketBytes + protocolBytes + inputFactor*MaxInputBytes
+	const maxCharge = socketBytes + protocolBytes + memoryPerInputByte*MaxInputBytes
 	b := NewBudget(MaxBytes, math.MaxInt)
 	client, server := net.Pipe()
 	c := b.Admit(server)
@@ -86,12 +86,12 @@ func TestConnIsChargedWhileItIsAnonymous(t *testing.T) {
 		wantBytes int
 	}{
 		{"the handshake's start", c.BeginProtocol, socketBytes + protocolBytes},
-		{"input", func() { receive(10) }, socketBytes + protocolBytes + inputFactor*10},
+		{"input", func() { receive(10) }, socketBytes + protocolBytes + memoryPerInputByte*10},
 		{"years of health checks", func() { receive(1 << 20); receive(1) }, maxCharge},
 		{"Leave", c.LeaveBudget, 0},
 		{"authenticated input", func() { receive(10) }, 0},
-		{"Reenter", func() { c.ReenterBudget(20) }, socketBytes + protocolBytes + inputFactor*20},
-		{"a second Reenter", func() { c.ReenterBudget(30) }, socketBytes + protocolBytes + inputFactor*20},
+		{"Reenter", func() { c.ReenterBudget(20) }, socketBytes + protocolBytes + memoryPerInputByte*20},
+		{"a second Reenter", func() { c.ReenterBudget(30) }, socketBytes + protocolBytes + memoryPerInputByte*20},
 		{"Close", func() { c.Close() }, 0},
 		{"Reenter after Close", func() { c.LeaveBudget(); c.ReenterBudget(0) }, 0},
 	} {

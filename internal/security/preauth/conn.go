@@ -11,9 +11,9 @@ const (
 	socketBytes = 12 << 10
 	// protocolBytes covers TLS, and the buffers and goroutines of the protocol above it.
 	protocolBytes = 28 << 10
-	// inputFactor is the charge for each byte received. Parsed certificates and headers are much
+	// memoryPerInputByte is the charge for each byte received. Parsed certificates and headers are much
 	// larger than their encoding.
-	inputFactor = 16
+	memoryPerInputByte = 16
 	// MaxInputBytes limits how much of a connection's input is charged. No protocol may retain more
 	// than that without a claim of its own. Later input replaces earlier input, so the charge for a
 	// load balancer's health check connection does not grow indefinitely.
@@ -79,7 +79,7 @@ func (c *Conn) ReenterBudget(headBytes int) {
 		return
 	}
 	c.inputBytes.Store(int64(headBytes))
-	claim := c.budget.Claim(c.RemoteAddr(), socketBytes+protocolBytes+inputFactor*headBytes, c.evict)
+	claim := c.budget.Claim(c.RemoteAddr(), socketBytes+protocolBytes+memoryPerInputByte*headBytes, c.evict)
 	c.claim.Store(claim)
 	if c.closed.Load() { // Close may have missed the claim
 		claim.Release()
@@ -103,7 +103,7 @@ func (c *Conn) Read(b []byte) (int, error) {
 		before := c.InputBytes()
 		c.inputBytes.Add(int64(n))
 		if before < MaxInputBytes {
-			c.Grow(inputFactor * min(n, MaxInputBytes-before))
+			c.Grow(memoryPerInputByte * min(n, MaxInputBytes-before))
 		}
 	}
 	return n, err

@@ -20,7 +20,7 @@ func (n *Negotiator) Budget() *preauth.Budget {
 }
 
 // IsAnonymous reports whether a connection from [Negotiator.Accept] counts against the budget.
-func (c *Conn) IsAnonymous() bool { return c.admitted.IsAnonymous() }
+func (c *Conn) IsAnonymous() bool { return c.preauthConn.IsAnonymous() }
 
 // MarkAuthenticated takes a connection from [Negotiator.Accept] out of the budget. Accept does so
 // for a valid client certificate. For any other credential, the application protocol must call it.
@@ -28,12 +28,12 @@ func (c *Conn) MarkAuthenticated() {
 	if !c.IsAnonymous() {
 		return
 	}
-	c.admitted.LeaveBudget()
+	c.preauthConn.LeaveBudget()
 	if c.batcher != nil {
 		c.batcher.unbuffered.Store(false)
 	}
-	if r, ok := c.admitted.Conn.(*relayedConn); ok {
-		r.confirm()
+	if r, ok := c.preauthConn.Conn.(*relayedConn); ok {
+		r.confirmAuthentication()
 	}
 }
 
@@ -41,17 +41,17 @@ func (c *Conn) MarkAuthenticated() {
 // without a credential of which headBytes have been read. The connection may then be evicted, so it
 // must carry no other request.
 func (c *Conn) MarkAnonymous(headBytes int) {
-	c.admitted.ReenterBudget(headBytes)
+	c.preauthConn.ReenterBudget(headBytes)
 	if c.batcher != nil {
 		c.batcher.unbuffered.Store(true)
 	}
 }
 
 // Charge adds bytes to the claim of an anonymous connection.
-func (c *Conn) Charge(bytes int) { c.admitted.Grow(bytes) }
+func (c *Conn) Charge(bytes int) { c.preauthConn.Grow(bytes) }
 
 // OnEvict sets a function that is called if the budget evicts the connection.
-func (l *LazyConn) OnEvict(stop func()) { l.admitted.OnEvict(stop) }
+func (l *LazyConn) OnEvict(stop func()) { l.preauthConn.OnEvict(stop) }
 
 type anonymousKey struct{}
 
@@ -73,12 +73,12 @@ var errHandshakeTooLarge = errors.New("the TLS handshake is too large")
 // would accept 256 KiB of certificates, and keep them for the life of the connection.
 type handshakeLimit struct {
 	net.Conn
-	admitted *preauth.Conn // nil after the handshake
+	preauthConn *preauth.Conn // nil after the handshake
 }
 
 // Read implements net.Conn.
 func (h *handshakeLimit) Read(b []byte) (int, error) {
-	if h.admitted != nil && h.admitted.InputBytes() >= preauth.MaxInputBytes {
+	if h.preauthConn != nil && h.preauthConn.InputBytes() >= preauth.MaxInputBytes {
 		return 0, errHandshakeTooLarge
 	}
 	return h.Conn.Read(b)

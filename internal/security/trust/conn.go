@@ -22,10 +22,10 @@ var errPlaintext = errors.New("plaintext connection, but this cluster requires T
 // Conn is a TLS or plaintext connection to or from one of a master's services, together with the
 // peer's identity.
 type Conn struct {
-	net.Conn // the TLS connection, or the raw one
-	raw      net.Conn
-	admitted *preauth.Conn // same as raw; set only on connections from Negotiator.Accept
-	batcher  *batchingConn // the layer below TLS; nil for plaintext
+	net.Conn    // the TLS connection, or the raw one
+	raw         net.Conn
+	preauthConn *preauth.Conn // same as raw; set only on connections from Negotiator.Accept
+	batcher     *batchingConn // the layer below TLS; nil for plaintext
 	// negotiator closes the connection when the cluster is locked or unlocked. It is nil if the
 	// peer authenticated in the handshake.
 	negotiator *Negotiator
@@ -35,7 +35,7 @@ type Conn struct {
 	service          Service
 	peer             Identity
 	tlsAuthenticated bool
-	refused          bool
+	plaintextRefused bool
 	outdated         bool // the token has been replaced since the handshake; guarded by creds.mu
 }
 
@@ -49,7 +49,7 @@ func (c *Conn) Identity() Identity { return c.peer }
 
 // Refused reports whether the peer uses plaintext although that is not allowed. Such a connection
 // is accepted only so that the application protocol can send it an error.
-func (c *Conn) Refused() bool { return c.refused }
+func (c *Conn) Refused() bool { return c.plaintextRefused }
 
 // TLS returns the state of the TLS connection, or nil for plaintext.
 func (c *Conn) TLS() *tls.ConnectionState {
@@ -104,7 +104,7 @@ func (n *Negotiator) acceptAdmitted(service Service, raw *preauth.Conn, awaitTur
 		raw.LeaveBudget()
 		return nil, err
 	}
-	c.admitted = raw
+	c.preauthConn = raw
 	if state := c.TLS(); state != nil && slices.Contains(relayProtocols(), state.NegotiatedProtocol) {
 		return n.acceptRelayed(service, c)
 	}
@@ -133,10 +133,10 @@ func (n *Negotiator) negotiate(service Service, raw *preauth.Conn, awaitTurn fun
 		}
 	}
 	raw.BeginProtocol()
-	peeked := &peekedConn{Conn: raw, first: first}
+	peeked := &peekedConn{Conn: raw, peekedByte: first}
 	if first[0] == tlsHandshakeByte {
-		limit := &handshakeLimit{Conn: peeked, admitted: raw}
-		defer func() { limit.admitted = nil }()
+		limit := &handshakeLimit{Conn: peeked, preauthConn: raw}
+		defer func() { limit.preauthConn = nil }()
 		batcher := &batchingConn{Conn: limit}
 		batcher.unbuffered.Store(true)
 		return n.serverHandshake(service, service == Raft, raw, batcher)
@@ -147,7 +147,7 @@ func (n *Negotiator) negotiate(service Service, raw *preauth.Conn, awaitTurn fun
 			n.untrackUnauthenticated(c)
 			return nil, errPlaintext
 		}
-		c.refused = true
+		c.plaintextRefused = true
 	}
 	return c, nil
 }
@@ -182,15 +182,15 @@ func (cr *Credentials) serverHandshake(service Service, mastersOnly bool, raw ne
 // peekedConn replays the byte that was read to detect TLS.
 type peekedConn struct {
 	net.Conn
-	first []byte
+	peekedByte []byte
 }
 
 func (c *peekedConn) Read(b []byte) (int, error) {
-	if len(c.first) == 0 || len(b) == 0 {
+	if len(c.peekedByte) == 0 || len(b) == 0 {
 		return c.Conn.Read(b)
 	}
-	n := copy(b, c.first)
-	c.first = c.first[n:]
+	n := copy(b, c.peekedByte)
+	c.peekedByte = c.peekedByte[n:]
 	return n, nil
 }
 
@@ -215,16 +215,16 @@ func (l *listener) Accept() (net.Conn, error) {
 		return nil, err
 	}
 	admitted := l.negotiator.budget.Admit(raw)
-	return &LazyConn{Conn: admitted, admitted: admitted, negotiator: l.negotiator, service: l.service}, nil
+	return &LazyConn{Conn: admitted, preauthConn: admitted, negotiator: l.negotiator, service: l.service}, nil
 }
 
 // LazyConn is a connection from [Negotiator.Listen], which negotiates TLS or plaintext on first
 // use.
 type LazyConn struct {
-	net.Conn                 // the raw connection
-	admitted   *preauth.Conn // the same raw connection
-	negotiator *Negotiator
-	service    Service
+	net.Conn                  // the raw connection
+	preauthConn *preauth.Conn // the same raw connection
+	negotiator  *Negotiator
+	service     Service
 
 	once   sync.Once
 	mu     sync.Mutex
@@ -234,7 +234,7 @@ type LazyConn struct {
 }
 
 func (l *LazyConn) negotiate() {
-	c, err := l.negotiator.acceptAdmitted(l.service, l.admitted, nil)
+	c, err := l.negotiator.acceptAdmitted(l.service, l.preauthConn, nil)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.conn, l.err = c, err

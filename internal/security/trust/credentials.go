@@ -48,10 +48,10 @@ type Credentials struct {
 
 // secrets holds the material with which a process authenticates: a token, a JWT, or cluster keys.
 type secrets struct {
-	token *Token
-	keys  []*Key // the first signs, and all are trusted
-	jwt   string
-	cas   []Pin // with a JWT: the cluster keys in the CA file
+	token         *Token
+	keys          []*Key // the first signs, and all are trusted
+	jwt           string
+	clusterCAPins []Pin // with a JWT: the cluster keys in the CA file
 
 	otherCAs    *x509.CertPool // with a JWT: the other CAs in the CA file, or nil
 	otherCAsSum Pin            // a fingerprint of otherCAs
@@ -84,10 +84,10 @@ func (s secrets) String() string {
 // is zero for a JWT without the cluster's CA.
 func (s secrets) pin() Pin {
 	if s.token != nil {
-		return s.token.cluster
+		return s.token.clusterKeyPin
 	}
-	if len(s.cas) > 0 {
-		return s.cas[0]
+	if len(s.clusterCAPins) > 0 {
+		return s.clusterCAPins[0]
 	}
 	if s.jwt != "" {
 		return Pin{}
@@ -97,7 +97,7 @@ func (s secrets) pin() Pin {
 
 // trusts reports whether the cluster key with this pin is trusted.
 func (s secrets) trusts(pin Pin) bool {
-	return (s.token != nil && s.token.cluster == pin) || slices.Contains(s.cas, pin) ||
+	return (s.token != nil && s.token.clusterKeyPin == pin) || slices.Contains(s.clusterCAPins, pin) ||
 		slices.ContainsFunc(s.keys, func(k *Key) bool { return k.pin == pin })
 }
 
@@ -194,7 +194,7 @@ func (cr *Credentials) certificate(pin Pin) (*tls.Certificate, error) {
 func (s secrets) certificates(role Role, name string, hosts []string) (map[Pin]*tls.Certificate, error) {
 	if s.token != nil {
 		c, err := s.token.certificate()
-		return map[Pin]*tls.Certificate{s.token.cluster: c}, err
+		return map[Pin]*tls.Certificate{s.token.clusterKeyPin: c}, err
 	}
 	if s.jwt != "" {
 		return map[Pin]*tls.Certificate{s.pin(): {}}, nil // a JWT's holder presents no certificate
@@ -214,7 +214,7 @@ func (s secrets) certificates(role Role, name string, hosts []string) (map[Pin]*
 func (s secrets) authorities() *x509.CertPool {
 	pool := x509.NewCertPool()
 	if s.token != nil {
-		pool.AddCert(placeholderCA(s.token.cluster))
+		pool.AddCert(placeholderCA(s.token.clusterKeyPin))
 	}
 	for _, k := range s.keys {
 		pool.AddCert(k.root)

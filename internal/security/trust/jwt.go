@@ -59,7 +59,7 @@ func (f *secretFile) parseJWTSecrets(jwt, ca string) (secrets, error) {
 		}
 		pin := computePin(c.RawSubjectPublicKeyInfo)
 		if c.Subject.CommonName == pin.caName().CommonName {
-			s.cas = append(s.cas, pin)
+			s.clusterCAPins = append(s.clusterCAPins, pin)
 			continue
 		}
 		if s.otherCAs == nil {
@@ -68,7 +68,7 @@ func (f *secretFile) parseJWTSecrets(jwt, ca string) (secrets, error) {
 		s.otherCAs.AddCert(c)
 		s.otherCAsSum = computePin(slices.Concat(s.otherCAsSum[:], c.Raw))
 	}
-	if len(s.cas) == 0 && s.otherCAs == nil {
+	if len(s.clusterCAPins) == 0 && s.otherCAs == nil {
 		return secrets{}, fmt.Errorf("%w, but %s contains no Taskraft cluster certificate and no other CA", ErrNoCA, f.caFile)
 	}
 	return s, nil

@@ -21,7 +21,7 @@ type Passwords struct {
 	log           *slog.Logger
 
 	mu            sync.Mutex
-	current       []string
+	passwords     []string
 	lastLoggedErr string
 }
 
@@ -30,7 +30,7 @@ type Passwords struct {
 func OpenPasswords(path string, requireTokens bool, log *slog.Logger) (*Passwords, error) {
 	p := &Passwords{path: path, requireTokens: requireTokens, log: log}
 	var err error
-	if p.current, err = ReadPasswords(path, requireTokens); requireTokens && isMissingOrEmpty(err) {
+	if p.passwords, err = ReadPasswords(path, requireTokens); requireTokens && isMissingOrEmpty(err) {
 		log.Warn("the password file has no token yet, so Faktory clients cannot authenticate", "err", err)
 		p.lastLoggedErr, err = err.Error(), nil
 	}
@@ -47,11 +47,11 @@ func (p *Passwords) Current() []string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if info, err := os.Stat(p.path); err == nil && !info.Mode().IsRegular() {
-		return p.current // a pipe can be read only once
+		return p.passwords // a pipe can be read only once
 	}
 	found, err := ReadPasswords(p.path, p.requireTokens)
 	if err == nil || isMissingOrEmpty(err) {
-		p.current = found
+		p.passwords = found
 	}
 	if err == nil {
 		p.lastLoggedErr = ""
@@ -59,7 +59,7 @@ func (p *Passwords) Current() []string {
 		p.lastLoggedErr = err.Error()
 		p.log.Error("cannot use the password file for Faktory clients", "err", err)
 	}
-	return p.current
+	return p.passwords
 }
 
 // ReadPasswords reads a file of passwords, one per line. It ignores empty lines and lines that

@@ -21,9 +21,9 @@ type Public struct {
 	key      *secretFile
 	initial  fileContent // the content at startup
 
-	mu      sync.Mutex
-	current *tls.Certificate
-	broken  bool
+	mu           sync.Mutex
+	current      *tls.Certificate
+	reloadFailed bool
 }
 
 // ReadPublicCert reads a certificate chain and its private key.
@@ -90,8 +90,8 @@ func (p *Public) watchFiles(ctx context.Context, log *slog.Logger) {
 		c, err := p.parse(content)
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		p.broken = err != nil
-		if p.broken {
+		p.reloadFailed = err != nil
+		if p.reloadFailed {
 			log.Error("cannot reload the TLS certificate: keeping the previous one", slog.Any("err", err))
 			return
 		}
@@ -107,7 +107,7 @@ func (p *Public) IsBroken() bool {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.broken
+	return p.reloadFailed
 }
 
 // expiryWarningPeriod is how long before its expiry a certificate should have been renewed. For a

@@ -54,7 +54,7 @@ func (n *Negotiator) Relay(ctx context.Context, client netip.AddrPort, dial func
 	case err != nil:
 	case secured && confirmsAuthentication(c):
 		c.batcher.unbuffered.Store(true)
-		conn = &relayerConn{Conn: c, authenticated: authenticated}
+		conn = &relayerConn{Conn: c, onAuthenticated: authenticated}
 	default:
 		err = authenticated()
 	}
@@ -68,19 +68,19 @@ func (n *Negotiator) Relay(ctx context.Context, client netip.AddrPort, dial func
 // relayerConn is the relaying master's end of a relay.
 type relayerConn struct {
 	*Conn
-	authenticated  func() error
-	confirmed      bool
-	chunkRemaining int // bytes of the current chunk that have not been read
+	onAuthenticated func() error
+	authConfirmed   bool
+	chunkRemaining  int // bytes of the current chunk that have not been read
 }
 
 // Read implements net.Conn.
 func (r *relayerConn) Read(b []byte) (int, error) {
-	if !r.confirmed && r.chunkRemaining == 0 {
+	if !r.authConfirmed && r.chunkRemaining == 0 {
 		if err := r.readChunkHeader(); err != nil {
 			return 0, err
 		}
 	}
-	if r.confirmed {
+	if r.authConfirmed {
 		return r.Conn.Read(b)
 	}
 	n, err := r.Conn.Read(b[:min(len(b), r.chunkRemaining)])
@@ -97,9 +97,9 @@ func (r *relayerConn) readChunkHeader() error {
 	if r.chunkRemaining > 0 {
 		return nil
 	}
-	r.confirmed = true
+	r.authConfirmed = true
 	r.batcher.unbuffered.Store(false)
-	return r.authenticated()
+	return r.onAuthenticated()
 }
 
 // acceptRelayed accepts the client's connection inside a relay. The inner connection replaces the
@@ -110,7 +110,7 @@ func (n *Negotiator) acceptRelayed(service Service, outer *Conn) (*Conn, error) 
 		outer.Close()
 		return nil, err
 	}
-	inner := outer.admitted.Replace(&relayedConn{Conn: outer, client: net.TCPAddrFromAddrPort(client), framed: confirmsAuthentication(outer)})
+	inner := outer.preauthConn.Replace(&relayedConn{Conn: outer, client: net.TCPAddrFromAddrPort(client), authUnconfirmed: confirmsAuthentication(outer)})
 	c, err := n.acceptAdmitted(service, inner, nil)
 	if err != nil {
 		outer.Close()
@@ -139,8 +139,8 @@ type relayedConn struct {
 	*Conn
 	client net.Addr
 
-	writeMu sync.Mutex
-	framed  bool // the confirmation has not been sent yet
+	writeMu         sync.Mutex
+	authUnconfirmed bool // the confirmation has not been sent yet
 }
 
 // RemoteAddr implements net.Conn.
@@ -150,7 +150,7 @@ func (r *relayedConn) RemoteAddr() net.Addr { return r.client }
 func (r *relayedConn) Write(b []byte) (int, error) {
 	r.writeMu.Lock()
 	defer r.writeMu.Unlock()
-	if !r.framed || len(b) == 0 {
+	if !r.authUnconfirmed || len(b) == 0 {
 		return r.Conn.Write(b)
 	}
 	chunk := binary.BigEndian.AppendUint32(nil, uint32(len(b)))
@@ -158,14 +158,14 @@ func (r *relayedConn) Write(b []byte) (int, error) {
 	return max(0, n-chunkHeaderBytes), err
 }
 
-// confirm tells the relaying master that the client has authenticated.
-func (r *relayedConn) confirm() {
+// confirmAuthentication tells the relaying master that the client has authenticated.
+func (r *relayedConn) confirmAuthentication() {
 	r.writeMu.Lock()
 	defer r.writeMu.Unlock()
 	r.batcher.unbuffered.Store(false)
-	if !r.framed {
+	if !r.authUnconfirmed {
 		return
 	}
-	r.framed = false
+	r.authUnconfirmed = false
 	_, _ = r.Conn.Write(make([]byte, chunkHeaderBytes)) // TLS returns the error from the next Write too
 }

@@ -19,10 +19,10 @@ const tokenSecretBytes = secretBytes - len(Pin{})
 // Token is the credential of a process that has no cluster key. It consists of a private key, whose
 // possession TLS proves without sending it, and the pin of the cluster key that the token is for.
 type Token struct {
-	privateKey *ecdsa.PrivateKey
-	id         Pin
-	cluster    Pin
-	sum        [sha256.Size]byte
+	privateKey    *ecdsa.PrivateKey
+	id            Pin
+	clusterKeyPin Pin
+	sum           [sha256.Size]byte
 }
 
 // NewToken generates a random token for the cluster key with the given pin, and returns its text.
@@ -48,7 +48,7 @@ func ParseToken(line string) (*Token, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Token{privateKey: privateKey, id: computePin(spki), cluster: Pin(secret[tokenSecretBytes:]), sum: HashBearer(line)}, nil
+	return &Token{privateKey: privateKey, id: computePin(spki), clusterKeyPin: Pin(secret[tokenSecretBytes:]), sum: HashBearer(line)}, nil
 }
 
 // HashBearer returns the hash by which a master recognizes a token that is sent as a bearer token.
@@ -61,7 +61,7 @@ func (t *Token) ID() Pin { return t.id }
 func (t *Token) Sum() [sha256.Size]byte { return t.sum }
 
 // Cluster returns the pin of the cluster key that the token is for.
-func (t *Token) Cluster() Pin { return t.cluster }
+func (t *Token) Cluster() Pin { return t.clusterKeyPin }
 
 // String returns the token's short id, so that the secret never appears in logs.
 func (t *Token) String() string { return "token " + t.id.Short() }

@@ -12,20 +12,20 @@ var errPlaintextURL = errors.New("the URL uses plaintext, but the credentials re
 
 // httpTransport has a transport for each Verification.
 type httpTransport struct {
-	creds  *Credentials
-	byKey  *http.Transport
-	byName *http.Transport // nil if the CA file has no other CAs
+	creds               *Credentials
+	clusterKeyTransport *http.Transport
+	hostNameTransport   *http.Transport // nil if the CA file has no other CAs
 }
 
 // Transport returns a copy of base that verifies servers, and adds the JWT, if any, to requests. It
 // follows a redirect to another host only if that host has the cluster key, and never follows one
 // to plaintext.
 func (cr *Credentials) Transport(base *http.Transport) http.RoundTripper {
-	t := &httpTransport{creds: cr, byKey: base.Clone()}
-	t.byKey.TLSClientConfig = cr.Client(HTTP)
+	t := &httpTransport{creds: cr, clusterKeyTransport: base.Clone()}
+	t.clusterKeyTransport.TLSClientConfig = cr.Client(HTTP)
 	if s := cr.secrets(); s.otherCAs != nil {
-		t.byName = base.Clone()
-		t.byName.TLSClientConfig = s.clientByName(HTTP)
+		t.hostNameTransport = base.Clone()
+		t.hostNameTransport.TLSClientConfig = s.hostNameClientConfig(HTTP)
 	}
 	return t
 }
@@ -40,23 +40,23 @@ func (t *httpTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 	r = t.creds.WithJWT(r)
 	switch {
-	case t.byName == nil || r.URL.Host != hostBeforeRedirects(r):
-		return t.byKey.RoundTrip(r)
+	case t.hostNameTransport == nil || r.URL.Host != hostBeforeRedirects(r):
+		return t.clusterKeyTransport.RoundTrip(r)
 	case t.creds.Verifications()[0] == ByName:
-		return t.byName.RoundTrip(r)
+		return t.hostNameTransport.RoundTrip(r)
 	}
-	return t.byKeyOrName(r)
+	return t.roundTripWithFallback(r)
 }
 
-// byKeyOrName tries ByKey and then ByName. It retries only if the handshake has failed, so that no
+// roundTripWithFallback tries ByKey and then ByName. It retries only if the handshake has failed, so that no
 // request is sent twice.
-func (t *httpTransport) byKeyOrName(r *http.Request) (*http.Response, error) {
+func (t *httpTransport) roundTripWithFallback(r *http.Request) (*http.Response, error) {
 	var rejected, connected atomic.Bool
 	ctx := httptrace.WithClientTrace(r.Context(), &httptrace.ClientTrace{
 		TLSHandshakeDone: func(_ tls.ConnectionState, err error) { rejected.Store(err != nil) },
 		GotConn:          func(httptrace.GotConnInfo) { connected.Store(true) },
 	})
-	resp, err := t.byKey.RoundTrip(r.WithContext(ctx))
+	resp, err := t.clusterKeyTransport.RoundTrip(r.WithContext(ctx))
 	if connected.Load() || !rejected.Load() {
 		return resp, err
 	}
@@ -66,14 +66,14 @@ func (t *httpTransport) byKeyOrName(r *http.Request) (*http.Response, error) {
 			return nil, err
 		}
 	}
-	return t.byName.RoundTrip(again)
+	return t.hostNameTransport.RoundTrip(again)
 }
 
 // CloseIdleConnections is called by http.Client.CloseIdleConnections.
 func (t *httpTransport) CloseIdleConnections() {
-	t.byKey.CloseIdleConnections()
-	if t.byName != nil {
-		t.byName.CloseIdleConnections()
+	t.clusterKeyTransport.CloseIdleConnections()
+	if t.hostNameTransport != nil {
+		t.hostNameTransport.CloseIdleConnections()
 	}
 }
 

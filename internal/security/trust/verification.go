@@ -29,7 +29,7 @@ func (cr *Credentials) Verifications() []Verification {
 	switch s := cr.secrets(); {
 	case s.otherCAs == nil:
 		return []Verification{ByKey}
-	case len(s.cas) == 0:
+	case len(s.clusterCAPins) == 0:
 		return []Verification{ByName}
 	}
 	return []Verification{ByKey, ByName}
@@ -42,15 +42,15 @@ func (cr *Credentials) SecureBy(ctx context.Context, verification Verification, 
 	if verification == ByKey || s.otherCAs == nil { // the CA file may have changed
 		return cr.Secure(ctx, to, raw)
 	}
-	cfg := s.clientByName(to)
+	cfg := s.hostNameClientConfig(to)
 	cfg.ServerName, _, _ = net.SplitHostPort(addr) // without a name the handshake fails
 	c := newOutgoing(to, raw)
 	c.peer.Key = s.otherCAsSum
 	return cr.clientHandshake(ctx, c, cfg)
 }
 
-// clientByName returns the TLS configuration for ByName, without the server name.
-func (s secrets) clientByName(to Service) *tls.Config {
+// hostNameClientConfig returns the TLS configuration for ByName, without the server name.
+func (s secrets) hostNameClientConfig(to Service) *tls.Config {
 	return &tls.Config{MinVersion: tls.VersionTLS12, NextProtos: []string{string(to)}, RootCAs: s.otherCAs}
 }
 

@@ -11,20 +11,20 @@ import (
 
 // Needle is a text to search for. It is not safe for concurrent use, because it reuses its buffers.
 type Needle struct {
-	lower           []byte
+	lowercaseText   []byte
 	isASCII         bool
 	folded, decoded []byte
 }
 
 // New returns the needle for a text.
 func New(text string) *Needle {
-	n := &Needle{lower: []byte(strings.ToLower(text))}
-	n.isASCII = !bytes.ContainsFunc(n.lower, func(r rune) bool { return r >= utf8.RuneSelf })
+	n := &Needle{lowercaseText: []byte(strings.ToLower(text))}
+	n.isASCII = !bytes.ContainsFunc(n.lowercaseText, func(r rune) bool { return r >= utf8.RuneSelf })
 	return n
 }
 
 // Clone returns a copy with its own buffers, for use by another goroutine.
-func (n *Needle) Clone() *Needle { return &Needle{lower: n.lower, isASCII: n.isASCII} }
+func (n *Needle) Clone() *Needle { return &Needle{lowercaseText: n.lowercaseText, isASCII: n.isASCII} }
 
 // In reports whether data contains the text. The data need not be text itself.
 func (n *Needle) In(data []byte) bool {
@@ -42,7 +42,7 @@ func (n *Needle) In(data []byte) bool {
 }
 
 // HasSpace reports whether the text contains a space.
-func (n *Needle) HasSpace() bool { return bytes.IndexByte(n.lower, ' ') >= 0 }
+func (n *Needle) HasSpace() bool { return bytes.IndexByte(n.lowercaseText, ' ') >= 0 }
 
 // InString is In for a string.
 func (n *Needle) InString(s string) bool { return s != "" && n.In([]byte(s)) }
@@ -51,7 +51,7 @@ func (n *Needle) InString(s string) bool { return s != "" && n.In([]byte(s)) }
 // sequences.
 func (n *Needle) inLiteral(data []byte) bool {
 	if !n.isASCII {
-		return bytes.Contains(bytes.ToLower(data), n.lower)
+		return bytes.Contains(bytes.ToLower(data), n.lowercaseText)
 	}
 	n.folded = append(n.folded[:0], data...)
 	for i, c := range n.folded {
@@ -59,7 +59,7 @@ func (n *Needle) inLiteral(data []byte) bool {
 			n.folded[i] = c + 'a' - 'A'
 		}
 	}
-	return bytes.Contains(n.folded, n.lower)
+	return bytes.Contains(n.folded, n.lowercaseText)
 }
 
 // unescape appends data to out, with JSON's escape sequences decoded. It leaves all other bytes

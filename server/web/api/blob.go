@@ -28,8 +28,8 @@ const (
 	mimeBytes = "application/octet-stream"
 )
 
-// announceBlobs passes the request's Taskraft-Blobs header on to the gRPC call, as metadata.
-func announceBlobs(ctx context.Context) context.Context {
+// propagateBlobsHeader passes the request's Taskraft-Blobs header on to the gRPC call, as metadata.
+func propagateBlobsHeader(ctx context.Context) context.Context {
 	if !headersFromContext(ctx).acceptsBlobs {
 		return ctx
 	}

@@ -30,12 +30,12 @@ func (c gatewayConn) Invoke(ctx context.Context, method string, args, reply any,
 	}
 	ctx, cancel := context.WithTimeout(ctx, unaryCallTimeout)
 	defer cancel()
-	return c.ClientConnInterface.Invoke(announceBlobs(ctx), method, args, reply, opts...)
+	return c.ClientConnInterface.Invoke(propagateBlobsHeader(ctx), method, args, reply, opts...)
 }
 
 // NewStream implements grpc.ClientConnInterface.
 func (c gatewayConn) NewStream(ctx context.Context, d *grpc.StreamDesc, method string, opts ...grpc.CallOption) (grpc.ClientStream, error) {
-	s, err := c.ClientConnInterface.NewStream(announceBlobs(ctx), d, method, opts...)
+	s, err := c.ClientConnInterface.NewStream(propagateBlobsHeader(ctx), d, method, opts...)
 	if err != nil {
 		return nil, err
 	}

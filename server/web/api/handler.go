@@ -252,7 +252,7 @@ func (h *Handler) tryLocally(w http.ResponseWriter, req *apiRequest) error {
 		defer sse.close()
 		w, ctx = sse, context.WithValue(ctx, sseWriterKey{}, sse)
 	}
-	r := req.cloneForTry(ctx, t)
+	r := req.cloneForGateway(ctx, t)
 	if req.headers.wait > 0 && r.Method == http.MethodPost {
 		h.submitAndWait(w, r, req)
 	} else {

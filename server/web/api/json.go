@@ -138,7 +138,7 @@ const byteOrderMark = "\ufeff"
 // fields.
 type requestBody struct {
 	io.ReadCloser
-	try *localTry
+	localTry *localTry
 }
 
 // readAll is like io.ReadAll, but avoids a copy if the body is already in memory.
@@ -175,8 +175,8 @@ func (b *requestBody) unmarshal(data []byte, v any) error {
 	}
 	warnings, err := taskinput.Unmarshal(data, m)
 	if b != nil {
-		b.try.addWarnings(warnings)
-		b.try.inputErr, _ = errors.AsType[*taskinput.Error](err)
+		b.localTry.addWarnings(warnings)
+		b.localTry.inputErr, _ = errors.AsType[*taskinput.Error](err)
 	}
 	return err
 }

@@ -108,8 +108,8 @@ func newProblem(status int, errReason, detail string) *problem.Problem {
 	return &problem.Problem{Status: status, Reason: errReason, Detail: detail}
 }
 
-// cloneForTry returns a copy of the request for one run of the gateway.
-func (req *apiRequest) cloneForTry(ctx context.Context, t *localTry) *http.Request {
+// cloneForGateway returns a copy of the request for one run of the gateway.
+func (req *apiRequest) cloneForGateway(ctx context.Context, t *localTry) *http.Request {
 	r := req.Clone(ctx)
 	if r.Method == http.MethodHead {
 		r.Method = http.MethodGet // net/http omits the response body

@@ -98,7 +98,7 @@ func (h *Handler) serveSocket(w http.ResponseWriter, r *http.Request, method soc
 		return // Accept has written the response
 	}
 	s := newSocketPeer(ctx, conn, method)
-	s.close(h.cfg.Conn.Serve(announceBlobs(ctx), method.name, s))
+	s.close(h.cfg.Conn.Serve(propagateBlobsHeader(ctx), method.name, s))
 }
 
 // upgradeWriter is the response writer for a WebSocket handshake. The HTTP server stops tracking a

@@ -46,8 +46,8 @@ type socketPeer struct {
 	// deadline aborts the connection if a message that has started does not arrive in time. It also
 	// limits the wait for the first message, if the handler needs one.
 	deadline *time.Timer
-	in       bytes.Buffer
-	out      []byte
+	readBuf  bytes.Buffer
+	writeBuf []byte
 }
 
 func newSocketPeer(ctx context.Context, conn *websocket.Conn, method socketMethod) *socketPeer {
@@ -65,12 +65,12 @@ func newSocketPeer(ctx context.Context, conn *websocket.Conn, method socketMetho
 
 // Send implements inproc.Peer.
 func (s *socketPeer) Send(m proto.Message) error {
-	data, err := appendMessage(s.out[:0], m)
+	data, err := appendMessage(s.writeBuf[:0], m)
 	if err != nil {
 		return err
 	}
 	if cap(data) <= maxRetainedBufferBytes {
-		s.out = data
+		s.writeBuf = data
 	}
 	if s.conn.Write(s.ctx, websocket.MessageText, data) != nil {
 		return errSocketLost
@@ -101,14 +101,14 @@ func (s *socketPeer) Receive(m proto.Message) error {
 // readMessage returns the next message, truncated to one byte more than the limit. The result is
 // valid until the next call.
 func (s *socketPeer) readMessage() ([]byte, error) {
-	s.in.Reset()
-	if s.in.Cap() > maxRetainedBufferBytes {
-		s.in = bytes.Buffer{}
+	s.readBuf.Reset()
+	if s.readBuf.Cap() > maxRetainedBufferBytes {
+		s.readBuf = bytes.Buffer{}
 	}
 	_, message, err := s.conn.Reader(s.ctx)
 	if err == nil {
 		s.deadline.Reset(bodyReadTimeout)
-		_, err = s.in.ReadFrom(io.LimitReader(message, int64(s.maxBytes)+1))
+		_, err = s.readBuf.ReadFrom(io.LimitReader(message, int64(s.maxBytes)+1))
 	}
 	s.deadline.Stop()
 	switch {
@@ -117,7 +117,7 @@ func (s *socketPeer) readMessage() ([]byte, error) {
 	case err != nil:
 		return nil, errSocketLost
 	}
-	return s.in.Bytes(), nil
+	return s.readBuf.Bytes(), nil
 }
 
 // Abort implements inproc.Peer.

@@ -37,8 +37,8 @@ var actions = map[string]action{
 	"task.priority":    {path: "/v1/tasks/%s", method: http.MethodPatch, doneText: "priority changed", body: priorityBody},
 	"task.signal":      {path: "/v1/tasks/%s:signal", doneText: "signal sent", body: signalBody},
 	"filter.again":     {path: "/v1/tasks:retry", targetField: "filter", confirmPrompt: "Retry %s?", confirmButton: "Retry all", doneText: "retried", body: dependentsBody},
-	"filter.now":       {path: "/v1/tasks:update", targetField: "filter", confirmPrompt: "Run %s now? Tasks that wait for other tasks or for a step keep waiting.", confirmButton: "Run all now", doneText: "ready to run", body: wrapInChanges(startNowBody)},
-	"filter.priority":  {path: "/v1/tasks:update", targetField: "filter", confirmPrompt: "Change the priority of %s?", confirmButton: "Change all", doneText: "changed", body: wrapInChanges(priorityBody)},
+	"filter.now":       {path: "/v1/tasks:update", targetField: "filter", confirmPrompt: "Run %s now? Tasks that wait for other tasks or for a step keep waiting.", confirmButton: "Run all now", doneText: "ready to run", body: bulkUpdateBody(startNowBody)},
+	"filter.priority":  {path: "/v1/tasks:update", targetField: "filter", confirmPrompt: "Change the priority of %s?", confirmButton: "Change all", doneText: "changed", body: bulkUpdateBody(priorityBody)},
 	"filter.cancel":    {path: "/v1/tasks:cancel", targetField: "filter", confirmPrompt: "Cancel %s? Running tasks are told to stop.", confirmButton: "Cancel all", doneText: "cancelled"},
 	"filter.purge":     {path: "/v1/tasks:cancel", targetField: "filter", confirmPrompt: "Purge %s from the queue? Running tasks are not affected.", confirmButton: "Purge", doneText: "purged"},
 	"filter.retry":     {path: "/v1/dead:retry", targetField: "dead", confirmPrompt: "Retry %s?", confirmButton: "Retry all", doneText: "retried"},
@@ -63,7 +63,7 @@ func constantBody(field string, value any) func(url.Values) map[string]any {
 	return func(url.Values) map[string]any { return map[string]any{field: value} }
 }
 
-func wrapInChanges(changes func(url.Values) map[string]any) func(url.Values) map[string]any {
+func bulkUpdateBody(changes func(url.Values) map[string]any) func(url.Values) map[string]any {
 	return func(form url.Values) map[string]any { return map[string]any{"changes": changes(form)} }
 }
 
@@ -115,7 +115,7 @@ func (h *Handler) handleAction(w http.ResponseWriter, r *http.Request) {
 	var result actionResult
 	for _, t := range targets {
 		resp := h.callAPI(r, cmp.Or(a.method, http.MethodPost), strings.ReplaceAll(a.path, "%s", url.PathEscape(t)), actionBody(verb, t, r.PostForm))
-		if verb == "task.retry" && len(targets) == 1 && h.confirmAtOnce(w, r, resp, back) {
+		if verb == "task.retry" && len(targets) == 1 && h.confirmForcedRetry(w, r, resp, back) {
 			return
 		}
 		result.add(t, resp, a.isBulk())

@@ -21,9 +21,9 @@ func retryBody(form url.Values) map[string]any {
 	return body
 }
 
-// confirmAtOnce shows a second confirmation page if the API has rejected a retry that it would
+// confirmForcedRetry shows a second confirmation page if the API has rejected a retry that it would
 // accept with at_once. It reports whether it has shown the page.
-func (h *Handler) confirmAtOnce(w http.ResponseWriter, r *http.Request, resp *httprecord.Response, back string) bool {
+func (h *Handler) confirmForcedRetry(w http.ResponseWriter, r *http.Request, resp *httprecord.Response, back string) bool {
 	var rejection struct{ Detail string }
 	_ = json.Unmarshal(resp.Body.Bytes(), &rejection) // any other response has no detail
 	// Match the advice in the API's message, because at_once overrides several reason codes, and

@@ -112,15 +112,15 @@ func (h *Handler) loadTokenPage(r *http.Request) (string, any, error) {
 	if p.Token == nil {
 		return "", nil, &pageError{http.StatusNotFound, "There is no token with this name. The event log shows whether there was one."}
 	}
-	reader := &reverseEventReader{h: h, ctx: r.Context(), request: new(taskraftv1.ListEventsRequest), maxPerSpan: 20, matchesAuthor: func(principal string) bool { return parseAuthor(principal).Token == name }}
+	reader := &reverseEventReader{h: h, ctx: r.Context(), request: new(taskraftv1.ListEventsRequest), maxEventsPerScan: 20, matchesAuthor: func(principal string) bool { return parseAuthor(principal).Token == name }}
 	err = reader.start()
-	for start := time.Now(); err == nil && len(p.Events) < reader.maxPerSpan && !reader.done() && time.Since(start) < eventScanTimeout; {
+	for start := time.Now(); err == nil && len(p.Events) < reader.maxEventsPerScan && !reader.done() && time.Since(start) < eventScanTimeout; {
 		var found []*taskraftv1.Event
 		found, err = reader.next()
 		p.Events = append(p.Events, found...)
 	}
 	if len(p.Events) > 0 {
-		p.Events = p.Events[:min(len(p.Events), reader.maxPerSpan)]
+		p.Events = p.Events[:min(len(p.Events), reader.maxEventsPerScan)]
 		p.LastUse = p.Events[0].GetTime()
 	}
 	h.readState(r.Context(), func(m stateview.View) {

@@ -78,9 +78,9 @@ func (h *Handler) loadClusterPage(r *http.Request) (string, any, error) {
 	return "Cluster", p, nil
 }
 
-// inFlightEntries is the lag up to which a master counts as up to date. That many entries may be
+// maxUpToDateLag is the lag up to which a master counts as up to date. That many entries may be
 // written while its status is being requested.
-const inFlightEntries = 100
+const maxUpToDateLag = 100
 
 // newMasterRow formats a master's status, and flags the values that indicate a problem.
 func newMasterRow(m healthcheck.Master, leader string) masterRow {
@@ -91,7 +91,7 @@ func newMasterRow(m healthcheck.Master, leader string) masterRow {
 	}
 	alarmed := func(name string) bool { return slices.Contains(s.GetAlarms(), name) }
 	row.Behind = healthValue{"up to date", false}
-	if m.Lag > inFlightEntries {
+	if m.Lag > maxUpToDateLag {
 		row.Behind = healthValue{formatNumber(m.Lag) + " entries behind", healthcheck.IsLagging(m.Lag)}
 	}
 	if total := s.GetDiskTotal(); total > 0 {

@@ -105,9 +105,9 @@ type Handler struct {
 }
 
 var (
-	templates     = pageTemplates()
-	teamTemplates = pageTemplates("pages/team/names.html") // for viewers that may watch only some queues
-	staticAssets  = loadAssets()
+	templates           = pageTemplates()
+	restrictedTemplates = pageTemplates("pages/team/names.html") // for viewers that may watch only some queues
+	staticAssets        = loadAssets()
 )
 
 // New returns the dashboard of one master, and starts its sampler and its health monitor.
@@ -126,7 +126,7 @@ func New(cfg Config) *Handler {
 	h.mux.HandleFunc("GET /ui/queues/{name}", h.pageHandler("queue", h.loadQueuePage))
 	h.mux.HandleFunc("GET /ui/tasks", dropEmptyParams(h.pageHandler("tasks", h.loadTaskList)))
 	h.mux.HandleFunc("GET /ui/tasks/{id}", h.pageHandler("task", h.loadTaskPage))
-	h.mux.HandleFunc("GET /ui/tasks/{id}/{part}", h.serveTaskPart)
+	h.mux.HandleFunc("GET /ui/tasks/{id}/{part}", h.serveTaskDownload)
 	h.mux.HandleFunc("GET /ui/output/{id}/{fence}/{part}", h.serveAttemptOutput)
 	h.mux.HandleFunc("GET /ui/workflows", h.pageHandler("workflows", h.loadWorkflowList))
 	h.mux.HandleFunc("GET /ui/batches", h.pageHandler("batches", h.loadBatchList))
@@ -290,9 +290,9 @@ type pageView struct {
 	coverage    func() sampleCoverage
 }
 
-// stillPage is implemented by page data that can disable automatic refresh, such as a form or an
+// refreshDisabler is implemented by page data that can disable automatic refresh, such as a form or an
 // expensive search.
-type stillPage interface{ Still() bool }
+type refreshDisabler interface{ Still() bool }
 
 // pageHandler returns a handler that renders the template called name with the data from load.
 func (h *Handler) pageHandler(name string, load func(*http.Request) (title string, data any, err error)) http.HandlerFunc {
@@ -308,7 +308,7 @@ func (h *Handler) pageHandler(name string, load func(*http.Request) (title strin
 			return
 		}
 		v := h.newPageView(r, name, title)
-		s, ok := data.(stillPage)
+		s, ok := data.(refreshDisabler)
 		v.Data = data
 		v.Index = index
 		v.Refreshable = !ok || !s.Still()
@@ -352,7 +352,7 @@ func (h *Handler) render(w http.ResponseWriter, status int, v *pageView) {
 	var buf bytes.Buffer
 	pages := templates
 	if !v.May("watch", auth.AllQueues) {
-		pages = teamTemplates
+		pages = restrictedTemplates
 	}
 	if err := pages[v.Page]().ExecuteTemplate(&buf, "layout.html", v); err != nil {
 		h.cfg.Logger.Error("failed to render page", "page", v.Page, "err", err)

@@ -23,7 +23,7 @@ func newRowWriter(w io.Writer, list downloadSpec, format string) rowWriter {
 	if format == "json" {
 		return &jsonRowWriter{w: w, name: list.rowsField}
 	}
-	return &csvRowWriter{w: csv.NewWriter(w), raw: w, columns: list.columns}
+	return &csvRowWriter{w: csv.NewWriter(w), underlying: w, columns: list.columns}
 }
 
 // truncationNotice is written into a file that does not contain the whole list.
@@ -62,10 +62,10 @@ func (f *jsonRowWriter) finish(more bool) error {
 // csvRowWriter writes a column for each field path. The file starts with a byte order mark, by
 // which spreadsheets recognize UTF-8.
 type csvRowWriter struct {
-	w       *csv.Writer
-	raw     io.Writer
-	columns []string
-	started bool
+	w          *csv.Writer
+	underlying io.Writer
+	columns    []string
+	started    bool
 }
 
 func (f *csvRowWriter) contentType() string { return "text/csv; charset=utf-8" }
@@ -75,7 +75,7 @@ func (f *csvRowWriter) writeHeader() error {
 		return nil
 	}
 	f.started = true
-	if _, err := io.WriteString(f.raw, "\ufeff"); err != nil {
+	if _, err := io.WriteString(f.underlying, "\ufeff"); err != nil {
 		return err
 	}
 	return f.w.Write(f.columns)

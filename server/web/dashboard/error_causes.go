@@ -37,7 +37,7 @@ type errorCause struct {
 	Steps          []string // names of workflow steps
 
 	propagatedCount uint64 // dead tasks that got the error from a child task
-	counted         []timeseries.Error
+	failureCounts   []timeseries.Error
 }
 
 // queueKind is a queue and a task kind in which an error occurs.
@@ -128,7 +128,7 @@ func (h *Handler) listCauses(ctx context.Context, queue string) []*errorCause {
 		if queue == "" || e.Queue == queue {
 			c := causeFor(newCauseID(e.Kind, e.Title))
 			c.Steps = append(c.Steps, e.Steps...)
-			c.counted = append(c.counted, e)
+			c.failureCounts = append(c.failureCounts, e)
 			c.Failures += e.Count
 			c.Workers = append(c.Workers, e.Workers...)
 			c.add(queueKind{e.Queue, e.Kind}, e.First, e.Last, e.Example)

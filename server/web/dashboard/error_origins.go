@@ -43,8 +43,8 @@ type errorOrigin struct {
 
 // originKey is the cache key of a group's origin. It changes when the group gains or loses a task.
 type originKey struct {
-	group, example uint64
-	count          int
+	deadGroupID, exampleTaskID uint64
+	count                      int
 }
 
 // findGroupOrigin returns the origin that a group's newest tasks have in common, or nil. They may

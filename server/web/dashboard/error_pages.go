@@ -194,7 +194,7 @@ func (w errorWindow) points(e *timeseries.Error) []timeseries.Point {
 // counts returns the number of a cause's failures in each step, and their sum.
 func (w errorWindow) counts(c *errorCause) (counts []float64, sum int) {
 	counts = make([]float64, w.n)
-	for _, e := range c.counted {
+	for _, e := range c.failureCounts {
 		for _, p := range w.points(&e) {
 			if p.At >= w.from {
 				counts[min((p.At-w.from)/w.step, w.n-1)] += float64(p.N)

@@ -168,9 +168,9 @@ func (h *Handler) loadEventList(r *http.Request) (string, any, error) {
 	p.Known, p.Save = h.loadAutocomplete(r.Context()), newDownloadLinks("events", p.query())
 	b, err := h.newEventReader(r, p)
 	if err != nil || p.recordFaults(nil) {
-		return "Events", p, unlessFieldError(p, err)
+		return "Events", p, absorbFieldError(p, err)
 	}
-	b.maxPerSpan = pageSize
+	b.maxEventsPerScan = pageSize
 	for start := time.Now(); len(p.Events) < pageSize && !b.done(); {
 		if time.Since(start) > eventScanTimeout {
 			p.Cut = "Searched back to log entry " + formatNumber(b.position.Index) + "."
@@ -178,7 +178,7 @@ func (h *Handler) loadEventList(r *http.Request) (string, any, error) {
 		}
 		found, err := b.next()
 		if err != nil {
-			return "Events", p, unlessFieldError(p, err)
+			return "Events", p, absorbFieldError(p, err)
 		}
 		p.Events = append(p.Events, found...)
 	}
@@ -198,8 +198,8 @@ func (h *Handler) loadEventList(r *http.Request) (string, any, error) {
 	return "Events", p, nil
 }
 
-// unlessFieldError returns err, or nil if the page can show the error beside a field of its filter.
-func unlessFieldError(p *eventPage, err error) error {
+// absorbFieldError returns err, or nil if the page can show the error beside a field of its filter.
+func absorbFieldError(p *eventPage, err error) error {
 	if p.recordFaults(err) {
 		return nil
 	}

@@ -14,25 +14,25 @@ import (
 )
 
 const (
-	initialSpanEntries  = 4    // log entries
-	targetEventsPerSpan = 2000 // if a span has more matches, the next span is half as long
-	targetSpanDuration  = 100 * time.Millisecond
+	initialEntriesPerScan = 4    // log entries
+	targetEventsPerScan   = 2000 // if a span has more matches, the next span is half as long
+	targetScanDuration    = 100 * time.Millisecond
 )
 
 // reverseEventReader reads events newest first, although an event stream runs only forwards. It
 // scans spans of log entries, each of which ends where the previous one started. The spans grow
 // while they contain few matches.
 type reverseEventReader struct {
-	h             *Handler
-	ctx           context.Context
-	request       *taskraftv1.ListEventsRequest // has the filter
-	matchesAuthor func(principal string) bool   // nil matches every principal
-	maxPerSpan    int                           // how many of a span's newest matches are returned; 0 means all
-	position      events.Cursor                 // everything from here on has been scanned
-	oldest        uint64
-	spanEntries   uint64
-	mark          events.Mark   // the mark that the API's cursors carry
-	filter        events.Filter // the filter of request, for local streams
+	h                *Handler
+	ctx              context.Context
+	request          *taskraftv1.ListEventsRequest // has the filter
+	matchesAuthor    func(principal string) bool   // nil matches every principal
+	maxEventsPerScan int                           // how many of a span's newest matches are returned; 0 means all
+	position         events.Cursor                 // everything from here on has been scanned
+	oldest           uint64
+	entriesPerScan   uint64
+	mark             events.Mark   // the mark that the API's cursors carry
+	filter           events.Filter // the filter of request, for local streams
 }
 
 // start has the API validate the filter. It positions the reader after the newest event, unless an
@@ -53,7 +53,7 @@ func (r *reverseEventReader) start() error {
 	if newest := (events.Cursor{Index: last + 1}); r.position == (events.Cursor{}) || newest.Before(r.position) {
 		r.position = newest
 	}
-	r.oldest, r.spanEntries = oldest, initialSpanEntries
+	r.oldest, r.entriesPerScan = oldest, initialEntriesPerScan
 	return nil
 }
 
@@ -69,8 +69,8 @@ func (r *reverseEventReader) next() ([]*taskraftv1.Event, error) {
 	if to.Sub == 0 {
 		last--
 	}
-	if last >= r.oldest+r.spanEntries {
-		from.Index = last - r.spanEntries + 1
+	if last >= r.oldest+r.entriesPerScan {
+		from.Index = last - r.entriesPerScan + 1
 	}
 	cursors, err := r.scan(from, to)
 	if compacted := (*events.CompactedError)(nil); errors.As(err, &compacted) { // these events were dropped after the reader started
@@ -82,10 +82,10 @@ func (r *reverseEventReader) next() ([]*taskraftv1.Event, error) {
 	}
 	r.position = from
 	switch {
-	case len(cursors) > targetEventsPerSpan:
-		r.spanEntries = max(r.spanEntries/2, 1)
-	case len(cursors) < targetEventsPerSpan/4 && time.Since(start) < targetSpanDuration:
-		r.spanEntries *= 4
+	case len(cursors) > targetEventsPerScan:
+		r.entriesPerScan = max(r.entriesPerScan/2, 1)
+	case len(cursors) < targetEventsPerScan/4 && time.Since(start) < targetScanDuration:
+		r.entriesPerScan *= 4
 	}
 	found, err := r.fetch(cursors)
 	slices.Reverse(found)
@@ -116,7 +116,7 @@ func (r *reverseEventReader) scan(from, to events.Cursor) (cursors []events.Curs
 				cursors = append(cursors, e.Cursor())
 			}
 		}
-		if n := len(cursors) - r.maxPerSpan; r.maxPerSpan > 0 && n > 0 {
+		if n := len(cursors) - r.maxEventsPerScan; r.maxEventsPerScan > 0 && n > 0 {
 			cursors = slices.Delete(cursors, 0, n)
 		}
 	}

@@ -131,23 +131,23 @@ func (h *Handler) renderBanner(s *healthSnapshot, who viewer) string {
 	return buf.String()
 }
 
-// sentBanner is the banner that was last sent to an open page.
-type sentBanner struct {
+// liveBannerState is the banner that was last sent to an open page.
+type liveBannerState struct {
 	snapshot *healthSnapshot
 	html     string
-	sent     bool
+	hasSent  bool
 }
 
 // sendBanner sends the banner to a page's event stream if it has changed. It also sends it on the
 // first call, because the page may have been rendered from an older snapshot.
-func (h *Handler) sendBanner(w io.Writer, who viewer, b *sentBanner) {
+func (h *Handler) sendBanner(w io.Writer, who viewer, b *liveBannerState) {
 	latest, _, _ := h.health.peek()
-	if b.sent && latest == b.snapshot {
+	if b.hasSent && latest == b.snapshot {
 		return
 	}
 	b.snapshot = latest
-	if text := h.renderBanner(latest, who); !b.sent || text != b.html {
-		b.html, b.sent = text, true
+	if text := h.renderBanner(latest, who); !b.hasSent || text != b.html {
+		b.html, b.hasSent = text, true
 		data, _ := json.Marshal(text)                               // cannot fail for a string
 		_, _ = fmt.Fprintf(w, "event: trouble\ndata: %s\n\n", data) // Flush reports any error
 	}

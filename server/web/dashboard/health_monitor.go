@@ -33,12 +33,12 @@ type leaderTenure struct {
 // healthMonitor holds the latest health snapshot of the cluster. The snapshot is refreshed only
 // while a page is open.
 type healthMonitor struct {
-	mu          sync.Mutex
-	latest      *healthSnapshot
-	lastRequest time.Time
-	updated     chan struct{} // closed when the next snapshot is published
-	wake        chan struct{}
-	tenure      leaderTenure
+	mu            sync.Mutex
+	latest        *healthSnapshot
+	lastRequest   time.Time
+	updated       chan struct{} // closed when the next snapshot is published
+	wake          chan struct{}
+	currentLeader leaderTenure
 }
 
 func newHealthMonitor() *healthMonitor {
@@ -88,7 +88,7 @@ func (m *healthMonitor) get(ctx context.Context) *healthSnapshot {
 func (m *healthMonitor) leaderTenure() leaderTenure {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.tenure
+	return m.currentLeader
 }
 
 func (m *healthMonitor) publish(s *healthSnapshot) {
@@ -104,8 +104,8 @@ func (m *healthMonitor) publish(s *healthSnapshot) {
 func (m *healthMonitor) observeLeader(l leader.Leader, first bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if first || l.Name != m.tenure.Name || (l.Name != "" && l.Term != m.tenure.Term) { // without a leader, ignore the terms of failed elections
-		m.tenure = leaderTenure{l, time.Now(), !first || l.Name == ""}
+	if first || l.Name != m.currentLeader.Name || (l.Name != "" && l.Term != m.currentLeader.Term) { // without a leader, ignore the terms of failed elections
+		m.currentLeader = leaderTenure{l, time.Now(), !first || l.Name == ""}
 	}
 }
 

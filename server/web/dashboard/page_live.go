@@ -19,7 +19,7 @@ const (
 	liveKeepAliveInterval = 10 * time.Second       // a stream that stays silent counts as dead
 	awaitIndexTimeout     = 5 * time.Second        // to reach an index that the page has seen elsewhere
 
-	ticketInterval = auth.CodeTTL / 10
+	loginTicketInterval = auth.CodeTTL / 10
 )
 
 // liveUpdate is the data of a "news" event, which tells a page that it may be out of date.
@@ -61,7 +61,7 @@ func (h *Handler) serveLive(w http.ResponseWriter, r *http.Request) {
 	var last liveUpdate
 	var lastTickets time.Time
 	lastSent, sub := time.Time{}, 0
-	var shown sentBanner
+	var shown liveBannerState
 	for {
 		leader, leaderChanged := h.cfg.Node.Leader()
 		pos := h.cfg.Node.Position()
@@ -76,7 +76,7 @@ func (h *Handler) serveLive(w http.ResponseWriter, r *http.Request) {
 		// Send the banner and the tickets first, because a hidden page closes its stream at the
 		// "news" event.
 		h.sendBanner(w, viewer{caller: caller()}, &shown)
-		if time.Since(lastTickets) > ticketInterval {
+		if time.Since(lastTickets) > loginTicketInterval {
 			lastTickets = time.Now()
 			h.sendTickets(w, r)
 		}

@@ -27,10 +27,10 @@ type queueTrend struct {
 
 // trendCache caches the trends of each window until the window gains a time step.
 type trendCache struct {
-	mu       sync.Mutex
-	endSteps [len(trendWindows)]int64
-	windows  [len(trendWindows)]map[string]queueTrend
-	merged   map[string]queueTrend
+	mu         sync.Mutex
+	windowEnds [len(trendWindows)]int64
+	windows    [len(trendWindows)]map[string]queueTrend
+	merged     map[string]queueTrend
 
 	coverage sampleCoverage // of the first window
 }
@@ -41,15 +41,15 @@ func (h *Handler) queueTrends() map[string]queueTrend {
 	c, to := &h.trends, h.chartEndTime(time.Now().Unix())
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.endSteps[0] == to/trendWindows[0].step {
+	if c.windowEnds[0] == to/trendWindows[0].step {
 		return c.merged
 	}
 	c.merged = make(map[string]queueTrend)
 	for i, w := range trendWindows {
-		if end := to / w.step; c.endSteps[i] != end {
+		if end := to / w.step; c.windowEnds[i] != end {
 			from := end*w.step - w.length
 			steps := h.seriesStore.Read(from, to, w.step)
-			c.endSteps[i], c.windows[i] = end, computeTrends(steps)
+			c.windowEnds[i], c.windows[i] = end, computeTrends(steps)
 			if i == 0 {
 				c.coverage = measureCoverage(steps, from, to, h.seriesStore.Oldest())
 			}
@@ -86,7 +86,7 @@ func computeTrends(steps []timeseries.Step) map[string]queueTrend {
 				x := queues[q.Name]
 				x.sum.Add(a)
 				x.failures = append(x.failures, stepSamples{s.At, float64(a.Count()), float64(a.Failed)})
-				x.waits, x.runs = append(x.waits, bucketSamples(s.At, &a.Waits)), append(x.runs, bucketSamples(s.At, &a.Runs))
+				x.waits, x.runs = append(x.waits, logScaleSamples(s.At, &a.Waits)), append(x.runs, logScaleSamples(s.At, &a.Runs))
 			}
 		}
 	}
@@ -101,9 +101,9 @@ func computeTrends(steps []timeseries.Step) map[string]queueTrend {
 	return out
 }
 
-// bucketSamples measures each duration of a histogram by its bucket number, which is its logarithm,
+// logScaleSamples measures each duration of a histogram by its bucket number, which is its logarithm,
 // so that outliers have little weight.
-func bucketSamples(at int64, h *timeseries.Histogram) stepSamples {
+func logScaleSamples(at int64, h *timeseries.Histogram) stepSamples {
 	s := stepSamples{at: at}
 	for bucket, n := range h {
 		s.n, s.sum = s.n+float64(n), s.sum+float64(n)*float64(bucket)

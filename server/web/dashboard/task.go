@@ -63,7 +63,7 @@ func (v *taskView) Delayed() bool {
 // Long reports whether the page has enough text to need a search box.
 func (v *taskView) Long() bool {
 	return slices.ContainsFunc(v.Texts, func(x *textBlock) bool { return x.Folded != "" }) ||
-		slices.ContainsFunc(v.Output.Cards, func(c *outputCard) bool { return c.Folded != nil || c.GetSize() > unfoldedBytes })
+		slices.ContainsFunc(v.Output.Cards, func(c *outputCard) bool { return c.Folded != nil || c.GetSize() > initiallyVisibleBytes })
 }
 
 // Doing returns a workflow's current activities.

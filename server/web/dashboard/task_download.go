@@ -14,9 +14,9 @@ import (
 
 const noSuchOutputText = "The task has no such output, or you do not have permission to read it."
 
-// serveTaskPart serves the raw bytes of one part of a task, such as its payload or result, for
+// serveTaskDownload serves the raw bytes of one part of a task, such as its payload or result, for
 // copying or downloading.
-func (h *Handler) serveTaskPart(w http.ResponseWriter, r *http.Request) {
+func (h *Handler) serveTaskDownload(w http.ResponseWriter, r *http.Request) {
 	t, err := h.getTask(r.Context(), pathTaskID(r))
 	if err != nil {
 		p := problem.FromError(err)
@@ -30,8 +30,8 @@ func (h *Handler) serveTaskPart(w http.ResponseWriter, r *http.Request) {
 	}
 	data := taskPartBytes(t, part)
 	if part == "output" {
-		if stored, _ := h.newOutputReader(r, t).readPage(lastFence(t), 0, 1, ""); len(stored.GetOutput()) > 0 { // stream stored output, because it may not fit into memory
-			redirect(w, r, fmt.Sprintf("/ui/output/%d/%d/output", t.GetId(), lastFence(t)))
+		if stored, _ := h.newOutputReader(r, t).readPage(lastAttemptFence(t), 0, 1, ""); len(stored.GetOutput()) > 0 { // stream stored output, because it may not fit into memory
+			redirect(w, r, fmt.Sprintf("/ui/output/%d/%d/output", t.GetId(), lastAttemptFence(t)))
 			return
 		}
 		data = h.liveOutput(r, t)

@@ -11,43 +11,43 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// maxCachedTrails is the number of tasks whose events are cached, so that an open page reads only
+// maxEventCacheTasks is the number of tasks whose events are cached, so that an open page reads only
 // new events.
-const maxCachedTrails = 64
+const maxEventCacheTasks = 64
 
-// trailKey identifies a task, and the scopes that decide which of its events and errors a viewer
+// taskEventsKey identifies a task, and the scopes that decide which of its events and errors a viewer
 // gets.
-type trailKey struct {
-	task        uint64
-	watch, read stateview.Key
+type taskEventsKey struct {
+	task                  uint64
+	watchScope, readScope stateview.Key
 }
 
 // taskEventCache is an LRU cache of the events of recently viewed tasks. Finding the events of one
 // task is expensive, because a master scans all events since the task's submit.
 type taskEventCache struct {
 	mu      sync.Mutex
-	entries map[trailKey]*cachedTrail
+	entries map[taskEventsKey]*cachedTaskEvents
 }
 
-type cachedTrail struct {
+type cachedTaskEvents struct {
 	lastUsed time.Time // guarded by taskEventCache.mu
 
-	mu    sync.Mutex // guards trail
-	trail timeline.EventReader
+	mu     sync.Mutex // guards trail
+	reader timeline.EventReader
 }
 
 // getOrCreate returns the entry of a task. If the cache is full, a new entry evicts the least
 // recently used one.
-func (c *taskEventCache) getOrCreate(key trailKey) *cachedTrail {
+func (c *taskEventCache) getOrCreate(key taskEventsKey) *cachedTaskEvents {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	entry := c.entries[key]
 	if entry == nil {
 		if c.entries == nil {
-			c.entries = make(map[trailKey]*cachedTrail)
+			c.entries = make(map[taskEventsKey]*cachedTaskEvents)
 		}
-		if len(c.entries) >= maxCachedTrails {
-			var oldest trailKey
+		if len(c.entries) >= maxEventCacheTasks {
+			var oldest taskEventsKey
 			for other, x := range c.entries {
 				if o := c.entries[oldest]; o == nil || x.lastUsed.Before(o.lastUsed) {
 					oldest = other
@@ -55,7 +55,7 @@ func (c *taskEventCache) getOrCreate(key trailKey) *cachedTrail {
 			}
 			delete(c.entries, oldest)
 		}
-		entry = new(cachedTrail)
+		entry = new(cachedTaskEvents)
 		c.entries[key] = entry
 	}
 	entry.lastUsed = time.Now()
@@ -65,11 +65,11 @@ func (c *taskEventCache) getOrCreate(key trailKey) *cachedTrail {
 // read fetches a task's new events, and returns the facts of all its cached events. complete is
 // false if more events remain to be read.
 func (c *taskEventCache) read(ctx context.Context, events taskraftv1.EventServiceClient, t *taskraftv1.Task) (f timeline.Facts, complete bool, err error) {
-	entry := c.getOrCreate(trailKey{t.GetId(), viewerScope(ctx, rights.Watch).Key(), viewerScope(ctx, rights.Read).Key()})
+	entry := c.getOrCreate(taskEventsKey{t.GetId(), viewerScope(ctx, rights.Watch).Key(), viewerScope(ctx, rights.Read).Key()})
 	entry.mu.Lock()
 	defer entry.mu.Unlock()
-	err = entry.trail.Read(ctx, func(ctx context.Context, req *taskraftv1.ListEventsRequest) (*taskraftv1.ListEventsResponse, error) {
+	err = entry.reader.Read(ctx, func(ctx context.Context, req *taskraftv1.ListEventsRequest) (*taskraftv1.ListEventsResponse, error) {
 		return events.ListEvents(ctx, req)
 	}, t)
-	return entry.trail.Facts(), entry.trail.Complete(), err
+	return entry.reader.Facts(), entry.reader.Complete(), err
 }

@@ -86,10 +86,10 @@ func (h *Handler) loadOutputCards(r *http.Request, t *taskraftv1.Task) (out outp
 // hasCompleteLastAttempt reports whether the first card belongs to the task's last attempt, and
 // that attempt's stored output is complete.
 func (o outputCards) hasCompleteLastAttempt(t *taskraftv1.Task) bool {
-	return len(o.Cards) > 0 && o.Cards[0].GetFence() == lastFence(t) && o.Cards[0].GetComplete()
+	return len(o.Cards) > 0 && o.Cards[0].GetFence() == lastAttemptFence(t) && o.Cards[0].GetComplete()
 }
 
-func lastFence(t *taskraftv1.Task) uint64 {
+func lastAttemptFence(t *taskraftv1.Task) uint64 {
 	if ended := t.GetEnded(); t.GetAttempt() == nil && len(ended) > 0 {
 		return ended[len(ended)-1].GetFence()
 	}
@@ -117,7 +117,7 @@ func newOutputCard(t *taskraftv1.Task, a *taskraftv1.AttemptOutput) *outputCard 
 		c.Outcome = "running"
 		c.Worker = t.GetAttempt().GetWorkerId()
 		c.Note = ""
-	case p != nil && t.GetFinishTime() != nil && a.GetFence() == lastFence(t):
+	case p != nil && t.GetFinishTime() != nil && a.GetFence() == lastAttemptFence(t):
 		c.Note = p.exitSummary()
 	}
 	return c
@@ -161,8 +161,8 @@ func (c *outputCard) read(reader *outputReader, from uint64, mark string, fold b
 		skipTo(c.GetSize())
 	}
 	folded := 0
-	if fold && len(lines) > 2*unfoldedLines {
-		folded = len(lines) - unfoldedLines
+	if fold && len(lines) > 2*initiallyVisibleLines {
+		folded = len(lines) - initiallyVisibleLines
 	}
 	c.Folded, c.Open = mergeStyledText(lines[:folded]), mergeStyledText(lines[folded:])
 	link := func(offset uint64) string {

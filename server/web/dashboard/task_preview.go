@@ -20,8 +20,8 @@ const (
 // previewKey identifies the preview of a large value. Deleting a task changes erased, which
 // invalidates the cached previews.
 type previewKey struct {
-	task, erased uint64
-	ref          string
+	task, deletionCount uint64
+	ref                 string
 }
 
 // previewCache caches the first bytes of large values.

@@ -24,15 +24,15 @@ func (h *Handler) addProgress(r *http.Request, t *taskraftv1.Task) {
 	if lead, _ := h.cfg.Node.Leader(); t.GetAttempt() == nil || lead.Name == h.cfg.Name {
 		return
 	}
-	for _, live := range h.listProgress(r, fmt.Sprintf("id>=%d id<=%d", t.GetId(), t.GetId())) {
+	for _, live := range h.fetchTaskProgress(r, fmt.Sprintf("id>=%d id<=%d", t.GetId(), t.GetId())) {
 		t.Progress, t.RunningSteps = live.GetProgress(), live.GetRunningSteps()
 	}
 }
 
-// listProgress asks the leader for the newest tasks that match a filter. The tasks may have only
+// fetchTaskProgress asks the leader for the newest tasks that match a filter. The tasks may have only
 // their ids, progress and running steps. It returns nil on failure, and pages then show no
 // progress.
-func (h *Handler) listProgress(r *http.Request, filter string) (out []*taskraftv1.Task) {
+func (h *Handler) fetchTaskProgress(r *http.Request, filter string) (out []*taskraftv1.Task) {
 	ctx, cancel := context.WithTimeout(r.Context(), progressTimeout)
 	defer cancel()
 	switch lead, _ := h.cfg.Node.Leader(); lead.Name {

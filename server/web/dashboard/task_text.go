@@ -15,9 +15,9 @@ import (
 )
 
 const (
-	maxTextBytes  = 64 << 10 // shown per text; the download has all of it
-	unfoldedLines = 12       // the lines of a long text that are visible at first
-	unfoldedBytes = 1500
+	maxTextBytes          = 64 << 10 // shown per text; the download has all of it
+	initiallyVisibleLines = 12       // the lines of a long text that are visible at first
+	initiallyVisibleBytes = 1500
 )
 
 // textBlock is a payload, result or output, prepared for display.
@@ -81,7 +81,7 @@ func newTextBlock(title, part string, data []byte, fromEnd bool) *textBlock {
 
 // Wide reports whether a text needs the full width of a page.
 func (x *textBlock) Wide() bool {
-	return x.Folded != "" || x.Lines > unfoldedLines || len(x.Open) > unfoldedBytes/3
+	return x.Folded != "" || x.Lines > initiallyVisibleLines || len(x.Open) > initiallyVisibleBytes/3
 }
 
 // foldOffset returns the offset at which a text is split: after its first lines, or before its last
@@ -91,19 +91,19 @@ func foldOffset(s string, fromEnd bool) int {
 	if fromEnd {
 		noFold = 0
 	}
-	if len(s) <= 2*unfoldedBytes && strings.Count(s, "\n") < 2*unfoldedLines {
+	if len(s) <= 2*initiallyVisibleBytes && strings.Count(s, "\n") < 2*initiallyVisibleLines {
 		return noFold
 	}
 	at := noFold
 	if fromEnd {
 		at = len(s)
-		for n := 0; n < unfoldedLines && at > 0 && len(s)-at < unfoldedBytes; n++ {
+		for n := 0; n < initiallyVisibleLines && at > 0 && len(s)-at < initiallyVisibleBytes; n++ {
 			at = strings.LastIndexByte(s[:at-1], '\n') + 1
 		}
-		at = max(at, len(s)-2*unfoldedBytes)
+		at = max(at, len(s)-2*initiallyVisibleBytes)
 	} else {
 		at = 0
-		for n := 0; n < unfoldedLines && at < unfoldedBytes; n++ {
+		for n := 0; n < initiallyVisibleLines && at < initiallyVisibleBytes; n++ {
 			i := strings.IndexByte(s[at:], '\n')
 			if i < 0 {
 				at = len(s)
@@ -111,7 +111,7 @@ func foldOffset(s string, fromEnd bool) int {
 			}
 			at += i + 1
 		}
-		at = min(at, 2*unfoldedBytes)
+		at = min(at, 2*initiallyVisibleBytes)
 	}
 	for at > 0 && at < len(s) && !utf8.RuneStart(s[at]) {
 		at--

@@ -13,9 +13,9 @@ import (
 )
 
 const (
-	// maxUnfoldedRows is roughly the number of rows above which similar rows of a timeline are
+	// rowCollapseThreshold is roughly the number of rows above which similar rows of a timeline are
 	// folded into one.
-	maxUnfoldedRows = 20
+	rowCollapseThreshold = 20
 	// minBarFraction is the minimum fraction of the drawing's width that a part gets, however short
 	// it was.
 	minBarFraction = 0.025
@@ -64,7 +64,7 @@ func (h *Handler) newTimelineView(r *http.Request, t *taskraftv1.Task, f timelin
 	l := &timelineView{Life: life, All: r.URL.Query().Has("all"), Count: len(life.Parts)}
 	parts := l.Parts
 	if !l.All {
-		parts = l.Folded(maxUnfoldedRows)
+		parts = l.Folded(rowCollapseThreshold)
 	}
 	scale := timeline.NewScale(parts, minBarFraction)
 	var rows []timelineRow

@@ -169,7 +169,7 @@ func (h *Handler) runningSteps(r *http.Request, p *workflowListPage, before uint
 		filter += fmt.Sprint(" id<=", before-1)
 	}
 	out := make(map[uint64][]*taskraftv1.RunningStep)
-	for _, t := range h.listProgress(r, filter) {
+	for _, t := range h.fetchTaskProgress(r, filter) {
 		out[t.GetId()] = t.GetRunningSteps()
 	}
 	return out

@@ -14,14 +14,14 @@ import (
 )
 
 const (
-	maxUnfoldedEntries = 40  // further entries of a workflow are folded
-	entriesPerPage     = 200 // when folding is disabled
-	maxTriesPerStep    = 200 // the limit when folding is disabled
-	maxChildTasksRead  = 20  // child tasks whose own state and steps are shown
-	maxChildStepsRead  = 20_000
-	maxPublishedValues = 50
-	maxChildDepth      = 3
-	maxEntriesPerChild = 8
+	entryCollapseThreshold = 40  // further entries of a workflow are folded
+	entriesPerPage         = 200 // when folding is disabled
+	maxTriesPerStep        = 200 // the limit when folding is disabled
+	maxChildTasksRead      = 20  // child tasks whose own state and steps are shown
+	maxChildStepsRead      = 20_000
+	maxPublishedValues     = 50
+	maxChildDepth          = 3
+	maxEntriesPerChild     = 8
 )
 
 // workflowRowBuilder converts the entries of a workflow and of its child tasks to timeline rows.
@@ -52,7 +52,7 @@ func (h *Handler) newWorkflowTimeline(r *http.Request, t *taskraftv1.Task, flow 
 			l.Last = entriesURL(t.GetId(), l.Count-entriesPerPage)
 		}
 	} else {
-		entries = flow.Folded(maxUnfoldedEntries)
+		entries = flow.Folded(entryCollapseThreshold)
 		l.Hidden = l.Count - len(entries)
 	}
 	b := &workflowRowBuilder{h: h, ctx: r.Context(), rootTask: t, unfolded: l.All, childBudget: maxChildTasksRead, stepBudget: maxChildStepsRead}

@@ -23,8 +23,8 @@ type Family struct {
 func Families() ([]Family, error) {
 	reg := prometheus.NewRegistry()
 	reg.MustRegister(prometheus.CollectorFunc(func(out chan<- prometheus.Metric) {
-		(&collector{sampleNode{}}).Collect(out)
-		metricSink{out}.queue(&fsm.Queue{Name: "sample"}, 0)
+		(&collector{fakeNode{}}).Collect(out)
+		metricSink{out}.emitQueueMetrics(&fsm.Queue{Name: "sample"}, 0)
 	}))
 	gathered, err := reg.Gather()
 	if err != nil {
@@ -40,10 +40,10 @@ func Families() ([]Family, error) {
 	return families, nil
 }
 
-// sampleNode is a leader with one member, and with latencies of one queue.
-type sampleNode struct{}
+// fakeNode is a leader with one member, and with latencies of one queue.
+type fakeNode struct{}
 
-func (sampleNode) Status() cluster.Status {
+func (fakeNode) Status() cluster.Status {
 	counters := make(map[string]uint64)
 	for name := range counterHelp {
 		counters[name] = 0
@@ -51,17 +51,17 @@ func (sampleNode) Status() cluster.Status {
 	return cluster.Status{Serving: true, Counters: counters}
 }
 
-func (sampleNode) Read(context.Context, leader.ReadOptions, func(*fsm.Machine)) (leader.Position, error) {
+func (fakeNode) Read(context.Context, leader.ReadOptions, func(*fsm.Machine)) (leader.Position, error) {
 	return leader.Position{}, nil
 }
 
-func (sampleNode) QueueLatencies(visit func(*leader.QueueLatencies)) {
+func (fakeNode) QueueLatencies(visit func(*leader.QueueLatencies)) {
 	visit(&leader.QueueLatencies{Queue: "sample", Ended: map[string]*[fsm.Cancelled + 1]uint64{"sample": {}}})
 }
 
-func (sampleNode) Position() leader.Position                { return leader.Position{} }
-func (sampleNode) Members(context.Context) []cluster.Member { return make([]cluster.Member, 1) }
-func (sampleNode) CommitLatencies() leader.Histogram        { return leader.Histogram{} }
-func (sampleNode) CaughtUp() bool                           { return true }
-func (sampleNode) Now() int64                               { return 0 }
-func (sampleNode) EventStats() cluster.EventStats           { return cluster.EventStats{} }
+func (fakeNode) Position() leader.Position                { return leader.Position{} }
+func (fakeNode) Members(context.Context) []cluster.Member { return make([]cluster.Member, 1) }
+func (fakeNode) CommitLatencies() leader.Histogram        { return leader.Histogram{} }
+func (fakeNode) CaughtUp() bool                           { return true }
+func (fakeNode) Now() int64                               { return 0 }
+func (fakeNode) EventStats() cluster.EventStats           { return cluster.EventStats{} }

@@ -18,10 +18,10 @@ const (
 	nativeSchema = 2
 )
 
-// dualHistogram is a histogram with both classic and native buckets.
-type dualHistogram struct {
+// classicAndNativeHistogram is a histogram with both classic and native buckets.
+type classicAndNativeHistogram struct {
 	prometheus.Metric // has the native buckets
-	data              leader.Histogram
+	source            leader.Histogram
 }
 
 func (s metricSink) histogram(name, help string, h leader.Histogram, labels ...string) {
@@ -33,18 +33,18 @@ func (s metricSink) histogram(name, help string, h leader.Histogram, labels ...s
 		}
 	}
 	native := prometheus.MustNewConstNativeHistogram(newDesc(name, help, names), h.Count, h.Sum, positive, nil, 0, nativeSchema, 1e-9, time.Time{}, values...)
-	s.out <- dualHistogram{native, h}
+	s.out <- classicAndNativeHistogram{native, h}
 }
 
 // Write implements prometheus.Metric.
-func (h dualHistogram) Write(m *dto.Metric) error {
+func (h classicAndNativeHistogram) Write(m *dto.Metric) error {
 	if err := h.Metric.Write(m); err != nil {
 		return err
 	}
 	next, cumulative := 0, uint64(0)
 	for exp := classicMinExp; exp <= classicMaxExp; exp += classicExpStep {
 		for ; next <= exp*4-leader.FirstBucketExponent; next++ {
-			cumulative += h.data.Buckets[next]
+			cumulative += h.source.Buckets[next]
 		}
 		m.Histogram.Bucket = append(m.Histogram.Bucket, &dto.Bucket{
 			CumulativeCount: new(cumulative), UpperBound: new(math.Ldexp(1, exp)),

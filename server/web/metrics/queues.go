@@ -48,7 +48,7 @@ func (c *collector) collectQueues(s metricSink, now int64) {
 	cluster.EachQueue(c.node, func(q *fsm.Queue) {
 		n++
 		if (stateNamesQueues && q.Named) || (!stateNamesQueues && n <= fsm.MaxNamedQueues) {
-			s.queue(q, now)
+			s.emitQueueMetrics(q, now)
 			return
 		}
 		hasOther = true
@@ -59,11 +59,11 @@ func (c *collector) collectQueues(s metricSink, now int64) {
 		}
 	})
 	if hasOther {
-		s.queue(other, now)
+		s.emitQueueMetrics(other, now)
 	}
 }
 
-func (s metricSink) queue(q *fsm.Queue, now int64) {
+func (s metricSink) emitQueueMetrics(q *fsm.Queue, now int64) {
 	for state := fsm.Scheduled; state <= fsm.Cancelled; state++ {
 		s.gauge("queue_tasks", "Number of tasks in each state: the queue depth (table).", float64(q.Counts[state]), "queue", q.Name, "state", strings.ToLower(state.String()))
 	}

@@ -78,13 +78,13 @@ func (k *Kind) Attempts() uint64 { return k.Runs.Count() }
 // Ended returns the number of tasks that finished during the step.
 func (s *Step) Ended() uint64 { return s.Succeeded + s.Dead + s.Cancelled }
 
-// weight measures how busy a queue was. A finished task counts as much as one second of run time.
-func (q *Queue) weight() uint64 { return 1000*q.Ended + q.Busy }
+// activityScore measures how busy a queue was. A finished task counts as much as one second of run time.
+func (q *Queue) activityScore() uint64 { return 1000*q.Ended + q.Busy }
 
 // sort orders the queues and kinds with the busiest first, and breaks ties by name.
 func (s *Step) sort() {
 	slices.SortFunc(s.Queues, func(a, b Queue) int {
-		return cmp.Or(cmp.Compare(b.weight(), a.weight()), cmp.Compare(a.Name, b.Name))
+		return cmp.Or(cmp.Compare(b.activityScore(), a.activityScore()), cmp.Compare(a.Name, b.Name))
 	})
 	slices.SortFunc(s.Kinds, func(a, b Kind) int {
 		return cmp.Or(cmp.Compare(b.Attempts(), a.Attempts()), cmp.Compare(a.Name, b.Name))

@@ -108,7 +108,7 @@ func (p *pipe) send(c chunk) {
 	if p.carriesSnapshot && p.net.rng.Float64() < p.link.stallRate {
 		c.arrival = c.arrival.Add(2*time.Second + time.Duration(p.net.rng.Int64N(int64(8*time.Second))))
 	}
-	if len(c.data) > narrowLinkBytes && c.arrival.Before(p.link.narrowUntil) {
+	if len(c.data) > mtuBlackHoleBytes && c.arrival.Before(p.link.narrowUntil) {
 		c.arrival = p.link.narrowUntil
 	}
 	if n := len(p.queue); n > 0 && c.arrival.Before(p.queue[n-1].arrival) {

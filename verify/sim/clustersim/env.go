@@ -58,8 +58,8 @@ type Report struct {
 	Cover     map[string]uint64
 }
 
-// maxProblems limits the number of violations that are reported for a seed.
-const maxProblems = 5
+// maxReportedViolations limits the number of violations that are reported for a seed.
+const maxReportedViolations = 5
 
 // Run simulates a seed in its own subdirectory of dir, which should be in memory. It must be called
 // in a bubble of testing/synctest. The masters' logs are written to trace unless that is nil.
@@ -135,7 +135,7 @@ func (env *simEnv) failf(format string, args ...any) {
 	defer env.mu.Unlock()
 	text := fmt.Sprintf(format, args...)
 	env.log.Error("violation", "is", text)
-	if len(env.problems) < maxProblems {
+	if len(env.problems) < maxReportedViolations {
 		env.problems = append(env.problems, text)
 	}
 }
@@ -162,7 +162,7 @@ func (env *simEnv) simulate() {
 	}
 	if env.swarm.workflows {
 		c := newSubmitter(env, workflowSubmitter)
-		env.clients.Go(func() { c.feedWorkflows(ctx) })
+		env.clients.Go(func() { c.runWorkflowLoad(ctx) })
 	}
 	if env.swarm.tenants {
 		for i, queue := range []string{"a", "b"} {

@@ -181,7 +181,7 @@ func (m *master) config(proc *masterProcess) cluster.Config {
 	c.EventBytes = 1 << 20
 	c.QueueDepth = 1024
 	c.SessionTTL = sessionTTL
-	c.ObservedDeath = m.swarm.observedDeath
+	c.ObservedDeath = m.swarm.fastFailover
 	c.Logger, c.Negotiator = m.log, proc.negotiator
 	c.Admit = m.requestJoin
 	c.AutoRejoin = proc.intactDir == ""
@@ -195,7 +195,7 @@ func (m *master) config(proc *masterProcess) cluster.Config {
 		},
 		Listen:      func(string) (net.Listener, error) { return m.net.listen(m.host, proc.boot) },
 		WallClock:   m.wallClock,
-		BeforeWrite: proc.disk.beforeWrite, Disk: proc.disk, SegmentBytes: 1 << 17, MinTrailingEntries: m.swarm.trailing, Space: proc.disk.space,
+		BeforeWrite: proc.disk.beforeWrite, Disk: proc.disk, SegmentBytes: 1 << 17, MinTrailingEntries: m.swarm.minTrailingEntries, Space: proc.disk.space,
 		Applied:  func(e cluster.AppliedEntry) { m.journal.recordApplied(m, proc, e) },
 		Restored: func(index uint64) { m.journal.recordRestore(proc, index) },
 	})

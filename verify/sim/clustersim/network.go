@@ -50,9 +50,9 @@ const (
 	// rpcInstallSnapshot is the first byte of Raft's request to install a snapshot (see
 	// net_transport.go in hashicorp/raft). The snapshot follows the request.
 	rpcInstallSnapshot = 2
-	// narrowLinkBytes is the largest write that passes a narrow link. A Raft heartbeat fits, but a
+	// mtuBlackHoleBytes is the largest write that passes a narrow link. A Raft heartbeat fits, but a
 	// request with an entry does not.
-	narrowLinkBytes = 220
+	mtuBlackHoleBytes = 220
 )
 
 func newNetwork(rng *rand.Rand, s swarm) *network {

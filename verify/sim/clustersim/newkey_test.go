@@ -88,7 +88,7 @@ func faultFreeEnv(dir string) *simEnv {
 	env := newSimEnv(1, dir, nil)
 	env.swarm = swarm{
 		masters: 3, programs: 1, sdkWorkers: 1, latency: 200 * time.Microsecond, jitter: 100 * time.Microsecond,
-		maxSyncTime: 200 * time.Microsecond, snapshotBytes: 1 << 20, snapshotAge: time.Hour, scrubInterval: time.Hour, observedDeath: true,
+		maxSyncTime: 200 * time.Microsecond, snapshotBytes: 1 << 20, snapshotAge: time.Hour, scrubInterval: time.Hour, fastFailover: true,
 	}
 	env.net, env.masters = newNetwork(env.newRand(1), env.swarm), nil
 	for i := range env.swarm.masters {

@@ -91,7 +91,7 @@ type restoreRun struct {
 // reports whether the interrupted restore took effect, and whether there is a later step.
 func (r *restoreRun) crashDuringRestore(victims []int) (restored, more bool) {
 	// A master that is down misses a snapshot, and a snapshot is due in the middle of the restore.
-	r.swarm.snapshotBytes, r.swarm.trailing = 1<<16, 1
+	r.swarm.snapshotBytes, r.swarm.minTrailingEntries = 1<<16, 1
 	for _, m := range r.masters {
 		m.start(diskCopy{dir: m.dataDir()})
 	}

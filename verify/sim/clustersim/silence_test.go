@@ -26,7 +26,7 @@ func withScriptedCluster(t *testing.T, seed uint64, masters int, adjust func(*sw
 		env := newSimEnv(seed, dir, nil)
 		env.swarm = swarm{
 			masters: masters, latency: 200 * time.Microsecond, jitter: 2 * time.Millisecond, maxThinkTime: 300 * time.Millisecond,
-			maxSyncTime: 2 * time.Millisecond, snapshotBytes: 1 << 20, snapshotAge: time.Hour, scrubInterval: time.Hour, tailBytes: 1 << 20, observedDeath: true,
+			maxSyncTime: 2 * time.Millisecond, snapshotBytes: 1 << 20, snapshotAge: time.Hour, scrubInterval: time.Hour, tailBytes: 1 << 20, fastFailover: true,
 		}
 		if adjust != nil {
 			adjust(&env.swarm)
@@ -174,7 +174,7 @@ func TestSilentLeaderAndSilentFollower(t *testing.T) {
 }
 
 func TestRaftTimersDetectSilenceWithoutFastFailover(t *testing.T) {
-	withScriptedCluster(t, 1, 3, func(s *swarm) { s.observedDeath = false }, func(c scriptedCluster) {
+	withScriptedCluster(t, 1, 3, func(s *swarm) { s.fastFailover = false }, func(c scriptedCluster) {
 		if took := c.measureFailover(func(m *master) { c.cutLinks(m, true, true, scriptedFaultDuration) }); took < 400*time.Millisecond {
 			c.t.Errorf("a new leader after %v", took)
 		}

@@ -173,7 +173,7 @@ func TestNetwork(t *testing.T) {
 			t.Error("something arrived over a link that was cut")
 		}
 		n.updateLink(a, b, func(l *link) { l.narrowUntil = time.Now().Add(cutFor) })
-		for _, size := range []int{narrowLinkBytes, narrowLinkBytes + 1} {
+		for _, size := range []int{mtuBlackHoleBytes, mtuBlackHoleBytes + 1} {
 			sent = time.Now()
 			if _, err := c.Write(make([]byte, size)); err != nil {
 				t.Fatal(err)
@@ -181,7 +181,7 @@ func TestNetwork(t *testing.T) {
 			for range size {
 				read()
 			}
-			if late := time.Since(sent) > cutFor/2; late != (size > narrowLinkBytes) {
+			if late := time.Since(sent) > cutFor/2; late != (size > mtuBlackHoleBytes) {
 				t.Errorf("%d bytes came after %v over a narrow link", size, time.Since(sent))
 			}
 		}

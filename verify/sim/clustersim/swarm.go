@@ -24,8 +24,8 @@ type swarm struct {
 	snapshotAge        time.Duration
 	scrubInterval      time.Duration
 	tailBytes          int64
-	trailing           uint64
-	observedDeath      bool
+	minTrailingEntries uint64
+	fastFailover       bool
 	maxClockOffset     time.Duration
 	clockDrift         float64 // at 1, the masters' clocks run at half to twice the true rate
 
@@ -57,7 +57,7 @@ func randomSwarm(r *rand.Rand) swarm {
 		maxThinkTime: between(500*time.Millisecond, 6*time.Second), latency: between(50*time.Microsecond, 2*time.Millisecond),
 		jitter: between(50*time.Microsecond, 3*time.Millisecond), callLossRate: rate(0.2), callDuplicateRate: rate(0.3), pullRate: rate(0.8),
 		maxSyncTime: between(100*time.Microsecond, 3*time.Millisecond), snapshotBytes: 1 << (16 + r.IntN(5)), snapshotAge: between(2*time.Second, 60*time.Second),
-		observedDeath: r.IntN(4) > 0, faultInterval: between(2*time.Second, 15*time.Second),
+		fastFailover: r.IntN(4) > 0, faultInterval: between(2*time.Second, 15*time.Second),
 	}
 	switch r.IntN(10) {
 	case 0:
@@ -96,7 +96,7 @@ func randomSwarm(r *rand.Rand) swarm {
 	if on() {
 		s.sdkWorkers = 1 + r.IntN(s.workers)
 	}
-	s.trailing = 1 << (3 + r.IntN(5))
+	s.minTrailingEntries = 1 << (3 + r.IntN(5))
 	s.scrubInterval = between(5*time.Second, 30*time.Second)
 	s.archives = on()
 	s.workflows = s.sdkWorkers > 0 && on()

@@ -18,15 +18,15 @@ const workflowSubmitter = 41
 // workflowQueues are served only by workers that use the SDK. The second is ordered.
 var workflowQueues = []string{"limited", "ordered"}
 
-// feedWorkflows submits nested fan-outs to queues whose length limits are too low for them, and
+// runWorkflowLoad submits nested fan-outs to queues whose length limits are too low for them, and
 // cancels, retries and moves them. The model replays the log, and all the workflows must finish
 // (L1).
-func (c *submitter) feedWorkflows(ctx context.Context) {
+func (c *submitter) runWorkflowLoad(ctx context.Context) {
 	var ids []uint64
 	for !c.faultsOver.Load() && sleep(ctx, c.randomDuration(c.rng, 8*time.Second)) == nil {
 		switch {
 		case len(ids) > 0 && c.rng.IntN(3) > 0:
-			c.disturbWorkflow(ctx, ids[len(ids)-1-c.rng.IntN(min(len(ids), 2))])
+			c.cancelRetryOrMoveWorkflow(ctx, ids[len(ids)-1-c.rng.IntN(min(len(ids), 2))])
 		case c.hasArchive(): // the archive implies the feature level of workflows
 			ids = append(ids, c.submitWorkflow(ctx)...)
 		}
@@ -57,7 +57,7 @@ func (c *submitter) submitWorkflow(ctx context.Context) []uint64 {
 	return a.res.IDs
 }
 
-func (c *submitter) disturbWorkflow(ctx context.Context, id uint64) {
+func (c *submitter) cancelRetryOrMoveWorkflow(ctx context.Context, id uint64) {
 	ids, queue := []uint64{id}, workflowQueues[c.rng.IntN(2)]
 	commands := []*fsmpb.Command{
 		{Kind: &fsmpb.Command_Cancel{Cancel: &fsmpb.Cancel{Tasks: ids}}},

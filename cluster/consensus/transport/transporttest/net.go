@@ -63,11 +63,11 @@ func (n *Net) set(addr string, f fault) {
 // applyFault updates the connection when the fault of its address changes. The caller holds net.mu.
 func (c *conn) applyFault(f fault) {
 	switch {
-	case f == faultReject, c.lossy && f == faultNone:
-		c.reset = true
+	case f == faultReject, c.dropsData && f == faultNone:
+		c.wasReset = true
 		c.Conn.Close()
 	case f == faultDrop:
-		c.lossy = true
+		c.dropsData = true
 	}
 }
 
@@ -102,15 +102,15 @@ func (n *Net) Dial(ctx context.Context, addr string) (net.Conn, error) {
 
 type conn struct {
 	net.Conn
-	net          *Net
-	addr         string
-	lossy, reset bool // guarded by net.mu
+	net                 *Net
+	addr                string
+	dropsData, wasReset bool // guarded by net.mu
 }
 
 func (c *conn) state() (lossy, reset bool) {
 	c.net.mu.Lock()
 	defer c.net.mu.Unlock()
-	return c.lossy, c.reset
+	return c.dropsData, c.wasReset
 }
 
 func (c *conn) Read(b []byte) (int, error) {

@@ -60,12 +60,12 @@ type Shipper struct {
 	// reading it back. After resume, only runFullBackups uses this field.
 	unverifiedFull *File
 
-	mu                    sync.Mutex
-	gaplessAfter, shipped uint64    // the store has all entries in (gaplessAfter, shipped]
-	shippedAt             time.Time // when shipped was the last applied entry
-	full                  File      // the newest full backup of the timeline; zero if there is none
-	logBytes              int64     // log bytes stored since that full backup
-	restorableAt, fullAt  time.Time // the times that Ages measures from
+	mu                         sync.Mutex
+	shippedRangeStart, shipped uint64    // the store has all entries in (shippedRangeStart, shipped]
+	shippedAt                  time.Time // when shipped was the last applied entry
+	full                       File      // the newest full backup of the timeline; zero if there is none
+	logBytes                   int64     // log bytes stored since that full backup
+	restorableAt, fullAt       time.Time // the times that Ages measures from
 }
 
 // NewShipper returns a Shipper for a master that has just become the leader.
@@ -140,7 +140,7 @@ func (s *Shipper) resume(ctx context.Context) error {
 		return nil
 	}
 	s.timeline = datadir.NewID()
-	s.gaplessAfter = applied
+	s.shippedRangeStart = applied
 	s.shipped = applied
 	if len(chains) == 0 {
 		return nil
@@ -150,7 +150,7 @@ func (s *Shipper) resume(ctx context.Context) error {
 	s.fullAt = now.Add(min(0, c.Full.Time.Sub(clusterNow)))
 	if canResume {
 		s.timeline = c.Full.Timeline
-		s.gaplessAfter = c.Full.Last
+		s.shippedRangeStart = c.Full.Last
 		s.shipped = c.End.Last
 		s.full = c.Full
 		s.logBytes = c.LogBytes
@@ -173,7 +173,7 @@ func (s *Shipper) updateProgress(change func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	change()
-	if s.full.Last >= s.gaplessAfter {
+	if s.full.Last >= s.shippedRangeStart {
 		s.restorableAt = laterTime(s.restorableAt, s.shippedAt)
 	}
 }

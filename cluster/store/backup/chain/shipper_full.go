@@ -48,7 +48,7 @@ func (s *Shipper) runFullBackups(ctx context.Context) {
 func (s *Shipper) isFullBackupDue() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.full.Last < s.gaplessAfter || time.Since(s.fullAt) >= s.cfg.FullInterval || s.logBytes > max(replayThresholdBytes, replayFactor*s.full.Size)
+	return s.full.Last < s.shippedRangeStart || time.Since(s.fullAt) >= s.cfg.FullInterval || s.logBytes > max(replayThresholdBytes, replayFactor*s.full.Size)
 }
 
 func (s *Shipper) takeFullBackup(ctx context.Context) error {

@@ -23,7 +23,7 @@ func (s *Shipper) shipLog(ctx context.Context) error {
 		f, content, err := s.buildLogFile(ctx, from, applied)
 		if errors.Is(err, ErrEntryUnavailable) {
 			s.log.Warn("backup needs a new full backup: the log was compacted or restored", slog.Uint64("index", from))
-			s.updateProgress(func() { s.gaplessAfter, s.shipped = applied, applied })
+			s.updateProgress(func() { s.shippedRangeStart, s.shipped = applied, applied })
 			break
 		}
 		if err == nil {
@@ -56,7 +56,7 @@ func (s *Shipper) Flush(ctx context.Context, to uint64) error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.timeline == "" || s.full.Last < s.gaplessAfter {
+	if s.timeline == "" || s.full.Last < s.shippedRangeStart {
 		return errors.New("this leader has not completed a backup")
 	}
 	return nil

@@ -41,11 +41,11 @@ type deletionLog struct {
 
 	lastSaved atomic.Uint64
 	recentMu  sync.Mutex
-	recent    State // the erasures that the state remembers, and the earlier ones that are not saved yet
+	buffered  State // the erasures that the state remembers, and the earlier ones that are not saved yet
 }
 
-// firstRemembered returns the number of the oldest erasure in s.Erasures.
-func (s State) firstRemembered() uint64 { return s.Erased + 1 - uint64(len(s.Erasures)) }
+// oldestDeletionNumber returns the number of the oldest erasure in s.Erasures.
+func (s State) oldestDeletionNumber() uint64 { return s.Erased + 1 - uint64(len(s.Erasures)) }
 
 // RecordDeletions buffers the erasures of a state until they are saved. It never waits for the
 // store. The caller must call it often enough to see every erasure.
@@ -55,13 +55,13 @@ func (u *Uploader) RecordDeletions(s State) { u.deletions.record(s) }
 func (l *deletionLog) record(s State) State {
 	l.recentMu.Lock()
 	defer l.recentMu.Unlock()
-	recent := &l.recent
-	forgetsUnsaved := l.lastSaved.Load()+1 < s.firstRemembered()
-	continues := s.firstRemembered() <= recent.Erased+1
+	recent := &l.buffered
+	forgetsUnsaved := l.lastSaved.Load()+1 < s.oldestDeletionNumber()
+	continues := s.oldestDeletionNumber() <= recent.Erased+1
 	switch {
 	case s.Erased < recent.Erased:
 	case forgetsUnsaved && continues && len(recent.Erasures) < maxUnsavedDeletions:
-		recent.Erasures = append(recent.Erasures, s.Erasures[recent.Erased+1-s.firstRemembered():]...)
+		recent.Erasures = append(recent.Erasures, s.Erasures[recent.Erased+1-s.oldestDeletionNumber():]...)
 		recent.Erased = s.Erased
 	default:
 		recent.Erasures = slices.Clip(s.Erasures) // the state appends to the same array
@@ -79,12 +79,12 @@ func (u *Uploader) SaveDeletions(ctx context.Context, s State) error {
 	defer l.mu.Unlock()
 	l.lastSaved.Store(u.savedDeletions().Last())
 	s = l.record(s)
-	first := max(l.lastSaved.Load()+1, s.firstRemembered())
+	first := max(l.lastSaved.Load()+1, s.oldestDeletionNumber())
 	if !l.listed || first+deletionsPerFile > s.Erased+1 {
 		return nil
 	}
 	var content bytes.Buffer
-	for _, e := range s.Erasures[first-s.firstRemembered():] {
+	for _, e := range s.Erasures[first-s.oldestDeletionNumber():] {
 		if _, err := protodelim.MarshalTo(&content, e); err != nil {
 			return err
 		}
@@ -115,24 +115,24 @@ func (u *Uploader) savedDeletions() (saved segment.Spans) {
 func (u *Uploader) countKnownDeletions(s State) uint64 {
 	u.deletions.mu.Lock()
 	defer u.deletions.mu.Unlock()
-	return s.Erased + 1 - firstWithoutGap(u.savedDeletions(), s)
+	return s.Erased + 1 - oldestKnownDeletion(u.savedDeletions(), s)
 }
 
-// firstWithoutGap returns the lowest number from which every erasure is either in saved or
+// oldestKnownDeletion returns the lowest number from which every erasure is either in saved or
 // remembered by the state.
-func firstWithoutGap(saved segment.Spans, s State) uint64 {
+func oldestKnownDeletion(saved segment.Spans, s State) uint64 {
 	for _, span := range saved {
-		if span.From < s.firstRemembered() && s.firstRemembered() <= span.To {
+		if span.From < s.oldestDeletionNumber() && s.oldestDeletionNumber() <= span.To {
 			return span.From
 		}
 	}
-	return s.firstRemembered()
+	return s.oldestDeletionNumber()
 }
 
 // pruneDeletions deletes the files of erasures that the state has forgotten and that precede every
 // history file. It also deletes those whose encryption key is no longer in use.
 func (u *Uploader) pruneDeletions(ctx context.Context, s State) {
-	needed := s.firstRemembered()
+	needed := s.oldestDeletionNumber()
 	keysInUse := map[string]bool{u.cfg.KeyID(): true}
 	for _, files := range u.files {
 		for _, f := range files {
@@ -165,7 +165,7 @@ func (u *Uploader) forEachKnownDeletion(ctx context.Context, s State, visit func
 	u.deletions.mu.Unlock()
 	var last uint64
 	for _, f := range files {
-		if f.First >= s.firstRemembered() || u.cfg.CheckKey(f) != nil {
+		if f.First >= s.oldestDeletionNumber() || u.cfg.CheckKey(f) != nil {
 			continue
 		}
 		list, err := readDeletions(ctx, u.cfg.Repository, f)
@@ -175,7 +175,7 @@ func (u *Uploader) forEachKnownDeletion(ctx context.Context, s State, visit func
 		if err != nil {
 			return err
 		}
-		for n := max(last+1, f.First); n <= f.Last && n < s.firstRemembered(); n++ {
+		for n := max(last+1, f.First); n <= f.Last && n < s.oldestDeletionNumber(); n++ {
 			visit(list[n-f.First])
 			last = n
 		}

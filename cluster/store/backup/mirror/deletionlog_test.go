@@ -99,7 +99,7 @@ func TestDeletionsDuringAnOutageAreSavedAfterIt(t *testing.T) {
 			b.wantRestored(state, want, nil)
 		}
 		b.passAfter(time.Second)
-		if n := len(b.uploader.deletions.recent.Erasures); n != fsm.KeepErasures {
+		if n := len(b.uploader.deletions.buffered.Erasures); n != fsm.KeepErasures {
 			t.Errorf("%d erasures stay in memory", n)
 		}
 	})

@@ -18,9 +18,9 @@ func (s taskSet) has(id uint64) bool { return s[id/64]&(1<<(id%64)) != 0 }
 
 // deletionSet is a set of erasures. It decides which items to purge from a file.
 type deletionSet struct {
-	timeline       []timedDeletion // oldest first
+	byTime         []timedDeletion // oldest first
 	tasks          taskSet
-	reloads        map[uint64]*fsmpb.Erasure // keyed by task ID
+	reloadedTasks  map[uint64]*fsmpb.Erasure // keyed by task ID
 	queues         map[string]*fsmpb.Erasure
 	inErasedQueues taskSet // the tasks that isErased has matched by their queue
 }
@@ -32,7 +32,7 @@ type timedDeletion struct {
 }
 
 func newDeletionSet() *deletionSet {
-	return &deletionSet{tasks: taskSet{}, reloads: map[uint64]*fsmpb.Erasure{}, queues: map[string]*fsmpb.Erasure{}, inErasedQueues: taskSet{}}
+	return &deletionSet{tasks: taskSet{}, reloadedTasks: map[uint64]*fsmpb.Erasure{}, queues: map[string]*fsmpb.Erasure{}, inErasedQueues: taskSet{}}
 }
 
 // add adds an erasure. Erasures must be added in time order.
@@ -40,7 +40,7 @@ func (d *deletionSet) add(e *fsmpb.Erasure) {
 	affected := segment.Span{From: e.GetTask(), To: e.GetTask()}
 	switch {
 	case fsm.IsReload(e):
-		d.reloads[e.GetTask()] = e
+		d.reloadedTasks[e.GetTask()] = e
 	case e.GetTask() != 0:
 		d.tasks.add(e.GetTask())
 	default:
@@ -50,14 +50,14 @@ func (d *deletionSet) add(e *fsmpb.Erasure) {
 			affected.To = e.GetLastTask()
 		}
 	}
-	d.timeline = append(d.timeline, timedDeletion{e.GetAt(), affected})
+	d.byTime = append(d.byTime, timedDeletion{e.GetAt(), affected})
 }
 
 // isErased reports whether an item was erased. For an item without a queue, it relies on earlier
 // calls that named the task's queue.
 func (d *deletionSet) isErased(item segment.Item) bool {
 	switch {
-	case d.tasks.has(item.Task), erasesRecord(d.reloads[item.Task], item), erasesRecord(d.queues[fsm.EveryQueue], item):
+	case d.tasks.has(item.Task), erasesRecord(d.reloadedTasks[item.Task], item), erasesRecord(d.queues[fsm.EveryQueue], item):
 		return true
 	case item.Queue == "":
 		return d.inErasedQueues.has(item.Task)
@@ -82,8 +82,8 @@ func erasesRecord(e *fsmpb.Erasure, item segment.Item) bool {
 
 // mayAffect reports whether an erasure at or after since may affect a task in the given range.
 func (d *deletionSet) mayAffect(tasks segment.Span, since int64) bool {
-	first := sort.Search(len(d.timeline), func(i int) bool { return d.timeline[i].at >= since })
-	return slices.ContainsFunc(d.timeline[first:], func(x timedDeletion) bool {
+	first := sort.Search(len(d.byTime), func(i int) bool { return d.byTime[i].at >= since })
+	return slices.ContainsFunc(d.byTime[first:], func(x timedDeletion) bool {
 		return tasks.From <= x.tasks.To && x.tasks.From <= tasks.To
 	})
 }

@@ -31,16 +31,16 @@ const (
 // purgeState is an Uploader's progress in purging. It is not persisted, so a new leader reads each
 // file that predates a deletion once.
 type purgeState struct {
-	listedAt time.Time    // when the full backups were last listed
-	due      *deletionSet // nil if no deletions are due
-	dueUntil int64        // deletions before this cluster time are due
-	checked  map[chain.File]checkedFile
+	listedAt        time.Time    // when the full backups were last listed
+	purgeable       *deletionSet // nil if no deletions are due
+	purgeableBefore int64        // deletions before this cluster time are due
+	checked         map[chain.File]checkedFile
 }
 
 // checkedFile records what purging knows about a file.
 type checkedFile struct {
-	tasks      segment.Span // the lowest and highest task ID in the file
-	cleanUntil int64        // the file has no task that was deleted before this time
+	tasks       segment.Span // the lowest and highest task ID in the file
+	purgedUntil int64        // the file has no task that was deleted before this time
 }
 
 // purge replaces the files that hold tasks whose deletion is due. prune deletes the originals
@@ -48,7 +48,7 @@ type checkedFile struct {
 func (u *Uploader) purge(ctx context.Context, s State) error {
 	candidates := u.purgeCandidates()
 	if len(candidates) == 0 { // Look for more deletions only now, because a new set forgets which tasks belong to deleted queues.
-		return u.findDueDeletions(ctx, s)
+		return u.findPurgeableDeletions(ctx, s)
 	}
 	budget := int64(maxPurgeBytesPerPass)
 	for _, source := range u.sources {
@@ -66,20 +66,20 @@ func (u *Uploader) purge(ctx context.Context, s State) error {
 		}
 	}
 	for _, f := range candidates { // including the files that no source owns
-		u.purger.checked[f.File] = checkedFile{u.purger.checked[f.File].tasks, u.purger.dueUntil}
+		u.purgeProgress.checked[f.File] = checkedFile{u.purgeProgress.checked[f.File].tasks, u.purgeProgress.purgeableBefore}
 	}
 	return nil
 }
 
-// findDueDeletions recomputes the due deletions from the time of the oldest full backup. It lists
+// findPurgeableDeletions recomputes the due deletions from the time of the oldest full backup. It lists
 // the store only while some deletion is not due yet.
-func (u *Uploader) findDueDeletions(ctx context.Context, s State) error {
-	p := &u.purger
+func (u *Uploader) findPurgeableDeletions(ctx context.Context, s State) error {
+	p := &u.purgeProgress
 	var latest int64
 	if n := len(s.Erasures); n > 0 {
 		latest = s.Erasures[n-1].GetAt()
 	}
-	if latest == 0 || latest < p.dueUntil || time.Since(p.listedAt) < min(listInterval, u.cfg.FullInterval) {
+	if latest == 0 || latest < p.purgeableBefore || time.Since(p.listedAt) < min(listInterval, u.cfg.FullInterval) {
 		return nil
 	}
 	files, err := u.cfg.List(ctx, u.cluster)
@@ -92,7 +92,7 @@ func (u *Uploader) findDueDeletions(ctx context.Context, s State) error {
 		return nil
 	}
 	until := slices.MinFunc(files, func(a, b chain.File) int { return a.Time.Compare(b.Time) }).Time.UnixNano()
-	if until <= p.dueUntil {
+	if until <= p.purgeableBefore {
 		return nil
 	}
 	due := newDeletionSet()
@@ -102,15 +102,15 @@ func (u *Uploader) findDueDeletions(ctx context.Context, s State) error {
 		}
 	})
 	if err == nil {
-		p.due, p.dueUntil = due, until
+		p.purgeable, p.purgeableBefore = due, until
 	}
 	return err
 }
 
 // purgeCandidates returns the files that may hold a task whose deletion is due.
 func (u *Uploader) purgeCandidates() (candidates []*storedFile) {
-	p := &u.purger
-	if p.due == nil {
+	p := &u.purgeProgress
+	if p.purgeable == nil {
 		return nil
 	}
 	checked := map[chain.File]checkedFile{}
@@ -122,12 +122,12 @@ func (u *Uploader) purgeCandidates() (candidates []*storedFile) {
 			}
 			known, ok := p.checked[f.File]
 			if !ok {
-				known = checkedFile{tasks: segment.Span{To: math.MaxUint64}, cleanUntil: f.Time.Add(-deletionLag).UnixNano()}
+				known = checkedFile{tasks: segment.Span{To: math.MaxUint64}, purgedUntil: f.Time.Add(-deletionLag).UnixNano()}
 			}
-			if p.due.mayAffect(known.tasks, known.cleanUntil) {
+			if p.purgeable.mayAffect(known.tasks, known.purgedUntil) {
 				candidates = append(candidates, f)
 			} else {
-				known.cleanUntil = max(known.cleanUntil, p.dueUntil)
+				known.purgedUntil = max(known.purgedUntil, p.purgeableBefore)
 			}
 			checked[f.File] = known
 		}
@@ -138,18 +138,18 @@ func (u *Uploader) purgeCandidates() (candidates []*storedFile) {
 
 // purgeFile purges a file if source owns its stream, and reports whether source owns it.
 func (u *Uploader) purgeFile(ctx context.Context, source Source, f chain.File, s State) (owned bool, _ error) {
-	p := &u.purger
+	p := &u.purgeProgress
 	var before bytes.Buffer
 	read := func() ([]byte, error) {
 		owned = true
 		err := readFile(ctx, u.cfg.Repository, f, &before)
 		return before.Bytes(), err
 	}
-	found := checkedFile{tasks: segment.Span{From: math.MaxUint64}, cleanUntil: p.dueUntil}
+	found := checkedFile{tasks: segment.Span{From: math.MaxUint64}, purgedUntil: p.purgeableBefore}
 	deleted := func(item segment.Item) bool {
 		found.tasks.From = min(found.tasks.From, item.Task)
 		found.tasks.To = max(found.tasks.To, item.Task)
-		return p.due.isErased(item)
+		return p.purgeable.isErased(item)
 	}
 	after, err := source.Purge(ctx, f.Timeline, read, deleted)
 	switch {

@@ -30,7 +30,7 @@ type Restore struct {
 	Left    func(bytes uint64) // receives the number of bytes remaining
 	Log     *slog.Logger
 
-	forgotten *forgottenDeletions
+	olderDeletions *forgottenDeletions
 }
 
 // Run offers the oldest usable file of each range to the sources, because later files may omit
@@ -41,8 +41,8 @@ func (r Restore) Run(ctx context.Context) error {
 	if err != nil || len(listed) == 0 {
 		return cmp.Or(err, ErrNoHistory)
 	}
-	r.forgotten = new(forgottenDeletions)
-	r.forgotten.files, listed = splitDeletionFiles(listed)
+	r.olderDeletions = new(forgottenDeletions)
+	r.olderDeletions.files, listed = splitDeletionFiles(listed)
 	var files []*storedFile
 	for _, f := range listed {
 		files = append(files, &storedFile{File: f})
@@ -101,7 +101,7 @@ func (r Restore) importOldest(ctx context.Context, files []*storedFile, unusable
 func (r Restore) reportMissing(usable []*storedFile, unusable map[*storedFile]error) error {
 	complete := map[string]segment.Spans{}
 	for _, f := range usable {
-		if erasedSince(f.File, r.Archive().Erased) >= 0 { // the file reflects no deletion after the restored state
+		if deletionsSinceUpload(f.File, r.Archive().Erased) >= 0 { // the file reflects no deletion after the restored state
 			complete[f.Timeline] = complete[f.Timeline].Plus(fileSpan(f.File))
 		}
 	}
@@ -121,7 +121,7 @@ func (r Restore) reportMissing(usable []*storedFile, unusable map[*storedFile]er
 
 func (r Restore) importFile(ctx context.Context, f chain.File) error {
 	for _, source := range r.Sources {
-		read := func() ([]byte, error) { return r.readWithoutForgotten(ctx, source, f) }
+		read := func() ([]byte, error) { return r.readApplyingOlderDeletions(ctx, source, f) }
 		if err := source.Import(ctx, f.Timeline, fileSpan(f), read); err != nil {
 			return err
 		}
@@ -129,9 +129,9 @@ func (r Restore) importFile(ctx context.Context, f chain.File) error {
 	return nil
 }
 
-// readWithoutForgotten returns the content of a source's file, without the tasks whose deletion the
+// readApplyingOlderDeletions returns the content of a source's file, without the tasks whose deletion the
 // state has forgotten.
-func (r Restore) readWithoutForgotten(ctx context.Context, source Source, f chain.File) ([]byte, error) {
+func (r Restore) readApplyingOlderDeletions(ctx context.Context, source Source, f chain.File) ([]byte, error) {
 	download := func() ([]byte, error) {
 		var content bytes.Buffer
 		if err := readFile(ctx, r.Repository, f, &content); err != nil {
@@ -141,10 +141,10 @@ func (r Restore) readWithoutForgotten(ctx context.Context, source Source, f chai
 	}
 	archive := r.Archive()
 	s := State{Erased: archive.Erased, Erasures: archive.Erasures}
-	if firstDeletionAfter(f, s.Erased) >= s.firstRemembered() {
+	if firstDeletionAfter(f, s.Erased) >= s.oldestDeletionNumber() {
 		return download()
 	}
-	forgotten, err := r.forgotten.sinceUpload(ctx, r.Repository, f, s)
+	forgotten, err := r.olderDeletions.sinceUpload(ctx, r.Repository, f, s)
 	if err != nil {
 		return nil, err
 	}

@@ -30,7 +30,7 @@ func (d *forgottenDeletions) sinceUpload(ctx context.Context, r chain.Repository
 			return nil, err
 		}
 	}
-	if firstDeletionAfter(f, s.Erased) < d.numbers.From || d.numbers.To+1 < s.firstRemembered() {
+	if firstDeletionAfter(f, s.Erased) < d.numbers.From || d.numbers.To+1 < s.oldestDeletionNumber() {
 		return nil, errOutdated
 	}
 	return d.set, nil
@@ -44,7 +44,7 @@ func (d *forgottenDeletions) load(ctx context.Context, r chain.Repository, s Sta
 	// erasure in the state.
 	agree := false
 	for _, f := range d.files {
-		if f.First > s.firstRemembered() || r.CheckKey(f) != nil {
+		if f.First > s.oldestDeletionNumber() || r.CheckKey(f) != nil {
 			continue
 		}
 		list, err := readDeletions(ctx, r, f)
@@ -54,7 +54,7 @@ func (d *forgottenDeletions) load(ctx context.Context, r chain.Repository, s Sta
 		if err != nil {
 			return err
 		}
-		if forgotten := s.firstRemembered() - f.First; forgotten < uint64(len(list)) {
+		if forgotten := s.oldestDeletionNumber() - f.First; forgotten < uint64(len(list)) {
 			agree = proto.Equal(list[forgotten], s.Erasures[0])
 			list = list[:forgotten]
 		}
@@ -70,6 +70,6 @@ func (d *forgottenDeletions) load(ctx context.Context, r chain.Repository, s Sta
 		set.add(e)
 	}
 	d.set = set
-	d.numbers = segment.Span{From: firstWithoutGap(numbers, s), To: s.Erased}
+	d.numbers = segment.Span{From: oldestKnownDeletion(numbers, s), To: s.Erased}
 	return nil
 }

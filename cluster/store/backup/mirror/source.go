@@ -28,11 +28,11 @@ func Dir(cluster string) string { return cluster + "_history" }
 
 func fileSpan(f chain.File) segment.Span { return segment.Span{From: f.First, To: f.Last} }
 
-// erasedSince returns how many of a state's deletions followed the upload of a file. It is negative
+// deletionsSinceUpload returns how many of a state's deletions followed the upload of a file. It is negative
 // if the state is older than the file.
-func erasedSince(f chain.File, erased uint64) int32 { return int32(uint32(erased) - f.Mark) }
+func deletionsSinceUpload(f chain.File, erased uint64) int32 { return int32(uint32(erased) - f.Mark) }
 
 // firstDeletionAfter returns the number of the first erasure after a file was uploaded.
 func firstDeletionAfter(f chain.File, erased uint64) uint64 {
-	return uint64(int64(erased)-int64(erasedSince(f, erased))) + 1
+	return uint64(int64(erased)-int64(deletionsSinceUpload(f, erased))) + 1
 }

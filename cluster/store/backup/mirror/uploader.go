@@ -53,7 +53,7 @@ type Uploader struct {
 	failing       bool                     // the last pass failed
 	warnedAt      time.Time                // when a rejected deletion was last logged
 	unneededSince map[chain.File]time.Time // since when the cluster has retained none of a file's positions
-	purger        purgeState
+	purgeProgress purgeState
 }
 
 // storedFile is a history file in the backup store.
@@ -146,7 +146,7 @@ func (u *Uploader) markOutdated(s State) {
 			continue
 		}
 		for _, f := range files {
-			f.outdated = f.Key != u.cfg.KeyID() || s.Now.Sub(f.Time) >= maxFileAge || erasedSince(f.File, s.Erased) > known
+			f.outdated = f.Key != u.cfg.KeyID() || s.Now.Sub(f.Time) >= maxFileAge || deletionsSinceUpload(f.File, s.Erased) > known
 		}
 	}
 }

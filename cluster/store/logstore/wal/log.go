@@ -187,7 +187,7 @@ func (l *Log) Get(index uint64, out *raft.Log) (found bool, err error) {
 // segmentFor returns the segment that holds an entry, or nil. The caller must hold mu.
 func (l *Log) segmentFor(index uint64) *segment {
 	for i := len(l.segments) - 1; i >= 0; i-- { // most reads are of recent entries
-		if s := l.segments[i]; len(s.offsets) > 0 && index >= s.base {
+		if s := l.segments[i]; len(s.offsets) > 0 && index >= s.firstLiveIndex {
 			if index > s.last() {
 				return nil
 			}
@@ -199,7 +199,7 @@ func (l *Log) segmentFor(index uint64) *segment {
 
 // readEntry reads one entry of the segment.
 func (s *segment) readEntry(index uint64, out *raft.Log) error {
-	offset := int64(s.offsets[index-s.base])
+	offset := int64(s.offsets[index-s.firstLiveIndex])
 	var b [entryHeaderSize]byte
 	if _, err := s.file.ReadAt(b[:], offset); err != nil {
 		return fmt.Errorf("read entry %d: %w", index, err)

@@ -30,7 +30,7 @@ func Create(dir string, size int64) (ID, error) {
 	if err := os.Mkdir(tmpDir, 0o700); err != nil {
 		return id, fmt.Errorf("create log: %w", err)
 	}
-	spare := filepath.Join(tmpDir, pendingName)
+	spare := filepath.Join(tmpDir, pendingSegmentName)
 	if err := createSpare(spare, size); err != nil {
 		return id, err
 	}
@@ -199,8 +199,8 @@ func (l *Log) checkComplete() error {
 		if len(s.offsets) == 0 {
 			continue
 		}
-		if s.base != next {
-			return fmt.Errorf("entries %d to %d are missing: %w", next, s.base-1, ErrDamaged)
+		if s.firstLiveIndex != next {
+			return fmt.Errorf("entries %d to %d are missing: %w", next, s.firstLiveIndex-1, ErrDamaged)
 		}
 		next = s.last() + 1
 	}
@@ -231,7 +231,7 @@ func (l *Log) loadSegment(number uint64, check func(*raft.Log) error) error {
 	if err := l.checkHeader(s, number); err != nil {
 		return err
 	}
-	s.base, l.sealed = s.next, false
+	s.firstLiveIndex, l.sealed = s.next, false
 	r := frameReader{file: f, offset: segmentHeaderSize, size: s.size, salt: s.salt}
 	r.in = bufio.NewReaderSize(io.NewSectionReader(f, segmentHeaderSize, s.size-segmentHeaderSize), int(min(s.size, 1<<20)))
 	for {

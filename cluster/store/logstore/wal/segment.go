@@ -78,16 +78,16 @@ type segment struct {
 	// next large frame would overwrite the zeros immediately.
 	skipFillUntil int64
 
-	base    uint64   // index of the segment's first live entry
-	offsets []uint32 // file offsets of the live entries
+	firstLiveIndex uint64   // index of the segment's first live entry
+	offsets        []uint32 // file offsets of the live entries
 }
 
 // last returns the index of the last entry, or base-1 if there is none.
-func (s *segment) last() uint64 { return s.base + uint64(len(s.offsets)) - 1 }
+func (s *segment) last() uint64 { return s.firstLiveIndex + uint64(len(s.offsets)) - 1 }
 
 func (s *segment) add(index uint64, offset int64) {
 	if len(s.offsets) == 0 {
-		s.base = index
+		s.firstLiveIndex = index
 	}
 	s.offsets = append(s.offsets, uint32(offset))
 }
@@ -96,22 +96,22 @@ func (s *segment) add(index uint64, offset int64) {
 func (s *segment) dropFrom(index uint64) {
 	switch {
 	case len(s.offsets) == 0:
-	case index <= s.base:
+	case index <= s.firstLiveIndex:
 		s.offsets = s.offsets[:0]
 	case index <= s.last():
-		s.offsets = s.offsets[:index-s.base]
+		s.offsets = s.offsets[:index-s.firstLiveIndex]
 	}
 }
 
 // dropThrough removes the entries up to and including index from the segment's offsets.
 func (s *segment) dropThrough(index uint64) {
 	switch {
-	case len(s.offsets) == 0 || index < s.base:
+	case len(s.offsets) == 0 || index < s.firstLiveIndex:
 	case index >= s.last():
-		s.base, s.offsets = index+1, nil
+		s.firstLiveIndex, s.offsets = index+1, nil
 	default:
-		s.offsets = s.offsets[index-s.base+1:]
-		s.base = index + 1
+		s.offsets = s.offsets[index-s.firstLiveIndex+1:]
+		s.firstLiveIndex = index + 1
 	}
 }
 
@@ -142,9 +142,9 @@ func (s *segment) fillAhead(end int64) error {
 }
 
 const (
-	segmentSuffix = ".wal"
-	spareName     = "spare"
-	pendingName   = "begun" // a spare that is being turned into a segment
+	segmentSuffix      = ".wal"
+	spareName          = "spare"
+	pendingSegmentName = "begun" // a spare that is being turned into a segment
 )
 
 func segmentName(number uint64) string { return fmt.Sprintf("%016x%s", number, segmentSuffix) }

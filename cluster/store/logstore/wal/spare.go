@@ -70,7 +70,7 @@ func (f spareFile) isUsable(size int64) bool {
 func (s *sparePool) take(size int64) (path string, recycled bool, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	path = filepath.Join(s.dir, pendingName)
+	path = filepath.Join(s.dir, pendingSegmentName)
 	if size != s.size || len(s.files) == 0 {
 		return path, false, createSpare(path, size)
 	}
@@ -186,7 +186,7 @@ func (s *sparePool) removeAll() error {
 			err = errors.Join(err, os.RemoveAll(filepath.Join(parent, f.Name())))
 		}
 	}
-	err = errors.Join(err, os.RemoveAll(filepath.Join(s.dir, spareName)), os.RemoveAll(filepath.Join(s.dir, pendingName)))
+	err = errors.Join(err, os.RemoveAll(filepath.Join(s.dir, spareName)), os.RemoveAll(filepath.Join(s.dir, pendingSegmentName)))
 	if err != nil {
 		return fmt.Errorf("remove spare log segment: %w", err)
 	}

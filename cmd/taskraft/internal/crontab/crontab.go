@@ -152,7 +152,7 @@ func parseJob(line string, system bool) (Job, error) {
 			"remove the seconds field or, if this is the command, write its path", next[0])
 	}
 	var err error
-	if job.Rule, err = convertRule(fields, rest); err != nil {
+	if job.Rule, err = convertCronExpression(fields, rest); err != nil {
 		return job, err
 	}
 	if system {

@@ -17,10 +17,10 @@ var sixthTimeFieldPattern = regexp.MustCompile(`(?i)^(?:(?:[*?~]|(?-i:L)|\d+|sun
 // fieldBounds holds the lowest and highest value of each field.
 var fieldBounds = [5][2]int{{0, 59}, {0, 23}, {1, 31}, {1, 12}, {0, 7}}
 
-// convertRule returns a schedule's rule that fires at the same times as a cron line with these
+// convertCronExpression returns a schedule's rule that fires at the same times as a cron line with these
 // fields. seed determines the values of random ranges, so that they stay the same when the line is
 // imported again.
-func convertRule(fields []string, seed string) (string, error) {
+func convertCronExpression(fields []string, seed string) (string, error) {
 	if len(fields) == len(fieldBounds) {
 		for i, field := range fields {
 			items := strings.Split(field, ",")

@@ -66,7 +66,7 @@ func renderAPI() (string, error) {
 			p.addService(service)
 		}
 		for _, m := range toSlice(file.Messages()) {
-			if !belongsToMethod(m) {
+			if !isRequestOrResponse(m) {
 				p.types = append(p.types, m)
 			}
 		}
@@ -158,7 +158,7 @@ func describeRoute(r route) string {
 	return text.String()
 }
 
-func belongsToMethod(m protoreflect.MessageDescriptor) bool {
+func isRequestOrResponse(m protoreflect.MessageDescriptor) bool {
 	return strings.HasSuffix(string(m.Name()), "Request") || strings.HasSuffix(string(m.Name()), "Response")
 }
 
@@ -167,7 +167,7 @@ func (p *apiPage) addMessage(role string, m protoreflect.MessageDescriptor, stre
 		role += " stream"
 	}
 	switch name := string(m.Name()); {
-	case !belongsToMethod(m):
+	case !isRequestOrResponse(m):
 		p.services = append(p.services, "**"+role+":** "+link(name, name))
 	case m.Fields().Len() == 0:
 		p.services = append(p.services, "**"+role+":** "+code(name)+", which has no fields.")

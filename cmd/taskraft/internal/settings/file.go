@@ -202,7 +202,7 @@ func (r *fileParser) valueTexts(row *Row, path string, n *yaml.Node) ([]string, 
 	}
 	switch {
 	case n.Tag == "!!null":
-		return reject(row.want())
+		return reject(row.expectedSyntax())
 	case n.Kind == yaml.ScalarNode:
 		return row.split(n.Value), true
 	case !row.List:

@@ -25,7 +25,7 @@ func (v pathValue) Set(texts []string) error {
 	if name == "" || strings.ContainsRune(name, 0) {
 		return &Invalid{Problem: "not a path", Want: "the name of a file or directory"}
 	}
-	if err := checkLiteral(name); err != nil {
+	if err := checkUnexpandedPath(name); err != nil {
 		return err
 	}
 	*v.p = name
@@ -39,10 +39,10 @@ func (v pathValue) String() string { return *v.p }
 // more likely part of a name.
 var unexpandedVariablePattern = regexp.MustCompile(`^.*?(\$[A-Z_]\w*|\B\$[a-z]\w*|\$\{[^}]+\}|\$\([^)]+\)|%[A-Za-z_]\w{2,}%)[^/\\]*`)
 
-// checkLiteral rejects a path that was meant to be expanded or unquoted, unless a file with exactly
+// checkUnexpandedPath rejects a path that was meant to be expanded or unquoted, unless a file with exactly
 // that name exists. The path is not expanded, because that would move a master that already has its
 // data there to an empty directory.
-func checkLiteral(name string) error {
+func checkUnexpandedPath(name string) error {
 	missing := func(name string) bool {
 		_, err := os.Lstat(name)
 		return err != nil

@@ -84,7 +84,7 @@ func (r *Row) resolve(in Input) []Problem {
 		inEnv = false
 		isSet = true // already rejected, so do not also report it as missing
 		out = append(out, Problem{
-			Where: r.Where(), Problem: "set but empty", Got: r.Env + `=""`, Want: r.want(),
+			Where: r.Where(), Problem: "set but empty", Got: r.Env + `=""`, Want: r.expectedSyntax(),
 			Do: "unset " + r.Env + " or give it a value",
 		})
 	}
@@ -98,7 +98,7 @@ func (r *Row) resolve(in Input) []Problem {
 		set(r.split(env), Origin{"env", r.Env})
 	}
 	if r.Required && !isSet {
-		out = append(out, Problem{Where: r.Where(), Problem: "missing", Want: r.want(), Do: r.advice()})
+		out = append(out, Problem{Where: r.Where(), Problem: "missing", Want: r.expectedSyntax(), Do: r.advice()})
 	}
 	return out
 }
@@ -136,7 +136,7 @@ func trimTypographicQuotes(s string) string {
 func isBlank(s string) bool { return strings.TrimSpace(s) == "" }
 
 func (r *Row) emptyError() error {
-	return &Invalid{Problem: "given, but empty", Want: r.want(), Do: "remove it or give it a value, and check for an unset shell variable"}
+	return &Invalid{Problem: "given, but empty", Want: r.expectedSyntax(), Do: "remove it or give it a value, and check for an unset shell variable"}
 }
 
 // mergeFlagTexts combines the values of a repeated flag. For a row that is not a list, it returns
@@ -209,7 +209,7 @@ func (r *Row) newProblem(texts []string, o Origin, err error) Problem {
 	return p
 }
 
-func (r *Row) want() string {
+func (r *Row) expectedSyntax() string {
 	if r.Arg == "" {
 		return "true or false"
 	}
@@ -249,7 +249,7 @@ func UnknownEnv(env map[string]string, all Table, others []string) []Problem {
 	}
 	var out []Problem
 	for _, key := range slices.Sorted(maps.Keys(env)) {
-		if slices.Contains(known, key) || isServiceLink(key, env) {
+		if slices.Contains(known, key) || isKubernetesServiceVariable(key, env) {
 			continue
 		}
 		p := Problem{Where: key, Problem: "unknown TASKRAFT_ variable", Do: "unset it"}

@@ -72,9 +72,9 @@ func FromQuantityError(err error) error {
 	return &Invalid{Problem: bad.Problem, Want: bad.Want}
 }
 
-// fromQuantityErrorInRange is like FromQuantityError, for a value that must be in the range that
+// toInvalidWithRange is like FromQuantityError, for a value that must be in the range that
 // want describes. The expected syntax becomes the advice.
-func fromQuantityErrorInRange(err error, want string) error {
+func toInvalidWithRange(err error, want string) error {
 	bad, ok := errors.AsType[*quantity.ParseError](err)
 	if !ok {
 		return err
@@ -185,7 +185,7 @@ func (v *durationValue) Set(texts []string) error {
 	want := fmt.Sprintf("duration like 500ms, min %s max %s", ShortDuration(v.low), ShortDuration(v.high))
 	d, err := quantity.ParseDuration(texts[0])
 	if err != nil {
-		return withSuggestion(fromQuantityErrorInRange(err, want), texts[0], texts[0]+"s")
+		return withSuggestion(toInvalidWithRange(err, want), texts[0], texts[0]+"s")
 	}
 	if d < v.low || d > v.high {
 		return &Invalid{Problem: "out of range", Want: want}
@@ -217,7 +217,7 @@ func (v *sizeValue) Set(texts []string) error {
 	want := fmt.Sprintf("%s to %s", FormatSize(v.low), FormatSize(v.high))
 	n, err := quantity.ParseSize(texts[0])
 	if err != nil {
-		return fromQuantityErrorInRange(err, want)
+		return toInvalidWithRange(err, want)
 	}
 	if n < v.low || n > v.high {
 		return &Invalid{Problem: "out of range", Want: want}

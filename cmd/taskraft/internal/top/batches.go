@@ -59,13 +59,13 @@ func (b Batch) progressBar() string {
 
 func batchColumns(now time.Time) []column[Batch] {
 	return []column[Batch]{
-		{head: "BATCH", alignRight: true, cell: func(b Batch) string { return strconv.FormatUint(b.ID, 10) }},
-		{head: "NAME", flex: true, cell: func(b Batch) string { return b.Name }},
-		{head: "PROGRESS", cell: Batch.progressBar, style: func(b Batch) lipgloss.Style { return styleIf(b.Finished < b.Total, accentStyle) }},
-		{head: "TASKS", alignRight: true, drop: 1, cell: func(b Batch) string { return formatCount(b.Total) }},
-		{head: "LEFT", alignRight: true, cell: func(b Batch) string { return formatCountOrDot(b.Total - b.Finished) }},
-		{head: "RUNNING", alignRight: true, drop: 2, cell: func(b Batch) string { return formatCountOrDot(b.Running) }},
-		{head: "DEAD", alignRight: true, cell: func(b Batch) string { return formatCountOrDot(b.Dead) }, style: func(b Batch) lipgloss.Style { return styleIf(b.Dead > 0, badStyle) }},
-		{head: "AGE", alignRight: true, drop: 3, cell: func(b Batch) string { return formatDuration(now.Sub(b.Submitted).Truncate(time.Second)) }},
+		{heading: "BATCH", alignRight: true, cell: func(b Batch) string { return strconv.FormatUint(b.ID, 10) }},
+		{heading: "NAME", flex: true, cell: func(b Batch) string { return b.Name }},
+		{heading: "PROGRESS", cell: Batch.progressBar, style: func(b Batch) lipgloss.Style { return styleIf(b.Finished < b.Total, accentStyle) }},
+		{heading: "TASKS", alignRight: true, dropPriority: 1, cell: func(b Batch) string { return formatCount(b.Total) }},
+		{heading: "LEFT", alignRight: true, cell: func(b Batch) string { return formatCountOrDot(b.Total - b.Finished) }},
+		{heading: "RUNNING", alignRight: true, dropPriority: 2, cell: func(b Batch) string { return formatCountOrDot(b.Running) }},
+		{heading: "DEAD", alignRight: true, cell: func(b Batch) string { return formatCountOrDot(b.Dead) }, style: func(b Batch) lipgloss.Style { return styleIf(b.Dead > 0, badStyle) }},
+		{heading: "AGE", alignRight: true, dropPriority: 3, cell: func(b Batch) string { return formatDuration(now.Sub(b.Submitted).Truncate(time.Second)) }},
 	}
 }

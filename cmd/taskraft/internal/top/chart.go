@@ -31,7 +31,7 @@ func drawChart(values []float64, width, height int) []string {
 }
 
 // series returns the value that pick selects from each sample.
-func (h *history) series(pick func(sample) float64) []float64 {
+func (h *history) series(pick func(rateSample) float64) []float64 {
 	out := make([]float64, len(h.samples))
 	for i, s := range h.samples {
 		out[i] = pick(s)
@@ -40,9 +40,9 @@ func (h *history) series(pick func(sample) float64) []float64 {
 }
 
 // newest returns the latest sample, or a zero sample if there is none.
-func (h *history) newest() sample {
+func (h *history) newest() rateSample {
 	if len(h.samples) == 0 {
-		return sample{}
+		return rateSample{}
 	}
 	return h.samples[len(h.samples)-1]
 }

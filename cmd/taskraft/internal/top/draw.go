@@ -74,7 +74,7 @@ func (m *Model) drawHeader() []string {
 	}
 	if n := m.history.banner(m.now()); n != nil {
 		style := goodStyle
-		if n.bad {
+		if n.isProblem {
 			style = badStyle
 		}
 		lines = append(lines, style.Reverse(true).Render(show.Pad(show.Truncate(" ◆ "+n.text, m.width), m.width, false)))
@@ -118,9 +118,11 @@ func (m *Model) drawRates() string {
 	labels := []string{"in " + show.Pad(formatRateWithUnit(now.in), 9, true), "done " + show.Pad(formatRateWithUnit(now.done), 9, true)}
 	end := faintStyle.Render("commit ") + boldStyle.Render(show.Pad(formatDuration(m.history.commitLatency), 6, true))
 	width := (m.width - len(labels[0]) - len(labels[1]) - len("commit ") - 6 - 8) / 2
-	spark := func(pick func(sample) float64) string { return drawChart(m.history.series(pick), max(width, 4), 1)[0] }
-	return " " + labels[0] + " " + accentStyle.Render(spark(func(s sample) float64 { return s.in })) +
-		"  " + labels[1] + " " + goodStyle.Render(spark(func(s sample) float64 { return s.done })) + "  " + end
+	spark := func(pick func(rateSample) float64) string {
+		return drawChart(m.history.series(pick), max(width, 4), 1)[0]
+	}
+	return " " + labels[0] + " " + accentStyle.Render(spark(func(s rateSample) float64 { return s.in })) +
+		"  " + labels[1] + " " + goodStyle.Render(spark(func(s rateSample) float64 { return s.done })) + "  " + end
 }
 
 // drawTabs renders the names of the pages. If the names do not fit, the inactive pages show only
@@ -223,7 +225,7 @@ func (m *Model) drawNotices(limit int) []string {
 	var lines []string
 	for _, n := range all[max(len(all)-limit, 0):] {
 		style := plainStyle
-		if n.bad {
+		if n.isProblem {
 			style = badStyle
 		}
 		lines = append(lines, " "+faintStyle.Render(n.at.Format("15:04:05"))+"  "+style.Render(show.Truncate(n.text, m.width-12)))
@@ -233,7 +235,7 @@ func (m *Model) drawNotices(limit int) []string {
 
 // drawThroughput renders the chart of finished tasks per second, with its scale.
 func (m *Model) drawThroughput(height int) []string {
-	values := m.history.series(func(s sample) float64 { return s.done })
+	values := m.history.series(func(s rateSample) float64 { return s.done })
 	width := m.width - 14
 	shown := values[max(len(values)-width, 0):]
 	peak := 0.0

@@ -47,12 +47,12 @@ func (m *Model) sortedFailures() []Failure {
 func failureColumns(now time.Time) []column[Failure] {
 	ago := func(t time.Time) string { return formatDuration(max(now.Sub(t).Truncate(time.Second), time.Second)) }
 	return []column[Failure]{
-		{head: "DEAD", alignRight: true, cell: func(f Failure) string { return formatCount(f.Dead) }, style: func(Failure) lipgloss.Style { return badStyle }},
-		{head: "FIRST", alignRight: true, cell: func(f Failure) string { return ago(f.First) }},
-		{head: "LAST", alignRight: true, cell: func(f Failure) string { return ago(f.Last) }, style: func(f Failure) lipgloss.Style { return styleIf(now.Sub(f.Last) < time.Minute, warnStyle) }},
-		{head: "QUEUE", flex: true, cell: func(f Failure) string { return f.Queue }},
-		{head: "KIND", flex: true, drop: 2, cell: func(f Failure) string { return f.Kind }},
-		{head: "EXAMPLE", alignRight: true, drop: 1, cell: func(f Failure) string { return strconv.FormatUint(f.Example, 10) }},
-		{head: "ERROR", flex: true, cell: func(f Failure) string { return f.Title }},
+		{heading: "DEAD", alignRight: true, cell: func(f Failure) string { return formatCount(f.Dead) }, style: func(Failure) lipgloss.Style { return badStyle }},
+		{heading: "FIRST", alignRight: true, cell: func(f Failure) string { return ago(f.First) }},
+		{heading: "LAST", alignRight: true, cell: func(f Failure) string { return ago(f.Last) }, style: func(f Failure) lipgloss.Style { return styleIf(now.Sub(f.Last) < time.Minute, warnStyle) }},
+		{heading: "QUEUE", flex: true, cell: func(f Failure) string { return f.Queue }},
+		{heading: "KIND", flex: true, dropPriority: 2, cell: func(f Failure) string { return f.Kind }},
+		{heading: "EXAMPLE", alignRight: true, dropPriority: 1, cell: func(f Failure) string { return strconv.FormatUint(f.Example, 10) }},
+		{heading: "ERROR", flex: true, cell: func(f Failure) string { return f.Title }},
 	}
 }

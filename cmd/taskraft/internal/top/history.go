@@ -13,20 +13,20 @@ const (
 	bannerDuration = 10 * time.Second
 )
 
-// sample holds the rates of one refresh, in tasks per second. It is one point in the charts.
-type sample struct{ in, done, dead float64 }
+// rateSample holds the rates of one refresh, in tasks per second. It is one point in the charts.
+type rateSample struct{ in, done, dead float64 }
 
 // notice describes a change of a master or of the leadership that top has observed.
 type notice struct {
-	at   time.Time
-	text string
-	bad  bool
+	at        time.Time
+	text      string
+	isProblem bool
 }
 
 // history derives rates, chart samples and notices from successive Snapshots.
 type history struct {
 	last          *Snapshot
-	samples       []sample
+	samples       []rateSample
 	notices       []notice
 	leader        string // the name of the last known leader
 	term          uint64
@@ -57,7 +57,7 @@ func (h *history) computeRates(snap *Snapshot) {
 	for i := range h.last.Queues {
 		queues[h.last.Queues[i].Name] = &h.last.Queues[i]
 	}
-	s := sample{dead: rate(h.last.totals().dead, snap.totals().dead, elapsed)}
+	s := rateSample{dead: rate(h.last.totals().dead, snap.totals().dead, elapsed)}
 	for i := range snap.Queues { // queues can be created and deleted, so sum their rates and not their counters
 		q, old := &snap.Queues[i], queues[snap.Queues[i].Name]
 		if old == nil {
@@ -147,8 +147,8 @@ func (h *history) detectChanges(snap *Snapshot) {
 // name, and then to the address.
 func (h *history) masterName(m *Master) string { return cmp.Or(m.Name, h.names[m.Address], m.Address) }
 
-func (h *history) addNotice(at time.Time, bad bool, format string, args ...any) {
-	h.notices = append(h.notices, notice{at, fmt.Sprintf(format, args...), bad})
+func (h *history) addNotice(at time.Time, isProblem bool, format string, args ...any) {
+	h.notices = append(h.notices, notice{at, fmt.Sprintf(format, args...), isProblem})
 	if n := len(h.notices) - maxNotices; n > 0 {
 		h.notices = h.notices[n:]
 	}

@@ -80,16 +80,16 @@ func (m *Model) sortedQueues() []Queue {
 
 func queueColumns(now time.Time) []column[Queue] {
 	return []column[Queue]{
-		{head: "QUEUE", flex: true, cell: func(q Queue) string { return q.Name }},
-		{head: "READY", alignRight: true, cell: func(q Queue) string { return formatCountOrDot(q.Ready) }},
-		{head: "RUNNING", alignRight: true, cell: func(q Queue) string { return formatCountOrDot(q.Running) }, style: func(q Queue) lipgloss.Style { return styleIf(q.Running > 0, goodStyle) }},
-		{head: "SCHEDULED", alignRight: true, drop: 2, cell: func(q Queue) string { return formatCountOrDot(q.Scheduled) }},
-		{head: "DEAD", alignRight: true, cell: func(q Queue) string { return formatCountOrDot(q.Dead) }, style: func(q Queue) lipgloss.Style { return styleIf(q.Dead > 0, badStyle) }},
-		{head: "IN/S", alignRight: true, cell: func(q Queue) string { return formatRate(q.In) }},
-		{head: "DONE/S", alignRight: true, cell: func(q Queue) string { return formatRate(q.Done) }},
-		{head: "OLDEST", alignRight: true, cell: func(q Queue) string { return formatDuration(q.oldestReadyAge(now)) }, style: func(q Queue) lipgloss.Style { return ageStyle(q.oldestReadyAge(now)) }},
-		{head: "RECORDS", alignRight: true, drop: 3, cell: func(q Queue) string { return formatCountOrDot(q.Records) }},
-		{head: "HELD BY", drop: 1, cell: func(q Queue) string { return q.Held }, style: func(Queue) lipgloss.Style { return warnStyle }},
+		{heading: "QUEUE", flex: true, cell: func(q Queue) string { return q.Name }},
+		{heading: "READY", alignRight: true, cell: func(q Queue) string { return formatCountOrDot(q.Ready) }},
+		{heading: "RUNNING", alignRight: true, cell: func(q Queue) string { return formatCountOrDot(q.Running) }, style: func(q Queue) lipgloss.Style { return styleIf(q.Running > 0, goodStyle) }},
+		{heading: "SCHEDULED", alignRight: true, dropPriority: 2, cell: func(q Queue) string { return formatCountOrDot(q.Scheduled) }},
+		{heading: "DEAD", alignRight: true, cell: func(q Queue) string { return formatCountOrDot(q.Dead) }, style: func(q Queue) lipgloss.Style { return styleIf(q.Dead > 0, badStyle) }},
+		{heading: "IN/S", alignRight: true, cell: func(q Queue) string { return formatRate(q.In) }},
+		{heading: "DONE/S", alignRight: true, cell: func(q Queue) string { return formatRate(q.Done) }},
+		{heading: "OLDEST", alignRight: true, cell: func(q Queue) string { return formatDuration(q.oldestReadyAge(now)) }, style: func(q Queue) lipgloss.Style { return ageStyle(q.oldestReadyAge(now)) }},
+		{heading: "RECORDS", alignRight: true, dropPriority: 3, cell: func(q Queue) string { return formatCountOrDot(q.Records) }},
+		{heading: "HELD BY", dropPriority: 1, cell: func(q Queue) string { return q.Held }, style: func(Queue) lipgloss.Style { return warnStyle }},
 	}
 }
 
@@ -126,17 +126,17 @@ func (m *Model) sortedWorkers() []Worker {
 
 func workerColumns() []column[Worker] {
 	return []column[Worker]{
-		{head: "WORKER", flex: true, cell: func(w Worker) string { return w.ID }},
-		{head: "STATE", cell: func(w Worker) string { return w.State }, style: func(w Worker) lipgloss.Style { return stateStyle(w.State) }},
-		{head: "HELD", alignRight: true, cell: func(w Worker) string { return formatCountOrDot(w.Held) + "/" + formatCount(w.Slots) }, style: func(w Worker) lipgloss.Style { return styleIf(w.Held > 0, goodStyle) }},
-		{head: "DONE/S", alignRight: true, cell: func(w Worker) string { return formatRate(w.Rate) }},
-		{head: "DONE", alignRight: true, drop: 1, cell: func(w Worker) string { return formatCountOrDot(w.Completed) }},
-		{head: "FAILED", alignRight: true, drop: 2, cell: func(w Worker) string { return formatCountOrDot(w.Failed) }, style: func(w Worker) lipgloss.Style { return styleIf(w.Failed > 0, warnStyle) }},
-		{head: "SILENT", alignRight: true, drop: 3, cell: func(w Worker) string { return formatDuration(w.Silent) }},
-		{head: "MODE", drop: 6, cell: func(w Worker) string { return w.Mode }},
-		{head: "QUEUES", flex: true, cell: func(w Worker) string { return w.Queues }},
-		{head: "HOST", drop: 4, cell: func(w Worker) string { return w.Host }},
-		{head: "VERSION", drop: 5, cell: func(w Worker) string { return w.Version }},
+		{heading: "WORKER", flex: true, cell: func(w Worker) string { return w.ID }},
+		{heading: "STATE", cell: func(w Worker) string { return w.State }, style: func(w Worker) lipgloss.Style { return stateStyle(w.State) }},
+		{heading: "HELD", alignRight: true, cell: func(w Worker) string { return formatCountOrDot(w.Held) + "/" + formatCount(w.Slots) }, style: func(w Worker) lipgloss.Style { return styleIf(w.Held > 0, goodStyle) }},
+		{heading: "DONE/S", alignRight: true, cell: func(w Worker) string { return formatRate(w.Rate) }},
+		{heading: "DONE", alignRight: true, dropPriority: 1, cell: func(w Worker) string { return formatCountOrDot(w.Completed) }},
+		{heading: "FAILED", alignRight: true, dropPriority: 2, cell: func(w Worker) string { return formatCountOrDot(w.Failed) }, style: func(w Worker) lipgloss.Style { return styleIf(w.Failed > 0, warnStyle) }},
+		{heading: "SILENT", alignRight: true, dropPriority: 3, cell: func(w Worker) string { return formatDuration(w.Silent) }},
+		{heading: "MODE", dropPriority: 6, cell: func(w Worker) string { return w.Mode }},
+		{heading: "QUEUES", flex: true, cell: func(w Worker) string { return w.Queues }},
+		{heading: "HOST", dropPriority: 4, cell: func(w Worker) string { return w.Host }},
+		{heading: "VERSION", dropPriority: 5, cell: func(w Worker) string { return w.Version }},
 	}
 }
 
@@ -165,15 +165,15 @@ func (m *Model) sortedTasks() []Task {
 func taskColumns(now time.Time) []column[Task] {
 	left := func(t Task) time.Duration { return t.Deadline.Sub(now) }
 	return []column[Task]{
-		{head: "TASK", alignRight: true, cell: func(t Task) string { return strconv.FormatUint(t.ID, 10) }},
-		{head: "STATE", drop: 3, cell: func(t Task) string { return t.State }, style: func(t Task) lipgloss.Style { return stateStyle(t.State) }},
-		{head: "QUEUE", flex: true, cell: func(t Task) string { return t.Queue }},
-		{head: "KIND", flex: true, cell: func(t Task) string { return t.Kind }},
-		{head: "ATTEMPT", alignRight: true, drop: 4, cell: func(t Task) string { return strconv.Itoa(int(t.Attempt)) }, style: func(t Task) lipgloss.Style { return styleIf(t.Attempt > 1, warnStyle) }},
-		{head: "FOR", alignRight: true, cell: func(t Task) string { return formatDuration(now.Sub(t.Started)) }},
-		{head: "LEFT", alignRight: true, drop: 2, cell: func(t Task) string { return formatDuration(left(t)) }, style: func(t Task) lipgloss.Style { return styleIf(left(t) < 10*time.Second, warnStyle) }},
-		{head: "WORKER", flex: true, cell: func(t Task) string { return t.Worker }},
-		{head: "PROGRESS", flex: true, drop: 1, cell: func(t Task) string { return t.Progress }, style: func(Task) lipgloss.Style { return accentStyle }},
+		{heading: "TASK", alignRight: true, cell: func(t Task) string { return strconv.FormatUint(t.ID, 10) }},
+		{heading: "STATE", dropPriority: 3, cell: func(t Task) string { return t.State }, style: func(t Task) lipgloss.Style { return stateStyle(t.State) }},
+		{heading: "QUEUE", flex: true, cell: func(t Task) string { return t.Queue }},
+		{heading: "KIND", flex: true, cell: func(t Task) string { return t.Kind }},
+		{heading: "ATTEMPT", alignRight: true, dropPriority: 4, cell: func(t Task) string { return strconv.Itoa(int(t.Attempt)) }, style: func(t Task) lipgloss.Style { return styleIf(t.Attempt > 1, warnStyle) }},
+		{heading: "FOR", alignRight: true, cell: func(t Task) string { return formatDuration(now.Sub(t.Started)) }},
+		{heading: "LEFT", alignRight: true, dropPriority: 2, cell: func(t Task) string { return formatDuration(left(t)) }, style: func(t Task) lipgloss.Style { return styleIf(left(t) < 10*time.Second, warnStyle) }},
+		{heading: "WORKER", flex: true, cell: func(t Task) string { return t.Worker }},
+		{heading: "PROGRESS", flex: true, dropPriority: 1, cell: func(t Task) string { return t.Progress }, style: func(Task) lipgloss.Style { return accentStyle }},
 	}
 }
 
@@ -185,23 +185,23 @@ func (h *history) masterColumns(now time.Time, detailed bool) []column[Master] {
 		return text
 	}
 	all := []column[Master]{
-		{head: "MASTER", cell: func(m Master) string { return masterSymbol(m) + " " + h.masterName(&m) }, style: masterStyle},
-		{head: "ROLE", cell: roleText, style: masterStyle, flex: true},
-		{head: "TERM", alignRight: true, cell: func(m Master) string { return ifReachable(m, formatCount(m.Term)) }},
-		{head: "APPLIED", alignRight: true, drop: 3, cell: func(m Master) string { return ifReachable(m, formatCount(m.Applied)) }},
-		{head: "LAG", alignRight: true, cell: func(m Master) string { return ifReachable(m, formatCountOrDot(m.Lag)) }, style: func(m Master) lipgloss.Style { return styleIf(m.Lag > 1000, warnStyle) }},
-		{head: "FSYNC P50", alignRight: true, cell: func(m Master) string { return ifReachable(m, formatDuration(m.FsyncP50)) }},
-		{head: "P99", alignRight: true, cell: func(m Master) string { return ifReachable(m, formatDuration(m.FsyncP99)) }},
-		{head: "UP", alignRight: true, drop: 4, cell: func(m Master) string { return ifReachable(m, formatDuration(now.Sub(m.Started).Truncate(time.Second))) }},
+		{heading: "MASTER", cell: func(m Master) string { return masterSymbol(m) + " " + h.masterName(&m) }, style: masterStyle},
+		{heading: "ROLE", cell: roleText, style: masterStyle, flex: true},
+		{heading: "TERM", alignRight: true, cell: func(m Master) string { return ifReachable(m, formatCount(m.Term)) }},
+		{heading: "APPLIED", alignRight: true, dropPriority: 3, cell: func(m Master) string { return ifReachable(m, formatCount(m.Applied)) }},
+		{heading: "LAG", alignRight: true, cell: func(m Master) string { return ifReachable(m, formatCountOrDot(m.Lag)) }, style: func(m Master) lipgloss.Style { return styleIf(m.Lag > 1000, warnStyle) }},
+		{heading: "FSYNC P50", alignRight: true, cell: func(m Master) string { return ifReachable(m, formatDuration(m.FsyncP50)) }},
+		{heading: "P99", alignRight: true, cell: func(m Master) string { return ifReachable(m, formatDuration(m.FsyncP99)) }},
+		{heading: "UP", alignRight: true, dropPriority: 4, cell: func(m Master) string { return ifReachable(m, formatDuration(now.Sub(m.Started).Truncate(time.Second))) }},
 	}
 	if detailed {
 		all = append(all,
-			column[Master]{head: "RECORDS", alignRight: true, drop: 5, cell: func(m Master) string { return ifReachable(m, formatCount(m.Records)) }},
-			column[Master]{head: "ADDRESS", drop: 1, cell: func(m Master) string { return m.Address }},
-			column[Master]{head: "VERSION", drop: 6, flex: true, cell: func(m Master) string { return m.Version }},
+			column[Master]{heading: "RECORDS", alignRight: true, dropPriority: 5, cell: func(m Master) string { return ifReachable(m, formatCount(m.Records)) }},
+			column[Master]{heading: "ADDRESS", dropPriority: 1, cell: func(m Master) string { return m.Address }},
+			column[Master]{heading: "VERSION", dropPriority: 6, flex: true, cell: func(m Master) string { return m.Version }},
 		)
 	}
-	return append(all, column[Master]{head: "ALARMS", cell: func(m Master) string { return strings.Join(m.Alarms, " ") }, style: func(Master) lipgloss.Style { return badStyle }})
+	return append(all, column[Master]{heading: "ALARMS", cell: func(m Master) string { return strings.Join(m.Alarms, " ") }, style: func(Master) lipgloss.Style { return badStyle }})
 }
 
 func masterSymbol(m Master) string {

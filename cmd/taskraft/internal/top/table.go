@@ -10,12 +10,12 @@ import (
 
 // column is one column of a table of T.
 type column[T any] struct {
-	head       string
-	alignRight bool
-	flex       bool // may be truncated if the screen is too narrow
-	drop       int  // on a narrow screen, columns are dropped from the highest value down; 0 means never
-	cell       func(T) string
-	style      func(T) lipgloss.Style // nil for the plain style
+	heading      string
+	alignRight   bool
+	flex         bool // may be truncated if the screen is too narrow
+	dropPriority int  // on a narrow screen, columns are dropped from the highest value down; 0 means never
+	cell         func(T) string
+	style        func(T) lipgloss.Style // nil for the plain style
 }
 
 // drawTable renders a header and the rows from offset on, in at most height lines. The header of
@@ -31,10 +31,10 @@ func drawTable[T any](columns []column[T], rows []T, offset, width, height int, 
 	var head strings.Builder
 	for i, c := range columns {
 		style := faintStyle
-		if c.head == sortColumn {
+		if c.heading == sortColumn {
 			style = accentStyle.Bold(true)
 		}
-		writeCell(&head, i, style.Render(show.Truncate(c.head, widths[i])), widths[i], c.alignRight)
+		writeCell(&head, i, style.Render(show.Truncate(c.heading, widths[i])), widths[i], c.alignRight)
 	}
 	lines = append(lines, head.String())
 	for _, row := range shown {
@@ -64,14 +64,14 @@ func writeCell(b *strings.Builder, i int, text string, width int, right bool) {
 func layoutColumns[T any](columns []column[T], rows []T, width int) ([]column[T], []int) {
 	widths := make([]int, len(columns))
 	for i, c := range columns {
-		widths[i] = lipgloss.Width(c.head)
+		widths[i] = lipgloss.Width(c.heading)
 		for _, row := range rows {
 			widths[i] = max(widths[i], lipgloss.Width(c.cell(row)))
 		}
 	}
 	layouts := make([]show.ColumnLayout, len(columns))
 	for i, c := range columns {
-		layouts[i] = show.ColumnLayout{Flex: c.flex, Drop: c.drop}
+		layouts[i] = show.ColumnLayout{Flex: c.flex, Drop: c.dropPriority}
 	}
 	kept, widths := show.FitColumns(layouts, widths, width-2) // leave a space on either side
 	out := make([]column[T], len(kept))

@@ -26,8 +26,8 @@ type TaskTimeline struct {
 
 // timelineReader reads the timeline of one task. Each read fetches only the new events.
 type timelineReader struct {
-	task  uint64
-	trail timeline.EventReader
+	task   uint64
+	events timeline.EventReader
 }
 
 // read returns the current timeline of a task.
@@ -50,11 +50,11 @@ func (r *timelineReader) read(ctx context.Context, c *client.Client, id uint64) 
 		}
 		return resp, err
 	}
-	if err := r.trail.Read(ctx, list, t); err != nil {
+	if err := r.events.Read(ctx, list, t); err != nil {
 		return &TaskTimeline{Fault: shortError(err)}
 	}
 	if removed { // the task's events may still be retained
-		facts := r.trail.Facts()
+		facts := r.events.Facts()
 		t = timeline.TaskFromEvents(id, facts.Events)
 		if t == nil {
 			return &TaskTimeline{Fault: shortError(e)}
@@ -64,7 +64,7 @@ func (r *timelineReader) read(ctx context.Context, c *client.Client, id uint64) 
 	if t, err = c.Get(ctx, id, client.WithStale()); err != nil { // read the record again, because it must not be older than the events
 		return &TaskTimeline{Fault: shortError(err)}
 	}
-	facts := r.trail.Facts()
+	facts := r.events.Facts()
 	if t.GetState() == taskraftv1.TaskState_READY {
 		if q, err := c.Queue(ctx, t.GetSpec().GetQueue(), client.WithStale()); err == nil { // the timeline also works without the queue
 			facts.Queue = q

@@ -19,9 +19,9 @@ const unlimitedThreshold = 1 << 60
 
 // cgroupHierarchy is a mounted cgroup tree that can limit memory.
 type cgroupHierarchy struct {
-	mount      string // the mount point
-	root       string // the cgroup that is visible at the mount point
-	limitFiles []string
+	mount                string // the mount point
+	root                 string // the cgroup that is visible at the mount point
+	memoryLimitFileNames []string
 }
 
 // memoryLimit implements MemoryLimit for a file tree that has /proc and the cgroup mounts below
@@ -46,7 +46,7 @@ func memoryLimit(fsRoot string) (lowest int64) {
 			group = v2
 		}
 		for _, dir := range h.ancestorDirs(group) {
-			for _, file := range h.limitFiles {
+			for _, file := range h.memoryLimitFileNames {
 				if n := readLimit(filepath.Join(fsRoot, dir, file)); n > 0 && (lowest == 0 || n < lowest) {
 					lowest = n
 				}
@@ -84,10 +84,10 @@ func parseMount(line string) (h cgroupHierarchy, isV2, ok bool) {
 	h = cgroupHierarchy{mount: mountFields[4], root: mountFields[3]}
 	switch {
 	case fsFields[0] == "cgroup2":
-		h.limitFiles = []string{"memory.max", "memory.high"}
+		h.memoryLimitFileNames = []string{"memory.max", "memory.high"}
 		return h, true, true
 	case fsFields[0] == "cgroup" && slices.Contains(strings.Split(fsFields[2], ","), "memory"):
-		h.limitFiles = []string{"memory.limit_in_bytes"}
+		h.memoryLimitFileNames = []string{"memory.limit_in_bytes"}
 		return h, false, true
 	}
 	return h, false, false

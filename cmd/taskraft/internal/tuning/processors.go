@@ -50,8 +50,8 @@ func PaceProcessors(ctx context.Context, setByOperator bool) {
 // moderately higher usage, because on a shared machine a process is also charged for the time that
 // the host took from it.
 type idleDetector struct {
-	idleTime time.Duration
-	sawSpike bool // the last poll had higher usage, which was tolerated
+	idleTime         time.Duration
+	lastPollHadSpike bool // the last poll had higher usage, which was tolerated
 }
 
 // observe records the CPU time used since the last poll, and reports whether one processor is
@@ -61,10 +61,10 @@ func (d *idleDetector) observe(used time.Duration) bool {
 	switch {
 	case fraction <= idleCPUFraction:
 		*d = idleDetector{idleTime: min(d.idleTime+cpuPollInterval, idleDelay)}
-	case fraction > busyCPUFraction || d.sawSpike:
+	case fraction > busyCPUFraction || d.lastPollHadSpike:
 		*d = idleDetector{}
 	default:
-		d.sawSpike = true
+		d.lastPollHadSpike = true
 	}
 	return d.idleTime == idleDelay
 }

@@ -33,10 +33,10 @@ type Master struct {
 	cluster *Cluster
 	t       testing.TB
 
-	mu       sync.Mutex
-	server   *grpc.Server
-	listener *freezableListener
-	served   chan struct{}
+	mu        sync.Mutex
+	server    *grpc.Server
+	listener  *freezableListener
+	serveDone chan struct{}
 }
 
 // Start starts a new master, or restarts a killed one.
@@ -70,7 +70,7 @@ func (m *Master) Start() {
 	defer m.mu.Unlock()
 	m.server = s
 	m.listener = listener
-	m.served = served
+	m.serveDone = served
 }
 
 // Kill closes the listener and all connections immediately, as kill -9 does.
@@ -78,7 +78,7 @@ func (m *Master) Kill() {
 	m.mu.Lock()
 	s := m.server
 	listener := m.listener
-	served := m.served
+	served := m.serveDone
 	m.server = nil
 	m.mu.Unlock()
 	if s == nil {

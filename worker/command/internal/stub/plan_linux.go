@@ -48,18 +48,18 @@ type Plan struct {
 // needs no version.
 func (p *Plan) Encode() []byte {
 	c := planCodec{writing: true}
-	p.codeFields(&c)
+	p.encodeOrDecode(&c)
 	return c.out
 }
 
 func decodePlan(data string) *Plan {
 	p := new(Plan)
-	p.codeFields(&planCodec{in: data})
+	p.encodeOrDecode(&planCodec{in: data})
 	return p
 }
 
-// codeFields passes every field of p to c, which either encodes or decodes it.
-func (p *Plan) codeFields(c *planCodec) {
+// encodeOrDecode passes every field of p to c, which either encodes or decodes it.
+func (p *Plan) encodeOrDecode(c *planCodec) {
 	c.text(&p.Path)
 	c.text(&p.Dir)
 	c.text(&p.Filter)
@@ -71,10 +71,10 @@ func (p *Plan) codeFields(c *planCodec) {
 		*flag = text == "true"
 	}
 	for _, texts := range []*[]string{&p.Args, &p.Env, &p.Writable} {
-		codeList(c, texts, c.text)
+		encodeOrDecodeList(c, texts, c.text)
 	}
 	for _, numbers := range []*[]uint64{&p.Limits, &p.User, &p.MapIDs} {
-		codeList(c, numbers, c.number)
+		encodeOrDecodeList(c, numbers, c.number)
 	}
 }
 
@@ -111,7 +111,7 @@ func (c *planCodec) text(s *string) {
 	*s, c.in = c.in[:n], c.in[n:]
 }
 
-func codeList[T any](c *planCodec, items *[]T, item func(*T)) {
+func encodeOrDecodeList[T any](c *planCodec, items *[]T, item func(*T)) {
 	n := uint64(len(*items))
 	c.number(&n)
 	if !c.writing {

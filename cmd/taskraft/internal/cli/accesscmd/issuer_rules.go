@@ -43,7 +43,7 @@ The roles are:` + rolesHelp,
 		}, a.DataRows()),
 		Args: issuerArgs("allow", "--claim", "groups=oncall", "--may", "operate"), Names: issuerNames(a),
 		Run: withIssuer(a, func(ctx context.Context, t *app.TokenClient, i *taskraftv1.Issuer) error {
-			return setRule(ctx, a, t, &taskraftv1.SetIssuerRuleRequest{Name: i.GetName(), Claim: claim, May: f.may, Add: !only})
+			return setRule(ctx, a, t, &taskraftv1.SetIssuerRuleRequest{Name: i.GetName(), Claim: claim, May: f.roles, Add: !only})
 		}),
 	})
 }

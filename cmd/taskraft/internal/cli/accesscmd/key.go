@@ -18,7 +18,7 @@ import (
 // KeyCommand returns `taskraft key`.
 func KeyCommand(a *app.App) *cobra.Command {
 	return a.Group("key", "Create cluster keys, client certificates, and encryption and signing keys",
-		keyNewCommand(a), keyCACommand(a), keyCertCommand(a), keySealingCommand(a), keySigningCommand(a))
+		keyNewCommand(a), keyCACommand(a), keyCertCommand(a), sealingKeyCommand(a), keySigningCommand(a))
 }
 
 func checkFileArg(_ *cobra.Command, args []string) []settings.Problem {

@@ -13,7 +13,7 @@ import (
 	"github.com/taskraft/taskraft/sealed"
 )
 
-func keySealingCommand(a *app.App) *cobra.Command {
+func sealingKeyCommand(a *app.App) *cobra.Command {
 	var rotate bool
 	return a.Command(app.Spec{
 		Use: "sealing FILE [flags]", Short: "Generate a key for end-to-end payload encryption",

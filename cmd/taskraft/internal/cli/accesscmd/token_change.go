@@ -35,7 +35,7 @@ The roles are:` + rolesHelp,
 		Args: f.args("allow"), Names: a.TokenNames,
 		Check: func() []settings.Problem {
 			switch {
-			case len(f.may) == 0 && (only || (!f.expires.isSet && !f.rate.isSet && len(f.from) == 0 && !anywhere)):
+			case len(f.roles) == 0 && (only || (!f.expires.isSet && !f.rate.isSet && len(f.from) == 0 && !anywhere)):
 				return []settings.Problem{{Where: "--may", Problem: "missing", Want: "ROLE or ROLE:QUEUE,…", Do: "for example --may submit:mail; --help lists the roles"}}
 			case len(f.from) > 0 && anywhere:
 				return []settings.Problem{{Where: "--from", Problem: "given together with --from-anywhere", Want: "one of them", Do: "choose one"}}
@@ -49,12 +49,12 @@ The roles are:` + rolesHelp,
 					return err
 				}
 				req := &taskraftv1.UpdateTokenRequest{
-					Name: args[0], May: f.may, From: f.from, FromAnywhere: anywhere,
+					Name: args[0], May: f.roles, From: f.from, FromAnywhere: anywhere,
 					ExpireTime: f.expires.timestamp(), NeverExpires: f.expires.isSet && f.expires.at.IsZero(),
 					Rate: f.rate.perSecond, AnyRate: f.rate.isSet && f.rate.perSecond == 0,
 				}
-				if len(f.may) > 0 && !only {
-					all, err := rights.Parse(slices.Concat(before.GetMay(), f.may))
+				if len(f.roles) > 0 && !only {
+					all, err := rights.Parse(slices.Concat(before.GetMay(), f.roles))
 					if err != nil {
 						return exit.With(exit.Usage, "use --only to replace the token's roles", "%w", err)
 					}

@@ -20,7 +20,7 @@ import (
 
 // tokenFlags holds the flags that set a token's roles, expiry, allowed IP addresses and rate limit.
 type tokenFlags struct {
-	may     []string
+	roles   []string
 	expires expiry
 	from    []string
 	rate    submitRate
@@ -29,7 +29,7 @@ type tokenFlags struct {
 func (f *tokenFlags) rows() settings.Table {
 	return settings.Table{
 		{
-			Flag: "may", Arg: "ROLE[:QUEUE,...]", List: true, Whole: true, Value: mayValue{&f.may}, Among: roles, Example: "submit:mail",
+			Flag: "may", Arg: "ROLE[:QUEUE,...]", List: true, Whole: true, Value: rolesValue{&f.roles}, Among: roles, Example: "submit:mail",
 			Doc: "role to grant, optionally limited to queues; team-a.* matches a prefix; may be repeated",
 		},
 		{Flag: "expires", Arg: "DURATION|TIME|never", Value: expiryValue{&f.expires}, Doc: "expiry time (default never)", Example: "90d"},
@@ -43,8 +43,8 @@ func (f *tokenFlags) rows() settings.Table {
 func (f *tokenFlags) args(verb string) func(*cobra.Command, []string) []settings.Problem {
 	return func(cmd *cobra.Command, args []string) []settings.Problem {
 		problems := tokenArgs(verb, "--may", "work")(cmd, args)
-		if len(args) > 1 && len(f.may) > 0 {
-			role, _, _ := strings.Cut(f.may[len(f.may)-1], ":")
+		if len(args) > 1 && len(f.roles) > 0 {
+			role, _, _ := strings.Cut(f.roles[len(f.roles)-1], ":")
 			problems[len(problems)-1].Do = fmt.Sprintf("put the queue after the role and a colon, as in --may %s:%s", role, args[1])
 		}
 		return problems
@@ -90,7 +90,7 @@ The roles are:` + rolesHelp,
 				return []settings.Problem{{Where: "--issuer and --subject", Problem: "only one is given", Want: "both or neither", Do: "add the other"}}
 			case issuer != "" && out.name != "":
 				return []settings.Problem{{Where: "--out", Problem: "a token with --issuer has no secret", Want: "one of them", Do: "remove --out"}}
-			case len(f.may) > 0:
+			case len(f.roles) > 0:
 				return nil
 			}
 			return []settings.Problem{{Where: "--may", Problem: "missing", Want: "ROLE or ROLE:QUEUE,…", Do: "for example --may submit:mail; --help lists the roles"}}
@@ -101,7 +101,7 @@ The roles are:` + rolesHelp,
 			}
 			defer func() { err = errors.Join(err, out.close()) }()
 			return a.WithTokenClient(ctx, func(ctx context.Context, t *app.TokenClient) (err error) {
-				req := &taskraftv1.CreateTokenRequest{Name: args[0], May: f.may, ExpireTime: f.expires.timestamp(), From: f.from, Rate: f.rate.perSecond, Issuer: issuer, Subject: subject}
+				req := &taskraftv1.CreateTokenRequest{Name: args[0], May: f.roles, ExpireTime: f.expires.timestamp(), From: f.from, Rate: f.rate.perSecond, Issuer: issuer, Subject: subject}
 				var line string
 				if issuer == "" {
 					if line, req.NewSecret, err = GenerateSecret(ctx, a, t); err != nil {

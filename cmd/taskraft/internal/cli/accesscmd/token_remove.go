@@ -50,7 +50,7 @@ address, verified or not.`,
 				if !pause {
 					warnOfSchedules(ctx, a, found.Tokens...)
 				}
-				warnOfPatterns(a, all, found.Tokens[0])
+				warnOfOverlappingSubjects(a, all, found.Tokens[0])
 				if !confirmed && !a.Confirm(revokeQuestion(tokenNames(found.Tokens))) {
 					return exit.With(exit.Error, "{same} --yes", "nothing was revoked")
 				}
@@ -89,9 +89,9 @@ func revokeTokens(ctx context.Context, a *app.App, t *app.TokenClient, found peo
 	return nil
 }
 
-// warnOfPatterns warns about each other token whose subject pattern also matches the workload token
+// warnOfOverlappingSubjects warns about each other token whose subject pattern also matches the workload token
 // that is being removed, because the workload keeps its access through that token.
-func warnOfPatterns(a *app.App, all []*taskraftv1.Token, removed *taskraftv1.Token) {
+func warnOfOverlappingSubjects(a *app.App, all []*taskraftv1.Token, removed *taskraftv1.Token) {
 	for _, t := range all {
 		isOtherPattern := t != removed && t.GetSubjectIsPattern() && t.GetIssuer() == removed.GetIssuer()
 		if isOtherPattern && removed.GetLoginTime() == nil && wildcard.Match(t.GetSubject(), removed.GetSubject()) {

@@ -18,10 +18,10 @@ var roles = []string{
 	string(rights.Command), string(rights.Work), string(rights.Signal), string(rights.Backup), string(rights.Admin),
 }
 
-// mayValue parses the --may flags, each of which is ROLE or ROLE:QUEUE,….
-type mayValue struct{ p *[]string }
+// rolesValue parses the --may flags, each of which is ROLE or ROLE:QUEUE,….
+type rolesValue struct{ p *[]string }
 
-func (v mayValue) Set(texts []string) error {
+func (v rolesValue) Set(texts []string) error {
 	for _, s := range texts {
 		if err := checkRole(s); err != nil {
 			return fmt.Errorf("%q: %w", s, err)
@@ -35,7 +35,7 @@ func (v mayValue) Set(texts []string) error {
 	return nil
 }
 
-func (v mayValue) String() string { return strings.Join(*v.p, " ") }
+func (v rolesValue) String() string { return strings.Join(*v.p, " ") }
 
 // checkRole validates the role in a --may value, and suggests a correction for common mistakes.
 func checkRole(s string) error {

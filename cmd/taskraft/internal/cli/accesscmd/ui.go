@@ -28,7 +28,7 @@ const masterRefreshInterval = 10 * time.Second
 // uiFlags holds the flags of `taskraft ui`.
 type uiFlags struct {
 	printOnly bool
-	code      bool
+	printCode bool
 	httpAddr  string // the master that issues the login code, or "" for the leader
 }
 
@@ -47,11 +47,11 @@ five minutes.`,
 		Example: "  taskraft ui\n  taskraft ui --code --http 10.0.0.1:7402",
 		Rows: slices.Concat(settings.Table{
 			{Flag: "no-browser", Value: settings.Switch(&u.printOnly), Doc: "print the address without opening a browser"},
-			{Flag: "code", Value: settings.Switch(&u.code), Doc: "print a one-time code for logging in at a master's own address"},
+			{Flag: "code", Value: settings.Switch(&u.printCode), Doc: "print a one-time code for logging in at a master's own address"},
 			{Flag: "http", Arg: "HOST:PORT", Value: settings.Text(&u.httpAddr, settings.CheckDialAddr), Doc: "with --code: HTTP address of the master (default the leader's)", Example: "127.0.0.1:7402"},
 		}, a.Config.ClientRows()),
 		Check: func() []settings.Problem {
-			if u.httpAddr == "" || u.code {
+			if u.httpAddr == "" || u.printCode {
 				return nil
 			}
 			return []settings.Problem{{Where: "--http", Problem: "without --code", Do: "remove it: taskraft ui finds a master automatically"}}
@@ -61,11 +61,11 @@ five minutes.`,
 			if err != nil {
 				return err
 			}
-			if u.code && creds == nil {
+			if u.printCode && creds == nil {
 				return exit.With(exit.Usage, "taskraft ui\nor provide a token or the cluster key", "a login code requires a token or the cluster key, and neither is configured")
 			}
 			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
-				if u.code {
+				if u.printCode {
 					return printLoginCode(ctx, a, c, u.httpAddr)
 				}
 				masters, err := dashboardAddresses(ctx, a, c)

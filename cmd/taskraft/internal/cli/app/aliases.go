@@ -167,7 +167,7 @@ func ExpandAliases(root *cobra.Command, args []string) []string {
 	}
 	cmd, args := expandCommand(root, args)
 	if isRun(cmd) {
-		args = separateCommand(cmd, args)
+		args = insertDashesBeforeCommand(cmd, args)
 	}
 	return expandFlags(cmd, args)
 }

@@ -26,20 +26,20 @@ type guess struct {
 	reason string
 }
 
-func singleGuess(words []string) guess { return guess{commands: [][]string{words}} }
+func guessFromCommand(words []string) guess { return guess{commands: [][]string{words}} }
 
 // reportUsage prints a usage error, followed by the first guess that has a valid command.
 func (a *App) reportUsage(problems []settings.Problem) {
 	l := a.CommandLine()
 	if isRun(l.cmd) {
-		explainForeignFlags(l, problems)
+		explainOtherToolFlags(l, problems)
 	}
 	root := l.cmd.Root()
-	guesses := []guess{singleGuess(a.applyFixes(problems))}
+	guesses := []guess{guessFromCommand(a.applyFixes(problems))}
 	if l.cmd.HasSubCommands() {
 		guesses = append(guessCommand(l, a.Args), guesses...)
 	} else {
-		guesses = append(guesses, guessSubmit(root, a.Args), singleGuess(guessGlob(l)), guessCron(l), singleGuess(guessTaskIDs(l)), singleGuess(guessDev(l)))
+		guesses = append(guesses, guessSubmit(root, a.Args), guessFromCommand(fixUnquotedGlob(l)), guessCron(l), guessFromCommand(guessTaskIDs(l)), guessFromCommand(suggestDevCommand(l)))
 	}
 	var best guess
 	for _, g := range guesses {
@@ -143,18 +143,18 @@ func guessCommand(l CommandLine, typed []string) (guesses []guess) {
 	case len(target) > 0:
 		words := slices.Concat(before, target[len(CommandWords(l.cmd)):], rest)
 		withSetting := slices.Concat(words, []string{"--priority", "0"}) // queue set requires at least one setting
-		return []guess{singleGuess(words), singleGuess(withSetting), singleGuess(append(target, "--help"))}
+		return []guess{guessFromCommand(words), guessFromCommand(withSetting), guessFromCommand(append(target, "--help"))}
 	case !l.cmd.HasParent():
 		for _, group := range slices.Concat([]string{"task", "queue"}, slices.Collect(commandNames(l.cmd))) {
 			if resolveCommand(subcommand(l.cmd, group), name) != nil {
-				guesses = append(guesses, singleGuess(slices.Concat(before, []string{group, name}, rest)))
+				guesses = append(guesses, guessFromCommand(slices.Concat(before, []string{group, name}, rest)))
 			}
 		}
 		return guesses
 	case settings.Nearest(name, commandNames(l.cmd)) != "":
 		return nil // probably a typo, although it would also be a valid argument of get
 	}
-	return []guess{singleGuess(slices.Concat(before, []string{"get", name}, rest))}
+	return []guess{guessFromCommand(slices.Concat(before, []string{"get", name}, rest))}
 }
 
 // guessSubmit corrects a submit with positional arguments: files without -f, a task kind without
@@ -198,8 +198,8 @@ func guessSubmit(root *cobra.Command, typed []string) guess {
 	return g
 }
 
-// guessGlob corrects an unquoted --allow-command *, which the shell has replaced with file names.
-func guessGlob(l CommandLine) []string {
+// fixUnquotedGlob corrects an unquoted --allow-command *, which the shell has replaced with file names.
+func fixUnquotedGlob(l CommandLine) []string {
 	first, ok := l.get("--allow-command")
 	if !ok || len(l.args) == 0 || !AllExist(append([]string{first}, l.args...)) {
 		return nil
@@ -222,7 +222,7 @@ func AllExist(files []string) bool {
 func guessCron(l CommandLine) guess {
 	first, ok := l.get("--cron")
 	if fields := strings.Fields(first); len(fields) == 6 && fields[0] == "0" {
-		return singleGuess(l.with("--cron", strings.Join(fields[1:], " ")).words())
+		return guessFromCommand(l.with("--cron", strings.Join(fields[1:], " ")).words())
 	}
 	if len(l.args) < 2 {
 		return guess{}
@@ -244,9 +244,9 @@ func guessCron(l CommandLine) guess {
 	return guess{[][]string{l.with("--cron", strings.Join(strings.Fields(expression), " ")).words()}, "--cron: put the cron expression in quotes"}
 }
 
-// guessDev suggests `taskraft dev` for a master without any settings, because the user usually
+// suggestDevCommand suggests `taskraft dev` for a master without any settings, because the user usually
 // wants a local server.
-func guessDev(l CommandLine) []string {
+func suggestDevCommand(l CommandLine) []string {
 	if l.cmd.Name() != "master" || len(l.Options)+len(l.args) > 0 {
 		return nil
 	}

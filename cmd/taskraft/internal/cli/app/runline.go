@@ -12,10 +12,10 @@ import (
 
 func isRun(cmd *cobra.Command) bool { return cmd.CommandPath() == "taskraft run" }
 
-// separateCommand inserts -- before the first argument of `taskraft run` that is neither a flag nor
+// insertDashesBeforeCommand inserts -- before the first argument of `taskraft run` that is neither a flag nor
 // a flag's value, so that the flags of the task's command are not parsed as flags of run. It also
 // rewrites xargs's -P4 as -P=4, the form in which expandFlags recognizes the alias.
-func separateCommand(cmd *cobra.Command, args []string) []string {
+func insertDashesBeforeCommand(cmd *cobra.Command, args []string) []string {
 	takesValue := func(name string) bool {
 		if alias := resolveFlag(cmd, name); alias != nil {
 			name = alias.target
@@ -48,8 +48,8 @@ func IsScript(command []string) bool {
 	return len(command) > 0 && strings.ContainsAny(command[0], " \t\n|&;<>") && !AllExist(command[:1])
 }
 
-// foreignRunFlags has advice for flags of GNU parallel, xargs, Slurm and HyperQueue that run does not have.
-var foreignRunFlags = map[string]string{
+// adviceByOtherToolFlag has advice for flags of GNU parallel, xargs, Slurm and HyperQueue that run does not have.
+var adviceByOtherToolFlag = map[string]string{
 	"--halt --halt-on-error --max-fails": "use --max-failures N, with --drain to let the running tasks finish",
 	"--bar --eta --progress":             "omit it: progress is shown by default",
 	"--wait":                             "omit it: run waits unless you pass --detach",
@@ -74,8 +74,8 @@ var foreignRunFlags = map[string]string{
 // QuoteAdvice explains that -q does not mean what it means in GNU parallel.
 const QuoteAdvice = "-q selects a queue; omit GNU parallel's -q, because a command of several words runs without a shell"
 
-// explainForeignFlags replaces the spelling suggestions for other tools' flags with what to do instead.
-func explainForeignFlags(l CommandLine, problems []settings.Problem) {
+// explainOtherToolFlags replaces the spelling suggestions for other tools' flags with what to do instead.
+func explainOtherToolFlags(l CommandLine, problems []settings.Problem) {
 	queueIsProgram := slices.ContainsFunc(l.Options, func(o Option) bool {
 		_, err := exec.LookPath(o.Value)
 		return o.Name == "--queue" && err == nil
@@ -86,7 +86,7 @@ func explainForeignFlags(l CommandLine, problems []settings.Problem) {
 		} else if queueIsProgram && (p.Where == "--queue" || len(p.Where) == 2) { // a short flag that was meant for the program named after -q
 			problems[i].Do = QuoteAdvice
 		}
-		for names, advice := range foreignRunFlags {
+		for names, advice := range adviceByOtherToolFlag {
 			if HasWord(names, p.Where) {
 				problems[i] = settings.Problem{Where: p.Where, Problem: "unknown flag " + p.Where, Do: advice}
 			}

@@ -15,9 +15,9 @@ import (
 // discardReport warns about files that commands left in their private directories, and that were
 // discarded instead of returned.
 type discardReport struct {
-	tasks      int    // the number of tasks with discarded files
-	unreported int    // the number of failed tasks whose last attempt has no result, as after a timeout
-	oldWorker  string // a worker that is too old to list discarded files
+	tasks            int    // the number of tasks with discarded files
+	unreported       int    // the number of failed tasks whose last attempt has no result, as after a timeout
+	outdatedWorkerID string // a worker that is too old to list discarded files
 }
 
 // add warns about a task's discarded files. hasFiles is true if the run transfers files.
@@ -31,7 +31,7 @@ func (r *discardReport) add(a *app.App, t *taskraftv1.Task, hasFiles bool) {
 	}
 	discarded := commandresult.ParseFiles(t.GetResult()).Discarded
 	if discarded == nil && hasFiles {
-		r.oldWorker = taskcmd.LastWorker(t)
+		r.outdatedWorkerID = taskcmd.LastWorker(t)
 	}
 	if discarded == nil || discarded.Count == 0 {
 		return
@@ -55,7 +55,7 @@ func (r *discardReport) finish(a *app.App) {
 	if r.unreported > 0 {
 		a.Warn("discarded all files of %s that timed out or lost a worker", phrase.Plural(r.unreported, "task"))
 	}
-	if r.oldWorker != "" {
-		a.Warn("worker %s is too old to name the files that it discards: it returns only the regular files of --return, after a success", show.Clean(r.oldWorker))
+	if r.outdatedWorkerID != "" {
+		a.Warn("worker %s is too old to name the files that it discards: it returns only the regular files of --return, after a success", show.Clean(r.outdatedWorkerID))
 	}
 }

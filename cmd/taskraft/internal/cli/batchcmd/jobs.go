@@ -49,9 +49,9 @@ func batchSetCommand(a *app.App) *cobra.Command {
 	})
 }
 
-// lookupJobsKey returns the queue of a run, and the concurrency key that enforces its --jobs. key
+// lookupConcurrencyKey returns the queue of a run, and the concurrency key that enforces its --jobs. key
 // is "" if the run has no such limit.
-func lookupJobsKey(ctx context.Context, c *client.Client, parts Parts) (queue, key string, err error) {
+func lookupConcurrencyKey(ctx context.Context, c *client.Client, parts Parts) (queue, key string, err error) {
 	t, err := c.Get(ctx, parts[len(parts)-1].GetFirstTask())
 	if jobsKeyPattern.MatchString(t.GetSpec().GetConcurrencyKey()) {
 		key = t.GetSpec().GetConcurrencyKey()
@@ -60,7 +60,7 @@ func lookupJobsKey(ctx context.Context, c *client.Client, parts Parts) (queue, k
 }
 
 func setJobs(ctx context.Context, a *app.App, c *client.Client, parts Parts, jobs int) error {
-	queue, key, err := lookupJobsKey(ctx, c, parts)
+	queue, key, err := lookupConcurrencyKey(ctx, c, parts)
 	if err != nil {
 		return err
 	}
@@ -80,7 +80,7 @@ func setJobs(ctx context.Context, a *app.App, c *client.Client, parts Parts, job
 func ResetJobs(ctx context.Context, a *app.App, c *client.Client, parts Parts) {
 	ctx, cancel := a.CallContext(ctx)
 	defer cancel()
-	queue, key, _ := lookupJobsKey(ctx, c, parts)
+	queue, key, _ := lookupConcurrencyKey(ctx, c, parts)
 	if key == "" {
 		return
 	}

@@ -13,8 +13,8 @@ import (
 	"unicode/utf8"
 )
 
-// outputSplicer writes JSON, and replaces markers in it with output that is too large for memory.
-type outputSplicer struct {
+// largeOutputWriter writes JSON, and replaces markers in it with output that is too large for memory.
+type largeOutputWriter struct {
 	to      io.Writer
 	enabled bool
 	splices []splice // applied by the next Write
@@ -30,7 +30,7 @@ var errNotText = errors.New("not UTF-8")
 
 // fields returns a task's output as text, or as base64 if it is not UTF-8. For output that has
 // spilled to a file, it may return a marker instead, which the next Write replaces.
-func (w *outputSplicer) fields(output *Spool) (text, encoded string, err error) {
+func (w *largeOutputWriter) fields(output *Spool) (text, encoded string, err error) {
 	if output.file == nil || !w.enabled {
 		data, err := io.ReadAll(output.Reader())
 		if utf8.Valid(data) {
@@ -47,7 +47,7 @@ func (w *outputSplicer) fields(output *Spool) (text, encoded string, err error) 
 	return "", marker, nil
 }
 
-func (w *outputSplicer) Write(data []byte) (int, error) {
+func (w *largeOutputWriter) Write(data []byte) (int, error) {
 	splices, rest := w.splices, data
 	w.splices = nil
 	slices.SortFunc(splices, func(a, b splice) int {

@@ -22,10 +22,10 @@ const (
 // liveOutput prints the complete lines of tasks' output while the tasks run. When a task finishes,
 // the rest is printed from its stored output, so a broken stream loses nothing.
 type liveOutput struct {
-	printer       *taskPrinter
-	aboveProgress func(print func())
-	fail          func(error)
-	stop          func() // stops polling for new parts
+	printer            *taskPrinter
+	printAboveProgress func(print func())
+	fail               func(error)
+	stop               func() // stops polling for new parts
 
 	mu        sync.Mutex
 	nextIndex uint64               // the zero-based index in the run of the next task to follow
@@ -42,14 +42,14 @@ type liveTask struct {
 // printedOutput counts the bytes of an attempt's standard output and standard error that have been
 // printed.
 type printedOutput struct {
-	fence uint64
-	bytes [2]int
+	fence         uint64
+	bytesByStream [2]int
 }
 
 // followLive starts following the output of the run's tasks. Output is printed through
-// aboveProgress, and write errors are passed to fail.
+// printAboveProgress, and write errors are passed to fail.
 func (p *taskPrinter) followLive(ctx context.Context, aboveProgress func(func()), fail func(error)) *liveOutput {
-	l := &liveOutput{printer: p, aboveProgress: aboveProgress, fail: fail, tasks: make(map[uint64]*liveTask)}
+	l := &liveOutput{printer: p, printAboveProgress: aboveProgress, fail: fail, tasks: make(map[uint64]*liveTask)}
 	l.capacity = maxFollowedTasks
 	if p.flags.Ordered {
 		l.capacity = 1
@@ -105,8 +105,8 @@ func (l *liveOutput) follow(ctx context.Context, id uint64, printed *printedOutp
 				continue
 			}
 			if o.Fence != printed.fence {
-				if printed.bytes != [2]int{} {
-					l.aboveProgress(func() { l.printer.warnOfRestart(id) })
+				if printed.bytesByStream != [2]int{} {
+					l.printAboveProgress(func() { l.printer.warnOfRestart(id) })
 				}
 				*printed, partial = printedOutput{fence: o.Fence}, [2][]byte{}
 			}
@@ -119,12 +119,12 @@ func (l *liveOutput) follow(ctx context.Context, id uint64, printed *printedOutp
 			}
 			partial[i] = append(partial[i], o.Data...)
 			n := bytes.LastIndexByte(partial[i], '\n') + 1
-			l.aboveProgress(func() { _, err = l.printer.streams(task)[i].Write(partial[i][:n]) })
+			l.printAboveProgress(func() { _, err = l.printer.streams(task)[i].Write(partial[i][:n]) })
 			if err != nil {
 				l.fail(err)
 				return
 			}
-			printed.bytes[i], partial[i] = printed.bytes[i]+n, partial[i][n:]
+			printed.bytesByStream[i], partial[i] = printed.bytesByStream[i]+n, partial[i][n:]
 		}
 	}
 }
@@ -162,13 +162,13 @@ func (l *liveOutput) close() {
 
 // skipWriter discards the first skip bytes that are written to it.
 type skipWriter struct {
-	to   io.Writer
-	skip int
+	to          io.Writer
+	bytesToSkip int
 }
 
 func (w *skipWriter) Write(data []byte) (int, error) {
-	skipped := min(w.skip, len(data))
-	w.skip -= skipped
+	skipped := min(w.bytesToSkip, len(data))
+	w.bytesToSkip -= skipped
 	n, err := w.to.Write(data[skipped:])
 	return skipped + n, err
 }

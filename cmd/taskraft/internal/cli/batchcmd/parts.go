@@ -29,14 +29,18 @@ const PartSuffix = " (part %d of %d)"
 // because the number of parts depends on the cluster's free space and is not known in advance.
 const FilesPartSuffix = " (part %d; tasks with files: %d)"
 
-// fileRunTotal returns the total number of tasks if b is the first part of a run that transfers
+// totalTasksWithFiles returns the total number of tasks if b is the first part of a run that transfers
 // files, and otherwise 0.
-func fileRunTotal(b *taskraftv1.Batch) uint64 { return uint64(parseSuffixCount(b, FilesPartSuffix)) }
+func totalTasksWithFiles(b *taskraftv1.Batch) uint64 {
+	return uint64(parseSuffixCount(b, FilesPartSuffix))
+}
 
 // HasFiles reports whether b is the first part of a run that transfers files.
-func HasFiles(b *taskraftv1.Batch) bool { return fileRunTotal(b) > 0 }
+func HasFiles(b *taskraftv1.Batch) bool { return totalTasksWithFiles(b) > 0 }
 
-func hasParts(b *taskraftv1.Batch) bool { return partCount(b) > 1 || fileRunTotal(b) > b.GetTotal() }
+func hasParts(b *taskraftv1.Batch) bool {
+	return partCount(b) > 1 || totalTasksWithFiles(b) > b.GetTotal()
+}
 
 // partCount returns the number of parts that the name of a first part announces, or 1 for any other
 // batch.
@@ -90,7 +94,7 @@ func LoadParts(ctx context.Context, a *app.App, c *client.Client, first *taskraf
 
 // checkComplete returns an error if some of a run's parts have not been submitted.
 func (p Parts) checkComplete() error {
-	if got, want := p.Sum().GetTotal(), fileRunTotal(p[0]); got < want && strings.HasPrefix(p[0].GetRequestId(), RunKeyPrefix) {
+	if got, want := p.Sum().GetTotal(), totalTasksWithFiles(p[0]); got < want && strings.HasPrefix(p[0].GetRequestId(), RunKeyPrefix) {
 		return exit.With(exit.Error, "the same taskraft run command submits the rest while it is attached", "only %d of the %d tasks of batch %d were submitted", got, want, p[0].GetId())
 	}
 	if want := partCount(p[0]); len(p) < want && strings.HasPrefix(p[0].GetRequestId(), RunKeyPrefix) {

@@ -23,12 +23,12 @@ import (
 
 // taskPrinter prints the output or results of a run's tasks, one task at a time.
 type taskPrinter struct {
-	app     *app.App
-	client  *client.Client
-	feed    *Feed
-	flags   CollectFlags
-	splicer outputSplicer           // the writer behind list
-	list    *show.List[*taskResult] // nil unless the output format is for programs
+	app        *app.App
+	client     *client.Client
+	feed       *Feed
+	flags      CollectFlags
+	listWriter largeOutputWriter       // the writer behind list
+	list       *show.List[*taskResult] // nil unless the output format is for programs
 }
 
 // taskResult is the JSON output for a finished task. Output that is not UTF-8 is in the base64
@@ -51,8 +51,8 @@ type taskResult struct {
 func newTaskPrinter(a *app.App, c *client.Client, feed *Feed, flags CollectFlags) *taskPrinter {
 	p := &taskPrinter{app: a, client: c, feed: feed, flags: flags}
 	if printer := a.Printer(); !printer.IsHumanReadable() && !flags.logs {
-		p.splicer = outputSplicer{to: printer.Out, enabled: printer.Format == show.JSON || printer.Format == show.JSONL}
-		printer.Out = &p.splicer
+		p.listWriter = largeOutputWriter{to: printer.Out, enabled: printer.Format == show.JSON || printer.Format == show.JSONL}
+		printer.Out = &p.listWriter
 		p.list = show.NewList(printer, "results", func(r *taskResult) string { return r.Task }, nil)
 	}
 	return p
@@ -89,8 +89,8 @@ func (p *taskPrinter) print(ctx context.Context, t *taskraftv1.Task, printed pri
 		ExitCode: commandExitCode(t), Error: cmp.Or(t.GetError(), t.GetReason()), Worker: taskcmd.LastWorker(t), Seconds: runTime.Seconds(),
 	}
 	var readErrs [2]error
-	r.Stdout, r.StdoutBase64, readErrs[0] = p.splicer.fields(&stdout)
-	r.Stderr, r.StderrBase64, readErrs[1] = p.splicer.fields(&stderr)
+	r.Stdout, r.StdoutBase64, readErrs[0] = p.listWriter.fields(&stdout)
+	r.Stderr, r.StderrBase64, readErrs[1] = p.listWriter.fields(&stderr)
 	if err := errors.Join(readErrs[:]...); err != nil {
 		return fmt.Errorf("read the output from its temporary file: %w", err)
 	}
@@ -147,13 +147,13 @@ func (p *taskPrinter) warnOfRestart(id uint64) {
 // printRemaining prints the part of a task's output that live output has not shown, each stream to
 // the CLI's corresponding stream.
 func (p *taskPrinter) printRemaining(ctx context.Context, t *taskraftv1.Task, printed printedOutput) error {
-	if printed.fence != taskcmd.LastFence(t) && printed.bytes != [2]int{} {
+	if printed.fence != taskcmd.LastFence(t) && printed.bytesByStream != [2]int{} {
 		p.warnOfRestart(t.GetId())
 		printed = printedOutput{}
 	}
 	streams := p.streams(t)
 	stdout, stderr := streams[0], streams[1]
-	err := p.copyOutput(ctx, t, &skipWriter{stdout, printed.bytes[0]}, &skipWriter{stderr, printed.bytes[1]})
+	err := p.copyOutput(ctx, t, &skipWriter{stdout, printed.bytesByStream[0]}, &skipWriter{stderr, printed.bytesByStream[1]})
 	if p.flags.logs && errors.Is(err, client.ErrOutputIncomplete) && probablyHadNoOutput(ctx, p.app, p.client, t) {
 		err = nil
 	}

@@ -22,7 +22,7 @@ func TestLargeOutputIsSplicedIntoJSON(t *testing.T) {
 		Stdout []byte `json:"stdout_base64"`
 		Stderr string
 	}
-	w := &outputSplicer{to: &out, enabled: true}
+	w := &largeOutputWriter{to: &out, enabled: true}
 	errs := [4]error{stdout.Add([]byte(text + "\xe2")), stderr.Add([]byte(text))}
 	r.Stdout, r.StdoutBase64, errs[2] = w.fields(&stdout)
 	r.Stderr, r.StderrBase64, errs[3] = w.fields(&stderr)

@@ -35,12 +35,12 @@ type batchProgress struct {
 	quiet  bool  // show only problems
 	onPoll func(all *taskraftv1.Batch)
 
-	explainer         taskcmd.WaitExplainer
-	lastExplainTime   time.Time // when explain last ran
-	finishedAtExplain uint64    // the number of finished tasks when explain last ran
-	rateStart         time.Time // when tasks started running, which is the start of the rate measurement
-	finishedAtStart   uint64    // the number of tasks that had finished before progress was shown
-	noLeader          bool      // the last poll found no leader
+	explainer             taskcmd.WaitExplainer
+	lastExplainTime       time.Time // when explain last ran
+	finishedAtLastExplain uint64    // the number of finished tasks when explain last ran
+	rateStart             time.Time // when tasks started running, which is the start of the rate measurement
+	finishedAtStart       uint64    // the number of tasks that had finished before progress was shown
+	noLeader              bool      // the last poll found no leader
 
 	mu        sync.Mutex // serializes writes to the terminal
 	line      *app.StatusLine
@@ -55,7 +55,7 @@ func showProgress(ctx context.Context, a *app.App, c *client.Client, feed *Feed,
 	now, parts := time.Now(), feed.currentParts()
 	p = &batchProgress{
 		app: a, client: c, feed: feed, parts: slices.Clone(parts), quiet: quiet, onPoll: onPoll, explainer: taskcmd.WaitExplainer{App: a, Began: now},
-		lastExplainTime: now, rateStart: now, finishedAtStart: finishedCount(parts.Sum()), finishedAtExplain: finishedCount(parts.Sum()), printedAt: now,
+		lastExplainTime: now, rateStart: now, finishedAtStart: finishedCount(parts.Sum()), finishedAtLastExplain: finishedCount(parts.Sum()), printedAt: now,
 	}
 	if a.CanAnimate() && !quiet {
 		p.line = a.StatusLine()
@@ -121,8 +121,8 @@ func (p *batchProgress) poll(ctx context.Context) {
 // explain reports why tasks do not start. While some tasks are running, it reports only tasks that
 // no worker can run.
 func (p *batchProgress) explain(ctx context.Context, all *taskraftv1.Batch) {
-	stalled := finishedCount(all) == p.finishedAtExplain
-	p.finishedAtExplain = finishedCount(all)
+	stalled := finishedCount(all) == p.finishedAtLastExplain
+	p.finishedAtLastExplain = finishedCount(all)
 	i := slices.IndexFunc(p.parts, func(b *taskraftv1.Batch) bool { return b.GetReady()+b.GetScheduled() > 0 })
 	if i < 0 { // a running task may be bouncing between workers that cannot run it
 		i = slices.IndexFunc(p.parts, func(b *taskraftv1.Batch) bool { return b.GetRunning() > 0 })

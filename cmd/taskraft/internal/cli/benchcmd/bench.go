@@ -31,12 +31,12 @@ type benchFlags struct {
 	producers, batch  int
 	workers, slots    int
 	queues, keys      int
-	payload           int64
+	payloadBytes      int64
 	shape             string
 	backlog           int
 	duration, warmup  time.Duration
-	killLeader        int
-	observedDeath     bool
+	leaderKillCount   int
+	fastFailover      bool
 	raftTiming        string
 	logStore          string
 	archive           string
@@ -55,7 +55,7 @@ func (f *benchFlags) rows() settings.Table {
 		{Flag: "slots", Arg: "N", Default: "64", Value: settings.Int(&f.slots, 1, 1_000_000, nil), Doc: "total concurrency of all workers"},
 		{Flag: "queues", Arg: "N", Default: "1", Value: settings.Int(&f.queues, 1, 1000*queuesPerWorker, nil), Doc: "spread the tasks over this many queues, at most 64 per worker"},
 		{Flag: "keys", Arg: "N", Default: "0", Value: settings.Int(&f.keys, 0, 1_000_000, nil), Doc: "spread the tasks over this many concurrency keys, each limited to one running task; 0 for none"},
-		{Flag: "payload-size", Arg: "SIZE", Default: "256", Value: settings.Size(&f.payload, 8, 1<<20), Doc: "payload size of each task", Example: "256"},
+		{Flag: "payload-size", Arg: "SIZE", Default: "256", Value: settings.Size(&f.payloadBytes, 8, 1<<20), Doc: "payload size of each task", Example: "256"},
 		{Flag: "shape", Arg: "SHAPE", Default: string(shape.Bare), Value: settings.Text(&f.shape, settings.OneOf(shape.Names()...)), Doc: "fields of each task: bare, kinds, ordinary, keyed or delayed"},
 		{Flag: "archive", Arg: "WHICH", Among: app.ArchiveChoices, Value: settings.Text(&f.archive, settings.OneOf(app.ArchiveChoices...)), Doc: "which of the tasks are archived: all, failed or none (default: as in any new queue)"},
 		{Flag: "retain-count", Arg: "N", Value: settings.Int(&f.retainCount, 0, maxRetainCount, &f.retainCountSet), Doc: "how many finished tasks each queue retains (default: as in any new queue)"},
@@ -63,8 +63,8 @@ func (f *benchFlags) rows() settings.Table {
 		{Flag: "backlog", Arg: "N", Default: "0", Value: settings.Int(&f.backlog, 0, 100_000_000, nil), Doc: "maximum number of unfinished tasks; 0 for enough to keep all slots busy"},
 		{Flag: "duration", Arg: "DURATION", Default: "10s", Value: settings.Duration(&f.duration, 100*time.Millisecond, 24*time.Hour), Doc: "how long to measure"},
 		{Flag: "warmup", Arg: "DURATION", Default: "2s", Value: settings.Duration(&f.warmup, time.Millisecond, time.Hour), Doc: "how long to run before measuring"},
-		{Flag: "kill-leader", Arg: "N", Value: settings.Int(&f.killLeader, 0, 1000, nil), Doc: "with --start 3 or 5: kill the leader (kill -9) N times and measure each pause in completions"},
-		{Flag: "observed-death", Default: "true", Value: settings.Switch(&f.observedDeath), Doc: "--observed-death for the started masters"},
+		{Flag: "kill-leader", Arg: "N", Value: settings.Int(&f.leaderKillCount, 0, 1000, nil), Doc: "with --start 3 or 5: kill the leader (kill -9) N times and measure each pause in completions"},
+		{Flag: "observed-death", Default: "true", Value: settings.Switch(&f.fastFailover), Doc: "--observed-death for the started masters"},
 		{Flag: "raft-timing", Arg: "default|lan|wan", Default: "default", Value: settings.Text(&f.raftTiming, settings.OneOf("default", "lan", "wan")), Doc: "--raft-timing for the started masters"},
 		{Flag: "log-store", Arg: "wal|bolt", Default: "wal", Value: settings.Text(&f.logStore, settings.OneOf("wal", "bolt")), Doc: "--log-store for the started masters"},
 	}
@@ -93,7 +93,7 @@ the end, every acknowledged task is checked against the confirmed completions.
 		Rows: slices.Concat(f.rows(), a.Config.OutputRows(), a.Config.MastersRows()),
 		Check: func() []settings.Problem {
 			var out []settings.Problem
-			if f.killLeader > 0 && f.start != "3" && f.start != "5" {
+			if f.leaderKillCount > 0 && f.start != "3" && f.start != "5" {
 				out = append(out, settings.Problem{Where: "--kill-leader", Problem: "requires a cluster that the benchmark starts and that can survive losing its leader", Want: "--start 3 or --start 5", Do: "add --start 3"})
 			}
 			out = append(out, f.shapeProblems()...)
@@ -118,7 +118,7 @@ func (f *benchFlags) shapeProblems() []settings.Problem {
 		problem.Problem = "would leave its idempotency keys in the cluster for a day"
 	case s == shape.Delayed && f.start == "":
 		problem.Problem = "would leave its tasks in the cluster for up to 30 days"
-	case s == shape.Delayed && f.killLeader > 0:
+	case s == shape.Delayed && f.leaderKillCount > 0:
 		problem.Problem = "completes no tasks, so --kill-leader has no pause to measure"
 		problem.Want = "bare, kinds, ordinary or keyed"
 		problem.Do = "choose another shape"
@@ -156,7 +156,7 @@ func runBench(ctx context.Context, a *app.App, f *benchFlags) error {
 	}
 	cfg := loadgen.Config{
 		Masters: b.masters, Caller: caller, Producers: f.producers, Batch: f.batch, Workers: f.workers, Slots: f.slots, Queues: f.queues, Keys: f.keys,
-		Payload: int(f.payload), Shape: shape.Shape(f.shape), Backlog: f.backlog, Warmup: f.warmup, Duration: f.duration,
+		Payload: int(f.payloadBytes), Shape: shape.Shape(f.shape), Backlog: f.backlog, Warmup: f.warmup, Duration: f.duration,
 		Progress: b.printProgress, Logger: slog.New(slog.DiscardHandler),
 		During: func(ctx context.Context, gaps *loadgen.Gaps) error { return b.measure(ctx, gaps) },
 	}

@@ -104,7 +104,7 @@ func (f *drillFlags) checkKill(existingCluster bool) []settings.Problem {
 func runDrill(ctx context.Context, a *app.App, f *drillFlags) error {
 	ctx, stop := app.Interruptible(ctx)
 	defer stop()
-	f.bench.start, f.bench.killLeader = drillMasters, f.count
+	f.bench.start, f.bench.leaderKillCount = drillMasters, f.count
 	b := &benchRun{app: a, flags: &f.bench, masters: a.Config.Masters, freeze: f.freeze}
 	defer b.close()
 	if len(b.masters) > 0 {

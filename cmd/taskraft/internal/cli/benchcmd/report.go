@@ -70,15 +70,15 @@ func (b *benchRun) view(r *loadgen.Report) *benchView {
 		Lost: r.Lost, DuplicateCompletions: r.Duplicates,
 		Acknowledged: r.Acknowledged, Completed: r.Completed, Uncertain: r.Uncertain, Refused: r.Refusals, Errors: r.Errors,
 		Seconds:   math.Round(r.Elapsed.Seconds()*1e3) / 1e3,
-		Producers: f.producers, Batch: f.batch, Workers: f.workers, Slots: f.slots, Payload: f.payload, Queues: f.queues, Keys: f.keys, Shape: f.shape,
-		BenchCPU: seconds(b.cpu.own),
+		Producers: f.producers, Batch: f.batch, Workers: f.workers, Slots: f.slots, Payload: f.payloadBytes, Queues: f.queues, Keys: f.keys, Shape: f.shape,
+		BenchCPU: seconds(b.cpu.thisProcess),
 	}
 	if b.cluster != nil {
 		v.Masters = len(b.cluster.Masters())
 		v.FileSystem = b.fs
 		v.FsyncP50 = millis(b.fsync)
-		v.ObservedDeath = &f.observedDeath
-		if f.killLeader == 0 { // the CPU time of a killed process is lost
+		v.ObservedDeath = &f.fastFailover
+		if f.leaderKillCount == 0 { // the CPU time of a killed process is lost
 			cpu := seconds(b.cpu.masters)
 			v.MasterCPU = &cpu
 			if b.cpu.machine > 0 {

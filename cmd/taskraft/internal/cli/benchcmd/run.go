@@ -28,9 +28,9 @@ const (
 	killInterval = 6 * time.Second
 	// minGapWindow is the minimum time for which the gap in completions is measured after a kill.
 	minGapWindow = 2 * time.Second
-	// maxFlowingGap is the longest time since the last completion at which completions count as
+	// recentCompletionWindow is the longest time since the last completion at which completions count as
 	// flowing again.
-	maxFlowingGap = 100 * time.Millisecond
+	recentCompletionWindow = 100 * time.Millisecond
 	// reachTimeout is how long an existing cluster may take to respond.
 	reachTimeout = 5 * time.Second
 	// firstLeaderTimeout is how long a cluster that was started here may take to elect a leader.
@@ -77,7 +77,7 @@ func (b *benchRun) startCluster(ctx context.Context) error {
 	}
 	args := []string{
 		"--log-level", "warn", "--raft-timing", b.flags.raftTiming, "--log-store", b.flags.logStore,
-		"--observed-death=" + strconv.FormatBool(b.flags.observedDeath), "--max-payload", "1MiB",
+		"--observed-death=" + strconv.FormatBool(b.flags.fastFailover), "--max-payload", "1MiB",
 	}
 	if b.cluster, err = localcluster.NewCluster(binary, dir, n, args...); err != nil {
 		return err
@@ -134,10 +134,10 @@ func (b *benchRun) printMasterLogs(err error) error {
 func (b *benchRun) measure(ctx context.Context, gaps *loadgen.Gaps) error {
 	before := b.readCPUTimes()
 	defer func() { b.cpu = b.readCPUTimes().since(before) }()
-	if b.flags.killLeader == 0 {
+	if b.flags.leaderKillCount == 0 {
 		return sleep.For(ctx, b.flags.duration)
 	}
-	for i := range b.flags.killLeader {
+	for i := range b.flags.leaderKillCount {
 		if err := b.injectFault(ctx, gaps, i+1); err != nil {
 			return err
 		}
@@ -171,7 +171,7 @@ func (b *benchRun) injectFault(ctx context.Context, gaps *loadgen.Gaps, i int) e
 	start := time.Now()
 	if err = leader.inject(ctx); err == nil {
 		err = localcluster.Poll(ctx, 10*time.Millisecond, "completions flow again", func() bool {
-			return time.Since(start) > minGapWindow && gaps.SinceLastCompletion() < maxFlowingGap
+			return time.Since(start) > minGapWindow && gaps.SinceLastCompletion() < recentCompletionWindow
 		})
 	}
 	gap := gaps.Longest()
@@ -188,7 +188,7 @@ func (b *benchRun) injectFault(ctx context.Context, gaps *loadgen.Gaps, i int) e
 		Kind: b.faultName() + " leader", Target: leader.name, Start: start.UnixNano(), End: time.Now().UnixNano(),
 		Effect: "completions go on after " + gap.String(),
 	})
-	b.app.Info("%s %d of %d: %s, gap %s", b.faultName(), i, b.flags.killLeader, leader.name, gap.Round(100*time.Microsecond))
+	b.app.Info("%s %d of %d: %s, gap %s", b.faultName(), i, b.flags.leaderKillCount, leader.name, gap.Round(100*time.Microsecond))
 	if err := leader.awaitRejoin(ctx); err != nil {
 		return err
 	}
@@ -232,20 +232,20 @@ func (b *benchRun) gapStats() (p50, longest time.Duration) {
 }
 
 // cpuTimes holds CPU times, each the sum of user and system time.
-type cpuTimes struct{ own, masters, machine time.Duration }
+type cpuTimes struct{ thisProcess, masters, machine time.Duration }
 
 func (c cpuTimes) since(before cpuTimes) cpuTimes {
-	return cpuTimes{c.own - before.own, c.masters - before.masters, c.machine - before.machine}
+	return cpuTimes{c.thisProcess - before.thisProcess, c.masters - before.masters, c.machine - before.machine}
 }
 
 // others returns the CPU time of the machine's other processes. A high value makes the results
 // unreliable.
-func (c cpuTimes) others() time.Duration { return max(c.machine-c.own-c.masters, 0) }
+func (c cpuTimes) others() time.Duration { return max(c.machine-c.thisProcess-c.masters, 0) }
 
 // readCPUTimes returns the CPU time used so far by this process, the local masters and the whole
 // machine.
 func (b *benchRun) readCPUTimes() cpuTimes {
-	c := cpuTimes{own: tuning.CPUTime(), machine: tuning.MachineCPU()}
+	c := cpuTimes{thisProcess: tuning.CPUTime(), machine: tuning.MachineCPU()}
 	if b.cluster == nil {
 		return c
 	}

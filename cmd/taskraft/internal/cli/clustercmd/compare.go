@@ -42,27 +42,27 @@ that it could not compare.`,
 // compareDigests compares the masters' state digests. If the digests are from different log
 // indexes, it compares the state hashes at one index instead.
 func compareDigests(ctx context.Context, a *app.App, c *client.Client, masters []*survey.Master) error {
-	digests, err := compareStates(ctx, a, masters, "SHA256", func(ctx context.Context, m *survey.Master) (stateSumView, error) {
+	digests, err := compareStates(ctx, a, masters, "SHA256", func(ctx context.Context, m *survey.Master) (stateChecksumView, error) {
 		got, err := c.Digest(ctx, m.Address)
-		return stateSumView{Index: got.GetIndex(), SHA256: got.GetSha256()}, err
+		return stateChecksumView{Index: got.GetIndex(), SHA256: got.GetSha256()}, err
 	})
 	if err != nil {
 		return err
 	}
 	if len(distinctIndexes(digests)) == 1 {
-		warnOfUncompared(a, digests)
+		warnOfSkippedMasters(a, digests)
 		return nil
 	}
 	// Computing a digest can take longer than a master retains a hash, so get a fresh index first.
-	hashes, _ := queryStateSums(ctx, a, masters, hashQuery(c, 0))
+	hashes, _ := queryStateChecksums(ctx, a, masters, hashQuery(c, 0))
 	if indexes := distinctIndexes(hashes); len(indexes) > 0 {
 		a.Info("the digests are of different log indexes: comparing the state hashes at index %d instead", indexes[0])
-		hashes, _ = queryStateSums(ctx, a, masters, hashQuery(c, indexes[0]))
+		hashes, _ = queryStateChecksums(ctx, a, masters, hashQuery(c, indexes[0]))
 	}
 	if _, differ := detectDivergence(hashes); differ {
 		return divergenceError()
 	}
-	if !warnOfUncompared(a, hashes) {
+	if !warnOfSkippedMasters(a, hashes) {
 		a.Info("the state hashes are equal")
 	}
 	return nil
@@ -94,7 +94,7 @@ automatically once a second, and this command lets you see the result.`,
 				}
 				hashes, err := compareStates(ctx, a, masters, "HASH", hashQuery(c, index))
 				if err == nil {
-					warnOfUncompared(a, hashes)
+					warnOfSkippedMasters(a, hashes)
 				}
 				return err
 			})
@@ -115,9 +115,9 @@ func appliedIndexRange(masters []*survey.Master) (lowest, highest uint64) {
 	return lowest, highest
 }
 
-// stateSumView is one master's digest or state hash, in the output of `cluster digest` or `debug
+// stateChecksumView is one master's digest or state hash, in the output of `cluster digest` or `debug
 // hash`.
-type stateSumView struct {
+type stateChecksumView struct {
 	Address string `json:"address"`
 	Name    string `json:"name,omitempty"`
 	Index   uint64 `json:"index,omitempty,string"`
@@ -128,30 +128,30 @@ type stateSumView struct {
 	version string // set for a hash, which other versions may compute differently
 }
 
-func (v stateSumView) sum() string { return v.SHA256 + v.Hash }
+func (v stateChecksumView) checksum() string { return v.SHA256 + v.Hash }
 
-// stateSumQuery fetches the digest or the state hash of one master.
-type stateSumQuery func(context.Context, *survey.Master) (stateSumView, error)
+// stateChecksumQuery fetches the digest or the state hash of one master.
+type stateChecksumQuery func(context.Context, *survey.Master) (stateChecksumView, error)
 
 // hashQuery returns a query for the state hash at an index. Index 0 means the master's latest.
-func hashQuery(c *client.Client, index uint64) stateSumQuery {
-	return func(ctx context.Context, m *survey.Master) (stateSumView, error) {
+func hashQuery(c *client.Client, index uint64) stateChecksumQuery {
+	return func(ctx context.Context, m *survey.Master) (stateChecksumView, error) {
 		got, err := c.StateHash(ctx, m.Address, index)
-		return stateSumView{Index: got.GetIndex(), Hash: got.GetHash(), version: m.Answer.GetVersion()}, err
+		return stateChecksumView{Index: got.GetIndex(), Hash: got.GetHash(), version: m.Answer.GetVersion()}, err
 	}
 }
 
-// queryStateSums returns a result or an error for each master. denied records the masters that
+// queryStateChecksums returns a result or an error for each master. denied records the masters that
 // denied permission.
-func queryStateSums(ctx context.Context, a *app.App, masters []*survey.Master, query stateSumQuery) (all []stateSumView, denied *app.DeniedReads) {
+func queryStateChecksums(ctx context.Context, a *app.App, masters []*survey.Master, query stateChecksumQuery) (all []stateChecksumView, denied *app.DeniedReads) {
 	denied = new(app.DeniedReads)
 	for _, m := range masters {
-		v := stateSumView{Error: m.Error}
+		v := stateChecksumView{Error: m.Error}
 		if m.Reachable {
 			callCtx, cancel := a.CallContext(ctx)
 			var err error
 			if v, err = query(callCtx, m); err != nil {
-				v = stateSumView{Error: survey.ShortError(err, a.Config.CallTimeout)}
+				v = stateChecksumView{Error: survey.ShortError(err, a.Config.CallTimeout)}
 				_ = denied.IgnoreDenied(m.Name, err) // the error is recorded in v, and the other masters are still queried
 			}
 			cancel()
@@ -164,14 +164,14 @@ func queryStateSums(ctx context.Context, a *app.App, masters []*survey.Master, q
 
 // compareStates queries all masters, and prints and returns their results. It fails if no master
 // responds, or if two comparable results differ.
-func compareStates(ctx context.Context, a *app.App, masters []*survey.Master, head string, query stateSumQuery) ([]stateSumView, error) {
-	list := show.NewList(a.Printer(), "tables", stateSumView.sum, []show.Column[stateSumView]{
-		{Head: "NAME", Cell: func(v stateSumView) string { return v.Name }},
-		{Head: "INDEX", Right: true, Cell: func(v stateSumView) string { return phrase.NonZero(v.Index) }},
-		{Head: head, Full: true, Cell: func(v stateSumView) string { return v.sum() + v.Error }},
-		{Head: "ADDRESS", Drop: 1, Cell: func(v stateSumView) string { return v.Address }},
+func compareStates(ctx context.Context, a *app.App, masters []*survey.Master, head string, query stateChecksumQuery) ([]stateChecksumView, error) {
+	list := show.NewList(a.Printer(), "tables", stateChecksumView.checksum, []show.Column[stateChecksumView]{
+		{Head: "NAME", Cell: func(v stateChecksumView) string { return v.Name }},
+		{Head: "INDEX", Right: true, Cell: func(v stateChecksumView) string { return phrase.NonZero(v.Index) }},
+		{Head: head, Full: true, Cell: func(v stateChecksumView) string { return v.checksum() + v.Error }},
+		{Head: "ADDRESS", Drop: 1, Cell: func(v stateChecksumView) string { return v.Address }},
 	})
-	all, denied := queryStateSums(ctx, a, masters, query)
+	all, denied := queryStateChecksums(ctx, a, masters, query)
 	for _, v := range all {
 		if err := list.Add(v); err != nil {
 			return nil, err
@@ -196,7 +196,7 @@ func divergenceError() error {
 }
 
 // distinctIndexes returns the distinct log indexes of the successful results, in ascending order.
-func distinctIndexes(all []stateSumView) (indexes []uint64) {
+func distinctIndexes(all []stateChecksumView) (indexes []uint64) {
 	for _, v := range all {
 		if v.Error == "" {
 			indexes = append(indexes, v.Index)
@@ -206,13 +206,13 @@ func distinctIndexes(all []stateSumView) (indexes []uint64) {
 	return slices.Compact(indexes)
 }
 
-// warnOfUncompared warns about masters that could not be compared, because they returned an error
+// warnOfSkippedMasters warns about masters that could not be compared, because they returned an error
 // or run different versions. The results must be from one index, and must not show a divergence.
-func warnOfUncompared(a *app.App, all []stateSumView) (warned bool) {
+func warnOfSkippedMasters(a *app.App, all []stateChecksumView) (warned bool) {
 	sums := make(map[string]bool)
 	for _, v := range all {
 		if v.Error == "" {
-			sums[v.sum()] = true
+			sums[v.checksum()] = true
 			continue
 		}
 		a.Warn("%s was not compared: %s", cmp.Or(v.Name, v.Address), v.Error)
@@ -227,7 +227,7 @@ func warnOfUncompared(a *app.App, all []stateSumView) (warned bool) {
 
 // detectDivergence reports whether any master responded, and whether two results with the same
 // index and version differ.
-func detectDivergence(all []stateSumView) (answered, differ bool) {
+func detectDivergence(all []stateChecksumView) (answered, differ bool) {
 	type sumKey struct {
 		index   uint64
 		version string
@@ -238,10 +238,10 @@ func detectDivergence(all []stateSumView) (answered, differ bool) {
 			continue
 		}
 		key := sumKey{v.Index, v.version}
-		if sum, known := sums[key]; known && sum != v.sum() {
+		if sum, known := sums[key]; known && sum != v.checksum() {
 			differ = true
 		}
-		sums[key] = v.sum()
+		sums[key] = v.checksum()
 	}
 	return len(sums) > 0, differ
 }

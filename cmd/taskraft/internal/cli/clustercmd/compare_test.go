@@ -77,16 +77,16 @@ func TestDigestUnderLoad(t *testing.T) {
 
 func TestDetectDivergence(t *testing.T) {
 	for name, tt := range map[string]struct {
-		all              []stateSumView
+		all              []stateChecksumView
 		answered, differ bool
 	}{
-		"nobody there":           {[]stateSumView{{Error: "connection refused"}, {Error: "connection refused"}}, false, false},
-		"one alone":              {[]stateSumView{{Index: 7, Hash: "a"}, {Error: "connection refused"}}, true, false},
-		"equal":                  {[]stateSumView{{Index: 7, Hash: "a"}, {Index: 7, Hash: "a"}}, true, false},
-		"other indexes":          {[]stateSumView{{Index: 7, SHA256: "a"}, {Index: 8, SHA256: "b"}}, true, false},
-		"one of three differs":   {[]stateSumView{{Index: 7, Hash: "a"}, {Index: 7, Hash: "b"}, {Index: 7, Hash: "a"}}, true, true},
-		"versions count apart":   {[]stateSumView{{Index: 7, Hash: "a", version: "1"}, {Index: 7, Hash: "b", version: "2"}}, true, false},
-		"within a version, none": {[]stateSumView{{Index: 7, Hash: "a", version: "1"}, {Index: 7, Hash: "b", version: "2"}, {Index: 7, Hash: "c", version: "1"}}, true, true},
+		"nobody there":           {[]stateChecksumView{{Error: "connection refused"}, {Error: "connection refused"}}, false, false},
+		"one alone":              {[]stateChecksumView{{Index: 7, Hash: "a"}, {Error: "connection refused"}}, true, false},
+		"equal":                  {[]stateChecksumView{{Index: 7, Hash: "a"}, {Index: 7, Hash: "a"}}, true, false},
+		"other indexes":          {[]stateChecksumView{{Index: 7, SHA256: "a"}, {Index: 8, SHA256: "b"}}, true, false},
+		"one of three differs":   {[]stateChecksumView{{Index: 7, Hash: "a"}, {Index: 7, Hash: "b"}, {Index: 7, Hash: "a"}}, true, true},
+		"versions count apart":   {[]stateChecksumView{{Index: 7, Hash: "a", version: "1"}, {Index: 7, Hash: "b", version: "2"}}, true, false},
+		"within a version, none": {[]stateChecksumView{{Index: 7, Hash: "a", version: "1"}, {Index: 7, Hash: "b", version: "2"}, {Index: 7, Hash: "c", version: "1"}}, true, true},
 	} {
 		if answered, differ := detectDivergence(tt.all); answered != tt.answered || differ != tt.differ {
 			t.Errorf("%s: answered %t, differ %t, want %t, %t", name, answered, differ, tt.answered, tt.differ)
@@ -96,11 +96,11 @@ func TestDetectDivergence(t *testing.T) {
 
 func TestUnresponsiveMasterIsReportedWithCallTimeout(t *testing.T) {
 	a := &app.App{Config: app.Config{CallTimeout: time.Millisecond}}
-	silent := func(ctx context.Context, _ *survey.Master) (stateSumView, error) {
+	silent := func(ctx context.Context, _ *survey.Master) (stateChecksumView, error) {
 		<-ctx.Done()
-		return stateSumView{}, ctx.Err()
+		return stateChecksumView{}, ctx.Err()
 	}
-	got, _ := queryStateSums(t.Context(), a, []*survey.Master{{Name: "n1", Reachable: true}}, silent)
+	got, _ := queryStateChecksums(t.Context(), a, []*survey.Master{{Name: "n1", Reachable: true}}, silent)
 	if want := "no answer within 1ms"; len(got) != 1 || got[0].Error != want {
 		t.Errorf("got %+v, want the error %q", got, want)
 	}

@@ -35,7 +35,7 @@ func TestEnvironmentValuesAreParsedLeniently(t *testing.T) {
 	if bad := settingstest.Resolve(c.MastersRows(), map[string]string{"TASKRAFT_MASTERS": "127.0.0.1:7400,"}); bad != "" || len(c.Masters) != 1 {
 		t.Errorf("got masters %q, %s", c.Masters, bad)
 	}
-	if bad := settingstest.Resolve(m.tuningRows(), map[string]string{"TASKRAFT_OBSERVED_DEATH": "False"}); bad != "" || m.observedDeath {
-		t.Errorf("got observed death %v, %s", m.observedDeath, bad)
+	if bad := settingstest.Resolve(m.tuningRows(), map[string]string{"TASKRAFT_OBSERVED_DEATH": "False"}); bad != "" || m.fastFailover {
+		t.Errorf("got observed death %v, %s", m.fastFailover, bad)
 	}
 }

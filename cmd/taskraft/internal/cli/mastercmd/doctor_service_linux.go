@@ -61,26 +61,26 @@ func (u unitProperties) usesFile(file string) bool {
 func (u unitProperties) explainUnwritable(ctx context.Context, dir string) (cause, advice string) {
 	const elsewhere = "use /var/lib/taskraft, or a directory under /srv or /mnt"
 	switch {
-	case u.covers("StateDirectory", "/var/lib", dir), u.covers("LogsDirectory", "/var/log", dir):
+	case u.propertyIncludesDir("StateDirectory", "/var/lib", dir), u.propertyIncludesDir("LogsDirectory", "/var/log", dir):
 		return "", "" // systemd creates it for the unit's user
-	case u.covers("BindPaths", "/", dir):
+	case u.propertyIncludesDir("BindPaths", "/", dir):
 		return "", "" // the unit sees another directory there
 	case (u["ProtectHome"] == "yes" || u["ProtectHome"] == "tmpfs") && isUnder(dir, "/home", "/root", "/run/user"):
 		return "ProtectHome= hides it", elsewhere
 	case u["PrivateTmp"] == "yes" && isUnder(dir, "/tmp", "/var/tmp"):
 		return "PrivateTmp= replaces it with a directory that is deleted at every stop", elsewhere
-	case u["ProtectSystem"] == "strict" && !u.covers("ReadWritePaths", "/", dir):
+	case u["ProtectSystem"] == "strict" && !u.propertyIncludesDir("ReadWritePaths", "/", dir):
 		quoted := shellquote.Join(dir)
 		return "ProtectSystem=strict makes it read-only",
 			"run systemctl edit " + masterUnit + ", and add RequiresMountsFor=" + quoted + " under [Unit] and ReadWritePaths=" + quoted + " under [Service]"
-	case u.deniesUser(ctx, dir):
+	case u.userLacksWriteAccess(ctx, dir):
 		return "the user " + u["User"] + " has no permission", shellquote.Join("install", "-d", "-m", "700", "-o", u["User"], dir)
 	}
 	return "", ""
 }
 
-// covers reports whether dir is under one of a property's paths, which are relative to base.
-func (u unitProperties) covers(property, base, dir string) bool {
+// propertyIncludesDir reports whether dir is under one of a property's paths, which are relative to base.
+func (u unitProperties) propertyIncludesDir(property, base, dir string) bool {
 	entries, _ := shellquote.Split(u[property]) // systemctl's output has balanced quotes
 	for _, entry := range entries {
 		for path := range strings.SplitSeq(strings.TrimLeft(entry, "-+"), ":") {
@@ -92,9 +92,9 @@ func (u unitProperties) covers(property, base, dir string) bool {
 	return false
 }
 
-// deniesUser reports whether the unit's user can neither write to dir nor create it. The check
+// userLacksWriteAccess reports whether the unit's user can neither write to dir nor create it. The check
 // needs root, and returns false for other users.
-func (u unitProperties) deniesUser(ctx context.Context, dir string) bool {
+func (u unitProperties) userLacksWriteAccess(ctx context.Context, dir string) bool {
 	if _, err := os.Stat(dir); errors.Is(err, os.ErrNotExist) {
 		dir = filepath.Dir(dir)
 	}

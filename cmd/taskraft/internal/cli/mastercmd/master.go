@@ -30,7 +30,7 @@ type masterConfig struct {
 	advertiseRaft                                                                  string
 	raftTiming                                                                     string
 	logStore                                                                       string
-	observedDeath                                                                  bool
+	fastFailover                                                                   bool
 	sessionTTL                                                                     time.Duration
 	snapshotBytes, tailBytes, eventBytes, archiveBytes, outputBytes, payloadMemory int64
 	maxPayload, maxResult                                                          int64
@@ -153,7 +153,7 @@ func (m *masterConfig) tuningRows() settings.Table {
 			Doc: "election timeout and leader lease: 500ms, 250ms or 2s respectively; must be the same on every master",
 		}),
 		app.Setting("master.observed_death", settings.Row{
-			Flag: "observed-death", Default: "true", Value: settings.Switch(&m.observedDeath),
+			Flag: "observed-death", Default: "true", Value: settings.Switch(&m.fastFailover),
 			Doc: "start an election early when the leader's process is seen to have exited, or when a majority finds the leader silent",
 		}),
 		app.Setting("master.session_ttl", settings.Row{
@@ -288,7 +288,7 @@ func (m *masterConfig) clusterConfig(version string) cluster.Config {
 	}
 	cfg.Heartbeat = raftTimings[m.raftTiming]
 	cfg.LogStore = m.logStore
-	cfg.ObservedDeath = m.observedDeath
+	cfg.ObservedDeath = m.fastFailover
 	cfg.AllowTwo = m.allowTwoNodes
 	cfg.Rejoin, cfg.AwaitRestore = m.rejoin, m.awaitRestore
 	cfg.AutoJoin = m.autoJoin

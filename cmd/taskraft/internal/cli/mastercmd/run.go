@@ -78,7 +78,7 @@ func runMaster(ctx context.Context, a *app.App, m *masterConfig, rows settings.T
 
 	listeners, err := server.Listen(ctx, server.Addrs{GRPC: m.grpcAddr, HTTP: m.httpAddr, FWP: m.fwpAddr})
 	if err != nil {
-		return masterFailure(err)
+		return classifyServerError(err)
 	}
 	addrs := listeners.Addrs()
 	traces := a.StartTracing(ctx, "master", m.name, log)
@@ -94,7 +94,7 @@ func runMaster(ctx context.Context, a *app.App, m *masterConfig, rows settings.T
 	}
 	s, err := server.Start(running, serverConfig(a, m, addrs, negotiator, spans, sources, log), listeners)
 	if err != nil {
-		return masterFailure(err)
+		return classifyServerError(err)
 	}
 	_, gomaxprocsSet := app.LookupEnv(a.Env, "GOMAXPROCS")
 	if a.Process {
@@ -104,7 +104,7 @@ func runMaster(ctx context.Context, a *app.App, m *masterConfig, rows settings.T
 	defer context.AfterFunc(running, s.Shutdown)()
 	select {
 	case <-s.Done():
-		return masterFailure(s.Err())
+		return classifyServerError(s.Err())
 	case <-exitNow:
 		log.Warn("second signal: exiting immediately")
 		return exit.Silent(exit.Interrupted)
@@ -150,9 +150,9 @@ func serverConfig(a *app.App, m *masterConfig, addrs server.Addrs, negotiator *t
 	}
 }
 
-// masterFailure adds an exit code and a hint to the server errors that it recognizes. It returns
+// classifyServerError adds an exit code and a hint to the server errors that it recognizes. It returns
 // other errors unchanged.
-func masterFailure(err error) error {
+func classifyServerError(err error) error {
 	if e, ok := errors.AsType[*server.BindError](err); ok {
 		return bind.ListenFailure(e.Port+"-addr", e.Addr, e.Err)
 	}

@@ -90,7 +90,7 @@ func printQueue(a *app.App, q *taskraftv1.Queue) error {
 		if err := list.Close(); err != nil {
 			return err
 		}
-		return show.Fields(w, slices.Concat(settingFields(q), trimmedFields(q), unservedFields(q), blockedKeyFields(q))...)
+		return show.Fields(w, slices.Concat(settingFields(q), removedRecordFields(q), unroutableTaskFields(q), blockedKeyFields(q))...)
 	})
 }
 
@@ -154,9 +154,9 @@ func weightsText(weights map[string]uint32) string {
 	return strings.Join(out, ", ")
 }
 
-// trimmedFields lists how many records retention has removed for each cause, as a label-value pair
+// removedRecordFields lists how many records retention has removed for each cause, as a label-value pair
 // for show.Fields.
-func trimmedFields(q *taskraftv1.Queue) []string {
+func removedRecordFields(q *taskraftv1.Queue) []string {
 	var counts []string
 	for _, x := range []struct {
 		what string

@@ -20,9 +20,9 @@ import (
 // queueFlags holds the flags of `queue set`. Each hasX field records that a flag was set, because
 // its zero value is a valid setting.
 type queueFlags struct {
-	loss app.DeadLetterLossFlags
+	deadLetterLoss app.DeadLetterLossFlags
 
-	set                                         client.QueueSettings
+	baseSettings                                client.QueueSettings
 	priority                                    int32
 	backoff                                     []time.Duration
 	retainCount                                 uint64
@@ -43,7 +43,7 @@ type queueFlags struct {
 	deadCount                                   uint64
 	deadBytes                                   int64
 	hasDeadCount, hasDeadBytes                  bool
-	ordered                                     string
+	orderingMode                                string
 	keepOutput                                  int64
 	hasKeepOutput                               bool
 	archive                                     string
@@ -63,33 +63,33 @@ func (f *queueFlags) rows() settings.Table {
 	const year = 365 * 24 * time.Hour
 	return settings.Table{
 		{Flag: "priority", Arg: "N", Value: settings.Int(&f.priority, tasklimit.MinPriority, tasklimit.MaxPriority, &f.hasPriority), Doc: "default task priority; higher runs first"},
-		{Flag: "timeout", Arg: "DURATION", Value: settings.Duration(&f.set.Timeout, tasklimit.MinTimeout, tasklimit.MaxTimeout), Doc: "default timeout for each attempt"},
-		{Flag: "max-attempts", Arg: "N", Value: settings.Int(&f.set.MaxAttempts, tasklimit.MinMaxAttempts, tasklimit.MaxMaxAttempts, nil), Doc: "default number of attempts before a task is DEAD"},
+		{Flag: "timeout", Arg: "DURATION", Value: settings.Duration(&f.baseSettings.Timeout, tasklimit.MinTimeout, tasklimit.MaxTimeout), Doc: "default timeout for each attempt"},
+		{Flag: "max-attempts", Arg: "N", Value: settings.Int(&f.baseSettings.MaxAttempts, tasklimit.MinMaxAttempts, tasklimit.MaxMaxAttempts, nil), Doc: "default number of attempts before a task is DEAD"},
 		{Flag: "backoff", Arg: "BASE,MAX", List: true, Value: app.BackoffValue(&f.backoff), Doc: "default retry delay: exponential backoff from BASE up to MAX, with jitter", Example: "1s,10m"},
-		{Flag: "retain", Arg: "DURATION", Value: settings.Duration(&f.set.Retain, tasklimit.MinRetain, tasklimit.MaxRetain), Doc: "how long to keep finished task records (default 24h); a longer period applies to existing tasks too; --retain-count and --retain-bytes can remove them sooner"},
+		{Flag: "retain", Arg: "DURATION", Value: settings.Duration(&f.baseSettings.Retain, tasklimit.MinRetain, tasklimit.MaxRetain), Doc: "how long to keep finished task records (default 24h); a longer period applies to existing tasks too; --retain-count and --retain-bytes can remove them sooner"},
 		{Flag: "retain-count", Arg: "N", Value: settings.Int(&f.retainCount, 0, 1<<40, &f.hasRetainCount), Doc: "maximum number of finished task records (default 100000)"},
 		{Flag: "retain-bytes", Arg: "SIZE", Value: trackedSize(&f.retainBytes, &f.hasRetainBytes), Doc: "maximum total size of finished tasks, with their large values (default 64MiB without them)", Example: "64MiB"},
-		{Flag: "retain-dead", Arg: "DURATION", Value: settings.Duration(&f.set.RetainDead, time.Second, year), Doc: "how long dead letters are kept (default 14d, or --retain if that is longer); successes never evict them"},
+		{Flag: "retain-dead", Arg: "DURATION", Value: settings.Duration(&f.baseSettings.RetainDead, time.Second, year), Doc: "how long dead letters are kept (default 14d, or --retain if that is longer); successes never evict them"},
 		{Flag: "retain-dead-count", Arg: "N", Value: settings.Int(&f.deadCount, 0, 1<<40, &f.hasDeadCount), Doc: "maximum number of dead letters that are kept (default 100000, or --retain-count if that is higher)"},
 		{Flag: "retain-dead-bytes", Arg: "SIZE", Value: trackedSize(&f.deadBytes, &f.hasDeadBytes), Doc: "maximum total size of the dead letters that are kept, with their large values (default 64MiB without them, or --retain-bytes if that is higher)", Example: "64MiB"},
-		{Flag: "idempotency-window", Arg: "DURATION", Value: settings.Duration(&f.set.IdempotencyWindow, time.Second, year), Doc: "how long idempotency keys (--request-id) are kept, also those already stored (default 24h)", Example: "30m"},
+		{Flag: "idempotency-window", Arg: "DURATION", Value: settings.Duration(&f.baseSettings.IdempotencyWindow, time.Second, year), Doc: "how long idempotency keys (--request-id) are kept, also those already stored (default 24h)", Example: "30m"},
 		{Flag: "archive", Arg: "WHICH", Among: app.ArchiveChoices, Value: settings.Text(&f.archive, settings.OneOf(app.ArchiveChoices...)), Doc: "which tasks are archived when retention removes them: all, failed or none (by default all, but a retention period that you set also applies in the archive, and one of 24h or less keeps tasks out of it)"},
 		{Flag: "archive-payloads", Value: settings.OptionalSwitch(&f.archivePayloads, &f.hasArchivePayloads), Doc: "with =false, archive tasks without their payloads, results and steps"},
 		{Flag: "keep-output", Arg: "SIZE", Value: trackedValue{settings.Size(&f.keepOutput, 0, 1<<30), &f.hasKeepOutput}, Doc: "how much of each attempt's output is stored while the archive is on, besides its last 64KiB; 0B stores none (default 1MiB)", Example: "16MiB"},
-		{Flag: "max-running", Arg: "N", Value: settings.Int(&f.set.MaxRunning, 1, 1_000_000, nil), Doc: "concurrency limit: maximum number of running tasks across all workers"},
-		{Flag: "max-running-per-key", Arg: "N", Value: settings.Int(&f.set.MaxRunningPerKey, 1, 1_000_000, nil), Doc: "concurrency limit for each concurrency key (default 1)"},
-		{Flag: "ordered", Value: settings.SwitchOrMode(&f.ordered, "strict"), Doc: "run the tasks of each concurrency key in order (FIFO), also across retries; with --ordered=strict a DEAD task blocks its key until it is retried or deleted"},
+		{Flag: "max-running", Arg: "N", Value: settings.Int(&f.baseSettings.MaxRunning, 1, 1_000_000, nil), Doc: "concurrency limit: maximum number of running tasks across all workers"},
+		{Flag: "max-running-per-key", Arg: "N", Value: settings.Int(&f.baseSettings.MaxRunningPerKey, 1, 1_000_000, nil), Doc: "concurrency limit for each concurrency key (default 1)"},
+		{Flag: "ordered", Value: settings.SwitchOrMode(&f.orderingMode, "strict"), Doc: "run the tasks of each concurrency key in order (FIFO), also across retries; with --ordered=strict a DEAD task blocks its key until it is retried or deleted"},
 		{Flag: "rate", Arg: "N/PERIOD", Value: rateValue{&f.rate}, Doc: "rate limit: maximum number of attempts started per period, across all workers", Example: "100/s"},
 		{Flag: "burst", Arg: "N", Value: settings.Int(&f.burst, 1, 1_000_000, nil), Doc: "with --rate: number of attempts that can start together (default 1)"},
-		{Flag: "ageing", Arg: "DURATION", Value: settings.Duration(&f.set.Ageing, time.Millisecond, year), Doc: "raise a task's priority by one level each time it has waited this long", Example: "1m"},
-		{Flag: "share", Value: settings.OptionalSwitch(&f.set.Share, &f.hasShare), Doc: "fair scheduling: serve concurrency keys round-robin, regardless of their backlog"},
+		{Flag: "ageing", Arg: "DURATION", Value: settings.Duration(&f.baseSettings.Ageing, time.Millisecond, year), Doc: "raise a task's priority by one level each time it has waited this long", Example: "1m"},
+		{Flag: "share", Value: settings.OptionalSwitch(&f.baseSettings.Share, &f.hasShare), Doc: "fair scheduling: serve concurrency keys round-robin, regardless of their backlog"},
 		{Flag: "key-limit", Arg: "KEY=N", List: true, Whole: true, Value: settings.List(&f.keyLimits, nil), Doc: "concurrency limit of one key, in place of --max-running-per-key; may be repeated; 0 removes it", Example: "tenant-7=20"},
 		{Flag: "weight", Arg: "KEY=N", List: true, Value: settings.Pairs(&f.weights, 1000), Doc: "with --share: relative weight of a concurrency key; may be repeated; 1 resets it", Example: "tenant-7=3"},
 		{Flag: "rate-per-key", Arg: "N/PERIOD", Value: rateValue{&f.ratePerKey}, Doc: "rate limit for each concurrency key", Example: "10/s"},
 		{Flag: "burst-per-key", Arg: "N", Value: settings.Int(&f.burstPerKey, 1, 1_000_000, nil), Doc: "with --rate-per-key: number of attempts per key that can start together (default 1)"},
 		{Flag: "max-tasks", Arg: "N", Value: settings.Int(&f.maxTasks, 0, 1<<40, &f.hasMaxTasks), Doc: "maximum number of unfinished tasks; further submits are rejected"},
 		{Flag: "max-bytes", Arg: "SIZE", Value: trackedSize(&f.maxBytes, &f.hasMaxBytes), Doc: "maximum total size of unfinished tasks: payloads, steps, signals and waiting follow-ups", Example: "64MiB"},
-		{Flag: "self-fence", Value: settings.OptionalSwitch(&f.set.SelfFence, &f.hasSelfFence), Doc: "stop attempts on a worker that has lost contact with the masters, before their tasks are reassigned"},
+		{Flag: "self-fence", Value: settings.OptionalSwitch(&f.baseSettings.SelfFence, &f.hasSelfFence), Doc: "stop attempts on a worker that has lost contact with the masters, before their tasks are reassigned"},
 		{Flag: "require-signal-role", Value: settings.OptionalSwitch(&f.signalRole, &f.hasSignalRole), Doc: "accept signals only from tokens with the role signal or admin, so that a submitter cannot approve their own task"},
 		{Flag: "keep-steps", Value: settings.OptionalSwitch(&f.keepSteps, &f.hasKeepSteps), Doc: "keep the results of a workflow's steps after it has succeeded"},
 		{Flag: "unset", Arg: "NAME,...", List: true, Among: settingNames, Value: settings.List(&f.unset, settings.OneOf(settingNames...)), Doc: "reset these settings to their defaults: " + strings.Join(settingNames, ", ")},
@@ -123,7 +123,7 @@ are left unchanged. The queue is created if it does not exist.`,
   taskraft queue set mail --unset timeout,rate
   taskraft queue set ledger --ordered=strict
   taskraft queue set imports --share --weight tenant-7=3 --rate-per-key 10/s`,
-		Rows: slices.Concat(rows, f.loss.Rows(), a.DataRows()), Args: app.NameArgs("QUEUE", "queue", "taskraft queue set mail --max-running 20", "taskraft queue list", 1),
+		Rows: slices.Concat(rows, f.deadLetterLoss.Rows(), a.DataRows()), Args: app.NameArgs("QUEUE", "queue", "taskraft queue set mail --max-running 20", "taskraft queue list", 1),
 		Check: func() []settings.Problem {
 			if !rows.AnySetByFlag() {
 				return []settings.Problem{{Where: "queue set", Problem: "nothing is set", Want: "at least one setting", Do: "for example --max-running 20"}}
@@ -133,7 +133,7 @@ are left unchanged. The queue is created if it does not exist.`,
 		Run: func(ctx context.Context, args []string) error {
 			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
 				preview := func(ctx context.Context) (uint64, error) { return c.PreviewUpdateQueue(ctx, args[0], f.settings()) }
-				if proceed, err := a.ConfirmDeadLetterLoss(ctx, f.loss, "in queue "+args[0], preview); !proceed {
+				if proceed, err := a.ConfirmDeadLetterLoss(ctx, f.deadLetterLoss, "in queue "+args[0], preview); !proceed {
 					return err
 				}
 				ctx, cancel := a.CallContext(ctx)
@@ -158,7 +158,7 @@ func (f *queueFlags) check() (problems []settings.Problem) {
 	if f.burstPerKey != 0 && f.ratePerKey.Tokens == 0 {
 		addBurstWithoutRate("--burst-per-key", "--rate-per-key")
 	}
-	f.set.KeyLimits = make(map[string]uint32, len(f.keyLimits))
+	f.baseSettings.KeyLimits = make(map[string]uint32, len(f.keyLimits))
 	for _, text := range f.keyLimits {
 		var n uint32
 		i := strings.LastIndexByte(text, '=') // the key itself may contain "="
@@ -166,26 +166,26 @@ func (f *queueFlags) check() (problems []settings.Problem) {
 			problems = append(problems, settings.Problem{Where: "--key-limit", Problem: "not a limit", Got: phrase.Quoted(text), Want: "KEY=N with N from 0"})
 			continue
 		}
-		f.set.KeyLimits[text[:i]] = n
+		f.baseSettings.KeyLimits[text[:i]] = n
 	}
-	f.set.Weights = make(map[string]uint32, len(f.weights))
+	f.baseSettings.Weights = make(map[string]uint32, len(f.weights))
 	for key, text := range f.weights {
 		var n uint32
 		if err := settings.Int(&n, 1, 1000, nil).Set([]string{text}); err != nil {
 			problems = append(problems, settings.Problem{Where: "--weight", Problem: "not a weight", Got: phrase.Quoted(key + "=" + text), Want: "KEY=N with N from 1 to 1000"})
 		}
-		f.set.Weights[key] = n
+		f.baseSettings.Weights[key] = n
 	}
 	return problems
 }
 
 // settings converts the flags to the queue settings that they change.
 func (f *queueFlags) settings() client.QueueSettings {
-	s := f.set
+	s := f.baseSettings
 	if f.hasPriority {
 		s.Priority = &f.priority
 	}
-	s.Ordered = map[string]client.Ordering{"off": client.Unordered, "on": client.Ordered, "strict": client.OrderedStrictly}[f.ordered]
+	s.Ordered = map[string]client.Ordering{"off": client.Unordered, "on": client.Ordered, "strict": client.OrderedStrictly}[f.orderingMode]
 	s.NoShare = f.hasShare && !s.Share
 	s.NoSelfFence = f.hasSelfFence && !s.SelfFence
 	if f.hasKeepSteps {

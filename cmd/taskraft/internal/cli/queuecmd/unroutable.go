@@ -7,9 +7,9 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// unservedFields lists the groups of a queue's tasks that no worker can run, as label-value pairs
+// unroutableTaskFields lists the groups of a queue's tasks that no worker can run, as label-value pairs
 // for show.Fields.
-func unservedFields(q *taskraftv1.Queue) (out []string) {
+func unroutableTaskFields(q *taskraftv1.Queue) (out []string) {
 	for _, u := range q.GetUnserved() {
 		text := phrase.Plural(int(u.GetTasks()), "task")
 		if needs := show.Clean(healthcheck.DescribeRequirements(u)); needs != "" {

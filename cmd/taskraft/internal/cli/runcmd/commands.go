@@ -55,14 +55,14 @@ func parseTemplate(a *app.App, f *runFlags) (*placeholder.Template, error) {
 		}
 	}
 	shell := len(f.command) > 0 && (f.shell || app.IsScript(f.command))
-	return placeholder.Parse(c, placeholder.Options{Shell: shell, Replace: f.replace, OwnDir: f.files.hasFiles()}), nil
+	return placeholder.Parse(c, placeholder.Options{Shell: shell, Replace: f.customPlaceholder, OwnDir: f.files.hasFiles()}), nil
 }
 
 // openInputs returns the inputs of a run. A command that runs only once has one input without
 // values.
 func openInputs(a *app.App, s *inputSources, t *placeholder.Template) (argsource.Source, error) {
 	f := &s.flags.inputs
-	switch wanted := len(s.flags.command) == 0 || t.NeedsInput() || s.flags.files.nameTemplate(s.flags.replace).NeedsInput() || f.null || f.colsep != "" || f.maxArgs > 0; {
+	switch wanted := len(s.flags.command) == 0 || t.NeedsInput() || s.flags.files.nameTemplate(s.flags.customPlaceholder).NeedsInput() || f.null || f.colsep != "" || f.maxArgs > 0; {
 	case f.hasSource():
 	case wanted && app.IsTerminal(a.In):
 		return nil, errors.New("there are no inputs: add ::: VALUE…, --each-line FILE, --each-row FILE or --range 1-N, or pipe them in")
@@ -103,7 +103,7 @@ func forEachCommand(a *app.App, f *runFlags, yield func(runTask) error) error {
 	if err != nil {
 		return usageError(err)
 	}
-	s := &inputSources{app: a, flags: f, columns: append(t.Names(), f.files.nameTemplate(f.replace).Names()...)}
+	s := &inputSources{app: a, flags: f, columns: append(t.Names(), f.files.nameTemplate(f.customPlaceholder).Names()...)}
 	defer s.close()
 	typo := f.mistypedSeparator() // must precede openInputs, which may add standard input as a source
 	inputs, err := openInputs(a, s, t)
@@ -149,7 +149,7 @@ type commandBuilder struct {
 	count           int
 	useBash         bool
 	scanner         placeholder.Scanner
-	checkedPrograms map[string]bool // the programs that checkLookup has already checked
+	checkedPrograms map[string]bool // the programs that warnIfProgramMayDiffer has already checked
 	warned          []string
 }
 
@@ -162,8 +162,8 @@ func (b *commandBuilder) warnOnce(format string, args ...any) {
 	}
 }
 
-// bind checks the template's placeholders against the first input, and prints any warnings.
-func (b *commandBuilder) bind(first argsource.Input) error {
+// bindPlaceholders checks the template's placeholders against the first input, and prints any warnings.
+func (b *commandBuilder) bindPlaceholders(first argsource.Input) error {
 	warnings, err := b.template.Bind(first)
 	var groupWarnings []string
 	if err == nil && b.flags.inputs.maxArgs > 1 && len(first.Values) > 1 {
@@ -181,7 +181,7 @@ func (b *commandBuilder) bind(first argsource.Input) error {
 func (b *commandBuilder) build(in argsource.Input) (t runTask, err error) {
 	b.count++
 	if b.count == 1 {
-		if err := b.bind(in); err != nil {
+		if err := b.bindPlaceholders(in); err != nil {
 			return t, err
 		}
 	}
@@ -220,7 +220,7 @@ func (b *commandBuilder) encode(t *runTask, input string) (err error) {
 	if t.identity, err = b.buildPayload(t, func(dir, path string) string { return filepath.Join(dir, path) }).Encode(); err != nil {
 		return err
 	}
-	p := b.buildPayload(t, joinPhysical)
+	p := b.buildPayload(t, joinResolvingDotDot)
 	if b.files != nil {
 		if err := checkTransferred(p); err != nil {
 			return err
@@ -273,7 +273,7 @@ func printCommands(a *app.App, f *runFlags) error {
 		base, err := baseTask(a, f)
 		if err == nil {
 			err = forEachCommand(a, f, func(t runTask) error {
-				task := withCommand(base, t.inputLabel, t.payload)
+				task := withInputAndPayload(base, t.inputLabel, t.payload)
 				return list.Add(submitcmd.Draft{Spec: task.Spec()})
 			})
 		}

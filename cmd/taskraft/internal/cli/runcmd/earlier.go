@@ -51,13 +51,13 @@ func commandLineDigest(a *app.App, f *runFlags, options string) string {
 // instead.
 func (r *runner) checkEarlierRuns(ctx context.Context, now time.Time) error {
 	if r.plan.noInputs {
-		r.findSameKeyRunWithoutInputs(ctx)
+		r.findUnfinishedDuplicateRun(ctx)
 		return nil
 	}
 	seen := make(map[uint64]bool)
 	for t, err := range r.earlierTasks(ctx) {
-		r.locksInputs = errors.Is(err, client.ErrNotAllowed)
-		if r.locksInputs {
+		r.usesUniqueKeys = errors.Is(err, client.ErrNotAllowed)
+		if r.usesUniqueKeys {
 			if r.flags.resumes() {
 				r.app.Warn("--resume needs the role operate, so inputs that have succeeded may run again")
 			}
@@ -84,9 +84,9 @@ func (r *runner) checkEarlierRuns(ctx context.Context, now time.Time) error {
 		}
 		check := r.checkOverlap
 		if earlier[0].GetRequestId() == "" {
-			check = r.checkReportedRun
+			check = r.continueOrReplaceEarlierRun
 		}
-		if err := check(ctx, earlier, now); err != nil || r.adopted != nil {
+		if err := check(ctx, earlier, now); err != nil || r.continuedRun != nil {
 			return err
 		}
 	}
@@ -146,11 +146,11 @@ func (r *runner) checkOverlap(ctx context.Context, earlier batchcmd.Parts, now t
 	switch shared, err := r.sharesInput(ctx, earlier, finished); {
 	case err != nil || !shared:
 		return err
-	case r.flags.again || r.isObsolete(all, now) || (finished && r.mayRepeat(ctx, all, now)):
+	case r.flags.again || r.isObsolete(all, now) || (finished && r.mayRerunSucceededInputs(ctx, all, now)):
 		if !r.flags.again && batchcmd.IsPartlyDone(all) {
 			r.app.Warn("inputs that have succeeded in batch %d run again: taskraft batch retry %[1]d runs only the others", all.GetId())
 		}
-		return r.retireRun(ctx, earlier)
+		return r.cancelAndReleaseRun(ctx, earlier)
 	case batchcmd.HasFiles(all):
 		return exit.With(exit.Conflict, "restore them to continue that run, run only the changed inputs, or add --again to start over",
 			"nothing was started: the files or inputs have changed since this command began batch %d, which is not over", all.GetId())
@@ -165,22 +165,22 @@ func (r *runner) checkOverlap(ctx context.Context, earlier batchcmd.Parts, now t
 	return stillRunningError(all.GetId())
 }
 
-// mayRepeat reports whether a run with different inputs may repeat the work of a finished run that
+// mayRerunSucceededInputs reports whether a run with different inputs may repeat the work of a finished run that
 // was never collected. Without this exception, one interruption would block a cron job for a week.
-func (r *runner) mayRepeat(ctx context.Context, all *taskraftv1.Batch, now time.Time) bool {
+func (r *runner) mayRerunSucceededInputs(ctx context.Context, all *taskraftv1.Batch, now time.Time) bool {
 	if r.flags.resumes() || r.canPrompt() {
 		return false
 	}
 	if batchcmd.HasFiles(all) { // the cluster may have the only copies of the returned files
-		return r.failedAndKeptKey(ctx, all)
+		return r.failedButHoldsIdempotencyKey(ctx, all)
 	}
 	// A run that has finished since the inputs were listed may have removed some of them.
 	return now.Sub(all.GetFinishTime().AsTime()) > r.checkedAt.Sub(r.plan.listTime)
 }
 
-// failedAndKeptKey reports whether a run has finished partly done without being interrupted, and
+// failedButHoldsIdempotencyKey reports whether a run has finished partly done without being interrupted, and
 // keeps its idempotency key even after that outcome has been reported.
-func (r *runner) failedAndKeptKey(ctx context.Context, all *taskraftv1.Batch) bool {
+func (r *runner) failedButHoldsIdempotencyKey(ctx context.Context, all *taskraftv1.Batch) bool {
 	interrupted := batchcmd.WasCancelled(all) && all.GetReason() != batchcmd.TooManyFailuresReason
 	finished := all.GetState() == taskraftv1.BatchState_BATCH_FINISHED
 	return finished && !interrupted && batchcmd.IsPartlyDone(all) && batchcmd.KeepsIdempotencyKey(ctx, r.app, r.client, all)
@@ -227,30 +227,30 @@ func (r *runner) listRunTasks(ctx context.Context, run batchcmd.Parts, states ..
 	}
 }
 
-// lockInput is the fallback for checkEarlierRuns if the token may not list tasks. It gives the next
+// assignUniqueKey is the fallback for checkEarlierRuns if the token may not list tasks. It gives the next
 // task a unique key that is derived from its input, so that the masters reject an input that is
 // unfinished in another run. With --max-args, the key is the position of the task's group, counted
 // from the last group.
-func (r *runner) lockInput(t *client.Task) {
-	if r.lockedKeys == nil {
-		r.lockedKeys = make(map[uint64]bool)
-		r.unlockedGroups = uint64(r.plan.total)
+func (r *runner) assignUniqueKey(t *client.Task) {
+	if r.assignedKeys == nil {
+		r.assignedKeys = make(map[uint64]bool)
+		r.tasksLeftToKey = uint64(r.plan.total)
 	}
 	key := hashInput(t.Labels[batchcmd.InputLabel])
-	r.unlockedGroups--
+	r.tasksLeftToKey--
 	if r.flags.inputs.maxArgs > 1 {
-		key = r.unlockedGroups
+		key = r.tasksLeftToKey
 	}
 	t.UniqueKey = ""
-	if !r.lockedKeys[key] {
-		r.lockedKeys[key] = true
+	if !r.assignedKeys[key] {
+		r.assignedKeys[key] = true
 		t.UniqueKey = fmt.Sprintf("%s%s:%x", batchcmd.RunKeyPrefix, r.plan.lineDigest, key)
 	}
 }
 
-// explainLockConflict converts a conflict on a key from lockInput into an error that names the run
+// explainUniqueKeyConflict converts a conflict on a key from assignUniqueKey into an error that names the run
 // holding the key. It returns other errors unchanged.
-func (r *runner) explainLockConflict(ctx context.Context, err error) error {
+func (r *runner) explainUniqueKeyConflict(ctx context.Context, err error) error {
 	e, ok := errors.AsType[*client.Error](err)
 	if !ok || e.Reason != reason.UniqueKeyTaken {
 		return err
@@ -286,12 +286,12 @@ func (r *runner) startOver(ctx context.Context, earlier batchcmd.Parts) error {
 	if all := earlier.Sum(); !r.flags.again && !r.canPrompt() && batchcmd.IsPartlyDone(all) {
 		r.app.Info("taskraft: starting a new run of all inputs; --resume would run only the %d that did not succeed in batch %d", uint64(r.plan.total)-all.GetSucceeded(), all.GetId())
 	}
-	return r.retireRun(ctx, earlier)
+	return r.cancelAndReleaseRun(ctx, earlier)
 }
 
-// retireRun cancels an earlier run and releases its idempotency key. It waits for the run's
+// cancelAndReleaseRun cancels an earlier run and releases its idempotency key. It waits for the run's
 // commands to stop, so that they do not overlap with the new ones.
-func (r *runner) retireRun(ctx context.Context, earlier batchcmd.Parts) error {
+func (r *runner) cancelAndReleaseRun(ctx context.Context, earlier batchcmd.Parts) error {
 	if _, err := batchcmd.CancelParts(ctx, r.app, r.client, earlier, reasonStartedAgain); err != nil {
 		return err
 	}

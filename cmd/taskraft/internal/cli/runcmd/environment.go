@@ -18,8 +18,8 @@ import (
 // The caller's environment variables are sent to the workers only with --env, because any of them
 // can be a secret.
 
-// workerSetVariables lists the variables that the worker or the shell sets.
-const workerSetVariables = "PATH HOME USER LOGNAME SHELL PWD OLDPWD CUDA_VISIBLE_DEVICES _ IFS PPID LINENO OPTARG OPTIND REPLY MAPFILE " +
+// predefinedVariables lists the variables that the worker or the shell sets.
+const predefinedVariables = "PATH HOME USER LOGNAME SHELL PWD OLDPWD CUDA_VISIBLE_DEVICES _ IFS PPID LINENO OPTARG OPTIND REPLY MAPFILE " +
 	"RANDOM SRANDOM SECONDS EPOCHSECONDS EPOCHREALTIME HOSTNAME HOSTTYPE OSTYPE MACHTYPE UID EUID GROUPS SHLVL PIPESTATUS FUNCNAME"
 
 // sessionVariablePattern matches the variables that a login session exports by itself, and that
@@ -45,11 +45,11 @@ func (b *commandBuilder) adapt(p *cmdpayload.Payload, t *runTask) {
 	for _, program := range needs.Programs {
 		if !b.checkedPrograms[program] && len(b.checkedPrograms) < 1000 {
 			b.checkedPrograms[program] = true
-			b.checkLookup(program, p.Env)
+			b.warnIfProgramMayDiffer(program, p.Env)
 		}
 	}
 	required := b.checkVariables(needs.Variables, p.Env)
-	p.Argv[needs.Script] = b.umaskPrefix(needs.Script > 0) + variableGuard(needs.Script > 0, required) + p.Argv[needs.Script]
+	p.Argv[needs.Script] = b.umaskPrefix(needs.Script > 0) + requiredVariablesScript(needs.Script > 0, required) + p.Argv[needs.Script]
 	// Let the worker check the variables too, so that it can pass the task to another worker. That
 	// is not possible if a wrapper may set variables before the script starts.
 	direct := needs.Script == 0 || (app.HasWord("sh bash", p.Argv[0]) && p.Argv[1] == "-c")
@@ -76,9 +76,9 @@ func (b *commandBuilder) umaskPrefix(isScript bool) (code string) {
 	return ""
 }
 
-// variableGuard returns shell code that stops a script before its first command if a required
+// requiredVariablesScript returns shell code that stops a script before its first command if a required
 // variable is unset or empty.
-func variableGuard(isScript bool, required []string) (code string) {
+func requiredVariablesScript(isScript bool, required []string) (code string) {
 	if !isScript {
 		return ""
 	}
@@ -94,7 +94,7 @@ func (b *commandBuilder) checkVariables(variables []placeholder.Variable, passed
 	for _, v := range variables {
 		_, isPassed := passed[v.Name]
 		switch value, exported := app.LookupEnv(b.app.Env, v.Name); {
-		case isPassed, app.HasWord(workerSetVariables, v.Name), strings.HasPrefix(v.Name, "BASH"), strings.HasPrefix(v.Name, "TASKRAFT_"):
+		case isPassed, app.HasWord(predefinedVariables, v.Name), strings.HasPrefix(v.Name, "BASH"), strings.HasPrefix(v.Name, "TASKRAFT_"):
 		case value != "" && (v.Sourced || v.Optional || sessionVariablePattern.MatchString(v.Name)):
 			b.warnOnce("your $%s is not passed to the script: add --env %[1]s", v.Name)
 		case value != "":
@@ -107,9 +107,9 @@ func (b *commandBuilder) checkVariables(variables []placeholder.Variable, passed
 	return required
 }
 
-// checkLookup warns if a program's name may resolve differently on a worker than it does for the
+// warnIfProgramMayDiffer warns if a program's name may resolve differently on a worker than it does for the
 // caller.
-func (b *commandBuilder) checkLookup(program string, passed cmdpayload.Env) {
+func (b *commandBuilder) warnIfProgramMayDiffer(program string, passed cmdpayload.Env) {
 	if b.app.Getenv("BASH_FUNC_"+program+"%%") != "" {
 		b.warnOnce("your shell function %s is not passed to the workers: define it in the script, or save it as a program", program)
 	}
@@ -142,10 +142,10 @@ func isSameFile(a, b string) bool {
 	return errX == nil && errY == nil && os.SameFile(x, y)
 }
 
-// joinPhysical is like filepath.Join, except that .. after a symbolic link refers to the parent of
+// joinResolvingDotDot is like filepath.Join, except that .. after a symbolic link refers to the parent of
 // the link's target, as it does for the operating system. Other links are not resolved, because the
 // workers may resolve them differently.
-func joinPhysical(dir, path string) string {
+func joinResolvingDotDot(dir, path string) string {
 	for name := range strings.SplitSeq(filepath.ToSlash(path), "/") {
 		if name == ".." && !isSameFile(dir+"/..", filepath.Dir(dir)) {
 			if target, err := filepath.EvalSymlinks(dir); err == nil {

@@ -45,9 +45,9 @@ func (f *fileFlags) nameTemplate(replace string) *placeholder.Template {
 // fileLister determines and validates the files of each input in turn. It reads each file only
 // once.
 type fileLister struct {
-	flags     *runFlags
-	described map[string]cmdpayload.File
-	cwd       string
+	flags         *runFlags
+	entriesByName map[string]cmdpayload.File
+	cwd           string
 
 	// The keys of these maps are real paths, because a symbolic link gives a file a second name.
 	sources  map[string]string // the name under which a file is transferred
@@ -55,7 +55,7 @@ type fileLister struct {
 }
 
 func newFileLister(f *runFlags, cwd string) *fileLister {
-	return &fileLister{flags: f, cwd: cwd, described: make(map[string]cmdpayload.File), sources: make(map[string]string), returned: make(map[string]int)}
+	return &fileLister{flags: f, cwd: cwd, entriesByName: make(map[string]cmdpayload.File), sources: make(map[string]string), returned: make(map[string]int)}
 }
 
 // realPath returns an absolute path. It resolves symbolic links if the file exists.
@@ -93,7 +93,7 @@ func (l *fileLister) list(in argsource.Input, number int) (files []cmdpayload.Fi
 	}
 	perTask = slices.DeleteFunc(perTask, func(name string) bool { return slices.Contains(base, name) })
 	for i, name := range append(base, perTask...) {
-		f, err := l.describe(name, i < len(base))
+		f, err := l.loadEntry(name, i < len(base))
 		if err != nil {
 			return nil, nil, err
 		}
@@ -110,7 +110,7 @@ func overwriteError(name string) error {
 
 func (l *fileLister) expand(flag string, texts []string, in argsource.Input, number int) (all []string, _ error) {
 	for _, text := range texts {
-		names, err := placeholder.ExpandNames(text, l.flags.replace, in, number, l.flags.inputs.maxArgs > 1)
+		names, err := placeholder.ExpandNames(text, l.flags.customPlaceholder, in, number, l.flags.inputs.maxArgs > 1)
 		if err == nil && len(names) == 0 && number == 1 {
 			err = fmt.Errorf("there is no value for %s", text)
 		}
@@ -136,10 +136,10 @@ func cleanNames(flag string, names []string) ([]string, error) {
 	return slices.Compact(names), nil
 }
 
-// describe reads a file to transfer and returns its entry for the payload. A base file also gets a
+// loadEntry reads a file to transfer and returns its entry for the payload. A base file also gets a
 // key under which workers cache it.
-func (l *fileLister) describe(name string, isBaseFile bool) (cmdpayload.File, error) {
-	f, known := l.described[name]
+func (l *fileLister) loadEntry(name string, isBaseFile bool) (cmdpayload.File, error) {
+	f, known := l.entriesByName[name]
 	if known {
 		return f, nil
 	}
@@ -159,7 +159,7 @@ func (l *fileLister) describe(name string, isBaseFile bool) (cmdpayload.File, er
 	if isBaseFile {
 		f.Cache = fmt.Sprintf("%.16x", sha512.Sum512(data))
 	}
-	l.described[name] = f
+	l.entriesByName[name] = f
 	return f, nil
 }
 

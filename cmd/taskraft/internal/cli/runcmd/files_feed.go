@@ -16,17 +16,17 @@ import (
 )
 
 const (
-	// maxWatchedTasks limits how many tasks of a run with files are unfinished or uncollected at a
+	// maxAwaitedTasks limits how many tasks of a run with files are unfinished or uncollected at a
 	// time.
-	maxWatchedTasks = 5000
+	maxAwaitedTasks = 5000
 	// collectBatchSize is how many finished tasks can queue up to be collected together.
 	collectBatchSize = 64
 )
 
-// feeder submits a run with files part by part, as space becomes free in the cluster. When a task
+// fileRunSubmitter submits a run with files part by part, as space becomes free in the cluster. When a task
 // finishes, the feeder fetches its files and releases their space. It does so independently of the
 // printing, which can block on an earlier task or on a pipe.
-type feeder struct {
+type fileRunSubmitter struct {
 	*runner
 	returnDir                *returnDir // nil without --return
 	clusterLimit, queueLimit int64      // the cluster's --blob-bytes and the queue's --max-bytes
@@ -36,29 +36,29 @@ type feeder struct {
 	reportedFull  bool       // the user has been told that the run is waiting for space
 
 	resumedAt time.Time      // when the run was resumed, by the masters' clock, or zero
-	skipped   []client.Ended // failed tasks that the bulk retry skipped when the run was resumed
+	unretried []client.Ended // failed tasks that the bulk retry skipped when the run was resumed
 
-	feed       *batchcmd.Feed
-	watched    map[uint64]fileTask
-	watchCount int       // how many tasks have been added to watched so far
-	usage      blobUsage // the space used by watched and failed tasks
-	dead       int
-	stopped    bool  // no more parts will be submitted
-	stopErr    error // the reason for stopping, or nil if the summary shows it
+	feed          *batchcmd.Feed
+	awaitedTasks  map[uint64]fileTask
+	totalAwaited  int       // how many tasks have been added to watched so far
+	usage         blobUsage // the space used by watched and failed tasks
+	deadTaskCount int
+	stopped       bool  // no more parts will be submitted
+	stopErr       error // the reason for stopping, or nil if the summary shows it
 }
 
 // collect prints the run's output while it submits the remaining parts and fetches the files.
-func (f *feeder) collect(ctx context.Context, collectFlags batchcmd.CollectFlags) (reported bool, err error) {
+func (f *fileRunSubmitter) collect(ctx context.Context, collectFlags batchcmd.CollectFlags) (reported bool, err error) {
 	f.feed = batchcmd.NewFeed(f.batches, f.plan.total)
-	f.watched = make(map[uint64]fileTask)
+	f.awaitedTasks = make(map[uint64]fileTask)
 	ctx, stop := context.WithCancelCause(ctx)
 	var wg sync.WaitGroup
-	ids := make(chan uint64, maxWatchedTasks)
+	ids := make(chan uint64, maxAwaitedTasks)
 	ended := make(chan client.Ended, collectBatchSize)
-	wg.Go(func() { f.watch(ctx, ids, ended, stop) })
+	wg.Go(func() { f.awaitTasks(ctx, ids, ended, stop) })
 	wg.Go(func() {
 		defer close(ids)
-		failure := f.drive(ctx, collectFlags, ids, ended)
+		failure := f.submitAndFetchAll(ctx, collectFlags, ids, ended)
 		if failure != nil {
 			stop(failure)
 		}
@@ -76,8 +76,8 @@ func (f *feeder) collect(ctx context.Context, collectFlags batchcmd.CollectFlags
 	return reported, err
 }
 
-// watch waits for the tasks in ids, and sends each to ended when it finishes.
-func (f *feeder) watch(ctx context.Context, ids <-chan uint64, ended chan<- client.Ended, fail func(error)) {
+// awaitTasks waits for the tasks in ids, and sends each to ended when it finishes.
+func (f *fileRunSubmitter) awaitTasks(ctx context.Context, ids <-chan uint64, ended chan<- client.Ended, fail func(error)) {
 	all := func(yield func(uint64) bool) {
 		for id := range ids {
 			if !yield(id) {
@@ -85,7 +85,7 @@ func (f *feeder) watch(ctx context.Context, ids <-chan uint64, ended chan<- clie
 			}
 		}
 	}
-	for e, err := range f.client.WaitAll(ctx, all, client.WithInFlight(maxWatchedTasks)) {
+	for e, err := range f.client.WaitAll(ctx, all, client.WithInFlight(maxAwaitedTasks)) {
 		if e.Task == nil && !exit.HasReason(err, reason.Forgotten) {
 			fail(err)
 			return
@@ -97,28 +97,28 @@ func (f *feeder) watch(ctx context.Context, ids <-chan uint64, ended chan<- clie
 	}
 }
 
-// drive alternates between submitting a part and collecting finished tasks, until neither is left
+// submitAndFetchAll alternates between submitting a part and collecting finished tasks, until neither is left
 // to do.
-func (f *feeder) drive(ctx context.Context, collectFlags batchcmd.CollectFlags, ids chan<- uint64, ended <-chan client.Ended) error {
+func (f *fileRunSubmitter) submitAndFetchAll(ctx context.Context, collectFlags batchcmd.CollectFlags, ids chan<- uint64, ended <-chan client.Ended) error {
 	records := bufio.NewReader(f.plan.spool.Reader())
 	var retry <-chan time.Time // the backoff timer after a rejection, or nil
 	for ctx.Err() == nil {
-		if err := f.watchSubmitted(records, ids); err != nil {
+		if err := f.startAwaitingSubmitted(records, ids); err != nil {
 			return err
 		}
-		if f.stopped && len(f.skipped) > 0 {
-			if err := f.fetchAndRelease(ctx, f.skipped); err != nil {
+		if f.stopped && len(f.unretried) > 0 {
+			if err := f.fetchAndRelease(ctx, f.unretried); err != nil {
 				return err
 			}
-			f.skipped = nil
+			f.unretried = nil
 			continue
 		}
 		more := !f.stopped && f.submittedCount() < f.plan.total
-		if !more && len(f.watched) == 0 {
+		if !more && len(f.awaitedTasks) == 0 {
 			return nil
 		}
-		if hasSkipped := len(f.skipped) > 0; retry == nil && (hasSkipped || (more && f.hasCapacity())) {
-			if (hasSkipped && !f.retrySkipped(ctx, ids)) || (!hasSkipped && !f.addPart(ctx)) {
+		if hasSkipped := len(f.unretried) > 0; retry == nil && (hasSkipped || (more && f.hasCapacity())) {
+			if (hasSkipped && !f.retryNextUnretriedTask(ctx, ids)) || (!hasSkipped && !f.submitNextBatchOrStop(ctx)) {
 				retry = time.After(feedRetryDelay)
 			}
 			if len(ended) == 0 {
@@ -134,7 +134,7 @@ func (f *feeder) drive(ctx context.Context, collectFlags batchcmd.CollectFlags, 
 			for range len(ended) {
 				group = append(group, <-ended)
 			}
-			group = f.setAsideSkipped(group)
+			group = f.takeUnretriedTasks(group)
 			if err := f.fetchAndRelease(ctx, group); err != nil {
 				return err
 			}
@@ -146,27 +146,27 @@ func (f *feeder) drive(ctx context.Context, collectFlags batchcmd.CollectFlags, 
 	return context.Cause(ctx)
 }
 
-// watchSubmitted starts watching the submitted tasks that are not watched yet, up to
-// maxWatchedTasks.
-func (f *feeder) watchSubmitted(records *bufio.Reader, ids chan<- uint64) error {
-	for n := f.submittedCount(); f.watchCount < n && len(f.watched) < maxWatchedTasks; f.watchCount++ {
+// startAwaitingSubmitted starts watching the submitted tasks that are not watched yet, up to
+// maxAwaitedTasks.
+func (f *fileRunSubmitter) startAwaitingSubmitted(records *bufio.Reader, ids chan<- uint64) error {
+	for n := f.submittedCount(); f.totalAwaited < n && len(f.awaitedTasks) < maxAwaitedTasks; f.totalAwaited++ {
 		t, err := f.plan.readFileTask(records)
 		if err != nil {
 			return err
 		}
-		id := f.batches.TaskAt(uint64(f.watchCount))
+		id := f.batches.TaskAt(uint64(f.totalAwaited))
 		t.Payload, t.files = nil, nil
-		f.watched[id] = t
+		f.awaitedTasks[id] = t
 		f.usage.add(t.Attachments, 1)
 		ids <- id
 	}
 	return nil
 }
 
-// hasCapacity reports whether the next part fits within maxWatchedTasks and the input budget. It is
+// hasCapacity reports whether the next part fits within maxAwaitedTasks and the input budget. It is
 // true if no task is watched, because waiting would then free nothing.
-func (f *feeder) hasCapacity() bool {
-	if len(f.watched)+maxFilePartTasks > maxWatchedTasks {
+func (f *fileRunSubmitter) hasCapacity() bool {
+	if len(f.awaitedTasks)+maxFilePartTasks > maxAwaitedTasks {
 		return false
 	}
 	part, _ := f.nextPart() // submitNextPart reports this error
@@ -175,13 +175,13 @@ func (f *feeder) hasCapacity() bool {
 		f.usage.add(part[i].Attachments, 1)
 		defer f.usage.add(part[i].Attachments, -1)
 	}
-	return len(f.watched) == 0 || f.usage.clusterBytes <= max(f.inputBudget(), before)
+	return len(f.awaitedTasks) == 0 || f.usage.clusterBytes <= max(f.inputBudget(), before)
 }
 
-// addPart submits the next part, or stops the feeder. It returns false if it should be called again
+// submitNextBatchOrStop submits the next part, or stops the feeder. It returns false if it should be called again
 // after a delay.
-func (f *feeder) addPart(ctx context.Context) bool {
-	f.stopped = len(f.watched) == 0 && f.usage.clusterBytes > f.inputBudget()
+func (f *fileRunSubmitter) submitNextBatchOrStop(ctx context.Context) bool {
+	f.stopped = len(f.awaitedTasks) == 0 && f.usage.clusterBytes > f.inputBudget()
 	if f.stopped {
 		f.app.Warn("the files of failed tasks fill half of the cluster's --blob-bytes: fix the failures, delete those tasks, or raise the limit")
 		return true
@@ -200,19 +200,19 @@ func (f *feeder) addPart(ctx context.Context) bool {
 
 // stopIfFailedOrCancelled stops the feeder after too many failures, or if the run was cancelled. It
 // then cancels all parts again, because one may have been added concurrently.
-func (f *feeder) stopIfFailedOrCancelled(ctx context.Context, collectFlags batchcmd.CollectFlags, group []client.Ended) error {
+func (f *fileRunSubmitter) stopIfFailedOrCancelled(ctx context.Context, collectFlags batchcmd.CollectFlags, group []client.Ended) error {
 	var cancelledBatch uint64 // the batch of a cancelled task, or 0
 	for _, e := range group {
 		switch e.Task.GetState() {
 		case taskraftv1.TaskState_DEAD:
-			f.dead++
+			f.deadTaskCount++
 		case taskraftv1.TaskState_CANCELLED:
 			cancelledBatch = e.Task.GetBatch()
 		}
 	}
 	switch {
 	case f.stopped:
-	case collectFlags.MaxFailures > 0 && f.dead >= collectFlags.MaxFailures:
+	case collectFlags.MaxFailures > 0 && f.deadTaskCount >= collectFlags.MaxFailures:
 		f.stopped = true
 		return batchcmd.Halt(ctx, f.app, f.client, f.batches, collectFlags)
 	case cancelledBatch != 0:

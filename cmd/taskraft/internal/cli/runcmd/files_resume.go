@@ -12,28 +12,28 @@ import (
 // The bulk retry that resumes a run skips the tasks that do not fit into their queue. The feeder
 // retries them as the queue drains, before it submits anything new.
 
-// setAsideSkipped moves the unsuccessful tasks that have not run again since the run was resumed
+// takeUnretriedTasks moves the unsuccessful tasks that have not run again since the run was resumed
 // from group to f.skipped. It returns the rest.
-func (f *feeder) setAsideSkipped(group []client.Ended) []client.Ended {
+func (f *fileRunSubmitter) takeUnretriedTasks(group []client.Ended) []client.Ended {
 	return slices.DeleteFunc(group, func(e client.Ended) bool {
 		skipped := e.Task != nil && client.Success(e.Task) != nil && !e.Task.GetFinishTime().AsTime().After(f.resumedAt)
 		if skipped {
-			f.skipped = append(f.skipped, e)
+			f.unretried = append(f.unretried, e)
 		}
 		return skipped
 	})
 }
 
-// retrySkipped retries the first task in f.skipped, and watches it again. Like addPart, it returns
+// retryNextUnretriedTask retries the first task in f.skipped, and watches it again. Like submitNextBatchOrStop, it returns
 // false if it should be called again after a delay.
-func (f *feeder) retrySkipped(ctx context.Context, ids chan<- uint64) bool {
+func (f *fileRunSubmitter) retryNextUnretriedTask(ctx context.Context, ids chan<- uint64) bool {
 	// finish the call on Ctrl-C, so that the retry cannot arrive after the run's cancellation
 	ctx, cancel := f.app.CallContext(context.WithoutCancel(ctx))
 	defer cancel()
-	switch _, err := f.client.Retry(ctx, f.skipped[0].ID); {
+	switch _, err := f.client.Retry(ctx, f.unretried[0].ID); {
 	case err == nil || exit.HasReason(err, reason.NotTerminal):
-		ids <- f.skipped[0].ID
-		f.skipped = f.skipped[1:]
+		ids <- f.unretried[0].ID
+		f.unretried = f.unretried[1:]
 	case isRetryable(err):
 		return false
 	default:

@@ -15,9 +15,9 @@ import (
 
 // fetchAndRelease fetches the files of finished tasks, and then releases their attachments. A
 // failed task keeps its attachments for a retry.
-func (f *feeder) fetchAndRelease(ctx context.Context, group []client.Ended) error {
+func (f *fileRunSubmitter) fetchAndRelease(ctx context.Context, group []client.Ended) error {
 	err := blobcall.ForEachConcurrently(group, func(e client.Ended) error {
-		err := f.fetchFiles(ctx, e.Task, f.watched[e.ID].returned)
+		err := f.fetchFiles(ctx, e.Task, f.awaitedTasks[e.ID].returned)
 		if err != nil && !errors.Is(err, client.ErrOutputIncomplete) {
 			return err
 		}
@@ -31,15 +31,15 @@ func (f *feeder) fetchAndRelease(ctx context.Context, group []client.Ended) erro
 	for _, e := range group {
 		if e.Task == nil || e.Task.GetState() == taskraftv1.TaskState_SUCCEEDED {
 			release = append(release, e.ID)
-			f.usage.add(f.watched[e.ID].Attachments, -1)
+			f.usage.add(f.awaitedTasks[e.ID].Attachments, -1)
 		}
-		delete(f.watched, e.ID)
+		delete(f.awaitedTasks, e.ID)
 	}
 	return f.client.ReleaseAttachments(ctx, release...)
 }
 
 // fetchFiles saves the returned files of a task that has succeeded or failed.
-func (f *feeder) fetchFiles(ctx context.Context, t *taskraftv1.Task, names []string) error {
+func (f *fileRunSubmitter) fetchFiles(ctx context.Context, t *taskraftv1.Task, names []string) error {
 	if len(names) == 0 || t == nil || t.GetState() == taskraftv1.TaskState_CANCELLED {
 		return nil
 	}
@@ -50,10 +50,10 @@ func (f *feeder) fetchFiles(ctx context.Context, t *taskraftv1.Task, names []str
 		return err
 	}
 	return f.returnDir.save(returnedFiles{
-		task:      t.GetId(),
-		failed:    t.GetState() != taskraftv1.TaskState_SUCCEEDED,
-		requested: names,
-		listed:    commandresult.ParseFiles(t.GetResult()).Returned,
-		download:  func(ref string) ([]byte, error) { return f.client.Download(ctx, t.GetId(), ref) },
+		task:       t.GetId(),
+		failed:     t.GetState() != taskraftv1.TaskState_SUCCEEDED,
+		requested:  names,
+		fromWorker: commandresult.ParseFiles(t.GetResult()).Returned,
+		download:   func(ref string) ([]byte, error) { return f.client.Download(ctx, t.GetId(), ref) },
 	})
 }

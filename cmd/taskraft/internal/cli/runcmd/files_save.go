@@ -32,11 +32,11 @@ type returnDir struct {
 
 // returnedFiles describes the files that one task has returned.
 type returnedFiles struct {
-	task      uint64
-	failed    bool
-	requested []string             // the names from --return
-	listed    []commandresult.File // the files that the worker lists in the result
-	download  func(ref string) ([]byte, error)
+	task       uint64
+	failed     bool
+	requested  []string             // the names from --return
+	fromWorker []commandresult.File // the files that the worker lists in the result
+	download   func(ref string) ([]byte, error)
 }
 
 // openReturnDir creates and opens the directory for returned files, so that a bad path is detected
@@ -62,7 +62,7 @@ func openReturnDir(dir string, sources map[string]string) (*returnDir, error) {
 func (d *returnDir) save(r returnedFiles) (missingErr error) {
 	var found []string
 	var created []commandresult.File // the directories that this call has created
-	for _, file := range r.listed {
+	for _, file := range r.fromWorker {
 		name := strings.TrimSuffix(file.Name, "/")
 		if !slices.ContainsFunc(r.requested, func(requested string) bool { return strings.HasPrefix(name+"/", requested+"/") }) {
 			continue

@@ -27,7 +27,7 @@ func TestSaveRejectsUnrequestedAndUnsafeNames(t *testing.T) {
 		files = append(files, commandresult.File{Name: name, Mode: fs.ModeSetuid | 0o700, Blob: blobRef([]byte(name))})
 	}
 	for name, want := range map[string]string{"d/asked": "<nil>", "absent": "did not return", "link": "save the returned file", "broken": "unexpected EOF", "tree": "invalid file"} {
-		err := dir.save(returnedFiles{requested: []string{name}, listed: files, download: func(string) ([]byte, error) {
+		err := dir.save(returnedFiles{requested: []string{name}, fromWorker: files, download: func(string) ([]byte, error) {
 			if name == "broken" {
 				return []byte("half"), io.ErrUnexpectedEOF
 			}

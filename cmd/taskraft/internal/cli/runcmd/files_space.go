@@ -41,7 +41,7 @@ func (u *blobUsage) add(refs []string, delta int) {
 
 // readLimits reads the space limits of the cluster and the queue, and rejects a run that cannot
 // fit.
-func (f *feeder) readLimits(ctx context.Context) error {
+func (f *fileRunSubmitter) readLimits(ctx context.Context) error {
 	ctx, cancel := f.app.CallContext(ctx)
 	defer cancel()
 	status, err := f.client.Blobs(ctx)
@@ -67,7 +67,7 @@ func (f *feeder) readLimits(ctx context.Context) error {
 
 // inputBudget returns the space that the run's input files may use. The other half of the limit is
 // left for returned files, without which the run could not drain.
-func (f *feeder) inputBudget() int64 { return f.clusterLimit / 2 }
+func (f *fileRunSubmitter) inputBudget() int64 { return f.clusterLimit / 2 }
 
 func isOutOfSpace(err error) bool {
 	return exit.HasReason(err, reason.BlobsFull) || exit.HasReason(err, reason.QueueFull) || exit.HasReason(err, reason.DiskLow)

@@ -52,20 +52,20 @@ func (p *runPlan) readFileTask(from *bufio.Reader) (t fileTask, _ error) {
 	if err != nil {
 		return t, err
 	}
-	t = fileTask{withCommand(p.base, input, payload), command.Files, command.Return}
+	t = fileTask{withInputAndPayload(p.base, input, payload), command.Files, command.Return}
 	t.Attachments = attachmentRefs(t.files)
 	return t, nil
 }
 
 // readAhead reads tasks from the plan until f.pending has at least n of them.
-func (f *feeder) readAhead(n int) error {
+func (f *fileRunSubmitter) readAhead(n int) error {
 	for len(f.pending) < n {
 		t, err := f.plan.readFileTask(f.plan.reader)
 		if err != nil {
 			return err
 		}
-		if f.locksInputs {
-			f.lockInput(&t.Task)
+		if f.usesUniqueKeys {
+			f.assignUniqueKey(&t.Task)
 		}
 		f.pending = append(f.pending, t)
 	}
@@ -74,7 +74,7 @@ func (f *feeder) readAhead(n int) error {
 
 // nextPart returns the tasks for the next part: at least one, and few enough that several parts fit
 // into the available space.
-func (f *feeder) nextPart() (part []client.Task, _ error) {
+func (f *fileRunSubmitter) nextPart() (part []client.Task, _ error) {
 	var usage blobUsage
 	var firstBytes int64 // the space of the first task, which includes the base files
 	for size := 0; len(part) < min(f.partTaskLimit, f.plan.total-f.submittedCount()); {
@@ -96,7 +96,7 @@ func (f *feeder) nextPart() (part []client.Task, _ error) {
 
 // submitNextPart creates or finds the next batch. If the masters do not have its files and upload
 // is false, it fails with NO_BLOB.
-func (f *feeder) submitNextPart(ctx context.Context, upload bool) (*taskraftv1.Batch, partOrigin, error) {
+func (f *fileRunSubmitter) submitNextPart(ctx context.Context, upload bool) (*taskraftv1.Batch, partOrigin, error) {
 	part, err := f.nextPart()
 	if err != nil {
 		return nil, 0, err
@@ -108,7 +108,7 @@ func (f *feeder) submitNextPart(ctx context.Context, upload bool) (*taskraftv1.B
 			b, origin, err = f.submitBatch(ctx, suffix, part)
 		}
 	}
-	if isOutOfSpace(err) && upload && len(f.watched) == 0 { // no task of this run will free any space
+	if isOutOfSpace(err) && upload && len(f.awaitedTasks) == 0 { // no task of this run will free any space
 		f.partTaskLimit = max(len(part)/2, 1)
 		if len(part) == 1 && !f.reportedFull && !f.flags.detach {
 			f.reportedFull = true
@@ -130,10 +130,10 @@ func (f *feeder) submitNextPart(ctx context.Context, upload bool) (*taskraftv1.B
 	return b, origin, nil
 }
 
-// nextInitialPart is the counterpart of submitPart for a run with files. It creates or finds the
+// submitBatchBeforeWaiting is the counterpart of submitPart for a run with files. It creates or finds the
 // parts that are needed before the wait starts: the first part and those that already exist, or all
 // parts with --detach. After those it returns a nil batch.
-func (f *feeder) nextInitialPart(ctx context.Context) (*taskraftv1.Batch, partOrigin, error) {
+func (f *fileRunSubmitter) submitBatchBeforeWaiting(ctx context.Context) (*taskraftv1.Batch, partOrigin, error) {
 	needed := len(f.batches) == 0 || f.flags.detach
 	for needed || (f.attached && f.existingParts == len(f.batches)) {
 		singleTask := f.partTaskLimit == 1
@@ -151,7 +151,7 @@ func (f *feeder) nextInitialPart(ctx context.Context) (*taskraftv1.Batch, partOr
 	return nil, 0, nil
 }
 
-func (f *feeder) upload(ctx context.Context, part []fileTask) error {
+func (f *fileRunSubmitter) upload(ctx context.Context, part []fileTask) error {
 	names := make(map[string]string) // maps blob references to file names, or to "" for fillerAttachment
 	for _, t := range part {
 		for _, ref := range t.Attachments {

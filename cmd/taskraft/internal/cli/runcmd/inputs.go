@@ -17,16 +17,16 @@ import (
 
 // inputFlags holds the flags and arguments that specify the inputs of a run.
 type inputFlags struct {
-	lines, tables, ranges []string
-	words                 []string // the arguments from the first ::: on
-	null                  bool
-	colsep                string
-	maxArgs               int
+	lines, tableFiles, ranges []string
+	words                     []string // the arguments from the first ::: on
+	null                      bool
+	colsep                    string
+	maxArgs                   int
 }
 
 func (f *inputFlags) rows() settings.Table {
 	validRange := func(text string) error {
-		list, _ := cutLimit(text)
+		list, _ := splitRangeAndJobLimit(text)
 		if _, err := argsource.Range(list); err != nil {
 			return &settings.Invalid{Problem: err.Error()}
 		}
@@ -44,7 +44,7 @@ func (f *inputFlags) rows() settings.Table {
 	}
 	return settings.Table{
 		{Flag: "each-line", Short: "a", Arg: "FILE|-", List: true, Whole: true, Value: settings.Paths(&f.lines), Doc: "inputs: the lines of a file, or of stdin with -; blank lines are skipped"},
-		{Flag: "each-row", Arg: "FILE|-", List: true, Whole: true, Value: settings.Paths(&f.tables), Doc: "inputs: the rows of a CSV or TSV file with a header, or the objects of a JSON Lines file"},
+		{Flag: "each-row", Arg: "FILE|-", List: true, Whole: true, Value: settings.Paths(&f.tableFiles), Doc: "inputs: the rows of a CSV or TSV file with a header, or the objects of a JSON Lines file"},
 		{Flag: "range", Arg: "RANGE", List: true, Whole: true, Value: settings.List(&f.ranges, validRange), Doc: "inputs: numbers, such as 1-100, 001-100, 0-100:5 or 1,3,7; a final %N sets --jobs", Example: "1-100"},
 		{Flag: "null", Short: "0", Value: settings.Switch(&f.null), Doc: "inputs end with a NUL byte instead of a line break, as from find -print0"},
 		{Flag: "colsep", Short: "C", Arg: "REGEXP", Whole: true, Value: settings.Text(&f.colsep, validRegexp), Doc: "split each line into the values {1}, {2} and so on"},
@@ -60,8 +60,8 @@ func (f *inputFlags) separator() *regexp.Regexp {
 	return regexp.MustCompile(f.colsep) // the flag's validation has already compiled it
 }
 
-// cutLimit splits Slurm's 1-100%4 into the range and its concurrency limit, which is 0 if there is none.
-func cutLimit(text string) (list string, limit int) {
+// splitRangeAndJobLimit splits Slurm's 1-100%4 into the range and its concurrency limit, which is 0 if there is none.
+func splitRangeAndJobLimit(text string) (list string, limit int) {
 	list, number, _ := strings.Cut(text, "%")
 	if limit, err := strconv.ParseUint(number, 10, 30); err == nil {
 		return list, int(limit)
@@ -71,7 +71,7 @@ func cutLimit(text string) (list string, limit int) {
 
 // hasSource reports whether the command line names a source of inputs.
 func (f *inputFlags) hasSource() bool {
-	return len(f.lines)+len(f.tables)+len(f.ranges)+len(f.words) > 0
+	return len(f.lines)+len(f.tableFiles)+len(f.ranges)+len(f.words) > 0
 }
 
 // inputSources opens the sources of a run's inputs, and combines them.
@@ -93,7 +93,7 @@ func (s *inputSources) close() {
 // open returns the combined inputs. The sources are numbered in the order of the command line.
 func (s *inputSources) open() (argsource.Source, error) {
 	f := &s.flags.inputs
-	remaining := map[string][]string{"--each-line": f.lines, "--each-row": f.tables, "--range": f.ranges}
+	remaining := map[string][]string{"--each-line": f.lines, "--each-row": f.tableFiles, "--range": f.ranges}
 	var flags []string
 	for _, o := range s.app.CommandLine().Options {
 		flags = append(flags, o.Name)
@@ -146,7 +146,7 @@ func (s *inputSources) push(source argsource.Source, paired bool) {
 // source.
 func (s *inputSources) add(flag, value string, paired bool) error {
 	if flag == "--range" {
-		list, limit := cutLimit(value)
+		list, limit := splitRangeAndJobLimit(value)
 		s.flags.jobs = cmp.Or(s.flags.jobs, limit)
 		numbers, err := argsource.Range(list)
 		s.push(numbers, paired)

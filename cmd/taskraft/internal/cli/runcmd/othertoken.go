@@ -13,9 +13,9 @@ import (
 // output this invocation would collect and release, and whose tasks Ctrl-C would cancel. A new run
 // therefore starts, with a warning.
 
-// findSameKeyRunWithoutInputs sets r.sameKeyRun for a command without inputs. The result is used
+// findUnfinishedDuplicateRun sets r.sameKeyRun for a command without inputs. The result is used
 // only for a warning, so errors are ignored.
-func (r *runner) findSameKeyRunWithoutInputs(ctx context.Context) {
+func (r *runner) findUnfinishedDuplicateRun(ctx context.Context) {
 	ctx, cancel := r.app.CallContext(ctx)
 	defer cancel()
 	for t, err := range r.earlierTasks(ctx) {

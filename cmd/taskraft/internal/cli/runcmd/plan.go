@@ -70,8 +70,8 @@ func baseTask(a *app.App, f *runFlags) (client.Task, error) {
 	return t, err
 }
 
-// withCommand returns a copy of t with the input label and the payload for one input.
-func withCommand(t client.Task, input string, payload []byte) client.Task {
+// withInputAndPayload returns a copy of t with the input label and the payload for one input.
+func withInputAndPayload(t client.Task, input string, payload []byte) client.Task {
 	t.Payload = payload
 	if input != "" {
 		labels := map[string]string{batchcmd.InputLabel: input}
@@ -186,7 +186,7 @@ func (p *runPlan) readPart(n int) ([]client.Task, error) {
 		if t := &tasks[i]; input != "" && t.Labels[batchcmd.InputLabel] != "" {
 			t.Labels[batchcmd.InputLabel], t.Payload = input, payload
 		} else {
-			*t = withCommand(p.base, input, payload)
+			*t = withInputAndPayload(p.base, input, payload)
 		}
 	}
 	return tasks, nil

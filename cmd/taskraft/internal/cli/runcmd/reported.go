@@ -16,9 +16,9 @@ import (
 // Once a run's outcome has been reported to the user, the run releases its idempotency key, so the
 // same command line starts a new run. --resume finds the earlier run by its labels instead.
 
-// checkReportedRun handles an earlier run of the same command line that has released its
+// continueOrReplaceEarlierRun handles an earlier run of the same command line that has released its
 // idempotency key. It sets r.adopted if the new invocation should continue that run.
-func (r *runner) checkReportedRun(ctx context.Context, earlier batchcmd.Parts, now time.Time) error {
+func (r *runner) continueOrReplaceEarlierRun(ctx context.Context, earlier batchcmd.Parts, now time.Time) error {
 	all := earlier.Sum()
 	finished := all.GetState() == taskraftv1.BatchState_BATCH_FINISHED
 	if finished && r.sawIdenticalRun && batchcmd.IsPartlyDone(all) { // a newer run has already repeated this one, and a cron job can have thousands
@@ -37,7 +37,7 @@ func (r *runner) checkReportedRun(ctx context.Context, earlier batchcmd.Parts, n
 	}
 	switch {
 	case sameCommands && r.shouldResume(ctx, all):
-		r.adopted = earlier
+		r.continuedRun = earlier
 		return nil
 	case sameCommands && finished:
 		return r.startOver(ctx, earlier)
@@ -114,10 +114,10 @@ func (r *runner) shouldResume(ctx context.Context, all *taskraftv1.Batch) bool {
 	return r.flags.resume
 }
 
-// adoptedPart returns the adopted run's batch for the next part, which has the given idempotency
+// findBatchInContinuedRun returns the adopted run's batch for the next part, which has the given idempotency
 // key unless it is the first. It returns nil if there is none.
-func (r *runner) adoptedPart(key string) *taskraftv1.Batch {
-	for _, b := range r.adopted {
+func (r *runner) findBatchInContinuedRun(key string) *taskraftv1.Batch {
+	for _, b := range r.continuedRun {
 		if len(r.batches) == 0 || b.GetRequestId() == key {
 			return b
 		}

@@ -23,13 +23,13 @@ type runFlags struct {
 	files   fileFlags
 	collect batchcmd.CollectFlags
 
-	command               []string
-	shell, workerDir      bool
-	dir, replace, name    string
-	env                   []string
-	jobs                  int
-	dryRun, detach, again bool
-	onInterrupt           string
+	command                      []string
+	shell, workerDir             bool
+	dir, customPlaceholder, name string
+	env                          []string
+	jobs                         int
+	dryRun, detach, again        bool
+	onInterrupt                  string
 
 	resume    bool
 	resumeRow *settings.Row // its origin tells whether the flag or the environment variable has set resume
@@ -50,7 +50,7 @@ var runTaskOptions = []string{"queue", "needs", "require", "timeout", "max-attem
 
 func (f *runFlags) rows() settings.Table {
 	own := settings.Table{
-		{Flag: "replace", Short: "I", Arg: "TEXT", Value: settings.Text(&f.replace, nil), Doc: "placeholder to use instead of {}", Example: "%"},
+		{Flag: "replace", Short: "I", Arg: "TEXT", Value: settings.Text(&f.customPlaceholder, nil), Doc: "placeholder to use instead of {}", Example: "%"},
 		{Flag: "shell", Value: settings.Switch(&f.shell), Doc: "run the command as a shell script, for pipes and redirection; implied if the command is one quoted string"},
 		{Flag: "dir", Arg: "DIR", Whole: true, Value: settings.Text(&f.dir, nil), Doc: "working directory on the workers; may have placeholders (default the current directory)"},
 		{Flag: "worker-dir", Value: settings.Switch(&f.workerDir), Doc: "run in each worker's own directory, for workers that do not share yours"},

@@ -31,18 +31,18 @@ type runner struct {
 	plan   *runPlan
 
 	batches       batchcmd.Parts
-	adopted       batchcmd.Parts // an earlier run without an idempotency key that this invocation continues
-	sameKeyRun    batchcmd.Parts // an earlier run with the same idempotency key, which may belong to another token
-	attached      bool           // the run existed before this invocation
-	existingParts int            // how many of its batches already existed
-	feeder        *feeder        // nil if the run transfers no files
+	continuedRun  batchcmd.Parts    // an earlier run without an idempotency key that this invocation continues
+	sameKeyRun    batchcmd.Parts    // an earlier run with the same idempotency key, which may belong to another token
+	attached      bool              // the run existed before this invocation
+	existingParts int               // how many of its batches already existed
+	fileSubmitter *fileRunSubmitter // nil if the run transfers no files
 
-	sawIdenticalRun bool      // checkReportedRun has seen a partly done run of the same commands
+	sawIdenticalRun bool      // continueOrReplaceEarlierRun has seen a partly done run of the same commands
 	checkedAt       time.Time // the local time at which the masters' time was read
 
-	locksInputs    bool // see lockInput
-	lockedKeys     map[uint64]bool
-	unlockedGroups uint64 // the number of input groups that lockInput has not handled yet
+	usesUniqueKeys bool // see assignUniqueKey
+	assignedKeys   map[uint64]bool
+	tasksLeftToKey uint64 // the number of input groups that assignUniqueKey has not handled yet
 }
 
 func (r *runner) run(ctx context.Context) error {
@@ -53,7 +53,7 @@ func (r *runner) run(ctx context.Context) error {
 		return err
 	}
 	if r.flags.files.hasFiles() {
-		r.feeder = &feeder{runner: r, partTaskLimit: maxFilePartTasks}
+		r.fileSubmitter = &fileRunSubmitter{runner: r, partTaskLimit: maxFilePartTasks}
 	}
 	if files := r.flags.files; len(files.returned) > 0 {
 		dir, err := openReturnDir(cmp.Or(files.returnDir, "."), r.plan.sources)
@@ -61,7 +61,7 @@ func (r *runner) run(ctx context.Context) error {
 			return err
 		}
 		defer dir.root.Close()
-		r.feeder.returnDir = dir
+		r.fileSubmitter.returnDir = dir
 	}
 	err := r.submit(ctx)
 	switch {
@@ -95,7 +95,7 @@ func (r *runner) run(ctx context.Context) error {
 }
 
 func (r *runner) attachHint() string {
-	if r.feeder != nil {
+	if r.fileSubmitter != nil {
 		return "taskraft run and the same arguments, to transfer the remaining files"
 	}
 	return fmt.Sprintf("taskraft batch results %d", r.batches[0].GetId())
@@ -107,7 +107,7 @@ func (r *runner) wait(ctx context.Context) (reported bool, err error) {
 	collectFlags := r.flags.collect
 	collectFlags.Live, collectFlags.Queue = collectFlags.Live || r.flags.task.Follow, r.plan.queue()
 	live := (collectFlags.Live || app.IsTerminal(r.app.Out)) && !collectFlags.Tag && collectFlags.Results == ""
-	if r.plan.noInputs && live && r.feeder == nil && r.app.Printer().IsHumanReadable() {
+	if r.plan.noInputs && live && r.fileSubmitter == nil && r.app.Printer().IsHumanReadable() {
 		err := taskcmd.FollowTask(ctx, r.app, r.client, r.batches[0].GetFirstTask())
 		if err != nil && ctx.Err() != nil {
 			return false, err
@@ -122,9 +122,9 @@ func (r *runner) wait(ctx context.Context) (reported bool, err error) {
 	if !collectFlags.Quiet && !r.attached {
 		r.app.Info("batch %d: %s", r.batches[0].GetId(), phrase.Plural(r.plan.total, "task"))
 	}
-	if r.feeder != nil {
+	if r.fileSubmitter != nil {
 		collectFlags.Live = collectFlags.Live || (r.plan.noInputs && live)
-		return r.feeder.collect(ctx, collectFlags)
+		return r.fileSubmitter.collect(ctx, collectFlags)
 	}
 	return batchcmd.Collect(ctx, r.app, r.client, r.batches, collectFlags)
 }
@@ -156,7 +156,7 @@ func (r *runner) handleInterrupt(ctx context.Context) error {
 		return exit.With(exit.Interrupted, fmt.Sprintf("taskraft batch cancel %d", id), "batch %d may still be running: %w", id, err)
 	}
 	hint := fmt.Sprintf("taskraft batch retry %d\nthat resumes the run, as does the same command with the same inputs", id)
-	if r.feeder != nil {
+	if r.fileSubmitter != nil {
 		hint = "the same command resumes the run; its files stay in the cluster for 7 days, unless you delete its tasks"
 	}
 	return exit.With(exit.Interrupted, hint, "cancelled %s of batch %d", phrase.Plural(int(count), "unfinished task"), id)

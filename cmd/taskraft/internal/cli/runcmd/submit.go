@@ -39,8 +39,8 @@ func (r *runner) submit(ctx context.Context) error {
 	startTime, err := r.checkCluster(ctx)
 	r.checkedAt = time.Now()
 	next := r.submitPart
-	if err == nil && r.feeder != nil {
-		next, err = r.feeder.nextInitialPart, r.feeder.readLimits(ctx)
+	if err == nil && r.fileSubmitter != nil {
+		next, err = r.fileSubmitter.submitBatchBeforeWaiting, r.fileSubmitter.readLimits(ctx)
 	}
 	if err == nil {
 		err = r.checkEarlierRuns(ctx, startTime)
@@ -59,7 +59,7 @@ func (r *runner) submit(ctx context.Context) error {
 		}
 		if len(r.batches) == 0 && origin != partCreated {
 			if b.GetSubmitTime().AsTime().Before(startTime) { // a newer batch may be this invocation's own, found again after a lost response
-				if dropped, err := r.retireIfSuperseded(ctx, b, startTime); err != nil {
+				if dropped, err := r.startOverIfNeeded(ctx, b, startTime); err != nil {
 					return err
 				} else if dropped {
 					r.rewind()
@@ -91,12 +91,12 @@ func (r *runner) submit(ctx context.Context) error {
 // hasDifferentOptions reports whether an existing run has different task options than this
 // invocation specifies.
 func (r *runner) hasDifferentOptions(ctx context.Context, first *taskraftv1.Batch, origin partOrigin) bool {
-	if origin != partHadDifferentOptions && r.adopted == nil {
+	if origin != partHadDifferentOptions && r.continuedRun == nil {
 		return false
 	}
 	old := batchcmd.FirstTaskSpec(ctx, r.app, r.client, first)
 	wanted := r.plan.base
-	if r.adopted == nil && old.GetLabels()[batchcmd.DigestLabel] == wanted.Labels[batchcmd.DigestLabel] {
+	if r.continuedRun == nil && old.GetLabels()[batchcmd.DigestLabel] == wanted.Labels[batchcmd.DigestLabel] {
 		return true
 	}
 	// Either the run was adopted and the masters have compared nothing, or they found a difference
@@ -115,9 +115,9 @@ func (r *runner) submittedCount() (n int) {
 // rewind restarts the submission at the first part.
 func (r *runner) rewind() {
 	r.plan.rewind()
-	r.lockedKeys = nil
-	if r.feeder != nil {
-		r.feeder.pending = nil
+	r.assignedKeys = nil
+	if r.fileSubmitter != nil {
+		r.fileSubmitter.pending = nil
 	}
 }
 
@@ -180,8 +180,8 @@ func (r *runner) submitPart(ctx context.Context) (*taskraftv1.Batch, partOrigin,
 	if err != nil {
 		return nil, 0, err
 	}
-	for i := 0; r.locksInputs && i < len(tasks); i++ {
-		r.lockInput(&tasks[i])
+	for i := 0; r.usesUniqueKeys && i < len(tasks); i++ {
+		r.assignUniqueKey(&tasks[i])
 	}
 	return r.submitBatch(ctx, suffix, tasks)
 }
@@ -193,7 +193,7 @@ func (r *runner) submitBatch(ctx context.Context, suffix string, tasks []client.
 	if index := len(r.batches); index > 0 {
 		batch.RequestID = batchcmd.PartKey(r.batches[0].GetId(), index+1)
 	}
-	if b := r.adoptedPart(batch.RequestID); b != nil {
+	if b := r.findBatchInContinuedRun(batch.RequestID); b != nil {
 		return b, partExisted, nil
 	}
 	ctx, cancel := r.app.TransferContext(context.WithoutCancel(ctx), 128*len(batch.Tasks)+app.LargePayloadBytes(batch.Tasks))
@@ -209,7 +209,7 @@ func (r *runner) submitBatch(ctx context.Context, suffix string, tasks []client.
 			origin = partHadDifferentOptions
 		}
 		if id == 0 {
-			return nil, 0, r.explainLockConflict(ctx, err)
+			return nil, 0, r.explainUniqueKeyConflict(ctx, err)
 		}
 		if b, err = r.client.Batch(ctx, id); err != nil || b.GetState() != taskraftv1.BatchState_BATCH_STAGING {
 			return b, origin, err
@@ -222,10 +222,10 @@ func (r *runner) submitBatch(ctx context.Context, suffix string, tasks []client.
 	}
 }
 
-// retireIfSuperseded retires an earlier run of the same commands if a new run should start instead,
+// startOverIfNeeded retires an earlier run of the same commands if a new run should start instead,
 // and reports whether it did.
-func (r *runner) retireIfSuperseded(ctx context.Context, first *taskraftv1.Batch, now time.Time) (dropped bool, err error) {
-	if r.adopted != nil {
+func (r *runner) startOverIfNeeded(ctx context.Context, first *taskraftv1.Batch, now time.Time) (dropped bool, err error) {
+	if r.continuedRun != nil {
 		return false, nil
 	}
 	earlier, err := batchcmd.LoadParts(ctx, r.app, r.client, first)
@@ -236,7 +236,7 @@ func (r *runner) retireIfSuperseded(ctx context.Context, first *taskraftv1.Batch
 	}
 	all := earlier.Sum()
 	obsolete := r.isObsolete(all, now) && all.GetTotal() == uint64(r.plan.total)
-	if r.flags.again || obsolete || (r.failedAndKeptKey(ctx, all) && !r.shouldResume(ctx, all)) {
+	if r.flags.again || obsolete || (r.failedButHoldsIdempotencyKey(ctx, all) && !r.shouldResume(ctx, all)) {
 		return true, r.startOver(ctx, earlier)
 	}
 	return false, nil
@@ -260,9 +260,9 @@ func (r *runner) attachOrResume(ctx context.Context) error {
 	if err := r.awaitStopped(ctx, r.batches); err != nil { // a task cannot be retried while it is stopping
 		return err
 	}
-	if r.feeder != nil {
+	if r.fileSubmitter != nil {
 		var err error
-		if r.feeder.resumedAt, err = r.client.ForgetRequests(ctx); err != nil {
+		if r.fileSubmitter.resumedAt, err = r.client.ForgetRequests(ctx); err != nil {
 			return err
 		}
 	}

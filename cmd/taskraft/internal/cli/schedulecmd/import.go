@@ -27,8 +27,8 @@ import (
 
 // crontabFlags are the flags of `import crontab`.
 type crontabFlags struct {
-	form, zone, queue, prefix string
-	dryRun, keep              bool
+	crontabFormat, zone, queue, prefix string
+	dryRun, keep                       bool
 }
 
 // ImportCommand returns `taskraft import`.
@@ -39,7 +39,7 @@ func ImportCommand(a *app.App) *cobra.Command {
 func importCrontabCommand(a *app.App) *cobra.Command {
 	f := new(crontabFlags)
 	rows := settings.Table{
-		{Flag: "form", Arg: "user|system", Value: settings.Text(&f.form, settings.OneOf("user", "system")), Doc: "crontab format; system has a user column, like /etc/crontab (default based on the file's path)"},
+		{Flag: "form", Arg: "user|system", Value: settings.Text(&f.crontabFormat, settings.OneOf("user", "system")), Doc: "crontab format; system has a user column, like /etc/crontab (default based on the file's path)"},
 		{Flag: "time-zone", Arg: "ZONE", Value: zoneValue{&f.zone}, Doc: "time zone of the cron expressions (default this machine's)", Example: "Europe/Berlin"},
 		{Flag: "queue", Short: "q", Arg: "QUEUE", Value: settings.Text(&f.queue, app.CheckQueue), Doc: `queue for the tasks (default "default")`},
 		{Flag: "prefix", Arg: "NAME", Default: "cron", Value: settings.Text(&f.prefix, settings.Match("a name prefix", `[A-Za-z0-9][A-Za-z0-9_.-]{0,30}`)), Doc: "prefix for the schedule names; use a different prefix for each machine"},
@@ -83,12 +83,12 @@ func importCrontab(ctx context.Context, a *app.App, file string, f *crontabFlags
 	if err != nil {
 		return exit.With(exit.Usage, "", "%w", submitcmd.Location{File: submitcmd.InputName(file)}.WrapError(err))
 	}
-	system := cmp.Or(f.form, formatForPath(file)) == "system"
+	system := cmp.Or(f.crontabFormat, formatForPath(file)) == "system"
 	jobs, skipped, err := crontab.Read(text, system)
 	if err != nil {
 		return exit.With(exit.Usage, "", "%w", submitcmd.Location{File: submitcmd.InputName(file)}.WrapError(err))
 	}
-	if f.form == "" && !system && allStartWithUserName(jobs) {
+	if f.crontabFormat == "" && !system && allStartWithUserName(jobs) {
 		return exit.With(exit.Usage, "{same} --form system\n{same} --form user",
 			"%s: every command starts with a user name: does the file have a user column, like /etc/crontab? If so, its form is system, otherwise user", submitcmd.InputName(file))
 	}

@@ -22,14 +22,14 @@ type backupQueue struct {
 	Tasks  map[string]int64 `json:"tasks"` // task counts by state
 }
 
-func stateKey(s fsm.State) string { return strings.ToLower(s.String()) }
+func lowercaseStateName(s fsm.State) string { return strings.ToLower(s.String()) }
 
 func listContents(m *fsm.Machine) *backupContents {
 	c := &backupContents{Queues: []backupQueue{}, Schedules: []string{}, Tokens: m.Tokens().Len()}
 	for q := range m.QueuesAfter("") {
 		tasks := make(map[string]int64)
 		for s := fsm.Scheduled; s <= fsm.Cancelled; s++ {
-			tasks[stateKey(s)] = q.Counts[s]
+			tasks[lowercaseStateName(s)] = q.Counts[s]
 		}
 		c.Queues = append(c.Queues, backupQueue{q.Name, q.Paused, tasks})
 	}
@@ -48,8 +48,8 @@ func (c *backupContents) fields() []string {
 	for _, q := range c.Queues {
 		var counts []string
 		for s := fsm.Scheduled; s <= fsm.Cancelled; s++ {
-			if n := q.Tasks[stateKey(s)]; n > 0 {
-				counts = append(counts, fmt.Sprintf("%d %s", n, stateKey(s)))
+			if n := q.Tasks[lowercaseStateName(s)]; n > 0 {
+				counts = append(counts, fmt.Sprintf("%d %s", n, lowercaseStateName(s)))
 			}
 		}
 		text := q.Name + ": " + cmp.Or(strings.Join(counts, ", "), "empty")

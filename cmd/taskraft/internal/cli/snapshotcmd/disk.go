@@ -10,9 +10,9 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
 )
 
-// publish syncs and closes a temporary file, and gives it its final name without replacing another
+// commitTempFile syncs and closes a temporary file, and gives it its final name without replacing another
 // file. On a file system without hard links, the check for an existing file is not atomic.
-func publish(f *os.File, name string, link func(from, to string) error) error {
+func commitTempFile(f *os.File, name string, link func(from, to string) error) error {
 	if err := errors.Join(f.Sync(), f.Close()); err != nil {
 		return err
 	}

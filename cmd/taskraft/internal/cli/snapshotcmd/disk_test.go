@@ -22,7 +22,7 @@ func TestPublishReplacesNoFile(t *testing.T) {
 				t.Fatal(err)
 			}
 			_, _ = f.WriteString(content)
-			err = publish(f, name, link)
+			err = commitTempFile(f, name, link)
 			if got, _ := os.ReadFile(name); string(got) != "first" || (err == nil) != (content == "first") {
 				t.Errorf("with %s, the file has %q after the %s backup: %v", kind, got, content, err)
 			}

@@ -71,7 +71,7 @@ applied the most.`,
 				return exit.With(exit.Usage, "name a file", "--leave-room-for does not work with standard output")
 			}
 			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
-				choose := currentSource
+				choose := upToDateSource
 				if stale {
 					choose = staleSource
 				}
@@ -124,7 +124,7 @@ func CreateBackupFile(name string, write func(*os.File) error) (*BackupView, err
 	if err != nil {
 		return nil, backupFailure(name, err)
 	}
-	if err := publish(f, name, os.Link); err != nil {
+	if err := commitTempFile(f, name, os.Link); err != nil {
 		return nil, exit.With(exit.Data, "choose another directory", "%w", err)
 	}
 	return &BackupView{File: name, Size: archive.Size, Info: archive.Info}, nil

@@ -19,9 +19,9 @@ type backupSource struct {
 	minIndex uint64 // 0 means that the master must confirm that it is the leader
 }
 
-// currentSource returns a source that has every acknowledged change: the leader, or the master at from
+// upToDateSource returns a source that has every acknowledged change: the leader, or the master at from
 // when it has caught up.
-func currentSource(ctx context.Context, a *app.App, c *client.Client, from string) (backupSource, error) {
+func upToDateSource(ctx context.Context, a *app.App, c *client.Client, from string) (backupSource, error) {
 	callCtx, cancel := a.CallContext(ctx)
 	defer cancel()
 	leader, err := c.Leader(callCtx)

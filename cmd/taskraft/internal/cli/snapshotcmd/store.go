@@ -26,14 +26,14 @@ import (
 type storeFlags struct {
 	location, cluster string
 	until             time.Time
-	access            mastercmd.BackupConfig
+	accessConfig      mastercmd.BackupConfig
 }
 
 func storeRows(from *storeFlags) settings.Table {
 	return slices.Concat(settings.Table{
 		{Flag: "store", Arg: "STORE", Value: settings.Text(&from.location, mastercmd.CheckStore), Doc: "backup store to read: s3://BUCKET/PREFIX or a directory", Example: "/mnt/backups"},
 		{Flag: "cluster-id", Arg: "ID", Value: settings.Text(&from.cluster, settings.Match("a cluster id", `[0-9a-f]+`)), Doc: "cluster whose backups to read, if the store has several"},
-	}.MarkAsFilters(), from.access.AccessRows())
+	}.MarkAsFilters(), from.accessConfig.AccessRows())
 }
 
 func replayRows(from *storeFlags) settings.Table {
@@ -59,7 +59,7 @@ func checkFileOrStore(cmd *cobra.Command, args []string) []settings.Problem {
 }
 
 func listStore(ctx context.Context, a *app.App, from storeFlags) (chain.Repository, []chain.File, error) {
-	r, err := from.access.Open(a, from.location)
+	r, err := from.accessConfig.Open(a, from.location)
 	if err != nil {
 		return r, nil, err
 	}
@@ -95,8 +95,8 @@ func listFilesWithHistory(ctx context.Context, a *app.App, from storeFlags) (cha
 	return r, append(files, more...), err
 }
 
-// replay rebuilds the state that from selects, passes it to use, and then discards it.
-func replay(ctx context.Context, a *app.App, r chain.Repository, files []chain.File, from storeFlags, use func(*chain.State) error) error {
+// withReplayedState rebuilds the state that from selects, passes it to use, and then discards it.
+func withReplayedState(ctx context.Context, a *app.App, r chain.Repository, files []chain.File, from storeFlags, use func(*chain.State) error) error {
 	scratch := spill.NewTemp()
 	defer scratch.Close()
 	s, err := r.Replay(ctx, files, from.until, scratch)
@@ -154,7 +154,7 @@ func verifyStore(ctx context.Context, a *app.App, from storeFlags) error {
 		return exit.With(exit.Data, "check the store, and save a backup now with taskraft snapshot save", "%s: %s failed verification", from.location, phrase.Plural(failed, "file"))
 	}
 	files = slices.DeleteFunc(files, func(f chain.File) bool { return f.Kind == chain.History })
-	return replay(ctx, a, r, files, from, func(s *chain.State) error {
+	return withReplayedState(ctx, a, r, files, from, func(s *chain.State) error {
 		if err := verifyHistory(ctx, a, r, from.location, files[0].Cluster); err != nil {
 			return err
 		}
@@ -192,7 +192,7 @@ func replayToFile(ctx context.Context, a *app.App, from storeFlags) (backupFile,
 	if err != nil {
 		return nil, at, exit.With(exit.Data, "set TMPDIR to a writable directory", "%w", err)
 	}
-	err = replay(ctx, a, r, files, from, func(s *chain.State) error {
+	err = withReplayedState(ctx, a, r, files, from, func(s *chain.State) error {
 		at = s.Info.TakenAt
 		if err := backup.Write(io.NewOffsetWriter(f, 0), s.Info, s.Machine.Snapshot()); err != nil {
 			return exit.With(exit.Data, "set TMPDIR to a directory with enough free space", "write the replayed backup: %w", err)

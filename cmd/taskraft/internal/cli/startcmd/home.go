@@ -35,10 +35,10 @@ type clusterHome struct {
 	NoWorker bool       `json:"no_worker,omitempty"`
 	Flags    flagValues `json:"flags,omitempty"` // forwarded to the master and the worker
 
-	dir       string
-	isNew     bool       // settingsFile does not exist yet
-	knownGood bool       // the master has started successfully with these settings before
-	oneTime   flagValues // see oneTimeFlags
+	dir                  string
+	isNew                bool       // settingsFile does not exist yet
+	settingsWorkedBefore bool       // the master has started successfully with these settings before
+	oneTime              flagValues // see oneTimeFlags
 }
 
 const (
@@ -96,7 +96,7 @@ func loadHome(a *app.App, f *startFlags) (*clusterHome, error) {
 		a.Info("using %s", shellquote.Join(h.Flags.args()...))
 	}
 	current, err := json.Marshal(h)
-	h.knownGood = h.hasBeenUp() && bytes.Equal(current, bytes.TrimSpace(saved))
+	h.settingsWorkedBefore = h.hasBeenUp() && bytes.Equal(current, bytes.TrimSpace(saved))
 	return h, err
 }
 

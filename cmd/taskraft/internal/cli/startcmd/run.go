@@ -45,7 +45,7 @@ func startCluster(ctx context.Context, a *app.App, f *startFlags) error {
 	if n.supervisor, err = supervisor.New(a.Err); err != nil {
 		return err
 	}
-	if home.knownGood {
+	if home.settingsWorkedBefore {
 		n.supervisor.EnableRestarts()
 	}
 	ctx, n.fail = context.WithCancelCause(ctx)
@@ -74,7 +74,7 @@ func checkPort(home *clusterHome, address hostAddress) error {
 	switch {
 	case err == nil:
 		return l.Close()
-	case home.knownGood && errors.Is(err, syscall.EADDRNOTAVAIL):
+	case home.settingsWorkedBefore && errors.Is(err, syscall.EADDRNOTAVAIL):
 		return nil
 	}
 	return exit.With(exit.Bind, "if the cluster is not running already, choose another --port or --host", "%w", err)

@@ -51,7 +51,7 @@ func openTaskFiles(a *app.App, f *Flags) (files *taskFiles, closeAll func(), err
 func (files *taskFiles) check() error {
 	remaining := files.maxCacheBytes
 	for _, in := range files.inputs {
-		if !in.canCheckFirst() {
+		if !in.canBeReadTwice() {
 			continue
 		}
 		checked := new(checkedTasks)

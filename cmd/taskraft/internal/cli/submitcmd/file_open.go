@@ -77,8 +77,8 @@ func isRegularFile(f *os.File) bool {
 	return err == nil && info.Mode().IsRegular()
 }
 
-// canCheckFirst reports whether the whole input can be read before anything is submitted.
-func (in *inputFile) canCheckFirst() bool { return in.rest == nil }
+// canBeReadTwice reports whether the whole input can be read before anything is submitted.
+func (in *inputFile) canBeReadTwice() bool { return in.rest == nil }
 
 // Read returns a reader that starts at the beginning of the input. A pipe that is not completely
 // buffered can be read only once.

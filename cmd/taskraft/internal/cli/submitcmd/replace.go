@@ -23,10 +23,10 @@ func (f *Flags) checkReplace() (out []settings.Problem) {
 	if f.replace && len(f.after) > 0 {
 		bad("replace", "given together with --after", "one of them", "choose one: the dependencies could be waiting for the task being replaced")
 	}
-	if f.atLatest != 0 && !f.replace {
+	if f.maxDebounceDelay != 0 && !f.replace {
 		bad("at-latest", "given without --replace", "both", "add --replace")
 	}
-	if f.atLatest != 0 && f.atLatest < f.delay {
+	if f.maxDebounceDelay != 0 && f.maxDebounceDelay < f.delay {
 		bad("at-latest", fmt.Sprintf("shorter than --delay %s", f.delay), "at least the delay", "raise it")
 	}
 	return out

@@ -23,8 +23,8 @@ import (
 // were sent in one call whose outcome is unknown. groupID is the request id that marked that call,
 // or "" if it had none.
 type resumePosition struct {
-	done, uncertain int
-	groupID         string
+	done, unconfirmedCount int
+	groupID                string
 }
 
 var resumePositionPattern = regexp.MustCompile(`^(\d{1,12})(?:\+(\d{1,3})@([A-Z2-7]{26}))?$`)
@@ -36,7 +36,7 @@ func (p *resumePosition) Set(texts []string) error {
 		return &settings.Invalid{Problem: "not a resume position", Want: "the position printed by the interrupted submit", Do: "copy it from that output"}
 	}
 	p.done, _ = strconv.Atoi(m[1])
-	p.uncertain, _ = strconv.Atoi(m[2])
+	p.unconfirmedCount, _ = strconv.Atoi(m[2])
 	p.groupID = m[3]
 	return nil
 }
@@ -45,19 +45,19 @@ func (p *resumePosition) String() string {
 	switch {
 	case *p == resumePosition{}:
 		return ""
-	case p.uncertain == 0:
+	case p.unconfirmedCount == 0:
 		return strconv.Itoa(p.done)
 	}
-	return fmt.Sprintf("%d+%d@%s", p.done, p.uncertain, p.groupID)
+	return fmt.Sprintf("%d+%d@%s", p.done, p.unconfirmedCount, p.groupID)
 }
 
 // fileProgress tracks a submitter's position in its input files.
 type fileProgress struct {
-	start          resumePosition // the position at which this submit resumes
-	current        resumePosition
-	lastSubmitted  Location   // the location of the last submitted task
-	tasksRead      int        // includes the tasks that earlier submits have sent
-	uncertainGroup []fileTask // the tasks read so far of the group whose response an earlier submit lost
+	start            resumePosition // the position at which this submit resumes
+	current          resumePosition
+	lastSubmitted    Location   // the location of the last submitted task
+	tasksRead        int        // includes the tasks that earlier submits have sent
+	unconfirmedTasks []fileTask // the tasks read so far of the group whose response an earlier submit lost
 }
 
 // resume makes the submitter skip the tasks that an earlier submit of the same files has sent.
@@ -68,19 +68,19 @@ func (s *submitter) resume(from resumePosition) { s.progress.start, s.progress.c
 func (s *submitter) addFromFile(ctx context.Context, t fileTask) error {
 	f := &s.progress
 	f.tasksRead++
-	uncertainEnd := f.start.done + f.start.uncertain
+	unconfirmedEnd := f.start.done + f.start.unconfirmedCount
 	switch {
 	case f.tasksRead <= f.start.done:
 		f.lastSubmitted = t.location
 		return nil
-	case f.tasksRead > uncertainEnd:
+	case f.tasksRead > unconfirmedEnd:
 		return s.add(ctx, t.Task, t.location)
 	}
-	f.uncertainGroup = append(f.uncertainGroup, t)
-	if f.tasksRead < uncertainEnd {
+	f.unconfirmedTasks = append(f.unconfirmedTasks, t)
+	if f.tasksRead < unconfirmedEnd {
 		return nil
 	}
-	return s.resolveUncertainGroup(ctx)
+	return s.resubmitUnconfirmedIfLost(ctx)
 }
 
 // sendGroup submits a group of tasks in one call. A group from files is marked with id, so that a
@@ -94,7 +94,7 @@ func (s *submitter) sendGroup(ctx context.Context, group []client.Task, location
 	assignGroupID(group, id)
 	receipts, err := s.client.SubmitMany(ctx, group)
 	full, ok := errors.AsType[*client.Error](err)
-	if ok && full.Reason == reason.RequestIDsFull && s.progress.current.uncertain == 0 && removeGroupID(group, id) {
+	if ok && full.Reason == reason.RequestIDsFull && s.progress.current.unconfirmedCount == 0 && removeGroupID(group, id) {
 		id = ""
 		receipts, err = s.client.SubmitMany(ctx, group)
 	}
@@ -102,18 +102,18 @@ func (s *submitter) sendGroup(ctx context.Context, group []client.Task, location
 		s.progress.current = resumePosition{done: s.progress.current.done + len(group)}
 		s.progress.lastSubmitted = locations[len(locations)-1]
 	} else if errors.Is(err, client.ErrUncertain) {
-		s.progress.current.uncertain = len(group)
+		s.progress.current.unconfirmedCount = len(group)
 		s.progress.current.groupID = id
 	}
 	return receipts, err
 }
 
-// witnessIndex returns the index of the group's witness, or -1 if there is none. The witness is the
+// indexOfTaskToTag returns the index of the group's witness, or -1 if there is none. The witness is the
 // first task that has neither a request id nor a unique key. Once it is given a request id, the
 // masters know that id if and only if they have accepted the group. A task with a unique key cannot
 // serve, because it is not created while another task holds the key, and the masters then do not
 // store its request id.
-func witnessIndex(group []client.Task) int {
+func indexOfTaskToTag(group []client.Task) int {
 	return slices.IndexFunc(group, func(t client.Task) bool { return t.RequestID == "" && t.UniqueKey == "" })
 }
 
@@ -121,7 +121,7 @@ func witnessIndex(group []client.Task) int {
 // without a request id gets one that is derived from id. A unique key alone would not stop a retry
 // from running the task again, because the key is released when its task finishes.
 func assignGroupID(group []client.Task, id string) {
-	if i := witnessIndex(group); i >= 0 {
+	if i := indexOfTaskToTag(group); i >= 0 {
 		group[i].RequestID = id
 		return
 	}
@@ -142,19 +142,19 @@ func removeGroupID(group []client.Task, id string) (changed bool) {
 	return changed
 }
 
-// resolveUncertainGroup finds out whether the last group of an earlier submit was accepted, and
+// resubmitUnconfirmedIfLost finds out whether the last group of an earlier submit was accepted, and
 // submits the group if it was not. It reuses the group's id, so that this step can itself be
 // repeated.
-func (s *submitter) resolveUncertainGroup(ctx context.Context) error {
+func (s *submitter) resubmitUnconfirmedIfLost(ctx context.Context) error {
 	f := &s.progress
-	group := make([]client.Task, len(f.uncertainGroup))
-	locations := make([]Location, len(f.uncertainGroup))
-	for i, t := range f.uncertainGroup {
+	group := make([]client.Task, len(f.unconfirmedTasks))
+	locations := make([]Location, len(f.unconfirmedTasks))
+	for i, t := range f.unconfirmedTasks {
 		group[i], locations[i] = t.Task, t.location
 	}
-	f.uncertainGroup = nil
-	if i := witnessIndex(group); i >= 0 {
-		accepted, err := s.isWitnessAccepted(ctx, group[i], locations[i])
+	f.unconfirmedTasks = nil
+	if i := indexOfTaskToTag(group); i >= 0 {
+		accepted, err := s.wasTaggedTaskAccepted(ctx, group[i], locations[i])
 		if err != nil {
 			return err
 		}
@@ -175,11 +175,11 @@ func (s *submitter) resolveUncertainGroup(ctx context.Context) error {
 	return s.recordReceipts(receipts)
 }
 
-// isWitnessAccepted reports whether the masters have accepted t, the witness of the uncertain
+// wasTaggedTaskAccepted reports whether the masters have accepted t, the witness of the uncertain
 // group. It submits two different tasks that both have the group's request id. The masters always
 // reject such a call, so it creates nothing, and their error says which existing task has that
 // request id.
-func (s *submitter) isWitnessAccepted(ctx context.Context, t client.Task, location Location) (bool, error) {
+func (s *submitter) wasTaggedTaskAccepted(ctx context.Context, t client.Task, location Location) (bool, error) {
 	ctx, cancel := s.app.CallContext(ctx)
 	defer cancel()
 	id := s.progress.start.groupID
@@ -197,7 +197,7 @@ func (s *submitter) isWitnessAccepted(ctx context.Context, t client.Task, locati
 
 // checkStartReached returns an error if the files ended before the resume position.
 func (f *fileProgress) checkStartReached() error {
-	if needed := f.start.done + f.start.uncertain; f.tasksRead < needed {
+	if needed := f.start.done + f.start.unconfirmedCount; f.tasksRead < needed {
 		return exit.With(exit.Usage, "", "--continue %s: the files have %s: resume with the same files", &f.start, phrase.Plural(f.tasksRead, "task"))
 	}
 	return nil
@@ -211,10 +211,10 @@ func (f *fileProgress) printResumeHint(a *app.App) {
 	if f.current.done > 0 && f.tasksRead >= f.current.done {
 		a.Info("submitted up to %s", f.lastSubmitted)
 	}
-	if f.current.uncertain > 0 && f.current.groupID == "" {
-		a.Info("it is unknown whether the next %s arrived: the masters had no room to store a request id for them", phrase.Plural(f.current.uncertain, "task"))
+	if f.current.unconfirmedCount > 0 && f.current.groupID == "" {
+		a.Info("it is unknown whether the next %s arrived: the masters had no room to store a request id for them", phrase.Plural(f.current.unconfirmedCount, "task"))
 		a.Info("taskraft task list\nif the tasks are there, resume with --continue %d; if not, resume with --continue %d",
-			f.current.done+f.current.uncertain, f.current.done)
+			f.current.done+f.current.unconfirmedCount, f.current.done)
 		return
 	}
 	a.Info("{same} --continue %s", &f.current)

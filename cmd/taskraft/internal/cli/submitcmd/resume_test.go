@@ -8,7 +8,7 @@ import (
 // A long pipe is checked as it is submitted. If it has a mistake among the tasks that an earlier
 // submit has sent, nothing is submitted and the resume position stays the same.
 func TestResumePositionSurvivesEarlyInputError(t *testing.T) {
-	from := resumePosition{done: 2, uncertain: 2, groupID: strings.Repeat("A", 26)}
+	from := resumePosition{done: 2, unconfirmedCount: 2, groupID: strings.Repeat("A", 26)}
 	for read := range 4 {
 		var s submitter
 		s.resume(from)

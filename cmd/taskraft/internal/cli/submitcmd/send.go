@@ -16,9 +16,9 @@ import (
 )
 
 const (
-	// maxGroupTasks and maxGroupBytes limit the size of a group, which is submitted in one call.
-	maxGroupTasks = 500
-	maxGroupBytes = 512 << 10
+	// maxTasksPerCall and maxBytesPerCall limit the size of a group, which is submitted in one call.
+	maxTasksPerCall = 500
+	maxBytesPerCall = 512 << 10
 )
 
 // Receipt is one accepted task, as -o json shows it.
@@ -76,7 +76,7 @@ func (s *submitter) submitOne(ctx context.Context, t client.Task) error {
 // group when the group is full.
 func (s *submitter) add(ctx context.Context, t client.Task, location ...Location) error {
 	size := len(t.Payload) + 128
-	if len(s.group) > 0 && s.groupBytes+size > maxGroupBytes {
+	if len(s.group) > 0 && s.groupBytes+size > maxBytesPerCall {
 		if err := s.flush(ctx); err != nil {
 			return err
 		}
@@ -84,7 +84,7 @@ func (s *submitter) add(ctx context.Context, t client.Task, location ...Location
 	s.group = append(s.group, t)
 	s.locations = append(s.locations, location...)
 	s.groupBytes += size
-	if len(s.group) >= maxGroupTasks {
+	if len(s.group) >= maxTasksPerCall {
 		return s.flush(ctx)
 	}
 	return nil

@@ -36,14 +36,14 @@ type Flags struct {
 	concurrencyKey           string
 	unique, uniqueUntil      string
 	replace                  bool
-	atLatest                 time.Duration
+	maxDebounceDelay         time.Duration
 	require, Labels          map[string]string
 	Needs                    map[string]uint64
 	expiresIn, retain        time.Duration
 	deadline                 time.Duration
 	count                    int
 	after                    []uint64
-	afterRun                 bool
+	runIfDependencyFails     bool
 	batch                    string
 	wait, Follow             bool
 	completeOutput           bool
@@ -83,12 +83,12 @@ func (f *Flags) TaskRows() settings.Table {
 		{Flag: "unique", Arg: "KEY", Value: settings.Text(&f.unique, nil), Doc: "deduplicate: if an unfinished task has this key, print its id instead of creating another"},
 		{Flag: "unique-until", Arg: "start|terminal", Value: settings.Text(&f.uniqueUntil, settings.OneOf("start", "terminal")), Doc: "hold the unique key until the task starts or until it finishes (default terminal)"},
 		{Flag: "replace", Value: settings.Switch(&f.replace), Doc: "debounce, with --unique: replace the existing task and keep its id, or follow it with a new task if it has started"},
-		{Flag: "at-latest", Arg: "DURATION", Value: settings.Duration(&f.atLatest, tasklimit.MinAtLatest, tasklimit.MaxAtLatest), Doc: "with --replace: start no later than this long after the first submit, however often the task is replaced", Example: "1m"},
+		{Flag: "at-latest", Arg: "DURATION", Value: settings.Duration(&f.maxDebounceDelay, tasklimit.MinAtLatest, tasklimit.MaxAtLatest), Doc: "with --replace: start no later than this long after the first submit, however often the task is replaced", Example: "1m"},
 		{Flag: "expires-in", Arg: "DURATION", Value: settings.Duration(&f.expiresIn, tasklimit.MinExpiresIn, tasklimit.MaxExpiresIn), Doc: "cancel the task if it has not started within this time", Example: "1h"},
 		{Flag: "deadline", Arg: "DURATION", Value: settings.Duration(&f.deadline, tasklimit.MinDeadline, tasklimit.MaxDeadline), Doc: "time limit of the whole task, with all attempts and waits; for a broadcast, when to give up on the remaining workers (default twice the timeout, at least 10m)", Example: "3d"},
 		{Flag: "retain", Arg: "DURATION", Value: settings.Duration(&f.retain, tasklimit.MinRetain, tasklimit.MaxRetain), Doc: "how long to keep the finished task's record (default the queue's, or 24h); the queue's count and size limits also apply", Example: "24h"},
 		{Flag: "after", Arg: "ID,…", List: true, Value: newIDListValue(&f.after), Doc: "dependencies: run after these tasks succeed; the task is cancelled if any of them does not", Example: "1042,1043"},
-		{Flag: "after-run", Value: settings.Switch(&f.afterRun), Doc: "with --after: run even if a dependency does not succeed"},
+		{Flag: "after-run", Value: settings.Switch(&f.runIfDependencyFails), Doc: "with --after: run even if a dependency does not succeed"},
 		{Flag: "batch", Arg: "NAME", Value: settings.Text(&f.batch, nil), Doc: "submit all tasks atomically as one named batch; --request-id then applies to the batch"},
 		{Flag: "keep-results", Arg: "DURATION", Value: settings.Duration(&f.keepResults, time.Second, month), Doc: "with --batch: keep every result until this long after the batch has finished, whatever the queue's retention limits (default 1h, or none with --retain)", Example: "3d"},
 		{Flag: "complete-output", Value: settings.Switch(&f.completeOutput), Doc: "keep all output, up to 1GiB, and slow the task down instead of dropping bytes; implied by --follow, and by --wait for a single command"},
@@ -263,7 +263,7 @@ func (f *Flags) Check() []settings.Problem {
 	if f.keepResults != 0 && f.batch == "" {
 		out = append(out, settings.Problem{Where: "--keep-results", Problem: "given without --batch", Want: "both", Do: "add --batch NAME, or use --retain"})
 	}
-	if f.afterRun && len(f.after) == 0 && len(f.files) == 0 {
+	if f.runIfDependencyFails && len(f.after) == 0 && len(f.files) == 0 {
 		out = append(out, settings.Problem{Where: "--after-run", Problem: "given without --after", Do: "add --after with the ids of the dependencies"})
 	}
 	if len(f.files) > 0 && f.requestID != "" && f.batch == "" {
@@ -301,8 +301,8 @@ func BuildTask(a *app.App, f *Flags) (client.Task, error) {
 		Delay: f.delay, RunAt: f.at, Timeout: f.timeout, MaxAttempts: f.maxAttempts,
 		RequestID: f.requestID, ExpiresIn: f.expiresIn, Retain: f.retain,
 		Require: f.require, Needs: f.Needs, Labels: f.Labels, ConcurrencyKey: f.concurrencyKey, UniqueKey: f.unique, UniqueUntilStart: f.uniqueUntil == "start",
-		AtLatest: f.atLatest, Broadcast: f.broadcast.broadcast(f.deadline),
-		After: f.after, AfterRun: f.afterRun, CompleteOutput: f.completeOutput || f.printsOutput(),
+		AtLatest: f.maxDebounceDelay, Broadcast: f.broadcast.broadcast(f.deadline),
+		After: f.after, AfterRun: f.runIfDependencyFails, CompleteOutput: f.completeOutput || f.printsOutput(),
 	}
 	if t.Broadcast == nil {
 		t.Deadline = f.deadline

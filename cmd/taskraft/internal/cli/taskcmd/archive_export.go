@@ -49,7 +49,7 @@ with status 1.`,
 		Example: "  taskraft archive export --since 7d > week.jsonl\n  taskraft archive export --queue mail --state dead | jq -r .payload.to",
 		Rows:    slices.Concat(f.rows(finished), rows, a.Config.ClientRows()), Check: f.check,
 		Run: func(ctx context.Context, _ []string) error {
-			if len(f.filter.States) == 0 && !strings.Contains(" "+f.terms, " state=") {
+			if len(f.filter.States) == 0 && !strings.Contains(" "+f.extraFilterExpr, " state=") {
 				f.filter.States = finished
 			}
 			out := bufio.NewWriter(a.Out)

@@ -37,8 +37,8 @@ func LoadBlobs(ctx context.Context, a *app.App, c *client.Client, t *taskraftv1.
 	return t, err
 }
 
-// loadBlobsForScripts calls LoadBlobs only if the output format prints complete values.
-func loadBlobsForScripts(ctx context.Context, a *app.App, c *client.Client, t *taskraftv1.Task) (*taskraftv1.Task, error) {
+// loadBlobsForStructuredOutput calls LoadBlobs only if the output format prints complete values.
+func loadBlobsForStructuredOutput(ctx context.Context, a *app.App, c *client.Client, t *taskraftv1.Task) (*taskraftv1.Task, error) {
 	if p := a.Printer(); p.IsHumanReadable() || p.Format == show.Name {
 		return t, nil
 	}

@@ -172,7 +172,7 @@ func deadRetryCommand(a *app.App) *cobra.Command {
 	rows := settings.Table{
 		{Flag: "all", Value: settings.Switch(&all), Doc: "all DEAD tasks in the cluster"},
 		{Flag: "yes", Short: "y", Value: settings.Switch(&skipConfirm), Doc: "do not ask for confirmation"},
-		retry.aloneRow(),
+		retry.skipDependentsRow(),
 	}
 	return a.Command(app.Spec{
 		Use: "retry ID… | FLAGS", Short: "Retry DEAD tasks by id or by filter",

@@ -13,9 +13,9 @@ import (
 
 // filterFlags are the flags that select tasks.
 type filterFlags struct {
-	filter client.TaskFilter
-	terms  string
-	table  settings.Table
+	filter          client.TaskFilter
+	extraFilterExpr string
+	table           settings.Table
 
 	archived, archivedSet bool
 }
@@ -36,7 +36,7 @@ func (f *filterFlags) rows(states []string) settings.Table {
 		{Flag: "until", Arg: "TIME", Value: app.TimeOrAgoValue{P: &f.filter.Until}, Doc: "only tasks submitted before this time; 1h or 2d means that long ago"},
 		{Flag: "text", Arg: "TEXT", Whole: true, Value: settings.Text(&f.filter.Text, checkNotBlank), Doc: "only tasks with this text in their payload, result, errors or keys, in any case", Example: "ada@example.org"},
 		{Flag: "unique", Arg: "KEY", Whole: true, Value: settings.Text(&f.filter.UniqueKey, checkNotBlank), Doc: "only tasks that were submitted with this unique key"},
-		{Flag: "filter", Arg: "TERMS", Whole: true, Value: settings.Text(&f.terms, checkNotBlank), Doc: "additional filter terms, for example 'id>=1000 label.tenant=7'"},
+		{Flag: "filter", Arg: "TERMS", Whole: true, Value: settings.Text(&f.extraFilterExpr, checkNotBlank), Doc: "additional filter terms, for example 'id>=1000 label.tenant=7'"},
 	}
 	if slices.Contains(states, "DEAD") {
 		rows = append(rows, &settings.Row{
@@ -91,5 +91,5 @@ func (f *filterFlags) String() string {
 	for _, s := range f.filter.States {
 		filter.States = append(filter.States, strings.ToUpper(s))
 	}
-	return strings.TrimSpace(filter.String() + " " + strings.TrimSpace(f.terms))
+	return strings.TrimSpace(filter.String() + " " + strings.TrimSpace(f.extraFilterExpr))
 }

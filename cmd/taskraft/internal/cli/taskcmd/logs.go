@@ -96,7 +96,7 @@ byte.`,
 
 // showLogs prints the output that a task has produced so far.
 func showLogs(ctx context.Context, a *app.App, c *client.Client, id uint64, flags *logsFlags) (err error) {
-	p := outputPrinter{app: a, checkUnreportedAttempts: true}
+	p := outputPrinter{app: a, checkAttemptsWithoutOutcome: true}
 	if flags.attempt == 0 && !flags.stale { // masters of every version support this call
 		err = forEachWithTimeout(ctx, a, func(ctx context.Context) iter.Seq2[client.Update, error] {
 			return c.Follow(ctx, id, client.WithoutWaiting())

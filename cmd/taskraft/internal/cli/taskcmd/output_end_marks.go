@@ -10,12 +10,12 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// checkEndMarks reports each finished attempt whose printed output had no end mark. No later chunk
+// warnOfTruncatedAttempts reports each finished attempt whose printed output had no end mark. No later chunk
 // reveals such a gap, and its size is unknown.
-func (p *outputPrinter) checkEndMarks(ctx context.Context, c *client.Client, opts ...client.ReadOption) error {
+func (p *outputPrinter) warnOfTruncatedAttempts(ctx context.Context, c *client.Client, opts ...client.ReadOption) error {
 	t := p.task
 	for _, printed := range append(slices.Clip(p.earlierAttempts), p.current) {
-		if printed.fence == 0 || printed.hasEndMark || printed.fence == t.GetAttempt().GetFence() {
+		if printed.fence == 0 || printed.sawLastChunk || printed.fence == t.GetAttempt().GetFence() {
 			continue
 		}
 		ended := findEndedAttempt(t, printed.fence)
@@ -23,7 +23,7 @@ func (p *outputPrinter) checkEndMarks(ctx context.Context, c *client.Client, opt
 		if reported && printed.fence == LastFence(t) && RecordedOutput(t) != nil { // finishCommand compares this output with the result
 			continue
 		}
-		if !reported && !p.checkUnreportedAttempts {
+		if !reported && !p.checkAttemptsWithoutOutcome {
 			continue
 		}
 		// Ask the masters, because the mark may have arrived in the meantime, and older masters do
@@ -39,7 +39,7 @@ func (p *outputPrinter) checkEndMarks(ctx context.Context, c *client.Client, opt
 			p.printNotice("attempt %d: its end is not marked, so output after the first %s may be lost", printed.number, phrase.Plural(int(printed.size), "byte"))
 		default:
 			p.printNotice("attempt %d: any output after the first %s is lost", printed.number, phrase.Plural(int(printed.size), "byte"))
-			p.endLost = true
+			p.someAttemptTruncated = true
 			p.workerCrashed = p.workerCrashed || (ended != nil && !reported)
 		}
 	}

@@ -19,20 +19,20 @@ import (
 
 // outputPrinter prints one task's output, and keeps track of the parts that are missing.
 type outputPrinter struct {
-	app             *app.App
-	statusLine      *app.StatusLine
-	task            *taskraftv1.Task
-	earlierAttempts []printedAttempt
-	current         printedAttempt
-	printedAny      bool   // some output has been printed
-	lineOpen        bool   // the last printed line has no newline yet
-	lostBytes       uint64 // the number of bytes that were reported as lost
-	endLost         bool   // the end of some attempt's output was reported as lost
-	workerCrashed   bool   // the worker of an attempt with a lost end never reported
-	// checkUnreportedAttempts makes checkEndMarks also check attempts whose worker never reported
+	app                  *app.App
+	statusLine           *app.StatusLine
+	task                 *taskraftv1.Task
+	earlierAttempts      []printedAttempt
+	current              printedAttempt
+	printedAny           bool   // some output has been printed
+	lineOpen             bool   // the last printed line has no newline yet
+	lostBytes            uint64 // the number of bytes that were reported as lost
+	someAttemptTruncated bool   // the end of some attempt's output was reported as lost
+	workerCrashed        bool   // the worker of an attempt with a lost end never reported
+	// checkAttemptsWithoutOutcome makes warnOfTruncatedAttempts also check attempts whose worker never reported
 	// an outcome. It is unset for a caller that waits for the task's outcome, because a retry has
 	// replaced such an attempt.
-	checkUnreportedAttempts bool
+	checkAttemptsWithoutOutcome bool
 }
 
 // printedAttempt records how much of one attempt's output has been printed.
@@ -42,8 +42,8 @@ type printedAttempt struct {
 	size                     uint64 // the offset after the last chunk
 	stdoutBytes, stderrBytes int
 	hasGaps                  bool   // bytes are missing before some of the printed bytes
-	pendingDropped           uint64 // bytes missing after the printed bytes, not yet reported
-	hasEndMark               bool
+	unreportedLostBytes      uint64 // bytes missing after the printed bytes, not yet reported
+	sawLastChunk             bool
 }
 
 // printNotice prints a message on its own line of stderr, between the task's output.
@@ -81,8 +81,8 @@ func (p *outputPrinter) printUpdate(u client.Update) error {
 
 func (p *outputPrinter) printChunk(o client.Output) error {
 	p.switchAttempt(o.Fence, o.Attempt)
-	p.current.pendingDropped += o.Dropped
-	p.current.hasEndMark = p.current.hasEndMark || o.End
+	p.current.unreportedLostBytes += o.Dropped
+	p.current.sawLastChunk = p.current.sawLastChunk || o.End
 	p.current.size += o.Dropped + uint64(len(o.Data))
 	if len(o.Data) == 0 {
 		return nil
@@ -116,10 +116,10 @@ func (p *outputPrinter) switchAttempt(fence uint64, number int) {
 // reportDropped prints a notice about the bytes that were dropped since the last printed chunk, and
 // counts them as lost.
 func (p *outputPrinter) reportDropped() {
-	if n := p.current.pendingDropped; n > 0 {
+	if n := p.current.unreportedLostBytes; n > 0 {
 		p.printNotice("%d bytes before this are lost", n)
 		p.lostBytes += n
-		p.current.pendingDropped = 0
+		p.current.unreportedLostBytes = 0
 		p.current.hasGaps = true
 	}
 }
@@ -160,7 +160,7 @@ func forEachWithTimeout[T any](ctx context.Context, a *app.App, items func(conte
 // or a handler's result. It returns an error if output is missing.
 func (p *outputPrinter) finish(ctx context.Context, c *client.Client, opts ...client.ReadOption) error {
 	defer p.endLine()
-	if err := p.checkEndMarks(ctx, c, opts...); err != nil {
+	if err := p.warnOfTruncatedAttempts(ctx, c, opts...); err != nil {
 		return err
 	}
 	t, err := LoadResult(ctx, p.app, c, p.task)
@@ -172,7 +172,7 @@ func (p *outputPrinter) finish(ctx context.Context, c *client.Client, opts ...cl
 		return p.finishCommand()
 	}
 	p.reportDropped()
-	complete := (p.current.fence == LastFence(t) && p.current.hasEndMark) || !t.GetSpec().GetCompleteOutput() || t.GetState() != taskraftv1.TaskState_SUCCEEDED
+	complete := (p.current.fence == LastFence(t) && p.current.sawLastChunk) || !t.GetSpec().GetCompleteOutput() || t.GetState() != taskraftv1.TaskState_SUCCEEDED
 	if !complete && p.current.fence != LastFence(t) { // only the masters know whether the last attempt wrote nothing
 		last, err := LastAttemptOutput(ctx, p.app, c, t, opts...)
 		if err != nil && !isOutputUnavailable(err) {
@@ -194,7 +194,7 @@ func (p *outputPrinter) finishCommand() error {
 	}
 	last := p.current
 	if stdout, stderr, complete := commandresult.LastAttemptOutput(t); complete && !last.hasGaps && last.stdoutBytes <= len(stdout) && last.stderrBytes <= len(stderr) {
-		p.current.pendingDropped = 0
+		p.current.unreportedLostBytes = 0
 		rest := []client.Output{{Fence: last.fence, Data: stdout[last.stdoutBytes:]}, {Fence: last.fence, Data: stderr[last.stderrBytes:], Stderr: true}}
 		return cmp.Or(p.printUpdate(client.Update{Output: rest}), p.checkComplete(true))
 	}
@@ -207,7 +207,7 @@ func (p *outputPrinter) finishCommand() error {
 		return cmp.Or(printRecordedOutput(p.app, recorded), p.checkComplete(recorded.isComplete()))
 	}
 	p.reportDropped()
-	if reported && (last.pendingDropped > 0 || (!last.hasEndMark && !last.hasGaps && last.stdoutBytes+last.stderrBytes < recorded.minSize())) {
+	if reported && (last.unreportedLostBytes > 0 || (!last.sawLastChunk && !last.hasGaps && last.stdoutBytes+last.stderrBytes < recorded.minSize())) {
 		p.printNotice("the end of the output, from the task's result:")
 		return cmp.Or(printRecordedOutput(p.app, recorded), p.checkComplete(false))
 	}
@@ -220,7 +220,7 @@ func (p *outputPrinter) finishAttempt(ctx context.Context, c *client.Client, num
 	if len(found) == 0 {
 		return exit.With(exit.NotFound, fmt.Sprintf("taskraft task get %d", p.task.GetId()), "task %d has no attempt %d", p.task.GetId(), number)
 	}
-	if err := p.checkEndMarks(ctx, c, opts...); err != nil {
+	if err := p.warnOfTruncatedAttempts(ctx, c, opts...); err != nil {
 		return err
 	}
 	a := found[0]
@@ -248,7 +248,7 @@ func (p *outputPrinter) checkComplete(complete bool) error {
 	switch {
 	case p.lostBytes > 0:
 		return exit.With(exit.Error, hint, "task %d: %w: %d bytes are missing", p.task.GetId(), client.ErrOutputIncomplete, p.lostBytes)
-	case !complete, p.endLost:
+	case !complete, p.someAttemptTruncated:
 		return exit.With(exit.Error, hint, "task %d: %w", p.task.GetId(), client.ErrOutputIncomplete)
 	}
 	return nil

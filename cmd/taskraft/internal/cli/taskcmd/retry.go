@@ -29,8 +29,8 @@ func (f *retryFlags) options() client.RetryOptions {
 	return client.RetryOptions{Dependents: !f.skipDependents, AtOnce: f.atOnce, FromStep: f.fromStep}
 }
 
-// aloneRow returns the setting for --alone, which excludes dependent tasks from the retry.
-func (f *retryFlags) aloneRow() *settings.Row {
+// skipDependentsRow returns the setting for --alone, which excludes dependent tasks from the retry.
+func (f *retryFlags) skipDependentsRow() *settings.Row {
 	return &settings.Row{Flag: "alone", Value: settings.Switch(&f.skipDependents), Doc: "do not retry dependent tasks that were cancelled because these tasks did not succeed"}
 }
 
@@ -127,7 +127,7 @@ An archived task is retried by its id only, without its archived dependents.`,
   taskraft task retry 1042 --timeout 1h --payload '{"to": "ada@example.org"}'
   taskraft task retry 1043 -- convert in.png out.jpg
   taskraft task retry --label tenant=7 --since 2h --to-queue slow --yes`,
-		Rows: slices.Concat(settings.Table{f.aloneRow()}, single, changes.rows(), settings.Table{changes.keepStartRow()}, payload.rows(), bulk.rows(taskStates[5:], "all DEAD tasks in the cluster"), a.DataRows()),
+		Rows: slices.Concat(settings.Table{f.skipDependentsRow()}, single, changes.rows(), settings.Table{changes.keepStartTimeRow()}, payload.rows(), bulk.rows(taskStates[5:], "all DEAD tasks in the cluster"), a.DataRows()),
 		Args: func(cmd *cobra.Command, args []string) (bad []settings.Problem) {
 			if dash := cmd.ArgsLenAtDash(); dash > 0 {
 				args, payload.argv = args[:dash], args[dash:]

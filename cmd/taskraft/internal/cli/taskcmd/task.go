@@ -109,7 +109,7 @@ func taskGetCommand(a *app.App) *cobra.Command {
 				if err != nil {
 					return nil, err
 				}
-				return loadBlobsForScripts(ctx, a, c, t)
+				return loadBlobsForStructuredOutput(ctx, a, c, t)
 			}
 			if len(ids) == 1 && a.Printer().IsHumanReadable() {
 				return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error { return printWithEvents(ctx, a, c, ids[0], get) })

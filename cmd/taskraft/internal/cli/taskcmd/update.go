@@ -35,8 +35,8 @@ func (f *changeFlags) rows() settings.Table {
 	}
 }
 
-// keepStartRow returns the setting for --keep-start, which only a retry accepts.
-func (f *changeFlags) keepStartRow() *settings.Row {
+// keepStartTimeRow returns the setting for --keep-start, which only a retry accepts.
+func (f *changeFlags) keepStartTimeRow() *settings.Row {
 	return &settings.Row{Flag: "keep-start", Value: settings.Switch(&f.changes.KeepStart), Doc: "a task that has never started keeps a start time that is still ahead, instead of running now"}
 }
 
@@ -106,10 +106,10 @@ func runOrPreview(ctx context.Context, a *app.App, c *client.Client, f *bulkFlag
 	if err != nil {
 		return err
 	}
-	if len(f.filter.States) == 0 && !strings.Contains(" "+f.filterFlags.terms, " state=") {
+	if len(f.filter.States) == 0 && !strings.Contains(" "+f.filterFlags.extraFilterExpr, " state=") {
 		f.filter.States = defaultStates
 	}
-	f.archivedSet = !strings.Contains(f.filterFlags.terms, "archived=")
+	f.archivedSet = !strings.Contains(f.filterFlags.extraFilterExpr, "archived=")
 	if n > 0 {
 		err = listTasks(ctx, a, c, &f.filterFlags, maxPreviewTasks)
 	}

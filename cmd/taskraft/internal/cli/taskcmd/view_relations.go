@@ -28,9 +28,9 @@ func describeParents(spec *taskraftv1.TaskSpec) string {
 	return out
 }
 
-// describeFollows names the task or batch of which t is a follow-up. It returns "" for a child
+// describeFollowUpOrigin names the task or batch of which t is a follow-up. It returns "" for a child
 // task.
-func describeFollows(t *taskraftv1.Task) string {
+func describeFollowUpOrigin(t *taskraftv1.Task) string {
 	switch {
 	case t.GetCaller() != 0:
 	case t.GetFollows() != 0:

@@ -49,7 +49,7 @@ func WaitOne(ctx context.Context, a *app.App, c *client.Client, id uint64) error
 func printResult(ctx context.Context, a *app.App, c *client.Client, t *taskraftv1.Task) error {
 	t, err := LoadResult(ctx, a, c, t)
 	if err == nil {
-		t, err = loadBlobsForScripts(ctx, a, c, t)
+		t, err = loadBlobsForStructuredOutput(ctx, a, c, t)
 	}
 	if err != nil {
 		return err
@@ -101,7 +101,7 @@ func WaitMany(ctx context.Context, a *app.App, c *client.Client, ids []uint64) e
 	for i, id := range ids {
 		t, err := awaitTask(ctx, a, c, id)
 		if err == nil {
-			t, err = loadBlobsForScripts(ctx, a, c, t)
+			t, err = loadBlobsForStructuredOutput(ctx, a, c, t)
 		}
 		if err != nil {
 			a.Info("%d of %s finished", i, phrase.Plural(len(ids), "task"))

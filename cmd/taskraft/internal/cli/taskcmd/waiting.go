@@ -117,8 +117,8 @@ func RunPeriodically(ctx context.Context, interval time.Duration, f func(context
 	}
 }
 
-// describeWaitsBehind names the task that must finish before t can start in its ordered queue.
-func describeWaitsBehind(t *taskraftv1.Task) string {
+// describeBlockingTask names the task that must finish before t can start in its ordered queue.
+func describeBlockingTask(t *taskraftv1.Task) string {
 	if t.GetWaitsBehind() == 0 {
 		return ""
 	}

@@ -196,7 +196,7 @@ func describeWorker(out io.Writer, w *taskraftv1.Worker) error {
 		"programs", ifInSession(w, joinOrAll(w.GetPrograms())),
 		"refused", show.Clean(strings.Join(w.GetRefused(), ", ")),
 		"ttl", ttl,
-		"last heard", appendAgo(lastContactText(now, w)),
+		"last heard", withAgoSuffix(lastContactText(now, w)),
 		"session since", phrase.Timestamp(w.GetOpenTime()),
 		"slots", ifInSession(w, fmt.Sprintf("%d of %d in use", w.GetHeld(), w.GetSlots())),
 		"stuck slots", phrase.NonZero(uint64(w.GetStuck())),
@@ -223,7 +223,7 @@ func joinOrAll(names []string) string {
 	return show.Clean(strings.Join(names, ", "))
 }
 
-func appendAgo(text string) string {
+func withAgoSuffix(text string) string {
 	if text == "" {
 		return ""
 	}

@@ -29,7 +29,7 @@ type workerConfig struct {
 	queues          []worker.Queue
 	slots           int
 	labels          map[string]string
-	has             map[string]uint64
+	resources       map[string]uint64
 	allowedPrograms []string
 	passEnv         []string
 	exitWhenDone    bool
@@ -54,10 +54,10 @@ func workerSetting(path string, r settings.Row) *settings.Row {
 }
 
 func (w *workerConfig) rows() settings.Table {
-	return slices.Concat(w.runRows(), w.post.rows(), w.limitRows(), w.sandbox.rows(), w.lifecycleRows(), w.push.rows())
+	return slices.Concat(w.generalRows(), w.post.rows(), w.limitRows(), w.sandbox.rows(), w.lifecycleRows(), w.push.rows())
 }
 
-func (w *workerConfig) runRows() settings.Table {
+func (w *workerConfig) generalRows() settings.Table {
 	return settings.Table{
 		workerSetting("id", settings.Row{
 			Flag: "id", Arg: "ID", Value: settings.Text(&w.id, settings.Match("a worker's id", workerIDPattern)),
@@ -74,7 +74,7 @@ func (w *workerConfig) runRows() settings.Table {
 			Flag: "label", Arg: "KEY=VALUE", List: true, Value: settings.JoinedPairs(&w.labels, 16), Doc: "worker label, for routing; may be repeated", Example: "zone=a",
 		}),
 		workerSetting("has", settings.Row{
-			Flag: "has", Arg: "NAME=AMOUNT", List: true, Value: settings.Amounts(&w.has, 8),
+			Flag: "has", Arg: "NAME=AMOUNT", List: true, Value: settings.Amounts(&w.resources, 8),
 			Doc: "resources that this worker offers; a task waits until enough are free; may be repeated", Example: "gpu=2,mem=64GiB",
 		}),
 		workerSetting("allow_commands", settings.Row{
@@ -240,7 +240,7 @@ func runWorker(ctx context.Context, a *app.App, w *workerConfig, mastersFromFlag
 	if err := w.sandbox.checkTokenFiles(&cfg); err != nil {
 		return err
 	}
-	cfg.Has = w.has
+	cfg.Has = w.resources
 	cfg.TTL = w.ttl
 	cfg.DrainTimeout = w.drainTimeout
 	cfg.ExitWhenDone = w.exitWhenDone
@@ -291,7 +291,7 @@ func (w *workerConfig) setHandlers(cfg *worker.Config, programs command.Config) 
 	programs.Allow = w.allowedPrograms
 	programs.PassEnv = w.passEnv
 	programs.Limits = w.limits
-	programs.GPUs = int(min(w.has["gpu"], math.MaxInt32))
+	programs.GPUs = int(min(w.resources["gpu"], math.MaxInt32))
 	if err := w.sandbox.apply(&programs); err != nil {
 		return err
 	}
