@@ -21,9 +21,11 @@ var (
 	ErrNoAnswer = errors.New("the request has no answer")
 )
 
-// askCallTimeout is how long the AskTask call itself waits for the answer, before Ask
-// continues with reads. It is short because AskTask is a numbered call, and an unfinished numbered
-// call blocks later calls once the call window is full.
+// askCallTimeout is how long the AskTask RPC itself waits for the handler's answer. After that, Ask
+// polls for the answer with reads.
+//
+// The timeout is short because AskTask is a mutating call. While it is unfinished, the Client can
+// start fewer than callWindowSize further mutating calls.
 const askCallTimeout = 50 * time.Millisecond
 
 // Ask sends a signal to a task as a request, and waits until the task's handler answers it (see

@@ -90,9 +90,12 @@ func (c *Client) loadFinalResult(ctx context.Context, t *taskraftv1.Task) (*task
 	return t, err
 }
 
-// resolveBlob downloads the blob with the reference *ref into *data, and clears *ref. It does
-// nothing if *ref is empty. The blob belongs to the task with the given id or, if input is not 0,
-// to that task's input or child with the id input.
+// resolveBlob downloads the blob whose reference is *ref into *data, and clears *ref. It does
+// nothing if *ref is empty.
+//
+// If input is 0, the blob belongs to the task with the given id. Otherwise input is the id of one
+// of that task's inputs (such as a dependency) or child tasks, and the blob belongs to that other
+// task.
 func (c *Client) resolveBlob(ctx context.Context, id, input uint64, ref *string, data *[]byte) (err error) {
 	if *ref == "" {
 		return nil

@@ -16,7 +16,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// maxUploadTries limits how many times one call uploads its blobs. One round may not be enough,
+// maxUploadTries limits how many times one call uploads its blobs. One upload may not be enough,
 // because uploads expire and a concurrent submit can consume them.
 const maxUploadTries = 50
 

@@ -19,8 +19,8 @@ type Broadcast struct {
 	// Require is the number of acknowledgements that make the task SUCCEEDED. Zero means all
 	// targets.
 	Require int
-	// Deadline is how long after the start the remaining targets are abandoned. Zero means twice
-	// the timeout, but at least 10 minutes.
+	// Deadline is how long after its start the broadcast gives up on the workers that have not
+	// finished the task. Zero means twice the task's timeout, but at least 10 minutes.
 	Deadline time.Duration
 	// LateJoiners also targets workers that connect before the deadline.
 	LateJoiners bool

@@ -9,8 +9,9 @@ import (
 )
 
 const (
-	// callWindowSize limits how far call numbers may run ahead of the oldest unfinished call. The state
-	// machine stores that many outcomes for each client.
+	// callWindowSize is the size of the sliding window of mutating calls: it limits how far the
+	// sequence number of a new call may be ahead of that of the oldest unfinished call. To
+	// deduplicate retries, the state machine stores that many outcomes for each client.
 	callWindowSize = 1024
 	// clientIDIdleTimeout is the time without calls after which the Client takes a new client id,
 	// because the state machine evicts idle clients after an hour.
@@ -29,7 +30,8 @@ type callTracker struct {
 	windowAdvanced chan struct{}               // closed when oldestPending rises; nil if no call is waiting
 }
 
-// callNumber identifies a mutating call in the state machine.
+// callNumber is the unique id of a mutating call. Every retry carries the same callNumber, so that
+// the masters apply the call only once.
 type callNumber struct {
 	clientID []byte
 	seq      uint64
@@ -41,8 +43,9 @@ func newCallTracker() *callTracker {
 	return c
 }
 
-// newNonce returns a random number that distinguishes a call from an identical call that a clone of
-// this process makes with the same call number. It uses the operating system's generator, because a
+// newNonce returns a random number to send with a mutating call. A clone of this process, such as a
+// restored VM snapshot, may make an identical call with the same client id and sequence number, and
+// the nonce tells the two calls apart. newNonce uses the operating system's generator, because a
 // generator inside the process would be cloned too.
 func newNonce() uint64 {
 	var b [8]byte

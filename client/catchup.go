@@ -30,9 +30,9 @@ func (c *Client) CatchUp(ctx context.Context) bool {
 	return c.fetchLeaderIndex(ctx) != 0
 }
 
-// awaitNoLeader blocks until no master knows a reachable leader, or ctx is done. It requires two
-// such polls in a row, because the first call fails if the leader is reachable only through another
-// master.
+// awaitNoLeader polls the masters until none of them knows a reachable leader, or ctx is done. It
+// requires that result twice in a row, because the first call to a leader fails if the leader is
+// reachable only through another master.
 func (c *Client) awaitNoLeader(ctx context.Context) {
 	for misses := 0; misses < 2; {
 		select {
@@ -48,9 +48,11 @@ func (c *Client) awaitNoLeader(ctx context.Context) {
 	}
 }
 
-// mayHaveLeader reports whether any master names a leader whose own status call has not failed. It
-// queries all masters, because a partitioned master knows no leader, and the others keep naming a
-// dead leader until their election starts.
+// mayHaveLeader asks every master for its status, and reports whether any of them names a leader.
+// It ignores a named leader whose own status call has failed.
+//
+// Asking one master would not be enough. A partitioned master knows no leader, and followers keep
+// naming a dead leader until their election starts.
 func (c *Client) mayHaveLeader(ctx context.Context) bool {
 	masters := c.Masters()
 	leaders := make([]string, len(masters))

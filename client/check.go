@@ -46,9 +46,10 @@ func (t *Task) checkLargePayload(bad []Field, prefix string) []Field {
 	return bad
 }
 
-// checkInline appends an error to bad if data, which cannot be sent as a blob, may be too large
-// even to reach the masters' own validation. subject names the owner of the data in that error,
-// such as "broadcast", "schedule" or "signal".
+// checkInline checks the size of data that must be sent inline, because it cannot become a blob. It
+// appends an error to bad if the data is so large that the request might not even reach the
+// masters' own validation. subject names the owner of the data in that error, such as "broadcast",
+// "schedule" or "signal".
 func checkInline(bad []Field, name, subject string, data []byte) []Field {
 	if len(data) <= blobcall.MaxInlineBytes {
 		return bad

@@ -173,9 +173,10 @@ func read[Resp positionedResponse](ctx context.Context, c *Client, op string, o 
 // mutation sends one try of a mutating call, with the given call id.
 type mutation[Resp positionedResponse] func(context.Context, grpc.ClientConnInterface, *taskraftv1.Call) (Resp, error)
 
-// mutate performs a mutating call with retries. If the masters report that the call number belongs
-// to a different call, this process is a clone of another one, such as a restored VM snapshot. The
-// call has not been applied in that case, and mutate sends it again with a new client id.
+// mutate performs a mutating call with retries. Each call is identified by the client id and a
+// sequence number. If the masters report that a different call has used the same pair, this process
+// is a clone of another one, such as a restored VM snapshot. The call has not been applied in that
+// case, and mutate sends it again with a new client id.
 func mutate[Resp positionedResponse](ctx context.Context, c *Client, op string, call mutation[Resp]) (Resp, error) {
 	ctx, release := c.withCallTimeout(ctx, 0)
 	defer release()
@@ -194,8 +195,8 @@ func mutate[Resp positionedResponse](ctx context.Context, c *Client, op string, 
 	}
 }
 
-// sendNumbered takes one call number, and retries the mutating call with that number until it gets
-// a response or ctx is done.
+// sendNumbered takes the next sequence number from tracker, and retries the mutating call with that
+// number until it gets a response or ctx is done.
 func sendNumbered[Resp positionedResponse](ctx context.Context, c *Client, tracker *callTracker, op string, call mutation[Resp]) (Resp, error) {
 	var resp Resp
 	n, err := tracker.start(ctx)
@@ -211,7 +212,9 @@ func sendNumbered[Resp positionedResponse](ctx context.Context, c *Client, track
 			return err
 		}
 		id := &taskraftv1.Call{ClientId: n.clientID, Seq: n.seq, AckedBelow: tracker.ackedBelow(), Repeat: maybeApplied, Nonce: nonce}
-		if maybeApplied && leaderconn.Mutated("M20") { // S3
+		// This mutant simulates retrying a call without its call id, so that it can take effect
+		// twice (S3).
+		if maybeApplied && leaderconn.Mutated("M20") {
 			id = nil
 		}
 		r, err := call(ctx, conn, id)

@@ -143,8 +143,9 @@ func (p *clusterPlacement) check(t *Task, prefix string) []Field {
 	return bad
 }
 
-// checkCallbackQueues checks the queues of callbacks, which the masters submit themselves. Such a
-// queue may be moving to another cluster, as long as workers still serve it in this one.
+// checkCallbackQueues returns an error for each callback whose queue has no workers in this
+// cluster, according to the cluster map. The masters submit callbacks themselves. A queue that is
+// moving to another cluster is therefore accepted, as long as workers still serve it in this one.
 func (p *clusterPlacement) checkCallbackQueues(tasks []Task, name string) []Field {
 	if p == nil {
 		return nil

@@ -118,7 +118,8 @@ func (c *Client) fetchLeaderIndex(ctx context.Context) uint64 {
 		return taskraftv1.NewQueueServiceClient(conn).ListQueues(ctx, &taskraftv1.ListQueuesRequest{PageSize: 1, Consistency: taskraftv1.Consistency_LINEARIZABLE})
 	})
 	if err != nil {
-		return 0 // without a leader, the caller still gets the events so far
+		// No leader has responded. Events then still yields the events that a master already has.
+		return 0
 	}
 	return resp.GetPosition().GetIndex()
 }
@@ -132,9 +133,10 @@ type eventReader struct {
 	clusterID string
 
 	mastersMissingEvent map[grpc.ClientConnInterface]bool // masters that no longer retain the next event
-	oldestIndex         uint64                            // the lowest index that those masters retain
-	lastErr             error
-	compacted           *CompactedError
+	// oldestIndex is the lowest log index that any master in mastersMissingEvent still retains.
+	oldestIndex uint64
+	lastErr     error
+	compacted   *CompactedError
 }
 
 // stream is a leaderconn.Call that yields the events of one master. It returns nil if all events
@@ -197,10 +199,13 @@ func (r *eventReader) yieldEvents(m *taskraftv1.WatchEventsResponse) (done bool,
 	return false, nil
 }
 
-// handleCompacted records that a master no longer retains the next event, and returns an error that
-// makes the reader try another master. It sets r.compacted and returns nil instead if the cluster
-// was restored, if there is only one master, or if this master has already reported the same event
-// as missing, which means that the others have been tried since.
+// handleCompacted handles a master's response that it no longer retains the next event. Normally it
+// returns an error that makes the reader try another master. It gives up instead, by setting
+// r.compacted and returning nil, in these cases:
+//   - The cluster was restored from a backup.
+//   - There is only one master.
+//   - This master has already reported the same event as missing, so the other masters have been
+//     tried in between.
 func (r *eventReader) handleCompacted(conn grpc.ClientConnInterface, err error) error {
 	e, _ := errors.AsType[*Error](wrapError("", err, false))
 	oldest, _ := strconv.ParseUint(e.Metadata[reason.MetaOldest], 10, 64)

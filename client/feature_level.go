@@ -56,8 +56,9 @@ func (c *Client) checkVersion(ctx context.Context, conn grpc.ClientConnInterface
 	return rejection.Err()
 }
 
-// featureLevelForTasks returns the highest feature level among those options of the tasks that an older
-// release of the master would ignore. It returns 0 if the tasks use no such option.
+// featureLevelForTasks returns the feature level that a master must support so that it does not
+// silently ignore an option of the tasks. It returns 0 if the tasks use no option that an older
+// master would ignore.
 func featureLevelForTasks(tasks []Task) (level uint32) {
 	for i := range tasks {
 		level = max(level, tasks[i].featureLevel())
@@ -76,7 +77,8 @@ func (b *Batch) featureLevel() (level uint32) {
 	return max(level, featureLevelForTasks(b.Tasks), featureLevelForTasks(b.FollowUp), featureLevelForTasks(b.OnSuccess))
 }
 
-// featureLevelForSettings is like featureLevelForTasks, for the names of queue settings.
+// featureLevelForSettings returns the feature level that a master must support so that it does not
+// silently ignore one of the named queue settings. It returns 0 if none of them needs such a check.
 func featureLevelForSettings(names []string) (level uint32) {
 	levels := map[string]uint32{
 		"keep_steps": feature.KeptSteps, "key_limits": feature.KeyOverrides,

@@ -17,7 +17,9 @@ type TaskFilter struct {
 	Labels map[string]string // the task must have all of these labels
 	Batch  uint64
 	Worker string // the worker that is running the task, or ran it last
-	Error  string // id of a DeadGroup
+	// Error is the id of a group of DEAD tasks whose errors have the same cause. See
+	// [Client.DeadGroups].
+	Error string
 
 	WaitsFor string // the name of the signal, sleep or call that the task is suspended on
 

@@ -66,7 +66,8 @@ type QueueSettings struct {
 	// SelfFence turns on self-fencing for attempts that start from now on. A worker that cannot
 	// reach any master stops such an attempt before its task can start elsewhere.
 	SelfFence bool
-	// NoSelfFence turns self-fencing off.
+	// NoSelfFence turns [QueueSettings.SelfFence] off, so that a worker that cannot reach any
+	// master keeps running its attempts.
 	NoSelfFence bool
 
 	// RequireSignalRole, if true, allows only tokens with the signal or admin role to send signals

@@ -5,16 +5,17 @@ import (
 	"time"
 )
 
-// maxWakeupWait limits how long the batcher waits for callers to resume. The CPUs may be busy with
-// other work, and a caller whose context is done never reports back.
+// maxWakeupWait limits how long the batcher waits for the goroutines that were blocked in Submit to
+// wake up, after it has delivered their results. A limit is needed because the CPUs may be busy
+// with other work, and a caller whose context is done never reports that it is awake.
 const maxWakeupWait = time.Millisecond
 
-// wakeupBarrier lets the batcher wait until the callers of Submit that one call has served are
-// running again. Callers that submit in a loop come back right after they resume. If the next call
-// were sent before then, they would have to wait for that whole call, and would need another log
-// entry.
+// wakeupBarrier lets the batcher wait, after an RPC, until the goroutines that were blocked in
+// Submit for that RPC are running again. Callers that submit in a loop submit again right after
+// they wake up. If the next RPC were sent before then, they would have to wait for that whole RPC,
+// and would need another log entry.
 type wakeupBarrier struct {
-	pending  atomic.Int32 // callers that have not resumed, plus one until wait is called
+	pending  atomic.Int32 // callers that have not woken up, plus one until wait is called
 	allAwake chan struct{}
 }
 
@@ -26,15 +27,16 @@ func newWakeupBarrier() *wakeupBarrier {
 
 func (b *wakeupBarrier) add() { b.pending.Add(1) }
 
-// done records that one added caller has resumed. It does nothing if b is nil.
+// done records that one caller of Submit has woken up. Each call of add is matched by at most one
+// call of done. It does nothing if b is nil.
 func (b *wakeupBarrier) done() {
 	if b != nil && b.pending.Add(-1) == 0 {
 		close(b.allAwake)
 	}
 }
 
-// wait blocks until all added callers have resumed, or for at most maxWakeupWait. add must not be
-// called afterwards.
+// wait blocks until done has been called once for every add, or for at most maxWakeupWait. add must
+// not be called afterwards.
 func (b *wakeupBarrier) wait() {
 	if b.pending.Add(-1) == 0 {
 		return

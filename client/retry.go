@@ -20,7 +20,8 @@ type RetryOptions struct {
 	// lets FromStep keep steps that a saga may have undone. RetryDeadWith ignores it.
 	AtOnce bool
 	// FromStep reruns the workflow step with this name, and everything that the handler did after
-	// that step, with new step keys. It requires feature level 4. RetryDeadWith rejects it.
+	// that step. The steps that are rerun get new idempotency keys (see worker.StepKey). It
+	// requires feature level 4. RetryDeadWith rejects it.
 	FromStep string
 	// Changes sets new options for the retried task. RetryDeadWith rejects it, so use RetryAll
 	// instead.

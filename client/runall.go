@@ -130,7 +130,8 @@ type runAllIteration struct {
 	finished   chan *Handle  // has capacity for all handles in flight
 	inFlight   chan struct{} // semaphore with one element for each handle in flight
 	numHandles int           // number of handles created; owned by the goroutine that reads the input
-	inputTotal chan int      // receives the final value of started when the input is exhausted
+	// inputTotal receives the total number of handles when the input is exhausted.
+	inputTotal chan int
 }
 
 // nextHandle waits until the in-flight limit allows another task, and returns the handle for the

@@ -39,8 +39,8 @@ type queuedSubmit struct {
 	size int
 }
 
-// submitGroup holds the submits of one call. It has its own copies of the tasks, because a
-// submitter that is abandoned during the call drops its task.
+// submitGroup holds the submits that are sent together in one RPC. It has its own copies of the
+// tasks, because a submitter drops its task if the caller's context is done during the RPC.
 type submitGroup struct {
 	submitters []submitter
 	tasks      []Task
@@ -56,7 +56,7 @@ func (s *submitGroup) reset() {
 }
 
 // submitBatcher combines many submits into few calls. Each call carries the submits that arrived
-// while earlier calls were in flight, or while the callers of those calls were resuming. A submit
+// while earlier calls were in flight, or while the callers of those calls were waking up. A submit
 // to an idle batcher is therefore sent without delay.
 type submitBatcher struct {
 	client          *Client
@@ -103,8 +103,9 @@ func (b *submitBatcher) canStartCall() bool {
 	return b.inFlight == 0 || (b.inFlight < maxBatcherCalls && max(b.lastCallDuration, time.Since(b.lastCallStart)) > slowCallThreshold)
 }
 
-// tryStartDirect reports whether a submit may bypass the queue and make its own call immediately.
-// If it returns true, the caller must call finishDirect after that call.
+// tryStartDirect reports whether a submit may make a direct call: an immediate RPC for its task
+// alone, which bypasses the batcher's queue. If it returns true, the caller must call finishDirect
+// after that RPC.
 func (b *submitBatcher) tryStartDirect() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -116,8 +117,8 @@ func (b *submitBatcher) tryStartDirect() bool {
 	return true
 }
 
-// finishDirect records that a direct call has finished. If submits are queued, it starts a shared
-// call in its place.
+// finishDirect records that an RPC that tryStartDirect permitted has finished. If submits were
+// queued in the meantime, it starts a goroutine that sends them together.
 func (b *submitBatcher) finishDirect() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -248,7 +249,8 @@ func (b *submitBatcher) send(batch []submitter, tasks []Task) {
 }
 
 func (b *submitBatcher) submitAll(tasks []Task) ([]Receipt, error) {
-	if len(tasks) == 1 { // errors then name the task's fields without an index
+	// Use the RPC for a single task, so that errors name the task's fields without an index.
+	if len(tasks) == 1 {
 		if bad := b.client.check(&tasks[0], ""); bad != nil {
 			return nil, invalidArgument("submit", bad...)
 		}

@@ -39,8 +39,10 @@ type Task struct {
 	Delay time.Duration
 	RunAt time.Time // the earliest start time
 
-	Timeout     time.Duration // the time limit of one attempt, counted from its assignment
-	MaxAttempts int           // 1…100; failures and timeouts count, worker crashes do not
+	Timeout time.Duration // the time limit of one attempt, counted from its assignment
+	// MaxAttempts limits the attempts of the task, from 1 to 100. Attempts that fail or time out
+	// count towards the limit, and attempts whose worker crashes do not.
+	MaxAttempts int
 	BackoffBase time.Duration // the retry delay after the first failure; doubles after each further failure
 	BackoffMax  time.Duration
 	ExpiresIn   time.Duration // the task is CANCELLED if it has not started within this time
@@ -115,8 +117,10 @@ type Task struct {
 // Receipt confirms that a task is stored durably on a quorum.
 type Receipt struct {
 	ID       uint64
-	Existing bool   // true if an earlier task has the same RequestID or UniqueKey
-	Replaced bool   // true if this submit has replaced that earlier task; see OnExisting
+	Existing bool // true if an earlier task has the same RequestID or UniqueKey
+	// Replaced is true if this submit has replaced an earlier task with the same UniqueKey. See
+	// [OnExisting].
+	Replaced bool
 	Index    uint64 // the log index; see WithMinIndex
 	Cluster  string // the cluster's name in the cluster map; empty without a map
 }
@@ -223,7 +227,9 @@ func (c *Client) submitOne(ctx context.Context, t *Task) (Receipt, error) {
 	}
 	resp, err := mutateWithBlobs(ctx, c, op, large, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.SubmitTaskResponse, error) {
 		req.Call = call
-		if call.GetRepeat() && leaderconn.Mutated("M24") { // S3
+		// This mutant simulates retrying a submit of unknown outcome without its call id and
+		// request id, so that it can create a second task (S3).
+		if call.GetRepeat() && leaderconn.Mutated("M24") {
 			req.Call, req.Task.RequestId = nil, ""
 		}
 		return taskraftv1.NewTaskServiceClient(conn).SubmitTask(ctx, &req)

@@ -42,8 +42,8 @@ func (e callTimeoutError) Error() string {
 
 func (callTimeoutError) Unwrap() error { return context.DeadlineExceeded }
 
-// callLeader makes a call on the leader, with retries. The call has no call number, so it must be
-// idempotent.
+// callLeader makes a call on the leader, with retries. The masters cannot deduplicate these
+// retries, so the call must be idempotent.
 func (c *Client) callLeader(ctx context.Context, call leaderconn.Call) error {
 	ctx, cancel := c.withCallTimeout(ctx, 0)
 	defer cancel()

@@ -48,7 +48,8 @@ type ValueQuery struct {
 	// if there is none, the newest finished task that had the key.
 	UniqueKey string
 	Name      string
-	After     uint32 // only versions newer than this one are returned
+	// After makes the query return the value only if its [Value.Version] is greater than this.
+	After uint32
 }
 
 // Value returns the latest value that a task has published under a name (see worker.Publish), or
@@ -114,7 +115,9 @@ func (c *Client) readValue(ctx context.Context, op string, req *taskraftv1.GetVa
 		if !hasReason(err, reason.BlobGone) || step.GetResultBlob() == missingBlob {
 			return v, err
 		}
-		missingBlob = step.GetResultBlob() // read again, because a newer version may have replaced the blob
+		// The blob is gone, possibly because the task has published a newer version of the value.
+		// Read the value again.
+		missingBlob = step.GetResultBlob()
 	}
 }
 
@@ -122,7 +125,8 @@ func isFinished(s taskraftv1.TaskState) bool {
 	return s == taskraftv1.TaskState_SUCCEEDED || s == taskraftv1.TaskState_DEAD || s == taskraftv1.TaskState_CANCELLED
 }
 
-// valueSource is a response that describes the task that a value belongs to.
+// valueSource is a response that carries a published value or an answer. Its methods describe the
+// task that produced the value.
 type valueSource interface {
 	GetId() uint64
 	GetQueue() string
@@ -130,7 +134,8 @@ type valueSource interface {
 	GetState() taskraftv1.TaskState
 }
 
-// loadValue converts a step to a Value, and downloads the step's result if it is a blob.
+// loadValue builds a Value from the workflow step that records it, and from the task details in
+// source. It downloads the data if it is a blob.
 func (c *Client) loadValue(ctx context.Context, source valueSource, step *taskraftv1.Step) (Value, error) {
 	v := Value{
 		Task: source.GetId(), Queue: source.GetQueue(), Kind: source.GetKind(), Version: step.GetIndex(), Time: step.GetTime().AsTime(),

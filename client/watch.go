@@ -30,13 +30,16 @@ const (
 type taskWatcher struct {
 	client *Client
 
-	mu            sync.Mutex
-	handles       map[uint64][]*Handle // keyed by task id
-	subscribed    map[uint64]struct{}  // tasks in handles that the current stream watches
-	toSubscribe   []uint64             // in order; may include tasks that have left handles
-	toUnsubscribe []uint64             // subscribed tasks that no handle watches any more
-	running       bool                 // the run goroutine is active
-	wakeup        chan struct{}        // signalled when there may be a request to send
+	mu      sync.Mutex
+	handles map[uint64][]*Handle // keyed by task id
+	// subscribed has the ids in w.handles that the current stream watches.
+	subscribed map[uint64]struct{}
+	// toSubscribe has the task ids to subscribe to, in order. Some of them may no longer be in
+	// w.handles.
+	toSubscribe   []uint64
+	toUnsubscribe []uint64      // subscribed tasks that no handle watches any more
+	running       bool          // the run goroutine is active
+	wakeup        chan struct{} // signalled when there may be a request to send
 	wg            sync.WaitGroup
 }
 
@@ -217,8 +220,8 @@ func (w *taskWatcher) isIdle() bool {
 	return len(w.handles) == 0
 }
 
-// nextRequest removes the next subscription changes from their queues, within the masters' limits,
-// and returns them as a request.
+// nextRequest removes task ids from w.toSubscribe and w.toUnsubscribe, and returns them as a
+// request. It subscribes to only as many tasks as the masters' limits allow.
 func (w *taskWatcher) nextRequest() *taskraftv1.WatchTasksRequest {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -24,7 +24,8 @@ import (
 const (
 	// catchUpRetryDelay is the delay before retrying a request that the leader did not answer.
 	catchUpRetryDelay = 50 * time.Millisecond
-	// catchUpInterval is how often a master catches up in the background, to refresh StateAge.
+	// catchUpInterval is the time between two background calls of CatchUp. The calls keep StateAge,
+	// the known staleness of this master's state, up to date.
 	catchUpInterval = 15 * time.Second
 )
 
@@ -75,7 +76,8 @@ func (n *Node) StateAge() time.Duration {
 	return unknownAge
 }
 
-// catchUpLoop catches up as soon as possible, and then every catchUpInterval, until ctx is done.
+// catchUpLoop calls CatchUp until it succeeds, and then again every catchUpInterval. It runs until
+// ctx is done.
 func (n *Node) catchUpLoop(ctx context.Context) {
 	for wait := time.Duration(0); await.Sleep(ctx, wait); {
 		attempt, cancel := context.WithTimeout(ctx, peers.ConfirmTimeout)
@@ -122,7 +124,8 @@ func (n *Node) acknowledgedIndex(ctx context.Context) (uint64, error) {
 
 // requestReadIndex asks the leader, which may be this node, for its applied index.
 func (n *Node) requestReadIndex(ctx context.Context, l leader.Leader) (index uint64, err error) {
-	// after this time, an unresponsive leader is being replaced
+	// Wait for one heartbeat timeout at most. If the leader has not responded by then, the cluster
+	// is already replacing it.
 	ctx, cancel := context.WithTimeout(ctx, n.cfg.Heartbeat)
 	defer cancel()
 	if l.Self {

@@ -47,10 +47,12 @@ type Config struct {
 	// Peers lists the masters that form the cluster, including this one, in any order. All of them
 	// must have the same list. A master that joins an existing cluster needs no list.
 	Peers []peers.Peer
-	// Join, if not nil, makes a master without data join a running cluster instead of forming one.
-	// The function asks the cluster to admit the joiner, either at the given gRPC addresses (those
-	// of the Peers that respond) or at other addresses that it knows. It returns
-	// ErrChangeInProgress to be called again, or a *fault.Error, or any other error.
+	// Join, if not nil, makes a master without data join a running cluster instead of forming a new
+	// one. The function must ask the cluster to admit this master. It receives the gRPC addresses
+	// of the Peers that respond, but may also use other addresses that it knows.
+	//
+	// If the function returns ErrChangeInProgress, it is called again. It may also return a
+	// *fault.Error or any other error.
 	Join membership.JoinFunc
 	// Admit is like Join, but contacts only the given addresses. AutoJoin and AutoRejoin require
 	// it.

@@ -12,8 +12,12 @@ import (
 // Limits on the write latency, as fractions of the heartbeat timeout. If writes take nearly the
 // whole timeout, followers start elections.
 const (
-	slowDiskFraction    = 0.2 // a running node warns if the 99th percentile is higher
-	tooSlowDiskFraction = 0.4 // a node refuses to start if the median is higher
+	// A running node warns if the 99th percentile of its write latency exceeds this fraction of the
+	// heartbeat timeout.
+	slowDiskFraction = 0.2
+	// A node refuses to start if its median write latency exceeds this fraction of the heartbeat
+	// timeout.
+	tooSlowDiskFraction = 0.4
 )
 
 // maxHeartbeatForDiskCheck is the longest heartbeat timeout for which the disk is measured at startup.

@@ -23,11 +23,12 @@ type Environment struct {
 	// WallClock returns the wall clock time. Elapsed time still comes from the machine's monotonic
 	// clock, or from the clock of a synctest bubble.
 	WallClock func() time.Time
-	// BeforeWrite runs before every durable write of the log, the term and the vote, and counts
-	// toward the deadline of the write. Disk observes the log's segment files, whose size is
-	// SegmentBytes.
-	BeforeWrite  func() error
-	Disk         wal.Disk
+	// BeforeWrite is called before every durable write of the log, the term or the vote. The time
+	// that it takes counts toward the deadline of the write.
+	BeforeWrite func() error
+	// Disk observes the operations on the log's segment files.
+	Disk wal.Disk
+	// SegmentBytes is the size of the log's segment files.
 	SegmentBytes int64
 	// MinTrailingEntries is the minimum number of log entries to retain before a snapshot. It
 	// overrides snapshots.MinTrailingEntries.
@@ -45,9 +46,11 @@ type Environment struct {
 // AppliedEntry is a log entry together with the result of applying it.
 type AppliedEntry struct {
 	Index, Term uint64
-	Data        []byte       // empty if the entry is not for the state machine
-	Done        *fsm.Applied // nil if the entry is not for the state machine
-	Hash        uint64       // the state hash after the entry
+	Data        []byte // empty if the entry is not for the state machine
+	// Done is the result of applying the entry. It is nil if the entry is not for the state
+	// machine.
+	Done *fsm.Applied
+	Hash uint64 // the state hash after the entry
 }
 
 // Simulate makes the node run in the given environment. Every field of env must be set.
@@ -63,7 +66,8 @@ func (c *Config) Simulate(env Environment) {
 			env.Applied(e)
 		},
 		onRestored: env.Restored,
-		tuneArchive: func(a *archive.Config) { // shorter periods, because a simulation lasts only minutes
+		// Shorten the archive's intervals, because a simulation lasts only minutes.
+		tuneArchive: func(a *archive.Config) {
 			a.PollInterval = time.Second
 			a.BatchAge = 4 * time.Second
 			a.FileAge = 30 * time.Second

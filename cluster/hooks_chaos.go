@@ -12,7 +12,8 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/archive"
 )
 
-// buildHooks delays each write of the archive by the duration in the tap file archive-<pid>.
+// buildHooks returns the hooks for chaos tests. They delay each write of the archive by the
+// duration that the test has written to the file archive-<pid> (see readInjectedDuration).
 func buildHooks() testHooks {
 	delay := func() error {
 		time.Sleep(readInjectedDuration("archive")) // simulates a slow disk

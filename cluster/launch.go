@@ -15,12 +15,13 @@ type launchResult struct {
 	err  error
 }
 
-// launchRaft runs startRaft in another goroutine, because startRaft writes to the log store, where
-// a write never returns once the disk has failed. (Returning an error would make Raft panic.)
+// launchRaft calls startRaft and returns its result, but can give up on a call that hangs.
+// startRaft writes to the log store, and after a disk failure such a write blocks forever, because
+// returning an error would make Raft panic. The call therefore runs in another goroutine.
 //
-// If a fault arrives on failed or ctx is done, launchRaft waits briefly for startRaft. It then
-// abandons the goroutine together with its open files, and sets n.raftStuck. Pass a nil channel if
-// supervise is already receiving the faults.
+// If a fatal error arrives on the channel failed, or ctx is done, launchRaft waits only briefly for
+// startRaft to return. After that, it abandons the goroutine together with its open files, and sets
+// n.raftStuck. Pass nil for failed if supervise is already receiving the fatal errors.
 func (n *Node) launchRaft(ctx context.Context, failed <-chan *fault.Error) (*raftNode, error) {
 	done, abandoned := make(chan launchResult), make(chan struct{})
 	go func() {
@@ -36,7 +37,9 @@ func (n *Node) launchRaft(ctx context.Context, failed <-chan *fault.Error) (*raf
 	case l := <-done:
 		return l.node, l.err
 	case f := <-failed:
-		n.fail(f) // put the fault back, for supervise or Stop
+		// This receive has consumed the fatal error. Report it again, so that supervise or Stop
+		// sees it too.
+		n.fail(f)
 		cause = f
 	case <-ctx.Done():
 		cause = ctx.Err()
@@ -79,8 +82,10 @@ func (n *Node) releaseResources() error {
 	if !n.raftStuck {
 		return n.closeStores()
 	}
-	go n.port.Close()                       // the port's handlers may be blocked in Raft
-	if n.cfg.hooks.beforeRaftPanic != nil { // a simulator's process keeps running, so it must get rid of the blocked goroutines
+	go n.port.Close() // the port's handlers may be blocked in Raft
+	// This hook is set only in a simulator. A simulator's process outlives the node, so close the
+	// stores anyway, to release the goroutines that are blocked in them.
+	if n.cfg.hooks.beforeRaftPanic != nil {
 		go func() { _ = errors.Join(n.store.Close(), n.dir.Close()) }()
 		n.history.Close()
 	}

@@ -41,15 +41,16 @@ func (n *Node) Read(ctx context.Context, o leader.ReadOptions, f func(*fsm.Machi
 	return p, err
 }
 
-// WaitTask waits for up to wait until a task is in a terminal state, and returns the task's current
-// record. If there is no such task, t is nil, and known is as in fsm.Machine.Task. The error is a
-// *NotLeaderError or the error of ctx.
+// WaitTask waits until a task is in a terminal state or the duration wait has elapsed, and returns
+// the task's current record. If the state has no such task, t is nil, and known reports whether the
+// task once existed and has been removed. The error is a *NotLeaderError or ctx.Err().
 func (n *Node) WaitTask(ctx context.Context, id uint64, wait time.Duration) (t *fsm.Task, known bool, p leader.Position, err error) {
 	return n.engine.WaitTask(ctx, id, wait)
 }
 
-// WatchTasks returns an empty Watch, once a quorum has confirmed that this node is the leader. The
-// error is a *NotLeaderError or the error of ctx.
+// WatchTasks returns a Watch, which reports when the tasks that the caller adds to it finish. It
+// first waits until a quorum has confirmed that this node is the leader. The error is a
+// *NotLeaderError or ctx.Err().
 func (n *Node) WatchTasks(ctx context.Context) (*leader.Watch, error) { return n.engine.Watch(ctx) }
 
 // WaitBatch waits for up to wait until all tasks of a batch have finished, and returns the batch's
@@ -118,8 +119,9 @@ func (n *Node) Heartbeat(ctx context.Context, worker, boot string, held []uint64
 	return n.engine.Heartbeat(ctx, worker, boot, held)
 }
 
-// Contact describes the connection of a session. It returns false if this node is not the leader,
-// or does not know the session.
+// Contact reports whether the worker of a session is connected to this leader, and how long ago it
+// last sent a message. It returns false if this node is not the leader, or does not know the
+// session.
 func (n *Node) Contact(session uint64) (leader.Contact, bool) { return n.engine.Contact(session) }
 
 // QueueLatencies calls f with the latencies that each queue's tasks had while this node was the
@@ -133,14 +135,16 @@ func (n *Node) CommitLatencies() leader.Histogram { return n.engine.CommitLatenc
 // Tokens returns the tokens in this node's state, and a channel that is closed when they change.
 func (n *Node) Tokens() (*fsm.Tokens, <-chan struct{}) { return n.tokens.Get() }
 
-// ToStateTime converts a task's start time to the state machine's clock. See
+// ToStateTime converts a task's start time from wall-clock time to the state machine's own clock,
+// which can be ahead of the wall clock. Both times are in Unix nanoseconds. See
 // leader.Engine.ToClusterTime.
 func (n *Node) ToStateTime(at int64) int64 { return n.engine.ToClusterTime(at) }
 
 // ConvertStartTimes applies ToStateTime to the start times in specs.
 func (n *Node) ConvertStartTimes(specs []*fsmpb.TaskSpec) { n.engine.ConvertStartTimes(specs) }
 
-// WaitValue is like WaitTask, but also returns as soon as the result of a query is final.
+// WaitValue is like WaitTask, but also returns as soon as the task has published the value or the
+// answer that q selects, or can no longer do so.
 func (n *Node) WaitValue(ctx context.Context, id uint64, q fsm.ValueQuery, wait time.Duration) (t *fsm.Task, known bool, p leader.Position, err error) {
 	return n.engine.WaitValue(ctx, id, q, wait)
 }

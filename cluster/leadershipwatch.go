@@ -14,9 +14,10 @@ import (
 	"github.com/taskraft/taskraft/internal/notify"
 )
 
-// leadershipWatch starts and stops the engine as Raft reports changes of leadership. The engine
-// begins to serve once the first entry of the term has been applied. When leadership is lost, the
-// watch stops the engine before it does anything else.
+// leadershipWatch starts and stops the leader.Engine, which serves clients and workers, as Raft
+// reports that this node has won or lost leadership. The engine begins to serve once the first
+// entry of the term has been applied. When leadership is lost, the watch stops the engine before it
+// does anything else.
 //
 //	leadership won ──► beginServing ──► serving ──► leadership lost, or isolation ──► End
 //	                     └ on failure: End, transfer leadership, retry
@@ -35,8 +36,8 @@ type leadershipWatch struct {
 	isServing func(id raft.ServerID, term uint64) bool
 	// transfer transfers leadership to another master after beginServing has failed.
 	transfer func(context.Context) error
-	// readClocks reads the clocks of a quorum of the masters, to determine the time at which a term
-	// begins.
+	// readClocks reads the wall clocks of a quorum of the masters. A new leader needs them to
+	// choose the timestamp with which its term begins.
 	readClocks  func(context.Context)
 	wake        notify.Wakeup
 	termsServed atomic.Uint64 // number of terms in which this node has served as the leader
@@ -46,8 +47,9 @@ type leadershipWatch struct {
 	isolated bool
 }
 
-// leadershipStatus is Raft's last notification about this node's leadership. Each notification
-// increments generation, because a second "true" means that leadership was lost and won again.
+// leadershipStatus records whether this node is the leader, according to Raft's last notification.
+// Each notification increments generation. Two values with isLeader set therefore differ if
+// leadership was lost and won again between them.
 type leadershipStatus struct {
 	isLeader   bool
 	generation uint64
@@ -74,8 +76,10 @@ func (w *leadershipWatch) receiveNotifications(ctx context.Context, notifyCh <-c
 	}
 }
 
-// setIsolated suspends the claim to leadership while the node is isolated. In a single-master
-// cluster, the node is still the leader afterwards, with a new generation.
+// setIsolated records whether the node has cut itself off from the cluster because of a hung disk.
+// An isolated node does not count as the leader. In a single-master cluster, Raft is still the
+// leader when the isolation ends, so setIsolated increments the generation to make the status count
+// as newly won leadership.
 func (w *leadershipWatch) setIsolated(isolated bool) {
 	w.mu.Lock()
 	w.isolated = isolated
@@ -84,7 +88,8 @@ func (w *leadershipWatch) setIsolated(isolated bool) {
 	w.wake.Notify()
 }
 
-// currentStatus returns Raft's last notification. An isolated node never counts as the leader.
+// currentStatus returns whether this node is the leader, as Raft last reported it. A node that has
+// cut itself off from the cluster never counts as the leader.
 func (w *leadershipWatch) currentStatus() leadershipStatus {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -93,7 +98,8 @@ func (w *leadershipWatch) currentStatus() leadershipStatus {
 	return c
 }
 
-// run starts and stops the engine to match the current claim, until ctx is done.
+// run starts the leader.Engine whenever this node becomes the leader, and stops it when the node
+// loses leadership. It returns when ctx is done.
 func (w *leadershipWatch) run(ctx context.Context) {
 	var serving leadershipStatus
 	defer func() {
@@ -127,8 +133,9 @@ func (w *leadershipWatch) run(ctx context.Context) {
 	}
 }
 
-// beginServing starts the engine for the claimed term, and reports whether that succeeded. After a
-// failure, it stops the engine and tries to transfer leadership to another master.
+// beginServing starts the leader.Engine for the term in c, so that this node serves clients, and
+// reports whether that succeeded. After a failure, it stops the engine and tries to transfer
+// leadership to another master.
 func (w *leadershipWatch) beginServing(ctx context.Context, c leadershipStatus) bool {
 	w.readClocks(ctx)
 	err := w.engine.Begin(c.term)
@@ -160,8 +167,8 @@ func (w *leadershipWatch) publishLeader(serving leadershipStatus) {
 	if current == previous {
 		return
 	}
-	// Update the engine first, so that a caller who has seen the leader in the status is also
-	// redirected to that leader.
+	// Tell the engine, which redirects clients, about the new leader before publishing it. A client
+	// that has seen that leader in this node's status is then also redirected to it.
 	if !current.Self {
 		w.engine.LeaderChanged(current)
 	}

@@ -31,7 +31,9 @@ func (n *Node) checkLevel(cmd *fsmpb.Command) error {
 	if l, _ := n.leader.Get(); !l.Self { // a follower's state may be stale
 		return n.replica.NotLeader()
 	}
-	if r, exceeds := fsm.Exceeds(cmd, uint16(n.FeatureLevel())); exceeds { // the applier's copy of the level lags behind the state
+	// Check again with the feature level in the state itself. The first check used the applier's
+	// cached level, which can be out of date.
+	if r, exceeds := fsm.Exceeds(cmd, uint16(n.FeatureLevel())); exceeds {
 		return (*LevelError)(&r)
 	}
 	return nil

@@ -77,9 +77,13 @@ func (rn *raftNode) run(ctx context.Context, observeDeath bool) {
 		case raft.LeaderObservation, raft.RaftState:
 			rn.leadership.wake.Notify()
 			rn.failover.Wake()
-			rn.transport.Wake() // a deposed leader must stop replicating immediately
+			// Wake the idle replication pipelines, because a deposed leader must stop replicating
+			// immediately.
+			rn.transport.Wake()
 		}
-		return false // the observer has no channel, so filter out every observation
+		// This filter function does all the work. The raft.Observer has no channel, so no
+		// observation must be passed on.
+		return false
 	})
 	rn.raft.RegisterObserver(observer)
 	defer rn.raft.DeregisterObserver(observer)

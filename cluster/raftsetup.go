@@ -40,7 +40,9 @@ func raftConfig(cfg Config, id string, log *raftlogger.Logger, notifyCh chan<- b
 	c.MaxAppendEntries = maxAppendEntries
 	c.SnapshotThreshold = math.MaxUint64
 	c.SnapshotInterval = time.Hour
-	c.TrailingLogs = math.MaxUint64 / 2 // the first snapshot replaces this with a count derived from TailBytes
+	// Keep the whole log for now. Before each snapshot, the snapshot taker sets TrailingLogs to the
+	// number of entries that fit into TailBytes.
+	c.TrailingLogs = math.MaxUint64 / 2
 	c.ShutdownOnRemove = false
 	c.NoLegacyTelemetry = true
 	c.NotifyCh = notifyCh
@@ -92,11 +94,14 @@ func (n *Node) startRaft() (*raftNode, error) {
 }
 
 // openRaft bootstraps the log if necessary, checks that the snapshots and the log are consistent,
-// and starts Raft, which restores the state. The initial configuration is empty on a master that
-// has joined, which receives its configuration from the leader.
+// and starts Raft, which restores the state.
 //
-// If the start fails, openRaft repairs the snapshot and tries once more. It repairs the snapshot
-// beforehand if the previous process could not read its spilled tasks.
+// initial is the configuration to bootstrap with. It is empty on a master that has joined a running
+// cluster, because the leader sends the configuration to such a master.
+//
+// If the start fails, openRaft repairs the snapshot and tries once more. If the previous process
+// could not read its tasks back from disk, openRaft repairs the snapshot before the first try
+// instead.
 func (n *Node) openRaft(cfg *raft.Config, snaps *snapshots.Store, tr *transport.Raft, initial raft.Configuration) (*raft.Raft, error) {
 	if len(initial.Servers) > 0 {
 		if err := n.store.Bootstrap(cfg, snaps, tr, initial); err != nil {

@@ -11,10 +11,11 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// newSpillFactory returns a function that creates the fsm.Spill for each new state machine. Packed
-// tasks are written to this master's data directory, even while disk space is low. All state
-// machines share one spill store, because each store keeps its last file open. If spilled data
-// cannot be read back, the node crashes, regardless of who was reading.
+// newSpillFactory returns a function that creates the fsm.Spill through which a new state machine
+// moves tasks from memory to disk. The tasks are written to this master's data directory, even
+// while disk space is low. All state machines share one spill store, because each store keeps its
+// last file open. If the tasks cannot be read back, the node crashes, regardless of who was
+// reading.
 func (n *Node) newSpillFactory() func() *fsm.Spill {
 	n.spills = n.newSpillStore()
 	onLost := func(err *fsm.SpillError) { n.crash(&fault.Error{Kind: fault.Disk, Err: err}) }

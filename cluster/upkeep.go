@@ -33,7 +33,8 @@ type maintenanceSubsystems struct {
 	shipping   *shipping.Service
 }
 
-// wireMaintenanceSubsystems builds the subsystems that need the log or the port, in order of their dependencies.
+// wireMaintenanceSubsystems builds the subsystems that keep the master and the cluster healthy, and
+// that need the log store or the Raft port. Each is built after the subsystems that it depends on.
 func (n *Node) wireMaintenanceSubsystems() {
 	c := &n.cfg
 	n.history = history.New(history.Config{

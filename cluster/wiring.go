@@ -21,8 +21,9 @@ import (
 	"github.com/taskraft/taskraft/internal/security/trust"
 )
 
-// Subsystems that call each other are connected with closures, because one of the two does not
-// exist yet when the other is built. No closure is called before the port listens.
+// The wire methods build the node's subsystems. If two subsystems call each other, the one that is
+// built first receives closures that look up the other later. None of these closures is called
+// before the Raft port listens, and by then all subsystems exist.
 
 func (n *Node) wireEngine() {
 	n.state = leader.NewState(fsm.New())
@@ -70,8 +71,8 @@ func (n *Node) wireApplier() {
 		tokens, _ := n.tokens.Get()
 		t := tokens.WithID(id)
 		return t != nil && slices.ContainsFunc(t.Secrets, func(s fsm.TokenSecret) bool {
-			// a token's secret is valid only while the cluster key that it was issued for is
-			// trusted
+			// Each secret of an access token is issued under one cluster key. Accept the secret
+			// only while this master still trusts that key.
 			return s.ID == id && n.cfg.Negotiator.Trusts(s.ClusterKey)
 		})
 	})

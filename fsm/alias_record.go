@@ -48,7 +48,8 @@ type (
 	StepKey = record.StepKey
 	// Step is an entry in a workflow's history.
 	Step = record.Step
-	// Steps holds the history and the open waits of a task.
+	// Steps holds a workflow's recorded steps, and the timers, signals and child tasks that it
+	// still waits for.
 	Steps = record.Steps
 	// Trace is the trace that a task belongs to.
 	Trace = record.Trace

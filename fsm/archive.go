@@ -28,7 +28,9 @@ type Series uint8
 const (
 	SeriesSucceeded Series = iota
 	SeriesFailed
-	SeriesValues // the parts of blobs; see archive_values.go
+	// SeriesValues holds the blobs of archived tasks, split into one record per part (see
+	// archive_values.go).
+	SeriesValues
 	SeriesCount
 )
 
@@ -137,9 +139,10 @@ func (m *Machine) eraseExternalCopies(id uint64) {
 	}
 }
 
-// rebaseArchive prepares the archive of a restored cluster. It continues the numbering of the
-// cluster origin, which was backed up at the log index index. Without an origin, or below
-// feature.KeptHistory, it starts an empty archive.
+// rebaseArchive prepares the archive of a restored cluster. origin is the id of the cluster that
+// was backed up, and index is the log index of the backup. The archive continues that cluster's
+// record numbers. If origin is empty, or the feature level is below feature.KeptHistory, the
+// archive starts empty instead.
 func (m *Machine) rebaseArchive(origin string, index uint64) {
 	if a := &m.archive; m.atLevel(feature.KeptHistory) && origin != "" {
 		a.Origin = origin
@@ -167,8 +170,9 @@ func (a *Archive) isUnused() bool {
 	return a.Retain == 0 && a.Erased == 0 && a.Origin == "" && a.Counts == [SeriesCount]uint64{}
 }
 
-// encodeSeriesCounts returns the counts in their stored form. It omits the count of SeriesValues
-// while that is 0, because masters below level 6 do not know the series.
+// encodeSeriesCounts returns the record counts of the archive's series in their stored form. It
+// omits the count of SeriesValues while that is 0, because masters below feature level 6 do not
+// know that series.
 func encodeSeriesCounts(counts [SeriesCount]uint64) []uint64 {
 	if counts[SeriesValues] == 0 {
 		return counts[:SeriesValues]

@@ -8,7 +8,8 @@ import (
 // The archive stores a task in the same form as packed blocks do: as a head, which encodes its
 // fields, and a separate payload.
 
-// Packer encodes the heads of finished tasks. The zero value is ready to use.
+// Packer encodes a finished task for the archive. It writes only the task's head, which consists of
+// all fields except the id and the payload. The zero value is ready to use.
 type Packer struct {
 	w       packed.HeadWriter
 	encoder record.Packer
@@ -22,7 +23,8 @@ func (p *Packer) AppendHead(b []byte, t *Task) []byte {
 	return b
 }
 
-// Unpacker decodes the heads that a Packer has written. The zero value is ready to use.
+// Unpacker rebuilds a task from its id, its payload, and the other fields that a Packer has encoded
+// (the head). The zero value is ready to use.
 type Unpacker struct {
 	r      record.Unpacker
 	buffer record.Buffer

@@ -18,12 +18,14 @@ const (
 	// ValuePartBytes is the size of the parts in which the archive stores a blob. The last part may
 	// be shorter.
 	ValuePartBytes = 4 * BlobChunk
-	// maxValueOwners limits the size of valueOwnerIndex. Above the limit, a blob is archived early,
-	// and is archived again for its later owners.
+	// maxValueOwners limits the number of entries in valueOwnerIndex. Above the limit, blobs are
+	// copied to the archive while they are still in the replicated state, which frees their
+	// entries. Such a blob is copied again if another task that owns it is archived later.
 	maxValueOwners = 1 << 14
 )
 
-// ValuePart is a record of SeriesValues. It is immutable, and does not depend on the Machine.
+// ValuePart is a byte range of a blob, which the archive stores as one record. It is immutable, and
+// stays usable independently of the Machine.
 type ValuePart struct {
 	Number       uint64
 	Offset, Size int                 // the part's byte range within its blob
@@ -52,7 +54,9 @@ type valueOwnerIndex struct {
 	byBlob ordered.Map[string, *fsmpb.ValueOwner] // keyed by blob reference and then task id; the values are immutable
 	byTask ordered.Map[string, *fsmpb.ValueOwner] // the same owners, keyed by task id and then blob reference
 
-	pendingParts []ValuePart // archived by the current command, and not numbered yet
+	// pendingParts holds the blob parts that the current command has passed to the archive. They
+	// get their record numbers when the command ends.
+	pendingParts []ValuePart
 }
 
 func newValueOwnerIndex() valueOwnerIndex {
@@ -87,7 +91,7 @@ func (x *valueOwnerIndex) removePrefix(from ordered.Map[string, *fsmpb.ValueOwne
 	return owners
 }
 
-// applyErasure removes the owners that an erasure covers.
+// applyErasure removes the index entries of the archived tasks that e deletes.
 func (x *valueOwnerIndex) applyErasure(e *fsmpb.Erasure) {
 	if e.Task != 0 {
 		x.removePrefix(x.byTask, sortableID(e.Task))
@@ -100,8 +104,9 @@ func (x *valueOwnerIndex) applyErasure(e *fsmpb.Erasure) {
 	}
 }
 
-// addValueOwner registers t as an archived owner of each of its blobs. Call it when t is archived
-// with its payload.
+// addValueOwner records that the archived task t refers to each of its blobs, so that those blobs
+// are archived too when they leave the replicated state. Call it when t is archived with its
+// payload.
 func (m *Machine) addValueOwner(t *Task, archiveLimit int64) {
 	if t.Extras.IsPlain() || !m.atLevel(feature.ArchivedValues) {
 		return
@@ -128,9 +133,10 @@ func (x *blobTable) archiveBlob(ref string) {
 	}
 }
 
-// emitValueParts numbers the pending parts and adds them to a.Values. It first archives blobs early
-// while there are more than maxValueOwners owners. It runs after each command, so that if the next
-// command erases a queue, the erasure covers these parts.
+// emitValueParts gives record numbers to the blob parts that wait to be archived, and appends them
+// to a.Values. Before that, it archives further blobs until valueOwnerIndex has at most
+// maxValueOwners entries. It runs after each command, so that if the next command deletes a queue's
+// archived tasks, the deletion includes these parts.
 func (m *Machine) emitValueParts(a *Applied) {
 	x := &m.blobs.archivedOwners
 	for x.byTask.Len() > maxValueOwners {

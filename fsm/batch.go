@@ -16,7 +16,9 @@ type Batch struct {
 	ID        uint64
 	Name      string
 	RequestID string
-	Maker     uint64 // the number of the token that submitted the batch, or 0
+	// Maker identifies the access token that submitted the batch, by its Token.Number. It is 0 if
+	// the client had no token.
+	Maker uint64
 
 	OpenedAt    int64
 	CommittedAt int64 // 0 while the batch is open and its tasks do not exist yet
@@ -41,8 +43,9 @@ type batchRecord struct {
 	id        uint64
 	name      string
 	requestID string
-	creator   uint64 // the number of the token that submitted the batch
-	digest    uint64
+	// creator is the Token.Number of the access token that submitted the batch.
+	creator uint64
+	digest  uint64
 
 	openedAt, touchedAt, committedAt, finishedAt int64
 
@@ -57,9 +60,13 @@ type batchRecord struct {
 	followUp  []*fsmpb.TaskSpec // nil once they are submitted
 	onSuccess []*fsmpb.TaskSpec
 
-	pinsInputs bool // the batch pins the inputs of its tasks and follow-ups; set if it was opened at level 4 or later
+	// pinsInputs is set if the batch protects from retention the finished tasks whose results its
+	// own tasks and follow-ups need. Batches opened at feature level 4 or later do so.
+	pinsInputs bool
 
-	keepResults     int64 // see batch_results.go
+	// keepResults is how long the batch protects the records of its tasks from retention after it
+	// finishes, so that the client can collect the results (see batch_results.go).
+	keepResults     int64
 	resultsReleased bool
 
 	parentIndexLimit uint64        // one more than the highest index in any task's AfterItems
@@ -96,10 +103,15 @@ type batchState struct {
 	rec    *batchRecord
 	counts [Cancelled + 1]int64 // tasks with records, by State
 	dueAt  int64                // the batch's key in batchTable.due, or 0 if absent
-	pin    pinStrength          // the pin that the batch holds on the records of its tasks
+	// pin is how strongly the batch currently protects the records of its tasks from retention.
+	pin pinStrength
 
-	evictableAt int64 // the batch's key in batchTable.evictable, or 0 if absent
-	resultsDue  int64 // the batch's key in batchTable.resultsDue, or 0 if absent
+	// evictableAt is the time under which batchTable.evictable lists the batch, or 0 if it is not
+	// listed.
+	evictableAt int64
+	// resultsDue is the time under which batchTable.resultsDue lists the batch, or 0 if it is not
+	// listed.
+	resultsDue int64
 }
 
 // finishedCount returns how many of the batch's tasks have finished in state s, including the
@@ -187,8 +199,8 @@ func (m *Machine) addBatch(spec *fsmpb.BatchSpec) *batchState {
 	return b
 }
 
-// reindexBatch updates a batch's deadlines, its pin on its tasks, and its entry in
-// batchTable.active.
+// reindexBatch updates the indexes after a change to a batch: its deadlines, the protection of its
+// tasks' records from retention, and its entry in batchTable.active.
 func (m *Machine) reindexBatch(b *batchState) {
 	m.updateBatchDue(b)
 	m.batches.resultsDue.move(b.rec.id, &b.resultsDue, b.rec.resultsDueAt())
@@ -264,7 +276,9 @@ func (m *Machine) finishBatch(b *batchState, q *queueState) {
 	}
 	m.emit(Event{Kind: BatchFinished, Batch: rec.id})
 	m.submitFollowUps(q, &taskOrigin{followsBatch: rec, creator: rec.creator}, specs)
-	m.reindexBatch(b) // only now, because the follow-ups must pin the batch's tasks first
+	// Reindexing may expose the batch's tasks to retention, so it must wait until the follow-ups
+	// protect them.
+	m.reindexBatch(b)
 }
 
 // reopenBatch marks a finished batch as unfinished when one of its tasks is retried.

@@ -5,10 +5,11 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
-// A batch can hold its results for the client that collects them. It then has a firm pin
-// (task_inputs.go) on the records of its tasks while it is unfinished, and for keepResults
-// afterwards. A retry that reopens a finished batch pins the remaining records again. A retry in an
-// unfinished batch does not undo a release.
+// A batch can keep its results for the client that collects them. It then protects the records of
+// its tasks from every retention limit (see firmPin in task_inputs.go). The protection lasts while
+// the batch is unfinished and for keepResults afterwards, unless the client releases the results
+// sooner. If a retry reopens a finished batch, the remaining records are protected again. If the
+// batch was still unfinished, a retry leaves released results unprotected.
 
 func (r *batchRecord) holdsResults() bool { return r.keepResults > 0 && !r.resultsReleased }
 

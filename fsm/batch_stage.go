@@ -86,7 +86,9 @@ func (m *Machine) stageBatch(c *fsmpb.StageBatch) Result {
 	r.Count = b.rec.total
 	switch {
 	case b.rec.committedAt != 0:
-		r.Outcome = Duplicate // the commit compares the digest of the entire batch
+		// The batch is already committed. The chunk needs no check here, because the repeated
+		// commit compares the digest of the entire batch.
+		r.Outcome = Duplicate
 	case c.GetOffset() != b.rec.total:
 		r.Outcome = b.checkRepeatedChunk(c)
 	case b.rec.total+uint64(len(specs)) > MaxStagedTasks || len(specs) > MaxBatch:
@@ -109,9 +111,10 @@ func (m *Machine) stageBatch(c *fsmpb.StageBatch) Result {
 	return r
 }
 
-// addChunk adds tasks to an open batch. It creates their queues immediately, so that the commit can
-// rely on them. If the batch was opened below level 4, it removes succeeded parents from the specs,
-// because their records may be trimmed before the commit.
+// addChunk adds tasks to an open batch. It creates the tasks' queues immediately, so that the
+// commit can rely on them. A batch opened below feature level 4 does not protect the parents of its
+// tasks from retention, so a parent's record may be gone by the commit. For such a batch, addChunk
+// removes the parents that have already succeeded from the specs.
 func (m *Machine) addChunk(b *batchState, digest uint64, specs []*fsmpb.TaskSpec) {
 	rec := m.batches.edit(b)
 	for _, spec := range specs {
@@ -221,7 +224,8 @@ func (m *Machine) commitStagedTasks(b *batchState, digest uint64) {
 	}
 }
 
-// createNextBatchTask creates the record of the batch's first deferred task.
+// createNextBatchTask creates the record of the first task in a committed batch that has no record
+// yet.
 func (m *Machine) createNextBatchTask(b *batchState) {
 	rec := m.batches.edit(b)
 	ch := rec.chunks[0]
@@ -239,7 +243,8 @@ func (m *Machine) createNextBatchTask(b *batchState) {
 	}
 	m.countDeferredTask(id, spec, -1)
 	if key := spec.GetUniqueKey(); key != "" {
-		// the record takes over the key, unless the task starts immediately
+		// Release the unique key that the commit reserved for this task. Creating the record
+		// registers the key again, unless the task starts immediately.
 		m.uniqueKeys.holders.Remove(m.uniqueKeys.holders.HashKey(key), id)
 	}
 	m.createTaskWithID(id, spec, rec.origin())
@@ -249,13 +254,15 @@ func (m *Machine) createNextBatchTask(b *batchState) {
 	}
 }
 
-// origin returns the origin that the tasks of a committed batch share.
+// origin returns the creation details that all tasks of a committed batch share: the batch, its
+// first task id, the submit time and the submitter.
 func (r *batchRecord) origin() *taskOrigin {
 	return &taskOrigin{batch: r.id, batchFirstID: r.first, submittedAt: r.committedAt, creator: r.creator}
 }
 
-// indexDeferredTasks adds the batch's deferred tasks to the counters of their queues, and registers
-// their unique keys. It reports whether all of those keys were free.
+// indexDeferredTasks indexes the tasks of a committed batch that have no records yet. It adds them
+// to the counters of their queues, and registers their unique keys. It reports whether all of those
+// keys were free.
 func (m *Machine) indexDeferredTasks(b *batchState) (keysFree bool) {
 	keysFree = true
 	for _, c := range b.rec.chunks {

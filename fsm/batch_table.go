@@ -13,10 +13,12 @@ type batchTable struct {
 	epoch   uint64                            // incremented by each snapshot; a record of an earlier epoch is copied before it is modified
 
 	// Indexes.
-	states     map[uint64]*batchState           // by ID
-	byRequest  map[batchRequestKey]uint64       // idempotency key → batch
-	due        dueIndex                         // ordered by the time at which a batch is dropped
-	evictable  dueIndex                         // the committed batches in due
+	states    map[uint64]*batchState     // by ID
+	byRequest map[batchRequestKey]uint64 // idempotency key → batch
+	due       dueIndex                   // ordered by the time at which a batch is dropped
+	// evictable is like due, but lists only committed batches. They can be dropped early to make
+	// room for a new batch.
+	evictable  dueIndex
 	resultsDue dueIndex                         // ordered by the time at which a batch releases its results
 	active     ordered.Map[uint64, *batchState] // the batches whose tasks ticks still have to create or cancel
 	staged     stagedSize                       // the total over all batches
@@ -119,8 +121,8 @@ func (x *batchTable) isInUnfinishedBatch(t *Task) bool {
 	return b != nil && b.rec.finishedAt == 0
 }
 
-// findDeferred returns the batch in which the task with this ID is deferred, or nil if the task is
-// not deferred.
+// findDeferred returns the batch of the task with this ID, if the task is deferred: its batch is
+// committed, but its record has not been created yet. Otherwise it returns nil.
 func (x *batchTable) findDeferred(id uint64) *batchState {
 	if x.active.Len() == 0 {
 		return nil
@@ -135,7 +137,8 @@ func (x *batchTable) findDeferred(id uint64) *batchState {
 	return found
 }
 
-// lastDeferredUpTo returns the highest ID of a deferred task that is at most id, or 0.
+// lastDeferredUpTo returns the highest task ID, at most id, that belongs to a committed batch but
+// has no record yet. It returns 0 if there is none.
 func (x *batchTable) lastDeferredUpTo(id uint64) (found uint64) {
 	x.active.Scan(func(_ uint64, b *batchState) bool {
 		if r := b.rec; r.createdCount < r.total && r.first+r.createdCount <= id {

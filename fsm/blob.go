@@ -26,15 +26,17 @@ type blobTable struct {
 	rejectedUploads uint64 // how many uploads the limit has rejected
 
 	// Indexes.
-	recordsHash  base.Hash // the sum of the hashes of all records
-	usedBytes    int64     // bytes that count towards the limit
-	byRef        map[string]*fsmpb.BlobRecord
-	refCounts    map[string]int      // reference → number of uses by tasks and staged tasks
-	byAttempt    map[uint64][]string // fence → the blobs that the attempt has uploaded
-	unowned      dueIndex            // blobs and uploads without an owner, ordered by deadline
-	accounts     blobAccounts
-	evictable    map[string]*evictionLists // by queue: the finished tasks that can be removed to free their blobs
-	allEvictable evictionLists             // the same tasks for all queues together; used below level 6
+	recordsHash base.Hash // the sum of the hashes of all records
+	usedBytes   int64     // bytes that count towards the limit
+	byRef       map[string]*fsmpb.BlobRecord
+	refCounts   map[string]int      // reference → number of uses by tasks and staged tasks
+	byAttempt   map[uint64][]string // fence → the blobs that the attempt has uploaded
+	unowned     dueIndex            // blobs and uploads without an owner, ordered by deadline
+	accounts    blobAccounts
+	evictable   map[string]*evictionLists // by queue: the finished tasks that can be removed to free their blobs
+	// allEvictable lists the evictable tasks of all queues together. Eviction uses it below feature
+	// level 6.
+	allEvictable evictionLists
 
 	commandRefs []string // the blobs that the current command refers to
 }
@@ -157,9 +159,10 @@ func (x *blobTable) dropUnowned(now int64) {
 	}
 }
 
-// finishCommand removes the blobs that a command has left without an owner. This waits for the end
-// of the command, because a blob can pass from one owner to the next during it. If the command was
-// accepted, the blobs that it refers to lose their deadlines first.
+// finishCommand removes the blobs that a command has left without an owner. The removal waits for
+// the end of the command, because a command can pass a blob from one owner to the next. If the
+// command was accepted, finishCommand first clears the deadlines of the blobs that the command
+// refers to, so that only their owners keep them alive.
 func (x *blobTable) finishCommand(o Outcome, now int64) {
 	if o == Accepted {
 		for _, ref := range x.commandRefs {
@@ -191,17 +194,18 @@ func (x *blobTable) attemptOwns(t *Task, refs ...string) bool {
 	return true
 }
 
-// attemptOwnsChildBlobs reports whether t's current attempt has uploaded all blobs of the child tasks
-// that the waits start.
+// attemptOwnsChildBlobs reports whether t's current attempt has uploaded every blob that its new
+// child tasks refer to. waits contains the specs of those child tasks.
 func (x *blobTable) attemptOwnsChildBlobs(t *Task, waits []*fsmpb.Park) bool {
 	return !slices.ContainsFunc(waits, func(p *fsmpb.Park) bool {
 		return !x.attemptOwns(t, record.BlobRefs(record.BlobsFromSpec(p.GetCall()))...)
 	})
 }
 
-// onTaskRemoved updates the deadlines of a removed task's blobs. If the task was deleted, it clears
-// them. Otherwise it extends them, so that a waiting client has time to download the task's result,
-// published values and answers.
+// onTaskRemoved updates the deadlines of a removed task's blobs. If a user deleted the task, the
+// deadlines are cleared. Otherwise they are extended for the blobs that a client may still be
+// waiting to download: the task's result, the values that its handler has published, and its
+// answers to signals.
 func (x *blobTable) onTaskRemoved(t *Task, reason TrimReason) {
 	if reason != TrimDeleted {
 		for _, ref := range t.OutcomeBlobs() {
@@ -218,7 +222,9 @@ func (x *blobTable) onTaskRemoved(t *Task, reason TrimReason) {
 type BlobUsage struct {
 	Used, Limit int64
 	Rejected    uint64 // uploads that the limit has rejected
-	HeldQueues  int    // queues that start fewer tasks because of the limit
+	// HeldQueues is the number of queues that start fewer tasks because they are short of blob
+	// storage.
+	HeldQueues int
 }
 
 // BlobUsage returns the storage that blobs use.

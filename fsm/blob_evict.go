@@ -7,13 +7,15 @@ import (
 )
 
 // When a queue runs out of space for blobs, finished tasks that own blobs are evicted before their
-// retention expires, starting with the queue that uses the most space (S52). A queue that uses less
-// than the queue in need loses no tasks, because a full archive would not retain their values. Dead
-// letters, and the tasks that they need for a retry, are never evicted.
+// retention expires, starting with the queue that uses the most space. No task is evicted from a
+// queue that uses less space than the queue that has run out (S52). Archiving the task is no
+// substitute, because the archive may be full and drop its blobs. Dead letters, and the tasks that
+// they need for a retry, are never evicted.
 
-// blobEvictionKey returns a finished task's key in the eviction lists, or false if the task does not
-// belong there. A task that is retained for a retry is listed too, because its workflow or batch
-// may be cancelled later.
+// blobEvictionKey returns the sort key of a finished task among the tasks that can be evicted to
+// free their blobs. ok is false if the task is not a candidate for eviction. A child task or a
+// batch's task that is retained for a possible retry is a candidate too, because it becomes
+// evictable if its workflow or batch is cancelled later.
 func blobEvictionKey(t *Task, class recordClass) (_ index.Key, ok bool) {
 	if t.Extras.IsPlain() || (t.Blobs() == nil && len(t.Steps().OwnedBlobs()) == 0) {
 		return index.Key{}, false
@@ -25,7 +27,8 @@ func blobEvictionKey(t *Task, class recordClass) (_ index.Key, ok bool) {
 	return key, class == ordinaryRecord || (class == keptForRetry && (t.Extras.Called || t.Extras.Batch != 0))
 }
 
-// addEvictable adds a finished task to the eviction lists, if it belongs there.
+// addEvictable registers a finished task as a candidate for eviction when blob storage runs out. It
+// ignores the tasks that blobEvictionKey rejects.
 func (x *blobTable) addEvictable(t *Task, class recordClass) {
 	if key, ok := blobEvictionKey(t, class); ok {
 		x.ensureEvictionLists(t.Queue)[class].Add(key)
@@ -63,7 +66,9 @@ func (x *blobTable) ensureEvictionLists(queue string) *evictionLists {
 func (m *Machine) evictUntilFits(queue string, bytes int64, fits func(queue string, bytes int64) bool) bool {
 	for !fits(queue, bytes) {
 		t := m.nextEvictionVictim(queue, bytes)
-		if t == nil || m.retention.hasWork() { // the record classes are not final while a relisting is pending
+		// While records are still being moved between retention lists, a task that looks evictable
+		// may in fact be needed.
+		if t == nil || m.retention.hasWork() {
 			return false
 		}
 		m.evictForBlobs(t)
@@ -96,9 +101,9 @@ func (m *Machine) nextEvictionVictim(queue string, bytes int64) *Task {
 	return nil
 }
 
-// firstEvictionVictim returns the first task that can be evicted now, or nil. victimFor maps a
-// listed task to the task that must be removed to free it. Each listed task that is examined costs
-// one unit of the entry's budget.
+// firstEvictionVictim returns the first task that can be evicted now to free blobs, or nil. It
+// examines the candidates in lists, each at the cost of one unit of the entry's budget. victimFor
+// maps a candidate's id to the task to evict, which may be a workflow that retains the candidate.
 func (m *Machine) firstEvictionVictim(lists *evictionLists, victimFor func(listed uint64) *Task) *Task {
 	for _, class := range []recordClass{ordinaryRecord, keptForRetry} {
 		for it := range lists[class].From(index.Key{}) {
@@ -118,8 +123,9 @@ func (m *Machine) firstEvictionVictim(lists *evictionLists, victimFor func(liste
 	return nil
 }
 
-// evictionVictimFor returns the task that must be removed to free the listed task id, or nil if a
-// retry still needs the listed task.
+// evictionVictimFor returns the task to evict in order to free the blobs of the candidate with the
+// given id. That is the candidate itself, or a cancelled workflow that retains it. It returns nil
+// if a retry still needs the candidate.
 func (m *Machine) evictionVictimFor(id uint64) *Task {
 	t := m.retainingTask(id)
 	if t != nil && (m.recordClassOf(t) == ordinaryRecord || m.isKeptForCancelledBatch(t)) {
@@ -128,9 +134,10 @@ func (m *Machine) evictionVictimFor(id uint64) *Task {
 	return nil
 }
 
-// retainingTask returns the outermost cancelled workflow that retains the task id for a retry, or
-// the task itself if no workflow retains it. It returns nil if a workflow that is not cancelled
-// retains the task.
+// retainingTask returns the task that keeps the record with the given id in the state. A child task
+// is retained for a retry of the workflow that started it, and that workflow may be such a child
+// too. retainingTask follows this chain upwards and returns its last task, which is the given task
+// if no workflow retains it. It returns nil if a workflow in the chain is not cancelled.
 func (m *Machine) retainingTask(id uint64) *Task {
 	t, _ := m.tasks.Get(id)
 	for m.recordClassOf(t) == keptForRetry && t.IsChild() {
@@ -142,8 +149,8 @@ func (m *Machine) retainingTask(id uint64) *Task {
 	return t
 }
 
-// isKeptForCancelledBatch reports whether t is retained for a retry only because of the callback of
-// a cancelled batch.
+// isKeptForCancelledBatch reports whether t is retained only for its cancelled batch, whose
+// follow-up tasks would need t's record if a retry completed the batch.
 func (m *Machine) isKeptForCancelledBatch(t *Task) bool {
 	if m.recordClassOf(t) != keptForRetry || t.Extras.IsPlain() || m.retention.pinnedTasks[t.ID].strongest() != noPin {
 		return false
@@ -152,8 +159,9 @@ func (m *Machine) isKeptForCancelledBatch(t *Task) bool {
 	return b != nil && b.rec.cancelledAt != 0 && b.counts[Dead] == 0
 }
 
-// isEvictableToArchive reports whether t may be evicted for a queue that uses more blob space than
-// t's own queue. This applies only at level 6, and only if the archive stores t with its values.
+// isEvictableToArchive reports whether t may be evicted to make room for a queue that uses more
+// blob space than t's own queue. That is allowed only at feature level 6, and only if the archive
+// stores t with its payload and results.
 func (m *Machine) isEvictableToArchive(t *Task) bool {
 	if m.atLevel(feature.FairRetention) && !base.Mutated("S56c") {
 		return false

@@ -2,8 +2,9 @@ package fsm
 
 import "github.com/taskraft/taskraft/fsm/internal/index"
 
-// Below level 6, all queues share one limit for blobs, the uploads of attempts can be rejected too,
-// and the oldest evictable task of any queue is evicted first.
+// This file has the rules for blob storage below feature level 6. All queues draw on one
+// cluster-wide limit, and even the upload of a running attempt can be rejected. The oldest
+// evictable task is evicted first, whatever its queue.
 
 func (x *blobTable) addClusterWideEvictable(t *Task, class recordClass, key index.Key) {
 	if class == ordinaryRecord || t.Extras.Called {
@@ -17,7 +18,8 @@ func (x *blobTable) removeClusterWideEvictable(t *Task, class recordClass, key i
 	}
 }
 
-// admitBlobWithoutShares implements admitBlob below level 6.
+// admitBlobWithoutShares implements admitBlob below feature level 6, where there is one limit for
+// all queues instead of a share for each.
 func (m *Machine) admitBlobWithoutShares(bytes int64, fromAttempt bool) bool {
 	limit := m.blobs.limitBytes()
 	if fromAttempt {

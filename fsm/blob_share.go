@@ -10,8 +10,9 @@ import (
 )
 
 // A blob is charged once to each queue whose tasks refer to it. While no task refers to it, it is
-// charged to the queue that it was uploaded for. From level 6 on, a queue's share is the cluster's
-// limit minus four fifths of the other queues' usage (S52).
+// charged to the queue that it was uploaded for. From feature level 6 on, each queue may use only
+// its share of blob storage, so that no queue takes all the space from another (S52). The share is
+// the cluster's limit minus four fifths of the other queues' usage.
 //
 // A single queue can therefore use the entire limit, and still leaves a fifth of it to the next
 // queue, which leaves a fifth of that to a third queue. The total stays below 1.25 times the limit.
@@ -85,9 +86,9 @@ func (x *blobAccounts) addRef(queue, ref string, n int) {
 	}
 }
 
-// chargeUnreferenced charges (sign 1) or refunds (sign -1) a blob to the queue that it was uploaded
-// for, if no task refers to the blob. b may be nil. Uploads from before level 6 have no queue, and
-// are not charged.
+// chargeUnreferenced accounts for a blob that no task refers to. It charges the blob to the queue
+// that it was uploaded for if sign is 1, and refunds it if sign is -1. It does nothing if b is nil
+// or a task refers to it. Blobs uploaded below feature level 6 have no queue, and are not charged.
 func (x *blobTable) chargeUnreferenced(b *fsmpb.BlobRecord, sign int64) {
 	if b.GetQueue() != "" && x.refCounts[b.Blob] == 0 {
 		x.accounts.charge(b.Queue, sign*chargedBlobBytes(b.Size))
@@ -97,15 +98,17 @@ func (x *blobTable) chargeUnreferenced(b *fsmpb.BlobRecord, sign int64) {
 // limitBytes returns the cluster's limit for blobs.
 func (x *blobTable) limitBytes() int64 { return int64(min(cmp.Or(x.limit, DefaultBlobBytes), 1<<62)) }
 
-// shareBytes returns the total size of the blobs that a queue's producers may fill. The result can
-// be negative.
+// shareBytes returns a queue's share of blob storage: the total size of its blobs above which the
+// uploads of producers are rejected. The result can be negative.
 func (x *blobTable) shareBytes(queue string) int64 {
 	limit := x.limitBytes()
 	others := x.usedBytes - x.accounts.chargedBytes(queue)
 	if base.Mutated("S52") {
 		return limit - others
 	}
-	for other := range x.accounts.bySize.Scan { // results can take a queue above the limit, but the excess does not reduce the shares of other queues
+	// The results of running tasks can take a queue above the cluster's limit. That excess does not
+	// reduce the shares of other queues.
+	for other := range x.accounts.bySize.Scan {
 		if other.bytes <= limit {
 			break
 		}
@@ -121,9 +124,10 @@ func (x *blobTable) fitsShare(queue string, bytes int64) bool {
 	return x.accounts.chargedBytes(queue)+bytes <= x.shareBytes(queue)
 }
 
-// fitsShareWithReserve reports whether a queue's attempts can add the given number of bytes without the
-// queue being throttled. Attempts may exceed the queue's share by a quarter of the limit, so that a
-// full backlog drains at full speed.
+// fitsShareWithReserve reports whether a queue's running tasks can upload the given number of bytes
+// before the queue must start fewer tasks. They may exceed the queue's share of blob storage (see
+// shareBytes) by a reserve of a quarter of the cluster's limit. A backlog that fills the share
+// therefore still drains at full speed.
 func (x *blobTable) fitsShareWithReserve(queue string, bytes int64) bool {
 	total := x.accounts.chargedBytes(queue) + bytes
 	return total == 0 || total <= x.shareBytes(queue)+x.limitBytes()/4

@@ -87,7 +87,9 @@ func (m *Machine) advanceBroadcast(id uint64) {
 			m.extendTargetDeadline(q, t, b.Until)
 		}
 		if _, active := m.broadcasts.active.Get(id); !active {
-			return // this target has finished the broadcast, whose record may have been removed
+			// The change to this target task has finished the broadcast, so retention may already
+			// have removed the broadcast's record.
+			return
 		}
 	}
 	m.saveActionProgress(q, id, position, int(position) == len(targets))
@@ -157,7 +159,9 @@ func (m *Machine) finishBroadcast(q *queueState, old *Task, s State, cause Cause
 	if s == Dead {
 		t.EditResultFields().Error = deadBroadcastError(b, reason)
 	}
-	if s != Succeeded { // after a success, the rest of the audience still gets its targets
+	// Only a broadcast that has succeeded goes on to create tasks for the matching workers that
+	// have none yet.
+	if s != Succeeded {
 		b.Audience = nil
 		b.Action = ActionNone
 		b.ActionDone = 0

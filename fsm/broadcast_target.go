@@ -67,7 +67,8 @@ func (m *Machine) startTarget(s *sessionState) []*Task {
 	return nil
 }
 
-// nextBroadcastTarget returns the first target that may start in the session now.
+// nextBroadcastTarget returns the first task that a broadcast has created for the session's worker
+// (a target) and that may start now. It returns nil if there is none.
 func (m *Machine) nextBroadcastTarget(s *sessionState) (q *queueState, t *Task) {
 	if s.targets > 0 || s.soloAttempts > 0 || s.rec.Draining || s.rec.Ending != CauseNone || (base.Mutated("B3") && s.freeSlots() == 0) {
 		return nil, nil

@@ -82,17 +82,19 @@ import (
 
 // These are the reasons why a task is Dead, Cancelled or Stopping, if no user has given a reason.
 const (
-	ReasonPermanent  = "permanent"    // an attempt reported that a retry would not help
-	ReasonFailed     = "max_attempts" // the last attempt failed
-	ReasonTimedOut   = "timed_out"    // the attempt ran too long; if the task is Dead, it was the last attempt
-	ReasonPoison     = "poison"       // too many workers were lost while the task ran alone on them
-	ReasonExpired    = "expired"      // not started within expires_in
-	ReasonCancelled  = "cancelled"    // cancelled without a reason
-	ReasonKilled     = "killed"       // killed without a reason
-	ReasonParent     = "parent"       // a parent did not succeed
-	ReasonOverlapped = "overlapped"   // the task's schedule fired again, with the overlap policy cancel_old
-	ReasonCaller     = "caller"       // the workflow that started this child task no longer waits for it
-	ReasonReplaced   = "replaced"     // a newer task with the same unique key runs instead
+	ReasonPermanent = "permanent"    // an attempt reported that a retry would not help
+	ReasonFailed    = "max_attempts" // the last attempt failed
+	// ReasonTimedOut means that an attempt ran too long. A task is Dead for this reason if it has
+	// no attempts left.
+	ReasonTimedOut   = "timed_out"
+	ReasonPoison     = "poison"     // too many workers were lost while the task ran alone on them
+	ReasonExpired    = "expired"    // not started within expires_in
+	ReasonCancelled  = "cancelled"  // cancelled without a reason
+	ReasonKilled     = "killed"     // killed without a reason
+	ReasonParent     = "parent"     // a parent did not succeed
+	ReasonOverlapped = "overlapped" // the task's schedule fired again, with the overlap policy cancel_old
+	ReasonCaller     = "caller"     // the workflow that started this child task no longer waits for it
+	ReasonReplaced   = "replaced"   // a newer task with the same unique key runs instead
 
 	ReasonNoTargets = "no_targets"       // no worker matched the broadcast's selector
 	ReasonTooFew    = "too_few_targets"  // fewer workers matched than must acknowledge
@@ -151,7 +153,9 @@ func (m *Machine) unblockTask(q *queueState, old *Task) {
 		return
 	}
 	t.EligibleAt = m.now
-	if t.Broadcast() != nil && t.HasExpired(m.now) { // the broadcast has expired, but no tick has processed that yet
+	// A broadcast can be past its expiry time before a tick has cancelled it, and must not open
+	// then.
+	if t.Broadcast() != nil && t.HasExpired(m.now) {
 		m.finishTask(q, old, &t, Cancelled, CauseCancelled, ReasonExpired)
 		return
 	}
@@ -164,7 +168,8 @@ func (m *Machine) unblockTask(q *queueState, old *Task) {
 	m.emit(Event{Kind: TaskReady, Task: &t})
 }
 
-// holdBackChild makes a child task that has not started wait again for a place in its fan-out.
+// holdBackChild returns a child task that has not started to the Scheduled state. The child waits
+// there until the concurrency limit of its group of sibling tasks (its fan-out) lets it run.
 func (m *Machine) holdBackChild(q *queueState, old *Task) {
 	t := *old
 	t.State, t.EditExtras().Waiting = Scheduled, true
@@ -195,8 +200,9 @@ func (m *Machine) makeReady(q *queueState, old *Task) {
 	m.emit(Event{Kind: TaskReady, Task: &t, Due: true})
 }
 
-// makePackedReady is like makeReady for a packed task, of which t is the head. It marks the task in
-// the store instead of unpacking and rewriting it.
+// makePackedReady is like makeReady for a task that is stored in encoded (packed) form. t is a
+// temporary copy, which need not have the payload. The task is marked as Ready in the store, which
+// avoids decoding and rewriting it.
 func (m *Machine) makePackedReady(q *queueState, t *Task) {
 	old := *t
 	m.tasks.Mark(t.ID)
@@ -228,10 +234,10 @@ func (m *Machine) reschedule(q *queueState, old *Task, at int64) *Task {
 	return &t
 }
 
-// openBroadcast fixes a broadcast's audience at this log index, and sets its deadline. Unless the
-// spec sets the deadline, it leaves time for two attempts and is at least DefaultPatience away. A
-// broadcast that had targets in an earlier generation keeps them, and those that did not succeed
-// are retried.
+// openBroadcast starts a broadcast. It selects the workers that match at this log index, and sets
+// the broadcast's deadline. The default deadline allows time for two attempts, and is at least
+// DefaultPatience away. A broadcast that is retried keeps the per-worker tasks (targets) that it
+// already has, and retries those that did not succeed.
 func (m *Machine) openBroadcast(q *queueState, old, t *Task, kind EventKind) {
 	b := t.EditBroadcast()
 	if b.Patience <= 0 {
@@ -276,7 +282,8 @@ func (m *Machine) addTarget(q *queueState, t *Task, worker string) {
 func (m *Machine) startAttempt(s *sessionState, q *queueState, old *Task, solo bool) *Task {
 	m.emitVoidForLostAttempt(old)
 	if !base.Mutated("M6") || old.Attempts == 0 {
-		m.lastFence++ // S6: a fence is never reused
+		// Every fencing token is greater than all earlier ones (S6).
+		m.lastFence++
 	}
 	t := old.WithAttempt(Attempt{
 		Fence: m.lastFence, Session: s.rec.ID, Worker: s.rec.Worker, Boot: s.rec.Boot,
@@ -313,9 +320,9 @@ func (m *Machine) extendAttempt(q *queueState, old *Task, deadline int64) {
 	m.put(q, old, &t)
 }
 
-// completeAttempt makes the task Succeeded with the result of its valid attempt, which is either
-// running or redeemable. If the handler must first receive a pending signal, the task is requeued
-// instead, and the outcome is SignalPending.
+// completeAttempt makes the task Succeeded with the result of its attempt. The attempt is either
+// running, or was lost with its session but is still valid. If the handler must first receive a
+// pending signal, the task is requeued instead, and the outcome is SignalPending.
 func (m *Machine) completeAttempt(q *queueState, old *Task, c *fsmpb.Completion) Outcome {
 	unreceived, pending := m.findUnreceivedSignals(old, c.GetSignals())
 	if pending {
@@ -417,8 +424,9 @@ func (m *Machine) handBack(q *queueState, old *Task, c *fsmpb.Handback) {
 	m.requeue(q, old, &t, cause)
 }
 
-// suspendTask makes a task Scheduled until one of its waits is over. t is a draft of old whose
-// attempt has finished.
+// suspendTask makes a workflow Scheduled until a timer, signal or child task that it waits for is
+// done. t is a modifiable copy of the stored task old, in which the caller has already finished the
+// attempt.
 func (m *Machine) suspendTask(q *queueState, old, t *Task) {
 	t.EditSteps().Parked = true
 	t.State = Scheduled
@@ -426,7 +434,8 @@ func (m *Machine) suspendTask(q *queueState, old, t *Task) {
 	m.emit(Event{Kind: TaskScheduled, Cause: CauseParked, Task: t, Fence: old.Fence, Session: old.Session})
 }
 
-// wakeTask makes a suspended task Ready, at its old position in the queue. t is a draft of old.
+// wakeTask makes a suspended task Ready, at its old position in the queue. t is a modifiable copy
+// of the stored task old, and replaces it.
 func (m *Machine) wakeTask(q *queueState, old, t *Task) {
 	s := t.EditSteps()
 	s.Parked = false
@@ -447,7 +456,8 @@ func (m *Machine) timeOutAttempt(q *queueState, old *Task) {
 	m.startStopping(q, old, &t, CauseTimedOut, ReasonTimedOut)
 }
 
-// startStopping makes a running task Stopping, until finishStopping is called.
+// startStopping moves a running task to the Stopping state, in which its worker has StopGrace to
+// stop the attempt. finishStopping ends that state.
 func (m *Machine) startStopping(q *queueState, old, t *Task, cause Cause, reason string) {
 	t.State = Stopping
 	t.SetReason(reason)
@@ -479,9 +489,11 @@ func (m *Machine) finishStopping(q *queueState, old *Task) {
 }
 
 // loseAttempt finishes an attempt because its session has ended. The task returns to its old
-// position in the queue, unless it has crashed too many workers. The fence stays redeemable, unless
-// a new process has taken over the worker, an operator has removed the worker, or the worker's
-// token has lost the work role.
+// position in the queue, unless it has crashed too many workers.
+//
+// The attempt stays redeemable, which means that its worker can still complete the task until
+// another attempt starts. The attempt becomes invalid instead if a new process has taken over the
+// worker, an operator has removed the worker, or the worker's token has lost the work role.
 func (m *Machine) loseAttempt(q *queueState, old *Task, cause Cause) {
 	if old.State == Stopping {
 		m.emitVoid(old, cause)
@@ -534,7 +546,8 @@ func (m *Machine) restoreAttempt(s *sessionState, q *queueState, old *Task) {
 	m.emit(Event{Kind: TaskAssigned, Cause: cause, Task: &t, Fence: t.Fence, Session: t.Session})
 }
 
-// voidRedeemable voids the redeemable fence of a Ready task. The task stays in its queue.
+// voidRedeemable invalidates the attempt that a Ready task has lost with its session, so that the
+// old worker can no longer complete the task. The task stays in its queue.
 func (m *Machine) voidRedeemable(q *queueState, old *Task) {
 	m.emitVoidForLostAttempt(old)
 	t := *old
@@ -575,8 +588,8 @@ func (m *Machine) cancelBroadcast(q *queueState, old *Task, reason string) {
 	}
 }
 
-// killTask makes a task Dead that is not running on any worker. It is then retained like a task
-// whose attempts have failed.
+// killTask moves a task to the Dead state. The task must not be running on any worker. It is then
+// retained like a task whose attempts have failed.
 func (m *Machine) killTask(q *queueState, old *Task, reason string) {
 	m.emitVoidForLostAttempt(old)
 	t := *old
@@ -652,7 +665,8 @@ func (m *Machine) retryTarget(q *queueState, target *Task) int64 {
 	return until
 }
 
-// startGeneration resets the draft t for its next generation.
+// startGeneration resets t for a manual retry, which begins the task's next generation. t must be a
+// modifiable copy of the stored task.
 func startGeneration(t *Task, now int64) {
 	t.Generation++
 	t.State = Ready
@@ -691,8 +705,9 @@ func (m *Machine) expireTask(q *queueState, t *Task) {
 	m.cancelTask(q, t, reason)
 }
 
-// requeueAfter makes the draft t, whose attempt has finished, eligible again after the delay d. If
-// a newer task has replaced t and t is not a workflow, t is cancelled instead.
+// requeueAfter makes a task whose attempt has finished eligible again after the delay d. t is a
+// modifiable copy of the stored task old. If a newer task has replaced t and t is not a workflow, t
+// is cancelled instead.
 func (m *Machine) requeueAfter(q *queueState, old, t *Task, d int64, cause Cause) {
 	if t.IsReplaced() && !t.IsWorkflow() {
 		m.finishTask(q, old, t, Cancelled, cause, ReasonReplaced)
@@ -709,7 +724,8 @@ func (m *Machine) requeueAfter(q *queueState, old, t *Task, d int64, cause Cause
 	m.emit(Event{Kind: TaskScheduled, Cause: cause, Task: t, Fence: old.Fence, Session: old.Session})
 }
 
-// requeue makes the draft t Ready, at the position in the queue that its EligibleAt determines.
+// requeue makes a task Ready, at the position in the queue that its EligibleAt determines. t is a
+// modifiable copy of the stored task old, and replaces it.
 func (m *Machine) requeue(q *queueState, old, t *Task, cause Cause) {
 	t.State = Ready
 	t.SetReason("")
@@ -756,8 +772,8 @@ func (m *Machine) emitVoid(t *Task, cause Cause) {
 	m.emit(Event{Kind: AttemptVoid, Cause: cause, Task: t, Fence: t.Fence, Session: t.Session})
 }
 
-// emitVoidForLostAttempt emits the event that t's redeemable fence has become void, if t has such a
-// fence.
+// emitVoidForLostAttempt emits AttemptVoid if t has an attempt that was lost with its session, but
+// that its worker could still have completed.
 func (m *Machine) emitVoidForLostAttempt(t *Task) {
 	if t.Redeemable {
 		m.emitVoid(t, t.Ended[len(t.Ended)-1].Cause)

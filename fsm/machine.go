@@ -29,14 +29,19 @@ type Machine struct {
 	restoreID          string // identifies the restore that created this state from a backup; see Rebase
 	restores           restoreLineage
 	removedQueueTotals queueTotals // the counters of queues that have been removed
-	unnamedQueueTotals queueTotals // see queue_named.go
+	// unnamedQueueTotals sums the counters of the queues that monitoring does not report by name
+	// (see queue_named.go).
+	unnamedQueueTotals queueTotals
 	archive            Archive
-	level6UpgradeTime  int64 // see task_weight.go
+	// level6UpgradeTime is the time from which data counts as stored at feature level 6 or later.
+	// It is 0 below that level (see task_weight.go).
+	level6UpgradeTime  int64
 	hashChain, hashSum base.Hash
 
-	// The tables that all subjects use. Snapshot copies them in constant time. Tasks, requests and
-	// members are immutable. The records of queues and clients may be modified in place during the
-	// epoch that created them.
+	// The tables that all parts of the state machine use. Snapshot copies them in constant time,
+	// and increments epoch. Tasks, requests and members are immutable. A queue's or client's record
+	// may be modified in place only if it was created in the current epoch, because no snapshot
+	// shares it then.
 	epoch    uint64
 	tasks    taskTable
 	queues   ordered.Map[string, *queueRecord]
@@ -44,7 +49,7 @@ type Machine struct {
 	clients  ordered.Map[string, *clientRecord]
 	members  ordered.Map[string, *fsmpb.SetMember]
 
-	// The state of each subject, with its own indexes.
+	// The state of each feature, with its own indexes.
 	admission    admissionState
 	batches      batchTable
 	blobs        blobTable
@@ -76,19 +81,25 @@ type Machine struct {
 	loading bool // a snapshot is being read, so the indexes are incomplete
 
 	// The state of the entry that is being applied.
-	budget       int     // the number of transitions that the entry may still make
-	taskAccesses int     // see TaskAccesses
+	// budget is how much work the entry may still do, counted in changes of task state
+	// (transitions).
+	budget int
+	// taskAccesses counts the last entry's reads and writes of task records.
+	taskAccesses int
 	commandIndex int32   // the position of the current command in the entry
 	principal    string  // the principal of the current command's caller
 	caller       *Token  // the token of the current command's caller, or nil if it has none
 	events       []Event // the next entry reuses the memory
 	entryBuffers entryBuffers
-	summarizer   record.Summarizer // summarizes packed tasks
-	queueHeads   queueHeads        // scratch space for startTasks
-	freeKeys     keyFreeList       // reusable objects for ensureKey
-	keyExtras    record.SharedExtras
-	recentKeys   []*concurrencyKey // see taskKey
-	recentQueue  *queueState       // see cachedQueue
+	// summarizer keeps a few fields of encoded finished tasks at hand, so that retention can remove
+	// those tasks without reading them.
+	summarizer record.Summarizer
+	queueHeads queueHeads  // scratch space for startTasks
+	freeKeys   keyFreeList // reusable objects for ensureKey
+	keyExtras  record.SharedExtras
+	// recentKeys is the cache of queueState.taskKey.
+	recentKeys  []*concurrencyKey
+	recentQueue *queueState // the last result of cachedQueue
 }
 
 // New returns an empty state machine.
@@ -185,14 +196,16 @@ func (m *Machine) Apply(index, term uint64, e *Entry) *Applied {
 // (S36).
 func (m *Machine) TaskAccesses() int { return m.taskAccesses }
 
-// CascadeProgress returns how much work the last entry has done on cascades: the number of child
-// tasks that it has visited, and the number that have gained or lost a place in their fan-out.
+// CascadeProgress returns how much work the last entry has done to pass changes from workflows on
+// to their child tasks. visits counts the child tasks that were checked for whether to cancel or
+// resume them. places counts those that the concurrency limit of their group (their fan-out) has
+// released or held back.
 func (m *Machine) CascadeProgress() (visits, places int) {
 	return m.childTasks.visitCount, m.childTasks.rebalanceCount
 }
 
-// spendBudget charges transitions to the entry's budget from level 5 on. Below that level, the work
-// is free.
+// spendBudget deducts the given number of transitions from the work that the current entry may
+// still do. Below feature level 5 it deducts nothing.
 func (m *Machine) spendBudget(transitions int) {
 	if m.atLevel(feature.Cascades) {
 		m.budget -= transitions

@@ -56,7 +56,8 @@ func (m *Machine) applyOnce(c *fsmpb.Command) Result {
 	case found:
 		return decodeOutcome(cl.calls[i].outcome)
 	case seq < cl.ackedBelow && digest != 0 && !c.Call.GetRepeat():
-		// another process has acknowledged a number that this process is sending for the first time
+		// This process sends the sequence number for the first time, but it is already
+		// acknowledged. Another process must be using the same client id.
 		return Result{Outcome: CallReused}
 	case seq < cl.ackedBelow:
 		return Result{Outcome: CallForgotten}

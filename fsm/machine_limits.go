@@ -7,40 +7,57 @@ const (
 	MaxBatch       = 1000 // tasks in one atomic submit
 	MaxTransitions = 4096 // per entry; later ticks continue larger jobs
 	MaxQueues      = 100_000
-	// tasks of a queue whose Ordered setting changes, or keys of a queue whose Share setting
-	// changes
-	MaxRearranged     = 100_000
-	MaxNamedQueues    = 1000       // queues whose counters monitoring reports by name
-	MaxSlots          = 4096       // per session
-	MaxRequestIDs     = 20_000_000 // at levels 4 and 5
-	MaxWeights        = 1000       // keys of a queue that have their own weight, and likewise keys that have their own limit
-	MaxWeight         = 1000
-	MaxPushes         = 10_000 // addresses of workers that the leader dials
+	// MaxRearranged limits the size of a queue whose settings change in a way that rebuilds its
+	// indexes. It is the maximum number of tasks for a change of Ordered, and of concurrency keys
+	// for a change of Share.
+	MaxRearranged  = 100_000
+	MaxNamedQueues = 1000 // queues whose counters monitoring reports by name
+	MaxSlots       = 4096 // per session
+	// MaxRequestIDs is the maximum number of stored idempotency keys at feature levels 4 and 5.
+	MaxRequestIDs = 20_000_000
+	MaxWeights    = 1000 // keys of a queue that have their own weight, and likewise keys that have their own limit
+	MaxWeight     = 1000
+	// MaxPushes is the maximum number of push workers, which are workers that the leader dials.
+	MaxPushes         = 10_000
 	MaxIssuers        = 8
 	MaxLogins         = 8 // valid secrets of one person
 	MaxCallsPerClient = 1024
 	KeepSuperseded    = 4
 	MaxSuperseded     = 4 << 10 // bytes retained of a superseded result
 	MaxError          = 4 << 10 // bytes retained of an error
-	MaxRetiredBoots   = 1024    // per worker
-	MaxKinds          = 1000    // kinds that a session declares, and likewise programs
-	MaxRefused        = 1000    // classes that a session has rejected as not runnable; the oldest is dropped first
-	MaxUnwell         = 5       // consecutive hand-backs of a task by unhealthy workers; the next one counts as a failure
-	MaxBackfill       = 1000    // fire times in one command
-	MaxSchedules      = 10_000  // see fitsSharedLimit
-	MaxMisfires       = 1000    // missed fire times that a schedule catches up on
+	// MaxRetiredBoots is how many ids of a worker's replaced processes are remembered.
+	MaxRetiredBoots = 1024
+	// MaxKinds is how many task kinds a session may declare that it can run. The same limit applies
+	// to the programs that it declares.
+	MaxKinds = 1000
+	// MaxRefused is how many types of task (see Class) a session remembers as rejected because its
+	// worker cannot run them. The oldest is dropped first.
+	MaxRefused  = 1000
+	MaxUnwell   = 5    // consecutive hand-backs of a task by unhealthy workers; the next one counts as a failure
+	MaxBackfill = 1000 // fire times in one command
+	// MaxSchedules is the most schedules that a single queue or token can have. It can have fewer
+	// if others have schedules too. From feature level 6 on, the cluster as a whole may have up to
+	// twice as many (see fitsSharedLimit).
+	MaxSchedules = 10_000
+	MaxMisfires  = 1000 // missed fire times that a schedule catches up on
 
-	MaxBatches     = 100_000   // at the limit, the oldest finished batch is evicted; see admitBatch
-	MaxStagedTasks = 100_000   // in one batch
-	MaxStagedBytes = 256 << 20 // in all chunks whose tasks have no records yet; see fitsSharedLimit
-	MaxParents     = 10_000    // per task
-	MaxSteps       = 20_000    // steps that one task records or waits for; see task_history_limits.go
-	MaxStepBytes   = 2 << 20   // the total size of a task's step names, errors and signals
-	MaxWaits       = 1000      // open waits of one task for timers and signals
-	MaxFollowUps   = 100       // in one completion, or when one task or batch finishes
-	MaxDeadRetries = 64        // bulk retries in progress
-	MaxSweeps      = 16        // bulk cancellations in progress; see isPrioritySweep
-	KeepSweeps     = 64        // finished sweeps that are retained
+	MaxBatches     = 100_000 // at the limit, the oldest finished batch is evicted; see admitBatch
+	MaxStagedTasks = 100_000 // in one batch
+	// MaxStagedBytes limits the size of the uploaded chunks of batches whose tasks have no records
+	// yet. fitsSharedLimit divides it among queues and tokens.
+	MaxStagedBytes = 256 << 20
+	MaxParents     = 10_000  // per task
+	MaxSteps       = 20_000  // steps that one task records or waits for; see task_history_limits.go
+	MaxStepBytes   = 2 << 20 // the total size of a task's step names, errors and signals
+	// MaxWaits is how many timers and signals one task may wait for at a time.
+	MaxWaits       = 1000
+	MaxFollowUps   = 100 // in one completion, or when one task or batch finishes
+	MaxDeadRetries = 64  // bulk retries in progress
+	// MaxSweeps is how many bulk operations on tasks (sweeps) may be in progress. Small bulk
+	// cancellations are counted separately (see isPrioritySweep).
+	MaxSweeps = 16
+	// KeepSweeps is how many records of finished bulk operations are retained.
+	KeepSweeps = 64
 
 	// A step that has already had its effect is recorded even if it exceeds the limits, up to this
 	// margin. Workers check the limits before they start a step, but cannot know what else arrives
@@ -48,8 +65,8 @@ const (
 	stepLimitMargin       = 1000
 	maxInlineHistoryBytes = MaxStepBytes + 1<<20
 
-	// partsPerTransition is the number of steps, waits or parents of a task whose traversal costs
-	// as much as one transition.
+	// partsPerTransition converts the work of traversing a task's steps, waits or parents into an
+	// entry's budget. Visiting this many of them costs as much as one change of a task's state.
 	partsPerTransition = 16
 
 	maxQueuesAtLevel1     = 10_000
@@ -62,32 +79,45 @@ const (
 	KeepRequestID = 24 * Hour // unless the request's queue sets an idempotency window
 	KeepClient    = Hour
 	KeepWorker    = 24 * Hour
-	KeepBatch     = 24 * Hour   // after the batch finishes
-	KeepStaging   = 10 * Minute // after the last chunk of an open batch
-	KeepQueue     = 10 * Minute // after the queue becomes unused
+	KeepBatch     = 24 * Hour // after the batch finishes
+	// KeepStaging is how long an uncommitted batch is kept after its last chunk arrives.
+	KeepStaging = 10 * Minute
+	// KeepQueue is how long a queue is kept after it becomes unused.
+	KeepQueue = 10 * Minute
 	// KeepPerson is how long a person's token outlives the last login.
 	KeepPerson      = 90 * 24 * Hour
 	SessionTTL      = 10 * Second
 	PullSessionSlop = 10 * Second
 	MisfireAfter    = 30 * Second // a fire time that is later than this is a misfire
 
-	MaxAgeing      = 365 * 24 * Hour // per step of priority
-	maxAgeingSteps = 100             // priorities beyond ±100 count as ±100 for ageing
+	// MaxAgeing caps a queue's ageing setting, which is the waiting time that raises a task's
+	// priority by 1.
+	MaxAgeing      = 365 * 24 * Hour
+	maxAgeingSteps = 100 // priorities beyond ±100 count as ±100 for ageing
 )
 
 // Limits of blobs.
 const (
-	MaxBlob          = 16<<20 + 1<<10   // includes the overhead of encryption
-	BlobChunk        = 128 << 10        // half of an ordinary entry, so that small commands need not wait for the next entry
-	MaxStepBlobs     = 64 << 20         // the total size of one task's step blobs, which workers check before they start a step
-	stepBlobSlack    = 4 * MaxStepBlobs // a margin for steps that started before the limit was reached
+	MaxBlob = 16<<20 + 1<<10 // includes the overhead of encryption
+	// BlobChunk is the size of the chunks in which a blob is uploaded. It is half the size of an
+	// ordinary log entry, so that small commands fit beside a chunk and need not wait for the next
+	// entry.
+	BlobChunk    = 128 << 10
+	MaxStepBlobs = 64 << 20 // the total size of one task's step blobs, which workers check before they start a step
+	// stepBlobSlack is how far a task may exceed MaxStepBlobs, so that steps that started before
+	// the limit was reached can still store their results.
+	stepBlobSlack    = 4 * MaxStepBlobs
 	DefaultBlobBytes = 2 << 30
 	// the minimum charge for a blob; it bounds the number of blobs, whose records are in memory
 	minBlobChargeBytes = 16 << 10
 
-	KeepUpload            = Minute      // after the last chunk of an unfinished upload
-	KeepBlob              = 10 * Minute // for a blob that a producer has uploaded but not used
-	KeepResultBlob        = Minute      // after the blob's task finishes, even if the task's record is removed
+	// KeepUpload is how long an unfinished upload is kept after its last chunk arrives.
+	KeepUpload = Minute
+	// KeepBlob is how long a blob is kept if a producer has uploaded it but not used it in a task.
+	KeepBlob = 10 * Minute
+	// KeepResultBlob is how long the blob of a result is kept after its task finishes, even if the
+	// task's record is removed sooner.
+	KeepResultBlob        = Minute
 	minUploadRetryTimeout = 30 * Second // the minimum time that an attempt gets to repeat an upload that found no disk space
 )
 
@@ -102,8 +132,10 @@ const (
 	DefaultRetain      = 24 * Hour
 	DefaultPatience    = 10 * Minute
 	DefaultRetainCount = 100_000
-	DefaultRetainAll   = 1_000_000      // records over all queues, or the limit of a single queue if that is higher
-	DefaultRetainDead  = 14 * 24 * Hour // dead letters have the same default limits on count and bytes as other records
+	DefaultRetainAll   = 1_000_000 // records over all queues, or the limit of a single queue if that is higher
+	// DefaultRetainDead is the default retention period of dead letters. Their default limits on
+	// count and bytes are the same as for other records.
+	DefaultRetainDead = 14 * 24 * Hour
 
 	DefaultRunningPerKey = 1
 )

@@ -13,8 +13,8 @@ type Lock struct {
 // Lock returns whether the cluster is locked.
 func (m *Machine) Lock() Lock { return m.lock }
 
-// setLock locks or unlocks the cluster. It counts and emits a change even if the value stays the
-// same, so that the command makes every master check its lock again.
+// setLock sets whether the cluster accepts only TLS. Even if the value stays the same, it
+// increments Lock.Changes and emits LockChanged, so that every master checks its lock again.
 func (m *Machine) setLock(c *fsmpb.SetLock) Result {
 	m.lock = Lock{Locked: c.GetLocked(), Changes: m.lock.Changes + 1}
 	m.emit(Event{Kind: LockChanged})

@@ -8,8 +8,10 @@ type Applied struct {
 	Stamp       int64 // the time in the entry's header; the state machine's clock may be later
 	NotLeader   bool  // the header's term differs from the Raft term, so the entry had no effect
 	Results     []Result
-	Events      []Event     // valid until the next entry is applied
-	Values      []ValuePart // the next records of SeriesValues in the archive
+	Events      []Event // valid until the next entry is applied
+	// Values holds the parts of blobs that the entry has added to the archive, in the order of
+	// their record numbers.
+	Values []ValuePart
 }
 
 // Release drops the events and values. They can keep spill files open that the state no longer
@@ -31,9 +33,11 @@ type Result struct {
 	IDs []uint64
 	// Assign and polls: the tasks assigned to the session; OpenSession: the tasks that the session
 	// holds, but the worker did not list
-	Tasks   []*Task
-	Aborts  []uint64 // OpenSession: listed fences that have expired
-	Session *Session // OpenSession, UpdateSession
+	Tasks []*Task
+	// Aborts is set by OpenSession. It holds the fencing tokens that the worker reported as
+	// running, but that are no longer valid. The worker must abort those attempts.
+	Aborts  []uint64
+	Session *Session // the session that OpenSession has opened, or UpdateSession has changed
 	Batch   uint64   // Submit of a batch, OpenBatch, StageBatch, CommitBatch, CancelBatch
 	Count   uint64   // for batches, the number of tasks so far; CancelBatch, RetryDead: the number of matching tasks
 }
@@ -44,8 +48,9 @@ type EventKind uint8
 // The kinds of events. Each comment names the fields of Event that the kind sets.
 const (
 	TaskSubmitted EventKind = iota + 1
-	// Fence, Session: the attempt. If Cause is set, an attempt that was lost for that cause has
-	// been restored
+	// TaskAssigned means that a session has received a task. Fence and Session identify the
+	// attempt. If Cause is set, the attempt is not new: it had been lost for that cause, and is now
+	// restored.
 	TaskAssigned
 	TaskReady     // the task is eligible again, or for the first time after a delay
 	TaskScheduled // the task has become Scheduled again
@@ -65,7 +70,9 @@ const (
 	ReportRefused   // Outcome: the reason for the rejection; Fence: the reported attempt
 	BatchAccepted   // Batch: the batch whose tasks exist from now on; ticks may still have to create their records
 	BatchCancelled  // Batch: the batch; ticks may still have to cancel some of its tasks
-	SweepStarted    // ticks may have to continue the sweep; the result has its id and the number of tasks
+	// SweepStarted means that a bulk operation on tasks has begun, which ticks may have to
+	// continue. The command's result has the operation's id and the number of tasks.
+	SweepStarted
 	DeadRetried     // ticks may have to continue the bulk retry; the result has the number of tasks
 	LevelRaised     // the feature level was raised
 	QueueRemoved    // the queue was unused or deleted; the next submit creates it again
@@ -100,7 +107,9 @@ type Event struct {
 	Session uint64
 	Batch   uint64 // set in the events of batches
 	Name    string // the queue, schedule, worker, master or token that the event is about
-	// Try is set in StepRecorded, and for an attempt that failed or timed out in a step, if the worker has reported it.
+	// Try describes the call of a workflow step's function, if the worker has reported it. It is
+	// set in StepRecorded events, and in the events of an attempt that failed or timed out during a
+	// step.
 	Try *StepTry
 
 	// ID and Options are copied from Task for consumers that inspect every event. By the end of a
@@ -118,11 +127,15 @@ type Event struct {
 	// trace.
 	Due bool
 
-	Archived       bool  // TaskTrimmed: the task is the next record of its series in the archive
+	// Archived is set in a TaskTrimmed event if the masters must append the task to the archive.
+	// The task gets the next record number of its Series.
+	Archived       bool
 	WithoutPayload bool  // the task is archived without its payload; see Task.WithoutPayload
 	ArchiveLimit   int64 // limits how long the task is archived; see Options.ArchiveLimit
 
-	held *packed.Held[Task] // TaskTrimmed: see Removed
+	// held refers to the complete record of the task in a TaskTrimmed event. Event.Removed returns
+	// it.
+	held *packed.Held[Task]
 }
 
 // StepTry is one call of a step's function. It appears only in events, and is not part of the

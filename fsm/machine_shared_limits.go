@@ -6,10 +6,13 @@ import "github.com/taskraft/taskraft/fsm/feature"
 // token.
 type sharedUsage struct{ total, queue, token int64 }
 
-// fitsSharedLimit reports whether the caller may add an amount of a shared resource for a queue.
-// Below level 6, the limit applies to the total, so one queue can exhaust it. From level 6 on, the
-// capacity is twice the limit, and neither a queue nor a token may hold more than remains free. A
-// single queue or token can therefore use the limit, a second one half of it, and so on.
+// fitsSharedLimit reports whether the caller may use a further amount of a cluster-wide resource on
+// behalf of a queue.
+//
+// Below feature level 6, the limit applies to the total, so one queue can exhaust it. From feature
+// level 6 on, the total capacity is twice the limit, and no queue or token may use more than the
+// capacity that remains free. The first queue or token can therefore use the whole limit, a second
+// one half of it, and so on.
 func (m *Machine) fitsSharedLimit(used sharedUsage, amount, limit int64) bool {
 	if !m.atLevel(feature.FairLimits) {
 		return used.total+amount <= limit

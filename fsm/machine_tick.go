@@ -43,11 +43,12 @@ func (m *Machine) tick(c *fsmpb.Tick) Result {
 
 // tickOnce makes one pass over the due work, in this order:
 //   - work that earlier entries have left unfinished: ending sessions, batches, dependents to
-//     notify, bulk retries and sweeps;
+//     notify, bulk retries and other bulk operations;
 //   - tasks, by due time;
-//   - cascades, which would otherwise delay the timers of tasks, and must precede retention because
-//     retention must not overtake a relisting;
-//   - queues, workers, request ids (below level 6), clients and schedules, by due time;
+//   - changes that spread to child tasks, and moves of records between retention lists. These
+//     follow the tasks so that they do not delay timers. They precede retention, which must not
+//     remove records that are still in the wrong list;
+//   - queues, workers, request ids (below feature level 6), clients and schedules, by due time;
 //   - idle queues, and then batches, each by due time.
 func (m *Machine) tickOnce(spareBefore int64) {
 	for m.budget > 0 {
@@ -83,7 +84,8 @@ func (m *Machine) tickOnce(spareBefore int64) {
 			break // the queue waits for the end of this entry; see finishDeletion
 		}
 	}
-	for m.atLevel(feature.LargePayloads) && m.budget > 0 && m.trimCluster(1) > 0 { // trimming a large record costs more than one transition
+	// Remove one record at a time, because a large record costs more than one unit of the budget.
+	for m.atLevel(feature.LargePayloads) && m.budget > 0 && m.trimCluster(1) > 0 {
 		m.budget--
 	}
 	m.budget -= m.trimCluster(m.budget)
@@ -120,7 +122,7 @@ func (m *Machine) HasPendingWork() bool {
 		m.deadLetters.hasWork() || m.dependencies.hasWork() || m.retention.hasWork() || m.sessions.hasWork() || m.sweeps.hasWork()
 }
 
-// nextDueTask returns the task that is due next. It ignores timeouts at or before spareBefore.
+// nextDueTask returns the task that is due next. It ignores timeouts at or before skipTimeoutsUpTo.
 func (m *Machine) nextDueTask(skipTimeoutsUpTo int64) (index.Key, bool) {
 	next, ok := m.due.First()
 	it, hasTimeout := m.timeouts.firstAfter(skipTimeoutsUpTo)
@@ -130,8 +132,9 @@ func (m *Machine) nextDueTask(skipTimeoutsUpTo int64) (index.Key, bool) {
 	return next, ok
 }
 
-// duePackedHead returns the head of a due task if the task is packed and only has to become Ready.
-// Otherwise it returns nil. A packed task has no attempt, and is not a broadcast.
+// duePackedHead supports a fast path for a due task that is stored in encoded (packed) form and
+// only has to become Ready. For such a task it returns a temporary copy for makePackedReady, and
+// for any other task nil. A packed task has no attempt, and is not a broadcast.
 func (m *Machine) duePackedHead(it index.Key) *Task {
 	switch outline, isPacked := m.tasks.Outline(it.ID); {
 	case !isPacked || !m.atLevel(feature.MarkedRows) || base.Mutated("M25"):

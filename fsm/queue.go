@@ -16,23 +16,27 @@ type Queue struct {
 	Settings *fsmpb.QueueSettings // never nil; must not be modified
 	Counts   [Cancelled + 1]int64 // tasks by State
 	// the size of the blobs that the tasks own, by State; a blob counts once for each owner
-	BlobBytes      [Cancelled + 1]int64
-	BlobCharge     int64 // the bytes charged to the queue's share of blobs; each blob counts once
+	BlobBytes [Cancelled + 1]int64
+	// BlobCharge is the size of the blobs that count towards the queue's limit on blob storage.
+	// Each blob counts once.
+	BlobCharge     int64
 	TerminalBytes  int64
 	LiveBytes      int64 // the bytes of unfinished tasks that count towards max_bytes
 	SubmittedTotal uint64
 	TrimmedTotal   uint64
-	TrimmedBy      [TrimDeleted + 1]uint64 // TrimmedTotal by TrimReason; below level 2, all count as TrimAge
-	DeadEvicted    uint64                  // dead letters that a limit has removed before they expired
-	DeadEvictedAt  int64                   // the time of the last such eviction, or 0
-	Named          bool                    // monitoring reports the queue's counters by name; see UnnamedTotals
-	IdleSince      int64                   // when the queue became unused, or 0 if it is in use
-	OldestReadyAt  int64                   // EligibleAt of the oldest ready task at the front of the queue, or 0
-	HeldBy         HoldReason              // the reason why none of the queue's tasks can start now
-	Wanted         int64                   // the number of worker slots that the queue could use now
-	BlockedKeys    int64                   // in an ordered queue, the keys whose first task has failed
-	DeadKeys       int64                   // the blocked keys whose first task is Dead
-	RequestIDs     int                     // the request ids to which the queue's idempotency window applies
+	// TrimmedBy breaks TrimmedTotal down by TrimReason. Records removed below feature level 2 all
+	// count as TrimAge.
+	TrimmedBy     [TrimDeleted + 1]uint64
+	DeadEvicted   uint64     // dead letters that a limit has removed before they expired
+	DeadEvictedAt int64      // when DeadEvicted last increased, or 0
+	Named         bool       // monitoring reports the queue's counters by name; see UnnamedTotals
+	IdleSince     int64      // when the queue became unused, or 0 if it is in use
+	OldestReadyAt int64      // EligibleAt of the oldest ready task at the front of the queue, or 0
+	HeldBy        HoldReason // the reason why none of the queue's tasks can start now
+	Wanted        int64      // the number of worker slots that the queue could use now
+	BlockedKeys   int64      // in an ordered queue, the keys whose first task has failed
+	DeadKeys      int64      // the blocked keys whose first task is Dead
+	RequestIDs    int        // the request ids to which the queue's idempotency window applies
 
 	RetentionPaused bool // set by a restore, until the queue is resumed
 }
@@ -44,14 +48,20 @@ func (q *Queue) Unfinished() int64 {
 
 // Demand describes how many tasks a queue could start now.
 type Demand struct {
-	Ready      int   // ready tasks that no limit per key holds back; may be positive although Room is 0
-	Restricted int   // the part of Ready that requires labels or resources
-	Room       int   // how many tasks the queue's own limits allow to start
-	Unfinished int64 // unfinished tasks; if all are ready and Ready is 0, it excludes those that the session cannot run
-	// Gains changes whenever Ready may have increased. It is not replicated, so each master has its
-	// own value.
-	Gains    uint64
-	Avoiding bool // some ready tasks avoid sessions, so any change of another session may let them start
+	// Ready counts the ready tasks that no limit per concurrency key holds back. It ignores the
+	// limits of the queue as a whole, which Room reflects.
+	Ready      int
+	Restricted int // the part of Ready that requires labels or resources
+	Room       int // how many tasks the queue's own limits allow to start
+	// Unfinished counts the queue's unfinished tasks. In one case it omits the tasks that the
+	// session cannot run: if every unfinished task is in the Ready state, and the field Ready is 0.
+	Unfinished int64
+	// Gains is a counter that changes whenever Ready may have increased. It is not replicated, so
+	// each master has its own value.
+	Gains uint64
+	// Avoiding is set if some ready tasks avoid the sessions on which they have failed. A change to
+	// any other session may then let those tasks start.
+	Avoiding bool
 }
 
 // queueRecord is the replicated state of a queue. It may be modified in place during the epoch that
@@ -63,21 +73,25 @@ type queueRecord struct {
 	settings    *fsmpb.QueueSettings // never nil; immutable, so a change replaces it
 	submitted   uint64
 	trimmed     uint64
-	rateFullAt  int64                   // when the token bucket is full again; see queue_rate.go
-	nextTokenAt int64                   // when the empty token bucket gets its next token; 0 if it is not empty
-	idleSince   int64                   // see queue_idle.go
-	named       bool                    // see queue_named.go
-	deleting    bool                    // see queue_delete.go
-	trimmedBy   [TrimDeleted + 1]uint64 // trimmed by TrimReason, except for TrimAge
-	rounds      []roundState            // by priority, highest first; see queue_fairshare.go
+	rateFullAt  int64 // when the token bucket is full again; see queue_rate.go
+	nextTokenAt int64 // when the empty token bucket gets its next token; 0 if it is not empty
+	idleSince   int64 // when the queue became unused, or 0 if it is in use
+	named       bool  // monitoring reports the queue's counters by name
+	deleting    bool  // the queue was deleted, and ticks are still removing its records
+	// trimmedBy counts the removed records by TrimReason. The count for TrimAge is not stored,
+	// because it can be derived from trimmed.
+	trimmedBy [TrimDeleted + 1]uint64
+	// rounds holds the state of the round robin among concurrency keys, for each priority, highest
+	// first (see queue_fairshare.go).
+	rounds []roundState
 	// concurrency key → when its token bucket is full again; see queue_keyrate.go
 	keyFullAt ordered.Map[string, int64]
 
-	deadEvicted     uint64 // see Queue.DeadEvicted
+	deadEvicted     uint64 // dead letters that a limit has removed before they expired
 	deadEvictedAt   int64
 	netTasksMovedIn int64 // tasks moved into the queue, minus tasks moved out of it
 
-	retentionPaused bool // see pauseRetention
+	retentionPaused bool // retention removes no records until the queue is resumed
 }
 
 // queueState is the in-memory state of a queue: its record, its settings in a form that is fast to
@@ -87,39 +101,51 @@ type queueState struct {
 	rec             *queueRecord
 	maxRunning      int // math.MaxInt if there is no limit
 	defaultKeyLimit int
-	maxKeyLimit     int // the cap on the limits that keys carry in their names
-	rate            tokenRate
-	keyRate         tokenRate
-	ageing          int64
-	fairShare       bool                     // concurrency keys take turns; see queue_fairshare.go
-	drainedKeys     map[priorityKey]struct{} // keys that still have a turn, but no waiting tasks
+	// maxKeyLimit caps the concurrency limit that a key of the form "limit=8:name" sets for itself.
+	maxKeyLimit int
+	rate        tokenRate
+	keyRate     tokenRate
+	ageing      int64
+	fairShare   bool // concurrency keys take turns; see queue_fairshare.go
+	// drainedKeys holds the concurrency keys that have no waiting tasks left, but still have a
+	// position in the fair-share round robin.
+	drainedKeys map[priorityKey]struct{}
 
-	unrestricted      readyPool             // ready tasks that require no labels and no resources
-	pools             map[string]*readyPool // the other ready tasks, by poolKey
-	avoidingPools     int
-	poolsByLabel      map[string][]*readyPool
-	keys              map[string]*concurrencyKey
-	eligible          int // ready tasks that the limits per key allow to start
-	restricted        int // the eligible tasks that require labels or resources
-	eligibleOvercount int // how far eligible overstates the keys' limits, because each lane of a key is counted separately
+	unrestricted  readyPool             // ready tasks that require no labels and no resources
+	pools         map[string]*readyPool // the other ready tasks, by poolKey
+	avoidingPools int
+	poolsByLabel  map[string][]*readyPool
+	keys          map[string]*concurrencyKey
+	eligible      int // ready tasks that the limits per key allow to start
+	restricted    int // the eligible tasks that require labels or resources
+	// eligibleOvercount is how far eligible exceeds the number of tasks that the limits per key
+	// really allow to start. If a key has tasks in several ready lists, its free slots are counted
+	// once in each list.
+	eligibleOvercount int
 	throttledKeyCount int // keys whose tasks wait for a rate token
 	eligibleIncreases uint64
 
-	ordering          Ordering    // see queue_order.go
-	blockingTasks     index.IDSet // the first tasks of keys' lines that have failed
-	deadBlockingCount int64       // how many of blockingTasks are Dead
+	ordering Ordering // whether the tasks of each concurrency key run in order
+	// blockingTasks holds the tasks of an ordered queue that have failed and are first in the order
+	// of their concurrency keys.
+	blockingTasks     index.IDSet
+	deadBlockingCount int64 // how many of blockingTasks are Dead
 
-	retained           [numRecordClasses]retentionList
-	blobBytes          [Cancelled + 1]int64 // see Queue.BlobBytes
-	liveBytes          int64                // see Queue.LiveBytes
-	counts             [Cancelled + 1]int64
-	deferred           int64         // tasks of batches that have no records yet; see batch_stage.go
-	ids                index.IDSet   // the ids of all of the queue's tasks
-	largeRetainLimit   int64         // the queue's key in retentionState.highLimitQueues, or 0 if absent
-	runningBroadcasts  int64         // running broadcasts and targets
-	targets            queueLength   // unfinished targets of broadcasts
-	childLengths       []queueLength // unfinished child tasks, by depth, starting at depth 1
-	neededChildResults int64         // see countNeededChildResult
+	retained  [numRecordClasses]retentionList
+	blobBytes [Cancelled + 1]int64 // the size of the blobs that the tasks own, by State
+	liveBytes int64                // the bytes of unfinished tasks that count towards max_bytes
+	counts    [Cancelled + 1]int64
+	// deferred counts the queue's tasks in committed batches whose records have not been created
+	// yet (see batch_stage.go).
+	deferred          int64
+	ids               index.IDSet   // the ids of all of the queue's tasks
+	largeRetainLimit  int64         // the queue's key in retentionState.highLimitQueues, or 0 if absent
+	runningBroadcasts int64         // running broadcasts and targets
+	targets           queueLength   // unfinished targets of broadcasts
+	childLengths      []queueLength // unfinished child tasks, by depth, starting at depth 1
+	// neededChildResults counts the queue's succeeded child tasks whose results an unfinished task
+	// still reads.
+	neededChildResults int64
 	interned           optionsInterner
 }
 

@@ -2,8 +2,9 @@ package fsm
 
 import "github.com/taskraft/taskraft/fsm/fsmpb"
 
-// assign assigns tasks to a session. Only the state machine chooses which tasks (S9). Targets of
-// broadcasts come first, and take none of the session's ordinary slots.
+// assign assigns tasks to a session. Only the state machine chooses which tasks (S9). A task that a
+// broadcast has created for the session's worker comes first. It runs in a reserved slot, so it
+// does not reduce the number of other tasks that the session gets.
 func (m *Machine) assign(c *fsmpb.Assign) Result {
 	s := m.sessions.states[c.GetSession()]
 	if s == nil || s.rec.Ending != CauseNone {

@@ -8,27 +8,31 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// Tasks with a deferral wait in lines for capacity in a queue, lowest id first. They are suspended
-// callers that need capacity for their next child, and finished children that a retried caller
-// resumes. The lines are an index, which is derived from the records.
+// When a queue has no capacity for more child tasks, two kinds of task wait for it: suspended
+// workflows that must create their next child, and finished children that a retried workflow must
+// run again. Such a task has a deferral in its record. The tasks wait in one list (a line) for each
+// queue and nesting depth, lowest id first. The lines are an index, which is derived from the
+// records.
 
 const (
 	// While the leader is low on disk or memory, these limits on child tasks apply to every queue.
 	// They are not 0, because a backlog of workflows could never drain without any children.
 	shortageMaxTasks, shortageMaxBytes = 100, 4 << 20
-	// admitInterval gives the callers that were woken time to use their capacity, before it is
-	// offered again.
+	// admitInterval is the minimum time between two rounds of waking the workflows that wait for
+	// capacity in a queue. It lets the woken workflows create their child tasks before the same
+	// capacity is offered to others.
 	admitInterval = 20 * Millisecond
 )
 
-// capacityLine identifies a line of tasks that wait for capacity. Callers that have waited for a
-// rate limit have an empty queue name, and so find capacity.
+// capacityLine identifies a waiting list of tasks that need capacity for child tasks in one queue,
+// at one nesting depth. A workflow that has only waited for a rate limit is listed under the empty
+// queue name. No queue has that name, so no queue's length limit holds the workflow back.
 type capacityLine struct {
 	queue      string
-	childDepth uint32 // the depth of the child tasks
+	childDepth uint32 // how deeply the child tasks are nested in workflows
 }
 
-// capacityRequest is a task's entry in a line.
+// capacityRequest is the entry of one task in a waiting list for queue capacity.
 type capacityRequest struct {
 	capacityLine
 	task  uint64
@@ -52,11 +56,15 @@ func (m *Machine) childHoldReason(line capacityLine, added queueLength, shortage
 	if q != nil {
 		total = total.plus(q.lengthAtDepth(line.childDepth))
 	}
-	if total.tasks == 1 { // a child that exceeds a limit by itself would wait forever
+	// Ignore the byte limits for the only child task. If it exceeded a limit by itself, it would
+	// otherwise wait forever.
+	if total.tasks == 1 {
 		total.bytes = 0
 	}
 	if added.tasks == 1 && m.atLevel(feature.Shares) && childNeverFits(q, added.bytes, shortage) {
-		total.bytes = max(total.bytes-added.bytes, 0) // waiting for an empty queue would block all children behind this one
+		// Ignore the size of a child that exceeds a byte limit by itself. It would otherwise have
+		// to wait for an empty queue, and block all children behind it.
+		total.bytes = max(total.bytes-added.bytes, 0)
 	}
 	switch {
 	case q != nil && !q.allowsLength(total) && !base.Mutated("S35"):
@@ -73,9 +81,10 @@ func childNeverFits(q *queueState, bytes int64, shortage HoldReason) bool {
 	return (q != nil && !q.allowsLength(queueLength{bytes: bytes})) || (shortage != NotHeld && bytes > shortageMaxBytes)
 }
 
-// mayDeadlockOnCapacity reports whether the tasks that fill a queue could all be waiting for
-// caller, through the order of a key. The caller must then not wait for them to free capacity,
-// because that would be a deadlock.
+// mayDeadlockOnCapacity reports whether the workflow caller risks a deadlock by waiting for
+// capacity in a queue. In an ordered queue, tasks wait for the earlier tasks with the same
+// concurrency key, so the tasks that fill the queue could all be waiting for caller. If the result
+// is true, caller must not wait for them.
 func (m *Machine) mayDeadlockOnCapacity(caller *Task, queue string) bool {
 	for n := 0; caller != nil && n < maxAncestors; n++ {
 		if caller.ConcurrencyKey() != "" && m.isOrdered(caller.Queue) {
@@ -94,7 +103,8 @@ func (m *Machine) isOrdered(queue string) bool {
 	return q != nil && q.ordering != Unordered
 }
 
-// capacityRequestOf returns t's entry in its line, or the zero value if t is in no line.
+// capacityRequestOf returns t's entry in the waiting lists for queue capacity, or the zero value if
+// t does not wait for capacity.
 func capacityRequestOf(t *Task) capacityRequest {
 	d := t.WaitsForRoom()
 	if d == nil || t.Extras.Deferral.Until != 0 {
@@ -112,8 +122,8 @@ func (m *Machine) onDeferredChildDeleted(t *Task) {
 	}
 }
 
-// admissionDue returns the time at which admitCapacityWaiters has work, or 0 if it has none until a queue
-// gains capacity.
+// admissionDue returns the time at which a tick can next admit a task that waits for queue
+// capacity. It returns 0 if no task can be admitted until a queue gains capacity.
 func (m *Machine) admissionDue() int64 {
 	for r := range m.admission.lineHeads {
 		if m.childHoldReason(r.capacityLine, queueLength{1, r.bytes}, m.admission.shortage) == NotHeld {
@@ -123,8 +133,8 @@ func (m *Machine) admissionDue() int64 {
 	return 0
 }
 
-// admitCapacityWaiters lets as many tasks of each line continue as there is capacity for, within the
-// entry's budget.
+// admitCapacityWaiters lets the tasks that wait for queue capacity continue, as far as the capacity
+// and the entry's budget allow. It serves each waiting list in id order.
 func (m *Machine) admitCapacityWaiters() {
 	if m.admission.admitAt > m.now {
 		return
@@ -143,8 +153,8 @@ func (m *Machine) admitCapacityWaiters() {
 	}
 }
 
-// endCapacityWait takes a task out of its line. A suspended caller is woken, and a finished child
-// gets a visit that resumes it.
+// endCapacityWait ends a task's wait for queue capacity. A suspended workflow is woken. A finished
+// child task is queued for a check against its workflow, which resumes the child.
 func (m *Machine) endCapacityWait(old *Task) {
 	q, t := m.queueStates[old.Queue], *old
 	if old.Unfinished() {

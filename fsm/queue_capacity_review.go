@@ -2,19 +2,22 @@ package fsm
 
 import "github.com/taskraft/taskraft/fsm/fsmpb"
 
-// A task that already waits for capacity can later risk a deadlock with the order of a key (see
-// mayDeadlockOnCapacity). This happens if a queue is made ordered, or if a workflow above the task
-// is moved or retried. Ticks then review all lines, and let such tasks continue (S35).
+// A task that already waits for queue capacity can later come to risk a deadlock with the tasks of
+// an ordered queue (see mayDeadlockOnCapacity). This happens if a queue is made ordered, or if a
+// workflow above the task is moved or retried. Ticks then check every waiting task, and let those
+// at risk continue without the capacity (S35).
 
-// reviewCapacityWaits starts a review if the workflow t, which was moved or retried, runs in the
-// turn of an ordered key.
+// reviewCapacityWaits is called after the workflow t was moved or retried. If t or a workflow above
+// it has a concurrency key in an ordered queue, it makes ticks check all tasks that wait for queue
+// capacity for deadlocks.
 func (m *Machine) reviewCapacityWaits(t *Task) {
 	if m.admission.waiting.Len() > 0 && (len(t.Steps().Calls) > 0 || t.Deferral() != nil) && m.mayDeadlockOnCapacity(t, "") {
 		m.admission.beginDeadlockCheck()
 	}
 }
 
-// continueCapacityReview continues a review within the entry's budget.
+// continueCapacityReview continues to check the tasks that wait for queue capacity for deadlocks,
+// within the entry's budget. It ends the wait of each task that is at risk.
 func (m *Machine) continueCapacityReview() {
 	for m.budget > 0 && m.admission.deadlockCursor != nil {
 		cursor := m.admission.deadlockCursor
@@ -31,8 +34,8 @@ func (m *Machine) continueCapacityReview() {
 	}
 }
 
-// isExemptFromCapacityWait reports whether a task with a deferral would now be allowed to exceed
-// the limit that it waits for.
+// isExemptFromCapacityWait reports whether a task that waits for queue capacity may now exceed the
+// limit instead, because waiting risks a deadlock.
 func (m *Machine) isExemptFromCapacityWait(t *Task) bool {
 	queue := t.Deferral().GetWhat().GetQueue()
 	if t.Unfinished() {

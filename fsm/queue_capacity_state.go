@@ -8,14 +8,20 @@ import (
 // admissionState holds back the work that accepted tasks create, when a queue is full or the leader is low on disk or
 // memory (S35).
 type admissionState struct {
-	shortage       HoldReason       // the resource that the leader was low on at the last tick
-	admitAt        int64            // when capacity may be offered again; see Machine.admitCapacityWaiters
-	growth         growthLimits     // limits how far follow-ups grow queues during a shortage; see queue_growth.go
-	startLimits    startLimits      // limits how many tasks a queue without capacity starts; see queue_starts.go
+	shortage HoldReason // the resource that the leader was low on at the last tick
+	admitAt  int64      // when capacity may be offered again; see Machine.admitCapacityWaiters
+	// growth limits how far follow-up tasks may grow queues while the leader is low on disk or
+	// memory (see queue_growth.go).
+	growth growthLimits
+	// startLimits throttles the queues whose running tasks produce more data than there is space
+	// for (see queue_starts.go).
+	startLimits    startLimits
 	deadlockCursor *fsmpb.RoomPlace // the cursor of the deadlock check in queue_capacity_review.go, or nil; immutable
 
-	// An index.
-	waiting ordered.Set[capacityRequest] // the tasks that wait for capacity, in one line per queue and depth
+	// An index, which is derived from the task records.
+	// waiting holds the tasks that wait for queue capacity, sorted by queue, nesting depth and task
+	// id.
+	waiting ordered.Set[capacityRequest]
 }
 
 func newAdmissionState() admissionState {
@@ -69,7 +75,8 @@ func (x *admissionState) indexTask(old, t *Task) {
 	}
 }
 
-// firstFrom returns the first request in a line, or in the next line that has one, or the zero value.
+// firstFrom returns the first request in the given waiting list. If that list is empty, it returns
+// the first request of a later list, or the zero value if there is none.
 func (x *admissionState) firstFrom(line capacityLine) capacityRequest {
 	return x.requestFrom(capacityRequest{capacityLine: line})
 }
@@ -87,20 +94,22 @@ func (x *admissionState) requestFrom(from capacityRequest) capacityRequest {
 	return first
 }
 
-// hasWaiters reports whether any task waits in this line.
+// hasWaiters reports whether any task waits for capacity in the given queue and at the given
+// nesting depth.
 func (x *admissionState) hasWaiters(line capacityLine) bool {
 	return x.firstFrom(line).capacityLine == line
 }
 
-// lineHeads yields the first request of each line.
+// lineHeads yields the first request of each waiting list for queue capacity.
 func (x *admissionState) lineHeads(yield func(capacityRequest) bool) {
 	for r := x.firstFrom(capacityLine{}); r.task != 0 && yield(r); {
 		r = x.firstFrom(capacityLine{r.queue, r.childDepth + 1})
 	}
 }
 
-// isStoppedByShortage reports whether a queue may start no task, because it has grown during a shortage, or its follow-ups
-// have filled another queue.
+// isStoppedByShortage reports whether a queue may start no task while the leader is low on disk or
+// memory. That is the case if its follow-up tasks have grown a queue too far, or if it has grown
+// too far itself and the disk is nearly full.
 func (x *admissionState) isStoppedByShortage(q *queueState) bool {
 	if x.shortage == NotHeld {
 		return false

@@ -21,10 +21,12 @@ type taskCandidate struct {
 	index int // the queue's position in the session's list of queues
 }
 
-// queueHead holds the first tasks of one queue for a session. shared is the first task that may run
-// concurrently with others, and exclusive the first that must run alone. Among the tasks that
-// request resources, fitting is the first that fits into the session now, and firstTooLarge the first
-// that does not.
+// queueHead holds the tasks of one queue that a session could start next, one for each of four
+// categories:
+//   - shared is the next task that may run concurrently with others;
+//   - exclusive is the next task that must run alone;
+//   - firstFitting is the next task whose resource requests fit into the session now;
+//   - firstTooLarge is the next task whose resource requests do not fit now.
 type queueHead struct {
 	queue                       *queueState
 	shared, exclusive           index.Key
@@ -32,7 +34,7 @@ type queueHead struct {
 	firstFitting, firstTooLarge index.Key
 }
 
-// findHead fills in h with the first tasks of h.queue for a session.
+// findHead looks up the tasks of h.queue that the session could start next, and stores them in h.
 func (m *Machine) findHead(s *sessionState, h *queueHead) {
 	q := h.queue
 	h.shared = index.Key{}
@@ -59,14 +61,17 @@ func (m *Machine) findHead(s *sessionState, h *queueHead) {
 			h.firstTooLarge = q.earlier(x, h.firstTooLarge)
 		}
 	})
-	if !mayStart { // no task can start, but a reservation can begin
+	// No task can start yet. Keep only firstTooLarge, so that the session can begin to reserve
+	// resources for that task.
+	if !mayStart {
 		h.shared = index.Key{}
 		h.exclusive = index.Key{}
 		h.firstFitting = index.Key{}
 	}
 }
 
-// appendQueueHeads appends the head of each of the session's queues that has eligible tasks.
+// appendQueueHeads appends one queueHead, with the tasks that could start next, for each of the
+// session's queues that has eligible tasks.
 func (m *Machine) appendQueueHeads(s *sessionState, to []queueHead) []queueHead {
 	for i, q := range s.queues {
 		if q == nil {
@@ -80,13 +85,17 @@ func (m *Machine) appendQueueHeads(s *sessionState, to []queueHead) []queueHead 
 	return to
 }
 
-// findCandidates compares the heads of a session's queues. best is the first task that may run
-// concurrently with others. solo is the first task that must run alone and is first in its queue.
-// soloWaits reports whether any task waits to run alone. makeRoom reports whether tasks that
-// request resources are held back in favour of a larger task.
+// findCandidates chooses among the next tasks of a session's queues, which heads lists. It returns
+// these values:
+//   - best is the next task that may run concurrently with others.
+//   - solo is the next task that must run alone, among those that are first in their queues.
+//   - soloWaits reports whether any task waits to run alone.
+//   - makeRoom specifies whether tasks that request resources are held back in favour of a larger
+//     task.
 //
-// The tasks within each queue are compared first. Keys take turns within a queue, while age decides
-// between queues, so a single pass over all tasks could pick a key out of turn (S24).
+// It first picks a task within each queue, and then compares the queues. Within a queue,
+// concurrency keys take turns, whereas age decides between queues. A single pass over all tasks
+// could therefore pick a key out of turn (S24).
 func (m *Machine) findCandidates(s *sessionState, heads []queueHead) (best, solo taskCandidate, soloWaits bool, makeRoom reservationSetting) {
 	hasResources := len(s.rec.Has) > 0
 	var reserved reservation
@@ -128,8 +137,9 @@ func (m *Machine) findCandidates(s *sessionState, heads []queueHead) (best, solo
 	return best, solo, soloWaits, makeRoom
 }
 
-// firstInPool returns the first shared and the first exclusive task of a pool, among the classes
-// that the session can run.
+// firstInPool returns the next tasks that the session can run from p, which holds ready tasks with
+// the same required labels and resources. firstShared may run concurrently with other tasks, and
+// firstExclusive must run alone.
 func (m *Machine) firstInPool(s *sessionState, q *queueState, p *readyPool) (firstShared, firstExclusive index.Key) {
 	held := m.admission.startLimits.newTaskHoldReason(q) != NotHeld
 	switch c := p.recent; {
@@ -162,9 +172,10 @@ func (m *Machine) firstInPool(s *sessionState, q *queueState, p *readyPool) (fir
 // one task.
 const classChecksPerTaskRead = 16
 
-// firstRunnable is like queueState.firstIn for a merged list and a session that cannot run every
-// class. It has to read tasks to learn their classes. If that would take more than the given number
-// of reads, it stops and returns false (S36).
+// firstRunnable returns the next task in merged that the session has the capabilities to run.
+// merged is one of the lists in which a classIndex combines the next tasks of all its classes.
+// firstRunnable has to read each task to learn which capabilities it needs. To bound the work of an
+// entry (S36), it gives up and returns false after the given number of reads.
 func (m *Machine) firstRunnable(s *sessionState, q *queueState, merged *index.Sorted, reads int) (best index.Key, found bool) {
 	it, ok := merged.First()
 	for ; ok; reads-- {
@@ -193,7 +204,7 @@ func (m *Machine) startsBefore(s *sessionState, a, b taskCandidate) bool {
 	case a.queue == nil || b.queue == nil:
 		return a.queue != nil
 	case base.Mutated("M13") && a.queue != b.queue:
-		for _, q := range m.queueStates { // order-free: only a seeded bug gets here; see base.Mutated
+		for _, q := range m.queueStates { // order-free: only mutant M13 runs this, to simulate depending on map order
 			if q == a.queue || q == b.queue {
 				return q == a.queue
 			}
@@ -227,8 +238,9 @@ func (m *Machine) eligibleSince(q *queueState, it index.Key) int64 {
 // scheduling).
 const queueStride = 1 << 20
 
-// queueTurn returns a queue's next turn in the session's virtual time. The queue with the lowest
-// turn is served first. A queue that has had no tasks for a while does not catch up.
+// queueTurn returns the virtual time at which the session next serves a queue (stride scheduling).
+// The queue with the lowest value is served first. The value is never behind the session's own
+// virtual time, so a queue earns no extra starts while it is empty.
 func (rec *sessionRecord) queueTurn(queueIndex int) uint64 {
 	if base.Mutated("W5") {
 		return rec.queueTurns[queueIndex]
@@ -237,7 +249,8 @@ func (rec *sessionRecord) queueTurn(queueIndex int) uint64 {
 }
 
 // chargeStart accounts for the start of t. It takes a rate token from the queue and from the task's
-// key, and advances the key's turn within the queue and the queue's turn within the session.
+// concurrency key. It also records the start for fair scheduling, both among the keys of the queue
+// and among the queues of the session.
 func (m *Machine) chargeStart(s *sessionState, c taskCandidate, t *Task) {
 	m.takeTurn(c.queue, t)
 	m.takeKeyToken(c.queue, t)
@@ -269,14 +282,17 @@ func (m *Machine) Demand(queue string, a *Capabilities) Demand {
 			d.Unfinished -= q.countNotRunnable(a)
 		}
 	}
-	if m.admission.startLimits.newTaskHoldReason(q) != NotHeld { // an upper bound is enough, because Assignable has the final say
+	// The queue is throttled. Ready only has to be an upper bound on the tasks that can start,
+	// because Assignable makes the final decision.
+	if m.admission.startLimits.newTaskHoldReason(q) != NotHeld {
 		d.Ready = min(d.Ready, q.eligible-m.countHeldTasks(q))
 		d.Restricted = min(d.Restricted, d.Ready)
 	}
 	return d
 }
 
-// countNotRunnable returns how many ready tasks of the queue belong to classes that a cannot run.
+// countNotRunnable returns how many ready tasks of the queue cannot run in a session with the given
+// capabilities.
 func (q *queueState) countNotRunnable(a *Capabilities) int64 {
 	n := q.unrestricted.countNotRunnable(a)
 	for _, p := range q.pools { // order-free: the sum
@@ -320,8 +336,9 @@ func (m *Machine) Assignable(session uint64, limit int) int {
 	return max(min(m.countMatching(s, freeSlots, makeRoom.on && !m.atLevel(feature.Reservations)), freeSlots), minResult)
 }
 
-// countMatching counts the tasks that may run concurrently with others in the session, and stops
-// once it has found enough. If makeRoom is set, tasks that request resources do not count.
+// countMatching counts the tasks that the session could start and that may run concurrently with
+// others. It stops once the count reaches enough. makeRoom specifies that the session is saving its
+// resources for a large task, in which case tasks that request resources are not counted.
 func (m *Machine) countMatching(s *sessionState, enough int, makeRoom bool) int {
 	n := 0
 	for i, q := range s.queues {

@@ -8,13 +8,17 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/index"
 )
 
-// changesClass reports whether the transition from old to t changes the task's class.
+// changesClass reports whether the change from old to t alters the capabilities that a worker needs
+// to run the task (its Class).
 func changesClass(old, t *Task) bool { return old.HasSteps != t.HasSteps || old.HasBlobs != t.HasBlobs }
 
-// classIndex holds the ready tasks of a pool, by class. Most queues have one class. If there are
-// more, the first task of each priority of each class is also in a merged list (shared or
-// exclusive). A session that can run every class therefore finds its next task in O(log n), however
-// many classes there are.
+// classIndex groups the ready tasks of a readyPool by class, which means by the worker capabilities
+// that they need. Most queues have one class.
+//
+// If there are several classes, the index also maintains two merged lists: shared for the tasks
+// that may run concurrently with others, and exclusive for those that must run alone. They hold the
+// next task to start from each class, at each priority. A session that can run every class
+// therefore finds its next task in O(log n), however many classes there are.
 type classIndex struct {
 	inUse             []*classPool              // in no particular order
 	byClass           map[readyClass]*classPool // indexes inUse; nil while there are few classes
@@ -28,15 +32,17 @@ type classIndex struct {
 // short queue with several kinds, classes are added and dropped with nearly every task.
 const maxClassesWithoutMap = 8
 
-// readyClass is the key by which ready tasks are grouped. It separates the tasks that not every
-// session can run, and the child tasks that a held queue still starts while other tasks wait.
+// readyClass is the key by which ready tasks are grouped. It separates tasks by the worker
+// capabilities that they need. It also separates child tasks from the others, because a queue that
+// is throttled for lack of space still starts its child tasks.
 type readyClass struct {
 	Class
 	child bool
 }
 
-// readyClassOf returns the class of a ready task. Classes affect the order within a key, so child
-// tasks that were submitted below level 6 stay in the class of the other tasks.
+// readyClassOf returns the key under which a ready task is grouped in a classIndex. The grouping
+// affects the order of the tasks of a concurrency key. Child tasks that were submitted below
+// feature level 6 are therefore not separated from other tasks.
 func (m *Machine) readyClassOf(t *Task) readyClass {
 	return readyClass{t.Class(), t.IsChild() && m.isSinceLevel6(t.SubmittedAt)}
 }
@@ -45,8 +51,8 @@ func (m *Machine) readyClassOf(t *Task) readyClass {
 // started.
 func (c readyClass) continuesWork() bool { return c.Steps || c.child }
 
-// classPool holds the ready tasks of one class. It may be empty only if it is the only class of its
-// pool.
+// classPool holds the ready tasks that have the same readyClass, and so need the same worker
+// capabilities. It may be empty only if its classIndex has no other classPool.
 type classPool struct {
 	class             readyClass
 	position          int // the index in classIndex.inUse
@@ -116,19 +122,22 @@ func (s *classIndex) addClass(class readyClass) *classPool {
 	return c
 }
 
-// countTask adds n to the task counts of the pool and of the class that was used last.
+// countTask adds n to the number of tasks in p and in p.recent. p.recent is the classPool that the
+// caller has just changed, because ensureClass sets it.
 func (p *readyPool) countTask(n int) {
 	p.tasks += n
 	p.recent.tasks += n
 }
 
-// merge adds the first tasks of a class to the merged lists.
+// merge adds the next task to start in c, at each priority, to the lists in which s combines all
+// its classes (s.shared and s.exclusive).
 func (c *classPool) merge(s *classIndex) {
 	c.shared.merge(&s.shared)
 	c.exclusive.merge(&s.exclusive)
 }
 
-// dropEmptyClass drops the class that was used last if it is empty, unless it is the only class.
+// dropEmptyClass removes the most recently used classPool (s.recent) if it has no tasks, unless it
+// is the only one.
 func (s *classIndex) dropEmptyClass() {
 	c := s.recent
 	if c == nil || c.tasks > 0 || len(s.inUse) == 1 {
@@ -151,7 +160,8 @@ func (s *classIndex) dropEmptyClass() {
 	}
 }
 
-// mergeAll adds the first tasks of all classes to the merged lists, if there are several classes.
+// mergeAll fills s.shared and s.exclusive with the next task to start from each classPool, at each
+// priority. It does nothing unless there are several classPools.
 func (s *classIndex) mergeAll() {
 	if len(s.inUse) > 1 {
 		for _, c := range s.inUse { // order-free: the lists are sorted
@@ -160,7 +170,7 @@ func (s *classIndex) mergeAll() {
 	}
 }
 
-// unmergeAll is the inverse of mergeAll.
+// unmergeAll empties s.shared and s.exclusive, and stops their updates until mergeAll is called.
 func (s *classIndex) unmergeAll() {
 	if len(s.inUse) > 1 {
 		for _, c := range s.inUse { // order-free: the lists are sorted
@@ -170,7 +180,8 @@ func (s *classIndex) unmergeAll() {
 	}
 }
 
-// merge adds the first task of each priority to a merged list, which f then keeps up to date.
+// merge adds f's next task at each priority to into, a list that combines several ready lists. From
+// then on, f keeps its entries in that list up to date.
 func (f *readyList) merge(into *index.Sorted) {
 	f.merged = into
 	for it := range f.firstPerPriority {
@@ -214,7 +225,8 @@ func (f *readyList) firstWithPriority(priority int32) (index.Key, bool) {
 	return a, hasA
 }
 
-// add adds a task to f.plain or f.firstPerLane, and updates the merged list.
+// add inserts a task into to, which is f.withoutKey or f.firstPerLane. If the task becomes f's next
+// task at its priority, it replaces the previous one in f.merged.
 func (f *readyList) add(to *index.Sorted, it index.Key) {
 	if f.merged == nil {
 		to.Add(it)
@@ -231,7 +243,8 @@ func (f *readyList) add(to *index.Sorted, it index.Key) {
 	}
 }
 
-// remove removes a task from f.plain or f.firstPerLane, and updates the merged list.
+// remove deletes a task from f.withoutKey or f.firstPerLane, whichever from points to. If the task
+// was f's next task at its priority, its successor replaces it in f.merged.
 func (f *readyList) remove(from *index.Sorted, it index.Key) {
 	if f.merged == nil {
 		from.Remove(it)
@@ -248,7 +261,8 @@ func (f *readyList) remove(from *index.Sorted, it index.Key) {
 	}
 }
 
-// firstTasks returns the first shared and the first exclusive task of the pool, over all classes.
+// firstTasks returns the next two tasks to start in p, whatever capabilities they need: one that
+// may run concurrently with others, and one that must run alone.
 func (p *readyPool) firstTasks(q *queueState) [2]index.Key {
 	switch len(p.inUse) {
 	case 0:
@@ -260,8 +274,9 @@ func (p *readyPool) firstTasks(q *queueState) [2]index.Key {
 	}
 }
 
-// runnableClasses yields the classes that a can run, in no particular order. If held is set, it
-// yields only the classes that continue a workflow.
+// runnableClasses yields the groups of ready tasks that a session with the given capabilities can
+// run, in no particular order. held specifies that the queue may start no new tasks. In that case
+// it yields only the groups whose tasks belong to workflows that have already started.
 func (s *classIndex) runnableClasses(a *Capabilities, held bool) iter.Seq[*classPool] {
 	return func(yield func(*classPool) bool) {
 		visit := func(c *classPool) bool {
@@ -283,8 +298,9 @@ func (s *classIndex) runnableClasses(a *Capabilities, held bool) iter.Seq[*class
 	}
 }
 
-// countEligible returns how many eligible shared tasks a can run. held has the same meaning as in
-// runnableClasses.
+// countEligible returns how many tasks a session with the given capabilities could start, as far as
+// the limits per key allow. It omits tasks that must run alone. If held is set, it counts only the
+// tasks of workflows that have already started.
 func (s *classIndex) countEligible(a *Capabilities, held bool) (n int) {
 	if a == nil && !held {
 		return s.eligible
@@ -295,8 +311,8 @@ func (s *classIndex) countEligible(a *Capabilities, held bool) (n int) {
 	return n
 }
 
-// countHeldTasks returns how many of the queue's eligible tasks wait because the queue is held for
-// lack of capacity.
+// countHeldTasks returns how many of the queue's tasks could start, but must wait because the queue
+// is throttled for lack of space (see queue_starts.go).
 func (m *Machine) countHeldTasks(q *queueState) int {
 	if m.admission.startLimits.newTaskHoldReason(q) == NotHeld {
 		return 0
@@ -308,7 +324,8 @@ func (m *Machine) countHeldTasks(q *queueState) int {
 	return n
 }
 
-// countNewTasks returns how many eligible tasks do not continue a workflow.
+// countNewTasks returns how many ready tasks the limits per key allow to start, without the tasks
+// of workflows that have already started.
 func (s *classIndex) countNewTasks() (n int) {
 	for _, c := range s.inUse {
 		if !c.class.continuesWork() {
@@ -318,7 +335,8 @@ func (s *classIndex) countNewTasks() (n int) {
 	return n
 }
 
-// countNotRunnable returns how many ready tasks belong to classes that a cannot run.
+// countNotRunnable returns how many ready tasks cannot run in a session with the given
+// capabilities.
 func (s *classIndex) countNotRunnable(a *Capabilities) (n int) {
 	for _, c := range s.inUse {
 		if !a.Runs(c.class.Class) {
@@ -328,8 +346,8 @@ func (s *classIndex) countNotRunnable(a *Capabilities) (n int) {
 	return n
 }
 
-// hasFewerClassesThan reports whether looking up the classes of a is faster than scanning all
-// classes of s.
+// hasFewerClassesThan reports whether the capabilities list some classes of tasks, but fewer than s
+// has. Looking up each listed class is then faster than scanning s.
 func (a *Capabilities) hasFewerClassesThan(s *classIndex) bool {
 	return len(a.classes) > 0 && len(a.classes) < len(s.inUse)
 }

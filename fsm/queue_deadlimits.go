@@ -16,7 +16,9 @@ type deadLimits struct {
 	count uint64
 	bytes byteLimit
 
-	oversizeFirst bool // see lastExceedsByteLimit
+	// oversizeFirst is set if the last record of a list is removed before the others when it
+	// exceeds the byte limit by itself (see lastExceedsByteLimit).
+	oversizeFirst bool
 }
 
 // deadLimitsFromSettings returns the limits on dead letters that the settings imply at a feature
@@ -55,17 +57,19 @@ func (l deadLimits) ageLimit(o *Options) int64 {
 func (l deadLimits) expiry(t *Task) int64 { return base.AddTime(t.FinishedAt, l.ageLimit(t.Options)) }
 
 // The rest of this file predicts how many dead letters a change would delete, without changing the
-// state. It judges a child task by its own age, although such a task is really retained as long as
-// its caller.
+// state. The prediction assumes that a child task expires by its own age. In fact, a child is
+// retained as long as the workflow that started it.
 
 // deadLetterLists holds two lists for a queue: its DEAD tasks, and its tasks that were cancelled
 // with a parent.
 type deadLetterLists [2][]deadRecord
 
 type deadRecord struct {
-	index.Key        // At is the expiry time
-	count     uint64 // including the targets of a broadcast
-	size      retainedSize
+	index.Key // At is the expiry time
+	// count is the number of records: 1, plus one for each per-worker task if the dead letter is a
+	// broadcast.
+	count uint64
+	size  retainedSize
 }
 
 func (m *Machine) addDeadLetter(to *deadLetterLists, t *Task, l deadLimits) {
@@ -86,7 +90,9 @@ func (d *deadLetterLists) countLost(l deadLimits, now int64) (lost [2]uint64) {
 		slices.SortFunc(list, func(a, b deadRecord) int { return cmp.Or(cmp.Compare(b.At, a.At), cmp.Compare(b.ID, a.ID)) })
 		var count uint64
 		var size retainedSize
-		trailingOversize := l.oversizeFirst // no later record is retained
+		// The list is sorted by expiry, latest first. trailingOversize stays true while every
+		// record so far exceeds the byte limit by itself.
+		trailingOversize := l.oversizeFirst
 		for _, r := range list {
 			count += r.count
 			trailingOversize = trailingOversize && !l.bytes.allows(r.size)
@@ -134,9 +140,11 @@ func (m *Machine) DeadLossOfRetention(c *fsmpb.SetRetention) uint64 {
 	return m.countLostWithClusterLimit([2]uint64{}, cmp.Or(c.GetCount(), m.retention.defaultMaxCount()), nil)
 }
 
-// countLostWithClusterLimit combines the loss of the changed queue, which may be nil, with the effect of
-// the limit over all queues. The records of other queues whose retention is paused count towards
-// that limit, but are not deleted.
+// countLostWithClusterLimit returns how many dead letters retention would delete, given the
+// cluster-wide limit on records. changed is the queue whose settings change, or nil. queueLoss is
+// how many records that queue's own limits would delete from each of its two lists of dead letters.
+// The records of other queues whose retention is paused count towards the cluster-wide limit, but
+// are not deleted.
 func (m *Machine) countLostWithClusterLimit(queueLoss [2]uint64, limit uint64, changed *queueState) (lost uint64) {
 	for i, class := range [...]recordClass{deadLetter, cancelledDependent} {
 		all, paused := uint64(m.retention.counts[class]), uint64(0)

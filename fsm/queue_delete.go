@@ -52,10 +52,13 @@ func (m *Machine) deleteQueue(c *fsmpb.DeleteQueue) Result {
 	return Result{Outcome: Accepted, Count: records}
 }
 
-// finishDeletion removes a queue whose records have all been removed. If the queue has received new
-// tasks during the deletion, it stays instead, with the records that belong to those tasks. If it
-// has records but no such tasks, the end of this entry still has to update the targets of a
-// broadcast, and the next tick continues the deletion.
+// finishDeletion is called when a queue that is being deleted has no removable records left. There
+// are three cases:
+//   - If the queue has received new tasks meanwhile, the deletion ends. The queue stays, with the
+//     records that belong to those tasks.
+//   - If the queue has no records, it is removed.
+//   - Otherwise the remaining records wait for a broadcast, whose per-worker tasks are updated at
+//     the end of this entry. The next tick continues the deletion.
 func (m *Machine) finishDeletion(q *queueState) {
 	switch {
 	case q.unfinishedCount() > 0 || m.countStagedForQueue(q.rec.name) > 0:

@@ -9,24 +9,30 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/ordered"
 )
 
-// In a fair-share queue, the tasks of each priority start in rounds (S24). In every round, each
-// concurrency key with waiting tasks has as many turns as its weight, evenly spread. Tasks without
-// a key count as one key. The key with the earliest turn starts its first task. A new key gets its
-// first turn after the last turn that was taken. It therefore does not catch up, and however many
-// new keys arrive, the keys that are already waiting have their turns first.
+// A fair-share queue serves its concurrency keys by weighted round robin, separately for each
+// priority (S24). A turn is a key's chance to start one task. In every round, each key with waiting
+// tasks has as many turns as its weight, evenly spread. All tasks without a key count as one key.
+// The key with the earliest turn starts its first task.
 //
-// A turn is an integer, and round r starts at r·roundLength. In the ready lists (queue_pool.go),
-// the turn replaces a task's eligible time in the sort key, and all tasks are in lanes.
+// A new key gets its first turn after the last turn that any key has taken. It therefore gets no
+// extra turns for the rounds that it has missed. However many new keys arrive, the keys that are
+// already waiting have their turns first.
+//
+// A turn is represented by an integer in virtual time, where round r starts at r·roundLength. In
+// the ready lists (queue_pool.go), the key's turn replaces a task's eligible time in the sort key.
+// Every ready task is in a per-key list (a keyLane), even if it has no key.
 
-// roundLength is large enough that the turns of two different weights are never rounded to the same
-// number, unless they are the same fraction of a round.
+// roundLength is the length of one round of the fair-share round robin, in virtual time. A key of
+// weight w is served at multiples of 1/w of a round. The length is so large that two different
+// fractions of this kind never round to the same integer.
 const roundLength = 1 << 20
 
-// roundState tracks the turns of the keys among the tasks of one priority.
+// roundState is the state of the weighted round robin among a queue's concurrency keys, for the
+// tasks of one priority.
 type roundState struct {
 	priority int32
-	lastTurn int64                      // the latest turn that was taken
-	turns    ordered.Map[string, int64] // the next turn of each key
+	lastTurn int64                      // the latest virtual time at which a key was served
+	turns    ordered.Map[string, int64] // concurrency key → the virtual time at which it is served next
 }
 
 // priorityKey identifies a concurrency key among the tasks of one priority.
@@ -35,20 +41,22 @@ type priorityKey struct {
 	key      string
 }
 
-// turnAfter returns the first turn after at that a key of the given weight has.
+// turnAfter returns the first virtual time, later than at, at which the round robin serves a key of
+// the given weight.
 func turnAfter(at, weight int64) int64 {
 	round, part := at/roundLength, at%roundLength
 	next := part*weight/roundLength + 1
 	return round*roundLength + (next*roundLength+weight-1)/weight
 }
 
-// keyWeight returns how many turns a key has in each round.
+// keyWeight returns the fair-share weight of a concurrency key, which is how many tasks it may
+// start in each round of the round robin.
 func (q *queueState) keyWeight(key string) int64 {
 	return int64(min(max(q.rec.settings.GetWeights()[key], 1), MaxWeight))
 }
 
-// findRounds returns the index of a priority in rec.rounds and true, or the index at which to
-// insert it and false.
+// findRounds searches rec.rounds for the round-robin state of a priority. It returns the index of
+// that state and true, or the index at which to insert it and false.
 func (rec *queueRecord) findRounds(priority int32) (int, bool) {
 	return slices.BinarySearchFunc(rec.rounds, priority, func(r roundState, priority int32) int {
 		switch {
@@ -61,8 +69,9 @@ func (rec *queueRecord) findRounds(priority int32) (int, bool) {
 	})
 }
 
-// readyListKey returns the sort key under which the first task of a lane is in the ready list. In a
-// fair-share queue, its time is the turn of k.
+// readyListKey returns the sort key under which a ready list holds the next task of the concurrency
+// key k. That is normally the task's own sort key. In a fair-share queue, the time in it is
+// replaced by the virtual time at which k is served next.
 func (q *queueState) readyListKey(k *concurrencyKey, it index.Key) index.Key {
 	if !q.fairShare {
 		return it
@@ -72,7 +81,8 @@ func (q *queueState) readyListKey(k *concurrencyKey, it index.Key) index.Key {
 	return it
 }
 
-// joinRounds gives a key its first turn at a priority, unless it already has a turn.
+// joinRounds adds a concurrency key to the fair-share round robin of a priority, unless the key
+// already takes part.
 func (q *queueState) joinRounds(k *concurrencyKey, priority int32) {
 	delete(q.drainedKeys, priorityKey{priority, k.name})
 	i, found := q.rec.findRounds(priority)
@@ -89,7 +99,8 @@ func (q *queueState) joinRounds(k *concurrencyKey, priority int32) {
 	q.setTurn(&rec.rounds[i], k.name, turnAfter(rec.rounds[i].lastTurn, q.keyWeight(k.name)))
 }
 
-// setTurn sets the next turn of a key. r must belong to a writable record (see Machine.editQueue).
+// setTurn sets the virtual time at which a concurrency key is served next. r must belong to a
+// writable record (see Machine.editQueue).
 func (q *queueState) setTurn(r *roundState, key string, at int64) {
 	if old, had := r.turns.Set(key, at); had {
 		q.m.hashSum -= q.turnHash(r.priority, key, old)
@@ -105,9 +116,9 @@ func (q *queueState) roundsHash(r *roundState) base.Hash {
 	return base.Hash(1).Text(q.rec.name).Word(uint64(uint32(r.priority))).Word(uint64(r.lastTurn))
 }
 
-// markKeyIfDrained adds a key to q.departedKeys if it has no waiting task of the given priority. The
-// key keeps its turn until the queue's next start, so that a task that is replaced by another does
-// not lose its turn.
+// markKeyIfDrained adds a concurrency key to q.drainedKeys if it has no waiting task of the given
+// priority. The key leaves the round robin only when the queue next starts a task. It therefore
+// keeps its position if its only task is replaced by another.
 func (q *queueState) markKeyIfDrained(k *concurrencyKey, priority int32) {
 	for _, ln := range k.lanes {
 		if _, found := ln.first(priority); found {
@@ -120,7 +131,8 @@ func (q *queueState) markKeyIfDrained(k *concurrencyKey, priority int32) {
 	q.drainedKeys[priorityKey{priority, k.name}] = struct{}{}
 }
 
-// dropDrainedKeys drops the turns of the keys that have no waiting tasks.
+// dropDrainedKeys removes the concurrency keys that have no waiting tasks from the fair-share round
+// robin.
 func (m *Machine) dropDrainedKeys(q *queueState) {
 	if len(q.drainedKeys) == 0 {
 		return
@@ -139,9 +151,10 @@ func (m *Machine) dropDrainedKeys(q *queueState) {
 	clear(q.drainedKeys)
 }
 
-// takeTurn advances the turn of the key of a task that is about to start, and reorders all of the
-// key's lanes. A key that no worker could serve for a while may have a turn that is long past. It
-// does not catch up.
+// takeTurn records in the fair-share round robin that t is about to start. It computes when t's
+// concurrency key is served next, and moves the key's tasks to that position in the ready lists. A
+// key that no worker could serve for a while may be long overdue, but gets no extra starts to make
+// up for that.
 func (m *Machine) takeTurn(q *queueState, t *Task) {
 	if !q.fairShare {
 		return
@@ -160,8 +173,9 @@ func (m *Machine) takeTurn(q *queueState, t *Task) {
 	k.updateLaneHeads(q, t.Priority, (*readyList).add)
 }
 
-// updateLaneHeads applies change, which is readyList.add or readyList.remove, to the first task of
-// a priority in each of the key's lanes. It does nothing if the key is at its limit.
+// updateLaneHeads adds the key's next tasks of one priority to the ready lists, or removes them.
+// The key has one such task for each ready list in which it has tasks. change is readyList.add or
+// readyList.remove. It does nothing if the key is at its limit.
 func (k *concurrencyKey) updateLaneHeads(q *queueState, priority int32, change func(*readyList, *index.Sorted, index.Key)) {
 	if k.atLimit {
 		return
@@ -193,7 +207,7 @@ func (q *queueState) switchFairShare(apply func()) {
 		for _, p := range pools {
 			q.moveKeylessTasksToLanes(p)
 		}
-		for _, k := range q.keys { // order-free: each has a turn and lanes of its own
+		for _, k := range q.keys { // order-free: each key joins the round robin independently
 			for _, ln := range k.lanes {
 				ln.forEachFirstPerPriority(func(it index.Key) { q.joinRounds(k, it.Priority) })
 			}
@@ -205,10 +219,11 @@ func (q *queueState) switchFairShare(apply func()) {
 	}
 }
 
-// updateAllLaneHeads applies change, which is readyList.add or readyList.remove, to the first tasks
-// of all lanes whose keys are not at their limit.
+// updateAllLaneHeads is like concurrencyKey.updateLaneHeads for all keys and priorities. It adds
+// the next tasks of every key that is not at its limit to the ready lists, or removes them. change
+// is readyList.add or readyList.remove.
 func (q *queueState) updateAllLaneHeads(change func(*readyList, *index.Sorted, index.Key)) {
-	for _, k := range q.keys { // order-free: each has lanes of its own
+	for _, k := range q.keys { // order-free: each key has its own tasks
 		for _, ln := range k.lanes {
 			if !k.atLimit {
 				ln.forEachFirstPerPriority(func(it index.Key) { change(ln.list, &ln.list.firstPerLane, q.readyListKey(k, it)) })
@@ -217,9 +232,11 @@ func (q *queueState) updateAllLaneHeads(change func(*readyList, *index.Sorted, i
 	}
 }
 
-// moveKeylessTasksToLanes moves a pool's tasks without a concurrency key into the lanes of the empty key.
+// moveKeylessTasksToLanes prepares a pool for fair sharing. It moves the tasks without a
+// concurrency key into per-key lists (keyLane) under the key "", so that they take turns like the
+// tasks of any other key.
 func (q *queueState) moveKeylessTasksToLanes(p *readyPool) {
-	for _, c := range p.inUse { // order-free: each has lanes of its own
+	for _, c := range p.inUse { // order-free: each class has its own ready lists
 		for _, f := range []*readyList{&c.shared, &c.exclusive} {
 			if f.withoutKey.Len() > 0 {
 				ln := q.ensureKey("").ensureLane(p, f)
@@ -230,7 +247,8 @@ func (q *queueState) moveKeylessTasksToLanes(p *readyPool) {
 	}
 }
 
-// moveKeylessTasksFromLanes is the inverse of moveKeylessTasksToLanes for all pools.
+// moveKeylessTasksFromLanes undoes moveKeylessTasksToLanes for all pools. It moves the tasks
+// without a concurrency key back to readyList.withoutKey.
 func (q *queueState) moveKeylessTasksFromLanes() {
 	if k := q.keys[""]; k != nil {
 		for _, ln := range k.lanes {
@@ -241,7 +259,7 @@ func (q *queueState) moveKeylessTasksFromLanes() {
 	}
 }
 
-// clearRounds discards the turns of all keys.
+// clearRounds discards the state of the fair-share round robin, for all priorities.
 func (q *queueState) clearRounds() {
 	if len(q.rec.rounds) == 0 {
 		return
@@ -265,7 +283,8 @@ func encodeRounds(all []roundState) (out []*fsmpb.RoundsRecord) {
 	return out
 }
 
-// loadRounds restores the turns of the keys from a snapshot. The tasks are loaded later.
+// loadRounds restores the state of the fair-share round robin from a snapshot. The tasks are loaded
+// later.
 func (q *queueState) loadRounds(records []*fsmpb.RoundsRecord) error {
 	for i, from := range records {
 		r := roundState{priority: from.Priority, lastTurn: from.At, turns: ordered.NewMap[string, int64]()}
@@ -284,7 +303,8 @@ func (q *queueState) loadRounds(records []*fsmpb.RoundsRecord) error {
 	return nil
 }
 
-// rebuildDrainedKeys rebuilds q.departedKeys, once the tasks of a snapshot are loaded.
+// rebuildDrainedKeys finds the concurrency keys that are in the round robin but have no waiting
+// tasks, and adds them to q.drainedKeys. Call it after the tasks of a snapshot are loaded.
 func (q *queueState) rebuildDrainedKeys() {
 	for i := range q.rec.rounds {
 		r := &q.rec.rounds[i]

@@ -7,23 +7,29 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/ordered"
 )
 
-// Follow-ups are part of a completion, so they can be neither rejected nor omitted. Holding them
-// once they are stored would be too late, because the entire backlog would still multiply once.
-// During a shortage of disk or memory, the queue that produces them is held instead (S35). It
-// starts no task while a queue that it has grown is above that queue's ceiling.
+// Follow-up tasks are part of a completion, so they can be neither rejected nor omitted. While the
+// leader is low on disk or memory, they could therefore grow the backlog without bound. Delaying
+// the follow-ups after they are stored would be too late, because every task of the backlog would
+// still add its own. Instead, the queue whose tasks produce them is stopped (S35).
 //
-// A pipeline therefore drains from its last stage, and a chain that multiplies within its own
-// queues stops.
+// Each queue that follow-ups grow during the shortage gets a size limit, called its ceiling. The
+// producing queue starts no task while a queue that it has grown is above its ceiling. A pipeline
+// therefore drains from its last stage, and tasks that keep creating more tasks in their own queues
+// stop.
 
 // recordOverheadBytes is the estimated size of a task without its payload.
 const recordOverheadBytes = 512
 
-// growthLimits tracks the queues that follow-ups have grown during a shortage. Its maps are empty
-// unless there is a shortage.
+// growthLimits tracks the queues that follow-up tasks have grown while the leader is low on disk or
+// memory. Its maps are empty at other times.
 type growthLimits struct {
-	headroom      int64
-	ceilings      ordered.Map[string, int64]    // queue → its size when follow-ups first grew it, plus the headroom
-	stoppedQueues ordered.Map[string, []string] // held queue → the grown queues that it waits for
+	headroom int64
+	// ceilings maps a queue to its size limit in bytes: its size when follow-ups first grew it,
+	// plus the growth that the leader allows (headroom).
+	ceilings ordered.Map[string, int64]
+	// stoppedQueues maps each queue that may start no tasks to the queues that its follow-ups have
+	// grown too far. It resumes when those have shrunk.
+	stoppedQueues ordered.Map[string, []string]
 }
 
 func (m *Machine) backlogBytes(name string) int64 {
@@ -49,10 +55,12 @@ func forEachSpecWithCallbacks(specs []*fsmpb.TaskSpec, do func(*fsmpb.TaskSpec))
 	}
 }
 
-// limitGrowth holds the queue of the finished task t if the follow-ups that t has just submitted
-// pass growth on to a queue that is above its ceiling. Follow-ups pass on growth if they take more
-// space than t has freed, or if they leave a queue that has itself grown. Without the second rule,
-// a chain could multiply in one queue and pile up in the next.
+// limitGrowth stops the queue of the finished task t if t's follow-up tasks add to a queue that is
+// above its size limit (its ceiling). It applies only while the leader is low on disk or memory.
+// Follow-ups count as adding to a queue in two cases:
+//   - They take more space than t has freed.
+//   - They go to another queue, and t's own queue has already grown. Otherwise, tasks could
+//     multiply in one queue and pile up in the next.
 func (m *Machine) limitGrowth(t *Task, followUps []*fsmpb.TaskSpec) {
 	if m.admission.shortage == NotHeld {
 		return
@@ -73,7 +81,7 @@ func (m *Machine) limitGrowth(t *Task, followUps []*fsmpb.TaskSpec) {
 	})
 }
 
-// resumableQueues returns the held queues that may start tasks again.
+// resumableQueues returns the queues that limitGrowth has stopped, but that may start tasks again.
 func (m *Machine) resumableQueues() []string {
 	if m.admission.growth.stoppedQueues.Len() == 0 {
 		return nil
@@ -87,8 +95,9 @@ func (m *Machine) resumableQueues() []string {
 	return queues
 }
 
-// releaseGrowthHolds releases the queues that may start tasks again, and clears the ceilings once
-// the shortage is over. It runs at the end of every tick.
+// releaseGrowthHolds resumes the queues that limitGrowth has stopped, if they may start tasks
+// again. Once the leader is no longer low on disk or memory, it also clears the queues' size
+// limits. It runs at the end of every tick.
 func (m *Machine) releaseGrowthHolds() {
 	for _, name := range m.resumableQueues() {
 		m.admission.growth.stoppedQueues.Delete(name)

@@ -2,21 +2,24 @@ package fsm
 
 import "slices"
 
-// queueHeads caches the first tasks of a session's queues while one Assign starts tasks. A start
-// changes only the head of its own queue, and does not reorder the other heads. For many starts the
-// heads are therefore sorted once, unless a task that runs alone or requests resources makes the
-// choice depend on all of them.
+// queueHeads caches the next tasks of each of a session's queues (their heads) while one Assign
+// starts tasks. Starting a task changes only the head of its own queue, and the order among the
+// other heads stays the same. If many tasks are to start, the heads are therefore sorted once. They
+// stay unsorted if a task runs alone or requests resources, because the choice then depends on all
+// heads.
 type queueHeads struct {
-	all   []queueHead
-	order []int // indexes into all, best first; empty if the heads are not sorted
+	all []queueHead
+	// order holds indexes into all, starting with the queue whose task starts first. It is empty if
+	// the queues are not sorted.
+	order []int
 }
 
-// minSortedStarts is the number of starts from which sorting the heads takes fewer comparisons than
-// searching them each time.
+// minSortedStarts is the number of tasks to start from which it pays to sort a session's queues by
+// their next tasks. For fewer tasks, searching all queues each time takes fewer comparisons.
 const minSortedStarts = 4
 
-// refresh looks up all heads again, and sorts them if that pays off for the expected number of
-// starts.
+// refresh looks up the next tasks of all the session's queues again. It sorts the queues by those
+// tasks if that pays off for the expected number of starts.
 func (h *queueHeads) refresh(m *Machine, s *sessionState, starts int) {
 	clear(h.all)
 	h.all, h.order = m.appendQueueHeads(s, h.all[:0]), h.order[:0]
@@ -29,8 +32,8 @@ func (h *queueHeads) refresh(m *Machine, s *sessionState, starts int) {
 	}
 }
 
-// contenders returns the heads that can hold the next task: the best head if they are sorted, and
-// otherwise all.
+// contenders returns the entries of the queues from which the next task can come: only the first if
+// the queues are sorted, and otherwise all.
 func (h *queueHeads) contenders() []queueHead {
 	if len(h.order) == 0 {
 		return h.all
@@ -38,7 +41,8 @@ func (h *queueHeads) contenders() []queueHead {
 	return h.all[h.order[0]:][:1]
 }
 
-// advance updates the head of the queue q after its task has started.
+// advance looks up the next tasks of q after one of its tasks has started, and moves q to its new
+// position in the order.
 func (h *queueHeads) advance(m *Machine, s *sessionState, q *queueState) {
 	for i, heads := 0, h.contenders(); i < len(heads); i++ {
 		if heads[i].queue == q {
@@ -49,7 +53,9 @@ func (h *queueHeads) advance(m *Machine, s *sessionState, q *queueState) {
 		return
 	}
 	best := h.order[0]
-	if h.all[best].exclusive.ID != 0 { // an exclusive task has appeared, which was behind the started task in its key
+	// The queue's next task must run alone, so the sorted order no longer applies. That task was
+	// hidden behind the started task, which has the same concurrency key.
+	if h.all[best].exclusive.ID != 0 {
 		h.order = h.order[:0]
 		return
 	}
@@ -57,8 +63,8 @@ func (h *queueHeads) advance(m *Machine, s *sessionState, q *queueState) {
 	h.insert(m, s, best)
 }
 
-// insert adds the head h.all[i] to the order, if it has a task. It tries the last position first,
-// which is the right one when queues receive tasks in rotation.
+// insert adds the queue h.all[i] to h.order, if the queue has a task to start. The binary search
+// tries the last position first, which is the right one when queues receive tasks in rotation.
 func (h *queueHeads) insert(m *Machine, s *sessionState, i int) {
 	candidateAt := func(i int) taskCandidate { return taskCandidate{h.all[i].queue, h.all[i].shared, h.all[i].index} }
 	c := candidateAt(i)

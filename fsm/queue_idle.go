@@ -79,8 +79,8 @@ func (m *Machine) countServedQueues(queues []QueueWeight, sign int) {
 	}
 }
 
-// initIdleAndNamedQueues initializes the idle times and the named counters of all queues, at the upgrade to
-// level 2.
+// initIdleAndNamedQueues migrates the queues at the upgrade to feature level 2. It records which
+// queues are idle, and decides which queues monitoring reports by name.
 func (m *Machine) initIdleAndNamedQueues() {
 	for _, name := range m.queues.Keys() {
 		q := m.queueStates[name]

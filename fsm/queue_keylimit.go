@@ -8,10 +8,11 @@ import (
 	"github.com/taskraft/taskraft/fsm/feature"
 )
 
-// From level 4 on, a concurrency key of the form "limit=8:name" carries its own limit, which
-// replaces the default of 1. Because the limit is part of the key, all of the key's tasks agree on
-// it, and it needs no record that could outlive them. The queue's max_running_per_key, if set,
-// still caps the limit. From level 5 on, the queue's key_limits take precedence over both.
+// keyLimitPrefix begins a concurrency key of the form "limit=8:name". From feature level 4 on, such
+// a key sets its own concurrency limit, which replaces the default of 1. Because the limit is part
+// of the key, all of the key's tasks agree on it, and it needs no record that could outlive them.
+// The queue's max_running_per_key, if set, still caps the limit. From feature level 5 on, the
+// queue's key_limits take precedence over both.
 
 const keyLimitPrefix = "limit="
 
@@ -53,15 +54,15 @@ func (q *queueState) applyKeyLimits() {
 
 // updateLimitedKeys calls updateKey for each key in limits that is in use.
 func (q *queueState) updateLimitedKeys(limits map[string]uint32) {
-	for name := range limits { // order-free: as in updateKeys
+	for name := range limits { // order-free: each key has its own tasks, and the counts are sums
 		if k := q.keys[name]; k != nil {
 			q.updateKey(k)
 		}
 	}
 }
 
-// beginKeyLimits applies the limits that existing keys carry in their names, at the upgrade to
-// level 4.
+// beginKeyLimits makes the existing concurrency keys of the form "limit=8:name" follow their own
+// limits, at the upgrade to feature level 4.
 func (m *Machine) beginKeyLimits() {
 	for _, q := range m.queueStates { // order-free: each queue has its own keys
 		q.updateKeys()

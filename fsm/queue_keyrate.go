@@ -7,9 +7,9 @@ import (
 )
 
 // The rate limit per key has one token bucket for each concurrency key, of the kind that
-// queue_rate.go describes. A key without a token is blocked like a key at its concurrency limit. It
-// opens with the first entry whose time is late enough. If tasks are waiting for the key, a tick
-// ensures that there is such an entry.
+// queue_rate.go describes. A key without a token is blocked like a key at its concurrency limit.
+// The key is unblocked by the first log entry that is applied once its next token is due. If tasks
+// are waiting for the key, a tick is scheduled for that time, so that there is such an entry.
 
 // keyTime is an entry in an index of concurrency keys by time.
 type keyTime struct {

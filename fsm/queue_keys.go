@@ -13,7 +13,8 @@ import (
 // otherwise be allocated for every task.
 type keyFreeList []*concurrencyKey
 
-// maxFreeKeys covers the keys of a few large batches, and takes less than 1 MiB.
+// maxFreeKeys is the maximum length of a keyFreeList. It is enough for the keys of a few large
+// batches, and that many keys take less than 1 MiB.
 const maxFreeKeys = 1 << 12
 
 // ensureKey returns the named key, and creates it if it is not in use.
@@ -39,8 +40,9 @@ func (q *queueState) ensureKey(name string) *concurrencyKey {
 	return k
 }
 
-// taskKey is like ensureKey for the key of a task. It caches keys by the number of the task's
-// shared extras, which avoids hashing the key's name.
+// taskKey is like ensureKey for the concurrency key of a task. Tasks with equal extras can share
+// one numbered copy of them. taskKey uses that number as an index into a cache, which avoids
+// hashing the key's name.
 func (q *queueState) taskKey(t *Task) *concurrencyKey {
 	x := t.Extras
 	if x == nil || x.SharedNumber() == 0 {
@@ -68,8 +70,8 @@ func (q *queueState) dropKey(k *concurrencyKey) {
 	}
 }
 
-// ensureLane returns the key's lane in a ready list, and creates it if necessary. A key has one
-// lane for each distinct set of requirements among its tasks.
+// ensureLane returns the list of the key's tasks (its lane) within the ready list f, and creates it
+// if necessary. A key has one lane for each distinct set of requirements among its tasks.
 func (k *concurrencyKey) ensureLane(p *readyPool, f *readyList) *keyLane {
 	for _, ln := range k.lanes {
 		if ln.list == f {
@@ -85,8 +87,8 @@ func (k *concurrencyKey) ensureLane(p *readyPool, f *readyList) *keyLane {
 	return ln
 }
 
-// add adds a task to the lane. If the task is the first of its priority in the lane, and the key is
-// not blocked, it also enters the ready list.
+// add adds a ready task of the concurrency key k. If the task now comes first at its priority in
+// ln, and k is not blocked, the task also replaces the previous first task in the ready list.
 func (ln *keyLane) add(q *queueState, k *concurrencyKey, it index.Key) {
 	head, found := ln.first(it.Priority)
 	ln.ready.Add(it)
@@ -102,8 +104,8 @@ func (ln *keyLane) add(q *queueState, k *concurrencyKey, it index.Key) {
 	ln.list.add(&ln.list.firstPerLane, q.readyListKey(k, it))
 }
 
-// remove removes a task from the lane. The next task of the same priority takes its place in the
-// ready list.
+// remove removes a ready task of the concurrency key k. If the task came first at its priority in
+// ln, its successor takes its place in the ready list.
 func (ln *keyLane) remove(q *queueState, k *concurrencyKey, it index.Key) {
 	head, _ := ln.first(it.Priority)
 	ln.ready.Remove(it)
@@ -122,12 +124,13 @@ func (ln *keyLane) remove(q *queueState, k *concurrencyKey, it index.Key) {
 	}
 }
 
-// first returns the lane's first task with the given priority.
+// first returns the task in ln that starts first among those with the given priority.
 func (ln *keyLane) first(priority int32) (index.Key, bool) {
 	return ln.ready.FirstWithPriority(priority)
 }
 
-// forEachFirstPerPriority calls f with the first task of every priority in the lane.
+// forEachFirstPerPriority calls f once for each priority in ln, with the task of that priority that
+// starts first.
 func (ln *keyLane) forEachFirstPerPriority(f func(index.Key)) {
 	it, ok := ln.ready.First()
 	for ok {
@@ -136,9 +139,9 @@ func (ln *keyLane) forEachFirstPerPriority(f func(index.Key)) {
 	}
 }
 
-// updateKey applies a key's concurrency and rate limits to its lanes. While a limit is reached, the
-// lanes are taken out of their ready lists. It also drops empty lanes, and the key itself if it is
-// no longer used.
+// updateKey applies the concurrency and rate limits of a key to its ready tasks. While a limit is
+// reached, the key's tasks are taken out of the ready lists. It also drops the key's empty task
+// lists (lanes), and the key itself if it is no longer used.
 func (q *queueState) updateKey(k *concurrencyKey) {
 	freeSlots := max(q.keyLimit(k.name)-k.running, 0)
 	if base.Mutated("S9") {
@@ -195,7 +198,7 @@ func (q *queueState) updateKey(k *concurrencyKey) {
 
 // updateKeys updates every key after the limit has changed.
 func (q *queueState) updateKeys() {
-	for _, k := range q.keys { // order-free: each has lanes of its own, and the counts are sums
+	for _, k := range q.keys { // order-free: each key has its own tasks, and the counts are sums
 		q.updateKey(k)
 	}
 }

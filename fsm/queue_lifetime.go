@@ -37,8 +37,8 @@ type finishKind uint8
 
 const (
 	finishedSucceeded  finishKind = iota
-	finishedCancelled             // except for tasks that were cancelled with a parent
-	finishedDeadLetter            // Dead, or cancelled with a parent
+	finishedCancelled             // Cancelled, unless the reason was a parent that did not succeed
+	finishedDeadLetter            // Dead, or Cancelled because a parent did not succeed
 )
 
 func classifyFinish(t *Task) finishKind {
@@ -51,9 +51,9 @@ func classifyFinish(t *Task) finishKind {
 	return finishedCancelled
 }
 
-// minOrdinaryAge returns the minimum time for which the state retains an ordinary record that has
-// no explicit period of its own. Below level 7 it is 0, so such a record has only the period that
-// its queue had when the task was submitted.
+// minOrdinaryAge returns the queue's current retention period for finished tasks that are not dead
+// letters. It is a lower bound for the tasks that set no period of their own. Below feature level 7
+// it is 0, so such a task has only the period that its queue had when the task was submitted.
 func (p retentionPolicy) minOrdinaryAge() int64 {
 	if p.level < feature.Lifetimes || base.Mutated("S56") {
 		return 0
@@ -127,7 +127,9 @@ func (p retentionPolicy) hasExplicitPeriod(o *Options, finish finishKind) bool {
 	if !o.QueueRetain || p.settings.Retain != nil {
 		return true
 	}
-	if p.level < feature.Lifetimes { // below level 7, the period for dead letters counts for every cancelled task
+	// Below feature level 7, a period for dead letters counts as the explicit period of every
+	// cancelled task too.
+	if p.level < feature.Lifetimes {
 		return p.settings.RetainDead != nil && finish != finishedSucceeded
 	}
 	return p.settings.RetainDead != nil && finish == finishedDeadLetter

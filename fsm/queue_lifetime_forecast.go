@@ -12,8 +12,11 @@ import (
 // Lifetime is how long a task without an explicit retention period of its own is readable after it
 // finishes.
 type Lifetime struct {
-	Memory  int64 // in the replicated state, unless a limit on counts or bytes removes the task sooner
-	Archive int64 // in the archive; 0 if the task is not archived
+	// Memory is how long the task stays in the replicated state, unless a limit on counts or bytes
+	// removes it sooner.
+	Memory int64
+	// Archive is how long the task is readable in the archive, or 0 if it is not archived.
+	Archive int64
 }
 
 // Longest returns how long the task is readable if no limit on counts or bytes applies.
@@ -30,10 +33,14 @@ type Shortening struct {
 	States        []State
 	Before, After Lifetime
 
-	OnlyValues    bool // the lifetimes apply only to payloads, results and steps; the rest of each task is unaffected
-	OnlyExisting  bool // only the tasks that were submitted before the change are affected
-	LowerLimits   bool // a limit on counts or bytes is lowered, and the archive does not compensate for it
-	ByNamedPeriod bool // the queue's retention settings override the archive's period
+	OnlyValues   bool // the lifetimes apply only to payloads, results and steps; the rest of each task is unaffected
+	OnlyExisting bool // only the tasks that were submitted before the change are affected
+	// LowerLimits is set if a limit on counts or bytes is lowered, and the archive would not keep
+	// the evicted tasks for as long as the replicated state did.
+	LowerLimits bool
+	// ByNamedPeriod is set if the queue's own retention settings keep the tasks in the archive for
+	// less than the archive's period.
+	ByNamedPeriod bool
 }
 
 // ShorteningsOfQueue returns the lifetimes that a change of a queue's settings would shorten.
@@ -58,8 +65,9 @@ func (m *Machine) LowersLimit(c *fsmpb.SetRetention) bool {
 	return cmp.Or(c.Count, m.retention.defaultMaxCount()) < m.RetainCount()
 }
 
-// findShortenings compares two policies for each way in which a task can finish. Consecutive states
-// with the same loss share an entry.
+// findShortenings compares two policies for each final state of a task, and returns the lifetimes
+// that become shorter. Consecutive states whose lifetimes are shortened in the same way share one
+// Shortening.
 func findShortenings(before, after retentionPolicy, hasTasks bool) (all []Shortening) {
 	states := [...]State{finishedSucceeded: Succeeded, finishedCancelled: Cancelled, finishedDeadLetter: Dead}
 	for finish, state := range states {
@@ -108,7 +116,8 @@ func (p retentionPolicy) newTaskOptions() *Options {
 	return &Options{Retain: firstSet(nil, p.settings.Retain, DefaultRetain), QueueRetain: true}
 }
 
-// lifetimes returns how long a task is readable, and how long its payload, result and steps are.
+// lifetimes returns how long a finished task is readable. task applies to its metadata, and values
+// to its payload, result and steps.
 func (p retentionPolicy) lifetimes(o *Options, finish finishKind) (task, values Lifetime) {
 	task.Memory = p.ageLimit(o, finish)
 	values = task

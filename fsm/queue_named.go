@@ -18,7 +18,8 @@ func (m *Machine) markNamedQueue(q *queueState) {
 	}
 }
 
-// countUnnamed adds to the totals of unnamed queues, unless q is named.
+// countUnnamed adds to the combined counters of the queues that monitoring does not report by name.
+// It does nothing if q is reported by name.
 func (m *Machine) countUnnamed(q *queueState, submitted, trimmed uint64) {
 	if m.atLevel(feature.NamedQueues) && !q.rec.named {
 		m.unnamedQueueTotals.submitted += submitted
@@ -26,8 +27,9 @@ func (m *Machine) countUnnamed(q *queueState, submitted, trimmed uint64) {
 	}
 }
 
-// UnnamedTotals returns how many tasks were ever submitted to queues that are not Named, and how
-// many of their records were trimmed.
+// UnnamedTotals returns the combined counters of the queues that monitoring does not report by
+// name: how many tasks were ever submitted to them, and how many of their records retention has
+// removed.
 func (m *Machine) UnnamedTotals() (submitted, trimmed uint64) {
 	return m.unnamedQueueTotals.submitted, m.unnamedQueueTotals.trimmed
 }

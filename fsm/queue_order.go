@@ -8,19 +8,21 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/index"
 )
 
-// In an ordered queue, the tasks of each concurrency key run in the order of their ids (S27). A
-// key's line holds its unfinished tasks, including the deferred tasks of batches. In a strictly
-// ordered queue it also holds the key's Dead tasks. Only the head of the line enters a lane
-// (queue_pool.go), so a blocked key adds nothing to the cost of dispatch.
+// In an ordered queue, the tasks of each concurrency key run in the order of their ids (S27). Each
+// key has a sorted list of its unfinished tasks, called its line. The line includes the tasks of
+// committed batches that have no records yet. In a strictly ordered queue it also holds the key's
+// Dead tasks. Only the first task of a line is added to the ready lists (queue_pool.go), so a
+// blocked key adds nothing to the cost of dispatch.
 //
-// A task that has started in its current generation precedes all tasks that have not. It therefore
-// keeps its position through backoff, steps and lost workers, even if an older task is retried
-// manually.
+// A task that has started since its submit or its last manual retry precedes all tasks that have
+// not. It therefore keeps its position through backoff, steps and lost workers, even if an older
+// task is retried manually.
 //
 // The lines are an index, which is derived from the records.
 
-// followsKeyOrder reports whether t belongs in its key's line if its queue is ordered. A nested
-// child (queue_order_nested.go) does not, because it and its caller would wait for each other.
+// followsKeyOrder reports whether t must wait for the earlier tasks of its concurrency key if its
+// queue is ordered. A child task is exempt while a started workflow with the same queue and key
+// waits for it, because the two would otherwise wait for each other (see queue_order_nested.go).
 func followsKeyOrder(t *Task) bool {
 	x := t.Extras
 	return x != nil && x.ConcurrencyKey != "" && (x.IsPlain() || (!x.Nested && x.Broadcast == nil))
@@ -31,14 +33,15 @@ func specFollowsKeyOrder(spec *fsmpb.TaskSpec) bool {
 	return spec.GetConcurrencyKey() != "" && spec.GetBroadcast() == nil
 }
 
-// blocksKey reports whether t is Dead and stays in its key's line.
+// blocksKey reports whether t is a Dead task that blocks the later tasks of its concurrency key,
+// which happens in a strictly ordered queue.
 func (m *Machine) blocksKey(t *Task) bool {
 	return t.State == Dead && followsKeyOrder(t) && m.queueStates[t.Queue].keyOrderPosition(t).ID != 0
 }
 
-// keyOrderPosition returns the sort key of a task in its line, given that followsKeyOrder(t) is true.
-// The ID is 0 if the task is in no line. A Dead task that a newer task has replaced does not block
-// its line, because it cannot be retried.
+// keyOrderPosition returns the sort key of t among the ordered tasks of its concurrency key.
+// followsKeyOrder(t) must be true. The ID is 0 if t has no place in that order. A Dead task that a
+// newer task has replaced has no place, because it cannot be retried.
 func (q *queueState) keyOrderPosition(t *Task) index.Key {
 	switch {
 	case q.ordering == Unordered, base.Mutated("S27") && t.State == Scheduled && t.Attempts > 0:
@@ -50,8 +53,8 @@ func (q *queueState) keyOrderPosition(t *Task) index.Key {
 	return index.Key{}
 }
 
-// firstInKeyOrder returns the id of the first task in a key's line. It returns 0 if the line is empty, and
-// while a snapshot is being loaded.
+// firstInKeyOrder returns the id of the task that all other tasks of a concurrency key wait for in
+// an ordered queue. It returns 0 if the key has no such task, and while a snapshot is being loaded.
 func (q *queueState) firstInKeyOrder(k *concurrencyKey) uint64 {
 	if q.m.loading {
 		return 0
@@ -60,7 +63,8 @@ func (q *queueState) firstInKeyOrder(k *concurrencyKey) uint64 {
 	return it.ID
 }
 
-// indexLine implements indexReady for a task that follows the key order of an ordered queue.
+// indexLine implements indexReady for a task of an ordered queue. It updates the task's position
+// among the tasks of its concurrency key, of which only the first can be in a ready list.
 func (q *queueState) indexLine(old, t *Task) {
 	from, to := q.keyOrderPosition(old), q.keyOrderPosition(t)
 	if from.ID|to.ID == 0 {
@@ -85,7 +89,8 @@ func (q *queueState) indexLine(old, t *Task) {
 	q.updateLineHead(k, t.ID, oldHead, newHead)
 }
 
-// indexDeferred adds a deferred task of a batch to its key's line, or removes it.
+// indexDeferred adds a task of a committed batch that has no record yet to the ordered tasks of its
+// concurrency key. If add is false, it removes the task instead.
 func (q *queueState) indexDeferred(id uint64, key string, add bool) {
 	k := q.ensureKey(key)
 	oldHead := q.firstInKeyOrder(k)
@@ -97,9 +102,10 @@ func (q *queueState) indexDeferred(id uint64, key string, add bool) {
 	q.updateLineHead(k, id, oldHead, q.firstInKeyOrder(k))
 }
 
-// updateLineHead updates the indexes after a change to one task, which may have moved the head of
-// the key's line from oldHead to newHead. changed is the id of that task, which the caller indexes
-// itself. The key is dropped with its last task.
+// updateLineHead updates the indexes after a change to one task of a concurrency key in an ordered
+// queue. oldHead and newHead are the ids of the key's first task before and after the change. It
+// skips the task with the id changed, which the caller indexes itself. If the key has no tasks
+// left, the key is dropped.
 func (q *queueState) updateLineHead(k *concurrencyKey, changed, oldHead, newHead uint64) {
 	if oldHead != newHead && oldHead != changed {
 		q.indexLineHead(oldHead, -1)
@@ -112,8 +118,10 @@ func (q *queueState) updateLineHead(k *concurrencyKey, changed, oldHead, newHead
 	}
 }
 
-// indexLineHead adds the head of a line to its lane and to the failed heads, as far as it belongs
-// there, if sign is 1. It removes it if sign is -1. A deferred task is in neither index.
+// indexLineHead updates the indexes when a task becomes the first of its concurrency key in an
+// ordered queue (sign 1), or stops being the first (sign -1). The task enters or leaves the ready
+// lists if it is Ready, and q.blockingTasks if it has failed. A batch's task that has no record yet
+// is ignored.
 func (q *queueState) indexLineHead(id uint64, sign int) {
 	if id == 0 {
 		return
@@ -124,16 +132,17 @@ func (q *queueState) indexLineHead(id uint64, sign int) {
 	}
 }
 
-// indexInLane adds a Ready task to its lane if sign is 1, and removes it if sign is -1. It ignores
-// tasks in other states.
+// indexInLane adds a Ready task to the ready tasks of its concurrency key if sign is 1, and removes
+// it if sign is -1. It ignores tasks in other states.
 func (q *queueState) indexInLane(t *Task, sign int) {
 	if t.State == Ready {
 		q.indexReadyExtras(t, t, sign < 0, sign > 0)
 	}
 }
 
-// countFailedHead adds the head of a line to q.failedHeads if sign is 1, and removes it if sign is
-// -1. It ignores a task that has not failed.
+// countFailedHead adds t, the first task of its concurrency key in an ordered queue, to
+// q.blockingTasks if sign is 1, and removes it if sign is -1. It ignores a task that has not
+// failed.
 func (q *queueState) countFailedHead(t *Task, sign int) {
 	if t.State == Dead {
 		q.deadBlockingCount += int64(sign)
@@ -152,7 +161,7 @@ func (q *queueState) indexAllLineHeads(sign int) {
 	if q.ordering == Unordered {
 		return
 	}
-	for _, k := range q.keys { // order-free: each has a line and lanes of its own
+	for _, k := range q.keys { // order-free: each key has its own tasks
 		q.indexLineHead(q.firstInKeyOrder(k), sign)
 	}
 }
@@ -232,8 +241,8 @@ func (m *Machine) findCycleWithKeyOrder(n int, spec func(int) *fsmpb.TaskSpec) [
 	return cycle
 }
 
-// WaitsBehind returns the id of the first task in the line of t's key, if t waits behind that task.
-// Otherwise it returns 0.
+// WaitsBehind returns the id of the task that t waits for in an ordered queue, which is the first
+// task of t's concurrency key. It returns 0 if t waits for no such task.
 func (m *Machine) WaitsBehind(t *Task) uint64 {
 	q := m.queueStates[t.Queue]
 	if q.ordering == Unordered || !t.IsPending() || !followsKeyOrder(t) {
@@ -245,9 +254,9 @@ func (m *Machine) WaitsBehind(t *Task) uint64 {
 	return 0
 }
 
-// moveBreaksKeyOrder reports whether a bulk update would move t to another queue, and leave behind the
-// task that t waits for. The update proceeds in id order, so the head of the line stays if it is
-// older than t or is not pending.
+// moveBreaksKeyOrder reports whether a bulk update would move t out of an ordered queue, and leave
+// behind the earlier task of its concurrency key that t waits for. The update proceeds in id order.
+// That task is therefore left behind if its id is lower than t's, or if it is not pending.
 func (m *Machine) moveBreaksKeyOrder(t *Task, c *fsmpb.Change) bool {
 	if c == nil || !changesQueue(t, c) {
 		return false

@@ -5,12 +5,14 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
-// A child task is nested while a caller with the same queue and key has started and waits for it,
-// directly or through other children. The child then runs in that caller's turn. At any other time
-// it has its own position in its key's line (S27).
+// A child task is nested while a workflow with the same queue and concurrency key has started and
+// waits for it, directly or through other children. In an ordered queue, a nested child runs as
+// part of that workflow, ahead of the key's other tasks. At any other time the child waits for the
+// earlier tasks of its key, like any task (S27).
 
-// isNestedUnder reports whether a child that caller waits for is nested if the child has the given
-// queue and key.
+// isNestedUnder reports whether caller, or a workflow that waits for caller, has started and has
+// the given queue and concurrency key. A child of caller with that queue and key is then exempt
+// from the key's order.
 func (m *Machine) isNestedUnder(caller *Task, queue, key string) bool {
 	for n := 0; key != "" && caller != nil && n < maxAncestors; n++ {
 		if caller.Queue == queue && caller.ConcurrencyKey() == key && caller.Attempts > 0 {
@@ -21,8 +23,9 @@ func (m *Machine) isNestedUnder(caller *Task, queue, key string) bool {
 	return false
 }
 
-// updateNested recomputes whether an unfinished task is nested, after the task or one of its
-// callers was retried or moved.
+// updateNested recomputes whether an unfinished child task is exempt from the order of its
+// concurrency key (see isNestedUnder). Call it after the task, or a workflow above it, was retried
+// or moved.
 func (m *Machine) updateNested(old *Task) {
 	if !old.IsChild() || old.ConcurrencyKey() == "" || old.Broadcast() != nil || !m.atLevel(feature.Cascades) || base.Mutated("S27b") {
 		return

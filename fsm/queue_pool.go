@@ -14,7 +14,7 @@ import (
 //	queueState ──► readyPool, by required labels and resources (unrestricted: none)
 //	                 └ classPool, by the capabilities that a session needs
 //	                     └ readyList, one for shared tasks and one for tasks that must run alone
-//	                         ├ plain         tasks without a concurrency key
+//	                         ├ withoutKey    tasks without a concurrency key
 //	                         └ firstPerLane  from each lane that is not at its limit, the first
 //	                             │           task of each priority
 //	                             └ keyLane, by concurrency key
@@ -40,32 +40,38 @@ type readyList struct {
 	firstPerLane index.Sorted
 	exclusive    bool // the tasks must run alone
 	eligible     int  // tasks that the limits per key allow to start
-	// the merged list, which also holds the first task of each priority; nil if the pool has no
-	// other class
+	// merged points to the list in which the classIndex combines the ready lists of all its
+	// classes. It holds this list's next task at each priority. It is nil if the index has only one
+	// class.
 	merged *index.Sorted
 }
 
-// concurrencyKey is the state of a key that is in use by a ready or running task, or by a task in
-// its line.
+// concurrencyKey is the state of one concurrency key in a queue. It exists while the key has a
+// ready or running task, or any task that has a place in the key's order in an ordered queue.
 type concurrencyKey struct {
 	name              string
 	queue             *queueState // nil once the key is dropped
 	running           int         // the number of RUNNING and STOPPING tasks
 	atLimit           bool
-	opensAt           int64      // the key's time in Machine.throttledKeys, or 0 if absent
-	eligibleOvercount int        // the key's contribution to queueState.eligibleOvercount
-	lanes             []*keyLane // no lane is empty
-	inlineLane        keyLane    // storage for one of lanes, because most keys have only one; unused if its list is nil
+	opensAt           int64 // the key's time in Machine.throttledKeys, or 0 if absent
+	eligibleOvercount int   // the part of queueState.eligibleOvercount that this key causes
+	// lanes holds the key's ready tasks, in one non-empty keyLane for each ready list.
+	lanes      []*keyLane
+	inlineLane keyLane // storage for one of lanes, because most keys have only one; unused if its list is nil
 
-	orderedTasks index.Sorted // see queue_order.go
+	// orderedTasks holds the key's tasks in the order in which they must run, if the queue is
+	// ordered. queue_order.go calls it the key's line.
+	orderedTasks index.Sorted
 }
 
 // keyLane holds the ready tasks of one ready list that have the same concurrency key.
 type keyLane struct {
-	pool     *readyPool
-	list     *readyList
-	ready    index.Sorted
-	eligible int // the lane's contribution to list.eligible
+	pool  *readyPool
+	list  *readyList
+	ready index.Sorted
+	// eligible is how many of these tasks the key's limits allow to start. It is included in
+	// list.eligible.
+	eligible int
 }
 
 // readyKey returns a task's sort key among the ready tasks.
@@ -309,7 +315,8 @@ func (q *queueState) startsBefore(a, b index.Key) bool {
 	return a.Before(b)
 }
 
-// ageingCredit returns the waiting time that a priority is worth.
+// ageingCredit converts a priority into the equivalent waiting time. With ageing, a task is ordered
+// as if it had waited that much longer.
 func (q *queueState) ageingCredit(priority int32) int64 {
 	return int64(min(max(priority, -maxAgeingSteps), maxAgeingSteps)) * q.ageing
 }

@@ -15,8 +15,10 @@ import (
 
 // tokenRate is a rate limit in a form that is fast to use. interval is 0 if there is no limit.
 type tokenRate struct {
-	interval    int64 // the time that earns one token, rounded up so that the rate is never exceeded
-	burstWindow int64 // the time that earns burst−1 tokens
+	// interval is the time that the bucket takes to gain one token. It is rounded up, so that the
+	// rate is never exceeded.
+	interval    int64
+	burstWindow int64 // the time that the bucket takes to gain burst−1 tokens
 }
 
 func newTokenRate(r *fsmpb.RateLimit) tokenRate {
@@ -38,8 +40,9 @@ func (m *Machine) availableRateTokens(q *queueState) int {
 	return int(min(credit/q.rate.interval+1, math.MaxInt32))
 }
 
-// takeRateToken takes a token for a start. If that empties the bucket, it schedules a tick to
-// announce the next token. Without that event, nothing might make the leader check the queue again.
+// takeRateToken takes a token from the queue's bucket when a task starts. If that empties the
+// bucket, it schedules a tick that emits QueueOpened when the next token is available. Without that
+// event, the leader might not check the queue again.
 func (m *Machine) takeRateToken(q *queueState) {
 	rec := m.editQueue(q)
 	rec.rateFullAt = base.AddTime(max(rec.rateFullAt, m.now), q.rate.interval)
@@ -66,8 +69,8 @@ func (m *Machine) announceRateToken(q *queueState) {
 	m.emit(Event{Kind: QueueOpened, Name: q.rec.name})
 }
 
-// changeRate applies a new rate limit. However much debt the queue had under the old limit, its
-// bucket is at worst empty afterwards.
+// changeRate applies a new rate limit. The tokens taken under the old limit can leave the new
+// bucket empty, but not overdrawn, so the next token is at most one new interval away.
 func (m *Machine) changeRate(q *queueState, r tokenRate) {
 	if r == q.rate {
 		return

@@ -16,7 +16,9 @@ const trimsPerFinish = 4
 // trimOverLimits removes a few of the oldest records that exceed the queue's limits or the
 // cluster-wide limit. It runs when a task finishes.
 func (m *Machine) trimOverLimits(q *queueState) {
-	if m.retention.relistings.Len() > 0 { // during a relisting, a needed record may still be in a list of removable records
+	// While records are still being moved between retention lists, a needed record may be in a list
+	// of removable records.
+	if m.retention.relistings.Len() > 0 {
 		m.retention.indexQueue(q)
 		return
 	}
@@ -32,9 +34,9 @@ func (m *Machine) trimOverLimits(q *queueState) {
 // trimDue removes the queue's records that exceed its limits or have expired, within the entry's
 // budget.
 func (m *Machine) trimDue(q *queueState) {
-	// Removing a task unpins its inputs, which moves them to a list that this pass may already have
-	// processed. A queue's deletion must not miss them. Ordinary retention reaches them when the
-	// queue is due again.
+	// Removing a task ends the protection of the finished tasks that it needed. That can move them
+	// to a list that trimLists has already processed. If the queue is being deleted, repeat so that
+	// none is missed. Otherwise they are reached when the queue is next due.
 	for again := true; again; {
 		again = m.trimLists(q) && q.rec.deleting
 	}
@@ -44,7 +46,8 @@ func (m *Machine) trimDue(q *queueState) {
 	}
 }
 
-// trimLists is one pass of trimDue over the queue's lists. It reports whether it removed a record.
+// trimLists goes through the queue's retention lists once, and removes the records that are due,
+// within the entry's budget. It reports whether it removed any.
 func (m *Machine) trimLists(q *queueState) (removed bool) {
 	for class := range numRecordClasses {
 		for m.budget > 0 && q.retained[class].order.Len() > 0 {
@@ -93,7 +96,8 @@ func (m *Machine) trimNext(q *queueState, class recordClass) {
 }
 
 // taskToTrim returns the task with the given key in a retention list, with at least the fields that
-// its removal needs. Most tasks have a summary, which avoids reading the record.
+// its removal needs. For most tasks the store keeps those fields in a small summary, so the record
+// does not have to be read.
 func (m *Machine) taskToTrim(q *queueState, class recordClass, it index.Key) *Task {
 	summary, ok := m.tasks.Summary(it.ID)
 	if !ok || class != ordinaryRecord || it.At == math.MaxInt64 { // the finish time cannot be derived from an expiry that has overflowed
@@ -108,7 +112,9 @@ func (m *Machine) taskToTrim(q *queueState, class recordClass, it index.Key) *Ta
 // would not save it.
 func (m *Machine) lastExceedsByteLimit(q *queueState, class recordClass) bool {
 	_, limit := q.policy().classLimits(class)
-	if !limit.countsBlobs || !m.atLevel(feature.Weights) { // no single record reaches the default limit
+	// Only an explicit limit counts blobs. Without them, no single record is large enough to reach
+	// the default limit.
+	if !limit.countsBlobs || !m.atLevel(feature.Weights) {
 		return false
 	}
 	return !limit.allows(m.retainedSizeOf(m.tasks.Head(q.retained[class].order.Last().ID)))
@@ -169,8 +175,9 @@ func (m *Machine) discardRecord(q *queueState, t *Task, reason TrimReason) {
 	}
 }
 
-// isOverLimit reports whether the queue has a removable record of a class, and either exceeds the
-// limits of that class or is being deleted.
+// isOverLimit reports whether a record must be removed from one of the queue's retention lists
+// regardless of its age. That is the case if the list has a removable record, and either the list
+// exceeds its limits or the queue is being deleted.
 func (q *queueState) isOverLimit(class recordClass) bool {
 	return q.retained[class].order.Len() > 0 && q.trimReason(class) != TrimAge
 }

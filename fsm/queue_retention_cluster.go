@@ -64,10 +64,11 @@ func (m *Machine) trimCluster(n int) (removed int) {
 	return removed
 }
 
-// queueToTrim returns the queue that loses a record of a class to the cluster-wide limit. Queues
-// that exceed their own limits come first, and then those with an expired record. Otherwise it is
-// the queue with the most records, so that no queue evicts the tasks of a smaller queue (S56).
-// Below level 7, it is the queue whose next record expires first.
+// queueToTrim chooses the queue from which to remove a record, when the records of the given class
+// exceed the cluster-wide limit. Queues that exceed their own limits come first, and then those
+// with an expired record. Otherwise it chooses the queue with the most records, so that no queue
+// evicts the tasks of a smaller queue (S56). Below feature level 7, that last choice is the queue
+// whose next record expires first.
 func (m *Machine) queueToTrim(class recordClass) *queueState {
 	first := m.retention.dueQueues[class][0]
 	if first.key <= m.now || !m.atLevel(feature.FairRetention) || base.Mutated("S56b") {

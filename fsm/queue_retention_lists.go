@@ -19,22 +19,25 @@ const (
 	// cancelledDependent is for tasks that were cancelled because a parent did not succeed. A retry of
 	// the parent brings them back, so the settings for dead letters apply to them too.
 	cancelledDependent
-	// keptForRetry is for ordinary records that a Dead or Cancelled task needs if it is retried. The settings
-	// for dead letters apply to them, too.
+	// keptForRetry is for the records that would be in the list ordinaryRecord, except that a Dead
+	// or Cancelled task needs them if it is retried. The settings for dead letters apply to them,
+	// too.
 	keptForRetry
-	// pinnedRecord is for records that an unfinished task needs, and for Dead tasks that block
-	// their keys. Only the deletion of the queue removes such a record.
+	// pinnedRecord is for the records that an unfinished task needs. It is also for Dead tasks that
+	// block the later tasks of their concurrency key in an ordered queue. Only the deletion of the
+	// queue removes such a record.
 	pinnedRecord
 	numRecordClasses
 )
 
-// retentionList holds a queue's records of one class.
+// retentionList holds a queue's finished tasks that have the same recordClass, such as its dead
+// letters.
 type retentionList struct {
 	order    index.Sorted // the records that retention may remove, in the order of removal
 	count    int64
 	size     retainedSize
-	byDue    heapSlot // in retentionState.dueQueues
-	byLength heapSlot // in retentionState.longestQueues
+	byDue    heapSlot // the queue's position in the heap retentionState.dueQueues
+	byLength heapSlot // the queue's position in the heap retentionState.longestQueues
 }
 
 // recordClassOf returns the class of a task's record. Targets are removed with their broadcast, so
@@ -74,7 +77,9 @@ func (q *queueState) retentionKey(class recordClass, t *Task) index.Key {
 		retain = unlimitedAge
 	case class != keptForRetry:
 		return index.Key{At: q.deadLimitsFor(t).expiry(t), ID: t.ID}
-	default: // the record must expire, because a cancelled task and its batch pin each other
+	// This record needs a finite age limit. A cancelled task and its batch keep each other from
+	// being removed, so both would otherwise stay.
+	default:
 		retain = max(retain, q.deadLimitsFor(t).age)
 	}
 	return index.Key{At: base.AddTime(t.FinishedAt, retain), ID: t.ID}
@@ -118,8 +123,9 @@ func (m *Machine) moveRecord(t *Task, from, to recordClass) {
 	}
 }
 
-// readdRetained adds a record that the caller has removed from the list from to the list to, which
-// may be the same list. The targets of a broadcast move with it.
+// readdRetained puts a record back after the caller has removed it from a retention list. from is
+// the old list and to is the new one, which may be the same. If t is a broadcast, its per-worker
+// tasks move with it.
 func (m *Machine) readdRetained(q *queueState, t *Task, from, to recordClass) {
 	m.addRetained(q, to, t)
 	if from != to && t.Broadcast() != nil {
@@ -216,8 +222,9 @@ func (q *queueState) retainedBytes() (n int64) {
 	return n
 }
 
-// isTrimmable reports whether retention may remove t's record by itself. Targets are only removed
-// with their broadcast, and a broadcast only once all of its targets have finished.
+// isTrimmable reports whether t is a finished task that retention may select for removal. The
+// per-worker tasks of a broadcast are never selected, because they are removed with the broadcast.
+// A broadcast can be selected only once all of those tasks have finished.
 func isTrimmable(t *Task) bool {
 	if b := t.Broadcast(); b != nil && (b.Open() > 0 || b.HasWork()) {
 		return false

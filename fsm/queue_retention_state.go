@@ -11,17 +11,21 @@ import (
 // retentionState holds the cluster-wide state of retention. Each queueState lists its own finished
 // tasks.
 type retentionState struct {
-	maxCount   uint64                                // the cluster-wide limit on retained records; 0 means the default
-	trimmed    uint64                                // how many tasks were ever removed
-	relistings ordered.Map[string, *fsmpb.Relisting] // changes of a pin or a setting that ticks are still applying; see queue_relist.go
+	maxCount uint64 // the cluster-wide limit on retained records; 0 means the default
+	trimmed  uint64 // how many tasks were ever removed
+	// relistings holds the jobs in progress that move records within the retention lists, after an
+	// age limit or the protection of a batch's tasks has changed (see queue_relist.go).
+	relistings ordered.Map[string, *fsmpb.Relisting]
 
 	// Indexes.
-	counts          [numRecordClasses]int64     // finished tasks over all queues
-	dueQueues       [numRecordClasses]queueHeap // ordered by the time at which each queue's next record is removed
-	longestQueues   [numRecordClasses]queueHeap // the same queues, ordered by the negated number of their removable records
-	highLimitQueues ordered.Set[dueName]        // the queues whose own limits exceed DefaultRetainAll, ordered by that limit
-	pinnedTasks     map[uint64]pinCounts        // reference counts of the tasks whose records others need; see task_inputs.go
-	pinnedBatches   map[uint64]pinCounts        // pins on all tasks of a batch
+	counts    [numRecordClasses]int64     // finished tasks over all queues
+	dueQueues [numRecordClasses]queueHeap // ordered by the time at which each queue's next record is removed
+	// longestQueues orders the queues of dueQueues by their number of removable records, highest
+	// first. Its keys are negated, because it is a min-heap.
+	longestQueues   [numRecordClasses]queueHeap
+	highLimitQueues ordered.Set[dueName] // the queues whose own limits exceed DefaultRetainAll, ordered by that limit
+	pinnedTasks     map[uint64]pinCounts // reference counts of the tasks whose records others need; see task_inputs.go
+	pinnedBatches   map[uint64]pinCounts // pins on all tasks of a batch
 }
 
 func newRetentionState() retentionState {
@@ -58,7 +62,7 @@ func (x *retentionState) addToHash(h base.Hash) base.Hash {
 	return h.Word(x.maxCount)
 }
 
-// hasWork reports whether ticks have to continue a relisting.
+// hasWork reports whether ticks still have to move records to new positions in the retention lists.
 func (x *retentionState) hasWork() bool { return x.relistings.Len() > 0 }
 
 // nextDue returns the queue whose next finished task expires first, if there is one.
@@ -80,8 +84,8 @@ func (x *retentionState) finishedTasks() (n int64) {
 	return n
 }
 
-// strongestPin returns the strongest pin on a task's record, either on the task itself or on its
-// batch.
+// strongestPin returns how strongly t's record is protected from retention because others need it.
+// It is the stronger of the protection of t itself and that of all tasks in t's batch.
 func (x *retentionState) strongestPin(t *Task) pinStrength {
 	p := noPin
 	if len(x.pinnedTasks) > 0 {
@@ -94,15 +98,16 @@ func (x *retentionState) strongestPin(t *Task) pinStrength {
 	return p
 }
 
-// awaitsRetry reports whether a record is exempt from its age limit because a task that can be
-// retried needs it. The record is then that task's input, or a child task that the retry would
-// resume.
+// awaitsRetry reports whether t's record is exempt from its age limit, because a Dead or Cancelled
+// task would need it if it were retried. That task would either read t's result, or resume t as its
+// child.
 func (x *retentionState) awaitsRetry(class recordClass, t *Task) bool {
 	return (class == keptForRetry && t.State == Succeeded) || (t.IsChild() && x.strongestPin(t) == loosePin)
 }
 
-// valueAppliedToTask returns the value of a batch's pin or a queue's setting that applies to one finished task. During a
-// relisting, the tasks that it has not reached still have the old value. Otherwise it returns current.
+// valueAppliedToTask returns the value of v from which the position of the task id in the retention
+// lists was computed. That is normally current. After v has changed, records are moved over several
+// entries, and those that have not moved yet still have the old value.
 func (x *retentionState) valueAppliedToTask(v relistedValue, id uint64, current int64) int64 {
 	if x.relistings.Len() == 0 {
 		return current

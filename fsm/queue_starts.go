@@ -7,22 +7,26 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// Steps and results are accepted work, so a lack of capacity must neither reject nor drop them.
-// From level 6 on, the queue that produces them starts fewer tasks instead (S51). A queue is short
-// of capacity if
-//   - its blobs exceed its share plus its reserve (blob_share.go), or
-//   - its attempts have made it grow by more than the headroom while the leader is low on disk or
-//     memory.
+// Steps and results come from tasks that were already accepted, so a lack of space must neither
+// reject nor drop them. From feature level 6 on, the queue that produces them starts fewer tasks
+// instead (S51). A queue is short of capacity in two cases:
+//   - Its blobs exceed its share of blob storage by more than a quarter of the cluster's limit
+//     (blob_share.go).
+//   - The leader is low on disk or memory, and the queue's attempts have made it grow by more bytes
+//     than the leader allows (the headroom).
 //
-// Such a queue is held, and so is a queue whose workflows start children with blobs in it. A held
-// queue starts one new task at a time: the next starts when the previous has finished, or after
-// heldStartInterval. Workflows that have already started, and their children, are not held, because
-// they free capacity when they finish. New tasks are not stopped altogether either, because a batch
-// or a signal may be waiting for them. Only when the disk is nearly full does a queue that has
-// grown start nothing.
+// Such a queue is throttled, or held. So is a queue whose workflows start child tasks with blobs in
+// such a queue. A held queue starts one new task at a time: the next starts when the previous has
+// finished, or after heldStartInterval.
+//
+// Workflows that have already started, and their children, are not throttled, because they free
+// capacity when they finish. New tasks are not stopped altogether either, because a batch or a
+// signal may be waiting for them. A queue that has grown too far starts nothing only when the disk
+// is nearly full.
 
-// heldStartInterval is how long a held queue waits for its last new task to finish, before it
-// starts the next.
+// heldStartInterval applies to a queue that is short of space, and so starts one new task at a
+// time. It is the longest time that the queue waits for that task to finish before it starts the
+// next.
 const heldStartInterval = 10 * Second
 
 // isPartOfStartedWorkflow reports whether t belongs to a workflow that has already started.
@@ -40,9 +44,10 @@ func (m *Machine) capacityShortage(queue string) HoldReason {
 	return NotHeld
 }
 
-// storedBytes returns the part of a queue's size that attempts can increase without a bound. It
-// excludes most records of finished tasks, because retention bounds them unless other tasks need
-// them.
+// storedBytes returns the size of the data that a queue's running tasks can keep adding to. It
+// counts unfinished tasks and the blobs of finished tasks. Retention bounds the records of finished
+// tasks, unless other tasks need them. Only the needed records are therefore counted, and only
+// above DefaultRetainBytes.
 func (m *Machine) storedBytes(queue string) int64 {
 	q := m.queueStates[queue]
 	if q == nil {
@@ -52,8 +57,9 @@ func (m *Machine) storedBytes(queue string) int64 {
 	return q.liveBytes + q.blobBytes[Succeeded] + q.blobBytes[Dead] + q.blobBytes[Cancelled] + needed
 }
 
-// tightenSizeLimit updates a queue's ceiling when a task starts. The ceiling is the smallest size that
-// the queue has had at any start during this shortage, plus the headroom.
+// tightenSizeLimit updates the size above which a queue is throttled (its ceiling). Call it when a
+// task starts while the leader is low on disk or memory. The limit is the smallest size that the
+// queue has had at any such start, plus the growth that the leader allows.
 func (m *Machine) tightenSizeLimit(queue string) {
 	ceilings, ceiling := m.admission.startLimits.ceilings, m.storedBytes(queue)+m.admission.growth.headroom
 	if old, known := ceilings.Get(queue); !known || ceiling < old {
@@ -61,8 +67,10 @@ func (m *Machine) tightenSizeLimit(queue string) {
 	}
 }
 
-// exemptFromGrowth raises the ceiling of a new task's queue by the task's size. Other rules limit
-// new tasks during a shortage, and a queue must be able to drain the tasks that it receives.
+// exemptFromGrowth keeps a new task from counting as growth of its queue while the leader is low on
+// disk or memory. It raises the size above which the queue is throttled by the size of the task.
+// Other rules limit new tasks at such times, and a queue must be able to drain the tasks that it
+// receives.
 func (m *Machine) exemptFromGrowth(t *Task) {
 	if m.admission.shortage == NotHeld {
 		return
@@ -72,7 +80,8 @@ func (m *Machine) exemptFromGrowth(t *Task) {
 	}
 }
 
-// limitStarts holds the queue of t if it is short of capacity. Call it after t has started.
+// limitStarts throttles the queue of t to one new task at a time, if the queue is short of space.
+// Call it after t has started.
 func (m *Machine) limitStarts(t *Task) {
 	if (m.blobs.usedBytes == 0 && m.admission.shortage == NotHeld) || !m.atLevel(feature.Shares) {
 		return
@@ -87,8 +96,8 @@ func (m *Machine) limitStarts(t *Task) {
 	}
 }
 
-// throttleIfOutOfSpace holds the queue of t if shortQueue, which may be the same queue, is short of capacity
-// even after finished tasks have been evicted.
+// throttleIfOutOfSpace throttles the queue of t to one new task at a time, if shortQueue is short
+// of space even after finished tasks have been evicted. shortQueue may be t's own queue.
 func (m *Machine) throttleIfOutOfSpace(t *Task, shortQueue string) {
 	m.evictUntilFits(shortQueue, 0, m.blobs.fitsShareWithReserve)
 	reason := m.capacityShortage(shortQueue)
@@ -103,8 +112,9 @@ func (m *Machine) throttleIfOutOfSpace(t *Task, shortQueue string) {
 	m.admission.startLimits.holds.Set(t.Queue, h)
 }
 
-// limitChildBlobs holds the queue of the outermost workflow if new child tasks have blobs, and
-// their queue is short of capacity. Call it after the child tasks are created.
+// limitChildBlobs checks the queues of a workflow's new child tasks that have blobs. If one of
+// those queues is short of space, it throttles the queue of the outermost workflow to one new task
+// at a time. Call it after the child tasks are created.
 func (m *Machine) limitChildBlobs(caller *Task, calls []*fsmpb.Park) {
 	if m.blobs.usedBytes == 0 || !m.atLevel(feature.Shares) {
 		return
@@ -129,8 +139,9 @@ func (m *Machine) outermostCaller(caller *Task) *Task {
 	return caller
 }
 
-// reviewHold returns h as it should be now, without storing it. The reason is NotHeld if the hold
-// is over.
+// reviewHold recomputes h, the throttling of one queue, for the current state, and returns the
+// result without storing it. The result's reason is NotHeld if the queue no longer has to be
+// throttled.
 func (m *Machine) reviewHold(h startHold) startHold {
 	h.reason = m.capacityShortage(h.shortQueue)
 	waited := base.AddTime(h.since, heldStartInterval) <= m.now && !base.Mutated("S51b")
@@ -140,7 +151,8 @@ func (m *Machine) reviewHold(h startHold) startHold {
 	return h
 }
 
-// startHoldsDue returns when a tick has to review the holds, or 0.
+// startHoldsDue returns the time at which a tick must next check the throttled queues, or 0 for
+// never.
 func (m *Machine) startHoldsDue() (due int64) {
 	if m.admission.startLimits.holds.Len() == 0 {
 		return 0
@@ -156,8 +168,10 @@ func (m *Machine) startHoldsDue() (due int64) {
 	return due
 }
 
-// reviewStartHolds updates or releases the start holds at the end of every tick. exhausted
-// specifies whether the tick reports that the leader's disk is nearly full.
+// reviewStartHolds runs at the end of every tick, and checks the queues that are throttled for lack
+// of space. It lets a queue start its next task when that is due, and ends the throttling when
+// there is space again. exhausted specifies whether the tick reports that the leader's disk is
+// nearly full.
 func (m *Machine) reviewStartHolds(exhausted bool) {
 	starts := &m.admission.startLimits
 	diskChanged := starts.exhausted != exhausted

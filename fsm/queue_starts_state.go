@@ -14,12 +14,18 @@ type startLimits struct {
 	holds     ordered.Map[string, startHold] // keyed by the held queue
 }
 
-// startHold makes a queue start one new task at a time.
+// startHold is the state of a queue that is throttled for lack of space. Such a queue starts one
+// new task at a time.
 type startHold struct {
-	shortQueue string // the queue that is short of capacity: the held queue, or the queue of its children
+	// shortQueue is the queue that lacks space. It is either the throttled queue itself, or a queue
+	// in which its workflows start child tasks.
+	shortQueue string
 	reason     HoldReason
-	task       uint64 // the task that the queue waits for; 0 if it may start the next
-	since      int64  // when the queue started to wait for that task
+	// task is the task that the queue waits for, which is usually the last new task that it has
+	// started. The next new task starts when this one finishes, or after heldStartInterval. It is 0
+	// if the next one may start.
+	task  uint64
+	since int64 // when the wait for task to finish began
 }
 
 func newStartLimits() startLimits {

@@ -48,8 +48,8 @@ func (s *sessionState) couldRun(class Class, require []Label, needs []Amount) bo
 // serves the queue has their labels, enough resources, and support for their class.
 type Unserved struct {
 	Class
-	Require []Label  // must not be modified
-	Needs   []Amount // must not be modified
+	Require []Label  // the labels that the tasks require; must not be modified
+	Needs   []Amount // the resources that each task requests; must not be modified
 	Tasks   int
 }
 

@@ -17,13 +17,15 @@ type Schedule struct {
 	Name        string
 	Cron        string
 	TimeZone    string
-	Task        *fsmpb.TaskSpec // must not be modified
+	Task        *fsmpb.TaskSpec // the template of the tasks to submit; must not be modified
 	Misfire     Misfire
 	MaxMisfires uint32
 	Overlap     Overlap
 	Jitter      int64 // each fire time's task is delayed by a pseudo-random duration below this
 	Paused      bool
-	Maker       uint64 // the number of the token that set the fields above, or 0
+	// Maker identifies the access token that set the fields above, by its Token.Number. It is 0 if
+	// the client had no token.
+	Maker uint64
 
 	Version  uint64 // changes with the fields above; never reused for the same name
 	Planned  bool   // NextFire is known

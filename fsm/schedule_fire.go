@@ -50,8 +50,8 @@ func (m *Machine) fireSchedule(it *fsmpb.FireItem) (Outcome, uint64) {
 	case base.Mutated("M17") && m.now-at > 5*Second:
 		o = Accepted
 	default:
-		// Fire times that are caught up fire together, so the overlap policy skip would drop all
-		// but one of them.
+		// When a schedule catches up on missed fire times, they all fire at once. OverlapSkip would
+		// drop all but one of them, so their tasks wait for each other instead.
 		behind := late || s.CaughtUp > 0 || (next != 0 && next <= m.now)
 		queued := behind && s.Misfire == MisfireAll && s.Overlap == OverlapSkip && m.atLevel(feature.ScheduleRuns)
 		s.PlanFrom = at
@@ -82,9 +82,11 @@ func (s *Schedule) catchesUp(next, now int64) bool {
 
 // runRequest describes the tasks that a schedule is to submit, and what has caused them.
 type runRequest struct {
-	times         []int64 // one task for each fire time; 0 stands for a task without a fire time
-	manual        bool    // a caller has triggered the tasks, instead of the clock
-	waitOnOverlap bool    // the overlap policy neither skips the tasks nor cancels others for them
+	times  []int64 // one task for each fire time; 0 stands for a task without a fire time
+	manual bool    // a caller has triggered the tasks, instead of the clock
+	// waitOnOverlap overrides the overlap policies that would skip the new tasks, or cancel the
+	// older ones, if the schedule has unfinished tasks.
+	waitOnOverlap bool
 }
 
 func (l runRequest) isBackfill() bool { return l.manual && l.waitOnOverlap }
@@ -165,7 +167,9 @@ func (s *Schedule) runSpec(jitter int64, backfill bool) *fsmpb.TaskSpec {
 // cancelOldRuns cancels the older tasks of a schedule for its overlap policy, within the entry's
 // budget. Later ticks do the rest. It clears s.cancelBelow once all of them are cancelled.
 func (m *Machine) cancelOldRuns(s *Schedule) {
-	if m.budget < 0 && m.atLevel(feature.ScheduleRuns) { // below that level, an overdrawn budget means that the tasks are never cancelled
+	// If the budget is negative, leave the work to a later tick. Below feature.ScheduleRuns, the
+	// code goes on to clear cancelBelow, so the tasks are never cancelled.
+	if m.budget < 0 && m.atLevel(feature.ScheduleRuns) {
 		return
 	}
 	var ids []uint64
@@ -187,7 +191,8 @@ func (m *Machine) cancelOldRuns(s *Schedule) {
 	s.cancelBelow = 0
 }
 
-// continueCancelOldRuns continues cancelOldRuns in a tick.
+// continueCancelOldRuns is called by a tick to cancel the older tasks of a schedule that did not
+// fit into the budget of an earlier entry (see cancelOldRuns).
 func (m *Machine) continueCancelOldRuns(name string) {
 	old, _ := m.schedules.records.Get(name)
 	s := *old

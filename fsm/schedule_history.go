@@ -11,9 +11,9 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// From level 4 on, a schedule has its own history of runs, which outlives the records of its tasks.
-// Any caller that may read the schedule's queue can read the errors in the history. From level 5
-// on, the history therefore has only the errors of tasks in that queue.
+// From feature level 4 on, a schedule has its own history of runs, which outlives the records of
+// its tasks. Any caller that may read the schedule's queue can read the errors in the history. From
+// feature level 5 on, the history therefore omits the errors of tasks that are in another queue.
 
 const (
 	// KeepRuns is the length of a schedule's history.
@@ -51,7 +51,9 @@ func (m *Machine) onRunFinished(t *Task) {
 	}
 	message := cmp.Or(t.Error, t.Reason)
 	if t.State == Cancelled {
-		message = t.Reason // its error belongs to an earlier attempt
+		// The Error of a cancelled task comes from an earlier attempt, and does not explain the
+		// cancellation.
+		message = t.Reason
 	}
 	if s := m.Schedule(t.Schedule()); s != nil && queueName(s.Task.GetQueue()) != t.Queue && m.atLevel(feature.DeletionTraces) {
 		message = ""

@@ -9,21 +9,22 @@ import (
 // OverlapAllow (S30). A task that is created while another is unfinished is held, which means that
 // it is Waiting without having parents. When only held tasks remain, the oldest is released.
 
-// runMustWait reports whether a task must be held if it joins the schedule's unfinished tasks now.
-// s is nil if the schedule was deleted.
+// runMustWait reports whether a new task of the schedule must wait for the schedule's unfinished
+// tasks before it may start. s is nil if the schedule was deleted.
 func (m *Machine) runMustWait(s *Schedule) bool {
 	return s != nil && s.Overlap != OverlapAllow && m.schedules.unfinishedRuns[s.Name].Len() > 0 && m.atLevel(feature.ScheduleRuns)
 }
 
 // retriedRunMustWait is like runMustWait for a finished task that is retried. A task with a
-// concurrency key is never held, and only its key limits it. In an ordered queue the later tasks
-// wait for it, so it must not wait for them.
+// concurrency key never waits for the schedule's other tasks, and only its key limits it. In an
+// ordered queue the later tasks wait for the retried task, so waiting for them would be a deadlock.
 func (m *Machine) retriedRunMustWait(t *Task) bool {
 	return t.Schedule() != "" && t.ConcurrencyKey() == "" && m.runMustWait(m.Schedule(t.Schedule()))
 }
 
-// releaseRun releases a schedule's oldest held task, if only held tasks remain or the policy has
-// changed to OverlapAllow. Call it after a task of the schedule has finished.
+// releaseRun unblocks the oldest of a schedule's tasks that wait for an earlier run. It does so if
+// all unfinished tasks of the schedule are waiting, or if the policy has changed to OverlapAllow.
+// Call it after a task of the schedule has finished.
 func (m *Machine) releaseRun(name string) {
 	held := m.schedules.heldRuns[name]
 	if held.Len() == 0 {

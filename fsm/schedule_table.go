@@ -70,7 +70,7 @@ func (x *scheduleTable) eraseRunErrors(old *Schedule, selected func(task uint64)
 	return &s
 }
 
-// ownerTokens returns the numbers of the tokens that own a schedule.
+// ownerTokens returns the set of access tokens that own a schedule, keyed by Token.Number.
 func (x *scheduleTable) ownerTokens() map[uint64]bool {
 	owners := make(map[uint64]bool)
 	for _, s := range x.records.Values() {

@@ -10,11 +10,12 @@ import (
 )
 
 // A local snapshot can be accompanied by a cache of the indexes, so that a restart need not read
-// the packed items. The cache covers the request ids, and the simple tasks (see
-// taskFormat.IsSimple) in these lists:
+// the tasks and request ids that are stored in encoded blocks. The cache covers the request ids. It
+// also covers the simple tasks, which are in no index that the cache omits (see
+// taskFormat.IsSimple), in these lists:
 //   - the ready tasks without a concurrency key, in queues that do not use fair sharing
 //   - the due times of Scheduled tasks
-//   - the ordinary records of finished tasks
+//   - the retention lists of the class ordinaryRecord
 //
 // The loader reads and indexes every other item as usual, and adds it to the cached lists. The
 // search index and the counters are stored for all tasks, and replace those that the loader has
@@ -47,7 +48,8 @@ type frozenQueue struct {
 	ready    []frozenClass
 }
 
-// queueIndexTotals holds the counters of a queue that simple tasks contribute to.
+// queueIndexTotals holds the counters of a queue that the index cache stores. The loader cannot
+// compute them, because it does not read the tasks that the cache covers.
 type queueIndexTotals struct {
 	counts        [Cancelled + 1]int64
 	liveBytes     int64
@@ -78,13 +80,15 @@ func (m *Machine) SnapshotWithIndexes() *Snapshot {
 
 func (m *Machine) freezeIndexes() *frozenIndexes {
 	if !m.atLevel(feature.KeyWindows) && !base.Mutated("C3") {
-		m.moveRequestsFromDueNames() // the cache stores only the lists of the request groups
+		// Move the request ids that are due to expire from m.dueNames back to the lists of their
+		// queues, because the cache stores only those lists.
+		m.moveRequestsFromDueNames()
 	}
 	x := &frozenIndexes{search: m.searchIndex.Freeze(), due: m.due.Freeze(), requestsByID: &m.requests.byID}
-	for _, q := range m.queueStates { // order-free: each is read into its own queue
+	for _, q := range m.queueStates { // order-free: the loader finds each queue by its name
 		x.queues = append(x.queues, q.freezeIndexes())
 	}
-	for queue, g := range m.requests.groups { // order-free: they are read into a map
+	for queue, g := range m.requests.groups { // order-free: the loader puts the groups into a map
 		x.groups = append(x.groups, frozenRequestGroup{queue, g.count, g.expirable.Freeze()})
 	}
 	return x
@@ -123,7 +127,9 @@ func (s *Snapshot) WriteIndexes(w io.Writer, view func(read func())) error {
 }
 
 func (s *Snapshot) writeRequestIndexes(e *index.Encoder, view func(read func())) {
-	var packed index.Bitmap // the loader gives the other requests new numbers
+	// The cache includes only the requests that are stored in encoded blocks. The loader renumbers
+	// all others, so their cached numbers would be wrong.
+	var packed index.Bitmap
 	for number := range s.requests.SimpleItems {
 		packed.Add(number)
 	}
@@ -160,8 +166,8 @@ func (s *Snapshot) writeTaskIndexes(e *index.Encoder) {
 	runs.finish()
 }
 
-// encode writes the queue's counters and lists. It includes only the simple tasks of the retention
-// and ready lists, and adds those tasks to listed.
+// encode writes the queue's counters and lists to the index cache. From the retention and ready
+// lists it writes only the tasks whose ids are in simple, and adds those ids to listed.
 func (q *frozenQueue) encode(e *index.Encoder, simple, listed *index.Bitmap) {
 	e.Text(q.name)
 	for _, n := range q.totals.fields() {

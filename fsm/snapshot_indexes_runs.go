@@ -6,15 +6,20 @@ import (
 )
 
 // An index cache ends with the ids of the tasks that it covers, so that the loader can read them in
-// step with the rows of the snapshot. The ids are stored as runs of consecutive ids with the same
-// outline. A run consists of its length, its distance from the previous run, and the number of its
-// outline. The first use of a number is followed by the outline's options. A length of 0 terminates
-// the list.
+// step with the snapshot's list of task locations. Each id has an outline (see taskFormat.Outline):
+// the task's options if it is a delayed task that can become ready without being read, and
+// otherwise nil.
+//
+// The ids are stored as runs of consecutive ids with the same outline. A run consists of its
+// length, its distance from the previous run, and a number that stands for its outline. The first
+// use of a number is followed by the options themselves. A length of 0 terminates the list.
 
 // cachedRunWriter writes the runs of task ids at the end of an index cache.
 type cachedRunWriter struct {
-	e               *index.Encoder
-	numberByOptions map[any]int // outline → its number
+	e *index.Encoder
+	// numberByOptions maps the task options that have been written to the numbers that stand for
+	// them. The number of nil is 0.
+	numberByOptions map[any]int
 
 	first, length uint64 // the current run, which has not been written yet
 	runOptions    any
@@ -56,7 +61,7 @@ func (w *cachedRunWriter) finish() {
 // cachedRunReader reads the runs that a cachedRunWriter has written.
 type cachedRunReader struct {
 	d               *index.Decoder
-	optionsByNumber []any // by number
+	optionsByNumber []any // the task options read so far; element 0 is nil
 
 	next, remaining uint64 // the next id of the current run, and how many remain; remaining is 0 after the last run
 	runOptions      any

@@ -14,8 +14,8 @@ import (
 // random id of the restore distinguish them.
 
 const (
-	// numRestoreMarks is the number of distinct values of RestoreMark. A million times this number
-	// must fit into 32 bits.
+	// numRestoreMarks is the number of distinct values of RestoreMark. An event cursor stores the
+	// mark multiplied by a million, so that product must fit into 32 bits.
 	numRestoreMarks = 4000
 	// maxRandomStep bounds the random amount by which a restore advances the counters if its clock
 	// is unusable.
@@ -53,8 +53,9 @@ func (l *snapshotLoader) loadLineage(all restoreLineage) bool {
 	return last <= l.m.lastTask
 }
 
-// RestoreMark returns a random number from 1 to 4,000 that differs from the mark of the state that
-// was backed up. It returns 0 if there was no restore at feature.RestoreIdentity or later.
+// RestoreMark returns a number that distinguishes this restored cluster from the cluster that was
+// backed up, for use in event cursors. It is a random number from 1 to 4,000, and differs from that
+// cluster's own RestoreMark. It is 0 if there was no restore at feature.RestoreIdentity or later.
 func (m *Machine) RestoreMark() uint32 { return m.restores.latest().GetMark() }
 
 // SkippedByRestore reports whether a restore has skipped a task id. If a task had that id, it was
@@ -76,15 +77,17 @@ func (m *Machine) wasRecentlyRestored() bool {
 	return r != nil && m.now < base.AddTime(r.At, KeepClient)
 }
 
-// extendLineage advances all counters past the numbers of the lost cluster and of earlier restores,
-// and appends the restore to the lineage.
+// extendLineage advances all id counters past the numbers that the lost cluster, or an earlier
+// restore of the same backup, may have issued. It then appends this restore to m.restores.
 func (m *Machine) extendLineage(point RebasePoint) {
 	backupTime, random := max(m.now, m.restores.latest().GetAt()), uint64(base.Hash(0).Text(point.RestoreID))
 	r := &fsmpb.RestoreRecord{
 		At: max(m.now, point.Now), LastTask: m.lastTask,
 		Mark: (m.RestoreMark()+uint32(random%(numRestoreMarks-1)))%numRestoreMarks + 1,
 	}
-	if m.lastFence > maxExactFence { // an older version may also have restored this backup
+	// Such large fencing tokens come from a restore below feature level 3. An older version may
+	// have restored this backup in the same way, so skip the tokens that it would have issued too.
+	if m.lastFence > maxExactFence {
 		m.lastFence = rebasedFence(m.lastFence, point.Now)
 	}
 	for _, last := range []*uint64{&m.lastTask, &m.lastFence, &m.sessions.lastID, &m.batches.lastID, &m.sweeps.lastID} {
@@ -101,23 +104,28 @@ func (m *Machine) extendLineage(point RebasePoint) {
 // exceeds maxExactFence.
 func microsSinceOrigin(at int64) uint64 { return uint64(max(at-fenceOrigin, 0)) / 1000 }
 
-// advanceCounter returns the value at which a counter continues after a restore. last is its value
-// in the backup, and backupTime and now are microseconds since fenceOrigin. No counter rises by a
-// million per second on average, so the clock is ahead of every number that was issued after this
-// backup.
+// advanceCounter returns the value at which an id counter continues after a restore. last is its
+// value in the backup. backupTime and now are microseconds since fenceOrigin.
+//
+// The counter must pass every id that was issued after the backup. No counter rises by a million
+// per second on average, so a counter that continues at the clock's value is ahead of all those
+// ids.
 func advanceCounter(last, backupTime, now, random uint64) uint64 {
 	switch {
 	case now > backupTime:
 		return max(now, last+now-backupTime) // a counter that was ahead of the clock keeps its lead
-	case now > last+minFenceStep: // one of the two clusters has a wrong clock
+	// The restore seems to precede the backup, so the clock of this cluster or of the backed-up
+	// cluster is wrong.
+	case now > last+minFenceStep:
 		return now
 	}
 	return last + minFenceStep + random%maxRandomStep
 }
 
-// rebasePushes removes the push workers whose tokens no longer exist, so that they can register
-// with new tokens. It keeps the push workers that registered with this cluster before the restore,
-// because nothing prompts them to register again.
+// rebasePushes updates the list of push workers (workers that the leader dials) after a restore. It
+// removes those from the backup whose tokens no longer exist, so that they can register with new
+// tokens. It adds those that had registered with this cluster before the restore, because nothing
+// would prompt them to register again.
 func (m *Machine) rebasePushes(point RebasePoint) {
 	for _, p := range m.sessions.pushes.Values() {
 		if p.Token != 0 && m.allTokens.Numbered(p.Token) == nil {

@@ -43,8 +43,9 @@ func (s *Snapshot) LocalBytes() (n int64) {
 	return n
 }
 
-// Spilled yields the pieces of the spilled blocks, and the disk copies that Local.Keep has returned
-// for blocks in memory. It must not be called while a local snapshot is being written.
+// Spilled yields the data on disk that the snapshot's blocks refer to. That includes the blocks
+// that were moved out of memory, and the disk copies that Local.Keep has returned for blocks that
+// are still in memory. It must not be called while a local snapshot is being written.
 func (s *Snapshot) Spilled(yield func(io.ReaderAt) bool) {
 	for _, store := range s.stores() {
 		for extent := range store.Extents {

@@ -21,15 +21,17 @@ func (s *Spill) Whole(r io.Reader, w io.Writer) error {
 	return l.read(r)
 }
 
-// fullSnapshotWriter writes a full snapshot while a loader reads a local one. That loader builds
-// only the queues and the blocks of the state.
+// fullSnapshotWriter writes a full snapshot while a snapshotLoader reads a local one. The loader
+// does not build the entire state. It loads only the queues and the blocks of encoded items, which
+// it needs to decode the tasks.
 type fullSnapshotWriter struct {
 	snapshotWriter
 	requests requestSorter
 }
 
-// copyRecord copies a record, whose encoding is raw, to the output. For a record of a packed store,
-// it lets the loader write the items that the record represents.
+// copyRecord converts one record of the local snapshot. raw is the record's encoding, which in most
+// cases is copied to the output unchanged. Records of tasks, request ids and blob chunks are passed
+// to the loader instead, which writes the items that they contain or refer to.
 func (w *fullSnapshotWriter) copyRecord(l *snapshotLoader, k recordKind, r *fsmpb.Record, raw []byte) error {
 	if !slices.Contains(storeRecordKinds[:], k) && k >= 0 {
 		start := w.Begin()

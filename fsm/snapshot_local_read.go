@@ -8,11 +8,12 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/packed"
 )
 
-// This file loads the records that only local snapshots have. To build the indexes, the loader
-// reads the heads of the packed items, unless an index cache covers them. It does not read their
-// payloads.
+// This file loads the records that only local snapshots have, which describe items stored in
+// encoded (packed) blocks. To build the indexes, the loader reads each item's fields, unless an
+// index cache covers the item. It does not read the payloads.
 
-// openPiece opens the piece that has a name from Local.Name. A failure counts as corruption.
+// openPiece opens data on disk that a local snapshot refers to. name is the name that Local.Name
+// gave that data when the snapshot was written. A failure counts as corruption.
 func (l *snapshotLoader) openPiece(name []byte) (io.ReaderAt, error) {
 	piece, err := l.spill.Open(name)
 	return piece, packed.WrapCorrupt(err)
@@ -44,7 +45,8 @@ func (l *snapshotLoader) initPackedLoaders() error {
 	return nil
 }
 
-// loadPackedBlock loads a block record, which later rows refer to.
+// loadPackedBlock loads the record that describes a block of encoded items. Later records (see
+// loadRows) give the locations of the items within the blocks.
 func (l *snapshotLoader) loadPackedBlock(r *fsmpb.BlockRecord) error {
 	if l.version != localVersion || r.Size > maxFrameBytes {
 		return base.ErrInconsistent

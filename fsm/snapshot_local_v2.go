@@ -30,10 +30,13 @@ type v2Loader struct {
 	groupCache map[uint32]*v2SucceededTasks // keyed by group number
 }
 
-// v2SucceededTasks is a group of tasks that have succeeded in their first attempt.
+// v2SucceededTasks is a group of tasks that a version 2 local snapshot encodes together. All of
+// them have succeeded in their first attempt.
 type v2SucceededTasks struct {
 	*fsmpb.Group
-	templates []*Task // hold the options, the worker and the result's content type
+	// templates holds the fields that several tasks of the group share: the options, the worker and
+	// the result's content type.
+	templates []*Task
 	extras    []*TaskExtras
 }
 
@@ -67,9 +70,9 @@ func (v *v2Loader) flush(l *snapshotLoader) error {
 	return nil
 }
 
-// loadSpilled loads ready tasks that differ only in payload and submit time. Their piece contains
-// the payloads, then 257 offsets of 4 bytes, then each task's time, hash and payload CRC32C, and
-// finally the CRC32C of everything after the payloads.
+// loadSpilled loads ready tasks that were moved to disk, and that differ only in payload and submit
+// time. The data on disk consists of the payloads, then 257 offsets of 4 bytes, then each task's
+// time, hash and payload CRC32C, and finally the CRC32C of everything after the payloads.
 func (v *v2Loader) loadSpilled(l *snapshotLoader, r *fsmpb.SpilledRecord) error {
 	const offsets, bytesPerTask = 4 * (v2IDsPerPage + 1), 8 + 8 + 4
 	const tailBytes = offsets + bytesPerTask*v2IDsPerPage + 4

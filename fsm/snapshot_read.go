@@ -57,7 +57,9 @@ type snapshotLoader struct {
 
 func newSnapshotLoader(s *Spill) *snapshotLoader {
 	m := New()
-	if s != nil { // omit Lost, because a failed read during the load is an error of the snapshot
+	// The Lost callback is left out, because a failed read during the load must be returned as an
+	// error of the snapshot.
+	if s != nil {
 		m.Spill(&Spill{Above: s.Above, Eager: s.Eager, Keep: s.Keep})
 	}
 	m.loading = true
@@ -370,7 +372,8 @@ func (l *snapshotLoader) finish(counts []byte, r io.Reader) error {
 		s.FinishLoad()
 	}
 	if l.missingBytes != 0 {
-		return fmt.Errorf("snapshot's blobs miss chunks: %w", ErrCorrupt) // S49
+		// Every blob must have all the bytes that were uploaded (S49).
+		return fmt.Errorf("snapshot's blobs miss chunks: %w", ErrCorrupt)
 	}
 	if l.cache != nil { // the cached tasks were not read, so only their number is checked
 		l.m.hashSum = l.wantSum - l.m.blobs.recordsHash
@@ -382,7 +385,8 @@ func (l *snapshotLoader) finish(counts []byte, r io.Reader) error {
 	last := uint64(0)
 	for _, t := range l.attempts {
 		if t.Fence == last || t.Fence > l.m.lastFence {
-			return fmt.Errorf("snapshot task %d has fence %d: %w", t.ID, t.Fence, ErrCorrupt) // S6
+			// Each attempt must have a distinct fencing token that has already been issued (S6).
+			return fmt.Errorf("snapshot task %d has fence %d: %w", t.ID, t.Fence, ErrCorrupt)
 		}
 		last = t.Fence
 		if err := l.reindex(t); err != nil {
@@ -415,14 +419,18 @@ func (l *snapshotLoader) finish(counts []byte, r io.Reader) error {
 		for _, n := range q.counts {
 			total += uint64(n)
 		}
-		conserved = conserved && total == rec.submitted+uint64(rec.netTasksMovedIn) // S16
+		// Every task that was submitted or moved to the queue must be either stored or counted as
+		// removed (S16).
+		conserved = conserved && total == rec.submitted+uint64(rec.netTasksMovedIn)
 		conserved = conserved && (rec.idleSince != 0) == (l.m.atLevel(feature.QueueRemoval) && l.m.isIdle(q))
 		return true
 	})
 	if !conserved || trimmed != 0 {
 		return fmt.Errorf("snapshot's queues miss tasks: %w", ErrCorrupt)
 	}
-	if l.m.totalHashSum() != l.wantSum { // indexing gave a round-robin turn to a waiting key that had none in the snapshot
+	// Building the indexes changes the hash if a concurrency key with waiting tasks has no turn in
+	// its queue's round-robin. The snapshot must have contained all those turns.
+	if l.m.totalHashSum() != l.wantSum {
 		return fmt.Errorf("snapshot's queues miss turns: %w", ErrCorrupt)
 	}
 	l.m.sessions.workers.Scan(func(name string, _ *workerRecord) bool {

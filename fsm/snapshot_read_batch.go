@@ -18,8 +18,8 @@ func (l *snapshotLoader) loadBatch(r *fsmpb.BatchRecord) error {
 	return nil
 }
 
-// loadBatchChunk adds a chunk to its batch. Chunks must arrive in order and without gaps, and the
-// first chunk must contain the first deferred task.
+// loadBatchChunk adds a chunk of task specs to its batch. Chunks must arrive in order and without
+// gaps. The first chunk must contain the batch's first task whose record has not been created yet.
 func (l *snapshotLoader) loadBatchChunk(r *fsmpb.ChunkRecord) error {
 	b := l.m.batches.states[r.Batch]
 	if b == nil {
@@ -64,7 +64,8 @@ func (l *snapshotLoader) finishBatches() error {
 		}
 	}
 	l.m.updateAllBatchesDue()
-	// ends maps the first id of each range of deferred tasks to the range's end.
+	// For each committed batch, ends holds the id range of the tasks whose records have not been
+	// created yet. It maps the range's first id to its exclusive end.
 	complete, ends := true, make(map[uint64]uint64)
 	l.m.batches.records.Scan(func(id uint64, r *batchRecord) bool {
 		b := l.m.batches.states[id]
@@ -93,7 +94,8 @@ func (l *snapshotLoader) finishBatches() error {
 		end = ends[first]
 	}
 	if !complete {
-		return fmt.Errorf("snapshot's batches miss tasks: %w", ErrCorrupt) // S16
+		// A batch must exist completely or not at all (S16).
+		return fmt.Errorf("snapshot's batches miss tasks: %w", ErrCorrupt)
 	}
 	return nil
 }

@@ -14,7 +14,8 @@ type dueTimeSorter struct {
 	runs []*index.Sorted // no run is empty
 }
 
-// maxDueRunLen is the maximum number of tasks in a run.
+// maxDueRunLen is the maximum number of due times in each of the sorted lists (runs) that
+// dueTimeSorter merges at the end.
 const maxDueRunLen = 1 << 16
 
 func (d *dueTimeSorter) add(at int64, id uint64) {

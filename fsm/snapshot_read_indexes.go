@@ -97,8 +97,9 @@ func (q *queueState) addReadyList(class Class, tasks index.Sorted) {
 	q.countEligible(p, list, tasks.Len())
 }
 
-// finishIndexes replaces the sets and counters that do not include the cached items. It must be
-// called after all other items are indexed.
+// finishIndexes installs the task sets and counters that were read from the index cache. They
+// replace those that were built during the load, which lack the items that the cache covers. It
+// must be called after all other items are indexed.
 func (l *snapshotLoader) finishIndexes() error {
 	m, cache := l.m, l.cache
 	tasks, requests := int64(0), 0

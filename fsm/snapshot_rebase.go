@@ -21,7 +21,7 @@ type RebasePoint struct {
 	Pushes      []*Push            // the target cluster's push workers
 	KeepTokens  bool               // whether to keep the backup's tokens as well
 	Paused      bool               // whether to pause every restored queue and schedule
-	RestoreID   string             // see Machine.RestoreID
+	RestoreID   string             // identifies this restore, so that a retry of it can be recognized
 	Origin      string             // the id of the cluster that the backup is from
 }
 
@@ -45,8 +45,8 @@ const (
 	maxExactFence = 1<<53 - 1
 	// fenceOrigin is 2025-01-01 00:00 UTC.
 	fenceOrigin = 1735689600 * Second
-	// After a restore, token numbers continue at the next multiple of rebaseIDStep. Before
-	// feature.RestoreIdentity, all ids do.
+	// After a restore, the numbers of access tokens continue at the next multiple of rebaseIDStep.
+	// Below feature.RestoreIdentity, so do the ids of tasks, sessions, batches and sweeps.
 	rebaseIDStep = 1_000_000_000
 )
 
@@ -108,7 +108,8 @@ func rebasedFence(last uint64, now int64) uint64 {
 	return max(last+minFenceStep, since/1000)
 }
 
-// pauseAll pauses every queue with its retention, and every schedule.
+// pauseAll pauses every queue and every schedule. It also pauses each queue's retention, which
+// removes finished tasks.
 func (m *Machine) pauseAll() {
 	for _, name := range m.queues.Keys() {
 		if !m.queueStates[name].rec.deleting {
@@ -121,9 +122,10 @@ func (m *Machine) pauseAll() {
 	}
 }
 
-// rebaseTokens installs own, the tokens of the target cluster. Unless keep is set, it drops the
-// backup's tokens, because some of them may have been revoked after the backup. The backup's tasks
-// still contain its token numbers, so those numbers are not given to other tokens.
+// rebaseTokens installs the access tokens of the cluster that a backup is restored into. Unless
+// keepBackupTokens is set, it drops the backup's tokens, because some of them may have been revoked
+// after the backup. The backup's tasks still contain its token numbers, so those numbers are not
+// given to other tokens.
 func (m *Machine) rebaseTokens(targetTokens *Tokens, keepBackupTokens bool) {
 	if m.lastToken == 0 && (targetTokens == nil || targetTokens.Len()+len(targetTokens.Issuers()) == 0) {
 		return
@@ -154,15 +156,18 @@ func (m *Machine) rebaseTokens(targetTokens *Tokens, keepBackupTokens bool) {
 	}
 	owners := m.schedules.ownerTokens()
 	for t := range m.allTokens.All() {
-		if m.atLevel(feature.RestoredRoles) && owners[t.Number] && draft.Numbered(t.Number) == nil { // as in dropTokens
+		// The restore drops this token. Pause the schedules that it was no longer allowed to run,
+		// which would otherwise start firing again.
+		if m.atLevel(feature.RestoredRoles) && owners[t.Number] && draft.Numbered(t.Number) == nil {
 			m.pauseSchedulesOf(t, false)
 		}
 	}
 	m.replaceTokens(draft)
 }
 
-// tasksWithLostAttempts returns the tasks whose lost attempt could still be completed, sorted by id. It
-// reads no other task, because most of a backlog is on disk.
+// tasksWithLostAttempts returns, sorted by id, the tasks whose attempt was lost with its session
+// but can still be completed by its worker. It reads no other task, because most of a backlog is on
+// disk.
 func (m *Machine) tasksWithLostAttempts() []*Task {
 	var out []*Task
 	for _, lost := range m.sessions.lostFences { // order-free: sorted below

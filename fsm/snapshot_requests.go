@@ -10,10 +10,12 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
-// Up to level 3, a full snapshot lists the request ids in alphabetical order, so writing or reading
-// it needs all of them in memory. From level 4 on there may be many more. They are then listed in
-// creation order, as the state stores them, and only requests with the same creation time are
-// sorted by id.
+// This file writes and reads the request ids (idempotency keys) of a snapshot.
+//
+// Up to feature level 3, a full snapshot lists the ids in alphabetical order, so writing or reading
+// it needs all of them in memory. From feature level 4 on there may be many more ids. They are then
+// listed in creation order, as the state stores them, and only those with the same creation time
+// are sorted alphabetically.
 
 // requestFieldNumber is the field number of Record.request.
 const requestFieldNumber = 6
@@ -112,15 +114,17 @@ func (l *snapshotLoader) addRequest(r *requestRecord) error {
 	return nil
 }
 
-// isRequestConsistent reports whether a request id is not loaded yet, and whether its task, if it
-// exists, has that id or may have been replaced by a later submit.
+// isRequestConsistent reports whether a request record may be loaded. Its request id must not be
+// loaded yet. If its task exists, that task must either have the same request id or have a unique
+// key, by which a later submit may have replaced it.
 func (l *snapshotLoader) isRequestConsistent(r *requestRecord) bool {
 	t := l.m.tasks.Head(r.task)
 	return l.m.requests.get(r.id) == nil && (t == nil || t.RequestID == r.id || (t.Extras != nil && t.Extras.UniqueKey != ""))
 }
 
-// isRequestInUse reports whether the task of a request is unfinished, and was not replaced by a
-// later submit. For most requests it need not read the task.
+// isRequestInUse reports whether a request id still belongs to an unfinished task, and so must not
+// expire. It is false if a later submit has replaced the task. For most requests it need not read
+// the task.
 func (l *snapshotLoader) isRequestInUse(r *requestRecord) bool {
 	if l.cache != nil { // the loader has not seen all tasks, but checks only a few requests
 		return l.cache.search.IsUnfinished(r.task) && l.m.tasks.Head(r.task).RequestID == r.id

@@ -47,8 +47,9 @@ func (l *snapshotLoader) isTaskConsistent(t *Task) bool {
 	}
 }
 
-// isBroadcastConsistent checks a broadcast, or checks a target against its broadcast. It also makes
-// a target share its broadcast's payload. It returns true for any other task.
+// isBroadcastConsistent checks a broadcast, or checks one of the per-worker tasks (targets) of a
+// broadcast against that broadcast. It also makes a target share the broadcast's payload. It
+// returns true for any other task.
 func (l *snapshotLoader) isBroadcastConsistent(t *Task) bool {
 	if b := t.Broadcast(); b != nil {
 		return t.Target() == nil && t.State != Ready && b.Acked+b.Failed <= b.Targets && b.ActionDone <= b.Targets &&

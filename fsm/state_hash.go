@@ -48,9 +48,10 @@ func (m *Machine) extendHashChain(a *Applied) {
 // Restore recomputes.
 func (m *Machine) totalHashSum() base.Hash { return m.hashSum + m.blobs.recordsHash }
 
-// Hash returns the state hash after the last entry. The order of its inputs is frozen, and
-// interleaves the counters of the older subjects. A new subject must append a call of its
-// addToHash, which must leave the hash unchanged while the subject is unused.
+// Hash returns the state hash after the last entry. The order of its inputs must never change,
+// which is why the counters of the older parts of the state are mixed together here. A new part of
+// the state must add a call of its addToHash method at the end. That method must leave the hash
+// unchanged while the part is unused.
 func (m *Machine) Hash() uint64 {
 	h := m.hashChain.Word(uint64(m.totalHashSum())).Word(uint64(m.now)).
 		Word(m.lastTask).Word(m.lastFence).Word(m.sessions.lastID).Word(m.batches.lastID).Word(m.retention.trimmed)

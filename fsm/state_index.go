@@ -12,19 +12,23 @@ import (
 // the same code, and tests compare them with a recount.
 
 // put stores t in place of old, which is nil for a new task, and updates the hash and the indexes.
-// It is the usual way to change a task, and costs one transition. A caller that changes a finished
-// task must also call trimOverLimits or retention.indexQueue for the queue.
+// It is the usual way to change a task, and is charged to the work budget of the log entry. A
+// caller that changes a finished task must also call trimOverLimits or retention.indexQueue for the
+// queue.
 func (m *Machine) put(q *queueState, old, t *Task) {
 	m.tasks.Set(t.ID, t)
 	m.afterTaskChange(q, old, t)
 }
 
-// afterTaskChange does the work of put for a change that the task store already has.
+// afterTaskChange updates the log entry's work budget, the hash and the indexes after t has
+// replaced old in the task store.
 func (m *Machine) afterTaskChange(q *queueState, old, t *Task) {
 	m.budget--
 	if old != nil && old.Fence == 0 && t.Fence == 0 { // a task with an attempt is in memory anyway
 		m.spendBudgetForPayload(old)
-		if old.State != t.State { // not for each arriving signal or result, which usually finds the history in memory
+		// The workflow history is charged only when the state changes. A signal or a child's result
+		// that merely arrives usually finds the history in memory.
+		if old.State != t.State {
 			m.spendBudgetForHistory(old)
 		}
 	}
@@ -35,23 +39,28 @@ func (m *Machine) afterTaskChange(q *queueState, old, t *Task) {
 	}
 }
 
-// bytesPerTransition is the size of payloads and results that costs one transition. An entry's
-// budget is then worth 16 MiB.
+// bytesPerTransition converts sizes into units of a log entry's work budget, which is counted in
+// task state transitions. This many bytes of payloads and results cost as much as one transition,
+// so the whole budget is worth 16 MiB.
 const bytesPerTransition = 4 << 10
 
-// A task that has a summary must cost the same budget as the stand-in that is built from the
-// summary.
+// Retention can remove a small finished task without reading it, by using a stub that is built from
+// the task's summary. The stub and the full task must cost the same budget. This assertion
+// therefore checks that a task with a summary is too small to be charged for its size.
 const _ = uint(bytesPerTransition - record.MaxSummarizedBytes)
 
-// spendBudgetForPayload charges the entry's budget for the size of a task, which may have been read from disk
-// and stays in memory until the entry is applied.
+// spendBudgetForPayload charges the log entry's work budget for the size of a task's payload and
+// result. The task may have been read from disk, and stays in memory until the entry is applied.
 func (m *Machine) spendBudgetForPayload(t *Task) {
-	if n := (len(t.Payload) + len(t.Result)) / bytesPerTransition; n > 0 && t.Target() == nil { // targets share a payload
+	// The per-worker tasks (targets) of a broadcast are not charged, because they share one
+	// payload.
+	if n := (len(t.Payload) + len(t.Result)) / bytesPerTransition; n > 0 && t.Target() == nil {
 		m.spendBudget(n)
 	}
 }
 
-// spendBudgetForHistory is like spendBudgetForPayload for the steps and waits of a task.
+// spendBudgetForHistory charges the log entry's work budget for the size and the number of a task's
+// workflow steps and waits.
 func (m *Machine) spendBudgetForHistory(t *Task) {
 	if s := t.Steps(); s.Len() > 0 && m.atLevel(feature.LongHistories) {
 		m.spendBudget(s.Size()/bytesPerTransition + s.Len()/partsPerTransition)
@@ -162,7 +171,8 @@ func (m *Machine) reindex(q *queueState, old, t *Task) {
 	}
 }
 
-// indexExtras updates the indexes that only tasks with rare extras are in.
+// indexExtras updates the indexes that only tasks with RareExtras can be in, such as those of
+// batches, schedules, child tasks and dependencies.
 func (m *Machine) indexExtras(old, t *Task) {
 	if t.Extras.Batch != 0 && old.State != t.State {
 		m.batches.indexTask(old, t)

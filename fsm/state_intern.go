@@ -45,8 +45,9 @@ func (q *queueState) internOptions(o Options) *Options {
 	return known
 }
 
-// internExtras computes the pool name of x, and makes x share strings with tasks that are already
-// ready.
+// internExtras saves memory by making x share its required labels, resource needs and concurrency
+// key with the queue's other tasks. It first computes x's PoolName, which identifies that
+// combination of labels and needs.
 func (q *queueState) internExtras(x *TaskExtras) *TaskExtras {
 	if !x.IsPlain() {
 		x.UpdatePoolName()

@@ -109,8 +109,9 @@ func (m *Machine) Repair(d DiskBlock, items []byte) bool {
 	return len(m.requests.LiveIDs(d.DiskBlock)) == 0
 }
 
-// repair identifies each lost request by the bits of its hash that the index stores. If two
-// supplied requests match, it uses neither.
+// repair replaces the unreadable requests of a block with those in items, which a peer has
+// supplied. Request numbers differ between masters, so it matches each request by the bits of its
+// id's hash that byID stores. If two supplied requests match, it uses neither.
 func (x *requestTable) repair(d DiskBlock, items []byte) {
 	lost := x.LiveIDs(d.DiskBlock)
 	matches := make([][]requestRecord, len(lost))

@@ -14,7 +14,7 @@ type requestTable struct {
 	byID       index.HashTable // request numbers, by the hash of the request id
 
 	groups map[string]*requestGroup // keyed by requestRecord.queue; no group is empty
-	due    ordered.Set[dueName]     // the groups that have free requests, ordered by requestGroup.due
+	due    ordered.Set[dueName]     // due holds the groups that have requests that may expire, ordered by requestGroup.due.
 }
 
 // requestGroup indexes the requests of one queue. They share an idempotency window, so they expire
@@ -22,12 +22,12 @@ type requestTable struct {
 type requestGroup struct {
 	count int
 
-	// expirable holds the numbers of the requests that may be dropped when they expire, except for those
-	// that are already in Machine.dueNames.
+	// expirable holds the numbers of the requests that may be dropped at the end of their window,
+	// except for those that are already in Machine.dueNames.
 	expirable      index.IDList
-	firstExpirable *requestRecord // nil if free is empty
-	window         int64          // valid while firstExpirable is set
-	due            int64          // when firstExpirable expires; 0 means never
+	firstExpirable *requestRecord // the oldest request in expirable, or nil
+	window         int64          // window is how long the queue retains request ids. It is valid only while firstExpirable is set.
+	due            int64          // when the oldest expirable request expires; 0 means never
 }
 
 func newRequestTable() requestTable {
@@ -69,7 +69,8 @@ func (x *requestTable) addToIndexes(r *requestRecord) {
 	g.count++
 }
 
-// remove removes a request, which must not be free.
+// remove removes a request. If the request was marked as expirable, the caller must first call
+// unmarkExpirable.
 func (x *requestTable) remove(r *requestRecord) {
 	x.byID.Remove(x.byID.HashKey(r.id), r.number)
 	x.Delete(r.number)
@@ -88,7 +89,7 @@ func (x *requestTable) countInQueue(queue string) int {
 	return 0
 }
 
-// markExpirable marks a request as free, so that it expires at the end of its queue's window.
+// markExpirable lets a request expire at the end of its queue's idempotency window.
 func (x *requestTable) markExpirable(r *requestRecord, window int64) {
 	g := x.groups[r.queue]
 	g.expirable.Add(r.number)
@@ -99,7 +100,7 @@ func (x *requestTable) markExpirable(r *requestRecord, window int64) {
 	}
 }
 
-// unmarkExpirable undoes markExpirable. The request need not be free.
+// unmarkExpirable undoes markExpirable. The request need not have been marked.
 func (x *requestTable) unmarkExpirable(r *requestRecord) {
 	g := x.groups[r.queue]
 	g.expirable.Remove(r.number)
@@ -108,7 +109,8 @@ func (x *requestTable) unmarkExpirable(r *requestRecord) {
 	}
 }
 
-// updateFirstExpirable updates firstExpirable after a change of a group's free requests.
+// updateFirstExpirable recomputes g.firstExpirable and the group's due time after g.expirable has
+// changed.
 func (x *requestTable) updateFirstExpirable(queue string, g *requestGroup) {
 	g.firstExpirable = nil
 	if number, ok := g.expirable.First(); ok {
@@ -117,8 +119,8 @@ func (x *requestTable) updateFirstExpirable(queue string, g *requestGroup) {
 	x.indexGroup(queue, g)
 }
 
-// setWindow changes the window after which the free requests of a queue expire. It takes constant
-// time.
+// setWindow changes a queue's idempotency window, which is the age at which its request ids can
+// expire. It takes constant time.
 func (x *requestTable) setWindow(queue string, window int64) {
 	if g := x.groups[queue]; g != nil {
 		g.window = window
@@ -136,14 +138,14 @@ func (x *requestTable) indexGroup(queue string, g *requestGroup) {
 	updateDueName(x.due, dueRequest, queue, oldDue, g.due)
 }
 
-// nextDeadline returns when the next free request expires, or 0.
+// nextDeadline returns the earliest time at which a request expires, or 0 if none is set to expire.
 func (x *requestTable) nextDeadline() int64 {
 	it, _ := x.due.Min()
 	return it.at
 }
 
-// nextToExpire returns the request that expires at nextDeadline. A free request with a deadline
-// must exist.
+// nextToExpire returns the request that expires at nextDeadline. It must not be called if
+// nextDeadline returns 0.
 func (x *requestTable) nextToExpire() *requestRecord {
 	it, _ := x.due.Min()
 	return x.groups[it.name].firstExpirable

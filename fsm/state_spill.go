@@ -11,20 +11,24 @@ import (
 // Spilling is local to the master: it affects neither hashes nor full snapshots.
 type Spill struct {
 	// Above is the number of bytes of packed waiting tasks that stay in memory before further
-	// blocks are spilled. The limit is three times as high for finished tasks, a quarter for
-	// idempotency keys, and half for waiting tasks that are not packed yet. Long histories may use
-	// twice Above while they change, and as much while they are read.
+	// blocks are spilled. The other memory limits are multiples of it:
+	//   - Finished tasks may use three times Above.
+	//   - Idempotency keys may use a quarter of Above.
+	//   - Waiting tasks that are not packed yet may use half of Above.
+	//   - Tasks with long workflow histories may use twice Above while they change, and as much
+	//     again while they are read.
 	Above int64
 	// Eager packs all records after each entry. It is for tests.
 	Eager bool
 	// Keep writes b to disk, and returns a reader that stays valid while it is reachable. It
 	// returns nil if b must stay in memory. If Keep is nil, all blocks stay in memory.
 	Keep func(b []byte) io.ReaderAt
-	// Join returns a piece that consists of sections of other pieces, without copying them. Pieces
-	// must be comparable. If Join is nil, a task that changes gets a new copy of its payload.
+	// Join concatenates sections of pieces (immutable byte strings on disk, as Keep returns them)
+	// into a new piece, without copying the bytes. Pieces must be comparable. If Join is nil, a
+	// task that changes gets a new copy of its payload.
 	Join func(sections []*io.SectionReader) io.ReaderAt
-	// Open returns the piece that has a name from Local.Name. If Open is nil, local snapshots
-	// cannot be read.
+	// Open opens data that was spilled to disk, given the name that Local.Name returned for it. If
+	// Open is nil, local snapshots cannot be read.
 	Open func(name []byte) (io.ReaderAt, error)
 	// Indexes reads the index cache that Snapshot.WriteIndexes wrote for the local snapshot being
 	// restored. It may be nil. A bad cache can make Restore fail, so after an error the caller
@@ -36,7 +40,8 @@ type Spill struct {
 	// Prefetch starts readahead of the first size bytes of a piece, without blocking. It may be
 	// nil.
 	Prefetch func(piece io.ReaderAt, size int64)
-	// CacheLock lets concurrent readers share the long tasks that they have decoded. It may be nil.
+	// CacheLock lets concurrent readers share a cache of decoded tasks that have many steps, waits
+	// or parents. It may be nil.
 	CacheLock packed.Locker
 	// Lost is called when the state machine cannot read a spilled item back, possibly in the middle
 	// of an entry. It should not return. If it returns or is nil, the state machine panics.
@@ -61,8 +66,12 @@ func (m *Machine) Spill(s *Spill) {
 func (m *Machine) setStoresExclusive(exclusive bool) {
 	m.tasks.SetExclusive(exclusive)
 	m.requests.SetExclusive(exclusive)
-	m.tasks.SharePayloads(m.atLevel(feature.LargePayloads)) // older versions cannot open joined pieces
-	m.tasks.PackLong(m.atLevel(feature.LongHistories))      // older versions cannot load long tasks from a block
+	// Sharing needs a feature level, because older Taskraft versions cannot open the data that
+	// Spill.Join produces.
+	m.tasks.SharePayloads(m.atLevel(feature.LargePayloads))
+	// Older Taskraft versions cannot load a task with many steps, waits or parents from a packed
+	// block.
+	m.tasks.PackLong(m.atLevel(feature.LongHistories))
 }
 
 // packAndCompactStores packs the records and compacts the blocks that are due. It has no observable

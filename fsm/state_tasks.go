@@ -27,8 +27,9 @@ func (taskFormat) IsSimple(t *Task) bool {
 	return t.Extras.IsPlain() && t.ConcurrencyKey() == "" && t.Fence == 0 && t.State != Dead
 }
 
-// Outline returns the task's options if it is an ordinary delayed task, which can become ready
-// without being read. Otherwise it returns nil.
+// Outline returns the task's options if they suffice to make the task ready without reading its
+// record. That is the case for a small task without special features that has done nothing but wait
+// for its start time. For any other task it returns nil.
 func (taskFormat) Outline(t *Task) any {
 	if t.State != Scheduled || !t.Extras.IsPlain() || t.ConcurrencyKey() != "" || len(t.Payload) >= bytesPerTransition {
 		return nil

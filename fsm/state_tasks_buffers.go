@@ -17,7 +17,8 @@ type entryBuffers struct {
 }
 
 const (
-	maxEntryBuffers           = MaxTransitions
+	maxEntryBuffers = MaxTransitions
+	// removedTasksPerAllocation is the capacity of each array that hold allocates.
 	removedTasksPerAllocation = 32
 )
 

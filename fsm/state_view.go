@@ -31,7 +31,8 @@ func (m *Machine) Task(id uint64) (t *Task, known bool) {
 	return t, m.wasIssued(id)
 }
 
-// taskMetadata is like packed.Store.Head, but also finds the deferred tasks of batches.
+// taskMetadata returns a task, possibly without its payload, or nil. Unlike packed.Store.Head, it
+// also finds the tasks of committed batches whose records have not been created yet.
 func (m *Machine) taskMetadata(id uint64) *Task {
 	if t := m.tasks.Head(id); t != nil {
 		return t
@@ -51,7 +52,9 @@ func (m *Machine) TasksBefore(before uint64) iter.Seq[*Task] {
 			return
 		}
 		at, more := before-1, true
-		yieldDeferred := func(down uint64) { // yieldDeferred yields the deferred tasks with ids in (down, at], newest first.
+		// A task of a committed batch is deferred until a tick creates its record. yieldDeferred
+		// yields those tasks with ids in (down, at], newest first.
+		yieldDeferred := func(down uint64) {
 			for id := m.batches.lastDeferredUpTo(at); id > down && more; id = m.batches.lastDeferredUpTo(id - 1) {
 				more = yield(m.previewDeferredTask(id))
 			}

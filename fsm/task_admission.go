@@ -14,7 +14,8 @@ type admissionCheck struct {
 	// If rejectTakenKeys is set, a task whose key is taken is rejected. Otherwise the task that
 	// holds the key is returned in its place.
 	rejectTakenKeys bool
-	// for each unique key, the spec that its task has after the earlier tasks of the group
+	// keys maps each unique key that the group has used so far to the spec that last created or
+	// replaced the task with that key.
 	keys   map[string]*fsmpb.TaskSpec
 	queues map[*queueState]queueLength
 }
@@ -124,8 +125,8 @@ func (e *admissionCheck) recordKey(spec *fsmpb.TaskSpec) {
 	e.keys[spec.GetUniqueKey()] = spec
 }
 
-// reserveLength adds to the group's usage of spec's queue. It returns QueueFull if the queue has no
-// capacity for the addition, and otherwise Accepted.
+// reserveLength counts adds towards the tasks and bytes that the checked tasks add to spec's queue.
+// It returns QueueFull if the queue has no capacity for the total, and otherwise Accepted.
 func (e *admissionCheck) reserveLength(spec *fsmpb.TaskSpec, adds queueLength) Outcome {
 	q := e.m.cachedQueue(queueName(spec.GetQueue()))
 	if q == nil || !q.hasLengthLimit() {
@@ -136,7 +137,10 @@ func (e *admissionCheck) reserveLength(spec *fsmpb.TaskSpec, adds queueLength) O
 	}
 	e.queues[q] = e.queues[q].plus(adds)
 	total := e.queues[q]
-	if adds.tasks == 0 && e.m.atLevel(feature.LastVersionWins) { // max_tasks must not prevent a replacement from updating the payload
+	// A spec that replaces a waiting task adds no task, so max_tasks must not prevent it from
+	// updating the payload. Setting the resulting task count to zero leaves only max_bytes to be
+	// checked.
+	if adds.tasks == 0 && e.m.atLevel(feature.LastVersionWins) {
 		total.tasks = -(q.unfinishedCount() - q.targets.tasks)
 	}
 	if (adds.tasks == 0 && adds.bytes <= 0) || q.fitsLength(total) {

@@ -5,13 +5,17 @@ import (
 	"github.com/taskraft/taskraft/fsm/rights"
 )
 
-// An ask sends a signal, and waits for the answer to its request id (task_values.go). Before a
-// client retries its ask, the workflow may have answered, finished and been trimmed. The retry must
-// then not reach or start another workflow (S55). An ask by unique key therefore stores an
-// idempotency key, as a submit does (task_requests.go).
+// An ask is a signal whose sender waits for the workflow's answer. The answer is matched by the
+// signal's request id (task_values.go).
+//
+// By the time a client retries an ask, the workflow may have answered, finished and been removed by
+// retention. The retry must then not reach or start another workflow (S55). An ask that addresses
+// its workflow by unique key therefore stores an idempotency key, as a submit does
+// (task_requests.go).
 
 // signalPermission returns a function that reports whether the command's caller may send the signal
-// c to a task. For an ask, the caller must also be allowed to read the task.
+// c to a task. If the signal expects an answer (an ask), the caller must also be allowed to read
+// the task.
 func (m *Machine) signalPermission(c *fsmpb.Signal) func(*Task) bool {
 	if !c.GetAsk() {
 		return m.callerMaySignal
@@ -22,8 +26,9 @@ func (m *Machine) signalPermission(c *fsmpb.Signal) func(*Task) bool {
 	}
 }
 
-// askKey returns the idempotency key of an ask by unique key, or "" for any other signal. The key
-// starts with a control character, which a submit's key cannot contain.
+// askKey returns the idempotency key of a signal that expects an answer (an ask) and addresses its
+// task by unique key. It returns "" for any other signal. The idempotency key starts with a control
+// character, which that of a submit cannot contain.
 func askKey(c *fsmpb.Signal) string {
 	if !c.GetAsk() || c.GetUniqueKey() == "" || c.GetRequestId() == "" {
 		return ""
@@ -31,8 +36,9 @@ func askKey(c *fsmpb.Signal) string {
 	return "\x01" + signalReceipt(c.GetUniqueKey()+"\x00"+c.GetName(), c.GetRequestId())
 }
 
-// findAskIdempotencyRecord returns the idempotency record of an ask that was already delivered, or nil. Its
-// task may have been trimmed.
+// findAskIdempotencyRecord returns the idempotency record of a signal that expects an answer (an
+// ask), or nil. There is a record if the signal was already delivered by unique key. Retention may
+// have removed the record's task since.
 func (m *Machine) findAskIdempotencyRecord(c *fsmpb.Signal) *requestRecord {
 	key := askKey(c)
 	if key == "" {
@@ -41,7 +47,8 @@ func (m *Machine) findAskIdempotencyRecord(c *fsmpb.Signal) *requestRecord {
 	return m.requests.get(key)
 }
 
-// duplicateAskResult returns the result of a repeated ask whose task has been trimmed. The
+// duplicateAskResult returns the result for a repeated signal that expects an answer (an ask),
+// after retention has removed the task that received it. The result has the task's id, because the
 // archive may have the answer.
 func (m *Machine) duplicateAskResult(r *requestRecord) Result {
 	if r.creator != m.callerToken() && !m.callerMay(rights.Read, r.queue) {
@@ -50,8 +57,8 @@ func (m *Machine) duplicateAskResult(r *requestRecord) Result {
 	return Result{Outcome: Duplicate, IDs: []uint64{r.task}}
 }
 
-// TaskOfAsk returns the id of the task that has received an ask by unique key, even if that task
-// has been trimmed. It returns 0 if there is none.
+// TaskOfAsk returns the id of the task that has received an ask (a signal that expects an answer)
+// sent to this unique key, even if retention has removed that task. It returns 0 if there is none.
 func (m *Machine) TaskOfAsk(uniqueKey, name, requestID string) uint64 {
 	c := &fsmpb.Signal{UniqueKey: uniqueKey, Name: name, RequestId: requestID, Ask: true}
 	id := m.signalRecipient(c, func(*Task) bool { return true })
@@ -61,8 +68,9 @@ func (m *Machine) TaskOfAsk(uniqueKey, name, requestID string) uint64 {
 	return id
 }
 
-// recordAsk stores the idempotency key of an ask that was delivered to t. The key may expire while
-// t is unfinished, because t's history also records the ask.
+// recordAsk stores an idempotency key for a signal that was delivered to t by unique key and
+// expects an answer (an ask). The key may expire while t is unfinished, because t's history also
+// records the signal.
 func (m *Machine) recordAsk(t *Task, c *fsmpb.Signal) {
 	key := askKey(c)
 	if key == "" || t.Extras == nil || t.Extras.UniqueKey != c.GetUniqueKey() || m.requests.get(key) != nil {

@@ -111,8 +111,8 @@ func reportedFailure(c *fsmpb.Failure) failureReport {
 	}
 }
 
-// release applies a Release command, which returns tasks to their queues unfinished. A task whose
-// fence is redeemable is in its queue already.
+// release applies a Release command, which returns tasks to their queues unfinished. If an attempt
+// was lost with its session, its task is in the queue already.
 func (m *Machine) release(c *fsmpb.Release) Result {
 	if m.isForeignWorker(c.GetWorker()) {
 		return Result{Outcome: OtherToken}
@@ -133,8 +133,9 @@ func (m *Machine) release(c *fsmpb.Release) Result {
 }
 
 // checkFence checks a report's fencing token (S6). If the outcome is Accepted, the attempt is
-// valid, and t is either Running, or Ready and redeemable. For any other outcome, t is nil unless
-// the task's record shows that the worker has held that fence.
+// valid. t is then either Running, or Ready with an attempt that was lost with its session but that
+// its worker can still complete. For any other outcome, t is nil unless the task's record shows
+// that the worker has held that fence.
 func (m *Machine) checkFence(r attemptReport) (t *Task, o Outcome) {
 	t, o = m.findTask(r.task)
 	if t == nil {
@@ -221,8 +222,9 @@ func (m *Machine) recordRejectedReport(old *Task, r attemptReport, o Outcome, re
 	}
 }
 
-// findTask returns a task, or nil and the outcome that explains its absence. If the id belongs to a
-// deferred task of a batch, findTask creates that task and the batch's earlier deferred tasks.
+// findTask returns a task, or nil and the outcome that explains its absence. If the task belongs to
+// a committed batch and has no record yet, findTask creates its record and those of the batch's
+// earlier tasks.
 func (m *Machine) findTask(id uint64) (*Task, Outcome) {
 	if t, ok := m.tasks.Get(id); ok {
 		return t, OutcomeNone

@@ -8,20 +8,27 @@ import (
 )
 
 // A worker can report that its own machine may have caused a failure. The task then avoids that
-// session, as long as another session could run it (S47). Otherwise a broken worker, whose slots
-// are always free, would take every retry. Ready tasks of one class that avoid the same sessions
-// form a pool.
+// worker's session, as long as another session could run it (S47). Otherwise a broken worker, whose
+// slots are always free, would take every retry.
+//
+// A queue groups its ready tasks into pools by the labels and resources that they require. Tasks
+// that avoid the same sessions and have the same kind and program get a pool of their own.
 
 const (
 	maxAvoidedSessions = 32 // per task
-	// maxAvoidingPools keeps many failures on many workers from slowing down the choice of a queue's next task.
+	// maxAvoidingPools is the number of pools (groups of ready tasks) with avoided sessions at
+	// which a queue stops recording further sessions to avoid. Without this limit, many failures on
+	// many workers would slow down the choice of the queue's next task.
 	maxAvoidingPools = 256
 )
 
-// avoidedSessions lists the sessions that the tasks of a pool avoid, with the class of those tasks.
+// avoidedSessions lists the sessions that a group of ready tasks avoids, and the capabilities that
+// another session needs to run those tasks.
 type avoidedSessions struct {
 	sessions []uint64
-	class    Class // always has Steps set, because a ready task can gain steps
+	// class holds the capabilities that the tasks need. Steps is always set, because a task can
+	// gain workflow steps while it is ready.
+	class Class
 }
 
 func avoidedSessionsOf(t *Task) avoidedSessions {
@@ -30,7 +37,8 @@ func avoidedSessionsOf(t *Task) avoidedSessions {
 	return avoidedSessions{t.Extras.Avoids, class}
 }
 
-// poolKey returns the key of t's pool, or "" for the unrestricted pool.
+// poolKey returns the key of t's pool: the group of ready tasks that require the same labels and
+// resources and avoid the same sessions. It returns "" for a task without such restrictions.
 func poolKey(t *Task) string {
 	x := t.Extras
 	switch {
@@ -39,15 +47,17 @@ func poolKey(t *Task) string {
 	case len(x.Avoids) == 0:
 		return x.PoolName()
 	}
-	key := []byte{0x81, 0, byte(len(x.Avoids))} // no pool name starts with these bytes
+	// The prefix keeps these keys distinct from those that PoolName returns.
+	key := []byte{0x81, 0, byte(len(x.Avoids))}
 	for _, id := range x.Avoids {
 		key = binary.AppendUvarint(key, id)
 	}
 	return string(Label{Key: t.Kind, Value: t.Program}.Append(key)) + x.PoolName()
 }
 
-// avoidSession makes t, a draft of a running task, avoid its current session. It reports whether t
-// did not avoid that session before, and another session could run t.
+// avoidSession adds the current session of a running task to the sessions that the task avoids. It
+// reports whether the session was newly added and another session could run the task. t must be a
+// copy of the stored task.
 func (m *Machine) avoidSession(q *queueState, t *Task) bool {
 	if t.State != Running || t.Target() != nil || q.avoidingPools >= maxAvoidingPools {
 		return false
@@ -61,7 +71,8 @@ func (m *Machine) avoidSession(q *queueState, t *Task) bool {
 	return q.hasOtherSession(m.sessions.states[t.Session], avoidedSessionsOf(t), x.Require, x.Needs)
 }
 
-// shouldSkipSession reports whether tasks with the avoidance a wait for a session other than s.
+// shouldSkipSession reports whether tasks must wait for a session other than s. That is the case if
+// s is among the sessions that they avoid, and another session could run them.
 func (q *queueState) shouldSkipSession(s *sessionState, a avoidedSessions, require []Label, needs []Amount) bool {
 	return slices.Contains(a.sessions, s.rec.ID) && q.hasOtherSession(s, a, require, needs) && !base.Mutated("S47")
 }

@@ -10,7 +10,7 @@ import (
 // errorNoBlob is the error of an attempt whose report names a blob that it does not own.
 const errorNoBlob = "the worker has reported a blob that this attempt has not uploaded"
 
-// setAttachments replaces the attachments of the draft t.
+// setAttachments replaces the attachments of t, which must be a copy of the stored task.
 func (q *queueState) setAttachments(t *Task, refs []string) {
 	b := t.Blobs()
 	t.EditExtras().Blobs = record.NewBlobs(b.GetPayload(), b.GetResult(), refs)
@@ -29,9 +29,10 @@ func (m *Machine) callerMayUseBlobs(b *fsmpb.BlobsRecord) bool {
 	return true
 }
 
-// missingBlobsOutcome refines the outcome NoBlob for tasks that are to be added together. It
-// returns BlobsFull if their blobs can never fit, so that the producer learns this before it
-// uploads any, and nothing is evicted in vain. staged holds the batch's earlier chunks.
+// missingBlobsOutcome decides whether a producer should upload the missing blobs of tasks that are
+// to be added together. It returns o unchanged, except that NoBlob becomes BlobsFull if the blobs
+// can never fit. The producer then learns this before it uploads any, and nothing is evicted in
+// vain. staged holds the batch's earlier chunks.
 func (m *Machine) missingBlobsOutcome(o Outcome, specs []*fsmpb.TaskSpec, staged []*batchChunk) Outcome {
 	if o != NoBlob || !m.atLevel(feature.Shares) {
 		return o

@@ -15,8 +15,8 @@ import (
 // caller resumes it with its steps (S25). task_cascade.go implements both.
 
 const (
-	// maxCopiedResultBytes is the size of a history up to which the results of child tasks are
-	// copied into it.
+	// maxCopiedResultBytes limits the copying of child tasks' results into their caller's history.
+	// A result is copied only if the history then stays within this size.
 	maxCopiedResultBytes = 1 << 20
 	// minChildErrorBytes is the number of bytes of a child's error that its step keeps even if the
 	// history is too large.
@@ -50,7 +50,9 @@ func (m *Machine) submitCalls(q *queueState, caller *Task, waits []*Wait, reques
 			nested: m.isNestedUnder(caller, queueName(spec.GetQueue()), spec.GetConcurrencyKey()),
 		})
 	}
-	m.limitChildBlobs(caller, requests) // must come last, because only now do the children own all their blobs
+	// This check of the blob limits must come last, because the children own all their blobs only
+	// once they are all created.
+	m.limitChildBlobs(caller, requests)
 }
 
 // childSpec returns the task of a call, after removing the keys and dependencies that a child task cannot have.
@@ -65,7 +67,8 @@ func childSpec(call *fsmpb.Park) *fsmpb.TaskSpec {
 // inheritFromCaller gives a spec the priority, labels and trace of its caller, unless the spec has
 // its own.
 func inheritFromCaller(spec *fsmpb.TaskSpec, caller *Task) {
-	if spec.Priority == nil && caller.Priority != 0 { // for 0, the queue's default applies
+	// A priority of 0 is not inherited, so that the default of the child's queue applies.
+	if spec.Priority == nil && caller.Priority != 0 {
 		spec.Priority = new(caller.Priority)
 	}
 	spec.Labels = slices.Clip(spec.Labels)
@@ -79,9 +82,9 @@ func inheritFromCaller(spec *fsmpb.TaskSpec, caller *Task) {
 	}
 }
 
-// unifyGroupLimits gives each added wait the limit of the first call of its group, which may be
-// among the open waits. With different limits in one group, releaseNextHeldCall would skip held
-// tasks.
+// unifyGroupLimits makes all child tasks of a group have the same concurrency limit. It gives each
+// added wait the limit of its group's first wait, which may be in open. With different limits in
+// one group, releaseNextHeldCall would skip children that wait to start.
 func unifyGroupLimits(open, added []*Wait) {
 	if !slices.ContainsFunc(added, func(w *Wait) bool { return w.Group != "" }) {
 		return
@@ -102,8 +105,8 @@ func unifyGroupLimits(open, added []*Wait) {
 	}
 }
 
-// findWaitingCaller returns the caller and its open call of a child. It returns nil for both if the
-// caller does not wait for that child.
+// findWaitingCaller returns the workflow caller and its Wait for the given child task. It returns
+// nil for both if the workflow does not wait for that child.
 func (m *Machine) findWaitingCaller(caller, child uint64) (*Task, *Wait) {
 	if !m.searchIndex.HasFinished(caller) {
 		if t, ok := m.tasks.Get(caller); ok {
@@ -130,7 +133,8 @@ func (m *Machine) notifyCaller(child *Task) {
 	}
 }
 
-// deliverChildOutcome applies closeCall to a stored caller, and stores the result.
+// deliverChildOutcome records the outcome of a child task in the history of the workflow that waits
+// for it. It stores the workflow, and wakes it if needed.
 func (m *Machine) deliverChildOutcome(caller *Task, w *Wait, child *Task) {
 	t, s := m.editForArrival(caller)
 	m.closeCall(s, w, child)

@@ -7,11 +7,13 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// Below level 5 a cascade takes one entry, however large it is, and a fan-out's limit applies by
-// position among the caller's open calls. Old logs need these rules. The current rules are in
-// task_cascade.go and task_fanout.go.
+// This file has the rules for child tasks below feature level 5, which old logs need. At those
+// levels, the cancellation or retry of a workflow reaches all its descendants in one log entry,
+// however many there are. A group's concurrency limit applies to the children in the order in which
+// their caller lists them. The current rules are in task_cascade.go and task_fanout.go.
 
-// runChildTaskActionLevel4 performs one childTaskAction item, other than a visit, for runChildTaskActions.
+// runChildTaskActionLevel4 performs one of the planned actions that exist only below feature level
+// 5, which are all but actionVisitChild.
 func (m *Machine) runChildTaskActionLevel4(work childTaskAction) {
 	switch t, ok := m.tasks.Get(work.task); {
 	case !ok || t.State.Terminal() || t.Cancelling():
@@ -24,8 +26,8 @@ func (m *Machine) runChildTaskActionLevel4(work childTaskAction) {
 	}
 }
 
-// submitCallsLevel4 is submitCalls for level 4, where a child records neither its depth nor its
-// fan-out.
+// submitCallsLevel4 creates the child tasks of a workflow's new waits at feature level 4. At that
+// level, a child stores neither its depth nor its group's concurrency limit.
 func (m *Machine) submitCallsLevel4(q *queueState, caller *Task, waits []*Wait, from []*fsmpb.Park) {
 	var held map[uint64]bool
 	if slices.ContainsFunc(waits, func(w *Wait) bool { return w.Limit > 0 }) {
@@ -47,7 +49,8 @@ func (m *Machine) submitCallsLevel4(q *queueState, caller *Task, waits []*Wait, 
 	}
 }
 
-// heldCalls returns the ids of the child tasks that are beyond the limits of their groups.
+// heldCalls returns the ids of a workflow's child tasks that must not start yet, because earlier
+// children have used up their group's concurrency limit.
 func heldCalls(s *Steps) map[uint64]bool {
 	held, before := make(map[uint64]bool), make(map[string]uint32)
 	for _, w := range s.Calls {
@@ -59,8 +62,9 @@ func heldCalls(s *Steps) map[uint64]bool {
 	return held
 }
 
-// releaseNextHeldCall plans the release of the held child that takes the place of a call that was
-// just closed. It does nothing from level 5 on.
+// releaseNextHeldCall is called when a workflow has stopped waiting for a child task in a group
+// with a concurrency limit. It plans to unblock the next child that the limit has held back. It
+// does nothing from feature level 5 on.
 func (m *Machine) releaseNextHeldCall(s *Steps, closed *Wait) {
 	if closed.Limit == 0 || m.atLevel(feature.Cascades) {
 		return
@@ -78,8 +82,9 @@ func (m *Machine) releaseNextHeldCall(s *Steps, closed *Wait) {
 	}
 }
 
-// resumeCalls updates the open calls of a retried task. The task receives the results of children
-// that have succeeded in the meantime, and Dead or Cancelled children are retried.
+// resumeCalls updates the child tasks that a retried workflow still waits for. The workflow
+// receives the results of children that have succeeded in the meantime, and Dead or Cancelled
+// children are retried.
 func (m *Machine) resumeCalls(old *Task) {
 	t, s := m.editForArrival(old)
 	var toRetry []uint64

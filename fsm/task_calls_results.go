@@ -7,11 +7,14 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
-// A history owns the results of its child tasks, so that a replay sees the same results as the
-// first run (S53). There are two exceptions, whose steps are Omitted: small results that were not
-// copied because the history exceeded maxCopiedResultBytes, and large results from before level 6.
-// From level 6 on, such a child cannot be deleted while its caller is unfinished, and a caller that
-// has lost such a child cannot be retried.
+// A workflow's history stores the results of its child tasks, so that a replay sees the same
+// results as the first run (S53). Two kinds of results exist only in the child's record, and their
+// steps are marked as Omitted:
+//   - Small results that were not copied because the history exceeded maxCopiedResultBytes.
+//   - Large results from before feature level 6.
+//
+// From feature level 6 on, such a child cannot be deleted while its caller is unfinished. Once such
+// a child's record is gone, its caller cannot be retried.
 
 // isChildResultNeeded reports whether t, a finished task of the given retention class, is a child whose
 // result an unfinished task reads.
@@ -19,8 +22,8 @@ func isChildResultNeeded(class recordClass, t *Task) bool {
 	return class == pinnedRecord && t.State == Succeeded && t.IsChild() && !base.Mutated("S53b")
 }
 
-// countNeededChildResult adds sign to the queue's count of such children if isChildResultNeeded is true for
-// t.
+// countNeededChildResult adds sign to q.neededChildResults if t is a child task whose result an
+// unfinished workflow still reads.
 func (q *queueState) countNeededChildResult(class recordClass, t *Task, sign int64) {
 	if isChildResultNeeded(class, t) {
 		q.neededChildResults += sign

@@ -6,25 +6,30 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/ordered"
 )
 
-// childTaskState holds the pending work of cascades over child tasks, and the state of fan-outs.
+// childTaskState holds the pending work of propagating the cancellation or retry of workflows to
+// their child tasks. It also indexes fan-outs, which are groups of child tasks with a concurrency
+// limit.
 type childTaskState struct {
-	// pendingVisits maps each child that a cascade has yet to check to the caller that may resume it, or
-	// to 0.
+	// pendingVisits holds the child tasks that have yet to be checked against their calling
+	// workflow, which may cancel or retry them. The value is the caller's ID if the check may retry
+	// the child, and otherwise 0.
 	pendingVisits ordered.Map[uint64, uint64]
-	// upgradeCursor is the highest ID of a caller whose fan-outs are not upgraded to level 5 yet,
-	// or 0.
+	// upgradeCursor tracks the upgrade to feature level 5, which copies concurrency limits from
+	// workflows to their child tasks. It is the highest task ID that the upgrade has yet to
+	// process, or 0.
 	upgradeCursor uint64
 
 	// Indexes.
 	fanOuts map[fanOutKey]*fanOutState // the groups of child tasks with a concurrency limit; see task_fanout.go
-	// unbalanced holds the fan-outs in which a held child should get a place, keyed by that child.
+	// unbalanced holds the fan-outs in which a child task that the concurrency limit holds back
+	// should be unblocked. The key is that child's ID.
 	unbalanced     ordered.Map[uint64, *fanOutState]
 	unhandledCalls unhandledCallCache // caches the failed children that a retry of one caller would resume
 
 	// The following fields belong to the entry being applied.
 	work           []childTaskAction // work lists the changes to children that Machine.runChildTaskActions makes after the command.
-	visitCount     int               // how many children cascades have checked
-	rebalanceCount int               // how many children have gained or lost a place in a fan-out
+	visitCount     int               // number of children that were checked against their callers
+	rebalanceCount int               // number of children that balanceFanOuts has unblocked or held back
 }
 
 func newChildTaskState() childTaskState {
@@ -56,20 +61,22 @@ func (x *childTaskState) loadMeta(meta *fsmpb.Meta) {
 	x.upgradeCursor = meta.OldCallers
 }
 
-// hasWork reports whether ticks have to continue a cascade, the balancing of a fan-out, or the upgrade to level 5.
+// hasWork reports whether ticks have work left on child tasks: checking them against their callers,
+// applying the concurrency limits of their groups, or upgrading them to feature level 5.
 func (x *childTaskState) hasWork() bool {
 	return x.pendingVisits.Len() > 0 || x.unbalanced.Len() > 0 || x.upgradeCursor != 0
 }
 
-// planVisit queues a visit, which compares a child task with its caller. resumer is the caller's ID
-// if the visit may retry the child, and otherwise 0.
+// planVisit queues a check (a visit) of whether a child task must be cancelled or retried, given
+// the state of the workflow that called it. resumer is that workflow's ID if the visit may retry
+// the child, and otherwise 0.
 func (x *childTaskState) planVisit(child, resumer uint64) {
 	x.pendingVisits.Set(child, resumer)
 	x.work = append(x.work, childTaskAction{actionVisitChild, child})
 }
 
-// isFanOutFull reports whether a new child in a caller's fan-out f has to wait for a place. f may
-// be nil.
+// isFanOutFull reports whether a new child task of caller has to wait because of the concurrency
+// limit of its group f. f may be nil.
 func (x *childTaskState) isFanOutFull(caller uint64, f *FanOut) bool {
 	if f == nil {
 		return false
@@ -78,7 +85,8 @@ func (x *childTaskState) isFanOutFull(caller uint64, f *FanOut) bool {
 	return s != nil && (s.admittedCount >= int(f.Limit) || s.held.Len() > 0)
 }
 
-// retriedCallMustWait reports whether t is a child task whose retry has to wait for a place in its fan-out.
+// retriedCallMustWait reports whether t is a child task that, if retried, has to wait because of
+// its group's concurrency limit.
 func (x *childTaskState) retriedCallMustWait(t *Task) bool {
 	return t.IsChild() && x.isFanOutFull(t.Extras.Follows, t.Extras.FanOut) && !base.Mutated("S37")
 }

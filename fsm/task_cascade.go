@@ -8,20 +8,22 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
-// When a caller finishes, moves, or starts after a retry, each of its children gets a visit, which
-// may plan visits of that child's children. Visits are charged to the entry's budget, and ticks
-// continue them (S36).
+// When a workflow finishes, moves, or starts after a retry, the change cascades to its child tasks.
+// Each child gets a visit, which is a check of whether the child must be cancelled, retried or
+// updated. A visit may plan visits of that child's own children. Visits are charged to the log
+// entry's work budget, and ticks continue the rest (S36).
 //
-// A visit compares the current state of the child with the current state of its caller. The order
-// of visits therefore does not matter, and neither do changes since they were planned.
-// childTaskState.pendingVisits stores the id of the caller if the visit may resume the child, and
+// A visit uses only the current states of the child and of its caller. The order of visits
+// therefore does not matter, and neither do changes since they were planned.
+// childTaskState.pendingVisits stores the id of the caller if the visit may retry the child, and
 // otherwise 0.
 
 // maxAncestors bounds a walk from a task up through its callers.
 const maxAncestors = 64
 
-// childTaskAction is an action on one task that a change of another task requires. The actions run in
-// order after the command, so that no transition starts inside another.
+// childTaskAction is a planned action on a child task or its caller, caused by a change of another
+// task. The actions run in order after the command, so that no state transition starts inside
+// another.
 type childTaskAction struct {
 	action callAction
 	task   uint64
@@ -32,10 +34,10 @@ type callAction uint8
 const (
 	actionVisitChild callAction = iota
 
-	// The remaining actions are used only below level 5.
+	// The remaining actions are used only below feature level 5.
 	actionCancelChild  // the child's caller no longer waits for it
-	actionReleaseChild // the child's group has a free place
-	actionResumeCalls  // the task is a caller whose children must be resumed
+	actionReleaseChild // the concurrency limit of the child's group lets it start
+	actionResumeCalls  // the task is a retried workflow, whose failed children must be retried too
 )
 
 // abandonCalls plans the cancellation of the child tasks of these calls.
@@ -49,9 +51,10 @@ func (m *Machine) abandonCalls(calls []*Wait) {
 	}
 }
 
-// resumeChildren plans a visit of each child when a retried caller first starts. Because it waits
-// for that start, anything that delayed the caller also applies to its children: a start delay, the
-// order of its key, or the limit of its own fan-out.
+// resumeChildren plans to retry the failed child tasks of a retried workflow, when that workflow
+// first starts. The children are retried only then, so that anything that delayed the workflow also
+// delays them: a start delay, its position in an ordered queue, or its own group's concurrency
+// limit.
 func (m *Machine) resumeChildren(caller *Task) {
 	m.copyLimitsToChildren(caller)
 	m.spendBudget(len(caller.Steps().Calls) / partsPerTransition)
@@ -60,8 +63,9 @@ func (m *Machine) resumeChildren(caller *Task) {
 	}
 }
 
-// updateNestedInSubtree updates the nesting of a task, and plans visits that do the same for all its
-// descendants.
+// updateNestedInSubtree recomputes TaskExtras.Nested for t, and plans the same for all its
+// descendants. That flag lets a child task run in the turn of a calling workflow with the same
+// queue and concurrency key.
 func (m *Machine) updateNestedInSubtree(t *Task) {
 	if !m.atLevel(feature.Cascades) {
 		return
@@ -74,8 +78,9 @@ func (m *Machine) updateNestedInSubtree(t *Task) {
 	}
 }
 
-// runChildTaskActions performs the work that the last command has planned, so that a small cascade never
-// waits behind a large one.
+// runChildTaskActions performs the actions on child tasks that the last command has planned. They
+// run right away, as far as the work budget allows, so that the cancellation or retry of a small
+// workflow never waits behind that of a large one.
 func (m *Machine) runChildTaskActions() {
 	for i := 0; i < len(m.childTasks.work); i++ { // the slice grows during the loop
 		if work := m.childTasks.work[i]; work.action != actionVisitChild {
@@ -87,8 +92,9 @@ func (m *Machine) runChildTaskActions() {
 	m.childTasks.work = nil
 }
 
-// continueVisits continues cascades within the entry's budget. The newest task comes first, so that a tree is
-// walked depth first and few visits are planned at a time.
+// continueVisits performs the pending checks of child tasks against their callers (see planVisit),
+// within the log entry's work budget. The newest task comes first, so that a tree is walked depth
+// first and few checks are pending at a time.
 func (m *Machine) continueVisits() {
 	planned := len(m.childTasks.work)
 	for m.budget > 0 && m.childTasks.pendingVisits.Len() > 0 {
@@ -98,8 +104,9 @@ func (m *Machine) continueVisits() {
 	m.childTasks.work = m.childTasks.work[:planned] // otherwise runChildTaskActions would exceed the tick's share of the budget
 }
 
-// runPendingVisitAffecting performs a planned visit of t or of one of its callers, because that visit could
-// prevent t from starting (S14). It reports whether there was such a visit.
+// runPendingVisitAffecting is called before the child task t starts. If a check against the caller
+// (see planVisit) is pending for t or for one of its ancestors, it performs that check, which could
+// cancel t (S14). It reports whether there was such a check.
 func (m *Machine) runPendingVisitAffecting(t *Task) bool {
 	for n := 0; m.childTasks.pendingVisits.Len() > 0 && t != nil && t.IsChild() && n < maxAncestors; n++ {
 		if m.visitChild(t.ID) {
@@ -110,7 +117,9 @@ func (m *Machine) runPendingVisitAffecting(t *Task) bool {
 	return false
 }
 
-// visitChild performs the planned visit of a child, and reports whether one was planned.
+// visitChild checks a child task against its calling workflow, if planVisit has queued such a
+// check, and reports whether it had. An unfinished child that the workflow no longer waits for is
+// stopped. A finished child of a retried workflow is passed to resumeCall.
 func (m *Machine) visitChild(id uint64) bool {
 	resumer, planned := m.childTasks.pendingVisits.Delete(id)
 	if !planned {
@@ -131,9 +140,11 @@ func (m *Machine) visitChild(id uint64) bool {
 	return true
 }
 
-// resumeCall delivers the outcome of a child that has succeeded, was removed (child is nil) or
-// cannot be retried, and retries any other child (S25). If the child's queue has no capacity, the
-// retry is deferred. A child that is still stopping is visited again when it has stopped.
+// resumeCall handles a child task that a retried workflow waits for (S25).
+//   - If the child has succeeded, was removed (child is nil) or cannot be retried, the workflow
+//     gets its outcome.
+//   - If the child is still stopping, it is handled again when it has stopped.
+//   - Otherwise the child is retried. If its queue has no capacity, that retry is postponed.
 func (m *Machine) resumeCall(caller *Task, w *Wait, child *Task) {
 	if child == nil || child.State == Succeeded || m.retryOutcome(child) == Forgotten || m.isMissingChildResult(child, "") {
 		m.deliverChildOutcome(caller, w, child)
@@ -152,7 +163,8 @@ func (m *Machine) resumeCall(caller *Task, w *Wait, child *Task) {
 	}
 }
 
-// setResume sets Wait.Resume of an open call.
+// setResume sets w.Resume in the stored caller. That flag marks a child task that is still
+// stopping, and must be retried when it has stopped.
 func (m *Machine) setResume(caller *Task, w *Wait, resume bool) {
 	if w.Resume == resume {
 		return

@@ -20,14 +20,17 @@ import (
 
 // DeadGroup is a summary of one group of dead tasks. It is a copy that the caller owns.
 type DeadGroup struct {
-	ID          uint64 // see GroupID
+	ID          uint64 // a hash of Queue, Kind and Error (see GroupID)
 	Queue, Kind string
-	Error       string // the title of the error
-	Count       int
-	FirstAt     int64 // when the oldest task that is still in the state died
-	LastAt      int64
-	Example     uint64 // the id of the task that died last
-	Message     string // the example's error, or its reason if it has no error
+	// Error is the one-line summary that the errors of the group's tasks have in common (see
+	// traceback.Title).
+	Error string
+	Count int
+	// FirstAt is the earliest time of death among the group's tasks that retention has not removed.
+	FirstAt int64
+	LastAt  int64
+	Example uint64 // the id of the task that died last
+	Message string // the example's error, or its reason if it has no error
 }
 
 // deadGroupIndex indexes the tasks of one group of dead tasks.
@@ -37,7 +40,8 @@ type deadGroupIndex struct {
 	ids         index.IDSet
 }
 
-// deadTitle is like record.DeadTitle, but follows the rules of the state's feature level.
+// deadTitle returns the text by which a Dead task is grouped: a one-line summary of its error, or
+// its reason if it has no error. Below feature.ErrorTitles, the summary is the error's Fingerprint.
 func (m *Machine) deadTitle(t *Task) string {
 	if t.Error != "" && !m.atLevel(feature.ErrorTitles) {
 		return Fingerprint(t.Error)
@@ -58,8 +62,9 @@ func (m *Machine) indexDeadTask(old, t *Task) {
 	}
 }
 
-// finishDeadRetries completes the bulk retries in progress, regardless of the entry's budget. They
-// refer to groups by id, so they must finish before regroupDead changes the ids.
+// finishDeadRetries completes the bulk retries in progress, ignoring the limit on the work per log
+// entry. They refer to groups of dead tasks by id, so they must finish before regroupDead changes
+// those ids.
 func (m *Machine) finishDeadRetries() {
 	budget := m.budget
 	m.budget = math.MaxInt32

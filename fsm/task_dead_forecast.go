@@ -18,7 +18,9 @@ type DeadForecast struct {
 	retriedIDs index.IDSet
 	keys       map[string]bool        // unique keys that the retried tasks take
 	added      map[string]queueLength // what the retried tasks add to each queue that has a length limit
-	fullQueues []string               // see retryInBulk
+	// fullQueues lists the ordered queues in which a task was skipped because the queue was full.
+	// Their later tasks are skipped too.
+	fullQueues []string
 }
 
 // ForecastDead continues a forecast with at most limit tasks, in the order of continueDeadRetries. It
@@ -53,8 +55,9 @@ func (m *Machine) ForecastDead(c *fsmpb.RetryDead, f *DeadForecast, limit int) (
 	return limit > 0
 }
 
-// reserveKeyAndCapacity reports whether t can be retried, given the unique keys and queue capacity that the earlier
-// tasks of the forecast use. If so, it reserves t's key and capacity. A target needs neither.
+// reserveKeyAndCapacity reports whether t can be retried, given the unique keys and queue capacity
+// that the earlier tasks of the forecast use. If so, it reserves t's key and capacity. A per-worker
+// task (target) of a broadcast needs neither.
 func (f *DeadForecast) reserveKeyAndCapacity(q *queueState, t *Task) bool {
 	if slices.Contains(f.fullQueues, t.Queue) {
 		return false

@@ -10,19 +10,21 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// A workflow has already been accepted, so a child task for which there is no capacity cannot be
-// rejected like a submit. It is deferred instead (S35): the call is omitted, and nothing about it
-// is stored. To preserve their order, the later calls of the same message to the same queue are
-// deferred too, as are the calls of the attempt's later messages.
+// A workflow has already been accepted, so its request to start a child task (a call) cannot be
+// rejected like a submit when there is no capacity. The call is deferred instead (S35): it is
+// dropped, and nothing about the child is stored. To preserve the order of calls, the later calls
+// to the same queue in the same worker message are deferred too. So are the calls in the attempt's
+// later messages.
 //
-// The caller gets a Deferral, suspends as usual, and wakes when there is capacity
-// (queue_capacity.go). Its replay then starts the calls that are not open, as it would after a
-// crash.
+// The workflow gets a Deferral, which records the reason. It suspends as usual, and wakes when
+// there is capacity (queue_capacity.go). Its replay then starts the missing children, as it would
+// after a crash.
 
 const (
-	// deferralDelay is how long a caller with open calls waits before it queues for capacity. It
-	// wakes anyway when those calls finish, and a replay for each freed place would take quadratic
-	// time.
+	// deferralDelay is how long a workflow that could start only some of its child tasks waits
+	// before it queues for capacity for the rest. The workflow wakes anyway when the started
+	// children finish. Without the delay, it would be replayed whenever there is capacity for one
+	// more child, which would take quadratic time.
 	deferralDelay = 5 * Second
 	// rateBackoffBase and rateBackoffMax configure the backoff that spreads out the callers that
 	// wait for the same rate limit.
@@ -37,17 +39,19 @@ func currentDeferral(t *Task) *fsmpb.Deferral {
 	return nil
 }
 
-// expireDeferralDelay lets the draft t queue for capacity if its deferral's delay has passed.
+// expireDeferralDelay ends the delay of a workflow that lacks capacity for its child tasks, if that
+// delay has passed. The workflow then queues for capacity. t must be a copy of the stored task.
 func expireDeferralDelay(t *Task, now int64) {
 	if d := t.Deferral(); d.GetUntil() != 0 && d.Until <= now {
 		t.EditExtras().Deferral = &fsmpb.DeferralRecord{What: d.What, Fence: d.Fence, Tries: d.Tries, FirstFence: d.FirstFence, Since: d.Since}
 	}
 }
 
-// callsStartPoint returns the point at which t's handler started the new calls of a message. If
-// they are exactly the calls that were deferred, that is the point of the original try. Otherwise
-// they could be mistaken for the handler's reaction to a child's failure, and a retry would then
-// keep that failure (S25).
+// callsStartPoint returns the attempt and the time to record as the start of the new child tasks in
+// fresh. If they are exactly the children that were deferred earlier for lack of capacity, it
+// returns when the handler first tried to start them. With a later start, they could be mistaken
+// for the handler's reaction to another child's failure, and a retry would then keep that failure
+// (S25).
 func (m *Machine) callsStartPoint(t *Task, fresh []*fsmpb.Park, leaderDeferral *fsmpb.Deferral) record.StartPoint {
 	if d := t.Deferral(); d != nil && d.What.GetCalls() == fsmpb.HashCalls(fresh)+leaderDeferral.GetCalls() {
 		return record.StartPoint{Fence: d.FirstFence, At: d.Since}
@@ -55,9 +59,10 @@ func (m *Machine) callsStartPoint(t *Task, fresh []*fsmpb.Park, leaderDeferral *
 	return record.StartPoint{Fence: t.Fence, At: m.now}
 }
 
-// admitCalls returns the new waits of the draft t without the deferred calls, and reports whether
-// t's attempt has any deferred calls. It records a new deferral in t. leaderDeferral describes the
-// calls that the leader has already omitted, and may be nil.
+// admitCalls returns the new waits in fresh without the child tasks that must be deferred for lack
+// of capacity. It also reports whether t's attempt has any deferred children. It records a new
+// deferral in t, which must be a copy of the stored task. leaderDeferral describes the children
+// that the leader has already left out of the command, and may be nil.
 func (m *Machine) admitCalls(t *Task, fresh []*fsmpb.Park, leaderDeferral *fsmpb.Deferral, start record.StartPoint) (admitted []*fsmpb.Park, deferred bool) {
 	if !m.atLevel(feature.Admission) {
 		return fresh, false
@@ -108,8 +113,8 @@ func (s callSet) removeFrom(waits []*fsmpb.Park) []*fsmpb.Park {
 	return slices.DeleteFunc(slices.Clone(waits), func(p *fsmpb.Park) bool { return p.GetCall() != nil && s[StepKey{Name: p.Name, Index: p.Index}] })
 }
 
-// findDeferredCalls returns the new calls that must be deferred, and the deferral that explains the
-// first of them.
+// findDeferredCalls returns those of a workflow's new child tasks that cannot be created now for
+// lack of capacity. deferral holds the reason for the first of them.
 func (m *Machine) findDeferredCalls(caller *Task, fresh []*fsmpb.Park, shortage HoldReason) (omitted callSet, deferral *fsmpb.Deferral) {
 	added, open := make(map[string]queueLength), len(caller.Steps().Calls)
 	for _, p := range fresh {
@@ -117,14 +122,18 @@ func (m *Machine) findDeferredCalls(caller *Task, fresh []*fsmpb.Park, shortage 
 			continue
 		}
 		line, size := capacityLine{queueName(p.Call.GetQueue()), caller.Depth() + 1}, m.specBytes(p.Call)
-		// count even a deferred call, so that no later call overtakes it
+		// A child that will be left out is counted too, so that no later, smaller child overtakes
+		// it.
 		added[line.queue] = added[line.queue].plus(queueLength{1, size})
 		reason := m.childHoldReason(line, added[line.queue], shortage)
 		switch {
 		case open == 0 && m.mayDeadlockOnCapacity(caller, line.queue):
 			reason = NotHeld
 		case reason != NotHeld:
-		case open >= shortageMaxTasks && shortage != NotHeld: // each call may use a different queue
+		// While the leader is low on disk or memory, a workflow's total number of children is
+		// limited too. The limit per queue is not enough, because each child may use a different
+		// queue.
+		case open >= shortageMaxTasks && shortage != NotHeld:
 			reason = shortage
 		case caller.Deferral() == nil && m.admission.hasWaiters(line): // other callers have waited longer
 			reason = cmp.Or(shortage, HeldByLength)
@@ -142,11 +151,14 @@ func (m *Machine) findDeferredCalls(caller *Task, fresh []*fsmpb.Park, shortage 
 	return omitted, deferral
 }
 
-// shouldRerunImmediately reports whether a caller with deferred calls must run again without
-// waiting. old is the task with the attempt that has suspended, and s holds its new steps. There
-// are two cases. If the attempt has cancelled calls, those were still counted against the capacity.
-// If it continued after a deferral, its later calls were never checked. Both cases record a step,
-// so this cannot repeat forever.
+// shouldRerunImmediately reports whether a workflow whose child tasks were deferred for lack of
+// capacity must run again without waiting. old is the task with the attempt that has suspended, and
+// s holds its new steps. It must run again in two cases:
+//   - The attempt has cancelled other children, which were still counted against the capacity.
+//   - The attempt has continued after the deferral, so its later children were deferred without a
+//     check of the capacity.
+//
+// Both cases record a step, so this cannot repeat forever.
 func shouldRerunImmediately(old *Task, s *Steps) bool {
 	return len(s.Calls) < len(old.Steps().Calls) ||
 		(currentDeferral(old) != nil && slices.ContainsFunc(s.Done, func(d Step) bool { return d.Fence == old.Fence && d.Kind != StepValue }))

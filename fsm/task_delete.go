@@ -29,7 +29,7 @@ func (m *Machine) deleteTasks(c *fsmpb.Delete) Result {
 			outcomes[i] = TaskAwaited
 		case isChildResultNeeded(m.recordClassOf(t), t) && m.atLevel(feature.OwnedResults):
 			outcomes[i] = TaskAwaited
-		case m.batches.isInUnfinishedBatch(t) && !m.blocksKey(t): // a task that blocks its key must be deletable, or the batch could never finish
+		case m.batches.isInUnfinishedBatch(t) && !m.blocksKey(t): // A task of an unfinished batch cannot be deleted, unless it is Dead and blocks the later tasks of its concurrency key in an ordered queue. Without that exception, the batch could never finish.
 			outcomes[i] = BatchUnfinished
 		default:
 			m.deleteTask(m.queueStates[t.Queue], t)

@@ -9,9 +9,11 @@ import (
 
 // This file handles the consequences of deleting a task from the state or from the archive. The
 // task's error is erased from its schedule's history. Its id is retained, because an older,
-// archived task with the same unique key must not be mistaken for the newest (S28). The key itself
-// may be personal data, and the number of deletions is unbounded, so keys share a fixed number of
-// slots.
+// archived task with the same unique key must not be mistaken for the newest (S28).
+//
+// The key itself may be personal data, and the number of deletions is unbounded. Keys are therefore
+// mapped to a fixed number of buckets (Task.KeySlot), and only the newest deleted id of each bucket
+// is stored.
 
 // MayHaveDeletedSuccessor reports whether a later task with the unique key of t may have been deleted.
 func (m *Machine) MayHaveDeletedSuccessor(t *Task) bool {

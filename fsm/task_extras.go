@@ -12,28 +12,32 @@ import (
 // taskOrigin holds the information about a new task that its spec does not contain, such as the
 // batch, task or schedule that created it.
 type taskOrigin struct {
-	batch         uint64 // 0 without a batch
-	batchFirstID  uint64 // id of the batch's first task
-	submittedAt   int64  // 0 means now
-	idsInSubmit   []uint64
+	batch        uint64 // 0 without a batch
+	batchFirstID uint64 // id of the batch's first task
+	submittedAt  int64  // 0 means now
+	// idsInSubmit holds the ids of the tasks of the same submit, by position.
+	idsInSubmit []uint64
+	// predecessorID is the task that the new task is a follow-up or a child of, or 0.
 	predecessorID uint64
 	followsBatch  *batchRecord
-	// called means that follows is the task's caller. held means that the task waits for a place in
-	// its fan-out.
+	// called means that the new task is a child task of the workflow predecessorID. held means that
+	// the concurrency limit of its fanOut does not let it start yet.
 	called, held bool
-	nested       bool // see TaskExtras.Nested
+	// nested means that the task runs in the turn of a calling workflow with the same queue and
+	// concurrency key.
+	nested       bool
 	depth        uint32
 	fanOut       *FanOut
 	cancelSignal string
 	schedule     string
 	fireTime     int64
-	creator      uint64 // see Options.Maker
-	// fallbackQueue receives the task if its own queue cannot be created. It is nil if the caller
-	// has checked that the queue can be.
+	creator      uint64 // number of the token that submitted the task, or 0
+	// fallbackQueue receives the task if the queue in its spec cannot be created. It may be nil if
+	// the caller has already checked that creating that queue will succeed.
 	fallbackQueue *queueState
 
-	// releasesRequests is set if the submit has a deadline, so that the client can release its
-	// request id.
+	// releasesRequests is set if the submit has a deadline (Submit.until). After the deadline no
+	// copy of the submit can take effect, so the client can safely release its request ids.
 	releasesRequests bool
 }
 

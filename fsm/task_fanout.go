@@ -6,13 +6,13 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/ordered"
 )
 
-// fanOutKey identifies a fan-out, which is a group of calls with a concurrency limit. Each child
-// carries the limit, so the limit applies however the child became unfinished, and whatever has
-// happened to its caller (S37). A child beyond the limit is held: it is Waiting, although it has no
-// parents.
+// fanOutKey identifies a fan-out, which is a group of one workflow's child tasks with a concurrency
+// limit. Each child stores the limit, so the limit also applies after a retry, and whatever has
+// happened to the workflow (S37). A child within the limit is admitted. A child beyond it is held:
+// it is Waiting, although it depends on no other task.
 //
-// The places go first to the children that have started, and then to the lowest ids. Otherwise, in
-// an ordered queue, a later child with a place could wait behind an earlier child without one.
+// The children that have started are admitted first, and then those with the lowest ids. Otherwise,
+// in an ordered queue, an admitted child could wait behind an earlier child that is held.
 
 type fanOutKey struct {
 	caller uint64
@@ -21,14 +21,18 @@ type fanOutKey struct {
 
 // fanOutState is an index of a fan-out's unfinished children.
 type fanOutState struct {
-	admittedCount int                           // number of children that are not held
-	unstarted     ordered.Map[uint64, struct{}] // the placed children that can still lose their places
-	held          ordered.Map[uint64, uint32]   // child → its limit
+	admittedCount int // number of children that the concurrency limit allows to run
+	// unstarted holds the children that are allowed to run but have not started, and so can still
+	// be held back in favour of an earlier child.
+	unstarted ordered.Map[uint64, struct{}]
+	// held maps each child that is not allowed to run yet to the concurrency limit that it stores.
+	held ordered.Map[uint64, uint32]
 }
 
-// joinGroups gives new calls the limit of their group's first call. If calls were deferred, the new
-// calls also take that call's start point, as in callsStartPoint, because starting a group can take
-// many messages.
+// joinGroups gives new child tasks the concurrency limit of their group's first child. If the
+// workflow has had children deferred for lack of capacity, the new ones also take the first child's
+// start attempt and time, because starting a group can take many messages. callsStartPoint explains
+// why the start matters.
 func joinGroups(s *Steps, added []*Wait, deferred bool) {
 	if !slices.ContainsFunc(added, func(w *Wait) bool { return w.Group != "" }) {
 		return
@@ -55,7 +59,9 @@ func joinGroups(s *Steps, added []*Wait, deferred bool) {
 	}
 }
 
-// balanceFanOuts gives places to the held children that should have them, within the entry's budget.
+// balanceFanOuts unblocks the child tasks that their group's concurrency limit should now allow to
+// run, within the log entry's work budget. If the group is full, it first holds back a later child
+// that has not started.
 func (m *Machine) balanceFanOuts() {
 	for m.budget > 0 && m.childTasks.unbalanced.Len() > 0 {
 		m.childTasks.rebalanceCount++

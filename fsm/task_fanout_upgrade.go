@@ -7,13 +7,15 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// Below level 5, only a caller stores the limits of its fan-outs. When the state reaches level 5,
-// ticks copy the limits to the children, newest caller first (S36). A fan-out releases no held
-// child until it is upgraded. A caller that starts or resumes children in the meantime is upgraded
-// first.
+// This file upgrades fan-outs (groups of child tasks with a concurrency limit) to feature level 5.
+// Below that level, only the calling workflow stores a fan-out's limit. When the state reaches it,
+// ticks copy the limits to the children, newest workflow first (S36). A fan-out unblocks none of
+// its waiting children until it is upgraded. A workflow that starts or retries children in the
+// meantime is upgraded first.
 
-// startFanOutUpgrade starts the upgrade. Callers pin all children that can still run, so there is
-// nothing to upgrade if no task is pinned.
+// startFanOutUpgrade starts to copy concurrency limits from workflows to their child tasks, as
+// feature level 5 requires. A workflow protects all its children that can still run from retention
+// by pinning them, so there is nothing to do if no task is pinned.
 func (m *Machine) startFanOutUpgrade() {
 	if len(m.retention.pinnedTasks) > 0 {
 		m.childTasks.upgradeCursor = m.lastTask
@@ -21,7 +23,8 @@ func (m *Machine) startFanOutUpgrade() {
 	}
 }
 
-// continueFanOutUpgrade continues the upgrade within the entry's budget.
+// continueFanOutUpgrade continues to copy concurrency limits from workflows to their child tasks,
+// within the log entry's work budget.
 func (m *Machine) continueFanOutUpgrade() {
 	if m.childTasks.upgradeCursor == 0 {
 		return
@@ -41,8 +44,9 @@ func (m *Machine) continueFanOutUpgrade() {
 	m.childTasks.upgradeCursor = 0
 }
 
-// copyLimitsToChildren gives each child that can still run the limit of its call, unless the caller
-// is already upgraded.
+// copyLimitsToChildren copies the concurrency limits that a workflow stores for its groups into
+// each of its child tasks that can still run. It does nothing if the upgrade to feature level 5 has
+// already processed the workflow.
 func (m *Machine) copyLimitsToChildren(caller *Task) {
 	if caller.ID > m.childTasks.upgradeCursor {
 		return

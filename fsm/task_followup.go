@@ -19,8 +19,9 @@ func (m *Machine) submitFollowUps(q *queueState, from *taskOrigin, specs []*fsmp
 	}
 }
 
-// pinForFollowUps prevents retention from removing a task that is about to finish. The pin lasts
-// until submitTaskFollowUps has submitted the follow-ups next, which then pin the task themselves.
+// pinForFollowUps prevents retention from removing t, a task that is about to finish, if next lists
+// any follow-up tasks. The pin lasts until submitTaskFollowUps has submitted them. From then on,
+// the follow-ups pin t themselves.
 func (m *Machine) pinForFollowUps(t *Task, next []*fsmpb.TaskSpec) {
 	if len(next) > 0 && m.atLevel(feature.Workflows) {
 		m.repinTask(t.ID, noPin, firmPin)
@@ -39,8 +40,9 @@ func (m *Machine) submitTaskFollowUps(q *queueState, t *Task, maker uint64, next
 	}
 }
 
-// canAddFollowUpQueues reports whether the queues of follow-up tasks exist or can be created. It is
-// needed where no task has finished, because there is no fallback queue then.
+// canAddFollowUpQueues reports whether the queues of follow-up tasks exist or can be created. An
+// empty batch needs this check. A follow-up whose queue cannot be created normally goes to the
+// queue of a finished task, but an empty batch has no such task.
 func (m *Machine) canAddFollowUpQueues(lists ...[]*fsmpb.TaskSpec) bool {
 	specs := slices.Concat(lists...)
 	names := make(map[string]bool)
@@ -60,8 +62,8 @@ func clearTaskIdentity(spec *fsmpb.TaskSpec) {
 	spec.UniqueUntilStart = false
 }
 
-// takeFollowUps returns the follow-ups of t, a draft that has just finished. It removes them from
-// t, so that they are not submitted again.
+// takeFollowUps returns the follow-ups of t, which has just finished. It removes them from t, so
+// that they are not submitted again. t must be a copy of the stored task.
 func takeFollowUps(t *Task) []*fsmpb.TaskSpec {
 	if t.IsBlocked() {
 		t.EditExtras().Waiting = false

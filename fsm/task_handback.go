@@ -15,9 +15,9 @@ func consecutiveUnhealthy(t *Task) (n int) {
 	return n
 }
 
-// setMissingProgram sets the program of the draft t if its submit did not specify one, which is the case
-// for tasks submitted at feature level 1. From then on, only sessions that run the program get the
-// task.
+// setMissingProgram sets the program of a command task whose submit did not specify one, which is
+// the case for tasks submitted at feature level 1. From then on, only sessions that run the program
+// get the task. t must be a copy of the stored task.
 func (m *Machine) setMissingProgram(q *queueState, t *Task, program string) {
 	if t.Program != "" || program == "" || t.Kind != KindCommand {
 		return

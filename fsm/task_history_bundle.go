@@ -7,17 +7,19 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// A task's record must stay small, but a blob for each small result would cost far more space and
-// downloads than the results justify. So when a history has no space for another step, its inline
-// results move into one blob, a bundle. That happens only where a step would have been rejected
-// below level 6, so workers without blob support can still run every history that they could run at
-// those levels.
+// A task's record must stay small, but a blob for each small step result would cost far more space
+// and downloads than the results justify. So when a workflow's history has no space for another
+// step, its inline results move into one blob, which is called a bundle.
+//
+// Below feature level 6, that step would have been rejected. Workers without blob support can
+// therefore still run every workflow that they could run at those levels.
 
 // maxUnbundledBytes is the size up to which a result stays in its step, where it is smaller than a
 // reference.
 const maxUnbundledBytes = 32
 
-// bundleResults returns a copy of a history whose inline results are in a bundle, and the bytes of that bundle.
+// bundleResults concatenates the inline results of a history's steps into the bytes of one blob (a
+// bundle). It returns those bytes, and a copy of the steps that refers to the blob instead.
 func bundleResults(s *Steps) (done []Step, bundle []byte) {
 	done = slices.Clone(s.Done)
 	var moved []*Step
@@ -37,8 +39,9 @@ func bundleResults(s *Steps) (done []Step, bundle []byte) {
 	return done, bundle
 }
 
-// bundleToFitStep bundles the results of the draft t, and reports whether that frees enough space
-// for a step. If not, the caller must discard t.
+// bundleToFitStep moves the inline results of t's steps into one blob, and reports whether that
+// frees enough space for another step. t must be a copy of the stored task, which the caller must
+// discard if the result is false.
 func (m *Machine) bundleToFitStep(t *Task) bool {
 	before := t.Steps()
 	done, bundle := bundleResults(before)

@@ -5,40 +5,44 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// From level 6 on, a history has four budgets, so that none of its parts can crowd out another:
-//
-//	early signals      MaxSteps and MaxStepBytes. Beyond them, the sender is rejected
-//	results of steps   MaxStepBlobs, whether they are small or large (task_history_bundle.go)
-//	values, answers    see task_values.go
-//	everything else    MaxSteps and MaxStepBytes
+// From feature level 6 on, a workflow's history has four separate budgets, so that none of its
+// parts can crowd out another:
+//   - Early signals, which arrived before the workflow waited for them, are limited by MaxSteps and
+//     MaxStepBytes. A signal beyond those limits is rejected.
+//   - The results of steps are limited by MaxStepBlobs, whether they are small or large
+//     (task_history_bundle.go).
+//   - Published values and the answers to signals have the limits in task_values.go.
+//   - Everything else is limited by MaxSteps and MaxStepBytes.
 //
 // Workers stay within the last budget by themselves, and the state machine allows some slack beyond
 // it for a saga's compensations. A worker cannot reject a signal that it waits for, so the state
 // machine rejects such a signal while some of that slack still remains.
 //
-// Below level 6, early signals and small results count as everything else. Together, the budgets
-// keep an assignment and a record below the message limit of 16 MiB.
+// Below feature level 6, early signals and small results count towards the last budget. Together,
+// the budgets keep an assignment and a record below the message limit of 16 MiB.
 
 // historyUsage is the amount of its limits that a history has used.
 type historyUsage struct {
 	steps  int // includes the open waits
 	bytes  int // bytes that count towards MaxStepBytes
-	inline int // like bytes, plus the results that are not in blobs
+	inline int // inline is like bytes, but also includes the step results that are not stored in blobs.
 }
 
 func (m *Machine) historyUsage(s *Steps) historyUsage {
 	if !m.atLevel(feature.LongHistories) {
 		return historyUsage{steps: s.Len(), bytes: s.Size(), inline: s.Size()}
 	}
-	// A restart turns all unreceived signals into early signals, so they can exceed their budget.
+	// Signals that arrive before the workflow waits for them have their own budget. They can exceed
+	// it, because after a restart of the workflow all unreceived signals count towards it. The
+	// excess is charged to the general budget.
 	signals, signalBytes := s.EarlySignals()
 	published := s.Published()
 	inline := s.Size() - min(signalBytes, MaxStepBytes) - published.Inline
 	return historyUsage{steps: s.Len() - min(signals, MaxSteps) - published.Steps, bytes: inline - s.RunBytes(), inline: inline}
 }
 
-// canAddWaits reports whether a history has space for these new waits. The steps that later close
-// them are always accepted.
+// canAddWaits reports whether a history has space for these new waits. The steps that later record
+// the waits' outcomes are always accepted.
 func (m *Machine) canAddWaits(s *Steps, fresh []*fsmpb.Park) bool {
 	use := m.historyUsage(s)
 	waits := len(s.Waits)
@@ -58,7 +62,8 @@ func (m *Machine) canAddWaits(s *Steps, fresh []*fsmpb.Park) bool {
 // historyByteLimit returns the limit for historyUsage.bytes, including all slack.
 func (m *Machine) historyByteLimit() int {
 	if m.atLevel(feature.LongHistories) {
-		return maxInlineHistoryBytes + 2*MaxPayload // one payload for the last signal, and one more
+		// The slack is two payloads, one of which is for the last signal that is accepted.
+		return maxInlineHistoryBytes + 2*MaxPayload
 	}
 	return maxInlineHistoryBytes
 }
@@ -83,8 +88,8 @@ func (m *Machine) canAddAwaitedSignal(s *Steps, size int) bool {
 	return use.inline <= maxInlineHistoryBytes || use.bytes+size <= MaxStepBytes
 }
 
-// canAddCancelSignal reports whether a child task's history has space for the signal that replaces
-// its cancellation.
+// canAddCancelSignal reports whether a child task's history has space for its cancel signal, which
+// the child receives instead of being cancelled.
 func (m *Machine) canAddCancelSignal(s *Steps, step *Step) bool {
 	if m.atLevel(feature.LongHistories) && s.FindWait(step.StepKey) != nil {
 		return m.canAddAwaitedSignal(s, step.Size())

@@ -8,13 +8,15 @@ import (
 	"github.com/taskraft/taskraft/fsm/rights"
 )
 
-// A task's inputs are the tasks that came before it: its parents, the task that it follows, or the
-// tasks of the batch that it follows. From level 4 on, retention keeps the records of a task's
-// inputs, and those of a caller's children (S26). A task that needs a record pins it:
+// A task's inputs are the earlier tasks whose results it can read: the tasks that it depends on,
+// and the task or the batch's tasks that it is a follow-up of. From feature level 4 on, retention
+// keeps the records of a task's inputs, and those of a workflow's child tasks (S26).
 //
-//	firmly    while the task is unfinished. No limit removes the record.
-//	loosely   while the task is Dead or Cancelled, for a retry. Only the limits for dead
-//	          letters remove the record.
+// A task that needs a record holds a pin on it, which is a reference that protects the record from
+// retention. There are two strengths:
+//   - An unfinished task holds a firm pin. No limit removes the record.
+//   - A Dead or Cancelled task holds a loose pin, in case it is retried. Only the limits for dead
+//     letters remove the record.
 //
 // The pins are an index, which is derived from the records.
 
@@ -40,7 +42,8 @@ func (p pinCounts) strongest() pinStrength {
 	return noPin
 }
 
-// pinHeldBy returns the strength with which t pins its inputs and its children.
+// pinHeldBy returns how strongly t protects the records of its inputs and its child tasks from
+// retention.
 func pinHeldBy(t *Task) pinStrength {
 	switch t.State {
 	case 0, Succeeded:
@@ -88,8 +91,8 @@ func (m *Machine) repinBatchTasks(batch, first, n uint64, oldPin, newPin pinStre
 	m.repositionRecords(&fsmpb.Relisting{Batch: batch, First: first, Last: first + n - 1, New: int64(before.strongest())})
 }
 
-// indexPins updates the pins that a task holds when t replaces old. Either task may be
-// record.Absent.
+// indexPins updates the references (pins) by which a task protects its inputs and its child tasks
+// from retention, when t replaces old. Either task may be record.Absent.
 func (m *Machine) indexPins(old, t *Task) {
 	oldPin, newPin := pinHeldBy(old), pinHeldBy(t)
 	x := cmp.Or(t.Extras, old.Extras)
@@ -113,7 +116,9 @@ func (m *Machine) indexPins(old, t *Task) {
 	}
 	removed, added := a.NeededChildren(), b.NeededChildren()
 	removedCalls, addedCalls := a.Calls, b.Calls
-	if oldPin == newPin { // usually only a few children differ
+	// The strength is unchanged, so only the children that were added or removed need an update.
+	// These are usually few.
+	if oldPin == newPin {
 		removed, added = diffAppended(removed, added)
 		removedCalls, addedCalls = trimCommonEnds(removedCalls, addedCalls)
 	}
@@ -126,7 +131,8 @@ func (m *Machine) repinChildren(finished []uint64, open []*Wait, oldPin, newPin 
 		m.repinTask(id, oldPin, newPin)
 	}
 	for _, w := range open {
-		if w.Fence != 0 { // a call without a fence was started before level 4
+		// A child whose Wait has no fence was started below feature level 4, and is not pinned.
+		if w.Fence != 0 {
 			m.repinTask(w.Task, oldPin, newPin)
 		}
 	}

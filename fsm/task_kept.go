@@ -6,32 +6,41 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// A worker may keep the handler of a parked task alive, so that the next attempt needs no replay.
-// The task is parked like any other, so it holds no slot, and its history has the same order. When
-// it should wake, it stays parked for a short time, reserved for that worker's session. The
-// session's next Assign wakes it, and then chooses among all ready tasks as usual (S45).
+// When a workflow is suspended (parked), its worker may keep the handler alive in memory, so that
+// the next attempt needs no replay. This is called a kept handler. The task is parked like any
+// other: it holds no slot, and its history has the same order.
 //
-// A handler may also have a branch that has not reached its next step. task_kept_reports.go ensures
-// that this branch runs, and task_kept_level5.go does so for workers that send no reports.
+// When such a task should wake, it stays parked for a short time, and is reserved for that worker's
+// session. The session's next Assign command wakes the task, and then chooses among all ready tasks
+// as usual (S45).
+//
+// A suspended handler may also have a concurrent branch that has not reached its next step.
+// task_kept_reports.go ensures that this branch runs, and task_kept_level5.go does so for workers
+// that send no reports about their handlers.
 
 const (
-	// These set the length of a reservation. A task waits for a busy worker several times as long
-	// as a replay on another worker would take.
+	// These constants set how long a workflow that should wake waits for the worker that has kept
+	// its handler in memory: a base time, plus a time for each recorded step. The total is several
+	// times as long as a replay on another worker would take.
 	baseReservationTime, reservationTimePerStep = 100 * Millisecond, Millisecond / 2
-	// maxNeedlessKeeps caps the backoff after lapses at 64 attempts.
+	// maxNeedlessKeeps caps HandlerState.Lapses, which counts the consecutive handlers that were
+	// kept in memory without benefit. It thereby limits the backoff of adviseAgainstKeepingHandler
+	// to 64 attempts.
 	maxNeedlessKeeps = 7
 )
 
-// adviseAgainstKeepingHandler advises workers against keeping the task's handler for some attempts, starting at
-// the given one. The number of attempts doubles with each lapse. A kept handler may hold a lock or
-// a connection that its child task is waiting for.
+// adviseAgainstKeepingHandler advises workers not to keep the task's suspended handler in memory
+// for some attempts, starting at the given one. The number of attempts doubles each time that a
+// handler is kept without benefit. Keeping can do harm, because the handler may hold a lock or a
+// connection that its child task is waiting for.
 func adviseAgainstKeepingHandler(k *record.HandlerState, attempt uint32) {
 	k.Lapses = min(k.Lapses+1, maxNeedlessKeeps)
 	k.AdvisedFrom = attempt + 1<<(k.Lapses-1)
 }
 
-// suspendHandler records in s what happens to the handler of old's attempt when it suspends. It
-// reports whether that handler has already asked to be resumed.
+// suspendHandler is called when the current attempt of old suspends. It records in s whether the
+// worker keeps the handler in memory, and when the task must run again if that handler is lost. It
+// reports whether the handler has already asked to be resumed.
 func (m *Machine) suspendHandler(old *Task, s *Steps, c *fsmpb.Suspend) (resumeRequested bool) {
 	k := &s.Handler
 	if old.WasKeptNeedlessly() {
@@ -53,9 +62,12 @@ func (m *Machine) suspendHandler(old *Task, s *Steps, c *fsmpb.Suspend) (resumeR
 	return k.Asked == old.Fence
 }
 
-// reserveForHandlerSession reports whether t, a draft that should wake, stays parked and reserved for
-// its kept handler. t must have its own copy of the steps. The handler runs in either case, so its
-// replay timer is cancelled.
+// reserveForHandlerSession is called for a suspended workflow that should wake. If a session has
+// kept the workflow's handler in memory and can take tasks, it briefly reserves the workflow for
+// that session. It reports whether the workflow is reserved, and so stays suspended.
+//
+// The handler runs in either case, so its replay timer is cancelled. t must be a copy of the stored
+// task, with its own copy of the steps.
 func (m *Machine) reserveForHandlerSession(t *Task) bool {
 	s := t.Steps()
 	if s.Handler.Reserved {
@@ -71,8 +83,9 @@ func (m *Machine) reserveForHandlerSession(t *Task) bool {
 	return true
 }
 
-// wakeOrReserve stores t, a draft of a parked task whose handler has to run, as reserved or as
-// Ready. t must have its own copy of the steps.
+// wakeOrReserve stores a suspended workflow whose handler has to run. The workflow either becomes
+// Ready, or is reserved for the session that has kept its handler in memory. t must be a copy of
+// the stored task, with its own copy of the steps.
 func (m *Machine) wakeOrReserve(q *queueState, old, t *Task) {
 	if m.reserveForHandlerSession(t) {
 		m.put(q, old, t)
@@ -81,7 +94,9 @@ func (m *Machine) wakeOrReserve(q *queueState, old, t *Task) {
 	}
 }
 
-// Reserved returns how many reserved tasks an Assign for this session could wake now.
+// Reserved returns how many suspended workflows wait to continue in this session, which has kept
+// their handlers in memory. The result is capped at the session's free slots, so it is the number
+// that an Assign command could wake now.
 func (m *Machine) Reserved(session uint64) int {
 	if ids := m.sessions.reserved[session]; ids != nil && m.sessions.states[session] != nil {
 		return min(ids.Len(), m.sessions.states[session].freeSlots())

@@ -2,11 +2,11 @@ package fsm
 
 import "github.com/taskraft/taskraft/fsm/internal/base"
 
-// A worker of level 5 sends no reports about a handler that it keeps. Its task therefore wakes when
-// the keep time lapses.
+// A worker of feature level 5 may keep a suspended handler in memory for a time that it announces,
+// but it sends no reports about that handler. The task therefore wakes when that time has passed.
 
-// MaxKeep is the longest time for which a worker of level 5, which sends no handler reports, can
-// keep a handler.
+// MaxKeep is the longest time for which a worker of feature level 5 can keep a suspended handler in
+// memory. Such a worker sends no reports about the handler, so the task wakes after that time.
 const MaxKeep = 600 * Second
 
 func (m *Machine) wakeWhenKeepTimeExpires(s *Steps, keep int64) {

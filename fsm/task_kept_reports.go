@@ -6,20 +6,25 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// A handler that may have unfinished work outside steps is suspended with a replay timer, which its
-// worker cancels by reporting the handler as settled. If the worker is lost or has interrupted that
-// work, the task is replayed once. None of its waits has finished in that case, so it queues behind
-// the ready tasks (S45).
+// When a workflow is suspended, its handler may still be running code that no step has recorded.
+// That work would be lost with the worker, so the task gets a replay timer. The worker cancels the
+// timer by reporting that the handler has settled, meaning that no such work remains.
+//
+// If the worker is lost or has interrupted that work, the task is replayed once. None of its waits
+// has finished in that case, so it queues behind the ready tasks (S45).
 
-// MaxReplayAfter is the longest duration of a replay timer.
+// MaxReplayAfter is the longest duration of a replay timer. That timer replays a suspended workflow
+// unless its worker reports in time that the handler has no unfinished work.
 const MaxReplayAfter = 15 * Minute
 
-// workerCheckInterval is how often a long replay timer checks that the worker still has its
-// session. If the session is gone, the timer fires early.
+// workerCheckInterval is how often the state machine checks that a worker still has its session,
+// while a suspended handler on that worker may have unfinished work. If the session is gone, the
+// workflow is replayed without waiting for its replay timer.
 const workerCheckInterval = 75 * Second
 
-// recordSuspendedHandler records the state in which the attempt with this fence leaves its handler,
-// and starts the replay timer if one is requested.
+// recordSuspendedHandler records whether the worker has kept, dropped or interrupted the handler of
+// the suspended attempt with this fence. If the worker requests it, it also starts the timer that
+// replays the task unless the handler finishes its pending work in time.
 func (m *Machine) recordSuspendedHandler(k *record.HandlerState, fence uint64, c *fsmpb.SuspendedHandler) {
 	k.Apply(fence, &fsmpb.HandlerReport{Dropped: !c.GetKept(), CutOff: c.GetCutOff()})
 	if c.GetReplayAfter() > 0 && k.Settled != fence {
@@ -28,9 +33,10 @@ func (m *Machine) recordSuspendedHandler(k *record.HandlerState, fence uint64, c
 	}
 }
 
-// applyHandlerReport applies a worker's report on a handler, or the handler's request to be
-// resumed. old and o are the results of checkFence for its attempt. The report may arrive before
-// the attempt's suspension.
+// applyHandlerReport applies a worker's report on the state of a suspended handler, or that
+// handler's request to be resumed. The report may arrive while the attempt is still running, before
+// the command that suspends it. old and o are the task and the outcome that checkFence returned for
+// the attempt.
 func (m *Machine) applyHandlerReport(old *Task, o Outcome, c *fsmpb.StepDone) Outcome {
 	fence := c.GetFence()
 	switch {
@@ -62,17 +68,19 @@ func (m *Machine) applyHandlerReport(old *Task, o Outcome, c *fsmpb.StepDone) Ou
 	return Accepted
 }
 
-// moveToBackOfQueue puts t, a draft that wakes although none of its waits has finished, behind the
-// ready tasks. It does nothing if t's kept handler can continue.
+// moveToBackOfQueue puts t behind the ready tasks. It is used for a workflow that wakes although
+// none of its waits has finished. It does nothing if a worker still has the handler in memory. t
+// must be a copy of the stored task.
 func (m *Machine) moveToBackOfQueue(t *Task) {
 	if t.KeptAttempt() == nil {
 		t.EligibleAt = m.now
 	}
 }
 
-// fireReplayTimerIfDue reports whether the replay timer of t has fired, in which case it marks the
-// handler as lost. If only a worker check is due and passes, it rearms the timer. t must be a
-// parked draft with its own copy of the steps.
+// fireReplayTimerIfDue reports whether t must be replayed because its replay timer has fired, in
+// which case it marks the handler as lost. If only the periodic check of the worker's session is
+// due, and the session exists, it rearms the timer. t must be a copy of a stored, suspended task,
+// with its own copy of the steps.
 func (m *Machine) fireReplayTimerIfDue(t *Task) bool {
 	k := &t.Steps().Handler
 	if k.ReplayAt == 0 || k.ReplayAt > m.now {

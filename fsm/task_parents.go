@@ -118,14 +118,16 @@ func insertSortedID(ids []uint64, id uint64) []uint64 {
 	return slices.Insert(ids, i, id)
 }
 
-// onParentFinished starts notifying the children of a finished task. It stores as lastIDToNotify a
-// child that still waits, because a state that is restored from a snapshot does not list the
-// others.
+// onParentFinished starts notifying the tasks that depend on a finished task. It sets
+// lastIDToNotify to the last dependent that is still waiting. Dependents that have stopped waiting
+// must not affect that value, because a master that has loaded a snapshot does not list them.
 func (m *Machine) onParentFinished(t *Task) {
 	if len(m.dependencies.waiting) == 0 && m.dependencies.endedParents.Len() == 0 {
 		return
 	}
-	if _, busy := m.dependencies.endedParents.Get(t.ID); busy { // still notifying for its previous generation
+	// The task was retried and has finished again while its dependents were still being told of its
+	// previous outcome. Complete those notifications first.
+	if _, busy := m.dependencies.endedParents.Get(t.ID); busy {
 		m.notifyChildrenOf(t.ID, len(m.dependencies.notifying[t.ID]))
 	}
 	children := m.dependencies.waiting[t.ID]
@@ -158,9 +160,10 @@ func (m *Machine) notifyChildren() {
 	}
 }
 
-// notifyChildrenOf resolves at most n edges of a finished parent. Children that were cancelled in
-// the meantime do not count towards n: they are still in the parent's list, but would not be after
-// a restore from a snapshot.
+// notifyChildrenOf applies the outcome of a finished parent to at most n of the tasks that depend
+// on it. Dependents that were cancelled in the meantime do not count towards n. All masters must
+// count alike, and a master that has loaded a snapshot after the cancellation no longer lists such
+// dependents.
 func (m *Machine) notifyChildrenOf(parent uint64, n int) {
 	r, _ := m.dependencies.endedParents.Get(parent)
 	children, after := m.dependencies.notifying[parent], r.lastNotifiedID

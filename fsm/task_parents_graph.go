@@ -50,7 +50,8 @@ func (x *dependencyGraph) snapshot() dependencySnapshot {
 	return dependencySnapshot{ordered.Copy(x.endedParents), ordered.Copy(x.retriedParents), ordered.Copy(x.lostParents)}
 }
 
-// addToMeta adds the lost parents to a snapshot's first record.
+// addToMeta adds the ids of the failed parents whose records were removed to a snapshot's first
+// record.
 func (s dependencySnapshot) addToMeta(meta *fsmpb.Meta) { meta.LostParents = s.lostParents.Keys() }
 
 func (s dependencySnapshot) write(b *snapshotWriter) {

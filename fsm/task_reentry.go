@@ -46,9 +46,9 @@ func (m *Machine) reentryBytes(t *Task) int64 {
 	return m.bytesInQueue(t)
 }
 
-// TrustOutcome decides whether the token with the number mover may bring a task's history into a
-// queue (S38). mover is 0 without a token. The queue's workers will trust that history, although it
-// was recorded under the permissions of another queue.
+// TrustOutcome decides whether a token may move a task with its workflow history into a queue
+// (S38). The queue's workers will trust that history, although it was recorded under the
+// permissions of another queue. mover is the token's number, or 0 without a token.
 func (m *Machine) TrustOutcome(t *Task, queue string, mover uint64) Outcome {
 	switch {
 	case queue == t.Queue:
@@ -67,8 +67,10 @@ func (m *Machine) TrustsEveryMove(queue string, mover uint64) bool {
 	return !m.requiresSignalRole(queue) && m.vouchesForSteps(mover, queue)
 }
 
-// vouchesForSteps reports whether a token could record steps in a queue itself, or operates the queue. A
-// forged step can skip an approval, so the operator must also be allowed to signal there.
+// vouchesForSteps reports whether a token is trusted to bring recorded workflow steps into a queue.
+// A token with the work role is, because its workers could record any steps there anyway. A token
+// with the operate role is too. If the queue requires the signal role, an operator also needs that
+// role, because a forged step can skip an approval.
 func (m *Machine) vouchesForSteps(token uint64, queue string) bool {
 	t := m.allTokens.Numbered(token)
 	return token == 0 || t.May(rights.Work, queue) ||

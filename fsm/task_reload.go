@@ -10,9 +10,10 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// A retry can carry records from the archive, which are loaded back into the state for retryOne.
-// fsmpb.ArchivedTasks documents the rules. Loading a record erases it from the archive, so the
-// erasures show whether a record is still current (S54).
+// A Retry command can carry task records from the archive, which are loaded back into the state for
+// retryOne. fsmpb.ArchivedTasks documents the rules. Loading a record deletes it from the archive,
+// and the state lists those deletions (erasures). The state machine can therefore recognize an
+// outdated record (S54).
 
 // MaxReloaded is the maximum number of archived records that one retry can carry.
 const MaxReloaded = 1000
@@ -33,7 +34,9 @@ func ArchivedTaskToProto(t *Task, number uint64) (*fsmpb.ArchivedTask, error) {
 // carries. It unloads them again if the retry is rejected.
 func (m *Machine) retryWithArchived(id uint64, c *fsmpb.Retry, opts retryOptions) (_ Outcome, cause uint64) {
 	archived, o := m.decodeArchivedTasks(c)
-	if o != Accepted && m.isMissing(id) { // if the task exists, an identical retry may have loaded it and released the blobs
+	// If the task is in the state, an identical retry may have loaded it already and released the
+	// blobs with the records. The error is then ignored.
+	if o != Accepted && m.isMissing(id) {
 		return o, 0
 	}
 	records := m.currentRecords(archived.GetTasks())
@@ -93,8 +96,9 @@ func (m *Machine) decodeArchivedTasks(c *fsmpb.Retry) (*fsmpb.ArchivedTasks, Out
 	return archived, Accepted
 }
 
-// requireBlobs reports whether all these blobs exist, and records that the command needs them. The
-// leader has uploaded them, so the command's caller need not have proven that it has their bytes.
+// requireBlobs reports whether all these blobs exist, and records that the command needs them.
+// Unlike callerMayUseBlobs, it does not require that the client has uploaded them, because the
+// leader uploads these blobs itself.
 func (m *Machine) requireBlobs(refs []string) bool {
 	if slices.ContainsFunc(refs, func(ref string) bool { return m.blobs.byRef[ref] == nil }) {
 		return false
@@ -132,8 +136,10 @@ func (m *Machine) currentRecords(list []*fsmpb.ArchivedTask) (current []*Task) {
 }
 
 // reloadTask adds an archived record of a finished task to the state, and returns the stored task.
-// On failure it returns nil and the reason. A queue's totals never decrease, so instead of undoing
-// the count of the trim, it counts the task as moved into its queue (S16).
+// On failure it returns nil and the reason.
+//
+// The task was counted as trimmed when retention removed it, and a queue's totals never decrease.
+// To keep the totals consistent, reloadTask counts the task as moved into its queue (S16).
 func (m *Machine) reloadTask(r *Task) (*Task, Outcome) {
 	_, exists := m.tasks.Get(r.ID)
 	var batch *batchState

@@ -58,8 +58,10 @@ func (w *retryWalk) descend(id uint64, resumed bool) bool {
 	return w.walkDependencies(t, "", resumed, false)
 }
 
-// childrenForRetry returns the children that a retry of t would resume or read. handled lists the
-// other failed children, which a later retry from a step can resume.
+// childrenForRetry returns the child tasks whose records matter for a retry of t from the step
+// named from. needed lists the children that the retry would wait for, run again or read a result
+// from. handled lists the other failed children, which only a later retry from an earlier step can
+// run again.
 func childrenForRetry(t *Task, from string) (needed, handled []uint64) {
 	s := t.Steps()
 	if from != "" {

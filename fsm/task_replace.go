@@ -14,14 +14,14 @@ import (
 // once, with the spec of the last submit. The task keeps its id, its dependents, its parents, its
 // signals, its schedule and its creator.
 //
-// From level 4 on, the last version wins (S28). A task that has started cannot take a new payload,
-// so the submit creates a new task, and marks as replaced all older tasks with the key that could
-// still run. The effect depends on the older task:
-//
-//	waits for an attempt      it is cancelled
-//	runs, or is a workflow    the new task waits for it. Unless it is a workflow, it gets no
-//	                          further attempt after a failure
-//	is Dead or Cancelled      it cannot be retried
+// From feature level 4 on, the spec of the last submit also prevails over a task that has already
+// started (S28). Such a task cannot take a new payload, so the submit creates a new task. The
+// earlier tasks with the key that could still run are called older versions, and are marked as
+// replaced. The effect depends on the older version:
+//   - If it is running, or is an unfinished workflow, the new task waits for it. Unless it is a
+//     workflow, it gets no further attempt after a failure.
+//   - Otherwise, if it waits for an attempt, it is cancelled.
+//   - If it is Dead or Cancelled, it can no longer be retried.
 
 // mayReplace reports whether a spec can replace a waiting task. A spec with parents cannot, because
 // its parents could be waiting for that very task.
@@ -47,8 +47,9 @@ func isOlderVersion(t *Task) bool {
 		isReplaceable(t) && (t.Unfinished() || !t.IsReplaced())
 }
 
-// olderVersionsOf returns the older versions that a spec replaces, in id order. It omits those that
-// the command's caller may not cancel.
+// olderVersionsOf returns the earlier tasks that a spec replaces, in id order. These have released
+// the spec's unique key, but could still run or be retried. It omits those that the command's
+// caller may not cancel.
 func (m *Machine) olderVersionsOf(spec *fsmpb.TaskSpec) (older []*Task) {
 	if !m.atLevel(feature.LastVersionWins) || !mayReplace(spec) {
 		return nil
@@ -74,9 +75,9 @@ func (m *Machine) holderToReplace(spec *fsmpb.TaskSpec) *Task {
 	return t
 }
 
-// cancelSweptVersions immediately cancels the tasks that specs would replace and that a running
-// sweep has yet to cancel. Otherwise the sweep would cancel work that was submitted after it
-// started (S14).
+// cancelSweptVersions cancels the tasks that specs would replace, if a bulk cancellation (sweep) in
+// progress has matched them but not reached them yet. Otherwise such a task would take the new
+// spec, and the sweep would then cancel work that was submitted after it started (S14).
 func (m *Machine) cancelSweptVersions(specs []*fsmpb.TaskSpec) {
 	if len(m.sweeps.active) == 0 {
 		return
@@ -132,8 +133,8 @@ func waitsForOlderVersions(t *Task, older []*Task) bool {
 	})
 }
 
-// followsOlderVersion reports whether one of t's parents is an unfinished older version. Even a
-// retry with AtOnce must not overtake that parent.
+// followsOlderVersion reports whether t depends on an unfinished, replaced task with the same
+// unique key. Even a retry with AtOnce must not overtake that task.
 func (m *Machine) followsOlderVersion(t *Task) bool {
 	return t.Extras != nil && t.Extras.UniqueKey != "" && slices.ContainsFunc(t.Extras.After, func(p Parent) bool {
 		o, ok := m.tasks.Get(p.Task)
@@ -146,7 +147,9 @@ func (m *Machine) markReplaced(older []*Task, by uint64) {
 	for _, old := range older {
 		if !old.IsReplaced() {
 			q, t := m.queueStates[old.Queue], *old
-			if m.blocksKey(old) { // the queue may get no other event
+			// Once it is replaced, the Dead task stops blocking the later tasks of its concurrency
+			// key. No other event may announce that they can start.
+			if m.blocksKey(old) {
 				m.emit(Event{Kind: QueueOpened, Name: old.Queue})
 			}
 			t.EditExtras().ReplacedBy = by
@@ -170,7 +173,9 @@ func (m *Machine) cancelReplaced(older []*Task) {
 // previous submit still refers to the task, and expires as if that submit's task had finished now.
 func (m *Machine) replaceWaitingTask(old *Task, spec *fsmpb.TaskSpec, from *taskOrigin) {
 	q := m.queueStates[old.Queue]
-	t := m.buildTask(old.ID, spec, q, &taskOrigin{schedule: old.Extras.Schedule, fireTime: old.Extras.FireTime}) // a follow-up never has a unique key
+	// The new origin need not copy a predecessor, because old has a unique key, which a follow-up
+	// never has.
+	t := m.buildTask(old.ID, spec, q, &taskOrigin{schedule: old.Extras.Schedule, fireTime: old.Extras.FireTime})
 	t.Options = q.internOptions(m.resolveOptions(spec, q.rec, old.Maker))
 	t.Generation, t.SubmittedAt = old.Generation, old.SubmittedAt
 	x := t.Extras

@@ -11,7 +11,7 @@ import (
 // immutable.
 type requestRecord struct {
 	id        string
-	number    uint64 // see requestTable
+	number    uint64 // position in creation order; local to this master
 	task      uint64
 	digest    uint64
 	createdAt int64
@@ -24,7 +24,7 @@ type requestRecord struct {
 }
 
 // expiry returns the time at which the request id may be dropped, provided that its task has
-// finished or is trimmed by then.
+// finished or was removed by then.
 func (r *requestRecord) expiry(window int64) int64 { return base.AddTime(r.createdAt, window) }
 
 // requestWindow returns how long the request ids of a queue are retained. A change of the window
@@ -57,8 +57,9 @@ func (m *Machine) registerRequestID(t *Task, spec *fsmpb.TaskSpec, creator uint6
 		return
 	}
 	r := &requestRecord{id: t.RequestID, task: t.ID, digest: spec.GetContentDigest(), createdAt: m.now, creator: creator}
-	// An outbox relay resends a row for almost KeepRequestID, whatever the row's queue, and
-	// releases the id itself.
+	// The relay of a transactional outbox may resend a submit for almost KeepRequestID, whatever
+	// the task's queue, and then releases the request id itself. A queue's shorter window must
+	// therefore not apply to such an id.
 	needsFullDay := from.releasesRequests && m.requestWindow(t.Queue) <= KeepRequestID
 	if m.atLevel(feature.KeyWindows) && !needsFullDay {
 		r.queue = t.Queue
@@ -98,13 +99,14 @@ func (m *Machine) requestOf(t *Task) *requestRecord {
 	return r
 }
 
-// forgetRequests drops request ids before they expire. S3 then depends on the client, which must be
-// sure that no submit with those ids can still take effect. That is the case once the state
-// machine's time is past the latest Submit.until of those submits.
+// forgetRequests drops request ids before they expire. The guarantee that a request id creates only
+// one task (S3) then depends on the client, which must be sure that no submit with those ids can
+// still take effect. That is the case once the state machine's time is past the latest Submit.until
+// of those submits.
 //
-// A client may drop another token's id if it may submit to the task's queue. If the task has been
-// trimmed, its queue is unknown, so the client must be allowed to submit to all queues. The result
-// counts the ids that were released.
+// A client may drop another token's id if it may submit to the task's queue. If retention has
+// removed the task, its queue is unknown, so the client must be allowed to submit to all queues.
+// The result counts the ids that were released.
 func (m *Machine) forgetRequests(c *fsmpb.ForgetRequests) Result {
 	result := Result{Outcome: Accepted}
 	for _, id := range c.GetRequestIds() {

@@ -2,7 +2,8 @@ package fsm
 
 import "github.com/taskraft/taskraft/fsm/feature"
 
-// Before level 6, the number of request ids is limited, and they expire through Machine.dueNames.
+// Below feature level 6, the number of request ids is limited, and they expire through the general
+// index of deadlines, Machine.dueNames.
 
 // canAddRequests reports whether n more request ids can be stored. From level 6 on, only the
 // leader's memory and disk limit them.
@@ -16,9 +17,9 @@ func (m *Machine) canAddRequests(n int) bool {
 	return m.requests.Len()+n <= maxUnpackedRequestIDs
 }
 
-// moveRequestsToDueNames moves the request ids that expire first to the due names, if they have expired
-// and no other name is due earlier. Ids with the same expiry time are then dropped in alphabetical
-// order.
+// moveRequestsToDueNames moves the request ids with the earliest expiry time into Machine.dueNames,
+// the index of deadlines that ticks process. It does so only if they have expired, and nothing in
+// that index is due earlier. Ids with the same expiry time are then dropped in alphabetical order.
 func (m *Machine) moveRequestsToDueNames() {
 	at := m.requests.nextDeadline()
 	if at == 0 || at > m.now || m.atLevel(feature.KeyWindows) {
@@ -34,9 +35,10 @@ func (m *Machine) moveRequestsToDueNames() {
 	}
 }
 
-// moveRequestsFromDueNames undoes moveRequestsToDueNames, which affects no decision. A master that has loaded a
-// snapshot has no request ids among its due names, so the index cache and the upgrade to level 6
-// must not leave any there (C1).
+// moveRequestsFromDueNames moves all request ids from Machine.dueNames back to the request table,
+// which affects no decision. A master that has loaded a snapshot has no request ids in dueNames. To
+// keep all masters equal (C1), the index cache and the upgrade to feature level 6 must not leave
+// any there either.
 func (m *Machine) moveRequestsFromDueNames() {
 	for _, it := range m.dueNames.Items() {
 		if it.kind == dueRequest {

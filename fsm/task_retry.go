@@ -11,8 +11,10 @@ import (
 
 // retryOptions specifies how a task is retried.
 type retryOptions struct {
-	atOnce     bool          // do not wait for the task's parents
-	held       bool          // level 4 only: a child task beyond the limit of its group
+	atOnce bool // do not wait for the task's parents
+	// held means that the task is a child task that must wait because of its group's concurrency
+	// limit. It is used only at feature level 4.
+	held       bool
 	fromStep   string        // the first step to run again, or ""
 	dependents bool          // also retry the tasks that its failure has cancelled
 	change     *fsmpb.Change // may be nil
@@ -87,10 +89,12 @@ func (m *Machine) retryOne(t *Task, opts retryOptions) Outcome {
 	return Accepted
 }
 
-// retryOutcome checks whether a Dead or Cancelled task can be retried. For a target whose broadcast
-// has finished without success, it checks the broadcast, which the retry would reopen. The targets
-// of a broadcast cannot be retried while it is being cancelled. Once retention has started to
-// remove its targets, the broadcast cannot be retried either.
+// retryOutcome checks whether a Dead or Cancelled task can be retried.
+//
+// Retrying a per-worker task (target) of a broadcast that has finished without success makes the
+// broadcast run again, so in that case the broadcast is checked. A target cannot be retried while
+// its broadcast is being cancelled. Once retention has started to remove a broadcast's targets,
+// neither they nor the broadcast can be retried.
 func (m *Machine) retryOutcome(t *Task) Outcome { return m.retryOutcomeWith(t, retryOptions{}) }
 
 // retryOutcomeWith is like retryOutcome for a retry that may also change the task.
@@ -130,8 +134,8 @@ func wasCancelledWithParent(t *Task) bool {
 	return t.State == Cancelled && t.Reason == ReasonParent && t.Attempts == 0 && t.Error != "" && t.Extras != nil && len(t.Extras.After) > 0
 }
 
-// waitForParentsAgain makes t, a draft that is being retried, wait for the current generations of
-// its parents. It reports whether one of them is unfinished.
+// waitForParentsAgain makes a task that is being retried depend on the latest runs (generations) of
+// its parents. It reports whether one of them is unfinished. t must be a copy of the stored task.
 func (m *Machine) waitForParentsAgain(t *Task) bool {
 	if !m.atLevel(feature.RetryDependents) || t.Extras == nil || len(t.Extras.After) == 0 {
 		return false
@@ -143,7 +147,9 @@ func (m *Machine) waitForParentsAgain(t *Task) bool {
 		if u, ok := m.tasks.Get(p.Task); ok {
 			p.Generation = u.Generation
 		}
-		if children := m.dependencies.notifying[p.Task]; len(children) > 0 { // t may be listed as a child of an earlier generation, and was cancelled since
+		// If t was cancelled before it was notified of the parent's earlier outcome, it is still
+		// listed for that notification, which must not reach it now.
+		if children := m.dependencies.notifying[p.Task]; len(children) > 0 {
 			if at, found := slices.BinarySearch(children, t.ID); found {
 				m.dependencies.notifying[p.Task] = slices.Delete(children, at, at+1)
 			}

@@ -26,14 +26,15 @@ func (m *Machine) retryInBulk(t *Task, opts retryOptions, dead *fsmpb.DeadRetry,
 	return o == Accepted
 }
 
-// changeBeforeResume applies a change to a finished child that its caller will resume, and reports
-// whether that was allowed. A full queue does not prevent the change, because the resumed child
-// then waits for capacity.
+// changeBeforeResume applies a change to a finished child task that will be retried when its
+// calling workflow starts again. It reports whether the change was allowed. A full queue does not
+// prevent the change, because the child's retry then waits for capacity.
 func (m *Machine) changeBeforeResume(t *Task, opts retryOptions) bool {
 	if o := m.retryOutcomeWith(t, opts); o != Accepted && o != QueueFull {
 		return false
 	}
-	if t.Deferral() != nil { // it may be waiting for capacity in a queue that it is about to leave
+	// The child may be waiting for capacity in a queue that the change moves it out of.
+	if t.Deferral() != nil {
 		m.endCapacityWait(t)
 		t, _ = m.tasks.Get(t.ID)
 	}
@@ -47,10 +48,13 @@ func (m *Machine) recordFullQueue(full *[]string, queue string, o Outcome) {
 	}
 }
 
-// resumesWithCaller reports whether one of t's direct or indirect callers is also retried, and will
-// resume t when it starts. If t were retried by itself, it would bypass that caller's position in
-// an ordered queue and its fan-out's limit (S27, S37). A sweep reaches callers before their
-// children, but a retry of dead letters may reach them later.
+// resumesWithCaller reports whether a bulk retry can leave the child task t to a workflow above it.
+// That is the case if a direct or indirect caller is also retried, because that caller retries t
+// when it starts. If t were retried by itself, it would bypass the caller's position in an ordered
+// queue (S27) and the concurrency limit of the caller's group (S37).
+//
+// A sweep retries callers before their children. A retry of dead letters may reach a caller later,
+// so the callers that dead selects also count as retried.
 func (m *Machine) resumesWithCaller(t *Task, dead *fsmpb.DeadRetry) bool {
 	if !m.atLevel(feature.Cascades) || (t.State != Dead && t.State != Cancelled) || m.isAbandoned(t, nil) {
 		return false

@@ -36,7 +36,8 @@ func (m *Machine) signalTask(id uint64, c *fsmpb.Signal) Result {
 		o = Duplicate
 	case t.State.Terminal(), t.Cancelling():
 		o = AlreadyTerminal
-	case t.Broadcast() != nil: // only its targets have handlers
+	// A broadcast has no handler. Only the tasks that it creates for each worker have one.
+	case t.Broadcast() != nil:
 		o = NoHandler
 	default:
 		o = m.recordSignal(t, c)
@@ -44,10 +45,12 @@ func (m *Machine) signalTask(id uint64, c *fsmpb.Signal) Result {
 	return Result{Outcome: o, IDs: []uint64{id}}
 }
 
-// findRecipientByKey returns the id of the task that should receive a signal by unique key. That is
-// the key's holder, unless an older version waits for this signal, because the holder cannot start
-// before that version has finished. A repeated signal goes to the version that has already received
-// it. If the key has no holder, the recipient is the last task that released the key by starting.
+// findRecipientByKey returns the id of the task that should receive a signal that is addressed to a
+// unique key. That is usually the task that holds the key, with these exceptions:
+//   - A repeated signal goes to the task that has already received it.
+//   - If an earlier task with the key waits for this signal, that task gets it, because the holder
+//     cannot start before it has finished.
+//   - If the key has no holder, the recipient is the last task that released the key by starting.
 func (m *Machine) findRecipientByKey(c *fsmpb.Signal, permitted func(*Task) bool) uint64 {
 	key := c.GetUniqueKey()
 	holder, _ := m.Task(m.TaskOfUniqueKey(key))
@@ -131,8 +134,9 @@ func hasSignal(s *Steps, name, requestID string) bool {
 }
 
 const (
-	// maxReceipts is the number of receipts of received signals that a restart keeps. It keeps the
-	// newest.
+	// maxReceipts is the number of received signals that a workflow still recognizes as duplicates
+	// after it has restarted and dropped its steps. It keeps a digest (signalReceipt) of each of
+	// the newest ones.
 	maxReceipts  = 1000
 	receiptBytes = 24
 )
@@ -176,11 +180,14 @@ func (m *Machine) deliverSignal(old *Task, step Step) {
 	m.emit(Event{Kind: StepRecorded, Task: t, Name: step.Name})
 }
 
-// nextSignalIndex returns the lowest index of a name that no signal has taken, and whose wait has
-// not timed out by now.
+// nextSignalIndex returns the index for a new signal with this name. The signals of each name are
+// numbered from 0. The result is the lowest index that no signal has taken, and for which no wait
+// has timed out by now.
 func nextSignalIndex(s *Steps, name string, now int64) (next uint32) {
 	for i := len(s.Done) - 1; i >= 0 && next == 0; i-- {
-		if d := &s.Done[i]; d.IsSignal() && d.Name == name { // all lower indexes were taken when this signal got its index
+		// The search can start after the latest signal with this name, because all lower indexes
+		// were already taken when that signal arrived.
+		if d := &s.Done[i]; d.IsSignal() && d.Name == name {
 			next = d.Index + 1
 		}
 	}

@@ -11,8 +11,8 @@ import (
 )
 
 // This file handles signals at the start and the end of a task's life. A signal can start its
-// recipient, prevent it from succeeding, or replace its cancellation. A signal that was never
-// received stays in the task's record (S46).
+// recipient, or prevent it from succeeding. A child task can also receive a signal instead of being
+// cancelled. A signal that was never received stays in the task's record (S46).
 
 // signalWithStart signals the task with a unique key, and first submits that task if there is none.
 // If a submit is needed, either both take effect or neither does. The result is that of the signal,
@@ -36,7 +36,9 @@ func (m *Machine) signalWithStart(c *fsmpb.Signal, spec *fsmpb.TaskSpec) Result 
 		return r
 	}
 	t, _ := m.tasks.Get(r.IDs[0])
-	if r.Outcomes[0] != Accepted || t == nil || !t.Unfinished() { // an earlier task has the spec's request id
+	// The submit created no task that can still run, for example because an earlier task has the
+	// spec's request id. Handle the signal as one that is sent by task id.
+	if r.Outcomes[0] != Accepted || t == nil || !t.Unfinished() {
 		return m.signalTask(r.IDs[0], c)
 	}
 	m.recordAsk(t, c)
@@ -66,8 +68,8 @@ func (m *Machine) findUnreceivedSignals(t *Task, listed []*fsmpb.ReceivedSignals
 	return positions, pending
 }
 
-// markUnreceived marks the signals at these positions as unreceived in t, a draft that is about to
-// succeed.
+// markUnreceived marks the signals at these positions of t's history as unreceived. t must be a
+// copy of the stored task, and is about to succeed.
 func markUnreceived(t *Task, positions []int) {
 	if len(positions) == 0 {
 		return
@@ -79,8 +81,9 @@ func markUnreceived(t *Task, positions []int) {
 	t.ReplaceSteps(done, t.Steps().Calls)
 }
 
-// stopAbandonedChild stops a child task that its caller has abandoned. A child that has started and has a
-// cancel signal receives that signal, and any other child is cancelled. The signal's sender is the
+// stopAbandonedChild stops a child task that its calling workflow no longer waits for. If the
+// workflow has named a signal to send instead of cancelling (CancelSignal), and the child has
+// started, the child receives that signal. Any other child is cancelled. The signal's sender is the
 // token that created the child.
 func (m *Machine) stopAbandonedChild(t *Task) {
 	if t.Extras.CancelSignal == "" || (t.Attempts == 0 && !t.IsWorkflow()) {

@@ -16,8 +16,9 @@ import (
 // ErrorNotInTime is the error of a wait for a signal that has timed out.
 const ErrorNotInTime = "not in time"
 
-// setRestartInput replaces the input of a restarted workflow with the payload of the change c. t
-// must be a draft that is not parked. It does nothing if t has not restarted.
+// setRestartInput replaces the input of a restarted workflow with the payload of the change c. It
+// does nothing if t has not restarted. t must be a copy of the stored task, and must not be
+// suspended.
 func setRestartInput(t *Task, c *fsmpb.Change) {
 	if s := t.Steps(); t.HasRestarted() {
 		done := slices.Clone(s.Done)
@@ -28,10 +29,12 @@ func setRestartInput(t *Task, c *fsmpb.Change) {
 	}
 }
 
-// updateTaskClass updates HasSteps and HasBlobs of the draft t, which restrict the sessions that
-// may run it. Only sessions that support steps get a task that has steps, because other sessions
-// would run them again. Signals alone do not count, because they may have been meant for another
-// task. Likewise, only sessions that support blobs get a task that needs blobs.
+// updateTaskClass updates t's HasSteps and HasBlobs, which restrict the sessions that may run it. t
+// must be a copy of the stored task.
+//
+// Only sessions that support steps get a task that has steps, because other sessions would run them
+// again. Signals alone do not count, because they may have been meant for another task. Likewise,
+// only sessions that support blobs get a task that needs blobs.
 func (q *queueState) updateTaskClass(t *Task) {
 	if has := t.Steps().HasMoreThanSignals(); has != t.HasSteps || t.NeedsBlobs() != t.HasBlobs {
 		o := *t.Options
@@ -40,8 +43,9 @@ func (q *queueState) updateTaskClass(t *Task) {
 	}
 }
 
-// finishHistory cancels the waits of t, a draft that has just finished, and drops the data that its
-// history no longer needs. From level 4 on, a task that can be retried keeps its open calls.
+// finishHistory cancels the waits of a task that has just finished, and drops the data that its
+// history no longer needs. From feature level 4 on, a task that can be retried remembers which
+// child tasks it was waiting for. t must be a copy of the stored task.
 func (m *Machine) finishHistory(q *queueState, t *Task) {
 	s := t.Steps()
 	m.abandonCalls(s.Calls)
@@ -157,7 +161,9 @@ func (m *Machine) recordStep(old *Task, c *fsmpb.StepDone) Outcome {
 		recorded.Try = &StepTry{Elapsed: c.GetElapsed()}
 	}
 	m.emit(recorded)
-	if mustBundle { // evict blobs as for an upload by the attempt
+	// The results have moved into a new blob. Make space for it in the same way as for a blob that
+	// the attempt uploads.
+	if mustBundle {
 		m.evictUntilFits(t.Queue, 0, m.blobs.fitsShareWithReserve)
 	}
 	return Accepted

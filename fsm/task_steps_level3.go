@@ -11,7 +11,7 @@ import (
 // These are the rules for workflows below level 4, which old logs need. They must not change. A task has at most one
 // wait, and only while it is suspended. It takes one signal of each name, and records no failed steps.
 
-// The limits of a history.
+// The limits on the number and the total size of a workflow's steps below feature level 4.
 const (
 	maxStepsLevel3     = 1000
 	maxStepBytesLevel3 = 1 << 20
@@ -28,7 +28,7 @@ func (m *Machine) checkpointLevel3(c *fsmpb.Checkpoint) Result {
 		switch o {
 		case Accepted:
 			o = m.recordStepLevel3(t, it)
-		case Conflict: // a report has ended the attempt
+		case Conflict: // the worker has already completed, failed or released the attempt
 			o = staleOutcome(t)
 		}
 		outcomes[i] = o
@@ -95,7 +95,8 @@ func (m *Machine) parkLevel3(q *queueState, old *Task, digest uint64, p *fsmpb.P
 	}
 }
 
-// closeCallLevel3 records the result or error of a finished child task, which is never nil at this level.
+// closeCallLevel3 records the result or error of a finished child task in its caller's steps.
+// Unlike at later feature levels, child is never nil.
 func (m *Machine) closeCallLevel3(s *Steps, w *Wait, child *Task) {
 	step := Step{StepKey: w.StepKey, Task: w.Task}
 	switch {
@@ -110,8 +111,8 @@ func (m *Machine) closeCallLevel3(s *Steps, w *Wait, child *Task) {
 	m.recordArrival(s, step, w)
 }
 
-// signalLevel3 records a signal without checking permissions, which only package rpc does at this
-// level.
+// signalLevel3 applies a Signal command below feature level 4. It does not check permissions,
+// because at those levels only package rpc checks them.
 func (m *Machine) signalLevel3(c *fsmpb.Signal) Result {
 	t, o := m.findTask(c.GetTask())
 	switch {

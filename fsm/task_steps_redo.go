@@ -10,12 +10,16 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// A task can lose steps in three ways. A retry drops the failures that would only make it fail
-// again, and never an effect (S25). A retry from a step, and a restart by the task's handler, also
-// drop effects. Those two start a new round, which gives the steps new idempotency keys.
+// A workflow can lose recorded steps in three ways:
+//   - A plain retry drops the recorded failures that would only make the workflow fail again. It
+//     never drops a step that had a side effect (S25).
+//   - A retry from a step drops that step and the later ones, even if they had side effects.
+//   - A restart by the task's handler also drops steps that had side effects.
+//
+// The last two increment Steps.Round, which gives the steps new idempotency keys.
 
-// prepareStepsForRetry prepares the history of the draft t for a manual retry. from names the first
-// step to run again, or is empty.
+// prepareStepsForRetry drops the steps that a manual retry of t must run again. from names the
+// first step to run again, or is empty. t must be a copy of the stored task.
 func (m *Machine) prepareStepsForRetry(q *queueState, t *Task, from string) {
 	s := t.Steps()
 	if s.Len() == 0 {
@@ -35,15 +39,20 @@ func (m *Machine) prepareStepsForRetry(q *queueState, t *Task, from string) {
 	if len(s.Calls) > 0 && !m.atLevel(feature.Cascades) {
 		m.childTasks.work = append(m.childTasks.work, childTaskAction{actionResumeCalls, t.ID})
 	}
-	// the handler may not have seen the other steps
+	// Let the replay publish the last values again. Only steps that the handler recorded or waited
+	// for are considered, because it may never have seen the rest, such as signals that arrived
+	// early.
 	t.RepublishAfter(func(d *Step) bool { return d.Fence != 0 || d.Ends != nil })
 	q.updateTaskClass(t)
 }
 
-// withoutUnhandledFailures returns the steps without the failures that the handler has not handled.
-// It also returns the open calls, to which it adds the calls among those failures. A failure counts
-// as handled if an effect, such as a refund or a fallback, has followed it. Retrying the failed
-// operation would then add a second effect to that one.
+// withoutUnhandledFailures returns the history that a retry starts with. done holds the steps
+// without the failures that the handler has not handled. calls holds the child tasks to wait for:
+// those that were still awaited, and those whose failures were dropped.
+//
+// A failure counts as handled if the handler has started an operation with a side effect after it,
+// such as a refund or a fallback. Such a failure is kept, because otherwise both that operation and
+// the retried one would take effect.
 func (m *Machine) withoutUnhandledFailures(s *Steps) (done []Step, calls []*Wait) {
 	calls = slices.Clone(s.Calls)
 	effects, tries := findLatestEffects(s), failingSteps(s)
@@ -74,9 +83,10 @@ func (m *Machine) withoutUnhandledFailures(s *Steps) (done []Step, calls []*Wait
 	return done, calls
 }
 
-// isAbandoned reports whether t is a child task whose caller has continued without it, or whether
-// the same is true for one of its callers. Retrying t would then add an effect to whatever that
-// caller did instead. archived supplies callers that are not in the state, and may be nil.
+// isAbandoned reports whether t is a child task whose calling workflow has continued without it, or
+// whether the same is true for one of t's ancestors. If t were retried, its side effects would come
+// on top of whatever that workflow did instead. archived supplies callers that are not in the
+// state, and may be nil.
 func (m *Machine) isAbandoned(t *Task, archived map[uint64]*Task) bool {
 	for t.IsChild() {
 		caller, ok := m.tasks.Get(t.Extras.Follows)
@@ -88,7 +98,9 @@ func (m *Machine) isAbandoned(t *Task, archived map[uint64]*Task) bool {
 			return true
 		case caller.Unfinished():
 			return caller.Steps().FindCall(t.ID) == nil
-		case caller.IsReplaced() && m.atLevel(feature.Cascades): // the caller cannot be retried (S28)
+		// A newer task with the same unique key has replaced the caller, which therefore cannot be
+		// retried (S28).
+		case caller.IsReplaced() && m.atLevel(feature.Cascades):
 			return true
 		case caller.Steps().FindCall(t.ID) == nil && !m.childTasks.unhandledCalls.lookup(caller.Steps())[t.ID]:
 			return true
@@ -133,9 +145,10 @@ func failingSteps(s *Steps) map[string]int {
 	return last
 }
 
-// concurrentStepStart returns a Wait that records the start of a step which was already running
-// when its attempt's last n failures were recorded. It returns nil if there are no such failures.
-// Judged by its position alone, the step would look like the handler's reaction to those failures.
+// concurrentStepStart backdates the start of a step that was already running when its attempt's
+// last n failures were recorded. It returns a Wait that starts just before those failures, or nil
+// if there are none. Without it, the step's position in the history would make it look like the
+// handler's reaction to those failures.
 func concurrentStepStart(s *Steps, step *Step, n uint32) (began *Wait) {
 	for i := len(s.Done) - 1; i >= 0 && n > 0; i-- {
 		if d := &s.Done[i]; d.Kind == StepFailure && d.Fence == step.Fence {
@@ -146,8 +159,9 @@ func concurrentStepStart(s *Steps, step *Step, n uint32) (began *Wait) {
 	return began
 }
 
-// latestEffects holds the latest start of an operation with an external effect, by each of three
-// orders. Such operations are steps, calls and answers.
+// latestEffects records when a workflow last started an operation with a side effect: a step, a
+// child task or the answer to a signal. Starts can be compared by fencing token, by time or by
+// position in the history, so it holds the latest start by each of these measures.
 type latestEffects struct {
 	byFence, byTime, byPosition record.StartPoint
 }
@@ -166,7 +180,9 @@ func findLatestEffects(s *Steps) latestEffects {
 			e.byTime = a
 		}
 	}
-	tried := make(map[string]bool) // a step starts with its first try
+	// tried holds the names of the steps seen so far. A step that ran several times counts as
+	// started when it first ran.
+	tried := make(map[string]bool)
 	for i := range s.Done {
 		switch d := &s.Done[i]; {
 		case d.Kind == StepCall, d.Kind == StepAnswer:
@@ -182,7 +198,8 @@ func findLatestEffects(s *Steps) latestEffects {
 	return e
 }
 
-// anyFollows reports whether an effect started after the step at position i.
+// anyFollows reports whether the workflow started an operation with a side effect after the step at
+// position i.
 func (e *latestEffects) anyFollows(s *Steps, i int) bool {
 	return e.byFence.Follows(s, i) || e.byTime.Follows(s, i) || e.byPosition.Follows(s, i)
 }

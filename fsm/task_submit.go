@@ -29,7 +29,9 @@ func (m *Machine) submit(c *fsmpb.Submit) Result {
 		return r
 	}
 	from := &taskOrigin{idsInSubmit: r.IDs, creator: firstSet(c.Maker, nil, m.callerToken()), releasesRequests: c.GetUntil() != 0}
-	if f := c.FanOut; f != nil && m.wasIssued(f.Caller) { // treat the tasks like children that are retried after their caller has continued
+	// The tasks are copies of archived child tasks. They join their group's concurrency limit, like
+	// children that are retried after their caller has continued without them.
+	if f := c.FanOut; f != nil && m.wasIssued(f.Caller) {
 		from.predecessorID = f.Caller
 		from.called = true
 		from.depth = 1
@@ -113,7 +115,8 @@ func (m *Machine) submitBatch(c *fsmpb.Submit, r Result) Result {
 	switch r.Outcome {
 	case Accepted:
 		r.Outcome = m.admitBatch(c.Batch)
-	case NoBlob: // do not call admitBatch, which may evict a batch
+	// The submit will be rejected, so it must not call admitBatch, which may evict another batch.
+	case NoBlob:
 		r.Outcome = m.missingBlobsOutcome(NoBlob, specs, nil)
 		if o := m.checkCallbackQueues(c.Batch.GetFollowUp(), c.Batch.GetOnSuccess()); o != Accepted {
 			r.Outcome = o

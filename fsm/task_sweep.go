@@ -10,13 +10,13 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/index"
 )
 
-// A sweep cancels the tasks that match a filter. The set of their ids is fixed at one log index,
-// and from then on none of those tasks starts. They are cancelled in id order, as many per entry as
-// its budget allows, and ticks cancel the rest.
+// A sweep is a bulk operation that cancels the tasks that match a filter. The set of their ids is
+// fixed at one log index, and from then on none of those tasks starts. They are cancelled in id
+// order. Each log entry cancels as many as its work budget allows, and ticks cancel the rest.
 //
-// From level 4 on, a sweep may update or retry its tasks instead. Such a sweep does not prevent
-// them from starting, and skips any task that cannot be updated or retried when the sweep reaches
-// it.
+// From feature level 4 on, a sweep may update or retry its tasks instead. Such a sweep does not
+// prevent them from starting, and skips any task that cannot be updated or retried when the sweep
+// reaches it.
 
 // Sweep is a copy of the progress of a sweep. Matched is the sum of Cancelled, Ended and Left.
 type Sweep struct {
@@ -27,11 +27,13 @@ type Sweep struct {
 	StartedAt  int64
 	FinishedAt int64 // 0 while unfinished
 	Matched    uint64
-	// Cancelled counts the tasks that were cancelled, updated or retried. A cancelled task that was
-	// running may still be stopping.
+	// Cancelled counts the tasks that the sweep has acted on. Despite its name, it also counts
+	// updates and retries, depending on Action. A cancelled task that was running may still be
+	// stopping.
 	Cancelled uint64
-	// Ended counts the skipped tasks. For a cancellation, these finished in another way, and some
-	// may have been retried since.
+	// Ended counts the matched tasks that the sweep has skipped. A cancellation skips the tasks
+	// that finished in another way before it reached them. Some of those may have been retried
+	// since.
 	Ended uint64
 	Left  uint64
 }
@@ -46,8 +48,10 @@ type sweepRecord struct {
 	action     SweepAction
 	change     *fsmpb.Change // may be nil
 	dependents bool
-	mover      uint64   // number of the token that requested the change
-	fullQueues []string // see retryInBulk
+	mover      uint64 // number of the token that requested the change
+	// fullQueues lists the ordered queues in which a retry was skipped because the queue was full.
+	// Their later tasks are skipped too.
+	fullQueues []string
 
 	reason                    string
 	startedAt, finishedAt     int64
@@ -87,8 +91,8 @@ func (m *Machine) sweep(c *fsmpb.Sweep) Result {
 
 // isPrioritySweep reports whether a sweep is a small cancellation, which runs before other sweeps
 // and counts towards a separate limit. Otherwise, purging one queue's backlog would delay every
-// application that cancels by a filter. A Cancel command with as many tasks can overtake other
-// sweeps too.
+// application that cancels by a filter. This gives no unfair advantage, because a client could
+// cancel the same number of tasks by id without waiting for any sweep.
 func (m *Machine) isPrioritySweep(rec *sweepRecord) bool {
 	return m.atLevel(feature.FairLimits) && rec.action == SweepCancel && rec.matched <= MaxBatch
 }

@@ -72,7 +72,9 @@ func (x *sweepTable) load(r *fsmpb.SweepRecord, lastTask uint64) error {
 	if r.FinishedAt == 0 {
 		x.active = append(x.active, r.Id)
 	}
-	const maxActive = 2 * MaxSweeps // see isPrioritySweep
+	// Small cancellations and other sweeps each have their own limit of MaxSweeps (see
+	// isPrioritySweep).
+	const maxActive = 2 * MaxSweeps
 	return consistentIf(len(x.active) <= maxActive && x.records.Len() <= KeepSweeps+maxActive && slices.IsSorted(x.active))
 }
 
@@ -106,7 +108,8 @@ func (x *sweepTable) finish(rec *sweepRecord, now int64) {
 	}
 }
 
-// pendingCancellation returns the ID of a sweep that has yet to cancel a task, or 0. Such a task must not start.
+// pendingCancellation returns the ID of a bulk cancellation that has matched a task but not
+// cancelled it yet, or 0. Such a task must not start.
 func (x *sweepTable) pendingCancellation(id uint64) (sweep uint64) {
 	for _, s := range x.active {
 		if rec, _ := x.records.Get(s); rec.action == SweepCancel && rec.remaining.Has(id) {

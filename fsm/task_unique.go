@@ -57,7 +57,7 @@ func (m *Machine) LatestOfUniqueKey(key string) uint64 {
 }
 
 // KeyHolder returns the other task that holds a task's unique key and so prevents its retry, or
-// nil. For a target, it checks the key of the broadcast.
+// nil. For a per-worker task (target) of a broadcast, it checks the broadcast's key.
 func (m *Machine) KeyHolder(id uint64) *Task {
 	t, _ := m.Task(id)
 	if t != nil && t.Target() != nil {

@@ -72,7 +72,9 @@ func allowsChange(t *Task, c *fsmpb.Change) bool {
 // would start it before it was due.
 func StartsEarlyOnRetry(t *Task, now int64) bool { return t.Attempts == 0 && t.EligibleAt > now }
 
-// resolveKeepStartOption returns the change for the retry of a finished task, with a start time in place of keep_start.
+// resolveKeepStartOption returns the change to apply in the retry of t. If c.KeepStart is set and t
+// never started and is not due yet, that is a copy of c with t's original start time. Otherwise, or
+// if c sets a start itself, it is c.
 func (m *Machine) resolveKeepStartOption(c *fsmpb.Change, t *Task) *fsmpb.Change {
 	if !c.KeepStart || changesStart(c) || !StartsEarlyOnRetry(t, m.now) {
 		return c
@@ -88,8 +90,8 @@ func changesQueue(t *Task, c *fsmpb.Change) bool {
 	return c.Queue != nil && queueName(*c.Queue) != t.Queue
 }
 
-// applyChange applies a change to a waiting task, or to a finished child that its caller will
-// resume. It leaves the start time of such a child unchanged.
+// applyChange applies a change to a waiting task, or to a finished child task that will be retried
+// when its calling workflow starts again. It leaves the start time of such a child unchanged.
 func (m *Machine) applyChange(old *Task, c *fsmpb.Change) {
 	from := m.queueStates[old.Queue]
 	q := from
@@ -97,7 +99,9 @@ func (m *Machine) applyChange(old *Task, c *fsmpb.Change) {
 	if changesQueue(old, c) {
 		q = m.ensureQueue(queueName(*c.Queue))
 	}
-	if old.Redeemable && (q != from || start > m.now) { // its worker must not redeem the lost attempt
+	// The task's last attempt was lost with its session, and its worker could still complete it.
+	// That must no longer be possible once the task is moved or delayed.
+	if old.Redeemable && (q != from || start > m.now) {
 		m.voidRedeemable(from, old)
 		old, _ = m.tasks.Get(old.ID)
 	}

@@ -16,16 +16,20 @@ import (
 // The limits of published values and answers.
 const (
 	MaxValueNames = 1000
-	MaxValueBytes = 32 << 20 // total size of the latest values of all names
+	// MaxValueBytes limits the total size of a task's published values, counting only the latest
+	// version of each.
+	MaxValueBytes = 32 << 20
 
-	// A task keeps at least its newest KeptAnswers answers, or fewer if those already total
-	// KeptAnswerBytes.
+	// These constants set how many of a workflow's answers to signals are kept. At least the newest
+	// KeptAnswers are kept, or fewer if those already total KeptAnswerBytes.
 	KeptAnswers     = 1000
 	KeptAnswerBytes = 16 << 20
 
 	maxRejectionBytes = 1 << 10 // limits the reason with which a handler rejects a request
 
-	// Pruning rewrites the history, so it is postponed until there is this much to drop.
+	// A history is pruned once its replaced values exceed maxOutdatedBytes, or once it has more
+	// than maxSurplusAnswers answers beyond KeptAnswers. Pruning is postponed until then, because
+	// it rewrites the history.
 	maxOutdatedBytes  = 256 << 10
 	maxSurplusAnswers = 250
 
@@ -74,8 +78,8 @@ func isRepeatedValue(s *Steps, value *Step) bool {
 	return last.Blob == value.Blob && bytes.Equal(last.Result, value.Result)
 }
 
-// answerRequest records the first answer to a signal of the current round. It returns Duplicate for
-// any other answer, because no client waits for it.
+// answerRequest records a handler's answer to a signal. It returns Duplicate if the signal is
+// already answered or is no longer in the history, because no client waits for that answer.
 func (m *Machine) answerRequest(old *Task, c *fsmpb.StepDone) Outcome {
 	request := old.Steps().FindRequest(c.GetName(), c.GetAnswers())
 	if request == nil || request.Kind == StepAnswer || request.Answered {
@@ -94,7 +98,8 @@ func (m *Machine) publishedStep(kind StepKind, c *fsmpb.StepDone) Step {
 	}
 }
 
-// addPublished adds a value or an answer to a task's history.
+// addPublished adds a step that clients can read to a task's history: a published value, or the
+// answer to a signal.
 func (m *Machine) addPublished(old *Task, step Step) Outcome {
 	if !m.blobs.attemptOwns(old, step.Blob) {
 		return NoBlob
@@ -114,7 +119,9 @@ func (m *Machine) addPublished(old *Task, step Step) Outcome {
 	q.updateTaskClass(&t)
 	m.put(q, old, &t)
 	m.emit(Event{Kind: StepRecorded, Task: &t, Fence: step.Fence, Name: step.Name})
-	if storeAsBlob { // evict blobs as for an upload by the attempt
+	// The result has moved into a new blob. Make space for it in the same way as for a blob that
+	// the attempt uploads.
+	if storeAsBlob {
 		m.evictUntilFits(t.Queue, 0, m.blobs.fitsShareWithReserve)
 	}
 	return Accepted
@@ -122,20 +129,25 @@ func (m *Machine) addPublished(old *Task, step Step) Outcome {
 
 // keptValueVersions records which versions of one value prunePublished has kept.
 type keptValueVersions struct {
-	hasLatest          bool
-	hasReplaySkip      bool // the latest version that a replay skips
-	hasFinalReplaySkip bool // the latest version that a replay skips even if the current attempt fails
+	hasLatest bool
+	// hasReplaySkip means that a version with an Ordinal was kept. The newest such version tells a
+	// replay which calls must not publish the value again.
+	hasReplaySkip bool
+	// hasFinalReplaySkip means that a version was kept whose Ordinal stays valid even if the
+	// current attempt fails.
+	hasFinalReplaySkip bool
 }
 
-// prunePublished returns a history without old answers and replaced values. A replaced value that a
-// replay needs is kept, without its result. fence identifies the current attempt.
+// prunePublished returns a history without the oldest answers to signals, and without the outdated
+// versions of published values. An outdated version that a replay needs is kept, without its
+// result. fence identifies the current attempt.
 func prunePublished(done []Step, fence uint64) []Step {
 	kept := make([]Step, 0, len(done))
 	values := make(map[string]keptValueVersions)
 	answered := make(map[[2]string]bool) // the names and request ids of the answers that are dropped
 	answers, answerBytes := 0, int64(0)
-	// followed is set once the backward scan has passed a step of the current attempt that is not a
-	// value.
+	// followed means that the current attempt has done something other than publish values after
+	// the step d. A failure of the attempt then does not make a replay publish d again.
 	followed := false
 	for _, d := range slices.Backward(done) {
 		followed = followed || (d.Fence == fence && d.Kind != StepValue)

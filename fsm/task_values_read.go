@@ -21,7 +21,8 @@ func (q ValueQuery) Find(t *Task) (found *Step, final bool) {
 	}
 	request := s.FindRequest(q.Name, q.RequestID)
 	switch {
-	case request == nil: // a restart may have dropped it
+	// The signal has not arrived yet, or a restart of the workflow has dropped it.
+	case request == nil:
 		return nil, t.State.Terminal() || hasSignal(s, q.Name, q.RequestID)
 	case request.Kind == StepAnswer:
 		return request, true
@@ -29,8 +30,9 @@ func (q ValueQuery) Find(t *Task) (found *Step, final bool) {
 	return nil, t.State.Terminal() || request.Answered
 }
 
-// IsEndedBy reports whether Find would be final after an event of an unfinished task. It is cheaper
-// than Find, because it searches the history only after a restart.
+// IsEndedBy reports whether a client can stop waiting for q after this event of an unfinished task.
+// That is the case if Find would now return a step, or report that none can appear. It is cheaper
+// than Find, because it searches the history only after a restart of the workflow.
 func (q ValueQuery) IsEndedBy(e *Event) bool {
 	done := e.Task.Steps().Done
 	if e.Kind == StepRecorded {

@@ -14,12 +14,13 @@ import (
 // nothing else to do is parked: it holds no slot until one of its waits finishes.
 
 const (
-	// manyCallsThreshold is the number of open calls up to which a task wakes as soon as one of
-	// them succeeds. With more calls each replay is long, and a replay for each call would take
-	// quadratic time.
+	// manyCallsThreshold is a number of child tasks that a workflow still waits for. Up to this
+	// number, the workflow wakes as soon as one child succeeds. With more children each replay is
+	// long, and a replay for each child would take quadratic time.
 	manyCallsThreshold = 64
-	// wakeDelayPerStep is how long a task with more open calls keeps collecting results before it
-	// wakes, for each step and wait that its next assignment would carry.
+	// wakeDelayPerStep delays the waking of a workflow that waits for more than manyCallsThreshold
+	// children, so that it collects several results first. The delay is this duration times the
+	// number of steps and waits that its next assignment would carry.
 	wakeDelayPerStep = Millisecond / 10
 )
 
@@ -48,7 +49,8 @@ func (m *Machine) fireDueTimers(s *Steps) {
 	}
 }
 
-// editForArrival returns a draft of a task and its writable steps, ready for recordArrival.
+// editForArrival returns a copy of a task and its writable steps, to which recordArrival can add a
+// signal or a child's outcome. It first records the timers that are due.
 func (m *Machine) editForArrival(old *Task) (*Task, *Steps) {
 	t := *old
 	s := t.EditSteps()
@@ -58,8 +60,8 @@ func (m *Machine) editForArrival(old *Task) (*Task, *Steps) {
 	return &t, s
 }
 
-// storeAndWakeIfNeeded stores t, a draft with newly arrived steps, and wakes it if it is parked and its
-// handler has to run.
+// storeAndWakeIfNeeded stores t, a copy of old to which fired timers, signals or child outcomes
+// were added. It wakes the task if it is suspended and its handler has to run.
 func (m *Machine) storeAndWakeIfNeeded(old, t *Task) {
 	q, s := m.queueStates[t.Queue], t.Steps()
 	q.updateTaskClass(t)
@@ -70,14 +72,17 @@ func (m *Machine) storeAndWakeIfNeeded(old, t *Task) {
 	m.put(q, old, t)
 }
 
-// shouldWake reports whether a handler has to run now because of these arrivals. If it only has to
-// run soon, shouldWake sets WakeAt in t's steps.
+// shouldWake reports whether a suspended handler has to run now, given the steps that have just
+// arrived: fired timers, signals and outcomes of child tasks. If the handler only has to run soon,
+// shouldWake sets WakeAt in t's steps.
 func (m *Machine) shouldWake(t *Task, arrivals []Step) bool {
 	s := t.Steps()
 	if (len(s.Waits)+len(s.Calls) == 0 && t.Deferral() == nil) || (s.WakeAt != 0 && s.WakeAt <= m.now) {
 		return true
 	}
-	openGroup := "" // a group that is known to have open calls
+	// openGroup avoids repeated searches. It names a group in which the workflow still waits for a
+	// child task.
+	openGroup := ""
 	for i := range arrivals {
 		switch step, w := &arrivals[i], arrivals[i].Ends; {
 		case w == nil || step.Fence != 0:
@@ -162,8 +167,9 @@ func waitKey(p *fsmpb.Park) StepKey {
 	return StepKey{Kind: StepKind(p.GetKind()), Index: p.GetIndex(), Name: p.GetName()}
 }
 
-// startWaits opens new waits for the attempt with this fence. t must be a draft with its own copy
-// of the steps. It allocates the ids of child tasks, which submitCalls creates after t is stored.
+// startWaits adds new waits for the attempt with this fence. It allocates the ids of child tasks,
+// which submitCalls creates after t is stored. t must be a copy of the stored task, with its own
+// copy of the steps.
 func (m *Machine) startWaits(t *Task, fence uint64, fresh []*fsmpb.Park, callsStart record.StartPoint) []*Wait {
 	waits := make([]*Wait, len(fresh))
 	for i, p := range fresh {
@@ -228,7 +234,8 @@ func (m *Machine) parkAttempt(q *queueState, old *Task, digest uint64, c *fsmpb.
 	}
 	t := *old
 	s := t.EditSteps()
-	// cancel first, so that a wait that is both cancelled and started gets a new timer
+	// Cancellations are applied first, so that a wait that the command both cancels and starts gets
+	// a new timer.
 	m.cancelWaits(s, old.Fence, c.GetCancel())
 	fresh, arrived := filterNewWaits(s, c.GetStart())
 	if !m.canAddWaits(s, fresh) {
@@ -244,7 +251,9 @@ func (m *Machine) parkAttempt(q *queueState, old *Task, digest uint64, c *fsmpb.
 	waits := m.startWaits(&t, old.Fence, fresh, start)
 	if !deferred {
 		t.ClearDeferral()
-	} else if m.isExemptFromCapacityWait(&t) { // since its calls were deferred, it has become exempt from the limit
+		// The workflow may now exceed the limit that deferred its child tasks, so it need not wait for
+		// capacity.
+	} else if m.isExemptFromCapacityWait(&t) {
 		arrived = true
 	}
 	if len(fresh) > 0 {

@@ -2,10 +2,10 @@ package fsm
 
 import "github.com/taskraft/taskraft/fsm/internal/base"
 
-// From level 6 on, the limits of a queue count a task's entire Weight (S50). Below level 6,
-// max_bytes omits the result of a failed attempt, and retention omits blobs. Data that was stored
-// before the upgrade is still counted in the old way, so that finalizing the upgrade deletes
-// nothing and reads no record.
+// From feature level 6 on, the size limits of a queue count a task's entire Weight: its payload,
+// result, steps, signals and files (S50). Below that level, max_bytes omits the result of a failed
+// attempt, and retention omits blobs. Data that was stored before the upgrade is still counted in
+// the old way, so that finalizing the upgrade deletes nothing and reads no record.
 
 // recordLevel6Start records the time of the upgrade to level 6.
 func (m *Machine) recordLevel6Start() {
@@ -15,7 +15,8 @@ func (m *Machine) recordLevel6Start() {
 	}
 }
 
-// isSinceLevel6 reports whether data that was stored at this time was stored at level 6 or later.
+// isSinceLevel6 reports whether data that was stored at the given time counts as stored at feature
+// level 6 or later.
 func (m *Machine) isSinceLevel6(at int64) bool {
 	return m.level6UpgradeTime != 0 && at >= m.level6UpgradeTime
 }
@@ -43,7 +44,8 @@ func (m *Machine) bytesInQueue(t *Task) int64 {
 	return n
 }
 
-// lastAttemptEndedSinceLevel6 reports whether an attempt of t has finished since the upgrade to level 6.
+// lastAttemptEndedSinceLevel6 reports whether an attempt of t has finished since the upgrade to
+// feature level 6.
 func (m *Machine) lastAttemptEndedSinceLevel6(t *Task) bool {
 	return len(t.Ended) > 0 && m.isSinceLevel6(t.Ended[len(t.Ended)-1].At)
 }

@@ -98,11 +98,12 @@ func (m *Machine) mayWork(s *sessionState, queue string) bool {
 	return t != nil && t.Rights.May(rights.Work, queue)
 }
 
-// broadcastMayReach reports whether a broadcast, or its target, may run in a session. The worker's
-// token must allow work on the broadcast's queue. From level 4 on, a broadcast also cannot reach
-// more workers than the ordinary tasks of the token that submitted it. So the worker must serve
-// either the broadcast's queue, or another queue to which that token may currently submit such a
-// task.
+// broadcastMayReach reports whether a broadcast may run in a session. t is the broadcast or one of
+// its per-worker tasks. The worker's token must allow work on the broadcast's queue.
+//
+// From feature level 4 on, a broadcast reaches only workers that its submitter could also reach
+// with ordinary tasks. The worker must therefore serve either the broadcast's queue, or another
+// queue to which the submitter's token may currently submit such a task.
 func (m *Machine) broadcastMayReach(t *Task, s *sessionState) bool {
 	if !m.mayWork(s, t.Queue) {
 		return false
@@ -152,8 +153,8 @@ func (m *Machine) callerMayControl(s *Schedule) bool {
 }
 
 // isSessionAuthorized reports whether the token of a session's worker may work on every queue that
-// the session serves or holds a task of. The two can differ, because a target may belong to another
-// queue.
+// the session serves or holds a task of. A session can hold a task of a queue that it does not
+// serve, if a broadcast created that task for it.
 func (m *Machine) isSessionAuthorized(s *sessionState) bool {
 	for _, q := range s.rec.Queues {
 		if !m.mayWork(s, q.Queue) {

@@ -68,9 +68,10 @@ func (m *Machine) removeIssuer(name string) Result {
 	return Result{Outcome: Accepted}
 }
 
-// rebaseIssuer adds an issuer of the target cluster to the tokens of a backup. The backup's tokens
-// of that issuer then follow its rules. They are dropped if the issuer's name referred to a
-// different provider in the backup.
+// rebaseIssuer adds an issuer (an identity provider) to draft, which holds the tokens of a backup.
+// The issuer belongs to the cluster that the backup is restored into. The backup's tokens from an
+// issuer with that name then get their roles from the added issuer's rules. They are dropped
+// instead if the name referred to a different provider in the backup.
 func (m *Machine) rebaseIssuer(draft *Tokens, issuer *fsmpb.Issuer) {
 	if draft.Issuer(issuer.Name).GetUrl() != issuer.Url {
 		for _, t := range draft.TokensOfIssuer(issuer.Name) {

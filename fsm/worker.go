@@ -11,10 +11,10 @@ import (
 // Worker is a copy of the state of one worker id.
 type Worker struct {
 	Name    string
-	Boot    string // boot id of its last process
+	Boot    string // boot id of the worker's latest process
 	SeenAt  int64  // when its last session opened or closed
 	Drained bool
-	Token   uint64   // number of its last process's token, or 0
+	Token   uint64   // number of the token that the worker's latest process used, or 0
 	Session *Session // nil if it has no session, or its session is closing
 }
 
@@ -28,8 +28,8 @@ type workerRecord struct {
 	// instead of modified.
 	retiredBoots []string
 	seenAt       int64  // when its last session opened or closed
-	drained      bool   // if set, it gets only targets of broadcasts
-	token        uint64 // number of its last process's token, or 0
+	drained      bool   // if set, the worker gets no tasks except from broadcasts
+	token        uint64 // number of the token that the worker's latest process used, or 0
 }
 
 // workerState is a worker in memory: its record and its session, if it has one.
@@ -103,7 +103,8 @@ func (m *Machine) IsBootRetired(name, boot string) bool {
 	return w != nil && slices.Contains(w.rec.retiredBoots, boot)
 }
 
-// voidOtherProcesses expires the redeemable fences of the worker's other processes.
+// voidOtherProcesses invalidates the attempts that the worker's other processes lost with their
+// sessions, so that those processes can no longer complete them.
 func (m *Machine) voidOtherProcesses(name, boot string) {
 	f := m.sessions.lostFences[name]
 	if f == nil {

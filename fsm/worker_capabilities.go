@@ -18,8 +18,9 @@ type Capabilities struct {
 	steps           bool     // whether it can continue tasks that have recorded steps
 	blobs           bool
 	rejected        map[Class]bool
-	// classes lists all classes that it runs, without subtracting the rejected ones. It is nil if
-	// they cannot be enumerated.
+	// classes lists every combination of kind, program and features that the process has declared,
+	// including those in the field rejected. It is nil if the process accepts any kind or any
+	// program.
 	classes []Class
 	key     string
 }

@@ -7,28 +7,31 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
-// From level 4 on, a session makes room for a large task by reserving itself for that task (S31). A
-// reservation lasts until the task has started, regardless of its queue's rate limit and of the
-// rotation among the session's queues. While it lasts:
+// A large task, which needs more resources than a session has free, could be overtaken by smaller
+// tasks forever. From feature level 4 on, a session prevents that by reserving itself for the large
+// task (S31). A reservation lasts until the task has started, regardless of its queue's rate limit
+// and of the rotation among the session's queues. While it lasts:
 //   - The session starts other tasks that need resources only if they have a higher priority.
-//   - Once the task fits, it is the session's next task, and the last start that its queue's limits
-//     allow is saved for it.
+//   - Once the task fits, it is the session's next task. If its queue's limits then allow only one
+//     more task to start, other sessions start none.
 //
-// Tasks with the same labels and needs can use the same freed resources, so the reservation passes
-// to the first of them.
+// Tasks that need the same labels and resources can use the same freed resources, so the
+// reservation passes to the first of them in the queue.
 
-// minTimeToFit is the minimum estimate of the time that a session needs to make room.
+// minTimeToFit is the lower bound of estimateTimeToFit, which estimates when a session will have
+// enough free resources for a task.
 const minTimeToFit = ClearAfter / 2
 
-// reservation identifies the task that a session makes room for. Its queue is nil if there is none.
+// reservation identifies the large task for which a session keeps resources free. Its queue is nil
+// if there is none.
 type reservation struct {
 	taskCandidate
 	needs   []Amount
 	blocked bool // currently blocked by its concurrency key
 }
 
-// currentReservation returns the session's reservation, or the zero value if it has none that is
-// still valid.
+// currentReservation returns the large task for which the session keeps resources free. It returns
+// the zero value if there is no such task, or if the reservation is no longer valid.
 func (m *Machine) currentReservation(s *sessionState) reservation {
 	if s.rec.RoomFor == 0 {
 		return reservation{}
@@ -47,8 +50,9 @@ func (m *Machine) currentReservation(s *sessionState) reservation {
 			return reservation{taskCandidate{q, first, i}, t.Needs(), false}
 		}
 	}
-	// The session stays idle for a blocked key only if it will be the first to see that key become
-	// available.
+	// The limits of the task's concurrency key prevent it from starting. The session keeps its
+	// resources free only if it will be the first to see the key become available. That is the case
+	// if the key waits for its rate limit, or if this session runs one of the key's tasks.
 	if key := t.ConcurrencyKey(); key != "" && (q.keyOpensAt(key) > m.now || m.holdsKey(s, t.Queue, key)) {
 		return reservation{taskCandidate{q, readyKey(t), i}, t.Needs(), true}
 	}
@@ -64,9 +68,10 @@ func (m *Machine) holdsKey(s *sessionState, queue, key string) bool {
 	return false
 }
 
-// newReservation returns the task that the session should start making room for, if any. That is
-// the first task that does not fit and has waited for ClearAfter, provided that a later task could
-// otherwise take the resources or the start that it is waiting for.
+// newReservation returns the large task for which the session should start to keep resources free,
+// if any. That is the first task that does not fit and has waited for ClearAfter. A reservation is
+// made only if a later task could otherwise take the resources, or use up a rate or concurrency
+// limit that the large task is subject to.
 func (m *Machine) newReservation(s *sessionState, heads []queueHead) (r reservation) {
 	for i := range heads {
 		h := &heads[i]
@@ -75,8 +80,9 @@ func (m *Machine) newReservation(s *sessionState, heads []queueHead) (r reservat
 			continue
 		}
 		t, _ := m.tasks.Get(h.firstTooLarge.ID)
-		// Under a limit, the large task may never be startable at a moment when a smaller task
-		// fits.
+		// If the queue or the concurrency key has a limit, the large task needs a reservation even
+		// if no smaller task fits now. The limit may never allow it to start at a moment when a
+		// smaller task fits.
 		contested := h.queue.limitsStarts() || t.ConcurrencyKey() != ""
 		first := true
 		for j := range heads {
@@ -98,9 +104,10 @@ func (s *sessionState) ordersByPriority(a, b taskCandidate) bool {
 	return a.queue == b.queue || !s.weighted
 }
 
-// fitsSoonerThanElsewhere reports whether no other session is reserved for t, or s is likely to have room
-// much sooner than those that are: twice as soon if there is one, four times as soon if there are
-// two, and so on. The other sessions stay reserved, because the estimate may be wrong.
+// fitsSoonerThanElsewhere reports whether s should reserve its resources for t, given the n other
+// sessions that have already done so. It is true if n is 0, or if the estimated wait until t fits
+// in s is less than 1/2^n of the shortest estimate of the others. The other sessions keep their
+// reservations, because the estimate may be wrong.
 func (m *Machine) fitsSoonerThanElsewhere(s *sessionState, t *Task) bool {
 	others, soonest := 0, int64(0)
 	m.sessions.reservingResources.Scan(func(_ uint64, o *sessionState) bool {
@@ -143,8 +150,8 @@ func (m *Machine) outranksReservation(s *sessionState, h *queueHead, r reservati
 		h.queue.agedPriority(h.firstFitting, m.now) > r.queue.agedPriority(r.task, m.now)
 }
 
-// isReservedTaskNext reports whether the task that the session is reserved for can start, and no
-// other task outranks it.
+// isReservedTaskNext reports whether the large task for which the session keeps resources free can
+// start now, and no task that fits has a higher priority.
 func (m *Machine) isReservedTaskNext(s *sessionState, heads []queueHead, r reservation) bool {
 	return r.queue != nil && r.fitsIn(s) && m.allowedStarts(r.queue) > 0 &&
 		!slices.ContainsFunc(heads, func(h queueHead) bool { return m.outranksReservation(s, &h, r) })
@@ -154,8 +161,9 @@ func (r reservation) fitsIn(s *sessionState) bool {
 	return !r.blocked && s.countFitting(r.needs, 1) > 0
 }
 
-// mayStartIn reports whether a queue's limits let the session start one of its tasks now. It saves
-// the last allowed start for another session whose reserved task fits.
+// mayStartIn reports whether a queue's limits let the session start one of its tasks now. If the
+// limits allow only one more task to start, and another session has freed enough resources for a
+// large task of that queue, that session takes precedence.
 func (m *Machine) mayStartIn(s *sessionState, q *queueState) bool {
 	room := m.allowedStarts(q)
 	if room != 1 || m.sessions.reservingResources.Len() == 0 {
@@ -172,9 +180,10 @@ func (m *Machine) mayStartIn(s *sessionState, q *queueState) bool {
 	return !reserved
 }
 
-// canStartSoon reports whether a task of the queue may start now, or only lacks a rate limit token
-// that arrives within ClearAfter. A session may start a reservation in such a queue without waiting
-// for the token, because other tasks could take each token as soon as it arrives.
+// canStartSoon reports whether a task of the queue may start now, or is held back only by a rate
+// limit that will allow it within ClearAfter. A session may then already reserve resources for a
+// large task of the queue. It cannot wait until the rate limit allows a start, because other tasks
+// could take each such chance first.
 func (m *Machine) canStartSoon(q *queueState) bool {
 	return !q.rec.paused && !m.admission.isStoppedByShortage(q) && q.runningCount() < q.maxRunning &&
 		(q.rate.interval == 0 || q.rec.rateFullAt-q.rate.burstWindow <= base.AddTime(m.now, ClearAfter))
@@ -184,8 +193,9 @@ func (q *queueState) limitsStarts() bool {
 	return q.rate.interval != 0 || q.rec.settings.MaxRunning != nil
 }
 
-// setReservedTask sets the task that a session is reserved for, or clears it if id is 0. If a start in
-// the former task's queue was saved for that task, other sessions can now use it.
+// setReservedTask sets the task that a session keeps resources free for, or clears it if id is 0.
+// Other sessions may have been kept from starting tasks in favour of the previous task (see
+// mayStartIn). In that case it announces that they can use that task's queue again.
 func (m *Machine) setReservedTask(s *sessionState, id uint64) {
 	if s.rec.RoomFor == id {
 		return

@@ -16,14 +16,20 @@ import (
 // have.
 const MaxAmounts = 8
 
-// ClearAfter is how long smaller tasks may overtake a task that is first in its queue but does not
-// fit. After that, one session at a time makes room for it.
+// ClearAfter is how long smaller tasks may overtake a task that is first in its queue but needs
+// more resources than are free. After that, one session at a time keeps its resources free until
+// the task fits.
 const ClearAfter = Minute
 
-// shouldReserveResources reports whether the session must get no tasks that need resources, so that a large
-// task will eventually fit. That is the case if the large task is first, has waited for ClearAfter,
-// and no other session of its queue is making room. Tasks that need no resources still start. This
-// is the rule before level 4. For later levels, see worker_reservation.go.
+// shouldReserveResources reports whether the session must get no tasks that need resources, so that
+// a large task will eventually fit. Tasks that need no resources still start. All of the following
+// must hold:
+//   - The large task comes before every task that needs resources and fits now.
+//   - It has waited for ClearAfter.
+//   - The session already reserves resources, or a smaller task fits and no other session of the
+//     large task's queue reserves any.
+//
+// This is the rule below feature level 4. For later levels, see worker_reservation.go.
 func (m *Machine) shouldReserveResources(s *sessionState, heads []queueHead) bool {
 	var fits, large taskCandidate
 	for i := range heads {
@@ -41,7 +47,8 @@ func (m *Machine) shouldReserveResources(s *sessionState, heads []queueHead) boo
 	return s.rec.MakesRoom || (fits.queue != nil && !m.sessions.isReservingResourcesFor(large.queue))
 }
 
-// reservationSetting specifies whether a session makes room and, from level 4 on, for which task.
+// reservationSetting specifies whether a session keeps resources free for a large task and, from
+// feature level 4 on, for which task.
 type reservationSetting struct {
 	on   bool
 	task uint64
@@ -87,9 +94,10 @@ type StuckNeeds struct {
 	GPUs  GPUs
 }
 
-// setStuck sets the fences whose handlers have not returned, and records their resources. It reads
-// those from the attempts that the session still holds, because a worker reports a stuck handler
-// before the session has to give up its attempt.
+// setStuck sets the fences of the session's stuck handlers, which have not returned, and records
+// the resources that they still use. It takes the resources from the tasks that the session holds.
+// That works because a worker reports a stuck handler before the session has to give up the
+// attempt.
 func (m *Machine) setStuck(s *sessionState, fences []uint64) {
 	var stuck []StuckNeeds
 	for _, fence := range fences {

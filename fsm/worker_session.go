@@ -14,24 +14,28 @@ import (
 // Session is a copy of a worker process's registration. Its slices and maps are shared, and must
 // not be modified.
 type Session struct {
-	ID        uint64
-	Worker    string
-	Boot      string
-	Queues    []QueueWeight
-	Labels    map[string]string
-	Slots     int
-	TTL       int64
-	Draining  bool   // its process is about to exit
-	Drained   bool   // an operator has drained its worker; stored in the worker's record
+	ID       uint64
+	Worker   string
+	Boot     string
+	Queues   []QueueWeight
+	Labels   map[string]string
+	Slots    int
+	TTL      int64
+	Draining bool // its process is about to exit
+	// Drained means that an operator has stopped the assignment of tasks to the worker. It is
+	// stored in the worker's record.
+	Drained   bool
 	Token     uint64 // number of its process's token, or 0; stored in the worker's record
 	Pull      bool
-	Beats     bool   // for a pull session, whether its process sends heartbeats
-	Clearing  bool   // Clearing means that the session gets no tasks until it is empty, so that a task can run alone.
-	MakesRoom bool   // MakesRoom means that the session gets no tasks that need resources until a large task fits.
-	RoomFor   uint64 // from level 4 on, the id of that large task
-	Host      string
-	PID       uint32
-	Version   string
+	Beats     bool // for a pull session, whether its process sends heartbeats
+	Clearing  bool // Clearing means that the session gets no tasks until it is empty, so that a task can run alone.
+	MakesRoom bool // MakesRoom means that the session gets no tasks that need resources until a large task fits.
+	// RoomFor is the id of the large task that the session keeps resources free for. It is set from
+	// feature level 4 on.
+	RoomFor uint64
+	Host    string
+	PID     uint32
+	Version string
 	// Push is the address at which the leader has dialled the worker. It is empty if the worker
 	// connected.
 	Push     string
@@ -43,8 +47,8 @@ type Session struct {
 	Programs []string
 	Steps    bool // whether it can continue tasks that have recorded steps
 	Blobs    bool // whether it can download blobs
-	// Refused lists at most MaxRefused classes of tasks that it has released as not runnable,
-	// oldest first.
+	// Refused lists the classes of tasks (kind and program) that the worker has handed back because
+	// it cannot run them. It has at most MaxRefused items, oldest first.
 	Refused []Class
 	// Stuck lists the void fences whose handlers have not returned. Each still occupies a slot
 	// after the session has ceased to hold its attempt.
@@ -80,9 +84,10 @@ type sessionRecord struct {
 	Session
 	epoch uint64
 
-	// If the weights differ, served holds each queue's progress in the weighted rotation, and
-	// servedAll that of the whole rotation. Unlike the other slices, served belongs to the epoch,
-	// and is changed in place.
+	// If the queues' weights differ, the session chooses among them by stride scheduling.
+	// queueTurns holds each queue's next turn in virtual time, and currentTurn is the turn of the
+	// latest start. Unlike the other slices, queueTurns is changed in place, so sessionTable.edit
+	// clones it after each snapshot.
 	queueTurns  []uint64
 	currentTurn uint64
 }
@@ -92,7 +97,7 @@ type sessionState struct {
 	rec          *sessionRecord
 	held         index.FenceList
 	soloAttempts int           // number of held attempts that must run alone: 0 or 1
-	targets      int           // number of held targets of broadcasts: 0 or 1
+	targets      int           // number of held tasks that broadcasts created for this worker: 0 or 1
 	queues       []*queueState // parallel to rec.Queues; an item is nil until its queue exists
 	drained      bool          // copied from the worker's record
 	token        uint64        // copied from the worker's record
@@ -105,7 +110,7 @@ type sessionState struct {
 }
 
 // freeSlots returns how many more tasks the session may get. It does not count the extra slot that
-// is reserved for targets of broadcasts.
+// is reserved for tasks from broadcasts.
 func (s *sessionState) freeSlots() int {
 	if s.rec.Draining || s.drained || s.rec.Ending != CauseNone || s.soloAttempts > 0 {
 		return 0
@@ -201,14 +206,14 @@ func (m *Machine) attach(s *sessionState, c *fsmpb.OpenSession) Result {
 	return r
 }
 
-// reconcileAttempts compares the fences that a process lists with those that the session holds:
-//
-//	listed, lost with an earlier session    The attempt is restored, unless other tasks have since
-//	                                        used up a limit or the session's resources. Its result
-//	                                        is accepted even then.
-//	listed, expired                         The process must abort the attempt.
-//	held, not listed                        The assignment never arrived, and is sent again. If
-//	                                        the attempt was Stopping, it counts as stopped.
+// reconcileAttempts compares the fences that a process lists as running with those that its session
+// holds, and resolves the differences:
+//   - A listed attempt that was lost with an earlier session is restored, unless other tasks have
+//     since used up a limit or the session's resources. Its result is accepted even if it is not
+//     restored.
+//   - A listed attempt that is no longer valid must be aborted by the process.
+//   - A held attempt that is not listed never reached the process, and is sent again. If it was
+//     Stopping, it counts as stopped instead.
 func (m *Machine) reconcileAttempts(s *sessionState, listed []uint64, r *Result) {
 	listed = slices.Compact(slices.Sorted(slices.Values(listed)))
 	for _, fence := range listed {

@@ -18,13 +18,17 @@ type sessionTable struct {
 	epoch   uint64                              // rises with each snapshot; a record from an earlier epoch is copied before a change
 
 	// Indexes.
-	states              map[uint64]*sessionState           // by ID
-	workerStates        map[string]*workerState            // by name
-	lostFences          map[string]*index.FenceList        // worker → the lost attempts that it may still redeem
+	states       map[uint64]*sessionState // by ID
+	workerStates map[string]*workerState  // by name
+	// lostFences maps each worker to the attempts that were lost with its session, but that it can
+	// still complete.
+	lostFences          map[string]*index.FenceList
 	clearingForSoloTask ordered.Map[uint64, *sessionState] // the sessions that are emptied for a task that must run alone
-	reservingResources  ordered.Map[uint64, *sessionState] // the sessions that keep resources free for a large task
+	reservingResources  ordered.Map[uint64, *sessionState] // the sessions that keep resources free until a large task fits
 	ending              ordered.Map[uint64, *sessionState] // the closed sessions that still hold tasks
-	reserved            map[uint64]*index.IDSet            // session → the tasks that wait for their kept handlers there; see task_kept.go
+	// reserved maps each session to the suspended workflows that wait to continue there, because
+	// the session has kept their handlers in memory (task_kept.go).
+	reserved map[uint64]*index.IDSet
 }
 
 func newSessionTable() sessionTable {
@@ -98,7 +102,8 @@ func (x *sessionTable) indexHeld(old, t *Task) {
 	}
 }
 
-// indexLost updates lostFences when a task's attempt becomes redeemable, or ceases to be.
+// indexLost updates lostFences when t.Redeemable changes. That flag means that t's attempt was lost
+// with its session, but that its worker can still complete it.
 func (x *sessionTable) indexLost(old, t *Task) {
 	if t.Redeemable {
 		f := x.lostFences[t.Worker]
@@ -116,7 +121,8 @@ func (x *sessionTable) indexLost(old, t *Task) {
 	}
 }
 
-// indexReserved updates reserved when t replaces old.
+// indexReserved updates the index of the suspended workflows that wait to continue in a particular
+// session, when t replaces old.
 func (x *sessionTable) indexReserved(old, t *Task) {
 	switch before, after := &old.Steps().Handler, &t.Steps().Handler; {
 	case before.Reserved == after.Reserved:
@@ -134,7 +140,8 @@ func (x *sessionTable) indexReserved(old, t *Task) {
 	}
 }
 
-// findLostAttempt returns the task whose lost attempt a worker may redeem with this fence.
+// findLostAttempt returns the task of the attempt with this fence, if the worker lost that attempt
+// with its session and can still complete it.
 func (x *sessionTable) findLostAttempt(worker string, fence uint64) (task uint64, ok bool) {
 	f := x.lostFences[worker]
 	if f == nil {
@@ -157,7 +164,8 @@ func (x *sessionTable) setClearingForSoloTask(s *sessionState, on bool) {
 	}
 }
 
-// isClearingForSoloTask reports whether a session that serves the queue is being cleared already.
+// isClearingForSoloTask reports whether a session that serves the queue is already being emptied,
+// so that a task can run alone in it.
 func (x *sessionTable) isClearingForSoloTask(q *queueState) bool {
 	found := false
 	x.clearingForSoloTask.Scan(func(_ uint64, s *sessionState) bool {

@@ -15,8 +15,9 @@ const (
 	rejectionLogInterval = time.Minute
 )
 
-// queueTag returns the value of the holder column for the parked rows of a queue. A tag starts with
-// q, so it never equals the hexadecimal key of a claim.
+// queueTag returns a queue's tag, which is derived from its name. While a queue is backing off, its
+// rows are parked: their holder column is set to the tag, so that polls can skip them. A tag starts
+// with q, so it never equals the hexadecimal key that a claim stores in that column.
 func queueTag(queue string) string {
 	sum := sha256.Sum256([]byte(queue))
 	return "q" + hex.EncodeToString(sum[:])[:31]
@@ -25,7 +26,7 @@ func queueTag(queue string) string {
 // backoffTable tracks the queues that have recently rejected a row, keyed by their tags.
 type backoffTable struct {
 	queues        map[string]*queueBackoff
-	hasNewBackoff bool // a queue has started a backoff since the last round
+	hasNewBackoff bool // a queue has started a backoff since the relay's last poll
 }
 
 type queueBackoff struct {
@@ -35,9 +36,9 @@ type queueBackoff struct {
 	loggedAt time.Time
 }
 
-// skippedTags returns the tags of the queues whose parked rows the next round skips. Backoffs
-// expire only after a round in which no backoff started. Otherwise the retries of many failing
-// queues could fill every round.
+// skippedTags returns the tags (see queueTag) of the queues that are backing off, so that the next
+// poll skips their rows. No backoff expires if another one has started since the previous poll.
+// Otherwise the retries of many failing queues could fill every poll.
 func (b *backoffTable) skippedTags(now time.Time) (tags []string) {
 	for tag, q := range b.queues {
 		q.waiting = q.waiting && (b.hasNewBackoff || now.Before(q.until))

@@ -39,8 +39,9 @@ func (tx *transaction) lockFreeRows(rows []row) ([]row, error) {
 	}), err
 }
 
-// rowsInOrder returns the locked rows that can be sent without reordering their queues. A wanted
-// row that is not locked belongs to another relay, so the later rows of its queue are omitted.
+// rowsInOrder returns the locked rows that can be sent without reordering their queues. wanted
+// holds the rows that this relay tried to lock, and locked holds those that it got. A row that it
+// did not get belongs to another relay, so the later rows of the same queue are omitted.
 func rowsInOrder(wanted, locked []row) (rows []row) {
 	blocked := map[string]bool{}
 	for _, r := range wanted {
@@ -56,8 +57,9 @@ func rowsInOrder(wanted, locked []row) (rows []row) {
 	return rows
 }
 
-// claimRows leases the wanted rows for submits with this deadline. The claim can have fewer rows
-// than wanted, because other relays may have claimed some first.
+// claimRows tries to lease the rows in wanted, so that this relay can submit them. deadline is the
+// time after which those submits must have no effect. The claim can lack some of the rows, because
+// other relays may have claimed them first.
 func (t *outboxTable) claimRows(ctx context.Context, wanted []row, deadline int64) (*claim, error) {
 	var key [16]byte
 	_, _ = rand.Read(key[:]) // never fails
@@ -97,7 +99,9 @@ func (t *outboxTable) claimRows(ctx context.Context, wanted []row, deadline int6
 	return c, nil
 }
 
-// park marks free rows with the tags of their queues, and reports whether there were any.
+// park marks rows whose queues are backing off, so that later polls can skip them. It sets each
+// row's holder column to its queueTag, unless the row is leased or locked. It reports whether it
+// has marked any row.
 func (t *outboxTable) park(ctx context.Context, rows []row) (parked bool, err error) {
 	if len(rows) == 0 {
 		return false, nil
@@ -152,7 +156,8 @@ func sanitizeText(text string) string {
 	return b.String()
 }
 
-// backOff parks a rejected row for a delay, during which the row blocks the rest of its queue.
+// backOff makes a rejected row unavailable to all relays for a delay, and marks it with its
+// queueTag. During that time, the row blocks the later rows of its queue.
 func (c *claim) backOff(ctx context.Context, r row, delay time.Duration) error {
 	set := "holder = ?, held_until = NOW + ?"
 	if r.isFirstSend {
@@ -161,9 +166,11 @@ func (c *claim) backOff(ctx context.Context, r row, delay time.Duration) error {
 	return c.execOnRows(ctx, "park row", "UPDATE TABLE SET "+set+" WHERE holder = ? AND seq IN ", []row{r}, r.tag, delay.Milliseconds())
 }
 
-// release gives up the lease on rows, so that any relay may claim them after a delay. unsent
-// specifies that the masters have certainly not accepted these rows. In that case, release also
-// clears sent_at of the rows that no earlier claim has sent.
+// release gives up the lease on rows, so that any relay may claim them after a delay.
+//
+// Set unsent only if it is certain that the masters have not accepted these rows. If this claim was
+// the first to send a row, release then also clears the row's sent_at column, so that it counts as
+// never sent.
 func (c *claim) release(ctx context.Context, rows []row, delay time.Duration, unsent bool) error {
 	var neverSent, maybeSent []row
 	for _, r := range rows {

@@ -27,25 +27,32 @@ const (
 // row is a row of the outbox. It holds either a task, or the request ids of tasks that were already
 // submitted.
 type row struct {
-	seq            int64
-	size           int           // the size of the task's JSON
-	holder         string        // a claim's key, or the tag of the queue for which the row is parked
+	seq  int64
+	size int // the size of the task's JSON
+	// holder is the random key of the claim that has leased the row. If the row was set aside
+	// because its queue is backing off, holder is that queue's queueTag instead.
+	holder         string
 	leaseRemaining time.Duration // the row is free if this is not positive
 	sentIDs        string        // the comma-separated ids of submitted rows; empty if the row holds a task
 
 	task       client.Task
-	invalidErr error  // why the row does not hold a valid task
-	tag        string // the tag of the task's queue; empty for a row without a task, which is not ordered
+	invalidErr error // why the row does not hold a valid task
+	// tag is the queueTag of the task's queue. It is empty for a row without a valid task, which
+	// need not be sent in order.
+	tag string
 
-	// The following fields are set once the row is claimed.
+	// The following fields are set only after claimRows has leased the row.
 	id             string
 	sinceFirstSend time.Duration
-	isFirstSend    bool  // no relay has sent the row before
-	sentUntil      int64 // no submit of the row takes effect after this time; see request_ids.go
+	isFirstSend    bool // no relay has sent the row before
+	// sentUntil is the latest deadline of all submits of the row. The masters reject these submits
+	// after that time. See request_ids.go.
+	sentUntil int64
 }
 
-// readPage returns up to limit of the oldest rows, except for the rows that are parked with one of
-// the skipped tags. truncated reports that maxPageBytes cut the page short.
+// readPage returns up to limit of the oldest rows. It omits the rows that were set aside for a
+// queue that is backing off, if that queue's queueTag is in skipped. truncated reports that
+// maxPageBytes cut the result short.
 func (t *outboxTable) readPage(ctx context.Context, limit int, skipped []string) (page []row, truncated bool, err error) {
 	find := `SELECT seq, SIZE, COALESCE(holder, ''), held_until - NOW, COALESCE(sent_ids, '') FROM taskraft_outbox
 		WHERE refused IS NULL AND (sent_ids IS NULL OR held_until <= NOW)`
@@ -82,8 +89,8 @@ func (t *outboxTable) readPage(ctx context.Context, limit int, skipped []string)
 	return page, truncated, nil
 }
 
-// loadTasks reads and decodes the tasks of a page. It drops the rows that another relay has sent in
-// the meantime.
+// loadTasks reads and decodes the task of each row in page. It drops the rows that another relay
+// has sent since they were listed.
 func (tx *transaction) loadTasks(page []row) ([]row, error) {
 	wanted := slices.DeleteFunc(slices.Clone(page), func(r row) bool { return r.sentIDs != "" || r.invalidErr != nil })
 	if len(wanted) == 0 {
@@ -131,9 +138,10 @@ func checkQueue(name string) error {
 	return nil
 }
 
-// chooseRows returns the rows of a page to send next, and the rows to park because their queue is
-// backing off. It does not choose a row while an earlier row of the same queue is leased.
-// foundBackoff reports that the page shows a backoff that another relay has started.
+// chooseRows decides what to do with the rows that a poll has returned. next holds the rows to
+// send, and never has a row while an earlier row of the same queue is leased. toPark holds the rows
+// to set aside because their queue is backing off. foundBackoff reports that the rows show a
+// backoff that another relay has started.
 func (r *relay) chooseRows(page []row) (next, toPark []row, foundBackoff bool) {
 	blocked := map[string]bool{}
 	for _, row := range page {

@@ -68,8 +68,8 @@ func Relay(ctx context.Context, cfg Config) error {
 			cfg.Logger.Warn("failed to read the outbox", "err", err)
 			sleepContext(ctx, retryDelay)
 		case !busy:
-			// Skipping millions of parked rows takes time. Wait longer after a slow poll, so that
-			// the database is mostly idle.
+			// A poll is slow if it has to skip millions of rows whose queues are backing off. Wait
+			// longer after a slow poll, so that the database is mostly idle.
 			sleepContext(ctx, max(cfg.Every, min(4*time.Since(start), 5*time.Second)))
 		}
 	}
@@ -88,7 +88,7 @@ type relay struct {
 	table    outboxTable
 	clock    masterClock
 	backoffs backoffTable
-	pageRows int // the row limit of the next round, which is lower while the rows are large
+	pageRows int // the most rows that the next poll reads; it is lower while the rows are large
 }
 
 // runRound handles one page of the oldest rows, and reports whether there was any work.

@@ -38,7 +38,7 @@ import (
 // If the masters are too old to support deadlines, a submitted row is simply deleted, and the
 // masters keep its id for a day.
 
-// noDeadline is the sent_until of a row that has had a submit without a deadline.
+// noDeadline is the value of the column sent_until if a row was ever submitted without a deadline.
 const noDeadline = math.MaxInt64
 
 // maxIDsPerCall is the maximum number of request ids that one call frees.
@@ -68,12 +68,14 @@ func (r *relay) submitDeadline(ctx context.Context) (int64, error) {
 	return r.clock.masterTime.Add(time.Since(r.clock.observedAt) + leaseDuration).UnixMilli(), nil
 }
 
-// forgetRequests frees request ids, and records the masters' time from the response. Without ids it
-// only reads the clock.
+// forgetRequests tells the masters to forget request ids (idempotency keys). The response has the
+// masters' current time, which it stores in r.clock. Without ids, it only updates r.clock.
 func (r *relay) forgetRequests(ctx context.Context, ids ...string) error {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	requestedAt := time.Now() // precedes the time in the response, so that no deadline is estimated too early
+	// Take the local time before the call. The estimate of the masters' clock can then only be
+	// ahead, so no deadline is too early.
+	requestedAt := time.Now()
 	at, err := r.Client.ForgetRequests(ctx, ids...)
 	if clientErr, ok := errors.AsType[*client.Error](err); ok && (clientErr.Reason == reason.LevelRefused || clientErr.Code == codes.Unimplemented) {
 		at, err = time.Time{}, nil
@@ -85,9 +87,12 @@ func (r *relay) forgetRequests(ctx context.Context, ids ...string) error {
 	return nil
 }
 
-// retainIDs removes rows that have become tasks, and stores their ids until they can be freed. A
-// row that has had a submit without a deadline is simply deleted. If another relay has claimed any
-// of the other rows, all of those stay. They are then sent again, which creates no new tasks.
+// retainIDs removes rows that have become tasks. It stores their request ids in the table, so that
+// the masters can later be told to forget them. A row that was ever submitted without a deadline is
+// simply deleted.
+//
+// The rows with a deadline are removed together or not at all. If another relay has claimed one of
+// them, they all stay and are sent again, which creates no new tasks.
 func (c *claim) retainIDs(ctx context.Context, rows []row, retention time.Duration) error {
 	var withDeadline, withoutDeadline []row
 	var ids []string
@@ -132,8 +137,8 @@ func (c *claim) replaceWithIDRow(ctx context.Context, rows []row, ids string, un
 	return err
 }
 
-// freeIDs frees the request ids that the rows list, and then deletes those rows. It releases the
-// rows whose ids cannot be freed yet.
+// freeIDs tells the masters to forget the request ids that the rows list, and then deletes those
+// rows. If it is too early for some ids or the call fails, it releases their rows for a later try.
 func (r *relay) freeIDs(ctx context.Context, c *claim, rows []row) {
 	for chunk := range slices.Chunk(rows, maxIDsPerCall/maxPageRows) {
 		ids, until := []string{}, int64(0)
@@ -158,15 +163,16 @@ func (r *relay) freeIDs(ctx context.Context, c *claim, rows []row) {
 	}
 }
 
-// freeIDsIfDeadlinePassed frees ids if the masters' time is past until, and reports whether the ids need no
-// further work.
+// freeIDsIfDeadlinePassed tells the masters to forget request ids, if the masters' clock is past
+// until. It reports whether the ids need no further work.
 func (r *relay) freeIDsIfDeadlinePassed(ctx context.Context, until int64, ids []string) (bool, error) {
 	if r.clock.masterTime.UnixMilli() <= until {
 		if err := r.forgetRequests(ctx); err != nil {
 			return false, err
 		}
 	}
-	if r.clock.masterTime.IsZero() { // masters without deadlines keep ids for a day
+	// The masters are too old to support deadlines. They forget request ids themselves after a day.
+	if r.clock.masterTime.IsZero() {
 		return true, nil
 	}
 	if r.clock.masterTime.UnixMilli() <= until {

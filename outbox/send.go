@@ -35,10 +35,11 @@ type delivery struct {
 	stoppedQueues map[string]bool // the tags of the queues that have temporarily rejected a row
 	halted        bool            // a failure affects all queues, so nothing more is sent
 	madeProgress  bool            // at least one row has an outcome
-	unsent        []row           // the rows that were skipped because of those failures
+	unsent        []row           // the rows that were skipped because of halted or stoppedQueues
 }
 
-// deliver sends a claim's tasks, and frees the ids of rows that were sent earlier.
+// deliver submits the tasks in a claim's rows. For the rows that only list the request ids of tasks
+// that were submitted earlier, it tells the masters to forget those ids.
 func (r *relay) deliver(ctx context.Context, c *claim) {
 	d := &delivery{relay: r, claim: c, stoppedQueues: map[string]bool{}}
 	// Outcomes are recorded even while the relay is stopping.
@@ -138,7 +139,8 @@ func (d *delivery) submit(ctx context.Context, rows []row) error {
 	return err
 }
 
-// backOff starts a backoff for the queue of a rejected row, and parks the row.
+// backOff starts a backoff for the queue of a rejected row, and sets the row aside until the
+// backoff ends.
 func (d *delivery) backOff(ctx context.Context, r row, cause error) {
 	d.stoppedQueues[r.tag] = true
 	delay, shouldLog := d.backoffs.recordRejection(r.tag, time.Now())

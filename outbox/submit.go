@@ -48,8 +48,8 @@ func (d Dialect) Insert(t client.Task) (query string, args []any, err error) {
 	return d.translate("INSERT INTO taskraft_outbox (task) VALUES (?)"), []any{string(text)}, nil
 }
 
-// checkSelfContained rejects the options that would depend on the call in which a relay sends the
-// task.
+// checkSelfContained returns an error if t has an option that a row of the outbox cannot support:
+// its own request id, a reference to an upload, or a dependency on other tasks of the same submit.
 func checkSelfContained(t client.Task) error {
 	switch {
 	case t.RequestID != "":

@@ -122,8 +122,9 @@ func (r *redactor) createdTask(id uint64) bool {
 	return err == nil && r.caller.IsCreator(found.Maker)
 }
 
-// redactListedTask is redactTask for a row of a list. It treats archived tasks as created by
-// another token, because looking up the creator of each would take too long.
+// redactListedTask removes the data that the caller may not read from one task of a list. Unlike
+// redactTask, it never treats the caller as the creator of an archived task, because looking up the
+// creator of each archived task would take too long.
 func (r *redactor) redactListedTask(x *taskraftv1.Task) {
 	r.redactTaskWith(x, func() bool { return !x.GetArchived() && r.createdTask(x.GetId()) })
 }
@@ -157,9 +158,9 @@ func clearTaskContent(x *taskraftv1.Task) {
 	}
 }
 
-// redactWatchResponse redacts the finished tasks of a response, and reports those that the caller
-// may not see at all as unknown. Such tasks passed authorization because they did not exist when
-// the caller requested them.
+// redactWatchResponse redacts the finished tasks of a response. If the caller may not see a task at
+// all, it reports the task as unknown instead. A caller can be watching such a task if the task did
+// not exist yet when the watch request was authorized.
 func (r *redactor) redactWatchResponse(m *taskraftv1.WatchTasksResponse) {
 	kept := m.Ended[:0]
 	for _, x := range m.Ended {
@@ -185,7 +186,8 @@ func (r *redactor) redactSchedule(x *taskraftv1.Schedule) {
 // createdSchedule reports whether the caller's token created x. The version distinguishes x from a
 // later schedule with the same name.
 func (r *redactor) createdSchedule(x *taskraftv1.Schedule) (own bool) {
-	_, _ = r.s.node.Read(r.ctx, leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) { // a failed read counts as "no", as in createdTask
+	// If the read fails, the caller is not treated as the creator.
+	_, _ = r.s.node.Read(r.ctx, leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) {
 		found := m.Schedule(x.GetName())
 		own = found != nil && found.Version == x.GetVersion() && r.caller.IsCreator(found.Maker)
 	})

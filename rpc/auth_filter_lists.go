@@ -5,8 +5,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// maxHiddenRows is the number of rows hidden from the caller that a page may skip before it is
-// returned early.
+// maxHiddenRows limits how many rows a list request skips because the caller may not see them. At
+// the limit, the page is returned even though it is not full.
 const maxHiddenRows = 10 * maxPageSize
 
 // authorizeListTasks is authorizeList for a request with a filter expression. Filtering by error

@@ -40,10 +40,12 @@ func (s *Server) identify(ctx context.Context, bearer []string) (*auth.Caller, e
 	return s.authenticator.Identify(creds)
 }
 
-// checkHeaders is the server's tap handler. It rejects an unauthenticated call on its headers
-// alone, before any message is read. It also releases a connection from the memory budget for
-// unauthenticated connections at its first authenticated call, and charges anonymous calls to that
-// budget.
+// checkHeaders is the server's gRPC tap handler, which runs before any message of a call is read.
+// It rejects an unauthenticated call on its headers alone.
+//
+// It also maintains the memory budget for unauthenticated connections. A call that reaches its
+// handler without a valid credential is charged to that budget, and a connection stops counting
+// against the budget at its first authenticated call.
 func (s *Server) checkHeaders(ctx context.Context, info *tap.Info) (context.Context, error) {
 	var conn connInfo
 	if p, ok := peer.FromContext(ctx); ok {
@@ -195,8 +197,9 @@ func (s *Server) beginTokenCall(ctx context.Context, c *auth.Caller) (context.Co
 	return tokenCallContext{inner, call}, call, nil
 }
 
-// tokenCallContext is the context of a call that is made with a token. It provides the auth.Call,
-// and the revision of the token that was looked up last.
+// tokenCallContext is the context of a call that is made with a token. It provides the auth.Call.
+// It also provides the token's number and revision for proposed commands, and these follow the
+// token if it is looked up again during the call.
 type tokenCallContext struct {
 	context.Context
 	call *auth.Call

@@ -33,7 +33,8 @@ var methodPolicies = map[string]methodPolicy{
 	"/taskraft.v1.TaskService/UpdateTask":  {role: rights.Operate, authorize: authorizeChange},
 	"/taskraft.v1.TaskService/UpdateTasks": {role: rights.Operate, authorize: authorizeChangeByFilter},
 
-	"/taskraft.v1.TaskService/ForgetRequests": {role: rights.Submit, authorize: authorizeList}, // the state machine selects the tasks
+	// The state machine decides which tasks ForgetRequests affects.
+	"/taskraft.v1.TaskService/ForgetRequests": {role: rights.Submit, authorize: authorizeList},
 
 	"/taskraft.v1.TaskService/WaitTask":     {role: rights.Watch, authorize: authorizeTaskOrCreator},
 	"/taskraft.v1.TaskService/WatchTasks":   {role: rights.Watch, authorize: authorizeTasksOrCreator},
@@ -41,7 +42,7 @@ var methodPolicies = map[string]methodPolicy{
 	"/taskraft.v1.TaskService/ReadOutput":   {role: rights.Read, authorize: authorizeTaskOrCreator},
 	"/taskraft.v1.TaskService/SearchOutput": {role: rights.Read, authorize: authorizeSearchOutput},
 	"/taskraft.v1.TaskService/SignalTask":   {role: rights.Operate, authorize: authorizeSignal},
-	// the state machine also checks the read role
+	// For AskTask, the state machine also checks that the caller has the read role.
 	"/taskraft.v1.TaskService/AskTask":      {role: rights.Operate, authorize: authorizeSignal},
 	"/taskraft.v1.TaskService/GetValue":     {role: rights.Read, authorize: authorizeTaskOrKey},
 	"/taskraft.v1.TaskService/ListInputs":   {role: rights.Read, authorize: authorizeTaskOrWorker},
@@ -49,9 +50,11 @@ var methodPolicies = map[string]methodPolicy{
 
 	"/taskraft.v1.BlobService/UploadBlob":    {role: rights.Submit, authorize: authorizeUpload},
 	"/taskraft.v1.BlobService/PrepareUpload": {role: rights.Submit, authorize: authorizeUpload},
-	// the handler checks the role, which depends on the value
-	"/taskraft.v1.BlobService/DownloadBlob":       {role: rights.Read, authorize: requireValidToken},
-	"/taskraft.v1.BlobService/ReleaseAttachments": {role: rights.Operate, authorize: authorizeListOrCreator}, // the state machine selects the tasks
+	// The handler of DownloadBlob checks the role itself, because the required role depends on
+	// which blob is requested.
+	"/taskraft.v1.BlobService/DownloadBlob": {role: rights.Read, authorize: requireValidToken},
+	// The state machine decides which tasks ReleaseAttachments affects.
+	"/taskraft.v1.BlobService/ReleaseAttachments": {role: rights.Operate, authorize: authorizeListOrCreator},
 
 	"/taskraft.v1.BatchService/SubmitBatch": {role: rights.Submit, authorize: authorizeSubmit},
 	"/taskraft.v1.BatchService/GetBatch":    {role: rights.Watch, authorize: authorizeBatch},

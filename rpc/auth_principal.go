@@ -9,8 +9,9 @@ import (
 )
 
 // principal identifies the client that requests a change, for the log and for events. It returns
-// client:ID, or client:NAME/ID for a caller with a token called NAME. ID is a prefix of the client
-// id if the client numbers its own calls, and otherwise its address.
+// client:ID, or client:NAME/ID for a caller with a token called NAME. ID is a prefix of clientID if
+// the client has sent that id itself. If there is no client id, or a master has assigned one on the
+// client's behalf, ID is the client's address.
 func principal(ctx context.Context, clientID []byte) string {
 	id := remoteAddr(ctx)
 	if len(clientID) >= 4 && !callpool.IsPooled(clientID) {
@@ -22,8 +23,8 @@ func principal(ctx context.Context, clientID []byte) string {
 	return "client:" + id
 }
 
-// workerPrincipal is principal for a worker. It returns worker:ID, or worker:ID/NAME for a worker
-// with a token called NAME.
+// workerPrincipal identifies the worker that requests a change, for the log and for events. It
+// returns worker:ID, or worker:ID/NAME for a worker with a token called NAME.
 func workerPrincipal(ctx context.Context, id string) string {
 	return leader.TokenFromContext(ctx).Principal("worker:" + id)
 }

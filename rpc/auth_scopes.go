@@ -42,8 +42,8 @@ func requireClusterKey(a *accessRequest) error { return auth.KeyOnlyError(a.call
 
 func requireAllQueues(a *accessRequest) error { return a.call.Want(a.role, auth.AllQueues) }
 
-// authorizeList requires the role in the queue that the request names, or in at least one queue if
-// it names none. The handler omits the rows that the caller may not see.
+// authorizeList requires the method's role (a.role) in the queue that the request names, or in at
+// least one queue if it names none. The handler omits the rows that the caller may not see.
 func authorizeList(a *accessRequest) error {
 	queue := auth.AnyQueue
 	switch f := a.message.(type) {
@@ -55,7 +55,8 @@ func authorizeList(a *accessRequest) error {
 	return a.call.Want(a.role, queue)
 }
 
-// authorizeNamedQueue requires the role in the queue that the request's name field specifies.
+// authorizeNamedQueue requires the method's role (a.role) in the queue that the request's name
+// field specifies.
 func authorizeNamedQueue(a *accessRequest) error {
 	name := a.message.(interface{ GetName() string }).GetName()
 	if !queueNameRule.matches(name) { // the handler reports the invalid name
@@ -83,7 +84,8 @@ func (a *accessRequest) readOptions() leader.ReadOptions {
 	return o
 }
 
-// authorizeTask requires the role in the queue of the task that the message names.
+// authorizeTask requires the method's role (a.role) in the queue of the task that the message
+// names.
 func authorizeTask(a *accessRequest) error {
 	return a.checkTask(a.message.(interface{ GetId() uint64 }).GetId(), false)
 }
@@ -103,8 +105,12 @@ func authorizeTaskOrKey(a *accessRequest) error {
 	return authorizeTaskOrCreator(a)
 }
 
-// authorizeSignal accepts the callers that may signal a task by default. The state machine makes
-// the check for a request by unique key, and for a queue that requires the signal role.
+// authorizeSignal authorizes sending a signal to a task. It accepts the task's creator, and callers
+// with the signal or operate role in the task's queue. A signal that can also start its task
+// requires the permission to submit that task instead.
+//
+// The state machine checks the permission in two further cases: if the request names its task by a
+// unique key, and if the queue is set to require the signal role.
 func authorizeSignal(a *accessRequest) error {
 	m := a.message.(signalRequest)
 	if m.GetStart() != nil {
@@ -114,8 +120,8 @@ func authorizeSignal(a *accessRequest) error {
 		return nil
 	}
 	if a.s.hasFeatureLevel(a.ctx, feature.Workflows) {
-		// A rejection should name the signal role, because it is the smaller role and suffices in
-		// every queue.
+		// Make a rejection name the signal role instead of the operate role. The signal role grants
+		// less, and is enough to send signals whatever the queue's settings.
 		a.role = rights.Signal
 	}
 	return a.checkTask(m.GetId(), true, rights.Signal, rights.Operate)
@@ -128,8 +134,10 @@ func authorizeTaskOrWorker(a *accessRequest) error {
 }
 
 // checkTask requires a.role or one of otherRoles in a task's queue. If allowCreator is set, it also
-// accepts the token that created the task. A missing task is rejected here and not by the handler,
-// because by then the task could exist and belong to another caller.
+// accepts the token that created the task.
+//
+// checkTask rejects a request for a missing task itself. If it left that to the handler, another
+// caller could create a task with this id before the handler runs.
 func (a *accessRequest) checkTask(id uint64, allowCreator bool, otherRoles ...rights.Role) error {
 	if id == 0 {
 		return invalidFieldError("id", "missing, want a task id of 1 or more")
@@ -152,7 +160,9 @@ func (a *accessRequest) checkTask(id uint64, allowCreator bool, otherRoles ...ri
 // authorizeTasksOrCreator is authorizeTaskOrCreator for a message that names many tasks. It ignores
 // missing tasks, because their absence is not confidential.
 func authorizeTasksOrCreator(a *accessRequest) error {
-	var found []*fsm.Options // whole tasks would keep their histories in memory
+	// Collect only the tasks' options, because whole tasks would keep their workflow histories in
+	// memory.
+	var found []*fsm.Options
 	err := a.read(func(m *fsm.Machine) {
 		for _, id := range a.message.(interface{ GetIds() []uint64 }).GetIds() {
 			if t, _ := m.Task(id); t != nil {
@@ -168,7 +178,8 @@ func authorizeTasksOrCreator(a *accessRequest) error {
 	return err
 }
 
-// authorizeBatch requires the role in all queues, unless the caller's token created the batch.
+// authorizeBatch requires the method's role (a.role) in all queues, unless the caller's token
+// created the batch.
 func authorizeBatch(a *accessRequest) error {
 	id := a.message.(interface{ GetId() uint64 }).GetId()
 	if a.call.Caller().May(a.role, auth.AllQueues) {
@@ -184,7 +195,8 @@ func authorizeBatch(a *accessRequest) error {
 	return requireAllQueues(a)
 }
 
-// authorizeSchedule requires the role in the queue of the task that the named schedule submits.
+// authorizeSchedule requires the method's role (a.role) in the queue of the task that the named
+// schedule submits.
 func authorizeSchedule(a *accessRequest) error { return a.checkSchedule(false) }
 
 func authorizeScheduleOrCreator(a *accessRequest) error { return a.checkSchedule(true) }
@@ -200,7 +212,9 @@ func (a *accessRequest) checkSchedule(allowCreator bool) error {
 		return nil
 	case c != nil:
 		return a.call.WantFound(a.role, scheduleQueue(c))
-	case allowCreator && a.call.Caller().May(rights.Submit, auth.AnyQueue): // the missing schedule may have been the caller's
+	// The schedule does not exist, but this caller could have created it. Such a caller gets "not
+	// found" instead of a permission error.
+	case allowCreator && a.call.Caller().May(rights.Submit, auth.AnyQueue):
 		a.role = rights.Submit
 	}
 	if err := a.call.Want(a.role, auth.AnyQueue); err != nil {
@@ -236,7 +250,9 @@ func authorizeFilter(a *accessRequest) error {
 	if err := v.err(); err != nil {
 		return err
 	}
-	if f.text != nil { // the number of matches reveals the tasks' contents
+	// A text filter also requires the read role, because the number of matches reveals what the
+	// tasks contain.
+	if f.text != nil {
 		if err := a.call.Want(rights.Read, cmp.Or(f.GetQueue(), auth.AllQueues)); err != nil {
 			return err
 		}
@@ -255,10 +271,14 @@ func (a *accessRequest) checkQueueOrAll(queue string) error {
 	return a.call.Want(a.role, queue)
 }
 
-// authorizePushWorker authorizes adding or removing a push worker. That requires the role in all
-// queues, except that a worker may register an address on the host that it calls from, and remove a
-// registration that was made with its token. The state machine stores the token with a
-// self-registration, and the leader assigns tasks according to that token's permissions.
+// authorizePushWorker authorizes adding or removing a push worker (a worker that the leader dials).
+// That normally requires the method's role (a.role) in all queues. The work role is enough in two
+// cases:
+//   - The worker registers itself, at an address on the host that it calls from.
+//   - The worker removes a registration that was made with its own token.
+//
+// When a worker registers itself, the state machine stores its token, and the leader assigns tasks
+// according to that token's permissions.
 func authorizePushWorker(a *accessRequest) error {
 	isSelf := false
 	switch m := a.message.(type) {

@@ -40,7 +40,9 @@ func authorizeSubmit(a *accessRequest) error {
 // that the attempt belongs to the caller.
 func authorizeUpload(a *accessRequest) error {
 	switch u := a.message.(interface{ GetUpload() *taskraftv1.Upload }).GetUpload(); {
-	case u == nil: // not the first message, or an invalid one that the handler rejects
+	// Only the first message of a stream describes the upload. If the first message lacks the
+	// description, the handler rejects it.
+	case u == nil:
 		return nil
 	case u.GetTask() != 0:
 		return a.call.Want(rights.Work, auth.AnyQueue)
@@ -125,8 +127,9 @@ func (a *accessRequest) checkReplaceSchedule(m *taskraftv1.CreateScheduleRequest
 	if err := a.read(func(t *fsm.Machine) { old = t.Schedule(m.GetName()) }); err != nil {
 		return err
 	}
-	// Below feature level 4, the state machine does not notice if another token takes the name
-	// between this check and the command.
+	// The operate role is not needed if the name is free or the schedule is the caller's own. That
+	// holds only from feature level 4 on. Below it, the state machine does not notice if another
+	// token creates a schedule with this name after this check.
 	if own := old == nil || a.call.Caller().IsCreator(old.Maker); own && a.s.node.FeatureLevel() >= feature.TokenReach {
 		return nil
 	}
@@ -142,9 +145,9 @@ func (a *accessRequest) checkReplaceSchedule(m *taskraftv1.CreateScheduleRequest
 	return err
 }
 
-// authorizeWorker authorizes the messages of workers. The follow-ups in a message with many reports
-// are not checked here but for each report, so that a rejection fails one attempt and not the whole
-// worker.
+// authorizeWorker authorizes the messages of workers. A completion can carry follow-ups (tasks to
+// submit when it is applied). If a message has many reports, their follow-ups are not checked here
+// but report by report, so that a rejection fails one attempt and not the whole worker.
 func authorizeWorker(a *accessRequest) error {
 	var queues []*taskraftv1.QueueWeight
 	switch m := a.message.(type) {

@@ -92,7 +92,8 @@ type batchReceiver struct {
 // batchChunk holds the tasks of one message.
 type batchChunk struct {
 	offset int
-	digest uint64 // covers the batch up to this chunk's last task
+	// digest is the hash of the batch's contents from its start up to this chunk's last task.
+	digest uint64
 	tasks  []*fsmpb.TaskSpec
 }
 
@@ -120,8 +121,8 @@ func (in *batchReceiver) next() (*batchChunk, error) {
 		v.add("tasks", "got none, want 1 or more until the cluster has feature level 2 (taskraft cluster finalize)")
 		return nil, v.err()
 	}
-	// The tasks have the same encoded size in both request types, and Fits needs no reflection for
-	// a SubmitTasksRequest.
+	// Check the size of the tasks as if they were in a SubmitTasksRequest. Their encoded size is
+	// the same there, and grpccodec.Fits can measure that message type without reflection.
 	maxTaskBytes := maxBatchBytes - proto.Size(&taskraftv1.SubmitBatchRequest{Batch: req.GetBatch()})
 	if !grpccodec.Fits(&taskraftv1.SubmitTasksRequest{Tasks: tasks}, maxTaskBytes) {
 		v.add("tasks", "got %d bytes, want at most %d in one message", proto.Size(req), maxBatchBytes)
@@ -158,8 +159,10 @@ func (in *batchReceiver) next() (*batchChunk, error) {
 	return c, nil
 }
 
-// stage opens the batch, stages first, second and the remaining chunks of the stream, and commits
-// the batch. The state machine skips the chunks that it has from an earlier try.
+// stage submits a batch that spans several messages. It opens the batch, stores each chunk in the
+// state machine, and commits the batch. The arguments first and second are the two chunks that were
+// already received, and the rest come from the stream. The state machine skips the chunks that it
+// has from an earlier try.
 func (in *batchReceiver) stage(ctx context.Context, first, second *batchChunk) (fsm.Result, leader.Position, error) {
 	open, _, err := in.propose(ctx, &fsmpb.Command{Kind: &fsmpb.Command_OpenBatch{OpenBatch: &fsmpb.OpenBatch{Batch: in.spec}}}, 0)
 	if err != nil {

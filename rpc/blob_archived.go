@@ -79,8 +79,8 @@ func inlineArchivedValues(ctx context.Context, a *archive.Archive, t *taskraftv1
 	return firstErr
 }
 
-// uploadFrom uploads a blob whose chunks this master can get from read, unless the state already
-// has the blob.
+// uploadFrom stores a blob in the replicated state, unless the state already has it. It gets the
+// blob's bytes one chunk at a time, by calling the read function.
 func (s *Server) uploadFrom(ctx context.Context, queue, ref string, read func(offset int) ([]byte, error)) error {
 	size := blobref.Size(ref)
 	chunk := func(upload uint64, offset int) (*fsmpb.WriteBlob, error) {

@@ -9,12 +9,15 @@ import (
 )
 
 const (
-	blockedUploadTTL  = 10 * time.Second // a worker that is still waiting retries within this time
+	// blockedUploadTTL is how long an upload counts as blocked after it was rejected. A worker that
+	// is still waiting retries within this time.
+	blockedUploadTTL  = 10 * time.Second
 	maxBlockedUploads = 10_000
 )
 
-// blockedUploads tracks the attempts whose uploads are waiting for blob or disk space. The state
-// cannot provide that, because there they look like any other running task.
+// blockedUploads tracks the attempts whose uploads are waiting for blob or disk space. The
+// replicated state does not have this information: it shows such an attempt as an ordinary running
+// one.
 type blockedUploads struct {
 	mu        sync.Mutex
 	byFence   map[uint64]blockedUpload

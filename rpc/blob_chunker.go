@@ -28,12 +28,15 @@ type chunker struct {
 	unread     []byte // the remaining bytes of the last message
 	read, size int
 	sum        hash.Hash
-	ref        string // the expected reference, if any; the actual one after the last chunk
+	// ref is the blob's reference (its digest and size). Until the last chunk has been read, it is
+	// the reference that the client announced, or "" if there was none.
+	ref string
 
 	multipart bool // the stream may end after any chunk
 	skipBytes int  // leading bytes of the stream that the upload already has
-	// hashStoredChunks adds the upload's chunks up to an offset to sum. It is nil if sum already covers
-	// them.
+	// hashStoredChunks is set for a resumed upload, whose earlier chunks did not pass through this
+	// chunker. It reads the chunks before the offset end from the state, and writes them to sum. It
+	// is nil if c.sum already covers all chunks.
 	hashStoredChunks func(end int, sum hash.Hash) error
 	recvErr          error // the error that ended the stream, such as io.EOF
 }
@@ -86,7 +89,8 @@ func (c *chunker) tooShortError() error {
 	return invalidFieldError("data", fmt.Sprintf("got %d bytes, want the size of %d", c.read, c.size))
 }
 
-// fill blocks until c.unread has bytes that the upload does not have yet, or the stream ends.
+// fill blocks until c.unread has data, or the stream ends. It first discards c.skipBytes bytes,
+// which the state already has from an earlier part of the upload.
 func (c *chunker) fill() error {
 	for c.recvErr == nil {
 		skipped := min(c.skipBytes, len(c.unread))

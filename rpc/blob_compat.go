@@ -23,9 +23,10 @@ func clientSupportsBlobs(ctx context.Context) bool {
 	return len(metadata.ValueFromIncomingContext(ctx, blobref.Header)) > 0
 }
 
-// withholdBlobs returns an error if resp has a blob and the client does not support blobs. In a
-// response about several tasks that are awaited separately, it instead marks only the tasks with a
-// blob as unavailable.
+// withholdBlobs returns an error if resp refers to a blob and the client does not support blobs.
+// The responses of ListInputs and WatchTasks are exceptions, because their tasks are independent of
+// each other. In those, it marks each task that has a blob as unavailable, and keeps the other
+// tasks.
 func withholdBlobs(ctx context.Context, resp any) (err error) {
 	check := func(id uint64, part, ref string) {
 		if ref != "" && err == nil && !clientSupportsBlobs(ctx) {

@@ -102,7 +102,9 @@ func (s *Server) findBlob(ctx context.Context, req *taskraftv1.DownloadBlobReque
 	switch {
 	case !slices.Contains(all, value.containingBlob):
 		return value, blobGoneError(cmp.Or(req.GetInput(), t.ID), "has no blob "+quoted(ref))
-	case !hasValues && !awaited: // even if another task has the same bytes
+	// Retention has removed the task's large values. Report the blob as gone, even if it still
+	// exists because another task has the same bytes.
+	case !hasValues && !awaited:
 		return value, blobGoneError(t.ID, "has been removed by retention, and was not archived with its large values")
 	}
 	return value, nil
@@ -119,8 +121,8 @@ func (s *Server) findRemovedTask(ctx context.Context, id uint64, known bool) (t 
 	return r.Task, hasValues, err
 }
 
-// checkDownload checks that the caller may download a value of t. The workers of the task's queue
-// may download the values that they need to run it.
+// checkDownload checks that the caller may download a blob of t. The workers of the task's queue
+// may download the blobs that they need to run the task, such as its payload.
 func (s *Server) checkDownload(ctx context.Context, t *fsm.Task, neededToRun bool) error {
 	call := tokenCallFrom(ctx)
 	if neededToRun && call != nil && call.Caller().May(rights.Work, t.Queue) {

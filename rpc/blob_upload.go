@@ -173,7 +173,8 @@ func (s *Server) uploadError(o fsm.Outcome, open *fsmpb.OpenBlob) error {
 		return statusError(codes.FailedPrecondition, reason.AttemptEnded, "the attempt has ended, or runs on another token's worker", nil)
 	case fsm.NoBlob:
 		return errUploadStalled
-	case fsm.Conflict: // two copies of a part arrived concurrently
+	// The same part of a multipart upload arrived twice, concurrently.
+	case fsm.Conflict:
 		return errUploadGone
 	case fsm.QueueFull:
 		return statusError(codes.ResourceExhausted, reason.QueueFull,

@@ -18,7 +18,8 @@ import (
 
 var errUploadGone = statusError(codes.FailedPrecondition, reason.NoBlob, "the upload is complete, has failed or has expired: begin it again", nil)
 
-// resumeUpload positions chunks after the bytes that the state already has of an upload.
+// resumeUpload prepares to continue a multipart upload. It reads how many bytes the state already
+// has, and makes the chunker continue after them.
 func (s *Server) resumeUpload(ctx context.Context, u *taskraftv1.Upload, chunks *chunker) (leader.Position, error) {
 	var written int
 	var found bool

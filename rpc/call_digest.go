@@ -12,11 +12,16 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// A call number is bound to a digest of the request that first used it (S3). The digest covers the
-// request as it arrived, because the resulting command depends on the time and on the state. A
-// retry may reach a master of another version, so the digest of a given request must never change.
+// A client identifies each mutating call by a call number: its client id and a sequence number. The
+// state machine binds that number to a digest of the request that first used it, so that a call
+// never returns the result of a different request (S3).
+//
+// The digest covers the request as it arrived, because the resulting command depends on the time
+// and on the state. A retry may reach a master of another version, so the digest of a given request
+// must never change.
 
-// numberedRequest is a request that can have a call number.
+// numberedRequest is a mutating request. It can carry a client id and a sequence number, by which
+// the masters deduplicate retries.
 type numberedRequest interface {
 	proto.Message
 	GetCall() *taskraftv1.Call

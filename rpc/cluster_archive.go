@@ -69,6 +69,8 @@ func toAPIArchiveStatus(a *cluster.ArchiveStats) *taskraftv1.ArchiveStatus {
 	return out
 }
 
+// toAPIHistoryCopy converts the status of a master's copying of archived tasks, stored output and
+// events. It returns nil if c is nil.
 func toAPIHistoryCopy(c *cluster.HistoryCopy) *taskraftv1.HistoryCopy {
 	if c == nil {
 		return nil

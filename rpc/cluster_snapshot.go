@@ -17,7 +17,8 @@ import (
 // snapshotChunkBytes is the maximum data size of one message of a backup.
 const snapshotChunkBytes = 256 << 10
 
-// maxPausedNames limits each list of names in the response to a restore.
+// maxPausedNames limits how many paused queues, and how many paused schedules, the response to a
+// restore lists by name.
 const maxPausedNames = 1000
 
 // SaveSnapshot streams a backup of this master's state.

@@ -27,12 +27,17 @@ const (
 	maxHTTPTunnels = 64
 )
 
-// The memory that a WebSocket is charged for its tunnel, until the client has authenticated inside
-// the tunnel. The charge has two stages because in a burst of reconnects most tunnels are waiting
-// for the other master's handshake, and have no buffers yet.
+// Estimates of the memory that a tunnel over a WebSocket uses. They are charged to the budget for
+// unauthenticated connections, until the client has authenticated inside the tunnel.
+//
+// The memory is charged in two stages. In a burst of reconnects, most tunnels are waiting for the
+// destination master's handshake, and have no buffers yet.
 const (
-	relayDialBytes = 16 << 10 // the connection to the other master
-	relayCopyBytes = 64 << 10 // the goroutines that copy, and their buffers
+	// relayDialBytes is the estimated memory of the connection to the destination master.
+	relayDialBytes = 16 << 10
+	// relayCopyBytes is the estimated memory of the goroutines that copy the tunnel's data, and of
+	// their buffers.
+	relayCopyBytes = 64 << 10
 )
 
 // tunnelState is the state that all Tunnel calls share.
@@ -46,8 +51,9 @@ func (t *tunnelState) checkCapacity(toHTTP bool) error {
 	return checkTunnelCounts(t.numOpen.Load()+1, t.numHTTP.Load()+1, toHTTP)
 }
 
-// add adds delta to the tunnel counts, and returns an error if the new counts exceed a limit. The
-// counts change in either case.
+// add adds delta to the number of open tunnels (client connections that this master relays), and
+// also to the number of HTTP tunnels if toHTTP is set. It returns an error if a new count exceeds
+// its limit. The counts change in either case.
 func (t *tunnelState) add(delta int64, toHTTP bool) error {
 	var http int64
 	if toHTTP {
@@ -70,9 +76,9 @@ func checkTunnelCounts(open, http int64, toHTTP bool) error {
 // destination master authenticates the caller.
 func (s *Server) Tunnel(stream grpc.BidiStreamingServer[taskraftv1.TunnelMessage, taskraftv1.TunnelMessage]) error {
 	ctx := stream.Context()
-	// A tunnel over a WebSocket needs no credential, because a proxy in between would see the
-	// credential. A tunnel on the gRPC port needs one, because a single connection there could open
-	// thousands of tunnels.
+	// Authenticate the caller only if the call arrived on the gRPC port, where a single connection
+	// could open thousands of tunnels. Over a WebSocket no credential is required, because a proxy
+	// in between would see it.
 	if grpc.ServerTransportStreamFromContext(ctx) != nil {
 		if _, err := s.identify(ctx, metadata.ValueFromIncomingContext(ctx, authorizationHeader)); err != nil {
 			return s.rejectCall(ctx, taskraftv1.ClusterService_Tunnel_FullMethodName, err)
@@ -103,7 +109,8 @@ func (s *Server) Tunnel(stream grpc.BidiStreamingServer[taskraftv1.TunnelMessage
 	counted := false
 	defer func() {
 		if counted {
-			_ = s.tunnels.add(-1, toHTTP) // an error here would concern other tunnels
+			// Ignore the error, which could only mean that the remaining tunnels exceed a limit.
+			_ = s.tunnels.add(-1, toHTTP)
 		}
 	}()
 	conn, err := s.relayTo(ctx, to, func() error {

@@ -43,6 +43,7 @@ func toTimestamp(ns int64) *timestamppb.Timestamp {
 	return timestamppb.New(time.Unix(0, ns))
 }
 
+// duration converts nanoseconds to a protobuf Duration.
 func duration(ns int64) *durationpb.Duration { return durationpb.New(time.Duration(ns)) }
 
 // toAPIOutcome converts the outcome of a worker's report or of a cancellation. Up to
@@ -203,8 +204,8 @@ func (s *Server) toAssignments(storage []taskraftv1.Assignment, tasks []*fsm.Tas
 		return nil
 	}
 	out := make([]*taskraftv1.Assignment, len(tasks))
-	// tasks that are assigned together usually have the same remaining timeout and submit time, and
-	// can share those messages
+	// Tasks that are assigned together usually have the same remaining timeout and submit time, so
+	// consecutive assignments share one Duration and one Timestamp message.
 	var last struct{ left, at int64 }
 	var timeout *durationpb.Duration
 	var submitted *timestamppb.Timestamp
@@ -270,8 +271,9 @@ func toAPIAborts(in []leader.Abort) []*taskraftv1.Abort {
 	return out
 }
 
-// toAPIQueue converts a queue, including its tasks that no worker serves. It reads the state
-// through presence, so call it within a read.
+// toAPIQueue converts a queue to its API form, including the groups of its tasks that no worker can
+// run. The presence argument reads the state machine, so the caller must hold the state's lock, as
+// in the callback of Node.Read.
 func toAPIQueue(q *fsm.Queue, presence fsm.Presence) *taskraftv1.Queue {
 	if q == nil {
 		return nil

@@ -18,10 +18,12 @@ import (
 )
 
 const (
-	maxEventWait           = time.Minute
-	maxEventBatch          = 500             // events per stream message
-	maxEventBytes          = 3 << 20         // per response; the event that exceeds the limit is the last one included
-	eventKeepaliveInterval = 2 * time.Second // a stream that is silent for longer is dead
+	maxEventWait  = time.Minute
+	maxEventBatch = 500     // events per stream message
+	maxEventBytes = 3 << 20 // per response; the event that exceeds the limit is the last one included
+	// eventKeepaliveInterval is how often an idle event stream gets an empty message. A client can
+	// therefore treat a stream that is silent for longer as dead.
+	eventKeepaliveInterval = 2 * time.Second
 	// eventScanTimeout is how long ListEvents may scan for a first matching event.
 	eventScanTimeout = time.Second
 

@@ -22,7 +22,8 @@ import (
 // tasktest does not link OpenID Connect into users' tests.
 type SSO interface {
 	auth.JWTs
-	// ParseKeys returns the public signing keys of a JSON Web Key Set, as an issuer stores them.
+	// ParseKeys returns the public signing keys of a JSON Web Key Set. Each key is a JSON text, the
+	// form in which fsmpb.Issuer stores it.
 	ParseKeys(set []byte) ([]string, error)
 	// Discover fills in the settings that an issuer gets from its provider: the endpoints, and the
 	// keys unless they are fixed.
@@ -159,8 +160,9 @@ func (s *Server) bindToSubject(ctx context.Context, v *violations, set *fsmpb.Se
 		return err
 	}
 	set.Issuer, set.Subject = req.GetIssuer(), v.checkPrintable("subject", req.GetSubject(), maxClaimBytes)
-	// A repeat of the call that created a token with a literal * must have no effect, as for any
-	// other token.
+	// A token with this name may already be bound to the subject taken literally, so that a * in it
+	// is no wildcard. This request then repeats the call that created that token. Like any repeat
+	// it must have no effect, so it must not turn the subject into a pattern.
 	literal := known.BoundTo(fsm.Binding{Issuer: set.Issuer, Subject: set.Subject})
 	repeated := literal != nil && literal.Name == set.Name
 	set.Pattern = wildcard.IsPattern(set.Subject) && !repeated

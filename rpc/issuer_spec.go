@@ -117,7 +117,9 @@ func applyIssuerRule(i *fsmpb.Issuer, req *taskraftv1.SetIssuerRuleRequest) erro
 	pattern := wildcard.IsPattern(value)
 	at, found := slices.BinarySearchFunc(i.Rules, claim, func(r *fsmpb.IssuerRule, claim string) int { return cmp.Compare(r.Claim, claim) })
 	if found {
-		pattern = i.Rules[at].Pattern // a * in a rule that was added below feature level 6 stays literal
+		// An existing rule keeps the meaning of its *, which is an ordinary character if the rule
+		// was added below feature level 6.
+		pattern = i.Rules[at].Pattern
 		if req.GetAdd() {
 			may = slices.Concat(i.Rules[at].Rights, may)
 		}
@@ -150,7 +152,9 @@ func matchesSingleDomainOwner(pattern string) bool {
 	return subdomains == "" || suffix != domain
 }
 
-// checkClaimWildcards validates the positions of the wildcards in the claim of a new rule.
+// checkClaimWildcards validates the wildcards in claim, the NAME=VALUE condition of a new single
+// sign-on rule. A * is allowed only in the value. In an email address, it must not be able to match
+// the domains of other owners.
 func (v *violations) checkClaimWildcards(claim string) {
 	name, value, _ := strings.Cut(claim, "=")
 	isAddress := name == "email" || strings.Contains(value, "@") || (slices.Contains(people.UsernameClaims, name) && strings.Contains(value, "."))

@@ -56,8 +56,9 @@ func (s *Server) isBelowLevel(v *violations, level uint16) bool {
 	return !*v.levelCache[level]
 }
 
-// checkFollowUpLevel rejects the follow-ups in a push worker's report if they use options above the
-// given feature level.
+// checkFollowUpLevel returns an error if one of specs uses an option that needs more than the given
+// feature level. The specs are follow-ups (tasks to submit when an attempt succeeds) in the report
+// of a worker that the leader dials.
 func checkFollowUpLevel(level uint32, specs []*fsmpb.TaskSpec) error {
 	for _, spec := range specs {
 		if problem := earlyOption(level, spec); problem != "" {
@@ -70,8 +71,9 @@ func checkFollowUpLevel(level uint32, specs []*fsmpb.TaskSpec) error {
 	return nil
 }
 
-// checkPushReportLevel rejects a push worker's report if any other part of it requires more than
-// the given feature level.
+// checkPushReportLevel returns an error if the completion or failure that a push worker reports
+// needs more than the given feature level. It complements checkFollowUpLevel, which checks the
+// options of the tasks that the report submits.
 func checkPushReportLevel(level uint32, r leader.PushReport) error {
 	cmd := &fsmpb.Command{Kind: &fsmpb.Command_Complete{Complete: &fsmpb.Complete{Items: []*fsmpb.Completion{r.Done}}}}
 	if r.Failed != nil {

@@ -50,11 +50,12 @@ func (o *taskOutput) refresh(ctx context.Context, live []leader.Output, sawAll b
 		a.Complete, number = false, max(number, 1)-1
 	}
 	for _, e := range slices.Backward(t.Ended) {
-		// An attempt that writes nothing has no stored output. If the task requires complete
-		// output, the attempt's report proves that it wrote nothing. That does not hold for a
-		// command that ran, whose output may have been only in its result.
+		// An attempt without stored output either wrote nothing, or its output is missing. If the
+		// task requires complete output, the attempt's report proves that it wrote nothing. The
+		// exception is a command that ran, because its output may have been only in its result.
 		if a, hasOutput := o.findOrAddAttempt(e.Fence, number); !hasOutput {
-			// the archive can drop both result and payload
+			// An empty result means that the command never started, but only if the record still
+			// has its payload. The archive can drop both the result and the payload.
 			neverStarted := e.Fence == o.resultFence() && len(t.Result) == 0 && len(t.Payload) > 0
 			ran := t.Kind == commandresult.Kind && t.ContentType != fsm.SealedType && !neverStarted
 			a.Complete = t.CompleteOutput && e.Verb != fsm.VerbNone && !ran && sawAll && o.reader.IsCompleteSince(e.StartedAt)
@@ -99,13 +100,13 @@ func (o *taskOutput) resultFence() uint64 {
 	return 0
 }
 
-// useResultAsOutput substitutes a command's result for the stored output of its last attempt, if only the
-// result has all of the output. It returns the attempt's fencing token if it did so, and otherwise
-// 0.
+// useResultAsOutput makes the view serve the output of a command's last attempt from the task's
+// result. It does so if the result has all of that output and the output store does not. It returns
+// the attempt's fencing token in that case, and otherwise 0.
 //
 // A result does not record how stdout and stderr were interleaved, so a reader must not switch
-// between the store and the result within an attempt. prevFence is the value that useResultAsOutput
-// returned for the previous page.
+// between the store and the result within an attempt. To prevent that, pass the return value for
+// the previous page as prevFence.
 func (o *taskOutput) useResultAsOutput(at output.Position, prevFence uint64) uint64 {
 	n := len(o.attempts)
 	if o.task.Kind != commandresult.Kind || n == 0 {

@@ -26,9 +26,10 @@ const (
 	outputGapsWarning       = "the stored output of some tasks has gaps, so lines may be missing: see --keep-output and --complete-output"
 )
 
-// outputSearch is the state of a search for one page of matching lines. The search continues with
-// the tasks whose ids are below tasks.before. In the task with the id tasks.before-1, it continues
-// at mark.
+// outputSearch is the state of a search of task output for one page of matching lines. It visits
+// tasks from the newest to the oldest, and two fields record its position. The next task to search
+// is the newest one with an id below tasks.before. If that id is tasks.before-1, the task may have
+// been searched in part, and resumeAt is the place in its output at which to continue.
 type outputSearch struct {
 	tasks       taskSearch
 	resumeAt    output.Mark
@@ -99,8 +100,8 @@ func (s *Server) searchOutput(ctx context.Context, q *outputSearch) (more bool, 
 			if err != nil {
 				return false, err
 			}
-			// A view that starts at a mark reports the output before the mark as missing, so check
-			// only full views.
+			// Check for gaps only if the search of this task starts at the beginning of its output.
+			// A view that starts at q.resumeAt reports all earlier output as missing.
 			if q.resumeAt == (output.Mark{}) && slices.ContainsFunc(view.Attempts(), func(a output.Attempt) bool { return a.Missing > 0 }) {
 				q.warning = cmp.Or(q.warning, outputGapsWarning)
 			}

@@ -5,7 +5,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// maxBlockedKeys limits the blocked keys that are listed for a queue.
+// maxBlockedKeys limits how many blocked concurrency keys a response lists for an ordered queue. A
+// key is blocked if its first task has failed, so that the key's later tasks cannot start.
 const maxBlockedKeys = 20
 
 // parseOrdering validates a queue's ordered setting and converts it to its log form. The API's enum
@@ -28,6 +29,8 @@ func toAPIOrdering(o *uint32) *taskraftv1.Ordering {
 	return new(taskraftv1.Ordering(*o + 1))
 }
 
+// toAPIBlockedKeys converts the concurrency keys of an ordered queue whose first task has failed,
+// and so holds up the key's later tasks.
 func toAPIBlockedKeys(in []fsm.BlockedKey) (out []*taskraftv1.BlockedKey) {
 	for _, k := range in {
 		out = append(out, &taskraftv1.BlockedKey{

@@ -75,8 +75,9 @@ func (v *violations) parseQueueSettings(in *taskraftv1.QueueSettings, mask *fiel
 	return set, unset
 }
 
-// applyMask returns a copy of in with only the settings that paths names. It also returns the fsmpb
-// field numbers of the settings that paths names but in does not set.
+// applyMask applies an update mask, given as its field paths, to the settings in a request. It
+// returns a copy of the settings with only the masked fields. It also returns the fsmpb field
+// numbers of the settings to unset: those that are in the mask, but have no value in the request.
 func (v *violations) applyMask(in *taskraftv1.QueueSettings, paths []string) (*taskraftv1.QueueSettings, []uint32) {
 	out := &taskraftv1.QueueSettings{}
 	from, to := in.ProtoReflect(), out.ProtoReflect()

@@ -53,15 +53,21 @@ func describeUnmetNeeds(m *fsm.Machine, t *fsm.Task) string {
 	return strings.Join(needs, ", ")
 }
 
-// waitExplainer determines why the tasks of one page have not started. Adjacent tasks in a list
-// often have the same requirements, and then share one search of the sessions.
+// waitExplainer determines why the tasks of one page of a list have not started. Finding out
+// whether any worker can run a task requires a search of the workers' sessions. Adjacent tasks
+// often have the same requirements, so waitExplainer caches the result of the latest search.
 type waitExplainer struct {
-	m           *fsm.Machine
-	cachedTask  *fsm.Task
-	cachedNeeds string // the result of describeUnmetNeeds for last
+	m          *fsm.Machine
+	cachedTask *fsm.Task
+	// cachedNeeds lists the requirements of cachedTask that no worker meets, as describeUnmetNeeds
+	// returns them.
+	cachedNeeds string
 }
 
-// explain returns a task's unmet requirements and the hold that delays it. Either may be "".
+// explain returns two reasons why a task is waiting, either of which may be "". needs lists the
+// task's requirements if no worker meets them. heldBy names what holds the task back, such as a
+// paused queue or a concurrency limit. For a task that is not ready, heldBy is the reason why the
+// creation of its child tasks is deferred.
 func (w *waitExplainer) explain(t *fsm.Task) (needs, heldBy string) {
 	if t.State != fsm.Ready {
 		return "", fsm.HoldReason(t.WaitsForRoom().GetReason()).String()

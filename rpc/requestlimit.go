@@ -25,8 +25,9 @@ const maxInflightBytes = 256 << 20
 // maximum number of follow-ups, stays below it.
 const maxMessageParts = 250_000
 
-// smallMessageBytes is the size up to which a message is charged only its encoded size, so that
-// most requests are parsed only once.
+// smallMessageBytes is the size up to which the limiter counts only a message's encoded size
+// against maxInflightBytes. For a larger message it estimates the decoded size, which costs an
+// extra parse.
 const smallMessageBytes = 1 << 10
 
 // requestLimiter bounds the memory of in-flight requests, by accepting or rejecting each message
@@ -87,9 +88,10 @@ func (s limitedStream) RecvMsg(m any) error {
 // until release is called.
 type callReservation struct {
 	limiter *requestLimiter
-	// isStream exempts uncompressed messages from the limit, unless decoding adds more than
-	// maxRecvBytes to their size. A stream holds only one or two messages at a time, and rejecting
-	// one would disconnect a worker.
+	// isStream is true for a streaming call. A stream's uncompressed messages do not count against
+	// maxInflightBytes, because a stream holds only one or two at a time, and rejecting one would
+	// disconnect a worker. The exception is a message to whose size decoding adds more than
+	// maxRecvBytes.
 	isStream bool
 
 	mu            sync.Mutex // a stream may still be receiving when its handler returns
@@ -97,8 +99,8 @@ type callReservation struct {
 	released      bool
 }
 
-// receive decodes the next message into to, unless the message has too many parts or exceeds the
-// memory limit.
+// receive decodes the call's next message into the argument to. It returns an error instead if the
+// message has more than maxMessageParts nested messages, or would exceed the memory limit.
 func (c *callReservation) receive(ctx context.Context, decode func(any) error, to any) error {
 	var rejection error
 	err := decode(&grpccodec.Incoming{Message: to, Accept: func(encoded []byte) bool {

@@ -44,8 +44,9 @@ func (s *Server) CreateSchedule(ctx context.Context, req *taskraftv1.CreateSched
 	}, nil
 }
 
-// warnOfTakeover adds a warning if a schedule replaces one with a different queue or kind.
-// Otherwise two applications that use the same name would silently stop each other's tasks.
+// warnOfTakeover adds a warning if the request replaces an existing schedule whose task has a
+// different queue or kind. Without the warning, two applications that use the same schedule name
+// would silently stop each other's tasks.
 func (s *Server) warnOfTakeover(ctx context.Context, v *violations, set *fsmpb.SetSchedule) {
 	if !set.Replace || set.Task == nil {
 		return

@@ -44,9 +44,10 @@ const (
 	// Each client goroutine that waits for a task may use one call.
 	maxStreams = 10_000
 
-	// The flow control windows for incoming data, per stream and per connection. They are static
-	// because, to size them dynamically, gRPC would respond to every message with a ping. An idle
-	// worker's heartbeat would then wake this process three times instead of once.
+	// The sizes of the HTTP/2 flow control windows for incoming data, per stream and per
+	// connection. They are fixed because gRPC's dynamic sizing responds to every message with a
+	// ping. With those pings, each heartbeat of an idle worker would wake this process three times
+	// instead of once.
 	streamWindowBytes = 1 << 20
 	connWindowBytes   = 4 << 20
 

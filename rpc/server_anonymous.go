@@ -13,7 +13,8 @@ import (
 
 // The memory that a call without a valid credential is charged, in addition to its messages.
 const (
-	// anonymousCallBytes covers the stream, its goroutine, and one partly filled frame buffer.
+	// anonymousCallBytes is the estimated fixed memory of one call: its stream, its goroutine, and
+	// one partly filled frame buffer.
 	anonymousCallBytes = 32 << 10
 	// headerFieldBytes is the overhead of one field in the call's metadata.
 	headerFieldBytes = 128
@@ -23,14 +24,17 @@ const (
 // only the name of a service.
 const maxAnonymousMessageBytes = 4 << 10
 
-// meteredConn is a connection whose client has presented no known certificate, so each call carries
-// its own credential or none. A proxy sends both kinds of call on one connection. Each anonymous
-// call therefore has its own claim on the memory budget, so that it can be evicted without
-// affecting the other calls.
+// meteredConn is a connection that charges the memory of its anonymous calls (those without a valid
+// credential) to the budget for unauthenticated clients. It is used if the client has presented no
+// known certificate, so that each call carries its own credential or none.
 //
-// gRPC has one message size limit for all methods, and keeps a finished stream, with any further
-// input, until the client's flow control lets the response out. It reports neither the input nor
-// the end of the stream. meteredConn therefore parses the HTTP/2 frames in both directions.
+// A proxy sends authenticated and anonymous calls on one connection. Each anonymous call therefore
+// has its own claim on the budget, so that it can be evicted without affecting the other calls.
+//
+// meteredConn parses the HTTP/2 frames in both directions, because gRPC gives too little control
+// over a stream's memory. gRPC has one message size limit for all methods. It also keeps a finished
+// stream, with any further input, until the client's flow control lets the response out, and it
+// reports neither that input nor the end of the stream.
 type meteredConn struct {
 	*trust.Conn
 	budget  *preauth.Budget
@@ -39,7 +43,9 @@ type meteredConn struct {
 	// goroutine uses it.
 	newestStreamID uint32
 
-	hasCalls atomic.Bool // lets authenticated traffic skip the lock
+	// hasCalls is true while calls is not empty. It is read without mu, so that a connection with
+	// only authenticated calls does not take the lock for each frame.
+	hasCalls atomic.Bool
 	mu       sync.Mutex
 	calls    map[uint32]*anonymousCall // by stream ID; nil after Close
 }
@@ -49,7 +55,9 @@ type anonymousCall struct {
 	memoryClaim *preauth.Claim
 	abort       func()
 	sizeLimited bool // whether maxAnonymousMessageBytes applies
-	dataBytes   int  // only gRPC's reading goroutine uses it
+	// dataBytes is the total size of the DATA frames that the call has received. Only gRPC's
+	// reading goroutine uses it.
+	dataBytes int
 }
 
 func newMeteredConn(conn *trust.Conn, budget *preauth.Budget) *meteredConn {
@@ -61,9 +69,10 @@ func newMeteredConn(conn *trust.Conn, budget *preauth.Budget) *meteredConn {
 	}
 }
 
-// beginAnonymousCall charges the budget for the call whose headers gRPC has just read, and returns
-// the call's context. A call that is being rejected has no size limit, so that its client receives
-// the reason.
+// beginAnonymousCall starts to track a call without a valid credential, whose headers gRPC has just
+// read. It charges the call to the memory budget for unauthenticated clients, and returns the
+// call's context. A call that is being rejected has no size limit, so that its client receives the
+// reason.
 func (c *meteredConn) beginAnonymousCall(ctx context.Context, header metadata.MD, rejected bool) context.Context {
 	ctx, cancel := context.WithCancel(ctx)
 	call := &anonymousCall{sizeLimited: !rejected, abort: func() {

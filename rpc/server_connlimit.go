@@ -34,13 +34,18 @@ const (
 // connLimiter implements transport credentials instead of wrapping the listener, because gRPC would
 // keep a read buffer for each idle wrapped connection.
 type connLimiter struct {
-	credentials.TransportCredentials // plaintext
-	negotiator                       *trust.Negotiator
-	owner                            *localuser.Owner // used only without a negotiator
-	addrs                            addrLimiter      // used only with a negotiator
-	newConnSlots                     chan struct{}
-	closed                           chan struct{}
-	closeOnce                        sync.Once
+	// TransportCredentials performs the plaintext handshake if there is no negotiator.
+	credentials.TransportCredentials
+	negotiator *trust.Negotiator
+	// owner is the only local user, besides root, whose connections are served. It applies only if
+	// the master has no cluster key, and so no negotiator.
+	owner *localuser.Owner
+	// addrs limits the new connections of each IP address. It applies only if the master has a
+	// cluster key, and so a negotiator.
+	addrs        addrLimiter
+	newConnSlots chan struct{}
+	closed       chan struct{}
+	closeOnce    sync.Once
 }
 
 func newConnLimiter(negotiator *trust.Negotiator, owner *localuser.Owner) *connLimiter {
@@ -60,8 +65,8 @@ type connInfo struct {
 	rejection error  // If rejection is not nil, the connection was accepted only to return this error to every call.
 	secure    bool   // the connection uses TLS
 	identity  trust.Identity
-	// metered is nil if the handshake has authenticated the client, or if the cluster requires no
-	// authentication.
+	// metered accounts for the memory of the connection's unauthenticated calls. It is nil if the
+	// handshake has authenticated the client, or if the cluster requires no authentication.
 	metered *meteredConn
 }
 

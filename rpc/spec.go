@@ -91,9 +91,12 @@ func (s *Server) parseSpecInto(out *fsmpb.TaskSpec, v *violations, in *taskraftv
 	return out
 }
 
-// finalizeSpecs adds the parts of specs that depend on the cluster: the program names by which
-// workers are chosen, and start times in the cluster's clock. Call it after computing the content
-// digests, which a retried call must reproduce.
+// finalizeSpecs adds the parts of task specs that depend on the cluster. For a command task, it
+// records the program to run, so that the task goes only to a worker that can run it. It also
+// converts start times to the cluster's clock.
+//
+// Call it after computing the digests of the specs' contents, because a retried call must produce
+// the same digests.
 func (s *Server) finalizeSpecs(specs ...*fsmpb.TaskSpec) {
 	s.setProgramsIfSupported(specs)
 	s.node.ConvertStartTimes(specs)
@@ -139,7 +142,9 @@ func (s *Server) parseFollowUps(v *violations, field string, in []*taskraftv1.Ta
 	return s.parseSpawned(v, field, in)
 }
 
-// parseSpawned validates and converts tasks under the rules that follow-ups share with child tasks.
+// parseSpawned validates and converts tasks that another task submits: follow-ups (submitted when a
+// task or batch finishes) and the child tasks of workflows. Such a task cannot have a request id, a
+// unique key, dependencies or follow-ups of its own.
 func (s *Server) parseSpawned(v *violations, field string, in []*taskraftv1.TaskSpec) []*fsmpb.TaskSpec {
 	if len(in) == 0 {
 		return nil
@@ -209,6 +214,7 @@ func (s *Server) parseSpecs(v *violations, storage []fsmpb.TaskSpec, firstIndex 
 	return out
 }
 
+// text adds a violation if s is longer than maxBytes, or contains a control character.
 func (v *violations) text(field, s string, maxBytes int) {
 	if len(s) > maxBytes {
 		v.add(field, "got %d bytes, want at most %d", len(s), maxBytes)
@@ -267,7 +273,8 @@ func (v *violations) checkPriority(field string, p *int32) *int32 {
 	return p
 }
 
-// positive validates an optional number in the range lo to hi, where lo is above zero.
+// positive checks that the optional number n is between lo and hi, and returns it as an unsigned
+// number. lo must be above zero. It returns nil if n is unset or invalid.
 func (v *violations) positive(field string, n *int32, lo, hi int32) *uint32 {
 	if n == nil {
 		return nil
@@ -326,7 +333,8 @@ func specDigest(encode func([]byte, *fsmpb.TaskSpec) ([]byte, error), spec *fsmp
 }
 
 // appendContent encodes the parts of a spec that must match when a request id is reused. It omits
-// complete_output, so that a client can repeat a submit in order to wait for the task.
+// complete_output. A client that waits for a task's output sets that option, and must be able to
+// repeat an earlier submit that did not set it.
 func appendContent(b []byte, spec *fsmpb.TaskSpec) ([]byte, error) {
 	complete := spec.CompleteOutput
 	spec.CompleteOutput = false

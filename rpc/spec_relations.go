@@ -17,8 +17,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// addRelations adds a task's dependencies and follow-ups to out. withContent is passed to
-// toAPIFollowUps.
+// addRelations adds a task's dependencies and its on_success and on_dead callbacks to out. Unless
+// withContent is set, it omits the callbacks' payloads and options.
 func addRelations(out *taskraftv1.TaskSpec, x *fsm.TaskExtras, withContent bool) {
 	for _, p := range x.After {
 		out.After = append(out.After, p.Task)
@@ -29,8 +29,8 @@ func addRelations(out *taskraftv1.TaskSpec, x *fsm.TaskExtras, withContent bool)
 	out.OnSuccess, out.OnDead = toAPIFollowUps(x.OnSuccess, withContent), toAPIFollowUps(x.OnDead, withContent)
 }
 
-// toAPIFollowUps converts the specs of follow-ups. Without withContent, as in lists, it omits their
-// payloads and options.
+// toAPIFollowUps converts the specs of follow-ups (tasks to submit when another task finishes) to
+// their API form. Unless withContent is set, it omits their payloads and options, as lists do.
 func toAPIFollowUps(in []*fsmpb.TaskSpec, withContent bool) []*taskraftv1.TaskSpec {
 	var out []*taskraftv1.TaskSpec
 	for _, s := range in {
@@ -43,13 +43,16 @@ func toAPIFollowUps(in []*fsmpb.TaskSpec, withContent bool) []*taskraftv1.TaskSp
 	return out
 }
 
-// followUpError marks the error of a completion that is rejected only because of its follow-ups.
+// followUpError wraps an error in a part of a worker's completion report other than its inline
+// result, typically in its follow-ups (the tasks that it asks to submit). In a message with many
+// reports, such an error fails one task instead of the whole message.
 type followUpError struct{ error }
 
 func (e followUpError) Unwrap() error { return e.error }
 
-// authorizeFollowUps checks that a worker may submit the follow-ups of a completion. The role is
-// required for this report only, so a worker that loses it later stays connected.
+// authorizeFollowUps checks that a worker may submit the follow-ups of a completion (the tasks that
+// the report asks to submit). The submit role is checked only for this report, so a worker that
+// later loses that role stays connected.
 func (s *Server) authorizeFollowUps(ctx context.Context, c *taskraftv1.Completion) error {
 	call := tokenCallFrom(ctx)
 	if call == nil || len(c.GetFollowUp()) == 0 {
@@ -61,16 +64,16 @@ func (s *Server) authorizeFollowUps(ctx context.Context, c *taskraftv1.Completio
 	return nil
 }
 
-// withPinnedToken returns a context that keeps the current revision of the caller's token, so its
-// commands are rejected if the token changes from now on. Check permissions after this call,
-// because they are not checked again.
+// withPinnedToken returns a context that is fixed to the caller's token as it is now. If the token
+// is changed later, the state machine rejects the commands that are proposed with this context.
+// Check permissions after calling withPinnedToken, because they are not checked again.
 func withPinnedToken(ctx context.Context) context.Context {
 	return leader.WithToken(ctx, leader.TokenFromContext(ctx))
 }
 
-// toPermanentFailure converts a completion with rejected follow-ups to a failure that is not
-// retried. On a stream, an error would instead make the worker reattach and send the same report
-// forever.
+// toPermanentFailure converts a completion report to a failure that is not retried. It is used if
+// the report's follow-ups (the tasks that it asks to submit) are rejected. Returning an error on a
+// worker's stream would instead make the worker reattach and send the same report forever.
 func (s *Server) toPermanentFailure(c *taskraftv1.Completion, e followUpError) (*fsmpb.Failure, error) {
 	return s.parseFailure(&taskraftv1.Failure{
 		Task: c.GetTask(), Fence: c.GetFence(), Error: status.Convert(e.error).Message(), Permanent: true,
@@ -78,8 +81,9 @@ func (s *Server) toPermanentFailure(c *taskraftv1.Completion, e followUpError) (
 	})
 }
 
-// followUpDigest adds follow-ups to the digest of a completion, which is bound to its fencing
-// token.
+// followUpDigest extends sum, the digest of a completion report, with the specs of the tasks that
+// the report submits. The state machine stores the digest for the attempt's fencing token, to tell
+// a repeated report from a different one.
 func followUpDigest(sum uint64, specs []*fsmpb.TaskSpec) uint64 {
 	for _, spec := range specs {
 		sum = digestParts(strconv.AppendUint(nil, sum, 16), strconv.AppendUint(nil, specDigest(fsm.AppendSpec, spec), 16))
@@ -88,7 +92,8 @@ func followUpDigest(sum uint64, specs []*fsmpb.TaskSpec) uint64 {
 }
 
 // missingParentError returns an error that names the first task with a dependency that does not
-// exist. first is the index within the call or batch of the command's first task.
+// exist. The command may hold only a part of a batch, so the argument first gives the position in
+// the whole call or batch at which the command's tasks start.
 func missingParentError(res fsm.Result, first int) error {
 	for i, o := range res.Outcomes {
 		if o == fsm.NoParent {

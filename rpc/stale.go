@@ -15,11 +15,11 @@ import (
 // catchUpTimeout is how long a stale read waits for this master to catch up with the leader.
 const catchUpTimeout = 300 * time.Millisecond
 
-// readFresh calls read, and keeps a follower from returning a misleading response from stale state.
-//
-// A master starts from a snapshot, which is missing all later changes, so it returns no response
-// from its state until it has caught up once. After that, it catches up and reads again before it
-// reports that something does not exist, unless there is no leader that could know better.
+// readFresh calls the read function, and keeps a follower from returning a misleading response from
+// stale state. It catches up with the leader and reads again in two cases:
+//   - The master has not caught up since it started. It started from a snapshot, which lacks all
+//     later changes.
+//   - The response is "not found", and another master is the leader, which may know better.
 func (s *Server) readFresh(ctx context.Context, req any, read func() (any, error)) (any, error) {
 	caughtUp := s.node.CaughtUp()
 	if _, isMutation := req.(numberedRequest); isMutation && !caughtUp { // the checks before a mutation also read the state

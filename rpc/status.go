@@ -49,7 +49,8 @@ func statusError(code codes.Code, errReason, msg string, meta map[string]string,
 // in base64.
 func statusHeaderBytes(err error) int {
 	st := status.Convert(err)
-	// for the header names, the code and the other headers
+	// The extra 256 bytes allow for the header names, the status code and the response's other
+	// headers.
 	n := base64.RawStdEncoding.EncodedLen(proto.Size(st.Proto())) + 256
 	for _, c := range []byte(st.Message()) {
 		n++
@@ -136,8 +137,10 @@ func (s *Server) toStatus(err error) error {
 	return statusError(codes.Internal, reason.Internal, err.Error(), nil)
 }
 
-// authError converts a rejection of the caller to a status. The error is final, because the same
-// call would be rejected again, unless the reason is that another master has newer state.
+// authError converts an authentication or authorization error to a gRPC status. Normally the code
+// is UNAUTHENTICATED or PERMISSION_DENIED, because the same call would be rejected again. If this
+// master's state is too old to check the token, the code is UNAVAILABLE, because another master may
+// have newer state.
 func authError(r *auth.Rejection) error {
 	code := codes.Unauthenticated
 	switch r.Reason {

@@ -149,12 +149,14 @@ func submitError(cmd *fsmpb.Command, res fsm.Result) error {
 	return outcomeError(res.Outcome, meta)
 }
 
-// isExisting reports whether an earlier task already had the request id or unique key of item i.
+// isExisting reports whether the i-th task of a submit had the request id or unique key of an
+// existing task.
 func isExisting(res fsm.Result, i int) bool {
 	return i < len(res.Outcomes) && (res.Outcomes[i] == fsm.Existing || res.Outcomes[i] == fsm.Replaced)
 }
 
-// isReplaced reports whether item i replaced such an earlier task.
+// isReplaced reports whether the i-th task of a submit has replaced an existing task with the same
+// unique key.
 func isReplaced(res fsm.Result, i int) bool {
 	return i < len(res.Outcomes) && res.Outcomes[i] == fsm.Replaced
 }
@@ -354,7 +356,9 @@ func (s *Server) changedTask(ctx context.Context, id uint64) *taskraftv1.Task {
 func (s *Server) keyTakenError(ctx context.Context, id uint64) error {
 	meta := map[string]string{"id": strconv.FormatUint(id, 10)}
 	var holder *fsm.Task
-	var blocked bool // the holder waits for this task, so waiting for the holder does not help
+	// blocked is true if the task that holds the unique key waits behind the task being retried, in
+	// an ordered queue. Advising the caller to wait for it would then not help.
+	var blocked bool
 	r, archived, _ := s.findTask(ctx, leader.ReadOptions{Level: leader.Stale}, id)
 	_, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) {
 		holder = m.KeyHolder(id)
@@ -398,8 +402,8 @@ func (s *Server) wrongStateMessage(ctx context.Context, cmd *fsmpb.Command, id u
 	return fmt.Sprintf("task %d is %s: %s", id, strings.ToUpper(t.State.String()), rule)
 }
 
-// taskNotFoundError returns the error for a task that is not in the state. known means that the
-// task once existed.
+// taskNotFoundError returns the error for a task id that the state machine has no record for. If
+// known is true, the task once existed, and the error is FORGOTTEN. Otherwise it is TASK_NOT_FOUND.
 func taskNotFoundError(id uint64, known bool) error {
 	meta := map[string]string{"id": strconv.FormatUint(id, 10)}
 	if known {

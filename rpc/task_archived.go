@@ -32,8 +32,8 @@ func toAPIArchivedTask(r archive.Record, withContent bool) *taskraftv1.Task {
 var errReloaded = statusError(codes.Unavailable, reason.Overloaded, "a retry has just loaded the task from the archive: try again", nil)
 
 // readArchivedTask looks in the archive for a task that is not in the state. If the task is not
-// there either, it returns a status that explains why. known is the second result of
-// fsm.Machine.Task.
+// there either, it returns a status that explains why. known tells whether a task with this id once
+// existed, as fsm.Machine.Task reports it. If not, the archive is not searched.
 func (s *Server) readArchivedTask(ctx context.Context, id uint64, known bool) (archive.Record, error) {
 	if !known {
 		return archive.Record{}, s.unknownTaskError(ctx, id)
@@ -70,8 +70,9 @@ func (s *Server) findTaskOrTrimmed(ctx context.Context, o leader.ReadOptions, id
 	return r.Task, err
 }
 
-// authorizeDelete is authorizeTask for a deletion. The queue of a forgotten task is unknown, so
-// erasing its remaining data requires the role in all queues.
+// authorizeDelete authorizes the deletion of a task, by requiring the method's role in the task's
+// queue. If the task's record is already gone, its queue is unknown. Erasing the task's remaining
+// data then requires that role in all queues.
 func authorizeDelete(a *accessRequest) error {
 	err := authorizeTask(a)
 	if errorReason(err) == reason.Forgotten && requireAllQueues(a) == nil {
@@ -116,7 +117,9 @@ func (s *Server) newDeleteCommand(ctx context.Context, id uint64) (*fsmpb.Delete
 		return d, err
 	}
 	if level := s.node.FeatureLevel(); level >= feature.Archive && level < feature.Erasures {
-		d.Archived = s.node.Trimmed(id) != nil // nothing else would clear that cache
+		// The master may still cache the record of a task that retention has just removed. At these
+		// feature levels, only a deletion with Archived set clears the task from that cache.
+		d.Archived = s.node.Trimmed(id) != nil
 	}
 	if !archiveOn {
 		return d, nil

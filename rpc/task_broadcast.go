@@ -80,7 +80,8 @@ func (s *Server) GetBroadcast(ctx context.Context, req *taskraftv1.GetBroadcastR
 	return out, nil
 }
 
-// toAPITarget converts one target of a broadcast, in its current state in m.
+// toAPITarget converts a target (the task that a broadcast creates for one worker) to its API form.
+// It uses m to find out whether that worker still has a session.
 func toAPITarget(m *fsm.Machine, t *fsm.Task) *taskraftv1.Target {
 	x := t.Extras.Target
 	out := &taskraftv1.Target{
@@ -110,7 +111,8 @@ func targetState(m *fsm.Machine, t *fsm.Task) taskraftv1.TargetState {
 	return taskraftv1.TargetState_TARGET_PENDING
 }
 
-// addTaskExtras adds the fields that only scheduled runs, broadcasts and their targets have.
+// addTaskExtras adds the fields that only special tasks have: a task that a schedule has submitted,
+// a broadcast, and the task that a broadcast creates for one worker.
 func addTaskExtras(out *taskraftv1.Task, x *fsm.TaskExtras) {
 	out.Schedule, out.FireTime = x.Schedule, toTimestamp(x.FireTime)
 	if b := x.Broadcast; b != nil {
@@ -131,8 +133,8 @@ func addTaskExtras(out *taskraftv1.Task, x *fsm.TaskExtras) {
 	}
 }
 
-// encodeBroadcastPageToken returns the page token for a list of targets, which holds the task id of the
-// last target returned.
+// encodeBroadcastPageToken returns a page token for GetBroadcast, which lists the tasks that a
+// broadcast has created for its workers. The token holds the id of the last task returned.
 func encodeBroadcastPageToken(after uint64) string {
 	return base64.RawURLEncoding.EncodeToString([]byte(strconv.FormatUint(after, 10)))
 }

@@ -120,13 +120,14 @@ func (s *Server) RetryDead(ctx context.Context, req *taskraftv1.RetryDeadRequest
 	case res.Outcome != fsm.Accepted:
 		return nil, outcomeError(res.Outcome, nil)
 	}
-	// The state machine counts all matches, including the tasks that it skips. Subtracting those is
-	// also correct for a repeated call, whose tasks have already been retried.
+	// res.Count includes the matching tasks that the state machine skips, so subtract the number of
+	// those that was counted beforehand. Returning forecast.Retried instead would be wrong for a
+	// repeated call, whose tasks have already been retried.
 	return &taskraftv1.RetryDeadResponse{Count: res.Count - min(forecast.Skipped, res.Count), Position: s.position(pos)}, nil
 }
 
-// forecastPageSize limits the tasks that one read of a forecast examines, so that it holds the
-// state's lock only briefly.
+// forecastPageSize is how many DEAD tasks forecastDead examines in one read of the state, so that
+// it holds the state's lock only briefly.
 const forecastPageSize = 256
 
 // forecastDead counts the matching tasks that a bulk retry would retry now, and those that it would skip.

@@ -12,8 +12,8 @@ import (
 
 const (
 	maxOutputOffset = 1 << 62
-	followPageBytes = 512 << 10 // output per response
-
+	// followPageBytes limits the task output in one response of FollowTask.
+	followPageBytes = 512 << 10
 )
 
 // FollowTask streams the changes of one task until it has finished.
@@ -103,7 +103,10 @@ func (f *followSender) openView(ctx context.Context, u *leader.FollowUpdate) (_ 
 		if f.reader, err = f.s.node.OutputReader(); err != nil {
 			return nil, err
 		}
-		if !f.s.node.IsLeaderSince(u.Current.SubmittedAt) { // needed only once, because later output arrives at this leader
+		// The task is older than this master's leadership, so other masters may have output that
+		// this one lacks. Asking them once is enough, because all later output arrives at this
+		// leader.
+		if !f.s.node.IsLeaderSince(u.Current.SubmittedAt) {
 			f.reader.QueryPeers(ctx, u.Current.ID)
 		}
 	}

@@ -71,7 +71,9 @@ const (
 	inputTooLarge  = "too large"
 )
 
-// toAPIInput converts task id, an input of t, or marks it as unavailable.
+// toAPIInput returns the API form of an input of t (a task that preceded t, such as a dependency),
+// given the input's task id. It marks the input as unavailable if its record is gone, or if t may
+// not read it.
 func toAPIInput(m *fsm.Machine, t *fsm.Task, id uint64) *taskraftv1.Input {
 	in, _ := m.Task(id)
 	switch {
@@ -87,9 +89,10 @@ func toAPIInput(m *fsm.Machine, t *fsm.Task, id uint64) *taskraftv1.Input {
 	return out
 }
 
-// toAPIChildInput converts task id, a child of t. It omits the child's payload, which the worker
-// supplied and readers of t may not see. If t owns the child's result, the child's record need not
-// exist any more.
+// toAPIChildInput returns the outcome of a child task of the workflow t, given the child's task id.
+// It omits the child's payload, which the worker supplied and readers of t may not see. If the
+// history of t holds the child's result as a blob, the result is returned even after the child's
+// record is gone.
 func toAPIChildInput(m *fsm.Machine, t *fsm.Task, id uint64) *taskraftv1.Input {
 	done := t.Steps().Done
 	i := slices.IndexFunc(done, func(s fsm.Step) bool { return s.Task == id })
@@ -105,8 +108,8 @@ func toAPIChildInput(m *fsm.Machine, t *fsm.Task, id uint64) *taskraftv1.Input {
 	return toAPIInputOutcome(child)
 }
 
-// findInputOrChild converts task id as ListInputs would return it for t, whether it is an input or
-// a child.
+// findInputOrChild returns the ListInputs entry for the task with the given id, which is either an
+// input of t (such as a dependency) or a child task of t.
 func findInputOrChild(m *fsm.Machine, t *fsm.Task, id uint64) *taskraftv1.Input {
 	for next := range t.Inputs(id - 1) {
 		if next == id {

@@ -17,8 +17,9 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// RetryTask starts a new generation of a DEAD or CANCELLED task. Below feature level 2, the state
-// machine does not retry dependents, and a retried task does not wait for its dependencies again.
+// RetryTask runs a DEAD or CANCELLED task again, with a fresh set of attempts. Below feature level
+// 2, the state machine does not retry dependents, and a retried task does not wait for its
+// dependencies again.
 func (s *Server) RetryTask(ctx context.Context, req *taskraftv1.RetryTaskRequest) (*taskraftv1.RetryTaskResponse, error) {
 	var v violations
 	v.checkID(req.GetId())

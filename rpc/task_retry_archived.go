@@ -18,8 +18,9 @@ import (
 
 const payloadNotKeptMessage = "its payload was not kept: give one with the retry"
 
-// checkArchivedRetry rejects the retry of an archived task for the reasons that can be decided
-// without a command, or that only the archive knows.
+// checkArchivedRetry validates the retry of an archived task before a command is proposed. It makes
+// the checks that need only the archived record, and those that the state machine cannot make
+// because they require a search of the archive.
 func (s *Server) checkArchivedRetry(ctx context.Context, req *taskraftv1.RetryTaskRequest, r archive.Record) error {
 	switch to := req.GetChanges().GetQueue(); {
 	case r.State == fsm.Succeeded:
@@ -43,16 +44,17 @@ func (s *Server) checkArchivedRetry(ctx context.Context, req *taskraftv1.RetryTa
 	return s.checkNewestWithUniqueKey(ctx, r.Task)
 }
 
-// cannotRetryError returns the error that an archived task cannot be retried. detail completes the
-// sentence "task N is archived, and".
+// cannotRetryError returns a status error which says that an archived task cannot be retried.
+// detail completes the sentence "task N is archived, and".
 func cannotRetryError(id uint64, detail string) error {
 	return statusError(codes.FailedPrecondition, reason.NotChangeable,
 		fmt.Sprintf("task %d is archived, and %s", id, detail), map[string]string{"id": strconv.FormatUint(id, 10)})
 }
 
-// missingRecordError returns the error for the retry of an archived task that needs the record of
-// the task other. The ids tell the two cases apart: inputs are older than their task, and children
-// are newer.
+// missingRecordError returns the error for an archived task that cannot be retried, because it
+// needs a related task whose record cannot be loaded. id is the task being retried, and other is
+// the related task. A lower id means that the related task is an input, such as a dependency. A
+// higher id means that it is a child task.
 func missingRecordError(id, other uint64) error {
 	if other < id {
 		return cannotRetryError(id, fmt.Sprintf("its input, task %d, cannot be loaded with it: to run it without that input, retry it with at_once (--at-once)", other))
@@ -62,9 +64,10 @@ func missingRecordError(id, other uint64) error {
 		other, fsm.MaxReloaded))
 }
 
-// checkNewestWithUniqueKey rejects the retry of an archived task unless it is the newest task with its
-// unique key (S28). A debounced submit cannot mark an archived record as replaced, so this searches
-// for a later task.
+// checkNewestWithUniqueKey rejects the retry of an archived task if a later task has had the same
+// unique key, because the retry would run an outdated payload after a newer one (S28). A submit
+// that replaces an earlier task marks that task as replaced, but it cannot mark an archived record.
+// This function therefore searches for a later task.
 func (s *Server) checkNewestWithUniqueKey(ctx context.Context, t *fsm.Task) error {
 	if t.Extras == nil || t.Extras.UniqueKey == "" || t.Extras.Batch != 0 {
 		return nil
@@ -87,11 +90,15 @@ func (s *Server) checkNewestWithUniqueKey(ctx context.Context, t *fsm.Task) erro
 		return s.toStatus(err)
 	case deleted && !held:
 		detail = "a later task that was deleted may have had its unique key"
-	case held, len(q.tasks) == 0 && complete: // if the key is held, the command itself finds the holder
+	// If an unfinished task holds the key, the state machine finds that task itself when it applies
+	// the retry. If a complete search has found no later task, there is none.
+	case held, len(q.tasks) == 0 && complete:
 		return nil
 	case len(q.tasks) == 0:
 		detail = "the archive cannot tell whether " + detail
-	case q.tasks[0].GetSpec().GetLabels()[retryOfLabel] == strconv.FormatUint(t.ID, 10): // a copy from an earlier retry, with the same payload version
+	// The later task is only a copy that an earlier retry of this task submitted, so its payload is
+	// not newer.
+	case q.tasks[0].GetSpec().GetLabels()[retryOfLabel] == strconv.FormatUint(t.ID, 10):
 		return nil
 	}
 	return statusError(codes.FailedPrecondition, reason.Outdated,

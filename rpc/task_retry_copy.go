@@ -18,7 +18,8 @@ import (
 // retryOfLabel is the label in which the copy of an archived task has the id of the original.
 const retryOfLabel = "retry_of"
 
-// retryAsCopy retries an archived task below feature.Reloads, by submitting a copy of it.
+// retryAsCopy retries an archived task by submitting a copy of it as a new task. It is used below
+// feature level 6, where an archived record cannot be loaded back into the state.
 func (s *Server) retryAsCopy(ctx context.Context, cmd *fsmpb.Command, req *taskraftv1.RetryTaskRequest, r archive.Record) (*taskraftv1.RetryTaskResponse, error) {
 	if err := checkCopyable(req, r); err != nil {
 		return nil, err
@@ -31,12 +32,16 @@ func (s *Server) retryAsCopy(ctx context.Context, cmd *fsmpb.Command, req *taskr
 	}
 	s.finalizeSpecs(specs...)
 	cmd.Kind = &fsmpb.Command_Submit{Submit: &fsmpb.Submit{Tasks: specs}}
-	if x := r.Extras; x != nil && x.FanOut != nil && s.hasFeatureLevel(ctx, feature.Cascades) { // S37
+	// The copy of a child task stays in its fan-out (a group of children with a concurrency limit),
+	// so that the limit also holds after a retry (S37).
+	if x := r.Extras; x != nil && x.FanOut != nil && s.hasFeatureLevel(ctx, feature.Cascades) {
 		cmd.GetSubmit().FanOut = &fsmpb.FanOutPlace{Caller: x.Follows, Group: x.FanOut.Group, Limit: x.FanOut.Limit}
 	}
 	if s.hasFeatureLevel(ctx, feature.CopyOwners) {
 		cmd.GetSubmit().Maker = new(r.Maker)
-	} else if call := tokenCallFrom(ctx); call != nil { // the caller will own the callbacks, and so can read them
+		// At this feature level the copy belongs to the caller, who can then read its callbacks. The
+		// caller therefore needs the permission to operate or to submit in their queues.
+	} else if call := tokenCallFrom(ctx); call != nil {
 		callbacks := slices.DeleteFunc(slices.Concat(spec.GetOnSuccess(), spec.GetOnDead()), func(c *taskraftv1.TaskSpec) bool {
 			return call.Caller().May(rights.Operate, queueOrDefault(c.GetQueue()))
 		})
@@ -55,7 +60,9 @@ func (s *Server) retryAsCopy(ctx context.Context, cmd *fsmpb.Command, req *taskr
 		meta := map[string]string{"id": strconv.FormatUint(r.ID, 10)}
 		return nil, keyHeldError(res.IDs[0], waitOrCancelAdvice, meta)
 	}
-	id := r.ID // no ids: this call repeats one that retried the task while it was still in the state
+	// The result has no ids if this call repeats an earlier one that retried the task itself,
+	// before it was archived. The task then keeps its own id.
+	id := r.ID
 	if len(res.IDs) > 0 {
 		id = res.IDs[0]
 	}
@@ -69,7 +76,9 @@ func (s *Server) retryAsCopy(ctx context.Context, cmd *fsmpb.Command, req *taskr
 	return out, nil
 }
 
-// checkCopyable rejects a retry if a copy would not be equivalent to the archived task.
+// checkCopyable returns an error if an archived task cannot be retried by submitting a copy of it.
+// That is the case if the copy would lack something that the original had, such as its attachments,
+// workflow steps or dependencies.
 func checkCopyable(req *taskraftv1.RetryTaskRequest, r archive.Record) error {
 	x, done := r.Extras, r.Steps().Done
 	first := slices.IndexFunc(done, func(s fsm.Step) bool { return s.Kind != fsm.StepSignal })

@@ -17,16 +17,19 @@ import (
 )
 
 const (
-	// maxInlineArchivedBytes is the size up to which a retry's records are sent inside its command
-	// instead of as blobs.
+	// maxInlineArchivedBytes limits the archived task records that a retry command carries inline.
+	// If their total size is larger, they are uploaded as blobs.
 	maxInlineArchivedBytes = fsm.BlobChunk
-	// maxRetryRecordBytes is the total size of records at which a retry stops adding more.
+	// maxRetryRecordBytes limits the total size of the archived task records that one retry loads
+	// back into the state. At the limit, no further records are added.
 	maxRetryRecordBytes = 64 << 20
-	// maxMissingRecords is the number of missing records after which a retry stops looking for
-	// further ones.
+	// maxMissingRecords limits how many related tasks (children and inputs) a retry may fail to
+	// load from the archive. At the limit, it stops looking for further ones.
 	maxMissingRecords = 1000
-	// stepKeyRoundsPerRetry is more than the number of rounds that a task's step keys can have used
-	// in one generation.
+	// stepKeyRoundsPerRetry spaces out the round numbers of a workflow that is retried without its
+	// history. The round is a counter that is part of the idempotency keys of the workflow's steps.
+	// This constant is more than the number of rounds that a task can use between two manual
+	// retries.
 	stepKeyRoundsPerRetry = 1 << 20
 )
 
@@ -41,11 +44,15 @@ type reloader struct {
 	blobLimit  int64 // 0 until it has been looked up
 }
 
-// attachArchived adds to a retry the archived records that it needs, and uploads their large
-// values. r is the task to retry, and erased is the number of erasures before r was looked up.
+// attachArchived adds to a retry command the archived task records that it needs, and uploads their
+// large values. r is the record of the task being retried, and archived tells whether r itself
+// comes from the archive.
+//
+// erased is the state machine's count of deletions, taken before r was looked up. It lets the state
+// machine detect records that were deleted after they were read.
 func (s *Server) attachArchived(ctx context.Context, retry *fsmpb.Retry, r archive.Record, archived bool, erased uint64) error {
-	// Upload without the caller's token. The caller may have no permission to read the values, and
-	// must not gain it as their uploader.
+	// Upload the blobs without the caller's token. A token may use the blobs that it has uploaded,
+	// and this caller may have no permission to read these.
 	ctx = leader.WithToken(ctx, leader.Token{})
 	rl := &reloader{s: s, records: &fsmpb.ArchivedTasks{Erased: erased}, blobRefs: map[string]bool{}}
 	if archived {
@@ -80,9 +87,13 @@ func (rl *reloader) isFull() bool {
 	return len(rl.records.Tasks)+len(rl.records.Callers) >= fsm.MaxReloaded || rl.recordBytes >= maxRetryRecordBytes
 }
 
-// addTask adds the task to retry.
+// addTask adds r, the record of the task that is being retried, and uploads its large values. It
+// returns an error if the archive lacks a value that the retry needs.
 func (rl *reloader) addTask(ctx context.Context, retry *fsmpb.Retry, r archive.Record) error {
-	if r.WithoutPayload { // The archive has not kept the task's steps, so there is no step to go back to. The task starts at an unused round, so that no step key repeats an earlier one.
+	// The archive has not kept the task's steps, so there is no step to go back to. The task starts
+	// with an unused round number, so that none of its steps gets the idempotency key of an earlier
+	// step.
+	if r.WithoutPayload {
 		retry.FromStep = ""
 		if r.HasSteps {
 			r.EditSteps().Round = r.Generation * stepKeyRoundsPerRetry
@@ -122,8 +133,9 @@ func (rl *reloader) addAncestors(ctx context.Context, t *fsm.Task) error {
 	return nil
 }
 
-// addRelated adds those children and inputs of a task that can be loaded. The state machine rejects
-// the retry if it needs one of the others.
+// addRelated adds the archived records of a task's children and inputs, as far as they can be
+// loaded. If the retry needs a record that could not be loaded, the state machine rejects the
+// retry.
 func (rl *reloader) addRelated(ctx context.Context, retry *fsmpb.Retry, t *fsm.Task) error {
 	added, absent := make(map[uint64]*fsm.Task), 0
 	for id, needed := range fsm.RecordsForRetry(t, retry.FromStep, retry.AtOnce, added) {
@@ -166,13 +178,16 @@ func (rl *reloader) findTask(ctx context.Context, id uint64) (r archive.Record, 
 	return r, archived, err
 }
 
-// prepareRelatedTask reports whether a record, which may be empty, can be loaded together with the task to
-// retry. It also uploads the record's large values.
+// prepareRelatedTask reports whether the archived record of a child or an input can be loaded back
+// into the state with the task that is being retried. It also uploads the record's large values. An
+// empty record stands for a task that was not found, and gives false.
 func (rl *reloader) prepareRelatedTask(ctx context.Context, r archive.Record) (ok bool, err error) {
 	if r.Task == nil || r.WithoutPayload || r.Broadcast() != nil {
 		return false, nil
 	}
-	if r.State != fsm.Succeeded && !r.IsReplaced() { // once the task is back in the state, any caller could retry it (S28)
+	// Once an unsuccessful task is back in the state, any caller could retry it. Load it only if
+	// that would not run an outdated payload after a newer task with the same unique key (S28).
+	if r.State != fsm.Succeeded && !r.IsReplaced() {
 		err = rl.s.checkNewestWithUniqueKey(ctx, r.Task)
 	}
 	if errorReason(err) == reason.Outdated {

@@ -59,16 +59,20 @@ func (f *taskFilter) matcher() func(*fsm.Task) bool {
 // taskSearch holds the parameters and the results of a search for one page of tasks. The search
 // covers the state and the archive, in descending order of id.
 type taskSearch struct {
-	read                leader.ReadOptions
-	filter              *taskFilter
-	visible             rowFilter
-	before              uint64 // only ids below this; 0 starts at the newest task
-	size                int
-	withContent         bool // include payloads and results
-	alwaysScanInBatches bool // release the state's lock at intervals, even if the filter needs no scan
+	read        leader.ReadOptions
+	filter      *taskFilter
+	visible     rowFilter
+	before      uint64 // only ids below this; 0 starts at the newest task
+	size        int
+	withContent bool // include payloads and results
+	// alwaysScanInBatches makes the search release the state's lock after every batch of tasks.
+	// Otherwise it does so only if the filter has a term without an index.
+	alwaysScanInBatches bool
 
-	tasks            []*taskraftv1.Task
-	lowestSearchedID uint64 // tasks has all matches with this id or higher. If low is above 1, there may be more matches.
+	tasks []*taskraftv1.Task
+	// lowestSearchedID is how far down the search has come: the tasks field has every match with
+	// this id or a higher one. If it is above 1, there may be further matches with lower ids.
+	lowestSearchedID uint64
 	timedOut         bool
 	warning          string
 	position         leader.Position

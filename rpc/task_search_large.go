@@ -17,20 +17,23 @@ const valuesNotSearchedWarning = "some large payloads or results were not search
 
 // largeValue is a payload or a result that is stored as a blob.
 type largeValue struct {
-	ref  string
-	kind string // the task's kind, if the value is a payload
+	ref string
+	// kind is the task's kind if the blob is a payload, and "" if it is a result.
+	kind string
 }
 
-// largeValueSearch searches large values for a filter's text. Reading a value is too slow to do
-// under the state's lock or inside the archive's scan, so those only determine which values remain
-// to be read. Each value is read once.
+// largeValueSearch searches large payloads and results, which are stored as blobs, for a filter's
+// text. Reading a blob is too slow to do under the state's lock or inside a scan of the archive.
+// The scans therefore only find out which blobs must be read, and largeValueSearch reads them
+// afterwards. It reads each blob once.
 type largeValueSearch struct {
 	filter *taskFilter
 	// read returns a value, or nil bytes if the value no longer exists.
 	read func(ctx context.Context, task uint64, ref string) ([]byte, error)
 
 	containsText map[largeValue]bool
-	skipped      bool // at least one value no longer existed
+	// skipped is true if at least one blob could not be searched, because it no longer existed.
+	skipped bool
 }
 
 // largeValues returns the large values that could make t match the filter.
@@ -47,8 +50,9 @@ func (f *taskFilter) largeValues(t *fsm.Task) (values []largeValue) {
 	return values
 }
 
-// candidateMatcher is like matcher, but also accepts tasks whose large values may match. Pass the
-// scan's results to largeValueSearch.removeNonMatching.
+// candidateMatcher returns a predicate for a scan of the archive. It accepts the tasks that match
+// the filter, and also every task that has a blob that might contain the filter's text. Pass the
+// scan's results to largeValueSearch.removeNonMatching, which reads those blobs.
 func (f *taskFilter) candidateMatcher() func(*fsm.Task) bool {
 	match := f.matcher()
 	return func(t *fsm.Task) bool { return match(t) || f.largeValues(t) != nil }
@@ -95,9 +99,9 @@ func (l *largeValueSearch) matches(ctx context.Context, task uint64, values []la
 	return false, nil
 }
 
-// removeNonMatching removes the records that were found only because they have large values, unless
-// one of those values contains the text. At the deadline, it leaves the remaining records to the
-// next page.
+// removeNonMatching finishes a scan of the archive that used candidateMatcher. It reads the blobs
+// of each record that does not match the filter otherwise, and removes the record if none of them
+// contains the text. At the deadline, it leaves the remaining records to the next page.
 func (l *largeValueSearch) removeNonMatching(ctx context.Context, found *archive.SearchResult, deadline time.Time) error {
 	match, candidates := l.filter.matcher(), found.Records
 	found.Records = nil

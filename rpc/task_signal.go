@@ -16,7 +16,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// maxSignalNames limits the signal names in a history, counting both early and awaited signals.
+// maxSignalNames limits the distinct signal names in a workflow's history. It allows for the
+// signals that the handler has waited for, and for those that arrived before it waited.
 const maxSignalNames = 2 * fsm.MaxSteps
 
 // signalRequest has the fields that SignalTaskRequest and AskTaskRequest share.

@@ -67,7 +67,9 @@ func (s *Server) RecordSteps(ctx context.Context, req *taskraftv1.RecordStepsReq
 	return out, nil
 }
 
-// checkPublishFields validates the fields that make a step a published value or an answer.
+// checkPublishFields validates the fields of two special kinds of step. One records a value that
+// the workflow publishes for clients to read. The other records the workflow's answer to a client's
+// request.
 func (v *violations) checkPublishFields(prefix string, step *taskraftv1.StepDone) {
 	v.text(prefix+"answers", step.GetAnswers(), tasklimit.MaxRequestID)
 	switch {
@@ -127,8 +129,9 @@ func toAPISteps(t *fsm.Task, withResults bool) (out []*taskraftv1.Step) {
 	return out
 }
 
-// addHistory adds a task's steps and waits to its assignment. Only workers get the input digests of
-// calls, because other readers could use a digest to guess a payload.
+// addHistory adds a task's steps and waits to its assignment. For each child task, it includes the
+// digest of the child's input. Only workers get these digests, because other readers could use a
+// digest to guess a payload.
 func addHistory(a *taskraftv1.Assignment, t *fsm.Task) {
 	s := t.Steps()
 	answered := collectAnswers(s.AddedSince(a.Resumes))
@@ -164,10 +167,13 @@ func toAPIStep(d *fsm.Step, withResult bool) *taskraftv1.Step {
 	if d.Kind == fsm.StepSignal && d.Index > 0 {
 		out.Kind = taskraftv1.StepKind_STEP_REPEATED_SIGNAL
 	}
-	if d.Kind == fsm.StepCall && d.Blob != "" { // workers get a child's large result from ListInputs, whoever owns it
+	// Mark a child task's large result as omitted. Workers get it from ListInputs, whether the blob
+	// belongs to the child or to the workflow.
+	if d.Kind == fsm.StepCall && d.Blob != "" {
 		out.Omitted, out.ContentType = true, ""
 	}
-	if d.Kind == fsm.StepCall && out.Omitted && d.Error == "" && withResult { // so that older workers do not mistake it for an empty result
+	// Also set an error, so that older workers do not mistake the omitted result for an empty one.
+	if d.Kind == fsm.StepCall && out.Omitted && d.Error == "" && withResult {
 		out.Error = fsm.ErrorTooLarge
 	}
 	if d.Ends != nil {
@@ -195,7 +201,8 @@ func collectAnswers(done []fsm.Step) (set answerSet) {
 	return set
 }
 
-// isAnswered reports whether a step is a signal that has been answered.
+// isAnswered reports whether the history entry d records a received signal, and the workflow has
+// answered that signal.
 func (set answerSet) isAnswered(d *fsm.Step) bool {
 	return d.IsSignal() && (d.Answered || set[[2]string{d.Name, d.RequestID}])
 }
@@ -203,8 +210,8 @@ func (set answerSet) isAnswered(d *fsm.Step) bool {
 // maxListedWaits limits the waits that a list shows for each task.
 const maxListedWaits = 16
 
-// toAPIOpenWaits converts a task's open waits. Unless all is set, it returns at most
-// maxListedWaits.
+// toAPIOpenWaits converts the timers, signals and child tasks that a workflow still waits for.
+// Unless all is set, it returns at most maxListedWaits of them.
 func toAPIOpenWaits(t *fsm.Task, all bool) (out []*taskraftv1.StepWait) {
 	for w := range t.Steps().Open() {
 		if !all && len(out) == maxListedWaits {

@@ -167,9 +167,11 @@ func (s *Server) parseRetryChanges(v *violations, req *taskraftv1.RetryTaskReque
 	return out
 }
 
-// checkNewPayload validates a new payload against its task. For a command task, it also sets
-// c.Program to the program that the payload runs. A task's kind can change only before its first
-// start, so the read need not be atomic with the command.
+// checkNewPayload validates a new payload against its task. If the task runs a command line, it
+// also sets c.Program to the program that the payload names.
+//
+// It looks the task up before the retry is proposed, and the two need not be atomic, because a
+// task's kind can change only before its first start.
 func (s *Server) checkNewPayload(ctx context.Context, id uint64, c *fsmpb.Change) error {
 	r, _, err := s.findTask(ctx, leader.ReadOptions{Level: leader.Linearizable}, id)
 	if err != nil && !isTaskMissing(err) {

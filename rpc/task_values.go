@@ -23,7 +23,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// GetValue returns a published value or an answer. It waits for it if the request has a timeout.
+// GetValue returns a value that a workflow has published, or the workflow's answer to a request
+// from AskTask. If the request has a timeout, GetValue waits up to that long for the value.
 func (s *Server) GetValue(ctx context.Context, req *taskraftv1.GetValueRequest) (*taskraftv1.GetValueResponse, error) {
 	var v violations
 	v.checkIDOrKey(req.GetId(), req.GetUniqueKey())
@@ -63,7 +64,10 @@ func (s *Server) AskTask(ctx context.Context, req *taskraftv1.AskTaskRequest) (*
 	query := fsm.ValueQuery{Name: req.GetName(), RequestID: req.GetRequestId()}
 	sent, err := s.sendSignal(ctx, req, true)
 	id := sent.GetId()
-	if isTaskMissing(err) || status.Code(err) == codes.ResourceExhausted { // a repeated request needs neither the task's record nor free capacity
+	// This call may repeat a request that a task has already received. Its answer can then be
+	// returned even if the task's record has been removed, or there is no capacity for a new
+	// signal.
+	if isTaskMissing(err) || status.Code(err) == codes.ResourceExhausted {
 		id = s.findAskRecipient(ctx, req)
 	}
 	if err != nil && id == 0 {
@@ -79,7 +83,9 @@ func (s *Server) AskTask(ctx context.Context, req *taskraftv1.AskTaskRequest) (*
 	}, nil
 }
 
-// newRequestID returns a request id that is the same in every try of a numbered call.
+// newRequestID generates a request id for an AskTask call that has none. It derives the id from the
+// call's client id and sequence number, so that every retry of the call gets the same one. If call
+// is nil, the id is random.
 func newRequestID(call *taskraftv1.Call) string {
 	if call == nil {
 		return rand.Text()
@@ -98,8 +104,9 @@ func askError(err error) error {
 	return err
 }
 
-// errorAfterDelivery converts the error of the wait that follows a delivered ask. It replaces
-// NOT_LEADER and NO_LEADER, which would promise that the call had no effect.
+// errorAfterDelivery converts an error that occurs while AskTask waits for the answer, after its
+// signal has been delivered. It replaces NOT_LEADER and NO_LEADER with OUTCOME_UNKNOWN, because
+// those two would promise that the call had no effect.
 func errorAfterDelivery(err error) error {
 	if r := errorReason(err); r == reason.NotLeader || r == reason.NoLeader {
 		return statusError(codes.Unavailable, reason.OutcomeUnknown, "leadership was lost before the task answered: repeat the request", nil)
@@ -107,8 +114,9 @@ func errorAfterDelivery(err error) error {
 	return err
 }
 
-// findAskRecipient returns the id of the task that has already received this ask, even if its
-// record has left the state. It returns 0 if there is none.
+// findAskRecipient returns the id of the task that has already received req, from an earlier try
+// with the same request id. It finds the task even if its record has left the state. It returns 0
+// if there is none.
 func (s *Server) findAskRecipient(ctx context.Context, req *taskraftv1.AskTaskRequest) (id uint64) {
 	stale := leader.ReadOptions{Level: leader.Stale} // sufficient, because the leader has just rejected the request
 	if req.GetId() == 0 {
@@ -116,7 +124,9 @@ func (s *Server) findAskRecipient(ctx context.Context, req *taskraftv1.AskTaskRe
 		_, _ = s.node.Read(ctx, stale, read) // if the read fails, the rejection stands
 		return id
 	}
-	t := s.node.Trimmed(req.GetId()) // try the cache first, because the archive may have the task without its steps
+	// Try this master's cache of recently removed tasks first, because the archive may have the
+	// task without its steps.
+	t := s.node.Trimmed(req.GetId())
 	if t == nil {
 		r, _, err := s.findTask(ctx, stale, req.GetId())
 		if err != nil {
@@ -138,7 +148,9 @@ func (s *Server) latestTaskWithKey(ctx context.Context, key string) (uint64, err
 	if _, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Linearizable}, read); err != nil {
 		return 0, s.toStatus(err)
 	}
-	if latest == nil || latest.State.Terminal() { // retention may have removed a newer task, such as a success after a dead letter
+	// Retention may have removed a newer task with this key. For example, it can remove a task that
+	// succeeded before it removes an older DEAD one.
+	if latest == nil || latest.State.Terminal() {
 		var err error
 		if latest, err = s.newestRemovedWithKey(ctx, key, latest); err != nil {
 			return 0, err
@@ -150,8 +162,9 @@ func (s *Server) latestTaskWithKey(ctx context.Context, key string) (uint64, err
 	return latest.ID, nil
 }
 
-// newestRemovedWithKey returns the newest task with a unique key that retention has removed, if it
-// is newer than known. Otherwise it returns known, which may be nil.
+// newestRemovedWithKey searches the tasks that retention has removed for the newest one with a
+// unique key. The argument known is the newest task with that key that the caller has found so far,
+// or nil. It is returned if no removed task is newer.
 func (s *Server) newestRemovedWithKey(ctx context.Context, key string, known *fsm.Task) (*fsm.Task, error) {
 	q := archive.Query{High: math.MaxUint64, UniqueKey: key, Limit: 1}
 	if t := s.node.TrimmedWithKey(key); t != nil && (known == nil || t.ID > known.ID) {
@@ -170,7 +183,8 @@ func (s *Server) newestRemovedWithKey(ctx context.Context, key string, known *fs
 	return known, nil
 }
 
-// awaitValue waits until a query's result is final, or until wait has elapsed.
+// awaitValue returns the published value or the answer that q selects from a task. It blocks until
+// that value exists or can no longer appear, but for no longer than wait.
 func (s *Server) awaitValue(ctx context.Context, id uint64, q fsm.ValueQuery, wait time.Duration) (*taskraftv1.GetValueResponse, error) {
 	t, known, pos, err := s.node.WaitValue(ctx, id, q, wait)
 	if err != nil {
@@ -203,7 +217,8 @@ func (s *Server) awaitValue(ctx context.Context, id uint64, q fsm.ValueQuery, wa
 	return out, nil
 }
 
-// noAnswerError returns an error that explains why an ask will get no answer.
+// noAnswerError returns an error that explains why task t will not answer the AskTask request that
+// q identifies.
 func noAnswerError(t *fsm.Task, q fsm.ValueQuery) error {
 	state := strings.ToUpper(t.State.String())
 	request := t.Steps().FindRequest(q.Name, q.RequestID)

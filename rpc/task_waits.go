@@ -22,7 +22,8 @@ const (
 	maxWaitDuration    = 100 * year
 )
 
-// StartWaits starts waits for an attempt that continues to run.
+// StartWaits starts timers, signal timeouts and child tasks for a workflow, without suspending its
+// running attempt.
 func (s *Server) StartWaits(ctx context.Context, req *taskraftv1.StartWaitsRequest) (*taskraftv1.StartWaitsResponse, error) {
 	var v violations
 	v.checkWorkerAndBoot(req.GetWorkerId(), req.GetBootId())
@@ -59,9 +60,10 @@ func isSuspension(f *taskraftv1.Failure) bool {
 	return f.GetPark() != nil || f.GetSuspend() != nil || f.GetRestart() != nil
 }
 
-// parseAndAuthorizeSuspension is parseSuspension for a report that a worker sends in its own call, as
-// opposed to a push worker. It determines the feature level, and fails the task permanently if the
-// caller may not submit the child tasks.
+// parseAndAuthorizeSuspension validates and converts a report that suspends a task, for a worker
+// that has called this master (as opposed to a push worker, which the leader calls). It first finds
+// the feature level at which to parse the report. If the worker may not submit the report's child
+// tasks, it returns a permanent failure of the task instead.
 func (s *Server) parseAndAuthorizeSuspension(ctx context.Context, f *taskraftv1.Failure) (*fsmpb.Failure, error) {
 	level := uint32(feature.Workflows)
 	if needsKeptHandlers(f) {
@@ -119,20 +121,24 @@ func (s *Server) parseSuspension(level uint32, f *taskraftv1.Failure) (*fsmpb.Fa
 	item.Digest = suspensionDigest(item, p)
 	item.Task, item.Fence = f.GetTask(), f.GetFence()
 	setCommandPrograms(item.Calls())
-	if s.node != nil { // for a push worker there is no node, and the leader converts the start times
+	// The Server that converts a push worker's reports has no node. The leader converts the start
+	// times in those reports itself.
+	if s.node != nil {
 		s.node.ConvertStartTimes(item.Calls())
 	}
 	return item, nil
 }
 
-// needsWorkflows reports whether a wait uses anything that only feature.Workflows has.
+// needsWorkflows reports whether p, a workflow's wait for a timer, signal or child task, uses an
+// option that requires feature level 4 (feature.Workflows).
 func needsWorkflows(p *taskraftv1.Park) bool {
 	return p.GetKind() > taskraftv1.StepKind_STEP_CALL || p.GetIndex()|p.GetLimit() != 0 || p.GetGroup() != "" || p.GetNoInherit() ||
 		p.GetCall().GetDeadline() != nil || p.GetCall().GetCompleteOutput()
 }
 
-// needsKeptHandlers reports whether a suspension requires feature.KeptHandlers, because it keeps
-// its handler or calls a task with a cancel signal.
+// needsKeptHandlers reports whether a report that suspends a task requires feature level 5
+// (feature.KeptHandlers). It does if the worker keeps the task's handler alive during the
+// suspension, or if a child task is to get a signal instead of being cancelled.
 func needsKeptHandlers(f *taskraftv1.Failure) bool {
 	signals := func(p *taskraftv1.Park) bool { return p.GetCancelSignal() != "" }
 	return f.GetSuspend().GetKeep() != nil || signals(f.GetPark()) || slices.ContainsFunc(f.GetSuspend().GetStart(), signals)
@@ -148,9 +154,11 @@ func clearChildInputDigests(waits []*fsmpb.Park) {
 	}
 }
 
-// suspensionDigest returns the digest that binds a suspension to its fencing token. For a single
-// wait it must equal the digest that masters below feature.Workflows compute, because a worker may
-// repeat its report to one of them.
+// suspensionDigest returns the digest of a report that suspends a task. The state machine stores it
+// for the attempt's fencing token, to tell a repeated report from a different one.
+//
+// For a report with a single wait, the digest must equal the one that masters below feature level 4
+// compute, because a worker may repeat its report to such a master.
 func suspensionDigest(item *fsmpb.Failure, p *taskraftv1.Park) uint64 {
 	if out := item.Park; out != nil {
 		sum := digestParts([]byte("park"), []byte{byte(out.Kind)}, []byte(out.Name), strconv.AppendInt(nil, out.Patience, 10))
@@ -191,7 +199,8 @@ func (s *Server) parseWaits(v *violations, field string, in []*taskraftv1.Park) 
 	return out
 }
 
-// parseWait validates and converts a wait, except for the child task that it calls.
+// parseWait validates and converts a workflow's wait for a timer, signal or child task. It does not
+// convert the spec of the child task, for which there is parseChildSpec.
 func (v *violations) parseWait(prefix string, p *taskraftv1.Park) *fsmpb.Park {
 	out := &fsmpb.Park{
 		Kind: toLogWaitKind(p), Name: p.GetName(), Index: p.GetIndex(), Patience: v.duration(prefix+"patience", p.GetPatience(), 0, maxWaitDuration),
@@ -221,8 +230,9 @@ func (v *violations) parseWait(prefix string, p *taskraftv1.Park) *fsmpb.Park {
 	return out
 }
 
-// toLogWaitKind returns a wait's kind in the log, which has a single kind for all signals. It
-// returns 0 for an unknown kind.
+// toLogWaitKind converts the kind of a workflow's wait from the API's enum to the log's. The API
+// has a separate kind for repeated signals, which the log stores as ordinary signals. It returns 0
+// for an unknown kind.
 func toLogWaitKind(p *taskraftv1.Park) uint32 {
 	switch kind := p.GetKind(); {
 	case kind == taskraftv1.StepKind_STEP_REPEATED_SIGNAL:
@@ -234,8 +244,8 @@ func toLogWaitKind(p *taskraftv1.Park) uint32 {
 	}
 }
 
-// parseChildSpec validates and converts the child task that a wait calls, under the rules for
-// follow-ups. It returns nil if there is none.
+// parseChildSpec validates and converts the spec of a child task that a workflow starts. The
+// restrictions of parseSpawned apply. It returns nil if the argument in is nil.
 func (s *Server) parseChildSpec(v *violations, field string, in *taskraftv1.TaskSpec) *fsmpb.TaskSpec {
 	if in == nil {
 		return nil
@@ -264,7 +274,8 @@ func (v *violations) parseCancelledWaits(in []*taskraftv1.Park) []*fsmpb.Park {
 	return out
 }
 
-// parseRestart validates and converts the new input with which a handler restarts.
+// parseRestart validates and converts a workflow's request to drop its recorded steps and start
+// over with a new input (continue-as-new).
 func (s *Server) parseRestart(v *violations, in *taskraftv1.Restart) *fsmpb.Restart {
 	s.checkValue(v, "restart.payload", in.GetPayload(), in.GetPayloadBlob(), s.cfg.MaxPayload)
 	v.text("restart.content_type", in.GetContentType(), tasklimit.MaxContentType)
@@ -280,7 +291,8 @@ func (s *Server) parseRestart(v *violations, in *taskraftv1.Restart) *fsmpb.Rest
 	return out
 }
 
-// childSpecs returns the specs of the child tasks that waits call.
+// childSpecs returns the spec of the child task in each of the given waits. It skips the waits that
+// start no child task.
 func childSpecs(waits []*taskraftv1.Park) (specs []*taskraftv1.TaskSpec) {
 	for _, p := range waits {
 		if p.GetCall() != nil {

@@ -19,7 +19,8 @@ import (
 const (
 	sharedKeysRemedy = "all kinds and queues share the unique keys, so put the kind into the key"
 	keepStartRemedy  = "to keep the original start time, retry with keep_start (--keep-start)"
-	// maxTasksCheckedForWarning limits the tasks that a bulk retry reads in order to warn of early starts.
+	// maxTasksCheckedForWarning limits how many tasks a bulk retry reads to find out whether it
+	// starts any of them before they were due.
 	maxTasksCheckedForWarning = 2000
 	// maxUsualDelay is the longest delay that causes no warning: a leap year, plus a day for
 	// daylight saving time. A longer delay is often in the wrong unit.
@@ -88,7 +89,9 @@ func (s *Server) warnOfKeyCollisions(ctx context.Context, v *violations, specs [
 			spec := specs[i]
 			holder, _ := m.Task(res.IDs[i])
 			if holder == nil || (spec.RequestId != "" && m.TaskOfRequest(spec.RequestId) == holder.ID) {
-				continue // a repeated submit finds its own task, which may have been moved
+				// There is no collision if the task is gone, or if this submit is a repeat that has
+				// found its own task. That task may have been moved to another queue since.
+				continue
 			}
 			if holder.Kind != spec.Kind || holder.Queue != spec.Queue {
 				v.warn(fmt.Sprintf("%s was not submitted, because %s has its unique key: %s",
@@ -117,8 +120,8 @@ func (s *Server) warnIfReplacingOtherKind(ctx context.Context, v *violations, sp
 	})
 }
 
-// setsStartTime reports whether the change of a retry, which may be nil, specifies when the task
-// starts.
+// setsStartTime reports whether c, the changes that a retry makes to a task, specify when the task
+// starts. c may be nil.
 func setsStartTime(c *fsmpb.Change) bool {
 	return c != nil && (c.Delay != nil || c.RunAt != 0 || c.KeepStart)
 }

@@ -124,8 +124,9 @@ func (s *Server) sendWatchResults(stream watchStream, ended []leader.Ended, pos 
 	return nil
 }
 
-// readArchivedResults looks up a suffix of ids, which must be ascending, in the archive. It returns
-// results for at least one id, and for as many as one short search covers.
+// readArchivedResults looks up tasks in the archive, starting from the end of ids, which must be in
+// ascending order. It returns results for the last n ids, where n is as many as one short search
+// covers, and at least one.
 func (s *Server) readArchivedResults(ctx context.Context, ids []uint64) (ended []leader.Ended, err error) {
 	high := ids[len(ids)-1]
 	first, _ := slices.BinarySearch(ids, high-min(high, maxWatchResults))

@@ -37,15 +37,18 @@ func toLogTraceContext(sc trace.SpanContext) traceContext {
 
 // submitTraceState holds the spans and trace contexts of one submit.
 type submitTraceState struct {
-	tracer           trace.Tracer      // nil if this master creates no spans
-	callContext      trace.SpanContext // from the call's metadata
+	tracer trace.Tracer // nil if this master creates no spans
+	// callContext is the trace context that the client sent in the call's gRPC metadata.
+	callContext      trace.SpanContext
 	hasSharedContext bool
-	shared           traceContext // for tasks without their own context; valid if hasSharedContext is set
-	spans            []acceptSpan
+	// shared is the trace context for the tasks that have none of their own. It is valid only if
+	// hasSharedContext is set.
+	shared traceContext
+	spans  []acceptSpan
 }
 
-// acceptSpan is the span for accepting the task at index item, or all tasks of the submit if item
-// is negative.
+// acceptSpan is the span for accepting the submit's task at taskIndex, or all its tasks if
+// taskIndex is negative.
 type acceptSpan struct {
 	trace.Span
 	taskIndex int
@@ -72,8 +75,9 @@ func incomingSpanContext(ctx context.Context) trace.SpanContext {
 	return tracing.Parse(parent[0], strings.Join(metadata.ValueFromIncomingContext(ctx, tracing.StateHeader), ","))
 }
 
-// setContexts sets the trace contexts of a call's tasks and their follow-ups. Call it after
-// computing the content digests, because a trace context is not part of a task's identity.
+// setContexts sets the trace contexts of a call's tasks and of their on_success and on_dead
+// callbacks. Call it after computing the content digests, because a trace context is not part of a
+// task's identity.
 func (st *submitTraceState) setContexts(in []*taskraftv1.TaskSpec, out []*fsmpb.TaskSpec) {
 	for i, spec := range out {
 		var at traceContext
@@ -88,8 +92,8 @@ func (st *submitTraceState) setContexts(in []*taskraftv1.TaskSpec, out []*fsmpb.
 	}
 }
 
-// sharedContext returns the trace context for tasks that have none of their own. The first call
-// starts its span.
+// sharedContext returns the trace context for tasks that have none of their own. When it is first
+// called, it starts one span that all such tasks share. tasks is the number of tasks in the submit.
 func (st *submitTraceState) sharedContext(tasks int) traceContext {
 	if !st.hasSharedContext {
 		item := -1
@@ -101,8 +105,10 @@ func (st *submitTraceState) sharedContext(tasks int) traceContext {
 	return st.shared
 }
 
-// startSpan starts an accept span as a child of parent, or as the root of a new trace if parent is
-// not valid. It returns the context for the task, which is parent itself if no span is recorded.
+// startSpan starts the span that covers the master's acceptance of the task at index item, or of
+// all tasks if item is negative. The span is a child of parent, or the root of a new trace if
+// parent is not valid. startSpan returns the trace context to store with the task, which is parent
+// itself if no span is recorded.
 func (st *submitTraceState) startSpan(parent trace.SpanContext, item int) traceContext {
 	if st.tracer == nil {
 		return toLogTraceContext(parent)

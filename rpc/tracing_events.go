@@ -26,7 +26,9 @@ func (t *Tracing) TraceEvent(s leader.TraceEvent) {
 			t.startFireSpan(s.Task).End(withUnixNano(s.Task.SubmittedAt))
 		}
 	case fsm.TaskAssigned:
-		if s.Cause == fsm.CauseNone { // otherwise a lost attempt was given back to its worker
+		// An event with a cause starts no new attempt: it only returns an attempt to the worker
+		// that had lost its session.
+		if s.Cause == fsm.CauseNone {
 			t.emitWaitSpan(from, s.Task)
 		}
 	case fsm.StepRecorded:
@@ -57,8 +59,9 @@ func (t *Tracing) emitWaitSpan(from trace.SpanContext, task *fsm.Task) {
 	span.End(withUnixNano(task.StartedAt))
 }
 
-// emitStepSpan emits a zero-length span at the time when a task's newest step was recorded. Its
-// parent is the attempt that ran the step. A finished wait belongs to no attempt.
+// emitStepSpan emits a zero-length span at the time when a task's newest step was recorded. The
+// span's parent is the attempt that ran the step. A step that records the outcome of a timer,
+// signal or child task belongs to no attempt, so its parent is the argument from.
 func (t *Tracing) emitStepSpan(from trace.SpanContext, task *fsm.Task) {
 	done := task.Steps().Done
 	step := &done[len(done)-1]
@@ -75,9 +78,11 @@ func contextWithParent(sc trace.SpanContext) context.Context {
 	return trace.ContextWithRemoteSpanContext(context.Background(), sc)
 }
 
-// finishedAttempt returns the attempt whose fencing token an event made invalid, or nil. A lost
-// attempt that its worker may still complete has not finished. It is reported with the later event
-// that completes or invalidates it.
+// finishedAttempt returns the attempt that the event has finished for good, which makes its fencing
+// token invalid. It returns nil if there is none.
+//
+// An attempt whose worker has lost its session does not count as finished while that worker may
+// still complete it. It is returned for the later event that completes or invalidates it.
 func finishedAttempt(s leader.TraceEvent) *fsm.EndedAttempt {
 	n := len(s.Task.Ended)
 	if s.Fence == 0 || n == 0 || s.Task.Ended[n-1].Fence != s.Fence {
@@ -91,7 +96,8 @@ func finishedAttempt(s leader.TraceEvent) *fsm.EndedAttempt {
 			return e
 		}
 	case fsm.TaskReady, fsm.TaskScheduled, fsm.TaskFinished:
-		if !lost && e.Cause == s.Cause { // otherwise the attempt finished in an earlier event
+		// If the causes differ, the attempt finished in an earlier event.
+		if !lost && e.Cause == s.Cause {
 			return e
 		}
 	}

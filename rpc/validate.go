@@ -29,9 +29,10 @@ const (
 )
 
 const (
-	maxListedViolations = 10  // violations listed in one error; the rest are only counted
-	maxViolationBytes   = 768 // the description of one violation
-	maxErrorBytes       = 8 << 10
+	maxListedViolations = 10 // violations listed in one error; the rest are only counted
+	// maxViolationBytes limits the length of the description of one violation.
+	maxViolationBytes = 768
+	maxErrorBytes     = 8 << 10
 )
 
 // violations collects the validation errors and warnings of one request. Its methods add a

@@ -21,7 +21,9 @@ const (
 	minSessionTTL    = time.Second
 	maxSessionTTL    = 10 * time.Minute
 	maxSessionQueues = 64
-	maxAborts        = 50_000 // per response; a worker that lists more invalid fencing tokens learns of the rest later
+	// maxAborts limits how many attempts one heartbeat response tells a worker to abort. If the
+	// worker holds more invalid attempts, it learns of the rest from later responses.
+	maxAborts = 50_000
 )
 
 // RequestTask assigns tasks to a worker that polls instead of using a stream.
@@ -64,10 +66,12 @@ func (s *Server) RequestTask(ctx context.Context, req *taskraftv1.RequestTaskReq
 	}, nil
 }
 
-// truncateToPage returns the assignments that fit into one response. Usually all fit, because the
-// poll had a size limit. But another master may have accepted larger tasks than this one does, and
-// large tasks may have been assigned at the last moment. The worker's next request does not list
-// the remaining assignments as held, so it receives them then.
+// truncateToPage returns the leading assignments that fit into one response. The worker receives
+// the rest with its next request, because that request does not list them as held.
+//
+// Usually all assignments fit, because the poll had a size limit. They can exceed it if another
+// master has accepted larger tasks than this one does, or if large tasks were assigned at the last
+// moment.
 func truncateToPage(all []*taskraftv1.Assignment) []*taskraftv1.Assignment {
 	var page pageBudget
 	for i, a := range all {

@@ -12,11 +12,12 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// maxHandlersPerReport limits both lists of a ReportHandlersRequest.
+// maxHandlersPerReport limits the length of each list in a ReportHandlersRequest: reports and kept.
 const maxHandlersPerReport = 1000
 
-// ReportHandlers records a worker's reports about the handlers of suspended tasks. It returns the
-// tasks whose kept handlers are no longer needed.
+// ReportHandlers records a worker's reports about the handlers of suspended tasks. A worker can
+// keep such a handler alive, so that it need not replay it. The response lists the tasks whose
+// handlers the worker no longer needs to keep.
 func (s *Server) ReportHandlers(ctx context.Context, req *taskraftv1.ReportHandlersRequest) (*taskraftv1.ReportHandlersResponse, error) {
 	var v violations
 	v.checkWorkerAndBoot(req.GetWorkerId(), req.GetBootId())
@@ -51,8 +52,9 @@ func (s *Server) ReportHandlers(ctx context.Context, req *taskraftv1.ReportHandl
 	return &taskraftv1.ReportHandlersResponse{Gone: gone, Position: s.position(s.node.Position())}, nil
 }
 
-// tasksNoLongerRunnable returns those of the tasks that the caller will not run again. A task in a queue where
-// the caller has no work role is reported like a finished task.
+// tasksNoLongerRunnable returns the ids of the given tasks that the calling worker will not run
+// again. These are the tasks that have finished, and the tasks in queues where the caller has no
+// work role.
 func (s *Server) tasksNoLongerRunnable(ctx context.Context, ids []uint64) (gone []uint64, err error) {
 	if len(ids) == 0 {
 		return nil, nil

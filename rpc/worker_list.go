@@ -13,13 +13,16 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// uncontactedTokenPrefix marks a page token that continues among the push addresses at which no
-// worker has been reached yet. No worker id contains this character.
+// uncontactedTokenPrefix marks a page token for the second part of ListWorkers, which lists the
+// registered addresses of push workers that the leader has not reached yet. No worker id contains
+// this character.
 const uncontactedTokenPrefix = "+"
 
-// ListWorkers returns one page of workers, sorted by id. The push addresses at which no worker has
-// been reached yet follow the last worker. A page is short if it is large in bytes, or if few of
-// the scanned workers have a session. Its token then continues from that point.
+// ListWorkers returns one page of workers, sorted by id. After the last worker, it lists the
+// registered addresses of push workers that the leader has not reached yet.
+//
+// A page can have fewer entries than requested, if it is large in bytes or if few of the scanned
+// workers have a session. Its page token then continues from that point.
 func (s *Server) ListWorkers(ctx context.Context, req *taskraftv1.ListWorkersRequest) (*taskraftv1.ListWorkersResponse, error) {
 	var v violations
 	level := v.parseConsistency(req.GetConsistency(), leader.Linearizable)

@@ -59,8 +59,9 @@ func (v *violations) checkWorkerListName(field, name string) {
 	}
 }
 
-// uncontactedWorkers returns the registered push addresses greater than after at which no worker
-// has been reached yet.
+// uncontactedWorkers returns an entry for each registered address of a push worker that the leader
+// has not reached yet. For pagination, it returns only the addresses that sort above the argument
+// after.
 func uncontactedWorkers(m *fsm.Machine, after string) (out []*taskraftv1.Worker) {
 	for p := range m.Pushes() {
 		if p.Worker == "" && p.Addr > after {

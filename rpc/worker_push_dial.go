@@ -26,8 +26,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// checkPollTimeout is how long a worker may delay its response to a Check while its state does not
-// change.
+// checkPollTimeout is the long-poll timeout of the Check RPC, by which the leader polls a push
+// worker. The worker may delay its response for this long if its state does not change.
 const checkPollTimeout = time.Second
 
 // PushDialer calls push workers over gRPC. It implements leader.PushDialer.
@@ -59,8 +59,9 @@ func (d *PushDialer) Dial(addr string) (leader.PushWorker, error) {
 // pushWorker is the connection to one worker.
 type pushWorker struct {
 	negotiator *trust.Negotiator
-	// converter is a Server without a node. It is used only to convert messages and to validate
-	// reports by the same rules as for other workers.
+	// converter is a Server that has no cluster.Node and serves no calls. It provides Server's
+	// methods for converting messages and validating reports, so that a push worker is subject to
+	// the same rules as a worker that calls the master.
 	converter   *Server
 	conn        *grpc.ClientConn
 	client      taskraftv1.TaskExecutorClient
@@ -87,8 +88,8 @@ func (w *pushWorker) dial(ctx context.Context, addr string) (net.Conn, error) {
 	return c, nil
 }
 
-// errWorkerTokenChanged fails a reconnect to a worker that presents another token. The leader's
-// next link to the address identifies the worker again.
+// errWorkerTokenChanged fails a reconnect if the worker presents a different token than on the
+// first connection. The leader's next PushDialer.Dial of the address identifies the worker anew.
 var errWorkerTokenChanged = errors.New("the worker's token has changed")
 
 // translateError maps the error of a call to the leader package's errors for push workers.
@@ -132,7 +133,8 @@ func (w *pushWorker) Do(ctx context.Context, from leader.PushCaller, boot string
 	}
 	resp, err := w.client.DoTask(ctx, req)
 	if status.Code(err) == codes.ResourceExhausted && proto.Size(req) > maxRecvBytes {
-		// Calling again would not help, and an error would disconnect the worker from its other tasks.
+		// The assignment is too large for the worker, so fail the attempt. Repeating DoTask would
+		// not help, and returning an error would disconnect the worker from its other tasks.
 		text := "the history is too large for this push worker: upgrade it, or let it accept messages of 16 MiB"
 		failed, err := w.converter.parseFailure(&taskraftv1.Failure{Task: t.ID, Fence: t.Fence, Error: text})
 		return leader.PushReport{Failed: failed}, err
@@ -170,7 +172,9 @@ func (w *pushWorker) parseReport(level uint32, t *fsm.Task, resp *taskraftv1.DoT
 			Error: fsm.Clip("the master refused the report: "+status.Convert(err).Message(), fsm.MaxError), Permanent: true,
 		})
 	}
-	switch { // the report is about this attempt, whatever ids it contains
+	// Set the task id and fencing token of the attempt that was sent, whatever the worker put into
+	// its report.
+	switch {
 	case r.Failed != nil:
 		r.Done = nil
 		r.Failed.Task, r.Failed.Fence = t.ID, t.Fence

@@ -12,9 +12,9 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// cannotRunErrorPatterns match the failures that mean that a worker has no handler for a kind, or cannot
-// run a program. The SDKs of feature level 1 report those texts, because they cannot release a task
-// with a reason.
+// cannotRunErrorPatterns match the error texts which mean that a worker has no handler for a kind,
+// or cannot run a program. SDKs that support only feature level 1 report these cases as failures,
+// because they cannot hand a task back with a reason.
 var cannotRunErrorPatterns = []struct {
 	permanent bool
 	text      *regexp.Regexp
@@ -26,7 +26,9 @@ var cannotRunErrorPatterns = []struct {
 	{true, regexp.MustCompile(`^start [^:]+: fork/exec [^:]+: (?:no such file or directory|permission denied|exec format error)$`)},
 }
 
-// isCannotRun reports whether a failure means that its worker cannot run the task.
+// isCannotRun reports whether a failure means that this particular worker is unable to run the
+// task, for example because it has no handler for the task's kind. It decides that from the error
+// text.
 func isCannotRun(f *taskraftv1.Failure) bool {
 	text := f.GetError()
 	if f.GetSnooze() || f.GetRetryAfter() != nil || len(f.GetResult()) > 0 ||
@@ -48,7 +50,9 @@ func (s *Server) parseFailureReport(ctx context.Context, f *taskraftv1.Failure) 
 		return unsuccessfulReport{failure: item}, err
 	}
 	var t *fsm.Task
-	if isCannotRun(f) { // only a failure that becomes a release needs its task
+	// Look the task up only in this case. The failure will be converted to a release (the worker
+	// hands the task back), which may need to name the task's program.
+	if isCannotRun(f) {
 		t = s.localTask(ctx, f.GetTask())
 	}
 	return s.parseFailureAtFeatureLevel(s.node.FeatureLevel(), t, f)
@@ -69,8 +73,10 @@ type unsuccessfulReport struct {
 	release *fsmpb.Handback
 }
 
-// parseFailureAtFeatureLevel converts a failure of t, which may be nil. From feature level 2 on, a failure
-// that means that the worker cannot run the task becomes a release.
+// parseFailureAtFeatureLevel converts a worker's failure report to its log form. t is the task, or
+// nil if it was not looked up. From feature level 2 on, a failure which means that the worker
+// cannot run the task is converted to a release: the worker hands the task back instead of failing
+// it.
 func (s *Server) parseFailureAtFeatureLevel(level uint32, t *fsm.Task, f *taskraftv1.Failure) (unsuccessfulReport, error) {
 	if isSuspension(f) {
 		item, err := s.parseSuspension(level, f)
@@ -89,9 +95,11 @@ func (s *Server) parseFailureAtFeatureLevel(level uint32, t *fsm.Task, f *taskra
 	return unsuccessfulReport{failure: item}, err
 }
 
-// parseReleaseAtFeatureLevel converts a release of t, which may be nil. At feature level 1 the log cannot
-// store a release's reason. A release with a reason then becomes a failure, because otherwise the
-// same worker would immediately get the task again.
+// parseReleaseAtFeatureLevel converts a release, by which a worker hands a task back without
+// finishing it, to its log form. t is the task, and may be nil.
+//
+// At feature level 1 the log cannot store a release's reason. A release with a reason then becomes
+// a failure, because otherwise the same worker would immediately get the task again.
 func (s *Server) parseReleaseAtFeatureLevel(level uint32, t *fsm.Task, h *taskraftv1.Handback) (unsuccessfulReport, error) {
 	reason := fsm.HandbackStopped
 	switch h.GetReason() {

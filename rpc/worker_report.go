@@ -52,8 +52,8 @@ type workerReports struct {
 	completions []*fsmpb.Completion
 	failures    []*fsmpb.Failure
 	releases    []*fsmpb.Handback
-	// outcomeIndexes has, for completions, failures and releases in that order, the index in outcomes of
-	// each item.
+	// outcomeIndexes maps each report to its position in outcomes. Element 0 parallels completions,
+	// element 1 failures, and element 2 releases.
 	outcomeIndexes [3][]int
 }
 
@@ -97,8 +97,9 @@ func (s *Server) parseReports(ctx context.Context, req *taskraftv1.ReportTasksRe
 	return r, nil
 }
 
-// addOutcomeSlot appends an outcome for an attempt, and ties it to the next item of a list. list is
-// an index into r.indexes.
+// addOutcomeSlot appends an empty outcome for an attempt to r.outcomes, and records its position so
+// that setOutcomes can fill it in. list tells where the caller appends the attempt's report next: 0
+// for completions, 1 for failures and 2 for releases.
 func (r *workerReports) addOutcomeSlot(list int, task, fence uint64) {
 	r.outcomeIndexes[list] = append(r.outcomeIndexes[list], len(r.outcomes))
 	r.outcomes = append(r.outcomes, &taskraftv1.OutcomeReply{Task: task, Fence: fence})
@@ -114,7 +115,8 @@ func (r *workerReports) addUnsuccessful(task, fence uint64, end unsuccessfulRepo
 	r.failures = append(r.failures, end.failure)
 }
 
-// commands returns a command for each list that is not empty.
+// commands returns up to three commands: one each for the completions, the failures and the
+// releases, if there are any.
 func (r *workerReports) commands(worker, boot string) (out []*fsmpb.Command) {
 	if len(r.completions) > 0 {
 		out = append(out, &fsmpb.Command{Kind: &fsmpb.Command_Complete{Complete: &fsmpb.Complete{Worker: worker, Boot: boot, Items: r.completions}}})

@@ -10,9 +10,12 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// addFailedStep adds the step that a failure names to item, if the feature level allows it. An
-// invalid name is dropped, because it is only displayed and must not cost the worker its report.
-// The digest does not cover the step, so a repeated report without it is still a duplicate.
+// addFailedStep copies the name and running time of the workflow step that failed from the report f
+// to its log form, item. It does nothing if the feature level does not support that.
+//
+// An invalid name is dropped, because it is only displayed and must not get the report rejected.
+// The report's digest does not cover the step, so a repeated report without the step is still a
+// duplicate.
 func addFailedStep(level uint32, item *fsmpb.Failure, f *taskraftv1.Failure) {
 	if f.GetStep() == "" || level < feature.Values {
 		return

@@ -59,12 +59,16 @@ func (s *Server) Work(stream workStream) error {
 		received <- s.receiveLoop(ctx, stream, ws, &goodbye)
 	}()
 	err = s.sendLoop(ctx, stream, ws)
-	if goodbye.Load() { // the goodbye has closed the session, which stopped sendLoop
+	// The worker has asked to leave. That closed its session, which stopped sendLoop, so the result
+	// of receiveLoop is the one to return.
+	if goodbye.Load() {
 		return <-received
 	}
 	select {
 	case err = <-received: // an invalid message, or the worker has disconnected
-	default: // leadership moved, or the stream was replaced or broke; returning stops the receiver
+	// sendLoop has stopped first, because leadership moved, or the stream was replaced or broke.
+	// Returning closes the stream, which stops receiveLoop.
+	default:
 	}
 	return err
 }
@@ -92,9 +96,9 @@ func parseAttach(a *taskraftv1.Attach) (leader.Hello, error) {
 	return h, v.err()
 }
 
-// receiveLoop passes the worker's messages to the node until the stream closes or the worker says
-// goodbye. It sets goodbye before it closes the session. It reads every message into the same
-// WorkerMessage.
+// receiveLoop passes the worker's messages to the node, until the stream closes or the worker
+// announces that it is leaving (a goodbye message). In the second case it sets the goodbye flag,
+// and then closes the session. It reads every message into the same WorkerMessage.
 func (s *Server) receiveLoop(ctx context.Context, stream workStream, ws *leader.Stream, goodbye *atomic.Bool) error {
 	m := new(taskraftv1.WorkerMessage)
 	for {
@@ -113,7 +117,7 @@ func (s *Server) receiveLoop(ctx context.Context, stream workStream, ws *leader.
 		if running := m.GetRunning(); running != nil {
 			ws.SetRunningSteps(parseRunningSteps(running))
 		}
-		if m.Withheld != nil { // before the reports, whose freed slots would be refilled immediately
+		if m.Withheld != nil { // Withhold the slots before submitting the reports. The reports free slots, which would otherwise be refilled immediately.
 			ws.Withhold(int(min(m.GetWithheld(), fsm.MaxSlots)))
 		}
 		if err := s.submitReports(ctx, m, ws); err != nil {

@@ -42,9 +42,9 @@ func (k *Keys) Handler(next worker.Handler) worker.Handler {
 	}
 }
 
-// sealResult encrypts a handler's result and follow-ups with the key of the payload, which the
-// submitter is known to have. On an error it returns an empty result, so that no plaintext leaves
-// the worker.
+// sealResult encrypts a handler's result, and the payloads of the follow-up tasks that the result
+// submits. It uses the key that encrypted the task's own payload, because the submitter is known to
+// have that key. On an error it returns an empty result, so that no plaintext leaves the worker.
 func (k *Keys) sealResult(t *worker.Task, res worker.Result, keyPrefix string, failed bool) (worker.Result, error) {
 	var sealed worker.Result
 	if !failed || len(res.Data) > 0 {
@@ -55,7 +55,8 @@ func (k *Keys) sealResult(t *worker.Task, res worker.Result, keyPrefix string, f
 		sealed.Data, sealed.ContentType = data, ContentType
 	}
 	if failed {
-		return sealed, nil // the masters submit no follow-ups of a failed attempt
+		// Drop res.FollowUp, because the masters submit those tasks only if the attempt succeeds.
+		return sealed, nil
 	}
 	for _, spec := range res.FollowUp {
 		// Clone the spec, because the handler may reuse it.

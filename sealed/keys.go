@@ -63,7 +63,9 @@ func (k *Keys) AllowPlain() *Keys {
 type plaintext struct {
 	data        []byte
 	contentType string
-	keyPrefix   string // identifies the key; seal uses the primary key if this is empty or unknown
+	// keyPrefix identifies the key that decrypted the data, or the key to encrypt it with. If it is
+	// empty or unknown, the data is encrypted with the primary key.
+	keyPrefix string
 }
 
 func (k *Keys) seal(purpose purpose, queue, kind string, c plaintext) ([]byte, error) {

@@ -1,5 +1,6 @@
-// Package server assembles a master: it binds the client ports, starts the Raft node, serves
-// gRPC, closes the ports while the node is isolated, and shuts everything down in order.
+// Package server assembles a master: it binds the client ports, starts the Raft node, serves gRPC,
+// and shuts everything down in order. It also closes the client ports while the node has isolated
+// itself from the cluster because a disk write hangs.
 //
 //	listeners, err := server.Listen(ctx, server.Addrs{GRPC: "127.0.0.1:7400"})
 //	s, err := server.Start(ctx, cfg, listeners)

@@ -25,10 +25,13 @@ type Frontend interface {
 // Each is nil unless its port is open.
 type Frontends struct{ HTTP, FWP Frontend }
 
-// edgeServers is the set of running servers on the client ports. A master replaces it after each period of
-// isolation.
+// edgeServers is the set of running servers on the client ports: gRPC, HTTP and Faktory. A master
+// closes them when a hung disk write makes it isolate itself from the cluster, and starts a new set
+// when it has recovered.
 type edgeServers struct {
-	servers []Frontend // each server calls the handlers of the previous one
+	// servers is in the order of starting. They stop in reverse order, because Faktory calls the
+	// HTTP handlers, and HTTP calls the gRPC handlers.
+	servers []Frontend
 	failed  chan error
 	serving sync.WaitGroup
 }

@@ -69,8 +69,8 @@ func explainJoinError(err error, j cluster.Joiner) error {
 	return &fault.Error{Kind: fault.Identity, Err: fmt.Errorf("join the cluster: %w", err)}
 }
 
-// unreachableError reports that the leader could not reach the joining master. It matches
-// fault.ErrUnreachable.
+// unreachableError reports that this master could not join the cluster, because the leader could
+// not connect to it. The error matches fault.ErrUnreachable.
 type unreachableError struct{ error }
 
 func (e unreachableError) Unwrap() []error { return []error{e.error, fault.ErrUnreachable} }

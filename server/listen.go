@@ -29,8 +29,9 @@ func (e *BindError) Error() string { return fmt.Sprintf("bind the %s port: %v", 
 // Unwrap returns the error of the operating system.
 func (e *BindError) Unwrap() error { return e.Err }
 
-// Listen binds the client ports. It is separate from Start because a master advertises its
-// addresses, and the number of port 0 is known only once it is bound.
+// Listen binds the client ports. It is separate from Start because the configuration for Start
+// contains the addresses that the master advertises. For an address with port 0, the actual port is
+// known only after binding.
 func Listen(ctx context.Context, addrs Addrs) (*Listeners, error) {
 	l := &Listeners{addrs: addrs}
 	for _, port := range []struct {

@@ -16,13 +16,15 @@ type Config struct {
 	Node cluster.Config
 	// API configures the gRPC server.
 	API rpc.Config
-	// Frontends creates the servers of the HTTP and Faktory ports, again after each period of
-	// isolation. It may be nil if only the gRPC port is open.
+	// Frontends creates the servers of the HTTP and Faktory ports. It is called at the start, and
+	// again whenever the master reopens its ports after a hung disk write (see
+	// cluster.Node.Isolated). It may be nil if only the gRPC port is open.
 	Frontends func(*Config, *cluster.Node, *rpc.Server) Frontends
-	// HandOver limits how long a shutdown may take to transfer leadership and stop the node.
+	// HandOver is the timeout for the first phase of a shutdown, which transfers leadership and
+	// stops the Raft node.
 	HandOver time.Duration
-	// LastCalls is how long running calls may then take to finish. With 0 their connections are
-	// closed immediately.
+	// LastCalls is how long a shutdown waits for running calls to finish, after the Raft node has
+	// stopped. If it is 0, their connections are closed immediately.
 	LastCalls time.Duration
 	// Stopping, if not nil, is called when a shutdown begins.
 	Stopping func()
@@ -30,10 +32,12 @@ type Config struct {
 
 // Server is a running master.
 type Server struct {
-	cfg         Config
-	node        *cluster.Node
-	addrs       Addrs
-	edgeServers *edgeServers // nil while the node is isolated; only run uses it
+	cfg   Config
+	node  *cluster.Node
+	addrs Addrs
+	// edgeServers is nil while the client ports are closed because a disk write hangs. Only the
+	// goroutine of run uses it.
+	edgeServers *edgeServers
 	shutdown    context.CancelFunc
 	done        chan struct{}
 	err         error // set before done is closed
@@ -116,8 +120,8 @@ func (s *Server) run(ctx context.Context) error {
 	}
 }
 
-// stop stops the node before the edge, because the node transfers leadership and redirects open
-// streams to the new leader.
+// stop shuts the master down. It stops the Raft node before the servers on the client ports,
+// because the node first transfers leadership and redirects open streams to the new leader.
 func (s *Server) stop() error {
 	if s.cfg.Stopping != nil {
 		s.cfg.Stopping()

@@ -38,9 +38,11 @@ func (d *Definition[In, Out]) WithCodec(c Codec) *Definition[In, Out] {
 // Kind returns the name of the kind.
 func (d *Definition[In, Out]) Kind() string { return d.kind }
 
-// defaultQueue returns the queue that the Definition's own options select. It returns "" if an
-// option panics, which can happen in a worker if the option depends on state that only producers
-// have.
+// defaultQueue returns the queue that the options passed to Define select. To find it, it applies
+// those options to an empty task.
+//
+// It returns "" if an option panics. That can happen in a worker, if the option uses state that is
+// set up only in the processes that submit tasks.
 func (d *Definition[In, Out]) defaultQueue() string {
 	defer func() { _ = recover() }()
 	var t client.Task

@@ -58,7 +58,9 @@ func (d *Definition[In, Out]) decodeInput(raw worker.Input) (Input[In, Out], err
 		return in, worker.Permanent(fmt.Errorf("input task %d is %s", raw.ID, raw.Unavailable))
 	}
 	err := decode(d.codec, raw.ContentType, raw.Payload, &in.Payload)
-	if raw.State != taskraftv1.TaskState_SUCCEEDED { // ignore err: the payload may be why the task failed
+	// Report the task's own failure, and ignore any error from decoding its payload. An invalid
+	// payload may be why the task failed.
+	if raw.State != taskraftv1.TaskState_SUCCEEDED {
 		cause := raw.Error
 		if cause == "" {
 			cause = raw.Reason

@@ -66,11 +66,13 @@ func (m *Master) SkipWaits() {
 
 // clockObservation is a summary of the master's state that determines whether time can be skipped.
 type clockObservation struct {
-	node           *cluster.Node
-	now, nextDue   int64 // Unix nanoseconds; nextDue is 0 if nothing will be due
-	busy           bool  // a task is running or can start, a timer is due, or a worker is connecting
-	sleeping       bool  // a task waits for a point in time, or for a step other than a signal
-	awaitingSignal bool  // a task waits for a signal
+	node         *cluster.Node
+	now, nextDue int64 // Unix nanoseconds; nextDue is 0 if nothing will be due
+	busy         bool  // a task is running or can start, a timer is due, or a worker is connecting
+	// sleeping is true if a task waits for its start time, or if a workflow has a wait that is not
+	// for a signal, such as a sleep.
+	sleeping       bool
+	awaitingSignal bool // a task waits for a signal
 }
 
 func (m *Master) observe(ctx context.Context) (o clockObservation, err error) {
@@ -121,8 +123,8 @@ func canStart(state *fsm.Machine, t *fsm.Task) bool {
 	return !lacksWorker && state.HeldBy(t) == 0 && state.WaitsBehind(t) == 0
 }
 
-// advanceClockTo moves a node's clock forward to target, in Unix nanoseconds. It stops early where m.jumped
-// reaches goal.
+// advanceClockTo moves a node's clock forward to target, in Unix nanoseconds, and adds the skipped
+// time to m.totalAdvanced. It stops short of target if that total would exceed maxTotalAdvanced.
 func (m *Master) advanceClockTo(ctx context.Context, node *cluster.Node, target, maxTotalAdvanced int64) error {
 	m.skipMu.Lock()
 	defer m.skipMu.Unlock()

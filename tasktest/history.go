@@ -67,9 +67,10 @@ func LoadHistory(ctx context.Context, c *client.Client, id uint64) (worker.Histo
 	return h, nil
 }
 
-// loadChild returns the outcome of a child task whose result is omitted from the caller's record.
-// If the child's record cannot be read, it downloads the result through the caller, which may own
-// the blob after the child has been deleted.
+// loadChild returns the outcome of a child task whose result is omitted from its parent workflow's
+// record. The argument caller is the id of that parent. If the child's record cannot be read,
+// loadChild downloads the result through the parent, which may still own the blob after the child
+// has been deleted.
 func loadChild(ctx context.Context, c *client.Client, caller uint64, call *taskraftv1.Step) (*taskraftv1.Input, error) {
 	child, err := c.Get(ctx, call.GetTask())
 	if err == nil {

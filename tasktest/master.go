@@ -20,8 +20,10 @@ import (
 )
 
 const (
-	heartbeatTimeout = 300 * time.Millisecond // long enough that the node does not measure its disk at startup
-	startStopTimeout = 30 * time.Second       // generous, for a busy machine
+	// heartbeatTimeout is the master's Raft heartbeat timeout. It is long enough that the node
+	// skips the measurement of disk latency that it makes at startup for short timeouts.
+	heartbeatTimeout = 300 * time.Millisecond
+	startStopTimeout = 30 * time.Second // generous, for a busy machine
 )
 
 // Config configures a test master.
@@ -32,9 +34,10 @@ type Config struct {
 	// Logger receives the logs of the master and its workers. If it is nil, they are discarded.
 	Logger *slog.Logger
 	// MaxPayload and MaxResult are the sizes in bytes above which payloads and results are
-	// transferred as blobs. They are at most 1 MiB. Zero means the default of 64 KiB. A client
-	// never uploads a payload of 64 KiB or less as a blob, so the master rejects such a payload if
-	// it exceeds MaxPayload.
+	// transferred as blobs. They are at most 1 MiB. Zero means the default of 64 KiB.
+	//
+	// A client always sends a payload of up to 64 KiB inline. If MaxPayload is lower than that, the
+	// master therefore rejects a payload whose size lies between the two.
 	MaxPayload, MaxResult int
 }
 
@@ -50,8 +53,11 @@ type Master struct {
 	cancelCloseCtx context.CancelFunc
 	skipLoops      sync.WaitGroup // the goroutines of SkipWaits
 	skipMu         sync.Mutex     // held while the clock is moved
-	clockOffset    atomic.Int64   // nanoseconds by which the master's clock is ahead
-	totalAdvanced  atomic.Int64   // nanoseconds that Advance and SkipWaits have skipped, without the clock's drift
+	// clockOffset is how far the master's clock is ahead of real time, in nanoseconds.
+	clockOffset atomic.Int64
+	// totalAdvanced is the sum of the time that Advance and SkipWaits have skipped, in nanoseconds.
+	// Unlike clockOffset, it does not include any drift of the master's clock.
+	totalAdvanced atomic.Int64
 
 	mu      sync.Mutex
 	srv     *server.Server // nil while the master is stopped

@@ -85,9 +85,9 @@ func (c *taskContext) Value(key any) any {
 	return c.materialize().Value(key)
 }
 
-// keptContext is the context of a kept handler, and spans several attempts. It has the deadline of
-// the handler's latest attempt, and is cancelled together with that attempt, unless the attempt
-// finished by suspending the task.
+// keptContext is the context of a workflow handler that stays alive while its task is suspended (a
+// kept handler), so it spans several attempts. It has the deadline of the handler's latest attempt.
+// It is cancelled together with that attempt, unless the attempt finished by suspending the task.
 type keptContext struct {
 	base    context.Context
 	handler *keptHandler
@@ -96,7 +96,9 @@ type keptContext struct {
 
 func (c *keptContext) Deadline() (time.Time, bool) {
 	a := c.handler.attempt.Load()
-	if a.ctx.cancelCause() == context.Canceled { // between attempts, an expired deadline would fail all network calls
+	// Between two attempts, report no deadline. The deadline of the finished attempt could expire,
+	// and all network calls would then fail.
+	if a.ctx.cancelCause() == context.Canceled {
 		return time.Time{}, false
 	}
 	return a.ctx.Deadline()
@@ -117,7 +119,9 @@ func (c *keptContext) Value(key any) any {
 	if key == (keptKey{}) {
 		return c.handler
 	}
-	if key == (attemptKey{}) || c.Err() != nil { // context.Cause also uses Value
+	// Once this context is cancelled, the latest attempt answers all lookups. context.Cause finds
+	// the cause through Value, and so gets the attempt's cause.
+	if key == (attemptKey{}) || c.Err() != nil {
 		return c.handler.attempt.Load().ctx.Value(key)
 	}
 	return c.base.Value(key)

@@ -21,7 +21,9 @@ func (w *worker) execute(a *attempt) report {
 	return r
 }
 
-// runOrResume resumes a kept handler, or runs the handler from the top.
+// runOrResume runs the handler for one attempt, and returns its report. If the handler has stayed
+// alive since an earlier attempt of the task, runOrResume resumes it where it was waiting.
+// Otherwise it calls the handler anew.
 func (w *worker) runOrResume(a *attempt) report {
 	if h := w.reruns.take(a); h != nil {
 		return w.runAsKeptHandler(a, h)
@@ -38,9 +40,14 @@ func (w *worker) runOrResume(a *attempt) report {
 		k.cancel(nil)
 	}
 	switch {
-	case h.resumedFence != 0: // the history is partial, and the next assignment will have all of it
+	// The masters sent only the newest steps, for a live handler that this worker cannot resume.
+	// After a release, the next assignment has the whole history.
+	case h.resumedFence != 0:
 		return releaseReport(&a.task)
-	case h.advisedKeepTime > 0 && w.cfg.MaxKept > 0 && !h.secondRun: // a second run may still need its attempt after it is dropped
+	// The masters advise keeping the handler alive between attempts. The exception is an extra
+	// replay that lets interrupted goroutines finish (a second run), which may still need its
+	// attempt after its waits have returned ErrParked.
+	case h.advisedKeepTime > 0 && w.cfg.MaxKept > 0 && !h.secondRun:
 		return w.runAsKeptHandler(a, h)
 	}
 	return w.runHandler(&a.ctx, a)
@@ -54,8 +61,9 @@ func (w *worker) runHandler(ctx context.Context, a *attempt) report {
 	return w.executeTraced(ctx, a)
 }
 
-// handle calls the handler and converts its return or panic into a report. If the handler is kept,
-// the report belongs to the attempt in which the handler returns, which may be later than a.
+// handle calls the handler and converts its return or panic into a report. A workflow handler can
+// stay alive while its task is suspended. The report then belongs to the attempt in which the
+// handler returns, which may be a later one than the attempt passed in.
 func (w *worker) handle(ctx context.Context, a *attempt) (r report) {
 	t := &a.task
 	defer func() {

@@ -26,7 +26,7 @@ type attemptOutput struct {
 	sentOffset    uint64                    // offset after the last byte sent on the current stream
 	ended         bool                      // further writes are discarded
 	endSent       bool                      // the end marker was sent on the current stream
-	creditCharged bool                      // the output that accompanies the report was charged to the buffer's credit
+	creditCharged bool                      // the output to be sent with the report has already been counted against the rate limit
 
 	upload outputUpload
 	ctx    context.Context // the handler's context; nil once the attempt has finished

@@ -134,8 +134,8 @@ func (b *outputBuffer) collect(m *taskraftv1.WorkerMessage) {
 }
 
 // appendFinal appends the unsent output of a finished attempt to out, and also returns its size.
-// Without enough credit it skips the data and appends only the end marker, unless the attempt
-// requires complete output.
+// Such output is rate limited (see maxCreditBytes). If it exceeds the limit, appendFinal skips the
+// data and appends only the end marker, unless the attempt requires complete output.
 func (b *outputBuffer) appendFinal(o *attemptOutput, out []*taskraftv1.OutputChunk) ([]*taskraftv1.OutputChunk, int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -146,8 +146,9 @@ func (b *outputBuffer) appendFinal(o *attemptOutput, out []*taskraftv1.OutputChu
 	return o.appendUnsent(out, maxTailBytes)
 }
 
-// chargeFinalOutput refills the credit, and deducts the size of o's unsent output from it. It returns
-// false and deducts nothing if the credit is too low. The caller must hold b.mu.
+// chargeFinalOutput counts the unsent output of o against the token bucket that limits the output
+// sent with reports. It refills the bucket first. It returns false and deducts nothing if the
+// bucket holds too little. The caller must hold b.mu.
 func (b *outputBuffer) chargeFinalOutput(o *attemptOutput) bool {
 	now := time.Now()
 	b.finalOutputCredit = min(b.finalOutputCredit+int(now.Sub(b.creditTime).Seconds()*creditBytesPerSecond), maxCreditBytes)
@@ -174,7 +175,9 @@ func (b *outputBuffer) retain(o *attemptOutput) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	now := time.Now()
-	o.expires, o.upload.recentlyAcked = now.Add(outputRetention), nil // a new stream resends the buffered tail instead
+	// Discard the copies of uploaded chunks. If the leader changes from now on, the new stream
+	// resends the last output from o.chunks.
+	o.expires, o.upload.recentlyAcked = now.Add(outputRetention), nil
 	b.retained = append(b.retained, o)
 	b.retainedBytes += o.bufferedBytes + attemptOverheadBytes
 	b.evict(now)

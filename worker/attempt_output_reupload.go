@@ -8,10 +8,14 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// A leader acknowledges ordinary output before it has stored it, so a crash loses the newest
-// output. The attempt's buffered tail cannot make up for that, because the stream carries no output
-// during an upload, and output that is written during the election displaces the tail. An upload
-// therefore retains the most recently acknowledged chunks, and sends them again to the next leader.
+// This file uploads output again after a change of leader. Unless a task requires complete output,
+// the leader acknowledges an upload before it has stored it, so a crash of the leader loses the
+// newest output.
+//
+// Each attempt also buffers its last output for the stream, but that buffer cannot replace what was
+// lost. The stream carries no output during an upload, and output that is written during the
+// election pushes older output out of the buffer. An upload therefore retains the most recently
+// acknowledged chunks, and sends them again to the next leader.
 
 // retainAcked adds acknowledged chunks to outputUpload.recentlyAcked, and trims that to the newest
 // tailBytes. The caller must hold outputBuffer.mu.
@@ -58,7 +62,8 @@ func (b *outputBuffer) observeLeaderTerm(cluster string, term uint64) {
 	}
 }
 
-// takeReuploads removes and returns the chunks for the next reupload request.
+// takeReuploads removes and returns about one request's worth of the acknowledged chunks that have
+// to be uploaded again because the leader has changed.
 func (u *outputUploader) takeReuploads() (chunks []*taskraftv1.OutputChunk) {
 	u.mu.Lock()
 	defer u.mu.Unlock()

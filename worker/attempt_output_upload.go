@@ -19,10 +19,15 @@ const (
 	uploadGracePeriod = 2 * time.Second
 )
 
-// outputUpload is the queue of an attempt's output that is sent with WriteOutput, which the masters
-// acknowledge. It is used for complete output, for more output than the stream can carry, and for
-// all output of a push worker. While the upload is active, the stream carries none of the attempt's
-// output. It is guarded by outputBuffer.mu.
+// outputUpload queues the output of one attempt for the WriteOutput RPC, which the masters
+// acknowledge. Output normally travels on the worker's stream instead. An upload is used in these
+// cases:
+//   - The task requires complete output.
+//   - The handler writes more output than the stream's buffer and rate limit allow.
+//   - The worker is a push worker, which has no stream.
+//
+// While the upload is active, the stream carries none of the attempt's output. An outputUpload is
+// guarded by outputBuffer.mu.
 type outputUpload struct {
 	complete     bool // no output may be dropped, so writes block while the queue is full
 	active       bool
@@ -33,17 +38,21 @@ type outputUpload struct {
 	inFlight     int    // number of leading chunks that are in a request
 	bytes        int    // size of chunks, including chunkOverheadBytes for each
 	storedOffset uint64 // offset after the last byte that the masters have stored
-	isScheduled  bool   // in outputUploader.waiting
+	isScheduled  bool   // the attempt is in the uploader's list outputUploader.waiting
 
-	recentlyAcked []*taskraftv1.OutputChunk // see retainAcked
+	// recentlyAcked holds the newest acknowledged chunks. They are uploaded again if the leader
+	// changes.
+	recentlyAcked []*taskraftv1.OutputChunk
 
 	dequeued chan struct{} // closed when chunks are removed; nil if no goroutine is waiting
 }
 
 func chunkEnd(c *taskraftv1.OutputChunk) uint64 { return c.GetOffset() + uint64(len(c.GetData())) }
 
-// offerToUpload queues p for upload, and first starts the upload if the output needs one. If the
-// queue is full, it waits when the output must be complete, and otherwise closes the upload.
+// offerToUpload queues p for upload if the attempt's output is being uploaded. It starts an upload
+// if the output must be complete, if the worker has no stream, or if the output would fill more
+// than half of the attempt's buffer. If the queue is full, it waits when the output must be
+// complete, and otherwise closes the upload.
 //
 // The caller must hold outputBuffer.mu. The same goes for all further methods in this file except
 // flush.
@@ -54,7 +63,9 @@ func (o *attemptOutput) offerToUpload(s taskraftv1.OutputStream, p []byte) {
 	}
 	for u.active && !u.closed && o.isUploadFull() {
 		if !u.complete || !o.awaitDequeue(o.ctx.Done()) {
-			u.closed = o.isUploadFull() || u.closed // space may have become free at the same time
+			// Check the queue again before closing the upload, because space may have become free
+			// just as the wait was cancelled.
+			u.closed = o.isUploadFull() || u.closed
 		}
 	}
 	if u.active && !u.closed && !o.ended {
@@ -66,8 +77,9 @@ func (o *attemptOutput) isUploadFull() bool {
 	return o.upload.bytes >= maxAttemptUploadBytes || (o.buffer.uploads.bytes >= maxTotalUploadBytes && (o.upload.bytes >= minTailBytes || (!o.upload.complete && !o.upload.active)))
 }
 
-// startUpload activates the upload and queues the buffered tail that is not stored yet. That
-// includes output that the stream has already sent, because a request can overtake the stream.
+// startUpload activates the upload, and queues all buffered output that the masters have not stored
+// yet. It queues even the output that was already sent on the stream, because an upload request can
+// reach the leader before the stream's messages do.
 func (o *attemptOutput) startUpload() {
 	o.upload.active, o.upload.closed = true, false
 	for _, c := range o.chunks {
@@ -175,7 +187,9 @@ func (o *attemptOutput) flush(t *Task, r report) report {
 	if o.nextOffset == 0 || byStream || (inResult && len(o.chunks) > 0 && o.chunks[0].GetOffset() <= u.storedOffset) {
 		return r // the remaining output is sent with the report
 	}
-	if u.active && u.closed { // a closed upload lacks the newest output, so finish it and start another
+	// An upload that was closed because its queue was full lacks the output written since. Let it
+	// finish, and then start another upload for that output.
+	if u.active && u.closed {
 		o.drainUpload()
 	}
 	if o.ctx == nil {

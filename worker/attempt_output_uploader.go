@@ -24,7 +24,7 @@ const (
 // time, so that each attempt's output arrives in order.
 type outputUploader struct {
 	workerCtx context.Context // cancelled when the worker stops
-	mu        *sync.Mutex     // outputBuffer.mu
+	mu        *sync.Mutex     // points to outputBuffer.mu, which the uploader shares
 	send      func(context.Context, []*taskraftv1.OutputChunk) []*taskraftv1.OutputLimit
 	ready     chan struct{} // signalled when output is queued
 	sendNow   chan struct{} // signalled when the queued output should be sent without delay
@@ -34,7 +34,7 @@ type outputUploader struct {
 
 	reuploads map[uint64][]*taskraftv1.OutputChunk // by fence: acknowledged chunks that a new leader may lack
 	term      uint64                               // term of the leader that responded last
-	cluster   string                               // cluster id of that leader
+	cluster   string                               // cluster id of the leader that responded last
 }
 
 // startUploads starts the buffer's uploader, which runs until workerCtx is done. The returned

@@ -98,8 +98,8 @@ func Output(ctx context.Context, c Channel) io.Writer {
 	return outputWriter{a.output(), keptHandlerFrom(ctx), taskraftv1.OutputStream(c)}
 }
 
-// outputWriter is the writer that Output returns. For a kept handler, it writes to the output of
-// the latest attempt.
+// outputWriter is the writer that Output returns. If the handler stays alive across several
+// attempts, each write goes to the output of the latest attempt.
 type outputWriter struct {
 	out    *attemptOutput
 	kept   *keptHandler

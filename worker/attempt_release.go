@@ -11,7 +11,9 @@ const maxReleaseDetailBytes = 1 << 10
 
 type cannotRunError struct {
 	error
-	repaired func() bool // if nil, the worker receives such tasks again only after it reconnects
+	// repaired reports whether the worker can run the task again. If it is nil, the worker receives
+	// similar tasks again only after it reconnects.
+	repaired func() bool
 }
 
 func (e cannotRunError) Unwrap() error { return e.error }

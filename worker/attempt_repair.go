@@ -6,19 +6,23 @@ import (
 	"time"
 )
 
-// After a CANNOT_RUN release, the masters assign no similar tasks to the worker until it attaches
-// again. The worker therefore polls whether the causes have been repaired, and reattaches when one
-// has.
+// When a worker releases a task with the reason CANNOT_RUN, the masters assign no similar tasks to
+// it until it reconnects (attaches again). The worker therefore polls whether the causes have been
+// repaired, and reconnects when one has.
 
-// repairCheckInterval is the time between two rounds of checks.
+// repairCheckInterval is how often the worker calls the functions that were passed to
+// CannotRunUntil.
 const repairCheckInterval = time.Second
 
-// repairChecks holds the functions passed to CannotRunUntil, for the releases that the masters
-// still remember. It is guarded by attemptTable.mu.
+// repairChecks holds the functions that handlers have passed to CannotRunUntil, which report
+// whether the worker can run a task again. A function is held until the worker reconnects, because
+// the masters withhold similar tasks until then. repairChecks is guarded by attemptTable.mu.
 type repairChecks struct {
-	checks        map[uint64]func() bool // by the fence of the released attempt
-	timer         *time.Timer            // nil if there are no checks
-	repairedCount uint64                 // number of rounds that found a repaired cause
+	// checks holds the functions passed to CannotRunUntil, by the fencing token of the released
+	// attempt.
+	checks        map[uint64]func() bool
+	timer         *time.Timer // schedules checkRepairs; nil if there is nothing to poll
+	repairedCount uint64      // number of polls in which one of the functions returned true
 }
 
 // watchForRepair starts polling the repair function in err, if err comes from CannotRunUntil.
@@ -32,7 +36,10 @@ func (t *attemptTable) watchForRepair(fence uint64, err error) {
 	if t.closed {
 		return
 	}
-	if len(t.repairs.checks) >= maxCannotRunTasks { // force a reattach, which clears the checks; causes that persist are reported again
+	// There are too many functions to poll. Add one that always reports a repair, so that the
+	// worker reconnects, which clears the map. A cause that persists is reported again by the next
+	// task that hits it.
+	if len(t.repairs.checks) >= maxCannotRunTasks {
 		t.repairs.checks[fence] = func() bool { return true }
 		return
 	}
@@ -45,8 +52,11 @@ func (t *attemptTable) watchForRepair(fence uint64, err error) {
 	}
 }
 
-// checkRepairs runs one round of checks. It skips the releases that the masters have not confirmed,
-// because the masters would record those after the reattach.
+// checkRepairs polls the functions passed to CannotRunUntil once. If one of them returns true, it
+// makes the worker reconnect, so that the masters assign the withheld tasks again.
+//
+// It skips a function until the masters have confirmed the release of its task. Otherwise they
+// would record that release after the reconnect, and withhold the tasks again.
 func (t *attemptTable) checkRepairs() {
 	t.mu.Lock()
 	checks := maps.Clone(t.repairs.checks)
@@ -69,8 +79,9 @@ func (t *attemptTable) checkRepairs() {
 	t.repairs.timer.Reset(repairCheckInterval)
 }
 
-// clearRepairChecks removes the checks of confirmed releases, which the masters forget when the
-// worker attaches. The caller must hold t.mu.
+// clearRepairChecks stops polling the CannotRunUntil functions of all releases that the masters
+// have confirmed. It is called when the worker reconnects, which makes the masters forget those
+// releases. The caller must hold t.mu.
 func (t *attemptTable) clearRepairChecks() {
 	maps.DeleteFunc(t.repairs.checks, func(fence uint64, _ func() bool) bool { return t.held[fence] == nil })
 }

@@ -36,7 +36,7 @@ type report struct {
 	release     *taskraftv1.Handback
 	rerun       *history // if set, nothing is sent and the handler runs again in this attempt
 	pauseReason string   // if not empty, the worker must pause
-	cause       error    // the error behind fail, for the log; may be nil
+	cause       error    // the error that caused the failure, for the log; may be nil
 }
 
 func (r *report) verb() Verb {
@@ -115,9 +115,11 @@ func buildReport(a *attempt, res Result, err error, maxResult int) report {
 	return report{fail: f, cause: err}
 }
 
-// outageReport builds the report for an Outage error, which uses no attempt. The masters store the
-// cause of a release only if its reason is UNWELL, but count several such releases in a row as a
-// failure. Only the task's first attempt therefore uses that reason.
+// outageReport builds the report for an Outage error, which uses none of the task's attempts.
+//
+// The masters store the error text of a release only if its reason is UNWELL. However, they count
+// several UNWELL releases in a row as a failure. The report therefore has that reason only in the
+// task's first attempt.
 func outageReport(t *Task, err error) report {
 	r := releaseReport(t)
 	cause := cmp.Or(truncateUTF8(err.Error(), maxReleaseDetailBytes), "outage")

@@ -51,7 +51,7 @@ func (l *selfFenceLease) onHeartbeatAcked(seq uint64) {
 	defer l.mu.Unlock()
 	n := seq - l.firstSeq
 	if seq < l.firstSeq || n >= uint64(len(l.sendTimes)) {
-		return // not an outstanding heartbeat of this stream
+		return // seq is not an unacknowledged heartbeat of this stream
 	}
 	l.renew(l.sendTimes[n])
 	l.sendTimes = append(l.sendTimes[:0], l.sendTimes[n+1:]...)

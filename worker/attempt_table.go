@@ -21,7 +21,7 @@ type attemptStage uint8
 const (
 	stageQueued   attemptStage = iota // waiting for a slot
 	stageRunning                      // the handler is running
-	stageFinished                     // the report is waiting for its outcome
+	stageFinished                     // the masters have not yet responded to the attempt's report
 )
 
 // attempt is the worker's state for one assignment, from its arrival until the outcome of its
@@ -32,15 +32,15 @@ type attempt struct {
 	timeout time.Duration // 0 means no timeout
 
 	payloadBlob         string // reference of a large payload; see loadBlobs
-	revision            uint32 // of the payload
+	revision            uint32 // how often a retry has changed the task's payload
 	stage               attemptStage
 	noKeep              bool // the handler must not outlive this attempt
 	timeoutIsFinal      bool // the timeout is the task's deadline, so no retry follows it
-	usedByKeptHandler   bool // a keptHandler has used this attempt
+	usedByKeptHandler   bool // the attempt ran a handler that can outlive it
 	traced              bool // ctx carries a trace context
 	selfFence           bool // the attempt is cancelled when the self-fence lease expires
 	completeOutput      bool // none of the output may be dropped
-	stuckCheckScheduled bool // see watchForStuck
+	stuckCheckScheduled bool // a timer will check whether the aborted handler has returned
 	stuck               bool // listed in attemptTable.stuck; guarded by attemptTable.mu
 	report
 	success  taskraftv1.Completion // storage for the usual report, which saves an allocation
@@ -48,7 +48,7 @@ type attempt struct {
 
 	history           atomic.Pointer[history] // nil if the task has no steps and the handler has used none
 	buffer            *outputBuffer
-	out               atomic.Pointer[attemptOutput] // nil until the handler reports output or progress
+	out               atomic.Pointer[attemptOutput] // the attempt's output and progress; nil until the handler reports either
 	outputEnded       atomic.Bool                   // further output is discarded
 	failureCountReset atomic.Bool                   // a step or a wait has reset the task's failure count
 	errorLogged       atomic.Bool                   // the middleware Log has logged the handler's error
@@ -70,24 +70,30 @@ type attemptTable struct {
 
 	mu             sync.Mutex
 	held           map[uint64]*attempt
-	heldFencesHash uint64     // XOR of splitmix64 of the held fences
+	heldFencesHash uint64     // hash of the set of fencing tokens in held, for heartbeats
 	reportBytes    int        // total size of the held reports
 	active         int        // number of queued or running attempts
 	outbox         []*attempt // finished attempts whose reports have not been sent on the current stream
 	pushMode       bool       // the leader fetches reports, so there is no stream and no outbox
 	draining       bool
-	changed        chan struct{} // closed at the next change; nil when no goroutine waits
+	// changed wakes the callers of waitUntil: it is closed when the table's state changes. It is
+	// nil while no goroutine waits.
+	changed chan struct{}
 
-	pool          slotPool
-	broadcastPool slotPool // one extra slot, so that a busy worker receives broadcasts too
+	pool slotPool
+	// broadcastPool is one extra slot for broadcasts (tasks that run on every matching worker), so
+	// that a busy worker receives them too.
+	broadcastPool slotPool
 	closed        bool
 	wg            sync.WaitGroup
 
-	slotDeadlines   map[*attempt]time.Time // for attempts that found no free slot: how long they may wait
-	slotWaitTimer   *time.Timer            // calls releaseExpiredWaiters
-	slotWaitTimerAt time.Time              // when slotWaitTimer fires; zero if it is not running
+	// slotDeadlines holds the attempts that found no free slot, each with the time at which it is
+	// released if it still has none.
+	slotDeadlines   map[*attempt]time.Time
+	slotWaitTimer   *time.Timer // calls releaseExpiredWaiters
+	slotWaitTimerAt time.Time   // when slotWaitTimer fires; zero if it is not running
 
-	paused      bool         // see pause
+	paused      bool         // the worker is unhealthy, and takes no tasks for a while
 	nextPause   atomic.Int64 // length of the next pause in nanoseconds; 0 if the worker is healthy
 	resumeTimer *time.Timer
 
@@ -95,11 +101,13 @@ type attemptTable struct {
 	stuckSlotChanges uint64
 
 	balancer    *slotBalancer // nil unless the slots are shared with the tables of other clusters
-	unusedSlots int           // slots that no task has used since the last sampleSlots
-	owedSlots   int           // slots to return to the balancer as handlers finish
+	unusedSlots int           // unusedSlots is the number of slots that no task has used since the previous call of sampleSlots.
+	owedSlots   int           // busy slots to give up to other clusters as their handlers finish
 
-	cannotRun      map[uint64]struct{} // ids of the tasks that were released with CANNOT_RUN
-	reasonsIgnored bool                // the masters reassign such tasks to this worker anyway
+	cannotRun map[uint64]struct{} // ids of the tasks that were released with CANNOT_RUN
+	// reasonsIgnored is set once the masters have assigned a task from cannotRun to this worker
+	// again, which shows that they ignore the reasons of releases.
+	reasonsIgnored bool
 	repairs        repairChecks
 
 	ready chan struct{} // signalled when there is something to send
@@ -116,9 +124,12 @@ func newAttemptTable(base context.Context, worker string, slots int, run func(*a
 	return t
 }
 
-// applyMessage applies the outcomes and assignments in m, and appends the outcomes to settled. It
-// does so atomically, because a heartbeat must describe the held attempts as of a message boundary,
-// which is the state that the master compares it with.
+// applyMessage processes a message from the master. It removes the attempts whose reports m
+// answers, appends those answers to settled, and queues the new assignments.
+//
+// It does all of that under one lock. A heartbeat summarizes the worker's attempts, and the master
+// compares that summary with its own state after a whole message, so a heartbeat must not see half
+// of a message.
 func (t *attemptTable) applyMessage(m *taskraftv1.MasterMessage, settled []Settled) []Settled {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -131,8 +142,9 @@ func (t *attemptTable) applyMessage(m *taskraftv1.MasterMessage, settled []Settl
 	return settled
 }
 
-// assign queues an attempt for each assignment. It ignores known fences, because the masters resend
-// assignments that may have been lost. The caller must hold t.mu.
+// assign queues an attempt for each assignment. It ignores an assignment whose fencing token is
+// already in the table, because the masters resend assignments that may have been lost. The caller
+// must hold t.mu.
 func (t *attemptTable) assign(in []*taskraftv1.Assignment) {
 	now := time.Now()
 	for _, as := range in {
@@ -247,9 +259,10 @@ func (t *attemptTable) applyOutcomes(in []*taskraftv1.OutcomeReply, settled []Se
 	return settled
 }
 
-// abort stops the attempt with an invalidated fence. It cancels the context of a running handler,
-// and releases an attempt that has not started. In both cases the attempt's report, of whatever
-// kind, confirms to the masters that it has stopped.
+// abort stops the attempt with this fencing token, which the masters have invalidated. If the
+// handler is running, abort cancels its context. If the attempt has not started, abort releases it.
+// In both cases the attempt's report, of whatever kind, confirms to the masters that it has
+// stopped.
 func (t *attemptTable) abort(fence uint64, cause error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -292,14 +305,17 @@ func (t *attemptTable) removeFromQueue(a *attempt) {
 	}
 }
 
-// prepareAttach returns the sorted fences for an attach message. It also queues all finished
-// reports and buffered output for sending again, because anything in flight on the previous stream
-// is lost.
+// prepareAttach prepares the table for a new connection to the leader. It returns the sorted
+// fencing tokens of all attempts, which the connection's first message (Attach) lists. It also
+// queues all finished reports and buffered output for sending again, because anything in flight on
+// the previous stream is lost.
 func (t *attemptTable) prepareAttach() []uint64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.output.resendAll()
-	t.cannotRun, t.reasonsIgnored = nil, false // an attach makes the masters forget CANNOT_RUN releases
+	// On a new connection, the masters forget which tasks this worker has said that it cannot run,
+	// so the worker forgets them too.
+	t.cannotRun, t.reasonsIgnored = nil, false
 	t.clearRepairChecks()
 	fences := make([]uint64, 0, len(t.held))
 	clear(t.outbox)
@@ -334,9 +350,10 @@ func (t *attemptTable) heldSummary() (count int, hash uint64) {
 	return len(t.held), t.heldFencesHash
 }
 
-// failLargestReport replaces the largest held report with a permanent failure that quotes cause. It
-// is called when the master has rejected some report. The largest is the likely one, because the
-// size of results is the limit in which masters can differ.
+// failLargestReport replaces the largest unconfirmed report with a permanent failure that quotes
+// cause. It is called when the master has rejected a report, and the worker does not know which
+// one. The largest report is the most likely one, because the maximum size of a result is the limit
+// that can differ between masters.
 func (t *attemptTable) failLargestReport(cause error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -12,8 +12,9 @@ import (
 	"github.com/taskraft/taskraft/internal/codec/blobref"
 )
 
-// attachTimeout is the base timeout of an upload that waits for blob capacity while its attempt
-// already holds other attachments. Attach adds jitter, and doubles the timeout with each attempt.
+// attachTimeout is how long Attach waits for space in the blob storage before it gives up. It
+// applies only below feature level 6, and only if the attempt has already uploaded other
+// attachments. Attach adds jitter, and doubles the timeout with each attempt of the task.
 const attachTimeout = 20 * time.Second
 
 // Attachment downloads one of the running task's attachments. ref is the attachment's reference,

@@ -34,7 +34,7 @@ func HasLargeValues(ctx context.Context) bool {
 	if attemptFrom(ctx) == nil {
 		return false
 	}
-	limits, _ := blobLimits(ctx) // an error, such as a cancelled attempt, counts as false
+	limits, _ := blobLimits(ctx) // after an error, such as a cancelled attempt, limits is nil
 	return limits != nil
 }
 

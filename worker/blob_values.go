@@ -142,9 +142,10 @@ func checkCall(ctx context.Context, name string, t *taskraftv1.TaskSpec) (large 
 	return large, nil
 }
 
-// uploadLargePayloads uploads the large payloads of child tasks, and returns a copy of parks with
-// blob references in their place. The blobs belong to the current attempt. The original waits are
-// not modified, because a later attempt of a kept handler may have to send them again.
+// uploadLargePayloads uploads the large payloads of the child tasks that the waits in parks start.
+// It returns a copy of parks with blob references in place of those payloads. The blobs belong to
+// the current attempt. The originals are not modified, because a handler that stays alive may have
+// to send them again in a later attempt.
 func uploadLargePayloads(ctx context.Context, parks []*taskraftv1.Park) ([]*taskraftv1.Park, error) {
 	parks = slices.Clone(parks)
 	for i, p := range parks {

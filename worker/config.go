@@ -62,10 +62,14 @@ type Config struct {
 	// Kubernetes Secret. A world-readable file is rejected, unless it contains a JWT. The file is
 	// reread every ten seconds, and when its JWT has expired.
 	TokenFile string
-	// CAFile is the path of a file with the output of `taskraft key ca`, which verifies the masters
-	// if the token is a workload's JWT. It is then required, and reread like TokenFile. With other
-	// credentials it is ignored. A push worker cannot use a JWT. Any other CA in the file, such as a proxy's, is used for
-	// ordinary TLS with the host name. Without credentials, the file verifies an https URL in Masters.
+	// CAFile is the path of a file with the cluster's CA, as printed by `taskraft key ca`. It is
+	// required if the token is a workload's JWT: the worker then verifies the masters with it, and
+	// rereads it like TokenFile. With other credentials the file is ignored. A push worker cannot
+	// use a JWT.
+	//
+	// The file can also contain other CAs, such as a proxy's. They are used for ordinary TLS, which
+	// verifies the host name. A worker without credentials uses the file to verify an https URL in
+	// Masters.
 	CAFile string
 	// ClusterKeyFile is the path of a file that contains the cluster key, which turns on TLS. The
 	// file is reread like TokenFile. The key grants full access, and handlers must not be able to
@@ -90,8 +94,8 @@ type Config struct {
 	// kept handler occupies no slot, and continues without a replay when its task wakes. Zero means
 	// 1,000, and a negative number turns keeping off.
 	MaxKept int
-	// MaxKeptBytes limits the total size of the payloads and histories of kept handlers. Zero means
-	// 64 MiB.
+	// MaxKeptBytes limits the total size of the payloads and histories of the workflow handlers
+	// that stay alive while their tasks are suspended (see MaxKept). Zero means 64 MiB.
 	MaxKeptBytes int
 	// Labels describe the worker. Tasks and broadcasts can require them for routing.
 	Labels map[string]string

@@ -14,9 +14,12 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// A push worker serves the cluster that its configured masters belong to, which changes if a backup
-// is restored at their addresses. A backup that is restored elsewhere, as in a drill, also contains
-// the worker's address, but the worker must not run that cluster's tasks.
+// A push worker serves only the cluster of the masters in its configuration. That cluster's id
+// changes if a backup is restored at their addresses, and the worker then serves the restored
+// cluster.
+//
+// A backup can also be restored at other addresses, as in a recovery drill. That cluster knows the
+// worker's address too, but the worker must not run its tasks.
 
 // clusterCheckInterval is how often a push worker checks whether the cluster id has changed. The
 // check needs no RPC.

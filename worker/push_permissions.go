@@ -51,7 +51,7 @@ func (w *worker) checkWorkPermission(identity *taskraftv1.WhoAmIResponse) error 
 	}
 	granted, err := rights.Parse(identity.GetMay())
 	if err != nil {
-		return nil // the roles may come from a later version
+		return nil // masters of a later version may list roles that this worker cannot parse
 	}
 	for _, q := range w.cfg.Queues {
 		if !granted.May(rights.Work, q.Name) {

@@ -49,7 +49,8 @@ type pushExecutor struct {
 	term            uint64    // the highest leader term seen from cluster
 	lastLeaderCall  time.Time // when a leader last called
 	announcedBlobs  bool      // whether the last Describe announced support for blobs
-	reportedState   slotState // what the leader has been told since the last Describe
+	// reportedState is the state of the slots as the leader knows it. Each Describe RPC resets it.
+	reportedState slotState
 
 	outcomeMu sync.Mutex // serializes calls of OnOutcome
 }
@@ -239,7 +240,8 @@ func (e *pushExecutor) Check(ctx context.Context, req *taskraftv1.CheckRequest) 
 	return &taskraftv1.CheckResponse{Draining: current.unavailable, Running: e.w.runningSteps.heartbeatList()}, nil
 }
 
-// isLeaving reports whether the worker is ready to send its goodbye.
+// isLeaving reports whether the worker is shutting down, and is ready to ask the leader to close
+// its session.
 func (e *pushExecutor) isLeaving() bool {
 	select {
 	case <-e.w.sendGoodbye:

@@ -24,23 +24,24 @@ import (
 )
 
 const (
-	minOutcomeTimeout = 5 * time.Second  // minimum wait for the outcomes of the last reports
-	goodbyeTimeout    = 2 * time.Second  // wait for the goodbye to be sent
-	idInUseTimeout    = 15 * time.Second // wait for the masters to find that a process with the same id is dead
+	minOutcomeTimeout = 5 * time.Second // minimum wait for the outcomes of the last reports
+	goodbyeTimeout    = 2 * time.Second // how long a stopping worker waits for its goodbye message to be sent
+	// idInUseTimeout is how long the worker retries while the masters report that another process
+	// has its id. That gives them time to find that the other process is dead.
+	idInUseTimeout = 15 * time.Second
 )
 
 // worker is the state of one call of Run for one cluster.
 //
 // The package's central files are run.go, config.go, task.go and middleware.go. The name of every
 // other file starts with its subject:
-//
-//	run_       shutting down, and serving several clusters
-//	stream_    the stream to the leader
-//	push_      push workers, which the leader dials instead
-//	slot_      the goroutines that run handlers, and why slots can be unavailable
-//	attempt_   one attempt, from assignment to report: context, timeout, errors and output
-//	blob_      large values and attachments
-//	workflow_  steps, waits, sagas, kept and dropped handlers, and replay
+//   - run_*.go: shutting down, and serving several clusters.
+//   - stream_*.go: the gRPC stream to the leader.
+//   - push_*.go: push workers, which the leader dials instead.
+//   - slot_*.go: the goroutines that run handlers, and why they can be unavailable.
+//   - attempt_*.go: the context, timeout, errors and output of one attempt.
+//   - blob_*.go: large values and attachments.
+//   - workflow_*.go: steps, waits, sagas, suspending a task, and replay.
 type worker struct {
 	cfg        Config
 	log        *slog.Logger
@@ -101,7 +102,9 @@ func Run(ctx context.Context, cfg Config) error {
 func (w *worker) run(ctx context.Context) error {
 	cfg := &w.cfg
 	proof := leaderconn.CredentialSource{Token: cfg.Token, TokenFile: cfg.TokenFile, ClusterKeyFile: cfg.ClusterKeyFile}
-	if cfg.Push == nil { // a push worker gets no CA file, so it rejects a JWT, even one that appears in the token file later
+	// A push worker cannot authenticate with a JWT. Credentials without a CA file reject any JWT,
+	// even one that is written to the token file later.
+	if cfg.Push == nil {
 		proof.CAFile = cfg.CAFile
 	}
 	creds, err := proof.LoadCredentials("worker:" + cfg.ID)
@@ -177,9 +180,12 @@ func (w *worker) run(ctx context.Context) error {
 	return err
 }
 
-// drainAndReport drains the table, cancels the handlers that do not finish in time, and releases
-// the tasks of those that still do not return. It then waits for the outcomes of all reports, but
-// only until connected is done. It reports whether all handlers have returned.
+// drainAndReport stops taking tasks and waits for the running handlers. It cancels the handlers
+// that do not finish in time, and releases the tasks of those that still do not return. It then
+// waits for the masters to confirm all reports. That wait also stops when the context connected is
+// cancelled, which means that the worker has disconnected for good.
+//
+// drainAndReport returns whether all handlers have returned.
 func (w *worker) drainAndReport(connected context.Context) (idle bool) {
 	deadline := time.Now().Add(w.cfg.DrainTimeout)
 	w.table.drain()
@@ -197,7 +203,8 @@ func (w *worker) drainAndReport(connected context.Context) (idle bool) {
 	return idle
 }
 
-// flushKeptHandlers waits briefly for discarded handlers to return, and sends the reports about
+// flushKeptHandlers runs at shutdown, after the worker has told the live handlers of suspended
+// tasks to return. It waits briefly for them, and then sends the masters the pending reports about
 // them.
 func (w *worker) flushKeptHandlers(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, goodbyeTimeout)

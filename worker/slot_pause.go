@@ -47,9 +47,9 @@ func (t *attemptTable) resume() {
 // recordSuccess halves the next pause after a successful task, and reports whether the worker has
 // just become healthy again.
 //
-// A worker that has more slots than resources sees its failures first in each round, so all of its
-// successes arrive during the pause. Those shorten the next pause, but only a success after a pause
-// can make the worker healthy.
+// A success during a pause shortens the next pause, but cannot make the worker healthy. The reason
+// is a worker that has more slots than resources. Each time that it resumes, its surplus tasks fail
+// first and pause it again, so all of its successes arrive during a pause.
 func (t *attemptTable) recordSuccess() (healthy bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

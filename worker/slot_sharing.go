@@ -9,8 +9,12 @@ import (
 
 const (
 	minRebalanceInterval = 20 * time.Millisecond
-	slotRotationInterval = 200 * time.Millisecond // how long a scarce free slot stays with one cluster
-	slotReclaimInterval  = time.Second            // between two transfers of busy slots to a cluster below its share
+	// slotRotationInterval is how long a free slot stays with one cluster when there are fewer free
+	// slots than clusters.
+	slotRotationInterval = 200 * time.Millisecond
+	// slotReclaimInterval is the minimum time between two transfers of busy slots to a cluster that
+	// has less than its fair share.
+	slotReclaimInterval = time.Second
 )
 
 // slotBalancer divides a worker's slots among its clusters. Each slot belongs to one cluster at a
@@ -24,13 +28,16 @@ type slotBalancer struct {
 	slots        int
 	clusterCount int
 
-	allJoined chan struct{} // closed when all tables have joined
+	allJoined chan struct{} // closed when the attemptTables of all clusters have joined
 
 	mu     sync.Mutex
 	tables []*attemptTable
-	spare  int // slots that tables have returned, for tables[turn]
+	// spare is the number of slots that busy clusters have given up. The next rebalance grants them
+	// to tables[recipientIndex].
+	spare int
 
-	wakeup         chan struct{} // signalled when a table is full or has returned slots
+	wakeup chan struct{} // signalled when a cluster has no free slot or has given up a slot
+	// recipientIndex is the index in tables of the cluster whose turn it is to get slots.
 	recipientIndex int
 	lastRotation   time.Time
 	lastReclaim    time.Time
@@ -73,7 +80,8 @@ func (b *slotBalancer) wake() {
 	}
 }
 
-// returnSlot takes back a slot from a table that owed it.
+// returnSlot accepts a slot that a cluster was asked to give up, and whose handler has now
+// finished.
 func (b *slotBalancer) returnSlot() {
 	b.mu.Lock()
 	b.spare++
@@ -119,7 +127,7 @@ func (b *slotBalancer) rebalance(now time.Time) time.Duration {
 		b.lastRotation = now
 		return slotRotationInterval
 	}
-	// free and sum count unused slots
+	// free holds the number of unused slots of each cluster, and sum is their total.
 	free := make([]int, b.clusterCount)
 	sum := 0
 	full := false
@@ -143,8 +151,9 @@ func (b *slotBalancer) rebalance(now time.Time) time.Duration {
 	return slotRotationInterval
 }
 
-// spreadFreeSlots moves free slots so that all tables have the same number. Any remainder goes to
-// the tables from index turn on, one slot each.
+// spreadFreeSlots moves free slots so that all clusters have the same number. free holds each
+// cluster's current number, and sum is their total. Any remainder is handed out one slot per
+// cluster, starting at b.recipientIndex.
 func (b *slotBalancer) spreadFreeSlots(free []int, sum int) {
 	target := func(i int) int {
 		if (i-b.recipientIndex+b.clusterCount)%b.clusterCount < sum%b.clusterCount {
@@ -166,8 +175,9 @@ func (b *slotBalancer) spreadFreeSlots(free []int, sum int) {
 	}
 }
 
-// reclaim makes the table with the most slots return some, for the next table that has less than
-// its fair share. It returns the delay until the next check.
+// reclaim looks for the next cluster, in round-robin order, that has less than its fair share of
+// the slots. If there is one, reclaim asks the cluster with the most slots to give some up as their
+// handlers finish. It returns the delay until the next check.
 func (b *slotBalancer) reclaim(now time.Time) time.Duration {
 	if remaining := slotReclaimInterval - now.Sub(b.lastReclaim); remaining > 0 {
 		return remaining
@@ -189,5 +199,6 @@ func (b *slotBalancer) reclaim(now time.Time) time.Duration {
 			return slotReclaimInterval
 		}
 	}
-	return slotReclaimInterval // check again later, because a cluster may yet fall below its share
+	// Every cluster has its fair share of the slots. Check again later, because that may change.
+	return slotReclaimInterval
 }

@@ -38,7 +38,8 @@ func (t *attemptTable) takeFreeSlots(n int) int {
 	return n
 }
 
-// grantSlots adds n slots to the table, and cancels any slots that it owes.
+// grantSlots gives this table's cluster n more slots, and cancels any request that it give up
+// slots.
 func (t *attemptTable) grantSlots(n int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -48,16 +49,18 @@ func (t *attemptTable) grantSlots(n int) {
 	t.wakeSender()
 }
 
-// setOwedSlots makes the table return n slots to the balancer as their handlers finish.
+// setOwedSlots asks this table's cluster to give up n busy slots, so that another cluster can have
+// them. Each slot goes to the slotBalancer when its handler finishes.
 func (t *attemptTable) setOwedSlots(n int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.owedSlots = n
 }
 
-// returnOwedSlot returns the slot of a finished handler to the balancer, if the table owes one. The
-// masters must learn of that together with the handler's report, because they would otherwise
-// refill the slot immediately. The caller must hold t.mu.
+// returnOwedSlot is called when a handler has finished. If this table's cluster was asked to give
+// up slots, it passes the handler's slot to the slotBalancer. The masters must learn of that
+// together with the handler's report, because they would otherwise refill the slot immediately. The
+// caller must hold t.mu.
 func (t *attemptTable) returnOwedSlot(p *slotPool) {
 	if t.owedSlots > 0 && p == &t.pool {
 		t.owedSlots--

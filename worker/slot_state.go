@@ -15,12 +15,13 @@ func (t *attemptTable) announceSlotState() {
 	t.notifyWaiters()
 }
 
-// slotState is the state of the slots that the worker tells the masters in addition to its reports.
+// slotState describes the availability of the worker's slots. The worker tells the masters when it
+// changes.
 type slotState struct {
 	unavailable      bool   // the worker takes no tasks, because it is draining or paused
 	stuckSlotChanges uint64 // number of changes to the set of stuck slots
 	withheld         int    // number of slots that currently belong to other clusters
-	repairedCount    uint64 // see repairChecks.repairedCount
+	repairedCount    uint64 // how often the cause of a CannotRunUntil error was found to be repaired
 }
 
 // slotStateLocked returns the state of the slots. The caller must hold t.mu.

@@ -6,20 +6,22 @@ import (
 )
 
 const (
-	// stuckThreshold is how long a handler may keep running after its attempt was aborted before
-	// its slot is reported as stuck. Without that report, the masters give the slot to the next
-	// task after 10 s.
+	// stuckThreshold is how long a handler has to return after its attempt was aborted. If it takes
+	// longer, the worker reports its slot as stuck. Without that report, the masters give the slot
+	// to the next task after 10 s.
 	stuckThreshold = time.Second
-	// stuckLogThreshold is when a stuck handler is logged. It is longer than a handler normally
-	// needs to clean up or to stop a subprocess.
+	// stuckLogThreshold is how long after an abort the worker logs a warning if the handler has not
+	// returned. It is longer than a handler normally needs to clean up or to stop a subprocess.
 	stuckLogThreshold = 10 * time.Second
 )
 
 // stuckSlot is a slot whose handler has not returned although its attempt was aborted.
 type stuckSlot struct {
-	fence     uint64
-	since     time.Time // when the attempt was aborted
-	broadcast bool      // the slot runs a broadcast, and is not reported to the masters
+	fence uint64
+	since time.Time // when the attempt was aborted
+	// broadcast is set if the slot belongs to attemptTable.broadcastPool. Such a slot is not
+	// reported to the masters.
+	broadcast bool
 	logged    bool
 }
 
@@ -86,9 +88,10 @@ func (t *attemptTable) clearStuck(a *attempt) {
 	}
 }
 
-// onStuckChange is called after a was added to t.stuck (delta 1) or removed from it (delta -1). A
-// stuck broadcast slot is replaced by an extra slot, so that a hung handler does not block later
-// broadcasts. Any other slot stays occupied, and the masters are told. The caller must hold t.mu.
+// onStuckChange is called when the slot of an attempt has become stuck (delta 1) or has been freed
+// (delta -1). If it is the extra slot for broadcast tasks, another slot takes its place, so that a
+// hung handler does not block later broadcasts. Any other slot stays occupied, and the masters are
+// told. The caller must hold t.mu.
 func (t *attemptTable) onStuckChange(a *attempt, delta int) {
 	if a.task.Broadcast != 0 {
 		t.broadcastPool.slots += delta
@@ -99,7 +102,9 @@ func (t *attemptTable) onStuckChange(a *attempt, delta int) {
 	t.announceSlotState()
 }
 
-// stuckFences returns the fences of the stuck slots, except those of broadcasts.
+// stuckFences returns the fencing tokens of the aborted attempts whose handlers have not returned
+// in time. It omits broadcast tasks, which run in an extra slot that is not reported to the
+// masters.
 func (t *attemptTable) stuckFences() (fences []uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -5,9 +5,10 @@ import (
 	"time"
 )
 
-// slotWaitTimeout is how long an assignment may wait for a slot, because a master can be slightly
-// ahead of the worker. The attempt's timeout is already running, so the wait is also limited to a
-// quarter of that timeout.
+// slotWaitTimeout is how long an assignment may wait for a free slot before it is released. Some
+// waiting is needed because a master can assign a task slightly before the slot is free on the
+// worker. The attempt's timeout is already running, so the wait is also limited to a quarter of
+// that timeout.
 const slotWaitTimeout = 250 * time.Millisecond
 
 // availableSlots returns how many attempts at the head of the queue have a slot, even if no
@@ -76,8 +77,9 @@ func (t *attemptTable) releaseExpiredWaiters() {
 	}
 }
 
-// endSlotWait removes the slot deadline of an attempt that has got a slot. It returns true if the
-// attempt had to wait and has timed out meanwhile. The caller must hold t.mu.
+// endSlotWait is called when an attempt gets a slot, and removes its entry from t.slotDeadlines. It
+// returns true if the attempt had to wait for the slot, and its own timeout has expired meanwhile.
+// The caller must hold t.mu.
 func (t *attemptTable) endSlotWait(a *attempt) bool {
 	if _, waited := t.slotDeadlines[a]; !waited {
 		return false

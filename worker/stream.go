@@ -24,11 +24,13 @@ import (
 
 const (
 	attachResponseTimeout    = 10 * time.Second // long, because an attach needs a commit
-	heartbeatResponseTimeout = 2 * time.Second  // short, because a heartbeat needs none
+	heartbeatResponseTimeout = 2 * time.Second  // short, because the leader answers a heartbeat without a commit
 	defaultHeartbeatInterval = 2 * time.Second
 	minHealthyStreamAge      = time.Second // a stream that breaks sooner counts as a failed connection
 
-	maxAttachNames = 1000 // the masters' limit for the kinds, and for the commands, in an attach
+	// maxAttachNames is how many task kinds, and how many command names, the masters allow a worker
+	// to list when it connects.
+	maxAttachNames = 1000
 )
 
 var (
@@ -36,8 +38,9 @@ var (
 	errResume             = errors.New("the worker takes tasks again")
 )
 
-// stream is one attached stream to the leader. The goroutine that created it receives messages. A
-// second goroutine sends, and a third closes the stream if the master stops responding.
+// stream is one gRPC stream to the leader, over which the worker receives tasks and sends reports.
+// The goroutine that created it receives messages. A second goroutine sends, and a third closes the
+// stream if the master stops responding.
 type stream struct {
 	w                 *worker
 	grpc              grpc.BidiStreamingClient[taskraftv1.WorkerMessage, taskraftv1.MasterMessage]
@@ -113,7 +116,9 @@ func (s *stream) attach() (*taskraftv1.MasterMessage, error) {
 	sent := time.Now()
 	s.reportedState = w.table.slotState()
 	_ = s.grpc.Send(&taskraftv1.WorkerMessage{Attach: w.attachMessage(s.reportedState.withheld)})
-	if s.reportedState.unavailable { // send this immediately, because an attach makes the slots available again
+	// The master treats the slots of a worker that has just connected as available, so tell it
+	// immediately that they are not.
+	if s.reportedState.unavailable {
 		_ = s.grpc.Send(&taskraftv1.WorkerMessage{Draining: true})
 	}
 	m, err := s.grpc.Recv()
@@ -144,8 +149,9 @@ func (w *worker) attachMessage(withheld int) *taskraftv1.Attach {
 		Host: w.host, Pid: uint32(os.Getpid()), Version: w.cfg.Version,
 		Stuck: w.table.stuckFences(), Steps: true, Has: w.cfg.Has, Withheld: uint32(withheld),
 	}
-	// A list that exceeds the limit is omitted. The worker then releases the tasks that it cannot
-	// run.
+	// List the kinds and the commands that the worker can run, but omit a list that is longer than
+	// the masters allow. The masters then assign any such task, and the worker releases those that
+	// it cannot run.
 	if w.cfg.Default == nil && len(w.cfg.Handlers) <= maxAttachNames {
 		a.Kinds = slices.Sorted(maps.Keys(w.cfg.Handlers))
 	}

@@ -55,10 +55,11 @@ func (s *stream) sendLoop(ctx context.Context) {
 	}
 }
 
-// sendSlotState tells the master about changes in the state of the slots, mostly by adding them to
-// extra. If the worker has stopped taking tasks, it sends that immediately, ahead of any releases,
-// so that the master does not reassign the released tasks to this worker. It returns false if the
-// stream must close.
+// sendSlotState tells the master about changes in the state of the slots. It adds most changes to
+// extra, a message that the caller sends afterwards. It returns false if the stream must close.
+//
+// If the worker has stopped taking tasks, sendSlotState sends that at once. The master must learn
+// of it before any releases, because it would otherwise reassign the released tasks to this worker.
 func (s *stream) sendSlotState(extra *taskraftv1.WorkerMessage) bool {
 	state := s.w.table.slotState()
 	if state == s.reportedState {
@@ -76,7 +77,9 @@ func (s *stream) sendSlotState(extra *taskraftv1.WorkerMessage) bool {
 	case state.unavailable && !previous.unavailable:
 		return s.grpc.Send(&taskraftv1.WorkerMessage{Draining: true}) == nil
 	case !state.unavailable && (previous.unavailable || state.repairedCount != previous.repairedCount):
-		s.cancel(errResume) // the masters resume assignments only after a new attach
+		// The masters assign tasks to the worker again only after it has reconnected, so close this
+		// stream.
+		s.cancel(errResume)
 		return false
 	}
 	return true
@@ -85,11 +88,15 @@ func (s *stream) sendSlotState(extra *taskraftv1.WorkerMessage) bool {
 // sendReports sends the reports of batch. The messages also carry the contents of extra: output,
 // progress, the state of the slots, a heartbeat or a goodbye.
 func (s *stream) sendReports(batch []*attempt, extra *taskraftv1.WorkerMessage) error {
-	// Pending output goes first, because the rest of an attempt's output accompanies its report.
+	// Put the output from extra into the first message. It must precede the final output of the
+	// same attempts, which is sent with their reports.
 	m := &taskraftv1.WorkerMessage{Progress: extra.GetProgress(), Output: extra.GetOutput()}
 	count := 0
 	bytes := 0
-	m.Withheld = extra.Withheld // must precede the reports, whose slots the master would refill immediately
+	// The number of slots that belong to other clusters goes into the first message too. If the
+	// reports arrived before it, the master would immediately refill the slots that were just given
+	// up.
+	m.Withheld = extra.Withheld
 	for _, a := range batch {
 		if count == maxBatchReports || (count > 0 && bytes+a.size() > maxBatchBytes) {
 			if err := s.grpc.Send(m); err != nil {

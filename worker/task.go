@@ -27,7 +27,7 @@ type Task struct {
 	Deadline   time.Time
 	SubmitTime time.Time
 	Schedule   string    // the schedule that submitted the task, if any
-	FireTime   time.Time // the scheduled time of that run; zero if it was triggered manually
+	FireTime   time.Time // when the schedule was due to submit the task; zero if it was triggered manually
 	Broadcast  uint64    // the task id of the broadcast that this task belongs to, or 0
 	// Cluster is the name of the task's cluster in Config.Clusters, or empty without a cluster map.
 	// ID and Fence are unique only within a cluster.

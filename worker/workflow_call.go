@@ -81,8 +81,9 @@ func failedFutures(n int, err error) []*Future[Result] {
 	return futures
 }
 
-// startCalls starts the child tasks in parks, and returns a future for each. If any call is
-// invalid, it starts none, and every future fails with that error.
+// startCalls starts child tasks, and returns a future for each. Each element of parks describes the
+// wait for one child. If any of them is invalid, startCalls starts none, and every future fails
+// with that error.
 func startCalls(ctx context.Context, name string, parks []*taskraftv1.Park) []*Future[Result] {
 	h, err := ensureHistory(ctx)
 	inputs := make([][]byte, len(parks)) // the payloads before encryption
@@ -140,8 +141,10 @@ func prepareCall(ctx context.Context, p *taskraftv1.Park) (err error) {
 	return checkStepName(p.GetName())
 }
 
-// checkCallAgainstHistory runs the checks that depend on the recorded call, and therefore need the name
-// that claimCalls has assigned.
+// checkCallAgainstHistory compares the input of a child task with the input that the history
+// records under its name. Unless the child has already finished, it also checks that the child's
+// queue is in the same cluster. p must already have its name in the history, which claimCalls
+// assigns.
 func (h *history) checkCallAgainstHistory(ctx context.Context, p *taskraftv1.Park, input []byte) error {
 	if err := h.checkInput(ctx, p, input); err != nil {
 		return err

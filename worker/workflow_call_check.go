@@ -22,21 +22,22 @@ const maxCallsInWarning = 5
 type childTaskChecks struct {
 	inputDigests  map[string]uint64 // by call name: the digest of the input that started the call
 	changedInputs map[recordedInputKey]changedInputCall
-	unawaited     map[string]bool // unfinished calls that the handler has neither waited for nor cancelled
+	// names of unfinished child tasks that the handler has neither waited for nor cancelled
+	unawaited map[string]bool
 }
 
-// recordedInputKey identifies the recorded input of a call to which this run has passed a different
-// input.
+// recordedInputKey identifies the input with which the history records a child task. It is used to
+// look up the children for which this replay has passed a different input.
 type recordedInputKey struct {
-	stem   string // nameStem of the call's name
+	stem   string // the child task's name in the workflow, without its digits
 	digest uint64
 }
 
-// changedInputCall is a call whose input differs from the recorded input. It still gets the result of
-// the recorded input.
+// changedInputCall is a child task for which a replay passes another input than the history
+// records. The handler still gets the result of the recorded input.
 type changedInputCall struct {
 	name          string
-	contentDigest uint64 // unorderedDigest of the current input
+	contentDigest uint64 // digest of the new input, ignoring the order of its elements
 }
 
 // inputDigest returns a nonzero digest of a child task's kind and payload. t must be the spec that
@@ -60,13 +61,14 @@ func unorderedDigest(input []byte) (digest uint64) {
 	return digest
 }
 
-// checkInput compares the input of a claimed call with that of the recorded call of the same name.
-// Inputs may differ between runs, for example if they contain timestamps, which only causes a
-// warning.
+// checkInput compares the input of a child task with the input that the history records under the
+// same name. Inputs may differ between runs, for example if they contain timestamps, so a
+// difference only causes a warning.
 //
-// It is an error if a loop that numbers its calls would start a recorded item again under a new
-// name, in place of an item that it has skipped. As with checkStepType, the handler then gets
-// ErrParked, and the attempt fails permanently.
+// One case is an error. A loop that names its children by their positions may visit its items in
+// another order in a replay. It would then start a recorded item again under a new name, and skip
+// another item. The handler then gets ErrParked, and the attempt fails permanently, as with
+// checkStepType.
 func (h *history) checkInput(ctx context.Context, p *taskraftv1.Park, input []byte) error {
 	warn, err := h.compareInput(p, input)
 	if warn {
@@ -75,14 +77,16 @@ func (h *history) checkInput(ctx context.Context, p *taskraftv1.Park, input []by
 	return err
 }
 
-// compareInput is the part of checkInput that holds h.mu. warn is true for the first changed input
-// of a run.
+// compareInput is the part of checkInput that holds h.mu. warn is true only the first time in a run
+// of the handler that an input differs from the recorded one.
 func (h *history) compareInput(p *taskraftv1.Park, input []byte) (warn bool, err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	name, digest := p.GetName(), p.GetInputDigest()
 	recorded := h.inputDigests[name]
-	if recorded == digest || h.dropped { // a dropped handler may build inputs from the zero values that its waits returned
+	// Once its waits have returned ErrParked, a handler may build inputs from their zero results,
+	// so such inputs are not compared.
+	if recorded == digest || h.dropped {
 		return false, nil
 	}
 	if recorded != 0 {
@@ -91,7 +95,9 @@ func (h *history) compareInput(p *taskraftv1.Park, input []byte) (warn bool, err
 		return warn, nil
 	}
 	done, _ := h.find(parkID(p))
-	if _, open := h.openWaits[parkID(p)]; open || done != nil { // the call was started without a digest
+	// The child task was started earlier, but the history has no digest of its input to compare
+	// with.
+	if _, open := h.openWaits[parkID(p)]; open || done != nil {
 		return false, nil
 	}
 	first, repeated := h.changedInputs[recordedInputKey{nameStem(name), digest}]
@@ -104,8 +110,8 @@ func (h *history) compareInput(p *taskraftv1.Park, input []byte) (warn bool, err
 	return false, nil
 }
 
-// markCallAwaited removes a call from the set of unawaited calls, and ignores other kinds of steps.
-// The caller must hold h.mu.
+// markCallAwaited records that the handler has waited for or cancelled the child task id, or that
+// the child has finished. It does nothing if id is another kind of step. The caller must hold h.mu.
 func (h *history) markCallAwaited(id stepID) {
 	if id.kind == taskraftv1.StepKind_STEP_CALL {
 		delete(h.unawaited, id.name)

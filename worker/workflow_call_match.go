@@ -9,14 +9,19 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// A loop over a map numbers its calls differently in every replay, so an input can appear under a
-// different name than the recorded one. Such a call swaps names with the call that is recorded with
-// its input. A swap neither adds nor removes a name, so no input runs twice.
+// This file matches the child tasks of a replay (its calls) with the recorded ones by their inputs.
+// A loop may name its calls "item/0", "item/1" and so on. If it ranges over a map, its order
+// differs in every replay, so an input can appear under another name than the recorded one. Such a
+// call swaps names with the call that is recorded with its input. A swap neither adds nor removes a
+// name, so no input runs twice.
 
 // childTaskMatcher is the part of a history that finds recorded calls by their inputs. It is guarded by history.mu.
 type childTaskMatcher struct {
-	toHistoryName map[string]string // maps the handler's name for a swapped call to its name in the history
-	toHandlerName map[string]string // the inverse of toHistoryName
+	// toHistoryName maps the name that the handler gave a child task to the child's name in the
+	// history. A name without an entry maps to itself.
+	toHistoryName map[string]string
+	// toHandlerName maps a child task's name in the history to the name that the handler gave it.
+	toHandlerName map[string]string
 	loopCalls     map[loopCallKey][]string
 }
 
@@ -24,7 +29,7 @@ type childTaskMatcher struct {
 // and have names that differ only in their digits.
 type loopCallKey struct {
 	stem      string
-	startTime int64 // Unix time in nanoseconds; 0 if this attempt has started the calls
+	startTime int64 // when the child tasks were started, in Unix nanoseconds; 0 if in this attempt
 	digest    uint64
 }
 
@@ -35,8 +40,9 @@ func nameStem(name string) string {
 	return strings.Join(strings.FieldsFunc(name, unicode.IsDigit), "")
 }
 
-// claimCalls renames a single call, or the calls of a fan-out, to their names in the history, and
-// claims those names.
+// claimCalls prepares the waits for a single child task, or for all children of a fan-out. It
+// replaces the name of each with the name under which the history records its input, and marks that
+// name as used. It returns an error if the handler has already used the name.
 func (h *history) claimCalls(calls []*taskraftv1.Park) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -56,8 +62,9 @@ func (h *history) claimCalls(calls []*taskraftv1.Park) error {
 
 func (h *history) recordedName(name string) string { return cmp.Or(h.toHistoryName[name], name) }
 
-// swapNames maps the handler's call name to recorded, which must be unclaimed. The call that was
-// mapped to recorded gets the history name that name had before.
+// swapNames exchanges the history names of two child tasks. The child that the handler knows as
+// name gets the history name recorded, which the handler must not have used yet. The child that had
+// that history name gets the first child's former one.
 func (h *history) swapNames(name, recorded string) {
 	owner := cmp.Or(h.toHandlerName[recorded], recorded)
 	vacated := h.recordedName(name)
@@ -67,15 +74,18 @@ func (h *history) swapNames(name, recorded string) {
 	mapPut(&h.toHandlerName, recorded, name)
 }
 
-// matchFanOut matches each input that has changed its position in a fan-out with the call that is
-// recorded with that input. The other inputs get the remaining names.
+// matchFanOut handles a replay that passes the child tasks of a fan-out in another order. It gives
+// each child that has moved the name under which the history records its input. Children with new
+// inputs get the remaining names.
 func (h *history) matchFanOut(calls []*taskraftv1.Park) {
 	var moved []*taskraftv1.Park
 	unmatched := make(map[uint64][]string) // recorded names by digest
 	for i := 0; ; i++ {
 		name := h.recordedName(fanOutName(calls[0].GetGroup(), i))
 		digest := h.inputDigests[name]
-		if i >= len(calls) && digest == 0 { // the recorded fan-out may be longer
+		// Stop only at the end of both lists, because the history may record more children for this
+		// fan-out than the replay passes.
+		if i >= len(calls) && digest == 0 {
 			break
 		}
 		if h.claimed[callID(name)] {
@@ -99,9 +109,13 @@ func (h *history) matchFanOut(calls []*taskraftv1.Park) {
 	}
 }
 
-// matchLoopCall matches a single call whose input has changed with a call that is recorded with that
-// input. It ignores calls that were started at a different time, because in a sequential loop a
-// timestamp in an input can have advanced to the timestamp of a later call.
+// matchLoopCall handles a single child task whose input differs from the one recorded under its
+// name. If the history records that input under a name that differs only in its digits, the child
+// gets that name.
+//
+// Both children must have been started at the same time. In a loop that starts one child after
+// another, the inputs may contain the current time, and could then equal the recorded input of a
+// later child by chance.
 func (h *history) matchLoopCall(p *taskraftv1.Park) {
 	own := h.recordedName(p.GetName())
 	if digest := h.inputDigests[own]; digest == 0 || digest == p.GetInputDigest() || h.claimed[callID(own)] {

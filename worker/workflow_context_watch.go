@@ -9,12 +9,14 @@ import (
 	"sync/atomic"
 )
 
-// A handler's context is cancelled when the handler returns ErrParked. That aborts the I/O of any
-// goroutines that the handler has not waited for, so they never reach their next step. The worker
-// can detect such goroutines only by their use of the context.
+// This file detects goroutines that a workflow handler has started and not waited for. When the
+// handler returns ErrParked, its context is cancelled. That aborts the I/O of such goroutines, so
+// they never reach their next step. The worker therefore needs to know of them, and their only
+// visible trace is that they use the handler's context.
 
-// maxWatchedUses limits how many uses of a context are inspected after the handler starts, and
-// again after each operation. Each inspection walks the stack.
+// maxWatchedUses limits the cost of detecting a handler's background goroutines. Each use of the
+// handler's context is checked with a walk of the stack, but only this many times. The count starts
+// again after each step or wait.
 const maxWatchedUses = 32
 
 var packagePrefix = reflect.TypeFor[Task]().PkgPath() + "."
@@ -42,8 +44,9 @@ func (w *contextWatch) observeUse(ctx context.Context) {
 	}
 }
 
-// isPackageOnStack reports whether a function of this package is among the callers of the context's
-// method. That is true in the handler's root goroutine, and inside steps and waits.
+// isPackageOnStack reports whether the code that is using a handler's context was called, directly
+// or indirectly, from this package. That is true in the goroutine in which the worker called the
+// handler, and inside steps and waits.
 func isPackageOnStack() bool {
 	const ownFrames = 4 // runtime.Callers, this function, observeUse and the context's method
 	var callers [64]uintptr
@@ -96,8 +99,9 @@ func (c *watchedContext) Value(key any) any {
 	return c.Context.Value(key)
 }
 
-// operationContext is the context inside an operation. Its methods put this package on the stack,
-// so a contextWatch ignores the goroutines that a step starts.
+// operationContext is the context inside a step or a wait. Its methods put a function of this
+// package on the stack. Goroutines that a step starts are therefore not mistaken for background
+// goroutines of the handler, which contextWatch detects by their stacks.
 type operationContext struct {
 	context.Context
 	op *operation

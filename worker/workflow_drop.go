@@ -21,8 +21,10 @@ var ErrParked = errors.New("the task is suspended, and its handler will run agai
 
 // parkError is the concrete error that wraps ErrParked.
 type parkError struct {
-	name         string              // name of the wait or step
-	dropped      *history            // the dropped handler's history; nil if only one branch is parked
+	name string // name of the wait or step
+	// dropped is the handler's history if all of its waits return ErrParked. It is nil if the error
+	// stops only one goroutine.
+	dropped      *history
 	restart      *taskraftv1.Restart // if set, the task restarts instead of waiting
 	largePayload bool                // the restart's payload has to be uploaded as a blob
 }
@@ -59,14 +61,19 @@ func isRecordedFailure(err error) bool {
 	return isCallError || isStepError || errors.Is(err, ErrNotInTime)
 }
 
-// goroutineState records how one goroutine of a dropped handler has encountered ErrParked.
+// goroutineState records how one goroutine of a handler has encountered ErrParked, after the
+// handler's waits have started to return that error.
 type goroutineState uint8
 
 const (
-	// it may have been busy outside steps, or have received ErrParked from another goroutine
+	// goroutineUnknown means that no step or wait has returned ErrParked to the goroutine. It may
+	// have been busy outside steps, or have received ErrParked from another goroutine.
 	goroutineUnknown goroutineState = iota
-	goroutineParked                 // a step or wait has returned ErrParked to it
-	goroutineAllowed                // it has checked for ErrParked with errors.Is, and may continue
+	// goroutineParked means that a step or a wait has returned ErrParked to the goroutine.
+	goroutineParked
+	// goroutineAllowed means that the goroutine has checked for ErrParked with errors.Is, and so
+	// may start further steps and waits.
+	goroutineAllowed
 )
 
 // dropState is the part of a history that tracks a dropped handler. A handler is dropped when it is
@@ -75,22 +82,28 @@ const (
 type dropState struct {
 	dropped           bool
 	goroutineStates   map[goroutineID]goroutineState
-	allowAll          bool              // branches in the state goroutineUnknown may continue too
+	allowAll          bool              // goroutines in the state goroutineUnknown may start steps and waits too
 	parkedContexts    []context.Context // contexts of the waits that have returned ErrParked
-	firstRejectedStep string            // the first step that checkMayRunStep did not start
+	firstRejectedStep string            // name of the first step that returned ErrParked instead of running
 	overdueTimer      *time.Timer       // calls warnIfOverdue
 
-	idleBeforeDrop          time.Duration // how long the handler had been idle when it was dropped
-	quietSince              time.Time     // time of the drop, or the end of a step that was running then
-	hasLateGoroutine        bool          // an unknown branch still had work to do after the drop
-	maxLag                  time.Duration // the longest delay from quietSince until a late branch appeared
-	lateGoroutineSawFailure bool          // a late branch has received a recorded failure
-	// onLateGoroutine is nil until the handler has returned. It is called if a goroutine that outlives the
-	// handler becomes the first late branch.
+	idleBeforeDrop time.Duration // how long the handler was idle before its waits returned ErrParked
+	// quietSince is when the waits started to return ErrParked or, if later, when a step that was
+	// running has finished.
+	quietSince time.Time
+	// hasLateGoroutine is set if a goroutine still had work to do after the handler's waits had
+	// started to return ErrParked. Such a goroutine is called late.
+	hasLateGoroutine bool
+	// maxLag is the longest time after quietSince at which a goroutine was found to have work left.
+	maxLag                  time.Duration
+	lateGoroutineSawFailure bool // lateGoroutineSawFailure is set if a late goroutine has received a recorded failure.
+	// onLateGoroutine is nil until the handler has returned. It is called if a goroutine that
+	// outlives the handler turns out to have work left, unless hasLateGoroutine is already set.
 	onLateGoroutine func()
 }
 
-// drop makes all current and future waits return ErrParked. The caller must hold h.mu.
+// drop makes all current and future waits of the handler return ErrParked, so that the handler
+// returns and its task can be suspended. The caller must hold h.mu.
 func (h *history) drop() {
 	if h.dropped {
 		return
@@ -100,15 +113,18 @@ func (h *history) drop() {
 	if h.busyCount == 0 {
 		h.idleBeforeDrop = time.Since(h.lastActive)
 	}
-	h.allowAll = len(h.maskedStepErrors) > 0 || (h.plan.hadConcurrentFailure && h.sawFailure) // the handler has a real error to handle
+	// If the handler has a real failure to handle besides ErrParked, let its goroutines start
+	// further steps and waits.
+	h.allowAll = len(h.maskedStepErrors) > 0 || (h.plan.hadConcurrentFailure && h.sawFailure)
 	h.wakeAll()
 	if h.idleTimer != nil {
 		h.idleTimer.Stop()
 	}
 }
 
-// allowGoroutine lets a goroutine of a dropped handler continue. Allowing the root goroutine also
-// allows all unknown branches. The caller must hold h.mu.
+// allowGoroutine lets a goroutine start steps and waits although the handler's waits have started
+// to return ErrParked. If caller is the goroutine in which the worker called the handler, this also
+// applies to all goroutines in the state goroutineUnknown. The caller must hold h.mu.
 func (h *history) allowGoroutine(caller goroutineID) {
 	if h.dropped {
 		mapPut(&h.goroutineStates, caller, goroutineAllowed)
@@ -116,8 +132,8 @@ func (h *history) allowGoroutine(caller goroutineID) {
 	}
 }
 
-// parkGoroutine marks the calling goroutine of a dropped handler as parked, and returns the error for
-// its wait. The caller must hold h.mu.
+// parkGoroutine returns the ErrParked error for a step or a wait of the calling goroutine, and
+// records that the goroutine has received it. The caller must hold h.mu.
 func (h *history) parkGoroutine(ctx context.Context, caller goroutineID, name string) error {
 	mapPut(&h.goroutineStates, caller, goroutineParked)
 	h.parkedContexts = append(h.parkedContexts, ctx)
@@ -127,8 +143,9 @@ func (h *history) parkGoroutine(ctx context.Context, caller goroutineID, name st
 	return &parkError{name: name, dropped: h}
 }
 
-// checkMayStart decides whether the calling goroutine may start a step or a wait. It returns ErrParked if
-// the handler is dropped and the goroutine is not allowed to continue. The caller must hold h.mu.
+// checkMayStart returns nil if the calling goroutine may start a step or a wait. Once the handler's
+// waits have started to return ErrParked, it returns that error too, unless the goroutine is
+// allowed to continue. The caller must hold h.mu.
 func (h *history) checkMayStart(ctx context.Context, name string) error {
 	if !h.dropped {
 		return nil
@@ -147,7 +164,8 @@ func (h *history) checkMayStart(ctx context.Context, name string) error {
 	return h.parkGoroutine(ctx, caller, name)
 }
 
-// checkMayRunStep is like admit, but decides whether a step's function may be called. It acquires h.mu.
+// checkMayRunStep returns nil if a step's function may be called, and ErrParked if the task is
+// being suspended instead. It follows the rules of checkMayStart, but acquires h.mu itself.
 func (h *history) checkMayRunStep(ctx context.Context, name string) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -160,8 +178,8 @@ func (h *history) checkMayRunStep(ctx context.Context, name string) error {
 	return err
 }
 
-// recordLateGoroutine records that a goroutine still had work to do after the drop, and how late it
-// was. The caller must hold h.mu.
+// recordLateGoroutine records that a goroutine still had work to do after the handler's waits had
+// started to return ErrParked, and how late it was. The caller must hold h.mu.
 func (h *history) recordLateGoroutine() {
 	if h.onLateGoroutine != nil && !h.hasLateGoroutine {
 		h.onLateGoroutine()
@@ -170,8 +188,8 @@ func (h *history) recordLateGoroutine() {
 	h.maxLag = max(h.maxLag, time.Since(h.quietSince))
 }
 
-// recordBackgroundWork is called when a goroutine is found to be busy outside steps. The goroutine
-// counts as a late branch if the handler has already returned.
+// recordBackgroundWork is called when a goroutine of the handler is found to be busy outside steps.
+// If the handler has already returned, it records that the goroutine had work left.
 func (h *history) recordBackgroundWork() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -180,8 +198,8 @@ func (h *history) recordBackgroundWork() {
 	}
 }
 
-// warnIfOverdue writes a warning to the task's output if a dropped handler has not returned, and so
-// still occupies its slot.
+// warnIfOverdue writes a warning to the task's output if the handler has not returned long after a
+// wait returned ErrParked. Such a handler still occupies its slot.
 func (h *history) warnIfOverdue(ctx context.Context, wait string) {
 	h.mu.Lock()
 	overdue := h.busyCount == 0 && !h.allowAll && h.onLateGoroutine == nil
@@ -207,14 +225,15 @@ func (h *history) returnedDueToSuspension(err error) bool {
 	return isParked(err)
 }
 
-// wasCancelledByPark reports whether the context of a parked wait was cancelled with ErrParked as
-// its cause, as happens when an errgroup cancels its other branches. The caller must hold h.mu.
+// wasCancelledByPark reports whether ErrParked has caused the cancellation of a context with which
+// the handler was waiting. That happens when one goroutine of an errgroup returns ErrParked, and
+// the group cancels the others. The caller must hold h.mu.
 func (h *history) wasCancelledByPark() bool {
 	return slices.ContainsFunc(h.parkedContexts, func(ctx context.Context) bool { return isParked(context.Cause(ctx)) })
 }
 
-// warnAboutRejectedStep writes to the task's output the name of the first step that was not started
-// because of the suspension.
+// warnAboutRejectedStep writes a line to the task's output if a step returned ErrParked instead of
+// running, because the task was already being suspended. It names only the first such step.
 func (h *history) warnAboutRejectedStep(ctx context.Context) {
 	h.mu.Lock()
 	name := h.firstRejectedStep

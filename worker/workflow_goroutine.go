@@ -8,8 +8,8 @@ import (
 	"strconv"
 )
 
-// goroutineID identifies a branch of a handler, which is one of its goroutines. Branches often
-// share one context, so the context cannot distinguish them.
+// goroutineID identifies one of a handler's goroutines. They often share one context, so the
+// context cannot distinguish them.
 type goroutineID uint64
 
 // rootGoroutine is the id of the goroutine in which the worker called the handler.

@@ -39,42 +39,54 @@ type history struct {
 	// stepKeyRound counts the task's restarts and its retries from a step.
 	stepKeyRound uint32
 
-	// kept is nil unless the handler can outlive its attempt. Each further attempt of a kept
-	// handler extends the history, with mu held and while no operation is running.
+	// kept is set if the handler can stay alive while its task is suspended, and continue in a
+	// later attempt. Each such attempt adds its new steps to this history, with mu held and while
+	// all of the handler's steps and waits are blocked.
 	kept            *keptHandler
-	advisedKeepTime time.Duration // how long the masters advise keeping the handler
-	secondRun       bool          // the masters marked the attempt as a second run, and the history has not grown since
-	plan            rerunPlan
-	resumedFence    uint64 // fence of the attempt whose history this one continues; 0 if this history is complete
+	advisedKeepTime time.Duration // how long the masters advise keeping the handler alive once the task is suspended
+	// secondRun is set if the masters started this attempt as an extra replay that lets interrupted
+	// goroutines finish. It is cleared when a later attempt brings new steps.
+	secondRun bool
+	plan      rerunPlan
+	// resumedFence is 0 if this history is complete. Otherwise the history has only the steps that
+	// are new since an earlier attempt, whose handler is still alive, and resumedFence is that
+	// attempt's fencing token.
+	resumedFence uint64
 
 	indexOnce       sync.Once
 	positions       map[stepID]int    // index of each step in steps
-	nextSignalIndex map[string]uint32 // by signal name: the index after the last signal in steps
+	nextSignalIndex map[string]uint32 // by signal name: the index after the last signal that the history records
 	omitted         []uint64          // ids of child tasks whose results are not in steps and have not been fetched
 	stepsSize       historySize       // size of steps alone
 
 	fetchMu sync.Mutex // guards fetched, and is held while omitted results are fetched
 	fetched map[uint64]*taskraftv1.Input
 
-	mu                 sync.Mutex
-	recorded           []*taskraftv1.Step // steps that this attempt has recorded, without times; nil for a rejected step
-	childBytes         int                // total size of the results fetched from child tasks
-	stepErr            error              // the latest error of a step without a policy
-	claimed            map[stepID]bool    // ids that the handler has used; false if it may use the id again
-	nestedSteps        map[string]bool    // names of the steps called inside other steps
-	stepCount          int                // number of steps, including open waits and running steps
-	size               historySize        // size including the steps of this attempt
-	runningCount       int                // number of steps whose functions are running
-	lastSeenTime       time.Time          // recording time of the latest step that the handler has received
-	nextTryIndex       map[string]uint32  // by step name: the index of its next failed try
-	permanentErrors    map[string]string  // by step name: a permanent error that is not recorded
-	failedTryCount     uint32             // number of failed tries that this attempt has recorded
-	failedTriesAtStart map[string]uint32  // by step name: failedTryCount when its function was called
-	unrecordedFailures []string           // names of the steps without a policy whose last try has failed
-	compensationNames  map[string]int     // by compensation name: how many steps and compensations use it
-	lastRecordedName   string             // name of the latest step that this handler has recorded
-	stepIDClaimed      chan struct{}      // closed when an id is claimed; nil if no goroutine is waiting for that
-	mismatchErr        error              // set if the handler contradicts its history; see checkStepType
+	mu         sync.Mutex
+	recorded   []*taskraftv1.Step // steps that this attempt has recorded, without times; nil for a rejected step
+	childBytes int                // total size of the results fetched from child tasks
+	stepErr    error              // the latest error of a step without a policy
+	// claimed holds the ids of the steps and waits that the handler has used in this run. The value
+	// is false for a step that failed, whose id the handler may use again.
+	claimed         map[stepID]bool
+	nestedSteps     map[string]bool   // names of the steps called inside other steps
+	stepCount       int               // number of steps, including open waits and running steps
+	size            historySize       // size of all steps, including those that this attempt has recorded
+	runningCount    int               // number of steps whose functions are running
+	lastSeenTime    time.Time         // recording time of the latest step that the handler has received
+	nextTryIndex    map[string]uint32 // by step name: the index of its next failed try
+	permanentErrors map[string]string // by step name: a permanent error that is not recorded
+	failedTryCount  uint32            // number of failed tries that this attempt has recorded
+	// failedTriesAtStart holds, for each running step, how many failed tries this attempt had
+	// recorded when the step's function was called.
+	failedTriesAtStart map[string]uint32
+	unrecordedFailures []string       // names of the steps without a policy whose last try has failed
+	compensationNames  map[string]int // by compensation name: how many steps and compensations use it
+	lastRecordedName   string         // name of the latest step that this handler has recorded
+	// stepIDClaimed is closed when the handler next uses the id of a step or a wait. It is nil if
+	// no goroutine is waiting for that.
+	stepIDClaimed chan struct{}
+	mismatchErr   error // set if the handler contradicts its history; see checkStepType
 	waitState
 	markerState
 	activityState
@@ -127,7 +139,9 @@ func (h *history) merge(steps []*taskraftv1.Step, waits []*taskraftv1.StepWait) 
 			id.kind = taskraftv1.StepKind_STEP_SIGNAL
 		}
 		if known, _ := h.find(id); known != nil {
-			if known.GetTime() == nil { // recorded by an earlier run in the same attempt
+			// An earlier run in the same attempt recorded this step, so the local copy has no time
+			// yet.
+			if known.GetTime() == nil {
 				known.Time = s.GetTime()
 			}
 			continue
@@ -138,7 +152,9 @@ func (h *history) merge(steps []*taskraftv1.Step, waits []*taskraftv1.StepWait) 
 		h.markCallAwaited(id)
 		mapPut(&h.positions, id, len(h.steps))
 		h.steps = append(h.steps, s)
-		if id.kind == taskraftv1.StepKind_STEP_RUN && s.GetSince() == nil { // with Since, it started before a failure
+		// A step has a Since time if another step failed while it was running. Such a step does not
+		// count as following that failure.
+		if id.kind == taskraftv1.StepKind_STEP_RUN && s.GetSince() == nil {
 			if _, retried := h.positions[stepID{kind: taskraftv1.StepKind_STEP_FAILURE, name: id.name}]; !retried {
 				h.positionAfterSuccess = len(h.steps)
 			}
@@ -162,9 +178,11 @@ func (h *history) merge(steps []*taskraftv1.Step, waits []*taskraftv1.StepWait) 
 	}
 }
 
-// mergeNextAttempt adds update, the partial history of a kept handler's next attempt, to h. It returns false
-// if the masters deferred child tasks for lack of capacity, because only a replay starts those
-// again. The caller must hold h.mu.
+// mergeNextAttempt updates the history of a handler that has stayed alive while its task was
+// suspended. update holds the steps that are new in the next attempt, and the unfinished waits.
+//
+// It returns false if the masters left out child tasks for lack of capacity, because only a replay
+// starts those again. The caller must hold h.mu.
 func (h *history) mergeNextAttempt(update *history) bool {
 	started, length := h.openWaits, len(h.steps)
 	h.merge(update.steps, update.waits)

@@ -10,8 +10,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// Limits of a task's history. The basic limits apply below feature level 4, and the others from
-// that level on.
+// Limits on the number and size of the steps in a task's history. The first two apply below feature
+// level 4, and the others from that level on.
 const (
 	maxStepsBelowLevel4     = 1000
 	maxStepBytesBelowLevel4 = 1 << 20
@@ -24,10 +24,10 @@ const (
 type historySize struct {
 	bytes       int // inline bytes, which exclude blobs
 	blobBytes   int // size of the blob results, except those of child tasks
-	resultBytes int // the part of bytes taken by the results of step functions
+	resultBytes int // how many of the inline bytes are results of step functions
 
 	earlySignalCount int // number of signals that arrived before the handler waited for them
-	earlySignalBytes int // the part of bytes taken by early signals
+	earlySignalBytes int // how many of the inline bytes are signals that arrived before their waits
 }
 
 func (z *historySize) add(s *taskraftv1.Step) {
@@ -49,8 +49,9 @@ func (z *historySize) add(s *taskraftv1.Step) {
 	}
 }
 
-// exceededLimit describes the limit that a history of this size with count steps exceeds at the
-// given feature level. It returns "" if the history is within all limits.
+// exceededLimit checks a history against the limits of the given feature level. z is the history's
+// size, and count is its number of steps. It returns a description of the limit that is exceeded,
+// or "" if there is none.
 func (z historySize) exceededLimit(count int, level uint32) string {
 	maxCount, maxBytes := maxSteps, maxStepBytes
 	bytes := z.bytes
@@ -62,7 +63,8 @@ func (z historySize) exceededLimit(count int, level uint32) string {
 	case level >= feature.LongHistories:
 		count -= z.earlySignalCount
 		bytes -= z.earlySignalBytes + z.resultBytes
-		// maxStepBytes of inline results are allowed in addition to the blobs, as at lower levels
+		// As at lower feature levels, a task may have maxStepBytes of inline results in addition to
+		// its blobs. Only the excess counts against the limit for blobs.
 		results += max(z.resultBytes-maxStepBytes, 0)
 		counted = "names, errors and signals"
 	}

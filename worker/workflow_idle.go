@@ -6,16 +6,20 @@ import (
 	"time"
 )
 
-// A wait blocks until its handler is idle, which means that all of the handler's operations are
-// blocked waits. An idle handler is either kept (workflow_kept.go) or dropped (workflow_drop.go).
+// A wait blocks until its handler is idle, which means that no step is running and every wait in
+// progress is blocked. The task is then suspended in one of two ways. Either the handler is kept
+// alive (workflow_kept.go), or it is dropped, which makes its waits return ErrParked
+// (workflow_drop.go).
 
 const (
-	// concurrentIdleDelay postpones idleness, so that the handler's other goroutines can reach their
-	// next operation.
+	// concurrentIdleDelay is how long the waits of a handler with several goroutines block before
+	// the handler counts as idle. It gives the other goroutines time to reach their next step or
+	// wait.
 	concurrentIdleDelay = time.Millisecond
-	// failureIdleDelay replaces concurrentIdleDelay after a failure. It lets a goroutine return that
-	// failure to an errgroup before another goroutine returns ErrParked, because the group keeps
-	// only its first error.
+	// failureIdleDelay is how long the waits of a handler with several goroutines block if the
+	// handler has received a failure. It gives a goroutine time to return that failure to an
+	// errgroup before another goroutine returns ErrParked, because the group keeps only its first
+	// error.
 	failureIdleDelay = 50 * time.Millisecond
 	// runningStepIdleDelay is how long waits block while a step is still running. The limit breaks a
 	// deadlock in which the step needs a lock that a waiting goroutine holds.
@@ -28,8 +32,8 @@ type operation struct {
 	history      *history
 	watch        *contextWatch
 	outer        *operation // the enclosing step, if any
-	blockedCount int        // number of blocked operations among this one and those nested in it
-	hasWaited    bool       // this operation or a nested one has blocked
+	blockedCount int        // number of blocked waits, counting this one and those nested in it
+	hasWaited    bool       // this step or wait, or one nested in it, has blocked
 	running      bool       // the operation is a step whose function was called
 	ended        bool
 }
@@ -49,7 +53,7 @@ type activityState struct {
 	nestedWait bool // the handler has waited inside a step, so only a replay can continue it
 	sawFailure bool // the handler has received a recorded failure in this attempt
 
-	busyCount      int // number of operations that are not blocked
+	busyCount      int // number of steps and waits in progress that are not blocked
 	blocked        map[*operation]bool
 	wakeup         chan struct{} // closed to wake the blocked operations
 	firstBlockTime time.Time
@@ -58,8 +62,9 @@ type activityState struct {
 	idleTimer      *time.Timer
 }
 
-// beginOperation starts an operation. If the task of a kept handler is suspended, it blocks until
-// the handler is resumed or discarded. The caller must call end on the result.
+// beginOperation records that the handler is starting a step, a wait or another call that needs a
+// valid attempt. If the handler is alive but its task is suspended, beginOperation blocks until the
+// handler gets a new attempt or the worker gives it up. The caller must call end on the result.
 func (h *history) beginOperation(ctx context.Context) *operation {
 	op := &operation{history: h, watch: contextWatchFrom(ctx), outer: operationFrom(ctx)}
 	h.mu.Lock()
@@ -118,7 +123,9 @@ func (op *operation) block(ctx context.Context, caller goroutineID) {
 	wake := h.wakeup
 	handlerCtx := handlerContext(ctx)
 	cancelled := ctx.Done()
-	if ctx.Err() == context.DeadlineExceeded { // a deadline does not finish a wait; see handleContextDeadline
+	// Ignore an expired deadline, which cannot finish a durable wait because it starts anew in
+	// every replay. See handleContextDeadline.
+	if ctx.Err() == context.DeadlineExceeded {
 		cancelled = nil
 	}
 	if !h.concurrent {
@@ -158,14 +165,16 @@ func (h *history) wakeAll() {
 	}
 }
 
-// isBlockedInSlot reports whether the handler has a blocked wait, occupies a slot and has not been
-// dropped. The caller must hold h.mu.
+// isBlockedInSlot reports whether the handler is blocked in a wait while it occupies a slot. It
+// returns false once the handler's waits have started to return ErrParked. The caller must hold
+// h.mu.
 func (h *history) isBlockedInSlot() bool {
 	return len(h.blocked) > 0 && !h.dropped && (h.kept == nil || !h.kept.suspended)
 }
 
-// checkIdle declares a blocked handler idle, either immediately or after a delay. It must be called
-// after every change to the operations. The caller must hold h.mu.
+// checkIdle decides when a handler that is blocked in a wait counts as idle, so that its task can
+// be suspended. That is either immediately or after a delay. It must be called whenever a step or a
+// wait starts, blocks or finishes. The caller must hold h.mu.
 func (h *history) checkIdle() {
 	switch {
 	case !h.isBlockedInSlot():
@@ -181,8 +190,8 @@ func (h *history) checkIdle() {
 	}
 }
 
-// scheduleIdle calls becomeIdle after d, unless the handler is no longer blocked by then or a later
-// call has moved the time. The caller must hold h.mu.
+// scheduleIdle calls becomeIdle after d, if the handler is still blocked then. Calling scheduleIdle
+// again replaces the earlier schedule. The caller must hold h.mu.
 func (h *history) scheduleIdle(d time.Duration) {
 	h.idleAt = time.Now().Add(d)
 	if h.idleTimer != nil {
@@ -198,8 +207,9 @@ func (h *history) scheduleIdle(d time.Duration) {
 	})
 }
 
-// becomeIdle drops the handler or, if it can be kept and no step is running, notifies its
-// keptHandler. The caller must hold h.mu.
+// becomeIdle begins to suspend the task. If the handler can stay alive during the suspension and no
+// step is running, becomeIdle notifies its keptHandler. Otherwise it makes the handler's waits
+// return ErrParked. The caller must hold h.mu.
 func (h *history) becomeIdle() {
 	if h.kept == nil || h.busyCount > 0 {
 		h.drop()

@@ -15,19 +15,22 @@ import (
 )
 
 const (
-	// timeoutToKeepTimeRatio limits how long a handler that runs under its own timeout is kept. The
-	// timeout was meant for a single attempt, so the handler is kept only for the timeout divided
-	// by this number.
+	// timeoutToKeepTimeRatio limits how long a handler stays alive across suspensions if its
+	// context has a timeout of its own. The timeout was meant for a single attempt, so the handler
+	// stays alive only for the timeout divided by this number.
 	timeoutToKeepTimeRatio = 10
-	// unwindTimeout is how long a handler that was dropped between two attempts has to return
-	// before its context is cancelled.
+	// unwindTimeout is how long the live handler of a suspended task has to return once its waits
+	// have returned ErrParked. After that, its context is cancelled.
 	unwindTimeout = 10 * time.Second
 )
 
-// keptHandler is a handler that can outlive its attempts, either because its history is too long to
-// replay after every wait, or because it is a rerun. The handler runs in its own goroutine. For
-// each attempt, a slot's goroutine lends the attempt to the handler, waits in serve, and reports
-// the suspension.
+// keptHandler is a workflow handler that can stay alive while its task is suspended, and continue
+// in a later attempt without a replay. It is used if the history is too long to replay after every
+// wait. It is also used for a rerun, which repeats a run with waits that block longer (see
+// workflow_rerun.go).
+//
+// The handler runs in its own goroutine. For each attempt, the goroutine of a slot passes the
+// attempt to the handler, and blocks in serve until the handler returns or its task is suspended.
 type keptHandler struct {
 	w           *worker
 	history     *history
@@ -41,21 +44,25 @@ type keptHandler struct {
 	idle        chan struct{} // signalled when the handler may be ready to be suspended
 	finalReport chan report   // receives the report when the handler returns
 
-	// Guarded by history.mu.
+	// suspended is true while the handler is between two attempts. It and the other fields of this
+	// group are guarded by history.mu.
 	suspended       bool
-	resumeRequested bool      // the masters have been asked to wake the task
-	discarded       bool      // the handler was dropped while it had no attempt
-	keepDeadline    time.Time // see timeoutToKeepTimeRatio; zero means no limit
-	expiryTimer     *time.Timer
+	resumeRequested bool // the masters have been asked to wake the task
+	discarded       bool // the worker gave up on the handler while its task was suspended
+	// keepDeadline is the latest time until which the handler may stay alive, if its context has a
+	// timeout of its own. Zero means no limit.
+	keepDeadline time.Time
+	expiryTimer  *time.Timer
 
-	// Guarded by keptSet.mu.
+	// element is the handler's entry in keptSet.byAge. The fields of this group are guarded by
+	// keptSet.mu.
 	element        *list.Element
 	bytes          int
 	protectedUntil time.Time
 }
 
-// runAsKeptHandler starts the handler in its own goroutine, so that it can be kept, and returns the report
-// of its first attempt.
+// runAsKeptHandler starts the handler in its own goroutine, so that it can stay alive while its
+// task is suspended. It returns the report of the handler's first attempt.
 func (w *worker) runAsKeptHandler(a *attempt, h *history) report {
 	k := &keptHandler{w: w, history: h, startTime: time.Now(), idle: make(chan struct{}, 1), finalReport: make(chan report, 1)}
 	k.level = recorderFrom(&a.ctx).recentLevel()
@@ -93,21 +100,23 @@ func (k *keptHandler) serve(a *attempt) report {
 	}
 }
 
-// keepDuration returns how long the handler should be kept, which is not positive if it should not
-// be kept. The caller must hold history.mu.
+// keepDuration returns how long the handler should stay alive once its task is suspended. A result
+// of zero or less means that it should not stay alive. The caller must hold history.mu.
 func (k *keptHandler) keepDuration() time.Duration {
 	keep := max(k.history.advisedKeepTime, k.history.plan.keepTime)
 	if !k.keepDeadline.IsZero() {
 		keep = min(keep, time.Until(k.keepDeadline))
 	}
-	if h := k.history; keep < 2*h.plan.lag && h.stepCount <= h.plan.stepCount { // too short for the slow goroutine, which gets its time in a slot instead
+	// An earlier run showed that one goroutine needs longer to reach its next step than this
+	// duration safely allows. The handler then waits for that goroutine in its slot instead.
+	if h := k.history; keep < 2*h.plan.lag && h.stepCount <= h.plan.stepCount {
 		return 0
 	}
 	return keep
 }
 
-// trySuspend marks an idle handler as suspended and adds it to the keptSet. It returns false if the
-// handler is not idle or cannot be kept.
+// trySuspend marks an idle handler as suspended, and adds it to the worker's set of live handlers.
+// It returns false if the handler is not idle, or cannot stay alive while its task is suspended.
 func (k *keptHandler) trySuspend(a *attempt) bool {
 	h := k.history
 	h.mu.Lock()
@@ -130,14 +139,17 @@ func (k *keptHandler) trySuspend(a *attempt) bool {
 	return true
 }
 
-// holdSlot lets an idle handler that cannot be kept stay in its slot for the hold time of its plan.
-// It drops the handler if that time is over, and otherwise sends its pending waits and schedules
-// another check.
+// holdSlot handles an idle handler that cannot stay alive during a suspension. The handler stays in
+// its slot for up to rerunPlan.slotHoldTime, so that its other goroutines can reach their next
+// steps. If that time is over, holdSlot makes the handler's waits return ErrParked. Otherwise it
+// sends the pending waits to the masters, and schedules another check.
 func (k *keptHandler) holdSlot(a *attempt) {
 	h := k.history
 	h.mu.Lock()
 	hold := h.plan.slotHoldTime
-	if h.stepCount > h.plan.stepCount { // a slow goroutine has reached its next step in time
+	// This run has more steps than any earlier one, so the goroutine that was too slow before has
+	// reached its next step. Remove most of the extra time that was allowed for it.
+	if h.stepCount > h.plan.stepCount {
 		hold -= (rerunLagMultiplier - 1) * h.plan.lag
 	}
 	if deadline, ok := a.ctx.Deadline(); ok {
@@ -146,7 +158,8 @@ func (k *keptHandler) holdSlot(a *attempt) {
 		hold = min(hold, max(available/2, needed))
 	}
 	remaining := hold - time.Since(h.firstBlockTime)
-	// false if the handler has been active since the idle signal
+	// Check that the handler is still idle, because it may have been active since k.idle was
+	// signalled.
 	idle := h.busyCount == 0 && h.isBlockedInSlot() && !time.Now().Before(h.idleAt)
 	if idle && remaining <= 0 {
 		h.drop()
@@ -163,8 +176,9 @@ func (k *keptHandler) holdSlot(a *attempt) {
 	}
 }
 
-// buildSuspension returns the report that suspends the task after trySuspend has succeeded, and
-// starts the timer that discards the handler.
+// buildSuspension returns the report that suspends the task while its handler stays alive. It also
+// starts the timer after which the worker gives up on the handler. Call it only after trySuspend
+// has returned true.
 func (k *keptHandler) buildSuspension(a *attempt) report {
 	defer k.w.kept.evict()
 	h := k.history
@@ -181,7 +195,7 @@ func (k *keptHandler) buildSuspension(a *attempt) report {
 	keep := max(k.keepDuration(), minDelay)
 	if k.level >= feature.HandlerReports {
 		s.Handler = &taskraftv1.SuspendedHandler{Kept: true, ReplayAfter: durationpb.New(keep + delayBeforeSecondRun)}
-	} else { // the masters wake the task after keep, and the handler is dropped in that attempt
+	} else { // the masters wake the task once keep has passed, and that attempt stops the handler
 		s.Keep = durationpb.New(keep)
 		if k.keepDeadline.IsZero() {
 			keep += unwindTimeout
@@ -195,9 +209,9 @@ func (k *keptHandler) buildSuspension(a *attempt) report {
 	return report{fail: &taskraftv1.Failure{Task: a.task.ID, Fence: a.task.Fence, Suspend: s}}
 }
 
-// resume continues a suspended handler in its next attempt a. update holds only the steps that are
-// new since the previous attempt. resume returns false if the handler cannot continue and has to be
-// replayed.
+// resume continues the live handler of a suspended task in a, the task's next attempt. update is
+// the history that came with a, and holds only the steps that are new since the previous attempt.
+// resume returns false if the handler cannot continue and has to be replayed.
 func (k *keptHandler) resume(a *attempt, update *history) bool {
 	h := k.history
 	h.mu.Lock()
@@ -205,7 +219,9 @@ func (k *keptHandler) resume(a *attempt, update *history) bool {
 	if update.resumedFence != k.attempt.Load().task.Fence || k.ctx.Err() != nil || !h.mergeNextAttempt(update) {
 		return false
 	}
-	if time.Since(k.startTime) >= rerunPlanLifetime { // otherwise a loop of short waits would be kept forever, and the code before it would never be replayed
+	// After a while, stop using the longer waits of a rerun. Otherwise a handler that loops over
+	// short waits would stay alive forever, and the code before the loop would never be replayed.
+	if time.Since(k.startTime) >= rerunPlanLifetime {
 		h.plan = rerunPlan{hadConcurrentFailure: h.plan.hadConcurrentFailure, mayFailConcurrently: h.plan.mayFailConcurrently}
 	}
 	k.expiryTimer.Stop()
@@ -222,8 +238,9 @@ func (k *keptHandler) discardUnlessResumed(a *attempt) {
 	}
 }
 
-// discard drops a handler that has been removed from the keptSet. It reports the handler as cut off
-// to the masters, and reportExit may correct that once the handler has returned.
+// discard gives up on the live handler of a suspended task, by making its waits return ErrParked.
+// The handler must already have been removed from the keptSet. discard tells the masters that work
+// may have been interrupted, and reportExit may correct that once the handler has returned.
 func (k *keptHandler) discard() {
 	h := k.history
 	h.mu.Lock()
@@ -232,7 +249,9 @@ func (k *keptHandler) discard() {
 		k.expiryTimer.Stop()
 	}
 	k.discarded, k.suspended = true, false
-	if k.w.kept.isClosed() && time.Now().Before(k.protectedUntil) { // this second run was too short to count
+	// The worker is shutting down before this extra replay has had its time to let interrupted
+	// goroutines finish. Do not count it, so that the task gets another one.
+	if k.w.kept.isClosed() && time.Now().Before(k.protectedUntil) {
 		h.secondRun = false
 	}
 	k.report(&taskraftv1.HandlerReport{CutOff: true, Settled: h.secondRun})
@@ -241,8 +260,9 @@ func (k *keptHandler) discard() {
 	context.AfterFunc(k.ctx, func() { limit.Stop() })
 }
 
-// reportExit tells the masters whether a discarded handler, which has now returned, needs a second
-// run.
+// reportExit is called when a handler has returned after the worker gave up on it during a
+// suspension. It tells the masters whether the task needs an extra replay that lets interrupted
+// goroutines finish (a second run).
 func (k *keptHandler) reportExit(e handlerExit) {
 	hasSlowGoroutine := e.rerun != nil && e.rerun.lag > lagTolerance
 	switch {
@@ -260,13 +280,14 @@ func (k *keptHandler) report(r *taskraftv1.HandlerReport) {
 	}
 }
 
-// hasAttempt reports whether the handler can still record steps, which is true unless it has been
-// discarded. k may be nil. The caller must hold history.mu.
+// hasAttempt reports whether the handler can still record steps. It returns false only if the
+// worker has given up on the handler while its task was suspended. k may be nil. The caller must
+// hold history.mu.
 func (k *keptHandler) hasAttempt() bool { return k == nil || !k.discarded }
 
-// awaitAttempt asks the masters to wake a suspended task, and blocks until the handler is resumed
-// or discarded. It does nothing if k is nil or not suspended. The caller must hold history.mu,
-// which awaitAttempt releases while it waits.
+// awaitAttempt asks the masters to wake a suspended task. It blocks until the handler gets a new
+// attempt or the worker gives up on it. It does nothing if k is nil or not suspended. The caller
+// must hold history.mu, which awaitAttempt releases while it waits.
 func (k *keptHandler) awaitAttempt() {
 	if k == nil || !k.suspended {
 		return

@@ -12,12 +12,15 @@ import (
 )
 
 const (
-	maxHandlerReports = 1000            // per request
-	keptCheckInterval = 2 * time.Second // how often to ask the masters which kept handlers are still needed
+	maxHandlerReports = 1000 // per request
+	// keptCheckInterval is how often the worker asks the masters whether the live handlers of
+	// suspended tasks are still needed.
+	keptCheckInterval = 2 * time.Second
 )
 
-// handlerReporter tells the masters about the handlers of suspended tasks, and learns from them
-// which kept handlers are no longer needed. A lost report only costs a replay.
+// handlerReporter tells the masters what has become of the handlers of suspended tasks. It also
+// asks them which of the handlers that are still alive are no longer needed. A lost report only
+// costs a replay.
 type handlerReporter struct {
 	w      *worker
 	wakeup chan struct{} // signalled when a report is queued
@@ -26,7 +29,8 @@ type handlerReporter struct {
 	reports []*taskraftv1.HandlerReport // queued, or being sent
 }
 
-// enqueue queues a report about the handler that was suspended in the attempt t.
+// enqueue queues a message for the masters about the handler of a suspended task. t identifies the
+// attempt in which the task was suspended.
 func (r *handlerReporter) enqueue(t *Task, report *taskraftv1.HandlerReport) {
 	report.Task, report.Fence = t.ID, t.Fence
 	r.mu.Lock()
@@ -38,7 +42,8 @@ func (r *handlerReporter) enqueue(t *Task, report *taskraftv1.HandlerReport) {
 	}
 }
 
-// run sends reports and periodically checks the kept handlers, until ctx is done.
+// run sends the queued messages to the masters until ctx is done. It also periodically stops the
+// live handlers of suspended tasks that the masters no longer need.
 func (r *handlerReporter) run(ctx context.Context) {
 	check := time.NewTicker(keptCheckInterval)
 	defer check.Stop()

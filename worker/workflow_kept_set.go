@@ -9,12 +9,12 @@ import (
 	"github.com/taskraft/taskraft/fsm/feature"
 )
 
-// minKeptBytes is the minimum size that is charged for a kept handler. It accounts for the
-// handler's goroutines.
+// minKeptBytes is the least that one live handler of a suspended task counts against
+// Config.MaxKeptBytes. It accounts for the memory of the handler's goroutines.
 const minKeptBytes = 8 << 10
 
-// keptSet holds a worker's kept handlers while their tasks are suspended. A caller that removes a
-// handler must resume or discard it.
+// keptSet holds the workflow handlers that stay alive while their tasks are suspended. A caller
+// that removes a handler must resume or discard it.
 type keptSet struct {
 	running sync.WaitGroup // counts the handlers' root goroutines
 
@@ -25,9 +25,11 @@ type keptSet struct {
 	bytes              int
 }
 
-// add adds a handler of the given size, and returns false if it cannot be kept. The set may exceed
-// its limits afterwards, so the caller must then call evict. A second run may exceed maxCount, and
-// is protected from eviction for secondRunInSlotWaitTime.
+// add adds a handler of the given size, and returns false if the set cannot take it. The set may
+// exceed its limits afterwards, so the caller must then call evict.
+//
+// secondRun is set for an extra replay that lets interrupted goroutines finish. Such a handler may
+// exceed maxCount, and cannot be evicted for secondRunInSlotWaitTime.
 func (s *keptSet) add(k *keptHandler, bytes int, secondRun bool) bool {
 	bytes = max(bytes, minKeptBytes)
 	id := k.attempt.Load().task.ID
@@ -50,8 +52,8 @@ func (s *keptSet) add(k *keptHandler, bytes int, secondRun bool) bool {
 	return true
 }
 
-// evict discards the oldest handlers until the set is within its limits, or until the oldest
-// handler is protected.
+// evict discards the oldest handlers until the set is within its limits. It stops early at a
+// handler whose protectedUntil time has not passed.
 func (s *keptSet) evict() {
 	var evicted []*keptHandler
 	s.mu.Lock()
@@ -108,8 +110,9 @@ func (s *keptSet) remove(k *keptHandler, a *attempt) bool {
 	return true
 }
 
-// tasksToPoll returns the ids of the tasks whose kept handlers were started at a feature level
-// that supports ReportHandlers.
+// tasksToPoll returns the ids of the tasks in the set about which the worker can ask the masters
+// with the ReportHandlers RPC. It omits handlers that were started at a feature level without that
+// RPC.
 func (s *keptSet) tasksToPoll() (ids []uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -20,11 +20,16 @@ type markerState struct {
 	markerMu sync.Mutex // held while a marker is being recorded
 
 	positionAfterSuccess int // position after the last step that succeeded at its first try
-	failuresSinceSuccess int // number of failures given to the handler whose positions are at or after positionAfterSuccess
-	failuresBeforeMarker int // how many of those failures a marker of this attempt follows
+	// failuresSinceSuccess is how many failures the handler has received that come after the last
+	// step in the history that succeeded at its first try.
+	failuresSinceSuccess int
+	// failuresBeforeMarker is the value of failuresSinceSuccess when this attempt last recorded a
+	// marker step.
+	failuresBeforeMarker int
 }
 
-// markerSuffix matches the names of the markers of all SDKs.
+// markerSuffix matches the names of markers, which are the steps that an SDK adds to a history by
+// itself. It covers the markers of all SDKs.
 var markerSuffix = regexp.MustCompile(` \((started|compensating|after cancelling|checking waits|runs again)( \d+)?\)$`)
 
 // markerName returns "NAME (NOTE)". If that is too long for a step name, it truncates NAME and
@@ -38,8 +43,8 @@ func markerName(name, note string) string {
 	return name + suffix
 }
 
-// claimMarker claims a marker name that the task has not used yet. It numbers the note if
-// necessary.
+// claimMarker reserves an id for a step that the SDK adds by itself (a marker). Its name is "NAME
+// (NOTE)". If the task has already used that name, it becomes "NAME (NOTE 2)", and so on.
 func (h *history) claimMarker(kind taskraftv1.StepKind, name, note string) stepID {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -58,7 +63,9 @@ func (h *history) claimMarker(kind taskraftv1.StepKind, name, note string) stepI
 func (h *history) observeFailure(position int) {
 	h.sawFailure = true
 	h.receivedStepsEnd = max(h.receivedStepsEnd, position+1)
-	if h.dropped && !h.allowAll && h.goroutineStates[currentGoroutine()] == goroutineUnknown { // an errgroup would discard this failure
+	// The handler's waits have already returned ErrParked. An errgroup keeps only its first error,
+	// so it would discard this failure. Record that this goroutine came too late.
+	if h.dropped && !h.allowAll && h.goroutineStates[currentGoroutine()] == goroutineUnknown {
 		h.lateGoroutineSawFailure = true
 		h.recordLateGoroutine()
 	}
@@ -87,9 +94,11 @@ func (h *history) flushChildCancels(ctx context.Context, name string) error {
 	return h.suspendFor(ctx, p)
 }
 
-// markStepStart records a marker before a step that follows a failure. A manual retry removes
-// failures that nothing follows in the history. Without the marker it could do so even though the
-// step has had its effect, because a step can take effect without being recorded.
+// markStepStart records a marker step, "NAME (started)", before a step that follows a failure.
+//
+// A manual retry removes the failures at the end of the history. It must not do so if a later step
+// has had its effect. A step can take effect without being recorded, so the marker is recorded
+// first, and makes sure that the failure is no longer at the end.
 func (h *history) markStepStart(ctx context.Context, name string) error {
 	h.markerMu.Lock()
 	defer h.markerMu.Unlock()
@@ -108,8 +117,8 @@ func (h *history) markStepStart(ctx context.Context, name string) error {
 	return h.recordMarker(ctx, &taskraftv1.StepDone{Name: h.claimMarker(taskraftv1.StepKind_STEP_RUN, name, "started").name})
 }
 
-// recordMarker records a marker, and notes that it follows all failures that the handler has
-// received so far.
+// recordMarker records a step that the SDK adds by itself (a marker). It also notes that the
+// history now has a step after all failures that the handler has received so far.
 func (h *history) recordMarker(ctx context.Context, marker *taskraftv1.StepDone) error {
 	h.mu.Lock()
 	failures := h.failuresSinceSuccess

@@ -41,7 +41,7 @@ func Publish(ctx context.Context, name string, value any) error {
 type publishState struct {
 	published        map[string]*taskraftv1.Published // by name: the earlier calls of Publish, which a replay skips
 	publishCounts    map[string]uint32                // by name: how often this run has called Publish outside steps
-	receivedStepsEnd int                              // position after the latest step that the handler has received
+	receivedStepsEnd int                              // index in the history after the latest step that the handler has received
 }
 
 func newPublishState(earlier []*taskraftv1.Published) (p publishState) {
@@ -51,10 +51,12 @@ func newPublishState(earlier []*taskraftv1.Published) (p publishState) {
 	return p
 }
 
-// assignPublishSeq assigns the next sequence number to a call of Publish, and reports whether an
-// earlier run has already made that call. A call does not count as replayed if the handler has
-// received a step that is later than the recorded value. The handler has then taken a different
-// path, for example after a retry or a change of its code.
+// assignPublishSeq assigns the next sequence number to a call of Publish. It reports whether an
+// earlier run has already made that call, so that the replay can skip it.
+//
+// It returns false if the handler has already received a step that was recorded after the published
+// value. The handler has then taken a different path than before, for example after a retry or a
+// change of its code.
 func (h *history) assignPublishSeq(step *taskraftv1.StepDone) (replayed bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -80,8 +82,8 @@ func encodeValue(ctx context.Context, step *taskraftv1.StepDone, value any) erro
 	return err
 }
 
-// recordPublished sends a published value or an answer to the masters, and waits until it is
-// recorded. Unlike other steps, it takes no position in the history.
+// recordPublished sends the masters a published value or the answer to a Request, and waits until
+// it is recorded. Unlike other steps, it takes no position in the history.
 func (h *history) recordPublished(ctx context.Context, step *taskraftv1.StepDone) error {
 	defer h.beginOperation(ctx).end()
 	h.mu.Lock()
@@ -103,7 +105,9 @@ func (h *history) recordPublished(ctx context.Context, step *taskraftv1.StepDone
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if step.GetPublish() > 0 && !step.GetNested() { // so that a rerun skips this call
+	// Remember this call of Publish, so that it is skipped if the handler runs again in the same
+	// attempt.
+	if step.GetPublish() > 0 && !step.GetNested() {
 		position := uint32(len(h.steps) + len(h.recorded))
 		mapPut(&h.published, step.GetName(), &taskraftv1.Published{Count: step.GetPublish(), Position: position})
 	}

@@ -108,7 +108,9 @@ func (h History) toAssignment() (*taskraftv1.Assignment, error) {
 	}
 	for _, s := range t.GetSteps() {
 		switch s.GetKind() {
-		case taskraftv1.StepKind_STEP_VALUE: // the export lacks the call's number, so use the version, which is an upper bound
+		// The export does not say how many calls of Publish led to this value. Use the value's
+		// version instead, which is at least that number.
+		case taskraftv1.StepKind_STEP_VALUE:
 			a.Published = append(a.Published, &taskraftv1.Published{Name: s.GetName(), Count: s.GetIndex(), Position: uint32(len(a.Steps))})
 			continue
 		case taskraftv1.StepKind_STEP_ANSWER:
@@ -150,7 +152,7 @@ func (h History) checkComplete(a *taskraftv1.Assignment) error {
 }
 
 // simulateStep replaces a step's function during a [Replay]. It behaves like a wait that never
-// finishes, so that the handler's other branches can continue.
+// finishes, so that the handler's other goroutines can continue.
 func (h *history) simulateStep(ctx context.Context, name string) error {
 	id := stepID{kind: taskraftv1.StepKind_STEP_RUN, name: name}
 	if err := h.checkStepType(ctx, id, 0); err != nil {
@@ -182,8 +184,9 @@ func (h *history) unusedSteps(sealer Sealer) (names []string) {
 	})
 }
 
-// isUnused reports whether a step, sleep or child task was never claimed by the handler. It returns
-// false for markers and other kinds. The caller must hold h.mu.
+// isUnused reports whether the handler never reached a recorded step, sleep or child task. It
+// returns false for other kinds of steps, and for the steps that the SDK adds by itself. The caller
+// must hold h.mu.
 func (h *history) isUnused(kind taskraftv1.StepKind, name string) bool {
 	switch kind {
 	case taskraftv1.StepKind_STEP_FAILURE:

@@ -20,9 +20,12 @@ func (h *history) unusedSignals() (names []string) {
 	return names
 }
 
-// receivedSignalCounts returns, for each signal name, how many signals the history proves to have
-// been received. A handler consumes an early signal without telling the masters, so only an answer
-// or a later wait reveals that it was received.
+// receivedSignalCounts returns, for each signal name, how many signals the history proves that the
+// handler has received.
+//
+// If a signal arrives before the handler waits for it, the handler consumes it without telling the
+// masters. The history then shows that it was received only if the handler has answered it, or has
+// waited for a later signal of that name.
 func (h *history) receivedSignalCounts() map[string]uint32 {
 	counts := make(map[string]uint32)
 	for _, s := range h.steps {

@@ -10,60 +10,87 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// Go offers no way to see whether a goroutine is busy outside steps. A goroutine that starts a step
-// after its handler was dropped is either slow, or is reacting to ErrParked. To tell the two apart,
-// the worker reruns the handler in the same attempt with waits that block longer. A slow goroutine
-// then reaches its step before the drop, while a reaction still comes after it. If work may
-// nevertheless have been cut off, the worker asks the masters for a second run, whose waits block
-// for a minute.
+// To suspend a task, the worker makes the handler's waits return ErrParked (it drops the handler).
+// That can interrupt another goroutine of the handler, because Go offers no way to see whether a
+// goroutine is busy outside steps.
+//
+// A goroutine that starts a step after the drop is either slow, or is reacting to ErrParked. To
+// tell the two apart, the worker runs the handler again in the same attempt, with waits that block
+// longer (a rerun). A slow goroutine then reaches its step before the drop, while a reaction still
+// comes after it.
+//
+// If work may nevertheless have been interrupted, the worker asks the masters for an extra replay
+// in a new attempt (a second run), whose waits block for a minute.
 
 const (
-	secondRunWaitTime = time.Minute // the time that a second run allows for work outside steps
+	// secondRunWaitTime is how long waits block in an extra replay that lets interrupted goroutines
+	// finish their work outside steps.
+	secondRunWaitTime = time.Minute
 	maxRerunKeepTime  = 10 * time.Minute
-	// secondRunInSlotWaitTime replaces secondRunWaitTime for a handler that cannot be kept. It is shorter
-	// because no signal or result reaches a handler that stays in its slot.
+	// secondRunInSlotWaitTime is used instead of secondRunWaitTime if the handler has to wait in
+	// its slot, because it cannot stay alive while its task is suspended. It is shorter because no
+	// signal or result reaches a handler that waits in its slot.
 	secondRunInSlotWaitTime = 5 * time.Second
-	// A rerun adds rerunLagMultiplier times the observed lag of a late goroutine to its waits. Lags that
-	// differ by at most lagTolerance count as equal.
+	// A goroutine's lag is how long after ErrParked it still reached a step. When the handler runs
+	// again, its waits block longer by rerunLagMultiplier times that lag. Lags that differ by at
+	// most lagTolerance count as equal.
 	rerunLagMultiplier = 4
 	lagTolerance       = 50 * time.Millisecond
 )
 
-// Tests shorten these.
+// These durations are variables so that tests can shorten them.
 var (
-	minRerunWaitTime     = 500 * time.Millisecond // minimum time for which the waits of a rerun block
-	delayBeforeSecondRun = 10 * time.Second       // delay between a drop and the second run
-	rerunPlanLifetime    = maxRerunKeepTime       // how long a rerun's plan can keep the handler
-	overdueWarningDelay  = secondRunWaitTime      // delay between ErrParked and the warning that the handler has not returned
+	// minRerunWaitTime is the least time for which waits block when a handler runs again in the
+	// same attempt.
+	minRerunWaitTime = 500 * time.Millisecond
+	// delayBeforeSecondRun is how long the masters wait before they replay a suspended task whose
+	// goroutines may have been interrupted.
+	delayBeforeSecondRun = 10 * time.Second
+	// rerunPlanLifetime is how long after a handler's start the longer waits of its rerunPlan still
+	// apply.
+	rerunPlanLifetime   = maxRerunKeepTime
+	overdueWarningDelay = secondRunWaitTime // delay between ErrParked and the warning that the handler has not returned
 )
 
-// rerunPlan holds the parameters of a rerun, which are derived from the previous run. It is zero in
-// the first run of an attempt.
+// rerunPlan holds the parameters for running a handler again in the same attempt (a rerun), with
+// waits that block longer so that slow goroutines can reach their steps. It is derived from the
+// previous run, and is zero in the first run of an attempt.
 type rerunPlan struct {
-	keepTime, slotHoldTime time.Duration // how long waits block if the handler is kept, and if it stays in its slot
-	// lag is the longest delay of a late goroutine in the earlier runs.
-	lag                  time.Duration
-	stepCount            int  // the most steps and waits that an earlier run has reached
-	hadConcurrentFailure bool // an earlier run failed in one branch while another branch was waiting
-	mayFailConcurrently  bool // this run may fail that way, and then needs an attempt
+	// keepTime is how long waits block if the handler can stay alive while its task is suspended.
+	// slotHoldTime is how long they block if the handler has to wait in its slot instead.
+	keepTime, slotHoldTime time.Duration
+	// lag is the longest time after ErrParked at which a goroutine of an earlier run still had work
+	// to do.
+	lag       time.Duration
+	stepCount int // the most steps and waits that an earlier run has reached
+	// hadConcurrentFailure is set if, in an earlier run of the handler, one goroutine failed while
+	// another was waiting.
+	hadConcurrentFailure bool
+	// mayFailConcurrently is set if a goroutine of this run may fail while another is waiting. The
+	// handler then needs an attempt in which to report the failure.
+	mayFailConcurrently bool
 }
 
 // handlerExit describes what the worker must do after a handler has returned.
 type handlerExit struct {
-	discarded        bool       // the handler was discarded, so there is no attempt to report
+	// discarded is set if the worker gave up on the handler while its task was suspended. There is
+	// then no attempt whose result could be reported.
+	discarded        bool
 	suspend          bool       // suspend the task, regardless of the handler's return value
-	maybeInterrupted bool       // the drop may have interrupted one of the handler's branches
+	maybeInterrupted bool       // ErrParked may have interrupted the work of one of the handler's goroutines
 	rerun            *rerunPlan // if set, rerun the handler instead of suspending the task
 }
 
-// classifyExit interprets the return of a handler with err. It also drops the handler, so that any
-// goroutines that outlive it stop waiting.
+// classifyExit decides what the worker must do now that the handler has returned err. It also makes
+// all of the handler's waits return ErrParked, so that any goroutines that outlive it stop waiting.
 func (h *history) classifyExit(ctx context.Context, err error) handlerExit {
 	defer h.beginOperation(ctx).end()
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	suspend := h.returnedDueToSuspension(err)
-	if h.dropped && !suspend && err == nil { // the handler may have ignored the errors of its goroutines
+	// The handler reports success although its waits have returned ErrParked. It may have ignored
+	// the errors of its goroutines.
+	if h.dropped && !suspend && err == nil {
 		suspend = h.checkMayStart(ctx, "its result") != nil
 	}
 	failing := !suspend && (isRecordedFailure(err) || (h.stepErr != nil && errors.Is(err, h.stepErr)))
@@ -74,7 +101,9 @@ func (h *history) classifyExit(ctx context.Context, err error) handlerExit {
 			e.rerun = h.planRerun(ctx, failing)
 		}
 	}
-	if e.discarded && h.hasLateGoroutine && h.allowAll { // with an attempt, the late branch would have continued
+	// The goroutine that had work left was allowed to continue, and was stopped only because the
+	// handler had no attempt. That is not a suspension.
+	if e.discarded && h.hasLateGoroutine && h.allowAll {
 		e.suspend = false
 	}
 	h.drop()
@@ -85,8 +114,8 @@ func (h *history) classifyExit(ctx context.Context, err error) handlerExit {
 	return e
 }
 
-// mayHaveInterruptedGoroutine reports whether the drop may have interrupted a goroutine of a handler that has
-// returned. The caller must hold h.mu.
+// mayHaveInterruptedGoroutine reports whether a handler that has returned because of ErrParked may
+// have left a goroutine with unfinished work. The caller must hold h.mu.
 func (h *history) mayHaveInterruptedGoroutine(handlerCtx context.Context) bool {
 	// An errgroup cancels its context when Wait returns. A derived context that is still live thus
 	// suggests that the handler has not waited for its goroutines.
@@ -108,8 +137,8 @@ func (h *history) needsRerun() bool {
 	return h.hasLateGoroutine && (h.stepCount > h.plan.stepCount || h.maxLag > 2*h.plan.lag+lagTolerance)
 }
 
-// planRerun computes the plan for the next run from this run's observations. The caller must hold
-// h.mu.
+// planRerun decides how long waits must block when the handler runs again in this attempt, based on
+// how late its goroutines were in this run. The caller must hold h.mu.
 func (h *history) planRerun(ctx context.Context, failing bool) *rerunPlan {
 	keep, hold := minRerunWaitTime, minRerunWaitTime
 	if h.secondRun {
@@ -118,7 +147,10 @@ func (h *history) planRerun(ctx context.Context, failing bool) *rerunPlan {
 	if len(recorderFrom(ctx).w.cfg.Middleware) > 0 { // middleware may hold a lock that other tasks need
 		keep = hold
 	}
-	if h.plan.keepTime == 0 && h.maxLag > lagTolerance { // maxLag excludes the time for which a kept first run was idle before its drop
+	// In the first run, a handler that stayed alive may have been idle for some time before its
+	// waits returned ErrParked. The slow goroutine needed that time too, but maxLag does not
+	// include it.
+	if h.plan.keepTime == 0 && h.maxLag > lagTolerance {
 		keep += h.idleBeforeDrop
 		hold += h.idleBeforeDrop
 	}
@@ -132,8 +164,9 @@ func (h *history) planRerun(ctx context.Context, failing bool) *rerunPlan {
 	}
 }
 
-// newRerunHistory waits until the steps that the handler has left running have finished, and
-// returns the history for the rerun. It returns nil if ctx is done first.
+// newRerunHistory returns the history with which the handler runs again in the same attempt. It
+// first waits for the steps that the previous run has left running. It returns nil if ctx is done
+// before they finish.
 func (h *history) newRerunHistory(ctx context.Context, plan rerunPlan) *history {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -5,9 +5,10 @@ import (
 	"time"
 )
 
-// postponedReruns stores the plans of reruns that did not fit into the remaining time of their
-// attempts. The worker releases such a task, and starts with the rerun if it gets the task again.
-// Another worker would have to derive its own plan first.
+// postponedReruns remembers the tasks whose handlers had to run again with longer waits (see
+// rerunPlan), but whose attempts had too little time left for that. The worker releases such a
+// task. If it gets the task again, it uses the longer waits from the start. Another worker would
+// first have to find out by itself that they are needed.
 type postponedReruns struct {
 	byTask sync.Map // task ID to *postponedRerun
 }
@@ -17,9 +18,9 @@ type postponedRerun struct {
 	secondRun bool
 }
 
-// hasTimeForRerun reports whether the attempt has no deadline or is in the first third of its
-// timeout. A rerun needs that much time, because it repeats the handler's work outside steps before
-// it continues.
+// hasTimeForRerun reports whether the attempt has enough time left to run its handler again. That
+// is the case if it has no deadline or is in the first third of its timeout. So much time is needed
+// because the handler repeats all of its work outside steps before it continues.
 func (a *attempt) hasTimeForRerun() bool {
 	return a.task.Deadline.IsZero() || time.Until(a.task.Deadline) > a.timeout/3*2
 }
@@ -30,8 +31,9 @@ func (p *postponedReruns) add(id uint64, next *history) {
 	time.AfterFunc(maxRerunKeepTime, func() { p.byTask.CompareAndDelete(id, rerun) })
 }
 
-// take removes the postponed rerun of a's task, and returns the history for it. It returns nil if
-// the attempt should not start with a rerun.
+// take removes the entry for the attempt's task, and returns the attempt's history with the stored
+// rerunPlan applied. It returns nil if there is no entry, or if the attempt is meant to resume a
+// live handler.
 func (p *postponedReruns) take(a *attempt) *history {
 	if a.task.Attempt == 1 {
 		return nil

@@ -10,11 +10,13 @@ import (
 
 // The goroutines of a handler receive their results in the order of the history, both for new
 // results and in a replay. There is no way to tell when a goroutine has processed its result, so
-// each goroutine gets a short head start before the next result is delivered.
+// the worker leaves a short gap before it delivers the next result.
 
 const (
-	maxDeliveryGap    = time.Millisecond
-	deliveryGapBudget = 50 * time.Millisecond // total for a replay, so head starts are shorter in a long history
+	maxDeliveryGap = time.Millisecond
+	// deliveryGapBudget limits the sum of the gaps between results in one replay. In a long
+	// history, each gap is therefore shorter than maxDeliveryGap.
+	deliveryGapBudget = 50 * time.Millisecond
 	// resultOrderTimeout is how long a result waits for the handler to request earlier results. It
 	// is halved each time that it expires.
 	resultOrderTimeout = 200 * time.Millisecond
@@ -23,18 +25,22 @@ const (
 // deliveryOrder is the part of a history that delivers results in order. It is guarded by
 // history.mu.
 type deliveryOrder struct {
-	turns                []*deliveryTurn // the waiting goroutines, sorted by position
-	delivered            map[int]bool    // the delivered positions at or after cursor
-	firstPendingPosition int             // positions before cursor no longer delay any result
+	turns []*deliveryTurn // the waiting goroutines, sorted by position
+	// delivered holds the positions in the history, from firstPendingPosition on, whose results the
+	// handler has received.
+	delivered map[int]bool
+	// firstPendingPosition is the first position in the history whose result may still have to be
+	// delivered before later ones.
+	firstPendingPosition int
 	skipCount            int
 	lastRecipient        goroutineID
-	deliveryGapStart     time.Time // when the current head start began
+	deliveryGapStart     time.Time // when the current gap between two deliveries began
 }
 
 // deliveryTurn represents a goroutine that is waiting to receive the result at a position.
 type deliveryTurn struct {
 	position int
-	wakeup   chan struct{} // signalled when this turn may have become the first
+	wakeup   chan struct{} // signalled when this goroutine may have become the first in line
 }
 
 // awaitDeliveryTurn blocks until the calling goroutine may receive the result at a position. The root
@@ -67,8 +73,9 @@ func (h *history) awaitDeliveryTurn(position int) {
 	}
 }
 
-// awaitEarlierResults blocks until no other result has to be delivered before turn. The caller must hold
-// h.mu, which awaitEarlierResults releases while it waits.
+// awaitEarlierResults blocks the goroutine that turn represents until no earlier result in the
+// history has to be delivered first. The caller must hold h.mu, which awaitEarlierResults releases
+// while it waits.
 func (h *history) awaitEarlierResults(turn *deliveryTurn) {
 	for since := time.Now(); ; {
 		gap := min(maxDeliveryGap, deliveryGapBudget/time.Duration(max(h.stepCount, 1)))
@@ -116,8 +123,9 @@ func (h *history) markDelivered(position int) {
 	}
 }
 
-// expectsResultBefore reports whether the handler is still expected to request a result before position,
-// and advances the cursor to that result. The caller must hold h.mu.
+// expectsResultBefore reports whether the handler is still expected to request a result that
+// precedes the given position in the history. It advances firstPendingPosition to the first such
+// result. The caller must hold h.mu.
 func (h *history) expectsResultBefore(position int) bool {
 	for ; h.firstPendingPosition < position; h.firstPendingPosition++ {
 		if !h.delivered[h.firstPendingPosition] && h.expectsStep(h.stepAt(h.firstPendingPosition)) {
@@ -128,13 +136,16 @@ func (h *history) expectsResultBefore(position int) bool {
 	return false
 }
 
-// expectsStep reports whether the handler is likely to request the step s. A call or sleep that is
-// already claimed does not count, because a handler may never read a future that it has created.
+// expectsStep reports whether the handler is likely to request the result of the recorded step s.
+// It returns false for a child task or a sleep whose Future the handler has already created,
+// because a handler may never read a Future.
 func (h *history) expectsStep(s *taskraftv1.Step) bool {
 	claimed := h.claimed[stepID{kind: s.GetKind(), name: s.GetName()}]
 	switch s.GetKind() {
 	case taskraftv1.StepKind_STEP_RUN:
-		return s.GetContentType() != "" // markers have no content type
+		// Steps without a content type were added by the SDK itself, so the handler never requests
+		// them.
+		return s.GetContentType() != ""
 	case taskraftv1.StepKind_STEP_CALL, taskraftv1.StepKind_STEP_SLEEP:
 		return !claimed
 	}

@@ -56,7 +56,9 @@ func NewSaga(ctx context.Context, name string) (context.Context, *Saga) {
 	if s.err == nil {
 		s.err = checkStepName(name)
 	}
-	if s.err == nil { // at a lower level, a retry could continue after the compensations have run
+	// A saga needs feature level 4. Below that level, a retry could continue the workflow after the
+	// compensations have run.
+	if s.err == nil {
 		s.err = requireWorkflows(ctx, "a saga")
 	}
 	if s.err == nil {
@@ -231,7 +233,9 @@ func (s *Saga) compensationCause(err error) error {
 	} else if _, childFailed := errors.AsType[*CallError](err); !IsPermanent(err) && !childFailed && !errors.Is(err, ErrNotInTime) {
 		err = nil
 	}
-	if err != nil && s.containsUnrecordedError(err) { // a replay has only the text of a step's error, so use only the text now too
+	// Reduce the error to its text. A replay has only the text of a step's error, and this run must
+	// behave in the same way.
+	if err != nil && s.containsUnrecordedError(err) {
 		err = errors.New(err.Error())
 	}
 	if s.recordedMarker == nil {
@@ -284,8 +288,9 @@ func (s *Saga) removeCompensations(done ...*compensation) {
 	}
 }
 
-// stop stops the saga's other branches, waits for its running steps and cancels its waits. If there
-// is anything to compensate or cancel, it records a marker with the cause.
+// stop prevents the saga's goroutines from starting further steps and waits. It then waits for the
+// saga's running steps, and cancels its waits. If there is anything to compensate or cancel, it
+// also records a step that holds the cause.
 func (s *Saga) stop(ctx context.Context, cause error) error {
 	h := s.history
 	op := h.beginOperation(ctx)
@@ -313,10 +318,14 @@ func (s *Saga) stop(ctx context.Context, cause error) error {
 	if len(s.pendingCompensations()) > 0 {
 		return nil
 	}
-	return h.flushChildCancels(ctx, "saga") // if a child has already succeeded, the replay adds its compensation
+	// There is nothing to compensate yet, but child tasks have to be cancelled, which suspends the
+	// task. If one of them has already succeeded, the handler adds its compensation in the replay
+	// that follows.
+	return h.flushChildCancels(ctx, "saga")
 }
 
-// recordCause records the saga's marker, whose result is the reason for compensating.
+// recordCause records the step "NAME (compensating)", which tells later attempts that the saga has
+// failed. Its result is the text of cause.
 func (s *Saga) recordCause(ctx context.Context, cause error) error {
 	h := s.history
 	text, err := json.Marshal(truncateUTF8(cause.Error(), maxErrorBytes))
@@ -329,8 +338,10 @@ func (s *Saga) recordCause(ctx context.Context, cause error) error {
 	return h.recordMarker(ctx, &taskraftv1.StepDone{Name: s.marker, Result: text, ContentType: "application/json"})
 }
 
-// recordPermanentErrors records the permanent errors of steps without a policy. Otherwise such a
-// step could succeed in a later attempt, and the workflow would continue after it was compensated.
+// recordPermanentErrors records the permanent errors of steps without a retry policy, which
+// normally are not recorded. A saga calls it before it compensates. Without the record, such a step
+// could succeed in a later attempt, and the workflow would continue although its earlier steps have
+// been undone.
 func (h *history) recordPermanentErrors(ctx context.Context) error {
 	h.mu.Lock()
 	failed, tries := h.permanentErrors, maps.Clone(h.nextTryIndex)

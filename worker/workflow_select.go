@@ -20,8 +20,10 @@ func Select(ctx context.Context, futures ...Waitable) (int, error) {
 	return selectAndRead(ctx, futures, func(context.Context) {})
 }
 
-// selectAndRead implements Select, and calls read for the winner. It does so before the result
-// waits for its turn, so that the time of a download cannot change the order of delivery.
+// selectAndRead implements Select, and calls read for the selected future. A handler's goroutines
+// receive their results in the order of the history, and read is called before this goroutine
+// queues up for that. The time that read takes to download a result therefore cannot change the
+// order.
 func selectAndRead(ctx context.Context, futures []Waitable, read func(context.Context)) (int, error) {
 	if len(futures) == 0 {
 		return -1, Permanent(errors.New("select needs at least one future"))
@@ -51,8 +53,9 @@ func selectAndRead(ctx context.Context, futures []Waitable, read func(context.Co
 	return winner, nil
 }
 
-// awaitWinner blocks until one of the cases is complete, and returns its index. It returns
-// ErrParked if the handler is dropped, the saga has stopped or ctx is cancelled.
+// awaitWinner blocks until one of the futures of a Select has finished, and returns its index in
+// cases. It returns ErrParked if the task is being suspended, the saga has stopped or ctx is
+// cancelled.
 func (h *history) awaitWinner(ctx context.Context, op *operation, cases []selectCase) (int, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -90,9 +93,10 @@ func (h *history) awaitWinner(ctx context.Context, op *operation, cases []select
 	return winner, err
 }
 
-// chooseWinnerAndReportSkips calls choose, and then reports the signals that were skipped, which must happen
-// before the task is suspended. The caller must hold h.mu, which chooseWinnerAndReportSkips releases while it
-// reports.
+// chooseWinnerAndReportSkips returns the index of the future that finished first, or -1, as
+// chooseWinner does. It also reports the signals that were skipped because they cannot be decoded,
+// which must happen before the task is suspended. The caller must hold h.mu, which is released
+// during the reporting.
 func (h *history) chooseWinnerAndReportSkips(ctx context.Context, cases []selectCase) (int, error) {
 	for {
 		winner := h.chooseWinner(cases)
@@ -117,12 +121,16 @@ func markAwaited(cases []selectCase, awaited bool) {
 	}
 }
 
-// handleContextDeadline handles a wait whose context has a deadline other than the attempt's. Such a
-// deadline cannot finish the wait, because it starts anew in every replay, and is usually meant as
-// a timeout for one run of the handler. It only limits how long the handler is kept, and causes one
-// warning unless it comes from Timeout.
+// handleContextDeadline handles a wait whose context has a deadline other than the attempt's. Such
+// a deadline cannot finish the wait. It starts anew in every replay, and is usually meant as a
+// timeout for one run of the handler.
 //
-// The caller must hold h.mu. handleContextDeadline reports whether it has released h.mu temporarily.
+// The deadline has two effects. It limits how long the handler stays alive while its task is
+// suspended. It also causes one warning in the task's output, unless the middleware Timeout has set
+// it.
+//
+// The caller must hold h.mu. handleContextDeadline reports whether it has released h.mu
+// temporarily.
 func (h *history) handleContextDeadline(ctx context.Context, name string) (released bool) {
 	deadline, ok := ctx.Deadline()
 	if !ok || isAttemptDeadline(ctx, deadline) {
@@ -141,8 +149,8 @@ func (h *history) handleContextDeadline(ctx context.Context, name string) (relea
 	return true
 }
 
-// hasNewSignalWait reports whether any case needs a signal wait that is not open yet. The caller
-// must hold h.mu.
+// hasNewSignalWait reports whether any future of a Select waits for a signal that the masters do
+// not yet know the task to be waiting for. The caller must hold h.mu.
 func (h *history) hasNewSignalWait(cases []selectCase) bool {
 	for _, c := range cases {
 		for _, s := range c.signals {
@@ -174,18 +182,18 @@ func (h *history) registerSignalWaits(cases []selectCase, saga *Saga) {
 // selectCase is the state of one future of a Select, as evaluated against the history.
 type selectCase struct {
 	parts          []*futurePart
-	finishingSteps []*taskraftv1.Step // for each part, the step that finished it, or nil
-	positions      []int              // positions of the steps in found
+	finishingSteps []*taskraftv1.Step // for each wait of the future, the step that finished it, or nil
+	positions      []int              // positions of finishingSteps in the history
 	incomplete     bool
-	position       int // position of the last part to finish
+	position       int // position in the history at which the last of the future's waits finished
 
-	nextIndex map[string]uint32 // by signal name: the index after the signals in found
+	nextIndex map[string]uint32 // by signal name: the index after the signals that this future would consume
 	signals   []awaitedSignal   // signals that have not arrived
 	skipped   []skippedSignal
 }
 
-// chooseWinner finds the complete case that finished first, marks its steps as received by the handler,
-// and returns its index. It returns -1 if no case is complete. The caller must hold h.mu.
+// chooseWinner returns the index of the future that finished first, and marks its steps as received
+// by the handler. It returns -1 if no future has finished. The caller must hold h.mu.
 func (h *history) chooseWinner(cases []selectCase) int {
 	winner := -1
 	for i := range cases {
@@ -220,8 +228,8 @@ func (h *history) chooseWinner(cases []selectCase) int {
 	return winner
 }
 
-// evaluateCase looks up the parts of c in the history, without marking anything as received. The
-// caller must hold h.mu.
+// evaluateCase updates c with the steps in the history that finish the waits of its future. It does
+// not mark anything as received. The caller must hold h.mu.
 func (h *history) evaluateCase(c *selectCase) {
 	*c = selectCase{parts: c.parts, finishingSteps: make([]*taskraftv1.Step, len(c.parts)), positions: make([]int, len(c.parts)), position: -1}
 	for i, p := range c.parts {

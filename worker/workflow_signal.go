@@ -41,9 +41,10 @@ func NextSignal[T any](ctx context.Context, name string, timeout time.Duration) 
 	return Then(nextSignalStep[T](ctx, name, timeout, false), readSignal[T])
 }
 
-// nextSignalStep returns a Future for the next signal that can be decoded as T. Its result is the
-// signal's step, with the payload decrypted. If rejectInvalid is set, the senders of skipped
-// requests get an error.
+// nextSignalStep returns a Future for the next signal that can be decoded as T, and skips the
+// signals that cannot. Its result is the signal's step, with the payload decrypted. If
+// rejectInvalid is set and the sender of a skipped signal is waiting for an answer, that sender
+// gets an error.
 func nextSignalStep[T any](ctx context.Context, name string, timeout time.Duration, rejectInvalid bool) *Future[*taskraftv1.Step] {
 	h, err := ensureHistory(ctx)
 	if err == nil {
@@ -104,11 +105,15 @@ func readSignal[T any](_ context.Context, s *taskraftv1.Step) (Signal[T], error)
 // signalWait is a wait for a signal. It is bound to a signal index only when it is selected, so a
 // wait that loses a race leaves the signal for the next wait.
 type signalWait struct {
-	timeout       time.Duration
-	createdAt     time.Time // history.lastSeenTime when the handler created the wait
-	precedingStep string    // history.lastRecordedName when the handler created the wait
+	timeout time.Duration
+	// createdAt is the recording time of the latest step that the handler had received when it
+	// created the wait.
+	createdAt time.Time
+	// precedingStep is the name of the latest step that the handler had recorded when it created
+	// the wait.
+	precedingStep string
 	check         func(*taskraftv1.Step) error
-	rejectInvalid bool // reject the requests that check makes the wait skip
+	rejectInvalid bool // if check fails for a signal whose sender awaits an answer, send it an error
 }
 
 // awaitedSignal is a signal wait for which the task is suspended.
@@ -117,9 +122,11 @@ type awaitedSignal struct {
 	createdAt time.Time
 }
 
-// needsNewTimer reports whether s needs a new timer instead of the open wait w, because w started
-// exactly when s was created but has a different timeout. The times can be equal because one
-// suspension can both start a wait and finish the sleep that wins the race against it.
+// needsNewTimer reports whether the masters' unfinished wait w must be replaced by a new one for s.
+// That is the case if w started exactly when s was created, but has a different timeout.
+//
+// Equal times do not prove that both are the same wait. A single suspension can start w and also
+// finish a sleep that wins a Select against w. The handler then creates s at that same time.
 func (s awaitedSignal) needsNewTimer(w *taskraftv1.StepWait) bool {
 	var length time.Duration
 	if w.GetUntil() != nil {
@@ -131,22 +138,25 @@ func (s awaitedSignal) needsNewTimer(w *taskraftv1.StepWait) bool {
 type skippedSignal struct {
 	step          *taskraftv1.Step
 	err           error
-	rejectInvalid bool // as in signalWait
+	rejectInvalid bool // if the sender awaits an answer, send it an error
 }
 
-// isTimerOfAbandonedWait reports whether a timer that started at since belongs to an earlier, abandoned
-// wait for the same signal, rather than to the wait created at createdAt. The caller must hold
-// h.mu.
+// isTimerOfAbandonedWait reports whether a timeout belongs to an earlier wait for the signal called
+// name, which the handler has abandoned, rather than to the current wait. since is when the timeout
+// started, and createdAt is when the handler created the current wait. The caller must hold h.mu.
 func (h *history) isTimerOfAbandonedWait(name string, since, createdAt time.Time) bool {
 	return h.abandonedSignals[name] && since.Before(createdAt)
 }
 
-// findNextSignal returns the step that finishes the signal wait p, and its position. That step is a
-// decodable signal or a timeout. If there is none, it returns nil and adds the missing signal to c.
-// The caller must hold h.mu.
+// findNextSignal searches the history for the step that finishes the signal wait p, and returns the
+// step and its position. The step is either a signal that can be decoded, or a timeout. If the
+// history has neither, findNextSignal returns nil, and adds the awaited signal to c.signals. The
+// caller must hold h.mu.
 func (h *history) findNextSignal(c *selectCase, p *futurePart) (*taskraftv1.Step, int) {
 	if ran, _ := h.find(stepID{kind: taskraftv1.StepKind_STEP_RUN, name: p.signal.precedingStep}); ran != nil && ran.GetTime().AsTime().After(p.signal.createdAt) {
-		p.signal.createdAt = ran.GetTime().AsTime() // a kept handler learns this time late, but must agree with a replay
+		// A handler that stays alive learns the recording time of its own step only in its next
+		// attempt. Correct createdAt now, so that it has the value that a replay would compute.
+		p.signal.createdAt = ran.GetTime().AsTime()
 	}
 	id, remaining := parkID(p.park), p.signal.timeout
 	for id.index = max(h.received[id.name], c.nextIndex[id.name]); ; id.index++ {

@@ -72,8 +72,9 @@ func (s *stepTries) removeFailure(name string) {
 	s.failedTries = slices.DeleteFunc(s.failedTries, func(try stepTry) bool { return try.name == name })
 }
 
-// setElapsed sets the duration of the last try in a step that is about to be recorded, and discards
-// the details of that try. The caller must hold history.mu.
+// setElapsed sets step.Elapsed to the duration of the latest call of the step's function. The step
+// is about to be recorded, so setElapsed also removes that call from s. The caller must hold
+// history.mu.
 func (s *stepTries) setElapsed(step *taskraftv1.StepDone) {
 	if took, ran := s.tryDurations[step.GetName()]; ran {
 		step.Elapsed = durationpb.New(took)

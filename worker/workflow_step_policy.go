@@ -60,9 +60,12 @@ func (p *StepPolicy) backoff(earlierFailures int) time.Duration {
 	return min(time.Duration(float64(min(d, maxDelay))*(0.8+0.4*rand.Float64())), maxSleep)
 }
 
-// runTries replays the recorded failed tries of a step. Unless they were final or the step's result
-// is recorded, it then calls do once. With a policy, it records a failure of do, and suspends the
-// task for the backoff or returns a StepError.
+// runTries makes the next try of a step by calling do once. It does not call do if the history
+// shows that the step has failed for good, or if recorded is set, which means that the history has
+// the step's result.
+//
+// If do fails and the step has a retry policy, runTries records the failure. It then suspends the
+// task for the backoff or, after the last try, returns a StepError.
 func (h *history) runTries(ctx context.Context, name string, policy *StepPolicy, recorded bool, do func(context.Context) error) error {
 	h.mu.Lock()
 	first, sagaStopped := h.nextTryIndex[name], sagaFrom(ctx).isStopped()
@@ -81,7 +84,9 @@ func (h *history) runTries(ctx context.Context, name string, policy *StepPolicy,
 	if recorded {
 		return nil
 	}
-	if sagaStopped && ctx.Value(stepNameKey{}) == nil { // stop this branch, so that Saga.Finish takes over
+	// The saga has stopped. Make this goroutine return, so that Saga.Finish can run the
+	// compensations.
+	if sagaStopped && ctx.Value(stepNameKey{}) == nil {
 		return &parkError{name: name}
 	}
 	if policy == nil {

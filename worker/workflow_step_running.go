@@ -17,7 +17,7 @@ const maxReportedSteps = 16
 type runningSteps struct {
 	mu                    sync.Mutex
 	steps                 list.List // of runningStep, oldest first
-	lastHeartbeatHadSteps bool      // the previous heartbeat listed at least one step
+	lastHeartbeatHadSteps bool
 }
 
 type runningStep struct {

@@ -8,13 +8,15 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// stepConflictTimeout is how long checkStepType waits for another goroutine of the handler to claim a
-// recorded step.
+// stepConflictTimeout applies when a new step has the name of a recorded child task, or the
+// reverse. It is how long checkStepType waits for another goroutine of the handler to use the
+// recorded one, which shows that there is no conflict.
 const stepConflictTimeout = 5 * time.Second
 
-// checkStepType prevents a new step from repeating the effect of a recorded child task of the same
-// name, and the reverse. Such a conflict means that the handler's code has changed, unless the
-// handler also claims the recorded one, which it may still do within timeout.
+// checkStepType detects a new step that has the name of a recorded child task, and the reverse.
+// That usually means that the handler's code has changed, and the new one would repeat the effect
+// of the recorded one. There is no conflict if the handler uses both, so checkStepType waits up to
+// timeout for it to use the recorded one.
 //
 // On a conflict the handler gets ErrParked, so that it neither falls back nor compensates, and its
 // task fails permanently.
@@ -54,20 +56,21 @@ func (h *history) checkStepType(ctx context.Context, id stepID, timeout time.Dur
 	return &parkError{name: id.name}
 }
 
-// isRecordedButUnclaimed reports whether an earlier attempt has recorded or started id, and this
-// run has not claimed it. The caller must hold h.mu.
+// isRecordedButUnclaimed reports whether an earlier attempt has recorded or started the step or
+// wait id, and this run of the handler has not used it yet. The caller must hold h.mu.
 func (h *history) isRecordedButUnclaimed(id stepID) bool {
 	done, _ := h.find(id)
 	return (done != nil || h.openWaits[id] != nil) && !h.claimed[id]
 }
 
-// callConflictsWithStep reports whether p is a call with the name of a recorded step that this run has
-// not claimed. The caller must hold h.mu.
+// callConflictsWithStep reports whether p starts a child task with the name of a recorded step that
+// this run of the handler has not used. The caller must hold h.mu.
 func (h *history) callConflictsWithStep(p *taskraftv1.Park) bool {
 	return p.GetCall() != nil && h.isRecordedButUnclaimed(stepID{kind: taskraftv1.StepKind_STEP_RUN, name: p.GetName()})
 }
 
-// checkCallTypes applies checkStepType to the calls among the waits that are about to be sent.
+// checkCallTypes checks the waits that are about to be sent to the masters. It returns an error if
+// one of them starts a child task whose name the history records as a step. See checkStepType.
 func (h *history) checkCallTypes(ctx context.Context, start []*taskraftv1.Park, timeout time.Duration) error {
 	for _, p := range start {
 		if p.GetCall() == nil {

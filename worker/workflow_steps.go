@@ -58,7 +58,9 @@ func runStep[T any](ctx context.Context, name string, policy *StepPolicy, do fun
 	switch {
 	case err != nil:
 		h.unclaim(id)
-		if policy != nil { // match a replay, which has no value for a failed step
+		// Return the zero value for a failed step. A replay could return nothing else, because the
+		// history records only the error.
+		if policy != nil {
 			out = *new(T)
 		}
 		return out, err
@@ -118,7 +120,9 @@ func (h *history) beginStep(ctx context.Context, name string) error {
 	h.unrecordedFailures = nil
 	h.mu.Unlock()
 	for _, failed := range unrecorded {
-		if failed != name { // this step looks like a fallback, and both steps may take effect
+		// The handler runs another step after a failed one, probably as a fallback. A replay runs
+		// the failed step again, so both steps may take effect.
+		if failed != name {
 			fmt.Fprintf(Output(ctx, Stderr), "step %q failed and runs again in a replay, even after step %q: give it a retry policy\n", failed, name)
 		}
 	}
@@ -232,8 +236,8 @@ func decodeStepResult[T any](name string, result Result, err error) (T, error) {
 }
 
 // withoutParkCancel returns a context that is cancelled together with ctx, unless the cause is
-// ErrParked. An errgroup cancels its context when one branch is suspended, and that must not abort
-// the steps of the other branches.
+// ErrParked. An errgroup cancels its context when one goroutine returns ErrParked, and that must
+// not abort the steps of the other goroutines.
 func withoutParkCancel(ctx context.Context) (context.Context, context.CancelFunc) {
 	handlerCtx := handlerContext(ctx)
 	if ctx == handlerCtx || ctx.Done() == handlerCtx.Done() {

@@ -20,8 +20,10 @@ import (
 )
 
 const (
-	// Limits on the waits that one message starts. The byte limit for a report is lower than that
-	// for a StartWaits request, because a report shares its message with others.
+	// Limits on the new waits (sleeps, signal waits and child tasks) that the worker sends to the
+	// masters in one message. They travel either in a StartWaits request, or in the report that
+	// suspends the task. The byte limit for the report is lower, because it shares its message with
+	// the reports of other tasks.
 	maxStartsPerMessage   = 1000
 	maxStartBytes         = 768 << 10
 	maxStartBytesInReport = maxFollowUpBytes + 1<<10
@@ -32,25 +34,32 @@ const (
 type waitState struct {
 	flushMu sync.Mutex // held during StartWaits requests
 
-	openWaits      map[stepID]*taskraftv1.StepWait // the waits that the masters know; nil for those started by this attempt
-	pendingStarts  []*taskraftv1.Park              // waits that have not been sent yet
-	pendingCancels []*taskraftv1.Park              // cancellations to send with the next suspension
+	// openWaits holds the unfinished waits that have been sent to the masters. The value is nil for
+	// a wait that this attempt has sent.
+	openWaits      map[stepID]*taskraftv1.StepWait
+	pendingStarts  []*taskraftv1.Park // waits that have not been sent yet
+	pendingCancels []*taskraftv1.Park // cancellations to send with the next suspension
 
-	callsDeferred bool // the masters have no capacity for more child tasks of this attempt
+	// callsDeferred is set if the masters have left out child tasks for lack of capacity. This
+	// attempt then starts no more of them.
+	callsDeferred bool
 
 	awaitedSignals   map[stepID]awaitedSignal
 	received         map[string]uint32 // by name: the index of the next signal to receive
 	examinedSignals  map[string]uint32 // by name: how many signals any wait has examined, for a ReplayReport
 	abandonedSignals map[string]bool   // signal names for which the handler has abandoned a wait
-	noPendingSignal  map[string]bool   // signal names for which MayFinish has returned true
-	reportedSkips    map[*taskraftv1.Step]bool
+	// by signal name: whether MayFinish last found that the handler has received all signals
+	noPendingSignal map[string]bool
+	reportedSkips   map[*taskraftv1.Step]bool
 
-	// by step name: errors that occurred during another branch's wait, which an errgroup may
-	// discard
+	// maskedStepErrors holds, by step name, the errors of steps that failed while another goroutine
+	// was waiting. An errgroup may discard such an error in favour of that goroutine's ErrParked.
 	maskedStepErrors map[string]error
 	deadlineWarned   bool
 
-	sagaErr error // the error that interrupted a saga's compensations; the next attempt continues them
+	// sagaErr is the error that interrupted a saga's compensations. The next attempt runs the
+	// remaining compensations.
+	sagaErr error
 	// compensating is the number of sagas that are compensating. A history limit may have caused
 	// their failure, so their steps may use the slack that the masters allow beyond the limits.
 	compensating int
@@ -104,8 +113,9 @@ func (h *history) queueWaits(ctx context.Context, name string, parks ...*taskraf
 	return nil
 }
 
-// suspendFor performs a wait that the SDK itself needs inside an operation. The handler is never
-// kept during such a wait, so it is replayed afterwards.
+// suspendFor suspends the task for a wait that the SDK adds by itself, such as the backoff between
+// two tries of a step. It is called inside another step or operation. The handler never stays alive
+// during such a wait, so it is replayed afterwards.
 func (h *history) suspendFor(ctx context.Context, p *taskraftv1.Park) error {
 	if err := h.queueWaits(ctx, p.GetName(), p); err != nil {
 		return err
@@ -193,11 +203,14 @@ func (h *history) flushWaits(ctx context.Context) error {
 	}
 }
 
-// nextBatch removes and returns the waits for one StartWaits request, and marks them as open.
+// nextBatch removes as many waits from pendingStarts as fit into one StartWaits request. It adds
+// them to openWaits, and returns them.
 func (h *history) nextBatch() (start []*taskraftv1.Park) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.callsDeferred { // a later attempt starts the deferred calls
+	// The masters have no capacity for more child tasks, so leave them out. A later attempt starts
+	// them.
+	if h.callsDeferred {
 		h.pendingStarts = slices.DeleteFunc(h.pendingStarts, func(p *taskraftv1.Park) bool { return p.GetCall() != nil })
 	}
 	n := countFitting(h.pendingStarts, maxStartBytes)
@@ -249,9 +262,12 @@ func (h *history) sendStartWaits(ctx context.Context, r *stepRecorder, req *task
 	return err
 }
 
-// buildSuspension builds the report that suspends or restarts the task of a dropped handler.
-// returned is the handler's error, and may be nil. If buildSuspension returns an error, the attempt
-// finishes with that error instead. If maybeInterrupted is set, the report requests a second run.
+// buildSuspension builds the report that suspends or restarts the task after its handler has
+// returned. returned is the handler's error, and may be nil. If buildSuspension returns an error,
+// the attempt finishes with that error instead.
+//
+// If maybeInterrupted is set, the report asks the masters for an extra replay that lets interrupted
+// goroutines finish.
 func (h *history) buildSuspension(ctx context.Context, returned error, maybeInterrupted bool) (*taskraftv1.Failure, error) {
 	if e, ok := errors.AsType[*parkError](returned); ok && e.restart != nil {
 		return restartReport(ctx, e)
@@ -299,13 +315,13 @@ func (h *history) buildLegacySuspension(ctx context.Context, s *taskraftv1.Suspe
 	if len(s.GetStart()) == 0 || !isSupportedBelowLevel4(s.GetStart()[0]) {
 		return nil, requireWorkflows(ctx, "waiting for a second signal of one name")
 	}
-	f.Park = s.GetStart()[0] // below level 4, waits are started one at a time
+	f.Park = s.GetStart()[0] // below feature level 4, waits are started one at a time
 	return f, nil
 }
 
 // takePendingWaits removes and returns the waits that a suspension has to start and cancel. It
-// returns an error instead if a step's failure was hidden by the suspension, or if a call conflicts
-// with a recorded step.
+// returns an error instead in two cases: a step has failed, but the handler returned ErrParked in
+// place of that failure, or a child task has the name of a recorded step.
 func (h *history) takePendingWaits(ctx context.Context) (*taskraftv1.Suspend, error) {
 	h.flushMu.Lock() // wait for a flush in progress, which requeues its waits if it fails
 	h.mu.Lock()
@@ -328,8 +344,8 @@ func (h *history) takePendingWaits(ctx context.Context) (*taskraftv1.Suspend, er
 		}
 	}
 	h.mu.Lock()
-	// after the flush, because a wait that gets a new timer must be sent together with its
-	// cancellation
+	// Add the signal waits only after the flush above. If a wait gets a new timer, it must be in
+	// the same message as the cancellation of the old one.
 	h.addSignalWaits()
 	s := &taskraftv1.Suspend{Start: h.pendingStarts, Cancel: h.pendingCancels}
 	h.pendingStarts = nil
@@ -341,7 +357,7 @@ func (h *history) takePendingWaits(ctx context.Context) (*taskraftv1.Suspend, er
 	return s, err
 }
 
-// isSupportedBelowLevel4 reports whether masters below feature.Workflows support the wait p.
+// isSupportedBelowLevel4 reports whether masters below feature level 4 support the wait p.
 func isSupportedBelowLevel4(p *taskraftv1.Park) bool {
 	return p.GetKind() != taskraftv1.StepKind_STEP_BACKOFF && p.GetIndex() == 0 && p.GetGroup() == "" && !p.GetNoInherit() && p.GetCancelSignal() == ""
 }

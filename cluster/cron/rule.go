@@ -13,10 +13,12 @@ const HorizonYears = 10
 
 // Rule is a parsed expression in its time zone.
 type Rule struct {
-	expr        string // five fields; empty for an interval
-	interval    time.Duration
-	zone        *time.Location
-	byWallClock bool // the rule selects specific hours (see the package comment)
+	expr     string // five fields; empty for an interval
+	interval time.Duration
+	zone     *time.Location
+	// byWallClock is set if the rule selects specific hours. Such a rule follows the wall clock
+	// across daylight saving changes, instead of elapsed time (see the package comment).
+	byWallClock bool
 }
 
 // Next returns the first fire time after t. It returns false if the rule does not fire within
@@ -37,13 +39,17 @@ func (r *Rule) Next(t time.Time) (next time.Time, ok bool) {
 		if err != nil {
 			return time.Time{}, false
 		}
-		at := t.Add(n.Sub(wallClock(t))) // assuming that the clock does not jump
+		// Convert the wall-clock time n to an instant, assuming that the zone's UTC offset does not
+		// change before then.
+		at := t.Add(n.Sub(wallClock(t)))
 		jump, jumps := nextJump(t, at)
 		if !jumps {
 			return at.UTC(), at.Before(end)
 		}
 		t = jump
-		if r.byWallClock && n.Before(wallClock(t)) { // the jump skipped the fire time
+		// The clocks were set forward past the fire time, so the rule fires at the first instant
+		// after the gap.
+		if r.byWallClock && n.Before(wallClock(t)) {
 			return t.UTC(), true
 		}
 		local, inclusive = wallClock(t), true
@@ -54,10 +60,10 @@ func (r *Rule) Next(t time.Time) (next time.Time, ok bool) {
 	return time.Time{}, false
 }
 
-// repeatedPeriodEnd returns the wall-clock time at which the clock jumped, if it did so in the two
-// days before t. After a backward jump, earlier wall-clock times are repeats and must not fire
-// again. It returns the zero time if there was no jump, or if the rule does not follow the wall
-// clock.
+// repeatedPeriodEnd returns the time that the clocks showed just before they were last changed, as
+// for daylight saving, if that was in the two days before t. If the clocks were set back, all
+// wall-clock times before the result occur for the second time, and must not fire again. It returns
+// the zero time if the clocks were not changed, or if the rule does not follow the wall clock.
 func (r *Rule) repeatedPeriodEnd(t time.Time) time.Time {
 	if !r.byWallClock {
 		return time.Time{}

@@ -21,12 +21,22 @@ type Kind uint8
 
 // The kinds of fatal errors.
 const (
-	Config   Kind = iota + 1 // exit 2
-	Disk                     // exit 10: data directory, disk, corruption
-	Bind                     // exit 12: address in use, permission, limits
-	Identity                 // exit 13: cluster identity or version
-	NoLeader                 // exit 7: the cluster to join could not be reached
-	Raft                     // exit 1: Raft has stopped accepting entries, which a restart fixes
+	// Config means that the master's configuration is invalid. The process exits with code 2.
+	Config Kind = iota + 1
+	// Disk means a problem with the data directory or the disk, or corrupt data. The process exits
+	// with code 10.
+	Disk
+	// Bind means that the master cannot listen, because the address is in use, a permission is
+	// missing or a limit is reached. The process exits with code 12.
+	Bind
+	// Identity means a problem with the master's identity in the cluster, or with its version. The
+	// process exits with code 13.
+	Identity
+	// NoLeader means that the cluster to join could not be reached. The process exits with code 7.
+	NoLeader
+	// Raft means that Raft has stopped accepting entries, which a restart fixes. The process exits
+	// with code 1.
+	Raft
 )
 
 // Error is a fatal error, which prevents the node from starting or stops it.

@@ -12,17 +12,17 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// admissionState supports the checks that run before a command enters the log. They cover the
-// conditions that only the leader knows: its disk space, its memory and the rate limits of tokens
-// (S35). The state machine checks the limits of queues.
+// admissionState holds the data for admission control, which every command passes before it enters
+// the log (S35). The leader checks the conditions that only it knows: its disk space, its memory
+// and the rate limits of tokens. The state machine checks the limits of queues.
 type admissionState struct {
 	rateLimiter tokenRateLimiter
 	tokens      atomic.Pointer[fsm.Tokens] // the state's tokens, readable without State.mu
-	// shortageInState is the shortage that the last applied Tick reported. Guarded by
-	// leadership.mu.
+	// shortageInState is the resource (disk or memory) that the leader is low on, as last recorded
+	// in the state machine. A Tick command records it there. The field is guarded by leadership.mu.
 	shortageInState fsm.HoldReason
-	// diskExhaustedInState is the disk exhaustion that the last applied Tick reported. Guarded by
-	// leadership.mu.
+	// diskExhaustedInState is whether the leader's disk is nearly full, as last recorded in the
+	// state machine. A Tick command records it there. The field is guarded by leadership.mu.
 	diskExhaustedInState bool
 }
 
@@ -54,18 +54,20 @@ func (e *Engine) setShortageFlag(flag *atomic.Bool, on bool) {
 	}
 }
 
-// isDiskExhausted returns the value for Tick.exhausted: whether the disk is so full that accepted
-// work must wait too. The caller must hold l.mu.
+// isDiskExhausted reports whether the disk is so full that even work that was already accepted must
+// wait. Tick commands pass this value to the state machine. The caller must hold l.mu.
 func (l *leadership) isDiskExhausted() bool {
 	return l.e.diskExhausted.Load() && l.e.diskLow.Load() && l.appliedFeatureLevel >= feature.Shares
 }
 
-// shortageHeadroomBytes is how much follow-ups, or steps and results, may add to a queue during a
-// shortage, before the queues that produce them are held.
+// shortageHeadroomBytes is how much a queue may still grow while the leader is low on disk or
+// memory. The growth comes from the tasks that finishing tasks submit (follow-ups), or from
+// workflow steps and results. Beyond this limit, the queues that cause the growth are held back.
 const shortageHeadroomBytes = 16 << 20
 
-// nextTickTime returns the cluster time at which the next Tick is due, or 0 if none is. Ticks also
-// report shortages to the state machine, so one is due immediately when a shortage starts or ends.
+// nextTickTime returns the cluster time at which the next Tick, the command that runs time-based
+// work, is due. It returns 0 if none is due. A Tick also tells the state machine whether the leader
+// is low on disk or memory, so one is due immediately when that changes.
 func (l *leadership) nextTickTime() int64 {
 	if shortage, _ := l.e.shortage(); shortage != l.shortageInState && l.appliedFeatureLevel >= feature.Admission {
 		return 1
@@ -76,8 +78,9 @@ func (l *leadership) nextTickTime() int64 {
 	return l.nextDue
 }
 
-// admit applies admission control to cmd. It returns the command to propose, which is cmd itself
-// unless a checkpoint is replaced by a snooze (see admitCheckpoint).
+// admit applies admission control to cmd, and returns the command to propose. That is normally cmd
+// itself. The exception is a Checkpoint command that starts child tasks, which admitCheckpoint may
+// replace with a command that retries the workflow later.
 func (l *leadership) admit(ctx context.Context, cmd *fsmpb.Command, d commandDemand) (*fsmpb.Command, error) {
 	switch d.class {
 	case upkeepWork:
@@ -99,10 +102,12 @@ func (l *leadership) admit(ctx context.Context, cmd *fsmpb.Command, d commandDem
 	return cmd, nil
 }
 
-// admitUpload checks one command of an upload that must be allowed to complete. open is nil for
-// chunks after the first. If the disk is exhausted, an attempt's OpenBlob still enters the log,
-// with NoDisk set and without data, so that the wait does not count against the attempt's timeout
-// (S51).
+// admitUpload applies admission control to one command of a blob upload that must be allowed to
+// complete. open is the command that starts the upload, or nil for a later chunk.
+//
+// If the disk is nearly full, the command that starts an attempt's upload still enters the log,
+// with NoDisk set and without data. This keeps the wait for disk space from counting against the
+// attempt's timeout (S51).
 func (l *leadership) admitUpload(open *fsmpb.OpenBlob) error {
 	if !l.e.diskLow.Load() {
 		return nil
@@ -160,9 +165,11 @@ func (l *leadership) chargeRateLimit(token uint64, n int, force bool) *RateLimit
 	return nil
 }
 
-// admitReports applies admission control to a worker's reports, and modifies failed in place. It
-// charges follow-ups to the token's rate limit, and removes the child tasks that must be deferred
-// from suspensions.
+// admitReports applies admission control to the completions and failures that a worker reports. It
+// charges the tasks that a completion submits (follow-ups) to the token's rate limit.
+//
+// An item in failed may suspend a workflow and start child tasks. admitReports removes the child
+// tasks that cannot be admitted yet, by modifying failed in place.
 func (l *leadership) admitReports(token uint64, done []*fsmpb.Completion, failed []*fsmpb.Failure) {
 	for _, c := range done {
 		if len(c.FollowUp) > 0 {
@@ -184,9 +191,10 @@ func (l *leadership) admitReports(token uint64, done []*fsmpb.Completion, failed
 	}
 }
 
-// admitCheckpoint is like admitReports for a Checkpoint, with which a running attempt starts child
-// tasks. If the feature level does not support deferrals, it returns a Fail command that snoozes
-// the task instead.
+// admitCheckpoint applies admission control to a Checkpoint command, with which a running attempt
+// starts child tasks. It removes the child tasks that cannot be admitted yet, and records why. If
+// the feature level cannot record that, it returns a Fail command instead, which ends the attempt
+// and retries the task later.
 func (l *leadership) admitCheckpoint(cmd *fsmpb.Command) *fsmpb.Command {
 	c := cmd.GetCheckpoint()
 	for _, s := range c.GetItems() {
@@ -202,10 +210,14 @@ func (l *leadership) admitCheckpoint(cmd *fsmpb.Command) *fsmpb.Command {
 	return cmd
 }
 
-// admitChildTasks returns the waits in start without the child tasks that must be deferred. The
-// deferral gives the reason, and is nil if all are admitted. Below feature.Admission, deferrable is
-// false: the state machine cannot defer part of a message, so the queue limits admit the whole
-// message if any child fits.
+// admitChildTasks decides which child tasks a workflow may start now. start lists the timers,
+// signals and child tasks that the workflow wants to wait for. admitted is that list without the
+// child tasks that must be postponed. deferral gives the reason for postponing them, and is nil if
+// all are admitted.
+//
+// deferrable reports whether the state machine can postpone part of such a list, which requires
+// feature.Admission. If it cannot, the queue limits admit the whole list as long as one child task
+// fits.
 func (l *leadership) admitChildTasks(token, task, fence uint64, start []*fsmpb.Park) (admitted []*fsmpb.Park, deferral *fsmpb.Deferral, deferrable bool) {
 	isCall := func(p *fsmpb.Park) bool { return p.Call != nil }
 	if !slices.ContainsFunc(start, isCall) {
@@ -225,17 +237,20 @@ func (l *leadership) admitChildTasks(token, task, fence uint64, start []*fsmpb.P
 			deferral = &fsmpb.Deferral{Reason: uint32(fsm.HeldByTokenRate), Wait: int64(limited.Wait)}
 		}
 	}
-	if deferral != nil { // copy it, because it may belong to the state
+	// Copy the deferral, because it may belong to the state.
+	if deferral != nil {
 		deferral = &fsmpb.Deferral{Reason: deferral.Reason, Queue: deferral.Queue, Bytes: deferral.Bytes, Wait: deferral.Wait, Calls: fsmpb.HashCalls(start) - fsmpb.HashCalls(admitted)}
 	}
 	return admitted, deferral, deferrable
 }
 
-// minSnoozeDelay is the minimum time before a snoozed workflow tries again.
+// minSnoozeDelay is the minimum delay before a workflow is retried after its child tasks could not
+// be admitted.
 const minSnoozeDelay = 2 * fsm.Second
 
-// snoozeFailure returns the substitute for a deferral below feature.Admission. It ends the attempt
-// without counting a failure, and schedules a retry.
+// snoozeFailure returns a report that ends an attempt without counting a failure, and schedules a
+// retry. It is used when a workflow's child tasks cannot be admitted, and the cluster is below
+// feature.Admission, so that the state machine cannot postpone the child tasks alone.
 func snoozeFailure(task, fence, digest uint64, deferral *fsmpb.Deferral) *fsmpb.Failure {
 	return &fsmpb.Failure{
 		Task: task, Fence: fence, Digest: digest, Snooze: true, RetryAfter: max(deferral.Wait, minSnoozeDelay),

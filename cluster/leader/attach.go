@@ -28,11 +28,14 @@ type Hello struct {
 	Version string
 
 	Kinds, Programs []string // the tasks that the worker can run; empty means all
-	Steps           bool     // the worker can resume tasks that have recorded steps
-	Blobs           bool     // the worker can download blobs
-	Has             []*fsmpb.Amount
-	Stuck           []uint64 // void fences whose handlers have not returned
-	Withheld        int      // slots that are currently in use for other clusters
+	// Steps is set if the worker can resume a workflow that has already recorded steps.
+	Steps bool
+	Blobs bool // the worker can download blobs
+	Has   []*fsmpb.Amount
+	// Stuck lists the fencing tokens of attempts that are no longer valid, but whose handlers have
+	// not returned.
+	Stuck    []uint64
+	Withheld int // slots that are currently in use for other clusters
 }
 
 // Attached is the first message to the worker.
@@ -175,9 +178,9 @@ func (l *leadership) registerStream(m *fsm.Machine, pending *pendingAttach, res 
 	}
 }
 
-// resync queues the assignments and aborts that an attaching worker has missed. A push worker is
-// called again for all of its session's attempts, and joins the executions that are already
-// running.
+// resync queues the assignments and aborts that an attaching worker has missed. For a push worker
+// (one that the leader calls), it queues every attempt of the session. If the worker is already
+// running one of them, the repeated call only waits for its result.
 func (s *Stream) resync(m *fsm.Machine, h Hello, voidFences []uint64) {
 	known := make(map[uint64]struct{}, len(h.Held))
 	for _, f := range h.Held {

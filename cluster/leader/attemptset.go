@@ -10,16 +10,20 @@ import (
 // leader compares with this set.
 type attemptSet struct {
 	fences map[uint64]struct{}
-	hash   uint64 // XOR of splitmix64 of the fences
+	// hash is the XOR of the splitmix64 hashes of all fencing tokens in the set.
+	hash uint64
 
-	// sentChecksums holds the digest of the set after each delivery, starting with the last delivery
-	// before the previous heartbeat. Deliveries arrive in order, so a worker that is in sync
-	// matches one of the digests.
-	sentChecksums      []attemptSetChecksum
-	checksumsTruncated bool // sentChecksums was truncated, so the next heartbeat cannot be checked
+	// sentChecksums holds the size and hash that the set had after each delivery to the worker. It
+	// starts with the last delivery before the previous heartbeat. Deliveries arrive in order, so
+	// the heartbeat of a worker that is in sync matches one of the elements.
+	sentChecksums []attemptSetChecksum
+	// checksumsTruncated is set if sentChecksums reached its size limit and lost elements. The next
+	// heartbeat then cannot be checked.
+	checksumsTruncated bool
 
-	// aborted holds the session time of each abort whose attempt the worker has not reported yet. A
-	// heartbeat may or may not include such an attempt.
+	// aborted holds the attempts that the worker was told to abort and has not reported yet. It
+	// maps each fencing token to the time of the abort, on the clock of sessionNow. A heartbeat may
+	// or may not include such an attempt.
 	aborted              map[uint64]time.Duration
 	mismatchedHeartbeats int
 }
@@ -31,7 +35,8 @@ type attemptSetChecksum struct {
 
 const (
 	maxSentChecksums = 1024
-	// abortGracePeriod is how long mismatches are ignored after an abort.
+	// abortGracePeriod is how long after an abort the leader tolerates heartbeats whose attempts
+	// differ from its own set.
 	abortGracePeriod = 30 * time.Second
 )
 
@@ -42,8 +47,8 @@ func (a *attemptSet) has(fence uint64) bool {
 	return ok
 }
 
-// init prepares an empty set. The first digest describes the fences that the worker listed when it
-// attached.
+// init prepares an empty set. listed holds the fencing tokens that the worker listed when it
+// attached. Their count and hash become the first checksum that a heartbeat may match.
 func (a *attemptSet) init(listed map[uint64]struct{}) {
 	a.fences = make(map[uint64]struct{}, len(listed))
 	var hash uint64

@@ -19,16 +19,19 @@ const (
 	// masters.
 	clockAdjustInterval = time.Second
 
-	// A forward step cannot be undone. A step that exceeds largeStepThreshold after subtracting
-	// sleep and downtime is probably caused by a faulty time server, so the majority must agree on
-	// it for largeStepDelay first.
+	// Cluster time can jump (step) forward to match the masters' clocks, but the jump cannot be
+	// undone. If it exceeds largeStepThreshold, not counting the time that the machine was
+	// suspended or the cluster was down, a faulty time server is the likely cause. The majority
+	// must then agree on the new time for largeStepDelay first.
 	largeStepThreshold = 7 * 24 * time.Hour
 	largeStepDelay     = 10 * time.Minute
 
-	// Slewing corrects the clock by at most the elapsed time divided by one of these divisors,
-	// normally 1%. A clock that is ahead of an agreeing majority runs at half speed. That doubles
-	// timeouts and halves rate limits, so a clock that is ahead by more than farAheadThreshold
-	// slows down by only a tenth.
+	// Slewing corrects the clock gradually, by running it faster or slower. The speed changes by at
+	// most 1/divisor, which is normally 1%.
+	//
+	// If the clock is ahead of a majority of clocks that agree with each other, it runs at half
+	// speed. Half speed doubles timeouts and halves rate limits. A clock that is ahead by more than
+	// farAheadThreshold therefore slows down by only a tenth.
 	normalSlewDivisor       = 100
 	slewDivisorWhenAhead    = 2
 	slewDivisorWhenFarAhead = 10
@@ -58,24 +61,34 @@ func (s timeSource) wallAtMonoZero() int64 { return s.wall() - int64(s.mono()) }
 // base plus the elapsed monotonic time, corrected toward the wall clocks of a majority. It never
 // goes backwards, so no single wall clock is trusted to move it forward.
 type clusterClock struct {
-	src                   timeSource
-	skipped               atomic.Int64 // nanoseconds that SkipTime has added to src.wall
-	checkedWallAtMonoZero atomic.Int64 // src.origin() when the clock was last compared with the majority's
+	src     timeSource
+	skipped atomic.Int64 // nanoseconds that SkipTime has added to src.wall
+	// checkedWallAtMonoZero is the difference between the wall clock and the monotonic clock when
+	// the masters' clocks were last compared. A change since then means that the wall clock has
+	// jumped.
+	checkedWallAtMonoZero atomic.Int64
 
-	mu          sync.Mutex
-	base        int64         // the clock's value at baseMono
-	baseMono    time.Duration // monotonic time
-	slew        int64         // correction to apply gradually from baseMono on
-	slewDivisor int64         // limits the correction to the elapsed time divided by slewDivisor
-	lastStamp   int64         // the latest stamp issued
+	mu       sync.Mutex
+	base     int64         // the clock's value at baseMono
+	baseMono time.Duration // monotonic time at which base was set
+	slew     int64         // correction to apply gradually from baseMono on
+	// slewDivisor sets how fast slew is applied: the clock's speed changes by at most
+	// 1/slewDivisor.
+	slewDivisor int64
+	lastStamp   int64 // the latest stamp issued
 
 	lagBehindMajority time.Duration // how far the clock is behind the majority, or 0
 	lagStableSince    time.Duration // monotonic time since which lagBehindMajority has been stable
 
-	// Downtime and sleep can explain a large step. Both are measured from the last step, or from
+	// The next two fields measure how long the cluster was down and the machine was suspended,
+	// which can explain a large forward jump of the clock. Both count from the last jump, or from
 	// the start of the term.
-	downtime              time.Duration // time before the term, if it started without a majority of the clocks
-	suspendedTimeBaseline time.Duration // src.slept() at the last step or the start of the term
+	// downtime is the time between the last entry and the start of this term. It is set only if a
+	// majority of the clocks was unknown at that start.
+	downtime time.Duration
+	// suspendedTimeBaseline is the machine's total suspended time at the last jump of the clock, or
+	// at the start of the term.
+	suspendedTimeBaseline time.Duration
 }
 
 func newClusterClock(src timeSource) *clusterClock {
@@ -153,8 +166,9 @@ func (c *clusterClock) adjust(clocks Clocks) (step time.Duration) {
 	return 0
 }
 
-// confirmStep returns behind, or 0 if that is a large unexplained step on which the majority has
-// not yet agreed for largeStepDelay.
+// confirmStep returns how far the clock may jump forward now, given that it lags the majority by
+// behind. That is normally the whole lag. The result is 0 if the lag is very large, is not
+// explained by downtime or a suspended machine, and has not yet been stable for largeStepDelay.
 func (c *clusterClock) confirmStep(behind, mono time.Duration) time.Duration {
 	if c.lagBehindMajority == 0 || (behind-c.lagBehindMajority).Abs() > clockTolerance {
 		c.lagStableSince = mono

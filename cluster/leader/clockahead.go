@@ -30,8 +30,9 @@ func (e *Engine) ToClusterTime(at int64) int64 {
 	return at + int64(predictClockLead(lead, wait))
 }
 
-// predictClockLead predicts how far the clock is still ahead after adjust has slewed it for the
-// elapsed time.
+// predictClockLead predicts how far cluster time will be ahead of the masters' clocks after the
+// elapsed time, if it is ahead by lead now. The lead shrinks because clusterClock.adjust slows the
+// clock down.
 func predictClockLead(lead, elapsed time.Duration) time.Duration {
 	lost := min(max(lead-farAheadThreshold, 0), elapsed/slewDivisorWhenFarAhead)
 	return max(lead-lost-(elapsed-lost*slewDivisorWhenFarAhead)/slewDivisorWhenAhead, 0)

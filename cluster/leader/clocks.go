@@ -11,13 +11,18 @@ type Clocks struct {
 	Voters int             // number of voters, including this master
 }
 
-// majorityTime bounds the time according to a majority of the clocks, as offsets from this master's
-// clock. With an odd number of voters that have all responded, both bounds are the median.
+// majorityTime is the range in which a majority of the masters' clocks places the current time. Its
+// bounds are offsets from this master's clock. If the number of voters is odd and all have
+// responded, both bounds are the median clock.
 type majorityTime struct {
-	hasMajority bool          // a majority has responded; otherwise both bounds are the earliest clock
-	lowerBound  time.Duration // a majority of the clocks is at or after this offset
-	upperBound  time.Duration // a majority of the clocks is at or before this offset
-	clocksAgree bool          // a majority is within clockTolerance of each other
+	// hasMajority is set if a majority has responded. Otherwise lowerBound and upperBound are both
+	// the offset of the earliest known clock.
+	hasMajority bool
+	// lowerBound is the latest time that a majority of the clocks has reached.
+	lowerBound time.Duration
+	// upperBound is the earliest time that a majority of the clocks has not passed.
+	upperBound  time.Duration
+	clocksAgree bool // a majority is within clockTolerance of each other
 }
 
 // HasMajority reports whether a majority of the clocks is known.

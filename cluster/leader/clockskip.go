@@ -30,7 +30,8 @@ func (e *Engine) SkipTime(ctx context.Context, by time.Duration) (ahead time.Dur
 	}
 }
 
-// skipTime executes a skipRequest, and returns the grace period from stepClock.
+// skipTime moves cluster time forward as a skipRequest asks. It returns how long to postpone the
+// timeouts that fell within the skipped time.
 func (l *leadership) skipTime(skip skipRequest) (grace time.Duration) {
 	c := l.e.clock
 	grace = l.stepClock(skip.by)

@@ -16,9 +16,10 @@ const (
 	readClocksRetryDelay = 100 * time.Millisecond
 )
 
-// awaitClock delays a command while cluster time may be behind, for example after the machine was
-// suspended. Delays, deadlines and retention are measured from the command's entry, so a clock step
-// right after the entry would shorten them (S10).
+// awaitClock delays a command while cluster time may be behind the real time, for example after the
+// machine was suspended. Delays, deadlines and retention are measured from the timestamp of the
+// command's entry. If cluster time jumped forward right after that entry, they would be cut short,
+// and a task could start too early (S10).
 func (l *leadership) awaitClock(ctx context.Context) error {
 	for l.e.clock.hasWallJumpedForward() {
 		select {
@@ -101,9 +102,10 @@ func (l *leadership) logTimeOffset() {
 	}
 }
 
-// stepClock moves cluster time forward. Attempts whose deadlines fall within the step have not
-// really had that time, so their timeouts are postponed. stepClock returns the grace period, which
-// lasts until the last of those deadlines would have been reached, and at least one session TTL.
+// stepClock makes cluster time jump forward. Attempts whose deadlines fall within the skipped time
+// have not really had that time to run, so their timeouts are postponed. stepClock returns the
+// length of this grace period. It lasts until the last of those deadlines would have been reached
+// without the jump, and at least one session TTL.
 func (l *leadership) stepClock(by time.Duration) (grace time.Duration) {
 	select {
 	case l.fireLock <- struct{}{}:
@@ -114,7 +116,7 @@ func (l *leadership) stepClock(by time.Duration) (grace time.Duration) {
 	t := l.e.state
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	l.mu.Lock() // keeps entries from being built during the step
+	l.mu.Lock() // keeps entries from being built while the clock jumps
 	defer l.mu.Unlock()
 	before := l.e.clock.Now()
 	l.e.clock.step(by)
@@ -134,9 +136,10 @@ func (l *leadership) stepClock(by time.Duration) (grace time.Duration) {
 	return grace
 }
 
-// endTimeoutGrace lets Ticks process all overdue timeouts again. A new leader postpones the
-// timeouts that fell due before its term for one session TTL, because workers could not report
-// without a leader. A step of the clock starts a similar grace period.
+// endTimeoutGrace ends the grace period in which overdue attempts do not time out. A new leader
+// grants that period, for one session TTL, to attempts whose deadlines passed before its term,
+// because workers could not report without a leader. A forward jump of cluster time starts a
+// similar period.
 func (l *leadership) endTimeoutGrace() {
 	t := l.e.state
 	t.mu.RLock()

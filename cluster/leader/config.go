@@ -19,7 +19,9 @@ type Config struct {
 	Logger           *slog.Logger
 	Wall             func() time.Time
 	Output           func() *output.Store // called only on the leader; if nil, output is not stored
-	ArchiveBehind    func() bool          // reports whether Ticks should slow down for the archive; may be nil
+	// ArchiveBehind reports whether the archive's writer has fallen behind. The engine then slows
+	// down the background work that removes finished tasks. It may be nil.
+	ArchiveBehind func() bool
 	// InitialCommands returns the commands for the first entry of a new cluster's log. It is called
 	// whenever a term starts before any command has been applied. That can also happen after all
 	// masters have restarted, and then it must return no commands.

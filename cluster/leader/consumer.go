@@ -7,7 +7,9 @@ import "github.com/taskraft/taskraft/fsm"
 type queueDemand struct {
 	name         string
 	capabilities *fsm.Capabilities
-	stateCounts  fsm.Demand // the state machine's counts after the last apply
+	// stateCounts holds the queue's task counts, as the state machine reported them after the last
+	// applied entry.
+	stateCounts fsm.Demand
 	// mayHaveMatchingConsumer is set if some tasks require labels or resources, and a consumer that has
 	// not been tried yet may match them.
 	mayHaveMatchingConsumer bool
@@ -15,10 +17,12 @@ type queueDemand struct {
 	reserved                int // tasks claimed by planned or in-flight assignments
 	streams, polls          roundRobin
 	consumers               int // number of subscriptions, including those outside the round robins
-	submitIndex             int // index in the latest result of expectSubmitted, if included there
-	lastChangedApply        uint64
-	needsRecheck            bool
-	needsDistribution       bool
+	// submitIndex is this queue's position in the slice that expectSubmitted last returned. It is
+	// valid only if that slice includes the queue.
+	submitIndex       int
+	lastChangedApply  uint64
+	needsRecheck      bool
+	needsDistribution bool
 }
 
 // unreserved returns how many tasks can be assigned and are not yet reserved. If includeIncoming is
@@ -31,28 +35,37 @@ func (q *queueDemand) unreserved(includeIncoming bool) int {
 	return max(min(n, q.stateCounts.Room)-q.reserved, 0)
 }
 
-// needsConsumers reports whether it is worth trying the consumers in turn: the queue has unreserved
-// tasks, and not all of them have requirements that no consumer meets.
+// needsConsumers reports whether the queue has unreserved tasks that some consumer may be able to
+// run. It returns false if the only such tasks require labels or resources, and all consumers have
+// already been tried.
 func (q *queueDemand) needsConsumers() bool {
 	return q.unreserved(false) > 0 && (q.mayHaveMatchingConsumer || q.stateCounts.Ready-q.stateCounts.Restricted > q.reserved)
 }
 
 // consumer is a stream or a waiting poll that can receive tasks.
 type consumer struct {
-	session           uint64
-	stream            *Stream // exactly one of stream and poll is set
-	poll              *pendingPoll
-	slots             int
-	slotsInUse        int // slots in use according to the state after the last apply
-	reportsInFlight   int // reports in flight, each of which frees a slot
-	reserved          int // slots claimed by planned or in-flight assignments
-	plan              []taskCount
-	planned           int // slots claimed for the next entry
-	subscriptions     []subscription
-	wasEverAssigned   bool // the session has been assigned a task before
-	assignmentsPaused bool // draining, running a solo task, or proposing its poll
-	broadcastPlanned  bool // the plan includes the target of a broadcast
-	broadcastInFlight bool // an Assign for a broadcast target is in flight
+	session    uint64
+	stream     *Stream // exactly one of stream and poll is set
+	poll       *pendingPoll
+	slots      int
+	slotsInUse int // slots in use according to the state after the last apply
+	// reportsInFlight counts the worker's task results that are proposed but not yet applied. Each
+	// of them will free a slot.
+	reportsInFlight int
+	reserved        int // slots claimed by planned or in-flight assignments
+	plan            []taskCount
+	planned         int // slots claimed for the next entry
+	subscriptions   []subscription
+	wasEverAssigned bool // the session has been assigned a task before
+	// assignmentsPaused is set while the worker is draining or runs a task that must run alone. It
+	// is also set while a poll waits for the result of the command that it has proposed.
+	assignmentsPaused bool
+	// broadcastPlanned is set if the next assignment includes a task that a broadcast has created
+	// for this worker.
+	broadcastPlanned bool
+	// broadcastInFlight is set while such an assignment of a broadcast task is proposed but not yet
+	// applied.
+	broadcastInFlight bool
 	removed           bool
 	lastQueuedApply   uint64
 }
@@ -132,8 +145,8 @@ func (q *queueDemand) refresh(m *fsm.Machine) {
 	q.stateCounts = d
 }
 
-// areQueuesFinished reports whether the consumer has had a task, and its queues have no unfinished
-// tasks left.
+// areQueuesFinished reports whether all tasks in the consumer's queues have finished. It returns
+// false until the consumer's session has been assigned at least one task.
 func (c *consumer) areQueuesFinished() bool {
 	if !c.wasEverAssigned {
 		return false

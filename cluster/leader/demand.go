@@ -13,22 +13,25 @@ const (
 	unclassifiedWork workClass = iota // treated as newWork
 	// newWork adds tasks or bytes. It can be rejected, because the caller can retry.
 	newWork
-	// workerReport is a worker's report, which is never rejected. Its child tasks can be deferred.
+	// workerReport is the class of commands in which a worker reports on its attempts. They are
+	// never rejected, but the child tasks that they start can be postponed.
 	workerReport
-	// ongoingUpload is a blob of a running attempt, or a later chunk of any upload. It is only
-	// held back when the disk is exhausted.
+	// ongoingUpload is the class of blob uploads by running attempts, and of every chunk after the
+	// first of any upload. These commands are held back only when the disk is nearly full.
 	ongoingUpload
-	// upkeepWork frees space or manages the cluster. It only adds records whose number has a fixed
-	// limit.
+	// upkeepWork is the class of commands that free space or manage the cluster. They are always
+	// admitted. Any records that they add are of a kind whose total number has a fixed limit.
 	upkeepWork
 )
 
 // commandDemand describes the load that a command puts on the cluster, for admission control.
 type commandDemand struct {
-	class            workClass
-	tasks            int  // tasks to charge to the token's rate limit
-	alreadyAdmitted  bool // the command continues a call that the rate limit has already admitted
-	chargeAfterApply bool // the number of tasks is only known from the result
+	class           workClass
+	tasks           int  // tasks to charge to the token's rate limit
+	alreadyAdmitted bool // the command continues a call that the rate limit has already admitted
+	// chargeAfterApply is set for a bulk command, which is charged to the rate limit after it is
+	// applied, because only its result reveals the number of tasks.
+	chargeAfterApply bool
 }
 
 func classifyDemand(cmd *fsmpb.Command) commandDemand {
@@ -41,7 +44,9 @@ func classifyDemand(cmd *fsmpb.Command) commandDemand {
 		return commandDemand{class: newWork, tasks: countWithCallbacks(k.StageBatch.GetTasks()), alreadyAdmitted: true}
 	case *fsmpb.Command_TriggerSchedule:
 		return commandDemand{class: newWork, tasks: max(len(k.TriggerSchedule.GetFireTimes()), 1)}
-	case *fsmpb.Command_Fire: // each schedule is charged to its own token in limitToRate
+	// A Fire command is not charged here, because limitToRate charges each schedule to its own
+	// token.
+	case *fsmpb.Command_Fire:
 		return commandDemand{class: newWork}
 	case *fsmpb.Command_Signal:
 		return commandDemand{class: newWork, tasks: 1}
@@ -68,7 +73,9 @@ func classifyDemand(cmd *fsmpb.Command) commandDemand {
 		return commandDemand{class: newWork, chargeAfterApply: true}
 	case *fsmpb.Command_Complete, *fsmpb.Command_Fail, *fsmpb.Command_Checkpoint, *fsmpb.Command_Release:
 		return commandDemand{class: workerReport}
-	case *fsmpb.Command_CommitBatch, // the batch's tasks are already stored, and cannot finish without the commit
+	// CommitBatch is always admitted, because the batch's tasks are already stored, and they cannot
+	// finish until the batch is committed.
+	case *fsmpb.Command_CommitBatch,
 		*fsmpb.Command_Cancel, *fsmpb.Command_CancelBatch, *fsmpb.Command_Kill, *fsmpb.Command_Delete, *fsmpb.Command_ForgetRequests,
 		*fsmpb.Command_Assign, *fsmpb.Command_Tick, *fsmpb.Command_ReleaseAttachments,
 		*fsmpb.Command_OpenSession, *fsmpb.Command_UpdateSession, *fsmpb.Command_CloseSession, *fsmpb.Command_ExpireSession,

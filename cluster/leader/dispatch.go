@@ -7,30 +7,36 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// dispatcher decides how many tasks to assign to which consumer, and the state machine then chooses
-// the tasks. The dispatcher is updated after every applied entry, so it always knows the free slots
-// and the queues that have tasks. It confirms with the state machine that tasks are assignable
-// before it causes an entry of its own.
+// dispatcher decides how many tasks to assign to each consumer, which is a worker's stream or a
+// waiting poll. The state machine then chooses the tasks. The dispatcher is updated after every
+// applied entry, so it always knows the free slots and the queues that have tasks. Before it causes
+// an entry of its own, it confirms with the state machine that tasks can be assigned.
+//
+// The dispatcher finds a queue's consumers through these structures:
 //
 //	queue name ──► queueDemand ──► roundRobin of subscriptions ──► consumer
 //
-// A queue has one queueDemand for each distinct fsm.Capabilities among its consumers, that is, for
-// each set of tasks that they can run. Usually all consumers have the same ability. A task that
-// matches two abilities counts for both. If it is planned for both, one of the two assignments
-// comes back empty.
+// The consumers of a queue are grouped by the tasks that they can run (fsm.Capabilities), and each
+// group has one queueDemand. Usually there is only one group. A task that two groups can run is
+// counted in both. If it is planned for both, one of the two assignments comes back empty.
 //
-// A consumer is a stream or a waiting poll. Its subscriptions are in the round robins while it has
-// a free slot, so the cost of assigning a task does not depend on the number of idle workers.
+// A consumer's subscriptions are in the round robins only while it has a free slot, so the cost of
+// assigning a task does not depend on the number of idle workers.
 type dispatcher struct {
-	queues                map[string][]*queueDemand // keyed by queue name, with one element per ability
-	planned               []*consumer               // consumers with a plan for the next entry
-	applyCount            uint64                    // counts applies, to mark objects that the current apply has already listed
-	changedQueues         []*queueDemand            // demands that the current apply has changed
-	lastChangedQueue      string                    // the last queue passed to markQueueChanged
-	lastChangedQueueApply uint64                    // applySeq at that call
-	consumersToRecheck    []*consumer               // consumers whose free slots may have changed in this apply
-	queuesToDistribute    []*queueDemand            // demands whose tasks addAssigns will distribute
-	queuesToRecheck       []*queueDemand            // demands for which not every consumer has been tried
+	// queues maps a queue's name to one queueDemand for each distinct set of capabilities among its
+	// consumers.
+	queues  map[string][]*queueDemand
+	planned []*consumer // consumers with a plan for the next entry
+	// applyCount is the number of entries applied so far in this term. A queue or consumer stores
+	// this number when it is added to one of the lists below, so that one apply does not add it
+	// twice.
+	applyCount            uint64
+	changedQueues         []*queueDemand // queues that the entry being applied has changed
+	lastChangedQueue      string         // the last queue passed to markQueueChanged
+	lastChangedQueueApply uint64         // applyCount when lastChangedQueue was set
+	consumersToRecheck    []*consumer    // consumers whose free slots may have changed in this apply
+	queuesToDistribute    []*queueDemand // queues whose tasks addAssigns will distribute over the streams
+	queuesToRecheck       []*queueDemand // queues whose tasks have not yet been offered to every consumer
 	streamsToFlush        []*Stream
 	exitWhenDone          map[*consumer]struct{} // consumers to notify when their queues have no tasks left
 }
@@ -40,8 +46,8 @@ func (d *dispatcher) init() {
 	d.exitWhenDone = make(map[*consumer]struct{})
 }
 
-// getOrCreateDemand returns the demand of a queue for an ability, and creates it for the first
-// consumer.
+// getOrCreateDemand returns the queueDemand for the consumers of the named queue that have the
+// capabilities a. It creates the queueDemand if this is the first such consumer.
 func (l *leadership) getOrCreateDemand(m *fsm.Machine, name string, a *fsm.Capabilities) *queueDemand {
 	i := slices.IndexFunc(l.queues[name], func(q *queueDemand) bool { return q.capabilities.Key() == a.Key() })
 	if i < 0 {
@@ -55,7 +61,8 @@ func (l *leadership) getOrCreateDemand(m *fsm.Machine, name string, a *fsm.Capab
 	return q
 }
 
-// dropIfUnused deletes a demand that has no consumers, no tasks in flight and no pending recheck.
+// dropIfUnused removes q from the dispatcher if it has no consumers, no tasks in flight and no
+// pending recheck.
 func (l *leadership) dropIfUnused(q *queueDemand) {
 	if q.consumers > 0 || q.incomingTasks > 0 || q.reserved > 0 || q.needsRecheck {
 		return
@@ -133,8 +140,9 @@ func (l *leadership) leaveQueues(c *consumer) {
 	c.subscriptions = nil
 }
 
-// resubscribe moves a consumer to the demands for its current ability. The ability shrinks when the
-// worker hands back a task that it cannot run.
+// resubscribe subscribes a consumer to its queues again, so that it is grouped by its session's
+// current capabilities. A session loses capabilities when its worker hands back a task that it
+// cannot run.
 func (l *leadership) resubscribe(m *fsm.Machine, c *consumer) {
 	if rec := m.Session(c.session); rec != nil && !c.removed {
 		l.leaveQueues(c)
@@ -197,7 +205,9 @@ func (l *leadership) releaseReservation(r *reservation) {
 	}
 	for _, tc := range r.queues {
 		tc.queue.reserved -= tc.n
-		l.markDemandChanged(tc.queue) // the Assign may have taken its tasks from another queue
+		// The state machine may have assigned tasks from another queue than planned, so this queue
+		// may still have the tasks that were reserved.
+		l.markDemandChanged(tc.queue)
 		l.dropIfUnused(tc.queue)
 	}
 	if !r.consumer.removed {
@@ -206,8 +216,10 @@ func (l *leadership) releaseReservation(r *reservation) {
 	}
 }
 
-// expectSubmitted adds the unconstrained tasks of a submit that is entering the log to the incoming
-// counts of their queues. It returns the added counts, which settleEntry subtracts again.
+// expectSubmitted tells the dispatcher about a submit that is entering the log, so that the same
+// entry can assign its tasks. It counts only the tasks that are ready immediately and have no
+// special requirements, and adds them to incomingTasks of their queues. It returns the added
+// counts, which settleEntry subtracts again.
 func (l *leadership) expectSubmitted(specs []*fsmpb.TaskSpec) []taskCount {
 	var counts []taskCount
 	for i := 0; i < len(specs); {
@@ -255,7 +267,8 @@ func isUnconstrained(spec *fsmpb.TaskSpec) bool {
 		len(spec.GetRequire())+len(spec.GetNeeds())+len(spec.GetAfter())+len(spec.GetAfterItems()) == 0
 }
 
-// distributeLater makes addAssigns distribute the queue's tasks when it completes the entry.
+// distributeLater marks a queue so that its tasks are distributed over the streams with free slots.
+// addAssigns does that when it completes the entry being built.
 func (l *leadership) distributeLater(q *queueDemand) {
 	if !q.needsDistribution {
 		q.needsDistribution = true

@@ -128,7 +128,8 @@ func (e *Engine) Begin(term uint64) error {
 	}
 
 	l := newLeadership(e, term)
-	e.state.mu.RLock() // blocks applies until the new leadership is installed
+	// Keep entries from being applied until l is loaded and stored as the current term's state.
+	e.state.mu.RLock()
 	defer e.state.mu.RUnlock()
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -137,7 +138,8 @@ func (e *Engine) Begin(term uint64) error {
 		return ErrStopped
 	}
 	e.leader = Leader{}
-	if old := e.leadership.Load(); old != nil { // redirects the old streams to this master's new term
+	// Close this master's previous term, if any, and redirect its streams to the new term.
+	if old := e.leadership.Load(); old != nil {
 		old.close(Leader{Name: e.cfg.Name, GRPC: e.cfg.GRPC, HTTP: e.cfg.HTTP, Term: term}, nil)
 	}
 	_, _, now = e.state.machine.Position()
@@ -224,7 +226,8 @@ func (e *Engine) Stop() {
 	e.wg.Wait()
 }
 
-// activeLeadership returns the open leadership, or an error if this master is not the leader.
+// activeLeadership returns the state of this master's current term as the leader, or an error if
+// this master is not serving as the leader.
 func (e *Engine) activeLeadership() (*leadership, error) {
 	if l := e.leadership.Load(); l != nil && l.open.Load() {
 		return l, nil

@@ -12,7 +12,7 @@ import (
 // fill the entry while proposals are waiting. Some capacity always remains for assignments.
 const (
 	maxReportTransitions   = fsm.MaxTransitions / 3
-	maxProposalTransitions = 2 * fsm.MaxTransitions / 3 // includes the reports
+	maxProposalTransitions = 2 * fsm.MaxTransitions / 3 // limit for proposals and worker reports together
 	maxReportBytes         = 3 * maxEntryBytes / 4
 	maxAssignBytes         = 16 // upper bound on an Assign's size, without its principal
 )
@@ -41,8 +41,10 @@ func (b *entryBuilder) init() { b.toSettle = make(chan *inflightEntry, 16*maxInF
 // entryDraft tracks the size of the entry being built.
 type entryDraft struct {
 	bytes, transitions int
-	tickTransitions    int // 1 if the entry has a Tick, which counts as one transition
-	hasChunks          bool
+	// tickTransitions is the part of transitions that is due to a Tick command: 1 if the entry has
+	// one, and otherwise 0.
+	tickTransitions int
+	hasChunks       bool
 }
 
 func (d *entryDraft) add(bytes, transitions int) {
@@ -78,7 +80,8 @@ func (l *leadership) buildEntry() (*inflightEntry, *fsm.Entry) {
 	if p := l.oldestProposal(); !d.hasChunks {
 		l.lastEntryHadLargeProposal = p != nil && p.isLarge() && !(l.lastEntryHadLargeProposal && len(l.reportingStreams) > 0)
 		if l.lastEntryHadLargeProposal {
-			l.addProposal(&d, l.popProposal()) // reports fill the rest of the entry
+			// Add the large proposal first. Worker reports then fill the rest of the entry.
+			l.addProposal(&d, l.popProposal())
 		}
 	}
 	l.addReports(&d)
@@ -86,7 +89,8 @@ func (l *leadership) buildEntry() (*inflightEntry, *fsm.Entry) {
 		l.addProposal(&d, l.popProposal())
 	}
 	now := l.e.clock.Now()
-	// An entry with failures needs its own Tick, because the Tick in flight may be older than the
+	// A Tick command times out overdue attempts, and normally only one is in flight. An entry that
+	// reports failures still needs its own, because the Tick in flight may be older than the
 	// deadline of a failed attempt.
 	if at := l.nextTickTime(); at != 0 && at <= now && (!l.tickInFlight || len(l.commandsByPhase[phaseFailure]) > 0) && l.tickDelay() <= 0 {
 		l.addTick(&d)
@@ -188,8 +192,8 @@ func (l *leadership) addProposal(d *entryDraft, p *proposal) {
 	d.add(p.size, p.transitions)
 }
 
-// addReports adds the reports of one stream after another, until the entry's budget for reports is
-// used up.
+// addReports adds the task results that workers have reported on their streams to the entry. It
+// takes one stream after another, until the entry's budget for reports is used up.
 func (l *leadership) addReports(d *entryDraft) {
 	bytes, transitions := maxEntryBytes, maxProposalTransitions
 	if l.oldestProposal() != nil {
@@ -233,7 +237,9 @@ func (l *leadership) addSessionExpirations(d *entryDraft) {
 			s.expiring = false
 			continue
 		}
-		if s.draining && l.appliedFeatureLevel >= feature.TaskMatching { // the entry that recorded the drain may have failed
+		// Record again that the worker is draining, because the entry that first recorded it may
+		// have failed.
+		if s.draining && l.appliedFeatureLevel >= feature.TaskMatching {
 			cmd := updateSessionCommand(l.ctx, s.worker, &fsmpb.UpdateSession{Session: s.id, Draining: true})
 			l.commandsByPhase[phaseSession] = append(l.commandsByPhase[phaseSession], entryCommand{cmd: cmd})
 			d.add(len(cmd.GetPrincipal())+24, 1)
@@ -248,7 +254,8 @@ func (l *leadership) addSessionExpirations(d *entryDraft) {
 	l.sessionsToExpire = l.sessionsToExpire[:0]
 }
 
-// addFirstHeartbeats adds commands that record which pull sessions have sent their first heartbeat.
+// addFirstHeartbeats adds a command for each polling worker that has sent its first heartbeat. The
+// command records in the state that the worker's session sends heartbeats.
 func (l *leadership) addFirstHeartbeats(d *entryDraft) {
 	for _, s := range l.firstHeartbeatsToRecord {
 		if l.sessionsByID[s.id] != s {

@@ -26,8 +26,9 @@ func RecordedFailure(ev *fsm.Event) *fsm.Step {
 	return step
 }
 
-// FailedTry is like RecordedFailure, but returns nil for a step that only propagates the failure of
-// a nested step.
+// FailedTry returns the failure of a workflow step that an event has recorded, or nil if there is
+// none. Unlike RecordedFailure, it also returns nil if the step failed only because a step nested
+// in it had failed.
 func FailedTry(ev *fsm.Event) *fsm.Step {
 	step, done := RecordedFailure(ev), ev.Task.Steps().Done
 	if step == nil || findNamedFailure(done[:len(done)-1], step.Error) != nil {
@@ -36,9 +37,10 @@ func FailedTry(ev *fsm.Event) *fsm.Step {
 	return step
 }
 
-// FailedAttempt reports whether the attempt that an event has ended counts as a failure. An attempt
-// does not count if it only made its task DEAD with the error of a step's try, which has already
-// been counted. origin is the result of FailureOrigin for the attempt's error.
+// FailedAttempt reports whether the attempt that an event has ended should be counted as a failure.
+// It avoids counting one error twice: if a workflow step failed and that error made the task DEAD,
+// the step's failure has already been counted, and the attempt is not. origin is the result of
+// FailureOrigin for the attempt's error.
 func FailedAttempt(ev *fsm.Event) (failed bool, origin *fsm.Step) {
 	n := len(ev.Task.Ended)
 	if ev.Fence == 0 || n == 0 {
@@ -66,7 +68,9 @@ func FailureOrigin(t *fsm.Task, message string) *fsm.Step {
 	if t.State != fsm.Dead || t.Reason != fsm.ReasonPermanent {
 		return nil
 	}
-	// A saga records the permanent error of a step without a policy, compensates, and then fails with the same error.
+	// The message names no step, but may still come from one. In a saga, a step without a retry
+	// policy records its permanent error. The workflow then runs its compensations, and fails with
+	// that same error. So compare the message with the error of the last failed step.
 	for i := len(done) - 1; i >= 0; i-- {
 		if step := &done[i]; step.Kind == fsm.StepFailure {
 			if summary := errorSummary(step.Error); summary != "" && strings.HasSuffix(errorSummary(message), summary) {
@@ -82,9 +86,10 @@ func FailureOrigin(t *fsm.Task, message string) *fsm.Step {
 // failed for the last time, and on the error of a child task that is DEAD.
 var propagatedErrorPattern = regexp.MustCompile(`\bstep (["'].*?["']) failed: |\btask (\d+) is DEAD\b`)
 
-// findNamedFailure returns the innermost failure that an error message names, or nil. It reads only
-// the message's summary, because a stack trace also contains errors that were handled before the
-// final one was raised.
+// findNamedFailure looks in an error message for the prefixes with which the SDKs name a failed
+// step or child task. It returns the innermost of those failures that it finds in the history done,
+// or nil. It ignores the message's stack trace, which also contains errors that were handled before
+// the final one was raised.
 func findNamedFailure(done []fsm.Step, message string) (innermost *fsm.Step) {
 	if !strings.Contains(message, " failed: ") && !strings.Contains(message, " is DEAD") {
 		return nil
@@ -95,7 +100,9 @@ func findNamedFailure(done []fsm.Step, message string) (innermost *fsm.Step) {
 			break
 		}
 		innermost, done = &done[i], done[:i]
-		if innermost.Kind == fsm.StepCall { // the rest of the message is about the child's history
+		// Stop at a child task. The rest of the message refers to the child's steps, which are not
+		// in this history.
+		if innermost.Kind == fsm.StepCall {
 			break
 		}
 	}

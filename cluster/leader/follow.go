@@ -90,9 +90,9 @@ func (f *Follow) Close() {
 	}
 }
 
-// Next waits for the next update. It returns a nil update if the task does not exist, with known as
-// in fsm.Machine.Task. It fails with *NotLeaderError if leadership is lost, or with the context's
-// error.
+// Next waits for the next update. It returns a nil update if the task has no record. known then
+// reports whether the task once existed. Next fails with *NotLeaderError if leadership is lost, or
+// with the context's error.
 func (f *Follow) Next(ctx context.Context) (u *FollowUpdate, known bool, p Position, err error) {
 	for {
 		t, known, p := f.e.lookUpTask(f.id)

@@ -42,7 +42,8 @@ func (in *inbox) put(p *proposal) putResult {
 	return inboxAccepted
 }
 
-// drain removes all pending proposals, and returns into with them appended.
+// drain moves all pending proposals from the inbox to the end of the given slice, and returns the
+// extended slice.
 func (in *inbox) drain(into []*proposal) []*proposal {
 	in.mu.Lock()
 	defer in.mu.Unlock()

@@ -11,7 +11,7 @@ import (
 // inflightEntry tracks an entry from when it is built until its result is known.
 type inflightEntry struct {
 	stamp    int64         // the entry's cluster time, which is unique within the term
-	builtAt  time.Duration // monotonic time
+	builtAt  time.Duration // monotonic time at which the entry was built
 	bytes    int
 	commands []entryCommand
 	future   Future
@@ -19,7 +19,7 @@ type inflightEntry struct {
 }
 
 // entryCommand is a command in an entry, with the recipient of its result. Apart from cmd and
-// incoming, at most one field is set.
+// submittedTasks, at most one field is set.
 type entryCommand struct {
 	cmd            *fsmpb.Command
 	proposal       *proposal
@@ -90,15 +90,18 @@ func (l *leadership) failEntry(f *inflightEntry, err error) {
 		case x.report.stream != nil:
 			l.markEntryFailed(x.report.stream)
 		case x.firstHeartbeat != nil:
-			x.firstHeartbeat.sendsHeartbeats = false // the next heartbeat tries again
+			// The first heartbeat was not recorded in the log. Clear the flag, so that the next
+			// heartbeat proposes the command again.
+			x.firstHeartbeat.sendsHeartbeats = false
 		}
 	}
 	l.recheckReservations(f)
 }
 
-// recheckReservations schedules a recheck of the queues from which an entry's assignments were planned,
-// and of the consumers that were to receive a broadcast target. It is for entries that did not pass
-// through applied, which normally does this.
+// recheckReservations schedules new planning for the tasks that an entry had reserved for
+// assignment. That covers the queues of those tasks, and the consumers that were to receive a
+// broadcast task. It is needed only for entries that leadership.applied has not handled, such as
+// failed ones.
 func (l *leadership) recheckReservations(f *inflightEntry) {
 	for i := range f.commands {
 		for _, tc := range f.commands[i].reservation.queues {

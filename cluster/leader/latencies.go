@@ -47,7 +47,9 @@ func (h *Histogram) add(ns int64) {
 // QueueLatencies holds the latencies and results of a queue's tasks. It covers the periods in which
 // this process has been the leader.
 type QueueLatencies struct {
-	Queue string // OverflowName for all queues beyond the first thousand
+	// Queue is the queue's name. All queues beyond the first thousand share one QueueLatencies,
+	// whose name is OverflowName.
+	Queue string
 	// Wait is the time from when an attempt could start until it started. Run is the duration of
 	// ended attempts. Total is the time from submit until the task finished.
 	Wait, Run, Total Histogram

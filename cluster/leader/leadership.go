@@ -26,12 +26,14 @@ type leadership struct {
 	inbox              *inbox
 	readRounds         *readRounds
 	live               *liveStore
-	startedAt          time.Duration    // monotonic time
-	loadedAt           int64            // the state machine's time when the leadership was loaded
-	workReady          notify.Wakeup    // wakes the proposer
-	nextDueChanged     notify.Wakeup    // wakes the timer loop
-	pushWorkersChanged notify.Wakeup    // the list of push workers has changed
-	clockCheckRequests chan struct{}    // unbuffered; see awaitClock
+	startedAt          time.Duration // monotonic time
+	loadedAt           int64         // the state machine's time when the leadership was loaded
+	workReady          notify.Wakeup // wakes the proposer
+	nextDueChanged     notify.Wakeup // wakes the timer loop
+	pushWorkersChanged notify.Wakeup // the list of push workers has changed
+	// clockCheckRequests asks watchClock to compare the masters' clocks now. It is unbuffered, so
+	// awaitClock blocks until watchClock takes the request.
+	clockCheckRequests chan struct{}
 	skipRequests       chan skipRequest // unbuffered
 
 	mu sync.Mutex // acquired after State.mu
@@ -41,13 +43,19 @@ type leadership struct {
 	scheduler
 	admissionState
 	lingerState
-	nextDue              int64         // cluster time of the next Tick, or 0 for none
-	postponeTimeoutsUpTo int64         // Ticks postpone timeouts that were due up to this cluster time; 0 for none
-	timeoutGraceEnd      time.Duration // session time at which the grace period for timeouts ends after a step of the clock
-	tickRetryAt          time.Duration // monotonic time at which Ticks resume after a failed entry
-	closeCause           error         // the reason for closing, or nil if leadership was lost
-	didCloseStreams      bool
-	loggedTimeOffset     bool // cluster time differs from the masters' clocks; used only by watchClock
+	nextDue int64 // cluster time of the next Tick, or 0 for none
+	// postponeTimeoutsUpTo is a cluster time. Attempts whose deadlines are at or before it do not
+	// time out yet. It is 0 outside such a grace period.
+	postponeTimeoutsUpTo int64
+	// timeoutGraceEnd is when the grace period for timeouts ends after a forward jump of cluster
+	// time. It is measured on the clock of sessionNow.
+	timeoutGraceEnd time.Duration
+	tickRetryAt     time.Duration // monotonic time at which Ticks resume after a failed entry
+	closeCause      error         // the reason for closing, or nil if leadership was lost
+	didCloseStreams bool
+	// loggedTimeOffset is set from the warning that cluster time differs from the masters' clocks
+	// until they agree again. Only watchClock uses it.
+	loggedTimeOffset bool
 }
 
 func newLeadership(e *Engine, term uint64) *leadership {
@@ -67,7 +75,8 @@ func newLeadership(e *Engine, term uint64) *leadership {
 	return l
 }
 
-// start opens the leadership and starts its goroutines, which exit after it closes.
+// start begins serving requests for this term, and starts the goroutines that run until the term
+// ends.
 func (l *leadership) start() {
 	l.open.Store(true)
 	l.e.wg.Go(l.proposeEntries)
@@ -132,8 +141,8 @@ func (l *leadership) close(to Leader, cause error) {
 	}
 }
 
-// redirectStreams closes the streams with a redirect to the new leader. It does nothing while the
-// leadership is open.
+// redirectStreams closes the workers' streams with a redirect to the new leader. It does nothing
+// while this master is still serving the term.
 func (l *leadership) redirectStreams(to Leader) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -169,7 +178,8 @@ func (l *leadership) closingError(to Leader) error {
 	return &NotLeaderError{Leader: to}
 }
 
-// applied updates the leadership after each entry, in log order. The caller must hold State.mu for
+// applied updates the leader's sessions, dispatcher and timers for an entry that was just applied,
+// and delivers the entry's results. It is called in log order. The caller must hold State.mu for
 // writing.
 func (l *leadership) applied(m *fsm.Machine, a *fsm.Applied) {
 	l.mu.Lock()
@@ -177,18 +187,23 @@ func (l *leadership) applied(m *fsm.Machine, a *fsm.Applied) {
 	l.applyCount++
 	l.transitionsWithoutReads += max(len(a.Events)-m.TaskAccesses(), 0)
 	l.updateFeatureLevel(m.FeatureLevel())
-	l.observeState(m) // must precede the results, so that a caller's next submit sees a token's new rate limit
+	// Do this before the entry's results are delivered, so that a caller's next submit sees a
+	// token's new rate limit.
+	l.observeState(m)
 	for i := range a.Events {
 		l.handleEvent(m, &a.Events[i])
 	}
-	if l.open.Load() { // after the close, the next leader records these events
+	// Record the events only while this master serves the term. After that, the next leader records
+	// them.
+	if l.open.Load() {
 		l.e.latencies.recordEntry(a, l.e.clock.Now())
 		if l.e.traceEvents.events != nil {
 			l.e.queueTraceEvents(a)
 		}
 	}
 	if f := l.findInflight(a); f != nil {
-		// read first, because callers may submit again as soon as they have their results
+		// Read the count of arrived proposals before delivering the results, because callers may
+		// submit again as soon as they have them.
 		arrived := l.inbox.arrived.Load()
 		l.deliverResults(m, f, a)
 		l.recordResponses(f, arrived)
@@ -234,10 +249,12 @@ func (l *leadership) handleEvent(m *fsm.Machine, ev *fsm.Event) {
 			if ev.Cause == fsm.CauseCannot {
 				l.resubscribe(m, &s.stream.consumer)
 			}
-		case s.poll != nil: // the freed slot is also available to the poll's other queues
+		// The attempt has freed a slot, which a task from any of the poll's queues could use.
+		case s.poll != nil:
 			l.recheckConsumer(&s.poll.consumer)
 		}
-	case fsm.TaskUpdated: // the task may have moved out of the named queue
+	// The update may have moved the task out of its previous queue, which is ev.Name.
+	case fsm.TaskUpdated:
 		l.markQueueChanged(ev.Name)
 	case fsm.SessionAwaited:
 		l.recheckSession(l.sessionsByID[ev.Session])
@@ -253,7 +270,8 @@ func (l *leadership) handleEvent(m *fsm.Machine, ev *fsm.Event) {
 	case fsm.QueueChanged, fsm.QueueOpened:
 		l.markQueueChanged(ev.Name)
 		l.recheckAllWorkers()
-	case fsm.TokenSet: // the token's workers may now be permitted to run waiting targets
+	// The token's workers may now be permitted to run broadcast tasks that are waiting for them.
+	case fsm.TokenSet:
 		l.recheckAllWorkers()
 	case fsm.PushChanged:
 		l.pushWorkersChanged.Notify()

@@ -7,15 +7,17 @@ const (
 	// the latency of the last entry, because two separate entries would have been committed by
 	// then.
 	maxLinger = 3 * time.Millisecond
-	// scoreToLinger is the number of consecutive entries whose callers must all have returned before
-	// the next entry waits for them.
+	// scoreToLinger is the closedLoopScore at which the next entry starts to wait for more
+	// commands. From 0, it takes this many consecutive entries whose callers all sent a new command
+	// right after their response.
 	scoreToLinger = 8
-	// lateCallerPenalty is subtracted from the streak when a caller does not return. Independent callers,
-	// which return only by chance, then rarely reach scoreToLinger. Callers in a loop soon share an
-	// entry again after one of them was late.
+	// lateCallerPenalty is subtracted from closedLoopScore when a caller does not send a new
+	// command in time. Independent callers send one only by chance, so their score rarely reaches
+	// scoreToLinger. Callers that submit in a loop soon reach it again after one of them was late.
 	lateCallerPenalty = 3
-	// maxLingerCallers is the largest number of callers and assigned tasks in an entry for which
-	// the next entry waits. With more, entries are large enough without lingering.
+	// maxLingerCallers disables the group-commit delay under high load. If an entry has more
+	// callers and assigned tasks than this, the next entry does not wait for them, because entries
+	// are already large enough.
 	maxLingerCallers = 128
 )
 
@@ -32,23 +34,34 @@ const (
 // consistently returned immediately. If a caller does not return, the delay is paid once. Lingering
 // then resumes only after all callers have returned a few more times.
 type lingerState struct {
-	proposalLoops    closedLoopTracker // tracks the callers of propose
-	reportLoops      closedLoopTracker // tracks the tasks assigned to streams, each of which returns as a report
-	reportsReceived  uint64            // total number of items that streams have reported
-	lastEntryLatency time.Duration     // from build to apply
-	lingerTimer      *time.Timer       // ends the wait; nil if no entry is lingering
+	// proposalLoops tracks whether callers propose another command right after their response.
+	proposalLoops closedLoopTracker
+	// reportLoops tracks whether workers report on their tasks right after the tasks are assigned.
+	reportLoops      closedLoopTracker
+	reportsReceived  uint64        // total number of items that streams have reported
+	lastEntryLatency time.Duration // from build to apply
+	// lingerTimer ends the next entry's wait for more commands. It is nil if no entry is waiting.
+	lingerTimer *time.Timer
 }
 
-// closedLoopTracker tracks whether the callers that received an entry's results return with new
-// commands.
+// closedLoopTracker detects callers that work in a closed loop, that is, that send a new command as
+// soon as they receive the result of the previous one.
 type closedLoopTracker struct {
-	expectedCommands      uint64 // number of callers in the last entry
-	arrivalsBeforeResults uint64 // total arrivals before those callers received their results
-	closedLoopScore       int    // entries whose callers all returned, minus the penalties for misses
+	// expectedCommands is how many new commands should arrive: one for each caller in the last
+	// entry.
+	expectedCommands uint64
+	// arrivalsBeforeResults is the total number of commands that had arrived before the last
+	// entry's results were delivered.
+	arrivalsBeforeResults uint64
+	// closedLoopScore rises by one for each entry whose callers all sent a new command in time, up
+	// to scoreToLinger. It falls by lateCallerPenalty for each entry whose callers did not.
+	closedLoopScore int
 }
 
-// recordEntry updates the streak, and starts waiting for the callers of a new entry. answered is
-// their number, and arrived is the total number of arrivals before they received their results.
+// recordEntry is called for each applied entry. It scores the previous entry by whether all its
+// callers have sent a new command, and then starts to expect commands from this entry's callers.
+// answered is the number of these callers. arrived is the total number of commands that had arrived
+// before they received their results.
 func (r *closedLoopTracker) recordEntry(answered int, arrived uint64) {
 	switch {
 	case r.expectedCommands == 0:
@@ -60,13 +73,16 @@ func (r *closedLoopTracker) recordEntry(answered int, arrived uint64) {
 	r.expectedCommands, r.arrivalsBeforeResults = uint64(answered), arrived
 }
 
-// expectsMoreCommands reports whether the callers have been returning reliably, and some of them have not
-// returned yet.
+// expectsMoreCommands reports whether more commands are likely to arrive very soon. That is the
+// case if recent callers have reliably sent a new command right after their response, and some of
+// the last entry's callers have not sent theirs yet.
 func (r *closedLoopTracker) expectsMoreCommands(arrived uint64) bool {
 	return r.closedLoopScore == scoreToLinger && arrived-r.arrivalsBeforeResults < r.expectedCommands
 }
 
-// recordTimeout gives up on the missing callers, and applies the penalty for a miss.
+// recordTimeout is called when the wait for more commands times out. If this tracker was the reason
+// to wait (see expectsMoreCommands), it stops expecting the missing commands and lowers the score
+// by lateCallerPenalty.
 func (r *closedLoopTracker) recordTimeout(arrived uint64) {
 	if r.expectsMoreCommands(arrived) {
 		r.expectedCommands, r.closedLoopScore = 0, scoreToLinger-lateCallerPenalty
@@ -98,8 +114,9 @@ func (l *leadership) stopLingering() {
 	l.workReady.Notify()
 }
 
-// recordResponses updates the return trackers with the callers and assigned tasks of an applied
-// entry. arrived is the total number of proposals before its results were delivered.
+// recordResponses records how many new commands to expect after an applied entry: one from each
+// caller, and one report for each task assigned to a stream. arrived is the total number of
+// proposals that had arrived before the entry's results were delivered.
 func (l *leadership) recordResponses(f *inflightEntry, arrived uint64) {
 	l.lastEntryLatency = l.e.mono() - f.builtAt
 	callers, tasks := 0, 0

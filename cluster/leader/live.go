@@ -119,7 +119,9 @@ func (v *liveStore) appendOutput(t *liveTask, o Output) {
 	}
 	if o.End {
 		t.endedOutputFence = o.Fence
-		if n := len(t.chunks); n > 0 && t.end == positionAfter(o) { // mark the chunk, because the next attempt overwrites endedOutputFence
+		// Also mark the last stored chunk as the end of the attempt's output, because the next
+		// attempt will overwrite endedOutputFence.
+		if n := len(t.chunks); n > 0 && t.end == positionAfter(o) {
 			t.chunks[n-1].End = true
 		}
 	}

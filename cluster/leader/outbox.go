@@ -23,7 +23,7 @@ type TaskOutcome struct {
 	Outcome     fsm.Outcome
 }
 
-// Abort asks the worker to stop an execution whose fence is void.
+// Abort asks the worker to stop running an attempt that is no longer valid.
 type Abort struct {
 	Task, Fence uint64
 	Cause       fsm.Cause
@@ -83,8 +83,9 @@ func (l *leadership) flushStreams() {
 	l.streamsToFlush = l.streamsToFlush[:0]
 }
 
-// checkStream closes a stream if its worker has stopped reading, or if an entry with its reports
-// has failed and no leader change has followed.
+// checkStream closes a stream if its worker has stopped reading. It also closes the stream if a log
+// entry that carried the worker's task results has failed, and no new leader was announced within
+// failedEntryGracePeriod.
 func (l *leadership) checkStream(s *Stream) {
 	now := l.sessionNow()
 	switch {

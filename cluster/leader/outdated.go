@@ -7,9 +7,10 @@ import (
 	"github.com/taskraft/taskraft/fsm/feature"
 )
 
-// reregistrationLevel returns the lowest feature level at which the session record rec could store more
-// of the worker's capabilities, or math.MaxUint16 if it has them all. Every capability that
-// openSessionCommand omits below some level needs a case here.
+// reregistrationLevel returns the feature level at which the worker should register again. At lower
+// levels, its session record rec cannot store some of the capabilities in h. The result is the
+// lowest level that can store more of them, or math.MaxUint16 if rec has them all. Every capability
+// that openSessionCommand omits below some level needs a case here.
 func (h *Hello) reregistrationLevel(rec *fsm.Session) uint16 {
 	switch {
 	case !rec.HasCapabilities(h.Kinds, h.Programs, h.Steps) || !rec.HasAmounts(h.Has):
@@ -20,8 +21,8 @@ func (h *Hello) reregistrationLevel(rec *fsm.Session) uint16 {
 	return math.MaxUint16
 }
 
-// updateFeatureLevel records the state's feature level. If the level has risen, it renews the
-// sessions that have become outdated.
+// updateFeatureLevel records the state's feature level. If the level has risen, workers register
+// again if the state can now record more of their capabilities.
 func (l *leadership) updateFeatureLevel(level uint16) {
 	if level == l.appliedFeatureLevel {
 		return
@@ -32,12 +33,13 @@ func (l *leadership) updateFeatureLevel(level uint16) {
 	}
 }
 
-// reregisterIfOutdated makes a worker register again if the state can now record more of its
-// capabilities. The session and its attempts continue.
-//
-// A stream is closed as in a failover, which every kind and version of worker handles. A draining
-// worker is skipped, because it needs no capabilities until it attaches again. A waiting poll
-// returns, because the next poll renews the session.
+// reregisterIfOutdated makes a worker register again if the feature level has risen far enough to
+// record more of its capabilities. The session and its attempts continue.
+//   - If the worker has a stream, the stream is closed as in a failover. Every kind and version of
+//     worker reacts by attaching again.
+//   - If that worker is draining, nothing happens. It needs no capabilities until it attaches
+//     again.
+//   - If the worker has a waiting poll, the poll returns. The next poll registers the worker again.
 func (l *leadership) reregisterIfOutdated(s *session) {
 	if stream := s.stream; stream != nil && !stream.draining && l.appliedFeatureLevel >= stream.reregistrationLevel {
 		l.closeStream(stream, &NotLeaderError{})

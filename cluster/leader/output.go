@@ -13,8 +13,8 @@ const (
 	// MaxStoredOutputBytes is the most output of one attempt that can be stored, counted from its
 	// start.
 	MaxStoredOutputBytes = 1 << 30
-	// defaultStoredOutputBytes is the amount that is stored if neither the task nor its queue sets
-	// a limit.
+	// defaultStoredOutputBytes is how much of an attempt's output is stored if neither the task nor
+	// its queue sets a limit.
 	defaultStoredOutputBytes = 1 << 20
 )
 
@@ -50,8 +50,9 @@ func (e *Engine) WriteOutput(ctx context.Context, worker string, chunks []Output
 		}
 		err = nil
 	}
-	// A deposed leader must not acknowledge the write. Its successor may already have searched for
-	// this output, and may know of attempts that are missing from this master's state.
+	// Confirm leadership, because a deposed leader must not acknowledge the write. The new leader
+	// may already have searched the masters for this output, and would miss it. It may also know of
+	// attempts that are missing from this master's state.
 	if _, deposed := e.confirmLeadership(ctx); deposed != nil {
 		return nil, deposed
 	}

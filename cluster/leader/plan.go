@@ -9,8 +9,9 @@ import (
 // maxConsumersPerApply limits how many consumers of one queue are tried in one apply.
 const maxConsumersPerApply = 32
 
-// updatePlans plans assignments for the queues and consumers that an apply has changed, so that no
-// slot stays free while there is an eligible task for it (L6). The caller must hold State.mu.
+// updatePlans plans assignments for the queues and consumers that the last applied entry has
+// changed. It ensures that no worker's slot stays free while a task could run in it (L6). The
+// caller must hold State.mu.
 func (l *leadership) updatePlans(m *fsm.Machine) {
 	finished := false
 	for _, q := range l.changedQueues {
@@ -36,8 +37,9 @@ func (l *leadership) updatePlans(m *fsm.Machine) {
 	l.consumersToRecheck = l.consumersToRecheck[:0]
 }
 
-// recheckWithheldSessions schedules a recheck of the sessions that are keeping slots free for a
-// solo task. If that task has left its queue, they can take tasks from all their queues again.
+// recheckWithheldSessions schedules a recheck of the sessions from which the state machine is
+// withholding tasks, for example to make way for a task that must run alone. If that task has left
+// its queue, they can take tasks from all their queues again.
 func (l *leadership) recheckWithheldSessions(m *fsm.Machine) {
 	for id := range m.ClearingSessions() {
 		l.recheckSession(l.sessionsByID[id])
@@ -62,13 +64,17 @@ func (l *leadership) planTasksForConsumer(m *fsm.Machine, c *consumer) {
 				return
 			}
 		case q.stateCounts.Restricted > 0:
-			q.mayHaveMatchingConsumer = true // the tasks planned for other consumers may be ones that only this consumer can run
+			// No task of this queue is left to reserve, but some ready tasks require labels or
+			// resources. The consumers for which tasks are planned may not be able to run those,
+			// whereas this one may.
+			q.mayHaveMatchingConsumer = true
 		}
 	}
 }
 
-// planResumableWorkflows reserves slots for the tasks whose handlers the consumer's worker has kept alive. No
-// queueDemand counts these tasks, and any Assign for the session wakes them.
+// planResumableWorkflows reserves slots for suspended workflows that can continue, and whose
+// handlers are still alive in this consumer's worker. No queueDemand counts these tasks. Any Assign
+// command for the session resumes them.
 func (l *leadership) planResumableWorkflows(m *fsm.Machine, c *consumer) {
 	if n := min(m.Reserved(c.session)-c.reserved, c.freeSlots()); n > 0 {
 		l.reserveSlots(c, n)
@@ -116,7 +122,8 @@ func (l *leadership) planQueue(m *fsm.Machine, q *queueDemand, limit int) {
 	}
 }
 
-// recheckQueueNow is like recheckQueue, but also wakes the timer loop.
+// recheckQueueNow schedules another search for consumers of a queue's tasks, and wakes the timer
+// loop to run it.
 func (l *leadership) recheckQueueNow(q *queueDemand) {
 	l.recheckQueue(q)
 	l.nextDueChanged.Notify()
@@ -159,7 +166,8 @@ func (l *leadership) recheckPending() {
 	defer t.mu.RUnlock()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for _, c := range l.consumersToRecheck { // left by an entry that failed
+	// Any consumers in this list were added outside an apply, for example by an entry that failed.
+	for _, c := range l.consumersToRecheck {
 		l.planTasksForConsumer(t.machine, c)
 	}
 	clear(l.consumersToRecheck)

@@ -38,20 +38,28 @@ type PollResult struct {
 // one slot for each requested task. When tasks are ready, its goroutine is woken and proposes the
 // poll itself, so waiting costs no log entries.
 type pendingPoll struct {
-	session             *session
-	seq                 uint64
-	ttl                 time.Duration
-	hasUnlistedAttempts bool          // the session holds attempts that the poll does not list
+	session *session
+	seq     uint64
+	ttl     time.Duration
+	// hasUnlistedAttempts is set if the session holds attempts that the worker did not list as
+	// running in its request.
+	hasUnlistedAttempts bool
 	wake                notify.Wakeup // signals a change of the guarded fields below
 
-	reregistrationLevel uint16 // see Hello.reregistrationLevel
+	// reregistrationLevel is the feature level at which the state could record more of the worker's
+	// capabilities.
+	reregistrationLevel uint16
 
 	// Guarded by leadership.mu.
-	consumer             consumer
-	mayHaveAssignedTasks bool // an earlier poll of the session may have been assigned tasks
+	consumer consumer
+	// mayHaveAssignedTasks is set if an earlier poll of the session may have been assigned tasks
+	// that the worker has not received.
+	mayHaveAssignedTasks bool
 	noMoreTasks          bool
-	mustReregister       bool  // see reregisterIfOutdated
-	err                  error // the error with which the poll has failed
+	// mustReregister is set once the cluster reaches reregistrationLevel. The poll then returns, so
+	// that the next poll registers the worker again.
+	mustReregister bool
+	err            error // the error with which the poll has failed
 }
 
 // Poll opens the worker's session if necessary, and waits up to p.Wait for tasks.
@@ -78,9 +86,9 @@ func (e *Engine) Poll(ctx context.Context, p Poll) (PollResult, Position, error)
 		return PollResult{TTL: e.sessionTTL(p.Hello)}, pos, err
 	}
 	defer l.removePoll(w)
-	// Propose a retried poll immediately, because the state machine still has the tasks of the
-	// first try and returns them again. It also returns the session's attempts that the process
-	// does not list.
+	// Do not wait if the state machine already has tasks for this poll. For a retried poll, it
+	// returns the tasks of the first try again. It also returns any attempts of the session that
+	// the worker did not list as running.
 	if p.Seq < rec.PollSeq || (p.Seq == rec.PollSeq && len(rec.PollTasks) > 0) || w.hasUnlistedAttempts {
 		return l.proposePoll(ctx, w, p)
 	}
@@ -204,7 +212,9 @@ func (l *leadership) addPoll(session uint64, p Poll) (*pendingPoll, error) {
 	}
 	w := &pendingPoll{
 		session: s, seq: p.Seq, ttl: s.ttl, hasUnlistedAttempts: l.e.state.machine.HasUnlisted(session, p.Held), wake: notify.NewWakeup(),
-		mayHaveAssignedTasks: s.proposedPoll != nil, // only a later entry can reveal which tasks the proposed poll gets
+		// If an earlier poll's command is still in flight, only a later entry can reveal which
+		// tasks it was assigned.
+		mayHaveAssignedTasks: s.proposedPoll != nil,
 		reregistrationLevel:  p.reregistrationLevel(rec),
 	}
 	w.consumer = consumer{session: session, poll: w, slots: p.Max, wasEverAssigned: rec.AssignedTotal > 0}
@@ -249,7 +259,8 @@ func (l *leadership) nextPollAction(w *pendingPoll) (pollAction, error) {
 		return 0, w.err
 	case w.consumer.planned > 0 || w.mayHaveAssignedTasks || w.consumer.broadcastPlanned:
 		w.mayHaveAssignedTasks, w.consumer.broadcastPlanned = false, false
-		w.consumer.assignmentsPaused = true // until the proposal returns
+		// Plan no more tasks for this poll until its proposed command has returned.
+		w.consumer.assignmentsPaused = true
 		l.updateRoundRobins(&w.consumer)
 		return pollPropose, nil
 	case w.noMoreTasks || w.mustReregister:
@@ -264,7 +275,9 @@ func (l *leadership) proposePoll(ctx context.Context, w *pendingPoll, p Poll) (P
 	l.mu.Lock()
 	w.session.proposedPoll = w
 	l.mu.Unlock()
-	if err := ctx.Err(); err != nil { // a retry of this poll may already have its response
+	// Do not propose for a caller that has given up, because its retry of this poll may already
+	// have received a response.
+	if err := ctx.Err(); err != nil {
 		return PollResult{}, Position{}, err
 	}
 	res, pos, err := l.propose(ctx, updateSessionCommand(ctx, p.Worker, &fsmpb.UpdateSession{
@@ -293,7 +306,9 @@ func (l *leadership) maxPollTasks(p Poll) int {
 	}
 	l.e.state.mu.RLock()
 	defer l.e.state.mu.RUnlock()
-	payloads := int64(p.MaxPayload) // the target of a broadcast may be in another queue
+	// Allow for one extra payload, because the response may include a broadcast task from a queue
+	// that the poll does not list.
+	payloads := int64(p.MaxPayload)
 	for _, w := range p.Queues {
 		if q := l.e.state.machine.Queue(w.Queue); q != nil {
 			payloads += q.LiveBytes
@@ -320,9 +335,9 @@ func (l *leadership) emptyPollResult(ctx context.Context, w *pendingPoll, batch 
 	return r, pos, err
 }
 
-// pollApplied releases the plan of a poll whose command has been applied. If a newer poll has
-// replaced it, no caller receives the result, so the newer poll is woken to check for assigned
-// tasks.
+// pollApplied is called when a poll's command has been applied. It releases the tasks and slots
+// that the dispatcher had reserved for the poll. If a newer poll has replaced this one, no caller
+// receives the result, so the newer poll is woken to check for assigned tasks.
 func (l *leadership) pollApplied(w *pendingPoll) {
 	l.dropPlan(&w.consumer)
 	if w.session.proposedPoll == w {
@@ -365,8 +380,9 @@ func (l *leadership) detachPoll(w *pendingPoll) {
 	}
 }
 
-// Heartbeat handles a unary heartbeat. It keeps the session alive, and returns an Abort for each
-// held fence that is void or stopping, together with the session's TTL.
+// Heartbeat handles a unary heartbeat, and keeps the session alive. held lists the fencing tokens
+// of the attempts that the worker is running. Heartbeat returns an Abort for each of them that is
+// no longer valid or is being stopped, and the session's TTL.
 func (e *Engine) Heartbeat(ctx context.Context, worker, boot string, held []uint64) ([]Abort, time.Duration, error) {
 	l, err := e.activeLeadership()
 	if err != nil {

@@ -11,11 +11,11 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// Limits of the proposer. Every entry costs each master an fsync. Once maxInFlightIfSmallBacklog entries are in
-// flight, the next entry therefore waits until it has minPipelinedBytes. That delays callers less
-// than the fsyncs of many small entries would.
+// These are the limits of the proposer. Every entry costs each master an fsync. Once
+// maxInFlightIfSmallBacklog entries are in flight, the next entry therefore waits until it has
+// minPipelinedBytes. That delays callers less than the fsyncs of many small entries would.
 const (
-	maxInFlightIfSmallBacklog = 1         // entries that may be in flight regardless of their size
+	maxInFlightIfSmallBacklog = 1         // entries that may be in flight if the backlog is below minPipelinedBytes
 	maxInFlight               = 4         // entries that may be in flight if the backlog is large
 	minPipelinedBytes         = 64 << 10  // backlog size that justifies another entry in flight
 	maxInFlightBytes          = 4 << 20   // total size of the entries in flight
@@ -111,7 +111,9 @@ func estimateTransitions(cmd *fsmpb.Command) int {
 // The states of a proposal.
 const (
 	proposalQueued uint32 = iota
-	proposalTaken         // in an entry, so only the log determines whether it is applied
+	// proposalTaken means that the proposal is in an entry. It can no longer be withdrawn, and only
+	// the log determines whether it is applied.
+	proposalTaken
 	proposalWithdrawn
 )
 
@@ -129,8 +131,8 @@ type proposal struct {
 
 // applyHooks specifies work that must be done in the same apply as a command.
 type applyHooks struct {
-	attach *pendingAttach // register the stream of this attach
-	poll   *pendingPoll   // release the plan of this poll
+	attach *pendingAttach // if set, the attach request whose stream must be registered
+	poll   *pendingPoll   // if set, the poll whose reserved tasks must be released
 }
 
 type proposalResult struct {
@@ -197,7 +199,9 @@ func (l *leadership) propose(ctx context.Context, cmd *fsmpb.Command, hooks appl
 		l.chargeRateLimit(cmd.Token, -d.tasks, true)
 	case res.Outcome == fsm.BlobsFull && cmd.GetOpenBlob().GetNoDisk():
 		err = ErrDiskLow
-	case admitted != cmd && len(res.Outcomes) == 1: // admit replaced the checkpoint with a snoozeFailure
+	// Admission control replaced a Checkpoint with a command that ends the attempt and retries it
+	// later. Tell the worker that the attempt is over.
+	case admitted != cmd && len(res.Outcomes) == 1:
 		res.Outcomes = []fsm.Outcome{fsm.StaleTimedOut}
 	}
 	return res, pos, err
@@ -303,7 +307,9 @@ func (l *leadership) awaitEntries() {
 		}
 		l.mu.Lock()
 		if !f.settled {
-			if err == nil { // applied, but this leadership did not observe the apply
+			// The entry was applied, but leadership.applied did not deliver its results, so deliver
+			// them here.
+			if err == nil {
 				l.deliverResults(nil, f, a)
 				l.recheckReservations(f)
 				l.flushStreams()

@@ -9,13 +9,11 @@ import (
 )
 
 // Push workers are ordinary servers that the leader calls. To the dispatcher, a push worker is a
-// session with a stream like any other. A pushLink plays the worker's side of that stream, and
-// translates it into calls to the worker.
+// session with a stream like any other.
 //
-//	list in the state ──► runPushLinks ──► pushLink per address ──► Attach, Stream
-//	                                           │  ▲
-//	                                           ▼  │
-//	                                       PushWorker: Describe, Do, Stop, Check
+// The state lists the workers' addresses, and runPushLinks starts one pushLink for each. A pushLink
+// attaches on the worker's behalf, and plays the worker's side of the Stream. It translates that
+// stream into calls to the PushWorker: Describe, Do, Stop and Check.
 
 // ErrConnRefused is returned by a PushWorker's methods if connections to its address are refused,
 // which means that the worker's process is dead.

@@ -29,10 +29,12 @@ type pushLink struct {
 	caller PushCaller
 	cancel context.CancelFunc
 
-	// The following fields belong to the current attachment.
-	worker      PushWorker
-	bootID      string
-	tokenID     [16]byte // id of the token secret that the worker has proved, or zero
+	// The following fields describe the current connection to the worker. They are set again each
+	// time that the link attaches the worker.
+	worker PushWorker
+	bootID string
+	// tokenID is the id of the token secret with which the worker authenticated, or zero.
+	tokenID     [16]byte
 	stream      *Stream
 	fail        context.CancelCauseFunc
 	wg          sync.WaitGroup
@@ -63,7 +65,9 @@ func (k *pushLink) run(ctx context.Context) {
 		}
 		level := slog.LevelDebug
 		if _, rejected := errors.AsType[*RejectedError](err); rejected && !warned {
-			level, warned = slog.LevelWarn, true // the worker's id is in use, or it was replaced; warn only once
+			// The worker was rejected, because its id is in use or it was replaced. Warn about that
+			// only once.
+			level, warned = slog.LevelWarn, true
 		}
 		k.l.e.log.Log(ctx, level, "push worker is not attached", slog.String("worker", k.addr), slog.Any("err", err))
 		timer := time.NewTimer(delay)
@@ -200,8 +204,9 @@ func (k *pushLink) runAttempt(ctx context.Context, t *fsm.Task, join bool) {
 	}
 }
 
-// abort stops an execution. If the fence was already void at the attach, no call is waiting for the
-// execution's report. That report needs an outcome too, so abort joins the execution.
+// abort tells the worker to stop an attempt. The worker then reports on the attempt, and expects an
+// outcome for that report. If the attempt was already invalid when the worker attached, no call of
+// Do is waiting for the report, so abort starts one.
 func (k *pushLink) abort(ctx context.Context, a Abort) {
 	callCtx, cancel := context.WithTimeout(ctx, pushCallTimeout)
 	defer cancel()
@@ -227,7 +232,9 @@ func (k *pushLink) sendOutcomes(ctx context.Context, outcomes []TaskOutcome) {
 // worker's state to the stream.
 func (k *pushLink) keepAlive(ctx context.Context) {
 	drained := false
-	hadSteps := true // an earlier link may have left running steps to clear
+	// Start with true, so that the first response clears any running steps that an earlier
+	// connection to the worker has reported.
+	hadSteps := true
 	for ctx.Err() == nil {
 		callCtx, cancel := context.WithTimeout(ctx, k.stream.Attached().HeartbeatEvery+pushCallTimeout)
 		state, err := k.worker.Check(callCtx, k.caller, k.bootID, nil)

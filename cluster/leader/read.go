@@ -84,14 +84,15 @@ func (l *leadership) confirmReads() {
 	}
 }
 
-// confirmLeadership returns the open leadership once a quorum has confirmed it, in a round that
-// starts after this call.
+// confirmLeadership waits until a quorum confirms that this master is still the leader, and returns
+// the state of its term. The quorum is queried after this call starts.
 func (e *Engine) confirmLeadership(ctx context.Context) (*leadership, error) {
 	l, err := e.activeLeadership()
 	if err != nil {
 		return nil, err
 	}
-	if mutant.On("M9") { // S12
+	// This mutant simulates a read that skips the quorum check, which breaks linearizability (S12).
+	if mutant.On("M9") {
 		return l, nil
 	}
 	x := l.readRounds.join()

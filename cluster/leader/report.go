@@ -10,7 +10,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// maxUnacked limits how many items a worker may report before it reads their outcomes.
+// maxUnacked limits how many completions, failures and releases a worker may report before it reads
+// their outcomes.
 const maxUnacked = 2 * fsm.MaxSlots
 
 // reportItemOverheadBytes is an upper bound on the size of a report item without its
@@ -139,7 +140,8 @@ func (l *leadership) addStreamReports(d *entryDraft, s *Stream, bytes, transitio
 		return false
 	}
 	*p = pendingReports{}
-	s.unblocked.Notify() // Goodbye waits for this
+	// Wake Stream.Goodbye, which waits until all reports have entered the log.
+	s.unblocked.Notify()
 	return true
 }
 
@@ -184,8 +186,9 @@ func (l *leadership) addReport(d *entryDraft, s *Stream, n, frame int, cmd *fsmp
 	}
 }
 
-// settleReport stops counting a report as in flight, because the state now reflects any slots that
-// it freed.
+// settleReport is called when the entry with a worker's report is no longer in flight. The
+// dispatcher had counted the reported tasks' slots as free in advance. It stops doing so, because
+// the state now shows which slots are free.
 func (l *leadership) settleReport(r *inflightReport) {
 	c := &r.stream.consumer
 	c.reportsInFlight -= r.n

@@ -39,8 +39,8 @@ type workerSteps struct {
 
 // SetRunningSteps calls Engine.SetRunningSteps for the stream's worker.
 func (s *Stream) SetRunningSteps(reports []StepReport) {
-	// Ignore the error. If leadership was lost, the stream is about to close, and the next
-	// heartbeat repeats the list.
+	// Ignore the error. If leadership was lost, the stream is about to close, and the worker's next
+	// heartbeat reports its running steps again.
 	_ = s.l.e.SetRunningSteps(context.Background(), s.session.worker, reports)
 }
 

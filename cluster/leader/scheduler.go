@@ -16,7 +16,9 @@ import (
 const (
 	maxFireItems            = 256 // in one Fire command
 	maxFireItemsPerSchedule = 32  // in one Fire command
-	transitionsPerFireItem  = 3   // the task, the schedule, and a task that it may cancel
+	// transitionsPerFireItem is how many changes one firing of a schedule may cause: it creates a
+	// task, updates the schedule, and may cancel another task.
+	transitionsPerFireItem = 3
 
 	// fireRetryDelay is the delay after a Fire that failed or had no effect.
 	fireRetryDelay = 200 * time.Millisecond
@@ -27,21 +29,21 @@ const (
 )
 
 // scheduler proposes the tasks of schedules that are due. It evaluates their rules and reads the
-// clock, but the state machine decides whether a schedule fires. The scheduler sleeps until the
-// next fire time in the state.
+// clock, but the state machine decides whether a schedule fires.
 //
-//	state's next fire time ──► Fire{schedule, version, time, next time}
-//	         ▲                          │ compare-and-set
-//	         └──────────────────────────┘
+// The state holds each schedule's next fire time, and the scheduler sleeps until the earliest one.
+// It then proposes a Fire command with the schedule, its version, that fire time and the following
+// one. The state machine uses a compare-and-set to advance the schedule to the following time.
 type scheduler struct {
 	schedulesChanged notify.Wakeup   // wakes fireSchedules
 	invalidRules     map[string]bool // rules that this master cannot parse; used only by fireSchedules
 	// throttledUntil maps a token's number to the cluster time until which its schedules wait for
 	// its rate limit. Only fireSchedules uses it.
 	throttledUntil map[uint64]int64
-	// fireLock is a semaphore that the scheduler holds from reading the clock until its Fire
-	// returns, so that the clock cannot step in between. After such a step, the Fire would create
-	// tasks for fire times that have become misfires, instead of for the newest ones (S11).
+	// fireLock is a semaphore that keeps cluster time from jumping forward while a Fire command is
+	// prepared and applied. The scheduler holds it from reading the clock until the command
+	// returns. After a jump, the command would create tasks for fire times that now count as
+	// missed, instead of for the newest ones, and so violate the schedule's misfire policy (S11).
 	fireLock chan struct{}
 }
 
@@ -52,9 +54,9 @@ func (s *scheduler) init() {
 	s.fireLock = make(chan struct{}, 1)
 }
 
-// limitToRate charges a schedule's items to the rate limit of its token, and returns the leading
-// items that the limit admits. The remaining fire times are proposed later, and may become
-// misfires.
+// limitToRate applies the rate limit of a schedule's token to the schedule's due firings, which are
+// in items. It returns the prefix of items that the limit admits. The other firings are proposed
+// later, and may by then be late enough to count as missed.
 func (l *leadership) limitToRate(s *fsm.Schedule, items []*fsmpb.FireItem, now int64) []*fsmpb.FireItem {
 	for i, it := range items {
 		if it.GetFireTime() == 0 || it.GetSkip() { // the item creates no task
@@ -119,8 +121,8 @@ func (l *leadership) fireDue() time.Duration {
 	return fireRetryDelay
 }
 
-// dueSchedules returns the schedules that are due, and how long to sleep if none of them produces
-// an item.
+// dueSchedules returns the schedules that are due. wait is how long the scheduler may sleep if none
+// of them can fire now.
 func (l *leadership) dueSchedules(now int64) (due []*fsm.Schedule, wait time.Duration) {
 	t := l.e.state
 	t.mu.RLock()
@@ -131,20 +133,24 @@ func (l *leadership) dueSchedules(now int64) (due []*fsm.Schedule, wait time.Dur
 			continue
 		case at > now:
 			return due, time.Duration(min(at-now, int64(time.Hour)))
-		case s.Planned && l.throttledUntil[s.Maker] != 0: // skip it, so that it does not block other tokens' schedules
+		// Skip a schedule that waits for its token's rate limit, so that it does not block the
+		// schedules of other tokens.
+		case s.Planned && l.throttledUntil[s.Maker] != 0:
 			continue
 		case len(due) == maxFireItems:
 			return due, 0
 		}
 		due = append(due, s)
 	}
-	return due, time.Hour // a change notifies schedulesChanged
+	// No other schedule is waiting for its time. A long sleep is safe, because schedulesChanged
+	// wakes the scheduler after any change.
+	return due, time.Hour
 }
 
 func ruleKey(s *fsm.Schedule) string { return s.TimeZone + "\n" + s.Cron }
 
-// dueItems returns the fire items of a schedule at the time now. If the rule cannot be parsed, it
-// logs that and adds the rule to invalidRules.
+// dueItems parses a schedule's cron rule, and returns the schedule's part of a Fire command at the
+// time now. If the rule cannot be parsed, it logs that and adds the rule to invalidRules.
 func (l *leadership) dueItems(s *fsm.Schedule, now int64) []*fsmpb.FireItem {
 	rule, err := cron.Parse(s.Cron, s.TimeZone)
 	if err != nil {
@@ -155,9 +161,10 @@ func (l *leadership) dueItems(s *fsm.Schedule, now int64) []*fsmpb.FireItem {
 	return buildFireItems(s, rule, now)
 }
 
-// buildFireItems returns the items to propose for a schedule. A schedule without a planned fire
-// time gets one item that sets it. Otherwise there is an item that skips misfires, if needed, and
-// an item for each due fire time.
+// buildFireItems returns a schedule's part of a Fire command. Each FireItem advances the schedule
+// to a later fire time. If the schedule has no fire time yet, a single item sets the first one.
+// Otherwise there is one item for each fire time that is due, preceded if necessary by one that
+// skips missed fire times.
 func buildFireItems(s *fsm.Schedule, rule *cron.Rule, now int64) (items []*fsmpb.FireItem) {
 	add := func(at, next int64, skip bool) {
 		items = append(items, &fsmpb.FireItem{Schedule: s.Name, SpecVersion: s.Version, FireTime: at, NextFire: next, Skip: skip})
@@ -201,7 +208,9 @@ func skipMisfires(s *fsm.Schedule, rule *cron.Rule, now int64) int64 {
 	if newest := rule.Latest(time.Unix(0, s.NextFire-1), time.Unix(0, lastMisfire), n); len(newest) > 0 {
 		return newest[0].UnixNano()
 	}
-	return s.NextFire // the time zone's rules have changed since NextFire was planned, so it is the only misfire
+	// The rule has no missed fire times, so the time zone's rules must have changed since NextFire
+	// was computed. NextFire is then the only missed time.
+	return s.NextFire
 }
 
 // nextFireTime returns the rule's first fire time after the given time, in Unix nanoseconds, or 0

@@ -24,31 +24,35 @@ type sessionTracker struct {
 	// sessionCheckInterval between two calls of checkSessions. If this process is paused, and so
 	// cannot receive heartbeats, every deadline moves back and no session expires because of the
 	// pause.
-	sessionTime time.Duration // session time at the last check
-	lastCheckAt time.Duration // monotonic time at the last check
+	sessionTime time.Duration // value of that clock at the last call of checkSessions
+	lastCheckAt time.Duration // monotonic time at the last call of checkSessions
 }
 
 // session is the leader's record of a worker process.
 type session struct {
-	id              uint64
-	worker          string
-	bootID          string
-	token           uint64 // number of the process's token, or 0
-	ttl             time.Duration
-	lastContact     time.Duration // session time of the last message from the worker
-	aliveUntil      time.Duration // session time until which a pull session lives without messages; 0 if not computed
-	stream          *Stream       // nil if no stream is attached
-	poll            *pendingPoll  // nil if no poll is pending
-	proposedPoll    *pendingPoll  // the last poll that was proposed, until it is applied
-	lastPollSeq     uint64        // the highest Seq of the session's polls
-	detached        bool          // the session's stream was closed
+	id     uint64
+	worker string
+	bootID string
+	token  uint64 // number of the process's token, or 0
+	ttl    time.Duration
+	// lastContact is when the last message from the worker arrived, on the clock of sessionNow.
+	lastContact time.Duration
+	// aliveUntil is how long the session of a polling worker lives without messages. It is a time
+	// on the clock of sessionNow, or 0 if it has not been computed.
+	aliveUntil      time.Duration
+	stream          *Stream      // nil if no stream is attached
+	poll            *pendingPoll // nil if no poll is pending
+	proposedPoll    *pendingPoll // the last poll that was proposed, until it is applied
+	lastPollSeq     uint64       // the highest Seq of the session's polls
+	detached        bool         // the session's stream was closed
 	usesPolling     bool
-	sendsHeartbeats bool          // the pull session sends heartbeats, so it expires without them
-	expiring        bool          // an ExpireSession is in progress
-	pushAddr        string        // address of a push worker
-	connRefused     bool          // connections to pushAddr are refused, so the process is dead
-	draining        bool          // the process has announced that it is stopping
-	disconnectedAt  time.Duration // session time at which a draining process lost its stream, or 0
+	sendsHeartbeats bool   // the pull session sends heartbeats, so it expires without them
+	expiring        bool   // an ExpireSession is in progress
+	pushAddr        string // address of a push worker
+	connRefused     bool   // connections to pushAddr are refused, so the process is dead
+	draining        bool   // the process has announced that it is stopping
+	// disconnectedAt is when a draining worker lost its stream, on the clock of sessionNow, or 0.
+	disconnectedAt time.Duration
 }
 
 func (t *sessionTracker) init() {
@@ -120,7 +124,9 @@ func (l *leadership) untrackSession(id uint64, cause fsm.Cause) {
 	}
 }
 
-// sessionNow returns the current session time.
+// sessionNow returns the current time on the clock that expires sessions. That clock follows the
+// monotonic clock, but leaves out long pauses of this process, during which it could not receive
+// heartbeats.
 func (l *leadership) sessionNow() time.Duration {
 	if mutant.On("M7") {
 		return time.Duration(l.e.cfg.Wall().UnixNano())
@@ -233,10 +239,13 @@ func (l *leadership) expireSession(s *session) {
 // taking tasks.
 const disconnectGracePeriod = time.Second
 
-// handleStreamClosed starts the disconnectGracePeriod of a draining process that has lost its
-// stream, so that its tasks need not wait for the full TTL. The TTL still applies if the session
-// holds a task with self_fence, which no other worker may start earlier. It also applies to a push
-// worker, whose link soon detects a dead process.
+// handleStreamClosed shortens the life of a session to disconnectGracePeriod if its worker has
+// announced a shutdown and then lost its stream. Its tasks then need not wait for the full TTL. The
+// full TTL still applies in two cases:
+//   - The session holds a task with the self_fence option, which no other worker may start before
+//     the TTL has passed.
+//   - The worker is a push worker, because the leader's own calls soon detect that its process is
+//     dead.
 func (l *leadership) handleStreamClosed(m *fsm.Machine, s *session) {
 	if l.appliedFeatureLevel < feature.TaskMatching || !s.draining || s.stream != nil || s.pushAddr != "" || l.sessionsByID[s.id] != s {
 		return
@@ -249,8 +258,9 @@ func (l *leadership) handleStreamClosed(m *fsm.Machine, s *session) {
 	s.disconnectedAt = max(l.sessionNow(), 1)
 }
 
-// checkPollingSessions computes the lifetime of pull sessions that send no heartbeats, and expires
-// those that are overdue. Such a session lives until the last deadline of its attempts.
+// checkPollingSessions handles the sessions of workers that poll for tasks and send no heartbeats.
+// Such a session lives until the last deadline of its attempts. The function computes that time,
+// and expires the sessions that are overdue.
 func (l *leadership) checkPollingSessions(pulls []*session) {
 	t := l.e.state
 	t.mu.RLock()

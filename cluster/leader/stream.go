@@ -28,24 +28,36 @@ type Stream struct {
 	unblocked notify.Wakeup // wakes a blocked Report or Goodbye
 
 	// The rest is guarded by leadership.mu.
-	consumer           consumer
-	outbox             outbox
-	attempts           attemptSet
-	delivery           Delivery // the last result of Next, whose slices are reused
-	spareOutbox        outbox
-	needsFlush         bool // the stream is in dispatcher.streamsToFlush
-	err                error
-	exclusiveTaskFence uint64 // fence of the running solo task, or 0
-	broadcastTaskFence uint64 // fence of the running broadcast target, or 0
+	consumer    consumer
+	outbox      outbox
+	attempts    attemptSet
+	delivery    Delivery // the last result of Next, whose slices are reused
+	spareOutbox outbox
+	needsFlush  bool // the stream is in dispatcher.streamsToFlush
+	err         error
+	// exclusiveTaskFence is the fencing token of a running attempt that must run alone on the
+	// worker, or 0.
+	exclusiveTaskFence uint64
+	// broadcastTaskFence is the fencing token of a running task that a broadcast created for this
+	// worker, or 0.
+	broadcastTaskFence uint64
 	sentNoMoreTasks    bool
 	heartbeatDeferred  bool // the stream is in sessionTracker.deferredHeartbeats
 
-	draining            bool          // the worker process is stopping
-	drained             bool          // an operator has drained the worker
-	stuckHandlerFences  []uint64      // void fences whose handlers have not returned; each occupies a slot
-	reregistrationLevel uint16        // see Hello.reregistrationLevel
-	entryFailedAt       time.Duration // session time when an entry with the stream's reports failed, or 0
-	outboxUnreadSince   time.Duration // session time since which the outbox has been unread, or 0 if it is empty
+	draining bool // the worker process is stopping
+	drained  bool // an operator has drained the worker
+	// stuckHandlerFences lists the fencing tokens of attempts that are no longer valid, but whose
+	// handlers have not returned. Each of them occupies a slot.
+	stuckHandlerFences []uint64
+	// reregistrationLevel is the feature level at which the state could record more of the worker's
+	// capabilities.
+	reregistrationLevel uint16
+	// entryFailedAt is when a log entry with this worker's reports failed, on the clock of
+	// sessionNow, or 0.
+	entryFailedAt time.Duration
+	// outboxUnreadSince is when the outbox received data that has not been read since, on the clock
+	// of sessionNow. It is 0 if the outbox is empty.
+	outboxUnreadSince time.Duration
 
 	reports          pendingReports
 	hasQueuedReports bool // the stream is in entryBuilder.reportingStreams
@@ -64,8 +76,9 @@ func (s *Stream) addAttempt(t *fsm.Task) {
 	}
 }
 
-// updateHeldSlots recomputes the number of slots in use. A broadcast target does not count, and
-// stuck handlers do.
+// updateHeldSlots recomputes how many of the worker's slots are in use. A task created by a
+// broadcast does not count, because it has an extra slot. A handler that still runs after its
+// attempt became invalid does count.
 func (s *Stream) updateHeldSlots() {
 	s.consumer.slotsInUse = s.attempts.len()
 	if s.broadcastTaskFence != 0 {
@@ -222,7 +235,9 @@ func (s *Stream) Drain(ctx context.Context) error {
 	})
 }
 
-// Stuck sets the void fences whose handlers have not returned. Each of them occupies a slot.
+// Stuck records which of the worker's handlers are still running although their attempts are no
+// longer valid. fences lists the fencing tokens of those attempts. Each such handler occupies a
+// slot.
 func (s *Stream) Stuck(ctx context.Context, fences []uint64) error {
 	s.setStuckHandlers(fences)
 	if s.l.featureLevel() < feature.TaskMatching {
@@ -231,7 +246,9 @@ func (s *Stream) Stuck(ctx context.Context, fences []uint64) error {
 	err := s.proposeSessionChange(ctx, updateSessionCommand(ctx, s.session.worker, &fsmpb.UpdateSession{
 		Session: s.session.id, Stuck: &fsmpb.StuckSlots{Fences: fences},
 	}))
-	s.setStuckHandlers(fences) // recheck, because the state machine may now assign more tasks
+	// Call this again to schedule another search for tasks, because the state machine may assign
+	// more now that it has applied the change.
+	s.setStuckHandlers(fences)
 	return err
 }
 
@@ -242,7 +259,8 @@ func (s *Stream) setStuckHandlers(fences []uint64) {
 	s.updateHeldSlots()
 	s.l.updateRoundRobins(&s.consumer)
 	s.l.recheckConsumer(&s.consumer)
-	s.l.nextDueChanged.Notify() // the timer loop does the recheck if no entry is applied
+	// Wake the timer loop, which searches for tasks for this consumer even if no entry is applied.
+	s.l.nextDueChanged.Notify()
 }
 
 // Withhold sets how many of the worker's slots are currently in use for other clusters. This number

@@ -7,28 +7,37 @@ import (
 	"github.com/taskraft/taskraft/fsm/feature"
 )
 
-// A million tasks that are due at once keep Ticks busy for seconds. A Tick that fills its entry
-// leaves no capacity for the assignments after it, and delays every submit. Ticks are therefore
-// limited while there is other work, but stay large enough to keep up with that work.
+// A Tick is the command that runs background work, such as making due tasks ready. If a million
+// tasks are due at once, that work takes seconds. A Tick that fills its entry leaves no capacity
+// for assignments, and delays every submit. The size of Ticks is therefore limited while there is
+// foreground work, that is, any other command. They stay large enough to keep up with that work.
 
 const (
 	minTickTransitions = 256
-	// foregroundActivityWindow is how long Ticks stay limited after the last other work.
+	// foregroundActivityWindow is how long the size of background Tick commands stays limited after
+	// the last command of any other kind.
 	foregroundActivityWindow = time.Second
 
-	// Ticks can remove records faster than the archive can write them. While the archive is behind,
-	// Ticks are limited in size and run archiveTickInterval apart. They do not stop, because
-	// timeouts and delayed tasks also depend on them.
+	// Tick commands can remove finished tasks from the state faster than the archive can write them
+	// to disk. While the archive is behind, Ticks are limited in size and run archiveTickInterval
+	// apart. They do not stop, because timeouts and delayed tasks also depend on them.
 	archiveTickInterval = 500 * time.Millisecond
 	archivePollInterval = 5 * time.Millisecond
 )
 
-// tickBudget measures the other work with which Ticks share the entries.
+// tickBudget measures the recent foreground load, such as submits and worker reports. The load
+// determines how much background work the next Tick command may do.
 type tickBudget struct {
-	foregroundTransitions   int           // transitions of other commands since the last Tick
-	transitionsWithoutReads int           // transitions since the last Tick that read no record, and so took almost no time
-	foregroundActiveUntil   time.Duration // monotonic time until which more work is expected
-	lastTickAt              time.Duration // monotonic time
+	// foregroundTransitions counts the task state changes of all other commands since the last Tick
+	// command.
+	foregroundTransitions int
+	// transitionsWithoutReads counts the task state changes since the last Tick command that did
+	// not have to read a task's record, and so took almost no time.
+	transitionsWithoutReads int
+	// foregroundActiveUntil is the monotonic time until which more foreground commands are
+	// expected.
+	foregroundActiveUntil time.Duration
+	lastTickAt            time.Duration // monotonic time at which the last Tick command was applied or failed
 }
 
 func (l *leadership) isArchiveBehind() bool {
@@ -41,8 +50,8 @@ func (b *tickBudget) countForegroundWork(d *entryDraft, now time.Duration) {
 	}
 }
 
-// tickLimit returns the transition limit (Tick.most) for a Tick that is added to d, where 0 means
-// no limit. It resets the counts of other work.
+// tickLimit returns how many task state changes a Tick command may make if it is added to the entry
+// d. A result of 0 means no limit. tickLimit also resets the budget's counters.
 func (l *leadership) tickLimit(d *entryDraft) uint32 {
 	other := max(l.foregroundTransitions, l.transitionsWithoutReads)
 	l.foregroundTransitions, l.transitionsWithoutReads = 0, 0

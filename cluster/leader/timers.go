@@ -53,7 +53,9 @@ func (l *leadership) timeUntilTick() time.Duration {
 	defer l.mu.Unlock()
 	at := l.nextTickTime()
 	if at == 0 || l.tickInFlight {
-		return time.Hour // applied notifies nextDueChanged
+		// A long sleep is safe, because nextDueChanged wakes the timer loop when an entry changes
+		// the time of the next Tick, or when the Tick in flight completes.
+		return time.Hour
 	}
 	if wait := l.tickDelay(); wait > 0 {
 		return wait
@@ -66,8 +68,9 @@ func (l *leadership) timeUntilTick() time.Duration {
 	return min(remaining, time.Hour)
 }
 
-// tickDelay returns how much longer Ticks are delayed after a failed entry, or because the archive
-// is behind. The result is not positive if there is no delay.
+// tickDelay returns how much longer the next Tick, the command that runs background work, must
+// wait. It waits after a failed entry, and while the archive's writer is behind. The result is not
+// positive if there is no delay.
 func (l *leadership) tickDelay() time.Duration {
 	now := l.e.mono()
 	if now >= l.tickRetryAt && now < l.lastTickAt+archiveTickInterval && l.isArchiveBehind() {

@@ -22,9 +22,10 @@ type gcraState struct {
 	rate        uint32
 }
 
-// reserve charges n tasks to a token and returns 0. If the token is over its limit, it charges
-// nothing and returns how long to wait. If force is set, as for a call that was already admitted,
-// it always charges. A call may exceed the burst size, and then delays the next call.
+// reserve charges n tasks to a token's rate limit, and returns 0. If the token is already over its
+// limit, reserve charges nothing, and returns how long to wait. With force, which is for calls that
+// were already admitted, it always charges. n may exceed the burst size, in which case the token's
+// next call waits longer.
 func (l *tokenRateLimiter) reserve(t *fsm.Token, n int, force bool, now time.Time) time.Duration {
 	if t == nil || t.Rate == 0 {
 		return 0
@@ -36,7 +37,9 @@ func (l *tokenRateLimiter) reserve(t *fsm.Token, n int, force bool, now time.Tim
 	if last.nextArrival.Before(now) {
 		last.nextArrival = now
 	}
-	if known && last.rate != t.Rate && last.nextArrival.Sub(now) > burstWindow { // a change of rate cancels any debt beyond the burst
+	// The token's rate has changed. Forgive the tasks that were charged beyond one burst at the old
+	// rate.
+	if known && last.rate != t.Rate && last.nextArrival.Sub(now) > burstWindow {
 		last = gcraState{now.Add(burstWindow), t.Rate}
 		l.states[t.Number] = last
 	}

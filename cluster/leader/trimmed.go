@@ -9,23 +9,28 @@ const (
 	trimmedOverheadBytes = 256 // estimated size of a record without its payload, result and steps
 )
 
-// trimmedCache holds the records that retention has removed most recently. A queue may retain no
-// records at all, and a client that waits for a task may ask just after it has finished, for
-// example between two calls or during a failover. Every master maintains the cache, guarded by
-// State.mu. A record's slot is its id modulo trimmedSlots. Ids are dense, so the cache holds the
-// newest tasks.
+// trimmedCache holds the records of the finished tasks that retention has most recently removed
+// (trimmed) from the state. It is needed because a queue may retain no finished tasks at all, and a
+// waiting client may ask for a task just after it has finished, for example between two calls or
+// during a failover.
+//
+// A task's slot is its id modulo trimmedSlots. Ids are issued consecutively, so newer tasks
+// overwrite older ones. Every master maintains the cache, and State.mu guards it.
 type trimmedCache struct {
 	slots       []trimmedSlot     // nil until the first record is trimmed
 	byKey       map[string]uint64 // id of the newest task with each unique key
 	bytes       int
 	evictCursor int // the next slot to evict when the cache exceeds maxTrimmedBytes
 
-	erasuresSeen uint64 // number of the archive's erasures that have been applied
+	// erasuresSeen is how many explicit deletions the state had counted when applyErasures last
+	// evicted the deleted tasks.
+	erasuresSeen uint64
 	reader       fsm.RemovedReader
 
 	totalTrimmed int // total number of records trimmed
-	// trimTimeSamples holds the cluster times at which count passed evenly spaced values, oldest first.
-	// At least trimmedSlots records have been trimmed since the oldest.
+	// trimTimeSamples holds recent cluster times, oldest first. A sample is added whenever a fixed
+	// number of further records has been trimmed. At least trimmedSlots records, a full cache, have
+	// been trimmed since the oldest sample.
 	trimTimeSamples [trimSampleIntervals + 1]int64
 }
 
@@ -37,9 +42,9 @@ type trimmedSlot struct {
 	hasUniqueKey bool
 }
 
-// addTrimmed caches the records that an entry has trimmed. It skips explicitly deleted tasks. It
-// also skips tasks that finished before the oldest checkpoint, because the state has already
-// retained those for longer than the cache would.
+// addTrimmed caches the records of the tasks that retention has removed in an entry. It skips
+// explicitly deleted tasks. It also skips tasks that finished before the oldest time in
+// trimTimeSamples, because the state has already kept those for longer than the cache would.
 func (c *trimmedCache) addTrimmed(a *fsm.Applied) {
 	needsRelease := false
 	for i := range a.Events {
@@ -140,8 +145,9 @@ func (c *trimmedCache) get(id uint64) *fsm.Task {
 	return nil
 }
 
-// taskRecord returns a task's record for a waiting client, from the state or, if it was recently
-// trimmed, from the cache. known is as in fsm.Machine.Task. The caller must hold State.mu.
+// taskRecord returns a task's record for a waiting client. The record comes from the state or, if
+// retention has recently removed it, from the cache. If t is nil, known reports whether the task
+// once existed. The caller must hold State.mu.
 func (e *Engine) taskRecord(id uint64) (t *fsm.Task, known bool) {
 	t, known = e.state.machine.Task(id)
 	if t == nil && known {
@@ -157,7 +163,8 @@ func (e *Engine) Trimmed(id uint64) *fsm.Task {
 	return e.trimmed.get(id)
 }
 
-// TrimmedWithKey is like Trimmed, but finds the newest such task with the given unique key.
+// TrimmedWithKey returns the newest task with the given unique key among those that retention has
+// recently removed, or nil.
 func (e *Engine) TrimmedWithKey(key string) *fsm.Task {
 	e.state.mu.RLock()
 	defer e.state.mu.RUnlock()

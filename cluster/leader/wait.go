@@ -13,7 +13,8 @@ import (
 // waiterRegistry tracks the calls that are waiting for a log index to be applied, for a task or
 // batch to finish, or for a task's value. Engine.Applied wakes them, on every master.
 type waiterRegistry struct {
-	numWaiters atomic.Int64 // number of waiters; lets applied skip the lock
+	// numWaiters is atomic, so that applying an entry needs no lock if there are no waiters.
+	numWaiters atomic.Int64
 
 	mu         sync.Mutex
 	indexes    []*indexWaiter
@@ -222,13 +223,14 @@ func (e *Engine) waitIndex(ctx context.Context, index uint64) error {
 	}
 }
 
-// WaitTask waits until a task is terminal or wait has elapsed, and returns its record. The bool is
-// the known result of fsm.Machine.Task.
+// WaitTask waits until a task is terminal or wait has elapsed, and returns its record. If the
+// record is nil, the bool reports whether the task once existed.
 func (e *Engine) WaitTask(ctx context.Context, id uint64, wait time.Duration) (*fsm.Task, bool, Position, error) {
 	return e.waitTask(ctx, id, nil, wait)
 }
 
-// WaitValue is like WaitTask, but also returns as soon as the result of a query is final.
+// WaitValue waits until the result of a query on a task is final, the task is terminal, or wait has
+// elapsed. It returns the same values as WaitTask.
 func (e *Engine) WaitValue(ctx context.Context, id uint64, query fsm.ValueQuery, wait time.Duration) (*fsm.Task, bool, Position, error) {
 	return e.waitTask(ctx, id, &query, wait)
 }

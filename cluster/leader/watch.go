@@ -20,7 +20,7 @@ const (
 type Ended struct {
 	ID    uint64
 	Task  *fsm.Task // immutable; nil if there is no record
-	Known bool      // as returned by fsm.Machine.Task
+	Known bool      // if Task is nil, whether the task once existed
 }
 
 // Watch reports each of a set of tasks once, when it finishes. It is valid for one term of this
@@ -56,7 +56,9 @@ func (w *Watch) Add(ctx context.Context, ids []uint64) error {
 	}
 	w.e.waiters.addTasks(waiters...)
 	if done, _ := w.findFinished(waiters); len(done) == 0 {
-		return nil // no confirmation is needed, because Next reports either these tasks or the loss of leadership
+		// None of the tasks has finished, so there is nothing to report that would need a quorum's
+		// confirmation. Next will report either their end or the loss of leadership.
+		return nil
 	}
 	if l, err := w.e.confirmLeadership(ctx); err != nil {
 		return err

@@ -12,15 +12,25 @@ type Role string
 
 // The roles.
 const (
-	Watch   Role = "watch"   // see everything except payloads, results, output and errors
-	Read    Role = "read"    // like Watch, but also see payloads, results, output and errors
-	Operate Role = "operate" // like Read, but also cancel, retry, pause and delete
-	Submit  Role = "submit"  // submit tasks and schedules
-	Command Role = "command" // like Submit, but also submit tasks that run a program
-	Work    Role = "work"    // get tasks and report on them
-	Signal  Role = "signal"  // send signals, even in a queue that does not allow submitters or operators to send them
-	Backup  Role = "backup"  // save backups, which hold the tasks of all queues
-	Admin   Role = "admin"   // everything, including membership, backups and tokens
+	// Watch allows seeing everything except payloads, results, output and errors.
+	Watch Role = "watch"
+	// Read includes Watch, and also allows seeing payloads, results, output and errors.
+	Read Role = "read"
+	// Operate includes Read, and also allows cancelling, retrying, pausing and deleting.
+	Operate Role = "operate"
+	// Submit allows submitting tasks and schedules.
+	Submit Role = "submit"
+	// Command includes Submit, and also allows submitting tasks that run a program.
+	Command Role = "command"
+	// Work allows getting tasks and reporting on them.
+	Work Role = "work"
+	// Signal allows sending signals, even in a queue that does not allow submitters or operators to
+	// send them.
+	Signal Role = "signal"
+	// Backup allows saving backups, which hold the tasks of all queues.
+	Backup Role = "backup"
+	// Admin allows everything, including changes to membership, backups and tokens.
+	Admin Role = "admin"
 )
 
 // impliedRoles lists the roles that each role includes, itself among them.
@@ -41,7 +51,7 @@ const (
 	allQueues = "*"
 	// maxPatternsPerRole limits the queue names and patterns that one role may list.
 	maxPatternsPerRole = 64
-	maxPatternBytes    = 64 // the maximum length of a queue's name
+	maxPatternBytes    = 64 // the maximum length of a queue pattern, which is the same as for a queue's name
 )
 
 // Grant gives a role in a set of queues.

@@ -119,7 +119,9 @@ type packet struct {
 
 // copy forwards one direction. It returns nil when the sender has closed and its data is delivered.
 func (p *Proxy) copy(ctx context.Context, to io.Writer, from io.Reader, filter Filter) error {
-	if p.cfg.Delay == 0 { // without a queue, a receiver that does not read blocks the sender
+	// Without a delay, the proxy writes directly and buffers nothing. A receiver that does not read
+	// then blocks the sender.
+	if p.cfg.Delay == 0 {
 		return receive(from, filter, func(data []byte) error {
 			_, err := to.Write(data)
 			return err

@@ -20,8 +20,9 @@ func (r *loadRun) runWorker(ctx context.Context, i, slots int) error {
 	cfg.TokenFile = caller.TokenFile
 	cfg.ID = fmt.Sprintf("%s-%d", r.queues[0], i)
 	for j, q := range r.queues {
-		// A session may name at most 64 queues. If there are enough queues, each is therefore
-		// served by one worker.
+		// A session may name at most 64 queues. If there are at least as many queues as workers,
+		// the queues are therefore divided among the workers. Otherwise every worker serves all
+		// queues.
 		if len(r.queues) < r.cfg.Workers || j%r.cfg.Workers == i {
 			cfg.Queues = append(cfg.Queues, worker.Queue{Name: q})
 		}

@@ -53,7 +53,9 @@ func (p *producer) produce(ctx, callCtx context.Context) {
 		p.prepare(first, start)
 		receipts, err := p.submit(callCtx, p.tasks)
 		if err != nil {
-			p.tasks[0].Labels = nil // the client can still read the labels of an abandoned unary submit
+			// The client may still read the labels after a failed Submit has returned, so the next
+			// task must not reuse that map.
+			p.tasks[0].Labels = nil
 			if !p.handleSubmitError(ctx, err, len(p.tasks)) {
 				return
 			}

@@ -40,7 +40,9 @@ type Config struct {
 	Payload int // the payload size in bytes
 	Queues  int // the number of queues to spread the tasks over; 0 means one
 	Keys    int // the number of concurrency keys to spread the tasks over; 0 means none
-	Backlog int // the limit on submitted tasks that are not completed; for 0, see backlogSize
+	// Backlog limits the tasks that are submitted but not completed. If it is 0, backlogSize
+	// chooses a default.
+	Backlog int
 	// Prepare, if not nil, is called with each of the run's queues before anything is submitted to it.
 	Prepare func(ctx context.Context, c *client.Client, queue string) error
 	// Fill submits the whole backlog before any worker starts. The backlog then stays at that size,
@@ -77,7 +79,8 @@ type Progress struct {
 type Report struct {
 	Elapsed              time.Duration // the duration of the measurement
 	Completed, Submitted uint64        // tasks during the measurement
-	// the latency of a submit call, and from the start of that call to the start of the handler
+	// Submits holds the latencies of the submit calls. Starts holds the times from the start of a
+	// submit call until the task's handler started.
 	Submits, Starts *measure.Histogram
 	Unfinished      int64    // tasks that were acknowledged but not completed at the end of the measurement
 	Acknowledged    uint64   // tasks in the whole run
@@ -111,7 +114,7 @@ type loadRun struct {
 	backlogLimit *measure.Semaphore
 	gaps         *Gaps
 
-	phase                                atomic.Pointer[string] // for Progress
+	phase                                atomic.Pointer[string] // the name of the current phase, for progress reports
 	measuring                            atomic.Bool
 	submitLatency, startLatency          *measure.Histogram
 	lastTaskNumber, submitted, completed atomic.Uint64
@@ -245,7 +248,9 @@ func (r *loadRun) countMissingScheduled(ctx context.Context, acknowledged uint64
 			missing -= int(q.GetScheduled() + q.GetReady())
 		}
 	}
-	return max(missing, 0), nil // an uncertain submit can add tasks
+	// The count can be negative, because a submit that was never acknowledged may still have
+	// created its tasks.
+	return max(missing, 0), nil
 }
 
 // startWorkers starts the workers.

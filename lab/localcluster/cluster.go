@@ -180,8 +180,8 @@ func (c *Cluster) AwaitCatchUp(ctx context.Context, m *Master) error {
 }
 
 // Digest waits until all masters report the digest of their state at the same index, and returns
-// that index and digest. Different digests at the same index are an error (C1). The caller must
-// ensure that the state no longer changes.
+// that index and digest. It returns an error if the digests differ, because masters at the same
+// index must have the same state (C1). The caller must ensure that the state no longer changes.
 func (c *Cluster) Digest(ctx context.Context) (index uint64, sha256 string, err error) {
 	var diverged error
 	err = Poll(ctx, 50*time.Millisecond, "all masters report one index", func() bool {

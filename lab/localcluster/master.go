@@ -38,7 +38,7 @@ type Master struct {
 	Args []string
 
 	cluster               *Cluster
-	joinedExistingCluster bool       // the master joined an existing cluster
+	joinedExistingCluster bool
 	membershipFlags       []string   // the flags with which the master founds or joins the cluster; nil means --peers
 	mu                    sync.Mutex // guards the fields below
 	key                   clusterKey // the key that the current process was started with

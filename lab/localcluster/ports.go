@@ -15,8 +15,8 @@ const (
 	lowestPort    = 10_000
 	portsPerBlock = 25
 	numPortBlocks = 400
-	// maxReservations limits the blocks that one process reserves. Beyond it, the oldest
-	// reservation is released.
+	// maxReservations limits how many blocks of consecutive ports one process reserves. Beyond it,
+	// the oldest reservation is released.
 	maxReservations = 64
 )
 
@@ -25,8 +25,8 @@ const (
 // is released when its process exits.
 type portAllocator struct {
 	mu           sync.Mutex
-	block        int // the block that was tried last
-	remaining    int // how many ports of that block have not been tried
+	block        int // the index of the block of ports that the allocator last tried to reserve
+	remaining    int // how many ports of the current block have not been tried yet
 	reservations []net.PacketConn
 }
 

@@ -48,8 +48,8 @@ func (t *Tally) Has(task uint64) bool { return t.fences[task] != nil }
 // Outcomes returns how often each outcome was confirmed. The caller must not change the map.
 func (t *Tally) Outcomes() map[string]int { return t.outcomes }
 
-// Duplicates returns the tasks whose completion was recorded more than once (S4), either under two
-// fencing tokens or by being accepted twice under one token.
+// Duplicates returns the tasks that violate the invariant that a task finishes at most once (S4).
+// Their completion was recorded under two fencing tokens, or was accepted twice under one token.
 func (t *Tally) Duplicates() []uint64 {
 	var tasks []uint64
 	for task, fences := range t.fences {

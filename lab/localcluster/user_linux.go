@@ -23,7 +23,9 @@ func RunAsUser(uid int, do func() error) error {
 	}
 	doErr := do()
 	if _, err := unix.SetfsuidRetUid(previousUID); err != nil {
-		panic(fmt.Sprintf("play user %d no more: %v", uid, err)) // otherwise other goroutines would run as that user
+		// The thread still has the wrong user id. If the program continued, other goroutines would
+		// run as that user.
+		panic(fmt.Sprintf("play user %d no more: %v", uid, err))
 	}
 	runtime.UnlockOSThread()
 	return doErr

@@ -9,10 +9,10 @@ import (
 // Host describes the machine on which a benchmark runs. Its strings are empty on a system without
 // /proc.
 type Host struct {
-	CPU    string // the model
+	CPU    string // the CPU's model name
 	CPUs   int
 	Memory string // as the kernel prints it, such as "8131940 kB"
-	Kernel string // the release
+	Kernel string // the kernel's version, as in uname -r
 }
 
 // ThisHost describes this machine.

@@ -32,7 +32,9 @@ type Bridge struct {
 // The nodes other than the masters. A master's node has the master's name.
 const (
 	Here = "here" // this process
-	Side = "side" // a namespace for clients that can be partitioned together with a master
+	// Side is a separate namespace for clients. A test can put it on the same side of a partition
+	// as a master.
+	Side = "side"
 )
 
 // unusedMAC is an Ethernet address that no node has.

@@ -18,11 +18,17 @@ type Shape string
 
 // The shapes.
 const (
-	Bare     Shape = "bare"     // no other field
-	Kinds    Shape = "kinds"    // one of five kinds, at random
-	Ordinary Shape = "ordinary" // Kinds with two labels and a trace
-	Keyed    Shape = "keyed"    // Ordinary with an idempotency key
-	Delayed  Shape = "delayed"  // Ordinary, due between an hour and 30 days after the submit
+	// Bare tasks have only a queue and a payload.
+	Bare Shape = "bare"
+	// Kinds tasks also have a task kind, which is chosen at random from five.
+	Kinds Shape = "kinds"
+	// Ordinary tasks have a random task kind, two labels and a trace context.
+	Ordinary Shape = "ordinary"
+	// Keyed tasks are like Ordinary tasks, but also have an idempotency key.
+	Keyed Shape = "keyed"
+	// Delayed tasks are like Ordinary tasks, but become due between an hour and 30 days after their
+	// submit.
+	Delayed Shape = "delayed"
 )
 
 // The labels of an ordinary task.

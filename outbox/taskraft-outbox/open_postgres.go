@@ -63,7 +63,9 @@ func postgresConfig(rest string, p parameters) (cfg *pgx.ConnConfig, searchPath 
 		return nil, "", errors.New("the parameter hostaddr is not supported: use host")
 	}
 	for _, name := range p.names() {
-		if strings.Contains(name, ".") && !securityParameter.MatchString(normalizeName(name)) { // a custom setting, such as row-level security uses
+		// A name with a dot is a custom PostgreSQL setting. Pass it on, because row-level security
+		// policies may depend on it.
+		if strings.Contains(name, ".") && !securityParameter.MatchString(normalizeName(name)) {
 			set(name, p.take(name))
 		}
 	}

@@ -62,7 +62,7 @@ func boolToTLSMode(on, off tlsMode) map[string]tlsMode {
 // tlsOptions holds the TLS parameters of a URL, whichever framework's spelling it uses.
 type tlsOptions struct {
 	mode          tlsMode
-	ca, cert, key string // file paths
+	ca, cert, key string // the paths of the CA certificate, the client certificate and the client's key
 }
 
 // takeTLS removes and parses the TLS parameters. If they specify several modes, the strictest

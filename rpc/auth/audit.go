@@ -82,11 +82,11 @@ func rejectedTokenName(err error) string {
 }
 
 const (
-	// readAuditInterval is how long repeated reads of a queue by the same caller are not logged
-	// again.
+	// readAuditInterval is the minimum time between two audit log lines about reads of the same
+	// queue by the same caller.
 	readAuditInterval = time.Hour
-	// maxTrackedReads bounds a readTracker's memory. At the limit it is cleared, so some reads are
-	// logged twice.
+	// maxTrackedReads limits the entries of a readTracker. At the limit the tracker discards all
+	// its entries, so some reads are logged twice.
 	maxTrackedReads = 10_000
 )
 

@@ -41,8 +41,9 @@ type Authenticator struct {
 	stop context.CancelFunc
 	wg   sync.WaitGroup
 
-	// rejectionLog and exposures have separate rate limits, so that a flood of rejected calls cannot
-	// keep exposed tokens out of the log.
+	// rejectionLog and exposedTokenLog limit the rate of log lines about rejected calls, and about
+	// tokens that were sent in plaintext. They are separate so that a flood of rejected calls
+	// cannot keep exposed tokens out of the log.
 	rejectionLog, exposedTokenLog logLimiter
 	reads                         readTracker
 	lastConfirmed                 atomic.Pointer[time.Time] // when a quorum last confirmed that this master is the leader
@@ -170,8 +171,10 @@ func (a *Authenticator) identifyByBearer(line string, s CallCredentials) (*Calle
 	return nil, a.rejectUnknownToken(known.RemovedWithSum(sum), token, token.ID())
 }
 
-// rejectUnknownToken returns the rejection for a token that is not in the state. The rejection is
-// provisional, unless the token is known to have been removed, or belongs to another cluster.
+// rejectUnknownToken returns the rejection for a token that is not in this master's state. The
+// state may be stale, so the rejection is marked as provisional: it is checked again after catching
+// up with the leader. The rejection is final if the token is known to have been removed, or belongs
+// to another cluster.
 func (a *Authenticator) rejectUnknownToken(removed *fsm.RemovedToken, t *trust.Token, id trust.Pin) error {
 	err := a.explainUnknownToken(removed, t, id)
 	if g := a.cfg.Negotiator; removed != nil || (t != nil && g != nil && !g.Trusts(t.Cluster())) {
@@ -180,10 +183,12 @@ func (a *Authenticator) rejectUnknownToken(removed *fsm.RemovedToken, t *trust.T
 	return provisionalError{err}
 }
 
-// newTokenCaller returns the caller for a token, if the secret that isPresented selects and the
-// caller's address are accepted. A secret is invalid once its cluster key is no longer trusted,
-// however it is sent. Expiry is not checked here, because the state machine removes expired tokens
-// and secrets by its own clock.
+// newTokenCaller returns the Caller for a call that has presented a secret of the token t.
+// isPresented tells which of the token's secrets that is.
+//
+// It rejects the call if its address is not on the token's allowlist, or if the secret belongs to a
+// cluster key that is no longer trusted. The latter applies however the secret was sent. Expiry is
+// not checked here, because the state machine removes expired tokens and secrets by its own clock.
 func (a *Authenticator) newTokenCaller(t *fsm.Token, s CallCredentials, outdated bool, isPresented func(fsm.TokenSecret) bool) (*Caller, error) {
 	if i := slices.IndexFunc(t.Secrets, isPresented); a.cfg.Negotiator != nil && (i < 0 || !a.cfg.Negotiator.Trusts(t.Secrets[i].ClusterKey)) {
 		return nil, keyRemovedError(t)

@@ -61,7 +61,8 @@ func (c *Call) End() {
 // under the state's lock, for which Revalidate may be waiting.
 func (c *Call) Caller() *Caller { return c.caller.Load() }
 
-// Want is like Caller.Want, but the role stays required until the call finishes.
+// Want returns nil if the caller has a role in a queue, and otherwise a *Rejection. Unlike
+// Caller.Want, it remembers the role, so that the call is cancelled if the token later loses it.
 func (c *Call) Want(role rights.Role, queue string) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -76,8 +77,9 @@ func (c *Call) Want(role rights.Role, queue string) error {
 	return nil
 }
 
-// WantFound is Want for the queue of a stored task or schedule, which the request did not name. The
-// rejection does not reveal the queue's name, unless the caller has some role in that queue.
+// WantFound requires a role in a queue, like Call.Want. Use it for a queue that the request did not
+// name, but that was found in a stored task or schedule. The rejection does not reveal the queue's
+// name, unless the caller has some role in that queue.
 func (c *Call) WantFound(role rights.Role, queue string) error {
 	caller := c.Caller()
 	if caller.Token != nil && caller.CheckUpToDate() == nil && !caller.Token.Rights.Covers(queue) {
@@ -94,7 +96,9 @@ func (c *Call) Revalidate() error {
 	if err != nil {
 		return c.auth.temporaryIfReplaying(err)
 	}
-	if current.IsAnonymous() { // the last issuer of an unlocked cluster was removed
+	// The call's JWT is now ignored, because the cluster's last issuer was removed and the cluster
+	// accepts calls without credentials.
+	if current.IsAnonymous() {
 		return tokenRejection(c.Caller().Token.Name, "was revoked with its issuer")
 	}
 	if !current.jwtExpiry.IsZero() && current.Token.Number != c.Caller().Token.Number {

@@ -14,12 +14,15 @@ type CallCredentials struct {
 	Secure        bool           // the call arrived over TLS
 	Who           trust.Identity // the identity that the peer proved in the TLS handshake
 	Authorization []string       // the values of the Authorization header
-	Session       string         // a browser's session, or a pass if Forwarded is set
-	Addr          net.Addr       // the caller's address
+	// Session is a browser's session cookie. If Forwarded is set, it is instead the value of
+	// PassHeader, by which the forwarding master identifies the caller.
+	Session string
+	Addr    net.Addr // the caller's address
 	// Forwarded means that another master has authenticated the call and forwarded it, together
 	// with the caller's own bearer token if it has one.
 	Forwarded bool
-	// verified is the caller whose JWT has already been verified and is not verified again. See
+	// verified holds the result of an earlier verification of the call's JWT. If it is set, the JWT
+	// is not verified again, so the call can continue after the JWT has expired. See
 	// Call.OutliveJWT.
 	verified *Caller
 }
@@ -30,7 +33,9 @@ const AnonymousHeader = "Taskraft-Stranger"
 
 const (
 	bearerScheme = "bearer"
-	tokenPrefix  = "tktok1_" // bearer values without it may be meant for others, such as a proxy
+	// tokenPrefix starts every Taskraft token. A bearer value without it may be meant for another
+	// recipient, such as a proxy.
+	tokenPrefix = "tktok1_"
 )
 
 var errTwoBearers = errors.New("two tokens")

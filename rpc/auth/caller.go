@@ -37,7 +37,9 @@ func (c *Caller) Bearer() string {
 	if !c.jwtExpiry.IsZero() {
 		return c.creds.jwt()
 	}
-	line, _ := c.creds.bearer() // a call with two tokens would have been rejected
+	// Ignore the error. It means that the call has two tokens, and such a call would have been
+	// rejected.
+	line, _ := c.creds.bearer()
 	return line
 }
 
@@ -84,7 +86,8 @@ func (c *Caller) CheckUpToDate() error {
 	return nil
 }
 
-// Want returns nil if the caller has a role in a queue, as May decides, and otherwise a *Rejection.
+// Want returns nil if the caller has a role in a queue, and otherwise a *Rejection that explains
+// the denial. The queue may be AllQueues or AnyQueue.
 func (c *Caller) Want(role rights.Role, queue string) error {
 	if err := c.CheckUpToDate(); err != nil {
 		return err
@@ -95,8 +98,8 @@ func (c *Caller) Want(role rights.Role, queue string) error {
 	return provisionalError{missingRoleError(c.Token, role, queue)}
 }
 
-// IsCreator reports whether the caller's token has the number creator, which a task, batch or
-// schedule records for the token that created it.
+// IsCreator reports whether the caller's token created a task, batch or schedule. creator is the
+// token number that is stored with that object.
 func (c *Caller) IsCreator(creator uint64) bool {
 	return creator != 0 && c.Token != nil && c.Token.Number == creator && !c.outdated
 }

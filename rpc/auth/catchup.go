@@ -23,9 +23,10 @@ type Replica interface {
 const (
 	// catchUpTimeout is how long a call waits by default for its master to catch up.
 	catchUpTimeout = 300 * time.Millisecond
-	// leadershipConfirmationTTL is how long a leader relies on a quorum's confirmation of its leadership, so
-	// that a flood of invalid tokens does not cost a round trip each. An unresponsive leader is
-	// replaced no sooner than after three times this long.
+	// leadershipConfirmationTTL is how long a leader relies on a quorum's confirmation of its
+	// leadership, so that a flood of invalid tokens does not cost a round trip each. That is safe
+	// because the other masters wait at least three times as long before they replace an
+	// unresponsive leader.
 	leadershipConfirmationTTL = 100 * time.Millisecond
 )
 
@@ -72,8 +73,9 @@ func (a *Authenticator) catchUp(limit time.Duration) error {
 	return nil
 }
 
-// Verify is IdentifyWithin for a login, whose success alone tells the client that the token is
-// valid. It therefore also catches up before it accepts a token from outdated state.
+// Verify identifies the caller of a login, like IdentifyWithin. A successful login by itself tells
+// the client that the token is valid. So if this master's tokens are outdated, Verify catches up
+// with the leader before it accepts a token, and not only before it rejects one.
 func (a *Authenticator) Verify(s CallCredentials, limit time.Duration) (*Caller, error) {
 	c, err := a.IdentifyWithin(s, limit)
 	if err != nil || !c.outdated {
@@ -85,8 +87,9 @@ func (a *Authenticator) Verify(s CallCredentials, limit time.Duration) (*Caller,
 	return a.identify(s)
 }
 
-// Authorize is Caller.Want, but catches up with the leader before it denies a role. It must not be
-// called under the state's lock.
+// Authorize returns nil if the caller has a role in a queue, and otherwise a *Rejection. Unlike
+// Caller.Want, it catches up with the leader before it denies a role. It must not be called under
+// the state's lock.
 func (a *Authenticator) Authorize(c *Caller, role rights.Role, queue string) error {
 	err := c.Want(role, queue)
 	if !isProvisional(err) {
@@ -101,8 +104,9 @@ func (a *Authenticator) Authorize(c *Caller, role rights.Role, queue string) err
 	return c.Want(role, queue)
 }
 
-// Authorize runs a check that uses Call.Want. If the check denies a role, Authorize catches up with
-// the leader and runs it again. It must not be called under the state's lock.
+// Authorize runs check, a function that tests the caller's roles with Call.Want. If a role is
+// missing, Authorize catches up with the leader and runs check again. It must not be called under
+// the state's lock.
 func (c *Call) Authorize(check func() error) error {
 	err := check()
 	if !isProvisional(err) {

@@ -17,9 +17,11 @@ import (
 const (
 	// CodeTTL is how long a code or a ticket stays valid.
 	CodeTTL = 5 * time.Minute
-	// maxCodesPerToken limits the unused codes of one token. A further code replaces the oldest.
+	// maxCodesPerToken limits the unused one-time login codes of one token. A further code replaces
+	// the oldest.
 	maxCodesPerToken = 8
-	// maxUsedLoginTickets limits the used tickets that are remembered until they expire.
+	// maxUsedLoginTickets limits how many used tickets are remembered until they expire. A ticket
+	// lets a browser continue its session at another master, once.
 	maxUsedLoginTickets = 4096
 
 	codeAlphabet = "abcdefghijkmnpqrstuvwxyz23456789" // without easily confused characters
@@ -45,7 +47,8 @@ type Logins struct {
 	usedTickets map[[sha256.Size]byte]time.Time // the expiry time of each used ticket
 }
 
-// pendingLogin is the session that an unused code grants.
+// pendingLogin is a one-time login code that has not been used yet. It holds the session that the
+// code grants, and the code's expiry.
 type pendingLogin struct {
 	session
 	expiry time.Time
@@ -147,7 +150,8 @@ func (l *Logins) Ticket(c *Caller, master string) string {
 	}
 	b := binary.BigEndian.AppendUint64(l.sessionFor(c).append(nil), uint64(time.Now().Add(CodeTTL).Unix()))
 	ticket, err := l.auth.cfg.Negotiator.Encrypt(ticketPurpose, append(b, master...))
-	if err != nil { // the page then asks for a code
+	// Without a ticket, the dashboard asks the user for a login code.
+	if err != nil {
 		return ""
 	}
 	return ticket
@@ -166,12 +170,16 @@ func (l *Logins) LogIn(ctx context.Context, code string, from net.Addr) (cookie 
 	}
 	cookie, c, err = l.openSession(s, from)
 	if IsTemporary(err) {
-		putBack() // the same code works once this master has caught up
+		// Make the login code or ticket usable again, so that the browser can retry once this
+		// master has caught up.
+		putBack()
 	}
 	return cookie, c, s.expiry, err
 }
 
-// SignIn is LogIn for the secret of a single sign-on login.
+// SignIn opens a browser session, which lasts until end, for a user who has completed single
+// sign-on. secret is the id of the token secret that the sign-on created. It returns the session
+// cookie, and the caller that the browser has become.
 func (l *Logins) SignIn(secret trust.Pin, end time.Time, from net.Addr) (cookie string, c *Caller, err error) {
 	return l.openSession(session{token: secret, expiry: end}, from)
 }

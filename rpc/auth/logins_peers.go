@@ -10,7 +10,8 @@ import (
 const (
 	codeService  = "login-code"
 	fetchTimeout = 2 * time.Second
-	// maxFetches bounds the concurrent calls between masters that wrong codes can cause.
+	// maxFetches limits the concurrent requests to other masters for login codes that this master
+	// does not have. Every wrong code that a browser enters can cause such a request.
 	maxFetches = 4
 )
 

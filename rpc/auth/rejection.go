@@ -113,7 +113,8 @@ var rolePhrases = map[rights.Role]struct{ verb, to string }{
 }
 
 const (
-	maxNamedQueues    = 5 // queues listed in a rejection
+	// maxNamedQueues limits how many queues the message of a rejection lists by name.
+	maxNamedQueues    = 5
 	maxQueueNameBytes = 64
 )
 
@@ -160,8 +161,9 @@ func missingRoleError(t *fsm.Token, role rights.Role, queue string) error {
 	return r
 }
 
-// WithAdvice prefixes a rejection for a missing role with advice on how a narrower request avoids
-// it. It modifies err, and returns it.
+// WithAdvice prepends advice to the message of err, if err is a rejection for a missing role. The
+// advice should say how a narrower request can do without that role. WithAdvice modifies err, and
+// returns it.
 func WithAdvice(err error, advice string) error {
 	if r, ok := errors.AsType[*Rejection](err); ok && r.Reason == reason.NoRight {
 		r.Message = advice + ", and " + r.Message

@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// maxLinesPerSecond limits the rejections that are logged. The others are only counted.
+// maxLinesPerSecond limits the rate of log lines about rejected calls. Rejections beyond that rate
+// are only counted.
 const maxLinesPerSecond = 10
 
 // logLimiter limits the rate of log lines about rejections, so that unauthenticated clients cannot

@@ -15,8 +15,10 @@ import (
 // includes the cluster.
 func SessionCookie(cluster string) string { return "__Host-taskraft-" + cluster }
 
-// PassHeader carries a pass, which identifies the caller of a forwarded request if it authenticated
-// with a token but sent no bearer token. See Caller.Pass.
+// PassHeader is the header by which a master tells another master who sent a request that it
+// forwards. Its value, a pass, is the encrypted id of the caller's token secret (see Caller.Pass).
+// It is needed if the caller authenticated with a token, but sent no bearer token that could be
+// forwarded.
 const PassHeader = "Taskraft-Pass"
 
 // UIHeader marks the requests of taskraft ui, a proxy through which a browser sees the dashboard
@@ -26,8 +28,9 @@ const UIHeader = "Taskraft-Ui"
 // sessionTTL is how long a browser stays logged in.
 const sessionTTL = 12 * time.Hour
 
-// The encryption purposes of a session. They differ so that a browser's session cannot be used as a
-// pass between masters, or the other way round.
+// The purposes for which a session is encrypted: as a browser's cookie, and as the value of
+// PassHeader, which identifies the caller of a request that one master forwards to another. They
+// differ so that neither can be used as the other.
 const (
 	sessionPurpose         = "session 1"
 	forwardedCallerPurpose = "pass 1"
@@ -39,7 +42,9 @@ const (
 type session struct {
 	usesClusterKey bool      // logged in with the cluster key instead of a token
 	token          trust.Pin // the id of the token's secret
-	expiry         time.Time // unused in a pass, which lasts as long as its request
+	// expiry is when the session ends. It is unused if the session identifies the caller of a
+	// forwarded request, because it then lasts as long as that request.
+	expiry time.Time
 }
 
 // newSession returns a session for c that expires at end.
@@ -81,8 +86,9 @@ func parseSession(b []byte) session {
 	return session{b[0] == clusterKeySessionKind, trust.Pin(b[1:end]), time.Unix(int64(binary.BigEndian.Uint64(b[end:])), 0)}
 }
 
-// Pass returns the value of PassHeader for a request that a master forwards for a caller with a
-// token. The receiving master looks the token up itself.
+// Pass returns an encrypted value that identifies the caller's token to another master. A master
+// sends it in PassHeader when it forwards the caller's request. The receiving master looks the
+// token up itself.
 func (c *Caller) Pass(p *trust.Credentials) (string, error) {
 	return newSession(c, time.Time{}).encrypt(p, forwardedCallerPurpose)
 }
@@ -105,8 +111,9 @@ func (c *Caller) secretID() trust.Pin {
 
 var errSessionExpired = &Rejection{Reason: reason.TokenRefused, Message: "the session has expired: log in again"}
 
-// identifyBySession identifies the caller of a session or a pass. The session is valid only while
-// its token is in the state, and while the cluster key that encrypted it is still in use.
+// identifyBySession identifies a caller by an encrypted session, which comes from a browser's
+// cookie or from the PassHeader of a forwarded request. The session is valid only while its token
+// is in the state, and while the cluster key that encrypted it is still in use.
 func (a *Authenticator) identifyBySession(s CallCredentials) (*Caller, error) {
 	purpose := sessionPurpose
 	if s.Forwarded {

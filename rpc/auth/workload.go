@@ -12,10 +12,13 @@ import (
 
 // JWTs verifies the JSON Web Tokens of workloads. Package sso implements it.
 type JWTs interface {
-	// Verify returns the binding of the token that applies to a JWT, or the JWT's own subject if no
-	// token does, and the JWT's expiry. Errors are *Rejection. It does no I/O.
+	// Verify checks a JWT, and returns an issuer and subject together with the JWT's expiry. If a
+	// Taskraft token applies to the JWT, the subject is the one that the token is bound to, which
+	// may be a pattern. Otherwise it is the JWT's own. Errors are *Rejection. Verify does no I/O.
 	Verify(jwt string, known *fsm.Tokens) (fsm.Binding, time.Time, error)
-	// FetchKeys tries to update this master's keys for a JWT's issuer, and records a failure.
+	// FetchKeys tries to update this master's signing keys for the issuer of a JWT. If the keys
+	// cannot be updated and the JWT's key is still unknown, it records the issuer for the master's
+	// status.
 	FetchKeys(ctx context.Context, jwt string)
 }
 
@@ -33,15 +36,16 @@ func MayBeNewKey(err error) bool {
 	return errors.Is(err, ErrUnknownKey) || errors.Is(err, ErrBadSignature)
 }
 
-// errJWTExpiredDuringCall cancels a call that lasts longer than its JWT, which happens to every long stream
-// of a workload.
+// errJWTExpiredDuringCall cancels a call that lasts longer than its JWT. That happens to every long
+// stream of a client that authenticates with a JWT.
 var errJWTExpiredDuringCall = &Rejection{Reason: reason.TokenExpired, Message: "the JWT expired during the call: continue with a new one"}
 
 // errSubjectReassigned cancels a call whose JWT's subject has been bound to another token. Clients retry it,
 // as after an expiry.
 var errSubjectReassigned = &Rejection{Reason: reason.TokenExpired, Message: "another token was bound to the JWT's subject during the call: call again"}
 
-// errNoIssuers has the reason of a call without credentials, because the JWT may be meant for a proxy.
+// errNoIssuers rejects a call that has only a JWT, on a cluster without identity providers. It uses
+// the same reason code as for a call without credentials, because the JWT may be meant for a proxy.
 var errNoIssuers = &Rejection{Reason: reason.NoClusterKey, Message: "authentication required: the call has only a JWT, and this cluster has no issuer. " +
 	"Send a token from taskraft token create, or add an issuer with taskraft issuer set"}
 
@@ -51,7 +55,9 @@ var errJWTExposed = &Rejection{Reason: reason.TokenExposed, Message: "the JWT wa
 func (a *Authenticator) identifyByJWT(jwt string, s CallCredentials) (*Caller, error) {
 	known, outdated := a.tokens()
 	switch {
-	case !s.Forwarded && len(known.Issuers()) == 0 && a.cfg.Negotiator.AllowsPlaintext(): // the JWT is meant for a proxy
+	// The cluster has no issuer that could verify the JWT, and requires no credentials. Assume that
+	// the JWT is meant for a proxy, and ignore it.
+	case !s.Forwarded && len(known.Issuers()) == 0 && a.cfg.Negotiator.AllowsPlaintext():
 		return anonymousCaller, nil
 	case a.cfg.JWTs == nil:
 		return nil, errNoCredentials
@@ -65,7 +71,9 @@ func (a *Authenticator) identifyByJWT(jwt string, s CallCredentials) (*Caller, e
 		return nil, provisionalError{err}
 	}
 	t := known.BoundTo(b)
-	if t == nil || t.Person != nil { // a user's roles last only as long as a login
+	// A JWT cannot use the token of a single sign-on user, because a user's roles last only as long
+	// as a login.
+	if t == nil || t.Person != nil {
 		return nil, provisionalError{&Rejection{Reason: reason.TokenRefused, Message: fmt.Sprintf(
 			"no workload token is bound to the subject %q: taskraft token create NAME --may ROLE --issuer %s --subject SUBJECT", b.Subject, b.Issuer)}}
 	}

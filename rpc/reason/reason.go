@@ -98,8 +98,8 @@ const (
 	// NoTokens: FAILED_PRECONDITION. Tokens require a cluster key, and the masters have none. Start
 	// them with --cluster-key-file.
 	NoTokens = "NO_TOKENS"
-	// ProviderFailed: FAILED_PRECONDITION. The identity provider could not be reached, or its answer is
-	// unusable. The message has the cause.
+	// ProviderFailed: FAILED_PRECONDITION. The issuer was not set, because its identity provider
+	// could not be reached, or gave an unusable answer. The message has the cause.
 	ProviderFailed = "PROVIDER_FAILED"
 )
 
@@ -127,8 +127,9 @@ const (
 	TokensFull = "TOKENS_FULL"
 	// IssuersFull: RESOURCE_EXHAUSTED. The cluster has the maximum number of issuers. Remove one.
 	IssuersFull = "ISSUERS_FULL"
-	// RequestIDsFull: RESOURCE_EXHAUSTED. Below feature level 6, the cluster stores the maximum number of request ids.
-	// Finalize the upgrade, submit without one, or retry later.
+	// RequestIDsFull: RESOURCE_EXHAUSTED. The cluster stores the maximum number of request ids, a
+	// limit that applies below feature level 6. Finalize the upgrade, submit without a request id,
+	// or retry later.
 	RequestIDsFull = "REQUEST_IDS_FULL"
 	// TooManyCalls: RESOURCE_EXHAUSTED. The client has too many unacknowledged calls. Make fewer
 	// concurrent calls.
@@ -186,9 +187,9 @@ const (
 	// IssuerNotFound: NOT_FOUND. There is no issuer with this name.
 	IssuerNotFound = "ISSUER_NOT_FOUND"
 	// Compacted: OUT_OF_RANGE. This master no longer retains the events at the cursor. The metadata
-	// key "oldest" has its oldest entry. Continue from there, try another master, or read the
-	// current state and continue from its index. If the key "restored" is set, the cursor or min_index
-	// is from before a restore.
+	// key "oldest" has the oldest log index that it retains. Continue from that index, try another
+	// master, or read the current state and continue from the index of that response. If the key
+	// "restored" is set, the cursor or min_index is from before a restore.
 	Compacted = "COMPACTED"
 )
 
@@ -228,19 +229,21 @@ const (
 	// SignalDenied: PERMISSION_DENIED. The token may not signal the task. It needs the role `signal` in
 	// the task's queue.
 	SignalDenied = "SIGNAL_DENIED"
-	// Abandoned: FAILED_PRECONDITION. The task is the child of a workflow that no longer waits for it:
-	// it may have refunded the order, or used a fallback. Retry the workflow, or retry the child with
-	// `--at-once` to run it regardless.
+	// Abandoned: FAILED_PRECONDITION. The task is the child of a workflow that no longer waits for
+	// it. The workflow may have done something else instead, such as using a fallback or issuing a
+	// refund. Retry the workflow, or retry the child with `--at-once` to run it regardless.
 	Abandoned = "ABANDONED"
-	// Compensated: FAILED_PRECONDITION. A retry from this step would forget a saga's compensations, but keep
-	// a step that they may have undone. Retry from an earlier step, or with `--at-once` if the kept steps are
+	// Compensated: FAILED_PRECONDITION. The workflow has run a saga's compensations, which undo
+	// earlier steps. A retry from this step would treat an earlier step as done, although it may
+	// have been undone. Retry from an earlier step, or with `--at-once` if the kept steps are
 	// outside the saga.
 	Compensated = "COMPENSATED"
 	// Outdated: FAILED_PRECONDITION. A debounced submit has replaced the task, and a retry would run the
 	// older payload after the newer one. `taskraft task get` names the newer task.
 	Outdated = "OUTDATED"
-	// NoBlob: FAILED_PRECONDITION. This token has not uploaded a blob that the call names, or the upload has
-	// expired. Nothing was done. Upload it, and make a new call.
+	// NoBlob: FAILED_PRECONDITION. The call refers to a blob that was not uploaded with the
+	// caller's token, or whose upload has expired. Nothing was done. Upload the blob, and make a
+	// new call.
 	NoBlob = "NO_BLOB"
 	// BlobGone: NOT_FOUND. The task does not have this blob. Its task may have been archived without
 	// it, or the archive may have removed it for lack of room.
@@ -383,6 +386,8 @@ const MetaRecord = "record"
 
 // The values of [MetaRecord].
 const (
-	RecordArchived = "archived" // the record can be read, but the call needs more than the archive has
+	// RecordArchived means that the task's record is in the archive. It can be read there, but the
+	// call needs more than the archive has, such as the task's result.
+	RecordArchived = "archived"
 	RecordDeleted  = "deleted"
 )

@@ -42,7 +42,9 @@ func (s Scope) Find(m *fsm.Machine, f *fsmpb.TaskFilter, before uint64) iter.Seq
 // mergeQueues yields the matching tasks of the scope's queues, newest first.
 func (s Scope) mergeQueues(m *fsm.Machine, f *fsmpb.TaskFilter, before uint64, yield func(*fsm.Task) bool) {
 	type head struct {
-		task *fsm.Task // the newest task of a queue that was not yielded yet
+		// task is the next task to yield from this queue: the newest one that has not been yielded
+		// yet.
+		task *fsm.Task
 		next func() (*fsm.Task, bool)
 	}
 	var heads []head

@@ -8,8 +8,9 @@ import (
 	"github.com/taskraft/taskraft/rpc/auth"
 )
 
-// Scope covers the queues in which a caller has a role, and the records that its token has created
-// in other queues. The zero value covers nothing.
+// Scope is the part of the state that a caller may see with one role. It covers the queues in which
+// the caller has that role. It also covers the tasks, batches and schedules that the caller's token
+// has created in other queues. The zero value covers nothing.
 type Scope struct {
 	caller *auth.Caller
 	role   rights.Role
@@ -40,8 +41,9 @@ func (s Scope) may(role rights.Role, queue string) bool {
 	return s.caller != nil && s.caller.May(role, queue)
 }
 
-// isCreator reports whether the caller's token has created a record. It is false for the work role,
-// because creating a task does not permit running it.
+// isCreator reports whether the caller's token created a task, batch or schedule. maker is the
+// token number that is stored with that object. The result is false for the work role, because
+// creating a task does not permit running it.
 func (s Scope) isCreator(maker uint64) bool {
 	return s.caller != nil && s.role != rights.Work && s.caller.IsCreator(maker)
 }
@@ -53,7 +55,8 @@ type Key struct {
 	tokenNumber, tokenRevision uint64
 }
 
-// Key returns the scope's key, which changes with the roles of the caller's token.
+// Key returns a comparable value that identifies the scope, for use as a cache key. It changes when
+// the roles of the caller's token change.
 func (s Scope) Key() Key {
 	if s.All() || s.caller == nil || s.caller.CheckUpToDate() != nil {
 		return Key{allQueues: s.All()}

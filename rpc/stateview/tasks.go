@@ -54,7 +54,8 @@ func (v View) Count(f *fsmpb.TaskFilter) (n int) {
 	return n
 }
 
-// Size returns the number of tasks in all queues, which every token sees in a master's status.
+// Size returns the number of tasks in all queues. It ignores the scope, because every token can see
+// this number in a master's status anyway.
 func (v View) Size() int {
 	tasks, _, _ := v.m.Counts()
 	return tasks
@@ -68,12 +69,13 @@ func (v View) Targets(broadcast uint64) iter.Seq[*fsm.Task] {
 	return v.filterTasks(v.m.Targets(broadcast, 0))
 }
 
-// HistoryBytes limits the workflow histories that a reader decodes before it releases the state's
-// lock.
+// HistoryBytes is how many bytes of workflow histories (recorded steps) a scan of tasks may decode
+// while it holds the state's lock. After that, the scan should release the lock.
 const HistoryBytes = 32 << 20
 
-// Sample returns a view whose lists of tasks stop once their histories exceed HistoryBytes. It is
-// for hints, which need not be complete.
+// Sample returns a view whose iterators over tasks stop early, once the workflow histories of the
+// tasks that they have visited reach HistoryBytes. Use it where an incomplete list is acceptable,
+// such as for suggestions in the dashboard.
 func (v View) Sample() View {
 	v.limitHistoryBytes = true
 	return v
@@ -94,9 +96,9 @@ func (v View) filterTasks(all iter.Seq[*fsm.Task]) iter.Seq[*fsm.Task] {
 	}
 }
 
-// redact returns t, which must be in the scope, as the caller may see it. A caller that may only
-// watch t gets a copy with an explicit list of fields, so that any new field with payloads, results
-// or errors stays hidden.
+// redact returns t as the caller may see it. t must be in the scope. A caller that may watch t but
+// not read it gets a copy without payloads, results and errors. The fields to copy are listed
+// explicitly, so that a field that is added later is hidden by default.
 func (v View) redact(t *fsm.Task) *fsm.Task {
 	if v.scope.role != rights.Watch || For(v.scope.caller, rights.Read).Task(t) {
 		return t

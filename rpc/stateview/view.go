@@ -18,9 +18,11 @@ type Node interface {
 // View is a state machine without the records outside a scope. Its methods are otherwise those of
 // fsm.Machine. It is valid only during the call of Read that provides it.
 type View struct {
-	m                 *fsm.Machine
-	scope             Scope
-	limitHistoryBytes bool // see Sample
+	m     *fsm.Machine
+	scope Scope
+	// limitHistoryBytes makes iterators over tasks stop after HistoryBytes of workflow histories.
+	// Sample sets it.
+	limitHistoryBytes bool
 }
 
 // Read performs a stale read. It calls f with a view of the master's local state, once that has
@@ -102,7 +104,8 @@ func (v View) OwnWorker(id string) *fsm.Worker {
 	return w
 }
 
-// Replaced reports whether another process has replaced a boot id of a worker.
+// Replaced reports whether a process of a worker has been replaced by another process with the same
+// worker id. boot is the id of the process in question.
 func (v View) Replaced(w *fsm.Worker, boot string) bool { return v.m.IsBootRetired(w.Name, boot) }
 
 // Fences returns the fencing tokens that a session holds.

@@ -61,7 +61,9 @@ func (c *conn) findAttempt(ctx context.Context, jid string) (*attempt, *fsm.Task
 	var t *fsm.Task
 	lookup := func(m stateview.View) { t = findTaskByJID(m, jid) }
 	err := c.s.read(ctx, c.caller.scope(rights.Work), lookup)
-	if err == nil && (t == nil || t.Fence == 0 || t.Boot != c.hello.WID) { // another master may have assigned the job
+	// The local state does not show the job running in this process. The process may have fetched
+	// it through another master, so catch up with the leader and look again.
+	if err == nil && (t == nil || t.Fence == 0 || t.Boot != c.hello.WID) {
 		if err = c.s.catchUp(ctx); err == nil {
 			err = c.s.read(ctx, c.caller.scope(rights.Work), lookup)
 		}
@@ -142,7 +144,9 @@ func (r *recentAttempts) add(key reservation, a *attempt) {
 func (r *recentAttempts) take(key reservation) *attempt {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if time.Since(r.rotatedAt) > 2*replicationLag { // the process may since have fetched a newer attempt from another master
+	// Discard old entries, because the process may since have fetched a newer attempt of the same
+	// job from another master.
+	if time.Since(r.rotatedAt) > 2*replicationLag {
 		r.current, r.previous = nil, nil
 	}
 	a := cmp.Or(r.current[key], r.previous[key])

@@ -16,15 +16,18 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// In Faktory, a job stays reserved for its reserve_for whether or not its worker sends BEAT,
-// because a single-threaded process cannot send BEAT while it works. The leader treats a session
-// the same way until it receives the session's first heartbeat. A BEAT is therefore not forwarded
-// as that first heartbeat.
+// This file decides how long a fetched job stays reserved for its worker process.
 //
-// The first heartbeat is sent only when a process appears to have crashed: it has sent FETCH and
-// BEAT, it normally keeps its connections open, and it has closed all of them. Its jobs are then
-// requeued after Config.Silence, unless it reconnects to some master in time. From then on, that
-// master sends heartbeats for it.
+// Faktory reserves a job for the duration in the job's reserve_for field, whether or not the
+// process sends BEAT commands. The reason is that a single-threaded process cannot send BEAT while
+// it works. Taskraft's leader behaves the same way for a session that has never sent a heartbeat.
+// After the first heartbeat, the session expires unless more heartbeats follow. A BEAT is therefore
+// never forwarded as the first heartbeat.
+//
+// A master sends the first heartbeat only to start the expiry of a process that appears to have
+// crashed. Such a process has sent FETCH and BEAT, normally keeps its connections open, and has
+// closed all of them. Its jobs are requeued after Config.Silence, unless it reconnects to some
+// master in time. From then on, that master sends heartbeats for it.
 
 // The lifecycle states of a process, in order. A process never returns to an earlier state.
 const (
@@ -66,9 +69,10 @@ func (c *conn) beat(ctx context.Context, arg string) (reply, error) {
 	return beatReplies[state], nil
 }
 
-// keepAlive sends the heartbeats that the leader expects for the process called name, and returns
-// the lifecycle state that an operator has requested for it. The process has a separate worker id
-// for each master that it has fetched from.
+// keepAlive sends a heartbeat for each session of the named process that needs one. A process can
+// have several sessions, because it has a separate worker id for each master that it has fetched
+// from. The result tells whether the process should keep running, stop fetching or terminate, as an
+// operator has requested.
 func (s *Server) keepAlive(ctx context.Context, by caller, name string) (state int32, err error) {
 	var heartbeatIDs []string
 	err = s.read(ctx, by.scope(rights.Work), func(m stateview.View) {
@@ -131,6 +135,8 @@ func (s *Server) heartbeatLoop() {
 // crashed, onDisconnect sends a heartbeat, which starts the TTL after which its jobs are requeued.
 func (p *workerProcess) onDisconnect() {
 	if p.sentBeat.Load() && p.sentFetch.Load() && p.reusesConns.Load() && p.s.ctx.Err() == nil {
-		_ = p.s.heartbeat(p.s.ctx, *p.latestCaller.Load(), p.id, p.bootID) // on error, the jobs stay reserved for their reserve_for
+		// If the heartbeat fails, the jobs are requeued later, when their own timeouts
+		// (reserve_for) expire.
+		_ = p.s.heartbeat(p.s.ctx, *p.latestCaller.Load(), p.id, p.bootID)
 	}
 }

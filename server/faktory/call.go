@@ -95,9 +95,10 @@ func (s *Server) read(ctx context.Context, scope stateview.Scope, f func(statevi
 	return s.readAtIndex(ctx, scope, 0, f)
 }
 
-// readMonotonic is like read, but first waits until the state includes every API response that this
-// server has received. A follower learns that an entry is committed only with later entries, which
-// takes some time. A partitioned follower never learns it, and the read times out.
+// readMonotonic is like read, but first waits until this master has applied the highest log index
+// of any API response that the server has received. On a follower that can take some time, because
+// a follower learns that an entry is committed only when later entries arrive. On a partitioned
+// follower the read times out.
 func (s *Server) readMonotonic(ctx context.Context, scope stateview.Scope, f func(stateview.View)) error {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
@@ -108,7 +109,9 @@ func (s *Server) readMonotonic(ctx context.Context, scope stateview.Scope, f fun
 }
 
 func (s *Server) readAtIndex(ctx context.Context, scope stateview.Scope, minIndex uint64, f func(stateview.View)) error {
-	if !s.cfg.Node.CaughtUp() { // queue settings, jobs and workers may be as much as an hour out of date
+	// A master that has just restarted must catch up first. Until then, its queue settings, jobs
+	// and workers may be as much as an hour out of date.
+	if !s.cfg.Node.CaughtUp() {
 		if err := s.catchUp(ctx); err != nil {
 			return err
 		}
@@ -152,7 +155,8 @@ func (s *Server) observeIndex(index uint64) {
 	}
 }
 
-// callWithoutRetry sends a request without retrying. number is the value of its call id header.
+// callWithoutRetry sends a request once. callID is the value of the Taskraft-Call header, by which
+// the cluster recognizes duplicates.
 func (s *Server) callWithoutRetry(ctx context.Context, by caller, r apiRequest, callID string) (err error) {
 	var body []byte
 	if r.in != nil {

@@ -22,7 +22,9 @@ type conn struct {
 	caller       caller
 	hello        helloMessage
 	commandCount int
-	process      *workerProcess // nil if the client has sent neither a wid nor a FETCH
+	// process is the worker process that the connection belongs to. It is nil until the client has
+	// sent a process id in HELLO, or a FETCH.
+	process *workerProcess
 }
 
 func newConn(s *Server, c net.Conn) *conn {
@@ -85,7 +87,9 @@ func (c *conn) serve(ctx context.Context) {
 		_ = c.SetReadDeadline(time.Time{})
 		c.s.commandCount.Add(1)
 		size := int64(len(line))
-		c.s.bufferedBytes.Add(size) // the command uses at least this much memory until its reply is sent
+		// Count the line against the memory budget until the reply is sent, because the command
+		// uses at least that much memory.
+		c.s.bufferedBytes.Add(size)
 		more = c.execute(ctx, string(line))
 		c.s.bufferedBytes.Add(-size)
 	}

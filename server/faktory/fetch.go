@@ -31,14 +31,18 @@ func (c *conn) fetch(ctx context.Context, queues []string) bool {
 		return c.writeReply(errorReply(fmt.Sprintf("FETCH: got %d queues, want at most %d", len(queues), maxFetchQueues)))
 	}
 	queues = uniqueQueueNames(queues)
-	if len(queues) > maxPollQueues { // no single poll names all of these queues, so the API cannot check every permission
+	// The API checks permissions only for the queues in a poll, and this many queues do not fit
+	// into one poll. Check them all here.
+	if len(queues) > maxPollQueues {
 		for _, q := range queues {
 			if err := c.authorize(rights.Work, q); err != nil {
 				return c.writeReply(c.replyForError(err))
 			}
 		}
 	}
-	if c.process == nil { // a client without a wid is not a worker process, and sends no BEAT
+	// The client has sent no process id in HELLO, so it is not a regular worker process and sends
+	// no BEAT. Give it a random id.
+	if c.process == nil {
 		b := make([]byte, 8)
 		rand.Read(b)
 		c.hello.WID = "client-" + hex.EncodeToString(b)
@@ -64,7 +68,9 @@ func (c *conn) fetch(ctx context.Context, queues []string) bool {
 	if err != nil {
 		c.s.cfg.Logger.Warn("failed to deliver task to Faktory client", "task", got.GetTask(), "err", err)
 	}
-	if message := clientErrorText(err); message != "" { // fail the attempt, because a released task would be the next to be fetched again
+	// The task cannot be converted to a job, so fail the attempt. Releasing it would put it back at
+	// the front of its queue, and the next FETCH would get it again.
+	if message := clientErrorText(err); message != "" {
 		c.process.fail(c.caller, got.assignment, &taskraftv1.Failure{Error: message})
 		return c.writeReply(nullReply)
 	}
@@ -72,8 +78,8 @@ func (c *conn) fetch(ctx context.Context, queues []string) bool {
 	return c.writeReply(nullReply)
 }
 
-// notDueError is the time remaining until a job is due. It occurs for a job that is scheduled
-// further ahead than a task can be (see maxTaskDelay).
+// notDueError reports that a fetched job is not due yet. Its value is the remaining time. This
+// happens to a job that is scheduled further ahead than a task can be (see maxTaskDelay).
 type notDueError time.Duration
 
 func (d notDueError) Error() string { return "the job is due in " + time.Duration(d).String() }
@@ -145,7 +151,9 @@ func (s *Server) readAssignedTask(ctx context.Context, scope stateview.Scope, a 
 	if err := s.read(ctx, scope, lookup); err != nil {
 		return nil, err
 	}
-	if t == nil || t.Attempts+1 < a.GetAttempt() { // the state does not even show the previous attempt
+	// Wait for this master to catch up if it lacks the task, or has not yet applied the task's
+	// previous attempt.
+	if t == nil || t.Attempts+1 < a.GetAttempt() {
 		err = s.readMonotonic(ctx, scope, lookup)
 	}
 	if err == nil && t == nil {

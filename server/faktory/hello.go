@@ -111,7 +111,8 @@ func (c *conn) authenticate(g greeting) error {
 			presented.Authorization = []string{"Bearer " + password}
 		}
 	}
-	// wait for a lagging state to catch up, because the libraries do not retry
+	// If this master lags behind the leader, Verify waits for up to callTimeout before it rejects a
+	// token, because Faktory's client libraries do not retry a rejected HELLO.
 	who, err := c.s.cfg.Callers.Verify(presented, callTimeout)
 	if r, isRefusal := errors.AsType[*auth.Rejection](err); isRefusal {
 		return clientError(r.Message)
@@ -124,7 +125,9 @@ func (c *conn) authenticate(g greeting) error {
 // no API call checks on their behalf.
 func (c *conn) authorize(role rights.Role, queue string) error {
 	err := c.s.cfg.Callers.Authorize(c.caller.who, role, queue)
-	if err == nil && !c.caller.who.May(role, queue) { // this master has only just learned of the role; refresh the caller, because its scope filters reads
+	// The client has the role, but the cached caller predates it. Refresh the caller, because reads
+	// are filtered by the cached roles.
+	if err == nil && !c.caller.who.May(role, queue) {
 		err = c.call.Revalidate()
 		c.caller.who = c.call.Caller()
 	}

@@ -33,9 +33,10 @@ type infoReply struct {
 }
 
 type taskInfo struct {
-	Queues    map[string]int64   `json:"queues"`
-	Sets      map[string]int64   `json:"sets"`
-	Older     map[string]setSize `json:"tasks"` // the sizes of Sets, in the format that libraries read before Faktory 1.9
+	Queues map[string]int64 `json:"queues"`
+	Sets   map[string]int64 `json:"sets"`
+	// Older has the same counts as Sets, in the format of Faktory versions before 1.9.
+	Older     map[string]setSize `json:"tasks"`
 	Default   int64              `json:"default_size"`
 	Enqueued  int64              `json:"total_enqueued"`
 	Processed int64              `json:"total_processed"`
@@ -65,7 +66,9 @@ func (c *conn) info(ctx context.Context, _ string) (reply, error) {
 		},
 	}
 	scope, workers := c.caller.scope(rights.Watch), map[string]bool{}
-	if scope.All() { // all tenants contribute to these figures
+	// The server's statistics cover all tenants, so only a client that may watch all queues gets
+	// them.
+	if scope.All() {
 		out.Server.Connections = c.s.connCount.Load()
 		out.Server.Commands = c.s.commandCount.Load()
 		out.Server.Memory = processMemoryBytes() >> 20
@@ -86,7 +89,7 @@ func (c *conn) info(ctx context.Context, _ string) (reply, error) {
 	return jsonReply(out)
 }
 
-// connectedProcesses returns the set of wids that have a connection to this master.
+// connectedProcesses returns the ids of the worker processes that have a connection to this master.
 func (s *Server) connectedProcesses() map[string]bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -32,14 +32,14 @@ const (
 	jidLabel     = "jid"
 	minJIDBytes  = 8
 	jidKeyPrefix = "faktory-"
-	// contentKeyPrefix starts the unique key of a job that sets unique_for. All other jobs use
-	// jidKeyPrefix and their jid.
+	// contentKeyPrefix starts the unique key of a job that is deduplicated by its content, because
+	// it sets unique_for. The unique key of any other job is jidKeyPrefix followed by the job id.
 	contentKeyPrefix  = "faktory:"
 	minReserveSeconds = 60
 	maxRetries        = 99
 	maxReserveSeconds = 30 * 24 * 60 * 60
-	// maxTaskDelay is how far ahead a task can be scheduled. A job that is due later is snoozed
-	// when it is fetched.
+	// maxTaskDelay is how far ahead a task can be scheduled. If a job is due later than that, its
+	// task becomes ready too early, and is postponed again when it is fetched.
 	maxTaskDelay  = 364 * 24 * time.Hour
 	activeJobType = "ActiveJob::QueueAdapters::FaktoryAdapter::JobWrapper"
 	mimeJSON      = "application/json"
@@ -62,10 +62,12 @@ type job struct {
 // customFields has the custom fields of a job that this package reads. The application owns these
 // fields, so a value of an unexpected type is ignored.
 type customFields struct {
-	ExpiresAt   json.RawMessage `json:"expires_at"`
-	UniqueFor   json.RawMessage `json:"unique_for"`
-	UniqueUntil json.RawMessage `json:"unique_until"` // "start"; any other value means until the job succeeds
-	Wrapped     json.RawMessage `json:"wrapped"`      // the class of an ActiveJob
+	ExpiresAt json.RawMessage `json:"expires_at"`
+	UniqueFor json.RawMessage `json:"unique_for"`
+	// UniqueUntil is "start" if the job is unique only until it starts. With any other value, the
+	// job is unique until it succeeds.
+	UniqueUntil json.RawMessage `json:"unique_until"`
+	Wrapped     json.RawMessage `json:"wrapped"` // the class of an ActiveJob
 }
 
 // parseJob decodes and validates a job of at most maxBytes. Even with an error it returns a job,
@@ -76,7 +78,8 @@ func parseJob(b []byte, maxBytes int) (*job, error) {
 		var id struct {
 			JID string `json:"jid"`
 		}
-		_ = json.Unmarshal(b, &id) // report the size, not a decoding error
+		// Decode only the job id. Ignore a decoding error, because the error to report is the size.
+		_ = json.Unmarshal(b, &id)
 		j.JID = id.JID
 		return j, clientError(fmt.Sprintf("the job has %d bytes, want at most %d: see the masters' --max-payload", len(b), maxBytes))
 	}
@@ -161,7 +164,9 @@ func (j *job) toTaskSpec(payload []byte, settings *fsmpb.QueueSettings, now time
 	}
 	if expires, err := parseTime("", jsonString(j.Custom.ExpiresAt)); err == nil && !expires.IsZero() && expires.Sub(now) < maxTaskDelay {
 		t.ExpiresIn = durationpb.New(max(expires.Sub(now), time.Millisecond))
-		if !expires.After(now) { // delay the task, so that it expires before a waiting worker gets it
+		// The job has already expired, but a task's lifetime must be positive. Delay the task's
+		// start, so that no waiting worker gets it before it expires.
+		if !expires.After(now) {
 			t.Start = &taskraftv1.TaskSpec_Delay{Delay: durationpb.New(time.Minute)}
 		}
 	}

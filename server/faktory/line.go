@@ -13,11 +13,19 @@ import (
 )
 
 const (
-	maxHelloBytes      = 16 << 10  // a HELLO line
-	maxLineBytes       = 4 << 20   // any other line; fits a PUSHB of 1,000 jobs
-	maxNameListBytes   = 64 << 10  // a line that contains only names
-	maxBufferedBytes   = 256 << 20 // all lines that await their replies
-	maxErrorReplyBytes = 1 << 10   // the text of an error reply
+	// maxHelloBytes is the size limit of the line with the HELLO command.
+	maxHelloBytes = 16 << 10
+	// maxLineBytes is the size limit of a command line after HELLO. It is enough for a PUSHB of
+	// 1,000 jobs.
+	maxLineBytes = 4 << 20
+	// maxNameListBytes is the size limit of the arguments of BEAT, FETCH and QUEUE, which contain
+	// only names.
+	maxNameListBytes = 64 << 10
+	// maxBufferedBytes limits the total size of the command lines that are being read or executed,
+	// across all connections.
+	maxBufferedBytes = 256 << 20
+	// maxErrorReplyBytes is the length at which the text of an error reply is truncated.
+	maxErrorReplyBytes = 1 << 10
 )
 
 var errBufferBudget = clientError("too many long lines are under way: send this one later")

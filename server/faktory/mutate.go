@@ -44,7 +44,8 @@ type mutation struct {
 		Pattern string          `json:"regexp"` // a Redis glob for the job's whole JSON
 	} `json:"filter"`
 
-	jids map[string]bool // the set of Filter.JIDs, mapped by jidKey
+	// jids has the job ids of Filter.JIDs, in the form in which a task's jid label stores them.
+	jids map[string]bool
 }
 
 // mutate handles MUTATE, which changes scheduled, retrying or dead jobs. It ignores tasks that were
@@ -151,12 +152,16 @@ func (m *mutation) matcher() func(*fsm.Task) bool {
 		if (m.Target != "dead" && t.Attempts > 0 != (m.Target == "retries")) || (len(m.jids) > 0 && !m.jids[jid]) {
 			return false
 		}
-		if m.Filter.Type != "" { // jobs of different types can have the same kind
+		// Compare the job type in the payload. Filtering by task kind is not enough, because
+		// different job types can map to the same kind.
+		if m.Filter.Type != "" {
 			if j, _ := parseJob(t.Payload, len(t.Payload)); j.Type != m.Filter.Type {
 				return false
 			}
 		}
-		var compact bytes.Buffer // patterns are written for the JSON that Faktory stores
+		// Match the pattern against compact JSON, because clients write their patterns for the form
+		// in which Faktory stores jobs.
+		var compact bytes.Buffer
 		return m.Filter.Pattern == "" || (json.Compact(&compact, t.Payload) == nil && re.Match(compact.Bytes()))
 	}
 }
@@ -200,7 +205,9 @@ func (c *conn) mutateJob(ctx context.Context, cmd string, dead bool, id uint64) 
 		if !dead {
 			err = do("kill", &taskraftv1.KillTaskRequest{})
 		}
-	case "requeue": // kill the job first, so that it stays in the dead set if the retry fails
+	// To requeue a waiting job, kill it and then retry it. If the retry fails, the job is not lost,
+	// but stays in the dead set.
+	case "requeue":
 		if !dead {
 			err = do("kill", &taskraftv1.KillTaskRequest{Reason: "requeue"})
 		}

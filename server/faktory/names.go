@@ -11,21 +11,24 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// Faktory accepts more names than Taskraft does. This file maps those names, the same way on every
-// master and in every release. A name that is valid in Taskraft stays as it is.
+// Faktory allows queue names, job ids and process ids that are invalid in Taskraft. This file
+// converts them to valid ones, the same way on every master and in every release. A name that is
+// already valid stays as it is.
 
 const (
 	maxQueueNameBytes = 64
 	maxKindBytes      = 128
-	maxJIDBytes       = 120 // together with jidKeyPrefix, the size limit of a unique key
+	// maxJIDBytes is the length above which a job id is hashed. With jidKeyPrefix added, a longer
+	// id would exceed the size limit of a unique key.
+	maxJIDBytes = 120
 )
 
 var (
 	validFaktoryQueue  = regexp.MustCompile(`^[A-Za-z0-9._-]+$`)
 	validTaskraftQueue = regexp.MustCompile(`^[a-z0-9][a-z0-9._-]{0,63}$`)
 	mappedQueuePattern = regexp.MustCompile(`^(.+)--([cp])([0-9a-f]{1,16})$`)
-	// validWID matches a wid that is short enough for a worker id, which also contains the name of
-	// a master.
+	// validWID matches a Faktory process id (wid) that can be used unchanged in a Taskraft worker
+	// id. It must be short, because the worker id also contains the name of a master.
 	validWID       = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_.:-]{0,62}$`)
 	invalidIDChars = regexp.MustCompile(`^[^A-Za-z0-9]+|[^A-Za-z0-9._-]+`)
 )
@@ -57,7 +60,8 @@ func queueName(name string) string {
 	return hashedName(lower, name)
 }
 
-// faktoryQueueName is the inverse of queueName. It returns a hashed name unchanged.
+// faktoryQueueName converts a Taskraft queue name back to the Faktory name. If queueName had to
+// shorten the name with a hash, the original cannot be recovered, and queue is returned unchanged.
 func faktoryQueueName(queue string) string {
 	m := mappedQueuePattern.FindStringSubmatch(queue)
 	if m == nil {
@@ -87,7 +91,8 @@ func hashedName(readable, name string) string {
 	return strings.TrimPrefix(readable+"--h", "--") + hex.EncodeToString(sum[:8])
 }
 
-// workerName maps a wid to the first part of a worker id. The result is also the worker's boot id.
+// workerName converts a Faktory process id (wid) to the NAME in the worker id NAME@MASTER. The
+// result also serves as the worker's boot id, which identifies one run of a process.
 func workerName(wid string) string {
 	if validWID.MatchString(wid) {
 		return wid

@@ -34,7 +34,9 @@ func compileGlob(glob string) *regexp.Regexp {
 	}
 	b.WriteString(`\z`)
 	re, err := regexp.Compile(b.String())
-	if err != nil { // a range is reversed, so match the glob literally
+	// The glob has an invalid character range, such as [z-a], so treat the whole glob as literal
+	// text.
+	if err != nil {
 		return regexp.MustCompile(`\A` + regexp.QuoteMeta(glob) + `\z`)
 	}
 	return re

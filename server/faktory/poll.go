@@ -19,8 +19,9 @@ import (
 // maxPollQueues is the maximum number of queues in one poll.
 const maxPollQueues = 64
 
-// runRound polls for the jobs of a round. To respect the client's queue order, it first tries the
-// queues with ready tasks one by one. Then it waits on all queues together.
+// runRound polls the leader for jobs on behalf of the FETCH commands in r, which all name the same
+// queues. To respect the client's order of queues, it first tries the queues with ready tasks one
+// by one. Then it waits on all queues together.
 func (p *workerProcess) runRound(ctx context.Context, by caller, r pollRound) ([]*assignment, error) {
 	if r.first == nil {
 		return p.sendPoll(ctx, by, p.queues, r.maxJobs, 0)
@@ -32,7 +33,9 @@ func (p *workerProcess) runRound(ctx context.Context, by caller, r pollRound) ([
 			}
 		}
 	}
-	if len(r.first.queueSet) > maxPollQueues { // the next FETCH finds any job in the remaining queues
+	// A poll cannot name that many queues, so wait only on the first ones. A job that arrives in
+	// another queue is found by the next FETCH.
+	if len(r.first.queueSet) > maxPollQueues {
 		return p.sendPoll(ctx, by, r.first.queues[:maxPollQueues], r.maxJobs, r.wait)
 	}
 	return p.sendPoll(ctx, by, r.first.queueSet, r.maxJobs, r.wait)
@@ -44,7 +47,9 @@ func (p *workerProcess) readyQueues(ctx context.Context, by caller, queues []str
 	if len(queues) < 2 {
 		return nil
 	}
-	_ = p.s.read(ctx, by.scope(rights.Work), func(m stateview.View) { // if the read fails, all queues are polled together
+	// If the read fails, the result is empty, and the caller polls the queues without regard to
+	// their order.
+	_ = p.s.read(ctx, by.scope(rights.Work), func(m stateview.View) {
 		for _, name := range queues {
 			if q := m.Queue(name); q != nil && q.Counts[fsm.Ready] > 0 && q.HeldBy == fsm.NotHeld {
 				out = append(out, name)
@@ -93,14 +98,17 @@ func (p *workerProcess) sendPoll(ctx context.Context, by caller, queues []string
 	return got, nil
 }
 
-// initStartIndex sets p.startIndex, if it is unset, to a log index that includes all earlier
-// assignments to the process. Those were made before this master restarted, or over connections
-// that have closed. A poll must list them as held, or the leader would deliver them again.
+// initStartIndex sets p.startIndex, unless it is already set. The index is recent enough that the
+// state shows the jobs that the process fetched earlier: before this master restarted, or over
+// connections that have closed. A poll must list those jobs as held by the process, or the leader
+// would deliver them again.
 func (p *workerProcess) initStartIndex(ctx context.Context, by caller) error {
 	if p.startIndex != 0 {
 		return nil
 	}
-	if p.s.observedIndex.Load() == 0 { // to learn an index, report on a task that does not exist: every response has an index
+	// No API response has supplied a log index yet. Get one with a harmless call, which releases a
+	// task that does not exist.
+	if p.s.observedIndex.Load() == 0 {
 		req := &taskraftv1.ReportTasksRequest{BootId: p.bootID, Releases: []*taskraftv1.Handback{{}}}
 		if err := p.s.call(ctx, by, newAPIRequest("POST", "/v1/workers/"+url.PathEscape(p.id)+":report", req, nil)); err != nil {
 			return err
@@ -116,7 +124,8 @@ func (p *workerProcess) heldFencingTokens(ctx context.Context, by caller) (fence
 	err = p.s.readAtIndex(ctx, by.scope(rights.Work), p.startIndex, func(m stateview.View) {
 		if w := m.OwnWorker(p.id); w != nil && w.Session != nil {
 			if !p.outcomeUnknown {
-				// pollSeq is initialized from the clock, which may have been set back
+				// Never fall below the session's last sequence number. pollSeq starts from the wall
+				// clock, which may have been set back.
 				p.pollSeq = max(p.pollSeq, w.Session.PollSeq)
 			}
 			fences = m.Fences(w.Session)
@@ -160,7 +169,8 @@ func (p *workerProcess) fail(by caller, a *assignment, f *taskraftv1.Failure) {
 	p.reportUndelivered(by, &taskraftv1.ReportTasksRequest{BootId: p.bootID, Failures: []*taskraftv1.Failure{f}})
 }
 
-// reportUndelivered sends a report that no client is waiting for, and logs any error.
+// reportUndelivered tells the leader to release or fail jobs that were not delivered to the client.
+// No client waits for the result, so an error is only logged.
 func (p *workerProcess) reportUndelivered(by caller, req *taskraftv1.ReportTasksRequest) {
 	ctx, cancel := context.WithTimeout(p.s.pollCtx, releaseTimeout)
 	defer cancel()

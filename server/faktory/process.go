@@ -14,8 +14,9 @@ import (
 const (
 	// fetchTimeout is how long a FETCH waits for a job.
 	fetchTimeout = 2 * time.Second
-	// pollTimeSlice is how long a poll may wait while other FETCHes of the process need different
-	// queues.
+	// pollTimeSlice limits how long a poll waits for jobs if the same process also has FETCH
+	// commands waiting on other queues. A process has only one poll at a time, so the polls take
+	// turns.
 	pollTimeSlice = 100 * time.Millisecond
 	// defaultSilence is the default of Config.Silence. It exceeds the 60 seconds within which
 	// Faktory expects a BEAT.
@@ -24,16 +25,19 @@ const (
 	releaseTimeout = 30 * time.Second
 )
 
-// processKey identifies a process by its wid and the number of its token.
+// processKey identifies a worker process by the id that it has sent in HELLO (wid), and by the
+// access token that it has authenticated with.
 type processKey struct {
 	wid   string
 	token uint64
 }
 
-// workerProcess represents a client process that is connected to this master. To the cluster it is
-// the worker WID@MASTER, whose session survives a restart of this master. The connections of a
-// process fetch concurrently, but a worker may have only one poll in flight, so pollLoop merges
-// their FETCHes.
+// workerProcess represents a Faktory worker process that is connected to this master. The cluster
+// knows it as a worker whose id is the process id followed by "@" and this master's name. That
+// worker's session survives a restart of this master.
+//
+// A process can send FETCH on several connections at once, but a worker may have only one poll in
+// flight. pollLoop therefore merges the FETCH commands into polls.
 type workerProcess struct {
 	s          *Server
 	key        processKey
@@ -42,19 +46,21 @@ type workerProcess struct {
 	connCount  int // guarded by Server.mu
 
 	latestCaller        atomic.Pointer[caller] // the caller of the newest connection
-	sentBeat, sentFetch atomic.Bool            // whether it has ever sent BEAT, and FETCH
-	reusesConns         atomic.Bool            // whether it sends several commands per connection
+	sentBeat, sentFetch atomic.Bool            // whether the process has ever sent each command
+	reusesConns         atomic.Bool            // whether the process sends several commands per connection
 
-	mu             sync.Mutex
-	waiting        []*pendingFetch // oldest first
-	announcedState int32           // the lifecycle state from its BEATs
+	mu      sync.Mutex
+	waiting []*pendingFetch // oldest first
+	// announcedState is the lifecycle state, such as stateQuiet, that the process has reported with
+	// BEAT.
+	announcedState int32
 	polling        bool
 	cancelPoll     context.CancelFunc // nil if no poll is in flight
-	lastQueueSet   []string           // the queues of the last round
+	lastQueueSet   []string           // the queues that were polled last, sorted
 
 	// The remaining fields belong to the pollLoop goroutine.
 	pollSeq              uint64
-	outcomeUnknown       bool // the poll numbered pollSeq has had no response
+	outcomeUnknown       bool // the latest poll has had no response
 	queues               []string
 	startIndex           uint64        // a log index that includes all earlier assignments; 0 if unknown
 	unappliedAssignments []*assignment // assignments that this master's state may not show yet
@@ -65,7 +71,7 @@ type workerProcess struct {
 type pendingFetch struct {
 	by       caller
 	queues   []string // in the client's order of preference
-	queueSet []string // the same queues, sorted
+	queueSet []string // a sorted copy of queues, for comparisons
 	deadline time.Time
 	result   chan fetchResult
 }
@@ -130,7 +136,9 @@ func (p *workerProcess) fetch(ctx context.Context, by caller, queues []string) f
 	f := &pendingFetch{by: by, queues: queues, queueSet: slices.Sorted(slices.Values(queues)), deadline: time.Now().Add(fetchTimeout), result: make(chan fetchResult, 1)}
 	p.sentFetch.Store(true)
 	p.mu.Lock()
-	if p.announcedState != stateRunning { // as in Faktory, a process that has gone quiet gets no more jobs
+	// As in Faktory, a process gets no more jobs once it has reported the state "quiet" or
+	// "terminate".
+	if p.announcedState != stateRunning {
 		p.mu.Unlock()
 		select {
 		case <-time.After(fetchTimeout):
@@ -189,7 +197,9 @@ func (p *workerProcess) pollLoop() {
 		got, err := p.runRound(ctx, by, round)
 		cancel()
 		if p.s.pollCtx.Err() != nil {
-			p.outcomeUnknown = false // shutting down: after a restart, the server reads the assignments from the state
+			// The server is shutting down, so give up on a lost response. After a restart, the
+			// server reads the assigned jobs from the replicated state.
+			p.outcomeUnknown = false
 		}
 		p.mu.Lock()
 		p.cancelPoll = nil
@@ -205,13 +215,16 @@ func (p *workerProcess) pollLoop() {
 // pollRound describes one round of polling, which serves all FETCHes that have the same set of
 // queues.
 type pollRound struct {
-	first   *pendingFetch // nil if the round only recovers a lost response
+	// first is the oldest FETCH to poll for. It is nil if no FETCH is waiting, and the last poll is
+	// only repeated because its response was lost.
+	first   *pendingFetch
 	maxJobs uint32
 	wait    time.Duration
 }
 
-// nextRound chooses the FETCHes to poll for. It prefers a set of queues that differs from the last
-// round's, so that the sets take turns. The caller must hold mu.
+// nextRound chooses the waiting FETCH commands to poll for next, which all name the same queues. It
+// prefers commands with other queues than were polled last, so that none of them starve. The caller
+// must hold mu.
 func (p *workerProcess) nextRound() pollRound {
 	if len(p.waiting) == 0 {
 		return pollRound{maxJobs: 1}
@@ -257,8 +270,8 @@ func (p *workerProcess) deliver(got []*assignment) (undelivered []*assignment) {
 	return undelivered
 }
 
-// failFetches sends err to each FETCH that has the same queues as a rejected round. It waits first,
-// because the clients may retry immediately.
+// failFetches is called when the API has rejected the poll for r. It sends err to each waiting
+// FETCH that names the same queues. It pauses first, because the clients may retry immediately.
 func (p *workerProcess) failFetches(r pollRound, err error) {
 	select {
 	case <-time.After(fetchTimeout / 2):

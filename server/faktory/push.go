@@ -13,8 +13,9 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// Limits of PUSHB, which accepts up to maxBatchJobs jobs and submits them in chunks of one API call
-// each. Even in base64, a chunk of maxChunkBytes is below the size limit of a request.
+// Limits of the PUSHB command. It accepts up to maxBatchJobs jobs, and splits them into chunks.
+// Each chunk is submitted with one API call. A chunk of maxChunkBytes stays below the size limit of
+// a request, even when it is encoded in base64.
 const (
 	maxBatchJobs  = 10_000
 	maxChunkJobs  = 1000

@@ -14,8 +14,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// handleQueueLatency handles QUEUE LATENCY. The reply has the number of seconds that the oldest ready job of
-// each queue has waited.
+// handleQueueLatency handles the command QUEUE LATENCY. For each named queue, the reply has the
+// number of seconds that its oldest ready job has waited.
 func (c *conn) handleQueueLatency(ctx context.Context, names []string) (reply, error) {
 	out := make(map[string]float64)
 	for _, name := range names {

@@ -81,7 +81,8 @@ func (c *conn) report(ctx context.Context, arg string, finalState fsm.State, new
 		return nil, clientError("job " + r.JID + " is " + t.State.String() + ": nobody works on it, its time has passed or it was taken from its worker")
 	}
 	verb, in := newRequest(a, r)
-	out := new(taskraftv1.CompleteTaskResponse) // the response to a failure has the same fields
+	// This type also decodes the response to a "fail" call, which has the same fields.
+	out := new(taskraftv1.CompleteTaskResponse)
 	if err := c.s.call(ctx, c.caller, newAPIRequest("POST", "/v1/workers/"+url.PathEscape(a.worker)+":"+verb, in, out)); err != nil {
 		return nil, err
 	}

@@ -21,7 +21,8 @@ import (
 
 // Limits and timeouts of connections.
 const (
-	maxConns            = 4096 // connections that have sent HELLO
+	// maxConns limits the connections that have completed the HELLO handshake.
+	maxConns            = 4096
 	acceptRetryDelay    = 50 * time.Millisecond
 	tlsHandshakeTimeout = 2 * time.Second  // for a client to complete the TLS handshake
 	helloTimeout        = 5 * time.Second  // for a client to send HELLO
@@ -61,7 +62,9 @@ type Server struct {
 	cfg         Config
 	ctx         context.Context // the parent context of connections
 	cancelConns context.CancelFunc
-	pollCtx     context.Context // the parent context of polls; outlives ctx, to release undelivered jobs
+	// pollCtx is the parent context of the polls for jobs. It is cancelled later than ctx, so that
+	// a shutdown can still return undelivered jobs to their queues.
+	pollCtx     context.Context
 	cancelPolls context.CancelFunc
 	wg          sync.WaitGroup
 	startTime   time.Time
@@ -135,8 +138,9 @@ func (s *Server) Serve(l net.Listener) error {
 func (s *Server) trackConn(c net.Conn) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	// Accept more than maxConns connections, so that the excess ones get an error reply. With a
-	// Negotiator, its budget limits the unauthenticated connections instead.
+	// Accept up to twice maxConns connections, so that the excess ones get an error reply. With
+	// TLS, this limit does not apply, because the Negotiator has its own limit on unauthenticated
+	// connections.
 	if s.closed || (s.cfg.Negotiator == nil && len(s.conns) >= 2*maxConns) {
 		return false
 	}

@@ -14,7 +14,8 @@ import (
 const AnyPort = "127.0.0.1:0"
 
 const (
-	waitTimeout  = time.Minute // for an election, and for the node to stop
+	// waitTimeout is how long a test waits for an election, or for the node to stop.
+	waitTimeout  = time.Minute
 	drainTimeout = 10 * time.Second
 )
 
@@ -22,8 +23,8 @@ const (
 type Master struct {
 	Node  *cluster.Node
 	Addrs server.Addrs
-	// API and Frontends are the master's first servers. They are not updated after a period of
-	// isolation.
+	// API and Frontends are the servers that the master started with. The fields are not updated if
+	// the master replaces its servers after a hung disk write.
 	API       *rpc.Server
 	Frontends server.Frontends
 	// Stop stops the master before the test ends.
@@ -46,7 +47,9 @@ func Start(t testing.TB, cfg server.Config, addrs server.Addrs) *Master {
 		if newFrontends != nil {
 			f = newFrontends(cfg, node, api)
 		}
-		if m.API == nil { // later calls follow an isolation, and would race with the test's reads
+		// Record only the first servers. The master creates new ones after a hung disk write, and
+		// storing those would race with the test's reads.
+		if m.API == nil {
 			m.API, m.Frontends = api, f
 		}
 		return f

@@ -25,7 +25,8 @@ func (s SignIn) identify(ctx context.Context, issuer *fsmpb.Issuer, f flowState,
 	if err != nil {
 		return userClaims{}, "", err
 	}
-	// OpenID Connect Core 5.4: in this flow, a provider may send the claims of scopes only from UserInfo.
+	// Ask the UserInfo endpoint for claims that the ID token lacks. In the authorization code flow,
+	// a provider may leave claims such as email out of the ID token (OpenID Connect Core 5.4).
 	var userInfoErr error
 	if issuer.UserinfoUrl != "" && (len(user.trustedEmails()) == 0 || len(user.missingClaims()) > 0) {
 		var extra claims

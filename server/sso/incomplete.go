@@ -10,11 +10,13 @@ import (
 	"github.com/taskraft/taskraft/rpc/reason"
 )
 
-// checkClaimsComplete rejects a sign-in whose claims are incomplete because of the provider. A sign-in
-// replaces the roles of all the user's logins and schedules, so incomplete claims would remove
-// roles that the user should keep. If the sign-in grants some roles and removes none, checkClaimsComplete
-// only returns a warning. However, a failure of the UserInfo endpoint always rejects the sign-in if
-// a claim that has a rule is missing.
+// checkClaimsComplete rejects a sign-in if the provider has failed to send claims that the user's
+// roles depend on. The rejection is needed because each sign-in recomputes the roles of all the
+// user's logins and schedules, so missing claims would remove roles that the user should keep.
+//
+// If the sign-in still grants some roles and removes none, the result is only a warning. The
+// exception is a failure of the UserInfo endpoint, which always rejects the sign-in if an access
+// rule tests a missing claim.
 func (s SignIn) checkClaimsComplete(user userClaims, userInfoErr error) (warning string, err error) {
 	matched := user.matchedRules()
 	tokens, _ := s.node.Tokens()
@@ -35,14 +37,16 @@ func (s SignIn) checkClaimsComplete(user userClaims, userInfoErr error) (warning
 	if missing := user.missingClaims(); len(missing) > 0 {
 		return "", providerError("%s; the rules need the claim %s from it", failure, strings.Join(missing, ", "))
 	}
-	if len(lost) > 0 && len(old.Secrets) > 0 { // UserInfo can have more values of a claim than the ID token
+	// The user's other logins would lose roles. That may be due to the failure, because the
+	// UserInfo response can list more values of a claim than the ID token does.
+	if len(lost) > 0 && len(old.Secrets) > 0 {
 		return "", providerError("%s; without it, your other logins would lose roles", failure)
 	}
 	return failure, nil
 }
 
-// noLongerMatchingClaims returns the names of the claims that give the token old its roles, and that no longer
-// match. old may be nil.
+// noLongerMatchingClaims returns the names of the claims that gave the user roles at the previous
+// sign-in, but are not in matched. old is the user's existing token, and may be nil.
 func noLongerMatchingClaims(old *fsm.Token, matched []string) (names []string) {
 	if old == nil || old.Person == nil {
 		return nil

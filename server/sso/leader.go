@@ -48,12 +48,14 @@ func New(node Node, log *slog.Logger) *Service {
 // leaderRequest is a request from any master to the leader, and is safe to retry. Masters of
 // different versions exchange it, so its JSON names are frozen.
 type leaderRequest struct {
-	FetchKeys string `json:"fetch_keys,omitempty"` // the name of an issuer
-	Command   []byte `json:"command,omitempty"`    // an encoded login or logout command
+	// FetchKeys, if set, names the issuer whose signing keys the leader should fetch.
+	FetchKeys string `json:"fetch_keys,omitempty"`
+	Command   []byte `json:"command,omitempty"` // an encoded login or logout command
 }
 
-// fetchFailed is the outcome of a FetchKeys request if the leader could not get the keys from the
-// provider. Older masters respond to every such request with fsm.Accepted.
+// fetchFailed is the leader's response to a FetchKeys request if it could not get the keys from the
+// provider. A leader that runs an older version never sends it, and responds with fsm.Accepted even
+// after a failure.
 const fetchFailed = fsm.NoIssuer
 
 // callLeader sends a request to the leader, and returns once this master has applied the request's

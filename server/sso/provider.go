@@ -18,9 +18,12 @@ import (
 )
 
 const (
-	providerTimeout  = 8 * time.Second // for one request, and for a whole discovery
+	// providerTimeout limits each request to an identity provider, and also all requests of one
+	// Discover call together.
+	providerTimeout  = 8 * time.Second
 	maxResponseBytes = 1 << 20
-	maxEndpointBytes = 2 << 10 // the length of a URL
+	// maxEndpointBytes limits the length of a provider's endpoint URL.
+	maxEndpointBytes = 2 << 10
 )
 
 // newTransport returns a transport that trusts an issuer's CA. It is a variable because tests in

@@ -32,8 +32,9 @@ type keyFetch struct {
 	err       error // set before done is closed
 }
 
-// fetchRequest asks Run for a fetch that started within the last minKeyFetchInterval. The response
-// is nil if the issuer is unknown or has fixed keys.
+// fetchRequest asks Run to fetch an issuer's keys. If a fetch has started within the last
+// minKeyFetchInterval, Run responds with that fetch instead of starting another. The response is
+// nil if the issuer is unknown or has fixed keys.
 type fetchRequest struct {
 	issuer   string
 	response chan *keyFetch

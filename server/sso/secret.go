@@ -29,7 +29,9 @@ func clientSecret(path, issuer string, issuerCount int) (secret string, err erro
 	}
 	for _, line := range lines {
 		switch fields := strings.Fields(line); {
-		case len(fields) == 1 && len(lines) == 1 && issuerCount == 1: // a bare secret needs a single issuer, or one provider could get another's secret
+		// A secret without an issuer's name is accepted only if there is a single issuer. Otherwise
+		// one provider could be sent another provider's secret.
+		case len(fields) == 1 && len(lines) == 1 && issuerCount == 1:
 			secret = line
 		case len(fields) == 1:
 			return "", fmt.Errorf("%s: with several issuers or secrets, each line must be ISSUER SECRET", path)

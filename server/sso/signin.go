@@ -50,12 +50,13 @@ func NewSignIn(node Node, negotiator *trust.Negotiator, secretFile string, log *
 // flows share, so several tabs can sign in at the same time.
 type flowState struct {
 	Issuer, Browser, Verifier, Nonce, To string
-	Until                                int64 // Unix seconds
+	Until                                int64 // when the sign-in attempt expires, in Unix seconds
 }
 
-// Login is the result of a flow.
+// Login is the result of signing in through an identity provider.
 type Login struct {
-	To     string    // as passed to Begin; also set with most errors
+	// To is the page to return to, which was passed to Begin. Finish sets it even with most errors.
+	To     string
 	Token  string    // the new secret
 	Secret trust.Pin // the id of the secret
 	Until  time.Time
@@ -123,7 +124,8 @@ func (s SignIn) Finish(ctx context.Context, callback url.Values, browser, addr s
 	case callback.Has("error"):
 		return login, callbackError(callback.Get("error"), callback.Get("error_description"))
 	}
-	// Detach from ctx: the request may belong to an earlier login, which this login can revoke.
+	// Ignore the cancellation of ctx. The request may be authenticated by an earlier login of the
+	// user. This sign-in can revoke that login, which cancels ctx.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), finishTimeout)
 	defer cancel()
 	user, warning, err := s.identify(ctx, issuer, f, callback.Get("code"))
@@ -144,8 +146,9 @@ func (s SignIn) Finish(ctx context.Context, callback url.Values, browser, addr s
 	return login, s.logIn(ctx, user, token, addr)
 }
 
-// logIn proposes a login with a new secret. It does so even if no rule matches, because that
-// command revokes the user's earlier logins.
+// logIn records a user's login, with a new secret, in the replicated state. It proposes the login
+// even if the user matches none of the issuer's access rules, because the proposal then revokes the
+// user's earlier logins.
 func (s SignIn) logIn(ctx context.Context, user userClaims, token *trust.Token, addr string) error {
 	id := token.ID()
 	sum := token.Sum()
@@ -179,7 +182,8 @@ func (s SignIn) LogOut(ctx context.Context, c *auth.Caller, addr string) error {
 	if !ok {
 		return nil
 	}
-	// revoking the login cancels the request's context
+	// Ignore the cancellation of ctx, because revoking the login cancels the context of the logout
+	// request itself.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), logoutTimeout)
 	defer cancel()
 	_, err := propose(ctx, s.node, &fsmpb.Command{

@@ -27,7 +27,7 @@ type unknownKeyTracker struct {
 // keyRejection records when a JWT of an issuer was last rejected for an unknown key.
 type keyRejection struct {
 	at   time.Time
-	keys []string // the issuer's keys at that time
+	keys []string // the issuer's keys at the time of the rejection
 }
 
 func (k *unknownKeyTracker) record(issuers []*fsmpb.Issuer) {

@@ -13,7 +13,8 @@ import (
 )
 
 const (
-	maxAddresses    = 4   // per sign-in
+	// maxAddresses limits the email addresses that one sign-in records for a user.
+	maxAddresses    = 4
 	maxAddressBytes = 254 // from RFC 5321
 )
 
@@ -25,8 +26,9 @@ type userClaims struct {
 	sources []claims // the ID token, and possibly the UserInfo response
 }
 
-// trustedEmails returns the addresses that rules can match, in lower case. Anyone can enter any
-// address at a provider, so an unverified address counts only if the issuer allows it.
+// trustedEmails returns the user's email addresses that may grant access, in lower case. Anyone can
+// enter any address at a provider, so an unverified address counts only if the issuer is configured
+// to allow that.
 func (u userClaims) trustedEmails() (addresses []string) {
 	for _, c := range u.sources {
 		address, _ := c["email"].(string)
@@ -81,7 +83,8 @@ func (u userClaims) tokenName() string {
 	return people.NameAtIssuer(cmp.Or(append(usernames, u.subject)...), u.issuer.Name)
 }
 
-// matchedRules returns the Claim, in the form name=value, of each rule that matches the user.
+// matchedRules returns the issuer's access rules that match the user. Each rule is represented by
+// its condition, in the form CLAIM=VALUE.
 func (u userClaims) matchedRules() (matched []string) {
 	for _, rule := range u.issuer.Rules {
 		name, want, _ := strings.Cut(rule.Claim, "=")
@@ -96,7 +99,7 @@ func (u userClaims) matchedRules() (matched []string) {
 	return matched
 }
 
-// ruleClaims returns the names of the claims that have a rule.
+// ruleClaims returns the names of the claims that the issuer's access rules test.
 func (u userClaims) ruleClaims() (names []string) {
 	for _, rule := range u.issuer.Rules {
 		if name, _, _ := strings.Cut(rule.Claim, "="); !slices.Contains(names, name) {
@@ -106,8 +109,8 @@ func (u userClaims) ruleClaims() (names []string) {
 	return names
 }
 
-// missingClaims returns the claims that have a rule, and that the provider has not sent in a usable
-// form.
+// missingClaims returns the names of the claims that the issuer's access rules test, but that the
+// provider has not sent in a usable form.
 func (u userClaims) missingClaims() []string {
 	return slices.DeleteFunc(u.ruleClaims(), func(name string) bool {
 		if name == "email" {
@@ -117,7 +120,8 @@ func (u userClaims) missingClaims() []string {
 	})
 }
 
-// distributedClaims returns the missing claims that the user does have, according to the provider.
+// distributedClaims returns the names of the claims that the issuer's access rules test, and for
+// which the provider has sent only a reference to another service instead of a value.
 func (u userClaims) distributedClaims() []string {
 	return slices.DeleteFunc(u.missingClaims(), func(name string) bool {
 		return !slices.ContainsFunc(u.sources, func(c claims) bool { return c.isDistributed(name) })

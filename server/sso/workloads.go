@@ -14,7 +14,8 @@ import (
 )
 
 const (
-	maxBearerBytes = 8 << 10 // the size of a workload's JWT
+	// maxBearerBytes is the size limit of a JWT that a workload sends as its bearer token.
+	maxBearerBytes = 8 << 10
 	maxCachedJWTs  = 1 << 14 // a JWT usually has about 1 KiB
 )
 
@@ -53,7 +54,9 @@ func (s *Service) FetchKeys(ctx context.Context, raw string) {
 	if len(stuck) == 0 {
 		return
 	}
-	tokens, _ = s.node.Tokens() // another issuer with this URL may have fetched the key
+	// Verify again with the latest keys before raising the alarm. Several issuers can share the
+	// URL, and the fetch for one of them may have found the key.
+	tokens, _ = s.node.Tokens()
 	if _, err := verifyWorkload(raw, tokens); auth.MayBeNewKey(err) {
 		s.unknownKeys.record(stuck)
 	}
@@ -76,9 +79,9 @@ type verifiedJWT struct {
 	expiry  time.Time
 	issuers []*fsmpb.Issuer // all issuers at the time of verification
 
-	// binding is the binding of the token that matches subject. It is cached so that a subject
-	// pattern costs a call no more than an exact subject. It is valid while the hash of the tokens
-	// equals tokensHash.
+	// binding identifies the Taskraft token that the JWT authenticates as. Its subject is the JWT's
+	// subject, or a pattern that matches it. Caching it avoids matching patterns on every call. The
+	// cached value is valid while the hash of the cluster's tokens equals tokensHash.
 	binding    fsm.Binding
 	tokensHash uint64
 }

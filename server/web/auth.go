@@ -27,7 +27,7 @@ type connKey struct{}
 
 // withConn is the server's ConnContext hook. If there is a cluster key, it stores the connection in
 // the context, so that requests can find the peer's identity. The context is cancelled if the
-// pre-authentication budget evicts the connection.
+// connection is evicted to limit the memory of unauthenticated connections.
 func withConn(ctx context.Context, c net.Conn) context.Context {
 	if c, ok := c.(*limitedConn); ok && c.accepted != nil {
 		ctx, cancel := context.WithCancel(ctx)
@@ -47,7 +47,9 @@ func (g *requestGuard) authenticate(w http.ResponseWriter, r *http.Request) *htt
 	if hasClusterKey {
 		conn := c.accepted.State()
 		r.TLS, plaintextRejected = conn.TLS(), conn.Refused()
-		presented.Addr = conn.RemoteAddr() // behind a tunnel, the address is known only after the handshake
+		// If another master relays the connection, the client's address is known only after the
+		// handshake.
+		presented.Addr = conn.RemoteAddr()
 		r.RemoteAddr = presented.Addr.String()
 		c.wantsTunnel = r.URL.Path == tunnel.Path
 		presented.Secure, presented.Who = r.TLS != nil, conn.Identity()
@@ -72,7 +74,9 @@ func (g *requestGuard) authenticate(w http.ResponseWriter, r *http.Request) *htt
 	}
 	caller, err := g.callers.IdentifyWithin(presented, wait)
 	if err != nil && presented.Session != "" && !presented.Forwarded {
-		presented.Session = "" // if no login is required, treat an expired login as no login
+		// Try again without the rejected session cookie, so that an expired login does not lock a
+		// browser out of a cluster that requires no login.
+		presented.Session = ""
 		if fallback, fallbackErr := g.callers.Identify(presented); fallbackErr == nil {
 			caller, err = fallback, nil
 		}
@@ -157,7 +161,9 @@ func wantsHTMLPage(r *http.Request) bool {
 // reveals anything about the cluster.
 func isPublicPath(path string) bool {
 	switch path {
-	case tunnel.Path: // the caller authenticates inside the tunnel
+	// This path opens a tunnel, a relayed connection to another master. The client authenticates
+	// over that connection.
+	case tunnel.Path:
 		return true
 	case "/", "/ui", "/livez", "/readyz", "/openapi.json", "/openapi3.json", "/ui/login", "/ui/login/sso", "/ui/login/callback", "/ui/login/cli", "/ui/logout":
 		return true

@@ -9,14 +9,14 @@ import (
 	"github.com/taskraft/taskraft/internal/security/trust"
 )
 
-// limitedListener is a listener with a limited number of slots for the connections of authenticated
-// clients. While all slots are taken, it closes new connections immediately, so that other clients
+// limitedListener limits the number of connections of authenticated clients, each of which takes
+// one slot. While all slots are taken, it closes new connections immediately, so that other clients
 // do not wait behind a client with many idle connections. It also wraps each connection in a
 // framingConn.
 //
-// Without a cluster key, a connection takes its slot when it is accepted. With a key, it counts
-// against the pre-authentication memory budget instead, until one of its requests has
-// authenticated.
+// Without a cluster key, a connection takes its slot when it is accepted. With a key, it takes the
+// slot when one of its requests has authenticated. Until then it counts against the master's memory
+// limit for unauthenticated connections.
 type limitedListener struct {
 	net.Listener
 	maxSlots  int64
@@ -46,7 +46,9 @@ type limitedConn struct {
 	listener *limitedListener
 
 	// Only the connection's own goroutine uses these two fields.
-	wantsTunnel      bool // the latest request is for a tunnel
+	// wantsTunnel is set if the latest request asks this master to relay a connection to another
+	// master.
+	wantsTunnel      bool
 	hasAuthenticated bool // at least one request has authenticated
 
 	mu      sync.Mutex
@@ -54,17 +56,18 @@ type limitedConn struct {
 	closed  bool
 }
 
-// markAuthenticated moves the connection from the pre-authentication budget to a slot. It returns
-// false if no slot is free, and the caller must then close the connection.
+// markAuthenticated counts the connection against the listener's limit on authenticated
+// connections, instead of the memory limit for unauthenticated ones. It returns false if the
+// listener is at its limit, and the caller must then close the connection.
 func (c *limitedConn) markAuthenticated() bool {
 	c.hasAuthenticated = true
 	c.accepted.State().MarkAuthenticated()
 	return c.takeSlot()
 }
 
-// markAnonymous moves the connection back to the pre-authentication budget, for a request without a
-// valid credential. That can follow an authenticated request, because a proxy sends the requests of
-// all its clients over the same connections, one at a time on each.
+// markAnonymous counts the connection as unauthenticated again, because its current request has no
+// valid credential. Earlier requests on the connection may have had one, since a proxy reuses a
+// connection for different clients, one request at a time.
 func (c *limitedConn) markAnonymous(r *http.Request) {
 	headerBytes := len(r.RequestURI)
 	for name, values := range r.Header {
@@ -124,7 +127,8 @@ func connStateChanged(conn net.Conn, state http.ConnState) {
 		}
 	case http.StateHijacked: // a WebSocket carries no further HTTP requests
 		c.parser.state = statePassThrough
-		if c.wantsTunnel { // tunnels have their own limit
+		// Connections that are relayed to another master (tunnels) have a separate limit.
+		if c.wantsTunnel {
 			c.releaseSlot()
 		}
 	}

@@ -43,12 +43,14 @@ func (c *framingConn) Read(b []byte) (int, error) {
 type framingState int
 
 const (
-	stateHead        framingState = iota // the request line and header fields
-	stateBody                            // a body with a Content-Length
-	stateChunkSize                       // the line with the size of a chunk
-	stateChunkData                       // a chunk and the CRLF after it
-	stateTrailers                        // the trailer fields after the last chunk
-	statePassThrough                     // no more parsing: net/http rejects the rest, or it is not HTTP
+	stateHead      framingState = iota // reading the request line and header fields
+	stateBody                          // reading a body that has a Content-Length
+	stateChunkSize                     // reading the line with the size of a chunk
+	stateChunkData                     // reading a chunk and the CRLF after it
+	stateTrailers                      // reading the trailer fields after the last chunk
+	// statePassThrough means that the parser has stopped, either because net/http will reject the
+	// request, or because the connection no longer carries HTTP.
+	statePassThrough
 )
 
 // maxLineBytes is how much of a line the parser stores. It is enough for every field that affects
@@ -181,7 +183,9 @@ func (p *framingParser) finishHead() bool {
 	case p.badField, p.contentLengths > 1, p.transferEncodings > 1, p.transferEncodings > 0 && (p.contentLengths > 0 || p.isHTTP10):
 		return false
 	case p.transferEncodings > 0 && !p.chunked:
-		p.state = statePassThrough // net/http responds with 501
+		// Stop parsing, because net/http rejects any transfer encoding other than chunked with
+		// status 501.
+		p.state = statePassThrough
 	case p.transferEncodings > 0:
 		p.state = stateChunkSize
 	case p.remaining > 0:

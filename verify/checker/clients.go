@@ -197,7 +197,9 @@ func taskModel() porcupine.NondeterministicModel {
 			if !s.exists && op.Outcome == OK {
 				return nil
 			}
-			return []any{s} // a cancel, whose effect only later reads reveal
+			// The call is a cancel. It leaves this state unchanged, because only later reads reveal
+			// its effect.
+			return []any{s}
 		},
 		Equal: func(a, b any) bool { return a == b },
 	}

@@ -55,7 +55,8 @@ type Op struct {
 	Kind    string `json:"kind"` // submit, get, cancel
 	Task    uint64 `json:"task,omitempty"`
 	Request string `json:"request,omitempty"` // submit: the idempotency key
-	Intent  string `json:"intent,omitempty"`  // submit: an identifier, even if there is no key
+	// Intent identifies a submit across its retries, even if the submit has no idempotency key.
+	Intent  string `json:"intent,omitempty"`
 	Call    int64  `json:"call"`
 	Return  int64  `json:"return"`
 	Outcome string `json:"outcome"`

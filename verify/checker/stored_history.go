@@ -15,7 +15,8 @@ type ArchivedTask struct {
 	Start    int64  `json:"start"`
 	End      int64  `json:"end"`
 	Deletion string `json:"deletion,omitempty"` // the outcome of the call to delete the task, if any
-	Returned bool   `json:"returned,omitempty"` // a read returned the task after that call
+	// Returned is set if a read returned the task after the call to delete it.
+	Returned bool `json:"returned,omitempty"`
 }
 
 // StoredHistory is the archive, stored output and event log of one master, read while it could not

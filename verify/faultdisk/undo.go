@@ -23,10 +23,12 @@ type unsyncedChanges struct {
 
 // undoRecord reverts one change.
 type undoRecord struct {
-	seq       int
-	apply     func() error
-	trashPath string // a file in the trash that apply needs, or ""
-	isData    bool   // the change is to a file's content, so it may survive a torn power cut
+	seq   int
+	apply func() error
+	// trashPath is the path in Disk.trash of a removed file that reverting the change restores. It
+	// is empty if there is no such file.
+	trashPath string
+	isData    bool // the change is to a file's content, so it may survive a torn power cut
 }
 
 // unsyncedLocked returns an inode's unsynced changes, and starts to track the inode if necessary.
@@ -117,7 +119,8 @@ func (d *Disk) linkInTrash(path string) (string, syscall.Errno) {
 func (d *Disk) beginSync(n *node) (lastSeq int, size int64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	size, _ = fileSize(n.path()) // an unlinked file is lost anyway
+	// The error of an unlinked file can be ignored, because its content is lost anyway.
+	size, _ = fileSize(n.path())
 	return d.seq, size
 }
 

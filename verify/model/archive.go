@@ -18,7 +18,9 @@ type archive struct {
 	// the latest record of each task that retention has removed, unless the task was deleted later
 	records map[uint64]*Task
 	loaded  map[archivedID]bool // the records that a retry has loaded
-	callers map[uint64]*Task    // the archived parents that the current command carries
+	// callers holds the archived parent workflows whose records are included in the current retry
+	// command.
+	callers map[uint64]*Task
 }
 
 // archivedID identifies a record in the archive.
@@ -36,8 +38,8 @@ func (a *archive) eraseQueue(name string) {
 	maps.DeleteFunc(a.records, func(_ uint64, t *Task) bool { return t.Queue == name })
 }
 
-// currentRecord returns the model's copy of a record that a command carries, or nil if the carried
-// record is outdated.
+// currentRecord returns the model's own copy of an archived record that is included in a retry
+// command. It returns nil if the command's record is outdated.
 func (a *archive) currentRecord(inCommand *fsmpb.ArchivedTask) *Task {
 	if t := a.records[inCommand.GetTask().GetId()]; t != nil && !a.loaded[toArchivedID(inCommand)] {
 		return new(*t)
@@ -45,7 +47,9 @@ func (a *archive) currentRecord(inCommand *fsmpb.ArchivedTask) *Task {
 	return nil
 }
 
-// retryArchived is retryByID for a command that carries archived records.
+// retryArchived retries a task for a command that includes records from the archive. It loads those
+// records back into the state, and removes them again if the retry is rejected. Its results are
+// those of retryByID.
 func (m *Machine) retryArchived(id uint64, c *fsmpb.Retry) (outcome string, cause uint64) {
 	complete := m.claimBlobsOfAnyUploader(c.GetArchivedBlobs())
 	if !complete && m.tasks[id] == nil {
@@ -96,8 +100,8 @@ func (m *Machine) retryArchived(id uint64, c *fsmpb.Retry) (outcome string, caus
 	return outcome, cause
 }
 
-// claimBlobsOfAnyUploader reports whether all the blobs exist, regardless of their uploader. If so, it
-// clears their deadlines.
+// claimBlobsOfAnyUploader reports whether all the blobs exist, regardless of who uploaded them. If
+// so, it clears the deadlines that keep the blobs stored while no task refers to them.
 func (m *Machine) claimBlobsOfAnyUploader(blobs []string) bool {
 	if slices.ContainsFunc(blobs, func(ref string) bool { return m.blob(ref) == nil }) {
 		return false
@@ -131,7 +135,9 @@ func (m *Machine) loadArchived(t *Task, blobs []string) string {
 		return "NO_BLOB"
 	}
 	t.deferral, t.submittingFollowUps = nil, false
-	t.version = 0 // the leader searches the archive for a later version
+	// The task is exempt from checkVersion, because it is the leader that searches the archive for
+	// a later debounced submit with the same unique key.
+	t.version = 0
 	m.ensureQueue(t.Queue).idleSince = 0
 	m.putTask(t)
 	m.touch(t)
@@ -143,8 +149,9 @@ func (m *Machine) loadArchived(t *Task, blobs []string) string {
 	return "ACCEPTED"
 }
 
-// assumeAbsentParentsFailed marks the parents of a loaded task as failed if they have no record,
-// unless the task has succeeded or runs regardless of their outcome.
+// assumeAbsentParentsFailed is called for a task that was loaded from the archive. It marks each of
+// the task's parents that is no longer in the state as failed. It does nothing if the task has
+// succeeded, or runs regardless of its parents' outcomes.
 func (m *Machine) assumeAbsentParentsFailed(t *Task) {
 	for _, id := range t.parents {
 		if m.tasks[id] == nil && t.State != Succeeded && !t.runsIfParentFails {
@@ -153,8 +160,8 @@ func (m *Machine) assumeAbsentParentsFailed(t *Task) {
 	}
 }
 
-// findMissingTaskForRetry returns the first task that the retry of the loaded task t needs and that has no
-// record, or 0.
+// findMissingTaskForRetry returns the first task that a retry of t needs but that is not in the
+// state, or 0. t has just been loaded from the archive.
 func (m *Machine) findMissingTaskForRetry(t *Task, c *fsmpb.Retry, loaded map[uint64]archivedID) uint64 {
 	if t.State == Succeeded {
 		return 0

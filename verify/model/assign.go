@@ -24,7 +24,8 @@ func (m *Machine) startTasks(s *session, n int) []Grant {
 	var grants []Grant
 	for first := true; len(grants) < n; first = false {
 		held := m.heldTasks(s)
-		busy := m.countStuckSlots(s) // a broadcast's target takes no slot
+		// Tasks that belong to a broadcast (Of != 0) take no slot.
+		busy := m.countStuckSlots(s)
 		for _, t := range held {
 			if t.Of == 0 {
 				busy++
@@ -82,8 +83,8 @@ func (m *Machine) startTasks(s *session, n int) []Grant {
 	return grants
 }
 
-// nextSoloTask returns the first task that must run alone and that no other startable task of its
-// queue precedes.
+// nextSoloTask returns the next task that must run alone in a session, or nil. Such a task
+// qualifies only if it comes before all the other tasks of its queue that may start.
 func (m *Machine) nextSoloTask(s *session, mayStart func(*Task) bool) (best *Task) {
 	for _, q := range s.queues {
 		solo := m.nextTask(s, func(t *Task) bool { return t.Queue == q.GetQueue() && t.Crashes >= crashesBeforeSolo })
@@ -95,8 +96,9 @@ func (m *Machine) nextSoloTask(s *session, mayStart func(*Task) bool) (best *Tas
 	return best
 }
 
-// nextTask returns the matching task that a session would start next, or nil. It picks the first
-// task of each lane, then the first of these in each queue, and then the first among the queues.
+// nextTask returns the matching task that a session would start next, or nil. It first picks the
+// first task of each lane, which is a group of tasks that start in order. It then picks the first
+// of these in each queue, and finally the first among the queues.
 func (m *Machine) nextTask(s *session, match func(*Task) bool) *Task {
 	return m.nextTaskWith(s, match, func(t *Task, running runningCounts) bool { return m.canStart(s, t, running) })
 }
@@ -128,7 +130,8 @@ func (m *Machine) nextTaskWith(s *session, match func(*Task) bool, canStart func
 	return best
 }
 
-// comesAfterInLane reports whether b comes after a in their lane.
+// comesAfterInLane reports whether b starts after a. Both must be in the same lane, which is a
+// group of tasks that start in order.
 func (m *Machine) comesAfterInLane(b, a *Task) bool {
 	if m.queues[a.Queue].settings.GetShare() {
 		return byEligibleTime(a, b) < 0
@@ -201,8 +204,8 @@ func (m *Machine) canStart(s *session, t *Task, running runningCounts) bool {
 		m.allowRate(q, false) && m.allowKeyRate(q, t.Key, false) && ((t.ID == s.reservedTask && t.Crashes < crashesBeforeSolo) || !m.isLastStartReserved(s, q, running))
 }
 
-// startAttempt starts an attempt with the next fencing token (S6). An older token that was still
-// redeemable becomes invalid.
+// startAttempt starts an attempt with the next fencing token (S6). If an earlier attempt was lost
+// with its session, its worker can no longer complete it.
 func (m *Machine) startAttempt(s *session, t *Task) {
 	m.checkStart(s, t)
 	m.touch(t)
@@ -224,11 +227,15 @@ func (m *Machine) startAttempt(s *session, t *Task) {
 		t.Deadline = min(t.Deadline, t.Until)
 	}
 	t.Deadline = earliest(t.Deadline, t.LimitAt)
-	t.Alone = t.Crashes >= crashesBeforeSolo && t.Of == 0 // a target cannot move to another worker
+	// A task that belongs to a broadcast never runs alone, because it cannot move to another
+	// worker.
+	t.Alone = t.Crashes >= crashesBeforeSolo && t.Of == 0
 	t.SelfFence = m.queues[t.Queue].settings.GetSelfFence()
 	t.Attempts++
 	t.started = true
-	if m.level >= 5 && t.Attempts == 1 { // only a retried task has child tasks at its first attempt
+	// If the task already has child tasks at its first attempt, it was retried manually. From
+	// feature level 5 on, those children are resumed now.
+	if m.level >= 5 && t.Attempts == 1 {
 		for _, w := range t.calls() {
 			m.scheduleReconcile(w.task, t.ID)
 		}

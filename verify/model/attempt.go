@@ -14,9 +14,9 @@ type attemptReport struct {
 	digest       uint64
 }
 
-// checkFence looks up the attempt that a report refers to. current is set if the attempt is valid,
-// or if it was lost with its session and the caller can redeem it. Otherwise outcome is the
-// response to the report.
+// checkFence looks up the attempt that a report refers to. current is set if the attempt is valid.
+// It is also set if the attempt was lost with its session, but the caller may still report its
+// outcome. Otherwise outcome is the response to the report.
 func (m *Machine) checkFence(r attemptReport) (t *Task, current bool, outcome string) {
 	t = m.ensureTaskRecord(r.task)
 	if t == nil {
@@ -166,8 +166,8 @@ func (m *Machine) fail(c *fsmpb.Fail) Result {
 
 func (m *Machine) failAttempt(t *Task, i *fsmpb.Failure) { m.failAttemptAs(t, "fail", i) }
 
-// failAttemptAs is failAttempt for a failure that the worker has reported with the given verb, such
-// as "release".
+// failAttemptAs handles a failed attempt, and requeues the task or makes it DEAD. verb is the kind
+// of report that the worker has sent, which is "fail" or "release".
 func (m *Machine) failAttemptAs(t *Task, verb string, i *fsmpb.Failure) {
 	if i.GetElsewhere() && t.State == Running && t.Of == 0 && !slices.Contains(t.avoidedSessions, t.Session) {
 		t.avoidedSessions = slices.Sorted(slices.Values(append(slices.Clip(t.avoidedSessions), t.Session)))

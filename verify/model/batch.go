@@ -18,26 +18,35 @@ type Batch struct {
 	ID, First, Total, Maker        uint64
 	Committed, Finished, Cancelled int64
 	Reason                         string
-	Counts                         map[string]int64 // tasks by state, including removed records
-	HoldsResults                   bool             // set only in the copies that Machine.Batch returns
+	// Counts holds the number of tasks in each state. It includes tasks whose records have been
+	// removed.
+	Counts map[string]int64
+	// HoldsResults reports whether the batch keeps its tasks' records so that their results stay
+	// readable. It is set only in the copies that Machine.Batch returns.
+	HoldsResults bool
 
-	requestID           string
-	digest              uint64
-	lastActive          int64
-	chunks              []*fsmpb.StageBatch
-	created             uint64 // the number of tasks that have records, counted from the first
+	requestID  string
+	digest     uint64
+	lastActive int64
+	chunks     []*fsmpb.StageBatch
+	// created is the number of tasks whose records exist so far. Records are created in the order
+	// of the tasks' ids.
+	created             uint64
 	followUp, onSuccess []*fsmpb.TaskSpec
 	removedCounts       map[string]int64
 
-	// From level 4 on, the next fields determine which records retention must keep.
-	retainsRecords      bool
-	hasDependencies     bool   // some of its tasks depend on others in the batch
-	initialized         uint64 // the number of created records that are fully initialized
-	submittingFollowUps bool   // its follow-ups are being submitted
+	// retainsRecords is set for a batch that was created at feature level 4 or higher. For such a
+	// batch, the next fields determine which records retention must keep.
+	retainsRecords  bool
+	hasDependencies bool // some of its tasks depend on others in the batch
+	// initialized is like created, but counts a new task only once it is linked to its parents and
+	// activated.
+	initialized         uint64
+	submittingFollowUps bool // the batch's follow-up tasks are being submitted
 	parentRefs          []chunkParents
 
 	keepResults int64 // how long after finishing the batch retains its tasks' records
-	released    bool  // the batch no longer retains those records
+	released    bool  // keepResults has expired, or was ended early
 }
 
 // findBatch returns the caller's batch with the given request id, or nil.
@@ -111,9 +120,11 @@ func (m *Machine) submitBatch(c *fsmpb.Submit, r Result) Result {
 	return r
 }
 
-// forEachRejection calls reject for each task that cannot be added. If checkParents is set and a
-// parent is missing, id is that parent. If a visible task in the state holds the unique key, id is
-// that task. Otherwise id is 0, as when an earlier spec has the key or the queue is full.
+// forEachRejection calls reject for each task that cannot be added. The id that it passes names the
+// task that causes the rejection:
+//   - the missing parent, if checkParents is set
+//   - the task in the state that holds the unique key, if the caller may see that task
+//   - 0 in all other cases, as when an earlier spec has the same key or the queue is full
 func (m *Machine) forEachRejection(specs []*fsmpb.TaskSpec, checkParents bool, reject func(i int, outcome string, id uint64)) {
 	seen, added := make(map[string]bool), make(queueLoads)
 	for i, s := range specs {
@@ -197,8 +208,9 @@ func (m *Machine) createNextRecord(b *Batch) {
 
 func (b *Batch) taskID(item uint32) uint64 { return b.First + uint64(item) }
 
-// ensureTaskRecord returns the task that a command refers to, or nil. If the task has no record yet,
-// materialize first creates the records of its batch up to and including that task.
+// ensureTaskRecord returns the task that a command refers to, or nil. If the task's record has not
+// been created yet, ensureTaskRecord first creates the records of its batch up to and including
+// that task.
 func (m *Machine) ensureTaskRecord(id uint64) *Task {
 	for t := m.tasks[id]; t != nil && t.spec != nil; t = m.tasks[id] {
 		m.createNextRecord(m.batches[t.Batch])
@@ -206,7 +218,8 @@ func (m *Machine) ensureTaskRecord(id uint64) *Task {
 	return m.tasks[id]
 }
 
-// preview returns the expected view of a batch's task that has no record yet.
+// preview returns what a read should show for a task of a committed batch whose record has not been
+// created yet.
 func (m *Machine) preview(t *Task) Task {
 	b := m.batches[t.Batch]
 	next := m.buildTask(t.ID, t.spec, b.Committed)
@@ -281,8 +294,8 @@ func (m *Machine) stageChunk(b *Batch, c *fsmpb.StageBatch, r *Result) {
 	}
 }
 
-// addChunk adds tasks to a batch. Before level 4 it drops dependencies on succeeded parents, whose
-// records may be removed before the commit.
+// addChunk adds tasks to a batch. Below feature level 4 it drops their dependencies on succeeded
+// parents, because the records of those parents may be removed before the batch is committed.
 func (m *Machine) addChunk(b *Batch, c *fsmpb.StageBatch) {
 	c = proto.CloneOf(c)
 	b.chunks = append(b.chunks, c)
@@ -403,8 +416,8 @@ func (m *Machine) finishBatchIfDone(b *Batch) {
 
 func (b *Batch) holdsResults() bool { return b.keepResults > 0 && !b.released }
 
-// expireBatchResults releases the results of the batches whose retention time has passed, and reports
-// whether there were any.
+// expireBatchResults stops retaining the task records of each finished batch whose keepResults
+// period has passed. It reports whether there was such a batch.
 func (m *Machine) expireBatchResults() (released bool) {
 	for _, b := range m.batches {
 		if b.holdsResults() && b.Finished != 0 && b.Finished+b.keepResults <= m.now {
@@ -426,7 +439,7 @@ func (m *Machine) expireBatches() {
 }
 
 // hasRetryableTask reports whether a batch must be retained because one of its tasks can be
-// retried. That applies from level 4 on.
+// retried. It always returns false below feature level 4.
 func (m *Machine) hasRetryableTask(b *Batch) bool {
 	return m.level >= 4 && slices.ContainsFunc(m.all, func(t *Task) bool { return t.Batch == b.ID && t.State != Succeeded })
 }

@@ -46,8 +46,8 @@ func (m *Machine) BlobCharges() map[string]int64 {
 
 func (m *Machine) blobCapacity() int64 { return cmp.Or(m.blobLimit, 2<<30) }
 
-// isWithinShare reports whether a queue would exceed its share by at most excess bytes after
-// storing the number of bytes in more.
+// isWithinShare reports whether a queue can store addedBytes more bytes of blobs without exceeding
+// its share of the cluster's blob capacity by more than allowedExcess bytes.
 func (m *Machine) isWithinShare(queue string, addedBytes, allowedExcess int64) bool {
 	if len(m.blobs) == 0 {
 		return addedBytes <= m.blobCapacity()+allowedExcess
@@ -63,7 +63,9 @@ func (m *Machine) isWithinShare(queue string, addedBytes, allowedExcess int64) b
 	return own == 0 || own+max(others, 0)*4/5 <= m.blobCapacity()+allowedExcess
 }
 
-// evictForShare removes records until isWithinShare holds, and reports whether it succeeded.
+// evictForShare removes records of finished tasks until a queue can store addedBytes more bytes of
+// blobs without exceeding its share of the blob capacity by more than allowedExcess bytes. It
+// reports whether it succeeded.
 func (m *Machine) evictForShare(queue string, addedBytes, allowedExcess int64) bool {
 	for !m.isWithinShare(queue, addedBytes, allowedExcess) {
 		t := m.nextShareEviction(queue, addedBytes)
@@ -99,8 +101,8 @@ func (m *Machine) isOnlyNeededByCancelledBatch(t *Task) bool {
 	return !slices.ContainsFunc(m.all, func(o *Task) bool { return o.Batch == t.Batch && o.State == Dead })
 }
 
-// wouldArchiveValues reports whether the archive would store a record together with its values, by
-// the rules of level 6.
+// wouldArchiveValues reports whether the archive would store a task together with its payload and
+// other values, by the rules of feature level 6.
 func (m *Machine) wouldArchiveValues(t *Task) bool {
 	const all, failed = 0, 1
 	settings := m.queues[t.Queue].settings

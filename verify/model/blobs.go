@@ -21,7 +21,8 @@ type Blob struct {
 	Data     []byte
 	Deadline int64
 
-	queue    string   // from level 6 on, the queue for which the blob was uploaded
+	// queue is the queue for which the blob was uploaded. It is set from feature level 6 on.
+	queue    string
 	tokens   []uint64 // the tokens that have uploaded the blob
 	attempts []Grant  // the attempts that have uploaded the blob
 }
@@ -154,8 +155,9 @@ func (m *Machine) attemptUploaded(t *Task, blobs []string) bool {
 	})
 }
 
-// claimBlobs is the last check of a producer's command. It rejects the command in r if a blob is
-// unavailable, and otherwise clears the deadlines of the blobs.
+// claimBlobs is the last check of a producer's command. It rejects the command in r if a blob that
+// the specs refer to is unavailable. Otherwise it clears the deadlines that keep those blobs stored
+// while no task refers to them.
 func (m *Machine) claimBlobs(r *Result, specs []*fsmpb.TaskSpec, batched bool, staged ...*fsmpb.TaskSpec) {
 	var needed []string
 	for _, s := range specs {
@@ -187,8 +189,9 @@ func (m *Machine) failWithoutBlob(t *Task, digest uint64) {
 	m.failAttempt(t, &fsmpb.Failure{Digest: digest, Error: "the worker has reported a blob that this attempt has not uploaded"})
 }
 
-// trimRecord removes a record for retention. The task's awaited blobs stay until a minute after it
-// finished, so that a waiting producer can download them.
+// trimRecord removes a task's record for retention. The blobs of the task's result, published
+// values and answers stay until a minute after it finished, so that a waiting producer can download
+// them.
 func (m *Machine) trimRecord(t *Task) {
 	for _, b := range t.awaitedBlobs() {
 		if kept := m.blob(b); kept != nil {
@@ -199,8 +202,8 @@ func (m *Machine) trimRecord(t *Task) {
 	m.dropRecord(t)
 }
 
-// nextBlobEviction returns the record to remove next in order to free the blobs of the tasks that
-// among selects, or nil.
+// nextBlobEviction returns the record to remove next in order to free blobs, or nil. It frees only
+// the blobs of tasks for which match returns true.
 func (m *Machine) nextBlobEviction(match func(*Task) bool) *Task {
 	removableAt := func(t *Task) int64 {
 		if len(t.awaitedBlobs()) > 0 {

@@ -9,19 +9,26 @@ import (
 )
 
 // broadcast is the additional state of a task that every matching worker runs. The task itself is
-// never assigned. Once opened, it is RUNNING until its targets or its deadline decide its outcome.
+// never assigned. When it becomes ready it opens, which means that it gets one separate task,
+// called a target, for each matching worker. It is then RUNNING until those targets or its deadline
+// decide its outcome.
 type broadcast struct {
 	spec    *fsmpb.BroadcastSpec
 	timeout int64 // the time from opening to the deadline
-	// the workers, fixed at opening, that still need a target; targets are created at the end of
-	// entries
-	audience       []string
-	hadTargets     bool   // a target was created at some time; if not, no scan for targets is needed
-	removedTargets [2]int // targets whose records were removed: acknowledged, and others
+	// audience lists the workers that matched when the broadcast opened, and whose tasks (targets)
+	// have not been created yet. Targets are created at the end of log entries.
+	audience   []string
+	hadTargets bool // a target was created at some time; if not, no scan for targets is needed
+	// removedTargets counts the per-worker tasks whose records have been removed. Index 0 counts
+	// those that succeeded, and index 1 the others.
+	removedTargets [2]int
 
-	// The action in progress on all targets. It advances target by target at the end of entries.
+	// cancelling or retrying is set while all the per-worker tasks are being cancelled or retried.
+	// That work advances task by task at the end of log entries.
 	cancelling, retrying bool
-	remaining            []uint64 // the targets that the action has not reached yet; nil: it has not started
+	// remaining lists the per-worker tasks that the cancellation or retry has not reached yet. It
+	// is nil until that work starts.
+	remaining []uint64
 }
 
 const defaultBroadcastTimeout = 10 * minute
@@ -41,8 +48,9 @@ func (m *Machine) makeReady(t *Task) {
 	m.openBroadcast(t)
 }
 
-// openBroadcast opens a broadcast and fixes its audience. If an earlier generation had targets, the
-// broadcast keeps them instead, and retries those that did not succeed.
+// openBroadcast starts a broadcast, and fixes the list of workers that must run it. If the
+// broadcast is being retried and already has per-worker tasks, it keeps those instead, and retries
+// the ones that did not succeed.
 func (m *Machine) openBroadcast(t *Task) {
 	b := t.broadcast
 	b.timeout = b.spec.GetPatience()
@@ -92,8 +100,8 @@ func (s *session) hasLabels(labels []*fsmpb.Label) bool {
 	})
 }
 
-// targetsTrimmed reports whether retention has started to remove the targets. It is then unknown
-// which workers had a target, so no worker can join and no retry is possible.
+// targetsTrimmed reports whether retention has started to remove the broadcast's per-worker tasks.
+// It is then unknown which workers had one, so no worker can join and no retry is possible.
 func (b *broadcast) targetsTrimmed() bool { return b.removedTargets != [2]int{} }
 
 // listTargets returns the targets of a broadcast that still have records, ordered by id.
@@ -123,8 +131,8 @@ func (m *Machine) countTargets(t *Task) (targets, acked, failed int) {
 	return targets, acked, failed
 }
 
-// advanceBroadcasts creates and updates targets at the end of an entry, until the entry's budget is
-// used up. It starts with the oldest broadcast.
+// advanceBroadcasts runs at the end of a log entry. It creates, cancels and retries the per-worker
+// tasks of broadcasts, oldest broadcast first, until the entry has changed as many tasks as it may.
 func (m *Machine) advanceBroadcasts() {
 	for t := m.oldestBusyBroadcast(); t != nil && !m.budgetExhausted; t = m.oldestBusyBroadcast() {
 		b := t.broadcast
@@ -144,15 +152,17 @@ func (m *Machine) advanceBroadcasts() {
 				m.advanceTarget(t, target)
 			}
 		}
-		if b.hasWork() && !m.budgetExhausted { // if the broadcast has finished, that has already cleared the action
+		// All targets are processed. If the broadcast has finished meanwhile, that has already
+		// ended the cancellation or retry.
+		if b.hasWork() && !m.budgetExhausted {
 			b.setAction(false, false)
 			m.finishBroadcastIfDecided(t)
 		}
 	}
 }
 
-// mustUpdateTarget reports whether the action in progress on the broadcast t still has to change
-// the target.
+// mustUpdateTarget reports whether the ongoing cancellation or retry of the broadcast t still has
+// to change target, which is one of its per-worker tasks.
 func (t *Task) mustUpdateTarget(target *Task) bool {
 	if t.broadcast.cancelling {
 		return !target.Terminal() && !target.isCancelling()
@@ -160,7 +170,8 @@ func (t *Task) mustUpdateTarget(target *Task) bool {
 	return target.State != Succeeded && (target.Terminal() || target.Until != t.Until)
 }
 
-// changeMatcher returns a predicate that recognizes the change that the action makes to a target.
+// changeMatcher returns a predicate that recognizes the change that the broadcast's ongoing
+// cancellation or retry makes to one of its per-worker tasks.
 func (b *broadcast) changeMatcher(target *Task) func(Change) bool {
 	switch {
 	case b.cancelling:
@@ -171,7 +182,8 @@ func (b *broadcast) changeMatcher(target *Task) func(Change) bool {
 	return anyChange
 }
 
-// setAction sets the action to apply to all targets.
+// setAction starts to cancel or retry all the broadcast's per-worker tasks. If both arguments are
+// false, it ends that work.
 func (b *broadcast) setAction(cancel, retry bool) {
 	b.cancelling = cancel
 	b.retrying = retry
@@ -202,7 +214,8 @@ func (m *Machine) advanceTarget(t, target *Task) {
 	}
 }
 
-// hasEnoughAcks reports whether enough targets have acknowledged.
+// hasEnoughAcks reports whether enough workers have run a broadcast successfully. That is the
+// number that the broadcast requires, or else all of them.
 func (m *Machine) hasEnoughAcks(t *Task) bool {
 	targets, acked, _ := m.countTargets(t)
 	if enough := int(t.broadcast.spec.GetRequire()); enough > 0 {
@@ -222,7 +235,8 @@ func (m *Machine) finishBroadcastIfDecided(t *Task) {
 	switch {
 	case t.State == Stopping && open == 0:
 		m.finishBroadcast(t, Cancelled, t.Reason)
-	case t.State != Running: // already finished, so the other targets do not matter
+	// The broadcast has already finished, so the outcomes on the remaining workers do not matter.
+	case t.State != Running:
 	case m.hasEnoughAcks(t) && (b.spec.GetRequire() > 0 || final):
 		m.finishBroadcast(t, Succeeded, "")
 	case final && open == 0:
@@ -242,8 +256,8 @@ func (m *Machine) timeOutBroadcast(t *Task) {
 	}
 }
 
-// finishBroadcast finishes the broadcast's generation. If it has succeeded, targets are still
-// created for the rest of the audience.
+// finishBroadcast moves a broadcast to a terminal state. If it has succeeded, the matching workers
+// that have no task for it yet still get one.
 func (m *Machine) finishBroadcast(t *Task, state, reason string) {
 	b := t.broadcast
 	if state == Dead {

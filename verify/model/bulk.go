@@ -13,19 +13,21 @@ const (
 	maxRunningSweeps  = 16
 )
 
-// Sweep is the record of a bulk cancellation, update or retry. Of the tasks that matched at its log
-// index, Cancelled counts those that it changed. Ended counts those that it skipped, for example
-// because they finished first.
+// Sweep is the record of a bulk cancellation, update or retry. It covers the tasks that matched its
+// filter when its command was applied. Cancelled counts the tasks that it has changed. Ended counts
+// those that it has skipped, for example because they finished first.
 type Sweep struct {
 	ID                        uint64
 	Reason                    string
 	Started, Finished         int64
 	Matched, Cancelled, Ended uint64
 
-	spansEntries bool // ticks had to continue the sweep
+	// spansEntries is set if the operation did not finish in the log entry that started it, so that
+	// ticks had to continue it.
+	spansEntries bool
 }
 
-// countTask counts a task that the sweep has processed.
+// countTask counts a task that the bulk operation has processed, either as changed or as skipped.
 func (s *Sweep) countTask(changed bool) {
 	if changed {
 		s.Cancelled++
@@ -34,7 +36,8 @@ func (s *Sweep) countTask(changed bool) {
 	}
 }
 
-// sweep cancels the unfinished tasks that match at its log index, and no others (S14).
+// sweep starts a bulk cancellation, update or retry. A cancellation affects the unfinished tasks
+// that match the filter when the command is applied, and no others (S14).
 func (m *Machine) sweep(c *fsmpb.Sweep) Result {
 	filter := c.GetWhat()
 	matched := m.all.sorted(func(t *Task) bool { return !t.Terminal() && m.matches(t, filter) }, byID)
@@ -65,13 +68,13 @@ func (m *Machine) sweep(c *fsmpb.Sweep) Result {
 	return Result{Outcome: "ACCEPTED", IDs: []uint64{s.ID}, Count: s.Matched}
 }
 
-// isPrioritySweep reports whether a sweep runs ahead of the others. From level 6 on, small
-// cancellations do.
+// isPrioritySweep reports whether a bulk operation runs ahead of the others. From feature level 6
+// on, small cancellations do.
 func (m *Machine) isPrioritySweep(action uint32, matched uint64) bool {
 	return m.level >= 6 && action == sweepCancel && matched <= 1000
 }
 
-// countRunningSweeps counts the unfinished sweeps.
+// countRunningSweeps counts the unfinished bulk cancellations, updates and retries in m.sweeps.
 func (m *Machine) countRunningSweeps() (n int) {
 	for _, s := range m.sweeps {
 		if s.Finished == 0 {
@@ -130,9 +133,9 @@ func (t *Task) lastWorker() string {
 	return t.Worker
 }
 
-// retryDead starts the next generation of the matching tasks that are dead at its log index. A task
-// whose unique key is taken stays dead. Error groups are processed in the order of their ids, and
-// the tasks of a group in the order in which they died.
+// retryDead retries the matching tasks that are dead when the command is applied. A task whose
+// unique key is taken stays dead. Error groups (tasks that died of similar errors) are processed in
+// the order of their ids, and the tasks of a group in the order in which they died.
 func (m *Machine) retryDead(c *fsmpb.RetryDead) Result {
 	matched := m.all.sorted(func(t *Task) bool {
 		return t.State == Dead && (c.GetQueue() == "" || t.Queue == c.GetQueue()) && (c.Kind == nil || t.Kind == c.GetKind()) &&

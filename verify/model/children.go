@@ -29,8 +29,9 @@ func (m *Machine) waitingAncestors(t *Task) (callers []*Task) {
 	return callers
 }
 
-// updateNesting decides whether a child is nested, which means that it runs within the turn of a
-// started ancestor with the same queue and key.
+// updateNesting decides whether a child task is nested, which means that a started ancestor has the
+// same queue and concurrency key. In an ordered queue, a nested child runs as part of that ancestor
+// instead of waiting behind it.
 func (m *Machine) updateNesting(t *Task) {
 	if m.level < 5 || !t.isChild {
 		return
@@ -58,15 +59,16 @@ func (m *Machine) abandonChild(child uint64) {
 	}
 }
 
-// scheduleReconcile schedules a call of reconcileChild. resumedBy is the parent that resumes the child,
-// or 0.
+// scheduleReconcile arranges for a child task to be compared with its parent after the current
+// command, and to be cancelled or resumed as needed. resumedBy is the parent that resumes the
+// child, or 0.
 func (m *Machine) scheduleReconcile(child, resumedBy uint64) {
 	m.pendingReconciles[child] = resumedBy
 	m.pendingActions = append(m.pendingActions, pendingAction{"review", child})
 }
 
-// reconcileChild compares a child with its parent, and cancels or resumes the child as needed. It does
-// nothing and returns false unless a review is pending.
+// reconcileChild compares a child task with its parent, and cancels or resumes the child as needed.
+// It does nothing and returns false unless scheduleReconcile has requested that for the child.
 func (m *Machine) reconcileChild(id uint64) bool {
 	resumedBy, due := m.pendingReconciles[id]
 	if due {
@@ -99,7 +101,8 @@ func (m *Machine) reconcileChild(id uint64) bool {
 	return due
 }
 
-// reconcilePendingChildren runs the pending reviews during a tick, newest task first.
+// reconcilePendingChildren runs during a tick. It calls reconcileChild for the child tasks that
+// still have to be compared with their parents, newest first.
 func (m *Machine) reconcilePendingChildren() {
 	for len(m.pendingReconciles) > 0 && m.reconcilesLeft > 0 {
 		m.reconcileChild(slices.Max(slices.Collect(maps.Keys(m.pendingReconciles))))
@@ -131,8 +134,10 @@ func (m *Machine) mustWaitInFanOut(t *Task) bool {
 	return len(admitted) >= t.fanOutLimit || len(held) > 0
 }
 
-// nextChildToAdmitOrHold returns a held child that should be admitted, or a younger admitted child that
-// must first be held back in its favour. It returns nil if all fan-outs are balanced.
+// nextChildToAdmitOrHold returns the next child task to change so that the oldest children of each
+// fan-out fill its concurrency limit. That is either a held-back child that may now run, or a
+// younger child that must first be held back to make room for it. It returns nil if no change is
+// needed.
 func (m *Machine) nextChildToAdmitOrHold() *Task {
 	for _, t := range m.live {
 		if !t.heldBack || t.fanOutLimit == 0 {
@@ -169,8 +174,8 @@ func (m *Machine) rebalanceFanOuts() {
 	}
 }
 
-// migrateFanOutLimits copies the group and concurrency limit of each call to its child task, when the
-// cluster reaches level 5.
+// migrateFanOutLimits runs when the cluster reaches feature level 5. It copies the name and the
+// concurrency limit of each fan-out from the parent's waits to the child tasks themselves.
 func (m *Machine) migrateFanOutLimits() {
 	for _, caller := range m.all {
 		calls := caller.calls()

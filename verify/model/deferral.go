@@ -12,16 +12,22 @@ import (
 // From feature level 5 on, child tasks are deferred until there is capacity for them
 // (docs/guides/rate-limits.md).
 
-// deferral describes the capacity for which a task waits. A suspended task needs it for its next
-// child, and a finished child needs it for its own retry.
+// deferral records that a task waits until a queue has capacity. The task is either a suspended
+// workflow that could not start its next child task, or a finished child task that could not be
+// retried.
 type deferral struct {
-	queue         string
-	bytes         int
-	fence         uint64
-	notBefore     int64 // the task does not request capacity before this time; 0: it does now
-	tries         uint32
-	callsChecksum uint64 // the checksum of the calls that were omitted
-	firstRequest  wait   // the fencing token and time of the first request for those calls
+	queue string
+	bytes int
+	fence uint64
+	// notBefore is the time before which the task is not resumed, even if there is capacity. 0
+	// means that it may be resumed now.
+	notBefore int64
+	tries     uint32
+	// callsChecksum identifies the set of child tasks that could not be started.
+	callsChecksum uint64
+	// firstRequest holds the fencing token and the time at which the workflow first asked to start
+	// the deferred child tasks.
+	firstRequest wait
 }
 
 // nestingDepth returns how many levels t is below a submitted task. It is 0 unless t is a child.
@@ -32,8 +38,9 @@ func (t *Task) nestingDepth() int {
 	return 0
 }
 
-// hasCapacityAtDepth reports whether a queue accepts the given load of children at a nesting depth.
-// Tasks of a lower depth do not count.
+// hasCapacityAtDepth reports whether a queue has room for new child tasks with the given total
+// load. depth is their nesting depth. Only the queue's tasks at that depth or deeper count towards
+// its limits.
 func (m *Machine) hasCapacityAtDepth(queue string, depth int, total queueLoad) bool {
 	q := m.queues[queue]
 	tooLarge := (q != nil && q.settings.MaxBytes != nil && total.bytes > int(q.settings.GetMaxBytes())) || (m.inShortage && total.bytes > 4<<20)
@@ -51,8 +58,9 @@ func (m *Machine) hasCapacityAtDepth(queue string, depth int, total queueLoad) b
 	return (q == nil || within(q.settings.MaxTasks, q.settings.MaxBytes)) && (!m.inShortage || within(new(uint64(100)), new(uint64(4<<20))))
 }
 
-// capacityRequest returns the queue and nesting depth for which a task currently requests capacity.
-// The depth is 0 if it requests none.
+// capacityRequest returns the queue in which a task waits for room for a child task, and that
+// child's nesting depth. The depth is 0 if the task does not wait for room, or is still backing
+// off.
 func (t *Task) capacityRequest() (queue string, depth int) {
 	switch {
 	case t.deferral == nil || t.deferral.notBefore != 0:
@@ -91,7 +99,8 @@ func (m *Machine) involvesOrderedQueue(t *Task, queue string) bool {
 		(t.isChild && m.findCallWait(t.Follows, t.ID) != nil && m.involvesOrderedQueue(m.tasks[t.Follows], queue))
 }
 
-// deferCalls records the first call that an attempt had to omit. It does nothing if reason is nil.
+// deferCalls records that an attempt could not start some of its child tasks for lack of capacity.
+// reason describes the first of them. It does nothing if reason is nil.
 func (m *Machine) deferCalls(t *Task, fence uint64, reason *fsmpb.Deferral) {
 	if reason == nil || t.isDeferredBy(fence) {
 		return
@@ -121,8 +130,8 @@ func (t *Task) missingCallsChecksum(requested []*fsmpb.Park, omitted *fsmpb.Defe
 	return sum
 }
 
-// admissibleDeferred returns the deferred tasks that a tick resumes. For each queue and depth, they
-// are the oldest tasks that fit together.
+// admissibleDeferred returns the tasks that wait for capacity and that a tick can resume now. For
+// each queue and nesting depth of child tasks, they are the oldest waiting tasks that fit together.
 func (m *Machine) admissibleDeferred() (admitted []*Task) {
 	if m.nextAdmission > m.now {
 		return nil
@@ -166,13 +175,15 @@ func (m *Machine) resumeDeferred(t *Task) {
 	}
 }
 
-// isExemptFromDeferral reports whether a task was deferred for a queue, but no longer has to wait
-// because an ordered queue is now involved.
+// isExemptFromDeferral reports whether a task that waits for capacity in a queue may stop waiting
+// because an ordered queue is now involved (see involvesOrderedQueue). That applies only to a task
+// that has finished, or that waits for no child task.
 func (m *Machine) isExemptFromDeferral(t *Task) bool {
 	return t.deferral != nil && t.deferral.queue != "" && (t.Terminal() || len(t.calls()) == 0) && m.involvesOrderedQueue(t, t.deferral.queue)
 }
 
-// chargeTask is chargeLoad for a new task, whose callbacks need capacity too.
+// chargeTask checks that a new task and its callbacks fit into their queues, and adds the task's
+// load to added. It returns the outcome that rejects the task, or "".
 func (m *Machine) chargeTask(added queueLoads, s *fsmpb.TaskSpec) string {
 	return cmp.Or(m.chargeLoad(added, s.GetQueue(), specLoad(s)), m.checkCallbackCapacity(s.GetOnSuccess()))
 }

@@ -9,8 +9,9 @@ import (
 // This file models the effect of a retry on tasks with dependencies, from feature level 2 on
 // (docs/guides/batches.md).
 
-// unsuccessfulParent returns the first failed parent that prevents a task's retry, or 0. It applies
-// only to a cancelled task or, from level 4 on, to one that died before its first attempt.
+// unsuccessfulParent returns the first failed parent that prevents a task's retry, or 0. A parent
+// can prevent the retry only of a cancelled task or, from feature level 4 on, of a task that died
+// before its first attempt.
 func (m *Machine) unsuccessfulParent(t *Task) uint64 {
 	if m.level < 2 || t.runsIfParentFails || (t.State != Cancelled && (m.level < 4 || t.State != Dead || t.Attempts > 0)) {
 		return 0
@@ -43,8 +44,8 @@ func (m *Machine) retryDependents(id uint64) {
 	}
 }
 
-// nextDependent returns the first dependent of parent with an id above after that was cancelled
-// because a parent did not succeed, or nil.
+// nextDependent returns the next task that depends on parent and was cancelled because a parent did
+// not succeed, or nil. It picks the lowest id that is greater than afterID.
 func (m *Machine) nextDependent(parent, afterID uint64) (first *Task) {
 	for _, t := range m.all {
 		dependent := t.State == Cancelled && t.Reason == "parent" && t.Error != "" && t.Attempts == 0 && slices.Contains(t.parents, parent)
@@ -55,9 +56,10 @@ func (m *Machine) nextDependent(parent, afterID uint64) (first *Task) {
 	return first
 }
 
-// continueDependents retries dependents until the entry's budget is used up, parent by parent and
-// in the order of their ids. It waits for bulk retries of dead tasks, which may retry their other
-// parents.
+// continueDependents retries the cancelled dependents of retried tasks, until the log entry has
+// changed as many tasks as it may. It proceeds parent by parent, in the order of the ids. It does
+// nothing while a bulk retry of dead tasks is unfinished, because that may still retry a
+// dependent's other parents.
 func (m *Machine) continueDependents() {
 	for len(m.retriedParents) > 0 && !m.budgetExhausted && !slices.ContainsFunc(m.bulkOps, func(k *bulkOperation) bool { return k.kind == bulkRetryDead }) {
 		parent := slices.MinFunc(slices.Collect(maps.Keys(m.retriedParents)), cmp.Compare[uint64])

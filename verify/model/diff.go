@@ -126,9 +126,9 @@ func DiffSchedule(have, want Schedule) string {
 	return d.String()
 }
 
-// DiffSweep describes the differences between two sweeps, or returns "" if they are equal. For a
-// sweep that took several entries, it ignores the finish time, and whether the sweep or a
-// concurrent command cancelled a task.
+// DiffSweep describes the differences between two records of a bulk operation, or returns "" if
+// they are equal. If the operation took several log entries, DiffSweep ignores its finish time. It
+// then also ignores whether the operation itself or a concurrent command cancelled a task.
 func DiffSweep(have, want Sweep) string {
 	var d diff
 	if want.spansEntries {

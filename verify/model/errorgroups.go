@@ -25,8 +25,8 @@ func (m *Machine) errorGroup(t *Task) uint64 {
 	return max(h.Sum64(), 1)
 }
 
-// variableParts matches the parts in which the errors of one group may differ below level 4: quoted
-// strings, hexadecimal words and numbers.
+// variableParts matches quoted strings, hexadecimal words and numbers. Below feature level 4,
+// errors that differ only in these parts belong to the same error group.
 var variableParts = regexp.MustCompile(`"[^"]*"|'[^']*'|` + "`[^`]*`" + `|\b0x\w+|\b[0-9A-Fa-f-]{8,}\b|[0-9]+`)
 
 func fingerprint(text string) string {

@@ -7,8 +7,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// While the leader is low on disk or memory, a queue whose follow-ups make the backlog grow is held
-// (docs/guides/rate-limits.md).
+// While the leader is low on disk or memory, a queue starts no tasks if their follow-up tasks keep
+// making the backlog grow (docs/guides/rate-limits.md).
 
 const bytesPerTask = 512
 
@@ -25,8 +25,9 @@ func (m *Machine) exceedsBacklogLimit(queue string) bool {
 	return m.backlogBytes(queue) > m.backlogLimits[queue]
 }
 
-// limitFollowUpGrowth runs after a task's follow-ups are submitted. During a shortage, it sets a backlog
-// limit for each queue that they grow, and holds the task's queue once such a limit is exceeded.
+// limitFollowUpGrowth runs after a task's follow-up tasks are submitted. While the leader is low on
+// disk or memory, it sets a backlog limit for each queue that they make grow. Once such a limit is
+// exceeded, it stops the queue of t from starting tasks.
 func (m *Machine) limitFollowUpGrowth(t *Task, followUps []*fsmpb.TaskSpec) {
 	gain := -bytesPerTask - len(t.Payload)
 	for i := 0; i < len(followUps); i++ {
@@ -46,8 +47,10 @@ func (m *Machine) limitFollowUpGrowth(t *Task, followUps []*fsmpb.TaskSpec) {
 	}
 }
 
-// releaseHeldQueues runs at the end of a tick. It releases the held queues when the shortage is
-// over, or when their destinations are within their backlog limits again.
+// releaseHeldQueues runs at the end of a tick, and lets the queues that limitFollowUpGrowth has
+// stopped start tasks again. It releases all of them once the leader is no longer low on disk or
+// memory. Until then, it releases a queue when the queues that it has overfilled are within their
+// backlog limits again.
 func (m *Machine) releaseHeldQueues() {
 	if !m.inShortage {
 		clear(m.backlogLimits)

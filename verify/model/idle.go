@@ -107,7 +107,9 @@ func (m *Machine) deleteQueue(c *fsmpb.DeleteQueue) Result {
 	if erases {
 		m.archive.eraseQueue(name)
 	}
-	for _, t := range slices.Backward(tasks) { // targets before their broadcasts
+	// Remove the newest tasks first, so that a broadcast's per-worker tasks are removed before the
+	// broadcast.
+	for _, t := range slices.Backward(tasks) {
 		m.clearDeadlines(t.blobs()...)
 		m.dropRecord(t)
 	}

@@ -8,9 +8,12 @@ import "slices"
 type recordNeed int
 
 const (
-	unneeded       recordNeed = iota
-	neededForRetry            // needed by a dead or cancelled task, or by a batch that has finished without success
-	neededNow                 // needed by an unfinished task or batch
+	unneeded recordNeed = iota
+	// neededForRetry means that the record is needed only if a dead or cancelled task is retried,
+	// or by a batch that has finished without success.
+	neededForRetry
+	// neededNow means that an unfinished task or batch needs the record.
+	neededNow
 )
 
 // computeRecordNeeds recomputes m.recordNeeds and m.batchNeeds. Code that removes records must call
@@ -67,8 +70,8 @@ func (m *Machine) computeRecordNeeds() {
 	}
 }
 
-// isNeededChild reports whether t is a succeeded child that unfinished work needs. From level 6 on,
-// such a child cannot be deleted.
+// isNeededChild reports whether t is a succeeded child task that an unfinished task or batch needs,
+// and that therefore cannot be deleted. It always returns false below feature level 6.
 func (m *Machine) isNeededChild(t *Task) bool {
 	if m.level < 6 || !t.isChild || t.State != Succeeded {
 		return false
@@ -77,22 +80,24 @@ func (m *Machine) isNeededChild(t *Task) bool {
 	return m.recordNeeds[t.ID] == neededNow
 }
 
-// hasMissingResult reports whether a step's result is owned by a child whose record has been
-// removed. From level 6 on, that prevents a retry.
+// hasMissingResult reports whether the result of one of the steps is a blob that belongs to a child
+// task whose record has been removed. That prevents a retry. It always returns false below feature
+// level 6.
 func (m *Machine) hasMissingResult(steps []step) bool {
 	return m.level >= 6 && slices.ContainsFunc(steps, func(s step) bool { return s.childOwnsBlob && m.tasks[s.task] == nil })
 }
 
-// chunkParents lists the parents on which the tasks of one chunk depend. Their records are needed
-// until the chunk's last task has its own record.
+// chunkParents lists the parents on which the tasks of one chunk (one uploaded part of a batch)
+// depend. Retention must keep the parents until the records of all the chunk's tasks have been
+// created.
 type chunkParents struct {
 	end     uint64
 	parents []uint64
 }
 
-// recordNeed returns how strongly a batch needs the records of its own tasks. It needs them for
-// their results, for its follow-ups, and until all tasks that depend on others in the batch have
-// records.
+// recordNeed returns how strongly a batch needs the records of its own tasks. It needs them while
+// it keeps their results, and while it has follow-up tasks to submit. If its tasks depend on each
+// other, it also needs them until all the records have been created.
 func (b *Batch) recordNeed() recordNeed {
 	hasFollowUps := len(b.followUp)+len(b.onSuccess) > 0
 	switch {

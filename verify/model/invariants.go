@@ -12,19 +12,27 @@ import (
 // invariantHistory holds the facts about earlier starts and removals that the checks need.
 type invariantHistory struct {
 	keyStarts map[orderKey]keyStart
-	versions  map[string]int // unique key → the newest version that has started
-	submits   int            // the number of debounced submits so far
+	// versions maps each unique key to the number of its newest debounced submit whose task has
+	// started.
+	versions map[string]int
+	submits  int // the number of debounced submits so far
 
-	// The unsuccessful tasks and the batches that were removed from level 4 on. Unlike the state
-	// machine, the model keeps these forever.
+	// failed holds the ids of removed tasks that did not succeed, and droppedBatches those of
+	// removed batches. Both cover only removals at feature level 4 or higher. Unlike the state
+	// machine, the model keeps these ids forever.
 	failed, droppedBatches map[uint64]bool
 }
 
-// keyStart records the starts of one key since its queue became ordered.
+// keyStart summarizes which tasks of one concurrency key have started since its queue became
+// ordered.
 type keyStart struct {
-	task       uint64 // the last task that had its first attempt
-	generation uint32 // that task's generation at the time
-	highest    uint64 // the highest id that has started in order
+	// task is the key's task that most recently started its first attempt.
+	task uint64
+	// generation is the Generation that the task in the field above had when it started.
+	generation uint32
+	// highest is the highest id among the key's tasks that have started, apart from nested child
+	// tasks.
+	highest uint64
 }
 
 // checkStart checks every invariant that the start of a task can violate.
@@ -93,8 +101,8 @@ func (m *Machine) checkChild(t *Task) {
 	violatef("S27", "task %d starts outside the turns of its callers", t.ID)
 }
 
-// checkCallers checks that no suspended workflow waits for a child that will never be resumed
-// (S35).
+// checkCallers checks that no suspended workflow waits for a child task that is missing or has
+// finished, unless that child is about to be resumed (S35).
 func (m *Machine) checkCallers() {
 	for _, t := range m.live {
 		for _, w := range t.waits {
@@ -118,8 +126,9 @@ func (m *Machine) hasFailed(id uint64) bool {
 	return m.history.failed[id] || (t != nil && t.Terminal() && t.State != Succeeded)
 }
 
-// checkRetry checks that a late retry behaves like an early one (S34). The task's batch must still
-// exist, and a task whose parent has failed must not get its first attempt.
+// checkRetry checks that a retry has the same effect however long after the failure it happens
+// (S34). The task's batch must still exist, and a task whose parent has failed must not get its
+// first attempt.
 func (m *Machine) checkRetry(t *Task, immediately bool) {
 	if m.history.droppedBatches[t.Batch] {
 		violatef("S34", "task %d is retried, and its batch %d is gone", t.ID, t.Batch)
@@ -158,8 +167,9 @@ func (m *Machine) resetOrderHistory(queue string) {
 	maps.DeleteFunc(m.history.keyStarts, func(key orderKey, _ keyStart) bool { return key.queue == queue })
 }
 
-// assignVersion numbers a debounced submit. A submit with a token gets no version, because it
-// guarantees nothing about other tokens' tasks.
+// assignVersion gives the task of a debounced submit the next sequence number, which checkVersion
+// uses. A submit by a client with a token gets no number, because such a submit is not guaranteed
+// to replace the tasks of other tokens.
 func (m *Machine) assignVersion(t *Task) {
 	m.history.submits++
 	if m.caller == nil {
@@ -167,8 +177,8 @@ func (m *Machine) assignVersion(t *Task) {
 	}
 }
 
-// checkVersion checks that no earlier version of a unique key starts, or is still running, once a
-// debounced submit has started (S28).
+// checkVersion checks the order of debounced submits with the same unique key (S28). Once the task
+// of one has started, no task of an earlier one may start or still be running.
 func (m *Machine) checkVersion(t *Task) {
 	if t.version == 0 {
 		return

@@ -6,22 +6,32 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// suspendedHandler is a task's record of its kept handler. From feature level 5 on, a worker may keep
-// the handler of a suspended task in memory (S45).
+// suspendedHandler tracks the handler of a suspended task. From feature level 5 on, a worker may
+// keep that handler in memory, so that it can continue without a replay (S45).
 
 type suspendedHandler struct {
-	fence, session uint64 // the attempt that was suspended with its handler kept, and its session
+	// fence and session identify the suspended attempt whose handler the worker may still have in
+	// memory.
+	fence, session uint64
 	resumableFence uint64 // an attempt whose handler has reported that it can continue
-	reserved       bool   // the task is reserved for that session
+	// reserved is set if the task has woken, and is briefly reserved for the session that has its
+	// handler.
+	reserved bool
 
-	// The remaining fields are used from level 6 on.
-	droppedFence, idleHandlerFence uint64 // an attempt whose handler is no longer in memory, and one whose handler has no work left
-	replayAt                       int64  // when the task is replayed in case the handler's unfinished work was lost; 0: never
-	replayLimit                    int64  // replayAt is postponed up to this time while the session exists
+	// droppedFence is the fencing token of an attempt whose handler is no longer in memory.
+	// idleHandlerFence is that of an attempt whose handler has no unfinished work left. These and
+	// the remaining fields are used from feature level 6 on.
+	droppedFence, idleHandlerFence uint64
+	// replayAt is when the task runs again from the top, in case the handler was lost together with
+	// its unfinished work. 0 means never.
+	replayAt int64
+	// replayLimit is the latest time to which replayAt is postponed while the handler's session
+	// exists.
+	replayLimit int64
 }
 
-// keptAttempt returns the task's last finished attempt, and reports whether its handler is still
-// kept. No earlier attempt can have a kept handler.
+// keptAttempt returns the task's last finished attempt, and reports whether the worker still has
+// that attempt's handler in memory. The handlers of earlier attempts are never still in memory.
 func (t *Task) keptAttempt() (pastAttempt, bool) {
 	if len(t.pastAttempts) == 0 {
 		return pastAttempt{}, false
@@ -30,8 +40,8 @@ func (t *Task) keptAttempt() (pastAttempt, bool) {
 	return last, last.fence == t.handler.fence && last.fence != t.handler.droppedFence
 }
 
-// wakePreferringLastWorker makes a suspended task ready. If an available worker has kept the handler, it first
-// reserves the task for that worker for a short time.
+// wakePreferringLastWorker makes a suspended task ready. If an available worker still has the
+// task's handler in memory, it first reserves the task for that worker for a short time.
 func (m *Machine) wakePreferringLastWorker(t *Task) {
 	_, isKept := t.keptAttempt()
 	t.handler.replayAt = 0
@@ -53,8 +63,9 @@ func (t *Task) wake() {
 	t.handler.replayAt = 0
 }
 
-// wakeWithoutEvent is wakePreferringLastWorker for a task of which no wait has finished. If the task needs a
-// replay, it moves to the back of its queue.
+// wakeWithoutEvent wakes a suspended task although nothing that it waits for has happened. If no
+// worker has its handler in memory, the task must run again from the top, and moves to the back of
+// its queue.
 func (m *Machine) wakeWithoutEvent(t *Task) {
 	if _, isKept := t.keptAttempt(); !isKept {
 		t.Eligible = m.now
@@ -75,7 +86,8 @@ func (m *Machine) recordSuspendedHandler(t *Task, h *fsmpb.SuspendedHandler) {
 	}
 }
 
-// postponeReplay sets the time of the replay to replayLimit, but at most 75 s ahead.
+// postponeReplay sets the time at which a suspended task runs again in case its handler was lost.
+// That is replayLimit, but at most 75 s from now.
 func (m *Machine) postponeReplay(t *Task) {
 	t.handler.replayAt = min(t.handler.replayLimit, m.now+75e9)
 }

@@ -26,7 +26,9 @@ func (m *Machine) finalize(c *fsmpb.Finalize) Result {
 	if !ok {
 		return Result{Outcome: "LEVEL_REFUSED"}
 	}
-	if m.level < 4 && c.GetLevel() >= 4 { // level 4 changes the ids of error groups
+	// Feature level 4 changes the ids of error groups, so bulk retries of dead tasks must finish
+	// first.
+	if m.level < 4 && c.GetLevel() >= 4 {
 		m.finishDeadRetries()
 	}
 	if m.level < 5 && c.GetLevel() >= 5 {

@@ -109,8 +109,9 @@ func (m *Machine) ownsSchedule(t *Token) bool {
 	return slices.ContainsFunc(m.Schedules(), func(name string) bool { return m.schedules[name].Maker == t.Number })
 }
 
-// expireUser reduces a user's secrets to the unexpired ones, or removes the user if the token or
-// its retention time has expired.
+// expireUser removes the expired secrets of a user's token, and keeps those in unexpired. It
+// removes the whole token instead if the token has expired, or if its retention time has passed and
+// it owns no schedule.
 func (m *Machine) expireUser(t *Token, unexpired []*fsmpb.TokenSecret) {
 	if t.retainUntil <= m.now && m.ownsSchedule(t) {
 		t.retainUntil = m.now + 24*hour

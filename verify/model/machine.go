@@ -56,17 +56,29 @@ type Machine struct {
 	sweeps          []*Sweep          // oldest first
 	finishedParents map[uint64]string // the final states of tasks whose dependents still have to be notified
 	bulkOps         []*bulkOperation
-	retriedParents  map[uint64]uint64 // for each retried task, the last dependent that was processed
+	// retriedParents holds the retried tasks whose cancelled dependents still have to be retried.
+	// The value is the id of the last dependent that was processed.
+	retriedParents map[uint64]uint64
 
-	pendingReconciles map[uint64]uint64 // for each child to review, the parent that resumes it, or 0
-	inShortage        bool              // the leader is low on disk or memory
-	nextAdmission     int64             // the earliest time at which more deferred tasks are admitted
+	// pendingReconciles holds the child tasks that still have to be compared with their parents.
+	// The value is the parent that resumes the child, or 0.
+	pendingReconciles map[uint64]uint64
+	inShortage        bool // the leader is low on disk or memory
+	// nextAdmission is the earliest time at which more of the tasks that wait for capacity are
+	// resumed.
+	nextAdmission int64
 
-	headroom              int // see growth.go
-	backlogLimits         map[string]int
-	stoppedForOverfilling map[string][]string // for each held queue, the queues that its follow-ups have overfilled
+	// headroom is the number of bytes by which a queue may grow while the leader is low on disk or
+	// memory.
+	headroom      int
+	backlogLimits map[string]int
+	// stoppedForOverfilling maps each queue that may start no tasks to the queues that its
+	// follow-up tasks have overfilled.
+	stoppedForOverfilling map[string][]string
 
-	throttles     map[string]*startThrottle // see throttle.go
+	// throttles holds, by name, the queues that start only one new task at a time for lack of
+	// capacity.
+	throttles     map[string]*startThrottle
 	storageLimits map[string]int
 	diskExhausted bool
 
@@ -77,9 +89,10 @@ type Machine struct {
 	blobLimit  int64 // 0: the default
 
 	archive archive
-	history invariantHistory // see invariants.go
+	history invariantHistory // past starts and removals, for the checks in invariants.go
 
-	upgradedAt int64 // when level 6 started; 0 if there were no tasks then
+	// upgradedAt is when the cluster reached feature level 6. It is 0 if there were no tasks then.
+	upgradedAt int64
 
 	level              uint32
 	locked             bool
@@ -87,17 +100,25 @@ type Machine struct {
 	members            map[string]member // by name
 
 	// The remaining fields describe the entry being applied.
-	touched                           map[uint64]bool
-	caller                            *Token // the token of the current command; nil: it has none
-	submitUntil                       int64  // the until time of the latest submit
-	pendingActions                    []pendingAction
-	finishedRuns                      []finishedRun
-	recordNeeds, batchNeeds           map[uint64]recordNeed // see computeRecordNeeds
-	commandIndex                      int                   // index of the command being applied
-	budgetUsed                        int                   // the number of task changes that could have been left to the next entry
-	budgetExhausted                   bool                  // the entry leaves its remaining work to the next entry
-	reconcilesLeft, fanOutChangesLeft int                   // see FollowCascades
-	hadPendingWork                    bool                  // earlier entries have left pending work
+	touched map[uint64]bool
+	caller  *Token // the token of the current command; nil: it has none
+	// submitUntil is the deadline by which the latest submit command had to be applied, or 0.
+	submitUntil    int64
+	pendingActions []pendingAction
+	finishedRuns   []finishedRun
+	// recordNeeds tells how strongly other tasks or batches need each task's record. batchNeeds
+	// tells the same for all the tasks of each batch. computeRecordNeeds sets both.
+	recordNeeds, batchNeeds map[uint64]recordNeed
+	commandIndex            int // index of the command being applied
+	// budgetUsed counts the task changes that the entry has made towards its limit of
+	// maxTransitions. Only changes that could have been left to a later entry count.
+	budgetUsed      int
+	budgetExhausted bool // the entry leaves its remaining work to the next entry
+	// reconcilesLeft is how many more child tasks the entry may compare with their parents.
+	// fanOutChangesLeft is how many more it may admit to or hold back from fan-outs. FollowCascades
+	// sets both.
+	reconcilesLeft, fanOutChangesLeft int
+	hadPendingWork                    bool // earlier entries have left pending work
 	observedChanges                   func(command int, task uint64) (Change, bool)
 }
 
@@ -141,12 +162,14 @@ type Grant struct {
 type Result struct {
 	Outcome  string   `json:"outcome"`
 	Outcomes []string `json:"outcomes,omitempty"` // per item
-	IDs      []uint64 `json:"ids,omitempty"`      // submit
-	Got      []Grant  `json:"got,omitempty"`      // assign, poll, attach
-	Aborts   []uint64 `json:"aborts,omitempty"`   // attach: the listed fencing tokens that are invalid
-	Session  uint64   `json:"session,omitempty"`
-	Batch    uint64   `json:"batch,omitempty"`
-	Count    uint64   `json:"count,omitempty"` // tasks of a batch, sweep or bulk retry
+	// IDs holds the ids in the response, such as those of a submit's tasks.
+	IDs []uint64 `json:"ids,omitempty"`
+	// Got lists the attempts that an assignment, a poll or an attach hands to the worker.
+	Got     []Grant  `json:"got,omitempty"`
+	Aborts  []uint64 `json:"aborts,omitempty"` // attach: the listed fencing tokens that are invalid
+	Session uint64   `json:"session,omitempty"`
+	Batch   uint64   `json:"batch,omitempty"`
+	Count   uint64   `json:"count,omitempty"` // tasks of a batch, sweep or bulk retry
 }
 
 // Applied is the expected effect of one entry.

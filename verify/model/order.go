@@ -19,8 +19,9 @@ type orderKey struct{ queue, key string }
 
 func (t *Task) orderKey() orderKey { return orderKey{t.Queue, t.Key} }
 
-// isOrdered reports whether a task is subject to the order of its key. A nested child, which has
-// its parent's queue and key, is not, because it runs within the parent's turn.
+// isOrdered reports whether a task must wait for the earlier tasks with its concurrency key, as in
+// an ordered queue. A nested child task, which has its parent's queue and key, is exempt, because
+// it runs as part of that parent.
 func (m *Machine) isOrdered(t *Task) bool {
 	return t.Key != "" && !t.nested && m.queues[t.Queue].settings.GetOrdered() != unordered
 }
@@ -31,8 +32,9 @@ func (m *Machine) blocksKey(t *Task) bool {
 	return t.State == Dead && t.ReplacedBy == 0 && m.isOrdered(t) && m.queues[t.Queue].settings.GetOrdered() == strictOrder
 }
 
-// firstTaskPerKey returns the head of each key, which is the task that may run. It is the oldest started
-// and unfinished task, or else the oldest task that is unfinished or blocks the key.
+// firstTaskPerKey returns, for each concurrency key of an ordered queue, the one task that may run.
+// That is the oldest started and unfinished task, or else the oldest task that is unfinished or
+// blocks the key.
 func (m *Machine) firstTaskPerKey() map[orderKey]*Task {
 	inProgress := func(t *Task) bool { return t.Attempts > 0 && !t.Terminal() }
 	heads := make(map[orderKey]*Task)
@@ -51,8 +53,9 @@ func (m *Machine) waitsForEarlierTaskOfKey(t *Task, heads map[orderKey]*Task) bo
 	return m.isOrdered(t) && heads[t.orderKey()] != t
 }
 
-// leavesHeadBehind reports whether a bulk update would move a task to another queue without the
-// head of its key. The head stays if the update has already passed it, or if it is not waiting.
+// leavesHeadBehind reports whether a bulk update would move a task out of an ordered queue while
+// the first task with the same key stays there. That first task stays if the update has already
+// passed it, or if it is not waiting.
 func (m *Machine) leavesHeadBehind(t *Task, c *fsmpb.Change) bool {
 	if pickOption(c.Queue, nil, t.Queue) == t.Queue || !m.isOrdered(t) {
 		return false
@@ -61,7 +64,8 @@ func (m *Machine) leavesHeadBehind(t *Task, c *fsmpb.Change) bool {
 	return first.ID < t.ID || !first.isWaiting()
 }
 
-// Behind maps each waiting task that is not the head of its key to the id of that head.
+// Behind maps each task that waits behind another task of its key in an ordered queue to the id of
+// the key's first task.
 func (m *Machine) Behind() map[uint64]uint64 {
 	behind, heads := make(map[uint64]uint64), m.firstTaskPerKey()
 	for _, t := range m.all {
@@ -72,7 +76,8 @@ func (m *Machine) Behind() map[uint64]uint64 {
 	return behind
 }
 
-// BlockedKeys counts a queue's keys whose head has failed, and those among them whose head is dead.
+// BlockedKeys counts the keys of an ordered queue whose first task has failed, and those among them
+// whose first task is dead.
 func (m *Machine) BlockedKeys(queue string) (failed, dead int64) {
 	for _, t := range m.firstTaskPerKey() {
 		if t.Queue == queue && (t.State == Dead || t.Failures > 0) {

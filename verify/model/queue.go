@@ -11,12 +11,15 @@ import (
 )
 
 type queue struct {
-	name         string
-	paused       bool
-	settings     *fsmpb.QueueSettings
-	rateTime     int64                     // the time by which the rate limiter had earned all the tokens taken so far
-	keyRateTimes map[string]int64          // like rateTime, for the rate limit of each concurrency key
-	turns        map[int32]*fairShareState // by priority
+	name     string
+	paused   bool
+	settings *fsmpb.QueueSettings
+	// rateTime is the state of the queue's token bucket. It is the time at which the most recently
+	// consumed token was earned.
+	rateTime     int64
+	keyRateTimes map[string]int64 // like rateTime, for the rate limit of each concurrency key
+	// turns holds the state of fair sharing among concurrency keys, for each priority.
+	turns map[int32]*fairShareState
 
 	idleSince int64 // since when the queue has been unused; 0: it is in use
 }
@@ -106,9 +109,9 @@ func (u runningCounts) hasCapacity(m *Machine, q *queue, key string) bool {
 
 var keyWithLimit = regexp.MustCompile(`^limit=0*([1-9][0-9]*):`)
 
-// keyLimit returns how many tasks with a concurrency key may run. From level 4 on, a key such as
-// "limit=8:name" overrides the default, but cannot exceed a limit that the queue sets, and has no
-// effect in an ordered queue.
+// keyLimit returns how many tasks with a concurrency key may run. From feature level 4 on, a key
+// such as "limit=8:name" overrides the default. Such a key cannot exceed a limit that the queue
+// sets, and has no effect in an ordered queue.
 func (m *Machine) keyLimit(q *queue, key string) int {
 	queueLimit := int(pickOption(nil, q.settings.MaxRunningPerKey, 1))
 	if own := q.settings.GetKeyLimits()[key]; own > 0 && q.settings.GetOrdered() == unordered {
@@ -135,7 +138,8 @@ func (m *Machine) allowRate(q *queue, take bool) bool {
 	return ok
 }
 
-// allowKeyRate is allowRate for the rate limit of a concurrency key.
+// allowKeyRate reports whether the rate limit of a concurrency key allows an attempt to start now.
+// If so, and take is set, it consumes a rate token.
 func (m *Machine) allowKeyRate(q *queue, key string, take bool) bool {
 	if key == "" {
 		return true

@@ -14,8 +14,8 @@ func specLoad(s *fsmpb.TaskSpec) queueLoad {
 	return queueLoad{1, len(s.GetPayload()) + totalBlobSize(specBlobs(s)...)}
 }
 
-// weight returns the bytes that a task counts towards its queue's max_bytes. From level 6 on, that
-// includes the result of a failed attempt, until a retry drops it.
+// weight returns the bytes that a task counts towards its queue's max_bytes. From feature level 6
+// on, they include the result of a failed attempt, until a retry drops that result.
 func (m *Machine) weight(t *Task) int {
 	if n := len(t.pastAttempts); !t.Terminal() && n > 0 && m.isSinceLevel6(t.pastAttempts[n-1].at) {
 		return t.size()
@@ -23,7 +23,7 @@ func (m *Machine) weight(t *Task) int {
 	return t.size() - len(t.Result) - totalBlobSize(t.ResultBlob)
 }
 
-// LiveBytes returns the weight of a queue's unfinished tasks.
+// LiveBytes returns the bytes that a queue's unfinished tasks count towards its max_bytes.
 func (m *Machine) LiveBytes(queue string) (n int64) {
 	for _, t := range m.live {
 		if t.Queue == queue && !t.Terminal() {
@@ -33,7 +33,7 @@ func (m *Machine) LiveBytes(queue string) (n int64) {
 	return n
 }
 
-// isSinceLevel6 reports whether a time is after the upgrade to level 6.
+// isSinceLevel6 reports whether a time is after the cluster's upgrade to feature level 6.
 func (m *Machine) isSinceLevel6(at int64) bool { return m.level >= 6 && at > m.upgradedAt }
 
 // size returns the bytes of a task's payload, result, blobs, steps and waits. It includes 24 bytes
@@ -55,9 +55,9 @@ func (s step) size() int {
 	return len(s.name) + len(s.result) + len(s.contentType) + len(s.blob) + len(s.error) + len(s.sender) + len(s.requestID)
 }
 
-// chargeLoad adds the load named more to added, which holds the load of the command so far. It
-// returns "QUEUE_FULL" if the total does not fit into the queue, and otherwise "". For a task that
-// replaces another, more is only the difference in size.
+// chargeLoad checks that a queue's limits allow an extra load, on top of the load in added that the
+// command has caused so far. It adds extra to added, and returns "QUEUE_FULL" or "". For a task
+// that replaces another, extra is only the difference in size.
 func (m *Machine) chargeLoad(added queueLoads, queue string, extra queueLoad) string {
 	q := m.queues[queue]
 	if q == nil || (q.settings.MaxTasks == nil && q.settings.MaxBytes == nil) {
@@ -70,7 +70,9 @@ func (m *Machine) chargeLoad(added queueLoads, queue string, extra queueLoad) st
 			continue
 		}
 		total = (queueLoad{total.tasks + 1, total.bytes + m.weight(t)})
-		if t.Of != 0 { // only the steps of a target count
+		// A broadcast's per-worker task counts neither as a task nor with its payload. Only its
+		// steps count.
+		if t.Of != 0 {
 			total = queueLoad{total.tasks - 1, total.bytes - len(t.Payload)}
 		}
 	}

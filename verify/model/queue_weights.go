@@ -8,30 +8,36 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// baseStride is how far each start advances the pass of a queue with weight 1. The stride is
-// divided by the weight with integer arithmetic, so that all masters round alike.
+// baseStride is how far the start of a task advances the virtual time of a queue with weight 1, in
+// stride scheduling. It is divided by the queue's weight with integer arithmetic, so that all
+// masters round alike.
 const baseStride = 1 << 20
 
-// queueShares implements stride scheduling among a session's queues. pass is nil if their weights
-// are equal. The queue with the lowest pass comes first. A queue that had no tasks for a while does
-// not catch up, because its pass is raised to lastServedTime, the pass of the queue that was served last.
+// queueShares implements stride scheduling among a session's queues. The queue with the lowest
+// virtual time comes first. A queue that had no tasks for a while does not catch up, because its
+// time is raised to lastServedTime, that of the queue that was served last. virtualTimes is nil if
+// the queues' weights are equal.
 type queueShares struct {
 	virtualTimes   map[string]uint64
 	lastServedTime uint64
 	drifts         pairDrifts
 }
 
-// pairDrifts tracks, for pairs of queues or of concurrency keys, how far the first is ahead of the
-// second. It covers the starts since both have had tasks continuously, and multiplies each start by
-// the other member's weight. The fairness guarantee is defined in these terms, independently of the
-// scheduling algorithm.
+// pairDrifts measures fairness between pairs of queues, or pairs of concurrency keys. For each pair
+// it tracks how far the first member is ahead of the second in starting tasks. Each start counts as
+// much as the other member's weight, and the count restarts when a member has no task to start.
+//
+// The fairness guarantee is defined in these terms, independently of the scheduling algorithm.
 type pairDrifts map[[2]string]*drift
 
 type drift struct{ current, low, high int64 }
 
-// recordStart records a start for a pair with the weights x and y. bothReady tells whether both
-// members could have started a task. If not, the pair's drift is reset. It reports whether neither
-// member is ahead of its share by more than one start of each.
+// recordStart updates a pair of queues or keys, whose weights are x and y, when the one named
+// started starts a task. bothReady tells whether both members could have started a task. If not,
+// the pair's count is reset.
+//
+// It reports whether the pair is still treated fairly. That means that neither member is ahead of
+// its weighted share by more than one start of each member.
 func (d pairDrifts) recordStart(pair [2]string, x, y int64, started string, bothReady bool) bool {
 	if pair[0] >= pair[1] {
 		return true
@@ -53,8 +59,8 @@ func (d pairDrifts) recordStart(pair [2]string, x, y int64, started string, both
 	return l.high-l.low <= x+y
 }
 
-// setQueues resets the drifts if the session's queues have changed. Each remaining queue keeps its
-// pass.
+// setQueues restarts the measurement of fairness if the session's queues have changed. Each
+// remaining queue keeps its virtual time.
 func (qs *queueShares) setQueues(oldQueues, queues []*fsmpb.QueueWeight) {
 	if slices.EqualFunc(oldQueues, queues, func(a, b *fsmpb.QueueWeight) bool { return proto.Equal(a, b) }) {
 		return
@@ -82,8 +88,9 @@ func (qs *queueShares) comesFirst(queues []*fsmpb.QueueWeight, a, b string) bool
 		slices.IndexFunc(queues, func(q *fsmpb.QueueWeight) bool { return q.GetQueue() == a })
 }
 
-// chargeStart records that a task is about to start, and checks the weights. While two queues both
-// have tasks, neither may get ahead of its share by more than one start of each (S9).
+// chargeStart advances the virtual time of the queue whose task is about to start, and checks that
+// the session respects its queues' weights (S9). While two queues both have tasks, neither may get
+// ahead of its weighted share by more than one start of each queue.
 func (m *Machine) chargeStart(s *session, t *Task, mayStart func(*Task) bool) {
 	qs := &s.shares
 	if qs.virtualTimes == nil {

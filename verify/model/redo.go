@@ -15,7 +15,9 @@ import (
 type handlerAction struct {
 	position int
 	fence    uint64
-	wait     *wait // nil for a step, and for a finished wait from before level 4
+	// wait is nil if the action is a step. It is also nil for a finished wait that was opened below
+	// feature level 4.
+	wait *wait
 }
 
 func (t *Task) actionAt(i int) handlerAction {
@@ -36,7 +38,8 @@ func (t *Task) firstTry(i int) int {
 	return slices.IndexFunc(t.steps, func(s step) bool { return isTry(s) && s.name == t.steps[i].name })
 }
 
-// startedAfterSeeing reports whether the handler had seen the step at position i when it started d.
+// startedAfterSeeing reports whether the handler already knew the step at position i of the history
+// when it started action.
 func (t *Task) startedAfterSeeing(action handlerAction, i int) bool {
 	s := t.steps[i]
 	if s.fenceAtArrival != 0 {
@@ -97,10 +100,12 @@ func (t *Task) hasStep(name string) bool {
 		slices.ContainsFunc(t.waits, func(w *wait) bool { return w.name == name })
 }
 
-// rewindTo drops the steps with the given name, and everything that the handler did after it had
-// seen the first of them. Published values stay. So do the signals that others have sent, unless
-// they have that name, in which case their answers are dropped too. A retry never rewinds past a
-// restart.
+// rewindTo prepares a workflow's history for a retry from the named step. It drops the steps with
+// that name, and everything that the handler did after it had seen the first of them. It never
+// rewinds past a restart of the workflow.
+//
+// Published values stay. Signals that others have sent stay too, unless they have the given name. A
+// signal that is dropped loses its answer as well.
 func (t *Task) rewindTo(name string) {
 	first := slices.IndexFunc(t.steps, func(s step) bool { return s.name == name && !s.isPublished() })
 	var kept []step
@@ -125,8 +130,8 @@ func (t *Task) rewindTo(name string) {
 }
 
 // retrySteps drops failures from a retried task's history, so that those steps run again. From
-// level 4 on, it drops only unhandled failures, and a failed call resumes the same child task
-// (S25).
+// feature level 4 on, it drops only the failures that the handler has not handled, and a failed
+// child task is resumed instead of being created again (S25).
 func (m *Machine) retrySteps(t *Task) {
 	var kept []step
 	waits := slices.Clone(t.waits)

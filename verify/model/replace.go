@@ -27,13 +27,14 @@ func (m *Machine) canBeReplaced(t *Task) bool {
 	return t.isUnstartedPlainTask() || (m.level >= 4 && t.broadcast == nil && t.Batch == 0)
 }
 
-// isInProgress reports whether an older version of a key is allowed to finish, because a worker
-// holds it or it is a workflow that has started.
+// isInProgress reports whether a worker holds the task, or the task is an unfinished workflow that
+// has started. Such a task is allowed to finish when a debounced submit supersedes it.
 func (t *Task) isInProgress() bool { return t.isHeld() || (!t.Terminal() && t.isWorkflow()) }
 
 // checkKeyAndLimits returns the outcome that rejects a spec because of its unique key or its
-// queue's limits, or "". For the earlier specs of the same submit, pendingSpecs holds the spec that
-// each key's task will have, and added holds the load that they add.
+// queue's limits, or "". The other arguments track the earlier specs of the same submit.
+// pendingSpecs maps each unique key to the spec that its task will have, and added holds the load
+// that those specs add to each queue.
 func (m *Machine) checkKeyAndLimits(s *fsmpb.TaskSpec, pendingSpecs map[string]*fsmpb.TaskSpec, added queueLoads) (outcome string, id uint64) {
 	key := s.GetUniqueKey()
 	t, earlier := m.uniqueKeyHolder(key), pendingSpecs[key]
@@ -74,10 +75,13 @@ func (m *Machine) checkKeyAndLimits(s *fsmpb.TaskSpec, pendingSpecs map[string]*
 	return m.chargeLoad(added, queue, more), 0
 }
 
-// debounce makes a submit the latest version of its unique key, from level 4 on (S28). If the key's
-// holder has never started, it is replaced in place, unless it could then overtake an older
-// version. Otherwise a new task is created. Older versions are marked as replaced. The new version
-// waits for those in progress, and the other unfinished ones are cancelled.
+// debounce makes a submit supersede all older tasks with its unique key (S28). It is used from
+// feature level 4 on.
+//
+// If the task that holds the key has never started, it is replaced in place, unless it could then
+// overtake an older task with the key. Otherwise a new task is created. The older tasks are marked
+// as replaced. The new task waits for those that are in progress, and the other unfinished ones are
+// cancelled.
 func (m *Machine) debounce(s *fsmpb.TaskSpec) (outcome string, id uint64) {
 	holder := m.uniqueKeyHolder(s.GetUniqueKey())
 	older := m.all.sorted(func(t *Task) bool {
@@ -115,7 +119,9 @@ func (m *Machine) debounce(s *fsmpb.TaskSpec) (outcome string, id uint64) {
 // replace rebuilds a task from a new spec. The task keeps only the properties that do not come from
 // a spec, such as its id, first submit time, creator, schedule, parents and signals.
 func (m *Machine) replace(t *Task, s *fsmpb.TaskSpec) {
-	if s.GetQueue() != t.Queue { // if two specs of a submit share a request id, only the first was checked
+	// The task must stay in its queue. The spec can name another queue if two specs of a submit
+	// share a request id, because only the first of them was checked.
+	if s.GetQueue() != t.Queue {
 		s = proto.CloneOf(s)
 		s.Queue = t.Queue
 	}

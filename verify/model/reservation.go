@@ -7,7 +7,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// From level 4 on, a session can be reserved for a large task (docs/guides/routing.md).
+// From feature level 4 on, a session can be reserved for a task that needs more resources than are
+// free, so that smaller tasks do not starve it (docs/guides/routing.md).
 
 func (s *session) clearReservation() { s.reserved, s.reservedTask = false, 0 }
 
@@ -72,10 +73,12 @@ func (m *Machine) keyAllowsStart(t *Task, running runningCounts) bool {
 	return t.Key == "" || (running[[2]string{q.name, t.Key}] < m.keyLimit(q, t.Key) && m.allowKeyRate(q, t.Key, false))
 }
 
-// currentReservation returns the task to which the session's reservation applies now, or nil. That
-// is the first task with the same labels and resource needs as the reserved task. If their keys
-// block all such tasks, the reservation lasts only while the reserved task's key is rate limited or
-// in use in this session.
+// currentReservation returns the task for which a session's resources are reserved now, or nil.
+// That is the first startable task with the same labels and resource needs as the task that was
+// originally reserved.
+//
+// If concurrency keys block all such tasks, keyAllows is false. The reservation then lasts only
+// while the original task's key is rate limited, or is in use in this session.
 func (m *Machine) currentReservation(s *session) (t *Task, keyAllows bool) {
 	t = m.tasks[s.reservedTask]
 	if t == nil || t.State != Ready || t.Crashes >= crashesBeforeSolo || len(t.needs) == 0 || !m.couldRun(s, t) {
@@ -105,8 +108,9 @@ func labelSet(labels []*fsmpb.Label) map[[2]string]bool {
 	return set
 }
 
-// chooseReservation returns the task for which a new reservation should start, or nil. small holds
-// the first task of each queue that fits.
+// chooseReservation returns a task that does not fit into the session's free resources and for
+// which the session should now be reserved, or nil. small holds, for each queue, the first task
+// that does fit.
 func (m *Machine) chooseReservation(s *session, small []*Task) (best *Task) {
 	free := m.freeResources(s)
 	canStartSoon := func(t *Task, running runningCounts) bool {
@@ -121,7 +125,8 @@ func (m *Machine) chooseReservation(s *session, small []*Task) (best *Task) {
 		settings := m.queues[t.Queue].settings
 		switch {
 		case m.now-t.Eligible < maxOvertakeTime:
-		case len(small) == 0 && t.Key == "" && settings.Rate == nil && settings.MaxRunning == nil: // no task overtakes it
+		// No other task overtakes t, so it needs no reservation.
+		case len(small) == 0 && t.Key == "" && settings.Rate == nil && settings.MaxRunning == nil:
 		case slices.ContainsFunc(small, func(o *Task) bool { return s.comparesByPriority(o, t) && m.startsBefore(s, o, t) }):
 		case (best == nil || m.startsBefore(s, t, best)) && m.isWorthReserving(s, t):
 			best = t
@@ -130,9 +135,10 @@ func (m *Machine) chooseReservation(s *session, small []*Task) (best *Task) {
 	return best
 }
 
-// isWorthReserving reports whether a session should be reserved for a task. The first session
-// always is. A further session must expect to have capacity in less than half the shortest wait of
-// the others if there is one other, a quarter if there are two, and so on.
+// isWorthReserving reports whether a session should be reserved for a task. It should if no other
+// session is reserved for that task. Otherwise it must expect to have enough free resources much
+// sooner than the others. With n other sessions, its expected wait must be less than their shortest
+// wait divided by 2^n.
 func (m *Machine) isWorthReserving(s *session, t *Task) bool {
 	var others []int64
 	for _, o := range m.sessions {
@@ -147,7 +153,8 @@ func (m *Machine) isWorthReserving(s *session, t *Task) bool {
 }
 
 // expectedWait estimates how long it takes until a task fits into a session. It assumes that each
-// attempt runs for as long again, or until its timeout. The result is at least half a minute.
+// attempt continues for as long as it has already run, or until its timeout if that comes first.
+// The result is at least half a minute.
 func (m *Machine) expectedWait(s *session, t *Task) int64 {
 	remaining := func(o *Task) int64 { return min(m.now-o.Started, o.Deadline-m.now) }
 	waits := []int64{maxOvertakeTime / 2}

@@ -100,8 +100,8 @@ func (m *Machine) setStuck(s *session, fences []uint64) {
 
 // startFilter returns a predicate for the tasks that may start alongside the session's running
 // tasks. If the first task that needs resources does not fit, smaller tasks overtake it for
-// maxOvertakeTime. Then one session of the queue is reserved for it, and starts only tasks that
-// need no resources. From level 4 on, startFilterWithReservation decides instead.
+// maxOvertakeTime. Then one session of the queue is reserved for that task, and starts only tasks
+// that need no resources. From feature level 4 on, startFilterWithReservation decides instead.
 func (m *Machine) startFilter(s *session) func(*Task) bool {
 	if m.level >= 4 {
 		return m.startFilterWithReservation(s)

@@ -6,8 +6,8 @@ import (
 )
 
 // Each queue limits the number of its finished tasks' records. From feature level 2 on, there is
-// also a cluster-wide limit. From level 3 on, both limits count dead letters separately from other
-// records.
+// also a cluster-wide limit. From feature level 3 on, both limits count dead letters separately
+// from other records.
 
 // maxTrimsPerFinish limits how many records are removed for one limit when a task finishes. Ticks
 // remove the rest.
@@ -17,12 +17,18 @@ const maxTrimsPerFinish = 4
 const (
 	otherRecord = iota
 	deadRecord
-	cancelledDependentRecord // cancelled because of a parent; retained like a dead task
-	keptForRetryRecord       // any other record that a retry would need; retained like a dead task
-	inUseRecord              // needed by unfinished work, so retention never removes it
+	// cancelledDependentRecord is a task that was cancelled because its parent did not succeed. It
+	// is retained like a dead task.
+	cancelledDependentRecord
+	// keptForRetryRecord is any other task whose record the retry of another task would need. It is
+	// retained like a dead task.
+	keptForRetryRecord
+	// inUseRecord is a task whose record unfinished work needs. Retention never removes it.
+	inUseRecord
 )
 
-// recordKind returns the kind of a record. A target has the kind of its broadcast.
+// recordKind returns the category in which retention counts a task's record, such as deadRecord. A
+// broadcast's per-worker tasks are in the category of the broadcast.
 func (m *Machine) recordKind(t *Task) int {
 	if t.Of != 0 {
 		t = m.tasks[t.Of]
@@ -44,7 +50,8 @@ func (m *Machine) recordKind(t *Task) int {
 // retainedUntil returns the time at which a finished task's record expires.
 func (m *Machine) retainedUntil(t *Task) int64 {
 	kind := m.recordKind(t)
-	if (kind == keptForRetryRecord && t.State == Succeeded) || (t.isChild && m.recordNeeds[t.ID] == neededForRetry) { // as long as it is needed
+	// The record does not expire while a retry may need it.
+	if (kind == keptForRetryRecord && t.State == Succeeded) || (t.isChild && m.recordNeeds[t.ID] == neededForRetry) {
 		return t.Finished + 36500*24*hour
 	}
 	settings := m.queues[t.Queue].settings
@@ -98,8 +105,9 @@ func (m *Machine) trimRecordsOfKind(q *queue, kind int, maxTrims int) {
 	}
 }
 
-// nextRecord returns the record of a kind that a queue removes next, or nil if none is removable.
-// over reports whether the queue exceeds its limit.
+// nextRecord returns the record that a queue removes next from one retention category (see
+// recordKind), or nil if none is removable. over reports whether the queue exceeds its limit for
+// that category.
 func (m *Machine) nextRecord(q *queue, kind int) (next *Task, over bool) {
 	m.computeRecordNeeds()
 	kept := 0
@@ -158,8 +166,11 @@ func (m *Machine) trimDue() {
 	}
 }
 
-// evict removes a record or, for a broadcast that has targets, its newest target. It reports false
-// if the entry's budget is used up. The budget applies only if maxTrims exceeds maxTrimsPerFinish.
+// evict removes a task's record. For a broadcast that still has per-worker tasks, it removes the
+// newest of those instead.
+//
+// It returns false, and removes nothing, if the log entry has already changed as many tasks as it
+// may. That limit is ignored if maxTrims is at most maxTrimsPerFinish.
 func (m *Machine) evict(t *Task, maxTrims int) bool {
 	if t.broadcast != nil {
 		if targets := m.listTargets(t.ID); len(targets) > 0 {
@@ -186,9 +197,9 @@ func (m *Machine) maxClusterRecords() int {
 	return limit
 }
 
-// trimCluster removes up to maxTrims records above the cluster-wide limit, dead letters last.
-// Removing a record can change the kind of the records that it needed. If rescan is set, those are
-// removed before the next dead letter.
+// trimCluster removes up to maxTrims records above the cluster-wide limit. It removes ordinary
+// records before dead letters. Removing a dead letter can turn the records that it needed into
+// ordinary ones. If rescan is set, those are removed before the next dead letter.
 func (m *Machine) trimCluster(maxTrims int, rescan bool) {
 	limit := m.maxClusterRecords()
 	for kind := 0; kind < inUseRecord; kind++ {
@@ -214,10 +225,12 @@ func (m *Machine) trimCluster(maxTrims int, rescan bool) {
 	}
 }
 
-// nextClusterEviction returns the record to remove next for the cluster-wide limit, given each
-// queue's count of records. It prefers a queue above its own limit, and then the earliest expiry.
-// From level 7 on, an unexpired record is taken only from the queue with the most removable
-// records.
+// nextClusterEviction returns the record to remove next from one retention category because of the
+// cluster-wide limit. kept holds each queue's number of such records.
+//
+// It prefers a queue that is above its own limit, and then the record that expires first. From
+// feature level 7 on, if no queue is above its limit and no record has expired, it takes a record
+// from the queue with the most removable records.
 func (m *Machine) nextClusterEviction(kind int, kept map[string]int) (first *Task) {
 	at := func(t *Task) int64 {
 		if kept[t.Queue] > m.maxQueueRecords(m.queues[t.Queue], kind) {
@@ -237,7 +250,8 @@ func (m *Machine) nextClusterEviction(kind int, kept map[string]int) (first *Tas
 	return m.firstOfLongestQueue(kind)
 }
 
-// firstOfLongestQueue returns the next record of the queue that has the most removable records of a kind.
+// firstOfLongestQueue finds the queue with the most removable records in one retention category
+// (see recordKind), and returns the one of those records that expires first.
 func (m *Machine) firstOfLongestQueue(kind int) *Task {
 	var removable []*Task
 	lengths := make(map[string]int)

@@ -31,7 +31,8 @@ var (
 	weekdays = strings.Fields("SUN MON TUE WED THU FRI SAT")
 )
 
-// ParseRule parses a rule. It accepts the same syntax as the product, except for W.
+// ParseRule parses a cron rule. It accepts the same syntax as the product, except for the suffix
+// "W" (the nearest weekday).
 func ParseRule(cron, zone string) (*Rule, error) {
 	loc, err := time.LoadLocation(zone)
 	if err != nil {

@@ -55,7 +55,8 @@ func (m *Machine) releaseTask(t *Task, h *fsmpb.Handback) {
 	case releaseCannotRun:
 		cause = "cannot_run"
 		if t.Kind == commandKind && t.Program == "" {
-			t.Program = h.GetProgram() // the submit did not specify the program
+			// The submit did not specify the program, so take it from the worker's report.
+			t.Program = h.GetProgram()
 		}
 		s := m.sessions[t.Session]
 		s.caps.unrunnableTypes = append(s.caps.unrunnableTypes, taskType{t.Kind, t.Program})
@@ -98,12 +99,15 @@ func (m *Machine) countStuckSlots(s *session) (n int) {
 	return n
 }
 
-// canRunElsewhere reports whether a session that the task does not avoid could run it (S47). That
-// must still hold after the task gains steps, or blobs that the avoided session could read.
+// canRunElsewhere reports whether a session that the task does not avoid could run it (S47). The
+// task may gain steps and blobs later, so that session must support steps. It must also support
+// blobs if the avoided session does.
 func (m *Machine) canRunElsewhere(t *Task, avoided *session) bool {
 	for id, s := range m.sessions {
 		caps := s.caps
-		caps.blobs = true // blob support is compared with the avoided session below
+		// Make canRun ignore blobs. The condition below compares blob support with that of the
+		// avoided session instead.
+		caps.blobs = true
 		if !slices.Contains(t.avoidedSessions, id) && !s.draining && !m.workers[s.worker].Drained &&
 			s.serves(t.Queue) && s.hasLabels(t.Require) && m.usableResources(s).covers(t.needs) && s.caps.steps && (s.caps.blobs || !avoided.caps.blobs) && caps.canRun(t) {
 			return true

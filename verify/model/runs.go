@@ -63,9 +63,10 @@ func (s *Schedule) appendHistory(run Run) {
 	s.History = append(slices.Clone(s.History[max(len(s.History)+1-maxHistoryRuns, 0):]), run)
 }
 
-// notifySchedules adds the finished tasks to their schedules' histories. For each, it releases the
-// schedule's oldest held-back task. If the schedule forbids overlap or was deleted, it does so only
-// if all the schedule's unfinished tasks are held back.
+// notifySchedules adds the tasks that have just finished to their schedules' histories. Each
+// finished task lets the schedule's oldest task that is held back by the overlap policy proceed. If
+// the schedule forbids overlap or was deleted, that happens only once all its unfinished tasks are
+// held back.
 func (m *Machine) notifySchedules() {
 	for len(m.finishedRuns) > 0 {
 		f := m.finishedRuns[0]
@@ -91,8 +92,8 @@ func (m *Machine) notifySchedules() {
 	}
 }
 
-// checkHeldBackScheduleTasks checks that a schedule's task is held back only while another of its tasks is
-// unfinished and not held (S30).
+// checkHeldBackScheduleTasks checks that a schedule's tasks do not wait forever because of its
+// overlap policy (S30). If one of them is held back, another must be unfinished and not held back.
 func (m *Machine) checkHeldBackScheduleTasks() {
 	waits, hasTurn := make(map[string]uint64), make(map[string]bool)
 	for _, t := range m.live {

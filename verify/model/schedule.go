@@ -14,8 +14,8 @@ import (
 // misfireThreshold is how late a fire time may be processed before it counts as a misfire.
 const misfireThreshold = 30 * second
 
-// Schedule is a schedule's record. It tracks up to which nominal time the fire times are decided,
-// and the latest decisions.
+// Schedule is a schedule's record. It tracks how far the schedule's fire times have been processed,
+// and what happened at the latest of them.
 type Schedule struct {
 	Version uint64
 	Paused  bool
@@ -36,7 +36,9 @@ type Schedule struct {
 	spec *fsmpb.SetSchedule
 	rule *Rule
 
-	noOverlapAfterID  uint64 // the highest task id that the overlap guarantee does not cover
+	// Tasks with an id above noOverlapAfterID are guaranteed not to run at the same time, if the
+	// schedule forbids overlap.
+	noOverlapAfterID  uint64
 	cancelTasksUpToID uint64 // the schedule's unfinished tasks up to this id still have to be cancelled; 0: none
 }
 
@@ -89,7 +91,8 @@ func (m *Machine) setSchedule(c *fsmpb.SetSchedule) Result {
 	if s.spec.GetOverlap() == overlapAllow {
 		s.noOverlapAfterID = m.lastTask
 	}
-	// From level 7 on, a run that is due is dropped only if the fire times change.
+	// From feature level 7 on, a new definition with the same fire times continues where the old
+	// one was, so a fire time that is already due is not lost.
 	continues := m.level >= 7 && s.spec != nil &&
 		s.spec.GetCron() == spec.GetCron() && s.spec.GetTimeZone() == spec.GetTimeZone() && s.Paused == spec.GetPaused()
 	s.spec = spec
@@ -192,8 +195,8 @@ func (m *Machine) fireOne(s *Schedule, i *fsmpb.FireItem) (outcome string, id ui
 		if at <= s.LastFire {
 			violatef("S11", "schedule %s fires for %v after %v", s.spec.GetSchedule(), at, s.LastFire)
 		}
-		// A schedule that catches up on all misfires does not skip a fire time because a catch-up
-		// run is still unfinished.
+		// If a schedule catches up on all misfires, the fire times that are part of catching up are
+		// enqueued behind its unfinished tasks. Its overlap policy does not skip them.
 		alone := !late && s.InARow == 0 && (next == 0 || next > m.now)
 		enqueue := m.level >= 4 && !alone && s.spec.GetMisfire() == misfireAll && s.spec.GetOverlap() == overlapSkip
 		s.From = at
@@ -218,7 +221,8 @@ func (s *Schedule) allowsLateFire(next, now int64) bool {
 		return false
 	case misfireAll:
 		return s.InARow < s.spec.GetMaxMisfires()
-	default: // only the newest misfire, and only if no later time is due
+	// Only the newest missed time creates a task, and only if no later time is due.
+	default:
 		return next == 0 || next > now
 	}
 }
@@ -273,9 +277,10 @@ func (s *Schedule) countFireTimes(from, before int64, limit int) (n int) {
 	return n
 }
 
-// submitRuns submits the schedule's task once for each fire time, where 0 means no nominal time. An
-// unfinished earlier task or the unique key may prevent that. If enqueue is set, the new tasks are
-// not skipped because of earlier tasks, and do not cancel them.
+// submitRuns submits the schedule's task once for each of the fire times. A time of 0 stands for a
+// manual trigger without a fire time. The schedule's unfinished tasks, or the task's unique key,
+// may prevent the submit. If enqueue is set, the new tasks are not skipped because of earlier
+// tasks, and do not cancel them.
 func (m *Machine) submitRuns(s *Schedule, times []int64, manual, enqueue bool) (outcome string, ids []uint64) {
 	name := s.spec.GetSchedule()
 	open := m.unfinishedRuns(name)
@@ -344,8 +349,9 @@ func (m *Machine) cancelReplaced(s *Schedule) {
 	s.cancelTasksUpToID = 0
 }
 
-// lacksPermission reports whether a schedule's token is no longer permitted to submit its task.
-// From level 4 on, a fire time then creates no task.
+// lacksPermission reports whether the token that set a schedule is no longer permitted to submit
+// the schedule's task. A fire time then creates no task. It always returns false below feature
+// level 4.
 func (m *Machine) lacksPermission(s *Schedule) bool {
 	task := s.spec.GetTask()
 	for _, spec := range slices.Concat(task.GetOnSuccess(), task.GetOnDead(), []*fsmpb.TaskSpec{task}) {
@@ -369,7 +375,8 @@ func (m *Machine) checkScheduleSubmit(s *Schedule, n int, manual bool) string {
 		return "UNIQUE_KEY_TAKEN"
 	}
 	added, last := make(queueLoads), ""
-	for range n { // as in a submit, the last rejection is reported
+	// If several tasks are rejected, report the last rejection, as a submit does.
+	for range n {
 		last = cmp.Or(m.chargeTask(added, task), last)
 	}
 	return last

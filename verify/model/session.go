@@ -9,18 +9,22 @@ import (
 
 // session is one worker process's registration.
 type session struct {
-	id              uint64
-	worker, boot    string
-	queues          []*fsmpb.QueueWeight
-	labels          map[string]string
-	slots           int
-	caps            capabilities
-	stuck           []uint64 // the invalid fencing tokens whose handlers do not return
-	draining        bool     // the worker's process is shutting down
-	clearing        bool     // takes no tasks until it is empty, so that a task can run alone
-	resources       resources
-	reserved        bool                 // reserved for a large task, so smaller tasks that need resources must wait
-	reservedTask    uint64               // from level 4 on, the task for which it is reserved
+	id           uint64
+	worker, boot string
+	queues       []*fsmpb.QueueWeight
+	labels       map[string]string
+	slots        int
+	caps         capabilities
+	stuck        []uint64 // the invalid fencing tokens whose handlers do not return
+	draining     bool     // the worker's process is shutting down
+	// clearing is set while the session takes no new tasks, so that it becomes empty for a task
+	// that must run alone.
+	clearing  bool
+	resources resources
+	reserved  bool // reserved for a large task, so smaller tasks that need resources must wait
+	// reservedTask is the task for which the session is reserved. It is set from feature level 4
+	// on.
+	reservedTask    uint64
 	stuckGPUs       map[uint64][]uint32  // the GPUs of stuck handlers, by fencing token
 	stuckNeeds      map[uint64]resources // the resources of stuck handlers, by fencing token
 	resourcesShrank bool                 // the worker has reported fewer resources than before
@@ -235,8 +239,8 @@ func (m *Machine) poll(s *session, c *fsmpb.UpdateSession) []Grant {
 
 // closeSession removes a session, and returns its tasks to their previous positions in the queue.
 // Only the loss of the process counts as a crash, and from feature level 2 on only if the process
-// had not announced its shutdown. The process may still redeem its fencing tokens, unless it was
-// replaced, removed or revoked.
+// had not announced its shutdown. The process may still report the outcomes of its attempts until
+// their tasks start again, unless it was replaced, removed or revoked.
 func (m *Machine) closeSession(id uint64, cause string) Result {
 	s := m.sessions[id]
 	if s == nil {

@@ -7,8 +7,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// signal delivers a signal to a task that waits for it, or may do so later. From level 4 on, the
-// signals of each name are numbered, and the state machine checks the sender's permission.
+// signal delivers a signal to a task that waits for it, or may do so later. From feature level 4
+// on, the signals of each name are numbered, and the state machine checks the sender's permission.
 func (m *Machine) signal(c *fsmpb.Signal) Result {
 	id := c.GetTask()
 	if t := m.signalRecipient(c); t != nil {
@@ -65,8 +65,8 @@ func (m *Machine) signal(c *fsmpb.Signal) Result {
 	return r
 }
 
-// maySend reports whether the caller may signal a task. An ask also needs permission to read the
-// task.
+// maySend reports whether the caller may signal a task. If the caller also waits for an answer to
+// the signal (an ask), it needs permission to read the task too.
 func (m *Machine) maySend(t *Task, c *fsmpb.Signal) bool {
 	if c.GetAsk() && m.caller.number() != t.Maker && !m.caller.hasRole("read", t.Queue) {
 		return false
@@ -91,9 +91,9 @@ func (m *Machine) awaitsSignal(t *Task, name string) bool {
 	}
 }
 
-// signalRecipient returns the task that receives a signal sent by unique key. From level 5 on, that
-// is the version that has already received this signal, or else the oldest version that waits for
-// it, or else the newest.
+// signalRecipient returns the task that receives a signal sent by unique key. Several tasks can
+// have that key after debounced submits. From feature level 5 on, the recipient is the one that has
+// already received this signal, or else the oldest that waits for it, or else the newest.
 func (m *Machine) signalRecipient(c *fsmpb.Signal) *Task {
 	holder := m.uniqueKeyHolder(c.GetUniqueKey())
 	if m.level < 5 || c.GetUniqueKey() == "" {
@@ -143,8 +143,9 @@ func (m *Machine) signalOrStart(c *fsmpb.Signal, s *fsmpb.TaskSpec) Result {
 	return r
 }
 
-// markUnreadSignals marks the signals that a completing handler has not read. If the handler has
-// asked not to succeed while such a signal is pending, it changes nothing and returns false (S46).
+// markUnreadSignals is called when a handler completes, and marks the signals that it has not read.
+// A handler can ask not to succeed while a signal with a certain name is unread. If there is such a
+// signal, markUnreadSignals changes nothing and returns false (S46).
 func (t *Task) markUnreadSignals(read []*fsmpb.ReceivedSignals) (succeeds bool) {
 	steps := slices.Clone(t.steps)
 	for i, s := range steps {
@@ -166,8 +167,10 @@ func (t *Task) markUnreadSignals(read []*fsmpb.ReceivedSignals) (succeeds bool) 
 	return true
 }
 
-// sendCancelSignal sends a started child its cancel signal, once per generation, if its parent has
-// requested that and is permitted to. It reports false if the child must be cancelled instead.
+// sendCancelSignal asks a started child task to stop by sending it a signal, instead of cancelling
+// it. The parent must have named that signal, and be permitted to send it. The child gets the
+// signal only once, unless it is retried. sendCancelSignal returns false if the child must be
+// cancelled after all.
 func (m *Machine) sendCancelSignal(t *Task) bool {
 	started := t.Attempts > 0 || len(t.waits) > 0 || slices.ContainsFunc(t.steps, func(s step) bool { return s.kind != stepKindSignal })
 	s, from := step{stepKey: stepKey{kind: stepKindSignal, name: t.cancelSignal}, requestID: fmt.Sprint("cancellation ", t.Generation)}, m.tokenByNumber(t.Maker)

@@ -37,21 +37,32 @@ type step struct {
 	fence, task   uint64
 	at            int64
 
-	// The next fields are used from level 4 on.
-	fenceAtArrival    uint64 // for a step from outside, the cluster's latest fencing token when it arrived
-	wait              *wait  // the wait that the step ended
+	// fenceAtArrival is set for a step that the handler did not record itself, such as a signal. It
+	// is the cluster's latest fencing token at the time when the step arrived. This and the next
+	// fields are used from feature level 4 on.
+	fenceAtArrival    uint64
+	wait              *wait // the wait that the step ended
 	sender, requestID string
 
 	contentType string // set only for a restart whose payload was changed
 
-	blob          string // from level 5 on, a reference that replaces result
-	childOwnsBlob bool   // the child task owns the blob, as is the case below level 6
-	unread        bool   // from level 5 on, a signal that was unread when its task succeeded
-	skips         uint32 // from level 6 on, how many calls that publish this value a replay skips
+	// blob is the reference of a blob that holds the result, in place of the result field. It is
+	// used from feature level 5 on.
+	blob string
+	// childOwnsBlob is set if blob belongs to the child task that returned it, and not to this
+	// task. That is the case below feature level 6.
+	childOwnsBlob bool
+	// unread marks a signal that the handler had not read when its task succeeded. It is used from
+	// feature level 5 on.
+	unread bool
+	// skips is set for a published value. It is how many of the handler's calls to publish this
+	// name a replay skips, because they have already had their effect. It is used from feature
+	// level 6 on.
+	skips uint32
 }
 
-// describeSteps describes a task's steps, in the order in which its handler saw them, and its open
-// waits.
+// describeSteps describes a task's steps, in the order in which its handler saw them. It then
+// describes the timers, signals and child tasks that the task still waits for.
 func (t *Task) describeSteps() (text string) {
 	var seen []step
 	for _, s := range t.steps {
@@ -78,15 +89,18 @@ func DescribeStep(kind, index uint32, name, result, err, sender string, fence, t
 	return fmt.Sprintf("%d/%s/%d=%q %q from %q by #%d of %d; ", kind, name, index, result, err, sender, fence, task)
 }
 
-// Unreceived follows an unread signal in Task.Steps.
+// Unreceived is the text that marks a signal as unread in Task.Steps. It comes right after the
+// signal's description.
 const Unreceived = "unreceived; "
 
-// DescribeWait formats an open wait for Task.Steps.
+// DescribeWait formats a timer, signal or child task that a workflow still waits for, for
+// Task.Steps.
 func DescribeWait(kind, index uint32, name string, until int64, task uint64) string {
 	return fmt.Sprintf("waits for %d/%s/%d of %d until %d; ", kind, name, index, task, until)
 }
 
-// DescribeRound formats the last part of Task.Steps.
+// DescribeRound formats the end of Task.Steps. It tells how often the workflow was restarted or
+// rewound to a step (round), and whether it is suspended (parked).
 func DescribeRound(round uint32, parked bool) string {
 	if round == 0 && !parked {
 		return ""
@@ -109,8 +123,9 @@ func (t *Task) stepBytes() (n int) {
 	return n
 }
 
-// hasStepCapacity reports whether a task has capacity for a step of the given size. From level 4 on
-// the limits are not modelled, so it panics with unmodelled near them.
+// hasStepCapacity reports whether a task's history has room for a step of the given size. The
+// limits of feature level 4 and higher are not modelled, so it panics with unmodelled when a task
+// comes near them.
 func (m *Machine) hasStepCapacity(t *Task, size int) bool {
 	if m.level < 4 {
 		return len(t.steps) < 1000 && t.stepBytes()+size <= 1<<20
@@ -121,9 +136,9 @@ func (m *Machine) hasStepCapacity(t *Task, size int) bool {
 	return true
 }
 
-// checkpoint records the steps of attempts. The fencing token is checked as for a completion, but a
-// rejected step does not confirm that an attempt has stopped. From level 4 on, the steps of a
-// STOPPING attempt are still recorded.
+// checkpoint records the steps of attempts. It checks each fencing token as a completion does.
+// Unlike a completion, a step of a STOPPING attempt does not confirm that the attempt has stopped.
+// From feature level 4 on, such a step is still recorded.
 func (m *Machine) checkpoint(c *fsmpb.Checkpoint) Result {
 	if m.isOtherTokensWorker(c.GetWorker()) {
 		return Result{Outcome: "OTHER_TOKEN"}
@@ -166,8 +181,8 @@ func (m *Machine) checkpoint(c *fsmpb.Checkpoint) Result {
 	return r
 }
 
-// recordProgress resets the crash count of a task that has made progress, and from level 4 on also
-// its failure count.
+// recordProgress resets the crash count of a task that has made progress. From feature level 4 on,
+// it also resets the failure count.
 func (m *Machine) recordProgress(t *Task) {
 	t.Crashes, t.Solo = 0, 0
 	if m.level >= 4 {
@@ -227,7 +242,8 @@ func (m *Machine) finishSteps(t *Task) {
 	t.wakeAt = 0
 	t.heldBack = false
 	t.handler = suspendedHandler{}
-	if t.State == Succeeded || m.level < 4 { // no retry will resume the calls
+	// No retry will resume the task's children, so the waits for them can be dropped.
+	if t.State == Succeeded || m.level < 4 {
 		t.waits = nil
 	}
 	if t.State == Succeeded && !m.queues[t.Queue].settings.GetKeepSteps() { // the results are no longer needed

@@ -17,15 +17,17 @@ type requestRecord struct {
 	digest  uint64
 	created int64
 	creator uint64 // the token that submitted the task
-	// the key may expire before the task finishes, because a later submit replaced the task or the
-	// key belongs to an ask
+	// detached is set if the idempotency key may expire before the task finishes. That is the case
+	// if a later submit has replaced the task, or if the key identifies a signal that expects an
+	// answer (an ask).
 	detached bool
 	queue    string // the queue whose idempotency window applies; "": 24 hours
 }
 
-// newRequestRecord returns the record for the idempotency key of a new task. From level 6 on, the
-// key follows the window of the task's queue, unless the submit has an until time and that window
-// is at most 24 hours.
+// newRequestRecord returns the record for the idempotency key of a new task. By default the key is
+// kept for 24 hours. From feature level 6 on, the idempotency window of the task's queue applies
+// instead. If the submit has a deadline, the queue's window applies only if it is longer than the
+// default.
 func (m *Machine) newRequestRecord(t *Task, s *fsmpb.TaskSpec) *requestRecord {
 	r := &requestRecord{task: t.ID, digest: s.GetContentDigest(), created: m.now}
 	if m.level >= 6 && (m.submitUntil == 0 || m.idempotencyWindow(t.Queue) > defaultIdempotencyWindow) {
@@ -130,8 +132,8 @@ func (m *Machine) applyOnce(c *fsmpb.Command) Result {
 	return r
 }
 
-// submit adds all the tasks, or none if one is rejected (S3). A submit that arrives after its until
-// time has no effect.
+// submit adds all the tasks, or none if one is rejected (S3). A submit that is applied after its
+// deadline (Submit.until) has no effect.
 func (m *Machine) submit(c *fsmpb.Submit) Result {
 	if c.GetUntil() != 0 && c.GetUntil() < m.now {
 		return Result{Outcome: "TOO_LATE"}
@@ -223,10 +225,12 @@ func (m *Machine) submit(c *fsmpb.Submit) Result {
 			firstByKey[s.GetUniqueKey()] = r.IDs[i]
 		}
 		m.createSubmitted(s, func(item uint32) uint64 { return r.IDs[item] })
-		if t := m.tasks[r.IDs[i]]; t != nil && c.Maker != nil { // a copy of an archived task
+		// The task is a copy of an archived task, and the command names the token that owns it.
+		if t := m.tasks[r.IDs[i]]; t != nil && c.Maker != nil {
 			t.Maker = c.GetMaker()
 		}
-		if t, f := m.tasks[r.IDs[i]], c.FanOut; f != nil { // a copy of a child task
+		// The task is a copy of an archived child task, and joins the original's fan-out.
+		if t, f := m.tasks[r.IDs[i]], c.FanOut; f != nil {
 			t.Follows = f.GetCaller()
 			t.isChild = true
 			t.depth = 1
@@ -317,8 +321,9 @@ func (m *Machine) activate(t *Task) {
 	}
 }
 
-// submitFollowUps submits the follow-ups of a task or batch on behalf of the token creator. They
-// must not be rejected, so they have no request id, unique key or parents.
+// submitFollowUps submits the tasks that run after a task or batch has finished. creator is the
+// number of the token that owns them. They must not be rejected, so their request ids, unique keys
+// and parents are removed.
 func (m *Machine) submitFollowUps(specs []*fsmpb.TaskSpec, task, batch, creator uint64) {
 	for _, s := range specs {
 		s = proto.CloneOf(s)

@@ -42,14 +42,16 @@ func (m *Machine) joinBroadcasts(s *session) {
 	}
 }
 
-// hasTarget reports whether a worker has, or will have, a target.
+// hasTarget reports whether the broadcast t already has a task for a worker, or is about to create
+// one.
 func (m *Machine) hasTarget(t *Task, worker string) bool {
 	return slices.Contains(t.broadcast.audience, worker) ||
 		slices.ContainsFunc(m.listTargets(t.ID), func(o *Task) bool { return o.For == worker })
 }
 
-// startTarget assigns the worker's next target to its session, regardless of how many slots are in
-// use. A session runs one target at a time, and none alongside a task that runs alone.
+// startTarget assigns the next broadcast task that is addressed to the session's worker, regardless
+// of how many slots are in use. A session runs one such task at a time, and none alongside a task
+// that runs alone.
 func (m *Machine) startTarget(s *session) []Grant {
 	for t := m.nextTarget(s); t != nil; t = m.nextTarget(s) {
 		if !m.mayContinueIf(t.ID, Change.startedOrExpired) {
@@ -64,8 +66,8 @@ func (m *Machine) startTarget(s *session) []Grant {
 	return nil
 }
 
-// nextTarget returns the worker's next target, or nil. The order is by priority, without ageing,
-// and then by eligible time.
+// nextTarget returns the next broadcast task that is addressed to the session's worker, or nil. The
+// order is by priority, without ageing, and then by eligible time.
 func (m *Machine) nextTarget(s *session) (next *Task) {
 	for _, t := range m.live {
 		if t.isHeld() && t.Session == s.id && (t.Of != 0 || t.Alone) {
@@ -97,8 +99,10 @@ func (m *Machine) expire(t *Task) {
 }
 
 // retryOutcome returns "ACCEPTED", or the reason why a task cannot be retried. For example, an
-// unfinished task may hold the task's unique key, or that of its broadcast, which the retry would
-// reopen. The broadcast may also be in the middle of its cancellation or removal.
+// unfinished task may hold the task's unique key.
+//
+// Retrying a broadcast's per-worker task reopens the broadcast. That fails if the broadcast's
+// unique key is taken, or if the broadcast is being cancelled or removed.
 func (m *Machine) retryOutcome(t *Task) string { return m.retryOutcomeWith(t, nil, 0) }
 
 // retryOutcomeWith is retryOutcome for a retry that applies the change c, which may be nil, on
@@ -107,7 +111,8 @@ func (m *Machine) retryOutcomeWith(t *Task, c *fsmpb.Change, token uint64) strin
 	return m.retryOutcomeForSteps(t, t.steps, c, token)
 }
 
-// retryOutcomeForSteps is retryOutcomeWith for a retry that keeps only the given steps.
+// retryOutcomeForSteps returns "ACCEPTED", or the reason why a task cannot be retried. The retry
+// keeps only the steps in kept, and applies the change c, which may be nil, on behalf of a token.
 func (m *Machine) retryOutcomeForSteps(t *Task, kept []step, c *fsmpb.Change, token uint64) string {
 	owner := t
 	if t.Of != 0 {
@@ -168,9 +173,10 @@ func (m *Machine) discard(t *Task) {
 // its broadcast, and a broadcast only after all its targets have finished.
 func (m *Machine) isTrimmable(t *Task) bool { return t.Terminal() && t.Of == 0 && m.isQuiescent(t) }
 
-// isDeletionBlocked reports whether a finished task cannot be deleted. That applies to a target, to
-// a broadcast that is not quiescent, and to a task that has pending dependents or whose targets
-// have some.
+// isDeletionBlocked reports whether a finished task cannot be deleted. That applies to:
+//   - a broadcast's per-worker task
+//   - a broadcast whose per-worker tasks are unfinished, or are still being created or changed
+//   - a task that has pending dependents, or a broadcast whose per-worker tasks have some
 func (m *Machine) isDeletionBlocked(t *Task) bool {
 	if t.Of != 0 || !m.isQuiescent(t) {
 		return true

@@ -39,27 +39,37 @@ type Task struct {
 	Key                string
 	RequestID          string
 	Unique             string
-	Waiting            bool   // the task waits for its parents, or is held back
-	ReplacedBy         uint64 // the newer task with the same unique key
-	ContentType        string
-	UntilStart         bool // the unique key is released when the task starts
-	Batch              uint64
-	Follows            uint64 // the task or batch that this task is a follow-up or child of
-	FollowsBatch       uint64
-	Schedule           string
-	Maker              uint64 // the token that submitted the task; 0: none
-	FireTime           int64  // the nominal fire time; 0: triggered manually
+	// Waiting is set if the task waits for its parents, for a fan-out's concurrency limit, or for
+	// other tasks of its schedule.
+	Waiting     bool
+	ReplacedBy  uint64 // the newer task with the same unique key
+	ContentType string
+	UntilStart  bool // the unique key is released when the task starts
+	Batch       uint64
+	// Follows is the id of the task that submitted this one as a follow-up or as a child task.
+	// FollowsBatch is the id of the batch that submitted it as a follow-up.
+	Follows      uint64
+	FollowsBatch uint64
+	Schedule     string
+	Maker        uint64 // the token that submitted the task; 0: none
+	FireTime     int64  // the nominal fire time; 0: triggered manually
 
-	Of                     uint64 // for a target, its broadcast
-	For                    string // for a target, its worker
-	Until                  int64  // the deadline of a broadcast or target; 0: not opened yet
-	Targets, Acked, Failed int    // a broadcast's counts of targets
+	// Of is set for the task that a broadcast creates for one worker (a target). It is the id of
+	// the broadcast.
+	Of uint64
+	// For is the worker that must run this task, if the task belongs to a broadcast.
+	For string
+	// Until is the deadline of a broadcast, or of one of its per-worker tasks. It is 0 until the
+	// broadcast has started.
+	Until                  int64
+	Targets, Acked, Failed int // a broadcast's counts of targets
 
 	Submitted, Eligible, Expires, Finished int64
 	LimitAt                                int64  // when the task's deadline passes
 	Attempts, Failures, Crashes, Solo      uint32 // Solo counts the crashes while running alone
 
-	// The attempt that holds the task, or the last attempt while it is redeemable.
+	// The next fields describe the current attempt. If that is lost with its session, they stay set
+	// for as long as its worker can still complete it (see Redeemable).
 	Fence        uint64
 	Session      uint64
 	Worker, Boot string
@@ -74,7 +84,9 @@ type Task struct {
 	Result []byte
 	Error  string
 	Reason string
-	Steps  string // a description of the recorded steps and open waits
+	// Steps describes the recorded steps, and the timers, signals and child tasks that the task
+	// still waits for.
+	Steps string
 
 	onSuccess, onDead []*fsmpb.TaskSpec
 	labels            []*fsmpb.Label
@@ -87,29 +99,43 @@ type Task struct {
 	pendingParents    map[uint64]bool // the unfinished parents
 	hasDependents     bool            // another task depends, or depended, on this one
 
-	steps     []step
-	waits     []*wait // the open waits
+	steps []step
+	// waits holds the timers, signals and child tasks that the task still waits for.
+	waits     []*wait
 	suspended bool
 	wakeAt    int64
 	round     uint32
-	heldBack  bool        // the task waits because of its fan-out's limit or its schedule's overlap policy
-	isChild   bool        // from level 4 on, a workflow started the task
-	received  [][2]string // the names and request ids of the signals that earlier rounds received
+	heldBack  bool // the task waits because of its fan-out's limit or its schedule's overlap policy
+	// isChild is set if a workflow started the task, at feature level 4 or higher.
+	isChild bool
+	// received holds the names and request ids of the signals that the workflow received before it
+	// restarted.
+	received [][2]string
 
-	readsInputs         bool  // retention keeps the task's parents, and the task or batch that it follows
-	submittingFollowUps bool  // the task has finished, and its follow-ups are about to be submitted
-	timeLimit           int64 // the maximum duration of a generation
+	// readsInputs is set if retention must keep the task's parents, and the task or batch of which
+	// it is a follow-up.
+	readsInputs         bool
+	submittingFollowUps bool // the task has finished, and its follow-ups are about to be submitted
+	// timeLimit is how long the task may take to finish after its submit or a manual retry.
+	timeLimit int64
 
-	followedBatchIDRange [2]uint64 // the half-open range of ids of the batch that the task follows
+	// followedBatchIDRange is set for a batch's follow-up task. It is the half-open range of the
+	// ids of that batch's tasks.
+	followedBatchIDRange [2]uint64
 
 	pastAttempts []pastAttempt
-	started      bool // the task has started in this generation, so expires_in no longer applies
+	// started is set if the task has started since its submit or last manual retry, so that
+	// expires_in no longer applies.
+	started bool
 
-	nested bool // the task runs within the turn of an ancestor with the same queue and key
+	// nested is set if a started ancestor has the same queue and key. In an ordered queue, the task
+	// runs as part of that ancestor instead of waiting behind it.
+	nested bool
 
-	// The next fields are used from level 5 on.
-	Revision        uint32
-	Deferred        bool // the task is shown as waiting for capacity
+	// The next fields are used from feature level 5 on.
+	Revision uint32
+	// Deferred is set if reads report that the task waits for capacity in a queue.
+	Deferred        bool
 	deferral        *deferral
 	depth           int
 	fanOut          string
@@ -121,8 +147,10 @@ type Task struct {
 	PayloadBlob, ResultBlob string
 	Attachments             []string
 
-	// The remaining fields serve only the checks in invariants.go.
-	nestingKnown bool // updateNesting has set nested, after a call, retry or move from level 5 on
+	// nestingKnown is set once updateNesting has computed nested. From feature level 5 on, that
+	// happens when a child task is created, retried or moved. This and the remaining fields serve
+	// only the checks in invariants.go.
+	nestingKnown bool
 	version      int  // the number of the task's debounced submit; 0: none
 	displaced    bool // the task was retried or changed its queue or key, so its id does not determine its order
 }
@@ -137,7 +165,7 @@ type pastAttempt struct {
 	at           int64
 }
 
-// Terminal reports whether the task's generation has finished.
+// Terminal reports whether the task has finished. A manual retry can make it unfinished again.
 func (t *Task) Terminal() bool {
 	return t.State == Succeeded || t.State == Dead || t.State == Cancelled
 }
@@ -163,8 +191,8 @@ func (t *Task) hasSteps() bool {
 func byFence(a, b *Task) int { return cmp.Compare(a.Fence, b.Fence) }
 func byID(a, b *Task) int    { return cmp.Compare(a.ID, b.ID) }
 
-// endAttempt records how the current attempt ended. If the attempt was lost with its session and is
-// now redeemed, the new record replaces the earlier one.
+// endAttempt records how the current attempt ended. If the attempt was lost with its session and
+// its worker now reports it after all, the new record replaces the earlier one.
 func (t *Task) endAttempt(now int64, cause, verb string, digest uint64) {
 	if cause != "parked" && cause != "completed" {
 		t.republishOnReplay(func(s step) bool { return s.fence == t.Fence })
@@ -206,7 +234,8 @@ func (m *Machine) finish(t *Task, state, reason string) {
 	if broadcastTask := m.tasks[t.Of]; broadcastTask != nil {
 		m.finishBroadcastIfDecided(broadcastTask)
 	}
-	var followUps []*fsmpb.TaskSpec // submitted only once, in the same entry
+	// Follow-up tasks are submitted only once, in the log entry in which the task finishes.
+	var followUps []*fsmpb.TaskSpec
 	switch state {
 	case Succeeded:
 		followUps, t.onSuccess = t.onSuccess, nil

@@ -11,8 +11,10 @@ import (
 
 // startThrottle is the state of a queue whose starts are throttled.
 type startThrottle struct {
-	fullQueue        string // the queue that lacks capacity, which may be another queue
-	overStorageLimit bool   // fullQueue has used up its headroom during a shortage of disk space
+	fullQueue string // the queue that lacks capacity, which may be another queue
+	// overStorageLimit is set if fullQueue has grown by more than it may while the leader is low on
+	// disk space.
+	overStorageLimit bool
 	awaitedTask      uint64 // no new task starts while this task is unfinished; 0: one may start
 	until            int64  // when the wait for awaitedTask times out
 }
@@ -27,13 +29,14 @@ func (m *Machine) isNewWork(t *Task) bool {
 	return !t.isChild || !m.isSinceLevel6(t.Submitted)
 }
 
-// waitsForCapacity reports whether its queue's throttle prevents a task from starting.
+// waitsForCapacity reports whether a task may not start because its queue is slowed down or stopped
+// for lack of storage.
 func (m *Machine) waitsForCapacity(t *Task) bool {
 	return m.isThrottled(t) || m.isStoppedForDisk(t.Queue)
 }
 
-// isThrottled reports whether a task is new work, and its queue is waiting for the last new task
-// that it started.
+// isThrottled reports whether a task must wait because its queue runs only one new task at a time,
+// and is still waiting for the previous one. Only new work has to wait (see isNewWork).
 func (m *Machine) isThrottled(t *Task) bool {
 	p := m.throttles[t.Queue]
 	return p != nil && p.awaitedTask != 0 && m.isNewWork(t)
@@ -44,8 +47,8 @@ func (m *Machine) isStoppedForDisk(queue string) bool {
 	return p != nil && m.diskExhausted && p.overStorageLimit && p.fullQueue == queue
 }
 
-// storedBytes returns the weight of a queue's unfinished tasks plus the size of its finished tasks'
-// blobs.
+// storedBytes returns the total size of a queue's unfinished tasks, plus the size of its finished
+// tasks' blobs.
 func (m *Machine) storedBytes(queue string) (n int) {
 	for _, t := range m.all {
 		switch {
@@ -59,7 +62,8 @@ func (m *Machine) storedBytes(queue string) (n int) {
 	return n
 }
 
-// exceedsStorageLimit reports whether a queue's attempts have used up the headroom of the current shortage.
+// exceedsStorageLimit reports whether a queue's attempts have stored more bytes than the queue may
+// gain while the leader is low on disk or memory.
 func (m *Machine) exceedsStorageLimit(queue string) bool {
 	limit, known := m.storageLimits[queue]
 	return known && m.inShortage && m.storedBytes(queue) > limit
@@ -69,7 +73,8 @@ func (m *Machine) lacksCapacity(queue string) bool {
 	return m.exceedsStorageLimit(queue) || !m.isWithinShare(queue, 0, m.blobCapacity()/4)
 }
 
-// throttleAfterStart updates the throttle of a queue after one of its tasks has started.
+// throttleAfterStart runs after a task has started. If the task's queue lacks storage capacity, it
+// makes the queue's next new task wait for this one.
 func (m *Machine) throttleAfterStart(t *Task) {
 	if m.level < 6 || (len(m.blobs) == 0 && !m.inShortage) {
 		return
@@ -87,7 +92,9 @@ func (m *Machine) throttleAfterStart(t *Task) {
 	}
 }
 
-// throttleAfterCalls updates the throttles after a task has created child tasks.
+// throttleAfterCalls runs after a workflow has created child tasks. If a child has blobs and its
+// queue lacks storage capacity, the queue of the outermost workflow is limited to one new task at a
+// time.
 func (m *Machine) throttleAfterCalls(caller *Task, newWaits []openedWait) {
 	for _, b := range newWaits {
 		if s := b.spec.GetCall(); m.level >= 6 && len(specBlobs(s)) > 0 {
@@ -100,8 +107,8 @@ func (m *Machine) throttleAfterCalls(caller *Task, newWaits []openedWait) {
 	}
 }
 
-// throttleIfFull throttles the queue of t if fullQueue still lacks capacity after removable records
-// have been evicted.
+// throttleIfFull first evicts removable records to make room in fullQueue. If fullQueue still lacks
+// capacity, it limits the queue of t to one new task at a time.
 func (m *Machine) throttleIfFull(t *Task, fullQueue string) {
 	m.evictForShare(fullQueue, 0, m.blobCapacity()/4)
 	if !m.lacksCapacity(fullQueue) {
@@ -113,8 +120,9 @@ func (m *Machine) throttleIfFull(t *Task, fullQueue string) {
 	m.throttles[t.Queue].fullQueue, m.throttles[t.Queue].overStorageLimit = fullQueue, m.exceedsStorageLimit(fullQueue)
 }
 
-// updateThrottles runs at the end of a tick. It removes the throttles that are no longer needed,
-// and ends waits that are over.
+// updateThrottles runs at the end of a tick, for the queues that are limited to one new task at a
+// time. It lifts that limit where there is capacity again. Elsewhere it lets the next task start if
+// the previous one has finished, or the wait for it has timed out.
 func (m *Machine) updateThrottles(c *fsmpb.Tick) {
 	m.diskExhausted = c.GetExhausted()
 	if !m.inShortage {

@@ -76,7 +76,7 @@ func (m *Machine) cancelOne(id uint64, reason string) string {
 	return "ACCEPTED"
 }
 
-// retry starts the next generation of dead and cancelled tasks.
+// retry runs dead and cancelled tasks again, with their counts of attempts reset.
 func (m *Machine) retry(c *fsmpb.Retry) Result {
 	r := Result{Outcome: "ACCEPTED"}
 	for i, id := range c.GetTasks() {
@@ -139,12 +139,15 @@ func (m *Machine) retryTask(t *Task, immediately bool) {
 	if t.Of != 0 {
 		m.retryTarget(t)
 	}
-	// a task with a key is ordered by that key instead
+	// A task with a concurrency key does not wait for its schedule's other tasks, because the key
+	// orders it instead.
 	t.heldBack = (t.Key == "" && m.mustWaitForRuns(t.Schedule)) || m.mustWaitInFanOut(t)
 	m.startGeneration(t)
 	delete(m.pendingReconciles, t.ID)
 	m.updateNesting(t)
-	if !immediately || slices.ContainsFunc(t.parents, func(id uint64) bool { // no task may overtake an older version
+	// Even an immediate retry waits for an unfinished older task with the same unique key, which it
+	// must not overtake.
+	if !immediately || slices.ContainsFunc(t.parents, func(id uint64) bool {
 		o := m.tasks[id]
 		return o != nil && !o.Terminal() && o.ReplacedBy != 0 && o.Unique == t.Unique
 	}) {
@@ -229,7 +232,7 @@ func (m *Machine) tick(c *fsmpb.Tick) Result {
 	for again := true; again && !m.budgetExhausted; {
 		records := len(m.tasks) + len(m.batches)
 		m.tickOnce(c)
-		// records that the removed ones needed may now be removable
+		// If records were removed, the records that they needed may now be removable too.
 		freed := m.level >= 4 && len(m.tasks)+len(m.batches) != records
 		released := !m.budgetExhausted && m.expireBatchResults()
 		again = freed || released || len(m.finishedParents) > 0 || m.nextDue(c.GetSpareBefore()) != nil ||
@@ -237,7 +240,8 @@ func (m *Machine) tick(c *fsmpb.Tick) Result {
 	}
 	m.releaseHeldQueues()
 	m.updateThrottles(c)
-	if c.GetMost() > 0 { // the tick has stopped at its own limit, so the rest of the entry may continue
+	// The tick has a limit of its own on changes. Reaching it does not stop the rest of the entry.
+	if c.GetMost() > 0 {
 		m.budgetExhausted = false
 	}
 	return Result{Outcome: "ACCEPTED"}
@@ -329,7 +333,9 @@ func (t *Task) dueTime() int64 {
 // expiryTime returns when the task expires if it is not running at that time, or 0 for never.
 func (t *Task) expiryTime() int64 {
 	if t.Of != 0 {
-		return t.Until // even if the target has started before
+		// The deadline of a broadcast's per-worker task applies even if the task has started
+		// before.
+		return t.Until
 	}
 	if t.started {
 		return t.LimitAt
@@ -351,7 +357,8 @@ func (m *Machine) expireMetadata() {
 		m.expireRequests(len(m.requests))
 	}
 	for id, c := range m.clients {
-		if idle := c.lastUsed + clientRetention; idle+(minute-idle%minute)%minute <= m.now { // at the next full minute
+		// An idle client is removed at the first full minute after its retention has passed.
+		if idle := c.lastUsed + clientRetention; idle+(minute-idle%minute)%minute <= m.now {
 			delete(m.clients, id)
 		}
 	}

@@ -91,9 +91,9 @@ func (m *Machine) mayWork(s *session, queue string) bool {
 	return n == 0 || (m.tokenByNumber(n) != nil && m.tokenByNumber(n).hasRole("work", queue))
 }
 
-// mayReceive reports whether permissions allow a session to run a broadcast. From level 4 on, a
-// broadcast that a token has submitted reaches only the workers of its own queue, and of the queues
-// to which that token could submit the task.
+// mayReceive reports whether permissions allow a session to run a broadcast. From feature level 4
+// on, a broadcast that a token has submitted reaches only some workers. They must serve the
+// broadcast's queue, or another queue to which that token could submit the task.
 func (m *Machine) mayReceive(s *session, t *Task) bool {
 	allowed := m.level < 4 || t.Maker == 0
 	role := submitRole(t.Kind)
@@ -112,8 +112,9 @@ func submitRole(kind string) string {
 	return "submit"
 }
 
-// isProtectedFromCaller reports whether the caller may not replace or delete a schedule. From level
-// 4 on, that requires the token that set the schedule, or the role "operate" in its queue.
+// isProtectedFromCaller reports whether the caller may not replace or delete a schedule. From
+// feature level 4 on, the caller needs the token that set the schedule, or the role "operate" in
+// the schedule's queue.
 func (m *Machine) isProtectedFromCaller(s *Schedule) bool {
 	queue := cmp.Or(s.spec.GetTask().GetQueue(), "default")
 	return m.level >= 4 && m.caller != nil && m.caller.Number != s.Maker && !m.caller.hasRole("operate", queue)
@@ -241,9 +242,9 @@ func (m *Machine) removeToken(c *fsmpb.RemoveToken) Result {
 	return Result{Outcome: "ACCEPTED"}
 }
 
-// pauseTokenSchedules pauses schedules of a token that is about to be removed. Unless all is set,
-// it pauses only those for which the token lacks permission, so that its removal never lifts a
-// restriction.
+// pauseTokenSchedules pauses schedules that belong to a token that is about to be removed. Unless
+// all is set, it pauses only those whose tasks the token is not permitted to submit. They would
+// otherwise start to submit tasks again once the token is gone.
 func (m *Machine) pauseTokenSchedules(token uint64, all bool) {
 	for _, name := range m.Schedules() {
 		if s := m.schedules[name]; s.Maker == token && !s.Paused && (all || m.lacksPermission(s)) {

@@ -20,7 +20,8 @@ func (a virtualTime) compare(b virtualTime) int {
 	return cmp.Or(cmp.Compare(a.round, b.round), cmp.Compare(a.part*b.of, b.part*a.of))
 }
 
-// next returns the first turn after a for a key with the given weight.
+// next returns the first virtual time after a at which a concurrency key with the given weight may
+// start a task. Such a key has weight evenly spaced turns in each round.
 func (a virtualTime) next(weight int64) virtualTime {
 	for part := int64(1); part < weight; part++ {
 		if turn := (virtualTime{a.round, part, weight}); turn.compare(a) > 0 {
@@ -30,15 +31,17 @@ func (a virtualTime) next(weight int64) virtualTime {
 	return virtualTime{a.round + 1, 0, 1}
 }
 
-// fairShareState tracks the turns of the keys within one priority of a queue.
+// fairShareState is the state of weighted round-robin among the concurrency keys within one
+// priority of a queue. A key's turn is the virtual time at which it starts its next task.
 type fairShareState struct {
-	latest virtualTime            // the latest turn taken
+	latest virtualTime            // the latest virtual time at which a key has started a task
 	next   map[string]virtualTime // the next turn of each key
 	served map[string]bool        // the keys that have started a task, and have been able to start one ever since
 	drifts pairDrifts
 }
 
-// ensureTurns returns the turns of a priority, and creates them on first use.
+// ensureTurns returns the queue's state of fair sharing for one priority, and creates it on first
+// use.
 func (q *queue) ensureTurns(priority int32) *fairShareState {
 	if q.turns == nil {
 		q.turns = make(map[int32]*fairShareState)
@@ -53,7 +56,8 @@ func (q *queue) ensureTurns(priority int32) *fairShareState {
 
 func (q *queue) weight(key string) int64 { return int64(max(q.settings.GetWeights()[key], 1)) }
 
-// keyTurn returns the next turn of a task's key.
+// keyTurn returns the virtual time at which a task's concurrency key may start its next task, in a
+// queue with fair sharing.
 func (m *Machine) keyTurn(t *Task) virtualTime {
 	q := m.queues[t.Queue]
 	k := q.ensureTurns(t.Priority)
@@ -63,8 +67,9 @@ func (m *Machine) keyTurn(t *Task) virtualTime {
 	return k.latest.next(q.weight(t.Key))
 }
 
-// refreshFairShares assigns turns to the keys that have appeared since the last start, and removes the
-// turns of keys that have no more waiting tasks.
+// refreshFairShares updates the set of concurrency keys that take part in a queue's fair sharing.
+// It assigns a virtual start time to each key that has appeared since the last start, and removes
+// the keys that have no more waiting tasks.
 func (m *Machine) refreshFairShares(q *queue) {
 	waiting := make(map[int32]map[string]bool)
 	heads := m.firstTaskPerKey()
@@ -85,8 +90,9 @@ func (m *Machine) refreshFairShares(q *queue) {
 	}
 }
 
-// reconfigureTurns runs before a queue's settings change. Only the turns that are already assigned
-// keep following the old weights.
+// reconfigureTurns updates the state of fair sharing just before a queue's settings change. Keys
+// that are waiting keep the virtual start times that the old weights gave them. All later times
+// follow the new weights.
 func (m *Machine) reconfigureTurns(q *queue, share bool) {
 	if !share || !q.settings.GetShare() {
 		q.turns = nil
@@ -98,8 +104,8 @@ func (m *Machine) reconfigureTurns(q *queue, share bool) {
 	}
 }
 
-// takeTurn advances the turn of a task's key just before the task starts, if its queue has fair
-// sharing.
+// takeTurn runs just before a task starts. If the task's queue has fair sharing, it advances the
+// virtual time of the task's concurrency key.
 func (m *Machine) takeTurn(s *session, t *Task, mayStart func(*Task) bool) {
 	q := m.queues[t.Queue]
 	if !q.settings.GetShare() {
@@ -114,9 +120,12 @@ func (m *Machine) takeTurn(s *session, t *Task, mayStart func(*Task) bool) {
 	k.next[t.Key] = k.latest.next(q.weight(t.Key))
 }
 
-// checkKeyFairness checks the weights independently of the turns. While two keys both have tasks that
-// could start, neither may get ahead of its share by more than one start of each (S24). A key that
-// was held back may start one task immediately, and its share counts from that start.
+// checkKeyFairness checks that a queue respects the weights of its concurrency keys (S24). It
+// counts starts, and does not rely on the scheduler's virtual times.
+//
+// While two keys both have tasks that could start, neither may get ahead of its weighted share by
+// more than one start of each key. A key that could not start tasks for a while may start one
+// immediately, and its share counts from that start.
 func (m *Machine) checkKeyFairness(s *session, k *fairShareState, t *Task, mayStart func(*Task) bool) {
 	q := m.queues[t.Queue]
 	running := m.countRunning()
@@ -128,7 +137,9 @@ func (m *Machine) checkKeyFairness(s *session, k *fairShareState, t *Task, maySt
 		}
 	}
 	maps.DeleteFunc(k.served, func(key string, _ bool) bool { return !couldStart[key] })
-	if m.level < 4 && t.Crashes >= crashesBeforeSolo { // the task may start out of turn, so the shares count from here
+	// Below feature level 4, a task that must run alone may start ahead of other keys, so the
+	// measurement of fairness restarts.
+	if m.level < 4 && t.Crashes >= crashesBeforeSolo {
 		clear(k.served)
 	}
 	for _, a := range slices.Sorted(maps.Keys(k.next)) {

@@ -16,15 +16,19 @@ import (
 
 const (
 	maxTransitions             = 4096
-	minChangesBeforeEntryStops = 500  // an entry changes at least this many tasks before it may stop, whatever the changes are
-	maxUnobservedChanges       = 2000 // without Follow, the model assumes that an entry does not stop before this many
+	minChangesBeforeEntryStops = 500 // an entry changes at least this many tasks before it may stop, whatever the changes are
+	// maxUnobservedChanges is how many changes the model assumes to fit into one entry, if its
+	// caller does not report the real state machine's changes with Machine.Follow.
+	maxUnobservedChanges = 2000
 )
 
 // The kinds of bulk operations, in the order in which a tick continues them.
 const (
 	bulkCancelBatch = iota // cancels a batch's tasks, none of which may start
 	bulkRetryDead          // retries dead tasks
-	bulkSweep              // a sweep; if it cancels, none of its tasks may start
+	// bulkSweep cancels, updates or retries the tasks that match a filter. None of the tasks that
+	// it has to cancel may start.
+	bulkSweep
 )
 
 // bulkOperation is the progress of a command that affects many tasks.
@@ -35,7 +39,9 @@ type bulkOperation struct {
 	batch     *Batch
 	sweep     *Sweep
 
-	dependents bool  // a retry includes the dependents that were cancelled with its tasks
+	// dependents is set if a retry also retries the tasks that were cancelled because they depend
+	// on the retried ones.
+	dependents bool
 	until      int64 // bulkRetryDead: a task that dies again after this time is skipped
 
 	action uint32 // bulkSweep: sweepCancel, sweepUpdate or sweepRetry
@@ -43,7 +49,9 @@ type bulkOperation struct {
 	token  uint64 // the token that requested the operation
 
 	initialTasks []uint64 // bulkRetryDead: the tasks that matched at the start
-	closedQueues []string // for a retry, the ordered queues that accept no more of its tasks
+	// closedQueues lists the ordered queues in which this operation, a retry, retries no more
+	// tasks.
+	closedQueues []string
 }
 
 // addBulkOp queues a new bulk operation behind the unfinished ones of its kind, and advances it if
@@ -74,8 +82,8 @@ func (m *Machine) continueUnfinished() {
 	}
 }
 
-// batchesHaveWork reports whether any batch has records to create or tasks to cancel. Sweeps wait
-// until that work is done.
+// batchesHaveWork reports whether any batch has records to create or tasks to cancel. Bulk
+// operations by filter (sweeps) wait until that work is done.
 func (m *Machine) batchesHaveWork() bool {
 	for _, b := range m.batches {
 		if m.batchHasWork(b) {
@@ -119,8 +127,8 @@ func (m *Machine) advanceBulkOps(match func(*bulkOperation) bool) {
 }
 
 // changeMatcher returns a predicate that recognizes the change that a bulk operation makes to a
-// task. That is necessary because dependents also change after a command, when they are notified of
-// finished parents.
+// task. A task that the real state machine has changed was not necessarily reached by the
+// operation. It may instead have been notified, after the command, that its parent has finished.
 func (op *bulkOperation) changeMatcher(t *Task) func(Change) bool {
 	switch {
 	case op.kind == bulkRetryDead, op.action == sweepRetry:
@@ -215,10 +223,12 @@ func (op *bulkOperation) drop(id uint64) {
 	op.remaining = slices.Delete(slices.Clone(op.remaining), i, i+1)
 }
 
-// applyPendingCancelsEarly immediately cancels the tasks that a bulk operation still has to cancel, and
-// that the current command encountered while it searched for tasks to start or replace. Expired
-// tasks expire instead. It follows the order of the real state machine, which determines the ids of
-// the follow-ups.
+// applyPendingCancelsEarly handles tasks that a bulk operation has yet to cancel. If the current
+// command comes across such a task while it searches for tasks to start or replace, the task is
+// cancelled immediately. An expired task expires instead.
+//
+// The tasks are processed in the order of the real state machine, because that order determines the
+// ids of their follow-up tasks.
 func (m *Machine) applyPendingCancelsEarly() {
 	type found struct {
 		k     *bulkOperation
@@ -240,7 +250,9 @@ func (m *Machine) applyPendingCancelsEarly() {
 			continue
 		}
 		if slices.ContainsFunc(t.parents, func(parent uint64) bool { return t.pendingParents[parent] && m.finishedParents[parent] != "" }) {
-			continue // the change came after the command, when the task was notified of a finished parent
+			// The command did not stop the task. That happened afterwards, when the task was
+			// notified that its parent had finished.
+			continue
 		}
 		if at := t.expiryTime(); at != 0 && at <= m.now {
 			m.expire(t)
@@ -251,8 +263,8 @@ func (m *Machine) applyPendingCancelsEarly() {
 	}
 }
 
-// removeFromSweeps removes a retried task from the sweeps that were to cancel its earlier
-// generation.
+// removeFromSweeps removes a retried task from the bulk operations that had matched it before the
+// retry, so that they do not cancel it.
 func (m *Machine) removeFromSweeps(id uint64) {
 	for _, op := range m.bulkOps {
 		if op.sweep != nil && op.has(id) {

@@ -8,7 +8,7 @@ import (
 
 // This file models updates of waiting tasks, and retries with changes (docs/guides/updating.md).
 
-// The actions of a sweep.
+// The actions that a bulk operation (a sweep) can apply to the tasks that match its filter.
 const (
 	sweepCancel = iota
 	sweepUpdate
@@ -30,8 +30,8 @@ func (m *Machine) updateTasks(c *fsmpb.Update) Result {
 	return r
 }
 
-// sweepWithChange updates or retries the tasks that match at its log index, in the order of their
-// ids.
+// sweepWithChange starts a bulk update or retry. It covers the tasks that match the filter when the
+// command is applied, in the order of their ids.
 func (m *Machine) sweepWithChange(c *fsmpb.Sweep) Result {
 	matched := m.all.sorted(func(t *Task) bool { return m.matches(t, c.GetWhat()) }, byID)
 	m.lastSweep++
@@ -57,8 +57,8 @@ func (m *Machine) updateOutcome(t *Task, c *fsmpb.Change, token uint64) string {
 	return "ACCEPTED"
 }
 
-// checkHistoryMove returns the reason why a token may not move a task's history to another queue,
-// or "" if it may (S38).
+// checkHistoryMove checks that a token may move a task to another queue together with the task's
+// recorded steps and signals (S38). It returns the outcome that rejects the move, or "".
 func (m *Machine) checkHistoryMove(t *Task, c *fsmpb.Change, moverNumber uint64) string {
 	if m.level < 5 || c == nil || pickOption(c.Queue, nil, t.Queue) == t.Queue {
 		return ""
@@ -78,8 +78,9 @@ func (m *Machine) checkHistoryMove(t *Task, c *fsmpb.Change, moverNumber uint64)
 	return "UNTRUSTED_STEPS"
 }
 
-// acceptsChange reports whether a change is possible for a task, regardless of its state.
-// Broadcasts and targets accept none, and an encrypted payload is bound to its queue.
+// acceptsChange reports whether an update can apply to a task, regardless of the task's state.
+// Broadcasts and their per-worker tasks cannot be updated. A task with an encrypted payload cannot
+// move to another queue.
 func (t *Task) acceptsChange(c *fsmpb.Change) bool {
 	bound := t.ContentType == "application/vnd.taskraft.sealed"
 	return t.broadcast == nil && t.Of == 0 && (!bound || pickOption(c.Queue, nil, t.Queue) == t.Queue)
@@ -162,7 +163,9 @@ func (m *Machine) applyChange(t *Task, c *fsmpb.Change) {
 	}
 }
 
-// changeChild applies the changes of a bulk retry to a finished child, except for a start time.
+// changeChild applies the new options of a bulk retry to a finished child task that is left for its
+// parent to resume. It sets the queue, priority, timeout and maximum attempts, but no start time.
+// It returns false if the child cannot be changed.
 func (m *Machine) changeChild(t *Task, op *bulkOperation) bool {
 	c := op.change
 	if !t.acceptsChange(c) || m.checkHistoryMove(t, c, op.token) != "" {

@@ -8,13 +8,13 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// From level 6 on, a handler can publish values and answer requests (S55). The simulated histories
-// are so short that values are pruned only at a restart or a success.
+// From feature level 6 on, a handler can publish values and answer requests (S55). The simulated
+// workflows have so few steps that old values are pruned only when a workflow restarts or succeeds.
 
 func (s step) isPublished() bool { return s.kind == stepKindValue || s.kind == stepKindAnswer }
 
-// DescribeReplay returns the text that follows a value in Task.Steps if a replay skips the given
-// number of calls that publish it.
+// DescribeReplay returns the text that comes after a published value in Task.Steps. calls is how
+// many of the handler's calls to publish that value a replay skips.
 func DescribeReplay(calls uint32) string {
 	if calls == 0 {
 		return ""
@@ -22,7 +22,9 @@ func DescribeReplay(calls uint32) string {
 	return fmt.Sprintf("skips %d; ", calls)
 }
 
-// publish adds a value, unless the same attempt has already published this value or a later one.
+// publish records a named value that a handler has published, and returns the outcome. It is a
+// duplicate if the same attempt has already published this value, or a later one with the same
+// name.
 func (m *Machine) publish(t *Task, i *fsmpb.StepDone) string {
 	s := step{stepKey: stepKey{kind: stepKindValue, index: 1, name: i.GetName()}, result: string(i.GetResult()), blob: i.GetResultBlob(), fence: i.GetFence(), at: m.now}
 	if !i.GetNested() {
@@ -80,8 +82,9 @@ func (m *Machine) addPublished(t *Task, s step) string {
 	return "ACCEPTED"
 }
 
-// republishOnReplay makes a replay publish values again. Of the steps that among selects, it
-// affects the values that follow the last step of another kind.
+// republishOnReplay makes the next replay of the handler publish some values again, instead of
+// skipping those calls. It considers only the steps for which match returns true. Among them, it
+// affects the values that come after the last step that is not a value.
 func (t *Task) republishOnReplay(match func(step) bool) {
 	from := 0
 	for i, s := range t.steps {
@@ -97,8 +100,8 @@ func (t *Task) republishOnReplay(match func(step) bool) {
 	}
 }
 
-// withoutSupersededValues returns the steps with only the latest value of each name. It is for a
-// history that will not be replayed again.
+// withoutSupersededValues returns a workflow's steps with only the latest published value of each
+// name. It must be used only for steps that will not be replayed again.
 func withoutSupersededValues(steps []step) (kept []step) {
 	for i, s := range steps {
 		s.skips = 0
@@ -109,7 +112,8 @@ func withoutSupersededValues(steps []step) (kept []step) {
 	return kept
 }
 
-// askKey returns the idempotency key of an ask by unique key, or "" for any other signal.
+// askKey returns the idempotency key of a signal that is sent by unique key and expects an answer
+// (an ask). It returns "" for any other signal.
 func askKey(c *fsmpb.Signal) string {
 	if c.GetAsk() && c.GetUniqueKey() != "" && c.GetRequestId() != "" {
 		return fmt.Sprintf("ask %q %q %q", c.GetUniqueKey(), c.GetName(), c.GetRequestId())

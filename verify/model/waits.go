@@ -15,16 +15,20 @@ type wait struct {
 	since, until int64 // until is 0 if the wait has no timeout
 	task         uint64
 
-	// The remaining fields are used from level 4 on.
-	fence  uint64 // the attempt that opened the wait
-	group  string
-	limit  int
-	resume bool // the child was stopping when its parent was retried
+	// The remaining fields are used from feature level 4 on.
+	fence uint64 // the attempt that opened the wait
+	group string
+	limit int
+	// resume is set if the child task must be resumed once it has stopped, because it was still
+	// stopping when its parent was retried.
+	resume bool
 }
 
 // pendingAction is an action on a task that runs after the current command.
 type pendingAction struct {
-	verb string // cancel, release or resume, or from level 5 on review
+	// verb is "cancel", "release" or "resume". From feature level 5 on it may also be "review",
+	// which calls reconcileChild.
+	verb string
 	task uint64
 }
 
@@ -49,8 +53,8 @@ func (t *Task) findWait(l stepKey) *wait {
 	return nil
 }
 
-// matchesWaitFilter reports whether a search for tasks that wait for name finds t. The search
-// covers only the first 16 of its calls.
+// matchesWaitFilter reports whether a search for suspended tasks that wait for name finds t. The
+// search covers all the timers and signals that t waits for, but only its first 16 child tasks.
 func (t *Task) matchesWaitFilter(name string) bool {
 	calls := t.calls()
 	return t.suspended && slices.ContainsFunc(append(t.timersAndSignals(), calls[:min(len(calls), 16)]...), func(w *wait) bool { return w.name == name })
@@ -66,8 +70,9 @@ func (t *Task) firstTimer() (first *wait) {
 	return first
 }
 
-// closeWait closes a wait. Below level 5, it also lets the next call of the wait's group run. From
-// level 5 on, rebalanceFanOuts does that.
+// closeWait removes a timer, signal or child task from those that a task waits for. If the child is
+// part of a fan-out with a concurrency limit, the fan-out's next child may run. Below feature level
+// 5, closeWait releases that child. At higher levels, rebalanceFanOuts does.
 func (m *Machine) closeWait(t *Task, w *wait) {
 	t.waits = slices.DeleteFunc(slices.Clone(t.waits), func(o *wait) bool { return o == w })
 	if rest := t.callsInGroup(w.group); w.limit > 0 && len(rest) >= w.limit && m.level < 5 {
@@ -108,8 +113,9 @@ func (t *Task) NextTimer() int64 {
 	return 0
 }
 
-// fireTimersBeforeStep must be called before a step from outside is delivered, because from level 4
-// on, expired timers come first in the history. It returns the previous number of steps.
+// fireTimersBeforeStep fires a task's expired timers, and returns the number of steps that it had
+// before. It must be called before a signal or a child task's result is delivered, because from
+// feature level 4 on, expired timers come first in the history.
 func (m *Machine) fireTimersBeforeStep(t *Task) int {
 	before := len(t.steps)
 	if m.level >= 4 {
@@ -118,8 +124,9 @@ func (m *Machine) fireTimersBeforeStep(t *Task) int {
 	return before
 }
 
-// wakeIfNeeded wakes a suspended task, at its previous position in the queue, if the steps at and
-// after the index from require that. It also handles the replay timer of a kept handler.
+// wakeIfNeeded wakes a suspended task, at its previous position in the queue, if the steps in
+// t.steps[from:] require that. It also handles the timer that runs the task again in case its
+// worker has lost the suspended handler.
 func (m *Machine) wakeIfNeeded(t *Task, from int) {
 	if t.suspended && m.needsWakeup(t, t.steps[from:]) {
 		m.wakePreferringLastWorker(t)
@@ -133,9 +140,9 @@ func (m *Machine) wakeIfNeeded(t *Task, from int) {
 	}
 }
 
-// needsWakeup reports whether a handler must run because of new steps. A group wakes it only when
-// all the group's calls have finished. With more than 64 open calls, a successful child only
-// schedules a delayed wakeup.
+// needsWakeup reports whether a suspended handler must run because of new steps. Child tasks that
+// were started as a group wake it only when all of them have finished. While it waits for more than
+// 64 child tasks, a successful child only schedules a delayed wakeup.
 func (m *Machine) needsWakeup(t *Task, newSteps []step) (wake bool) {
 	for _, s := range newSteps {
 		switch {
@@ -218,7 +225,9 @@ func (m *Machine) openWaits(t *Task, fence uint64, requested []*fsmpb.Park, omit
 				}
 			}
 			b.limit = first.limit
-			if t.deferral != nil { // all calls of a group count as started together
+			// Some child tasks were deferred, but all the children of a group count as started
+			// together with the first.
+			if t.deferral != nil {
 				b.fence, b.since = first.fence, first.since
 			}
 			t.inheritFanOutLimit(b.wait)
@@ -227,7 +236,8 @@ func (m *Machine) openWaits(t *Task, fence uint64, requested []*fsmpb.Park, omit
 	return opened, alreadyRecorded
 }
 
-// inheritFanOutLimit gives an open wait the concurrency limit of the oldest open call in its group.
+// inheritFanOutLimit applies to a wait for a child task that is part of a fan-out (a group). It
+// gives w the concurrency limit of the group's oldest child that the task still waits for.
 func (t *Task) inheritFanOutLimit(w *wait) {
 	if w.kind == stepKindCall && w.group != "" {
 		w.limit = t.callsInGroup(w.group)[0].limit
@@ -239,8 +249,8 @@ func (t *Task) exceedsGroupLimit(w *wait) bool {
 	return w.limit > 0 && slices.Index(t.callsInGroup(w.group), w) >= w.limit
 }
 
-// submitChildren creates the child tasks of new calls. From level 4 on, they belong to the worker's
-// token, and inherit the parent's priority and labels.
+// submitChildren creates the child tasks for a workflow's new waits. From feature level 4 on, the
+// children belong to the worker's token, and inherit the parent's priority and labels.
 func (m *Machine) submitChildren(caller *Task, newWaits []openedWait) {
 	held := make(map[uint64]bool)
 	for _, b := range newWaits {

@@ -48,8 +48,9 @@ func (m *Machine) removeWorker(c *fsmpb.RemoveWorker) Result {
 	return Result{Outcome: "ACCEPTED"}
 }
 
-// invalidateOtherProcesses invalidates the redeemable fencing tokens of a worker's other processes,
-// even if the state has no record of those processes (S6).
+// invalidateOtherProcesses invalidates the attempts that a worker's other processes have lost with
+// their sessions, but could still complete (S6). It does so even if the state has no record of
+// those processes.
 func (m *Machine) invalidateOtherProcesses(worker, boot string) {
 	for _, t := range m.all {
 		if t.Redeemable && t.Worker == worker && t.Boot != boot {

@@ -236,13 +236,15 @@ type follower struct {
 	log   []record
 }
 
+// record is one encoded entry of the Raft log that the follower has yet to apply.
 type record struct {
 	index, term uint64
 	data        []byte
 }
 
 func (f *follower) catchUp() {
-	// The follower packs and spills its tasks, unlike the leader.
+	// Unlike the leader, the follower eagerly encodes its tasks into compact blocks (packing), and
+	// moves those to a simulated disk (spilling).
 	f.table.Spill(&fsm.Spill{Eager: true, Keep: func(b []byte) io.ReaderAt { return bytes.NewReader(bytes.Clone(b)) }})
 	for _, r := range f.log {
 		e, err := fsm.DecodeEntry(r.data)

@@ -52,7 +52,8 @@ func (c *client) batchCommand() *fsmpb.Command {
 	return &fsmpb.Command{Kind: &fsmpb.Command_CancelBatch{CancelBatch: &fsmpb.CancelBatch{Batch: id, Reason: []string{"", "enough"}[env.rng.IntN(2)]}}}
 }
 
-// batchSpec returns a random batch. It may have one of a few request ids, so that they collide.
+// batchSpec returns a random batch. Its request id, if it has one, comes from a small set, so that
+// different batches often have the same id.
 func (c *client) batchSpec(kind string) *fsmpb.BatchSpec {
 	s := &fsmpb.BatchSpec{Name: kind}
 	if c.env.chance(0.5) {

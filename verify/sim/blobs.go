@@ -12,12 +12,13 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// Blobs replace values in the commands that clients and workers send anyway, so they interact with
-// every other feature. Most have only a few bytes, which the state machine allows, so that they fit
-// the queues' limits.
+// This file replaces some payloads and results with blobs (large values that are uploaded
+// separately). It does so in the ordinary commands of clients and workers, so that blobs interact
+// with every other feature. Most blobs have only a few bytes, so that they fit the queues' limits.
+// The state machine allows such small blobs.
 
-// blobSeedInterval selects the seeds with blobs, which are one in this many. The other seeds draw
-// no random numbers for them, so pinned seeds keep their runs.
+// blobSeedInterval is the interval between the seeds that use blobs. The other seeds draw no random
+// numbers for blobs, so that seeds whose numbers are fixed in tests keep producing the same runs.
 const blobSeedInterval = 9
 
 func (env *simEnv) hasBlobs() bool { return env.cfg.blobs && env.hasFeature(feature.Blobs) }

@@ -16,7 +16,9 @@ func (c *client) makeBroadcast(s *fsmpb.TaskSpec) {
 	switch p := env.rng.Float64(); {
 	case p < 0.1:
 		s.Broadcast.Patience = minute
-	case p < 0.12 && !s.Broadcast.Late: // the long default timeout, which drain would have to wait for if late joiners were accepted
+	// Use the long default timeout, but not if the broadcast accepts late joiners. It would then
+	// stay open until its deadline, and the end of the simulation would have to wait for that.
+	case p < 0.12 && !s.Broadcast.Late:
 		s.Broadcast.Patience = 0
 	}
 	if env.chance(0.5) {
@@ -106,7 +108,8 @@ func (env *simEnv) coverBroadcastOutcome(t *fsm.Task) {
 	}
 }
 
-// coverTarget records the coverage of a target's event.
+// coverTarget records the coverage of an event of a target, which is the task that a broadcast
+// creates for one worker.
 func (env *simEnv) coverTarget(e fsm.Event) {
 	t := e.Task
 	broadcast, _ := env.table.Task(t.Extras.Target.Broadcast)

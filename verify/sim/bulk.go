@@ -8,7 +8,8 @@ import (
 	"github.com/taskraft/taskraft/verify/model"
 )
 
-// bulkCommand returns a sweep or a bulk retry of dead tasks.
+// bulkCommand returns either a bulk cancellation of the tasks that match a filter, or a bulk retry
+// of dead tasks.
 func (c *client) bulkCommand() *fsmpb.Command {
 	if c.env.chance(0.5) {
 		return &fsmpb.Command{Kind: &fsmpb.Command_RetryDead{RetryDead: c.randomRetryDead()}}
@@ -87,7 +88,8 @@ func (env *simEnv) undrainWorkers() {
 	}
 }
 
-// coverBulk records the coverage of sweeps and bulk retries.
+// coverBulk records the coverage of bulk operations by filter (sweeps), and of bulk retries of dead
+// tasks.
 func (env *simEnv) coverBulk(c *fsmpb.Command, r model.Result) {
 	switch {
 	case r.Outcome != "ACCEPTED" || r.Count == 0:

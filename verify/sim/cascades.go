@@ -11,8 +11,8 @@ import (
 	"github.com/taskraft/taskraft/verify/model"
 )
 
-// One entry may read and write at most maxRecordsPerEntry task records, plus extraRecordsPerCommand for each of
-// its commands.
+// One entry may read and write at most maxRecordsPerEntry task records, plus extraRecordsPerCommand
+// for each of its commands.
 const maxRecordsPerEntry, extraRecordsPerCommand = 8 * fsm.MaxTransitions, 16
 
 // checkCost checks that the cost of the last entry was not proportional to the backlog (S36).
@@ -29,11 +29,15 @@ type treeShape struct {
 	limit         uint32 // the concurrency limit of each fan-out
 }
 
-// The large tree exceeds an entry's budget by itself, and is too large for the model. The cascades
-// of the small tree span entries because those entries are made nearly full.
+// largeTree and smallTree are two workflows in which a change of the root needs several log entries
+// to reach all descendants. largeTree has more tasks than one entry may change, but is too large
+// for the model. smallTree fits the model, and needs several entries only because other work nearly
+// fills them.
 var largeTree, smallTree = treeShape{30, 1000, 400}, treeShape{4, 8, 3}
 
-const smallTreeSeedInterval = 50 // one in this many seeds runs the small tree
+// One in smallTreeSeedInterval seeds also runs a small nested workflow (smallTree), and compares it
+// with the model.
+const smallTreeSeedInterval = 50
 
 // cascadeRun runs a workflow on two state machines, of which the second is sometimes restored from
 // a snapshot.
@@ -41,7 +45,7 @@ type cascadeRun struct {
 	treeShape
 	env      *simEnv
 	machines [2]*fsm.Machine
-	model    *model.Machine // nil for the large tree
+	model    *model.Machine // nil if the workflow is too large for the model
 	filler   uint64         // a task that is updated only to use up an entry's budget
 	index    uint64
 	now      int64
@@ -71,7 +75,9 @@ func (env *simEnv) runCascades(shape treeShape) {
 		} else {
 			run.applyInFullEntry(&fsmpb.Command{Kind: &fsmpb.Command_Cancel{Cancel: &fsmpb.Cancel{Tasks: root}}})
 		}
-		if (run.model == nil || env.chance(0.3)) && run.runHandlers(100) > 0 { // this can complete a small cascade
+		// Check that no task starts. That is done only sometimes for the small workflow, because
+		// the attempt to start tasks can complete the cancellation of all its descendants.
+		if (run.model == nil || env.chance(0.3)) && run.runHandlers(100) > 0 {
 			failf("tasks of a workflow start after it has ended (S14)")
 		}
 		run.tick(env.rng.IntN(25))
@@ -111,20 +117,22 @@ func (run *cascadeRun) apply(commands ...*fsmpb.Command) (r fsm.Result) {
 	return r
 }
 
-// applyInFullEntry is like apply, but for the small tree it first uses up most of the entry's
-// budget.
+// applyInFullEntry applies commands in one log entry, and returns the result of the last. For the
+// small workflow, it first uses up most of the task changes that the entry may make, so that the
+// commands' effects spill over into later entries.
 func (run *cascadeRun) applyInFullEntry(commands ...*fsmpb.Command) fsm.Result {
 	if run.model == nil {
 		return run.apply(commands...)
 	}
-	// otherwise pending fan-out admissions could use the remaining budget
+	// First apply an entry that only finishes the pending admissions of child tasks to their
+	// fan-outs. They could otherwise use up the changes that are left for the commands.
 	run.apply(&fsmpb.Command{Kind: &fsmpb.Command_Cancel{Cancel: new(fsmpb.Cancel)}})
 	fill := &fsmpb.Update{Tasks: slices.Repeat([]uint64{run.filler}, fsm.MaxTransitions-1-run.env.rng.IntN(8)), Change: new(fsmpb.Change)}
 	return run.apply(slices.Insert(commands, 0, &fsmpb.Command{Kind: &fsmpb.Command_Update{Update: fill}})...)
 }
 
-// compare applies an entry to the model and compares all tasks. The model learns only how far the
-// entry's cascades have progressed.
+// compare applies an entry to the model, and compares all tasks. The model is told only how many
+// child tasks the real state machine has processed in the entry.
 func (run *cascadeRun) compare(e *fsm.Entry) {
 	data, err := fsm.EncodeEntry(nil, e)
 	if err != nil {
@@ -169,7 +177,9 @@ func (run *cascadeRun) tick(n int) {
 // runHandlers runs the handlers of at most n tasks, and returns their number.
 func (run *cascadeRun) runHandlers(n uint32) int {
 	apply := run.apply
-	if n == 1 && !run.machines[0].HasPendingWork() { // starting a retried parent triggers a cascade
+	// The start of a retried parent resumes all its descendants, so make that work span entries
+	// too.
+	if n == 1 && !run.machines[0].HasPendingWork() {
 		apply = run.applyInFullEntry
 	}
 	tasks := apply(&fsmpb.Command{Kind: &fsmpb.Command_Assign{Assign: &fsmpb.Assign{Session: 1, N: n}}}).Tasks

@@ -7,8 +7,9 @@ import (
 	"github.com/taskraft/taskraft/verify/model"
 )
 
-// changeLookup returns a function that reports how a command has changed a task. It builds its
-// index lazily, because the model calls it only where an entry may stop.
+// changeLookup returns a function that reports how a command has changed a task. The function
+// builds its index lazily, because the model calls it only for entries that may have left work to
+// later ones.
 func (env *simEnv) changeLookup(events []fsm.Event) func(command int, task uint64) (model.Change, bool) {
 	type changeKey struct {
 		command int
@@ -39,8 +40,10 @@ func (env *simEnv) changeLookup(events []fsm.Event) func(command int, task uint6
 }
 
 // changedWithoutEvent reports whether a task has a change that caused no event and that the model
-// has not applied yet. That happens when a target gets a new deadline, a delayed task stops waiting
-// for its parents, or a timer fires without waking its workflow.
+// has not applied yet. That happens in three cases:
+//   - A broadcast's per-worker task gets a new deadline.
+//   - A delayed task stops waiting for its parents.
+//   - A timer fires without waking its workflow.
 func (env *simEnv) changedWithoutEvent(id uint64) bool {
 	t, _ := env.table.Task(id)
 	known, _ := env.model.Task(id)

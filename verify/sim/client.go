@@ -109,8 +109,8 @@ func (c *client) nextCommand() *fsmpb.Command {
 	return &fsmpb.Command{Kind: &fsmpb.Command_Submit{Submit: s}}
 }
 
-// debounce makes half of the specs with a unique key replace the key's holder. It draws no random
-// numbers, so that pinned seeds keep their runs.
+// debounce makes half of the specs with a unique key replace the task that holds the key. It draws
+// no random numbers, so that seeds whose numbers are fixed in tests keep producing the same runs.
 func (c *client) debounce(specs []*fsmpb.TaskSpec) {
 	for _, s := range specs {
 		if n := s.ContentDigest; s.UniqueKey != "" && n%2 == 0 && c.env.atLevel2() {
@@ -273,9 +273,13 @@ func (c *client) sendCall(req *call, repeat bool) {
 // handleResult records the first result of a call, and compares later results with it (S3).
 func (c *client) handleResult(req *call, r fsm.Result) {
 	if r.Outcome == fsm.TokenChanged || req.tokenNumber != c.tokenNumber {
-		return // the call is retried with the current revision, or was abandoned with its token
+		// If the token was modified, the call is retried with the token's current revision. If the
+		// token was replaced, the call was abandoned together with it.
+		return
 	}
-	if r.Outcome == fsm.CallForgotten || r.Outcome == fsm.CallReused { // CallReused can happen to a first send that was overtaken
+	// The first send of a call can get CallReused if it arrives after its own retry has been
+	// answered.
+	if r.Outcome == fsm.CallForgotten || r.Outcome == fsm.CallReused {
 		if req.result == nil && c.env.cover["clock jumped"] == 0 {
 			failf("call %d has no answer yet and is forgotten (S3)", req.seq)
 		}
@@ -294,7 +298,9 @@ func (c *client) handleResult(req *call, r fsm.Result) {
 	switch {
 	case r.Outcome != fsm.Accepted:
 	case req.command.GetSweep() != nil: // the id is the sweep's
-	case req.command.GetCommitBatch() != nil: // the id is the first of Count tasks, and Count may be 0
+	// The response has only the id of the batch's first task. The batch has Count consecutive ids,
+	// and Count may be 0.
+	case req.command.GetCommitBatch() != nil:
 		for i := range r.Count {
 			c.acked = append(c.acked, r.IDs[0]+i)
 		}

@@ -20,7 +20,9 @@ func (env *simEnv) callDigest(seq uint64) uint64 {
 // not get that call's tasks (S3).
 func (c *client) sendFromClone(req *call, command *fsmpb.Command) {
 	env := c.env
-	if !req.hasDigest || env.cover["clock jumped"] > 0 { // the state machine could not detect the reuse
+	// In these cases the state machine could not detect that the call number is used for a
+	// different request.
+	if !req.hasDigest || env.cover["clock jumped"] > 0 {
 		return
 	}
 	command.Call.Digest = ^req.seq

@@ -27,10 +27,15 @@ type simEnv struct {
 	faultsOver bool // the faults have stopped
 
 	ackedSteps map[uint64][]ackedStep // the steps that workers know to be recorded, by task
-	effects    map[string]uint64      // the fencing token of each recorded effect of a workflow
-	answers    map[uint64][]fsm.Step  // the recorded answers, by task
-	readers    map[uint64][]uint64    // for each task, the tasks that have it as an input
-	workflows  []uint64               // the tasks that have been suspended, oldest first
+	// effects maps each recorded workflow step with a side effect to the fencing token of the
+	// attempt that ran it.
+	effects map[string]uint64
+	// answers holds, by task, the recorded answers of workflows to clients' requests.
+	answers map[uint64][]fsm.Step
+	// readers maps each task to the tasks that may read its result, such as its dependents and
+	// follow-up tasks.
+	readers   map[uint64][]uint64
+	workflows []uint64 // the tasks that have been suspended, oldest first
 
 	options map[uint64][]string // for each task, the fields that its submit set
 
@@ -40,6 +45,7 @@ type simEnv struct {
 	bulkRetried     bool // the bulk retry of a large batch has been proposed
 	deferComparison bool // skips the comparison with the model after each entry; see ageRecords
 
+	// table is the real state machine under test.
 	table    *fsm.Machine
 	model    *model.Machine
 	follower *follower

@@ -7,8 +7,9 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// An entry starts work that exceeds its budget, and ticks continue it. Few seeds have so much work,
-// because the model scans every task and is slow.
+// This file simulates commands that affect more tasks than one log entry may change, so that later
+// ticks must continue them. Few seeds have so much work, because the model scans every task and is
+// slow.
 
 const (
 	largeSeedInterval = 100 // one in this many seeds has a large batch or broadcast
@@ -21,7 +22,8 @@ func (s *swarm) enableLargeWork(seed uint64) {
 	s.duration, s.snapshotRate = 12*second, min(s.snapshotRate, 0.01)
 	s.bulkRate = 0 // one bulk retry at a time
 	s.tokens, s.lengthLimits = false, false
-	s.steps = false // cascades.go covers the cascades that span entries
+	// Workflows whose changes span several entries are covered by cascades.go instead.
+	s.steps = false
 	s.largeWorkKind = 1 + int(seed/largeSeedInterval)%(2*len(largeTaskGenerators)+2)
 }
 
@@ -38,7 +40,9 @@ func (env *simEnv) startLargeWork() {
 
 // largeTaskGenerators are functions that return the i-th task of a large batch.
 var largeTaskGenerators = []func(c *client, i int) *fsmpb.TaskSpec{
-	func(c *client, i int) *fsmpb.TaskSpec { // ordinary tasks, but without request ids and unique keys, because only a few of those exist
+	// The first generator returns ordinary tasks. They have no request ids or unique keys, because
+	// the simulator uses only a few of those.
+	func(c *client, i int) *fsmpb.TaskSpec {
 		s := c.randomSpec()
 		s.RequestId = ""
 		s.UniqueKey = ""
@@ -63,8 +67,8 @@ var largeTaskGenerators = []func(c *client, i int) *fsmpb.TaskSpec{
 	},
 }
 
-// growLargeBatch stages and commits a batch step by step. It finally cancels the batch, with a
-// sweep or by its id.
+// growLargeBatch stages and commits a batch step by step, and finally cancels it. If sweep is set,
+// it does so with a bulk cancellation by filter, and otherwise by the batch's id.
 func (env *simEnv) growLargeBatch(task func(*client, int) *fsmpb.TaskSpec, sweep bool) {
 	var b *fsm.Batch
 	for candidate := range env.table.BatchesBefore(0) {
@@ -85,7 +89,8 @@ func (env *simEnv) growLargeBatch(task func(*client, int) *fsmpb.TaskSpec, sweep
 		env.propose(&fsmpb.Command{Kind: &fsmpb.Command_StageBatch{StageBatch: stage}}, nil)
 	case b.CommittedAt == 0:
 		env.propose(&fsmpb.Command{Kind: &fsmpb.Command_CommitBatch{CommitBatch: &fsmpb.CommitBatch{Batch: b.ID, Total: b.Total}}}, nil)
-		if env.chance(0.3) { // before all tasks have their records
+		// Sometimes cancel the batch before the records of all its tasks have been created.
+		if env.chance(0.3) {
 			env.propose(cancelBatchCommand(b, sweep), nil)
 		}
 	case b.Counts[fsm.Dead] > largeBatchSize/2 && !env.bulkRetried && env.leader.up:

@@ -19,8 +19,8 @@ const (
 type leader struct {
 	up             bool
 	term           uint64
-	termStart      int64            // the simulated time at which its term began
-	lastHeartbeats map[uint64]int64 // by session
+	termStart      int64            // the simulated time at which the leader's term began
+	lastHeartbeats map[uint64]int64 // the time of each session's last heartbeat
 	baseTime       int64            // the state machine's time when its term began
 	inbox          []proposal
 	flushScheduled bool
@@ -133,7 +133,9 @@ func (env *simEnv) flush(sendReplies bool) {
 	env.leader.inbox = slices.Clone(env.leader.inbox[len(batch):])
 	now := env.stateTime()
 	spare := env.timeoutGraceCutoff(now)
-	lazy := env.cfg.largeWorkKind > 0 && env.chance(0.4) // so that more happens between two ticks
+	// Seeds with large batches or broadcasts often skip a due tick, so that more happens between
+	// two ticks.
+	lazy := env.cfg.largeWorkKind > 0 && env.chance(0.4)
 	shortage := env.hasFeature(feature.Admission) && !env.faultsOver && env.now/(5*second)%4 == 0
 	if due := env.table.NextDueSparing(spare); (due != 0 && due <= now && !lazy) || shortage != (env.table.Shortage() != fsm.NotHeld) || env.chance(0.01) {
 		tick := &fsmpb.Tick{SpareBefore: spare}
@@ -164,8 +166,9 @@ func (env *simEnv) flush(sendReplies bool) {
 // at the start of the term plus the time since then, and never comes from a wall clock.
 func (env *simEnv) stateTime() int64 { return env.leader.baseTime + env.now - env.leader.termStart }
 
-// timeoutGraceCutoff returns the time up to which a tick spares timeouts, because they fell due while
-// there was no leader.
+// timeoutGraceCutoff returns the value for Tick.SpareBefore. A tick does not time out the attempts
+// that were due up to that time, because they fell due while there was no leader. It returns 0 in
+// the first term, and once the current term has lasted for sessionTTL.
 func (env *simEnv) timeoutGraceCutoff(now int64) int64 {
 	if now < env.leader.baseTime+sessionTTL && env.leader.term > 1 {
 		return env.leader.baseTime

@@ -30,7 +30,8 @@ func (env *simEnv) finalize(level uint32) {
 	}
 	env.propose(&fsmpb.Command{Kind: &fsmpb.Command_SetMember{SetMember: &fsmpb.SetMember{Name: "n1", ServerId: "n1/1", Level: level}}}, nil)
 	env.propose(&fsmpb.Command{Kind: &fsmpb.Command_Finalize{Finalize: &fsmpb.Finalize{Level: level}}}, nil)
-	env.after(5*second, func() { env.finalize(level) }) // in case the leader crashes
+	// Try again later, because the commands are lost if the leader crashes.
+	env.after(5*second, func() { env.finalize(level) })
 }
 
 // upgradeToLevel2 raises the feature level to 2. It usually does so at the start, like a new
@@ -48,7 +49,8 @@ func (env *simEnv) upgradeToLevel2() {
 	env.every(20*second, raise)
 }
 
-// toggleTLSOnly periodically locks and unlocks the cluster.
+// toggleTLSOnly periodically turns on and off the cluster's setting to accept only TLS connections
+// (its lock).
 func (env *simEnv) toggleTLSOnly() {
 	locked := false
 	env.every(25*second, func() {
@@ -75,8 +77,8 @@ func (env *simEnv) changeRetention() {
 }
 
 // changeShares periodically turns fair sharing among concurrency keys on or off, with new weights.
-// It sets the rate limit per key only once, because a change starts from an empty bucket, which the
-// model does not simulate.
+// It sets a queue's rate limit per key only once. Changing that limit would empty the token
+// buckets, which the model does not simulate.
 func (env *simEnv) changeShares() {
 	env.every(10*second, func() {
 		if !env.cfg.shares || !env.atLevel2() {

@@ -129,11 +129,12 @@ func (s *Summary) Print(w io.Writer, cover bool) {
 	}
 }
 
-// minSeedsForLargeCoverage is the number of seeds that includes every variant of large work, and
-// some more than once.
+// minSeedsForLargeCoverage is enough seeds to run every kind of large batch and broadcast (see
+// large.go), and some kinds more than once.
 const minSeedsForLargeCoverage = 1000
 
-// mustReachWithLargeWork lists the situations that only seeds with large work reach.
+// mustReachWithLargeWork lists the situations that only the seeds with a large batch or broadcast
+// reach.
 var mustReachWithLargeWork = []string{
 	"left to ticks: records of a batch", "left to ticks: a cancelled batch", "left to ticks: a bulk retry", "left to ticks: a sweep",
 	"left to ticks: children", "left to ticks: an audience", "left to ticks: cancelled targets", "left to ticks: retried targets",

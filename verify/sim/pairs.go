@@ -32,7 +32,8 @@ var operatorActions = []string{
 // package fsm cover them. The options for output affect no decision of the state machine.
 var unmodelledFeatures = []string{"queue.retain_bytes", "queue.retain_dead_bytes", "queue.keep_output", "task.complete_output"}
 
-// impossiblePairs maps each feature to the actions with which it cannot occur.
+// impossiblePairs maps task options to the operator actions that can never apply to a task with
+// that option.
 var impossiblePairs = map[string][]string{
 	"task.broadcast":  {"retry with changes", "update", "move", "replace", "signal", "bulk update", "remove worker"},
 	"task.replace":    {"cancel batch"},
@@ -52,7 +53,8 @@ func featureNames() (names []string) {
 	return slices.DeleteFunc(names, func(name string) bool { return name == "task.content_digest" })
 }
 
-// featuresSetIn returns the features that a message sets.
+// featuresSetIn returns the names of the task options or queue settings that a message sets, each
+// with the given prefix.
 func featuresSetIn(prefix string, m proto.Message) (names []string) {
 	m.ProtoReflect().Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
 		if off := (f.Kind() == protoreflect.BoolKind && !v.Bool()) || (f.Name() == "ordered" && v.Uint() == 0); !off {
@@ -98,7 +100,8 @@ func causingAction(e fsm.Event, c *fsmpb.Command) string {
 	return ""
 }
 
-// coverPairs records the pairs that an entry has covered.
+// coverPairs records which operator actions an entry has applied to tasks, paired with each option
+// of those tasks and each setting of their queues.
 func (env *simEnv) coverPairs(done *fsm.Applied, commands []*fsmpb.Command) {
 	for _, e := range done.Events {
 		c := commands[e.Command]
@@ -135,7 +138,8 @@ func (env *simEnv) coverPair(t *fsm.Task, action string) {
 	}
 }
 
-// MissedPairs returns the possible pairs that were not covered, and the number of possible pairs.
+// MissedPairs returns the possible combinations of a task option or queue setting with an
+// operator's action that no seed has covered. It also returns the number of possible combinations.
 func (s *Summary) MissedPairs() (missed []string, possible int) {
 	for _, name := range featureNames() {
 		for _, action := range operatorActions {

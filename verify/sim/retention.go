@@ -31,7 +31,8 @@ func (env *simEnv) changeDeadRetention() {
 func (env *simEnv) ageRecords() {
 	tick := &fsmpb.Command{Kind: &fsmpb.Command_Tick{Tick: new(fsmpb.Tick)}}
 	ages := []int64{11 * minute, 25 * hour, 15 * 24 * hour, 15 * 24 * hour}
-	if len(env.model.Issuers()) > 0 { // to just before and just after the 90 days for which users are retained
+	// Also advance to just before and just after the 90 days for which users are retained.
+	if len(env.model.Issuers()) > 0 {
 		ages = append(ages, 58*24*hour, 24*hour)
 	}
 	for _, d := range ages {

@@ -7,8 +7,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// This file simulates features of level 2: workers that list what they can run, release tasks with
-// a reason, and have stuck slots.
+// This file simulates workers with the abilities of feature level 2. They list what they can run,
+// release tasks with a reason, and report slots whose handlers do not return (stuck slots).
 
 // maybeChangeKind may give a task a kind that not every worker runs.
 func (env *simEnv) maybeChangeKind(s *fsmpb.TaskSpec) {

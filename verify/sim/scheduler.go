@@ -33,7 +33,9 @@ func (env *simEnv) fireSchedules() {
 			continue
 		}
 		now := env.stateTime()
-		if now-s.NextFire < misfireThreshold/2 && env.chance(0.02) { // a skip that is rejected, because the time is not a misfire yet
+		// Sometimes propose to skip a fire time that is not a misfire yet. The state machine must
+		// reject that.
+		if now-s.NextFire < misfireThreshold/2 && env.chance(0.02) {
 			repeatable = false
 			fire.Items = append(fire.Items, &fsmpb.FireItem{
 				Schedule: s.Name, SpecVersion: s.Version, FireTime: s.NextFire, NextFire: env.parsedRule(s).Next(s.NextFire), Skip: true,
@@ -44,7 +46,9 @@ func (env *simEnv) fireSchedules() {
 	if len(fire.Items) == 0 {
 		return
 	}
-	if repeatable { // an invalid skip is not repeated, because it could become a misfire later
+	// A proposal with an invalid skip is never repeated, because by then the skipped time could
+	// really be a misfire.
+	if repeatable {
 		env.leader.lastFire, env.leader.lastFireAt = fire, env.stateTime()
 	}
 	env.proposeFire(fire)
@@ -113,7 +117,9 @@ func firstTimeToFire(s *fsm.Schedule, rule *model.Rule, now int64) int64 {
 		if onTime := at != 0 && at <= now; !onTime {
 			caughtUp = 1
 		}
-	case fsm.MisfireAll: // misfires that have created a task since the last punctual run count too
+	// MaxMisfires also counts the missed times that have already created a task since the schedule
+	// last fired on time.
+	case fsm.MisfireAll:
 		caughtUp = max(0, int(s.MaxMisfires)-int(s.CaughtUp))
 	}
 	if caughtUp == 0 || len(missed) == 0 {

@@ -26,7 +26,8 @@ type ackedStep struct {
 // (S23).
 func (env *simEnv) checkSteps(t *fsm.Task) {
 	for _, r := range env.ackedSteps[t.ID] {
-		// the assignment may have been delayed for a long time
+		// The assignment may have been delayed for a long time. It therefore need not have a step
+		// of this or a later attempt, or one from the other side of a restart or rewind.
 		found := r.fence >= t.Fence || r.round != t.Steps().Round
 		for _, s := range t.Steps().Done {
 			found = found || (s.Kind == fsm.StepRun && s.Name == r.name)
@@ -72,8 +73,8 @@ func (w *worker) checkpoint(j *job, step *fsmpb.StepDone, acknowledged func()) {
 	})
 }
 
-// randomWait returns a random wait. Only a call has no timeout, because its child task finishes by
-// itself.
+// randomWait returns a wait for a random timer, signal or child task. Only the wait for a child
+// task has no timeout, because the child finishes by itself.
 func (w *worker) randomWait(name string) *fsmpb.Park {
 	p := &fsmpb.Park{Kind: uint32(fsm.StepSleep) + w.env.rng.Uint32N(3), Name: name, Patience: w.env.rng.Int64N(4 * second)}
 	switch fsm.StepKind(p.Kind) {

@@ -21,45 +21,51 @@ type swarm struct {
 	workers, clients int
 	duration         int64 // the length of the phase with faults
 
-	lossRate, duplicateRate float64 // for each message
+	lossRate, duplicateRate float64 // the probabilities that a message is lost, and that it arrives twice
 	maxDelay                int64   // the longest ordinary delay of a message
-	lateRate                float64 // for each message: it is delayed by seconds
+	lateRate                float64 // the probability that a message is delayed by seconds
 	leaderCrashInterval     int64   // the mean time between crashes; 0: never
 	workerCrashInterval     int64
 	workerFreezeInterval    int64
 	clockJumps              bool
-	snapshotRate            float64 // for each entry: the state is written to a snapshot and restored
-	skipAssignRate          float64 // for each free session: an entry assigns nothing to it
-	staleReportRate         float64 // how often old reports are repeated, possibly with changes
-	limits, labels          bool
-	pullRate                float64 // for each worker: it polls for tasks
-	shortTimeouts           bool
-	cancelRate              float64 // for each client call: a cancel, kill or retry
-	smallRetention          bool
-	schedules               bool
-	schedulePolicies        uint32 // selects the misfire and overlap policies of most schedules
-	unique                  bool
-	batches                 bool
-	dependencies            bool
-	bulkRate                float64 // for each client call: a sweep or bulk retry
-	operatorRate            float64 // for each client call: a drain or removal of a worker
-	weights                 bool    // sessions give their queues different weights
-	ageing                  bool
-	broadcasts              bool
-	kinds                   bool    // not every worker runs every task
-	tokens                  bool    // some workers and clients use tokens
-	users                   bool    // see userSeedInterval
-	blobs                   bool    // see blobSeedInterval
-	steps                   bool    // handlers record steps, and wait
-	shares                  bool    // concurrency keys take turns
-	oldLevel                bool    // the run does not upgrade to the newest feature level
-	resources               bool    // tasks request resources, and workers have them
-	ordered                 bool    // queues are sometimes ordered
-	lengthLimits            bool    // queues limit their unfinished tasks
-	defaults                bool    // queues set default options for their tasks
-	updateRate              float64 // for each client call: an update
-	workflowHeavy           bool    // see enableWorkflowMix
-	largeWorkKind           int     // the variant of work that exceeds one entry; 0: none
+	// snapshotRate is the probability that the state is written to a snapshot and restored after an
+	// entry.
+	snapshotRate float64
+	// skipAssignRate is the probability that an entry assigns no tasks to a session that has free
+	// slots.
+	skipAssignRate   float64
+	staleReportRate  float64 // how often old reports are repeated, possibly with changes
+	limits, labels   bool
+	pullRate         float64 // the probability that a worker polls for tasks
+	shortTimeouts    bool
+	cancelRate       float64 // the probability that a client's call is a cancel, kill or retry
+	smallRetention   bool
+	schedules        bool
+	schedulePolicies uint32 // selects the misfire and overlap policies of most schedules
+	unique           bool
+	batches          bool
+	dependencies     bool
+	bulkRate         float64 // the probability that a client's call is a bulk cancel or retry
+	operatorRate     float64 // the probability that a client's call drains or removes a worker
+	weights          bool    // sessions give their queues different weights
+	ageing           bool
+	broadcasts       bool
+	kinds            bool    // not every worker runs every task
+	tokens           bool    // some workers and clients use tokens
+	users            bool    // users sign in with single sign-on
+	blobs            bool    // some payloads and results are uploaded as blobs
+	steps            bool    // handlers record steps, and wait
+	shares           bool    // concurrency keys take turns
+	oldLevel         bool    // the run does not upgrade to the newest feature level
+	resources        bool    // tasks request resources, and workers have them
+	ordered          bool    // queues are sometimes ordered
+	lengthLimits     bool    // queues limit their unfinished tasks
+	defaults         bool    // queues set default options for their tasks
+	updateRate       float64 // the probability that a client's call updates tasks
+	workflowHeavy    bool    // workflows are combined with all the features that affect them
+	// largeWorkKind selects a batch or broadcast that is too large for one log entry (see
+	// startLargeWork). 0 means none.
+	largeWorkKind int
 }
 
 func randomSwarm(r *rand.Rand) swarm {
@@ -108,11 +114,13 @@ func (s *swarm) enableWorkflowMix(r *rand.Rand) {
 	s.duration += 20 * second
 }
 
-// crowdEvery selects the seeds that run thousands of workers for a short time, which are one in
-// this many.
+// crowdEvery is the interval between the seeds that run a crowd, which is thousands of workers, for
+// a short time.
 const crowdEvery = 500
 
 func (s *swarm) enableThousandsOfWorkers(r *rand.Rand) {
 	s.workers, s.duration = 1000+r.IntN(2000), 4*second
-	s.broadcasts = false // the model scans every task, and would be too slow with thousands of targets
+	// A broadcast would create a task for each of thousands of workers. The model scans every task,
+	// and would be too slow.
+	s.broadcasts = false
 }

@@ -102,7 +102,8 @@ func (w *worker) authorize(c *fsmpb.Command) bool {
 		return false
 	}
 	stampToken(c, t)
-	if w.env.chance(0.3) && c.GetOpenSession() == nil { // the commands of an open session need no revision
+	// Once the session is open, its commands may omit the token's revision. Revision 0 matches any.
+	if w.env.chance(0.3) && c.GetOpenSession() == nil {
 		c.TokenRevision = 0
 	}
 	return true
@@ -122,7 +123,9 @@ func (env *simEnv) impersonateWorker() {
 			Worker: victim.name, Boot: "thief", Slots: 1, Takeover: true, Held: victim.heldFences(), Queues: []*fsmpb.QueueWeight{{Queue: "b", Weight: 1}},
 		}}}
 		if w := env.table.Worker(victim.name); w == nil || w.Token == 0 || w.Token == t.Number || env.table.Tokens().Numbered(w.Token) == nil {
-			return // the takeover would be allowed
+			// The token would be allowed to take over the victim's worker id, so this would be no
+			// impersonation.
+			return
 		}
 	case 1:
 		c = &fsmpb.Command{Kind: &fsmpb.Command_CloseSession{CloseSession: &fsmpb.CloseSession{Session: victim.session}}}
@@ -180,8 +183,8 @@ func (env *simEnv) coverToken(e fsm.Event, c *fsmpb.Command) {
 	}
 }
 
-// authenticate reports whether the client's token exists. If the token has a new number, the client
-// counts as a new client: it keeps its id, but numbers its calls from 1 again.
+// authenticate reports whether the client's token exists. If the token was removed and created
+// again, the client counts as a new client. It keeps its id, but numbers its calls from 1 again.
 func (c *client) authenticate() bool {
 	t, ok := c.env.lookUpToken(c.token)
 	if !ok {

@@ -13,7 +13,9 @@ import (
 	"github.com/taskraft/taskraft/verify/model"
 )
 
-const archiveComparisonSeedInterval = 4 // one in this many seeds runs the twins
+// One in archiveComparisonSeedInterval seeds also compares a state machine that archives finished
+// tasks with one that keeps them.
+const archiveComparisonSeedInterval = 4
 
 // archiveComparison applies the same commands to one state machine that keeps all records, and to one that
 // archives them after a minute. Every retry must have the same result and the same effects in both
@@ -78,7 +80,8 @@ func (run *archiveComparison) apply(m *fsm.Machine, c *fsmpb.Command) fsm.Result
 
 func (run *archiveComparison) applyBoth(c *fsmpb.Command) fsm.Result { return run.applyEach(c, c) }
 
-// applyEach applies to each state machine its own form of a command, and compares the results.
+// applyEach applies one command to the state machine that keeps its records, and an equivalent
+// command to the one that archives them. It then compares the results.
 func (run *archiveComparison) applyEach(keeping, archiving *fsmpb.Command) fsm.Result {
 	run.now += millisecond
 	want := run.apply(run.keeping, keeping)

@@ -8,8 +8,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// updateCommand returns an update of random tasks, or a sweep that updates or retries the tasks of
-// a filter.
+// updateCommand returns an update of random tasks, or a bulk update or retry of the tasks that
+// match a filter.
 func (c *client) updateCommand() *fsmpb.Command {
 	env := c.env
 	if env.chance(0.7) || (env.cfg.largeWorkKind > 0 && env.chance(0.9)) {

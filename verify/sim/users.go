@@ -20,9 +20,11 @@ const emailClaim = "email=ada@example.com"
 
 var (
 	issuerNames = []string{"corp", "corp", "corp", "partner"}
-	subjects    = []string{"ada", "ada", "bob", "bob", "pod"} // also the names requested for their tokens
-	claims      = []string{"groups=ops", "groups=dev", emailClaim}
-	ruleRoles   = [][]string{{"work", "submit"}, {"work:a", "submit:a"}, {"work:b*", "submit:b", "signal:a"}, {"operate", "work:a,b"}, {"watch:a"}, {"admin"}}
+	// subjects lists the identities that sign in. Each also requests its subject as the name of its
+	// token.
+	subjects  = []string{"ada", "ada", "bob", "bob", "pod"}
+	claims    = []string{"groups=ops", "groups=dev", emailClaim}
+	ruleRoles = [][]string{{"work", "submit"}, {"work:a", "submit:a"}, {"work:b*", "submit:b", "signal:a"}, {"operate", "work:a,b"}, {"watch:a"}, {"admin"}}
 )
 
 func randomChoice[T any](env *simEnv, all []T) T { return all[env.rng.IntN(len(all))] }

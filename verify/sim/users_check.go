@@ -11,11 +11,13 @@ import (
 	"github.com/taskraft/taskraft/verify/model"
 )
 
-// loginHistory holds the rules and claims that follow from the log. S48 is checked against it,
-// independently of the model.
+// loginHistory tracks the users' login claims, and the issuers' rules that map claims to roles, as
+// they follow from the log. It is used to check, independently of the model, that users have only
+// the roles that the current rules grant (S48).
 type loginHistory struct {
 	issuers map[string]*fsmpb.Issuer
-	// the claims of each user's last login that have had a rule with the same meaning ever since
+	// claims holds the claims of each user's last login that still count. A claim stops counting
+	// once its rule is removed or changes its meaning.
 	claims map[fsm.Binding][]string
 }
 

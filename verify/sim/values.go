@@ -44,7 +44,9 @@ func (env *simEnv) checkAnswers(e fsm.Event) {
 			env.cover["request answered"]++
 		}
 	}
-	if t.Generation > 1 && len(env.answers[t.ID]) > 0 { // a retry from a signal drops the signals with that name, and their answers
+	// The task was retried. A retry from a signal's step drops the signals with that name and their
+	// answers, so stop expecting those answers.
+	if t.Generation > 1 && len(env.answers[t.ID]) > 0 {
 		env.answers[t.ID] = slices.DeleteFunc(env.answers[t.ID], func(a fsm.Step) bool {
 			return !fsm.HasReceived(t, a.Name, a.RequestID)
 		})

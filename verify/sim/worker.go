@@ -36,10 +36,12 @@ type job struct {
 	task, fence uint64
 	boot        string
 	program     string
-	suspension  *fsmpb.Failure // for the verb "park"; only Park, Suspend or Restart is set
-	verb        string
-	digest      uint64
-	done        bool // the handler has finished, but the report is not acknowledged yet
+	// suspension is set if the attempt ends by suspending or restarting its task (verb "park").
+	// Only its Park, Suspend or Restart field is set.
+	suspension *fsmpb.Failure
+	verb       string
+	digest     uint64
+	done       bool // the handler has finished, but the report is not acknowledged yet
 }
 
 // isRelease reports whether the job ends by releasing its task.

@@ -16,7 +16,7 @@ import (
 // concurrently.
 
 const (
-	maxEffects = 3  // the number of effects of one handler
+	maxEffects = 3  // the number of steps with a side effect in one handler
 	maxHistory = 10 // with this many steps and waits, a handler only tries to finish
 	maxDepth   = 2  // the maximum nesting of child tasks
 )
@@ -164,7 +164,9 @@ func (w *worker) randomWaits(t *fsm.Task) (all []*fsmpb.Park) {
 				p.InputDigest = t.Fence
 			}
 			if grouped {
-				p.Group, p.Limit = "g", 1+t.Attempts/2%2 // as if a deployment had changed it
+				// The limit varies between attempts, as if a deployment had changed the handler's
+				// code.
+				p.Group, p.Limit = "g", 1+t.Attempts/2%2
 			}
 		}
 		all = append(all, p)
@@ -230,8 +232,9 @@ func (env *simEnv) randomSuspendedWithKey() (id uint64) {
 	return id
 }
 
-// replaceAndSignal may debounce a workflow that has just started to wait for a signal, and then
-// signal its key. Such waits are too short for clients to do both by chance.
+// replaceAndSignal is called when a workflow has just been suspended. If it waits for a signal,
+// replaceAndSignal may submit a newer task with the same unique key, and then send the signal to
+// that key. Such waits are too short for the random clients to do both by chance.
 func (env *simEnv) replaceAndSignal(t *fsm.Task) {
 	w, key := t.Steps().BlockingWait(), t.Extras.UniqueKey
 	if w == nil || w.Kind != fsm.StepSignal || key == "" || env.faultsOver || !env.hasFeature(feature.VersionSignals) || env.chance(0.5) {
@@ -242,8 +245,11 @@ func (env *simEnv) replaceAndSignal(t *fsm.Task) {
 	env.propose(&fsmpb.Command{Kind: &fsmpb.Command_Signal{Signal: &fsmpb.Signal{UniqueKey: key, Name: w.Name}}}, nil)
 }
 
-// retryReplaceOrMoveWorkflow returns a command that retries a workflow and its children in random order,
-// replaces it, signals it by its key, or moves it or one of its children.
+// retryReplaceOrMoveWorkflow returns one of these commands, depending on the workflow's state:
+//   - a retry of the workflow and its children, in random order
+//   - a signal to its unique key, if a newer task has replaced it
+//   - a submit that replaces it
+//   - a move of the workflow, or of one of its children, to a random queue
 func (c *client) retryReplaceOrMoveWorkflow(t *fsm.Task, s *fsmpb.Signal) *fsmpb.Command {
 	env, ids := c.env, []uint64{t.ID}
 	for _, w := range t.Steps().Calls {
@@ -265,8 +271,9 @@ func (c *client) retryReplaceOrMoveWorkflow(t *fsm.Task, s *fsmpb.Signal) *fsmpb
 	return &fsmpb.Command{Kind: &fsmpb.Command_Update{Update: &fsmpb.Update{Tasks: ids[:1], Change: &fsmpb.Change{Queue: new(c.randomQueue())}}}}
 }
 
-// checkInputs checks that retention has removed no input of an unfinished task in its first generation
-// (S26). An operator may have deleted one.
+// checkInputs checks that retention has not removed a task whose result an unfinished task may read
+// (S26). Readers that were retried manually are exempt, and so are tasks that an operator has
+// deleted.
 func (env *simEnv) checkInputs(e fsm.Event) {
 	if e.Kind != fsm.TaskTrimmed || e.Trim == fsm.TrimDeleted || (e.Task.Extras != nil && e.Task.Extras.Target != nil) {
 		return

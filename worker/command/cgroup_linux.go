@@ -58,8 +58,8 @@ func (g *cgroupParent) probe() error {
 	return errors.Join(err, f.Close(), os.Remove(f.Name()))
 }
 
-// findCgroupParent locates the parent of the commands' cgroups. Both the worker and its guard use
-// it.
+// findCgroupParent locates the parent of the commands' cgroups. The worker uses it, and so does the
+// guard process, which cleans up after the worker has exited.
 func findCgroupParent() (*cgroupParent, error) {
 	dir, err := ownCgroupDir("")
 	if err != nil {
@@ -214,7 +214,9 @@ func (g *cgroupParent) removeAll(prefix string) (remaining int) {
 	return remaining
 }
 
-// findOOMCounter returns the file with the narrowest count of OOM kills that includes all commands.
+// findOOMCounter returns the path of a file that counts the OOM kills of all commands, and of as
+// few other processes as possible. It prefers the counter of the worker's cgroup to that of the
+// whole machine.
 func findOOMCounter() string {
 	var files []string
 	if g, err := findCgroupParent(); err == nil {

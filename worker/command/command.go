@@ -87,7 +87,7 @@ type runner struct {
 	stuckTimeout    time.Duration // how long after SIGKILL a command is logged as stuck
 	maxOutputBytes  int           // for each output stream in the result, as encoded in JSON
 	env             []string
-	devices         []string // see listedDevices
+	devices         []string // entries of the worker's CUDA_VISIBLE_DEVICES; nil if that is not set
 	cache           fileCache
 	oom             oomCounter
 	limits          Limits
@@ -103,7 +103,7 @@ type runner struct {
 	warnedAboutGPUSharing atomic.Bool
 
 	signalGroup func(pgid int, sig syscall.Signal)
-	killRun     func(mark string) // kills the processes with this run id
+	killRun     func(mark string) // kills all processes whose run id is mark
 }
 
 // New validates the configuration and returns the handler. Its error names every command that
@@ -289,7 +289,8 @@ func exitError(cause error, p *payload, res commandResult, state *os.ProcessStat
 	case errors.Is(cause, worker.ErrDraining):
 		return stoppedWithWorkerError(name, state)
 	case cause != nil:
-		// This applies even to exit status 0, which many programs return after SIGTERM.
+		// A command that the worker has stopped counts as failed even with exit status 0, which
+		// many programs return after SIGTERM.
 		return fmt.Errorf("%s was stopped: %w (%s)", name, cause, state)
 	}
 	if res.ExitCode == 0 && res.Signal == "" {
@@ -300,8 +301,11 @@ func exitError(cause error, p *payload, res commandResult, state *os.ProcessStat
 		err = fmt.Errorf("%w: %s", err, line)
 	}
 	if res.ExitCode == 126 || res.ExitCode == 127 {
-		path, _ := resolveProgram(name)                 // after an error, path is "", for which diagnoseScript finds no fault
-		if fault := diagnoseScript(path); fault != "" { // with #!/usr/bin/env, env itself exits with this status
+		// The error can be ignored: path is then "", and diagnoseScript returns "" for that.
+		path, _ := resolveProgram(name)
+		// A script that begins with #!/usr/bin/env starts even if its first line is faulty. env
+		// then exits with status 126 or 127.
+		if fault := diagnoseScript(path); fault != "" {
 			err = fmt.Errorf("%w (%s)", err, fault)
 		}
 		return worker.Permanent(err)
@@ -316,10 +320,13 @@ func isRunTask(t *worker.Task) bool { return t.ContentType == cmdpayload.RunCont
 // run the command at all.
 const quickFailureThreshold = 10 * time.Second
 
-// retryElsewhere makes the retries of a taskraft run task prefer other workers, if the command
-// failed quickly or exited with 126 or 127. A program that its script did not find may exist on
-// another worker, so that error stops being permanent. It still uses an attempt, because the script
-// has started to run.
+// retryElsewhere wraps the error of a task that was submitted by `taskraft run`, so that its
+// retries prefer other workers. It does so if the command failed quickly, or exited with status 126
+// or 127.
+//
+// Those statuses mean that a script could not find or run a program. Another worker may have that
+// program, so the error stops being permanent. It still uses an attempt, because the script has
+// started to run.
 func retryElsewhere(err error, elapsed time.Duration) error {
 	switch {
 	case worker.IsPermanent(err):

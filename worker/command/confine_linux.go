@@ -87,8 +87,9 @@ func (s *sandbox) warnAboutGaps(log *slog.Logger, otherUser bool) {
 	}
 }
 
-// configure adds the sandbox settings for a command whose directory is dir to its stub plan and its
-// process attributes.
+// configure adds the sandbox settings for one command to plan and attr. They describe the helper
+// process that sets up the sandbox and then executes the command (see package stub). dir is the
+// command's private directory.
 func (s *sandbox) configure(plan *stub.Plan, attr *syscall.SysProcAttr, dir string) {
 	plan.Filter = s.seccompFilter
 	if len(plan.User) == 0 {

@@ -45,7 +45,10 @@ func buildSeccompFilter() ([]unix.SockFilter, error) {
 	above := func(argument uint32, value uint64) seccomp.Condition {
 		return seccomp.Condition{Argument: argument, Operation: seccomp.GreaterThan, Value: value}
 	}
-	const ioprioGroup = 2 // IOPRIO_WHO_PGRP; as with unix.PRIO_PGRP, the next value targets all processes of a user
+	// ioprioGroup is IOPRIO_WHO_PGRP, which makes ioprio_set target a process group. The next
+	// higher value targets all processes of a user, and is denied. The same goes for setpriority
+	// and unix.PRIO_PGRP.
+	const ioprioGroup = 2
 	policy := seccomp.Policy{DefaultAction: seccomp.ActionAllow, Syscalls: []seccomp.SyscallGroup{
 		{
 			Names: known, Action: failWith(unix.EPERM),

@@ -13,10 +13,14 @@ const visibleDevicesVar = "CUDA_VISIBLE_DEVICES"
 // maxNumberedGPUs is the most GPUs of one worker that the masters assign by number.
 const maxNumberedGPUs = 64
 
-// gpuVariables returns the environment variables that tell a command its GPUs. GPU i is devices[i].
-// If devices is too short for that, the command gets all of them, because such a worker counts
-// fractions of its devices. If devices is nil, GPU i is device i. In those two cases, a task that
-// sets CUDA_VISIBLE_DEVICES itself keeps its value.
+// gpuVariables returns the environment variables that tell a command which GPUs to use. gpus holds
+// the numbers that the masters have assigned, and devices is the worker's own CUDA_VISIBLE_DEVICES.
+// Normally GPU i is devices[i]. There are two exceptions:
+//   - If devices is nil, GPU i is device i.
+//   - If devices is too short, the command gets all devices. Such a worker announces more GPUs than
+//     it has, so each GPU stands for a fraction of a device.
+//
+// In both exceptions, a task that sets CUDA_VISIBLE_DEVICES itself keeps its value.
 func gpuVariables(gpus []int, devices []string, taskEnv map[string]string) []string {
 	if len(gpus) == 0 {
 		return nil

@@ -24,10 +24,13 @@ const (
 	// guardReadInterval is how long the guard sleeps after each read. It limits the guard's
 	// wakeups, however many commands run.
 	guardReadInterval = 50 * time.Millisecond
-	guardKillTimeout  = 10 * time.Second // for processes that survive SIGKILL
+	// guardKillTimeout bounds the backoff with which the guard retries killing processes that
+	// survive SIGKILL. It gives up when the delay reaches this value.
+	guardKillTimeout = 10 * time.Second
 )
 
-// In a guard process, init runs the guard and exits before main would start.
+// init takes over if this executable was started as the guard, the process that cleans up after the
+// worker. It then runs the guard and exits, so main never starts.
 func init() {
 	if len(os.Args) != 3 || os.Args[0] != guardName {
 		return
@@ -100,7 +103,8 @@ func reportStopSignals(signals <-chan os.Signal, notices io.Writer) {
 	}
 }
 
-// guard is the worker's connection to the guard process.
+// guard holds the worker's pipes to and from the guard process, which kills the remaining commands
+// when the worker exits.
 type guard struct {
 	pgidPipe       *os.File // carries a command's process group id when it starts, and the negated id when it exits
 	stopSignalPipe *os.File
@@ -127,11 +131,16 @@ func startGuard(runIDPrefix string) (*guard, error) {
 	if err := cmd.Start(); err != nil {
 		return nil, errors.Join(fmt.Errorf("start the guard of programs: %w", err), toGuard.Close(), fromGuard.Close())
 	}
-	go func() { _ = cmd.Wait() }() // the intermediate process exits immediately; the pipe shows whether the guard runs
+	// cmd is only the first child of a double fork, and exits as soon as it has started the guard
+	// process. Its exit status is ignored, because a later write to the pipe shows whether the
+	// guard is running.
+	go func() { _ = cmd.Wait() }()
 	return &guard{pgidPipe: toGuard, stopSignalPipe: fromGuard}, nil
 }
 
-// send sends process group ids to the guard. It returns false if the guard has exited.
+// send writes process group ids to the pipe of the guard process, which kills those groups when the
+// worker exits. A negated id removes its group again. send returns false if the guard process has
+// exited.
 func (g *guard) send(pgids ...int) bool {
 	var b []byte
 	for _, pgid := range pgids {

@@ -4,8 +4,9 @@ package command
 
 import "time"
 
-// guard is a placeholder. Other Unix systems have no guard, because it has to find processes by
-// their environment. Windows needs none: see job_windows.go.
+// guard is a placeholder for the Linux helper process that kills leftover commands when the worker
+// exits. Other Unix systems have no such helper, because it has to find processes by their
+// environment. Windows needs none: see job_windows.go.
 type guard struct{}
 
 func startGuard(string) (*guard, error) { return nil, nil }

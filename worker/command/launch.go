@@ -31,8 +31,8 @@ func reserveThreads() {
 	wg.Wait()
 }
 
-// launch calls start on the launch thread, and waits for it to return. The caller's command must be
-// registered, which keeps that thread alive.
+// launch calls start on the OS thread from which all commands are started, and waits for it to
+// return. The caller's command must be registered, which keeps that thread alive.
 func (c *commandRegistry) launch(start func()) {
 	c.mu.Lock()
 	if c.launchRequests == nil {
@@ -57,8 +57,8 @@ func launchLoop(starts <-chan func()) {
 	}
 }
 
-// stopLaunching releases the launch thread. It is called when no command remains. The caller must
-// hold c.mu.
+// stopLaunching releases the OS thread from which all commands are started. It is called when no
+// command remains. The caller must hold c.mu.
 func (c *commandRegistry) stopLaunching() {
 	if c.launchRequests != nil {
 		close(c.launchRequests)

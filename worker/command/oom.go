@@ -41,8 +41,9 @@ func (c *oomCounter) count() uint64 {
 	return kills
 }
 
-// claim attributes one OOM kill to the caller's command. It returns false unless a kill has
-// occurred since the counter was at before, and has not been attributed to another command.
+// claim attributes one OOM kill to the caller's command, and reports whether there was one to
+// attribute. The argument is the counter's value when the command started. Only later kills count,
+// and each kill is attributed to at most one command.
 func (c *oomCounter) claim(before uint64) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -54,8 +55,9 @@ func (c *oomCounter) claim(before uint64) bool {
 	return true
 }
 
-// explainOOM describes the OOM kill of a command or of one of its children, or returns "". before is the shared count at
-// the command's start.
+// explainOOM describes the OOM kill of a command or of one of its children, or returns "" if there
+// was none. The argument before is the value that r.oom, the counter for all commands, had when
+// this command started.
 func (r *runner) explainOOM(ws workspace, exitCode int, stderr []byte, before uint64) string {
 	kills, counted := ws.oomKills()
 	switch {

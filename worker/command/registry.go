@@ -26,19 +26,22 @@ const (
 type commandRegistry struct {
 	runIDPrefix string // random prefix of all run ids of this process
 	log         atomic.Pointer[slog.Logger]
-	// killByRunID is the function of that name, which scans use. Tests replace it.
+	// killByRunID kills the processes that finished commands have left behind. It is a field so
+	// that tests can replace the package's function.
 	killByRunID func(prefix string, shouldKill func(runID string) bool) int
 
-	mu                sync.Mutex
-	lastRunNumber     uint64
-	live              map[string]int // process group by run id; 0 until the command has started
-	launchRequests    chan func()    // see launch; nil while no command is running
-	guard             *guard         // nil if there is no guard
-	cgroups           *cgroupParent  // nil unless commands get their own cgroups
-	scanScheduled     bool           // a scan is scheduled or running
-	needsLeftoverScan bool           // a command has finished since the last scan started
-	scanDelay         time.Duration  // delay before the next scan
-	orphans           map[int]bool   // zombies seen by the previous reapOrphans
+	mu            sync.Mutex
+	lastRunNumber uint64
+	live          map[string]int // process group by run id; 0 until the command has started
+	// launchRequests passes functions to the OS thread from which all commands are started. It is
+	// nil while no command is running.
+	launchRequests    chan func()
+	guard             *guard        // nil if there is no guard
+	cgroups           *cgroupParent // nil unless commands get their own cgroups
+	scanScheduled     bool          // a scan is scheduled or running
+	needsLeftoverScan bool          // a command has finished since the last scan started
+	scanDelay         time.Duration // delay before the next scan
+	orphans           map[int]bool  // zombies seen by the previous reapOrphans
 }
 
 var registry = commandRegistry{

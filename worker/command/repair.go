@@ -12,13 +12,13 @@ import (
 	"github.com/taskraft/taskraft/worker"
 )
 
-// startRetryInterval is how long the worker declines a program that failed to start, if the
-// program's file does not change. It tries again after that, because the cause may be in another
-// file, such as the interpreter.
+// startRetryInterval is how long the worker takes no tasks for a program that has failed to start,
+// unless the program's file changes sooner. It then tries again even if the file is unchanged,
+// because the cause may be in another file, such as the interpreter.
 const startRetryInterval = 30 * time.Second
 
-// cannotRunUntilProgramFound wraps err so that the worker declines the program until it can be found and
-// executed.
+// cannotRunUntilProgramFound wraps err so that the task is released, and the worker takes no more
+// tasks for the program until it can be found and executed.
 func cannotRunUntilProgramFound(name string, err error) error {
 	return worker.CannotRunUntil(err, func() bool {
 		_, err := resolveProgram(name)
@@ -26,8 +26,9 @@ func cannotRunUntilProgramFound(name string, err error) error {
 	})
 }
 
-// cannotRunUntilProgramChanges wraps err so that the worker declines a program that failed to start until
-// its file changes, or for startRetryInterval.
+// cannotRunUntilProgramChanges wraps the error of a program that has failed to start, so that the
+// task is released. The worker takes no more tasks for the program until its file changes or
+// startRetryInterval has passed.
 func cannotRunUntilProgramChanges(name string, err error) error {
 	path, _ := resolveProgram(name) // after an error, path is "", which has an empty fingerprint
 	if fault := diagnoseScript(path); fault != "" {

@@ -27,7 +27,8 @@ func killByRunID(prefix string, shouldKill func(runID string) bool) int {
 	if len(kill) == 0 {
 		return 0
 	}
-	// Descendants may have cleared their environment.
+	// Also find the descendants through their parent ids. They may have cleared their environment,
+	// and with it the run id.
 	parents := map[int]int{}
 	for _, pid := range pids {
 		if p, ok := readProcStat(pid); ok && !p.zombie {

@@ -23,16 +23,18 @@ var (
 	// unwellStartErrors mean that this machine, or the worker's cgroup, is short of a resource.
 	unwellStartErrors = []error{
 		syscall.EAGAIN, syscall.ENOMEM, syscall.EMFILE, syscall.ENFILE, syscall.ENOSPC, syscall.EDQUOT, syscall.EIO,
-		syscall.EBADF, // the child has moved a descriptor above its limit on open files
+		// Starting a process fails with EBADF if the forked child has to move a descriptor above
+		// its limit on open files.
+		syscall.EBADF,
 	}
 )
 
 const (
-	// maxUncountedUnwell is how many UNWELL releases in a row the masters accept for a task before
-	// one uses an attempt.
+	// maxUncountedUnwell is how many times in a row the masters let a task be released with
+	// worker.Unwell for free. The next such release uses one of the task's attempts.
 	maxUncountedUnwell = 5
-	// maxUncountedRetries is how often a task that has attempts left is passed to another worker
-	// before that uses an attempt.
+	// maxUncountedRetries is how many times a task whose command cannot start is passed to another
+	// worker for free. Each further failure to start uses one of the task's attempts.
 	maxUncountedRetries = 3
 	// maxDirectoryRetries is how often a task is postponed because a worker's TMPDIR is missing.
 	// The delays add up to about half a minute.
@@ -66,7 +68,9 @@ func deferToOtherWorker(t *worker.Task, err error) error {
 		return worker.Unwell(err)
 	case last:
 		return worker.Permanent(worker.Elsewhere(err))
-	case uncounted < maxUncountedRetries: // not Permanent, which would deny its retries to a task that has only this worker
+	// Snooze the task to move it without using an attempt. A Permanent error would move it too, but
+	// a task that only this worker can run would then be DEAD without its retries.
+	case uncounted < maxUncountedRetries:
 		return worker.Elsewhere(fmt.Errorf("%w (%w)", err, worker.Snooze(time.Second)))
 	}
 	return worker.Elsewhere(err)

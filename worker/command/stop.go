@@ -18,14 +18,18 @@ const (
 	// exitAfterShutdownWindow is the time after the worker's stop within which any exit of a command is
 	// attributed to that stop.
 	exitAfterShutdownWindow = time.Second
-	// serviceStopWindow is the most time between the signals to the worker and to its guard for
-	// them to count as a stop of the whole service.
+	// serviceStopWindow detects that a service manager has signalled all processes of the service.
+	// That is assumed if the worker and its guard process were told to stop within this time of
+	// each other.
 	serviceStopWindow = 5 * time.Second
 
-	// A command may exit before the worker learns of its own stop, so the worker waits briefly
-	// before it reports. After a stop signal it waits for shutdownWaitAfterSignal. After any other exit it
-	// waits for the running time divided by runTimeToShutdownWaitRatio, up to maxShutdownWaitAfterExit. It does not
-	// wait after commands shorter than shortRunThreshold, which would reduce throughput.
+	// When a service is stopped, a command may exit before the worker learns that it has to shut
+	// down too. The worker therefore waits briefly before it reports a command's exit:
+	//   - If a stop signal ended the command, it waits for shutdownWaitAfterSignal.
+	//   - After any other exit, it waits for the command's running time divided by
+	//     runTimeToShutdownWaitRatio, up to maxShutdownWaitAfterExit.
+	//   - It skips the latter wait after commands shorter than shortRunThreshold, where it would
+	//     reduce throughput.
 	shutdownWaitAfterSignal    = 500 * time.Millisecond
 	maxShutdownWaitAfterExit   = 100 * time.Millisecond
 	runTimeToShutdownWaitRatio = 50
@@ -47,7 +51,8 @@ func (r *runner) mayBeStoppedWithWorker(ctx context.Context, e exitInfo, res com
 	return registry.stopTime().Sub(e.workerStopTime).Abs() < serviceStopWindow
 }
 
-// shutdownWaitTime returns how long to wait for the worker's own stop after a command has exited.
+// shutdownWaitTime returns how long the worker waits after a command has exited, to see whether it
+// is being shut down together with the command.
 func shutdownWaitTime(res commandResult, elapsed time.Duration) time.Duration {
 	switch {
 	case exitedOnStopSignal(res):

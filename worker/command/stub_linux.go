@@ -33,7 +33,9 @@ func (r *runner) prepareCmd(cmd *exec.Cmd, ws workspace) (awaitExec func() error
 		Path: cmd.Path, Dir: cmd.Dir, Args: cmd.Args, Env: cmd.Environ(), NoStdin: cmd.Stdin == nil,
 		Limits: r.limits.rlimits(), User: r.runAs.ids(), Group: ws.cgroup != nil,
 	}
-	files := make([]*os.File, 3) // the stub's descriptors, starting at stub.SocketFD
+	// files holds the descriptors that the helper process (see package stub) inherits. The first
+	// one becomes stub.SocketFD.
+	files := make([]*os.File, 3)
 	closeFiles := func() {
 		for _, f := range files {
 			_ = f.Close() // nothing was written, and some entries are nil
@@ -85,9 +87,11 @@ func socketPair() (*net.UnixConn, *os.File, error) {
 	return conn.(*net.UnixConn), stubEnd, nil
 }
 
-// sendPlan sends the stub its plan, and waits until the stub has executed the program or failed.
+// sendPlan tells the helper process (see package stub) which program to execute and how to set it
+// up. It waits until the helper has executed the program or failed.
 func sendPlan(socket *net.UnixConn, plan *stub.Plan) error {
-	// These fail only if the stub has exited, which its reports show.
+	// The next two calls fail only if the helper process has exited. Their errors are ignored,
+	// because stub.Outcome detects that below.
 	_, _ = socket.Write(plan.Encode())
 	_ = socket.CloseWrite()
 	reports, _ := io.ReadAll(socket)
@@ -101,8 +105,8 @@ func sendPlan(socket *net.UnixConn, plan *stub.Plan) error {
 	}
 }
 
-// isProgramMissing reports whether err means that the stub completed its setup, but the program at
-// path does not exist.
+// isProgramMissing reports whether err means that the setup of a command's process succeeded, but
+// the program at path does not exist.
 func isProgramMissing(err error, path string) bool {
 	e, ok := errors.AsType[*fs.PathError](err)
 	return ok && e.Path == path && errors.Is(e, syscall.ENOENT)

@@ -87,7 +87,9 @@ func (r *runner) waitAndCleanUp(ctx context.Context, cmd *exec.Cmd, t *worker.Ta
 		r.awaitLeftovers(ctx, pgid, output)
 	}
 	killed := tracked && isGroupRunning(pgid)
-	if killed { // a group that has members cannot have had its id reused
+	// Signalling the group is safe although its leader has been reaped. The kernel does not reuse
+	// the id of a group that still has members.
+	if killed {
 		r.signalGroup(pgid, syscall.SIGKILL)
 	}
 	registry.killCgroup(runID)

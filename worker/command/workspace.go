@@ -22,7 +22,8 @@ type workspace struct {
 
 	work *os.Root // the working directory, if that is dir or below it
 
-	// These fields are set for a task with files, which always has a dir.
+	// lock is the open lock file that shows other workers that dir is in use. It and stagedModTime
+	// are set only for a task that brings files.
 	lock          *os.File
 	stagedModTime time.Time // the initial modification time of the task's files
 }

@@ -18,11 +18,11 @@ type suspicionLevel int
 
 const (
 	levelUnsuspected suspicionLevel = iota
-	// At levelProbedFirst, a HEAD request precedes the task's request, and the task rises further only
-	// if that found the application up.
+	// At levelProbedFirst, the worker sends a HEAD request before the task's own request. A crash
+	// raises the task's level only if that probe found the application up.
 	levelProbedFirst
-	// At levelIsolated, tasks are also sent one at a time, and a crash uses one of the task's
-	// attempts.
+	// At levelIsolated, each request is preceded by a HEAD probe, and only one task of this level
+	// is sent at a time. A crash uses one of the task's attempts.
 	levelIsolated
 )
 
@@ -30,7 +30,7 @@ var errIsolatedTaskRunning = snoozeWithCause{errors.New("tasks that may have cra
 
 // crashDetector identifies the tasks that crash the application.
 type crashDetector struct {
-	isolationMu sync.Mutex // held during the request of an isolated task
+	isolationMu sync.Mutex // held while a task at levelIsolated is sent, so that only one is in flight
 
 	mu     sync.Mutex
 	levels map[uint64]suspicionLevel

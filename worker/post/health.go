@@ -13,9 +13,9 @@ const (
 	// outageTaskThreshold is how many different tasks must fail without a success in between to
 	// suggest an outage.
 	outageTaskThreshold = 3
-	// tasksPerPause is how many different tasks must fail for each pause of the worker. Until then
-	// the worker tries the next task immediately, so that a series of bad tasks does not delay good
-	// ones.
+	// tasksPerPause makes the worker pause each time that this many different tasks have failed
+	// without a success. In between, the worker tries the next task immediately, so that a series
+	// of bad tasks does not delay good ones.
 	tasksPerPause = 200
 	// recentWindow is how long a success counts as proof that the endpoint accepts this worker's
 	// credentials. It also limits the age of a successful probe, and is the interval between outage
@@ -35,7 +35,7 @@ type endpointHealth struct {
 	mu               sync.Mutex
 	lastSuccess      time.Time            // start time of the latest successful request
 	failingSince     time.Time            // time of the first failure after the last success
-	failing          map[uint64]bool      // tasks that have failed since then, up to outageTaskThreshold
+	failing          map[uint64]bool      // tasks that have failed since the last success; at most outageTaskThreshold
 	suspects         map[uint64]time.Time // by task: the time of its last failure that could have been an outage
 	newlyFailedTasks int                  // number of tasks that have failed for the first time since the last success
 	lastLogged       time.Time            // when a likely outage was last logged
@@ -50,10 +50,10 @@ type requestStartState struct {
 
 // failureEvidence is what endpointHealth knows about the cause of one failure.
 type failureEvidence struct {
-	failedBefore  bool          // the task is already a suspect from an earlier failure
-	taskIsCause   bool          // another task has succeeded since that failure, so this task is the cause
+	failedBefore  bool          // the task has failed before, in a way that could have been an outage
+	taskIsCause   bool          // another task has succeeded since this task last failed, so this task is the cause
 	failingTasks  int           // number of different tasks that have failed since the last success, including this one
-	failingFor    time.Duration // time since the first of those failures
+	failingFor    time.Duration // time since the first failure after the last success
 	recentSuccess bool          // a task succeeded recently, before this request started
 	shouldPause   bool          // so many tasks have failed that the worker should pause
 	probeWorks    bool          // a HEAD request has reached the application recently, so a failed one indicates an outage
@@ -70,8 +70,9 @@ func (h *endpointHealth) recordSuccess(task uint64, startTime time.Time) {
 	delete(h.suspects, task)
 }
 
-// startRequest captures the state at the start of a request. A success that arrives later proves
-// nothing about that request, which may have hit the last moment of an outage.
+// startRequest captures the endpoint's state just before a request is sent. If the request fails,
+// only earlier successes count as evidence. A later success proves nothing, because the request may
+// have hit the last moment of an outage.
 func (h *endpointHealth) startRequest() requestStartState {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -126,7 +127,10 @@ func (ep *endpoint) classifyFailure(ctx context.Context, task uint64, s requestS
 			// the queue
 			return worker.Outage(f.err)
 		case f.status == 0 || e.taskIsCause:
-		case status >= 400 && e.failingTasks >= outageTaskThreshold: // the status comes from a route without HEAD support, or from a proxy
+		// The probe got an error status, and several tasks have failed. That status comes from a
+		// route without HEAD support or from a proxy, so it does not show that the application is
+		// up.
+		case status >= 400 && e.failingTasks >= outageTaskThreshold:
 			return ep.postpone(snooze, e)
 		case status == http.StatusForbidden: // possibly from a proxy that allows only POST
 			denied = true
@@ -142,8 +146,9 @@ func (ep *endpoint) classifyFailure(ctx context.Context, task uint64, s requestS
 	return ep.postpone(snooze, e)
 }
 
-// postpone returns the error for a task that may or may not be the cause of its failure. It snoozes
-// the task, so that the results of other tasks can decide.
+// postpone returns the error for a failed request whose cause may be either the task or an outage.
+// The error snoozes the task. Whether other tasks succeed in the meantime shows which of the two it
+// was.
 func (ep *endpoint) postpone(snooze snoozeWithCause, e failureEvidence) error {
 	if e.shouldPause {
 		return worker.Outage(snooze)

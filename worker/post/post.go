@@ -96,7 +96,8 @@ func (ep *endpoint) handle(ctx context.Context, t *worker.Task) (worker.Result, 
 		switch {
 		case ctx.Err() != nil:
 			return worker.Result{}, err
-		case !connected: // no task can be delivered now, and this one was not sent
+		// The endpoint cannot be reached, so the task was not sent and cannot be the cause.
+		case !connected:
 			return worker.Result{}, worker.Outage(err)
 		}
 		return worker.Result{}, ep.classifyFailure(ctx, t.ID, start, requestFailure{err: err, taskErr: err})

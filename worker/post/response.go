@@ -33,8 +33,8 @@ var retryableStatuses = []int{http.StatusRequestTimeout, http.StatusTooEarly, ht
 // requestFailure describes a request that did not succeed.
 type requestFailure struct {
 	status     int           // 0 if the connection broke before a response
-	err        error         // the plain error
-	taskErr    error         // err, classified for the case that the task is at fault
+	err        error         // describes the failure, without marking it as permanent or setting a retry delay
+	taskErr    error         // the error to return if the task, and not an outage, has caused the failure
 	retryAfter time.Duration // from Retry-After; 0 if there was none
 }
 

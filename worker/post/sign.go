@@ -19,7 +19,7 @@ import (
 // its libraries can verify them.
 const (
 	keyPrefix   = "whsec_"
-	minKeyBytes = 24 // the key sizes that the standard requires
+	minKeyBytes = 24 // Standard Webhooks requires keys of 24 to 64 bytes
 	maxKeyBytes = 64
 )
 

@@ -29,7 +29,8 @@ func (a *Applier) SnapshotEnd() *peers.LogEnd { return a.snapshotEnd.Load() }
 // Hashes returns the state hashes after the latest entries.
 func (a *Applier) Hashes() *Hashes { return &a.hashes }
 
-// Erased returns the set of deleted tasks.
+// Erased returns the set of tasks that have been deleted, and whose copies must therefore be erased
+// from the archive, the event log and stored output.
 func (a *Applier) Erased() *erasure.Set { return &a.erased }
 
 // TakeAttemptStats returns the statistics of the attempts that have finished since the last call,

@@ -31,7 +31,7 @@ type Config struct {
 	GetLog func(index uint64, l *raft.Log) error
 	State  *leader.State
 	Log    *slog.Logger
-	// Applied is called for each applied entry, in log order, with the state's write lock held.
+	// OnApplied is called for each applied entry, in log order, with the state's write lock held.
 	OnApplied func(*fsm.Applied)
 	// OnReplaced is called when the state machine has been replaced, with the state's write lock
 	// held.
@@ -45,12 +45,16 @@ type Config struct {
 	Tokens        *notify.Value[*fsm.Tokens]
 	Fatal         func(*fault.Error)
 	NewSpill      func() *fsm.Spill // creates the Spill for a new state machine
-	SpillStore    *spill.Store      // the store that those Spills write to
-	LocalWriter   *snapshots.LocalWriter
+	// SpillStore holds the files to which the state machines move tasks from memory.
+	SpillStore  *spill.Store
+	LocalWriter *snapshots.LocalWriter
 
-	AwaitHistory func() error // see snapshots.StateWriter
+	// AwaitHistory waits until the archive and the event log are durable. It is called before a
+	// snapshot is completed (see snapshots.StateWriter).
+	AwaitHistory func() error
 
-	// Hooks for simulators, which are otherwise nil.
+	// ApplyHook is called after each applied entry, and RestoreHook after a snapshot has replaced
+	// the state. Only simulators set them.
 	ApplyHook   func(l *raft.Log, done *fsm.Applied, hash uint64)
 	RestoreHook func(index uint64)
 }
@@ -80,8 +84,10 @@ type Applier struct {
 	// index and term identify the last applied entry. Raft's AppliedIndex only means that an entry
 	// has been sent to the applier.
 	index, term atomic.Uint64
-	level       atomic.Uint32                // the state's feature level
-	restoring   atomic.Bool                  // mirrors stage.isActive for other goroutines
+	level       atomic.Uint32 // the state's feature level
+	// restoring is set while a backup is being restored. It is a copy of stage.isActive() that
+	// other goroutines can read.
+	restoring   atomic.Bool
 	snapshotEnd atomic.Pointer[peers.LogEnd] // the last entry of the snapshot that the state was last restored from
 }
 

@@ -19,28 +19,35 @@ type AttemptStats struct {
 	// timed out. Runs[0] counts those below a millisecond, and Runs[i] those from 2^(i-1) up to 2^i
 	// ms. The last bucket also counts all longer attempts.
 	Runs [RunBuckets]uint32
-	// Waits is a histogram, with the same buckets, of how long finished tasks waited for their last
-	// attempt.
+	// Waits is a histogram of how long finished tasks waited for their last attempt to start. It
+	// has the same buckets as Runs.
 	Waits [RunBuckets]uint32
 	// Failures lists the attempts that failed or timed out, and the failed tries of steps, oldest
 	// first, whether or not they are retried. If there are more than maxFailureSamples, it is a
 	// uniform sample.
 	Failures []Failure
-	// PassedOn counts the failed attempts that are omitted from Failures because they only
-	// propagate the error of a child task or of a step's try. That error is listed where it
-	// originated.
+	// PassedOn counts the attempts that failed only because a child task or a workflow step had
+	// failed. Failures omits these attempts, because the original failure is listed instead, under
+	// the queue and kind of the task in which it occurred.
 	PassedOn uint32
 
-	skippedPerSample uint32 // the number of failures that each sample represents, minus one
+	// skippedPerSample is how many failures are only counted, and not stored, after each failure
+	// that is stored in Failures. It is 0 until Failures has overflowed.
+	skippedPerSample uint32
 }
 
 // Failure is an attempt that failed or timed out, or a failed try of a step.
 type Failure struct {
-	Task          uint64
-	At            int64 // Unix nanoseconds
+	Task uint64
+	// At is the time of the failure, in Unix nanoseconds.
+	At            int64
 	Worker, Error string
-	Step          string // the name of the step, for a failed try
-	Count         uint32 // the number of failures that this sample represents
+	// Step is the name of the workflow step that failed. It is empty if the failure is that of a
+	// whole attempt.
+	Step string
+	// Count is the number of failures that this record stands for. It can exceed 1 when
+	// AttemptStats.Failures holds only a sample of all failures.
+	Count uint32
 }
 
 // maxFailureSamples limits the length of AttemptStats.Failures.
@@ -80,7 +87,8 @@ const maxStatsKeys = 4096
 type statsKey struct{ queue, kind string }
 
 // attemptCounter accumulates AttemptStats from the events of applied entries, until take is called.
-// The metrics have separate counters, because they start when a master becomes the leader.
+// It does not share the counters of the exported metrics, because those start only when a master
+// becomes the leader.
 type attemptCounter struct {
 	mu         sync.Mutex
 	list       []AttemptStats
@@ -126,12 +134,16 @@ func (c *attemptCounter) countAttempt(ev *fsm.Event) {
 	}
 	a := &ev.Task.Ended[n-1]
 	switch a.Cause {
-	case fsm.CauseParked: // otherwise only the failures of workflows that wait would be counted
+	// An attempt that ends because its workflow is suspended counts as a run too. Otherwise, of the
+	// attempts of workflows that wait, only the failed ones would be counted.
+	case fsm.CauseParked:
 		c.statsFor(ev.Task.Options).Runs[durationBucket(a.At-a.StartedAt)]++
 	case fsm.CauseCompleted, fsm.CauseFailed, fsm.CauseTimedOut:
 		stats := c.statsFor(ev.Task.Options)
 		stats.Runs[durationBucket(a.At-a.StartedAt)]++
-		if ev.Kind == fsm.TaskFinished && !leader.WasSuspended(ev.Task) { // for a task that will be retried, EligibleAt already refers to the next attempt
+		// Record the wait only if the task has finished. If the task will be retried, EligibleAt
+		// already refers to its next attempt.
+		if ev.Kind == fsm.TaskFinished && !leader.WasSuspended(ev.Task) {
 			stats.Waits[durationBucket(a.StartedAt-ev.Task.EligibleAt)]++
 		}
 		switch failed, origin := leader.FailedAttempt(ev); {

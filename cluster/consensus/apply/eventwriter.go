@@ -30,10 +30,15 @@ func (w *eventWriter) writeEntry(done *fsm.Applied, commands []*fsmpb.Command, n
 		return
 	}
 	w.enc.Begin(done.Index, done.Term, now)
-	var last, previous *fsm.Event // the two events that the encoder can repeat, or nil where they are not ordinary
+	// The encoder can add an event cheaply as a modified copy of one of two recent events. last and
+	// previous are those two events, or nil. An event that is not marked Ordinary cannot be copied,
+	// and resets both to nil.
+	var last, previous *fsm.Event
 	for i := range done.Events {
 		ev := &done.Events[i]
-		if ev.Kind == fsm.QueueOpened || ev.Kind == fsm.SessionAwaited { // these are caused by the passage of time, and also occur in entries without commands
+		// Skip these two kinds of events. They are caused by the passage of time, so they also
+		// occur in entries that have no command to attribute them to.
+		if ev.Kind == fsm.QueueOpened || ev.Kind == fsm.SessionAwaited {
 			continue
 		}
 		switch {
@@ -68,8 +73,9 @@ func (w *eventWriter) writeEntry(done *fsm.Applied, commands []*fsmpb.Command, n
 	}
 }
 
-// areSimilarEvents reports whether two ordinary events differ only in the fields that
-// Encoder.AddSimilar takes.
+// areSimilarEvents reports whether two events differ only in their task id, fencing token, queue
+// and task kind, so that Encoder.AddSimilar can encode one as a copy of the other. Both events must
+// be marked Ordinary.
 func areSimilarEvents(a, b *fsm.Event) bool {
 	return a.Kind == b.Kind && a.Command == b.Command && a.Session == b.Session && a.Trim == b.Trim
 }

@@ -69,9 +69,9 @@ func (h *Hashes) find(index uint64) (i int, found bool) {
 	return low, low < h.count && h.ring[low%maxRetainedHashes].Index == index
 }
 
-// LatestUpTo is like At, but for an entry that is not for the state machine, it returns the hash of
-// the closest earlier entry. If index is too old, hash is zero and oldest is the first index with a
-// retained hash.
+// LatestUpTo returns the newest hash at or before index. It differs from At for an entry without a
+// hash of its own, such as a configuration change. If all retained hashes are newer than index,
+// hash is zero, and oldest is the first index that has a hash.
 func (h *Hashes) LatestUpTo(index uint64) (hash peers.StateHash, oldest uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -12,8 +12,10 @@ import (
 // Entries can be decoded in any order. A large entry is therefore decoded on another core, while it
 // is being written to the log or while earlier entries are being applied.
 const (
-	largeEntryBytes     = 32 << 10 // decoding a smaller entry is faster than starting a goroutine
-	maxLookaheadEntries = 4        // the maximum distance from the applied index
+	// largeEntryBytes is the minimum size of an entry that is decoded in the background. Decoding a
+	// smaller entry is faster than starting a goroutine.
+	largeEntryBytes     = 32 << 10
+	maxLookaheadEntries = 4 // the maximum distance from the applied index
 )
 
 // lookahead decodes the large entries that are about to be applied. It is safe for concurrent use.
@@ -24,8 +26,10 @@ type lookahead struct {
 
 // pendingDecode is a large entry that may be decoded in the background.
 type pendingDecode struct {
-	index    uint64
-	dataAddr *byte // identifies the entry, because a later leader may replace the entry at an index
+	index uint64
+	// dataAddr points to the first byte of the entry's data. The index alone does not identify the
+	// entry, because a later leader may replace the entry at that index.
+	dataAddr *byte
 	decoder  *fsm.Decoder
 	entry    func() (*fsm.Entry, error) // decodes the entry, or waits for the goroutine that is decoding it
 }

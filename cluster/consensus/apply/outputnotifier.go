@@ -18,9 +18,10 @@ type outputNotifier struct {
 	now              atomic.Int64  // the state machine's time
 }
 
-// entryApplied reports to the output store a range of task ids. The range covers the tasks that an
-// entry has removed without archiving them, and those that it has erased from the archive. If the
-// archive's retention has been shortened, the range covers all tasks.
+// entryApplied tells the output store which tasks an applied entry may have removed, as one range
+// of task ids. The range includes the tasks that were removed from the state without being
+// archived, and the tasks that were erased from the archive. If the entry has shortened the
+// archive's retention period, the range includes all tasks.
 func (w *outputNotifier) entryApplied(events []fsm.Event, state fsm.Archive, now int64) {
 	w.now.Store(now)
 	low, high := uint64(math.MaxUint64), uint64(0)
@@ -30,7 +31,9 @@ func (w *outputNotifier) entryApplied(events []fsm.Event, state fsm.Archive, now
 		}
 	}
 	listed := uint64(len(state.Erasures))
-	for _, e := range state.Erasures[listed-min(state.Erased-w.erasuresSeen, listed):] { // the erasure of a whole queue has no task id, so it covers all ids
+	// Extend the range by the erasures that are new since the last entry. The erasure of a whole
+	// queue has no task id, so it extends the range to all ids.
+	for _, e := range state.Erasures[listed-min(state.Erased-w.erasuresSeen, listed):] {
 		low = min(low, max(e.GetTask(), 1))
 		high = max(high, cmp.Or(e.GetTask(), math.MaxUint64))
 	}
@@ -43,7 +46,8 @@ func (w *outputNotifier) entryApplied(events []fsm.Event, state fsm.Archive, now
 	}
 }
 
-// stateReplaced reports that any task may have been removed, because the state was replaced.
+// stateReplaced tells the output store that any task may have been removed, because the whole state
+// was replaced.
 func (w *outputNotifier) stateReplaced(state fsm.Archive, now int64) {
 	w.now.Store(now)
 	w.erasuresSeen, w.archiveRetention = state.Erased, state.Retain
@@ -52,8 +56,8 @@ func (w *outputNotifier) stateReplaced(state fsm.Archive, now int64) {
 	}
 }
 
-// backupRestored reports that earlier output may be missing, because the state was restored from a
-// backup.
+// backupRestored is called when the state has been restored from a backup. It tells the output
+// store that the output of attempts that started before now may be missing.
 func (w *outputNotifier) backupRestored() {
 	if w.store != nil {
 		w.store.AdvanceHorizon(w.now.Load())

@@ -24,9 +24,10 @@ type applyRecorder struct {
 }
 
 type recordedEntry struct {
-	Index     uint64           `json:"index"`
-	Term      uint64           `json:"term"`
-	At        int64            `json:"at"`              // Unix nanoseconds on this machine's clock
+	Index uint64 `json:"index"`
+	Term  uint64 `json:"term"`
+	// At is when the entry was applied, in Unix nanoseconds on this machine's clock.
+	At        int64            `json:"at"`
 	Entry     []byte           `json:"entry,omitempty"` // empty if the entry is not for the state machine
 	NotLeader bool             `json:"not_leader,omitempty"`
 	Results   []recordedResult `json:"results,omitempty"`
@@ -128,7 +129,9 @@ func toRecordedEvent(e fsm.Event) recordedEvent {
 		out.Task = t.ID
 		out.State = t.State.String()
 		out.Generation = t.Generation
-		if e.Kind == fsm.TaskTrimmed { // only some masters have the other fields of a trimmed task
+		// For a task that retention has removed, only some masters have the remaining fields, so
+		// omit them.
+		if e.Kind == fsm.TaskTrimmed {
 			return out
 		}
 		out.Failures = t.Failures

@@ -33,8 +33,10 @@ type RestoreID [16]byte
 
 // RestoreEntry is a log entry of a restore: either a part of the backup file, or the commit.
 type RestoreEntry struct {
-	ID     RestoreID
-	Offset int64 // for a commit, the size of the file
+	ID RestoreID
+	// Offset is the position of Data in the backup file. In a commit entry, which has no data, it
+	// is the size of the file.
+	Offset int64
 	Data   []byte
 
 	Commit             bool

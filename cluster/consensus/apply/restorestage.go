@@ -18,9 +18,12 @@ import (
 // entries with the backup's parts to be deleted.
 var errRestoreInProgress = errors.New("a backup is being restored")
 
-// RestoreStage tracks the entries of a restore in progress. It holds only the log indexes of the
-// parts, and not their data. Its contents depend only on the log, and it is empty at every
-// snapshot, so all masters agree on whether a commit takes effect (C1).
+// RestoreStage tracks a restore in progress. The backup file arrives in parts, one per log entry,
+// followed by a commit entry. RestoreStage holds only the log indexes of the parts, and not their
+// data.
+//
+// Its contents depend only on the log, and it is empty at every snapshot. All masters therefore
+// agree on whether the commit takes effect, and keep the same state (invariant C1).
 type RestoreStage struct {
 	GetLog func(index uint64, l *raft.Log) error
 
@@ -32,7 +35,8 @@ type RestoreStage struct {
 
 type stagedPart struct {
 	offset int64
-	index  uint64 // the log index of the part's entry
+	// index is the index of the log entry that holds this part of the backup file.
+	index uint64
 }
 
 func (s *RestoreStage) isActive() bool { return len(s.parts) > 0 }
@@ -40,7 +44,8 @@ func (s *RestoreStage) isActive() bool { return len(s.parts) > 0 }
 func (s *RestoreStage) reset() { s.parts, s.size = nil, 0 }
 
 // ObserveEntry must be called when m has applied an entry of the given term. It abandons the
-// restore if the term has changed, or if the state is no longer unused.
+// restore if the term has changed, or if m has begun to store data, because a backup may only
+// replace a state that was never used.
 func (s *RestoreStage) ObserveEntry(term uint64, m *fsm.Machine) {
 	if s.isActive() && (term != s.term || !m.NeverUsed()) {
 		s.reset()
@@ -96,7 +101,8 @@ func (s *RestoreStage) readBackup(ctx context.Context, spill *fsm.Spill) (m *fsm
 	return m, a.Info.ClusterID, err
 }
 
-// stagedFile reads the backup file from the log, and caches one part at a time.
+// stagedFile reads a backup file that is split across log entries. It caches the entry that it has
+// read last.
 type stagedFile struct {
 	restore *RestoreStage
 	part    RestoreEntry
@@ -119,7 +125,8 @@ func (f *stagedFile) ReadAt(b []byte, offset int64) (n int, err error) {
 	return n, nil
 }
 
-// load reads the part that contains the byte at an offset.
+// load reads the log entry that holds the backup file's byte at the given offset, and caches it in
+// f.part.
 func (f *stagedFile) load(at int64) (err error) {
 	parts := f.restore.parts
 	i, found := slices.BinarySearchFunc(parts, at, func(p stagedPart, at int64) int { return cmp.Compare(p.offset, at) })

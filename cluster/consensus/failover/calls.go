@@ -46,8 +46,9 @@ func sendReport(ctx context.Context, p *peers.Roster, to raft.Server, d DeathRep
 	return p.Call(ctx, to, methodDeath, d, nil)
 }
 
-// askIfCandidate asks a voter whether it has stood for election after a death. Errors count as no,
-// because the first release does not support the call.
+// askIfCandidate asks a voter whether it has already started an election to replace the given dead
+// leader. An error counts as "no", because masters that run Taskraft's first release do not support
+// this call.
 func askIfCandidate(ctx context.Context, p *peers.Roster, to raft.Server, after Death) bool {
 	var yes bool
 	err := p.Call(ctx, to, methodIsCandidate, after, &yes)

@@ -13,26 +13,34 @@ import (
 	"github.com/taskraft/taskraft/cluster/consensus/peers"
 )
 
-// A machine that loses its power, its network or its hypervisor closes no connections, so the
-// followers observe no death. Raft's own timers need about twice their timeout to recover: each
-// follower checks only once every one to two timeouts, and the slower follower rejects the pre-vote
-// of the faster one. Followers therefore also agree that a leader is silent:
+// This file detects a silent leader: one that sends nothing, although none of its connections has
+// closed. That happens when its machine loses power, its network or its hypervisor, so the
+// followers cannot observe that its process has exited.
 //
-//	last bytes from the leader
-//	  ├─ after 1.5 heartbeats: probe the leader over the peer connection, and see which voters respond
-//	  ├─ after the silence period (3 heartbeats): poll the other voters repeatedly
-//	  └─ a quorum responds "silent" in one round: the follower with the longest log stands for election
+// Raft's own timers need about twice their timeout to replace such a leader. Each follower checks
+// only once every one to two timeouts, and the slower follower rejects the pre-vote of the faster
+// one. To be faster, the followers agree among themselves that the leader is silent. The times
+// below count from the last bytes that a follower has received from the leader:
+//   - After 1.5 heartbeat intervals, the follower probes the leader with a call outside Raft, and
+//     finds out which voters respond.
+//   - After the silence period (normally 3 heartbeat intervals), the follower repeatedly polls the
+//     other voters.
+//   - If a quorum responds "silent" in one polling round, the follower with the longest log starts
+//     an election.
 //
 // The probe is needed because a leader sends a heartbeat only after the response to the previous
-// one, so a follower whose own disk stalls receives nothing from a healthy leader. The polling
-// round replaces the pre-vote, which TimeoutNow skips. A response counts only in the round that
-// requested it, and a round lasts at most one heartbeat. Therefore neither a single bad link nor a
-// delayed message deposes a leader.
+// one. A follower whose own disk stalls therefore receives nothing from a healthy leader.
 //
-// With five masters, a quorum can agree before the last follower has noticed the silence. All
-// voters that respond are therefore ranked, so that every follower computes the same order. A
-// follower that ranks behind a voter that has not noticed yet waits longer, to give that voter
-// time. A voter that went silent together with the leader causes no delay (see silencepoll.go).
+// The election is started with TimeoutNow, which skips the pre-vote, so the polling round takes the
+// place of the pre-vote. A response counts only in the round that requested it, and a round lasts
+// at most one heartbeat interval. Therefore neither a single bad link nor a delayed message deposes
+// a leader.
+//
+// With five masters, a quorum can agree before the last follower has noticed that the leader is
+// silent. The ranking of candidates therefore includes all voters that respond, so that every
+// follower computes the same order. If a higher-ranked voter has not noticed yet, a follower waits
+// longer, to give that voter time. A voter that went silent together with the leader causes no
+// delay (see silencepoll.go).
 
 // silenceQuery asks a voter whether it also considers the leader of a term silent.
 type silenceQuery struct {
@@ -44,10 +52,16 @@ type silenceQuery struct {
 // moment.
 type silenceView struct {
 	Silent bool
-	Stands bool // the voter has already stood for election to replace that leader
-	InTerm bool // the voter is in the queried term, and Log is set
+	// Stands is set if the responding voter has already started an election to replace the leader
+	// in the query.
+	Stands bool
+	// InTerm is set if the responding voter is in the term of the query. Only then is the field Log
+	// valid.
+	InTerm bool
 	Log    peers.LogEnd
-	Absent []raft.ServerID `json:",omitempty"` // the voters that do not respond to this voter. Older versions omit the field.
+	// Absent lists the voters that did not respond to the responding voter's own queries. Older
+	// versions omit the field.
+	Absent []raft.ServerID `json:",omitempty"`
 }
 
 // silenceWatch monitors one leader in one term for silence, on one follower. A single goroutine
@@ -57,17 +71,20 @@ type silenceWatch struct {
 	leader   watchedLeader
 	requests *sync.WaitGroup // tracks probes of the leader, and queries to other voters
 
-	lastHeard               time.Time      // the last time that the leader showed a sign of life
-	unpausedSince           time.Time      // since when this process has run without being paused
-	probingSince            time.Time      // when the first probe of the current silence was due, or zero
+	lastHeard     time.Time // the last time that the leader showed a sign of life
+	unpausedSince time.Time // since when this process has run without being paused
+	// probingSince is when this follower began to probe the leader, after it last heard from it. It
+	// is zero while the follower is not probing.
+	probingSince            time.Time
 	probeSentAt             time.Time      // when the outstanding probe was sent, or zero if there is none
 	probeResults            chan time.Time // receives the time of a probe's response, or zero if the probe failed
 	quorumAgreedAt          time.Time      // since when a quorum has considered the leader silent, or zero
 	awaitingBetterCandidate bool           // a higher-ranked voter does not consider the leader silent yet
 
-	// sawPeerInTerm is set if another follower was still in the leader's term during the current
-	// silence. If none was, this follower may be back from a partition, and may have read old
-	// heartbeats of a leader that was replaced long ago.
+	// sawPeerInTerm is set if another follower has confirmed that it is still in the leader's term,
+	// since this follower began to probe the leader. Without that confirmation, the leader may have
+	// been replaced long ago: this follower may be back from a partition, and may have read only
+	// old heartbeats.
 	sawPeerInTerm atomic.Bool
 }
 
@@ -113,7 +130,9 @@ func (w *silenceWatch) check(ctx context.Context) time.Duration {
 		return probeAfter - quiet
 	}
 	if w.probingSince.IsZero() {
-		w.probingSince = time.Now() // if this check is late, the probe still gets its full time
+		// Count from now, and not from when the probe was due, so that the probe gets its full time
+		// even if this check runs late.
+		w.probingSince = time.Now()
 		w.sawPeerInTerm.Store(false)
 		w.queryVoters(ctx, peers.Voters(w.Raft))
 	}
@@ -151,8 +170,10 @@ func (w *silenceWatch) probe(ctx context.Context) {
 	})
 }
 
-// handleProbeResult processes the result of the outstanding probe. answered is zero if the probe
-// failed. A late response counts as a pause of the leader, unless this process was itself paused.
+// handleProbeResult processes the result of the outstanding probe of the leader. answered is the
+// time of the response, or zero if the probe failed. If the response was late, the delay is
+// recorded as a pause of the leader's process, unless this follower's own process was paused in the
+// meantime.
 func (w *silenceWatch) handleProbeResult(answered time.Time) {
 	if !answered.IsZero() {
 		if answered.Sub(w.probeSentAt) > w.period.heartbeatInterval()/2 && w.unpausedSince.Before(w.probeSentAt) {
@@ -163,8 +184,9 @@ func (w *silenceWatch) handleProbeResult(answered time.Time) {
 	w.probeSentAt = time.Time{}
 }
 
-// runRound polls the other voters once. It stands for election if a quorum considers the leader
-// silent and this follower's turn has come.
+// runRound polls the other voters once. If a quorum considers the leader silent, this follower
+// starts an election, but only after a delay that gives the higher-ranked followers time to do so
+// first.
 func (w *silenceWatch) runRound(ctx context.Context) {
 	start, beat := time.Now(), w.period.heartbeatInterval()
 	voters := peers.Voters(w.Raft)
@@ -190,7 +212,9 @@ func (w *silenceWatch) runRound(ctx context.Context) {
 	if time.Since(w.quorumAgreedAt) < delay {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, beat) // after that, the responses would be stale
+	// Start the election within one heartbeat interval or not at all, because the voters' responses
+	// are stale after that time.
+	ctx, cancel := context.WithTimeout(ctx, beat)
 	defer cancel()
 	if w.standForElection(ctx, w.leader) {
 		w.electionsAfterSilentLeader.Add(1)
@@ -211,8 +235,9 @@ func (f *Watcher) setSuspicion(s leaderSuspicion) {
 	f.suspicion = s
 }
 
-// isSuspected reports whether this follower currently considers a leader silent. A suspicion
-// expires unless the watch renews it, so a process that resumes after a pause reports no silence.
+// isSuspected reports whether this follower currently considers a leader silent. The suspicion
+// expires after two heartbeat intervals unless silenceWatch confirms it again. A process that
+// resumes after a pause therefore does not report an outdated suspicion.
 func (f *Watcher) isSuspected(leader electionKey) bool {
 	f.mu.Lock()
 	s := f.suspicion
@@ -220,9 +245,10 @@ func (f *Watcher) isSuspected(leader electionKey) bool {
 	return s.leader == leader && time.Since(s.at) < 2*f.period.heartbeatInterval() && !f.Port.LastHeard(leader.leader).After(s.at)
 }
 
-// handleSilenceQuery handles another voter's silenceQuery. A voter whose Raft timer has already expired
-// is a candidate and watches no leader, but it still agrees if it has not heard from the leader for
-// the silence period.
+// handleSilenceQuery tells another voter whether this node also considers the leader silent. If
+// this node's own Raft timer has already expired, it is a candidate and no longer monitors the
+// leader. It then responds "silent" if it has not heard from the leader for the timeout that
+// silencePeriod defines.
 func (f *Watcher) handleSilenceQuery(q silenceQuery) silenceView {
 	a := silenceView{Stands: f.HasStood(Death{Leader: q.Leader, Term: q.Term})}
 	if f.Raft.CurrentTerm() != q.Term {
@@ -236,9 +262,10 @@ func (f *Watcher) handleSilenceQuery(q silenceQuery) silenceView {
 	return a
 }
 
-// checkIfLeaderWasOnlySlow checks in the background whether a leader that was deposed for its silence
-// was only slow. That is the case if it responds before Raft's own timers would have replaced it,
-// and the silence period is then lengthened.
+// checkIfLeaderWasOnlySlow finds out in the background whether a leader that was deposed for being
+// silent is in fact alive. The leader counts as merely slow if it responds before Raft's own timers
+// would have replaced it. In that case, this follower lengthens the time for which a leader may be
+// silent before it is suspected.
 func (f *Watcher) checkIfLeaderWasOnlySlow(ctx context.Context, t watchedLeader, lastHeard time.Time) {
 	f.background.Go(func() {
 		ctx, cancel := context.WithDeadline(ctx, lastHeard.Add(2*f.period.timeout))
@@ -246,8 +273,8 @@ func (f *Watcher) checkIfLeaderWasOnlySlow(ctx context.Context, t watchedLeader,
 		if f.Port.Call(ctx, peers.Endpoint(t.server), peers.MethodTerm, peers.TermQuery{Term: t.term}, nil) != nil {
 			return
 		}
-		// Check the term only after the call. Raft clears its leader, which ends the watch, before
-		// it has stored the new term.
+		// Read the term only now, after the old leader has responded. This check begins as soon as
+		// Raft forgets its leader, and at that moment Raft has not stored the new term yet.
 		if f.Raft.CurrentTerm() > t.term || f.HasStood(Death{Leader: string(t.server.ID), Term: t.term}) {
 			f.period.recordFalseSuspicion()
 			f.Log.Warn("replaced leader was only slow, lengthening the silence period",

@@ -7,13 +7,14 @@ import (
 )
 
 const (
-	// minSilencePeriod is the lower limit of the silence period, regardless of the Raft timing.
-	// Pauses of virtual machines and of the garbage collector can be almost this long.
+	// minSilencePeriod is the shortest time for which a leader must be silent before a follower
+	// suspects it, regardless of Raft's timeouts. Pauses of virtual machines and of the garbage
+	// collector can be almost this long.
 	minSilencePeriod = 300 * time.Millisecond
 	// pauseWindow is how long a pause of the leader counts toward its typical pause.
 	pauseWindow = time.Minute
-	// falseSuspicionWindow is how long the silence period stays doubled after a live leader was
-	// deposed.
+	// falseSuspicionWindow is how long a follower doubles its timeout for a silent leader, after it
+	// has learned that a deposed leader was still alive.
 	falseSuspicionWindow = 10 * time.Minute
 )
 
@@ -27,7 +28,7 @@ type silencePeriod struct {
 	lastFalseSuspicion time.Time     // when a deposed leader last turned out to be alive
 }
 
-// leaderPause is a silence that ended with a late response from the leader.
+// leaderPause is a period in which the leader sent nothing, and after which it responded again.
 type leaderPause struct {
 	at     time.Time
 	length time.Duration
@@ -36,9 +37,14 @@ type leaderPause struct {
 // heartbeatInterval returns the time between two heartbeats.
 func (p *silencePeriod) heartbeatInterval() time.Duration { return p.timeout / HeartbeatsPerTimeout }
 
-// currentTimeout returns the silence period. That is the longest of three heartbeats, three times the
-// leader's typical pause, and eight times the 99th percentile of fsync. It is doubled after a false
-// suspicion. The result is capped at Raft's own timeout, but is never below minSilencePeriod.
+// currentTimeout returns how long the leader must be silent before this follower suspects it. That
+// is the longest of:
+//   - three heartbeat intervals
+//   - three times the leader's typical pause
+//   - eight times fsyncP99
+//
+// The timeout is doubled if a live leader was recently deposed. The result is capped at Raft's own
+// timeout, but is never below minSilencePeriod.
 func (p *silencePeriod) currentTimeout(fsyncP99 time.Duration) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -64,7 +70,8 @@ func (p *silencePeriod) dropOldPauses() {
 	p.pauses = slices.DeleteFunc(p.pauses, func(x leaderPause) bool { return time.Since(x.at) >= pauseWindow })
 }
 
-// recordPause records a silence after which the leader responded again.
+// recordPause records that the leader sent nothing for the given duration, and then responded
+// again.
 func (p *silencePeriod) recordPause(length time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -13,17 +13,22 @@ import (
 	"github.com/taskraft/taskraft/cluster/consensus/transport"
 )
 
-// A zone that loses power takes down other voters together with the leader. If each round waited a
-// heartbeat for those voters, it would last longer than a candidate's turn, and two followers would
-// stand after the same round. A voter that has left a query unanswered is therefore marked absent:
-// it is still queried, but no round waits for it. The first query is sent with the first probe, so
-// the absent voters are known when the silence period ends.
+// This file polls the other voters about a silent leader. A polling round must not wait for voters
+// that went down together with the leader, as happens when a zone loses power. Waiting one
+// heartbeat interval for them would take longer than the delay between two candidates, so two
+// followers would start an election after the same round.
+//
+// A voter that has left a query unanswered is therefore marked absent. It is still queried, but no
+// round waits for it. A follower sends its first queries together with its first probe of the
+// leader, so it knows the absent voters by the time it suspects the leader.
 
 // absentVoters is the set of voters that did not respond to this follower's last query about the
 // current leader.
 type absentVoters struct {
-	mu            sync.Mutex
-	queryInFlight map[raft.ServerID]bool // has a key for each absent voter, which is true while a query to it is in flight
+	mu sync.Mutex
+	// queryInFlight has a key for each absent voter. The value is true while a query to that voter
+	// is in flight.
+	queryInFlight map[raft.ServerID]bool
 }
 
 // beginQuery reports whether a voter is absent, and whether to send it a query. An absent voter
@@ -98,7 +103,8 @@ func (w *silenceWatch) queryVoter(ctx context.Context, to raft.Server) (a silenc
 	return a
 }
 
-// silencePoll holds the responses of one round, including this follower's own view.
+// silencePoll holds each voter's response to one round of asking whether the leader is silent. It
+// includes this follower's own opinion.
 type silencePoll map[raft.ServerID]silenceView
 
 // poll collects the responses of one round. It counts this follower's own view as "silent", so call
@@ -129,9 +135,13 @@ func (p silencePoll) hasRival() bool {
 	return p.count(func(a silenceView) bool { return a.Stands }) > 0
 }
 
-// rank returns how many turns self must wait before it stands. yielding reports whether a
-// higher-ranked voter does not consider the leader silent yet. A follower whose response is missing
-// might rank higher, which adds one turn, unless all responding voters report it as absent.
+// rank returns the position of self in the order of candidates, in which the longest log comes
+// first. The position is a number of turns, each one electionStagger long, that self waits before
+// it starts an election. yielding reports whether a higher-ranked voter does not consider the
+// leader silent yet.
+//
+// If any follower has not responded, it might rank higher, so rank adds one turn. A follower that
+// all responding voters report as absent is ignored.
 func (p silencePoll) rank(self raft.ServerID, voters []raft.Server) (turns int, yielding bool) {
 	ends := map[raft.ServerID]peers.LogEnd{}
 	for id, a := range p {

@@ -21,13 +21,15 @@ import (
 
 // Config holds the dependencies and settings of a Watcher.
 type Config struct {
-	Raft         *raft.Raft
-	Transport    *transport.Raft
-	Port         *transport.Port
-	Peers        *peers.Roster
-	Log          *slog.Logger
-	FsyncP99     func() time.Duration
-	MinStagger   time.Duration                   // the minimum length of a candidate's turn, or 0 for defaultMinStagger
+	Raft      *raft.Raft
+	Transport *transport.Raft
+	Port      *transport.Port
+	Peers     *peers.Roster
+	Log       *slog.Logger
+	FsyncP99  func() time.Duration
+	// MinStagger is the minimum time that a follower gives the follower ranked before it to start
+	// an election. Zero selects defaultMinStagger.
+	MinStagger   time.Duration
 	LastVoteTerm func() (term uint64, err error) // returns the term in which this node last voted
 	Heartbeat    time.Duration                   // Raft's heartbeat timeout
 }
@@ -45,12 +47,16 @@ type Watcher struct {
 	period silencePeriod
 	absent absentVoters
 
-	wake                     notify.Wakeup // notified when the leader, the term or the members may have changed
-	electionsAfterLeaderExit atomic.Uint64 // elections that this node has started after a death
+	wake notify.Wakeup // notified when the leader, the term or the members may have changed
+	// electionsAfterLeaderExit counts the elections that this node has started because the leader's
+	// process had exited.
+	electionsAfterLeaderExit atomic.Uint64
 	electionsYielded         atomic.Uint64 // elections that this node has left to another candidate
 	watching                 atomic.Bool   // a connection to the leader's process is open
 
-	electionsAfterSilentLeader atomic.Uint64  // elections that this node has started after a silence
+	// electionsAfterSilentLeader counts the elections that this node has started because the leader
+	// had stopped responding.
+	electionsAfterSilentLeader atomic.Uint64
 	background                 sync.WaitGroup // goroutines that Run waits for
 
 	mu             sync.Mutex
@@ -139,7 +145,9 @@ func (f *Watcher) Run(ctx context.Context) {
 			case !died && silent && f.retryLostElection(ctx, t):
 				f.electionsAfterSilentLeader.Add(1)
 			}
-			f.wake.Notify() // the calls above may have consumed the wakeup for a new leader
+			// The calls above also receive from f.wake, and may have consumed the notification of a
+			// new leader. Notify again, so that the loop looks for a leader immediately.
+			f.wake.Notify()
 		}
 		select {
 		case <-f.wake:
@@ -241,14 +249,15 @@ func (f *Watcher) reportDeath(ctx context.Context, t watchedLeader, d transport.
 	}
 	f.addReport(key, f.Peers.Self, end)
 	f.awaitTurn(ctx, t, key)
-	// The other voters need this report even if this node stands before the report has been sent,
-	// so allow one more turn for sending.
+	// The reports may still be in flight, and the other voters need them even if this node has
+	// already started an election. So wait for one more electionStagger before canceling them.
 	defer time.AfterFunc(f.electionStagger(), cancel).Stop()
 	wg.Wait()
 }
 
-// awaitTurn waits until a quorum has reported the death and this node's turn has come. It then
-// stands for election, unless another voter already has.
+// awaitTurn waits until a quorum has reported that the leader's process has exited, and then for
+// one electionStagger for each follower that ranks before this node. It then starts an election,
+// unless another voter already has.
 func (f *Watcher) awaitTurn(ctx context.Context, t watchedLeader, key Death) {
 	var quorumSince time.Time
 	for ctx.Err() == nil {
@@ -277,10 +286,10 @@ func (f *Watcher) awaitTurn(ctx context.Context, t watchedLeader, key Death) {
 	}
 }
 
-// hasRival asks the other observers of a death whether one of them has already stood for election.
-// Asking is necessary because a candidate persists its term before it requests votes, so a
-// candidate with a stalled disk sends nothing. A second candidate would split the vote, and only
-// Raft's timers would resolve that.
+// hasRival asks the other voters that have reported the leader's exit whether one of them has
+// already started an election. Waiting for a vote request is not enough: a candidate persists its
+// term before it requests votes, so a candidate with a stalled disk sends nothing. A second
+// candidate would split the vote, and only Raft's timers would resolve that.
 func (f *Watcher) hasRival(ctx context.Context, key Death) bool {
 	ctx, cancel := context.WithTimeout(ctx, f.electionStagger())
 	defer cancel()
@@ -300,14 +309,17 @@ func (f *Watcher) HasStood(after Death) bool {
 	return f.lastElection == electionKey{after.Leader, after.Term}
 }
 
-// electionStagger returns the length of a turn: how long each observer waits for the observer that ranks
-// before it.
+// electionStagger returns the delay between two candidates: how long a follower gives the follower
+// ranked before it to start an election. The delay is longer on a slow disk.
 func (f *Watcher) electionStagger() time.Duration { return max(f.MinStagger, 8*f.FsyncP99()) }
 
-// retryLostElection stands for election if another observer has stood and lost, because
-// this node's log grew after both had reported their log ends. That attempt has started a new term,
-// in which no other node would stand before Raft's timers expire. If the attempt has succeeded
-// instead, the winner announces itself long before this node's turn.
+// retryLostElection starts an election if another follower has just tried to replace the leader t,
+// and has lost. That happens if this node's log grew after the followers had compared their logs,
+// so that the wrong follower went first. The lost election has started a new term, in which no
+// other node would become a candidate before Raft's timers expire.
+//
+// retryLostElection first waits for at least one electionStagger. If the other follower has won, it
+// announces itself long before the wait ends, and retryLostElection does nothing.
 func (f *Watcher) retryLostElection(ctx context.Context, t watchedLeader) (stood bool) {
 	position := slices.IndexFunc(peers.Voters(f.Raft), func(s raft.Server) bool { return s.ID == f.Peers.Self })
 	turn := time.After(time.Duration(position+1) * f.electionStagger())
@@ -319,8 +331,8 @@ func (f *Watcher) retryLostElection(ctx context.Context, t watchedLeader) (stood
 		case <-f.wake:
 		case <-turn:
 			if voted, err := f.LastVoteTerm(); err == nil && voted <= t.term && f.Raft.CurrentTerm() == t.term+1 {
-				// Stand within one turn or not at all, because another master may be the leader by
-				// then.
+				// Start the election within one electionStagger or not at all, because another
+				// master may be the leader by then.
 				ctx, cancel := context.WithTimeout(ctx, f.electionStagger())
 				defer cancel()
 				return f.timeoutNow(ctx, electionKey{string(t.server.ID), t.term + 1})
@@ -332,7 +344,8 @@ func (f *Watcher) retryLostElection(ctx context.Context, t watchedLeader) (stood
 	}
 }
 
-// Rank returns how many turns this node must wait after a death. See rankByLog.
+// Rank returns this node's position in the order in which the followers start an election after the
+// given exit of the leader. Position 0 starts immediately. See rankByLog for the details.
 func (f *Watcher) Rank(key Death) (int, bool) {
 	voters := peers.Voters(f.Raft)
 	f.mu.Lock()
@@ -340,10 +353,13 @@ func (f *Watcher) Rank(key Death) (int, bool) {
 	return rankByLog(f.Peers.Self, voters, f.reports[key])
 }
 
-// rankByLog orders the voters that have reported a death with sortByLog, and returns how many turns
-// self must wait. It returns false unless self and a quorum of all voters have reported. While any
-// follower's report is missing, all ranks are one higher, so that nobody stands immediately. With
-// five voters, two different quorums could otherwise each have a candidate.
+// rankByLog returns the position of self among the voters that have reported the leader's exit,
+// with the longest log first. The position determines how long self waits before it starts an
+// election. rankByLog returns false unless self and a quorum of all voters have reported.
+//
+// While any follower's report is missing, all positions are one higher, so that no follower starts
+// an election immediately. With five voters, two different quorums could otherwise each have a
+// candidate.
 func rankByLog(self raft.ServerID, voters []raft.Server, reports map[raft.ServerID]peers.LogEnd) (int, bool) {
 	seen := sortByLog(voters, reports)
 	if len(seen) < len(voters)/2+1 {
@@ -375,8 +391,8 @@ func (f *Watcher) standForElection(ctx context.Context, t watchedLeader) (stood 
 	return ok && current == t && f.timeoutNow(ctx, t.key())
 }
 
-// timeoutNow makes Raft stand for election immediately, by injecting a TimeoutNow request. It does
-// so at most once for each key, and at most once in minElectionInterval.
+// timeoutNow makes Raft start an election immediately, by injecting a TimeoutNow request. It does
+// so at most once for the leader and term in key, and at most once per minElectionInterval.
 func (f *Watcher) timeoutNow(ctx context.Context, key electionKey) (stood bool) {
 	f.mu.Lock()
 	previous, previousAt := f.lastElection, f.lastElectionAt
@@ -388,8 +404,8 @@ func (f *Watcher) timeoutNow(ctx context.Context, key electionKey) (stood bool) 
 	if !allowed {
 		return false
 	}
-	// The new term cancels ctx, possibly before the response arrives, so a cancellation counts as
-	// success.
+	// Starting the election begins a new term, and a change of term cancels ctx. That can happen
+	// before InjectTimeoutNow returns, so a cancellation counts as success.
 	err := f.Transport.InjectTimeoutNow(ctx)
 	if err == nil || errors.Is(err, context.Canceled) {
 		return true
@@ -397,7 +413,9 @@ func (f *Watcher) timeoutNow(ctx context.Context, key electionKey) (stood bool) 
 	f.Log.Debug("failed to stand for election", slog.Any("err", err))
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.lastElection, f.lastElectionAt = previous, previousAt // Raft was busy, so undo the record: the others must not wait for this node
+	// Raft was too busy to accept the request, so forget this election. Otherwise the other
+	// followers would be told that this node is a candidate, and would wait for it.
+	f.lastElection, f.lastElectionAt = previous, previousAt
 	return false
 }
 

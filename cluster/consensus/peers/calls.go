@@ -12,8 +12,8 @@ import (
 	"github.com/taskraft/taskraft/cluster/consensus/transport"
 )
 
-// ReadIndex asks a leader for its applied index. If the leader's version does not support the call,
-// the index is taken from its pong.
+// ReadIndex asks a leader for its applied index. If the leader runs a version that does not support
+// this call, ReadIndex pings the leader instead, and takes the index from the response.
 func (p *Roster) ReadIndex(ctx context.Context, to raft.Server) (index uint64, err error) {
 	err = p.Call(ctx, to, MethodReadIndex, struct{}{}, &index)
 	if remote, ok := errors.AsType[*transport.RemoteError](err); !ok || !remote.Unknown {

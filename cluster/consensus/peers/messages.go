@@ -9,10 +9,13 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/datadir"
 )
 
-// Replacement is a joined master's information about the members that it may be meant to replace.
+// Replacement describes the members that a newly joined master may have been started to replace.
+// The new master sends it in its Pong.
 type Replacement struct {
-	Unheard []string // the members that have been down ever since the master joined
-	Before  int      // the number of members before the master joined
+	// Unheard lists the members that have been down ever since the new master joined.
+	Unheard []string
+	// Before is the number of members that the cluster had before the new master joined.
+	Before int
 }
 
 // Peer is one entry of the --peers list: a master's name and Raft address.
@@ -35,13 +38,19 @@ type Info struct {
 	Name    string
 	Boot    string
 	Version string
-	Level   uint32 // the highest feature level that its binary supports
-	Raft    string
-	GRPC    string
-	HTTP    string
-	Key     string `json:",omitempty"` // identifies its cluster key, or is empty if it has none
-	Plain   bool   `json:",omitempty"` // it also uses plaintext connections (set only if it has a key)
-	Strict  bool   `json:",omitempty"` // it would not use plaintext even in a cluster that is not locked
+	// Level is the highest feature level that the master's binary supports.
+	Level uint32
+	Raft  string
+	GRPC  string
+	HTTP  string
+	// Key identifies the master's cluster key. It is empty if the master has none.
+	Key string `json:",omitempty"`
+	// Plain is set if the master has a cluster key, but currently allows plaintext connections as
+	// well as TLS.
+	Plain bool `json:",omitempty"`
+	// Strict is set if the master refuses plaintext connections even when the cluster does not
+	// require TLS.
+	Strict bool `json:",omitempty"`
 }
 
 // Identity is the response to MethodIdentify, the only call that a master serves before it is part
@@ -49,10 +58,15 @@ type Info struct {
 type Identity struct {
 	Info
 	Incarnation string
-	ClusterID   string         // empty until the master has adopted a cluster
-	Formed      []datadir.Peer // the member list that it adopted
-	Joined      bool           `json:",omitempty"` // it joined a running cluster, and Formed lists the members at that time
-	List        []Peer         // its --peers list, sorted by name
+	// ClusterID is empty until the master has formed or joined a cluster.
+	ClusterID string
+	// Formed lists the members that the cluster had when the master became part of it.
+	Formed []datadir.Peer
+	// Joined is set if the master joined a running cluster, instead of taking part in forming it.
+	// Formed then lists the members at the time of the join.
+	Joined bool `json:",omitempty"`
+	// List is the master's --peers list, sorted by name.
+	List []Peer
 	// Heard maps the server ids of other masters to the highest applied index that they have
 	// reported to this master.
 	Heard map[string]uint64 `json:",omitempty"`
@@ -61,22 +75,33 @@ type Identity struct {
 // Pong is the response to MethodPing. It describes the responding master.
 type Pong struct {
 	Info
-	Wall          int64 // its wall clock, in Unix nanoseconds
-	Running       bool  // its Raft is running, and it is not a new joiner with an empty log
-	Term          uint64
-	Serves        uint64 // the term in which it is serving as the leader, or 0
-	Applied       uint64
-	Log           LogEnd    // the end of its log, which older versions omit
-	State         StateHash // the state hash after its last applied entry
-	FsyncP99      time.Duration
-	FsyncNow      time.Duration // the median duration of its last few writes, which older versions omit
+	// Wall is the time on the master's wall clock, in Unix nanoseconds.
+	Wall int64
+	// Running is set if the master's Raft is running. It is not set while a master that has just
+	// joined still has an empty log.
+	Running bool
+	Term    uint64
+	// Serves is the term in which the master is serving as the leader, or 0 if it is not.
+	Serves  uint64
+	Applied uint64
+	// Log is the position of the last entry in the master's log. Older versions omit the field.
+	Log LogEnd
+	// State is the hash of the master's state after its last applied entry.
+	State    StateHash
+	FsyncP99 time.Duration
+	// FsyncNow is the median duration of the master's last few log writes. Older versions omit the
+	// field.
+	FsyncNow      time.Duration
 	DiskLow       bool
-	CopiesHistory bool                     `json:",omitempty"`
-	BacksUp       bool                     `json:",omitempty"` // it has a backup store
-	Shared        map[string]string        `json:",omitempty"` // see cluster.Config.Shared
-	Moved         map[raft.ServerID]string `json:",omitempty"` // see Roster.Moved
-	// Undecided is set if this master is the leader and has found diverging states, none of which
-	// has a quorum.
+	CopiesHistory bool `json:",omitempty"`
+	// BacksUp is set if the master has a backup store.
+	BacksUp bool              `json:",omitempty"`
+	Shared  map[string]string `json:",omitempty"` // see cluster.Config.Shared
+	// Moved holds the addresses at which the master reaches members that are no longer at their
+	// address in Raft's configuration. See Roster.Moved.
+	Moved map[raft.ServerID]string `json:",omitempty"`
+	// Undecided is set if this master is the leader, has found that the masters' states differ, and
+	// no majority of the masters has the same state.
 	Undecided   bool
 	Replacement *Replacement `json:",omitempty"`
 	Stranger    bool         // the caller is not in this master's configuration
@@ -90,10 +115,11 @@ type TermQuery struct{ Term uint64 }
 
 // TermResponse is the response to a TermQuery.
 type TermResponse struct {
-	Term    uint64
-	Follows bool `json:",omitempty"` // the master is not the leader. Older versions omit the field.
+	Term uint64
+	// Follows is set if the responding master is not the leader. Older versions omit the field.
+	Follows bool `json:",omitempty"`
 }
 
-// Fsync returns the current duration of the master's writes. For an older version, it returns the
-// 99th percentile as an upper bound.
+// Fsync returns how long the master's log writes have recently taken. A master that runs an older
+// version does not report that, so Fsync returns its 99th percentile as an upper bound.
 func (p *Pong) Fsync() time.Duration { return cmp.Or(p.FsyncNow, p.FsyncP99) }

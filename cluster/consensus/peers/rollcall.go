@@ -8,12 +8,15 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Responses holds the members that have responded to a roll call.
+// Responses holds the status of each member that has responded to one round of pings (see
+// RollCall).
 type Responses map[raft.ServerID]State
 
 // RollCall pings all other members concurrently, and returns those that respond within timeout.
-// After OptionalTimeout, it returns as soon as enough reports true, so that an unreachable member
-// does not delay a caller that does not need it. If enough is nil, RollCall waits for every member.
+//
+// If isEnough is nil, RollCall waits for every member. Otherwise, once OptionalTimeout has passed,
+// it returns as soon as isEnough accepts the responses so far. An unreachable member then does not
+// delay a caller that does not need it.
 func (p *Roster) RollCall(ctx context.Context, timeout time.Duration, isEnough func(Responses) bool) Responses {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()

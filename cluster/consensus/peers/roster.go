@@ -20,16 +20,19 @@ import (
 // State is another master's last pong, and the time at which it was received.
 type State struct {
 	Pong
-	At     time.Time
-	wall   time.Time     // the peer's wall clock at time At
+	At time.Time
+	// wall is the estimated reading of the peer's wall clock at the moment when the pong was
+	// received.
+	wall   time.Time
 	Offset time.Duration // the peer's wall clock minus ours, corrected by half the round trip
 }
 
 // Roster pings the other masters, and stores their responses.
 type Roster struct {
-	Port          *transport.Port
-	Name          string        // this master's name
-	Self          raft.ServerID // set by Adopt, before any use
+	Port *transport.Port
+	Name string // this master's name
+	// Self is this master's server id. Adopt sets it before it is first used.
+	Self          raft.ServerID
 	Log           *slog.Logger
 	WallClock     func() time.Time             // this master's wall clock
 	OnChange      func()                       // called when a peer's Info, its Running flag or its serving term has changed
@@ -45,7 +48,9 @@ type Roster struct {
 	states         map[raft.ServerID]State
 	servingTerms   map[raft.ServerID]uint64 // the last term in which each peer is known to have served as the leader
 	appliedIndexes map[raft.ServerID]uint64 // the highest applied index that each peer has reported
-	saved          datadir.Members          // a copy of the information on disk, which is replaced and never modified
+	// saved is a copy of what the data directory stores about the members. It is replaced as a
+	// whole, and never modified in place.
+	saved          datadir.Members
 	advertised     map[raft.ServerID]string // the address that each peer advertised in its last ping
 	nonMemberPongs int                      // consecutive pongs in which the leader did not list this node as a member
 }

@@ -16,16 +16,17 @@ import (
 	"github.com/taskraft/taskraft/internal/notify"
 )
 
-// Replica is this node's Raft as the engine sees it. It implements the engine's replicator
-// interface.
+// Replica lets leader.Engine, which does not import Raft, append entries to this node's Raft log
+// and confirm its leadership. It implements that package's replicator interface.
 type Replica struct {
 	raft     atomic.Pointer[raft.Raft] // nil until the master is part of a cluster
 	Peers    *peers.Roster
 	Leader   *notify.Value[leader.Leader]
 	Isolated *notify.Value[bool]
-	Closing  <-chan struct{}      // closed when the node begins to stop, which aborts all waits for entries
-	Fsync    func() time.Duration // returns the current duration of a write to this node's log
-	Fatal    func(*fault.Error)
+	Closing  <-chan struct{} // closed when the node begins to stop, which aborts all waits for entries
+	// Fsync returns how long the recent writes to this node's log have taken.
+	Fsync func() time.Duration
+	Fatal func(*fault.Error)
 
 	paused   atomic.Bool  // new entries are rejected, for example during a leadership transfer
 	inFlight atomic.Int64 // the number of entries that Raft has not responded to
@@ -139,7 +140,8 @@ func (r *Replica) PeerClocks() leader.Clocks { return r.Peers.Clocks() }
 // ReadClocks implements the engine's replicator interface.
 func (r *Replica) ReadClocks(ctx context.Context) leader.Clocks { return r.Peers.ReadClocks(ctx) }
 
-// drainTimeout is far longer than a commit takes, not counting the writes of a slow disk.
+// drainTimeout bounds the wait for the entries in flight. It is far longer than a commit takes.
+// drain adds more time if the disk is slow.
 const drainTimeout = 500 * time.Millisecond
 
 // drain waits until no entry is in flight, for at most drainTimeout plus the time of four writes.
@@ -159,8 +161,9 @@ func (r *Replica) drain(ctx context.Context) {
 
 // entryFuture is the pending result of an entry that was passed to Raft.
 type entryFuture struct {
-	replica  *Replica
-	isolated <-chan struct{} // closed when the node isolates itself
+	replica *Replica
+	// isolated is closed when the node cuts itself off from the cluster because a disk write hangs.
+	isolated <-chan struct{}
 
 	done   chan struct{}
 	result *fsm.Applied
@@ -196,12 +199,14 @@ func (r *Replica) outcome(af raft.ApplyFuture) (*fsm.Applied, error) {
 	switch err := af.Error(); {
 	case err == nil:
 	case errors.Is(err, raft.ErrNotLeader),
-		errors.Is(err, raft.ErrEnqueueTimeout): // the entry was never enqueued, because BatchApplyCh is off
+		// After either error, the entry is not in the log. For a timeout, that holds because
+		// raft.Config.BatchApplyCh is off, so Raft does not buffer entries.
+		errors.Is(err, raft.ErrEnqueueTimeout):
 		return nil, r.NotLeader()
 	case errors.Is(err, raft.ErrLeadershipTransferInProgress):
-		// Taskraft does not use Raft's own leadership transfer (see TransferLeadership in package
-		// handover), so this condition would be permanent. A leader that cannot write must exit, so
-		// that its followers elect another.
+		// Raft believes that a leadership transfer is in progress. Taskraft does not use Raft's own
+		// transfer (see TransferLeadership in package handover), so Raft would reject entries
+		// forever. A leader that cannot write must exit, so that its followers elect another.
 		r.Fatal(&fault.Error{Kind: fault.Raft, Err: fmt.Errorf("this leader cannot write and will not recover, so restart it: raft rejects every entry: %w", err)})
 		return nil, r.NotLeader()
 	default: // lost leadership, shutdown, or an error of the log store

@@ -80,7 +80,8 @@ func checkStateFile(dir string, meta *raft.SnapshotMeta, progress func(bytes int
 	return local, err
 }
 
-// checkLinkedFiles verifies the blocks that a local snapshot refers to.
+// checkLinkedFiles verifies the task data that the snapshot in dir does not contain itself, but
+// refers to in hard-linked files.
 func (s *Store) checkLinkedFiles(dir string, progress func(bytes int) bool) error {
 	files := &spill.Files{Log: s.env.log}
 	if err := files.OpenDir(dir); err != nil {
@@ -110,8 +111,8 @@ func checkContent(r io.Reader, s *fsm.Spill, progress func(bytes int) bool) erro
 	})
 }
 
-// progressReader reports the number of bytes that it reads to progress, and fails once progress
-// returns false.
+// progressReader is a reader that calls progress with the size of each read. Reads fail once
+// progress returns false.
 type progressReader struct {
 	r        io.Reader
 	progress func(bytes int) bool

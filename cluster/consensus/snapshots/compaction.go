@@ -14,8 +14,10 @@ import (
 // another, for as long as the load lasts.
 type RetainingLog struct {
 	*logstore.Store
-	CatchingUp        func() map[raft.ServerID]uint64
-	OldestBackupIndex func() uint64 // returns the oldest entry that backups may still need, or 0
+	CatchingUp func() map[raft.ServerID]uint64
+	// OldestBackupIndex returns the lowest log index that continuous backups may still need, or 0
+	// if they need none.
+	OldestBackupIndex func() uint64
 	Snapshots         *Store
 	SnapshotBytes     int64
 	LowDisk           func() bool
@@ -36,9 +38,9 @@ func (l *RetainingLog) DeleteRange(lo, hi uint64) error {
 
 // oldestNeeded returns the first entry that a compaction up to hi must keep.
 func (l *RetainingLog) oldestNeeded(hi uint64) uint64 {
-	// Raft reads the term of the entry that precedes the next entry for a follower. It finds that
-	// term in a snapshot only while the snapshot is the newest, so the snapshot's last entry stays
-	// in the log too.
+	// Keep the last entry of the newest snapshot in the log too. To send entries to a follower,
+	// Raft needs the term of the entry before them. It can take that term from a snapshot, but only
+	// until a newer snapshot exists.
 	oldest := max(l.Snapshots.newestIndex.Load(), 1)
 	for id, index := range l.CatchingUp() {
 		if index > hi {
@@ -56,15 +58,17 @@ func (l *RetainingLog) oldestNeeded(hi uint64) uint64 {
 			oldest = min(oldest, index)
 		}
 	}
-	// The same limits apply to backups. Beyond them, backups continue with a new full backup.
+	// Also keep the entries that backups still need, unless disk space is low or the entries exceed
+	// maxRetainedBytes. If the entries are deleted, backups continue with a new full backup.
 	if index := l.OldestBackupIndex(); index > 0 && !l.LowDisk() && l.BytesSince(index) <= l.maxRetainedBytes() {
 		oldest = min(oldest, index)
 	}
 	return oldest
 }
 
-// maxRetainedBytes is how much log is retained for a follower. A link that is faster than the load
-// transfers a snapshot before the log has grown by the snapshot's size. The factor leaves time to
+// maxRetainedBytes returns the most log that is retained for a follower that is receiving a
+// snapshot. If the follower receives data faster than the log grows, the transfer ends before the
+// log has grown by the snapshot's size. The limit is at least twice that size, which leaves time to
 // create and install the snapshot.
 func (l *RetainingLog) maxRetainedBytes() int64 {
 	return max(2*l.Snapshots.newestBytes.Load(), 8*l.SnapshotBytes)

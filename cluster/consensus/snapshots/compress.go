@@ -23,10 +23,12 @@ const (
 type maxCompressedPercent int
 
 const (
-	// transferMaxCompressedPercent is for snapshots that are sent over a network, or kept for a long time.
+	// transferMaxCompressedPercent applies to snapshots that are sent over a network or kept for a
+	// long time. Compressing them is worthwhile if a frame shrinks to 75% of its size.
 	transferMaxCompressedPercent maxCompressedPercent = 75
-	// localMaxCompressedPercent is for a master's own snapshots. A busy master writes one every few seconds,
-	// and few of them are ever sent.
+	// localMaxCompressedPercent applies to the snapshots that a master writes for itself.
+	// Compressing them is worthwhile only if a frame shrinks to half its size, because a busy
+	// master writes one every few seconds, and few of them are ever sent.
 	localMaxCompressedPercent maxCompressedPercent = 50
 )
 
@@ -105,8 +107,10 @@ func decompress(r io.Reader) (plain io.Reader, closeReader func(), err error) {
 // appendRawFrame appends a zstd frame that stores b in uncompressed blocks.
 func appendRawFrame(dst, b []byte) []byte {
 	const (
-		magic         = 0xfd2fb528
-		window        = 7 << 3 // 128 KiB, the smallest window that allows blocks of that size
+		magic = 0xfd2fb528
+		// window encodes a zstd window size of 128 KiB, the smallest that allows blocks of
+		// maxBlockBytes.
+		window        = 7 << 3
 		maxBlockBytes = 128 << 10
 	)
 	dst = append(binary.LittleEndian.AppendUint32(dst, magic), 0, window)

@@ -16,13 +16,17 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// Raft needs the size of a snapshot before sending it, and the master may have no disk space for a
-// full snapshot. A large local snapshot is therefore expanded twice: first to count the bytes, and
-// then while it is sent.
+// This file expands a local snapshot, which refers to other files on this master, into a
+// self-contained full snapshot that can be sent to another master.
+//
+// Raft needs the size of a snapshot before sending it, and the master may have no disk space to
+// store the full snapshot. A large snapshot is therefore expanded in two passes. The first pass
+// only counts the bytes, and the second produces them again while they are sent.
 
-// maxBufferedBytes is the size up to which the output of the first pass is kept in memory and sent
-// from there. Raft's deadline for a transfer depends on its size, so a state that compresses well
-// leaves no time for a second pass.
+// maxBufferedBytes is the size up to which a full snapshot is kept in memory while its bytes are
+// counted, so that it need not be produced a second time for sending. Raft's deadline for a
+// transfer depends on the snapshot's size, so a large state that compresses well leaves no time to
+// produce it again.
 const maxBufferedBytes = 32 << 20
 
 // repeatedCorruptionWindow is the time after retaking a snapshot during which more corruption means
@@ -56,8 +60,8 @@ func (l *LocalSnapshot) Whole() (io.ReadCloser, int64, error) {
 	return w, w.size, nil
 }
 
-// startExpansion runs the first pass, and returns a stream of the full snapshot. On success, the
-// stream takes over store.expandMu and releases it when it ends.
+// startExpansion produces the full snapshot once to learn its size, and returns a stream from which
+// it can be read. On success, the stream takes over store.expandMu and releases it when it ends.
 func (l *LocalSnapshot) startExpansion() (w *expansionStream, err error) {
 	s := l.store
 	files, second, err := l.reopen()
@@ -83,14 +87,18 @@ func (l *LocalSnapshot) startExpansion() (w *expansionStream, err error) {
 	return w, nil
 }
 
-// reopen opens the snapshot's linked files, and a second reader of the snapshot. It returns
-// ErrSuperseded unless the snapshot is still the newest afterwards. The log after an older snapshot
-// may have been compacted, and Raft may have been removing its files, which must not be mistaken
-// for corruption.
+// reopen opens the hard-linked files that the snapshot refers to, and a second reader of the
+// snapshot itself.
+//
+// It returns ErrSuperseded if a newer snapshot exists by then, for two reasons. The log entries
+// that follow this snapshot may have been deleted. And this snapshot's files may already be partly
+// removed, which must not be mistaken for corruption.
 func (l *LocalSnapshot) reopen() (*spill.Files, io.ReadCloser, error) {
 	s := l.store
 	_, second, err := s.FileSnapshotStore.Open(l.meta.ID)
-	if errors.Is(err, fs.ErrNotExist) { // Assume that a newer snapshot has replaced this one. If its files are lost instead, the next Open fails too.
+	// Assume that the snapshot is missing because a newer one has replaced it. If its files were
+	// lost instead, the next call of Open fails too.
+	if errors.Is(err, fs.ErrNotExist) {
 		err = ErrSuperseded
 	}
 	if err != nil {
@@ -111,10 +119,12 @@ func (l *LocalSnapshot) reopen() (*spill.Files, io.ReadCloser, error) {
 	return files, second, nil
 }
 
-// handleExpansionResult is called with expandMu held when an expansion has ended. After corruption,
-// it takes a new snapshot for Raft's next attempt, because the tasks may be intact in memory, or no
-// longer needed. If that has not helped, it stops the master, so that a master that can send
-// snapshots becomes the leader.
+// handleExpansionResult handles the result of converting a local snapshot into a full one for
+// another master. The caller holds expandMu.
+//
+// If the snapshot was corrupt, it takes a new one for Raft's next attempt, because the damaged
+// tasks may be intact in memory, or no longer needed. If the new snapshot is corrupt too, it stops
+// this master, so that a master that can send snapshots becomes the leader.
 func (s *Store) handleExpansionResult(err error) {
 	retakenAt := s.retakenAt.Load()
 	switch _, lost := errors.AsType[*fsm.SpillError](err); {
@@ -122,7 +132,9 @@ func (s *Store) handleExpansionResult(err error) {
 		s.retakenAt.Store(nil)
 	case !lost && !errors.Is(err, fsm.ErrCorrupt):
 	case retakenAt != nil && time.Since(*retakenAt) < repeatedCorruptionWindow:
-		if !lost { // a SpillError already includes advice
+		// Add advice for the operator, unless the error is a SpillError, whose text already
+		// includes advice.
+		if !lost {
 			err = fmt.Errorf("%w: a new snapshot is damaged too: check the disk, then empty this master's data directory and start it with --rejoin if other masters have the state", err)
 		}
 		s.fatal(&fault.Error{Kind: fault.Disk, Err: fmt.Errorf("make a whole snapshot: %w", err)})
@@ -156,7 +168,7 @@ type expansionStream struct {
 	done chan struct{}
 }
 
-// Close aborts the expansion, and waits for its goroutine.
+// Close stops the goroutine that produces the snapshot, and waits until it has exited.
 func (w *expansionStream) Close() error {
 	err := w.PipeReader.Close()
 	<-w.done
@@ -179,8 +191,8 @@ func (buf *boundedBuffer) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// replay writes the same bytes to w. If they were not buffered, it calls regenerate to produce them
-// again.
+// replay writes to w the bytes that were written to buf. If there were too many to buffer, it calls
+// regenerate to produce them again.
 func (buf *boundedBuffer) replay(w io.Writer, regenerate func(io.Writer) error) error {
 	if buf.size > buf.maxSize {
 		var sent countingWriter

@@ -16,7 +16,8 @@ import (
 // therefore not synced, and losing it only costs time.
 const IndexCacheName = "indexes.bin"
 
-// writeIndexCache adds the index cache to a local snapshot whose state has been written.
+// writeIndexCache saves the state's in-memory indexes in the snapshot's directory, so that a
+// restart need not rebuild them from all tasks. Call it after the state itself has been written.
 func (t StateWriter) writeIndexCache(sink *snapshotSink) {
 	if !t.Frozen.HasIndexes() || t.Local.LowDisk() {
 		return
@@ -32,7 +33,8 @@ func (t StateWriter) writeIndexCache(sink *snapshotSink) {
 	}
 }
 
-// indexCacheBytes returns the size of a snapshot's index cache, or 0.
+// indexCacheBytes returns the size of the file IndexCacheName in a snapshot's directory, or 0 if
+// there is no such file.
 func indexCacheBytes(dir string) int64 {
 	info, err := os.Stat(filepath.Join(dir, IndexCacheName))
 	if err != nil {
@@ -41,10 +43,14 @@ func indexCacheBytes(dir string) int64 {
 	return info.Size()
 }
 
-// readWithIndexCache restores a local snapshot using its index cache, or returns nil if it cannot.
-// It opens the snapshot a second time, so that the caller can still read l from the start.
+// readWithIndexCache restores the state from the snapshot, and loads the state's indexes from the
+// file IndexCacheName instead of rebuilding them. It returns nil if it cannot. It opens the
+// snapshot a second time, so that the caller can still read l from the start.
 func (l *LocalSnapshot) readWithIndexCache(s *fsm.Spill) *fsm.Machine {
-	if l.store.env.dir == nil { // A recovery gets no second attempt, so it reads every task's head while it can still fall back to an older snapshot.
+	// The state is being loaded for an offline recovery, which gets no second attempt. Do not use
+	// the cache, so that the header of every task is read now, while it is still possible to fall
+	// back to an older snapshot.
+	if l.store.env.dir == nil {
 		return nil
 	}
 	m, err := l.tryIndexCache(s)

@@ -18,15 +18,19 @@ import (
 // Installs decides which snapshots from other masters this master needs, and stops the node if
 // snapshots cannot bring it up to date. It implements transport.Replica.
 type Installs struct {
-	Raft        *raft.Raft
-	Store       *logstore.Store
-	Dir         *datadir.Dir
-	MustKeepLog func(upTo uint64) bool // reports whether a snapshot would replace committed entries with different ones
+	Raft  *raft.Raft
+	Store *logstore.Store
+	Dir   *datadir.Dir
+	// MustKeepLog reports whether a snapshot up to the given index must be rejected, because
+	// installing it could replace committed entries with different ones.
+	MustKeepLog func(upTo uint64) bool
 	Fatal       func(*fault.Error)
 
 	IsAhead func(index, term uint64) bool
 
-	installed, skipped atomic.Uint64 // the results of Counts
+	// installed and skipped count the received snapshots that were installed, and those that were
+	// not needed.
+	installed, skipped atomic.Uint64
 
 	mu                          sync.Mutex
 	stalledIndex                uint64    // the applied index at the last rejection of a snapshot
@@ -35,10 +39,12 @@ type Installs struct {
 }
 
 const (
-	// maxUselessSnapshots is how many snapshots the node rejects without making progress before it
-	// stops, to be restarted. Such a series means that the leader believes that only a snapshot can
-	// continue this log. The series must span at least minStallDuration, because delayed duplicates
-	// arrive all at once, and must have no gap longer than maxRejectionGap.
+	// maxUselessSnapshots is how many unneeded snapshots the node rejects, without applying any
+	// entry in between, before it stops so that it can be restarted. Such a series of snapshots
+	// means that the leader believes that it cannot send this node log entries.
+	//
+	// The series must span at least minStallDuration, because delayed duplicates of one snapshot
+	// arrive all at once. A pause longer than maxRejectionGap starts a new series.
 	maxUselessSnapshots = 3
 	minStallDuration    = 10 * time.Second
 	maxRejectionGap     = 10 * time.Minute
@@ -66,10 +72,12 @@ func (i *Installs) Keeps(index uint64) bool { return i.MustKeepLog(index) }
 // Contradicts implements transport.Replica.
 func (i *Installs) Contradicts(index, term uint64) bool { return i.IsAhead(index, term) }
 
-// Installed implements transport.Replica. Raft keeps the last index of the log that it has just
-// deleted (rpcInstallSnapshot in raft.go of v1.7.3 resets everything except the last log entry). If
-// that index is not before the snapshot's, Raft cannot continue the log until it restarts, so the
-// node stops.
+// Installed implements transport.Replica. It stops the node if Raft cannot continue after the
+// snapshot.
+//
+// Installing a snapshot deletes the log, but Raft still remembers the last index of the deleted log
+// (rpcInstallSnapshot in raft.go of v1.7.3 resets everything else). If that index is at or after
+// the end of the snapshot, Raft cannot append to the log until it restarts.
 func (i *Installs) Installed(index uint64) {
 	i.installed.Add(1)
 	if last := peers.LastLogIndex(i.Raft); last >= index {
@@ -80,7 +88,9 @@ func (i *Installs) Installed(index uint64) {
 // Skipped implements transport.Replica.
 func (i *Installs) Skipped(index uint64, inLog bool) {
 	i.skipped.Add(1)
-	if !inLog { // otherwise the leader continues from that entry
+	// If the log has the snapshot's last entry, the leader continues with the entries after it, so
+	// the rejection is harmless.
+	if !inLog {
 		i.recordRejection(index, i.Raft.AppliedIndex(), time.Now())
 	}
 }
@@ -88,8 +98,9 @@ func (i *Installs) Skipped(index uint64, inLog bool) {
 // Spool implements transport.Replica.
 func (i *Installs) Spool() (transport.Spool, error) { return i.Dir.Spool() }
 
-// recordRejection counts a rejected snapshot that ends at index and has brought no progress. See
-// maxUselessSnapshots.
+// recordRejection records that an unneeded snapshot, which ends at index, was rejected. applied is
+// the current applied index. It stops the node once a series of rejections at the same applied
+// index has reached maxUselessSnapshots, and has lasted for at least minStallDuration.
 func (i *Installs) recordRejection(index, applied uint64, now time.Time) {
 	i.mu.Lock()
 	defer i.mu.Unlock()

@@ -18,7 +18,7 @@ import (
 // snapshotNamePattern matches Raft's names for snapshot directories: term, index and time.
 var snapshotNamePattern = regexp.MustCompile(`^\d+-\d+-\d+$`)
 
-// maxMetaBytes is far larger than any snapshot's meta.json.
+// maxMetaBytes limits how much of a snapshot's meta.json is read. Any valid file is far smaller.
 const maxMetaBytes = 1 << 20
 
 // List implements raft.SnapshotStore. It returns the retained snapshots, newest first.

@@ -22,17 +22,21 @@ import (
 	"github.com/taskraft/taskraft/fsm/feature"
 )
 
-// A master's own snapshots of a large state are local: they refer to tasks that are already in
-// spill files, and those files are hard-linked into the snapshot's directory. A local snapshot is
-// never sent to another master. Below the level feature.PackedStorage, all snapshots are full,
-// because an older version may have to start from the directory.
+// This file implements local snapshots, which a master writes for itself when the state is large. A
+// local snapshot does not contain the tasks that have already been moved from memory to spill
+// files. It only refers to them, and the spill files are hard-linked into the snapshot's directory.
+// A local snapshot is never sent to another master as it is.
+//
+// While the cluster's feature level is below feature.PackedStorage, all snapshots are full
+// (self-contained), because an older version may have to start from the data directory.
 
-// MinLocalBytes is how much data a local snapshot must be able to refer to for it to be worthwhile.
+// MinLocalBytes is the minimum amount of task data that a snapshot must be able to leave in
+// hard-linked files. With less, a self-contained snapshot is written instead.
 const MinLocalBytes = 4 << 20
 
-// isLocal reports whether a snapshot's file begins with the header of a local snapshot. The header
-// is in a zstd frame, like all snapshots, so that an older version can tell that a newer version
-// has written the file.
+// isLocal reports whether r begins with the header of a local snapshot (one that refers to
+// hard-linked files for its task data). Like the rest of every snapshot, the header is in a zstd
+// frame, so that an older version can tell that a newer version has written the file.
 func isLocal(r *bufio.Reader) bool {
 	return slices.ContainsFunc(fsm.LocalHeaders[:], func(header string) bool {
 		want := appendRawFrame(nil, []byte(header))
@@ -41,25 +45,39 @@ func isLocal(r *bufio.Reader) bool {
 	})
 }
 
-// LocalWriter writes local snapshots, one at a time.
+// LocalWriter writes local snapshots, which refer to the files that already hold task data instead
+// of copying that data. It writes one snapshot at a time.
 type LocalWriter struct {
-	Store    *spill.Store // receives the blocks that are only in memory
+	// Store receives the blocks of tasks that are only in memory, so that the snapshot can refer to
+	// them on disk.
+	Store    *spill.Store
 	MinBytes int64
 	Log      *slog.Logger
 	LowDisk  func() bool
 
-	sealRequested       atomic.Bool                  // seal the active spill files before the next snapshot, so that they can be deleted
-	verifyAllDiskCopies atomic.Bool                  // read back the disk copies of all blocks in memory, instead of a fraction
-	linksUnsupported    atomic.Bool                  // the file system does not support hard links
-	lastWasLocal        atomic.Bool                  // the last snapshot was local
-	sweepRequest        atomic.Pointer[SweepRequest] // the request for the next snapshot, or nil
+	// sealRequested is set if, before the next snapshot, the spill stores must stop appending to
+	// their current files, so that those files can be deleted.
+	sealRequested atomic.Bool
+	// verifyAllDiskCopies makes a snapshot verify the disk copy of every block of tasks that is
+	// also in memory. Normally each snapshot verifies only a fraction of them.
+	verifyAllDiskCopies atomic.Bool
+	linksUnsupported    atomic.Bool // the file system does not support hard links
+	// lastWasLocal is set if the last snapshot referred to hard-linked files, instead of being
+	// self-contained.
+	lastWasLocal atomic.Bool
+	sweepRequest atomic.Pointer[SweepRequest] // the request for the next snapshot, or nil
 
-	sequenceNumber uint32 // counts the local snapshots
-	forceFull      bool   // a piece could not be moved out of an unlinked file, so the next snapshot must be full
+	// sequenceNumber counts the snapshots that write has begun. It selects which disk copies of
+	// tasks each snapshot verifies.
+	sequenceNumber uint32
+	// forceFull is set if the next snapshot must be self-contained, because some task data could
+	// not be moved out of a file that has been unlinked.
+	forceFull bool
 }
 
-// SealIfRequested seals the active spill files if the next snapshot is going to sweep them. No
-// entry may be applied and no snapshot written during the call.
+// SealIfRequested makes spills and l.Store stop appending to their current files, if the next
+// snapshot is going to free the unused space in those files (see SweepRequest). No entry may be
+// applied and no snapshot written during the call.
 func (l *LocalWriter) SealIfRequested(spills *spill.Store) {
 	if l != nil && l.sealRequested.Swap(false) {
 		spills.Seal()
@@ -67,19 +85,21 @@ func (l *LocalWriter) SealIfRequested(spills *spill.Store) {
 	}
 }
 
-// ShouldWriteLocal reports whether s should be written as a local snapshot.
+// ShouldWriteLocal reports whether s should be written as a local snapshot, which refers to task
+// data in hard-linked files, instead of as a self-contained one.
 func (l *LocalWriter) ShouldWriteLocal(s *fsm.Snapshot) bool {
 	return l.canWriteLocal(s.Level()) && !l.forceFull && s.LocalBytes() >= l.MinBytes
 }
 
-// canWriteLocal reports whether snapshots at a feature level can be local. Any goroutine may call
-// it.
+// canWriteLocal reports whether the given feature level and the file system allow snapshots that
+// refer to hard-linked files. Any goroutine may call it.
 func (l *LocalWriter) canWriteLocal(level uint32) bool {
 	return l != nil && !l.linksUnsupported.Load() && level >= feature.PackedStorage
 }
 
-// prepareForFull is called instead of write when a snapshot is written in full. Like write, it
-// relocates pieces out of sparse files, so that a few blocks do not keep large files alive.
+// prepareForFull is called instead of write when a self-contained snapshot is about to be written.
+// Like write, it moves task data out of spill files that are mostly unused, so that a little live
+// data does not keep large files on disk.
 func (l *LocalWriter) prepareForFull(s *fsm.Snapshot) {
 	l.lastWasLocal.Store(false)
 	s.ForgetDiskCopies()
@@ -126,8 +146,9 @@ func (l *LocalWriter) write(s *fsm.Snapshot, sink *snapshotSink) error {
 	return err
 }
 
-// rawHeaderWriter is a compressor that stores the first write in an uncompressed frame of its own,
-// where isLocal can recognize it.
+// rawHeaderWriter is a compressor that stores the first write, the snapshot's header, in an
+// uncompressed frame of its own. A reader can then recognize the header without decompressing
+// anything (see isLocal).
 type rawHeaderWriter struct {
 	*compressor
 	wroteHeader bool
@@ -142,8 +163,8 @@ func (h *rawHeaderWriter) Write(b []byte) (int, error) {
 	return n, errors.Join(err, h.Flush())
 }
 
-// LocalSnapshot is an open local snapshot. Its bytes are useless without the linked files, so read
-// it with ReadState or Whole.
+// LocalSnapshot is an open snapshot that refers to task data in hard-linked files. Its own bytes
+// are useless without those files, so read it with ReadState or Whole.
 type LocalSnapshot struct {
 	io.Reader
 	io.Closer
@@ -156,7 +177,9 @@ func (l *LocalSnapshot) Dir() string { return filepath.Join(l.store.path, l.meta
 
 // localSnapshotDeps holds the dependencies for opening the files of local snapshots.
 type localSnapshotDeps struct {
-	dir *datadir.Dir // nil if no later snapshot will be taken of the restored state
+	// dir is the master's data directory. It is nil if no later snapshot will be taken of the
+	// restored state.
+	dir *datadir.Dir
 	ctx context.Context
 	log *slog.Logger
 }
@@ -201,7 +224,8 @@ func ReadState(r io.ReadCloser, s *fsm.Spill) (*fsm.Machine, error) {
 	return m, nil
 }
 
-// runConcurrently implements fsm.Spill.Beside. It runs both functions concurrently, and waits for
+// runConcurrently implements fsm.Spill.Beside, which lets the state machine read a snapshot on two
+// cores. It runs background on a new goroutine and foreground on the calling one, and waits for
 // both.
 func runConcurrently(background, foreground func()) {
 	var wg sync.WaitGroup

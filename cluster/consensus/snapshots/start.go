@@ -14,10 +14,12 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// ReconcileWithLog checks that the snapshots and the log are consistent, and drops a log that the
-// newest snapshot supersedes. It returns the snapshots, newest first, and the lowest snapshot index
-// that leaves no gap before the log. mayBeEmpty permits having neither snapshots nor a log, which
-// is valid only for a master that has joined.
+// ReconcileWithLog checks that the snapshots and the log are consistent, and drops the log if the
+// newest snapshot supersedes it. It returns the snapshots, newest first. oldest is the lowest index
+// at which a snapshot may end, so that the log still has all entries after it.
+//
+// If mayBeEmpty is set, having neither snapshots nor a log is not an error. Set it only for a
+// master that has joined a running cluster.
 func ReconcileWithLog(snaps raft.SnapshotStore, store *logstore.Store, mayBeEmpty bool, log *slog.Logger) (list []*raft.SnapshotMeta, oldest uint64, err error) {
 	if list, err = snaps.List(); err != nil {
 		return nil, 0, &fault.Error{Kind: fault.Disk, Err: fmt.Errorf("list snapshots: %w", err)}
@@ -50,8 +52,9 @@ func ReconcileWithLog(snaps raft.SnapshotStore, store *logstore.Store, mayBeEmpt
 	return list, first - 1, nil
 }
 
-// LoadNewestState restores the newest readable snapshot that leaves no gap before the log, as a
-// master's start does. If there is none and the log is complete, it returns an empty state machine.
+// LoadNewestState restores the state from the newest readable snapshot after which the log has no
+// missing entries, as a master does when it starts. If there is no such snapshot, but the log has
+// all entries from the beginning, it returns an empty state machine.
 func LoadNewestState(path string, store *logstore.Store, mayBeEmpty bool, newSpill func() *fsm.Spill, log *slog.Logger) (*fsm.Machine, error) {
 	snaps, err := Open(path, store.RaiseFloor, raftlogger.New(log))
 	if err != nil {

@@ -18,10 +18,13 @@ type StateWriter struct {
 	Frozen *fsm.Snapshot
 	Local  *LocalWriter // if nil, a full snapshot is written
 	Fatal  func(*fault.Error)
-	View   func(read func()) // View calls read with the state's read lock held. It is required if Frozen has indexes.
+	// View calls read with the state's read lock held. It is needed to write the state's indexes,
+	// so it must be set if Frozen.HasIndexes() is true.
+	View func(read func())
 
-	// AwaitHistory waits until the history that the log has produced so far no longer depends on
-	// the log. If it fails, the snapshot is discarded. It is nil if there is no history.
+	// AwaitHistory waits until the archive and the event log have durably stored what the applied
+	// entries have produced, so that those entries may be deleted from the log. If it fails, the
+	// snapshot is discarded. It is nil if there are no such stores.
 	AwaitHistory func() error
 }
 
@@ -46,8 +49,11 @@ func (t StateWriter) Persist(sink raft.SnapshotSink) error {
 }
 
 // persist writes the snapshot and closes the sink. It compresses in a single goroutine, so that a
-// snapshot does not take cores from other work. A restart replays only the entries after the newest
-// snapshot, so the history of earlier entries must be durable before the sink is closed (S33).
+// snapshot does not take cores from other work.
+//
+// A restart replays only the entries after the newest snapshot. Before it closes the sink, persist
+// therefore waits until the archived tasks and the events of earlier entries are durable, so that
+// none is lost (invariant S33).
 func (t StateWriter) persist(sink raft.SnapshotSink, local bool) error {
 	write := func() error { return t.write(sink, localMaxCompressedPercent) }
 	if local {
@@ -58,7 +64,9 @@ func (t StateWriter) persist(sink raft.SnapshotSink, local bool) error {
 	if err := write(); err != nil {
 		if lost, ok := errors.AsType[*fsm.SpillError](err); ok {
 			t.Fatal(&fault.Error{Kind: fault.Disk, Err: lost})
-		} else if errors.Is(err, spill.ErrLost) { // the next process recovers the data from the previous snapshot and the log
+			// Task data on disk is lost, so stop the node. After a restart, it rebuilds that data from
+			// the previous snapshot and the log.
+		} else if errors.Is(err, spill.ErrLost) {
 			t.Fatal(&fault.Error{Kind: fault.Disk, Err: fmt.Errorf("write snapshot: %w", err)})
 		}
 		return errors.Join(fmt.Errorf("write snapshot: %w", err), sink.Cancel())

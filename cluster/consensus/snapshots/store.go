@@ -36,23 +36,32 @@ type Store struct {
 	log       hclog.Logger
 	env       localSnapshotDeps
 
-	newestBytes             atomic.Int64 // the size of the newest snapshot including its linked files, or 0 if there is none
-	newestBytesWithoutLinks atomic.Int64 // the size of the newest snapshot without the linked files, but with its index cache
-	// this master has started from the newest snapshot, which is local and has no usable index
-	// cache
+	// newestBytes is the size of the newest snapshot, including the task data in the files that are
+	// hard-linked into its directory. It is 0 if there is no snapshot.
+	newestBytes atomic.Int64
+	// newestBytesWithoutLinks is the size of the files that were written for the newest snapshot
+	// itself: the state and the cached indexes, but not the hard-linked files.
+	newestBytesWithoutLinks atomic.Int64
+	// lacksIndexCache is set if this master has started from the newest snapshot, and had to
+	// rebuild the state's indexes because that snapshot has no usable IndexCacheName file. Only
+	// local snapshots can have that file, so it is not set for a self-contained one.
 	lacksIndexCache atomic.Bool
 	newestIndex     atomic.Uint64          // the index of the newest snapshot's last entry
 	lastWritten     atomic.Pointer[string] // the id of the snapshot that this process wrote last, or nil
 
 	expandMu chanmutex.Mutex // held while a local snapshot is being expanded into a full one
-	// HeldBytes is the size up to which an expanded snapshot is buffered in memory. It is
-	// maxBufferedBytes, except in tests.
-	HeldBytes              int64
-	replaceCorruptSnapshot func() error // takes a new snapshot to replace a corrupt one
-	// when a snapshot was last retaken because of corruption, or nil if one has been sent since
-	retakenAt    atomic.Pointer[time.Time]
-	fatal        func(*fault.Error)
-	wakeScrubber notify.Wakeup // notified when a snapshot cannot be opened
+	// HeldBytes is the size up to which a snapshot that is being prepared for another master is
+	// buffered in memory. It is maxBufferedBytes, except in tests.
+	HeldBytes int64
+	// replaceCorruptSnapshot takes a new snapshot when the newest one has turned out to be corrupt.
+	replaceCorruptSnapshot func() error
+	// retakenAt is when a corrupt snapshot was last replaced by a new one. It is nil if a snapshot
+	// has been sent since then.
+	retakenAt atomic.Pointer[time.Time]
+	fatal     func(*fault.Error)
+	// wakeScrubber is notified when a snapshot cannot be opened, so that the master checks its
+	// files for corruption.
+	wakeScrubber notify.Wakeup
 
 	mu          sync.Mutex
 	activeSinks map[string]bool // the directory names of the sinks that are in use
@@ -65,7 +74,9 @@ const tmpSuffix = ".tmp"
 // onDurable is called with the index of every snapshot that has become durable.
 func Open(parent string, onDurable func(index uint64) error, log hclog.Logger) (*Store, error) {
 	s := &Store{path: filepath.Join(parent, "snapshots"), onDurable: onDurable, log: log, expandMu: chanmutex.New(), HeldBytes: maxBufferedBytes, activeSinks: map[string]bool{}}
-	s.removeUnfinished() // free space first, because opening Raft's store writes a file
+	// Remove partially written snapshots first, to free disk space. Opening Raft's store writes a
+	// file.
+	s.removeUnfinished()
 	if err := removeSpecialFiles(s.path); err != nil {
 		return nil, fmt.Errorf("open snapshots: %w", err)
 	}
@@ -133,8 +144,9 @@ func (s *Store) Create(version raft.SnapshotVersion, index, term uint64, c raft.
 	return &snapshotSink{SnapshotSink: sink, store: s, index: index}, nil
 }
 
-// Open implements raft.SnapshotStore. For a local snapshot, the reader is a *LocalSnapshot, which
-// ReadState can restore and which the transport expands before sending.
+// Open implements raft.SnapshotStore. If the snapshot refers to hard-linked files, the reader is a
+// *LocalSnapshot. ReadState can restore from such a reader, and the transport converts it into a
+// self-contained snapshot before sending it.
 func (s *Store) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	meta, source, err := s.FileSnapshotStore.Open(id)
 	if err != nil {
@@ -143,7 +155,9 @@ func (s *Store) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	}
 	r := bufio.NewReader(source)
 	if !isLocal(r) {
-		s.retakenAt.Store(nil) // a full snapshot refers to no files that could be corrupt
+		// A self-contained snapshot refers to no files that could be corrupt, so forget any earlier
+		// corruption.
+		s.retakenAt.Store(nil)
 		return meta, struct {
 			io.Reader
 			io.Closer
@@ -180,10 +194,11 @@ func (s *Store) removeUnfinished() {
 // snapshotSink is a snapshot that is being written.
 type snapshotSink struct {
 	raft.SnapshotSink
-	store       *Store
-	index       uint64
-	size        int64 // the number of bytes written
-	linkedBytes int64 // the size of the pieces that a local snapshot refers to
+	store *Store
+	index uint64
+	size  int64 // the number of bytes written
+	// linkedBytes is the size of the task data that the snapshot refers to in hard-linked files.
+	linkedBytes int64
 
 	replacesAll bool // Close removes all other snapshots, including newer ones, which are corrupt
 }
@@ -231,7 +246,8 @@ func (s *snapshotSink) Close() error {
 	return err
 }
 
-// flushGradually gradually writes back state.bin, which Raft is about to sync. See datadir.FlushGradually.
+// flushGradually writes the dirty pages of state.bin to disk one chunk at a time. Raft is about to
+// sync the file, and syncing all pages at once would delay the log's own fsyncs.
 func (s *snapshotSink) flushGradually() error {
 	f, err := os.Open(filepath.Join(s.dir(), "state.bin"))
 	if err != nil {

@@ -42,7 +42,8 @@ type Config struct {
 	TailBytes         int64         // how much log to retain before a snapshot
 	MinEntries        uint64        // the minimum number of entries to retain regardless of their size, or 0 for the default
 
-	// causes an entry after index to be written, and waits until it is applied
+	// ApplyBeyond makes the cluster write a log entry after index, and waits until this master has
+	// applied it.
 	ApplyBeyond func(ctx context.Context, index uint64) error
 }
 
@@ -90,8 +91,8 @@ func (s *Taker) Run(ctx context.Context) {
 	}
 }
 
-// quietLogGrowthSeconds defines a quiet master: one whose log takes more than this many seconds to grow by
-// Config.Bytes.
+// quietLogGrowthSeconds separates quiet masters from busy ones. A master counts as quiet if, at the
+// current rate, its log would need more than this many seconds to grow by Config.Bytes.
 const quietLogGrowthSeconds = 64
 
 // exceedsThreshold reports whether logBytes of log since the last snapshot trigger the next one.
@@ -105,18 +106,24 @@ func (s *Taker) exceedsThreshold(logBytes, grown int64) bool {
 	return logBytes >= staggerThreshold(bytes, members, s.Self)
 }
 
-// canPostponeSnapshot reports whether the snapshot of a large state may be postponed. It is not postponed if
-// disk space is low. Nor is a local snapshot on a quiet master, because it writes little of the
-// state and shortens the next restart.
+// canPostponeSnapshot reports whether the next snapshot may wait for more log than Config.Bytes, as
+// is worthwhile for a large state. grown is the growth of the log during the last second.
+//
+// A snapshot is not postponed if disk space is low. It is not postponed either if the master has
+// little load and its snapshots refer to hard-linked files, because such a snapshot writes little
+// data and shortens the next restart.
 func (s *Taker) canPostponeSnapshot(grown int64) bool {
 	cheap := 0 <= grown && grown < s.Bytes/quietLogGrowthSeconds && s.Local != nil && s.Local.lastWasLocal.Load()
 	return !cheap && !s.LowDisk()
 }
 
-// scaleThreshold returns how much log triggers the next snapshot, if the last one wrote size bytes.
-// That is three times size, so that rewriting a large state does not cost more than the work on it.
-// The files that a local snapshot links do not count, because each is written only once. The result
-// is at least bytes, and at most four times bytes, because a restart replays all of that log.
+// scaleThreshold returns how many bytes of log trigger the next snapshot, given the configured
+// threshold baseBytes and the number of bytes that the last snapshot wrote. Files that the snapshot
+// only hard-linked do not count, because each of them is written only once.
+//
+// The result is three times lastSnapshotBytes, so that rewriting a large state does not cost more
+// than the work that changed it. It is at least baseBytes. It is at most four times baseBytes,
+// because a restart replays all of that log.
 func scaleThreshold(baseBytes, lastSnapshotBytes int64) int64 {
 	return max(baseBytes, min(3*lastSnapshotBytes, 4*baseBytes))
 }
@@ -134,9 +141,10 @@ func staggerThreshold(bytes int64, members []raft.Server, self raft.ServerID) in
 // replayed quickly.
 const minStopSnapshotBytes = 8 << 20
 
-// TakeBeforeStop takes a snapshot if that gives the next start an index cache or much less log to
-// replay. It takes none if local snapshots are impossible, because a full snapshot of a large state
-// would outlast a process supervisor's timeout.
+// TakeBeforeStop takes a snapshot if that speeds up the next start, either because it saves the
+// state's indexes or because it leaves much less log to replay. It takes none if the snapshot could
+// not refer to the task data that is already on disk, because writing a large state in full would
+// outlast a process supervisor's timeout.
 func (s *Taker) TakeBeforeStop(ctx context.Context, level uint32) error {
 	logBytes := s.Store.BytesSince(peers.NewestSnapshot(s.Raft).Index)
 	helps := logBytes >= minStopSnapshotBytes || (logBytes > 0 && s.Snapshots.lacksIndexCache.Load())
@@ -149,8 +157,8 @@ func (s *Taker) TakeBeforeStop(ctx context.Context, level uint32) error {
 // Take takes a snapshot. Raft then compacts the log down to Config.TailBytes.
 func (s *Taker) Take(ctx context.Context) error { return s.TakeWithTail(ctx, s.Trailing(s.TailBytes)) }
 
-// Trailing converts a tail length in bytes to a number of entries, which is at least the configured
-// minimum.
+// Trailing returns how many of the newest log entries fit into the given number of bytes, but at
+// least Config.MinEntries.
 func (s *Taker) Trailing(bytes int64) uint64 { return max(s.Store.TailEntries(bytes), s.MinEntries) }
 
 // TakeWithTail is like Take, but retains the given number of entries.
@@ -182,8 +190,9 @@ func (s *Taker) takeWithPrepare(ctx context.Context, entries uint64, prepare fun
 	return nil
 }
 
-// requestSnapshot makes Raft take a snapshot. After a restart, Raft takes none until it has applied
-// an entry, so an idle cluster is asked to write one.
+// requestSnapshot makes Raft take a snapshot. After a restart, Raft refuses to take one until it
+// has applied a log entry. In that case, requestSnapshot makes the cluster write an entry, and
+// tries again.
 func (s *Taker) requestSnapshot(ctx context.Context) error {
 	// Raft accepts the request only when the previous snapshot is done, which a hung disk delays forever.
 	request := func() error { return s.Raft.Snapshot().Error() }
@@ -196,8 +205,8 @@ func (s *Taker) requestSnapshot(ctx context.Context) error {
 	return await.Call(ctx, request)
 }
 
-// Replace takes a snapshot that verifies the disk copies of all blocks in memory, and then removes
-// the older snapshots.
+// Replace takes a snapshot, and then removes the older snapshots. For all task data that is both in
+// memory and on disk, the new snapshot verifies the copy on disk.
 func (s *Taker) Replace(ctx context.Context) error {
 	s.Local.verifyAllDiskCopies.Store(true)
 	defer s.Local.verifyAllDiskCopies.Store(false)

@@ -15,9 +15,12 @@ import (
 // commit. So while heartbeats to a follower fail, a failed AppendEntries blocks instead of
 // returning. The library then counts only one failure for the whole outage.
 type absentFollowers struct {
-	mu            sync.Mutex
-	isReplicating func(to raft.ServerID, term uint64) bool // if nil, no call is blocked
-	// a channel for each absent follower, which is closed when the follower responds
+	mu sync.Mutex
+	// isReplicating reports whether Raft, as the leader of term, still replicates to a follower.
+	// While it is nil, failed AppendEntries calls return without blocking.
+	isReplicating func(to raft.ServerID, term uint64) bool
+	// backOnline has a channel for each absent follower. The channel is closed when the follower
+	// responds again.
 	backOnline map[raft.ServerID]chan struct{}
 }
 

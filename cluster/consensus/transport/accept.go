@@ -92,8 +92,9 @@ func (p *Port) admit(c *conn, h hello) helloReply {
 	}
 }
 
-// tryAdmit is one attempt of admit. If another process with the same server id still has
-// connections to this port, tryAdmit decides nothing, and returns that process as older.
+// tryAdmit decides whether to accept a hello, like admit, unless another process with the caller's
+// server id still has connections to this port. In that case it makes no decision, and returns that
+// other process in older.
 func (p *Port) tryAdmit(c *conn, h hello) (a helloReply, older *Caller) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -25,24 +25,29 @@ func trimEntries(args *raft.AppendEntriesRequest) {
 	}
 }
 
-// limitCommit caps a request's commit index at the last entry that the request verifies: its last
-// entry, or the previous entry if it has none. The library caps the commit index at the last entry
-// of the follower's own log, whereas the Raft algorithm uses the last new entry (Ongaro and
-// Ousterhout 2014, figure 2, AppendEntries 5). A deposed leader could therefore apply an entry that
-// only it has.
+// limitCommit caps a request's commit index at the last entry that the request proves to match the
+// leader's log. That is the request's last entry, or its previous entry if it has none.
 //
-// A leader sends such a request when it retries a failed one, because it reads its last index
-// before the backoff and its commit index afterwards (replicateTo in replication.go of v1.7.3).
-// Requests that trimEntries or MaxAppendEntries have shortened are another source.
+// The Raft algorithm requires this cap (Ongaro and Ousterhout 2014, figure 2, AppendEntries 5).
+// hashicorp/raft instead caps the commit index at the end of the follower's own log. A deposed
+// leader could therefore apply an entry that no other master has.
+//
+// A request's commit index can be beyond its last entry for two reasons:
+//   - A leader that retries a failed request reads its last index before the backoff, and its
+//     commit index afterwards (replicateTo in replication.go of v1.7.3).
+//   - trimEntries or MaxAppendEntries has shortened the request.
 func limitCommit(args *raft.AppendEntriesRequest) {
 	args.LeaderCommitIndex = min(args.LeaderCommitIndex, args.PrevLogEntry+uint64(len(args.Entries)))
 }
 
-// pipeline wraps Raft's pipeline to one follower, and is used by one goroutine. It trims requests,
-// and suppresses empty requests that repeat the previous one, since Raft resends its commit index
-// every 50 to 100 ms in addition to the heartbeats. The last contact and the lease depend on
-// heartbeats, so suppressing a request never fakes a response. An idle pipeline also sleeps for a
-// while, because its timers cost an idle leader more than the rest of Raft.
+// pipeline wraps the raft.AppendPipeline to one follower. Only one goroutine uses it. It changes
+// three things:
+//   - It limits the size of requests (see trimEntries).
+//   - It drops an empty request that repeats the previous one. Raft sends such a request with its
+//     commit index every 50 to 100 ms, in addition to the heartbeats. Dropping it never fakes a
+//     response, because Raft's last contact time and its lease depend on the heartbeats.
+//   - It sleeps for a while when it is idle, because Raft's timers for the pipeline cost an idle
+//     leader more than the rest of Raft does.
 type pipeline struct {
 	raft.AppendPipeline
 	raft           *Raft

@@ -11,21 +11,25 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// appendMagic is the first byte of a raft connection that carries AppendEntries requests and
-// responses in a custom format. The follower echoes the byte. An older version closes the
-// connection instead, because the byte is not one of the library's RPC types. The sender's identity
-// is known from the hello. Integers are big-endian, and the sizes below are in bytes.
+// appendMagic is the first byte on a raft connection that uses Taskraft's own encoding of
+// AppendEntries requests and responses. A follower accepts the encoding by echoing the byte. A
+// follower of an older version closes the connection instead, because the byte is not one of
+// hashicorp/raft's RPC types.
 //
-//	request   length of the rest 4 · term 8 · previous index 8 · previous term 8 · commit index 8 · entries
-//	entry     term 8 · appended at 8 · type 1 · extensions length 4 · data length 4 · extensions · data
-//	response  term 8 · last index 8 · flags 1
+// The messages do not name the leader, whose identity is known from the connection's handshake.
+// Integers are big-endian, and each number below is a size in bytes:
+//
+//	request   length of the rest (4), term (8), previous index (8), previous term (8), commit index (8), entries
+//	entry     term (8), appended at (8), type (1), extensions length (4), data length (4), extensions, data
+//	response  term (8), last index (8), flags (1)
 const appendMagic = 0x80
 
 const (
 	requestHeaderBytes = 4 + 4*8
 	entryHeaderBytes   = 8 + 8 + 1 + 4 + 4
 	responseBytes      = 8 + 8 + 1
-	// maxRequestBytes is far more than trimEntries lets through.
+	// maxRequestBytes is the maximum size of an incoming request. It is far larger than the limit
+	// that trimEntries puts on outgoing requests.
 	maxRequestBytes = 64 << 20
 )
 

@@ -7,8 +7,10 @@ import (
 
 // arrivalClock records when bytes last arrived on the Raft connections from one master.
 type arrivalClock struct {
-	since time.Time    // when the first connection was admitted
-	last  atomic.Int64 // the time of the last arrival, in nanoseconds after since
+	since time.Time // when the first connection was admitted
+	// last is when bytes last arrived, as an offset in nanoseconds from the time in the field
+	// since.
+	last atomic.Int64
 }
 
 func (a *arrivalClock) record() { a.last.Store(int64(time.Since(a.since))) }

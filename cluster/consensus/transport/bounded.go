@@ -8,7 +8,8 @@ import (
 )
 
 const (
-	// defaultRequestTimeout is far longer than rpcTimeout, after which the sender has timed out.
+	// defaultRequestTimeout is the default time limit for reading one incoming request. It is far
+	// longer than rpcTimeout, after which the sender has given up anyway.
 	defaultRequestTimeout = 30 * time.Second
 	// maxReadAheadBytes is how much of the next request a buffered reader may read in advance.
 	maxReadAheadBytes = 1 << 20
@@ -44,7 +45,8 @@ func (b *boundedConn) Read(p []byte) (int, error) {
 		}
 		if !b.hasDeadline || snapshot {
 			b.hasDeadline = true
-			// if the connection is closed, the read fails
+			// Ignore the error. It means that the connection is closed, so the read below fails
+			// too.
 			_ = b.SetReadDeadline(time.Now().Add(b.port.requestTimeout()))
 		}
 	}

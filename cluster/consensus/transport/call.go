@@ -20,9 +20,11 @@ const unresponsiveTimeout = 2 * time.Second
 // wait, and its deadline is sent to the peer. Without a deadline, Call waits until the connection
 // is closed.
 //
-// Call never retries. After ErrConnLost or an error of ctx, the peer may have executed the call. If
-// this side's port is closed or isolated, the error also matches ErrClosed or ErrIsolated. Other
-// possible errors are *RefusedError, *RemoteError, ErrNotAdopted and the error of the dial.
+// Call never retries. It can fail with:
+//   - ErrConnLost or ctx.Err(), in which case the peer may have executed the call
+//   - a *RefusedError, a *RemoteError, ErrNotAdopted or the error of the dial
+//
+// If this side's port is closed or isolated, the error also matches ErrClosed or ErrIsolated.
 func (p *Port) Call(ctx context.Context, to Peer, method string, args, reply any) error {
 	body, err := json.Marshal(args)
 	if err != nil {

@@ -19,7 +19,9 @@ type catchUpTracker struct {
 }
 
 type catchUpProgress struct {
-	index      uint64    // the follower continues after this entry
+	// index is the last entry that the follower has, or will have once it has installed the
+	// snapshot. It needs the entries after that.
+	index      uint64
 	advancedAt time.Time // When index last increased. It is zero during the transfer, which has its own deadline.
 }
 
@@ -36,7 +38,9 @@ func (c *catchUpTracker) beginTransfer(id raft.ServerID, index uint64) (done fun
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		switch {
-		case c.followers[id] != catchUpProgress{index: index}: // a transfer of a later term has replaced this one
+		// A snapshot transfer of a later term has replaced this transfer's record, so leave the
+		// record alone.
+		case c.followers[id] != catchUpProgress{index: index}:
 		case installed:
 			c.followers[id] = catchUpProgress{index, time.Now()}
 		default:

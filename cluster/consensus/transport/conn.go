@@ -8,11 +8,13 @@ import (
 // kind, peer and arrivals are set under Port.mu when the handshake completes.
 type conn struct {
 	net.Conn
-	port     *Port
-	inbound  bool
-	kind     Kind          // 0 during the handshake
-	peer     Caller        // the process at the other end
-	arrivals *arrivalClock // nil unless this is an inbound raft connection
+	port    *Port
+	inbound bool
+	kind    Kind   // 0 during the handshake
+	peer    Caller // the process at the other end
+	// arrivals records when bytes last arrived from the peer. It is nil unless this is an inbound
+	// raft connection.
+	arrivals *arrivalClock
 }
 
 // Close closes the connection, and removes it from the port.

@@ -16,11 +16,14 @@ const MaxCallBytes = 1 << 20
 // bytes, big-endian), the type (1 byte), the call number (8 bytes), and a body that depends on the
 // type.
 const (
-	frameCall    = iota + 1 // timeout in ms (4 bytes, 0 for none), length of the method (1 byte), method, arguments
-	frameReply              // the reply
-	frameError              // an error message
-	frameUnknown            // an error message, because there is no such method for this caller
-	frameExpired            // no body, because the call has timed out
+	frameCall  = iota + 1 // timeout in ms (4 bytes, 0 for none), length of the method (1 byte), method, arguments
+	frameReply            // the reply
+	frameError            // an error message
+	// frameUnknown means that the method does not exist, or that this caller may not call it. The
+	// body is an error message.
+	frameUnknown
+	// frameExpired means that the call has timed out. It has no body.
+	frameExpired
 )
 
 const (

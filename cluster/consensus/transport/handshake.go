@@ -10,8 +10,8 @@ import (
 // Kind is the type of traffic that a connection carries.
 type Kind uint8
 
-// The kinds of connection. Older versions try a fifth kind, and work without it when it is
-// rejected.
+// The kinds of connection. Masters of older versions also try to open a kind of connection that is
+// not listed here. It is rejected, and they work without it.
 const (
 	KindRaft Kind = iota + 1
 	KindPeer

@@ -6,19 +6,22 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// heartbeatPacer aligns Raft's heartbeats to a common beat. The library sends each follower its
-// heartbeats at random times, ten to twenty per heartbeat timeout. On an idle leader, each
-// heartbeat wakes the process twice, and the wakeups are most of the cost. Aligned heartbeats share
-// their wakeups. The interval between beats is a fifth of the timeout, which is also the library's
-// longest interval.
+// heartbeatPacer delays heartbeats until the next tick of a fixed interval, called a beat, so that
+// the heartbeats to all followers are sent together.
+//
+// hashicorp/raft sends each follower its heartbeats at random times, ten to twenty per heartbeat
+// timeout. On an idle leader, each heartbeat wakes the process twice, and these wakeups are most of
+// the cost. Heartbeats that are sent together share their wakeups. The interval is a fifth of the
+// heartbeat timeout, which is also the longest interval that hashicorp/raft uses.
 type heartbeatPacer struct {
 	interval time.Duration // 0 disables the pacing
 	epoch    time.Time
 	stop     <-chan struct{}
 }
 
-// wait blocks until the next beat. It returns immediately just after a beat, so that a heartbeat
-// that has missed the beat by the duration of a call need not wait for the next.
+// wait blocks until the next tick of the pacer's interval. Just after a tick, it returns
+// immediately instead, so that a heartbeat that has narrowly missed the tick need not wait for the
+// next one.
 func (p *heartbeatPacer) wait() {
 	if p.interval <= 0 {
 		return
@@ -35,8 +38,8 @@ func (p *heartbeatPacer) wait() {
 	}
 }
 
-// sleep blocks until the last beat within d, and returns true. It returns false if wake or stop
-// interrupts it.
+// sleep blocks until the last tick of the pacer's interval that is at most d away, and returns
+// true. It returns false if a signal on wake or p.stop interrupts it.
 func (p *heartbeatPacer) sleep(d time.Duration, wake <-chan struct{}) bool {
 	t := time.NewTimer(d - (time.Since(p.epoch)+d)%p.interval)
 	defer t.Stop()
@@ -49,7 +52,8 @@ func (p *heartbeatPacer) sleep(d time.Duration, wake <-chan struct{}) bool {
 	return false
 }
 
-// resendAfterBeats is the number of beats after which a pipeline resends an unchanged request.
+// resendAfterBeats is the number of heartbeat intervals after which a pipeline resends an unchanged
+// request.
 const resendAfterBeats = 5
 
 // isHeartbeat reports whether a request is a heartbeat. Unlike Raft's replication requests, a

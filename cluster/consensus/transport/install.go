@@ -17,16 +17,17 @@ type Replica interface {
 	// Compacted returns the index and term of the newest snapshot's last entry if the log is
 	// empty or begins after index, and zeros otherwise.
 	Compacted(index uint64) (end, term uint64)
-	// Keeps reports whether the log must be kept, so that a snapshot up to index must not replace
-	// it.
+	// Keeps reports whether this node must keep its log, and therefore reject a snapshot that ends
+	// at index.
 	Keeps(index uint64) bool
-	// Contradicts reports whether a leader that has an entry with this index and term cannot have
-	// the entries that were applied here. No request of such a leader may be acknowledged.
+	// Contradicts reports whether a leader's entry with this index and term proves that the
+	// leader's log lacks entries that this node has applied. No request of such a leader may be
+	// acknowledged.
 	Contradicts(index, term uint64) bool
-	// Installed is called when Raft has just installed a snapshot up to index. Skipped is called
-	// for a snapshot that added nothing and was not delivered to Raft. inLog is true if the log has
-	// that snapshot's last entry.
+	// Installed is called when Raft has just installed a snapshot up to index.
 	Installed(index uint64)
+	// Skipped is called for a snapshot up to index that added nothing, and was therefore not
+	// delivered to Raft. inLog is true if the log has that snapshot's last entry.
 	Skipped(index uint64, inLog bool)
 	// Spool returns an empty temporary file for an incoming snapshot. Closing the file deletes it.
 	Spool() (Spool, error)
@@ -36,9 +37,10 @@ type Replica interface {
 // here.
 var errAheadOfLeader = errors.New("this master has applied entries that the leader does not have")
 
-// contradictsApplied reports whether a request shows that the leader's log contradicts the applied
-// entries. The library checks only the log and not the snapshot, so it would store and acknowledge
-// entries before the snapshot's end, and never apply them.
+// contradictsApplied reports whether a request proves that the leader's log conflicts with the
+// entries that this node has applied. hashicorp/raft compares a request only with the log, and not
+// with the snapshot. Without this check, it would store and acknowledge conflicting entries that
+// precede the end of the snapshot, and never apply them.
 func contradictsApplied(request any, replica Replica) bool {
 	switch args := request.(type) {
 	case *raft.InstallSnapshotRequest:
@@ -61,19 +63,20 @@ func (r *Raft) Serve(replica Replica) {
 	}
 }
 
-// installIfUseful delivers a snapshot to Raft, unless the snapshot adds nothing. It returns false
-// if the transport is closed.
+// installIfUseful delivers a snapshot to Raft, unless this node already has the entries that the
+// snapshot covers. It returns false if the transport is closed.
 //
-// The library (rpcInstallSnapshot in raft.go of v1.7.3) installs a snapshot regardless of what the
-// log already holds. It rolls the state back to the snapshot and deletes the entire log, including
-// later entries that this master has acknowledged, and that may be committed because of that. Such
-// a snapshot arrives when the leader has timed out a slow transfer and repeated it, or when it
-// wrongly believes that the log is behind.
+// Such a useless snapshot arrives when the leader has timed out a slow transfer and repeated it, or
+// when it wrongly believes that this log is behind. hashicorp/raft would install it anyway
+// (rpcInstallSnapshot in raft.go of v1.7.3). It would roll the state back and delete the entire
+// log. That would lose later entries that this master has acknowledged, and whose commit may depend
+// on that acknowledgment.
 //
-// The Raft algorithm keeps the log if it has the snapshot's last entry (Ongaro and Ousterhout 2014,
-// figure 13, InstallSnapshot 6). To find that out, installIfUseful probes the local Raft with an
-// empty AppendEntries request that has this entry as its previous entry. No other RPC can come
-// between the probe and the snapshot, because one goroutine delivers all of them.
+// The Raft algorithm instead keeps the log if it has the snapshot's last entry (Ongaro and
+// Ousterhout 2014, figure 13, InstallSnapshot 6). To find out whether it does, installIfUseful
+// sends the local Raft an empty AppendEntries request that names that entry as its previous entry.
+// No other RPC can come between this request and the snapshot, because one goroutine delivers all
+// RPCs.
 func (r *Raft) installIfUseful(rpc raft.RPC, replica Replica) bool {
 	args := rpc.Command.(*raft.InstallSnapshotRequest)
 	if contradictsApplied(args, replica) {
@@ -134,17 +137,18 @@ func (r *Raft) deliver(rpc raft.RPC) bool {
 	}
 }
 
-// skipEntriesInSnapshot removes the part of a request that the newest snapshot covers, so that the
-// library accepts the rest. The library looks for the previous entry only in the log. After a
-// rejection, the leader steps back entry by entry, and finally sends a snapshot that adds nothing,
-// in an endless loop. That would happen in two cases:
-//   - The log begins after the snapshot with entries of a deposed leader, which its successor has
+// skipEntriesInSnapshot removes from a request the entries that this node's newest snapshot already
+// covers, so that hashicorp/raft accepts the remaining entries. That is safe because a snapshot
+// holds only committed entries, which every later leader has too. A request whose terms are
+// inconsistent with the snapshot is left unchanged.
+//
+// hashicorp/raft looks for a request's previous entry only in the log, and rejects the request if
+// that entry is only in the snapshot. The leader would then step back entry by entry, finally send
+// a snapshot that adds nothing, and start over forever. That would happen in two cases:
+//   - The log begins after the snapshot, with entries of a deposed leader that the new leader has
 //     to replace.
 //   - The snapshot was copied from another master during a repair, and ends after the entry that
 //     the leader sends next.
-//
-// A snapshot holds only committed entries, so every later leader has the same ones. A request whose
-// terms are inconsistent with the snapshot is left unchanged.
 func skipEntriesInSnapshot(args *raft.AppendEntriesRequest, replica Replica) {
 	if args.PrevLogEntry == 0 && len(args.Entries) == 0 { // a heartbeat
 		return
@@ -162,9 +166,10 @@ func skipEntriesInSnapshot(args *raft.AppendEntriesRequest, replica Replica) {
 		return
 	}
 	if last < end {
-		args.LeaderCommitIndex = 0 // the snapshot is already beyond this request
+		// The snapshot ends after this request's last entry, so the request has nothing to commit.
+		args.LeaderCommitIndex = 0
 	}
-	// With a previous index of 0, the library does not look for a previous entry.
+	// Set the previous index to 0, so that hashicorp/raft skips its check of the previous entry.
 	args.PrevLogEntry = 0
 	args.PrevLogTerm = 0
 	args.Entries = args.Entries[covered:]

@@ -51,7 +51,8 @@ func serveWrongPort(c net.Conn, read misdirectedError, timeout time.Duration) {
 
 func answerWrongPort(w http.ResponseWriter, r *http.Request) {
 	if r.ProtoMajor == 2 && strings.HasPrefix(r.Header.Get("Content-Type"), "application/grpc") {
-		// any other gRPC server would return the same code, and clients then try their next address
+		// Respond with the gRPC status code Unimplemented, as any unrelated gRPC server would. A
+		// client that receives this code tries its next address.
 		const unimplemented = "12"
 		w.Header().Set("Content-Type", "application/grpc")
 		w.Header().Set("Grpc-Status", unimplemented)

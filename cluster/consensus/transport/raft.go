@@ -143,7 +143,9 @@ func (r *Raft) Consumer() <-chan raft.RPC { return r.rpcs }
 // SetHeartbeatHandler does nothing. Heartbeats take the ordinary path through Raft's main loop,
 // because the fast path lets logs diverge (hashicorp/raft#695).
 func (r *Raft) SetHeartbeatHandler(h func(raft.RPC)) {
-	if mutant.On("M27") { // C2
+	// This seeded bug lets heartbeats bypass Raft's main loop, so that masters can have different
+	// entries at the same index (C2).
+	if mutant.On("M27") {
 		r.NetworkTransport.SetHeartbeatHandler(h)
 	}
 }
@@ -214,9 +216,10 @@ func (r *Raft) Wake() {
 	}
 }
 
-// closePipelines closes all pipelines, to unblock the calls in them. A pipeline of the library
-// stops reading responses once its peer has responded with a later term. A call that sends into it
-// could then block forever, and Raft's shutdown would wait for that call.
+// closePipelines closes the replication pipelines to all followers, to unblock any calls that wait
+// in them. hashicorp/raft's own pipeline stops reading responses once the follower has responded
+// with a later term. A call that sends into that pipeline could then block forever, and Raft's
+// shutdown would wait for the call.
 func (r *Raft) closePipelines() {
 	r.mu.Lock()
 	all := r.pipelines
@@ -255,7 +258,8 @@ func (r *Raft) RequestPreVote(id raft.ServerID, target raft.ServerAddress, args 
 	return r.NetworkTransport.RequestPreVote(id, ensureServerID(id, target), args, resp)
 }
 
-// LocalSnapshot is a snapshot that must be expanded before other masters can read it.
+// LocalSnapshot is a snapshot that refers to other files on this master. It must be converted into
+// a self-contained snapshot before it is sent to another master.
 type LocalSnapshot interface {
 	// Whole returns the equivalent full snapshot, and its size.
 	Whole() (io.ReadCloser, int64, error)
@@ -286,8 +290,9 @@ func (r *Raft) sendSnapshot(id raft.ServerID, target raft.ServerAddress, args *r
 	return r.NetworkTransport.InstallSnapshot(id, ensureServerID(id, target), args, resp, data)
 }
 
-// probeTerm sends a heartbeat to a master, and returns the master's term. It avoids expanding a
-// snapshot, which is slow, each time that Raft retries sending it to an unreachable master.
+// probeTerm sends a heartbeat to a master, and returns the master's term. It is called before a
+// LocalSnapshot is converted for sending. The conversion is slow, and would otherwise be repeated
+// each time that Raft retries an unreachable master.
 func (r *Raft) probeTerm(id raft.ServerID, target raft.ServerAddress, args *raft.InstallSnapshotRequest) (term uint64, err error) {
 	var resp raft.AppendEntriesResponse
 	err = r.NetworkTransport.AppendEntries(id, ensureServerID(id, target), &raft.AppendEntriesRequest{RPCHeader: args.RPCHeader, Term: args.Term}, &resp)

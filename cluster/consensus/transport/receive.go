@@ -21,7 +21,8 @@ type incomingSnapshot struct{ term uint64 }
 
 // spooledSnapshot is a snapshot that has been received completely.
 type spooledSnapshot struct {
-	rpc   raft.RPC // its Reader is spool
+	// rpc is the InstallSnapshot request. Its Reader has been replaced by the spool file.
+	rpc   raft.RPC
 	spool Spool
 }
 

@@ -7,8 +7,8 @@ import (
 	"github.com/taskraft/taskraft/internal/security/trust"
 )
 
-// addTLSNegotiation wraps Dial and Listen, so that connections in both directions pass the Negotiator before the
-// hello.
+// addTLSNegotiation wraps c.Dial and c.Listen, so that c.Negotiator chooses TLS or plaintext for
+// every outgoing and incoming connection before the port's own handshake.
 func (c *Config) addTLSNegotiation() {
 	if c.Negotiator == nil {
 		return

@@ -17,10 +17,12 @@ import (
 const (
 	// maxInFlight is how many requests to a follower may be awaiting a response.
 	maxInFlight = 2
-	// maxSendAheadBytes limits the bytes in flight when Raft's main loop itself writes a request.
-	// That much fits into a socket's buffer.
+	// maxSendAheadBytes is the most data that may be in flight to a follower when Raft's main loop
+	// writes a request to the socket itself. That much fits into the socket's buffer, so the write
+	// does not normally block.
 	maxSendAheadBytes = 64 << 10
-	// sendAheadTimeout is how long the main loop waits if the socket's buffer is full nevertheless.
+	// sendAheadTimeout bounds how long Raft's main loop blocks when it writes a request to a
+	// follower's socket, and the socket's buffer is unexpectedly full.
 	sendAheadTimeout = 50 * time.Millisecond
 	// maxBatchBytes is the size at which a deferred batch is sent. Beyond it, the cost of a request
 	// is dominated by its bytes.
@@ -30,15 +32,16 @@ const (
 // errOlderFollower means that a follower does not support the custom append format.
 var errOlderFollower = errors.New("the follower knows only the library's pipeline")
 
-// sender is a pipeline to one follower that builds its own requests instead of forwarding Raft's.
-// It sends entries that the leader is still writing (Ongaro's thesis, §10.2.1), and may batch the
-// entries of several calls into one request (thrifty.go). Each request is one that Raft could have
-// made in this term.
+// sender is a raft.AppendPipeline to one follower that builds its own requests instead of
+// forwarding Raft's. That lets it send entries while the leader is still writing them to its own
+// log (Ongaro's thesis, §10.2.1), and combine the entries of several calls into one request (see
+// thrifty.go). Each request is one that Raft could have made in this term.
 //
-// Raft learns of responses only through Consumer (pipelineDecode in replication.go of v1.7.3), and
-// then considers the request's last entry to be matched. The futures on that channel are therefore
-// the sender's own, one for each actual response. None is delivered before Raft has itself asked to
-// send the entries of that request.
+// Raft learns of responses only through the futures on the Consumer channel (pipelineDecode in
+// replication.go of v1.7.3). For each future, Raft concludes that the follower has all entries of
+// the future's request. The sender therefore delivers its own futures, one for each actual
+// response. It holds each future back until Raft has itself asked to send the entries of that
+// request.
 type sender struct {
 	to        raft.ServerID
 	c         net.Conn
@@ -51,9 +54,11 @@ type sender struct {
 	buf       []byte
 	deliverMu chanmutex.Mutex // ensures that responses reach Raft in the order in which they arrived
 
-	mu             sync.Mutex
-	term           uint64           // 0 before Raft's first call
-	end            entryID          // the last entry that was sent or added to batch
+	mu sync.Mutex
+	// term is the leader's term. It is 0 until Raft first calls AppendEntries.
+	term uint64
+	// end is the last entry that has been sent, or has been added to the next request.
+	end            entryID
 	requestedIndex uint64           // the last entry that Raft has asked to send
 	commit         uint64           // the leader's commit index
 	batch          *pendingAppend   // the next request to send, or nil
@@ -89,8 +94,8 @@ func (q *pendingAppend) Error() error {
 // lastIndex returns the index of the request's last entry, or of its previous entry if it has none.
 func (q *pendingAppend) lastIndex() uint64 { return q.args.PrevLogEntry + uint64(len(q.args.Entries)) }
 
-// newSender connects to a follower. It returns errOlderFollower if the follower does not support
-// the custom format.
+// newSender connects to a follower, and starts a sender for it. It returns errOlderFollower if the
+// follower does not support Taskraft's own encoding of AppendEntries requests (see appendMagic).
 func (r *Raft) newSender(id raft.ServerID, target raft.ServerAddress) (*sender, error) {
 	c, err := r.stream.Dial(target, rpcTimeout)
 	if err != nil {
@@ -103,8 +108,8 @@ func (r *Raft) newSender(id raft.ServerID, target raft.ServerAddress) (*sender, 
 	return r.startSender(id, c)
 }
 
-// startSender starts a sender on a connection for which the follower has accepted the custom
-// format.
+// startSender starts a sender on a connection on which the follower has already accepted Taskraft's
+// own encoding of AppendEntries requests (see appendMagic).
 func (r *Raft) startSender(id raft.ServerID, c net.Conn) (*sender, error) {
 	s := &sender{
 		to: id, c: c, responses: make(chan raft.AppendFuture), window: make(chan struct{}, maxInFlight),
@@ -169,8 +174,8 @@ func (s *sender) AppendEntries(args *raft.AppendEntriesRequest, _ *raft.AppendEn
 	}
 }
 
-// addToBatch adds entries, which must directly follow s.end, to the next request. The caller holds
-// mu.
+// addToBatch adds entries to the next request. They must directly follow the last entry that was
+// sent or added. The caller holds mu.
 func (s *sender) addToBatch(logs []*raft.Log) {
 	if s.batch == nil {
 		s.batch = &pendingAppend{done: make(chan struct{})}
@@ -196,10 +201,12 @@ func (s *sender) flush() {
 	}
 }
 
-// sendAhead sends entries that the leader is about to write, if that is possible without blocking.
-// Otherwise Raft sends them after they are written. Large entries are sent in the background, and
-// only if all earlier entries are committed. If some are not, the leader's write of one entry
-// already overlaps with the sending of another.
+// sendAhead sends entries to the follower before the leader has written them to its own log. If
+// that would block, it does nothing, and Raft sends the entries after it has written them.
+//
+// Large entries are sent from another goroutine, and only if all earlier entries are committed.
+// Otherwise sending ahead gains nothing, because the leader's write of one entry already overlaps
+// with the sending of another.
 func (s *sender) sendAhead(logs []*raft.Log, commit uint64) {
 	if !s.writeMu.TryLock() {
 		return
@@ -228,22 +235,24 @@ func (s *sender) sendAhead(logs []*raft.Log, commit uint64) {
 	}
 }
 
-// writeAndUnlock takes a slot in the window, calls write, and releases writeMu. The caller must
-// have seen a free slot. The slot stays free, because only the holder of writeMu fills the window.
+// writeAndUnlock acquires the semaphore s.window, sends the next request, and releases writeMu. The
+// caller holds writeMu, and must have checked that the semaphore is available. It stays available,
+// because only the holder of writeMu acquires it.
 func (s *sender) writeAndUnlock(timeout time.Duration) {
 	defer s.writeMu.Unlock()
 	s.window <- struct{}{}
 	s.write(timeout)
 }
 
-// continuesSentEntries reports whether the leader's new entries directly follow s.end, in the sender's term.
-// The caller holds mu.
+// continuesSentEntries reports whether logs are of the sender's term, and directly follow the last
+// entry that was sent or added to the next request. The caller holds mu.
 func (s *sender) continuesSentEntries(logs []*raft.Log) bool {
 	return logs[0].Term == s.term && logs[0].Index == s.end.index+1
 }
 
-// write sends the batch. The caller holds writeMu, and has taken a slot in the window. If the write
-// fails, it closes the connection, and readResponses reports the failure to Raft.
+// write sends the next request, s.batch. The caller holds writeMu, and has acquired the semaphore
+// s.window for the request. If the write fails, write closes the connection, and readResponses
+// reports the failure to Raft.
 func (s *sender) write(timeout time.Duration) {
 	now := time.Now()
 	s.mu.Lock()
@@ -271,9 +280,10 @@ func (s *sender) write(timeout time.Duration) {
 	}
 }
 
-// readResponses reads the follower's responses until a request fails. It never waits for Raft to
-// ask for an entry, because the goroutine that would ask may itself be waiting for a response, with
-// a request that has no entries.
+// readResponses reads the follower's responses until a request fails. If Raft has not yet asked to
+// send the entries that a response acknowledges, readResponses queues the response and keeps
+// reading. Waiting for Raft could deadlock, because Raft's replication goroutine may itself be
+// waiting for a response, in order to send a request without entries.
 func (s *sender) readResponses() {
 	defer s.Close()
 	var b [responseBytes]byte

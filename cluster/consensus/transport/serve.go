@@ -16,16 +16,19 @@ const (
 
 // Caller identifies the process at the other end of a connection, according to its hello.
 type Caller struct {
-	ID   string // its server id, or empty for a master that does not belong to a cluster yet
+	// ID is the caller's server id. It is empty for a master that does not belong to a cluster yet.
+	ID   string
 	Boot string
-	Addr string // its advertised host:port
+	// Addr is the host:port that the caller advertises.
+	Addr string
 }
 
 // Access specifies which callers may call a method.
 type Access uint8
 
-// Members permits only the masters of this cluster, on peer connections. Anyone also permits
-// processes without an identity, both before and after this port's Adopt.
+// The values of Access. A method with the access Members can be called only by the masters of this
+// cluster, over peer connections. A method with the access Anyone can also be called by processes
+// that have no server id, and even before this port belongs to a cluster.
 const (
 	Members Access = iota
 	Anyone
@@ -80,7 +83,8 @@ func (p *Port) serveCalls(c *conn) {
 		if _, err := r.Peek(1); err != nil {
 			return
 		}
-		_ = c.SetReadDeadline(time.Now().Add(p.requestTimeout())) // if the connection is closed, the read fails
+		// Ignore the error. It means that the connection is closed, so the read below fails too.
+		_ = c.SetReadDeadline(time.Now().Add(p.requestTimeout()))
 		f, err := readCallFrame(r)
 		_ = c.SetReadDeadline(time.Time{})
 		if err != nil || f.kind != frameCall {

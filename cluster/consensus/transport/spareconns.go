@@ -18,7 +18,9 @@ const spareConnsPerPeer = 3
 type spareConn struct {
 	*conn
 	readDone chan struct{} // closed when the pending read has returned
-	broken   bool          // valid once readDone is closed
+	// broken is set if the pending read has shown that the connection is no longer usable. It is
+	// valid once readDone is closed.
+	broken bool
 }
 
 // MaintainSpareConns opens spare raft connections to the given peers, and closes those to any other

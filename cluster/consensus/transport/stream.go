@@ -30,7 +30,9 @@ func (s *streamLayer) deliver(c net.Conn) bool {
 	select {
 	case s.conns <- c:
 		select {
-		case <-s.done: // Close may have run too early to close this connection
+		// The stream layer was closed in the meantime, and its Close may have missed this
+		// connection. Return false, so that the caller closes it.
+		case <-s.done:
 			return false
 		default:
 			return true

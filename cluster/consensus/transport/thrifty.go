@@ -19,11 +19,12 @@ import (
 // reserve itself.
 
 const (
-	// maxBatchDelay is the longest time for which an entry is withheld from a follower in reserve.
+	// maxBatchDelay is the longest time for which an entry is withheld from a follower that the
+	// quorum does not need.
 	maxBatchDelay = 10 * time.Millisecond
-	// maxQuorumLatencyForBatching is the time within which a quorum must respond for entries to be deferred
-	// at all. With a slower network or slower disks, deferring would save few requests, and it is
-	// better to let all followers race.
+	// maxQuorumLatencyForBatching is the time within which a quorum must respond for entries to be
+	// withheld from the other followers and sent in batches. With a slower network or slower disks,
+	// batching would save few requests, so every entry is sent to all followers immediately.
 	maxQuorumLatencyForBatching = 2 * time.Millisecond
 )
 
@@ -38,8 +39,12 @@ type Leader interface {
 type sendPacing struct {
 	avgLatency time.Duration // the moving average of the time from a request to its response, or 0 if unknown
 	sentAt     time.Time     // when the last request was sent
-	deferred   bool          // the newest entries are being withheld
-	leader     Leader        // set together with deferred
+	// deferred is set while the newest entries are being withheld from this follower, in order to
+	// send them in one batch.
+	deferred bool
+	// leader provides the current commit index when withheld entries are due. It is set whenever
+	// deferred is set.
+	leader Leader
 }
 
 // recordLatency adds the latency of a response to the moving average.
@@ -56,11 +61,13 @@ type rankedFollower struct {
 	delay time.Duration
 }
 
-// unknownResponseTime is the delay of a follower that cannot be relied on for the next commit.
+// unknownResponseTime stands in for the expected response time of a follower that cannot be relied
+// on for the next commit. It is so long that such a follower ranks last.
 const unknownResponseTime = time.Hour
 
-// SendAhead sends new entries to the followers while the leader writes them, or defers them for the
-// followers in reserve. The leader's main loop calls it just before the write.
+// SendAhead sends new entries to the followers while the leader writes them to its own log. For
+// followers that the quorum does not need, it may instead delay the entries, to send them in a
+// batch. Raft's main loop on the leader calls it just before the write.
 func (r *Raft) SendAhead(leader Leader, logs []*raft.Log) {
 	now, commit := time.Now(), leader.CommitIndex()
 	all, needed := r.rankFollowers(leader.GetConfiguration().Configuration(), logs, now)
@@ -77,8 +84,8 @@ func (r *Raft) SendAhead(leader Leader, logs []*raft.Log) {
 	}
 }
 
-// rankFollowers returns the followers that have a sender, with the fastest voter first. needed is
-// how many voters a commit needs in addition to the leader.
+// rankFollowers returns the followers whose replication pipeline is a *sender, with the fastest
+// voter first. needed is how many voters a commit needs in addition to the leader.
 func (r *Raft) rankFollowers(members raft.Configuration, logs []*raft.Log, now time.Time) (all []rankedFollower, needed int) {
 	r.mu.Lock()
 	for p := range r.pipelines {
@@ -115,9 +122,10 @@ func (s *sender) expectedDelay(logs []*raft.Log, now time.Time) time.Duration {
 	return s.avgLatency
 }
 
-// deferIfNotNeededForQuorum decides whether to withhold the newest entries from this follower, and reports the
-// decision. commitTimeout is how long the other followers have to commit the entries before they
-// are sent anyway. It is 0 for a follower that is not in reserve, from which nothing is withheld.
+// deferIfNotNeededForQuorum decides whether to withhold the newest entries from this follower, and
+// reports the decision. commitTimeout is how long the faster followers have to commit the entries
+// before they are sent to this follower anyway. The caller passes 0 if the quorum needs this
+// follower, and nothing is then withheld.
 func (s *sender) deferIfNotNeededForQuorum(leader Leader, commitTimeout time.Duration, now time.Time) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -132,8 +140,9 @@ func (s *sender) deferIfNotNeededForQuorum(leader Leader, commitTimeout time.Dur
 	return s.deferred
 }
 
-// flushDeferred runs when flushTimer fires. It sends the batch, unless its entries are already
-// committed and can wait for more, until maxBatchDelay.
+// flushDeferred runs when flushTimer fires, and sends the entries that were withheld from the
+// follower. If the other followers have already committed them, there is no hurry, so it keeps
+// collecting entries until maxBatchDelay has passed since the last request.
 func (s *sender) flushDeferred() {
 	s.mu.Lock()
 	remaining := maxBatchDelay - time.Since(s.sentAt)

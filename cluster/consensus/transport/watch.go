@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// DeathKind is the way in which a death was observed.
+// DeathKind is the way in which the exit of a peer's process was detected.
 type DeathKind uint8
 
 // The values of DeathKind.
@@ -34,7 +34,8 @@ func (k DeathKind) String() string {
 // Death describes the observed exit of a peer's process.
 type Death struct {
 	Peer Peer
-	Boot string // the boot id of the dead process
+	// Boot is the id that distinguishes the exited process from other runs of the same master.
+	Boot string
 	How  DeathKind
 }
 

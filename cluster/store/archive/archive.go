@@ -109,16 +109,19 @@ type Archive struct {
 	diskLimited  bool // limitBytes is reduced by a lack of free space
 	dropped      uint64
 	ledger       ledger
-	// offers holds the offers from the last survey that Export can read from.
-	offers         []peerOffer
-	err            error
-	lastProgressAt time.Time // of the writer; zero while it is idle
+	// offers caches which records each peer had when surveyPeers last asked. Export uses it to read
+	// the records that this master does not have.
+	offers []peerOffer
+	err    error
+	// lastProgressAt is when the writer last made progress. It is zero while the writer is idle.
+	lastProgressAt time.Time
 	lastRawWriteAt time.Time // when the writer last skipped compression to keep up
 
 	// valueBacklogBytes is the size of the large values in unwritten batches. Their bytes are in
 	// the state machine's files.
 	valueBacklogBytes int64
-	spareUnread       []unreadTask // an empty slice, retained for reuse
+	// spareUnread is an emptied recordBatch.unread slice, whose capacity the next batch reuses.
+	spareUnread []unreadTask
 }
 
 // seriesState holds the files and unwritten batches of one fsm.Series.
@@ -244,7 +247,7 @@ func (a *Archive) Record(applied *fsm.Applied, state fsm.Archive, now int64) {
 func (a *Archive) ResetState(state fsm.Archive, now int64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if state.Origin != a.state.Origin { // a restored cluster has its own list of erasures
+	if state.Origin != a.state.Origin { // a restored cluster has a different list of deletions
 		a.erased = erasedSet{}
 	}
 	a.setState(state, now)
@@ -323,8 +326,9 @@ type Stats struct {
 	// rewritten.
 	Tasks  [fsm.SeriesCount]uint64
 	Oldest [fsm.SeriesCount]time.Time // when the oldest task finished; zero if there is none
-	// ShortUntil is the latest finish time among the unexpired tasks that were evicted for space.
-	// It is zero if there are none.
+	// ShortUntil shows where eviction has cut the history short. For each series, it is the latest
+	// finish time among the tasks that were evicted for space and would not have expired yet. It is
+	// zero if there are no such tasks.
 	ShortUntil   [fsm.SeriesCount]time.Time
 	Bytes, Limit int64
 	Missing      uint64    // records that this master should have but does not

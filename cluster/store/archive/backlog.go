@@ -6,9 +6,13 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// One entry can remove thousands of large records, as in a purge or when a batch expires. All
-// masters would drop the same records, so a healthy writer may queue such a burst, and the leader
-// delays the next burst.
+// These constants limit the backlog of unwritten records. Records that exceed the limit are
+// dropped.
+//
+// One log entry can send thousands of large records to the archive, as in a purge or when a batch
+// of tasks expires. If such a burst overflowed the backlog, every master would drop the same
+// records. A healthy writer may therefore queue the whole burst, and the leader delays the next
+// burst.
 
 const (
 	// maxBacklogBytes limits the backlog of a writer that has failed or hangs. A healthy writer may
@@ -17,7 +21,8 @@ const (
 	maxBurstBytes   = 256 << 20
 	// failedReserveBytes is the part of either limit that is reserved for failed tasks.
 	failedReserveBytes = 8 << 20
-	// stallTimeout is how long the leader delays ticks for a writer that makes no progress.
+	// stallTimeout is how long the writer may make no progress before IsBehind returns false. The
+	// leader then stops delaying its background work for the archive.
 	stallTimeout = 2 * time.Second
 )
 

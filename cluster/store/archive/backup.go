@@ -9,9 +9,9 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// Streams returns two sets of records for each series name: those available from this master or a
-// reachable peer, and those that the cluster retains. The fetcher keeps the peers' offers up to
-// date while any record is absent from this master.
+// Streams returns two sets of record numbers for each series name: those available from this master
+// or a reachable peer, and those that the cluster retains. It takes the peers' records from a
+// cache, which the fetcher refreshes as long as this master lacks any record.
 func (a *Archive) Streams() (available, retained map[string]segment.Spans) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -60,9 +60,9 @@ func (a *Archive) readFirstBatch(ctx context.Context, x *blockReader, seriesID f
 	return b, err
 }
 
-// withdrawEvictedOffers removes the records that this master has evicted from the peers' cached
-// offers, because the peers have probably evicted them too. If not, the next survey finds them
-// again.
+// withdrawEvictedOffers removes the records that this master has evicted from the cached lists of
+// the peers' records, because the peers have probably evicted them too. If a peer still has them,
+// the next call of surveyPeers lists them again.
 func (a *Archive) withdrawEvictedOffers(seriesID fsm.Series) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -37,14 +37,20 @@ type recordBatch struct {
 
 	// The remaining fields are used while the batch waits for the writer. Archive.mu guards them.
 	startTime    time.Time
-	erasureCount uint64 // the total number of erasures at startTime
+	erasureCount uint64 // erasureCount is the cluster's total number of deletions at startTime.
 	closed       bool   // the batch accepts no more records
-	shared       bool   // a search may be reading raw or unread
+	// shared is set if a search may be reading the slices raw and unread, which must then not be
+	// reused.
+	shared bool
 
-	backlogBytes int          // the batch's share of Archive.backlogBytes
-	unread       []unreadTask // replaces raw and keys; see writer.readTasks
+	backlogBytes int // the bytes that this batch adds to Archive.backlogBytes
+	// unread refers to the batch's tasks until writer.readTasks encodes them. While it is set, raw
+	// and keys are empty.
+	unread []unreadTask
 
-	values     []fsm.ValuePart // replaces raw and keys; see readValues
+	// values refers to the parts of large values that the batch holds. If it is set, raw and keys
+	// are empty, and readValues encodes the records on demand.
+	values     []fsm.ValuePart
 	valueBytes int64
 }
 
@@ -65,7 +71,7 @@ func (b *recordBatch) add(p *recordPacker, r Record) {
 		step |= 1
 	}
 	payload := r.Payload
-	if !r.Extras.IsPlain() && r.Extras.Target != nil { // the broadcast stores the payload
+	if !r.Extras.IsPlain() && r.Extras.Target != nil { // the task belongs to a broadcast, which stores the payload for all its tasks
 		payload = nil
 	}
 	if isLargeValueRecord(r.Task) && b.count > 0 && number == b.lastNumber {

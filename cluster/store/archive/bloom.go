@@ -9,13 +9,15 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// keysPerWord sets the size of a block's Bloom filter, which has a key for each term by which a
-// record can be found. A key sets five bits of one 64-bit word. With a word for every four keys,
-// about one block in 150 is a false positive. The keys are part of the file format.
+// keysPerWord sets the size of a block's Bloom filter. The filter has a key for each field value by
+// which a record can be found, such as its queue or a label. A key sets five bits of one 64-bit
+// word. With a word for every four keys, about one block in 150 is a false positive. The keys are
+// part of the file format.
 
 const keysPerWord = 4
 
-// The kinds of terms.
+// These constants identify the fields of a task that the Bloom filter indexes. A key is the hash of
+// one of them and the field's value.
 const (
 	fieldQueue = iota + 1
 	fieldKind
@@ -35,8 +37,8 @@ func textKey(kind uint64, text string) uint64 { return numberKey(kind, xxhash.Su
 
 func labelKey(name, value string) uint64 { return textKey(xxhash.Sum64String(name), value) }
 
-// bloomKeys collects the Bloom filter keys of a block. It skips the terms that a record shares with
-// the previous record.
+// bloomKeys collects the Bloom filter keys of a block. It skips a queue, kind, worker or batch that
+// is the same as in the previous record.
 type bloomKeys struct {
 	keys                []uint64
 	queue, kind, worker string

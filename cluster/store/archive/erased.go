@@ -10,11 +10,15 @@ import (
 // erasedSet is the set of deleted records. Searches skip them immediately, and the maintainer later
 // rewrites their files.
 type erasedSet struct {
-	total         uint64 // the number of erasures applied to the set
-	tasks         map[uint64]bool
-	buckets       map[uint64]bool
-	queues        map[string][]uint64     // for each series, the queue's last deleted record number
-	reloadedTasks map[uint64][]uint64     // like queues, for a task that a retry has reloaded
+	total   uint64 // the number of erasures applied to the set
+	tasks   map[uint64]bool
+	buckets map[uint64]bool
+	// queues maps the name of a deleted queue to one record number per series. The queue's records
+	// up to that number are deleted.
+	queues map[string][]uint64
+	// reloadedTasks maps the ID of a task that a retry has loaded back into the state to one record
+	// number per series. The task's records up to that number are deleted.
+	reloadedTasks map[uint64][]uint64
 	allErasedUpTo [fsm.SeriesCount]uint64 // every record up to this number is deleted
 }
 
@@ -66,8 +70,8 @@ func (a *Archive) isErased(r Record) bool {
 }
 
 // mayHaveNewErasures reports whether a file may contain a record that was deleted since the file
-// was last checked. seen is the number of erasures that the result accounts for. The erasures are
-// scanned without holding mu, so that the applier is not blocked.
+// was last checked. seen is the total number of deletions that the result accounts for. It scans
+// the deletions without holding mu, so that it does not block the goroutine that applies the log.
 func (a *Archive) mayHaveNewErasures(f *archiveFile) (affected bool, seen uint64) {
 	a.mu.Lock()
 	list, complete := a.state.ErasuresSince(f.erasureCount)
@@ -78,13 +82,15 @@ func (a *Archive) mayHaveNewErasures(f *archiveFile) (affected bool, seen uint64
 	}), seen
 }
 
-// isEraseOverdue reports whether the state machine will soon forget the erasures after the first n.
-// Their records must be removed from the files before then, or a restart would bring them back. The
-// caller must hold mu.
+// isEraseOverdue reports whether a file or batch that reflects only the first n deletions has
+// fallen too far behind. The state machine retains only the latest deletions. The deleted records
+// must be removed from the files before it drops their deletions, or a restart would bring the
+// records back. The caller must hold mu.
 func (a *Archive) isEraseOverdue(n uint64) bool { return a.state.Erased > n+fsm.KeepErasures/8 }
 
-// trimErasedSet bounds the size of the erased set. It drops the erasures that the state machine has
-// forgotten, once every file and batch reflects them. The caller must hold mu.
+// trimErasedSet bounds the size of a.erased, the in-memory set of deleted records. It drops the
+// deletions that the state machine no longer retains, once they have been applied to every file and
+// batch. The caller must hold mu.
 func (a *Archive) trimErasedSet() {
 	if len(a.erased.tasks)+len(a.erased.queues)+len(a.erased.reloadedTasks) <= 2*fsm.KeepErasures {
 		return

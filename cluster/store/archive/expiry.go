@@ -7,13 +7,16 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// A record expires when the archive's retention period has passed since its task finished, or
-// sooner if the record has its own limit (fsm.Options.ArchiveLimit). Searches skip an expired
-// record immediately. A file's summary shows when the retention period has passed for its records,
-// but does not reflect their own limits. The maintainer finds those records when it verifies the
-// file, by a key in the Bloom filter of each block that has such a record.
+// A record expires when the archive's retention period has passed since its task finished. A record
+// can also have a shorter retention period of its own (fsm.Options.ArchiveLimit). Searches skip an
+// expired record immediately.
+//
+// A file's summary shows when its records are past the archive's retention period, but does not
+// show their own periods. A block that has a record with its own period therefore has a special key
+// in its Bloom filter. The maintainer looks for that key when it verifies the file.
 
-// archiveLimitKey is in the Bloom filter of a block if one of its records has its own limit.
+// archiveLimitKey is in the Bloom filter of a block if one of its records has a retention period of
+// its own (fsm.Options.ArchiveLimit).
 var archiveLimitKey = numberKey(fieldHasArchiveLimit, 1)
 
 // expiryCheck decides which records have expired at a given moment. Its zero value expires nothing.
@@ -43,7 +46,8 @@ func (e expiryCheck) isExpired(t *fsm.Task) bool {
 	return uint64(t.FinishedAt) <= e.cutoff || e.isPastOwnLimit(t)
 }
 
-// isPastOwnLimit reports whether a task's record has its own limit, and has reached it.
+// isPastOwnLimit reports whether a task's record has a retention period of its own (ArchiveLimit),
+// and that period has passed.
 func (e expiryCheck) isPastOwnLimit(t *fsm.Task) bool {
 	return t.ArchiveLimit > 0 && e.now-t.FinishedAt >= t.ArchiveLimit
 }
@@ -56,8 +60,9 @@ func (r Record) KeptUntil(period int64) int64 {
 	return r.FinishedAt + period
 }
 
-// archiveLimitSetter makes copies of tasks with ArchiveLimit set. Consecutive tasks that share their
-// options also share the modified options, because a packer caches options by address.
+// archiveLimitSetter makes copies of tasks with ArchiveLimit set. Consecutive tasks that share one
+// *fsm.Options also share the modified copy, because fsm.Packer caches the encoding of options by
+// their address.
 type archiveLimitSetter struct {
 	original, modified *fsm.Options
 	task               fsm.Task

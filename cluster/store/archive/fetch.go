@@ -28,11 +28,12 @@ type Peer interface {
 type peerOffer struct {
 	Peer
 	have        [fsm.SeriesCount]spans
-	hasNoLedger bool // see LegacyInventory
+	hasNoLedger bool // the peer runs an older version that does not track expired or evicted records
 }
 
-// surveyPeers requests the inventories of the other masters, and merges them into the ledger. It
-// returns the offers of the peers that responded, even if it also returns an error.
+// surveyPeers asks the other masters which records they have, and updates this master's ledger of
+// expired and lost records from their responses. It returns the peers that responded together with
+// their records, even if it also returns an error.
 func (a *Archive) surveyPeers(ctx context.Context) (offers []peerOffer, worstErr error) {
 	own, worstErr := a.Inventory(ctx)
 	all := []Inventory{own}
@@ -85,9 +86,11 @@ func (f *fetcher) fetchMissing(ctx context.Context) (worstErr error) {
 	return worstErr
 }
 
-// wantedSpans returns the records to request from the other masters. Until the backfill is done,
-// they include all records from before a restore that this master does not have: those may exist
-// although they count as gone, if the backup store was configured late. The caller must hold mu.
+// wantedSpans returns the records to request from the other masters. The caller must hold mu.
+//
+// Until the backfill is done, the result also includes every record from before a restore that this
+// master does not have, even if the ledger lists it as gone from the cluster. Such a record can
+// still exist if the backup store was configured late.
 func (a *Archive) wantedSpans(seriesID fsm.Series) spans {
 	if a.Backfill().Done {
 		return a.absentSpans(seriesID)

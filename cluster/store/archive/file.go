@@ -19,8 +19,8 @@ const (
 	kindRaw       = 'r' // the records
 	kindZstd      = 'z' // the records, compressed
 	kindDirectory = 'd' // every blockInfo, each preceded by its two offsets
-	kindSummary   = 's' // the summary
-	kindEnd       = 'e' // empty; From and To are the offsets of the directory and the summary
+	kindSummary   = 's' // the encoded fileSummary
+	kindEnd       = 'e' // empty; From and To are the offsets of the kindDirectory and kindSummary blocks
 
 	endBlockSize = segment.BlockHeaderSize + 1
 	fileSuffix   = ".tasks"
@@ -68,11 +68,13 @@ type archiveFile struct {
 	path   string
 	series fsm.Series
 	fileSummary
-	size    int64
-	entries []blockInfo // set only if the file is unclosed, and so has no directory
-	growing bool        // the writer is appending to the file
+	size int64
+	// entries indexes the blocks of a file that has not been closed. It is nil for a closed file,
+	// which stores that index in its trailer.
+	entries []blockInfo
+	growing bool // the writer is appending to the file
 
-	erasureCount uint64 // the file reflects this many erasures
+	erasureCount uint64 // erasureCount is how many of the cluster's deletions have been applied to the file.
 	corrupt      bool
 	// unreadable is set if the disk reports errors. The file's records are then fetched again
 	// before the file is removed.
@@ -136,10 +138,14 @@ func (x *blockReader) readTrailer(s fileHandle, kind byte) (*segment.Cursor, err
 	return x.readBody(s, int64(x.block.To), kind)
 }
 
-// readDirectory returns a file's block entries. If the caller saw the file unclosed, it passes the
-// entries from that time in unclosed. They are used only if there is no intact directory, because
-// the file may since have been closed or even rewritten. salvaged reports that the directory is
-// corrupt and the file was scanned instead, so entries may be missing.
+// readDirectory returns the index of a file's blocks, which a closed file stores in its trailer.
+//
+// If the file was still open for writing when the caller selected it, the caller passes the
+// in-memory index as unclosed. That index is used only if the trailer has no intact index, because
+// the file may since have been closed or even rewritten.
+//
+// salvaged reports that the stored index is corrupt and the file was scanned instead, so entries
+// may be missing.
 func (x *blockReader) readDirectory(s fileHandle, unclosed []blockInfo) (entries []blockInfo, salvaged bool, err error) {
 	c, err := x.readTrailer(s, kindDirectory)
 	switch {
@@ -200,8 +206,8 @@ func (x *blockReader) forEachInBlock(raw []byte, visit func(Record)) error {
 	return forEachRecord(&x.tasks, raw, x.block.From, 0, math.MaxUint64, visit)
 }
 
-// scan fills in f from the file's intact blocks of records, without using the directory. It sets
-// f.size to the end of the last such block.
+// scan fills in f by reading all of the file's intact blocks of records, instead of the index in
+// its trailer. It sets f.size to the end of the last such block.
 func (x *blockReader) scan(s fileHandle, f *archiveFile) error {
 	_, begin, err := fileFormat.ReadHeader(s)
 	if err != nil && !isCorruption(err) {
@@ -217,7 +223,9 @@ func (x *blockReader) scan(s fileHandle, f *archiveFile) error {
 			}
 			return
 		}
-		if e.recordsAt != offset || len(k.Body) == 0 { // the block's filter is lost, or the block is part of the trailer
+		// No intact filter block precedes this block, so rebuild its blockInfo from its records.
+		// The blocks of the trailer also get here, and are skipped because they do not unpack.
+		if e.recordsAt != offset || len(k.Body) == 0 {
 			e = blockInfo{Span: Span{From: k.From, To: k.To}, recordsAt: offset}
 			raw, err := x.unpack(k)
 			if err != nil || forEachRecord(&x.tasks, raw, k.From, 0, math.MaxUint64, func(r Record) { e.add(r.Task) }) != nil {

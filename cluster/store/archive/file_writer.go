@@ -25,12 +25,13 @@ type fileWriter struct {
 	buf              []byte
 }
 
-// newPath returns an unused path for a file that is named after the record number from. Callers
-// cannot race for a path, because only one goroutine writes a given record.
+// newPath returns an unused path for a new file. The file's name includes from, which is a record
+// number. Callers cannot race for a path, because only one goroutine writes a given record.
 func (a *Archive) newPath(series fsm.Series, from uint64) string {
 	for n := 0; ; n++ {
 		path := filepath.Join(a.cfg.Dir, fmt.Sprintf("%s-%020d-%d%s", seriesNames[series], from, n, fileSuffix))
-		if _, err := os.Lstat(path); err != nil { // createFile reports errors other than "not found"
+		// Any error counts as "not found". If the cause is different, createFile reports it.
+		if _, err := os.Lstat(path); err != nil {
 			return path
 		}
 	}

@@ -55,7 +55,7 @@ func (b *recordBounds) read(c *segment.Cursor) {
 type blockInfo struct {
 	Span
 	recordBounds
-	buckets []uint64 // the buckets of the block's IDs, ascending
+	buckets []uint64 // the distinct values of ID>>bucketBits among the records, ascending
 
 	filterAt, recordsAt int64 // offsets in the file
 }
@@ -70,8 +70,8 @@ func (e *blockInfo) add(t *fsm.Task) {
 	}
 }
 
-// idUpperBound returns an upper bound on the block's greatest ID that is at most high. It returns 0
-// if the block cannot have such an ID.
+// idUpperBound considers only the block's task IDs that are at most high, and returns an upper
+// bound on them. It returns 0 if the block cannot have such an ID.
 func (e *blockInfo) idUpperBound(high uint64) uint64 {
 	i, found := slices.BinarySearch(e.buckets, high>>bucketBits)
 	switch {

@@ -15,10 +15,12 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// A record that a master does not have is either gone from the whole cluster, or absent from this
-// master only. A record is gone when it has expired, or when all masters have reported that they
-// have neither it nor an older record. The set of gone records only grows. Masters merge their sets
-// whenever one of them has absent records, so they agree without using the log.
+// A record that a master does not have is either "gone" from the whole cluster, or "absent" from
+// this master only. A record is gone once it has expired. It is also gone once all masters have
+// reported that they lack both the record and all older records.
+//
+// The set of gone records only grows. Masters merge their sets whenever one of them has absent
+// records, so they agree without using the log.
 
 // ledgerFileName names a file with a single block, which holds the ledger as JSON.
 const ledgerFileName = "ledger"
@@ -26,15 +28,17 @@ const ledgerFileName = "ledger"
 // unknownNumber is greater than every record number.
 const unknownNumber = 1 << 63
 
-// ledger records why a master does not have certain records: they are gone, or were evicted.
+// ledger records why a master does not have certain records. Either they are gone from the whole
+// cluster (expired or lost), or this master has evicted them for space.
 type ledger struct {
 	Gone  [fsm.SeriesCount]spans
 	Floor [fsm.SeriesCount]uint64 // records up to this number were evicted for space
-	// EvictedUntil is when the last of the tasks up to Floor finished.
+	// EvictedUntil is the latest finish time among the tasks that were evicted for space.
 	EvictedUntil [fsm.SeriesCount]uint64 `json:",omitzero"`
 	LostAt       time.Time               `json:",omitzero"`
-	// Partial is set if the archive is older than its ledger, so that records may have expired
-	// without being recorded. It is cleared by the first comparison with the other masters.
+	// Partial is set if the archive existed before this ledger was started, so that records may
+	// have expired without being listed in Gone. It is cleared by the first comparison with the
+	// other masters.
 	Partial bool `json:",omitempty"`
 }
 
@@ -42,12 +46,14 @@ type ledger struct {
 type Inventory struct {
 	ledger
 	Have [fsm.SeriesCount]spans
-	// Final is the record number up to which the master can obtain an absent record only from
-	// another master.
+	// Final is, for each series, the record number up to which Have is definitive: the master can
+	// get further records only from another master. It is 0 while a restore or a file that cannot
+	// be read yet may still supply records.
 	Final [fsm.SeriesCount]uint64
 }
 
-// LegacyInventory returns the inventory of a master whose version has no ledger.
+// LegacyInventory returns the inventory of a master that runs an older version, which reports only
+// the records that it has and not why it lacks the others.
 func LegacyInventory(have [fsm.SeriesCount]segment.Spans) Inventory {
 	return Inventory{ledger{Partial: true}, have, [...]uint64{unknownNumber, unknownNumber, unknownNumber}}
 }
@@ -72,8 +78,8 @@ func (a *Archive) Inventory(context.Context) (Inventory, error) {
 	return v, nil
 }
 
-// absentSpans returns the records that this master does not have, and that are not gone. It
-// includes evicted records. The caller must hold mu.
+// absentSpans returns the records that this master does not have, except those that are known to be
+// gone from the whole cluster. It includes evicted records. The caller must hold mu.
 func (a *Archive) absentSpans(seriesID fsm.Series) spans {
 	if a.state.Retain == 0 {
 		return nil
@@ -81,14 +87,16 @@ func (a *Archive) absentSpans(seriesID fsm.Series) spans {
 	return segment.Between(a.erased.allErasedUpTo[seriesID]+1, a.state.Counts[seriesID]).Minus(a.ledger.Gone[seriesID]).Minus(a.series[seriesID].coveredSpans())
 }
 
-// missingSpans returns the absent records that eviction does not explain. The caller must hold mu.
+// missingSpans returns the records that this master should have but does not. It is absentSpans
+// without the records that were evicted for space. The caller must hold mu.
 func (a *Archive) missingSpans(seriesID fsm.Series) spans {
 	return a.absentSpans(seriesID).Minus(segment.Between(1, a.ledger.Floor[seriesID]))
 }
 
-// mergeInventories updates the ledger's set of gone records from the inventories of some masters.
-// It declares further records gone only if fromAllMembers is set, which means that the inventories
-// come from every member, including this master.
+// mergeInventories updates the set of records that are gone from the whole cluster. It adds the
+// records that any of the inventories lists as gone. If fromAllMembers is set, the inventories come
+// from every member, including this master. Only then does it declare further records gone because
+// no master has them.
 func (a *Archive) mergeInventories(all []Inventory, fromAllMembers bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -107,12 +115,15 @@ func (a *Archive) mergeInventories(all []Inventory, fromAllMembers bool) {
 		if len(have[seriesID]) > 0 {
 			before = have[seriesID][0].From - 1
 		}
-		// a later gap stays missing, unless a restore caused it
+		// Only records up to final can be declared gone. They are older than every record that some
+		// master has, or come from before a restore. Any later gap still counts as missing.
 		final, explainedUpTo := max(before, inherited), majorityEvictionFloor(all, seriesID)
 		for _, v := range all {
 			final = min(final, v.Final[seriesID])
 		}
-		if restored { // the backup starts where the old cluster's archive started
+		// The backup starts where the old cluster's archive started, so older records do not count
+		// as lost.
+		if restored {
 			explainedUpTo = max(explainedUpTo, min(before, inherited))
 		}
 		gone := a.absentSpans(seriesID).Intersect(segment.Between(1, final)).Minus(have[seriesID])
@@ -124,9 +135,10 @@ func (a *Archive) mergeInventories(all []Inventory, fromAllMembers bool) {
 	}
 }
 
-// majorityEvictionFloor returns the record number up to which size limits explain why no master has
-// a record. It takes the median, because one master's limit is no explanation, and a new master
-// never had the record.
+// majorityEvictionFloor returns the record number up to which records were evicted by the masters'
+// size limits, and so do not count as lost. It takes the median over the masters. The maximum would
+// be wrong because one master's eviction does not explain why the others lack a record, and the
+// minimum because a new master never had the record.
 func majorityEvictionFloor(all []Inventory, seriesID fsm.Series) uint64 {
 	var floors []uint64
 	for _, v := range all {
@@ -139,8 +151,8 @@ func majorityEvictionFloor(all []Inventory, seriesID fsm.Series) uint64 {
 	return floors[len(floors)/2]
 }
 
-// readLedger returns the ledger in an existing directory. If the ledger is unreadable, it returns a
-// partial one, which the other masters' ledgers complete.
+// readLedger reads the ledger file in an existing directory. If the file is unreadable, it returns
+// an empty ledger with Partial set, which is later filled in from the other masters.
 func readLedger(dir string) (l ledger) {
 	b, err := os.ReadFile(filepath.Join(dir, ledgerFileName))
 	if err != nil || len(b) == 0 || segment.ForEachBlock(b, func(k *segment.Block) error { return json.Unmarshal(k.Body, &l) }) != nil {

@@ -113,8 +113,8 @@ func (a *Archive) loadFile(x *blockReader, found *archiveFile) error {
 	return err
 }
 
-// retryUnopened retries the files that failed to load. It removes them instead once no record of
-// the series is absent.
+// retryUnopened tries again to load the files that had a read error. If this master no longer lacks
+// any record of the series, those files are redundant, and it removes them instead.
 func (m *maintainer) retryUnopened(seriesID fsm.Series) {
 	s := &m.series[seriesID]
 	m.mu.Lock()

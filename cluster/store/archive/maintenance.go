@@ -90,8 +90,8 @@ func (m *maintainer) postponeOnError(ctx context.Context, f *archiveFile, err er
 	f.corrupt = f.corrupt || f.unreadable
 }
 
-// markUnaffectedFiles advances the erasure count of each closed file that the latest erasures
-// cannot affect.
+// markUnaffectedFiles marks a closed file as up to date with the latest deletions if none of them
+// can affect its records. The file then need not be read.
 func (m *maintainer) markUnaffectedFiles() {
 	var behind []*archiveFile
 	m.mu.Lock()
@@ -196,7 +196,7 @@ func (m *maintainer) maintainFile(ctx context.Context, f *archiveFile) error {
 }
 
 // inspectBlock reports whether a block has a deleted record. If verify is set, it always checks the
-// block's checksum, and also reports a record that is past its own limit.
+// block's checksum, and also reports a record whose own retention period (ArchiveLimit) has passed.
 func (m *maintainer) inspectBlock(src fileHandle, series fsm.Series, e *blockInfo, verify bool) (obsolete bool, err error) {
 	filter, err := m.readFilter(src, e)
 	if err != nil {
@@ -219,8 +219,9 @@ func (m *maintainer) inspectBlock(src fileHandle, series fsm.Series, e *blockInf
 	return obsolete, err
 }
 
-// filterRecords decodes a block that covers the span covers. It returns a batch with the records
-// that lie in the span within, and are neither expired nor deleted.
+// filterRecords decodes a block's records from raw. The covers argument is the block's range of
+// record numbers. It returns a batch with the records that are in the range given by within, and
+// are neither expired nor deleted.
 func (a *Archive) filterRecords(x *blockReader, raw []byte, covers, within Span) (*recordBatch, error) {
 	a.mu.Lock()
 	expiry := a.currentExpiry()

@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	readersPerPool = 4 // concurrent searches for each pool of slots
+	readersPerPool = 4 // the concurrency limit of each of searchSlots, lookupSlots and peerSlots
 	// maxResultBytes limits the total size of the payloads and results that one search returns.
 	maxResultBytes = 8 << 20
 	// searchTimeout is how long a caller waits for a slot and for the disk, in addition to
@@ -39,18 +39,21 @@ type Query struct {
 	Limit int           // the maximum number of records to return
 	For   time.Duration // time after which the search returns a partial result; 0 for no limit
 
-	searchesValues bool                    // set for a ValueQuery
-	onlyRecords    *[fsm.SeriesCount]spans // restricts a peer's search to the records that the peer is missing
+	searchesValues bool // set for a ValueQuery
+	// onlyRecords is set when a peer has requested the search. It restricts the search to the
+	// records that the peer is missing.
+	onlyRecords *[fsm.SeriesCount]spans
 }
 
 // SearchResult is one page of a search's matches.
 type SearchResult struct {
 	Records []Record // sorted by descending ID
-	// Low is the ID at and above which Records has all matches. If it is above Query.Low, there may
-	// be more matches below it.
+	// Low is the lowest ID that the search has covered: Records has all matches from Low upward. If
+	// it is above Query.Low, there may be more matches below it.
 	Low      uint64
 	TimedOut bool
-	// Incomplete is set if no responding master had some records that might have matched.
+	// Incomplete is set if some records that might have matched could not be searched, because none
+	// of the responding masters had them.
 	Incomplete bool
 }
 
@@ -113,8 +116,8 @@ type searchItem struct {
 	maxID uint64 // upper bound on the IDs of the item's matches
 
 	raw    []byte          // the encoded records of a batch
-	unread []unreadTask    // replaces raw until loadBatch is called
-	values []fsm.ValuePart // replaces raw until loadBatch is called
+	unread []unreadTask    // the batch's tasks, which loadBatch encodes into raw
+	values []fsm.ValuePart // the batch's large values, which loadBatch encodes into raw
 	covers Span
 
 	file        *archiveFile
@@ -263,8 +266,9 @@ func (s *searchState) run(ctx context.Context) {
 	}
 }
 
-// stopIfTimedOut ends the page just above top and returns true if the search has used up its time.
-// It does not stop unless the next page would start at a lower ID, so that paging makes progress.
+// stopIfTimedOut ends the search and returns true if it has used up its time. top is the greatest
+// ID that has not been searched yet, so the page of results ends at top+1. The search does not stop
+// while top is still Query.High, so that every page makes progress.
 func (s *searchState) stopIfTimedOut(start time.Time, top uint64) bool {
 	if top >= s.High || s.For == 0 || time.Since(start) < s.For {
 		return false
@@ -288,7 +292,7 @@ func (s *searchState) readItem(p *searchItem) error {
 	defer p.source.release()
 	if len(s.keys) > 0 {
 		if filter, err := s.readFilter(p.source.fileHandle, p.block); err != nil {
-			s.archive.markCorrupt(p.file, err) // the records may be intact
+			s.archive.markCorrupt(p.file, err) // only the filter is unreadable, so still try the records
 		} else if !filter.mayContain(s.keys) {
 			return nil
 		}

@@ -34,8 +34,9 @@ type FindRequest struct {
 	UniqueKey string
 }
 
-// Find runs a peer's search, and returns one block of records whose numbers are encoded relative to
-// 0. The block has all matches whose IDs are at least its From field.
+// Find runs a search for a peer, and returns the matches as one block of records. The block's From
+// field is not a record number here, so decoding starts at record number 0. Instead, From is the
+// lowest task ID searched: the block has all matches from that ID upward.
 func (a *Archive) Find(ctx context.Context, r FindRequest) ([]byte, error) {
 	q := Query{Low: r.Low, High: r.High, Filter: new(fsmpb.TaskFilter), UniqueKey: r.UniqueKey, Limit: maxPeerPageRecords, For: peerPageTimeout, onlyRecords: &r.Among}
 	q.searchesValues = len(r.Among[fsm.SeriesValues]) > 0
@@ -56,7 +57,8 @@ func (a *Archive) Find(ctx context.Context, r FindRequest) ([]byte, error) {
 }
 
 // hasRelevantGaps reports whether records that were not searched could change the result. It first
-// drops the records that are gone, or evicted and out of range, from unsearched.
+// removes two groups from s.unsearched: records that are gone from the whole cluster, and evicted
+// records whose IDs or times rule out a match.
 func (s *searchState) hasRelevantGaps() bool {
 	if s.Low == s.High && len(s.results.Records) > 0 {
 		return false
@@ -77,7 +79,9 @@ func (s *searchState) hasRelevantGaps() bool {
 func (s *searchState) queryPeers(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, searchTimeout/2+s.For)
 	defer cancel()
-	offers, _ := s.archive.surveyPeers(ctx) // records that only an unresponsive master has stay unsearched
+	// The error is ignored. If only an unresponsive master has a record, that record stays in
+	// s.unsearched.
+	offers, _ := s.archive.surveyPeers(ctx)
 	for _, o := range offers {
 		r, count := FindRequest{High: s.High, UniqueKey: s.UniqueKey}, 0
 		for i, have := range o.have {

@@ -9,13 +9,13 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// ReadRequest asks a peer for the records at the end of a span, as many as the peer has in one
-// block.
+// ReadRequest asks a peer for the block that holds the last record of a span. The response has the
+// records of that block that are within the span.
 type ReadRequest struct {
 	Series fsm.Series
 	Span   Span
-	// First requests the start of the span instead. A master whose version has no ledger ignores
-	// it.
+	// First requests the block with the span's first record instead of its last. Masters that run
+	// an older version (see LegacyInventory) ignore it.
 	First bool `json:",omitempty"`
 }
 

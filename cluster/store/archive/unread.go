@@ -14,7 +14,8 @@ import (
 // references to its tasks, which are still in the state machine's memory or files, and the writer
 // reads them later.
 
-// unreadTask refers to a removed task whose record has not been read yet.
+// unreadTask refers to a task that retention has removed from the state, and whose record the
+// archive has not read yet.
 type unreadTask struct {
 	fsm.Removed
 	id, number     uint64
@@ -25,7 +26,8 @@ type unreadTask struct {
 // recordOverheadBytes estimates the size of a record in addition to fsm.Task.RecordBytes.
 const recordOverheadBytes = 128
 
-// unknownTimeRange stands in for the submit times of unread tasks. It overlaps every time filter.
+// unknownTimeRange is the range of submit times of a batch whose task records have not been read
+// yet. It overlaps every time filter.
 var unknownTimeRange = numberRange{1, math.MaxInt64}
 
 // addTask adds an event's task to a batch without reading the task's record. The caller must hold
@@ -56,7 +58,8 @@ func (a *Archive) addTask(seriesID fsm.Series, e *fsm.Event, number uint64) {
 	}
 }
 
-// taskReader reads unread tasks into batches, using reusable buffers.
+// taskReader reads the records that unreadTasks refer to, and encodes them into batches. It reuses
+// its buffers.
 type taskReader struct {
 	recordReader fsm.RemovedReader
 	packer       recordPacker
@@ -89,9 +92,10 @@ func (x *taskReader) read(into *recordBatch, tasks []unreadTask, low, high uint6
 	return nil, nil
 }
 
-// readTasks replaces a closed batch of unread tasks by batches that hold their records, and returns
-// the new batches. There is a single batch unless a task cannot be read. Such a task is skipped,
-// and later fetched from another master.
+// readTasks reads the records of a closed batch that holds only references to its tasks. It
+// replaces that batch by batches that hold the records, and returns the new batches. There is a
+// single batch unless a task cannot be read. Such a task is skipped, and later fetched from another
+// master.
 func (w *writer) readTasks(seriesID fsm.Series, b *recordBatch) (read []*recordBatch) {
 	if b.unread == nil {
 		return []*recordBatch{b}

@@ -8,10 +8,14 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// Each part of a large value is stored as one record for each task that owns the value. The record
-// has that task's ID, queue, finish time and limit, so it is found, erased and expired together
-// with the task. It has no state, its unique key names the part, and its payload is the part's
-// bytes. All records of a part have the same number, and a block stores the bytes only once.
+// A large value (a blob) is archived in parts. Each part is stored as one record for each task that
+// owns the value.
+//
+// The record copies that task's ID, queue, finish time and ArchiveLimit, so it is found, deleted
+// and expired together with the task. Its task state is zero, its unique key names the part, and
+// its payload is the part's bytes.
+//
+// All records of a part have the same record number, and a block stores the part's bytes only once.
 
 // ValueQuery selects the part of a task's blob that starts at offset, a multiple of
 // fsm.ValuePartBytes. The part's bytes are the payload of the resulting record.
@@ -43,15 +47,17 @@ func seriesForRecord(t *fsm.Task) fsm.Series {
 	return fsm.SeriesOf(t)
 }
 
-// forEachOwnerRecord calls visit with one record for each owner of a part. A record is valid only
-// during its call to visit.
+// forEachOwnerRecord builds the records for p, a part of a large value: one for each task that owns
+// the value. It calls visit with each record, which is valid only during that call.
 func forEachOwnerRecord(p *fsm.ValuePart, data []byte, visit func(Record)) {
 	t := &fsm.Task{
 		Options: new(fsm.Options), Attempt: new(fsm.Attempt), ResultFields: new(fsm.ResultFields), Payload: data,
 		Extras: &fsm.TaskExtras{RareExtras: &fsm.RareExtras{UniqueKey: partKey(p.Owners[0].Blob, p.Offset)}},
 	}
 	for _, o := range p.Owners {
-		if t.Queue != o.Queue || t.ArchiveLimit != o.ArchiveLimit { // a packer caches options by address
+		// Allocate new options instead of modifying them, because fsm.Packer caches their encoding
+		// by address.
+		if t.Queue != o.Queue || t.ArchiveLimit != o.ArchiveLimit {
 			t.Options = &fsm.Options{Queue: o.Queue, ArchiveLimit: o.ArchiveLimit}
 		}
 		t.ID = o.Task
@@ -82,7 +88,8 @@ func (a *Archive) addValue(p fsm.ValuePart) {
 	}
 }
 
-// readValues returns a batch with the records of consecutive parts.
+// readValues reads consecutively numbered parts of large values, and returns a batch with their
+// records.
 func readValues(parts []fsm.ValuePart) (*recordBatch, error) {
 	b := newBatch(Span{From: parts[0].Number})
 	var p recordPacker
@@ -96,8 +103,8 @@ func readValues(parts []fsm.ValuePart) (*recordBatch, error) {
 	return b, nil
 }
 
-// dropUnreadable drops b, the first batch of large values, after a read error. Its parts are later
-// fetched from another master.
+// dropUnreadable drops b, the oldest unwritten batch of large values, after a read error. The
+// values are later fetched from another master.
 func (w *writer) dropUnreadable(b *recordBatch, err error) {
 	w.cfg.Logger.Warn("large values not archived: they are lost unless another master has them", slog.Any("err", err))
 	w.mu.Lock()

@@ -24,11 +24,14 @@ const (
 // writer is the goroutine that turns batches into files, and keeps the files within their limits.
 type writer struct {
 	*Archive
-	activeFiles       [fsm.SeriesCount]*activeFile
-	codec             segment.Codec
-	tasks             taskReader
-	spareBatch        *recordBatch // a written batch, whose buffers are reused
-	compressDebtUntil time.Time    // when the writer is back within its compression budget
+	activeFiles [fsm.SeriesCount]*activeFile
+	codec       segment.Codec
+	tasks       taskReader
+	spareBatch  *recordBatch // a written batch, whose buffers are reused
+	// compressDebtUntil limits the share of time spent on compression. Each compression advances it
+	// by compressTimeDivisor times its duration, and the writer skips compression while it is too
+	// far in the future.
+	compressDebtUntil time.Time
 	measuredAt        time.Time
 	retryAt           time.Time
 	lastErr           error  // from the last failed disk operation
@@ -158,8 +161,9 @@ func (w *writer) closeBatches(age time.Duration) {
 }
 
 // writeBatches writes the closed batches, failed tasks first, and reports whether it wrote them
-// all. After an error the remaining batches stay queued for a retry. Their tasks are read even
-// then, because unread tasks would pin the state machine's files on a disk that may be full.
+// all. After an error the remaining batches stay queued for a retry. Their task records are still
+// read into memory, because references to the tasks would pin the state machine's files on a disk
+// that may be full.
 func (w *writer) writeBatches(ctx context.Context) (written bool) {
 	mayWrite := true
 	for _, seriesID := range seriesByPriority {

@@ -13,7 +13,7 @@ const (
 	// A failed pass is retried with exponential backoff between these limits.
 	minRetryDelay = 20 * time.Millisecond
 	maxRetryDelay = time.Second
-	// retryDelayWhenDone is the retry delay once the copy has been complete.
+	// retryDelayWhenDone is the delay after a failed pass once Progress.Done is set.
 	retryDelayWhenDone = 5 * time.Second
 )
 
@@ -40,10 +40,11 @@ type Progress struct {
 	// size limit.
 	Done bool
 	Left uint64 // the known remaining work, in the store's own unit; 0 when Done
-	Err  error  // the last pass's error; nil when Done
+	Err  error  // the error of the last attempt to fetch; nil when Done
 }
 
-// Loop runs the passes of one store. It is safe for concurrent use.
+// Loop schedules the passes of one history store. A pass is one attempt to fetch everything that
+// the store lacks from other masters. Loop is safe for concurrent use.
 type Loop struct {
 	restarted chan struct{}
 
@@ -51,7 +52,7 @@ type Loop struct {
 	progress Progress
 }
 
-// NewLoop returns a Loop whose copy is not complete.
+// NewLoop returns a Loop whose Progress.Done is false until a pass succeeds.
 func NewLoop() *Loop { return &Loop{restarted: make(chan struct{}, 1)} }
 
 // Run calls pass at every interval, and sooner after an error, until ctx is done. Each pass must
@@ -78,7 +79,9 @@ func (l *Loop) recordPass(err error) (done bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	switch {
-	case l.progress.Done, len(l.restarted) > 0: // after Restart, the pass refers to an outdated state
+	// Ignore the result if the copy is already complete, or if Restart was called during the pass,
+	// which then worked from an outdated state.
+	case l.progress.Done, len(l.restarted) > 0:
 	case err == nil:
 		l.progress = Progress{Done: true}
 	default:
@@ -105,7 +108,9 @@ func (l *Loop) SetRemaining(remaining uint64) {
 	if !l.progress.Done {
 		l.progress.Left = remaining
 	}
-	if !errors.Is(l.progress.Err, ErrDown) { // progress with one master does not show that another is up
+	// Making progress clears the last error, unless that error is ErrDown: fetching from one master
+	// does not show that another is up again.
+	if !errors.Is(l.progress.Err, ErrDown) {
 		l.progress.Err = nil
 	}
 }

@@ -118,8 +118,8 @@ func Open(f File) (*Archive, error) {
 	return a, err
 }
 
-// parseHeader checks the first bytes of a backup of the given size, and returns the offset at which
-// its head ends.
+// parseHeader checks the fixed-size header of a backup of the given size. It returns the offset at
+// which the JSON-encoded Info that follows the header ends.
 func parseHeader(prefix []byte, size int64) (int64, error) {
 	if len(prefix) < headerSize || !bytes.HasPrefix(prefix, []byte(magic)) {
 		return 0, ErrNotBackup

@@ -50,7 +50,8 @@ func (s State) Formed() bool { return s.ClusterID != "" }
 // ServerID returns this master's ID in Raft's configuration.
 func (s State) ServerID() string { return s.Name + "/" + s.Incarnation }
 
-// Owner returns the stamp that ties raft.db to this identity, or "" until a cluster is adopted.
+// Owner returns the string that raft.db stores to show which cluster and master it belongs to. It
+// returns "" if the master does not belong to a cluster yet.
 func (s State) Owner() string {
 	if !s.Formed() {
 		return ""
@@ -102,7 +103,8 @@ func (d *Dir) Adopt(clusterID string, peers []Peer) error {
 	return d.adopt(State{ClusterID: clusterID, Peers: slices.Clone(peers)})
 }
 
-// Join is like Adopt for a master that a running cluster has added.
+// Join durably records that a running cluster has added this master, and that cluster's members. As
+// with Adopt, the choice is permanent.
 func (d *Dir) Join(clusterID string, members []Peer) error {
 	return d.adopt(State{ClusterID: clusterID, Peers: slices.Clone(members), Joined: true})
 }

@@ -23,12 +23,13 @@ func replaceMirrored(path string, content []byte) error {
 
 // reconcileMirrors repairs the mirrored files, and brings their mirrors up to date.
 func (d *Dir) reconcileMirrors() {
-	// A mirror must not revive the identity of data that was deleted or set aside.
+	// Skip identity.json if the identity, log and snapshots are all missing. The data was then
+	// deleted or set aside, and restoring the file from its copy would bring back the old identity.
 	if slices.ContainsFunc([]string{identityName, logName, walName, snapshotsName}, func(name string) bool { return existsNonEmpty(d.filePath(name)) }) {
 		d.reconcile(identityName, func(b []byte) bool {
 			_, err := decodeIdentity(identityName, b)
 			e, failed := errors.AsType[*Error](err)
-			return !failed || e.Kind == Identity // a newer format is not corruption
+			return !failed || e.Kind == Identity // an Identity error means a newer format, which is not corruption
 		})
 	}
 	d.reconcile(securityName, func(b []byte) bool {
@@ -44,7 +45,7 @@ func (d *Dir) reconcile(name string, isIntact func([]byte) bool) {
 	original, err := readFile(d.path, name, maxIdentityBytes+1)
 	mirror, mirrorErr := readFile(d.path, name+mirrorSuffix, maxIdentityBytes+1)
 	switch {
-	case errors.Is(err, fs.ErrPermission): // the original may be intact
+	case errors.Is(err, fs.ErrPermission): // the file cannot be read, but may be intact, so leave it alone
 	case err == nil && isIntact(original):
 		if !bytes.Equal(original, mirror) {
 			_ = replaceFile(d.filePath(name+mirrorSuffix), original)

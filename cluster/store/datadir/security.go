@@ -9,12 +9,12 @@ import (
 	"io/fs"
 )
 
-// Security is a master's local record of whether its cluster is locked. It keeps the master from
-// using plaintext if the flag for the cluster key is omitted, or before the master has read its
-// log.
+// Security is a master's local record of whether its cluster is locked, which means that it accepts
+// only TLS. The record keeps the master from using plaintext if the flag for the cluster key is
+// omitted, or before the master has read its log.
 type Security struct {
 	Locked  bool   `json:"locked"`
-	Changes uint64 `json:"changes"` // fsm.Lock.Changes; 0 before the first change
+	Changes uint64 `json:"changes"` // how often Locked has changed (fsm.Lock.Changes)
 }
 
 // securityDocument is security.json. Older versions neither write nor read the checksum.

@@ -27,7 +27,7 @@ const (
 // cluster.
 type RejoinInfo struct {
 	ClusterID   string   `json:"cluster_id"`
-	Incarnation string   `json:"incarnation"` // of the data that was set aside
+	Incarnation string   `json:"incarnation"` // the master's incarnation before its data was set aside
 	Addresses   []string `json:"addresses"`   // Raft addresses of the other members
 }
 
@@ -68,7 +68,9 @@ func (d *Dir) finishSettingAside() error {
 		return err
 	}
 	if id, err := readIdentity(d.filePath(identityName)); err != nil || id.Incarnation != r.Incarnation {
-		return nil // the identity has already moved, or load reports the error
+		// Either the identity has already been moved, which is the last step, or it is unreadable,
+		// which loadIdentity reports.
+		return nil
 	}
 	aside := d.filePath(asidePrefix + r.Incarnation)
 	err = os.MkdirAll(aside, 0o700)

@@ -21,8 +21,8 @@ const (
 	Watermark = 512 << 20
 
 	watermarkPercent = 5
-	// maxWatermark is enough for the log and a snapshot. Sharing a large disk with other data does
-	// not make a master need more.
+	// maxWatermark caps the free space that is required on a large disk. It is enough for the log
+	// and a snapshot, and a master needs no more just because its disk is large.
 	maxWatermark = 4 << 30
 	// inodeWatermark is the number of free inodes below which creating files is unreliable. A
 	// snapshot creates four.
@@ -41,8 +41,8 @@ func (s Space) IsLow() bool {
 	return s.AboveWatermark() < 0 || (s.TotalInodes > 0 && s.FreeInodes < inodeWatermark)
 }
 
-// IsExhausted reports whether space is so low that even the large values of running attempts must
-// wait.
+// IsExhausted reports whether space is so low that even running attempts cannot store large values
+// for now. It is a lower threshold than IsLow, which rejects only new work.
 func (s Space) IsExhausted() bool {
 	return s.Free < Watermark/2 || (s.TotalInodes > 0 && s.FreeInodes < inodeWatermark)
 }

@@ -18,7 +18,7 @@ type Spool struct {
 // SpoolPrefix starts the name of every spool. Open removes such files.
 const SpoolPrefix = "spool-"
 
-// Spool creates an empty spool in the directory.
+// Spool creates an empty temporary file in the data directory.
 func (d *Dir) Spool() (*Spool, error) {
 	f, err := os.CreateTemp(d.Path(), SpoolPrefix+"*.tmp")
 	if err != nil {

@@ -7,14 +7,15 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// Set holds at least the deletions that the state machine remembers. Only one goroutine may update
-// it, but any may read it.
+// Set is a set of deleted tasks and queues. It includes the latest deletions, which the state
+// machine retains, and may include older ones. Only one goroutine may update it, but any may read
+// it.
 type Set struct {
 	count atomic.Uint64
 
 	mu     sync.RWMutex
 	tasks  map[uint64]bool
-	queues map[string]uint64 // the queue's tasks up to this ID are deleted
+	queues map[string]uint64 // for each deleted queue, the ID up to which its tasks are deleted
 }
 
 // Update adds the deletions since the last call.

@@ -53,22 +53,27 @@ func parseNumber(s string, bits int) (uint64, error) {
 	return strconv.ParseUint(s, 10, bits)
 }
 
-// Mark distinguishes the cursors of a restored cluster from those of other clusters, whose logs
-// have the same indexes. Readers see it as the millions part of SUB, which preserves the format and
-// order that clients rely on. It is 0 in a cluster that was not restored.
+// Mark is a number that distinguishes the cursors of a restored cluster from those of other
+// clusters, whose logs have the same indexes. It is 0 in a cluster that was not restored.
+//
+// The cursors that clients see have the Mark times one million added to Cursor.Sub. That preserves
+// the format and order that clients rely on.
 type Mark uint32
 
-// InheritedMark is the Mark of the events from before a restore. No cluster uses it as its own.
+// InheritedMark is the Mark in the cursors of events that a restored cluster has inherited from the
+// original cluster. No cluster uses it for its own events.
 const InheritedMark Mark = 4001
 
-// markMultiplier is the multiplier of a Mark in SUB. It is far greater than the number of events in one
-// entry.
+// markMultiplier is the factor by which a Mark is multiplied before it is added to Cursor.Sub. It
+// is far greater than the number of events in one entry, so the sum can be split again.
 const markMultiplier = 1_000_000
 
-// Marked returns the cursor with a mark added, which is the form that readers see.
+// Marked returns the cursor in the form that clients see, in which Sub also encodes m to identify a
+// restored cluster.
 func (c Cursor) Marked(m Mark) Cursor { return Cursor{c.Index, c.Sub + uint32(m)*markMultiplier} }
 
-// Unmarked is the inverse of Marked.
+// Unmarked splits a cursor in the form that clients see into the plain cursor and the Mark that its
+// Sub encodes.
 func (c Cursor) Unmarked() (Cursor, Mark) {
 	return Cursor{c.Index, c.Sub % markMultiplier}, Mark(c.Sub / markMultiplier)
 }

@@ -47,11 +47,13 @@ type osFileSystem struct{}
 func (osFileSystem) open(path string) (writableFile, error) { return format.OpenForWriting(path) }
 func (osFileSystem) remove(path string) error               { return os.Remove(path) }
 
-// diskWriter writes the ring's chunks to segments in the background. The fields from out onward
-// belong to its goroutine. Ring.mu guards the other mutable fields.
+// diskWriter writes the ring's chunks to segments in the background. Ring.mu guards its mutable
+// fields, except the last group, which only the writer goroutine uses.
 type diskWriter struct {
-	ring     *Ring
-	wakeup   chan struct{} // signals the first pending bytes, or a full chunk of them
+	ring *Ring
+	// wakeup is signalled when pendingBytes becomes nonzero or reaches a full chunk, and when the
+	// segments are discarded.
+	wakeup   chan struct{}
 	requests chan func()
 	stopping chan struct{}
 	done     chan struct{}
@@ -254,7 +256,9 @@ func (d *diskWriter) removeDiscarded() {
 
 func (d *diskWriter) closeActiveFile() {
 	if d.out != nil {
-		d.err = cmp.Or(d.err, d.out.Sync(), d.out.Close()) // lost data is detected on reading, and then fetched
+		// A failure needs no recovery here. A reader detects any lost data, which is then fetched
+		// from another master.
+		d.err = cmp.Or(d.err, d.out.Sync(), d.out.Close())
 		d.out = nil
 	}
 }
@@ -265,8 +269,8 @@ type pendingBlock struct {
 	from, to           uint64
 	records            []byte
 	events             int
-	chunkBytesWritten  int // the chunk's bytes up to the end of this block
-	chunkEventsWritten int // the chunk's events up to the end of this block
+	chunkBytesWritten  int // how many of the chunk's bytes are on disk once this block is written
+	chunkEventsWritten int // how many of the chunk's events are on disk once this block is written
 	epoch              int
 }
 
@@ -276,7 +280,9 @@ func (d *diskWriter) nextBlock(includeEmpty bool) (pendingBlock, bool) {
 	d.ring.mu.Lock()
 	defer d.ring.mu.Unlock()
 	if d.epoch != d.outEpoch {
-		return pendingBlock{}, false // discardSegments has signalled wakeup
+		// The segments were discarded. discardSegments has signalled d.wakeup, so the writer will
+		// try again.
+		return pendingBlock{}, false
 	}
 	for _, c := range d.ring.chunks {
 		if c.to <= d.writtenIndex {

@@ -13,7 +13,8 @@ import "encoding/binary"
 // New fields are appended to the mask, and existing bits never move. A field must stay empty below
 // its feature level, because an earlier version treats a record that has it as corrupt.
 
-// The bits of the mask, in the order in which their fields follow it.
+// These are the bits of the mask that lists which fields of an event are encoded. The fields follow
+// the mask in the order of these bits.
 const (
 	hasTask = 1 << iota
 	hasFence
@@ -46,7 +47,7 @@ type Encoder struct {
 	buf         []byte
 	lastTwo     [2]Event // the current and the previous event, which swap places
 	last        int
-	lastTwoDiff uint64 // mask of the fields in which the pair differs
+	lastTwoDiff uint64 // the mask of the fields in which the two events differ
 	count       int
 }
 
@@ -75,8 +76,9 @@ func (e *Encoder) Add() {
 	e.count++
 }
 
-// AddSimilar adds a copy of the last event with the given fields replaced. Most events of an entry
-// have that form, and it is cheaper than Next and Add.
+// AddSimilar adds a copy of the last event with the given fields replaced. It is a faster
+// alternative to Next and Add for the common case, in which consecutive events differ only in these
+// fields.
 func (e *Encoder) AddSimilar(task, fence uint64, queue, kind string) {
 	v, mask := &e.lastTwo[e.last], uint64(0)
 	taskDelta, fenceDelta := int64(task-v.Task), int64(fence-v.Fence)
@@ -105,9 +107,10 @@ func (e *Encoder) AddSimilar(task, fence uint64, queue, kind string) {
 	e.count++
 }
 
-// AddAlternating is like AddSimilar, but copies the other of the last two events that Add has
-// added. In a full queue, events for finished tasks alternate with events for removed records. Next
-// must not have been called since the last Add.
+// AddAlternating is like AddSimilar for events that alternate between two forms. Of the last two
+// events passed to Add, it copies the one that was not used last. Such events occur in a full
+// queue, where each finished task causes the removal of a record. Next must not have been called
+// since the last Add.
 func (e *Encoder) AddAlternating(task, fence uint64, queue, kind string) {
 	last := &e.lastTwo[e.last]
 	e.last = 1 - e.last

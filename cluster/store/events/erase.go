@@ -149,7 +149,8 @@ func (r *Ring) erasePass(ctx context.Context) (errs error) {
 	return errs
 }
 
-// eraseChunks is the erase pass for a ring that has no files.
+// eraseChunks removes the texts of deleted tasks from the chunks in memory. It is used for a ring
+// that has no files.
 func (r *Ring) eraseChunks() error {
 	r.mu.Lock()
 	full := slices.Clone(r.chunks[:len(r.chunks)-1])

@@ -16,9 +16,9 @@ const (
 	Assigned                  // the task was assigned to a worker
 	Resumed                   // a lost worker returned and has the task again; Cause: why it was lost
 	Ready                     // the task can start: its time has come, or its parents have finished
-	Retried                   // a DEAD or CANCELLED task starts its next generation
+	Retried                   // a manual retry restarted a DEAD or CANCELLED task
 	Stopping                  // the attempt should stop; see Cause
-	Void                      // the attempt's fencing token is no longer valid; see Cause
+	Void                      // the attempt was invalidated, together with its fencing token; see Cause
 	Completed                 // the task is SUCCEEDED
 	Failed                    // an attempt failed, and another follows
 	Snoozed                   // an attempt asked to run again later
@@ -30,10 +30,10 @@ const (
 	Expired                   // the task is CANCELLED, because it did not start within its expires_in
 	Trimmed                   // retention removed the task's record
 	Deleted                   // the task's record was deleted on request
-	Refused                   // a report with an invalid fencing token was rejected; see Outcome
+	Refused                   // a worker's report on an attempt had an invalid fencing token; Outcome: why it was rejected
 
 	SessionOpened
-	SessionClosed // see Cause
+	SessionClosed // a worker's session was closed; Cause: why
 	SessionExpired
 	WorkerDrained
 	WorkerUndrained
@@ -50,19 +50,22 @@ const (
 	BatchCreated
 	BatchCancelled
 	BatchFinished
-	SweepStarted // Number: the sweep's ID; Count: the tasks selected; Detail: "update" or "retry", unless it cancels
-	DeadRetried  // Count: the tasks selected
+	// SweepStarted reports the start of a bulk operation on tasks. Number is its ID, and Count is
+	// the number of tasks selected. Detail is "update" or "retry", or empty for a bulk
+	// cancellation.
+	SweepStarted
+	DeadRetried // dead tasks were retried in bulk; Count: the tasks selected
 
 	MemberSet
 	MemberRemoved
-	LevelRaised // Number: the level
+	LevelRaised // the cluster's feature level was raised; Number: the new level
 
-	PushAdded   // Detail: the address of a worker that masters dial
-	PushRemoved // Detail: as for PushAdded
+	PushAdded   // masters now connect to a worker, instead of the reverse; Detail: its address
+	PushRemoved // masters no longer connect to a worker; Detail: its address
 
 	QueueDeleted // Detail: "unused" if the queue was deleted automatically
 
-	Locked // masters accept only TLS
+	Locked // the cluster was switched to accept only TLS
 	Unlocked
 
 	TokenSet     // Detail: the token's name, and its permissions if they were set
@@ -124,7 +127,7 @@ type Event struct {
 	State      fsm.State // the task's state after the event
 	Queue      string
 	Kind       string
-	Attempt    uint32 // counted within the generation
+	Attempt    uint32 // the attempt's number; a manual retry restarts the count
 	Fence      uint64
 	Session    uint64
 	Worker     string
@@ -143,8 +146,8 @@ type Event struct {
 	Detail    string // human-readable text
 
 	Step string // the step in which the attempt failed or timed out
-	// StepElapsed is the time in nanoseconds since the function of Step, or of a recorded step, was
-	// called. It is 0 if unknown.
+	// StepElapsed is how long the step's function had been running, in nanoseconds. It refers to
+	// Step, or to the recorded step in a StepRecorded event. It is 0 if unknown.
 	StepElapsed int64
 }
 

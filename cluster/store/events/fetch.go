@@ -20,7 +20,7 @@ type Peer interface {
 	Read(ctx context.Context, want format.Span) ([]byte, error)
 }
 
-// Extent is a run of entries whose events are fetched together.
+// Extent is a range of log entries whose events a peer fetches as one segment.
 type Extent struct {
 	format.Span
 	Bytes int64

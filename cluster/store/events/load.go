@@ -48,7 +48,7 @@ func (d *diskWriter) load() uint64 {
 			cfg.Logger.Warn("dropped unreadable event segment", slog.String("segment", path), slog.Any("err", err))
 			d.pathsToRemove = append(d.pathsToRemove, path)
 			if len(good) > 0 {
-				break // older segments would be followed by a gap
+				break // keeping older segments would leave a gap in the ring
 			}
 			continue
 		}
@@ -63,7 +63,8 @@ func (d *diskWriter) load() uint64 {
 	return d.writtenIndex
 }
 
-// dropBeforeGap schedules the removal of the segments that are older than the good ones.
+// dropBeforeGap schedules the removal of all segment files that are older than the successfully
+// loaded segments. good lists the loaded segments, newest first.
 func (d *diskWriter) dropBeforeGap(entries []os.DirEntry, good []*segment) {
 	if len(good) == 0 {
 		return

@@ -11,7 +11,8 @@ import (
 	format "github.com/taskraft/taskraft/cluster/store/segment"
 )
 
-// recordPage is a run of consecutive records. It is complete up to and including entry to.
+// recordPage holds consecutive records. Its to field is the index of the last log entry that it
+// covers, which may have had no record.
 type recordPage struct {
 	records []byte // valid until the next read
 	to      uint64
@@ -90,8 +91,8 @@ func (x *pageReader) tryRead() (recordPage, <-chan struct{}, error) {
 	return recordPage{}, closedChan, r.handleReadError(seg, err)
 }
 
-// readFromMemory removes the records that were already read from a chunk's page, and advances the
-// reader.
+// readFromMemory returns the records of chunk c that the reader has not seen yet, and advances the
+// reader past them. p holds all records of c.
 func (x *pageReader) readFromMemory(c *chunk, p recordPage) recordPage {
 	if x.chunk != c {
 		x.chunk, x.chunkOffset = c, offsetOfEntry(p.records, x.nextIndex)

@@ -36,8 +36,9 @@ type Config struct {
 	// Peers returns the other masters, or an error if nothing can be fetched now. If Peers is nil,
 	// there are no other masters.
 	Peers func() ([]Peer, error)
-	// Until, if nonzero, makes this the ring of a finished log whose last entry is Until. Such a
-	// ring gets its events only by fetching and importing.
+	// Until is nonzero for a ring that holds the events of a log that no longer grows, such as the
+	// log from before a restore. It is the index of that log's last entry. Such a ring gets its
+	// events only by fetching and importing.
 	Until uint64
 
 	files fileSystem // nil selects the operating system's

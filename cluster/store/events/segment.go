@@ -14,8 +14,8 @@ import (
 )
 
 // A segment file is named after the first entry that it covers. Each block holds the records of the
-// entries in [From, To], and its count is the number of their events. The next block starts at
-// To+1. An invalid tail is truncated when the ring opens.
+// entries in [From, To], and its Count field is the number of events in those records. The next
+// block starts at To+1. An invalid tail is truncated when the ring opens.
 
 const (
 	segmentSuffix     = ".events"

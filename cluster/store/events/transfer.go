@@ -14,8 +14,8 @@ import (
 // streamName is the name of the events' stream in a backup store.
 const streamName = "events"
 
-// Streams returns the entries whose events this master has. They are both the exportable and the
-// retained positions.
+// Streams returns the range of log entries whose events this master has, for a backup. Both results
+// are the same, because the ring can export everything that it retains.
 func (r *Ring) Streams() (have, kept map[string]format.Spans) {
 	have = map[string]format.Spans{streamName: format.Between(r.Range())}
 	return have, have
@@ -107,11 +107,15 @@ func (r *Ring) Purge(_ context.Context, name string, read func() ([]byte, error)
 	return purged, err
 }
 
-// extendBackward implements Import, for a source that can read just the needed part of the span.
+// extendBackward adds the events of a span to the ring as its new oldest segment. It does nothing
+// unless the span reaches the entry just before the ring's oldest. It calls read with just the part
+// of the span that it needs.
 func (r *Ring) extendBackward(ctx context.Context, span format.Span, read func(format.Span) ([]byte, error)) error {
 	oldest, last := r.Range()
 	to := oldest - 1
-	if r.cfg.Until > 0 && last == 0 { // the copy of the finished log may stop before Until
+	// The ring is still empty. Accept a span that ends before Until, because the available copy of
+	// the old log may be incomplete.
+	if r.cfg.Until > 0 && last == 0 {
 		to = min(span.To, r.cfg.Until)
 	}
 	if to < span.From || span.To < to || !r.disk.isEnabled() {

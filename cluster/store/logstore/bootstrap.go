@@ -7,9 +7,10 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// checkOwner compares the file's owner stamp with the directory's identity. The identity adopts a
-// cluster first, then the file is stamped, and only then does the file get any state. So only an
-// empty file may be unstamped, and checkOwner stamps it.
+// checkOwner checks that the owner stored in the bbolt file matches the data directory's identity.
+// A first start records the cluster in the identity, then stores the owner in the file, and only
+// then stores any Raft state. So only an empty file can lack an owner, and checkOwner then stores
+// it.
 func (s *Store) checkOwner(f *inspectResult) error {
 	owner, want := string(f.stable[string(keyOwner)]), s.cfg.Owner
 	_, hasKind := f.stable[string(keyBackend)]

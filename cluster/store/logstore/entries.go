@@ -16,7 +16,8 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/logstore/wal"
 )
 
-// Kind names the backend that stores the entries. Term, vote and floor are always in bbolt.
+// Kind names the backend that stores the entries. The term, the vote and the other stable values
+// are always in bbolt.
 type Kind string
 
 // The entry backends. A directory keeps the backend that it was created with.

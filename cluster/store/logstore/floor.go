@@ -8,7 +8,8 @@ import "encoding/binary"
 // entry.
 var keyFloor = []byte("taskraft/floor")
 
-// RaiseFloor durably records that a snapshot up to index is complete. Call it before deleting the
+// RaiseFloor durably records that a snapshot up to index is complete. The highest such index is
+// called the floor, and lets CheckFloor detect a lost snapshot. Call RaiseFloor before deleting the
 // log that the snapshot replaces.
 func (s *Store) RaiseFloor(index uint64) error {
 	s.metadataMu.Lock()
@@ -20,13 +21,18 @@ func (s *Store) RaiseFloor(index uint64) error {
 	return s.put(keyFloor, binary.BigEndian.AppendUint64(nil, index))
 }
 
-// Floor returns the highest index that RaiseFloor has stored.
+// Floor returns the index of the newest snapshot that this master has completed, as recorded by
+// RaiseFloor.
 func (s *Store) Floor() (uint64, error) { return s.GetUint64(keyFloor) }
 
-// CheckFloor returns an error if the log and the snapshots end below the floor, or are both empty.
-// newest is the index of the newest snapshot, or 0 if there is none. fresh permits an empty master.
-// It is for a master that has joined a cluster, and has not yet raised its floor with its first
-// entry. Call CheckFloor after Bootstrap and before DropSuperseded.
+// CheckFloor detects lost data at startup. It returns an error if both the log and the newest
+// snapshot end before the index that RaiseFloor has recorded, or if there is neither a log nor a
+// snapshot. newest is the index of the newest snapshot, or 0 if there is none.
+//
+// fresh permits a master without a log or snapshot. Set it for a master that has joined a cluster,
+// and has not yet called RaiseFloor with its first entry.
+//
+// Call CheckFloor after Bootstrap and before DropSuperseded.
 func (s *Store) CheckFloor(newest uint64, fresh bool) error {
 	floor, err := s.GetUint64(keyFloor)
 	if err != nil {

@@ -56,7 +56,7 @@ func (g *failStopGuard) write(operation string, f func() error) error {
 	if err != nil {
 		return g.fail(fmt.Errorf("%s: %w", operation, err))
 	}
-	return g.blockIfFailed() // never acknowledge a write that returned after the limit
+	return g.blockIfFailed() // never acknowledge a write that took longer than hangLimit
 }
 
 // blockIfFailed returns nil if the store is healthy. Otherwise it blocks until Close, and returns

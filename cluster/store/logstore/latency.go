@@ -17,7 +17,7 @@ type latencyTracker struct {
 
 	// Every ping requests the percentiles, so they are cached until the next write.
 	p50, p99      time.Duration
-	cachedAtTotal uint64 // the value of total when they were computed
+	cachedAtTotal uint64 // the value of total when p50 and p99 were computed
 }
 
 func (l *latencyTracker) add(d time.Duration) {

@@ -142,7 +142,8 @@ func (s *Store) prepareAppend(logs []*raft.Log) error {
 	return nil
 }
 
-// These limit one bbolt transaction of DeleteRange, so that concurrent appends wait only briefly.
+// boltDeleteEntries and boltDeleteBytes limit how much DeleteRange deletes in one bbolt
+// transaction, so that concurrent appends wait only briefly.
 const (
 	boltDeleteEntries = 1024
 	boltDeleteBytes   = 16 << 20

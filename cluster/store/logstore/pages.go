@@ -254,7 +254,9 @@ func (p *pageWalker) walkBucket(value []byte, visit elementVisitor) error {
 		return fmt.Errorf("bucket of %d bytes: %w", len(value), errDamaged)
 	}
 	if root := nativeEndian.Uint64(value); root != 0 {
-		return p.walk(root, 1, nil, nil, visit) // the buffer for depth 0 holds the parent's page
+		// Start at depth 1, because the page buffer of depth 0 still holds the page that contains
+		// this bucket.
+		return p.walk(root, 1, nil, nil, visit)
 	}
 	return walkLeaf(value[bucketHeaderBytes:], 0, nil, nil, visit)
 }

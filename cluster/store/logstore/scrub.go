@@ -56,9 +56,9 @@ func (s *Store) CompactionTargetFor(d *Corruption) (through uint64, gone bool, e
 	return s.CompactionTarget(d.logPosition)
 }
 
-// CompactionTarget returns the index through which the log must be compacted to remove a position.
-// If the position is already removed, it returns 0 and sets gone. It starts a new WAL segment if
-// the position is in the active one.
+// CompactionTarget returns the index through which the log must be compacted to remove p, which is
+// a WAL segment or a bbolt entry. If p is already removed, it returns 0 and sets gone. If p is the
+// active WAL segment, it starts a new one.
 func (s *Store) CompactionTarget(p ScrubPosition) (through uint64, gone bool, err error) {
 	switch {
 	case s.wal != nil:

@@ -38,10 +38,12 @@ type Store struct {
 	mu   sync.RWMutex // guards span
 	span logSpan
 
-	voteMu          sync.Mutex
-	pendingVoteTerm *uint64 // a vote's term, buffered until its candidate arrives
+	voteMu sync.Mutex
+	// pendingVoteTerm holds the term of a vote. Raft stores the term and the candidate in separate
+	// calls, and the second call writes both (see keyVote).
+	pendingVoteTerm *uint64
 
-	metadataMu chanmutex.Mutex // serializes updates of the floor, the commit index and keyTerms
+	metadataMu chanmutex.Mutex // serializes updates of keyFloor, keyCommitted and keyTerms
 
 	closeOnce sync.Once
 }

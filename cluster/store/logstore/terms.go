@@ -9,9 +9,11 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// keyTerms records where the terms of deleted entries started, so that a master can describe
-// entries that its log no longer has. The value is the index up to which the record is complete,
-// followed by a termStart for each term, oldest first. Older versions delete entries without
+// keyTerms is the key of a table that records where each Raft term started in the compacted part of
+// the log. It lets a master report the term of an entry that its log no longer has.
+//
+// The value is the log index up to which the table is complete, followed by a termStart for each
+// term, oldest first. The table can be incomplete because older versions compact the log without
 // updating it.
 var keyTerms = []byte("taskraft/terms")
 
@@ -22,8 +24,9 @@ const (
 	maxTermStarts = 1024
 )
 
-// termStart is the first known entry of a term whose entries were deleted. startTime is when the
-// leader appended the term's first entry, in Unix nanoseconds, or 0 if that is unknown.
+// termStart records where a Raft term started in the compacted part of the log. index is the
+// earliest entry that this master knows to have the term. startTime is when the leader appended the
+// term's first entry, in Unix nanoseconds, or 0 if that is unknown.
 type termStart struct {
 	index, term uint64
 	startTime   int64
@@ -97,7 +100,9 @@ func (s *Store) termStartTime(deleted []termStart, index, term uint64) (int64, e
 	}
 	at, err := s.firstIndexOfTerm(term, first, index)
 	if err != nil || (at == first && first > 1 && !known) {
-		return 0, err // the term may have started before the log's first entry
+		// Unless reading has failed, the start time is unknown: the log's first entry already has
+		// this term, so the term may have started in the compacted part.
+		return 0, err
 	}
 	var l raft.Log
 	err = s.GetLog(at, &l)
@@ -150,15 +155,18 @@ func (s *Store) saveTermStarts(lo, hi uint64) error {
 		}
 		start := termStart{at, l.Term, unixNanoOrZero(l.AppendedAt)}
 		if len(starts) == 0 && at > 1 {
-			start.startTime = 0 // the term may have started before this entry
+			// The start time is unknown, because earlier entries of this term may have been deleted
+			// without being recorded.
+			start.startTime = 0
 		}
 		starts = append(starts, start)
 	}
 	return s.putTermStarts(hi, starts[max(0, len(starts)-maxTermStarts):])
 }
 
-// clearTermStarts discards the recorded terms. It is called when another master's snapshot replaces
-// the log, whose entries may not belong to the new history.
+// clearTermStarts discards the record of where the terms of compacted entries started. It is called
+// when another master's snapshot replaces the log, because those entries may not belong to the
+// snapshot's history.
 func (s *Store) clearTermStarts() error {
 	s.metadataMu.Lock()
 	defer s.metadataMu.Unlock()
@@ -169,8 +177,9 @@ func (s *Store) clearTermStarts() error {
 	return s.putTermStarts(0, nil)
 }
 
-// loadTermStarts returns where the terms of the entries before first started. It returns nil if the
-// record is incomplete.
+// loadTermStarts returns where each term started in the compacted part of the log. first is the
+// index of the log's first entry. The result is nil if the stored table does not cover all entries
+// before that index.
 func (s *Store) loadTermStarts(first uint64) ([]termStart, error) {
 	value, err := s.get(keyTerms)
 	if err != nil || len(value) < termsHeaderSize || binary.BigEndian.Uint64(value)+1 < first {

@@ -198,7 +198,8 @@ func (s *Store) extendTail(c Chunk) {
 	}
 }
 
-// enqueueTail passes an attempt's tail to the writer. The caller must hold mu.
+// enqueueTail queues an attempt's tail for writing. The tail is the newest output beyond the
+// attempt's size limit, which has been held in memory so far. The caller must hold mu.
 func (s *Store) enqueueTail(r *Receipt, fence uint64, durable bool, now int64) {
 	if t := s.tails[fence]; t != nil {
 		delete(s.tails, fence)
@@ -208,8 +209,9 @@ func (s *Store) enqueueTail(r *Receipt, fence uint64, durable bool, now int64) {
 	}
 }
 
-// flushTailsOfFinishedAttempts stores the tails of attempts that have finished without a last chunk, as after
-// a worker's crash.
+// flushTailsOfFinishedAttempts stores the buffered end of the output (see attemptTail) of each
+// attempt that is no longer running. The attempt's last chunk normally triggers that, but it may
+// never arrive, as after a worker's crash.
 func (s *Store) flushTailsOfFinishedAttempts(running func(task, fence uint64) bool) {
 	s.mu.Lock()
 	tasks := make(map[uint64]uint64, len(s.tails))

@@ -9,8 +9,8 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/segment"
 )
 
-// streamFormat is the format of a file's stream name in a backup store. The stream's positions are
-// the file's block numbers.
+// streamFormat formats a fileID as the name under which a backup store holds that output file. The
+// backup store identifies the parts of the file by their block numbers.
 const streamFormat = "output_%016x_%016x"
 
 func parseStreamName(stream string) (id fileID, ok bool) {
@@ -77,8 +77,9 @@ func (s *Store) Import(_ context.Context, stream string, span segment.Span, read
 	return s.putCopy(id, blocks)
 }
 
-// Purge returns blocks that Export produced, without the output of the tasks for which deleted
-// returns true and that no longer have a record.
+// Purge reads blocks that Export produced, and returns them without the output of deleted tasks. It
+// removes a task's output only if deleted returns true for the task, and Config.FindRemoved
+// confirms that the task no longer has a record.
 func (s *Store) Purge(ctx context.Context, stream string, read func() ([]byte, error), deleted func(segment.Item) bool) (purged []byte, _ error) {
 	if _, ok := parseStreamName(stream); !ok {
 		return nil, nil

@@ -14,8 +14,8 @@ import (
 //	a zstd frame   for each chunk of each run: stream, length, data
 var fileFormat = segment.Format{Magic: "TKOUTPUT", Version: 1}
 
-// maxBlockBytes is the size at which a batch is closed. It lets a block fit into one call between
-// masters.
+// maxBlockBytes is the size at which a pendingBatch stops accepting output. Each batch is written
+// as one block, and this size lets a block fit into a single RPC between masters.
 const maxBlockBytes = 512 << 10
 
 // outputRun is contiguous output of one attempt within one block.
@@ -24,8 +24,8 @@ type outputRun struct {
 	chunks []Chunk // append-only; no chunk is empty
 }
 
-// extent locates a run within its attempt's output and within a file. An empty extent records how
-// far the attempt's output has reached.
+// extent locates a contiguous range of one attempt's output, both within that output and within a
+// file. An extent of length 0 only records how far the attempt's output has reached.
 type extent struct {
 	task, fence    uint64
 	offset, length uint64
@@ -87,7 +87,7 @@ type codecBuffer struct {
 	raw   []byte
 }
 
-// appendBlock encodes runs as a block, and appends it to b.
+// appendBlock encodes the given ranges of output as one block, and appends it to b.
 func (s *Store) appendBlock(b []byte, number uint64, writtenAt int64, runs []*outputRun) []byte {
 	x := s.codecBuffers.Get().(*codecBuffer)
 	defer s.codecBuffers.Put(x)
@@ -104,7 +104,8 @@ func (s *Store) appendBlock(b []byte, number uint64, writtenAt int64, runs []*ou
 	return b
 }
 
-// decodeExtents returns the extents of a block's runs, and their compressed data.
+// decodeExtents returns the extents that describe which output a block holds, and the output itself
+// as a zstd frame.
 func decodeExtents(k *segment.Block) (extents []extent, frame []byte, err error) {
 	if k.From >= maxFileBlocks {
 		return nil, nil, segment.ErrDamaged
@@ -116,7 +117,8 @@ func decodeExtents(k *segment.Block) (extents []extent, frame []byte, err error)
 	return extents, d.Rest, d.Err
 }
 
-// decodeRuns decodes a block. The runs share no memory with the block.
+// decodeRuns decodes a block into the contiguous ranges of output that it holds. The result shares
+// no memory with the block.
 func (s *Store) decodeRuns(k *segment.Block) ([]*outputRun, error) {
 	extents, frame, err := decodeExtents(k)
 	if err != nil {

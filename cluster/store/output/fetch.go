@@ -10,7 +10,8 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/segment"
 )
 
-// catchUpTimeout is how long one page of a search waits for missed blocks.
+// catchUpTimeout limits how long CatchUp fetches output from other masters, and thus how long it
+// delays one page of a search.
 const catchUpTimeout = 2 * time.Second
 
 // fetchMissing runs one pass of the backfill, which fetches the blocks that this master has missed.
@@ -138,7 +139,9 @@ func (s *Store) blocksToFetch(o fileOffer) *big.Int {
 		}
 		have = f.index
 	case !fits && len(s.filesWhere(func(f *outputFile) bool { return f.id.compare(o.id) < 0 })) == 0:
-		return wanted // the file would be the first to be evicted
+		// Fetch nothing. The file does not fit and is older than all others, so it would be the
+		// first to be evicted.
+		return wanted
 	}
 	for n := range o.next {
 		if have.blockOffset(n) == 0 {

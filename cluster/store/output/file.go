@@ -33,7 +33,8 @@ func (a fileID) compare(b fileID) int {
 
 func readFileID(d *segment.Cursor) fileID { return fileID{d.Number(), d.Number()} }
 
-// outputFile is this master's copy of a file.
+// outputFile is a file of task output on this master's disk. Other masters hold replicas under the
+// same fileID.
 type outputFile struct {
 	id        fileID
 	path      string      // without a suffix

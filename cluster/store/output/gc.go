@@ -13,7 +13,7 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/segment"
 )
 
-// verifyInterval is how often a file is garbage collected even if nothing has flagged it. That
+// verifyInterval is how often a file is garbage collected even if its needsGC is not set. That
 // finds corruption, and the tasks that have expired from the archive. Every file is also collected
 // after startup, so pending deletions need not be persisted.
 const verifyInterval = 24 * time.Hour
@@ -26,8 +26,9 @@ func (s *Store) NotifyRemoved(low, high uint64) {
 	s.removedTasks = taskRange{min(cmp.Or(s.removedTasks.low, low), low), max(s.removedTasks.high, high)}
 }
 
-// runGC garbage collects the files that are due, starting with the flagged ones. Each round has a
-// time budget, so that collection takes little of the master's time.
+// runGC periodically garbage collects files: first those with needsGC set, then those that have not
+// been collected for verifyInterval. Each round has a time budget, so that collection takes little
+// of the master's time.
 func (s *Store) runGC(ctx context.Context) {
 	for s.waitForTick(ctx) {
 		s.removedMu.Lock()
@@ -35,7 +36,9 @@ func (s *Store) runGC(ctx context.Context) {
 		s.removedTasks = taskRange{}
 		s.removedMu.Unlock()
 		flagged := s.filesWhere(func(f *outputFile) bool {
-			// A removed task's output may still be in transit to a file that is growing.
+			// A file without a saved index may still be growing, and a removed task's output may
+			// yet arrive for it. Such a file is therefore collected even if it does not contain the
+			// task so far.
 			f.needsGC = f.needsGC || (removed.high > 0 && (!f.indexSaved || f.mayContain(removed)))
 			return f.needsGC && time.Since(f.lastGCAt) >= s.cfg.MinGCInterval
 		})

@@ -25,14 +25,16 @@ type Line struct {
 	Text        string
 }
 
-// Mark is the position at which the search of a task resumes. It has an offset for each of the two
-// streams, because each has its own unfinished line.
+// Mark is the position at which the search of a task's output resumes. It has separate offsets for
+// stdout and stderr, because they are interleaved, and the search may stop in the middle of a line
+// of either.
 type Mark struct {
 	Fence   uint64
 	Offsets [2]uint64
 }
 
-// Position returns the first position that the search needs.
+// Position returns the position from which output must be read to resume the search, which is the
+// lower of the two offsets.
 func (m Mark) Position() Position { return Position{m.Fence, min(m.Offsets[0], m.Offsets[1])} }
 
 // Grep collects the lines that contain a text.
@@ -48,8 +50,8 @@ type Grep struct {
 	partialLines [2]Chunk // each stream's unfinished line, as a copy of the data
 }
 
-// Search searches a view, starting at a mark. If it stops before the end, it returns the mark at
-// which to resume. Its errors are those of View.Read.
+// Search appends the matching lines of one task's output to g.Lines, starting at from. If it stops
+// before the end, done is false, and next is where to resume. Its errors are those of View.Read.
 func (g *Grep) Search(ctx context.Context, v *View, from Mark) (next Mark, done bool, err error) {
 	g.needle = g.foldCase([]byte(g.Text))
 	g.resumeAt = from
@@ -79,8 +81,8 @@ func (g *Grep) Search(ctx context.Context, v *View, from Mark) (next Mark, done 
 	return Mark{}, true, nil
 }
 
-// searchChunk searches the lines that a chunk completes. Like searchPartialLine, it returns false if a
-// match does not fit into Limit.
+// searchChunk searches the lines that a chunk completes. It returns false if a line matches but
+// Lines is full.
 func (g *Grep) searchChunk(c Chunk) bool {
 	i := int(c.Stream & 1)
 	if other := &g.partialLines[1-i]; (len(other.Data) == 0 || c.Offset-other.Offset > longLineBytes) && !g.searchPartialLine(1-i, c.end()) {
@@ -114,8 +116,9 @@ func (g *Grep) searchPartialLines(at uint64) bool {
 	return g.searchPartialLine(1, at) && g.searchPartialLine(0, at)
 }
 
-// searchPartialLine searches the unfinished line of stream i, whose next line starts at or after the
-// offset at. It returns false if the line matches but Lines is full.
+// searchPartialLine treats the buffered text of stream i as a complete line, searches it, and
+// clears the buffer. The search of that stream then resumes at the given offset. It returns false
+// if the line matches but Lines is full.
 func (g *Grep) searchPartialLine(i int, at uint64) bool {
 	line := &g.partialLines[i]
 	folded := g.foldCase(line.Data)

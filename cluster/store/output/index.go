@@ -20,7 +20,8 @@ var indexFormat = segment.Format{Magic: "TKOUTIDX", Version: 1}
 
 const (
 	maxTaskRanges = 32
-	// maxCachedRuns limits the total runs of the saved indexes that stay in memory.
+	// maxCachedRuns limits the memory for cached file indexes that also exist on disk. It counts
+	// their entries, one for each outputRun.
 	maxCachedRuns = 128 << 10
 )
 

@@ -12,10 +12,12 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/segment"
 )
 
-// horizonFileName names a file that has only a segment header, whose From field is Store.lossHorizon.
+// horizonFileName names the file that persists Store.lossHorizon, the time before which output may
+// have been lost. The file has only a segment header, with the time in its From field.
 const horizonFileName = "horizon"
 
-// load loads the files of earlier runs. Output that it cannot read counts as lost.
+// load adds the files in the directory to the store at startup. If it cannot read some of them, it
+// records that any earlier output may have been lost.
 func (s *Store) load() {
 	entries, err := os.ReadDir(s.cfg.Dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -70,8 +72,8 @@ func (s *Store) loadHorizon(path string) error {
 	return err
 }
 
-// saveHorizon saves the horizon if it has changed. After a failure, the next call retries. The
-// caller must hold evictMu.
+// saveHorizon persists s.lossHorizon, the time before which output may have been lost, if it has
+// changed. After a failure, the next call retries. The caller must hold evictMu.
 func (s *Store) saveHorizon() {
 	s.mu.Lock()
 	at := s.lossHorizon

@@ -8,14 +8,22 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/segment"
 )
 
-// A request between masters consists of an operation, a file ID and arguments, as varints. Lists
-// are paged. A page starts after the request's file, and its reply starts with the horizon, and
-// then 1 if more pages follow. Each comment below shows arguments → reply.
+// These are the operations of a request between masters. A request consists of the operation, a
+// file ID and arguments, as varints.
+//
+// opFiles and opExtents list files in pages, and a page starts after the request's file ID. The
+// reply starts with the sender's Store.lossHorizon, and then 1 if more pages follow.
 const (
-	opPut     = iota + 1 // 1 to sync, a block → 1 if it was stored
-	opGet                // a bit set of block numbers → some of these blocks
-	opFiles              // → for each file: its id, size, number of blocks and next number
-	opExtents            // a task → for each file that may have it: its ID, the number of extents, the extents
+	// opPut stores a block. Its arguments are 1 if the file must be synced, and the block. The
+	// reply is 1 if the block was stored.
+	opPut = iota + 1
+	opGet // opGet reads blocks. Its argument is a bit set of block numbers, and the reply has some of those blocks.
+	// opFiles lists all files. For each, the reply has its ID, size, number of blocks, and highest
+	// block number plus one.
+	opFiles
+	// opExtents locates a task's output. Its argument is the task ID. For each file that may hold
+	// the task, the reply has the file's ID, the number of the task's extents, and those extents.
+	opExtents
 )
 
 // maxReplyBytes is the size at which a reply accepts no further item. Including its last item, a
@@ -44,7 +52,8 @@ func (p Peer) getBlocks(ctx context.Context, id fileID, wanted *big.Int) ([]byte
 	return d.Rest, d.Err
 }
 
-// listPaged calls item for each file of a paged list, and returns the peer's horizon.
+// listPaged requests all pages of a list of files from the peer, and calls item for each file. It
+// returns the time before which the peer may have lost output.
 func (p Peer) listPaged(ctx context.Context, op, task uint64, item func(fileID, *segment.Cursor)) (horizon int64, err error) {
 	var after fileID
 	for more := true; more && err == nil; {

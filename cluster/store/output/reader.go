@@ -21,14 +21,14 @@ const (
 // Reader reads stored output. It is not safe for concurrent use.
 type Reader struct {
 	store           *Store
-	remote          []locatedRun    // the runs that QueryPeers has found
-	peerLossHorizon int64           // the latest horizon among the peers
+	remote          []locatedRun    // the ranges of output that QueryPeers has found on other masters
+	peerLossHorizon int64           // the latest time before which a queried peer may have lost output
 	failedPeers     map[string]bool // peers that did not respond
 	cache           []decodedBlock
 }
 
-// locatedRun is a run and the location of its data, which is either in the run's chunks or in a
-// file.
+// locatedRun is a contiguous range of an attempt's output, together with where its data is. The
+// data is in the chunks field if file is zero, and otherwise in that file.
 type locatedRun struct {
 	outputRun
 	file fileID
@@ -87,7 +87,8 @@ func (r *Reader) queryAll(ctx context.Context, query func(Peer) peerResponse, ha
 	return need <= 0
 }
 
-// peerResponse lists either a peer's runs of a task, or its files.
+// peerResponse is a peer's answer to a listing. Either found locates one task's output on the peer,
+// or offers lists the peer's files.
 type peerResponse struct {
 	from        Peer
 	found       []locatedRun
@@ -137,9 +138,9 @@ func (r *Reader) SkipTasksWithoutOutput(before uint64) (lowered uint64) {
 	return lowered
 }
 
-// IsCompleteSince reports whether started, an attempt's start time, is after the horizon of this
-// master and of the queried peers. If so, none of them can have lost the attempt's output without
-// recording a gap. Call it after View.
+// IsCompleteSince reports whether any loss of an attempt's output would show as a gap. started is
+// the attempt's start time. The result is false if this master or a queried peer may have lost
+// output from that time without a trace. Call it after View.
 func (r *Reader) IsCompleteSince(started int64) bool {
 	r.store.mu.Lock()
 	defer r.store.mu.Unlock()
@@ -158,7 +159,9 @@ func (r *Reader) View(ctx context.Context, task uint64, from Position, extra []C
 	for _, c := range extra {
 		add(locatedRun{outputRun: newRun(c)})
 	}
-	for _, pending := range s.unwrittenRuns(task) { // read memory first, because runs move from there to the files
+	// Read the output in memory before the files, so that output that is written in between is not
+	// missed.
+	for _, pending := range s.unwrittenRuns(task) {
 		add(locatedRun{outputRun: pending})
 	}
 	written, err := s.writtenExtents(ctx, task)
@@ -177,7 +180,7 @@ func (r *Reader) View(ctx context.Context, task uint64, from Position, extra []C
 	return v, nil
 }
 
-// unwrittenRuns returns the runs of a task that are only in memory.
+// unwrittenRuns returns the ranges of a task's output that are only in memory.
 func (s *Store) unwrittenRuns(task uint64) (runs []outputRun) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -237,7 +240,7 @@ func (s *Store) extentsIn(f *outputFile, task uint64) []extent {
 	return nil
 }
 
-// loadChunks returns the data of a run, or no chunks if no master can read it.
+// loadChunks returns the output that src refers to, or no chunks if no master can read it.
 func (r *Reader) loadChunks(ctx context.Context, src *locatedRun) ([]Chunk, error) {
 	if src.file == (fileID{}) || src.length == 0 {
 		return src.chunks, nil
@@ -263,7 +266,8 @@ func (r *Reader) loadChunks(ctx context.Context, src *locatedRun) ([]Chunk, erro
 	return nil, nil
 }
 
-// readBlock reads a run's block from this master's disk, or else from any other master.
+// readBlock reads the block that src refers to from this master's disk, or else from any other
+// master.
 func (r *Reader) readBlock(ctx context.Context, src *locatedRun) (k *segment.Block, err error) {
 	id, number := src.file, uint64(src.block)
 	if src.peer == "" {

@@ -86,7 +86,7 @@ func DefaultConfig() Config {
 type Store struct {
 	cfg        Config
 	cancel     context.CancelFunc
-	loaded     chan struct{} // closed once the files of earlier runs are loaded
+	loaded     chan struct{} // closed once the existing files are loaded at startup
 	done       chan struct{}
 	wakeup     chan struct{} // signals the writer to check its batches
 	syncNeeded chan struct{} // signals that a file has grown
@@ -95,17 +95,17 @@ type Store struct {
 	backfill     *backfill.Loop
 	codecBuffers sync.Pool // of *codecBuffer
 
-	evictMu          sync.Mutex // held while files are evicted, and while the horizon is saved
-	savedLossHorizon int64      // the horizon on disk
+	evictMu          sync.Mutex // held while files are evicted, and during saveHorizon
+	savedLossHorizon int64      // the value of lossHorizon that was last persisted
 
-	// removedMu guards removedTasks. The applier takes this lock instead of mu, which readers hold
-	// while they scan long indexes.
+	// removedMu guards removedTasks. The goroutine that applies the log takes this lock instead of
+	// mu, which readers hold while they scan long indexes.
 	removedMu    sync.Mutex
 	removedTasks taskRange // tasks removed since the last garbage collection round; zero if none
 
 	mu              sync.Mutex      // never held during I/O
 	batches         []*pendingBatch // not yet written, oldest first
-	backlogBytes    int             // the size of batches
+	backlogBytes    int             // the total size of the unwritten batches
 	nonDurableBytes int             // the non-durable part of backlogBytes
 	tails           map[uint64]*attemptTail
 	files           map[fileID]*outputFile
@@ -114,13 +114,14 @@ type Store struct {
 	diskBytes       int64
 	limitBytes      int64
 	lostAt          time.Time // when a file was last evicted for lack of free space
-	evicted         []fileID  // the files evicted for that reason, until there is space again
-	// lossHorizon is a time on the clock of Config.Now. An attempt that started before it may have lost
-	// output without a recorded gap.
+	evicted         []fileID  // the files evicted for lack of free space, until there is space again
+	// lossHorizon is the time before which output may have been lost without a trace. For an
+	// attempt that started before it, readers cannot rely on gaps in the offsets to reveal missing
+	// output. It is on the clock of Config.Now.
 	lossHorizon       int64
 	received, dropped uint64
 	err               error
-	writeStartedAt    time.Time // of the writer's current write; zero while it is idle
+	writeStartedAt    time.Time // when the writer's current write started; zero while it is idle
 }
 
 // Open starts a store. It never fails and does not wait for the disk. Disk errors are reported in

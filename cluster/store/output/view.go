@@ -39,9 +39,13 @@ func (v *View) Replace(fence uint64, chunks []Chunk) {
 	v.sort()
 }
 
-// StopAtOpenGap truncates the view at a gap in a running attempt's durable output that the worker
-// has yet to fill. A failed leader can leave any subset of the blocks of an unacknowledged call.
-// Workers send in order, so a gap is final only if this leader has received output beyond it.
+// StopAtOpenGap truncates the view at the first gap that a running attempt's worker may still fill.
+// It is for attempts with durable output. received is the output that the current leader has
+// received from the worker.
+//
+// Such gaps occur because a leader that fails can leave any subset of the blocks of an
+// unacknowledged call. Workers send output in order, so a gap is permanent only if the current
+// leader has received output beyond it.
 func (v *View) StopAtOpenGap(fence uint64, received []Chunk) {
 	var reached uint64
 	if v.from.Fence == fence {
@@ -101,7 +105,7 @@ type pageBuilder struct {
 // between them is missing. Read fails with ErrBusy or the context's error.
 func (v *View) Read(ctx context.Context, from Position, maxBytes int) (chunks []Chunk, next Position, more bool, err error) {
 	p := pageBuilder{position: from, remainingBytes: uint64(maxBytes)}
-	var furthest extent // the current attempt's furthest extent so far
+	var furthest extent // the current attempt's extent with the highest end offset so far
 	for i := range v.sources {
 		s := &v.sources[i]
 		if s.fence < p.position.Fence {

@@ -17,8 +17,8 @@ const (
 	maxFileRuns   = 8192
 	maxFileAge    = time.Hour
 
-	// maxCommits limits the durable blocks that wait for a quorum concurrently. Output that arrives
-	// while the writer waits for a slot is batched.
+	// maxCommits limits how many blocks of durable output can wait for a quorum at the same time.
+	// At the limit the writer blocks, and the output that arrives meanwhile is batched.
 	maxCommits = 8
 	// maxPushes limits the blocks in flight to one peer. A slower peer fetches the other blocks
 	// later.
@@ -30,8 +30,9 @@ type writer struct {
 	*Store
 	quorumWaitSlots chan struct{}
 	wg              sync.WaitGroup
-	// peerRejected is set when a block missed its quorum and a peer rejected it. A peer rejects the
-	// whole file after a failed write, so the writer then starts a new file.
+	// peerRejected is set when a block did not reach a quorum, and at least one peer rejected it.
+	// After a failed write, a peer rejects all further blocks of that file, so the writer then
+	// starts a new file.
 	peerRejected atomic.Bool
 
 	id              fileID // the current file

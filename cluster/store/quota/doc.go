@@ -1,8 +1,9 @@
 // Package quota decides how much space stored output and the archive may keep on a disk that is
 // filling up.
 //
-// They release space only to keep the master accepting work. They do so once the free space has
-// been near the watermark for a minute, only by the amount that is missing, and not at all if the
-// disk would stay low anyway. Until then they barely grow, so that new history displaces the
-// oldest.
+// A master rejects new work when its free space falls below a watermark. The two stores give up
+// space only to prevent that. Once the free space is near or below the watermark, they barely grow,
+// so that new data displaces the oldest. If that lasts for a minute, they shrink by just the amount
+// that is missing. They do not shrink at all if the free space would stay below the watermark
+// anyway.
 package quota

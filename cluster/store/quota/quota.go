@@ -11,7 +11,7 @@ import (
 // Store identifies one of the history stores. Stores with lower values release space first.
 type Store int
 
-// The stores.
+// Output and Archive identify the stores that share the Budget.
 const (
 	Output Store = iota
 	Archive
@@ -19,10 +19,14 @@ const (
 )
 
 const (
-	marginBytes   = 64 << 20  // a shortage starts at this much free space above the watermark
-	warningBytes  = 256 << 20 // the history is at risk this far before a shortage
-	slackBytes    = 16 << 20  // how much a store may grow during a shortage
-	minStoreBytes = 64 << 20  // no store is shrunk below this; freeing so little would only postpone the shortage
+	// marginBytes is added to the watermark below which a master rejects new work. Less free space
+	// than the sum is a shortage, during which the stores are limited.
+	marginBytes = 64 << 20
+	// warningBytes makes AtRisk true when the free space is within this many bytes of the point at
+	// which the stores are limited.
+	warningBytes  = 256 << 20
+	slackBytes    = 16 << 20 // how much a store may still grow once free space has run short
+	minStoreBytes = 64 << 20 // no store is shrunk below this; freeing so little would only postpone the shortage
 	gracePeriod   = time.Minute
 )
 
@@ -30,9 +34,11 @@ const (
 type Budget struct {
 	Log *slog.Logger
 
-	mu            sync.Mutex
-	used, limits  [storeCount]int64
-	shortageSince time.Time // when the shortage started, or limits were last reconsidered; zero if there is none
+	mu           sync.Mutex
+	used, limits [storeCount]int64
+	// shortageSince is when free space ran short, or when shrinkLimits last ran since then. It is
+	// zero while there is enough space.
+	shortageSince time.Time
 	atRisk        bool
 }
 
@@ -62,8 +68,8 @@ func (b *Budget) Limit(s Store, used int64, disk datadir.Space) int64 {
 	return b.limits[s]
 }
 
-// shrinkLimits lowers the limits by the missing bytes, but only if that gets the free space above
-// the watermark.
+// shrinkLimits lowers the stores' size limits to free the given number of bytes. It leaves them
+// unchanged if the stores cannot free enough for the master to accept new work.
 func (b *Budget) shrinkLimits(missing int64) {
 	limits := b.limits
 	for s, used := range b.used {

@@ -8,8 +8,8 @@ import (
 
 const (
 	salvageWindowBytes = 64 << 10
-	// No real block has a count or a first position above these limits. They rule out most offsets
-	// without computing a checksum.
+	// maxCount and maxPosition bound the Count and From fields of any real block. In the search for
+	// an intact block, they rule out most offsets without computing a checksum.
 	maxCount    = 1 << 24
 	maxPosition = 1 << 48
 )
@@ -73,7 +73,9 @@ func nextIntactBlock(r io.ReaderAt, corruptAt, size int64) (int64, error) {
 	return size, nil
 }
 
-// lengthPatchingReader is a reader that replaces the length in the header of the block at offset.
+// lengthPatchingReader replaces the length field in the header of the block at offset. That tests
+// whether only the block's length is corrupt, because its checksum then matches with the right
+// length.
 type lengthPatchingReader struct {
 	r      io.ReaderAt
 	offset int64

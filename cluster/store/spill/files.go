@@ -15,7 +15,8 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/datadir"
 )
 
-// Files opens the pieces that a snapshot refers to.
+// Files opens the spilled data that a snapshot refers to, from the segment files in the snapshot's
+// directory.
 type Files struct {
 	// Share creates another hard link to a segment, so that later snapshots can link it after this
 	// snapshot is deleted. If Share is nil or fails, the segment can only be read.
@@ -75,8 +76,8 @@ func (f *Files) openFile(path string) (segmentFile, error) {
 	return os.Open(path)
 }
 
-// Open returns the piece with a name from [Links.Name]. The piece stays readable while it is
-// reachable, even after the snapshot is deleted.
+// Open returns a reader for the spilled byte string that has the given name, which [Links.Name]
+// produced. The reader works until it is garbage collected, even after the snapshot is deleted.
 func (f *Files) Open(name []byte) (io.ReaderAt, error) {
 	var extents []extent
 	for len(name) > 0 || extents == nil {
@@ -89,7 +90,8 @@ func (f *Files) Open(name []byte) (io.ReaderAt, error) {
 	return newPiece(extents...), nil
 }
 
-// decodeExtent decodes the first extent of a piece's name.
+// decodeExtent decodes the first extent (file number, offset and size) of a name that Links.Name
+// produced.
 func (f *Files) decodeExtent(name []byte) (e extent, rest []byte, err error) {
 	var numbers [3]uint64
 	for i := range numbers {
@@ -110,7 +112,7 @@ func (f *Files) decodeExtent(name []byte) (e extent, rest []byte, err error) {
 	return extent{s, byteRange{int64(numbers[1]), int64(numbers[2])}}, name, nil
 }
 
-// Size returns the total size of the opened pieces, in bytes.
+// Size returns the total size of the data that Open has opened, in bytes.
 func (f *Files) Size() int64 { return f.openedBytes }
 
 // Close releases the segments. Pieces that are already open stay readable.

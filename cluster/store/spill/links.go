@@ -20,26 +20,30 @@ func linkPath(dir string, number uint64) string {
 	return filepath.Join(dir, fmt.Sprint(linkPrefix, number))
 }
 
-// Links hard-links segments into a snapshot's directory, so that their pieces stay readable while
-// the snapshot exists. Call Close after writing the snapshot.
+// Links hard-links segment files into a snapshot's directory, so that the spilled data that the
+// snapshot refers to stays readable while the snapshot exists. Call Close after writing the
+// snapshot.
 type Links struct {
-	Dir   string
-	Store *Store // receives the pieces that are relocated out of sparse or unlinked segments
+	Dir string
+	// Store receives the data that is copied out of segments that are mostly unused, or whose files
+	// were deleted.
+	Store *Store
 
 	linked      []linkedSegment // indexed by file number minus one
 	fileNumbers map[*segment]uint64
 	namedBytes  int64
 }
 
-// linkedSegment is a segment that the snapshot refers to. Sync flushes it up to end, which is the
-// end of its last named extent.
+// linkedSegment is a segment that the snapshot refers to. end is the offset at which the last data
+// that the snapshot uses ends, and Sync flushes the segment up to there.
 type linkedSegment struct {
 	*segment
 	end int64
 }
 
-// Name links a piece's segments, and returns the name that [Files.Open] accepts. The name encodes
-// the file number, offset and size of each extent.
+// Name adds a spilled byte string to the snapshot, by hard-linking the segment files that hold it.
+// r must come from this package. Name returns the name that [Files.Open] accepts, which encodes the
+// file number, offset and size of each of the string's byte ranges.
 func (l *Links) Name(r io.ReaderAt) ([]byte, error) {
 	p, ok := r.(*piece)
 	if !ok {
@@ -47,8 +51,9 @@ func (l *Links) Name(r io.ReaderAt) ([]byte, error) {
 	}
 	defer runtime.KeepAlive(p)
 	l.Store.Gather(p)
-	// An unlinked segment can be read but not linked again, so copy its extents. The second round
-	// covers the case that the active segment is unlinked too.
+	// If a segment's file was deleted, it can still be read but not hard-linked, so copy its data
+	// to the active segment. The second round is needed if the active segment's file was deleted
+	// too.
 	for range 2 {
 		p.relocate(l.Store, l.isUnlinked)
 	}
@@ -68,8 +73,9 @@ func (l *Links) Name(r io.ReaderAt) ([]byte, error) {
 	return name, nil
 }
 
-// isUnlinked tries to link a segment, and reports whether its directory entry is missing. If that
-// segment is the active one, isUnlinked seals it.
+// isUnlinked reports whether a segment's file was deleted from its directory. It finds out by
+// hard-linking the file into the snapshot. If the active segment's file was deleted, it also makes
+// the Store start a new segment.
 func (l *Links) isUnlinked(s *segment) bool {
 	_, err := l.link(s)
 	unlinked := errors.Is(err, os.ErrNotExist)
@@ -97,11 +103,11 @@ func (l *Links) link(s *segment) (uint64, error) {
 	return number, nil
 }
 
-// Size returns the total size of the named pieces, in bytes.
+// Size returns the total size of the data passed to Name, in bytes.
 func (l *Links) Size() int64 { return l.namedBytes }
 
-// Sync flushes the named pieces and the directory to disk. Once it has returned [ErrLost], it
-// always fails.
+// Sync makes the data passed to Name and the snapshot's directory durable. Once it has returned
+// [ErrLost], it always fails.
 func (l *Links) Sync() error {
 	for _, f := range l.linked {
 		if err := f.sync(f.end); err != nil {

@@ -3,17 +3,20 @@ package spill
 import "time"
 
 const (
-	// minTimeToFull is how long the free space on a low disk must last at the throttled write rate.
-	// It gives compaction time to reclaim the space that changed tasks have used.
+	// minTimeToFull sets the throttled write rate: at that rate, the free space of a nearly full
+	// disk lasts at least this long. That gives compaction time to reclaim the space of the old
+	// versions of tasks that have changed.
 	minTimeToFull = 16 * time.Second
-	// minAssumedFreeBytes and maxWriteDelay bound the throttling. A master with a full disk must
-	// keep applying entries, because the next one may be a purge.
+	// minAssumedFreeBytes and maxWriteDelay limit the pause that Delay returns. A master with a
+	// full disk must keep applying log entries, because the next one may delete tasks and so free
+	// space.
 	minAssumedFreeBytes = 16 << 20
 	maxWriteDelay       = time.Second
 )
 
-// Delay returns how long the writer should pause for the bytes passed to Keep since the last call.
-// It returns 0 unless the disk is low. It is not safe for concurrent use.
+// Delay throttles spilling while disk space is low (see datadir.Space.IsLow), and returns 0
+// otherwise. It returns how long the caller should pause, in proportion to the bytes passed to Keep
+// since the last call. It is not safe for concurrent use.
 func (s *Store) Delay() time.Duration {
 	bytes := s.Offered() - s.pacedBytes
 	if bytes == 0 {

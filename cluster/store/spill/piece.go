@@ -11,14 +11,15 @@ import (
 // keeps its segments open until it is garbage collected.
 type piece struct{ *pieceLocation }
 
-// pieceLocation lists the extents of a piece. It is a separate object because the piece's cleanup
-// function needs the extents, but must not refer to the piece.
+// pieceLocation lists the byte ranges of segment files that hold a piece (a spilled byte string).
+// It is a separate object because the cleanup function that runs after the piece is garbage
+// collected needs the ranges, but must not refer to the piece.
 type pieceLocation struct {
 	mu      sync.RWMutex // read-locked during reads
-	extents []extent     // in the order of the piece's bytes
+	extents []extent     // the data is the concatenation of these ranges
 }
 
-// extent is a byte range of a segment. Several pieces may share it.
+// extent is a byte range of a segment file. Several pieces (spilled byte strings) may share it.
 type extent struct {
 	*segment
 	byteRange
@@ -60,7 +61,8 @@ func releaseExtents(extents []extent) {
 	}
 }
 
-// Join returns a piece that consists of sections of other pieces. It writes nothing.
+// Join returns a spilled byte string that is the concatenation of sections of others, which must
+// come from this package. It shares their bytes on disk, and writes nothing.
 func Join(sections []*io.SectionReader) io.ReaderAt {
 	p := newPiece()
 	for _, s := range sections {
@@ -70,8 +72,8 @@ func Join(sections []*io.SectionReader) io.ReaderAt {
 	return p
 }
 
-// forEachExtent calls f for each extent within a range of the piece. The piece cannot be relocated
-// during the call.
+// forEachExtent calls f for each byte range on disk that holds a part of the range s of p's data.
+// It holds a read lock, so the data cannot move to other segments during the call.
 func (p *piece) forEachExtent(s byteRange, f func(extent)) {
 	p.mu.RLock()
 	defer p.mu.RUnlock()
@@ -102,9 +104,10 @@ func (p *piece) ReadAt(b []byte, offset int64) (n int, err error) {
 	return n, err
 }
 
-// relocate copies each extent of the piece whose segment satisfies from into the store's active
-// segment, so that the old segments can be deleted. It does nothing if the copy fails. Only one
-// goroutine relocates pieces, so that goroutine may read their extents without the lock.
+// relocate moves p's data out of the segments for which from returns true, so that they can be
+// deleted. It copies the data to the active segment of the store to, and changes nothing if the
+// copy fails. Only one goroutine calls relocate, so that goroutine may read p.extents without the
+// lock.
 func (p *piece) relocate(to *Store, from func(*segment) bool) {
 	var b []byte
 	var moved []int
@@ -115,7 +118,7 @@ func (p *piece) relocate(to *Store, from func(*segment) bool) {
 		at := len(b)
 		b, moved = append(b, make([]byte, e.size)...), append(moved, i)
 		if _, err := e.file.ReadAt(b[at:], e.offset); err != nil {
-			return // the next reader of the piece gets the error
+			return // leave the data in place; its next reader gets the error
 		}
 	}
 	if len(b) == 0 {

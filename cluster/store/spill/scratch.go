@@ -7,8 +7,9 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/datadir"
 )
 
-// Scratch is a Store for a temporary copy of the state. Close frees its disk space without waiting
-// for the garbage collector.
+// Scratch holds the spilled data of a temporary copy of the state. A plain Store deletes its files
+// only after Go has garbage collected the readers of their data. Scratch adds a Close method that
+// deletes them at once.
 type Scratch struct {
 	Store
 	files []*datadir.Spool

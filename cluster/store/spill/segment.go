@@ -23,12 +23,13 @@ type segment struct {
 
 	// Only the snapshot goroutine accesses these fields.
 	punchedHoles    []byteRange // ranges that a Sweep has deallocated
-	needsEvacuation bool        // holds deleted data that a Sweep could not erase
+	needsEvacuation bool        // holds deleted data that hole punching could not erase
 
-	mu           sync.Mutex
-	pieces       []weak.Pointer[piece] // pieces that have or had extents here
+	mu sync.Mutex
+	// pieces weakly refers to each spilled byte string that has or had data in this file.
+	pieces       []weak.Pointer[piece]
 	refCount     int
-	liveBytes    int64 // total size of the extents of the live pieces
+	liveBytes    int64 // the bytes in use; a shared range counts once for each user
 	sealed       bool  // no more appends
 	syncedOffset int64 // bytes below this offset are durable
 	syncErr      error // wraps ErrLost; permanent once set
@@ -50,8 +51,8 @@ func (s *segment) acquire() {
 	s.refCount++
 }
 
-// acquireForPiece adds a reference for an extent of p with the given size. The caller must later
-// release the same number of bytes.
+// acquireForPiece adds a reference on behalf of p, which uses the given number of the segment's
+// bytes. The caller must later release the same number of bytes.
 func (s *segment) acquireForPiece(p *piece, bytes int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -12,22 +12,25 @@ import (
 )
 
 const (
-	// maxSegmentBytes is the size limit of a segment. Only a single larger piece can exceed it.
+	// maxSegmentBytes is the size limit of a segment. A segment exceeds it only if a single call of
+	// Keep writes more than that.
 	maxSegmentBytes = 64 << 20
-	// sparseDivisor defines a sparse segment: less than 1/sparseDivisor of it is live. Snapshots
-	// relocate the pieces of sparse segments. Otherwise a few long-lived tasks would pin whole
-	// segments.
+	// sparseDivisor defines a sparse segment: less than 1/sparseDivisor of it is in use. Taking a
+	// snapshot moves the remaining data out of sparse segments. Otherwise a few long-lived tasks
+	// would pin whole segments.
 	sparseDivisor = 4
-	// minLiveBytes makes a segment with less live data count as sparse too, whatever its size. Each
-	// compaction seals the active segment, and each segment uses a file descriptor.
+	// minLiveBytes is the amount of data in use below which a segment counts as sparse, whatever
+	// its size. That limits the number of small segments: each compaction starts a new segment, and
+	// each segment uses a file descriptor.
 	minLiveBytes = 1 << 20
 	// writeFailureBackoff is how long payloads stay in memory after a failed write.
 	writeFailureBackoff = 10 * time.Second
 )
 
-// Store appends pieces to segments, whose file names begin with datadir.SpoolPrefix. It needs no
-// Close: a sealed segment is deleted with its last piece, and any other when the data directory is
-// next opened.
+// Store spills immutable byte strings to disk, by appending them to segment files whose names begin
+// with datadir.SpoolPrefix. It needs no Close. A segment that is no longer appended to is deleted
+// once all readers of its data have been garbage collected. Any other is deleted when the data
+// directory is next opened.
 type Store struct {
 	// Spool creates an empty file.
 	Spool func() (*datadir.Spool, error)
@@ -37,14 +40,15 @@ type Store struct {
 	Log   *slog.Logger
 
 	offeredBytes atomic.Int64
-	pacedBytes   int64 // offeredBytes at the last call of Delay
+	pacedBytes   int64 // the part of offeredBytes that Delay has already accounted for
 
 	mu          sync.Mutex
 	active      *segment
 	lastFailure time.Time
 }
 
-// Offered returns the total bytes passed to Keep, including those not written.
+// Offered returns the total number of bytes that callers have asked Keep to spill, whether or not
+// Keep could write them.
 func (s *Store) Offered() int64 { return s.offeredBytes.Load() }
 
 func (s *Store) diskSpace() datadir.Space {
@@ -54,8 +58,8 @@ func (s *Store) diskSpace() datadir.Space {
 	return s.Space()
 }
 
-// Keep writes b to disk and returns it as a piece, which stays readable while it is reachable. Keep
-// returns nil if the disk is full, or if this or a recent write has failed.
+// Keep writes b to disk, and returns a reader for it. The data stays on disk until the reader is
+// garbage collected. Keep returns nil if the disk is full, or if this or a recent write has failed.
 func (s *Store) Keep(b []byte) io.ReaderAt {
 	s.offeredBytes.Add(int64(len(b)))
 	s.mu.Lock()
@@ -74,7 +78,9 @@ func (s *Store) Keep(b []byte) io.ReaderAt {
 		s.active = &segment{file: file, log: s.Log, refCount: 1}
 	}
 	if _, err := s.active.file.WriteAt(b, s.active.length); err != nil {
-		s.active.length += int64(len(b)) // so that a Sweep erases a partial write
+		// Count the range as part of the file, so that hole punching (see Sweep) later erases any
+		// bytes that were written.
+		s.active.length += int64(len(b))
 		return s.recordFailure(err)
 	}
 	p := newPiece(extent{s.active, byteRange{s.active.length, int64(len(b))}})
@@ -82,8 +88,9 @@ func (s *Store) Keep(b []byte) io.ReaderAt {
 	return p
 }
 
-// Gather relocates a piece out of segments that are sparse or need evacuation. It does so only if
-// enough disk space remains for ordinary writes.
+// Gather moves the data of r, a reader from this package, out of segments that should be deleted.
+// Those are the segments that are mostly unused, or that hold deleted data that hole punching could
+// not erase. It does so only if enough disk space remains for ordinary writes.
 func (s *Store) Gather(r io.ReaderAt) {
 	if p, ok := r.(*piece); ok {
 		p.relocate(s, func(from *segment) bool {
@@ -92,7 +99,8 @@ func (s *Store) Gather(r io.ReaderAt) {
 	}
 }
 
-// Seal stops appending to the active segment, so that it is deleted with its last piece.
+// Seal stops appending to the active segment, so that its file is deleted once none of its data is
+// in use.
 func (s *Store) Seal() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -13,8 +13,8 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/datadir"
 )
 
-// ErrInUse reports that a segment keeps obsolete data, because a reader still uses it or the
-// segment is not sealed.
+// ErrInUse reports that obsolete data could not be erased from a segment file, because a reader
+// still uses the data or the file is still being appended to.
 var ErrInUse = errors.New("a backup, a transfer or another reader still uses an older state")
 
 // Sweep punches holes into the unused ranges of a snapshot's segments. This frees and erases those
@@ -24,8 +24,10 @@ type Sweep struct {
 	segments map[*segment]bool
 }
 
-// NewSweep acquires the segments of a snapshot's pieces. Call it before writing the snapshot, which
-// may relocate pieces out of a segment that newer pieces share. The caller must call Close.
+// NewSweep returns a Sweep for the segment files that hold pieces, which are the spilled byte
+// strings of a snapshot. Call it before writing the snapshot. Writing may move the snapshot's data
+// out of a segment that newer data keeps alive, and the Sweep must still cover that segment. The
+// caller must call Close.
 func NewSweep(pieces iter.Seq[io.ReaderAt]) *Sweep {
 	w := &Sweep{pieces: pieces, segments: map[*segment]bool{}}
 	for s := range w.snapshotRanges() {
@@ -45,15 +47,19 @@ func (w *Sweep) snapshotRanges() map[*segment][]byteRange {
 	return ranges
 }
 
-// Run punches the holes. The snapshot must be durable, and no older snapshot may be open. Set
-// linked if the snapshot has hard links to the segments.
+// Run punches holes into the unused ranges of the segment files. It returns nil if the files then
+// contain only the snapshot's data.
 //
-// Run skips a segment that has additional hard links, or whose file system does not support holes.
-// If evacuate is set, the next snapshot relocates the pieces of such a segment.
+// The snapshot must be durable, and no older snapshot may be open. Set linked if the snapshot's
+// directory has hard links to the files.
 //
-// Run returns nil if the segments contain only the snapshot's pieces.
+// Run skips a file that has additional hard links, or whose file system does not support holes. If
+// evacuate is set, the next snapshot moves the data out of such a file, so that the file can be
+// deleted.
 func (w *Sweep) Run(linked, evacuate bool) (err error) {
-	runtime.GC() // clears the weak pointers to unreachable pieces
+	// Collect garbage first, so that byte strings that are no longer reachable do not count as in
+	// use.
+	runtime.GC()
 	needed := w.snapshotRanges()
 	for s := range w.segments {
 		maxLinks := 1
@@ -93,8 +99,9 @@ func (s *segment) sweep(needed []byteRange, maxLinks int, evacuate bool) error {
 	return nil
 }
 
-// liveRanges returns the ranges that reachable pieces use. If the segment is sealed, later pieces
-// can use only parts of these ranges.
+// liveRanges returns the byte ranges of the segment that are still in use, and whether the segment
+// is sealed (gets no more appends). If it is sealed, no byte outside these ranges can come into use
+// again.
 func (s *segment) liveRanges() (used []byteRange, sealed bool) {
 	pieces := map[*piece]bool{}
 	s.mu.Lock()

@@ -26,8 +26,8 @@ import (
 // replaced.
 
 // atRiskRange is the range of log entries that may exist only on a master that is stopping
-// permanently. Some earlier entries may be affected too. From is 0 if only the states are known to
-// differ.
+// permanently. Some earlier entries may be affected too. From is 0 if the divergence was detected
+// by comparing state hashes, which does not reveal the first entry that differs.
 type atRiskRange struct{ From, To uint64 }
 
 const (

@@ -38,16 +38,20 @@ type logResponse struct{ Last, Asked logstore.Mark }
 
 // logComparison is the result of comparing this master's committed entries with the other voters'.
 type logComparison struct {
-	numVoters         int
-	numUnresponsive   int           // voters that did not respond, or have no entries yet
-	numUnsupported    int           // the voters in numUnresponsive whose version does not support the query
+	numVoters       int
+	numUnresponsive int // voters that did not respond, or have no entries yet
+	// numUnsupported counts the voters whose version does not support the query. They are also
+	// counted in numUnresponsive.
+	numUnsupported    int
 	conflicting       []raft.Server // voters that have different entries
 	firstConflict     uint64        // the lowest index that is known to differ
 	lastSharedIndexes []uint64      // for each matching voter, the last index that it is known to share
 	numTooFarAhead    int           // voters that are too far ahead to compare
 }
 
-// isOutvoted reports whether a majority continues without this master's entries.
+// isOutvoted reports whether this master's committed entries are in the minority. That is the case
+// if at least one voter has different entries, and such voters form a majority together with those
+// that are too far ahead to compare.
 func (c *logComparison) isOutvoted() bool {
 	return len(c.conflicting) > 0 && len(c.conflicting)+c.numTooFarAhead > c.numVoters/2
 }
@@ -72,8 +76,8 @@ func (c *logComparison) noResponses() bool {
 
 const (
 	compareTimeout = 300 * time.Millisecond
-	// slowCompareTimeout applies to a second try, if a snapshot cannot be installed without a
-	// response.
+	// slowCompareTimeout is the timeout for a second try, if no voter responded within
+	// compareTimeout. It is used only before installing a snapshot, which requires a response.
 	slowCompareTimeout = 3 * time.Second
 	// startupCompareTimeout is how long a starting master waits for a majority while logs conflict.
 	startupCompareTimeout = 10 * time.Second
@@ -96,7 +100,9 @@ func (c *Checker) lastCommitted() (logstore.Mark, error) {
 	if s := c.startupSnapshotEnd.Load(); s != nil && s.Index > last.Index {
 		last = logstore.Mark{Index: s.Index, Term: s.Term}
 	}
-	for _, at := range []uint64{persisted, last.Index} { // prefer the log, because a snapshot describes its last entry only partly
+	// Take the entry's fingerprint from the log if possible. The fallback, last, has only the index
+	// and the term.
+	for _, at := range []uint64{persisted, last.Index} {
 		if m, err := c.Store.Mark(at); err != nil || (at >= last.Index && m.Term != 0) {
 			return m, err
 		}
@@ -307,7 +313,8 @@ func (c *Checker) compareLogsLoop(ctx context.Context) {
 // The leader then sends the snapshot again.
 func (c *Checker) KeepsLog(upTo uint64) bool {
 	h, err := c.compareLogs(c.ctx, compareTimeout)
-	if err == nil && h.noResponses() { // the other masters' disks may be slow
+	// Retry with a longer timeout, because the other masters' disks may be slow.
+	if err == nil && h.noResponses() {
 		h, err = c.compareLogs(c.ctx, slowCompareTimeout)
 	}
 	switch {

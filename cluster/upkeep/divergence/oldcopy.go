@@ -63,7 +63,9 @@ func (c *Checker) checkNotOldCopy(ctx context.Context, snapshots []*raft.Snapsho
 	if err != nil {
 		return fault.FromDataDirError(err)
 	}
-	floor, err := c.Store.Floor() // a lost snapshot does not indicate an old copy
+	// The floor is the index of the newest snapshot that this master has completed. Count it too,
+	// so that data that has only lost its snapshot is not mistaken for an old copy.
+	floor, err := c.Store.Floor()
 	if err != nil {
 		return fault.FromDataDirError(err)
 	}

@@ -13,10 +13,11 @@ import (
 	"github.com/taskraft/taskraft/internal/clock/aligned"
 )
 
-// The masters' states are compared continuously. Every pong carries the state hash at some index
-// (C1), which the leader compares with its own hash at that index. If they differ, the leader
-// fetches the hashes of all voters. A master that disagrees with the majority cannot be trusted, so
-// it stops permanently, even if it is the leader. Its data is preserved for investigation.
+// Masters at the same log index must have the same state (C1), and this is checked continuously.
+// Every response to a ping carries the master's state hash at some index, which the leader compares
+// with its own hash at that index. If they differ, the leader fetches the hashes of all voters. A
+// master that disagrees with the majority cannot be trusted, so it stops permanently, even if it is
+// the leader. Its data is preserved for investigation.
 
 // compareHashesLoop compares the other masters' hashes with this master's whenever it is the
 // leader, until ctx is done.

@@ -23,7 +23,7 @@ const (
 // successor is a voter that could become the leader.
 type successor struct {
 	raft.Server
-	lag      uint64 // number of this master's entries that it is missing
+	lag      uint64 // number of the leader's entries that the voter is missing
 	diskLow  bool
 	diskSlow bool
 }
@@ -44,8 +44,11 @@ func (s successor) diskRank() int {
 // preference: free disk space first, then a fast disk, then the smallest lag, then member order. It
 // is not empty unless there is an error.
 func (t *Transferrer) findSuccessors(ctx context.Context, rf *raft.Raft, to string) ([]raft.Server, error) {
-	end := peers.EndOfLog(rf) // read before the roll call, or an early response would seem to lag
-	// A voter that needs more than an election timeout to respond would fail in handOver.
+	// Read the end of the log before pinging the voters. Otherwise a voter that responds early
+	// would seem to be missing the entries that were appended after its response.
+	end := peers.EndOfLog(rf)
+	// Wait only about one election timeout, because a voter that responds more slowly would also
+	// make the handover itself time out.
 	responses := t.Peers.RollCall(ctx, max(peers.OptionalTimeout, t.Heartbeat), func(responses peers.Responses) bool {
 		_, err := t.selectSuccessors(responses, end, rf, to)
 		return !errors.Is(err, fault.ErrNoSuccessor)
@@ -97,8 +100,9 @@ func rankSuccessors(eligible []successor) []raft.Server {
 	return out
 }
 
-// logLag returns how many entries a peer is missing from this master's log, which ends at end and
-// is applied up to applied. It returns at least 1 if the peer's log is less up to date.
+// logLag returns how many of this master's log entries a peer is missing, according to the peer's
+// status. end is this master's last entry, and applied is its applied index. The result is at least
+// 1 if the peer's log is less up to date.
 func logLag(end peers.LogEnd, applied uint64, status peers.State) uint64 {
 	if status.Log == (peers.LogEnd{}) { // older versions do not report their log, so compare the applied indexes
 		return applied - min(applied, status.Applied)

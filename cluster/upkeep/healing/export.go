@@ -121,7 +121,8 @@ func (h *Healer) serveExports(ctx context.Context) {
 		select {
 		case e := <-h.exports.jobs:
 			e.err = await.Call(ctx, func() error { return h.writeExport(e) })
-			if ctx.Err() != nil { // writeExport may still be sending chunks
+			// Return without closing e.chunks, because writeExport may still be sending on it.
+			if ctx.Err() != nil {
 				return
 			}
 			close(e.chunks)

@@ -18,15 +18,15 @@ import (
 // The scrubber periodically rereads a master's files, so that corruption is found while another
 // copy still exists, and before any work depends on the data. The master keeps running and keeps
 // its vote during these repairs:
+//   - For a block of tasks, it salvages the intact tasks, and copies the others from a peer
+//     (repair.go).
+//   - For the snapshot, it takes a new snapshot of the state (snapshots/check.go).
+//   - For the log, it takes a snapshot, and compacts the log past the corruption (repair.go).
+//   - For identity.json, it rewrites the file from memory.
 //
-//	a block of tasks   salvage its intact tasks, copy the others from a peer    repair.go
-//	the snapshot       take a new snapshot of the state                         snapshots/check.go
-//	the log            take a snapshot, compact the log past the corruption     repair.go
-//	identity.json      rewrite it from memory
-//
-// A master that runs into corruption before the scrubber does exits. At its next start it copies a
-// snapshot from a peer (snapshotrepair.go). If the log is corrupt, it sets its data aside and
-// rejoins (setaside.go).
+// A master exits if it reads corrupt data that the scrubber has not found yet. At its next start it
+// copies a snapshot from a peer (snapshotrepair.go). If the log is corrupt, it sets its data aside
+// and rejoins (setaside.go).
 
 const (
 	// repairRetryInterval is the delay before a failed repair is retried.
@@ -145,7 +145,9 @@ func (h *Healer) scrubAll(ctx context.Context, throttle func(bytes int) bool) {
 		s.badIdentity = true
 		h.repairAll(ctx)
 	}
-	stableErr := h.Store.CheckStable() // the term and vote cannot be repaired, but the next write may replace them
+	// Check the stored Raft term and vote. The scrubber cannot repair them, but the damage may
+	// disappear when they are next written.
+	stableErr := h.Store.CheckStable()
 	s.badStableStore = isNew(s.badStableStore, "term and vote", stableErr) || (s.badStableStore && stableErr != nil)
 	if d := h.Store.Scrub(throttle); d != nil {
 		isNew(s.logDamage != nil, "log", d.Err)

@@ -19,15 +19,15 @@ const lostAlarmDuration = 24 * time.Hour
 // CopyProgress is a master's progress in copying the archive, stored output and events.
 type CopyProgress struct {
 	Done bool
-	// The amounts that are known to remain on the other masters and, after a restore, in the backup
-	// store.
+	// These fields count the data that this master is known to still have to copy. The data is on
+	// the other masters or, after a restore, in the backup store.
 	ArchivedTasks, OutputBytes, EventEntries, BackupBytes uint64
-	Err                                                   error // the error of the last attempt
+	Err                                                   error // the error of the last attempt to copy
 	// Waiting is true if this master has everything that the running masters have, and another
 	// master is down.
 	Waiting bool
-	// Unready is true if this master is not Waiting, and another master can serve clients until the
-	// copy is done.
+	// Unready is true if this master is still copying history, and another master can serve clients
+	// in the meantime. It is false if this master is only waiting for a master that is down.
 	Unready bool
 }
 
@@ -68,8 +68,10 @@ func (h *Stores) Copying() bool {
 	return h.isMissingHistory(c) && !c.Waiting
 }
 
-// isMissingHistory reports whether another master may have history that this master has not copied
-// yet. For a founding member, the comparison after each start counts only if it finds missing data.
+// isMissingHistory reports whether another master may have history (archived tasks, output or
+// events) that this master has not copied yet. Every master checks its peers for such data after
+// each start. A founding member is assumed to have everything until that check finds missing data,
+// unless it still has to read the history of a restored backup.
 func (h *Stores) isMissingHistory(c CopyProgress) bool {
 	return !c.Done && (h.joined.Load() || (h.untilRestored.Err() != nil && h.isRestorePending()) || c.ArchivedTasks+c.OutputBytes+c.EventEntries > 0)
 }

@@ -14,8 +14,8 @@ import (
 
 // The archive and the events are derived from the log, and written in the background. After a
 // restart, their missing parts are recovered by replaying the log, but only from the newest
-// snapshot on. A snapshot therefore waits until they are durable (S33). Stored output does not come
-// from the log, so it needs no such wait.
+// snapshot on. A snapshot therefore waits until they are durable, or else raises an alarm (S33).
+// Stored output does not come from the log, so it needs no such wait.
 
 // flushRetryInterval is how often the stores are flushed again after a snapshot has stopped
 // waiting for them.

@@ -66,7 +66,9 @@ func (h *Stores) openRing(owner string) {
 // serve the stream.
 type EventsStart struct {
 	Cursor events.Cursor
-	Issued bool // a master issued the cursor, so it has a mark; otherwise it is a plain log index
+	// Issued is set if the cursor came from a master, and so includes an events.Mark that
+	// identifies the cluster's log. Otherwise the cursor is a plain log index.
+	Issued bool
 	Oldest bool // ignore Cursor, and start at the oldest retained event
 	Now    bool // ignore Cursor, and start with the next new event
 	// Inherited selects the events from before the restore of this cluster.

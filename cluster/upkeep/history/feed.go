@@ -13,10 +13,11 @@ import (
 // instead.
 
 const (
-	// catchUpTimeout limits how long a master catches up before it decides whether a position is
-	// from another log.
+	// catchUpTimeout limits how long a master catches up with the leader before it decides whether
+	// a client's position dates from before a restore.
 	catchUpTimeout = time.Second
-	// maxCursorLead is how far a position from this cluster may be ahead of the state, because a
+	// maxCursorLead is how many entries a client's position may be ahead of this master's applied
+	// index, and still count as a position in this cluster's log. The margin is needed because a
 	// follower can apply a few entries before the leader does.
 	maxCursorLead = 64
 )
@@ -38,8 +39,9 @@ func (h *Stores) logIdentity() logIdentity {
 	return identity
 }
 
-// isFromOtherLog reports whether a position is from another log. The result is only reliable if the
-// state is up to date.
+// isFromOtherLog reports whether a client's position refers to a different Raft log than id, such
+// as the log of the cluster whose backup was restored here. The result is only reliable if this
+// master's state is up to date.
 func (id logIdentity) isFromOtherLog(from EventsStart) bool {
 	_, mark := from.Cursor.Unmarked()
 	return (from.Issued && mark != id.mark) || (id.restored && from.Cursor.Index > id.index+maxCursorLead)
@@ -56,7 +58,9 @@ func (h *Stores) catchUpBriefly(ctx context.Context) error {
 	return h.CatchUp(ctx)
 }
 
-// CheckMinIndex returns a *events.CompactedError for an index that is far beyond the log of a restored cluster.
+// CheckMinIndex checks the minimum log index that a client requests for a read. If this cluster was
+// restored from a backup, an index far beyond its own log must come from the old cluster.
+// CheckMinIndex then returns a *events.CompactedError.
 func (h *Stores) CheckMinIndex(ctx context.Context, index uint64) error {
 	at := EventsStart{Cursor: events.Cursor{Index: index}}
 	if index > 0 && h.logIdentity().isFromOtherLog(at) && h.catchUpBriefly(ctx) == nil && h.logIdentity().isFromOtherLog(at) {
@@ -69,12 +73,13 @@ func (h *Stores) CheckMinIndex(ctx context.Context, index uint64) error {
 type Feed struct {
 	*events.Stream
 	stores *Stores
-	log    logIdentity // as of when the feed was opened
+	log    logIdentity // the Raft log that the cluster had when the feed was opened
 }
 
-// Feed is like Events for a position that a client has supplied. It fails with
-// *events.CompactedError if the position is from another log, and with *NotLeaderError if this
-// master cannot determine that.
+// Feed opens a stream of events at a position that a client has supplied. Unlike Events, it checks
+// that the position belongs to this cluster's log, and not, for example, to the log from before a
+// restore. It fails with *events.CompactedError if it does not, and with *NotLeaderError if this
+// master cannot tell.
 func (h *Stores) Feed(ctx context.Context, from EventsStart, f events.Filter) (*Feed, error) {
 	id := h.logIdentity()
 	if _, mark := from.Cursor.Unmarked(); from.Inherited || mark == events.InheritedMark {
@@ -96,8 +101,8 @@ func (h *Stores) Feed(ctx context.Context, from EventsStart, f events.Filter) (*
 	return &Feed{s, h, id}, nil
 }
 
-// More is like Stores.MoreEvents, but returns a *events.CompactedError as soon as a backup is
-// restored.
+// More waits for further events, as Stores.MoreEvents does. If a backup is restored in the
+// meantime, it immediately returns a *events.CompactedError.
 func (f *Feed) More(ctx context.Context) error {
 	if !f.log.restorable {
 		return f.stores.MoreEvents(ctx, f.Stream)
@@ -114,5 +119,6 @@ func (f *Feed) More(ctx context.Context) error {
 	return err
 }
 
-// Format encodes a cursor of this feed for clients, with the mark of the feed's log.
+// Format encodes a cursor of this feed for clients. The result identifies the feed's log, so that a
+// restored cluster can tell its own cursors from those of the old cluster.
 func (f *Feed) Format(c events.Cursor) string { return c.Marked(f.log.mark).String() }

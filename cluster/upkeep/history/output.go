@@ -102,7 +102,9 @@ func (h *Stores) findDeletedTasks(ctx context.Context, ids []uint64) (map[uint64
 		})
 	}
 	deleted := map[uint64]bool{}
-	for _, e := range state.Erasures { // an erasure is conclusive even if this master's archive is incomplete
+	// A task in the state's list of recent deletions is certainly deleted, even if this master's
+	// archive is too incomplete for the search below.
+	for _, e := range state.Erasures {
 		if _, found := slices.BinarySearch(removed, e.GetTask()); found && !fsm.IsReload(e) {
 			deleted[e.GetTask()] = true
 		}

@@ -72,7 +72,8 @@ type ringRequest struct {
 	Span      segment.Span
 }
 
-// ringHandler is like archiveHandler for an event ring.
+// ringHandler wraps a read of an event ring in a handler that returns when its context is done,
+// even if the disk hangs.
 func (h *Stores) ringHandler(f func(*events.Ring, context.Context, segment.Span) ([]byte, error)) func(context.Context, ringRequest) ([]byte, error) {
 	return func(ctx context.Context, q ringRequest) ([]byte, error) {
 		r := h.eventRing(q.Inherited)
@@ -89,9 +90,9 @@ type historyPeer struct {
 	to raft.Server
 }
 
-// markIfDown wraps the error of a call in backfill.ErrDown if the peer appears to be down. It does
-// not if this master may be the partitioned one, that is, if it knows no leader or the peer is the
-// leader.
+// markIfDown wraps the error of a call in backfill.ErrDown if the peer appears to be down. It
+// leaves the error unchanged if this master may itself be cut off from the cluster, that is, if it
+// knows no leader or if the unreachable peer is the leader.
 func (p historyPeer) markIfDown(err error) error {
 	if err == nil {
 		return nil

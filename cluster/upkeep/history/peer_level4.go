@@ -10,8 +10,8 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// Masters of the release with feature level 4 exchange the archive as JSON, in small parts, on the
-// connection that carries the pings.
+// These methods provide compatibility with the older release whose newest feature level is 4. Its
+// masters exchange the archive as JSON, in small parts, on the connection that carries the pings.
 const (
 	methodArchiveHoldings = "archive-holdings"
 	methodArchiveRead     = "archive-read"

@@ -61,7 +61,9 @@ func (h *Stores) Run(ctx context.Context) {
 		switch {
 		case state.Origin == "" || !h.isRestorePending():
 			return nil
-		case !h.CaughtUp(): // this master may not know all deletions yet
+		// Catch up before restoring the history, because this master may not yet know of all tasks
+		// that have been deleted.
+		case !h.CaughtUp():
 			return backfill.ErrBehind
 		}
 		return await.Call(ctx, func() error { return h.restoreHistory(ctx, &state) })

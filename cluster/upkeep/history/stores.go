@@ -53,7 +53,7 @@ type Config struct {
 type Stores struct {
 	Config
 
-	// Nil before Open.
+	// The three stores are nil until Open is called.
 	ring    atomic.Pointer[events.Ring]
 	archive atomic.Pointer[archive.Archive]
 	output  atomic.Pointer[output.Store]

@@ -42,8 +42,8 @@ func (mgr *Coordinator) runAutopilot(ctx context.Context) {
 }
 
 // updateAddresses writes the changed address of at most one member to the Raft configuration. Raft
-// forbids duplicate addresses, so members that have swapped addresses keep their old ones there.
-// They are still found.
+// forbids duplicate addresses, so members that have swapped addresses keep their old ones in the
+// configuration. The transport still dials them at their current addresses.
 func (mgr *Coordinator) updateAddresses() {
 	conf := mgr.Replica.Raft().GetConfiguration()
 	servers := conf.Configuration().Servers
@@ -59,7 +59,8 @@ func (mgr *Coordinator) updateAddresses() {
 		if slices.ContainsFunc(servers, func(o raft.Server) bool { return string(o.Address) == addr }) {
 			continue
 		}
-		err := mgr.withChangeLock(func(rf *raft.Raft) error { // AddNonvoter does not demote an existing voter
+		// AddNonvoter only updates the address of an existing member. It does not demote a voter.
+		err := mgr.withChangeLock(func(rf *raft.Raft) error {
 			return mgr.awaitChange(rf.AddNonvoter(s.ID, raft.ServerAddress(addr), conf.Index(), configChangeTimeout))
 		})
 		if err != nil {
@@ -80,8 +81,9 @@ func (mgr *Coordinator) Replacement() *peers.Replacement {
 	return nil
 }
 
-// Replaced returns the ids of the members that a healthy voter has replaced. Removing one of them
-// leaves at least as many voters as there were before its replacement joined.
+// Replaced returns the ids of the members that have been replaced. A member counts as replaced if
+// it has not responded since a new, healthy voter joined. In addition, the cluster must have more
+// voters than before that join, so that removing the member does not shrink it below that size.
 func (mgr *Coordinator) Replaced(servers []raft.Server) (ids []string) {
 	voters := slices.DeleteFunc(slices.Clone(servers), func(s raft.Server) bool { return s.Suffrage != raft.Voter })
 	for _, s := range voters {

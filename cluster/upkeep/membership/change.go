@@ -51,10 +51,10 @@ func (mgr *Coordinator) AddMember(ctx context.Context, j Joiner) (Admission, err
 		if err == nil && slices.ContainsFunc(rf.GetConfiguration().Configuration().Servers, recordedThere) {
 			err = fmt.Errorf("%w: a member's move from %s is not recorded yet", fault.ErrChangeInProgress, j.Raft)
 		}
-		// Add the member even if it is already present, because the entry that added it may not be
-		// committed yet. A barrier would also wait for that, but the library does not pass barriers
-		// to the state machine, so the applied index would stay behind the log until the next
-		// command.
+		// Add the member even if it is already present, in order to wait until the entry that first
+		// added it is committed. raft.Barrier would also wait for that. But Raft does not pass
+		// barrier entries to the state machine, so the applied index would stay behind the log
+		// until the next command.
 		if err == nil {
 			err = mgr.awaitChange(rf.AddNonvoter(id, raft.ServerAddress(j.Raft), index, configChangeTimeout))
 		}
@@ -94,7 +94,9 @@ func (mgr *Coordinator) withChangeLock(f func(*raft.Raft) error) error {
 	if !mgr.changeMu.TryLock() {
 		return fault.ErrChangeInProgress
 	}
-	defer mgr.recordsStale.Notify() // runs after the unlock, because recordLock needs the same lock
+	// Wake recordMembers only after changeMu is unlocked, because it calls recordLock, which also
+	// needs changeMu.
+	defer mgr.recordsStale.Notify()
 	defer mgr.changeMu.Unlock()
 	return f(rf)
 }
@@ -168,8 +170,9 @@ func checkLevelAndAddress(m *fsm.Machine, a peers.Identity) error {
 	return nil
 }
 
-// ReplaceMember removes a member whose seat a new incarnation is taking, and returns the index of
-// the new configuration. It fails if the old member is still alive.
+// ReplaceMember removes the member old, because a master with the same name and a new data
+// directory is joining in its place. It returns the index of the new configuration. It fails if the
+// old member is still alive.
 func (mgr *Coordinator) ReplaceMember(ctx context.Context, rf *raft.Raft, old raft.Server, index uint64) (uint64, error) {
 	pingCtx, cancel := context.WithTimeout(ctx, peers.MemberTimeout)
 	err := mgr.Peers.Ping(pingCtx, old)
@@ -302,8 +305,8 @@ func (mgr *Coordinator) checkHistoryWithout(ctx context.Context, leaving raft.Se
 		mgr.Peers.PingAll(ctx, peers.OptionalTimeout)
 		servers := mgr.Peers.Servers()
 		i := slices.IndexFunc(servers, func(s raft.Server) bool {
-			// use the last known status, because a master that has gone down has not finished
-			// either
+			// Use the last known status, because a master that went down while it was copying
+			// history still has to finish the copy.
 			status, _ := mgr.Peers.LastState(s.ID)
 			return s.ID != leaving.ID && (status.CopiesHistory || (s.ID == mgr.Peers.Self && mgr.CopiesHistory()))
 		})

@@ -47,11 +47,13 @@ type Config struct {
 	Handover *handover.Transferrer
 	Lock     *Lock
 
-	Started       time.Time // when this master started
-	Propose       func(context.Context, *fsmpb.Command) (fsm.Result, leader.Position, error)
-	Fail          func(error)              // stops the master
-	AtRisk        func(raft.ServerID) bool // the member may have the only copy of some tasks
-	CopiesHistory func() bool              // this master still needs the other masters' history
+	Started time.Time // when this master started
+	Propose func(context.Context, *fsmpb.Command) (fsm.Result, leader.Position, error)
+	Fail    func(error)              // stops the master
+	AtRisk  func(raft.ServerID) bool // the member may have the only copy of some tasks
+	// CopiesHistory reports whether this master is still copying archived tasks, output or events
+	// from the other masters.
+	CopiesHistory func() bool
 }
 
 // Coordinator forms or joins a cluster, and manages its members, their records in the state, and its

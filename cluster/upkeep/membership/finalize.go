@@ -57,9 +57,10 @@ func (mgr *Coordinator) Finalize(ctx context.Context, level uint32, dryRun bool)
 	})
 }
 
-// CheckDeadLettersKept returns ErrCannotRaiseLevel if raising the state to level would delete dead
-// letters. Below feature.DeadLetterFloor, the limits for dead letters ignore the limits that the
-// operator has set for the queue.
+// CheckDeadLettersKept returns ErrCannotRaiseLevel if raising the state to the given feature level
+// would delete dead letters. That can happen from feature.DeadRetention on, which gives dead
+// letters their own retention limits. Until feature.DeadLetterFloor, those limits ignore the
+// retention that the operator has set for the queue.
 func CheckDeadLettersKept(m *fsm.Machine, level uint32) error {
 	if m.FeatureLevel() >= feature.DeadRetention || level < feature.DeadRetention || level >= feature.DeadLetterFloor {
 		return nil
@@ -76,8 +77,9 @@ func CheckDeadLettersKept(m *fsm.Machine, level uint32) error {
 		fault.ErrCannotRaiseLevel, level, strings.Join(losses[:min(len(losses), 10)], ", "), feature.DeadLetterFloor)
 }
 
-// foundingTimeout is how long the first leader waits for the members' versions. It is generous
-// because they are queried only once, and a busy machine must not leave a new cluster at level 1.
+// foundingTimeout is how long a new cluster's first leader waits for the members to report their
+// versions. It is generous because they are asked only once. If a busy member missed the timeout,
+// the cluster would start at the lowest feature level.
 const foundingTimeout = 5 * time.Second
 
 // InitialCommands returns the commands for the first entry of a new cluster's log. They record the

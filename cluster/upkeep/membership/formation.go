@@ -16,19 +16,19 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// A cluster is formed exactly once. On its first start, a master only responds to identify calls.
-// Once all masters in the list have reported that they have no cluster, the first one by name
-// generates the cluster id and fixes the list of server ids. The others adopt both when they find
-// themselves in that list.
-//
-//	every master: identity.json with a new incarnation
-//	first master: all responded ─► identity.json with cluster and list ─► bootstrap
-//	the others:   first master's list contains me ─► the same
+// A cluster is formed exactly once, in these steps:
+//   - On its first start, every master writes identity.json with a new incarnation, which is a
+//     random id for its data directory. It then only responds to identify calls.
+//   - The first master by name waits until all masters in the list have reported that they have no
+//     cluster. It generates the cluster id, fixes the list of server ids, writes both to
+//     identity.json, and bootstraps Raft.
+//   - Every other master waits until it finds itself in that list. It then writes the same cluster
+//     id and list to its own identity.json, and bootstraps Raft.
 //
 // After a crash between any two steps, the next start resumes: the incarnation is kept, an adopted
 // list is final, and a second bootstrap has no effect. A master whose data was wiped has a new
-// incarnation, which no cluster knows. It must never vote in place of its predecessor, so it exits
-// with an identity fault.
+// incarnation, which no cluster knows. It must never vote in place of the member that it was
+// before, so it exits with an identity fault.
 
 // form blocks until this master belongs to a cluster. isFounder reports whether this master chose
 // the cluster id and the list of members.
@@ -161,8 +161,9 @@ func (mgr *Coordinator) warnIfPeersEdited(members []peers.Peer) {
 
 // ConfirmIdentity runs after a start with existing data. It queries the other masters until a
 // majority confirms this master's cluster id. If a majority reports a different id, the data
-// directory belongs to another cluster, and the master stops. A minority only causes a warning,
-// because connections that carry an identity never reach those masters.
+// directory belongs to another cluster, and the master stops. If only a minority does, it just logs
+// a warning. That is safe because a connection that identifies this master's cluster never reaches
+// a master of another cluster.
 func (mgr *Coordinator) ConfirmIdentity(ctx context.Context) {
 	own := mgr.Dir.Identity()
 	list := toPeerList(own.Peers)

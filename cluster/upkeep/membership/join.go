@@ -15,15 +15,14 @@ import (
 )
 
 // A master joins a running cluster in four steps, each of which can be repeated:
+//   - The joiner responds to identify calls, and asks the leader to add it.
+//   - The leader connects to the joiner, and adds it as a non-voter.
+//   - The joiner writes the cluster id and the members to identity.json, and starts Raft.
+//   - The leader promotes the joiner to a voter once its state has caught up (promote.go).
 //
-//	the joiner   responds to identify, and asks the leader to add it
-//	the leader   dials back, and adds it as a non-voter
-//	the joiner   writes cluster and members into identity.json, and starts Raft
-//	the leader   promotes it to a voter once its state has caught up (promote.go)
-//
-// A master whose data was lost has a new incarnation, so it never votes in place of its
-// predecessor. It rejoins as a new member. The old member is removed first, which like every change
-// needs a majority of the others.
+// A master whose data was lost has a new incarnation (the random id of its data directory), so it
+// never votes in place of the member that it was before. It rejoins as a new member. The old member
+// is removed first, which like every change needs a majority of the others.
 
 // Joiner is a master that asks to become a member.
 type Joiner struct {
@@ -39,7 +38,7 @@ type Admission struct {
 	ClusterID string
 	ServerID  string   // the joiner's server id
 	Members   []Member // only Name, ServerID, Raft and Voter are set
-	Lock      fsm.Lock // the cluster's TLS lock
+	Lock      fsm.Lock // whether the cluster accepts only TLS
 }
 
 // joinRetryDelay is the delay before a join is retried, for example because another change must
@@ -120,10 +119,14 @@ func (mgr *Coordinator) persistAdmission(own datadir.State, a Admission, replace
 	for _, m := range a.Members {
 		p := datadir.Peer{Name: m.Name, Incarnation: peers.IncarnationOf(m.ServerID), Raft: m.Raft}
 		if p.Name == own.Name && p.Incarnation != own.Incarnation {
-			continue // the predecessor
+			// Skip the old member of the same name, which this master replaces.
+			continue
 		}
 		members = append(members, p)
-		if p.Name != own.Name && !replaces { // a master that replaces its predecessor cannot also replace another member
+		// Record the members that this master may be replacing, until it hears from them. Record
+		// none if it already replaces the old member of its own name, because it cannot replace
+		// two.
+		if p.Name != own.Name && !replaces {
 			known.Unheard = append(known.Unheard, m.ServerID)
 		}
 	}

@@ -117,8 +117,9 @@ func (lk *Lock) Applied(l fsm.Lock) {
 	}
 }
 
-// run persists changes of the applied lock until ctx is done. It ignores a lock that is not newer
-// than the persisted one, because a starting master replays changes that it has already applied.
+// run watches the TLS-only setting in the replicated state, and writes each change to disk, until
+// ctx is done. It ignores a setting that is not newer than the one on disk, because a starting
+// master replays changes that it has already applied.
 func (lk *Lock) run(ctx context.Context, fatal func(error)) {
 	for {
 		select {
@@ -153,8 +154,8 @@ func (mgr *Coordinator) currentLock() fsm.Lock {
 	return fsm.Lock{Locked: persisted.Locked, Changes: persisted.Changes}
 }
 
-// recordLock records the lock in the replicated state if so far only the data directories have it,
-// once the feature level allows that.
+// recordLock copies the TLS-only setting into the replicated state if so far only the masters' data
+// directories have it. It does nothing until the feature level supports the setting.
 func (mgr *Coordinator) recordLock(ctx context.Context) {
 	due := func() bool {
 		return mgr.State.FeatureLevel() >= feature.Lock && mgr.State.ClusterLock().Changes == 0 && mgr.Lock.persisted.Load().Locked
@@ -163,7 +164,9 @@ func (mgr *Coordinator) recordLock(ctx context.Context) {
 		return
 	}
 	defer mgr.changeMu.Unlock()
-	if !due() { // an operator has changed the lock first, and may have unlocked the cluster
+	// Check again with changeMu held. An operator may have changed the setting in the meantime, and
+	// may have allowed plaintext.
+	if !due() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, memberSyncInterval)
@@ -241,7 +244,8 @@ func (mgr *Coordinator) checkMembers(ctx context.Context, findProblem func(peers
 	return nil
 }
 
-// awaitLock waits until every member has applied the lock.
+// awaitLock waits until every member accepts only TLS or, if locked is false, until every member
+// accepts plaintext as well.
 func (mgr *Coordinator) awaitLock(ctx context.Context, locked bool) error {
 	ctx, cancel := context.WithTimeout(ctx, lockPropagationTimeout)
 	defer cancel()

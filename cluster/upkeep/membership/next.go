@@ -9,8 +9,9 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// addNextLevelFields and recordLeadership do nothing in regular builds. A build with the tag vnext,
-// which simulates the next version, uses them to write the data of one more feature level.
+// addNextLevelFields and recordLeadership are stubs that do nothing in regular builds. The build
+// tag vnext simulates the next release, which has one more feature level. In that build they write
+// the data that the new level adds.
 func (mgr *Coordinator) addNextLevelFields(*fsmpb.SetMember, peers.Info) {}
 
 func (mgr *Coordinator) recordLeadership(context.Context) {}

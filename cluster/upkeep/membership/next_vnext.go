@@ -11,8 +11,9 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// addNextLevelFields sets the field that the next feature level adds to a member's record, and
-// preserves the term that the Led command has written there.
+// addNextLevelFields sets the field that the simulated next feature level adds to a member's
+// record, which is the member's version. It also preserves LedTerm, the last term in which the
+// member was the leader.
 func (mgr *Coordinator) addNextLevelFields(m *fsmpb.SetMember, info peers.Info) {
 	if mgr.State.FeatureLevel() < fsm.Level {
 		return
@@ -20,8 +21,8 @@ func (mgr *Coordinator) addNextLevelFields(m *fsmpb.SetMember, info peers.Info) 
 	m.Version, m.LedTerm = info.Version, mgr.State.Member(m.GetName()).GetLedTerm()
 }
 
-// recordLeadership proposes Led, the command that the next feature level adds, once in each term in
-// which this master is the leader.
+// recordLeadership records in the state that this master is the leader, once in each term. It
+// proposes the command fsmpb.Led, which exists only at the simulated next feature level.
 func (mgr *Coordinator) recordLeadership(ctx context.Context) {
 	l, _ := mgr.Leader.Get()
 	r := mgr.State.Member(mgr.Self.Name)

@@ -21,9 +21,11 @@ type Disk struct {
 	SetExhausted func(bool) // receives datadir.Space.IsExhausted after each measurement
 	Log          *slog.Logger
 	Measure      func() (datadir.Space, error)
-	Shed         func(all bool) // frees the disk space that the log has reserved for later use
-	FsyncP99     func() time.Duration
-	Limit        time.Duration // the FsyncP99 above which leadership becomes unstable
+	// Shed frees disk space that the log has preallocated for later entries. If all is set, it
+	// frees nearly all of that space, and otherwise at most one unused file.
+	Shed     func(all bool)
+	FsyncP99 func() time.Duration
+	Limit    time.Duration // the FsyncP99 above which leadership becomes unstable
 
 	space atomic.Pointer[datadir.Space] // the last measurement
 

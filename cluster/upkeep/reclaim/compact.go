@@ -16,9 +16,10 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// A compaction removes data that is no longer in the state from the data directory. It repacks the
-// blocks that contain removed tasks, takes a snapshot that replaces the older snapshots and the
-// log, and sweeps the spool files.
+// A compaction removes data that is no longer in the state from the data directory. Tasks are
+// stored in blocks, so it first rewrites the blocks that contain removed tasks. It then takes a
+// snapshot, which replaces the older snapshots and the log. Finally it frees the unused parts of
+// the temporary (spool) files that hold blocks on disk.
 
 const (
 	// minTailLimitBytes limits the size of the entries that a compaction keeps for followers if a
@@ -46,7 +47,9 @@ func (c *Compactor) Compact(ctx context.Context) (before, after int64, err error
 	}
 	catchUpCtx, cancel := context.WithTimeout(ctx, peers.ConfirmTimeout)
 	defer cancel()
-	_ = c.CatchUp(catchUpCtx) // to include the caller's last deletion; a master without a leader still compacts
+	// Catch up with the leader, so that the compaction includes the caller's last deletion. Ignore
+	// the error, because a master without a leader should still compact.
+	_ = c.CatchUp(catchUpCtx)
 	_, erase := c.countDeletions(ctx)
 	return c.compact(ctx, 0, 0, erase)
 }
@@ -86,9 +89,10 @@ func (c *Compactor) compact(ctx context.Context, tail int64, through uint64, era
 	return before, after, nil
 }
 
-// repack rewrites the state's stale blocks. The old blocks occupy their space until the next sweep,
-// so repack uses at most half of the available space, and does not make the disk low. It holds the
-// state's lock for at most a third of the time.
+// repack rewrites the state's blocks that still contain removed tasks. The old blocks keep their
+// disk space until the compaction frees it after its snapshot. So repack uses at most half of the
+// available space, and does not push the disk below its watermark. It holds the state's lock for at
+// most a third of the time.
 func (c *Compactor) repack(ctx context.Context) (err error) {
 	space := c.Disk.Now()
 	available := space.AboveReserve()

@@ -30,7 +30,8 @@ type Config struct {
 	Snapshots func() *snapshots.Taker // returns nil until Raft has started
 
 	CatchUp func(context.Context) error
-	// ensures that an entry after index is written and applied
+	// ApplyBeyond waits until an entry after index has been applied, and has one written if
+	// necessary.
 	ApplyBeyond  func(ctx context.Context, index uint64) error
 	RemoveAsides func() // deletes damaged data that is no longer needed
 }

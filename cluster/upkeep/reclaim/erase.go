@@ -15,27 +15,30 @@ import (
 )
 
 // A deleted task leaves copies in the log, in snapshots and in spool files. Each master erases them
-// within an hour. One round of erasure covers all earlier deletions: it cuts the log by starting a
-// new segment, and later compacts the directory up to that cut.
+// within an hour. One round of erasure covers all earlier deletions, and has two steps. First it
+// starts a new log segment, so that all copies in the log are in older segments. Later it compacts
+// the data directory, which removes those segments.
 
 const (
 	// eraseCheckInterval is the minimum time between two checks for deletions. Random jitter of up
 	// to the same duration keeps the masters from compacting at the same time.
 	eraseCheckInterval = 30 * time.Second
-	// eraseDelay gives followers and backups the time to get past the cut.
+	// eraseDelay is the time between starting a new log segment and removing the older ones. It
+	// lets followers and backups finish reading the older segments.
 	eraseDelay = 3 * time.Minute
-	// eraseCooldown is the delay after each round, which bounds the cost while deletions keep
-	// arriving.
+	// eraseCooldown is the pause after deleted tasks have been erased from disk. It bounds the cost
+	// of erasing while deletions keep arriving.
 	eraseCooldown = 30 * time.Minute
 )
 
-// Erasure is a round of erasure that is in progress.
+// Erasure is an unfinished operation that erases the data of deleted tasks from disk. BeginErasure
+// starts it, and FinishErasure completes it.
 type Erasure struct {
-	deletions     uint64 // fsm.Archive.Erased before the cut
+	deletions     uint64 // the state's total count of deletions when the erasure began
 	logEndAtStart logstore.ScrubPosition
 }
 
-// eraseLoop runs rounds of erasure until ctx is done.
+// eraseLoop periodically erases the data of deleted tasks from disk, until ctx is done.
 func (c *Compactor) eraseLoop(ctx context.Context) {
 	failed := func(err error) bool {
 		if err != nil && ctx.Err() == nil {
@@ -62,12 +65,14 @@ func (c *Compactor) countDeletions(ctx context.Context) (count uint64, pending b
 	return count, err != nil || erased != count
 }
 
-// BeginErasure starts a round by cutting the log. It returns nil if there is nothing to erase yet.
+// BeginErasure starts to erase the data of deleted tasks from disk. It starts a new log segment, so
+// that FinishErasure can remove the older ones. It returns nil if there is nothing to erase yet.
 func (c *Compactor) BeginErasure(ctx context.Context) (*Erasure, error) {
 	count, pending := c.countDeletions(ctx)
 	var queueDeletionRunning bool
 	c.State.View(func(m *fsm.Machine) {
-		// wait for the end, because deleting a queue is counted once, when it starts
+		// Do not begin while a queue is being deleted. That deletion is counted only once, when it
+		// starts, so no later erasure would cover the rest of its tasks.
 		queueDeletionRunning = pending && m.IsDeletingQueue()
 	})
 	if !pending || queueDeletionRunning {
@@ -80,14 +85,18 @@ func (c *Compactor) BeginErasure(ctx context.Context) (*Erasure, error) {
 	if err != nil {
 		return nil, err
 	}
-	_ = c.ApplyBeyond(ctx, c.Store.Stats().Last) // backups need an entry to get past the cut; FinishErasure tries again
+	// Backups can move on from the old segments only once the new segment has an entry. Ignore the
+	// error, because FinishErasure tries again.
+	_ = c.ApplyBeyond(ctx, c.Store.Stats().Last)
 	return &Erasure{count, cut}, nil
 }
 
-// FinishErasure compacts the data directory past the cut of a round. It can be called again after
-// an error.
+// FinishErasure completes an erasure. It compacts the data directory, and removes the log segments
+// from before BeginErasure. It can be called again after an error.
 func (c *Compactor) FinishErasure(ctx context.Context, e *Erasure) error {
-	lastIndexBeforeCut := func() (uint64, error) { // returns 0 once the log has been compacted past the cut
+	// lastIndexBeforeCut returns the last index in the log segments from before the erasure began,
+	// or 0 once they have been removed.
+	lastIndexBeforeCut := func() (uint64, error) {
 		through, gone, err := c.Store.CompactionTarget(e.logEndAtStart)
 		if through == 0 && !gone { // an installed snapshot has emptied the log, but its files are still there
 			through = c.Applier.Index()

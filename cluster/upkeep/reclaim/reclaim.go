@@ -55,7 +55,8 @@ func (c *Compactor) Run(ctx context.Context) {
 	wg.Wait()
 }
 
-// compactOnShrinkLoop compacts after the state has shrunk. It also calls RemoveAsides periodically.
+// compactOnShrinkLoop compacts the data directory whenever the state has shrunk enough. It also
+// periodically deletes damaged data that was set aside and is no longer needed.
 func (c *Compactor) compactOnShrinkLoop(ctx context.Context) {
 	tracker := sizeTracker{peak: c.Snapshots().Snapshots.NewestBytes()}
 	for await.Sleep(ctx, aligned.Next(reclaimCheckInterval)) {
@@ -76,15 +77,15 @@ func (c *Compactor) compactOnShrinkLoop(ctx context.Context) {
 // grown by a quarter of the remaining free space.
 func (c *Compactor) compactOnLowDiskLoop(ctx context.Context) {
 	s := c.Snapshots()
-	var offered int64 // Spills.Offered at the last compaction
+	var offered int64 // total bytes sent to the spool files as of the last compaction
 	for await.Sleep(ctx, aligned.Next(pressure.SpaceCheckInterval)) {
 		space := c.Disk.Space()
 		grown := c.Spills.Offered() - offered + c.Store.BytesSince(s.Snapshots.NewestIndex())
 		if !c.Disk.Low() || c.Applier.IsRestoring() || grown < max(space.AboveReserve()/4, minShrinkBytes/8) {
 			continue
 		}
-		// A new snapshot may not fit on the disk. Some tail of the log is kept for followers, which
-		// may not have the space to receive a snapshot.
+		// Compact only if a snapshot of the last one's size fits on the disk. Keep some tail of the
+		// log for followers, because they may not have the space to receive a snapshot.
 		list, _ := await.Value(ctx, s.Snapshots.List)
 		if (len(list) == 0 || uint64(list[0].Size) < space.Free) && c.tryCompact(ctx, space.AboveReserve()/8) {
 			offered = c.Spills.Offered()

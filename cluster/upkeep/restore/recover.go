@@ -155,8 +155,9 @@ func (r *Recovery) Write(ctx context.Context, w io.Writer) error {
 	return nil
 }
 
-// Retire condemns the directory, so that no master can start from it. A member of the old cluster
-// that ran alongside the new one would assign the same tasks again.
+// Retire marks the data directory so that no master can start from it. file is the backup that now
+// holds its state. If a member of the old cluster ran alongside the new cluster, it would assign
+// the same tasks again.
 func (r *Recovery) Retire(file string) error {
 	return fault.FromDataDirError(r.dir.Condemn(fmt.Sprintf(retiredReasonPrefix+"%s and lives on in another cluster: give this master another --data-dir", file)))
 }

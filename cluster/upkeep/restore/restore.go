@@ -240,8 +240,9 @@ func (s *Service) checkDiskSpace() error {
 	return nil
 }
 
-// abandonRestore makes the masters discard the parts, so that they resume taking snapshots. If that
-// fails, the term is ending, which has the same effect.
+// abandonRestore makes the masters discard the parts of the backup that they have received so far,
+// so that they resume taking snapshots. It ignores errors, because an error means that the term is
+// ending, which also discards the parts.
 func (s *Service) abandonRestore(id apply.RestoreID) {
 	_, _ = s.Replica.Append(apply.RestoreEntry{ID: id}.Encode()).Wait()
 }

@@ -26,8 +26,9 @@ import (
 )
 
 const (
-	// retainedLogIntervals is for how many log intervals every master keeps its log, so that it can
-	// continue the backup chain if it becomes the leader.
+	// retainedLogIntervals is how long every master keeps its log entries, as a multiple of the
+	// interval between log uploads. A master that becomes the leader can then continue the uploads
+	// where the previous leader stopped.
 	retainedLogIntervals = 3
 	// deletionPollInterval is how often the uploader reads the state's list of recent deletions. It
 	// is much shorter than the time in which bulk deletions can overflow that list.
@@ -69,14 +70,17 @@ type Service struct {
 	shipper     atomic.Pointer[chain.Shipper]   // nil unless this master is the leader
 	uploader    atomic.Pointer[mirror.Uploader] // nil unless this master is the leader, and history is backed up
 	leaderSince atomic.Pointer[time.Time]       // set only while a master without a backup store is the leader
-	recentIndex atomic.Uint64                   // the applied index of retainedLogIntervals ago
+	// recentIndex is the index that this master had applied a few log uploads ago
+	// (retainedLogIntervals).
+	recentIndex atomic.Uint64
 	counters    chain.Counters
 }
 
 // New returns a Service.
 func New(cfg Config) *Service { return &Service{Config: cfg} }
 
-// Needs returns the oldest log index that backups may still need, or 0 if they need none.
+// Needs returns the oldest log index that must be kept because backups may still have to upload it.
+// It returns 0 if backups need no entries.
 func (s *Service) Needs() uint64 {
 	if shipper := s.shipper.Load(); shipper != nil && shipper.Shipped() > 0 {
 		return shipper.Shipped()
@@ -87,9 +91,13 @@ func (s *Service) Needs() uint64 {
 // Stats describes the continuous backups.
 type Stats struct {
 	Bytes, Failures uint64
-	// see chain.Shipper.Ages; 0 unless this master is the leader and some master has a backup store
+	// Age is the age of the newest state that the backup store can restore, and FullAge that of the
+	// newest full backup. Both are 0 unless this master is the leader and some master has a backup
+	// store.
 	Age, FullAge time.Duration
-	Stale        bool // backups have been failing, or only other masters have a store
+	// Stale is set if backups have been failing. It is also set if this master is the leader and
+	// has no backup store configured, although another master has one.
+	Stale bool
 }
 
 // Stats returns the current statistics.
@@ -204,7 +212,9 @@ func (s *Service) trackDeletionsLoop(ctx context.Context, u *mirror.Uploader) {
 // uploader.
 func (s *Service) saveDeletionsLoop(ctx context.Context, u *mirror.Uploader) {
 	for await.Sleep(ctx, time.Second) {
-		_ = u.SaveDeletions(ctx, s.historyState()) // the next pass saves them too, and reports any failure
+		// Ignore the error, because the next regular upload of the history also saves the
+		// deletions, and reports any failure.
+		_ = u.SaveDeletions(ctx, s.historyState())
 	}
 }
 
@@ -213,7 +223,8 @@ func (s *Service) uploadHistory(ctx context.Context, u *mirror.Uploader) error {
 }
 
 func (s *Service) historyState() mirror.State {
-	state := s.State.Archive() // the archive knows all deletions that are in the state
+	// Read the deletions from the state. The archive that is uploaded already knows all of them.
+	state := s.State.Archive()
 	return mirror.State{Now: time.Unix(0, s.Now()), Erased: state.Erased, Erasures: state.Erasures, Complete: s.History.Copy().Done}
 }
 

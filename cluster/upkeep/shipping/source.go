@@ -42,11 +42,15 @@ func (s chainSource) Entry(index uint64) (chain.Entry, error) {
 		return chain.Entry{}, chain.ErrEntryUnavailable
 	case err != nil:
 		return chain.Entry{}, err
-	case base != nil && index < base.Index: // a snapshot may have superseded the entries before it
+	// The state was loaded from a snapshot, so log entries before that snapshot's end may have been
+	// superseded.
+	case base != nil && index < base.Index:
 		return chain.Entry{}, chain.ErrEntryUnavailable
 	case l.Type != raft.LogCommand:
 		l.Data = nil
-	case apply.IsRestoreEntry(l.Data): // a chain stores the result of a restore, not its parts
+	// The entries that carry a restore are not uploaded. A full backup stores the restored state
+	// instead.
+	case apply.IsRestoreEntry(l.Data):
 		return chain.Entry{}, chain.ErrEntryUnavailable
 	}
 	return chain.Entry{Index: index, Term: l.Term, Data: l.Data}, nil

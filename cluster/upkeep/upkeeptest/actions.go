@@ -26,7 +26,8 @@ func (m *Master) Commit(cmd *fsmpb.Command) fsm.Result {
 	if err != nil || result.Outcome != fsm.Accepted {
 		m.t.Fatalf("%T: outcome %v, %v", cmd.Kind, result.Outcome, err)
 	}
-	synctest.Wait() // the engine may follow it with an entry of its own
+	// Wait, because the engine may follow the command with an entry of its own.
+	synctest.Wait()
 	return result
 }
 
@@ -79,7 +80,8 @@ func (m *Master) measureSpace() (datadir.Space, error) {
 	return datadir.Space{Total: 1 << 40, Free: 1 << 39}, nil
 }
 
-// CaughtUp is the opposite of Behind.
+// CaughtUp reports whether the master appears to have caught up with the leader. It does unless the
+// test has set Behind.
 func (m *Master) CaughtUp() bool { return !m.Behind.Load() }
 
 func (m *Master) catchUp(context.Context) error {

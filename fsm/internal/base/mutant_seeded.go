@@ -4,7 +4,8 @@ package base
 
 import "time"
 
-// mutant is the name of the enabled bug. The linker sets it.
+// mutant is the name of the deliberate bug that this build enables for mutation testing. The linker
+// sets it.
 var mutant string
 
 // Mutated reports whether the named bug is enabled in this build.

@@ -7,7 +7,7 @@ type Bitmap struct {
 	blocks map[uint64]*BlockMask
 
 	cachedBase  uint64
-	cachedBlock *BlockMask // cached bitmap of the block cachedBase, or nil
+	cachedBlock *BlockMask // blocks[cachedBase], or nil before the first successful lookup
 }
 
 var emptyMask BlockMask

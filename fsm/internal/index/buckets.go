@@ -22,7 +22,7 @@ const maxChunkBuckets = 128
 // bucketChunk is a contiguous run of the buckets of a bucketList.
 type bucketChunk struct {
 	slots  []idBucket
-	start  int32 // the buckets before this index have been removed
+	start  int32 // the index in slots of the first bucket that is still in the list
 	shared bool  // the backing array is shared with a frozen copy
 }
 
@@ -58,7 +58,8 @@ func (l *bucketList) find(b *idBucket) (chunk, at int) {
 	return chunk, at
 }
 
-// isRecent reports whether the bucket at the cached position has the same sort key as b.
+// isRecent reports whether the most recently looked up position (recentChunk, recentIndex) holds a
+// bucket with the same sort key as b.
 func (l *bucketList) isRecent(b *idBucket) bool {
 	if l.recentChunk >= len(l.chunks) {
 		return false

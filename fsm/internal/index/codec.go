@@ -63,8 +63,8 @@ func (e *Encoder) uint16(v uint16) { e.updateFrame(binary.LittleEndian.AppendUin
 func (e *Encoder) uint32(v uint32) { e.updateFrame(binary.LittleEndian.AppendUint32(e.frame, v)) }
 func (e *Encoder) uint64(v uint64) { e.updateFrame(binary.LittleEndian.AppendUint64(e.frame, v)) }
 
-// updateFrame stores the frame to which a value has just been appended, and flushes the frame if it
-// is full.
+// updateFrame sets the encoder's buffer to frame, which is the previous buffer with one more value
+// appended. It flushes the buffer if it is full.
 func (e *Encoder) updateFrame(frame []byte) {
 	e.frame = frame
 	if len(frame) >= targetFrameBytes {

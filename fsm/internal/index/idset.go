@@ -24,8 +24,8 @@ const (
 	blockWords = BlockIDs / 64
 )
 
-// idBlock holds the ids of the block that starts at base*BlockIDs. Their offsets are in bits, or in
-// list if bits is nil.
+// idBlock holds the ids of the block that starts at base*BlockIDs, as offsets from that first id.
+// It stores the offsets in the bitmap b.bits or, if that is nil, in the sorted slice b.list.
 type idBlock struct {
 	base   uint64
 	n      int32
@@ -55,7 +55,9 @@ func (s *IDSet) find(base uint64) (int, bool) {
 	} else if s.blocks[n-1].base == base {
 		return n - 1, true
 	}
-	if i := base - s.blocks[0].base; i < uint64(len(s.blocks)) && s.blocks[i].base == base { // a large set has few gaps, so try the index that the block has without gaps
+	// A large set usually has consecutive blocks, so try to compute the index from the first
+	// block's base before searching.
+	if i := base - s.blocks[0].base; i < uint64(len(s.blocks)) && s.blocks[i].base == base {
 		return int(i), true
 	}
 	low, high := 0, len(s.blocks)
@@ -75,7 +77,9 @@ func (s *IDSet) findCached(base uint64) (int, bool) {
 	if int(s.recentBlock) < len(s.blocks) && s.blocks[s.recentBlock].base == base {
 		return int(s.recentBlock), true
 	}
-	if len(s.blocks) > 0 && s.blocks[0].base == base { // old ids leave the first block while new ids enter the cached one
+	// Check the first block without caching its index. Removals of old ids usually affect the first
+	// block, and the cache should keep pointing to the block that receives new ids.
+	if len(s.blocks) > 0 && s.blocks[0].base == base {
 		return 0, true
 	}
 	i, ok := s.find(base)

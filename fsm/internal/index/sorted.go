@@ -6,8 +6,9 @@ import (
 	"math/bits"
 )
 
-// Key is the sort key of a task (S9). Keys sort by descending priority, then by time, then by id. A
-// list that is sorted by time alone uses priority 0 for all keys. No task has id 0.
+// Key is the sort key of a task. Keys sort by descending priority, then by time, then by id, which
+// is the order in which ready tasks must start (S9). A list that is sorted by time alone uses
+// priority 0 for all keys. No task has id 0.
 type Key struct {
 	Priority int32
 	At       int64
@@ -30,7 +31,7 @@ func (a Key) Before(b Key) bool {
 // a bit in the last bucket or clear a bit in the first. The zero value is ready for use.
 type Sorted struct {
 	first idBucket    // the first bucket; it has no ids only if the list is empty
-	rest  *bucketList // the other buckets; nil until needed
+	rest  *bucketList // the buckets after the first; nil until needed
 	n     int
 }
 

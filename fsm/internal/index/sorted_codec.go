@@ -50,7 +50,9 @@ func (s *Sorted) Encode(e *Encoder, include, written *Bitmap) {
 		}
 		if ids != 0 {
 			first := bits.TrailingZeros32(ids)
-			e.Uvarint(uint64(ids>>first)<<5 | uint64(first)) // this encoding is short for a bucket with one task
+			// Write the bitmap without its trailing zeros, and the number of those zeros in the low
+			// 5 bits. A bucket with one task then needs only one byte for its bitmap.
+			e.Uvarint(uint64(ids>>first)<<5 | uint64(first))
 			e.Varint(int64(b.priority))
 			e.Varint(b.at - previous.at)
 			e.Varint(int64(b.base - previous.base))

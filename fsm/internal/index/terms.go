@@ -86,7 +86,9 @@ func (x *TermIndex) Remove(id uint64) {
 	base := id >> BlockBits
 	x.ids.Remove(id)
 	remaining := x.ids.blockLen(base)
-	if remaining&(remaining-1) != 0 { // it is enough to check the block when its count is 0 or a power of two
+	// Consider deleting or compacting the block only when its number of ids is 0 or a power of two,
+	// so that most removals skip the search for the block.
+	if remaining&(remaining-1) != 0 {
 		return
 	}
 	switch i, ok := x.find(base); {
@@ -146,8 +148,8 @@ func (b *termBlock) deletePostings(shouldDelete func(posting) bool) {
 	b.postings = kept
 }
 
-// sealOpenBlock turns the live postings of the open block into a termBlock, and resets the open
-// block.
+// sealOpenBlock converts the block that is currently being filled (x.open) into a sorted termBlock,
+// without the postings of removed ids. It then resets x.open.
 func (x *TermIndex) sealOpenBlock() {
 	var live BlockMask
 	base := x.open.base
@@ -176,11 +178,14 @@ func (b *termBlock) search(fingerprint posting) int {
 	return low + i
 }
 
-// match calls f for each range of postings whose ids have a term. A range can include removed ids.
+// match finds the postings in b whose ids have the given term, and calls f with each index range of
+// such postings. A range can include removed ids.
 //
-// match checks a group by reading the terms of its first live id. That settles the rest of the
-// group only if no other term of that id has the same fingerprint, and f then gets group set to
-// true. Otherwise the range has a single posting.
+// Postings store only a fingerprint of their term, but adjacent postings with the same term form a
+// group. match therefore reads the real terms of only the first id in a group that has not been
+// removed. If exactly one of these terms has the fingerprint, the result applies to the rest of the
+// group, and f is called with group set to true. Otherwise the result applies only to that id, and
+// the range has a single posting.
 func (x *TermIndex) match(b *termBlock, term []byte, getTerms TermsFunc, f func(from, to int, group bool)) {
 	all, fingerprint := b.postings, x.seed.fingerprint(term)
 	for from := b.search(fingerprint); from < len(all) && all[from].fingerprint() == fingerprint; {
@@ -221,7 +226,8 @@ func (x *TermIndex) CandidateBlocks(term []byte, low, high uint64) (bases []uint
 	return bases
 }
 
-// Block returns the ids in the block with this base that have a term.
+// Block returns a bitmap of the ids that have the given term. It covers only the block of ids that
+// starts at base*BlockIDs.
 func (x *TermIndex) Block(term []byte, base uint64, getTerms TermsFunc) (found BlockMask) {
 	var live BlockMask
 	x.ids.Block(base, &live)

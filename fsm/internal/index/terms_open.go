@@ -19,7 +19,8 @@ type termEntry struct {
 	from, to uint32
 }
 
-// maxReusedTextBytes is the largest text buffer that the next open block reuses.
+// maxReusedTextBytes is the largest capacity of openBlock.text that reset keeps for reuse. A larger
+// buffer is freed.
 const maxReusedTextBytes = 1 << 20
 
 func (o *openBlock) isFilling(base uint64) bool { return o.base == base && len(o.entries) > 0 }
@@ -30,8 +31,8 @@ func (o *openBlock) add(p posting, term []byte) {
 	o.text = append(o.text, term...)
 }
 
-// deletePostings deletes the postings that shouldDelete selects. It compacts the text once more
-// than half of it is unused.
+// deletePostings deletes the postings that shouldDelete selects. It compacts o.text, the buffer
+// that holds their terms, once more than half of that buffer is unused.
 func (o *openBlock) deletePostings(shouldDelete func(posting) bool) {
 	o.entries = slices.DeleteFunc(o.entries, func(e termEntry) bool { return shouldDelete(e.posting) })
 	used := 0

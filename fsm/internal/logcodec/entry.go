@@ -8,8 +8,9 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
-// Format is the version of the entry header, and the first byte of an entry. It must never be 255,
-// because package cluster starts the entries of a restore with that byte.
+// Format is the version of the entry header, and the first byte of an entry. It must never be 255.
+// Package cluster uses that first byte for the log entries that carry a backup while it is being
+// restored.
 const Format = 1
 
 // headerSize is the length of an encoded Header in bytes. It is part of the frozen format.

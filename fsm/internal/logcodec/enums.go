@@ -5,12 +5,14 @@ import "github.com/taskraft/taskraft/fsm/internal/base"
 // HandbackReason is why a worker releases a task without finishing it.
 type HandbackReason uint8
 
-// The reasons for a release. Their numbers are stored in the log, so only append, and never reuse a
-// number.
+// The reasons for which a worker returns an unfinished task to its queue. Their numbers are stored
+// in the log, so only append, and never reuse a number.
 const (
-	HandbackStopped   HandbackReason = iota // the worker is stopping, or has no free slot
-	HandbackCannotRun                       // the worker cannot run tasks of this class, so its session gets no more of them
-	HandbackUnwell                          // the worker is out of memory, processes, file descriptors or disk space
+	HandbackStopped HandbackReason = iota // the worker is stopping, or has no free slot
+	// HandbackCannotRun means that the worker lacks a capability that the task needs, such as a
+	// handler for its kind. Its session gets no more tasks that need the same capabilities.
+	HandbackCannotRun
+	HandbackUnwell // the worker is out of memory, processes, file descriptors or disk space
 )
 
 const lastHandbackReason = HandbackUnwell
@@ -33,24 +35,29 @@ func (a SweepAction) String() string {
 // HoldReason is why tasks cannot start, or why child tasks are not created yet.
 type HoldReason uint8
 
-// The hold reasons. Their numbers are stored in the log, so only append, and never reuse a number.
+// The reasons for which tasks are held back. Their numbers are stored in the log, so only append,
+// and never reuse a number.
 const (
 	NotHeld HoldReason = iota
 	HeldByPause
 	HeldByConcurrency // the queue has reached max_running
 	HeldByRate        // the queue has reached its rate limit
-	// These reasons hold only the tasks of one concurrency key.
+	// These two reasons mean that one concurrency key has reached its concurrency limit or its rate
+	// limit. The tasks of other keys can still start.
 	HeldByKeyConcurrency
 	HeldByKeyRate
 
-	// These reasons defer the child tasks of a workflow (fsm/task_deferral.go). Low disk space and
-	// low memory can also hold a queue (fsm/queue_growth.go).
+	// These reasons postpone the creation of a workflow's child tasks (fsm/task_deferral.go). Low
+	// disk space and low memory can also keep the tasks of a queue from starting
+	// (fsm/queue_growth.go).
 	HeldByLength // the child tasks' queue is full
 	HeldByDisk
 	HeldByMemory
 	HeldByTokenRate
 
-	HeldByBlobs // the queue's large values exceed its share; only new tasks wait (fsm/queue_starts.go)
+	// HeldByBlobs means that the queue uses more than its share of the cluster's storage for large
+	// values. Only new tasks have to wait (fsm/queue_starts.go).
+	HeldByBlobs
 )
 
 const lastHoldReason = HeldByBlobs
@@ -65,9 +72,13 @@ type Ordering uint8
 
 // The orderings. Their numbers are stored in the log and in snapshots.
 const (
-	Unordered       Ordering = iota
-	Ordered                  // a Dead task lets the next one start
-	OrderedStrictly          // a Dead task blocks its key
+	Unordered Ordering = iota
+	// Ordered runs the tasks of a concurrency key in order, and continues with the next task if one
+	// becomes Dead.
+	Ordered
+	// OrderedStrictly is like Ordered, but a Dead task blocks the later tasks of its concurrency
+	// key.
+	OrderedStrictly
 )
 
 // String returns the setting's value, as in "strict".
@@ -80,7 +91,7 @@ type Archiving uint8
 // The archiving settings.
 const (
 	ArchiveAll    Archiving = iota
-	ArchiveFailed           // Dead and Cancelled tasks
+	ArchiveFailed           // archive only Dead and Cancelled tasks
 	ArchiveNone
 )
 
@@ -91,9 +102,13 @@ type Misfire uint8
 // The misfire policies. Their numbers are stored in the log, so only append, and never reuse a
 // number.
 const (
-	MisfireLast Misfire = iota // the newest missed time fires, unless a later time fires on schedule
-	MisfireSkip                // no missed time fires
-	MisfireAll                 // the newest fsm.MaxMisfires missed times fire
+	// MisfireLast submits one task, for the latest of the missed fire times. It submits none if a
+	// later fire time is on schedule.
+	MisfireLast Misfire = iota
+	MisfireSkip         // submit no task for a missed fire time
+	// MisfireAll submits a task for each missed fire time, but only for the latest fsm.MaxMisfires
+	// of them.
+	MisfireAll
 )
 
 // LastMisfire is the highest Misfire that this version knows.
@@ -106,10 +121,14 @@ type Overlap uint8
 // The overlap policies. Their numbers are stored in the log, so only append, and never reuse a
 // number.
 const (
-	OverlapAllow     Overlap = iota
-	OverlapSkip              // the fire time is skipped
-	OverlapCancelOld         // the earlier tasks are cancelled; from level 4 on, the new task waits until they have stopped
-	OverlapQueue             // the new task waits until the earlier tasks have finished (level 4)
+	OverlapAllow Overlap = iota
+	OverlapSkip          // the fire time is skipped
+	// OverlapCancelOld cancels the earlier tasks. From feature level 4 on, the new task waits until
+	// they have stopped.
+	OverlapCancelOld
+	// OverlapQueue makes the new task wait until the earlier tasks have finished. It requires
+	// feature level 4.
+	OverlapQueue
 )
 
 // LastOverlap is the highest Overlap that this version knows.

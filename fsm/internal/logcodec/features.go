@@ -69,8 +69,9 @@ func requiredLevel(f protoreflect.FieldDescriptor) uint16 {
 	return max(addedFields[string(f.Parent().Name()+"."+f.Name())], 1)
 }
 
-// messageLevels lists the fields of a message type that were added after level 1, or that contain such fields. Exceeds
-// checks only these, because a cluster can run at an old level for a long time.
+// messageLevels lists the fields of a message type that were added after feature level 1, or that
+// contain such fields. Exceeds checks only these fields. It has to be cheap, because a cluster can
+// run at an old feature level for a long time.
 type messageLevels struct{ fields []versionedField }
 
 // versionedField is a protobuf field with the feature level that added it.

@@ -13,6 +13,6 @@ import (
 // version for upgrade tests (docs/operate/upgrade.md).
 const Level = feature.Newest
 
-// hasUnknownVNextField checks the commands that the build tag vnext adds for unknown fields. This build
-// has no such commands.
+// hasUnknownVNextField always returns false in this build. With the build tag vnext, which adds
+// commands for upgrade tests, it reports whether such a command has an unknown field.
 func hasUnknownVNextField(*fsmpb.Command) bool { return false }

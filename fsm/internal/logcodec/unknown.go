@@ -37,8 +37,8 @@ func rejectUnknownInCommand(i int, c *fsmpb.Command) error {
 	return nil
 }
 
-// hasUnknownBodyField reports whether the message in a command's Kind has an unknown field or enum value,
-// at any depth.
+// hasUnknownBodyField reports whether the body of a command, which is the message in its Kind, has
+// an unknown field or enum value at any depth.
 func hasUnknownBodyField(c *fsmpb.Command) bool {
 	switch k := c.Kind.(type) {
 	case *fsmpb.Command_Submit:

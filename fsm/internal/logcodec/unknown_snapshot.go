@@ -78,7 +78,8 @@ func hasUnknownTokenTableField(r *fsmpb.Meta) bool {
 		})
 }
 
-// UnknownInExtras reports whether the rare extras of a task in a snapshot have an unknown field.
+// UnknownInExtras reports whether a task in a snapshot has an unknown field in one of its rarely
+// used parts (see record.RareExtras), such as its steps or its broadcast settings.
 func UnknownInExtras(r *fsmpb.TaskRecord) bool {
 	return AnyHasUnknownFields(r.Require) || AnyHasUnknownFields(r.Needs) || hasUnknownStepField(r) ||
 		(r.Target != nil && HasUnknownFields(r.Target)) ||

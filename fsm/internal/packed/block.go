@@ -26,10 +26,13 @@ type block struct {
 	headBytes, size uint32
 	itemCount       uint16
 	class           Class
-	summaries       []summaryRow // indexed by the item's position in the block
+	summaries       []summaryRow // sorted by the item's position in the block
 
-	liveCount uint16    // the number of locations that point into the block; copies of the store must not read it
-	diskCopy  *diskCopy // used only by Store.WriteLocal, Extents and ForgetDiskCopies, which must not run concurrently
+	liveCount uint16 // the number of locations that point into the block; copies of the store must not read it
+	// diskCopy is the copy of an in-memory block that a local snapshot has written to disk, or nil.
+	// Only Store.WriteLocal, Extents and ForgetDiskCopies use it, and they must not run
+	// concurrently.
+	diskCopy *diskCopy
 }
 
 const (
@@ -38,7 +41,9 @@ const (
 	// largePayloadBytes is the size from which a payload gets a block of its own, so that it is
 	// never copied.
 	largePayloadBytes = 32 << 10
-	headPrefixBytes   = 8 // the size and checksum at the start of a head
+	// headPrefixBytes is the length of the size and the checksum that precede each item's encoded
+	// fields.
+	headPrefixBytes = 8
 )
 
 func (b *block) memoryBytes() int64 { return int64(len(b.heads) + len(b.payloads)) }
@@ -51,7 +56,7 @@ type blockItem struct {
 
 // blockWriter builds one block at a time, and reuses its memory for the next.
 type blockWriter struct {
-	HeadWriter   // Buf holds the heads
+	HeadWriter   // Buf holds the encoded fields (the heads) of the items added so far
 	items        []blockItem
 	summaries    []summaryRow
 	payloads     [][]byte

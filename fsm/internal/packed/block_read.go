@@ -10,18 +10,24 @@ import (
 )
 
 const (
-	// minReadBytes is the size of the smallest read from disk. It covers most heads.
+	// minReadBytes is the size of the smallest read from disk. It is large enough for the head (all
+	// fields except the payload) of most items.
 	minReadBytes = 320
 	// readAheadBytes is the size of a read during sequential access. Access counts as sequential if
 	// an item starts at most maxReadGapBytes after the cached range.
 	readAheadBytes  = 32 << 10
 	maxReadGapBytes = 8 << 10
-	// readCostBytes is the overhead of one read, expressed in bytes. Once the random reads of a
-	// block's heads or payloads have cost as much as reading all of them, they are read in full.
-	// Retention over many queues causes such reads.
+	// readCostBytes is the fixed overhead of one disk read, expressed as the number of bytes that
+	// cost as much to read.
+	//
+	// A block has one section for its items' fields and one for their payloads. Once the random
+	// reads of a section have cost as much as reading all of it, the whole section is read into the
+	// cache. Such random reads occur when retention removes the finished tasks of many queues.
 	readCostBytes = 16 << 10
-	// maxZeroCopyBytes is the total size up to which the payloads of a block in memory are
-	// returned without a copy. One long-running task can therefore keep this much memory alive.
+	// maxZeroCopyBytes decides whether a read from a block in memory copies the payload. If the
+	// block's payloads total at most this size, the read returns a slice of the block instead. That
+	// slice keeps all of the block's payloads alive, so one long-running task can retain this much
+	// memory.
 	maxZeroCopyBytes = 64 << 10
 )
 
@@ -35,7 +41,9 @@ var zeroPayload [base.MaxPayload]byte
 // use.
 type blockReader struct {
 	heads, payloads readCache // separate caches, because a head is still in use while its payload is read
-	lendsPayloads   bool      // if set, a returned payload is valid only until the next call, like a head
+	// lendsPayloads lets readItem return a payload without copying it. The payload is then valid
+	// only until the next call.
+	lendsPayloads bool
 }
 
 // readCache holds the bytes that were last read from each of a few blocks on disk.
@@ -61,8 +69,8 @@ func (r *blockReader) evict(b *block) {
 	}
 }
 
-// readItem returns the encoded fields and the payload of the item whose head is at an offset. The
-// fields are valid until the next call.
+// readItem returns the encoded fields (the head) and the payload of the item that starts at offset
+// at in the block. The fields are valid until the next call.
 func (r *blockReader) readItem(b *block, id uint64, at int, part Part) (head, payload []byte, err error) {
 	if head, err = r.readHead(b, at); err != nil {
 		return nil, nil, err
@@ -109,7 +117,9 @@ func (r *blockReader) readHead(b *block, at int) ([]byte, error) {
 	return head, err
 }
 
-// readHeadRange returns a range of the heads of a block, from memory or from disk.
+// readHeadRange returns size bytes at offset at of a block, from memory or from disk. The range
+// must be within the block's first section, which holds the encoded fields (the heads) of its
+// items.
 func (r *blockReader) readHeadRange(b *block, at, size int) ([]byte, error) {
 	switch {
 	case at+size > int(b.headBytes):

@@ -1,6 +1,7 @@
 package packed
 
-// minCachedHeadBytes is the average head size from which the items of a block are worth caching.
+// minCachedHeadBytes decides which decoded items are worth caching. The items of a block are cached
+// only if their average encoded size, without the payload, is at least this large.
 const minCachedHeadBytes = 2 << 10
 
 // Locker has the methods of sync.Locker.
@@ -14,7 +15,7 @@ type Locker interface {
 type itemCache[T any] struct {
 	items       map[uint64]cachedItem[T]
 	bytes       int64
-	lastResetAt int64 // on the state machine's clock
+	lastResetAt int64 // when the cache was last emptied, on the state machine's clock
 }
 
 type cachedItem[T any] struct {
@@ -31,7 +32,8 @@ func (c *itemCache[T]) evict(id uint64) {
 	}
 }
 
-// unpackCached is like mustUnpack, but caches the items of blocks with large heads.
+// unpackCached is like mustUnpack, but caches the decoded item if the items of its block are large
+// (see minCachedHeadBytes).
 func (s *pagedStore[T]) unpackCached(id uint64, loc location, part Part) *T {
 	b := s.blocks[loc.block]
 	if b.headBytes < minCachedHeadBytes*uint32(b.itemCount) || !s.lockCache() {

@@ -2,11 +2,12 @@ package packed
 
 import "github.com/taskraft/taskraft/fsm/internal/base"
 
-// A block retains the bytes of items that have been replaced or deleted. Compaction frees that
-// space, and erases those bytes.
+// A block is immutable, so it still contains the bytes of items that have since been replaced or
+// deleted. Compaction moves the remaining items out of the block and frees it. That reclaims the
+// space, and erases the outdated bytes.
 
-// compact turns a block's live items into records, which frees the block. The items are packed
-// again later.
+// compact frees a block by decoding its live items and storing them as Go values. The items are
+// later packed into new blocks.
 func (s *pagedStore[T]) compact(number uint32) error {
 	items, err := s.sharedReader.listItems(s.blocks[number])
 	if err != nil {

@@ -10,16 +10,21 @@ import (
 
 // Config specifies when and how a store moves blocks to disk.
 type Config struct {
-	// Above is how many bytes of Waiting blocks stay in memory before further blocks go to disk.
-	// The other memory limits derive from it: three times as much for Finished blocks, half for
-	// Waiting records, twice for long records, and the same amount for the cache of decoded items.
+	// Above is the threshold for spilling to disk: once the blocks of the class Waiting take this
+	// many bytes of memory, further blocks of that class go to disk. The store's other memory
+	// limits derive from it:
+	//   - Blocks of the class Finished may take three times Above.
+	//   - Waiting items that are not packed yet may take half of Above.
+	//   - Unpacked items with many parts (see Format.IsLong) may take twice Above.
+	//   - The cache of decoded items may take as much as Above.
 	Above int64
 	// Eager makes PackAndCompact pack all records. It is for tests.
 	Eager bool
 	// Keep writes b to disk, and returns an extent that stays readable for as long as it is referenced. It returns nil if
 	// the disk is full. Without Keep, all blocks stay in memory.
 	Keep func(b []byte) io.ReaderAt
-	// Join returns an extent that consists of sections of other extents, without copying them. It may be nil.
+	// Join concatenates sections of data that Keep has written, and returns one reader for them. It
+	// does not copy the data. It may be nil.
 	Join func(sections []*io.SectionReader) io.ReaderAt
 	// CacheLock guards the cache of decoded items, so that concurrent readers can share it. If it
 	// is nil, only exclusive reads use the cache.

@@ -1,14 +1,17 @@
-// Package packed stores the items of which there can be millions: tasks, idempotency keys and the
-// chunks of blobs. It knows nothing about them except their Format.
+// Package packed is a compact store for the items of which there can be millions: tasks,
+// idempotency keys and the chunks of blobs. It knows nothing about an item's type except what a
+// Format tells it.
 //
 // An item has one of two forms:
+//   - A record is an ordinary Go value. An item has this form if it has changed recently.
+//   - A packed item is encoded as bytes in a block, together with other items. The store finds it
+//     by an 8-byte location.
 //
-//	record  a Go value, while the item has changed recently
-//	packed  bytes in a block, and a location of 8 bytes that points to them
+// A packed item has two parts: its payload, and a head that holds all of its other fields.
 //
-// A packed item consists of a head, which holds its encoded fields, and a payload. A block is
-// either in memory or on disk. A block on disk is read through an extent, which is an io.ReaderAt
-// that the Config provides, so this package does no I/O itself.
+// A block is either in memory or on disk. This package does no I/O itself. It passes a block's
+// bytes to a function in its Config, which writes them to disk and returns an io.ReaderAt for them.
+// That reader is called an extent.
 //
 // The form of an item affects no decision, hash or self-contained snapshot. Masters therefore need
 // not agree on it.

@@ -2,8 +2,8 @@ package packed
 
 // Format tells a Store how to pack items of type T.
 type Format[T any] interface {
-	// MemorySize estimates the bytes that an item takes as a record. It returns 0 for an item that
-	// must not be packed.
+	// MemorySize estimates the bytes that an item takes in memory as a Go value. It returns 0 for
+	// an item that must not be packed.
 	MemorySize(*T) int
 	// IsLong reports whether an item is long: it has so many parts, which may change one by one,
 	// that decoding it for each change would be too slow.
@@ -14,17 +14,21 @@ type Format[T any] interface {
 	Payload(*T) []byte
 	// ApplyMark applies the deferred change of Store.Mark to an item that was just decoded.
 	ApplyMark(*T)
-	// Outline returns a comparable summary that many items share, or nil. See Store.Outline.
+	// Outline returns an item's outline, or nil if it has none. An outline is a value that many
+	// items have in common, such as the options of a task. It must be comparable with ==. The store
+	// keeps it in memory, so that Store.Outline can return it without decoding the item.
 	Outline(*T) any
-	// IsSimple selects the items that Store.SimpleItems yields. ApplyMark must not change the
-	// result.
+	// IsSimple reports whether Store.SimpleItems yields the item. The caller can cache its indexes
+	// for such items, and then skip them when it loads a snapshot (see LoadOptions.Cached). The
+	// result must be the same before and after ApplyMark.
 	IsSimple(*T) bool
 
 	NewEncoder() Encoder[T]
 	NewDecoder() Decoder[T]
 }
 
-// Encoder writes the heads of items. It is used by one goroutine, and may have caches.
+// Encoder encodes the head of an item, which has all fields except the ID and the payload. It is
+// used by one goroutine, and may have caches.
 type Encoder[T any] interface {
 	// AppendHead appends all fields of an item except its ID and its payload.
 	AppendHead(*HeadWriter, *T)
@@ -57,5 +61,5 @@ type Part bool
 // The parts that a read can return.
 const (
 	WithPayload    Part = true
-	WithoutPayload Part = false // the payload is replaced by zeros of the same length
+	WithoutPayload Part = false // the payload is not read, and the item gets zeros of the same length instead
 )

@@ -23,11 +23,12 @@ func (s *pagedStore[T]) Hold(id uint64) Held[T] {
 	return Held[T]{block: s.blocks[loc.block], id: id, offset: loc.offset()}
 }
 
-// HeldReader reads held items. It can be used on any goroutine, but not concurrently. The zero
-// value is ready for use.
+// HeldReader reads the items that Held values refer to. It can be used on any goroutine, but not
+// concurrently. The zero value is ready for use.
 type HeldReader[T any] struct{ blocks blockReader }
 
-// Read returns an item, and its head if it is packed. Both are valid until the next call.
+// Read returns the item that h refers to. If the item had to be decoded from a block, Read also
+// returns its encoded fields as head. Both are valid until the next call.
 func (r *HeldReader[T]) Read(h Held[T], decoder Decoder[T]) (item *T, head []byte, err error) {
 	if h.record != nil {
 		return h.record, nil, nil

@@ -15,13 +15,14 @@ import (
 type Store[T any] interface {
 	Blocks
 
-	// Writing: store.go, mark.go and summary.go.
+	// These methods change items. They are documented in store.go, mark.go and summary.go.
 	Set(id uint64, item *T)
 	Delete(id uint64)
 	Mark(id uint64)
 	SetSummarizer(summarizer Summarizer[T])
 
-	// Reading: store_read.go, hold.go, mark.go and summary.go.
+	// These methods read items. They are documented in store_read.go, hold.go, mark.go and
+	// summary.go.
 	Len() int
 	Get(id uint64) (item *T, ok bool)
 	Head(id uint64) *T
@@ -33,12 +34,13 @@ type Store[T any] interface {
 	Outline(id uint64) (o any, packed bool)
 	Summary(id uint64) (summary Summary, ok bool)
 
-	// Snapshots: store.go and snapshot_write.go.
+	// These methods create snapshots. They are documented in store.go and snapshot_write.go.
 	Copy() Store[T]
 	WriteLocal(local Local, sink SnapshotSink[T]) error
 	SimpleItems(yield func(id uint64, outline any) bool)
 
-	// Repair: repair.go.
+	// These methods transfer items between masters, to repair a corrupt block. They are documented
+	// in repair.go.
 	ScanIntact(from uint64, f func(id uint64, item *T) bool)
 	ExportItem(out []byte, id uint64, item *T) []byte
 	ScanExported(items []byte, f func(id uint64, item *T))
@@ -46,7 +48,7 @@ type Store[T any] interface {
 
 // Blocks is the part of a Store that does not depend on the type of its items.
 type Blocks interface {
-	// Settings and counters.
+	// These methods change the store's settings and read its counters.
 	Configure(config *Config)
 	SetExclusive(exclusive bool)
 	SetFinished(now, count int64)
@@ -55,19 +57,22 @@ type Blocks interface {
 	Accesses() int
 	Stats() (stats Stats)
 
-	// Packing and compaction: queue.go, pack.go and compact.go.
+	// These methods pack items into blocks and compact blocks. They are documented in pack.go and
+	// compact.go.
 	PackAndCompact()
 	PackAll(class Class)
 	StaleBlocks(yield func(number uint32, livePercent int) bool)
 	CompactIfStale(number uint32) error
 
-	// Local snapshots: snapshot_write.go and snapshot_load.go.
+	// These methods write and load the blocks of local snapshots, which refer to files on this
+	// master's disk. They are documented in snapshot_write.go and snapshot_load.go.
 	Extents(yield func(io.ReaderAt) bool)
 	ForgetDiskCopies()
 	LoadBlock(r *fsmpb.BlockRecord, open func(name []byte) (io.ReaderAt, error)) error
 	FinishLoad()
 
-	// Scrubbing and repair: scrub.go and repair.go.
+	// These methods verify the blocks on disk and repair corrupt ones. They are documented in
+	// scrub.go and repair.go.
 	BlockNumbers() int
 	DiskBlock(number int) (DiskBlock, bool)
 	LiveIDs(d DiskBlock) (ids []uint64)

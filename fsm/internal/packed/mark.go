@@ -1,16 +1,23 @@
 package packed
 
-// A million delayed tasks can become due in one second, and their order on disk is random. A packed
-// task therefore becomes ready without being rewritten: its location gets a mark bit, and every
-// later read applies the change. Most such tasks are not even read, because the indexes need only
-// their outline, which is a shared summary in memory.
+// A million delayed tasks can become due in one second, and their order on disk is random. Reading
+// and rewriting each of them would be too slow, so this file avoids both:
+//   - To make a packed task ready, Store.Mark only sets a bit in its location. Every later read
+//     sees that bit, and applies the change to the decoded task.
+//   - To update its indexes, the state machine usually needs only values that many tasks have in
+//     common. The store keeps these in memory as the task's outline (see Format.Outline).
 
-// The offset of a head is below BlockBytes, which leaves these bits of location.offsetAndFlags
-// free.
+// These bits of location.offsetAndFlags hold flags. They are free because an item's offset in its
+// block is always below BlockBytes.
 const (
-	markBit           = 1 << 31                    // the item is marked; local snapshots store this bit
-	simpleItemBit     = 1 << 30                    // Format.IsSimple is true for the item; local snapshots do not store this bit
-	outlineNumberMask = simpleItemBit - BlockBytes // a number from packer.outlines, or 0; local snapshots do not store these bits
+	// markBit is set if Store.Mark was called for the item. Local snapshots store this bit.
+	markBit = 1 << 31
+	// simpleItemBit caches the result of Format.IsSimple for the item. Local snapshots do not store
+	// this bit.
+	simpleItemBit = 1 << 30
+	// outlineNumberMask selects the bits that hold the number of the item's Format.Outline in
+	// packer.outlines, or 0. Local snapshots do not store these bits.
+	outlineNumberMask = simpleItemBit - BlockBytes
 )
 
 const maxOutlines = outlineNumberMask / BlockBytes
@@ -18,7 +25,8 @@ const maxOutlines = outlineNumberMask / BlockBytes
 // offset returns where the item's head starts in its block.
 func (loc location) offset() uint32 { return loc.offsetAndFlags % BlockBytes }
 
-// outlineNumber returns the number of the item's Format.Outline in packer.outlines, or 0 if it has none.
+// outlineNumber returns the number under which packer.outlines has interned the result of
+// Format.Outline for this item, or 0 if there is none.
 func (loc location) outlineNumber() uint32 {
 	return loc.offsetAndFlags & outlineNumberMask / BlockBytes
 }
@@ -26,9 +34,9 @@ func (loc location) outlineNumber() uint32 {
 // isMarked reports whether Store.Mark was called for the item.
 func (loc location) isMarked() bool { return loc.offsetAndFlags&markBit != 0 }
 
-// Outline reports whether an item is packed, and returns its Format.Outline without reading it. The
-// item must exist. The outline can be nil for any item, because a store retains only a limited
-// number of distinct outlines.
+// Outline reports whether an item is packed. If so, it also returns the value that Format.Outline
+// returned for the item, without reading the item. The item must exist. The value can be nil for
+// any item, because a store retains only a limited number of distinct values.
 func (s *pagedStore[T]) Outline(id uint64) (o any, packed bool) {
 	i, _ := s.findPage(id >> pageIDBits)
 	loc, packed := s.pages[i].locations.get(uint8(id))
@@ -38,7 +46,8 @@ func (s *pagedStore[T]) Outline(id uint64) (o any, packed bool) {
 	return o, packed
 }
 
-// Mark changes a packed item without rewriting it: from now on, every read applies Format.ApplyMark to it.
+// Mark changes an item that is packed in a block, without rewriting the block. It only sets a flag,
+// which makes every later read call Format.ApplyMark on the decoded item.
 func (s *pagedStore[T]) Mark(id uint64) {
 	s.cache.evict(id)
 	locations := &s.pageFor(id).locations

@@ -2,6 +2,8 @@ package packed
 
 import "github.com/taskraft/taskraft/fsm/internal/base"
 
+// This file decides when a record (an item that is stored as a Go value) is packed into a block.
+//
 // The garbage collector has to visit every record, and a record is several times as large as its
 // packed form. A store therefore keeps only recently changed items as records. A task that starts
 // and finishes quickly is not packed in between.
@@ -14,21 +16,25 @@ import "github.com/taskraft/taskraft/fsm/internal/base"
 // finished tasks fit into memory as records, they get a grace period instead, during which
 // retention may remove them.
 //
-// A long record, such as the parent of a large fan-out, may change once for each of its parts.
-// Decoding it each time would take quadratic time, so it is packed only when it has stopped
-// changing, or when the long records exceed their memory limit.
+// A record is called long if it has many parts, such as a workflow with many child tasks. It may
+// change once for each part, and decoding it for each change would take quadratic time. It is
+// therefore packed only when it has stopped changing, or when the long records exceed their memory
+// limit.
 
 const (
-	// maxRecordBytes is the most memory that the records of waiting tasks may take before the
-	// oldest are packed.
+	// maxRecordBytes is the most memory that waiting tasks may take as Go values (records). Beyond
+	// it, the oldest ones are packed into blocks.
 	maxRecordBytes = 16 << 20
-	// packStepBytes is how many bytes of records are packed at a time.
+	// packStepBytes is how much memory is freed at a time by packing Go values (records) into
+	// blocks.
 	packStepBytes = 1 << 20
 	// finishedGracePeriod is how long finished tasks stay unpacked if they all fit into memory.
 	finishedGracePeriod = 5 * base.Second
-	// longRecordGracePeriod is how long a long record must stay unchanged before it is packed.
+	// longRecordGracePeriod is how long an item with many parts (see Format.IsLong) must stay
+	// unchanged before it is packed into a block.
 	longRecordGracePeriod = 5 * base.Second
-	// minLongRecordBudgetBytes is the lower bound of the memory limit for long records.
+	// minLongRecordBudgetBytes is the least memory that unpacked items with many parts (see
+	// Format.IsLong) are allowed to take, however low Config.Above is.
 	minLongRecordBudgetBytes = 32 << 20
 	// maxSparseBlocks is how many blocks may be half empty before one is compacted. The delay lets
 	// the blocks of draining queues become empty without compaction.
@@ -38,22 +44,25 @@ const (
 	maxCompactions = 16
 )
 
-// memoryLimitFactors is the memory limit for the blocks of each class, as a multiple of
-// Config.Above. The default limit for Finished is large enough for the finished tasks that one
-// queue retains by default, so a busy queue does not write each task to disk only to remove it.
+// memoryLimitFactors sets how much memory the blocks of waiting and of finished items may take
+// before they spill to disk, as multiples of the threshold Config.Above. By default, the limit for
+// finished items is large enough for the finished tasks that one queue retains. A busy queue
+// therefore does not write each task to disk only to remove it.
 var memoryLimitFactors = [NumClasses]int64{Waiting: 1, Finished: 3}
 
 // packer holds the state for packing and compaction, which read-only copies of a store do not need.
 type packer struct {
 	accessCount int // reads and writes of single items during exclusive use
 
-	config             *Config // if nil, all blocks stay in memory
-	memoryLimitDivisor int64   // the store's limits are maxRecordBytes and Config.Above divided by this
+	config *Config // if nil, all blocks stay in memory
+	// memoryLimitDivisor scales down this store's memory limits: maxRecordBytes and Config.Above
+	// are divided by it.
+	memoryLimitDivisor int64
 
 	now           int64 // the time passed to the last Store.SetFinished
-	finishedCount int64 // the number of Finished items at that time
+	finishedCount int64 // the number of finished items that was passed to the last Store.SetFinished
 
-	canPackLongRecords bool // see Store.PackLong
+	canPackLongRecords bool // whether items with many parts (see Format.IsLong) may be packed
 
 	queues       [numQueueKinds]packQueue // the records that wait to be packed
 	memoryBytes  [NumClasses]int64        // the size of the blocks in memory
@@ -63,11 +72,13 @@ type packer struct {
 
 	summaryBytes int64 // the size of the summaries of all blocks
 
-	outlines Interner[any] // the distinct Format.Outline values of packed items
+	outlines Interner[any] // interns the values that Format.Outline has returned for the packed items
 
-	canSharePayloads bool                   // new blocks may refer to payloads that are already on disk
-	payloadOrigins   map[uint64]extentRange // where the payload of each record was on disk, keyed by id
-	scratch          []byte
+	canSharePayloads bool // new blocks may refer to payloads that are already on disk
+	// payloadOrigins maps the id of an item that has changed since it was packed to the place on
+	// disk that still holds its payload.
+	payloadOrigins map[uint64]extentRange
+	scratch        []byte
 
 	writer    blockWriter
 	exclusive bool // only one goroutine uses the store
@@ -106,8 +117,9 @@ func (s *pagedStore[T]) PackAndCompact() {
 	}
 }
 
-// packLongRecords packs long records until they are within their memory limit, and then some of
-// those that have stopped changing.
+// packLongRecords packs the items with many parts (see Format.IsLong) into blocks. It first packs
+// the oldest ones until the rest are within their memory limit. It then packs some of those that
+// have stopped changing.
 func (s *pagedStore[T]) packLongRecords() {
 	packer := s.packer
 	queue := &packer.queues[longRecordQueue]
@@ -115,16 +127,17 @@ func (s *pagedStore[T]) packLongRecords() {
 		return
 	}
 	s.packDownTo(longRecordQueue, packer.recordLimit(longRecordQueue))
-	floor := max(queue.weight()-maxRecordBytes, 0) // bounds the latency of an entry
+	floor := max(queue.weight()-maxRecordBytes, 0) // limits the work per call, and so the time to apply a log entry
 	for queue.weight() > floor && queue.fifo[0].addedAt < packer.now-longRecordGracePeriod {
 		s.packOldest(longRecordQueue)
 	}
 }
 
-// PackLong sets whether long records may be packed.
+// PackLong sets whether items with many parts (see Format.IsLong) may be packed into blocks.
 func (s *pagedStore[T]) PackLong(allowed bool) { s.packer.canPackLongRecords = allowed }
 
-// PackAll packs all records of a class that can be packed, and the long records of all classes.
+// PackAll packs all items of a class that can be packed. If PackLong allows it, PackAll also packs
+// the items with many parts (see Format.IsLong), whatever their class.
 func (s *pagedStore[T]) PackAll(class Class) {
 	s.packDownTo(queueKind(class), 0)
 	if s.packer.canPackLongRecords {
@@ -167,7 +180,8 @@ func (p *packer) recordLimit(kind queueKind) int64 {
 	return min(max(p.config.Above/2, packStepBytes), maxRecordBytes) / p.memoryLimitDivisor
 }
 
-// packDownTo packs the oldest records of a queue until the queue's weight is at most bytes.
+// packDownTo packs the oldest items of a packQueue into blocks, until the memory that the remaining
+// items take is at most bytes.
 func (s *pagedStore[T]) packDownTo(kind queueKind, bytes int64) {
 	for s.packer.queues[kind].weight() > bytes {
 		s.packOldest(kind)
@@ -175,8 +189,9 @@ func (s *pagedStore[T]) packDownTo(kind queueKind, bytes int64) {
 	s.finishBlock()
 }
 
-// packOldest removes the oldest entry from a queue, and adds its record to the current block. A
-// long record gets a block of its own, which is finished immediately.
+// packOldest removes the oldest entry from a packQueue, and adds its item to the block that is
+// being built. An item with many parts (see Format.IsLong) gets a block of its own, which is
+// finished immediately.
 func (s *pagedStore[T]) packOldest(kind queueKind) {
 	id, item := s.dequeueForPacking(kind)
 	if item == nil {
@@ -197,9 +212,11 @@ func (s *pagedStore[T]) packOldest(kind queueKind) {
 	}
 }
 
-// finishBlock turns the writer's contents into a block, and replaces the records of its items with
-// locations. A block never moves between memory and disk. When memory is short, the newest blocks
-// are therefore the ones on disk, which is good because their items are needed last.
+// finishBlock completes the block that is being built, and stores it in memory or on disk. For each
+// item in the block, it replaces the Go value with the item's location in the block.
+//
+// A block never moves between memory and disk. When memory is short, the newest blocks are
+// therefore the ones on disk, which is good because their items are needed last.
 func (s *pagedStore[T]) finishBlock() {
 	packer := s.packer
 	w := &packer.writer
@@ -225,10 +242,13 @@ func (s *pagedStore[T]) finishBlock() {
 	w.reset()
 }
 
-// spillUsage returns the byte count that decides whether the next block of a class goes to disk.
-// For finished tasks it includes the blocks on disk and the summaries. Once finished tasks do not
-// all fit, keeping a few in memory would save little, because local snapshots write them to disk
-// anyway.
+// spillUsage returns the byte count that is compared with the memory limit of a class, to decide
+// whether its next block goes to disk.
+//
+// For waiting items, that is the size of the blocks in memory. For finished tasks, it also includes
+// the blocks on disk and the summaries, so all new blocks go to disk while the finished tasks do
+// not all fit into memory. Keeping a few of them in memory would save little, because local
+// snapshots write them to disk anyway.
 func (p *packer) spillUsage(class Class) int64 {
 	if class == Finished {
 		return p.blockBytes[class] + p.summaryBytes
@@ -257,7 +277,9 @@ func (s *pagedStore[T]) addBlock(b *block) uint32 {
 	return number
 }
 
-// addLocation records where an item is packed, with its outline, and counts it as live in its block.
+// addLocation records where an item is packed, and counts it as live in its block. outline and
+// simple are the results of Format.Outline and Format.IsSimple for the item, which the location
+// caches.
 func (s *pagedStore[T]) addLocation(p *page[T], id uint64, loc location, outline any, simple bool) {
 	if outline != nil {
 		loc.offsetAndFlags |= s.packer.outlines.Acquire(outline, maxOutlines) * BlockBytes

@@ -5,12 +5,15 @@ package packed
 type queueKind uint8
 
 const (
-	longRecordQueue = queueKind(NumClasses) // the records of all classes for which Format.IsLong is true
+	// longRecordQueue is the queue for the items with many parts (see Format.IsLong), whatever
+	// their class.
+	longRecordQueue = queueKind(NumClasses)
 	numQueueKinds   = longRecordQueue + 1
 )
 
-// staleQueueEntryBytes is the weight of an entry whose record is no longer in the queue. Charging for
-// such entries bounds their number.
+// staleQueueEntryBytes is the memory that packQueue.weight counts for an entry whose item has been
+// deleted or has moved to another queue. Counting such entries towards the memory limit keeps them
+// from piling up.
 const staleQueueEntryBytes = 256
 
 // packQueue lists the records that wait to be packed.
@@ -28,7 +31,7 @@ type queuedRecord struct {
 	addedAt int64
 }
 
-// weight returns the memory that packing the whole queue would free.
+// weight returns the memory that would be freed if all items in the queue were packed into blocks.
 func (q *packQueue) weight() int64 {
 	return q.bytes + staleQueueEntryBytes*(int64(len(q.fifo))-q.records)
 }
@@ -58,9 +61,10 @@ func (s *pagedStore[T]) classifyRecord(item *T) (queueKind, int64) {
 	return queueKind(s.format.Class(item)), size
 }
 
-// enqueueForPacking adds a new record to its queue. If an earlier version of the item still has an entry
-// there, the record reuses that entry and is flagged as changed, so that dequeue gives it a second
-// chance.
+// enqueueForPacking adds an item that was just stored to the queue of items that wait to be packed.
+// If an earlier version of the item still has an entry there, that entry is reused, and the item is
+// flagged as changed. dequeueForPacking then moves it to the back of the queue instead of packing
+// it.
 func (s *pagedStore[T]) enqueueForPacking(p *page[T], id uint64, item *T) {
 	kind, size := s.classifyRecord(item)
 	if size == 0 {
@@ -78,8 +82,8 @@ func (s *pagedStore[T]) enqueueForPacking(p *page[T], id uint64, item *T) {
 	queue.add(queuedRecord{id, s.packer.now})
 }
 
-// subtractFromQueue subtracts a replaced or deleted record from the totals of its queue. The
-// record's entry stays.
+// subtractFromQueue subtracts a replaced or deleted item from the count and size of its packQueue.
+// It does not remove the item's entry from the queue's FIFO.
 func (s *pagedStore[T]) subtractFromQueue(item *T) {
 	if kind, size := s.classifyRecord(item); size > 0 {
 		s.packer.queues[kind].records--

@@ -89,7 +89,8 @@ func (s *pagedStore[T]) ExportItem(out []byte, id uint64, item *T) []byte {
 	return append(append(out, w.Buf...), s.format.Payload(item)...)
 }
 
-// ScanExported calls f with each intact item that ExportItem has written.
+// ScanExported decodes the output of ExportItem, and calls f with each item. It skips corrupt
+// items.
 func (s *pagedStore[T]) ScanExported(items []byte, f func(id uint64, item *T)) {
 	for r := (HeadReader{buf: items}); !r.Done(); {
 		id := r.Uvarint()

@@ -13,7 +13,8 @@ type DiskBlock struct {
 	number uint32
 }
 
-// BlockNumbers returns an upper bound for the numbers of the store's blocks.
+// BlockNumbers returns n such that every block of the store has a number from 0 to n-1. Some of
+// these numbers may be unused.
 func (s *pagedStore[T]) BlockNumbers() int { return len(s.blocks) }
 
 // DiskBlock returns the block with this number, if it exists and is on disk.

@@ -6,23 +6,26 @@ import (
 	"slices"
 )
 
-// Most changes to a task do not change its payload. If the payload is on disk, the task's next
-// block shares it with the previous block, so a change needs disk space only for the head. Such a
-// block has the usual format, but its extent is joined from sections of other extents.
+// Most changes to a task do not change its payload. If the payload is already on disk, the block
+// that holds the changed task refers to that copy, so the change needs disk space only for the
+// task's other fields. Such a block has the usual format, but Config.Join assembles it from ranges
+// of old and new data on disk.
 
-// minSharedPayloadBytes is the payload size from which sharing is worth the memory for an entry in
+// minSharedPayloadBytes is the size of the smallest payload whose copy on disk is reused when its
+// item changes. For a smaller payload, the saving is not worth the memory for an entry in
 // packer.payloadOrigins.
 const minSharedPayloadBytes = 512
 
-// SharePayloads sets whether new blocks may refer to payloads in older extents. It has no effect
-// without Config.Join.
+// SharePayloads sets whether new blocks may refer to payloads that older blocks have already
+// written to disk, instead of writing them again. It has no effect without Config.Join.
 func (s *pagedStore[T]) SharePayloads(allowed bool) {
 	packer := s.packer
 	packer.canSharePayloads = allowed && packer.config != nil && packer.config.Join != nil
 }
 
-// recordPayloadOrigin stores where the payload of a packed item is on disk. Call it before a record
-// replaces the item.
+// recordPayloadOrigin remembers where on disk the stored version of an item has its payload, so
+// that the block of the new version can refer to it. Call it before the new version, item, replaces
+// the stored one.
 func (s *pagedStore[T]) recordPayloadOrigin(p *page[T], id uint64, item *T) {
 	packer := s.packer
 	size := len(s.format.Payload(item))
@@ -50,7 +53,7 @@ func (s *pagedStore[T]) recordPayloadOrigin(p *page[T], id uint64, item *T) {
 	}
 }
 
-// extentRange is a range of bytes within an extent.
+// extentRange is a range of bytes on disk. offset is relative to the start of the reader extent.
 type extentRange struct {
 	extent       io.ReaderAt
 	offset, size int64
@@ -65,7 +68,9 @@ func (p *packer) toDiskWithSharedPayloads() *block {
 		return nil
 	}
 	b := w.newBlockWithoutData()
-	parts := []extentRange{{size: int64(b.headBytes)}} // a range with a nil extent refers to w.Buf
+	// Within parts, a range without a reader (extent is nil) refers to w.Buf, which is not on disk
+	// yet.
+	parts := []extentRange{{size: int64(b.headBytes)}}
 	for i := 0; i < len(w.items); {
 		run, n := p.takeContiguousPayloadRange(w.items[i:])
 		if payloads := w.payloads[i : i+n]; !p.matchesPayloads(run, payloads) {
@@ -94,8 +99,9 @@ func (p *packer) toDiskWithSharedPayloads() *block {
 	return b
 }
 
-// takeContiguousPayloadRange removes the payload origins of the leading items whose payloads are adjacent
-// on disk. It returns the combined range, and the number of those items.
+// takeContiguousPayloadRange finds the longest prefix of items whose payloads are adjacent on disk,
+// and removes these items from p.payloadOrigins. It returns the range that their payloads cover,
+// and the number of those items.
 func (p *packer) takeContiguousPayloadRange(items []blockItem) (run extentRange, n int) {
 	for ; n < len(items); n++ {
 		switch next := p.payloadOrigins[items[n].id]; {

@@ -8,13 +8,14 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
-// Reading and decoding the heads of a local snapshot takes nearly as long as building the indexes
-// from them. A Loader therefore reads the next batch of items while it adds the previous batch.
+// When a local snapshot is loaded, reading and decoding its items takes nearly as long as building
+// the indexes from them. A Loader therefore reads the next batch of items while it adds the
+// previous batch.
 
 const (
-	// minBatchItems is the batch size for a short run of locations. A long run uses batches up to
-	// eight times as large, because waking another core can take as long as reading a few hundred
-	// items.
+	// minBatchItems is the number of items per batch if LoadRun has few items to load. With many
+	// items, the batches are up to eight times as large, because waking another core can take as
+	// long as reading a few hundred items.
 	minBatchItems = 512
 	// maxBatchBytes limits the memory of a batch of large items.
 	maxBatchBytes = 8 << 20
@@ -61,7 +62,7 @@ func (s *pagedStore[T]) FinishLoad() {
 // LoadOptions configures a Loader.
 type LoadOptions struct {
 	// Stream makes the Loader read one item at a time, with its payload, without adding it to the
-	// store. Otherwise the Loader reads only heads.
+	// store. Otherwise the Loader does not read payloads.
 	Stream bool
 	// Beside runs other on another goroutine and own on the calling goroutine, and waits for both.
 	// It may be nil.
@@ -69,9 +70,11 @@ type LoadOptions struct {
 	// Prefetch starts readahead of the first size bytes of an extent, without blocking. It may be
 	// nil.
 	Prefetch func(extent io.ReaderAt, size int64)
-	// Cached reports whether the caller already knows an item and need not visit it, and if so
-	// returns the item's outline. Such an item is not read, and Format.IsSimple must be true for
-	// it. Cached is called in ID order, possibly concurrently with a visit. It may be nil.
+	// Cached reports whether the caller already knows an item, in which case the Loader neither
+	// reads nor visits it. Cached then also returns the value that Format.Outline would return for
+	// the item. It may report true only for items for which Format.IsSimple is true.
+	//
+	// Cached is called in ID order, possibly concurrently with a visit. It may be nil.
 	Cached func(id uint64) (outline any, ok bool)
 }
 
@@ -85,8 +88,10 @@ type Loader[T any] struct {
 	run        HeadReader
 	lastReadID uint64
 	readErr    error
-	lastBlock  *block          // the block of the last item that was read
-	prefetched map[*block]bool // the first block of each group that was prefetched
+	lastBlock  *block // the block of the last item that was read
+	// prefetched tracks which groups of prefetchGroupBlocks consecutive blocks have been
+	// prefetched. The key is a group's first block.
+	prefetched map[*block]bool
 }
 
 // loadedItem is an item that has been read, but not yet added to the store.
@@ -94,7 +99,7 @@ type loadedItem[T any] struct {
 	id      uint64
 	loc     location
 	item    *T  // nil if LoadOptions.Cached returned true
-	outline any // set only for a cached item
+	outline any // the value from LoadOptions.Cached; set only if item is nil
 }
 
 // NewLoader returns a Loader for a store.
@@ -106,9 +111,9 @@ func NewLoader[T any](store Store[T], options LoadOptions) *Loader[T] {
 	return &Loader[T]{store: s, options: options, reader: s.newReader(), prefetched: make(map[*block]bool)}
 }
 
-// LoadRun loads a run of locations that SnapshotSink.Locations has received, and calls visit for
-// each item. The item is valid only during that call. Each ID must be greater than *lastID, which
-// visit must advance.
+// LoadRun loads the items that run lists, and calls visit for each of them. run is an encoded list
+// of IDs and locations, as WriteLocal has passed it to SnapshotSink.Locations. An item is valid
+// only during its visit. Each ID must be greater than *lastID, which visit must advance.
 func (l *Loader[T]) LoadRun(run []byte, lastID *uint64, visit func(*T) error) error {
 	batchSize := minBatchItems * min(1+8*len(run)/maxRunBytes, 8)
 	runConcurrently := l.options.Beside
@@ -122,7 +127,10 @@ func (l *Loader[T]) LoadRun(run []byte, lastID *uint64, visit func(*T) error) er
 	l.run = NewHeadReader(run)
 	l.lastReadID = 0
 	ready := l.readItems(nil, 0, batchSize)
-	freeBuffers := batchSize // the two batches alternate between the buffers from 0 and those from batchSize
+	// One batch is decoded while the other is still in use, so they need separate decoder buffers.
+	// freeBuffers is the number of the next batch's first buffer, and alternates between batchSize
+	// and 0.
+	freeBuffers := batchSize
 	var next []loadedItem[T]
 	var err error
 	readNext := func() { next = l.readItems(next[:0], freeBuffers, batchSize) }
@@ -140,8 +148,9 @@ func (l *Loader[T]) LoadRun(run []byte, lastID *uint64, visit func(*T) error) er
 	return cmp.Or(err, l.readErr)
 }
 
-// readItems appends up to n items of the run to out, which must be empty. It decodes them into the
-// buffers that start at firstBuffer.
+// readItems reads up to n more of the items that LoadRun is loading, and appends them to out, which
+// must be empty. It decodes them into consecutive decoder buffers, starting at the number
+// firstBuffer.
 func (l *Loader[T]) readItems(out []loadedItem[T], firstBuffer, n int) []loadedItem[T] {
 	blocks := l.store.blocks
 	for bytes := 0; len(out) < n && bytes < maxBatchBytes && !l.run.Done(); {
@@ -194,9 +203,9 @@ func (l *Loader[T]) addItems(items []loadedItem[T], lastID *uint64, visit func(*
 	return nil
 }
 
-// prefetch starts readahead of the heads of a block and of the following blocks, which usually hold
-// the next IDs. The kernel's own readahead would also fetch the payloads between them, and wait for
-// the disk much more often.
+// prefetch starts readahead for a block and for the following blocks, which usually hold the next
+// IDs. It requests only the start of each block, which holds the items' fields. The kernel's own
+// readahead would also fetch the payloads, and wait for the disk much more often.
 func (l *Loader[T]) prefetch(blocks []*block, number int) {
 	if l.options.Prefetch == nil || l.options.Stream || blocks[number] == l.lastBlock {
 		return

@@ -10,8 +10,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
-// SnapshotsPerCheck is the number of consecutive snapshots over which every disk copy is verified
-// once.
+// SnapshotsPerCheck spreads out the verification of the copies of in-memory blocks that local
+// snapshots have written to disk. Each copy is verified once in this many consecutive snapshots.
 const SnapshotsPerCheck = 32
 
 // Local specifies how a local snapshot stores the blocks that it refers to.
@@ -19,11 +19,13 @@ type Local struct {
 	// Keep is like Config.Keep, but writes copies of the blocks that stay in memory. The two
 	// functions are never called concurrently.
 	Keep func(b []byte) io.ReaderAt
-	// Name returns the name by which a restart opens an extent. It must keep the extent readable
-	// for as long as the snapshot exists.
+	// Name returns the name that the snapshot stores for a block's data on disk (an extent). After
+	// a restart, the data is opened by that name. Name must keep the data readable for as long as
+	// the snapshot exists.
 	Name func(extent io.ReaderAt) ([]byte, error)
-	// Turn is the snapshot's sequence number, which selects the earlier disk copies to verify. If
-	// CheckAll is set, all copies are verified. A corrupt copy is written again.
+	// Turn is the snapshot's sequence number. A snapshot reuses the copies of in-memory blocks that
+	// earlier snapshots have written to disk, and Turn selects which of these copies it verifies.
+	// If CheckAll is set, it verifies all of them. A corrupt copy is written again.
 	Turn     uint32
 	CheckAll bool
 	// Damaged is called for each corrupt copy. It may be nil.
@@ -37,16 +39,17 @@ type diskCopy struct {
 	checksum uint32
 }
 
-// maxRunBytes is the size at which a run of locations is flushed as one snapshot record. A restart
-// can use two cores only within a record.
+// maxRunBytes is the size at which an encoded list of item locations is flushed as one snapshot
+// record. It is large because a Loader can use two cores only within one record.
 const maxRunBytes = 512 << 10
 
 // SnapshotSink receives the parts of a store in a local snapshot. Each function reports whether to continue.
 type SnapshotSink[T any] struct {
 	Block func(*fsmpb.BlockRecord) bool
-	// Locations receives a run of packed items. Each item is three varints: the delta from the
-	// previous ID, the position of its block in the snapshot, and its offset in that block, with
-	// markBit set if the item is marked.
+	// Locations receives an encoded list of where consecutive packed items are stored. The list has
+	// three varints for each item: the delta from the previous ID, the position of the item's block
+	// in the snapshot, and the item's offset in that block. The offset includes markBit if
+	// Store.Mark was called for the item.
 	Locations func([]byte) bool
 	Record    func(*T) bool
 }
@@ -90,8 +93,9 @@ func (s *pagedStore[T]) WriteLocal(local Local, sink SnapshotSink[T]) error {
 	return nil
 }
 
-// SimpleItems yields the ID and outline of each packed item for which Format.IsSimple is true, in
-// ID order, without reading the items. Call it only on a Copy.
+// SimpleItems yields the ID of each packed item for which Format.IsSimple was true, together with
+// the item's outline as Store.Outline returns it, which can be nil. It yields them in ID order,
+// without reading the items. Call it only on a store that Copy has returned.
 func (s *pagedStore[T]) SimpleItems(yield func(id uint64, outline any) bool) {
 	for _, p := range s.pages {
 		for low, loc := range p.locations.all {
@@ -106,7 +110,8 @@ func (s *pagedStore[T]) SimpleItems(yield func(id uint64, outline any) bool) {
 	}
 }
 
-// Extents yields the extents of the blocks on disk, and of the copies that local snapshots have made of the other blocks.
+// Extents yields a reader for each piece of data that the store has on disk. These are the blocks
+// on disk, and the copies that local snapshots have made of the blocks in memory.
 func (s *pagedStore[T]) Extents(yield func(io.ReaderAt) bool) {
 	for _, b := range s.blocks {
 		if b == nil {
@@ -133,8 +138,9 @@ type localWriter struct {
 	scratch []byte
 }
 
-// blockRecord returns the snapshot record of a block. The record names the block's extent or, if
-// the disk is full, contains the block's bytes.
+// blockRecord returns the snapshot record of a block. The record refers to the block's data on disk
+// by name. If the block is in memory and the disk is too full for a copy, the record contains the
+// block's bytes instead.
 func (w *localWriter) blockRecord(b *block) (r *fsmpb.BlockRecord, err error) {
 	r = &fsmpb.BlockRecord{Finished: b.class == Finished, Items: uint32(b.itemCount), Heads: b.headBytes, Size: b.size}
 	extent := b.extent
@@ -165,8 +171,9 @@ func (w *localWriter) copyToDisk(b *block) io.ReaderAt {
 }
 
 // isCopyCorrupt verifies the disk copy of a block if the copy is due for a check, and reports
-// whether it is corrupt. The checksum decides when a copy is due because, unlike the block's
-// number, it is the same in each snapshot.
+// whether it is corrupt. A copy is due if its checksum equals the snapshot's sequence number,
+// modulo SnapshotsPerCheck. The checksum is used because it is the same in every snapshot, unlike
+// the block's number.
 func (w *localWriter) isCopyCorrupt(b *block) bool {
 	if !w.CheckAll && b.diskCopy.checksum%SnapshotsPerCheck != w.Turn%SnapshotsPerCheck {
 		return false

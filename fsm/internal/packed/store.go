@@ -15,12 +15,14 @@ type pagedStore[T any] struct {
 	owner  *copyOnWriteOwner
 	packer *packer // nil in a copy, which is read-only
 
-	copiedOutlines []internedValue[any] // in a copy, the values of packer.outlines
+	// copiedOutlines holds the entries of packer.outlines in a store that Copy has returned,
+	// because such a store has no packer.
+	copiedOutlines []internedValue[any]
 
 	format       Format[T]
-	encoder      Encoder[T]     // nil in a copy
+	encoder      Encoder[T]     // nil in a read-only store that Copy has returned
 	summarizer   Summarizer[T]  // may be nil
-	sharedReader *itemReader[T] // see SetExclusive
+	sharedReader *itemReader[T] // the reader that is reused while one goroutine has exclusive use of the store
 	cache        itemCache[T]
 }
 
@@ -56,19 +58,22 @@ type page[T any] struct {
 	owner     *copyOnWriteOwner
 	records   sparseArray[*T]
 	locations sparseArray[location]
-	queued    [numQueueKinds]pageBits // the IDs that have an entry in each of packer.queues
-	changed   pageBits                // the IDs whose records have changed since they were queued
+	// for each queue of items that wait to be packed, the IDs that have an entry in it
+	queued  [numQueueKinds]pageBits
+	changed pageBits // the IDs whose items have changed since they were queued for packing
 }
 
-// location identifies a packed item by the number of its block and the offset of its head in that
-// block. The bits above the offset hold flags and an outline number (see mark.go).
+// location identifies a packed item by the number of its block and its offset in that block. The
+// high bits of offsetAndFlags hold flags, and a reference to the item's Format.Outline (see
+// mark.go).
 type location struct{ block, offsetAndFlags uint32 }
 
 // Copy returns a read-only copy, which other goroutines may use while s changes.
 func (s *pagedStore[T]) Copy() Store[T] {
 	s.owner = new(copyOnWriteOwner)
-	// Forget the origins, so that later blocks share only payloads that the copy has too, and a
-	// long attempt does not keep an old file alive.
+	// Forget where on disk the changed items have their old payloads. Later blocks then reuse only
+	// payloads that the returned copy has too, and a long-running task does not keep an old file
+	// alive.
 	s.packer.payloadOrigins = nil
 	return &pagedStore[T]{
 		pages: slices.Clone(s.pages), blocks: slices.Clone(s.blocks), count: s.count, format: s.format,
@@ -109,7 +114,8 @@ func (s *pagedStore[T]) pageFor(id uint64) *page[T] {
 	return s.writablePage(i)
 }
 
-// Set stores an item as a record, and replaces any existing item with that ID.
+// Set stores an item, and replaces any existing item with that ID. The item stays a Go value until
+// it is packed into a block later.
 func (s *pagedStore[T]) Set(id uint64, item *T) {
 	s.incrementAccessCount()
 	p := s.pageFor(id)
@@ -148,13 +154,15 @@ func (s *pagedStore[T]) Delete(id uint64) {
 
 // Stats describes the packed part of a store.
 type Stats struct {
-	Items          int
-	Blocks         int
-	Bytes          int64 // the size of all blocks
-	MemoryBytes    int64 // the size of the blocks in memory
-	SummaryBytes   int64 // the size of the summaries of all blocks
-	Outlines       int   // distinct outlines; 0 for a Copy
-	SharedPayloads int   // records whose payloads are known to be on disk already; 0 for a Copy
+	Items        int
+	Blocks       int
+	Bytes        int64 // the size of all blocks
+	MemoryBytes  int64 // the size of the blocks in memory
+	SummaryBytes int64 // the size of the summaries of all blocks
+	Outlines     int   // how many distinct Format.Outline values are interned; 0 in a read-only copy
+	// SharedPayloads is the number of changed items that wait to be packed again, and whose
+	// payloads are known to be on disk already. It is 0 in a read-only copy.
+	SharedPayloads int
 }
 
 // Stats counts the packed items and blocks. It takes time in proportion to the number of blocks and pages.

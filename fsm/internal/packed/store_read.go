@@ -6,7 +6,7 @@ import "slices"
 type itemReader[T any] struct {
 	blockReader
 	decoder Decoder[T]
-	buffer  int // the buffer number that is passed to decoder.Decode
+	buffer  int // selects the memory that decoder reuses for an item, or is NoBuffer to allocate
 }
 
 func (s *pagedStore[T]) newReader() *itemReader[T] {
@@ -144,7 +144,8 @@ func (s *pagedStore[T]) Scan(f func(id uint64, item *T) bool) {
 	s.forEachEntry(0, s.unpackingVisitor(r, WithPayload, f))
 }
 
-// Next returns the first item whose ID is at least from, or nil. As with Head, its payload is not read.
+// Next returns the first item whose ID is at least from, or nil. If the item is packed, its payload
+// is not read, and is replaced with zeros.
 func (s *pagedStore[T]) Next(from uint64) (next *T) {
 	s.forEachEntry(from, s.unpackingVisitor(s.reader(), WithoutPayload, func(_ uint64, item *T) bool {
 		next = item

@@ -5,12 +5,14 @@ import (
 	"sort"
 )
 
-// Under load, retention removes a finished task for each new one. Reading each of them back would
-// make the store's owner wait for the disk. A block of finished items therefore keeps a summary of
-// each item in memory, with the data that its removal needs. Summaries count towards the memory
-// limit for blocks. They are not written to disk, and an item without a summary is read instead.
+// Under load, retention removes a finished task for each new one. Reading each of these tasks back
+// would make the state machine wait for the disk. A block of finished items therefore keeps a
+// summary of each item in memory, with the data that its removal needs. Summaries count towards the
+// memory limit for blocks. They are not written to disk, and an item without a summary is read
+// instead.
 
-// Summary is the data that a Summarizer retains about one packed item.
+// Summary is the data about a finished item that stays in memory, so that the item can be removed
+// without reading its block. A Summarizer defines its contents.
 type Summary [14]byte
 
 // Summarizer creates the summaries of the items of the class Finished.
@@ -52,8 +54,8 @@ func (s *pagedStore[T]) Summary(id uint64) (summary Summary, ok bool) {
 	return rows[i].summary, true
 }
 
-// summarize adds a summary for the item that was last added to the block writer, if the item is
-// finished and the memory limit allows it.
+// summarize creates the in-memory Summary of item, which must be the last item that was added to
+// the block writer. It does so only if the item is finished and the memory limit allows it.
 func (s *pagedStore[T]) summarize(item *T) {
 	w := &s.packer.writer
 	if s.summarizer == nil || w.class != Finished || s.packer.shouldSpill(Finished, s.packer.summaryBytes) {

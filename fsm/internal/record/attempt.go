@@ -18,7 +18,7 @@ type Attempt struct {
 	Deadline   int64 // when the attempt times out or, if the task is Stopping, when the grace period expires
 	Solo       bool  // the attempt runs alone in its session, because workers have crashed with the task
 	Redeemable bool
-	SelfFence  bool // the worker stops the attempt when it cannot reach any master
+	SelfFence  bool // the worker must stop the attempt itself if it cannot reach any master
 	StopCause  Cause
 }
 
@@ -63,8 +63,9 @@ func (t *Task) WithAttempt(a Attempt) *Task {
 	return &c.Task
 }
 
-// EndAttempt moves the current attempt of the draft t to its ended attempts. e supplies the cause
-// and the time. For a redeemable attempt, e replaces the entry that recorded the attempt's loss.
+// EndAttempt moves t's current attempt to its list of ended attempts. e supplies the cause and the
+// time. An attempt that was lost with its session (Redeemable) is already in that list, so e
+// replaces its entry. t must be a mutable copy of the stored task.
 func (t *Task) EndAttempt(e EndedAttempt) {
 	if t.Redeemable {
 		t.DropLastEnded()
@@ -109,21 +110,24 @@ func (t *Task) CopyAttemptTo(e *EndedAttempt) {
 	e.StartedAt = t.StartedAt
 }
 
-// AddEnded appends e to the ended attempts of the draft t. It retains only the newest
-// base.KeepEnded attempts.
+// AddEnded appends e to t's ended attempts, and retains only the newest base.KeepEnded of them. t
+// must be a mutable copy of the stored task.
 func (t *Task) AddEnded(e EndedAttempt) {
 	t.Ended = AppendCopy(t.Ended, e, base.KeepEnded)
 }
 
-// DropLastEnded removes the newest ended attempt from the draft t, when a lost attempt is redeemed.
+// DropLastEnded removes t's newest ended attempt. It is used when that attempt was recorded as
+// lost, but its worker continues it or reports on it after all. t must be a mutable copy of the
+// stored task.
 func (t *Task) DropLastEnded() {
 	t.Ended = t.Ended[:len(t.Ended)-1]
 }
 
-// ClearAttempt removes the attempt of the draft t.
+// ClearAttempt removes t's current attempt. t must be a mutable copy of the stored task.
 func (t *Task) ClearAttempt() { t.Attempt = &NoAttempt }
 
-// EditAttempt replaces the attempt of the draft t with a copy, which the caller may change.
+// EditAttempt replaces t's attempt with a copy, which the caller may change. t must be a mutable
+// copy of the stored task.
 func (t *Task) EditAttempt() *Attempt {
 	a := *t.Attempt
 	t.Attempt = &a

@@ -39,8 +39,8 @@ func (t *Task) Blobs() *fsmpb.BlobsRecord {
 // OwnedBlobs returns the references to all blobs that t keeps alive, including those of its steps.
 func (t *Task) OwnedBlobs() []string { return append(BlobRefs(t.Blobs()), t.Steps().blobs...) }
 
-// OutcomeBlobs returns the references to the blobs that clients wait for: those of t's result, its
-// published values and its answers.
+// OutcomeBlobs returns the references to the blobs that clients wait for. These blobs hold t's
+// result, the values that its handler has published, and its handler's answers to signals.
 func (t *Task) OutcomeBlobs() (refs []string) {
 	if result := t.Blobs().GetResult(); result != "" {
 		refs = append(refs, result)

@@ -7,24 +7,25 @@ import "github.com/taskraft/taskraft/fsm/fsmpb"
 type Broadcast struct {
 	Selector []Label // the labels that a session must have; if empty, every session matches
 	Require  uint32  // how many targets must succeed for the broadcast to succeed; 0 means all
-	Patience int64   // the timeout, from when the broadcast opens until its deadline
-	Late     bool    // workers that join before the deadline become targets, too
+	// Patience is the broadcast's timeout. Its deadline is this long after it starts.
+	Patience int64
+	Late     bool // workers that join before the deadline also get a task
 
 	Until      int64         // the deadline, or 0 if the broadcast is not open yet
 	Targets    uint32        // targets created so far
 	Acked      uint32        // targets that are SUCCEEDED
 	Failed     uint32        // targets that are DEAD or CANCELLED
-	Audience   []string      // workers whose targets are yet to be created
+	Audience   []string      // the workers for which a task (a target) still has to be created
 	Action     TargetsAction // a change that is being applied to all targets
-	ActionDone uint32        // how many targets Action was applied to
+	ActionDone uint32        // how many of the per-worker tasks (the targets) Action has been applied to so far
 }
 
 // TargetsAction is a change to all targets of a broadcast. With many targets, applying it takes
 // several log entries.
 type TargetsAction uint8
 
-// The actions on targets. Their numbers are stored in snapshots, so only append, and never reuse a
-// number.
+// The changes that can be applied to all per-worker tasks (the targets) of a broadcast. Their
+// numbers are stored in snapshots, so only append, and never reuse a number.
 const (
 	ActionNone   TargetsAction = iota
 	ActionCancel               // cancel the unfinished targets
@@ -85,7 +86,8 @@ func (b *Broadcast) HasAllTargets() bool {
 	return !b.Late && len(b.Audience) == 0 && b.Action == ActionNone
 }
 
-// HasWork reports whether ticks have to add or change targets.
+// HasWork reports whether the broadcast has background work left, which later Tick commands do.
+// That work is creating or changing its per-worker tasks (the targets).
 func (b *Broadcast) HasWork() bool { return len(b.Audience) > 0 || b.Action != ActionNone }
 
 // Broadcast returns t's broadcast settings and progress, or nil if t is not a broadcast.
@@ -96,7 +98,8 @@ func (t *Task) Broadcast() *Broadcast {
 	return t.Extras.Broadcast
 }
 
-// EditBroadcast replaces the Broadcast of the draft t with a copy, which the caller may change.
+// EditBroadcast replaces t's Broadcast with a copy, which the caller may change. t must be a
+// mutable copy of the stored task.
 func (t *Task) EditBroadcast() *Broadcast {
 	b := *t.Extras.Broadcast
 	t.EditExtras().Broadcast = &b
@@ -121,7 +124,8 @@ func (t *Task) Target() *Target {
 	return t.Extras.Target
 }
 
-// EditTarget replaces the Target of the draft t with a copy, which the caller may change.
+// EditTarget replaces t's Target with a copy, which the caller may change. t must be a mutable copy
+// of the stored task.
 func (t *Task) EditTarget() *Target {
 	target := *t.Extras.Target
 	t.EditExtras().Target = &target

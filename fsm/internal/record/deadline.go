@@ -8,9 +8,11 @@ func (t *Task) HasExpired(now int64) bool {
 	return at != 0 && at <= now
 }
 
-// Expiry returns the time from which t may no longer start, or 0 if there is none. ExpiresAt
-// applies only until the first attempt of a generation. The deadline of a task or of a broadcast's
-// target applies to every attempt.
+// Expiry returns the time from which t may no longer start, or 0 if there is none.
+//
+// If a broadcast has created t for one worker, that time is the deadline in t's Target. For other
+// tasks it is the earlier of ExpiresAt and TimeLimitAt. ExpiresAt applies only to the first attempt
+// after a submit or a manual retry, and the other two deadlines apply to every attempt.
 func (t *Task) Expiry() int64 {
 	if x := t.Target(); x != nil {
 		return x.Until

@@ -16,25 +16,28 @@ type TaskExtras struct {
 	Trace          *Trace  // nil if the task is not traced
 	*RareExtras            // never nil; &NoRareExtras if the task has none
 
-	sharedNumber uint16    // see SharedNumber
-	sharedHash   base.Hash // caches hashStableFields if the extras are shared
+	sharedNumber uint16    // the number that a SharedExtras cache has assigned, or 0 if tasks do not share this struct
+	sharedHash   base.Hash // the result of hashStableFields; set only if tasks share this struct
 }
 
-// RareExtras holds the extras that link a task to other tasks, or that have their own indexes.
+// RareExtras holds the least used of a task's optional fields: those that link it to other tasks,
+// or that have their own indexes.
 type RareExtras struct {
 	Broadcast *Broadcast // set if the task is a broadcast, which every matching worker runs
 	Target    *Target    // set if the task is a broadcast's task for one worker
 	Steps     *Steps     // nil if the task has recorded no steps and is not suspended
 
-	Require    []Label  // the labels that a session must have; sorted, without duplicates
-	Needs      []Amount // resource requests; sorted, without duplicates or zeros
-	UniqueKey  string   // no other task with this key is accepted while this task holds it
-	UntilStart bool     // the task releases UniqueKey when it starts, instead of when it finishes
+	Require []Label  // the labels that a session must have; sorted, without duplicates
+	Needs   []Amount // resource requests; sorted, without duplicates or zeros
+	// UniqueKey prevents duplicates. No other task with the same key is accepted until this task
+	// releases the key.
+	UniqueKey  string
+	UntilStart bool // the task releases UniqueKey when it starts, instead of when it finishes
 
 	Schedule string // the schedule that submitted the task, or ""
 	FireTime int64  // the schedule's nominal fire time, or 0 if the schedule was triggered manually
 
-	pool string // see PoolName
+	pool string // Require and Needs encoded as one string, by which a queue groups its ready tasks
 
 	Batch uint64 // the batch that the task was submitted in, or 0
 
@@ -51,36 +54,48 @@ type RareExtras struct {
 	FollowsBatch uint64 // the batch that this task is a follow-up of, or 0
 
 	// The following fields require feature level 4.
-	TimeLimit     int64  // how long a generation may take, or 0 for no limit
+	// TimeLimit is how long the task may take over all of its attempts, or 0 for no limit. It
+	// applies anew after a manual retry.
+	TimeLimit     int64
 	TimeLimitAt   int64  // the deadline that results from TimeLimit
 	BatchFirst    uint64 // the ID of the first task of FollowsBatch
 	BatchTotal    uint32 // the number of tasks in FollowsBatch
 	FollowUpBytes int32  // the payload size of OnSuccess and OnDead when the task was submitted
-	Called        bool   // the task is a child task, and Follows is its caller
-	ReadsInputs   bool   // retention keeps the task's inputs, so that the task can read them
-	Nested        bool   // the task runs in the turn of a caller with the same queue and concurrency key
-	ReplacedBy    uint64 // the newer task with the same unique key, or 0
-	GPUs          GPUs   // the GPUs of the latest attempt
+	Called        bool   // the task is a child task, and Follows is the ID of the workflow that started it
+	// ReadsInputs means that the task reads the results of other tasks (see Task.Inputs), so
+	// retention must keep those tasks.
+	ReadsInputs bool
+	// Nested is set for a child task while a started workflow with the same queue and concurrency
+	// key waits for it. The child then takes that workflow's place in the key's order, instead of
+	// waiting behind it.
+	Nested     bool
+	ReplacedBy uint64 // the newer task with the same unique key, or 0
+	GPUs       GPUs   // the GPUs of the latest attempt
 
 	// The following fields require feature level 5.
 	Revision uint32  // how often a retry has changed the payload
 	Depth    uint32  // the nesting depth of a child task
 	FanOut   *FanOut // nil unless the task is in a group of calls with a concurrency limit
-	// why the task's children, or its own retry, wait for capacity; see fsm/task_deferral.go
+	// Deferral is set while there is no capacity to create the task's child tasks, or to retry the
+	// task itself. It records the reason. See fsm/task_deferral.go.
 	Deferral     *fsmpb.DeferralRecord
-	CancelSignal string             // the signal that the task gets, instead of being cancelled, when its caller abandons it
-	Avoids       []uint64           // the sessions in which the task has failed for a local cause, sorted; see fsm/task_avoid.go
-	Blobs        *fsmpb.BlobsRecord // the task's large payload, large result and attachments
+	CancelSignal string // the signal that the task gets, instead of being cancelled, when its caller abandons it
+	// Avoids lists the sessions whose workers have reported that their own machine may have made
+	// the task fail. It is sorted. See fsm/task_avoid.go.
+	Avoids []uint64
+	Blobs  *fsmpb.BlobsRecord // the task's large payload, large result and attachments
 }
 
-// NoRareExtras is shared by all extras without rare fields. It must not be changed.
+// NoRareExtras is the empty RareExtras that a TaskExtras points to if it uses none of those fields.
+// It must not be changed.
 var NoRareExtras RareExtras
 
-// IsPlain reports whether x is nil or has no RareExtras of its own. It only compares pointers, so
-// the rare fields can still all be empty when it returns false.
+// IsPlain reports whether x is nil or points to the shared, empty NoRareExtras. It only compares
+// pointers, so it returns false if x has its own RareExtras, even an empty one.
 func (x *TaskExtras) IsPlain() bool { return x == nil || x.RareExtras == &NoRareExtras }
 
-// EditExtras replaces the extras of the draft t with a copy, which the caller may change.
+// EditExtras replaces t.Extras with a copy, which the caller may change. t must be a mutable copy
+// of the stored task.
 func (t *Task) EditExtras() *TaskExtras {
 	copied := new(struct {
 		x    TaskExtras
@@ -175,8 +190,9 @@ func (t *Task) Deferral() *fsmpb.DeferralRecord {
 	return t.Extras.Deferral
 }
 
-// WaitsForRoom returns the reason why the calls of a suspended workflow are deferred, or why a
-// finished child is not resumed yet. It returns nil for any other task.
+// WaitsForRoom returns the reason why t waits for capacity, or nil if it does not. There are two
+// such cases. Either t is a suspended workflow whose child tasks could not be created yet, or t is
+// a finished child task that could not be run again yet.
 func (t *Task) WaitsForRoom() *fsmpb.Deferral {
 	if d := t.Deferral(); d != nil && (t.Steps().Parked || t.State.Terminal()) {
 		return d.What
@@ -184,7 +200,8 @@ func (t *Task) WaitsForRoom() *fsmpb.Deferral {
 	return nil
 }
 
-// ClearDeferral removes the deferral of the draft t.
+// ClearDeferral removes the record that t waits for capacity (RareExtras.Deferral). t must be a
+// mutable copy of the stored task.
 func (t *Task) ClearDeferral() {
 	if t.Deferral() != nil {
 		t.EditExtras().Deferral = nil

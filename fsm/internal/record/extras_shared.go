@@ -1,7 +1,7 @@
 package record
 
-// SharedExtras lets tasks whose only extra is a concurrency key share one TaskExtras per key. It is
-// only a cache, so dropping it affects nothing but memory use.
+// SharedExtras caches one TaskExtras for each concurrency key. Tasks that have this key and no
+// other optional field share that struct. Dropping the cache affects nothing but memory use.
 type SharedExtras map[string]*TaskExtras
 
 // maxSharedExtras is the maximum number of keys in a SharedExtras. That many keys take 4 MiB.
@@ -17,7 +17,8 @@ func (s SharedExtras) ForKey(key string) (x *TaskExtras, ok bool) {
 	return x, ok
 }
 
-// Add caches the extras of a new task, if they consist of only a concurrency key.
+// Add caches the TaskExtras of a new task, if a concurrency key is the only field that is set in
+// it.
 func (s *SharedExtras) Add(x *TaskExtras) {
 	if x == nil || x.sharedNumber != 0 || !x.hasOnlyKey() {
 		return

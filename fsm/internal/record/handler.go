@@ -18,29 +18,46 @@ const (
 	keepAlivePerStep = 5 * base.Millisecond
 )
 
-// HandlerState describes the latest handler of a task that stayed in its worker's memory during a
-// suspension, or that may have had unfinished work. The rules are in fsm/task_kept.go.
+// HandlerState describes the handler that a suspended workflow has left behind on its worker. The
+// worker may keep that handler in memory, so that the next attempt can resume it instead of
+// replaying the history. The handler may also have had unfinished work when the task was suspended.
+// Only the latest such handler is described. The rules are in fsm/task_kept.go.
 type HandlerState struct {
 	Fence, Session uint64 // the fencing token and session of the suspended attempt
-	Asked          uint64 // the fencing token of the latest attempt whose handler has asked to be resumed
-	Reserved       bool   // the task stays suspended until Session has a free slot, or until Steps.WakeAt
-	Lapses         uint32 // how many consecutive handlers were kept without benefit
-	AdvisedFrom    uint32 // the number of the first attempt that is advised to keep its handler again
+	// Asked is the fencing token of the latest attempt whose worker has requested that the task be
+	// woken, so that its suspended handler can continue.
+	Asked uint64
+	// Reserved means that the task is ready to wake, but waits for the worker that still has its
+	// handler in memory. It stays suspended until Session has a free slot, or until Steps.WakeAt.
+	Reserved bool
+	// Lapses counts how many times in a row a worker has kept the suspended handler in memory
+	// without any benefit.
+	Lapses uint32
+	// AdvisedFrom ends the backoff that follows a lapse. Attempts with a lower number are advised
+	// not to keep their suspended handler in memory.
+	AdvisedFrom uint32
 	HandlerReports
 }
 
 // HandlerReports holds a worker's reports about a suspended handler. It requires feature level 6.
 type HandlerReports struct {
 	Reported bool // the task's latest suspension included a report about its handler
-	// Dropped, Settled and CutOff are the fencing tokens of the latest attempts whose handlers,
-	// respectively, are no longer in memory, had no unfinished work outside steps, and were
-	// interrupted during such work. They are not booleans, because a report can arrive before the
-	// suspension.
+	// These fields each hold the fencing token of the latest attempt for which the worker has
+	// reported a fact about the handler:
+	//   - Dropped: the handler is no longer in memory.
+	//   - Settled: the handler has no unfinished work outside steps.
+	//   - CutOff: the handler was interrupted during such work.
+	//
+	// They are not booleans, because a report can arrive before the attempt's suspension.
 	Dropped, Settled, CutOff uint64
 
-	ReplayAt    int64 // when the task is replayed unless the handler settles, or 0 for never
-	ReplayLimit int64 // until this time, ReplayAt is renewed while the session exists
-	TimedOut    bool  // ReplayAt has woken the task
+	// ReplayAt is when the suspended task wakes for a replay, or 0 for never. This timer is
+	// cancelled if the worker reports that the handler has no unfinished work.
+	ReplayAt int64
+	// ReplayLimit is the latest time to which ReplayAt can be postponed. Until then, ReplayAt is
+	// postponed each time that it is reached while the worker's session still exists.
+	ReplayLimit int64
+	TimedOut    bool // the task was woken because the timer ReplayAt fired
 }
 
 // Apply records a report about the handler of the attempt with this fencing token. The report may
@@ -94,8 +111,8 @@ func handlerFromProto(r *fsmpb.KeptRecord) HandlerState {
 	}
 }
 
-// HandlerAttempt returns t's last ended attempt if the HandlerState describes that attempt's handler, and otherwise
-// nil.
+// HandlerAttempt returns the attempt that Steps.Handler describes, if that is t's most recently
+// ended attempt. Otherwise it returns nil.
 func (t *Task) HandlerAttempt() *EndedAttempt {
 	if n := len(t.Ended); n > 0 && t.Ended[n-1].Fence == t.Steps().Handler.Fence {
 		return &t.Ended[n-1]
@@ -103,8 +120,8 @@ func (t *Task) HandlerAttempt() *EndedAttempt {
 	return nil
 }
 
-// KeptAttempt returns the ended attempt whose handler is still in its worker's memory, or nil if
-// there is none.
+// KeptAttempt returns the attempt that ended when t was suspended, if its worker still keeps the
+// handler in memory to resume it later. Otherwise it returns nil.
 func (t *Task) KeptAttempt() *EndedAttempt {
 	if e := t.HandlerAttempt(); e != nil && e.Fence != t.Steps().Handler.Dropped {
 		return e
@@ -112,8 +129,9 @@ func (t *Task) KeptAttempt() *EndedAttempt {
 	return nil
 }
 
-// ResumedFence returns the fencing token of the attempt whose kept handler the current attempt
-// resumes. It returns 0 if the current attempt replays the history instead.
+// ResumedFence tells whether the current attempt resumes a suspended handler that its worker has
+// kept in memory. If so, it returns the fencing token of the attempt that was suspended. It returns
+// 0 if the current attempt replays the history instead.
 func (t *Task) ResumedFence() uint64 {
 	if e := t.KeptAttempt(); e != nil && e.Worker == t.Worker && e.Boot == t.Boot {
 		return e.Fence
@@ -121,17 +139,19 @@ func (t *Task) ResumedFence() uint64 {
 	return 0
 }
 
-// IsSecondRun reports whether the current attempt replays a handler that is known to have had
-// unfinished work.
+// IsSecondRun reports whether the current attempt is a replay that has to redo unfinished work.
+// That is the case if the previous handler is not resumed, although it had asked to continue, or
+// although it was interrupted and its replay timer has fired.
 func (t *Task) IsSecondRun() bool {
 	handler := &t.Steps().Handler
 	return handler.Reported && t.ResumedFence() == 0 &&
 		(handler.Asked == handler.Fence || (handler.TimedOut && handler.CutOff == handler.Fence))
 }
 
-// KeepAdvice returns how long the current attempt should keep its handler in memory when it is
-// suspended, and whether it may keep the handler at all. A task that requests resources may not,
-// because a kept handler would continue to use them.
+// KeepAdvice advises the worker of the current attempt on keeping the handler in memory if the task
+// is suspended, which saves a replay. It returns how long to keep the handler, and whether keeping
+// it is allowed at all. It is not allowed for a task that requests resources, because the handler
+// would continue to use them.
 func (t *Task) KeepAdvice() (keep int64, allowed bool) {
 	switch s := t.Steps(); {
 	case len(t.Needs()) > 0 || t.WasKeptNeedlessly():
@@ -143,9 +163,11 @@ func (t *Task) KeepAdvice() (keep int64, allowed bool) {
 	}
 }
 
-// WasKeptNeedlessly reports whether a worker of feature level 5 has kept t's handler without
-// benefit. That is the case if no step arrived between the suspension and the current attempt, and
-// that attempt either replays the history, or resumes a handler that has not asked to be resumed.
+// WasKeptNeedlessly reports whether a worker has kept t's suspended handler in memory without any
+// benefit. It applies only to workers of feature level 5, which send no reports about handlers.
+// Both of these conditions must hold:
+//   - No step has arrived between the suspension and the current attempt.
+//   - The current attempt replays the history, or resumes a handler that has not asked to continue.
 func (t *Task) WasKeptNeedlessly() bool {
 	s := t.Steps()
 	return !s.Handler.Reported && t.KeptAttempt() != nil && (t.ResumedFence() == 0 || s.Handler.Asked < s.Handler.Fence) &&

@@ -11,12 +11,13 @@ import (
 // these hashes.
 func (t *Task) Hash() base.Hash { return t.submittedHash + t.HashChanging() }
 
-// RehashSubmitted computes and caches the part of Hash that HashChanging does not cover. Call it for a new task, and for
-// a draft whose payload, options or keys have changed.
+// RehashSubmitted recomputes the cached hash of the fields that are set at submit, and that state
+// transitions do not change. Call it for a new task, and after changing a task's payload, options
+// or keys.
 func (t *Task) RehashSubmitted() { t.submittedHash = t.hashStableFields() }
 
-// hashStableFields hashes the fields that no transition changes. Its result is cached, so these fields
-// are rarely hashed again.
+// hashStableFields hashes the fields of t that state transitions do not change. Its result is
+// cached, so these fields are rarely hashed again.
 func (t *Task) hashStableFields() base.Hash {
 	o := t.Options
 	h := base.Hash(0).Word(t.ID).Word(uint64(t.SubmittedAt)).Bytes(t.Payload).
@@ -33,7 +34,7 @@ func (t *Task) hashStableFields() base.Hash {
 	return h + t.Extras.hashStableFields() - noExtrasHash
 }
 
-// hashStableFields hashes the extras that no transition changes.
+// hashStableFields hashes the fields of x that the task's state transitions do not change.
 func (x *TaskExtras) hashStableFields() base.Hash {
 	h := base.Hash(0).Word(x.Batch).Word(x.Follows).Word(x.FollowsBatch).Word(uint64(x.FireTime)).
 		Word(base.Bit(x.UntilStart) | base.Bit(x.AfterRun)<<1).
@@ -48,11 +49,13 @@ func (x *TaskExtras) hashStableFields() base.Hash {
 	return h
 }
 
-// noExtrasHash is the hash of empty extras. Task.hashStableFields subtracts it, so that a task with
-// empty extras, which a transition may have added, has the same hash as a task without extras.
+// noExtrasHash is the hash of an empty TaskExtras. A state transition may give a task an empty
+// TaskExtras where it had nil, and that must not change the task's hash. Task.hashStableFields
+// therefore subtracts this value.
 var noExtrasHash = (&TaskExtras{RareExtras: &NoRareExtras}).hashStableFields()
 
-// HashChanging hashes the fields that transitions change.
+// HashChanging hashes the fields that change as the task moves between states, such as its state,
+// attempts and result.
 func (t *Task) HashChanging() base.Hash {
 	h := base.Hash(t.ID).Word(uint64(t.State) | uint64(t.Generation)<<8).
 		Word(uint64(t.Attempts) | uint64(t.Failures)<<32).Word(uint64(t.Crashes) | uint64(t.SoloCrashes)<<32).

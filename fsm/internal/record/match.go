@@ -56,7 +56,8 @@ func GroupID(queue, kind, title string) uint64 {
 		}
 		h = (h ^ 0xff) * 1099511628211
 	}
-	return max(h, 1) // 0 means any group in a filter
+	// Never return 0, which in a search filter means that any group matches.
+	return max(h, 1)
 }
 
 const numKeySlots = 1 << 14

@@ -5,8 +5,8 @@ const (
 	taskBytes       = 256
 	extrasBytes     = 256
 	rareExtrasBytes = 384
-	// The approximate memory of a Step together with the Wait that it has completed, of an open
-	// Wait, and of a Parent.
+	// The approximate memory of a recorded step together with the Wait that it has completed, of a
+	// Wait that is still pending, and of one dependency in RareExtras.After.
 	stepBytes   = 320
 	waitBytes   = 128
 	parentBytes = 16
@@ -41,8 +41,8 @@ func (s *Steps) MemorySize() int { return s.sizeBytes + s.overhead() }
 
 func (s *Steps) overhead() int { return stepBytes*len(s.Done) + waitBytes*(len(s.Waits)+len(s.Calls)) }
 
-// IsLong reports whether t has many steps, waits and parents. Each of them can cause a read of t,
-// so a long task is costly to keep packed.
+// IsLong reports whether t has many steps, waits and dependencies. Each of them can cause a read of
+// t, so it would be costly to store t in encoded form and decode it for each read.
 func (t *Task) IsLong() bool {
 	return !t.Extras.IsPlain() && t.Steps().Len()+len(t.Extras.After) > longTaskThreshold
 }

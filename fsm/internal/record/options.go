@@ -28,11 +28,17 @@ type Options struct {
 	Retain      int64
 	Program     string // the program of a task of the kind "command", or "" if unknown
 	Maker       uint64 // the number of the token that submitted the task, or 0
-	QueueRetain bool   // the submit set no Retain, so the queue's retention for dead letters applies (level 3)
-	HasSteps    bool   // the task has recorded steps other than signals
-	HasBlobs    bool   // the worker must download blobs; transitions change only this option and HasSteps
+	// QueueRetain means that the submit did not set Retain, so the queue's retention for dead
+	// letters applies. It requires feature level 3.
+	QueueRetain bool
+	HasSteps    bool // the task has recorded steps other than signals
+	// HasBlobs means that the worker must download blobs to run the task. HasBlobs and HasSteps are
+	// the only options that a task's state transitions change.
+	HasBlobs bool
 
-	CompleteOutput bool // workers are told not to drop any of the task's output (level 4)
+	// CompleteOutput tells workers not to drop any of the task's output. It requires feature level
+	// 4.
+	CompleteOutput bool
 
 	// ArchiveLimit is how long the archive may retain the task after it has finished. If it is 0,
 	// only the archive's own period applies. It is set only in the archive's copy of a task, from

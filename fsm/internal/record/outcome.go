@@ -7,111 +7,203 @@ import "github.com/taskraft/taskraft/fsm/internal/base"
 // rejected reports.
 type Outcome uint8
 
-// The outcomes. Their numbers are stored in snapshots and in remembered calls, so only append, and
-// never reuse a number. A prefix such as "submit:" lists the commands that have the outcome. IDs
-// refers to the field of fsm.Result.
+// The outcomes. Their numbers are stored in snapshots, and in the results that are kept to answer a
+// client's retries, so only append, and never reuse a number. In the comments below, Result.IDs is
+// the field of fsm.Result.
 const (
-	OutcomeNone     Outcome = iota
-	Accepted                // the command has taken effect
-	Duplicate               // the same command has taken effect before
-	Conflict                // the attempt already has a report with another verb or digest
-	StaleTimedOut           // the attempt timed out, and the task waits to be assigned again
-	StaleReassigned         // another attempt of the task is running
-	AlreadyTerminal         // the task has already finished in another way
-	TaskCancelled           // the task was cancelled
-	Forgotten               // the task existed, but its record has been removed
-	UnknownTask             // no such task, or this worker never had the fencing token
+	OutcomeNone Outcome = iota
+	Accepted            // the command has taken effect
+	Duplicate           // the same command has taken effect before
+	// Conflict means that the worker has already sent a different report about this attempt.
+	Conflict
+	StaleTimedOut   // the attempt timed out, and the task waits to be assigned again
+	StaleReassigned // another attempt of the task is running
+	AlreadyTerminal // the task has already finished in another way
+	TaskCancelled   // the task was cancelled
+	Forgotten       // the task existed, but its record has been removed
+	UnknownTask     // no such task, or this worker never had the fencing token
 
-	Existing          // submit: an earlier task has this request id or unique key
-	RequestIDConflict // submit: this request id was used with different content
-	RequestIDsFull    // submit, before level 6: MaxRequestIDs is reached
-	QueuesFull        // submit, set queue: MaxQueues is reached, and no queue is idle
-	CallForgotten     // the call is a retry, but its first outcome is no longer known
-	CallsFull         // the client already has MaxCallsPerClient unacknowledged calls
-	NoSession         // the session does not exist, or no longer does
-	WorkerIDInUse     // another process of this worker has a live session
-	BootReplaced      // a newer process of this worker has taken over permanently
-	NotTerminal       // retry: the task is not DEAD or CANCELLED; delete: the task has not finished
-	NoQueue           // no such queue
-	LevelRefused      // finalize: some voter does not support the level, or it is below the current level
+	// Existing means that a submit created no task, because an earlier task has the same request id
+	// or unique key.
+	Existing
+	// RequestIDConflict rejects a submit whose request id was used before with different content.
+	RequestIDConflict
+	// RequestIDsFull rejects a submit because MaxRequestIDs is reached. It occurs only below
+	// feature level 6.
+	RequestIDsFull
+	// QueuesFull rejects a Submit or SetQueue that needs a new queue, because MaxQueues is reached
+	// and no queue is idle.
+	QueuesFull
+	// CallForgotten means that a client has retried a request whose original outcome is no longer
+	// stored.
+	CallForgotten
+	// CallsFull rejects a request because the client has not yet acknowledged the responses to
+	// MaxCallsPerClient earlier requests.
+	CallsFull
+	NoSession     // the session does not exist, or no longer does
+	WorkerIDInUse // another process of this worker has a live session
+	BootReplaced  // a newer process of this worker has taken over permanently
+	// NotTerminal rejects the retry of a task that is neither Dead nor Cancelled, or the deletion
+	// of a task that has not finished.
+	NotTerminal
+	NoQueue // no such queue
+	// LevelRefused rejects a Finalize command, because some voter does not support the requested
+	// feature level, or because that level is below the current one.
+	LevelRefused
 
-	NoParent        // submit, stage: a parent does not exist; IDs has the parent's id instead of the item's
-	DependencyCycle // submit, commit: tasks depend on each other in a cycle; IDs has their indexes
-	NoBatch         // no such batch, or its record has been removed
-	BatchFull       // stage: the batch would exceed MaxStagedTasks
-	BatchesFull     // open, submit, before level 6: MaxBatches is reached, and no batch has finished
-	StagingFull     // stage: open batches hold MaxStagedBytes
-	RetriesFull     // retry dead: MaxDeadRetries retries are in progress
-	NoSchedule      // no such schedule
-	ScheduleExists  // set schedule: another schedule has that name
-	SchedulesFull   // set schedule: MaxSchedules is reached
-	ScheduleBusy    // fire, trigger: an earlier task has not finished, and the overlap policy is skip
-	FireStale       // fire: the time, version or state does not match the schedule's
-	FireRefused     // fire: too early, or against the misfire policy
-	// submit, retry, fire, commit: the queue has reached its length limit. For a commit, IDs has
-	// the index of the task
+	// NoParent rejects a Submit or StageBatch in which a task depends on a task that does not
+	// exist. Result.IDs has the missing task's id.
+	NoParent
+	// DependencyCycle rejects a Submit or CommitBatch whose tasks depend on each other in a cycle.
+	// Result.IDs has the indexes of those tasks.
+	DependencyCycle
+	NoBatch // no such batch, or its record has been removed
+	// BatchFull rejects a StageBatch command because the batch would exceed MaxStagedTasks.
+	BatchFull
+	// BatchesFull rejects an OpenBatch or Submit that needs a new batch, because MaxBatches is
+	// reached and no batch has finished. It occurs only below feature level 6.
+	BatchesFull
+	// StagingFull rejects a StageBatch command because the uncommitted batches already hold
+	// MaxStagedBytes.
+	StagingFull
+	// RetriesFull rejects a bulk retry of dead tasks, because MaxDeadRetries such retries are in
+	// progress.
+	RetriesFull
+	NoSchedule // no such schedule
+	// ScheduleExists rejects a SetSchedule command because another schedule has that name.
+	ScheduleExists
+	// SchedulesFull rejects a SetSchedule command because MaxSchedules is reached.
+	SchedulesFull
+	// ScheduleBusy means that a schedule that was due or was triggered manually has submitted no
+	// task. One of its earlier tasks has not finished, and its overlap policy is skip.
+	ScheduleBusy
+	// FireStale rejects a command to fire a schedule, because the command's time, version or state
+	// does not match the schedule's.
+	FireStale
+	// FireRefused rejects a command to fire a schedule, because it is too early or violates the
+	// schedule's policy for missed fire times.
+	FireRefused
+	// QueueFull rejects a Submit, Retry, Fire or CommitBatch because the queue has reached its
+	// length limit. For a CommitBatch, Result.IDs has the index of the task that does not fit.
 	QueueFull
-	// batch, retry, fire, replace in another queue: an unfinished task has this unique key. For a
-	// commit, IDs has the item's index and, unless it is in the same batch, the task with the key
+	// UniqueKeyTaken means that an unfinished task already has this unique key. It rejects a batch,
+	// a retry, the firing of a schedule, or a submit that would replace a task in another queue.
+	//
+	// For a CommitBatch, Result.IDs has the index of the rejected task. The id of the task that has
+	// the key follows, unless that task is in the same batch.
 	UniqueKeyTaken
-	TaskAwaited     // delete: other tasks still wait for the task, or read its result
-	BatchUnfinished // delete: the task's batch has unfinished tasks
-	SweepsFull      // sweep: MaxSweeps bulk operations are in progress
-	NoSweep         // no such bulk operation, or its record has been removed
-	NoWorker        // no such worker
-	WorkerBusy      // remove worker: the worker holds tasks
-	PushesFull      // set push: MaxPushes is reached
-	// delete queue: the queue is in use. IDs has the counts of its unfinished tasks, of the
-	// schedules that submit to it, of its records and, if any, of the records that workflows read
+	// TaskAwaited rejects the deletion of a task that other tasks still wait for, or whose result
+	// they read.
+	TaskAwaited
+	// BatchUnfinished rejects the deletion of a task whose batch has unfinished tasks.
+	BatchUnfinished
+	// SweepsFull rejects a bulk operation because MaxSweeps of them are in progress.
+	SweepsFull
+	NoSweep  // no such bulk operation, or its record has been removed
+	NoWorker // no such worker
+	// WorkerBusy rejects the removal of a worker that still holds tasks.
+	WorkerBusy
+	// PushesFull rejects a SetPush command because MaxPushes is reached.
+	PushesFull
+	// QueueInUse rejects the deletion of a queue that is in use. Result.IDs has three counts: the
+	// queue's unfinished tasks, the schedules that submit to it, and its finished tasks. If
+	// workflows still read some of its finished tasks, their number can follow as a fourth count.
 	QueueInUse
-	ParentFailed // retry: the task would wait for a parent that has not succeeded; IDs has that parent
+	// ParentFailed rejects the retry of a task that depends on a task that has not succeeded.
+	// Result.IDs has that dependency.
+	ParentFailed
 
 	// the caller's token was revoked or changed after its permissions were checked, so the command
 	// had no effect
 	TokenChanged
-	KeyTaken    // submit: this request id or unique key belongs to a task that the caller may not see, or may not replace
-	OtherToken  // the worker id belongs to another token
-	NoToken     // no such token
-	TokenExists // set token: another token has that name or secret, or the revision is outdated
-	TokensFull  // set token: MaxTokens is reached
+	// KeyTaken rejects a submit whose request id or unique key belongs to a task that the caller
+	// may not see, or may not replace.
+	KeyTaken
+	OtherToken // the worker id belongs to another token
+	NoToken    // no such token
+	// TokenExists rejects a SetToken command because another token has that name or secret, or
+	// because the command's revision is outdated.
+	TokenExists
+	// TokensFull rejects a SetToken command because MaxTokens is reached.
+	TokensFull
 
-	StepsFull // checkpoint, signal: the task has reached MaxSteps or MaxStepBytes
-	NoHandler // signal: the task is a broadcast, and only its targets have handlers
+	// StepsFull rejects a new step or signal because the task's history has reached MaxSteps or
+	// MaxStepBytes.
+	StepsFull
+	// NoHandler rejects a signal to a broadcast. Only the tasks that a broadcast creates for its
+	// workers have handlers.
+	NoHandler
 
-	NotWaiting // kill: a worker holds the task, or the task is a broadcast with targets
+	// NotWaiting rejects a Kill command because a worker holds the task, or because the task is a
+	// broadcast that has created tasks for its workers.
+	NotWaiting
 
-	Replaced // submit: the new task has replaced the waiting task with this unique key
+	// Replaced means that a submitted task has replaced the waiting task with the same unique key.
+	Replaced
 
-	TooLate // submit: the deadline has passed, so the command had no effect
+	// TooLate rejects a submit whose deadline has passed. The command had no effect.
+	TooLate
 
-	AgeingShared // set queue: ageing cannot be combined with fair scheduling
-	WeightsFull  // set queue: more than MaxWeights keys would have a weight
+	// AgeingShared rejects queue settings that combine priority ageing with fair scheduling.
+	AgeingShared
+	// WeightsFull rejects queue settings in which more than MaxWeights keys would have a weight.
+	WeightsFull
 
-	CallReused // the call number belongs to another call, so the command had no effect
+	// CallReused rejects a request because the client has already used its sequence number for a
+	// different request. The command had no effect.
+	CallReused
 
-	NotPermitted // signal: the caller's token may not signal this task; login: no rule matches
-	NoStep       // retry: the task has no step of that name
-	Abandoned    // retry: the task is a child whose caller has continued without it
+	// NotPermitted rejects a signal that the caller's token may not send to this task, or a login
+	// that matches no rule of the identity provider.
+	NotPermitted
+	// NoStep rejects a retry from a named step, because the task has no step of that name.
+	NoStep
+	// Abandoned rejects the retry of a child task whose workflow has continued without it.
+	Abandoned
 
-	Outdated      // retry: a newer task with the same unique key has replaced the task
-	NotChangeable // update, retry with changes: the task is not waiting, or does not support the change
-	OrderedPerKey // set queue: an ordered queue can run only one task per key
+	// Outdated rejects the retry of a task that a newer task with the same unique key has replaced.
+	Outdated
+	// NotChangeable rejects an update, or a retry with changes, because the task is not waiting or
+	// does not support the change.
+	NotChangeable
+	// OrderedPerKey rejects settings that would let an ordered queue run more than one task per
+	// concurrency key at a time.
+	OrderedPerKey
 
-	Deferred          // checkpoint: accepted, except for child tasks that must wait for capacity
-	CallbackQueueFull // submit, fire: the queue of a callback is full
-	UntrustedSteps    // move: the caller may not move recorded steps into that queue
-	UntrustedSignal   // move: the sender of one of the task's signals may not signal in that queue
-	BacklogTooLarge   // set queue: more than MaxRearranged tasks or keys would have to be rearranged
-	SignalPending     // complete: the task runs again, because its handler has asked to receive a signal first
+	// Deferred means that a Checkpoint command was accepted, except for the child tasks that must
+	// wait for capacity.
+	Deferred
+	// CallbackQueueFull rejects a submit, or the firing of a schedule, because the queue of one of
+	// the task's callbacks is full.
+	CallbackQueueFull
+	// UntrustedSteps rejects moving a task to another queue, because the caller may not bring
+	// recorded workflow steps into that queue.
+	UntrustedSteps
+	// UntrustedSignal rejects moving a task to another queue, because the task has a signal whose
+	// sender may not send signals in that queue.
+	UntrustedSignal
+	// BacklogTooLarge rejects queue settings for which more than MaxRearranged tasks or keys would
+	// have to be indexed again.
+	BacklogTooLarge
+	// SignalPending means that a completion has not finished the task. The task runs again, because
+	// its handler has asked to receive a signal first.
+	SignalPending
 
-	NoIssuer      // no such issuer
-	IssuerChanged // set issuer: the command is based on another revision of the issuer, or has another URL
-	IssuersFull   // set issuer: MaxIssuers is reached
+	NoIssuer // no such issuer
+	// IssuerChanged rejects an update of an identity provider, because the update is based on
+	// another revision or has another URL.
+	IssuerChanged
+	// IssuersFull rejects a new identity provider because MaxIssuers is reached.
+	IssuersFull
 
-	NoBlob    // the caller has not uploaded a blob that it names, or the upload is no longer open
-	BlobsFull // open blob: there is no space left; submit, stage: the blobs exceed the total limit
+	NoBlob // the caller has not uploaded a blob that it names, or the upload is no longer open
+	// BlobsFull rejects an upload for which there is no space left. It also rejects a Submit or
+	// StageBatch whose blobs exceed the total limit.
+	BlobsFull
 
-	ResultGone // retry: the task's history needs the result of a child task whose record has been removed
+	// ResultGone rejects the retry of a workflow whose history needs the result of a child task
+	// that has been removed.
+	ResultGone
 )
 
 // LastOutcome is the highest Outcome that this version knows.

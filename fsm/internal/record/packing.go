@@ -17,18 +17,19 @@ const (
 	hasProtobufExtras
 )
 
-// Packer encodes the heads of tasks. A head has every field except the ID and the payload. The zero
-// value is ready for use.
+// Packer encodes tasks for a packed.Store. It writes a task's head, which has every field except
+// the ID and the payload. The zero value is ready for use.
 //
-// The fields of ordinary tasks are written in a fixed order. Other extras are written as in a
-// snapshot, so a new rare field needs no change here.
+// The commonly used fields are written in a fixed order. If a task uses any other field, its whole
+// TaskExtras is written as protobuf, as in a snapshot. A new, rarely used field therefore needs no
+// change here.
 type Packer struct {
 	lastOptions  *Options            // the most recently encoded options
 	lastEncoding []byte              // the encoding of lastOptions
 	cache        map[*Options][]byte // cached encodings
 }
 
-// AppendHead appends the head of t.
+// AppendHead appends the encoding of t without its ID and its payload.
 func (p *Packer) AppendHead(w *packed.HeadWriter, t *Task) {
 	var flags uint64
 	if !t.isEmptyResult() {
@@ -99,7 +100,7 @@ func (p *Packer) packedOptions(o *Options) []byte {
 	return p.lastEncoding
 }
 
-// Unpacker decodes the heads that a Packer has written. It caches options and strings, so that
+// Unpacker decodes the tasks that a Packer has encoded. It caches options and strings, so that
 // neighbouring tasks share them. The zero value is ready for use.
 type Unpacker struct {
 	cache                    map[string]*Options
@@ -108,14 +109,16 @@ type Unpacker struct {
 	worker, boot, resultType string
 }
 
-// Buffer is reusable memory into which an ordinary task is decoded without allocations.
+// Buffer is reusable memory for decoding a task. A task that uses only common fields is decoded
+// into it without allocations.
 type Buffer struct {
 	taskWithEndedAttempt
 	extras ordinaryExtras
 }
 
-// Unpack decodes a task into a buffer, or into new memory if into is nil. It returns nil if the
-// head is malformed. The task aliases payload, but not head.
+// Unpack decodes a task from its payload and from head, the output of Packer.AppendHead. It decodes
+// into a buffer, or into new memory if into is nil. It returns nil if head is malformed. The task
+// aliases payload, but not head.
 func (u *Unpacker) Unpack(id uint64, head, payload []byte, into *Buffer) *Task {
 	r := packed.NewHeadReader(head)
 	flags := r.Uvarint()

@@ -6,8 +6,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/packed"
 )
 
-// Ordinary extras are the extras that applications commonly set: keys, labels, a trace, a batch and
-// a deadline. They are packed without protobuf.
+// Ordinary extras are the optional fields that applications commonly set: keys, labels, a trace, a
+// batch and a deadline. They are packed in a fixed layout, without protobuf.
 
 // ordinaryExtras lets a TaskExtras share one allocation with its labels and its trace.
 type ordinaryExtras struct {
@@ -18,7 +18,8 @@ type ordinaryExtras struct {
 	rare        *RareExtras // reused by the next decode
 }
 
-// fitsFixedLayout reports whether x has only fields that appendFixedLayout writes.
+// fitsFixedLayout reports whether x can be packed without protobuf. That is the case if it has at
+// most a batch, a unique key and a time limit.
 func (x *RareExtras) fitsFixedLayout() bool {
 	return x.Schedule == "" && x.pool == "" && x.Follows|x.FollowsBatch|uint64(x.FireTime) == 0 && !x.AfterRun && !x.Waiting &&
 		x.Broadcast == nil && x.Target == nil && x.Steps == nil && x.Revision == 0 && x.Depth == 0 && x.FanOut == nil &&
@@ -52,7 +53,8 @@ func (x *TaskExtras) appendFixedLayout(w *packed.HeadWriter) {
 	}
 }
 
-// decode is the inverse of appendFixedLayout. The extras must be the last part of the head.
+// decode reads a TaskExtras that appendFixedLayout has written. It must be the last thing in r's
+// input.
 func (o *ordinaryExtras) decode(r *packed.HeadReader) *TaskExtras {
 	x := &o.TaskExtras
 	batch := r.Uvarint()

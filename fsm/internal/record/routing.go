@@ -99,7 +99,8 @@ func (x *RareExtras) PoolName() string { return x.pool }
 // UpdatePoolName recomputes the pool name. Call it after changing Require or Needs.
 func (x *RareExtras) UpdatePoolName() { x.pool = poolName(x.Require, x.Needs) }
 
-// SharePool replaces the pool name, Require and Needs with equal values that other tasks already use, to save memory.
+// SharePool replaces Require, Needs and the name that encodes them (see PoolName) with equal values
+// that other tasks already use, to save memory.
 func (x *RareExtras) SharePool(name string, require []Label, needs []Amount) {
 	x.pool = name
 	x.Require = require

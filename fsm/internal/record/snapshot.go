@@ -58,12 +58,12 @@ func (e *SnapshotEncoder) Task(t *Task) {
 	if t.Extras == nil || t.Extras.hasOnlyKey() {
 		e.Text(41, t.ConcurrencyKey())
 	} else {
-		e.Message(t.Extras.toProto()) // fields 37 to 102
+		e.Message(t.Extras.toProto()) // writes the protobuf field numbers 37 to 102
 	}
 	e.Bool(110, t.SelfFence)
 	e.writeOptionsSinceLevel2(t.Options)
 	if t.Extras != nil && t.Extras.Steps != nil {
-		e.Message(t.Extras.Steps.toProto()) // fields 120 to 125
+		e.Message(t.Extras.Steps.toProto()) // writes the protobuf field numbers 120 to 125
 	}
 }
 

@@ -55,8 +55,8 @@ func (x *TaskExtras) toProto() *fsmpb.TaskRecord {
 	return r
 }
 
-// IsPlainProto reports whether a task in a snapshot has no rare extras. It skips the fields that
-// are only ever set together with a field that it tests.
+// IsPlainProto reports whether a task in a snapshot uses none of the fields of RareExtras. Some of
+// these fields are only ever set together with another one, so it does not test all of them.
 func IsPlainProto(r *fsmpb.TaskRecord) bool {
 	return r.Batch|r.Follows|r.FollowsBatch == 0 && r.UniqueKey == "" && r.Schedule == "" && r.Broadcast == nil && r.Target == nil &&
 		r.TimeLimit == 0 && r.FollowUpBytes == 0 && r.Revision == 0 && r.Deferral == nil && r.Blobs == nil && !hasSteps(r) &&

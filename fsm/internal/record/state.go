@@ -5,7 +5,7 @@ import "github.com/taskraft/taskraft/fsm/internal/base"
 // State is the state of a task. Only fsm/lifecycle.go changes it.
 type State uint8
 
-// The states of a task. A terminal state never changes within a generation.
+// The states of a task. A task leaves a terminal state only through a manual retry.
 const (
 	Scheduled State = iota + 1 // the task waits for a time, a signal or other tasks
 	Ready                      // the task waits for a worker
@@ -41,7 +41,7 @@ const (
 	CauseClosed    // the worker closed the session
 	CauseCancelled
 	CauseRemoved // an operator removed the worker
-	CauseCannot  // the worker cannot run tasks of this class
+	CauseCannot  // the worker lacks a capability that the task needs, such as a handler for its kind
 	CauseUnwell  // the worker ran out of memory, processes or a similar resource
 	CauseLeft    // the worker announced its shutdown, and then its heartbeats stopped
 	CauseRevoked // the worker's token was revoked, expired or lost the permission to work on its queues

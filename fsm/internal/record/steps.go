@@ -14,28 +14,42 @@ type StepKind uint8
 // The kinds of steps. Their numbers are stored in the log, so only append, and never reuse a
 // number.
 const (
-	StepRun     StepKind = iota + 1 // a function that the handler has run
-	StepSleep                       // a sleep that has elapsed
-	StepSignal                      // a signal, or the timeout of a wait for one
-	StepCall                        // a child task that has finished
-	StepFailure                     // a failed try of the StepRun with the same name (level 4)
-	StepBackoff                     // the backoff that has elapsed after a failed try (level 4)
-	_                               // reserved: the API uses this number for repeated signals
-	StepRestart                     // the input with which the workflow has restarted (level 4)
-	StepValue                       // a published value, whose Index is its version (level 6)
-	StepAnswer                      // the answer to the signal with the same name and request id (level 6)
+	StepRun    StepKind = iota + 1 // a function that the handler has run
+	StepSleep                      // a sleep that has elapsed
+	StepSignal                     // a signal, or the timeout of a wait for one
+	StepCall                       // the outcome of a child task that has finished
+	// StepFailure records that the function of the StepRun with the same name has failed once. It
+	// requires feature level 4.
+	StepFailure
+	// StepBackoff records that the delay after a StepFailure has elapsed. It requires feature level
+	// 4.
+	StepBackoff
+	_ // reserved: the API uses this number for repeated signals
+	// StepRestart holds the input with which the workflow has restarted itself. It requires feature
+	// level 4.
+	StepRestart
+	// StepValue is a value that the handler has published for clients to read. Its Index is its
+	// version. It requires feature level 6.
+	StepValue
+	// StepAnswer is the handler's answer to the signal with the same name and request id. It
+	// requires feature level 6.
+	StepAnswer
 )
 
-// The highest StepKind that this version knows in a step, and in a wait.
+// The highest StepKind that this version knows for a Step, and the highest that it knows for a
+// Wait.
 const (
 	LastStepKind = StepAnswer
 	LastWaitKind = StepRestart
 )
 
-// StepKey identifies a step of a task, and the wait for it.
+// StepKey identifies a step within a task. A Wait has the same key as the step that will record its
+// outcome.
 type StepKey struct {
-	Kind  StepKind
-	Index uint32 // numbers the signals, or the failed tries, that have the same name
+	Kind StepKind
+	// Index distinguishes steps with the same kind and name, such as repeated signals, or the
+	// repeated failures of one function.
+	Index uint32
 	Name  string
 }
 
@@ -53,34 +67,51 @@ type Step struct {
 	StepKey
 	Result      []byte // usually dropped when the task succeeds; see fsm/task_steps.go
 	ContentType string
-	Error       string // set for a signal that timed out, and for a call or a try that failed
-	At          int64
-	Fence       uint64 // the attempt that recorded the step, or 0 if the step arrived from outside
-	Task        uint64 // the child task of a call
+	// Error is set if a wait for a signal has timed out, or if a child task or the step's function
+	// has failed.
+	Error string
+	At    int64
+	Fence uint64 // the attempt that recorded the step, or 0 if the step arrived from outside
+	Task  uint64 // the child task of a call
 
 	// The following fields require feature level 4.
 	LastFence uint64 // the newest fencing token when the step arrived; only later attempts have seen the step
-	// the wait that the step has completed, or nil. For a step that was running while a failure was
-	// recorded, it holds when the step started
+	// Ends is the wait that the step has completed, or nil.
+	//
+	// It has a second use for a step that was already running when its attempt recorded the failure
+	// of another step. Ends then holds a Wait that only records when the step started.
 	Ends   *Wait
 	Sender string // the name of the token that sent a signal
-	// the request id of a signal or its answer. For a restart, the receipts of the signals that
-	// earlier rounds received
+	// RequestID is the request id of a signal, or of the signal that an answer belongs to. In a
+	// StepRestart, it instead holds receipts that identify the signals that the workflow received
+	// before it restarted.
 	RequestID string
-	Omitted   bool // the call's result or error is only in the child task's record, or the value has been replaced
+	// Omitted means that the step does not hold its full outcome. Either the result or error is
+	// only in the child task's record, or the step is a published value that a newer version has
+	// replaced.
+	Omitted bool
 
-	Unreceived bool // the task has succeeded without receiving this signal (level 5)
-	// the reference to a large result, instead of Result (level 5). If the step is Omitted, the
-	// child task owns the blob. That is the case for calls below level 6
+	// Unreceived marks a signal that the task had not received when it succeeded. It requires
+	// feature level 5.
+	Unreceived bool
+	// Blob refers to a large result, which is then not in Result. It requires feature level 5. If
+	// Omitted is set, the blob belongs to the child task and not to this step. Below feature level
+	// 6, that is true of every large result of a child task.
 	Blob string
 
-	// From level 6 on, one blob, called a bundle, can hold the results of many steps. Blob then
-	// describes the range of Bundle that starts at BundleOffset, and is not a separate blob.
+	// Bundle refers to a blob that holds the results of many steps. This step's result starts at
+	// BundleOffset in it. Blob then only describes those bytes, and is not a separate blob. Bundles
+	// require feature level 6.
 	Bundle       string
 	BundleOffset uint32
 
-	Ordinal  uint32 // for a value, how many calls that publish its name a replay skips (level 6)
-	Answered bool   // for a signal, whether it has had an answer that is no longer retained (level 6)
+	// Ordinal applies to a published value. It is the number of times that the handler had
+	// published a value with this name, and a replay skips that many publications. It is 0 if a
+	// replay does not skip this one. It requires feature level 6.
+	Ordinal uint32
+	// Answered marks a signal whose answer has been dropped from the history. It requires feature
+	// level 6.
+	Answered bool
 }
 
 // IsSignal reports whether a step is a signal, and not the timeout of a wait for one.
@@ -89,37 +120,47 @@ func (s *Step) IsSignal() bool { return s.Kind == StepSignal && s.Error == "" }
 // IsEarlySignal reports whether a step is a signal that arrived before a wait asked for it.
 func (s *Step) IsEarlySignal() bool { return s.IsSignal() && s.Ends == nil }
 
-// Steps holds the history and the open waits of a task. Use Task.EditSteps to change it.
+// Steps holds a workflow's history, and the timers, signals and child tasks that it still waits for
+// (its open waits). Use Task.EditSteps to change it.
 type Steps struct {
 	Done   []Step  // the history, in the order in which it was recorded
-	Waits  []*Wait // the open waits for timers and signals, oldest first
-	Calls  []*Wait // the open waits for child tasks, sorted by task id
+	Waits  []*Wait // the timers and signals that the workflow still waits for, oldest first
+	Calls  []*Wait // the child tasks that the workflow still waits for, sorted by task id
 	Parked bool    // the task is suspended: it stays Scheduled until a wait completes
 	WakeAt int64   // if not 0, the suspended task wakes at this time even if no further wait completes
-	Round  uint32  // how often steps were dropped so that they run again
+	// Round counts how often a restart, or a retry from a named step, has dropped steps from the
+	// history so that they run again.
+	Round uint32
 
-	Handler                        HandlerState
-	neededChildren                 []uint64 // see NeededChildren
-	keyHashes                      []byte   // StepKey.hashByte of each step in Done, which makes Find fast
-	signalCount                    int      // how many steps are signals or their timeouts
-	sizeBytes                      int      // see Size
-	runBytes                       int      // see RunBytes
-	earlySignals, earlySignalBytes int      // see EarlySignals
+	Handler        HandlerState
+	neededChildren []uint64 // the finished child tasks whose records the history still needs
+	keyHashes      []byte   // StepKey.hashByte of each step in Done, which makes Find fast
+	signalCount    int      // how many steps are signals or their timeouts
+	sizeBytes      int      // the size of the steps and the pending waits, without their blobs
+	runBytes       int      // the part of sizeBytes that the results of StepRun steps take
+	// earlySignals and earlySignalBytes are the number and size of the signals that arrived before
+	// the workflow waited for them.
+	earlySignals, earlySignalBytes int
 	// the running hash of Done, so that a change of the task need not hash all steps again
 	doneHash  base.Hash
-	openHash  base.Hash // the sum of the hashes of Waits and Calls
+	openHash  base.Hash // the sum of the hashes of all elements of s.Waits and s.Calls
 	published PublishedUsage
 
-	blobs          []string // see OwnedBlobs
-	lastBundle     string   // the newest bundle in blobs; the steps of one bundle are consecutive
-	blobBytes      int64    // see BlobBytes
-	childBlobBytes int64    // the size of the large results of child tasks that the steps own
-	refersToBlobs  bool     // a step that is sent to the handler refers to a blob, which a child task may own
+	blobs []string // the references to the blobs that the steps own
+	// lastBundle is the Step.Bundle that was last added to blobs. The steps that share such a blob
+	// are consecutive, so this is enough to add it only once.
+	lastBundle     string
+	blobBytes      int64 // the size of the blobs that the steps own, except for the results of child tasks
+	childBlobBytes int64 // the size of the blobs that the steps own and that hold results of child tasks
+	// refersToBlobs is set if the handler needs a blob to replay one of the steps. That includes
+	// blobs that belong to a child task.
+	refersToBlobs bool
 }
 
 var emptySteps Steps
 
-// Steps returns t's history and open waits. It never returns nil. To change them, use EditSteps.
+// Steps returns t's workflow history and pending waits. It never returns nil. To change them, use
+// EditSteps.
 func (t *Task) Steps() *Steps {
 	if t.Extras == nil || t.Extras.Steps == nil {
 		return &emptySteps
@@ -127,7 +168,8 @@ func (t *Task) Steps() *Steps {
 	return t.Extras.Steps
 }
 
-// EditSteps replaces the Steps of the draft t with a copy, which the caller may change.
+// EditSteps replaces t's Steps with a copy, which the caller may change. t must be a mutable copy
+// of the stored task.
 func (t *Task) EditSteps() *Steps {
 	s := *t.Steps()
 	t.EditExtras().Steps = &s
@@ -137,10 +179,11 @@ func (t *Task) EditSteps() *Steps {
 // IsWorkflow reports whether a handler of t has recorded a step or started a wait.
 func (t *Task) IsWorkflow() bool { return t.HasSteps || len(t.Steps().Waits)+len(t.Steps().Calls) > 0 }
 
-// Len returns the number of steps and open waits.
+// Len returns the number of recorded steps plus the number of pending waits.
 func (s *Steps) Len() int { return len(s.Done) + len(s.Waits) + len(s.Calls) }
 
-// Has reports whether a step or an open call has this name. Published values and answers do not count.
+// Has reports whether a recorded step, or a child task that the workflow still waits for, has this
+// name. It ignores the steps that exist only for clients to read (see Step.IsPublished).
 func (s *Steps) Has(name string) bool {
 	return slices.ContainsFunc(s.Done, func(d Step) bool { return d.Name == name && !d.IsPublished() }) ||
 		slices.ContainsFunc(s.Calls, func(w *Wait) bool { return w.Name == name })
@@ -228,7 +271,8 @@ func (s *Steps) addBlob(step *Step) {
 	}
 }
 
-// FindBundled returns a step whose result has this reference and is in a bundle, or nil.
+// FindBundled returns a step whose Blob is ref, and whose result is stored together with other
+// results in a shared blob (Step.Bundle). It returns nil if there is none.
 func (s *Steps) FindBundled(ref string) *Step {
 	for i := range s.Done {
 		if d := &s.Done[i]; d.Bundle != "" && d.Blob == ref {
@@ -238,8 +282,8 @@ func (s *Steps) FindBundled(ref string) *Step {
 	return nil
 }
 
-// ReplaceSteps replaces the history and the open waits of the draft t, which must not be suspended.
-// Of the old Steps, only Round is preserved.
+// ReplaceSteps replaces t's history with done, and its pending waits with open. Of the old Steps,
+// only Round is preserved. t must be a mutable copy of the stored task, and must not be suspended.
 func (t *Task) ReplaceSteps(done []Step, open []*Wait) *Steps {
 	s := &Steps{Done: make([]Step, 0, len(done)), Round: t.Steps().Round}
 	for _, step := range done {
@@ -250,14 +294,21 @@ func (t *Task) ReplaceSteps(done []Step, open []*Wait) *Steps {
 	return s
 }
 
-// InReplayOrder yields the steps in the order in which handlers have seen them. A step that arrives
-// during an attempt comes after all steps of that attempt, so that a replay decides a race in the
-// same way. If since is a fencing token, InReplayOrder skips the steps that this attempt was
-// started with.
+// InReplayOrder yields the steps in the order in which handlers have seen them, which can differ
+// from the order in Done.
+//
+// An attempt does not see a step that arrives from outside while it runs, such as a signal. Such a
+// step is therefore yielded after all steps of that attempt, so that a replay decides a race in the
+// same way.
+//
+// If since is the fencing token of an attempt, InReplayOrder skips the steps that already existed
+// when that attempt started.
 func (s *Steps) InReplayOrder(since uint64) iter.Seq[*Step] {
 	done := s.AddedSince(since)
 	return func(yield func(*Step) bool) {
-		next := 0 // the steps from outside before this index have been yielded
+		// next tracks the steps that no attempt has recorded, such as signals. All such steps
+		// before this index have been yielded.
+		next := 0
 		yieldArrivals := func(end int, seenBy uint64) bool {
 			for ; next < end && (done[next].Fence != 0 || done[next].LastFence < seenBy); next++ {
 				if done[next].Fence == 0 && !yield(&done[next]) {
@@ -289,7 +340,8 @@ func (s *Steps) AddedSince(fence uint64) []Step {
 	return s.Done[first:]
 }
 
-// Input returns the payload that t's handler gets: that of its last restart, if it had one.
+// Input returns the payload that t's handler gets. If the workflow has restarted itself, that is
+// the input of its last restart.
 func (t *Task) Input() (payload []byte, contentType string) {
 	if done := t.Steps().Done; t.HasRestarted() {
 		return done[0].Result, done[0].ContentType
@@ -297,7 +349,7 @@ func (t *Task) Input() (payload []byte, contentType string) {
 	return t.Payload, t.ContentType
 }
 
-// HasRestarted reports whether t's input is that of a restart.
+// HasRestarted reports whether t is a workflow that has restarted itself with a new input.
 func (t *Task) HasRestarted() bool {
 	done := t.Steps().Done
 	return len(done) > 0 && done[0].Kind == StepRestart

@@ -5,9 +5,11 @@ import "slices"
 // StartPoint describes when a handler started a step or a call. A retry uses it to determine
 // whether the handler may have been reacting to an earlier step.
 type StartPoint struct {
-	Fence    uint64 // the attempt's fencing token, or 0 before level 4
-	At       int64
-	Position int // the step's index in Steps.Done, or -1 if the step started earlier than its index suggests
+	Fence uint64 // the attempt's fencing token, or 0 for a wait that started below feature level 4
+	At    int64
+	// Position is the step's index in Steps.Done. It is -1 for a wait, and for a step whose start
+	// is recorded in Step.Ends, because such a step started earlier than its index suggests.
+	Position int
 }
 
 // StartPointAt returns when the handler started the step at index i of Done.
@@ -22,7 +24,8 @@ func (s *Steps) StartPointAt(i int) StartPoint {
 // StartPoint returns when the handler started the wait.
 func (w *Wait) StartPoint() StartPoint { return StartPoint{w.Fence, w.Since, -1} }
 
-// Follows reports whether the handler had already seen the step at index i at the start point b.
+// Follows reports whether b is later than the step at index i, in the sense that the handler had
+// already seen that step when it started b's step or child task.
 func (b StartPoint) Follows(s *Steps, i int) bool {
 	switch d := &s.Done[i]; {
 	case d.LastFence != 0:
@@ -34,18 +37,22 @@ func (b StartPoint) Follows(s *Steps, i int) bool {
 	}
 }
 
-// Before returns the steps and open calls that remain after a retry from the named step. The retry
-// drops the steps with this name, and everything that the handler started after it saw the first of
-// them.
+// Before computes what remains of a workflow when it is retried from the named step. It returns the
+// remaining steps, and the remaining waits for child tasks.
 //
-// Signals with other names remain, because the handler did not cause them. A restart remains,
-// because it holds the handler's input. Values and answers remain for their readers, except that
-// the answer to a dropped signal is dropped too, so that its sender can ask again.
+// The retry drops the steps with this name. It also drops everything that the handler started after
+// it had seen the first of these steps. There are three exceptions:
+//   - Signals with other names remain, because the handler did not cause them.
+//   - A StepRestart remains, because it holds the handler's input.
+//   - Published values and answers to signals remain, because clients read them. Only the answer to
+//     a dropped signal is dropped too, so that its sender can ask again.
 func (s *Steps) Before(name string) (done []Step, calls []*Wait) {
 	first := slices.IndexFunc(s.Done, func(d Step) bool { return d.Name == name && !d.IsPublished() })
 	isDropped := func(n string, start StartPoint) bool { return n == name || (first >= 0 && start.Follows(s, first)) }
-	firstStarts := make(map[string]StartPoint) // the tries of a step are kept or dropped together
-	droppedRequests := make(map[string]bool)   // the request ids of the signals that are dropped
+	// firstStarts maps a step's name to when its function was first started. The step's failures,
+	// backoffs and final result all use that start, so they are kept or dropped together.
+	firstStarts := make(map[string]StartPoint)
+	droppedRequests := make(map[string]bool) // the request ids of the signals that are dropped
 	for i, d := range s.Done {
 		if d.Name == name && d.IsSignal() {
 			droppedRequests[d.RequestID] = true

@@ -6,33 +6,37 @@ import (
 	"slices"
 )
 
-// Published values and answers are steps that exist for the readers of a task. They are never sent
-// back to the handler, so they do not affect the order of a replay. They survive a success and a
-// restart.
+// A handler can publish named values, and can answer signals. Both are recorded as steps that exist
+// only for clients to read. They are never sent back to the handler, so they do not affect the
+// order of a replay. They are kept when the task succeeds, and when the workflow restarts itself.
 
-// IsPublished reports whether a step is a value or an answer.
+// IsPublished reports whether a step exists only for clients to read. Such a step is a value that
+// the handler has published, or its answer to a signal.
 func (s *Step) IsPublished() bool { return s.Kind == StepValue || s.Kind == StepAnswer }
 
 // ResultSize returns the size of a step's result, whether it is inline or in a blob.
 func (s *Step) ResultSize() int64 { return int64(len(s.Result)) + BlobSize(s.Blob) }
 
-// PublishedUsage holds the counts and sizes of the values and answers in a history.
+// PublishedUsage holds the counts and sizes of a workflow's published steps: the values that its
+// handler has published, and its answers to signals.
 type PublishedUsage struct {
-	Steps  int   // their contribution to Steps.Len
-	Inline int   // their contribution to Steps.Size
-	Large  int64 // their contribution to Steps.BlobBytes
+	Steps  int   // how much the published steps add to Steps.Len
+	Inline int   // how much the published steps add to Steps.Size
+	Large  int64 // how much the published steps add to Steps.BlobBytes
 
 	Names       int   // the number of distinct value names
 	ValueBytes  int64 // the total size of the latest versions of all values
-	Outdated    int64 // the bytes that replaced values take
+	Outdated    int64 // the bytes that superseded versions of values still take
 	Answers     int
-	AnswerBytes int64 // the size of the answers' results
+	AnswerBytes int64 // the total size of the handler's answers to signals
 }
 
-// Published returns the counts and sizes of the values and answers.
+// Published returns the counts and sizes of the values that the handler has published, and of its
+// answers to signals.
 func (s *Steps) Published() PublishedUsage { return s.published }
 
-// updatePublishedUsage counts a value or an answer that is about to be added.
+// updatePublishedUsage adds a StepValue or StepAnswer to the counters in s.published. Call it
+// before the step is appended to the history.
 func (s *Steps) updatePublishedUsage(step *Step) {
 	p := &s.published
 	p.Steps++
@@ -75,7 +79,8 @@ func (s *Steps) Value(name string) *Step {
 	return nil
 }
 
-// ReplayedValue returns the latest version of a value that a replay does not publish again, or nil.
+// ReplayedValue returns the latest version of the named value whose publication a replay skips (see
+// Step.Ordinal). It returns nil if a replay publishes every version again.
 func (s *Steps) ReplayedValue(name string) *Step {
 	for d := range s.versions(name) {
 		if d.Ordinal > 0 {
@@ -85,8 +90,9 @@ func (s *Steps) ReplayedValue(name string) *Step {
 	return nil
 }
 
-// FindRequest returns the answer to the signal with this name and request id. If there is no
-// answer, it returns the signal, or nil if that is missing too.
+// FindRequest looks up the signal with this name and request id. If the handler has answered the
+// signal, FindRequest returns the step with that answer. Otherwise it returns the signal itself, or
+// nil if there is none.
 func (s *Steps) FindRequest(name, requestID string) *Step {
 	for i := len(s.Done) - 1; i >= 0; i-- {
 		if d := &s.Done[i]; d.RequestID == requestID && d.Name == name && (d.Kind == StepAnswer || d.IsSignal()) {
@@ -96,7 +102,8 @@ func (s *Steps) FindRequest(name, requestID string) *Step {
 	return nil
 }
 
-// RewriteSteps replaces the history of the draft t, and keeps its waits and the state of its handler.
+// RewriteSteps replaces t's history, and keeps its waits and the state of its handler. t must be a
+// mutable copy of the stored task.
 func (t *Task) RewriteSteps(done []Step) {
 	before := t.Steps()
 	s := t.ReplaceSteps(done, slices.Collect(before.Open()))
@@ -105,9 +112,12 @@ func (t *Task) RewriteSteps(done []Step) {
 	s.Handler = before.Handler
 }
 
-// RepublishAfter makes the next replay of the draft t publish some values again. It walks the
-// history backwards, and selects each value for which isRedone is true, until it meets another kind
-// of step for which isRedone is true. Readers continue to see the old values until the replay.
+// RepublishAfter makes the next replay of t publish some values again, instead of skipping them. It
+// considers only the steps for which isRedone returns true. Among these, it affects the published
+// values that come after the last step of any other kind.
+//
+// Clients continue to see the old values until the replay. t must be a mutable copy of the stored
+// task.
 func (t *Task) RepublishAfter(isRedone func(*Step) bool) {
 	if t.Steps().published.Names == 0 {
 		return
@@ -132,10 +142,12 @@ func (t *Task) RepublishAfter(isRedone func(*Step) bool) {
 	}
 }
 
-// RepublishLastValues makes the next attempt of the draft t publish the values again that the
-// current attempt published after its last step. Call it when an attempt ends without being
-// suspended or completed. The next attempt redoes the work after that step, and may publish
-// different values.
+// RepublishLastValues makes t's next attempt publish the latest values again, instead of skipping
+// them. It affects the values that the current attempt has published since its last other step. The
+// next attempt redoes the work after that step, and may publish different values.
+//
+// Call it when an attempt ends without being suspended or completed. t must be a mutable copy of
+// the stored task.
 func (t *Task) RepublishLastValues() {
 	fence := t.Fence
 	t.RepublishAfter(func(d *Step) bool { return d.Fence == fence })

@@ -6,7 +6,8 @@ func (s *Steps) Size() int { return s.sizeBytes }
 // RunBytes returns the part of Size that the results of StepRun steps take.
 func (s *Steps) RunBytes() int { return s.runBytes }
 
-// EarlySignals returns how much early signals contribute to Len and to Size.
+// EarlySignals returns the number and the size of the signals that arrived before the workflow
+// waited for them. Both are included in Len and Size.
 func (s *Steps) EarlySignals() (count, size int) { return s.earlySignals, s.earlySignalBytes }
 
 // BlobBytes returns the size of the blobs that the steps own, except for the results of child tasks.
@@ -17,8 +18,9 @@ func (s *Step) Size() int {
 	return len(s.Name) + s.inlineResultSize() + len(s.ContentType) + len(s.Error) + len(s.Sender) + len(s.RequestID)
 }
 
-// inlineResultSize returns the part of Size that the result or its reference takes. A bundled
-// result counts only as part of its bundle.
+// inlineResultSize returns the part of Size that the result or its blob reference takes. It returns
+// 0 for a result in a blob that several steps share (Step.Bundle), because that blob is counted as
+// a whole.
 func (s *Step) inlineResultSize() int {
 	if s.Bundle != "" {
 		return 0
@@ -38,7 +40,8 @@ func (s *Steps) addSize(step *Step) {
 	}
 }
 
-// size returns the bytes that an open wait adds to Steps.Size. Waits from before level 4 add nothing.
+// size returns the bytes that a pending wait adds to Steps.Size. A wait that started below feature
+// level 4 adds nothing.
 func (w *Wait) size() int {
 	if w.Fence == 0 {
 		return 0

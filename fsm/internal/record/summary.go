@@ -7,20 +7,25 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/packed"
 )
 
-// The summary of a finished task lets retention remove the task without reading it. A summary has 8
-// bytes for the task's hash, and then 2 bytes each for its RecordBytes, the number of its interned
-// options, and the number of its interned finalStatus.
+// A summary is a few bytes in memory that let retention remove a finished task without reading it.
+// It consists of:
+//   - 8 bytes for the task's hash.
+//   - 2 bytes for its RecordBytes.
+//   - 2 bytes that refer to its interned Options.
+//   - 2 bytes that refer to its interned finalStatus.
 
 const (
-	// MaxSummarizedBytes is the exclusive limit on the RecordBytes of a task with a summary.
-	// Retention reads the head of a larger task, which costs little compared with its payload.
+	// MaxSummarizedBytes limits which finished tasks get an in-memory summary (see packed.Summary):
+	// their RecordBytes must be below it. To remove a larger task, retention reads all of its
+	// fields except the payload, which costs little in relation to the payload's size.
 	MaxSummarizedBytes = 4 << 10
-	// maxInternedValues limits the number of options, and separately of final statuses, that
-	// summaries refer to, and so bounds their memory.
+	// maxInternedValues is the most distinct Options that a Summarizer interns, and also the most
+	// distinct finalStatus values. It bounds their memory.
 	maxInternedValues = 1 << 14
 )
 
-// zeroPayload substitutes for the data of a summarized task. It is never written.
+// zeroPayload provides the payload of the placeholder tasks that StandIn builds, so that they have
+// the size of the real tasks. It is never written.
 var zeroPayload [MaxSummarizedBytes]byte
 
 // finalStatus holds the facts about a finished task that indexes and events need.
@@ -36,8 +41,8 @@ type Summarizer struct {
 	statuses packed.Interner[finalStatus]
 }
 
-// Summarize implements packed.Summarizer. Dead letters and tasks with rare extras get no summary,
-// because they are in further indexes.
+// Summarize implements packed.Summarizer. Dead tasks and tasks that use RareExtras get no summary.
+// They are in additional indexes, and a summary has too little data to remove them from those.
 func (x *Summarizer) Summarize(t *Task) (s packed.Summary, ok bool) {
 	if t.State == Dead || !t.Extras.IsPlain() {
 		return s, false
@@ -73,14 +78,15 @@ func (x *Summarizer) Release(s packed.Summary) {
 // Shared returns how many distinct options and final statuses the summaries refer to.
 func (x *Summarizer) Shared() int { return x.options.Len() + x.statuses.Len() }
 
-// OptionsOf returns the options of a summarized task.
+// OptionsOf returns the options of the task that s summarizes.
 func (x *Summarizer) OptionsOf(s packed.Summary) *Options {
 	number, _ := decodeInternedRefs(&s)
 	return x.options.Value(number)
 }
 
-// StandIn builds a placeholder for a summarized task in a buffer. The placeholder has only the
-// task's ID, options, state, generation, attempts, last worker, finish time, hash and RecordBytes.
+// StandIn builds a placeholder in a buffer for the task that s summarizes, so that the real task
+// need not be read. The placeholder has only the task's ID, options, state, generation, attempts,
+// last worker, finish time, hash and RecordBytes.
 func (x *Summarizer) StandIn(id uint64, s packed.Summary, finishedAt int64, into *Buffer) *Task {
 	optionsNumber, statusNumber := decodeInternedRefs(&s)
 	options := x.options.Value(optionsNumber)

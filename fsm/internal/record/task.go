@@ -30,7 +30,7 @@ type Task struct {
 	ExpiresAt   int64
 	FinishedAt  int64
 
-	Attempts    uint32 // assignments in this generation
+	Attempts    uint32 // how often the task was assigned to a worker since its submit or last manual retry
 	Failures    uint32 // failures and timeouts, limited by MaxAttempts
 	Crashes     uint32 // sessions that were lost while they ran the task
 	SoloCrashes uint32 // crashes while the task ran alone in its session
@@ -61,21 +61,23 @@ func (f *ResultFields) isEmptyResult() bool {
 	return f == &NoResultFields || len(f.Result)+len(f.ResultContentType)+len(f.Error)+len(f.Reason) == 0
 }
 
-// EditResultFields replaces the result fields of the draft t with a copy, which the caller may change.
+// EditResultFields replaces t's result fields with a copy, which the caller may change. t must be a
+// mutable copy of the stored task.
 func (t *Task) EditResultFields() *ResultFields {
 	f := *t.ResultFields
 	t.ResultFields = &f
 	return &f
 }
 
-// SetReason sets the reason of the draft t.
+// SetReason sets the reason for t's state. t must be a mutable copy of the stored task.
 func (t *Task) SetReason(reason string) {
 	if t.Reason != reason {
 		t.EditResultFields().Reason = reason
 	}
 }
 
-// SetResult sets the result of the draft t. ref refers to the blob of a large result, and is otherwise empty.
+// SetResult sets t's result. ref refers to the blob of a large result, and is otherwise empty. t
+// must be a mutable copy of the stored task.
 func (t *Task) SetResult(f *ResultFields, ref string) {
 	t.ResultFields = f
 	if b := t.Blobs(); b.GetResult() != ref {
@@ -98,8 +100,8 @@ func (t *Task) IsHeldBySession() bool {
 // Cancelling reports whether t is stopping because it was cancelled.
 func (t *Task) Cancelling() bool { return t.State == Stopping && t.StopCause == CauseCancelled }
 
-// HasStarted reports whether t has started in this generation. A broadcast starts when its audience
-// is determined.
+// HasStarted reports whether t has started since its submit or its last manual retry. A broadcast
+// counts as started once the workers that should run it have been selected.
 func (t *Task) HasStarted() bool {
 	b := t.Broadcast()
 	return t.Attempts > 0 || (b != nil && b.Until != 0)
@@ -110,7 +112,9 @@ func (t *Task) HasStarted() bool {
 func (t *Task) Detach() *Task {
 	c := *t
 	c.Ended = slices.Clone(t.Ended)
-	if t.Target() == nil { // a target shares the payload of its broadcast
+	// A task that a broadcast has created for one worker shares the broadcast's payload, which
+	// needs no copy.
+	if t.Target() == nil {
 		c.Payload = slices.Clone(t.Payload)
 	}
 	if t.Extras != nil && t.Extras.sharedNumber == 0 {

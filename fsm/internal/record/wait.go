@@ -13,18 +13,24 @@ type Wait struct {
 	StepKey
 	Since int64
 	Until int64  // the deadline, or 0
-	Task  uint64 // the child task of a call
+	Task  uint64 // the ID of the awaited child task, if Kind is StepCall
 
 	// The following fields require feature level 4.
-	Fence  uint64 // the attempt that started the wait
-	Group  string // the calls of a group wake their task only when all of them have finished
-	Limit  uint32 // how many calls of the group may run concurrently, or 0 for all
-	Resume bool   // the child task was still stopping when its caller was retried
+	Fence uint64 // the attempt that started the wait
+	Group string // the calls of a group wake their task only when all of them have finished
+	Limit uint32 // how many calls of the group may run concurrently, or 0 for all
+	// Resume means that the child task may have to run again once it has finished, so its outcome
+	// is not delivered to the workflow. It is set if the child was still stopping when the workflow
+	// was retried.
+	Resume bool
 
-	InputDigest uint64 // the digest of a call's input, as its worker has computed it (level 6)
+	// InputDigest is the digest of the child task's input, as the workflow's worker has computed
+	// it. It requires feature level 6.
+	InputDigest uint64
 }
 
-// hash returns the wait's contribution to Steps.openHash. It is 0 for a wait from before level 4.
+// hash returns the wait's contribution to Steps.openHash. It is 0 for a wait that started below
+// feature level 4, unless Resume is set.
 func (w *Wait) hash() base.Hash {
 	if w.Fence == 0 && !w.Resume {
 		return 0
@@ -34,7 +40,8 @@ func (w *Wait) hash() base.Hash {
 		Word(uint64(w.Since)).Word(uint64(w.Until)).Text(w.Name).Text(w.Group)
 }
 
-// Open yields the open waits: those for timers and signals, then the calls.
+// Open yields everything that the workflow still waits for: first its timers and signals, and then
+// its child tasks.
 func (s *Steps) Open() iter.Seq[*Wait] {
 	return func(yield func(*Wait) bool) {
 		for _, list := range [...][]*Wait{s.Waits, s.Calls} {
@@ -47,8 +54,9 @@ func (s *Steps) Open() iter.Seq[*Wait] {
 	}
 }
 
-// BlockingWait returns the first open wait of a suspended task. It returns nil if the task is not
-// suspended, or if it waits only for capacity for its children.
+// BlockingWait returns the first timer, signal or child task that a suspended task waits for. It
+// returns nil if the task is not suspended, or if it waits only for capacity to create its child
+// tasks.
 func (s *Steps) BlockingWait() *Wait {
 	switch {
 	case !s.Parked, len(s.Waits)+len(s.Calls) == 0:
@@ -67,7 +75,7 @@ func (s *Steps) waitList(kind StepKind) *[]*Wait {
 	return &s.Waits
 }
 
-// AddWaits adds open waits.
+// AddWaits adds timers, signals or child tasks for the workflow to wait for.
 func (s *Steps) AddWaits(waits []*Wait) {
 	s.Waits = slices.Clip(s.Waits)
 	s.Calls = slices.Clip(s.Calls)
@@ -92,7 +100,7 @@ func (s *Steps) RemoveWait(w *Wait) {
 	s.openHash -= w.hash()
 }
 
-// FindWait returns the open wait with this key, or nil.
+// FindWait returns the pending wait with this key, or nil.
 func (s *Steps) FindWait(key StepKey) *Wait {
 	for _, w := range *s.waitList(key.Kind) {
 		if w.StepKey == key {
@@ -102,7 +110,7 @@ func (s *Steps) FindWait(key StepKey) *Wait {
 	return nil
 }
 
-// FindCall returns the open wait for the child task with this ID, or nil.
+// FindCall returns the pending wait for the child task with this ID, or nil.
 func (s *Steps) FindCall(id uint64) *Wait {
 	if i, ok := slices.BinarySearchFunc(s.Calls, id, func(w *Wait, id uint64) int { return cmp.Compare(w.Task, id) }); ok {
 		return s.Calls[i]
@@ -110,7 +118,7 @@ func (s *Steps) FindCall(id uint64) *Wait {
 	return nil
 }
 
-// NextTimer returns the open wait with the earliest timeout, or nil if none has one.
+// NextTimer returns the pending wait with the earliest timeout, or nil if none has one.
 func (s *Steps) NextTimer() (next *Wait) {
 	for _, w := range s.Waits {
 		if w.Until != 0 && (next == nil || w.Until < next.Until) {
@@ -120,7 +128,8 @@ func (s *Steps) NextTimer() (next *Wait) {
 	return next
 }
 
-// SetResume replaces the i-th open call with a copy that has this Wait.Resume. The caller must have cloned s.Calls.
+// SetResume sets Wait.Resume of s.Calls[i], by replacing that wait with a changed copy. The caller
+// must have cloned the slice s.Calls.
 func (s *Steps) SetResume(i int, resume bool) {
 	changed := *s.Calls[i]
 	changed.Resume = resume

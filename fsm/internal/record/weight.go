@@ -7,7 +7,8 @@ import (
 )
 
 // Weight is the size in bytes of the application's data in a task: its payload, result, steps,
-// signals and files. Queue limits, retention and spilling are all based on it (S50).
+// signals and files. Queue limits, retention and spilling are all based on it, so they count this
+// data whether it is inline or in blobs (S50).
 type Weight struct {
 	Inline int64 // bytes in the record itself
 	Large  int64 // bytes in the blobs that the task owns
@@ -40,8 +41,8 @@ func (t *Task) CallbackBytes() int64 {
 	return int64(t.Extras.FollowUpBytes)
 }
 
-// RecordBytes returns the size of a finished task's record without its blobs. That is Weight.Inline
-// plus the task's errors, keys, labels and remaining callbacks.
+// RecordBytes returns the size of a finished task's record without its blobs. That is the size of
+// its inline payload, result and steps, plus its errors, keys, labels and remaining callbacks.
 func (t *Task) RecordBytes() int64 {
 	n := len(t.Error) + len(t.Kind) + len(t.RequestID)
 	for i := range t.Ended {
@@ -50,13 +51,16 @@ func (t *Task) RecordBytes() int64 {
 	if t.Extras != nil {
 		n += t.Extras.recordBytes()
 	}
-	if t.Target() != nil { // its payload is counted with its broadcast
+	// A task that a broadcast has created for one worker shares the broadcast's payload, which is
+	// counted there.
+	if t.Target() != nil {
 		n -= len(t.Payload)
 	}
 	return t.Weight().Inline + int64(n)
 }
 
-// recordBytes returns the bytes that the extras add to Task.RecordBytes, beyond Weight.Inline.
+// recordBytes returns how much x adds to Task.RecordBytes. It leaves out the steps, which
+// Task.Weight already counts.
 func (x *TaskExtras) recordBytes() int {
 	n := 16 * len(x.After)
 	for _, label := range x.Labels {

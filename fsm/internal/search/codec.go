@@ -44,7 +44,7 @@ func (x *Index) ReplaceWith(decoded *Index) {
 
 func (s *idSets) freeze() idSets {
 	frozen := newIDSets()
-	for key, set := range s.sets { // order-free: the keys differ
+	for key, set := range s.sets { // order-free: each iteration writes a different key
 		if set.Len() > 0 {
 			frozen.sets[key] = new(set.Freeze())
 		}
@@ -54,7 +54,7 @@ func (s *idSets) freeze() idSets {
 
 func (s *idSets) encode(e *index.Encoder) {
 	e.Len(len(s.sets))
-	for key, set := range s.sets { // order-free: they are read into a map
+	for key, set := range s.sets { // order-free: the decoder reads the sets back into a map
 		e.Text(key)
 		set.Encode(e)
 	}

@@ -55,7 +55,8 @@ func (x *Index) Remove(queue *index.IDSet, t *record.Task) {
 	x.workers.remove(t.LastWorker(), t.ID)
 }
 
-// AddStaged adds a task of a committed batch that has no record yet. It counts as Scheduled.
+// AddStaged indexes a task whose batch has been committed, but whose record has not been created
+// yet. The task counts as Scheduled.
 func (x *Index) AddStaged(queue *index.IDSet, id uint64, kind string) {
 	x.states[record.Scheduled].Add(id)
 	x.addQueueAndKind(queue, id, kind)
@@ -89,7 +90,7 @@ func (x *Index) Contents() (sets map[string]*index.IDSet, labelled int) {
 		sets[record.State(state).String()] = &x.states[state]
 	}
 	add := func(prefix string, from idSets) {
-		for key, set := range from.sets { // order-free: the names differ
+		for key, set := range from.sets { // order-free: each iteration writes a different key
 			sets[prefix+key] = set
 		}
 	}
@@ -110,10 +111,12 @@ func (x *Index) removeQueueAndKind(queue *index.IDSet, id uint64, kind string) {
 	x.kinds.remove(kind, id)
 }
 
-// maxIndexedChildWaits is how many open calls of a suspended task are indexed for searches.
+// maxIndexedChildWaits limits how many of the child tasks that a suspended workflow waits for are
+// indexed for searches.
 const maxIndexedChildWaits = 16
 
-// awaitedNames returns the sorted names of the waits by which a search finds a suspended task.
+// awaitedNames returns the sorted names of the timers, signals and child tasks that a suspended
+// task waits for. A search for one of these names finds the task.
 func awaitedNames(s *record.Steps) (names []string) {
 	if !s.Parked {
 		return nil

@@ -17,7 +17,7 @@ type Query struct {
 	index            *Index
 	getTerms         index.TermsFunc
 	required, states []*index.IDSet
-	labels           [][]byte // the terms of the required labels
+	labels           [][]byte // the required labels, encoded by Label.Append
 	low, high        uint64
 }
 

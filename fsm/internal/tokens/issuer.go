@@ -51,8 +51,9 @@ func (t *Table) TokensOfIssuer(name string) []*Token {
 // IsEmailClaim reports whether a claim, written as NAME=VALUE, is about the email address.
 func IsEmailClaim(claim string) bool { return strings.HasPrefix(claim, "email=") }
 
-// RedefinedClaims returns the claims whose rules match different users in next than in old, so that
-// an earlier match no longer proves anything. old may be nil.
+// RedefinedClaims compares two versions of an identity provider's settings, and returns the claims
+// whose rules have changed their meaning. A user who matched such a rule in old does not
+// necessarily match it in next. old may be nil.
 func RedefinedClaims(old, next *fsmpb.Issuer) map[string]bool {
 	wasPattern := make(map[string]bool)
 	for _, rule := range old.GetRules() {
@@ -74,7 +75,9 @@ func hashIssuer(i *fsmpb.Issuer) base.Hash {
 		List([]string{i.Name, i.Url, i.Audience, i.ClientId, i.RedirectUrl, i.Ca, i.AuthorizationUrl, i.TokenUrl, i.UserinfoUrl})
 	for _, r := range i.Rules {
 		h = h.Text(r.Claim).List(r.Rights)
-		if r.Pattern { // hashed only if set, so that issuers from before level 6 keep their hash
+		// Pattern is hashed only if it is set, so that issuers that were created below feature
+		// level 6 keep their hash.
+		if r.Pattern {
 			h = h.Word(1)
 		}
 	}

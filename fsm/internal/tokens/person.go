@@ -14,10 +14,12 @@ const numOriginalEmailsKept = 4
 
 // Person is the part of a token that single sign-on maintains. It is immutable.
 type Person struct {
-	Claims    []string // the claims of the last login that still match a rule of the issuer; sorted
-	Addresses []string // email addresses, verified or not: the earliest ones, and those of the last login
-	LoginAt   int64    // Unix nanoseconds
-	KeepUntil int64    // when the token is removed, unless it owns a schedule
+	Claims []string // the claims of the last login that still match a rule of the issuer; sorted
+	// Addresses holds the person's email addresses, verified or not. These are the first few
+	// addresses that the person ever logged in with, followed by those of the last login.
+	Addresses []string
+	LoginAt   int64 // Unix nanoseconds
+	KeepUntil int64 // when the token is removed, unless it owns a schedule
 }
 
 func (p *Person) hasClaim(claim string) bool {
@@ -25,8 +27,9 @@ func (p *Person) hasClaim(claim string) bool {
 	return found
 }
 
-// AddressesAfter returns the addresses to store after a login: the person's earliest addresses,
-// followed by the other addresses in login.
+// AddressesAfter returns the email addresses to store after a login that presented the addresses in
+// login. The first numOriginalEmailsKept stored addresses always stay, and the other addresses in
+// login follow them.
 func (p *Person) AddressesAfter(login []string) []string {
 	all := slices.Clone(p.Addresses[:min(len(p.Addresses), numOriginalEmailsKept)])
 	for _, address := range login {

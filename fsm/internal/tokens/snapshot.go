@@ -9,7 +9,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
-// Tokens are stored in a snapshot's first record, so that older versions can still read a snapshot without tokens.
+// Tokens have no snapshot record type of their own, and are fields of the snapshot's first record.
+// Versions that do not know tokens can therefore still read a snapshot that contains none.
 
 // AddToSnapshot writes the tokens, issuers and tombstones into a snapshot's first record.
 func (t *Table) AddToSnapshot(r *fsmpb.Meta) {
@@ -43,7 +44,9 @@ func (t *Table) AddToSnapshot(r *fsmpb.Meta) {
 // FromSnapshot is the inverse of AddToSnapshot. It reports whether the records are consistent.
 func FromSnapshot(r *fsmpb.Meta) (*Table, bool) {
 	t := new(Table).Clone()
-	if len(r.RemovedTokens) > base.MaxTokens { // only this limit is checked, because a restore that keeps tokens can exceed the others
+	// Only the number of tombstones is limited here. The limits on tokens and issuers are not
+	// checked, because restoring a backup while keeping the current tokens can exceed them.
+	if len(r.RemovedTokens) > base.MaxTokens {
 		return nil, false
 	}
 	for i, in := range r.Issuers {

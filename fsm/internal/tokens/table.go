@@ -24,8 +24,8 @@ type Table struct {
 	tombstones     []*Tombstone    // oldest first, at most MaxTokens
 	tombstoneByID  map[[16]byte]*Tombstone
 	tombstoneBySum map[[32]byte]*Tombstone
-	nextExpiry     int64     // see NextExpiry
-	contentHash    base.Hash // see Hash
+	nextExpiry     int64     // when the first token, secret or tombstone expires, or 0
+	contentHash    base.Hash // the sum of the hashes of all tokens, issuers and tombstones
 }
 
 // All yields the tokens, sorted by name.

@@ -34,10 +34,12 @@ type Binding struct {
 
 // Secret holds the digest and key ID that identify one credential of a token. The credential itself is not stored.
 type Secret struct {
-	ID         [16]byte // identifies the credential's public key
-	Sum        [32]byte // the SHA-256 of the credential's text
-	ClusterKey [16]byte // identifies the cluster key that the credential pins
-	Expires    int64    // Unix nanoseconds, or 0 if the secret expires with the token
+	ID  [16]byte // identifies the credential's public key
+	Sum [32]byte // the SHA-256 of the credential's text
+	// ClusterKey identifies the cluster key whose fingerprint is part of the credential, so that
+	// the client can verify the masters.
+	ClusterKey [16]byte
+	Expires    int64 // Unix nanoseconds, or 0 if the secret expires with the token
 }
 
 // FromSpec returns the token that a command describes. If the roles cannot be parsed, the token

@@ -13,7 +13,9 @@ type Tombstone struct {
 	At      int64
 	By      string // the principal that removed the token or secret; for an expiry, the leader
 	Expired bool
-	Renewed bool // only these secrets were removed, and the token had another secret
+	// Renewed means that the token continued with another secret. Only the secrets in IDs and Sums
+	// were removed.
+	Renewed bool
 	IDs     [][16]byte
 	Sums    [][32]byte
 }

@@ -46,9 +46,9 @@ func (c *Client) Status(ctx context.Context) (blobs *taskraftv1.BlobStatus, err 
 		if err != nil || blobs != nil || s.GetNewestFeatureLevel() < blobFeatureLevel {
 			return err
 		}
-		// Any master responds to GetStatus, including one that has not applied the feature level
-		// yet. A linearizable read is redirected to the leader, so use one to get there before
-		// asking again.
+		// The response may have come from a follower that has not yet applied the feature level
+		// that introduces blobs, because any master responds to GetStatus. A follower redirects a
+		// linearizable read to the leader, so make such a read before asking for the status again.
 		_, err = taskraftv1.NewTaskServiceClient(conn).GetTask(ctx, &taskraftv1.GetTaskRequest{Id: math.MaxInt64, Consistency: taskraftv1.Consistency_LINEARIZABLE})
 		if leaderconn.IsRetryable(err) {
 			return err

@@ -58,7 +58,9 @@ func (c *Client) Upload(ctx context.Context, o Owner, ref string, data []byte) e
 	digest, _, _ := blobref.Parse(ref)
 	u := &taskraftv1.Upload{
 		Size: uint32(len(data)), Sha256: digest, Queue: o.Queue, Task: o.Task, Fence: o.Fence,
-		Sealed: len(data) > blobref.MaxSize, // CheckSize allows only sealed values to exceed MaxSize
+		// Only an encrypted ("sealed") value can be larger than MaxSize, because CheckSize rejects
+		// any other.
+		Sealed: len(data) > blobref.MaxSize,
 	}
 	return c.transfer(ctx, c.uploads, func(ctx context.Context, service taskraftv1.BlobServiceClient) error {
 		if len(data) > prepareThresholdBytes {
@@ -82,8 +84,9 @@ func (c *Client) Upload(ctx context.Context, o Owner, ref string, data []byte) e
 	})
 }
 
-// Download returns a blob of a task, and verifies its digest. If input is not 0, the blob belongs
-// to the task's input or child task with that id.
+// Download returns a blob of a task, and verifies its digest. If input is not 0, it is the id of
+// the task that has the blob instead. That task must be one of the given task's inputs or child
+// tasks, as ListInputs returns them.
 func (c *Client) Download(ctx context.Context, task, input uint64, ref string) ([]byte, error) {
 	var data []byte
 	size := blobref.Size(ref)

@@ -19,8 +19,10 @@ func IsPooled(clientID []byte) bool { return bytes.HasPrefix(clientID, []byte(cl
 // Pool is a free list of one master's client ids. Each id makes one call at a time, so the cluster
 // stores only one outcome per id. The zero value is ready to use, and is safe for concurrent use.
 type Pool struct {
-	mu   sync.Mutex
-	free []*taskraftv1.Call // the last call of each idle id
+	mu sync.Mutex
+	// free holds the client ids that are not in use. Each is stored as the last call that it made,
+	// so that the next call continues the sequence.
+	free []*taskraftv1.Call
 }
 
 // Take returns a call id that has never been used, and reserves its client id until Put.
@@ -46,10 +48,11 @@ func (p *Pool) Put(c *taskraftv1.Call) {
 
 // MarkRetry flags a call, pooled or not, as one that may have been sent before.
 //
-// The cluster rejects a retry that acknowledges earlier calls of an unknown client. The cluster may
-// never have seen a pooled id, because the id's earlier calls may have been invalid or made with
-// another token. The retry of a pooled call therefore acknowledges nothing, and must follow the
-// first try well within fsm.KeepClient.
+// A call normally acknowledges its client's earlier calls. The cluster rejects a retry with such an
+// acknowledgement if it does not know the client id. It may never have seen a pooled id, because
+// the id's earlier calls may have been invalid or made with another token. MarkRetry therefore
+// removes the acknowledgement from a pooled call. The retry must then follow the first try well
+// within fsm.KeepClient, the time for which the cluster remembers an idle client.
 func MarkRetry(c *taskraftv1.Call) {
 	c.Repeat = true
 	if IsPooled(c.ClientId) {

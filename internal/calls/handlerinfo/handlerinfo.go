@@ -23,16 +23,16 @@ func IsOwnTask(ctx context.Context, cluster string, id uint64) bool {
 	return ok && a.IsOfTask(cluster, id)
 }
 
-// queuesByKind maps a task kind to a function that returns the queue of the kind's typed
-// definition.
+// queuesByKind maps a task kind to a function that returns the default queue of the kind's
+// task.Definition.
 var queuesByKind sync.Map
 
-// RegisterQueue records a function that returns the queue to which the typed definition of a kind
-// submits.
+// RegisterQueue records a function that returns the default queue of a task kind. Package task
+// calls it when it creates the handler for a task.Definition.
 func RegisterQueue(kind string, queue func() string) { queuesByKind.Store(kind, queue) }
 
-// RegisteredQueue returns the queue to which the typed definition of a kind submits, or "" if none
-// is registered.
+// RegisteredQueue returns the default queue that was registered for a task kind with RegisterQueue,
+// or "" if there is none.
 func RegisteredQueue(kind string) string {
 	queue, ok := queuesByKind.Load(kind)
 	if !ok {

@@ -77,7 +77,9 @@ func RedactToken(token string) string {
 type tlsCredentials struct {
 	credentials.TransportCredentials // supplies the server-side methods, which are unused
 	m                                *master
-	tunnelled                        bool // the peer is known to be a master and not a proxy
+	// tunnelled means that the connection runs inside a tunnel. The TLS peer is then known to be a
+	// master, and not a proxy.
+	tunnelled bool
 }
 
 func (m *master) transportCredentials(tunnelled bool) credentials.TransportCredentials {

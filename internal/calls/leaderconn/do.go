@@ -107,7 +107,8 @@ func (r *retryState) tryOnce(to target, call Call) (done bool, err error) {
 	case elapsed > maxBackoff: // a long-lived stream broke, so this failure is unrelated to earlier ones
 		r.backoff.Reset()
 		r.redirects = 0
-	case elapsed > noLeaderDelay: // too slow to be part of a redirect loop
+	// A redirect loop consists of fast tries, so a slow try restarts the count of redirects.
+	case elapsed > noLeaderDelay:
 		r.redirects = 0
 	}
 	unbind()
@@ -125,9 +126,13 @@ func (r *retryState) tryOnce(to target, call Call) (done bool, err error) {
 	switch {
 	case r.interrupted && context.Cause(ctx) == errNewLeader: // another master is known to be the leader
 		r.noLeader = false
-	case r.interrupted && r.outcomeUnknown && r.tracker.isLeader(to.master): // this try or an earlier one reached the leader, which is slow
+	// The try was interrupted at the leader, and this try or an earlier one has reached it. The
+	// cluster therefore has a leader, which is merely slow.
+	case r.interrupted && r.outcomeUnknown && r.tracker.isLeader(to.master):
 		r.noLeader = false
-	case r.interrupted: // the try reveals nothing about the master, so keep the previous noLeader
+	// An interrupted try does not reveal whether there is a leader. If the previous try found none,
+	// that finding still stands.
+	case r.interrupted:
 		r.noLeader = r.noLeader || noLeader
 	default:
 		r.lastErr = err

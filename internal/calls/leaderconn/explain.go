@@ -16,7 +16,7 @@ import (
 // gRPC reports the cause only as text. The first match wins.
 var knownConnErrors = []struct {
 	text, why string
-	stranger  bool // the responder is not a master
+	stranger  bool // the error shows that a service other than a master responds
 }{
 	{"looked like an HTTP/1.1 header", "answers HTTP, not gRPC: the gRPC port is usually two lower", true},
 	{"tls: no application protocol", "uses TLS, but not for gRPC: if it is a master's Raft or HTTP port, the gRPC port is usually one or two lower", true},

@@ -15,8 +15,9 @@ const (
 	// jwtRenewalTimeout is how long a call waits for a valid JWT. The masters fetch a new signing
 	// key within a minute.
 	jwtRenewalTimeout = 70 * time.Second
-	// maxRejectionLatency is an upper bound on the time that a rejection takes. A try that lasted
-	// longer was a stream whose JWT has only just expired.
+	// maxRejectionLatency is the longest time that a master takes to reject a call whose JWT has
+	// already expired. A try that fails later than that was a long-lived stream whose JWT has only
+	// just expired, so the wait for a new JWT starts again.
 	maxRejectionLatency = 5 * time.Second
 )
 
@@ -35,8 +36,9 @@ func (b bearerCredentials) GetRequestMetadata(context.Context, ...string) (map[s
 // RequireTransportSecurity implements credentials.PerRPCCredentials.
 func (bearerCredentials) RequireTransportSecurity() bool { return true }
 
-// shouldRetryJWT reports whether err rejects sent, the JWT of the try, and a retry may succeed.
-// That is the case if the token file already holds another JWT, or may get one soon.
+// shouldRetryJWT reports whether a try failed because its JWT was rejected, and a retry may
+// succeed. That is the case if the token file already holds another JWT, or may get one soon. sent
+// is the JWT with which the try was made.
 func (r *retryState) shouldRetryJWT(sent string, start time.Time, err error) bool {
 	if sent == "" || status.Code(err) != codes.Unauthenticated {
 		return false

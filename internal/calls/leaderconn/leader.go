@@ -65,7 +65,8 @@ func (t *Tracker) learnLocked(info *taskraftv1.LeaderInfo, from string) {
 	}
 	leader := info.GetGrpc()
 	if masters := info.GetMasters(); len(masters) > 0 {
-		// The list may omit the leader, because members announce their addresses one by one.
+		// Keep the addresses of the new leader and the known one. The advertised list may not have
+		// them yet, because each master announces its own address separately.
 		t.setMasters(slices.Concat([]string{leader, known.leader}, masters))
 	}
 	switch {
@@ -74,8 +75,9 @@ func (t *Tracker) learnLocked(info *taskraftv1.LeaderInfo, from string) {
 		return
 	case known.leader == "":
 	case from == known.leader || from == leader:
-		// Within a term, believe only the known leader and the newly named one. Any other master
-		// may briefly pair a new term with the old leader.
+		// Within one term, a change of leader is accepted only if the known leader or the newly
+		// named leader reports it. Any other master may briefly report the new term together with
+		// the old leader.
 	default:
 		return
 	}
@@ -139,15 +141,16 @@ func (t *Tracker) markHung(m *master) {
 	if t.current.master != m {
 		return
 	}
-	// keep the term, in which other masters may name m again
+	// Forget the leader, but keep the known term. The other masters can then report m as the leader
+	// of that same term again.
 	t.known.leader = ""
 	t.known.name = ""
 	t.known.httpAddr = ""
 	t.beginLeadership(nil)
 }
 
-// target is the master for one try, together with the signals that cut the try or its backoff
-// short.
+// target is the master for one try of a call. It also has a context that cancels the try, and a
+// channel that ends the backoff after it early.
 type target struct {
 	*master
 	callScope     context.Context // cancelled when the call should be retried on another master
@@ -187,7 +190,8 @@ func (t *Tracker) nextTarget() (target, int) {
 // followers that have hung recently, because the leader can serve any call. The caller must hold
 // mu.
 func (t *Tracker) rotate() *master {
-	m := t.rotation[0] // the default is a configured address
+	// If no master is usable, return the first address, which is one that the user has configured.
+	m := t.rotation[0]
 	for range t.rotation {
 		t.rotationIndex++
 		next := t.rotation[t.rotationIndex%len(t.rotation)]

@@ -47,17 +47,19 @@ func (t *Tracker) handleWatchMessage(m *master, info *taskraftv1.LeaderInfo) {
 	}
 }
 
-// hasReplacedKnownCluster reports whether the different cluster at m has replaced the known one, as after
-// a restore. It has if it holds the same cluster key and the address of a former member, and no
-// other master responds. The caller must hold mu.
+// hasReplacedKnownCluster reports whether m, which reports an unknown cluster id, belongs to a
+// cluster that has replaced the known one, as after a restore from a backup. That is assumed if m
+// has the same cluster key, its address used to belong to a member, and no other master responds.
+// The caller must hold mu.
 func (t *Tracker) hasReplacedKnownCluster(m *master) bool {
 	otherUp := slices.ContainsFunc(t.rotation, func(other *master) bool { return other != m && other.up && t.isUsable(other) })
 	return t.cfg.Credentials != nil && m.wasClusterMember && m.cluster != "" && !otherUp
 }
 
 // handleWatchError clears m's cluster id when its watch stream fails, because a different process
-// may respond at that address next. A member that rejects the credentials stays usable, so that
-// calls either report the rejection or present new credentials.
+// may respond at that address next. The exception is a known member that rejects the credentials.
+// It keeps the cluster id, so that calls still reach it, and either report the rejection or present
+// new credentials.
 func (t *Tracker) handleWatchError(m *master, conn *grpc.ClientConn, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -73,8 +75,9 @@ func (t *Tracker) handleWatchError(m *master, conn *grpc.ClientConn, err error) 
 	}
 }
 
-// awaitLeaderConfirmation waits briefly for a newly learned leader to report its cluster id.
-// Otherwise the call would fall back to a follower, which serves some calls from its own view.
+// awaitLeaderConfirmation waits briefly for the watch stream at a newly learned leader address to
+// report its cluster id. Calls cannot use the address until then. Without the wait, a call would go
+// to a follower instead, and followers serve some calls from their own state.
 func (t *Tracker) awaitLeaderConfirmation(ctx context.Context) {
 	t.mu.Lock()
 	m := t.current.master
@@ -108,9 +111,11 @@ func (t *Tracker) awaitAddress(addr string) {
 	}
 }
 
-// possibleRelays returns the configured masters if addr has never responded and none of them is
-// known to be up. The caller waits for them, because a call can learn an address from a master
-// before that master's watch stream has marked it as up.
+// possibleRelays returns the configured masters, any of which could relay a tunnel to addr. It
+// returns nil if addr has responded before, or if a configured master is already known to be up.
+//
+// The caller waits for the first result of their watch streams. That is necessary because a
+// master's response to a call can name addr before the master's watch stream has marked it as up.
 func (t *Tracker) possibleRelays(addr string) (relays []*master) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -23,13 +23,15 @@ import (
 )
 
 const (
-	maxMessageBytes = 16 << 20 // in both directions
+	// maxMessageBytes limits the size of the gRPC messages that are sent and received.
+	maxMessageBytes = 16 << 20
 	// probeDelay is how long a master with pending calls may be silent before it is probed.
 	probeDelay = time.Second
 
-	// followerProbeDelay replaces probeDelay for followers, whose probes also have half the
-	// timeout, because any other master can serve their calls. Abandoning the leader gains nothing
-	// until the masters name a new one.
+	// followerProbeDelay is how long a follower with pending calls may be silent before it is
+	// probed. A follower is probed sooner than the leader, and with half the timeout, because any
+	// other master can serve its calls. Calls to the leader have nowhere else to go until the
+	// masters name a new leader.
 	followerProbeDelay = 300 * time.Millisecond
 	// hungAvoidPeriod is how long a hung follower is left out of the rotation.
 	hungAvoidPeriod = 30 * time.Second
@@ -63,8 +65,12 @@ type master struct {
 	stop    context.CancelFunc
 	bulk    bulkConn
 
-	relay           atomic.Pointer[string] // see relayAddr
-	reachedDirectly bool                   // it has responded as a member without a tunnel; guarded by Tracker.mu
+	// relay is the address of the master that relays the tunnel to this one, or "" for a direct
+	// connection.
+	relay atomic.Pointer[string]
+	// reachedDirectly means that the master has responded as a member of the cluster, without a
+	// tunnel, at least once. It is guarded by Tracker.mu.
+	reachedDirectly bool
 
 	reachability
 	acceptedAt   atomic.Int64           // when the last dial succeeded, in ns since Tracker.startTime; 0 if it failed
@@ -75,8 +81,10 @@ type master struct {
 
 	// cluster is the cluster id that the open watch stream has reported. See Tracker.isUsable. It
 	// is guarded by Tracker.mu.
-	cluster          string
-	wasClusterMember bool          // it has reported the known cluster at some time; guarded by Tracker.mu
+	cluster string
+	// wasClusterMember means that the master has reported the known cluster's id at least once. It
+	// is guarded by Tracker.mu.
+	wasClusterMember bool
 	rewatch          chan struct{} // interrupts the backoff before the next watch stream
 
 	// firstWatchCtx is done once the watch stream has delivered its first message or error, or after
@@ -90,7 +98,8 @@ type master struct {
 	lastActivity atomic.Int64
 	probing      atomic.Bool
 
-	// Only the goroutine that has set probing uses these fields.
+	// probeTimeout is the timeout of the next probe. It and lastProbeTimeout are used only by the
+	// one goroutine that runs a probe, which holds the probing flag.
 	probeTimeout     time.Duration
 	lastProbeTimeout time.Time // when a probe last timed out
 
@@ -254,7 +263,10 @@ func (m *master) watch() {
 			}
 		}
 		m.tracker.handleWatchError(m, conn, err)
-		if status.Code(err) == codes.Unauthenticated { // a push worker makes no other call that would detect a replaced token
+		// Close the connections whose token has been replaced in the token file. Other calls do so
+		// when they are rejected, but a push worker, which the masters connect to, makes no other
+		// calls.
+		if status.Code(err) == codes.Unauthenticated {
 			m.tracker.cfg.Credentials.CloseOutdated(time.Now())
 		}
 		if Reason(err) == reason.TokenExpired { // the master is up, and rejects only the JWT
@@ -307,8 +319,10 @@ func (m *master) NewStream(ctx context.Context, desc *grpc.StreamDesc, method st
 // trackedStream stops counting as a pending call when its first RecvMsg returns.
 type trackedStream struct {
 	grpc.ClientStream
-	m             *master
-	firstRecvDone bool // used only by the receiving goroutine
+	m *master
+	// firstRecvDone is set once the first RecvMsg has returned. Only the receiving goroutine uses
+	// it.
+	firstRecvDone bool
 }
 
 func (s *trackedStream) RecvMsg(msg any) error {

@@ -2,7 +2,8 @@
 
 package leaderconn
 
-// mutant names the seeded bug; the linker sets it.
+// mutant is the id of the bug that this build deliberately contains, for mutation testing.
+// scripts/mutants.sh sets it through the linker.
 var mutant string
 
 // Mutated reports whether the bug of that name is seeded.

@@ -32,9 +32,11 @@ var ErrNoMaster = errors.New("none of the addresses belongs to a master")
 // reachability records whether a master responds at an address, and if not, why. It is guarded by
 // Tracker.mu.
 type reachability struct {
-	up             bool      // a master currently responds
-	downReason     string    // readable cause of the last failure; empty if there is none
-	nonMasterSince time.Time // when another service began to respond; zero if none does
+	up         bool   // a master currently responds
+	downReason string // readable cause of the last failure; empty if there is none
+	// nonMasterSince is the time since which a service other than a master has responded at the
+	// address. It is zero if no such service responds.
+	nonMasterSince time.Time
 
 	firstTryDone chan struct{} // closed and set to nil once the first try has succeeded or failed
 }
@@ -102,13 +104,13 @@ func (t *Tracker) detectNonMaster(ctx context.Context, m *master, err error) boo
 	return true
 }
 
-// isUntrusted reports whether retrying is pointless because of the credentials: every address has
-// been tried, the TLS handshake shows a lack of trust at some of them, and the others do not
-// respond.
+// isUntrusted reports whether retrying is pointless because of the credentials. That is the case if
+// every address has been tried, the TLS handshake has failed for lack of trust at one or more of
+// them, and the rest do not respond.
 //
-// Once a master has responded, a mismatch of cluster keys may be temporary. From then on
-// isUntrusted is true only for a token that fails at every master, because the key that the token
-// names has been retired.
+// The test is stricter once any master has responded, because a mismatch of cluster keys may then
+// be temporary. The credentials must be a token, and the handshake must fail at every master. That
+// shows that the cluster has retired the key for which the token was created.
 func (t *Tracker) isUntrusted() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -185,16 +187,16 @@ func (m *master) unreachableReason() string {
 	return explanation + proxyHint(proxy, err, m.addr)
 }
 
-// isSilentSinceDial reports whether the peer has accepted the latest TCP connection but sent
-// nothing. In that state, failed calls still report the error of the previous dial, which is
-// misleading.
+// isSilentSinceDial reports whether the peer has accepted the latest TCP connection, but has sent
+// nothing on it. The errors of calls do not reveal this state, because they still describe the
+// failure of the dial before.
 func (m *master) isSilentSinceDial() bool {
 	acceptedAt := time.Duration(m.acceptedAt.Load())
 	if acceptedAt == 0 || !m.nonMasterSince.IsZero() || m.conn.Load().GetState() == connectivity.Ready {
 		return false
 	}
-	// If the accepted connection had been closed, the next dial would have followed within
-	// maxRedialDelay.
+	// maxRedialDelay is the longest time that gRPC takes to dial again after a connection has
+	// closed. If the last accepted dial is older than that, its connection is still open.
 	const maxRedialDelay = maxBackoff * 3 / 2
 	return m.downReason == "" || time.Since(m.tracker.startTime)-acceptedAt > maxRedialDelay
 }
@@ -215,8 +217,8 @@ func proxyHint(proxy *url.URL, err error, addr string) string {
 
 // outageLogger logs the periods in which no master responds.
 type outageLogger struct {
-	// since is the start of the current outage, or zero if there is none. lastLogged is zero until
-	// the outage has been logged.
+	// since is the time since which no master has responded, or zero while one responds. lastLogged
+	// is when this outage was last logged, or zero if it has not been logged yet.
 	since, lastLogged time.Time
 }
 

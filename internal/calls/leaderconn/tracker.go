@@ -36,7 +36,8 @@ type Config struct {
 	// Credentials holds the cluster key or the token for TLS. If it is nil, connections are
 	// plaintext. The Tracker reloads the credentials when their file changes.
 	Credentials *trust.Credentials
-	// AwaitJWT retries TOKEN_EXPIRED until the context is done, as a worker must.
+	// AwaitJWT makes a call whose JWT is rejected as expired (TOKEN_EXPIRED) keep retrying until
+	// its context is done. Workers must set it.
 	AwaitJWT bool
 	// Dial holds additional options for every connection.
 	Dial   []grpc.DialOption

@@ -7,13 +7,22 @@ const Scope = "github.com/taskraft/taskraft"
 
 // Span names.
 const (
-	SubmitSpan      = "taskraft.submit"  // client: a submit, until its response arrives
-	AcceptSpan      = "taskraft.accept"  // master: a submit, until its entry is committed
-	FireSpan        = "taskraft.fire"    // master: a schedule submitted a task
-	WaitSpan        = "taskraft.wait"    // master: until the task is assigned
-	AttemptSpanName = "taskraft.attempt" // master: from the assignment to the end of the attempt
-	StepSpan        = "taskraft.step"    // master: when a step was recorded
-	RunSpan         = "taskraft.run"     // worker: the handler
+	// SubmitSpan is a client's span for a submit. It lasts until the response arrives.
+	SubmitSpan = "taskraft.submit"
+	// AcceptSpan is a master's span for a submit. It lasts until the submit's log entry is
+	// committed.
+	AcceptSpan = "taskraft.accept"
+	// FireSpan is a master's span for a schedule submitting a task. It is the root of that task's
+	// trace.
+	FireSpan = "taskraft.fire"
+	// WaitSpan is a master's span for the time that a task waits until it is assigned to a worker.
+	WaitSpan = "taskraft.wait"
+	// AttemptSpanName is a master's span for an attempt, from its assignment until it finishes.
+	AttemptSpanName = "taskraft.attempt"
+	// StepSpan is a master's zero-length span at the time when a workflow step was recorded.
+	StepSpan = "taskraft.step"
+	// RunSpan is a worker's span for running the task's handler.
+	RunSpan = "taskraft.run"
 )
 
 // Attribute keys.
@@ -26,7 +35,7 @@ const (
 	FenceKey    = attribute.Key("taskraft.fence")
 	WorkerKey   = attribute.Key("taskraft.worker")
 	CauseKey    = attribute.Key("taskraft.cause") // why the attempt ended
-	StateKey    = attribute.Key("taskraft.state") // the task's state afterwards
+	StateKey    = attribute.Key("taskraft.state") // the task's state after the attempt
 	ScheduleKey = attribute.Key("taskraft.schedule")
 	FireTimeKey = attribute.Key("taskraft.fire_time")
 	FollowsKey  = attribute.Key("taskraft.follows")

@@ -26,8 +26,9 @@ const RejectedPrefix = "opens no tunnel: "
 // maxMessageBytes limits the size of a JSON message from a master.
 const maxMessageBytes = 1 << 20
 
-// maxHandshakeTries exceeds the number of masters, because other clients also advance a proxy's
-// round-robin position.
+// maxHandshakeTries limits the tries to open the WebSocket. A round-robin proxy may send a try to a
+// master that is down. The limit is higher than the number of masters, because other clients also
+// advance the proxy's position, so consecutive tries can reach the same master.
 const maxHandshakeTries = 8
 
 // IsURL reports whether a master's address has the scheme of a URL that OverWebSocket takes.

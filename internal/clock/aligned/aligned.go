@@ -8,9 +8,9 @@ import "time"
 // process, so the processes of one machine wake together, and simulations are repeatable.
 var Epoch = time.Unix(0, 0)
 
-// Next returns the time until the next multiple of interval since Epoch. If that is less than an
-// eighth of interval, it returns the time until the following multiple. A timer may fire early
-// while the clock is being adjusted, and the caller must not do its work twice.
+// Next returns the time until the next multiple of interval since Epoch. It skips a multiple that
+// is less than an eighth of interval away. This keeps the caller from doing its work twice when its
+// timer fires slightly early, as can happen while the clock is being adjusted.
 func Next(interval time.Duration) time.Duration {
 	remaining := interval - time.Since(Epoch)%interval
 	if remaining < interval/8 {

@@ -8,9 +8,9 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// Incoming wraps a message so that Unmarshal calls Accept before decoding it. If Accept returns
-// false, the message stays empty. Unmarshal returns no error in that case, because gRPC would
-// respond with a status of its own.
+// Incoming wraps a message so that the receiver can reject it before it is decoded. Unmarshal
+// passes the encoded bytes to Accept, and leaves Message empty if Accept returns false. It does not
+// report that as an error, because gRPC would then choose the response's status itself.
 type Incoming struct {
 	Message any
 	Accept  func(encoded []byte) bool
@@ -20,7 +20,7 @@ type Incoming struct {
 // nested message takes two bytes on the wire, but hundreds once it is decoded.
 type Footprint struct {
 	Parts int // nested messages, at any depth
-	Bytes int // an estimate for their structs, and for the elements of lists
+	Bytes int // the estimated size of the nested messages' structs, and of the elements of lists
 }
 
 // Estimated sizes in memory of a struct's header, of a field, and of a number in a list.
@@ -62,7 +62,9 @@ func (f *Footprint) add(b []byte, fields fieldCosts, maxParts, depth int) {
 // fieldCosts holds the memory costs of a message's fields, indexed by field number. Consulting the
 // descriptors for each field would take half as long as decoding the message.
 type fieldCosts []struct {
-	inner                  func() fieldCosts // for a nested message; lazy, because types can be recursive
+	// inner returns the field costs of a nested message, and is nil for any other field. It is
+	// lazy, because message types can be recursive.
+	inner                  func() fieldCosts
 	message, each, perByte int
 }
 

@@ -46,7 +46,9 @@ func readFast(b []byte, v any) bool {
 		old, _ := submitRequestPool.Get().(*taskraftv1.SubmitTasksRequest)
 		r := reader{tasks: old.GetTasks()}
 		m.Reset()
-		return r.readSubmitTasksRequest(bytes.Clone(b), m) // see taskSpecPayload
+		// Copy the message once, so that the payloads of its tasks can point into the copy (see
+		// taskSpecPayload).
+		return r.readSubmitTasksRequest(bytes.Clone(b), m)
 	case *taskraftv1.SubmitBatchRequest:
 		m.Reset()
 		return new(reader).readSubmitBatchRequest(bytes.Clone(b), m)
@@ -81,8 +83,9 @@ func (r *reader) submitBatchRequestTasks(n int) protofast.List[taskraftv1.TaskSp
 	return r.submitTasksRequestTasks(n)
 }
 
-// taskSpecPayload returns b without copying it. b points into readFast's single copy of the
-// message, which suffices because all payloads live as long as the call.
+// taskSpecPayload returns a task's payload without copying it. b points into the copy of the whole
+// message that readFast has made. The payloads can share that copy, because all of them live as
+// long as the call.
 func (*reader) taskSpecPayload(b []byte) []byte { return slices.Clip(b) }
 
 func (r *reader) assignmentPayload(b []byte) []byte { return r.payloads.clone(b, r.size) }
@@ -110,8 +113,8 @@ func (a *payloadArena) clone(b []byte, messageSize int) []byte {
 	return out
 }
 
-// times caches the last Duration or Timestamp that was decoded for a field, so that equal values
-// share memory.
+// times is a one-entry cache for a Duration or Timestamp field. It holds the value that was decoded
+// last, so that equal values in adjacent tasks share memory.
 type times[T any] struct {
 	body []byte
 	last *T

@@ -28,8 +28,8 @@ type writer struct {
 	failed bool
 }
 
-// open starts an object and returns exists. If exists is false, the message is nil and the writer
-// fails.
+// open writes the opening brace of an object. exists tells whether the message to be written is
+// non-nil, and open returns it unchanged. A nil message makes the writer fail.
 func (w *writer) open(exists bool) bool {
 	w.buf, w.failed = append(w.buf, '{'), w.failed || !exists
 	return exists
@@ -136,7 +136,9 @@ func (w *writer) fraction(nanos int32) {
 	}
 	point := len(w.buf)
 	w.buf = strconv.AppendInt(w.buf, 1e9+int64(nanos), 10)
-	w.buf[point] = '.' // replaces the 1 that preserved the leading zeros
+	// Adding 1e9 has padded the fraction to nine digits behind a leading 1. Replace that 1 with the
+	// decimal point.
+	w.buf[point] = '.'
 	for bytes.HasSuffix(w.buf, []byte("000")) {
 		w.buf = w.buf[:len(w.buf)-3]
 	}

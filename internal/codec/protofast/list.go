@@ -4,7 +4,9 @@ import "slices"
 
 // List is preallocated memory for the messages of a repeated field.
 type List[T any] struct {
-	Items         []*T // the decoded items; the spare capacity points to the unused ones
+	// Items holds the items that have been decoded. Its elements between len and cap point to the
+	// preallocated items that are still unused.
+	Items         []*T
 	hasStaleItems bool
 }
 

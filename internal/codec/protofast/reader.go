@@ -80,8 +80,8 @@ func (r *Reader) OK() bool { return !r.failed }
 // Fail marks the reader as failed, so that the whole message is left to protobuf.
 func (r *Reader) Fail() { r.failed = true }
 
-// Again allows the current field to occur again, as a repeated field does. If ok is false, the
-// reader fails.
+// Again allows the current field to occur again, as a repeated field does. ok tells whether the
+// caller has decoded this occurrence successfully. If it is false, the reader fails.
 func (r *Reader) Again(ok bool) {
 	r.seenFields[r.Num/64] &^= 1 << (r.Num % 64)
 	r.failed = r.failed || !ok

@@ -47,7 +47,9 @@ func (w *Writer) texts(num protowire.Number, m map[string]string) {
 	for key, value := range m {
 		entries = append(entries, entry{key, value})
 		if len(entries) == len(m) {
-			break // detecting the end of the map costs as much as visiting an entry
+			// Stop after the last entry. The iterator would take as long to detect the end of the
+			// map as to visit another entry.
+			break
 		}
 	}
 	slices.SortFunc(entries, func(a, b entry) int { return strings.Compare(a.key, b.key) })

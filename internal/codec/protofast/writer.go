@@ -57,7 +57,8 @@ func (w *Writer) Text(num protowire.Number, s string) {
 	}
 }
 
-// text is separate from Text so that Text is inlined, and an empty string costs no call.
+// text appends a string, even if it is empty. It is separate from Text so that the compiler can
+// inline Text, and an empty string then costs no function call.
 func (w *Writer) text(num protowire.Number, s string) {
 	if !utf8.ValidString(s) && w.Err == nil {
 		w.Err = errNotUTF8
@@ -85,7 +86,7 @@ func (w *Writer) Open(num protowire.Number) (start int) {
 
 // Begin is like Open, but writes no tag, so the message has only a length prefix.
 func (w *Writer) Begin() (start int) {
-	w.Buf = append(w.Buf, 0, 0) // reservedLengthBytes
+	w.Buf = append(w.Buf, 0, 0) // reserve reservedLengthBytes for the length prefix
 	return len(w.Buf)
 }
 

@@ -18,9 +18,11 @@ import (
 
 // File is a file that is transferred to the worker with a command.
 type File struct {
-	Name string      `json:"name"`           // see CheckName
-	Mode fs.FileMode `json:"mode"`           // permission bits
-	Blob string      `json:"blob,omitempty"` // an attachment of the task; empty for an empty file
+	Name string      `json:"name"` // a relative path that CheckName accepts
+	Mode fs.FileMode `json:"mode"` // permission bits
+	// Blob is the reference of the blob with the file's content, which the task must list among its
+	// attachments. It is empty for an empty file.
+	Blob string `json:"blob,omitempty"`
 	// Cache is a key that lets a worker cache the file for other tasks with the same Blob and
 	// Cache. It must not be derivable from the blob reference, because knowing a reference must not
 	// grant access to the content.

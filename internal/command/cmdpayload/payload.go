@@ -13,16 +13,20 @@ import (
 	"unicode/utf8"
 )
 
-// RunContentType is the content type of tasks that taskraft run submits. Such a task lasts until
-// all its processes have exited, and its retries prefer another worker. This is marked in the
-// content type because older workers ignore it there, but would reject a new field in the payload.
+// RunContentType is the content type of the tasks that the command "taskraft run" submits. Such a
+// task keeps running until all its processes have exited, and its retries prefer another worker.
+//
+// These tasks are marked by their content type for the sake of older workers, which ignore the
+// extra parameter but would reject an unknown field in the payload.
 const RunContentType = "application/json; run=1"
 
-// taskraft run passes further options as environment variables. Older workers ignore these
-// variables, and accept their prefix in a command that has files.
+// These environment variables carry further options from "taskraft run" to the worker. Older
+// workers ignore them. Their names start with RUN_INPUT, because a worker with an allowlist accepts
+// only such variables in a command that transfers files.
 const (
-	// ReturnVariable, if it is not empty, requests the files in Return after the task's final
-	// failure too.
+	// ReturnVariable names the environment variable that makes the worker send back the files in
+	// Payload.Return after the task's final failure, and not only after a success. Any non-empty
+	// value enables this.
 	ReturnVariable = "RUN_INPUT_RETURN"
 	// RequiredEnvVariable holds a space-separated list of the environment variables without which
 	// the command must not start.
@@ -36,8 +40,8 @@ type Payload struct {
 	Dir   string   `json:"dir,omitempty"`
 	Stdin string   `json:"stdin,omitempty"`
 
-	// A task that sets these fields must have an attachment, which keeps it from being assigned to
-	// older workers.
+	// A task that sets Files or Return must list at least one blob in TaskSpec.attachments. That
+	// keeps the task from being assigned to older workers, which do not support these fields.
 	Files  []File   `json:"files,omitempty"`  // written before the command starts
 	Return []string `json:"return,omitempty"` // files or directories to return; see commandresult.Files
 }

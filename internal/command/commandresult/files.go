@@ -16,13 +16,13 @@ type Files struct {
 	Discarded *Discarded `json:"discarded,omitempty"`
 }
 
-// File is a returned file. Its content, unless empty, is in Blob after a success and in Data after
-// a failure.
+// File is a file that a command has returned. Its content is in Blob if the command succeeded, and
+// in Data if it failed. Both are empty for an empty file.
 type File struct {
 	Name     string      `json:"name"` // ends with a slash for a directory, so that older clients do not mistake it for an empty file
 	Mode     fs.FileMode `json:"mode"` // permission bits
 	Modified time.Time   `json:"modified,omitzero"`
-	Blob     string      `json:"blob,omitempty"` // an attachment of the task
+	Blob     string      `json:"blob,omitempty"` // the reference of the blob with the content, which is attached to the task
 	Data     []byte      `json:"data,omitempty"`
 }
 
@@ -32,7 +32,7 @@ func (f File) IsDir() bool { return strings.HasSuffix(f.Name, "/") }
 // Discarded describes the new and changed files that are not returned.
 type Discarded struct {
 	Count int      `json:"count"`
-	Names []string `json:"names,omitempty"` // the first few, possibly shortened
+	Names []string `json:"names,omitempty"` // the names of the first few files, possibly shortened
 }
 
 // ParseFiles returns the files in a result, or none if the result is malformed. The names come from

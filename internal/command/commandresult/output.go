@@ -30,9 +30,10 @@ func CompleteOutput(result []byte) (stdout, stderr []byte, ok bool) {
 	return stdout, stderr, outOK && errOK
 }
 
-// exactBytes returns the bytes of one output stream, and reports whether they are exact. Without
-// raw bytes, a replacement character in text may stand for invalid UTF-8 that did not fit into the
-// result.
+// exactBytes returns the bytes of one output stream, and reports whether they are exactly what the
+// command wrote. text is the stream as UTF-8, and raw is its original bytes, if the result has
+// them. Without raw, a text that contains U+FFFD counts as inexact, because that character may
+// replace invalid UTF-8 whose original bytes did not fit into the result.
 func exactBytes(text string, raw []byte) ([]byte, bool) {
 	if len(raw) > 0 {
 		return raw, true

@@ -22,12 +22,12 @@ const maxOutputBytes, maxLargeOutputBytes = 45 << 10, 12_000_000
 // a value.
 type Ask struct {
 	Step    string `json:"step"`
-	Inputs  bool   `json:"inputs,omitempty"`  // instead of a step
-	Publish *Value `json:"publish,omitempty"` // instead of a step
+	Inputs  bool   `json:"inputs,omitempty"`  // requests the task's inputs instead of starting a step
+	Publish *Value `json:"publish,omitempty"` // publishes this value instead of starting a step
 }
 
-// Left is the standard output that a step has left behind. If the output exceeds Call.MaxOutput
-// bytes, only its size is recorded, in Dropped.
+// Left is the recorded standard output of a step. If the output exceeds Call.MaxOutput bytes, only
+// its size is recorded, in Dropped.
 type Left struct {
 	Output  []byte `json:"output,omitempty"`
 	Dropped int64  `json:"dropped,omitempty"`
@@ -36,20 +36,21 @@ type Left struct {
 // Answer is a message from the worker.
 type Answer struct {
 	Do    bool            `json:"do,omitempty"`
-	Key   string          `json:"key,omitempty"`   // with Do: the step's idempotency key
-	Large bool            `json:"large,omitempty"` // with Do: the cluster supports large values
+	Key   string          `json:"key,omitempty"`   // the step's idempotency key; sent only if Do is true
+	Large bool            `json:"large,omitempty"` // the cluster supports large values; sent only if Do is true
 	Done  bool            `json:"done,omitempty"`
-	Left  *Left           `json:"left,omitempty"` // with Done: the output of a step that ran earlier
+	Left  *Left           `json:"left,omitempty"` // the output of a step that ran earlier; sent only if Done is true
 	Error string          `json:"error,omitempty"`
 	Input json.RawMessage `json:"input,omitempty"`
 }
 
-// Call is the subprocess's side of the exchange for one step.
+// Call is a subprocess's connection to its worker for one workflow step. [Begin] opens it, and
+// Record reports the step's output.
 type Call struct {
 	conn    net.Conn
 	decoder *json.Decoder
 	Key     string // the step's idempotency key, if the step must run
-	Left    *Left  // the recorded output; nil if the step must run
+	Left    *Left  // the output that an earlier run of the step recorded; nil if the step must run
 
 	MaxOutput int64 // limit on the recorded output, in bytes
 }

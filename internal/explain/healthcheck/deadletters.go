@@ -29,7 +29,8 @@ func (l *List) checkEvictedDeadLetters(q *taskraftv1.Queue) {
 	l.Findings[len(l.Findings)-1].Queue = q.GetName()
 }
 
-// checkBlockedKeys reports a strictly ordered queue in which dead tasks block keys.
+// checkBlockedKeys reports a strictly ordered queue in which a dead task keeps the later tasks with
+// the same key from running.
 func (l *List) checkBlockedKeys(q *taskraftv1.Queue) {
 	if q.GetDeadKeyCount() == 0 {
 		return

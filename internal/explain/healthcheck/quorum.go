@@ -22,8 +22,10 @@ type Master struct {
 	Error   string
 	Lag     uint64                        // entries behind the leader
 	Status  *taskraftv1.GetStatusResponse // nil if the master does not respond
-	Sees    []*taskraftv1.Member          // the members as this master sees them
-	Stalled bool                          // it is behind, and applied no entries while it was observed for several seconds
+	Sees    []*taskraftv1.Member          // the cluster's members, as this master reports them
+	// Stalled means that the master is behind the leader, and applied no log entries during several
+	// seconds of observation.
+	Stalled bool
 }
 
 // RegainQuorumAdvice is the advice for a cluster without a leader.
@@ -78,9 +80,9 @@ func (l *List) checkQuorum(c *Cluster) {
 	}
 }
 
-// countMasters returns the number of masters. After a change of addresses, one master can appear as
-// unresponsive at several addresses. It therefore counts distinct names if the names of
-// unresponsive masters are known.
+// countMasters returns the number of distinct masters. One master can be listed as unresponsive at
+// several addresses after its address has changed. So if the name of any unresponsive master is
+// known, countMasters counts names instead of addresses.
 func (c *Cluster) countMasters() int {
 	names, known := map[string]bool{}, false
 	for _, m := range c.Masters {

@@ -21,8 +21,11 @@ func (l *List) CheckWorkers(workers []*taskraftv1.Worker) {
 	}
 }
 
-// CheckQueues reports tasks that no worker of their queue can run, evicted dead letters, keys that
-// dead tasks block, and idempotency keys that fill a master. Call it after Masters.
+// CheckQueues reports these conditions for each queue. Call it after CheckMasters.
+//   - No connected worker can run some of its tasks.
+//   - Dead letters were evicted before their retention expired.
+//   - A dead task blocks the later tasks with its key.
+//   - It has many idempotency keys, and a master is short of memory or disk space.
 func (l *List) CheckQueues(queues []*taskraftv1.Queue) {
 	for _, q := range queues {
 		l.checkEvictedDeadLetters(q)
@@ -47,7 +50,8 @@ func (l *List) CheckQueues(queues []*taskraftv1.Queue) {
 	}
 }
 
-// DescribeRequirements lists what a worker must offer to run a group of unserved tasks.
+// DescribeRequirements lists what a worker must offer to run u, a group of tasks that no connected
+// worker can run.
 func DescribeRequirements(u *taskraftv1.Unserved) string {
 	var requirements []string
 	if u.GetKind() != "" {

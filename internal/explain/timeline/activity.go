@@ -11,9 +11,10 @@ import (
 // its child tasks. It also limits the names of unread signals.
 const maxActivities = 3
 
-// Activities returns a workflow's current activities as a few open parts: its running steps,
-// followed by its waits. children is the number of its unfinished child tasks. If it is 0, the
-// waits in t are counted instead, although a task listing truncates them.
+// Activities returns what a workflow is doing now, as a few timeline parts: its running steps,
+// followed by the sleeps, signals and child tasks that it waits for. children is the number of its
+// unfinished child tasks. If children is 0, the child tasks in t's list of waits are counted
+// instead. That count can be too low, because a task listing truncates the list.
 func Activities(t *taskraftv1.Task, children int) (out []Part) {
 	if t.GetFinishTime() != nil {
 		return nil

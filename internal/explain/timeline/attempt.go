@@ -8,11 +8,13 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// resumedExplanation is the Why of the part that continues an attempt after its worker has reconnected.
+// resumedExplanation is the explanation (Part.Why) that is shown where an attempt continues after
+// its worker has reconnected.
 const resumedExplanation = "its worker reconnected and resumed it"
 
-// startAttempt begins the part for an attempt. If its worker connected just before, after a long
-// wait, it records that as the explanation of the wait.
+// startAttempt adds the start of an attempt to the timeline. If the task had waited for a long time
+// and the attempt's worker has only just connected, the wait is explained as lasting until that
+// worker connected.
 func (b *timelineBuilder) startAttempt(e *taskraftv1.Event) {
 	at := e.GetTime().AsTime()
 	if connectedAt, ok := b.connectedAt[e.GetWorkerId()]; ok && at.Sub(connectedAt) < time.Second && at.Sub(b.parts[b.currentPeriodIndex].From) > time.Second && b.parts[b.currentPeriodIndex].Why == "" {
@@ -33,8 +35,8 @@ func (b *timelineBuilder) startAttempt(e *taskraftv1.Event) {
 	b.beginPeriod(p)
 }
 
-// markGap turns the open wait into a Gap that stands for the attempts numbered first through last,
-// of which nothing is recorded.
+// markGap turns the wait in progress into a [Gap], a period that stands for attempts of which
+// nothing is recorded. first and last are the numbers of those attempts.
 func (b *timelineBuilder) markGap(first, last uint32) {
 	p := &b.parts[b.currentPeriodIndex]
 	p.Kind = Gap
@@ -76,10 +78,13 @@ func (b *timelineBuilder) finishAttempt(e *taskraftv1.Event) {
 	p.Bad = !slices.Contains([]string{"completed", "parked", "snoozed", "released", "closed", "left"}, p.Cause)
 }
 
-// UsedAttempts returns the number of attempts to show for a task. That is its number of
-// assignments, unless some were suspended or declined by workers. Such assignments are unlimited,
-// and the record keeps only the latest, so in that case it counts the failures plus the attempt
-// after them.
+// UsedAttempts returns the number of attempts to show for a task. Normally that is the number of
+// times that the task was assigned.
+//
+// Assignments that end in a suspension, or that a worker declines, do not count as attempts. They
+// cannot be subtracted, because there can be any number of them and the task's record keeps only
+// the latest. For a task that has any, the result is the number of failures plus the attempt that
+// followed them.
 func UsedAttempts(t *taskraftv1.Task) uint32 {
 	if !slices.ContainsFunc(t.GetEnded(), func(e *taskraftv1.EndedAttempt) bool { return WasDeclined(e) || e.GetCause() == "parked" }) {
 		return t.GetAttempts()

@@ -24,8 +24,9 @@ const (
 	// first.
 	maxEvents = 4000
 	pageSize  = 1000
-	// minExplainedDuration is the duration above which a finished task's waits are worth explaining
-	// with the events of queues and workers.
+	// minExplainedDuration is how long a finished task must have taken before the reader also
+	// fetches the events of queues and workers. Those events explain why the task waited, which is
+	// of no interest for a faster task.
 	minExplainedDuration = time.Second
 )
 
@@ -96,8 +97,9 @@ func (r *EventReader) read(ctx context.Context, list Lister, t *taskraftv1.Task)
 		r.taskEvents.caughtUp, r.relatedEvents.caughtUp = true, true
 		return nil
 	}
-	// A finished task has few events, but a busy cluster has many after them. A small page fills
-	// up, and so stops the scan early.
+	// A master scans the event log until the page is full. A finished task has few events, but in a
+	// busy cluster many unrelated ones follow them. For such a task, request only about as many
+	// events as it has, so that the scan stops early.
 	size := pageSize
 	if t.GetFinishTime() != nil {
 		size = min(2*int(t.GetAttempts())+len(t.GetSteps())+1, pageSize)
@@ -130,8 +132,8 @@ func (r *EventReader) hasReadFinish(t *taskraftv1.Task) bool {
 		slices.Contains([]string{"completed", "dead", "cancelled", "expired", "refused"}, r.taskEvents.events[n-1].GetType())
 }
 
-// read reads pages until enough returns true, or until it passes the log index of the first
-// response.
+// read reads pages of events until enough returns true, or until it has read all events that
+// existed when the first page was returned.
 func (s *eventStream) read(ctx context.Context, list Lister, req *taskraftv1.ListEventsRequest, enough func() bool) error {
 	s.caughtUp = false
 	for until := uint64(0); !enough(); {

@@ -8,15 +8,17 @@ import (
 )
 
 const (
-	// minFoldedMoments is the number of consecutive similar moments from which they are folded into
-	// one part.
+	// minFoldedMoments is the minimum number of consecutive similar instants, such as recorded
+	// steps, that the timeline replaces with one summary.
 	minFoldedMoments = 6
-	// minFoldedAttempts is the number of consecutive similar attempts from which they are folded.
+	// minFoldedAttempts is the minimum number of consecutive similar attempts that the timeline
+	// shortens with a summary.
 	minFoldedAttempts = 4
 )
 
-// Folded returns the parts with repetitions summarized, usually in at most limit parts. Parts that
-// differ from their neighbours stay separate if possible, as do the first and the last parts.
+// Folded returns a shortened timeline, in which summaries replace repetitions. The result usually
+// has at most limit parts. It keeps the start and the end of the timeline and, if possible, every
+// part that differs from its neighbours.
 func (l *Life) Folded(limit int) []Part {
 	parts := foldMoments(l.mergeShortWaits())
 	if len(parts) <= limit {
@@ -45,13 +47,14 @@ func (l *Life) mergeShortWaits() []Part {
 	return out
 }
 
-// isUnexplainedWorkerWait reports whether p is a finished wait for a worker that has no explanation.
+// isUnexplainedWorkerWait reports whether p is a finished wait for a worker for which no particular
+// reason, such as a paused queue, is known.
 func isUnexplainedWorkerWait(p *Part) bool {
 	return p.Kind == Wait && !p.Open && p.Why == "" && p.What == "waited "+workerWait.What
 }
 
-// foldMoments replaces each long run of moments with the same What, such as steps or signals, by
-// one part.
+// foldMoments replaces each long run of instants with the same description, such as recorded steps
+// or signals, by one summary.
 func foldMoments(parts []Part) []Part {
 	var out []Part
 	for i := 0; i < len(parts); {
@@ -74,7 +77,8 @@ func foldMoments(parts []Part) []Part {
 	return out
 }
 
-// attemptRange is the range of parts from one attempt up to the next.
+// attemptRange is a range of indexes in a slice of timeline parts. It starts at one attempt, and
+// ends just before the next.
 type attemptRange struct{ from, to int }
 
 func splitByAttempt(parts []Part) []attemptRange {
@@ -91,8 +95,8 @@ func splitByAttempt(parts []Part) []attemptRange {
 	return out
 }
 
-// similarityKey returns a string that is equal for sequences of parts that differ only in numbers
-// and in plain waits for a worker.
+// similarityKey returns a string by which to compare sequences of timeline parts. The string
+// ignores digits, and finished waits for a worker that had no particular reason.
 func similarityKey(parts []Part) string {
 	var b strings.Builder
 	for i := range parts {
@@ -110,8 +114,8 @@ func similarityKey(parts []Part) string {
 	}, b.String())
 }
 
-// foldSimilarAttempts folds each long run of similar attempts into one part, except for the first
-// and the last attempt of the run.
+// foldSimilarAttempts shortens each long run of similar attempts in a timeline. It keeps the run's
+// first and last attempt, and replaces those in between with one summary.
 func foldSimilarAttempts(parts []Part) []Part {
 	spans := splitByAttempt(parts)
 	if len(spans) == 0 {
@@ -135,8 +139,8 @@ func foldSimilarAttempts(parts []Part) []Part {
 	return out
 }
 
-// foldMiddle keeps the first and the last parts, and folds the attempts between them whether or not
-// they are similar.
+// foldMiddle shortens a timeline to about limit parts. It keeps the start and the end, and replaces
+// the attempts in between with one summary, whether or not they are similar.
 func foldMiddle(parts []Part, limit int) []Part {
 	spans := splitByAttempt(parts)
 	first := slices.IndexFunc(spans, func(r attemptRange) bool { return r.to > limit/3 })
@@ -149,8 +153,8 @@ func foldMiddle(parts []Part, limit int) []Part {
 	return append(out, parts[spans[last].from:]...)
 }
 
-// foldAttempts summarizes attempts and their following parts in one Fold. parts must contain an
-// attempt.
+// foldAttempts returns one summary, of the kind [Fold], for a stretch of a timeline: several
+// attempts and whatever followed each. parts must contain an attempt.
 func foldAttempts(parts []Part) Part {
 	f := Part{Kind: Fold, From: parts[0].From, To: parts[0].To}
 	var runs []*Part

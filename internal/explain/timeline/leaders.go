@@ -29,7 +29,8 @@ func (r *EventReader) findLeaders(ctx context.Context, list Lister, t *taskraftv
 	for low := max(now.GetOldestIndex(), 1); r.term < term && len(r.leaderChanges) < maxLeaderChanges; {
 		e, err := searchEvents(ctx, list, low, last, func(e *taskraftv1.Event) bool { return e.GetTerm() > r.term })
 		if e == nil || err != nil {
-			return err // without an error, the new term has no events yet
+			// If err is nil, the search has found nothing because the new term has no events yet.
+			return err
 		}
 		name, err := leaderAt(ctx, list, e)
 		if err != nil {
@@ -42,7 +43,8 @@ func (r *EventReader) findLeaders(ctx context.Context, list Lister, t *taskraftv
 }
 
 // leaderAt returns the name of the leader in e's term, or "" if the following events do not reveal
-// it. A leader is the principal of the events that it causes itself, such as assignments.
+// it. It looks for an event that the leader caused itself, such as an assignment, because
+// Event.principal then names the leader.
 func leaderAt(ctx context.Context, list Lister, e *taskraftv1.Event) (string, error) {
 	page, err := list(ctx, &taskraftv1.ListEventsRequest{Since: strconv.FormatUint(e.GetIndex(), 10), PageSize: 100})
 	if err != nil {

@@ -10,27 +10,31 @@ import (
 // Kind is the type of a [Part].
 type Kind uint8
 
-// The kinds of parts.
+// The kinds of [Part] of which a timeline consists.
 const (
 	Moment Kind = iota // an instant, without a duration
 	Wait               // a period in which no worker had the task
 	Run                // an attempt
-	Fold               // a summary of several parts; see Life.Folded
+	Fold               // a summary that replaces a stretch of the timeline; see Life.Folded
 	Gap                // a period whose attempts are no longer recorded
 )
 
 // Part is a period or an instant in a task's timeline. Fields that do not apply are empty.
 type Part struct {
 	Kind     Kind
-	From, To time.Time // equal for a Moment
+	From, To time.Time // the start and the end; equal for an instant
 	Open     bool      // still in progress, so To is now
-	Until    time.Time // the latest possible end of an open part, if known
+	Until    time.Time // for a period still in progress, its latest possible end, if known
 
-	What   string // generated text, such as "waited for a worker" or "attempt 3"
-	Why    string // generated text that explains the part
-	Cause  string // EndedAttempt.cause for an attempt; Event.type for the task's end
-	Bad    bool   // a failure or an obstacle, which deserves attention
-	Name   string // user text that follows What: a step, signal, schedule or master
+	What string // generated text, such as "waited for a worker" or "attempt 3"
+	Why  string // generated text that adds an explanation, such as "retry backoff"
+	// Cause tells how an attempt or the task finished. For an attempt it is an EndedAttempt.cause,
+	// and for the end of the task it is an Event.type.
+	Cause string
+	Bad   bool // a failure or an obstacle, which deserves attention
+	// Name is user text that is displayed after the description in What. It names a step, signal,
+	// schedule or master.
+	Name   string
 	Text   string // user text: an error, a reason, or the requirements for a worker
 	By     string // the requester, in the format of Event.principal
 	Worker string
@@ -39,11 +43,11 @@ type Part struct {
 
 	Attempt uint32
 	Fence   uint64
-	Task    uint64 // another task that the part refers to
-	Parts   []Part // the parts that a Fold summarizes, in order
+	Task    uint64 // the id of a related task, such as a dependency or a child task
+	Parts   []Part // for a summary, the stretch of the timeline that it replaces
 }
 
-// Took returns the duration of the part so far.
+// Took returns the time from p's start to its end, or until now if p is still in progress.
 func (p *Part) Took() time.Duration { return max(p.To.Sub(p.From), 0) }
 
 // Who returns the requester for display: the name of a token, or whatever else is known about the
@@ -58,15 +62,17 @@ func (p *Part) Who() string {
 
 // Life is the timeline of one task.
 type Life struct {
-	From, To time.Time // To is when the task finished, or now
+	From, To time.Time // From is when the task was submitted; To is when it finished, or now
 	Live     bool      // the task has not finished
-	Parts    []Part    // chronological; the parts with a duration are contiguous
-	// KnownFrom is the time of the oldest retained event, if the task is older than that. The parts
-	// before it come only from the task's record.
+	// Parts holds the waits, attempts and instants in chronological order. Each one that has a
+	// duration starts where the previous such one ends.
+	Parts []Part
+	// KnownFrom is the time of the oldest event that the event log still has, if the task is older
+	// than that. The timeline before that time is reconstructed from the stored task alone.
 	KnownFrom time.Time
 
 	Waited, Ran time.Duration
-	Attempts    int // known attempts of all generations
+	Attempts    int // the number of known attempts, including those before a manual retry
 }
 
 // Facts holds the information about a task that is not in its record.
@@ -75,13 +81,15 @@ type Facts struct {
 	Events []*taskraftv1.Event
 	// Leaders holds events of the type LeaderChanged, in order.
 	Leaders   []*taskraftv1.Event
-	KnownFrom time.Time         // see Life.KnownFrom
+	KnownFrom time.Time         // the time of the oldest retained event, if the task is older than that
 	Queue     *taskraftv1.Queue // the current state of the task's queue; nil if unknown
-	// ErrorsHidden means that errors are withheld from the viewer, so a call or a wait without an
-	// error may still have failed.
+	// ErrorsHidden means that errors are withheld from the viewer. A child task or a wait that
+	// shows no error may then still have failed.
 	ErrorsHidden bool
 
-	skipRecordSteps bool // create no parts for the record's steps, which can be thousands
+	// skipRecordSteps keeps Build from adding the steps that only the stored task lists, of which
+	// there can be thousands.
+	skipRecordSteps bool
 }
 
 // Build returns the timeline of a task up to now. The record t must not be older than the events in

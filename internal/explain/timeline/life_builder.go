@@ -10,17 +10,18 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// timelineBuilder converts a task's events into parts, one event at a time.
+// timelineBuilder converts a task's events, one at a time, into the waits, attempts and instants of
+// its timeline.
 type timelineBuilder struct {
 	task  *taskraftv1.Task
 	facts Facts
 	now   time.Time
 
 	parts              []Part
-	currentPeriodIndex int                  // index of the wait or attempt in progress, or -1
-	lastAttempt        uint32               // number of the latest attempt in this generation
-	connectedAt        map[string]time.Time // workers that have connected during the open wait
-	queuePaused        bool                 // the queue was paused during the open wait
+	currentPeriodIndex int                  // index in parts of the wait or attempt in progress, or -1
+	lastAttempt        uint32               // number of the latest attempt since the submit or the last manual retry
+	connectedAt        map[string]time.Time // when each worker connected, if it did so during the wait in progress
+	queuePaused        bool                 // the queue was paused during the wait in progress
 }
 
 func (b *timelineBuilder) addEvent(e *taskraftv1.Event) {
@@ -71,8 +72,8 @@ func (b *timelineBuilder) addEvent(e *taskraftv1.Event) {
 	}
 }
 
-// addRelatedEvent handles an event that is not the task's own: a leader change, or an event of a
-// queue or worker that may explain the open wait.
+// addRelatedEvent handles an event that is not the task's own. That is either a leader change, or
+// an event of a queue or worker that may explain why the task is waiting.
 func (b *timelineBuilder) addRelatedEvent(e *taskraftv1.Event) {
 	at := e.GetTime().AsTime()
 	waiting := b.currentPeriodIndex >= 0 && b.parts[b.currentPeriodIndex].Kind == Wait
@@ -90,25 +91,28 @@ func (b *timelineBuilder) addRelatedEvent(e *taskraftv1.Event) {
 		b.queuePaused = true
 		b.addMoment(Part{From: at, What: "queue paused", By: requester(e), Bad: true})
 	case e.GetType() == "queue_resumed":
-		b.queuePaused = true // it was paused until now, even if the pause event is missing
+		// The queue was paused until now, even if the event of the pause is missing.
+		b.queuePaused = true
 		b.addMoment(Part{From: at, What: "queue resumed", By: requester(e)})
 	case e.GetType() == "queue_set":
 		b.addMoment(Part{From: at, What: "queue changed:", Name: e.GetDetail(), By: requester(e)})
 	}
 }
 
-// addMoment appends a part without a duration.
+// addMoment adds an instant, which has no duration, to the timeline.
 func (b *timelineBuilder) addMoment(p Part) {
 	p.To = p.From
 	if last := len(b.parts) - 1; b.currentPeriodIndex == last && last >= 0 && p.What == signalSentTitle && b.parts[last].From.Equal(p.From) {
-		b.parts = slices.Insert(b.parts, last, p) // the signal ended the previous wait, so it precedes the open part
+		// The signal ended the previous wait, so it belongs before the period that began at the
+		// same time.
+		b.parts = slices.Insert(b.parts, last, p)
 		b.currentPeriodIndex++
 		return
 	}
 	b.parts = append(b.parts, p)
 }
 
-// beginPeriod closes the open part, and appends p as the new open part.
+// beginPeriod ends the wait or attempt in progress, and appends p as the next one.
 func (b *timelineBuilder) beginPeriod(p Part) {
 	b.endPeriod(p.From)
 	p.Open = true
@@ -116,7 +120,8 @@ func (b *timelineBuilder) beginPeriod(p Part) {
 	b.parts = append(b.parts, p)
 }
 
-// endPeriod closes the open part, if there is one. It drops a wait of zero duration.
+// endPeriod ends the wait or attempt in progress, if there is one. It drops a wait of zero
+// duration.
 func (b *timelineBuilder) endPeriod(at time.Time) {
 	if b.currentPeriodIndex < 0 {
 		return
@@ -136,7 +141,7 @@ func (b *timelineBuilder) endPeriod(at time.Time) {
 	clear(b.connectedAt)
 }
 
-// beginWait opens the wait p, unless the open part is already a wait for the same thing.
+// beginWait begins the wait p, unless the task is already waiting for the same thing.
 func (b *timelineBuilder) beginWait(at time.Time, p Part) {
 	if b.currentPeriodIndex >= 0 && b.parts[b.currentPeriodIndex].Kind == Wait && b.parts[b.currentPeriodIndex].What == p.What && b.parts[b.currentPeriodIndex].Name == p.Name {
 		return
@@ -145,13 +150,15 @@ func (b *timelineBuilder) beginWait(at time.Time, p Part) {
 	b.beginPeriod(p)
 }
 
-// The What of a signal, which the handler may never receive, and of a manual retry.
+// The titles (Part.What) of the instants at which a signal was sent and at which the task was
+// retried manually. The handler may never receive a signal that was sent.
 const (
 	signalSentTitle  = "signal sent:"
 	manualRetryTitle = "retried manually"
 )
 
-// The types of the events about a workflow's history, which are also the Cause of their parts.
+// The types of the events for a recorded step and for a signal. The timeline also stores them in
+// Part.Cause, to mark the instants that come from such events.
 const (
 	eventStepRecorded = "step_recorded"
 	eventSignalled    = "signalled"
@@ -197,7 +204,8 @@ func (b *timelineBuilder) addFinish(e *taskraftv1.Event, workerLost bool) {
 		p.Worker = e.GetWorkerId()
 	}
 	b.addMoment(p)
-	if e.GetGeneration() < b.task.GetGeneration() { // it was retried later
+	// The task has been retried manually since this event.
+	if e.GetGeneration() < b.task.GetGeneration() {
 		b.beginWait(at, Part{What: "to be retried manually"})
 	}
 }

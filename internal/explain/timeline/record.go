@@ -68,7 +68,7 @@ type eventSynthesizer struct {
 	task                                     *taskraftv1.Task
 	synthesized                              []*taskraftv1.Event
 	hasSubmitEvent, hasFinishEvent           bool
-	hasRetryEvent                            bool // the retry that started the current generation has an event
+	hasRetryEvent                            bool // the event of the latest manual retry is retained
 	hasStartEventByFence, hasEndEventByFence map[uint64]bool
 	steps                                    map[string]bool
 }
@@ -101,8 +101,9 @@ func (syn *eventSynthesizer) add(at *timestamppb.Timestamp, e *taskraftv1.Event)
 	syn.synthesized = append(syn.synthesized, e)
 }
 
-// addAttempts adds the missing start and end events of attempts. The record keeps the last 16
-// attempts across all generations, but counts only those of the current generation.
+// addAttempts adds the missing start and end events of attempts. The task's record lists its last
+// 16 attempts, including any from before a manual retry. Its attempt counter, however, restarts at
+// each manual retry.
 func (syn *eventSynthesizer) addAttempts() {
 	t, attempts := syn.task, syn.task.GetEnded()
 	number := int(t.GetAttempts()) - len(attempts) // number of the attempt before the first recorded one
@@ -117,7 +118,8 @@ func (syn *eventSynthesizer) addAttempts() {
 		if !syn.hasStartEventByFence[e.GetFence()] && e.GetStartTime() != nil {
 			syn.add(e.GetStartTime(), &taskraftv1.Event{Type: "assigned", Fence: e.GetFence(), WorkerId: e.GetWorkerId(), Attempt: uint32(max(number, 0))})
 		}
-		last := number == 0 && t.GetGeneration() > 1 // the last attempt of the previous generation
+		// last is true for the final attempt before the latest manual retry.
+		last := number == 0 && t.GetGeneration() > 1
 		if syn.hasEndEventByFence[e.GetFence()] || (i == len(attempts)-1 && t.GetFinishTime() != nil && e.GetEndTime().AsTime().Equal(t.GetFinishTime().AsTime())) {
 			continue
 		}
@@ -132,9 +134,9 @@ func (syn *eventSynthesizer) addAttempts() {
 	}
 }
 
-// addManualRetry adds the event of a manual retry. later lists the finished attempts after it. The
-// record has the time of the retry only until the next attempt starts, so afterwards that attempt's
-// start is used.
+// addManualRetry adds the event of a manual retry. later lists the finished attempts that followed
+// the retry. The task's record keeps the time of the retry only until the next attempt starts.
+// After that, the event gets the start time of that attempt instead.
 func (syn *eventSynthesizer) addManualRetry(later []*taskraftv1.EndedAttempt) {
 	at := syn.task.GetEligibleTime()
 	e := &taskraftv1.Event{Type: "retried", State: taskraftv1.TaskState_READY}
@@ -189,8 +191,9 @@ func (syn *eventSynthesizer) addFinish() {
 	syn.add(t.GetFinishTime(), e)
 }
 
-// addSubmit adds the event of the submit, and that of the task first becoming ready. The record has
-// the latter time only as long as no failure has overwritten it.
+// addSubmit adds the event of the submit. For a task that was not ready at once, it also adds the
+// event of its becoming ready. That is possible only if the task's record still has that time,
+// which a failure overwrites.
 func (syn *eventSynthesizer) addSubmit() {
 	t := syn.task
 	e := &taskraftv1.Event{Type: "created", Generation: 1, State: taskraftv1.TaskState_READY}

@@ -24,8 +24,8 @@ func (syn *eventSynthesizer) addSteps() {
 	}
 }
 
-// addWaits fills in what each synthesized suspension was waiting for, and adds an event for the end
-// of the wait.
+// addWaits completes the synthesized events in which the workflow was suspended. It fills in what
+// the workflow was waiting for, and adds an event for the end of that wait.
 func (syn *eventSynthesizer) addWaits() {
 	for _, e := range syn.synthesized {
 		if e.GetType() != "parked" {
@@ -58,9 +58,10 @@ func (syn *eventSynthesizer) nextAttemptStart(fence uint64) time.Time {
 	return toTime(syn.task.GetAttempt().GetStartTime())
 }
 
-// findStepThatEndedWait returns the last step that ended a wait between two attempts, or nil. until is zero if
-// there is no second attempt. Older histories do not mark the steps that ended a wait, in which
-// case it returns the first step that arrived.
+// findStepThatEndedWait returns the last step that ended a wait of a suspended workflow, or nil.
+// from is the end of the attempt that was suspended. until is the start of the next attempt, or
+// zero if there is none. Older workflow histories do not mark the steps that ended a wait. For
+// those, it returns the first step that arrived in the period.
 func (syn *eventSynthesizer) findStepThatEndedWait(from, until time.Time) (found *taskraftv1.Step) {
 	for _, s := range syn.task.GetSteps() {
 		if s.GetFence() != 0 {

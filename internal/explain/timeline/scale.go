@@ -9,12 +9,12 @@ import (
 // duration, but has a minimum, so that three short attempts stay visible after three days of
 // waiting.
 type Scale struct {
-	boundaryTimes []time.Time // the start of each part with a duration, and the end of the last
+	boundaryTimes []time.Time // the start of each period of the timeline, and the end of the last
 	positions     []float64
 }
 
-// NewScale returns a scale for parts. minShare is the minimum width of a part, as a fraction of the
-// total duration.
+// NewScale returns the [Scale] for drawing a timeline that consists of parts. minShare is the
+// minimum width of a period, as a fraction of the total duration.
 func NewScale(parts []Part, minShare float64) *Scale {
 	s, sum := new(Scale), 0.0
 	periods := slices.DeleteFunc(slices.Clone(parts), func(p Part) bool { return p.Kind == Moment })

@@ -31,7 +31,7 @@ var reasonTexts = map[string]string{
 	"gone":             "its worker did not come back in time",
 }
 
-// rejectionTexts describes the Event.outcome of a report that arrived too late.
+// rejectionTexts explains why a worker's late result was rejected. It is keyed by Event.outcome.
 var rejectionTexts = map[string]string{
 	"STALE_TIMED_OUT":  "its attempt had expired",
 	"STALE_REASSIGNED": "another attempt had the task",

@@ -15,7 +15,8 @@ import (
 // workerWait is the wait of a READY task.
 var workerWait = Part{What: "for a worker"}
 
-// nextAttemptTitle is the What of a wait between attempts.
+// nextAttemptTitle is the title (Part.What) of a wait between attempts. It is shown after "waits"
+// or "waited".
 const nextAttemptTitle = "for the next attempt"
 
 // newWaitAfterEvent returns the wait that begins with an event.
@@ -30,7 +31,9 @@ func (b *timelineBuilder) newWaitAfterEvent(e *taskraftv1.Event) Part {
 		return Part{What: nextAttemptTitle}
 	case e.GetState() == taskraftv1.TaskState_READY:
 		return workerWait
-	case e.GetState() == taskraftv1.TaskState_RUNNING: // a broadcast has no attempts of its own
+	// A task that runs without an attempt is a broadcast, which waits for the copies that it sends
+	// to workers.
+	case e.GetState() == taskraftv1.TaskState_RUNNING:
 		return Part{What: "for its target workers"}
 	case e.GetType() == "failed", e.GetType() == "timed_out":
 		return Part{What: nextAttemptTitle, Why: "retry backoff"}
@@ -50,8 +53,8 @@ func (b *timelineBuilder) newWaitAfterEvent(e *taskraftv1.Event) Part {
 	return Part{What: nextAttemptTitle}
 }
 
-// parseSuspension returns the wait of a suspended task, from the Event.detail that names what it
-// waits for.
+// parseSuspension returns the timeline part for the period in which a workflow is suspended. detail
+// is the Event.detail of the suspension, which names what the workflow waits for.
 func parseSuspension(detail string) Part {
 	kind, name, _ := strings.Cut(detail, " ")
 	switch kind {
@@ -75,7 +78,8 @@ func parseSuspension(detail string) Part {
 	return Part{What: "as its handler asked"}
 }
 
-// describeCurrentPeriod completes the open part with the current state of the task and its queue.
+// describeCurrentPeriod fills in the end, the deadline and the explanation of the wait or attempt
+// that is still in progress. It takes them from the current state of the task and its queue.
 func (b *timelineBuilder) describeCurrentPeriod() {
 	if b.currentPeriodIndex < 0 {
 		return
@@ -110,9 +114,10 @@ func (b *timelineBuilder) describeCurrentPeriod() {
 	}
 }
 
-// DeferralReason describes the limit that holds a task back, or returns "" if there is none. For a
-// suspended workflow, the limit keeps its child tasks from being created. For a ready task, it
-// applies to the data that the tasks of its queue add.
+// DeferralReason describes the limit that holds a task back, such as a full queue or a lack of disk
+// space. It returns "" if there is none. A suspended workflow is held back because the limit keeps
+// its child tasks from being created. A ready task is held back because the tasks of its queue add
+// to the stored data.
 func DeferralReason(t *taskraftv1.Task) string {
 	switch t.GetHeldBy() {
 	case "queue_full":

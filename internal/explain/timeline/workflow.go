@@ -9,31 +9,38 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// minShownDuration is how long a workflow must wait for a worker, or run outside steps, for that
-// time to get an entry.
+// minShownDuration is how long a workflow must wait for a worker, or run outside its steps, before
+// its timeline shows that period.
 const minShownDuration = time.Second
 
-// Entry is one line of a workflow's timeline: a step, a wait, a signal, or a part of the Life that
-// none of these explain. Its Kind is Run if it stands for work, and its Cause is "completed" if
-// that work has succeeded.
+// Entry is one line of a workflow's timeline. It is a step, a wait, a signal, or something else
+// that happened to the task, such as its submit or a failed attempt. If it stands for work, its
+// Kind is Run, and its Cause is "completed" once that work has succeeded.
 type Entry struct {
 	Part
-	State string  // generated text; empty if What suffices
-	Below []Entry // the tries of a step, the answer to a signal, or the notable entries of a Fold
+	State string // generated status text, such as "failed" or "waiting"; empty if none is needed
+	// Below holds the entries that are nested under this one: the tries of a step, the handler's
+	// reply to a signal, or the failed and unfinished examples under a summary.
+	Below []Entry
 
 	Step *taskraftv1.Step // the step that holds the entry's value, or nil
-	// Position is the index of Step in Task.steps. For a Fold, it is the index of the first hidden
-	// entry in Workflow.Entries.
+	// Position is the index of Step in Task.steps. For a summary of several entries, it is the
+	// index in Workflow.Entries of the first entry that the summary replaces.
 	Position int
-	Redo     bool // a manual retry can start from this entry's Name
+	// Redo means that a user can retry the workflow from this entry, by passing Name as the step to
+	// start from.
+	Redo bool
 }
 
-// Workflow is the timeline of a task that has steps. Every suspension finishes an attempt, so the
-// timeline does not number attempts, and shows only those that went wrong.
+// Workflow is the timeline of a task that has steps. A workflow starts a new attempt after every
+// suspension, so most of its attempts are of no interest. The timeline shows only those that went
+// wrong, and does not show attempt numbers.
 type Workflow struct {
-	Life    *Life   // omits the steps that appear only in the record
+	// Life is the task's ordinary timeline of attempts and waits. It omits the steps whose events
+	// are no longer retained.
+	Life    *Life
 	Entries []Entry // sorted by start time
-	Values  []Entry // the current value of each published name, sorted by name
+	Values  []Entry // the latest version of each value that the workflow has published, sorted by name
 
 	Steps, Children, FailedTries, FailedAttempts int
 }
@@ -69,8 +76,9 @@ func BuildWorkflow(t *taskraftv1.Task, f Facts, now time.Time) *Workflow {
 	return &wb.Workflow
 }
 
-// addNonStepEntries adds the parts of the Life that the steps do not explain. Parts that can trigger a
-// step, such as the submit or a retry, are put first, because the step can have the same time.
+// addNonStepEntries adds whatever the task's ordinary timeline shows and the steps do not explain.
+// Instants that can trigger a step, such as the submit or a retry, are put first, because the step
+// can have the same time.
 func (wb *workflowBuilder) addNonStepEntries() {
 	var first, rest []Entry
 	for _, p := range wb.Life.Parts {
@@ -79,7 +87,9 @@ func (wb *workflowBuilder) addNonStepEntries() {
 		case !shown:
 		case len(first) == 0:
 			first = append(first, e)
-		case e.From.Before(wb.restartedAt): // a restart drops the history before it
+		// Skip what happened before the workflow restarted with a new input, because the restart
+		// dropped that history.
+		case e.From.Before(wb.restartedAt):
 		case e.Kind == Moment && e.Cause == "":
 			first = append(first, e)
 		default:
@@ -89,8 +99,8 @@ func (wb *workflowBuilder) addNonStepEntries() {
 	wb.Entries = slices.Concat(first, wb.Entries, rest)
 }
 
-// entryForPart returns the entry for a part of the Life, and reports whether the entry should be
-// shown.
+// entryForPart converts a part of the task's ordinary timeline to a line of the workflow's
+// timeline, and reports whether that line should be shown.
 func (wb *workflowBuilder) entryForPart(p Part) (e Entry, shown bool) {
 	e = Entry{Part: p}
 	switch p.Kind {
@@ -100,10 +110,14 @@ func (wb *workflowBuilder) entryForPart(p Part) (e Entry, shown bool) {
 		}
 		return e, true
 	case Wait:
-		if latestAtOrBefore(wb.attemptStepTimes, p.To).After(p.From) { // the EventReader has dropped the events of attempts within this wait
+		// An attempt recorded a step during this supposed wait. The task did not really wait: the
+		// EventReader has dropped the events of those attempts.
+		if latestAtOrBefore(wb.attemptStepTimes, p.To).After(p.From) {
 			return e, false
 		}
-		if p.What == "waited "+nextAttemptTitle && !p.Bad && wb.isFailedInStepEndTime[p.From.UnixNano()] { // hidden, like the backoff of a step's retry policy
+		// This wait follows an attempt that is shown as a failed try of a step. Hide it, just as
+		// the backoff between a step's tries is hidden.
+		if p.What == "waited "+nextAttemptTitle && !p.Bad && wb.isFailedInStepEndTime[p.From.UnixNano()] {
 			return e, false
 		}
 		if p.Suspended {
@@ -116,7 +130,8 @@ func (wb *workflowBuilder) entryForPart(p Part) (e Entry, shown bool) {
 	return e, false
 }
 
-// attemptEntry returns the entry for what an attempt did after its last step.
+// attemptEntry returns the timeline line for what an attempt did after its last step, and reports
+// whether that line should be shown.
 func (wb *workflowBuilder) attemptEntry(p Part) (e Entry, shown bool) {
 	e = Entry{Part: p, State: p.Outcome()}
 	e.What = "attempt"
@@ -138,7 +153,9 @@ func (wb *workflowBuilder) attemptEntry(p Part) (e Entry, shown bool) {
 	case p.Cause == "failed", p.Cause == "timed_out":
 		wb.FailedAttempts++
 	}
-	if e.From.After(p.From) { // the time since the last step would be mistaken for the attempt's duration
+	// The entry covers only the time since the last step, which a reader would mistake for the
+	// attempt's duration. Show an instant instead, and state the full duration in its text.
+	if e.From.After(p.From) {
 		e.Kind, e.From, e.Why = Moment, p.To, "after "+formatRounded(p.Took())
 	}
 	return e, true
@@ -164,20 +181,24 @@ func (wb *workflowBuilder) onlyPropagatesError(p Part) bool {
 	return strings.Contains(p.Text, headline)
 }
 
-// entryForDroppedStep returns the entry for the event of a step or signal. The entry is shown only
-// if the record no longer has that step or signal.
+// entryForDroppedStep returns the timeline line for the event of a step or signal. The line is
+// shown only if the task no longer stores that step or signal.
 func (wb *workflowBuilder) entryForDroppedStep(p Part) (e Entry, shown bool) {
 	e = Entry{Part: p}
 	if isBookkeepingStep(taskraftv1.StepKind_STEP_RUN, p.Name) {
 		return e, false
 	}
-	if len(wb.task.GetSteps()) == 0 && wb.task.GetGeneration() <= 1 { // the record was removed, or has dropped all steps
+	// Only the events still show the steps, because the task has been removed or has dropped all of
+	// them.
+	if len(wb.task.GetSteps()) == 0 && wb.task.GetGeneration() <= 1 {
 		return e, true
 	}
 	if p.Cause != eventStepRecorded || !p.From.Before(wb.retriedAt) || latestAtOrBefore(wb.stepTimes, p.From).Equal(p.From) {
 		return e, false
 	}
-	if _, published := wb.valueIndex[p.Name]; published { // the events of published values look like those of steps
+	// A value that the workflow publishes has an event like that of a step, but it is not a dropped
+	// step.
+	if _, published := wb.valueIndex[p.Name]; published {
 		return e, false
 	}
 	e.Why = "before the retry, which has dropped it"

@@ -7,20 +7,20 @@ import (
 )
 
 const (
-	// minFoldedChildren is the number of consecutive child tasks from which they are folded into
-	// one entry.
+	// minFoldedChildren is the minimum number of consecutive child tasks that the timeline replaces
+	// with one summary.
 	minFoldedChildren = 8
-	// maxChildExamples is how many failed child tasks, and how many unfinished ones, are listed
-	// below a folded entry.
+	// maxChildExamples is how many failed child tasks, and how many unfinished ones, are listed as
+	// examples below a summary of child tasks.
 	maxChildExamples = 3
-	// maxTriesShown is the number of lines to which a step's tries are folded: the first try, a
-	// summary, and the last tries.
+	// maxTriesShown is the number of lines that remain when a step's long list of tries is
+	// shortened: the first try, a summary, and the last tries.
 	maxTriesShown = 4
 )
 
-// Folded returns the entries, reduced to roughly limit. It keeps the first entries, the last
-// entries, and the latest of those that are open or bad. Entries of the kind Fold summarize the
-// rest.
+// Folded returns a shortened timeline of roughly limit entries. It keeps the first entries, the
+// last entries, and the latest of those that are still in progress or went wrong. Summaries, which
+// have the kind [Fold], replace the rest.
 func (w *Workflow) Folded(limit int) []Entry {
 	spans := w.groupEntries()
 	keep := make([]bool, len(spans))
@@ -49,7 +49,8 @@ func isNotable(e Entry) bool { return e.Open || e.Bad }
 // entryRange is a range of Workflow.Entries.
 type entryRange struct{ from, to int }
 
-// groupEntries returns one span for each entry, except that a long run of child tasks shares one span.
+// groupEntries divides the entries into ranges. A long run of child tasks forms one range, and
+// every other entry is a range by itself.
 func (w *Workflow) groupEntries() (out []entryRange) {
 	for from := 0; from < len(w.Entries); {
 		to := from
@@ -65,7 +66,8 @@ func (w *Workflow) groupEntries() (out []entryRange) {
 	return out
 }
 
-// summarizeRange returns one entry for a span.
+// summarizeRange returns one entry that stands for a range of entries. That is the entry itself if
+// the range has only one, and otherwise a summary.
 func (w *Workflow) summarizeRange(s entryRange) Entry {
 	entries := w.Entries[s.from:s.to]
 	if len(entries) == 1 {
@@ -114,7 +116,8 @@ func (w *Workflow) summarizeRange(s entryRange) Entry {
 	return f
 }
 
-// summaryState returns the state under which a Fold counts the entry.
+// summaryState returns the state under which a summary counts the entry, as in "3 succeeded, 1
+// failed".
 func (e *Entry) summaryState() string {
 	switch {
 	case e.Open:

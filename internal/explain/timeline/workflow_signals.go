@@ -10,11 +10,12 @@ import (
 // Unread is the State of a signal that the handler is known not to have received.
 const Unread = "unread"
 
-// signalReplyKey identifies a signal that can be answered.
+// signalReplyKey matches a signal with the handler's reply to it. It consists of the signal's name
+// and request id.
 type signalReplyKey struct{ name, id string }
 
-// addSignal adds the entry for a signal, including the wait that it ended, or for the timeout of a
-// wait for a signal.
+// addSignal adds a signal to the timeline. If the workflow was waiting for the signal, the entry
+// covers that wait. A wait that timed out without a signal is added in the same way.
 func (wb *workflowBuilder) addSignal(e Entry) {
 	e.What, e.Redo = signalTitle, e.Step.GetIndex() == 0
 	e.By = wb.senders[e.To.UnixNano()]
@@ -36,8 +37,9 @@ func (wb *workflowBuilder) addSignal(e Entry) {
 	wb.Entries = append(wb.Entries, e)
 }
 
-// addSignalReply puts an answer below the entry of its signal. If the history no longer has the signal,
-// or the handler did other work in between, the answer gets its own entry.
+// addSignalReply adds the handler's reply to a signal, nested below that signal in the timeline.
+// The reply gets a line of its own if the history no longer has the signal, or if the handler did
+// other work in between.
 func (wb *workflowBuilder) addSignalReply(e Entry) {
 	e.What, e.From = "answered", e.To
 	switch {
@@ -60,7 +62,8 @@ func (wb *workflowBuilder) addSignalReply(e Entry) {
 	wb.Entries[i].Below = append(wb.Entries[i].Below, e)
 }
 
-// setSignalStates sets the State of the signals that arrived while no wait was open for them.
+// setSignalStates sets the State of the signals that arrived while the workflow was not waiting for
+// them.
 func (wb *workflowBuilder) setSignalStates() {
 	receipts := newSignalReceipts(wb.task)
 	for i := range wb.Entries {
@@ -100,12 +103,15 @@ func UnreadSignals(t *taskraftv1.Task) (names []string) {
 	return names
 }
 
-// signalReceipts holds what a record reveals about which signals the handler has received. A
-// handler takes an early signal from its history without notifying the masters, so isReceived and
+// signalReceipts holds what a task's record reveals about which signals its handler has received.
+// That knowledge is incomplete: if a signal arrives before the handler waits for it, the handler
+// reads it from the task's history without notifying the masters. For such a signal, isReceived and
 // isUnread can both be false.
 type signalReceipts struct {
-	receivedCountByName map[string]uint32 // by name: the signals below this index have been received
-	lastStart           time.Time         // start of the latest attempt; zero if there was none
+	// receivedCountByName holds, for each signal name, how many of the earliest signals with that
+	// name are known to have been received.
+	receivedCountByName map[string]uint32
+	lastStart           time.Time // start of the latest attempt; zero if there was none
 }
 
 func newSignalReceipts(t *taskraftv1.Task) signalReceipts {
@@ -130,8 +136,9 @@ func (r signalReceipts) isReceived(s *taskraftv1.Step) bool {
 	return s.GetIndex() < r.receivedCountByName[s.GetName()]
 }
 
-// isUnread reports whether the handler is known not to have received a signal. It relies on the
-// rule that a running attempt sees nothing that arrives after its start.
+// isUnread reports whether the task's handler is known not to have received a signal. An attempt
+// sees only what arrived before it started, so a signal that arrived after the start of the latest
+// attempt is unread.
 func (r signalReceipts) isUnread(s *taskraftv1.Step) bool {
 	return s.GetUnreceived() || (!r.isReceived(s) && r.lastStart.Before(s.GetTime().AsTime()))
 }

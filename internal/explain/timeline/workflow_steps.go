@@ -11,7 +11,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// The What of the entries that come from a task's history.
+// The titles (Part.What) of the timeline entries that come from a workflow's history.
 const (
 	stepTitle         = "step"
 	childTaskTitle    = "child task"
@@ -26,21 +26,25 @@ type workflowBuilder struct {
 	Workflow
 	tryEvents
 	task         *taskraftv1.Task
-	errorsHidden bool // see Facts.ErrorsHidden
+	errorsHidden bool // errors are withheld from the viewer; see Facts.ErrorsHidden
 
-	attemptStart map[uint64]time.Time // keyed by fencing token
-	// stepTimes holds the times of all steps, and attemptStepTimes those of the steps that attempts
-	// recorded. Both are sorted.
+	attemptStart map[uint64]time.Time // the start time of each attempt, keyed by its fencing token
+	// stepTimes holds the times at which all steps were recorded. attemptStepTimes holds only the
+	// times of the steps that an attempt recorded, unlike signals and finished waits. Both are
+	// sorted.
 	stepTimes, attemptStepTimes []time.Time
-	senders                     map[int64]string       // senders from the events, keyed by the signal's UnixNano
-	stepIndex                   map[string]int         // index in Entries, keyed by step name
-	signalIndex                 map[signalReplyKey]int // index in Entries of each signal that can be answered
-	valueIndex                  map[string]int         // index in Values, keyed by name
-	finishedBackoffs            map[string]uint32      // number of finished backoffs, keyed by step name
-	latestStepTime              time.Time              // the latest time of the steps added so far
-	lastNonSignalPosition       int                    // history position of the last entry that is not a signal
-	lastError                   string                 // the latest error of a try or a child task
-	restartedAt, retriedAt      time.Time              // the latest of each; zero if it never happened
+	// the sender of each signal, from its event, keyed by the signal's time as UnixNano
+	senders               map[int64]string
+	stepIndex             map[string]int         // index in Entries, keyed by step name
+	signalIndex           map[signalReplyKey]int // index in Entries of each signal to which the handler can reply
+	valueIndex            map[string]int         // index in Values, keyed by name
+	finishedBackoffs      map[string]uint32      // number of finished backoffs, keyed by step name
+	latestStepTime        time.Time              // the latest time of the steps added so far
+	lastNonSignalPosition int                    // index in Task.steps of the last step that is not a signal
+	lastError             string                 // the latest error of a try or a child task
+	// restartedAt is when the workflow last restarted with a new input, and retriedAt is when it
+	// was last retried manually. Each is zero if that never happened.
+	restartedAt, retriedAt time.Time
 }
 
 func newWorkflowBuilder(t *taskraftv1.Task, l *Life) *workflowBuilder {
@@ -125,7 +129,8 @@ func (wb *workflowBuilder) addStep(position int, s *taskraftv1.Step) {
 	}
 }
 
-// addTry adds a recorded try of a step. The record has only the time at which the try finished.
+// addTry adds one finished try of a step, that is, one call of the step's function. The task stores
+// only the time at which the try finished, so the start comes from an event or is estimated.
 func (wb *workflowBuilder) addTry(e Entry) {
 	wb.setTryStart(&e, wb.tryStart[recordedTry{e.Name, e.To.UnixNano()}])
 	e.Kind = Run
@@ -141,8 +146,8 @@ func (wb *workflowBuilder) addTry(e Entry) {
 	wb.attachTry(e)
 }
 
-// attachTry makes a try the entry of its step. If the step has earlier tries, all its tries are
-// listed below that entry.
+// attachTry updates a step's line in the timeline to show try, the latest call of the step's
+// function. If the step has earlier tries, all its tries are listed below that line.
 func (wb *workflowBuilder) attachTry(try Entry) {
 	i, known := wb.stepIndex[try.Name]
 	if !known {
@@ -165,8 +170,8 @@ func (wb *workflowBuilder) attachTry(try Entry) {
 	step.Text, step.Below = "", tries
 }
 
-// asTryEntry converts an entry to the form in which it is listed below its step. The step's own
-// entry keeps the result.
+// asTryEntry converts a step's timeline line to a numbered try, as it is listed below the step. The
+// try has no result, because the step's own line shows that.
 func asTryEntry(e Entry, number int) Entry {
 	e.What = fmt.Sprint("try ", number)
 	e.Name = ""
@@ -181,8 +186,8 @@ func (wb *workflowBuilder) addChild(e Entry) {
 	e.What = childTaskTitle
 	e.Task = e.Step.GetTask()
 	e.Redo = true
-	// The error of a call starts with the child's state. Any other error is meant for old workers,
-	// and says that the result is omitted.
+	// The error of a child task that did not succeed starts with that task's state. An error
+	// without a state is only a notice for old workers that the child's result is omitted.
 	state, message, _ := strings.Cut(e.Text, ": ")
 	switch {
 	case wb.errorsHidden:
@@ -259,14 +264,16 @@ func (wb *workflowBuilder) addUnfinishedEntries() {
 		try := Entry{State: "running", Part: Part{
 			Kind: Run, From: s.GetStartTime().AsTime(), To: wb.Life.To, Open: true, Name: s.GetName(), Worker: attempt.GetWorkerId(), Fence: attempt.GetFence(),
 		}}
-		if i, known := wb.stepIndex[try.Name]; !known || wb.Entries[i].Cause != "completed" { // otherwise the step has completed since the worker reported it
+		// Skip a step that has completed since the worker reported it as running.
+		if i, known := wb.stepIndex[try.Name]; !known || wb.Entries[i].Cause != "completed" {
 			wb.attachTry(try)
 			wb.tries = append(wb.tries, trySpan{from: try.From, to: try.To})
 		}
 	}
 }
 
-// openWaits returns a task's open waits. An older master reports only the first.
+// openWaits returns the sleeps, signals, child tasks and backoffs that a workflow still waits for.
+// An older master reports only the first of them.
 func openWaits(t *taskraftv1.Task) []*taskraftv1.StepWait {
 	if len(t.GetWaits()) == 0 && t.GetParkedFor() != nil {
 		return []*taskraftv1.StepWait{t.GetParkedFor()}
@@ -308,14 +315,15 @@ func (wb *workflowBuilder) finishSteps() {
 	}
 }
 
-// willRetry reports whether a failed try that has no open backoff is known to be followed by
-// another try.
+// willRetry reports whether a step's failed try is known to be followed by another try. It is
+// called for steps that are not currently waiting in a backoff.
 func (wb *workflowBuilder) willRetry(try *taskraftv1.Step) bool {
 	if !wb.Life.Live || wb.task.GetParkedFor() != nil {
 		return false
 	}
-	// The SDKs give a step's last try a result. A viewer that cannot see the error cannot see the
-	// result either.
+	// The SDKs record a result with a step's last failed try, so a failed try without a result is
+	// not the last. That test needs a visible error, because a viewer from whom the error is hidden
+	// cannot see the result either.
 	notLast := try.GetError() != "" && len(try.GetResult()) == 0
 	return wb.finishedBackoffs[try.GetName()] > try.GetIndex() || (notLast && try.GetFence() == wb.task.GetAttempt().GetFence())
 }

@@ -8,7 +8,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// recordedTry identifies a try in both the record and the events.
+// recordedTry identifies one try of a step, by the step's name and the time at which the try was
+// recorded (as UnixNano). It matches a step in the task's history with its event.
 type recordedTry struct {
 	step string
 	at   int64
@@ -25,15 +26,15 @@ type attemptStep struct {
 type failedAttempt struct {
 	Part
 	step      string
-	stepStart time.Time // zero if unknown
+	stepStart time.Time // when the step was called; zero if unknown
 }
 
 // tryEvents holds the information about the tries of steps that only events provide.
 type tryEvents struct {
 	tryStart              map[recordedTry]time.Time
-	failedInStep          []failedAttempt // the attempts that have no entry yet, in order
-	failedInStepByFence   map[uint64]bool // the fencing tokens of all attempts that failed in a step
-	isFailedInStepEndTime map[int64]bool  // the times at which those attempts finished, as UnixNano
+	failedInStep          []failedAttempt // the attempts that failed during a step and are not yet in the timeline, in order
+	failedInStepByFence   map[uint64]bool // has the fencing token of every attempt that failed during a step
+	isFailedInStepEndTime map[int64]bool  // has the end time, as UnixNano, of every attempt that failed during a step
 	tries                 []trySpan
 }
 
@@ -41,11 +42,11 @@ type tryEvents struct {
 type trySpan struct {
 	from, to     time.Time
 	fence        uint64
-	startIsExact bool // the start comes from an event, and is not estimated
+	startIsExact bool // from is taken from an event, and is not an estimate
 }
 
-// readTries extracts from the events the start times of tries, and the attempts that finished
-// during a try.
+// readTries extracts two things from the events: when each try of a step started, and which
+// attempts of the task failed or timed out in the middle of a step.
 func (wb *workflowBuilder) readTries(events []*taskraftv1.Event) {
 	wb.tryStart = make(map[recordedTry]time.Time)
 	wb.failedInStepByFence = make(map[uint64]bool)
@@ -86,8 +87,9 @@ func stepStartTime(e *taskraftv1.Event) time.Time {
 	return e.GetTime().AsTime().Add(-e.GetStepElapsed().AsDuration())
 }
 
-// setTryStart sets the start of a try. If no start was reported, the try starts with its attempt or
-// at the previous step, whichever is later.
+// setTryStart sets the start time of one try of a step. reported is the start according to the
+// try's event, or zero if there is none. In that case the estimate is the start of the attempt that
+// ran the try, or the time of the previous step, whichever is later.
 func (wb *workflowBuilder) setTryStart(try *Entry, reported time.Time) {
 	try.From = cmp.Or(reported, wb.latestStepTime)
 	if start := wb.attemptStart[try.Fence]; start.After(try.From) {
@@ -99,20 +101,24 @@ func (wb *workflowBuilder) setTryStart(try *Entry, reported time.Time) {
 	wb.tries = append(wb.tries, trySpan{from: try.From, to: try.To, fence: try.Fence, startIsExact: !reported.IsZero()})
 }
 
-// addFailedAttempts adds the attempts that failed during a step and have a fencing token below
-// before. Each appears as a failed try of that step.
+// addFailedAttempts adds the attempts that failed during a step, each as a failed try of that step.
+// It adds only the attempts whose fencing token is less than the argument before.
 func (wb *workflowBuilder) addFailedAttempts(before uint64) {
 	for len(wb.failedInStep) > 0 && wb.failedInStep[0].Fence < before {
 		a := wb.failedInStep[0]
 		wb.failedInStep = wb.failedInStep[1:]
-		if a.From.Before(wb.restartedAt) { // a restart drops the history before it
+		// Skip an attempt from before the workflow restarted with a new input, because the restart
+		// dropped that history.
+		if a.From.Before(wb.restartedAt) {
 			continue
 		}
 		try := Entry{Part: a.Part, State: a.Outcome()}
 		try.Name, try.Why = a.step, onlyIf(a.Cause == "timed_out", "its attempt ran for "+formatRounded(a.Took()))
 		wb.setTryStart(&try, a.stepStart)
 		wb.FailedAttempts++
-		if a.From.Before(wb.retriedAt) { // the retry may have rerun the steps before it
+		// An attempt from before a manual retry gets a line of its own. It is not grouped with the
+		// step's tries, because the retry may have rerun the earlier steps.
+		if a.From.Before(wb.retriedAt) {
 			try.What = stepTitle
 			wb.Entries = append(wb.Entries, try)
 			continue
@@ -121,8 +127,8 @@ func (wb *workflowBuilder) addFailedAttempts(before uint64) {
 	}
 }
 
-// addTimeOutsideSteps adds an entry for each period of at least minShownDuration in which an
-// attempt ran no step before it started the next.
+// addTimeOutsideSteps adds the periods that a running attempt spent outside any step, just before
+// it started one. It omits periods that are shorter than minShownDuration.
 func (wb *workflowBuilder) addTimeOutsideSteps() {
 	slices.SortFunc(wb.tries, func(a, b trySpan) int { return a.from.Compare(b.from) })
 	var busyUntil time.Time

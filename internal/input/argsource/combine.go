@@ -7,7 +7,7 @@ import (
 	"slices"
 )
 
-// join returns an input with the values of both.
+// join returns one input with the values of a, followed by those of b.
 func join(a, b Input) Input {
 	both := Input{Values: slices.Concat(a.Values, b.Values), Blanks: max(a.Blanks, b.Blanks)}
 	if a.Names != nil || b.Names != nil {
@@ -44,7 +44,7 @@ func Product(outer, inner Source) Source {
 	}
 }
 
-// ErrUneven means that paired sources have different lengths.
+// ErrUneven means that the two sources that were passed to [Pair] have different lengths.
 var ErrUneven = errors.New("the lists that :::+ or ::::+ pairs have different lengths")
 
 // Pair zips two sources: it joins the first input of left with the first of right, and so on. If

@@ -8,12 +8,14 @@ import (
 	"github.com/kballard/go-shellquote"
 )
 
-// ViaBash is the script with which taskraft run makes sh pass the next argument to Bash.
-// [FromPayload] displays it as bash -c.
+// ViaBash is the sh script with which "taskraft run" starts a Bash script, as in sh -c ViaBash
+// SCRIPT. It evaluates the environment variable IN_BASH, which holds [InBash]. [FromPayload]
+// displays such a command as bash -c SCRIPT.
 const ViaBash = `eval "$IN_BASH"`
 
-// InBash is the value of IN_BASH. It is written for sh, which may be the only shell that a worker
-// has or allows.
+// InBash is shell code that runs the script in $0 with Bash, or with sh and a warning if the worker
+// has no Bash. A task carries it in the environment variable IN_BASH, which [ViaBash] evaluates. It
+// is written for sh, which may be the only shell that a worker has or allows.
 const InBash = `command -v bash >/dev/null && exec bash -c "$0" "$@"; ` +
 	`echo "taskraft: warning: worker $TASKRAFT_WORKER has no bash, so the script runs in sh" >&2; exec sh -c "$0" "$@"`
 

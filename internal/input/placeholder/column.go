@@ -37,9 +37,9 @@ func (f *fragment) possibleColumnNames() (names []string) {
 	return names
 }
 
-// checkColumn checks whether the placeholder is ambiguous. A name that matches several columns is
-// an error unless exactly one has the same spelling, and then a warning. It also warns if a column
-// is named like a built-in placeholder.
+// checkColumn checks whether the placeholder is ambiguous among the column names. If its name
+// matches several columns, the result is a warning if exactly one of them has the same spelling,
+// and otherwise an error. It also warns if a column is named like a built-in placeholder.
 func (f *fragment) checkColumn(names []string) (warning string, err error) {
 	if index := slices.Index(names, strings.Trim(f.text, "{}")); f.column == "" && index >= 0 && names[index] != "" && index+1 != f.index {
 		return fmt.Sprintf("%s has its usual meaning: write {%d} for the column of that name", f.text, index+1), nil

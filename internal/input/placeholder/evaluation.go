@@ -25,7 +25,8 @@ func (s *script) evaluationHazard(at nodePath) hazard {
 		if reason := s.nodeHazard(at[i], at[i+1:]); reason != "" {
 			return reason
 		}
-		// The command never sees the name of a redirected file, so it cannot print it, as in $(( $(wc -l < {}) )).
+		// A value that names the file of an input redirection cannot reach the enclosing code,
+		// because the command gets only the file's content. So $(( $(wc -l < {}) )) is safe.
 		if r, ok := at[i].(*syntax.Redirect); ok && r.Op == syntax.RdrIn && !slices.ContainsFunc(at[i:], isNode[*syntax.ProcSubst]) {
 			break
 		}
@@ -184,7 +185,9 @@ func argumentHazard(argv []string, i int) hazard {
 	case "test", "[":
 		return hazardIf(argv[i-1] == "-v" || argv[i-1] == "-R", inVariableName)
 	case "printf":
-		if i == 1 && strings.HasPrefix(strings.TrimPrefix(argv[i], "-"), valueSentinel) { // the value could be -vNAME
+		// A value in printf's first argument could be the option -vNAME, which assigns to a
+		// variable.
+		if i == 1 && strings.HasPrefix(strings.TrimPrefix(argv[i], "-"), valueSentinel) {
 			return inFormat
 		}
 		return hazardIf((i == 2 && argv[1] == "-v") || (i == 1 && strings.HasPrefix(argv[1], "-v")), inVariableName)
@@ -196,7 +199,9 @@ func argumentHazard(argv []string, i int) hazard {
 // "".
 func (s *script) declarationHazard(n *syntax.DeclClause, arg *syntax.Assign) hazard {
 	if arg.Name != nil {
-		return hazardIf(arg.Array == nil && strings.ContainsAny(s.optionLetters(n), "aA"), inEvaluatedVar) // the value could be (…)
+		// With the option -a or -A, the shell would evaluate a value of the form (…) as the
+		// elements of an array.
+		return hazardIf(arg.Array == nil && strings.ContainsAny(s.optionLetters(n), "aA"), inEvaluatedVar)
 	}
 	name, _, assigns := strings.Cut(s.unquotedText(arg.Value), "=") // as in export "name={}"
 	if !assigns || !syntax.ValidName(name) {

@@ -16,7 +16,9 @@ func (t *Template) Expand(in argsource.Input, number int) (c Command, err error)
 	c.Argv = make([]string, 0, len(t.argv))
 	script := 0
 	for i, w := range t.argv {
-		if i > 0 && i == t.scriptIndex { // written below, when the number of arguments is known
+		// Leave an empty argument for the script. It is filled in below, once the number of
+		// arguments is known.
+		if i > 0 && i == t.scriptIndex {
 			script, c.Argv = len(c.Argv), append(c.Argv, "")
 			continue
 		}
@@ -92,7 +94,9 @@ func (f fragment) values(in argsource.Input, number int) ([]string, error) {
 			return nil, fmt.Errorf("it has no value for %s", f.text)
 		}
 		values = values[i : i+1]
-	case max(f.index, -f.index) > len(values): // a short last group, or a short line
+	// The input has too few values for this index, as can happen in a short line or in the last
+	// group of inputs.
+	case max(f.index, -f.index) > len(values):
 		return nil, nil
 	case f.index > 0:
 		values = values[f.index-1 : f.index]
@@ -130,8 +134,8 @@ func trimPath(value, modifier string) string {
 	return value[:max(len(strings.TrimRight(value[:slash], "/")), 1)]
 }
 
-// ExpandNames expands the placeholders in text to file names. If the input is a group, a text such
-// as {.}.png yields one name for each of its values.
+// ExpandNames expands the placeholders in text to file names. group means that in combines the
+// values of several inputs. A text such as {.}.png then yields one name for each value.
 func ExpandNames(text, replace string, in argsource.Input, number int, group bool) (names []string, _ error) {
 	w := parseWord(text, replace, in.Names, false)
 	if !group || slices.ContainsFunc(w, func(p fragment) bool { return p.index != 0 || p.column != "" }) {

@@ -21,14 +21,16 @@ type Needs struct {
 // Variable is a variable that a script reads.
 type Variable struct {
 	Name     string
-	Optional bool // the script has a default for it, tests it, or may not reach it
-	Sourced  bool // code that the script has sourced may have set it
+	Optional bool // the script has a default for the variable, only tests it, or may never read it
+	Sourced  bool // code that the script has sourced may have set the variable
 }
 
 // Scanner finds the requirements of commands. It caches the last result, so consecutive commands
 // with the same script are parsed once.
 type Scanner struct {
-	argv   []string // the last command, up to its script or script file
+	// argv is the command that was scanned last, without the arguments after its script or script
+	// file. Together with dir, it is the key of the cached result.
+	argv   []string
 	dir    string
 	cached Needs
 	files  map[string]*fileScript // cache by path; nil for a file that is not a script
@@ -104,7 +106,9 @@ func (r *needsWalker) walkScriptFile(argv []string, at nodePath) {
 
 func (r *needsWalker) walk(file *syntax.File) {
 	r.walkSubtree(nil, file)
-	for len(r.uncalledFuncs) > 0 { // a trap or another program may call them
+	// Also walk the functions that the script never calls, because a trap or another program may
+	// call them.
+	for len(r.uncalledFuncs) > 0 {
 		f := r.uncalledFuncs[0]
 		r.uncalledFuncs = r.uncalledFuncs[1:]
 		r.walkSubtree(nodePath{f}, f.Body)
@@ -138,7 +142,8 @@ func (r *needsWalker) walkSubtree(at nodePath, top syntax.Node) {
 	syntax.Walk(top, visit)
 }
 
-// leaveNode records the effect of the last node of at, after its children have been visited.
+// leaveNode records the effect of a syntax node, after its children have been visited. at is the
+// path from the root to that node.
 func (r *needsWalker) leaveNode(at nodePath) {
 	switch n := at.ancestor(0).(type) {
 	case *syntax.ParamExp:
@@ -161,7 +166,9 @@ func (r *needsWalker) leaveNode(at nodePath) {
 		call, _ := at.ancestor(1).(*syntax.CallExpr)
 		declaration, _ := at.ancestor(1).(*syntax.DeclClause)
 		switch {
-		case n.Name == nil, call != nil && len(call.Args) > 0: // set only for that program
+		// An assignment in front of a command, as in NAME=VALUE PROGRAM, sets the variable only for
+		// that program.
+		case n.Name == nil, call != nil && len(call.Args) > 0:
 		case n.Append, n.Naked && declaration != nil && declaration.Variant.Value == "export":
 			r.recordRead(at, n.Name.Value, true)
 		default:
@@ -209,7 +216,9 @@ func (r *needsWalker) recordCall(program string, args []*syntax.Word) {
 func (r *needsWalker) recordRead(at nodePath, name string, optional bool) {
 	if syntax.ValidName(name) && !r.seenVariables[name] {
 		r.seenVariables[name] = true
-		optional = optional || (r.inScriptFile && (r.mayHaveExited || at.isConditional())) // a file often has branches for other uses
+		// In a script file, a variable is optional if the script may never reach the read. Such a
+		// file often has branches that this command does not take.
+		optional = optional || (r.inScriptFile && (r.mayHaveExited || at.isConditional()))
 		r.Variables = append(r.Variables, Variable{Name: name, Optional: optional, Sourced: r.hasSourcedCode})
 	}
 }
@@ -225,7 +234,8 @@ func leadingText(words []*syntax.Word) []string {
 	return texts
 }
 
-// isConditional reports whether the script can finish without reaching the end of the path.
+// isConditional reports whether the script can finish without running the node that p leads to, as
+// in a branch or a function.
 func (p nodePath) isConditional() bool {
 	return slices.ContainsFunc(p, func(n syntax.Node) bool {
 		if list, ok := n.(*syntax.BinaryCmd); ok {

@@ -13,18 +13,19 @@ import (
 
 // script is the syntax tree of a shell script, in which a marker such as ${taskraft0} stands for each placeholder.
 type script struct {
-	shell       string
-	source      string // with the markers
-	file        *syntax.File
-	marker      *regexp.Regexp
-	markerPaths map[int]nodePath // keyed by the index of the fragment
+	shell  string
+	source string // the script's text, with a marker such as ${taskraft0} in place of each placeholder
+	file   *syntax.File
+	marker *regexp.Regexp
+	// the position of each placeholder in the syntax tree, keyed by the index of its fragment
+	markerPaths map[int]nodePath
 
 	evaluatingVariables []string // variables that evaluate the text assigned to them
 	exportsFunctions    bool
 }
 
 // nodePath is a path in the syntax tree, from the root down to one node. Usually that node is, or
-// contains, a marker.
+// contains, a placeholder.
 type nodePath []syntax.Node
 
 // ancestor returns the nth node above the last one, or nil. ancestor(0) is the last node itself.
@@ -63,7 +64,9 @@ func parseScript(w word, shell string) (*script, error) {
 	s := &script{shell: shell, source: source.String(), marker: regexp.MustCompile(`\$\{` + name + `(\d+)\}`), markerPaths: make(map[int]nodePath)}
 	var err error
 	if s.file, err = syntax.NewParser(syntax.Variant(shells[shell]), syntax.KeepComments(true)).Parse(strings.NewReader(s.source), ""); err != nil {
-		if parseErr, ok := errors.AsType[syntax.ParseError](err); ok { // omit the column, which the markers distort
+		// Omit the column. It would be wrong, because the parsed text has longer markers in place
+		// of the placeholders.
+		if parseErr, ok := errors.AsType[syntax.ParseError](err); ok {
 			return nil, fmt.Errorf("line %d: %s", parseErr.Pos.Line(), s.marker.ReplaceAllString(parseErr.Text, "{}"))
 		}
 		return nil, err
@@ -76,7 +79,7 @@ func parseScript(w word, shell string) (*script, error) {
 		}
 		at = append(at, n)
 		for _, found := range s.marker.FindAllStringSubmatch(leafText(n), -1) {
-			i, _ := strconv.Atoi(found[1]) // the marker was formatted above
+			i, _ := strconv.Atoi(found[1]) // cannot fail, because this function wrote the digits above
 			s.markerPaths[i] = slices.Clone(at)
 		}
 		return true
@@ -85,7 +88,9 @@ func parseScript(w word, shell string) (*script, error) {
 	return s, nil
 }
 
-// leafText returns the text of a node that can contain a marker, or "" for other nodes.
+// leafText returns the text of a literal, a single-quoted string, a comment or a parameter
+// expansion. These are the nodes in which a placeholder can appear. It returns "" for any other
+// node.
 func leafText(n syntax.Node) string {
 	switch n := n.(type) {
 	case *syntax.Lit:

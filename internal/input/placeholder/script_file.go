@@ -14,7 +14,8 @@ import (
 
 const (
 	maxScriptBytes = 256 << 10
-	maxScriptFiles = 1000 // in a Scanner's cache
+	// maxScriptFiles limits the number of files in a Scanner's cache.
+	maxScriptFiles = 1000
 )
 
 var (
@@ -28,7 +29,7 @@ var (
 // fileScript is a file that has been parsed as a shell script.
 type fileScript struct {
 	file    *syntax.File
-	shebang []string // the words of its #! line
+	shebang []string // the words of the file's #! line
 }
 
 // skipWrappers returns the index of the program in a command such as "nice -n 5 PROGRAM".
@@ -74,7 +75,9 @@ func (s *Scanner) load(dir, name string) *fileScript {
 		if dir == "" {
 			return nil
 		}
-		name = dir + string(filepath.Separator) + name // filepath.Join would resolve .. before a symbolic link
+		// Avoid filepath.Join, which removes ".." textually. That gives the wrong file if ".."
+		// follows a symbolic link.
+		name = dir + string(filepath.Separator) + name
 	}
 	script, known := s.files[name]
 	if !known {

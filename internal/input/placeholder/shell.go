@@ -34,7 +34,8 @@ func (w word) expandScript(argv []string, at int, copyParams bool, in argsource.
 		references := make([]string, len(values))
 		for i, value := range values {
 			if len(argv) == at+1 {
-				argv, firstValue = append(argv, "sh"), firstValue+1 // $0
+				// The first argument after the script becomes $0, so add one before the values.
+				argv, firstValue = append(argv, "sh"), firstValue+1
 			}
 			index := slices.Index(argv[firstValue:], value)
 			if index < 0 {
@@ -49,7 +50,9 @@ func (w word) expandScript(argv []string, at int, copyParams bool, in argsource.
 		for i := firstValue; i < len(argv); i++ {
 			fmt.Fprintf(&prologue, "%s%d=${%[2]d}; ", prefix, i-at-1)
 		}
-		if firstValue == at+2 { // the script has no arguments of its own, so a sourced file must see none
+		// The script has no arguments of its own. Clear the positional parameters, so that a file
+		// that it sources does not see the values as arguments.
+		if firstValue == at+2 {
 			prologue.WriteString("set --; ")
 		}
 	}
@@ -61,16 +64,18 @@ func (w word) expandScript(argv []string, at int, copyParams bool, in argsource.
 type quoting uint8
 
 const (
-	unquoted        quoting = iota
-	wholeWord               // unquoted, and an argument by itself
-	singleQuotes            // '…'
-	dollarQuotes            // $'…'
-	noWordSplitting         // in double quotes, a here-document or arithmetic
+	unquoted     quoting = iota
+	wholeWord            // unquoted, and an argument by itself
+	singleQuotes         // '…'
+	dollarQuotes         // $'…'
+	// noWordSplitting is a context in which the shell does not split an expansion into words:
+	// double quotes, a here-document or arithmetic.
+	noWordSplitting
 )
 
-// quote returns shell code that expands to exactly the values of the referenced parameters. The
-// values become separate words only for wholeWord, because in x={} a second word would run as a
-// command.
+// quote returns shell code that expands to exactly the values of the referenced parameters. Several
+// values become separate words only if the placeholder is an unquoted argument by itself. Elsewhere
+// they are joined into one word, because in x={} a second word would run as a command.
 func (q quoting) quote(references []string) string {
 	joined := strings.Join(references, " ")
 	switch {

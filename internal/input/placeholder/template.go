@@ -29,10 +29,11 @@ type Template struct {
 	env           map[string]word
 	dir           word
 	scriptIndex   int    // index in argv of a shell's script; 0 if there is none
-	shell         string // the name of that shell
+	shell         string // the name of the shell that runs the script
 	implicitShell bool   // the user gave only the script, so the template picks the shell
-	// copyParams means that the script cannot rely on its positional parameters, so the values are
-	// copied to variables.
+	// copyParams means that the script may hide or change its positional parameters, for example
+	// with a function or shift. The script therefore starts by copying the input's values from
+	// those parameters to variables.
 	copyParams bool
 }
 
@@ -121,8 +122,10 @@ func placeholderAt(text, replace string, columns []string) (fragment, bool) {
 	if replace != "" && found[0] == "{}" {
 		return fragment{}, false
 	}
-	number, _ := strconv.Atoi(found[2])                                                                // 0 if there is none
-	if isColumn && (number > len(columns) || (found[3] != "" && columnIndex(columns, found[3]) < 0)) { // as in {2024} and {No.}
+	number, _ := strconv.Atoi(found[2]) // 0 if there is none
+	// Prefer the column with exactly this name if the usual meaning refers to nothing. For example,
+	// {2024} is not the 2024th value, and {No.} is not the column "No" without its extension.
+	if isColumn && (number > len(columns) || (found[3] != "" && columnIndex(columns, found[3]) < 0)) {
 		return named, true
 	}
 	return fragment{text: found[0], isPlaceholder: true, index: number, column: found[3], modifier: found[1] + found[4]}, true
@@ -151,8 +154,9 @@ func (t *Template) Names() (names []string) {
 	return names
 }
 
-// NeedsInput reports whether the command has a placeholder that cannot be meant as literal text.
-// {2} in a regular expression and {print} in an awk program can be, so they do not count.
+// NeedsInput reports whether the command has an unmistakable placeholder, such as {} or {.}. Plain
+// numbers and names in braces do not count, because they may be literal text, like {2} in a regular
+// expression or {print} in an awk program.
 func (t *Template) NeedsInput() bool {
 	return slices.ContainsFunc(t.fragments(), func(p *fragment) bool { return p.isPlaceholder && p.column == "" && (p.index == 0 || p.modifier != "") })
 }
@@ -219,8 +223,9 @@ func (t *Template) Bind(first argsource.Input) (warnings []string, err error) {
 	return append(warnings, t.lostWorkWarnings(len(first.Values) > 0)...), t.argv[t.scriptIndex].bindScript(t.shell)
 }
 
-// checkArguments rejects a placeholder in any script other than the one at t.scriptIndex, because
-// its value would be written into the code.
+// checkArguments rejects a placeholder in any argument that a shell would run as code, except in
+// the template's own script at t.scriptIndex. Only that script gets its values as parameters. In
+// any other, the value would become part of the code.
 func (t *Template) checkArguments() error {
 	argv := make([]string, len(t.argv))
 	for i, w := range t.argv {

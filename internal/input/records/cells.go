@@ -50,8 +50,9 @@ func (r *cellReader) readRow() (line int, cells []string, err error) {
 		line, _ = r.rows.FieldPos(0)
 		return line, cells, nil
 	}
-	// Tolerate a bare quote by splitting the raw row. LazyQuotes would also accept an unclosed
-	// quote, and merge all following rows into one cell.
+	// Tolerate a quote inside an unquoted cell by splitting the row's raw text at the separators.
+	// The option csv.Reader.LazyQuotes is no alternative, because it also accepts an unclosed
+	// quote, and then merges all following rows into one cell.
 	parseErr, ok := errors.AsType[*csv.ParseError](err)
 	if !ok || r.raw == nil || r.text.err != nil || !errors.Is(parseErr.Err, csv.ErrBareQuote) || parseErr.StartLine != parseErr.Line {
 		return 0, nil, err

@@ -64,8 +64,9 @@ func (o Options) detectFormat(head []byte, complete bool) fileFormat {
 		if (startsWithComment(head) || yamlFlowPattern.Match(bytes.Join(lines, []byte("\n")))) && !slices.Contains(jsonExtensions, ext) {
 			return formatYAML
 		}
-		// YAML's flow mappings start like JSON. Only in a YAML file is the meaning of a bare word
-		// such as None certain.
+		// The text starts like JSON but is not valid JSON, so it may be a YAML flow mapping. Read
+		// it as YAML only if the file's extension says so. In any other file, it is unclear what an
+		// unquoted word such as None means.
 		if slices.Contains(yamlExtensions, ext) && !startsAsJSON(head) {
 			return formatYAML
 		}

@@ -23,9 +23,10 @@ const separators = ",;\t|"
 // columnAliases maps alternative column prefixes to keys, so that label.NAME means labels.NAME.
 var columnAliases = map[string]string{"label": "labels"}
 
-// findHeader finds the separator and the header row that yield the most known keys. One title may
-// precede the header. More rows above it are an error, because they are probably records without a
-// header, one of which happens to contain a key.
+// findHeader finds the separator and the header row that yield the most known keys. One row, such
+// as the table's title, may precede the header. Further rows above it are an error: they are
+// probably data without a header, and the supposed header is a data row that happens to contain a
+// key.
 func (o Options) findHeader(head []byte) (header, error) {
 	choices := separators
 	if separator, ok := declaredSeparator(head); ok {
@@ -97,9 +98,10 @@ func normalizeKey(key string) string {
 	return strings.NewReplacer(" ", "_", "-", "_").Replace(strings.ToLower(strings.TrimSpace(key)))
 }
 
-// columnPath splits a column name into a path, and normalizes its first element if that is a known
-// key. The other elements belong to the handler, and cannot be normalized. Their spelling is
-// therefore unambiguous only if the first element needed no normalization.
+// columnPath splits a column name such as payload.to at its dots. If the first element is a known
+// key, it is converted to snake_case. The other elements are names that the user's code defines, so
+// they are kept as written. unambiguous is false if there are such elements and the first element
+// needed converting, because their spelling may then be wrong too.
 func (o Options) columnPath(name string) (path []string, unambiguous bool) {
 	path = strings.Split(name, ".")
 	key := normalizeKey(path[0])

@@ -18,9 +18,11 @@ var curlyQuotePattern = regexp.MustCompile(`^([^"]|"([^"\\]|\\.)*")*[“”„�
 
 // jsonReader reads a stream of JSON values, or the elements of one list.
 type jsonReader struct {
-	text           *textReader
-	dec            *json.Decoder
-	openingTokens  int // 0 for a stream, 1 for a list, 3 for a list under a key
+	text *textReader
+	dec  *json.Decoder
+	// openingTokens is the number of JSON tokens before the first record: 0 for a stream of values,
+	// 1 for [ and 3 for {"key": [.
+	openingTokens  int
 	skippedOpening bool
 }
 

@@ -18,7 +18,10 @@ var (
 // several lines, and input from a pipe must not stall.
 type nonDataRowFinder struct {
 	sawFirstRow bool
-	seenKinds   []string // kinds of notes already reported, or shown to be data by the first row
+	// seenKinds lists the kinds of rows, such as "a summary row", that need no further warning.
+	// Either one has been reported, or the table's first row looked like one, which shows that such
+	// rows are data.
+	seenKinds []string
 }
 
 func (f *nonDataRowFinder) warnings(cells []string, separator rune) []string {
@@ -38,7 +41,8 @@ func (f *nonDataRowFinder) warnings(cells []string, separator rune) []string {
 	return []string{fmt.Sprintf("%.60q looks like %s, but is read as data: remove the row if it is not data", strings.Join(cells, string(separator)), kind)}
 }
 
-// describeNonDataRow describes the kind of note that a non-empty row looks like, or returns "".
+// describeNonDataRow returns a description of a non-empty row that looks like a footer or a
+// summary, and "" for any other row.
 func describeNonDataRow(cells []string) string {
 	switch first := strings.TrimSpace(cells[0]); {
 	case exportFooterPattern.MatchString(first):

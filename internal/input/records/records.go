@@ -52,8 +52,8 @@ type Options struct {
 	Keys []string
 	// Objects lists the columns whose cells may be JSON objects and lists.
 	Objects []string
-	// Exact lists the columns whose cells keep their surrounding whitespace. It also covers the
-	// columns for their members.
+	// Exact lists the columns whose cells keep their surrounding whitespace. An entry such as
+	// payload also covers nested columns such as payload.to.
 	Exact []string
 	// Texts lists the keys whose values are always strings, so that YAML scalars under them are
 	// kept as written.

@@ -91,7 +91,9 @@ func newRowReader(in io.Reader, name string, wanted []string) (func() (Row, erro
 	if h.line > 0 && err != nil {
 		return nil, err
 	}
-	if len(h.cells) == 1 && strings.HasPrefix(h.cells[0], "\t") { // the tab follows an unnamed column, and is not whitespace
+	// A header that starts with a tab is tab-separated, and its first column has no name. The tab
+	// is not leading whitespace.
+	if len(h.cells) == 1 && strings.HasPrefix(h.cells[0], "\t") {
 		h = o.findHeaderWith('\t', head)
 	}
 	var warnings []string
@@ -104,9 +106,9 @@ func newRowReader(in io.Reader, name string, wanted []string) (func() (Row, erro
 
 var rowNumberPattern = regexp.MustCompile(`^\d+$`)
 
-// guessHeader finds a header without knowing its names. Of the first two non-empty rows, it picks
-// the first unless that is a title of one cell, and it picks the separator that yields the most
-// cells.
+// guessHeader finds a table's header without knowing any column names. It picks the separator that
+// yields the most cells. The header is the first non-empty row, unless that row has only one cell
+// and the second has more. The first row is then taken to be a title.
 func guessHeader(head []byte) header {
 	choices := separators
 	separator, declared := declaredSeparator(head)

@@ -16,13 +16,17 @@ type tableReader struct {
 
 // column describes how the cells of one column are stored in a record.
 type column struct {
-	name            string
-	path            []string // payload.to is the key "to" in the object "payload"
-	allowsJSON      bool     // cells may be JSON objects and lists
-	keepsWhitespace bool     // whitespace around cells is significant
+	name string
+	// path is the column's name, split at its dots. For example, the column payload.to is stored
+	// under the key "to" in the object "payload".
+	path            []string
+	allowsJSON      bool // cells may be JSON objects and lists
+	keepsWhitespace bool // whitespace around cells is significant
 	cellType        cellType
-	// needsTypeCheck means that a number in this column may not be meant as a string, and that no
-	// cell has been checked for that yet.
+	// needsTypeCheck applies to a column that declares no type, and that is nested under a key in
+	// Options.Values. Its cells become strings, so a cell that looks like a number or a boolean
+	// deserves a warning. The flag is cleared once the column's first non-empty cell has been
+	// checked.
 	needsTypeCheck bool
 }
 

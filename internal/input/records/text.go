@@ -24,12 +24,14 @@ var (
 // Each Read returns at most one line. A parser therefore never reads past its current line, which
 // keeps the line number accurate for its errors.
 type textReader struct {
-	in              *bufio.Reader
-	line            int  // line number of the bytes returned last
-	atLineStart     bool // the last Read finished a line
-	recordLine      int  // the line after the previous record
-	recordBudget    int  // bytes that may still be read before the next record must begin
-	mustHaveRecords bool // true unless a list has been read, which is valid without records
+	in           *bufio.Reader
+	line         int  // line number of the bytes returned last
+	atLineStart  bool // the last Read finished a line
+	recordLine   int  // the line after the previous record
+	recordBudget int  // bytes that may still be read before the next record must begin
+	// mustHaveRecords makes a text without records an error. It is cleared once a list has been
+	// read, because an empty list is valid.
+	mustHaveRecords bool
 	utf16           bool
 	err             error // the read error other than io.EOF, if any
 }

@@ -14,7 +14,7 @@ import (
 
 const (
 	maxRecordAliasBytes   = 8 << 20   // limit on the expansion of aliases in one record
-	maxDocumentAliasBytes = 256 << 20 // the same limit for all records of a document together
+	maxDocumentAliasBytes = 256 << 20 // limit on the expansion of aliases in a whole document
 	nodeOverheadBytes     = 32        // charged for each value in addition to its text
 	maxDepth              = 1000
 )
@@ -34,8 +34,11 @@ var (
 type scalarMode int
 
 const (
-	modeByKey scalarMode = iota // typed, until a key in Options.Texts or Options.Values sets the mode
-	modeText                    // kept as written
+	// modeByKey converts them to numbers and booleans, but lets a key in Options.Texts or
+	// Options.Values select another mode for its value.
+	modeByKey scalarMode = iota
+	// modeText keeps them as strings, exactly as they were written.
+	modeText
 	modeTyped
 )
 
@@ -96,7 +99,9 @@ func (c *yamlConverter) convert(n *yaml.Node) (any, error) {
 		return c.convertMapping(n)
 	default:
 		if n.Style == 0 && c.aliasDepth == 0 && syntaxhint.IsCurlyQuoted(n.Value) {
-			if c.mode == modeByKey && c.options.Texts != nil { // a setting, such as a cron expression, and not free text
+			// The value is a setting, such as a cron expression, in which curly quotes are a
+			// mistake. In free text they only deserve a warning.
+			if c.mode == modeByKey && c.options.Texts != nil {
 				return nil, errorAtLine(n.Line, "%.60s: %s", n.Value, syntaxhint.CurlyQuotes)
 			}
 			c.warnings = append(c.warnings, fmt.Sprintf("%.60s keeps its quotes, because %s", n.Value, syntaxhint.CurlyQuotes))

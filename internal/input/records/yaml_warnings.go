@@ -27,7 +27,8 @@ func scalarWarnings(n *yaml.Node) []string {
 	return nil
 }
 
-// missingValueWarnings warns about a key whose intended value YAML has interpreted as its own syntax.
+// missingValueWarnings warns about a key that has no value because YAML has read the intended value
+// as something else. For example, in "color: #fff" the value is read as a comment.
 func missingValueWarnings(mapping, key, value *yaml.Node) []string {
 	switch comment := cmp.Or(key.LineComment, value.LineComment); {
 	case !isOmitted(value):

@@ -67,7 +67,9 @@ func ExplainYAMLError(err error, text []byte) (line int, cause string) {
 		}
 	}
 	lines := strings.Split(string(text), "\n")
-	for n := line; hintsByMessage[cause] == tabsHint && n <= len(lines); n++ { // the parser reports the line of the value before the tab
+	// For a tab in the indentation, the parser reports the line of the preceding value. Search
+	// onwards from there for the line with the tab.
+	for n := line; hintsByMessage[cause] == tabsHint && n <= len(lines); n++ {
 		if hintsByLine[0].pattern.MatchString(lines[n-1]) {
 			return n, tabsHint
 		}

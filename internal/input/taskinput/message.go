@@ -97,9 +97,10 @@ func isOptionalReport(d protoreflect.MessageDescriptor, field string) bool {
 	return fromWorker && (field == "progress" || field == "output" || field == "running")
 }
 
-// isEmptyFilter reports whether a condition of a DeadFilter is present but empty, as when it comes
-// from an unset shell variable. In the message that would equal no condition, and so select every
-// task. The kind may be empty, because there are tasks without a kind.
+// isEmptyFilter reports whether a field of a DeadFilter, which selects dead tasks, is given as an
+// empty string. That can come from an unset shell variable. It would decode like a missing field,
+// so the filter would select every task. The field "kind" may be empty, because there are tasks
+// without a kind.
 func isEmptyFilter(m protoreflect.Message, name string, value []byte) bool {
 	s, isText := decodeString(value)
 	return m.Descriptor().FullName() == "taskraft.v1.DeadFilter" && name != "kind" && isText && strings.TrimSpace(s) == ""

@@ -23,7 +23,9 @@ var extraTaskKeys = []string{"argv", "json", "text"}
 
 // payloadState tracks the keys of one message that set its payload or result.
 type payloadState struct {
-	path, key    string // of the key that set the payload; only one key may
+	// key is the JSON key that has set the payload, and path locates it in errors. Only one key may
+	// set the payload.
+	path, key    string
 	isJSON       bool   // the payload is JSON, unless content_type says otherwise
 	isCommand    bool   // the payload is that of a task of kind command
 	emptyCmdPath string // path of an empty cmd, if there is one
@@ -43,7 +45,8 @@ func (p *payloadState) handleKey(r *reader, path, key string, raw []byte, m prot
 		if null || raw[0] == '"' || f.Kind() != protoreflect.BytesKind || m.Descriptor().Fields().ByName("content_type") == nil {
 			return false, nil
 		}
-		p.isJSON = true // a task's result
+		// The field is a task's result, given as a JSON value instead of base64.
+		p.isJSON = true
 		m.Set(f, protoreflect.ValueOfBytes(bytes.Clone(raw)))
 		return true, nil
 	}

@@ -72,7 +72,9 @@ func (r *reader) readScalar(path string, raw []byte, f protoreflect.FieldDescrip
 	if f.Name() == "priority" {
 		kind.want = "a whole number from -100 to 100"
 	} else if isNumericKind(f.Kind()) && len(raw) > 9 && strings.Trim(string(raw), `"0123456789`) == "" {
-		kind.want = "a smaller number" // the field's limit is far below that of its type
+		// If this long number is rejected, it has overflowed the field's type. The error does not
+		// name the type's maximum, because the field's own limit is far lower.
+		kind.want = "a smaller number"
 	}
 	m := kind.wrapper.ProtoReflect().New()
 	if err := protojson.Unmarshal(normalizeScalar(raw, f.Kind()), m.Interface()); err != nil {

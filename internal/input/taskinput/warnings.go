@@ -39,9 +39,10 @@ func (r *reader) warnIfPlainText(path string, raw []byte) {
 	r.warn(path, "%s is decoded as base64, to the bytes %s; %s for the text itself", quoteClipped(s), bytes, advice)
 }
 
-// needsSecondPass reports whether a decoded message needs a second look by the lenient reader: some
-// base64 in it may have been plain text, a task has nothing to run, or a condition may be empty. It
-// inspects the decoded message, so it costs almost nothing.
+// needsSecondPass reports whether a message that protojson has accepted must be decoded again by
+// this package's own reader, which detects likely mistakes. That is the case if some base64 in it
+// may have been plain text, if a task has nothing to run, or if a filter may have an empty
+// condition. It inspects only the decoded message, so it costs almost nothing.
 func needsSecondPass(m proto.Message) bool {
 	switch m := m.(type) {
 	case *taskraftv1.TaskSpec:
@@ -68,7 +69,9 @@ func needsSecondPass(m proto.Message) bool {
 
 func anyTaskNeedsSecondPass(tasks ...*taskraftv1.TaskSpec) bool {
 	for _, t := range tasks {
-		if t.GetKind() == "" && t.GetCmd() == "" && len(t.GetPayload()) == 0 { // cmd may have been an empty string
+		// The task has nothing to run. Its JSON may have had "cmd": "", which is an error that
+		// protojson does not detect.
+		if t.GetKind() == "" && t.GetCmd() == "" && len(t.GetPayload()) == 0 {
 			return true
 		}
 		if mayBePlainText(t.GetPayload()) || (len(t.GetOnSuccess()) > 0 && anyTaskNeedsSecondPass(t.GetOnSuccess()...)) || (len(t.GetOnDead()) > 0 && anyTaskNeedsSecondPass(t.GetOnDead()...)) {
@@ -114,7 +117,9 @@ func looksLikeWords(s string, maxChanges int) bool {
 		case c != '-' && c != '_' && c != '/':
 			return false
 		}
-		if last != 0 && class != 0 && class != last && (last != upper || class != lower) { // a capitalized word such as Ann is not a change
+		// Count each switch between classes, except from upper to lower case, which is normal in a
+		// capitalized word such as Ann.
+		if last != 0 && class != 0 && class != last && (last != upper || class != lower) {
 			changes++
 		}
 		if class != 0 {

@@ -20,7 +20,8 @@ func Decode(data []byte) []byte {
 		data = []byte(string(utf16.Decode(units)))
 	}
 	const bom = "\ufeff"
-	// concatenated files have marks in the middle
+	// Also remove byte order marks at the start of later lines, which result from concatenating
+	// files.
 	return bytes.ReplaceAll(bytes.TrimPrefix(data, []byte(bom)), []byte("\n"+bom), []byte("\n"))
 }
 

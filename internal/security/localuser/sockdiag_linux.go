@@ -20,7 +20,9 @@ const (
 	requestBytes  = unix.NLMSG_HDRLEN + 56
 	responseBytes = 72
 
-	sockIDOffset = 8 // in a request, after the netlink header; in a response the offset is 4
+	// sockIDOffset is the offset of the socket's ports and addresses in a request, counted from the
+	// end of the netlink header. In a response, their offset is 4.
+	sockIDOffset = 8
 	stateOffset  = 1
 	uidOffset    = 64
 	inodeOffset  = 68

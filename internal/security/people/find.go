@@ -12,8 +12,8 @@ import (
 // Found is the result of Find.
 type Found struct {
 	Tokens []*taskraftv1.Token
-	// WithoutAddress names the other users whose address is unknown. Any of them may be the user in
-	// question.
+	// WithoutAddress lists the token names of the other users whose email address is unknown. Any
+	// of them may be the user that Find was asked for.
 	WithoutAddress []string
 }
 
@@ -47,7 +47,8 @@ func (f Found) MoveLast(name string) {
 	}
 }
 
-// DescribeUnchecked returns a one-line warning about a non-empty WithoutAddress list.
+// DescribeUnchecked returns a one-line warning that lists the users who could not be matched,
+// because their email address is unknown. names is [Found.WithoutAddress], and must not be empty.
 func DescribeUnchecked(names []string) string {
 	const maxNames = 10
 	list := strings.Join(names[:min(len(names), maxNames)], " ")
@@ -64,15 +65,17 @@ func isKnownAs(person *taskraftv1.Token, address string) bool {
 	if recorded := person.GetAddresses(); len(recorded) > 0 {
 		return slices.ContainsFunc(recorded, func(own string) bool { return sameAddress(own, address) })
 	}
-	// Sign-ins below feature level 6 record no address, but the name may be derived from one.
-	// Different addresses can yield the same name, so this is the last resort.
+	// A sign-in below feature level 6 records no email address, but the token's name may be derived
+	// from the address. Comparing names is the last resort, because different addresses can yield
+	// the same name.
 	names := []string{NameByAddress(address), NameAtIssuer(address, person.GetIssuer())}
 	return slices.Contains(names, person.GetName()) || slices.Contains(names, trimNumericSuffix(person.GetName()))
 }
 
-// sameAddress compares addresses more loosely than an issuer's rules do, which is safe because it
-// is used only to revoke permissions. Entra ID prefixes a guest's address with the name of its
-// provider, as in live.com#ada@example.com.
+// sameAddress reports whether a user's own email address matches the wanted one. It ignores case,
+// and the prefix that Entra ID adds to a guest's address, as in live.com#ada@example.com. This is
+// looser than the rules that grant roles at sign-in, which is safe because it is used only to
+// revoke permissions.
 func sameAddress(own, wanted string) bool {
 	_, guest, _ := strings.Cut(own, "#")
 	return strings.EqualFold(own, wanted) || strings.EqualFold(guest, wanted)

@@ -6,7 +6,8 @@ import (
 	"strings"
 )
 
-// maxNameBytes leaves space for a suffix within the 64 bytes of a token's name.
+// maxNameBytes limits the length of a token name that is derived for a user. A token's name can
+// have 64 bytes, and the rest is left for a numeric suffix in case the name is taken.
 const maxNameBytes = 59
 
 // UsernameClaims are the claims with a username, which is often an email address too. Version 1.0

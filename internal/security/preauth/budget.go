@@ -10,8 +10,9 @@ import (
 // more than a thousand clients.
 const MaxBytes = 128 << 20
 
-// largeSourceDivisor defines a heavy source: one that holds more than 1/largeSourceDivisor of the budget. Fewer
-// than largeSourceDivisor sources can be heavy, so the heaviest is quick to find.
+// largeSourceDivisor determines which IP addresses are evicted from first: those that hold more
+// than 1/largeSourceDivisor of the budget. Fewer than largeSourceDivisor addresses can be that
+// large, so the largest is quick to find.
 const largeSourceDivisor = 16
 
 // Budget is the memory that unauthenticated clients may hold together. It is safe for concurrent use.
@@ -59,7 +60,8 @@ func NewBudget(maxBytes, maxClaims int) *Budget {
 // Claim charges bytes to the client at an address, until the claim is released or evicted. An
 // eviction calls evict once, which must free the memory. It may do so before Claim returns.
 func (b *Budget) Claim(client net.Addr, bytes int, evict func()) *Claim {
-	host, _, _ := net.SplitHostPort(client.String()) // addresses without a port share one source
+	// An address without a port yields an empty host, so all such clients count as one address.
+	host, _, _ := net.SplitHostPort(client.String())
 	c := &Claim{budget: b, evict: evict, bytes: bytes}
 	b.mu.Lock()
 	c.source = b.sources[host]
@@ -127,9 +129,12 @@ func (b *Budget) evictExcess() {
 	}
 }
 
-// nextToEvict returns the oldest claim of the heaviest source, so that a flood from a few addresses
-// displaces only itself. If no source is heavy, it returns the oldest claim of all. Otherwise a flood
-// from thousands of addresses would make any client with two connections the heaviest.
+// nextToEvict returns the oldest claim of the IP address that holds the most memory, so that a
+// flood from a few addresses displaces only itself.
+//
+// If no address holds a large share of the budget, it returns the oldest claim of all instead.
+// Without this exception, a flood from thousands of addresses would make any client with two
+// connections the largest holder.
 func (b *Budget) nextToEvict() *Claim {
 	claims := &b.claims
 	maxUsed := 0

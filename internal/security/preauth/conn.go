@@ -5,42 +5,46 @@ import (
 	"sync/atomic"
 )
 
-// The charges for a connection.
+// Estimates of the memory that an unauthenticated connection holds. They are charged to the
+// [Budget].
 const (
-	// socketBytes covers the socket, and the goroutine that waits for its first byte.
+	// socketBytes is the estimated memory of the socket, and of the goroutine that waits for its
+	// first byte.
 	socketBytes = 12 << 10
-	// protocolBytes covers TLS, and the buffers and goroutines of the protocol above it.
+	// protocolBytes is the estimated memory of TLS, and of the buffers and goroutines of the
+	// protocol above it.
 	protocolBytes = 28 << 10
-	// memoryPerInputByte is the charge for each byte received. Parsed certificates and headers are much
-	// larger than their encoding.
+	// memoryPerInputByte is the estimated memory, in bytes, for each byte received. Parsed
+	// certificates and headers are much larger than their encoding.
 	memoryPerInputByte = 16
-	// MaxInputBytes limits how much of a connection's input is charged. No protocol may retain more
-	// than that without a claim of its own. Later input replaces earlier input, so the charge for a
-	// load balancer's health check connection does not grow indefinitely.
+	// MaxInputBytes is how much of an unauthenticated connection's input counts against the
+	// [Budget]. A protocol that retains more input than that must make a separate [Claim] for it.
+	// Further input is assumed to replace earlier input in memory. The charge for a long-lived
+	// connection, such as a load balancer's health check, therefore does not grow indefinitely.
 	MaxInputBytes = 32 << 10
 )
 
-// Conn is an accepted connection. It has a claim while its client is anonymous, and is closed if
-// that claim is evicted.
+// Conn is an accepted connection whose memory counts against a [Budget] until its client
+// authenticates. Until then, the budget may evict the connection, which closes it.
 type Conn struct {
 	net.Conn
 	budget     *Budget
-	claim      atomic.Pointer[Claim] // nil once the client has authenticated
+	claim      atomic.Pointer[Claim] // the connection's share of the budget; nil once the client has authenticated
 	inputBytes atomic.Int64          // received while the client was anonymous
 	onEvict    atomic.Pointer[func()]
 	closed     atomic.Bool
 }
 
-// Admit charges the budget for a connection that has just been accepted.
+// Admit wraps a connection that has just been accepted, and starts counting its memory against b.
 func (b *Budget) Admit(raw net.Conn) *Conn {
 	c := &Conn{Conn: raw, budget: b}
 	c.claim.Store(b.Claim(raw.RemoteAddr(), socketBytes, c.evict))
 	return c
 }
 
-// Replace takes c out of the budget, and admits a connection that is tunnelled inside c. The inner
-// connection is charged for the protocols of both, and inherits the function that was set with
-// OnEvict.
+// Replace stops counting c against the memory budget, and instead counts inner, a connection that
+// is tunnelled inside c. The charge for inner includes the protocol memory of c. inner also
+// inherits the function that was set with OnEvict.
 func (c *Conn) Replace(inner net.Conn) *Conn {
 	c.LeaveBudget()
 	admitted := c.budget.Admit(inner)
@@ -49,31 +53,36 @@ func (c *Conn) Replace(inner net.Conn) *Conn {
 	return admitted
 }
 
-// BeginProtocol charges for the handshake that is about to start.
+// BeginProtocol adds the estimated memory of TLS and the application protocol to the connection's
+// share of the [Budget]. Call it just before the handshake.
 func (c *Conn) BeginProtocol() { c.Grow(protocolBytes) }
 
-// Grow charges for further memory that the connection holds, if its client is anonymous.
+// Grow adds bytes to the memory that the connection counts against the [Budget]. It does nothing
+// once the client has authenticated.
 func (c *Conn) Grow(bytes int) {
 	if claim := c.claim.Load(); claim != nil {
 		claim.Grow(bytes)
 	}
 }
 
-// IsAnonymous reports whether the connection counts against the budget.
+// IsAnonymous reports whether the connection counts against the memory budget for unauthenticated
+// clients.
 func (c *Conn) IsAnonymous() bool { return c.claim.Load() != nil }
 
 // InputBytes returns how many bytes have been read while the client was anonymous.
 func (c *Conn) InputBytes() int { return int(c.inputBytes.Load()) }
 
-// LeaveBudget takes the connection out of the budget, because its client has authenticated.
+// LeaveBudget stops counting the connection against the memory budget for unauthenticated clients.
+// Call it once the client has authenticated.
 func (c *Conn) LeaveBudget() {
 	if claim := c.claim.Swap(nil); claim != nil {
 		claim.Release()
 	}
 }
 
-// ReenterBudget puts the connection back into the budget, because a proxy has reused it for an anonymous
-// request. headBytes is the part of that request that has already been read.
+// ReenterBudget counts an authenticated connection against the memory budget for unauthenticated
+// clients again. That is needed when a proxy reuses the connection for a request without a
+// credential. headBytes is how much of that request has already been read.
 func (c *Conn) ReenterBudget(headBytes int) {
 	if c.IsAnonymous() {
 		return
@@ -81,7 +90,8 @@ func (c *Conn) ReenterBudget(headBytes int) {
 	c.inputBytes.Store(int64(headBytes))
 	claim := c.budget.Claim(c.RemoteAddr(), socketBytes+protocolBytes+memoryPerInputByte*headBytes, c.evict)
 	c.claim.Store(claim)
-	if c.closed.Load() { // Close may have missed the claim
+	// A concurrent Close may have run before the claim was stored, and so could not release it.
+	if c.closed.Load() {
 		claim.Release()
 	}
 }

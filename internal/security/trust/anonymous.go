@@ -19,11 +19,13 @@ func (n *Negotiator) Budget() *preauth.Budget {
 	return n.budget
 }
 
-// IsAnonymous reports whether a connection from [Negotiator.Accept] counts against the budget.
+// IsAnonymous reports whether a connection from [Negotiator.Accept] counts against the memory
+// budget for unauthenticated clients.
 func (c *Conn) IsAnonymous() bool { return c.preauthConn.IsAnonymous() }
 
-// MarkAuthenticated takes a connection from [Negotiator.Accept] out of the budget. Accept does so
-// for a valid client certificate. For any other credential, the application protocol must call it.
+// MarkAuthenticated stops counting a connection from [Negotiator.Accept] against the memory budget
+// for unauthenticated clients. Accept calls it for a valid client certificate. For any other
+// credential, the application protocol must call it.
 func (c *Conn) MarkAuthenticated() {
 	if !c.IsAnonymous() {
 		return
@@ -37,9 +39,10 @@ func (c *Conn) MarkAuthenticated() {
 	}
 }
 
-// MarkAnonymous puts a connection from [Negotiator.Accept] back into the budget, for a request
-// without a credential of which headBytes have been read. The connection may then be evicted, so it
-// must carry no other request.
+// MarkAnonymous counts a connection from [Negotiator.Accept] against the memory budget for
+// unauthenticated clients again, because it carries a request without a credential. headBytes is
+// how much of that request has been read. The connection may then be evicted, so it must carry no
+// other request.
 func (c *Conn) MarkAnonymous(headBytes int) {
 	c.preauthConn.ReenterBudget(headBytes)
 	if c.batcher != nil {
@@ -47,16 +50,18 @@ func (c *Conn) MarkAnonymous(headBytes int) {
 	}
 }
 
-// Charge adds bytes to the claim of an anonymous connection.
+// Charge adds bytes to the memory that the connection counts against the budget for unauthenticated
+// clients. It does nothing once the client has authenticated.
 func (c *Conn) Charge(bytes int) { c.preauthConn.Grow(bytes) }
 
-// OnEvict sets a function that is called if the budget evicts the connection.
+// OnEvict sets a function that is called if the connection is closed because the memory budget for
+// unauthenticated clients is full.
 func (l *LazyConn) OnEvict(stop func()) { l.preauthConn.OnEvict(stop) }
 
 type anonymousKey struct{}
 
-// WithAnonymous returns the context for a request without a credential, which must be the only
-// request on c.
+// WithAnonymous returns a context that marks a request as having no credential, and records c as
+// its connection. No other request may be in progress on c.
 func WithAnonymous(ctx context.Context, c *Conn) context.Context {
 	return context.WithValue(ctx, anonymousKey{}, c)
 }
@@ -69,11 +74,12 @@ func AnonymousConn(ctx context.Context) *Conn {
 
 var errHandshakeTooLarge = errors.New("the TLS handshake is too large")
 
-// handshakeLimit fails a TLS handshake that needs more input than the budget charges for. crypto/tls
-// would accept 256 KiB of certificates, and keep them for the life of the connection.
+// handshakeLimit fails a TLS handshake once it has read preauth.MaxInputBytes, which is all the
+// input that the memory budget for unauthenticated clients accounts for. crypto/tls alone would
+// accept 256 KiB of certificates, and keep them for the life of the connection.
 type handshakeLimit struct {
 	net.Conn
-	preauthConn *preauth.Conn // nil after the handshake
+	preauthConn *preauth.Conn // counts the bytes read; set to nil after the handshake, which lifts the limit
 }
 
 // Read implements net.Conn.

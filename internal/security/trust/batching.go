@@ -28,7 +28,9 @@ type batchingConn struct {
 
 	mu    sync.Mutex // guards batch and err, because TLS also sends records on its own
 	batch *[]byte    // nil outside writeBatched
-	err   error      // a batch that TLS considers sent was lost, so all later writes fail
+	// err is the error with which a batch failed to be sent. All later writes return it, because
+	// TLS believes that the lost records were sent.
+	err error
 
 	// The remaining fields are for reading, which TLS serializes.
 	moreAvailable bool    // the socket probably has more data than the last Read took

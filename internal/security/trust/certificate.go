@@ -17,9 +17,13 @@ import (
 // Role is the role of a peer, as its certificate proves it.
 type Role string
 
-// The roles. Master and Root have the cluster key, and only Master may use the Raft port. A Guest
-// has only a certificate file, so its validity dates are checked. A Holder has a token, which the
-// CA does not sign, and whose permissions are in the replicated state.
+// The roles that a peer can have.
+//   - Master is a master, which has the cluster key. Only this role may use the Raft port.
+//   - Root is any other process that has the cluster key.
+//   - Guest is a program that has only a certificate file. The certificate's validity dates are
+//     checked.
+//   - Holder is a client with a token. The cluster's CA does not sign tokens, and their permissions
+//     are in the replicated state.
 const (
 	Master Role = "master"
 	Root   Role = "root"
@@ -41,8 +45,9 @@ const caNamePrefix = "taskraft cluster "
 
 func (p Pin) caName() pkix.Name { return pkix.Name{CommonName: caNamePrefix + p.String()} }
 
-// placeholderCA returns a certificate that has only the name of a CA, for a list of acceptable CAs.
-// A token's holder knows nothing else about the CA.
+// placeholderCA returns a stub certificate that has only the name of a cluster's CA, for the list
+// of acceptable CAs in a TLS handshake. A process that has only a token knows nothing else about
+// the CA.
 func placeholderCA(ca Pin) *x509.Certificate {
 	name, err := asn1.Marshal(ca.caName().ToRDNSequence())
 	if err != nil {
@@ -92,7 +97,8 @@ func (k *Key) issue(role Role, name string, hosts []string, now time.Time, lifet
 	}
 	if role == Guest {
 		t.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}
-		t.DNSNames = nil // a guest never acts as a server
+		// A Guest certificate is only for clients, so it needs no server name.
+		t.DNSNames = nil
 	}
 	for _, h := range hosts {
 		if ip := net.ParseIP(h); ip != nil {

@@ -22,15 +22,18 @@ var errPlaintext = errors.New("plaintext connection, but this cluster requires T
 // Conn is a TLS or plaintext connection to or from one of a master's services, together with the
 // peer's identity.
 type Conn struct {
-	net.Conn    // the TLS connection, or the raw one
-	raw         net.Conn
-	preauthConn *preauth.Conn // same as raw; set only on connections from Negotiator.Accept
+	net.Conn // the TLS connection, or the raw one
+	raw      net.Conn
+	// preauthConn is raw with its concrete type, which counts it against the memory budget for
+	// unauthenticated clients. It is set only on connections from Negotiator.Accept.
+	preauthConn *preauth.Conn
 	batcher     *batchingConn // the layer below TLS; nil for plaintext
-	// negotiator closes the connection when the cluster is locked or unlocked. It is nil if the
-	// peer authenticated in the handshake.
+	// negotiator is the Negotiator that tracks this connection, in order to close it when the
+	// cluster starts or stops allowing plaintext. It is nil if the peer authenticated in the
+	// handshake.
 	negotiator *Negotiator
-	// creds closes the connection when the key that verified the peer is removed. It is nil if no
-	// key verified the peer.
+	// creds points to the Credentials that track this connection, in order to close it when the key
+	// that verified the peer is removed. It is nil if no key verified the peer.
 	creds            *Credentials
 	service          Service
 	peer             Identity
@@ -43,8 +46,8 @@ type Conn struct {
 // key, or a certificate or token that the cluster accepts. It is false for plaintext.
 func (c *Conn) IsTLSAuthenticated() bool { return c.tlsAuthenticated }
 
-// Identity returns the identity that the peer has proved. A Holder's token may be unknown to the
-// cluster.
+// Identity returns the identity that the peer has proved. If the peer has presented a token, that
+// token may still be unknown to the cluster.
 func (c *Conn) Identity() Identity { return c.peer }
 
 // Refused reports whether the peer uses plaintext although that is not allowed. Such a connection
@@ -97,7 +100,8 @@ func (n *Negotiator) AcceptPaced(service Service, raw net.Conn, awaitTurn func()
 	return n.acceptAdmitted(service, n.budget.Admit(raw), awaitTurn)
 }
 
-// acceptAdmitted is like AcceptPaced, for a connection that already counts against the budget.
+// acceptAdmitted is like AcceptPaced, for a connection that already counts against the memory
+// budget for unauthenticated clients.
 func (n *Negotiator) acceptAdmitted(service Service, raw *preauth.Conn, awaitTurn func() error) (*Conn, error) {
 	c, err := n.negotiate(service, raw, awaitTurn)
 	if err != nil {
@@ -115,7 +119,9 @@ func (n *Negotiator) acceptAdmitted(service Service, raw *preauth.Conn, awaitTur
 			n.trackUnauthenticated(c)
 		}
 	}
-	if c.tlsAuthenticated || n.AllowsPlaintext() { // a cluster that is not locked trusts every client
+	// A cluster that allows plaintext trusts every client, so none of its connections counts
+	// against the memory budget for unauthenticated clients.
+	if c.tlsAuthenticated || n.AllowsPlaintext() {
 		c.MarkAuthenticated()
 	}
 	return c, nil
@@ -222,7 +228,7 @@ func (l *listener) Accept() (net.Conn, error) {
 // use.
 type LazyConn struct {
 	net.Conn                  // the raw connection
-	preauthConn *preauth.Conn // the same raw connection
+	preauthConn *preauth.Conn // the embedded connection, with its concrete type
 	negotiator  *Negotiator
 	service     Service
 

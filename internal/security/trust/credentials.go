@@ -20,7 +20,8 @@ const (
 	GRPC Service = "h2"
 	HTTP Service = "http/1.1"
 
-	// Faktory clients negotiate no protocol.
+	// Faktory is the port for clients of the Faktory job protocol. Unlike the others, its value is
+	// not negotiated in the handshake, because those clients name no ALPN protocol.
 	Faktory Service = "faktory"
 )
 
@@ -41,7 +42,7 @@ type Credentials struct {
 	current       secrets
 	certs         map[Pin]*tls.Certificate // keyed by the pin of the cluster key
 	certsIssuedAt time.Time
-	conns         map[*Conn]struct{} // open connections that one of the keys has verified
+	conns         map[*Conn]struct{} // the open connections whose peer was verified with a trusted key
 
 	lastOutdatedClose time.Time // when CloseOutdated last closed a connection
 }
@@ -49,12 +50,14 @@ type Credentials struct {
 // secrets holds the material with which a process authenticates: a token, a JWT, or cluster keys.
 type secrets struct {
 	token         *Token
-	keys          []*Key // the first signs, and all are trusted
+	keys          []*Key // the trusted cluster keys; the first is the signing key, which is used by default
 	jwt           string
-	clusterCAPins []Pin // with a JWT: the cluster keys in the CA file
+	clusterCAPins []Pin // the pins of the cluster keys in the CA file; set only if jwt is
 
-	otherCAs    *x509.CertPool // with a JWT: the other CAs in the CA file, or nil
-	otherCAsSum Pin            // a fingerprint of otherCAs
+	// otherCAs holds the CAs in the CA file that belong to no cluster key, such as a proxy's. It is
+	// nil if there are none, or if jwt is not set.
+	otherCAs    *x509.CertPool
+	otherCAsSum Pin // a fingerprint of otherCAs
 }
 
 // tokenID returns the id of the token, or zero if there is none.
@@ -80,8 +83,9 @@ func (s secrets) String() string {
 	return strings.Join(names, " ")
 }
 
-// pin returns the pin of the signing key, or of the cluster key that the token or CA file names. It
-// is zero for a JWT without the cluster's CA.
+// pin returns the fingerprint of the default cluster key. That is the first key in the key file, or
+// else the key that the token or the CA file names. It is zero for a JWT whose CA file lacks the
+// cluster's CA.
 func (s secrets) pin() Pin {
 	if s.token != nil {
 		return s.token.clusterKeyPin
@@ -120,8 +124,8 @@ func MasterFromKeyFile(path, name string, hosts ...string) (*Credentials, error)
 	return loadCredentials(keyFile.withPath(path), Master, name, hosts)
 }
 
-// RootFromKeyFile returns the credentials of a process other than a master whose cluster key is in
-// a file. It returns nil if path is empty.
+// RootFromKeyFile reads the cluster key from a file, and returns credentials for a process that is
+// not a master. It returns nil if path is empty.
 func RootFromKeyFile(path, name string) (*Credentials, error) {
 	if path == "" {
 		return nil, nil
@@ -164,7 +168,8 @@ func (cr *Credentials) secrets() secrets {
 	return cr.current
 }
 
-// Pin returns the pin of the signing key, or of the cluster key that the token is for.
+// Pin returns the fingerprint of the default cluster key. That is the first key in the key file, or
+// else the key that the token is for.
 func (cr *Credentials) Pin() Pin { return cr.secrets().pin() }
 
 // HasToken reports whether the credentials are a token or a JWT. It is false for nil.
@@ -173,8 +178,9 @@ func (cr *Credentials) HasToken() bool { return cr != nil && cr.role == Holder }
 // Trusts reports whether a cluster key is trusted. Tokens for other keys are not accepted.
 func (cr *Credentials) Trusts(key Pin) bool { return cr.secrets().trusts(key) }
 
-// certificate returns the certificate for a cluster key, or for the signing key if pin is unknown.
-// It reissues the certificates when they are due for renewal.
+// certificate returns the certificate to present to a peer that requests the cluster key with this
+// pin. If that key is unknown, it returns the certificate for the default key. It reissues the
+// certificates when they are due for renewal.
 func (cr *Credentials) certificate(pin Pin) (*tls.Certificate, error) {
 	cr.mu.Lock()
 	defer cr.mu.Unlock()

@@ -13,8 +13,8 @@ import (
 // KeyMismatchError means that the peer has a different cluster key than expected.
 type KeyMismatchError struct {
 	Got, Want Pin
-	Token     bool // Want comes from a token
-	CAFile    bool // Want comes from the CA file of a JWT
+	Token     bool // the expected key is the one that a token names
+	CAFile    bool // the expected key comes from the CA file, which a client with a JWT uses
 }
 
 func (e *KeyMismatchError) Error() string { return "it " + e.text() }
@@ -40,13 +40,13 @@ var (
 // Identity is the verified identity of a connection's peer.
 type Identity struct {
 	Role  Role // empty for a peer without a certificate
-	Token Pin  // for a Holder; the cluster may not know this token
-	Key   Pin  // the cluster key that verified the peer, or that a Holder has requested
+	Token Pin  // the id of the peer's token, if it has presented one; the cluster may not know it
+	Key   Pin  // the cluster key that verified the peer or, for a peer with a token, the key that it has requested
 }
 
 // identify verifies the peer's certificate, and returns its role or its token. It ignores host
-// names, because the CA signs only for holders of its own key, and it checks dates only for a
-// Guest.
+// names, because the cluster's CA signs only for holders of its own key. It checks validity dates
+// only for the role Guest, whose holder has a certificate file but not the key.
 func (s secrets) identify(state tls.ConnectionState) (Identity, error) {
 	certs := state.PeerCertificates
 	if len(certs) == 0 {

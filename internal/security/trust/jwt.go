@@ -48,8 +48,9 @@ func (f *secretFile) withCA(jwt string) (string, error) {
 	return jwt + fileSeparator + string(textfile.Decode(ca)), nil
 }
 
-// parseJWTSecrets extracts the pins of the cluster keys in the CA file, which verify masters as a
-// token's pin does. The file's other CAs are used for ByName.
+// parseJWTSecrets returns the secrets of a client with a JWT. ca is the text of the CA file. The
+// cluster CAs in it are reduced to their pins, which verify masters just as the pin in a token
+// does. Any other CA in it is used for ordinary verification by host name (see [ByName]).
 func (f *secretFile) parseJWTSecrets(jwt, ca string) (secrets, error) {
 	s := secrets{jwt: jwt}
 	for block, rest := pem.Decode([]byte(ca)); block != nil; block, rest = pem.Decode(rest) {

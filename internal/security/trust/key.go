@@ -69,7 +69,8 @@ func (k *Key) Pin() Pin { return k.pin }
 // deriveKey derives a P-256 key from a secret. The derivation is deterministic and must never
 // change. See docs/adr/0010-cluster-key.md.
 func deriveKey(secret, salt []byte, purpose string) (*ecdsa.PrivateKey, error) {
-	for i := range 8 { // about one in 2^32 candidates is out of range
+	// About one in 2^32 derived values is not a valid P-256 private key, so try several.
+	for i := range 8 {
 		b, err := hkdf.Key(sha256.New, secret, salt, fmt.Sprintf("taskraft %s %d", purpose, i), 32)
 		if err != nil {
 			return nil, err

@@ -14,7 +14,8 @@ import (
 const maxKeys = 2
 
 // ReadKeys reads a file of cluster keys, one per line. It ignores empty lines and lines that start
-// with #. The first key signs, and all are trusted. It rejects a world-readable file.
+// with #. All the keys are trusted, and the first is the one that signs certificates by default. It
+// rejects a world-readable file.
 func ReadKeys(path string) ([]*Key, error) {
 	s, err := keyFile.withPath(path).read()
 	return s.keys, err

@@ -41,7 +41,7 @@ type Negotiator struct {
 	mu              sync.Mutex
 	hasToken        func(Pin) bool // reports whether the cluster has the token with this id
 	locked          bool
-	strict          bool               // reject plaintext even if the cluster is unlocked
+	strict          bool               // reject plaintext even if the cluster's setting allows it
 	unauthenticated map[*Conn]struct{} // open connections whose peer did not authenticate in a handshake
 	plaintextSeen   map[plaintextPeerKey]time.Time
 }
@@ -52,8 +52,8 @@ type plaintextPeerKey struct {
 	outbound bool // this master opened the connection
 }
 
-// NewNegotiator returns a Negotiator that starts out locked. If strict is set, it never allows
-// plaintext.
+// NewNegotiator returns a Negotiator that accepts only TLS until SetLocked(false) is called. If
+// strict is set, it never allows plaintext.
 func NewNegotiator(p *Credentials, strict bool) *Negotiator {
 	return &Negotiator{
 		Credentials: p, budget: preauth.NewBudget(preauth.MaxBytes, math.MaxInt),
@@ -108,8 +108,8 @@ func (n *Negotiator) WatchFiles(ctx context.Context, log *slog.Logger) {
 	wg.Wait()
 }
 
-// recognizes reports whether a verified identity belongs to this cluster. A token must also exist
-// in the replicated state.
+// recognizes reports whether a peer whose certificate has been verified belongs to this cluster. A
+// peer that has presented a token belongs only if the cluster's replicated state has that token.
 func (n *Negotiator) recognizes(peer Identity) bool {
 	if peer.Role != Holder {
 		return peer.Role != ""
@@ -120,11 +120,13 @@ func (n *Negotiator) recognizes(peer Identity) bool {
 	return hasToken != nil && hasToken(peer.Token)
 }
 
-// SetLocked records whether the cluster is locked. It is not a mutex operation. If the new value
-// changes whether plaintext is allowed, Lock closes all plaintext connections, and all TLS
-// connections whose peer did not authenticate in the handshake. After locking, some of them are no
-// longer permitted, such as a browser's event stream. After unlocking, the clients that were
-// rejected can reconnect.
+// SetLocked records whether the cluster is locked, which means that it accepts only TLS. It is not
+// a mutex operation.
+//
+// If the new value changes whether plaintext is allowed, SetLocked closes all plaintext
+// connections, and all TLS connections whose peer did not authenticate in the handshake. After
+// locking, some of them are no longer permitted, such as a browser's event stream. After unlocking,
+// the clients that were rejected can reconnect.
 func (n *Negotiator) SetLocked(locked bool) {
 	if n == nil {
 		return
@@ -153,7 +155,7 @@ func (n *Negotiator) AllowsPlaintext() bool {
 
 func (n *Negotiator) allowsPlaintextLocked() bool { return !n.locked && !n.strict }
 
-// IsStrict reports whether plaintext is rejected even if the cluster is unlocked.
+// IsStrict reports whether this master rejects plaintext even if the cluster's setting allows it.
 func (n *Negotiator) IsStrict() bool { return n.strict }
 
 // PlaintextPeer is a peer that has used plaintext with this master, and the last time at which it
@@ -161,8 +163,10 @@ func (n *Negotiator) IsStrict() bool { return n.strict }
 type PlaintextPeer struct {
 	Host    string // without a port
 	Service Service
-	Called  bool // this master opened the connection, as it does to push workers and other masters
-	Last    time.Time
+	// Called means that this master dialed the peer, as it does with push workers and other
+	// masters. It is false for an incoming connection.
+	Called bool
+	Last   time.Time
 }
 
 // PlaintextPeers returns the peers that have used plaintext within the last day, most recent first.
@@ -197,7 +201,9 @@ func (n *Negotiator) admitPlaintext(c *Conn, outbound bool) bool {
 	}
 	k := plaintextPeerKey{host, c.service, outbound}
 	if _, known := n.plaintextSeen[k]; !known && len(n.plaintextSeen) >= maxPlaintextPeers {
-		for old := range n.plaintextSeen { // evict any entry, because the list is long enough to act on
+		// Make space by evicting an arbitrary peer. The full list has enough others for an operator
+		// to act on.
+		for old := range n.plaintextSeen {
 			delete(n.plaintextSeen, old)
 			break
 		}
@@ -206,7 +212,8 @@ func (n *Negotiator) admitPlaintext(c *Conn, outbound bool) bool {
 	return true
 }
 
-// trackUnauthenticated registers a TLS connection that Lock must close.
+// trackUnauthenticated registers a TLS connection whose peer did not authenticate in the handshake,
+// so that SetLocked can close it.
 func (n *Negotiator) trackUnauthenticated(c *Conn) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

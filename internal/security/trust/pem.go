@@ -11,8 +11,9 @@ func (k *Key) Certificate() []byte {
 	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: k.root.Raw})
 }
 
-// WriteCertificate issues a Guest certificate for a program that does not support cluster keys. It
-// writes the certificate and its private key to a new file that only this user can read.
+// WriteCertificate issues a client certificate, with the role [Guest], for a program that does not
+// support cluster keys. It writes the certificate and its private key to a new file that only this
+// user can read.
 func (k *Key) WriteCertificate(path string, now time.Time, lifetime time.Duration) error {
 	c, err := k.issue(Guest, "taskraft key cert", nil, now, lifetime)
 	if err != nil {

@@ -41,7 +41,7 @@ const maxChainBytes = 1 << 20
 // fileSeparator separates two files in one fileContent. PEM never contains it.
 const fileSeparator = "\x00"
 
-// poll reads both files.
+// poll reads the certificate file and the private key file, and returns their joined content.
 func (p *Public) poll() fileContent {
 	f, err := os.Open(p.certFile)
 	if err != nil {

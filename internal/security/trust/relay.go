@@ -20,7 +20,9 @@ import (
 // zero is the confirmation, and the bytes after it have no framing.
 const relayProtocol Service = "taskraft-relay/2"
 
-// unconfirmedRelayProtocol is the protocol of masters that support only feature level 6. It has no framing and no confirmation.
+// unconfirmedRelayProtocol is the older version of relayProtocol, for masters that support only
+// feature level 6. In this version the target master does not confirm that the client has
+// authenticated, and so does not split its bytes into chunks.
 const unconfirmedRelayProtocol Service = "taskraft-relay/1"
 
 // relayProtocols returns the versions of the protocol, the preferred one first.
@@ -28,17 +30,22 @@ func relayProtocols() []string {
 	return []string{string(relayProtocol), string(unconfirmedRelayProtocol)}
 }
 
-// confirmsAuthentication reports whether the outer connection of a relay has the framing and the confirmation.
+// confirmsAuthentication reports whether a relay uses the protocol version in which the target
+// master confirms that the client has authenticated. outer is the connection between the two
+// masters.
 func confirmsAuthentication(outer *Conn) bool {
 	return outer.TLS().NegotiatedProtocol == string(relayProtocol)
 }
 
 const chunkHeaderBytes = 4
 
-// Relay connects with dial to a port of a master, on behalf of the client at an address. It calls
-// authenticated from the connection's Read once that master has authenticated the client. It calls
-// authenticated immediately if that master has no key or sends no confirmation. An error from
-// authenticated is returned by Read or Relay, whichever has called it.
+// Relay connects to a target master on behalf of a client. dial opens the connection to the
+// target's port, and client is the client's address.
+//
+// The callback authenticated runs once the target has authenticated the client. Normally the
+// returned connection's Read calls it. If the target has no cluster key, or does not support
+// confirming the authentication, Relay calls it immediately. Whichever of the two calls it also
+// returns its error.
 func (n *Negotiator) Relay(ctx context.Context, client netip.AddrPort, dial func(context.Context) (net.Conn, error), authenticated func() error) (net.Conn, error) {
 	conn, err := n.Dial(ctx, relayProtocol, dial)
 	if err != nil {
@@ -102,8 +109,9 @@ func (r *relayerConn) readChunkHeader() error {
 	return r.onAuthenticated()
 }
 
-// acceptRelayed accepts the client's connection inside a relay. The inner connection replaces the
-// outer one in the budget, under the client's address.
+// acceptRelayed accepts the client's connection that another master relays inside outer. In the
+// memory budget for unauthenticated clients, the inner connection replaces the outer one, and is
+// counted under the client's address.
 func (n *Negotiator) acceptRelayed(service Service, outer *Conn) (*Conn, error) {
 	client, err := readClientAddr(outer)
 	if err != nil {
@@ -139,8 +147,10 @@ type relayedConn struct {
 	*Conn
 	client net.Addr
 
-	writeMu         sync.Mutex
-	authUnconfirmed bool // the confirmation has not been sent yet
+	writeMu sync.Mutex
+	// authUnconfirmed means that the relaying master still awaits the confirmation that the client
+	// has authenticated. Until then, each write is sent as a length-prefixed chunk.
+	authUnconfirmed bool
 }
 
 // RemoteAddr implements net.Conn.
@@ -167,5 +177,7 @@ func (r *relayedConn) confirmAuthentication() {
 		return
 	}
 	r.authUnconfirmed = false
-	_, _ = r.Conn.Write(make([]byte, chunkHeaderBytes)) // TLS returns the error from the next Write too
+	// A chunk of length zero is the confirmation. Its error can be ignored, because TLS returns it
+	// from the next Write too.
+	_, _ = r.Conn.Write(make([]byte, chunkHeaderBytes))
 }

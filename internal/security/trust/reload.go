@@ -111,9 +111,11 @@ func (cr *Credentials) reload(content fileContent, log *slog.Logger) {
 }
 
 // CloseOutdated closes the connections that authenticated with a token that has since been replaced
-// in the file. It reports whether any were closed at or after since, in which case a rejected call
-// that began at that time is worth a retry. Call it only after a master has rejected the token, so
-// that a rotation interrupts nothing.
+// in the token file. Call it only after a master has rejected the token, so that replacing a token
+// that is still valid interrupts nothing.
+//
+// It reports whether this or an earlier call has closed a connection at or after the time since. If
+// so, a rejected call that began at that time may have used the old token, and is worth a retry.
 func (cr *Credentials) CloseOutdated(since time.Time) bool {
 	if cr == nil {
 		return false

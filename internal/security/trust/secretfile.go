@@ -103,8 +103,9 @@ func (f *secretFile) readText() (string, error) {
 	return text, nil
 }
 
-// ReadSecrets returns the lines of a file of other secrets, without empty lines and comments. kind
-// names the secrets in errors, such as "key". It rejects a world-readable file.
+// ReadSecrets returns the lines of a file with any kind of secrets, without empty lines and
+// comments. It does not parse them. kind names the secrets in errors, such as "key". It rejects a
+// world-readable file.
 func ReadSecrets(path, kind string) ([]string, error) {
 	text, err := (&secretFile{path: path, kind: kind}).readText()
 	if err != nil {

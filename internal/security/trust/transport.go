@@ -10,11 +10,12 @@ import (
 
 var errPlaintextURL = errors.New("the URL uses plaintext, but the credentials require TLS")
 
-// httpTransport has a transport for each Verification.
+// httpTransport is an http.RoundTripper with one underlying transport for each way to verify a
+// server: by the cluster key, and by host name.
 type httpTransport struct {
 	creds               *Credentials
 	clusterKeyTransport *http.Transport
-	hostNameTransport   *http.Transport // nil if the CA file has no other CAs
+	hostNameTransport   *http.Transport // nil if the CA file has only the cluster's own CAs
 }
 
 // Transport returns a copy of base that verifies servers, and adds the JWT, if any, to requests. It
@@ -48,8 +49,9 @@ func (t *httpTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	return t.roundTripWithFallback(r)
 }
 
-// roundTripWithFallback tries ByKey and then ByName. It retries only if the handshake has failed, so that no
-// request is sent twice.
+// roundTripWithFallback first verifies the server by the cluster key, and then falls back to
+// verifying it by host name. It falls back only if the handshake has failed, so that no request is
+// sent twice.
 func (t *httpTransport) roundTripWithFallback(r *http.Request) (*http.Response, error) {
 	var rejected, connected atomic.Bool
 	ctx := httptrace.WithClientTrace(r.Context(), &httptrace.ClientTrace{

@@ -16,15 +16,17 @@ import (
 type Verification int
 
 const (
-	// ByKey accepts holders of the cluster key under any host name, because a cluster's CA signs for no other server.
+	// ByKey accepts a server that proves that it has the cluster key. The host name is not checked,
+	// because a cluster's CA signs for no other server.
 	ByKey Verification = iota
-	// ByName is ordinary TLS with the other CAs in the CA file of a JWT, such as a proxy's CA. They also
-	// sign for other sites, so the certificate must have the host name.
+	// ByName is ordinary TLS verification, for a client that has a JWT and a CA file. It trusts the
+	// CAs in that file that are not the cluster's, such as a proxy's CA. Those CAs also sign for
+	// other sites, so the server's certificate must match the host name.
 	ByName
 )
 
-// Verifications returns the verifications that the credentials support, in the order in which to
-// try them. The result is never empty.
+// Verifications returns the ways in which these credentials can verify a server, in the order in
+// which to try them. The result is never empty.
 func (cr *Credentials) Verifications() []Verification {
 	switch s := cr.secrets(); {
 	case s.otherCAs == nil:
@@ -39,7 +41,9 @@ func (cr *Credentials) Verifications() []Verification {
 // host:port.
 func (cr *Credentials) SecureBy(ctx context.Context, verification Verification, to Service, addr string, raw net.Conn) (*Conn, error) {
 	s := cr.secrets()
-	if verification == ByKey || s.otherCAs == nil { // the CA file may have changed
+	// The CA file may have been reloaded since the caller chose ByName, and may no longer have a CA
+	// for it.
+	if verification == ByKey || s.otherCAs == nil {
 		return cr.Secure(ctx, to, raw)
 	}
 	cfg := s.hostNameClientConfig(to)
@@ -49,7 +53,8 @@ func (cr *Credentials) SecureBy(ctx context.Context, verification Verification, 
 	return cr.clientHandshake(ctx, c, cfg)
 }
 
-// hostNameClientConfig returns the TLS configuration for ByName, without the server name.
+// hostNameClientConfig returns the TLS configuration that verifies a server by its host name (see
+// [ByName]). It leaves ServerName unset.
 func (s secrets) hostNameClientConfig(to Service) *tls.Config {
 	return &tls.Config{MinVersion: tls.VersionTLS12, NextProtos: []string{string(to)}, RootCAs: s.otherCAs}
 }

@@ -37,7 +37,9 @@ func Reserve() (*Port, error) {
 		p.Release()
 		return nil, fmt.Errorf("reserve port %s: %w", p.Addr, err)
 	}
-	if l, err = net.Listen("tcp", p.Addr); err != nil { // on this system, the reservation would block the server too
+	// Check that a server can listen on the reserved port. If this operating system does not allow
+	// that, give up the reservation and return just the address.
+	if l, err = net.Listen("tcp", p.Addr); err != nil {
 		p.Release()
 		return p, nil
 	}

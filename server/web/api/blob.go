@@ -28,7 +28,8 @@ const (
 	mimeBytes = "application/octet-stream"
 )
 
-// propagateBlobsHeader passes the request's Taskraft-Blobs header on to the gRPC call, as metadata.
+// propagateBlobsHeader copies the request's Taskraft-Blobs header to the metadata of the gRPC call.
+// The header tells the API that the client can download large values separately.
 func propagateBlobsHeader(ctx context.Context) context.Context {
 	if !headersFromContext(ctx).acceptsBlobs {
 		return ctx
@@ -86,7 +87,9 @@ func (h *Handler) upload(w http.ResponseWriter, r *http.Request, fields url.Valu
 		return err
 	}
 	resp, recvErr := new(taskraftv1.UploadBlobResponse), make(chan error, 1)
-	go func() { recvErr <- stream.RecvMsg(resp) }() // returns at the latest when the request finishes
+	// This goroutine does not leak, because RecvMsg returns when the request's context is
+	// cancelled.
+	go func() { recvErr <- stream.RecvMsg(resp) }()
 	// Read the whole body even after an early response. Otherwise most clients would report a
 	// broken connection instead of that response.
 	_ = stream.Send(&taskraftv1.UploadBlobRequest{Upload: upload}) // RecvMsg reports the error

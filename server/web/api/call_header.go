@@ -16,8 +16,10 @@ import (
 	"github.com/taskraft/taskraft/server/web/problem"
 )
 
-// callHeader has the call id of a request, which makes any mutation safe to retry. The cluster
-// stores the responses that the client has not acknowledged yet, so tasks need no idempotency keys.
+// callHeader carries a request's call id: a client id and a sequence number, which make any
+// mutation safe to retry. The cluster stores each response until the client acknowledges it, and
+// returns the stored response to a retry. A client that sends call ids therefore needs no
+// idempotency keys.
 const callHeader = "Taskraft-Call"
 
 // nonceHeader has a random number for each call, which distinguishes identical calls from cloned
@@ -59,7 +61,9 @@ func (req *apiRequest) parseCallID() *problem.Problem {
 		return newProblem(http.StatusBadRequest, reason.MalformedRequest,
 			callHeader+": want a random client id of 32 hexadecimal digits, the number of the call, and the lowest call number that has no response yet")
 	}
-	if req.headers.idempotencyKey != "" && !req.forwarded { // a forwarding master may add its own call id to a request with a key
+	// A client must not send both an idempotency key and a call id. A forwarded request may have
+	// both, because the forwarding master can add a call id.
+	if req.headers.idempotencyKey != "" && !req.forwarded {
 		return newProblem(http.StatusBadRequest, reason.MalformedRequest, "Idempotency-Key and "+callHeader+" have the same purpose: send only one")
 	}
 	if nonce := req.Header.Get(nonceHeader); nonce != "" {
@@ -92,8 +96,9 @@ func setCallHeaders(h http.Header, c *taskraftv1.Call) {
 	}
 }
 
-// setCallField sets the call field of m to a copy of call. It does nothing if call is nil, or if m
-// has no such field, which means that it is safe to retry in any case.
+// setCallField copies the call id into the field "call" of the message m. It does nothing if call
+// is nil or if m has no such field. A message without that field is safe to retry even without a
+// call id.
 func setCallField(m any, call *taskraftv1.Call) error {
 	p, ok := m.(proto.Message)
 	if call == nil || !ok {

@@ -14,9 +14,11 @@ import (
 type followCursor struct {
 	generation, attempts uint32
 	state                taskraftv1.TaskState
-	fence, offset        uint64 // the position after the last output
-	progressTime         int64  // the time of the last progress report, in Unix nanoseconds
-	finished             bool
+	// fence and offset locate the end of the output that was sent: the fencing token of its
+	// attempt, and a byte offset in that attempt's output.
+	fence, offset uint64
+	progressTime  int64 // the time of the last progress report, in Unix nanoseconds
+	finished      bool
 }
 
 const finishedSuffix = ".end"

@@ -35,7 +35,9 @@ type forwardState struct {
 	req        *apiRequest
 	leaderAddr string
 	connected  atomic.Bool // a connection was obtained, so the leader may have received the request
-	err        error       // why there is no response, in which case nothing has been written
+	// err is set if forwarding has produced no response for the client. Nothing has then been
+	// written.
+	err error
 }
 
 type forwardStateKey struct{}
@@ -76,11 +78,14 @@ func newForwarder(name string, negotiator *trust.Negotiator, currentLeader leade
 }
 
 // setCallerIdentity replaces the credentials in a forwarded request with the identity that this
-// master has authenticated. Without a token, the leader would treat the request as this master's
-// own. The caller's original headers cannot be relied on: it can have the proxy strip them
-// (Connection: Authorization), and the dashboard's forms send none.
+// master has authenticated. If the request named no identity, the leader would treat it as this
+// master's own.
 //
-// A token that was proved by a certificate or a browser session is forwarded in auth.PassHeader.
+// Passing on the original headers is not enough. A client can make the reverse proxy strip them by
+// sending "Connection: Authorization", and the dashboard's forms send none.
+//
+// If the client has authenticated with a certificate or a browser session instead of a bearer
+// token, its identity is forwarded in auth.PassHeader.
 func setCallerIdentity(h http.Header, c *auth.Caller, negotiator *trust.Negotiator) {
 	for _, name := range []string{"Authorization", "Cookie", auth.PassHeader} {
 		h.Del(name)
@@ -94,7 +99,9 @@ func setCallerIdentity(h http.Header, c *auth.Caller, negotiator *trust.Negotiat
 	default:
 		pass, err := c.Pass(negotiator.Credentials)
 		if err != nil {
-			pass = "none" // an invalid value, which the leader rejects
+			// Send an invalid value, so that the leader rejects the request instead of treating it
+			// as this master's own.
+			pass = "none"
 		}
 		h.Set(auth.PassHeader, pass)
 	}
@@ -156,7 +163,9 @@ func (f *forwarder) forward(w http.ResponseWriter, req *apiRequest, to leader.Le
 		r.ContentLength = int64(len(req.body))
 	}
 	before := w.Header().Clone()
-	clear(w.Header()) // the leader's response has all the headers
+	// Drop the headers that this master has set, because the proxy copies a complete set from the
+	// leader's response.
+	clear(w.Header())
 	f.proxy.ServeHTTP(w, r)
 	if fwd.err == nil || req.Context().Err() != nil { // a response was written, or the client has disconnected
 		return nil

@@ -71,7 +71,9 @@ func applyHeaders(ctx context.Context, m any) error {
 		m.UpdateMask = topLevelPaths(m.GetUpdateMask())
 	}
 	if m, ok := m.(*taskraftv1.WatchEventsRequest); ok && headersFromContext(ctx).lastEventID != "" {
-		m.Since = headersFromContext(ctx).lastEventID // EventSource reconnects with the original URL, so override its start
+		// A browser's EventSource reconnects with the original URL, so Last-Event-ID must override
+		// the starting position in that URL.
+		m.Since = headersFromContext(ctx).lastEventID
 	}
 	if m, ok := m.(*taskraftv1.FollowTaskRequest); ok && headersFromContext(ctx).lastEventID != "" {
 		cursor := headersFromContext(ctx).cursor
@@ -113,7 +115,9 @@ func applyHeaders(ctx context.Context, m any) error {
 		return malformedError("Idempotency-Key: differs from request_id")
 	}
 	*id = key
-	return setCallField(m, call) // the key alone may expire before a retry reaches the next leader
+	// Send the call id as well, because the idempotency key may expire before a retry reaches the
+	// next leader.
+	return setCallField(m, call)
 }
 
 // topLevelPaths reduces each path in a mask to its first element, which names a queue setting. The

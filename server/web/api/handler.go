@@ -183,13 +183,17 @@ func (h *Handler) serveWithRetries(w http.ResponseWriter, req *apiRequest) {
 		if err == nil {
 			return
 		}
-		if req.forwarded { // the forwarding master looks for the leader again
+		// Never forward a request twice. The master that has forwarded it gets the error, and looks
+		// for the leader again.
+		if req.forwarded {
 			problem.Write(w, problem.FromError(err))
 			return
 		}
 		var forwardErr error
 		if leader.HTTP != "" && !leader.Self {
-			if req.redirect && !req.maybeApplied { // after a redirect, the client would not know that its request is a retry
+			// Do not redirect a request that may already have been applied, because the client
+			// would resend it without marking it as a retry.
+			if req.redirect && !req.maybeApplied {
 				h.redirect(w, req, leader)
 				return
 			}
@@ -203,8 +207,8 @@ func (h *Handler) serveWithRetries(w http.ResponseWriter, req *apiRequest) {
 			}
 		}
 		if errors.Is(forwardErr, errLeaderReplaced) || (req.maybeApplied && !extended) {
-			// Restart the timeout. The time at the old leader, which is long for a poll, was not
-			// spent on finding a leader.
+			// Restart the timeout for finding a leader. The time that the request has spent at the
+			// old leader must not count, and can be long if the request is a long poll.
 			extended = true
 			deadline.Reset(leaderWaitTimeout)
 		}
@@ -261,8 +265,8 @@ func (h *Handler) tryLocally(w http.ResponseWriter, req *apiRequest) error {
 	return t.retryErr
 }
 
-// handleError is the gateway's error handler. It writes err as a problem, unless the request should
-// be tried again, in which case it stores err in the request's localTry.
+// handleError is the gateway's error handler. It writes err as a problem response. If the request
+// should be retried instead, it writes nothing, and stores err for tryLocally to return.
 func handleError(ctx context.Context, _ *runtime.ServeMux, _ runtime.Marshaler, w http.ResponseWriter, _ *http.Request, err error) {
 	if _, isProbe := ctx.Value(routeProbeKey{}).(*routeProbe); isProbe {
 		return

@@ -16,7 +16,7 @@ import (
 type requestHeaders struct {
 	idempotencyKey string
 	call           *taskraftv1.Call
-	wait           time.Duration // Prefer: wait=N
+	wait           time.Duration // the duration in the header "Prefer: wait=N"
 	lastEventID    string
 	cursor         followCursor // lastEventID in parsed form, for a stream that follows a task
 	accept         string       // the media type of the response; empty means JSON

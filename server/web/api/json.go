@@ -69,7 +69,9 @@ func (f *jsonMarshaler) Marshal(v any) ([]byte, error) {
 			return f.marshalEvents(m)
 		case *taskraftv1.FollowTaskResponse:
 			if isEmptyUpdate(m) {
-				return []byte(":"), nil // an empty comment, so that the event has only an id
+				// A line with only a colon is a comment in server-sent events, so the event carries
+				// nothing but its id.
+				return []byte(":"), nil
 			}
 		}
 	}
@@ -134,8 +136,8 @@ func (f *jsonMarshaler) NewDecoder(r io.Reader) runtime.Decoder {
 // byteOrderMark is the UTF-8 BOM, which some editors write at the start of a file.
 const byteOrderMark = "\ufeff"
 
-// requestBody is a request's body, with the try to which its decoder reports warnings and invalid
-// fields.
+// requestBody is a request's body, together with the place where the JSON decoder records warnings
+// and invalid fields.
 type requestBody struct {
 	io.ReadCloser
 	localTry *localTry

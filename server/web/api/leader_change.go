@@ -35,10 +35,13 @@ var (
 // leaderFunc returns the current leader, and a channel that is closed at the next change.
 type leaderFunc func() (leader.Leader, <-chan struct{})
 
-// cancelOnLeaderLoss returns a context that is cancelled once this master has known a leader with a
-// later term than l for the duration grace, or no leader for leaderWaitTimeout. A leader whose
-// machine has gone silent closes no connections, so nothing else would interrupt a request that
-// waits for it. The caller must call stop.
+// cancelOnLeaderLoss returns a context that is cancelled when the leader l is lost. That happens in
+// two cases:
+//   - This master has learned of a leader with a later term, and the grace period has passed since.
+//   - This master has known no leader for leaderWaitTimeout.
+//
+// A machine that has lost power or its network closes no connections, so nothing else would
+// interrupt a request that waits for it. The caller must call stop.
 func cancelOnLeaderLoss(parent context.Context, l leader.Leader, grace time.Duration, currentLeader leaderFunc) (ctx context.Context, stop func()) {
 	ctx, cancel := context.WithCancelCause(parent)
 	done := make(chan struct{})
@@ -52,7 +55,8 @@ func cancelOnLeaderLoss(parent context.Context, l leader.Leader, grace time.Dura
 	}
 }
 
-// awaitLeaderLoss blocks until l is no longer worth waiting for, and returns the cause. It returns
+// awaitLeaderLoss blocks until the grace period has passed after another leader has replaced l, or
+// until no leader has been known for leaderWaitTimeout. It returns an error that tells which, or
 // nil if ctx is done first.
 func awaitLeaderLoss(ctx context.Context, l leader.Leader, grace time.Duration, currentLeader leaderFunc) error {
 	var timeout <-chan time.Time

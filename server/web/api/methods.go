@@ -40,8 +40,10 @@ func (h *Handler) allowedMethods(r *http.Request) []string {
 		probe := &routeProbe{}
 		probeReq := r.Clone(context.WithValue(r.Context(), routeProbeKey{}, probe))
 		probeReq.Method = m
-		h.mux.ServeHTTP(nil, probeReq)                       // a probe writes no response
-		if probe.matched && probe.verb != "" && verb == "" { // the earlier matches took the verb for a part of the id
+		h.mux.ServeHTTP(nil, probeReq) // a probe writes no response
+		// This route has a suffix such as ":cancel". Discard the routes that have matched so far,
+		// because they only mistook that suffix for a part of the id.
+		if probe.matched && probe.verb != "" && verb == "" {
 			out, verb = nil, probe.verb
 		}
 		if probe.matched && probe.verb == verb {

@@ -58,13 +58,15 @@ var openAPI2Document = sync.OnceValue(func() []byte {
 		if setting["type"] == "array" || setting["type"] == "object" {
 			setting["x-nullable"] = true
 		}
-		// They also send the default of an unset enum, which would count as a change of that setting.
+		// Generated Java clients also send an unset enum as its default value, which would change
+		// the queue's setting. Remove the default.
 		if ref, ok := setting["$ref"].(string); ok {
 			delete(definitions[strings.TrimPrefix(ref, "#/definitions/")].(jsonObject), "default")
 		}
 	}
-	// Generated clients have one type for all successful responses of an operation, so this type
-	// gets the fields of both possible responses.
+	// A submit responds with the task's id, or with the whole task if the request has Prefer: wait.
+	// Generated clients have only one type for an operation's successful responses, so
+	// SubmitTaskResponse gets the fields of both.
 	submitted := definitions["SubmitTaskResponse"].(jsonObject)
 	submitted["description"] = "The task's id, with existing, replaced and position. With Prefer: wait it is the task's record instead."
 	maps.Copy(submitted["properties"].(jsonObject), definitionProperties(definitions, "Task"))

@@ -84,7 +84,9 @@ func convertOperation(op jsonObject) {
 			continue
 		}
 		convertResponse(r, produces)
-		if status == "409" { // OpenAPI 2.0 can describe only one of this status's two bodies
+		// A 409 response has either the operation's own message or a problem as its body. OpenAPI
+		// 2.0 can describe only one body for a status, so add the problem here.
+		if status == "409" {
 			r["content"].(jsonObject)[mimeProblem] = jsonObject{"schema": problemRef}
 		}
 	}

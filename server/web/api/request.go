@@ -108,11 +108,14 @@ func newProblem(status int, errReason, detail string) *problem.Problem {
 	return &problem.Problem{Status: status, Reason: errReason, Detail: detail}
 }
 
-// cloneForGateway returns a copy of the request for one run of the gateway.
+// cloneForGateway returns a copy of the request, with a fresh body, to pass to the gRPC gateway.
+// Each retry needs its own copy.
 func (req *apiRequest) cloneForGateway(ctx context.Context, t *localTry) *http.Request {
 	r := req.Clone(ctx)
 	if r.Method == http.MethodHead {
-		r.Method = http.MethodGet // net/http omits the response body
+		// Serve HEAD as GET. net/http still knows that the request was HEAD, and omits the response
+		// body.
+		r.Method = http.MethodGet
 	}
 	r.Header.Del("Accept")
 	if req.headers.accept != "" {

@@ -23,8 +23,9 @@ const (
 	ageHeader     = "Taskraft-Age" // seconds since the responding master last had contact with the leader
 	// leaderHeader has the leader's URL.
 	leaderHeader = "Taskraft-Leader"
-	// warningHeader reports which values in the request body were ambiguous, and how they were
-	// interpreted. It also has the warnings of a retry, an update, or a submit that waits.
+	// warningHeader carries warnings about a request. Some report an ambiguous value in the request
+	// body, and how it was interpreted. The others come from API calls whose HTTP body is only a
+	// task: retrying a task, updating it, and submitting it with Prefer: wait.
 	warningHeader = "Taskraft-Warning"
 	// forwardedHeader is a request header that names the master that has forwarded the request.
 	forwardedHeader = "Taskraft-Forwarded"

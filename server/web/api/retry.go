@@ -14,17 +14,22 @@ import (
 
 // A change of leader should not fail a request. The master that a client has called therefore
 // retries the request at the next leader, if that is safe. To make it safe, the master assigns a
-// call id to requests that have none. Below feature level 6, an Idempotency-Key is enough. From
-// that level on, a key can expire during a failover.
+// call id, by which the cluster recognizes duplicates, to a request that has none.
+//
+// Below feature level 6, a request with an Idempotency-Key needs no call id. From feature level 6
+// on it does, because idempotency keys can then expire during a failover.
 
-// maxRetryAge limits how long a request is retried with this master's call id. It is far less than
-// the hour for which the cluster stores a call's outcome. Only a master that has been suspended
-// holds a request for that long.
+// maxRetryAge limits how long this master retries a request to which it has assigned a call id. The
+// cluster recognizes a duplicate for an hour, so the limit is far below that. A request gets this
+// old only if the master's process was suspended.
 const maxRetryAge = 10 * time.Minute
 
-// assignCallID inspects the message that the gateway has built from a request, and gives the
-// request a call id if that is needed and possible. It also sets req.deduplicated. Every request is
-// tried locally before it is forwarded, so this happens before the request can have any effect.
+// assignCallID gives the request a call id, by which the cluster recognizes retries, if it needs
+// one and can take one. m is the message that the gateway has built from the request. assignCallID
+// also sets req.deduplicated.
+//
+// It runs before the request can have any effect, because every request passes through the local
+// gateway before it is forwarded.
 func (h *Handler) assignCallID(req *apiRequest, m any) {
 	switch m := m.(type) {
 	case *taskraftv1.SubmitBatchRequest:
@@ -73,8 +78,8 @@ func (req *apiRequest) withholdReason(status int, problemReason string) error {
 	case problemReason == reason.OutcomeUnknown && !req.forwarded && req.isIdempotent():
 		return errInterrupted
 	case problemReason != "" && req.maybeApplied && (req.hasLocalCallID() || (req.deduplicated && busy)):
-		// A rejection, for example by a rate limit, promises that nothing was stored, but the first
-		// try may have been applied.
+		// This is the rejection of a retry, for example by a rate limit. It would tell the client
+		// that nothing was stored, although the original request may have been applied.
 		return errRetryRejected
 	}
 	return nil
@@ -84,7 +89,7 @@ func (req *apiRequest) withholdReason(status int, problemReason string) error {
 // response.
 func (req *apiRequest) isIdempotent() bool {
 	if req.streamed {
-		return false // its body has been consumed
+		return false // a streamed body cannot be sent again
 	}
 	path := req.URL.Path
 	switch path[max(strings.LastIndexAny(path, "/:"), 0):] {
@@ -104,5 +109,6 @@ func (req *apiRequest) isRetryable() bool {
 	return req.isIdempotent() || (!req.streamed && req.URL.Path != batchesPath && (req.headers.idempotencyKey != "" || req.headers.call != nil))
 }
 
-// batchesPath is the path for submitting batches, whose message has no field for a call id.
+// batchesPath is the path for submitting batches. Unlike other mutations, these requests cannot be
+// deduplicated by a call id, because their message has no field for it.
 const batchesPath = "/v1/batches"

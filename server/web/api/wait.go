@@ -48,7 +48,8 @@ func (h *Handler) submitAndWait(w http.ResponseWriter, r *http.Request, req *api
 	w.Header().Set("Location", collection+"/"+strconv.FormatUint(receipt.GetId(), 10))
 	waitResp, err := tasks.WaitTask(ctx, &taskraftv1.WaitTaskRequest{Id: receipt.GetId(), Timeout: durationpb.New(req.headers.wait)})
 	status, task := http.StatusAccepted, waitResp.GetTask()
-	if err != nil { // the task has been accepted, but only its id is known
+	// The submit has succeeded but the wait has failed, so respond with only the task's id.
+	if err != nil {
 		task = &taskraftv1.Task{Id: receipt.GetId()}
 	} else {
 		setPreferenceApplied(w.Header(), req.headers.wait)

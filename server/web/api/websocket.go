@@ -20,10 +20,12 @@ import (
 
 // socketMethod describes a streaming gRPC method that is served as a WebSocket.
 type socketMethod struct {
-	name                 string
-	clientSendsFirst     bool // the handler does nothing until the client has sent a message
-	anyMaster            bool // if false, only the leader serves the method
-	endsWithEmptyMessage bool // the client's last message is {}, and the response follows it
+	name             string
+	clientSendsFirst bool // the handler does nothing until the client has sent a message
+	anyMaster        bool // if false, only the leader serves the method
+	// endsWithEmptyMessage is set if the client marks the end of its stream with the message {},
+	// and then waits for the response.
+	endsWithEmptyMessage bool
 }
 
 // socketMethods has the routes of routes.yaml that the gateway's generated code does not serve.

@@ -26,7 +26,8 @@ const (
 )
 
 // maxAnonymousMessageBytes limits the messages of a WebSocket that was opened without a credential.
-// It fits a tunnel's message of 32 KiB in base64.
+// Such a WebSocket relays a connection to another master, in pieces of up to 32 KiB, and the limit
+// fits one piece in base64.
 const maxAnonymousMessageBytes = 48 << 10
 
 // maxRetainedBufferBytes is the size of the largest buffer that a socketPeer reuses between
@@ -39,7 +40,9 @@ var errSocketLost = status.Error(codes.Canceled, "the connection was lost")
 // message. Blocked reads and writes return when the connection closes, which upgradeWriter
 // arranges.
 type socketPeer struct {
-	ctx      context.Context // never cancelled, because a cancellable context would cost a timer for each call
+	// ctx is never cancelled. With a cancellable context, the WebSocket library would set up a
+	// timer for every read and write.
+	ctx      context.Context
 	conn     *websocket.Conn
 	method   socketMethod
 	maxBytes int // the size limit of a message from the client
@@ -112,7 +115,10 @@ func (s *socketPeer) readMessage() ([]byte, error) {
 	}
 	s.deadline.Stop()
 	switch {
-	case websocket.CloseStatus(err) != -1 && !s.method.endsWithEmptyMessage: // If the method has an end message, a close must not count as EOF. Otherwise a partial batch would pass for a complete one.
+	// A close frame normally means EOF. If the method ends its stream with an empty message, an
+	// earlier close is an error instead, so that a partial batch is not mistaken for a complete
+	// one.
+	case websocket.CloseStatus(err) != -1 && !s.method.endsWithEmptyMessage:
 		return nil, io.EOF
 	case err != nil:
 		return nil, errSocketLost

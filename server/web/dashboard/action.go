@@ -23,7 +23,9 @@ type action struct {
 
 	method string // the HTTP method; "" means POST
 
-	states []string // the states of the tasks that it changes; nil unless its targets are task ids
+	// states lists the task states that the action applies to. It is nil unless the action's
+	// targets are task ids.
+	states []string
 
 	body func(form url.Values) map[string]any // builds the fields that all targets share; may be nil
 }
@@ -55,7 +57,9 @@ var actions = map[string]action{
 }
 
 var (
-	dependentsBody = constantBody("dependents", true) // also retries the dependents that were cancelled with the task
+	// dependentsBody builds the body of a retry request that also retries the dependents that were
+	// cancelled with the task.
+	dependentsBody = constantBody("dependents", true)
 	startNowBody   = constantBody("delay", "0s")
 )
 
@@ -174,7 +178,8 @@ func (o *actionResult) add(target string, resp *httprecord.Response, isBulk bool
 		return
 	}
 	var fields struct{ Count, Task, ID string }
-	_ = json.Unmarshal(resp.Body.Bytes(), &fields) // most responses have none of these fields
+	// The fields are optional, and most responses have none of them, so ignore a decoding error.
+	_ = json.Unmarshal(resp.Body.Bytes(), &fields)
 	n := 1
 	if isBulk {
 		n, _ = strconv.Atoi(fields.Count) // the response omits a count of 0
@@ -229,8 +234,8 @@ func parseGroupTarget(target string) map[string]string {
 // parseDeadTarget converts a target that is a URL query with queue, group and kind, as in the task
 // list, to an API filter.
 func parseDeadTarget(target string) map[string]string {
-	// malformed parameters are dropped, which widens the filter, but the preview has shown the same
-	// matches
+	// Ignore malformed parameters. That makes the filter match more tasks, but is safe because the
+	// confirmation page has parsed the target the same way, and has shown the user those matches.
 	q, _ := url.ParseQuery(target)
 	out := make(map[string]string)
 	for _, name := range []string{"queue", "group", "kind"} { // the API rejects empty fields

@@ -14,8 +14,10 @@ import (
 )
 
 const (
-	previewTaskCount = 8    // tasks that a preview lists individually
-	maxPreviewTasks  = 5000 // tasks per target that it groups by queue and state
+	previewTaskCount = 8 // tasks that a preview lists individually
+	// maxPreviewTasks limits how many tasks a preview reads for each target, to count them by queue
+	// and state.
+	maxPreviewTasks = 5000
 )
 
 // confirmation is the page that asks the user to confirm an action, and previews what it would
@@ -25,15 +27,17 @@ type confirmation struct {
 	Hint            string // further effects of the action
 	Priority        string // the new priority of the tasks
 	FromStep        string // the step at which a retry starts
-	Risk            string // why the API has rejected the retry without at_once
-	Targets         []string
-	Groups          []affectedGroup
-	Sorted          int // the number of tasks that Groups covers
-	Count           int // the number of objects that the action would change
-	First           []*taskraftv1.Task
-	Spared          int // selected tasks that the action does not apply to
-	Dependents      bool
-	Final           bool // the action cannot be undone
+	// Risk is the API's reason for rejecting a retry that the user can still force.
+	Risk    string
+	Targets []string
+	Groups  []affectedGroup
+	// Sorted is the number of tasks that are counted in Groups. It can be less than Count.
+	Sorted     int
+	Count      int // the number of objects that the action would change
+	First      []*taskraftv1.Task
+	Spared     int // selected tasks that the action does not apply to
+	Dependents bool
+	Final      bool // the action cannot be undone
 }
 
 // affectedGroup counts the affected tasks of one queue in one state.

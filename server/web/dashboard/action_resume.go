@@ -8,8 +8,9 @@ import (
 	"github.com/taskraft/taskraft/rpc/stateview"
 )
 
-// confirmResume shows a confirmation page if resuming the queues would restart their paused
-// retention and so delete dead letters. It reports whether it has shown the page.
+// confirmResume asks the user for confirmation if resuming the queues would delete dead letters.
+// That can happen after a backup has been restored, because a restore pauses retention until the
+// queue is resumed. confirmResume reports whether it has shown the confirmation page.
 func (h *Handler) confirmResume(w http.ResponseWriter, r *http.Request, queues []string, back string) bool {
 	v := h.newPageView(r, "confirm", "Resume, and delete expired dead letters?")
 	lost := uint64(0)

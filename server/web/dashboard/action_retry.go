@@ -21,13 +21,14 @@ func retryBody(form url.Values) map[string]any {
 	return body
 }
 
-// confirmForcedRetry shows a second confirmation page if the API has rejected a retry that it would
-// accept with at_once. It reports whether it has shown the page.
+// confirmForcedRetry asks the user whether to force a retry that the API has rejected as risky, for
+// example because the task's parent has failed. The request field at_once forces it.
+// confirmForcedRetry reports whether it has shown the confirmation page.
 func (h *Handler) confirmForcedRetry(w http.ResponseWriter, r *http.Request, resp *httprecord.Response, back string) bool {
 	var rejection struct{ Detail string }
 	_ = json.Unmarshal(resp.Body.Bytes(), &rejection) // any other response has no detail
-	// Match the advice in the API's message, because at_once overrides several reason codes, and
-	// one of them only in some cases.
+	// The rejection can be overridden if its message suggests at_once. The reason code does not
+	// tell that: several codes can be overridden, and one of them only in some cases.
 	if resp.Status < http.StatusBadRequest || !strings.Contains(rejection.Detail, " with at_once") || r.PostForm.Get("at_once") != "" {
 		return false
 	}

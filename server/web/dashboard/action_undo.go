@@ -18,7 +18,9 @@ const (
 type undoAction struct {
 	Verb, Back string
 	Targets    []string
-	Said       string // the success message with the target's name; "" for tasks
+	// Said is the success message of the original action, which names its targets. It is "" for an
+	// action on tasks.
+	Said string
 }
 
 // undoStore holds the undo actions that pages may still offer. A URL carries only a random code for

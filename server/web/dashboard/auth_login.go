@@ -19,17 +19,23 @@ import (
 type loginPage struct {
 	Root, Static string
 	To           string // the page that the user requested
-	Master       string // the master's address, for requesting a code; "" behind a proxy
-	Why          string // why access was denied
-	Done         string
-	Warning      string // with Done: a failure of the provider, which stops the automatic redirect
-	Form         bool   // the page asks for a code
-	CLI          bool   // the sign-in is for taskraft login
-	SignIn       []signInLink
-	// After a sign-in, one of these is set.
-	Onward string // the page to continue with
-	Paste  string // the lines for taskraft login
-	Public string // with Paste: the URL of the masters
+	// Master is this master's address, for the command that prints a login code. It is "" behind a
+	// proxy.
+	Master string
+	Why    string // why access was denied
+	Done   string
+	// Warning describes a failure of the identity provider during a successful sign-in. If it is
+	// set, the page does not redirect automatically.
+	Warning string
+	Form    bool // the page has a field for entering a login code
+	CLI     bool // the sign-in is for taskraft login
+	SignIn  []signInLink
+	// After a sign-in, Onward is set for a dashboard user, and Paste for a command-line user.
+	Onward string // the URL that the browser is redirected to
+	// Paste has the token and the masters' addresses, which the user pastes into `taskraft login`.
+	Paste string
+	// Public is the masters' public URL, which the page shows together with Paste.
+	Public string
 }
 
 // AskToLogIn responds with the login page to a request that was rejected with p.
@@ -39,18 +45,23 @@ func (h *Handler) AskToLogIn(w http.ResponseWriter, r *http.Request, p problem.P
 	if r.Method == http.MethodGet || r.Method == http.MethodHead {
 		v.To = r.URL.RequestURI()
 	}
-	if p.Reason == reason.NoClusterKey { // not being logged in yet needs no explanation
+	// The browser has sent no credential, which is normal before a login, so show no error.
+	if p.Reason == reason.NoClusterKey {
 		v.Why = ""
 	}
 	if p.Status == http.StatusServiceUnavailable && r.Method == http.MethodGet {
-		w.Header().Set("Refresh", "2") // the login may be valid, so try again
+		// This master cannot check the login at the moment, and it may be valid. Make the browser
+		// reload the page.
+		w.Header().Set("Refresh", "2")
 	}
 	h.showLogin(w, r, p.Status, v)
 }
 
 func (h *Handler) showLogin(w http.ResponseWriter, r *http.Request, status int, v loginPage) {
 	v.Root, v.Static = relativeRoot(r), "ui/static/"+staticAssets.version
-	if v.To != "" && r.Header.Get(auth.UIHeader) == "" { // a browser behind taskraft ui cannot log in itself
+	// Offer no login to a browser behind the local proxy `taskraft ui`, because such a browser
+	// cannot log in by itself.
+	if v.To != "" && r.Header.Get(auth.UIHeader) == "" {
 		v.Form = v.To != cliLoginPath
 		v.CLI = v.To == cliLoginPath
 		v.SignIn = h.signInLinks(v.To)
@@ -81,8 +92,8 @@ func (h *Handler) serveLoginForm(w http.ResponseWriter, r *http.Request) {
 	h.showLogin(w, r, http.StatusOK, v)
 }
 
-// handleLogin gives a browser a session cookie in exchange for a login code, or for a ticket from
-// another master.
+// handleLogin gives a browser a session cookie. In exchange, the browser posts a login code that
+// the user has entered, or a login ticket that another master has issued to it for failover.
 func (h *Handler) handleLogin(w http.ResponseWriter, r *http.Request) {
 	r.Body = http.MaxBytesReader(w, r.Body, 8<<10)
 	if err := r.ParseForm(); err != nil {

@@ -132,7 +132,9 @@ func (h *Handler) readyForSignIn(w http.ResponseWriter, r *http.Request) bool {
 	case r.TLS == nil:
 		h.showSignInError(w, r, "", &auth.Rejection{Reason: reason.TLSOnly, Message: "single sign-on requires TLS, also between a proxy and the masters"})
 	case h.cfg.Node.CatchUp(ctx) != nil:
-		w.Header().Set("Refresh", "2") // the provider's code is still unused
+		// Make the browser reload the page. That is safe, because the provider's single-use
+		// authorization code has not been redeemed yet.
+		w.Header().Set("Refresh", "2")
 		h.showLogin(w, r, http.StatusServiceUnavailable, loginPage{To: "/ui/", Why: "This master cannot reach a leader. The page will try again."})
 	default:
 		return true

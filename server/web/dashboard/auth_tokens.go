@@ -17,14 +17,16 @@ import (
 // tokenList is the page that lists all tokens.
 type tokenList struct {
 	Tokens []tokenView
-	Since  *timestamppb.Timestamp // how far back the search for last uses went
-	Save   downloadLinks
+	// Since is how far back the event log was searched for the last use of each token.
+	Since *timestamppb.Timestamp
+	Save  downloadLinks
 }
 
 // tokenView is a token without its secrets.
 type tokenView struct {
 	*taskraftv1.Token
-	LastUse *timestamppb.Timestamp // the time of its newest event; nil if unknown
+	// LastUse is the time of the newest event that the token has caused, or nil if none was found.
+	LastUse *timestamppb.Timestamp
 }
 
 // Ended reports whether the token has expired.
@@ -141,8 +143,9 @@ func (h *Handler) loadTokenPage(r *http.Request) (string, any, error) {
 
 // eventAuthor identifies who made a change. It is parsed from the principal of an event.
 type eventAuthor struct {
-	Token, Worker, Master string // the parts that have a page to link to
-	Rest                  string // a client's id or address
+	Token, Worker, Master string // names, which the dashboard shows as links
+	// Rest is the remainder of the principal, which gets no link: a client's id or address.
+	Rest string
 }
 
 // parseAuthor parses client:ID, client:TOKEN/ID, worker:ID, worker:ID/TOKEN and master:NAME.

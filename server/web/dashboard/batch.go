@@ -120,11 +120,15 @@ func (h *Handler) loadBatchList(r *http.Request) (string, any, error) {
 type batchPage struct {
 	batchView
 	Failed []batchFailure
-	Cut    bool // Failed covers only some of the dead tasks
+	// Cut is set if the batch has too many dead tasks to scan, so that the counts in the field
+	// Failed are incomplete.
+	Cut    bool
 	After  []batchCallback
 	Newest []*taskraftv1.Task
 
-	Searching bool // After may lack callbacks from before a retry
+	// Searching is set while the scan for the batch's callbacks is incomplete. The field After may
+	// then lack the callbacks that were submitted before the batch was retried.
+	Searching bool
 }
 
 // batchFailure is a group of a batch's dead tasks that have the same queue, kind and error title.
@@ -141,7 +145,8 @@ func (f batchFailure) To() string { return newCauseID(f.Kind, f.Error).To() }
 const maxScannedTasks = 2000
 
 func (h *Handler) loadBatchPage(r *http.Request) (string, any, error) {
-	id, _ := strconv.ParseUint(r.PathValue("id"), 10, 64) // the API's error explains what an id is
+	// An invalid id yields 0, which the API rejects with a helpful message.
+	id, _ := strconv.ParseUint(r.PathValue("id"), 10, 64)
 	resp, err := h.batches.GetBatch(r.Context(), &taskraftv1.GetBatchRequest{Id: id, Consistency: stale})
 	if err != nil {
 		return "", nil, err

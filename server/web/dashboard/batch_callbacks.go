@@ -23,13 +23,14 @@ type batchCallback struct {
 	Task        uint64 // 0 until it is submitted
 	State       string
 	Queue, Kind string
-	When        string // the condition that it waits for
-	NewQueue    bool   // its queue does not exist yet
+	// When describes the condition under which a pending callback will be submitted.
+	When     string
+	NewQueue bool // the callback's queue does not exist yet
 }
 
-// callbackSearch is the progress of a scan for the callbacks that a batch has submitted. The scan
-// is needed because callbacks have no index, and a retry erases the time at which the batch first
-// finished.
+// callbackSearch is the progress of a scan for the callback tasks that a batch has submitted.
+// Callbacks have no index. They can be looked up by the time at which the batch finished, but
+// retrying the batch erases that time, so earlier callbacks need a scan.
 type callbackSearch struct {
 	next  uint64 // the first task id that is not scanned yet
 	found []uint64
@@ -65,7 +66,9 @@ func (c *callbackSearchCache) put(batch callbackSearchKey, s callbackSearch) {
 
 // advance scans the next range of task ids, and reports whether more remain.
 func (s *callbackSearch) advance(m stateview.View, b *fsm.Batch) (more bool) {
-	if b.CommittedAt == 0 || b.Total == 0 || len(b.FollowUp) > 0 { // such a batch cannot have finished before
+	// Skip the scan if the batch cannot have submitted callbacks yet: it is uncommitted or empty,
+	// or its callbacks are still pending.
+	if b.CommittedAt == 0 || b.Total == 0 || len(b.FollowUp) > 0 {
 		return false
 	}
 	var last uint64
@@ -111,7 +114,9 @@ func (h *Handler) findCallbacks(ctx context.Context, id uint64) (out []batchCall
 			return
 		}
 		ids := slices.Clone(s.found)
-		if b.FinishedAt != 0 { // callbacks are submitted in the entry in which the batch finishes
+		// The callbacks' submit time equals the batch's finish time, because one log entry does
+		// both.
+		if b.FinishedAt != 0 {
 			ids = append(ids, matchingCallbacks(m, id, &fsmpb.TaskFilter{Since: b.FinishedAt, Until: b.FinishedAt + 1})...)
 		}
 		slices.Sort(ids)

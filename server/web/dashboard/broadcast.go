@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// The state has no index of broadcasts, so a page scans up to maxBroadcastScan tasks. It
-	// releases the state's lock after every broadcastScanPerLock tasks.
+	// maxBroadcastScan is how many tasks one page load scans for broadcasts, which have no index.
+	// The scan releases the lock on the replicated state after every broadcastScanPerLock tasks.
 	maxBroadcastScan     = 50_000
 	broadcastScanPerLock = 2000
 	broadcastPageSize    = 25
@@ -61,7 +61,7 @@ func (h *Handler) loadBroadcastList(r *http.Request) (string, any, error) {
 	p := &broadcastList{}
 	for _, id := range ids {
 		resp, err := h.tasks.GetTask(r.Context(), &taskraftv1.GetTaskRequest{Id: id, Consistency: stale})
-		if err == nil { // otherwise it was deleted after the scan
+		if err == nil { // skip a broadcast that was deleted after the scan
 			p.Broadcasts = append(p.Broadcasts, newBroadcastView(resp.GetTask()))
 		}
 	}
@@ -111,7 +111,8 @@ type broadcastPage struct {
 }
 
 func (h *Handler) loadBroadcastPage(r *http.Request) (string, any, error) {
-	id, _ := strconv.ParseUint(r.PathValue("id"), 10, 64) // the API's error explains what an id is
+	// An invalid id yields 0, which the API rejects with a helpful message.
+	id, _ := strconv.ParseUint(r.PathValue("id"), 10, 64)
 	token := r.URL.Query().Get("page")
 	resp, err := h.tasks.GetBroadcast(r.Context(), &taskraftv1.GetBroadcastRequest{Id: id, PageSize: 4 * pageSize, PageToken: token, Consistency: stale})
 	if err != nil {

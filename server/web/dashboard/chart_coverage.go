@@ -12,13 +12,18 @@ const minReportedGap = 3 * time.Second
 
 // sampleCoverage tells how much of the last 15 minutes this master has samples for.
 type sampleCoverage struct {
-	Young   bool          // sampling started less than 15 minutes ago
-	Length  time.Duration // since sampling started, at most 15 minutes
-	Missing time.Duration // the part of Length without samples; 0 below minReportedGap
+	// Young is set if this master began to record chart data less than 15 minutes ago.
+	Young bool
+	// Length is the time since this master began to record chart data, up to 15 minutes.
+	Length time.Duration
+	// Missing is the total duration of the gaps in the data. It is 0 if that is less than
+	// minReportedGap.
+	Missing time.Duration
 }
 
-// measureCoverage computes the coverage of the finest time steps between from and to, in Unix
-// seconds. oldest is the result of Store.Oldest.
+// measureCoverage computes how much of the time between from and to has samples. steps are the
+// samples of that time, at the finest resolution. oldest is the start of the store's oldest sample,
+// or 0. All times are in Unix seconds.
 func measureCoverage(steps []timeseries.Step, from, to, oldest int64) sampleCoverage {
 	if oldest == 0 {
 		return sampleCoverage{Young: true}
@@ -28,7 +33,9 @@ func measureCoverage(steps []timeseries.Step, from, to, oldest int64) sampleCove
 	missing := c.Length
 	for _, s := range steps {
 		watched := time.Duration(s.Watched) * time.Millisecond
-		if s.At == start { // the first sample started at an unknown time, so count it in full
+		// Count the first time step as complete, because it is unknown when within that step
+		// sampling began.
+		if s.At == start {
 			watched = timeseries.StepLength
 		}
 		missing -= watched
@@ -47,7 +54,8 @@ func (c sampleCoverage) Gap() string {
 	return formatDuration(c.Missing)
 }
 
-// Covered returns Length as text, or "" before the first sample.
+// Covered returns the duration for which chart data was recorded as text, or "" before the first
+// sample.
 func (c sampleCoverage) Covered() string {
 	if c.Length <= 0 {
 		return ""

@@ -20,7 +20,9 @@ import (
 
 const (
 	maxChartedQueues = 8 // queues with a line of their own, each in a distinct style
-	maxKindLinks     = 8 // kinds with a link to their heat map of run times
+	// maxKindLinks is the number of task kinds for which the overview links to a heat map of run
+	// times.
+	maxKindLinks = 8
 )
 
 // timeSpan is a time range that the charts can show. All its numbers are seconds.
@@ -72,7 +74,8 @@ func (h *Handler) loadCharts(r *http.Request, queue string) *chartPanel {
 	q := r.URL.Query()
 	i := max(slices.IndexFunc(timeSpans, func(s timeSpan) bool { return s.Name == q.Get("span") }), 0)
 	to := h.chartEndTime(time.Now().Unix())
-	// A long span does not change visibly every five seconds, so it is redrawn less often.
+	// The cached charts are redrawn once for each time step, and at least once a minute. Charts of
+	// a long time range have long steps, and do not change visibly with every sample.
 	span := h.trimSpan(timeSpans[i], to)
 	version := to / min(span.Step, 60)
 	scope := viewerScope(r.Context(), rights.Watch)
@@ -144,7 +147,9 @@ func (h *Handler) drawOverview(scope stateview.Scope, span *timeSpan, kind strin
 	}
 	c := new(chartPanel)
 	var runs *chart.Heat
-	if scope.All() { // these charts add up all queues
+	// These charts have totals over all queues, so only a viewer who may watch all queues gets
+	// them.
+	if scope.All() {
 		lines, runs = []*chart.Lines{t.rateChart(), lines[0], lines[1], t.oldestReadyChart()}, newRunTimeHeatMap(span, kind, to, t.steps)
 		c.Heat = runs.Draw()
 	}

@@ -13,25 +13,33 @@ import (
 	"github.com/taskraft/taskraft/server/web/timeseries"
 )
 
-// Limits beyond which a master counts as behind. Such a master is replaying earlier entries, which
-// the charts must not show as current activity.
+// A master that exceeds one of these limits is catching up with the leader, and records no chart
+// data. The charts would otherwise show the old log entries that it applies as current activity.
 const (
-	maxSampleLeaderAge = 2 * time.Second // since the last contact with the leader
-	maxSampleApplyLag  = 1000            // entries that are committed but not applied
-	maxSamplePeerLag   = 10_000          // entries behind another master, whose index may be a second old
+	// maxSampleLeaderAge limits the time since the last contact with the leader.
+	maxSampleLeaderAge = 2 * time.Second
+	// maxSampleApplyLag limits the number of log entries that are committed but not applied.
+	maxSampleApplyLag = 1000
+	// maxSamplePeerLag limits how many log entries another master may be ahead. That master's index
+	// may be a second old.
+	maxSamplePeerLag = 10_000
 )
 
 // sampler periodically samples this master's state. Every master has its own charts.
 type sampler struct {
-	h            *Handler
-	lastSample   time.Time // zero before the first sample, and while the state is behind
-	submitted    uint64    // the total of submitted tasks at the last sample
-	freshSamples int       // samples since the state was last behind
+	h *Handler
+	// lastSample is the time of the previous sample. It is zero before the first one, and while
+	// this master is catching up with the leader.
+	lastSample time.Time
+	submitted  uint64 // the total of submitted tasks at the last sample
+	// freshSamples counts the consecutive samples at which this master was caught up with the
+	// leader.
+	freshSamples int
 }
 
-// minFreshSamples is the number of consecutive samples, a second apart, at which the state must be
-// up to date before the charts resume. The last entries of a replay are too few for isBehind to
-// detect.
+// minFreshSamples is the number of consecutive samples, a second apart, at which this master must
+// appear caught up before it records chart data again. One is not enough, because the lag falls
+// below the limits of isBehind while the master is still applying old entries.
 const minFreshSamples = 3
 
 // runSampler samples the state until ctx is done.
@@ -42,7 +50,9 @@ func (h *Handler) runSampler(ctx context.Context) {
 	defer tick.Stop()
 	for {
 		leader, changed := h.cfg.Node.Leader()
-		if loaded == nil { // wait for the stored leader changes, which must be recorded first
+		// Record the current leader only after the earlier leader changes have been loaded from
+		// disk, so that the changes stay in order.
+		if loaded == nil {
 			h.leaderLog.observe(leader.Name, leader.Term, time.Now())
 		}
 		select {
@@ -72,7 +82,9 @@ func (s *sampler) takeSample(ctx context.Context, now time.Time) {
 	prevSubmitted := s.submitted
 	prevTime := s.lastSample
 	s.submitted, s.lastSample = submitted, now
-	if s.isBehind(ctx) || (prevTime.IsZero() && step.Leader == "") { // a starting master replays its log first
+	// Record nothing while this master applies old log entries. A master that has just started and
+	// knows no leader has yet to replay its log.
+	if s.isBehind(ctx) || (prevTime.IsZero() && step.Leader == "") {
 		s.lastSample, s.freshSamples = time.Time{}, 0
 		return
 	}
@@ -97,9 +109,9 @@ func (s *sampler) takeSample(ctx context.Context, now time.Time) {
 	s.h.seriesStore.Put(step)
 }
 
-// readStep samples the state. The step that it returns is not yet scaled by time: Submitted is the
-// all-time total, and Busy is the number of running tasks. The map has the number of tasks that
-// each worker holds.
+// readStep reads the current counters of this master's state. Two fields of the result are raw
+// readings, which the caller converts to values for a time step: Submitted is the all-time total,
+// and Busy is the number of running tasks. The map has the number of tasks that each worker holds.
 func (s *sampler) readStep() (timeseries.Step, map[string]int) {
 	var step timeseries.Step
 	queueIndex := make(map[string]int) // indexes into step.Queues
@@ -161,8 +173,9 @@ func (s *sampler) readStep() (timeseries.Step, map[string]int) {
 	return step, workers
 }
 
-// recordAttempts stores the errors in e, and returns its attempt statistics. Each failure carries
-// its own time, so errors are stored even while the master catches up.
+// recordAttempts adds the failures in e to the store's error counts, and returns the attempt
+// statistics of e. Unlike chart data, failures are recorded even while this master is catching up,
+// because each one has its own timestamp.
 func (s *sampler) recordAttempts(e *cluster.AttemptStats) *timeseries.Attempts {
 	a := &timeseries.Attempts{Failed: uint64(e.PassedOn)}
 	for b := range e.Runs {

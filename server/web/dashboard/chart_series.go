@@ -25,7 +25,8 @@ func newSeries(span *timeSpan, from int64, steps []timeseries.Step) *stepSeries 
 			continue
 		}
 		t.slots[at] = s
-		// A late sample also covers the empty slots before it.
+		// A sample that was taken late covers more than one time step. Use it also for the
+		// preceding points that have no sample.
 		for late := s.Watched + uint64(t.step)*500; late >= uint64(t.step)*2000 && at > 0 && t.slots[at-1] == nil; late -= uint64(t.step) * 1000 {
 			at--
 			t.slots[at] = s

@@ -13,7 +13,9 @@ import (
 const (
 	sparklineStepSeconds = 30
 	sparklinePoints      = 30
-	maxSparklines        = 10_000 // for queues, and again for workers; idle ones need none
+	// maxSparklines limits the sparklines of queues, and separately those of workers. An idle queue
+	// or worker does not count, because it has no stored sparkline.
+	maxSparklines = 10_000
 )
 
 // sparklineStore holds the last 15 minutes of activity of each queue and worker, for the sparklines
@@ -27,7 +29,8 @@ type sparklineStore struct {
 
 // sparklineSet holds the sparklines of all queues, or of all workers.
 type sparklineSet struct {
-	newest  int64                 // the newest point, in steps since 1970
+	// newest is the time of the newest point, as Unix seconds divided by sparklineStepSeconds.
+	newest  int64
 	sampled [sparklinePoints]bool // which points have a sample; indexed like a sparkline
 	byName  map[string]*sparkline
 }
@@ -39,8 +42,9 @@ func newSparklineStore() *sparklineStore {
 	return &sparklineStore{queues: sparklineSet{byName: make(map[string]*sparkline)}, workers: sparklineSet{byName: make(map[string]*sparkline)}}
 }
 
-// add records a time step. A queue's point sums its finished tasks, and a worker's point is the
-// maximum of its running tasks. workers is nil if there is no data on workers.
+// add adds a sample to the sparklines. Each point of a queue's sparkline is the number of tasks
+// that finished in that interval. Each point of a worker's sparkline is the peak number of its
+// running tasks. workers is nil if there is no data on workers.
 func (t *sparklineStore) add(s *timeseries.Step, workers map[string]int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -61,8 +65,7 @@ func (t *sparklineStore) add(s *timeseries.Step, workers map[string]int) {
 	}
 }
 
-// load fills in the queues' points from the time series store, for the time before this process
-// started.
+// load fills the queues' sparklines with stored data from before this process started.
 func (t *sparklineStore) load(h *timeseries.Store, startTime int64) {
 	const length = int64(timeseries.StepLength / time.Second)
 	for _, s := range h.Read(startTime-sparklineStepSeconds*sparklinePoints, startTime/length*length, length) {
@@ -70,8 +73,9 @@ func (t *sparklineStore) load(h *timeseries.Store, startTime int64) {
 	}
 }
 
-// getOrCreate returns the sparkline to which the value n should be added. It returns nil if name
-// has no sparkline yet, and n is 0 or the set is full.
+// getOrCreate returns the sparkline of name, to which the caller wants to add the value n. A
+// missing sparkline is created only if n is positive and the set is not full. Otherwise the result
+// is nil.
 func (l *sparklineSet) getOrCreate(name string, n uint64) *sparkline {
 	x := l.byName[name]
 	if x == nil && n > 0 && len(l.byName) < maxSparklines {
@@ -81,8 +85,9 @@ func (l *sparklineSet) getOrCreate(name string, n uint64) *sparkline {
 	return x
 }
 
-// advanceTo moves the ring buffers forward to step at, and marks that step as sampled. It returns
-// false if the step is too old to store. It drops sparklines that have become empty.
+// advanceTo makes room in all sparklines for the given point, whose number is its Unix time divided
+// by sparklineStepSeconds, and marks the point as sampled. It returns false if the point is too old
+// to store. It drops sparklines that have become empty.
 func (l *sparklineSet) advanceTo(at int64) bool {
 	if at > l.newest {
 		first := max(l.newest+1, at-sparklinePoints+1)

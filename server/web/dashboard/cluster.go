@@ -23,7 +23,8 @@ type clusterPage struct {
 	Security string // "tls", "mixed" or "plain"
 	Status   cluster.Status
 	Counters []explainedCounter
-	Archive  *taskraftv1.ArchiveStatus // the status of this master's copy
+	// Archive is the status of this master's copy of the archive of finished tasks.
+	Archive *taskraftv1.ArchiveStatus
 }
 
 // masterRow is one master's row of the Cluster page.
@@ -34,7 +35,7 @@ type masterRow struct {
 	Behind, Disk, Write, Clock   healthValue
 	DiskUsed                     int // percent; 0 if unknown
 	Version                      string
-	Up                           string // its uptime
+	Up                           string // the master's uptime
 }
 
 // healthValue is a formatted value, and whether it indicates a problem.
@@ -78,8 +79,9 @@ func (h *Handler) loadClusterPage(r *http.Request) (string, any, error) {
 	return "Cluster", p, nil
 }
 
-// maxUpToDateLag is the lag up to which a master counts as up to date. That many entries may be
-// written while its status is being requested.
+// maxUpToDateLag is the number of log entries by which a master may lag and still be shown as up to
+// date. The masters report their indexes at slightly different times, and that many entries may be
+// written in between.
 const maxUpToDateLag = 100
 
 // newMasterRow formats a master's status, and flags the values that indicate a problem.

@@ -186,7 +186,9 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			problem.WriteAllowedMethods(w, r, allowed...)
 			return
 		}
-		if auth.FromContext(r.Context()) == nil { // send no error page, because its layout would reveal the masters
+		// An unauthenticated client gets a plain 404, because the dashboard's error page would
+		// reveal the masters.
+		if auth.FromContext(r.Context()) == nil {
 			http.NotFound(w, r)
 			return
 		}
@@ -266,7 +268,9 @@ func (m *memberCache) get(ctx context.Context, n Node) []cluster.Member {
 type pageView struct {
 	viewer
 	Page, Title string
-	Root, Here  string // the base of relative links, and the page's URL relative to that base
+	// Root is the base URL of the page's relative links. Here is the page's own URL, relative to
+	// Root.
+	Root, Here  string
 	Static      string
 	Name        string
 	Leader      leader.Leader
@@ -278,7 +282,7 @@ type pageView struct {
 	Others      string      // the HTTP addresses of the other masters, for failover
 	Path        string      // the page's path and query
 	Said        string      // the success message of an action
-	Undo        *undoAction // reverses that action; may be nil
+	Undo        *undoAction // the Undo button of the success message; may be nil
 	Refused     string      // the message of an error page
 	Lost        string      // the failed master that the browser has switched from
 	Sought      string      // the text of the search box

@@ -31,8 +31,8 @@ type downloadSpec struct {
 	rowsField string                      // the field of the response that has the rows
 	apiParams func(url.Values) url.Values // converts the page's parameters to the API's; may be nil
 	columns   []string                    // dotted paths of fields, with the API's names
-	// customRows, if set, supplies the rows instead of path. Events need it because the API lists
-	// them oldest first.
+	// customRows, if set, supplies the rows, which are otherwise read from the API path. The list
+	// of events uses it, because the API returns events oldest first.
 	customRows func(*Handler, *http.Request) iter.Seq2[json.RawMessage, error]
 }
 

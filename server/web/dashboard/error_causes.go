@@ -20,14 +20,19 @@ const (
 	noMessageTitle    = "(no message)"
 	newErrorAge       = 24 * time.Hour // how long an error counts as new
 	deadGroupsPerLock = 500
-	maxTriesSearched  = 20 // per task, to find an error's message
+	// maxTriesSearched is how many of a task's failed workflow steps are searched for the full
+	// message of an error.
+	maxTriesSearched = 20
 )
 
-// errorCause is one error across all queues. It merges the groups of dead tasks that have its
-// causeID with the failed attempts and tries that this master has counted for the same causeID.
+// errorCause is one row of the Errors page: a distinct error, with its occurrences in all queues.
+// It combines two sources. The replicated state has the dead tasks with this error, and this
+// master's time series store counts the attempts and workflow steps that failed with it.
 type errorCause struct {
 	causeID
-	Message        string // the example's full error; "" if that task has succeeded or was removed
+	// Message is the full error of the task that failed last. It is "" if that task has since
+	// succeeded or was removed.
+	Message        string
 	Example        uint64 // the task that failed last
 	First, Last    time.Time
 	Dead, Failures uint64
@@ -52,7 +57,9 @@ func (c *errorCause) Archived(p queueKind) string {
 	}
 	id := fsm.GroupID(p.Queue, p.Kind, title)
 	for _, g := range c.Groups {
-		if g.Queue == p.Queue && g.Kind == p.Kind && g.Error != c.Title { // workflows that propagated the error are grouped by their own title
+		// A workflow that failed because of a step or a child task is grouped under its own error,
+		// not the underlying one. Use the id of that group.
+		if g.Queue == p.Queue && g.Kind == p.Kind && g.Error != c.Title {
 			id = g.ID
 		}
 	}
@@ -62,7 +69,8 @@ func (c *errorCause) Archived(p queueKind) string {
 // New reports whether the error first occurred within newErrorAge.
 func (c *errorCause) New() bool { return time.Since(c.First) < newErrorAge }
 
-// Headline returns the summary of the example's message, or "" if that only repeats the title.
+// Headline returns a one-line summary of the full error message, or "" if that would only repeat
+// the error's title.
 func (c *errorCause) Headline() string {
 	if line := traceback.Summary(c.Message); line != c.Title {
 		return line
@@ -146,8 +154,8 @@ func (h *Handler) listCauses(ctx context.Context, queue string) []*errorCause {
 	return out
 }
 
-// addMessages sets each cause's Message from its example task, because the time series store has
-// only titles.
+// addMessages sets the full error message of each cause, from the task that failed last. The time
+// series store cannot supply it, because it keeps only a short title for each error.
 func (h *Handler) addMessages(ctx context.Context, causes []*errorCause) {
 	h.readState(ctx, func(m stateview.View) {
 		for _, c := range causes {
@@ -170,7 +178,8 @@ func (h *Handler) addMessages(ctx context.Context, causes []*errorCause) {
 	})
 }
 
-// findFailedTry returns the error of a recent failed try that has this title, or "".
+// findFailedTry searches a workflow's recorded steps, newest first, for a failure whose error has
+// the given title (see traceback.Title). It returns the full error, or "".
 func findFailedTry(done []fsm.Step, title string) string {
 	for i, remaining := len(done)-1, maxTriesSearched; i >= 0 && remaining > 0; i-- {
 		if done[i].Kind != fsm.StepFailure {
@@ -214,8 +223,8 @@ type deadGroupCache struct {
 }
 
 // allDeadGroups returns the groups of dead tasks in all queues, regardless of the viewer. Below
-// feature level 4, it computes the titles that the groups would have at that level. The caller must
-// not modify the result.
+// feature level 4, the state machine does not shorten a group's error with traceback.Title, so this
+// function does. The caller must not modify the result.
 func (h *Handler) allDeadGroups(ctx context.Context) []deadGroup {
 	c := &h.deadCache
 	c.mu.Lock()
@@ -234,7 +243,8 @@ func (h *Handler) allDeadGroups(ctx context.Context) []deadGroup {
 	c.erasedCount = erased
 	for after, more := uint64(0), true; more; {
 		more = false
-		_, _ = stateview.Everything.Read(ctx, h.cfg.Node, 0, func(m stateview.View) { // the error is ignored, as in readState
+		// Ignore the error, because a stale read fails only if the node has stopped.
+		_, _ = stateview.Everything.Read(ctx, h.cfg.Node, 0, func(m stateview.View) {
 			for g := range takeFirst(m.DeadGroups(after), deadGroupsPerLock) {
 				if m.FeatureLevel() < feature.ErrorTitles {
 					g.Error = traceback.Title(g.Message)

@@ -13,18 +13,22 @@ import (
 )
 
 const (
-	originSampleSize = 20 // the newest tasks of a group that are compared
-	maxOriginDepth   = 16 // levels of child tasks
+	// originSampleSize is how many of the newest dead tasks in a group are checked for a common
+	// underlying failure.
+	originSampleSize = 20
+	// maxOriginDepth limits how many levels of child tasks are searched for the failure that a
+	// workflow's error came from.
+	maxOriginDepth = 16
 )
 
-// deadGroup is a group of dead tasks. If the tasks only propagated their error, origin is where it
-// came from.
+// deadGroup is a group of dead tasks that have the same queue, kind and error. If they are
+// workflows that failed because of a step or a child task, origin is that underlying failure.
 type deadGroup struct {
 	*fsm.DeadGroup
 	origin *errorOrigin
 }
 
-// cause returns the id of the cause that the group belongs to.
+// cause returns the id of the error under which the Errors page lists these dead tasks.
 func (g deadGroup) cause() causeID {
 	if g.origin != nil {
 		return g.origin.causeID
@@ -32,24 +36,27 @@ func (g deadGroup) cause() causeID {
 	return newCauseID(g.Kind, g.Error)
 }
 
-// errorOrigin is the failed try of a step, or the failed child task, that made a workflow fail. It
-// is immutable.
+// errorOrigin is the underlying failure that made a workflow fail: an error of one of its steps, or
+// of a child task. It is immutable.
 type errorOrigin struct {
 	causeID
 	message string
-	step    string   // "" unless the origin is a try
-	queues  []string // the queues of the child tasks that were read to find it
+	step    string // the name of the failed step; "" if a child task has failed instead
+	// queues has the queues of the child tasks through which the error was traced. A viewer must be
+	// allowed to read all of them.
+	queues []string
 }
 
-// originKey is the cache key of a group's origin. It changes when the group gains or loses a task.
+// originKey is the key under which the underlying failure of a group of dead tasks is cached. It
+// changes when the group gains or loses a task.
 type originKey struct {
 	deadGroupID, exampleTaskID uint64
 	count                      int
 }
 
-// findGroupOrigin returns the origin that a group's newest tasks have in common, or nil. They may
-// have none in common, because the state machine groups tasks by their own error, which can be the
-// same for different steps.
+// findGroupOrigin returns the underlying failure that the newest dead tasks of a group have in
+// common, or nil. Tasks in one group can have different underlying failures, because they are
+// grouped by their own error, and different steps can lead to the same error.
 func findGroupOrigin(m stateview.View, g *fsm.DeadGroup) *errorOrigin {
 	example, _ := m.Task(g.Example)
 	common := findOrigin(m, example)

@@ -38,12 +38,15 @@ type errorList struct {
 	Previous, Next string
 }
 
-// errorRow is a cause with its trend chart, and the retry that its viewer may request.
+// errorRow is an error as the Errors page lists it, with a trend chart and the dead tasks that the
+// viewer may retry.
 type errorRow struct {
 	*errorCause
 	Trend     template.HTML
-	Retryable uint64   // dead tasks that the viewer may retry
-	Targets   []string // their groups, as targets of the action dead.retry
+	Retryable uint64 // dead tasks that the viewer may retry
+	// Targets identifies the groups of dead tasks that the row's Retry button applies to, each as
+	// "GROUP QUEUE".
+	Targets []string
 }
 
 // newErrorList returns up to limit of the errors that the viewer may read, starting at offset. If
@@ -115,7 +118,7 @@ func (h *Handler) loadErrorList(r *http.Request) (string, any, error) {
 	return "Errors and dead letters", l, nil
 }
 
-// errorPage is the page of one cause.
+// errorPage is the page with the details of one error.
 type errorPage struct {
 	errorRow
 	Trace *stackTrace
@@ -160,8 +163,9 @@ func (h *Handler) loadErrorPage(r *http.Request) (string, any, error) {
 // the Unix time from.
 type errorWindow struct{ from, step, n int64 }
 
-// chooseErrorWindow returns a window in minutes if all causes are less than an hour old. Otherwise
-// it returns a window in hours, of at most two days.
+// chooseErrorWindow returns the time range for the trend charts of the given errors. If all of them
+// first occurred within the last hour, the range is divided into minutes. Otherwise it is divided
+// into hours, and covers at most two days.
 func chooseErrorWindow(causes []*errorCause) errorWindow {
 	var age time.Duration
 	for _, c := range causes {
@@ -191,7 +195,8 @@ func (w errorWindow) points(e *timeseries.Error) []timeseries.Point {
 	return e.Hours
 }
 
-// counts returns the number of a cause's failures in each step, and their sum.
+// counts returns how often an error has occurred in each minute or hour of the window, and in
+// total.
 func (w errorWindow) counts(c *errorCause) (counts []float64, sum int) {
 	counts = make([]float64, w.n)
 	for _, e := range c.failureCounts {

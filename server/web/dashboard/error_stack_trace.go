@@ -18,17 +18,21 @@ type stackTrace struct {
 	Blocks   []traceBlock
 }
 
-// traceBlock is a run of consecutive lines of the same Sort.
+// traceBlock is a run of consecutive lines of a stack trace that are all of one category: message
+// text, application frames or library frames.
 type traceBlock struct {
-	Sort   string // "message", "own" or "library"
+	// Sort is the block's category: "message" for text, "own" for application frames, or "library".
+	Sort   string
 	Text   string
 	Frames int
 }
 
 // traceLine is a line of a block, with its line break.
 type traceLine struct {
-	Text   string
-	Carets bool // it only underlines the previous line, which is useless once that line wraps
+	Text string
+	// Carets is set if the line has only ^ and ~ marks that underline the previous line. The marks
+	// are useless if that line wraps on the screen.
+	Carets bool
 }
 
 // Lines splits the block into lines.
@@ -51,7 +55,9 @@ func (h *Handler) taskStackTrace(ctx context.Context, t *taskraftv1.Task) *stack
 	}) {
 		trace.To = newCauseID(t.GetSpec().GetKind(), title).To()
 	}
-	if grouped && len(t.GetSteps()) > 0 { // a workflow's cause may be that of a step or a child task
+	// If a workflow failed because of a step or a child task, link to the page of that underlying
+	// error.
+	if grouped && len(t.GetSteps()) > 0 {
 		id := fsm.GroupID(t.GetSpec().GetQueue(), t.GetSpec().GetKind(), title)
 		for _, g := range h.deadGroups(ctx) {
 			if g.ID == id {

@@ -29,8 +29,9 @@ type eventPage struct {
 	Events []*taskraftv1.Event
 	First  string // the URL of the first page; "" on that page
 	Next   string // the URL of older events, if there may be any
-	Cut    string // tells where the scan stopped, if it timed out
-	Save   downloadLinks
+	// Cut is a notice that tells how far back the scan got. It is set only if the scan timed out.
+	Cut  string
+	Save downloadLinks
 }
 
 // eventCategory is a named set of event types that users search for together.
@@ -198,7 +199,8 @@ func (h *Handler) loadEventList(r *http.Request) (string, any, error) {
 	return "Events", p, nil
 }
 
-// absorbFieldError returns err, or nil if the page can show the error beside a field of its filter.
+// absorbFieldError attaches err to the field of the page's filter that caused it, and returns nil.
+// If no field is invalid, it returns err.
 func absorbFieldError(p *eventPage, err error) error {
 	if p.recordFaults(err) {
 		return nil

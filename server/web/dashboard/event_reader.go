@@ -14,29 +14,37 @@ import (
 )
 
 const (
-	initialEntriesPerScan = 4    // log entries
-	targetEventsPerScan   = 2000 // if a span has more matches, the next span is half as long
-	targetScanDuration    = 100 * time.Millisecond
+	// initialEntriesPerScan is the number of log entries whose events a reader scans first.
+	initialEntriesPerScan = 4
+	// targetEventsPerScan is the number of matching events above which the next scan covers half as
+	// many log entries.
+	targetEventsPerScan = 2000
+	targetScanDuration  = 100 * time.Millisecond
 )
 
 // reverseEventReader reads events newest first, although an event stream runs only forwards. It
-// scans spans of log entries, each of which ends where the previous one started. The spans grow
-// while they contain few matches.
+// scans one range of log entries at a time, and each range ends where the previous one started. The
+// ranges grow while they contain few matches.
 type reverseEventReader struct {
-	h                *Handler
-	ctx              context.Context
-	request          *taskraftv1.ListEventsRequest // has the filter
-	matchesAuthor    func(principal string) bool   // nil matches every principal
-	maxEventsPerScan int                           // how many of a span's newest matches are returned; 0 means all
-	position         events.Cursor                 // everything from here on has been scanned
-	oldest           uint64
-	entriesPerScan   uint64
-	mark             events.Mark   // the mark that the API's cursors carry
-	filter           events.Filter // the filter of request, for local streams
+	h             *Handler
+	ctx           context.Context
+	request       *taskraftv1.ListEventsRequest // the API request, whose fields select the events
+	matchesAuthor func(principal string) bool   // nil matches every principal
+	// maxEventsPerScan limits the result of each call of next to its newest events. 0 means no
+	// limit.
+	maxEventsPerScan int
+	// position is where the next scan ends. All later events have been scanned.
+	position       events.Cursor
+	oldest         uint64
+	entriesPerScan uint64
+	// mark is the tag in the API's cursors that distinguishes a restored cluster from the original.
+	mark events.Mark
+	// filter selects the same events as request, for reading this master's event log directly.
+	filter events.Filter
 }
 
-// start has the API validate the filter. It positions the reader after the newest event, unless an
-// earlier position is set.
+// start validates the filter with an API call, and positions the reader after the newest event. If
+// an earlier position is already set, start keeps it.
 func (r *reverseEventReader) start() error {
 	r.request.Since, r.request.PageSize = "now", 1
 	resp, err := r.h.events.ListEvents(r.ctx, r.request)
@@ -60,12 +68,12 @@ func (r *reverseEventReader) start() error {
 // done reports whether there are no older events.
 func (r *reverseEventReader) done() bool { return !(events.Cursor{Index: r.oldest}).Before(r.position) }
 
-// next returns the matching events of the next older span, newest first.
+// next scans the next older range of log entries, and returns its matching events, newest first.
 func (r *reverseEventReader) next() ([]*taskraftv1.Event, error) {
 	from := events.Cursor{Index: r.oldest}
 	to := r.position
 	start := time.Now()
-	last := to.Index // the newest entry of the span
+	last := to.Index // the newest log entry to scan
 	if to.Sub == 0 {
 		last--
 	}
@@ -142,7 +150,9 @@ func (r *reverseEventReader) fetch(cursors []events.Cursor) (out []*taskraftv1.E
 				out, cursors = append(out, e), cursors[1:]
 			}
 		}
-		if len(cursors) == before { // no progress: the viewer may not see this event
+		// The API has omitted the first event, which the viewer may not see. Skip it, so that the
+		// loop makes progress.
+		if len(cursors) == before {
 			cursors = cursors[1:]
 		}
 	}

@@ -14,15 +14,17 @@ import (
 
 // alert is a line of the health banner that concerns the application, not the cluster.
 type alert struct {
-	Key          string // stable until there is something new to report; a dismissal refers to it
+	// Key identifies the alert, so that the browser can remember that the user has dismissed it. It
+	// changes when there is something new to report.
+	Key          string
 	Bad          bool
 	Fact, Detail string
 	Since        time.Time
-	To, At       string // the URL and label of its link
-	Others       int    // the number of further alerts of its category
+	To, At       string // the URL and label of the alert's link
+	Others       int    // how many more alerts of the same category are not shown
 
 	category    string
-	role, queue string // the permission needed to see it
+	role, queue string // the permission that a viewer needs to see the alert
 }
 
 // findAlerts returns alerts for new errors, rising failure rates and failing schedules. They are
@@ -95,7 +97,10 @@ func visibleAlerts(s *healthSnapshot, who viewer) (out []alert) {
 	for i := range out {
 		a := &out[i]
 		a.Key = a.category + " " + a.Key
-		if a.category == "schedule" { // a schedule's Since moves as its history is trimmed, so the count marks what is new
+		// Include the number of failing schedules in the key, so that a dismissed alert returns
+		// when that number changes. The time in Since is unsuitable, because it moves as old runs
+		// leave a schedule's history.
+		if a.category == "schedule" {
 			a.Key += " " + strconv.Itoa(a.Others)
 		}
 	}

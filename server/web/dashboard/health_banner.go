@@ -29,12 +29,14 @@ const maxBannerFindings = 20
 // bannerFinding is a finding with its impact, and a link to the page where a user can act on it.
 type bannerFinding struct {
 	Bad    bool   // a problem, not only a note
-	Text   string // what was found
-	Means  string // its impact on tasks
+	Text   string // the description of the problem or note
+	Means  string // what the finding means for tasks
 	Do     []advicePart
 	To, At string // the URL and label of the link
 	rank   int
-	Key    string // stable for the same problem, even if its numbers change
+	// Key identifies the finding, so that the browser can remember that the user has dismissed it.
+	// It stays the same when numbers in the text change.
+	Key string
 }
 
 // Others describes how many findings there are besides the first.
@@ -131,7 +133,8 @@ func (h *Handler) renderBanner(s *healthSnapshot, who viewer) string {
 	return buf.String()
 }
 
-// liveBannerState is the banner that was last sent to an open page.
+// liveBannerState remembers the health banner that was last sent over a page's event stream, so
+// that an unchanged banner is not sent again.
 type liveBannerState struct {
 	snapshot *healthSnapshot
 	html     string

@@ -15,12 +15,18 @@ type findingImpact struct {
 
 // The ranks of findings, the most severe first.
 const (
-	rankOutage        = iota // no task makes progress
-	rankPartialOutage        // new tasks are rejected, or tasks may be lost
-	rankNoRedundancy         // one more fault may cause an outage
-	rankDegraded             // something does not work as it should
-	rankTasksWaiting         // tasks are waiting for a worker
-	rankInformational        // everything works
+	// rankOutage means that no task makes progress.
+	rankOutage = iota
+	// rankPartialOutage means that new tasks are rejected, or that tasks may be lost.
+	rankPartialOutage
+	// rankNoRedundancy means that one more fault may cause an outage.
+	rankNoRedundancy
+	// rankDegraded means that tasks still run, but some part of the cluster does not work properly.
+	rankDegraded
+	// rankTasksWaiting means that tasks are waiting for a suitable worker.
+	rankTasksWaiting
+	// rankInformational means that everything works, and the finding is only a note.
+	rankInformational
 )
 
 const (

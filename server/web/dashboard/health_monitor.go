@@ -27,7 +27,9 @@ const (
 type leaderTenure struct {
 	leader.Leader
 	Since time.Time
-	Seen  bool // this master saw the change, so Since is accurate
+	// Seen is set if this master has observed the change of leader. Otherwise the leader may have
+	// been elected long before Since.
+	Seen bool
 }
 
 // healthMonitor holds the latest health snapshot of the cluster. The snapshot is refreshed only
@@ -45,9 +47,11 @@ func newHealthMonitor() *healthMonitor {
 	return &healthMonitor{updated: make(chan struct{}), wake: make(chan struct{}, 1)}
 }
 
-// peek returns the latest snapshot, which is nil before the first check, and keeps the monitor
-// active. If idle is set, the snapshot is missing or out of date, and peek has woken the monitor.
-// updated is closed by the next snapshot.
+// peek returns the latest health snapshot without waiting, or nil before the first check. Each call
+// keeps the monitor active for healthIdleTimeout.
+//
+// idle reports that the snapshot is missing or out of date, in which case peek has woken the
+// monitor. The channel updated is closed when the next snapshot is published.
 func (m *healthMonitor) peek() (latest *healthSnapshot, idle bool, updated <-chan struct{}) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -104,7 +108,9 @@ func (m *healthMonitor) publish(s *healthSnapshot) {
 func (m *healthMonitor) observeLeader(l leader.Leader, first bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if first || l.Name != m.currentLeader.Name || (l.Name != "" && l.Term != m.currentLeader.Term) { // without a leader, ignore the terms of failed elections
+	// A new term counts as a change only if there is a leader. Otherwise each failed election would
+	// reset the time without a leader.
+	if first || l.Name != m.currentLeader.Name || (l.Name != "" && l.Term != m.currentLeader.Term) {
 		m.currentLeader = leaderTenure{l, time.Now(), !first || l.Name == ""}
 	}
 }

@@ -49,7 +49,7 @@ func (h *Handler) takeHealthSnapshot(ctx context.Context) *healthSnapshot {
 	s.results.CheckMasters(&s.cluster)
 	s.results.CheckWorkers(workers)
 	if h.cfg.Node.CaughtUp() {
-		if queues, err := h.allQueues(ctx); err == nil { // otherwise this master has just stopped
+		if queues, err := h.allQueues(ctx); err == nil { // fails only if this master has just stopped
 			s.results.CheckQueues(queues)
 		}
 		s.alerts = h.findAlerts(ctx)
@@ -123,7 +123,9 @@ func (h *Handler) fetchStatus(ctx context.Context, m *taskraftv1.Member) healthc
 	case err == nil:
 		out.Status = s
 	case errors.Is(err, syscall.ECONNREFUSED):
-		out.Error, m.Reachable = connRefusedText, false // even if its last ping is recent
+		// A refused connection means that the master is down, even if it has answered a recent
+		// ping.
+		out.Error, m.Reachable = connRefusedText, false
 	case m.GetReachable():
 		out.Status = &taskraftv1.GetStatusResponse{Name: m.GetName(), ClusterId: h.cfg.Node.ClusterID(), AppliedIndex: m.GetAppliedIndex(), Version: m.GetVersion()}
 	case errors.Is(err, context.DeadlineExceeded):

@@ -13,8 +13,11 @@ import (
 )
 
 const (
-	maxAutocompleteNames   = 200  // per list
-	autocompleteTaskSample = 2000 // the newest tasks, which supply kinds and labels
+	// maxAutocompleteNames limits the suggestions for each filter field.
+	maxAutocompleteNames = 200
+	// autocompleteTaskSample is how many of the newest tasks are scanned for kinds and labels to
+	// suggest.
+	autocompleteTaskSample = 2000
 )
 
 // autocompleteLists has the values that the browser suggests in filter fields, keyed by

@@ -15,9 +15,13 @@ import (
 )
 
 const (
-	livePollInterval      = 250 * time.Millisecond // bounds how soon a page learns of a change
-	liveKeepAliveInterval = 10 * time.Second       // a stream that stays silent counts as dead
-	awaitIndexTimeout     = 5 * time.Second        // to reach an index that the page has seen elsewhere
+	livePollInterval = 250 * time.Millisecond // bounds how soon a page learns of a change
+	// liveKeepAliveInterval is how long an idle event stream waits before it sends a keep-alive
+	// comment. A stream that stays silent would be considered dead.
+	liveKeepAliveInterval = 10 * time.Second
+	// awaitIndexTimeout limits how long a request waits for this master to apply a log index that
+	// the page has already seen on another master.
+	awaitIndexTimeout = 5 * time.Second
 
 	loginTicketInterval = auth.CodeTTL / 10
 )
@@ -28,12 +32,13 @@ type liveUpdate struct {
 	Leader string `json:"leader"`
 	Term   uint64 `json:"term"`
 	Index  uint64 `json:"index"`
-	Step   int64  `json:"step"` // the start of the charts' newest time step
+	Step   int64  `json:"step"` // the Unix time of the newest data in the charts
 }
 
-// serveLive streams server-sent events: one immediately, and another whenever the state, the leader
-// or the charts change. An event's id is INDEX.SUB. A page that has switched from another master
-// sends its last id, and the stream first waits for this master to reach that index.
+// serveLive streams server-sent events: one immediately, and another whenever the replicated state,
+// the leader or the charts change. An event's id is the applied log index, a dot and a counter. A
+// page that has switched from another master sends its last id, and the stream first waits for this
+// master to reach that index.
 func (h *Handler) serveLive(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
@@ -73,8 +78,8 @@ func (h *Handler) serveLive(w http.ResponseWriter, r *http.Request) {
 			sub = 0
 		}
 		last = update
-		// Send the banner and the tickets first, because a hidden page closes its stream at the
-		// "news" event.
+		// Send the health banner and the login tickets for other masters before the update below,
+		// because a page in a hidden tab closes the stream as soon as it receives an update.
 		h.sendBanner(w, viewer{caller: caller()}, &shown)
 		if time.Since(lastTickets) > loginTicketInterval {
 			lastTickets = time.Now()
@@ -121,7 +126,7 @@ func (h *Handler) sendTickets(w http.ResponseWriter, r *http.Request) {
 }
 
 // awaitIndex waits, for up to awaitIndexTimeout, until this master has applied the log index in id.
-// id has the form INDEX or INDEX.SUB.
+// id is a log index, or an event id of serveLive, in which a dot and a counter follow the index.
 func (h *Handler) awaitIndex(ctx context.Context, id string) {
 	index, err := strconv.ParseUint(strings.SplitN(id, ".", 2)[0], 10, 64)
 	if err != nil {
@@ -129,6 +134,7 @@ func (h *Handler) awaitIndex(ctx context.Context, id string) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, awaitIndexTimeout)
 	defer cancel()
-	// After a timeout the page gets the older state, whose index tells how old it is.
+	// Ignore a timeout. The page then shows older data, and the log index that comes with the data
+	// tells how old it is.
 	_, _ = viewerScope(ctx, rights.Watch).Read(ctx, h.cfg.Node, index, func(stateview.View) {})
 }

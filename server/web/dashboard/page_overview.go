@@ -12,8 +12,9 @@ import (
 )
 
 const (
-	pageSize          = 50
-	errorPreviewCount = 3 // on the overview and on a queue's page
+	pageSize = 50
+	// errorPreviewCount is the number of errors that the overview and each queue's page list.
+	errorPreviewCount = 3
 	stale             = taskraftv1.Consistency_STALE
 )
 
@@ -35,7 +36,7 @@ type overviewPage struct {
 type memberView struct {
 	cluster.Member
 	Behind uint64
-	Page   string // the URL of its dashboard
+	Page   string // the URL of the master's dashboard
 }
 
 func (h *Handler) memberViews(r *http.Request) []memberView {

@@ -2,17 +2,19 @@ package dashboard
 
 import "time"
 
-// minRiseSamples is the number of attempts that are required on each side of a rise.
+// minRiseSamples is the number of measurements that are needed both before and after a point in
+// time, to report that their mean has increased there.
 const minRiseSamples = 10
 
 // meanRise is a lasting increase of a mean.
 type meanRise struct {
 	Since         time.Time
 	Before, After float64
-	sampleCount   float64 // the number of samples after the rise
+	sampleCount   float64 // the number of measurements after the increase
 }
 
-// stepSamples has the number and the sum of the measurements in the time step that starts at at.
+// stepSamples has the number and the sum of the measurements in one time step, and the step's start
+// in Unix seconds.
 type stepSamples struct {
 	at     int64
 	n, sum float64

@@ -12,16 +12,18 @@ import (
 	"github.com/taskraft/taskraft/server/web/timeseries"
 )
 
-// trendWindows are the time windows that are searched for rises, the finest first. length and step
-// are in seconds.
+// trendWindows are the time windows that are searched for increases of a queue's failure rate, wait
+// time or run time, the finest first. length and step are in seconds.
 var trendWindows = [...]struct{ length, step int64 }{{900, 5}, {3 * 3600, 60}, {48 * 3600, 600}}
 
-// queueTrend has a queue's recent statistics, and the rises that were detected in them.
+// queueTrend has a queue's recent statistics, and any lasting increases of its failure rate, wait
+// time and run time.
 type queueTrend struct {
-	timeseries.Attempts // for the last 15 minutes
+	timeseries.Attempts // the statistics of the last 15 minutes
 
-	// Failing is a rise of the failure rate. Waiting and Running are rises of the mean histogram
-	// bucket of wait times and run times. Each is nil if there is no rise.
+	// Failing, Waiting and Running describe an increase of the failure rate, the wait time and the
+	// run time, and are nil if there is none. The times are on a logarithmic scale, which
+	// bucketMidpoint converts to durations.
 	Failing, Waiting, Running *meanRise
 }
 
@@ -32,7 +34,7 @@ type trendCache struct {
 	windows    [len(trendWindows)]map[string]queueTrend
 	merged     map[string]queueTrend
 
-	coverage sampleCoverage // of the first window
+	coverage sampleCoverage // how much of the last 15 minutes has samples
 }
 
 // queueTrends returns the trends of all queues by name, regardless of the viewer. The caller must
@@ -68,9 +70,11 @@ func (h *Handler) queueTrends() map[string]queueTrend {
 	return c.merged
 }
 
-// computeTrends returns the trend of each queue in steps. It reports a rise if the failure rate is
-// at least 10 % and has tripled or grown by 30 points. It also reports a rise if a time has
-// quadrupled, to at least a second of waiting or a quarter of a second of running.
+// computeTrends returns the trend of each queue over the given time steps. It reports these
+// increases:
+//   - The failure rate has reached at least 10 %, and has tripled or grown by 30 percentage points.
+//   - The typical wait time has quadrupled, to at least a second.
+//   - The typical run time has quadrupled, to at least a quarter of a second.
 func computeTrends(steps []timeseries.Step) map[string]queueTrend {
 	type queueSeries struct {
 		sum                   timeseries.Attempts
@@ -101,8 +105,9 @@ func computeTrends(steps []timeseries.Step) map[string]queueTrend {
 	return out
 }
 
-// logScaleSamples measures each duration of a histogram by its bucket number, which is its logarithm,
-// so that outliers have little weight.
+// logScaleSamples returns the number of durations in a histogram, and the sum of their bucket
+// numbers. A bucket number is the logarithm of a duration, so outliers have little effect on the
+// mean.
 func logScaleSamples(at int64, h *timeseries.Histogram) stepSamples {
 	s := stepSamples{at: at}
 	for bucket, n := range h {
@@ -123,13 +128,13 @@ func bucketMidpoint(bucket float64) time.Duration {
 	return time.Duration(math.Exp2(bucket-0.5) * float64(time.Millisecond))
 }
 
-// trendChange describes a rise for display.
+// trendChange describes an increase of a queue's failure rate, wait time or run time, for display.
 type trendChange struct {
 	Word, Text string
 	Since      time.Time
 }
 
-// Changes describes the queue's rises.
+// Changes describes the increases of the queue's failure rate, run time and wait time.
 func (t queueTrend) Changes() (out []trendChange) {
 	if r := t.Failing; r != nil {
 		out = append(out, trendChange{"failing", fmt.Sprintf("The failure rate rose from %.0f %% to %.0f %%", 100*r.Before, 100*r.After), r.Since})

@@ -20,13 +20,17 @@ const previewFireTimes = 10
 // scheduleForm is the form that creates or edits a schedule.
 type scheduleForm struct {
 	*form
-	Old     bool // it edits an existing schedule, whose name is fixed
-	Zone    string
-	Next    []zonedTime
-	Looked  string // the rule and zone that Next was computed from
-	Never   bool   // the schedule would never fire
-	Unsaved bool   // the form was posted, and is shown again as a preview
-	Opaque  bool   // the payload is not editable text, and stays unchanged
+	Old  bool // the form edits an existing schedule, whose name is fixed
+	Zone string
+	Next []zonedTime
+	// Looked is the cron rule and time zone of the previewed fire times. The form posts it back, to
+	// show that the user has seen the preview.
+	Looked string
+	Never  bool // the schedule would never fire
+	// Unsaved is set if the posted schedule is valid, but is shown as a preview and has not been
+	// saved yet.
+	Unsaved bool
+	Opaque  bool // the payload is not editable text, and stays unchanged
 	Choices map[string][]selectOption
 }
 

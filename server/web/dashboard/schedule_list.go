@@ -31,7 +31,7 @@ func (h *Handler) loadScheduleList(r *http.Request) (string, any, error) {
 	var out []scheduleRow
 	for _, s := range list.GetSchedules() {
 		resp, err := h.schedules.GetSchedule(r.Context(), &taskraftv1.GetScheduleRequest{Name: s.GetName(), Next: 5, Consistency: stale})
-		if err != nil { // it was deleted after the list was read
+		if err != nil { // the schedule was deleted after the list was read
 			continue
 		}
 		s := resp.GetSchedule()
@@ -131,7 +131,8 @@ func (s scheduleRow) Score() string {
 	return formatNumber(len(good)) + " of " + plural(len(all), "run") + " succeeded"
 }
 
-// Strip returns the recent runs, oldest first, followed by the unfinished ones.
+// Strip returns the runs that the page draws as a row of status marks: the recent runs, oldest
+// first, followed by the unfinished ones.
 func (s scheduleRow) Strip() []*taskraftv1.ScheduleRun {
 	runs := slices.Clone(s.GetHistory())
 	slices.Reverse(runs)

@@ -21,8 +21,9 @@ func (h *Handler) readState(ctx context.Context, f func(stateview.View)) {
 	_, _ = viewerScope(ctx, rights.Watch).Read(ctx, h.cfg.Node, 0, f)
 }
 
-// readSeries reads the time steps of a span, limited to a scope. Totals and kinds are not recorded
-// by queue, so they are empty unless the scope includes all queues.
+// readSeries reads the chart data of a time range, and omits the queues outside the viewer's scope.
+// The cluster-wide totals and the statistics by task kind cannot be split by queue, so only a
+// viewer who may watch all queues gets them.
 func (h *Handler) readSeries(scope stateview.Scope, span *timeSpan, to int64) *stepSeries {
 	from := span.startTime(to, span.Step)
 	steps := h.seriesStore.Read(from, to, span.Step)
@@ -50,8 +51,9 @@ func (h *Handler) countedErrors(ctx context.Context) []timeseries.Error {
 	return slices.DeleteFunc(h.seriesStore.Errors(), func(e timeseries.Error) bool { return !scope.Queue(e.Queue) })
 }
 
-// deadGroups returns the groups of dead tasks that the viewer may read. It removes any origin that
-// involves a queue that the viewer may not read.
+// deadGroups returns the groups of dead tasks that the viewer may read. If a group's error was
+// traced to a child task through a queue that the viewer may not read, that underlying failure is
+// omitted.
 func (h *Handler) deadGroups(ctx context.Context) []deadGroup {
 	scope := viewerScope(ctx, rights.Read)
 	hidden := func(queue string) bool { return !scope.Queue(queue) }

@@ -9,11 +9,13 @@ import (
 
 // searchPage shows the results for the text in the search box.
 type searchPage struct {
-	Text          string
-	Groups        []searchGroup
-	Cut           []string // notes on the scans that stopped at their limit
-	Further       string   // the URL that continues the search
-	FurtherOutput string   // the URL that continues the search in output
+	Text   string
+	Groups []searchGroup
+	// Cut has notices for the user that the results may be incomplete, for example because a scan
+	// stopped at its limit.
+	Cut           []string
+	Further       string // the URL that continues the search
+	FurtherOutput string // the URL that continues the search in output
 }
 
 // searchGroup has the results of one category, such as queues.
@@ -69,9 +71,11 @@ func (h *Handler) handleSearch(w http.ResponseWriter, r *http.Request) {
 	h.render(w, http.StatusOK, v)
 }
 
-// soleResultURL returns the URL to redirect to, or "" if the search is ambiguous. That is the only
-// exact match if the text named a category, and otherwise the only match. A match in contents does
-// not count as the only one if a scan stopped early.
+// soleResultURL returns the URL of the one result that the search identifies, or "" if the search
+// is ambiguous. A result qualifies in two cases:
+//   - The search text starts with a category, as in "queue mail", and this is the only exact match.
+//   - It is the only match. If it was found in a task's contents, the scans must also have been
+//     complete.
 func (p *searchPage) soleResultURL(hasCategory bool) string {
 	var exact, all []searchResult
 	for _, g := range p.Groups {
@@ -121,8 +125,8 @@ func filterListURL(text string) string {
 	return pageURL("ui/tasks", q)
 }
 
-// filterParamsByTerm maps the name and operator of a filter term, without equals signs, to the URL
-// parameter of the task list.
+// filterParamsByTerm translates the terms of the API's filter syntax to the URL parameters of the
+// task list. A key is a term's name and operator without "=", such as "id>" for id>=5.
 var filterParamsByTerm = map[string]string{
 	"state": "state", "queue": "queue", "kind": "kind", "worker": "worker", "batch": "batch", "error": "error", "waits_for": "waits_for",
 	"text": "text", "unique": "unique", "archived": "archived", "since": "since", "until": "until", "time>": "since", "time<": "until", "id>": "first", "id<": "last",

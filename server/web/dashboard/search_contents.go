@@ -15,15 +15,18 @@ import (
 	"github.com/taskraft/taskraft/server/web/problem"
 )
 
-// findErrors finds errors by their title or their example's message. It also normalizes the text
-// like a title, so that the parts that vary within a group, such as numbers, need not match.
+// findErrors finds the errors whose title or full message contains the search text. A title has #
+// in place of variable parts such as numbers, so findErrors also searches for the text with the
+// same replacements.
 func (s *searcher) findErrors() searchGroup {
 	g := searchGroup{Title: "Errors"}
 	normalized := strings.ToLower(traceback.Title(s.text))
 	all := s.h.listCauses(s.r.Context(), "")
 	slices.SortFunc(all, causeOrders[0].compare)
 	for _, c := range all {
-		if c.Dead == 0 && c.Failures == 1 { // findInContents finds the only task with this error
+		// Skip an error that has occurred only once. The search of task contents already finds that
+		// one task.
+		if c.Dead == 0 && c.Failures == 1 {
 			continue
 		}
 		title := strings.ToLower(c.Title)

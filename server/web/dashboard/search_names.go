@@ -95,7 +95,9 @@ func (s *searcher) findLabelsAndKinds(m stateview.View) searchGroup {
 	seen := make(map[string]bool)
 	addList := func(name, value string, f *fsmpb.TaskFilter, exact bool) {
 		to := pageURL("ui/tasks", map[string][]string{name: {value}})
-		if seen[to] { // count each list only once, because the cost grows with the number of tasks
+		// Count the tasks of each label or kind only once, because counting is expensive if there
+		// are many tasks.
+		if seen[to] {
 			return
 		}
 		if len(g.Items) == maxResultsPerGroup {

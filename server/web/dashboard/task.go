@@ -20,25 +20,27 @@ import (
 	"github.com/taskraft/taskraft/server/web/problem"
 )
 
-// longHistorySteps is the number of steps from which a page skips liveOutput, because that response
-// would repeat all the steps.
+// longHistorySteps is the number of workflow steps from which a task's page no longer asks the
+// leader for output that is not stored. The leader's response would repeat all the steps.
 const longHistorySteps = 1000
 
 // taskView is the page of one task.
 type taskView struct {
 	*taskraftv1.Task
-	Own     bool   // the viewer's token created the task
-	Removed bool   // the record was removed, so the page is built from events
+	Own bool // the viewer's token created the task
+	// Removed is set if the task no longer exists, so that the page is built from its events.
+	Removed bool
 	Command string // the command line of a command task
 	Life    *timelineView
 	Related *taskRelations
 	Output  outputCards
 	Texts   []*textBlock
 	Trace   *stackTrace
-	Values  []*textBlock // the values that a workflow has published
-	Graph   *pipelineGraph
-	Place   string // describes the task's position in its queue
-	Labels  []labelLink
+	// Values has the named values that a workflow has published for clients to query.
+	Values []*textBlock
+	Graph  *pipelineGraph
+	Place  string // describes the task's position in its queue
+	Labels []labelLink
 }
 
 // Self returns the task's own node in the drawing of its relations.
@@ -100,7 +102,9 @@ func (h *Handler) loadTaskPage(r *http.Request) (string, any, error) {
 	if err != nil {
 		return "", nil, err
 	}
-	if n := len(facts.Events); n > 0 && facts.Events[n-1].GetIndex() > index { // the record must not be older than the events
+	// The task may have changed since it was read. Read it again, so that it is not older than its
+	// events.
+	if n := len(facts.Events); n > 0 && facts.Events[n-1].GetIndex() > index {
 		if t, err = h.getTask(ctx, id); err != nil {
 			return "", nil, err
 		}

@@ -14,7 +14,9 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// blobRefConn wraps a connection so that its responses have references in place of large values.
+// blobRefConn wraps a gRPC connection so that responses contain references to blobs instead of
+// their contents. A blob is a large payload, result or attachment that is stored separately from
+// its task.
 type blobRefConn struct{ grpc.ClientConnInterface }
 
 // Invoke implements grpc.ClientConnInterface.
@@ -28,7 +30,8 @@ func newBlobBlock(title, ref, contentType string) *textBlock {
 	return &textBlock{Title: title, Part: ref, Note: revealInvisible(contentType), Size: blobref.Size(ref), Blob: true, Sealed: isSealed(contentType)}
 }
 
-// blobBlocks returns the large values of a task outside its steps.
+// blobBlocks returns a text block for a task's result, payload and attachments, if they are stored
+// as blobs. It does not include the results of workflow steps.
 func blobBlocks(t *taskraftv1.Task) (out []*textBlock) {
 	if ref := t.GetResultBlob(); ref != "" {
 		out = append(out, newBlobBlock("Result", ref, t.GetResultContentType()))
@@ -44,7 +47,9 @@ func blobBlocks(t *taskraftv1.Task) (out []*textBlock) {
 
 // downloadBlob streams a blob through the API, which checks the viewer's permissions and finds the leader.
 func (h *Handler) downloadBlob(w http.ResponseWriter, from *http.Request, t *taskraftv1.Task, ref string) {
-	switch ref { // the API also uses these aliases as the file name
+	// Request the blob as "result" or "payload" instead of by its digest, because the API uses that
+	// name for the downloaded file.
+	switch ref {
 	case t.GetResultBlob():
 		ref = "result"
 	case t.GetSpec().GetPayloadBlob():
@@ -56,8 +61,9 @@ func (h *Handler) downloadBlob(w http.ResponseWriter, from *http.Request, t *tas
 	h.cfg.API.ServeHTTP(w, r)
 }
 
-// copyBlobs uploads a task's large payload and attachments again as the viewer, because a caller
-// may submit only its own uploads. It returns the first failed response, or nil.
+// copyBlobs downloads the blobs of a task's payload and attachments, and uploads them again with
+// the viewer's credentials. A copy of the task needs that, because a caller may submit only blobs
+// that it has uploaded itself. copyBlobs returns the first failed response, or nil.
 func (h *Handler) copyBlobs(r *http.Request, t *taskraftv1.Task, queue string) *httprecord.Response {
 	for _, ref := range append([]string{t.GetSpec().GetPayloadBlob()}, t.GetSpec().GetAttachments()...) {
 		digest, _, ok := blobref.Parse(ref)
@@ -66,7 +72,8 @@ func (h *Handler) copyBlobs(r *http.Request, t *taskraftv1.Task, queue string) *
 		}
 		resp := h.callAPI(r, http.MethodGet, fmt.Sprintf("/v1/tasks/%d/blobs/%s", t.GetId(), ref), nil)
 		if resp.Status < 300 {
-			// Upload it as sealed whether it is or not, because its size has been accepted before.
+			// Declare the blob as encrypted ("sealed") even if it is not. That only selects the
+			// higher size limit, and the cluster has already accepted a blob of this size.
 			query := url.Values{"queue": {queue}, "sha256": {digest}, "sealed": {"true"}}
 			resp = h.callAPIRaw(r, http.MethodPost, "/v1/blobs?"+query.Encode(), resp.Body.Bytes())
 		}

@@ -11,12 +11,12 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// maxEventCacheTasks is the number of tasks whose events are cached, so that an open page reads only
-// new events.
+// maxEventCacheTasks is the number of tasks whose events are cached. With the cache, a page that
+// refreshes itself reads only new events.
 const maxEventCacheTasks = 64
 
-// taskEventsKey identifies a task, and the scopes that decide which of its events and errors a viewer
-// gets.
+// taskEventsKey is the cache key for a task's events. It includes the viewer's permissions, because
+// they decide which events and errors the viewer gets.
 type taskEventsKey struct {
 	task                  uint64
 	watchScope, readScope stateview.Key
@@ -32,7 +32,7 @@ type taskEventCache struct {
 type cachedTaskEvents struct {
 	lastUsed time.Time // guarded by taskEventCache.mu
 
-	mu     sync.Mutex // guards trail
+	mu     sync.Mutex // guards reader
 	reader timeline.EventReader
 }
 
@@ -62,8 +62,8 @@ func (c *taskEventCache) getOrCreate(key taskEventsKey) *cachedTaskEvents {
 	return entry
 }
 
-// read fetches a task's new events, and returns the facts of all its cached events. complete is
-// false if more events remain to be read.
+// read fetches a task's new events into the cache, and returns the input for the task's timeline
+// from all its cached events. complete is false if more events remain to be read.
 func (c *taskEventCache) read(ctx context.Context, events taskraftv1.EventServiceClient, t *taskraftv1.Task) (f timeline.Facts, complete bool, err error) {
 	entry := c.getOrCreate(taskEventsKey{t.GetId(), viewerScope(ctx, rights.Watch).Key(), viewerScope(ctx, rights.Read).Key()})
 	entry.mu.Lock()

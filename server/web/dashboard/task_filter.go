@@ -18,8 +18,9 @@ type filterField struct {
 	Hint        string   // example input
 	Values      []string // as typed; only labels can have several
 	Fault       string   // the validation error, if any
-	List        string   // the key of its list in autocompleteLists; "" for none
-	Numeric     bool
+	// List selects the field's suggestions in autocompleteLists. It is "" if the field has none.
+	List    string
+	Numeric bool
 }
 
 // Value returns the field's first value, or "".
@@ -37,9 +38,11 @@ func (f filterField) Places() []string { return append(slices.Clone(f.Values), "
 // taskFilter is the filter of the task list. It has a field for each term of the API's filter.
 type taskFilter struct {
 	States []string
-	Main   []*filterField // the common fields; More is collapsed at first
-	More   []*filterField
-	Fault  string // the validation error of States
+	// Main has the fields that are always visible. The fields in More are in the collapsed section
+	// "More filters".
+	Main  []*filterField
+	More  []*filterField
+	Fault string // the validation error of States
 }
 
 // taskStates lists the states of a task in lifecycle order.
@@ -106,7 +109,7 @@ func (f *taskFilter) value(name string) string {
 
 // onlyArchived reports whether the filter selects only archived tasks.
 func (f *taskFilter) onlyArchived() bool {
-	only, _ := quantity.ParseBool(f.value("archived")) // the API reports an invalid value
+	only, _ := quantity.ParseBool(f.value("archived")) // an invalid value counts as false, and the API rejects it later
 	return only
 }
 
@@ -115,7 +118,8 @@ func (f *taskFilter) requiresScan() bool {
 	return f.value("text") != "" || f.value("unique") != "" || f.onlyArchived()
 }
 
-// Narrow reports whether the filter uses a field that is collapsed at first.
+// Narrow reports whether the page must expand the section "More filters", because the filter uses
+// one of its fields or selects several states.
 func (f *taskFilter) Narrow() bool {
 	return len(f.States) > 1 || slices.ContainsFunc(f.More, func(x *filterField) bool { return len(x.Values) > 0 })
 }

@@ -7,7 +7,8 @@ import (
 )
 
 const (
-	maxInlineJSONWidth = 72 // for a list or an object on one line
+	// maxInlineJSONWidth is the length up to which a JSON list or object is shown on one line.
+	maxInlineJSONWidth = 72
 	maxIndentDepth     = 24 // hostile input may have thousands of levels
 )
 

@@ -29,7 +29,9 @@ type taskListPage struct {
 
 	SearchedTo uint64 // the id at which the search timed out
 	Warning    string
-	counts     map[string]int // by state, without the archive; nil if not counted
+	// counts has the number of matching tasks in each state, excluding archived ones. It is nil if
+	// they were not counted.
+	counts map[string]int
 }
 
 // Still disables automatic refresh for a search of text or of the archive, which is too expensive

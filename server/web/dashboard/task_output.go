@@ -18,7 +18,8 @@ const leaderOutputMaxAge = 10 * time.Minute
 // leaderMayHaveOutput reports whether there is a leader that may have the task's progress and
 // output in memory.
 func (h *Handler) leaderMayHaveOutput(t *taskraftv1.Task) bool {
-	lead, _ := h.cfg.Node.Leader() // without a leader, a call would block
+	// Check that there is a leader, because a call would otherwise block until one is elected.
+	lead, _ := h.cfg.Node.Leader()
 	finishTime := t.GetFinishTime()
 	return lead.Name != "" && (finishTime == nil || time.Since(finishTime.AsTime()) <= leaderOutputMaxAge)
 }

@@ -14,7 +14,9 @@ import (
 )
 
 const (
-	maxOutputCards  = 5        // per page; the timeline links to all attempts
+	// maxOutputCards is the number of attempts whose output one page shows. The timeline links to
+	// the output of all attempts.
+	maxOutputCards  = 5
 	outputCardBytes = 32 << 10 // the output that one card shows
 )
 
@@ -37,7 +39,8 @@ type outputCard struct {
 	First, Earlier, Later, Last  string // the URLs of other parts of the output
 }
 
-// styledText is a run of output with one style. Class may contain the CSS classes err, gap and hit.
+// styledText is a run of output with one style. Class has CSS classes: "err" for standard error,
+// "gap" for a notice of missing output, and "hit" for a search match.
 type styledText struct{ Class, Text string }
 
 // outputCardURL returns the URL of an attempt's card. params is appended to its query.
@@ -100,7 +103,9 @@ func newOutputCard(t *taskraftv1.Task, a *taskraftv1.AttemptOutput) *outputCard 
 	c := &outputCard{AttemptOutput: a, Title: "Output of an earlier attempt", Download: fmt.Sprintf("ui/output/%d/%d/", t.GetId(), a.GetFence())}
 	switch {
 	case a.GetAttempt() == 0:
-	case timeline.IsWorkflow(t): // a workflow also starts a new attempt after each wait
+	// Say "run" for a workflow. It starts a new attempt after each wait, so a further attempt does
+	// not imply a failure.
+	case timeline.IsWorkflow(t):
 		c.Title = fmt.Sprint("Output of run ", a.GetAttempt())
 	default:
 		c.Title = fmt.Sprint("Output of attempt ", a.GetAttempt())

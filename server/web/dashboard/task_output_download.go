@@ -41,7 +41,9 @@ func (h *Handler) serveAttemptOutput(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// download writes one stream or both, with a notice for each gap. It returns an error only before the first byte.
+// download writes an attempt's output as a file. part is "stdout", "stderr", or "output" for both.
+// Where output is missing, the file has a notice. An error is returned only before the first byte
+// is written, and a later one aborts the response.
 func (o *outputReader) download(w http.ResponseWriter, fence uint64, part string) error {
 	list, err := o.readPage(fence, 0, 1, "")
 	if err != nil {
@@ -78,7 +80,7 @@ func (o *outputReader) download(w http.ResponseWriter, fence uint64, part string
 func (o *outputReader) locate(fence uint64, text string) (offset uint64, found bool) {
 	const overlap = 2 << 10 // longer than a search text, so that a match can span chunks
 	wanted := bytes.ToLower([]byte(text))
-	var window []byte // starts at offset
+	var window []byte // the output being searched, which starts at byte offset
 	scanned := 0
 	for c, err := range o.chunks(fence, 0, outputPageBytes) {
 		if err != nil || scanned > maxOutputScanBytes {

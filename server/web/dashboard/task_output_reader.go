@@ -29,7 +29,8 @@ func (h *Handler) newOutputReader(r *http.Request, t *taskraftv1.Task) *outputRe
 	return &outputReader{h: h, r: r, id: t.GetId(), tryLeader: h.leaderMayHaveOutput(t)}
 }
 
-// readPage reads up to size bytes from an offset. A fence of 0 selects all attempts.
+// readPage reads up to size bytes of output from an offset. fence is the fencing token of the
+// attempt to read, or 0 for all attempts.
 func (o *outputReader) readPage(fence, offset uint64, size int32, token string) (*taskraftv1.ReadOutputResponse, error) {
 	if o.tryLeader {
 		ctx, cancel := context.WithTimeout(o.r.Context(), leaderOutputTimeout)

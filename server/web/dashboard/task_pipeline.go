@@ -114,7 +114,9 @@ func layOutPipeline(ids []uint64, parents map[uint64][]uint64, describe func(uin
 			}
 		}
 	}
-	for range ids { // no path has more edges than there are tasks
+	// Move each task to the right of its dependencies. One pass per task is enough, because no
+	// dependency chain is longer than that.
+	for range ids {
 		for _, e := range edges {
 			columns[e[1]] = max(columns[e[1]], columns[e[0]]+1)
 		}

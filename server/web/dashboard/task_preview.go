@@ -12,13 +12,15 @@ import (
 
 const (
 	previewBytes       = 8 << 10
-	maxPreviewsPerPage = 8   // further large values only get a link
-	maxCachedPreviews  = 256 // saves a page that refreshes itself from downloading them again
-	previewTimeout     = 2 * time.Second
+	maxPreviewsPerPage = 8 // further large values only get a link
+	// maxCachedPreviews is the capacity of the preview cache, which saves a page from downloading
+	// the same previews at every refresh.
+	maxCachedPreviews = 256
+	previewTimeout    = 2 * time.Second
 )
 
-// previewKey identifies the preview of a large value. Deleting a task changes erased, which
-// invalidates the cached previews.
+// previewKey identifies the cached preview of a blob. It includes the number of task deletions, so
+// that any deletion invalidates all cached previews.
 type previewKey struct {
 	task, deletionCount uint64
 	ref                 string
@@ -45,16 +47,19 @@ func (p *previewCache) put(key previewKey, head []byte) {
 	p.heads[key] = head
 }
 
-// addPreviews fills in the previews of a page's first large values, and of the value that the query
-// parameter "preview" names. texts must come from an API response to the viewer, which has a
-// reference only if the viewer may read the value. The cache does not check permissions.
+// addPreviews fills in the previews of the first few blobs on a page, and of the blob that the
+// query parameter "preview" names.
+//
+// The preview cache does not check permissions. texts must therefore come from an API response to
+// the viewer, which refers only to blobs that the viewer may read.
 func (h *Handler) addPreviews(r *http.Request, id uint64, texts []*textBlock) {
 	texts = slices.DeleteFunc(texts, func(x *textBlock) bool { return x == nil || !x.Blob || x.Sealed })
 	ctx, cancel := context.WithTimeout(r.Context(), previewTimeout)
 	defer cancel()
 	query := r.URL.Query()
 	requested := query.Get("preview")
-	lead, _ := h.cfg.Node.Leader() // without a leader, a call would block
+	// Previews are downloaded only if there is a leader, because the call would otherwise block.
+	lead, _ := h.cfg.Node.Leader()
 	for i, x := range texts {
 		key := previewKey{id, h.cfg.Node.Erased().Count(), x.Part}
 		head := h.previews.get(key)
@@ -83,8 +88,8 @@ func (x *textBlock) setPreview(head []byte) {
 	}
 }
 
-// readHead returns the first size bytes of a large value, or nil. It downloads the value through
-// the API, which finds the leader, and then aborts the download.
+// readHead returns the first size bytes of a blob, or nil. It starts a download through the API,
+// which finds the leader, and aborts the download once it has those bytes.
 func (h *Handler) readHead(from *http.Request, id uint64, ref string, size int) (head []byte) {
 	r := from.Clone(from.Context())
 	r.URL = &url.URL{Path: fmt.Sprintf("/v1/tasks/%d/blobs/%s", id, ref)}

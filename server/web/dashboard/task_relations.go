@@ -39,7 +39,7 @@ type relationGroup struct {
 
 // taskNode is a related task, or a callback that has not been submitted yet.
 type taskNode struct {
-	ID          uint64 // 0 if it has not been submitted
+	ID          uint64 // the task id; 0 for a callback that is not submitted yet
 	Name, State string
 }
 
@@ -94,8 +94,8 @@ func (b *relationBuilder) newNode(id uint64) taskNode {
 	return taskNode{id, revealInvisible(displayName(t.Kind, t.Payload)), b.taskState(id)}
 }
 
-// newGroup returns a group with nodes for the first tasks, unsuccessful ones first, and counts for
-// the rest. It reorders ids.
+// newGroup returns a group of related tasks. It lists up to maxNodesPerGroup of them individually,
+// unsuccessful ones first, and counts the rest by state. It reorders ids.
 func (b *relationBuilder) newGroup(title string, ids []uint64) relationGroup {
 	g := relationGroup{Title: title}
 	rest := make(map[string]int)
@@ -196,8 +196,9 @@ func (b *relationBuilder) addSuccessors(t *taskraftv1.Task, followUps []uint64) 
 	}
 }
 
-// findFollowUps returns the ids of a task's follow-ups. They are submitted in the log entry that
-// finishes an attempt or the task, so it searches by those exact times.
+// findFollowUps returns the ids of the tasks that were submitted as follow-ups of t. A follow-up is
+// submitted by the log entry that finishes t or one of its attempts. The search therefore looks for
+// tasks whose submit time equals one of those finish times.
 func (h *Handler) findFollowUps(ctx context.Context, t *taskraftv1.Task) (ids []uint64) {
 	endTimes := []*timestamppb.Timestamp{t.GetFinishTime()}
 	for _, a := range t.GetEnded() {

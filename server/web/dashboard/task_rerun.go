@@ -124,9 +124,12 @@ func (f *rerunForm) buildRequest() (path string, body map[string]any) {
 	return fmt.Sprintf("/v1/tasks/%d:retry", f.Task.GetId()), body
 }
 
-// uncopiedOptions are the options that a copy does not inherit, because they identify a task or tie
-// it to other tasks. The copy does not inherit retain either, because the record does not show
-// whether its value came from the queue, and setting it would keep the copy out of the archive.
+// uncopiedOptions are the options that a copy of a task does not inherit. Most of them identify the
+// task or tie it to other tasks.
+//
+// The option "retain" is omitted for another reason. A stored task does not show whether it has set
+// that option itself or got the value from its queue, and setting it explicitly would keep the copy
+// out of the archive.
 var uncopiedOptions = []string{
 	"request_id", "unique_key", "unique_until", "after", "after_policy", "on_success", "on_dead", "broadcast", "traceparent", "tracestate", "retain",
 }

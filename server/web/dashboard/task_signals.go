@@ -14,7 +14,7 @@ import (
 type awaitedSignal struct {
 	Name    string
 	Skipped string // why the handler skipped the previous signal of this name; "" if it did not
-	Output  string // the URL of the output that reports the skip
+	Output  string // the URL of the output that mentions the skipped signal
 }
 
 // skippedSignalPattern matches the line that every SDK writes to the output when it skips a signal.
@@ -33,7 +33,9 @@ func (v *taskView) Signals() (out []awaitedSignal) {
 }
 
 func (v *taskView) newAwaitedSignal(w *taskraftv1.StepWait) awaitedSignal {
-	previous := strconv.FormatUint(uint64(w.GetIndex()), 10) // the line counts from 1, and the index from 0
+	// The SDKs' message numbers signals from 1, and the wait's index counts from 0. The index is
+	// therefore the number of the previous signal.
+	previous := strconv.FormatUint(uint64(w.GetIndex()), 10)
 	for _, c := range v.Output.Cards {
 		var text strings.Builder
 		for _, run := range slices.Concat(c.Folded, c.Open) {

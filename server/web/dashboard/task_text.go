@@ -15,31 +15,38 @@ import (
 )
 
 const (
-	maxTextBytes          = 64 << 10 // shown per text; the download has all of it
-	initiallyVisibleLines = 12       // the lines of a long text that are visible at first
+	// maxTextBytes is how much of a payload, result or output a page shows. The download has all of
+	// it.
+	maxTextBytes = 64 << 10
+	// A long text is collapsed to about this many lines or bytes, until the user expands it.
+	initiallyVisibleLines = 12
 	initiallyVisibleBytes = 1500
 )
 
 // textBlock is a payload, result or output, prepared for display.
 type textBlock struct {
 	Title, Note string
-	Part, To    string // its name in the download URL, and that URL
-	Open        string // the part that is visible at first
+	// To is the URL that downloads the text. Part is the last element of that URL, such as
+	// "payload".
+	Part, To    string
+	Open        string // the part of the text that is visible without expanding it
 	Folded      string // the collapsed rest of a long text
 	Lines, Size int
 	FromEnd     bool // show the end first, where a command reports why it failed
 	Cut         bool // the text is truncated
-	Blob        bool // a large value, of which at most a preview is shown
+	Blob        bool // the value is stored as a blob, so at most a preview is shown
 	Sealed      bool // the value is encrypted
 	Binary      bool // the value is not text
 
-	PreviewTo string                 // the URL of the page with this large value's preview
-	Asked     bool                   // the request asked for this preview
+	// PreviewTo is a URL that reloads the page with a preview of this blob. It is set if the
+	// preview was not loaded.
+	PreviewTo string
+	Asked     bool                   // the page's URL asks for the preview of this blob
 	At        *timestamppb.Timestamp // when a value was published
 }
 
-// newValueBlock is like newTextBlock, for a payload or a result. It shows no contents for a sealed
-// value.
+// newValueBlock is like newTextBlock, for a payload or a result. It shows no contents for an
+// encrypted value.
 func newValueBlock(title, part string, data []byte, contentType string) *textBlock {
 	if isSealed(contentType) {
 		return &textBlock{Title: title, Part: part, Size: len(data), Sealed: true}
@@ -84,8 +91,9 @@ func (x *textBlock) Wide() bool {
 	return x.Folded != "" || x.Lines > initiallyVisibleLines || len(x.Open) > initiallyVisibleBytes/3
 }
 
-// foldOffset returns the offset at which a text is split: after its first lines, or before its last
-// lines if fromEnd is set. For a short text, the offset leaves nothing folded.
+// foldOffset returns the offset that splits a long text into a visible and a collapsed part. The
+// first lines are visible, or the last lines if fromEnd is set. For a short text, the collapsed
+// part is empty.
 func foldOffset(s string, fromEnd bool) int {
 	noFold := len(s)
 	if fromEnd {

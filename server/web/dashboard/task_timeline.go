@@ -14,12 +14,13 @@ import (
 
 const (
 	// rowCollapseThreshold is roughly the number of rows above which similar rows of a timeline are
-	// folded into one.
+	// collapsed into one.
 	rowCollapseThreshold = 20
-	// minBarFraction is the minimum fraction of the drawing's width that a part gets, however short
-	// it was.
+	// minBarFraction is the minimum width of a bar, as a fraction of the timeline's width, so that
+	// short periods stay visible.
 	minBarFraction = 0.025
-	// maxFoldedBars is roughly the number of attempts that are drawn in a folded row.
+	// maxFoldedBars is roughly the number of attempts that are drawn in a row that summarizes many
+	// attempts.
 	maxFoldedBars = 120
 )
 
@@ -28,28 +29,31 @@ type timelineView struct {
 	*timeline.Life
 	Flow    *timeline.Workflow // nil unless the task is a workflow
 	Rows    []timelineRow
-	Count   int           // the number of rows without folding
-	Lane    []timelineBar // all parts in one drawing
-	Hidden  int           // the number of parts inside folded rows
-	All     bool          // nothing is folded
+	Count   int           // the number of rows before similar ones are collapsed
+	Lane    []timelineBar // the bars of all rows, for the overview above the table
+	Hidden  int           // the number of rows that are hidden by collapsing
+	All     bool          // no rows are collapsed
 	Reading bool          // not all events have been read yet
-	Uneven  bool          // some parts are drawn wider than to scale
+	Uneven  bool          // some bars are drawn wider than to scale
 
 	Earlier, Later, Last string // the URLs of a workflow's other entries
 }
 
-// timelineRow is one part of a timeline, or one entry of a workflow.
+// timelineRow is one row of a task's timeline: a period or an instant, such as an attempt, a wait
+// or a workflow step.
 type timelineRow struct {
 	timeline.Entry
 	Day   string // the date; set only on the first row of a day
 	After string // the time since the submit
 	Bars  []timelineBar
 
-	Depth  int             // the nesting level: 1 for a try or a step of a child task, and so on
+	// Depth is the row's indentation level. The individual tries of a retried step, and the steps
+	// of a child task, are one level below their parent row.
+	Depth  int
 	Value  *textBlock      // the step's result
-	Trace  *stackTrace     // the entry's error
-	Doing  []timeline.Part // the current activities of a child task
-	Unfold string          // the URL of the entries that are folded into this row
+	Trace  *stackTrace     // the error of the step or attempt, if it has a stack trace
+	Doing  []timeline.Part // what a child task is running or waiting for
+	Unfold string          // the URL that expands a row that summarizes several others
 }
 
 // timelineBar is one bar of a row's drawing. X and Width are percentages of the row's width.
@@ -95,7 +99,8 @@ func (l *timelineView) setRows(rows []timelineRow) {
 	l.Rows = rows
 }
 
-// partBars returns the bar of a part, followed by the bars of its attempts if the part is folded.
+// partBars returns the bar for one period or instant of a timeline. If p summarizes several
+// attempts, the bars of those attempts follow.
 func partBars(p *timeline.Part, s *timeline.Scale) []timelineBar {
 	draw := func(from, to time.Time, class string) timelineBar {
 		x := s.At(from)
@@ -172,13 +177,13 @@ func plural(n int, noun string) string {
 	return formatNumber(n) + " " + noun + "s"
 }
 
-// Clock returns the time of day at which the part starts.
+// Clock returns the time of day at which the row's period starts.
 func (r *timelineRow) Clock() string { return r.From.UTC().Format("15:04:05.000") }
 
-// ISO returns the part's start in RFC 3339, for scripts.
+// ISO returns the start of the row's period in RFC 3339, for scripts.
 func (r *timelineRow) ISO() string { return r.From.UTC().Format(time.RFC3339Nano) }
 
-// Length returns the part's duration, or "" for an instantaneous event.
+// Length returns the duration of the row's period, or "" for an instantaneous event.
 func (r *timelineRow) Length() string {
 	if r.Kind == timeline.Moment {
 		return ""
@@ -186,7 +191,7 @@ func (r *timelineRow) Length() string {
 	return formatTotalDuration(r.Took())
 }
 
-// Ends returns the part's deadline, or nil.
+// Ends returns the deadline of the row's attempt or wait, or nil.
 func (r *timelineRow) Ends() *timestamppb.Timestamp {
 	if r.Until.IsZero() {
 		return nil
@@ -194,7 +199,7 @@ func (r *timelineRow) Ends() *timestamppb.Timestamp {
 	return timestamppb.New(r.Until)
 }
 
-// Mood returns the row's CSS classes.
+// Mood returns the CSS classes that style the row by its kind, indentation and outcome.
 func (r *timelineRow) Mood() string {
 	classes := []string{[...]string{"moment", "wait", "run", "fold", "gap"}[r.Kind]}
 	if r.Depth > 0 {

@@ -69,7 +69,7 @@ func (h *Handler) loadWorkerList(r *http.Request) (string, any, error) {
 type workerPage struct {
 	workerView
 	Runs []runningAttempt
-	Ran  []finishedAttempt // newest first
+	Ran  []finishedAttempt // the recently finished attempts, newest first
 }
 
 // finishedAttempt is an attempt that has finished on the worker.
@@ -83,7 +83,7 @@ type finishedAttempt struct {
 // runningAttempt is a running attempt, with the share of its timeout that has elapsed.
 type runningAttempt struct {
 	*taskraftv1.HeldTask
-	Used int // percent
+	Used int // the percentage of the timeout that has elapsed
 }
 
 func (h *Handler) loadWorkerPage(r *http.Request) (string, any, error) {

@@ -11,7 +11,7 @@ import (
 // the capacity (Has).
 type resourceUsage struct {
 	Name, Taken, Has string
-	Load             int // percent
+	Load             int // the percentage of the capacity that is in use
 }
 
 // Shared returns the usage of each of the worker's resources, sorted by name.

@@ -20,8 +20,10 @@ import (
 // states.
 const (
 	workflowScanTimeout = time.Second
-	slowScanThreshold   = workflowScanTimeout / 4 // a slower page does not refresh itself
-	workflowScanPerLock = 1000                    // tasks per lock of the state
+	// slowScanThreshold is the scan duration above which the page stops refreshing itself.
+	slowScanThreshold = workflowScanTimeout / 4
+	// workflowScanPerLock is the number of tasks that are scanned each time the state is locked.
+	workflowScanPerLock = 1000
 )
 
 // workflowTab is a tab of the workflow list, with the states that it selects.
@@ -47,8 +49,10 @@ type workflowListPage struct {
 
 type workflowRow struct {
 	*taskraftv1.Task
-	Doing  []timeline.Part
-	Unread []string // the names of signals that it has not read
+	Doing []timeline.Part
+	// Unread has the names of signals that have arrived, but that the workflow's handler has not
+	// read yet.
+	Unread []string
 }
 
 // Still disables automatic refresh after a slow scan.
@@ -69,7 +73,8 @@ func (h *Handler) loadWorkflowList(r *http.Request) (string, any, error) {
 	for _, t := range workflowTabs {
 		p.Tabs = append(p.Tabs, stateTab{To: p.tabURL(t.name, 0), Text: t.name, Here: t.name == tab.name})
 	}
-	if _, err := h.newestTasks(r.Context(), "id<=1", 1); err != nil { // get the API's error if the viewer lacks the role
+	// Make a trivial API call, so that a viewer who may not list tasks gets the API's error.
+	if _, err := h.newestTasks(r.Context(), "id<=1", 1); err != nil {
 		return "", nil, err
 	}
 	before, _ := strconv.ParseUint(q.Get("before"), 10, 64) // an invalid value selects the first page
@@ -140,10 +145,13 @@ func (h *Handler) findWorkflows(ctx context.Context, p *workflowListPage, filter
 	return nil
 }
 
-// addWorkflow adds the row of a candidate, as the API shows it to the viewer.
+// addWorkflow adds the row of a workflow that the scan has found. It reads the task through the
+// API, so that the row has only what the viewer may see.
 func (h *Handler) addWorkflow(ctx context.Context, p *workflowListPage, c workflowCandidate, running []*taskraftv1.RunningStep) error {
 	tasks, err := h.newestTasks(ctx, fmt.Sprintf("id>=%d id<=%d", c.id, c.id), 1)
-	if err != nil || len(tasks) == 0 || tasks[0].GetCaller() != 0 { // check again, because the state view hides the calling task from viewers that may only watch
+	// Skip child tasks. The scan cannot always recognize them, because it hides a task's parent
+	// workflow from a viewer who has only the watch role.
+	if err != nil || len(tasks) == 0 || tasks[0].GetCaller() != 0 {
 		return err
 	}
 	t := tasks[0]

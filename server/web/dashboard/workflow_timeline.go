@@ -14,14 +14,19 @@ import (
 )
 
 const (
-	entryCollapseThreshold = 40  // further entries of a workflow are folded
-	entriesPerPage         = 200 // when folding is disabled
-	maxTriesPerStep        = 200 // the limit when folding is disabled
-	maxChildTasksRead      = 20  // child tasks whose own state and steps are shown
-	maxChildStepsRead      = 20_000
-	maxPublishedValues     = 50
-	maxChildDepth          = 3
-	maxEntriesPerChild     = 8
+	// entryCollapseThreshold is the number of rows above which a workflow's timeline collapses some
+	// of them into summaries.
+	entryCollapseThreshold = 40
+	// entriesPerPage is the page size of a workflow's timeline when all its rows are shown.
+	entriesPerPage = 200
+	// maxTriesPerStep is the number of tries of one step above which they are collapsed, even when
+	// the user has asked for all rows.
+	maxTriesPerStep    = 200
+	maxChildTasksRead  = 20 // child tasks whose own state and steps are shown
+	maxChildStepsRead  = 20_000
+	maxPublishedValues = 50
+	maxChildDepth      = 3
+	maxEntriesPerChild = 8
 )
 
 // workflowRowBuilder converts the entries of a workflow and of its child tasks to timeline rows.
@@ -34,8 +39,9 @@ type workflowRowBuilder struct {
 	rows                    []timelineRow
 }
 
-// newWorkflowTimeline lays out the timeline of a workflow. With the query parameter all=N, it shows
-// one page of unfolded entries from position N.
+// newWorkflowTimeline lays out the timeline of a workflow. A long timeline is normally collapsed.
+// With the query parameter all=N, it shows one page of the full timeline instead, starting at row
+// N.
 func (h *Handler) newWorkflowTimeline(r *http.Request, t *taskraftv1.Task, flow *timeline.Workflow) *timelineView {
 	l := &timelineView{Life: flow.Life, Flow: flow, All: r.URL.Query().Has("all"), Count: len(flow.Entries)}
 	var entries []timeline.Entry
@@ -69,8 +75,9 @@ func entriesURL(id uint64, from int) string {
 	return fmt.Sprintf("ui/tasks/%d?all=%d#timeline", id, from)
 }
 
-// add appends rows for a task's entries and for the entries below them. If nested is set, it
-// includes the steps of child tasks.
+// add appends a row for each of a task's timeline entries, followed by indented rows for the
+// entry's details, such as the tries of a step. If nested is set, it also adds the steps of child
+// tasks.
 func (b *workflowRowBuilder) add(t *taskraftv1.Task, entries []timeline.Entry, depth int, nested bool) {
 	for _, e := range entries {
 		if !b.unfolded || len(e.Below) > maxTriesPerStep {
@@ -105,8 +112,9 @@ func (b *workflowRowBuilder) add(t *taskraftv1.Task, entries []timeline.Entry, d
 	}
 }
 
-// readChild reads the child task of an entry. It returns nil if there is no child, if the viewer
-// may not see it, or if the page has used up its budget.
+// readChild reads the child task that a row of the timeline refers to. It returns nil if there is
+// no child, if the viewer may not see it, or if the page has reached maxChildTasksRead or
+// maxChildStepsRead.
 func (b *workflowRowBuilder) readChild(e *timeline.Entry) *taskraftv1.Task {
 	if e.Task == 0 || !e.Redo || b.childBudget == 0 || b.stepBudget <= 0 {
 		return nil
@@ -136,7 +144,8 @@ func (b *workflowRowBuilder) childEntries(t *taskraftv1.Task) []timeline.Entry {
 	return append([]timeline.Entry{{Part: rest}}, entries[earlier:]...)
 }
 
-// stepValueBlock returns the text block for an entry's result, or nil if it has no result to show.
+// stepValueBlock returns the text block for the result of a workflow step, or nil if the step has
+// no result to show.
 func stepValueBlock(t *taskraftv1.Task, e *timeline.Entry) (x *textBlock) {
 	switch s := e.Step; {
 	case len(s.GetResult()) > 0 && string(s.GetResult()) != "null":
@@ -150,7 +159,8 @@ func stepValueBlock(t *taskraftv1.Task, e *timeline.Entry) (x *textBlock) {
 	return x
 }
 
-// publishedValues returns the values that a workflow currently publishes. flow may be nil.
+// publishedValues returns text blocks for the current versions of the named values that a workflow
+// has published for clients to query. flow may be nil.
 func publishedValues(t *taskraftv1.Task, flow *timeline.Workflow) (out []*textBlock) {
 	if flow == nil {
 		return nil
@@ -195,7 +205,8 @@ func layOutWorkflowBars(rows []timelineRow) {
 	}
 }
 
-// barClass returns the CSS class for the bar of a workflow's entry. "" draws a dot.
+// barClass returns the CSS class for the bar in one row of a workflow's timeline. With the class
+// "", the row gets a dot instead.
 func barClass(p *timeline.Part) string {
 	switch {
 	case p.Kind == timeline.Moment:

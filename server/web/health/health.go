@@ -93,14 +93,17 @@ func (c *Checker) Report() Report {
 	check("leader", leader.Name != "", "no leader is known: a majority of the masters is needed: start them, or see taskraft cluster recover if they are permanently lost")
 	if c.node.CaughtUp() {
 		check("caught_up", st.Commit <= st.Applied+maxUnappliedEntries, "%d entries are still to be applied", st.Commit-min(st.Applied, st.Commit))
-	} else { // heartbeats do not carry the commit index, so the master may not know its lag
+		// The lag cannot be measured yet. Raft's heartbeats do not carry the commit index, so a master
+		// that has just started may not know how far behind it is.
+	} else {
 		check("caught_up", false, "the master has not caught up with a leader since it started")
 	}
 	check("fresh", pos.Age <= maxLeaderContactAge && pos.Term == st.Term, "last contact with the leader of term %d was %s ago, and the state is from term %d", st.Term, pos.Age.Round(time.Millisecond), pos.Term)
 	check("disk_space", !slices.Contains(st.Alarms, cluster.AlarmDiskLow), "free space is low: submits are rejected")
 	check("voter", !st.Learner, "the master is not a voter yet")
-	// A master that is copying fails this check only if another master can serve in the meantime.
-	// If all masters are copying, as after a restore, clients must still be able to reach them.
+	// A master that is still copying the archive, stored output or events fails this check only if
+	// another master can serve in the meantime. If all masters are copying, as after a restore,
+	// clients must still be able to reach them.
 	check("history", st.HistoryCopy == nil || !st.HistoryCopy.Unready, "the archive, stored output and events are still being copied")
 	r.addWarnings(st.Alarms)
 	return r

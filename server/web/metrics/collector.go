@@ -59,7 +59,9 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 	collectOutput(s, &st.Output)
 	s.gauge("backup_age_seconds", "Age of the newest state that can be restored from the backup store; 0 on followers and if no master has a store (node).", st.BackupAge.Seconds())
 	s.gauge("backup_full_age_seconds", "Age of the newest full backup in the backup store; 0 on followers and if no master has a store (node).", st.FullBackupAge.Seconds())
-	if c.node.CaughtUp() { // a stale state would make counters decrease, and long finished tasks fire alerts
+	// Export nothing from the replicated state until this master has caught up. An old state would
+	// make counters decrease, and would trigger alerts about tasks that finished long ago.
+	if c.node.CaughtUp() {
 		c.collectState(s)
 	}
 	c.collectQueueLatencies(s)
@@ -127,7 +129,7 @@ func (c *collector) collectNode(s metricSink, st *cluster.Status) {
 	s.gauge("feature_level", "The cluster's feature level, which taskraft cluster finalize raises (node).", float64(st.Level))
 	for name, n := range st.Counters {
 		if name == cluster.CounterCommits || name == cluster.CounterCommitTime {
-			continue // the histogram commit_seconds covers these
+			continue // both counters are part of the histogram commit_seconds
 		}
 		s.counter(name+"_total", counterHelp[name]+" (node).", float64(n))
 	}

@@ -40,7 +40,8 @@ func Families() ([]Family, error) {
 	return families, nil
 }
 
-// fakeNode is a leader with one member, and with latencies of one queue.
+// fakeNode is a Node that makes the collector emit its metrics without a cluster. It poses as the
+// leader of a cluster with one member and one queue.
 type fakeNode struct{}
 
 func (fakeNode) Status() cluster.Status {

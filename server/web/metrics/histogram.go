@@ -20,7 +20,7 @@ const (
 
 // classicAndNativeHistogram is a histogram with both classic and native buckets.
 type classicAndNativeHistogram struct {
-	prometheus.Metric // has the native buckets
+	prometheus.Metric // the native histogram, to which Write adds classic buckets
 	source            leader.Histogram
 }
 

@@ -31,10 +31,12 @@ var perQueueMetrics = []struct {
 	}},
 }
 
-// collectQueues collects the series of up to fsm.MaxNamedQueues queues by name, and one combined
-// series for the rest. As queues are created and deleted, a counter must neither decrease nor jump
-// by another series' count. The replicated state therefore decides which queues are named, and
-// keeps the totals for the rest.
+// collectQueues collects the per-queue metrics. Up to fsm.MaxNamedQueues queues get series of their
+// own, and all others share one combined series.
+//
+// When queues are created or deleted, no counter may decrease, or jump because a queue's count has
+// moved to another series. The replicated state therefore records which queues have their own
+// series, and keeps the totals of the combined one.
 func (c *collector) collectQueues(s metricSink, now int64) {
 	stateNamesQueues, n := false, 0
 	other := &fsm.Queue{Name: leader.OverflowName}

@@ -101,7 +101,7 @@ func httpStatus(c codes.Code, errReason string) int {
 	case reason.Compacted:
 		return http.StatusGone
 	case reason.InvalidField:
-		if c == codes.ResourceExhausted { // a result over the limit
+		if c == codes.ResourceExhausted { // a task's result exceeds the size limit
 			return http.StatusRequestEntityTooLarge
 		}
 	}

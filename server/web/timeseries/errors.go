@@ -19,7 +19,9 @@ const (
 // ErrorKey identifies an error.
 type ErrorKey struct{ Queue, Kind, Title string }
 
-// Error counts the failed attempts and tries of one queue and kind whose errors have the same title.
+// Error counts the occurrences of one error in the tasks of one queue and kind. Both failed
+// attempts and failed workflow steps count. Errors are the same if they have the same short
+// description (see traceback.Title).
 type Error struct {
 	ErrorKey
 	Count       uint64
@@ -27,8 +29,8 @@ type Error struct {
 	Example     uint64   // the task that failed last
 	Workers     []string // the first workers that reported the error
 	Steps       []string `json:",omitempty"` // the first workflow steps that failed with the error
-	Minutes     []Point  // counts for the hour before Last
-	Hours       []Point  // counts for the week before Last
+	Minutes     []Point  // counts by minute, for the hour up to the latest failure
+	Hours       []Point  // counts by hour, for the week up to the latest failure
 }
 
 // Point is the count for one minute or hour. At is its start, in Unix seconds.
@@ -103,8 +105,9 @@ func addPoint(points []Point, at time.Time, n uint64, retention time.Duration) [
 	return append(points, Point{at.Unix(), n})
 }
 
-// RemoveErrors removes each error whose most recent task has been deleted, because that task may
-// have been the last one to contain the error's text.
+// RemoveErrors forgets each error for which the task that failed last has been deleted. That task
+// may have been the only remaining one with the error's text, and the text must not outlive the
+// deletion.
 func (st *Store) RemoveErrors(isDeleted func(task uint64, queue string) bool) {
 	l := &st.errors
 	l.mu.Lock()

@@ -6,17 +6,27 @@ import (
 	"hash/crc32"
 )
 
-// A record consists of a CRC-32C of the remaining bytes, the length of the body, and the body. The
-// body is a version followed by the fields of a Step as varints. A string is prefixed with its
-// length, and a list with its number of items. The Attempts of the queues come last, so that
-// versions that do not know them can read the rest.
+// A record is the encoding of one Step. It consists of:
+//   - a CRC-32C of the remaining bytes
+//   - the length of the body
+//   - the body: a version, followed by the fields of the Step as varints
+//
+// A string is prefixed with its length, and a list with its number of items. The queues' attempt
+// statistics come last, so that a version of Taskraft that does not know them can still read the
+// rest.
 const (
-	slotBytes             = 4 << 10
-	recordHeaderBytes     = 6
-	recordVersion         = 1
-	maxQueuesBytes        = slotBytes * 5 / 8 // queues may fill this much of a slot, which leaves space for kinds
-	reservedAttemptsBytes = slotBytes / 4     // kinds leave up to this much for the attempts of queues
-	maxItemBytes          = 512               // exceeds the size of any queue or kind
+	slotBytes         = 4 << 10
+	recordHeaderBytes = 6
+	recordVersion     = 1
+	// maxQueuesBytes is how much of a record the list of queues may fill. The rest is left for the
+	// statistics by task kind.
+	maxQueuesBytes = slotBytes * 5 / 8
+	// reservedAttemptsBytes is the most space that the statistics by task kind must leave free for
+	// the queues' attempt statistics.
+	reservedAttemptsBytes = slotBytes / 4
+	// maxItemBytes is an upper bound on the encoded size of one item in the list of queues or of
+	// task kinds.
+	maxItemBytes = 512
 )
 
 var (
@@ -62,8 +72,8 @@ func encodeStep(s *Step) []byte {
 	return b
 }
 
-// appendAttempts appends the attempts of each queue, after the queue's index, for as long as b
-// stays within limit bytes.
+// appendAttempts appends the attempt statistics of each queue that has any, prefixed with the
+// queue's index in queues. It stops before b would exceed limit bytes.
 func appendAttempts(b []byte, queues []Queue, limit int) []byte {
 	for i, q := range queues {
 		if a := q.Attempts; a != nil {

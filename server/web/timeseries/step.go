@@ -9,13 +9,16 @@ import (
 type Step struct {
 	// At is the start of the step, in Unix seconds.
 	At int64
-	// Watched is the time that the step's samples cover, in milliseconds. After a late sample it
-	// exceeds the step's length, and reaches back before At.
+	// Watched is the duration that the step's data covers, in milliseconds. If a sample was taken
+	// late, it covers all the time since the previous sample, so Watched can exceed the step's
+	// length.
 	Watched uint64
 
 	Submitted, Succeeded, Dead, Cancelled uint64
 
-	Busy   uint64 // the total run time of tasks, in ms; Busy / Watched is the mean number running
+	// Busy is the total run time of tasks, in milliseconds. Divided by the field Watched, it is the
+	// mean number of running tasks.
+	Busy   uint64
 	Oldest uint64 // the longest wait of a ready task, in ms
 
 	Term   uint64 // the Raft term at the end of the step
@@ -25,13 +28,15 @@ type Step struct {
 	Kinds  []Kind  // the busiest first
 }
 
-// Queue is one queue's share of a step.
+// Queue has the statistics of one queue during one time step.
 type Queue struct {
 	Name  string
 	Ended uint64 // the number of finished tasks
-	Busy  uint64 // as in Step
+	Busy  uint64 // the total run time of the queue's tasks, in ms
 
-	Attempts *Attempts // nil if no attempt finished, or if they did not fit into the record
+	// Attempts is nil if no attempt has finished, or if the statistics were dropped to fit the time
+	// step into its 4 KiB of storage.
+	Attempts *Attempts
 }
 
 // Attempts describes the attempts of a queue that succeeded, failed or timed out.
@@ -40,8 +45,9 @@ type Attempts struct {
 	Runs, Waits Histogram
 }
 
-// Count returns the denominator of the failure rate. It is at least Failed, because one attempt can
-// have several failed tries.
+// Count returns the denominator of the failure rate, which is normally the number of attempts. It
+// is never less than Failed, which can be higher because workflow steps can fail several times
+// within one attempt.
 func (a *Attempts) Count() uint64 { return max(a.Runs.Count(), a.Failed) }
 
 // Add adds the counts of b, which may be nil.
@@ -56,7 +62,8 @@ func (a *Attempts) Add(b *Attempts) {
 	}
 }
 
-// Queue returns a queue's share of the step, or the zero value if the step does not list the queue.
+// Queue returns the statistics of the named queue, or the zero value if the step does not list the
+// queue.
 func (s *Step) Queue(name string) Queue {
 	for _, q := range s.Queues {
 		if q.Name == name {

@@ -14,10 +14,12 @@ type Store struct {
 	disk   diskWriter
 	errors errorLog
 
-	mu          sync.Mutex
-	rings       []ring // the finest first
-	loaded      bool   // the files have been read; an earlier roll-up would miss their steps
-	newestStart int64  // the start of the newest step
+	mu    sync.Mutex
+	rings []ring // the finest first
+	// loaded is set once the files have been read. Until then, no steps are summed into coarser
+	// resolutions, because the sums would lack the data in the files.
+	loaded      bool
+	newestStart int64 // the start of the newest step
 	stepAdded   chan struct{}
 }
 
@@ -59,8 +61,9 @@ func (st *Store) Newest() (int64, <-chan struct{}) {
 	return st.newestStart, st.stepAdded
 }
 
-// Oldest returns the start of the oldest step, or 0 if there is none. A coarse step counts only if
-// it ends before the finer steps start, because it may start long before the master did.
+// Oldest returns the time at which the stored data begins, or 0 if there is none. It ignores a
+// low-resolution step that overlaps data of a higher resolution, because such a step may start long
+// before its first sample.
 func (st *Store) Oldest() (oldest int64) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
@@ -75,8 +78,8 @@ func (st *Store) Oldest() (oldest int64) {
 	return oldest
 }
 
-// rollUp builds the step of ring i that starts at at, by summing the steps of the next finer ring.
-// The caller must hold mu.
+// rollUp builds one step of ring i, with the given start time, by summing the steps of the next
+// finer ring. The caller must hold mu.
 func (st *Store) rollUp(i int, at int64) {
 	if steps := decodeAll(st.rings[i-1].records(at, at+st.rings[i].step)); len(steps) > 0 {
 		sum := Sum(at, steps)
@@ -84,8 +87,8 @@ func (st *Store) rollUp(i int, at int64) {
 	}
 }
 
-// rollUpAll builds the coarse steps that an earlier process missed because it exited, and marks the
-// store as loaded.
+// rollUpAll sums the loaded steps into the coarser resolutions, where the previous process exited
+// before it could do so. It also marks the store as loaded.
 func (st *Store) rollUpAll(now int64) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
@@ -110,7 +113,9 @@ func (st *Store) Read(from, to, length int64) []Step {
 	for i > 0 && (length < st.rings[i].step || length%st.rings[i].step != 0) {
 		i--
 	}
-	for at := from; i >= 0; i-- { // finer rings supply the recent time that is not rolled up yet
+	// Start with the coarsest suitable resolution. The newest data has not been summed into it yet,
+	// and comes from the finer ones.
+	for at := from; i >= 0; i-- {
 		end := st.rings[i].newestEnd(at, to)
 		records = append(records, st.rings[i].records(at, end)...)
 		at = end
@@ -137,7 +142,7 @@ func (st *Store) Read(from, to, length int64) []Step {
 func decodeAll(records [][]byte) []Step {
 	out := make([]Step, 0, len(records))
 	for _, r := range records {
-		if s, err := decodeStep(r); err == nil { // otherwise a later version has written the record
+		if s, err := decodeStep(r); err == nil { // skip a record in the format of a newer version
 			out = append(out, s)
 		}
 	}

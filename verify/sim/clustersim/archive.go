@@ -18,9 +18,11 @@ import (
 )
 
 const (
-	// archiveSubmitter is the number of the submitter whose tasks are archived.
+	// archiveSubmitter is the client number, for newSubmitter, of the client whose tasks are
+	// archived.
 	archiveSubmitter = 40
-	// shortRetention is how long the state retains those tasks.
+	// shortRetention is how long the state retains a finished task that is meant to be removed
+	// during the run.
 	shortRetention = 2 * fsm.Second
 )
 
@@ -175,9 +177,10 @@ func (env *simEnv) countArchiveLosses() (n uint64) {
 	return n
 }
 
-// missingFromArchive checks the complete contents of one archive, and returns the tasks that it is
-// missing. Each of them must be older than all the archive's tasks of the same series, unless the
-// archive reports a hole.
+// missingFromArchive checks the complete contents of one master's archive, and returns the tasks
+// that it lacks. The archive keeps succeeded and failed tasks in separate sequences. A missing task
+// must be older than all the stored tasks of its sequence, unless the archive reports that it is
+// incomplete.
 func (j *journal) missingFromArchive(found archive.SearchResult, stats archive.Stats) (ids []uint64, err error) {
 	have := make(map[uint64]*fsm.Task)
 	for _, r := range found.Records {

@@ -16,7 +16,8 @@ import (
 )
 
 const (
-	// The numbers of the submitters that produce and run tasks with blobs.
+	// blobProducer and blobWorker are the client numbers, for newSubmitter, of the clients that
+	// submit and run tasks with blobs.
 	blobProducer, blobWorker = 44, 45
 	// blobQueue is the queue of the tasks with blobs, all of which must finish (L1).
 	blobQueue = "blobs"
@@ -28,7 +29,9 @@ func (c *submitter) feedBlobs(ctx context.Context) {
 	limit := &fsmpb.SetRetention{BlobBytes: new(uint64(4 * fsm.BlobChunk))}
 	for !c.faultsOver.Load() && sleep(ctx, c.randomDuration(c.rng, 8*time.Second)) == nil {
 		switch {
-		case !c.hasArchive(): // the archive implies the feature level of blobs
+		// Wait until the archive is enabled, which shows that the feature level is high enough for
+		// blobs.
+		case !c.hasArchive():
 		case limit != nil:
 			c.proposeUntilApplied(ctx, &fsmpb.Command{Kind: &fsmpb.Command_SetRetention{SetRetention: limit}})
 			limit = nil

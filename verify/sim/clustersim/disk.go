@@ -28,16 +28,18 @@ type disk struct {
 
 	onHangTooLong func() // called if the process survives a write that has hung for more than maxHangTime
 
-	mu             sync.Mutex
-	hangUntil      time.Time     // writes that start before this time wait until then
-	delay          time.Duration // added to every durable write
-	hasHung        bool          // the disk has hung at some time
-	broken         bool          // every write fails
-	full           bool          // every write fails, and no space is free
-	low            bool          // no space is free, but writes succeed
-	flipped        bool          // a bit of the log is flipped
-	unsynced       []unsyncedWrite
-	hasDurableDir  bool // durableDir is valid
+	mu        sync.Mutex
+	hangUntil time.Time     // writes that start before this time wait until then
+	delay     time.Duration // added to every durable write
+	hasHung   bool          // the disk has hung at some time
+	broken    bool          // every write fails
+	full      bool          // every write fails, and no space is free
+	low       bool          // no space is free, but writes succeed
+	flipped   bool          // a bit of the log is flipped
+	unsynced  []unsyncedWrite
+	// hasDurableDir is set once the directory that durableDir names holds the log's synced
+	// directory entries.
+	hasDurableDir  bool
 	lostDirEntries bool // a power cut has lost unsynced directory entries
 }
 

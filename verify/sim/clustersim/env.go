@@ -436,8 +436,8 @@ func (env *simEnv) readFinals() (out []checker.Final) {
 	return out
 }
 
-// stopMasters kills the masters, and removes their files. The bubble detects any goroutines that
-// they leak.
+// stopMasters kills the masters, and removes their files. Package testing/synctest then detects any
+// goroutines that they have leaked.
 func (env *simEnv) stopMasters() {
 	for _, m := range env.masters {
 		m.terminate(false)

@@ -30,8 +30,9 @@ func (n *nemesis) handOver(to string) {
 }
 
 // handOverToLaggard kills a follower for so long that the leader tries to reach it only every few
-// seconds. After the follower's restart, it repeatedly requests a transfer to it while it is
-// missing entries. It then deposes the leader, which may be elected again (hashicorp/raft#696).
+// seconds. After the follower has restarted, and while it still lacks entries, the nemesis
+// repeatedly asks the leader to transfer the leadership to that follower. The nemesis then deposes
+// the leader, which may be elected again (hashicorp/raft#696).
 func (n *nemesis) handOverToLaggard() {
 	for _, i := range n.rng.Perm(len(n.masters)) {
 		m := n.masters[i]

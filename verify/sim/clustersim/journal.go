@@ -236,9 +236,11 @@ func (j *journal) recordHeartbeat(session uint64, sent time.Time) {
 const expirySlack = 3 * time.Second
 
 // checkExpiries checks that no session expired within a TTL of an acknowledged heartbeat, or of a
-// new leader's first entry (S7). It uses the times at which entries were applied. The entries' own
-// timestamps would show when the leader decided, but not if a leader loses and regains leadership
-// in the same term, because its time then restarts from a wall clock that may have jumped.
+// new leader's first entry (S7).
+//
+// It uses the times at which entries were applied, because the entries' own timestamps are not
+// reliable. If a leader loses and regains leadership in the same term, its timestamps restart from
+// a wall clock that may have jumped.
 func (j *journal) checkExpiries() {
 	for _, x := range j.expiries {
 		r := j.terms[x.term]

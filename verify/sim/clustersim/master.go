@@ -42,10 +42,12 @@ type master struct {
 
 // diskCopy describes the disk on which a process starts.
 type diskCopy struct {
-	dir       string
-	intactDir string // an undamaged copy, which is used after the process has rejected dir
-	wiped     bool   // the damage is that dir is empty
-	joins     bool   // dir was empty, and the process joins as a new member
+	dir string
+	// intactDir is set if dir was damaged on purpose. It holds an undamaged copy, on which the next
+	// process starts after one has refused to start on dir.
+	intactDir string
+	wiped     bool // the damage is that dir is empty
+	joins     bool // dir was empty, and the process joins as a new member
 }
 
 // maxRestarts is how many times a master may need a restart in one simulation. Installing a

@@ -297,7 +297,9 @@ func (n *nemesis) jumpClock(m *master) {
 
 // jumpAllClocks sets all clocks forward, as after the host was suspended, or slightly back.
 func (n *nemesis) jumpAllClocks() {
-	const maxTotalJump = 6 * time.Hour // together with jumpClock, less than the retention period of tasks
+	// maxTotalJump plus the largest jump of a single clock (see jumpClock) is less than the
+	// retention period of tasks.
+	const maxTotalJump = 6 * time.Hour
 	total := time.Duration(n.commonClockJump.Load())
 	if n.rng.IntN(3) == 0 {
 		n.commonClockJump.Store(int64(total - n.randomDuration(n.rng, time.Minute)))

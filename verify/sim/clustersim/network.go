@@ -31,7 +31,7 @@ type host struct {
 	boot       int       // the number of its current process; earlier processes can no longer connect
 }
 
-// link is the condition of one route.
+// link holds the latency and the faults of the network path from one host to another.
 type link struct {
 	latency, jitter time.Duration
 	lossRate        float64 // the probability that a packet is lost
@@ -50,8 +50,8 @@ const (
 	// rpcInstallSnapshot is the first byte of Raft's request to install a snapshot (see
 	// net_transport.go in hashicorp/raft). The snapshot follows the request.
 	rpcInstallSnapshot = 2
-	// mtuBlackHoleBytes is the largest write that passes a narrow link. A Raft heartbeat fits, but a
-	// request with an entry does not.
+	// mtuBlackHoleBytes is the largest write that passes a link while it acts as a path MTU black
+	// hole (see link.narrowUntil). A Raft heartbeat fits, but a request with an entry does not.
 	mtuBlackHoleBytes = 220
 )
 

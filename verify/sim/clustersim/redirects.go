@@ -20,7 +20,7 @@ import (
 // next master as the leader.
 type callCounter struct {
 	since    time.Time
-	attempts int // the number of calls since that time
+	attempts int // the number of calls in the second that began at since
 }
 
 // maxCallsPerSecond is more calls than a correct SDK makes in a second, because it backs off after

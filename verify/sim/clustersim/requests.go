@@ -17,12 +17,13 @@ import (
 const (
 	tallyQueue           = "tallies"
 	tallyKind            = "tally"
-	tallyRestartInterval = 3 // a tally restarts after this many requests
-	tallyMaxRequests     = 7 // a tally finishes after this many requests
+	tallyRestartInterval = 3 // the counting workflow restarts after this many requests
+	tallyMaxRequests     = 7 // the counting workflow finishes after this many requests
 	tallyIdleTimeout     = 20 * time.Second
 )
 
-// countRequests is the handler of a tally. The length of its payload is its count at the last restart.
+// countRequests is the handler of the workflow that answers each request with the number of
+// requests so far (a tally). The length of its payload is its count at the last restart.
 func countRequests(ctx context.Context, t *sdk.Task) error {
 	count := len(t.Payload)
 	for {
@@ -57,8 +58,9 @@ type tallyAnswer struct {
 	count     int
 }
 
-// ask sends a new request to the program's tally. It checks the answer and the published value, and
-// that a repeat of the previous request gets its original answer.
+// ask sends a new request to the program's own workflow, which counts the requests (its tally). It
+// checks the answer and the workflow's published count. It also checks that a repeat of the
+// previous request gets its original answer.
 func (p *program) ask(ctx context.Context, c *client.Client) {
 	p.calls++
 	id := fmt.Sprintf("%s-%d", p.name, p.calls)

@@ -61,7 +61,9 @@ func (m *master) hasHealed(oldNode *cluster.Node, scrubs uint64) bool {
 		return false
 	}
 	scrubs++
-	if n != oldNode { // one scrub may already have been in progress
+	// The old node must finish two more scrubs, because one may already have been in progress. A
+	// new node counts from 0, and needs only one.
+	if n != oldNode {
 		scrubs = 0
 	}
 	s, leader := n.Status(), m.leaderNode()
@@ -83,7 +85,9 @@ func flipInLog(dir string, rng *rand.Rand) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	const segmentHead, frameHead, saltAt = 64, 16, 56 // see package wal
+	// These are the sizes of a WAL segment's header and of a frame's header, and the offset of the
+	// salt in the segment's header (see package wal).
+	const segmentHead, frameHead, saltAt = 64, 16, 56
 	var frames []int
 	for at := segmentHead; at+frameHead <= len(b) && binary.LittleEndian.Uint32(b[at+8:]) == binary.LittleEndian.Uint32(b[saltAt:])^uint32(at/8); {
 		frames = append(frames, at)

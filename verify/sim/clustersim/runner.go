@@ -79,7 +79,9 @@ func (r *sdkRunner) dialer(boot int) func(context.Context, string) (net.Conn, er
 func (r *sdkRunner) handle(ctx context.Context, t *sdk.Task) (sdk.Result, error) {
 	rng := r.newRand(1<<40 + t.Fence)
 	result := fmt.Sprint(rng.Uint64())
-	if t.Kind == tallyKind { // a kept handler finishes with a later fencing token, for which no result is recorded
+	// This workflow's handler can stay in memory across attempts. It then finishes with a later
+	// fencing token, for which no result is recorded here, so its result must be empty.
+	if t.Kind == tallyKind {
 		result = ""
 	}
 	r.mu.Lock()

@@ -103,7 +103,8 @@ func (c *submitter) submit(ctx context.Context) {
 	switch {
 	case err != nil:
 		c.reached("submit given up")
-	case a.res.Outcome == fsm.CallForgotten: // the time has jumped by an hour
+	// The cluster's time has jumped by an hour, so the state machine no longer knows the call.
+	case a.res.Outcome == fsm.CallForgotten:
 		c.reached("call forgotten")
 	case a.res.Outcome != fsm.Accepted || len(a.res.IDs) != 1:
 		c.failf("a submit was answered %v %v", a.res.Outcome, a.res.Outcomes)

@@ -15,10 +15,12 @@ type swarm struct {
 
 	latency, jitter    time.Duration
 	lossRate, lateRate float64
-	stallRate          float64 // for each write of a snapshot: only its connection stalls, for seconds
-	callLossRate       float64 // for each request and each response
-	callDuplicateRate  float64 // for each call: it arrives twice
-	pullRate           float64 // for each worker: it polls for tasks
+	// stallRate is the probability that a write of a snapshot stalls its connection, and no other,
+	// for seconds.
+	stallRate          float64
+	callLossRate       float64 // the probability that a request or a response is lost
+	callDuplicateRate  float64 // the probability that a call arrives twice
+	pullRate           float64 // the probability that a worker polls for tasks
 	maxSyncTime        time.Duration
 	snapshotBytes      int64
 	snapshotAge        time.Duration
@@ -27,7 +29,9 @@ type swarm struct {
 	minTrailingEntries uint64
 	fastFailover       bool
 	maxClockOffset     time.Duration
-	clockDrift         float64 // at 1, the masters' clocks run at half to twice the true rate
+	// clockDrift scales the drift of the masters' clocks. 0 means none, and 1 means that they run
+	// at between half and twice the true rate.
+	clockDrift float64
 
 	faults        []string      // the enabled kinds
 	faultInterval time.Duration // the mean time between faults

@@ -12,7 +12,8 @@ import (
 	"github.com/taskraft/taskraft/verify/checker"
 )
 
-// firstTenant is the number of the first tenant's submitter.
+// firstTenant is the client number, for newSubmitter, of the first tenant. The other tenants have
+// the following numbers.
 const firstTenant = 42
 
 // tenantKind marks the tasks of tenants, all of which must finish (L1).
@@ -30,7 +31,9 @@ type tenant struct {
 func (c *tenant) run(ctx context.Context) {
 	for !c.faultsOver.Load() && sleep(ctx, c.randomDuration(c.rng, 6*time.Second)) == nil {
 		switch p := c.rng.IntN(10); {
-		case !c.hasArchive(): // the archive implies the feature level of all these commands
+		// Wait until the archive is enabled, which shows that the feature level is high enough for
+		// all these commands.
+		case !c.hasArchive():
 		case c.token.Number == 0:
 			c.getToken(ctx)
 		case p == 0: // the tenant notices the removal at its next call

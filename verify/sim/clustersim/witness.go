@@ -6,10 +6,12 @@ import (
 	"time"
 )
 
-// witnesses are two clients that call a leader that is alive but looks dead to the other masters.
-// Those elect a new leader immediately, while the old one relies on its lease for a few hundred
-// milliseconds more. One client submits to the new leader. The other reads from the old leader,
-// which must not respond from its own state (S12).
+// witnesses are two clients that check that a deposed leader serves no stale reads (S12). They act
+// when the leader is alive but looks dead to the other masters. Those masters elect a new leader
+// immediately, while the old one relies on its lease for a few hundred milliseconds more.
+//
+// One client submits to the new leader. The other reads from the old leader, which must not respond
+// from its own state.
 type witnesses struct {
 	ctx            context.Context
 	writer, reader *submitter
@@ -17,10 +19,11 @@ type witnesses struct {
 }
 
 const (
-	// firstWitness is the number of the first witness's submitter. It is well above those of other
-	// submitters.
+	// firstWitness is the client number, for newSubmitter, of the first of the two clients that
+	// test a deposed leader. It is well above the numbers of other clients.
 	firstWitness = 50
-	// witnessDuration is how long the witnesses call an old leader.
+	// witnessDuration is how long the two clients that test a deposed leader (the witnesses) keep
+	// making calls.
 	witnessDuration = 1500 * time.Millisecond
 )
 
@@ -30,7 +33,9 @@ func newWitnesses(ctx context.Context, env *simEnv) witnesses {
 	return s
 }
 
-// watchLeader makes the witnesses call a leader, unless they are still busy with another.
+// watchLeader starts the two clients for a leader that is about to look dead. One submits tasks to
+// the other masters, and one reads from m. It does nothing if they are still busy with another
+// leader.
 func (s witnesses) watchLeader(m *master) {
 	if !s.busy.CompareAndSwap(false, true) {
 		return

@@ -162,7 +162,8 @@ func (p *workerProcess) abort(fence uint64, task uint64) {
 	j := p.findJob(fence)
 	switch {
 	case j == nil:
-	case task == 0: // the session no longer holds the attempt
+	// An abort without a task id means that the session no longer holds the attempt.
+	case task == 0:
 		p.dropJob(fence)
 	case p.rng.IntN(4) > 0:
 		if !j.done {

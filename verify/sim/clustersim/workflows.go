@@ -12,7 +12,7 @@ import (
 	sdk "github.com/taskraft/taskraft/worker"
 )
 
-// workflowSubmitter is the number of the submitter of workflows.
+// workflowSubmitter is the client number, for newSubmitter, of the client that submits workflows.
 const workflowSubmitter = 41
 
 // workflowQueues are served only by workers that use the SDK. The second is ordered.
@@ -27,7 +27,9 @@ func (c *submitter) runWorkflowLoad(ctx context.Context) {
 		switch {
 		case len(ids) > 0 && c.rng.IntN(3) > 0:
 			c.cancelRetryOrMoveWorkflow(ctx, ids[len(ids)-1-c.rng.IntN(min(len(ids), 2))])
-		case c.hasArchive(): // the archive implies the feature level of workflows
+		// Submit only once the archive is enabled, which shows that the feature level is high
+		// enough for workflows.
+		case c.hasArchive():
 			ids = append(ids, c.submitWorkflow(ctx)...)
 		}
 	}

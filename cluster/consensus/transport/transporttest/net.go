@@ -102,9 +102,11 @@ func (n *Net) Dial(ctx context.Context, addr string) (net.Conn, error) {
 
 type conn struct {
 	net.Conn
-	net                 *Net
-	addr                string
-	dropsData, wasReset bool // guarded by net.mu
+	net  *Net
+	addr string
+	// dropsData is set once the connection discards all data, and wasReset once its reads fail with
+	// ECONNRESET. Both are guarded by net.mu.
+	dropsData, wasReset bool
 }
 
 func (c *conn) state() (lossy, reset bool) {

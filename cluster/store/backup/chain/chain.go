@@ -65,8 +65,9 @@ func (c Chain) continuesWith(f File, at uint64) bool {
 // a full backup that has just been verified. It is always retained regardless of timestamps, and so
 // is one other full backup.
 func expiredFiles(files []File, fresh File, cutoff time.Time) []File {
-	// A restore to the cutoff starts from base. A newer full backup may be on a timeline that no
-	// leader continued.
+	// base is the full backup from which a restore to the cutoff would start. It need not be the
+	// newest one before the cutoff, because a newer one can belong to a timeline that no leader has
+	// continued.
 	var base File
 	for _, c := range Chains(files) {
 		if c.Full.Sum != fresh.Sum && c.Full.Time.Before(cutoff) {
@@ -81,7 +82,9 @@ func expiredFiles(files []File, fresh File, cutoff time.Time) []File {
 			continue
 		}
 		if f.Sum != fresh.Sum && f.Time.Before(base.Time) {
-			out = append(out, f) // delete it before its log, so that an interruption leaves no broken chain
+			// List full backups before log files, so that an interrupted deletion leaves no full
+			// backup without its log.
+			out = append(out, f)
 		} else if from, ok := neededAfter[f.Timeline]; !ok || f.Last < from {
 			neededAfter[f.Timeline] = f.Last
 		}

@@ -12,8 +12,9 @@ import (
 const (
 	Full = "full"
 	Log  = "log"
-	// History files are in a separate directory, and package mirror gives their fields different
-	// meanings.
+	// History is the kind of the files that hold the archive, stored output and events. They are in
+	// a separate directory. Package mirror uses their File fields differently: Timeline names a
+	// stream, for example, and Mark counts deletions.
 	History = "history"
 )
 

@@ -140,7 +140,9 @@ func (r Repository) Probe(ctx context.Context) error {
 	dir := "probe_" + rand.Text()
 	ctx, cancel := withTransferTimeout(ctx, 0)
 	defer cancel()
-	if d, ok := r.Store.(Dir); ok { // a leftover directory of this user would keep other users from listing the store
+	// In a local store, also remove the probe's subdirectory. It belongs to this user, and would
+	// keep other users from listing the store.
+	if d, ok := r.Store.(Dir); ok {
 		defer os.RemoveAll(d.path(dir))
 	}
 	if _, err := r.List(ctx, dir); err != nil {

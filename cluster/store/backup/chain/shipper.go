@@ -19,13 +19,14 @@ var ErrEntryUnavailable = errors.New("the entry is no longer in the log")
 
 // Source is the leader that is backed up.
 type Source interface {
-	// Applied confirms leadership and returns the index of the last applied entry. used is false
-	// while the state is empty and a restore can still replace it.
+	// Applied confirms leadership and returns the index of the last applied entry. The used result
+	// is false for a new cluster, whose state is empty and can still be replaced by a restore.
 	Applied(ctx context.Context) (index uint64, used bool, err error)
 	// Entry returns an applied entry, or ErrEntryUnavailable.
 	Entry(index uint64) (Entry, error)
-	// Freeze takes a snapshot of the state, and returns its Info and a function that writes it as a
-	// backup. Info.TakenAt is the cluster's time, and no entry in the snapshot is later.
+	// Freeze takes a snapshot of the state. It returns the snapshot's Info, and a function that
+	// writes the snapshot as a backup file. Info.TakenAt is in cluster time, and is not earlier
+	// than any entry in the snapshot.
 	Freeze(ctx context.Context) (backup.Info, func(io.Writer) error, error)
 	// Spool creates a temporary file.
 	Spool() (*datadir.Spool, error)
@@ -54,18 +55,21 @@ type Shipper struct {
 	cluster  string
 	counters *Counters
 	log      *slog.Logger
-	timeline string // set once, by resume
+	// timeline is the ID shared by all backup files of one history of the Raft log. Only resume
+	// sets it, once.
+	timeline string
 
 	// unverifiedFull is an earlier leader's full backup. That leader may have stopped before
-	// reading it back. After resume, only runFullBackups uses this field.
+	// reading it back. Once the resume method has set this field, only runFullBackups uses it.
 	unverifiedFull *File
 
 	mu                         sync.Mutex
-	shippedRangeStart, shipped uint64    // the store has all entries in (shippedRangeStart, shipped]
-	shippedAt                  time.Time // when shipped was the last applied entry
-	full                       File      // the newest full backup of the timeline; zero if there is none
-	logBytes                   int64     // log bytes stored since that full backup
-	restorableAt, fullAt       time.Time // the times that Ages measures from
+	shippedRangeStart, shipped uint64 // the store has all entries in (shippedRangeStart, shipped]
+	// shippedAt is the last time at which all applied entries were known to be in the store.
+	shippedAt            time.Time
+	full                 File      // the newest full backup of the timeline; zero if there is none
+	logBytes             int64     // log bytes stored since that full backup
+	restorableAt, fullAt time.Time // the times that Ages measures from
 }
 
 // NewShipper returns a Shipper for a master that has just become the leader.
@@ -82,9 +86,9 @@ func (s *Shipper) Ages() (state, full time.Duration) {
 	return time.Since(s.restorableAt), time.Since(s.fullAt)
 }
 
-// Shipped returns the index up to which log entries are stored, or are left to a full backup. The
-// Shipper still needs the log from that entry onward. Shipped returns 0 if the index is not known
-// yet.
+// Shipped returns the index up to which the log needs no upload, because the entries are already
+// stored or a full backup will cover them. The Shipper still needs the log from that entry onward.
+// Shipped returns 0 if the index is not known yet.
 func (s *Shipper) Shipped() uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -118,8 +122,10 @@ func (s *Shipper) reportFailure(ctx context.Context, err error) bool {
 	return err != nil
 }
 
-// resume continues the newest timeline or starts a new one. It does neither while the cluster is
-// unused, so that a cluster that awaits a restore leaves nothing in the store.
+// resume selects the timeline (a series of backup files from one log history) that this leader
+// appends to. It continues the store's newest timeline if it can, and otherwise starts a new one.
+// It does neither while the state is still empty, so that a cluster that awaits a restore leaves
+// nothing in the store.
 func (s *Shipper) resume(ctx context.Context) error {
 	files, err := s.cfg.List(ctx, s.cluster)
 	if err != nil {

@@ -88,7 +88,9 @@ func (s *Shipper) uploadFullBackup(ctx context.Context) (File, error) {
 		return File{}, err
 	}
 	f := File{Cluster: s.cluster, Timeline: s.timeline, Kind: Full, Last: info.Index, Time: info.TakenAt}
-	if e, err := s.source.Entry(f.Last); err == nil { // without a fingerprint, the next leader starts a new timeline
+	// The next leader compares this fingerprint with its own log. If the entry is unavailable, that
+	// leader starts a new timeline instead of continuing from this backup.
+	if e, err := s.source.Entry(f.Last); err == nil {
 		f.Mark = e.fingerprint()
 	}
 	spool, err := s.source.Spool()
@@ -117,8 +119,8 @@ func (s *Shipper) audit(ctx context.Context) error {
 	return errors.New("files of the newest backup are missing from the store")
 }
 
-// verifyInheritedBackup verifies the full backup that this leader inherited, and makes a new one
-// due if it is corrupt.
+// verifyInheritedBackup verifies the checksum of the full backup that an earlier leader uploaded,
+// and makes a new one due if it is corrupt.
 func (s *Shipper) verifyInheritedBackup(ctx context.Context) error {
 	if s.unverifiedFull == nil {
 		return nil

@@ -20,12 +20,13 @@ import (
 )
 
 const (
-	// deletionStream is the stream that holds the erasures, by number, as length-delimited
-	// fsmpb.Erasure messages. The state remembers only the latest erasures, but restoring a history
-	// file requires all erasures since its upload.
+	// deletionStream is the stream that holds the cluster's deletions, by number, as
+	// length-delimited fsmpb.Erasure messages. The replicated state retains only the latest
+	// deletions, but restoring a history file requires all deletions since its upload.
 	deletionStream = "deletions"
-	// deletionsPerFile is how many unsaved erasures trigger an upload. While fewer are unsaved, the
-	// state is not close to forgetting them.
+	// deletionsPerFile is how many unsaved deletions trigger an upload. It is far below the number
+	// that the replicated state retains, so they are normally saved long before the state drops
+	// them.
 	deletionsPerFile = fsm.KeepErasures / 8
 	// maxUnsavedDeletions limits the erasures that wait in memory while the store is slow or down.
 	// That many take about 100 MiB.
@@ -35,23 +36,30 @@ const (
 // deletionLog tracks an Uploader's files of deletionStream, and the erasures that are not saved
 // yet.
 type deletionLog struct {
-	mu     sync.Mutex // held during a call to the store, so that a listing misses no upload
+	// mu is held during calls to the store, so that an older listing cannot overwrite the record of
+	// a concurrent upload.
+	mu     sync.Mutex
 	listed bool
 	files  []chain.File // in ascending order
 
 	lastSaved atomic.Uint64
 	recentMu  sync.Mutex
-	buffered  State // the erasures that the state remembers, and the earlier ones that are not saved yet
+	// buffered holds the deletions that the replicated state retains, and the earlier ones that are
+	// not saved yet.
+	buffered State
 }
 
-// oldestDeletionNumber returns the number of the oldest erasure in s.Erasures.
+// oldestDeletionNumber returns the sequence number of the oldest deletion in s.Erasures. Deletions
+// are numbered from 1.
 func (s State) oldestDeletionNumber() uint64 { return s.Erased + 1 - uint64(len(s.Erasures)) }
 
-// RecordDeletions buffers the erasures of a state until they are saved. It never waits for the
-// store. The caller must call it often enough to see every erasure.
+// RecordDeletions buffers the deletions in s.Erasures until they are saved. It never waits for the
+// store. The replicated state retains only the latest deletions, so the caller must call it often
+// enough not to miss any.
 func (u *Uploader) RecordDeletions(s State) { u.deletions.record(s) }
 
-// record adds the erasures of s to the buffer, and returns s with all buffered erasures.
+// record adds the deletions in s.Erasures to the buffer. It returns a copy of s whose Erasures are
+// all buffered deletions.
 func (l *deletionLog) record(s State) State {
 	l.recentMu.Lock()
 	defer l.recentMu.Unlock()
@@ -64,15 +72,17 @@ func (l *deletionLog) record(s State) State {
 		recent.Erasures = append(recent.Erasures, s.Erasures[recent.Erased+1-s.oldestDeletionNumber():]...)
 		recent.Erased = s.Erased
 	default:
-		recent.Erasures = slices.Clip(s.Erasures) // the state appends to the same array
+		// Clip the slice, so that appending to it does not write into the array that the state
+		// machine also appends to.
+		recent.Erasures = slices.Clip(s.Erasures)
 		recent.Erased = s.Erased
 	}
 	s.Erased, s.Erasures = recent.Erased, recent.Erasures
 	return s
 }
 
-// SaveDeletions uploads the erasures that the state has forgotten, or soon will. Call it
-// concurrently with Pass, because a pass can take hours.
+// SaveDeletions uploads the deletions that the replicated state has dropped from its list of the
+// latest ones, or soon will. Call it concurrently with Pass, because a pass can take hours.
 func (u *Uploader) SaveDeletions(ctx context.Context, s State) error {
 	l := &u.deletions
 	l.mu.Lock()
@@ -99,8 +109,8 @@ func (u *Uploader) SaveDeletions(ctx context.Context, s State) error {
 	return nil
 }
 
-// savedDeletions returns the numbers of the erasures that are stored with the current key. The
-// caller must hold deletions.mu.
+// savedDeletions returns the sequence numbers of the deletions that are stored with the current
+// encryption key. The caller must hold deletions.mu.
 func (u *Uploader) savedDeletions() (saved segment.Spans) {
 	for _, f := range u.deletions.files {
 		if f.Key == u.cfg.KeyID() {
@@ -110,16 +120,16 @@ func (u *Uploader) savedDeletions() (saved segment.Spans) {
 	return saved.Plus()
 }
 
-// countKnownDeletions returns how many of the latest erasures are available without a gap, from the
-// state or the store.
+// countKnownDeletions returns how many of the latest deletions are available without a gap, from
+// the replicated state or the backup store.
 func (u *Uploader) countKnownDeletions(s State) uint64 {
 	u.deletions.mu.Lock()
 	defer u.deletions.mu.Unlock()
 	return s.Erased + 1 - oldestKnownDeletion(u.savedDeletions(), s)
 }
 
-// oldestKnownDeletion returns the lowest number from which every erasure is either in saved or
-// remembered by the state.
+// oldestKnownDeletion returns the lowest sequence number from which every deletion is known, either
+// because it is in saved or because it is in s.Erasures.
 func oldestKnownDeletion(saved segment.Spans, s State) uint64 {
 	for _, span := range saved {
 		if span.From < s.oldestDeletionNumber() && s.oldestDeletionNumber() <= span.To {
@@ -129,8 +139,9 @@ func oldestKnownDeletion(saved segment.Spans, s State) uint64 {
 	return s.oldestDeletionNumber()
 }
 
-// pruneDeletions deletes the files of erasures that the state has forgotten and that precede every
-// history file. It also deletes those whose encryption key is no longer in use.
+// pruneDeletions removes the files of deletionStream that are no longer needed. That is the case if
+// all of a file's deletions have left the replicated state, and happened before every history file
+// was uploaded. It is also the case if the file's encryption key is no longer in use.
 func (u *Uploader) pruneDeletions(ctx context.Context, s State) {
 	needed := s.oldestDeletionNumber()
 	keysInUse := map[string]bool{u.cfg.KeyID(): true}
@@ -156,9 +167,9 @@ func (u *Uploader) pruneDeletions(ctx context.Context, s State) {
 	}
 }
 
-// forEachKnownDeletion visits the stored erasures that the state has forgotten, and then those that
-// it remembers. It deletes a corrupt file. The resulting gap makes the next pass replace the
-// history files that depend on that file.
+// forEachKnownDeletion visits the deletions that only the backup store has, and then those in
+// s.Erasures. If a file of deletions is corrupt, it removes the file and returns an error. The next
+// pass then finds a gap in the deletions, and replaces the history files that depend on them.
 func (u *Uploader) forEachKnownDeletion(ctx context.Context, s State, visit func(*fsmpb.Erasure)) error {
 	u.deletions.mu.Lock()
 	files := slices.Clone(u.deletions.files)

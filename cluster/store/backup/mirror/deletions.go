@@ -18,14 +18,16 @@ func (s taskSet) has(id uint64) bool { return s[id/64]&(1<<(id%64)) != 0 }
 
 // deletionSet is a set of erasures. It decides which items to purge from a file.
 type deletionSet struct {
-	byTime         []timedDeletion // oldest first
-	tasks          taskSet
-	reloadedTasks  map[uint64]*fsmpb.Erasure // keyed by task ID
+	byTime []timedDeletion // all deletions, oldest first
+	tasks  taskSet
+	// reloadedTasks holds, by task ID, the deletions that only remove the archived copy of a task,
+	// because a retry has loaded the task back into the state.
+	reloadedTasks  map[uint64]*fsmpb.Erasure
 	queues         map[string]*fsmpb.Erasure
-	inErasedQueues taskSet // the tasks that isErased has matched by their queue
+	inErasedQueues taskSet // inErasedQueues holds the tasks that isErased has found to belong to a deleted queue.
 }
 
-// timedDeletion holds the time of an erasure, and the task IDs that it may affect.
+// timedDeletion holds the time of a deletion, and the range of task IDs that it may affect.
 type timedDeletion struct {
 	at    int64
 	tasks segment.Span
@@ -53,8 +55,9 @@ func (d *deletionSet) add(e *fsmpb.Erasure) {
 	d.byTime = append(d.byTime, timedDeletion{e.GetAt(), affected})
 }
 
-// isErased reports whether an item was erased. For an item without a queue, it relies on earlier
-// calls that named the task's queue.
+// isErased reports whether an item was deleted. Some items, such as output, do not name their
+// task's queue. Such an item counts as deleted with its queue only if an earlier call has seen an
+// item of the same task that names the queue.
 func (d *deletionSet) isErased(item segment.Item) bool {
 	switch {
 	case d.tasks.has(item.Task), erasesRecord(d.reloadedTasks[item.Task], item), erasesRecord(d.queues[fsm.EveryQueue], item):
@@ -64,7 +67,9 @@ func (d *deletionSet) isErased(item segment.Item) bool {
 	}
 	queueErasure := d.queues[item.Queue]
 	erased := item.Task <= queueErasure.GetLastTask()
-	if item.Number != 0 { // record numbers are exact, even for an older task that moved into a new queue of the same name
+	// For an archive record, compare record numbers instead of task IDs. The ID would wrongly match
+	// an older task that has moved into a new queue of the same name.
+	if item.Number != 0 {
 		erased = erasesRecord(queueErasure, item)
 	}
 	if erased {
@@ -73,14 +78,15 @@ func (d *deletionSet) isErased(item segment.Item) bool {
 	return erased
 }
 
-// erasesRecord reports whether an item is a record that was already archived at the time of the
-// erasure e, which may be nil.
+// erasesRecord reports whether an item is an archive record that already existed at the time of the
+// deletion e. It returns false if e is nil.
 func erasesRecord(e *fsmpb.Erasure, item segment.Item) bool {
 	counts := e.GetCounts()
 	return item.Number != 0 && item.Series < len(counts) && item.Number <= counts[item.Series]
 }
 
-// mayAffect reports whether an erasure at or after since may affect a task in the given range.
+// mayAffect reports whether any deletion whose time is not before since may affect a task ID in the
+// given range.
 func (d *deletionSet) mayAffect(tasks segment.Span, since int64) bool {
 	first := sort.Search(len(d.byTime), func(i int) bool { return d.byTime[i].at >= since })
 	return slices.ContainsFunc(d.byTime[first:], func(x timedDeletion) bool {

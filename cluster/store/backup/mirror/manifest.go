@@ -12,13 +12,14 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/segment"
 )
 
-// manifestStream is the stream of manifests, with one position for each. A manifest is JSON that
-// lists, by stream, the stored ranges that the cluster retains. File names alone cannot distinguish
-// a lost file from a range that has expired or that no master had.
+// manifestStream is the name of the stream that holds the manifests, which are numbered
+// consecutively. A manifest is a JSON file that lists, for each stream, the uploaded ranges that
+// the cluster still retains. It is needed to detect lost files: in the file names, a lost file
+// looks the same as a range that has expired or that no master had.
 const manifestStream = "manifest"
 
-// writeManifest replaces the manifest if it has changed. The manifest lists no range that prune
-// deletes afterwards.
+// writeManifest replaces the manifest if it has changed. The manifest omits the ranges whose files
+// the prune method is about to delete.
 func (u *Uploader) writeManifest(ctx context.Context, retained map[string]segment.Spans, s State) error {
 	listed := map[string]segment.Spans{}
 	for stream, spans := range retained {
@@ -47,7 +48,7 @@ func (u *Uploader) writeManifest(ctx context.Context, retained map[string]segmen
 
 // Report describes how complete the history in a store is.
 type Report struct {
-	Listed bool     // a manifest exists; otherwise Lost is unknown
+	Listed bool     // Listed is set if the store has a manifest. Without one, losses cannot be detected, and Lost is empty.
 	Lost   []string // ranges that were uploaded and are missing, as "STREAM FIRST-LAST"
 	Gaps   []string // streams with a gap between their files
 }

@@ -15,8 +15,8 @@ import (
 // cluster would leave thousands of files a day.
 const filesPerMerge = 16
 
-// mergeSmallFiles concatenates runs of small files in a stream. prune deletes the originals
-// afterwards.
+// mergeSmallFiles concatenates groups of adjacent small files in a stream. It leaves the originals
+// for the prune method to delete.
 func (u *Uploader) mergeSmallFiles(ctx context.Context, stream string, have segment.Spans) error {
 	if len(u.files[stream]) < filesPerMerge {
 		return nil
@@ -40,8 +40,8 @@ func (u *Uploader) mergeSmallFiles(ctx context.Context, stream string, have segm
 	return nil
 }
 
-// isWorthMerging reports whether a run's ranges are adjacent, and the merged file would be small
-// and at least twice the size of its largest input. The doubling bounds how often a byte is
+// isWorthMerging reports whether the given files hold adjacent ranges, and the merged file would be
+// small and at least twice the size of its largest input. The doubling bounds how often a byte is
 // uploaded.
 func isWorthMerging(run []*storedFile) bool {
 	var sum, largest int64

@@ -19,8 +19,10 @@ func olderFirst(a, b *storedFile) int {
 }
 
 // redundantFiles returns the files whose ranges are covered by older files of the same stream.
-// Outdated files are compared only with other outdated files that have the same deletion count,
-// because each earlier copy of a range serves its own restore points.
+//
+// A file that is marked as outdated is compared only with other outdated files that were uploaded
+// after the same number of deletions. Copies from different times omit different deleted tasks, so
+// each is needed for different restore points.
 func redundantFiles(files []*storedFile) map[*storedFile]bool {
 	type group struct {
 		stream   string

@@ -10,8 +10,9 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/segment"
 )
 
-// restoreWindow returns how far back a restore can go. The oldest full backup predates the
-// retention period by up to one interval, and is deleted only after one more.
+// restoreWindow returns how far back a restore can go. That exceeds the retention period by twice
+// the interval between full backups. The oldest full backup can be one interval older than the
+// retention period, and it is deleted only at the next full backup.
 func (u *Uploader) restoreWindow() time.Duration { return u.cfg.Retention + 2*u.cfg.FullInterval }
 
 // prune deletes the files of a stream that no restore needs.
@@ -38,8 +39,9 @@ func (u *Uploader) prune(ctx context.Context, stream string, retained segment.Sp
 	})
 }
 
-// supersededSpans returns, for each outdated file, the positions that a settled replacement also
-// covers. A file is settled if it was uploaded before every remaining restore point.
+// supersededSpans returns, for each outdated file, the part of its range that a replacement file
+// makes unnecessary. A replacement counts only if isSettled returns true, which means that it was
+// uploaded before the earliest time that can still be restored.
 func supersededSpans(files []*storedFile, isSettled func(*storedFile) bool) map[*storedFile]segment.Spans {
 	superseded := map[*storedFile]segment.Spans{}
 	files = slices.SortedFunc(slices.Values(files), olderFirst)

@@ -16,9 +16,9 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// A deletion becomes due when the oldest full backup includes it, because no restore can then go
-// back before it. The files that hold its tasks are then purged, which replaces them by their own
-// stored bytes without those tasks.
+// Purging removes deleted tasks from the files in the backup store. A deletion becomes purgeable
+// once the oldest full backup includes it, because no restore can then go back before it. Each file
+// that holds its tasks is then downloaded, and uploaded again without them.
 
 const (
 	// maxPurgeBytesPerPass limits how much one pass reads for purging, so that it does not delay
@@ -32,22 +32,25 @@ const (
 // file that predates a deletion once.
 type purgeState struct {
 	listedAt        time.Time    // when the full backups were last listed
-	purgeable       *deletionSet // nil if no deletions are due
-	purgeableBefore int64        // deletions before this cluster time are due
+	purgeable       *deletionSet // the deletions that no restore can go back before; nil until they are loaded
+	purgeableBefore int64        // the cluster time of the oldest full backup
 	checked         map[chain.File]checkedFile
 }
 
-// checkedFile records what purging knows about a file.
+// checkedFile records what is known about a file's tasks, so that it is not downloaded again to
+// look for deleted ones.
 type checkedFile struct {
 	tasks       segment.Span // the lowest and highest task ID in the file
-	purgedUntil int64        // the file has no task that was deleted before this time
+	purgedUntil int64        // all deletions before this time have been applied to the file
 }
 
-// purge replaces the files that hold tasks whose deletion is due. prune deletes the originals
-// afterwards.
+// purge rewrites the stored files without the tasks that were deleted before the oldest full
+// backup. It leaves the original files for the prune method to delete.
 func (u *Uploader) purge(ctx context.Context, s State) error {
 	candidates := u.purgeCandidates()
-	if len(candidates) == 0 { // Look for more deletions only now, because a new set forgets which tasks belong to deleted queues.
+	// Load newer deletions only when no file is left to purge. Loading replaces the deletionSet,
+	// which loses what it has learned about which tasks belong to deleted queues.
+	if len(candidates) == 0 {
 		return u.findPurgeableDeletions(ctx, s)
 	}
 	budget := int64(maxPurgeBytesPerPass)
@@ -65,14 +68,16 @@ func (u *Uploader) purge(ctx context.Context, s State) error {
 			}
 		}
 	}
-	for _, f := range candidates { // including the files that no source owns
+	// Mark every candidate as checked, even if no source has recognized its stream.
+	for _, f := range candidates {
 		u.purgeProgress.checked[f.File] = checkedFile{u.purgeProgress.checked[f.File].tasks, u.purgeProgress.purgeableBefore}
 	}
 	return nil
 }
 
-// findPurgeableDeletions recomputes the due deletions from the time of the oldest full backup. It lists
-// the store only while some deletion is not due yet.
+// findPurgeableDeletions loads the deletions that happened before the oldest full backup, whose
+// tasks may now be removed from the stored files. It lists the store only if some deletion is too
+// recent for the set that it last loaded.
 func (u *Uploader) findPurgeableDeletions(ctx context.Context, s State) error {
 	p := &u.purgeProgress
 	var latest int64
@@ -97,7 +102,7 @@ func (u *Uploader) findPurgeableDeletions(ctx context.Context, s State) error {
 	}
 	due := newDeletionSet()
 	err = u.forEachKnownDeletion(ctx, s, func(e *fsmpb.Erasure) {
-		if e.GetAt() != 0 && e.GetAt() < until { // erasures from below feature level 6 have no time
+		if e.GetAt() != 0 && e.GetAt() < until { // deletions made below feature level 6 have no time
 			due.add(e)
 		}
 	})
@@ -107,7 +112,8 @@ func (u *Uploader) findPurgeableDeletions(ctx context.Context, s State) error {
 	return err
 }
 
-// purgeCandidates returns the files that may hold a task whose deletion is due.
+// purgeCandidates returns the files that may hold a task that was deleted before the oldest full
+// backup.
 func (u *Uploader) purgeCandidates() (candidates []*storedFile) {
 	p := &u.purgeProgress
 	if p.purgeable == nil {
@@ -136,7 +142,8 @@ func (u *Uploader) purgeCandidates() (candidates []*storedFile) {
 	return candidates
 }
 
-// purgeFile purges a file if source owns its stream, and reports whether source owns it.
+// purgeFile replaces a stored file by a copy without the deleted tasks. It does so only if the
+// file's stream belongs to source, and reports whether it does.
 func (u *Uploader) purgeFile(ctx context.Context, source Source, f chain.File, s State) (owned bool, _ error) {
 	p := &u.purgeProgress
 	var before bytes.Buffer
@@ -161,7 +168,9 @@ func (u *Uploader) purgeFile(ctx context.Context, source Source, f chain.File, s
 		return true, err
 	case !bytes.Equal(after, before.Bytes()):
 		purged := f
-		purged.Time = f.Time.Add(-time.Nanosecond) // an earlier time makes the original file redundant
+		// Of two files with the same range, the older is kept. Backdating the copy therefore gets
+		// the original deleted.
+		purged.Time = f.Time.Add(-time.Nanosecond)
 		purged, err = u.put(ctx, purged, after)
 		if err != nil {
 			return true, err

@@ -17,8 +17,8 @@ import (
 // ErrNoHistory means that the store has no history files for a cluster.
 var ErrNoHistory = errors.New("the backup store has no history of the restored cluster")
 
-// ErrSkipped means that everything was restored except for files that a retry could not restore
-// either.
+// ErrSkipped means that the restore has skipped some files that are missing, corrupt or outdated.
+// Everything else was restored, and a retry would not help.
 var ErrSkipped = errors.New("some files of the history are missing, damaged or outdated")
 
 // Restore imports the history of the cluster from whose backup this cluster was restored.
@@ -27,15 +27,16 @@ type Restore struct {
 	Origin  string
 	Sources []Source
 	Archive func() fsm.Archive // returns the restored cluster's current archive state
-	Left    func(bytes uint64) // receives the number of bytes remaining
-	Log     *slog.Logger
+	// Left is called to report progress, with the number of bytes that remain to be imported.
+	Left func(bytes uint64)
+	Log  *slog.Logger
 
 	olderDeletions *forgottenDeletions
 }
 
-// Run offers the oldest usable file of each range to the sources, because later files may omit
-// deleted tasks. It can be called again after an error, and then downloads only the ranges that are
-// still missing.
+// Run imports the history files into r.Sources. If several files hold the same range, it uses the
+// oldest usable one, because later files may omit deleted tasks. It can be called again after an
+// error, and then downloads only the ranges that are still missing.
 func (r Restore) Run(ctx context.Context) error {
 	listed, err := r.List(ctx, Dir(r.Origin))
 	if err != nil || len(listed) == 0 {
@@ -69,8 +70,9 @@ func (r Restore) reportLost(ctx context.Context) error {
 	return ErrSkipped
 }
 
-// importOldest offers the non-redundant files to the sources, starting at the end of each stream.
-// It records permanent failures in unusable, and returns the first other error.
+// importOldest imports the files into r.Sources, from the end of each stream backward. It skips a
+// file whose range is covered by older files. It records permanent failures in unusable, and
+// returns the first other error.
 func (r Restore) importOldest(ctx context.Context, files []*storedFile, unusable map[*storedFile]error) (firstErr error) {
 	redundant := redundantFiles(files)
 	files = slices.DeleteFunc(slices.Clone(files), func(f *storedFile) bool { return redundant[f] })
@@ -96,12 +98,13 @@ func (r Restore) importOldest(ctx context.Context, files []*storedFile, unusable
 	return firstErr
 }
 
-// reportMissing returns an error unless the ranges of all unusable files are covered by usable
-// files that omit no task.
+// reportMissing returns an error if an unusable file has left a part of the history unrestored. An
+// unusable file is harmless if usable files cover its range, and those files have lost no task to a
+// deletion after the restore point.
 func (r Restore) reportMissing(usable []*storedFile, unusable map[*storedFile]error) error {
 	complete := map[string]segment.Spans{}
 	for _, f := range usable {
-		if deletionsSinceUpload(f.File, r.Archive().Erased) >= 0 { // the file reflects no deletion after the restored state
+		if deletionsSinceUpload(f.File, r.Archive().Erased) >= 0 { // the file was not affected by any deletion after the restore point
 			complete[f.Timeline] = complete[f.Timeline].Plus(fileSpan(f.File))
 		}
 	}
@@ -129,8 +132,9 @@ func (r Restore) importFile(ctx context.Context, f chain.File) error {
 	return nil
 }
 
-// readApplyingOlderDeletions returns the content of a source's file, without the tasks whose deletion the
-// state has forgotten.
+// readApplyingOlderDeletions downloads a file, and removes the tasks that were deleted since its
+// upload. That is needed only if some of those deletions are too old to be in the restored state,
+// because the source applies the others itself.
 func (r Restore) readApplyingOlderDeletions(ctx context.Context, source Source, f chain.File) ([]byte, error) {
 	download := func() ([]byte, error) {
 		var content bytes.Buffer

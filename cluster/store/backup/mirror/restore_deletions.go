@@ -13,17 +13,18 @@ import (
 
 var errOutdated = errors.New("the file may have tasks whose deletion the cluster has forgotten")
 
-// forgottenDeletions holds the erasures that a restored state no longer remembers. The sources
-// apply only the remembered erasures themselves.
+// forgottenDeletions loads from the backup store the deletions that are too old to be in the
+// restored state, which retains only the latest ones. The history stores apply only the state's
+// deletions when they import a file, so the restore must apply these.
 type forgottenDeletions struct {
-	files []chain.File // the files of deletionStream
+	files []chain.File // the files in the backup store that list the deletions
 
-	set     *deletionSet // nil until a file needs it
-	numbers segment.Span // the numbers of the erasures in set
+	set     *deletionSet // the loaded deletions; nil until the first call of sinceUpload
+	numbers segment.Span // the range of sequence numbers that set covers without a gap
 }
 
-// sinceUpload returns a set that includes every erasure that followed the upload of f and that the
-// state has forgotten. It returns errOutdated if the store is missing some of them.
+// sinceUpload returns a set that includes every deletion since the upload of f, even those that are
+// too old to be in s.Erasures. It returns errOutdated if the backup store is missing some of them.
 func (d *forgottenDeletions) sinceUpload(ctx context.Context, r chain.Repository, f chain.File, s State) (*deletionSet, error) {
 	if d.set == nil {
 		if err := d.load(ctx, r, s); err != nil {
@@ -39,9 +40,9 @@ func (d *forgottenDeletions) sinceUpload(ctx context.Context, r chain.Repository
 func (d *forgottenDeletions) load(ctx context.Context, r chain.Repository, s State) error {
 	set := newDeletionSet()
 	var numbers segment.Spans
-	// After the restore point, the restored cluster and its origin give the same numbers to
-	// different erasures. The stored erasures therefore count only if they lead up to the oldest
-	// erasure in the state.
+	// Deletions are numbered sequentially. After the restore point, the restored cluster and the
+	// original cluster use the same numbers for different deletions. The stored deletions are
+	// therefore used only if they include the oldest deletion in s.Erasures, under the same number.
 	agree := false
 	for _, f := range d.files {
 		if f.First > s.oldestDeletionNumber() || r.CheckKey(f) != nil {
@@ -66,7 +67,8 @@ func (d *forgottenDeletions) load(ctx context.Context, r chain.Repository, s Sta
 	if !agree {
 		set, numbers = newDeletionSet(), nil
 	}
-	for _, e := range s.Erasures { // the state may forget them during the restore
+	// Add the state's own deletions too, because the state may drop them while the restore runs.
+	for _, e := range s.Erasures {
 		set.add(e)
 	}
 	d.set = set

@@ -15,8 +15,8 @@ type Source interface {
 	// Export returns encoded blocks for the positions from want.From through last. It stops after
 	// about limit bytes.
 	Export(ctx context.Context, stream string, want segment.Span, limit int) (blocks []byte, last uint64, err error)
-	// Import adds blocks that Export produced. It calls read only if it owns the stream and needs
-	// the span.
+	// Import adds blocks that Export produced. It calls read only if the stream is one of this
+	// Source's, and the Source needs the span.
 	Import(ctx context.Context, stream string, span segment.Span, read func() ([]byte, error)) error
 	// Purge returns blocks that Export produced, without the items for which deleted returns true.
 	// It calls deleted for every item. It calls read only if it owns the stream.
@@ -28,11 +28,13 @@ func Dir(cluster string) string { return cluster + "_history" }
 
 func fileSpan(f chain.File) segment.Span { return segment.Span{From: f.First, To: f.Last} }
 
-// deletionsSinceUpload returns how many of a state's deletions followed the upload of a file. It is negative
-// if the state is older than the file.
+// deletionsSinceUpload returns how many deletions have happened since a file was uploaded. erased
+// is the replicated state's total number of deletions. The result is negative if that state is
+// older than the file.
 func deletionsSinceUpload(f chain.File, erased uint64) int32 { return int32(uint32(erased) - f.Mark) }
 
-// firstDeletionAfter returns the number of the first erasure after a file was uploaded.
+// firstDeletionAfter returns the sequence number of the first deletion after a file was uploaded.
+// erased is the replicated state's total number of deletions.
 func firstDeletionAfter(f chain.File, erased uint64) uint64 {
 	return uint64(int64(erased)-int64(deletionsSinceUpload(f, erased))) + 1
 }

@@ -16,11 +16,13 @@ import (
 
 const (
 	targetFileBytes = 8 << 20
-	// maxFileAge is the age at which a range is uploaded again, which removes the deleted tasks
-	// that purging has missed. It exceeds the archive's default retention.
+	// maxFileAge is the age at which a stored file is replaced by a fresh export of its contents.
+	// That removes any deleted tasks that purging has missed. It exceeds the archive's default
+	// retention.
 	maxFileAge = 31 * 24 * time.Hour
-	// maxDeletionsSinceUpload is the number of deletions after which a range is uploaded again. It
-	// bounds the memory for purging and restoring.
+	// maxDeletionsSinceUpload is the number of deletions after which a stored file is replaced by a
+	// fresh export of its contents. It bounds the deletions that purging and restoring hold in
+	// memory.
 	maxDeletionsSinceUpload = 1 << 22
 	// listInterval is how often the store is listed to detect lost files.
 	listInterval = time.Hour
@@ -28,11 +30,13 @@ const (
 
 // State is the information about the master that an Uploader needs for one pass.
 type State struct {
-	Now      time.Time // the cluster's time
-	Erased   uint64    // see fsm.Archive
-	Complete bool      // the backfill is done, so history that the master does not have is gone
+	Now    time.Time // the cluster's time
+	Erased uint64    // the total number of deletions so far
+	// Complete is set once this master has finished copying history from the other masters. Any
+	// history that it still lacks is then gone from the cluster.
+	Complete bool
 
-	Erasures []*fsmpb.Erasure // see fsm.Archive
+	Erasures []*fsmpb.Erasure // the latest deletions, oldest first
 }
 
 // Uploader backs up the history during one term of a leader. Only Age, RecordDeletions and
@@ -47,34 +51,39 @@ type Uploader struct {
 	lastSuccessAt atomic.Pointer[time.Time]
 	deletions     deletionLog
 
-	files         map[string][]*storedFile // by stream
-	listedAt      time.Time
-	lastManifest  []byte                   // the last manifest written since listedAt
-	failing       bool                     // the last pass failed
-	warnedAt      time.Time                // when a rejected deletion was last logged
-	unneededSince map[chain.File]time.Time // since when the cluster has retained none of a file's positions
+	files        map[string][]*storedFile // by stream
+	listedAt     time.Time
+	lastManifest []byte    // the manifest last written; reset when the store is listed
+	failing      bool      // the last pass failed
+	warnedAt     time.Time // when a failure to delete a file was last logged
+	// unneededSince records, for each stored file, since when the cluster has retained none of its
+	// contents.
+	unneededSince map[chain.File]time.Time
 	purgeProgress purgeState
 }
 
 // storedFile is a history file in the backup store.
 type storedFile struct {
 	chain.File
-	outdated bool // the file's range must be uploaded again
+	outdated bool // the file must be replaced by a fresh export; see markOutdated
 }
 
-// NewUploader returns an Uploader for a master that has just become the leader. The sources that
-// know the queues of their tasks must come first.
+// NewUploader returns an Uploader for a master that has just become the leader. Sources whose items
+// name their task's queue must come before the others, such as stored output. Purging learns from
+// the former which tasks belong to a deleted queue.
 func NewUploader(cfg chain.Config, cluster string, counters *chain.Counters, log *slog.Logger, sources ...Source) *Uploader {
 	return &Uploader{cfg: cfg, cluster: cluster, dir: Dir(cluster), sources: sources, counters: counters, log: log, unneededSince: map[chain.File]time.Time{}}
 }
 
-// Age returns how long passes have been failing or hanging.
+// Age returns how long ago the Uploader last succeeded. It keeps growing while calls of Pass fail
+// or hang.
 func (u *Uploader) Age() time.Duration {
 	return time.Since(*cmp.Or(u.lastSuccessAt.Load(), new(time.Now())))
 }
 
-// Pass uploads the ranges that the store is missing, and deletes the files that are no longer
-// needed. An error in one stream does not block the uploads of the others.
+// Pass runs one round of the backup. It uploads the history that the backup store is missing, and
+// deletes the files that are no longer needed. An error in one stream does not block the uploads of
+// the others.
 func (u *Uploader) Pass(ctx context.Context, s State) (firstErr error) {
 	u.lastSuccessAt.CompareAndSwap(nil, new(time.Now()))
 	defer func() {
@@ -137,8 +146,10 @@ func (u *Uploader) refreshListing(ctx context.Context) error {
 	return nil
 }
 
-// markOutdated selects the files whose ranges must be uploaded again. A restore can use a file only
-// if all deletions since its upload are known.
+// markOutdated flags the stored files that must be replaced by a fresh export. These are the files
+// that have another encryption key, have reached maxFileAge, are more than maxDeletionsSinceUpload
+// deletions old, or predate the known deletions. A restore can use a file only if all deletions
+// since its upload are known.
 func (u *Uploader) markOutdated(s State) {
 	known := int32(min(u.countKnownDeletions(s), maxDeletionsSinceUpload))
 	for stream, files := range u.files {
@@ -151,7 +162,7 @@ func (u *Uploader) markOutdated(s State) {
 	}
 }
 
-// currentSpans returns the positions in those files of a stream that are not outdated.
+// currentSpans returns the ranges of a stream that are stored in files that need no replacement.
 func (u *Uploader) currentSpans(stream string) segment.Spans {
 	return u.spansWhere(stream, func(f *storedFile) bool { return !f.outdated })
 }
@@ -167,8 +178,8 @@ func (u *Uploader) spansWhere(stream string, selected func(*storedFile) bool) (a
 }
 
 func (u *Uploader) upload(ctx context.Context, source Source, stream string, have segment.Spans, s State) error {
-	// New positions and those of outdated files go into separate files, so that a restore can skip
-	// the replacement of an outdated file.
+	// Upload new data and the replacements of outdated files as separate files. A restore that uses
+	// an outdated file can then skip its replacement entirely.
 	missing := have.Minus(u.currentSpans(stream))
 	outdated := u.spansWhere(stream, func(f *storedFile) bool { return f.outdated })
 	for _, want := range slices.Concat(missing.Minus(outdated), missing.Intersect(outdated)) {
@@ -182,7 +193,9 @@ func (u *Uploader) upload(ctx context.Context, source Source, stream string, hav
 				if next == want.From {
 					return err
 				}
-				want.From = next // a source at its size limit evicted the oldest positions during this pass
+				// The source is at its size limit, and has evicted the start of the range during
+				// this pass. Continue with what it still has.
+				want.From = next
 				continue
 			}
 			f, err := u.put(ctx, u.newFile(stream, segment.Span{From: want.From, To: last}, s), blocks)
@@ -190,7 +203,8 @@ func (u *Uploader) upload(ctx context.Context, source Source, stream string, hav
 				return err
 			}
 			u.counters.Bytes.Add(uint64(f.Size))
-			if !u.failing { // the first pass can take hours
+			// Count each upload as a success for Age, because the first pass can take hours.
+			if !u.failing {
 				u.lastSuccessAt.Store(new(time.Now()))
 			}
 			want.From = last + 1

@@ -41,7 +41,7 @@ func (l *Log) writeBuffer(s *segment, offset int64) error {
 const pageBytes = 4 << 10
 
 func (l *Log) sync(f *os.File) error {
-	if mutant.On("M2") { // S18
+	if mutant.On("M2") { // simulates acknowledging writes without syncing them (S18)
 		return nil
 	}
 	if l.disk != nil {
@@ -54,7 +54,7 @@ func (l *Log) sync(f *os.File) error {
 
 // syncDir syncs the log's directory, which makes the names of its files durable.
 func (l *Log) syncDir() error {
-	if mutant.On("M4") { // S18
+	if mutant.On("M4") { // simulates not syncing the names of the log's files (S18)
 		return nil
 	}
 	if l.disk != nil {

@@ -23,7 +23,7 @@ const (
 	kindDropBack             // payload: the first deleted index
 	kindDropFront            // payload: the last deleted index
 	kindMark                 // empty; all earlier frames were durable
-	kindSeal                 // empty; another segment follows
+	kindSeal                 // no payload; ends this segment, and records that a next segment exists
 	lastKind      = kindSeal
 )
 

@@ -31,7 +31,9 @@ type Log struct {
 	disk    Disk            // nil unless a simulator observes the log
 	buf     []byte
 	marked  bool // the last frame is an end mark
-	sealed  bool // during Open: the last frame read was a seal
+	// sealed is used only during Open. It is set if the last frame read was a kindSeal, which ends
+	// a segment and requires a next one.
+	sealed bool
 
 	mu       sync.RWMutex // guards the fields below; write-locked only for in-memory updates
 	segments []*segment   // in ascending order; the last is the tail
@@ -133,7 +135,7 @@ func (l *Log) writeFrame(tail *segment, kind uint32) (int64, error) {
 // tailWithSpace returns the tail, after rotating it if a frame of the given size does not fit.
 func (l *Log) tailWithSpace(size int64) (*segment, error) {
 	tail := l.segments[len(l.segments)-1]
-	if tail.end+size+frameSize(0) <= tail.size { // leave space for a seal
+	if tail.end+size+frameSize(0) <= tail.size { // leave space for the frame that ends the segment
 		return tail, nil
 	}
 	return l.rotate(tail, size)
@@ -160,7 +162,9 @@ func (l *Log) rotate(tail *segment, size int64) (*segment, error) {
 		next.writtenUpTo = next.size
 	}
 	l.buf = startFrame(l.buf)
-	if _, err := l.writeFrame(tail, kindSeal); err != nil { // once the seal is durable, Open requires the next segment
+	// End the old segment only after creating the new one. Once this frame is durable, Open fails
+	// if the next segment is missing.
+	if _, err := l.writeFrame(tail, kindSeal); err != nil {
 		return nil, errors.Join(err, next.file.Close())
 	}
 	l.mu.Lock()
@@ -291,9 +295,9 @@ func (l *Log) freeEmptySegments() error {
 	return nil
 }
 
-// Cut starts a new segment in a file that has never held one, and returns the number of the
-// previous segment. When the segments up to that number are freed, their files are deleted instead
-// of being reused with their old contents.
+// Cut ends the current segment and returns its number. It ensures that no data written so far
+// survives in a recycled file. The new segment does not get a recycled file, and the files of all
+// earlier segments are deleted instead of recycled when they are freed.
 func (l *Log) Cut() (number uint64, err error) {
 	l.writeMu.Lock()
 	defer l.writeMu.Unlock()

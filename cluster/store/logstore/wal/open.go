@@ -142,7 +142,9 @@ func openWithDisk(disk Disk, dir string, size int64, check func(*raft.Log) error
 // two newest segments is written again first: after a failed sync Linux marks the pages as
 // clean, so a second sync alone would skip them.
 func (l *Log) syncLoaded() error {
-	if err := l.syncDir(); err != nil { // first, so that a seal is never durable without the next segment's name
+	// Sync the directory first. The frame that ends a segment must not become durable before the
+	// next segment's name, or Open would report that segment as missing.
+	if err := l.syncDir(); err != nil {
 		return err
 	}
 	for i, s := range l.segments {

@@ -23,10 +23,14 @@ var magic = [8]byte{'t', 'k', 'r', 'w', 'a', 'l', '0', '1'}
 type segmentHeader struct {
 	id     ID
 	number uint64
-	first  uint64 // the log's first index when the segment was started; 0 if it was empty
-	next   uint64 // the next index at that time; 0 if any index may follow
-	size   int64  // the file's size
-	salt   uint32
+	// first is the index of the log's first entry when this segment was created, or 0 if the log
+	// was empty.
+	first uint64
+	// next is the index that followed the log's last entry when this segment was created. It is 0
+	// if the log was empty, so that any index may follow.
+	next uint64
+	size int64 // the file's size
+	salt uint32
 }
 
 func (h *segmentHeader) encode() []byte {
@@ -82,7 +86,7 @@ type segment struct {
 	offsets        []uint32 // file offsets of the live entries
 }
 
-// last returns the index of the last entry, or base-1 if there is none.
+// last returns the index of the last entry, or firstLiveIndex-1 if there is none.
 func (s *segment) last() uint64 { return s.firstLiveIndex + uint64(len(s.offsets)) - 1 }
 
 func (s *segment) add(index uint64, offset int64) {
@@ -118,11 +122,13 @@ func (s *segment) dropThrough(index uint64) {
 // zeros is the padding that is written after a frame.
 var zeros = make([]byte, 256<<10)
 
-// fillAhead writes zeros after a small frame that ends at end, unless that range was already
-// written. The first write to a preallocated block changes the file's metadata, so the next sync
-// waits for the file system's journal, sometimes for hundreds of milliseconds. Filling ahead makes
-// one sync pay that cost for hundreds of later syncs. Large frames would gain nothing, and filling
-// the whole file up front costs more than it saves.
+// fillAhead writes zeros ahead of the frames, into the part of the file that has never been
+// written. end is the offset at which the frame just written ends.
+//
+// The first write to a preallocated block changes the file's metadata, so the next sync waits for
+// the file system's journal, sometimes for hundreds of milliseconds. Filling ahead makes one sync
+// pay that cost for hundreds of later syncs. It is done only after small frames, because large
+// frames would gain nothing. Filling the whole file up front costs more than it saves.
 func (s *segment) fillAhead(end int64) error {
 	if large := int64(len(zeros)) / 4; end-s.end >= large {
 		s.skipFillUntil = end + large
@@ -144,7 +150,7 @@ func (s *segment) fillAhead(end int64) error {
 const (
 	segmentSuffix      = ".wal"
 	spareName          = "spare"
-	pendingSegmentName = "begun" // a spare that is being turned into a segment
+	pendingSegmentName = "begun" // a new segment's file, until its header is durable
 )
 
 func segmentName(number uint64) string { return fmt.Sprintf("%016x%s", number, segmentSuffix) }

@@ -15,12 +15,12 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/datadir"
 )
 
-// recycledPrefix starts the names of spares that were segments. They are stored next to the log's
-// directory, where every version removes them at startup, because the first version rejects a log
-// directory with unknown files.
+// recycledPrefix starts the names of freed segment files that are kept for reuse. They are stored
+// next to the log's directory, because the first version of Taskraft rejects unknown files inside
+// it. Every version removes files with datadir.SpoolPrefix from there at startup.
 const recycledPrefix = datadir.SpoolPrefix + "log-"
 
-// spareIdleTimeout is how long an unused spare is retained.
+// spareIdleTimeout is how long an unused file is kept ready for a future segment.
 const spareIdleTimeout = 10 * time.Minute
 
 // sparePool holds the files from which the next segments are made. Freed segments are recycled,
@@ -40,8 +40,8 @@ type sparePool struct {
 type spareFile struct {
 	path      string
 	idleSince time.Time
-	recycled  bool   // the file was a segment
-	number    uint64 // that segment's number
+	recycled  bool   // the file held a segment before, instead of being newly allocated
+	number    uint64 // if recycled, the number of the segment that the file held
 	header    []byte // the file's first bytes when it entered the pool
 }
 
@@ -178,7 +178,7 @@ func (s *sparePool) removeAll() error {
 	s.wg.Wait()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.files = nil // prepare may have added a spare
+	s.files = nil // a background call of prepare may have added a file during the wait
 	parent := filepath.Dir(s.dir)
 	files, err := os.ReadDir(parent)
 	for _, f := range files {

@@ -97,7 +97,9 @@ values are checked when a master starts.`,
 			rows := optionalFileSettings(new(app.Config))
 			file, bad := settings.ReadFile(name, rows)
 			if len(args) == 0 {
-				bad = nil // every command has already reported the problems of the --config file
+				// Without an argument, this is the --config file. Its problems were already
+				// reported when the settings were read, as for every command.
+				bad = nil
 			} else if file != nil {
 				for _, w := range file.Warnings {
 					a.Warn("%s", w)

@@ -32,10 +32,12 @@ type Job struct {
 // Skipped describes a crontab line that was not imported, and the reason.
 type Skipped struct {
 	Line int
-	Job  bool // the line is a job, which will not run
-	Why  string
-	// Mistake is set if the line is invalid, as opposed to unsupported. Such a line may have run
-	// before it was edited.
+	// Job is true if the line was read as a job, which will therefore not run. It is false for an
+	// ignored variable.
+	Job bool
+	Why string
+	// Mistake is set if the line is invalid, as opposed to unsupported. An invalid line may be a
+	// bad edit of a job that was imported earlier.
 	Mistake bool
 }
 
@@ -82,7 +84,9 @@ func Read(in io.Reader, system bool) (jobs []Job, skipped []Skipped, err error) 
 		}
 		job, err := parseJob(line, system)
 		if last := len(jobs) - 1; err != nil && !errors.Is(err, errReboot) && last >= 0 && jobs[last].Line == n-1 && strings.HasSuffix(jobs[last].Command, `\`) {
-			jobs = jobs[:last] // half a command must not run
+			// The previous line ends with a backslash, and was meant to continue here. Drop its
+			// job, so that half of a command does not run.
+			jobs = jobs[:last]
 			skipped = append(skipped, Skipped{Line: n - 1, Job: true, Why: "a command cannot continue on the next line: join the lines", Mistake: true})
 			continue
 		}
@@ -201,7 +205,9 @@ func splitStdin(text string) (command, stdin string) {
 			escaped = false
 		case escaped:
 			parts[part].WriteRune('\\')
-			if c == '\\' && part == 1 { // in the input, the second backslash may itself start an escape
+			// In the text for standard input, the second of two backslashes may itself start an
+			// escape.
+			if c == '\\' && part == 1 {
 				continue
 			}
 			escaped = false

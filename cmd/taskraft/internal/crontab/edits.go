@@ -19,7 +19,7 @@ func MatchEditedJobs(before, after []Job) map[int]int {
 	type pair struct {
 		from, to   int
 		similarity float64
-		otherRule  int // 1 if the rules differ, otherwise 0
+		otherRule  int // 1 if the cron expressions differ, otherwise 0
 	}
 	old := make([]commandFeatures, len(before))
 	for i := range before {
@@ -54,8 +54,8 @@ func MatchEditedJobs(before, after []Job) map[int]int {
 	return edits
 }
 
-// commandFeatures are the properties by which commands are compared. Bigrams recognise a word that
-// was itself edited.
+// commandFeatures are the properties by which commands are compared. The bigrams (pairs of adjacent
+// characters) let a word count as similar even if it was itself edited.
 type commandFeatures struct {
 	program        string
 	words, bigrams []string // sorted

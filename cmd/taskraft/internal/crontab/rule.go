@@ -17,9 +17,9 @@ var sixthTimeFieldPattern = regexp.MustCompile(`(?i)^(?:(?:[*?~]|(?-i:L)|\d+|sun
 // fieldBounds holds the lowest and highest value of each field.
 var fieldBounds = [5][2]int{{0, 59}, {0, 23}, {1, 31}, {1, 12}, {0, 7}}
 
-// convertCronExpression returns a schedule's rule that fires at the same times as a cron line with these
-// fields. seed determines the values of random ranges, so that they stay the same when the line is
-// imported again.
+// convertCronExpression converts the time fields of a crontab line into a cron expression for a
+// schedule, which fires at the same times. seed determines the values of random ranges, so that
+// they stay the same when the line is imported again.
 func convertCronExpression(fields []string, seed string) (string, error) {
 	if len(fields) == len(fieldBounds) {
 		for i, field := range fields {
@@ -61,9 +61,9 @@ func resolveRandomRange(item string, field int, seed string) (string, error) {
 	return strconv.Itoa(limits[0] + int(sum.Sum32()%uint32(limits[1]-limits[0]+1))), nil
 }
 
-// clampStep rewrites a step that exceeds the highest value of its field, such as */60 for minutes.
-// Cron uses only the first value of such a range. A day field keeps its star, because the star
-// determines how the two day fields are combined.
+// clampStep rewrites an item of a cron field whose step exceeds the field's highest value, such as
+// */60 for minutes. Cron fires only at the first value of such a range. The star of a day field is
+// kept, because it determines how cron combines the day of the month with the day of the week.
 func clampStep(item string, field int) string {
 	span, text, _ := strings.Cut(item, "/")
 	step, err := strconv.Atoi(text)

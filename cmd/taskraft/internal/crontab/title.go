@@ -18,7 +18,8 @@ var (
 	// launcherOperandPattern matches a launcher up to an argument that could be mistaken for a
 	// program: flock's file or sudo's user.
 	launcherOperandPattern = regexp.MustCompile(`(^|[\s/;&|(])(flock)(?:\s+(?:-\S+|[\d.]+))*\s+[^\s;&|]+|(^|[\s/;&|(])(sudo)(?:\s+-\S+)*\s+-[A-Za-z]*u\s+\S+`)
-	// launcherArgPattern matches a launcher's own arguments, and variable assignments.
+	// launcherArgPattern matches the arguments of a wrapper program such as nice, timeout or flock:
+	// flags, durations and lock files. It also matches variable assignments.
 	launcherArgPattern = regexp.MustCompile(`^(-.*|[\d.]+[smhd]?|\w+=.*|.*\.(lock|lck|pid)|.*/lock/.*)$`)
 	// subcommandPattern matches an argument that says what the program does, such as a subcommand.
 	subcommandPattern       = regexp.MustCompile(`^[a-z][a-z_:-]*$`)

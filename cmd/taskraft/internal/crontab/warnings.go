@@ -9,7 +9,8 @@ import (
 var (
 	// truncatedDatePattern matches a command that ends where the format argument of date(1) starts.
 	truncatedDatePattern = regexp.MustCompile(`\bdate\b[^;|&)]*\s["']?\+["']?[\w-]*$`)
-	// commandAsUserPattern matches a user column that looks like the start of a command.
+	// commandAsUserPattern matches a user name in a system crontab that looks like the start of a
+	// command, which suggests that the line omits the user.
 	commandAsUserPattern = regexp.MustCompile(`[/=]|^(cd|test|sh|bash|\[|\.)$`)
 	// userAsCommandPattern matches a command that starts with a common user name that is not also a
 	// program.

@@ -30,7 +30,7 @@ type route struct {
 
 func (r route) String() string {
 	for method, path := range map[string]string{"GET": r.Get, "POST": r.Post, "PATCH": r.Patch, "DELETE": r.Delete} {
-		if path != "" { // a rule has exactly one method
+		if path != "" { // a route sets exactly one of these HTTP methods
 			return code(method + " " + path)
 		}
 	}

@@ -39,8 +39,8 @@ type addressesValue struct {
 }
 
 // Addresses returns a Value for a list of gRPC addresses to connect to. port is the default for a
-// host without a port. A URL is rejected with a suggestion of the gRPC address, which assumes that
-// an HTTP port relates to its gRPC port as httpPort does to port.
+// host without a port. A URL is rejected, and the error suggests the gRPC address instead. That
+// suggestion assumes that a master's HTTP and gRPC ports are as far apart as httpPort and port.
 func Addresses(p *[]string, port, httpPort int) Value {
 	return addressesValue{List(p, CheckDialAddr), port, httpPort, false}
 }

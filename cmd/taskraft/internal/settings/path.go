@@ -39,9 +39,11 @@ func (v pathValue) String() string { return *v.p }
 // more likely part of a name.
 var unexpandedVariablePattern = regexp.MustCompile(`^.*?(\$[A-Z_]\w*|\B\$[a-z]\w*|\$\{[^}]+\}|\$\([^)]+\)|%[A-Za-z_]\w{2,}%)[^/\\]*`)
 
-// checkUnexpandedPath rejects a path that was meant to be expanded or unquoted, unless a file with exactly
-// that name exists. The path is not expanded, because that would move a master that already has its
-// data there to an empty directory.
+// checkUnexpandedPath rejects a path that contains an unexpanded variable such as $HOME, or that is
+// enclosed in curly quotes. It accepts the path if a file with exactly that name exists.
+//
+// Variables are deliberately not expanded. A master may already have its data under the literal
+// name, and would then start with an empty directory.
 func checkUnexpandedPath(name string) error {
 	missing := func(name string) bool {
 		_, err := os.Lstat(name)

@@ -27,14 +27,14 @@ type Row struct {
 	Value   Value
 	// List allows the flag to be repeated, and each text to hold several comma-separated values.
 	List bool
-	// Whole takes each text verbatim: an empty text is a valid value, and commas do not separate
-	// values.
+	// Whole is set if each value is taken verbatim: an empty value is valid, and commas do not
+	// separate values.
 	Whole bool
-	// Narrows marks a filter condition. An empty value is rejected, because the command would
-	// otherwise affect more than was intended. For other rows, an empty text is the same as no
-	// value.
+	// Narrows is set if the setting is a filter condition. An empty value is then rejected, because
+	// the command would otherwise affect more than was intended. For other settings, an empty value
+	// is the same as none.
 	Narrows bool
-	// Bytes also accepts text that is not UTF-8, as paths do.
+	// Bytes is set if the value need not be valid UTF-8. Paths never need to be.
 	Bytes bool
 	// Required marks a setting that has no default and must be specified.
 	Required bool
@@ -49,7 +49,8 @@ type Row struct {
 // Table lists the settings of one command, in the order of its usage text.
 type Table []*Row
 
-// MarkAsFilters sets Narrows on every row, and returns t.
+// MarkAsFilters marks every setting in t as a filter condition, which must not be empty (see
+// Row.Narrows). It returns t.
 func (t Table) MarkAsFilters() Table {
 	for _, r := range t {
 		r.Narrows = true
@@ -83,9 +84,9 @@ func (r *Row) Where() string {
 	return where
 }
 
-// Choices returns the valid values of the setting: Among, or else the values that Arg lists, as in
-// "text|json". Upper-case words in Arg are placeholders and are omitted. It returns nil if there is
-// no fixed set of values.
+// Choices returns the valid values of the setting, or nil if there is no fixed set. It returns
+// r.Among if that is set. Otherwise it splits a placeholder such as "text|json" in r.Arg, and omits
+// the upper-case words, which stand for arbitrary values.
 func (r *Row) Choices() []string {
 	if r.Among != nil || !strings.Contains(r.Arg, "|") || strings.Contains(r.Arg, "FILE") {
 		return r.Among
@@ -166,7 +167,8 @@ type Invalid struct {
 	Problem string // such as "not a duration"
 	Want    string // the valid range or form
 	Do      string // what to do; if empty, the row's example is suggested
-	// Right is the probable correction for the text Wrong. It is empty if there is no good guess.
+	// Wrong is the rejected text, and Right is its probable correction. Right is empty if there is
+	// no good guess.
 	Wrong, Right string
 }
 

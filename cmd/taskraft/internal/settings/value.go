@@ -72,8 +72,9 @@ func FromQuantityError(err error) error {
 	return &Invalid{Problem: bad.Problem, Want: bad.Want}
 }
 
-// toInvalidWithRange is like FromQuantityError, for a value that must be in the range that
-// want describes. The expected syntax becomes the advice.
+// toInvalidWithRange converts a parse error of package quantity into an *Invalid, for a value with
+// a limited range. The result names that range, which want describes, and tells the user which
+// syntax to write. It returns other errors unchanged.
 func toInvalidWithRange(err error, want string) error {
 	bad, ok := errors.AsType[*quantity.ParseError](err)
 	if !ok {

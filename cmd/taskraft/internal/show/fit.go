@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	// defaultFlexWidth is the width that a flexible column keeps before other columns are dropped,
-	// unless its Room is larger.
+	// defaultFlexWidth is the width down to which a flexible column (see ColumnLayout.Flex) may be
+	// truncated before other columns are dropped. ColumnLayout.Room can raise it for one column.
 	defaultFlexWidth = 14
 	// minFlexWidth is the width that a flexible column keeps when no other column can be dropped.
 	minFlexWidth = 8

@@ -13,7 +13,7 @@ import (
 // Format is an output format, as selected with -o.
 type Format string
 
-// The formats.
+// The output formats that -o accepts.
 const (
 	Tabular Format = "table"
 	Wide    Format = "wide"

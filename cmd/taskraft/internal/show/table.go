@@ -19,7 +19,7 @@ type Column[T any] struct {
 	Full  bool // never truncated
 	Drop  int  // on a narrow terminal, columns are dropped from the highest value down; 0 means never
 	Room  int  // the width that a text column keeps before other columns are dropped
-	Least int  // the initial width
+	Least int  // the initial width, before any cell is measured
 	Cell  func(T) string
 	// Tint chooses an ANSI colour for a cell, 0 for none.
 	Tint func(T) int
@@ -43,7 +43,7 @@ type grid struct {
 	layouts    []ColumnLayout
 	alignRight []bool
 	widths     []int // the width of each column's widest cell so far
-	stream     bool  // rows arrive one at a time, so columns never shrink on a terminal
+	stream     bool  // rows are printed as they arrive, so on a terminal columns may widen but never shrink
 }
 
 // print writes rows, and truncates cells to fit into termWidth. A termWidth of 0 disables
@@ -110,7 +110,8 @@ func (g *grid) grow(rows [][]cell, termWidth int) {
 	g.widths[last] = spare + defaultFlexWidth
 }
 
-// markEmptyColumns sets Void on the columns that are empty in every row.
+// markEmptyColumns marks the columns that are empty in every row, so that they are dropped first if
+// the table is too wide.
 func (g *grid) markEmptyColumns(rows [][]cell) {
 	for i := range g.layouts {
 		g.layouts[i].Void = !slices.ContainsFunc(rows, func(row []cell) bool { return row[i].text != "" })

@@ -265,7 +265,7 @@ func (m *Model) drawFooter() string {
 		keys = append(keys, [2]string{"s", "sort: " + strings.ToLower(m.sortColumn())}, [2]string{"r", "reverse"})
 	}
 	if m.page == tasksPage || m.page == failuresPage {
-		keys[2][1] = "next" // shortened to make space for the next key
+		keys[2][1] = "next" // shorten the label of tab, to make room for that of enter
 		keys = append(keys, [2]string{"enter", "open"})
 	}
 	if m.paused {

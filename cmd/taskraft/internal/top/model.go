@@ -42,7 +42,7 @@ type Model struct {
 	timelineTask     uint64 // the task whose timeline replaces the page; 0 for none
 	timelineOffset   int    // the number of timeline lines scrolled past
 	refreshing       bool
-	ticks            int // counts the ticks; only the newest one triggers a refresh
+	ticks            int // the sequence number of the newest refresh timer; older timers are ignored
 
 	history    history
 	snapshot   *Snapshot // the snapshot on display; nil before the first refresh
@@ -61,7 +61,8 @@ type refreshDoneMsg struct {
 	elapsed  time.Duration
 }
 
-// tickMsg triggers a refresh, unless a tick with a higher number has been scheduled.
+// tickMsg is sent when a refresh timer fires, and holds the timer's sequence number. It triggers a
+// refresh unless a newer timer has been started.
 type tickMsg struct{ tick int }
 
 // Init implements tea.Model.
@@ -92,7 +93,9 @@ func (m *Model) Update(msg tea.Msg) (tea.Model, tea.Cmd) {
 		next := tickMsg{m.ticks}
 		return m, tea.Tick(max(refreshInterval-msg.elapsed, 4*msg.elapsed), func(time.Time) tea.Msg { return next })
 	case tickMsg:
-		if m.refreshing || msg.tick != m.ticks { // a key has started another refresh, which schedules its own tick
+		// Ignore this timer. A key press has started another refresh, which starts its own timer
+		// when it finishes.
+		if m.refreshing || msg.tick != m.ticks {
 			return m, nil
 		}
 		return m, m.startRefresh()

@@ -25,8 +25,8 @@ const (
 
 // ReadOptions selects the data to read in addition to the masters, queues and workers.
 type ReadOptions struct {
-	Tasks bool   // the running tasks
-	Life  uint64 // the task whose timeline to read; 0 for none
+	Tasks bool   // whether to read the running tasks
+	Life  uint64 // the id of the task whose timeline is read; 0 for none
 
 	Failures, Batches bool
 }
@@ -68,8 +68,8 @@ func NewReader(c *client.Client, known []string) Reader {
 				errs[i] = nil
 			}
 		}
-		// a token that may not list queues cannot catch up, but also sees no list that could be
-		// stale
+		// Catching up with the leader always fails for a token that may not list queues. Do not
+		// report that as stale, because such a token sees no list that could be out of date.
 		snap.Stale = snap.Stale && snap.NoQueues == ""
 		return snap, errors.Join(errs[:]...)
 	}
@@ -132,7 +132,8 @@ func nameUnreachable(ctx context.Context, c *client.Client, found []Master) {
 	defer cancel()
 	members, err := c.Members(ctx)
 	if err != nil {
-		return // the addresses still identify the masters
+		// Ignore the error. The unreachable masters are then shown only by their addresses.
+		return
 	}
 	for _, member := range members {
 		for i := range found {
@@ -155,8 +156,9 @@ func toMaster(addr string, s *taskraftv1.GetStatusResponse, err error) Master {
 	}
 }
 
-// dedupMasters removes a master's second address. It also removes unreachable addresses that no
-// master lists, because a single-node cluster does not use all of the default addresses.
+// dedupMasters keeps only one entry for a master that was found at several addresses. It also
+// removes unreachable addresses that no master lists, because a single-node cluster does not use
+// all of the default addresses.
 func dedupMasters(found []Master, listed []string) []Master {
 	var out []Master
 	for _, m := range found {

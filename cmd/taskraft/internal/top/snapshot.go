@@ -24,11 +24,12 @@ type Snapshot struct {
 
 // Master is the status of one master, or the reason why it does not respond.
 type Master struct {
-	Address, Name, Role  string
-	Leads                bool // it is the leader, and is serving
-	Term, Applied, Lag   uint64
-	FsyncP50, FsyncP99   time.Duration
-	Commits, CommitNanos uint64 // the number of entries that it proposed, and their total latency
+	Address, Name, Role string
+	Leads               bool // the master is the leader, and is serving
+	Term, Applied, Lag  uint64
+	FsyncP50, FsyncP99  time.Duration
+	// the number of log entries that the master has proposed, and their total commit latency
+	Commits, CommitNanos uint64
 	Records              uint64
 	Started              time.Time
 	Version              string
@@ -44,7 +45,7 @@ type Queue struct {
 	Submitted, Ended                         uint64    // cumulative; a manual retry decrements Ended
 	Oldest                                   time.Time // when the oldest ready task became ready; zero if there is none
 
-	In, Done float64 // tasks submitted and finished per second; set by history
+	In, Done float64 // tasks submitted and finished per second since the previous Snapshot
 }
 
 // Worker is one worker with a session.
@@ -54,7 +55,7 @@ type Worker struct {
 	Completed, Failed                      uint64
 	Silent                                 time.Duration
 
-	Rate float64 // tasks completed per second; set by history
+	Rate float64 // tasks completed per second since the previous Snapshot
 }
 
 // Task is a running or stopping task.

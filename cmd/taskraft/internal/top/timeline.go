@@ -60,7 +60,7 @@ func (m *Model) handleTimelineKey(k string) (handled bool, cmd tea.Cmd) {
 }
 
 // drawTimeline renders a line that describes the task, a bar for its whole timeline, and a row for
-// each part of the timeline.
+// each period or instant in that timeline, such as an attempt or a wait.
 func (m *Model) drawTimeline(height int) []string {
 	tl := m.snapshot.Life
 	switch {
@@ -122,8 +122,8 @@ func (m *Model) drawTimelineBar(tl *TaskTimeline) string {
 	return b.String()
 }
 
-// partStyle returns the colour of a part, which shows whether the part is running, went wrong or
-// succeeded.
+// partStyle returns the colour of a period or instant in a task's timeline. The colour shows
+// whether it is running, went wrong or succeeded.
 func partStyle(p *timeline.Part) lipgloss.Style {
 	switch {
 	case p.Open && p.Kind == timeline.Run:
@@ -138,8 +138,8 @@ func partStyle(p *timeline.Part) lipgloss.Style {
 	return plainStyle
 }
 
-// drawTimelineRows renders one row for each part. The details of each part go on a second line if
-// the result still fits into height.
+// drawTimelineRows renders one row for each period or instant in a task's timeline. The details of
+// each go on a second line if the result still fits into height.
 func (m *Model) drawTimelineRows(tl *TaskTimeline, height int) []string {
 	const timeWidth = 25
 	zone := m.now().Location()

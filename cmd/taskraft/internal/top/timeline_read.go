@@ -61,7 +61,8 @@ func (r *timelineReader) read(ctx context.Context, c *client.Client, id uint64) 
 		}
 		return &TaskTimeline{Life: timeline.Build(t, timeline.Facts{Events: facts.Events, Leaders: facts.Leaders}, time.Now()), Task: t}
 	}
-	if t, err = c.Get(ctx, id, client.WithStale()); err != nil { // read the record again, because it must not be older than the events
+	// Read the task again, so that its state is at least as recent as the events.
+	if t, err = c.Get(ctx, id, client.WithStale()); err != nil {
 		return &TaskTimeline{Fault: shortError(err)}
 	}
 	facts := r.events.Facts()

@@ -11,20 +11,22 @@ const (
 	// maxGCPercent is the GOGC for a small heap. It exceeds Go's default of 100, because most of a
 	// master's garbage lives no longer than one log entry.
 	maxGCPercent = 200
-	// A larger heap may grow by minHeadroomBytes to maxHeadroomBytes between collections. Packed
-	// tasks are long-lived and contain no pointers, so headroom in proportion to them would let a
-	// master use three times their memory. The cost of a collection depends on the part of the heap
-	// that has pointers, so the headroom depends on that part too.
+	// minHeadroomBytes and maxHeadroomBytes bound the headroom of a larger heap, which is how much
+	// it may grow between collections. The headroom depends on the part of the heap that has
+	// pointers, because that part determines the cost of a collection. Tasks are stored in
+	// long-lived blocks without pointers, and headroom in proportion to those would let a master
+	// use three times their memory.
 	minHeadroomBytes = 80 << 20
 	maxHeadroomBytes = 192 << 20
-	// minScannedPercent and minGCPercent bound the cost of collecting a large heap, and can raise
-	// the headroom above maxHeadroomBytes. The headroom is at least minScannedPercent of the bytes
-	// with pointers, and at least minGCPercent of all live bytes.
+	// minScannedPercent and minGCPercent set minimums for the growth of the heap between
+	// collections, to bound the cost of collecting a large heap. The heap may grow by at least
+	// minScannedPercent of its bytes with pointers, and by at least minGCPercent of all its live
+	// bytes. Both can exceed maxHeadroomBytes.
 	minScannedPercent = 25
 	minGCPercent      = 10
-	// hugePageStepBytes is how much address space reserveHugePages adds to the heap at a time.
-	// Under a memory limit below minLimitForHugePages, none is added, because collecting early
-	// matters more there.
+	// hugePageStepBytes is how much address space reserveHugePages adds to the heap at a time. None
+	// is added if the memory limit is below minLimitForHugePages, because timely garbage collection
+	// then matters more than huge pages.
 	hugePageStepBytes    = 256 << 20
 	minLimitForHugePages = 4 * hugePageStepBytes
 	// gcPollInterval is how often growAddressSpace checks whether a collection has finished.
@@ -83,7 +85,9 @@ func growAddressSpace(collect func()) {
 	}
 	overdue.Stop()
 	debug.SetGCPercent(currentTargetGCPercent())
-	if block.Value() != nil { // that collection had started before the block was allocated
+	// The block was not freed, because the collection that just ended had started before the block
+	// was allocated. Run another one.
+	if block.Value() != nil {
 		collect()
 		debug.SetGCPercent(currentTargetGCPercent())
 	}

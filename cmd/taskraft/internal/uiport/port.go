@@ -49,7 +49,8 @@ func Listen(ctx context.Context, masters *MasterTransport) (*Port, error) {
 	p.proxy = &httputil.ReverseProxy{
 		Transport: masters, FlushInterval: -1, ErrorLog: slog.NewLogLogger(slog.DiscardHandler, 0),
 		Rewrite: func(r *httputil.ProxyRequest) {
-			// a host name that every master accepts
+			// Send "localhost" as the Host header, because every master accepts that name. The
+			// transport chooses the actual master.
 			r.Out.URL.Scheme = "http"
 			r.Out.URL.Host = "masters"
 			r.Out.Host = "localhost"

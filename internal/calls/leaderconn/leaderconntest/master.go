@@ -95,7 +95,7 @@ func (m *Master) Freeze() { m.listener.freeze() }
 // Connections returns the number of connections that the master has accepted since it last started.
 func (m *Master) Connections() int { return int(m.listener.accepted.Load()) }
 
-// Thaw ends a freeze.
+// Thaw undoes Freeze, so that the master's connections carry data again.
 func (m *Master) Thaw() { m.listener.thaw() }
 
 func (m *Master) interceptUnary(ctx context.Context, req any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
@@ -112,7 +112,8 @@ func (m *Master) interceptUnary(ctx context.Context, req any, info *grpc.UnarySe
 	return c.Call(ctx, m, msg)
 }
 
-// WatchLeader sends the leader and its changes, unless the cluster is silent.
+// WatchLeader sends the current LeaderInfo, and sends it again after each change. It sends nothing
+// while Cluster.Silent is set.
 func (m *Master) WatchLeader(_ *taskraftv1.WatchLeaderRequest, s grpc.ServerStreamingServer[taskraftv1.LeaderInfo]) error {
 	for {
 		info, changed := m.cluster.info()

@@ -36,7 +36,8 @@ type heatTemplateData struct {
 	Summary                       string
 }
 
-// shade is one colour of a heat map. D is the SVG path of its cells, and From is its lowest count.
+// shade is one colour of a heat map. The field D has the SVG path data of all cells in that colour,
+// and the field From has the lowest count that gets the colour.
 type shade struct {
 	Class, D, From string
 }
@@ -108,8 +109,9 @@ func (h *Heat) bucketRange() (low, high int) {
 	return low, high
 }
 
-// shadeQuantiles has, for each shade, the fraction of cells that are lighter. Shading by quantile
-// keeps a burst from washing out the other cells.
+// shadeQuantiles has the quantile of the cells' counts at which each colour starts. For example,
+// the darkest colour is for the top 3 % of the cells. With a linear scale instead, one burst would
+// make all other cells pale.
 var shadeQuantiles = [shadeCount]float64{0, 0.3, 0.55, 0.75, 0.9, 0.97}
 
 // shadeThresholds returns the lowest count of each shade.

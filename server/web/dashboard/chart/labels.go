@@ -12,9 +12,13 @@ type label struct {
 	X    string // a percentage of the width
 	Y    float64
 	Text string
-	Side string // a CSS class: "" is centred on X, or "left" or "right"
-	At   int64  // for a time: Unix seconds, which the browser formats in the viewer's zone
-	Form string // for a time: the name of its format in static/times.js
+	// Side is the CSS class that aligns the text at X: "left", "right", or "" to centre it.
+	Side string
+	// At is the time that a label of the time axis shows, in Unix seconds. The browser formats it
+	// in the viewer's time zone.
+	At int64
+	// Form names the format in static/times.js with which the browser shows At.
+	Form string
 }
 
 // stepPercent returns the horizontal position of the middle of a step.
@@ -37,8 +41,8 @@ func labelSide(fraction float64) string {
 	return ""
 }
 
-// burstLabels returns a label with the true peak value for each burst that the scale compresses. If
-// labels would overlap, the higher burst wins.
+// burstLabels returns labels with the values of the spikes that reach into the logarithmic top part
+// of the scale, where heights are hard to read. If labels would overlap, the higher spike wins.
 func (c *Lines) burstLabels(s scale) []label {
 	const minDistance = 0.2
 	peaks := c.peaks()

@@ -44,21 +44,25 @@ type Lines struct {
 
 // The dimensions of a chart, in pixels. The page determines the width.
 const (
-	topMargin    = 12 // above the highest grid line
+	topMargin    = 12 // the space above the highest grid line
 	plotHeight   = 150
 	bottomMargin = 22 // for the time labels
-	unitsPerStep = 4  // in path coordinates, whose vertical unit is half a pixel
+	// unitsPerStep is the width of one time step in the coordinates of the SVG paths. Their
+	// vertical unit is half a pixel.
+	unitsPerStep = 4
 )
 
 // linesTemplateData is the input of the line chart's template in chart.html.
 type linesTemplateData struct {
 	*Lines
-	Height, Inside      int // pixels
-	Width, Units        int // the width and height in path coordinates
+	// Height is the chart's height in pixels. Inside is the same without the time labels.
+	Height, Inside int
+	// Width and Units are the width and the height of the SVG viewBox in which the lines are drawn.
+	Width, Units        int
 	Grid, Times         []label
 	Leaders, Bursts     []label
 	Gaps                []gap
-	Limit               string // the value above which the scale is compressed
+	Limit               string // the value above which the scale is logarithmic
 	LimitY, LimitHeight float64
 	Paths               []linePath
 	Table               []tableRow

@@ -7,12 +7,13 @@ import (
 )
 
 const (
-	// linearFraction is the fraction of the height that normal values get on a compressed scale.
+	// linearFraction is the fraction of a chart's height that is linear, if the top of the scale is
+	// logarithmic to fit a burst.
 	linearFraction = 0.78
 	// A value is a burst if it exceeds burstFactor times the normalQuantile of all values.
 	normalQuantile, burstFactor = 0.85, 3
-	// minCompressionGain is the minimum ratio of the highest value to the highest normal value at
-	// which the scale is compressed.
+	// minCompressionGain decides whether the top of the scale becomes logarithmic. For that, the
+	// highest burst must be at least this many times as high as the highest normal value.
 	minCompressionGain = 2.5
 )
 

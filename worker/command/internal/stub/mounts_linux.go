@@ -42,7 +42,9 @@ func (p *Plan) isolateMounts() {
 // namespace.
 func mountSharedMemory(access uint64) {
 	if unix.Mount("tmpfs", SharedMemory, "tmpfs", unix.MS_NOSUID|unix.MS_NODEV, "mode=1777") != nil {
-		return // the host has no such directory or forbids the mount, and most commands need none
+		// The host has no /dev/shm, or forbids the mount. Continue without it, because most
+		// commands need no shared memory.
+		return
 	}
 	fd, err := unix.Open(SharedMemory, unix.O_PATH|unix.O_CLOEXEC, 0)
 	must("open "+SharedMemory, err)

@@ -5,30 +5,33 @@ import (
 	"strings"
 )
 
-// Name is the stub's only argument.
+// Name is the argv[0] with which the worker starts its own executable as a helper process (a stub).
+// There are no further arguments.
 const Name = "command-stub"
 
 // SharedMemory is the directory of POSIX shared memory and named semaphores.
 const SharedMemory = "/dev/shm"
 
-// The file descriptors that the stub inherits.
+// The file descriptors that the helper process inherits from the worker.
 const (
-	SocketFD  = 3 // carries the plan to the stub, and its reports back
+	SocketFD  = 3 // a socket that carries the Plan from the worker, and the outcome back
 	RulesetFD = 4 // a Landlock ruleset, if Plan.Filter is set
-	GroupFD   = 5 // the cgroup's file cgroup.procs, if Plan.Group is set
+	GroupFD   = 5 // cgroup.procs of the command's cgroup; open only if Plan.Group is set
 )
 
-// Plan describes a command and its process.
+// Plan tells the helper process which program to execute, and with which cgroup, limits, user and
+// sandbox.
 type Plan struct {
 	Path, Dir string
 	Args, Env []string
 
-	Group  bool     // join the cgroup
+	Group  bool     // the process joins the command's cgroup, through GroupFD
 	Limits []uint64 // triples of resource, soft limit and hard limit
 	User   []uint64 // user id, group id and supplementary group ids; empty for the worker's user
 
-	// Filter is a seccomp program in the kernel's format. If it is set, the stub also applies the
-	// Landlock ruleset, and drops all capabilities except those in the bit mask Keep.
+	// Filter is a seccomp program in the kernel's format. If it is set, the process also applies
+	// the Landlock ruleset and drops its capabilities. Keep is the bit mask of the capabilities
+	// that it does not drop.
 	Filter string
 	Keep   uint64
 
@@ -39,13 +42,13 @@ type Plan struct {
 	NoStdin  bool     // standard input is /dev/null
 	MapIDs   []uint64 // the worker's user and group, if the stub has its own user namespace
 
-	// SharedAccess, if not 0, makes an isolated stub mount an empty SharedMemory, and grants these
-	// Landlock rights on it.
+	// SharedAccess is the command's Landlock rights on /dev/shm. If it is not 0 and Isolate is set,
+	// the process mounts its own empty /dev/shm.
 	SharedAccess uint64
 }
 
-// Encode returns the plan as the stub reads it. Both sides are the same executable, so the format
-// needs no version.
+// Encode serializes p for sending it from the worker to the helper process. Both are the same
+// executable, so the format needs no version.
 func (p *Plan) Encode() []byte {
 	c := planCodec{writing: true}
 	p.encodeOrDecode(&c)

@@ -7,14 +7,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Environ is the stub's own environment. Its first variable marks the process as a stub, and the
-// others stop the Go runtime from doing background work.
+// Environ is the environment of the helper process itself, as opposed to that of the command. Its
+// first variable makes the executable act as the helper. The others stop the Go runtime from doing
+// background work.
 var Environ = []string{stubEnvVar + "=1", "GOMAXPROCS=1", "GOGC=off", "GODEBUG=asyncpreemptoff=1"}
 
 const stubEnvVar = "TASKRAFT_COMMAND_STUB"
 
-// The stub's reports. A failure is reported as one byte with the errno, followed by the name of the
-// operation.
+// Values in the reports that the helper process sends to the worker. A failure is reported as one
+// byte with the errno, followed by the name of the operation.
 const (
 	reportReady = 0 // the setup has succeeded, and only the exec remains
 
@@ -23,12 +24,13 @@ const (
 	OpExec = "fork/exec"
 )
 
-// errTruncated means that the worker exited while it was sending the plan.
+// errTruncated means that the encoded Plan is incomplete, because the worker exited while it was
+// sending it.
 const errTruncated = syscall.EPIPE
 
-// Outcome decodes everything that a stub has reported. errno is 0 if the command was executed. A
-// stub that exited without a report most likely lacked the memory or a thread for its runtime, so
-// that yields EAGAIN.
+// Outcome decodes all bytes that a helper process has sent to the worker. errno is 0 if the command
+// was executed. If the helper exited without sending anything, errno is EAGAIN, because it most
+// likely lacked the memory or a thread for its Go runtime.
 func Outcome(reports []byte) (op string, errno syscall.Errno) {
 	if len(reports) == 0 {
 		return "the helper that starts it has exited", syscall.EAGAIN

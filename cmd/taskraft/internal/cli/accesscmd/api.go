@@ -162,7 +162,9 @@ func reportAPIError(a *app.App, resp *http.Response) error {
 	}
 	fmt.Fprintln(a.Out, strings.TrimSpace(string(text)))
 	var problem struct{ Reason, Detail string }
-	_ = json.Unmarshal(text, &problem) // a body that is a task's outcome has neither field
+	// The body may be a task's outcome instead of an error description. Reason and Detail then stay
+	// empty.
+	_ = json.Unmarshal(text, &problem)
 	code := exit.Error
 	if known, ok := exit.ReasonExits[problem.Reason]; ok {
 		code = known.Code

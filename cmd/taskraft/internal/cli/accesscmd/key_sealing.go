@@ -13,6 +13,8 @@ import (
 	"github.com/taskraft/taskraft/sealed"
 )
 
+// sealingKeyCommand returns `taskraft key sealing`, which generates a key for end-to-end encryption
+// of payloads and results.
 func sealingKeyCommand(a *app.App) *cobra.Command {
 	var rotate bool
 	return a.Command(app.Spec{

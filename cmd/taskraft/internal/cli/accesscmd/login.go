@@ -162,7 +162,9 @@ func readLoginInput(a *app.App, c *contexts.Context, keepMasters, haveMasters bo
 	if err == nil {
 		err = apply(line)
 	}
-	// If two lines were pasted, read the second one too. Otherwise the shell would run it.
+	// Prompt for the masters' addresses if they are unknown, or if the user seems to have pasted
+	// both lines that `taskraft token create` prints. If the second line stayed unread, the shell
+	// would run it.
 	if err == nil && (!haveMasters || strings.Contains(line, app.TokenVariable+"=")) {
 		if line, err = promptHidden(a, f, "masters, or Enter: "); err == nil && strings.TrimSpace(line) != "" {
 			if !strings.Contains(line, "=") {

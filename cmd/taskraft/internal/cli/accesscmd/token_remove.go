@@ -89,8 +89,9 @@ func revokeTokens(ctx context.Context, a *app.App, t *app.TokenClient, found peo
 	return nil
 }
 
-// warnOfOverlappingSubjects warns about each other token whose subject pattern also matches the workload token
-// that is being removed, because the workload keeps its access through that token.
+// warnOfOverlappingSubjects warns if a workload (a program that authenticates with a JWT) will keep
+// its access after its token is removed. That happens if another token of the same issuer has a
+// subject pattern that matches the removed token's subject.
 func warnOfOverlappingSubjects(a *app.App, all []*taskraftv1.Token, removed *taskraftv1.Token) {
 	for _, t := range all {
 		isOtherPattern := t != removed && t.GetSubjectIsPattern() && t.GetIssuer() == removed.GetIssuer()

@@ -20,8 +20,9 @@ import (
 // secret's text, and the message that registers it. The secret is generated locally so that a
 // retried request carries the same one.
 //
-// If the caller does not know the current key's pin, because its own token refers to another key,
-// both results are empty and the leader generates the secret.
+// A secret contains the fingerprint of the cluster key. The caller does not know that fingerprint
+// if its own token refers to another key. Both results are then empty, and the leader generates the
+// secret.
 func GenerateSecret(ctx context.Context, a *app.App, t *app.TokenClient) (line string, s *taskraftv1.NewSecret, err error) {
 	if t.Credentials == nil {
 		return "", nil, exit.With(exit.Usage, exit.LoginHint, "tokens require a cluster key, and none is configured")

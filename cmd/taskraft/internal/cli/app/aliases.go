@@ -50,8 +50,8 @@ var commandAliases = []commandAlias{
 // separated by spaces.
 type flagAlias struct {
 	names, target string
-	// convert translates the flag's value, and note explains the translation in the help. Both are
-	// unset if the value is passed on unchanged.
+	// convert translates the alias's value into a value of the target flag. It is nil if the value
+	// is passed on unchanged. If it is set, the field note explains the translation in the help.
 	convert func(string) string
 	note    string
 }
@@ -123,7 +123,9 @@ func subcommand(cmd *cobra.Command, path ...string) *cobra.Command {
 	return cmd
 }
 
-// resolveCommand returns the words that name stands for after group, or nil if it is unknown.
+// resolveCommand returns the path, relative to group, of the subcommand that has the given name or
+// alias. For example, "ls" at the root yields "task", "list". It returns nil if the name is
+// unknown.
 func resolveCommand(group *cobra.Command, name string) []string {
 	if subcommand(group, name) != nil {
 		return []string{name}
@@ -137,7 +139,8 @@ func resolveCommand(group *cobra.Command, name string) []string {
 	return nil
 }
 
-// resolveFlag returns the alias that name is for cmd, or nil if it is a real flag or unknown.
+// resolveFlag looks up name among the flag aliases that apply to cmd. It returns nil if name is a
+// real flag of cmd, or is unknown.
 func resolveFlag(cmd *cobra.Command, name string) *flagAlias {
 	for i, alias := range flagAliases {
 		if HasWord(alias.names, name) && FindFlag(cmd, name) == nil && FindFlag(cmd, alias.target) != nil {

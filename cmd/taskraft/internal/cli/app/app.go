@@ -60,7 +60,9 @@ func (a *App) Run(ctx context.Context, args []string) int {
 	a.Out, a.Err = sanitizeTerminal(a.Out), sanitizeTerminal(a.Err)
 	err := a.Execute(ctx, args)
 	a.resetScreens()
-	defer a.resetScreens() // the error message can quote user-supplied text too
+	// Reset the colors again after the error is printed, because its message can quote
+	// user-supplied text with color codes.
+	defer a.resetScreens()
 	return a.Finish(err)
 }
 

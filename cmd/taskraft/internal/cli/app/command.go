@@ -76,8 +76,8 @@ type Spec struct {
 	WantsUsage func(cmd *cobra.Command, args []string) bool
 	// Args validates the positional arguments. If it is nil, the command accepts none.
 	Args func(cmd *cobra.Command, args []string) []settings.Problem
-	// Names lists the shell completions of the first argument. If it is nil, they follow from the
-	// argument's placeholder in Use.
+	// Names returns the shell completions of the first argument. If it is nil, the completions are
+	// chosen by the argument's placeholder in the usage line, such as QUEUE.
 	Names func(context.Context, *client.Client) ([]string, error)
 	// Queue points to the name of the queue to which the command submits tasks, which selects a
 	// cluster from the --clusters file. It is nil if the command submits no tasks.

@@ -54,7 +54,9 @@ func (a *App) registerCompletions(cmd *cobra.Command, c Spec) {
 		cmd.ValidArgsFunction = cobra.NoFileCompletions
 	}
 	if !a.completing {
-		return // cobra stores flag completion functions in a global map, which would retain the command tree
+		// Register the flags' completions only for a completion request. cobra stores them in a
+		// global map, which would keep the command tree from being garbage collected.
+		return
 	}
 	for _, r := range c.Rows {
 		if r.IsSwitch() || strings.Contains(r.Arg, "FILE") || strings.Contains(r.Arg, "DIR") || strings.Contains(r.Arg, "PROGRAM") {

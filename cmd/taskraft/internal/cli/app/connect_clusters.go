@@ -18,8 +18,8 @@ func (c *Config) ClustersRow() *settings.Row {
 	})
 }
 
-// clusterRow returns the --cluster setting, which selects a cluster from that file regardless of
-// the queue.
+// clusterRow returns the --cluster setting, which selects a cluster from the --clusters file by
+// name instead of by queue.
 func (c *Config) clusterRow() *settings.Row {
 	return &settings.Row{Flag: "cluster", Arg: "NAME", Value: settings.Text(&c.cluster, nil), Doc: "name of the cluster to use from the --clusters file", Example: "media"}
 }
@@ -64,7 +64,9 @@ func (a *App) chooseCluster(c Spec) []settings.Problem {
 // newClient creates a client that prints each distinct warning once. If the cluster comes from a
 // --clusters file, the client rejects tasks whose queues belong to another cluster.
 func (a *App) newClient(cfg client.Config) (*client.Client, error) {
-	var shown sync.Map // applying a change repeats the warnings of its preview
+	// shown holds the warnings that were already printed. A command that previews a change and then
+	// applies it gets the same warnings twice.
+	var shown sync.Map
 	cfg.OnWarning = func(text string) {
 		if _, repeated := shown.LoadOrStore(text, true); !repeated {
 			a.Warn("%s", text)

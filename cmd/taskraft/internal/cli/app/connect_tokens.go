@@ -117,7 +117,7 @@ func (t *TokenClient) Get(ctx context.Context, name string) (*taskraftv1.Token, 
 	return nil, exit.With(exit.NotFound, "taskraft token list", "there is no token %s", name)
 }
 
-// ClusterKey returns the short form of the pin of the cluster key that is in use.
+// ClusterKey returns the abbreviated fingerprint of the cluster key that is in use.
 func (t *TokenClient) ClusterKey(ctx context.Context) (string, error) {
 	resp, err := callAnyMaster(ctx, t, "get status", func(ctx context.Context, c taskraftv1.ClusterServiceClient) (*taskraftv1.GetStatusResponse, error) {
 		return c.GetStatus(ctx, &taskraftv1.GetStatusRequest{})

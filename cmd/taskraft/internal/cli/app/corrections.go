@@ -28,7 +28,8 @@ type guess struct {
 
 func guessFromCommand(words []string) guess { return guess{commands: [][]string{words}} }
 
-// reportUsage prints a usage error, followed by the first guess that has a valid command.
+// reportUsage prints a usage error. It then guesses in several ways what the user meant, and
+// suggests the valid command lines from the first guess that has any.
 func (a *App) reportUsage(problems []settings.Problem) {
 	l := a.CommandLine()
 	if isRun(l.cmd) {
@@ -135,7 +136,8 @@ func guessCommand(l CommandLine, typed []string) (guesses []guess) {
 	if len(l.args) == 0 {
 		return nil
 	}
-	// The group does not know which flags take a value, so the words stay in their order.
+	// Edit the words as they were typed, and keep their order. The command that was found is only a
+	// group of subcommands, so it cannot tell which flags take a value.
 	name, i := l.args[0], slices.Index(typed, l.args[0])
 	before, rest := typed[:i], typed[i+1:]
 	path := strings.Join(append(CommandWords(l.cmd), name), " ")
@@ -152,7 +154,8 @@ func guessCommand(l CommandLine, typed []string) (guesses []guess) {
 		}
 		return guesses
 	case settings.Nearest(name, commandNames(l.cmd)) != "":
-		return nil // probably a typo, although it would also be a valid argument of get
+		// The word is probably a mistyped subcommand, so do not suggest it as an argument of `get`.
+		return nil
 	}
 	return []guess{guessFromCommand(slices.Concat(before, []string{"get", name}, rest))}
 }
@@ -216,9 +219,11 @@ func AllExist(files []string) bool {
 	})
 }
 
-// guessCron corrects a cron expression with a leading seconds field, an expression written as in a
-// crontab line, and an unquoted expression in which the shell has replaced each * with the same
-// file names.
+// guessCron corrects three mistakes with a cron expression:
+//   - It has a leading seconds field.
+//   - It is given without --cron, as in a crontab line.
+//   - It is not quoted, so the shell has replaced each * with the names of the files in the current
+//     directory.
 func guessCron(l CommandLine) guess {
 	first, ok := l.get("--cron")
 	if fields := strings.Fields(first); len(fields) == 6 && fields[0] == "0" {
@@ -255,7 +260,8 @@ func suggestDevCommand(l CommandLine) []string {
 
 var idRange = regexp.MustCompile(`^(\d+)(?:-|\.\.)(\d+)$`)
 
-// guessTaskIDs corrects a range of task ids, and "last" or "latest" for the newest task.
+// guessTaskIDs corrects a task command whose argument is not a task id. For a range such as 10-20,
+// it suggests a --filter. For "last" or "latest", it suggests listing the newest task.
 func guessTaskIDs(l CommandLine) []string {
 	if len(l.args) != 1 || l.cmd.Parent().Name() != "task" {
 		return nil

@@ -34,7 +34,8 @@ func (a *App) ConfirmDeadLetterLoss(ctx context.Context, f DeadLetterLossFlags, 
 	n, err := preview(ctx)
 	lost := phrase.Plural(int(n), "dead letter") + " " + where
 	switch {
-	case exit.HasReason(err, reason.LevelRefused) && !f.DryRun: // an older leader cannot count them
+	// An older leader cannot count the dead letters, so proceed without a confirmation.
+	case exit.HasReason(err, reason.LevelRefused) && !f.DryRun:
 	case err != nil:
 		return false, err
 	case f.DryRun:
@@ -51,8 +52,8 @@ func (a *App) ConfirmDeadLetterLoss(ctx context.Context, f DeadLetterLossFlags, 
 	return true, nil
 }
 
-// ConfirmResume calls ConfirmDeadLetterLoss before queues are resumed. A restore may have paused
-// their retention, which resuming restarts.
+// ConfirmResume calls ConfirmDeadLetterLoss before queues are resumed. Resuming can delete dead
+// letters, because it turns retention back on if a restore from a backup has suspended it.
 func (a *App) ConfirmResume(ctx context.Context, c *client.Client, f DeadLetterLossFlags, queues []string) (proceed bool, err error) {
 	where := "in queue " + queues[0]
 	if len(queues) > 1 {

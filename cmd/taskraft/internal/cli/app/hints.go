@@ -35,13 +35,17 @@ func (a *App) PrintHint(hint, arg string) {
 		case "{same}":
 			a.suggestRerun(strings.Fields(rest))
 		case "taskraft":
-			if strings.HasPrefix(rest, "token allow ") { // if pasted, this command would run with the token that was just denied
+			// Do not offer `token allow` for pasting, because it would run with the token that was
+			// just denied.
+			if strings.HasPrefix(rest, "token allow ") {
 				a.Info("  hint: ask an administrator to run: %s", line)
 				continue
 			}
 			words, err := shellquote.Split(strings.ReplaceAll(rest, "{arg}", shellquote.Join(arg)))
 			if (err != nil || !a.suggestCommand(a.withConnectionFlags(words))) && !strings.Contains(rest, "{arg}") {
-				a.Info("  hint: %s", line) // a sentence about a command, or a command of a newer version
+				// The line is not a valid command, so print it as prose. It may be a sentence that
+				// starts with "taskraft", or a command of a newer version.
+				a.Info("  hint: %s", line)
 			}
 		case "chmod":
 			a.Info("  try: %s", line)
@@ -54,7 +58,9 @@ func (a *App) PrintHint(hint, arg string) {
 // suggestRerun suggests running the same command again with an additional flag.
 func (a *App) suggestRerun(flag []string) {
 	words := a.CommandLine().with(flag[0], flag[1:]...).words()
-	if slices.Contains(words, "-") || len(ShellCommand(words)) > maxCommandLength { // a pasted "-" would be missing its piped input
+	// Name only the flag if the whole command is too long to print, or if it reads standard input
+	// ("-"). A pasted copy would not get the piped data.
+	if slices.Contains(words, "-") || len(ShellCommand(words)) > maxCommandLength {
 		if a.IsValidCommand(words) {
 			a.Info("  hint: run the command again with %s", shellquote.Join(flag...))
 		}

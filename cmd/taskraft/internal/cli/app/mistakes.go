@@ -16,8 +16,9 @@ import (
 // warning or "", and a better command line if it knows one.
 var mistakeChecks = []func(CommandLine) (warning string, suggestion []string){payloadMistake, misplacedFlag, shellMistake}
 
-// withoutMistakes applies the suggestions of mistakeChecks to a suggested command, so that pasting
-// it does not lead to another suggestion.
+// withoutMistakes corrects a command line with every fix that mistakeChecks offers. It is applied
+// to a command before that is suggested, so that a user who pastes the command does not get another
+// warning.
 func withoutMistakes(root *cobra.Command, words []string) []string {
 	for _, check := range mistakeChecks {
 		if _, suggestion := check(splitCommandLine(root, words)); suggestion != nil {

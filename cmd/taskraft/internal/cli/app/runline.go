@@ -74,7 +74,8 @@ var adviceByOtherToolFlag = map[string]string{
 // QuoteAdvice explains that -q does not mean what it means in GNU parallel.
 const QuoteAdvice = "-q selects a queue; omit GNU parallel's -q, because a command of several words runs without a shell"
 
-// explainOtherToolFlags replaces the spelling suggestions for other tools' flags with what to do instead.
+// explainOtherToolFlags rewrites the problems that are caused by flags of other tools, such as GNU
+// parallel. Instead of suggesting a similar spelling, each then says what to do in `taskraft run`.
 func explainOtherToolFlags(l CommandLine, problems []settings.Problem) {
 	queueIsProgram := slices.ContainsFunc(l.Options, func(o Option) bool {
 		_, err := exec.LookPath(o.Value)
@@ -83,7 +84,9 @@ func explainOtherToolFlags(l CommandLine, problems []settings.Problem) {
 	for i, p := range problems {
 		if p.Where == "--max-args" && strings.Trim(p.Got, `"`) == "0" {
 			problems[i].Do = "use --env N={} to run the command for each input without appending it"
-		} else if queueIsProgram && (p.Where == "--queue" || len(p.Where) == 2) { // a short flag that was meant for the program named after -q
+			// The value of -q is the name of a program, so the user probably meant GNU parallel's -q. A
+			// rejected short flag was then meant for that program.
+		} else if queueIsProgram && (p.Where == "--queue" || len(p.Where) == 2) {
 			problems[i].Do = QuoteAdvice
 		}
 		for names, advice := range adviceByOtherToolFlag {

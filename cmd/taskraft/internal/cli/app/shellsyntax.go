@@ -15,10 +15,10 @@ import (
 // expression or an awk, sed or jq program.
 var (
 	shellSyntax = regexp.MustCompile(strings.Join([]string{
-		`^[\d&]?[<>|]`,                  // >{}.out
-		`^[\w./{}#-]*;$`,                // {};
-		`^\{[\d./]*\}([|;&>]|\S*\*)`,    // {}|wc, {}/*
-		`^\$(\(.*\)|[A-Za-z_]\w*)(/|$)`, // $(date), $HOME/x
+		`^[\d&]?[<>|]`,                  // a redirection, as in >{}.out
+		`^[\w./{}#-]*;$`,                // a final semicolon, as in {};
+		`^\{[\d./]*\}([|;&>]|\S*\*)`,    // a placeholder with an operator or glob, as in {}|wc
+		`^\$(\(.*\)|[A-Za-z_]\w*)(/|$)`, // a substitution, as in $(date) or $HOME/x
 		`^~/`,
 		`^"[^"]*"$|^'.*'$`,
 	}, "|"))

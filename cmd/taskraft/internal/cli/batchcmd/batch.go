@@ -120,7 +120,8 @@ func batchIDArg(ids *[]uint64, verb string) func(*cobra.Command, []string) []set
 func PrintBatch(a *app.App, b *taskraftv1.Batch) error {
 	return a.Printer().PrintObject(b, FormatBatchID(b), func(w io.Writer) error {
 		tasks := ""
-		if hasParts(b) { // the ids of other tasks may lie between the parts
+		// The run consists of several batches, so its task ids need not be contiguous.
+		if hasParts(b) {
 			tasks = fmt.Sprintf("%d in all parts, from id %d", b.GetTotal(), b.GetFirstTask())
 		} else if b.GetFirstTask() != 0 {
 			tasks = fmt.Sprintf("%d, ids %d to %d", b.GetTotal(), b.GetFirstTask(), b.GetFirstTask()+b.GetTotal()-1)
@@ -159,8 +160,9 @@ tasks SUCCEEDED, 3 if any is DEAD, and otherwise 4 if any is CANCELLED.`,
 	})
 }
 
-// WaitBatch waits for a batch and its further parts to finish, and prints their counters. The
-// returned error carries the batch's exit code.
+// WaitBatch waits for a batch to finish, and prints its counters. If the batch is the first of a
+// `taskraft run` with several batches, it covers all of them. The returned error carries the
+// batch's exit code.
 func WaitBatch(ctx context.Context, a *app.App, c *client.Client, id uint64) error {
 	first, err := c.Batch(ctx, id) // no call timeout: like the wait itself, this call must outlast an outage
 	var parts Parts

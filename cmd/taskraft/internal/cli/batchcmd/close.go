@@ -20,7 +20,7 @@ const (
 // MaxLabels is the masters' limit for the labels of a task.
 const MaxLabels = 16
 
-// FirstTaskSpec returns the spec of a run's first task, or nil if it cannot be read.
+// FirstTaskSpec returns the spec of the first task in a batch, or nil if it cannot be read.
 func FirstTaskSpec(ctx context.Context, a *app.App, c *client.Client, first *taskraftv1.Batch) *taskraftv1.TaskSpec {
 	ctx, cancel := a.CallContext(ctx)
 	defer cancel()
@@ -28,9 +28,12 @@ func FirstTaskSpec(ctx context.Context, a *app.App, c *client.Client, first *tas
 	return t.GetSpec()
 }
 
-// KeepsIdempotencyKey reports whether a run keeps its idempotency key for as long as it is partly
-// done. That is the case if it was started with --resume or by a client of feature level 5, which
-// always resumes, or if its tasks had too many labels to add LineLabel and DigestLabel.
+// KeepsIdempotencyKey reports whether a run that has partly failed keeps its idempotency key after
+// its outcome was reported, so that the same command line finds it again. That applies in three
+// cases:
+//   - The run was started with --resume.
+//   - It was started by a client of feature level 5, which always resumes.
+//   - Its tasks had too many labels to add LineLabel and DigestLabel.
 func KeepsIdempotencyKey(ctx context.Context, a *app.App, c *client.Client, first *taskraftv1.Batch) bool {
 	labels := FirstTaskSpec(ctx, a, c, first).GetLabels()
 	return labels[DigestLabel] == "" && (labels[LineLabel] != "" || len(labels) == MaxLabels)
@@ -41,9 +44,9 @@ func IsPartlyDone(all *taskraftv1.Batch) bool {
 	return all.GetSucceeded() > 0 && all.GetDead()+all.GetCancelled() > 0
 }
 
-// CloseRun cleans up after a run's outcome has been reported. It resets a changed --jobs limit and
-// calls [ReleaseRun], but does not release a partly done run for which [KeepsIdempotencyKey] is
-// true.
+// CloseRun cleans up after a run's outcome has been reported to the user. It resets a changed
+// --jobs limit. It then calls [ReleaseRun] to free the run's idempotency key, unless the run has
+// partly failed and must keep that key (see [KeepsIdempotencyKey]).
 func CloseRun(ctx context.Context, a *app.App, c *client.Client, parts Parts, releaseResults bool) error {
 	if err := RefreshParts(ctx, a, c, parts); err != nil {
 		return err

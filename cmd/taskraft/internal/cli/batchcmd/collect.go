@@ -25,7 +25,8 @@ import (
 )
 
 const (
-	// collectWindow is how many tasks are watched at a time. It bounds the results in memory.
+	// collectWindow is how many tasks Collect waits for at a time. It bounds the number of results
+	// in memory.
 	collectWindow = 2000
 	// maxListedFailures is how many failed tasks a summary names.
 	maxListedFailures = 20
@@ -37,7 +38,7 @@ type CollectFlags struct {
 	Results             string
 	MaxFailures         int
 	Drain               bool   // at MaxFailures, let the running tasks finish
-	Queue               string // the tasks' queue, which Drain needs
+	Queue               string // the tasks' queue; required if Drain is set
 	Live                bool   // print lines while the tasks run
 	logs                bool   // print the handlers' output instead of their results
 }
@@ -81,7 +82,8 @@ func Collect(ctx context.Context, a *app.App, c *client.Client, parts Parts, fla
 	return CollectFeed(ctx, a, c, closedFeed(parts), flags)
 }
 
-// CollectFeed is [Collect] for a run that is still being submitted.
+// CollectFeed is like [Collect], for a run that is still being submitted. It receives the run's
+// batches from feed as they are created.
 func CollectFeed(ctx context.Context, a *app.App, c *client.Client, feed *Feed, flags CollectFlags) (reported bool, err error) {
 	outer := ctx
 	ctx, abort := context.WithCancelCause(ctx)
@@ -137,7 +139,9 @@ func CollectFeed(ctx context.Context, a *app.App, c *client.Client, feed *Feed, 
 				progress.printAbove(func() { a.Info("taskraft: input %d: %v", ended.Place+1, err) })
 			}
 		} else if err != nil {
-			abort(err) // stops feed.taskIDs, for which WaitAll waits
+			// Cancel the context. Otherwise WaitAll would not return while feed.taskIDs waits for
+			// another batch.
+			abort(err)
 			return false, cmp.Or(aborted(), err)
 		}
 	}
@@ -155,8 +159,8 @@ func CollectFeed(ctx context.Context, a *app.App, c *client.Client, feed *Feed, 
 	return true, sum.report(a)
 }
 
-// withCommandResult returns t with its result loaded, if it is a command task. The list of files in
-// such a result can make it a large value, which needs a separate download.
+// withCommandResult returns t with its result loaded, if it is a command task. Such a result lists
+// files, and can be so large that it is stored as a blob and needs a separate download.
 func withCommandResult(ctx context.Context, a *app.App, c *client.Client, t *taskraftv1.Task) *taskraftv1.Task {
 	if t.GetSpec().GetKind() != taskcmd.ProgramKind {
 		return t
@@ -232,7 +236,8 @@ func (s *runSummary) report(a *app.App) error {
 	id, total := s.batch, phrase.Plural(int(s.total), "task")
 	listFailures(a, s.failed, s.dead)
 	retry := fmt.Sprintf("taskraft batch retry %d", id)
-	if s.hasFiles { // only `taskraft run` transfers the files
+	// Do not suggest `batch retry`, because only `taskraft run` transfers the tasks' files.
+	if s.hasFiles {
 		retry = "the same taskraft run command with --resume runs what has not succeeded"
 	}
 	switch {

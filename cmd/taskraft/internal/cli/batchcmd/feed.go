@@ -10,8 +10,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// Feed holds the parts of a run that may still be growing. One goroutine adds parts and fetches the
-// files of their tasks, while [CollectFeed] prints the tasks.
+// Feed holds the batches of a run that may still be growing. One goroutine adds batches and
+// downloads the files that their tasks return, while [CollectFeed] prints the tasks.
 type Feed struct {
 	total uint64 // the number of tasks, including those not submitted yet
 
@@ -25,27 +25,30 @@ type Feed struct {
 
 // fetchedTask is the outcome of fetching a finished task's files.
 type fetchedTask struct {
-	// record is the task as the fetcher saw it. It is set only if a retry could make the printer
-	// see a different outcome.
+	// record is the task's record at the time when its files were downloaded. It is set only if a
+	// retry could change the task's outcome before the task is printed.
 	record     *taskraftv1.Task
 	missingErr error // the reason why a file is missing, or nil
 }
 
-// NewFeed returns an open Feed with the initial parts of a run that will have total tasks.
+// NewFeed returns an open Feed with the batches that exist so far, for a run that will have total
+// tasks.
 func NewFeed(parts Parts, total int) *Feed {
 	return &Feed{parts: slices.Clone(parts), total: uint64(total), fetched: make(map[uint64]fetchedTask), changed: make(chan struct{})}
 }
 
-// closedFeed returns the Feed of a run that is fully submitted, and has no files to wait for.
+// closedFeed wraps the batches of a fully submitted run in a Feed that is already closed. Its
+// reader waits neither for more batches nor for files.
 func closedFeed(parts Parts) *Feed {
 	return &Feed{parts: slices.Clone(parts), total: parts.Sum().GetTotal(), closed: true}
 }
 
-// Add appends a part.
+// Add appends a newly submitted batch of the run.
 func (f *Feed) Add(b *taskraftv1.Batch) { f.update(func() { f.parts = append(f.parts, b) }) }
 
-// MarkFetched records that a finished task's files have been fetched, which allows the task to be
-// printed with the outcome in e. missingErr, if not nil, is reported along with it.
+// MarkFetched records that the files of the finished task e have been downloaded. [CollectFeed] may
+// then print the task, with the outcome that e has. missingErr explains why a file is missing, or
+// is nil. It is reported when the task is printed.
 func (f *Feed) MarkFetched(e client.Ended, missingErr error) {
 	t := fetchedTask{missingErr: missingErr}
 	if e.Task.GetGeneration() > 1 || e.Task.GetState() != taskraftv1.TaskState_SUCCEEDED {
@@ -66,7 +69,7 @@ func (f *Feed) update(apply func()) {
 	f.changed = make(chan struct{})
 }
 
-// currentParts returns the parts added so far. The caller must not modify them.
+// currentParts returns the batches that have been added so far. The caller must not modify them.
 func (f *Feed) currentParts() Parts {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -96,8 +99,8 @@ func (f *Feed) await(ctx context.Context, ready func() bool) (bool, error) {
 	}
 }
 
-// taskIDs yields the ids of all tasks in order, and waits for further parts until the Feed is
-// closed.
+// taskIDs yields the ids of all tasks in order. After the last batch it waits for another one,
+// until the Feed is closed.
 func (f *Feed) taskIDs(ctx context.Context) iter.Seq[uint64] {
 	return func(yield func(uint64) bool) {
 		for i := 0; ; i++ {

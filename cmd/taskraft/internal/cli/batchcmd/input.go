@@ -18,11 +18,14 @@ const InputLabel = "input"
 // MaxLabelBytes is the masters' limit for the value of a label.
 const MaxLabelBytes = 256
 
-// An input that is too long for its label is stored in one of these environment variables of the
-// command, because no field can be added to the payload's format.
+// A task's input (the values that `taskraft run` substitutes into its command) is normally stored
+// in InputLabel. If it is too long for a label, it is recorded in one of these environment
+// variables of the command, because no field can be added to the payload's format.
 const (
-	InputVariable      = "RUN_INPUT"
-	InputRangeVariable = "RUN_INPUT_AT" // the input's offset and length within the space-joined arguments
+	InputVariable = "RUN_INPUT"
+	// InputRangeVariable is used if the input appears in the command's arguments. It holds the
+	// input's offset and length in those arguments, joined by spaces.
+	InputRangeVariable = "RUN_INPUT_AT"
 )
 
 // FullInput returns the input of a task. If its label is truncated, it recovers the input from the
@@ -32,7 +35,8 @@ func FullInput(ctx context.Context, a *app.App, c *client.Client, t *taskraftv1.
 	if len(label) < MaxLabelBytes-3 || !strings.HasSuffix(label, "…") {
 		return label, true
 	}
-	t, _ = c.Get(ctx, t.GetId()) // if the payload cannot be read, fall back to the label
+	// After an error, t is nil and has no payload, so the truncated label is returned below.
+	t, _ = c.Get(ctx, t.GetId())
 	t, _ = taskcmd.LoadBlobs(ctx, a, c, t)
 	if command, err := cmdpayload.Parse(t.GetSpec().GetPayload()); err == nil {
 		var offset, size uint32

@@ -75,8 +75,8 @@ func setJobs(ctx context.Context, a *app.App, c *client.Client, parts Parts, job
 	return nil
 }
 
-// ResetJobs removes the key limit that setJobs has added, because a queue can hold only a limited
-// number of them.
+// ResetJobs undoes `batch set --jobs`, which stores a limit for the run's concurrency key in the
+// queue's settings. A queue can store only a limited number of such limits.
 func ResetJobs(ctx context.Context, a *app.App, c *client.Client, parts Parts) {
 	ctx, cancel := a.CallContext(ctx)
 	defer cancel()
@@ -92,9 +92,10 @@ func ResetJobs(ctx context.Context, a *app.App, c *client.Client, parts Parts) {
 	}
 }
 
-// WarnOfMissingSlots prints a notice if a queue's workers have fewer slots than jobs. It also warns
-// if no worker serves a queue that is named like a program, which suggests GNU parallel's -q. It
-// prints nothing if the token may not list workers.
+// WarnOfMissingSlots prints a notice if the queue's workers have fewer slots in total than jobs,
+// the value of --jobs. It also warns if no worker serves the queue and its name is a program in
+// PATH, because the user then probably meant GNU parallel's -q. It prints nothing if the token may
+// not list workers.
 func WarnOfMissingSlots(ctx context.Context, a *app.App, c *client.Client, queue string, jobs int) {
 	_, lookPathErr := exec.LookPath(queue)
 	if jobs < 2 && lookPathErr != nil {

@@ -13,14 +13,17 @@ import (
 	"unicode/utf8"
 )
 
-// largeOutputWriter writes JSON, and replaces markers in it with output that is too large for memory.
+// largeOutputWriter writes JSON that contains task output which is too large for memory. The JSON
+// is encoded with a random marker in place of that output, and Write streams the output in place of
+// the marker.
 type largeOutputWriter struct {
 	to      io.Writer
 	enabled bool
-	splices []splice // applied by the next Write
+	splices []splice // the markers that the next Write replaces
 }
 
-// splice is a marker in the JSON, with the function that writes its replacement.
+// splice pairs a marker, which is a random placeholder string in the JSON, with a function that
+// writes the output to put in its place.
 type splice struct {
 	marker string
 	write  func(io.Writer) error
@@ -28,8 +31,9 @@ type splice struct {
 
 var errNotText = errors.New("not UTF-8")
 
-// fields returns a task's output as text, or as base64 if it is not UTF-8. For output that has
-// spilled to a file, it may return a marker instead, which the next Write replaces.
+// fields returns the value to put into the JSON for a task's output: text, or base64 if the output
+// is not UTF-8. If the output has spilled to a file, the value may be a placeholder instead. The
+// next call of Write replaces that placeholder with the output.
 func (w *largeOutputWriter) fields(output *Spool) (text, encoded string, err error) {
 	if output.file == nil || !w.enabled {
 		data, err := io.ReadAll(output.Reader())

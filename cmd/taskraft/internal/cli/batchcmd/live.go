@@ -25,12 +25,14 @@ type liveOutput struct {
 	printer            *taskPrinter
 	printAboveProgress func(print func())
 	fail               func(error)
-	stop               func() // stops polling for new parts
+	stop               func() // stops polling for the run's new batches
 
 	mu        sync.Mutex
-	nextIndex uint64               // the zero-based index in the run of the next task to follow
-	capacity  int                  // how many more tasks can be followed
-	tasks     map[uint64]*liveTask // a nil value marks a task that finished before it was followed
+	nextIndex uint64 // the zero-based index in the run of the next task to follow
+	capacity  int    // how many more tasks can have their output streamed
+	// tasks holds the tasks whose output is being streamed. A nil value marks a task that finished
+	// before its stream was started.
+	tasks map[uint64]*liveTask
 }
 
 // liveTask is a task whose output is being followed.
@@ -63,7 +65,8 @@ func (p *taskPrinter) followLive(ctx context.Context, aboveProgress func(func())
 	return l
 }
 
-// followMore starts following the next tasks, as far as capacity allows. The caller must hold mu.
+// followMore starts streaming the output of the run's next tasks, until l.capacity is used up or no
+// submitted task is left. The caller must hold mu.
 func (l *liveOutput) followMore(ctx context.Context) {
 	for parts := l.printer.feed.currentParts(); l.capacity > 0; l.nextIndex++ {
 		id := parts.TaskAt(l.nextIndex)
@@ -160,7 +163,7 @@ func (l *liveOutput) close() {
 	}
 }
 
-// skipWriter discards the first skip bytes that are written to it.
+// skipWriter discards the first bytesToSkip bytes that are written to it.
 type skipWriter struct {
 	to          io.Writer
 	bytesToSkip int

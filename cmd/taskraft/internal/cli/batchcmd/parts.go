@@ -25,29 +25,31 @@ type Parts []*taskraftv1.Batch
 // PartSuffix is the format of the suffix that the names of a large run's batches have.
 const PartSuffix = " (part %d of %d)"
 
-// FilesPartSuffix replaces PartSuffix in a run that transfers files. It holds the number of tasks,
-// because the number of parts depends on the cluster's free space and is not known in advance.
+// FilesPartSuffix replaces PartSuffix in the batch names of a run that transfers files. It holds
+// the run's number of tasks. The number of batches is not known in advance, because it depends on
+// the cluster's free space.
 const FilesPartSuffix = " (part %d; tasks with files: %d)"
 
-// totalTasksWithFiles returns the total number of tasks if b is the first part of a run that transfers
-// files, and otherwise 0.
+// totalTasksWithFiles returns the number of tasks in the whole run if b is the first batch of a run
+// that transfers files. Otherwise it returns 0.
 func totalTasksWithFiles(b *taskraftv1.Batch) uint64 {
 	return uint64(parseSuffixCount(b, FilesPartSuffix))
 }
 
-// HasFiles reports whether b is the first part of a run that transfers files.
+// HasFiles reports whether b is the first batch of a run that transfers files.
 func HasFiles(b *taskraftv1.Batch) bool { return totalTasksWithFiles(b) > 0 }
 
 func hasParts(b *taskraftv1.Batch) bool {
 	return partCount(b) > 1 || totalTasksWithFiles(b) > b.GetTotal()
 }
 
-// partCount returns the number of parts that the name of a first part announces, or 1 for any other
-// batch.
+// partCount returns the number of batches in a run, which it reads from the name of the first
+// batch: "… (part 1 of N)". It returns 1 for any other batch.
 func partCount(b *taskraftv1.Batch) int { return max(parseSuffixCount(b, PartSuffix), 1) }
 
-// parseSuffixCount parses the end of a batch's name with the format suffix, and returns the second
-// number. It returns 0 if the name does not match or the batch is not part 1.
+// parseSuffixCount returns N from a batch name that ends like " (part 1 of N)". suffix is the
+// format of that ending, PartSuffix or FilesPartSuffix. It returns 0 if the name does not match, or
+// if the batch is not the first of its run.
 func parseSuffixCount(b *taskraftv1.Batch, suffix string) int {
 	var number, count int
 	start := max(strings.LastIndex(b.GetName(), " (part "), 0)
@@ -57,7 +59,8 @@ func parseSuffixCount(b *taskraftv1.Batch, suffix string) int {
 	return count
 }
 
-// findParts returns the batch with an id, and its further parts.
+// findParts returns the batch with the given id. If that is the first batch of a run, the run's
+// other batches follow it.
 func findParts(ctx context.Context, a *app.App, c *client.Client, id uint64) (Parts, error) {
 	callCtx, cancel := a.CallContext(ctx)
 	defer cancel()
@@ -68,7 +71,8 @@ func findParts(ctx context.Context, a *app.App, c *client.Client, id uint64) (Pa
 	return LoadParts(ctx, a, c, first)
 }
 
-// LoadParts returns first, followed by those of its further parts that have been submitted.
+// LoadParts returns the batch first, followed by the other batches of its run that have been
+// submitted so far.
 func LoadParts(ctx context.Context, a *app.App, c *client.Client, first *taskraftv1.Batch) (Parts, error) {
 	parts := Parts{first}
 	if !hasParts(first) {
@@ -92,7 +96,7 @@ func LoadParts(ctx context.Context, a *app.App, c *client.Client, first *taskraf
 	return parts, nil
 }
 
-// checkComplete returns an error if some of a run's parts have not been submitted.
+// checkComplete returns an error if some of a run's batches have not been submitted.
 func (p Parts) checkComplete() error {
 	if got, want := p.Sum().GetTotal(), totalTasksWithFiles(p[0]); got < want && strings.HasPrefix(p[0].GetRequestId(), RunKeyPrefix) {
 		return exit.With(exit.Error, "the same taskraft run command submits the rest while it is attached", "only %d of the %d tasks of batch %d were submitted", got, want, p[0].GetId())
@@ -103,7 +107,7 @@ func (p Parts) checkComplete() error {
 	return nil
 }
 
-// Sum returns a copy of the first batch with the combined counters and state of all parts.
+// Sum returns a copy of the first batch, with the combined counters and state of all batches in p.
 func (p Parts) Sum() *taskraftv1.Batch {
 	all := proto.CloneOf(p[0])
 	for _, b := range p[1:] {
@@ -209,8 +213,9 @@ func RetryParts(ctx context.Context, a *app.App, c *client.Client, parts Parts, 
 	return count, nil
 }
 
-// startRetry starts the bulk retry of a batch. If the token may not operate all queues, the retry is limited to
-// the queue of the first task, which it returns. All tasks of a run are submitted to that queue.
+// startRetry starts the bulk retry of a batch. If the token lacks the operate role on some queues,
+// startRetry limits the retry to the queue of the batch's first task, and returns that queue's
+// name. All tasks of a run are submitted to the same queue.
 func startRetry(ctx context.Context, a *app.App, c *client.Client, b *taskraftv1.Batch, o client.RetryOptions) (sweep uint64, queue string, err error) {
 	ctx, cancel := a.CallContext(ctx)
 	defer cancel()
@@ -224,8 +229,9 @@ func startRetry(ctx context.Context, a *app.App, c *client.Client, b *taskraftv1
 	return sweep, filter.Queue, err
 }
 
-// ReleaseRun releases a run's idempotency key, so that the same command line starts a new run. If
-// releaseResults is set, it also leaves the tasks' records to their queue's retention.
+// ReleaseRun frees a run's idempotency key, so that the same command line starts a new run. If
+// releaseResults is set, the masters also stop keeping the results for the run, and the queue's
+// ordinary retention limits apply to its tasks.
 func ReleaseRun(ctx context.Context, a *app.App, c *client.Client, parts Parts, releaseResults bool) error {
 	ctx, cancel := a.CallContext(ctx)
 	defer cancel()
@@ -251,8 +257,8 @@ const RunTimeout = tasklimit.MaxTimeout
 // RunKeyPrefix is the prefix of the idempotency keys of the batches that `taskraft run` creates.
 const RunKeyPrefix = "run:"
 
-// PartKey returns the idempotency key of a later part of the run whose first batch has the id
-// first.
+// PartKey returns the idempotency key for a run's second or later batch. first is the id of the
+// run's first batch, and number is the position of the batch, counted from 1.
 func PartKey(first uint64, number int) string {
 	return fmt.Sprintf("%s%d:%d", RunKeyPrefix, first, number)
 }

@@ -27,7 +27,7 @@ type taskPrinter struct {
 	client     *client.Client
 	feed       *Feed
 	flags      CollectFlags
-	listWriter largeOutputWriter       // the writer behind list
+	listWriter largeOutputWriter       // receives the encoded output of list
 	list       *show.List[*taskResult] // nil unless the output format is for programs
 }
 
@@ -125,7 +125,9 @@ func (p *taskPrinter) copyOutput(ctx context.Context, t *taskraftv1.Task, stdout
 	}
 	err := p.client.CopyOutput(ctx, t, stdout, stderr)
 	if errors.Is(err, client.ErrOutputIncomplete) && t.GetState() != taskraftv1.TaskState_SUCCEEDED && len(t.GetResult()) == 0 {
-		return nil // the command never started or was killed, and the summary reports the failure
+		// The command never started or was killed. Its missing output is not an error, because the
+		// run's summary already reports the task as failed.
+		return nil
 	}
 	return err
 }
@@ -157,8 +159,9 @@ func (p *taskPrinter) printRemaining(ctx context.Context, t *taskraftv1.Task, pr
 	if p.flags.logs && errors.Is(err, client.ErrOutputIncomplete) && probablyHadNoOutput(ctx, p.app, p.client, t) {
 		err = nil
 	}
-	// Files and pipes get the exact bytes. Otherwise, finish an incomplete line, which the progress
-	// bar or the next tag would garble.
+	// End an incomplete line, which the progress bar or the next --tag prefix would garble. The
+	// exception is a command's untagged standard output to a file or pipe, which must keep its
+	// exact bytes.
 	if p.flags.Tag || app.IsTerminal(p.app.Out) || t.GetSpec().GetKind() != taskcmd.ProgramKind {
 		err = cmp.Or(stdout.endLine(), err)
 	}

@@ -31,13 +31,13 @@ type batchProgress struct {
 	app    *app.App
 	client *client.Client
 	feed   *Feed
-	parts  Parts // a private copy of the feed's parts
+	parts  Parts // a private copy of the feed's batches
 	quiet  bool  // show only problems
 	onPoll func(all *taskraftv1.Batch)
 
 	explainer             taskcmd.WaitExplainer
-	lastExplainTime       time.Time // when explain last ran
-	finishedAtLastExplain uint64    // the number of finished tasks when explain last ran
+	lastExplainTime       time.Time // when explain last checked why tasks are waiting
+	finishedAtLastExplain uint64    // the number of finished tasks at lastExplainTime
 	rateStart             time.Time // when tasks started running, which is the start of the rate measurement
 	finishedAtStart       uint64    // the number of tasks that had finished before progress was shown
 	noLeader              bool      // the last poll found no leader
@@ -90,7 +90,9 @@ func (p *batchProgress) poll(ctx context.Context) {
 		})
 	}
 	if err != nil {
-		return // a persistent error also fails the wait, which reports it
+		// Skip this poll. If the error persists, the caller's wait for the batch fails too and
+		// reports it.
+		return
 	}
 	all, now := p.parts.Sum(), time.Now()
 	all.Total = max(all.GetTotal(), p.feed.total)
@@ -124,7 +126,9 @@ func (p *batchProgress) explain(ctx context.Context, all *taskraftv1.Batch) {
 	stalled := finishedCount(all) == p.finishedAtLastExplain
 	p.finishedAtLastExplain = finishedCount(all)
 	i := slices.IndexFunc(p.parts, func(b *taskraftv1.Batch) bool { return b.GetReady()+b.GetScheduled() > 0 })
-	if i < 0 { // a running task may be bouncing between workers that cannot run it
+	// No task is waiting, so examine the running ones. Such a task may be passing from one worker
+	// to the next because none of them can run it.
+	if i < 0 {
 		i = slices.IndexFunc(p.parts, func(b *taskraftv1.Batch) bool { return b.GetRunning() > 0 })
 	}
 	if i < 0 {
@@ -133,11 +137,13 @@ func (p *batchProgress) explain(ctx context.Context, all *taskraftv1.Batch) {
 	b := p.parts[i]
 	ctx, cancel := p.app.CallContext(ctx)
 	defer cancel()
-	// Tasks mostly start in order, so this is probably the next one. Getting it by id needs no
-	// permission to list tasks.
+	// Fetch the task that will probably start next, given that tasks mostly start in the order of
+	// their ids. Getting a task by id needs no permission to list tasks.
 	next, _ := p.client.Get(ctx, b.GetFirstTask()+b.GetTotal()-max(b.GetReady()+b.GetScheduled(), 1))
 	tasks := []*taskraftv1.Task{next}
-	if _, routine := taskcmd.ExplainWaiting(next); b.GetTotal() > 1 && (stalled || !routine) { // the other tasks may run different programs
+	// If the batch has stalled or that task needs the user's attention, examine other tasks too.
+	// They may run different programs, and so wait for different reasons.
+	if _, routine := taskcmd.ExplainWaiting(next); b.GetTotal() > 1 && (stalled || !routine) {
 		filter := client.TaskFilter{Batch: b.GetId(), States: []string{"READY", "SCHEDULED", "RUNNING"}}
 		others, _, _ := p.client.ListPage(ctx, filter.String(), maxExplainedTasks, "")
 		tasks = append(tasks, others...)

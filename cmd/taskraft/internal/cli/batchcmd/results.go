@@ -21,7 +21,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// withParts connects, and calls f with a batch and its further parts.
+// withParts connects to the cluster, and calls f with the batch that has the given id. If that is
+// the first batch of a run, f also gets the run's other batches.
 func withParts(ctx context.Context, a *app.App, id uint64, f func(context.Context, *client.Client, Parts) error) error {
 	return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
 		parts, err := findParts(ctx, a, c, id)
@@ -62,7 +63,9 @@ otherwise 4 if any is CANCELLED, and 1 if output is missing.`,
 				if !reported {
 					return batchWaitFailure(ctx, err, ids[0])
 				}
-				// A cancelled run can still be resumed, and releasing one needs the permission to submit.
+				// Free the idempotency key of a run whose results were printed, unless it was
+				// cancelled and can still be resumed. That needs the permission to submit, so a
+				// permission error is ignored.
 				if all := parts.Sum(); !hasReturnFiles && strings.HasPrefix(all.GetRequestId(), RunKeyPrefix) && (err == nil || !WasCancelled(all)) {
 					if closeErr := CloseRun(ctx, a, c, parts, err == nil && HasFiles(all)); !errors.Is(closeErr, client.ErrNotAllowed) {
 						return errors.Join(err, closeErr)
@@ -161,9 +164,9 @@ func showBatchLogs(ctx context.Context, a *app.App, c *client.Client, parts Part
 	return taskcmd.IncompleteOutputError(incomplete)
 }
 
-// probablyHadNoOutput reports whether no output is recorded for a handler's task. Most handlers
-// write none, but the output could also have been lost. The two cases can be told apart only if the
-// task's spec sets CompleteOutput, so the result is false for such a task.
+// probablyHadNoOutput reports whether no output is recorded for a task that a handler has run. The
+// output could have been lost, but most handlers write none. The result is false if the task's spec
+// sets CompleteOutput, because lost output can then be told from empty output without guessing.
 func probablyHadNoOutput(ctx context.Context, a *app.App, c *client.Client, t *taskraftv1.Task) bool {
 	if t == nil || t.GetSpec().GetKind() == taskcmd.ProgramKind || t.GetSpec().GetCompleteOutput() {
 		return false

@@ -20,9 +20,9 @@ import (
 // queuesPerWorker is how many queues a worker can serve.
 const queuesPerWorker = 64
 
-// maxRetainCount limits --retain-count to the number of tasks that a cluster retains by default. A
-// queue with a higher count would raise the cluster's limit, and the benchmark's queues remain in a
-// running cluster afterwards.
+// maxRetainCount is the highest --retain-count, and equals the number of tasks that a cluster
+// retains by default. A higher count on a queue would raise the limit of the whole cluster. That
+// change would outlast the benchmark, whose queues remain in a running cluster.
 const maxRetainCount = 1_000_000
 
 // benchFlags are the flags of `taskraft bench`.
@@ -109,8 +109,9 @@ the end, every acknowledged task is checked against the confirmed completions.
 	})
 }
 
-// shapeProblems rejects task shapes that would leave state behind in a running cluster, or that do
-// not work with --kill-leader.
+// shapeProblems validates --shape, which selects the fields of the generated tasks. It rejects
+// values that would leave state behind in a running cluster, or that do not work with
+// --kill-leader.
 func (f *benchFlags) shapeProblems() []settings.Problem {
 	problem := settings.Problem{Where: "--shape", Got: f.shape, Want: "bare, kinds or ordinary", Do: "use --start 3 instead of --masters"}
 	switch s := shape.Shape(f.shape); {

@@ -23,13 +23,14 @@ import (
 )
 
 const (
-	// killInterval is the minimum time between two kills. Followers start an election on observing
-	// the leader's death at most once every 5 s.
+	// killInterval is the minimum time between two kills of the leader. Followers hold an early
+	// election when they see the leader's process exit, but at most once every 5 s.
 	killInterval = 6 * time.Second
-	// minGapWindow is the minimum time for which the gap in completions is measured after a kill.
+	// minGapWindow is the minimum time after a kill during which the benchmark measures the longest
+	// pause in task completions.
 	minGapWindow = 2 * time.Second
-	// recentCompletionWindow is the longest time since the last completion at which completions count as
-	// flowing again.
+	// recentCompletionWindow determines when the cluster counts as recovered from a fault: a task
+	// must have completed within this time.
 	recentCompletionWindow = 100 * time.Millisecond
 	// reachTimeout is how long an existing cluster may take to respond.
 	reachTimeout = 5 * time.Second
@@ -48,7 +49,7 @@ type benchRun struct {
 	dir, fs    string
 	fsync      time.Duration
 	gaps       []time.Duration
-	faults     []checker.Fault                             // one for each gap
+	faults     []checker.Fault                             // the injected faults, in the same order as gaps
 	findTarget func(context.Context) (*faultTarget, error) // nil means localTarget
 	cpu        cpuTimes                                    // used during the measured period
 }
@@ -156,8 +157,8 @@ func (b *benchRun) faultName() string {
 // thawTimeout limits the thawing of a leader, which also happens after an interrupt.
 const thawTimeout = time.Minute
 
-// injectFault kills or freezes the leader under load, measures the gap in completions, and waits
-// for that master to rejoin. i is the number of the fault, from 1.
+// injectFault kills or freezes the leader under load, measures how long no task completes, and
+// waits for that master to rejoin. i is the number of the fault, from 1.
 func (b *benchRun) injectFault(ctx context.Context, gaps *loadgen.Gaps, i int) error {
 	find := b.findTarget
 	if find == nil {
@@ -222,7 +223,8 @@ func (b *benchRun) close() {
 	}
 }
 
-// gapStats returns the median and the longest gap.
+// gapStats returns the median and the maximum of the pauses in task completions that the faults
+// have caused.
 func (b *benchRun) gapStats() (p50, longest time.Duration) {
 	if len(b.gaps) == 0 {
 		return 0, 0

@@ -39,8 +39,9 @@ that it could not compare.`,
 	})
 }
 
-// compareDigests compares the masters' state digests. If the digests are from different log
-// indexes, it compares the state hashes at one index instead.
+// compareDigests compares the masters' digests, each of which is the SHA-256 of a snapshot. If they
+// are from different log indexes, it compares state hashes instead. A master keeps such a hash for
+// each recent log entry, so all masters can report the same index.
 func compareDigests(ctx context.Context, a *app.App, c *client.Client, masters []*survey.Master) error {
 	digests, err := compareStates(ctx, a, masters, "SHA256", func(ctx context.Context, m *survey.Master) (stateChecksumView, error) {
 		got, err := c.Digest(ctx, m.Address)
@@ -53,7 +54,8 @@ func compareDigests(ctx context.Context, a *app.App, c *client.Client, masters [
 		warnOfSkippedMasters(a, digests)
 		return nil
 	}
-	// Computing a digest can take longer than a master retains a hash, so get a fresh index first.
+	// Ask the masters for their latest index again. Computing the SHA-256 digests may have taken so
+	// long that the masters no longer keep the state hashes of the earlier indexes.
 	hashes, _ := queryStateChecksums(ctx, a, masters, hashQuery(c, 0))
 	if indexes := distinctIndexes(hashes); len(indexes) > 0 {
 		a.Info("the digests are of different log indexes: comparing the state hashes at index %d instead", indexes[0])
@@ -115,8 +117,8 @@ func appliedIndexRange(masters []*survey.Master) (lowest, highest uint64) {
 	return lowest, highest
 }
 
-// stateChecksumView is one master's digest or state hash, in the output of `cluster digest` or `debug
-// hash`.
+// stateChecksumView is a checksum of one master's state. It is the SHA-256 of a snapshot in the
+// output of `cluster digest`, and the state hash at a log index in that of `debug hash`.
 type stateChecksumView struct {
 	Address string `json:"address"`
 	Name    string `json:"name,omitempty"`
@@ -125,12 +127,14 @@ type stateChecksumView struct {
 	Hash    string `json:"hash,omitempty"`
 	Error   string `json:"error,omitempty"`
 
-	version string // set for a hash, which other versions may compute differently
+	// version is the master's version. It is set only together with Hash, which different versions
+	// may compute differently.
+	version string
 }
 
 func (v stateChecksumView) checksum() string { return v.SHA256 + v.Hash }
 
-// stateChecksumQuery fetches the digest or the state hash of one master.
+// stateChecksumQuery fetches a checksum of one master's state.
 type stateChecksumQuery func(context.Context, *survey.Master) (stateChecksumView, error)
 
 // hashQuery returns a query for the state hash at an index. Index 0 means the master's latest.

@@ -50,7 +50,7 @@ and supports the level.`,
 // levelsView is the output of `cluster finalize`.
 type levelsView struct {
 	Level    uint32        `json:"feature_level"` // the cluster's current level
-	Possible uint32        `json:"possible"`      // the highest level that all members support
+	Possible uint32        `json:"possible"`      // the highest feature level that all members support
 	Masters  []masterLevel `json:"masters"`
 	Next     string        `json:"next,omitempty"`
 }
@@ -87,8 +87,8 @@ func printLevels(ctx context.Context, a *app.App, c *client.Client) error {
 	return a.Printer().PrintObject(v, strconv.FormatUint(uint64(v.Level), 10), v.describe)
 }
 
-// newLevelsView determines the highest level that all members support, and the next step of the
-// upgrade.
+// newLevelsView determines the highest feature level that all members support, and the next step of
+// the upgrade.
 func newLevelsView(clusterLevel uint32, members []*taskraftv1.Member) *levelsView {
 	v := &levelsView{Level: clusterLevel}
 	var minSupported, maxSupported uint32

@@ -20,7 +20,7 @@ import (
 // lockView is the output of `cluster lock`.
 type lockView struct {
 	Locked bool            `json:"locked"`
-	Plain  []plaintextPeer `json:"plain_text"` // within the last day
+	Plain  []plaintextPeer `json:"plain_text"` // the hosts that used plaintext in the last day
 }
 
 // plaintextPeer is a host that has had a plaintext connection with a master.
@@ -28,7 +28,7 @@ type plaintextPeer struct {
 	Master string    `json:"master"`
 	Port   string    `json:"port"`
 	Host   string    `json:"host"`
-	Called bool      `json:"called"` // the master opened the connection
+	Called bool      `json:"called"` // true if the master dialed the host, and not the reverse
 	Last   time.Time `json:"last"`
 }
 

@@ -15,7 +15,8 @@ import (
 
 const maxBlobUsageRows = 10
 
-// blobUsage is the total size of the large values of the tasks in one queue and state.
+// blobUsage is the total size of the blobs (large values that are stored separately) of the tasks
+// in one queue and state.
 type blobUsage struct {
 	Queue string `json:"queue"`
 	State string `json:"state"`

@@ -45,9 +45,9 @@ func ClassifyClientError(err error) *Failure {
 
 var httpPortErrorPattern = regexp.MustCompile(`([^ (]+):(\d+) answers HTTP, not gRPC`)
 
-// unreachableFailure returns the failure for not finding a leader. If an address turned out to be a
-// master's HTTP port, it replaces hint with the same command at the gRPC port that usually goes
-// with that port.
+// unreachableFailure returns the failure for not finding a leader. If the error shows that the user
+// gave a master's HTTP port, hint is replaced by a suggestion to run the command again with the
+// gRPC port. That port is guessed from the distance between the default ports.
 func unreachableFailure(err error, hint string) *Failure {
 	if found := httpPortErrorPattern.FindStringSubmatch(err.Error()); found != nil {
 		port, _ := strconv.Atoi(found[2]) // the pattern matches only digits
@@ -142,7 +142,9 @@ var ReasonExits = map[string]struct {
 // responseFailure classifies a master's error response e, which err wraps, by its reason or else by
 // its gRPC code.
 func responseFailure(e *client.Error, err error) *Failure {
-	if e.Reason == reason.Forgotten { // a longer retention would not help an archived or deleted task
+	// The task's record is gone. If it was archived or deleted, replace the usual hint, because a
+	// longer retention would not have helped.
+	if e.Reason == reason.Forgotten {
 		switch e.Metadata[reason.MetaRecord] {
 		case reason.RecordArchived:
 			return &Failure{NotFound, err, "taskraft task get " + e.Metadata["id"]}

@@ -10,7 +10,7 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
 )
 
-// The exit codes. Their comments are the table in docs/reference/errors.md.
+// The exit codes. The table in docs/reference/errors.md is generated from their comments.
 const (
 	// Success. With `--wait`, `--follow`, `task wait`, `task result` and `batch wait`: every task
 	// SUCCEEDED.
@@ -40,9 +40,11 @@ const (
 	Identity = 13
 	// Authentication failed: the client has no valid token or cluster key for this cluster.
 	NotTrusted = 14
-	// Only with `TASKRAFT_SUPERVISED`, instead of 2: a setting is wrong, so a restart cannot help.
+	// A setting is wrong, so a restart cannot help. This code replaces 2 if `TASKRAFT_SUPERVISED`
+	// is set.
 	WrongSetting = 78
-	// Only with `TASKRAFT_SUPERVISED`, instead of 0: a worker with `--exit-when-done` is done.
+	// A worker with `--exit-when-done` has finished its work. This code replaces 0 if
+	// `TASKRAFT_SUPERVISED` is set.
 	WorkDone = 79
 	// The command was interrupted by a signal.
 	Interrupted = 130

@@ -27,7 +27,9 @@ func SupervisedStatus(err error, code int) int {
 	if f, ok := errors.AsType[*fault.Error](err); ok && f.Kind == fault.Config {
 		return WrongSetting
 	}
-	// One transient problem can cause the others, as a missing configuration file does.
+	// A restart can help if any of the problems is transient, because that one may have caused the
+	// others. For example, a configuration file that is not mounted yet also leaves settings
+	// missing.
 	transient := func(p settings.Problem) bool { return p.Transient }
 	if u, ok := errors.AsType[*UsageError](err); ok && !slices.ContainsFunc(u.Problems, transient) {
 		return WrongSetting

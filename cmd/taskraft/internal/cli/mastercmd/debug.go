@@ -33,6 +33,7 @@ func debugSources(log *slog.Logger, rows settings.Table) (debug.Sources, *slog.L
 	}
 	tail := logtail.New(recentLogBytes)
 	recent := slog.NewJSONHandler(tail, &slog.HandlerOptions{Level: level})
-	// The tail comes first, so that it has the last record even if stderr blocks.
+	// The in-memory handler comes first, so that it has the last record even if writing to stderr
+	// blocks.
 	return debug.Sources{Settings: append(text, '\n'), Log: tail.Bytes}, slog.New(slog.NewMultiHandler(recent, log.Handler()))
 }

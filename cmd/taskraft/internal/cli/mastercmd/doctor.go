@@ -27,9 +27,9 @@ const (
 	// recommendedOpenFiles is an open-file limit that suffices for tens of thousands of workers and
 	// clients.
 	recommendedOpenFiles = 65536
-	// The median durable write is slow if it exceeds the heartbeat interval divided by
-	// slowWriteDivisor, which makes spurious elections likely. Beyond the interval divided by
-	// tooSlowWriteDivisor, a master with --raft-timing lan refuses to start.
+	// The heartbeat interval is divided by these numbers to get two limits for the median time of a
+	// durable write. Above the first limit, spurious elections are likely. Above the second, a
+	// master with --raft-timing lan refuses to start.
 	slowWriteDivisor, tooSlowWriteDivisor = 5, 2.5
 )
 

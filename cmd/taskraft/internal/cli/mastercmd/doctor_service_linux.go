@@ -62,9 +62,11 @@ func (u unitProperties) explainUnwritable(ctx context.Context, dir string) (caus
 	const elsewhere = "use /var/lib/taskraft, or a directory under /srv or /mnt"
 	switch {
 	case u.propertyIncludesDir("StateDirectory", "/var/lib", dir), u.propertyIncludesDir("LogsDirectory", "/var/log", dir):
-		return "", "" // systemd creates it for the unit's user
+		return "", "" // systemd creates dir for the unit's user
 	case u.propertyIncludesDir("BindPaths", "/", dir):
-		return "", "" // the unit sees another directory there
+		// A bind mount gives the unit another directory at this path, so dir itself does not
+		// matter.
+		return "", ""
 	case (u["ProtectHome"] == "yes" || u["ProtectHome"] == "tmpfs") && isUnder(dir, "/home", "/root", "/run/user"):
 		return "ProtectHome= hides it", elsewhere
 	case u["PrivateTmp"] == "yes" && isUnder(dir, "/tmp", "/var/tmp"):

@@ -23,15 +23,15 @@ func newNegotiator(a *app.App, m *masterConfig) (*trust.Negotiator, error) {
 	}
 	negotiator := trust.NewNegotiator(creds, !m.allowsPlaintext())
 	if files, err := openFileLimit(); err == nil && files >= minOpenFiles { // checkOpenFileLimit reports the other cases
-		// A tunnel uses two descriptors, so unauthenticated clients can take at most half of the
-		// limit.
+		// Allow unauthenticated connections up to a quarter of the open-file limit. A tunneled
+		// connection uses two descriptors, so they take at most half of all descriptors.
 		negotiator.SetBudget(preauth.NewBudget(preauth.MaxBytes, int(min(files/4, math.MaxInt32))))
 	}
 	return negotiator, m.installPublicCertificate(negotiator)
 }
 
-// allowsPlaintext reports whether this master may use plaintext while the cluster is not locked.
-// That requires loopback addresses or --insecure.
+// allowsPlaintext reports whether this master may use plaintext, as long as `taskraft cluster lock`
+// has not made TLS mandatory. That requires loopback addresses or --insecure.
 func (m *masterConfig) allowsPlaintext() bool {
 	return m.insecure || (settings.IsLoopback(m.grpcAddr) && settings.IsLoopback(m.raftAddr) && settings.IsLoopback(m.httpAddr))
 }

@@ -58,8 +58,8 @@ type masterConfig struct {
 	masterRows
 }
 
-// masterRows holds the rows that checks of several settings need, to name the settings and their
-// origins in problems.
+// masterRows holds the definitions of the settings that are validated in combination. The checks
+// use them to name each setting, and the source of its value, in error messages.
 type masterRows struct {
 	grpcRow, raftRow, httpRow, peersRow, joinRow         *settings.Row
 	advertiseGRPCRow, advertiseRaftRow, advertiseHTTPRow *settings.Row

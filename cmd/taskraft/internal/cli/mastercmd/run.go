@@ -30,7 +30,8 @@ const (
 	// handoverTimeout is how long a graceful shutdown may take to transfer leadership and stop the
 	// node.
 	handoverTimeout = 15 * time.Second
-	// callDrainTimeout is how long the calls in flight may then take to finish.
+	// callDrainTimeout is how long the calls in flight may take to finish, once the node has
+	// stopped.
 	callDrainTimeout = 2 * time.Second
 )
 

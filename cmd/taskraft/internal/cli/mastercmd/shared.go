@@ -16,7 +16,9 @@ func (m *masterConfig) sharedSettings() map[string]string {
 		values["backup-log-interval"] = b.LogInterval
 		values["backup-retention"] = b.Retention
 		values["backup-history"] = b.History
-		if b.History { // a leader uploads only its own output and events
+		// A leader backs up only the task output and the events that it has stored itself, so all
+		// masters must have the same limits for them.
+		if b.History {
 			values["output-bytes"], values["event-bytes"] = m.outputBytes, m.eventBytes
 		}
 	}

@@ -40,7 +40,8 @@ Unused queues without settings are removed automatically.`,
 					n, err := c.DeleteQueue(callCtx, name, records)
 					cancel()
 					switch {
-					case err == nil && records: // n does not include archived tasks
+					// --records also deletes archived tasks, which the returned count omits.
+					case err == nil && records:
 						a.Info("queue %s deleted, with %s and any archived tasks", name, phrase.Plural(int(n), "record"))
 					case err == nil:
 						a.Info("queue %s deleted, with %s", name, phrase.Plural(int(n), "record"))

@@ -25,7 +25,9 @@ import (
 
 // runTask is the command for one input.
 type runTask struct {
-	inputLabel string // inputLabel is fullInput, truncated to fit into a label. It is empty if the run has no inputs.
+	// inputLabel is the task's input, truncated to the maximum size of a task label. It is empty if
+	// the run has no inputs.
+	inputLabel string
 	fullInput  string
 	expanded   placeholder.Command // the command with its placeholders expanded, and its paths as the user typed them
 	payload    []byte
@@ -37,7 +39,9 @@ type runTask struct {
 
 	files    []cmdpayload.File
 	returned []string
-	sources  map[string]string // shared by the whole run; see fileLister.sources
+	// sources maps the real path of each transferred file to the name under which it is
+	// transferred. All tasks of the run share this map.
+	sources map[string]string
 }
 
 // parseTemplate parses the command and its placeholders.
@@ -205,7 +209,8 @@ func (b *commandBuilder) build(in argsource.Input) (t runTask, err error) {
 	return t, err
 }
 
-// encode computes the input label, identity and payload of t from its expanded command.
+// encode fills in t for one input. It records the input, and encodes the expanded command twice:
+// t.identity is the form that identifies the run, and t.payload the form that the worker receives.
 func (b *commandBuilder) encode(t *runTask, input string) (err error) {
 	t.fullInput = input
 	t.inputLabel = cmdline.Shorten(input, batchcmd.MaxLabelBytes)
@@ -213,7 +218,9 @@ func (b *commandBuilder) encode(t *runTask, input string) (err error) {
 		t.expanded.Env = make(map[string]string)
 	}
 	for _, variable := range b.flags.env {
-		if !strings.Contains(variable, "=") { // added after expansion, because a value from the caller's environment has no placeholders
+		// --env NAME copies the caller's value. It is added after the placeholders were expanded,
+		// so that the value is taken literally.
+		if !strings.Contains(variable, "=") {
 			t.expanded.Env[variable] = b.app.Getenv(variable)
 		}
 	}
@@ -245,7 +252,9 @@ func (b *commandBuilder) encode(t *runTask, input string) (err error) {
 func (b *commandBuilder) buildPayload(t *runTask, join func(dir, path string) string) *cmdpayload.Payload {
 	c := t.expanded
 	p := &cmdpayload.Payload{Argv: slices.Clone(c.Argv), Env: maps.Clone(c.Env), Dir: cmp.Or(c.Dir, b.cwd), Stdin: b.stdin}
-	if b.files != nil { // paths stay relative to the task's private directory
+	// With transferred files, the command runs in a private directory on the worker, so its paths
+	// must stay relative.
+	if b.files != nil {
 		p.Dir = ""
 		p.Files = t.files
 		p.Return = t.returned

@@ -23,9 +23,9 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// The same command line can have different inputs each time, for example because its run changes
-// the files that *.log matches. Its tasks therefore carry the digest of the command line without
-// the inputs. A new run uses that label to find earlier work that it would repeat.
+// The same command line can have different inputs each time, for example if the commands change the
+// files that *.log matches. Each task therefore has a label with the digest of the command line
+// without the inputs. A new run searches for that label to find earlier work that it would repeat.
 
 // commandLineDigest identifies a command line without its inputs, together with its working
 // directory. It omits environment variables that are likely to differ in a new terminal.
@@ -46,9 +46,12 @@ func commandLineDigest(a *app.App, f *runFlags, options string) string {
 }
 
 // checkEarlierRuns looks for earlier runs of the same command line, so that the new run does not
-// repeat the inputs of one that is still relevant. It may reject the new run, retire the earlier
-// one, or set r.adopted or r.sameKeyRun. If the token may not list tasks, it sets r.locksInputs
-// instead.
+// repeat the inputs of one that is still relevant. It may reject the new run, or cancel the earlier
+// one. It may also record an earlier run to continue in r.continuedRun, or one with the same
+// idempotency key in r.sameKeyRun.
+//
+// If the token may not list tasks, it sets r.usesUniqueKeys instead, so that the masters detect
+// repeated inputs.
 func (r *runner) checkEarlierRuns(ctx context.Context, now time.Time) error {
 	if r.plan.noInputs {
 		r.findUnfinishedDuplicateRun(ctx)
@@ -77,7 +80,9 @@ func (r *runner) checkEarlierRuns(ctx context.Context, now time.Time) error {
 			return err
 		case earlier[0].GetRequestId() == batchcmd.RunKeyPrefix+r.plan.digest:
 			r.sameKeyRun = earlier
-			return nil // the submit attaches to that run if it belongs to this token
+			// The earlier run has the same idempotency key. Submitting will attach to it if it
+			// belongs to this token.
+			return nil
 		}
 		for _, b := range earlier {
 			seen[b.GetId()] = true
@@ -93,9 +98,9 @@ func (r *runner) checkEarlierRuns(ctx context.Context, now time.Time) error {
 	return nil
 }
 
-// earlierTasks yields the tasks of the same command line that have not succeeded. It then yields
-// the newest task that has succeeded, because its run may have finished after the inputs were
-// listed.
+// earlierTasks yields the tasks that earlier runs of the same command line have submitted, and that
+// have not succeeded. Finally it yields the newest task that has succeeded. That task's run matters
+// too, because it may have finished after this invocation read its inputs.
 func (r *runner) earlierTasks(ctx context.Context) iter.Seq2[*taskraftv1.Task, error] {
 	return func(yield func(*taskraftv1.Task, error) bool) {
 		filter := client.TaskFilter{
@@ -114,8 +119,8 @@ func (r *runner) earlierTasks(ctx context.Context) iter.Seq2[*taskraftv1.Task, e
 	}
 }
 
-// loadRun returns all parts of the run that contains the batch id. If the token may not list
-// batches, it returns only that batch and the run's first part.
+// loadRun returns all batches of the run that contains the batch with the given id. If the token
+// may not list batches, it returns only that batch and the run's first one.
 func (r *runner) loadRun(ctx context.Context, id uint64) (batchcmd.Parts, error) {
 	b, err := r.client.Batch(ctx, id)
 	if err != nil {
@@ -135,8 +140,8 @@ func (r *runner) loadRun(ctx context.Context, id uint64) (batchcmd.Parts, error)
 	return known, nil
 }
 
-// checkOverlap rejects the new run if it shares inputs with an earlier run, unless it may replace
-// that run. In that case it retires the earlier run.
+// checkOverlap rejects the new run if it shares inputs with an earlier run. If the new run may
+// replace the earlier one, it cancels the earlier run instead.
 func (r *runner) checkOverlap(ctx context.Context, earlier batchcmd.Parts, now time.Time) error {
 	all := earlier.Sum()
 	finished := all.GetState() == taskraftv1.BatchState_BATCH_FINISHED
@@ -165,21 +170,24 @@ func (r *runner) checkOverlap(ctx context.Context, earlier batchcmd.Parts, now t
 	return stillRunningError(all.GetId())
 }
 
-// mayRerunSucceededInputs reports whether a run with different inputs may repeat the work of a finished run that
-// was never collected. Without this exception, one interruption would block a cron job for a week.
+// mayRerunSucceededInputs reports whether a new run with different inputs may repeat the work of a
+// finished run whose outcome was never shown to the user. If that were never allowed, one
+// interrupted run would block a cron job for a week.
 func (r *runner) mayRerunSucceededInputs(ctx context.Context, all *taskraftv1.Batch, now time.Time) bool {
 	if r.flags.resumes() || r.canPrompt() {
 		return false
 	}
-	if batchcmd.HasFiles(all) { // the cluster may have the only copies of the returned files
+	if batchcmd.HasFiles(all) { // Replace a run that transfers files only if it has partly failed without being interrupted, and keeps its idempotency key. In other cases the cluster may have the only copies of its returned files.
 		return r.failedButHoldsIdempotencyKey(ctx, all)
 	}
-	// A run that has finished since the inputs were listed may have removed some of them.
+	// Allow it only if the earlier run finished before this invocation started to read its inputs.
+	// A run that finished later may have removed some of those inputs.
 	return now.Sub(all.GetFinishTime().AsTime()) > r.checkedAt.Sub(r.plan.listTime)
 }
 
-// failedButHoldsIdempotencyKey reports whether a run has finished partly done without being interrupted, and
-// keeps its idempotency key even after that outcome has been reported.
+// failedButHoldsIdempotencyKey reports whether a run has finished with both successes and failures,
+// was not interrupted, and is one of the runs that keep their idempotency key after their outcome
+// was reported.
 func (r *runner) failedButHoldsIdempotencyKey(ctx context.Context, all *taskraftv1.Batch) bool {
 	interrupted := batchcmd.WasCancelled(all) && all.GetReason() != batchcmd.TooManyFailuresReason
 	finished := all.GetState() == taskraftv1.BatchState_BATCH_FINISHED
@@ -202,7 +210,9 @@ func (r *runner) sharesInput(ctx context.Context, earlier batchcmd.Parts, onlySu
 		if err != nil || r.plan.hasInput(t.GetSpec().GetLabels()[batchcmd.InputLabel]) {
 			return true, err
 		}
-		if r.flags.inputs.maxArgs > 1 { // removing one input shifts all groups, so compare individual words
+		// With --max-args, a task has several inputs, and removing one input changes those of all
+		// later tasks. So compare the individual words.
+		if r.flags.inputs.maxArgs > 1 {
 			group, complete := batchcmd.FullInput(ctx, r.app, r.client, t)
 			if !complete || slices.ContainsFunc(strings.Fields(group), r.plan.hasInput) {
 				return true, nil
@@ -227,10 +237,12 @@ func (r *runner) listRunTasks(ctx context.Context, run batchcmd.Parts, states ..
 	}
 }
 
-// assignUniqueKey is the fallback for checkEarlierRuns if the token may not list tasks. It gives the next
-// task a unique key that is derived from its input, so that the masters reject an input that is
-// unfinished in another run. With --max-args, the key is the position of the task's group, counted
-// from the last group.
+// assignUniqueKey gives the next task a unique key that is derived from its input. The masters then
+// reject the task if that input is unfinished in another run. This replaces checkEarlierRuns if the
+// token may not list tasks.
+//
+// With --max-args, a task has several inputs. Its key is then derived from its position, counted
+// from the run's last task.
 func (r *runner) assignUniqueKey(t *client.Task) {
 	if r.assignedKeys == nil {
 		r.assignedKeys = make(map[uint64]bool)
@@ -248,8 +260,8 @@ func (r *runner) assignUniqueKey(t *client.Task) {
 	}
 }
 
-// explainUniqueKeyConflict converts a conflict on a key from assignUniqueKey into an error that names the run
-// holding the key. It returns other errors unchanged.
+// explainUniqueKeyConflict converts the masters' rejection of a duplicate unique key into an error
+// that names the run which holds that key. It returns other errors unchanged.
 func (r *runner) explainUniqueKeyConflict(ctx context.Context, err error) error {
 	e, ok := errors.AsType[*client.Error](err)
 	if !ok || e.Reason != reason.UniqueKeyTaken {
@@ -276,9 +288,9 @@ func (r *runner) isObsolete(all *taskraftv1.Batch, now time.Time) bool {
 	return hasExpired(all, now) || (r.flags.isFireAndForget() && finished && !batchcmd.WasCancelled(all))
 }
 
-// startOver retires an earlier run of the same commands. If that run is partly done, and the user
-// has neither passed --again nor been prompted, it mentions that --resume would have run fewer
-// tasks.
+// startOver cancels an earlier run of the same commands, so that a new run can start. If some tasks
+// of that run have succeeded and others have not, it mentions that --resume would run fewer tasks.
+// It omits that notice if the user has passed --again or was prompted.
 func (r *runner) startOver(ctx context.Context, earlier batchcmd.Parts) error {
 	if err := ctx.Err(); err != nil { // the user pressed Ctrl-C at the prompt
 		return err
@@ -289,7 +301,7 @@ func (r *runner) startOver(ctx context.Context, earlier batchcmd.Parts) error {
 	return r.cancelAndReleaseRun(ctx, earlier)
 }
 
-// cancelAndReleaseRun cancels an earlier run and releases its idempotency key. It waits for the run's
+// cancelAndReleaseRun cancels an earlier run and frees its idempotency key. It waits for the run's
 // commands to stop, so that they do not overlap with the new ones.
 func (r *runner) cancelAndReleaseRun(ctx context.Context, earlier batchcmd.Parts) error {
 	if _, err := batchcmd.CancelParts(ctx, r.app, r.client, earlier, reasonStartedAgain); err != nil {
@@ -299,8 +311,8 @@ func (r *runner) cancelAndReleaseRun(ctx context.Context, earlier batchcmd.Parts
 		return err
 	}
 	batchcmd.ResetJobs(ctx, r.app, r.client, earlier)
-	// The records of a reported run must not outlast those of its successor, or --resume would
-	// mistake it for the latest run.
+	// If the earlier run's outcome was already reported, stop keeping its results too. If its task
+	// records outlasted those of the new run, --resume would mistake it for the latest run.
 	reported := earlier[0].GetRequestId() == ""
 	return batchcmd.ReleaseRun(ctx, r.app, r.client, earlier, reported || r.flags.again || batchcmd.HasFiles(earlier[0]))
 }

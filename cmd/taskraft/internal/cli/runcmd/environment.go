@@ -37,7 +37,8 @@ func (b *commandBuilder) prefersBash() bool {
 // warns about the differences that remain.
 func (b *commandBuilder) adapt(p *cmdpayload.Payload, t *runTask) {
 	dir := p.Dir
-	if b.files != nil { // the transferred files come from the current directory
+	// Look for the script in the current directory, from which the transferred files are sent.
+	if b.files != nil {
 		dir = b.cwd
 	}
 	needs := b.scanner.Scan(t.expanded.Argv, dir)
@@ -50,8 +51,9 @@ func (b *commandBuilder) adapt(p *cmdpayload.Payload, t *runTask) {
 	}
 	required := b.checkVariables(needs.Variables, p.Env)
 	p.Argv[needs.Script] = b.umaskPrefix(needs.Script > 0) + requiredVariablesScript(needs.Script > 0, required) + p.Argv[needs.Script]
-	// Let the worker check the variables too, so that it can pass the task to another worker. That
-	// is not possible if a wrapper may set variables before the script starts.
+	// Also list the required variables for the worker, so that a worker that lacks one can leave
+	// the task to another. Skip that if a wrapper starts the script, because the wrapper may set
+	// the variables.
 	direct := needs.Script == 0 || (app.HasWord("sh bash", p.Argv[0]) && p.Argv[1] == "-c")
 	if direct && len(required) > 0 {
 		p.Env[cmdpayload.RequiredEnvVariable] = strings.Join(required, " ")

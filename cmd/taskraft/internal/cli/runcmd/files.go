@@ -36,22 +36,23 @@ func (f *fileFlags) rows() settings.Table {
 
 func (f *fileFlags) hasFiles() bool { return len(f.base)+len(f.transfer)+len(f.returned) > 0 }
 
-// nameTemplate returns a template with all placeholders in the names of --transferfile and
-// --return.
+// nameTemplate parses all file names of --transferfile and --return as one template, so that the
+// caller can find out which placeholders they use.
 func (f *fileFlags) nameTemplate(replace string) *placeholder.Template {
 	return placeholder.Parse(placeholder.Command{Dir: strings.Join(slices.Concat(f.transfer, f.returned), " ")}, placeholder.Options{Replace: replace})
 }
 
-// fileLister determines and validates the files of each input in turn. It reads each file only
-// once.
+// fileLister determines, for each input of a run in turn, which files its task sends to the worker
+// and which it returns. It validates them, and reads each file only once.
 type fileLister struct {
 	flags         *runFlags
 	entriesByName map[string]cmdpayload.File
 	cwd           string
 
-	// The keys of these maps are real paths, because a symbolic link gives a file a second name.
-	sources  map[string]string // the name under which a file is transferred
-	returned map[string]int    // the number of the input that returns a file
+	// The keys of the two maps below are paths with symbolic links resolved, because a link gives a
+	// file a second name.
+	sources  map[string]string // maps a file to the name under which it is transferred
+	returned map[string]int    // maps a file to the number of the input whose task returns it
 }
 
 func newFileLister(f *runFlags, cwd string) *fileLister {
@@ -136,8 +137,8 @@ func cleanNames(flag string, names []string) ([]string, error) {
 	return slices.Compact(names), nil
 }
 
-// loadEntry reads a file to transfer and returns its entry for the payload. A base file also gets a
-// key under which workers cache it.
+// loadEntry reads a file to transfer, and returns its entry for the payload. A file from
+// --basefile, which is sent with every task, also gets a key under which workers cache it.
 func (l *fileLister) loadEntry(name string, isBaseFile bool) (cmdpayload.File, error) {
 	f, known := l.entriesByName[name]
 	if known {
@@ -186,8 +187,8 @@ func checkTransferred(p *cmdpayload.Payload) error {
 	return nil
 }
 
-// fillerAttachment is attached to a task that would have no attachment otherwise. Only tasks with
-// an attachment are withheld from workers that are too old to transfer files.
+// fillerAttachment is the content of a dummy attachment for a task that would otherwise have none.
+// The masters avoid workers that are too old to transfer files only if a task has an attachment.
 const fillerAttachment = "\n"
 
 // attachmentRefs returns the distinct blob references that a task with these files must attach.

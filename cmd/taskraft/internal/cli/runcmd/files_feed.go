@@ -16,15 +16,17 @@ import (
 )
 
 const (
-	// maxAwaitedTasks limits how many tasks of a run with files are unfinished or uncollected at a
-	// time.
+	// maxAwaitedTasks limits how many tasks of a run that transfers files are in progress at a
+	// time. A task counts until it has finished and its files have been downloaded.
 	maxAwaitedTasks = 5000
-	// collectBatchSize is how many finished tasks can queue up to be collected together.
+	// collectBatchSize is how many finished tasks can queue up to have their files downloaded
+	// together.
 	collectBatchSize = 64
 )
 
-// fileRunSubmitter submits a run with files part by part, as space becomes free in the cluster. When a task
-// finishes, the feeder fetches its files and releases their space. It does so independently of the
+// fileRunSubmitter submits a run that transfers files. The cluster has limited storage for those
+// files, so it submits one batch at a time as storage becomes free. When a task finishes, it
+// downloads the task's returned files and frees their storage. It works independently of the
 // printing, which can block on an earlier task or on a pipe.
 type fileRunSubmitter struct {
 	*runner
@@ -32,22 +34,25 @@ type fileRunSubmitter struct {
 	clusterLimit, queueLimit int64      // the cluster's --blob-bytes and the queue's --max-bytes
 
 	pending       []fileTask // tasks that have been read from the plan, but not submitted
-	partTaskLimit int        // the maximum number of tasks in the next part
-	reportedFull  bool       // the user has been told that the run is waiting for space
+	partTaskLimit int        // the maximum number of tasks in the next batch
+	reportedFull  bool       // the user has been told that the cluster has no room for the next task
 
 	resumedAt time.Time      // when the run was resumed, by the masters' clock, or zero
 	unretried []client.Ended // failed tasks that the bulk retry skipped when the run was resumed
 
 	feed          *batchcmd.Feed
 	awaitedTasks  map[uint64]fileTask
-	totalAwaited  int       // how many tasks have been added to watched so far
-	usage         blobUsage // the space used by watched and failed tasks
+	totalAwaited  int       // how many tasks have been added to awaitedTasks so far
+	usage         blobUsage // the storage used by the files of awaited and failed tasks
 	deadTaskCount int
-	stopped       bool  // no more parts will be submitted
-	stopErr       error // the reason for stopping, or nil if the summary shows it
+	stopped       bool // no more batches will be submitted
+	// stopErr is the error that stopped the submission. It is nil if failed or cancelled tasks
+	// stopped it, which the run's summary reports.
+	stopErr error
 }
 
-// collect prints the run's output while it submits the remaining parts and fetches the files.
+// collect prints the run's output while it submits the remaining batches and downloads the returned
+// files.
 func (f *fileRunSubmitter) collect(ctx context.Context, collectFlags batchcmd.CollectFlags) (reported bool, err error) {
 	f.feed = batchcmd.NewFeed(f.batches, f.plan.total)
 	f.awaitedTasks = make(map[uint64]fileTask)
@@ -97,8 +102,8 @@ func (f *fileRunSubmitter) awaitTasks(ctx context.Context, ids <-chan uint64, en
 	}
 }
 
-// submitAndFetchAll alternates between submitting a part and collecting finished tasks, until neither is left
-// to do.
+// submitAndFetchAll alternates between submitting a batch and downloading the files of finished
+// tasks, until neither is left to do.
 func (f *fileRunSubmitter) submitAndFetchAll(ctx context.Context, collectFlags batchcmd.CollectFlags, ids chan<- uint64, ended <-chan client.Ended) error {
 	records := bufio.NewReader(f.plan.spool.Reader())
 	var retry <-chan time.Time // the backoff timer after a rejection, or nil
@@ -146,8 +151,8 @@ func (f *fileRunSubmitter) submitAndFetchAll(ctx context.Context, collectFlags b
 	return context.Cause(ctx)
 }
 
-// startAwaitingSubmitted starts watching the submitted tasks that are not watched yet, up to
-// maxAwaitedTasks.
+// startAwaitingSubmitted starts waiting for the newly submitted tasks, by sending their ids to the
+// channel. It stops when maxAwaitedTasks are in progress.
 func (f *fileRunSubmitter) startAwaitingSubmitted(records *bufio.Reader, ids chan<- uint64) error {
 	for n := f.submittedCount(); f.totalAwaited < n && len(f.awaitedTasks) < maxAwaitedTasks; f.totalAwaited++ {
 		t, err := f.plan.readFileTask(records)
@@ -163,8 +168,9 @@ func (f *fileRunSubmitter) startAwaitingSubmitted(records *bufio.Reader, ids cha
 	return nil
 }
 
-// hasCapacity reports whether the next part fits within maxAwaitedTasks and the input budget. It is
-// true if no task is watched, because waiting would then free nothing.
+// hasCapacity reports whether the next batch may be submitted. Its tasks must fit within
+// maxAwaitedTasks, and its files within the storage for input files. The result is true if no task
+// is in progress, because waiting would then free nothing.
 func (f *fileRunSubmitter) hasCapacity() bool {
 	if len(f.awaitedTasks)+maxFilePartTasks > maxAwaitedTasks {
 		return false
@@ -178,8 +184,8 @@ func (f *fileRunSubmitter) hasCapacity() bool {
 	return len(f.awaitedTasks) == 0 || f.usage.clusterBytes <= max(f.inputBudget(), before)
 }
 
-// submitNextBatchOrStop submits the next part, or stops the feeder. It returns false if it should be called again
-// after a delay.
+// submitNextBatchOrStop submits the next batch, or sets f.stopped if the run cannot continue. It
+// returns false if it should be called again after a delay.
 func (f *fileRunSubmitter) submitNextBatchOrStop(ctx context.Context) bool {
 	f.stopped = len(f.awaitedTasks) == 0 && f.usage.clusterBytes > f.inputBudget()
 	if f.stopped {
@@ -198,8 +204,9 @@ func (f *fileRunSubmitter) submitNextBatchOrStop(ctx context.Context) bool {
 	return true
 }
 
-// stopIfFailedOrCancelled stops the feeder after too many failures, or if the run was cancelled. It
-// then cancels all parts again, because one may have been added concurrently.
+// stopIfFailedOrCancelled stops the submission after too many failures, or if the run was
+// cancelled. It then cancels all of the run's batches again, because one may have been added
+// concurrently.
 func (f *fileRunSubmitter) stopIfFailedOrCancelled(ctx context.Context, collectFlags batchcmd.CollectFlags, group []client.Ended) error {
 	var cancelledBatch uint64 // the batch of a cancelled task, or 0
 	for _, e := range group {

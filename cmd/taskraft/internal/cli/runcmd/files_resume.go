@@ -9,11 +9,12 @@ import (
 	"github.com/taskraft/taskraft/rpc/reason"
 )
 
-// The bulk retry that resumes a run skips the tasks that do not fit into their queue. The feeder
-// retries them as the queue drains, before it submits anything new.
+// The bulk retry that resumes a run skips the tasks that do not fit into their queue.
+// fileRunSubmitter retries them one by one as the queue drains, before it submits anything new.
 
-// takeUnretriedTasks moves the unsuccessful tasks that have not run again since the run was resumed
-// from group to f.skipped. It returns the rest.
+// takeUnretriedTasks moves the tasks that the bulk retry has skipped from group to f.unretried, and
+// returns the other tasks. A task was skipped if it has not succeeded, and finished before the run
+// was resumed.
 func (f *fileRunSubmitter) takeUnretriedTasks(group []client.Ended) []client.Ended {
 	return slices.DeleteFunc(group, func(e client.Ended) bool {
 		skipped := e.Task != nil && client.Success(e.Task) != nil && !e.Task.GetFinishTime().AsTime().After(f.resumedAt)
@@ -24,8 +25,8 @@ func (f *fileRunSubmitter) takeUnretriedTasks(group []client.Ended) []client.End
 	})
 }
 
-// retryNextUnretriedTask retries the first task in f.skipped, and watches it again. Like submitNextBatchOrStop, it returns
-// false if it should be called again after a delay.
+// retryNextUnretriedTask retries the first task in f.unretried, and starts waiting for it again. It
+// returns false if it should be called again after a delay.
 func (f *fileRunSubmitter) retryNextUnretriedTask(ctx context.Context, ids chan<- uint64) bool {
 	// finish the call on Ctrl-C, so that the retry cannot arrive after the run's cancellation
 	ctx, cancel := f.app.CallContext(context.WithoutCancel(ctx))

@@ -13,8 +13,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// fetchAndRelease fetches the files of finished tasks, and then releases their attachments. A
-// failed task keeps its attachments for a retry.
+// fetchAndRelease downloads the files that finished tasks have returned. It then tells the masters
+// to free the storage of those tasks' files. A failed task keeps its files for a retry.
 func (f *fileRunSubmitter) fetchAndRelease(ctx context.Context, group []client.Ended) error {
 	err := blobcall.ForEachConcurrently(group, func(e client.Ended) error {
 		err := f.fetchFiles(ctx, e.Task, f.awaitedTasks[e.ID].returned)

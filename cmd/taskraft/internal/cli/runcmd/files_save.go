@@ -23,7 +23,7 @@ import (
 // returnDir is the directory that receives the returned files. Several goroutines can use it.
 type returnDir struct {
 	root    *os.Root
-	sources map[string]string // see fileLister.sources
+	sources map[string]string // maps the real path of each transferred file to its name in the task
 
 	mu     sync.Mutex
 	saved  map[string]string // maps each name that a successful task has returned to the blob reference of its content
@@ -56,9 +56,10 @@ func openReturnDir(dir string, sources map[string]string) (*returnDir, error) {
 	return d, nil
 }
 
-// save writes a task's files. The worker is not trusted: it determines their content, but only
-// names at or below the requested ones are accepted. If some files cannot be stored under their
-// names, save writes the others and returns an error that wraps client.ErrOutputIncomplete.
+// save writes the files that a task has returned. The worker is not trusted, so save ignores every
+// file that is neither requested by --return nor inside a requested directory. If some files cannot
+// be stored under their names, save writes the others and returns an error that wraps
+// client.ErrOutputIncomplete.
 func (d *returnDir) save(r returnedFiles) (missingErr error) {
 	var found []string
 	var created []commandresult.File // the directories that this call has created
@@ -110,7 +111,8 @@ func (d *returnDir) saveFile(r returnedFiles, file commandresult.File) (err erro
 	if file.Blob != "" {
 		file.Data, err = r.download(file.Blob)
 	}
-	// an earlier invocation has fetched and released the file
+	// If the cluster no longer has the file, assume that an earlier invocation has downloaded it
+	// and freed its storage.
 	alreadyCollected := exit.HasReason(err, reason.BlobGone) || exit.HasReason(err, reason.Forgotten)
 	switch {
 	case alreadyCollected && !d.hasContent(file.Name, file.Blob):
@@ -187,7 +189,8 @@ func (d *returnDir) claim(file commandresult.File) bool {
 	return true
 }
 
-// replaceFile writes a file atomically and durably, because the cluster's copy is released next.
+// replaceFile writes a file atomically and durably, because the cluster's copy is deleted once the
+// file has been saved.
 func replaceFile(root *os.Root, name string, file commandresult.File) error {
 	if err := root.MkdirAll(path.Dir(name), 0o777); err != nil {
 		return err

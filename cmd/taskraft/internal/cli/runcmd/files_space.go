@@ -16,8 +16,8 @@ import (
 // blobUsage tracks the space that the attachments of a set of tasks use.
 type blobUsage struct {
 	refCounts    map[string]int // the number of tasks for each blob reference
-	clusterBytes int64          // as the cluster counts it, which stores each distinct blob once
-	queueBytes   int64          // as the queue counts it, once for each task
+	clusterBytes int64          // the size for the cluster's limit, which counts each distinct blob once
+	queueBytes   int64          // the size for the queue's limit, which counts a blob once for each task
 }
 
 // add adds a task's attachments if delta is 1, and removes them if it is -1.
@@ -50,7 +50,8 @@ func (f *fileRunSubmitter) readLimits(ctx context.Context) error {
 	} else if status == nil {
 		return exit.With(exit.Conflict, "taskraft cluster finalize", "transferring files needs a cluster at feature level %d", feature.Blobs)
 	}
-	// if the token may not read the queue, rejected submits enforce its limit
+	// The token may not be allowed to read the queue. The queue's limit then shows only when the
+	// masters reject a submit.
 	q, _ := f.client.Queue(ctx, f.plan.queue(), client.WithLinearizable())
 	f.clusterLimit = int64(status.GetLimit())
 	f.queueLimit = cmp.Or(int64(q.GetSettings().GetMaxBytes()), math.MaxInt64)
@@ -65,8 +66,8 @@ func (f *fileRunSubmitter) readLimits(ctx context.Context) error {
 	return nil
 }
 
-// inputBudget returns the space that the run's input files may use. The other half of the limit is
-// left for returned files, without which the run could not drain.
+// inputBudget returns how many bytes of the cluster's blob storage the run's input files may use.
+// The other half is left for returned files, because tasks could not finish without room for them.
 func (f *fileRunSubmitter) inputBudget() int64 { return f.clusterLimit / 2 }
 
 func isOutOfSpace(err error) bool {

@@ -21,22 +21,23 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// A run with files is split into parts while it is submitted. A client that attaches later need not
-// split it at the same positions: the idempotency key of a part finds its batch, whose size
-// determines where the next part starts.
+// A run that transfers files is split into batches while it is submitted. A client that attaches
+// later need not split it at the same positions. It finds each existing batch by its idempotency
+// key, and that batch's size determines where the next one starts.
 
 const (
-	// These limits make a part fit into one message, so that it is accepted or rejected before any
-	// upload.
+	// These limits make a batch fit into one message, so that it is accepted or rejected before any
+	// file is uploaded.
 	maxFilePartTasks, maxFilePartSpecBytes = 500, 256 << 10
-	// maxFilePartUploadBytes limits the files of a part, so that all uploads finish before the
-	// first one expires.
+	// maxFilePartUploadBytes limits the total size of a batch's files. An upload expires if no task
+	// uses it in time, so the last file must be uploaded before the first one expires.
 	maxFilePartUploadBytes = 32 << 20
-	// feedRetryDelay is the backoff after a part has been rejected for lack of space.
+	// feedRetryDelay is the backoff after the masters have rejected a batch for lack of storage.
 	feedRetryDelay = 250 * time.Millisecond
 )
 
-// fileTask is a task of a run with files.
+// fileTask is a task with the files that it sends to its worker, and the names of those that it
+// returns.
 type fileTask struct {
 	client.Task
 	files    []cmdpayload.File
@@ -72,11 +73,11 @@ func (f *fileRunSubmitter) readAhead(n int) error {
 	return nil
 }
 
-// nextPart returns the tasks for the next part: at least one, and few enough that several parts fit
-// into the available space.
+// nextPart returns the tasks for the next batch. It returns at least one, and few enough that the
+// files of several batches fit into the cluster's storage.
 func (f *fileRunSubmitter) nextPart() (part []client.Task, _ error) {
 	var usage blobUsage
-	var firstBytes int64 // the space of the first task, which includes the base files
+	var firstBytes int64 // the storage that the first task needs, including the --basefile files that all tasks share
 	for size := 0; len(part) < min(f.partTaskLimit, f.plan.total-f.submittedCount()); {
 		if err := f.readAhead(len(part) + 1); err != nil {
 			return nil, err
@@ -94,8 +95,8 @@ func (f *fileRunSubmitter) nextPart() (part []client.Task, _ error) {
 	return part, nil
 }
 
-// submitNextPart creates or finds the next batch. If the masters do not have its files and upload
-// is false, it fails with NO_BLOB.
+// submitNextPart creates or finds the next batch. If the masters do not have the batch's files, it
+// uploads them if upload is set, and otherwise returns the masters' rejection (reason.NoBlob).
 func (f *fileRunSubmitter) submitNextPart(ctx context.Context, upload bool) (*taskraftv1.Batch, partOrigin, error) {
 	part, err := f.nextPart()
 	if err != nil {
@@ -122,7 +123,9 @@ func (f *fileRunSubmitter) submitNextPart(ctx context.Context, upload bool) (*ta
 	if err := f.readAhead(n); err != nil {
 		return nil, 0, err
 	}
-	if n != len(part) { // an earlier client split the run differently, which is not a change of options
+	// The batch exists with another size, because an earlier client split the run differently. Do
+	// not report that as a change of options.
+	if n != len(part) {
 		origin = partExisted
 	}
 	f.pending = slices.Delete(f.pending, 0, n)
@@ -130,9 +133,9 @@ func (f *fileRunSubmitter) submitNextPart(ctx context.Context, upload bool) (*ta
 	return b, origin, nil
 }
 
-// submitBatchBeforeWaiting is the counterpart of submitPart for a run with files. It creates or finds the
-// parts that are needed before the wait starts: the first part and those that already exist, or all
-// parts with --detach. After those it returns a nil batch.
+// submitBatchBeforeWaiting creates or finds the next batch that must be known before a run that
+// transfers files starts waiting for its tasks. Those are the first batch and the batches that
+// already exist, or all batches with --detach. After the last of them, it returns a nil batch.
 func (f *fileRunSubmitter) submitBatchBeforeWaiting(ctx context.Context) (*taskraftv1.Batch, partOrigin, error) {
 	needed := len(f.batches) == 0 || f.flags.detach
 	for needed || (f.attached && f.existingParts == len(f.batches)) {
@@ -152,7 +155,7 @@ func (f *fileRunSubmitter) submitBatchBeforeWaiting(ctx context.Context) (*taskr
 }
 
 func (f *fileRunSubmitter) upload(ctx context.Context, part []fileTask) error {
-	names := make(map[string]string) // maps blob references to file names, or to "" for fillerAttachment
+	names := make(map[string]string) // maps blob references to file names, or to "" for the dummy attachment
 	for _, t := range part {
 		for _, ref := range t.Attachments {
 			if i := slices.IndexFunc(t.files, func(file cmdpayload.File) bool { return file.Blob == ref }); i >= 0 {

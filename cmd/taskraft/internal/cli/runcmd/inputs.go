@@ -18,7 +18,7 @@ import (
 // inputFlags holds the flags and arguments that specify the inputs of a run.
 type inputFlags struct {
 	lines, tableFiles, ranges []string
-	words                     []string // the arguments from the first ::: on
+	words                     []string // the inputs given as arguments, starting with the first separator such as :::
 	null                      bool
 	colsep                    string
 	maxArgs                   int
@@ -98,7 +98,9 @@ func (s *inputSources) open() (argsource.Source, error) {
 	for _, o := range s.app.CommandLine().Options {
 		flags = append(flags, o.Name)
 	}
-	for _, flag := range append(flags, slices.Repeat([]string{"--each-line"}, len(f.lines))...) { // Options does not recognize the form -aFILE, so add any remaining files at the end
+	// Open the sources in the order of their flags. CommandLine does not recognize the form -aFILE,
+	// so any files of --each-line that are left over come last.
+	for _, flag := range append(flags, slices.Repeat([]string{"--each-line"}, len(f.lines))...) {
 		if len(remaining[flag]) == 0 {
 			continue
 		}
@@ -142,8 +144,8 @@ func (s *inputSources) push(source argsource.Source, paired bool) {
 	}
 }
 
-// add opens the source that a flag specifies. If paired is set, it is paired with the previous
-// source.
+// add opens the source of inputs that a flag specifies. If paired is set, as with ::::+, the source
+// is zipped with the previous one instead of being combined with each of its inputs.
 func (s *inputSources) add(flag, value string, paired bool) error {
 	if flag == "--range" {
 		list, limit := splitRangeAndJobLimit(value)

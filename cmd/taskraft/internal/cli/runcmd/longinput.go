@@ -12,8 +12,8 @@ import (
 // maxCommandBytes is roughly the size of the arguments that operating systems accept.
 const maxCommandBytes = 1 << 20
 
-// encodeWithInput encodes a payload. If the input is too long for its label, it also records the
-// input in the payload's environment, unless that makes the payload too large.
+// encodeWithInput encodes a payload. If the input is too long to be stored in a task label, it also
+// records the input in the payload's environment, unless that makes the payload too large.
 func encodeWithInput(p *cmdpayload.Payload, input string) ([]byte, error) {
 	withoutInput, err := p.Encode()
 	if err != nil || len(input) <= batchcmd.MaxLabelBytes {

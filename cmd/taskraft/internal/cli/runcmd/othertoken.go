@@ -8,18 +8,23 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// Each token has its own idempotency keys, so a command line attaches only to a run of the same
-// token. Attaching to another token's run would not be safe. It may belong to another person, whose
-// output this invocation would collect and release, and whose tasks Ctrl-C would cancel. A new run
-// therefore starts, with a warning.
+// Each token has its own idempotency keys, so a command line attaches only to a run that the same
+// token has started. If another token has started the same commands, a new run starts, with a
+// warning.
+//
+// Attaching would not be safe, because the other run may belong to another person. This invocation
+// would take that person's output and let the masters discard it, and Ctrl-C would cancel their
+// tasks.
 
-// findUnfinishedDuplicateRun sets r.sameKeyRun for a command without inputs. The result is used
-// only for a warning, so errors are ignored.
+// findUnfinishedDuplicateRun looks for an unfinished run with the same idempotency key as the new
+// run, and stores it in r.sameKeyRun. It is used for a command without inputs. The result only
+// leads to a warning, so errors are ignored.
 func (r *runner) findUnfinishedDuplicateRun(ctx context.Context) {
 	ctx, cancel := r.app.CallContext(ctx)
 	defer cancel()
 	for t, err := range r.earlierTasks(ctx) {
-		if err != nil || t.GetFinishTime() != nil { // a cron job can have thousands of finished runs
+		// Stop at the first finished task, because a cron job can have thousands of finished runs.
+		if err != nil || t.GetFinishTime() != nil {
 			return
 		}
 		b, err := r.client.Batch(ctx, t.GetBatch())
@@ -30,16 +35,17 @@ func (r *runner) findUnfinishedDuplicateRun(ctx context.Context) {
 	}
 }
 
-// warnOfOtherToken warns if first, the batch that the submit has just created, has the same
-// idempotency key as r.sameKeyRun. That means that another token started r.sameKeyRun.
+// warnOfOtherToken warns if another token has already started a run of the same commands. first is
+// the batch that this invocation has just created. If the earlier run in r.sameKeyRun has the same
+// idempotency key, it must belong to another token, or the submit would have attached to it.
 func (r *runner) warnOfOtherToken(ctx context.Context, first *taskraftv1.Batch, now time.Time) {
 	if r.sameKeyRun == nil || r.isObsolete(r.sameKeyRun.Sum(), now) {
 		return
 	}
 	ctx, cancel := r.app.CallContext(ctx)
 	defer cancel()
-	// Read the batch again. If it is this token's own run, it may have been collected or replaced
-	// since it was found, which released its key.
+	// Read the earlier batch again. If it belongs to this token, it may have given up its
+	// idempotency key since it was found, because its outcome was reported or it was replaced.
 	other, err := r.client.Batch(ctx, r.sameKeyRun[0].GetId())
 	if err != nil || other.GetId() == first.GetId() || other.GetRequestId() != first.GetRequestId() {
 		return

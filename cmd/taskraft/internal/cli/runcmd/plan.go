@@ -30,8 +30,8 @@ import (
 // line finds it again.
 
 const (
-	// A run is split into batches of at most this size, which bounds the memory of the client and
-	// of the masters' staging area.
+	// A run is split into batches of at most this size. That bounds the memory of the client, and
+	// the memory in which the masters hold a batch while it is uploaded.
 	maxPartTasks = 20_000
 	maxPartBytes = 16 << 20
 )
@@ -42,21 +42,21 @@ type runPlan struct {
 	name        string
 	digest      string    // identifies the run by its options and all of its commands
 	lineDigest  string    // the digest of the command line without its inputs
-	inputHashes []uint64  // sorted hashes of the input labels or, with --max-args, of the individual words
+	inputHashes []uint64  // sorted hashes of each task's input or, with --max-args, of its individual words
 	listTime    time.Time // when reading the inputs started
 	total       int
-	partSizes   []int // the number of tasks in each batch, unless the run has files
+	partSizes   []int // the number of tasks in each batch; unused if the run transfers files
 	noInputs    bool  // the command runs once, without inputs
 
 	background bool // a script may leave processes running
 
 	fileUsage        blobUsage         // the space that the files of all tasks need
-	sources          map[string]string // see fileLister.sources
+	sources          map[string]string // maps the real path of each transferred file to its name in the task
 	largestTaskBytes int64             // the size of the largest task, including its files
 
 	spool   batchcmd.Spool
 	reader  *bufio.Reader
-	partBuf []client.Task // the part that was read last, whose memory is reused
+	partBuf []client.Task // the tasks of the batch that was read last; the memory is reused
 }
 
 // baseTask returns a task with the options that all tasks of a run share.
@@ -70,7 +70,8 @@ func baseTask(a *app.App, f *runFlags) (client.Task, error) {
 	return t, err
 }
 
-// withInputAndPayload returns a copy of t with the input label and the payload for one input.
+// withInputAndPayload returns a copy of t that has the given payload, and the input in its label
+// batchcmd.InputLabel.
 func withInputAndPayload(t client.Task, input string, payload []byte) client.Task {
 	t.Payload = payload
 	if input != "" {
@@ -81,8 +82,9 @@ func withInputAndPayload(t client.Task, input string, payload []byte) client.Tas
 	return t
 }
 
-// size returns the bytes that a task counts towards maxPartBytes. It ignores the small amount that
-// adapting the command adds, so that every version splits a run at the same positions.
+// size returns the bytes that a task counts towards maxPartBytes. It ignores the few bytes that are
+// added to the payload for the caller's shell and environment, so that every version splits a run
+// at the same positions.
 func (t runTask) size() int { return max(len(t.identity), len(t.payload)/4) }
 
 // planRun reads and validates all inputs, and spools their commands. The caller must close the
@@ -93,11 +95,13 @@ func planRun(a *app.App, f *runFlags) (*runPlan, error) {
 		return nil, err
 	}
 	p := &runPlan{base: base, listTime: time.Now()}
-	// Options that only tune a run, such as --jobs, are not part of its identity. fmt prints maps
-	// in sorted order.
+	// The digest omits options that only tune a run, such as --jobs. It is deterministic although
+	// some options are maps, because fmt prints maps in sorted order.
 	digest := sha256.New()
 	options := fmt.Sprintf("%q %q %q %q %v\n", f.name, p.queue(), base.Require, base.Labels, base.Needs)
-	if f.files.hasFiles() { // files are released once collected, so a run belongs to one --return-dir
+	// Include --return-dir in the digest. The cluster deletes returned files once they are
+	// downloaded, so a run cannot deliver them to a second directory.
+	if f.files.hasFiles() {
 		dir, _ := filepath.Abs(f.files.returnDir) // forEachCommand reports this error
 		options += dir
 	}
@@ -171,7 +175,7 @@ func (p *runPlan) hasInput(label string) bool {
 	return found
 }
 
-// rewind makes readPart start again at the first part.
+// rewind makes readPart start again at the run's first task.
 func (p *runPlan) rewind() { p.reader = bufio.NewReaderSize(p.spool.Reader(), 64<<10) }
 
 // readPart returns the next n tasks, which are valid until the next call.

@@ -16,12 +16,15 @@ import (
 // Once a run's outcome has been reported to the user, the run releases its idempotency key, so the
 // same command line starts a new run. --resume finds the earlier run by its labels instead.
 
-// continueOrReplaceEarlierRun handles an earlier run of the same command line that has released its
-// idempotency key. It sets r.adopted if the new invocation should continue that run.
+// continueOrReplaceEarlierRun handles an earlier run of the same command line that has given up its
+// idempotency key, because its outcome was reported. If this invocation should continue that run
+// instead of starting a new one, it stores the run in r.continuedRun.
 func (r *runner) continueOrReplaceEarlierRun(ctx context.Context, earlier batchcmd.Parts, now time.Time) error {
 	all := earlier.Sum()
 	finished := all.GetState() == taskraftv1.BatchState_BATCH_FINISHED
-	if finished && r.sawIdenticalRun && batchcmd.IsPartlyDone(all) { // a newer run has already repeated this one, and a cron job can have thousands
+	// Skip this run without further calls, because a newer run has already repeated it. A cron job
+	// can have thousands of such runs.
+	if finished && r.sawIdenticalRun && batchcmd.IsPartlyDone(all) {
 		return nil
 	}
 	digest := batchcmd.FirstTaskSpec(ctx, r.app, r.client, all).GetLabels()[batchcmd.DigestLabel]
@@ -52,8 +55,8 @@ func (r *runner) isResumable(ctx context.Context, earlier batchcmd.Parts, now ti
 	if hasExpired(all, now) || all.GetReason() == reasonOutputClosed || all.GetReason() == reasonStartedAgain {
 		return false, nil
 	}
-	// A run without failures qualifies only if it was resumed, and then succeeded while no client
-	// was attached.
+	// A run without failures can be resumed only to print its output. That applies if it was
+	// resumed before, and then succeeded while no client was attached.
 	partlyDone := batchcmd.IsPartlyDone(all)
 	if !partlyDone && !(all.GetHoldsResults() && (r.flags.resumes() || r.canPrompt())) {
 		return false, nil
@@ -69,8 +72,8 @@ func (r *runner) isResumable(ctx context.Context, earlier batchcmd.Parts, now ti
 	return false, nil
 }
 
-// isLatest reports whether earlier is the most recent run of the command line that had the input of
-// its task t.
+// isLatest reports whether no later run of the same command line has repeated the input of t, which
+// is a task of the run earlier.
 func (r *runner) isLatest(ctx context.Context, earlier batchcmd.Parts, t *taskraftv1.Task) (bool, error) {
 	filter := client.TaskFilter{Queue: r.plan.queue(), Labels: map[string]string{batchcmd.LineLabel: r.plan.lineDigest}, Archived: new(false)}
 	for other, err := range r.client.List(ctx, filter.String(), client.WithLinearizable()) { // newest first
@@ -114,8 +117,9 @@ func (r *runner) shouldResume(ctx context.Context, all *taskraftv1.Batch) bool {
 	return r.flags.resume
 }
 
-// findBatchInContinuedRun returns the adopted run's batch for the next part, which has the given idempotency
-// key unless it is the first. It returns nil if there is none.
+// findBatchInContinuedRun returns the existing batch of r.continuedRun that takes the place of the
+// next batch to submit, or nil if there is none. Any batch but the first is found by its
+// idempotency key.
 func (r *runner) findBatchInContinuedRun(key string) *taskraftv1.Batch {
 	for _, b := range r.continuedRun {
 		if len(r.batches) == 0 || b.GetRequestId() == key {

@@ -31,13 +31,16 @@ type runFlags struct {
 	dryRun, detach, again        bool
 	onInterrupt                  string
 
-	resume    bool
-	resumeRow *settings.Row // its origin tells whether the flag or the environment variable has set resume
+	resume bool
+	// resumeRow is the definition of --resume. It records whether the value came from the flag or
+	// from the environment variable.
+	resumeRow *settings.Row
 }
 
-// isFireAndForget reports whether this invocation starts a run that may never be collected: it has
-// --detach and no --return, and --resume is not on its command line. Such an invocation must start
-// a new run instead of attaching to a finished one, such as that of the night before.
+// isFireAndForget reports whether this invocation starts a run whose results the user may never
+// fetch. That is the case if it has --detach, no --return, and no --resume on its command line.
+// Such an invocation must start a new run instead of attaching to a finished one, such as that of
+// the night before.
 func (f *runFlags) isFireAndForget() bool {
 	return f.detach && len(f.files.returned) == 0 && !(f.resume && f.resumeRow.Origin().Kind == "flag")
 }
@@ -158,7 +161,9 @@ Exit codes: 0 if every task succeeded and all output was printed, 3 if any task 
 
 func (f *runFlags) checkArgs(_ *cobra.Command, args []string) []settings.Problem {
 	f.command, f.inputs.words = app.CutInputs(args)
-	if slices.Contains(f.inputs.words, "--dry-run") || slices.Contains(f.inputs.words, "--dryrun") { // as an input, it would let all commands really run
+	// Reject --dry-run among the inputs. It would be taken as an input, and all commands would
+	// really run.
+	if slices.Contains(f.inputs.words, "--dry-run") || slices.Contains(f.inputs.words, "--dryrun") {
 		return []settings.Problem{{Where: "--dry-run", Problem: "comes after :::, where it would be an input", Do: "put it before the command"}}
 	}
 	return taskcmd.CheckArgv(args)

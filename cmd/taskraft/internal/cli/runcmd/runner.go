@@ -34,15 +34,15 @@ type runner struct {
 	continuedRun  batchcmd.Parts    // an earlier run without an idempotency key that this invocation continues
 	sameKeyRun    batchcmd.Parts    // an earlier run with the same idempotency key, which may belong to another token
 	attached      bool              // the run existed before this invocation
-	existingParts int               // how many of its batches already existed
+	existingParts int               // how many of the run's batches already existed
 	fileSubmitter *fileRunSubmitter // nil if the run transfers no files
 
-	sawIdenticalRun bool      // continueOrReplaceEarlierRun has seen a partly done run of the same commands
+	sawIdenticalRun bool      // an earlier run of the same commands was found that has partly failed
 	checkedAt       time.Time // the local time at which the masters' time was read
 
-	usesUniqueKeys bool // see assignUniqueKey
+	usesUniqueKeys bool // tasks get unique keys, because the token may not search for earlier runs
 	assignedKeys   map[uint64]bool
-	tasksLeftToKey uint64 // the number of input groups that assignUniqueKey has not handled yet
+	tasksLeftToKey uint64 // the number of tasks that have not been passed to assignUniqueKey yet
 }
 
 func (r *runner) run(ctx context.Context) error {
@@ -69,7 +69,8 @@ func (r *runner) run(ctx context.Context) error {
 		return err
 	case ctx.Err() != nil:
 		return r.handleInterrupt(ctx)
-	case err != nil && r.submittedCount() == r.plan.total: // all parts exist, so resuming has failed
+	// All batches exist, so the error comes from resuming the run and not from submitting it.
+	case err != nil && r.submittedCount() == r.plan.total:
 		return err
 	case err != nil:
 		r.app.Info("taskraft: batch %d has %d of %d tasks; run the same command again to continue", r.batches[0].GetId(), r.batches.Sum().GetTotal(), r.plan.total)

@@ -21,14 +21,16 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// The first batch of a run has the run's digest as its idempotency key, so submitting it again
-// attaches to the run. The key is released once the run's outcome has been reported (see
-// batchcmd.CloseRun). The keys of further batches derive from the id of the first. They therefore
-// belong to this run only, and a client that is still attaching cannot create them twice.
+// The idempotency key of a run's first batch is the digest of the run's commands and options.
+// Submitting the same run again therefore finds that batch, and attaches to the run. The key is
+// freed once the run's outcome has been reported (see batchcmd.CloseRun).
+//
+// The keys of the other batches are derived from the id of the first. They therefore belong to this
+// run only, and a client that is still attaching cannot create those batches twice.
 
 const (
-	// runResultRetention is how long the masters keep the results of a finished run that has not
-	// been collected.
+	// runResultRetention is how long the masters keep the results of a finished run that no client
+	// has fetched.
 	runResultRetention = 7 * 24 * time.Hour
 	maxBatchNameBytes  = 128
 )
@@ -58,7 +60,9 @@ func (r *runner) submit(ctx context.Context) error {
 			break
 		}
 		if len(r.batches) == 0 && origin != partCreated {
-			if b.GetSubmitTime().AsTime().Before(startTime) { // a newer batch may be this invocation's own, found again after a lost response
+			// Only a batch from before this invocation may be replaced. A newer one may have been
+			// created by this invocation, and found again after a lost response.
+			if b.GetSubmitTime().AsTime().Before(startTime) {
 				if dropped, err := r.startOverIfNeeded(ctx, b, startTime); err != nil {
 					return err
 				} else if dropped {
@@ -99,8 +103,9 @@ func (r *runner) hasDifferentOptions(ctx context.Context, first *taskraftv1.Batc
 	if r.continuedRun == nil && old.GetLabels()[batchcmd.DigestLabel] == wanted.Labels[batchcmd.DigestLabel] {
 		return true
 	}
-	// Either the run was adopted and the masters have compared nothing, or they found a difference
-	// in DigestLabel, which --resume alone causes. Compare the main options here.
+	// Compare the main options here, because the masters' answer is of no use. They have compared
+	// nothing if this invocation continues a run without an idempotency key. Otherwise they have
+	// seen a different DigestLabel, which adding or removing --resume is enough to cause.
 	return old.GetTimeout().AsDuration() != wanted.Timeout || int(old.GetMaxAttempts()) != wanted.MaxAttempts || old.GetConcurrencyKey() != wanted.ConcurrencyKey
 }
 
@@ -112,7 +117,7 @@ func (r *runner) submittedCount() (n int) {
 	return n
 }
 
-// rewind restarts the submission at the first part.
+// rewind restarts the submission at the run's first task.
 func (r *runner) rewind() {
 	r.plan.rewind()
 	r.assignedKeys = nil
@@ -127,7 +132,8 @@ func (r *runner) checkCluster(ctx context.Context) (time.Time, error) {
 	ctx, cancel := r.app.CallContext(ctx)
 	defer cancel()
 	tooOld := exit.With(exit.Conflict, "taskraft cluster finalize\nuntil all masters are upgraded, use taskraft submit", "taskraft run needs a cluster at feature level %d", feature.Output)
-	// probes the feature level, and has no effect because batch 0 does not exist
+	// This call only tests the cluster's feature level. It has no effect, because batch 0 does not
+	// exist.
 	err := r.client.ReleaseBatches(ctx, []uint64{0}, nil)
 	if exit.HasReason(err, reason.LevelRefused) {
 		return time.Time{}, tooOld
@@ -145,9 +151,9 @@ func (r *runner) checkCluster(ctx context.Context) (time.Time, error) {
 	return r.client.ForgetRequests(ctx)
 }
 
-// chooseContentType gives the tasks the content type of a run, unless a master is too old for it.
-// Such a master would not route the tasks by their program, so one missing program would keep all
-// of them from a worker.
+// chooseContentType gives the tasks the content type cmdpayload.RunContentType, unless one of the
+// masters is too old for it. An old master would not route such tasks by the program that they run.
+// A worker that lacks one of the programs would then get none of the tasks.
 func (r *runner) chooseContentType(ctx context.Context) error {
 	members, err := r.client.Members(ctx)
 	isOld := func(m *taskraftv1.Member) bool {
@@ -222,7 +228,7 @@ func (r *runner) submitBatch(ctx context.Context, suffix string, tasks []client.
 	}
 }
 
-// startOverIfNeeded retires an earlier run of the same commands if a new run should start instead,
+// startOverIfNeeded cancels an earlier run of the same commands if a new run should start instead,
 // and reports whether it did.
 func (r *runner) startOverIfNeeded(ctx context.Context, first *taskraftv1.Batch, now time.Time) (dropped bool, err error) {
 	if r.continuedRun != nil {
@@ -230,7 +236,7 @@ func (r *runner) startOverIfNeeded(ctx context.Context, first *taskraftv1.Batch,
 	}
 	earlier, err := batchcmd.LoadParts(ctx, r.app, r.client, first)
 	if errors.Is(err, client.ErrNotAllowed) && !r.flags.again && !r.flags.detach && !hasExpired(first, now) {
-		return false, nil // attaching works without listing the parts
+		return false, nil // attaching needs no permission to list the run's batches
 	} else if err != nil {
 		return false, err
 	}
@@ -243,7 +249,8 @@ func (r *runner) startOverIfNeeded(ctx context.Context, first *taskraftv1.Batch,
 }
 
 // attachOrResume tells the user that the run already exists. It retries all tasks that have not
-// succeeded if the run was cancelled or, with --resume, if it has finished partly done.
+// succeeded if the run was cancelled. With --resume, it also does so if the run has finished with
+// both successes and failures.
 func (r *runner) attachOrResume(ctx context.Context) error {
 	all := r.batches[:r.existingParts].Sum()
 	finished := all.GetState() == taskraftv1.BatchState_BATCH_FINISHED

@@ -22,7 +22,7 @@ import (
 type fileSchedule struct {
 	client.Schedule
 	location submitcmd.Location
-	warnings []string // about ambiguous values
+	warnings []string // warnings about ambiguous values in the file
 }
 
 const applyHelp = "taskraft schedule apply"

@@ -175,7 +175,9 @@ func (t *importedCrontab) matchSchedules(existing []*taskraftv1.Schedule) []*tas
 		}
 	}
 	var before, after []crontab.Job
-	var scheduleIndexes, jobIndexes []int // the indexes of before in existing, and of after in t.jobs
+	// scheduleIndexes[i] is the index in existing of before[i], and jobIndexes[i] is the index in
+	// t.jobs of after[i].
+	var scheduleIndexes, jobIndexes []int
 	for k, s := range existing {
 		if !taken[k] && scheduleImportID(s) == t.importID() {
 			before = append(before, old[k])
@@ -193,9 +195,11 @@ func (t *importedCrontab) matchSchedules(existing []*taskraftv1.Schedule) []*tas
 	return matches
 }
 
-// assignScheduleNames returns the name of each job's schedule. It warns if an edit affects a paused
-// schedule, or if a line is also in another file. A new job never gets the name of an existing
-// schedule, whose paused state and history it would inherit.
+// assignScheduleNames returns the name of each job's schedule. A new job never gets the name of an
+// existing schedule, because it would inherit that schedule's history and paused state.
+//
+// It warns if an edited line belongs to a paused schedule, and if a line was also imported from
+// another file.
 func assignScheduleNames(a *app.App, t *importedCrontab, existing []*taskraftv1.Schedule) []string {
 	names, taken := make([]string, len(t.jobs)), make(map[string]bool)
 	for _, s := range existing {

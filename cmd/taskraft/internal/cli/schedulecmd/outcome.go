@@ -42,7 +42,7 @@ func lastTaskOutcome(ctx context.Context, c *client.Client, listed *taskraftv1.S
 	runs := slices.Concat(s.GetActiveRuns(), []*taskraftv1.ScheduleRun{s.GetLastRun()}, s.GetHistory())
 	if i := slices.IndexFunc(runs, func(r *taskraftv1.ScheduleRun) bool { return r.GetTask() == id }); i >= 0 {
 		state = runs[i].GetState()
-	} else { // the schedule's lists of runs are truncated
+	} else { // the schedule lists only some of its runs, so fetch the task itself
 		t, err := c.Get(ctx, id)
 		if err != nil {
 			return "unknown"

@@ -56,7 +56,8 @@ func checkPermissions(ctx context.Context, a *app.App, c *client.Client, change 
 	if perms == nil {
 		return err
 	}
-	// A token that cannot submit at all can still preview a change, if it can compare the payloads.
+	// A dry run is allowed even for a token that cannot submit to any queue. Such a token needs the
+	// read role instead, so that the old and new payloads can be compared.
 	preview := change.dryRun && !perms.roles.Somewhere(rights.Submit)
 	for i, s := range change.apply {
 		task := change.specs[i].GetTask()

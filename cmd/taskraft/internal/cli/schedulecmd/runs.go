@@ -226,7 +226,8 @@ func printHistory(a *app.App, s *taskraftv1.Schedule) error {
 	return list.Close()
 }
 
-// runState is the state of a run's task, or "skipped".
+// runState returns the state of the task that a schedule has submitted for one fire time, or
+// "skipped" if it submitted none.
 func runState(r *taskraftv1.ScheduleRun) string {
 	switch {
 	case r == nil:

@@ -44,8 +44,8 @@ func guardDiskSpace(f *os.File, dataDir string) (io.Writer, error) {
 	return spaceGuardWriter{f, func() (datadir.Space, error) { return datadir.Measure(dataDir) }}, nil
 }
 
-// spaceGuardWriter measures the free space before each write, and fails if the write would leave
-// less than masterHeadroomBytes above the watermark.
+// spaceGuardWriter measures the free space before each write. It fails if the write would bring the
+// disk within masterHeadroomBytes of the point at which the master considers it low on space.
 type spaceGuardWriter struct {
 	to      io.Writer
 	measure func() (datadir.Space, error)

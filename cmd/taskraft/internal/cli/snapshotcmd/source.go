@@ -40,7 +40,9 @@ func upToDateSource(ctx context.Context, a *app.App, c *client.Client, from stri
 		return backupSource{addr: leader.Addr}, nil
 	case err == nil:
 		return backupSource{from, s.GetAppliedIndex()}, nil
-	case survey.Collect(ctx, a, c).Leader == "": // the masters still report the leader that they have just lost
+	// The reported leader did not respond, and no master is serving as leader. The masters have
+	// only just lost their leader, and still gave its address.
+	case survey.Collect(ctx, a, c).Leader == "":
 		return backupSource{}, noLeaderForBackupError()
 	}
 	return backupSource{}, err

@@ -83,8 +83,8 @@ func listClusterFiles(ctx context.Context, a *app.App, from storeFlags) (chain.R
 	return r, files, err
 }
 
-// listFilesWithHistory returns the result of listClusterFiles, followed by the files of that
-// cluster's history.
+// listFilesWithHistory returns the result of listClusterFiles, followed by the files that hold that
+// cluster's history: its archived tasks, stored output and events.
 func listFilesWithHistory(ctx context.Context, a *app.App, from storeFlags) (chain.Repository, []chain.File, error) {
 	r, files, err := listClusterFiles(ctx, a, from)
 	if err != nil || len(files) == 0 {
@@ -164,8 +164,9 @@ func verifyStore(ctx context.Context, a *app.App, from storeFlags) error {
 	})
 }
 
-// verifyHistory fails if the store has lost files of the history. It only warns about gaps, which
-// the cluster itself may have too.
+// verifyHistory checks the store's copy of the cluster's archived tasks, stored output and events.
+// It fails if the store has lost files. It only warns about gaps, which the cluster itself may have
+// too.
 func verifyHistory(ctx context.Context, a *app.App, r chain.Repository, location, cluster string) error {
 	switch report, err := mirror.Verify(ctx, r, cluster); {
 	case err != nil:

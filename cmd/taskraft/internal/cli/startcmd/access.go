@@ -125,7 +125,8 @@ func ensureToken(ctx context.Context, a *app.App, t *app.TokenClient, home *clus
 		if status.Code(err) == codes.AlreadyExists && file == adminTokenFile {
 			return c.RenewToken(ctx, &taskraftv1.RenewTokenRequest{Name: name, NewSecret: secret})
 		}
-		// Rotating the workers' token would lock out the other machines that use it.
+		// If the workers' token already exists, create one with a numbered name. Rotating its
+		// secret instead would lock out the other machines that use it.
 		for n := 2; status.Code(err) == codes.AlreadyExists; n++ {
 			_, err = c.CreateToken(ctx, &taskraftv1.CreateTokenRequest{Name: fmt.Sprint(name, "-", n), May: []string{role}, NewSecret: secret})
 		}

@@ -60,10 +60,12 @@ func initialAddress(ctx context.Context, a *app.App, home *clusterHome) hostAddr
 	return found[0]
 }
 
-// replacement returns the address in found that has replaced h on its interface, or h if there is
-// none. An IPv4 address also replaces an IPv6 address, and any address replaces offlineAddress. An
-// interface that is merely down, or has only IPv6 left, keeps h because it will probably get that
-// address back.
+// replacement returns the address in found that the master should move to, or h if it should stay.
+// An address on the same interface replaces h if h is gone and both have the same IP version, or if
+// it is IPv4 and h is IPv6. Any address replaces offlineAddress.
+//
+// h stays if its interface is merely down, or has only IPv6 left, because the interface will
+// probably get that address back.
 func (h hostAddress) replacement(found []hostAddress) hostAddress {
 	gone := !slices.Contains(found, h)
 	for _, next := range found {

@@ -94,7 +94,8 @@ func (h *clusterHome) workerFlags(masters string) flagValues {
 // stopTimeout returns how long a process with these flags may take to shut down.
 func (v flagValues) stopTimeout() time.Duration {
 	var drain time.Duration
-	// if the flag is unset, the extra minute covers its default
+	// If --drain-timeout is not set, parsing fails and drain stays 0. The extra minute below then
+	// covers the flag's default.
 	_ = settings.Duration(&drain, 0, 24*time.Hour).Set([]string{v.get("drain-timeout")})
 	return time.Minute + drain
 }

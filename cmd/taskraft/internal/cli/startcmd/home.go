@@ -38,7 +38,7 @@ type clusterHome struct {
 	dir                  string
 	isNew                bool       // settingsFile does not exist yet
 	settingsWorkedBefore bool       // the master has started successfully with these settings before
-	oneTime              flagValues // see oneTimeFlags
+	oneTime              flagValues // the flags that apply to this start only, and are not saved
 }
 
 const (

@@ -19,7 +19,7 @@ type localNode struct {
 	home           *clusterHome
 	supervisor     *supervisor.Supervisor
 	master, worker *supervisor.Child // nil until started
-	relay          *faultproxy.Proxy // see relayTo
+	relay          *faultproxy.Proxy // gives the worker a fixed loopback address for the master
 	fail           context.CancelCauseFunc
 }
 

@@ -25,7 +25,7 @@ type taskFiles struct {
 	inputs        []*inputFile
 	base          client.Task // the options from the flags, which are the defaults for each task
 	isBatch       bool        // tasks may depend on each other, and a file may be empty
-	maxCacheBytes int         // bounds the memory for caching checked tasks
+	maxCacheBytes int         // bounds the memory for caching the tasks that were parsed during validation
 }
 
 // openTaskFiles opens the files that the flags name, skipping duplicates. The caller must call

@@ -12,15 +12,16 @@ import (
 )
 
 const (
-	// maxCheckedBytes bounds the memory for checked tasks. A file that does not fit is parsed again.
+	// maxCheckedBytes bounds the memory for caching the tasks that were parsed to validate the
+	// files. A file that does not fit is parsed again when it is submitted.
 	maxCheckedBytes = 64 << 20
 	// checkedGroupSize is the number of tasks that are encoded together.
 	checkedGroupSize = 32
 )
 
-// checkedTasks caches the tasks of one input that have passed the check, because parsing takes most
-// of the CPU time of `submit -f`. The tasks are stored encoded, because a client.Task takes
-// hundreds of bytes.
+// checkedTasks caches the tasks of one input file between validating and submitting them, because
+// parsing takes most of the CPU time of `submit -f`. The tasks are stored encoded, because a
+// client.Task takes hundreds of bytes.
 type checkedTasks struct {
 	groups   [][]byte // encoded SubmitTasksRequests, a message that has a fast codec
 	pending  taskraftv1.SubmitTasksRequest

@@ -70,7 +70,8 @@ func (p *pipeReader) buffer() (buffered []byte, complete bool, err error) {
 	return buffered, false, nil
 }
 
-// Read returns the data that follows the bytes returned by buffer.
+// Read implements io.Reader. It continues after the data that p.buffer has already read from the
+// pipe.
 func (p *pipeReader) Read(b []byte) (int, error) {
 	if len(p.unread) == 0 {
 		chunk, more := <-p.chunks

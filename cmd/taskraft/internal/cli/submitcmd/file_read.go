@@ -48,7 +48,7 @@ func (p Location) WrapError(err error) error {
 func (p Location) UsageError(err error, help string) error {
 	try := help + " --help"
 	if _, isSyntaxError := errors.AsType[*records.Error](err); isSyntaxError || errors.Is(err, records.ErrEmpty) {
-		try = "" // the problem is not an invalid key
+		try = "" // the list of valid keys would not help with a syntax error or an empty input
 	}
 	return exit.With(exit.Usage, try, "%w", p.WrapError(err))
 }
@@ -58,7 +58,7 @@ type fileTask struct {
 	client.Task
 	spec     *taskraftv1.TaskSpec // as written in the file, without the defaults from the flags
 	location Location
-	warnings []string // about ambiguous values
+	warnings []string // warnings about ambiguous values in the file
 }
 
 // taskRecordOptions tells package records which keys a task has, and how to interpret their values
@@ -66,12 +66,12 @@ type fileTask struct {
 var taskRecordOptions = RecordOptions("tasks")
 
 // RecordOptions returns the options for reading records that describe tasks. list is the key under
-// which a file may list the records, and more are the keys that a record has in addition to those
-// of a task.
+// which a file may list the records. A record may have the keys of a task, and also those given in
+// the parameter more.
 func RecordOptions(list string, more ...string) records.Options {
 	o := records.Options{List: list, Keys: append(more, "argv", "text", "json"), Objects: []string{"payload", "argv", "json", "task"}}
 	for _, key := range []string{"payload", "text", "json", "cmd", "argv"} {
-		o.Exact = append(o.Exact, key, "task."+key) // a schedule has its task under a key
+		o.Exact = append(o.Exact, key, "task."+key) // a schedule nests its task's keys under "task"
 	}
 	o.Texts = []string{"text", "argv", "selector"}
 	o.Values = []string{"payload", "json"}

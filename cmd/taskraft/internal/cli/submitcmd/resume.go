@@ -19,9 +19,9 @@ import (
 
 // resumePosition records how far a submit of files got. It is the value of --continue.
 //
-// done is the number of tasks that were accepted. uncertain is the number of tasks after those that
-// were sent in one call whose outcome is unknown. groupID is the request id that marked that call,
-// or "" if it had none.
+// done is the number of tasks that the masters have accepted. If the outcome of the next call is
+// unknown, unconfirmedCount is the number of tasks in that call. groupID is the request id by which
+// that call can be recognized, or "" if it had none.
 type resumePosition struct {
 	done, unconfirmedCount int
 	groupID                string
@@ -53,18 +53,21 @@ func (p *resumePosition) String() string {
 
 // fileProgress tracks a submitter's position in its input files.
 type fileProgress struct {
-	start            resumePosition // the position at which this submit resumes
-	current          resumePosition
-	lastSubmitted    Location   // the location of the last submitted task
-	tasksRead        int        // includes the tasks that earlier submits have sent
-	unconfirmedTasks []fileTask // the tasks read so far of the group whose response an earlier submit lost
+	start         resumePosition // the position at which this submit resumes
+	current       resumePosition
+	lastSubmitted Location // the location of the last submitted task
+	tasksRead     int      // includes the tasks that earlier submits have sent
+	// unconfirmedTasks collects, as they are read again, the tasks that an earlier submit sent in a
+	// call whose response was lost.
+	unconfirmedTasks []fileTask
 }
 
 // resume makes the submitter skip the tasks that an earlier submit of the same files has sent.
 func (s *submitter) resume(from resumePosition) { s.progress.start, s.progress.current = from, from }
 
-// addFromFile adds the next task of the files. It skips tasks that an earlier submit has sent, and
-// collects the tasks of the uncertain group until it can resolve that group.
+// addFromFile adds the next task of the files. It skips the tasks that the masters accepted from an
+// earlier submit. If the response to that submit's last call was lost, it first collects all tasks
+// of that call, and then finds out whether they must be sent again.
 func (s *submitter) addFromFile(ctx context.Context, t fileTask) error {
 	f := &s.progress
 	f.tasksRead++
@@ -83,10 +86,12 @@ func (s *submitter) addFromFile(ctx context.Context, t fileTask) error {
 	return s.resubmitUnconfirmedIfLost(ctx)
 }
 
-// sendGroup submits a group of tasks in one call. A group from files is marked with id, so that a
-// later submit can find out whether the group was accepted if the response is lost. If the masters
-// cannot store more request ids, the group is sent again without the mark, unless they may already
-// have accepted it from an earlier submit.
+// sendGroup submits a group of tasks in one call. If the tasks come from files, it tags the group
+// by using id as a request id. Should the response be lost, a later submit can then find out
+// whether the group was accepted.
+//
+// If the masters cannot store more request ids, the group is sent again without that id, unless
+// they may already have accepted it from an earlier submit.
 func (s *submitter) sendGroup(ctx context.Context, group []client.Task, locations []Location, id string) ([]client.Receipt, error) {
 	if len(locations) == 0 {
 		return s.client.SubmitMany(ctx, group)
@@ -108,18 +113,20 @@ func (s *submitter) sendGroup(ctx context.Context, group []client.Task, location
 	return receipts, err
 }
 
-// indexOfTaskToTag returns the index of the group's witness, or -1 if there is none. The witness is the
-// first task that has neither a request id nor a unique key. Once it is given a request id, the
-// masters know that id if and only if they have accepted the group. A task with a unique key cannot
-// serve, because it is not created while another task holds the key, and the masters then do not
-// store its request id.
+// indexOfTaskToTag returns the index of the task that will carry the request id of the whole group,
+// or -1 if no task can. The masters know that id if and only if they have accepted the group.
+//
+// It chooses the first task that has neither a request id nor a unique key. A task with a unique
+// key is unsuitable: it is not created while another task holds the key, and the masters then do
+// not store its request id.
 func indexOfTaskToTag(group []client.Task) int {
 	return slices.IndexFunc(group, func(t client.Task) bool { return t.RequestID == "" && t.UniqueKey == "" })
 }
 
-// assignGroupID sets id as the request id of the group's witness. If there is no witness, each task
-// without a request id gets one that is derived from id. A unique key alone would not stop a retry
-// from running the task again, because the key is released when its task finishes.
+// assignGroupID sets id as the request id of one task in the group, which indexOfTaskToTag chooses.
+// If no task is suitable, each task without a request id gets one that is derived from id. A unique
+// key alone would not stop a retry from running the task again, because the key is released when
+// its task finishes.
 func assignGroupID(group []client.Task, id string) {
 	if i := indexOfTaskToTag(group); i >= 0 {
 		group[i].RequestID = id
@@ -142,9 +149,9 @@ func removeGroupID(group []client.Task, id string) (changed bool) {
 	return changed
 }
 
-// resubmitUnconfirmedIfLost finds out whether the last group of an earlier submit was accepted, and
-// submits the group if it was not. It reuses the group's id, so that this step can itself be
-// repeated.
+// resubmitUnconfirmedIfLost finds out whether the masters accepted the last call of an earlier
+// submit, and sends that call's tasks again if they did not. It uses the same request id as that
+// call, so that it can itself be interrupted and repeated.
 func (s *submitter) resubmitUnconfirmedIfLost(ctx context.Context) error {
 	f := &s.progress
 	group := make([]client.Task, len(f.unconfirmedTasks))
@@ -175,10 +182,10 @@ func (s *submitter) resubmitUnconfirmedIfLost(ctx context.Context) error {
 	return s.recordReceipts(receipts)
 }
 
-// wasTaggedTaskAccepted reports whether the masters have accepted t, the witness of the uncertain
-// group. It submits two different tasks that both have the group's request id. The masters always
-// reject such a call, so it creates nothing, and their error says which existing task has that
-// request id.
+// wasTaggedTaskAccepted reports whether the masters have accepted t, the task that carried the
+// request id of an earlier call whose response was lost. It finds out by submitting t and a
+// different task with that same request id. The masters always reject such a call, so it creates
+// nothing, and their error says which existing task has the request id.
 func (s *submitter) wasTaggedTaskAccepted(ctx context.Context, t client.Task, location Location) (bool, error) {
 	ctx, cancel := s.app.CallContext(ctx)
 	defer cancel()

@@ -16,7 +16,8 @@ import (
 )
 
 const (
-	// maxTasksPerCall and maxBytesPerCall limit the size of a group, which is submitted in one call.
+	// maxTasksPerCall and maxBytesPerCall limit the size of a group of tasks that is submitted in
+	// one call.
 	maxTasksPerCall = 500
 	maxBytesPerCall = 512 << 10
 )
@@ -36,7 +37,7 @@ type submitter struct {
 	accepted         int
 	list             *show.List[Receipt]
 	out              *bufio.Writer // buffers the output of list; flushed by recordReceipts
-	silent           bool          // --wait prints results instead of ids
+	silent           bool          // ids are not printed, because --wait or --follow prints the results
 	group            []client.Task
 	groupBytes       int
 	locations        []Location // one for each task in group, if the tasks come from files

@@ -52,7 +52,8 @@ func HasUnreadStdin(a *app.App) (unread, inherited bool) {
 	parentStdin, err := os.Stat("/proc/" + strconv.Itoa(os.Getppid()) + "/fd/0")
 	inherited = err == nil && os.SameFile(info, parentStdin)
 	switch {
-	case info.Mode().IsRegular(): // a nonzero offset means that a shell loop is reading the file
+	// A file that was partly read does not count as unread, because a shell loop is reading it.
+	case info.Mode().IsRegular():
 		offset, err := f.Seek(0, io.SeekCurrent)
 		return err == nil && offset == 0 && info.Size() > 0, inherited
 	case info.Mode()&os.ModeNamedPipe == 0:

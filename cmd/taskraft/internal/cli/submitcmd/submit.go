@@ -102,7 +102,8 @@ func (f *Flags) TaskRows() settings.Table {
 // ScheduleFlags lists the flags of submit that also apply to a schedule's task.
 var ScheduleFlags = []string{"queue", "kind", "payload", "payload-file", "content-type", "priority", "delay", "timeout", "max-attempts", "backoff", "require", "needs", "label", "unique", "unique-until", "concurrency-key", "expires-in", "deadline", "retain", "complete-output", "broadcast", "acks", "late-joiners"}
 
-// ScheduleRows returns the rows of ScheduleFlags.
+// ScheduleRows returns the settings for the flags of submit that also apply to a schedule's task,
+// bound to f.
 func (f *Flags) ScheduleRows() settings.Table {
 	rows := slices.DeleteFunc(f.Rows(), func(r *settings.Row) bool { return !slices.Contains(ScheduleFlags, r.Flag) })
 	delay := rows.Find("delay") // a negative delay would ask for a start before the fire time
@@ -182,7 +183,9 @@ func (f *Flags) checkArgs(cmd *cobra.Command, args []string) []settings.Problem 
 	if f.Stdin && (len(args) == 0 || len(f.files) > 0) {
 		return []settings.Problem{{Where: "--stdin", Problem: "given without -- PROGRAM", Do: "use --payload-file - to pass standard input to a handler"}}
 	}
-	if dash < 0 && len(f.files) > 0 { // a shell has expanded -f *.jsonl
+	// Take the arguments as further files, because a shell expands -f *.jsonl to -f followed by
+	// several names.
+	if dash < 0 && len(f.files) > 0 {
 		f.files = append(f.files, args...)
 		return nil
 	}
@@ -345,7 +348,10 @@ func submitFromFlags(ctx context.Context, a *app.App, c *client.Client, f *Flags
 	s := newSubmitter(a, c, f)
 	if f.count == 1 {
 		err := s.submitOne(ctx, t)
-		if t.CompleteOutput && !f.completeOutput && exit.NeedsUpgrade(err) { // --wait must also work before an upgrade is finalized
+		// --wait or --follow has implied --complete-output, which the cluster's feature level does
+		// not support yet. Submit again without it, so that these flags work before an upgrade is
+		// finalized.
+		if t.CompleteOutput && !f.completeOutput && exit.NeedsUpgrade(err) {
 			t.CompleteOutput = false
 			err = s.submitOne(ctx, t)
 		}

@@ -11,7 +11,8 @@ type Warnings struct {
 	count int
 }
 
-// maxShownWarnings is enough to see what is wrong with a file.
+// maxShownWarnings is how many warnings are printed. A few are enough to see what is wrong with a
+// file.
 const maxShownWarnings = 5
 
 // Add reports the warnings about one record.

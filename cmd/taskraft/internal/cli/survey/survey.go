@@ -29,7 +29,8 @@ type Master struct {
 
 	Answer *taskraftv1.GetStatusResponse `json:"-"`
 
-	// Examine sets Sees and Stalled. See healthcheck.Master.
+	// Sees lists the members as this master sees them. Stalled is true if the master lags, and
+	// applied no entries while it was observed. [Cluster.Examine] sets both fields.
 	Sees    []*taskraftv1.Member `json:"-"`
 	Stalled bool                 `json:"-"`
 }
@@ -85,7 +86,8 @@ func (v *Cluster) nameUnreachable(ctx context.Context, c *client.Client) {
 	defer cancel()
 	members, err := c.Members(ctx)
 	if err != nil {
-		return // the addresses still identify the masters
+		// Ignore the error. The unreachable masters are then shown only by their addresses.
+		return
 	}
 	v.MergeMembers(members)
 }

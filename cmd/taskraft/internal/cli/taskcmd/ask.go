@@ -46,8 +46,9 @@ the task finishes without answering it.`,
 	})
 }
 
-// askError returns the error for a failed ask. If the wait was interrupted or timed out while the
-// task may still have the request, the error explains how to get the answer later.
+// askError returns the error for a failed `task ask`, which sends a request to a workflow and waits
+// for its answer. If the wait was interrupted or timed out while the task may still have the
+// request, the error explains how to get the answer later.
 func askError(ctx context.Context, err error, requestID string) error {
 	const try = "repeat the command with that --request-id to get the answer"
 	switch {

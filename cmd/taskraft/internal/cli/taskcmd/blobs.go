@@ -37,7 +37,8 @@ func LoadBlobs(ctx context.Context, a *app.App, c *client.Client, t *taskraftv1.
 	return t, err
 }
 
-// loadBlobsForStructuredOutput calls LoadBlobs only if the output format prints complete values.
+// loadBlobsForStructuredOutput calls LoadBlobs if the output format is JSON, JSON Lines or YAML.
+// The other formats do not print the contents of blobs, so it returns t unchanged for them.
 func loadBlobsForStructuredOutput(ctx context.Context, a *app.App, c *client.Client, t *taskraftv1.Task) (*taskraftv1.Task, error) {
 	if p := a.Printer(); p.IsHumanReadable() || p.Format == show.Name {
 		return t, nil

@@ -107,8 +107,9 @@ affected. The number of cancelled tasks is printed.`,
 	})
 }
 
-// bulkOperation describes a bulk cancel, retry or update, which the masters carry out as a sweep.
-// count returns the number of matching tasks, and start starts the sweep.
+// bulkOperation describes a bulk cancel, retry or update. The masters carry it out in the
+// background, and the API calls it a sweep. count returns the number of matching tasks, and start
+// starts the operation.
 type bulkOperation struct {
 	noun, plural   string // plural is needed only if adding an "s" is wrong
 	verb, pastVerb string // such as "retry" and "retried"
@@ -126,7 +127,7 @@ func (s *bulkOperation) formatCount(n uint64) string {
 }
 
 // runBulkOperation counts the matching tasks and asks for confirmation on a terminal. It then
-// starts the sweep, waits for it, and prints how many tasks were changed.
+// starts the operation, waits for the masters to finish it, and prints how many tasks were changed.
 func runBulkOperation(ctx context.Context, a *app.App, c *client.Client, s bulkOperation) error {
 	callCtx, cancel := a.CallContext(ctx)
 	n, err := s.count(callCtx)
@@ -164,7 +165,8 @@ func runBulkOperation(ctx context.Context, a *app.App, c *client.Client, s bulkO
 	return err
 }
 
-// awaitSweep polls a sweep until it has finished, and prints its progress.
+// awaitSweep polls the bulk operation (sweep) with the given id until it has finished, and prints
+// its progress.
 func awaitSweep(ctx context.Context, a *app.App, c *client.Client, id uint64, op bulkOperation) (*taskraftv1.Sweep, error) {
 	const pollInterval, progressInterval = 50 * time.Millisecond, 2 * time.Second
 	ticker := time.NewTicker(pollInterval)

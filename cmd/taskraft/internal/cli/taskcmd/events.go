@@ -73,7 +73,9 @@ cluster that includes the events from before the restore.`,
 // restored, it starts with the events from before the restore.
 func showEvents(ctx context.Context, a *app.App, q client.EventQuery, includePreRestore bool) error {
 	connect := a.WithReadCall
-	if q.Follow { // a stream receives the newest events anyway, and has no time limit
+	// With --follow, the call timeout must not apply. Catching up with the leader first is
+	// unnecessary too, because the stream delivers the newest events anyway.
+	if q.Follow {
 		connect = a.WithClient
 	}
 	return connect(ctx, func(ctx context.Context, c *client.Client) error {

@@ -22,7 +22,7 @@ const maxReasons = 5
 type WaitExplainer struct {
 	App           *app.App
 	Began         time.Time
-	reportedKeys  []string          // the keys of the reasons that were last reported
+	reportedKeys  []string          // identifies the explanations that were printed last, so that they are not repeated
 	attemptCounts map[uint64]uint32 // each task's number of attempts at the previous poll
 }
 
@@ -30,12 +30,15 @@ type WaitExplainer struct {
 type waitReason struct {
 	task *taskraftv1.Task
 	text string
-	key  string // equal for reasons that differ only in the worker that reports them
+	key  string // identifies the explanation, regardless of which worker reported the error in it
 }
 
-// Explain prints why the tasks are waiting, except for the reasons that it reported last time.
-// subject names the task or batch that the user waits for. A transient reason is reported only if
-// idle is set, the wait has lasted for ExplainTransientDelay, and there is no other reason.
+// Explain prints why the tasks are waiting, but does not repeat the explanations that it printed
+// last time. subject names the task or batch that the user waits for.
+//
+// A transient cause, such as busy workers, is reported only if there is no other cause, the wait
+// has lasted for ExplainTransientDelay, and idle is set. A caller that waits for a batch sets idle
+// if none of its tasks is running.
 func (e *WaitExplainer) Explain(ctx context.Context, c *client.Client, subject string, idle bool, tasks ...*taskraftv1.Task) {
 	reasons := e.selectReasons(tasks, idle && time.Since(e.Began) >= ExplainTransientDelay)
 	if len(reasons) == 0 {
@@ -62,10 +65,10 @@ func (e *WaitExplainer) selectReasons(tasks []*taskraftv1.Task, withTransient bo
 		r := waitReason{task: t}
 		var transient bool
 		r.text, transient = ExplainWaiting(t)
-		// Until every worker has released a task, the task is either running or waiting for a
-		// worker that has not tried it. That phase is long if there are many workers or busy
-		// workers, and it restarts whenever a worker attaches. So report the releases without
-		// waiting for the phase to end.
+		// A worker that cannot run a task gives it back. Until every worker has done so, the task
+		// is either running or waiting for a worker that has not tried it. That phase is long if
+		// there are many workers or busy workers, and it restarts whenever a worker attaches. So
+		// report the workers' refusals without waiting for the phase to end.
 		prevAttempts, seen := before[t.GetId()]
 		rejected := lastRejectedAttempt(t)
 		if rejected != nil && ((transient && t.GetState() == taskraftv1.TaskState_READY) || (t.GetState() == taskraftv1.TaskState_RUNNING && seen && prevAttempts != t.GetAttempts())) {

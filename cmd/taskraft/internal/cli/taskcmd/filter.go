@@ -43,7 +43,9 @@ func (f *filterFlags) rows(states []string) settings.Table {
 			Flag: "group", Short: "g", Arg: "GROUP", Value: settings.Text(&f.filter.Error, checkGroupID), Doc: "only DEAD tasks in this error group, as listed by taskraft dead groups", Example: "9a3f01c2d4e5b687",
 		})
 	}
-	if slices.Contains(states, "SUCCEEDED") { // bulk operations never touch the archive
+	// Offer --archived only for commands that read tasks, which are the ones that can select
+	// SUCCEEDED. Bulk operations never touch the archive.
+	if slices.Contains(states, "SUCCEEDED") {
 		rows = append(rows, &settings.Row{Flag: "archived", Value: settings.OptionalSwitch(&f.archived, &f.archivedSet), Doc: "only archived tasks; with =false, none of them"})
 	}
 	f.table = rows.MarkAsFilters()

@@ -97,7 +97,8 @@ byte.`,
 // showLogs prints the output that a task has produced so far.
 func showLogs(ctx context.Context, a *app.App, c *client.Client, id uint64, flags *logsFlags) (err error) {
 	p := outputPrinter{app: a, checkAttemptsWithoutOutcome: true}
-	if flags.attempt == 0 && !flags.stale { // masters of every version support this call
+	// Use Follow where possible, because masters of every version support it.
+	if flags.attempt == 0 && !flags.stale {
 		err = forEachWithTimeout(ctx, a, func(ctx context.Context) iter.Seq2[client.Update, error] {
 			return c.Follow(ctx, id, client.WithoutWaiting())
 		}, p.printUpdate)

@@ -62,7 +62,9 @@ func showManyLogs(ctx context.Context, a *app.App, c *client.Client, f *logsFlag
 	}
 	err := forEachWithTimeout(ctx, a, tasks, func(t *taskraftv1.Task) error {
 		switch {
-		case int(t.GetAttempts()) < f.attempt, LastFence(t) == 0 && t.GetAttempts() == 0: // a manual retry resets the count
+		// Skip a task that lacks the requested attempt, or that never ran. The attempt count alone
+		// does not show the latter, because a manual retry resets it.
+		case int(t.GetAttempts()) < f.attempt, LastFence(t) == 0 && t.GetAttempts() == 0:
 			return nil
 		case shown == f.limit && f.limit > 0:
 			return errLimitReached

@@ -87,7 +87,8 @@ func parseProgramResult(data []byte) *ProgramResult {
 			return r
 		}
 	}
-	if end := bytes.LastIndex(data, []byte(`,"`)); end > 0 { // the data was cut elsewhere, so drop the last field
+	// The data was not cut inside a string value, so drop the incomplete last field.
+	if end := bytes.LastIndex(data, []byte(`,"`)); end > 0 {
 		if r := new(ProgramResult); json.Unmarshal(append(bytes.Clone(data[:end]), '}'), r) == nil {
 			r.isPrefix = true
 			return r

@@ -10,8 +10,9 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// warnOfTruncatedAttempts reports each finished attempt whose printed output had no end mark. No later chunk
-// reveals such a gap, and its size is unknown.
+// warnOfTruncatedAttempts prints a notice for each finished attempt whose output may lack its end.
+// A worker marks the last chunk of an attempt's output, and this function looks for attempts
+// without that end mark. No later chunk reveals such a gap, and its size is unknown.
 func (p *outputPrinter) warnOfTruncatedAttempts(ctx context.Context, c *client.Client, opts ...client.ReadOption) error {
 	t := p.task
 	for _, printed := range append(slices.Clip(p.earlierAttempts), p.current) {
@@ -20,14 +21,16 @@ func (p *outputPrinter) warnOfTruncatedAttempts(ctx context.Context, c *client.C
 		}
 		ended := findEndedAttempt(t, printed.fence)
 		reported := commandresult.HasResult(ended)
-		if reported && printed.fence == LastFence(t) && RecordedOutput(t) != nil { // finishCommand compares this output with the result
+		// The task's result also holds this attempt's output, so finishCommand detects a missing
+		// end by comparing the two.
+		if reported && printed.fence == LastFence(t) && RecordedOutput(t) != nil {
 			continue
 		}
 		if !reported && !p.checkAttemptsWithoutOutcome {
 			continue
 		}
-		// Ask the masters, because the mark may have arrived in the meantime, and older masters do
-		// not keep it for every attempt.
+		// Ask the masters whether the stored output is complete. The chunk that marks its end may
+		// have arrived in the meantime, and older masters do not keep that chunk for every attempt.
 		stored, err := getAttemptOutput(ctx, p.app, c, t.GetId(), printed.fence, opts...)
 		switch {
 		case isOutputUnavailable(err), stored.GetComplete() && stored.GetSize() == printed.size:
@@ -35,7 +38,7 @@ func (p *outputPrinter) warnOfTruncatedAttempts(ctx context.Context, c *client.C
 			return err
 		case ended.GetCause() == "timed_out", ended.GetCause() == "cancelled": // the worker may still be sending output
 			p.printNotice("attempt %d was stopped, and may have written more", printed.number)
-		case t.GetSpec().GetKind() != ProgramKind && !t.GetSpec().GetCompleteOutput(): // older SDKs never send the mark
+		case t.GetSpec().GetKind() != ProgramKind && !t.GetSpec().GetCompleteOutput(): // older SDKs never mark the end of the output
 			p.printNotice("attempt %d: its end is not marked, so output after the first %s may be lost", printed.number, phrase.Plural(int(printed.size), "byte"))
 		default:
 			p.printNotice("attempt %d: any output after the first %s is lost", printed.number, phrase.Plural(int(printed.size), "byte"))

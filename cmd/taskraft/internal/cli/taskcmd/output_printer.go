@@ -27,11 +27,11 @@ type outputPrinter struct {
 	printedAny           bool   // some output has been printed
 	lineOpen             bool   // the last printed line has no newline yet
 	lostBytes            uint64 // the number of bytes that were reported as lost
-	someAttemptTruncated bool   // the end of some attempt's output was reported as lost
-	workerCrashed        bool   // the worker of an attempt with a lost end never reported
-	// checkAttemptsWithoutOutcome makes warnOfTruncatedAttempts also check attempts whose worker never reported
-	// an outcome. It is unset for a caller that waits for the task's outcome, because a retry has
-	// replaced such an attempt.
+	someAttemptTruncated bool   // the user was told that an attempt's output lacks its end
+	workerCrashed        bool   // an attempt's output lacks its end, and its worker never reported an outcome
+	// checkAttemptsWithoutOutcome enables the notice about truncated output for attempts whose
+	// worker never reported an outcome, as after a crash. A caller that waits for the task's
+	// outcome leaves it false, because a retry has replaced such an attempt.
 	checkAttemptsWithoutOutcome bool
 }
 
@@ -41,7 +41,7 @@ type printedAttempt struct {
 	number                   int
 	size                     uint64 // the offset after the last chunk
 	stdoutBytes, stderrBytes int
-	hasGaps                  bool   // bytes are missing before some of the printed bytes
+	hasGaps                  bool   // the printed output has a gap, because bytes were lost
 	unreportedLostBytes      uint64 // bytes missing after the printed bytes, not yet reported
 	sawLastChunk             bool
 }
@@ -156,8 +156,9 @@ func forEachWithTimeout[T any](ctx context.Context, a *app.App, items func(conte
 	return nil
 }
 
-// finish prints what the task's record adds to the printed output: the rest of a command's output,
-// or a handler's result. It returns an error if output is missing.
+// finish completes the printed output from the task's record. For a command, it prints any output
+// that only the result has. For a handler, it prints the result. It returns an error if output is
+// missing.
 func (p *outputPrinter) finish(ctx context.Context, c *client.Client, opts ...client.ReadOption) error {
 	defer p.endLine()
 	if err := p.warnOfTruncatedAttempts(ctx, c, opts...); err != nil {
@@ -173,7 +174,9 @@ func (p *outputPrinter) finish(ctx context.Context, c *client.Client, opts ...cl
 	}
 	p.reportDropped()
 	complete := (p.current.fence == LastFence(t) && p.current.sawLastChunk) || !t.GetSpec().GetCompleteOutput() || t.GetState() != taskraftv1.TaskState_SUCCEEDED
-	if !complete && p.current.fence != LastFence(t) { // only the masters know whether the last attempt wrote nothing
+	// No chunk of the last attempt has arrived. Ask the masters whether that attempt wrote nothing,
+	// or its output was lost.
+	if !complete && p.current.fence != LastFence(t) {
 		last, err := LastAttemptOutput(ctx, p.app, c, t, opts...)
 		if err != nil && !isOutputUnavailable(err) {
 			return err
@@ -183,8 +186,9 @@ func (p *outputPrinter) finish(ctx context.Context, c *client.Client, opts ...cl
 	return cmp.Or(printRecordedResult(p.app, t), p.checkComplete(complete || LastFence(t) == 0))
 }
 
-// finishCommand is finish for a command task, whose result contains all or a part of its output. It
-// prints from the result what the streamed output lacked.
+// finishCommand completes the printed output of a command task. The task's result contains all or a
+// part of the output, so finishCommand prints from there whatever the stream did not deliver. It
+// returns an error if output is still missing.
 func (p *outputPrinter) finishCommand() error {
 	t, recorded := p.task, RecordedOutput(p.task)
 	ended := t.GetEnded()
@@ -214,7 +218,8 @@ func (p *outputPrinter) finishCommand() error {
 	return p.checkComplete(true)
 }
 
-// finishAttempt is like finish, for the output of a single attempt.
+// finishAttempt completes the printed output of the single attempt that --attempt selects. It
+// returns an error if that attempt does not exist, or if some of its output is missing.
 func (p *outputPrinter) finishAttempt(ctx context.Context, c *client.Client, number int, found []*taskraftv1.AttemptOutput, opts ...client.ReadOption) error {
 	defer p.endLine()
 	if len(found) == 0 {

@@ -18,7 +18,7 @@ import (
 // MaxPayload is the size in bytes of the largest payload that any cluster accepts.
 const MaxPayload = blobref.MaxSize
 
-// ReadPayload returns the contents of file, or given if file is "".
+// ReadPayload returns the contents of the named file. If file is "", it returns the bytes in given.
 func ReadPayload(a *app.App, given []byte, file string) ([]byte, error) {
 	if file == "" {
 		return given, nil

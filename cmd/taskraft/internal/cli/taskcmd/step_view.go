@@ -153,8 +153,8 @@ func describeValue(s *taskraftv1.Step) string {
 	return text
 }
 
-// ordinalSuffix returns a suffix that distinguishes a later signal or try from the first one with
-// the same name. It returns "" for index 0.
+// ordinalSuffix returns a suffix such as " (number 2)", for a workflow that waits more than once
+// under the same name: for a repeated signal, or to retry a step. It returns "" for index 0.
 func ordinalSuffix(index uint32) string {
 	if index == 0 {
 		return ""

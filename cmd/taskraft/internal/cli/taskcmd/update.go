@@ -146,7 +146,10 @@ confirm. --dry-run lists them. The number of updated tasks is printed.`,
 			return bad
 		},
 		Check: func() []settings.Problem {
-			if changes.toChanges() == (client.Changes{}) && !slices.ContainsFunc(options[1:], func(r *settings.Row) bool { return isOnCommandLine(a, r) }) { // any flag other than --now either changes something or is reported as invalid
+			// Report a command that changes nothing. Skip that if a flag other than --now is
+			// present, because such a flag either changes something or has already been reported as
+			// invalid.
+			if changes.toChanges() == (client.Changes{}) && !slices.ContainsFunc(options[1:], func(r *settings.Row) bool { return isOnCommandLine(a, r) }) {
 				return []settings.Problem{{Where: "task update", Problem: "nothing is changed", Want: "at least one new option", Do: "for example --now, --priority 10 or --to-queue NAME"}}
 			}
 			return append(changes.check(), bulk.check()...)

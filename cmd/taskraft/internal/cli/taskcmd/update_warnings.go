@@ -10,10 +10,12 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// expiresBefore reports whether a task would expire or reach its deadline by the time start, if it
-// were updated or retried to start then.
+// expiresBefore reports whether a task would have expired or reached its deadline by the time
+// start, which is the new start time that an update or a retry would give it.
 func expiresBefore(t *taskraftv1.Task, start time.Time) bool {
-	if t.GetFinishTime() != nil { // a retry drops the expiry, and restarts the deadline
+	// The task has finished, so it would be retried. A retry removes its expiry time, and counts
+	// its deadline from now.
+	if t.GetFinishTime() != nil {
 		limit := t.GetSpec().GetDeadline().AsDuration()
 		return limit > 0 && time.Until(start).Round(time.Second) >= limit
 	}
@@ -21,8 +23,9 @@ func expiresBefore(t *taskraftv1.Task, start time.Time) bool {
 	return expires || (t.GetDeadlineTime() != nil && !start.Before(t.GetDeadlineTime().AsTime()))
 }
 
-// warnIfLeavingOrderedQueue warns if moving t to the queue to takes it out of an ordered queue that
-// is not paused. It skips the queues in checked, and adds each queue that it looks up.
+// warnIfLeavingOrderedQueue warns if t is moved out of an ordered queue that is not paused. The
+// parameter to is the destination queue. It skips the queues in checked, and adds each queue that
+// it looks up.
 func warnIfLeavingOrderedQueue(ctx context.Context, a *app.App, c *client.Client, t *taskraftv1.Task, to string, checked map[string]bool) {
 	from := t.GetSpec().GetQueue()
 	if to == "" || to == from || t.GetSpec().GetConcurrencyKey() == "" || checked[from] {
@@ -61,7 +64,8 @@ func warnAboutMatches(ctx context.Context, a *app.App, c *client.Client, filter 
 	if !strings.Contains(" "+filter, " state=") {
 		filter += " " + client.TaskFilter{States: defaultStates}.String()
 	}
-	a.CatchUp(ctx, c) // without a leader, the change itself fails
+	// Ignore a failure to reach the leader, because the update or retry then fails and reports it.
+	a.CatchUp(ctx, c)
 	ctx, cancel := a.CallContext(ctx)
 	defer cancel()
 	seen := 0

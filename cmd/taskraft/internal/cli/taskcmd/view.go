@@ -249,7 +249,9 @@ func describeResult(t *taskraftv1.Task) string {
 func taskSpecFields(t *taskraftv1.Task) []string {
 	fields := removeField(SpecFields(t.GetSpec()), "max attempts") // already shown in the "attempts" field
 	if t.GetKeptUntil() != nil || t.GetState() == taskraftv1.TaskState_DEAD {
-		fields = removeField(fields, "kept for") // a dead letter can be kept longer
+		// Omit the task's own retention period, which could mislead: a DEAD task can be kept
+		// longer, and otherwise "kept until" shows the actual time.
+		fields = removeField(fields, "kept for")
 	}
 	if i := slices.Index(fields, "after"); i >= 0 && t.GetWaitsFor() > 0 {
 		fields[i+1] += fmt.Sprintf(" (%d unfinished)", t.GetWaitsFor())
@@ -265,7 +267,9 @@ func attemptFields(t *taskraftv1.Task) []string {
 		return nil
 	}
 	label := "attempt"
-	if timeline.IsWorkflow(t) { // the number also grows with each suspension
+	// A workflow's attempt number also grows each time it is suspended and resumed, so it is
+	// labelled "run".
+	if timeline.IsWorkflow(t) {
 		label = "run"
 	}
 	return []string{

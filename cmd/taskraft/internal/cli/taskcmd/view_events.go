@@ -27,7 +27,8 @@ func printWithEvents(ctx context.Context, a *app.App, c *client.Client, id uint6
 	if mayHaveSteps(t) {
 		facts = readEvents(ctx, c, t)
 	}
-	if len(facts.Events) > 0 && t.GetFinishTime() == nil { // the record must not be older than the events
+	// Read an unfinished task again, so that its state is at least as recent as the events.
+	if len(facts.Events) > 0 && t.GetFinishTime() == nil {
 		if t, err = get(ctx, c, t.GetId()); err != nil {
 			return err
 		}
@@ -50,7 +51,8 @@ func readEvents(ctx context.Context, c *client.Client, t *taskraftv1.Task) timel
 	err := trail.Read(ctx, func(ctx context.Context, req *taskraftv1.ListEventsRequest) (*taskraftv1.ListEventsResponse, error) {
 		return c.EventPage(ctx, client.EventQuery{Since: req.GetSince(), Task: req.GetTask(), Types: req.GetTypes()}, int(req.GetPageSize()))
 	}, t)
-	if err != nil { // the token may lack the permission
+	// Show the task without its events. The token may lack the permission to read them.
+	if err != nil {
 		return timeline.Facts{}
 	}
 	return trail.Facts()

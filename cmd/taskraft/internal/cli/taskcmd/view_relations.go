@@ -41,8 +41,8 @@ func describeFollowUpOrigin(t *taskraftv1.Task) string {
 	return ""
 }
 
-// DescribeTargets summarizes how many of a broadcast's targets have acknowledged, have failed or
-// are still open.
+// DescribeTargets summarizes how many of the workers that a broadcast was sent to have acknowledged
+// it, have failed, or have not finished yet.
 func DescribeTargets(b *taskraftv1.BroadcastState) string {
 	if b == nil {
 		return ""

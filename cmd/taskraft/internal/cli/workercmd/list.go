@@ -155,7 +155,9 @@ func workerArgs(verb string, maxWorkers int) func(*cobra.Command, []string) []se
 			switch {
 			case i >= maxWorkers:
 				bad = append(bad, settings.Problem{Where: "argument WORKER", Problem: "too many", Got: phrase.Quoted(id), Want: phrase.Plural(maxWorkers, "worker"), Do: "remove it"})
-			case form(id) != nil && !(strings.HasPrefix(id, "[") && settings.CheckDialAddr(id) == nil): // a push worker may be listed by its address
+			// An IPv6 address in brackets is valid too, because a push worker (one that the leader
+			// connects to) may be listed by its address.
+			case form(id) != nil && !(strings.HasPrefix(id, "[") && settings.CheckDialAddr(id) == nil):
 				bad = append(bad, settings.Problem{Where: "argument WORKER", Problem: "not a valid worker id", Got: phrase.Quoted(id), Want: workerIDPattern, Do: "see taskraft worker list"})
 			}
 		}

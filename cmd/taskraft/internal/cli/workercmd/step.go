@@ -94,7 +94,8 @@ func runStep(a *app.App, name string, argv []string, noOutput bool) error {
 	return call.Record(saved)
 }
 
-// outputRecorder forwards a command's output, and keeps a copy as long as it fits into a step.
+// outputRecorder forwards a command's output. It also keeps a copy to save as the result of a
+// workflow step, unless the output exceeds maxBytes.
 type outputRecorder struct {
 	to                   io.Writer
 	buf                  []byte

@@ -284,7 +284,9 @@ func (w *workerConfig) setHandlers(cfg *worker.Config, programs command.Config) 
 			return err
 		}
 	}
-	if len(w.allowedPrograms) == 0 { // the webhook would take a command for an ordinary payload, and the task would appear to succeed
+	// Reject command tasks explicitly. Otherwise they would go to the webhook as ordinary payloads,
+	// and would appear to succeed.
+	if len(w.allowedPrograms) == 0 {
 		cfg.Handlers = map[string]worker.Handler{taskcmd.ProgramKind: rejectProgram}
 		return nil
 	}
