@@ -113,6 +113,15 @@ func (t *Task) NextTimer() int64 {
 	return 0
 }
 
+// DeferralBackoffEnd returns until when a suspended task backs off before it waits for capacity
+// again, or 0 if it is not backing off.
+func (t *Task) DeferralBackoffEnd() int64 {
+	if t.suspended && t.deferral != nil {
+		return t.deferral.notBefore
+	}
+	return 0
+}
+
 // fireTimersBeforeStep fires a task's expired timers, and returns the number of steps that it had
 // before. It must be called before a signal or a child task's result is delivered, because from
 // feature level 4 on, expired timers come first in the history.

@@ -40,10 +40,11 @@ func (env *simEnv) changeLookup(events []fsm.Event) func(command int, task uint6
 }
 
 // changedWithoutEvent reports whether a task has a change that caused no event and that the model
-// has not applied yet. That happens in three cases:
+// has not applied yet. That happens in four cases:
 //   - A broadcast's per-worker task gets a new deadline.
 //   - A delayed task stops waiting for its parents.
 //   - A timer fires without waking its workflow.
+//   - A workflow that lacks capacity for its child tasks stops backing off.
 func (env *simEnv) changedWithoutEvent(id uint64) bool {
 	t, _ := env.table.Task(id)
 	known, _ := env.model.Task(id)
@@ -51,6 +52,8 @@ func (env *simEnv) changedWithoutEvent(id uint64) bool {
 	switch {
 	case t == nil || t.Extras == nil:
 	case timer != 0 && t.Steps().Parked && !slices.ContainsFunc(t.Steps().Waits, func(w *fsm.Wait) bool { return w.Until == timer }):
+		return true
+	case known.DeferralBackoffEnd() != 0 && t.Deferral().GetUntil() == 0:
 		return true
 	case t.Extras.Target != nil:
 		return known.ID != 0 && t.Extras.Target.Until != known.Until

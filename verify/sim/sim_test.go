@@ -64,6 +64,13 @@ func TestRegressionSeedsAtLevel6(t *testing.T) {
 	}
 }
 
+// A backoff that ends causes no event. The model must not conclude that the tick has stopped there.
+func TestRegressionSeedWithSilentBackoff(t *testing.T) {
+	if r := runAtLevel(7, 2369320016, nil); r.Err != nil {
+		t.Errorf("after %d entries: %v", r.Entries, r.Err)
+	}
+}
+
 // A seed produces the same run every time, entry by entry.
 func TestSeedIsDeterministic(t *testing.T) {
 	var first, second strings.Builder
