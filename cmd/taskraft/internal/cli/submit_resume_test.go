@@ -208,7 +208,7 @@ func TestSubmitResumeRejectsChangedFile(t *testing.T) {
 	srv.idsByRequestID = map[string]uint64{id: 1}
 	file, _ := taskLines(2, func(int) string { return "" })
 	r := run(t, "submit", "-f", writeTempFile(t, "tasks.jsonl", file), "--masters", srv.cluster.Masters[0].Addr, "--continue", "0+2@"+id)
-	r.wantCode(t, exit.Conflict, "tasks.jsonl:1: this task differs from the one submitted earlier", "--continue 0+2@"+id)
+	r.wantCode(t, exit.Conflict, "tasks.jsonl:1: this task differs from the one submitted earlier", "  hint: run the command again with --continue 0+2@"+id)
 	if len(srv.kinds) != 1 {
 		t.Errorf("tasks %v, want no new one", srv.kinds)
 	}

@@ -220,11 +220,12 @@ func (f *fileProgress) printResumeHint(a *app.App) {
 	}
 	if f.current.unconfirmedCount > 0 && f.current.groupID == "" {
 		a.Info("it is unknown whether the next %s arrived: the masters had no room to store a request id for them", phrase.Plural(f.current.unconfirmedCount, "task"))
-		a.Info("taskraft task list\nif the tasks are there, resume with --continue %d; if not, resume with --continue %d",
+		hint := fmt.Sprintf("taskraft task list\nif the tasks are there, resume with --continue %d; if not, resume with --continue %d",
 			f.current.done+f.current.unconfirmedCount, f.current.done)
+		a.PrintHint(hint, "")
 		return
 	}
-	a.Info("{same} --continue %s", &f.current)
+	a.PrintHint("run the command again with --continue "+f.current.String(), "")
 }
 
 // taskIndexPattern matches a reference to one task of a call in a master's error message.
