@@ -67,7 +67,9 @@ type Engine struct {
 // NewEngine returns an engine that rejects requests for the leader until Begin is called.
 func NewEngine(cfg Config, t *State, r replicator) *Engine {
 	src := systemTimeSource()
-	src.wall = func() int64 { return cfg.Wall().UnixNano() }
+	if cfg.Wall != nil {
+		src.wall = func() int64 { return cfg.Wall().UnixNano() }
+	}
 	return newEngineWithSource(cfg, t, r, src)
 }
 
