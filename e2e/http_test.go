@@ -48,7 +48,8 @@ func doHTTP(ctx context.Context, method, url, body string, header ...string) (*j
 		return nil, err
 	}
 	a := &jsonResponse{status: resp.StatusCode, header: resp.Header}
-	return a, json.Unmarshal(text, &a.body)
+	err = json.Unmarshal(text, &a.body)
+	return a, err
 }
 
 // mustHTTP calls doHTTP, and fails the test unless the response has the given status.

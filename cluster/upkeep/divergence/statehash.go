@@ -156,7 +156,8 @@ func ReportedHashes(p *peers.Roster, version string) (out []peers.StateHash) {
 func fetchHash(ctx context.Context, p *peers.Roster, to raft.Server, index uint64) (m peers.StateHash, err error) {
 	ctx, cancel := context.WithTimeout(ctx, peers.PingTimeout)
 	defer cancel()
-	return m, p.Call(ctx, to, methodHash, peers.StateHash{Index: index}, &m)
+	err = p.Call(ctx, to, methodHash, peers.StateHash{Index: index}, &m)
+	return m, err
 }
 
 // notifyDiverged sends the majority's hash to a diverged master.

@@ -104,7 +104,8 @@ func (p *program) askUntilKnown(ctx context.Context, c *client.Client, request c
 		got := tallyAnswer{requestID: request.RequestID, task: answer.Task}
 		switch {
 		case err == nil:
-			return got, answer.Decode(&got.count)
+			decodeErr := answer.Decode(&got.count)
+			return got, decodeErr
 		case ctx.Err() != nil || errors.Is(err, client.ErrNoAnswer):
 			return got, err
 		case !expired && !errors.Is(err, client.ErrUncertain):
