@@ -146,7 +146,7 @@ all-stages: test-stages
 .PHONY: test-stages
 test-stages:
 	$(TOOLS) lint unit e2e chaos python frameworks typescript-tests openapi outbox
-	$(RUN) -required precheck scripts/check.sh early
+	@$(MAKE) precheck
 	@$(MAKE) -k -j test-foreground test-background
 
 # Stages with real processes run one after the other, and wait for much of their time. Stages that only
@@ -183,6 +183,11 @@ unit-and-sdks:
 	@$(MAKE) -k -j unit sdks
 
 ##@ Stages of make ci (TIER=all runs all their slow tests, and ONLY='PATH TEST' selects one test)
+
+.PHONY: precheck
+precheck: ## the early checks of make lint, after whose failure make ci stops
+	$(TOOLS) lint
+	$(RUN) -required precheck scripts/check.sh early
 
 # The binaries that tests run copy their panics into this file (cmd/taskraft/crashlog.go).
 test-build chaos-build e2e: export CRASH_LOG := $(CURDIR)/.data/crashes.log

@@ -43,6 +43,8 @@ run: ; @scripts/stage.sh -group run $(MAKE) -k $(STAGES)
 chaos: ; @scripts/stage.sh chaos sh -c '! mkdir tried 2>/dev/null || { echo chaos: FAILED: too slow; exit 1; }'
 seeds: ; @scripts/stage.sh seeds sh -c 'echo sim: FAILED seed 17; exit 1'
 stuck: ; @scripts/stage.sh stuck sh -c 'echo waiting for a leader; sleep 3600'
+precheck: ; @scripts/stage.sh -required precheck sh -c 'echo lint: FAILED gofumpt; exit 1'
+gate: precheck ; @$(MAKE) seeds
 unbuilt: ; @echo undefined: x; exit 1
 `
 
@@ -104,6 +106,14 @@ func TestRunVerdict(t *testing.T) {
 				t.Errorf("error %v, summaries %v, output:\n%s", err, kept, out)
 			}
 		})
+	}
+}
+
+func TestFailedRequiredStageStopsTheRun(t *testing.T) {
+	cmd, _ := commandWithFakeStages(t, "make", "run", "STAGES=gate")
+	out, err := cmd.CombinedOutput()
+	if err == nil || !strings.Contains(string(out), "Failed:\n  precheck\n      lint: FAILED gofumpt") || strings.Contains(string(out), "== seeds") {
+		t.Errorf("error %v, output:\n%s", err, out)
 	}
 }
 
