@@ -100,7 +100,7 @@ func (m *Machine) markForArchive(q *queueState, e *Event) {
 		m.archive.Counts[SeriesOf(e.Task)]++
 	}
 	if e.Archived && !e.WithoutPayload {
-		m.addValueOwner(e.Task, e.ArchiveLimit)
+		m.addArchivedBlobRefs(e.Task, e.ArchiveLimit)
 	}
 }
 
@@ -117,7 +117,7 @@ func (m *Machine) setArchive(c *fsmpb.SetArchive) Result {
 // eraseTask deletes a task from the archive, and frees its request id.
 func (m *Machine) eraseTask(id uint64, requestID string) {
 	if r := m.requests.get(requestID); r != nil && r.task == id {
-		m.dropRequest(r)
+		m.deleteRequestRecord(r)
 	}
 	m.recordErasure(&fsmpb.Erasure{Task: id})
 }
@@ -126,7 +126,7 @@ func (m *Machine) eraseTask(id uint64, requestID string) {
 func (m *Machine) eraseQueue(name string) {
 	e := &fsmpb.Erasure{Queue: name, Counts: encodeSeriesCounts(m.archive.Counts)}
 	if m.atLevel(feature.Erasures) {
-		e.LastTask = m.lastTask
+		e.LastTask = m.lastTaskID
 	}
 	m.recordErasure(e)
 }
@@ -150,7 +150,7 @@ func (m *Machine) rebaseArchive(origin string, index uint64) {
 		a.Inherited = a.Counts
 	} else {
 		*a = Archive{Retain: a.Retain}
-		m.blobs.archivedOwners = newValueOwnerIndex()
+		m.blobs.refsFromArchivedTasks = newArchivedBlobRefIndex()
 	}
 }
 
@@ -160,7 +160,7 @@ func (m *Machine) recordErasure(e *fsmpb.Erasure) {
 	if m.atLevel(feature.ErasureTimes) {
 		e.At = m.now
 	}
-	m.blobs.archivedOwners.applyErasure(e)
+	m.blobs.refsFromArchivedTasks.applyErasure(e)
 	a := &m.archive
 	a.Erased++
 	a.Erasures = append(a.Erasures[max(len(a.Erasures)-KeepErasures+1, 0):], e)
@@ -208,7 +208,7 @@ func (l *snapshotLoader) loadArchive(r *fsmpb.ArchiveRecord) bool {
 		return false
 	}
 	for _, o := range r.ValueOwners {
-		l.m.blobs.archivedOwners.add(o)
+		l.m.blobs.refsFromArchivedTasks.add(o)
 	}
 	return !a.isUnused() && a.Retain >= 0 && len(r.Counts) == len(encodeSeriesCounts(a.Counts)) && uint64(len(a.Erasures)) == min(a.Erased, KeepErasures)
 }

@@ -18,10 +18,10 @@ const (
 	// ValuePartBytes is the size of the parts in which the archive stores a blob. The last part may
 	// be shorter.
 	ValuePartBytes = 4 * BlobChunk
-	// maxValueOwners limits the number of entries in valueOwnerIndex. Above the limit, blobs are
+	// maxArchivedBlobRefs limits the number of entries in archivedBlobRefIndex. Above the limit, blobs are
 	// copied to the archive while they are still in the replicated state, which frees their
 	// entries. Such a blob is copied again if another task that owns it is archived later.
-	maxValueOwners = 1 << 14
+	maxArchivedBlobRefs = 1 << 14
 )
 
 // ValuePart is a byte range of a blob, which the archive stores as one record. It is immutable, and
@@ -49,8 +49,8 @@ func (p *ValuePart) Read() ([]byte, error) {
 	return data, nil
 }
 
-// valueOwnerIndex lists the archived tasks whose blobs are still in the replicated state.
-type valueOwnerIndex struct {
+// archivedBlobRefIndex lists the archived tasks whose blobs are still in the replicated state.
+type archivedBlobRefIndex struct {
 	byBlob ordered.Map[string, *fsmpb.ValueOwner] // keyed by blob reference and then task id; the values are immutable
 	byTask ordered.Map[string, *fsmpb.ValueOwner] // the same owners, keyed by task id and then blob reference
 
@@ -59,25 +59,25 @@ type valueOwnerIndex struct {
 	pendingParts []ValuePart
 }
 
-func newValueOwnerIndex() valueOwnerIndex {
-	return valueOwnerIndex{byBlob: ordered.NewMap[string, *fsmpb.ValueOwner](), byTask: ordered.NewMap[string, *fsmpb.ValueOwner]()}
+func newArchivedBlobRefIndex() archivedBlobRefIndex {
+	return archivedBlobRefIndex{byBlob: ordered.NewMap[string, *fsmpb.ValueOwner](), byTask: ordered.NewMap[string, *fsmpb.ValueOwner]()}
 }
 
 func sortableID(id uint64) string { return string(binary.BigEndian.AppendUint64(nil, id)) }
 
-func (x *valueOwnerIndex) add(o *fsmpb.ValueOwner) {
+func (x *archivedBlobRefIndex) add(o *fsmpb.ValueOwner) {
 	x.byBlob.Set(o.Blob+" "+sortableID(o.Task), o)
 	x.byTask.Set(sortableID(o.Task)+o.Blob, o)
 }
 
-func (x *valueOwnerIndex) remove(o *fsmpb.ValueOwner) {
+func (x *archivedBlobRefIndex) remove(o *fsmpb.ValueOwner) {
 	x.byBlob.Delete(o.Blob + " " + sortableID(o.Task))
 	x.byTask.Delete(sortableID(o.Task) + o.Blob)
 }
 
 // removePrefix removes and returns the owners whose keys start with prefix. from is x.byBlob or
 // x.byTask.
-func (x *valueOwnerIndex) removePrefix(from ordered.Map[string, *fsmpb.ValueOwner], prefix string) (owners []*fsmpb.ValueOwner) {
+func (x *archivedBlobRefIndex) removePrefix(from ordered.Map[string, *fsmpb.ValueOwner], prefix string) (owners []*fsmpb.ValueOwner) {
 	from.Ascend(prefix, func(key string, o *fsmpb.ValueOwner) bool {
 		matches := strings.HasPrefix(key, prefix)
 		if matches {
@@ -92,7 +92,7 @@ func (x *valueOwnerIndex) removePrefix(from ordered.Map[string, *fsmpb.ValueOwne
 }
 
 // applyErasure removes the index entries of the archived tasks that e deletes.
-func (x *valueOwnerIndex) applyErasure(e *fsmpb.Erasure) {
+func (x *archivedBlobRefIndex) applyErasure(e *fsmpb.Erasure) {
 	if e.Task != 0 {
 		x.removePrefix(x.byTask, sortableID(e.Task))
 		return
@@ -104,22 +104,22 @@ func (x *valueOwnerIndex) applyErasure(e *fsmpb.Erasure) {
 	}
 }
 
-// addValueOwner records that the archived task t refers to each of its blobs, so that those blobs
+// addArchivedBlobRefs records that the archived task t refers to each of its blobs, so that those blobs
 // are archived too when they leave the replicated state. Call it when t is archived with its
 // payload.
-func (m *Machine) addValueOwner(t *Task, archiveLimit int64) {
+func (m *Machine) addArchivedBlobRefs(t *Task, archiveLimit int64) {
 	if t.Extras.IsPlain() || !m.atLevel(feature.ArchivedValues) {
 		return
 	}
 	for _, ref := range t.OwnedBlobs() {
-		m.blobs.archivedOwners.add(&fsmpb.ValueOwner{Blob: ref, Task: t.ID, Queue: t.Queue, FinishedAt: t.FinishedAt, ArchiveLimit: archiveLimit})
+		m.blobs.refsFromArchivedTasks.add(&fsmpb.ValueOwner{Blob: ref, Task: t.ID, Queue: t.Queue, FinishedAt: t.FinishedAt, ArchiveLimit: archiveLimit})
 	}
 }
 
 // archiveBlob splits a blob into parts for the archive, if archived tasks have owned it. The parts
 // refer to the blob's chunks, which are not read.
 func (x *blobTable) archiveBlob(ref string) {
-	owners := x.archivedOwners.removePrefix(x.archivedOwners.byBlob, ref+" ")
+	owners := x.refsFromArchivedTasks.removePrefix(x.refsFromArchivedTasks.byBlob, ref+" ")
 	if len(owners) == 0 {
 		return
 	}
@@ -129,17 +129,17 @@ func (x *blobTable) archiveBlob(ref string) {
 		for chunkOffset := offset; chunkOffset < offset+part.Size; chunkOffset += BlobChunk {
 			part.chunks = append(part.chunks, x.chunks.Hold(chunkID(upload, uint32(chunkOffset))))
 		}
-		x.archivedOwners.pendingParts = append(x.archivedOwners.pendingParts, part)
+		x.refsFromArchivedTasks.pendingParts = append(x.refsFromArchivedTasks.pendingParts, part)
 	}
 }
 
-// emitValueParts gives record numbers to the blob parts that wait to be archived, and appends them
-// to a.Values. Before that, it archives further blobs until valueOwnerIndex has at most
-// maxValueOwners entries. It runs after each command, so that if the next command deletes a queue's
+// emitArchivedBlobParts gives record numbers to the blob parts that wait to be archived, and appends them
+// to a.Values. Before that, it archives further blobs until archivedBlobRefIndex has at most
+// maxArchivedBlobRefs entries. It runs after each command, so that if the next command deletes a queue's
 // archived tasks, the deletion includes these parts.
-func (m *Machine) emitValueParts(a *Applied) {
-	x := &m.blobs.archivedOwners
-	for x.byTask.Len() > maxValueOwners {
+func (m *Machine) emitArchivedBlobParts(a *Applied) {
+	x := &m.blobs.refsFromArchivedTasks
+	for x.byTask.Len() > maxArchivedBlobRefs {
 		_, oldest, _ := x.byTask.Min()
 		m.blobs.archiveBlob(oldest.Blob)
 	}

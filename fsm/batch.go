@@ -39,23 +39,23 @@ type Batch struct {
 // created it (see batchTable.edit). Its slices may be replaced or appended to, but their elements
 // must not change.
 type batchRecord struct {
-	epoch     uint64
-	id        uint64
-	name      string
-	requestID string
+	snapshotEpoch uint64
+	id            uint64
+	name          string
+	requestID     string
 	// creator is the Token.Number of the access token that submitted the batch.
 	creator uint64
 	digest  uint64
 
 	openedAt, touchedAt, committedAt, finishedAt int64
 
-	first, total uint64
-	createdCount uint64               // how many tasks have records, counting from the lowest id
-	trimmed      [Cancelled + 1]int64 // finished tasks whose records retention has removed, by State
+	firstTaskID, taskCount uint64
+	createdCount           uint64               // how many tasks have records, counting from the lowest id
+	removedCountByState    [Cancelled + 1]int64 // finished tasks whose records retention has removed, by State
 
-	cancelReason string
-	cancelledAt  int64
-	cancelFrom   uint64 // tasks with lower ids have already been cancelled
+	cancelReason       string
+	cancelledAt        int64
+	nextTaskIDToCancel uint64 // tasks with lower ids have already been cancelled
 
 	followUp  []*fsmpb.TaskSpec // nil once they are submitted
 	onSuccess []*fsmpb.TaskSpec
@@ -64,10 +64,10 @@ type batchRecord struct {
 	// own tasks and follow-ups need. Batches opened at feature level 4 or later do so.
 	pinsInputs bool
 
-	// keepResults is how long the batch protects the records of its tasks from retention after it
+	// resultRetentionPeriod is how long the batch protects the records of its tasks from retention after it
 	// finishes, so that the client can collect the results (see batch_results.go).
-	keepResults     int64
-	resultsReleased bool
+	resultRetentionPeriod int64
+	resultsReleased       bool
 
 	parentIndexLimit uint64        // one more than the highest index in any task's AfterItems
 	chunks           []*batchChunk // the chunks that still contain tasks without records
@@ -87,9 +87,9 @@ func (m *Machine) batchByRequestID(id string) *batchState {
 	return m.batches.states[m.batches.byRequest[batchRequestKey{m.callerToken(), id}]]
 }
 
-// callerBatch returns the batch with the given id if the caller may modify it, and otherwise nil. A
+// batchModifiableByCaller returns the batch with the given id if the caller may modify it, and otherwise nil. A
 // caller with a token may modify only the batches that the token has created.
-func (m *Machine) callerBatch(id uint64) *batchState {
+func (m *Machine) batchModifiableByCaller(id uint64) *batchState {
 	b := m.batches.states[id]
 	if b == nil || (m.caller != nil && b.rec.creator != m.caller.Number) {
 		return nil
@@ -100,27 +100,29 @@ func (m *Machine) callerBatch(id uint64) *batchState {
 // batchState is a batch's record together with its in-memory indexes, such as the counters of its
 // tasks. The indexes are rebuilt on restore, and are never copied.
 type batchState struct {
-	rec    *batchRecord
-	counts [Cancelled + 1]int64 // tasks with records, by State
-	dueAt  int64                // the batch's key in batchTable.due, or 0 if absent
-	// pin is how strongly the batch currently protects the records of its tasks from retention.
-	pin pinStrength
+	rec              *batchRecord
+	taskCountByState [Cancelled + 1]int64 // tasks with records, by State
+	dropAt           int64                // the batch's key in batchTable.byDropTime, or 0 if absent
+	// retentionProtection is how strongly the batch currently protects the records of its tasks from retention.
+	retentionProtection pinStrength
 
-	// evictableAt is the time under which batchTable.evictable lists the batch, or 0 if it is not
+	// evictableAt is the time under which batchTable.evictionCandidates lists the batch, or 0 if it is not
 	// listed.
 	evictableAt int64
-	// resultsDue is the time under which batchTable.resultsDue lists the batch, or 0 if it is not
+	// releaseResultsAt is the time under which batchTable.byResultReleaseTime lists the batch, or 0 if it is not
 	// listed.
-	resultsDue int64
+	releaseResultsAt int64
 }
 
 // finishedCount returns how many of the batch's tasks have finished in state s, including the
 // trimmed tasks.
-func (b *batchState) finishedCount(s State) uint64 { return uint64(b.counts[s] + b.rec.trimmed[s]) }
+func (b *batchState) finishedCount(s State) uint64 {
+	return uint64(b.taskCountByState[s] + b.rec.removedCountByState[s])
+}
 
 // unfinishedCount returns how many of the batch's tasks have not finished.
 func (b *batchState) unfinishedCount() uint64 {
-	return b.rec.total - b.finishedCount(Succeeded) - b.finishedCount(Dead) - b.finishedCount(Cancelled)
+	return b.rec.taskCount - b.finishedCount(Succeeded) - b.finishedCount(Dead) - b.finishedCount(Cancelled)
 }
 
 // toBatch returns an exported copy of the batch. Tasks that have no records yet count as Scheduled.
@@ -128,16 +130,16 @@ func (b *batchState) toBatch() *Batch {
 	r := b.rec
 	out := &Batch{
 		ID: r.id, Name: r.name, RequestID: r.requestID, Maker: r.creator, OpenedAt: r.openedAt, CommittedAt: r.committedAt,
-		FinishedAt: r.finishedAt, CancelledAt: r.cancelledAt, Reason: r.cancelReason, First: r.first, Total: r.total,
+		FinishedAt: r.finishedAt, CancelledAt: r.cancelledAt, Reason: r.cancelReason, First: r.firstTaskID, Total: r.taskCount,
 		FollowUp: r.followUp, OnSuccess: r.onSuccess, HoldsResults: r.holdsResults(),
 	}
 	if r.committedAt == 0 {
 		return out
 	}
 	for s := range out.Counts {
-		out.Counts[s] = b.counts[s] + r.trimmed[s]
+		out.Counts[s] = b.taskCountByState[s] + r.removedCountByState[s]
 	}
-	out.Counts[Scheduled] += int64(r.total - r.createdCount)
+	out.Counts[Scheduled] += int64(r.taskCount - r.createdCount)
 	return out
 }
 
@@ -153,9 +155,9 @@ func (m *Machine) batchDueAt(b *batchState) int64 {
 		return base.AddTime(r.touchedAt, KeepStaging)
 	case r.finishedAt == 0:
 		return 0
-	case b.counts[Dead]+b.counts[Cancelled] == 0 || !m.atLevel(feature.LateRetries):
-		return base.AddTime(r.finishedAt, max(KeepBatch, r.keepResults))
-	case len(r.onSuccess) > 0 && r.cancelledAt == 0 && r.trimmed[Dead]+r.trimmed[Cancelled] == 0:
+	case b.taskCountByState[Dead]+b.taskCountByState[Cancelled] == 0 || !m.atLevel(feature.LateRetries):
+		return base.AddTime(r.finishedAt, max(KeepBatch, r.resultRetentionPeriod))
+	case len(r.onSuccess) > 0 && r.cancelledAt == 0 && r.removedCountByState[Dead]+r.removedCountByState[Cancelled] == 0:
 		return 0
 	default:
 		return base.AddTime(r.finishedAt, unlimitedAge)
@@ -164,9 +166,9 @@ func (m *Machine) batchDueAt(b *batchState) int64 {
 
 func (m *Machine) updateBatchDue(b *batchState) {
 	due := m.batchDueAt(b)
-	m.batches.due.move(b.rec.id, &b.dueAt, due)
+	m.batches.byDropTime.move(b.rec.id, &b.dropAt, due)
 	if b.rec.committedAt != 0 {
-		m.batches.evictable.move(b.rec.id, &b.evictableAt, due)
+		m.batches.evictionCandidates.move(b.rec.id, &b.evictableAt, due)
 	}
 }
 
@@ -179,7 +181,7 @@ func (m *Machine) updateAllBatchesDue() {
 // hasWork reports whether ticks have to create or cancel tasks of the batch.
 func (b *batchState) hasWork() bool {
 	r := b.rec
-	return r.committedAt != 0 && (r.createdCount < r.total || (r.cancelledAt != 0 && r.cancelFrom < r.first+r.total))
+	return r.committedAt != 0 && (r.createdCount < r.taskCount || (r.cancelledAt != 0 && r.nextTaskIDToCancel < r.firstTaskID+r.taskCount))
 }
 
 // addBatch creates a batch. The caller must have checked the limit with admitBatch.
@@ -191,24 +193,24 @@ func (m *Machine) addBatch(spec *fsmpb.BatchSpec) *batchState {
 		}
 	}
 	b := m.batches.add(&batchRecord{
-		epoch: m.batches.epoch, id: m.batches.lastID, name: spec.GetName(), requestID: spec.GetRequestId(), creator: m.callerToken(), digest: spec.GetContentDigest(),
+		snapshotEpoch: m.batches.snapshotEpoch, id: m.batches.lastID, name: spec.GetName(), requestID: spec.GetRequestId(), creator: m.callerToken(), digest: spec.GetContentDigest(),
 		openedAt: m.now, touchedAt: m.now, followUp: spec.GetFollowUp(), onSuccess: spec.GetOnSuccess(), pinsInputs: m.atLevel(feature.Workflows),
-		keepResults: max(spec.GetKeepResults(), 0),
+		resultRetentionPeriod: max(spec.GetKeepResults(), 0),
 	})
 	m.reindexBatch(b)
 	return b
 }
 
 // reindexBatch updates the indexes after a change to a batch: its deadlines, the protection of its
-// tasks' records from retention, and its entry in batchTable.active.
+// tasks' records from retention, and its entry in batchTable.batchesWithWork.
 func (m *Machine) reindexBatch(b *batchState) {
 	m.updateBatchDue(b)
-	m.batches.resultsDue.move(b.rec.id, &b.resultsDue, b.rec.resultsDueAt())
-	m.repinBatch(b, b.rec.requiredPin())
+	m.batches.byResultReleaseTime.move(b.rec.id, &b.releaseResultsAt, b.rec.resultReleaseTime())
+	m.setBatchOwnPin(b, b.rec.requiredPin())
 	if b.hasWork() {
-		m.batches.active.Set(b.rec.id, b)
+		m.batches.batchesWithWork.Set(b.rec.id, b)
 	} else {
-		m.batches.active.Delete(b.rec.id)
+		m.batches.batchesWithWork.Delete(b.rec.id)
 	}
 }
 
@@ -218,13 +220,13 @@ func (m *Machine) reindexBatch(b *batchState) {
 func (m *Machine) admitBatch(spec *fsmpb.BatchSpec) Outcome {
 	counted := m.batches.records.Len()
 	if m.atLevel(feature.FairLimits) {
-		counted = m.batches.evictable.Len()
+		counted = m.batches.evictionCandidates.Len()
 	}
 	if o := m.checkCallbackQueues(spec.GetFollowUp(), spec.GetOnSuccess()); o != Accepted || counted < MaxBatches {
 		return o
 	}
-	oldest, ok := m.batches.evictable.First()
-	if next, _ := m.batches.due.First(); !ok || (next != oldest && !m.atLevel(feature.BatchEviction)) {
+	oldest, ok := m.batches.evictionCandidates.First()
+	if next, _ := m.batches.byDropTime.First(); !ok || (next != oldest && !m.atLevel(feature.BatchEviction)) {
 		return BatchesFull
 	}
 	m.dropBatch(m.batches.states[oldest.ID])
@@ -233,14 +235,14 @@ func (m *Machine) admitBatch(spec *fsmpb.BatchSpec) Outcome {
 
 // dropBatch removes a batch, but not the records of its tasks.
 func (m *Machine) dropBatch(b *batchState) {
-	m.batches.due.remove(b.dueAt, b.rec.id)
-	m.batches.evictable.remove(b.evictableAt, b.rec.id)
+	m.batches.byDropTime.remove(b.dropAt, b.rec.id)
+	m.batches.evictionCandidates.remove(b.evictableAt, b.rec.id)
 	for _, c := range b.rec.chunks {
 		m.countChunk(b, c, -1)
 	}
-	m.batches.resultsDue.remove(b.resultsDue, b.rec.id)
-	m.repinBatch(b, noPin)
-	m.batches.active.Delete(b.rec.id)
+	m.batches.byResultReleaseTime.remove(b.releaseResultsAt, b.rec.id)
+	m.setBatchOwnPin(b, noPin)
+	m.batches.batchesWithWork.Delete(b.rec.id)
 	if m.batches.byRequest[b.rec.requestKey()] == b.rec.id {
 		delete(m.batches.byRequest, b.rec.requestKey())
 	}
@@ -251,8 +253,8 @@ func (m *Machine) dropBatch(b *batchState) {
 // countTrimmedInBatch updates the counters of t's batch when retention removes the record of t.
 func (m *Machine) countTrimmedInBatch(t *Task) {
 	if b := m.batches.states[t.Extras.Batch]; b != nil {
-		b.counts[t.State]--
-		m.batches.edit(b).trimmed[t.State]++
+		b.taskCountByState[t.State]--
+		m.batches.edit(b).removedCountByState[t.State]++
 		m.updateBatchDue(b)
 	}
 }
@@ -270,12 +272,12 @@ func (m *Machine) finishBatch(b *batchState, q *queueState) {
 	if !base.Mutated("S16") {
 		rec.followUp = nil
 	}
-	if b.finishedCount(Succeeded) == rec.total {
+	if b.finishedCount(Succeeded) == rec.taskCount {
 		specs = append(specs[:len(specs):len(specs)], rec.onSuccess...)
 		rec.onSuccess = nil
 	}
 	m.emit(Event{Kind: BatchFinished, Batch: rec.id})
-	m.submitFollowUps(q, &taskOrigin{followsBatch: rec, creator: rec.creator}, specs)
+	m.submitFollowUps(q, &taskOrigin{predecessorBatch: rec, creatorToken: rec.creator}, specs)
 	// Reindexing may expose the batch's tasks to retention, so it must wait until the follow-ups
 	// protect them.
 	m.reindexBatch(b)
@@ -301,10 +303,10 @@ func (m *Machine) cancelBatch(c *fsmpb.CancelBatch) Result {
 	case b == nil:
 		r.Outcome = NoBatch
 	case b.rec.committedAt == 0:
-		r.Count = b.rec.total
+		r.Count = b.rec.taskCount
 		m.emit(Event{Kind: BatchCancelled, Batch: b.rec.id})
 		m.dropBatch(b)
-	case b.rec.cancelledAt != 0 && (b.hasWork() || b.unfinishedCount() == uint64(b.counts[Stopping])):
+	case b.rec.cancelledAt != 0 && (b.hasWork() || b.unfinishedCount() == uint64(b.taskCountByState[Stopping])):
 		r.Outcome = Duplicate
 	case b.rec.finishedAt != 0:
 		r.Outcome = AlreadyTerminal
@@ -315,7 +317,7 @@ func (m *Machine) cancelBatch(c *fsmpb.CancelBatch) Result {
 		if rec.cancelReason == "" {
 			rec.cancelReason = ReasonCancelled
 		}
-		rec.cancelledAt, rec.cancelFrom = m.now, rec.first
+		rec.cancelledAt, rec.nextTaskIDToCancel = m.now, rec.firstTaskID
 		m.reindexBatch(b)
 		m.emit(Event{Kind: BatchCancelled, Batch: rec.id})
 		m.advanceBatch(b)
@@ -325,15 +327,15 @@ func (m *Machine) cancelBatch(c *fsmpb.CancelBatch) Result {
 
 // advanceBatch continues to create and cancel the tasks of a batch, within the entry's budget.
 func (m *Machine) advanceBatch(b *batchState) {
-	for m.budget > 0 && b.rec.createdCount < b.rec.total {
+	for m.workBudget > 0 && b.rec.createdCount < b.rec.taskCount {
 		m.createNextBatchTask(b)
 	}
-	end := b.rec.first + b.rec.total
-	for m.budget > 0 && b.rec.createdCount == b.rec.total && b.rec.cancelledAt != 0 && b.rec.cancelFrom < end {
-		m.budget--
+	end := b.rec.firstTaskID + b.rec.taskCount
+	for m.workBudget > 0 && b.rec.createdCount == b.rec.taskCount && b.rec.cancelledAt != 0 && b.rec.nextTaskIDToCancel < end {
+		m.workBudget--
 		rec := m.batches.edit(b)
-		id := rec.cancelFrom
-		rec.cancelFrom++
+		id := rec.nextTaskIDToCancel
+		rec.nextTaskIDToCancel++
 		if t, ok := m.tasks.Get(id); ok && !t.State.Terminal() && !t.Cancelling() {
 			m.cancelTask(m.queueStates[t.Queue], t, rec.cancelReason)
 		}

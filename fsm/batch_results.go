@@ -6,19 +6,19 @@ import (
 )
 
 // A batch can keep its results for the client that collects them. It then protects the records of
-// its tasks from every retention limit (see firmPin in task_inputs.go). The protection lasts while
-// the batch is unfinished and for keepResults afterwards, unless the client releases the results
+// its tasks from every retention limit (see pinWhileUnfinished in task_inputs.go). The protection lasts while
+// the batch is unfinished and for resultRetentionPeriod afterwards, unless the client releases the results
 // sooner. If a retry reopens a finished batch, the remaining records are protected again. If the
 // batch was still unfinished, a retry leaves released results unprotected.
 
-func (r *batchRecord) holdsResults() bool { return r.keepResults > 0 && !r.resultsReleased }
+func (r *batchRecord) holdsResults() bool { return r.resultRetentionPeriod > 0 && !r.resultsReleased }
 
-// resultsDueAt returns the time at which a tick must release the batch's results, or 0 for never.
-func (r *batchRecord) resultsDueAt() int64 {
+// resultReleaseTime returns the time at which a tick must release the batch's results, or 0 for never.
+func (r *batchRecord) resultReleaseTime() int64 {
 	if !r.holdsResults() || r.finishedAt == 0 {
 		return 0
 	}
-	return base.AddTime(r.finishedAt, r.keepResults)
+	return base.AddTime(r.finishedAt, r.resultRetentionPeriod)
 }
 
 // releaseResults stops holding a batch's results, so that the retention settings of their queues
@@ -31,29 +31,29 @@ func (m *Machine) releaseResults(b *batchState) {
 // releaseDueResults releases the results whose holding period has expired, within the entry's
 // budget.
 func (m *Machine) releaseDueResults() {
-	for m.budget > 0 {
-		it, ok := m.batches.resultsDue.First()
+	for m.workBudget > 0 {
+		it, ok := m.batches.byResultReleaseTime.First()
 		if !ok || it.At > m.now {
 			return
 		}
-		m.budget--
+		m.workBudget--
 		m.releaseResults(m.batches.states[it.ID])
 	}
 }
 
-// releaseBatches frees the request ids and releases the results of the caller's batches that c
+// releaseBatchRequestIDsAndResults frees the request ids and releases the results of the caller's batches that c
 // lists. It returns the number of freed request ids. An open batch keeps its request id, which the
 // client needs to resume the upload.
-func (m *Machine) releaseBatches(c *fsmpb.ForgetRequests) (freed uint64) {
+func (m *Machine) releaseBatchRequestIDsAndResults(c *fsmpb.ForgetRequests) (freed uint64) {
 	for _, id := range c.GetBatchRequests() {
-		if b := m.callerBatch(id); b != nil && b.rec.committedAt != 0 && b.rec.requestID != "" {
+		if b := m.batchModifiableByCaller(id); b != nil && b.rec.committedAt != 0 && b.rec.requestID != "" {
 			delete(m.batches.byRequest, b.rec.requestKey())
 			m.batches.edit(b).requestID = ""
 			freed++
 		}
 	}
 	for _, id := range c.GetBatchResults() {
-		if b := m.callerBatch(id); b != nil && b.rec.committedAt != 0 && b.rec.holdsResults() {
+		if b := m.batchModifiableByCaller(id); b != nil && b.rec.committedAt != 0 && b.rec.holdsResults() {
 			m.releaseResults(b)
 		}
 	}

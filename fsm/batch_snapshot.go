@@ -13,7 +13,7 @@ type batchSnapshot struct {
 
 // snapshot adds the counters to meta, and returns a copy of the records in constant time.
 func (x *batchTable) snapshot(meta *fsmpb.Meta) batchSnapshot {
-	x.epoch++
+	x.snapshotEpoch++
 	meta.LastBatch = x.lastID
 	return batchSnapshot{ordered.Copy(x.records)}
 }
@@ -24,7 +24,7 @@ func (s batchSnapshot) write(b *snapshotWriter) {
 	})
 	s.records.Scan(func(_ uint64, r *batchRecord) bool {
 		for _, c := range r.chunks {
-			b.writeRecord(chunkKind, &fsmpb.Record{Kind: &fsmpb.Record_Chunk{Chunk: encodeBatchChunk(r.id, c)}})
+			b.writeRecord(batchChunkKind, &fsmpb.Record{Kind: &fsmpb.Record_Chunk{Chunk: encodeBatchChunk(r.id, c)}})
 		}
 		return b.Err == nil
 	})
@@ -48,7 +48,7 @@ func (x *batchTable) load(r *fsmpb.BatchRecord, lastTask uint64, mayBeEmpty bool
 		r.CancelledAt != 0 && (r.CancelFrom < r.First || r.CancelFrom > end):
 		return base.ErrInconsistent
 	}
-	x.add(decodeBatch(r, x.epoch))
+	x.add(decodeBatch(r, x.snapshotEpoch))
 	return nil
 }
 
@@ -56,28 +56,28 @@ func encodeBatch(b *batchRecord) *fsmpb.BatchRecord {
 	return &fsmpb.BatchRecord{
 		Id: b.id, Name: b.name, RequestId: b.requestID, ContentDigest: b.digest,
 		OpenedAt: b.openedAt, TouchedAt: b.touchedAt, CommittedAt: b.committedAt, FinishedAt: b.finishedAt,
-		First: b.first, Total: b.total, Unpacked: b.createdCount,
-		GoneSucceeded: uint64(b.trimmed[Succeeded]), GoneDead: uint64(b.trimmed[Dead]), GoneCancelled: uint64(b.trimmed[Cancelled]),
-		CancelReason: b.cancelReason, CancelledAt: b.cancelledAt, CancelFrom: b.cancelFrom,
+		First: b.firstTaskID, Total: b.taskCount, Unpacked: b.createdCount,
+		GoneSucceeded: uint64(b.removedCountByState[Succeeded]), GoneDead: uint64(b.removedCountByState[Dead]), GoneCancelled: uint64(b.removedCountByState[Cancelled]),
+		CancelReason: b.cancelReason, CancelledAt: b.cancelledAt, CancelFrom: b.nextTaskIDToCancel,
 		FollowUp: b.followUp, OnSuccess: b.onSuccess, Widest: b.parentIndexLimit, Maker: b.creator, KeepsTasks: b.pinsInputs,
-		KeepResults: b.keepResults, ResultsReleased: b.resultsReleased,
+		KeepResults: b.resultRetentionPeriod, ResultsReleased: b.resultsReleased,
 	}
 }
 
 // decodeBatch is the inverse of encodeBatch. It does not restore the chunks, which have separate
 // snapshot records.
-func decodeBatch(r *fsmpb.BatchRecord, epoch uint64) *batchRecord {
+func decodeBatch(r *fsmpb.BatchRecord, snapshotEpoch uint64) *batchRecord {
 	b := &batchRecord{
-		epoch: epoch, id: r.Id, name: r.Name, requestID: r.RequestId, digest: r.ContentDigest,
+		snapshotEpoch: snapshotEpoch, id: r.Id, name: r.Name, requestID: r.RequestId, digest: r.ContentDigest,
 		openedAt: r.OpenedAt, touchedAt: r.TouchedAt, committedAt: r.CommittedAt, finishedAt: r.FinishedAt,
-		first: r.First, total: r.Total, createdCount: r.Unpacked,
-		cancelReason: r.CancelReason, cancelledAt: r.CancelledAt, cancelFrom: r.CancelFrom,
+		firstTaskID: r.First, taskCount: r.Total, createdCount: r.Unpacked,
+		cancelReason: r.CancelReason, cancelledAt: r.CancelledAt, nextTaskIDToCancel: r.CancelFrom,
 		followUp: r.FollowUp, onSuccess: r.OnSuccess, parentIndexLimit: r.Widest, creator: r.Maker, pinsInputs: r.KeepsTasks,
-		keepResults: r.KeepResults, resultsReleased: r.ResultsReleased,
+		resultRetentionPeriod: r.KeepResults, resultsReleased: r.ResultsReleased,
 	}
-	b.trimmed[Succeeded] = int64(r.GoneSucceeded)
-	b.trimmed[Dead] = int64(r.GoneDead)
-	b.trimmed[Cancelled] = int64(r.GoneCancelled)
+	b.removedCountByState[Succeeded] = int64(r.GoneSucceeded)
+	b.removedCountByState[Dead] = int64(r.GoneDead)
+	b.removedCountByState[Cancelled] = int64(r.GoneCancelled)
 	return b
 }
 

@@ -29,8 +29,8 @@ type batchChunk struct {
 	bytes  int64
 }
 
-// end returns the index that follows the chunk's last task.
-func (c *batchChunk) end() uint64 { return c.offset + uint64(len(c.tasks)) }
+// endOffset returns the index that follows the chunk's last task.
+func (c *batchChunk) endOffset() uint64 { return c.offset + uint64(len(c.tasks)) }
 
 // stagedSize is the number and the encoded size of staged tasks.
 type stagedSize struct{ tasks, bytes int64 }
@@ -60,7 +60,7 @@ func (m *Machine) openBatch(c *fsmpb.OpenBatch) Result {
 		if b.rec.committedAt == 0 {
 			m.keepBatchOpen(b)
 		}
-		return Result{Outcome: Existing, Batch: b.rec.id, Count: b.rec.total}
+		return Result{Outcome: Existing, Batch: b.rec.id, Count: b.rec.taskCount}
 	}
 	if o := m.admitBatch(spec); o != Accepted {
 		return Result{Outcome: o}
@@ -76,25 +76,25 @@ func (m *Machine) keepBatchOpen(b *batchState) {
 
 // stageBatch adds a chunk to an open batch. A chunk that is sent again has the outcome Duplicate.
 func (m *Machine) stageBatch(c *fsmpb.StageBatch) Result {
-	b := m.callerBatch(c.GetBatch())
+	b := m.batchModifiableByCaller(c.GetBatch())
 	specs := c.GetTasks()
 	r := Result{Outcome: Accepted, Batch: c.GetBatch(), Outcomes: make([]Outcome, len(specs)), IDs: make([]uint64, len(specs))}
 	if b == nil {
 		r.Outcome = NoBatch
 		return r
 	}
-	r.Count = b.rec.total
+	r.Count = b.rec.taskCount
 	switch {
 	case b.rec.committedAt != 0:
 		// The batch is already committed. The chunk needs no check here, because the repeated
 		// commit compares the digest of the entire batch.
 		r.Outcome = Duplicate
-	case c.GetOffset() != b.rec.total:
+	case c.GetOffset() != b.rec.taskCount:
 		r.Outcome = b.checkRepeatedChunk(c)
-	case b.rec.total+uint64(len(specs)) > MaxStagedTasks || len(specs) > MaxBatch:
+	case b.rec.taskCount+uint64(len(specs)) > MaxStagedTasks || len(specs) > MaxBatch:
 		r.Outcome = BatchFull
 	default:
-		r.Outcome = m.missingBlobsOutcome(m.checkSubmit(specs, nil, &r, nil), specs, b.rec.chunks)
+		r.Outcome = m.rejectIfBlobsCanNeverFit(m.checkSubmit(specs, nil, &r, nil), specs, b.rec.chunks)
 	}
 	if r.Outcome != Accepted {
 		return r
@@ -107,7 +107,7 @@ func (m *Machine) stageBatch(c *fsmpb.StageBatch) Result {
 		m.addChunk(b, c.GetDigest(), specs)
 	}
 	m.keepBatchOpen(b)
-	r.Count = b.rec.total
+	r.Count = b.rec.taskCount
 	return r
 }
 
@@ -127,9 +127,9 @@ func (m *Machine) addChunk(b *batchState, digest uint64, specs []*fsmpb.TaskSpec
 			rec.parentIndexLimit = max(rec.parentIndexLimit, uint64(item)+1)
 		}
 	}
-	ch := newBatchChunk(rec.total, digest, specs)
+	ch := newBatchChunk(rec.taskCount, digest, specs)
 	rec.chunks = append(rec.chunks, ch)
-	rec.total += uint64(len(ch.tasks))
+	rec.taskCount += uint64(len(ch.tasks))
 	m.countChunk(b, ch, 1)
 }
 
@@ -151,7 +151,7 @@ func (m *Machine) hasSucceeded(id uint64) bool {
 // commitBatch validates the staged tasks and commits them, which assigns their ids at this log
 // index. A repeated commit with the same content returns the same batch.
 func (m *Machine) commitBatch(c *fsmpb.CommitBatch) Result {
-	b := m.callerBatch(c.GetBatch())
+	b := m.batchModifiableByCaller(c.GetBatch())
 	r := Result{Outcome: Accepted, Batch: c.GetBatch()}
 	switch {
 	case b == nil:
@@ -163,13 +163,13 @@ func (m *Machine) commitBatch(c *fsmpb.CommitBatch) Result {
 			r.Outcome = RequestIDConflict
 			return r
 		}
-	case b.rec.total != c.GetTotal() || (b.rec.total == 0 && !m.atLevel(feature.EmptyBatches)):
+	case b.rec.taskCount != c.GetTotal() || (b.rec.taskCount == 0 && !m.atLevel(feature.EmptyBatches)):
 		r.Outcome = RequestIDConflict
 		return r
-	case b.rec.parentIndexLimit > b.rec.total:
+	case b.rec.parentIndexLimit > b.rec.taskCount:
 		r.Outcome = NoParent
 		return r
-	case b.rec.total == 0 && !m.canAddFollowUpQueues(b.rec.followUp, b.rec.onSuccess):
+	case b.rec.taskCount == 0 && !m.canAddFollowUpQueues(b.rec.followUp, b.rec.onSuccess):
 		r.Outcome = QueuesFull
 		return r
 	default:
@@ -184,7 +184,7 @@ func (m *Machine) commitBatch(c *fsmpb.CommitBatch) Result {
 		}
 		m.commitStagedTasks(b, c.GetContentDigest())
 	}
-	r.IDs, r.Count = []uint64{b.rec.first}, b.rec.total
+	r.IDs, r.Count = []uint64{b.rec.firstTaskID}, b.rec.taskCount
 	return r
 }
 
@@ -194,7 +194,7 @@ func (m *Machine) findBatchCycle(b *batchState) []uint64 {
 	if b.rec.parentIndexLimit == 0 {
 		return nil
 	}
-	return m.findCycleWithKeyOrder(int(b.rec.total), func(i int) *fsmpb.TaskSpec { return b.specAt(uint64(i)) })
+	return m.findCycleWithKeyOrder(int(b.rec.taskCount), func(i int) *fsmpb.TaskSpec { return b.specAt(uint64(i)) })
 }
 
 // specAt returns the spec of a staged or deferred task, given its index within the batch.
@@ -213,13 +213,13 @@ func (m *Machine) commitStagedTasks(b *batchState, digest uint64) {
 	rec := m.batches.edit(b)
 	rec.digest = digest
 	rec.committedAt = m.now
-	rec.first = m.lastTask + 1
-	m.lastTask += rec.total
+	rec.firstTaskID = m.lastTaskID + 1
+	m.lastTaskID += rec.taskCount
 	m.indexDeferredTasks(b)
 	m.reindexBatch(b)
 	m.emit(Event{Kind: BatchAccepted, Batch: rec.id})
 	m.advanceBatch(b)
-	if rec.total == 0 {
+	if rec.taskCount == 0 {
 		m.finishBatch(b, nil)
 	}
 }
@@ -230,9 +230,9 @@ func (m *Machine) createNextBatchTask(b *batchState) {
 	rec := m.batches.edit(b)
 	ch := rec.chunks[0]
 	spec := ch.tasks[rec.createdCount-ch.offset]
-	id := rec.first + rec.createdCount
+	id := rec.firstTaskID + rec.createdCount
 	rec.createdCount++
-	if rec.createdCount == ch.end() {
+	if rec.createdCount == ch.endOffset() {
 		// Snapshots share the backing array, so it cannot be cleared. Even an empty slice of it
 		// would keep all of its chunks alive.
 		rec.chunks = rec.chunks[1:]
@@ -245,10 +245,10 @@ func (m *Machine) createNextBatchTask(b *batchState) {
 	if key := spec.GetUniqueKey(); key != "" {
 		// Release the unique key that the commit reserved for this task. Creating the record
 		// registers the key again, unless the task starts immediately.
-		m.uniqueKeys.holders.Remove(m.uniqueKeys.holders.HashKey(key), id)
+		m.uniqueKeys.holderIDByKeyHash.Remove(m.uniqueKeys.holderIDByKeyHash.HashKey(key), id)
 	}
 	m.createTaskWithID(id, spec, rec.origin())
-	m.repinBatch(b, b.rec.requiredPin())
+	m.setBatchOwnPin(b, b.rec.requiredPin())
 	if t, ok := m.tasks.Get(id); ok && rec.cancelledAt != 0 && !t.State.Terminal() {
 		m.cancelTask(m.queueStates[t.Queue], t, rec.cancelReason)
 	}
@@ -257,7 +257,7 @@ func (m *Machine) createNextBatchTask(b *batchState) {
 // origin returns the creation details that all tasks of a committed batch share: the batch, its
 // first task id, the submit time and the submitter.
 func (r *batchRecord) origin() *taskOrigin {
-	return &taskOrigin{batch: r.id, batchFirstID: r.first, submittedAt: r.committedAt, creator: r.creator}
+	return &taskOrigin{batch: r.id, batchFirstID: r.firstTaskID, submittedAt: r.committedAt, creatorToken: r.creator}
 }
 
 // indexDeferredTasks indexes the tasks of a committed batch that have no records yet. It adds them
@@ -271,10 +271,10 @@ func (m *Machine) indexDeferredTasks(b *batchState) (keysFree bool) {
 			if position < b.rec.createdCount {
 				continue
 			}
-			m.countDeferredTask(b.rec.first+position, spec, 1)
+			m.countDeferredTask(b.rec.firstTaskID+position, spec, 1)
 			if key := spec.GetUniqueKey(); key != "" {
 				keysFree = keysFree && m.TaskOfUniqueKey(key) == 0
-				m.uniqueKeys.holders.Add(m.uniqueKeys.holders.HashKey(key), b.rec.first+position)
+				m.uniqueKeys.holderIDByKeyHash.Add(m.uniqueKeys.holderIDByKeyHash.HashKey(key), b.rec.firstTaskID+position)
 			}
 		}
 	}
@@ -286,15 +286,15 @@ func (m *Machine) indexDeferredTasks(b *batchState) (keysFree bool) {
 func (m *Machine) countDeferredTask(id uint64, spec *fsmpb.TaskSpec, sign int64) {
 	q := m.queueStates[queueName(spec.GetQueue())]
 	if sign > 0 {
-		m.searchIndex.AddStaged(&q.ids, id, spec.GetKind())
+		m.searchIndex.AddStaged(&q.taskIDs, id, spec.GetKind())
 		m.searchIndex.AddLabels(id, record.LabelsFromProto(spec.GetLabels()), m.labelTerms)
 	} else {
-		m.searchIndex.RemoveStaged(&q.ids, id, spec.GetKind()) // the labels stay indexed for the task's record
+		m.searchIndex.RemoveStaged(&q.taskIDs, id, spec.GetKind()) // the labels stay indexed for the task's record
 	}
 	if q.ordering != Unordered && specFollowsKeyOrder(spec) {
 		q.indexDeferred(id, spec.GetConcurrencyKey(), sign > 0)
 	}
-	q.deferred += sign
+	q.uncreatedBatchTaskCount += sign
 	q.liveBytes += sign * (int64(len(spec.GetPayload())) + record.InputBlobBytes(record.BlobsFromSpec(spec)))
 }
 
@@ -303,30 +303,30 @@ func (m *Machine) countDeferredTask(id uint64, spec *fsmpb.TaskSpec, sign int64)
 // while the chunk exists.
 func (m *Machine) countChunk(b *batchState, c *batchChunk, sign int) {
 	m.batches.countStaged(b, c, int64(sign))
-	for name, n := range c.queueRuns() {
-		m.countQueueUsers(name, sign*n)
+	for name, n := range c.consecutiveTasksPerQueue() {
+		m.addQueueRefs(name, sign*n)
 	}
 	for _, spec := range c.tasks {
 		m.blobs.addRefs(queueName(spec.GetQueue()), record.BlobRefs(record.BlobsFromSpec(spec)), sign)
 		for _, parent := range spec.GetAfter() {
-			m.dependencies.stagedRefs[parent] += sign
-			if m.dependencies.stagedRefs[parent] == 0 {
-				delete(m.dependencies.stagedRefs, parent)
+			m.dependencies.numStagedDependentsByParent[parent] += sign
+			if m.dependencies.numStagedDependentsByParent[parent] == 0 {
+				delete(m.dependencies.numStagedDependentsByParent, parent)
 			}
 			switch {
 			case !b.rec.pinsInputs:
 			case sign > 0:
-				m.repinTask(parent, noPin, firmPin)
+				m.replacePinOnTask(parent, noPin, pinWhileUnfinished)
 			default:
-				m.repinTask(parent, firmPin, noPin)
+				m.replacePinOnTask(parent, pinWhileUnfinished, noPin)
 			}
 		}
 	}
 }
 
-// queueRuns yields the queue name and length of each run of consecutive tasks that have the same
+// consecutiveTasksPerQueue yields the queue name and length of each run of consecutive tasks that have the same
 // queue.
-func (c *batchChunk) queueRuns() iter.Seq2[string, int] {
+func (c *batchChunk) consecutiveTasksPerQueue() iter.Seq2[string, int] {
 	return func(yield func(string, int) bool) {
 		run := 0
 		for i, spec := range c.tasks {
@@ -348,7 +348,7 @@ func (m *Machine) createDeferredUpTo(id uint64) *Task {
 	if b == nil {
 		return nil
 	}
-	for b.rec.first+b.rec.createdCount <= id {
+	for b.rec.firstTaskID+b.rec.createdCount <= id {
 		m.createNextBatchTask(b)
 	}
 	m.reindexBatch(b)
@@ -363,7 +363,7 @@ func (m *Machine) previewDeferredTask(id uint64) *Task {
 	if b == nil {
 		return nil
 	}
-	spec := b.specAt(id - b.rec.first)
+	spec := b.specAt(id - b.rec.firstTaskID)
 	q := m.queueStates[queueName(spec.GetQueue())]
 	t := m.buildTask(id, spec, q, b.rec.origin())
 	o := m.resolveOptions(spec, q.rec, b.rec.creator)

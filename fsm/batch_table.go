@@ -8,20 +8,20 @@ import (
 
 // batchTable holds the batches, including their staged and deferred tasks.
 type batchTable struct {
-	records ordered.Map[uint64, *batchRecord] // by ID
-	lastID  uint64                            // the latest ID that was issued
-	epoch   uint64                            // incremented by each snapshot; a record of an earlier epoch is copied before it is modified
+	records       ordered.Map[uint64, *batchRecord] // by ID
+	lastID        uint64                            // the latest ID that was issued
+	snapshotEpoch uint64                            // incremented by each snapshot; a record of an earlier epoch is copied before it is modified
 
 	// Indexes.
-	states    map[uint64]*batchState     // by ID
-	byRequest map[batchRequestKey]uint64 // idempotency key → batch
-	due       dueIndex                   // ordered by the time at which a batch is dropped
-	// evictable is like due, but lists only committed batches. They can be dropped early to make
+	states     map[uint64]*batchState     // by ID
+	byRequest  map[batchRequestKey]uint64 // idempotency key → batch
+	byDropTime dueIndex                   // ordered by the time at which a batch is dropped
+	// evictionCandidates is like due, but lists only committed batches. They can be dropped early to make
 	// room for a new batch.
-	evictable  dueIndex
-	resultsDue dueIndex                         // ordered by the time at which a batch releases its results
-	active     ordered.Map[uint64, *batchState] // the batches whose tasks ticks still have to create or cancel
-	staged     stagedSize                       // the total over all batches
+	evictionCandidates  dueIndex
+	byResultReleaseTime dueIndex                         // ordered by the time at which a batch releases its results
+	batchesWithWork     ordered.Map[uint64, *batchState] // the batches whose tasks ticks still have to create or cancel
+	totalStagedSize     stagedSize                       // the total over all batches
 
 	stagedByQueue   map[string]int64 // staged bytes by queue; see chunkQueue
 	stagedByCreator map[uint64]int64 // staged bytes by token number
@@ -29,11 +29,11 @@ type batchTable struct {
 
 func newBatchTable() batchTable {
 	return batchTable{
-		records:   ordered.NewMap[uint64, *batchRecord](),
-		epoch:     1,
-		states:    make(map[uint64]*batchState),
-		byRequest: make(map[batchRequestKey]uint64),
-		active:    ordered.NewMap[uint64, *batchState](),
+		records:         ordered.NewMap[uint64, *batchRecord](),
+		snapshotEpoch:   1,
+		states:          make(map[uint64]*batchState),
+		byRequest:       make(map[batchRequestKey]uint64),
+		batchesWithWork: ordered.NewMap[uint64, *batchState](),
 
 		stagedByQueue:   make(map[string]int64),
 		stagedByCreator: make(map[uint64]int64),
@@ -41,10 +41,12 @@ func newBatchTable() batchTable {
 }
 
 // hasWork reports whether ticks have to continue creating or cancelling the tasks of a batch.
-func (x *batchTable) hasWork() bool { return x.active.Len() > 0 }
+func (x *batchTable) hasWork() bool { return x.batchesWithWork.Len() > 0 }
 
 // nextDeadline returns when the next batch is dropped or releases its results, or 0.
-func (x *batchTable) nextDeadline() int64 { return base.Earliest(x.due.next(), x.resultsDue.next()) }
+func (x *batchTable) nextDeadline() int64 {
+	return base.Earliest(x.byDropTime.next(), x.byResultReleaseTime.next())
+}
 
 // add adds a batch. The caller must then call Machine.reindexBatch.
 func (x *batchTable) add(rec *batchRecord) *batchState {
@@ -59,9 +61,9 @@ func (x *batchTable) add(rec *batchRecord) *batchState {
 
 // edit returns the batch's writable record, after copying it if a snapshot shares it.
 func (x *batchTable) edit(b *batchState) *batchRecord {
-	if b.rec.epoch != x.epoch {
+	if b.rec.snapshotEpoch != x.snapshotEpoch {
 		c := *b.rec
-		c.epoch = x.epoch
+		c.snapshotEpoch = x.snapshotEpoch
 		b.rec = &c
 		x.records.Set(c.id, b.rec)
 	}
@@ -70,8 +72,8 @@ func (x *batchTable) edit(b *batchState) *batchRecord {
 
 // countStaged adds a batch's chunk to the staged sizes if sign is 1, and removes it if sign is -1.
 func (x *batchTable) countStaged(b *batchState, c *batchChunk, sign int64) {
-	x.staged.tasks += sign * int64(len(c.tasks))
-	x.staged.bytes += sign * c.bytes
+	x.totalStagedSize.tasks += sign * int64(len(c.tasks))
+	x.totalStagedSize.bytes += sign * c.bytes
 	addCount(x.stagedByQueue, chunkQueue(c.tasks), sign*c.bytes)
 	addCount(x.stagedByCreator, b.rec.creator, sign*c.bytes)
 }
@@ -86,7 +88,7 @@ func addCount[K comparable](counts map[K]int64, key K, delta int64) {
 
 // stagedUsage returns the staged bytes in total, for a queue, and for a token.
 func (x *batchTable) stagedUsage(queue string, creator uint64) sharedUsage {
-	return sharedUsage{total: x.staged.bytes, queue: x.stagedByQueue[queue], token: x.stagedByCreator[creator]}
+	return sharedUsage{total: x.totalStagedSize.bytes, usedByQueue: x.stagedByQueue[queue], usedByToken: x.stagedByCreator[creator]}
 }
 
 // indexTask updates the counters of a task's batch when the task's state changes. For a new task,
@@ -96,9 +98,9 @@ func (x *batchTable) indexTask(old, t *Task) {
 	if b == nil {
 		return // the batch has been dropped
 	}
-	b.counts[t.State]++
+	b.taskCountByState[t.State]++
 	if old != &record.Absent {
-		b.counts[old.State]--
+		b.taskCountByState[old.State]--
 	}
 }
 
@@ -109,7 +111,7 @@ func (x *batchTable) isCancelling(t *Task) bool {
 		return false
 	}
 	b := x.states[t.Extras.Batch]
-	return b != nil && b.rec.cancelledAt != 0 && t.ID >= b.rec.cancelFrom
+	return b != nil && b.rec.cancelledAt != 0 && t.ID >= b.rec.nextTaskIDToCancel
 }
 
 // isInUnfinishedBatch reports whether t belongs to a batch that has not finished.
@@ -124,12 +126,12 @@ func (x *batchTable) isInUnfinishedBatch(t *Task) bool {
 // findDeferred returns the batch of the task with this ID, if the task is deferred: its batch is
 // committed, but its record has not been created yet. Otherwise it returns nil.
 func (x *batchTable) findDeferred(id uint64) *batchState {
-	if x.active.Len() == 0 {
+	if x.batchesWithWork.Len() == 0 {
 		return nil
 	}
 	var found *batchState
-	x.active.Scan(func(_ uint64, b *batchState) bool {
-		if r := b.rec; r.first+r.createdCount <= id && id < r.first+r.total {
+	x.batchesWithWork.Scan(func(_ uint64, b *batchState) bool {
+		if r := b.rec; r.firstTaskID+r.createdCount <= id && id < r.firstTaskID+r.taskCount {
 			found = b
 		}
 		return found == nil
@@ -140,9 +142,9 @@ func (x *batchTable) findDeferred(id uint64) *batchState {
 // lastDeferredUpTo returns the highest task ID, at most id, that belongs to a committed batch but
 // has no record yet. It returns 0 if there is none.
 func (x *batchTable) lastDeferredUpTo(id uint64) (found uint64) {
-	x.active.Scan(func(_ uint64, b *batchState) bool {
-		if r := b.rec; r.createdCount < r.total && r.first+r.createdCount <= id {
-			found = max(found, min(id, r.first+r.total-1))
+	x.batchesWithWork.Scan(func(_ uint64, b *batchState) bool {
+		if r := b.rec; r.createdCount < r.taskCount && r.firstTaskID+r.createdCount <= id {
+			found = max(found, min(id, r.firstTaskID+r.taskCount-1))
 		}
 		return true
 	})

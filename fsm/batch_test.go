@@ -63,7 +63,7 @@ func TestBatchCommitIsAtomic(t *testing.T) {
 	const n = 10_000
 	w := newTestMachine(t)
 	b := w.stageMany(n, func(i int) *fsmpb.TaskSpec { return &fsmpb.TaskSpec{Queue: "q", Payload: fmt.Appendf(nil, "%d", i)} })
-	if tasks, _, _ := w.m.Counts(); tasks != 0 || w.m.lastTask != 0 {
+	if tasks, _, _ := w.m.Counts(); tasks != 0 || w.m.lastTaskID != 0 {
 		t.Fatalf("%d tasks are visible before the commit", tasks)
 	}
 	checkMachine(t, w.m)
@@ -91,14 +91,14 @@ func TestBatchCommitIsAtomic(t *testing.T) {
 		t.Errorf("cancel: %v, %s", r, w.task(5000).State)
 	}
 	checkMachine(t, w.m)
-	for w.m.batches.active.Len() > 0 {
+	for w.m.batches.batchesWithWork.Len() > 0 {
 		if due := w.m.NextDue(); due != w.now {
 			t.Fatalf("next due %d, now %d", due, w.now)
 		}
 		w.do(tickCmd())
 	}
-	if c := w.m.Queue("q").Counts; c[Ready] != n-1 || c[Cancelled] != 1 || c[Scheduled] != 1 || w.m.batches.staged != (stagedSize{}) {
-		t.Errorf("the queue counts %v, staged are %+v", c, w.m.batches.staged)
+	if c := w.m.Queue("q").Counts; c[Ready] != n-1 || c[Cancelled] != 1 || c[Scheduled] != 1 || w.m.batches.totalStagedSize != (stagedSize{}) {
+		t.Errorf("the queue counts %v, staged are %+v", c, w.m.batches.totalStagedSize)
 	}
 	checkMachine(t, w.m)
 }
@@ -122,7 +122,7 @@ func TestCancelledBatchStartsNoTask(t *testing.T) {
 	if r := w.do(assignCmd(1, 9)); len(r.Tasks) != 0 {
 		t.Errorf("%d tasks of a cancelled batch started", len(r.Tasks))
 	}
-	for w.m.batches.active.Len() > 0 {
+	for w.m.batches.batchesWithWork.Len() > 0 {
 		checkMachine(t, w.m)
 		if n := len(w.apply(tickCmd()).Events); n > MaxTransitions+1 {
 			t.Errorf("a tick did %d things", n)
@@ -161,7 +161,7 @@ func TestTicksNotifyDependents(t *testing.T) {
 	w.do(submitCmd(&fsmpb.TaskSpec{After: []uint64{1}, Queue: "late"}))
 	checkMachine(t, w.m)
 	other := mustRestore(t, snapshotBytes(t, w.m))
-	for w.m.dependencies.endedParents.Len() > 0 {
+	for w.m.dependencies.notifyProgressByParent.Len() > 0 {
 		a := w.apply(tickCmd())
 		checkSameApplied(t, a, applyBytes(t, other, w.index, w.log[len(w.log)-1]))
 		if len(a.Events) > MaxTransitions {
@@ -318,8 +318,8 @@ func TestStagingIsBounded(t *testing.T) {
 		}
 	}
 	w.advance(KeepStaging)
-	if len(w.m.batches.states) != 0 || w.m.batches.staged != (stagedSize{}) {
-		t.Errorf("after a while %d batches are left, %+v staged", len(w.m.batches.states), w.m.batches.staged)
+	if len(w.m.batches.states) != 0 || w.m.batches.totalStagedSize != (stagedSize{}) {
+		t.Errorf("after a while %d batches are left, %+v staged", len(w.m.batches.states), w.m.batches.totalStagedSize)
 	}
 }
 

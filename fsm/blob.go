@@ -18,22 +18,22 @@ import (
 
 // blobTable holds the blobs and the uploads in progress.
 type blobTable struct {
-	records         ordered.Map[uint64, *fsmpb.BlobRecord] // by upload ID; immutable
-	chunks          chunkStore
-	archivedOwners  valueOwnerIndex
-	lastUpload      uint64 // the latest upload ID that was issued
-	limit           uint64 // the limit on the total size of all blobs, in bytes; 0 means DefaultBlobBytes
-	rejectedUploads uint64 // how many uploads the limit has rejected
+	records               ordered.Map[uint64, *fsmpb.BlobRecord] // by upload ID; immutable
+	chunks                chunkStore
+	refsFromArchivedTasks archivedBlobRefIndex
+	lastUpload            uint64 // the latest upload ID that was issued
+	configuredLimitBytes  uint64 // the limit on the total size of all blobs, in bytes; 0 means DefaultBlobBytes
+	rejectedUploads       uint64 // how many uploads the limit has rejected
 
 	// Indexes.
-	recordsHash base.Hash // the sum of the hashes of all records
-	usedBytes   int64     // bytes that count towards the limit
-	byRef       map[string]*fsmpb.BlobRecord
-	refCounts   map[string]int      // reference → number of uses by tasks and staged tasks
-	byAttempt   map[uint64][]string // fence → the blobs that the attempt has uploaded
-	unowned     dueIndex            // blobs and uploads without an owner, ordered by deadline
-	accounts    blobAccounts
-	evictable   map[string]*evictionLists // by queue: the finished tasks that can be removed to free their blobs
+	recordsHash           base.Hash // the sum of the hashes of all records
+	usedBytes             int64     // bytes that count towards the limit
+	byRef                 map[string]*fsmpb.BlobRecord
+	refCounts             map[string]int      // reference → number of uses by tasks and staged tasks
+	byAttempt             map[uint64][]string // fence → the blobs that the attempt has uploaded
+	unownedByDeadline     dueIndex            // blobs and uploads without an owner, ordered by deadline
+	accounts              blobAccounts
+	evictableTasksByQueue map[string]*evictionLists // by queue: the finished tasks that can be removed to free their blobs
 	// allEvictable lists the evictable tasks of all queues together. Eviction uses it below feature
 	// level 6.
 	allEvictable evictionLists
@@ -43,23 +43,23 @@ type blobTable struct {
 
 func newBlobTable() blobTable {
 	return blobTable{
-		archivedOwners: newValueOwnerIndex(),
+		refsFromArchivedTasks: newArchivedBlobRefIndex(),
 
 		records: ordered.NewMap[uint64, *fsmpb.BlobRecord](), chunks: packed.New[blobChunk](chunkFormat{}, packed.NoMemory),
 		byRef: make(map[string]*fsmpb.BlobRecord), refCounts: make(map[string]int), byAttempt: make(map[uint64][]string),
-		accounts: newBlobAccounts(), evictable: make(map[string]*evictionLists),
+		accounts: newBlobAccounts(), evictableTasksByQueue: make(map[string]*evictionLists),
 	}
 }
 
 func (x *blobTable) addToHash(h base.Hash) base.Hash {
-	if x.lastUpload == 0 && x.limit == 0 {
+	if x.lastUpload == 0 && x.configuredLimitBytes == 0 {
 		return h
 	}
-	return h.Word(x.lastUpload).Word(x.limit)
+	return h.Word(x.lastUpload).Word(x.configuredLimitBytes)
 }
 
 // nextDeadline returns the time at which the next blob without an owner is removed, or 0.
-func (x *blobTable) nextDeadline() int64 { return x.unowned.next() }
+func (x *blobTable) nextDeadline() int64 { return x.unownedByDeadline.next() }
 
 // chargedBlobBytes returns how many bytes a blob of this size counts towards the limit.
 func chargedBlobBytes(size uint32) int64 { return max(int64(size), minBlobChargeBytes) }
@@ -85,7 +85,7 @@ func (x *blobTable) addRefs(queue string, refs []string, n int) {
 		}
 		x.chargeUnreferenced(b, 1)
 		x.accounts.addRef(queue, ref, n)
-		x.unowned.move(b.GetUpload(), &dueAt, x.dueAt(b))
+		x.unownedByDeadline.move(b.GetUpload(), &dueAt, x.dueAt(b))
 	}
 }
 
@@ -107,7 +107,7 @@ func (x *blobTable) put(old, b *fsmpb.BlobRecord) {
 		x.recordsHash -= hashBlob(old)
 		x.usedBytes -= chargedBlobBytes(old.Size)
 		x.chargeUnreferenced(old, -1)
-		x.unowned.remove(x.dueAt(old), old.Upload)
+		x.unownedByDeadline.remove(x.dueAt(old), old.Upload)
 		x.records.Delete(old.Upload)
 		delete(x.byRef, old.Blob)
 	}
@@ -117,7 +117,7 @@ func (x *blobTable) put(old, b *fsmpb.BlobRecord) {
 	x.recordsHash += hashBlob(b)
 	x.usedBytes += chargedBlobBytes(b.Size)
 	x.chargeUnreferenced(b, 1)
-	x.unowned.add(x.dueAt(b), b.Upload)
+	x.unownedByDeadline.add(x.dueAt(b), b.Upload)
 	x.records.Set(b.Upload, b)
 	if b.Blob != "" {
 		x.byRef[b.Blob] = b
@@ -153,7 +153,7 @@ func (x *blobTable) drop(b *fsmpb.BlobRecord) {
 
 // dropUnowned removes the blobs without an owner whose deadlines have passed.
 func (x *blobTable) dropUnowned(now int64) {
-	for it, ok := x.unowned.First(); ok && it.At <= now; it, ok = x.unowned.First() {
+	for it, ok := x.unownedByDeadline.First(); ok && it.At <= now; it, ok = x.unownedByDeadline.First() {
 		b, _ := x.records.Get(it.ID)
 		x.drop(b)
 	}
@@ -229,7 +229,7 @@ type BlobUsage struct {
 
 // BlobUsage returns the storage that blobs use.
 func (m *Machine) BlobUsage() BlobUsage {
-	return BlobUsage{m.blobs.usedBytes, m.blobs.limitBytes(), m.blobs.rejectedUploads, m.admission.startLimits.countHeldForBlobs()}
+	return BlobUsage{m.blobs.usedBytes, m.blobs.limitBytes(), m.blobs.rejectedUploads, m.admission.queueThrottles.countQueuesThrottledForBlobs()}
 }
 
 // Blobs yields the records of the blobs and of the uploads in progress, oldest first. The caller

@@ -45,7 +45,7 @@ func (x *blobTable) removeEvictable(t *Task, class recordClass) {
 	lists := x.ensureEvictionLists(t.Queue)
 	lists[class].Remove(key)
 	if lists[ordinaryRecord].Len()+lists[keptForRetry].Len() == 0 {
-		delete(x.evictable, t.Queue)
+		delete(x.evictableTasksByQueue, t.Queue)
 	}
 	x.removeClusterWideEvictable(t, class, key)
 }
@@ -55,10 +55,10 @@ func (x *blobTable) removeEvictable(t *Task, class recordClass) {
 type evictionLists [numRecordClasses]index.Sorted
 
 func (x *blobTable) ensureEvictionLists(queue string) *evictionLists {
-	if x.evictable[queue] == nil {
-		x.evictable[queue] = new(evictionLists)
+	if x.evictableTasksByQueue[queue] == nil {
+		x.evictableTasksByQueue[queue] = new(evictionLists)
 	}
-	return x.evictable[queue]
+	return x.evictableTasksByQueue[queue]
 }
 
 // evictUntilFits evicts finished tasks, within the entry's budget, until fits reports that the
@@ -89,7 +89,7 @@ func (m *Machine) evictForBlobs(t *Task) {
 func (m *Machine) nextEvictionVictim(queue string, bytes int64) *Task {
 	wanted := m.blobs.accounts.chargedBytes(queue) + bytes
 	for account := range m.blobs.accounts.bySize.Scan {
-		lists := m.blobs.evictable[account.queue]
+		lists := m.blobs.evictableTasksByQueue[account.queue]
 		if lists == nil {
 			continue
 		}
@@ -107,10 +107,10 @@ func (m *Machine) nextEvictionVictim(queue string, bytes int64) *Task {
 func (m *Machine) firstEvictionVictim(lists *evictionLists, victimFor func(listed uint64) *Task) *Task {
 	for _, class := range []recordClass{ordinaryRecord, keptForRetry} {
 		for it := range lists[class].From(index.Key{}) {
-			if it.At > m.now || m.budget <= 0 {
+			if it.At > m.now || m.workBudget <= 0 {
 				break
 			}
-			m.budget--
+			m.workBudget--
 			t := victimFor(it.ID)
 			if t == nil || !isTrimmable(t) {
 				continue
@@ -156,7 +156,7 @@ func (m *Machine) isKeptForCancelledBatch(t *Task) bool {
 		return false
 	}
 	b := m.batches.states[t.Extras.Batch]
-	return b != nil && b.rec.cancelledAt != 0 && b.counts[Dead] == 0
+	return b != nil && b.rec.cancelledAt != 0 && b.taskCountByState[Dead] == 0
 }
 
 // isEvictableToArchive reports whether t may be evicted to make room for a queue that uses more

@@ -96,7 +96,9 @@ func (x *blobTable) chargeUnreferenced(b *fsmpb.BlobRecord, sign int64) {
 }
 
 // limitBytes returns the cluster's limit for blobs.
-func (x *blobTable) limitBytes() int64 { return int64(min(cmp.Or(x.limit, DefaultBlobBytes), 1<<62)) }
+func (x *blobTable) limitBytes() int64 {
+	return int64(min(cmp.Or(x.configuredLimitBytes, DefaultBlobBytes), 1<<62))
+}
 
 // shareBytes returns a queue's share of blob storage: the total size of its blobs above which the
 // uploads of producers are rejected. The result can be negative.
@@ -124,11 +126,11 @@ func (x *blobTable) fitsShare(queue string, bytes int64) bool {
 	return x.accounts.chargedBytes(queue)+bytes <= x.shareBytes(queue)
 }
 
-// fitsShareWithReserve reports whether a queue's running tasks can upload the given number of bytes
+// fitsLimitForRunningTasks reports whether a queue's running tasks can upload the given number of bytes
 // before the queue must start fewer tasks. They may exceed the queue's share of blob storage (see
 // shareBytes) by a reserve of a quarter of the cluster's limit. A backlog that fills the share
 // therefore still drains at full speed.
-func (x *blobTable) fitsShareWithReserve(queue string, bytes int64) bool {
+func (x *blobTable) fitsLimitForRunningTasks(queue string, bytes int64) bool {
 	total := x.accounts.chargedBytes(queue) + bytes
 	return total == 0 || total <= x.shareBytes(queue)+x.limitBytes()/4
 }

@@ -15,7 +15,7 @@ type blobSnapshot struct {
 // snapshot adds the counters to meta, and returns a copy of the records in constant time.
 func (x *blobTable) snapshot(meta *fsmpb.Meta) blobSnapshot {
 	meta.LastUpload = x.lastUpload
-	meta.BlobLimit = x.limit
+	meta.BlobLimit = x.configuredLimitBytes
 	meta.BlobsRejected = x.rejectedUploads
 	return blobSnapshot{ordered.Copy(x.records), x.chunks.Copy()}
 }
@@ -30,7 +30,7 @@ func (s *blobSnapshot) write(b *snapshotWriter) {
 // loadMeta restores the counters that blobTable.snapshot has added to meta.
 func (x *blobTable) loadMeta(meta *fsmpb.Meta) {
 	x.lastUpload = meta.LastUpload
-	x.limit = meta.BlobLimit
+	x.configuredLimitBytes = meta.BlobLimit
 	x.rejectedUploads = meta.BlobsRejected
 }
 

@@ -31,7 +31,7 @@ func (m *Machine) openBlob(c *fsmpb.OpenBlob) Result {
 		m.registerUploader(c.Blob, fence)
 		return Result{Outcome: Existing}
 	case c.NoDisk:
-		m.extendTimeoutForDisk(c.Task)
+		m.restartTimeoutForUploadRetry(c.Task)
 		return Result{Outcome: BlobsFull}
 	case !m.admitBlob(queue, chargedBlobBytes(c.Size), c.Task != 0):
 		m.blobs.rejectedUploads++
@@ -62,14 +62,14 @@ func (m *Machine) admitBlob(queue string, bytes int64, fromAttempt bool) bool {
 	case !m.atLevel(feature.Shares):
 		return m.admitBlobWithoutShares(bytes, fromAttempt)
 	case fromAttempt:
-		return m.evictUntilFits(queue, bytes, m.blobs.fitsShareWithReserve) || !base.Mutated("S51")
+		return m.evictUntilFits(queue, bytes, m.blobs.fitsLimitForRunningTasks) || !base.Mutated("S51")
 	}
 	return bytes <= m.blobs.limitBytes() && m.evictUntilFits(queue, bytes, m.blobs.fitsShare)
 }
 
-// extendTimeoutForDisk restarts the timeout of a running task whose attempt must repeat its upload
+// restartTimeoutForUploadRetry restarts the timeout of a running task whose attempt must repeat its upload
 // because the leader is short of disk space. It does nothing if no such task is running.
-func (m *Machine) extendTimeoutForDisk(id uint64) {
+func (m *Machine) restartTimeoutForUploadRetry(id uint64) {
 	if t, ok := m.tasks.Get(id); ok && t.State == Running && !base.Mutated("S51c") {
 		m.extendAttempt(m.queueStates[t.Queue], t, base.AddTime(m.now, max(t.Timeout, minUploadRetryTimeout)))
 	}

@@ -36,7 +36,7 @@ func acceptsLateJoiners(t *Task) bool {
 func (m *Machine) selectAudience(selector []Label, t *Task) (workers []string) {
 	class := t.Class()
 	m.sessions.records.Scan(func(_ uint64, rec *sessionRecord) bool {
-		s := m.sessions.states[rec.ID]
+		s := m.sessions.statesByID[rec.ID]
 		if rec.Ending == CauseNone && !rec.Draining && s.hasLabels(selector) && s.capabilities.Runs(class) && m.broadcastMayReach(t, s) {
 			workers = append(workers, rec.Worker)
 		}
@@ -48,8 +48,8 @@ func (m *Machine) selectAudience(selector []Label, t *Task) (workers []string) {
 // advanceBroadcasts continues to create and update targets within the entry's budget. Later ticks
 // do the rest.
 func (m *Machine) advanceBroadcasts() {
-	for m.budget > 0 {
-		id, _, ok := m.broadcasts.active.Min()
+	for m.workBudget > 0 {
+		id, _, ok := m.broadcasts.broadcastsWithWork.Min()
 		if !ok {
 			return
 		}
@@ -62,7 +62,7 @@ func (m *Machine) advanceBroadcasts() {
 func (m *Machine) advanceBroadcast(id uint64) {
 	old, _ := m.tasks.Get(id)
 	q, b := m.queueStates[old.Queue], old.Broadcast()
-	if n := min(len(b.Audience), m.budget); n > 0 {
+	if n := min(len(b.Audience), m.workBudget); n > 0 {
 		t := *old
 		next := t.EditBroadcast()
 		next.Targets += uint32(n)
@@ -76,8 +76,8 @@ func (m *Machine) advanceBroadcast(id uint64) {
 		}
 		return
 	}
-	targets, position := m.broadcasts.targets[id].ids, b.ActionDone
-	for ; int(position) < len(targets) && m.budget > 0; position++ {
+	targets, position := m.broadcasts.targetsByBroadcast[id].taskIDs, b.ActionDone
+	for ; int(position) < len(targets) && m.workBudget > 0; position++ {
 		switch t, _ := m.tasks.Get(targets[position]); {
 		case b.Action == ActionCancel && !t.State.Terminal() && !t.Cancelling():
 			m.cancelTask(q, t, old.Reason)
@@ -86,7 +86,7 @@ func (m *Machine) advanceBroadcast(id uint64) {
 		case b.Action == ActionRetry && t.State != Succeeded:
 			m.extendTargetDeadline(q, t, b.Until)
 		}
-		if _, active := m.broadcasts.active.Get(id); !active {
+		if _, active := m.broadcasts.broadcastsWithWork.Get(id); !active {
 			// The change to this target task has finished the broadcast, so retention may already
 			// have removed the broadcast's record.
 			return

@@ -9,22 +9,22 @@ import (
 // broadcastIndex indexes broadcasts and their targets. It is derived from the tasks, so it is not
 // part of snapshots or of the state hash.
 type broadcastIndex struct {
-	targets      map[uint64]*targetList        // by broadcast
-	readyTargets map[string]*index.Sorted      // worker → its Ready targets
-	active       ordered.Map[uint64, struct{}] // the broadcasts whose targets ticks still have to create or change
-	joinable     index.Sorted                  // the broadcasts that accept late joiners, by deadline
+	targetsByBroadcast map[uint64]*targetList        // by broadcast
+	readyTargets       map[string]*index.Sorted      // worker → its Ready targets
+	broadcastsWithWork ordered.Map[uint64, struct{}] // the broadcasts whose targets ticks still have to create or change
+	openToNewWorkers   index.Sorted                  // the broadcasts that accept late joiners, by deadline
 }
 
 func newBroadcastIndex() broadcastIndex {
 	return broadcastIndex{
-		targets:      make(map[uint64]*targetList),
-		readyTargets: make(map[string]*index.Sorted),
-		active:       ordered.NewMap[uint64, struct{}](),
+		targetsByBroadcast: make(map[uint64]*targetList),
+		readyTargets:       make(map[string]*index.Sorted),
+		broadcastsWithWork: ordered.NewMap[uint64, struct{}](),
 	}
 }
 
 // hasWork reports whether ticks have to continue creating or changing targets.
-func (x *broadcastIndex) hasWork() bool { return x.active.Len() > 0 }
+func (x *broadcastIndex) hasWork() bool { return x.broadcastsWithWork.Len() > 0 }
 
 // indexTask updates the indexes when a broadcast or a target changes from old to t. For a new task,
 // old is &record.Absent.
@@ -42,15 +42,15 @@ func (x *broadcastIndex) indexTask(old, t *Task) {
 		x.ensureTargetList(t.ID)
 	}
 	if t.Broadcast().HasWork() {
-		x.active.Set(t.ID, struct{}{})
+		x.broadcastsWithWork.Set(t.ID, struct{}{})
 	} else if old.Broadcast() != nil && old.Broadcast().HasWork() {
-		x.active.Delete(t.ID)
+		x.broadcastsWithWork.Delete(t.ID)
 	}
 	if acceptsLateJoiners(old) {
-		x.joinable.Remove(index.Key{At: old.Broadcast().Until, ID: t.ID})
+		x.openToNewWorkers.Remove(index.Key{At: old.Broadcast().Until, ID: t.ID})
 	}
 	if acceptsLateJoiners(t) {
-		x.joinable.Add(index.Key{At: t.Broadcast().Until, ID: t.ID})
+		x.openToNewWorkers.Add(index.Key{At: t.Broadcast().Until, ID: t.ID})
 	}
 }
 
@@ -76,24 +76,24 @@ func (x *broadcastIndex) indexReadyTarget(worker string, old, t *Task) {
 // removeTask updates the indexes for the removal of a task's record. Targets are removed before their broadcast, newest first.
 func (x *broadcastIndex) removeTask(t *Task) {
 	if target := t.Target(); target != nil {
-		r := x.targets[target.Broadcast]
-		r.ids = r.ids[:len(r.ids)-1]
-		delete(r.workers, target.Worker)
+		r := x.targetsByBroadcast[target.Broadcast]
+		r.taskIDs = r.taskIDs[:len(r.taskIDs)-1]
+		delete(r.taskIDByWorker, target.Worker)
 	}
 	if t.Broadcast() != nil {
-		delete(x.targets, t.ID)
+		delete(x.targetsByBroadcast, t.ID)
 		if acceptsLateJoiners(t) {
-			x.joinable.Remove(index.Key{At: t.Broadcast().Until, ID: t.ID})
+			x.openToNewWorkers.Remove(index.Key{At: t.Broadcast().Until, ID: t.ID})
 		}
 	}
 }
 
 // ensureTargetList returns the list of a broadcast's targets, and creates it if necessary.
 func (x *broadcastIndex) ensureTargetList(broadcast uint64) *targetList {
-	list := x.targets[broadcast]
+	list := x.targetsByBroadcast[broadcast]
 	if list == nil {
-		list = &targetList{workers: make(map[string]uint64)}
-		x.targets[broadcast] = list
+		list = &targetList{taskIDByWorker: make(map[string]uint64)}
+		x.targetsByBroadcast[broadcast] = list
 	}
 	return list
 }
@@ -101,5 +101,5 @@ func (x *broadcastIndex) ensureTargetList(broadcast uint64) *targetList {
 // hasTrimmedTargets reports whether retention has started to remove the targets of a broadcast.
 // From then on it is unknown which workers had a target, and how each target finished.
 func (x *broadcastIndex) hasTrimmedTargets(t *Task) bool {
-	return len(x.targets[t.ID].ids) < int(t.Broadcast().Targets)
+	return len(x.targetsByBroadcast[t.ID].taskIDs) < int(t.Broadcast().Targets)
 }

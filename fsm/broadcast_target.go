@@ -22,13 +22,13 @@ func (m *Machine) joinOpenBroadcasts(s *sessionState) {
 		return
 	}
 	var ids []uint64
-	for it := range m.broadcasts.joinable.From(index.Key{At: m.now + 1}) {
+	for it := range m.broadcasts.openToNewWorkers.From(index.Key{At: m.now + 1}) {
 		ids = append(ids, it.ID)
 	}
 	for _, id := range ids {
 		old, _ := m.tasks.Get(id)
 		b := old.Broadcast()
-		if m.broadcasts.hasTrimmedTargets(old) || !s.hasLabels(b.Selector) || !s.capabilities.Runs(old.Class()) || !m.broadcastMayReach(old, s) || m.broadcasts.targets[id].forWorker(s.rec.Worker) != 0 || slices.Contains(b.Audience, s.rec.Worker) {
+		if m.broadcasts.hasTrimmedTargets(old) || !s.hasLabels(b.Selector) || !s.capabilities.Runs(old.Class()) || !m.broadcastMayReach(old, s) || m.broadcasts.targetsByBroadcast[id].forWorker(s.rec.Worker) != 0 || slices.Contains(b.Audience, s.rec.Worker) {
 			continue
 		}
 		q, t := m.queueStates[old.Queue], *old
@@ -49,7 +49,7 @@ func (m *Machine) extendTargetDeadline(q *queueState, old *Task, until int64) {
 // startTarget starts the next target of the session's worker in the slot reserved for targets,
 // even when all other slots are in use.
 func (m *Machine) startTarget(s *sessionState) []*Task {
-	for len(m.broadcasts.readyTargets) > 0 && m.budget > 0 {
+	for len(m.broadcasts.readyTargets) > 0 && m.workBudget > 0 {
 		q, t := m.nextBroadcastTarget(s)
 		if t == nil {
 			return nil
@@ -58,7 +58,7 @@ func (m *Machine) startTarget(s *sessionState) []*Task {
 			m.expireTask(q, t)
 			continue
 		}
-		if m.cancelIfMarked(q, t) {
+		if m.applyPendingCancellation(q, t) {
 			continue
 		}
 		m.sessions.edit(s).AssignedTotal++
@@ -70,7 +70,7 @@ func (m *Machine) startTarget(s *sessionState) []*Task {
 // nextBroadcastTarget returns the first task that a broadcast has created for the session's worker
 // (a target) and that may start now. It returns nil if there is none.
 func (m *Machine) nextBroadcastTarget(s *sessionState) (q *queueState, t *Task) {
-	if s.targets > 0 || s.soloAttempts > 0 || s.rec.Draining || s.rec.Ending != CauseNone || (base.Mutated("B3") && s.freeSlots() == 0) {
+	if s.broadcastTaskCount > 0 || s.exclusiveAttemptCount > 0 || s.rec.Draining || s.rec.Ending != CauseNone || (base.Mutated("B3") && s.freeSlots() == 0) {
 		return nil, nil
 	}
 	ready := m.broadcasts.readyTargets[s.rec.Worker]
@@ -79,7 +79,7 @@ func (m *Machine) nextBroadcastTarget(s *sessionState) (q *queueState, t *Task) 
 	}
 	for it := range ready.From(index.Key{Priority: math.MaxInt32}) {
 		t, _ := m.tasks.Get(it.ID)
-		if q := m.queueStates[t.Queue]; !q.rec.paused && s.capabilities.Runs(t.Class()) && m.broadcastMayReach(t, s) {
+		if q := m.queueStates[t.Queue]; !q.rec.isPaused && s.capabilities.Runs(t.Class()) && m.broadcastMayReach(t, s) {
 			return q, t
 		}
 	}
@@ -92,7 +92,7 @@ func (m *Machine) CanStartTarget(session uint64) bool {
 	if len(m.broadcasts.readyTargets) == 0 {
 		return false
 	}
-	s := m.sessions.states[session]
+	s := m.sessions.statesByID[session]
 	if s == nil {
 		return false
 	}
@@ -102,8 +102,8 @@ func (m *Machine) CanStartTarget(session uint64) bool {
 
 // targetList is the index of a broadcast's targets.
 type targetList struct {
-	ids     []uint64 // ascending
-	workers map[string]uint64
+	taskIDs        []uint64 // ascending
+	taskIDByWorker map[string]uint64
 }
 
 // forWorker returns the id of a worker's target, or 0 if it has none. r may be nil.
@@ -111,17 +111,17 @@ func (r *targetList) forWorker(worker string) uint64 {
 	if r == nil {
 		return 0
 	}
-	return r.workers[worker]
+	return r.taskIDByWorker[worker]
 }
 
 func (r *targetList) add(id uint64, worker string) {
-	r.workers[worker] = id
-	if n := len(r.ids); n == 0 || r.ids[n-1] < id {
-		r.ids = append(r.ids, id)
+	r.taskIDByWorker[worker] = id
+	if n := len(r.taskIDs); n == 0 || r.taskIDs[n-1] < id {
+		r.taskIDs = append(r.taskIDs, id)
 		return
 	}
-	i, _ := slices.BinarySearch(r.ids, id)
-	r.ids = slices.Insert(r.ids, i, id)
+	i, _ := slices.BinarySearch(r.taskIDs, id)
+	r.taskIDs = slices.Insert(r.taskIDs, i, id)
 }
 
 // countBroadcasts updates two counters of the queue when a broadcast or target changes from old to
@@ -141,10 +141,10 @@ func (q *queueState) countBroadcasts(old, t *Task) {
 	}
 	length := queueLength{1, int64(len(t.Payload))}
 	if old != &record.Absent && !old.State.Terminal() {
-		q.targets = q.targets.minus(length)
+		q.broadcastTargetBacklog = q.broadcastTargetBacklog.minus(length)
 	}
 	if !t.State.Terminal() {
-		q.targets = q.targets.plus(length)
+		q.broadcastTargetBacklog = q.broadcastTargetBacklog.plus(length)
 	}
 }
 
@@ -154,11 +154,11 @@ func (m *Machine) lastTarget(t *Task) *Task {
 	if t.Broadcast() == nil {
 		return nil
 	}
-	r := m.broadcasts.targets[t.ID]
-	if r == nil || len(r.ids) == 0 {
+	r := m.broadcasts.targetsByBroadcast[t.ID]
+	if r == nil || len(r.taskIDs) == 0 {
 		return nil
 	}
-	last, _ := m.tasks.Get(r.ids[len(r.ids)-1])
+	last, _ := m.tasks.Get(r.taskIDs[len(r.taskIDs)-1])
 	return last
 }
 
@@ -169,22 +169,22 @@ func (m *Machine) isHeldByBroadcast(t *Task) bool {
 	if t.Target() != nil {
 		return true
 	}
-	r := m.broadcasts.targets[t.ID]
-	return t.Broadcast() != nil && (!isTrimmable(t) || (r != nil && slices.ContainsFunc(r.ids, m.dependencies.isAwaited)))
+	r := m.broadcasts.targetsByBroadcast[t.ID]
+	return t.Broadcast() != nil && (!isTrimmable(t) || (r != nil && slices.ContainsFunc(r.taskIDs, m.dependencies.hasWaitingDependents)))
 }
 
 // Targets yields the targets of a broadcast whose ids are greater than after, in id order.
 func (m *Machine) Targets(broadcast, after uint64) func(yield func(*Task) bool) {
 	return func(yield func(*Task) bool) {
-		r := m.broadcasts.targets[broadcast]
+		r := m.broadcasts.targetsByBroadcast[broadcast]
 		if r == nil {
 			return
 		}
-		i, found := slices.BinarySearch(r.ids, after)
+		i, found := slices.BinarySearch(r.taskIDs, after)
 		if found {
 			i++
 		}
-		for _, id := range r.ids[i:] {
+		for _, id := range r.taskIDs[i:] {
 			if t, _ := m.tasks.Get(id); !yield(t) {
 				return
 			}

@@ -30,7 +30,7 @@ func TestLargeAudience(t *testing.T) {
 	w.do(openCmd(&fsmpb.OpenSession{Worker: "late", Boot: "a"}))
 	w.m = mustRestore(t, snapshotBytes(t, w.m))
 	w.advance(Second)
-	if b := w.task(1).Broadcast(); b.Targets != workers || b.HasWork() || w.m.broadcasts.active.Len() != 0 {
+	if b := w.task(1).Broadcast(); b.Targets != workers || b.HasWork() || w.m.broadcasts.broadcastsWithWork.Len() != 0 {
 		t.Fatalf("in the end there are %d targets, want %d", b.Targets, workers)
 	}
 	checkMachine(t, w.m)

@@ -165,8 +165,8 @@ type indexDump struct {
 	Keys           map[string]keyDump
 	Terminal       map[string][]index.Key
 	Due, Timeouts  []index.Key
-	Names, Fires   []dueName
-	Large          []dueName
+	Names, Fires   []namedDeadline
+	Large          []namedDeadline
 	Fired          map[string][]uint64
 	Held, Lost     map[string][][2]uint64
 	Alone          map[uint64]int
@@ -203,8 +203,8 @@ type indexDump struct {
 	Named           map[uint64]int
 	Dependents      map[uint64][]uint64
 	Users           map[string]int
-	Idle            []dueName
-	Dry, Full       []keyTime
+	Idle            []namedDeadline
+	Dry, Full       []keyDeadline
 	Left            map[string]map[priorityKey]struct{}
 	NamedQueues     int
 	Pins            [2]map[uint64]pinCounts
@@ -220,22 +220,22 @@ func dumpIndexes(m *Machine) indexDump {
 		Pairs: map[uint64][]string{}, Weighted: map[uint64]bool{},
 		Abilities: map[uint64]string{},
 		Held:      map[string][][2]uint64{}, Lost: map[string][][2]uint64{}, Alone: map[uint64]int{},
-		Due: collectKeys(&m.due), Timeouts: collectKeys(&m.timeouts), Names: slices.Concat(dumpDueNames(m), dumpDueQueues(m)), Large: m.retention.highLimitQueues.Items(), Fires: m.schedules.byPlanTime.Items(), Fired: map[string][]uint64{}, Clearing: m.sessions.clearingForSoloTask.Keys(), MakeRoom: m.sessions.reservingResources.Keys(), Taken: map[uint64][]uint64{}, Ends: m.sessions.ending.Keys(), NextDue: m.NextDue(),
-		Batches: map[uint64][Cancelled + 1]int64{}, BatchIDs: m.batches.byRequest, Tokens: dumpTokenIndexes(m), BatchDue: collectKeys(&m.batches.due), ResultsDue: collectKeys(&m.batches.resultsDue), Busy: m.batches.active.Keys(), Staged: m.batches.staged,
-		Kids: map[uint64][]uint64{}, Notifying: map[uint64][]uint64{}, Waits: m.dependencies.pendingParents, Packed: map[string]int64{}, Dead: map[uint64][]index.Key{}, DeadIDs: m.deadLetters.groupOfTask.Keys(),
-		Unique: dumpUniqueKeys(m), Named: maps.Clone(m.dependencies.stagedRefs), Search: dumpSearchSets(m), Sweeping: slices.Clone(m.sweeps.active),
-		Hash: m.Hash(), Dependents: map[uint64][]uint64{}, Users: m.queueUsers, Idle: m.idleQueues.Items(), NamedQueues: m.namedQueueCount,
-		Pinned: map[string][]uint64{}, Targets: map[uint64][]uint64{}, Pursuing: m.broadcasts.active.Keys(), Late: collectKeys(&m.broadcasts.joinable), Reserved: map[uint64]int{},
+		Due: collectKeys(&m.tasksByDueTime), Timeouts: collectKeys(&m.timeouts), Names: slices.Concat(dumpDueNames(m), dumpDueQueues(m)), Large: m.retention.highLimitQueues.Items(), Fires: m.schedules.byLeaderDueTime.Items(), Fired: map[string][]uint64{}, Clearing: m.sessions.sessionsClearingForSoloTask.Keys(), MakeRoom: m.sessions.sessionsReservingResources.Keys(), Taken: map[uint64][]uint64{}, Ends: m.sessions.closedSessionsWithTasks.Keys(), NextDue: m.NextDue(),
+		Batches: map[uint64][Cancelled + 1]int64{}, BatchIDs: m.batches.byRequest, Tokens: dumpTokenIndexes(m), BatchDue: collectKeys(&m.batches.byDropTime), ResultsDue: collectKeys(&m.batches.byResultReleaseTime), Busy: m.batches.batchesWithWork.Keys(), Staged: m.batches.totalStagedSize,
+		Kids: map[uint64][]uint64{}, Notifying: map[uint64][]uint64{}, Waits: m.dependencies.pendingParentCountByTask, Packed: map[string]int64{}, Dead: map[uint64][]index.Key{}, DeadIDs: m.deadLetters.groupOfTask.Keys(),
+		Unique: dumpUniqueKeys(m), Named: maps.Clone(m.dependencies.numStagedDependentsByParent), Search: dumpSearchSets(m), Sweeping: slices.Clone(m.sweeps.unfinishedIDs),
+		Hash: m.Hash(), Dependents: map[uint64][]uint64{}, Users: m.refCountByQueue, Idle: m.idleQueues.Items(), NamedQueues: m.queuesReportedByNameCount,
+		Pinned: map[string][]uint64{}, Targets: map[uint64][]uint64{}, Pursuing: m.broadcasts.broadcastsWithWork.Keys(), Late: collectKeys(&m.broadcasts.openToNewWorkers), Reserved: map[uint64]int{},
 		Dry: m.throttledKeys.Items(), Full: m.refillingKeys.Items(), Left: map[string]map[priorityKey]struct{}{},
-		Pins: [2]map[uint64]pinCounts{maps.Clone(m.retention.pinnedTasks), maps.Clone(m.retention.pinnedBatches)}, NeededParents: maps.Clone(m.dependencies.neededParents),
+		Pins: [2]map[uint64]pinCounts{maps.Clone(m.retention.pinnedTasks), maps.Clone(m.retention.pinnedBatches)}, NeededParents: maps.Clone(m.dependencies.numTasksNeedingSuccessByParent),
 	}
-	x.Terminal["evictable batches"] = collectKeys(&m.batches.evictable)
-	x.Children = map[string]string{"": fmt.Sprint(m.childTasks.unbalanced.Keys(), m.admission.waiting.Items())}
-	for session, ids := range m.sessions.reserved {
+	x.Terminal["evictable batches"] = collectKeys(&m.batches.evictionCandidates)
+	x.Children = map[string]string{"": fmt.Sprint(m.childTasks.fanOutByChildToUnblock.Keys(), m.admission.capacityWaiters.Items())}
+	for session, ids := range m.sessions.waitingWorkflowIDsBySession {
 		x.Children[fmt.Sprint("reserved for ", session)] = fmt.Sprint(slices.Collect(ids.From(0)))
 	}
 	for key, s := range m.childTasks.fanOuts {
-		x.Children[fmt.Sprint(key)] = fmt.Sprint(s.admittedCount, s.unstarted.Keys(), s.held.Keys())
+		x.Children[fmt.Sprint(key)] = fmt.Sprint(s.numChildrenWithinLimit, s.unstartedChildrenWithinLimit.Keys(), s.limitByBlockedChild.Keys())
 	}
 	ids := func(o *index.Sorted) (ids []uint64) {
 		for _, it := range collectKeys(o) {
@@ -250,54 +250,54 @@ func dumpIndexes(m *Machine) indexDump {
 		return out
 	}
 	for name, q := range m.queueStates {
-		x.Children[name] = fmt.Sprint(q.childLengths)
-		x.Packed[name], x.Left[name] = q.deferred, q.drainedKeys
-		x.Packed[name+" targets"] = q.targets.tasks
-		x.Bytes[name+" targets"] = q.targets.bytes
+		x.Children[name] = fmt.Sprint(q.childBacklogByDepth)
+		x.Packed[name], x.Left[name] = q.uncreatedBatchTaskCount, q.emptyRoundRobinKeys
+		x.Packed[name+" targets"] = q.broadcastTargetBacklog.tasks
+		x.Bytes[name+" targets"] = q.broadcastTargetBacklog.bytes
 		x.Packed[name+" beside"] = q.runningBroadcasts
-		x.Counts[name] = q.counts
-		x.Bytes[name] = q.retained[ordinaryRecord].size.records + q.retained[ordinaryRecord].size.blobs
+		x.Counts[name] = q.taskCountByState
+		x.Bytes[name] = q.retentionLists[ordinaryRecord].size.recordBytes + q.retentionLists[ordinaryRecord].size.blobBytes
 		x.Bytes[name+" live"] = q.liveBytes
-		x.Terminal[name] = collectKeys(&q.retained[ordinaryRecord].order)
-		x.Eligible[name] = q.eligible
-		x.Eligible[name+" gated"] = q.restricted
+		x.Terminal[name] = collectKeys(&q.retentionLists[ordinaryRecord].removalOrder)
+		x.Eligible[name] = q.startableCount
+		x.Eligible[name+" gated"] = q.startableWithRequirementsCount
 		for class := range numRecordClasses {
-			k, at := &q.retained[class], fmt.Sprint(name, " class ", class)
-			x.Terminal[at] = collectKeys(&k.order)
-			x.Bytes[at] = k.size.records + k.size.blobs
+			k, at := &q.retentionLists[class], fmt.Sprint(name, " class ", class)
+			x.Terminal[at] = collectKeys(&k.removalOrder)
+			x.Bytes[at] = k.size.recordBytes + k.size.blobBytes
 			x.Packed[at] = k.count
 			x.Packed[at+" of all"] = m.retention.counts[class]
 		}
-		pools := map[string]*readyPool{"": &q.unrestricted}
+		pools := map[string]*readyPool{"": &q.unrestrictedPool}
 		maps.Copy(pools, q.pools)
 		for labels, p := range pools {
 			at := name + "/" + labels
-			x.Eligible[at], x.Eligible[at+"/beside"] = p.tasks, p.eligible
-			x.Ready[at+"/beside"], x.Ready[at+"/alone"] = ids(&p.shared), ids(&p.exclusive)
-			for _, c := range p.inUse {
-				class := c.class
-				if p.findClass(class) != c {
+			x.Eligible[at], x.Eligible[at+"/beside"] = p.taskCount, p.startableConcurrentCount
+			x.Ready[at+"/beside"], x.Ready[at+"/alone"] = ids(&p.mergedConcurrentTasks), ids(&p.mergedSoloTasks)
+			for _, c := range p.groups {
+				class := c.key
+				if p.findGroup(class) != c {
 					panic("a class is not found")
 				}
-				if c.tasks == 0 && len(p.inUse) > 1 {
+				if c.taskCount == 0 && len(p.groups) > 1 {
 					panic("an empty class beside others")
 				}
-				if c.tasks == 0 {
+				if c.taskCount == 0 {
 					continue
 				}
-				at := fmt.Sprint(at, "/", class.String(), class.child)
-				x.Eligible[at] = c.tasks
-				for of, f := range map[string]*readyList{"beside": &c.shared, "alone": &c.exclusive} {
-					x.Ready[at+"/"+of] = ids(&f.withoutKey)
-					x.Ready[at+"/"+of+"/heads"] = ids(&f.firstPerLane)
-					x.Eligible[at+"/"+of] = f.eligible
+				at := fmt.Sprint(at, "/", class.String(), class.isChildTask)
+				x.Eligible[at] = c.taskCount
+				for of, f := range map[string]*readyList{"beside": &c.concurrentTasks, "alone": &c.soloTasks} {
+					x.Ready[at+"/"+of] = ids(&f.keylessTasks)
+					x.Ready[at+"/"+of+"/heads"] = ids(&f.nextTasksOfKeys)
+					x.Eligible[at+"/"+of] = f.startableCount
 				}
 			}
 		}
 		for _, k := range q.keys {
-			state := keyDump{Held: k.running, AtLimit: k.atLimit}
-			for _, ln := range k.lanes {
-				state.Lanes = append(state.Lanes, ids(&ln.ready))
+			state := keyDump{Held: k.runningCount, AtLimit: k.atConcurrencyOrRateLimit}
+			for _, keyList := range k.taskLists {
+				state.Lanes = append(state.Lanes, ids(&keyList.readyTasks))
 			}
 			slices.SortFunc(state.Lanes, slices.Compare)
 			x.Keys[name+"/"+k.name], x.Terminal[name+"/"+k.name+" line"] = state, collectKeys(&k.orderedTasks)
@@ -307,53 +307,53 @@ func dumpIndexes(m *Machine) indexDump {
 	}
 	x.Children["staged bytes"] = fmt.Sprint(m.batches.stagedByQueue, m.batches.stagedByCreator)
 	for queue, g := range m.requests.groups {
-		x.Packed[queue+" request ids"] = int64(g.count)
+		x.Packed[queue+" request ids"] = int64(g.keyCount)
 	}
-	x.Children["finished keys"] = fmt.Sprint(slices.Collect(m.uniqueKeys.finished.From(index.Key{})))
-	for key, ids := range m.uniqueKeys.olderVersions {
+	x.Children["finished keys"] = fmt.Sprint(slices.Collect(m.uniqueKeys.finishedTasksByKeyHash.From(index.Key{})))
+	for key, ids := range m.uniqueKeys.formerHolderIDsByKey {
 		x.Fired["versions of "+key] = slices.Collect(ids.From(0))
 	}
-	for id, s := range m.sessions.states {
-		x.Held[s.rec.Worker+"/"+string(rune('0'+id))] = pairs(&s.held)
-		x.Alone[id] = s.soloAttempts
+	for id, s := range m.sessions.statesByID {
+		x.Held[s.rec.Worker+"/"+string(rune('0'+id))] = pairs(&s.taskIDByFence)
+		x.Alone[id] = s.exclusiveAttemptCount
 		x.Pairs[id] = s.labelKeys
-		x.Weighted[id] = s.weighted
+		x.Weighted[id] = s.hasUnequalQueueWeights
 		x.Abilities[id] = s.capabilities.Key()
 	}
-	for id, s := range m.sessions.states {
-		x.Reserved[id], x.Taken[id] = s.targets, s.usedByAttempts
+	for id, s := range m.sessions.statesByID {
+		x.Reserved[id], x.Taken[id] = s.broadcastTaskCount, s.resourceUseByAttempts
 	}
 	for name, lane := range m.broadcasts.readyTargets {
 		x.Pinned[name] = ids(lane)
 	}
-	for id, r := range m.broadcasts.targets {
-		x.Targets[id] = r.ids
-		if len(r.ids) != len(r.workers) {
+	for id, r := range m.broadcasts.targetsByBroadcast {
+		x.Targets[id] = r.taskIDs
+		if len(r.taskIDs) != len(r.taskIDByWorker) {
 			panic("a list of targets with another number of workers")
 		}
 	}
-	for name, f := range m.sessions.lostFences {
+	for name, f := range m.sessions.lostAttemptsByWorker {
 		x.Lost[name] = pairs(f)
 	}
 	for id, b := range m.batches.states {
-		x.Batches[id] = b.counts
+		x.Batches[id] = b.taskCountByState
 	}
 	m.deadLetters.groups.Scan(func(key uint64, g *deadGroupIndex) bool {
 		x.Dead[key] = collectKeys(&g.tasks)
 		return true
 	})
-	for parent, dependents := range m.dependencies.waiting {
+	for parent, dependents := range m.dependencies.dependentsByUnfinishedParent {
 		x.Kids[parent] = stillWaiting(m, dependents)
 	}
-	for parent, dependents := range m.dependencies.notifying {
+	for parent, dependents := range m.dependencies.dependentsToNotifyByParent {
 		x.Notifying[parent] = stillWaiting(m, dependents)
 	}
 	maps.DeleteFunc(x.Kids, func(_ uint64, dependents []uint64) bool { return len(dependents) == 0 })
 	maps.DeleteFunc(x.Notifying, func(_ uint64, dependents []uint64) bool { return len(dependents) == 0 })
-	for parent, ids := range m.dependencies.cancelled {
+	for parent, ids := range m.dependencies.cancelledDependentsByParent {
 		x.Dependents[parent] = slices.Collect(ids.From(0))
 	}
-	for name, ids := range m.schedules.unfinishedRuns {
+	for name, ids := range m.schedules.unfinishedIDsBySchedule {
 		x.Fired[name] = slices.Collect(ids.From(0))
 	}
 	return x
@@ -361,13 +361,13 @@ func dumpIndexes(m *Machine) indexDump {
 
 // dumpDueQueues returns the queues in the heaps of retention, by record class and in sorted order
 // within each heap.
-func dumpDueQueues(m *Machine) (all []dueName) {
-	for _, queues := range slices.Concat(m.retention.dueQueues[:], m.retention.longestQueues[:]) {
-		sorted := newDueNames()
+func dumpDueQueues(m *Machine) (all []namedDeadline) {
+	for _, queues := range slices.Concat(m.retention.queuesByNextRemoval[:], m.retention.longestQueues[:]) {
+		sorted := newNamedDeadlineSet()
 		for _, e := range queues {
-			sorted.Set(e.dueName())
+			sorted.Set(e.toNamedDeadline())
 		}
-		if first, ok := sorted.Min(); ok && first != queues[0].dueName() {
+		if first, ok := sorted.Min(); ok && first != queues[0].toNamedDeadline() {
 			panic("another queue is due first")
 		}
 		all = append(all, sorted.Items()...)
@@ -378,7 +378,7 @@ func dumpDueQueues(m *Machine) (all []dueName) {
 // dumpUniqueKeys returns the holder of each unique key that a task has. The entry "" is the size of
 // the index.
 func dumpUniqueKeys(m *Machine) map[string]uint64 {
-	holders := map[string]uint64{"": uint64(m.uniqueKeys.holders.Len())}
+	holders := map[string]uint64{"": uint64(m.uniqueKeys.holderIDByKeyHash.Len())}
 	for t := range m.TasksBefore(0) {
 		if t.Extras != nil && t.Extras.UniqueKey != "" {
 			holders[t.Extras.UniqueKey] = m.TaskOfUniqueKey(t.Extras.UniqueKey)
@@ -389,15 +389,15 @@ func dumpUniqueKeys(m *Machine) map[string]uint64 {
 
 // dumpDueNames returns m.dueNames together with the expiry times of the request ids that it does
 // not contain yet.
-func dumpDueNames(m *Machine) []dueName {
-	all := newDueNames()
-	for name := range m.dueNames.Scan {
+func dumpDueNames(m *Machine) []namedDeadline {
+	all := newNamedDeadlineSet()
+	for name := range m.namedDeadlines.Scan {
 		all.Set(name)
 	}
 	for _, g := range m.requests.groups {
-		for number := range g.expirable.All {
+		for number := range g.expirableKeyNumbers.All {
 			r := m.requests.Head(number)
-			if _, twice := all.Set(dueName{r.expiry(g.window), dueRequest, r.id}); twice {
+			if _, twice := all.Set(namedDeadline{r.expiry(g.idempotencyWindow), dueIdempotencyKeyExpiry, r.id}); twice {
 				panic("a request id is due twice")
 			}
 		}
@@ -441,7 +441,7 @@ func diffIndexes(a, b indexDump) (diff string) {
 		if reflect.DeepEqual(x, y) {
 			continue
 		}
-		if d := gocmp.Diff(x, y, gocmp.AllowUnexported(dueName{}, keyTime{}, priorityKey{}, stagedSize{}, batchRequestKey{}), cmpopts.EquateEmpty()); d != "" {
+		if d := gocmp.Diff(x, y, gocmp.AllowUnexported(namedDeadline{}, keyDeadline{}, priorityKey{}, stagedSize{}, batchRequestKey{}), cmpopts.EquateEmpty()); d != "" {
 			diff += field.Name + ": " + d
 		}
 	}
@@ -499,7 +499,7 @@ func recountTasks(tb reporter, m *Machine) {
 			tb.Fatalf("task %d out of bounds: %+v", t.ID, t)
 		}
 		if name := t.Schedule(); name != "" && t.IsBlocked() {
-			if m.schedules.heldRuns[name].Len() >= m.schedules.unfinishedRuns[name].Len() {
+			if m.schedules.blockedIDsBySchedule[name].Len() >= m.schedules.unfinishedIDsBySchedule[name].Len() {
 				tb.Fatalf("S30: task %d waits for its turn, which no task of schedule %s has", t.ID, name)
 			}
 		} else if t.IsChild() && t.IsBlocked() {
@@ -523,7 +523,7 @@ func recountTasks(tb reporter, m *Machine) {
 		if q.LiveBytes != live[q.Name] {
 			tb.Fatalf("queue %s says %d bytes live, recount %d", q.Name, q.LiveBytes, live[q.Name])
 		}
-		if q.Counts != counts[q.Name] || q.SubmittedTotal+uint64(m.queueStates[q.Name].rec.netTasksMovedIn) != total[q.Name]+q.TrimmedTotal {
+		if q.Counts != counts[q.Name] || q.SubmittedTotal+uint64(m.queueStates[q.Name].rec.tasksMovedInMinusOut) != total[q.Name]+q.TrimmedTotal {
 			tb.Fatalf("queue %s says %v, %d submitted, %d trimmed; recount %v, %d",
 				q.Name, q.Counts, q.SubmittedTotal, q.TrimmedTotal, counts[q.Name], total[q.Name])
 		}
@@ -531,7 +531,7 @@ func recountTasks(tb reporter, m *Machine) {
 }
 
 // isQueueUsed reports whether a queue has tasks, settings, sessions or schedules, without relying
-// on Machine.queueUsers.
+// on Machine.refCountByQueue.
 func isQueueUsed(m *Machine, q *Queue) bool {
 	used := q.Paused || q.Unfinished() > 0 || q.Counts != [Cancelled + 1]int64{} || proto.Size(q.Settings) > 0 || m.countStagedForQueue(q.Name) > 0
 	for s := range m.Sessions() {
@@ -556,7 +556,7 @@ func dumpSearchSets(m *Machine) map[string][]uint64 {
 		add(name, s)
 	}
 	for name, q := range m.queueStates {
-		add("queue "+name, &q.ids)
+		add("queue "+name, &q.taskIDs)
 	}
 	out["labelled"] = []uint64{uint64(labelled)}
 	for t := range m.TasksBefore(0) {
@@ -591,7 +591,7 @@ func checkParents(tb reporter, m *Machine, t *Task) {
 			failed = failed || u.State != Succeeded
 		}
 	}
-	allNotified := m.dependencies.endedParents.Len() == 0
+	allNotified := m.dependencies.notifyProgressByParent.Len() == 0
 	switch {
 	case t.State.Terminal():
 	case t.Extras.Waiting && allNotified && open == 0:
@@ -609,7 +609,7 @@ func checkParents(tb reporter, m *Machine, t *Task) {
 func checkHeldCall(tb reporter, m *Machine, t *Task) {
 	tb.Helper()
 	if m.atLevel(5) {
-		if f := t.Extras.FanOut; f == nil || (m.childTasks.fanOuts[fanOutKey{t.Extras.Follows, f.Group}].admittedCount == 0 && !m.HasPendingWork()) {
+		if f := t.Extras.FanOut; f == nil || (m.childTasks.fanOuts[fanOutKey{t.Extras.Follows, f.Group}].numChildrenWithinLimit == 0 && !m.HasPendingWork()) {
 			tb.Fatalf("S37: task %d is held although no task of its fan-out has a place", t.ID)
 		}
 		return

@@ -64,7 +64,7 @@ func dumpTokenIndexes(m *Machine) tokenIndexDump {
 			x.Lookups[fmt.Sprint(field.Name, key)] = token.Elem().FieldByName("Name").String()
 		}
 	}
-	for _, s := range m.sessions.states {
+	for _, s := range m.sessions.statesByID {
 		x.Workers[s.rec.Worker] = s.token
 	}
 	return x

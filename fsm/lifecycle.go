@@ -108,7 +108,7 @@ const (
 // without success, the task is cancelled immediately.
 func (m *Machine) admitTask(q *queueState, t *Task) {
 	t.State = Ready
-	m.exemptFromGrowth(t)
+	m.raiseThrottleThresholdForNewTask(t)
 	if t.EligibleAt > m.now || t.IsBlocked() {
 		t.State = Scheduled
 	}
@@ -139,7 +139,7 @@ func (m *Machine) admitReplacement(old, t *Task) {
 	if t.EligibleAt > m.now || t.IsBlocked() {
 		t.State = Scheduled
 	}
-	m.exchangeTask(old, t)
+	m.putTaskWithNewDefinition(old, t)
 	m.emit(Event{Kind: TaskReplaced, Task: t})
 }
 
@@ -168,9 +168,9 @@ func (m *Machine) unblockTask(q *queueState, old *Task) {
 	m.emit(Event{Kind: TaskReady, Task: &t})
 }
 
-// holdBackChild returns a child task that has not started to the Scheduled state. The child waits
+// blockChildAtFanOutLimit returns a child task that has not started to the Scheduled state. The child waits
 // there until the concurrency limit of its group of sibling tasks (its fan-out) lets it run.
-func (m *Machine) holdBackChild(q *queueState, old *Task) {
+func (m *Machine) blockChildAtFanOutLimit(q *queueState, old *Task) {
 	t := *old
 	t.State, t.EditExtras().Waiting = Scheduled, true
 	m.put(q, old, &t)
@@ -200,10 +200,10 @@ func (m *Machine) makeReady(q *queueState, old *Task) {
 	m.emit(Event{Kind: TaskReady, Task: &t, Due: true})
 }
 
-// makePackedReady is like makeReady for a task that is stored in encoded (packed) form. t is a
+// makeReadyWithoutDecoding is like makeReady for a task that is stored in encoded (packed) form. t is a
 // temporary copy, which need not have the payload. The task is marked as Ready in the store, which
 // avoids decoding and rewriting it.
-func (m *Machine) makePackedReady(q *queueState, t *Task) {
+func (m *Machine) makeReadyWithoutDecoding(q *queueState, t *Task) {
 	old := *t
 	m.tasks.Mark(t.ID)
 	taskFormat{}.ApplyMark(t)
@@ -211,9 +211,9 @@ func (m *Machine) makePackedReady(q *queueState, t *Task) {
 	m.emit(Event{Kind: TaskReady, Task: t, Due: true})
 }
 
-// delayedTaskStub returns a stub with the fields that makePackedReady needs, for a task that has
+// newMinimalDelayedTask returns a stub with the fields that makeReadyWithoutDecoding needs, for a task that has
 // only waited since it was submitted.
-func delayedTaskStub(id uint64, due int64, o *Options) Task {
+func newMinimalDelayedTask(id uint64, due int64, o *Options) Task {
 	return Task{ID: id, Generation: 1, State: Scheduled, Options: o, Attempt: &record.NoAttempt, ResultFields: &record.NoResultFields, EligibleAt: due}
 }
 
@@ -265,10 +265,10 @@ func (m *Machine) openBroadcast(q *queueState, old, t *Task, kind EventKind) {
 
 // addTarget creates a target of the broadcast t. The two share one payload in memory.
 func (m *Machine) addTarget(q *queueState, t *Task, worker string) {
-	m.lastTask++
-	m.editQueue(q).submitted++
+	m.lastTaskID++
+	m.editQueue(q).submittedCount++
 	target := &Task{
-		ID: m.lastTask, Generation: 1, State: Ready,
+		ID: m.lastTaskID, Generation: 1, State: Ready,
 		Options: t.Options, Attempt: &record.NoAttempt, ResultFields: &record.NoResultFields,
 		Payload: t.Payload, SubmittedAt: m.now, EligibleAt: m.now,
 		Extras: &TaskExtras{Trace: t.Extras.Trace, RareExtras: &RareExtras{Target: &Target{Broadcast: t.ID, Worker: worker, Until: t.Broadcast().Until}}},
@@ -280,7 +280,7 @@ func (m *Machine) addTarget(q *queueState, t *Task, worker string) {
 // startAttempt assigns a Ready task to a session under a new fence, and returns the new record. An
 // older fence that was still redeemable becomes void.
 func (m *Machine) startAttempt(s *sessionState, q *queueState, old *Task, solo bool) *Task {
-	m.emitVoidForLostAttempt(old)
+	m.emitLostAttemptInvalidated(old)
 	if !base.Mutated("M6") || old.Attempts == 0 {
 		// Every fencing token is greater than all earlier ones (S6).
 		m.lastFence++
@@ -338,7 +338,7 @@ func (m *Machine) completeAttempt(q *queueState, old *Task, c *fsmpb.Completion)
 	if len(c.GetAttachments()) > 0 {
 		q.setAttachments(t, slices.Concat(t.Blobs().GetAttachments(), c.Attachments))
 	}
-	if s := m.sessions.states[old.Session]; s != nil {
+	if s := m.sessions.statesByID[old.Session]; s != nil {
 		m.sessions.edit(s).CompletedTotal++
 	}
 	markUnreceived(t, unreceived)
@@ -354,8 +354,8 @@ type failureReport struct {
 	verb           Verb
 	digest         uint64
 	err            string
-	permanent      bool
-	snooze         bool
+	isPermanent    bool
+	isSnooze       bool
 	retryElsewhere bool
 	retryAfter     int64
 	result         []byte
@@ -367,15 +367,15 @@ type failureReport struct {
 // failure is permanent or this was its last attempt (S8).
 func (m *Machine) failAttempt(q *queueState, old *Task, f failureReport) {
 	t, cause := *old, CauseFailed
-	if f.retryElsewhere && m.avoidSession(q, &t) && f.permanent {
+	if f.retryElsewhere && m.avoidCurrentSessionOnRetry(q, &t) && f.isPermanent {
 		t.EndAttempt(EndedAttempt{Cause: CauseReleased, Verb: f.verb, Digest: f.digest, At: m.now, Error: f.err})
 		m.requeue(q, old, &t, CauseReleased)
 		return
 	}
-	if f.snooze && !f.permanent {
+	if f.isSnooze && !f.isPermanent {
 		cause = CauseSnoozed
 	}
-	if s := m.sessions.states[old.Session]; s != nil && cause == CauseFailed {
+	if s := m.sessions.statesByID[old.Session]; s != nil && cause == CauseFailed {
 		m.sessions.edit(s).FailedTotal++
 	}
 	t.EndAttempt(EndedAttempt{Cause: cause, Verb: f.verb, Digest: f.digest, At: m.now, Error: f.err})
@@ -386,7 +386,7 @@ func (m *Machine) failAttempt(q *queueState, old *Task, f failureReport) {
 	}
 	t.Failures++
 	switch {
-	case f.permanent:
+	case f.isPermanent:
 		m.finishTask(q, old, &t, Dead, cause, ReasonPermanent)
 	case t.Failures >= t.MaxAttempts && !(base.Mutated("S8") && t.Failures == t.MaxAttempts):
 		m.finishTask(q, old, &t, Dead, cause, ReasonFailed)
@@ -412,7 +412,7 @@ func (m *Machine) handBack(q *queueState, old *Task, c *fsmpb.Handback) {
 	case HandbackCannotRun:
 		cause = CauseCannot
 		m.setMissingProgram(q, &t, c.GetProgram())
-		m.sessions.rejectClass(m.sessions.states[old.Session], t.Class())
+		m.sessions.rejectClass(m.sessions.statesByID[old.Session], t.Class())
 	case HandbackUnwell:
 		cause = CauseUnwell
 		if consecutiveUnhealthy(old) >= MaxUnwell {
@@ -496,7 +496,7 @@ func (m *Machine) finishStopping(q *queueState, old *Task) {
 // worker, an operator has removed the worker, or the worker's token has lost the work role.
 func (m *Machine) loseAttempt(q *queueState, old *Task, cause Cause) {
 	if old.State == Stopping {
-		m.emitVoid(old, cause)
+		m.emitAttemptInvalidated(old, cause)
 		m.finishStopping(q, old)
 		return
 	}
@@ -510,11 +510,11 @@ func (m *Machine) loseAttempt(q *queueState, old *Task, cause Cause) {
 	e := EndedAttempt{Cause: cause, At: m.now}
 	switch {
 	case t.SoloCrashes >= PoisonCrashes, t.Target() != nil && t.Crashes >= SoloAfterCrashes+PoisonCrashes:
-		m.emitVoid(old, cause)
+		m.emitAttemptInvalidated(old, cause)
 		t.EndAttempt(e)
 		m.finishTask(q, old, &t, Dead, cause, ReasonPoison)
 	case cause == CauseTakenOver || cause == CauseRemoved || cause == CauseRevoked:
-		m.emitVoid(old, cause)
+		m.emitAttemptInvalidated(old, cause)
 		t.EndAttempt(e)
 		m.requeue(q, old, &t, cause)
 	default:
@@ -546,10 +546,10 @@ func (m *Machine) restoreAttempt(s *sessionState, q *queueState, old *Task) {
 	m.emit(Event{Kind: TaskAssigned, Cause: cause, Task: &t, Fence: t.Fence, Session: t.Session})
 }
 
-// voidRedeemable invalidates the attempt that a Ready task has lost with its session, so that the
+// invalidateLostAttempt invalidates the attempt that a Ready task has lost with its session, so that the
 // old worker can no longer complete the task. The task stays in its queue.
-func (m *Machine) voidRedeemable(q *queueState, old *Task) {
-	m.emitVoidForLostAttempt(old)
+func (m *Machine) invalidateLostAttempt(q *queueState, old *Task) {
+	m.emitLostAttemptInvalidated(old)
 	t := *old
 	t.ClearAttempt()
 	m.put(q, old, &t)
@@ -567,7 +567,7 @@ func (m *Machine) cancelTask(q *queueState, old *Task, reason string) {
 		m.startStopping(q, old, &t, CauseCancelled, reason)
 		return
 	}
-	m.emitVoidForLostAttempt(old)
+	m.emitLostAttemptInvalidated(old)
 	t.ClearAttempt()
 	m.finishTask(q, old, &t, Cancelled, CauseCancelled, reason)
 }
@@ -591,7 +591,7 @@ func (m *Machine) cancelBroadcast(q *queueState, old *Task, reason string) {
 // killTask moves a task to the Dead state. The task must not be running on any worker. It is then
 // retained like a task whose attempts have failed.
 func (m *Machine) killTask(q *queueState, old *Task, reason string) {
-	m.emitVoidForLostAttempt(old)
+	m.emitLostAttemptInvalidated(old)
 	t := *old
 	t.ClearAttempt()
 	m.finishTask(q, old, &t, Dead, CauseCancelled, reason)
@@ -601,18 +601,18 @@ func (m *Machine) killTask(q *queueState, old *Task, reason string) {
 // parents. The fences of earlier generations stay in the task's history.
 func (m *Machine) retryTask(q *queueState, old *Task, opts retryOptions) {
 	t := *old
-	startGeneration(&t, m.now)
+	resetForManualRetry(&t, m.now)
 	m.prepareStepsForRetry(q, &t, opts.fromStep)
-	opts.held = opts.held || m.retriedRunMustWait(old) || m.childTasks.retriedCallMustWait(old)
-	if opts.held {
+	opts.waitsForGroupLimit = opts.waitsForGroupLimit || m.retryMustWaitForOtherRuns(old) || m.childTasks.retriedChildMustWait(old)
+	if opts.waitsForGroupLimit {
 		t.EditExtras().Waiting = true
 	}
-	if opts.held || (!opts.atOnce && m.waitForParentsAgain(&t)) {
+	if opts.waitsForGroupLimit || (!opts.ignoreDependencies && m.waitForParentsAgain(&t)) {
 		t.State = Scheduled
 	}
 	m.preventRequestExpiry(&t)
 	m.sweeps.removeTask(t.ID)
-	m.childTasks.pendingVisits.Delete(t.ID)
+	m.childTasks.childrenToReconcile.Delete(t.ID)
 	if t.Extras != nil && t.Extras.Batch != 0 {
 		m.reopenBatch(&t)
 	}
@@ -620,7 +620,7 @@ func (m *Machine) retryTask(q *queueState, old *Task, opts retryOptions) {
 	case t.IsBlocked():
 		m.put(q, old, &t)
 		m.emit(Event{Kind: TaskScheduled, Task: &t})
-		if !opts.held {
+		if !opts.waitsForGroupLimit {
 			m.waitForParents(&t)
 		}
 	case t.Broadcast() != nil:
@@ -632,8 +632,8 @@ func (m *Machine) retryTask(q *queueState, old *Task, opts retryOptions) {
 		m.put(q, old, &t)
 		m.emit(Event{Kind: TaskReady, Task: &t})
 	}
-	m.updateNested(&t)
-	m.reviewCapacityWaits(&t)
+	m.updateKeyOrderExemption(&t)
+	m.maybeBeginDeadlockCheck(&t)
 	m.retention.indexQueue(q)
 }
 
@@ -650,7 +650,7 @@ func (m *Machine) retryTarget(q *queueState, target *Task) int64 {
 		until = b.Until
 	case Dead, Cancelled:
 		b.Until = until
-		startGeneration(&t, m.now)
+		resetForManualRetry(&t, m.now)
 		m.sweeps.removeTask(t.ID)
 		t.State = Running
 		t.Attempt = &Attempt{StartedAt: m.now, Deadline: until}
@@ -665,9 +665,9 @@ func (m *Machine) retryTarget(q *queueState, target *Task) int64 {
 	return until
 }
 
-// startGeneration resets t for a manual retry, which begins the task's next generation. t must be a
+// resetForManualRetry resets t for a manual retry, which begins the task's next generation. t must be a
 // modifiable copy of the stored task.
-func startGeneration(t *Task, now int64) {
+func resetForManualRetry(t *Task, now int64) {
 	t.Generation++
 	t.State = Ready
 	t.EligibleAt = now
@@ -767,15 +767,15 @@ func (m *Machine) finishTask(q *queueState, old, t *Task, s State, cause Cause, 
 	}
 }
 
-// emitVoid emits the event that an attempt has become void without a report from its worker.
-func (m *Machine) emitVoid(t *Task, cause Cause) {
+// emitAttemptInvalidated emits the event that an attempt has become void without a report from its worker.
+func (m *Machine) emitAttemptInvalidated(t *Task, cause Cause) {
 	m.emit(Event{Kind: AttemptVoid, Cause: cause, Task: t, Fence: t.Fence, Session: t.Session})
 }
 
-// emitVoidForLostAttempt emits AttemptVoid if t has an attempt that was lost with its session, but
+// emitLostAttemptInvalidated emits AttemptVoid if t has an attempt that was lost with its session, but
 // that its worker could still have completed.
-func (m *Machine) emitVoidForLostAttempt(t *Task) {
+func (m *Machine) emitLostAttemptInvalidated(t *Task) {
 	if t.Redeemable {
-		m.emitVoid(t, t.Ended[len(t.Ended)-1].Cause)
+		m.emitAttemptInvalidated(t, t.Ended[len(t.Ended)-1].Cause)
 	}
 }

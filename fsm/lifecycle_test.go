@@ -154,7 +154,7 @@ func lifeLastFail(w *testMachine) (Outcome, bool) {
 		options.MaxAttempts = t.Failures + 1
 		last.Options = &options
 		last.RehashSubmitted()
-		w.m.hashSum += last.Hash() - t.Hash()
+		w.m.recordHashSum += last.Hash() - t.Hash()
 		w.m.put(w.m.queueStates[t.Queue], t, &last)
 	}
 	return w.do(lifeFail).Outcomes[0], true

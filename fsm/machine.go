@@ -18,36 +18,36 @@ import (
 // concurrent use, so the caller must guard it with a lock.
 type Machine struct {
 	// Counters and clocks, which form the first record of a snapshot.
-	index, term        uint64
-	now                int64
-	level              uint16
-	lock               Lock
-	allTokens          *Tokens // immutable; a change replaces it
-	lastTask           uint64
-	lastFence          uint64
-	lastToken          uint64
-	restoreID          string // identifies the restore that created this state from a backup; see Rebase
-	restores           restoreLineage
-	removedQueueTotals queueTotals // the counters of queues that have been removed
+	index, term           uint64
+	now                   int64
+	level                 uint16
+	lock                  Lock
+	allTokens             *Tokens // immutable; a change replaces it
+	lastTaskID            uint64
+	lastFence             uint64
+	lastAccessTokenNumber uint64
+	restoreID             string // identifies the restore that created this state from a backup; see Rebase
+	restoreHistory        restoreLineage
+	removedQueueTotals    queueTotals // the counters of queues that have been removed
 	// unnamedQueueTotals sums the counters of the queues that monitoring does not report by name
 	// (see queue_named.go).
 	unnamedQueueTotals queueTotals
 	archive            Archive
 	// level6UpgradeTime is the time from which data counts as stored at feature level 6 or later.
 	// It is 0 below that level (see task_weight.go).
-	level6UpgradeTime  int64
-	hashChain, hashSum base.Hash
+	level6UpgradeTime                int64
+	decisionHashChain, recordHashSum base.Hash
 
 	// The tables that all parts of the state machine use. Snapshot copies them in constant time,
 	// and increments epoch. Tasks, requests and members are immutable. A queue's or client's record
 	// may be modified in place only if it was created in the current epoch, because no snapshot
 	// shares it then.
-	epoch    uint64
-	tasks    taskTable
-	queues   ordered.Map[string, *queueRecord]
-	requests requestTable
-	clients  ordered.Map[string, *clientRecord]
-	members  ordered.Map[string, *fsmpb.SetMember]
+	snapshotEpoch uint64
+	tasks         taskTable
+	queues        ordered.Map[string, *queueRecord]
+	requests      requestTable
+	clients       ordered.Map[string, *clientRecord]
+	members       ordered.Map[string, *fsmpb.SetMember]
 
 	// The state of each feature, with its own indexes.
 	admission    admissionState
@@ -65,60 +65,60 @@ type Machine struct {
 
 	// The indexes, which Restore rebuilds. Code looks up keys in the Go maps, and never ranges over
 	// them.
-	queueStates     map[string]*queueState
-	queueUsers      map[string]int // queue → number of sessions, schedules and staged tasks that refer to it
-	namedQueueCount int
-	idleQueues      ordered.Set[dueName] // ordered by the time at which each queue became idle
-	due             dueIndex             // the due times of tasks that are not running
-	timeouts        dueIndex             // the deadlines of running tasks
-	dueNames        ordered.Set[dueName]
+	queueStates               map[string]*queueState
+	refCountByQueue           map[string]int // queue → number of sessions, schedules and staged tasks that refer to it
+	queuesReportedByNameCount int
+	idleQueues                ordered.Set[namedDeadline] // ordered by the time at which each queue became idle
+	tasksByDueTime            dueIndex                   // the due times of tasks that are not running
+	timeouts                  dueIndex                   // the deadlines of running tasks
+	namedDeadlines            ordered.Set[namedDeadline]
 	// concurrency keys whose tasks wait for a rate token, ordered by when the next token is
 	// available
-	throttledKeys ordered.Set[keyTime]
-	refillingKeys ordered.Set[keyTime] // concurrency keys whose token buckets are not full, ordered by when they will be
+	throttledKeys ordered.Set[keyDeadline]
+	refillingKeys ordered.Set[keyDeadline] // concurrency keys whose token buckets are not full, ordered by when they will be
 	searchIndex   search.Index
 
-	loading bool // a snapshot is being read, so the indexes are incomplete
+	isLoadingSnapshot bool // a snapshot is being read, so the indexes are incomplete
 
 	// The state of the entry that is being applied.
 	// budget is how much work the entry may still do, counted in changes of task state
 	// (transitions).
-	budget int
+	workBudget int
 	// taskAccesses counts the last entry's reads and writes of task records.
 	taskAccesses int
 	commandIndex int32   // the position of the current command in the entry
 	principal    string  // the principal of the current command's caller
 	caller       *Token  // the token of the current command's caller, or nil if it has none
 	events       []Event // the next entry reuses the memory
-	entryBuffers entryBuffers
+	entryBuffers taskBufferPool
 	// summarizer keeps a few fields of encoded finished tasks at hand, so that retention can remove
 	// those tasks without reading them.
-	summarizer record.Summarizer
-	queueHeads queueHeads  // scratch space for startTasks
-	freeKeys   keyFreeList // reusable objects for ensureKey
-	keyExtras  record.SharedExtras
-	// recentKeys is the cache of queueState.taskKey.
-	recentKeys  []*concurrencyKey
-	recentQueue *queueState // the last result of cachedQueue
+	summarizer                   record.Summarizer
+	nextTaskCache                nextTaskCache // scratch space for startTasks
+	freeKeys                     keyFreeList   // reusable objects for ensureKey
+	sharedExtrasByConcurrencyKey record.SharedExtras
+	// concurrencyKeyCache is the cache of queueState.ensureKeyForTask.
+	concurrencyKeyCache []*concurrencyKey
+	recentQueue         *queueState // the last result of cachedQueue
 }
 
 // New returns an empty state machine.
 func New() *Machine {
 	m := &Machine{
-		level:         1,
-		epoch:         1,
-		allTokens:     new(Tokens),
-		tasks:         packed.New[Task](taskFormat{}, 1),
-		queues:        ordered.NewMap[string, *queueRecord](),
-		requests:      newRequestTable(),
-		clients:       ordered.NewMap[string, *clientRecord](),
-		members:       ordered.NewMap[string, *fsmpb.SetMember](),
-		queueStates:   make(map[string]*queueState),
-		queueUsers:    make(map[string]int),
-		idleQueues:    newDueNames(),
-		dueNames:      newDueNames(),
-		throttledKeys: newKeyTimes(),
-		refillingKeys: newKeyTimes(),
+		level:           1,
+		snapshotEpoch:   1,
+		allTokens:       new(Tokens),
+		tasks:           packed.New[Task](taskFormat{}, 1),
+		queues:          ordered.NewMap[string, *queueRecord](),
+		requests:        newRequestTable(),
+		clients:         ordered.NewMap[string, *clientRecord](),
+		members:         ordered.NewMap[string, *fsmpb.SetMember](),
+		queueStates:     make(map[string]*queueState),
+		refCountByQueue: make(map[string]int),
+		idleQueues:      newNamedDeadlineSet(),
+		namedDeadlines:  newNamedDeadlineSet(),
+		throttledKeys:   newKeyDeadlineSet(),
+		refillingKeys:   newKeyDeadlineSet(),
 
 		searchIndex: search.NewIndex(),
 
@@ -160,9 +160,9 @@ func (m *Machine) Apply(index, term uint64, e *Entry) *Applied {
 	m.setStoresExclusive(true)
 	defer m.setStoresExclusive(false)
 	m.entryBuffers.reset()
-	m.budget = MaxTransitions
+	m.workBudget = MaxTransitions
 	accesses := m.tasks.Accesses()
-	m.childTasks.visitCount, m.childTasks.rebalanceCount = 0, 0
+	m.childTasks.reconciledChildCount, m.childTasks.blockedOrUnblockedCount = 0, 0
 	previousEvents := len(m.events)
 	m.events = slices.Grow(m.events[:0], expectedEvents(e))
 	if m.refillingKeys.Len() > 0 {
@@ -173,19 +173,19 @@ func (m *Machine) Apply(index, term uint64, e *Entry) *Applied {
 	for i, c := range e.Commands {
 		m.commandIndex = int32(i)
 		a.Results[i] = m.applyCommand(c)
-		m.propagateChanges()
+		m.propagateToRelatedTasks()
 		if m.blobs.usedBytes > 0 {
 			m.blobs.finishCommand(a.Results[i].Outcome, m.now)
 		}
-		m.emitValueParts(a)
+		m.emitArchivedBlobParts(a)
 	}
-	if m.broadcasts.active.Len() > 0 {
+	if m.broadcasts.broadcastsWithWork.Len() > 0 {
 		m.advanceBroadcasts()
-		m.propagateChanges()
+		m.propagateToRelatedTasks()
 	}
 	clear(m.events[len(m.events):max(len(m.events), previousEvents)]) // leftover events would keep old records alive
 	a.Events = m.events
-	m.entryBuffers.held = nil // from here on, only the events keep removed tasks alive
+	m.entryBuffers.removedTaskRefs = nil // from here on, only the events keep removed tasks alive
 	m.taskAccesses = m.tasks.Accesses() - accesses
 	m.extendHashChain(a)
 	m.packAndCompactStores()
@@ -200,24 +200,24 @@ func (m *Machine) TaskAccesses() int { return m.taskAccesses }
 // to their child tasks. visits counts the child tasks that were checked for whether to cancel or
 // resume them. places counts those that the concurrency limit of their group (their fan-out) has
 // released or held back.
-func (m *Machine) CascadeProgress() (visits, places int) {
-	return m.childTasks.visitCount, m.childTasks.rebalanceCount
+func (m *Machine) CascadeProgress() (reconciled, rebalanced int) {
+	return m.childTasks.reconciledChildCount, m.childTasks.blockedOrUnblockedCount
 }
 
 // spendBudget deducts the given number of transitions from the work that the current entry may
 // still do. Below feature level 5 it deducts nothing.
 func (m *Machine) spendBudget(transitions int) {
 	if m.atLevel(feature.Cascades) {
-		m.budget -= transitions
+		m.workBudget -= transitions
 	}
 }
 
-// propagateChanges passes the effects of the latest changes on to child tasks, their callers,
+// propagateToRelatedTasks passes the effects of the latest changes on to child tasks, their callers,
 // dependents and schedules. Later ticks do the work that exceeds the entry's budget.
-func (m *Machine) propagateChanges() {
-	for len(m.childTasks.work)+len(m.schedules.finishedRuns) > 0 || (m.dependencies.endedParents.Len()+m.childTasks.unbalanced.Len() > 0 && m.budget > 0) {
+func (m *Machine) propagateToRelatedTasks() {
+	for len(m.childTasks.pendingActions)+len(m.schedules.finishedRuns) > 0 || (m.dependencies.notifyProgressByParent.Len()+m.childTasks.fanOutByChildToUnblock.Len() > 0 && m.workBudget > 0) {
 		m.runChildTaskActions()
-		m.balanceFanOuts()
+		m.applyFanOutLimits()
 		m.notifyChildren()
 		m.processFinishedRuns()
 	}
@@ -280,7 +280,7 @@ func (m *Machine) executeCommand(c *fsmpb.Command) Result {
 	case *fsmpb.Command_Fail:
 		return m.failAttempts(k.Fail)
 	case *fsmpb.Command_Release:
-		return m.release(k.Release)
+		return m.releaseAttempts(k.Release)
 	case *fsmpb.Command_Cancel:
 		return m.cancel(k.Cancel)
 	case *fsmpb.Command_Kill:
@@ -306,7 +306,7 @@ func (m *Machine) executeCommand(c *fsmpb.Command) Result {
 	case *fsmpb.Command_ForgetRequests:
 		return m.forgetRequests(k.ForgetRequests)
 	case *fsmpb.Command_Sweep:
-		return m.sweep(k.Sweep)
+		return m.startSweep(k.Sweep)
 	case *fsmpb.Command_SetQueue:
 		return m.setQueue(k.SetQueue)
 	case *fsmpb.Command_DeleteQueue:
@@ -324,7 +324,7 @@ func (m *Machine) executeCommand(c *fsmpb.Command) Result {
 	case *fsmpb.Command_RemoveMember:
 		return m.removeMember(k.RemoveMember)
 	case *fsmpb.Command_Finalize:
-		return m.finalize(k.Finalize)
+		return m.finalizeFeatureLevel(k.Finalize)
 	case *fsmpb.Command_SetLock:
 		return m.setLock(k.SetLock)
 	case *fsmpb.Command_SetArchive:
@@ -352,7 +352,7 @@ func (m *Machine) executeCommand(c *fsmpb.Command) Result {
 	case *fsmpb.Command_RemoveWorker:
 		return m.removeWorker(k.RemoveWorker)
 	case *fsmpb.Command_SetPush:
-		return m.setPush(k.SetPush)
+		return m.setPushAddress(k.SetPush)
 	case *fsmpb.Command_OpenBlob:
 		return m.openBlob(k.OpenBlob)
 	case *fsmpb.Command_WriteBlob:

@@ -260,8 +260,8 @@ func BenchmarkShapes(b *testing.B) {
 				return a
 			}
 			round := func() {
-				apply(submitCmd(shapedSpecs(shape, int(w.m.lastTask), benchBatchSize)...))
-				if w.m.lastTask < 8000 {
+				apply(submitCmd(shapedSpecs(shape, int(w.m.lastTaskID), benchBatchSize)...))
+				if w.m.lastTaskID < 8000 {
 					return
 				}
 				items := make([]*fsmpb.Completion, 0, benchBatchSize)
@@ -270,7 +270,7 @@ func BenchmarkShapes(b *testing.B) {
 				}
 				apply(completeCmd("w", items...))
 			}
-			for w.m.retention.trimmed == 0 {
+			for w.m.retention.removedTaskCount == 0 {
 				round()
 			}
 			spent = 0
@@ -373,7 +373,7 @@ func BenchmarkDue(b *testing.B) {
 			apply(submitCmd(specs...))
 		}
 		b.StartTimer()
-		for w.now += Second; w.m.due.Len() > 0; {
+		for w.now += Second; w.m.tasksByDueTime.Len() > 0; {
 			apply(&fsmpb.Command{Kind: &fsmpb.Command_Tick{Tick: &fsmpb.Tick{Most: 512}}})
 		}
 	}

@@ -13,11 +13,11 @@ import (
 // clientRecord stores the results of an SDK client's calls, so that a repeated call gets the first
 // result and has no second effect. It may be modified in place during the epoch that created it.
 type clientRecord struct {
-	epoch      uint64
-	id         string
-	ackedBelow uint64
-	usedAt     int64
-	calls      []callResult // sorted by seq; at most MaxCallsPerClient
+	snapshotEpoch uint64
+	id            string
+	ackedBelow    uint64
+	lastCallAt    int64
+	calls         []callResult // sorted by seq; at most MaxCallsPerClient
 }
 
 // callResult is the stored result of one call. The encoded outcome is immutable.
@@ -30,7 +30,7 @@ type callResult struct {
 // expiresAt returns the time at which an idle client is dropped. It is rounded up to a minute, so
 // that a busy client does not move in the index with every call.
 func (c *clientRecord) expiresAt() int64 {
-	at := base.AddTime(c.usedAt, KeepClient)
+	at := base.AddTime(c.lastCallAt, KeepClient)
 	return base.AddTime(at, (Minute-at%Minute)%Minute)
 }
 
@@ -44,9 +44,9 @@ func (m *Machine) applyOnce(c *fsmpb.Command) Result {
 		if m.mayBeForgotten(c.Call) {
 			return Result{Outcome: CallForgotten} // the call may already have been applied, so do not apply it
 		}
-		cl = &clientRecord{epoch: m.epoch, id: id, usedAt: m.now}
+		cl = &clientRecord{snapshotEpoch: m.snapshotEpoch, id: id, lastCallAt: m.now}
 		m.clients.Set(id, cl)
-		m.setNameDue(dueClient, id, 0, cl.expiresAt())
+		m.setNamedDeadline(dueClientExpiry, id, 0, cl.expiresAt())
 	}
 	cl = m.touchClient(cl, m.now)
 	i, found := slices.BinarySearchFunc(cl.calls, seq, func(a callResult, seq uint64) int { return cmp.Compare(a.seq, seq) })
@@ -91,28 +91,28 @@ func (m *Machine) IsNewCall(c *fsmpb.Command) bool {
 // touchClient sets the time at which a client was last used. It returns the client's writable
 // record, which is a copy if a snapshot shares the original.
 func (m *Machine) touchClient(cl *clientRecord, at int64) *clientRecord {
-	if cl.epoch != m.epoch {
+	if cl.snapshotEpoch != m.snapshotEpoch {
 		c := *cl
-		c.epoch = m.epoch
+		c.snapshotEpoch = m.snapshotEpoch
 		c.calls = slices.Clone(cl.calls)
 		cl = &c
 		m.clients.Set(c.id, cl)
 	}
 	oldExpiry := cl.expiresAt()
-	cl.usedAt = at
-	m.setNameDue(dueClient, cl.id, oldExpiry, cl.expiresAt())
+	cl.lastCallAt = at
+	m.setNamedDeadline(dueClientExpiry, cl.id, oldExpiry, cl.expiresAt())
 	return cl
 }
 
 // acknowledge drops the results with sequence numbers less than below, which the client has
 // received.
-func (c *clientRecord) acknowledge(below uint64) {
-	if below <= c.ackedBelow {
+func (c *clientRecord) acknowledge(seqLimit uint64) {
+	if seqLimit <= c.ackedBelow {
 		return
 	}
-	c.ackedBelow = below
+	c.ackedBelow = seqLimit
 	n := 0
-	for n < len(c.calls) && c.calls[n].seq < below {
+	for n < len(c.calls) && c.calls[n].seq < seqLimit {
 		n++
 	}
 	c.calls = slices.Delete(c.calls, 0, n)
@@ -128,9 +128,9 @@ func (c *clientRecord) storeResult(result callResult) {
 
 // expireClient removes the record of an idle client.
 func (m *Machine) expireClient(id string) {
-	m.budget--
+	m.workBudget--
 	cl, _ := m.clients.Get(id)
-	m.setNameDue(dueClient, id, cl.expiresAt(), 0)
+	m.setNamedDeadline(dueClientExpiry, id, cl.expiresAt(), 0)
 	m.clients.Delete(id)
 }
 

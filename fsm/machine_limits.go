@@ -65,12 +65,12 @@ const (
 	stepLimitMargin       = 1000
 	maxInlineHistoryBytes = MaxStepBytes + 1<<20
 
-	// partsPerTransition converts the work of traversing a task's steps, waits or parents into an
+	// itemsScannedPerBudgetUnit converts the work of traversing a task's steps, waits or parents into an
 	// entry's budget. Visiting this many of them costs as much as one change of a task's state.
-	partsPerTransition = 16
+	itemsScannedPerBudgetUnit = 16
 
-	maxQueuesAtLevel1     = 10_000
-	maxUnpackedRequestIDs = 2_000_000
+	maxQueuesAtLevel1        = 10_000
+	maxRequestIDsBelowLevel4 = 2_000_000
 
 	SoloAfterCrashes = 2 // after this many crashes, a task runs alone in its session
 	PoisonCrashes    = 3 // after this many crashes while running alone, a task is Dead
@@ -104,10 +104,10 @@ const (
 	// entry.
 	BlobChunk    = 128 << 10
 	MaxStepBlobs = 64 << 20 // the total size of one task's step blobs, which workers check before they start a step
-	// stepBlobSlack is how far a task may exceed MaxStepBlobs, so that steps that started before
+	// maxStepBlobOverrunBytes is how far a task may exceed MaxStepBlobs, so that steps that started before
 	// the limit was reached can still store their results.
-	stepBlobSlack    = 4 * MaxStepBlobs
-	DefaultBlobBytes = 2 << 30
+	maxStepBlobOverrunBytes = 4 * MaxStepBlobs
+	DefaultBlobBytes        = 2 << 30
 	// the minimum charge for a blob; it bounds the number of blobs, whose records are in memory
 	minBlobChargeBytes = 16 << 10
 

@@ -152,11 +152,11 @@ func TestRequestIDsAreBounded(t *testing.T) {
 	}
 	w := newTestMachine(t)
 	w.do(submitCmd(&fsmpb.TaskSpec{RequestId: "z"}))
-	for i := range maxUnpackedRequestIDs - 2 {
+	for i := range maxRequestIDsBelowLevel4 - 2 {
 		w.m.requests.add(&requestRecord{id: "r" + strconv.Itoa(i), task: 1, createdAt: w.now})
 		w.m.requests.PackAndCompact()
 	}
-	if r := w.do(submitCmd(&fsmpb.TaskSpec{RequestId: "s1"}, &fsmpb.TaskSpec{RequestId: "s2"})); r.Outcome != RequestIDsFull || w.m.lastTask != 1 {
+	if r := w.do(submitCmd(&fsmpb.TaskSpec{RequestId: "s1"}, &fsmpb.TaskSpec{RequestId: "s2"})); r.Outcome != RequestIDsFull || w.m.lastTaskID != 1 {
 		t.Errorf("two more: %+v", r)
 	}
 	if r := w.do(submitCmd(&fsmpb.TaskSpec{RequestId: "s1"}, &fsmpb.TaskSpec{RequestId: "s1"}, &fsmpb.TaskSpec{RequestId: "z"})); r.Outcome != Accepted {
@@ -202,7 +202,7 @@ func TestRetiredBootsAreBounded(t *testing.T) {
 			t.Fatalf("boot %d: %v", i, r.Outcome)
 		}
 	}
-	if n := len(w.m.sessions.workerStates["w"].rec.retiredBoots); n != MaxRetiredBoots {
+	if n := len(w.m.sessions.workerStates["w"].rec.rejectedBootIDs); n != MaxRetiredBoots {
 		t.Errorf("%d boots are kept", n)
 	}
 	if r := w.do(openCmd(&fsmpb.OpenSession{Worker: "w", Boot: "b1", Takeover: true})); r.Outcome != BootReplaced {
@@ -216,16 +216,16 @@ func TestIdleWorkersExpire(t *testing.T) {
 	w := newTestMachine(t)
 	w.do(openCmd(&fsmpb.OpenSession{Worker: "w", Boot: "a"}))
 	w.advance(48 * Hour)
-	if w.m.sessions.workers.Len() != 1 {
+	if w.m.sessions.workerRecords.Len() != 1 {
 		t.Fatal("forgotten while it has a session")
 	}
 	w.do(closeCmd(1))
 	w.advance(KeepWorker - 1)
-	if w.m.sessions.workers.Len() != 1 {
+	if w.m.sessions.workerRecords.Len() != 1 {
 		t.Fatal("forgotten early")
 	}
 	w.advance(1)
-	if w.m.sessions.workers.Len() != 0 || w.m.NextDue() != 0 {
+	if w.m.sessions.workerRecords.Len() != 0 || w.m.NextDue() != 0 {
 		t.Fatal("not forgotten")
 	}
 }

@@ -150,7 +150,7 @@ func TestAllocations(t *testing.T) {
 			t.Errorf("%s allocates %.2f times per task, want at most %.2f: %s", tt.verb, per, tt.most, tt.why)
 		}
 	}
-	if n := w.m.queueStates["bench"].counts[Succeeded]; n != (rounds+1)*each {
+	if n := w.m.queueStates["bench"].taskCountByState[Succeeded]; n != (rounds+1)*each {
 		t.Errorf("%d tasks are done, want %d: the commands did not do what was measured", n, (rounds+1)*each)
 	}
 }

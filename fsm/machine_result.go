@@ -18,7 +18,7 @@ type Applied struct {
 // needs, and the next entry reuses the memory of the events.
 func (a *Applied) Release() {
 	for i := range a.Events {
-		a.Events[i].held = nil
+		a.Events[i].removedTaskRecord = nil
 	}
 	a.Events = nil
 	a.Values = nil
@@ -133,9 +133,9 @@ type Event struct {
 	WithoutPayload bool  // the task is archived without its payload; see Task.WithoutPayload
 	ArchiveLimit   int64 // limits how long the task is archived; see Options.ArchiveLimit
 
-	// held refers to the complete record of the task in a TaskTrimmed event. Event.Removed returns
+	// removedTaskRecord refers to the complete record of the task in a TaskTrimmed event. Event.Removed returns
 	// it.
-	held *packed.Held[Task]
+	removedTaskRecord *packed.Held[Task]
 }
 
 // StepTry is one call of a step's function. It appears only in events, and is not part of the

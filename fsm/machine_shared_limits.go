@@ -4,7 +4,7 @@ import "github.com/taskraft/taskraft/fsm/feature"
 
 // sharedUsage is the usage of a resource that all queues share: in total, by one queue, and by one
 // token.
-type sharedUsage struct{ total, queue, token int64 }
+type sharedUsage struct{ total, usedByQueue, usedByToken int64 }
 
 // fitsSharedLimit reports whether the caller may use a further amount of a cluster-wide resource on
 // behalf of a queue.
@@ -17,9 +17,9 @@ func (m *Machine) fitsSharedLimit(used sharedUsage, amount, limit int64) bool {
 	if !m.atLevel(feature.FairLimits) {
 		return used.total+amount <= limit
 	}
-	held := used.queue
+	held := used.usedByQueue
 	if m.callerToken() != 0 { // callers without a token cannot be distinguished
-		held = max(held, used.token)
+		held = max(held, used.usedByToken)
 	}
 	free := 2*limit - (used.total + amount)
 	return held+amount <= free

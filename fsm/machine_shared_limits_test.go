@@ -113,8 +113,8 @@ func TestSmallCancellationOvertakesPurges(t *testing.T) {
 		}
 		checkMachine(t, w.m)
 		w.do(limitedTickCmd(10))
-		if cancelled := w.task(id).State == Cancelled; cancelled != (want == Accepted) || len(w.m.sweeps.active) != MaxSweeps {
-			t.Errorf("level %d: after a short tick the task is %v, and %d sweeps are unfinished", level, w.task(id).State, len(w.m.sweeps.active))
+		if cancelled := w.task(id).State == Cancelled; cancelled != (want == Accepted) || len(w.m.sweeps.unfinishedIDs) != MaxSweeps {
+			t.Errorf("level %d: after a short tick the task is %v, and %d sweeps are unfinished", level, w.task(id).State, len(w.m.sweeps.unfinishedIDs))
 		}
 	}
 }

@@ -113,8 +113,8 @@ func BenchmarkSpread(b *testing.B) {
 				s.runBatch(b)
 			}
 			b.ReportMetric(float64(cpuNanos()-before)/float64(b.N*benchBatchSize), "cpu-ns/task")
-			if s.done != int64(s.m.lastTask) {
-				b.Fatalf("%d of %d tasks are done", s.done, s.m.lastTask)
+			if s.done != int64(s.m.lastTaskID) {
+				b.Fatalf("%d of %d tasks are done", s.done, s.m.lastTaskID)
 			}
 		})
 	}

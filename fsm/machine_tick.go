@@ -19,25 +19,25 @@ func (m *Machine) tick(c *fsmpb.Tick) Result {
 	limit := MaxTransitions
 	if c.GetMost() > 0 {
 		limit = int(min(c.GetMost(), MaxTransitions))
-		reserved = max(m.budget-limit, 0)
+		reserved = max(m.workBudget-limit, 0)
 	}
-	m.budget -= reserved
-	m.admission.shortage = HoldReason(c.GetShortage())
-	m.admission.growth.headroom = c.GetHeadroom()
+	m.workBudget -= reserved
+	m.admission.scarceResource = HoldReason(c.GetShortage())
+	m.admission.followUpGrowthLimits.allowedGrowthBytes = c.GetHeadroom()
 	m.expireTokens() // regardless of the remaining budget
 	if m.atLevel(feature.KeyWindows) {
 		m.expireRequests(limit)
 	}
-	for previousBudget := -1; m.budget > 0 && m.budget != previousBudget; {
+	for previousBudget := -1; m.workBudget > 0 && m.workBudget != previousBudget; {
 		if due := m.NextDueSparing(spareBefore); due == 0 || due > m.now {
 			break
 		}
-		previousBudget = m.budget
+		previousBudget = m.workBudget
 		m.tickOnce(spareBefore)
 	}
-	m.releaseGrowthHolds()
-	m.reviewStartHolds(c.GetExhausted())
-	m.budget += reserved
+	m.resumeQueuesStoppedForGrowth()
+	m.updateQueueThrottles(c.GetExhausted())
+	m.workBudget += reserved
 	return Result{Outcome: Accepted}
 }
 
@@ -51,60 +51,60 @@ func (m *Machine) tick(c *fsmpb.Tick) Result {
 //   - queues, workers, request ids (below feature level 6), clients and schedules, by due time;
 //   - idle queues, and then batches, each by due time.
 func (m *Machine) tickOnce(spareBefore int64) {
-	for m.budget > 0 {
-		_, s, ok := m.sessions.ending.Min()
+	for m.workBudget > 0 {
+		_, s, ok := m.sessions.closedSessionsWithTasks.Min()
 		if !ok {
 			break
 		}
-		m.returnHeldTasks(s, m.budget)
+		m.requeueTasksOfClosedSession(s, m.workBudget)
 	}
 	m.continuePendingWork()
-	for m.budget > 0 {
+	for m.workBudget > 0 {
 		it, ok := m.nextDueTask(spareBefore)
 		if !ok || it.At > m.now {
 			break
 		}
 		m.handleDueTask(it)
 	}
-	m.continueCapacityReview()
+	m.continueDeadlockCheck()
 	m.admitCapacityWaiters()
-	m.balanceFanOuts()
-	m.continueVisits()
-	m.continueRelistings()
+	m.applyFanOutLimits()
+	m.reconcilePendingChildren()
+	m.continueRepositionJobs()
 	m.continueFanOutUpgrade()
-	for m.budget > 0 {
-		m.moveRequestsToDueNames()
-		it, ok := m.nextDueName()
+	for m.workBudget > 0 {
+		m.moveRequestsToNamedDeadlines()
+		it, ok := m.nextNamedDeadline()
 		if !ok || it.at > m.now {
 			break
 		}
-		previousBudget := m.budget
-		m.handleDueName(it)
-		if next, _ := m.nextDueName(); next == it && m.budget == previousBudget {
+		previousBudget := m.workBudget
+		m.handleNamedDeadline(it)
+		if next, _ := m.nextNamedDeadline(); next == it && m.workBudget == previousBudget {
 			break // the queue waits for the end of this entry; see finishDeletion
 		}
 	}
 	// Remove one record at a time, because a large record costs more than one unit of the budget.
-	for m.atLevel(feature.LargePayloads) && m.budget > 0 && m.trimCluster(1) > 0 {
-		m.budget--
+	for m.atLevel(feature.LargePayloads) && m.workBudget > 0 && m.trimCluster(1) > 0 {
+		m.workBudget--
 	}
-	m.budget -= m.trimCluster(m.budget)
+	m.workBudget -= m.trimCluster(m.workBudget)
 	m.dropIdleQueues()
 	m.releaseDueResults()
-	for m.budget > 0 {
-		it, ok := m.batches.due.First()
+	for m.workBudget > 0 {
+		it, ok := m.batches.byDropTime.First()
 		if !ok || it.At > m.now {
 			break
 		}
-		m.budget--
+		m.workBudget--
 		m.dropBatch(m.batches.states[it.ID])
 	}
 }
 
 // continuePendingWork continues the work that exceeded the budgets of earlier entries.
 func (m *Machine) continuePendingWork() {
-	for m.budget > 0 {
-		_, b, ok := m.batches.active.Min()
+	for m.workBudget > 0 {
+		_, b, ok := m.batches.batchesWithWork.Min()
 		if !ok {
 			break
 		}
@@ -124,7 +124,7 @@ func (m *Machine) HasPendingWork() bool {
 
 // nextDueTask returns the task that is due next. It ignores timeouts at or before skipTimeoutsUpTo.
 func (m *Machine) nextDueTask(skipTimeoutsUpTo int64) (index.Key, bool) {
-	next, ok := m.due.First()
+	next, ok := m.tasksByDueTime.First()
 	it, hasTimeout := m.timeouts.firstAfter(skipTimeoutsUpTo)
 	if hasTimeout && (!ok || it.Before(next)) {
 		return it, true
@@ -132,17 +132,17 @@ func (m *Machine) nextDueTask(skipTimeoutsUpTo int64) (index.Key, bool) {
 	return next, ok
 }
 
-// duePackedHead supports a fast path for a due task that is stored in encoded (packed) form and
-// only has to become Ready. For such a task it returns a temporary copy for makePackedReady, and
+// taskForReadyFastPath supports a fast path for a due task that is stored in encoded (packed) form and
+// only has to become Ready. For such a task it returns a temporary copy for makeReadyWithoutDecoding, and
 // for any other task nil. A packed task has no attempt, and is not a broadcast.
-func (m *Machine) duePackedHead(it index.Key) *Task {
+func (m *Machine) taskForReadyFastPath(it index.Key) *Task {
 	switch outline, isPacked := m.tasks.Outline(it.ID); {
 	case !isPacked || !m.atLevel(feature.MarkedRows) || base.Mutated("M25"):
 		return nil
 	case outline != nil:
-		return new(delayedTaskStub(it.ID, it.At, outline.(*Options)))
+		return new(newMinimalDelayedTask(it.ID, it.At, outline.(*Options)))
 	}
-	if t := m.entryBuffers.read(m.tasks, it.ID); !t.HasExpired(m.now) && !t.Steps().Parked {
+	if t := m.entryBuffers.readTaskWithoutPayload(m.tasks, it.ID); !t.HasExpired(m.now) && !t.Steps().Parked {
 		return t
 	}
 	return nil
@@ -151,8 +151,8 @@ func (m *Machine) duePackedHead(it index.Key) *Task {
 // handleDueTask makes the transition that a task is due for, such as a timeout, an expiry, or
 // becoming Ready.
 func (m *Machine) handleDueTask(it index.Key) {
-	if t := m.duePackedHead(it); t != nil {
-		m.makePackedReady(m.cachedQueue(t.Queue), t)
+	if t := m.taskForReadyFastPath(it); t != nil {
+		m.makeReadyWithoutDecoding(m.cachedQueue(t.Queue), t)
 		return
 	}
 	t, _ := m.tasks.Get(it.ID)
@@ -163,12 +163,12 @@ func (m *Machine) handleDueTask(it index.Key) {
 	case t.State == Running:
 		m.timeOutAttempt(q, t)
 	case t.State == Stopping:
-		m.emitVoid(t, t.StopCause)
+		m.emitAttemptInvalidated(t, t.StopCause)
 		m.finishStopping(q, t)
 	case at != 0 && at <= m.now:
 		m.expireTask(q, t)
 	case t.Steps().Parked:
-		m.wakeDue(t)
+		m.fireTimersAndWake(t)
 	case base.Mutated("M25") && base.AddTime(t.SubmittedAt, t.Retain) <= m.now:
 		m.cancelTask(q, t, ReasonExpired)
 		m.trimNext(q, ordinaryRecord)
@@ -177,21 +177,21 @@ func (m *Machine) handleDueTask(it index.Key) {
 	}
 }
 
-// handleDueName does the due work of a queue, worker, request id, client or schedule.
-func (m *Machine) handleDueName(it dueName) {
+// handleNamedDeadline does the due work of a queue, worker, request id, client or schedule.
+func (m *Machine) handleNamedDeadline(it namedDeadline) {
 	switch it.kind {
-	case dueQueue:
+	case dueQueueRetention:
 		m.trimDue(m.queueStates[it.name])
-	case dueWorker:
+	case dueWorkerExpiry:
 		m.expireWorker(it.name)
-	case dueRequest:
+	case dueIdempotencyKeyExpiry:
 		m.forgetRequest(it.name)
-	case dueClient:
+	case dueClientExpiry:
 		m.expireClient(it.name)
-	case dueToken:
+	case dueRateLimitRefill:
 		m.announceRateToken(m.queueStates[it.name])
-	case dueSchedule:
-		m.continueCancelOldRuns(it.name)
+	case dueOldRunCancellation:
+		m.cancelRemainingOldRuns(it.name)
 	}
 }
 
@@ -209,12 +209,12 @@ func (m *Machine) NextDueSparing(before int64) int64 {
 	if it, ok := m.nextDueTask(before); ok {
 		next = it.At
 	}
-	if it, ok := m.nextDueName(); ok && (next == 0 || it.at < next) {
+	if it, ok := m.nextNamedDeadline(); ok && (next == 0 || it.at < next) {
 		next = it.at
 	}
 	next = base.Earliest(next, m.requests.nextDeadline())
 	next = base.Earliest(next, m.admissionDue())
-	next = base.Earliest(next, m.startHoldsDue())
+	next = base.Earliest(next, m.nextThrottleCheckTime())
 	if it, ok := m.throttledKeys.Min(); ok && (next == 0 || it.at < next) {
 		next = it.at
 	}

@@ -67,29 +67,29 @@ type Demand struct {
 // queueRecord is the replicated state of a queue. It may be modified in place during the epoch that
 // created it (see Machine.editQueue).
 type queueRecord struct {
-	epoch       uint64
-	name        string
-	paused      bool
-	settings    *fsmpb.QueueSettings // never nil; immutable, so a change replaces it
-	submitted   uint64
-	trimmed     uint64
-	rateFullAt  int64 // when the token bucket is full again; see queue_rate.go
-	nextTokenAt int64 // when the empty token bucket gets its next token; 0 if it is not empty
-	idleSince   int64 // when the queue became unused, or 0 if it is in use
-	named       bool  // monitoring reports the queue's counters by name
-	deleting    bool  // the queue was deleted, and ticks are still removing its records
+	snapshotEpoch     uint64
+	name              string
+	isPaused          bool
+	settings          *fsmpb.QueueSettings // never nil; immutable, so a change replaces it
+	submittedCount    uint64
+	removedTaskCount  uint64
+	tokenBucketFullAt int64 // when the token bucket is full again; see queue_rate.go
+	nextTokenAt       int64 // when the empty token bucket gets its next token; 0 if it is not empty
+	idleSince         int64 // when the queue became unused, or 0 if it is in use
+	isReportedByName  bool  // monitoring reports the queue's counters by name
+	deleting          bool  // the queue was deleted, and ticks are still removing its records
 	// trimmedBy counts the removed records by TrimReason. The count for TrimAge is not stored,
 	// because it can be derived from trimmed.
 	trimmedBy [TrimDeleted + 1]uint64
-	// rounds holds the state of the round robin among concurrency keys, for each priority, highest
+	// roundRobinByPriority holds the state of the round robin among concurrency keys, for each priority, highest
 	// first (see queue_fairshare.go).
-	rounds []roundState
+	roundRobinByPriority []keyRoundRobin
 	// concurrency key → when its token bucket is full again; see queue_keyrate.go
-	keyFullAt ordered.Map[string, int64]
+	tokenBucketFullAtByKey ordered.Map[string, int64]
 
-	deadEvicted     uint64 // dead letters that a limit has removed before they expired
-	deadEvictedAt   int64
-	netTasksMovedIn int64 // tasks moved into the queue, minus tasks moved out of it
+	deadEvicted          uint64 // dead letters that a limit has removed before they expired
+	deadEvictedAt        int64
+	tasksMovedInMinusOut int64 // tasks moved into the queue, minus tasks moved out of it
 
 	retentionPaused bool // retention removes no records until the queue is resumed
 }
@@ -102,28 +102,28 @@ type queueState struct {
 	maxRunning      int // math.MaxInt if there is no limit
 	defaultKeyLimit int
 	// maxKeyLimit caps the concurrency limit that a key of the form "limit=8:name" sets for itself.
-	maxKeyLimit int
-	rate        tokenRate
-	keyRate     tokenRate
-	ageing      int64
-	fairShare   bool // concurrency keys take turns; see queue_fairshare.go
-	// drainedKeys holds the concurrency keys that have no waiting tasks left, but still have a
+	maxKeyLimit    int
+	rate           tokenRate
+	keyRate        tokenRate
+	ageingInterval int64
+	fairShare      bool // concurrency keys take turns; see queue_fairshare.go
+	// emptyRoundRobinKeys holds the concurrency keys that have no waiting tasks left, but still have a
 	// position in the fair-share round robin.
-	drainedKeys map[priorityKey]struct{}
+	emptyRoundRobinKeys map[priorityKey]struct{}
 
-	unrestricted  readyPool             // ready tasks that require no labels and no resources
-	pools         map[string]*readyPool // the other ready tasks, by poolKey
-	avoidingPools int
-	poolsByLabel  map[string][]*readyPool
-	keys          map[string]*concurrencyKey
-	eligible      int // ready tasks that the limits per key allow to start
-	restricted    int // the eligible tasks that require labels or resources
-	// eligibleOvercount is how far eligible exceeds the number of tasks that the limits per key
+	unrestrictedPool               readyPool             // ready tasks that require no labels and no resources
+	pools                          map[string]*readyPool // the other ready tasks, by poolKey
+	poolsAvoidingSessionsCount     int
+	poolsByLabel                   map[string][]*readyPool
+	keys                           map[string]*concurrencyKey
+	startableCount                 int // ready tasks that the limits per key allow to start
+	startableWithRequirementsCount int // the eligible tasks that require labels or resources
+	// startableCountExcess is how far eligible exceeds the number of tasks that the limits per key
 	// really allow to start. If a key has tasks in several ready lists, its free slots are counted
 	// once in each list.
-	eligibleOvercount int
-	throttledKeyCount int // keys whose tasks wait for a rate token
-	eligibleIncreases uint64
+	startableCountExcess   int
+	throttledKeyCount      int // keys whose tasks wait for a rate token
+	startableIncreaseCount uint64
 
 	ordering Ordering // whether the tasks of each concurrency key run in order
 	// blockingTasks holds the tasks of an ordered queue that have failed and are first in the order
@@ -131,22 +131,22 @@ type queueState struct {
 	blockingTasks     index.IDSet
 	deadBlockingCount int64 // how many of blockingTasks are Dead
 
-	retained  [numRecordClasses]retentionList
-	blobBytes [Cancelled + 1]int64 // the size of the blobs that the tasks own, by State
-	liveBytes int64                // the bytes of unfinished tasks that count towards max_bytes
-	counts    [Cancelled + 1]int64
-	// deferred counts the queue's tasks in committed batches whose records have not been created
+	retentionLists   [numRecordClasses]retentionList
+	blobBytes        [Cancelled + 1]int64 // the size of the blobs that the tasks own, by State
+	liveBytes        int64                // the bytes of unfinished tasks that count towards max_bytes
+	taskCountByState [Cancelled + 1]int64
+	// uncreatedBatchTaskCount counts the queue's tasks in committed batches whose records have not been created
 	// yet (see batch_stage.go).
-	deferred          int64
-	ids               index.IDSet   // the ids of all of the queue's tasks
-	largeRetainLimit  int64         // the queue's key in retentionState.highLimitQueues, or 0 if absent
-	runningBroadcasts int64         // running broadcasts and targets
-	targets           queueLength   // unfinished targets of broadcasts
-	childLengths      []queueLength // unfinished child tasks, by depth, starting at depth 1
+	uncreatedBatchTaskCount int64
+	taskIDs                 index.IDSet   // the ids of all of the queue's tasks
+	indexedRetainCountLimit int64         // the queue's key in retentionState.highLimitQueues, or 0 if absent
+	runningBroadcasts       int64         // running broadcasts and targets
+	broadcastTargetBacklog  queueLength   // unfinished targets of broadcasts
+	childBacklogByDepth     []queueLength // unfinished child tasks, by depth, starting at depth 1
 	// neededChildResults counts the queue's succeeded child tasks whose results an unfinished task
 	// still reads.
 	neededChildResults int64
-	interned           optionsInterner
+	optionsInterner    optionsInterner
 }
 
 func newQueueState(m *Machine, rec *queueRecord) *queueState {
@@ -163,21 +163,21 @@ func (q *queueState) applySettings() {
 	if s.MaxRunning != nil {
 		q.maxRunning = int(*s.MaxRunning)
 	}
-	q.applyKeyLimits()
-	q.ageing = min(max(s.GetAgeing(), 0), MaxAgeing)
+	q.deriveKeyLimitsFromSettings()
+	q.ageingInterval = min(max(s.GetAgeing(), 0), MaxAgeing)
 	q.fairShare = s.GetShare()
 }
 
 // allowedStarts returns how many tasks the queue's own limits allow to start now.
 func (m *Machine) allowedStarts(q *queueState) int {
-	if q.rec.paused || m.admission.isStoppedByShortage(q) {
+	if q.rec.isPaused || m.admission.isStoppedByShortage(q) {
 		return 0
 	}
 	allowed := q.maxRunning
 	if allowed != math.MaxInt {
 		allowed = max(allowed-q.runningCount(), 0)
 	}
-	if q.rate.interval != 0 {
+	if q.rate.timePerToken != 0 {
 		allowed = min(allowed, m.availableRateTokens(q))
 	}
 	return allowed
@@ -185,22 +185,22 @@ func (m *Machine) allowedStarts(q *queueState) int {
 
 // runningCount returns the number of tasks that count against the queue's concurrency limit.
 func (q *queueState) runningCount() int {
-	return int(q.counts[Running] + q.counts[Stopping] - q.runningBroadcasts)
+	return int(q.taskCountByState[Running] + q.taskCountByState[Stopping] - q.runningBroadcasts)
 }
 
 // queueHoldReason returns the reason why no task of the queue can start now, or NotHeld.
 func (m *Machine) queueHoldReason(q *queueState) HoldReason {
 	switch {
-	case q.rec.paused:
+	case q.rec.isPaused:
 		return HeldByPause
 	case m.admission.isStoppedByShortage(q):
-		return m.admission.shortage
+		return m.admission.scarceResource
 	case q.runningCount() >= q.maxRunning:
 		return HeldByConcurrency
-	case q.rate.interval != 0 && m.availableRateTokens(q) == 0:
+	case q.rate.timePerToken != 0 && m.availableRateTokens(q) == 0:
 		return HeldByRate
-	case q.eligible > 0 && m.countHeldTasks(q) == q.eligible:
-		return m.admission.startLimits.newTaskHoldReason(q)
+	case q.startableCount > 0 && m.countThrottledTasks(q) == q.startableCount:
+		return m.admission.queueThrottles.reasonToDelayNewTask(q)
 	}
 	return NotHeld
 }
@@ -208,25 +208,25 @@ func (m *Machine) queueHoldReason(q *queueState) HoldReason {
 // viewQueue returns an exported copy of the queue.
 func (m *Machine) viewQueue(q *queueState) *Queue {
 	v := &Queue{
-		Name: q.rec.name, Paused: q.rec.paused, Settings: q.rec.settings, Counts: q.counts, BlobBytes: q.blobBytes,
+		Name: q.rec.name, Paused: q.rec.isPaused, Settings: q.rec.settings, Counts: q.taskCountByState, BlobBytes: q.blobBytes,
 		BlobCharge:    m.blobs.accounts.chargedBytes(q.rec.name),
-		TerminalBytes: q.retainedBytes(), LiveBytes: q.liveBytes, SubmittedTotal: q.rec.submitted, TrimmedTotal: q.rec.trimmed,
-		HeldBy: m.queueHoldReason(q), Wanted: m.wantedSlots(q), TrimmedBy: q.rec.trimmedBy, IdleSince: q.rec.idleSince, Named: q.rec.named,
+		TerminalBytes: q.retainedBytes(), LiveBytes: q.liveBytes, SubmittedTotal: q.rec.submittedCount, TrimmedTotal: q.rec.removedTaskCount,
+		HeldBy: m.queueHoldReason(q), Wanted: m.wantedSlots(q), TrimmedBy: q.rec.trimmedBy, IdleSince: q.rec.idleSince, Named: q.rec.isReportedByName,
 		DeadEvicted: q.rec.deadEvicted, DeadEvictedAt: q.rec.deadEvictedAt,
 		BlockedKeys: int64(q.blockingTasks.Len()), DeadKeys: q.deadBlockingCount, RetentionPaused: q.rec.retentionPaused,
 		RequestIDs: m.requests.countInQueue(q.rec.name),
 	}
 	v.TrimmedBy[TrimAge] = v.TrimmedTotal - v.TrimmedBy[TrimCount] - v.TrimmedBy[TrimBytes] - v.TrimmedBy[TrimDeleted]
-	v.Counts[Scheduled] += q.deferred
-	v.SubmittedTotal += uint64(q.deferred)
+	v.Counts[Scheduled] += q.uncreatedBatchTaskCount
+	v.SubmittedTotal += uint64(q.uncreatedBatchTaskCount)
 	oldest := func(p *readyPool) {
-		for _, it := range p.firstTasks(q) {
+		for _, it := range p.nextConcurrentAndSoloTasks(q) {
 			if at := m.eligibleSince(q, it); it.ID != 0 && (v.OldestReadyAt == 0 || at < v.OldestReadyAt) {
 				v.OldestReadyAt = at
 			}
 		}
 	}
-	oldest(&q.unrestricted)
+	oldest(&q.unrestrictedPool)
 	for _, p := range q.pools { // order-free: the minimum
 		oldest(p)
 	}
@@ -248,25 +248,25 @@ func (m *Machine) ensureQueue(name string) *queueState {
 	if q := m.queueStates[name]; q != nil {
 		return q
 	}
-	rec := &queueRecord{epoch: m.epoch, name: name, settings: &fsmpb.QueueSettings{}}
+	rec := &queueRecord{snapshotEpoch: m.snapshotEpoch, name: name, settings: &fsmpb.QueueSettings{}}
 	q := newQueueState(m, rec)
 	m.queueStates[name] = q
 	m.queues.Set(name, rec)
-	m.markNamedQueue(q)
+	m.maybeReportQueueByName(q)
 	return q
 }
 
 // editQueue returns the queue's writable record, after copying it if a snapshot shares it.
 func (m *Machine) editQueue(q *queueState) *queueRecord {
-	if q.rec.epoch != m.epoch {
+	if q.rec.snapshotEpoch != m.snapshotEpoch {
 		c := *q.rec
-		c.epoch = m.epoch
-		c.rounds = slices.Clone(c.rounds)
-		for i := range c.rounds {
-			c.rounds[i].turns = ordered.Copy(c.rounds[i].turns)
+		c.snapshotEpoch = m.snapshotEpoch
+		c.roundRobinByPriority = slices.Clone(c.roundRobinByPriority)
+		for i := range c.roundRobinByPriority {
+			c.roundRobinByPriority[i].virtualTimeByKey = ordered.Copy(c.roundRobinByPriority[i].virtualTimeByKey)
 		}
-		if c.keyFullAt != nil {
-			c.keyFullAt = ordered.Copy(c.keyFullAt)
+		if c.tokenBucketFullAtByKey != nil {
+			c.tokenBucketFullAtByKey = ordered.Copy(c.tokenBucketFullAtByKey)
 		}
 		q.rec = &c
 		m.queues.Set(c.name, q.rec)

@@ -24,44 +24,44 @@ const (
 	admitInterval = 20 * Millisecond
 )
 
-// capacityLine identifies a waiting list of tasks that need capacity for child tasks in one queue,
+// capacityWaitListKey identifies a waiting list of tasks that need capacity for child tasks in one queue,
 // at one nesting depth. A workflow that has only waited for a rate limit is listed under the empty
 // queue name. No queue has that name, so no queue's length limit holds the workflow back.
-type capacityLine struct {
+type capacityWaitListKey struct {
 	queue      string
 	childDepth uint32 // how deeply the child tasks are nested in workflows
 }
 
 // capacityRequest is the entry of one task in a waiting list for queue capacity.
 type capacityRequest struct {
-	capacityLine
-	task  uint64
-	bytes int64
+	capacityWaitListKey
+	taskID uint64
+	bytes  int64
 }
 
 func (a capacityRequest) before(b capacityRequest) bool {
-	return cmp.Or(cmp.Compare(a.queue, b.queue), cmp.Compare(a.childDepth, b.childDepth), cmp.Compare(a.task, b.task)) < 0
+	return cmp.Or(cmp.Compare(a.queue, b.queue), cmp.Compare(a.childDepth, b.childDepth), cmp.Compare(a.taskID, b.taskID)) < 0
 }
 
 // Shortage returns the resource that the leader was low on at the last tick, or NotHeld.
-func (m *Machine) Shortage() HoldReason { return m.admission.shortage }
+func (m *Machine) Shortage() HoldReason { return m.admission.scarceResource }
 
 // DiskExhausted reports whether the leader's disk was nearly full at the last tick.
-func (m *Machine) DiskExhausted() bool { return m.admission.startLimits.exhausted }
+func (m *Machine) DiskExhausted() bool { return m.admission.queueThrottles.diskNearlyFull }
 
 // childHoldReason returns the reason why a queue cannot admit the added child tasks, or NotHeld if
 // it can.
-func (m *Machine) childHoldReason(line capacityLine, added queueLength, shortage HoldReason) HoldReason {
-	q, total := m.queueStates[line.queue], added
+func (m *Machine) childHoldReason(waitList capacityWaitListKey, added queueLength, shortage HoldReason) HoldReason {
+	q, total := m.queueStates[waitList.queue], added
 	if q != nil {
-		total = total.plus(q.lengthAtDepth(line.childDepth))
+		total = total.plus(q.lengthAtNestingDepth(waitList.childDepth))
 	}
 	// Ignore the byte limits for the only child task. If it exceeded a limit by itself, it would
 	// otherwise wait forever.
 	if total.tasks == 1 {
 		total.bytes = 0
 	}
-	if added.tasks == 1 && m.atLevel(feature.Shares) && childNeverFits(q, added.bytes, shortage) {
+	if added.tasks == 1 && m.atLevel(feature.Shares) && childAloneExceedsByteLimit(q, added.bytes, shortage) {
 		// Ignore the size of a child that exceeds a byte limit by itself. It would otherwise have
 		// to wait for an empty queue, and block all children behind it.
 		total.bytes = max(total.bytes-added.bytes, 0)
@@ -75,9 +75,9 @@ func (m *Machine) childHoldReason(line capacityLine, added queueLength, shortage
 	return NotHeld
 }
 
-// childNeverFits reports whether a child task by itself exceeds a byte limit of its queue. q may be
+// childAloneExceedsByteLimit reports whether a child task by itself exceeds a byte limit of its queue. q may be
 // nil.
-func childNeverFits(q *queueState, bytes int64, shortage HoldReason) bool {
+func childAloneExceedsByteLimit(q *queueState, bytes int64, shortage HoldReason) bool {
 	return (q != nil && !q.allowsLength(queueLength{bytes: bytes})) || (shortage != NotHeld && bytes > shortageMaxBytes)
 }
 
@@ -110,24 +110,24 @@ func capacityRequestOf(t *Task) capacityRequest {
 	if d == nil || t.Extras.Deferral.Until != 0 {
 		return capacityRequest{}
 	}
-	return capacityRequest{capacityLine{d.Queue, t.Depth() + uint32(base.Bit(t.Unfinished()))}, t.ID, d.Bytes}
+	return capacityRequest{capacityWaitListKey{d.Queue, t.Depth() + uint32(base.Bit(t.Unfinished()))}, t.ID, d.Bytes}
 }
 
-// onDeferredChildDeleted notifies the caller of a child task that was deleted while it waited for
+// onChildDeletedDuringCapacityWait notifies the caller of a child task that was deleted while it waited for
 // capacity.
-func (m *Machine) onDeferredChildDeleted(t *Task) {
+func (m *Machine) onChildDeletedDuringCapacityWait(t *Task) {
 	if t.Deferral() != nil {
 		m.admission.indexTask(t, &record.Absent)
-		m.childTasks.planVisit(t.ID, t.Extras.Follows)
+		m.childTasks.enqueueChildReconciliation(t.ID, t.Extras.Follows)
 	}
 }
 
 // admissionDue returns the time at which a tick can next admit a task that waits for queue
 // capacity. It returns 0 if no task can be admitted until a queue gains capacity.
 func (m *Machine) admissionDue() int64 {
-	for r := range m.admission.lineHeads {
-		if m.childHoldReason(r.capacityLine, queueLength{1, r.bytes}, m.admission.shortage) == NotHeld {
-			return max(m.admission.admitAt, 1)
+	for r := range m.admission.firstRequestPerWaitList {
+		if m.childHoldReason(r.capacityWaitListKey, queueLength{1, r.bytes}, m.admission.scarceResource) == NotHeld {
+			return max(m.admission.nextCapacityOfferAt, 1)
 		}
 	}
 	return 0
@@ -136,18 +136,18 @@ func (m *Machine) admissionDue() int64 {
 // admitCapacityWaiters lets the tasks that wait for queue capacity continue, as far as the capacity
 // and the entry's budget allow. It serves each waiting list in id order.
 func (m *Machine) admitCapacityWaiters() {
-	if m.admission.admitAt > m.now {
+	if m.admission.nextCapacityOfferAt > m.now {
 		return
 	}
-	for head := range m.admission.lineHeads {
+	for head := range m.admission.firstRequestPerWaitList {
 		var offered queueLength
-		for r := head; r.capacityLine == head.capacityLine && r.task != 0 && m.budget > 0; r = m.admission.firstFrom(head.capacityLine) {
+		for r := head; r.capacityWaitListKey == head.capacityWaitListKey && r.taskID != 0 && m.workBudget > 0; r = m.admission.firstRequestInOrAfterList(head.capacityWaitListKey) {
 			offered = offered.plus(queueLength{1, r.bytes})
-			if m.childHoldReason(r.capacityLine, offered, m.admission.shortage) != NotHeld {
+			if m.childHoldReason(r.capacityWaitListKey, offered, m.admission.scarceResource) != NotHeld {
 				break
 			}
-			m.admission.admitAt = base.AddTime(m.now, admitInterval)
-			t, _ := m.tasks.Get(r.task)
+			m.admission.nextCapacityOfferAt = base.AddTime(m.now, admitInterval)
+			t, _ := m.tasks.Get(r.taskID)
 			m.endCapacityWait(t)
 		}
 	}
@@ -163,5 +163,5 @@ func (m *Machine) endCapacityWait(old *Task) {
 	}
 	t.ClearDeferral()
 	m.put(q, old, &t)
-	m.childTasks.planVisit(t.ID, t.Extras.Follows)
+	m.childTasks.enqueueChildReconciliation(t.ID, t.Extras.Follows)
 }

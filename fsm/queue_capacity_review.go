@@ -7,28 +7,28 @@ import "github.com/taskraft/taskraft/fsm/fsmpb"
 // workflow above the task is moved or retried. Ticks then check every waiting task, and let those
 // at risk continue without the capacity (S35).
 
-// reviewCapacityWaits is called after the workflow t was moved or retried. If t or a workflow above
+// maybeBeginDeadlockCheck is called after the workflow t was moved or retried. If t or a workflow above
 // it has a concurrency key in an ordered queue, it makes ticks check all tasks that wait for queue
 // capacity for deadlocks.
-func (m *Machine) reviewCapacityWaits(t *Task) {
-	if m.admission.waiting.Len() > 0 && (len(t.Steps().Calls) > 0 || t.Deferral() != nil) && m.mayDeadlockOnCapacity(t, "") {
+func (m *Machine) maybeBeginDeadlockCheck(t *Task) {
+	if m.admission.capacityWaiters.Len() > 0 && (len(t.Steps().Calls) > 0 || t.Deferral() != nil) && m.mayDeadlockOnCapacity(t, "") {
 		m.admission.beginDeadlockCheck()
 	}
 }
 
-// continueCapacityReview continues to check the tasks that wait for queue capacity for deadlocks,
+// continueDeadlockCheck continues to check the tasks that wait for queue capacity for deadlocks,
 // within the entry's budget. It ends the wait of each task that is at risk.
-func (m *Machine) continueCapacityReview() {
-	for m.budget > 0 && m.admission.deadlockCursor != nil {
+func (m *Machine) continueDeadlockCheck() {
+	for m.workBudget > 0 && m.admission.deadlockCursor != nil {
 		cursor := m.admission.deadlockCursor
-		r := m.admission.requestFrom(capacityRequest{capacityLine: capacityLine{cursor.Queue, cursor.Depth}, task: cursor.Task})
-		if r.task == 0 {
+		r := m.admission.firstRequestAtOrAfter(capacityRequest{capacityWaitListKey: capacityWaitListKey{cursor.Queue, cursor.Depth}, taskID: cursor.Task})
+		if r.taskID == 0 {
 			m.admission.deadlockCursor = nil
 			return
 		}
-		m.budget--
-		m.admission.deadlockCursor = &fsmpb.RoomPlace{Queue: r.queue, Depth: r.childDepth, Task: r.task + 1}
-		if t, _ := m.tasks.Get(r.task); m.isExemptFromCapacityWait(t) {
+		m.workBudget--
+		m.admission.deadlockCursor = &fsmpb.RoomPlace{Queue: r.queue, Depth: r.childDepth, Task: r.taskID + 1}
+		if t, _ := m.tasks.Get(r.taskID); m.isExemptFromCapacityWait(t) {
 			m.endCapacityWait(t)
 		}
 	}

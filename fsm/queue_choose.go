@@ -16,70 +16,70 @@ import (
 // taskCandidate is a task that a session could start next, with its queue. A nil queue means that
 // there is no candidate.
 type taskCandidate struct {
-	queue *queueState
-	task  index.Key
-	index int // the queue's position in the session's list of queues
+	queue               *queueState
+	task                index.Key
+	queueIndexInSession int // the queue's position in the session's list of queues
 }
 
-// queueHead holds the tasks of one queue that a session could start next, one for each of four
+// queueNextTasks holds the tasks of one queue that a session could start next, one for each of four
 // categories:
 //   - shared is the next task that may run concurrently with others;
 //   - exclusive is the next task that must run alone;
-//   - firstFitting is the next task whose resource requests fit into the session now;
-//   - firstTooLarge is the next task whose resource requests do not fit now.
-type queueHead struct {
-	queue                       *queueState
-	shared, exclusive           index.Key
-	index                       int // the queue's position in the session's list of queues
-	firstFitting, firstTooLarge index.Key
+//   - nextWithinFreeResources is the next task whose resource requests fit into the session now;
+//   - nextExceedingFreeResources is the next task whose resource requests do not fit now.
+type queueNextTasks struct {
+	queue                                               *queueState
+	nextConcurrent, nextSolo                            index.Key
+	indexInSession                                      int // the queue's position in the session's list of queues
+	nextWithinFreeResources, nextExceedingFreeResources index.Key
 }
 
-// findHead looks up the tasks of h.queue that the session could start next, and stores them in h.
-func (m *Machine) findHead(s *sessionState, h *queueHead) {
+// findNextTasks looks up the tasks of h.queue that the session could start next, and stores them in h.
+func (m *Machine) findNextTasks(s *sessionState, h *queueNextTasks) {
 	q := h.queue
-	h.shared = index.Key{}
-	h.exclusive = index.Key{}
-	h.firstFitting = index.Key{}
-	h.firstTooLarge = index.Key{}
-	if q.eligible == 0 {
+	h.nextConcurrent = index.Key{}
+	h.nextSolo = index.Key{}
+	h.nextWithinFreeResources = index.Key{}
+	h.nextExceedingFreeResources = index.Key{}
+	if q.startableCount == 0 {
 		return
 	}
 	mayStart := m.mayStartIn(s, q)
 	if !mayStart && !(len(s.rec.Has) > 0 && m.atLevel(feature.Reservations) && m.canStartSoon(q)) {
 		return
 	}
-	h.shared, h.exclusive = m.firstInPool(s, q, &q.unrestricted)
+	h.nextConcurrent, h.nextSolo = m.firstInPool(s, q, &q.unrestrictedPool)
 	q.forEachMatchingPool(s, func(p *readyPool) {
 		x, y := m.firstInPool(s, q, p)
-		h.exclusive = q.earlier(y, h.exclusive)
+		h.nextSolo = q.pickEarlierTask(y, h.nextSolo)
 		switch {
-		case len(p.needs) == 0:
-			h.shared = q.earlier(x, h.shared)
-		case s.countFitting(p.needs, 1) > 0:
-			h.firstFitting = q.earlier(x, h.firstFitting)
+		case len(p.resourceRequests) == 0:
+			h.nextConcurrent = q.pickEarlierTask(x, h.nextConcurrent)
+		case s.countFitting(p.resourceRequests, 1) > 0:
+			h.nextWithinFreeResources = q.pickEarlierTask(x, h.nextWithinFreeResources)
 		default:
-			h.firstTooLarge = q.earlier(x, h.firstTooLarge)
+			h.nextExceedingFreeResources = q.pickEarlierTask(x, h.nextExceedingFreeResources)
 		}
 	})
-	// No task can start yet. Keep only firstTooLarge, so that the session can begin to reserve
+	// No task can start yet. Keep only nextExceedingFreeResources, so that the session can begin to reserve
 	// resources for that task.
 	if !mayStart {
-		h.shared = index.Key{}
-		h.exclusive = index.Key{}
-		h.firstFitting = index.Key{}
+		h.nextConcurrent = index.Key{}
+		h.nextSolo = index.Key{}
+		h.nextWithinFreeResources = index.Key{}
 	}
 }
 
-// appendQueueHeads appends one queueHead, with the tasks that could start next, for each of the
+// appendQueueNextTasks appends one queueNextTasks, with the tasks that could start next, for each of the
 // session's queues that has eligible tasks.
-func (m *Machine) appendQueueHeads(s *sessionState, to []queueHead) []queueHead {
+func (m *Machine) appendQueueNextTasks(s *sessionState, to []queueNextTasks) []queueNextTasks {
 	for i, q := range s.queues {
 		if q == nil {
 			q = m.queueStates[s.rec.Queues[i].Queue]
 		}
-		if q != nil && q.eligible > 0 {
-			to = append(to, queueHead{queue: q, index: i})
-			m.findHead(s, &to[len(to)-1])
+		if q != nil && q.startableCount > 0 {
+			to = append(to, queueNextTasks{queue: q, indexInSession: i})
+			m.findNextTasks(s, &to[len(to)-1])
 		}
 	}
 	return to
@@ -96,7 +96,7 @@ func (m *Machine) appendQueueHeads(s *sessionState, to []queueHead) []queueHead 
 // It first picks a task within each queue, and then compares the queues. Within a queue,
 // concurrency keys take turns, whereas age decides between queues. A single pass over all tasks
 // could therefore pick a key out of turn (S24).
-func (m *Machine) findCandidates(s *sessionState, heads []queueHead) (best, solo taskCandidate, soloWaits bool, makeRoom reservationSetting) {
+func (m *Machine) findCandidates(s *sessionState, queues []queueNextTasks) (best, solo taskCandidate, soloWaits bool, wantReservation reservationSetting) {
 	hasResources := len(s.rec.Has) > 0
 	var reserved reservation
 	switch {
@@ -104,93 +104,93 @@ func (m *Machine) findCandidates(s *sessionState, heads []queueHead) (best, solo
 	case m.atLevel(feature.Reservations):
 		reserved = m.currentReservation(s)
 		if reserved.queue == nil {
-			reserved = m.newReservation(s, heads)
+			reserved = m.newReservation(s, queues)
 		}
-		makeRoom = reservationSetting{reserved.queue != nil, reserved.task.ID}
+		wantReservation = reservationSetting{reserved.queue != nil, reserved.task.ID}
 	default:
-		makeRoom.on = m.shouldReserveResources(s, heads)
+		wantReservation.on = m.shouldReserveResources(s, queues)
 	}
-	reservedNext := hasResources && m.isReservedTaskNext(s, heads, reserved)
-	for i := range heads {
-		h := &heads[i]
-		shared := h.shared
+	reservedNext := hasResources && m.isReservedTaskNext(s, queues, reserved)
+	for i := range queues {
+		h := &queues[i]
+		shared := h.nextConcurrent
 		switch {
 		case reservedNext && h.queue == reserved.queue:
 			shared = reserved.task
 		case reservedNext:
 			shared = index.Key{}
-		case hasResources && (!makeRoom.on || m.outranksReservation(s, h, reserved)):
-			shared = h.queue.earlier(shared, h.firstFitting)
+		case hasResources && (!wantReservation.on || m.outranksReservation(s, h, reserved)):
+			shared = h.queue.pickEarlierTask(shared, h.nextWithinFreeResources)
 		}
-		if c := (taskCandidate{h.queue, shared, h.index}); shared.ID != 0 && m.startsBefore(s, c, best) {
+		if c := (taskCandidate{h.queue, shared, h.indexInSession}); shared.ID != 0 && m.startsBefore(s, c, best) {
 			best = c
 		}
-		if h.exclusive.ID == 0 {
+		if h.nextSolo.ID == 0 {
 			continue
 		}
 		soloWaits = true
-		isFirst := !m.atLevel(feature.SoloTurns) || h.queue.startsBefore(h.exclusive, shared)
-		if c := (taskCandidate{h.queue, h.exclusive, h.index}); isFirst && m.startsBefore(s, c, solo) {
+		isFirst := !m.atLevel(feature.SoloTurns) || h.queue.startsBefore(h.nextSolo, shared)
+		if c := (taskCandidate{h.queue, h.nextSolo, h.indexInSession}); isFirst && m.startsBefore(s, c, solo) {
 			solo = c
 		}
 	}
-	return best, solo, soloWaits, makeRoom
+	return best, solo, soloWaits, wantReservation
 }
 
 // firstInPool returns the next tasks that the session can run from p, which holds ready tasks with
 // the same required labels and resources. firstShared may run concurrently with other tasks, and
 // firstExclusive must run alone.
-func (m *Machine) firstInPool(s *sessionState, q *queueState, p *readyPool) (firstShared, firstExclusive index.Key) {
-	held := m.admission.startLimits.newTaskHoldReason(q) != NotHeld
-	switch c := p.recent; {
-	case p.tasks == 0:
-		return firstShared, firstExclusive
-	case held:
-	case len(p.inUse) == 1:
-		if s.capabilities.Runs(c.class.Class) {
-			return q.firstReady(&c.shared), q.firstReady(&c.exclusive)
+func (m *Machine) firstInPool(s *sessionState, q *queueState, p *readyPool) (nextConcurrent, nextSolo index.Key) {
+	throttled := m.admission.queueThrottles.reasonToDelayNewTask(q) != NotHeld
+	switch c := p.lastUsedGroup; {
+	case p.taskCount == 0:
+		return nextConcurrent, nextSolo
+	case throttled:
+	case len(p.groups) == 1:
+		if s.capabilities.Runs(c.key.Class) {
+			return q.firstReady(&c.concurrentTasks), q.firstReady(&c.soloTasks)
 		}
-		return firstShared, firstExclusive
+		return nextConcurrent, nextSolo
 	case s.capabilities == nil:
-		return q.firstIn(&p.shared), q.firstIn(&p.exclusive)
-	case !s.capabilities.hasFewerClassesThan(&p.classIndex):
-		reads := len(p.inUse) / classChecksPerTaskRead
-		shared, foundShared := m.firstRunnable(s, q, &p.shared, reads)
-		exclusive, foundExclusive := m.firstRunnable(s, q, &p.exclusive, reads)
+		return q.nextTaskToStartIn(&p.mergedConcurrentTasks), q.nextTaskToStartIn(&p.mergedSoloTasks)
+	case !s.capabilities.isLookupFasterThanScan(&p.capabilityIndex):
+		reads := len(p.groups) / groupChecksPerTaskRead
+		shared, foundShared := m.searchMergedListForRunnable(s, q, &p.mergedConcurrentTasks, reads)
+		exclusive, foundExclusive := m.searchMergedListForRunnable(s, q, &p.mergedSoloTasks, reads)
 		if foundShared && foundExclusive {
 			return shared, exclusive
 		}
 	}
-	for c := range p.runnableClasses(s.capabilities, held) {
-		firstShared = q.earlier(q.firstReady(&c.shared), firstShared)
-		firstExclusive = q.earlier(q.firstReady(&c.exclusive), firstExclusive)
+	for c := range p.runnableGroups(s.capabilities, throttled) {
+		nextConcurrent = q.pickEarlierTask(q.firstReady(&c.concurrentTasks), nextConcurrent)
+		nextSolo = q.pickEarlierTask(q.firstReady(&c.soloTasks), nextSolo)
 	}
-	return firstShared, firstExclusive
+	return nextConcurrent, nextSolo
 }
 
-// classChecksPerTaskRead is the number of classes that can be examined in the time that it takes to read
+// groupChecksPerTaskRead is the number of classes that can be examined in the time that it takes to read
 // one task.
-const classChecksPerTaskRead = 16
+const groupChecksPerTaskRead = 16
 
-// firstRunnable returns the next task in merged that the session has the capabilities to run.
-// merged is one of the lists in which a classIndex combines the next tasks of all its classes.
-// firstRunnable has to read each task to learn which capabilities it needs. To bound the work of an
+// searchMergedListForRunnable returns the next task in merged that the session has the capabilities to run.
+// merged is one of the lists in which a capabilityIndex combines the next tasks of all its classes.
+// searchMergedListForRunnable has to read each task to learn which capabilities it needs. To bound the work of an
 // entry (S36), it gives up and returns false after the given number of reads.
-func (m *Machine) firstRunnable(s *sessionState, q *queueState, merged *index.Sorted, reads int) (best index.Key, found bool) {
-	it, ok := merged.First()
-	for ; ok; reads-- {
-		if reads == 0 {
+func (m *Machine) searchMergedListForRunnable(s *sessionState, q *queueState, mergedList *index.Sorted, maxReads int) (best index.Key, found bool) {
+	it, ok := mergedList.First()
+	for ; ok; maxReads-- {
+		if maxReads == 0 {
 			return best, false
 		}
 		if !s.capabilities.Runs(m.tasks.Head(it.ID).Class()) {
-			it, ok = merged.Next(index.Key{Priority: it.Priority, At: it.At, ID: it.ID + 1})
+			it, ok = mergedList.Next(index.Key{Priority: it.Priority, At: it.At, ID: it.ID + 1})
 			continue
 		}
-		best = q.earlier(it, best)
-		if q.ageing == 0 {
+		best = q.pickEarlierTask(it, best)
+		if q.ageingInterval == 0 {
 			break
 		}
-		it, ok = merged.NextPriority(it)
+		it, ok = mergedList.NextPriority(it)
 	}
 	return best, true
 }
@@ -211,11 +211,11 @@ func (m *Machine) startsBefore(s *sessionState, a, b taskCandidate) bool {
 		}
 	case a.queue == b.queue:
 		return a.queue.startsBefore(a.task, b.task)
-	case s.weighted:
-		if x, y := s.rec.queueTurn(a.index), s.rec.queueTurn(b.index); x != y {
+	case s.hasUnequalQueueWeights:
+		if x, y := s.rec.virtualTimeOfQueue(a.queueIndexInSession), s.rec.virtualTimeOfQueue(b.queueIndexInSession); x != y {
 			return x < y
 		}
-		return a.index < b.index
+		return a.queueIndexInSession < b.queueIndexInSession
 	}
 	if x, y := a.queue.agedPriority(a.task, m.now), b.queue.agedPriority(b.task, m.now); x != y {
 		return x > y
@@ -238,30 +238,30 @@ func (m *Machine) eligibleSince(q *queueState, it index.Key) int64 {
 // scheduling).
 const queueStride = 1 << 20
 
-// queueTurn returns the virtual time at which the session next serves a queue (stride scheduling).
+// virtualTimeOfQueue returns the virtual time at which the session next serves a queue (stride scheduling).
 // The queue with the lowest value is served first. The value is never behind the session's own
 // virtual time, so a queue earns no extra starts while it is empty.
-func (rec *sessionRecord) queueTurn(queueIndex int) uint64 {
+func (rec *sessionRecord) virtualTimeOfQueue(queueIndex int) uint64 {
 	if base.Mutated("W5") {
-		return rec.queueTurns[queueIndex]
+		return rec.queueVirtualTimes[queueIndex]
 	}
-	return max(rec.queueTurns[queueIndex], rec.currentTurn)
+	return max(rec.queueVirtualTimes[queueIndex], rec.currentVirtualTime)
 }
 
-// chargeStart accounts for the start of t. It takes a rate token from the queue and from the task's
+// recordStartForRateAndFairness accounts for the start of t. It takes a rate token from the queue and from the task's
 // concurrency key. It also records the start for fair scheduling, both among the keys of the queue
 // and among the queues of the session.
-func (m *Machine) chargeStart(s *sessionState, c taskCandidate, t *Task) {
-	m.takeTurn(c.queue, t)
-	m.takeKeyToken(c.queue, t)
-	if c.queue.rate.interval != 0 {
+func (m *Machine) recordStartForRateAndFairness(s *sessionState, c taskCandidate, t *Task) {
+	m.advanceRoundRobin(c.queue, t)
+	m.takeKeyRateToken(c.queue, t)
+	if c.queue.rate.timePerToken != 0 {
 		m.takeRateToken(c.queue)
 	}
-	if s.weighted {
+	if s.hasUnequalQueueWeights {
 		rec := m.sessions.edit(s)
-		at := rec.queueTurn(c.index)
-		rec.currentTurn = at
-		rec.queueTurns[c.index] = at + queueStride/uint64(min(rec.Queues[c.index].Weight, queueStride))
+		at := rec.virtualTimeOfQueue(c.queueIndexInSession)
+		rec.currentVirtualTime = at
+		rec.queueVirtualTimes[c.queueIndexInSession] = at + queueStride/uint64(min(rec.Queues[c.queueIndexInSession].Weight, queueStride))
 	}
 }
 
@@ -273,19 +273,19 @@ func (m *Machine) Demand(queue string, a *Capabilities) Demand {
 		return Demand{Room: math.MaxInt}
 	}
 	d := Demand{
-		Ready: q.eligible, Restricted: q.restricted, Room: m.allowedStarts(q), Gains: q.eligibleIncreases,
-		Unfinished: q.unfinishedCount(), Avoiding: q.avoidingPools > 0,
+		Ready: q.startableCount, Restricted: q.startableWithRequirementsCount, Room: m.allowedStarts(q), Gains: q.startableIncreaseCount,
+		Unfinished: q.unfinishedCount(), Avoiding: q.poolsAvoidingSessionsCount > 0,
 	}
 	if a != nil {
-		d.Ready += q.unrestricted.countEligible(a, false) - q.unrestricted.eligible
-		if d.Ready == 0 && d.Unfinished == q.counts[Ready] {
+		d.Ready += q.unrestrictedPool.countStartable(a, false) - q.unrestrictedPool.startableConcurrentCount
+		if d.Ready == 0 && d.Unfinished == q.taskCountByState[Ready] {
 			d.Unfinished -= q.countNotRunnable(a)
 		}
 	}
 	// The queue is throttled. Ready only has to be an upper bound on the tasks that can start,
 	// because Assignable makes the final decision.
-	if m.admission.startLimits.newTaskHoldReason(q) != NotHeld {
-		d.Ready = min(d.Ready, q.eligible-m.countHeldTasks(q))
+	if m.admission.queueThrottles.reasonToDelayNewTask(q) != NotHeld {
+		d.Ready = min(d.Ready, q.startableCount-m.countThrottledTasks(q))
 		d.Restricted = min(d.Restricted, d.Ready)
 	}
 	return d
@@ -294,7 +294,7 @@ func (m *Machine) Demand(queue string, a *Capabilities) Demand {
 // countNotRunnable returns how many ready tasks of the queue cannot run in a session with the given
 // capabilities.
 func (q *queueState) countNotRunnable(a *Capabilities) int64 {
-	n := q.unrestricted.countNotRunnable(a)
+	n := q.unrestrictedPool.countNotRunnable(a)
 	for _, p := range q.pools { // order-free: the sum
 		n += p.countNotRunnable(a)
 	}
@@ -310,7 +310,7 @@ func (q *queueState) countNotRunnable(a *Capabilities) int64 {
 // key require different labels, and if tasks request different resources. The cost is O(queues of
 // the session · log n), whatever the backlog.
 func (m *Machine) Assignable(session uint64, limit int) int {
-	s := m.sessions.states[session]
+	s := m.sessions.statesByID[session]
 	if s == nil {
 		return 0
 	}
@@ -318,13 +318,13 @@ func (m *Machine) Assignable(session uint64, limit int) int {
 	if freeSlots == 0 {
 		return 0
 	}
-	best, solo, soloWaits, makeRoom := m.findCandidates(s, m.appendQueueHeads(s, make([]queueHead, 0, 4)))
+	best, solo, soloWaits, makeRoom := m.findCandidates(s, m.appendQueueNextTasks(s, make([]queueNextTasks, 0, 4)))
 	minResult := int(base.Bit(makeRoom != reservationSetting{s.rec.MakesRoom, s.rec.RoomFor}))
 	switch {
 	case !soloWaits:
-	case s.held.Len() == 0 && m.startsBefore(s, solo, best):
+	case s.taskIDByFence.Len() == 0 && m.startsBefore(s, solo, best):
 		return 1
-	case s.held.Len() == 0:
+	case s.taskIDByFence.Len() == 0:
 	case s.rec.Clearing:
 		return minResult
 	case m.startsBefore(s, solo, best) && !m.sessions.isClearingForSoloTask(solo.queue):
@@ -345,17 +345,17 @@ func (m *Machine) countMatching(s *sessionState, enough int, makeRoom bool) int 
 		if q == nil {
 			q = m.queueStates[s.rec.Queues[i].Queue]
 		}
-		if q == nil || q.eligible == 0 {
+		if q == nil || q.startableCount == 0 {
 			continue
 		}
-		held := m.admission.startLimits.newTaskHoldReason(q) != NotHeld
-		matching := q.unrestricted.countEligible(s.capabilities, held)
+		throttled := m.admission.queueThrottles.reasonToDelayNewTask(q) != NotHeld
+		matching := q.unrestrictedPool.countStartable(s.capabilities, throttled)
 		q.forEachMatchingPool(s, func(p *readyPool) {
 			switch {
-			case len(p.needs) == 0:
-				matching += p.countEligible(s.capabilities, held)
+			case len(p.resourceRequests) == 0:
+				matching += p.countStartable(s.capabilities, throttled)
 			case !makeRoom:
-				matching += s.countFitting(p.needs, p.countEligible(s.capabilities, held))
+				matching += s.countFitting(p.resourceRequests, p.countStartable(s.capabilities, throttled))
 			}
 		})
 		if matching > 0 {

@@ -40,12 +40,12 @@ type tenantKey struct {
 // in order. known is false if the result depends on a rule that it does not model: tasks that run
 // alone, large tasks that have waited for long, and the effects of a batch that finishes.
 func naiveAssignment(m *Machine, id uint64, n int) (want []uint64, known bool) {
-	s := m.sessions.states[id]
-	if s == nil || s.rec.Draining || s.drained || s.rec.Ending != CauseNone {
+	s := m.sessions.statesByID[id]
+	if s == nil || s.rec.Draining || s.drainedByOperator || s.rec.Ending != CauseNone {
 		return nil, true
 	}
 	c := naiveDispatcher{
-		m: m, s: s, running: map[string]int{}, rateAt: map[string]int64{}, served: slices.Clone(s.rec.queueTurns), servedAll: s.rec.currentTurn,
+		m: m, s: s, running: map[string]int{}, rateAt: map[string]int64{}, served: slices.Clone(s.rec.queueVirtualTimes), servedAll: s.rec.currentVirtualTime,
 		turns: map[tenantKey]int64{}, keyAt: map[tenantKey]int64{},
 		weighted: slices.ContainsFunc(s.rec.Queues, func(q QueueWeight) bool { return q.Weight != s.rec.Queues[0].Weight }),
 	}
@@ -57,7 +57,7 @@ func naiveAssignment(m *Machine, id uint64, n int) (want []uint64, known bool) {
 		c.takeResources(t)
 	}
 	for _, k := range s.rec.Keeps {
-		if _, held := s.held.Get(k.Fence); !held {
+		if _, held := s.taskIDByFence.Get(k.Fence); !held {
 			for _, need := range k.Needs {
 				c.free[need.Name] -= need.N
 			}
@@ -67,7 +67,7 @@ func naiveAssignment(m *Machine, id uint64, n int) (want []uint64, known bool) {
 		switch {
 		case t.State == Ready && len(t.Needs()) > 0 && t.EligibleAt <= m.now-ClearAfter && c.queueIndex(t) >= 0:
 			return nil, false // smaller tasks may be held back for this task
-		case t.State == Ready && len(t.Needs()) > 0 && m.atLevel(feature.Reservations) && m.sessions.reservingResources.Len() > 0:
+		case t.State == Ready && len(t.Needs()) > 0 && m.atLevel(feature.Reservations) && m.sessions.sessionsReservingResources.Len() > 0:
 			return nil, false // a reservation may have passed to this task
 		case t.Target() != nil && t.State == Ready && t.Target().Until <= m.now:
 			return nil, false // its expiry may finish its broadcast, and so a batch
@@ -94,7 +94,7 @@ func naiveAssignment(m *Machine, id uint64, n int) (want []uint64, known bool) {
 			stuck++
 		}
 	}
-	for room := min(n, s.rec.Slots-(s.held.Len()-s.targets)-stuck); room > 0; room-- {
+	for room := min(n, s.rec.Slots-(s.taskIDByFence.Len()-s.broadcastTaskCount)-stuck); room > 0; room-- {
 		t := c.startNext()
 		if t == nil {
 			break
@@ -154,7 +154,7 @@ func (c *naiveDispatcher) mayStart(t *Task) bool {
 		perKey = *set.MaxRunningPerKey
 	}
 	switch key := concurrencyKeyOf(t); {
-	case rec.paused,
+	case rec.isPaused,
 		set.MaxRunning != nil && c.running[t.Queue] >= int(*set.MaxRunning),
 		key != "" && c.running[t.Queue+"/"+key] >= int(perKey),
 		key != "" && set.RatePerKey != nil && c.timeUntilKeyToken(t) > 0,
@@ -178,7 +178,7 @@ func (c *naiveDispatcher) timeUntilToken(queue string) int64 {
 	rec := c.m.queueStates[queue].rec
 	at, ok := c.rateAt[queue]
 	if !ok {
-		at = rec.rateFullAt
+		at = rec.tokenBucketFullAt
 	}
 	_, burst := queueRateIntervals(rec)
 	return at - c.m.now - burst
@@ -201,8 +201,8 @@ func isBehindInLane(t, o *Task) bool {
 func (c *naiveDispatcher) timeUntilKeyToken(t *Task) int64 {
 	rec, key := c.m.queueStates[t.Queue].rec, tenantKey{queue: t.Queue, key: concurrencyKeyOf(t)}
 	at, ok := c.keyAt[key]
-	if !ok && rec.keyFullAt != nil {
-		at, _ = rec.keyFullAt.Get(key.key)
+	if !ok && rec.tokenBucketFullAtByKey != nil {
+		at, _ = rec.tokenBucketFullAtByKey.Get(key.key)
 	}
 	_, burst := rateIntervals(rec.settings.RatePerKey)
 	return at - c.m.now - burst
@@ -215,8 +215,8 @@ func (c *naiveDispatcher) keyTurn(t *Task) int64 {
 		return at
 	}
 	rec := c.m.queueStates[t.Queue].rec
-	i, _ := rec.findRounds(t.Priority)
-	at, _ := rec.rounds[i].turns.Get(key.key)
+	i, _ := rec.findRoundRobin(t.Priority)
+	at, _ := rec.roundRobinByPriority[i].virtualTimeByKey.Get(key.key)
 	return at
 }
 
@@ -225,8 +225,8 @@ func (c *naiveDispatcher) advanceTurn(t *Task) {
 	all := tenantKey{t.Queue, "all keys", t.Priority}
 	rec := c.m.queueStates[t.Queue].rec
 	if _, ok := c.turns[all]; !ok {
-		i, _ := rec.findRounds(t.Priority)
-		c.turns[all] = rec.rounds[i].lastTurn
+		i, _ := rec.findRoundRobin(t.Priority)
+		c.turns[all] = rec.roundRobinByPriority[i].lastServedVirtualTime
 	}
 	c.turns[all] = max(c.turns[all], c.keyTurn(t))
 	weight := int64(max(rec.settings.Weights[concurrencyKeyOf(t)], 1))

@@ -8,203 +8,205 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/index"
 )
 
-// changesClass reports whether the change from old to t alters the capabilities that a worker needs
+// changesRequiredCapabilities reports whether the change from old to t alters the capabilities that a worker needs
 // to run the task (its Class).
-func changesClass(old, t *Task) bool { return old.HasSteps != t.HasSteps || old.HasBlobs != t.HasBlobs }
+func changesRequiredCapabilities(old, t *Task) bool {
+	return old.HasSteps != t.HasSteps || old.HasBlobs != t.HasBlobs
+}
 
-// classIndex groups the ready tasks of a readyPool by class, which means by the worker capabilities
+// capabilityIndex groups the ready tasks of a readyPool by class, which means by the worker capabilities
 // that they need. Most queues have one class.
 //
 // If there are several classes, the index also maintains two merged lists: shared for the tasks
 // that may run concurrently with others, and exclusive for those that must run alone. They hold the
 // next task to start from each class, at each priority. A session that can run every class
 // therefore finds its next task in O(log n), however many classes there are.
-type classIndex struct {
-	inUse             []*classPool              // in no particular order
-	byClass           map[readyClass]*classPool // indexes inUse; nil while there are few classes
-	recent            *classPool                // the class that was used last, which is the only class if there is just one
-	freeList          []*classPool              // a few dropped classes, for reuse
-	shared, exclusive index.Sorted
-	eligible          int // shared tasks that the limits per key allow to start
+type capabilityIndex struct {
+	groups                                 []*capabilityGroup                      // in no particular order
+	groupByKey                             map[capabilityGroupKey]*capabilityGroup // indexes groups; nil while there are few classes
+	lastUsedGroup                          *capabilityGroup                        // the class that was used last, which is the only class if there is just one
+	freeList                               []*capabilityGroup                      // a few dropped classes, for reuse
+	mergedConcurrentTasks, mergedSoloTasks index.Sorted
+	startableConcurrentCount               int // shared tasks that the limits per key allow to start
 }
 
-// maxClassesWithoutMap is the number of classes up to which a linear search replaces the map. In a
+// maxGroupsWithoutMap is the number of classes up to which a linear search replaces the map. In a
 // short queue with several kinds, classes are added and dropped with nearly every task.
-const maxClassesWithoutMap = 8
+const maxGroupsWithoutMap = 8
 
-// readyClass is the key by which ready tasks are grouped. It separates tasks by the worker
+// capabilityGroupKey is the key by which ready tasks are grouped. It separates tasks by the worker
 // capabilities that they need. It also separates child tasks from the others, because a queue that
 // is throttled for lack of space still starts its child tasks.
-type readyClass struct {
+type capabilityGroupKey struct {
 	Class
-	child bool
+	isChildTask bool
 }
 
-// readyClassOf returns the key under which a ready task is grouped in a classIndex. The grouping
+// capabilityGroupKeyOf returns the key under which a ready task is grouped in a capabilityIndex. The grouping
 // affects the order of the tasks of a concurrency key. Child tasks that were submitted below
 // feature level 6 are therefore not separated from other tasks.
-func (m *Machine) readyClassOf(t *Task) readyClass {
-	return readyClass{t.Class(), t.IsChild() && m.isSinceLevel6(t.SubmittedAt)}
+func (m *Machine) capabilityGroupKeyOf(t *Task) capabilityGroupKey {
+	return capabilityGroupKey{t.Class(), t.IsChild() && m.isSinceLevel6(t.SubmittedAt)}
 }
 
-// continuesWork reports whether the tasks of the class belong to workflows that have already
+// belongsToStartedWorkflow reports whether the tasks of the class belong to workflows that have already
 // started.
-func (c readyClass) continuesWork() bool { return c.Steps || c.child }
+func (c capabilityGroupKey) belongsToStartedWorkflow() bool { return c.Steps || c.isChildTask }
 
-// classPool holds the ready tasks that have the same readyClass, and so need the same worker
-// capabilities. It may be empty only if its classIndex has no other classPool.
-type classPool struct {
-	class             readyClass
-	position          int // the index in classIndex.inUse
-	tasks             int
-	shared, exclusive readyList
+// capabilityGroup holds the ready tasks that have the same capabilityGroupKey, and so need the same worker
+// capabilities. It may be empty only if its capabilityIndex has no other capabilityGroup.
+type capabilityGroup struct {
+	key                        capabilityGroupKey
+	indexInGroups              int // the index in capabilityIndex.groups
+	taskCount                  int
+	concurrentTasks, soloTasks readyList
 }
 
-// ensureClass returns the classPool of a class, and creates it if necessary. The result becomes
+// ensureGroup returns the capabilityGroup of a class, and creates it if necessary. The result becomes
 // s.recent.
-func (s *classIndex) ensureClass(class readyClass) *classPool {
-	if c := s.recent; c != nil && c.class == class {
+func (s *capabilityIndex) ensureGroup(key capabilityGroupKey) *capabilityGroup {
+	if c := s.lastUsedGroup; c != nil && c.key == key {
 		return c
 	}
-	c := s.findClass(class)
+	c := s.findGroup(key)
 	if c == nil {
-		c = s.addClass(class)
+		c = s.addGroup(key)
 	}
-	s.recent = c
+	s.lastUsedGroup = c
 	return c
 }
 
-// findClass returns the classPool of a class, or nil.
-func (s *classIndex) findClass(class readyClass) *classPool {
-	if s.byClass != nil {
-		return s.byClass[class]
+// findGroup returns the capabilityGroup of a class, or nil.
+func (s *capabilityIndex) findGroup(key capabilityGroupKey) *capabilityGroup {
+	if s.groupByKey != nil {
+		return s.groupByKey[key]
 	}
-	for _, c := range s.inUse {
-		if c.class.Kind == class.Kind && c.class == class {
+	for _, c := range s.groups {
+		if c.key.Kind == key.Kind && c.key == key {
 			return c
 		}
 	}
 	return nil
 }
 
-// addClass adds a classPool. If the only existing class is empty, it is reused for the new class.
-func (s *classIndex) addClass(class readyClass) *classPool {
-	if len(s.inUse) == 1 {
-		only := s.inUse[0]
-		if only.tasks == 0 {
-			only.class = class
+// addGroup adds a capabilityGroup. If the only existing class is empty, it is reused for the new class.
+func (s *capabilityIndex) addGroup(key capabilityGroupKey) *capabilityGroup {
+	if len(s.groups) == 1 {
+		only := s.groups[0]
+		if only.taskCount == 0 {
+			only.key = key
 			return only
 		}
-		only.merge(s)
+		only.addToMergedLists(s)
 	}
-	var c *classPool
+	var c *capabilityGroup
 	if last := len(s.freeList) - 1; last >= 0 {
 		c = s.freeList[last]
 		s.freeList = s.freeList[:last]
 	} else {
-		c = &classPool{exclusive: readyList{exclusive: true}}
+		c = &capabilityGroup{soloTasks: readyList{tasksRunAlone: true}}
 	}
-	c.class = class
-	c.position = len(s.inUse)
-	s.inUse = append(s.inUse, c)
-	if len(s.inUse) > 1 {
-		c.merge(s)
+	c.key = key
+	c.indexInGroups = len(s.groups)
+	s.groups = append(s.groups, c)
+	if len(s.groups) > 1 {
+		c.addToMergedLists(s)
 	}
 	switch {
-	case s.byClass != nil:
-		s.byClass[class] = c
-	case len(s.inUse) > maxClassesWithoutMap:
-		s.byClass = make(map[readyClass]*classPool)
-		for _, c := range s.inUse {
-			s.byClass[c.class] = c
+	case s.groupByKey != nil:
+		s.groupByKey[key] = c
+	case len(s.groups) > maxGroupsWithoutMap:
+		s.groupByKey = make(map[capabilityGroupKey]*capabilityGroup)
+		for _, c := range s.groups {
+			s.groupByKey[c.key] = c
 		}
 	}
 	return c
 }
 
-// countTask adds n to the number of tasks in p and in p.recent. p.recent is the classPool that the
-// caller has just changed, because ensureClass sets it.
+// countTask adds n to the number of tasks in p and in p.recent. p.recent is the capabilityGroup that the
+// caller has just changed, because ensureGroup sets it.
 func (p *readyPool) countTask(n int) {
-	p.tasks += n
-	p.recent.tasks += n
+	p.taskCount += n
+	p.lastUsedGroup.taskCount += n
 }
 
-// merge adds the next task to start in c, at each priority, to the lists in which s combines all
+// addToMergedLists adds the next task to start in c, at each priority, to the lists in which s combines all
 // its classes (s.shared and s.exclusive).
-func (c *classPool) merge(s *classIndex) {
-	c.shared.merge(&s.shared)
-	c.exclusive.merge(&s.exclusive)
+func (c *capabilityGroup) addToMergedLists(s *capabilityIndex) {
+	c.concurrentTasks.joinMergedList(&s.mergedConcurrentTasks)
+	c.soloTasks.joinMergedList(&s.mergedSoloTasks)
 }
 
-// dropEmptyClass removes the most recently used classPool (s.recent) if it has no tasks, unless it
+// dropEmptyGroup removes the most recently used capabilityGroup (s.recent) if it has no tasks, unless it
 // is the only one.
-func (s *classIndex) dropEmptyClass() {
-	c := s.recent
-	if c == nil || c.tasks > 0 || len(s.inUse) == 1 {
+func (s *capabilityIndex) dropEmptyGroup() {
+	c := s.lastUsedGroup
+	if c == nil || c.taskCount > 0 || len(s.groups) == 1 {
 		return
 	}
-	last := s.inUse[len(s.inUse)-1]
-	last.position = c.position
-	s.inUse[c.position] = last
-	s.inUse = slices.Delete(s.inUse, len(s.inUse)-1, len(s.inUse))
-	delete(s.byClass, c.class)
-	c.shared.merged, c.exclusive.merged = nil, nil
-	if len(s.freeList) < maxClassesWithoutMap/2 {
+	last := s.groups[len(s.groups)-1]
+	last.indexInGroups = c.indexInGroups
+	s.groups[c.indexInGroups] = last
+	s.groups = slices.Delete(s.groups, len(s.groups)-1, len(s.groups))
+	delete(s.groupByKey, c.key)
+	c.concurrentTasks.mergedList, c.soloTasks.mergedList = nil, nil
+	if len(s.freeList) < maxGroupsWithoutMap/2 {
 		s.freeList = append(s.freeList, c)
 	}
-	s.recent = s.inUse[0]
-	if len(s.inUse) == 1 {
-		s.byClass = nil
-		s.recent.shared.unmerge()
-		s.recent.exclusive.unmerge()
+	s.lastUsedGroup = s.groups[0]
+	if len(s.groups) == 1 {
+		s.groupByKey = nil
+		s.lastUsedGroup.concurrentTasks.leaveMergedList()
+		s.lastUsedGroup.soloTasks.leaveMergedList()
 	}
 }
 
-// mergeAll fills s.shared and s.exclusive with the next task to start from each classPool, at each
+// buildMergedLists fills s.shared and s.exclusive with the next task to start from each capabilityGroup, at each
 // priority. It does nothing unless there are several classPools.
-func (s *classIndex) mergeAll() {
-	if len(s.inUse) > 1 {
-		for _, c := range s.inUse { // order-free: the lists are sorted
-			c.merge(s)
+func (s *capabilityIndex) buildMergedLists() {
+	if len(s.groups) > 1 {
+		for _, c := range s.groups { // order-free: the lists are sorted
+			c.addToMergedLists(s)
 		}
 	}
 }
 
-// unmergeAll empties s.shared and s.exclusive, and stops their updates until mergeAll is called.
-func (s *classIndex) unmergeAll() {
-	if len(s.inUse) > 1 {
-		for _, c := range s.inUse { // order-free: the lists are sorted
-			c.shared.unmerge()
-			c.exclusive.unmerge()
+// clearMergedLists empties s.shared and s.exclusive, and stops their updates until buildMergedLists is called.
+func (s *capabilityIndex) clearMergedLists() {
+	if len(s.groups) > 1 {
+		for _, c := range s.groups { // order-free: the lists are sorted
+			c.concurrentTasks.leaveMergedList()
+			c.soloTasks.leaveMergedList()
 		}
 	}
 }
 
-// merge adds f's next task at each priority to into, a list that combines several ready lists. From
+// joinMergedList adds f's next task at each priority to into, a list that combines several ready lists. From
 // then on, f keeps its entries in that list up to date.
-func (f *readyList) merge(into *index.Sorted) {
-	f.merged = into
+func (f *readyList) joinMergedList(mergedList *index.Sorted) {
+	f.mergedList = mergedList
 	for it := range f.firstPerPriority {
-		into.Add(it)
+		mergedList.Add(it)
 	}
 }
 
-func (f *readyList) unmerge() {
+func (f *readyList) leaveMergedList() {
 	for it := range f.firstPerPriority {
-		f.merged.Remove(it)
+		f.mergedList.Remove(it)
 	}
-	f.merged = nil
+	f.mergedList = nil
 }
 
 // firstPerPriority yields the first task of each priority, highest priority first.
 func (f *readyList) firstPerPriority(yield func(index.Key) bool) {
-	if f.withoutKey.Len()+f.firstPerLane.Len() == 0 {
+	if f.keylessTasks.Len()+f.nextTasksOfKeys.Len() == 0 {
 		return
 	}
 	next := index.Key{Priority: math.MaxInt32, At: math.MinInt64}
 	for {
-		a, hasA := f.withoutKey.Next(next)
-		b, hasB := f.firstPerLane.Next(next)
+		a, hasA := f.keylessTasks.Next(next)
+		b, hasB := f.nextTasksOfKeys.Next(next)
 		if hasB && (!hasA || b.Before(a)) {
 			a, hasA = b, true
 		}
@@ -217,80 +219,80 @@ func (f *readyList) firstPerPriority(yield func(index.Key) bool) {
 
 // firstWithPriority returns the first task with the given priority.
 func (f *readyList) firstWithPriority(priority int32) (index.Key, bool) {
-	a, hasA := f.withoutKey.FirstWithPriority(priority)
-	b, hasB := f.firstPerLane.FirstWithPriority(priority)
+	a, hasA := f.keylessTasks.FirstWithPriority(priority)
+	b, hasB := f.nextTasksOfKeys.FirstWithPriority(priority)
 	if hasB && (!hasA || b.Before(a)) {
 		return b, true
 	}
 	return a, hasA
 }
 
-// add inserts a task into to, which is f.withoutKey or f.firstPerLane. If the task becomes f's next
+// addTask inserts a task into to, which is f.withoutKey or f.firstPerLane. If the task becomes f's next
 // task at its priority, it replaces the previous one in f.merged.
-func (f *readyList) add(to *index.Sorted, it index.Key) {
-	if f.merged == nil {
-		to.Add(it)
+func (f *readyList) addTask(sublist *index.Sorted, it index.Key) {
+	if f.mergedList == nil {
+		sublist.Add(it)
 		return
 	}
 	first, found := f.firstWithPriority(it.Priority)
-	to.Add(it)
+	sublist.Add(it)
 	switch {
 	case !found:
-		f.merged.Add(it)
+		f.mergedList.Add(it)
 	case it.Before(first):
-		f.merged.Remove(first)
-		f.merged.Add(it)
+		f.mergedList.Remove(first)
+		f.mergedList.Add(it)
 	}
 }
 
-// remove deletes a task from f.withoutKey or f.firstPerLane, whichever from points to. If the task
+// removeTask deletes a task from f.withoutKey or f.firstPerLane, whichever from points to. If the task
 // was f's next task at its priority, its successor replaces it in f.merged.
-func (f *readyList) remove(from *index.Sorted, it index.Key) {
-	if f.merged == nil {
-		from.Remove(it)
+func (f *readyList) removeTask(sublist *index.Sorted, it index.Key) {
+	if f.mergedList == nil {
+		sublist.Remove(it)
 		return
 	}
 	first, _ := f.firstWithPriority(it.Priority)
-	from.Remove(it)
+	sublist.Remove(it)
 	if first != it {
 		return
 	}
-	f.merged.Remove(it)
+	f.mergedList.Remove(it)
 	if next, ok := f.firstWithPriority(it.Priority); ok {
-		f.merged.Add(next)
+		f.mergedList.Add(next)
 	}
 }
 
-// firstTasks returns the next two tasks to start in p, whatever capabilities they need: one that
+// nextConcurrentAndSoloTasks returns the next two tasks to start in p, whatever capabilities they need: one that
 // may run concurrently with others, and one that must run alone.
-func (p *readyPool) firstTasks(q *queueState) [2]index.Key {
-	switch len(p.inUse) {
+func (p *readyPool) nextConcurrentAndSoloTasks(q *queueState) [2]index.Key {
+	switch len(p.groups) {
 	case 0:
 		return [2]index.Key{}
 	case 1:
-		return [2]index.Key{q.firstReady(&p.recent.shared), q.firstReady(&p.recent.exclusive)}
+		return [2]index.Key{q.firstReady(&p.lastUsedGroup.concurrentTasks), q.firstReady(&p.lastUsedGroup.soloTasks)}
 	default:
-		return [2]index.Key{q.firstIn(&p.shared), q.firstIn(&p.exclusive)}
+		return [2]index.Key{q.nextTaskToStartIn(&p.mergedConcurrentTasks), q.nextTaskToStartIn(&p.mergedSoloTasks)}
 	}
 }
 
-// runnableClasses yields the groups of ready tasks that a session with the given capabilities can
+// runnableGroups yields the groups of ready tasks that a session with the given capabilities can
 // run, in no particular order. held specifies that the queue may start no new tasks. In that case
 // it yields only the groups whose tasks belong to workflows that have already started.
-func (s *classIndex) runnableClasses(a *Capabilities, held bool) iter.Seq[*classPool] {
-	return func(yield func(*classPool) bool) {
-		visit := func(c *classPool) bool {
-			return c == nil || !a.Runs(c.class.Class) || (held && !c.class.continuesWork()) || yield(c)
+func (s *capabilityIndex) runnableGroups(a *Capabilities, throttled bool) iter.Seq[*capabilityGroup] {
+	return func(yield func(*capabilityGroup) bool) {
+		visit := func(c *capabilityGroup) bool {
+			return c == nil || !a.Runs(c.key.Class) || (throttled && !c.key.belongsToStartedWorkflow()) || yield(c)
 		}
-		if a != nil && a.hasFewerClassesThan(s) {
-			for _, class := range a.classes {
-				if !visit(s.findClass(readyClass{class, false})) || !visit(s.findClass(readyClass{class, true})) {
+		if a != nil && a.isLookupFasterThanScan(s) {
+			for _, class := range a.declaredTaskClasses {
+				if !visit(s.findGroup(capabilityGroupKey{class, false})) || !visit(s.findGroup(capabilityGroupKey{class, true})) {
 					return
 				}
 			}
 			return
 		}
-		for _, c := range s.inUse { // order-free: callers take a sum or a minimum
+		for _, c := range s.groups { // order-free: callers take a sum or a minimum
 			if !visit(c) {
 				return
 			}
@@ -298,38 +300,38 @@ func (s *classIndex) runnableClasses(a *Capabilities, held bool) iter.Seq[*class
 	}
 }
 
-// countEligible returns how many tasks a session with the given capabilities could start, as far as
+// countStartable returns how many tasks a session with the given capabilities could start, as far as
 // the limits per key allow. It omits tasks that must run alone. If held is set, it counts only the
 // tasks of workflows that have already started.
-func (s *classIndex) countEligible(a *Capabilities, held bool) (n int) {
-	if a == nil && !held {
-		return s.eligible
+func (s *capabilityIndex) countStartable(a *Capabilities, throttled bool) (n int) {
+	if a == nil && !throttled {
+		return s.startableConcurrentCount
 	}
-	for c := range s.runnableClasses(a, held) {
-		n += c.shared.eligible
+	for c := range s.runnableGroups(a, throttled) {
+		n += c.concurrentTasks.startableCount
 	}
 	return n
 }
 
-// countHeldTasks returns how many of the queue's tasks could start, but must wait because the queue
+// countThrottledTasks returns how many of the queue's tasks could start, but must wait because the queue
 // is throttled for lack of space (see queue_starts.go).
-func (m *Machine) countHeldTasks(q *queueState) int {
-	if m.admission.startLimits.newTaskHoldReason(q) == NotHeld {
+func (m *Machine) countThrottledTasks(q *queueState) int {
+	if m.admission.queueThrottles.reasonToDelayNewTask(q) == NotHeld {
 		return 0
 	}
-	n := q.unrestricted.countNewTasks()
+	n := q.unrestrictedPool.countStartableNewTasks()
 	for _, p := range q.pools { // order-free: the sum
-		n += p.countNewTasks()
+		n += p.countStartableNewTasks()
 	}
 	return n
 }
 
-// countNewTasks returns how many ready tasks the limits per key allow to start, without the tasks
+// countStartableNewTasks returns how many ready tasks the limits per key allow to start, without the tasks
 // of workflows that have already started.
-func (s *classIndex) countNewTasks() (n int) {
-	for _, c := range s.inUse {
-		if !c.class.continuesWork() {
-			n += c.shared.eligible + c.exclusive.eligible
+func (s *capabilityIndex) countStartableNewTasks() (n int) {
+	for _, c := range s.groups {
+		if !c.key.belongsToStartedWorkflow() {
+			n += c.concurrentTasks.startableCount + c.soloTasks.startableCount
 		}
 	}
 	return n
@@ -337,17 +339,17 @@ func (s *classIndex) countNewTasks() (n int) {
 
 // countNotRunnable returns how many ready tasks cannot run in a session with the given
 // capabilities.
-func (s *classIndex) countNotRunnable(a *Capabilities) (n int) {
-	for _, c := range s.inUse {
-		if !a.Runs(c.class.Class) {
-			n += c.tasks
+func (s *capabilityIndex) countNotRunnable(a *Capabilities) (n int) {
+	for _, c := range s.groups {
+		if !a.Runs(c.key.Class) {
+			n += c.taskCount
 		}
 	}
 	return n
 }
 
-// hasFewerClassesThan reports whether the capabilities list some classes of tasks, but fewer than s
+// isLookupFasterThanScan reports whether the capabilities list some classes of tasks, but fewer than s
 // has. Looking up each listed class is then faster than scanning s.
-func (a *Capabilities) hasFewerClassesThan(s *classIndex) bool {
-	return len(a.classes) > 0 && len(a.classes) < len(s.inUse)
+func (a *Capabilities) isLookupFasterThanScan(s *capabilityIndex) bool {
+	return len(a.declaredTaskClasses) > 0 && len(a.declaredTaskClasses) < len(s.groups)
 }

@@ -12,13 +12,13 @@ import (
 
 // deadLimits holds the retention limits that apply to each of a queue's lists of dead letters.
 type deadLimits struct {
-	age   int64 // the age limit of dead letters that set no retain of their own
-	count uint64
-	bytes byteLimit
+	maxAge   int64 // the age limit of dead letters that set no retain of their own
+	maxCount uint64
+	maxBytes byteLimit
 
-	// oversizeFirst is set if the last record of a list is removed before the others when it
+	// evictsOversizedRecordFirst is set if the last record of a list is removed before the others when it
 	// exceeds the byte limit by itself (see lastExceedsByteLimit).
-	oversizeFirst bool
+	evictsOversizedRecordFirst bool
 }
 
 // deadLimitsFromSettings returns the limits on dead letters that the settings imply at a feature
@@ -33,11 +33,11 @@ func deadLimitsFromSettings(s *fsmpb.QueueSettings, level uint16) deadLimits {
 		bytes = max(bytes, s.GetRetainBytes())
 	}
 	return deadLimits{
-		age:   max(firstSet(nil, s.RetainDead, age), 0),
-		count: firstSet(nil, s.RetainDeadCount, count),
-		bytes: newByteLimit(s.RetainDeadBytes, bytes),
+		maxAge:   max(firstSet(nil, s.RetainDead, age), 0),
+		maxCount: firstSet(nil, s.RetainDeadCount, count),
+		maxBytes: newByteLimit(s.RetainDeadBytes, bytes),
 
-		oversizeFirst: s.RetainDeadBytes != nil && level >= feature.Weights,
+		evictsOversizedRecordFirst: s.RetainDeadBytes != nil && level >= feature.Weights,
 	}
 }
 
@@ -48,7 +48,7 @@ func (q *queueState) deadLimits() deadLimits {
 // ageLimit returns how long a dead letter is retained after it finishes.
 func (l deadLimits) ageLimit(o *Options) int64 {
 	if o.QueueRetain {
-		return l.age
+		return l.maxAge
 	}
 	return o.Retain
 }
@@ -60,9 +60,9 @@ func (l deadLimits) expiry(t *Task) int64 { return base.AddTime(t.FinishedAt, l.
 // state. The prediction assumes that a child task expires by its own age. In fact, a child is
 // retained as long as the workflow that started it.
 
-// deadLetterLists holds two lists for a queue: its DEAD tasks, and its tasks that were cancelled
+// deadAndCancelledLists holds two lists for a queue: its DEAD tasks, and its tasks that were cancelled
 // with a parent.
-type deadLetterLists [2][]deadRecord
+type deadAndCancelledLists [2][]deadRecord
 
 type deadRecord struct {
 	index.Key // At is the expiry time
@@ -72,7 +72,7 @@ type deadRecord struct {
 	size  retainedSize
 }
 
-func (m *Machine) addDeadLetter(to *deadLetterLists, t *Task, l deadLimits) {
+func (m *Machine) addDeadLetter(to *deadAndCancelledLists, t *Task, l deadLimits) {
 	r := deadRecord{index.Key{At: l.expiry(t), ID: t.ID}, 1, m.retainedSizeOf(t)}
 	if t.Broadcast() != nil {
 		for target := range m.Targets(t.ID, 0) {
@@ -84,24 +84,24 @@ func (m *Machine) addDeadLetter(to *deadLetterLists, t *Task, l deadLimits) {
 	*list = append(*list, r)
 }
 
-// countLost returns how many records of each list exceed the limits at the time now.
-func (d *deadLetterLists) countLost(l deadLimits, now int64) (lost [2]uint64) {
+// countOverLimits returns how many records of each list exceed the limits at the time now.
+func (d *deadAndCancelledLists) countOverLimits(l deadLimits, now int64) (lost [2]uint64) {
 	for i, list := range d {
 		slices.SortFunc(list, func(a, b deadRecord) int { return cmp.Or(cmp.Compare(b.At, a.At), cmp.Compare(b.ID, a.ID)) })
 		var count uint64
 		var size retainedSize
 		// The list is sorted by expiry, latest first. trailingOversize stays true while every
 		// record so far exceeds the byte limit by itself.
-		trailingOversize := l.oversizeFirst
+		trailingOversize := l.evictsOversizedRecordFirst
 		for _, r := range list {
 			count += r.count
-			trailingOversize = trailingOversize && !l.bytes.allows(r.size)
+			trailingOversize = trailingOversize && !l.maxBytes.allows(r.size)
 			if trailingOversize {
 				lost[i]++
 				continue
 			}
 			size = size.plus(r.size)
-			if count > l.count || !l.bytes.allows(size) || r.At <= now {
+			if count > l.maxCount || !l.maxBytes.allows(size) || r.At <= now {
 				lost[i]++
 			}
 		}
@@ -122,35 +122,35 @@ func (m *Machine) DeadLossOfQueue(c *fsmpb.SetQueue, now int64) uint64 {
 		if c.Paused == nil || *c.Paused {
 			return 0
 		}
-	} else if after.age >= before.age && after.count >= before.count && after.bytes.covers(before.bytes) {
+	} else if after.maxAge >= before.maxAge && after.maxCount >= before.maxCount && after.maxBytes.covers(before.maxBytes) {
 		return 0
 	}
-	var dead deadLetterLists
+	var dead deadAndCancelledLists
 	for class := deadLetter; class <= cancelledDependent; class++ {
-		for it := range q.retained[class].order.From(index.Key{}) {
+		for it := range q.retentionLists[class].removalOrder.From(index.Key{}) {
 			t, _ := m.tasks.Get(it.ID)
 			m.addDeadLetter(&dead, t, after)
 		}
 	}
-	return m.countLostWithClusterLimit(dead.countLost(after, now), m.RetainCount(), q)
+	return m.predictDeletionsWithClusterLimit(dead.countOverLimits(after, now), m.RetainCount(), q)
 }
 
 // DeadLossOfRetention returns how many dead letters retention would delete after a SetRetention.
 func (m *Machine) DeadLossOfRetention(c *fsmpb.SetRetention) uint64 {
-	return m.countLostWithClusterLimit([2]uint64{}, cmp.Or(c.GetCount(), m.retention.defaultMaxCount()), nil)
+	return m.predictDeletionsWithClusterLimit([2]uint64{}, cmp.Or(c.GetCount(), m.retention.defaultMaxCount()), nil)
 }
 
-// countLostWithClusterLimit returns how many dead letters retention would delete, given the
+// predictDeletionsWithClusterLimit returns how many dead letters retention would delete, given the
 // cluster-wide limit on records. changed is the queue whose settings change, or nil. queueLoss is
 // how many records that queue's own limits would delete from each of its two lists of dead letters.
 // The records of other queues whose retention is paused count towards the cluster-wide limit, but
 // are not deleted.
-func (m *Machine) countLostWithClusterLimit(queueLoss [2]uint64, limit uint64, changed *queueState) (lost uint64) {
+func (m *Machine) predictDeletionsWithClusterLimit(queueLoss [2]uint64, limit uint64, changed *queueState) (lost uint64) {
 	for i, class := range [...]recordClass{deadLetter, cancelledDependent} {
 		all, paused := uint64(m.retention.counts[class]), uint64(0)
 		m.queues.Scan(func(name string, rec *queueRecord) bool {
 			if rec.retentionPaused && m.queueStates[name] != changed {
-				paused += uint64(m.queueStates[name].retained[class].count)
+				paused += uint64(m.queueStates[name].retentionLists[class].count)
 			}
 			return all > limit
 		})
@@ -163,7 +163,7 @@ func (m *Machine) countLostWithClusterLimit(queueLoss [2]uint64, limit uint64, c
 // level and time. The level must be at least feature.DeadRetention. If now is 0, no dead letter
 // counts as expired.
 func (m *Machine) DeadLossAt(level uint16, now int64) map[string]uint64 {
-	dead := make(map[string]*deadLetterLists)
+	dead := make(map[string]*deadAndCancelledLists)
 	for _, state := range [...]State{Dead, Cancelled} {
 		for id := range m.searchIndex.InState(state).From(0) {
 			t, _ := m.tasks.Get(id)
@@ -171,7 +171,7 @@ func (m *Machine) DeadLossAt(level uint16, now int64) map[string]uint64 {
 				continue
 			}
 			if dead[t.Queue] == nil {
-				dead[t.Queue] = new(deadLetterLists)
+				dead[t.Queue] = new(deadAndCancelledLists)
 			}
 			m.addDeadLetter(dead[t.Queue], t, deadLimitsFromSettings(m.queueStates[t.Queue].rec.settings, level))
 		}
@@ -179,7 +179,7 @@ func (m *Machine) DeadLossAt(level uint16, now int64) map[string]uint64 {
 	lost := make(map[string]uint64)
 	for name, d := range dead { // order-free: each queue has its own count
 		if rec := m.queueStates[name].rec; !rec.retentionPaused {
-			if n := d.countLost(deadLimitsFromSettings(rec.settings, level), now); n[0]+n[1] > 0 {
+			if n := d.countOverLimits(deadLimitsFromSettings(rec.settings, level), now); n[0]+n[1] > 0 {
 				lost[name] = n[0] + n[1]
 			}
 		}

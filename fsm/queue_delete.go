@@ -45,7 +45,7 @@ func (m *Machine) deleteQueue(c *fsmpb.DeleteQueue) Result {
 	}
 	rec := m.editQueue(q)
 	rec.deleting = true
-	rec.paused = false
+	rec.isPaused = false
 	rec.retentionPaused = false
 	m.replaceSettings(q, &fsmpb.QueueSettings{})
 	m.trimDue(q)
@@ -82,7 +82,7 @@ func (m *Machine) IsDeletingQueue() bool {
 
 // countStagedForQueue counts the tasks of open batches that will be added to a queue.
 func (m *Machine) countStagedForQueue(name string) (n uint64) {
-	if m.queueUsers[name] == 0 {
+	if m.refCountByQueue[name] == 0 {
 		return 0
 	}
 	m.batches.records.Scan(func(_ uint64, b *batchRecord) bool {

@@ -20,19 +20,19 @@ import (
 //
 // A turn is represented by an integer in virtual time, where round r starts at r·roundLength. In
 // the ready lists (queue_pool.go), the key's turn replaces a task's eligible time in the sort key.
-// Every ready task is in a per-key list (a keyLane), even if it has no key.
+// Every ready task is in a per-key list (a keyTaskList), even if it has no key.
 
 // roundLength is the length of one round of the fair-share round robin, in virtual time. A key of
 // weight w is served at multiples of 1/w of a round. The length is so large that two different
 // fractions of this kind never round to the same integer.
 const roundLength = 1 << 20
 
-// roundState is the state of the weighted round robin among a queue's concurrency keys, for the
+// keyRoundRobin is the state of the weighted round robin among a queue's concurrency keys, for the
 // tasks of one priority.
-type roundState struct {
-	priority int32
-	lastTurn int64                      // the latest virtual time at which a key was served
-	turns    ordered.Map[string, int64] // concurrency key → the virtual time at which it is served next
+type keyRoundRobin struct {
+	priority              int32
+	lastServedVirtualTime int64                      // the latest virtual time at which a key was served
+	virtualTimeByKey      ordered.Map[string, int64] // concurrency key → the virtual time at which it is served next
 }
 
 // priorityKey identifies a concurrency key among the tasks of one priority.
@@ -41,9 +41,9 @@ type priorityKey struct {
 	key      string
 }
 
-// turnAfter returns the first virtual time, later than at, at which the round robin serves a key of
+// nextVirtualTimeForWeight returns the first virtual time, later than at, at which the round robin serves a key of
 // the given weight.
-func turnAfter(at, weight int64) int64 {
+func nextVirtualTimeForWeight(at, weight int64) int64 {
 	round, part := at/roundLength, at%roundLength
 	next := part*weight/roundLength + 1
 	return round*roundLength + (next*roundLength+weight-1)/weight
@@ -55,10 +55,10 @@ func (q *queueState) keyWeight(key string) int64 {
 	return int64(min(max(q.rec.settings.GetWeights()[key], 1), MaxWeight))
 }
 
-// findRounds searches rec.rounds for the round-robin state of a priority. It returns the index of
+// findRoundRobin searches rec.rounds for the round-robin state of a priority. It returns the index of
 // that state and true, or the index at which to insert it and false.
-func (rec *queueRecord) findRounds(priority int32) (int, bool) {
-	return slices.BinarySearchFunc(rec.rounds, priority, func(r roundState, priority int32) int {
+func (rec *queueRecord) findRoundRobin(priority int32) (int, bool) {
+	return slices.BinarySearchFunc(rec.roundRobinByPriority, priority, func(r keyRoundRobin, priority int32) int {
 		switch {
 		case r.priority > priority:
 			return -1
@@ -76,244 +76,246 @@ func (q *queueState) readyListKey(k *concurrencyKey, it index.Key) index.Key {
 	if !q.fairShare {
 		return it
 	}
-	i, _ := q.rec.findRounds(it.Priority)
-	it.At, _ = q.rec.rounds[i].turns.Get(k.name)
+	i, _ := q.rec.findRoundRobin(it.Priority)
+	it.At, _ = q.rec.roundRobinByPriority[i].virtualTimeByKey.Get(k.name)
 	return it
 }
 
-// joinRounds adds a concurrency key to the fair-share round robin of a priority, unless the key
+// addKeyToRoundRobin adds a concurrency key to the fair-share round robin of a priority, unless the key
 // already takes part.
-func (q *queueState) joinRounds(k *concurrencyKey, priority int32) {
-	delete(q.drainedKeys, priorityKey{priority, k.name})
-	i, found := q.rec.findRounds(priority)
+func (q *queueState) addKeyToRoundRobin(k *concurrencyKey, priority int32) {
+	delete(q.emptyRoundRobinKeys, priorityKey{priority, k.name})
+	i, found := q.rec.findRoundRobin(priority)
 	if found {
-		if _, has := q.rec.rounds[i].turns.Get(k.name); has {
+		if _, has := q.rec.roundRobinByPriority[i].virtualTimeByKey.Get(k.name); has {
 			return
 		}
 	}
 	rec := q.m.editQueue(q)
 	if !found {
-		rec.rounds = slices.Insert(rec.rounds, i, roundState{priority: priority, turns: ordered.NewMap[string, int64]()})
-		q.m.hashSum += q.roundsHash(&rec.rounds[i])
+		rec.roundRobinByPriority = slices.Insert(rec.roundRobinByPriority, i, keyRoundRobin{priority: priority, virtualTimeByKey: ordered.NewMap[string, int64]()})
+		q.m.recordHashSum += q.hashRoundRobin(&rec.roundRobinByPriority[i])
 	}
-	q.setTurn(&rec.rounds[i], k.name, turnAfter(rec.rounds[i].lastTurn, q.keyWeight(k.name)))
+	q.setKeyVirtualTime(&rec.roundRobinByPriority[i], k.name, nextVirtualTimeForWeight(rec.roundRobinByPriority[i].lastServedVirtualTime, q.keyWeight(k.name)))
 }
 
-// setTurn sets the virtual time at which a concurrency key is served next. r must belong to a
+// setKeyVirtualTime sets the virtual time at which a concurrency key is served next. r must belong to a
 // writable record (see Machine.editQueue).
-func (q *queueState) setTurn(r *roundState, key string, at int64) {
-	if old, had := r.turns.Set(key, at); had {
-		q.m.hashSum -= q.turnHash(r.priority, key, old)
+func (q *queueState) setKeyVirtualTime(r *keyRoundRobin, key string, at int64) {
+	if old, had := r.virtualTimeByKey.Set(key, at); had {
+		q.m.recordHashSum -= q.hashKeyVirtualTime(r.priority, key, old)
 	}
-	q.m.hashSum += q.turnHash(r.priority, key, at)
+	q.m.recordHashSum += q.hashKeyVirtualTime(r.priority, key, at)
 }
 
-func (q *queueState) turnHash(priority int32, key string, at int64) base.Hash {
+func (q *queueState) hashKeyVirtualTime(priority int32, key string, at int64) base.Hash {
 	return base.Hash(0).Text(q.rec.name).Word(uint64(uint32(priority))).Text(key).Word(uint64(at))
 }
 
-func (q *queueState) roundsHash(r *roundState) base.Hash {
-	return base.Hash(1).Text(q.rec.name).Word(uint64(uint32(r.priority))).Word(uint64(r.lastTurn))
+func (q *queueState) hashRoundRobin(r *keyRoundRobin) base.Hash {
+	return base.Hash(1).Text(q.rec.name).Word(uint64(uint32(r.priority))).Word(uint64(r.lastServedVirtualTime))
 }
 
-// markKeyIfDrained adds a concurrency key to q.drainedKeys if it has no waiting task of the given
+// markKeyIfNoReadyTasks adds a concurrency key to q.drainedKeys if it has no waiting task of the given
 // priority. The key leaves the round robin only when the queue next starts a task. It therefore
 // keeps its position if its only task is replaced by another.
-func (q *queueState) markKeyIfDrained(k *concurrencyKey, priority int32) {
-	for _, ln := range k.lanes {
-		if _, found := ln.first(priority); found {
+func (q *queueState) markKeyIfNoReadyTasks(k *concurrencyKey, priority int32) {
+	for _, keyList := range k.taskLists {
+		if _, found := keyList.first(priority); found {
 			return
 		}
 	}
-	if q.drainedKeys == nil {
-		q.drainedKeys = make(map[priorityKey]struct{})
+	if q.emptyRoundRobinKeys == nil {
+		q.emptyRoundRobinKeys = make(map[priorityKey]struct{})
 	}
-	q.drainedKeys[priorityKey{priority, k.name}] = struct{}{}
+	q.emptyRoundRobinKeys[priorityKey{priority, k.name}] = struct{}{}
 }
 
-// dropDrainedKeys removes the concurrency keys that have no waiting tasks from the fair-share round
+// dropEmptyRoundRobinKeys removes the concurrency keys that have no waiting tasks from the fair-share round
 // robin.
-func (m *Machine) dropDrainedKeys(q *queueState) {
-	if len(q.drainedKeys) == 0 {
+func (m *Machine) dropEmptyRoundRobinKeys(q *queueState) {
+	if len(q.emptyRoundRobinKeys) == 0 {
 		return
 	}
 	rec := m.editQueue(q)
-	for k := range q.drainedKeys { // order-free: each key is independent
-		i, _ := rec.findRounds(k.priority)
-		r := &rec.rounds[i]
-		at, _ := r.turns.Delete(k.key)
-		m.hashSum -= q.turnHash(k.priority, k.key, at)
-		if r.turns.Len() == 0 {
-			m.hashSum -= q.roundsHash(r)
-			rec.rounds = slices.Delete(rec.rounds, i, i+1)
+	for k := range q.emptyRoundRobinKeys { // order-free: each key is independent
+		i, _ := rec.findRoundRobin(k.priority)
+		r := &rec.roundRobinByPriority[i]
+		at, _ := r.virtualTimeByKey.Delete(k.key)
+		m.recordHashSum -= q.hashKeyVirtualTime(k.priority, k.key, at)
+		if r.virtualTimeByKey.Len() == 0 {
+			m.recordHashSum -= q.hashRoundRobin(r)
+			rec.roundRobinByPriority = slices.Delete(rec.roundRobinByPriority, i, i+1)
 		}
 	}
-	clear(q.drainedKeys)
+	clear(q.emptyRoundRobinKeys)
 }
 
-// takeTurn records in the fair-share round robin that t is about to start. It computes when t's
+// advanceRoundRobin records in the fair-share round robin that t is about to start. It computes when t's
 // concurrency key is served next, and moves the key's tasks to that position in the ready lists. A
 // key that no worker could serve for a while may be long overdue, but gets no extra starts to make
 // up for that.
-func (m *Machine) takeTurn(q *queueState, t *Task) {
+func (m *Machine) advanceRoundRobin(q *queueState, t *Task) {
 	if !q.fairShare {
 		return
 	}
-	m.dropDrainedKeys(q)
+	m.dropEmptyRoundRobinKeys(q)
 	k := q.ensureKey(t.ConcurrencyKey())
-	k.updateLaneHeads(q, t.Priority, (*readyList).remove)
+	k.updateNextTasksInReadyLists(q, t.Priority, (*readyList).removeTask)
 	rec := m.editQueue(q)
-	i, _ := rec.findRounds(t.Priority)
-	r := &rec.rounds[i]
-	turn, _ := r.turns.Get(k.name)
-	m.hashSum -= q.roundsHash(r)
-	r.lastTurn = max(r.lastTurn, turn)
-	m.hashSum += q.roundsHash(r)
-	q.setTurn(r, k.name, turnAfter(r.lastTurn, q.keyWeight(k.name)))
-	k.updateLaneHeads(q, t.Priority, (*readyList).add)
+	i, _ := rec.findRoundRobin(t.Priority)
+	r := &rec.roundRobinByPriority[i]
+	turn, _ := r.virtualTimeByKey.Get(k.name)
+	m.recordHashSum -= q.hashRoundRobin(r)
+	r.lastServedVirtualTime = max(r.lastServedVirtualTime, turn)
+	m.recordHashSum += q.hashRoundRobin(r)
+	q.setKeyVirtualTime(r, k.name, nextVirtualTimeForWeight(r.lastServedVirtualTime, q.keyWeight(k.name)))
+	k.updateNextTasksInReadyLists(q, t.Priority, (*readyList).addTask)
 }
 
-// updateLaneHeads adds the key's next tasks of one priority to the ready lists, or removes them.
-// The key has one such task for each ready list in which it has tasks. change is readyList.add or
-// readyList.remove. It does nothing if the key is at its limit.
-func (k *concurrencyKey) updateLaneHeads(q *queueState, priority int32, change func(*readyList, *index.Sorted, index.Key)) {
-	if k.atLimit {
+// updateNextTasksInReadyLists adds the key's next tasks of one priority to the ready lists, or removes them.
+// The key has one such task for each ready list in which it has tasks. change is readyList.addTask or
+// readyList.removeTask. It does nothing if the key is at its limit.
+func (k *concurrencyKey) updateNextTasksInReadyLists(q *queueState, priority int32, change func(*readyList, *index.Sorted, index.Key)) {
+	if k.atConcurrencyOrRateLimit {
 		return
 	}
-	for _, ln := range k.lanes {
-		if it, found := ln.first(priority); found {
-			change(ln.list, &ln.list.firstPerLane, q.readyListKey(k, it))
+	for _, keyList := range k.taskLists {
+		if it, found := keyList.first(priority); found {
+			change(keyList.readyList, &keyList.readyList.nextTasksOfKeys, q.readyListKey(k, it))
 		}
 	}
 }
 
-// switchFairShare turns fair sharing on or off, and rearranges all ready tasks accordingly. apply must
+// reindexForFairShareChange turns fair sharing on or off, and rearranges all ready tasks accordingly. apply must
 // install the new settings. The cost is O(keys), whatever the backlog.
-func (q *queueState) switchFairShare(apply func()) {
-	pools := []*readyPool{&q.unrestricted}
+func (q *queueState) reindexForFairShareChange(installSettings func()) {
+	pools := []*readyPool{&q.unrestrictedPool}
 	for _, p := range q.pools { // order-free: each pool is independent
 		pools = append(pools, p)
 	}
 	for _, p := range pools {
-		p.unmergeAll()
+		p.clearMergedLists()
 	}
-	q.updateAllLaneHeads((*readyList).remove)
+	q.updateNextTasksOfAllKeys((*readyList).removeTask)
 	if q.fairShare {
-		q.moveKeylessTasksFromLanes()
+		q.moveKeylessTasksFromEmptyKey()
 	}
-	q.clearRounds()
-	apply()
+	q.clearRoundRobins()
+	installSettings()
 	if q.fairShare {
 		for _, p := range pools {
-			q.moveKeylessTasksToLanes(p)
+			q.moveKeylessTasksToEmptyKey(p)
 		}
 		for _, k := range q.keys { // order-free: each key joins the round robin independently
-			for _, ln := range k.lanes {
-				ln.forEachFirstPerPriority(func(it index.Key) { q.joinRounds(k, it.Priority) })
+			for _, keyList := range k.taskLists {
+				keyList.forEachFirstPerPriority(func(it index.Key) { q.addKeyToRoundRobin(k, it.Priority) })
 			}
 		}
 	}
-	q.updateAllLaneHeads((*readyList).add)
+	q.updateNextTasksOfAllKeys((*readyList).addTask)
 	for _, p := range pools {
-		p.mergeAll()
+		p.buildMergedLists()
 	}
 }
 
-// updateAllLaneHeads is like concurrencyKey.updateLaneHeads for all keys and priorities. It adds
+// updateNextTasksOfAllKeys is like concurrencyKey.updateNextTasksInReadyLists for all keys and priorities. It adds
 // the next tasks of every key that is not at its limit to the ready lists, or removes them. change
-// is readyList.add or readyList.remove.
-func (q *queueState) updateAllLaneHeads(change func(*readyList, *index.Sorted, index.Key)) {
+// is readyList.addTask or readyList.removeTask.
+func (q *queueState) updateNextTasksOfAllKeys(change func(*readyList, *index.Sorted, index.Key)) {
 	for _, k := range q.keys { // order-free: each key has its own tasks
-		for _, ln := range k.lanes {
-			if !k.atLimit {
-				ln.forEachFirstPerPriority(func(it index.Key) { change(ln.list, &ln.list.firstPerLane, q.readyListKey(k, it)) })
+		for _, keyList := range k.taskLists {
+			if !k.atConcurrencyOrRateLimit {
+				keyList.forEachFirstPerPriority(func(it index.Key) {
+					change(keyList.readyList, &keyList.readyList.nextTasksOfKeys, q.readyListKey(k, it))
+				})
 			}
 		}
 	}
 }
 
-// moveKeylessTasksToLanes prepares a pool for fair sharing. It moves the tasks without a
-// concurrency key into per-key lists (keyLane) under the key "", so that they take turns like the
+// moveKeylessTasksToEmptyKey prepares a pool for fair sharing. It moves the tasks without a
+// concurrency key into per-key lists (keyTaskList) under the key "", so that they take turns like the
 // tasks of any other key.
-func (q *queueState) moveKeylessTasksToLanes(p *readyPool) {
-	for _, c := range p.inUse { // order-free: each class has its own ready lists
-		for _, f := range []*readyList{&c.shared, &c.exclusive} {
-			if f.withoutKey.Len() > 0 {
-				ln := q.ensureKey("").ensureLane(p, f)
-				ln.ready, f.withoutKey = f.withoutKey, index.Sorted{}
-				ln.eligible = ln.ready.Len()
+func (q *queueState) moveKeylessTasksToEmptyKey(p *readyPool) {
+	for _, c := range p.groups { // order-free: each class has its own ready lists
+		for _, f := range []*readyList{&c.concurrentTasks, &c.soloTasks} {
+			if f.keylessTasks.Len() > 0 {
+				keyList := q.ensureKey("").ensureTaskList(p, f)
+				keyList.readyTasks, f.keylessTasks = f.keylessTasks, index.Sorted{}
+				keyList.startableCount = keyList.readyTasks.Len()
 			}
 		}
 	}
 }
 
-// moveKeylessTasksFromLanes undoes moveKeylessTasksToLanes for all pools. It moves the tasks
-// without a concurrency key back to readyList.withoutKey.
-func (q *queueState) moveKeylessTasksFromLanes() {
+// moveKeylessTasksFromEmptyKey undoes moveKeylessTasksToEmptyKey for all pools. It moves the tasks
+// without a concurrency key back to readyList.keylessTasks.
+func (q *queueState) moveKeylessTasksFromEmptyKey() {
 	if k := q.keys[""]; k != nil {
-		for _, ln := range k.lanes {
-			ln.list.withoutKey = ln.ready
+		for _, keyList := range k.taskLists {
+			keyList.readyList.keylessTasks = keyList.readyTasks
 		}
 		delete(q.keys, "")
 		*k = concurrencyKey{}
 	}
 }
 
-// clearRounds discards the state of the fair-share round robin, for all priorities.
-func (q *queueState) clearRounds() {
-	if len(q.rec.rounds) == 0 {
+// clearRoundRobins discards the state of the fair-share round robin, for all priorities.
+func (q *queueState) clearRoundRobins() {
+	if len(q.rec.roundRobinByPriority) == 0 {
 		return
 	}
 	rec := q.m.editQueue(q)
-	for i := range rec.rounds {
-		r := &rec.rounds[i]
-		q.m.hashSum -= q.roundsHash(r)
-		r.turns.Scan(func(key string, at int64) bool {
-			q.m.hashSum -= q.turnHash(r.priority, key, at)
+	for i := range rec.roundRobinByPriority {
+		r := &rec.roundRobinByPriority[i]
+		q.m.recordHashSum -= q.hashRoundRobin(r)
+		r.virtualTimeByKey.Scan(func(key string, at int64) bool {
+			q.m.recordHashSum -= q.hashKeyVirtualTime(r.priority, key, at)
 			return true
 		})
 	}
-	rec.rounds, q.drainedKeys = nil, nil
+	rec.roundRobinByPriority, q.emptyRoundRobinKeys = nil, nil
 }
 
-func encodeRounds(all []roundState) (out []*fsmpb.RoundsRecord) {
+func encodeRoundRobins(all []keyRoundRobin) (out []*fsmpb.RoundsRecord) {
 	for _, r := range all {
-		out = append(out, &fsmpb.RoundsRecord{Priority: r.priority, At: r.lastTurn, Turns: encodeKeyTimes(r.turns)})
+		out = append(out, &fsmpb.RoundsRecord{Priority: r.priority, At: r.lastServedVirtualTime, Turns: encodeKeyTimes(r.virtualTimeByKey)})
 	}
 	return out
 }
 
-// loadRounds restores the state of the fair-share round robin from a snapshot. The tasks are loaded
+// loadRoundRobins restores the state of the fair-share round robin from a snapshot. The tasks are loaded
 // later.
-func (q *queueState) loadRounds(records []*fsmpb.RoundsRecord) error {
+func (q *queueState) loadRoundRobins(records []*fsmpb.RoundsRecord) error {
 	for i, from := range records {
-		r := roundState{priority: from.Priority, lastTurn: from.At, turns: ordered.NewMap[string, int64]()}
-		if (i > 0 && records[i-1].Priority <= r.priority) || r.lastTurn < 0 || len(from.Turns) == 0 || !q.fairShare {
+		r := keyRoundRobin{priority: from.Priority, lastServedVirtualTime: from.At, virtualTimeByKey: ordered.NewMap[string, int64]()}
+		if (i > 0 && records[i-1].Priority <= r.priority) || r.lastServedVirtualTime < 0 || len(from.Turns) == 0 || !q.fairShare {
 			return base.ErrInconsistent
 		}
 		for j, t := range from.Turns {
 			if (j > 0 && from.Turns[j-1].Key >= t.Key) || t.At <= 0 {
 				return base.ErrInconsistent
 			}
-			q.setTurn(&r, t.Key, t.At)
+			q.setKeyVirtualTime(&r, t.Key, t.At)
 		}
-		q.m.hashSum += q.roundsHash(&r)
-		q.rec.rounds = append(q.rec.rounds, r)
+		q.m.recordHashSum += q.hashRoundRobin(&r)
+		q.rec.roundRobinByPriority = append(q.rec.roundRobinByPriority, r)
 	}
 	return nil
 }
 
-// rebuildDrainedKeys finds the concurrency keys that are in the round robin but have no waiting
+// rebuildEmptyRoundRobinKeys finds the concurrency keys that are in the round robin but have no waiting
 // tasks, and adds them to q.drainedKeys. Call it after the tasks of a snapshot are loaded.
-func (q *queueState) rebuildDrainedKeys() {
-	for i := range q.rec.rounds {
-		r := &q.rec.rounds[i]
-		r.turns.Scan(func(key string, _ int64) bool {
+func (q *queueState) rebuildEmptyRoundRobinKeys() {
+	for i := range q.rec.roundRobinByPriority {
+		r := &q.rec.roundRobinByPriority[i]
+		r.virtualTimeByKey.Scan(func(key string, _ int64) bool {
 			k := q.keys[key]
 			if k == nil {
 				k = &concurrencyKey{name: key}
 			}
-			q.markKeyIfDrained(k, r.priority)
+			q.markKeyIfNoReadyTasks(k, r.priority)
 			return true
 		})
 	}

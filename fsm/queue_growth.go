@@ -23,13 +23,13 @@ const recordOverheadBytes = 512
 // growthLimits tracks the queues that follow-up tasks have grown while the leader is low on disk or
 // memory. Its maps are empty at other times.
 type growthLimits struct {
-	headroom int64
-	// ceilings maps a queue to its size limit in bytes: its size when follow-ups first grew it,
+	allowedGrowthBytes int64
+	// maxBytesByQueue maps a queue to its size limit in bytes: its size when follow-ups first grew it,
 	// plus the growth that the leader allows (headroom).
-	ceilings ordered.Map[string, int64]
-	// stoppedQueues maps each queue that may start no tasks to the queues that its follow-ups have
+	maxBytesByQueue ordered.Map[string, int64]
+	// overfullQueuesByStoppedQueue maps each queue that may start no tasks to the queues that its follow-ups have
 	// grown too far. It resumes when those have shrunk.
-	stoppedQueues ordered.Map[string, []string]
+	overfullQueuesByStoppedQueue ordered.Map[string, []string]
 }
 
 func (m *Machine) backlogBytes(name string) int64 {
@@ -40,8 +40,8 @@ func (m *Machine) backlogBytes(name string) int64 {
 	return q.unfinishedCount()*recordOverheadBytes + q.liveBytes
 }
 
-func (m *Machine) isAboveCeiling(queue string) bool {
-	ceiling, _ := m.admission.growth.ceilings.Get(queue)
+func (m *Machine) exceedsGrowthLimit(queue string) bool {
+	ceiling, _ := m.admission.followUpGrowthLimits.maxBytesByQueue.Get(queue)
 	return m.backlogBytes(queue) > ceiling
 }
 
@@ -62,50 +62,50 @@ func forEachSpecWithCallbacks(specs []*fsmpb.TaskSpec, do func(*fsmpb.TaskSpec))
 //   - They go to another queue, and t's own queue has already grown. Otherwise, tasks could
 //     multiply in one queue and pile up in the next.
 func (m *Machine) limitGrowth(t *Task, followUps []*fsmpb.TaskSpec) {
-	if m.admission.shortage == NotHeld {
+	if m.admission.scarceResource == NotHeld {
 		return
 	}
-	g, gain := &m.admission.growth, -recordOverheadBytes-len(t.Payload)
+	g, gain := &m.admission.followUpGrowthLimits, -recordOverheadBytes-len(t.Payload)
 	forEachSpecWithCallbacks(followUps, func(s *fsmpb.TaskSpec) { gain += recordOverheadBytes + len(s.GetPayload()) })
-	_, hasGrown := g.ceilings.Get(t.Queue)
+	_, hasGrown := g.maxBytesByQueue.Get(t.Queue)
 	forEachSpecWithCallbacks(followUps, func(s *fsmpb.TaskSpec) {
 		name := queueName(s.GetQueue())
-		awaited, _ := g.stoppedQueues.Get(t.Queue)
-		switch _, known := g.ceilings.Get(name); {
+		awaited, _ := g.overfullQueuesByStoppedQueue.Get(t.Queue)
+		switch _, known := g.maxBytesByQueue.Get(name); {
 		case gain <= 0 && (!hasGrown || name == t.Queue):
 		case !known:
-			g.ceilings.Set(name, m.backlogBytes(name)+g.headroom)
-		case m.isAboveCeiling(name) && !slices.Contains(awaited, name):
-			g.stoppedQueues.Set(t.Queue, append(slices.Clip(awaited), name))
+			g.maxBytesByQueue.Set(name, m.backlogBytes(name)+g.allowedGrowthBytes)
+		case m.exceedsGrowthLimit(name) && !slices.Contains(awaited, name):
+			g.overfullQueuesByStoppedQueue.Set(t.Queue, append(slices.Clip(awaited), name))
 		}
 	})
 }
 
 // resumableQueues returns the queues that limitGrowth has stopped, but that may start tasks again.
 func (m *Machine) resumableQueues() []string {
-	if m.admission.growth.stoppedQueues.Len() == 0 {
+	if m.admission.followUpGrowthLimits.overfullQueuesByStoppedQueue.Len() == 0 {
 		return nil
 	}
 	var queues []string
-	for queue, grown := range m.admission.growth.stoppedQueues.Scan {
-		if m.admission.shortage == NotHeld || !slices.ContainsFunc(grown, m.isAboveCeiling) {
+	for queue, grown := range m.admission.followUpGrowthLimits.overfullQueuesByStoppedQueue.Scan {
+		if m.admission.scarceResource == NotHeld || !slices.ContainsFunc(grown, m.exceedsGrowthLimit) {
 			queues = append(queues, queue)
 		}
 	}
 	return queues
 }
 
-// releaseGrowthHolds resumes the queues that limitGrowth has stopped, if they may start tasks
+// resumeQueuesStoppedForGrowth resumes the queues that limitGrowth has stopped, if they may start tasks
 // again. Once the leader is no longer low on disk or memory, it also clears the queues' size
 // limits. It runs at the end of every tick.
-func (m *Machine) releaseGrowthHolds() {
+func (m *Machine) resumeQueuesStoppedForGrowth() {
 	for _, name := range m.resumableQueues() {
-		m.admission.growth.stoppedQueues.Delete(name)
+		m.admission.followUpGrowthLimits.overfullQueuesByStoppedQueue.Delete(name)
 		if m.queueStates[name] != nil {
 			m.emit(Event{Kind: QueueOpened, Name: name})
 		}
 	}
-	if m.admission.shortage == NotHeld {
-		m.admission.growth.ceilings.Clear()
+	if m.admission.scarceResource == NotHeld {
+		m.admission.followUpGrowthLimits.maxBytesByQueue.Clear()
 	}
 }

@@ -2,82 +2,84 @@ package fsm
 
 import "slices"
 
-// queueHeads caches the next tasks of each of a session's queues (their heads) while one Assign
+// nextTaskCache caches the next tasks of each of a session's queues (their heads) while one Assign
 // starts tasks. Starting a task changes only the head of its own queue, and the order among the
 // other heads stays the same. If many tasks are to start, the heads are therefore sorted once. They
 // stay unsorted if a task runs alone or requests resources, because the choice then depends on all
 // heads.
-type queueHeads struct {
-	all []queueHead
-	// order holds indexes into all, starting with the queue whose task starts first. It is empty if
+type nextTaskCache struct {
+	queues []queueNextTasks
+	// sortedQueueIndexes holds indexes into all, starting with the queue whose task starts first. It is empty if
 	// the queues are not sorted.
-	order []int
+	sortedQueueIndexes []int
 }
 
-// minSortedStarts is the number of tasks to start from which it pays to sort a session's queues by
+// minStartsToSortQueues is the number of tasks to start from which it pays to sort a session's queues by
 // their next tasks. For fewer tasks, searching all queues each time takes fewer comparisons.
-const minSortedStarts = 4
+const minStartsToSortQueues = 4
 
 // refresh looks up the next tasks of all the session's queues again. It sorts the queues by those
 // tasks if that pays off for the expected number of starts.
-func (h *queueHeads) refresh(m *Machine, s *sessionState, starts int) {
-	clear(h.all)
-	h.all, h.order = m.appendQueueHeads(s, h.all[:0]), h.order[:0]
-	if starts < minSortedStarts || len(h.all) < 2 || len(s.rec.Has) > 0 ||
-		slices.ContainsFunc(h.all, func(x queueHead) bool { return x.exclusive.ID != 0 }) {
+func (h *nextTaskCache) refresh(m *Machine, s *sessionState, starts int) {
+	clear(h.queues)
+	h.queues, h.sortedQueueIndexes = m.appendQueueNextTasks(s, h.queues[:0]), h.sortedQueueIndexes[:0]
+	if starts < minStartsToSortQueues || len(h.queues) < 2 || len(s.rec.Has) > 0 ||
+		slices.ContainsFunc(h.queues, func(x queueNextTasks) bool { return x.nextSolo.ID != 0 }) {
 		return
 	}
-	for i := range h.all {
+	for i := range h.queues {
 		h.insert(m, s, i)
 	}
 }
 
-// contenders returns the entries of the queues from which the next task can come: only the first if
+// candidateQueues returns the entries of the queues from which the next task can come: only the first if
 // the queues are sorted, and otherwise all.
-func (h *queueHeads) contenders() []queueHead {
-	if len(h.order) == 0 {
-		return h.all
+func (h *nextTaskCache) candidateQueues() []queueNextTasks {
+	if len(h.sortedQueueIndexes) == 0 {
+		return h.queues
 	}
-	return h.all[h.order[0]:][:1]
+	return h.queues[h.sortedQueueIndexes[0]:][:1]
 }
 
 // advance looks up the next tasks of q after one of its tasks has started, and moves q to its new
 // position in the order.
-func (h *queueHeads) advance(m *Machine, s *sessionState, q *queueState) {
-	for i, heads := 0, h.contenders(); i < len(heads); i++ {
+func (h *nextTaskCache) advance(m *Machine, s *sessionState, q *queueState) {
+	for i, heads := 0, h.candidateQueues(); i < len(heads); i++ {
 		if heads[i].queue == q {
-			m.findHead(s, &heads[i])
+			m.findNextTasks(s, &heads[i])
 		}
 	}
-	if len(h.order) == 0 {
+	if len(h.sortedQueueIndexes) == 0 {
 		return
 	}
-	best := h.order[0]
+	best := h.sortedQueueIndexes[0]
 	// The queue's next task must run alone, so the sorted order no longer applies. That task was
 	// hidden behind the started task, which has the same concurrency key.
-	if h.all[best].exclusive.ID != 0 {
-		h.order = h.order[:0]
+	if h.queues[best].nextSolo.ID != 0 {
+		h.sortedQueueIndexes = h.sortedQueueIndexes[:0]
 		return
 	}
-	h.order = h.order[:copy(h.order, h.order[1:])]
+	h.sortedQueueIndexes = h.sortedQueueIndexes[:copy(h.sortedQueueIndexes, h.sortedQueueIndexes[1:])]
 	h.insert(m, s, best)
 }
 
 // insert adds the queue h.all[i] to h.order, if the queue has a task to start. The binary search
 // tries the last position first, which is the right one when queues receive tasks in rotation.
-func (h *queueHeads) insert(m *Machine, s *sessionState, i int) {
-	candidateAt := func(i int) taskCandidate { return taskCandidate{h.all[i].queue, h.all[i].shared, h.all[i].index} }
+func (h *nextTaskCache) insert(m *Machine, s *sessionState, i int) {
+	candidateAt := func(i int) taskCandidate {
+		return taskCandidate{h.queues[i].queue, h.queues[i].nextConcurrent, h.queues[i].indexInSession}
+	}
 	c := candidateAt(i)
 	if c.task.ID == 0 {
 		return
 	}
-	low, high := 0, len(h.order)
+	low, high := 0, len(h.sortedQueueIndexes)
 	for mid := high - 1; low < high; mid = (low + high) / 2 {
-		if m.startsBefore(s, c, candidateAt(h.order[mid])) {
+		if m.startsBefore(s, c, candidateAt(h.sortedQueueIndexes[mid])) {
 			high = mid
 		} else {
 			low = mid + 1
 		}
 	}
-	h.order = slices.Insert(h.order, low, i)
+	h.sortedQueueIndexes = slices.Insert(h.sortedQueueIndexes, low, i)
 }

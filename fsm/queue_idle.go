@@ -28,12 +28,12 @@ func (m *Machine) maxQueues() int {
 
 // isIdle reports whether nothing uses the queue.
 func (m *Machine) isIdle(q *queueState) bool {
-	return q.unfinishedCount() == 0 && q.finishedCount() == 0 && m.queueUsers[q.rec.name] == 0 && !q.rec.paused && proto.Size(q.rec.settings) == 0
+	return q.unfinishedCount() == 0 && q.finishedCount() == 0 && m.refCountByQueue[q.rec.name] == 0 && !q.rec.isPaused && proto.Size(q.rec.settings) == 0
 }
 
 // finishedCount returns how many records of finished tasks the queue has.
 func (q *queueState) finishedCount() int64 {
-	return q.counts[Succeeded] + q.counts[Dead] + q.counts[Cancelled]
+	return q.taskCountByState[Succeeded] + q.taskCountByState[Dead] + q.taskCountByState[Cancelled]
 }
 
 // updateIdle records whether the queue is idle, and since when. Call it after any change that may
@@ -53,42 +53,42 @@ func (m *Machine) updateIdle(q *queueState) {
 
 func (m *Machine) setIdleSince(q *queueState, at int64) {
 	if q.rec.idleSince != 0 {
-		m.idleQueues.Delete(dueName{at: q.rec.idleSince, name: q.rec.name})
+		m.idleQueues.Delete(namedDeadline{at: q.rec.idleSince, name: q.rec.name})
 	}
 	if at != 0 {
-		m.idleQueues.Set(dueName{at: at, name: q.rec.name})
+		m.idleQueues.Set(namedDeadline{at: at, name: q.rec.name})
 	}
 	m.editQueue(q).idleSince = at
 }
 
-// countQueueUsers adds n to the number of sessions, schedules and staged tasks that refer to a
+// addQueueRefs adds n to the number of sessions, schedules and staged tasks that refer to a
 // queue.
-func (m *Machine) countQueueUsers(name string, n int) {
-	m.queueUsers[name] += n
-	if m.queueUsers[name] == 0 {
-		delete(m.queueUsers, name)
+func (m *Machine) addQueueRefs(name string, n int) {
+	m.refCountByQueue[name] += n
+	if m.refCountByQueue[name] == 0 {
+		delete(m.refCountByQueue, name)
 	}
 	m.updateIdle(m.queueStates[name])
 }
 
-// countServedQueues adds a session to the users of its queues if sign is 1, and removes it if sign
+// addSessionQueueRefs adds a session to the users of its queues if sign is 1, and removes it if sign
 // is -1.
-func (m *Machine) countServedQueues(queues []QueueWeight, sign int) {
+func (m *Machine) addSessionQueueRefs(queues []QueueWeight, sign int) {
 	for _, q := range queues {
-		m.countQueueUsers(q.Queue, sign)
+		m.addQueueRefs(q.Queue, sign)
 	}
 }
 
-// initIdleAndNamedQueues migrates the queues at the upgrade to feature level 2. It records which
+// upgradeQueuesToLevel2 migrates the queues at the upgrade to feature level 2. It records which
 // queues are idle, and decides which queues monitoring reports by name.
-func (m *Machine) initIdleAndNamedQueues() {
+func (m *Machine) upgradeQueuesToLevel2() {
 	for _, name := range m.queues.Keys() {
 		q := m.queueStates[name]
 		m.updateIdle(q)
-		m.markNamedQueue(q)
-		if !q.rec.named {
-			m.unnamedQueueTotals.submitted += q.rec.submitted
-			m.unnamedQueueTotals.trimmed += q.rec.trimmed
+		m.maybeReportQueueByName(q)
+		if !q.rec.isReportedByName {
+			m.unnamedQueueTotals.submittedCount += q.rec.submittedCount
+			m.unnamedQueueTotals.removedTaskCount += q.rec.removedTaskCount
 		}
 	}
 }
@@ -104,12 +104,12 @@ func (m *Machine) nextIdleDue() int64 {
 
 // dropIdleQueues removes the queues that have been idle for KeepQueue, within the entry's budget.
 func (m *Machine) dropIdleQueues() {
-	for m.budget > 0 {
+	for m.workBudget > 0 {
 		if at := m.nextIdleDue(); at == 0 || at > m.now {
 			return
 		}
 		it, _ := m.idleQueues.Min()
-		m.budget--
+		m.workBudget--
 		m.dropQueue(m.queueStates[it.name])
 	}
 }
@@ -121,20 +121,20 @@ func (m *Machine) dropQueue(q *queueState) {
 		m.setIdleSince(q, 0)
 	}
 	name, rec := q.rec.name, q.rec
-	if m.queueUsers[name] > 0 {
+	if m.refCountByQueue[name] > 0 {
 		m.sessions.evictCachedQueue(q)
 	}
-	m.setNameDue(dueToken, name, rec.nextTokenAt, 0)
+	m.setNamedDeadline(dueRateLimitRefill, name, rec.nextTokenAt, 0)
 	for class := range numRecordClasses {
 		m.retention.setDue(q, class, 0)
 	}
-	q.clearRounds()
+	q.clearRoundRobins()
 	m.changeKeyRate(q, tokenRate{})
 	m.requests.setWindow(name, KeepRequestID)
-	m.removedQueueTotals.submitted += rec.submitted
-	m.removedQueueTotals.trimmed += rec.trimmed
-	if rec.named {
-		m.namedQueueCount--
+	m.removedQueueTotals.submittedCount += rec.submittedCount
+	m.removedQueueTotals.removedTaskCount += rec.removedTaskCount
+	if rec.isReportedByName {
+		m.queuesReportedByNameCount--
 	}
 	m.queues.Delete(name)
 	delete(m.queueStates, name)
@@ -151,7 +151,7 @@ func (m *Machine) makeRoomForQueues(n int, keep *queueState, specs []*fsmpb.Task
 		return true
 	}
 	var drop []*queueState
-	m.idleQueues.Scan(func(it dueName) bool {
+	m.idleQueues.Scan(func(it namedDeadline) bool {
 		named := func(s *fsmpb.TaskSpec) bool { return queueName(s.GetQueue()) == it.name }
 		if q := m.queueStates[it.name]; q != keep && !slices.ContainsFunc(specs, named) {
 			drop = append(drop, q)

@@ -61,7 +61,7 @@ func TestUnnamedTotalsOnlyGrow(t *testing.T) {
 	}
 	w.advance(2 * KeepQueue)
 	checkMachine(t, w.m)
-	if s, _ := w.m.UnnamedTotals(); s != submitted || w.m.queues.Len() != 0 || w.m.namedQueueCount != 0 {
+	if s, _ := w.m.UnnamedTotals(); s != submitted || w.m.queues.Len() != 0 || w.m.queuesReportedByNameCount != 0 {
 		t.Errorf("%d submitted, was %d; %d queues are left", s, submitted, w.m.queues.Len())
 	}
 	if s, n := w.m.RemovedTotals(); s != 3*MaxNamedQueues || n != s {

@@ -37,8 +37,8 @@ func (q *queueState) keyLimit(key string) int {
 	return min(int(limit), q.maxKeyLimit)
 }
 
-// applyKeyLimits derives the limits per key from the queue's settings.
-func (q *queueState) applyKeyLimits() {
+// deriveKeyLimitsFromSettings derives the limits per key from the queue's settings.
+func (q *queueState) deriveKeyLimitsFromSettings() {
 	s := q.rec.settings
 	switch {
 	case s.MaxRunningPerKey != nil:
@@ -52,20 +52,20 @@ func (q *queueState) applyKeyLimits() {
 	}
 }
 
-// updateLimitedKeys calls updateKey for each key in limits that is in use.
-func (q *queueState) updateLimitedKeys(limits map[string]uint32) {
+// enforceLimitsOfListedKeys calls enforceKeyLimits for each key in limits that is in use.
+func (q *queueState) enforceLimitsOfListedKeys(limits map[string]uint32) {
 	for name := range limits { // order-free: each key has its own tasks, and the counts are sums
 		if k := q.keys[name]; k != nil {
-			q.updateKey(k)
+			q.enforceKeyLimits(k)
 		}
 	}
 }
 
-// beginKeyLimits makes the existing concurrency keys of the form "limit=8:name" follow their own
+// upgradeKeysToOwnLimits makes the existing concurrency keys of the form "limit=8:name" follow their own
 // limits, at the upgrade to feature level 4.
-func (m *Machine) beginKeyLimits() {
+func (m *Machine) upgradeKeysToOwnLimits() {
 	for _, q := range m.queueStates { // order-free: each queue has its own keys
-		q.updateKeys()
+		q.enforceLimitsOfAllKeys()
 	}
 }
 
@@ -78,15 +78,15 @@ func (m *Machine) HeldBy(t *Task) HoldReason {
 	if reason := m.queueHoldReason(q); reason != NotHeld {
 		return reason
 	}
-	if reason := m.admission.startLimits.newTaskHoldReason(q); reason != NotHeld && !m.isPartOfStartedWorkflow(t) {
+	if reason := m.admission.queueThrottles.reasonToDelayNewTask(q); reason != NotHeld && !m.isPartOfStartedWorkflow(t) {
 		return reason
 	}
 	switch k := q.keys[t.ConcurrencyKey()]; {
 	case k == nil || k.name == "":
 		return NotHeld
-	case k.running >= q.keyLimit(k.name):
+	case k.runningCount >= q.keyLimit(k.name):
 		return HeldByKeyConcurrency
-	case q.keyOpensAt(k.name) > m.now:
+	case q.keyRateTokenAvailableAt(k.name) > m.now:
 		return HeldByKeyRate
 	}
 	return NotHeld

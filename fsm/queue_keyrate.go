@@ -11,13 +11,13 @@ import (
 // The key is unblocked by the first log entry that is applied once its next token is due. If tasks
 // are waiting for the key, a tick is scheduled for that time, so that there is such an entry.
 
-// keyTime is an entry in an index of concurrency keys by time.
-type keyTime struct {
+// keyDeadline is an entry in an index of concurrency keys by time.
+type keyDeadline struct {
 	at         int64
 	queue, key string
 }
 
-func (a keyTime) before(b keyTime) bool {
+func (a keyDeadline) before(b keyDeadline) bool {
 	if a.at != b.at {
 		return a.at < b.at
 	}
@@ -27,71 +27,71 @@ func (a keyTime) before(b keyTime) bool {
 	return a.key < b.key
 }
 
-func newKeyTimes() ordered.Set[keyTime] {
-	return ordered.NewSet(keyTime.before)
+func newKeyDeadlineSet() ordered.Set[keyDeadline] {
+	return ordered.NewSet(keyDeadline.before)
 }
 
-// keyOpensAt returns the time from which a key has a rate token, which may be in the past.
-func (q *queueState) keyOpensAt(key string) int64 {
-	if q.keyRate.interval == 0 || key == "" || q.rec.keyFullAt == nil {
+// keyRateTokenAvailableAt returns the time from which a key has a rate token, which may be in the past.
+func (q *queueState) keyRateTokenAvailableAt(key string) int64 {
+	if q.keyRate.timePerToken == 0 || key == "" || q.rec.tokenBucketFullAtByKey == nil {
 		return 0
 	}
-	at, _ := q.rec.keyFullAt.Get(key)
+	at, _ := q.rec.tokenBucketFullAtByKey.Get(key)
 	return at - q.keyRate.burstWindow
 }
 
-// takeKeyToken takes a token from the bucket of the task's key, for a start.
-func (m *Machine) takeKeyToken(q *queueState, t *Task) {
+// takeKeyRateToken takes a token from the bucket of the task's key, for a start.
+func (m *Machine) takeKeyRateToken(q *queueState, t *Task) {
 	key := t.ConcurrencyKey()
-	if q.keyRate.interval == 0 || key == "" {
+	if q.keyRate.timePerToken == 0 || key == "" {
 		return
 	}
 	rec := m.editQueue(q)
-	if rec.keyFullAt == nil {
-		rec.keyFullAt = ordered.NewMap[string, int64]()
+	if rec.tokenBucketFullAtByKey == nil {
+		rec.tokenBucketFullAtByKey = ordered.NewMap[string, int64]()
 	}
-	at, _ := rec.keyFullAt.Get(key)
-	m.setKeyFullAt(q, key, base.AddTime(max(at, m.now), q.keyRate.interval))
+	at, _ := rec.tokenBucketFullAtByKey.Get(key)
+	m.setKeyTokenBucketFullAt(q, key, base.AddTime(max(at, m.now), q.keyRate.timePerToken))
 }
 
-// setKeyFullAt sets the time at which a key's token bucket is full again. If that time is not in
+// setKeyTokenBucketFullAt sets the time at which a key's token bucket is full again. If that time is not in
 // the future, it drops the bucket, because a full bucket is the same as none.
-func (m *Machine) setKeyFullAt(q *queueState, key string, at int64) {
-	fullAt, name := m.editQueue(q).keyFullAt, q.rec.name
+func (m *Machine) setKeyTokenBucketFullAt(q *queueState, key string, at int64) {
+	fullAt, name := m.editQueue(q).tokenBucketFullAtByKey, q.rec.name
 	if old, had := fullAt.Delete(key); had {
-		m.hashSum -= q.keyBucketHash(key, old)
-		m.refillingKeys.Delete(keyTime{old, name, key})
+		m.recordHashSum -= q.keyBucketHash(key, old)
+		m.refillingKeys.Delete(keyDeadline{old, name, key})
 	}
 	if at > m.now {
-		m.addKeyFullAt(q, key, at)
+		m.addKeyTokenBucket(q, key, at)
 	}
 }
 
-func (m *Machine) addKeyFullAt(q *queueState, key string, at int64) {
-	q.rec.keyFullAt.Set(key, at)
-	m.hashSum += q.keyBucketHash(key, at)
-	m.refillingKeys.Set(keyTime{at, q.rec.name, key})
+func (m *Machine) addKeyTokenBucket(q *queueState, key string, at int64) {
+	q.rec.tokenBucketFullAtByKey.Set(key, at)
+	m.recordHashSum += q.keyBucketHash(key, at)
+	m.refillingKeys.Set(keyDeadline{at, q.rec.name, key})
 }
 
 func (q *queueState) keyBucketHash(key string, at int64) base.Hash {
 	return base.Hash(2).Text(q.rec.name).Text(key).Word(uint64(at))
 }
 
-// setKeyOpensAt sets the time at which a throttled key with waiting tasks gets a token. 0 removes
+// setKeyThrottledUntil sets the time at which a throttled key with waiting tasks gets a token. 0 removes
 // the key from Machine.throttledKeys.
-func (m *Machine) setKeyOpensAt(q *queueState, k *concurrencyKey, at int64) {
-	if at == k.opensAt {
+func (m *Machine) setKeyThrottledUntil(q *queueState, k *concurrencyKey, at int64) {
+	if at == k.throttledUntil {
 		return
 	}
-	if k.opensAt != 0 {
-		m.throttledKeys.Delete(keyTime{k.opensAt, q.rec.name, k.name})
+	if k.throttledUntil != 0 {
+		m.throttledKeys.Delete(keyDeadline{k.throttledUntil, q.rec.name, k.name})
 		q.throttledKeyCount--
 	}
 	if at != 0 {
-		m.throttledKeys.Set(keyTime{at, q.rec.name, k.name})
+		m.throttledKeys.Set(keyDeadline{at, q.rec.name, k.name})
 		q.throttledKeyCount++
 	}
-	k.opensAt = at
+	k.throttledUntil = at
 }
 
 // maxDroppedBucketsPerEntry limits how many full token buckets one entry drops. After an hour
@@ -108,7 +108,7 @@ func (m *Machine) unblockThrottledKeys() {
 			break
 		}
 		q := m.queueStates[it.queue]
-		q.updateKey(q.keys[it.key])
+		q.enforceKeyLimits(q.keys[it.key])
 		if it.queue != lastQueue {
 			m.emit(Event{Kind: QueueOpened, Name: it.queue})
 		}
@@ -119,7 +119,7 @@ func (m *Machine) unblockThrottledKeys() {
 		if !found || it.at > m.now {
 			break
 		}
-		m.setKeyFullAt(m.queueStates[it.queue], it.key, 0)
+		m.setKeyTokenBucketFullAt(m.queueStates[it.queue], it.key, 0)
 	}
 }
 
@@ -130,15 +130,15 @@ func (m *Machine) changeKeyRate(q *queueState, r tokenRate) bool {
 		return false
 	}
 	q.keyRate = r
-	if q.rec.keyFullAt == nil {
+	if q.rec.tokenBucketFullAtByKey == nil {
 		return true
 	}
-	for _, key := range q.rec.keyFullAt.Keys() {
-		at, _ := q.rec.keyFullAt.Get(key)
-		if r.interval == 0 {
+	for _, key := range q.rec.tokenBucketFullAtByKey.Keys() {
+		at, _ := q.rec.tokenBucketFullAtByKey.Get(key)
+		if r.timePerToken == 0 {
 			at = 0
 		}
-		m.setKeyFullAt(q, key, min(at, base.AddTime(base.AddTime(m.now, r.burstWindow), r.interval)))
+		m.setKeyTokenBucketFullAt(q, key, min(at, base.AddTime(base.AddTime(m.now, r.burstWindow), r.timePerToken)))
 	}
 	return true
 }
@@ -156,13 +156,13 @@ func encodeKeyTimes(times ordered.Map[string, int64]) (out []*fsmpb.KeyTimeRecor
 // loadKeyBuckets restores the token buckets of a queue's keys from a snapshot.
 func (m *Machine) loadKeyBuckets(q *queueState, records []*fsmpb.KeyTimeRecord) error {
 	if len(records) > 0 {
-		q.rec.keyFullAt = ordered.NewMap[string, int64]()
+		q.rec.tokenBucketFullAtByKey = ordered.NewMap[string, int64]()
 	}
 	for i, r := range records {
-		if (i > 0 && records[i-1].Key >= r.Key) || r.Key == "" || q.keyRate.interval == 0 {
+		if (i > 0 && records[i-1].Key >= r.Key) || r.Key == "" || q.keyRate.timePerToken == 0 {
 			return base.ErrInconsistent
 		}
-		m.addKeyFullAt(q, r.Key, r.At)
+		m.addKeyTokenBucket(q, r.Key, r.At)
 	}
 	return nil
 }

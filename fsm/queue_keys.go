@@ -32,7 +32,7 @@ func (q *queueState) ensureKey(name string) *concurrencyKey {
 	}
 	k.name = name
 	k.queue = q
-	k.atLimit = q.defaultKeyLimit == 0 && name != ""
+	k.atConcurrencyOrRateLimit = q.defaultKeyLimit == 0 && name != ""
 	if q.keys == nil {
 		q.keys = make(map[string]*concurrencyKey)
 	}
@@ -40,18 +40,18 @@ func (q *queueState) ensureKey(name string) *concurrencyKey {
 	return k
 }
 
-// taskKey is like ensureKey for the concurrency key of a task. Tasks with equal extras can share
-// one numbered copy of them. taskKey uses that number as an index into a cache, which avoids
+// ensureKeyForTask is like ensureKey for the concurrency key of a task. Tasks with equal extras can share
+// one numbered copy of them. ensureKeyForTask uses that number as an index into a cache, which avoids
 // hashing the key's name.
-func (q *queueState) taskKey(t *Task) *concurrencyKey {
+func (q *queueState) ensureKeyForTask(t *Task) *concurrencyKey {
 	x := t.Extras
 	if x == nil || x.SharedNumber() == 0 {
 		return q.ensureKey(t.ConcurrencyKey())
 	}
-	for len(q.m.recentKeys) <= int(x.SharedNumber()) {
-		q.m.recentKeys = append(q.m.recentKeys, nil)
+	for len(q.m.concurrencyKeyCache) <= int(x.SharedNumber()) {
+		q.m.concurrencyKeyCache = append(q.m.concurrencyKeyCache, nil)
 	}
-	recent := &q.m.recentKeys[x.SharedNumber()]
+	recent := &q.m.concurrencyKeyCache[x.SharedNumber()]
 	if k := *recent; k == nil || k.queue != q || k.name != x.ConcurrencyKey {
 		*recent = q.ensureKey(x.ConcurrencyKey)
 	}
@@ -61,8 +61,8 @@ func (q *queueState) taskKey(t *Task) *concurrencyKey {
 // dropKey removes a key that has no tasks.
 func (q *queueState) dropKey(k *concurrencyKey) {
 	delete(q.keys, k.name)
-	k.queue = nil // recentKeys may still refer to the key
-	k.inlineLane.ready.Free()
+	k.queue = nil // concurrencyKeyCache may still refer to the key
+	k.inlineTaskList.readyTasks.Free()
 	k.orderedTasks.Free()
 	if len(q.m.freeKeys) < maxFreeKeys {
 		k.name = ""
@@ -70,84 +70,84 @@ func (q *queueState) dropKey(k *concurrencyKey) {
 	}
 }
 
-// ensureLane returns the list of the key's tasks (its lane) within the ready list f, and creates it
+// ensureTaskList returns the list of the key's tasks (its lane) within the ready list f, and creates it
 // if necessary. A key has one lane for each distinct set of requirements among its tasks.
-func (k *concurrencyKey) ensureLane(p *readyPool, f *readyList) *keyLane {
-	for _, ln := range k.lanes {
-		if ln.list == f {
-			return ln
+func (k *concurrencyKey) ensureTaskList(p *readyPool, f *readyList) *keyTaskList {
+	for _, keyList := range k.taskLists {
+		if keyList.readyList == f {
+			return keyList
 		}
 	}
-	ln := &k.inlineLane
-	if ln.list != nil {
-		ln = new(keyLane)
+	keyList := &k.inlineTaskList
+	if keyList.readyList != nil {
+		keyList = new(keyTaskList)
 	}
-	ln.pool, ln.list = p, f
-	k.lanes = append(k.lanes, ln)
-	return ln
+	keyList.pool, keyList.readyList = p, f
+	k.taskLists = append(k.taskLists, keyList)
+	return keyList
 }
 
 // add adds a ready task of the concurrency key k. If the task now comes first at its priority in
 // ln, and k is not blocked, the task also replaces the previous first task in the ready list.
-func (ln *keyLane) add(q *queueState, k *concurrencyKey, it index.Key) {
-	head, found := ln.first(it.Priority)
-	ln.ready.Add(it)
+func (keyList *keyTaskList) add(q *queueState, k *concurrencyKey, it index.Key) {
+	head, found := keyList.first(it.Priority)
+	keyList.readyTasks.Add(it)
 	if q.fairShare && !found {
-		q.joinRounds(k, it.Priority)
+		q.addKeyToRoundRobin(k, it.Priority)
 	}
-	if k.atLimit || (found && head.Before(it)) {
+	if k.atConcurrencyOrRateLimit || (found && head.Before(it)) {
 		return
 	}
 	if found {
-		ln.list.remove(&ln.list.firstPerLane, q.readyListKey(k, head))
+		keyList.readyList.removeTask(&keyList.readyList.nextTasksOfKeys, q.readyListKey(k, head))
 	}
-	ln.list.add(&ln.list.firstPerLane, q.readyListKey(k, it))
+	keyList.readyList.addTask(&keyList.readyList.nextTasksOfKeys, q.readyListKey(k, it))
 }
 
 // remove removes a ready task of the concurrency key k. If the task came first at its priority in
 // ln, its successor takes its place in the ready list.
-func (ln *keyLane) remove(q *queueState, k *concurrencyKey, it index.Key) {
-	head, _ := ln.first(it.Priority)
-	ln.ready.Remove(it)
+func (keyList *keyTaskList) remove(q *queueState, k *concurrencyKey, it index.Key) {
+	head, _ := keyList.first(it.Priority)
+	keyList.readyTasks.Remove(it)
 	if head.ID != it.ID {
 		return
 	}
-	next, found := ln.first(it.Priority)
-	if !k.atLimit {
-		ln.list.remove(&ln.list.firstPerLane, q.readyListKey(k, it))
+	next, found := keyList.first(it.Priority)
+	if !k.atConcurrencyOrRateLimit {
+		keyList.readyList.removeTask(&keyList.readyList.nextTasksOfKeys, q.readyListKey(k, it))
 		if found {
-			ln.list.add(&ln.list.firstPerLane, q.readyListKey(k, next))
+			keyList.readyList.addTask(&keyList.readyList.nextTasksOfKeys, q.readyListKey(k, next))
 		}
 	}
 	if q.fairShare && !found {
-		q.markKeyIfDrained(k, it.Priority)
+		q.markKeyIfNoReadyTasks(k, it.Priority)
 	}
 }
 
 // first returns the task in ln that starts first among those with the given priority.
-func (ln *keyLane) first(priority int32) (index.Key, bool) {
-	return ln.ready.FirstWithPriority(priority)
+func (keyList *keyTaskList) first(priority int32) (index.Key, bool) {
+	return keyList.readyTasks.FirstWithPriority(priority)
 }
 
 // forEachFirstPerPriority calls f once for each priority in ln, with the task of that priority that
 // starts first.
-func (ln *keyLane) forEachFirstPerPriority(f func(index.Key)) {
-	it, ok := ln.ready.First()
+func (keyList *keyTaskList) forEachFirstPerPriority(f func(index.Key)) {
+	it, ok := keyList.readyTasks.First()
 	for ok {
 		f(it)
-		it, ok = ln.ready.NextPriority(it)
+		it, ok = keyList.readyTasks.NextPriority(it)
 	}
 }
 
-// updateKey applies the concurrency and rate limits of a key to its ready tasks. While a limit is
+// enforceKeyLimits applies the concurrency and rate limits of a key to its ready tasks. While a limit is
 // reached, the key's tasks are taken out of the ready lists. It also drops the key's empty task
 // lists (lanes), and the key itself if it is no longer used.
-func (q *queueState) updateKey(k *concurrencyKey) {
-	freeSlots := max(q.keyLimit(k.name)-k.running, 0)
+func (q *queueState) enforceKeyLimits(k *concurrencyKey) {
+	freeSlots := max(q.keyLimit(k.name)-k.runningCount, 0)
 	if base.Mutated("S9") {
-		freeSlots = max(q.keyLimit(k.name)+1-k.running, 0)
+		freeSlots = max(q.keyLimit(k.name)+1-k.runningCount, 0)
 	}
-	opensAt := q.keyOpensAt(k.name)
+	opensAt := q.keyRateTokenAvailableAt(k.name)
 	switch {
 	case k.name == "": // the tasks without a key in a fair-share queue, to which no limit per key applies
 		freeSlots = math.MaxInt
@@ -156,50 +156,50 @@ func (q *queueState) updateKey(k *concurrencyKey) {
 	default:
 		opensAt = 0
 	}
-	if blocked := freeSlots == 0; blocked != k.atLimit {
-		k.atLimit = blocked
-		for _, ln := range k.lanes {
-			ln.forEachFirstPerPriority(func(it index.Key) {
+	if blocked := freeSlots == 0; blocked != k.atConcurrencyOrRateLimit {
+		k.atConcurrencyOrRateLimit = blocked
+		for _, keyList := range k.taskLists {
+			keyList.forEachFirstPerPriority(func(it index.Key) {
 				if blocked {
-					ln.list.remove(&ln.list.firstPerLane, q.readyListKey(k, it))
+					keyList.readyList.removeTask(&keyList.readyList.nextTasksOfKeys, q.readyListKey(k, it))
 				} else {
-					ln.list.add(&ln.list.firstPerLane, q.readyListKey(k, it))
+					keyList.readyList.addTask(&keyList.readyList.nextTasksOfKeys, q.readyListKey(k, it))
 				}
 			})
 		}
 	}
-	remaining, eligible := k.lanes[:0], 0
-	for _, ln := range k.lanes {
-		n := min(ln.ready.Len(), freeSlots)
+	remaining, eligible := k.taskLists[:0], 0
+	for _, keyList := range k.taskLists {
+		n := min(keyList.readyTasks.Len(), freeSlots)
 		eligible += n
-		if n != ln.eligible {
-			q.countEligible(ln.pool, ln.list, n-ln.eligible)
-			ln.eligible = n
+		if n != keyList.startableCount {
+			q.addStartableCount(keyList.pool, keyList.readyList, n-keyList.startableCount)
+			keyList.startableCount = n
 		}
-		if ln.ready.Len() > 0 {
-			remaining = append(remaining, ln)
+		if keyList.readyTasks.Len() > 0 {
+			remaining = append(remaining, keyList)
 		} else {
-			ln.pool, ln.list = nil, nil
+			keyList.pool, keyList.readyList = nil, nil
 		}
 	}
-	clear(k.lanes[len(remaining):])
-	k.lanes = remaining
-	q.eligibleOvercount -= k.eligibleOvercount
-	k.eligibleOvercount = max(eligible-freeSlots, 0)
-	q.eligibleOvercount += k.eligibleOvercount
-	if len(k.lanes) == 0 {
+	clear(k.taskLists[len(remaining):])
+	k.taskLists = remaining
+	q.startableCountExcess -= k.startableCountExcess
+	k.startableCountExcess = max(eligible-freeSlots, 0)
+	q.startableCountExcess += k.startableCountExcess
+	if len(k.taskLists) == 0 {
 		opensAt = 0
 	}
-	q.m.setKeyOpensAt(q, k, opensAt)
-	if len(k.lanes) == 0 && k.running == 0 && k.orderedTasks.Len() == 0 {
+	q.m.setKeyThrottledUntil(q, k, opensAt)
+	if len(k.taskLists) == 0 && k.runningCount == 0 && k.orderedTasks.Len() == 0 {
 		q.dropKey(k)
 	}
 }
 
-// updateKeys updates every key after the limit has changed.
-func (q *queueState) updateKeys() {
+// enforceLimitsOfAllKeys updates every key after the limit has changed.
+func (q *queueState) enforceLimitsOfAllKeys() {
 	for _, k := range q.keys { // order-free: each key has its own tasks, and the counts are sums
-		q.updateKey(k)
+		q.enforceKeyLimits(k)
 	}
 }
 
@@ -216,5 +216,5 @@ func (q *queueState) isWithinLimits(t *Task) bool {
 		return true
 	}
 	k := q.keys[t.Extras.ConcurrencyKey]
-	return k == nil || k.running < q.keyLimit(k.name)
+	return k == nil || k.runningCount < q.keyLimit(k.name)
 }

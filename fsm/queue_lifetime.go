@@ -20,14 +20,14 @@ import (
 
 // retentionPolicy holds all inputs that decide how long the finished tasks of a queue are retained.
 type retentionPolicy struct {
-	settings   *fsmpb.QueueSettings
-	level      uint16
-	archiveFor int64 // the archive's retention period, or 0 if the archive is disabled
+	settings               *fsmpb.QueueSettings
+	level                  uint16
+	archiveRetentionPeriod int64 // the archive's retention period, or 0 if the archive is disabled
 }
 
 // retentionPolicyFor returns the retention policy of a queue with the given settings.
 func (m *Machine) retentionPolicyFor(s *fsmpb.QueueSettings) retentionPolicy {
-	return retentionPolicy{settings: s, level: m.level, archiveFor: m.archive.Retain}
+	return retentionPolicy{settings: s, level: m.level, archiveRetentionPeriod: m.archive.Retain}
 }
 
 func (q *queueState) policy() retentionPolicy { return q.m.retentionPolicyFor(q.rec.settings) }
@@ -51,18 +51,18 @@ func classifyFinish(t *Task) finishKind {
 	return finishedCancelled
 }
 
-// minOrdinaryAge returns the queue's current retention period for finished tasks that are not dead
+// minAgeLimitOfNonDeadLetters returns the queue's current retention period for finished tasks that are not dead
 // letters. It is a lower bound for the tasks that set no period of their own. Below feature level 7
 // it is 0, so such a task has only the period that its queue had when the task was submitted.
-func (p retentionPolicy) minOrdinaryAge() int64 {
+func (p retentionPolicy) minAgeLimitOfNonDeadLetters() int64 {
 	if p.level < feature.Lifetimes || base.Mutated("S56") {
 		return 0
 	}
 	return firstSet(nil, p.settings.Retain, DefaultRetain)
 }
 
-// ordinaryAge returns the age limit of an ordinary record. A queue's new period can extend it, but never shortens it.
-func ordinaryAge(o *Options, minAge int64) int64 {
+// ageLimitOfNonDeadLetter returns the age limit of an ordinary record. A queue's new period can extend it, but never shortens it.
+func ageLimitOfNonDeadLetter(o *Options, minAge int64) int64 {
 	if o.QueueRetain {
 		return max(o.Retain, minAge)
 	}
@@ -74,7 +74,7 @@ func (p retentionPolicy) ageLimit(o *Options, finish finishKind) int64 {
 	if finish == finishedDeadLetter {
 		return deadLimitsFromSettings(p.settings, p.level).ageLimit(o)
 	}
-	return ordinaryAge(o, p.minOrdinaryAge())
+	return ageLimitOfNonDeadLetter(o, p.minAgeLimitOfNonDeadLetters())
 }
 
 // classLimits returns the limits on the number and the total size of a queue's records of one
@@ -82,7 +82,7 @@ func (p retentionPolicy) ageLimit(o *Options, finish finishKind) int64 {
 func (p retentionPolicy) classLimits(class recordClass) (count uint64, bytes byteLimit) {
 	if class != ordinaryRecord {
 		dead := deadLimitsFromSettings(p.settings, p.level)
-		return dead.count, dead.bytes
+		return dead.maxCount, dead.maxBytes
 	}
 	return firstSet(nil, p.settings.RetainCount, DefaultRetainCount), newByteLimit(p.settings.RetainBytes, DefaultRetainBytes)
 }
@@ -92,7 +92,7 @@ func (p retentionPolicy) classLimits(class recordClass) (count uint64, bytes byt
 func (p retentionPolicy) archives(o *Options, finish finishKind) bool {
 	s := p.settings
 	switch {
-	case p.archiveFor == 0:
+	case p.archiveRetentionPeriod == 0:
 		return false
 	case s.Archive != nil:
 		choice := Archiving(*s.Archive)
@@ -119,7 +119,7 @@ func (p retentionPolicy) archivePeriod(o *Options, finish finishKind) int64 {
 	if !p.archives(o, finish) {
 		return 0
 	}
-	return min(cmp.Or(p.archiveLimit(o, finish), p.archiveFor), p.archiveFor)
+	return min(cmp.Or(p.archiveLimit(o, finish), p.archiveRetentionPeriod), p.archiveRetentionPeriod)
 }
 
 // hasExplicitPeriod reports whether a task or its queue has set the task's retention period.

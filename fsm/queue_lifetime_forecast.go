@@ -22,8 +22,8 @@ type Lifetime struct {
 // Longest returns how long the task is readable if no limit on counts or bytes applies.
 func (l Lifetime) Longest() int64 { return max(l.Memory, l.Archive) }
 
-// covers reports whether l keeps every task at least as long as other, under the same limits on counts and bytes.
-func (l Lifetime) covers(other Lifetime) bool {
+// isAtLeastAsLongAs reports whether l keeps every task at least as long as other, under the same limits on counts and bytes.
+func (l Lifetime) isAtLeastAsLongAs(other Lifetime) bool {
 	return l.Longest() >= other.Longest() && l.Archive >= other.Archive
 }
 
@@ -53,7 +53,7 @@ func (m *Machine) ShorteningsOfQueue(c *fsmpb.SetQueue) []Shortening {
 	}
 	before := m.retentionPolicyFor(settings)
 	after := m.retentionPolicyFor(mergeSettings(settings, c.GetSettings(), c.GetUnset()))
-	return findShortenings(before, after, hasTasks)
+	return findRetentionReductions(before, after, hasTasks)
 }
 
 // LowersLimit reports whether c lowers the cluster-wide limit that it sets, which is either the
@@ -65,15 +65,15 @@ func (m *Machine) LowersLimit(c *fsmpb.SetRetention) bool {
 	return cmp.Or(c.Count, m.retention.defaultMaxCount()) < m.RetainCount()
 }
 
-// findShortenings compares two policies for each final state of a task, and returns the lifetimes
+// findRetentionReductions compares two policies for each final state of a task, and returns the lifetimes
 // that become shorter. Consecutive states whose lifetimes are shortened in the same way share one
 // Shortening.
-func findShortenings(before, after retentionPolicy, hasTasks bool) (all []Shortening) {
+func findRetentionReductions(before, after retentionPolicy, hasTasks bool) (all []Shortening) {
 	states := [...]State{finishedSucceeded: Succeeded, finishedCancelled: Cancelled, finishedDeadLetter: Dead}
 	for finish, state := range states {
-		s, shortens := findShortening(before, after, after.newTaskOptions(), finishKind(finish))
+		s, shortens := findRetentionReduction(before, after, after.newTaskOptions(), finishKind(finish))
 		if !shortens && hasTasks {
-			s, shortens = findShortening(before, after, before.newTaskOptions(), finishKind(finish))
+			s, shortens = findRetentionReduction(before, after, before.newTaskOptions(), finishKind(finish))
 			s.OnlyExisting = true
 		}
 		switch {
@@ -88,17 +88,17 @@ func findShortenings(before, after retentionPolicy, hasTasks bool) (all []Shorte
 	return all
 }
 
-// findShortening compares the lifetime of a new task under the policy before with the lifetime of a
+// findRetentionReduction compares the lifetime of a new task under the policy before with the lifetime of a
 // task with the options o under the policy after.
-func findShortening(before, after retentionPolicy, o *Options, finish finishKind) (_ Shortening, shortens bool) {
+func findRetentionReduction(before, after retentionPolicy, o *Options, finish finishKind) (_ Shortening, shortens bool) {
 	taskBefore, valuesBefore := before.lifetimes(before.newTaskOptions(), finish)
 	taskAfter, valuesAfter := after.lifetimes(o, finish)
-	byNamedPeriod := taskAfter.Archive < after.archiveFor && after.settings.Archive == nil
-	lowerLimits := !after.coversLimits(before, finish) && valuesAfter.Archive < valuesBefore.Memory
+	byNamedPeriod := taskAfter.Archive < after.archiveRetentionPeriod && after.settings.Archive == nil
+	lowerLimits := !after.hasLimitsAtLeastAsHighAs(before, finish) && valuesAfter.Archive < valuesBefore.Memory
 	switch {
-	case !taskAfter.covers(taskBefore):
+	case !taskAfter.isAtLeastAsLongAs(taskBefore):
 		return Shortening{Before: taskBefore, After: taskAfter, LowerLimits: lowerLimits && taskAfter.Archive == 0, ByNamedPeriod: byNamedPeriod}, true
-	case !valuesAfter.covers(valuesBefore):
+	case !valuesAfter.isAtLeastAsLongAs(valuesBefore):
 		return Shortening{Before: valuesBefore, After: valuesAfter, OnlyValues: true}, true
 	case lowerLimits:
 		return Shortening{Before: valuesBefore, After: valuesAfter, LowerLimits: true, ByNamedPeriod: byNamedPeriod}, true
@@ -128,9 +128,9 @@ func (p retentionPolicy) lifetimes(o *Options, finish finishKind) (task, values 
 	return task, values
 }
 
-// coversLimits reports whether the limits of p on counts and bytes are at least as high as those of
+// hasLimitsAtLeastAsHighAs reports whether the limits of p on counts and bytes are at least as high as those of
 // other.
-func (p retentionPolicy) coversLimits(other retentionPolicy, finish finishKind) bool {
+func (p retentionPolicy) hasLimitsAtLeastAsHighAs(other retentionPolicy, finish finishKind) bool {
 	class := ordinaryRecord
 	if finish == finishedDeadLetter {
 		class = deadLetter

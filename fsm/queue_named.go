@@ -8,22 +8,22 @@ import "github.com/taskraft/taskraft/fsm/feature"
 // queues. Every master reports the same values.
 
 // queueTotals holds the sums of the counters of several queues.
-type queueTotals struct{ submitted, trimmed uint64 }
+type queueTotals struct{ submittedCount, removedTaskCount uint64 }
 
-// markNamedQueue marks a new queue as named, if there are fewer than MaxNamedQueues named queues.
-func (m *Machine) markNamedQueue(q *queueState) {
-	if m.atLevel(feature.NamedQueues) && m.namedQueueCount < MaxNamedQueues {
-		m.editQueue(q).named = true
-		m.namedQueueCount++
+// maybeReportQueueByName marks a new queue as named, if there are fewer than MaxNamedQueues named queues.
+func (m *Machine) maybeReportQueueByName(q *queueState) {
+	if m.atLevel(feature.NamedQueues) && m.queuesReportedByNameCount < MaxNamedQueues {
+		m.editQueue(q).isReportedByName = true
+		m.queuesReportedByNameCount++
 	}
 }
 
-// countUnnamed adds to the combined counters of the queues that monitoring does not report by name.
+// addToUnnamedQueueTotals adds to the combined counters of the queues that monitoring does not report by name.
 // It does nothing if q is reported by name.
-func (m *Machine) countUnnamed(q *queueState, submitted, trimmed uint64) {
-	if m.atLevel(feature.NamedQueues) && !q.rec.named {
-		m.unnamedQueueTotals.submitted += submitted
-		m.unnamedQueueTotals.trimmed += trimmed
+func (m *Machine) addToUnnamedQueueTotals(q *queueState, submitted, trimmed uint64) {
+	if m.atLevel(feature.NamedQueues) && !q.rec.isReportedByName {
+		m.unnamedQueueTotals.submittedCount += submitted
+		m.unnamedQueueTotals.removedTaskCount += trimmed
 	}
 }
 
@@ -31,10 +31,10 @@ func (m *Machine) countUnnamed(q *queueState, submitted, trimmed uint64) {
 // name: how many tasks were ever submitted to them, and how many of their records retention has
 // removed.
 func (m *Machine) UnnamedTotals() (submitted, trimmed uint64) {
-	return m.unnamedQueueTotals.submitted, m.unnamedQueueTotals.trimmed
+	return m.unnamedQueueTotals.submittedCount, m.unnamedQueueTotals.removedTaskCount
 }
 
 // RemovedTotals is like UnnamedTotals for all queues that have been removed.
 func (m *Machine) RemovedTotals() (submitted, trimmed uint64) {
-	return m.removedQueueTotals.submitted, m.removedQueueTotals.trimmed
+	return m.removedQueueTotals.submittedCount, m.removedQueueTotals.removedTaskCount
 }

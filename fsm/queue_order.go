@@ -56,21 +56,21 @@ func (q *queueState) keyOrderPosition(t *Task) index.Key {
 // firstInKeyOrder returns the id of the task that all other tasks of a concurrency key wait for in
 // an ordered queue. It returns 0 if the key has no such task, and while a snapshot is being loaded.
 func (q *queueState) firstInKeyOrder(k *concurrencyKey) uint64 {
-	if q.m.loading {
+	if q.m.isLoadingSnapshot {
 		return 0
 	}
 	it, _ := k.orderedTasks.First()
 	return it.ID
 }
 
-// indexLine implements indexReady for a task of an ordered queue. It updates the task's position
+// indexOrderedTask implements indexReady for a task of an ordered queue. It updates the task's position
 // among the tasks of its concurrency key, of which only the first can be in a ready list.
-func (q *queueState) indexLine(old, t *Task) {
+func (q *queueState) indexOrderedTask(old, t *Task) {
 	from, to := q.keyOrderPosition(old), q.keyOrderPosition(t)
 	if from.ID|to.ID == 0 {
 		return
 	}
-	k := q.taskKey(t)
+	k := q.ensureKeyForTask(t)
 	oldHead := q.firstInKeyOrder(k)
 	if to.ID != 0 && to != from {
 		k.orderedTasks.Add(to)
@@ -80,13 +80,13 @@ func (q *queueState) indexLine(old, t *Task) {
 	}
 	newHead := q.firstInKeyOrder(k)
 	if oldHead == t.ID {
-		q.countFailedHead(old, -1)
+		q.updateBlockingTasks(old, -1)
 	}
 	if newHead == t.ID {
-		q.countFailedHead(t, 1)
+		q.updateBlockingTasks(t, 1)
 	}
-	q.indexReadyExtras(old, t, oldHead == t.ID && old.State == Ready, newHead == t.ID && t.State == Ready)
-	q.updateLineHead(k, t.ID, oldHead, newHead)
+	q.indexReadyGeneralCase(old, t, oldHead == t.ID && old.State == Ready, newHead == t.ID && t.State == Ready)
+	q.reindexFirstTaskOfKey(k, t.ID, oldHead, newHead)
 }
 
 // indexDeferred adds a task of a committed batch that has no record yet to the ordered tasks of its
@@ -99,51 +99,51 @@ func (q *queueState) indexDeferred(id uint64, key string, add bool) {
 	} else {
 		k.orderedTasks.Remove(index.Key{ID: id})
 	}
-	q.updateLineHead(k, id, oldHead, q.firstInKeyOrder(k))
+	q.reindexFirstTaskOfKey(k, id, oldHead, q.firstInKeyOrder(k))
 }
 
-// updateLineHead updates the indexes after a change to one task of a concurrency key in an ordered
+// reindexFirstTaskOfKey updates the indexes after a change to one task of a concurrency key in an ordered
 // queue. oldHead and newHead are the ids of the key's first task before and after the change. It
 // skips the task with the id changed, which the caller indexes itself. If the key has no tasks
 // left, the key is dropped.
-func (q *queueState) updateLineHead(k *concurrencyKey, changed, oldHead, newHead uint64) {
-	if oldHead != newHead && oldHead != changed {
-		q.indexLineHead(oldHead, -1)
+func (q *queueState) reindexFirstTaskOfKey(k *concurrencyKey, changedID, oldFirstID, newFirstID uint64) {
+	if oldFirstID != newFirstID && oldFirstID != changedID {
+		q.indexFirstTaskOfKey(oldFirstID, -1)
 	}
-	if oldHead != newHead && newHead != changed {
-		q.indexLineHead(newHead, 1)
+	if oldFirstID != newFirstID && newFirstID != changedID {
+		q.indexFirstTaskOfKey(newFirstID, 1)
 	}
 	if k.queue != nil && k.orderedTasks.Len() == 0 {
-		q.updateKey(k)
+		q.enforceKeyLimits(k)
 	}
 }
 
-// indexLineHead updates the indexes when a task becomes the first of its concurrency key in an
+// indexFirstTaskOfKey updates the indexes when a task becomes the first of its concurrency key in an
 // ordered queue (sign 1), or stops being the first (sign -1). The task enters or leaves the ready
 // lists if it is Ready, and q.blockingTasks if it has failed. A batch's task that has no record yet
 // is ignored.
-func (q *queueState) indexLineHead(id uint64, sign int) {
+func (q *queueState) indexFirstTaskOfKey(id uint64, sign int) {
 	if id == 0 {
 		return
 	}
 	if t, ok := q.m.tasks.Get(id); ok {
-		q.countFailedHead(t, sign)
-		q.indexInLane(t, sign)
+		q.updateBlockingTasks(t, sign)
+		q.updateReadyTasksOfKey(t, sign)
 	}
 }
 
-// indexInLane adds a Ready task to the ready tasks of its concurrency key if sign is 1, and removes
+// updateReadyTasksOfKey adds a Ready task to the ready tasks of its concurrency key if sign is 1, and removes
 // it if sign is -1. It ignores tasks in other states.
-func (q *queueState) indexInLane(t *Task, sign int) {
+func (q *queueState) updateReadyTasksOfKey(t *Task, sign int) {
 	if t.State == Ready {
-		q.indexReadyExtras(t, t, sign < 0, sign > 0)
+		q.indexReadyGeneralCase(t, t, sign < 0, sign > 0)
 	}
 }
 
-// countFailedHead adds t, the first task of its concurrency key in an ordered queue, to
+// updateBlockingTasks adds t, the first task of its concurrency key in an ordered queue, to
 // q.blockingTasks if sign is 1, and removes it if sign is -1. It ignores a task that has not
 // failed.
-func (q *queueState) countFailedHead(t *Task, sign int) {
+func (q *queueState) updateBlockingTasks(t *Task, sign int) {
 	if t.State == Dead {
 		q.deadBlockingCount += int64(sign)
 	}
@@ -156,13 +156,13 @@ func (q *queueState) countFailedHead(t *Task, sign int) {
 	}
 }
 
-// indexAllLineHeads calls indexLineHead for the heads of all keys.
-func (q *queueState) indexAllLineHeads(sign int) {
+// indexFirstTasksOfAllKeys calls indexFirstTaskOfKey for the heads of all keys.
+func (q *queueState) indexFirstTasksOfAllKeys(sign int) {
 	if q.ordering == Unordered {
 		return
 	}
 	for _, k := range q.keys { // order-free: each key has its own tasks
-		q.indexLineHead(q.firstInKeyOrder(k), sign)
+		q.indexFirstTaskOfKey(q.firstInKeyOrder(k), sign)
 	}
 }
 
@@ -176,7 +176,7 @@ func (m *Machine) changeOrdering(q *queueState, to Ordering) {
 	if from == Unordered {
 		m.admission.beginDeadlockCheck()
 	}
-	q.indexAllLineHeads(-1)
+	q.indexFirstTasksOfAllKeys(-1)
 	for _, k := range q.keys { // order-free: each key is independent
 		k.orderedTasks = index.Sorted{}
 	}
@@ -198,18 +198,18 @@ func (m *Machine) changeOrdering(q *queueState, to Ordering) {
 			m.moveRecord(t, class, m.recordClassOf(t))
 		}
 		if position := q.keyOrderPosition(t); position.ID != 0 {
-			q.taskKey(t).orderedTasks.Add(position)
+			q.ensureKeyForTask(t).orderedTasks.Add(position)
 		}
 		switch {
 		case from == Unordered:
-			q.indexInLane(t, -1)
+			q.updateReadyTasksOfKey(t, -1)
 		case to == Unordered:
-			q.indexInLane(t, 1)
+			q.updateReadyTasksOfKey(t, 1)
 		}
 	}
 	q.ordering = to
-	q.indexAllLineHeads(1)
-	q.updateKeys()
+	q.indexFirstTasksOfAllKeys(1)
+	q.enforceLimitsOfAllKeys()
 }
 
 // findCycleWithKeyOrder returns the indexes of a batch's tasks that wait for each other in a cycle,

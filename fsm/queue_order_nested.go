@@ -10,10 +10,10 @@ import (
 // part of that workflow, ahead of the key's other tasks. At any other time the child waits for the
 // earlier tasks of its key, like any task (S27).
 
-// isNestedUnder reports whether caller, or a workflow that waits for caller, has started and has
+// hasStartedAncestorWithKey reports whether caller, or a workflow that waits for caller, has started and has
 // the given queue and concurrency key. A child of caller with that queue and key is then exempt
 // from the key's order.
-func (m *Machine) isNestedUnder(caller *Task, queue, key string) bool {
+func (m *Machine) hasStartedAncestorWithKey(caller *Task, queue, key string) bool {
 	for n := 0; key != "" && caller != nil && n < maxAncestors; n++ {
 		if caller.Queue == queue && caller.ConcurrencyKey() == key && caller.Attempts > 0 {
 			return true
@@ -23,18 +23,18 @@ func (m *Machine) isNestedUnder(caller *Task, queue, key string) bool {
 	return false
 }
 
-// updateNested recomputes whether an unfinished child task is exempt from the order of its
-// concurrency key (see isNestedUnder). Call it after the task, or a workflow above it, was retried
+// updateKeyOrderExemption recomputes whether an unfinished child task is exempt from the order of its
+// concurrency key (see hasStartedAncestorWithKey). Call it after the task, or a workflow above it, was retried
 // or moved.
-func (m *Machine) updateNested(old *Task) {
+func (m *Machine) updateKeyOrderExemption(old *Task) {
 	if !old.IsChild() || old.ConcurrencyKey() == "" || old.Broadcast() != nil || !m.atLevel(feature.Cascades) || base.Mutated("S27b") {
 		return
 	}
 	caller, _ := m.findWaitingCaller(old.Extras.Follows, old.ID)
-	if nested := m.isNestedUnder(caller, old.Queue, old.ConcurrencyKey()); nested != old.Extras.Nested {
+	if nested := m.hasStartedAncestorWithKey(caller, old.Queue, old.ConcurrencyKey()); nested != old.Extras.Nested {
 		t := *old
 		t.EditExtras().Nested = nested
-		m.exchangeTask(old, &t)
+		m.putTaskWithNewDefinition(old, &t)
 		m.emit(Event{Kind: QueueOpened, Name: t.Queue})
 	}
 }

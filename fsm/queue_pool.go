@@ -12,12 +12,12 @@ import (
 // waiting:
 //
 //	queueState ──► readyPool, by required labels and resources (unrestricted: none)
-//	                 └ classPool, by the capabilities that a session needs
+//	                 └ capabilityGroup, by the capabilities that a session needs
 //	                     └ readyList, one for shared tasks and one for tasks that must run alone
-//	                         ├ withoutKey    tasks without a concurrency key
-//	                         └ firstPerLane  from each lane that is not at its limit, the first
+//	                         ├ keylessTasks    tasks without a concurrency key
+//	                         └ nextTasksOfKeys  from each lane that is not at its limit, the first
 //	                             │           task of each priority
-//	                             └ keyLane, by concurrency key
+//	                             └ keyTaskList, by concurrency key
 //
 // A session examines the first tasks of the ready lists in the pools whose labels and resources it
 // has, and within those in the classes that it can run (queue_class.go). Tasks that a limit per key
@@ -25,53 +25,53 @@ import (
 
 // readyPool holds the ready tasks that require the same labels and request the same resources.
 type readyPool struct {
-	name            string
-	require         []Label
-	needs           []Amount
-	avoidedSessions avoidedSessions
-	label           string // the pool's key in queueState.poolsByLabel; empty if it requires no label
-	tasks           int
-	classIndex
+	name             string
+	requiredLabels   []Label
+	resourceRequests []Amount
+	avoidedSessions  sessionAvoidance
+	label            string // the pool's key in queueState.poolsByLabel; empty if it requires no label
+	taskCount        int
+	capabilityIndex
 }
 
 // readyList holds the ready tasks of a class in the order in which they start.
 type readyList struct {
-	withoutKey   index.Sorted
-	firstPerLane index.Sorted
-	exclusive    bool // the tasks must run alone
-	eligible     int  // tasks that the limits per key allow to start
-	// merged points to the list in which the classIndex combines the ready lists of all its
+	keylessTasks    index.Sorted
+	nextTasksOfKeys index.Sorted
+	tasksRunAlone   bool // the tasks must run alone
+	startableCount  int  // tasks that the limits per key allow to start
+	// mergedList points to the list in which the capabilityIndex combines the ready lists of all its
 	// classes. It holds this list's next task at each priority. It is nil if the index has only one
 	// class.
-	merged *index.Sorted
+	mergedList *index.Sorted
 }
 
 // concurrencyKey is the state of one concurrency key in a queue. It exists while the key has a
 // ready or running task, or any task that has a place in the key's order in an ordered queue.
 type concurrencyKey struct {
-	name              string
-	queue             *queueState // nil once the key is dropped
-	running           int         // the number of RUNNING and STOPPING tasks
-	atLimit           bool
-	opensAt           int64 // the key's time in Machine.throttledKeys, or 0 if absent
-	eligibleOvercount int   // the part of queueState.eligibleOvercount that this key causes
-	// lanes holds the key's ready tasks, in one non-empty keyLane for each ready list.
-	lanes      []*keyLane
-	inlineLane keyLane // storage for one of lanes, because most keys have only one; unused if its list is nil
+	name                     string
+	queue                    *queueState // nil once the key is dropped
+	runningCount             int         // the number of RUNNING and STOPPING tasks
+	atConcurrencyOrRateLimit bool
+	throttledUntil           int64 // the key's time in Machine.throttledKeys, or 0 if absent
+	startableCountExcess     int   // the part of queueState.startableCountExcess that this key causes
+	// taskLists holds the key's ready tasks, in one non-empty keyTaskList for each ready list.
+	taskLists      []*keyTaskList
+	inlineTaskList keyTaskList // storage for one of lanes, because most keys have only one; unused if its list is nil
 
 	// orderedTasks holds the key's tasks in the order in which they must run, if the queue is
 	// ordered. queue_order.go calls it the key's line.
 	orderedTasks index.Sorted
 }
 
-// keyLane holds the ready tasks of one ready list that have the same concurrency key.
-type keyLane struct {
-	pool  *readyPool
-	list  *readyList
-	ready index.Sorted
-	// eligible is how many of these tasks the key's limits allow to start. It is included in
+// keyTaskList holds the ready tasks of one ready list that have the same concurrency key.
+type keyTaskList struct {
+	pool       *readyPool
+	readyList  *readyList
+	readyTasks index.Sorted
+	// startableCount is how many of these tasks the key's limits allow to start. It is included in
 	// list.eligible.
-	eligible int
+	startableCount int
 }
 
 // readyKey returns a task's sort key among the ready tasks.
@@ -85,22 +85,22 @@ func readyKey(t *Task) index.Key {
 
 // listFor returns the ready list of a pool that t belongs to.
 func (q *queueState) listFor(p *readyPool, t *Task) *readyList {
-	c := p.ensureClass(q.m.readyClassOf(t))
+	c := p.ensureGroup(q.m.capabilityGroupKeyOf(t))
 	if runsAlone(t) {
-		return &c.exclusive
+		return &c.soloTasks
 	}
-	return &c.shared
+	return &c.concurrentTasks
 }
 
 // indexReady updates the ready lists, and the number of running tasks per concurrency key.
 func (q *queueState) indexReady(old, t *Task) {
 	switch {
 	case t.Extras.IsPlain() && t.ConcurrencyKey() == "" && !q.fairShare:
-		q.reindexReady(&q.unrestricted, old, t)
+		q.indexReadyKeylessTask(&q.unrestrictedPool, old, t)
 	case q.ordering != Unordered && followsKeyOrder(t):
-		q.indexLine(old, t)
+		q.indexOrderedTask(old, t)
 	default:
-		q.indexReadyExtras(old, t, old.State == Ready, t.State == Ready)
+		q.indexReadyGeneralCase(old, t, old.State == Ready, t.State == Ready)
 	}
 }
 
@@ -111,57 +111,57 @@ func (q *queueState) unindexReady(t *Task) {
 	q.indexReady(t, &removed)
 }
 
-// reindexReady updates the ready list of a pool for a task without a concurrency key.
-func (q *queueState) reindexReady(p *readyPool, old, t *Task) {
+// indexReadyKeylessTask updates the ready list of a pool for a task without a concurrency key.
+func (q *queueState) indexReadyKeylessTask(p *readyPool, old, t *Task) {
 	wasReady, isReady := old.State == Ready, t.State == Ready
-	if wasReady && isReady && old.EligibleAt == t.EligibleAt && runsAlone(old) == runsAlone(t) && !changesClass(old, t) {
+	if wasReady && isReady && old.EligibleAt == t.EligibleAt && runsAlone(old) == runsAlone(t) && !changesRequiredCapabilities(old, t) {
 		return
 	}
 	if wasReady {
 		q.removeReady(p, old)
-		if changesClass(old, t) {
-			p.dropEmptyClass()
+		if changesRequiredCapabilities(old, t) {
+			p.dropEmptyGroup()
 		}
 	}
 	if isReady {
 		q.addReady(p, t)
 	}
-	p.dropEmptyClass()
+	p.dropEmptyGroup()
 }
 
 func (q *queueState) addReady(p *readyPool, t *Task) {
 	f := q.listFor(p, t)
-	f.add(&f.withoutKey, readyKey(t))
+	f.addTask(&f.keylessTasks, readyKey(t))
 	p.countTask(1)
-	q.countEligible(p, f, 1)
+	q.addStartableCount(p, f, 1)
 }
 
 func (q *queueState) removeReady(p *readyPool, t *Task) {
 	f := q.listFor(p, t)
-	f.remove(&f.withoutKey, readyKey(t))
+	f.removeTask(&f.keylessTasks, readyKey(t))
 	p.countTask(-1)
-	q.countEligible(p, f, -1)
+	q.addStartableCount(p, f, -1)
 }
 
-// countEligible adds n to the number of eligible tasks of a ready list, and of its pool and queue.
-func (q *queueState) countEligible(p *readyPool, f *readyList, n int) {
-	f.eligible += n
-	q.eligible += n
-	if !f.exclusive {
-		p.eligible += n
+// addStartableCount adds n to the number of eligible tasks of a ready list, and of its pool and queue.
+func (q *queueState) addStartableCount(p *readyPool, f *readyList, n int) {
+	f.startableCount += n
+	q.startableCount += n
+	if !f.tasksRunAlone {
+		p.startableConcurrentCount += n
 	}
 	if n > 0 {
-		q.eligibleIncreases++
+		q.startableIncreaseCount++
 	}
-	if p != &q.unrestricted {
-		q.restricted += n
+	if p != &q.unrestrictedPool {
+		q.startableWithRequirementsCount += n
 	}
 }
 
-// indexReadyExtras implements indexReady for tasks with extras such as required labels or a
+// indexReadyGeneralCase implements indexReady for tasks with extras such as required labels or a
 // concurrency key, and for all tasks of a fair-share queue. wasListed and isListed specify whether
 // old and t belong in a ready list.
-func (q *queueState) indexReadyExtras(old, t *Task, wasListed, isListed bool) {
+func (q *queueState) indexReadyGeneralCase(old, t *Task, wasInReadyList, isInReadyList bool) {
 	heldDelta := 0
 	if old.IsHeldBySession() != t.IsHeldBySession() {
 		heldDelta = 1
@@ -169,32 +169,32 @@ func (q *queueState) indexReadyExtras(old, t *Task, wasListed, isListed bool) {
 			heldDelta = -1
 		}
 	}
-	if !wasListed && !isListed && heldDelta == 0 {
+	if !wasInReadyList && !isInReadyList && heldDelta == 0 {
 		return
 	}
 	p := q.ensurePool(t)
 	if key := t.ConcurrencyKey(); key == "" && !q.fairShare {
-		q.reindexReady(p, old, t)
+		q.indexReadyKeylessTask(p, old, t)
 	} else {
-		k := q.taskKey(t)
-		if wasListed {
-			k.ensureLane(p, q.listFor(p, old)).remove(q, k, readyKey(old))
+		k := q.ensureKeyForTask(t)
+		if wasInReadyList {
+			k.ensureTaskList(p, q.listFor(p, old)).remove(q, k, readyKey(old))
 			p.countTask(-1)
-			if changesClass(old, t) {
-				p.dropEmptyClass()
+			if changesRequiredCapabilities(old, t) {
+				p.dropEmptyGroup()
 			}
 		}
-		if isListed {
-			k.ensureLane(p, q.listFor(p, t)).add(q, k, readyKey(t))
+		if isInReadyList {
+			k.ensureTaskList(p, q.listFor(p, t)).add(q, k, readyKey(t))
 			p.countTask(1)
 		}
 		if key != "" {
-			k.running += heldDelta
+			k.runningCount += heldDelta
 		}
-		q.updateKey(k)
-		p.dropEmptyClass()
+		q.enforceKeyLimits(k)
+		p.dropEmptyGroup()
 	}
-	if p.tasks == 0 {
+	if p.taskCount == 0 {
 		q.dropPool(p)
 	}
 }
@@ -205,13 +205,13 @@ func (q *queueState) indexReadyExtras(old, t *Task, wasListed, isListed bool) {
 func (q *queueState) ensurePool(t *Task) *readyPool {
 	x, name := t.Extras, poolKey(t)
 	if name == "" {
-		return &q.unrestricted
+		return &q.unrestrictedPool
 	}
 	if p := q.pools[name]; p != nil {
 		return p
 	}
-	p := &readyPool{name: name, require: x.Require, needs: x.Needs, avoidedSessions: avoidedSessionsOf(t)}
-	q.avoidingPools += min(len(x.Avoids), 1)
+	p := &readyPool{name: name, requiredLabels: x.Require, resourceRequests: x.Needs, avoidedSessions: sessionAvoidanceOf(t)}
+	q.poolsAvoidingSessionsCount += min(len(x.Avoids), 1)
 	fewest := math.MaxInt
 	for _, label := range x.Require {
 		pair := string(label.Append(nil))
@@ -230,11 +230,11 @@ func (q *queueState) ensurePool(t *Task) *readyPool {
 
 // dropPool removes an empty pool, unless it is the unrestricted pool.
 func (q *queueState) dropPool(p *readyPool) {
-	if p == &q.unrestricted {
+	if p == &q.unrestrictedPool {
 		return
 	}
 	delete(q.pools, p.name)
-	q.avoidingPools -= min(len(p.avoidedSessions.sessions), 1)
+	q.poolsAvoidingSessionsCount -= min(len(p.avoidedSessions.avoidedSessionIDs), 1)
 	others := q.poolsByLabel[p.label]
 	if i := slices.Index(others, p); len(others) > 1 {
 		q.poolsByLabel[p.label] = slices.Delete(others, i, i+1)
@@ -251,7 +251,7 @@ func (q *queueState) forEachMatchingPool(s *sessionState, f func(*readyPool)) {
 	}
 	visit := func(pools []*readyPool) {
 		for _, p := range pools {
-			if s.hasLabels(p.require) && s.canEverFit(p.needs) && !q.shouldSkipSession(s, p.avoidedSessions, p.require, p.needs) {
+			if s.hasLabels(p.requiredLabels) && s.canEverFit(p.resourceRequests) && !q.shouldSkipSession(s, p.avoidedSessions, p.requiredLabels, p.resourceRequests) {
 				f(p)
 			}
 		}
@@ -259,33 +259,33 @@ func (q *queueState) forEachMatchingPool(s *sessionState, f func(*readyPool)) {
 	for _, pair := range s.labelKeys {
 		visit(q.poolsByLabel[pair])
 	}
-	if len(s.rec.Has) > 0 || q.avoidingPools > 0 {
+	if len(s.rec.Has) > 0 || q.poolsAvoidingSessionsCount > 0 {
 		visit(q.poolsByLabel[""])
 	}
 }
 
 // firstReady returns the first task of a ready list. The ID is 0 if the list is empty.
 func (q *queueState) firstReady(f *readyList) index.Key {
-	if f.firstPerLane.Len() == 0 && q.ageing == 0 {
-		it, _ := f.withoutKey.First()
+	if f.nextTasksOfKeys.Len() == 0 && q.ageingInterval == 0 {
+		it, _ := f.keylessTasks.First()
 		return it
 	}
-	return q.earlier(q.firstIn(&f.withoutKey), q.firstIn(&f.firstPerLane))
+	return q.pickEarlierTask(q.nextTaskToStartIn(&f.keylessTasks), q.nextTaskToStartIn(&f.nextTasksOfKeys))
 }
 
-// earlier returns whichever of two tasks starts first.
-func (q *queueState) earlier(a, b index.Key) index.Key {
+// pickEarlierTask returns whichever of two tasks starts first.
+func (q *queueState) pickEarlierTask(a, b index.Key) index.Key {
 	if q.startsBefore(a, b) {
 		return a
 	}
 	return b
 }
 
-// firstIn returns the task of a sorted list that starts first. With ageing, it compares the first
+// nextTaskToStartIn returns the task of a sorted list that starts first. With ageing, it compares the first
 // tasks of all priorities.
-func (q *queueState) firstIn(s *index.Sorted) index.Key {
+func (q *queueState) nextTaskToStartIn(s *index.Sorted) index.Key {
 	best, ok := s.First()
-	if q.ageing == 0 || !ok {
+	if q.ageingInterval == 0 || !ok {
 		return best
 	}
 	for it, ok := s.NextPriority(best); ok; it, ok = s.NextPriority(it) {
@@ -303,7 +303,7 @@ func (q *queueState) startsBefore(a, b index.Key) bool {
 	if a.ID == 0 || b.ID == 0 {
 		return a.ID != 0
 	}
-	if q.ageing != 0 && a.Priority != b.Priority {
+	if q.ageingInterval != 0 && a.Priority != b.Priority {
 		x, y := a.At-q.ageingCredit(a.Priority), b.At-q.ageingCredit(b.Priority)
 		if x != y {
 			return x < y
@@ -318,15 +318,15 @@ func (q *queueState) startsBefore(a, b index.Key) bool {
 // ageingCredit converts a priority into the equivalent waiting time. With ageing, a task is ordered
 // as if it had waited that much longer.
 func (q *queueState) ageingCredit(priority int32) int64 {
-	return int64(min(max(priority, -maxAgeingSteps), maxAgeingSteps)) * q.ageing
+	return int64(min(max(priority, -maxAgeingSteps), maxAgeingSteps)) * q.ageingInterval
 }
 
 // agedPriority returns a task's priority, raised by the time that it has waited.
 func (q *queueState) agedPriority(it index.Key, now int64) int64 {
-	if q.ageing == 0 || base.Mutated("W4") {
+	if q.ageingInterval == 0 || base.Mutated("W4") {
 		return int64(it.Priority)
 	}
-	return int64(it.Priority) + (now-it.At)/q.ageing
+	return int64(it.Priority) + (now-it.At)/q.ageingInterval
 }
 
 // runsAlone reports whether so many sessions were lost while running t that it must run alone.

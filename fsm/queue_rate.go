@@ -9,16 +9,16 @@ import (
 )
 
 // The rate limit of a queue is a token bucket on the state machine's clock. It is stored as a
-// single time, as in the generic cell rate algorithm (GCRA). queueRecord.rateFullAt is the time at
-// which all tokens taken so far have been replenished. A task may start while rateFullAt is at most
+// single time, as in the generic cell rate algorithm (GCRA). queueRecord.tokenBucketFullAt is the time at
+// which all tokens taken so far have been replenished. A task may start while tokenBucketFullAt is at most
 // burst−1 token intervals ahead of now.
 
 // tokenRate is a rate limit in a form that is fast to use. interval is 0 if there is no limit.
 type tokenRate struct {
-	// interval is the time that the bucket takes to gain one token. It is rounded up, so that the
+	// timePerToken is the time that the bucket takes to gain one token. It is rounded up, so that the
 	// rate is never exceeded.
-	interval    int64
-	burstWindow int64 // the time that the bucket takes to gain burst−1 tokens
+	timePerToken int64
+	burstWindow  int64 // the time that the bucket takes to gain burst−1 tokens
 }
 
 func newTokenRate(r *fsmpb.RateLimit) tokenRate {
@@ -27,17 +27,17 @@ func newTokenRate(r *fsmpb.RateLimit) tokenRate {
 	}
 	tokens, period := int64(max(r.GetTokens(), 1)), max(r.GetPeriod(), 1)
 	interval := (period-1)/tokens + 1
-	return tokenRate{interval: interval, burstWindow: saturatingMul(interval, int64(max(r.GetBurst(), 1))-1)}
+	return tokenRate{timePerToken: interval, burstWindow: saturatingMul(interval, int64(max(r.GetBurst(), 1))-1)}
 }
 
 // availableRateTokens returns how many tasks a queue's rate limit allows to start now. The queue
 // must have a rate limit.
 func (m *Machine) availableRateTokens(q *queueState) int {
-	credit := base.AddTime(m.now, q.rate.burstWindow) - max(q.rec.rateFullAt, m.now)
+	credit := base.AddTime(m.now, q.rate.burstWindow) - max(q.rec.tokenBucketFullAt, m.now)
 	if credit < 0 {
 		return 0
 	}
-	return int(min(credit/q.rate.interval+1, math.MaxInt32))
+	return int(min(credit/q.rate.timePerToken+1, math.MaxInt32))
 }
 
 // takeRateToken takes a token from the queue's bucket when a task starts. If that empties the
@@ -45,26 +45,26 @@ func (m *Machine) availableRateTokens(q *queueState) int {
 // event, the leader might not check the queue again.
 func (m *Machine) takeRateToken(q *queueState) {
 	rec := m.editQueue(q)
-	rec.rateFullAt = base.AddTime(max(rec.rateFullAt, m.now), q.rate.interval)
+	rec.tokenBucketFullAt = base.AddTime(max(rec.tokenBucketFullAt, m.now), q.rate.timePerToken)
 	m.updateRateTokenDue(q)
 }
 
 // updateRateTokenDue updates the time at which a tick must announce the queue's next token.
 func (m *Machine) updateRateTokenDue(q *queueState) {
 	nextTokenAt := int64(0)
-	if q.rate.interval != 0 && m.availableRateTokens(q) == 0 {
-		nextTokenAt = q.rec.rateFullAt - q.rate.burstWindow
+	if q.rate.timePerToken != 0 && m.availableRateTokens(q) == 0 {
+		nextTokenAt = q.rec.tokenBucketFullAt - q.rate.burstWindow
 	}
 	if nextTokenAt != q.rec.nextTokenAt {
-		m.setNameDue(dueToken, q.rec.name, q.rec.nextTokenAt, nextTokenAt)
+		m.setNamedDeadline(dueRateLimitRefill, q.rec.name, q.rec.nextTokenAt, nextTokenAt)
 		m.editQueue(q).nextTokenAt = nextTokenAt
 	}
 }
 
 // announceRateToken emits the event that a queue has a rate token again.
 func (m *Machine) announceRateToken(q *queueState) {
-	m.budget--
-	m.setNameDue(dueToken, q.rec.name, q.rec.nextTokenAt, 0)
+	m.workBudget--
+	m.setNamedDeadline(dueRateLimitRefill, q.rec.name, q.rec.nextTokenAt, 0)
 	m.editQueue(q).nextTokenAt = 0
 	m.emit(Event{Kind: QueueOpened, Name: q.rec.name})
 }
@@ -76,8 +76,8 @@ func (m *Machine) changeRate(q *queueState, r tokenRate) {
 		return
 	}
 	q.rate = r
-	if r.interval != 0 {
-		m.editQueue(q).rateFullAt = min(q.rec.rateFullAt, base.AddTime(base.AddTime(m.now, r.burstWindow), r.interval))
+	if r.timePerToken != 0 {
+		m.editQueue(q).tokenBucketFullAt = min(q.rec.tokenBucketFullAt, base.AddTime(base.AddTime(m.now, r.burstWindow), r.timePerToken))
 	}
 	m.updateRateTokenDue(q)
 }

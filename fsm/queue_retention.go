@@ -18,7 +18,7 @@ const trimsPerFinish = 4
 func (m *Machine) trimOverLimits(q *queueState) {
 	// While records are still being moved between retention lists, a needed record may be in a list
 	// of removable records.
-	if m.retention.relistings.Len() > 0 {
+	if m.retention.repositionJobs.Len() > 0 {
 		m.retention.indexQueue(q)
 		return
 	}
@@ -50,11 +50,11 @@ func (m *Machine) trimDue(q *queueState) {
 // within the entry's budget. It reports whether it removed any.
 func (m *Machine) trimLists(q *queueState) (removed bool) {
 	for class := range numRecordClasses {
-		for m.budget > 0 && q.retained[class].order.Len() > 0 {
+		for m.workBudget > 0 && q.retentionLists[class].removalOrder.Len() > 0 {
 			if at := q.nextTrimAt(class); at == 0 || at > m.now {
 				break
 			}
-			m.budget--
+			m.workBudget--
 			m.trimNext(q, class)
 			removed = true
 		}
@@ -65,7 +65,7 @@ func (m *Machine) trimLists(q *queueState) (removed bool) {
 // hasTrimmable reports whether any of the queue's lists has a record that can be removed.
 func (q *queueState) hasTrimmable() bool {
 	for class := range numRecordClasses {
-		if q.retained[class].order.Len() > 0 {
+		if q.retentionLists[class].removalOrder.Len() > 0 {
 			return true
 		}
 	}
@@ -76,9 +76,9 @@ func (q *queueState) hasTrimmable() bool {
 // removes one of its targets, until the broadcast itself can be removed.
 func (m *Machine) trimNext(q *queueState, class recordClass) {
 	reason := q.trimReason(class)
-	it, _ := q.retained[class].order.First()
+	it, _ := q.retentionLists[class].removalOrder.First()
 	if reason == TrimBytes && m.lastExceedsByteLimit(q, class) {
-		it = q.retained[class].order.Last()
+		it = q.retentionLists[class].removalOrder.Last()
 	}
 	t := m.taskToTrim(q, class, it)
 	if last := m.lastTarget(t); last != nil {
@@ -101,9 +101,9 @@ func (m *Machine) trimNext(q *queueState, class recordClass) {
 func (m *Machine) taskToTrim(q *queueState, class recordClass, it index.Key) *Task {
 	summary, ok := m.tasks.Summary(it.ID)
 	if !ok || class != ordinaryRecord || it.At == math.MaxInt64 { // the finish time cannot be derived from an expiry that has overflowed
-		return m.entryBuffers.read(m.tasks, it.ID)
+		return m.entryBuffers.readTaskWithoutPayload(m.tasks, it.ID)
 	}
-	finishedAt := it.At - q.indexedAgeLimit(m.summarizer.OptionsOf(summary), it.ID)
+	finishedAt := it.At - q.ageLimitUsedForPosition(m.summarizer.OptionsOf(summary), it.ID)
 	return m.summarizer.StandIn(it.ID, summary, finishedAt, m.entryBuffers.next())
 }
 
@@ -117,7 +117,7 @@ func (m *Machine) lastExceedsByteLimit(q *queueState, class recordClass) bool {
 	if !limit.countsBlobs || !m.atLevel(feature.Weights) {
 		return false
 	}
-	return !limit.allows(m.retainedSizeOf(m.tasks.Head(q.retained[class].order.Last().ID)))
+	return !limit.allows(m.retainedSizeOf(m.tasks.Head(q.retentionLists[class].removalOrder.Last().ID)))
 }
 
 // TrimReason is the reason why retention has removed a record.
@@ -133,7 +133,7 @@ const (
 
 // trimReason returns the reason for which the queue's next record of a class would be removed.
 func (q *queueState) trimReason(class recordClass) TrimReason {
-	k := &q.retained[class]
+	k := &q.retentionLists[class]
 	count, bytes := q.policy().classLimits(class)
 	switch {
 	case q.rec.deleting:
@@ -152,22 +152,22 @@ func (q *queueState) trimReason(class recordClass) TrimReason {
 // discardRecord removes the record of a finished task, counts it as trimmed, and emits the
 // TaskTrimmed event.
 func (m *Machine) discardRecord(q *queueState, t *Task, reason TrimReason) {
-	m.retention.trimmed++
+	m.retention.removedTaskCount++
 	rec := m.editQueue(q)
-	rec.trimmed++
-	m.countUnnamed(q, 0, 1)
+	rec.removedTaskCount++
+	m.addToUnnamedQueueTotals(q, 0, 1)
 	if reason != TrimAge && m.atLevel(feature.ClusterRetention) {
 		rec.trimmedBy[reason]++
 	}
-	held := m.entryBuffers.hold(m.tasks, t.ID)
-	m.drop(q, t)
+	held := m.entryBuffers.newRemovedTaskRef(m.tasks, t.ID)
+	m.removeFinishedTask(q, t)
 	if !t.Extras.IsPlain() {
 		m.blobs.onTaskRemoved(t, reason)
 	}
 	if reason == TrimDeleted {
 		m.onTaskDeleted(t)
 	}
-	e := Event{Kind: TaskTrimmed, Task: t, Trim: reason, held: held}
+	e := Event{Kind: TaskTrimmed, Task: t, Trim: reason, removedTaskRecord: held}
 	m.markForArchive(q, &e)
 	m.emit(e)
 	if q.finishedCount() == 0 {
@@ -179,7 +179,7 @@ func (m *Machine) discardRecord(q *queueState, t *Task, reason TrimReason) {
 // regardless of its age. That is the case if the list has a removable record, and either the list
 // exceeds its limits or the queue is being deleted.
 func (q *queueState) isOverLimit(class recordClass) bool {
-	return q.retained[class].order.Len() > 0 && q.trimReason(class) != TrimAge
+	return q.retentionLists[class].removalOrder.Len() > 0 && q.trimReason(class) != TrimAge
 }
 
 // nextTrimAt returns the time at which the queue next has a record of a class to remove, or 0 for
@@ -192,7 +192,7 @@ func (q *queueState) nextTrimAt(class recordClass) int64 {
 	if q.isOverLimit(class) || (q.rec.deleting && class == ordinaryRecord) {
 		return 1
 	}
-	it, _ := q.retained[class].order.First()
+	it, _ := q.retentionLists[class].removalOrder.First()
 	return it.At
 }
 

@@ -16,7 +16,7 @@ import (
 // retained records. Excess records are removed as further tasks finish, and by ticks.
 func (m *Machine) setRetention(c *fsmpb.SetRetention) Result {
 	if c != nil && c.BlobBytes != nil {
-		m.blobs.limit = *c.BlobBytes
+		m.blobs.configuredLimitBytes = *c.BlobBytes
 	} else {
 		m.retention.maxCount = c.GetCount()
 	}
@@ -45,7 +45,7 @@ func (m *Machine) FinishedTasks() (n int) {
 // at least one of them can be removed.
 func (m *Machine) exceedsClusterRetention(class recordClass) bool {
 	return m.retention.counts[class] > 0 && uint64(m.retention.counts[class]) > m.RetainCount() &&
-		m.atLevel(feature.ClusterRetention) && class != pinnedRecord && m.retention.dueQueues[class].Len() > 0
+		m.atLevel(feature.ClusterRetention) && class != pinnedRecord && m.retention.queuesByNextRemoval[class].Len() > 0
 }
 
 // trimCluster removes at most n records that exceed the cluster-wide limit, and returns how many it
@@ -54,7 +54,7 @@ func (m *Machine) trimCluster(n int) (removed int) {
 	for class := range numRecordClasses {
 		for ; removed < n && m.exceedsClusterRetention(class); removed++ {
 			q := m.queueToTrim(class)
-			if q.retained[class].order.Len() == 0 { // the queue is empty and waits for a tick to delete it
+			if q.retentionLists[class].removalOrder.Len() == 0 { // the queue is empty and waits for a tick to delete it
 				break
 			}
 			m.trimNext(q, class)
@@ -70,7 +70,7 @@ func (m *Machine) trimCluster(n int) (removed int) {
 // evicts the tasks of a smaller queue (S56). Below feature level 7, that last choice is the queue
 // whose next record expires first.
 func (m *Machine) queueToTrim(class recordClass) *queueState {
-	first := m.retention.dueQueues[class][0]
+	first := m.retention.queuesByNextRemoval[class][0]
 	if first.key <= m.now || !m.atLevel(feature.FairRetention) || base.Mutated("S56b") {
 		return first.queue
 	}

@@ -14,11 +14,13 @@ type queueHeapEntry struct {
 
 // heapSlot is a queue's back reference to its entry in one heap.
 type heapSlot struct {
-	key   int64 // 0 if the queue is not in the heap
-	index int
+	key       int64 // 0 if the queue is not in the heap
+	heapIndex int
 }
 
-func (e *queueHeapEntry) dueName() dueName { return dueName{e.key, dueQueue, e.queue.rec.name} }
+func (e *queueHeapEntry) toNamedDeadline() namedDeadline {
+	return namedDeadline{e.key, dueQueueRetention, e.queue.rec.name}
+}
 
 // set changes the key of a queue, and adds the queue if necessary. A key of 0 removes the queue.
 func (h *queueHeap) set(q *queueState, slot *heapSlot, key int64) {
@@ -29,10 +31,10 @@ func (h *queueHeap) set(q *queueState, slot *heapSlot, key int64) {
 	case oldKey == 0:
 		heap.Push(h, queueHeapEntry{key, q, slot})
 	case key == 0:
-		heap.Remove(h, slot.index)
+		heap.Remove(h, slot.heapIndex)
 	default:
-		(*h)[slot.index].key = key
-		heap.Fix(h, slot.index)
+		(*h)[slot.heapIndex].key = key
+		heap.Fix(h, slot.heapIndex)
 	}
 }
 
@@ -51,13 +53,13 @@ func (h *queueHeap) Less(i, j int) bool {
 func (h *queueHeap) Swap(i, j int) {
 	all := *h
 	all[i], all[j] = all[j], all[i]
-	all[i].slot.index = i
-	all[j].slot.index = j
+	all[i].slot.heapIndex = i
+	all[j].slot.heapIndex = j
 }
 
 func (h *queueHeap) Push(entry any) {
 	e := entry.(queueHeapEntry)
-	e.slot.index = len(*h)
+	e.slot.heapIndex = len(*h)
 	*h = append(*h, e)
 }
 

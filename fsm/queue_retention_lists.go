@@ -33,11 +33,11 @@ const (
 // retentionList holds a queue's finished tasks that have the same recordClass, such as its dead
 // letters.
 type retentionList struct {
-	order    index.Sorted // the records that retention may remove, in the order of removal
-	count    int64
-	size     retainedSize
-	byDue    heapSlot // the queue's position in the heap retentionState.dueQueues
-	byLength heapSlot // the queue's position in the heap retentionState.longestQueues
+	removalOrder   index.Sorted // the records that retention may remove, in the order of removal
+	count          int64
+	size           retainedSize
+	expiryHeapSlot heapSlot // the queue's position in the heap retentionState.queuesByNextRemoval
+	lengthHeapSlot heapSlot // the queue's position in the heap retentionState.longestQueues
 }
 
 // recordClassOf returns the class of a task's record. Targets are removed with their broadcast, so
@@ -52,14 +52,14 @@ func (m *Machine) recordClassOf(t *Task) recordClass {
 	if !t.State.Terminal() {
 		return ordinaryRecord
 	}
-	switch pin := m.retention.strongestPin(t); {
-	case pin == firmPin, m.blocksKey(t):
+	switch pin := m.retention.strongestProtection(t); {
+	case pin == pinWhileUnfinished, m.blocksKey(t):
 		return pinnedRecord
 	case t.State == Dead:
 		return deadLetter
 	case wasCancelledWithParent(t):
 		return cancelledDependent
-	case pin == loosePin:
+	case pin == pinForRetry:
 		return keptForRetry
 	}
 	return ordinaryRecord
@@ -68,7 +68,7 @@ func (m *Machine) recordClassOf(t *Task) recordClass {
 // retentionKey returns a record's key in its retention list. The key's At is the time at which the
 // record expires.
 func (q *queueState) retentionKey(class recordClass, t *Task) index.Key {
-	retain := q.indexedAgeLimit(t.Options, t.ID)
+	retain := q.ageLimitUsedForPosition(t.Options, t.ID)
 	switch {
 	case class == ordinaryRecord:
 	case class == pinnedRecord:
@@ -76,11 +76,11 @@ func (q *queueState) retentionKey(class recordClass, t *Task) index.Key {
 	case q.m.retention.awaitsRetry(class, t):
 		retain = unlimitedAge
 	case class != keptForRetry:
-		return index.Key{At: q.deadLimitsFor(t).expiry(t), ID: t.ID}
+		return index.Key{At: q.deadLimitsUsedForPosition(t).expiry(t), ID: t.ID}
 	// This record needs a finite age limit. A cancelled task and its batch keep each other from
 	// being removed, so both would otherwise stay.
 	default:
-		retain = max(retain, q.deadLimitsFor(t).age)
+		retain = max(retain, q.deadLimitsUsedForPosition(t).maxAge)
 	}
 	return index.Key{At: base.AddTime(t.FinishedAt, retain), ID: t.ID}
 }
@@ -119,14 +119,14 @@ func (m *Machine) moveRecord(t *Task, from, to recordClass) {
 	if from != to {
 		q := m.queueStates[t.Queue]
 		m.removeRetained(q, from, t)
-		m.readdRetained(q, t, from, to)
+		m.reinsertInRetentionList(q, t, from, to)
 	}
 }
 
-// readdRetained puts a record back after the caller has removed it from a retention list. from is
+// reinsertInRetentionList puts a record back after the caller has removed it from a retention list. from is
 // the old list and to is the new one, which may be the same. If t is a broadcast, its per-worker
 // tasks move with it.
-func (m *Machine) readdRetained(q *queueState, t *Task, from, to recordClass) {
+func (m *Machine) reinsertInRetentionList(q *queueState, t *Task, from, to recordClass) {
 	m.addRetained(q, to, t)
 	if from != to && t.Broadcast() != nil {
 		m.moveTargets(q, t, from, to)
@@ -148,15 +148,15 @@ func (m *Machine) addRetained(q *queueState, class recordClass, t *Task) {
 	if !t.State.Terminal() {
 		return
 	}
-	k := &q.retained[class]
+	k := &q.retentionLists[class]
 	m.retention.counts[class]++
 	k.count++
 	k.size = k.size.plus(m.retainedSizeOf(t))
 	if isTrimmable(t) {
-		k.order.Add(q.retentionKey(class, t))
+		k.removalOrder.Add(q.retentionKey(class, t))
 		m.blobs.addEvictable(t, class)
 	}
-	q.countNeededChildResult(class, t, 1)
+	q.updateNeededChildResultCount(class, t, 1)
 }
 
 // removeRetained is the inverse of addRetained.
@@ -164,15 +164,15 @@ func (m *Machine) removeRetained(q *queueState, class recordClass, t *Task) {
 	if !t.State.Terminal() {
 		return
 	}
-	k := &q.retained[class]
+	k := &q.retentionLists[class]
 	m.retention.counts[class]--
 	k.count--
 	k.size = k.size.minus(m.retainedSizeOf(t))
 	if isTrimmable(t) {
-		k.order.Remove(q.retentionKey(class, t))
+		k.removalOrder.Remove(q.retentionKey(class, t))
 		m.blobs.removeEvictable(t, class)
 	}
-	q.countNeededChildResult(class, t, -1)
+	q.updateNeededChildResultCount(class, t, -1)
 }
 
 // reorderDeadLetters rebuilds the order of a queue's lists of dead letters from the current limits.
@@ -180,11 +180,11 @@ func (m *Machine) removeRetained(q *queueState, class recordClass, t *Task) {
 func (m *Machine) reorderDeadLetters(q *queueState) {
 	for class := deadLetter; class < pinnedRecord; class++ {
 		var order index.Sorted
-		for it := range q.retained[class].order.From(index.Key{}) {
+		for it := range q.retentionLists[class].removalOrder.From(index.Key{}) {
 			t, _ := m.tasks.Get(it.ID)
 			order.Add(q.retentionKey(class, t))
 		}
-		q.retained[class].order = order
+		q.retentionLists[class].removalOrder = order
 	}
 }
 
@@ -205,7 +205,7 @@ func (m *Machine) separateDeadLetters() {
 func (m *Machine) raiseDeadLimits(oldLevel uint16) {
 	m.queues.Scan(func(name string, rec *queueRecord) bool {
 		q := m.queueStates[name]
-		if deadLimitsFromSettings(rec.settings, oldLevel).age != q.deadLimits().age {
+		if deadLimitsFromSettings(rec.settings, oldLevel).maxAge != q.deadLimits().maxAge {
 			m.reorderDeadLetters(q)
 		}
 		m.retention.indexQueue(q)
@@ -216,8 +216,8 @@ func (m *Machine) raiseDeadLimits(oldLevel uint16) {
 // retainedBytes returns the total size of the queue's records of finished tasks, including their
 // blobs.
 func (q *queueState) retainedBytes() (n int64) {
-	for i := range q.retained {
-		n += q.retained[i].size.records + q.retained[i].size.blobs
+	for i := range q.retentionLists {
+		n += q.retentionLists[i].size.recordBytes + q.retentionLists[i].size.blobBytes
 	}
 	return n
 }

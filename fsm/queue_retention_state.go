@@ -11,27 +11,27 @@ import (
 // retentionState holds the cluster-wide state of retention. Each queueState lists its own finished
 // tasks.
 type retentionState struct {
-	maxCount uint64 // the cluster-wide limit on retained records; 0 means the default
-	trimmed  uint64 // how many tasks were ever removed
-	// relistings holds the jobs in progress that move records within the retention lists, after an
+	maxCount         uint64 // the cluster-wide limit on retained records; 0 means the default
+	removedTaskCount uint64 // how many tasks were ever removed
+	// repositionJobs holds the jobs in progress that move records within the retention lists, after an
 	// age limit or the protection of a batch's tasks has changed (see queue_relist.go).
-	relistings ordered.Map[string, *fsmpb.Relisting]
+	repositionJobs ordered.Map[string, *fsmpb.Relisting]
 
 	// Indexes.
-	counts    [numRecordClasses]int64     // finished tasks over all queues
-	dueQueues [numRecordClasses]queueHeap // ordered by the time at which each queue's next record is removed
-	// longestQueues orders the queues of dueQueues by their number of removable records, highest
+	counts              [numRecordClasses]int64     // finished tasks over all queues
+	queuesByNextRemoval [numRecordClasses]queueHeap // ordered by the time at which each queue's next record is removed
+	// longestQueues orders the queues of queuesByNextRemoval by their number of removable records, highest
 	// first. Its keys are negated, because it is a min-heap.
 	longestQueues   [numRecordClasses]queueHeap
-	highLimitQueues ordered.Set[dueName] // the queues whose own limits exceed DefaultRetainAll, ordered by that limit
-	pinnedTasks     map[uint64]pinCounts // reference counts of the tasks whose records others need; see task_inputs.go
-	pinnedBatches   map[uint64]pinCounts // pins on all tasks of a batch
+	highLimitQueues ordered.Set[namedDeadline] // the queues whose own limits exceed DefaultRetainAll, ordered by that limit
+	pinnedTasks     map[uint64]pinCounts       // reference counts of the tasks whose records others need; see task_inputs.go
+	pinnedBatches   map[uint64]pinCounts       // pins on all tasks of a batch
 }
 
 func newRetentionState() retentionState {
 	return retentionState{
-		relistings:      ordered.NewMap[string, *fsmpb.Relisting](),
-		highLimitQueues: newDueNames(),
+		repositionJobs:  ordered.NewMap[string, *fsmpb.Relisting](),
+		highLimitQueues: newNamedDeadlineSet(),
 		pinnedTasks:     make(map[uint64]pinCounts),
 		pinnedBatches:   make(map[uint64]pinCounts),
 	}
@@ -40,8 +40,8 @@ func newRetentionState() retentionState {
 // snapshot adds everything except the indexes to meta.
 func (x *retentionState) snapshot(meta *fsmpb.Meta) {
 	meta.RetainCount = x.maxCount
-	meta.TrimmedTotal = x.trimmed
-	for _, r := range x.relistings.Values() {
+	meta.TrimmedTotal = x.removedTaskCount
+	for _, r := range x.repositionJobs.Values() {
 		meta.Relistings = append(meta.Relistings, proto.CloneOf(r))
 	}
 }
@@ -49,9 +49,9 @@ func (x *retentionState) snapshot(meta *fsmpb.Meta) {
 // loadMeta restores the fields that retentionState.snapshot has added to meta.
 func (x *retentionState) loadMeta(meta *fsmpb.Meta) {
 	x.maxCount = meta.RetainCount
-	x.trimmed = meta.TrimmedTotal
+	x.removedTaskCount = meta.TrimmedTotal
 	for _, r := range meta.Relistings {
-		x.relistings.Set(relistingKey(r), r)
+		x.repositionJobs.Set(repositionJobKey(r), r)
 	}
 }
 
@@ -63,13 +63,13 @@ func (x *retentionState) addToHash(h base.Hash) base.Hash {
 }
 
 // hasWork reports whether ticks still have to move records to new positions in the retention lists.
-func (x *retentionState) hasWork() bool { return x.relistings.Len() > 0 }
+func (x *retentionState) hasWork() bool { return x.repositionJobs.Len() > 0 }
 
 // nextDue returns the queue whose next finished task expires first, if there is one.
-func (x *retentionState) nextDue() (next dueName, ok bool) {
-	for _, queues := range x.dueQueues {
-		if len(queues) > 0 && (!ok || queues[0].dueName().before(next)) {
-			next = queues[0].dueName()
+func (x *retentionState) nextDue() (next namedDeadline, ok bool) {
+	for _, queues := range x.queuesByNextRemoval {
+		if len(queues) > 0 && (!ok || queues[0].toNamedDeadline().before(next)) {
+			next = queues[0].toNamedDeadline()
 			ok = true
 		}
 	}
@@ -84,16 +84,16 @@ func (x *retentionState) finishedTasks() (n int64) {
 	return n
 }
 
-// strongestPin returns how strongly t's record is protected from retention because others need it.
+// strongestProtection returns how strongly t's record is protected from retention because others need it.
 // It is the stronger of the protection of t itself and that of all tasks in t's batch.
-func (x *retentionState) strongestPin(t *Task) pinStrength {
+func (x *retentionState) strongestProtection(t *Task) pinStrength {
 	p := noPin
 	if len(x.pinnedTasks) > 0 {
 		p = x.pinnedTasks[t.ID].strongest()
 	}
 	if !t.Extras.IsPlain() && t.Extras.Batch != 0 {
 		batchPin := x.pinnedBatches[t.Extras.Batch].strongest()
-		p = max(p, pinStrength(x.valueAppliedToTask(relistedValue{batch: t.Extras.Batch}, t.ID, int64(batchPin))))
+		p = max(p, pinStrength(x.settingUsedForPosition(retentionSettingID{batch: t.Extras.Batch}, t.ID, int64(batchPin))))
 	}
 	return p
 }
@@ -102,17 +102,17 @@ func (x *retentionState) strongestPin(t *Task) pinStrength {
 // task would need it if it were retried. That task would either read t's result, or resume t as its
 // child.
 func (x *retentionState) awaitsRetry(class recordClass, t *Task) bool {
-	return (class == keptForRetry && t.State == Succeeded) || (t.IsChild() && x.strongestPin(t) == loosePin)
+	return (class == keptForRetry && t.State == Succeeded) || (t.IsChild() && x.strongestProtection(t) == pinForRetry)
 }
 
-// valueAppliedToTask returns the value of v from which the position of the task id in the retention
+// settingUsedForPosition returns the value of v from which the position of the task id in the retention
 // lists was computed. That is normally current. After v has changed, records are moved over several
 // entries, and those that have not moved yet still have the old value.
-func (x *retentionState) valueAppliedToTask(v relistedValue, id uint64, current int64) int64 {
-	if x.relistings.Len() == 0 {
+func (x *retentionState) settingUsedForPosition(setting retentionSettingID, id uint64, current int64) int64 {
+	if x.repositionJobs.Len() == 0 {
 		return current
 	}
-	switch r, ok := x.relistings.Get(v.key()); {
+	switch r, ok := x.repositionJobs.Get(setting.key()); {
 	case !ok:
 		return current
 	case id <= r.Next:
@@ -137,22 +137,22 @@ func (x *retentionState) indexQueueLimit(q *queueState) {
 	if n := min(max(q.rec.settings.GetRetainCount(), q.rec.settings.GetRetainDeadCount()), 1<<63-1); n > DefaultRetainAll {
 		limit = int64(n)
 	}
-	if limit == q.largeRetainLimit {
+	if limit == q.indexedRetainCountLimit {
 		return
 	}
-	if q.largeRetainLimit != 0 {
-		x.highLimitQueues.Delete(dueName{at: q.largeRetainLimit, name: q.rec.name})
+	if q.indexedRetainCountLimit != 0 {
+		x.highLimitQueues.Delete(namedDeadline{at: q.indexedRetainCountLimit, name: q.rec.name})
 	}
 	if limit != 0 {
-		x.highLimitQueues.Set(dueName{at: limit, name: q.rec.name})
+		x.highLimitQueues.Set(namedDeadline{at: limit, name: q.rec.name})
 	}
-	q.largeRetainLimit = limit
+	q.indexedRetainCountLimit = limit
 }
 
 // indexQueue updates the heaps after a change of a queue's finished tasks or settings.
 func (x *retentionState) indexQueue(q *queueState) {
 	for class := range numRecordClasses {
-		if k := &q.retained[class]; class == ordinaryRecord || k.byDue.key != 0 || k.order.Len() > 0 {
+		if k := &q.retentionLists[class]; class == ordinaryRecord || k.expiryHeapSlot.key != 0 || k.removalOrder.Len() > 0 {
 			x.setDue(q, class, q.nextTrimAt(class))
 		}
 	}
@@ -160,11 +160,11 @@ func (x *retentionState) indexQueue(q *queueState) {
 
 // setDue sets when a queue next has a record of a class to remove. 0 means never.
 func (x *retentionState) setDue(q *queueState, class recordClass, at int64) {
-	k := &q.retained[class]
-	removable := int64(k.order.Len())
+	k := &q.retentionLists[class]
+	removable := int64(k.removalOrder.Len())
 	if at == 0 {
 		removable = 0
 	}
-	x.dueQueues[class].set(q, &k.byDue, at)
-	x.longestQueues[class].set(q, &k.byLength, -removable)
+	x.queuesByNextRemoval[class].set(q, &k.expiryHeapSlot, at)
+	x.longestQueues[class].set(q, &k.lengthHeapSlot, -removable)
 }

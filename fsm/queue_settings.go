@@ -37,7 +37,7 @@ func (m *Machine) setQueue(c *fsmpb.SetQueue) Result {
 	resumesRetention := q.rec.retentionPaused && c.Paused != nil && !*c.Paused
 	if c.Paused != nil {
 		rec := m.editQueue(q)
-		rec.paused = *c.Paused
+		rec.isPaused = *c.Paused
 		rec.retentionPaused = rec.retentionPaused && !resumesRetention
 	}
 	if changes {
@@ -59,7 +59,7 @@ func (q *queueState) countToReindex(s *fsmpb.QueueSettings) (n int64) {
 		return 0
 	}
 	if Ordering(s.GetOrdered()) != q.ordering {
-		n = q.unfinishedCount() + q.counts[Dead]
+		n = q.unfinishedCount() + q.taskCountByState[Dead]
 	}
 	if s.GetShare() != q.fairShare {
 		n = max(n, int64(len(q.keys)))
@@ -72,30 +72,30 @@ func (q *queueState) countToReindex(s *fsmpb.QueueSettings) (n int64) {
 func (m *Machine) replaceSettings(q *queueState, settings *fsmpb.QueueSettings) {
 	defaultKeyLimit := q.defaultKeyLimit
 	maxKeyLimit := q.maxKeyLimit
-	retainDead := q.deadLimits().age
-	minOrdinaryAge := q.policy().minOrdinaryAge()
+	retainDead := q.deadLimits().maxAge
+	minOrdinaryAge := q.policy().minAgeLimitOfNonDeadLetters()
 	limits := q.rec.settings.KeyLimits
 	apply := func() {
 		m.editQueue(q).settings = settings
 		q.applySettings()
 	}
-	m.dropDrainedKeys(q)
+	m.dropEmptyRoundRobinKeys(q)
 	if settings.GetShare() == q.fairShare {
 		apply()
 	} else {
-		q.switchFairShare(apply)
+		q.reindexForFairShareChange(apply)
 	}
 	m.changeRate(q, newTokenRate(settings.GetRate()))
 	if m.changeKeyRate(q, newTokenRate(settings.GetRatePerKey())) || q.defaultKeyLimit != defaultKeyLimit || q.maxKeyLimit != maxKeyLimit {
-		q.updateKeys()
+		q.enforceLimitsOfAllKeys()
 	}
-	q.updateLimitedKeys(limits)
-	q.updateLimitedKeys(settings.KeyLimits)
+	q.enforceLimitsOfListedKeys(limits)
+	q.enforceLimitsOfListedKeys(settings.KeyLimits)
 	var relistings []*fsmpb.Relisting
-	if q.deadLimits().age != retainDead {
+	if q.deadLimits().maxAge != retainDead {
 		relistings = append(relistings, &fsmpb.Relisting{Queue: q.rec.name, New: retainDead})
 	}
-	if q.policy().minOrdinaryAge() != minOrdinaryAge {
+	if q.policy().minAgeLimitOfNonDeadLetters() != minOrdinaryAge {
 		relistings = append(relistings, &fsmpb.Relisting{Queue: q.rec.name, Ordinary: true, New: minOrdinaryAge})
 	}
 	m.repositionRecords(relistings...)
@@ -142,10 +142,10 @@ func (m *Machine) removeMember(c *fsmpb.RemoveMember) Result {
 	return Result{Outcome: Accepted}
 }
 
-// finalize raises the feature level, provided that every member has reported support for it. The
+// finalizeFeatureLevel raises the feature level, provided that every member has reported support for it. The
 // level is never lowered. It may be higher than this binary's own level, in which case this master
 // must stop at this entry.
-func (m *Machine) finalize(c *fsmpb.Finalize) Result {
+func (m *Machine) finalizeFeatureLevel(c *fsmpb.Finalize) Result {
 	level := c.GetLevel()
 	ok := level >= uint32(m.level) && level <= 1<<16-1 && m.members.Len() > 0
 	m.members.Scan(func(_ string, member *fsmpb.SetMember) bool {
@@ -170,10 +170,10 @@ func (m *Machine) raiseLevel(level uint16) {
 	m.level = level
 	var relistings []*fsmpb.Relisting
 	if crosses(feature.Lifetimes) { // must precede any migration that moves a record
-		relistings = m.registerRelistings(m.relistingsForRetentionUpgrade())
+		relistings = m.registerRepositionJobs(m.repositionJobsForLevel7Upgrade())
 	}
 	if crosses(feature.QueueRemoval) {
-		m.initIdleAndNamedQueues()
+		m.upgradeQueuesToLevel2()
 	}
 	if crosses(feature.DeadRetention) {
 		m.separateDeadLetters()
@@ -185,7 +185,7 @@ func (m *Machine) raiseLevel(level uint16) {
 		m.updateAllBatchesDue()
 	}
 	if crosses(feature.KeyLimits) {
-		m.beginKeyLimits()
+		m.upgradeKeysToOwnLimits()
 	}
 	if crosses(feature.ErrorTitles) {
 		m.regroupDead()
@@ -197,7 +197,7 @@ func (m *Machine) raiseLevel(level uint16) {
 		m.recordLevel6Start()
 	}
 	if crosses(feature.KeyWindows) {
-		m.moveRequestsFromDueNames()
+		m.moveRequestsFromNamedDeadlines()
 	}
-	m.startRelistings(relistings)
+	m.startRepositionJobs(relistings)
 }

@@ -17,28 +17,30 @@ import (
 //
 // Such a queue is throttled, or held. So is a queue whose workflows start child tasks with blobs in
 // such a queue. A held queue starts one new task at a time: the next starts when the previous has
-// finished, or after heldStartInterval.
+// finished, or after maxThrottledStartInterval.
 //
 // Workflows that have already started, and their children, are not throttled, because they free
 // capacity when they finish. New tasks are not stopped altogether either, because a batch or a
 // signal may be waiting for them. A queue that has grown too far starts nothing only when the disk
 // is nearly full.
 
-// heldStartInterval applies to a queue that is short of space, and so starts one new task at a
+// maxThrottledStartInterval applies to a queue that is short of space, and so starts one new task at a
 // time. It is the longest time that the queue waits for that task to finish before it starts the
 // next.
-const heldStartInterval = 10 * Second
+const maxThrottledStartInterval = 10 * Second
 
 // isPartOfStartedWorkflow reports whether t belongs to a workflow that has already started.
-func (m *Machine) isPartOfStartedWorkflow(t *Task) bool { return m.readyClassOf(t).continuesWork() }
+func (m *Machine) isPartOfStartedWorkflow(t *Task) bool {
+	return m.capabilityGroupKeyOf(t).belongsToStartedWorkflow()
+}
 
-// capacityShortage returns the resource that a queue is short of, or NotHeld.
-func (m *Machine) capacityShortage(queue string) HoldReason {
-	ceiling, known := m.admission.startLimits.ceilings.Get(queue)
+// spaceShortageReason returns the resource that a queue is short of, or NotHeld.
+func (m *Machine) spaceShortageReason(queue string) HoldReason {
+	ceiling, known := m.admission.queueThrottles.thresholdBytesByQueue.Get(queue)
 	switch {
-	case known && m.admission.shortage != NotHeld && m.storedBytes(queue) > ceiling:
-		return m.admission.shortage
-	case !m.blobs.fitsShareWithReserve(queue, 0):
+	case known && m.admission.scarceResource != NotHeld && m.storedBytes(queue) > ceiling:
+		return m.admission.scarceResource
+	case !m.blobs.fitsLimitForRunningTasks(queue, 0):
 		return HeldByBlobs
 	}
 	return NotHeld
@@ -53,73 +55,73 @@ func (m *Machine) storedBytes(queue string) int64 {
 	if q == nil {
 		return 0
 	}
-	needed := max(q.retained[pinnedRecord].size.records-DefaultRetainBytes, 0)
+	needed := max(q.retentionLists[pinnedRecord].size.recordBytes-DefaultRetainBytes, 0)
 	return q.liveBytes + q.blobBytes[Succeeded] + q.blobBytes[Dead] + q.blobBytes[Cancelled] + needed
 }
 
-// tightenSizeLimit updates the size above which a queue is throttled (its ceiling). Call it when a
+// updateThrottleThreshold updates the size above which a queue is throttled (its ceiling). Call it when a
 // task starts while the leader is low on disk or memory. The limit is the smallest size that the
 // queue has had at any such start, plus the growth that the leader allows.
-func (m *Machine) tightenSizeLimit(queue string) {
-	ceilings, ceiling := m.admission.startLimits.ceilings, m.storedBytes(queue)+m.admission.growth.headroom
+func (m *Machine) updateThrottleThreshold(queue string) {
+	ceilings, ceiling := m.admission.queueThrottles.thresholdBytesByQueue, m.storedBytes(queue)+m.admission.followUpGrowthLimits.allowedGrowthBytes
 	if old, known := ceilings.Get(queue); !known || ceiling < old {
 		ceilings.Set(queue, ceiling)
 	}
 }
 
-// exemptFromGrowth keeps a new task from counting as growth of its queue while the leader is low on
+// raiseThrottleThresholdForNewTask keeps a new task from counting as growth of its queue while the leader is low on
 // disk or memory. It raises the size above which the queue is throttled by the size of the task.
 // Other rules limit new tasks at such times, and a queue must be able to drain the tasks that it
 // receives.
-func (m *Machine) exemptFromGrowth(t *Task) {
-	if m.admission.shortage == NotHeld {
+func (m *Machine) raiseThrottleThresholdForNewTask(t *Task) {
+	if m.admission.scarceResource == NotHeld {
 		return
 	}
-	if ceiling, known := m.admission.startLimits.ceilings.Get(t.Queue); known {
-		m.admission.startLimits.ceilings.Set(t.Queue, ceiling+m.liveBytes(t))
+	if ceiling, known := m.admission.queueThrottles.thresholdBytesByQueue.Get(t.Queue); known {
+		m.admission.queueThrottles.thresholdBytesByQueue.Set(t.Queue, ceiling+m.liveBytes(t))
 	}
 }
 
-// limitStarts throttles the queue of t to one new task at a time, if the queue is short of space.
+// throttleAfterTaskStart throttles the queue of t to one new task at a time, if the queue is short of space.
 // Call it after t has started.
-func (m *Machine) limitStarts(t *Task) {
-	if (m.blobs.usedBytes == 0 && m.admission.shortage == NotHeld) || !m.atLevel(feature.Shares) {
+func (m *Machine) throttleAfterTaskStart(t *Task) {
+	if (m.blobs.usedBytes == 0 && m.admission.scarceResource == NotHeld) || !m.atLevel(feature.Shares) {
 		return
 	}
-	if m.admission.shortage != NotHeld {
-		m.tightenSizeLimit(t.Queue)
+	if m.admission.scarceResource != NotHeld {
+		m.updateThrottleThreshold(t.Queue)
 	}
 	m.throttleIfOutOfSpace(t, t.Queue)
-	if h, held := m.admission.startLimits.holds.Get(t.Queue); held && !m.isPartOfStartedWorkflow(t) {
-		h.task, h.since = t.ID, m.now
-		m.admission.startLimits.holds.Set(t.Queue, h)
+	if h, held := m.admission.queueThrottles.throttleByQueue.Get(t.Queue); held && !m.isPartOfStartedWorkflow(t) {
+		h.awaitedTaskID, h.waitStartedAt = t.ID, m.now
+		m.admission.queueThrottles.throttleByQueue.Set(t.Queue, h)
 	}
 }
 
 // throttleIfOutOfSpace throttles the queue of t to one new task at a time, if shortQueue is short
 // of space even after finished tasks have been evicted. shortQueue may be t's own queue.
 func (m *Machine) throttleIfOutOfSpace(t *Task, shortQueue string) {
-	m.evictUntilFits(shortQueue, 0, m.blobs.fitsShareWithReserve)
-	reason := m.capacityShortage(shortQueue)
+	m.evictUntilFits(shortQueue, 0, m.blobs.fitsLimitForRunningTasks)
+	reason := m.spaceShortageReason(shortQueue)
 	if reason == NotHeld {
 		return
 	}
-	h, held := m.admission.startLimits.holds.Get(t.Queue)
+	h, held := m.admission.queueThrottles.throttleByQueue.Get(t.Queue)
 	if !held {
-		h.task, h.since = t.ID, m.now
+		h.awaitedTaskID, h.waitStartedAt = t.ID, m.now
 	}
 	h.shortQueue, h.reason = shortQueue, reason
-	m.admission.startLimits.holds.Set(t.Queue, h)
+	m.admission.queueThrottles.throttleByQueue.Set(t.Queue, h)
 }
 
-// limitChildBlobs checks the queues of a workflow's new child tasks that have blobs. If one of
+// throttleIfChildQueuesLackSpace checks the queues of a workflow's new child tasks that have blobs. If one of
 // those queues is short of space, it throttles the queue of the outermost workflow to one new task
 // at a time. Call it after the child tasks are created.
-func (m *Machine) limitChildBlobs(caller *Task, calls []*fsmpb.Park) {
+func (m *Machine) throttleIfChildQueuesLackSpace(caller *Task, requests []*fsmpb.Park) {
 	if m.blobs.usedBytes == 0 || !m.atLevel(feature.Shares) {
 		return
 	}
-	for _, p := range calls {
+	for _, p := range requests {
 		if record.BlobsFromSpec(p.GetCall()) != nil {
 			m.throttleIfOutOfSpace(m.outermostCaller(caller), queueName(p.Call.GetQueue()))
 		}
@@ -139,53 +141,53 @@ func (m *Machine) outermostCaller(caller *Task) *Task {
 	return caller
 }
 
-// reviewHold recomputes h, the throttling of one queue, for the current state, and returns the
+// recomputeThrottle recomputes h, the throttling of one queue, for the current state, and returns the
 // result without storing it. The result's reason is NotHeld if the queue no longer has to be
 // throttled.
-func (m *Machine) reviewHold(h startHold) startHold {
-	h.reason = m.capacityShortage(h.shortQueue)
-	waited := base.AddTime(h.since, heldStartInterval) <= m.now && !base.Mutated("S51b")
-	if waited || !m.searchIndex.IsUnfinished(h.task) {
-		h.task, h.since = 0, 0
+func (m *Machine) recomputeThrottle(throttle queueThrottle) queueThrottle {
+	throttle.reason = m.spaceShortageReason(throttle.shortQueue)
+	waited := base.AddTime(throttle.waitStartedAt, maxThrottledStartInterval) <= m.now && !base.Mutated("S51b")
+	if waited || !m.searchIndex.IsUnfinished(throttle.awaitedTaskID) {
+		throttle.awaitedTaskID, throttle.waitStartedAt = 0, 0
 	}
-	return h
+	return throttle
 }
 
-// startHoldsDue returns the time at which a tick must next check the throttled queues, or 0 for
+// nextThrottleCheckTime returns the time at which a tick must next check the throttled queues, or 0 for
 // never.
-func (m *Machine) startHoldsDue() (due int64) {
-	if m.admission.startLimits.holds.Len() == 0 {
+func (m *Machine) nextThrottleCheckTime() (due int64) {
+	if m.admission.queueThrottles.throttleByQueue.Len() == 0 {
 		return 0
 	}
-	for _, h := range m.admission.startLimits.holds.Scan {
-		if m.reviewHold(h) != h {
+	for _, h := range m.admission.queueThrottles.throttleByQueue.Scan {
+		if m.recomputeThrottle(h) != h {
 			return m.now
 		}
-		if h.task != 0 {
-			due = base.Earliest(due, base.AddTime(h.since, heldStartInterval))
+		if h.awaitedTaskID != 0 {
+			due = base.Earliest(due, base.AddTime(h.waitStartedAt, maxThrottledStartInterval))
 		}
 	}
 	return due
 }
 
-// reviewStartHolds runs at the end of every tick, and checks the queues that are throttled for lack
+// updateQueueThrottles runs at the end of every tick, and checks the queues that are throttled for lack
 // of space. It lets a queue start its next task when that is due, and ends the throttling when
 // there is space again. exhausted specifies whether the tick reports that the leader's disk is
 // nearly full.
-func (m *Machine) reviewStartHolds(exhausted bool) {
-	starts := &m.admission.startLimits
-	diskChanged := starts.exhausted != exhausted
-	starts.exhausted = exhausted
-	if m.admission.shortage == NotHeld {
-		starts.ceilings.Clear()
+func (m *Machine) updateQueueThrottles(diskNearlyFull bool) {
+	throttles := &m.admission.queueThrottles
+	diskChanged := throttles.diskNearlyFull != diskNearlyFull
+	throttles.diskNearlyFull = diskNearlyFull
+	if m.admission.scarceResource == NotHeld {
+		throttles.thresholdBytesByQueue.Clear()
 	}
-	for _, queue := range starts.holds.Keys() {
-		old, _ := starts.holds.Get(queue)
-		h := m.reviewHold(old)
+	for _, queue := range throttles.throttleByQueue.Keys() {
+		old, _ := throttles.throttleByQueue.Get(queue)
+		h := m.recomputeThrottle(old)
 		if h.reason == NotHeld {
-			starts.holds.Delete(queue)
+			throttles.throttleByQueue.Delete(queue)
 		} else {
-			starts.holds.Set(queue, h)
+			throttles.throttleByQueue.Set(queue, h)
 		}
 		if (h != old || diskChanged) && m.queueStates[queue] != nil {
 			m.emit(Event{Kind: QueueOpened, Name: queue})

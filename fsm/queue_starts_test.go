@@ -36,7 +36,7 @@ func TestAQueueWithoutRoomStartsOneNewTaskAtATime(t *testing.T) {
 
 	w.succeed(first, "")
 	w.park(w.wantStarts(1)[0], awaitSignal())
-	w.advance(heldStartInterval - 1)
+	w.advance(maxThrottledStartInterval - 1)
 	w.wantStarts(0)
 	w.advance(1)
 	w.wantStarts(1)

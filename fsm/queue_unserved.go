@@ -8,8 +8,8 @@ import (
 // Presence records which sessions take tasks from each queue. Sessions that are ending or draining
 // take none. It is valid until the state changes.
 type Presence struct {
-	m       *Machine
-	serving map[string][]*sessionState
+	m               *Machine
+	sessionsByQueue map[string][]*sessionState
 }
 
 // Presence returns the sessions that currently serve each queue. It costs O(sessions and their
@@ -17,9 +17,9 @@ type Presence struct {
 func (m *Machine) Presence() Presence {
 	p := Presence{m, make(map[string][]*sessionState)}
 	m.sessions.records.Scan(func(id uint64, rec *sessionRecord) bool {
-		if s := m.sessions.states[id]; s.takesTasks() {
+		if s := m.sessions.statesByID[id]; s.takesTasks() {
 			for _, q := range rec.Queues {
-				p.serving[q.Queue] = append(p.serving[q.Queue], s)
+				p.sessionsByQueue[q.Queue] = append(p.sessionsByQueue[q.Queue], s)
 			}
 		}
 		return true
@@ -29,13 +29,13 @@ func (m *Machine) Presence() Presence {
 
 // takesTasks reports whether the session gets tasks when it has a free slot.
 func (s *sessionState) takesTasks() bool {
-	return s.rec.Ending == CauseNone && !s.rec.Draining && !s.drained
+	return s.rec.Ending == CauseNone && !s.rec.Draining && !s.drainedByOperator
 }
 
 // isServed reports whether any session of a queue could run tasks with the given class, required
 // labels and resource requests.
 func (p Presence) isServed(queue string, class Class, require []Label, needs []Amount) bool {
-	return slices.ContainsFunc(p.serving[queue], func(s *sessionState) bool { return s.couldRun(class, require, needs) })
+	return slices.ContainsFunc(p.sessionsByQueue[queue], func(s *sessionState) bool { return s.couldRun(class, require, needs) })
 }
 
 // couldRun reports whether the session could run a task with the given requirements if it had no
@@ -58,12 +58,12 @@ type Unserved struct {
 // whatever the backlog.
 func (p Presence) Unserved(queue string) []Unserved {
 	q := p.m.queueStates[queue]
-	if q == nil || q.counts[Ready] == 0 {
+	if q == nil || q.taskCountByState[Ready] == 0 {
 		return nil
 	}
-	out := p.appendUnserved(nil, queue, &q.unrestricted)
+	out := p.appendTaskGroupsWithoutWorker(nil, queue, &q.unrestrictedPool)
 	for _, pool := range q.pools { // order-free: sorted below
-		out = p.appendUnserved(out, queue, pool)
+		out = p.appendTaskGroupsWithoutWorker(out, queue, pool)
 	}
 	slices.SortFunc(out, func(a, b Unserved) int {
 		return cmp.Or(cmp.Compare(b.Tasks, a.Tasks), cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Program, b.Program),
@@ -72,19 +72,19 @@ func (p Presence) Unserved(queue string) []Unserved {
 	return out
 }
 
-func (p Presence) appendUnserved(out []Unserved, queue string, pool *readyPool) []Unserved {
-	for _, c := range pool.inUse { // order-free: the caller sorts
-		class := c.class
-		other := pool.findClass(readyClass{class.Class, !class.child})
-		if other != nil && class.child { // child tasks are counted with the other tasks of their class
+func (p Presence) appendTaskGroupsWithoutWorker(out []Unserved, queue string, pool *readyPool) []Unserved {
+	for _, c := range pool.groups { // order-free: the caller sorts
+		class := c.key
+		other := pool.findGroup(capabilityGroupKey{class.Class, !class.isChildTask})
+		if other != nil && class.isChildTask { // child tasks are counted with the other tasks of their class
 			continue
 		}
-		tasks := c.tasks
+		tasks := c.taskCount
 		if other != nil {
-			tasks += other.tasks
+			tasks += other.taskCount
 		}
-		if tasks > 0 && !p.isServed(queue, class.Class, pool.require, pool.needs) {
-			out = append(out, Unserved{class.Class, pool.require, pool.needs, tasks})
+		if tasks > 0 && !p.isServed(queue, class.Class, pool.requiredLabels, pool.resourceRequests) {
+			out = append(out, Unserved{class.Class, pool.requiredLabels, pool.resourceRequests, tasks})
 		}
 	}
 	return out
@@ -103,7 +103,7 @@ func (m *Machine) WaitsForWorker(t *Task) (u Unserved, waits bool) {
 	}
 	waits = true
 	m.sessions.records.Scan(func(id uint64, rec *sessionRecord) bool {
-		s := m.sessions.states[id]
+		s := m.sessions.statesByID[id]
 		serves := func(q QueueWeight) bool { return q.Queue == t.Queue }
 		waits = !(s.takesTasks() && slices.ContainsFunc(rec.Queues, serves) && s.couldRun(u.Class, u.Require, u.Needs))
 		return waits

@@ -8,9 +8,9 @@ package fsm
 // queue would seem to need no workers between two tokens, and an autoscaler that follows this
 // number would stop its last worker.
 func (m *Machine) wantedSlots(q *queueState) int64 {
-	start := min(q.eligible-q.eligibleOvercount, q.eligible-m.countHeldTasks(q), m.allowedStarts(q))
+	start := min(q.startableCount-q.startableCountExcess, q.startableCount-m.countThrottledTasks(q), m.allowedStarts(q))
 	held := m.queueHoldReason(q)
-	if start == 0 && ((held == HeldByRate && q.eligible > 0) || (held != HeldByPause && q.throttledKeyCount > 0 && q.runningCount() == 0)) {
+	if start == 0 && ((held == HeldByRate && q.startableCount > 0) || (held != HeldByPause && q.throttledKeyCount > 0 && q.runningCount() == 0)) {
 		start = 1
 	}
 	return int64(q.runningCount() + start)

@@ -42,13 +42,13 @@ func (c *commandGenerator) worker() (worker, boot string) {
 	case w == nil:
 		return worker, "b0"
 	case !c.oneIn(6):
-		return worker, w.rec.boot
+		return worker, w.rec.bootID
 	default:
-		return worker, fmt.Sprint("b", c.between(0, int64(len(w.rec.retiredBoots))+1))
+		return worker, fmt.Sprint("b", c.between(0, int64(len(w.rec.rejectedBootIDs))+1))
 	}
 }
 
-func (c *commandGenerator) id() uint64 { return uint64(c.between(0, int64(c.m.lastTask)+1)) }
+func (c *commandGenerator) id() uint64 { return uint64(c.between(0, int64(c.m.lastTaskID)+1)) }
 
 func (c *commandGenerator) fence() uint64 { return uint64(c.between(0, int64(c.m.lastFence)+1)) }
 
@@ -65,7 +65,7 @@ func (c *commandGenerator) session() uint64 {
 
 // attempt draws the worker and the attempt for a report. The attempt is usually a current one.
 func (c *commandGenerator) attempt() (worker, boot string, task, fence uint64) {
-	if c.oneIn(10) || c.m.lastTask == 0 {
+	if c.oneIn(10) || c.m.lastTaskID == 0 {
 		worker, boot = c.worker()
 		return worker, boot, c.id(), c.fence()
 	}

@@ -159,7 +159,7 @@ func checkNextDue(t *rapid.T, w *testMachine, spare int64) []Event {
 	}
 	records := func(m *Machine) string {
 		tasks, sessions, _ := m.Counts()
-		return fmt.Sprint(tasks, sessions, m.sessions.workers.Len(), m.requests.Len(), m.clients.Len(), m.batches.records.Len(), m.broadcasts.active.Len(), m.allTokens.Hash())
+		return fmt.Sprint(tasks, sessions, m.sessions.workerRecords.Len(), m.requests.Len(), m.clients.Len(), m.batches.records.Len(), m.broadcasts.broadcastsWithWork.Len(), m.allTokens.Hash())
 	}
 	w.now = max(w.now, due)
 	before := records(w.m)

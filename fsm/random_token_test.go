@@ -77,7 +77,7 @@ func (c *commandGenerator) withCaller(cmd *fsmpb.Command) *fsmpb.Command {
 	case 0:
 		cmd.TokenRevision++
 	case 1:
-		cmd.Token = c.m.lastToken + 1
+		cmd.Token = c.m.lastAccessTokenNumber + 1
 	case 2:
 		if cmd.GetOpenSession() == nil && cmd.GetUpdateSession() == nil {
 			cmd.TokenRevision = 0

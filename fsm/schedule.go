@@ -47,7 +47,7 @@ type Schedule struct {
 	History []Run // oldest first, at most KeepRuns; from level 4 on
 	LastRun Run   // the task that finished last; its Task is 0 if none has
 
-	cancelBelow uint64 // unfinished tasks with lower ids must be cancelled; 0 if there are none
+	cancelTasksBelowID uint64 // unfinished tasks with lower ids must be cancelled; 0 if there are none
 }
 
 // setSchedule creates or replaces a schedule, with immediate effect. From feature.LastingPause on,
@@ -89,7 +89,7 @@ func (m *Machine) setSchedule(c *fsmpb.SetSchedule) Result {
 	if exists && s.hasSameFireTimes(old) && m.atLevel(feature.KeptFireTimes) {
 		m.putScheduleVersion(old, s)
 	} else {
-		m.replanSchedule(old, s)
+		m.putScheduleAndResetFireTimes(old, s)
 	}
 	return Result{Outcome: Accepted}
 }
@@ -102,10 +102,10 @@ func (m *Machine) hasRoomForSchedule(s *Schedule) bool {
 	}
 	for _, other := range m.schedules.records.Scan {
 		if queueName(other.Task.GetQueue()) == queueName(s.Task.GetQueue()) {
-			used.queue++
+			used.usedByQueue++
 		}
 		if other.Maker == s.Maker {
-			used.token++
+			used.usedByToken++
 		}
 	}
 	return m.fitsSharedLimit(used, 1, MaxSchedules)
@@ -156,13 +156,13 @@ func (m *Machine) pauseSchedule(c *fsmpb.PauseSchedule) Result {
 	}
 	s := *old
 	s.Paused = c.GetPaused()
-	m.replanSchedule(old, &s)
+	m.putScheduleAndResetFireTimes(old, &s)
 	return Result{Outcome: Accepted}
 }
 
-// replanSchedule stores s as a new version whose fire times start again from the current time. It
+// putScheduleAndResetFireTimes stores s as a new version whose fire times start again from the current time. It
 // discards the next fire time that the leader had computed.
-func (m *Machine) replanSchedule(old, s *Schedule) {
+func (m *Machine) putScheduleAndResetFireTimes(old, s *Schedule) {
 	s.Planned = false
 	s.NextFire = 0
 	s.PlanFrom = m.now
@@ -173,8 +173,8 @@ func (m *Machine) replanSchedule(old, s *Schedule) {
 // putScheduleVersion stores a schedule whose settings have changed, under a new version. This
 // invalidates any Fire that is in flight.
 func (m *Machine) putScheduleVersion(old, s *Schedule) {
-	m.schedules.lastVersion++
-	s.Version, s.UpdatedAt = m.schedules.lastVersion, m.now
+	m.schedules.lastScheduleVersion++
+	s.Version, s.UpdatedAt = m.schedules.lastScheduleVersion, m.now
 	m.putSchedule(old, s)
 	m.emit(Event{Kind: ScheduleChanged, Name: s.Name})
 }
@@ -193,7 +193,7 @@ func (m *Machine) deleteSchedule(c *fsmpb.DeleteSchedule) Result {
 
 // putSchedule stores s in place of old, which is nil for a new schedule.
 func (m *Machine) putSchedule(old, s *Schedule) {
-	m.budget--
+	m.workBudget--
 	m.schedules.records.Set(s.Name, s)
 	m.indexSchedule(old, s)
 }
@@ -202,28 +202,28 @@ func (m *Machine) putSchedule(old, s *Schedule) {
 func (m *Machine) indexSchedule(old, s *Schedule) {
 	var oldCancelAt, newCancelAt int64
 	if s != nil {
-		newCancelAt = s.cancelAt()
+		newCancelAt = s.cancellationDueTime()
 	}
 	if old != nil {
-		oldCancelAt = old.cancelAt()
+		oldCancelAt = old.cancellationDueTime()
 	}
 	if old == nil || s == nil || old.Task != s.Task {
 		if s != nil {
-			m.countQueueUsers(queueName(s.Task.GetQueue()), 1)
+			m.addQueueRefs(queueName(s.Task.GetQueue()), 1)
 		}
 		if old != nil {
-			m.countQueueUsers(queueName(old.Task.GetQueue()), -1)
+			m.addQueueRefs(queueName(old.Task.GetQueue()), -1)
 		}
 	}
-	m.schedules.indexPlanTime(old, s)
+	m.schedules.updateLeaderDueTimeIndex(old, s)
 	if oldCancelAt != newCancelAt {
-		m.setNameDue(dueSchedule, cmp.Or(s, old).Name, oldCancelAt, newCancelAt)
+		m.setNamedDeadline(dueOldRunCancellation, cmp.Or(s, old).Name, oldCancelAt, newCancelAt)
 	}
 }
 
-// planAt returns the time at which the leader must plan or fire the schedule, or 0 for never. While
+// leaderDueTime returns the time at which the leader must plan or fire the schedule, or 0 for never. While
 // the next fire time is unknown, it returns 1, which means immediately.
-func (s *Schedule) planAt() int64 {
+func (s *Schedule) leaderDueTime() int64 {
 	switch {
 	case s.Paused:
 		return 0
@@ -234,6 +234,6 @@ func (s *Schedule) planAt() int64 {
 	}
 }
 
-// cancelAt returns the due time 1, which means immediately, while ticks have tasks left to cancel.
+// cancellationDueTime returns the due time 1, which means immediately, while ticks have tasks left to cancel.
 // Otherwise it returns 0.
-func (s *Schedule) cancelAt() int64 { return int64(min(s.cancelBelow, 1)) }
+func (s *Schedule) cancellationDueTime() int64 { return int64(min(s.cancelTasksBelowID, 1)) }

@@ -33,7 +33,7 @@ func (m *Machine) fireSchedule(it *fsmpb.FireItem) (Outcome, uint64) {
 		return FireRefused, 0
 	}
 	late := at != 0 && m.now-at > MisfireAfter
-	if (it.GetSkip() && !late) || (late && !it.GetSkip() && !old.catchesUp(next, m.now)) {
+	if (it.GetSkip() && !late) || (late && !it.GetSkip() && !old.shouldRunMissedFireTime(next, m.now)) {
 		return FireRefused, 0
 	}
 	s := *old
@@ -57,7 +57,7 @@ func (m *Machine) fireSchedule(it *fsmpb.FireItem) (Outcome, uint64) {
 		s.PlanFrom = at
 		s.CaughtUp++
 		var ids []uint64
-		o, ids = m.submitRuns(&s, runRequest{times: []int64{at}, waitOnOverlap: queued})
+		o, ids = m.submitRuns(&s, runRequest{fireTimes: []int64{at}, waitOnOverlap: queued})
 		id = ids[0]
 	}
 	if next == 0 || next > m.now {
@@ -67,9 +67,9 @@ func (m *Machine) fireSchedule(it *fsmpb.FireItem) (Outcome, uint64) {
 	return o, id
 }
 
-// catchesUp reports whether the misfire policy lets a missed fire time create a task. next is the
+// shouldRunMissedFireTime reports whether the misfire policy lets a missed fire time create a task. next is the
 // fire time that follows it.
-func (s *Schedule) catchesUp(next, now int64) bool {
+func (s *Schedule) shouldRunMissedFireTime(next, now int64) bool {
 	switch s.Misfire {
 	case MisfireSkip:
 		return false
@@ -82,52 +82,52 @@ func (s *Schedule) catchesUp(next, now int64) bool {
 
 // runRequest describes the tasks that a schedule is to submit, and what has caused them.
 type runRequest struct {
-	times  []int64 // one task for each fire time; 0 stands for a task without a fire time
-	manual bool    // a caller has triggered the tasks, instead of the clock
+	fireTimes         []int64 // one task for each fire time; 0 stands for a task without a fire time
+	triggeredManually bool    // a caller has triggered the tasks, instead of the clock
 	// waitOnOverlap overrides the overlap policies that would skip the new tasks, or cancel the
 	// older ones, if the schedule has unfinished tasks.
 	waitOnOverlap bool
 }
 
-func (l runRequest) isBackfill() bool { return l.manual && l.waitOnOverlap }
+func (l runRequest) isBackfill() bool { return l.triggeredManually && l.waitOnOverlap }
 
 // submitRuns submits either all of the requested tasks or none, as the schedule's overlap policy
 // allows. It records the result in s, which the caller must store. If it submits nothing, it
 // returns a single id, which is that of the unfinished task that prevents the run, or 0.
 func (m *Machine) submitRuns(s *Schedule, req runRequest) (Outcome, []uint64) {
-	unfinished := m.schedules.unfinishedRuns[s.Name]
+	unfinished := m.schedules.unfinishedIDsBySchedule[s.Name]
 	if unfinished.Len() > 0 && s.Overlap == OverlapSkip && !req.waitOnOverlap {
-		if !req.manual {
+		if !req.triggeredManually {
 			s.OverlapsTotal++
-			m.recordSkip(s, req.times[0], ScheduleBusy)
+			m.recordSkip(s, req.fireTimes[0], ScheduleBusy)
 		}
 		return ScheduleBusy, []uint64{unfinished.Lowest()}
 	}
-	n := len(req.times)
+	n := len(req.fireTimes)
 	o := TokenChanged
-	if req.manual || m.creatorMayFire(s) {
+	if req.triggeredManually || m.creatorMayFire(s) {
 		r := Result{Outcomes: make([]Outcome, n), IDs: make([]uint64, n)}
 		o = m.checkSubmit(slices.Repeat([]*fsmpb.TaskSpec{s.Task}, n), nil, &r, &admissionCheck{m: m, rejectTakenKeys: true})
 	}
 	if o != Accepted {
-		if !req.manual {
+		if !req.triggeredManually {
 			s.RefusedTotal++
-			m.recordSkip(s, req.times[0], o)
+			m.recordSkip(s, req.fireTimes[0], o)
 		}
 		s.LastRefusal = o
 		return o, []uint64{0}
 	}
 	if unfinished.Len() > 0 && s.Overlap == OverlapCancelOld && !req.waitOnOverlap {
-		s.cancelBelow = m.lastTask + 1
+		s.cancelTasksBelowID = m.lastTaskID + 1
 		m.cancelOldRuns(s)
 	}
 	ids := make([]uint64, n)
-	for i, at := range req.times {
+	for i, at := range req.fireTimes {
 		jitter := int64(0)
-		if !req.manual {
-			jitter, s.LastFire = s.jitterFor(m.lastTask+1), max(s.LastFire, at)
+		if !req.triggeredManually {
+			jitter, s.LastFire = s.jitterFor(m.lastTaskID+1), max(s.LastFire, at)
 		}
-		ids[i] = m.createTask(s.runSpec(jitter, req.isBackfill()), &taskOrigin{schedule: s.Name, fireTime: at, creator: s.Maker, held: m.runMustWait(s)})
+		ids[i] = m.createTask(s.runSpec(jitter, req.isBackfill()), &taskOrigin{schedule: s.Name, fireTime: at, creatorToken: s.Maker, waitsForGroupLimit: m.mustWaitForEarlierRuns(s)})
 	}
 	s.LastTask = ids[n-1]
 	s.FiredTotal += uint64(n)
@@ -137,7 +137,7 @@ func (m *Machine) submitRuns(s *Schedule, req runRequest) (Outcome, []uint64) {
 // HasRoomForRuns reports whether the length limits of a schedule's queue admit n more of its tasks.
 func (m *Machine) HasRoomForRuns(s *Schedule, n int) bool {
 	q := m.queueStates[queueName(s.Task.GetQueue())]
-	return q == nil || !q.hasLengthLimit() || q.fitsLength(queueLength{int64(n), int64(n) * int64(len(s.Task.GetPayload()))})
+	return q == nil || !q.hasLengthLimit() || q.hasCapacityFor(queueLength{int64(n), int64(n) * int64(len(s.Task.GetPayload()))})
 }
 
 // jitterFor returns the delay that the schedule's jitter gives a task. It is a hash of the task's
@@ -168,13 +168,13 @@ func (s *Schedule) runSpec(jitter int64, backfill bool) *fsmpb.TaskSpec {
 // budget. Later ticks do the rest. It clears s.cancelBelow once all of them are cancelled.
 func (m *Machine) cancelOldRuns(s *Schedule) {
 	// If the budget is negative, leave the work to a later tick. Below feature.ScheduleRuns, the
-	// code goes on to clear cancelBelow, so the tasks are never cancelled.
-	if m.budget < 0 && m.atLevel(feature.ScheduleRuns) {
+	// code goes on to clear cancelTasksBelowID, so the tasks are never cancelled.
+	if m.workBudget < 0 && m.atLevel(feature.ScheduleRuns) {
 		return
 	}
 	var ids []uint64
-	for id := range m.schedules.unfinishedRuns[s.Name].From(0) {
-		if id >= s.cancelBelow || len(ids) > m.budget {
+	for id := range m.schedules.unfinishedIDsBySchedule[s.Name].From(0) {
+		if id >= s.cancelTasksBelowID || len(ids) > m.workBudget {
 			break
 		}
 		if t, _ := m.tasks.Get(id); !t.Cancelling() {
@@ -182,18 +182,18 @@ func (m *Machine) cancelOldRuns(s *Schedule) {
 		}
 	}
 	for _, id := range ids {
-		if m.budget <= 0 {
+		if m.workBudget <= 0 {
 			return
 		}
 		t, _ := m.tasks.Get(id)
 		m.cancelTask(m.queueStates[t.Queue], t, ReasonOverlapped)
 	}
-	s.cancelBelow = 0
+	s.cancelTasksBelowID = 0
 }
 
-// continueCancelOldRuns is called by a tick to cancel the older tasks of a schedule that did not
+// cancelRemainingOldRuns is called by a tick to cancel the older tasks of a schedule that did not
 // fit into the budget of an earlier entry (see cancelOldRuns).
-func (m *Machine) continueCancelOldRuns(name string) {
+func (m *Machine) cancelRemainingOldRuns(name string) {
 	old, _ := m.schedules.records.Get(name)
 	s := *old
 	m.cancelOldRuns(&s)
@@ -207,9 +207,9 @@ func (m *Machine) triggerSchedule(c *fsmpb.TriggerSchedule) Result {
 	if !ok {
 		return Result{Outcome: NoSchedule}
 	}
-	req := runRequest{times: c.GetFireTimes(), manual: true, waitOnOverlap: c.GetBackfill()}
-	if len(req.times) == 0 {
-		req.times = []int64{0}
+	req := runRequest{fireTimes: c.GetFireTimes(), triggeredManually: true, waitOnOverlap: c.GetBackfill()}
+	if len(req.fireTimes) == 0 {
+		req.fireTimes = []int64{0}
 	}
 	s := *old
 	o, ids := m.submitRuns(&s, req)

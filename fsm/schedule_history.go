@@ -73,7 +73,7 @@ func (m *Machine) processFinishedRuns() {
 			s.LastRun = e.Run
 			m.schedules.records.Set(s.Name, &s) // this affects no index
 		}
-		m.releaseRun(e.schedule)
+		m.unblockNextRunOfSchedule(e.schedule)
 	}
 	m.schedules.finishedRuns = nil
 }
@@ -96,7 +96,7 @@ func (m *Machine) recordSkip(s *Schedule, at int64, reason Outcome) {
 // ActiveRuns returns up to limit of a schedule's oldest unfinished tasks, and the total number of
 // its unfinished tasks.
 func (m *Machine) ActiveRuns(name string, limit int) (oldest []*Task, total int) {
-	ids := m.schedules.unfinishedRuns[name]
+	ids := m.schedules.unfinishedIDsBySchedule[name]
 	for id := range ids.From(0) {
 		if len(oldest) == limit {
 			break

@@ -9,45 +9,45 @@ import (
 // OverlapAllow (S30). A task that is created while another is unfinished is held, which means that
 // it is Waiting without having parents. When only held tasks remain, the oldest is released.
 
-// runMustWait reports whether a new task of the schedule must wait for the schedule's unfinished
+// mustWaitForEarlierRuns reports whether a new task of the schedule must wait for the schedule's unfinished
 // tasks before it may start. s is nil if the schedule was deleted.
-func (m *Machine) runMustWait(s *Schedule) bool {
-	return s != nil && s.Overlap != OverlapAllow && m.schedules.unfinishedRuns[s.Name].Len() > 0 && m.atLevel(feature.ScheduleRuns)
+func (m *Machine) mustWaitForEarlierRuns(s *Schedule) bool {
+	return s != nil && s.Overlap != OverlapAllow && m.schedules.unfinishedIDsBySchedule[s.Name].Len() > 0 && m.atLevel(feature.ScheduleRuns)
 }
 
-// retriedRunMustWait is like runMustWait for a finished task that is retried. A task with a
+// retryMustWaitForOtherRuns is like mustWaitForEarlierRuns for a finished task that is retried. A task with a
 // concurrency key never waits for the schedule's other tasks, and only its key limits it. In an
 // ordered queue the later tasks wait for the retried task, so waiting for them would be a deadlock.
-func (m *Machine) retriedRunMustWait(t *Task) bool {
-	return t.Schedule() != "" && t.ConcurrencyKey() == "" && m.runMustWait(m.Schedule(t.Schedule()))
+func (m *Machine) retryMustWaitForOtherRuns(t *Task) bool {
+	return t.Schedule() != "" && t.ConcurrencyKey() == "" && m.mustWaitForEarlierRuns(m.Schedule(t.Schedule()))
 }
 
-// releaseRun unblocks the oldest of a schedule's tasks that wait for an earlier run. It does so if
+// unblockNextRunOfSchedule unblocks the oldest of a schedule's tasks that wait for an earlier run. It does so if
 // all unfinished tasks of the schedule are waiting, or if the policy has changed to OverlapAllow.
 // Call it after a task of the schedule has finished.
-func (m *Machine) releaseRun(name string) {
-	held := m.schedules.heldRuns[name]
+func (m *Machine) unblockNextRunOfSchedule(name string) {
+	held := m.schedules.blockedIDsBySchedule[name]
 	if held.Len() == 0 {
 		return
 	}
-	if s := m.Schedule(name); held.Len() == m.schedules.unfinishedRuns[name].Len() || (s != nil && s.Overlap == OverlapAllow) {
+	if s := m.Schedule(name); held.Len() == m.schedules.unfinishedIDsBySchedule[name].Len() || (s != nil && s.Overlap == OverlapAllow) {
 		t, _ := m.tasks.Get(held.Lowest())
 		m.unblockTask(m.queueStates[t.Queue], t)
 	}
 }
 
-func indexRun(runs map[string]*index.IDSet, name string, id uint64, wasMember, isMember bool) {
-	switch ids := runs[name]; {
+func updateScheduleTaskSet(idsBySchedule map[string]*index.IDSet, name string, id uint64, wasMember, isMember bool) {
+	switch ids := idsBySchedule[name]; {
 	case wasMember == isMember:
 	case isMember && ids == nil:
-		runs[name] = new(index.IDSet)
-		runs[name].Add(id)
+		idsBySchedule[name] = new(index.IDSet)
+		idsBySchedule[name].Add(id)
 	case isMember:
 		ids.Add(id)
 	default:
 		ids.Remove(id)
 		if ids.Len() == 0 {
-			delete(runs, name)
+			delete(idsBySchedule, name)
 		}
 	}
 }

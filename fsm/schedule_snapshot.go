@@ -18,7 +18,7 @@ type scheduleSnapshot struct {
 
 // snapshot adds the counters to meta, and returns a copy of the records in constant time.
 func (x *scheduleTable) snapshot(meta *fsmpb.Meta) scheduleSnapshot {
-	meta.LastVersion = x.lastVersion
+	meta.LastVersion = x.lastScheduleVersion
 	return scheduleSnapshot{ordered.Copy(x.records)}
 }
 
@@ -29,7 +29,7 @@ func (s scheduleSnapshot) write(b *snapshotWriter) {
 }
 
 // loadMeta restores the counter that scheduleTable.snapshot has added to meta.
-func (x *scheduleTable) loadMeta(meta *fsmpb.Meta) { x.lastVersion = meta.LastVersion }
+func (x *scheduleTable) loadMeta(meta *fsmpb.Meta) { x.lastScheduleVersion = meta.LastVersion }
 
 // load loads the next schedule of a snapshot. The caller must index it.
 func (x *scheduleTable) load(r *fsmpb.ScheduleRecord, lastTask uint64) error {
@@ -42,10 +42,10 @@ func (x *scheduleTable) load(r *fsmpb.ScheduleRecord, lastTask uint64) error {
 	s := decodeSchedule(r)
 	switch {
 	case (found && last >= s.Name) || s.Name == "" || s.Task == nil,
-		s.Version == 0 || s.Version > x.lastVersion,
+		s.Version == 0 || s.Version > x.lastScheduleVersion,
 		s.Jitter < 0 || len(s.History) > KeepRuns,
 		s.NextFire < 0 || (s.NextFire > 0 && !s.Planned),
-		s.cancelBelow > lastTask+1,
+		s.cancelTasksBelowID > lastTask+1,
 		x.records.Len() >= 2*MaxSchedules: // fitsSharedLimit allows at most twice the limit in total
 		return base.ErrInconsistent
 	}
@@ -61,7 +61,7 @@ func encodeSchedule(s *Schedule) *fsmpb.ScheduleRecord {
 		CreatedAt: s.CreatedAt, UpdatedAt: s.UpdatedAt,
 		LastFire: s.LastFire, LastTask: s.LastTask, LastRefusal: uint32(s.LastRefusal),
 		FiredTotal: s.FiredTotal, MisfiresTotal: s.MisfiresTotal, OverlapsTotal: s.OverlapsTotal, RefusedTotal: s.RefusedTotal,
-		CancelBelow: s.cancelBelow, Maker: s.Maker, Jitter: s.Jitter,
+		CancelBelow: s.cancelTasksBelowID, Maker: s.Maker, Jitter: s.Jitter,
 	}
 	for _, run := range s.History {
 		r.History = append(r.History, run.toRecord())
@@ -80,7 +80,7 @@ func decodeSchedule(r *fsmpb.ScheduleRecord) *Schedule {
 		CreatedAt: r.CreatedAt, UpdatedAt: r.UpdatedAt,
 		LastFire: r.LastFire, LastTask: r.LastTask, LastRefusal: Outcome(r.LastRefusal),
 		FiredTotal: r.FiredTotal, MisfiresTotal: r.MisfiresTotal, OverlapsTotal: r.OverlapsTotal, RefusedTotal: r.RefusedTotal,
-		cancelBelow: r.CancelBelow, Maker: r.Maker, Jitter: r.Jitter, LastRun: decodeRun(r.LastRun),
+		cancelTasksBelowID: r.CancelBelow, Maker: r.Maker, Jitter: r.Jitter, LastRun: decodeRun(r.LastRun),
 	}
 	for _, run := range r.History {
 		s.History = append(s.History, decodeRun(run))

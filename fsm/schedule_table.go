@@ -10,13 +10,13 @@ import (
 
 // scheduleTable holds the cron schedules, and indexes the tasks that they have submitted.
 type scheduleTable struct {
-	records     ordered.Map[string, *Schedule] // by name; immutable
-	lastVersion uint64                         // the latest Schedule.Version that was issued
+	records             ordered.Map[string, *Schedule] // by name; immutable
+	lastScheduleVersion uint64                         // the latest Schedule.Version that was issued
 
 	// Indexes.
-	byPlanTime     ordered.Set[dueName]    // the schedules that are not paused, ordered by the time at which the leader must plan or fire them
-	unfinishedRuns map[string]*index.IDSet // schedule → its unfinished tasks
-	heldRuns       map[string]*index.IDSet // schedule → its tasks that wait for an earlier run
+	byLeaderDueTime         ordered.Set[namedDeadline] // the schedules that are not paused, ordered by the time at which the leader must plan or fire them
+	unfinishedIDsBySchedule map[string]*index.IDSet    // schedule → its unfinished tasks
+	blockedIDsBySchedule    map[string]*index.IDSet    // schedule → its tasks that wait for an earlier run
 
 	// The state of the current command.
 	finishedRuns []finishedRun // the finished tasks that Machine.processFinishedRuns has yet to add to the histories
@@ -24,28 +24,28 @@ type scheduleTable struct {
 
 func newScheduleTable() scheduleTable {
 	return scheduleTable{
-		records:        ordered.NewMap[string, *Schedule](),
-		byPlanTime:     newDueNames(),
-		unfinishedRuns: make(map[string]*index.IDSet),
-		heldRuns:       make(map[string]*index.IDSet),
+		records:                 ordered.NewMap[string, *Schedule](),
+		byLeaderDueTime:         newNamedDeadlineSet(),
+		unfinishedIDsBySchedule: make(map[string]*index.IDSet),
+		blockedIDsBySchedule:    make(map[string]*index.IDSet),
 	}
 }
 
-// indexPlanTime updates byPlanTime when s replaces old. Either may be nil.
-func (x *scheduleTable) indexPlanTime(old, s *Schedule) {
-	if old != nil && old.planAt() != 0 {
-		x.byPlanTime.Delete(dueName{at: old.planAt(), name: old.Name})
+// updateLeaderDueTimeIndex updates byLeaderDueTime when s replaces old. Either may be nil.
+func (x *scheduleTable) updateLeaderDueTimeIndex(old, s *Schedule) {
+	if old != nil && old.leaderDueTime() != 0 {
+		x.byLeaderDueTime.Delete(namedDeadline{at: old.leaderDueTime(), name: old.Name})
 	}
-	if s != nil && s.planAt() != 0 {
-		x.byPlanTime.Set(dueName{at: s.planAt(), name: s.Name})
+	if s != nil && s.leaderDueTime() != 0 {
+		x.byLeaderDueTime.Set(namedDeadline{at: s.leaderDueTime(), name: s.Name})
 	}
 }
 
-// indexTask updates unfinishedRuns and heldRuns when a schedule's task changes from old to t.
+// indexTask updates unfinishedIDsBySchedule and blockedIDsBySchedule when a schedule's task changes from old to t.
 func (x *scheduleTable) indexTask(old, t *Task) {
 	if name := t.Schedule(); name != "" {
-		indexRun(x.unfinishedRuns, name, t.ID, old != &record.Absent && !old.State.Terminal(), !t.State.Terminal())
-		indexRun(x.heldRuns, name, t.ID, old.IsBlocked(), t.IsBlocked())
+		updateScheduleTaskSet(x.unfinishedIDsBySchedule, name, t.ID, old != &record.Absent && !old.State.Terminal(), !t.State.Terminal())
+		updateScheduleTaskSet(x.blockedIDsBySchedule, name, t.ID, old.IsBlocked(), t.IsBlocked())
 	}
 }
 

@@ -44,8 +44,8 @@ const (
 	workerKind
 	sessionKind
 	batchKind
-	chunkKind
-	releaseKind
+	batchChunkKind
+	dependencyProgressKind
 	taskKind
 	requestKind
 	clientKind
@@ -74,7 +74,7 @@ type Snapshot struct {
 	tasks    taskTable
 	requests packed.Store[requestRecord]
 
-	valueOwners ordered.Map[string, *fsmpb.ValueOwner]
+	archivedBlobOwners ordered.Map[string, *fsmpb.ValueOwner]
 
 	batches      batchSnapshot
 	blobs        blobSnapshot
@@ -92,15 +92,15 @@ type Snapshot struct {
 // starts a new epoch: the state now shares its records with the snapshot, and copies each record
 // before it modifies it.
 func (m *Machine) Snapshot() *Snapshot {
-	m.epoch++
+	m.snapshotEpoch++
 	meta := &fsmpb.Meta{
 		Index: m.index, Term: m.term, Now: m.now, Level: uint32(m.level),
-		LastTask: m.lastTask, LastFence: m.lastFence, LastToken: m.lastToken,
-		HashChain: uint64(m.hashChain), HashSum: uint64(m.totalHashSum()),
-		RemovedSubmitted: m.removedQueueTotals.submitted, RemovedTrimmed: m.removedQueueTotals.trimmed,
-		UnnamedSubmitted: m.unnamedQueueTotals.submitted, UnnamedTrimmed: m.unnamedQueueTotals.trimmed,
+		LastTask: m.lastTaskID, LastFence: m.lastFence, LastToken: m.lastAccessTokenNumber,
+		HashChain: uint64(m.decisionHashChain), HashSum: uint64(m.totalHashSum()),
+		RemovedSubmitted: m.removedQueueTotals.submittedCount, RemovedTrimmed: m.removedQueueTotals.removedTaskCount,
+		UnnamedSubmitted: m.unnamedQueueTotals.submittedCount, UnnamedTrimmed: m.unnamedQueueTotals.removedTaskCount,
 		Locked: m.lock.Locked, LockChanges: m.lock.Changes,
-		RestoreId: []byte(m.restoreID), Restores: m.restores, Archive: m.archive.toRecord(), Level6From: m.level6UpgradeTime,
+		RestoreId: []byte(m.restoreID), Restores: m.restoreHistory, Archive: m.archive.toRecord(), Level6From: m.level6UpgradeTime,
 	}
 	m.admission.snapshot(meta)
 	m.deadLetters.snapshot(meta)
@@ -114,7 +114,7 @@ func (m *Machine) Snapshot() *Snapshot {
 		tasks:    m.tasks.Copy(),
 		requests: m.requests.Copy(),
 
-		valueOwners: ordered.Copy(m.blobs.archivedOwners.byBlob),
+		archivedBlobOwners: ordered.Copy(m.blobs.refsFromArchivedTasks.byBlob),
 
 		batches:      m.batches.snapshot(meta),
 		blobs:        m.blobs.snapshot(meta),
@@ -137,18 +137,18 @@ func (s *Snapshot) WriteTo(w io.Writer) (n int64, err error) {
 	b := &snapshotWriter{w: w}
 	defer func() {
 		if spillErr := asSpillError(recover()); spillErr != nil {
-			n, err = b.written, spillErr
+			n, err = b.bytesWritten, spillErr
 		}
 	}()
 	s.write(b, snapshotVersion, func() {
 		s.tasks.Scan(func(_ uint64, t *Task) bool { return b.writeTask(t) })
-		sorter := requestSorter{writer: b, byTime: s.meta.Level >= feature.PackedStorage}
+		sorter := requestSorter{writer: b, sortByCreationTime: s.meta.Level >= feature.PackedStorage}
 		s.requests.Scan(func(_ uint64, r *requestRecord) bool { return sorter.add(r) })
 		sorter.flush()
 	})
 	s.blobs.chunks.Scan(func(_ uint64, c *blobChunk) bool { return b.writeBlobChunk(c) })
 	b.writeTrailer()
-	return b.written, b.Err
+	return b.bytesWritten, b.Err
 }
 
 // write writes a snapshot up to, but not including, the chunks of blobs. It calls writeStores to
@@ -158,7 +158,7 @@ func (s *Snapshot) write(b *snapshotWriter, version uint16, writeStores func()) 
 	meta := proto.CloneOf(s.meta)
 	s.tokens.AddToSnapshot(meta)
 	if meta.Archive != nil {
-		meta.Archive.ValueOwners = s.valueOwners.Values()
+		meta.Archive.ValueOwners = s.archivedBlobOwners.Values()
 	}
 	s.childTasks.addToMeta(meta)
 	s.dependencies.addToMeta(meta)
@@ -179,17 +179,17 @@ func (s *Snapshot) write(b *snapshotWriter, version uint16, writeStores func()) 
 	})
 	s.schedules.write(b)
 	s.sweeps.write(b)
-	s.sessions.writePushes(b)
+	s.sessions.writePushAddresses(b)
 	s.blobs.write(b)
 }
 
 // snapshotWriter collects records into checksummed frames.
 type snapshotWriter struct {
 	record.SnapshotEncoder
-	w        io.Writer
-	lastTask Task // the last task that was written
-	counts   [numCountedKinds]uint64
-	written  int64
+	w            io.Writer
+	lastTask     Task // the last task that was written
+	counts       [numCountedKinds]uint64
+	bytesWritten int64
 }
 
 func (b *snapshotWriter) write(p []byte) {
@@ -197,7 +197,7 @@ func (b *snapshotWriter) write(p []byte) {
 		return
 	}
 	n, err := b.w.Write(p)
-	b.written += int64(n)
+	b.bytesWritten += int64(n)
 	b.Err = err
 }
 

@@ -31,21 +31,21 @@ const minCachedItemsPerQueue = 100
 
 // frozenIndexes holds copy-on-write copies of the indexes at the time of a snapshot.
 type frozenIndexes struct {
-	search *search.Index
-	due    index.Sorted
-	queues []frozenQueue
-	groups []frozenRequestGroup
+	search         *search.Index
+	tasksByDueTime index.Sorted
+	queues         []frozenQueue
+	groups         []frozenRequestGroup
 
 	requestsByID *index.HashTable // not a copy, but the live index, which keeps changing
 }
 
 // frozenQueue is the part of frozenIndexes for one queue.
 type frozenQueue struct {
-	name     string
-	totals   queueIndexTotals
-	ids      index.IDSet
-	retained index.Sorted
-	ready    []frozenClass
+	name              string
+	counters          queueIndexTotals
+	taskIDs           index.IDSet
+	retainedTasks     index.Sorted
+	readyTasksByClass []frozenClass
 }
 
 // queueIndexTotals holds the counters of a queue that the index cache stores. The loader cannot
@@ -58,14 +58,14 @@ type queueIndexTotals struct {
 }
 
 type frozenClass struct {
-	class Class
-	tasks index.Sorted
+	requiredCapabilities Class
+	readyTasks           index.Sorted
 }
 
 type frozenRequestGroup struct {
-	queue string
-	count int
-	free  index.IDList
+	queue            string
+	count            int
+	expirableNumbers index.IDList
 }
 
 // SnapshotWithIndexes is like Snapshot, but also freezes the indexes if the state is large enough
@@ -82,29 +82,29 @@ func (m *Machine) freezeIndexes() *frozenIndexes {
 	if !m.atLevel(feature.KeyWindows) && !base.Mutated("C3") {
 		// Move the request ids that are due to expire from m.dueNames back to the lists of their
 		// queues, because the cache stores only those lists.
-		m.moveRequestsFromDueNames()
+		m.moveRequestsFromNamedDeadlines()
 	}
-	x := &frozenIndexes{search: m.searchIndex.Freeze(), due: m.due.Freeze(), requestsByID: &m.requests.byID}
+	x := &frozenIndexes{search: m.searchIndex.Freeze(), tasksByDueTime: m.tasksByDueTime.Freeze(), requestsByID: &m.requests.byID}
 	for _, q := range m.queueStates { // order-free: the loader finds each queue by its name
 		x.queues = append(x.queues, q.freezeIndexes())
 	}
 	for queue, g := range m.requests.groups { // order-free: the loader puts the groups into a map
-		x.groups = append(x.groups, frozenRequestGroup{queue, g.count, g.expirable.Freeze()})
+		x.groups = append(x.groups, frozenRequestGroup{queue, g.keyCount, g.expirableKeyNumbers.Freeze()})
 	}
 	return x
 }
 
 func (q *queueState) freezeIndexes() frozenQueue {
-	retained := &q.retained[ordinaryRecord]
+	retained := &q.retentionLists[ordinaryRecord]
 	frozen := frozenQueue{
-		name:     q.rec.name,
-		totals:   queueIndexTotals{q.counts, q.liveBytes, retained.count, retained.size},
-		ids:      q.ids.Freeze(),
-		retained: retained.order.Freeze(),
+		name:          q.rec.name,
+		counters:      queueIndexTotals{q.taskCountByState, q.liveBytes, retained.count, retained.size},
+		taskIDs:       q.taskIDs.Freeze(),
+		retainedTasks: retained.removalOrder.Freeze(),
 	}
-	for _, c := range q.unrestricted.inUse {
-		if !c.class.child {
-			frozen.ready = append(frozen.ready, frozenClass{c.class.Class, c.shared.withoutKey.Freeze()})
+	for _, c := range q.unrestrictedPool.groups {
+		if !c.key.isChildTask {
+			frozen.readyTasksByClass = append(frozen.readyTasksByClass, frozenClass{c.key.Class, c.concurrentTasks.keylessTasks.Freeze()})
 		}
 	}
 	return frozen
@@ -138,56 +138,56 @@ func (s *Snapshot) writeRequestIndexes(e *index.Encoder, view func(read func()))
 	for _, g := range s.indexes.groups {
 		e.Text(g.queue)
 		e.Len(g.count)
-		g.free.Encode(e, &packed)
+		g.expirableNumbers.Encode(e, &packed)
 	}
 }
 
 func (s *Snapshot) writeTaskIndexes(e *index.Encoder) {
 	x := s.indexes
-	var simple, listed index.Bitmap
+	var cacheableIDs, writtenIDs index.Bitmap
 	for id := range s.tasks.SimpleItems {
-		simple.Add(id)
+		cacheableIDs.Add(id)
 	}
 	x.search.Encode(e)
-	x.due.Encode(e, nil, nil)
+	x.tasksByDueTime.Encode(e, nil, nil)
 	e.Len(len(x.queues))
 	for i := range x.queues {
-		x.queues[i].encode(e, &simple, &listed)
+		x.queues[i].writeToIndexCache(e, &cacheableIDs, &writtenIDs)
 	}
 	for id := range x.search.InState(Scheduled).From(0) {
-		listed.Add(id)
+		writtenIDs.Add(id)
 	}
-	runs := cachedRunWriter{e: e, numberByOptions: map[any]int{nil: 0}}
-	for id, outline := range s.tasks.SimpleItems {
-		if listed.Has(id) {
-			runs.add(id, outline)
+	ranges := cachedIDRangeWriter{e: e, numberByOptions: map[any]int{nil: 0}}
+	for id, options := range s.tasks.SimpleItems {
+		if writtenIDs.Has(id) {
+			ranges.add(id, options)
 		}
 	}
-	runs.finish()
+	ranges.finish()
 }
 
-// encode writes the queue's counters and lists to the index cache. From the retention and ready
+// writeToIndexCache writes the queue's counters and lists to the index cache. From the retention and ready
 // lists it writes only the tasks whose ids are in simple, and adds those ids to listed.
-func (q *frozenQueue) encode(e *index.Encoder, simple, listed *index.Bitmap) {
+func (q *frozenQueue) writeToIndexCache(e *index.Encoder, cacheableIDs, writtenIDs *index.Bitmap) {
 	e.Text(q.name)
-	for _, n := range q.totals.fields() {
+	for _, n := range q.counters.fields() {
 		e.Varint(*n)
 	}
-	q.ids.Encode(e)
-	q.retained.Encode(e, simple, listed)
-	e.Len(len(q.ready))
-	for _, c := range q.ready {
-		e.Text(c.class.Kind)
-		e.Text(c.class.Program)
-		e.Bool(c.class.Steps)
-		e.Bool(c.class.Blobs)
-		c.tasks.Encode(e, simple, listed)
+	q.taskIDs.Encode(e)
+	q.retainedTasks.Encode(e, cacheableIDs, writtenIDs)
+	e.Len(len(q.readyTasksByClass))
+	for _, c := range q.readyTasksByClass {
+		e.Text(c.requiredCapabilities.Kind)
+		e.Text(c.requiredCapabilities.Program)
+		e.Bool(c.requiredCapabilities.Steps)
+		e.Bool(c.requiredCapabilities.Blobs)
+		c.readyTasks.Encode(e, cacheableIDs, writtenIDs)
 	}
 }
 
 // fields returns the totals in the order in which they are stored.
 func (t *queueIndexTotals) fields() []*int64 {
-	fields := []*int64{&t.liveBytes, &t.retainedCount, &t.retainedSize.records, &t.retainedSize.blobs}
+	fields := []*int64{&t.liveBytes, &t.retainedCount, &t.retainedSize.recordBytes, &t.retainedSize.blobBytes}
 	for state := range t.counts {
 		fields = append(fields, &t.counts[state])
 	}

@@ -14,92 +14,92 @@ import (
 // length, its distance from the previous run, and a number that stands for its outline. The first
 // use of a number is followed by the options themselves. A length of 0 terminates the list.
 
-// cachedRunWriter writes the runs of task ids at the end of an index cache.
-type cachedRunWriter struct {
+// cachedIDRangeWriter writes the runs of task ids at the end of an index cache.
+type cachedIDRangeWriter struct {
 	e *index.Encoder
 	// numberByOptions maps the task options that have been written to the numbers that stand for
 	// them. The number of nil is 0.
 	numberByOptions map[any]int
 
-	first, length uint64 // the current run, which has not been written yet
-	runOptions    any
-	written       uint64 // the id after the last written run
+	firstID, length  uint64 // the current run, which has not been written yet
+	rangeOptions     any
+	previousRangeEnd uint64 // the id after the last written run
 }
 
 // add adds an id, which must be greater than all earlier ids.
-func (w *cachedRunWriter) add(id uint64, outline any) {
-	if id != w.first+w.length || outline != w.runOptions {
-		w.flush()
-		w.first = id
-		w.runOptions = outline
+func (w *cachedIDRangeWriter) add(id uint64, options any) {
+	if id != w.firstID+w.length || options != w.rangeOptions {
+		w.flushRange()
+		w.firstID = id
+		w.rangeOptions = options
 	}
 	w.length++
 }
 
-func (w *cachedRunWriter) flush() {
+func (w *cachedIDRangeWriter) flushRange() {
 	if w.length == 0 {
 		return
 	}
 	w.e.Uvarint(w.length)
-	w.e.Uvarint(w.first - w.written)
-	if number, known := w.numberByOptions[w.runOptions]; known {
+	w.e.Uvarint(w.firstID - w.previousRangeEnd)
+	if number, known := w.numberByOptions[w.rangeOptions]; known {
 		w.e.Len(number)
 	} else {
 		w.e.Len(len(w.numberByOptions))
-		w.e.Text(string(w.runOptions.(*Options).AppendPacked(nil)))
-		w.numberByOptions[w.runOptions] = len(w.numberByOptions)
+		w.e.Text(string(w.rangeOptions.(*Options).AppendPacked(nil)))
+		w.numberByOptions[w.rangeOptions] = len(w.numberByOptions)
 	}
-	w.written = w.first + w.length
+	w.previousRangeEnd = w.firstID + w.length
 	w.length = 0
 }
 
-func (w *cachedRunWriter) finish() {
-	w.flush()
+func (w *cachedIDRangeWriter) finish() {
+	w.flushRange()
 	w.e.Uvarint(0)
 }
 
-// cachedRunReader reads the runs that a cachedRunWriter has written.
-type cachedRunReader struct {
+// cachedIDRangeReader reads the runs that a cachedIDRangeWriter has written.
+type cachedIDRangeReader struct {
 	d               *index.Decoder
 	optionsByNumber []any // the task options read so far; element 0 is nil
 
-	next, remaining uint64 // the next id of the current run, and how many remain; remaining is 0 after the last run
-	runOptions      any
+	nextID, remainingIDs uint64 // the next id of the current run, and how many remain; remaining is 0 after the last run
+	rangeOptions         any
 }
 
-func newCachedRunReader(d *index.Decoder) *cachedRunReader {
-	r := &cachedRunReader{d: d, optionsByNumber: []any{nil}}
-	r.readRun()
+func newCachedIDRangeReader(d *index.Decoder) *cachedIDRangeReader {
+	r := &cachedIDRangeReader{d: d, optionsByNumber: []any{nil}}
+	r.readRange()
 	return r
 }
 
-func (r *cachedRunReader) readRun() {
-	r.remaining = r.d.Uvarint()
-	if r.remaining == 0 {
+func (r *cachedIDRangeReader) readRange() {
+	r.remainingIDs = r.d.Uvarint()
+	if r.remainingIDs == 0 {
 		return
 	}
-	r.next += r.d.Uvarint()
+	r.nextID += r.d.Uvarint()
 	number := r.d.Uvarint()
 	if number >= uint64(len(r.optionsByNumber)) {
 		number = uint64(len(r.optionsByNumber))
 		r.optionsByNumber = append(r.optionsByNumber, record.UnpackOptions([]byte(r.d.Text())))
 	}
-	r.runOptions = r.optionsByNumber[number]
+	r.rangeOptions = r.optionsByNumber[number]
 	if r.d.Err() != nil {
-		r.remaining = 0
+		r.remainingIDs = 0
 	}
 }
 
 // consumeIfCached implements packed.LoadOptions.Cached. It must be called with ascending ids.
-func (r *cachedRunReader) consumeIfCached(id uint64) (outline any, ok bool) {
-	if r.remaining == 0 || id != r.next {
+func (r *cachedIDRangeReader) consumeIfCached(id uint64) (options any, ok bool) {
+	if r.remainingIDs == 0 || id != r.nextID {
 		return nil, false
 	}
-	outline = r.runOptions
-	r.next++
-	r.remaining--
-	if r.remaining == 0 {
-		r.readRun()
+	options = r.rangeOptions
+	r.nextID++
+	r.remainingIDs--
+	if r.remainingIDs == 0 {
+		r.readRange()
 	}
-	return outline, true
+	return options, true
 }

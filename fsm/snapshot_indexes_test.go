@@ -55,7 +55,7 @@ func newBusyMachine(t *testing.T, disk *fakeDisk) *testMachine {
 }
 
 func submitAndWork(w *testMachine, shape string) {
-	specs := shapedSpecs(shape, int(w.m.lastTask), 900)
+	specs := shapedSpecs(shape, int(w.m.lastTaskID), 900)
 	for i, s := range specs {
 		s.Queue = "q" + strconv.Itoa(i%3)
 	}

@@ -17,9 +17,9 @@ const (
 	// numRestoreMarks is the number of distinct values of RestoreMark. An event cursor stores the
 	// mark multiplied by a million, so that product must fit into 32 bits.
 	numRestoreMarks = 4000
-	// maxRandomStep bounds the random amount by which a restore advances the counters if its clock
+	// maxRandomIDJump bounds the random amount by which a restore advances the counters if its clock
 	// is unusable.
-	maxRandomStep = 1 << 42
+	maxRandomIDJump = 1 << 42
 )
 
 // restoreLineage lists the restores that led to a state, oldest first. It is immutable.
@@ -49,40 +49,40 @@ func (l *snapshotLoader) loadLineage(all restoreLineage) bool {
 		}
 		last = r.SkippedTo
 	}
-	l.m.restores = all
-	return last <= l.m.lastTask
+	l.m.restoreHistory = all
+	return last <= l.m.lastTaskID
 }
 
 // RestoreMark returns a number that distinguishes this restored cluster from the cluster that was
 // backed up, for use in event cursors. It is a random number from 1 to 4,000, and differs from that
 // cluster's own RestoreMark. It is 0 if there was no restore at feature.RestoreIdentity or later.
-func (m *Machine) RestoreMark() uint32 { return m.restores.latest().GetMark() }
+func (m *Machine) RestoreMark() uint32 { return m.restoreHistory.latest().GetMark() }
 
 // SkippedByRestore reports whether a restore has skipped a task id. If a task had that id, it was
 // lost with the old cluster, and must not be reported as finished.
 func (m *Machine) SkippedByRestore(id uint64) bool {
-	return slices.ContainsFunc(m.restores, func(r *fsmpb.RestoreRecord) bool { return r.LastTask < id && id <= r.SkippedTo })
+	return slices.ContainsFunc(m.restoreHistory, func(r *fsmpb.RestoreRecord) bool { return r.LastTask < id && id <= r.SkippedTo })
 }
 
 // wasIssued reports whether this state machine has ever had a task with the id.
 func (m *Machine) wasIssued(id uint64) bool {
-	return id > 0 && id <= m.lastTask && !m.SkippedByRestore(id)
+	return id > 0 && id <= m.lastTaskID && !m.SkippedByRestore(id)
 }
 
 // wasRecentlyRestored reports whether the last restore is so recent that no client record has
 // expired since. An unknown client is then newer than the backup, so none of its calls has been
 // applied to this state.
 func (m *Machine) wasRecentlyRestored() bool {
-	r := m.restores.latest()
+	r := m.restoreHistory.latest()
 	return r != nil && m.now < base.AddTime(r.At, KeepClient)
 }
 
-// extendLineage advances all id counters past the numbers that the lost cluster, or an earlier
+// advanceIDsAndRecordRestore advances all id counters past the numbers that the lost cluster, or an earlier
 // restore of the same backup, may have issued. It then appends this restore to m.restores.
-func (m *Machine) extendLineage(point RebasePoint) {
-	backupTime, random := max(m.now, m.restores.latest().GetAt()), uint64(base.Hash(0).Text(point.RestoreID))
+func (m *Machine) advanceIDsAndRecordRestore(point RebasePoint) {
+	backupTime, random := max(m.now, m.restoreHistory.latest().GetAt()), uint64(base.Hash(0).Text(point.RestoreID))
 	r := &fsmpb.RestoreRecord{
-		At: max(m.now, point.Now), LastTask: m.lastTask,
+		At: max(m.now, point.Now), LastTask: m.lastTaskID,
 		Mark: (m.RestoreMark()+uint32(random%(numRestoreMarks-1)))%numRestoreMarks + 1,
 	}
 	// Such large fencing tokens come from a restore below feature level 3. An older version may
@@ -90,11 +90,11 @@ func (m *Machine) extendLineage(point RebasePoint) {
 	if m.lastFence > maxExactFence {
 		m.lastFence = rebasedFence(m.lastFence, point.Now)
 	}
-	for _, last := range []*uint64{&m.lastTask, &m.lastFence, &m.sessions.lastID, &m.batches.lastID, &m.sweeps.lastID} {
+	for _, last := range []*uint64{&m.lastTaskID, &m.lastFence, &m.sessions.lastID, &m.batches.lastID, &m.sweeps.lastID} {
 		*last = advanceCounter(*last, microsSinceOrigin(backupTime), microsSinceOrigin(point.Now), random)
 	}
-	r.SkippedTo = m.lastTask
-	m.restores = append(slices.Clip(m.restores), r)
+	r.SkippedTo = m.lastTaskID
+	m.restoreHistory = append(slices.Clip(m.restoreHistory), r)
 	for _, cl := range m.clients.Values() { // the outage does not count as a client's idle time
 		m.touchClient(cl, r.At)
 	}
@@ -119,7 +119,7 @@ func advanceCounter(last, backupTime, now, random uint64) uint64 {
 	case now > last+minFenceStep:
 		return now
 	}
-	return last + minFenceStep + random%maxRandomStep
+	return last + minFenceStep + random%maxRandomIDJump
 }
 
 // rebasePushes updates the list of push workers (workers that the leader dials) after a restore. It
@@ -127,9 +127,9 @@ func advanceCounter(last, backupTime, now, random uint64) uint64 {
 // tokens. It adds those that had registered with this cluster before the restore, because nothing
 // would prompt them to register again.
 func (m *Machine) rebasePushes(point RebasePoint) {
-	for _, p := range m.sessions.pushes.Values() {
+	for _, p := range m.sessions.pushAddresses.Values() {
 		if p.Token != 0 && m.allTokens.Numbered(p.Token) == nil {
-			m.dropPushesOf(p.Token)
+			m.removePushAddressesOfToken(p.Token)
 		}
 	}
 	for _, p := range point.Pushes {
@@ -141,8 +141,8 @@ func (m *Machine) rebasePushes(point RebasePoint) {
 			}
 			own.Token = m.allTokens.Named(t.Name).Number
 		}
-		if old, listed := m.sessions.pushes.Get(p.Addr); (listed && !old.Fixed) || (!listed && m.sessions.pushes.Len() < MaxPushes) {
-			m.sessions.pushes.Set(p.Addr, &own)
+		if old, listed := m.sessions.pushAddresses.Get(p.Addr); (listed && !old.Fixed) || (!listed && m.sessions.pushAddresses.Len() < MaxPushes) {
+			m.sessions.pushAddresses.Set(p.Addr, &own)
 		}
 	}
 }

@@ -39,10 +39,10 @@ func TestRestoresShareNoNumbers(t *testing.T) {
 				for i, now := range clocks {
 					w := old.restoreBackup(RebasePoint{Now: now + generation*Minute, RestoreID: fmt.Sprint(generation, i)})
 					id := w.do(submitCmd(&fsmpb.TaskSpec{})).IDs[0]
-					if id <= old.m.lastTask || w.m.lastFence <= old.m.lastFence || max(id, w.m.lastFence) > maxExactFence {
-						t.Errorf("id %d and fence %d follow %d and %d (S6)", id, w.m.lastFence, old.m.lastTask, old.m.lastFence)
+					if id <= old.m.lastTaskID || w.m.lastFence <= old.m.lastFence || max(id, w.m.lastFence) > maxExactFence {
+						t.Errorf("id %d and fence %d follow %d and %d (S6)", id, w.m.lastFence, old.m.lastTaskID, old.m.lastFence)
 					}
-					for task, want := range map[uint64]bool{1: true, 2: false, old.m.lastTask: true, old.m.lastTask + 1: false, id - 1: false, id: true} {
+					for task, want := range map[uint64]bool{1: true, 2: false, old.m.lastTaskID: true, old.m.lastTaskID + 1: false, id - 1: false, id: true} {
 						_, known := w.m.Task(task)
 						if _, o := w.m.findTask(task); known != want || (o != UnknownTask) != want {
 							t.Errorf("task %d is known: %v, with outcome %v", task, known, o)
@@ -54,7 +54,7 @@ func TestRestoresShareNoNumbers(t *testing.T) {
 					both[i] = w
 				}
 				a, b := both[0].m, both[1].m
-				for _, n := range [][2]uint64{{a.lastTask, b.lastTask}, {a.lastFence, b.lastFence}, {a.batches.lastID, b.batches.lastID}, {a.sessions.lastID, b.sessions.lastID}, {a.sweeps.lastID, b.sweeps.lastID}} {
+				for _, n := range [][2]uint64{{a.lastTaskID, b.lastTaskID}, {a.lastFence, b.lastFence}, {a.batches.lastID, b.batches.lastID}, {a.sessions.lastID, b.sessions.lastID}, {a.sweeps.lastID, b.sweeps.lastID}} {
 					if max(n[0], n[1])-min(n[0], n[1]) < 1_000_000 || (clocks[0] > testStartTime && n[1] < n[0]) {
 						t.Errorf("two restores continue at %d", n)
 					}
@@ -68,8 +68,8 @@ func TestRestoresShareNoNumbers(t *testing.T) {
 // Logs of released versions contain restores at level 3, so the result of such a restore is frozen.
 func TestRestoreWithoutIdentity(t *testing.T) {
 	m := newTestMachine(t).restoreBackup(RebasePoint{Now: fenceOrigin + 24*Hour, Level: feature.LoggedRestore, RestoreID: "a", Pushes: []*Push{{Addr: "a:1"}}}).m
-	if _, known := m.Task(7); !known || m.lastTask != 1_000_000_000 || m.lastFence != 86_400_000_000 || m.restores != nil || m.sessions.pushes.Len() > 0 {
-		t.Errorf("ids continue at %d and fences at %d, with the lineage %v", m.lastTask, m.lastFence, m.restores)
+	if _, known := m.Task(7); !known || m.lastTaskID != 1_000_000_000 || m.lastFence != 86_400_000_000 || m.restoreHistory != nil || m.sessions.pushAddresses.Len() > 0 {
+		t.Errorf("ids continue at %d and fences at %d, with the lineage %v", m.lastTaskID, m.lastFence, m.restoreHistory)
 	}
 }
 

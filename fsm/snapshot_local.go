@@ -31,7 +31,7 @@ func (s *Snapshot) WriteLocal(w io.Writer, l Local) (int64, error) {
 	})
 	writeStore(b, l, s.blobs.chunks, blobChunkKind, b.writeBlobChunk)
 	b.writeTrailer()
-	return b.written, b.Err
+	return b.bytesWritten, b.Err
 }
 
 // LocalBytes returns the total size of the blocks that a local snapshot would refer to instead of

@@ -16,7 +16,7 @@ import (
 func (s *Spill) Whole(r io.Reader, w io.Writer) error {
 	l := newSnapshotLoader(s)
 	l.fullWriter = &fullSnapshotWriter{snapshotWriter: snapshotWriter{w: w}}
-	l.fullWriter.requests.writer = &l.fullWriter.snapshotWriter
+	l.fullWriter.requestSorter.writer = &l.fullWriter.snapshotWriter
 	l.fullWriter.write(binary.BigEndian.AppendUint16([]byte(snapshotMagic), snapshotVersion))
 	return l.read(r)
 }
@@ -26,7 +26,7 @@ func (s *Spill) Whole(r io.Reader, w io.Writer) error {
 // it needs to decode the tasks.
 type fullSnapshotWriter struct {
 	snapshotWriter
-	requests requestSorter
+	requestSorter requestSorter
 }
 
 // copyRecord converts one record of the local snapshot. raw is the record's encoding, which in most
@@ -43,6 +43,6 @@ func (w *fullSnapshotWriter) copyRecord(l *snapshotLoader, k recordKind, r *fsmp
 	if err := l.loadRecord(r); err != nil {
 		return err
 	}
-	w.requests.byTime = l.m.atLevel(feature.PackedStorage)
+	w.requestSorter.sortByCreationTime = l.m.atLevel(feature.PackedStorage)
 	return w.Err
 }

@@ -47,7 +47,7 @@ func newStateWithSpilledTasks(tb testing.TB, disk *fakeDisk) *testMachine {
 	}
 	w.apply(assignCmd(1, 10))
 	for back := range uint64(20) {
-		w.apply(cancelCmd("", w.m.lastTask-40*idsPerPage-7*back))
+		w.apply(cancelCmd("", w.m.lastTaskID-40*idsPerPage-7*back))
 	}
 	return w
 }

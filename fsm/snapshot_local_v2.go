@@ -24,10 +24,10 @@ const v2IDsPerPage = 256
 // v2Loader loads the tasks of a version 2 local snapshot. The records of one page are not ordered
 // by task ID, so it buffers one page at a time.
 type v2Loader struct {
-	page       [v2IDsPerPage]*Task // the tasks of the current page that have been read
-	pageNumber uint64
-	groups     []*fsmpb.GroupRecord
-	groupCache map[uint32]*v2SucceededTasks // keyed by group number
+	bufferedTasks [v2IDsPerPage]*Task // the tasks of the current page that have been read
+	pageNumber    uint64
+	groups        []*fsmpb.GroupRecord
+	groupCache    map[uint32]*v2SucceededTasks // keyed by group number
 }
 
 // v2SucceededTasks is a group of tasks that a version 2 local snapshot encodes together. All of
@@ -36,8 +36,8 @@ type v2SucceededTasks struct {
 	*fsmpb.Group
 	// templates holds the fields that several tasks of the group share: the options, the worker and
 	// the result's content type.
-	templates []*Task
-	extras    []*TaskExtras
+	templates          []*Task
+	taskExtrasByNumber []*TaskExtras
 }
 
 // add buffers a task. The tasks of one page may arrive in any order.
@@ -48,8 +48,8 @@ func (v *v2Loader) add(l *snapshotLoader, t *Task) error {
 		}
 		v.pageNumber = t.ID / v2IDsPerPage
 	}
-	isDuplicate := v.page[uint8(t.ID)] != nil
-	v.page[uint8(t.ID)] = t
+	isDuplicate := v.bufferedTasks[uint8(t.ID)] != nil
+	v.bufferedTasks[uint8(t.ID)] = t
 	return consistentIf(!isDuplicate)
 }
 
@@ -58,8 +58,8 @@ func (v *v2Loader) flush(l *snapshotLoader) error {
 	if v == nil {
 		return nil
 	}
-	defer clear(v.page[:])
-	for _, t := range v.page {
+	defer clear(v.bufferedTasks[:])
+	for _, t := range v.bufferedTasks {
 		if t == nil {
 			continue
 		}
@@ -79,7 +79,7 @@ func (v *v2Loader) loadSpilled(l *snapshotLoader, r *fsmpb.SpilledRecord) error 
 	if v == nil || r.First%v2IDsPerPage != 0 || len(r.Tasks) != v2IDsPerPage/8 || r.Payloads > maxFrameBytes || l.m.queueStates[r.Like.GetQueue()] == nil {
 		return base.ErrInconsistent
 	}
-	piece, err := l.openPiece(r.Piece)
+	piece, err := l.openSpilledData(r.Piece)
 	if err != nil {
 		return err
 	}
@@ -116,8 +116,8 @@ func (v *v2Loader) loadSpilled(l *snapshotLoader, r *fsmpb.SpilledRecord) error 
 	return nil
 }
 
-// addGroup registers a group. Later records list its tasks.
-func (v *v2Loader) addGroup(r *fsmpb.GroupRecord) error {
+// addTaskGroupRecord registers a group. Later records list its tasks.
+func (v *v2Loader) addTaskGroupRecord(r *fsmpb.GroupRecord) error {
 	if v == nil || r.Size > maxFrameBytes {
 		return base.ErrInconsistent
 	}
@@ -125,8 +125,8 @@ func (v *v2Loader) addGroup(r *fsmpb.GroupRecord) error {
 	return nil
 }
 
-// loadGrouped loads the tasks of one page that belong to groups.
-func (v *v2Loader) loadGrouped(l *snapshotLoader, r *fsmpb.GroupedRecord) error {
+// loadSucceededTasks loads the tasks of one page that belong to groups.
+func (v *v2Loader) loadSucceededTasks(l *snapshotLoader, r *fsmpb.GroupedRecord) error {
 	if v == nil || r.First%v2IDsPerPage != 0 || len(r.Groups) > v2IDsPerPage {
 		return base.ErrInconsistent
 	}
@@ -163,7 +163,7 @@ func (v *v2Loader) readGroup(l *snapshotLoader, number uint32) (*v2SucceededTask
 	r := v.groups[number-1]
 	b := r.Group
 	if len(b) == 0 {
-		piece, err := l.openPiece(r.Piece)
+		piece, err := l.openSpilledData(r.Piece)
 		if err != nil {
 			return nil, err
 		}
@@ -181,7 +181,7 @@ func (v *v2Loader) readGroup(l *snapshotLoader, number uint32) (*v2SucceededTask
 }
 
 func decodeV2SucceededTasks(m *Machine, b []byte) (*v2SucceededTasks, error) {
-	g := &v2SucceededTasks{Group: new(fsmpb.Group), extras: []*TaskExtras{nil}}
+	g := &v2SucceededTasks{Group: new(fsmpb.Group), taskExtrasByNumber: []*TaskExtras{nil}}
 	if err := proto.Unmarshal(b, g.Group); err != nil {
 		return nil, packed.WrapCorrupt(err)
 	}
@@ -199,7 +199,7 @@ func decodeV2SucceededTasks(m *Machine, b []byte) (*v2SucceededTasks, error) {
 		g.templates = append(g.templates, taskFromProto(c, q))
 	}
 	for _, x := range g.Extras {
-		g.extras = append(g.extras, q.extrasFromProto(x))
+		g.taskExtrasByNumber = append(g.taskExtrasByNumber, q.extrasFromProto(x))
 	}
 	return g, nil
 }
@@ -239,10 +239,10 @@ func (g *v2SucceededTasks) decodeTask(at int, id uint64) *Task {
 	}
 	t.Payload = record.CloneBytes(c.Rest())
 	if len(g.ExtrasOf) > 0 {
-		if int(g.ExtrasOf[at]) >= len(g.extras) {
+		if int(g.ExtrasOf[at]) >= len(g.taskExtrasByNumber) {
 			return nil
 		}
-		t.Extras = g.extras[g.ExtrasOf[at]]
+		t.Extras = g.taskExtrasByNumber[g.ExtrasOf[at]]
 	}
 	return t
 }

@@ -21,32 +21,32 @@ import (
 
 // snapshotLoader builds a Machine from the records of a snapshot.
 type snapshotLoader struct {
-	m          *Machine
-	lastKind   recordKind // -1 before the first record
-	counts     [numCountedKinds]uint64
-	lastTask   *Task    // from the last task record; its ID is 0 before the first
-	lastID     uint64   // ID of the last task that was added
-	attempts   []*Task  // attempts holds the tasks that have an attempt. They are indexed last, in fence order.
-	blockedIDs []uint64 // blockedIDs lists the tasks that wait for parents. They are added to their parents' lists last.
+	m                    *Machine
+	lastKind             recordKind // -1 before the first record
+	counts               [numCountedKinds]uint64
+	lastTask             *Task    // from the last task record; its ID is 0 before the first
+	lastID               uint64   // ID of the last task that was added
+	tasksWithAttempts    []*Task  // attempts holds the tasks that have an attempt. They are indexed last, in fence order.
+	idsWaitingForParents []uint64 // idsWaitingForParents lists the tasks that wait for parents. They are added to their parents' lists last.
 
-	broadcasts []*Task
+	broadcastTasks []*Task
 
-	wantSum base.Hash // the snapshot's own hash sum of all tasks and blobs
+	expectedHashSum base.Hash // the snapshot's own hash sum of all tasks and blobs
 
-	unfinished  index.IDSet      // unfinished tasks that have a request id
-	replaceable index.IDSet      // the subset of unfinished that has a unique key
-	requests    []*requestRecord // requests that still have to be sorted
-	lastRequest *requestRecord
+	unfinishedTaskIDs      index.IDSet      // unfinished tasks that have a request id
+	replaceableTaskIDs     index.IDSet      // the subset of unfinished that has a unique key
+	unsortedRequestRecords []*requestRecord // requests that still have to be sorted
+	lastRequest            *requestRecord
 
 	lastChunk    uint64
 	missingBytes int64 // blob bytes that later chunks must supply
 
-	version    uint16
-	spill      *Spill
-	packed     packedLoaders       // only for a local snapshot
-	cache      *cachedIndexes      // nil without an index cache
-	v2         *v2Loader           // nil unless the version is localVersion2
-	fullWriter *fullSnapshotWriter // nil unless converting to a full snapshot
+	version      uint16
+	spill        *Spill
+	blockLoaders blockLoaders        // only for a local snapshot
+	cache        *cachedIndexes      // nil without an index cache
+	v2           *v2Loader           // nil unless the version is localVersion2
+	fullWriter   *fullSnapshotWriter // nil unless converting to a full snapshot
 
 	// Every record is decoded into these messages. Nearly all records are tasks, and a new message
 	// for each would account for most of a restore's allocations. The state retains memory that the
@@ -62,9 +62,9 @@ func newSnapshotLoader(s *Spill) *snapshotLoader {
 	if s != nil {
 		m.Spill(&Spill{Above: s.Above, Eager: s.Eager, Keep: s.Keep})
 	}
-	m.loading = true
+	m.isLoadingSnapshot = true
 	m.setStoresExclusive(true)
-	m.due.loading = new(dueTimeSorter)
+	m.tasksByDueTime.sorterDuringLoad = new(dueTimeSorter)
 	return &snapshotLoader{
 		m: m, lastKind: -1, lastTask: new(Task), spill: s,
 		taskRecord: &fsmpb.Record_Task{Task: new(fsmpb.TaskRecord)},
@@ -115,7 +115,7 @@ func (l *snapshotLoader) loadFrame(b []byte) error {
 // buffered.
 func (l *snapshotLoader) beginKind(k recordKind) error {
 	if k >= taskKind && l.lastKind < taskKind && l.version == localVersion {
-		if err := l.initPackedLoaders(); err != nil {
+		if err := l.initBlockLoaders(); err != nil {
 			return err
 		}
 	}
@@ -129,7 +129,7 @@ func (l *snapshotLoader) beginKind(k recordKind) error {
 			return fmt.Errorf("snapshot's request ids: %w", err)
 		}
 		if l.fullWriter != nil {
-			l.fullWriter.requests.flush()
+			l.fullWriter.requestSorter.flush()
 		}
 	}
 	return nil
@@ -151,9 +151,9 @@ func kindOf(r *fsmpb.Record) recordKind {
 	case *fsmpb.Record_Batch:
 		return batchKind
 	case *fsmpb.Record_Chunk:
-		return chunkKind
+		return batchChunkKind
 	case *fsmpb.Record_Release:
-		return releaseKind
+		return dependencyProgressKind
 	case *fsmpb.Record_Task, *fsmpb.Record_Spilled, *fsmpb.Record_Group, *fsmpb.Record_Grouped:
 		return taskKind
 	case *fsmpb.Record_Request:
@@ -206,9 +206,9 @@ func (l *snapshotLoader) loadRecord(r *fsmpb.Record) error {
 	case *fsmpb.Record_Schedule:
 		return l.loadSchedule(k.Schedule)
 	case *fsmpb.Record_Sweep:
-		return l.m.sweeps.load(k.Sweep, l.m.lastTask)
+		return l.m.sweeps.load(k.Sweep, l.m.lastTaskID)
 	case *fsmpb.Record_Push:
-		return l.m.sessions.loadPush(k.Push)
+		return l.m.sessions.loadPushAddress(k.Push)
 	case *fsmpb.Record_Blob:
 		l.missingBytes += int64(k.Blob.Written)
 		return l.m.blobs.load(k.Blob)
@@ -217,13 +217,13 @@ func (l *snapshotLoader) loadRecord(r *fsmpb.Record) error {
 	case *fsmpb.Record_Block:
 		return l.loadPackedBlock(k.Block)
 	case *fsmpb.Record_Rows:
-		return l.loadRows(k.Rows)
+		return l.loadItemLocations(k.Rows)
 	case *fsmpb.Record_Spilled:
 		return l.v2.loadSpilled(l, k.Spilled)
 	case *fsmpb.Record_Group:
-		return l.v2.addGroup(k.Group)
+		return l.v2.addTaskGroupRecord(k.Group)
 	case *fsmpb.Record_Grouped:
-		return l.v2.loadGrouped(l, k.Grouped)
+		return l.v2.loadSucceededTasks(l, k.Grouped)
 	default:
 		return fmt.Errorf("no kind: %w", ErrCorrupt)
 	}
@@ -239,9 +239,9 @@ func (l *snapshotLoader) loadMeta(r *fsmpb.Meta) error {
 	m.now = r.Now
 	m.level = uint16(r.Level)
 	m.tasks.PackLong(m.atLevel(feature.LongHistories))
-	m.lastTask = r.LastTask
+	m.lastTaskID = r.LastTask
 	m.lastFence = r.LastFence
-	m.lastToken = r.LastToken
+	m.lastAccessTokenNumber = r.LastToken
 	m.removedQueueTotals = queueTotals{r.RemovedSubmitted, r.RemovedTrimmed}
 	m.unnamedQueueTotals = queueTotals{r.UnnamedSubmitted, r.UnnamedTrimmed}
 	m.lock = Lock{r.Locked, r.LockChanges}
@@ -262,7 +262,7 @@ func (l *snapshotLoader) loadMeta(r *fsmpb.Meta) error {
 
 	allTokens, tokensOK := tokens.FromSnapshot(r)
 	m.allTokens = allTokens
-	m.hashChain, l.wantSum = base.Hash(r.HashChain), base.Hash(r.HashSum)
+	m.decisionHashChain, l.expectedHashSum = base.Hash(r.HashChain), base.Hash(r.HashSum)
 	return consistentIf(r.Level > 0 && r.Now >= 0 && len(r.DeadRetries) <= MaxDeadRetries && l.loadLineage(r.Restores) && tokensOK && l.loadArchive(r.Archive))
 }
 
@@ -281,13 +281,13 @@ func (l *snapshotLoader) loadQueue(r *fsmpb.QueueRecord) error {
 		return base.ErrInconsistent
 	}
 	q := l.m.ensureQueue(r.Name)
-	if q.rec.named && !r.Named {
-		l.m.namedQueueCount--
+	if q.rec.isReportedByName && !r.Named {
+		l.m.queuesReportedByNameCount--
 	}
-	q.rec.named = r.Named
-	q.rec.paused, q.rec.settings = r.Paused, r.Settings
-	q.rec.submitted, q.rec.trimmed = r.SubmittedTotal, r.TrimmedTotal
-	q.rec.rateFullAt, q.rec.nextTokenAt = r.RateAt, r.RateDry
+	q.rec.isReportedByName = r.Named
+	q.rec.isPaused, q.rec.settings = r.Paused, r.Settings
+	q.rec.submittedCount, q.rec.removedTaskCount = r.SubmittedTotal, r.TrimmedTotal
+	q.rec.tokenBucketFullAt, q.rec.nextTokenAt = r.RateAt, r.RateDry
 	q.rec.deleting, q.rec.retentionPaused = r.Deleting, r.RetentionPaused
 	q.rec.deadEvicted, q.rec.deadEvictedAt = r.DeadEvicted, r.DeadEvictedAt
 	q.rec.trimmedBy = [...]uint64{TrimCount: r.TrimmedCount, TrimBytes: r.TrimmedBytes, TrimDeleted: r.TrimmedDeleted}
@@ -295,11 +295,11 @@ func (l *snapshotLoader) loadQueue(r *fsmpb.QueueRecord) error {
 		l.m.setIdleSince(q, r.IdleSince)
 	}
 	q.applySettings()
-	q.rec.netTasksMovedIn, q.ordering = r.Moved, Ordering(r.Settings.GetOrdered())
+	q.rec.tasksMovedInMinusOut, q.ordering = r.Moved, Ordering(r.Settings.GetOrdered())
 	l.m.retention.indexQueueLimit(q)
 	q.rate, q.keyRate = newTokenRate(r.Settings.GetRate()), newTokenRate(r.Settings.GetRatePerKey())
-	l.m.setNameDue(dueToken, r.Name, 0, r.RateDry)
-	if err := cmp.Or(q.loadRounds(r.Rounds), l.m.loadKeyBuckets(q, r.Spent)); err != nil {
+	l.m.setNamedDeadline(dueRateLimitRefill, r.Name, 0, r.RateDry)
+	if err := cmp.Or(q.loadRoundRobins(r.Rounds), l.m.loadKeyBuckets(q, r.Spent)); err != nil {
 		return err
 	}
 	return consistentIf(r.RateAt >= 0 && r.RateDry >= 0 && r.IdleSince >= 0 &&
@@ -308,13 +308,13 @@ func (l *snapshotLoader) loadQueue(r *fsmpb.QueueRecord) error {
 
 func (l *snapshotLoader) loadSession(r *fsmpb.SessionRecord) error {
 	for _, q := range r.Queues {
-		l.m.queueUsers[q.Queue]++
+		l.m.refCountByQueue[q.Queue]++
 	}
 	return l.m.sessions.loadSession(r)
 }
 
 func (l *snapshotLoader) loadSchedule(r *fsmpb.ScheduleRecord) error {
-	if err := l.m.schedules.load(r, l.m.lastTask); err != nil {
+	if err := l.m.schedules.load(r, l.m.lastTaskID); err != nil {
 		return err
 	}
 	l.m.indexSchedule(nil, l.m.Schedule(r.Name))
@@ -323,7 +323,7 @@ func (l *snapshotLoader) loadSchedule(r *fsmpb.ScheduleRecord) error {
 
 func (l *snapshotLoader) loadClient(r *fsmpb.ClientRecord) error {
 	last, _, found := l.m.clients.Max()
-	c := &clientRecord{epoch: l.m.epoch, id: string(r.Client), ackedBelow: r.AckedBelow, usedAt: r.UsedAt}
+	c := &clientRecord{snapshotEpoch: l.m.snapshotEpoch, id: string(r.Client), ackedBelow: r.AckedBelow, lastCallAt: r.UsedAt}
 	if (found && last >= c.id) || r.UsedAt < 0 || len(r.Calls) > MaxCallsPerClient {
 		return base.ErrInconsistent
 	}
@@ -337,7 +337,7 @@ func (l *snapshotLoader) loadClient(r *fsmpb.ClientRecord) error {
 		c.calls = append(c.calls, callResult{a.Seq, a.Digest, a.Outcome})
 	}
 	l.m.clients.Set(c.id, c)
-	l.m.setNameDue(dueClient, c.id, 0, c.expiresAt())
+	l.m.setNamedDeadline(dueClientExpiry, c.id, 0, c.expiresAt())
 	return nil
 }
 
@@ -366,8 +366,8 @@ func (l *snapshotLoader) finish(counts []byte, r io.Reader) error {
 		l.fullWriter.writeTrailer()
 		return l.fullWriter.Err
 	}
-	l.m.due.loading.mergeInto(&l.m.due.Sorted)
-	l.m.due.loading = nil
+	l.m.tasksByDueTime.sorterDuringLoad.mergeInto(&l.m.tasksByDueTime.Sorted)
+	l.m.tasksByDueTime.sorterDuringLoad = nil
 	for _, s := range l.m.stores() {
 		s.FinishLoad()
 	}
@@ -376,25 +376,25 @@ func (l *snapshotLoader) finish(counts []byte, r io.Reader) error {
 		return fmt.Errorf("snapshot's blobs miss chunks: %w", ErrCorrupt)
 	}
 	if l.cache != nil { // the cached tasks were not read, so only their number is checked
-		l.m.hashSum = l.wantSum - l.m.blobs.recordsHash
+		l.m.recordHashSum = l.expectedHashSum - l.m.blobs.recordsHash
 	}
-	if l.m.totalHashSum() != l.wantSum {
-		return fmt.Errorf("snapshot's tasks have hash %x, not %x: %w", l.m.totalHashSum(), l.wantSum, ErrCorrupt)
+	if l.m.totalHashSum() != l.expectedHashSum {
+		return fmt.Errorf("snapshot's tasks have hash %x, not %x: %w", l.m.totalHashSum(), l.expectedHashSum, ErrCorrupt)
 	}
-	slices.SortFunc(l.attempts, func(a, b *Task) int { return cmp.Compare(a.Fence, b.Fence) })
+	slices.SortFunc(l.tasksWithAttempts, func(a, b *Task) int { return cmp.Compare(a.Fence, b.Fence) })
 	last := uint64(0)
-	for _, t := range l.attempts {
+	for _, t := range l.tasksWithAttempts {
 		if t.Fence == last || t.Fence > l.m.lastFence {
 			// Each attempt must have a distinct fencing token that has already been issued (S6).
 			return fmt.Errorf("snapshot task %d has fence %d: %w", t.ID, t.Fence, ErrCorrupt)
 		}
 		last = t.Fence
-		if err := l.reindex(t); err != nil {
+		if err := l.addTaskToIndexes(t); err != nil {
 			return err
 		}
 	}
-	for _, t := range l.broadcasts {
-		if !t.State.Terminal() && !l.areTargetsConsistent(t) {
+	for _, t := range l.broadcastTasks {
+		if !t.State.Terminal() && !l.areBroadcastCountersConsistent(t) {
 			return fmt.Errorf("snapshot's broadcast %d miscounts its targets: %w", t.ID, ErrCorrupt)
 		}
 	}
@@ -406,22 +406,22 @@ func (l *snapshotLoader) finish(counts []byte, r io.Reader) error {
 			return err
 		}
 	}
-	trimmed := l.m.retention.trimmed - l.m.removedQueueTotals.trimmed
+	trimmed := l.m.retention.removedTaskCount - l.m.removedQueueTotals.removedTaskCount
 	conserved := true
-	l.m.loading = false
+	l.m.isLoadingSnapshot = false
 	l.m.queues.Scan(func(name string, rec *queueRecord) bool {
 		q := l.m.queueStates[name]
 		l.m.retention.indexQueue(q)
-		q.indexAllLineHeads(1)
-		q.rebuildDrainedKeys()
-		trimmed -= rec.trimmed
-		total := rec.trimmed
-		for _, n := range q.counts {
+		q.indexFirstTasksOfAllKeys(1)
+		q.rebuildEmptyRoundRobinKeys()
+		trimmed -= rec.removedTaskCount
+		total := rec.removedTaskCount
+		for _, n := range q.taskCountByState {
 			total += uint64(n)
 		}
 		// Every task that was submitted or moved to the queue must be either stored or counted as
 		// removed (S16).
-		conserved = conserved && total == rec.submitted+uint64(rec.netTasksMovedIn)
+		conserved = conserved && total == rec.submittedCount+uint64(rec.tasksMovedInMinusOut)
 		conserved = conserved && (rec.idleSince != 0) == (l.m.atLevel(feature.QueueRemoval) && l.m.isIdle(q))
 		return true
 	})
@@ -430,11 +430,11 @@ func (l *snapshotLoader) finish(counts []byte, r io.Reader) error {
 	}
 	// Building the indexes changes the hash if a concurrency key with waiting tasks has no turn in
 	// its queue's round-robin. The snapshot must have contained all those turns.
-	if l.m.totalHashSum() != l.wantSum {
+	if l.m.totalHashSum() != l.expectedHashSum {
 		return fmt.Errorf("snapshot's queues miss turns: %w", ErrCorrupt)
 	}
-	l.m.sessions.workers.Scan(func(name string, _ *workerRecord) bool {
-		l.m.setNameDue(dueWorker, name, 0, l.m.sessions.workerStates[name].expiresAt())
+	l.m.sessions.workerRecords.Scan(func(name string, _ *workerRecord) bool {
+		l.m.setNamedDeadline(dueWorkerExpiry, name, 0, l.m.sessions.workerStates[name].expiresAt())
 		return true
 	})
 	return nil

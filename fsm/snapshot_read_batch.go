@@ -11,7 +11,7 @@ import (
 )
 
 func (l *snapshotLoader) loadBatch(r *fsmpb.BatchRecord) error {
-	if err := l.m.batches.load(r, l.m.lastTask, l.m.atLevel(feature.EmptyBatches)); err != nil {
+	if err := l.m.batches.load(r, l.m.lastTaskID, l.m.atLevel(feature.EmptyBatches)); err != nil {
 		return err
 	}
 	l.m.reindexBatch(l.m.batches.states[r.Id])
@@ -31,11 +31,11 @@ func (l *snapshotLoader) loadBatchChunk(r *fsmpb.ChunkRecord) error {
 	c := newBatchChunk(r.Offset, r.Digest, r.Tasks)
 	next := b.rec.createdCount
 	if n := len(b.rec.chunks); n > 0 {
-		next = b.rec.chunks[n-1].end()
+		next = b.rec.chunks[n-1].endOffset()
 	} else if r.Offset <= next {
 		next = r.Offset
 	}
-	if r.Offset != next || c.end() <= b.rec.createdCount || c.end() > b.rec.total {
+	if r.Offset != next || c.endOffset() <= b.rec.createdCount || c.endOffset() > b.rec.taskCount {
 		return base.ErrInconsistent
 	}
 	for _, spec := range r.Tasks {
@@ -56,10 +56,10 @@ func (l *snapshotLoader) loadBatchChunk(r *fsmpb.ChunkRecord) error {
 // finishBatches builds the indexes of dependencies and batches that need the complete state. It
 // checks that every task of a batch has a record or is in a chunk.
 func (l *snapshotLoader) finishBatches() error {
-	for _, id := range l.blockedIDs {
+	for _, id := range l.idsWaitingForParents {
 		t := l.m.tasks.Head(id)
 		l.m.waitForParents(t)
-		if l.m.dependencies.pendingParents[t.ID] == 0 {
+		if l.m.dependencies.pendingParentCountByTask[t.ID] == 0 {
 			return fmt.Errorf("snapshot task %d waits for nothing: %w", t.ID, ErrCorrupt)
 		}
 	}
@@ -72,19 +72,19 @@ func (l *snapshotLoader) finishBatches() error {
 		staged := r.createdCount
 		count := uint64(0)
 		if n := len(r.chunks); n > 0 {
-			staged = r.chunks[n-1].end()
+			staged = r.chunks[n-1].endOffset()
 		}
-		for s := range b.counts {
-			count += uint64(b.counts[s] + r.trimmed[s])
+		for s := range b.taskCountByState {
+			count += uint64(b.taskCountByState[s] + r.removedCountByState[s])
 		}
 		if r.committedAt != 0 {
 			complete = l.m.indexDeferredTasks(b) && complete
 		}
-		complete = complete && staged == r.total && count == r.createdCount && (r.finishedAt == 0 || b.unfinishedCount() == 0)
-		if b.hasWork() && r.createdCount < r.total {
-			_, isDuplicate := ends[r.first+r.createdCount]
-			complete = complete && !isDuplicate && !l.hasTaskInRange(r.first+r.createdCount, r.first+r.total)
-			ends[r.first+r.createdCount] = r.first + r.total
+		complete = complete && staged == r.taskCount && count == r.createdCount && (r.finishedAt == 0 || b.unfinishedCount() == 0)
+		if b.hasWork() && r.createdCount < r.taskCount {
+			_, isDuplicate := ends[r.firstTaskID+r.createdCount]
+			complete = complete && !isDuplicate && !l.hasTaskInRange(r.firstTaskID+r.createdCount, r.firstTaskID+r.taskCount)
+			ends[r.firstTaskID+r.createdCount] = r.firstTaskID + r.taskCount
 		}
 		return complete
 	})
@@ -116,5 +116,5 @@ func (l *snapshotLoader) isInBatchRange(t *Task) bool {
 	if b == nil { // the batch finished long ago, and was removed
 		return t.Extras.Batch <= l.m.batches.lastID
 	}
-	return b.rec.first <= t.ID && t.ID < b.rec.first+b.rec.createdCount
+	return b.rec.firstTaskID <= t.ID && t.ID < b.rec.firstTaskID+b.rec.createdCount
 }

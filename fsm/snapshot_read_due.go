@@ -11,27 +11,27 @@ import (
 // third empty. They are therefore sorted in runs that fit into the CPU cache, and merged at the
 // end.
 type dueTimeSorter struct {
-	runs []*index.Sorted // no run is empty
+	sortedLists []*index.Sorted // no run is empty
 }
 
-// maxDueRunLen is the maximum number of due times in each of the sorted lists (runs) that
+// maxDueTimesPerList is the maximum number of due times in each of the sorted lists (runs) that
 // dueTimeSorter merges at the end.
-const maxDueRunLen = 1 << 16
+const maxDueTimesPerList = 1 << 16
 
 func (d *dueTimeSorter) add(at int64, id uint64) {
-	if n := len(d.runs); n == 0 || d.runs[n-1].Len() == maxDueRunLen {
-		d.runs = append(d.runs, new(index.Sorted))
+	if n := len(d.sortedLists); n == 0 || d.sortedLists[n-1].Len() == maxDueTimesPerList {
+		d.sortedLists = append(d.sortedLists, new(index.Sorted))
 	}
-	d.runs[len(d.runs)-1].Add(index.Key{At: at, ID: id})
+	d.sortedLists[len(d.sortedLists)-1].Add(index.Key{At: at, ID: id})
 }
 
 // mergeInto moves all due times to list. The runs release their memory as the list grows.
 func (d *dueTimeSorter) mergeInto(list *index.Sorted) {
-	for heap.Init(d); len(d.runs) > 0; {
-		first, _ := d.runs[0].First()
+	for heap.Init(d); len(d.sortedLists) > 0; {
+		first, _ := d.sortedLists[0].First()
 		list.Add(first)
-		d.runs[0].Remove(first)
-		if d.runs[0].Len() > 0 {
+		d.sortedLists[0].Remove(first)
+		if d.sortedLists[0].Len() > 0 {
 			heap.Fix(d, 0)
 		} else {
 			heap.Pop(d)
@@ -41,13 +41,15 @@ func (d *dueTimeSorter) mergeInto(list *index.Sorted) {
 
 // The following methods implement heap.Interface.
 
-func (d *dueTimeSorter) Len() int           { return len(d.runs) }
-func (d *dueTimeSorter) Less(i, j int) bool { return d.runs[i].Before(d.runs[j]) }
-func (d *dueTimeSorter) Swap(i, j int)      { d.runs[i], d.runs[j] = d.runs[j], d.runs[i] }
-func (d *dueTimeSorter) Push(run any)       { d.runs = append(d.runs, run.(*index.Sorted)) }
+func (d *dueTimeSorter) Len() int           { return len(d.sortedLists) }
+func (d *dueTimeSorter) Less(i, j int) bool { return d.sortedLists[i].Before(d.sortedLists[j]) }
+func (d *dueTimeSorter) Swap(i, j int) {
+	d.sortedLists[i], d.sortedLists[j] = d.sortedLists[j], d.sortedLists[i]
+}
+func (d *dueTimeSorter) Push(run any) { d.sortedLists = append(d.sortedLists, run.(*index.Sorted)) }
 
 func (d *dueTimeSorter) Pop() any {
-	last := d.runs[len(d.runs)-1]
-	d.runs = d.runs[:len(d.runs)-1]
+	last := d.sortedLists[len(d.sortedLists)-1]
+	d.sortedLists = d.sortedLists[:len(d.sortedLists)-1]
 	return last
 }

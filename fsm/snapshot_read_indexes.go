@@ -12,8 +12,8 @@ import (
 // cachedIndexes holds the parts of an index cache that a snapshotLoader needs while it loads the
 // items. See snapshot_indexes.go.
 type cachedIndexes struct {
-	tasks    *cachedRunReader
-	requests index.Bitmap // the numbers of the cached requests
+	taskIDReader         *cachedIDRangeReader
+	cachedRequestNumbers index.Bitmap // the numbers of the cached requests
 
 	// The following fields replace the state's own indexes at the end of the load. Until then,
 	// rules that search must find only tasks that are already loaded.
@@ -24,9 +24,9 @@ type cachedIndexes struct {
 
 // cachedQueue holds the cached totals and task ids of one queue.
 type cachedQueue struct {
-	queue  *queueState
-	totals queueIndexTotals
-	ids    index.IDSet
+	queue    *queueState
+	counters queueIndexTotals
+	ids      index.IDSet
 }
 
 var errForeignCache = errors.New("it belongs to another snapshot or version")
@@ -36,18 +36,18 @@ var errForeignCache = errors.New("it belongs to another snapshot or version")
 func (l *snapshotLoader) loadIndexes() error {
 	m := l.m
 	d := index.NewDecoder(l.spill.Indexes)
-	if d.Text() != indexCacheVersion || d.Uvarint() != m.index || d.Uvarint() != uint64(m.hashChain) {
+	if d.Text() != indexCacheVersion || d.Uvarint() != m.index || d.Uvarint() != uint64(m.decisionHashChain) {
 		return wrapCacheError(cmp.Or(d.Err(), errForeignCache))
 	}
 	cache := &cachedIndexes{groupCounts: map[string]int{}}
-	m.requests.byID = index.DecodeHashTable(d, &cache.requests)
+	m.requests.byID = index.DecodeHashTable(d, &cache.cachedRequestNumbers)
 	for range d.Items() {
 		queue := d.Text()
 		cache.groupCounts[queue] = int(d.Uvarint())
-		m.requests.groups[queue] = &requestGroup{expirable: index.DecodeIDList(d)}
+		m.requests.groups[queue] = &requestGroup{expirableKeyNumbers: index.DecodeIDList(d)}
 	}
 	cache.search = search.Decode(d)
-	m.due.Sorted = index.DecodeSorted(d)
+	m.tasksByDueTime.Sorted = index.DecodeSorted(d)
 	for range d.Items() {
 		q := m.queueStates[d.Text()]
 		if q == nil {
@@ -55,7 +55,7 @@ func (l *snapshotLoader) loadIndexes() error {
 		}
 		cache.queues = append(cache.queues, q.loadIndexes(d))
 	}
-	cache.tasks = newCachedRunReader(d)
+	cache.taskIDReader = newCachedIDRangeReader(d)
 	l.cache = cache
 	return wrapCacheError(d.Err())
 }
@@ -67,14 +67,14 @@ func wrapCacheError(err error) error {
 	return fmt.Errorf("read the index cache: %w", err)
 }
 
-// loadIndexes reads the data that frozenQueue.encode writes after the queue's name.
+// loadIndexes reads the data that frozenQueue.writeToIndexCache writes after the queue's name.
 func (q *queueState) loadIndexes(d *index.Decoder) cachedQueue {
 	cached := cachedQueue{queue: q}
-	for _, n := range cached.totals.fields() {
+	for _, n := range cached.counters.fields() {
 		*n = d.Varint()
 	}
 	cached.ids = index.DecodeIDSet(d)
-	q.retained[ordinaryRecord].order = index.DecodeSorted(d)
+	q.retentionLists[ordinaryRecord].removalOrder = index.DecodeSorted(d)
 	for range d.Items() {
 		class := Class{Kind: d.Text(), Program: d.Text(), Steps: d.Bool(), Blobs: d.Bool()}
 		if tasks := index.DecodeSorted(d); tasks.Len() > 0 {
@@ -87,14 +87,14 @@ func (q *queueState) loadIndexes(d *index.Decoder) cachedQueue {
 // addReadyList is like addReady for all tasks of a class at once. The class must have no ready
 // tasks yet.
 func (q *queueState) addReadyList(class Class, tasks index.Sorted) {
-	p := &q.unrestricted
-	list := &p.ensureClass(readyClass{Class: class}).shared
-	list.withoutKey = tasks
-	if list.merged != nil {
-		list.merge(list.merged)
+	p := &q.unrestrictedPool
+	list := &p.ensureGroup(capabilityGroupKey{Class: class}).concurrentTasks
+	list.keylessTasks = tasks
+	if list.mergedList != nil {
+		list.joinMergedList(list.mergedList)
 	}
 	p.countTask(tasks.Len())
-	q.countEligible(p, list, tasks.Len())
+	q.addStartableCount(p, list, tasks.Len())
 }
 
 // finishIndexes installs the task sets and counters that were read from the index cache. They
@@ -106,27 +106,27 @@ func (l *snapshotLoader) finishIndexes() error {
 	m.retention.counts[ordinaryRecord] = 0
 	m.searchIndex.ReplaceWith(&cache.search)
 	for _, cached := range cache.queues {
-		q, totals := cached.queue, cached.totals
-		q.ids = cached.ids
-		q.counts = totals.counts
+		q, totals := cached.queue, cached.counters
+		q.taskIDs = cached.ids
+		q.taskCountByState = totals.counts
 		q.liveBytes = totals.liveBytes
-		q.retained[ordinaryRecord].count = totals.retainedCount
-		q.retained[ordinaryRecord].size = totals.retainedSize
+		q.retentionLists[ordinaryRecord].count = totals.retainedCount
+		q.retentionLists[ordinaryRecord].size = totals.retainedSize
 		m.retention.counts[ordinaryRecord] += totals.retainedCount
 		for _, n := range totals.counts {
 			tasks += n
 		}
 	}
 	for queue, g := range m.requests.groups { // order-free: each iteration changes only its own group and a sum
-		g.count = cache.groupCounts[queue]
-		requests += g.count
-		m.requests.updateFirstExpirable(queue, g)
+		g.keyCount = cache.groupCounts[queue]
+		requests += g.keyCount
+		m.requests.updateOldestExpirableKey(queue, g)
 		m.requests.setWindow(queue, m.requestWindow(queue))
 	}
-	tasksMatch := cache.tasks.remaining == 0 && tasks == int64(m.tasks.Len())
+	tasksMatch := cache.taskIDReader.remainingIDs == 0 && tasks == int64(m.tasks.Len())
 	requestsMatch := requests == m.requests.Len() && requests == m.requests.byID.Len()
 	if !tasksMatch || !requestsMatch {
-		return wrapCacheError(cmp.Or(cache.tasks.d.Err(), errForeignCache))
+		return wrapCacheError(cmp.Or(cache.taskIDReader.d.Err(), errForeignCache))
 	}
-	return wrapCacheError(cache.tasks.d.Err())
+	return wrapCacheError(cache.taskIDReader.d.Err())
 }

@@ -33,52 +33,52 @@ func (l *snapshotLoader) addTask(t *Task) error {
 		l.fullWriter.writeTask(t)
 		return nil
 	}
-	if !l.acceptTask(t) {
+	if !l.validateNextTask(t) {
 		return base.ErrInconsistent
 	}
-	if base.Mutated("M3") && t.State == Ready && t.ID == l.m.lastTask {
+	if base.Mutated("M3") && t.State == Ready && t.ID == l.m.lastTaskID {
 		return nil
 	}
-	l.m.rehash(nil, t)
+	l.m.updateTaskHashSum(nil, t)
 	l.m.tasks.Set(t.ID, t)
-	err := l.indexTask(t)
+	err := l.indexTaskNowOrLater(t)
 	l.m.tasks.PackAndCompact()
 	return err
 }
 
-// acceptTask reports whether t is consistent and can follow the tasks loaded so far. It records t's
+// validateNextTask reports whether t is consistent and can follow the tasks loaded so far. It records t's
 // id as the last one.
-func (l *snapshotLoader) acceptTask(t *Task) bool {
+func (l *snapshotLoader) validateNextTask(t *Task) bool {
 	last := l.lastID
 	l.lastID = t.ID
-	return last < t.ID && t.ID <= l.m.lastTask && l.m.cachedQueue(t.Queue) != nil &&
+	return last < t.ID && t.ID <= l.m.lastTaskID && l.m.cachedQueue(t.Queue) != nil &&
 		l.isTaskConsistent(t) && l.isInBatchRange(t) && (t.Extras == nil || l.isBroadcastConsistent(t))
 }
 
-// indexTask adds a task to the indexes, or defers that for a task with an attempt. If t was packed,
+// indexTaskNowOrLater adds a task to the indexes, or defers that for a task with an attempt. If t was packed,
 // its memory is reused for the next task.
-func (l *snapshotLoader) indexTask(t *Task) error {
+func (l *snapshotLoader) indexTaskNowOrLater(t *Task) error {
 	if t.Broadcast() != nil {
-		l.broadcasts = append(l.broadcasts, t)
+		l.broadcastTasks = append(l.broadcastTasks, t)
 	}
 	if t.IsBlocked() && len(t.Extras.After) > 0 {
-		l.blockedIDs = append(l.blockedIDs, t.ID)
+		l.idsWaitingForParents = append(l.idsWaitingForParents, t.ID)
 	}
 	if t.Unfinished() && t.RequestID != "" {
-		l.unfinished.Add(t.ID)
+		l.unfinishedTaskIDs.Add(t.ID)
 		if t.Extras != nil && t.Extras.UniqueKey != "" {
-			l.replaceable.Add(t.ID)
+			l.replaceableTaskIDs.Add(t.ID)
 		}
 	}
 	if t.Fence != 0 {
 		l.m.searchIndex.AddLabels(t.ID, t.Labels(), l.m.labelTerms) // cheapest in id order
-		l.attempts = append(l.attempts, t)
+		l.tasksWithAttempts = append(l.tasksWithAttempts, t)
 		return nil
 	}
-	return l.reindex(t)
+	return l.addTaskToIndexes(t)
 }
 
-func (l *snapshotLoader) reindex(t *Task) error {
+func (l *snapshotLoader) addTaskToIndexes(t *Task) error {
 	if key := heldUniqueKey(t); key != "" && l.m.TaskOfUniqueKey(key) != 0 {
 		return fmt.Errorf("task %d has the unique key of another one: %w", t.ID, ErrCorrupt)
 	}

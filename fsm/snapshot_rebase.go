@@ -27,7 +27,7 @@ type RebasePoint struct {
 
 // RebasePoint returns the parts of this state that survive when a backup replaces it.
 func (m *Machine) RebasePoint() RebasePoint {
-	return RebasePoint{Level: m.level, Lock: m.lock, Tokens: m.allTokens, Members: m.members.Values(), Pushes: m.sessions.pushes.Values()}
+	return RebasePoint{Level: m.level, Lock: m.lock, Tokens: m.allTokens, Members: m.members.Values(), Pushes: m.sessions.pushAddresses.Values()}
 }
 
 // RestoreID identifies the restore that created this state from a backup, so that a retry of that
@@ -38,9 +38,9 @@ const (
 	// minFenceStep is the minimum amount by which a restore advances the fencing tokens.
 	minFenceStep = 1 << 32
 	// Before level 3, a restore put the number of fenceEpochs since fenceOrigin above the low
-	// fenceEpochBits bits of the fencing token. Those tokens exceed maxExactFence.
-	fenceEpochBits = 40
-	fenceEpoch     = 5 * Minute
+	// legacyFenceCounterBits bits of the fencing token. Those tokens exceed maxExactFence.
+	legacyFenceCounterBits = 40
+	legacyFenceInterval    = 5 * Minute
 	// maxExactFence is the largest integer that JavaScript and many JSON parsers represent exactly.
 	maxExactFence = 1<<53 - 1
 	// fenceOrigin is 2025-01-01 00:00 UTC.
@@ -65,31 +65,31 @@ func (m *Machine) Rebase(point RebasePoint) {
 	m.restoreID = point.RestoreID
 	m.raiseLevel(max(m.level, point.Level))
 	if m.atLevel(feature.RestoreIdentity) {
-		m.extendLineage(point)
+		m.advanceIDsAndRecordRestore(point)
 	} else {
 		m.lastFence = rebasedFence(m.lastFence, point.Now)
-		for _, last := range []*uint64{&m.lastTask, &m.sessions.lastID, &m.batches.lastID, &m.sweeps.lastID} {
+		for _, last := range []*uint64{&m.lastTaskID, &m.sessions.lastID, &m.batches.lastID, &m.sweeps.lastID} {
 			*last = (*last/rebaseIDStep + 1) * rebaseIDStep
 		}
 	}
 	m.rebaseArchive(point.Origin, backupIndex)
 	m.rebaseTokens(point.Tokens, point.KeepTokens)
-	m.budget = MaxTransitions
+	m.workBudget = MaxTransitions
 	m.members = ordered.NewMap[string, *fsmpb.SetMember]()
 	for _, member := range point.Members {
 		m.members.Set(member.GetName(), member)
 	}
 	for _, s := range m.sessions.all() {
 		m.markSessionClosed(s, CauseClosed)
-		m.returnHeldTasks(s, s.held.Len())
+		m.requeueTasksOfClosedSession(s, s.taskIDByFence.Len())
 	}
 	for _, t := range m.tasksWithLostAttempts() {
-		m.voidRedeemable(m.queueStates[t.Queue], t)
+		m.invalidateLostAttempt(m.queueStates[t.Queue], t)
 	}
 	if m.atLevel(feature.RestoreIdentity) {
 		m.rebasePushes(point)
 	}
-	m.propagateChanges()
+	m.propagateToRelatedTasks()
 	if point.Paused {
 		m.pauseAll()
 	}
@@ -103,7 +103,7 @@ func (m *Machine) Rebase(point RebasePoint) {
 func rebasedFence(last uint64, now int64) uint64 {
 	since := uint64(max(now-fenceOrigin, 0))
 	if last > maxExactFence {
-		return max(last>>fenceEpochBits+1, since/uint64(fenceEpoch)) << fenceEpochBits
+		return max(last>>legacyFenceCounterBits+1, since/uint64(legacyFenceInterval)) << legacyFenceCounterBits
 	}
 	return max(last+minFenceStep, since/1000)
 }
@@ -127,17 +127,17 @@ func (m *Machine) pauseAll() {
 // after the backup. The backup's tasks still contain its token numbers, so those numbers are not
 // given to other tokens.
 func (m *Machine) rebaseTokens(targetTokens *Tokens, keepBackupTokens bool) {
-	if m.lastToken == 0 && (targetTokens == nil || targetTokens.Len()+len(targetTokens.Issuers()) == 0) {
+	if m.lastAccessTokenNumber == 0 && (targetTokens == nil || targetTokens.Len()+len(targetTokens.Issuers()) == 0) {
 		return
 	}
-	m.lastToken = (m.lastToken/rebaseIDStep + 1) * rebaseIDStep
+	m.lastAccessTokenNumber = (m.lastAccessTokenNumber/rebaseIDStep + 1) * rebaseIDStep
 	draft := new(Tokens).Clone()
 	if keepBackupTokens {
 		draft = m.allTokens.Clone()
 	}
 	if targetTokens != nil {
 		for _, issuer := range targetTokens.Issuers() {
-			m.rebaseIssuer(draft, issuer)
+			m.mergeIssuerIntoBackupTokens(draft, issuer)
 		}
 		for t := range targetTokens.All() {
 			if other := draft.BoundTo(t.Binding); other != nil {
@@ -148,9 +148,9 @@ func (m *Machine) rebaseTokens(targetTokens *Tokens, keepBackupTokens bool) {
 					draft.Remove(other.Name)
 				}
 			}
-			m.lastToken++
+			m.lastAccessTokenNumber++
 			next := *t
-			next.Number = m.lastToken
+			next.Number = m.lastAccessTokenNumber
 			draft.Put(&next)
 		}
 	}
@@ -170,7 +170,7 @@ func (m *Machine) rebaseTokens(targetTokens *Tokens, keepBackupTokens bool) {
 // disk.
 func (m *Machine) tasksWithLostAttempts() []*Task {
 	var out []*Task
-	for _, lost := range m.sessions.lostFences { // order-free: sorted below
+	for _, lost := range m.sessions.lostAttemptsByWorker { // order-free: sorted below
 		for _, id := range lost.All() {
 			t, _ := m.tasks.Get(id)
 			out = append(out, t)
@@ -183,7 +183,7 @@ func (m *Machine) tasksWithLostAttempts() []*Task {
 // NeverUsed reports whether the state has never stored a task, batch or fencing token, and has no
 // queue or schedule. Only then may a backup replace it.
 func (m *Machine) NeverUsed() bool {
-	return m.lastTask == 0 && m.lastFence == 0 && m.batches.lastID == 0 && m.queues.Len() == 0 && m.schedules.records.Len() == 0
+	return m.lastTaskID == 0 && m.lastFence == 0 && m.batches.lastID == 0 && m.queues.Len() == 0 && m.schedules.records.Len() == 0
 }
 
 // LastFence returns the most recently issued fencing token.

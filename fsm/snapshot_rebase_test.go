@@ -25,12 +25,12 @@ func TestRebaseVoidsOldNumbers(t *testing.T) {
 	if len(open) < 2 {
 		t.Fatalf("only %d attempts to void", len(open))
 	}
-	fence, task := m.lastFence, m.lastTask
+	fence, task := m.lastFence, m.lastTaskID
 	const day = 86_400_000_000 // microseconds
 	m.Rebase(RebasePoint{Index: 5000, Term: 9, Now: fenceOrigin + 24*Hour})
 
-	if m.lastFence != day || m.lastTask != rebaseIDStep || m.lastTask <= task || m.lastFence <= fence {
-		t.Errorf("fence %d became %d, task id %d became %d", fence, m.lastFence, task, m.lastTask)
+	if m.lastFence != day || m.lastTaskID != rebaseIDStep || m.lastTaskID <= task || m.lastFence <= fence {
+		t.Errorf("fence %d became %d, task id %d became %d", fence, m.lastFence, task, m.lastTaskID)
 	}
 	if index, term, _ := m.Position(); index != 5000 || term != 9 {
 		t.Errorf("position %d of term %d", index, term)
@@ -116,8 +116,8 @@ func TestRebasedFence(t *testing.T) {
 	if got := rebasedFence(1<<40, fenceOrigin+century); got > maxExactFence {
 		t.Errorf("after a century the fences continue at %d", got)
 	}
-	const old = 200_000<<fenceEpochBits + 17
-	for now, want := range map[int64]uint64{0: 200_001 << fenceEpochBits, fenceOrigin + 300_000*fenceEpoch: 300_000 << fenceEpochBits} {
+	const old = 200_000<<legacyFenceCounterBits + 17
+	for now, want := range map[int64]uint64{0: 200_001 << legacyFenceCounterBits, fenceOrigin + 300_000*legacyFenceInterval: 300_000 << legacyFenceCounterBits} {
 		if got := rebasedFence(old, now); got != want {
 			t.Errorf("at %d: %d, want %d", now, got, want)
 		}

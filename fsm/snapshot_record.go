@@ -19,17 +19,17 @@ func taskFromProto(r *fsmpb.TaskRecord, q *queueState) *Task {
 
 func queueToProto(q *queueRecord) *fsmpb.QueueRecord {
 	return &fsmpb.QueueRecord{
-		Name: q.name, Paused: q.paused, Settings: q.settings,
-		SubmittedTotal: q.submitted, TrimmedTotal: q.trimmed, RateAt: q.rateFullAt, RateDry: q.nextTokenAt,
-		IdleSince: q.idleSince, Deleting: q.deleting, Named: q.named,
+		Name: q.name, Paused: q.isPaused, Settings: q.settings,
+		SubmittedTotal: q.submittedCount, TrimmedTotal: q.removedTaskCount, RateAt: q.tokenBucketFullAt, RateDry: q.nextTokenAt,
+		IdleSince: q.idleSince, Deleting: q.deleting, Named: q.isReportedByName,
 		TrimmedCount: q.trimmedBy[TrimCount], TrimmedBytes: q.trimmedBy[TrimBytes], TrimmedDeleted: q.trimmedBy[TrimDeleted],
-		Rounds: encodeRounds(q.rounds), Spent: encodeKeyTimes(q.keyFullAt), DeadEvicted: q.deadEvicted, DeadEvictedAt: q.deadEvictedAt,
-		Moved: q.netTasksMovedIn, RetentionPaused: q.retentionPaused,
+		Rounds: encodeRoundRobins(q.roundRobinByPriority), Spent: encodeKeyTimes(q.tokenBucketFullAtByKey), DeadEvicted: q.deadEvicted, DeadEvictedAt: q.deadEvictedAt,
+		Moved: q.tasksMovedInMinusOut, RetentionPaused: q.retentionPaused,
 	}
 }
 
 func clientToProto(c *clientRecord) *fsmpb.ClientRecord {
-	r := &fsmpb.ClientRecord{Client: []byte(c.id), AckedBelow: c.ackedBelow, UsedAt: c.usedAt}
+	r := &fsmpb.ClientRecord{Client: []byte(c.id), AckedBelow: c.ackedBelow, UsedAt: c.lastCallAt}
 	for _, a := range c.calls {
 		r.Calls = append(r.Calls, &fsmpb.CallRecord{Seq: a.seq, Digest: a.digest, Outcome: a.outcome})
 	}

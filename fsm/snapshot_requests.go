@@ -28,7 +28,7 @@ func (w *snapshotWriter) writeRequest(r *requestRecord) bool {
 	w.Number(2, r.task)
 	w.Fixed(3, r.digest)
 	w.Number(4, uint64(r.createdAt))
-	w.Number(5, r.creator)
+	w.Number(5, r.creatorToken)
 	w.Text(6, r.queue)
 	w.Close(kind)
 	return w.finishRecord(requestKind, start)
@@ -37,33 +37,33 @@ func (w *snapshotWriter) writeRequest(r *requestRecord) bool {
 // requestSorter receives requests in creation order, and writes them in the order of a full
 // snapshot.
 type requestSorter struct {
-	writer   *snapshotWriter
-	byTime   bool
-	buffered []*requestRecord
+	writer             *snapshotWriter
+	sortByCreationTime bool
+	unwrittenRecords   []*requestRecord
 }
 
 func (s *requestSorter) add(r *requestRecord) bool {
-	if s.byTime && len(s.buffered) > 0 && s.buffered[0].createdAt != r.createdAt {
+	if s.sortByCreationTime && len(s.unwrittenRecords) > 0 && s.unwrittenRecords[0].createdAt != r.createdAt {
 		s.flush()
 	}
-	s.buffered = append(s.buffered, r)
+	s.unwrittenRecords = append(s.unwrittenRecords, r)
 	return s.writer.Err == nil
 }
 
 func (s *requestSorter) flush() {
-	slices.SortFunc(s.buffered, func(a, b *requestRecord) int { return strings.Compare(a.id, b.id) })
-	for _, r := range s.buffered {
+	slices.SortFunc(s.unwrittenRecords, func(a, b *requestRecord) int { return strings.Compare(a.id, b.id) })
+	for _, r := range s.unwrittenRecords {
 		s.writer.writeRequest(r)
 	}
-	s.buffered = s.buffered[:0]
+	s.unwrittenRecords = s.unwrittenRecords[:0]
 }
 
 // loadRequest loads a request record.
 func (l *snapshotLoader) loadRequest(record *fsmpb.RequestRecord) error {
-	r := &requestRecord{id: record.RequestId, task: record.Task, digest: record.ContentDigest, createdAt: record.CreatedAt, creator: record.Maker, queue: record.Queue}
+	r := &requestRecord{id: record.RequestId, task: record.Task, digest: record.ContentDigest, createdAt: record.CreatedAt, creatorToken: record.Maker, queue: record.Queue}
 	if l.version != localVersion && (l.version == localVersion2 || !l.m.atLevel(feature.PackedStorage)) {
-		sorted := len(l.requests) == 0 || l.requests[len(l.requests)-1].id < r.id
-		l.requests = append(l.requests, r)
+		sorted := len(l.unsortedRequestRecords) == 0 || l.unsortedRequestRecords[len(l.unsortedRequestRecords)-1].id < r.id
+		l.unsortedRequestRecords = append(l.unsortedRequestRecords, r)
 		return consistentIf(sorted)
 	}
 	if last := l.lastRequest; l.version != localVersion && last != nil && last.createdAt == r.createdAt && last.id >= r.id {
@@ -74,14 +74,14 @@ func (l *snapshotLoader) loadRequest(record *fsmpb.RequestRecord) error {
 
 // finishRequests adds the requests that arrived in alphabetical order, sorted by creation time.
 func (l *snapshotLoader) finishRequests() error {
-	slices.SortStableFunc(l.requests, func(a, b *requestRecord) int { return cmp.Compare(a.createdAt, b.createdAt) })
-	for i, r := range l.requests {
+	slices.SortStableFunc(l.unsortedRequestRecords, func(a, b *requestRecord) int { return cmp.Compare(a.createdAt, b.createdAt) })
+	for i, r := range l.unsortedRequestRecords {
 		if err := l.addRequest(r); err != nil {
 			return err
 		}
-		l.requests[i] = nil
+		l.unsortedRequestRecords[i] = nil
 	}
-	l.requests = nil
+	l.unsortedRequestRecords = nil
 	return nil
 }
 
@@ -91,14 +91,14 @@ func (l *snapshotLoader) addRequest(r *requestRecord) error {
 	last, requests := l.lastRequest, &l.m.requests
 	l.lastRequest = r
 	switch {
-	case r.id == "" || r.task == 0 || r.task > l.m.lastTask || r.createdAt < 0 || (last != nil && last.createdAt > r.createdAt):
+	case r.id == "" || r.task == 0 || r.task > l.m.lastTaskID || r.createdAt < 0 || (last != nil && last.createdAt > r.createdAt):
 		return base.ErrInconsistent
 	case r.queue != "" && !l.m.atLevel(feature.KeyWindows):
 		return base.ErrInconsistent
 	case l.fullWriter != nil:
-		l.fullWriter.requests.add(r)
+		l.fullWriter.requestSorter.add(r)
 		return nil
-	case r.number != 0:
+	case r.localSeq != 0:
 		requests.addToIndexes(r)
 	case !l.isRequestConsistent(r):
 		return base.ErrInconsistent
@@ -109,7 +109,7 @@ func (l *snapshotLoader) addRequest(r *requestRecord) error {
 		requests.PackAndCompact()
 	}
 	if !l.isRequestInUse(r) {
-		requests.markExpirable(r, l.m.requestWindow(r.queue))
+		requests.scheduleKeyExpiry(r, l.m.requestWindow(r.queue))
 	}
 	return nil
 }
@@ -129,5 +129,5 @@ func (l *snapshotLoader) isRequestInUse(r *requestRecord) bool {
 	if l.cache != nil { // the loader has not seen all tasks, but checks only a few requests
 		return l.cache.search.IsUnfinished(r.task) && l.m.tasks.Head(r.task).RequestID == r.id
 	}
-	return l.unfinished.Has(r.task) && (!l.replaceable.Has(r.task) || l.m.tasks.Head(r.task).RequestID == r.id)
+	return l.unfinishedTaskIDs.Has(r.task) && (!l.replaceableTaskIDs.Has(r.task) || l.m.tasks.Head(r.task).RequestID == r.id)
 }

@@ -81,7 +81,7 @@ func encodeSnapshotRecords(tb reporter, records []*fsmpb.Record) []byte {
 	var body []byte
 	kinds := map[protoreflect.Name]recordKind{
 		"meta": metaKind, "member": memberKind, "queue": queueKind, "worker": workerKind,
-		"session": sessionKind, "batch": batchKind, "chunk": chunkKind, "release": releaseKind, "task": taskKind, "request": requestKind, "client": clientKind,
+		"session": sessionKind, "batch": batchKind, "chunk": batchChunkKind, "release": dependencyProgressKind, "task": taskKind, "request": requestKind, "client": clientKind,
 		"schedule": scheduleKind, "sweep": sweepKind, "push": pushKind,
 	}
 	counts := make([]byte, 8*numCountedKinds)
@@ -228,7 +228,7 @@ func exerciseRestoredState(t *testing.T, m *Machine) {
 	for i, c := range []*fsmpb.Command{
 		tickCmd(), openCmd(&fsmpb.OpenSession{Worker: "w1", Boot: "z", Takeover: true, Slots: 9}), assignCmd(m.sessions.lastID, 9),
 		completeCmd("w2", &fsmpb.Completion{Task: 1, Fence: 1}), retryCmd(1, 2, 3), cancelCmd("", 1, 2, 3, 4), expireCmd(1), tickCmd(),
-		commitCmd(m.batches.lastID, 3, 0), cancelBatchCmd(m.batches.lastID, ""), retryDeadCmd(&fsmpb.RetryDead{}), tickCmd(), cancelCmd("", m.lastTask), tickCmd(),
+		commitCmd(m.batches.lastID, 3, 0), cancelBatchCmd(m.batches.lastID, ""), retryDeadCmd(&fsmpb.RetryDead{}), tickCmd(), cancelCmd("", m.lastTaskID), tickCmd(),
 	} {
 		now += Hour
 		m.Apply(index+uint64(i)+1, term, &Entry{Header: Header{Level: 1, Term: term, Now: now}, Commands: []*fsmpb.Command{c}})

@@ -90,7 +90,7 @@ func (w *testMachine) addSampleBatches() {
 	after := []*fsmpb.TaskSpec{{Kind: "after"}}
 	w.do(submitBatchCmd(&fsmpb.BatchSpec{Name: "one", RequestId: "b1", ContentDigest: 3}, &fsmpb.TaskSpec{Queue: "mail"}))
 	w.do(cancelBatchCmd(1, "unwanted"))
-	first := w.m.lastTask
+	first := w.m.lastTaskID
 	w.do(submitBatchCmd(&fsmpb.BatchSpec{Name: "two", FollowUp: after, OnSuccess: after},
 		&fsmpb.TaskSpec{Queue: "mail", Retain: proto.Int64(0)}, &fsmpb.TaskSpec{AfterItems: []uint32{0}, AfterRun: true, OnSuccess: after, OnDead: after}))
 	w.do(cancelCmd("", first+1))
@@ -98,13 +98,13 @@ func (w *testMachine) addSampleBatches() {
 	w.do(openBatchCmd(&fsmpb.BatchSpec{Name: "three", RequestId: "b3"}))
 	w.do(stageCmd(&fsmpb.StageBatch{Batch: 3, Digest: 4, Tasks: []*fsmpb.TaskSpec{{Kind: "staged"}, {AfterItems: []uint32{0}}}}))
 	w.do(stageCmd(&fsmpb.StageBatch{Batch: 3, Offset: 2, Digest: 5, Tasks: after}))
-	parent := w.m.lastTask + 1
+	parent := w.m.lastTaskID + 1
 	w.do(submitCmd(&fsmpb.TaskSpec{Queue: "mail"}, &fsmpb.TaskSpec{After: []uint64{13}, AfterItems: []uint32{0}}))
 	w.do(cancelCmd("", parent)) // also cancels its child
 	w.do(retryCmd(parent))
 	w.do(submitCmd(&fsmpb.TaskSpec{After: []uint64{13, parent}}))
 	w.do(submitCmd(&fsmpb.TaskSpec{Queue: "mail"}))
-	parent = w.m.lastTask
+	parent = w.m.lastTaskID
 	w.do(submitCmd(&fsmpb.TaskSpec{After: []uint64{parent}}, &fsmpb.TaskSpec{After: []uint64{parent}}, &fsmpb.TaskSpec{After: []uint64{parent}}))
 	t := w.task(parent)
 	ended := *t
@@ -153,7 +153,7 @@ func TestSnapshotIsImmutable(t *testing.T) {
 		w.do(assignCmd(w.m.sessions.lastID, 1))
 		w.do(expireCmd(w.m.sessions.lastID))
 		want := snapshotBytes(t, w.m)
-		redeem := &fsmpb.Completion{Task: w.m.lastTask, Fence: w.m.lastFence}
+		redeem := &fsmpb.Completion{Task: w.m.lastTaskID, Fence: w.m.lastFence}
 		s := w.m.Snapshot()
 		index, term := s.Position()
 		done := make(chan []byte)
@@ -172,7 +172,7 @@ func TestSnapshotIsImmutable(t *testing.T) {
 			w.do(assignCmd(5, 1))
 			w.do(&fsmpb.Command{
 				Call: &fsmpb.Call{Client: []byte("0123456789abcdef"), Seq: w.index, AckedBelow: w.index - 1},
-				Kind: cancelCmd("", w.m.lastTask).Kind,
+				Kind: cancelCmd("", w.m.lastTaskID).Kind,
 			})
 			w.do(openCmd(&fsmpb.OpenSession{Worker: "w1", Boot: "b", Slots: uint32(w.index%5) + 1}))
 			w.do(queueCmd(&fsmpb.SetQueue{Queue: "mail", Paused: new(w.index%2 == 0)}))

@@ -25,14 +25,14 @@ func (l *snapshotLoader) isTaskConsistent(t *Task) bool {
 		t.Failures <= t.MaxAttempts && t.SoloCrashes <= PoisonCrashes && (t.FinishedAt != 0) == t.State.Terminal()
 	if x := t.Extras; !x.IsPlain() {
 		ok = ok && l.areStepsConsistent(t) && (!x.Waiting || (t.State == Scheduled && (len(x.After) > 0 || x.Called || x.Schedule != ""))) &&
-			uint64(x.Depth) < t.ID && x.Deferral.GetUntil() >= 0 && x.TimeLimitAt >= 0 && x.BatchTotal <= MaxStagedTasks && x.BatchFirst <= l.m.lastTask+1
+			uint64(x.Depth) < t.ID && x.Deferral.GetUntil() >= 0 && x.TimeLimitAt >= 0 && x.BatchTotal <= MaxStagedTasks && x.BatchFirst <= l.m.lastTaskID+1
 	}
 	for _, e := range t.Ended {
 		ok = ok && e.Fence != 0 && e.Fence <= l.m.lastFence
 	}
 	switch {
 	case t.IsHeldBySession():
-		s := l.m.sessions.states[t.Session]
+		s := l.m.sessions.statesByID[t.Session]
 		return ok && s != nil && s.rec.Worker == t.Worker && s.rec.Boot == t.Boot && t.Deadline > 0 &&
 			!t.Redeemable && (t.StopCause != CauseNone) == (t.State == Stopping)
 	case t.Redeemable:
@@ -61,15 +61,15 @@ func (l *snapshotLoader) isBroadcastConsistent(t *Task) bool {
 		return true
 	}
 	broadcast, _ := l.m.tasks.Get(x.Broadcast)
-	if broadcast == nil || broadcast.Broadcast() == nil || broadcast.Queue != t.Queue || x.Until <= 0 || l.m.broadcasts.targets[x.Broadcast].forWorker(x.Worker) != 0 {
+	if broadcast == nil || broadcast.Broadcast() == nil || broadcast.Queue != t.Queue || x.Until <= 0 || l.m.broadcasts.targetsByBroadcast[x.Broadcast].forWorker(x.Worker) != 0 {
 		return false
 	}
 	t.Payload = broadcast.Payload
 	return true
 }
 
-// areTargetsConsistent reports whether the counters of an unfinished broadcast match its targets.
-func (l *snapshotLoader) areTargetsConsistent(t *Task) bool {
+// areBroadcastCountersConsistent reports whether the counters of an unfinished broadcast match its targets.
+func (l *snapshotLoader) areBroadcastCountersConsistent(t *Task) bool {
 	var n, acked, failed uint32
 	for target := range l.m.Targets(t.ID, 0) {
 		n++
@@ -104,15 +104,15 @@ func checkTaskEnums(r *fsmpb.TaskRecord) error {
 // on.
 func (l *snapshotLoader) areStepsConsistent(t *Task) bool {
 	s := t.Steps()
-	ok := l.m.historyUsage(s).steps <= MaxSteps+stepLimitMargin+1 && s.WakeAt >= 0 && (s.Parked || s.WakeAt == 0) && (!s.Parked || (t.State == Scheduled && !t.IsBlocked()))
-	ok = ok && (!s.Handler.Reserved || s.WakeAt != 0) && s.Handler.Lapses <= maxNeedlessKeeps
+	ok := l.m.historyUsage(s).stepCount <= MaxSteps+stepLimitMargin+1 && s.WakeAt >= 0 && (s.Parked || s.WakeAt == 0) && (!s.Parked || (t.State == Scheduled && !t.IsBlocked()))
+	ok = ok && (!s.Handler.Reserved || s.WakeAt != 0) && s.Handler.Lapses <= maxKeptHandlerBackoffLevel
 	ok = ok && (s.Handler.ReplayAt == 0 || (s.Handler.ReplayAt > 0 && s.Parked && !s.Handler.Reserved))
 	for _, w := range s.Waits {
 		ok = ok && w.Until >= 0
 	}
 	last := t.ID
 	for _, w := range s.Calls {
-		ok = ok && last < w.Task && w.Task <= l.m.lastTask
+		ok = ok && last < w.Task && w.Task <= l.m.lastTaskID
 		last = w.Task
 	}
 	return ok

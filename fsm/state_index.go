@@ -23,7 +23,7 @@ func (m *Machine) put(q *queueState, old, t *Task) {
 // afterTaskChange updates the log entry's work budget, the hash and the indexes after t has
 // replaced old in the task store.
 func (m *Machine) afterTaskChange(q *queueState, old, t *Task) {
-	m.budget--
+	m.workBudget--
 	if old != nil && old.Fence == 0 && t.Fence == 0 { // a task with an attempt is in memory anyway
 		m.spendBudgetForPayload(old)
 		// The workflow history is charged only when the state changes. A signal or a child's result
@@ -32,7 +32,7 @@ func (m *Machine) afterTaskChange(q *queueState, old, t *Task) {
 			m.spendBudgetForHistory(old)
 		}
 	}
-	m.rehash(old, t)
+	m.updateTaskHashSum(old, t)
 	m.reindex(q, old, t)
 	if len(m.blobs.byAttempt) > 0 && old != nil && old.Fence != t.Fence && !(base.Mutated("S49") && t.State == Ready) {
 		m.blobs.releaseUploads(old.Fence)
@@ -63,24 +63,24 @@ func (m *Machine) spendBudgetForPayload(t *Task) {
 // workflow steps and waits.
 func (m *Machine) spendBudgetForHistory(t *Task) {
 	if s := t.Steps(); s.Len() > 0 && m.atLevel(feature.LongHistories) {
-		m.spendBudget(s.Size()/bytesPerTransition + s.Len()/partsPerTransition)
+		m.spendBudget(s.Size()/bytesPerTransition + s.Len()/itemsScannedPerBudgetUnit)
 	}
 }
 
-// exchangeTask stores t in place of old when they differ in queue, options, extras or payload. Both
+// putTaskWithNewDefinition stores t in place of old when they differ in queue, options, extras or payload. Both
 // must be unfinished, and have the same attempt, waits and parents. If the task is in a batch, they
 // must also have the same state.
-func (m *Machine) exchangeTask(old, t *Task) {
+func (m *Machine) putTaskWithNewDefinition(old, t *Task) {
 	from, q := m.queueStates[old.Queue], m.queueStates[t.Queue]
-	m.budget--
+	m.workBudget--
 	m.spendBudgetForPayload(old)
 	m.spendBudgetForHistory(old)
 	m.tasks.Set(t.ID, t)
-	m.hashSum -= old.Hash()
-	m.rehash(nil, t)
+	m.recordHashSum -= old.Hash()
+	m.updateTaskHashSum(nil, t)
 
-	from.counts[old.State]--
-	q.counts[t.State]++
+	from.taskCountByState[old.State]--
+	q.taskCountByState[t.State]++
 	from.liveBytes -= m.liveBytes(old)
 	q.liveBytes += m.liveBytes(t)
 	q.countChildTask(t, 1)
@@ -89,36 +89,36 @@ func (m *Machine) exchangeTask(old, t *Task) {
 	q.indexReady(&record.Absent, t)
 	m.dueIndexFor(old).remove(old.NextDeadline(), t.ID)
 	m.dueIndexFor(t).add(t.NextDeadline(), t.ID)
-	m.searchIndex.Remove(&from.ids, old)
-	m.searchIndex.Update(&q.ids, &record.Absent, t)
+	m.searchIndex.Remove(&from.taskIDs, old)
+	m.searchIndex.Update(&q.taskIDs, &record.Absent, t)
 	m.searchIndex.ChangeLabels(old, t, m.labelTerms)
 	m.indexBlobs(old, t)
 }
 
-// drop removes a finished task from the store, the hash and the indexes.
-func (m *Machine) drop(q *queueState, t *Task) {
+// removeFinishedTask removes a finished task from the store, the hash and the indexes.
+func (m *Machine) removeFinishedTask(q *queueState, t *Task) {
 	m.spendBudgetForPayload(t)
 	m.spendBudgetForHistory(t)
 	m.tasks.Delete(t.ID)
-	m.hashSum -= t.Hash()
-	q.counts[t.State]--
+	m.recordHashSum -= t.Hash()
+	q.taskCountByState[t.State]--
 	if !t.Extras.IsPlain() {
 		m.broadcasts.removeTask(t)
 		m.uniqueKeys.removeTask(t)
-		m.dependencies.indexCancelled(wasCancelledWithParent(t), false, t)
+		m.dependencies.indexCancelledDependent(wasCancelledWithParent(t), false, t)
 	}
 	m.indexRetained(q, t, &record.Absent)
 	if t.State == Dead {
 		m.deadLetters.remove(t)
 		q.unindexReady(t)
 	}
-	m.searchIndex.Remove(&q.ids, t)
+	m.searchIndex.Remove(&q.taskIDs, t)
 	m.searchIndex.RemoveLabels(t.ID)
 	if !t.Extras.IsPlain() {
 		m.countTrimmedInBatch(t)
 		m.indexPins(t, &record.Absent)
-		m.dependencies.indexNeededParents(t, &record.Absent)
-		m.onDeferredChildDeleted(t)
+		m.dependencies.countTasksNeedingSuccess(t, &record.Absent)
+		m.onChildDeletedDuringCapacityWait(t)
 		m.indexBlobs(t, &record.Absent)
 	}
 	if t.State != Succeeded {
@@ -133,9 +133,9 @@ func (m *Machine) reindex(q *queueState, old, t *Task) {
 		m.searchIndex.AddLabels(t.ID, t.Labels(), m.labelTerms)
 	}
 	if old.State != t.State {
-		q.counts[t.State]++
+		q.taskCountByState[t.State]++
 		if old != &record.Absent {
-			q.counts[old.State]--
+			q.taskCountByState[old.State]--
 		}
 	}
 	q.liveBytes += m.liveBytes(t) - m.liveBytes(old)
@@ -153,9 +153,9 @@ func (m *Machine) reindex(q *queueState, old, t *Task) {
 		m.dueIndexFor(old).remove(oldDue, t.ID)
 		m.dueIndexFor(t).add(newDue, t.ID)
 	}
-	m.sessions.indexHeld(old, t)
+	m.sessions.indexRunningAttempt(old, t)
 	if old.Redeemable != t.Redeemable {
-		m.sessions.indexLost(old, t)
+		m.sessions.indexLostAttempt(old, t)
 	}
 	if old.State.Terminal() || t.State.Terminal() {
 		m.indexRetained(q, old, t)
@@ -163,37 +163,37 @@ func (m *Machine) reindex(q *queueState, old, t *Task) {
 	if old.State == Dead || t.State == Dead {
 		m.indexDeadTask(old, t)
 	}
-	m.searchIndex.Update(&q.ids, old, t)
+	m.searchIndex.Update(&q.taskIDs, old, t)
 	if !t.Extras.IsPlain() {
 		q.countChildTask(t, 1)
 		q.countChildTask(old, -1)
-		m.indexExtras(old, t)
+		m.updateOptionalFeatureIndexes(old, t)
 	}
 }
 
-// indexExtras updates the indexes that only tasks with RareExtras can be in, such as those of
+// updateOptionalFeatureIndexes updates the indexes that only tasks with RareExtras can be in, such as those of
 // batches, schedules, child tasks and dependencies.
-func (m *Machine) indexExtras(old, t *Task) {
+func (m *Machine) updateOptionalFeatureIndexes(old, t *Task) {
 	if t.Extras.Batch != 0 && old.State != t.State {
 		m.batches.indexTask(old, t)
 	}
 	m.schedules.indexTask(old, t)
 	m.childTasks.indexTask(old, t)
 	m.admission.indexTask(old, t)
-	m.sessions.indexReserved(old, t)
+	m.sessions.indexWorkflowWaitingForSession(old, t)
 	m.indexPins(old, t)
 	m.indexBlobs(old, t)
-	m.dependencies.indexNeededParents(old, t)
-	m.dependencies.indexCancelled(wasCancelledWithParent(old), wasCancelledWithParent(t), t)
+	m.dependencies.countTasksNeedingSuccess(old, t)
+	m.dependencies.indexCancelledDependent(wasCancelledWithParent(old), wasCancelledWithParent(t), t)
 	if old.IsBlocked() && !t.IsBlocked() {
-		delete(m.dependencies.pendingParents, t.ID)
+		delete(m.dependencies.pendingParentCountByTask, t.ID)
 	}
 }
 
 // dueIndex lists the ids of tasks or batches by the time at which a tick must process them.
 type dueIndex struct {
 	index.Sorted
-	loading *dueTimeSorter // set while a snapshot is being read
+	sorterDuringLoad *dueTimeSorter // set while a snapshot is being read
 }
 
 // dueIndexFor returns the due index that t belongs in.
@@ -201,15 +201,15 @@ func (m *Machine) dueIndexFor(t *Task) *dueIndex {
 	if t.State == Running {
 		return &m.timeouts
 	}
-	return &m.due
+	return &m.tasksByDueTime
 }
 
 // add adds a due time for an id. It does nothing if at is 0.
 func (x *dueIndex) add(at int64, id uint64) {
 	switch {
 	case at == 0:
-	case x.loading != nil:
-		x.loading.add(at, id)
+	case x.sorterDuringLoad != nil:
+		x.sorterDuringLoad.add(at, id)
 	default:
 		x.Sorted.Add(index.Key{At: at, ID: id})
 	}
@@ -250,22 +250,22 @@ func (x *dueIndex) firstAfter(at int64) (index.Key, bool) {
 type dueKind uint8
 
 const (
-	dueQueue    dueKind = iota + 1 // retention has records to remove
-	dueWorker                      // a worker has had no session for too long
-	dueRequest                     // a request id has expired
-	dueClient                      // a client has been idle for too long
-	dueToken                       // a queue's rate limit has a token again
-	dueSchedule                    // a schedule still has older tasks to cancel
+	dueQueueRetention       dueKind = iota + 1 // retention has records to remove
+	dueWorkerExpiry                            // a worker has had no session for too long
+	dueIdempotencyKeyExpiry                    // a request id has expired
+	dueClientExpiry                            // a client has been idle for too long
+	dueRateLimitRefill                         // a queue's rate limit has a token again
+	dueOldRunCancellation                      // a schedule still has older tasks to cancel
 )
 
-// dueName is the due time of a record that is keyed by name.
-type dueName struct {
+// namedDeadline is the due time of a record that is keyed by name.
+type namedDeadline struct {
 	at   int64
 	kind dueKind
 	name string
 }
 
-func (a dueName) before(b dueName) bool {
+func (a namedDeadline) before(b namedDeadline) bool {
 	if a.at != b.at {
 		return a.at < b.at
 	}
@@ -275,33 +275,33 @@ func (a dueName) before(b dueName) bool {
 	return a.name < b.name
 }
 
-// setNameDue changes a name's due time from oldTime to newTime. A time of 0 means that the name is
+// setNamedDeadline changes a name's due time from oldTime to newTime. A time of 0 means that the name is
 // not due.
-func (m *Machine) setNameDue(kind dueKind, name string, oldTime, newTime int64) {
-	updateDueName(m.dueNames, kind, name, oldTime, newTime)
+func (m *Machine) setNamedDeadline(kind dueKind, name string, oldTime, newTime int64) {
+	updateNamedDeadline(m.namedDeadlines, kind, name, oldTime, newTime)
 }
 
-func updateDueName(names ordered.Set[dueName], kind dueKind, name string, oldTime, newTime int64) {
+func updateNamedDeadline(deadlines ordered.Set[namedDeadline], kind dueKind, name string, oldTime, newTime int64) {
 	if oldTime == newTime {
 		return
 	}
 	if oldTime != 0 {
-		names.Delete(dueName{oldTime, kind, name})
+		deadlines.Delete(namedDeadline{oldTime, kind, name})
 	}
 	if newTime != 0 {
-		names.Set(dueName{newTime, kind, name})
+		deadlines.Set(namedDeadline{newTime, kind, name})
 	}
 }
 
-// nextDueName returns the name that is due next.
-func (m *Machine) nextDueName() (dueName, bool) {
-	next, ok := m.dueNames.Min()
+// nextNamedDeadline returns the name that is due next.
+func (m *Machine) nextNamedDeadline() (namedDeadline, bool) {
+	next, ok := m.namedDeadlines.Min()
 	if q, found := m.retention.nextDue(); found && (!ok || q.before(next)) {
 		return q, true
 	}
 	return next, ok
 }
 
-func newDueNames() ordered.Set[dueName] {
-	return ordered.NewSet(dueName.before)
+func newNamedDeadlineSet() ordered.Set[namedDeadline] {
+	return ordered.NewSet(namedDeadline.before)
 }

@@ -14,33 +14,33 @@ const maxInternedOptions = 256
 // usually has few distinct options. It is not part of the replicated state: dropping it affects
 // only memory use.
 type optionsInterner struct {
-	byKind []*Options // byKind holds the latest options of a few kinds, which can be found without hashing.
-	all    map[Options]*Options
+	latestPerTaskKind []*Options // latestPerTaskKind holds the latest options of a few kinds, which can be found without hashing.
+	sharedCopyByValue map[Options]*Options
 }
 
 // internOptions returns the shared copy of o.
 func (q *queueState) internOptions(o Options) *Options {
-	s := &q.interned
-	i := slices.IndexFunc(s.byKind, func(latest *Options) bool { return latest.Kind == o.Kind })
-	if i >= 0 && *s.byKind[i] == o {
-		return s.byKind[i]
+	s := &q.optionsInterner
+	i := slices.IndexFunc(s.latestPerTaskKind, func(latest *Options) bool { return latest.Kind == o.Kind })
+	if i >= 0 && *s.latestPerTaskKind[i] == o {
+		return s.latestPerTaskKind[i]
 	}
-	known := s.all[o]
+	known := s.sharedCopyByValue[o]
 	if known == nil {
-		if s.all == nil || len(s.all) >= maxInternedOptions {
-			s.all = make(map[Options]*Options)
+		if s.sharedCopyByValue == nil || len(s.sharedCopyByValue) >= maxInternedOptions {
+			s.sharedCopyByValue = make(map[Options]*Options)
 		}
 		c := o // copy here, so that o does not escape and only new options are allocated
 		known = &c
-		s.all[o] = known
+		s.sharedCopyByValue[o] = known
 	}
 	switch {
 	case i >= 0:
-		s.byKind[i] = known
-	case len(s.byKind) < maxClassesWithoutMap:
-		s.byKind = append(s.byKind, known)
+		s.latestPerTaskKind[i] = known
+	case len(s.latestPerTaskKind) < maxGroupsWithoutMap:
+		s.latestPerTaskKind = append(s.latestPerTaskKind, known)
 	default:
-		s.byKind[0] = known
+		s.latestPerTaskKind[0] = known
 	}
 	return known
 }
@@ -52,7 +52,7 @@ func (q *queueState) internExtras(x *TaskExtras) *TaskExtras {
 	if !x.IsPlain() {
 		x.UpdatePoolName()
 		if p := q.pools[x.PoolName()]; p != nil {
-			x.SharePool(p.name, p.require, p.needs)
+			x.SharePool(p.name, p.requiredLabels, p.resourceRequests)
 		}
 	}
 	if k := q.keys[x.ConcurrencyKey]; k != nil {
@@ -65,11 +65,11 @@ func (q *queueState) internExtras(x *TaskExtras) *TaskExtras {
 // nil if the task has no extras.
 func (q *queueState) extrasFromProto(r *fsmpb.TaskRecord) *TaskExtras {
 	if record.IsPlainProto(r) && len(r.Labels)+len(r.Traceparent) == 0 {
-		if x, ok := q.m.keyExtras.ForKey(r.ConcurrencyKey); ok {
+		if x, ok := q.m.sharedExtrasByConcurrencyKey.ForKey(r.ConcurrencyKey); ok {
 			return x
 		}
 	}
 	x := q.internExtras(record.ExtrasFromProto(r))
-	q.m.keyExtras.Add(x)
+	q.m.sharedExtrasByConcurrencyKey.Add(x)
 	return x
 }

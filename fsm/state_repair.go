@@ -105,20 +105,20 @@ func (m *Machine) Repair(d DiskBlock, items []byte) bool {
 	case storeKindChunks:
 		return m.blobs.chunks.Repair(d.DiskBlock, items)
 	}
-	m.requests.repair(d, items)
+	m.requests.repairBlockFromPeer(d, items)
 	return len(m.requests.LiveIDs(d.DiskBlock)) == 0
 }
 
-// repair replaces the unreadable requests of a block with those in items, which a peer has
+// repairBlockFromPeer replaces the unreadable requests of a block with those in items, which a peer has
 // supplied. Request numbers differ between masters, so it matches each request by the bits of its
 // id's hash that byID stores. If two supplied requests match, it uses neither.
-func (x *requestTable) repair(d DiskBlock, items []byte) {
+func (x *requestTable) repairBlockFromPeer(d DiskBlock, items []byte) {
 	lost := x.LiveIDs(d.DiskBlock)
 	matches := make([][]requestRecord, len(lost))
 	x.ScanExported(items, func(_ uint64, r *requestRecord) {
 		for number := range x.byID.Find(x.byID.HashKey(r.id)) {
 			i := slices.Index(lost, number)
-			r.number = number
+			r.localSeq = number
 			if i >= 0 && !slices.Contains(matches[i], *r) {
 				matches[i] = append(matches[i], *r)
 			}

@@ -13,28 +13,28 @@ type requestTable struct {
 	lastNumber uint64
 	byID       index.HashTable // request numbers, by the hash of the request id
 
-	groups map[string]*requestGroup // keyed by requestRecord.queue; no group is empty
-	due    ordered.Set[dueName]     // due holds the groups that have requests that may expire, ordered by requestGroup.due.
+	groups             map[string]*requestGroup   // keyed by requestRecord.queue; no group is empty
+	groupsByExpiryTime ordered.Set[namedDeadline] // due holds the groups that have requests that may expire, ordered by requestGroup.nextExpiryTime.
 }
 
 // requestGroup indexes the requests of one queue. They share an idempotency window, so they expire
 // in the order of their numbers, and only the first needs a due time.
 type requestGroup struct {
-	count int
+	keyCount int
 
-	// expirable holds the numbers of the requests that may be dropped at the end of their window,
-	// except for those that are already in Machine.dueNames.
-	expirable      index.IDList
-	firstExpirable *requestRecord // the oldest request in expirable, or nil
-	window         int64          // window is how long the queue retains request ids. It is valid only while firstExpirable is set.
-	due            int64          // when the oldest expirable request expires; 0 means never
+	// expirableKeyNumbers holds the numbers of the requests that may be dropped at the end of their window,
+	// except for those that are already in Machine.namedDeadlines.
+	expirableKeyNumbers index.IDList
+	oldestExpirableKey  *requestRecord // the oldest request in expirable, or nil
+	idempotencyWindow   int64          // window is how long the queue retains request ids. It is valid only while oldestExpirableKey is set.
+	nextExpiryTime      int64          // when the oldest expirable request expires; 0 means never
 }
 
 func newRequestTable() requestTable {
 	return requestTable{
-		Store:  packed.New[requestRecord](requestFormat{}, requestMemoryDivisor),
-		groups: make(map[string]*requestGroup),
-		due:    newDueNames(),
+		Store:              packed.New[requestRecord](requestFormat{}, requestMemoryDivisor),
+		groups:             make(map[string]*requestGroup),
+		groupsByExpiryTime: newNamedDeadlineSet(),
 	}
 }
 
@@ -53,30 +53,30 @@ func (x *requestTable) get(id string) *requestRecord {
 
 // add numbers and stores a request, which must not be older than any other.
 func (x *requestTable) add(r *requestRecord) {
-	r.number = x.lastNumber + 1
-	x.Set(r.number, r)
+	r.localSeq = x.lastNumber + 1
+	x.Set(r.localSeq, r)
 	x.addToIndexes(r)
 }
 
 func (x *requestTable) addToIndexes(r *requestRecord) {
-	x.lastNumber = r.number
-	x.byID.Add(x.byID.HashKey(r.id), r.number)
+	x.lastNumber = r.localSeq
+	x.byID.Add(x.byID.HashKey(r.id), r.localSeq)
 	g := x.groups[r.queue]
 	if g == nil {
 		g = new(requestGroup)
 		x.groups[r.queue] = g
 	}
-	g.count++
+	g.keyCount++
 }
 
 // remove removes a request. If the request was marked as expirable, the caller must first call
-// unmarkExpirable.
+// cancelKeyExpiry.
 func (x *requestTable) remove(r *requestRecord) {
-	x.byID.Remove(x.byID.HashKey(r.id), r.number)
-	x.Delete(r.number)
+	x.byID.Remove(x.byID.HashKey(r.id), r.localSeq)
+	x.Delete(r.localSeq)
 	g := x.groups[r.queue]
-	g.count--
-	if g.count == 0 {
+	g.keyCount--
+	if g.keyCount == 0 {
 		delete(x.groups, r.queue)
 	}
 }
@@ -84,71 +84,71 @@ func (x *requestTable) remove(r *requestRecord) {
 // countInQueue returns the number of requests that use a queue's idempotency window.
 func (x *requestTable) countInQueue(queue string) int {
 	if g := x.groups[queue]; g != nil {
-		return g.count
+		return g.keyCount
 	}
 	return 0
 }
 
-// markExpirable lets a request expire at the end of its queue's idempotency window.
-func (x *requestTable) markExpirable(r *requestRecord, window int64) {
+// scheduleKeyExpiry lets a request expire at the end of its queue's idempotency window.
+func (x *requestTable) scheduleKeyExpiry(r *requestRecord, window int64) {
 	g := x.groups[r.queue]
-	g.expirable.Add(r.number)
-	if g.firstExpirable == nil || r.number < g.firstExpirable.number {
-		g.firstExpirable = r
-		g.window = window
-		x.indexGroup(r.queue, g)
+	g.expirableKeyNumbers.Add(r.localSeq)
+	if g.oldestExpirableKey == nil || r.localSeq < g.oldestExpirableKey.localSeq {
+		g.oldestExpirableKey = r
+		g.idempotencyWindow = window
+		x.updateGroupExpiryTime(r.queue, g)
 	}
 }
 
-// unmarkExpirable undoes markExpirable. The request need not have been marked.
-func (x *requestTable) unmarkExpirable(r *requestRecord) {
+// cancelKeyExpiry undoes scheduleKeyExpiry. The request need not have been marked.
+func (x *requestTable) cancelKeyExpiry(r *requestRecord) {
 	g := x.groups[r.queue]
-	g.expirable.Remove(r.number)
-	if g.firstExpirable != nil && r.number == g.firstExpirable.number {
-		x.updateFirstExpirable(r.queue, g)
+	g.expirableKeyNumbers.Remove(r.localSeq)
+	if g.oldestExpirableKey != nil && r.localSeq == g.oldestExpirableKey.localSeq {
+		x.updateOldestExpirableKey(r.queue, g)
 	}
 }
 
-// updateFirstExpirable recomputes g.firstExpirable and the group's due time after g.expirable has
+// updateOldestExpirableKey recomputes g.firstExpirable and the group's due time after g.expirable has
 // changed.
-func (x *requestTable) updateFirstExpirable(queue string, g *requestGroup) {
-	g.firstExpirable = nil
-	if number, ok := g.expirable.First(); ok {
-		g.firstExpirable = x.Head(number)
+func (x *requestTable) updateOldestExpirableKey(queue string, g *requestGroup) {
+	g.oldestExpirableKey = nil
+	if number, ok := g.expirableKeyNumbers.First(); ok {
+		g.oldestExpirableKey = x.Head(number)
 	}
-	x.indexGroup(queue, g)
+	x.updateGroupExpiryTime(queue, g)
 }
 
 // setWindow changes a queue's idempotency window, which is the age at which its request ids can
 // expire. It takes constant time.
 func (x *requestTable) setWindow(queue string, window int64) {
 	if g := x.groups[queue]; g != nil {
-		g.window = window
-		x.indexGroup(queue, g)
+		g.idempotencyWindow = window
+		x.updateGroupExpiryTime(queue, g)
 	}
 }
 
-// indexGroup updates a group's due time.
-func (x *requestTable) indexGroup(queue string, g *requestGroup) {
-	oldDue := g.due
-	g.due = 0
-	if g.firstExpirable != nil {
-		g.due = g.firstExpirable.expiry(g.window)
+// updateGroupExpiryTime updates a group's due time.
+func (x *requestTable) updateGroupExpiryTime(queue string, g *requestGroup) {
+	oldDue := g.nextExpiryTime
+	g.nextExpiryTime = 0
+	if g.oldestExpirableKey != nil {
+		g.nextExpiryTime = g.oldestExpirableKey.expiry(g.idempotencyWindow)
 	}
-	updateDueName(x.due, dueRequest, queue, oldDue, g.due)
+	updateNamedDeadline(x.groupsByExpiryTime, dueIdempotencyKeyExpiry, queue, oldDue, g.nextExpiryTime)
 }
 
 // nextDeadline returns the earliest time at which a request expires, or 0 if none is set to expire.
 func (x *requestTable) nextDeadline() int64 {
-	it, _ := x.due.Min()
+	it, _ := x.groupsByExpiryTime.Min()
 	return it.at
 }
 
 // nextToExpire returns the request that expires at nextDeadline. It must not be called if
 // nextDeadline returns 0.
 func (x *requestTable) nextToExpire() *requestRecord {
-	it, _ := x.due.Min()
-	return x.groups[it.name].firstExpirable
+	it, _ := x.groupsByExpiryTime.Min()
+	return x.groups[it.name].oldestExpirableKey
 }
 
 // requestFormat implements packed.Format for requests.
@@ -170,7 +170,7 @@ func (requestFormat) AppendHead(w *packed.HeadWriter, r *requestRecord) {
 	w.Uvarint(r.task)
 	w.Uint64(r.digest)
 	w.Uint64(uint64(r.createdAt))
-	w.Uvarint(r.creator)
+	w.Uvarint(r.creatorToken)
 	if r.queue != "" { // older feature levels have no such field
 		w.String(r.queue)
 	}
@@ -178,7 +178,7 @@ func (requestFormat) AppendHead(w *packed.HeadWriter, r *requestRecord) {
 
 func (requestFormat) Decode(number uint64, head, _ []byte, _ int) *requestRecord {
 	c := packed.NewHeadReader(head)
-	r := &requestRecord{number: number, id: c.String(""), task: c.Uvarint(), digest: c.Uint64(), createdAt: int64(c.Uint64()), creator: c.Uvarint()}
+	r := &requestRecord{localSeq: number, id: c.String(""), task: c.Uvarint(), digest: c.Uint64(), createdAt: int64(c.Uint64()), creatorToken: c.Uvarint()}
 	if len(c.Rest()) > 0 {
 		r.queue = c.String("")
 	}

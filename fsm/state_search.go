@@ -11,10 +11,10 @@ import (
 
 // buildQuery translates a filter into a query. Unset fields match all tasks.
 func (m *Machine) buildQuery(f *fsmpb.TaskFilter) search.Query {
-	s := m.searchIndex.Query(f, m.lastTask, m.labelTerms)
+	s := m.searchIndex.Query(f, m.lastTaskID, m.labelTerms)
 	if f.GetQueue() != "" {
 		if q := m.queueStates[f.GetQueue()]; q != nil {
-			s.Require(&q.ids)
+			s.Require(&q.taskIDs)
 		} else {
 			s.Require(nil)
 		}
@@ -47,8 +47,8 @@ func (m *Machine) narrowIDRange(s *search.Query, f *fsmpb.TaskFilter) {
 			s.Require(nil)
 			return
 		}
-		s.From(b.rec.first)
-		s.UpTo(b.rec.first + b.rec.total - 1)
+		s.From(b.rec.firstTaskID)
+		s.UpTo(b.rec.firstTaskID + b.rec.taskCount - 1)
 	}
 	if f.GetSince() != 0 {
 		s.From(m.firstSubmittedAt(f.GetSince()))
@@ -61,7 +61,7 @@ func (m *Machine) narrowIDRange(s *search.Query, f *fsmpb.TaskFilter) {
 // firstSubmittedAt returns the lowest id such that no task with that id or a higher one was
 // submitted before at.
 func (m *Machine) firstSubmittedAt(at int64) uint64 {
-	low, high := uint64(1), m.lastTask+1
+	low, high := uint64(1), m.lastTaskID+1
 	for low < high {
 		mid := low + (high-low)/2
 		if t, ok := m.nextSubmitTime(mid); ok && t < at {
@@ -82,9 +82,9 @@ func (m *Machine) nextSubmitTime(id uint64) (at int64, ok bool) {
 		at = t.SubmittedAt
 		ok = true
 	}
-	m.batches.active.Scan(func(_ uint64, b *batchState) bool {
+	m.batches.batchesWithWork.Scan(func(_ uint64, b *batchState) bool {
 		r := b.rec
-		if first := max(id, r.first+r.createdCount); first < r.first+r.total && first < next {
+		if first := max(id, r.firstTaskID+r.createdCount); first < r.firstTaskID+r.taskCount && first < next {
 			next = first
 			at = r.committedAt
 			ok = true

@@ -406,7 +406,7 @@ func TestTrimmedTaskCopiesSurviveBufferReuse(t *testing.T) {
 		w.apply(submitCmd(shapedSpecs("ordinary", n, 1)...))
 		w.drain("bench")
 		packAll(w.m)
-		want = append(want, w.task(w.m.lastTask))
+		want = append(want, w.task(w.m.lastTaskID))
 		w.now += DefaultRetain
 		for _, e := range w.apply(tickCmd()).Events {
 			if e.Kind == TaskTrimmed {

@@ -41,7 +41,7 @@ func TestDueTasksStayPacked(t *testing.T) {
 				records.applyDecoded(e)
 				packed.applyDecoded(e)
 				packAll(packed.m)
-				if records.m.Hash() != packed.m.Hash() || records.m.budget != packed.m.budget {
+				if records.m.Hash() != packed.m.Hash() || records.m.workBudget != packed.m.workBudget {
 					t.Fatal("the tables differ")
 				}
 			}

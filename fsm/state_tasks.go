@@ -34,7 +34,7 @@ func (taskFormat) Outline(t *Task) any {
 	if t.State != Scheduled || !t.Extras.IsPlain() || t.ConcurrencyKey() != "" || len(t.Payload) >= bytesPerTransition {
 		return nil
 	}
-	if like := delayedTaskStub(t.ID, t.EligibleAt, t.Options); like.HashChanging() != t.HashChanging() {
+	if like := newMinimalDelayedTask(t.ID, t.EligibleAt, t.Options); like.HashChanging() != t.HashChanging() {
 		return nil
 	}
 	return t.Options
@@ -47,16 +47,16 @@ func (taskFormat) NewDecoder() packed.Decoder[Task] { return new(taskDecoder) }
 
 // taskDecoder implements packed.Decoder for tasks.
 type taskDecoder struct {
-	unpacker record.Unpacker
-	buffers  []record.Buffer
+	unpacker            record.Unpacker
+	reusableTaskBuffers []record.Buffer
 }
 
 func (d *taskDecoder) Decode(id uint64, head, payload []byte, buffer int) *Task {
 	if buffer == packed.NoBuffer {
 		return d.unpacker.Unpack(id, head, payload, nil)
 	}
-	if buffer >= len(d.buffers) { // earlier tasks stay valid in the old array
-		d.buffers = make([]record.Buffer, max(2*buffer, 1))
+	if buffer >= len(d.reusableTaskBuffers) { // earlier tasks stay valid in the old array
+		d.reusableTaskBuffers = make([]record.Buffer, max(2*buffer, 1))
 	}
-	return d.unpacker.Unpack(id, head, payload, &d.buffers[buffer])
+	return d.unpacker.Unpack(id, head, payload, &d.reusableTaskBuffers[buffer])
 }

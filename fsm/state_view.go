@@ -25,7 +25,7 @@ func (m *Machine) atLevel(n uint16) bool { return m.level >= n }
 // was ever issued, which means that the task has been trimmed.
 func (m *Machine) Task(id uint64) (t *Task, known bool) {
 	t, ok := m.tasks.Get(id)
-	if !ok && m.batches.active.Len() > 0 {
+	if !ok && m.batches.batchesWithWork.Len() > 0 {
 		t = m.previewDeferredTask(id)
 	}
 	return t, m.wasIssued(id)
@@ -47,7 +47,7 @@ func (m *Machine) IsReady(id uint64) bool { return m.searchIndex.InState(Ready).
 // starts at the newest task.
 func (m *Machine) TasksBefore(before uint64) iter.Seq[*Task] {
 	return func(yield func(*Task) bool) {
-		if m.batches.active.Len() == 0 {
+		if m.batches.batchesWithWork.Len() == 0 {
 			m.tasks.Descend(before-1, func(_ uint64, t *Task) bool { return yield(t) })
 			return
 		}
@@ -75,8 +75,8 @@ func (m *Machine) TasksBefore(before uint64) iter.Seq[*Task] {
 
 // Session returns a session by id, or nil.
 func (m *Machine) Session(id uint64) *Session {
-	if s := m.sessions.states[id]; s != nil {
-		return s.view()
+	if s := m.sessions.statesByID[id]; s != nil {
+		return s.publicCopy()
 	}
 	return nil
 }
@@ -85,7 +85,7 @@ func (m *Machine) Session(id uint64) *Session {
 // count, even while its tasks are still being returned.
 func (m *Machine) SessionOf(worker string) *Session {
 	if w := m.sessions.workerStates[worker]; w != nil && w.session != nil && w.session.rec.Ending == CauseNone {
-		return w.session.view()
+		return w.session.publicCopy()
 	}
 	return nil
 }
@@ -93,14 +93,14 @@ func (m *Machine) SessionOf(worker string) *Session {
 // Sessions yields all sessions by id.
 func (m *Machine) Sessions() iter.Seq[*Session] {
 	return func(yield func(*Session) bool) {
-		m.sessions.records.Scan(func(id uint64, _ *sessionRecord) bool { return yield(m.sessions.states[id].view()) })
+		m.sessions.records.Scan(func(id uint64, _ *sessionRecord) bool { return yield(m.sessions.statesByID[id].publicCopy()) })
 	}
 }
 
 // Worker returns the state of a worker, or nil if it is unknown.
 func (m *Machine) Worker(name string) *Worker {
 	if w := m.sessions.workerStates[name]; w != nil {
-		return w.view()
+		return w.publicCopy()
 	}
 	return nil
 }
@@ -108,8 +108,8 @@ func (m *Machine) Worker(name string) *Worker {
 // WorkersAfter yields the workers whose name sorts after the given one, in name order.
 func (m *Machine) WorkersAfter(after string) iter.Seq[*Worker] {
 	return func(yield func(*Worker) bool) {
-		m.sessions.workers.Ascend(after, func(name string, _ *workerRecord) bool {
-			return name == after || yield(m.sessions.workerStates[name].view())
+		m.sessions.workerRecords.Ascend(after, func(name string, _ *workerRecord) bool {
+			return name == after || yield(m.sessions.workerStates[name].publicCopy())
 		})
 	}
 }
@@ -124,9 +124,9 @@ func (m *Machine) ClearingSessions() iter.Seq[uint64] {
 			more = yield(id)
 			return more
 		}
-		m.sessions.clearingForSoloTask.Scan(each)
+		m.sessions.sessionsClearingForSoloTask.Scan(each)
 		if more {
-			m.sessions.reservingResources.Scan(each)
+			m.sessions.sessionsReservingResources.Scan(each)
 		}
 	}
 }
@@ -134,18 +134,18 @@ func (m *Machine) ClearingSessions() iter.Seq[uint64] {
 // HasUnlisted reports whether the session runs an attempt whose fence is not in listed. A poll with
 // that list receives the attempt again.
 func (m *Machine) HasUnlisted(session uint64, listed []uint64) bool {
-	s := m.sessions.states[session]
-	return s != nil && s.held.Len() > 0 && len(m.unlistedAttempts(s, listed, 1)) > 0
+	s := m.sessions.statesByID[session]
+	return s != nil && s.taskIDByFence.Len() > 0 && len(m.undeliveredAttempts(s, listed, 1)) > 0
 }
 
 // HeldTasks yields the Running and Stopping tasks of a session, in fence order.
 func (m *Machine) HeldTasks(session uint64) iter.Seq[*Task] {
 	return func(yield func(*Task) bool) {
-		s := m.sessions.states[session]
+		s := m.sessions.statesByID[session]
 		if s == nil {
 			return
 		}
-		for _, id := range s.held.All() {
+		for _, id := range s.taskIDByFence.All() {
 			if t, _ := m.tasks.Get(id); !yield(t) {
 				return
 			}
@@ -187,12 +187,12 @@ func (m *Machine) BatchesBefore(before uint64) iter.Seq[*Batch] {
 }
 
 // PendingParents returns the number of parents that a task still waits for.
-func (m *Machine) PendingParents(id uint64) int { return m.dependencies.pendingParents[id] }
+func (m *Machine) PendingParents(id uint64) int { return m.dependencies.pendingParentCountByTask[id] }
 
 // AwaitedBy yields the tasks that wait for the given task to finish, oldest first.
 func (m *Machine) AwaitedBy(id uint64) iter.Seq[*Task] {
 	return func(yield func(*Task) bool) {
-		for _, child := range m.dependencies.waiting[id] {
+		for _, child := range m.dependencies.dependentsByUnfinishedParent[id] {
 			if t := m.waitingTask(child); t != nil && !yield(t) {
 				return
 			}
@@ -211,8 +211,8 @@ func (m *Machine) Members() iter.Seq[*fsmpb.SetMember] {
 // batches.
 func (m *Machine) Counts() (tasks, sessions, queues int) {
 	deferred := uint64(0)
-	m.batches.active.Scan(func(_ uint64, b *batchState) bool {
-		deferred += b.rec.total - b.rec.createdCount
+	m.batches.batchesWithWork.Scan(func(_ uint64, b *batchState) bool {
+		deferred += b.rec.taskCount - b.rec.createdCount
 		return true
 	})
 	return m.tasks.Len() + int(deferred), m.sessions.records.Len(), m.queues.Len()
@@ -239,6 +239,6 @@ func (m *Machine) SchedulesAfter(after string) iter.Seq[*Schedule] {
 // immediately.
 func (m *Machine) SchedulesByTime() iter.Seq2[int64, *Schedule] {
 	return func(yield func(int64, *Schedule) bool) {
-		m.schedules.byPlanTime.Scan(func(it dueName) bool { return yield(it.at, m.Schedule(it.name)) })
+		m.schedules.byLeaderDueTime.Scan(func(it namedDeadline) bool { return yield(it.at, m.Schedule(it.name)) })
 	}
 }

@@ -33,7 +33,7 @@ func TestViews(t *testing.T) {
 	for member := range w.m.Members() {
 		fmt.Fprint(&b, member.Name, " ")
 	}
-	for _, id := range []uint64{0, 1, w.m.lastTask + 1} {
+	for _, id := range []uint64{0, 1, w.m.lastTaskID + 1} {
 		task, known := w.m.Task(id)
 		fmt.Fprint(&b, task != nil, known, " ")
 	}

@@ -95,7 +95,7 @@ func (s *story) show(words []string) {
 	case "counts":
 		tasks, sessions, queues := s.m.Counts()
 		s.printf("tasks=%d sessions=%d queues=%d workers=%d requests=%d clients=%d level=%d", tasks, sessions, queues,
-			s.m.sessions.workers.Len(), s.m.requests.Len(), s.m.clients.Len(), s.m.FeatureLevel())
+			s.m.sessions.workerRecords.Len(), s.m.requests.Len(), s.m.clients.Len(), s.m.FeatureLevel())
 	case "tokens":
 		for t := range s.m.Tokens().All() {
 			s.printf("%s number=%d revision=%d secrets=%d may %v expires=%s by %q%s", t.Name, t.Number, t.Revision, len(t.Secrets), t.Rights.Strings(), s.formatTime(t.Expires), t.MadeBy, formatNonZero(" rate", uint64(t.Rate)))

@@ -14,10 +14,10 @@ type admissionCheck struct {
 	// If rejectTakenKeys is set, a task whose key is taken is rejected. Otherwise the task that
 	// holds the key is returned in its place.
 	rejectTakenKeys bool
-	// keys maps each unique key that the group has used so far to the spec that last created or
+	// specByUniqueKey maps each unique key that the group has used so far to the spec that last created or
 	// replaced the task with that key.
-	keys   map[string]*fsmpb.TaskSpec
-	queues map[*queueState]queueLength
+	specByUniqueKey    map[string]*fsmpb.TaskSpec
+	addedLengthByQueue map[*queueState]queueLength
 }
 
 // queueLength is the quantity that a queue's length limits apply to: its unfinished tasks and their
@@ -52,16 +52,16 @@ func (e *admissionCheck) checkTask(spec *fsmpb.TaskSpec) (o Outcome, holder uint
 		if taken && !e.m.callerMaySee(holder, 0) {
 			return KeyTaken, 0
 		}
-		earlier := e.keys[key]
+		earlier := e.specByUniqueKey[key]
 		if (taken || earlier != nil) && e.rejectTakenKeys {
 			return UniqueKeyTaken, holder
 		}
 		if taken || earlier != nil {
 			return e.checkTakenKey(spec, earlier, holder)
 		}
-		e.recordKey(spec)
+		e.rememberUniqueKey(spec)
 	}
-	o = e.reserveLength(spec, queueLength{1, e.m.specBytes(spec)})
+	o = e.reserveQueueCapacity(spec, queueLength{1, e.m.specBytes(spec)})
 	if o != Accepted {
 		return o, 0
 	}
@@ -75,7 +75,7 @@ func (m *Machine) checkCallbackQueues(lists ...[]*fsmpb.TaskSpec) Outcome {
 	for _, specs := range lists {
 		for _, spec := range specs {
 			q := m.queueStates[queueName(spec.GetQueue())]
-			if q != nil && m.atLevel(feature.Admission) && !q.fitsLength(queueLength{1, m.specBytes(spec)}) {
+			if q != nil && m.atLevel(feature.Admission) && !q.hasCapacityFor(queueLength{1, m.specBytes(spec)}) {
 				return CallbackQueueFull
 			}
 		}
@@ -108,8 +108,8 @@ func (e *admissionCheck) checkTakenKey(spec, earlier *fsmpb.TaskSpec, holder uin
 	case queueName(queue) != queueName(spec.GetQueue()):
 		return UniqueKeyTaken, holder
 	}
-	e.recordKey(spec)
-	return e.reserveLength(spec, queueLength{1, e.m.specBytes(spec)}.minus(frees)), 0
+	e.rememberUniqueKey(spec)
+	return e.reserveQueueCapacity(spec, queueLength{1, e.m.specBytes(spec)}.minus(frees)), 0
 }
 
 // specBytes returns the number of bytes that a task counts towards its queue's max_bytes.
@@ -117,33 +117,33 @@ func (m *Machine) specBytes(spec *fsmpb.TaskSpec) int64 {
 	return int64(len(spec.GetPayload())) + m.followUpBytes(spec) + record.InputBlobBytes(record.BlobsFromSpec(spec))
 }
 
-// recordKey records spec as the latest version of the task with its unique key.
-func (e *admissionCheck) recordKey(spec *fsmpb.TaskSpec) {
-	if e.keys == nil {
-		e.keys = make(map[string]*fsmpb.TaskSpec)
+// rememberUniqueKey records spec as the latest version of the task with its unique key.
+func (e *admissionCheck) rememberUniqueKey(spec *fsmpb.TaskSpec) {
+	if e.specByUniqueKey == nil {
+		e.specByUniqueKey = make(map[string]*fsmpb.TaskSpec)
 	}
-	e.keys[spec.GetUniqueKey()] = spec
+	e.specByUniqueKey[spec.GetUniqueKey()] = spec
 }
 
-// reserveLength counts adds towards the tasks and bytes that the checked tasks add to spec's queue.
+// reserveQueueCapacity counts adds towards the tasks and bytes that the checked tasks add to spec's queue.
 // It returns QueueFull if the queue has no capacity for the total, and otherwise Accepted.
-func (e *admissionCheck) reserveLength(spec *fsmpb.TaskSpec, adds queueLength) Outcome {
+func (e *admissionCheck) reserveQueueCapacity(spec *fsmpb.TaskSpec, increase queueLength) Outcome {
 	q := e.m.cachedQueue(queueName(spec.GetQueue()))
 	if q == nil || !q.hasLengthLimit() {
 		return Accepted
 	}
-	if e.queues == nil {
-		e.queues = make(map[*queueState]queueLength)
+	if e.addedLengthByQueue == nil {
+		e.addedLengthByQueue = make(map[*queueState]queueLength)
 	}
-	e.queues[q] = e.queues[q].plus(adds)
-	total := e.queues[q]
+	e.addedLengthByQueue[q] = e.addedLengthByQueue[q].plus(increase)
+	total := e.addedLengthByQueue[q]
 	// A spec that replaces a waiting task adds no task, so max_tasks must not prevent it from
 	// updating the payload. Setting the resulting task count to zero leaves only max_bytes to be
 	// checked.
-	if adds.tasks == 0 && e.m.atLevel(feature.LastVersionWins) {
-		total.tasks = -(q.unfinishedCount() - q.targets.tasks)
+	if increase.tasks == 0 && e.m.atLevel(feature.LastVersionWins) {
+		total.tasks = -(q.unfinishedCount() - q.broadcastTargetBacklog.tasks)
 	}
-	if (adds.tasks == 0 && adds.bytes <= 0) || q.fitsLength(total) {
+	if (increase.tasks == 0 && increase.bytes <= 0) || q.hasCapacityFor(total) {
 		return Accepted
 	}
 	return QueueFull
@@ -154,19 +154,19 @@ func (q *queueState) hasLengthLimit() bool {
 	return q.rec.settings.MaxTasks != nil || q.rec.settings.MaxBytes != nil
 }
 
-// fitsLength reports whether the queue would stay within its length limits after adding more.
-func (q *queueState) fitsLength(more queueLength) bool {
-	return q.allowsLength(q.lengthAtDepth(0).plus(more))
+// hasCapacityFor reports whether the queue would stay within its length limits after adding more.
+func (q *queueState) hasCapacityFor(more queueLength) bool {
+	return q.allowsLength(q.lengthAtNestingDepth(0).plus(more))
 }
 
-// lengthAtDepth returns the queue's length for admitting a task of the given depth. Only tasks that
+// lengthAtNestingDepth returns the queue's length for admitting a task of the given depth. Only tasks that
 // are at least as deep count. Callers wait for their children, so a queue that is full of callers
 // must still admit children.
-func (q *queueState) lengthAtDepth(depth uint32) (n queueLength) {
+func (q *queueState) lengthAtNestingDepth(depth uint32) (n queueLength) {
 	if depth == 0 {
-		return queueLength{q.unfinishedCount(), q.liveBytes}.minus(q.targets)
+		return queueLength{q.unfinishedCount(), q.liveBytes}.minus(q.broadcastTargetBacklog)
 	}
-	for _, length := range q.childLengths[min(int(depth)-1, len(q.childLengths)):] {
+	for _, length := range q.childBacklogByDepth[min(int(depth)-1, len(q.childBacklogByDepth)):] {
 		n = n.plus(length)
 	}
 	return n
@@ -179,10 +179,10 @@ func (q *queueState) countChildTask(t *Task, sign int64) {
 		return
 	}
 	i := int(t.Depth()) - 1
-	q.childLengths = append(q.childLengths, make([]queueLength, max(i+1-len(q.childLengths), 0))...)
-	q.childLengths[i] = q.childLengths[i].plus(queueLength{sign, sign * q.m.liveBytes(t)})
-	for n := len(q.childLengths); n > 0 && q.childLengths[n-1].tasks == 0; n-- {
-		q.childLengths = q.childLengths[:n-1]
+	q.childBacklogByDepth = append(q.childBacklogByDepth, make([]queueLength, max(i+1-len(q.childBacklogByDepth), 0))...)
+	q.childBacklogByDepth[i] = q.childBacklogByDepth[i].plus(queueLength{sign, sign * q.m.liveBytes(t)})
+	for n := len(q.childBacklogByDepth); n > 0 && q.childBacklogByDepth[n-1].tasks == 0; n-- {
+		q.childBacklogByDepth = q.childBacklogByDepth[:n-1]
 	}
 }
 
@@ -194,5 +194,5 @@ func (q *queueState) allowsLength(length queueLength) bool {
 
 // unfinishedCount returns the number of the queue's unfinished tasks, including deferred ones.
 func (q *queueState) unfinishedCount() int64 {
-	return q.deferred + q.counts[Scheduled] + q.counts[Ready] + q.counts[Running] + q.counts[Stopping]
+	return q.uncreatedBatchTaskCount + q.taskCountByState[Scheduled] + q.taskCountByState[Ready] + q.taskCountByState[Running] + q.taskCountByState[Stopping]
 }

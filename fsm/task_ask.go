@@ -13,10 +13,10 @@ import (
 // its workflow by unique key therefore stores an idempotency key, as a submit does
 // (task_requests.go).
 
-// signalPermission returns a function that reports whether the command's caller may send the signal
+// signalPermissionChecker returns a function that reports whether the command's caller may send the signal
 // c to a task. If the signal expects an answer (an ask), the caller must also be allowed to read
 // the task.
-func (m *Machine) signalPermission(c *fsmpb.Signal) func(*Task) bool {
+func (m *Machine) signalPermissionChecker(c *fsmpb.Signal) func(*Task) bool {
 	if !c.GetAsk() {
 		return m.callerMaySignal
 	}
@@ -26,32 +26,32 @@ func (m *Machine) signalPermission(c *fsmpb.Signal) func(*Task) bool {
 	}
 }
 
-// askKey returns the idempotency key of a signal that expects an answer (an ask) and addresses its
+// signalIdempotencyKey returns the idempotency key of a signal that expects an answer (an ask) and addresses its
 // task by unique key. It returns "" for any other signal. The idempotency key starts with a control
 // character, which that of a submit cannot contain.
-func askKey(c *fsmpb.Signal) string {
+func signalIdempotencyKey(c *fsmpb.Signal) string {
 	if !c.GetAsk() || c.GetUniqueKey() == "" || c.GetRequestId() == "" {
 		return ""
 	}
-	return "\x01" + signalReceipt(c.GetUniqueKey()+"\x00"+c.GetName(), c.GetRequestId())
+	return "\x01" + signalDigest(c.GetUniqueKey()+"\x00"+c.GetName(), c.GetRequestId())
 }
 
-// findAskIdempotencyRecord returns the idempotency record of a signal that expects an answer (an
+// findSignalIdempotencyRecord returns the idempotency record of a signal that expects an answer (an
 // ask), or nil. There is a record if the signal was already delivered by unique key. Retention may
 // have removed the record's task since.
-func (m *Machine) findAskIdempotencyRecord(c *fsmpb.Signal) *requestRecord {
-	key := askKey(c)
+func (m *Machine) findSignalIdempotencyRecord(c *fsmpb.Signal) *requestRecord {
+	key := signalIdempotencyKey(c)
 	if key == "" {
 		return nil
 	}
 	return m.requests.get(key)
 }
 
-// duplicateAskResult returns the result for a repeated signal that expects an answer (an ask),
+// duplicateSignalResult returns the result for a repeated signal that expects an answer (an ask),
 // after retention has removed the task that received it. The result has the task's id, because the
 // archive may have the answer.
-func (m *Machine) duplicateAskResult(r *requestRecord) Result {
-	if r.creator != m.callerToken() && !m.callerMay(rights.Read, r.queue) {
+func (m *Machine) duplicateSignalResult(r *requestRecord) Result {
+	if r.creatorToken != m.callerToken() && !m.callerMay(rights.Read, r.queue) {
 		return Result{Outcome: NotPermitted}
 	}
 	return Result{Outcome: Duplicate, IDs: []uint64{r.task}}
@@ -68,17 +68,17 @@ func (m *Machine) TaskOfAsk(uniqueKey, name, requestID string) uint64 {
 	return id
 }
 
-// recordAsk stores an idempotency key for a signal that was delivered to t by unique key and
+// storeSignalIdempotencyKey stores an idempotency key for a signal that was delivered to t by unique key and
 // expects an answer (an ask). The key may expire while t is unfinished, because t's history also
 // records the signal.
-func (m *Machine) recordAsk(t *Task, c *fsmpb.Signal) {
-	key := askKey(c)
+func (m *Machine) storeSignalIdempotencyKey(t *Task, c *fsmpb.Signal) {
+	key := signalIdempotencyKey(c)
 	if key == "" || t.Extras == nil || t.Extras.UniqueKey != c.GetUniqueKey() || m.requests.get(key) != nil {
 		return
 	}
-	r := &requestRecord{id: key, task: t.ID, createdAt: m.now, creator: m.callerToken(), queue: t.Queue}
+	r := &requestRecord{id: key, task: t.ID, createdAt: m.now, creatorToken: m.callerToken(), queue: t.Queue}
 	m.requests.add(r)
-	m.requests.markExpirable(r, m.requestWindow(r.queue))
+	m.requests.scheduleKeyExpiry(r, m.requestWindow(r.queue))
 }
 
 // HasReceived reports whether a task has received the signal with this name and request id,

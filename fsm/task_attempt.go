@@ -14,10 +14,10 @@ import (
 
 // attemptReport is a worker process's report on one attempt.
 type attemptReport struct {
-	worker, boot string
-	task, fence  uint64
-	verb         Verb
-	digest       uint64
+	workerID, workerBootID string
+	task, fence            uint64
+	reportKind             Verb
+	digest                 uint64
 }
 
 // complete applies a Complete command, which finishes attempts successfully.
@@ -40,7 +40,7 @@ func (m *Machine) complete(c *fsmpb.Complete) Result {
 			late := *t
 			late.EditResultFields().Result = it.GetResult()
 			m.tasks.Set(t.ID, &late)
-			m.rehash(t, &late)
+			m.updateTaskHashSum(t, &late)
 		case t != nil:
 			m.recordRejectedReport(t, r, o, it.GetResult())
 		}
@@ -77,9 +77,9 @@ func (m *Machine) failAttempts(c *fsmpb.Fail) Result {
 
 // setFailedStep copies the failed step of a report into the event that finished the attempt. That
 // includes an attempt that has timed out, whose report is rejected but still finishes it.
-func setFailedStep(caused []Event, c *fsmpb.Failure) {
-	for i := range caused {
-		e := &caused[i]
+func setFailedStep(events []Event, c *fsmpb.Failure) {
+	for i := range events {
+		e := &events[i]
 		if e.Fence == c.GetFence() && (e.Cause == CauseFailed || e.Cause == CauseTimedOut) {
 			e.Try = &StepTry{Step: c.GetStep(), Elapsed: c.GetStepElapsed()}
 		}
@@ -91,7 +91,7 @@ func (m *Machine) endWithoutSuccess(t *Task, c *fsmpb.Failure) {
 	q := m.queueStates[t.Queue]
 	switch {
 	case !m.atLevel(feature.Workflows):
-		m.endWithoutSuccessLevel3(q, t, c)
+		m.failOrSuspendBelowLevel4(q, t, c)
 	case c.GetRestart() != nil:
 		m.restartWorkflow(q, t, c.GetDigest(), c.GetRestart())
 	case c.GetSuspend() != nil:
@@ -106,14 +106,14 @@ func (m *Machine) endWithoutSuccess(t *Task, c *fsmpb.Failure) {
 func reportedFailure(c *fsmpb.Failure) failureReport {
 	return failureReport{
 		verb: VerbFail, digest: c.GetDigest(), err: Clip(c.GetError(), MaxError),
-		permanent: c.GetPermanent(), snooze: c.GetSnooze(), retryElsewhere: c.GetElsewhere(), retryAfter: c.GetRetryAfter(),
+		isPermanent: c.GetPermanent(), isSnooze: c.GetSnooze(), retryElsewhere: c.GetElsewhere(), retryAfter: c.GetRetryAfter(),
 		result: c.GetResult(), blob: c.GetResultBlob(), contentType: c.GetContentType(),
 	}
 }
 
-// release applies a Release command, which returns tasks to their queues unfinished. If an attempt
+// releaseAttempts applies a Release command, which returns tasks to their queues unfinished. If an attempt
 // was lost with its session, its task is in the queue already.
-func (m *Machine) release(c *fsmpb.Release) Result {
+func (m *Machine) releaseAttempts(c *fsmpb.Release) Result {
 	if m.isForeignWorker(c.GetWorker()) {
 		return Result{Outcome: OtherToken}
 	}
@@ -144,9 +144,9 @@ func (m *Machine) checkFence(r attemptReport) (t *Task, o Outcome) {
 	if r.fence == 0 {
 		return nil, UnknownTask
 	}
-	if r.fence == t.Fence || (base.Mutated("M5") && t.State == Running && r.worker == t.Worker) {
+	if r.fence == t.Fence || (base.Mutated("M5") && t.State == Running && r.workerID == t.Worker) {
 		switch {
-		case r.worker != t.Worker || r.boot != t.Boot:
+		case r.workerID != t.Worker || r.workerBootID != t.Boot:
 			return nil, UnknownTask
 		case t.State == Running, t.Redeemable && m.callerMay(rights.Work, t.Queue):
 			return t, Accepted
@@ -170,11 +170,11 @@ func (m *Machine) checkFence(r attemptReport) (t *Task, o Outcome) {
 // checkEndedFence returns the outcome of a report on an attempt that has already finished.
 func checkEndedFence(t *Task, e *EndedAttempt, r attemptReport) (*Task, Outcome) {
 	switch {
-	case e.Worker != r.worker || e.Boot != r.boot:
+	case e.Worker != r.workerID || e.Boot != r.workerBootID:
 		return nil, UnknownTask
 	case e.Verb == VerbNone:
 		return t, staleOutcome(t)
-	case e.Verb != r.verb || e.Digest != r.digest:
+	case e.Verb != r.reportKind || e.Digest != r.digest:
 		return t, Conflict
 	case e.Verb == VerbComplete && e.Cause == CauseParked:
 		return t, SignalPending
@@ -203,14 +203,14 @@ func staleOutcome(t *Task) Outcome {
 func (m *Machine) recordRejectedReport(old *Task, r attemptReport, o Outcome, result []byte) {
 	q := m.queueStates[old.Queue]
 	confirms := old.State == Stopping && old.Fence == r.fence
-	if o != Duplicate && (r.verb == VerbComplete || !confirms) {
-		m.emit(Event{Kind: ReportRefused, Outcome: o, Task: old, Fence: r.fence, Name: r.worker})
+	if o != Duplicate && (r.reportKind == VerbComplete || !confirms) {
+		m.emit(Event{Kind: ReportRefused, Outcome: o, Task: old, Fence: r.fence, Name: r.workerID})
 	}
-	if o != Duplicate && (r.verb == VerbComplete || len(result) > 0) && !old.HasSuperseded(r.fence) {
+	if o != Duplicate && (r.reportKind == VerbComplete || len(result) > 0) && !old.HasSuperseded(r.fence) {
 		t := *old
 		kept := result[:min(len(result), MaxSuperseded)]
 		t.EditExtras().Superseded = record.AppendCopy(t.Superseded(), Superseded{
-			Fence: r.fence, Worker: r.worker, Outcome: o,
+			Fence: r.fence, Worker: r.workerID, Outcome: o,
 			Result: slices.Clone(kept), Truncated: len(kept) < len(result), At: m.now,
 		}, KeepSuperseded)
 		m.put(q, old, &t)
@@ -232,7 +232,7 @@ func (m *Machine) findTask(id uint64) (*Task, Outcome) {
 	if !m.wasIssued(id) {
 		return nil, UnknownTask
 	}
-	if m.batches.active.Len() > 0 {
+	if m.batches.batchesWithWork.Len() > 0 {
 		if t := m.createDeferredUpTo(id); t != nil {
 			return t, OutcomeNone
 		}

@@ -16,25 +16,25 @@ import (
 
 const (
 	maxAvoidedSessions = 32 // per task
-	// maxAvoidingPools is the number of pools (groups of ready tasks) with avoided sessions at
+	// maxPoolsWithAvoidedSessions is the number of pools (groups of ready tasks) with avoided sessions at
 	// which a queue stops recording further sessions to avoid. Without this limit, many failures on
 	// many workers would slow down the choice of the queue's next task.
-	maxAvoidingPools = 256
+	maxPoolsWithAvoidedSessions = 256
 )
 
-// avoidedSessions lists the sessions that a group of ready tasks avoids, and the capabilities that
+// sessionAvoidance lists the sessions that a group of ready tasks avoids, and the capabilities that
 // another session needs to run those tasks.
-type avoidedSessions struct {
-	sessions []uint64
-	// class holds the capabilities that the tasks need. Steps is always set, because a task can
+type sessionAvoidance struct {
+	avoidedSessionIDs []uint64
+	// requiredCapabilities holds the capabilities that the tasks need. Steps is always set, because a task can
 	// gain workflow steps while it is ready.
-	class Class
+	requiredCapabilities Class
 }
 
-func avoidedSessionsOf(t *Task) avoidedSessions {
+func sessionAvoidanceOf(t *Task) sessionAvoidance {
 	class := t.Class()
 	class.Steps, class.Blobs = true, false
-	return avoidedSessions{t.Extras.Avoids, class}
+	return sessionAvoidance{t.Extras.Avoids, class}
 }
 
 // poolKey returns the key of t's pool: the group of ready tasks that require the same labels and
@@ -55,11 +55,11 @@ func poolKey(t *Task) string {
 	return string(Label{Key: t.Kind, Value: t.Program}.Append(key)) + x.PoolName()
 }
 
-// avoidSession adds the current session of a running task to the sessions that the task avoids. It
+// avoidCurrentSessionOnRetry adds the current session of a running task to the sessions that the task avoids. It
 // reports whether the session was newly added and another session could run the task. t must be a
 // copy of the stored task.
-func (m *Machine) avoidSession(q *queueState, t *Task) bool {
-	if t.State != Running || t.Target() != nil || q.avoidingPools >= maxAvoidingPools {
+func (m *Machine) avoidCurrentSessionOnRetry(q *queueState, t *Task) bool {
+	if t.State != Running || t.Target() != nil || q.poolsAvoidingSessionsCount >= maxPoolsWithAvoidedSessions {
 		return false
 	}
 	x := t.EditExtras()
@@ -68,19 +68,19 @@ func (m *Machine) avoidSession(q *queueState, t *Task) bool {
 		return false
 	}
 	x.Avoids = slices.Insert(slices.Clone(x.Avoids), i, t.Session)
-	return q.hasOtherSession(m.sessions.states[t.Session], avoidedSessionsOf(t), x.Require, x.Needs)
+	return q.hasAlternativeSession(m.sessions.statesByID[t.Session], sessionAvoidanceOf(t), x.Require, x.Needs)
 }
 
 // shouldSkipSession reports whether tasks must wait for a session other than s. That is the case if
 // s is among the sessions that they avoid, and another session could run them.
-func (q *queueState) shouldSkipSession(s *sessionState, a avoidedSessions, require []Label, needs []Amount) bool {
-	return slices.Contains(a.sessions, s.rec.ID) && q.hasOtherSession(s, a, require, needs) && !base.Mutated("S47")
+func (q *queueState) shouldSkipSession(s *sessionState, a sessionAvoidance, require []Label, needs []Amount) bool {
+	return slices.Contains(a.avoidedSessionIDs, s.rec.ID) && q.hasAlternativeSession(s, a, require, needs) && !base.Mutated("S47")
 }
 
-func (q *queueState) hasOtherSession(avoided *sessionState, a avoidedSessions, require []Label, needs []Amount) bool {
-	a.class.Blobs = avoided.rec.Blobs        // a ready task can also gain blobs
-	for id, s := range q.m.sessions.states { // order-free: any matching session gives the same result
-		if s.takesTasks() && !slices.Contains(a.sessions, id) && s.couldRun(a.class, require, needs) &&
+func (q *queueState) hasAlternativeSession(avoided *sessionState, a sessionAvoidance, require []Label, needs []Amount) bool {
+	a.requiredCapabilities.Blobs = avoided.rec.Blobs // a ready task can also gain blobs
+	for id, s := range q.m.sessions.statesByID {     // order-free: any matching session gives the same result
+		if s.takesTasks() && !slices.Contains(a.avoidedSessionIDs, id) && s.couldRun(a.requiredCapabilities, require, needs) &&
 			slices.ContainsFunc(s.rec.Queues, func(served QueueWeight) bool { return served.Queue == q.rec.name }) {
 			return true
 		}

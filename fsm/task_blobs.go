@@ -14,7 +14,7 @@ const errorNoBlob = "the worker has reported a blob that this attempt has not up
 func (q *queueState) setAttachments(t *Task, refs []string) {
 	b := t.Blobs()
 	t.EditExtras().Blobs = record.NewBlobs(b.GetPayload(), b.GetResult(), refs)
-	q.updateTaskClass(t)
+	q.updateRequiredWorkerFeatures(t)
 }
 
 // callerMayUseBlobs reports whether the command's caller has uploaded all these blobs, and records
@@ -29,11 +29,11 @@ func (m *Machine) callerMayUseBlobs(b *fsmpb.BlobsRecord) bool {
 	return true
 }
 
-// missingBlobsOutcome decides whether a producer should upload the missing blobs of tasks that are
+// rejectIfBlobsCanNeverFit decides whether a producer should upload the missing blobs of tasks that are
 // to be added together. It returns o unchanged, except that NoBlob becomes BlobsFull if the blobs
 // can never fit. The producer then learns this before it uploads any, and nothing is evicted in
 // vain. staged holds the batch's earlier chunks.
-func (m *Machine) missingBlobsOutcome(o Outcome, specs []*fsmpb.TaskSpec, staged []*batchChunk) Outcome {
+func (m *Machine) rejectIfBlobsCanNeverFit(o Outcome, specs []*fsmpb.TaskSpec, staged []*batchChunk) Outcome {
 	if o != NoBlob || !m.atLevel(feature.Shares) {
 		return o
 	}
@@ -76,7 +76,7 @@ func (m *Machine) indexBlobs(old, t *Task) {
 	}
 	removed, added := old.Steps().OwnedBlobs(), t.Steps().OwnedBlobs()
 	if !moved {
-		removed, added = diffAppended(removed, added)
+		removed, added = diffAppendOnlySlices(removed, added)
 	}
 	m.blobs.addRefs(t.Queue, added, 1)
 	m.blobs.addRefs(old.Queue, removed, -1)

@@ -26,11 +26,11 @@ const (
 	maxInheritedLabels = 16
 )
 
-// submitCalls creates the child tasks of a caller's new waits. requests holds the request for each
+// createChildTasks creates the child tasks of a caller's new waits. requests holds the request for each
 // wait.
-func (m *Machine) submitCalls(q *queueState, caller *Task, waits []*Wait, requests []*fsmpb.Park) {
+func (m *Machine) createChildTasks(q *queueState, caller *Task, waits []*Wait, requests []*fsmpb.Park) {
 	if !m.atLevel(feature.Cascades) {
-		m.submitCallsLevel4(q, caller, waits, requests)
+		m.createChildTasksAtLevel4(q, caller, waits, requests)
 		return
 	}
 	m.copyLimitsToChildren(caller)
@@ -44,20 +44,20 @@ func (m *Machine) submitCalls(q *queueState, caller *Task, waits []*Wait, reques
 		}
 		fanOut := record.NewFanOut(w.Group, w.Limit)
 		m.createTaskWithID(w.Task, spec, &taskOrigin{
-			predecessorID: caller.ID, called: true, creator: m.callerToken(), fallbackQueue: q,
+			predecessorID: caller.ID, isChildTask: true, creatorToken: m.callerToken(), fallbackQueue: q,
 			depth: caller.Depth() + 1, cancelSignal: requests[i].GetCancelSignal(),
-			fanOut: fanOut, held: m.childTasks.isFanOutFull(caller.ID, fanOut),
-			nested: m.isNestedUnder(caller, queueName(spec.GetQueue()), spec.GetConcurrencyKey()),
+			fanOut: fanOut, waitsForGroupLimit: m.childTasks.isFanOutFull(caller.ID, fanOut),
+			sharesWorkflowKeyOrder: m.hasStartedAncestorWithKey(caller, queueName(spec.GetQueue()), spec.GetConcurrencyKey()),
 		})
 	}
 	// This check of the blob limits must come last, because the children own all their blobs only
 	// once they are all created.
-	m.limitChildBlobs(caller, requests)
+	m.throttleIfChildQueuesLackSpace(caller, requests)
 }
 
 // childSpec returns the task of a call, after removing the keys and dependencies that a child task cannot have.
-func childSpec(call *fsmpb.Park) *fsmpb.TaskSpec {
-	spec := call.GetCall()
+func childSpec(request *fsmpb.Park) *fsmpb.TaskSpec {
+	spec := request.GetCall()
 	clearTaskIdentity(spec)
 	spec.After = nil
 	spec.AfterItems = nil
@@ -82,15 +82,15 @@ func inheritFromCaller(spec *fsmpb.TaskSpec, caller *Task) {
 	}
 }
 
-// unifyGroupLimits makes all child tasks of a group have the same concurrency limit. It gives each
+// unifyChildConcurrencyLimits makes all child tasks of a group have the same concurrency limit. It gives each
 // added wait the limit of its group's first wait, which may be in open. With different limits in
-// one group, releaseNextHeldCall would skip children that wait to start.
-func unifyGroupLimits(open, added []*Wait) {
+// one group, enqueueUnblockOfNextChild would skip children that wait to start.
+func unifyChildConcurrencyLimits(existing, added []*Wait) {
 	if !slices.ContainsFunc(added, func(w *Wait) bool { return w.Group != "" }) {
 		return
 	}
 	limits := make(map[string]uint32)
-	for _, w := range open {
+	for _, w := range existing {
 		limits[w.Group] = w.Limit
 	}
 	for i, w := range added {
@@ -121,13 +121,13 @@ func (m *Machine) findWaitingCaller(caller, child uint64) (*Task, *Wait) {
 // notifyCaller reports the outcome of a finished child to its caller, if the caller still waits for
 // it. A caller that was retried is not told of a cancellation that it is about to undo.
 func (m *Machine) notifyCaller(child *Task) {
-	resumer, _ := m.childTasks.pendingVisits.Get(child.ID)
+	retryingCallerID, _ := m.childTasks.childrenToReconcile.Get(child.ID)
 	switch caller, w := m.findWaitingCaller(child.Extras.Follows, child.ID); {
 	case w == nil:
-	case m.atLevel(feature.Cascades) && (w.Resume || (child.State == Cancelled && (caller.Attempts == 0 || resumer != 0))):
-		m.childTasks.planVisit(child.ID, caller.ID)
+	case m.atLevel(feature.Cascades) && (w.Resume || (child.State == Cancelled && (caller.Attempts == 0 || retryingCallerID != 0))):
+		m.childTasks.enqueueChildReconciliation(child.ID, caller.ID)
 	case w.Resume:
-		m.childTasks.work = append(m.childTasks.work, childTaskAction{actionResumeCalls, caller.ID})
+		m.childTasks.pendingActions = append(m.childTasks.pendingActions, childTaskAction{actionRetryChildren, caller.ID})
 	default:
 		m.deliverChildOutcome(caller, w, child)
 	}
@@ -136,16 +136,16 @@ func (m *Machine) notifyCaller(child *Task) {
 // deliverChildOutcome records the outcome of a child task in the history of the workflow that waits
 // for it. It stores the workflow, and wakes it if needed.
 func (m *Machine) deliverChildOutcome(caller *Task, w *Wait, child *Task) {
-	t, s := m.editForArrival(caller)
-	m.closeCall(s, w, child)
+	t, s := m.copyTaskForExternalStep(caller)
+	m.recordChildOutcomeAsStep(s, w, child)
 	m.storeAndWakeIfNeeded(caller, t)
 }
 
-// closeCall records the outcome of a child task as a step in s. child is nil if its record has been
+// recordChildOutcomeAsStep records the outcome of a child task as a step in s. child is nil if its record has been
 // removed.
-func (m *Machine) closeCall(s *Steps, w *Wait, child *Task) {
+func (m *Machine) recordChildOutcomeAsStep(s *Steps, w *Wait, child *Task) {
 	if !m.atLevel(feature.Workflows) {
-		m.closeCallLevel3(s, w, child)
+		m.recordChildOutcomeBelowLevel4(s, w, child)
 		return
 	}
 	step := Step{StepKey: w.StepKey, Task: w.Task}
@@ -167,8 +167,8 @@ func (m *Machine) closeCall(s *Steps, w *Wait, child *Task) {
 	default:
 		step.Omitted = true
 	}
-	m.recordArrival(s, step, w)
-	m.releaseNextHeldCall(s, w)
+	m.recordExternalStep(s, step, w)
+	m.enqueueUnblockOfNextChild(s, w)
 }
 
 // childError is the error that a caller gets for a child task that is Dead or Cancelled.

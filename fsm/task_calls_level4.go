@@ -12,26 +12,26 @@ import (
 // however many there are. A group's concurrency limit applies to the children in the order in which
 // their caller lists them. The current rules are in task_cascade.go and task_fanout.go.
 
-// runChildTaskActionLevel4 performs one of the planned actions that exist only below feature level
-// 5, which are all but actionVisitChild.
-func (m *Machine) runChildTaskActionLevel4(work childTaskAction) {
-	switch t, ok := m.tasks.Get(work.task); {
+// runChildTaskActionBelowLevel5 performs one of the planned actions that exist only below feature level
+// 5, which are all but actionReconcileChild.
+func (m *Machine) runChildTaskActionBelowLevel5(work childTaskAction) {
+	switch t, ok := m.tasks.Get(work.taskID); {
 	case !ok || t.State.Terminal() || t.Cancelling():
 	case work.action == actionCancelChild:
 		m.cancelTask(m.queueStates[t.Queue], t, ReasonCaller)
-	case work.action == actionResumeCalls:
-		m.resumeCalls(t)
+	case work.action == actionRetryChildren:
+		m.retryChildrenBelowLevel5(t)
 	case t.IsBlocked():
 		m.unblockTask(m.queueStates[t.Queue], t)
 	}
 }
 
-// submitCallsLevel4 creates the child tasks of a workflow's new waits at feature level 4. At that
+// createChildTasksAtLevel4 creates the child tasks of a workflow's new waits at feature level 4. At that
 // level, a child stores neither its depth nor its group's concurrency limit.
-func (m *Machine) submitCallsLevel4(q *queueState, caller *Task, waits []*Wait, from []*fsmpb.Park) {
+func (m *Machine) createChildTasksAtLevel4(q *queueState, caller *Task, waits []*Wait, from []*fsmpb.Park) {
 	var held map[uint64]bool
 	if slices.ContainsFunc(waits, func(w *Wait) bool { return w.Limit > 0 }) {
-		held = heldCalls(caller.Steps())
+		held = childIDsOverConcurrencyLimit(caller.Steps())
 	}
 	for i, w := range waits {
 		if w.Task == 0 {
@@ -43,15 +43,15 @@ func (m *Machine) submitCallsLevel4(q *queueState, caller *Task, waits []*Wait, 
 		}
 		key := spec.GetConcurrencyKey()
 		m.createTaskWithID(w.Task, spec, &taskOrigin{
-			predecessorID: caller.ID, called: true, creator: m.callerToken(), fallbackQueue: q, held: held[w.Task],
-			nested: key != "" && key == caller.ConcurrencyKey() && queueName(spec.GetQueue()) == caller.Queue,
+			predecessorID: caller.ID, isChildTask: true, creatorToken: m.callerToken(), fallbackQueue: q, waitsForGroupLimit: held[w.Task],
+			sharesWorkflowKeyOrder: key != "" && key == caller.ConcurrencyKey() && queueName(spec.GetQueue()) == caller.Queue,
 		})
 	}
 }
 
-// heldCalls returns the ids of a workflow's child tasks that must not start yet, because earlier
+// childIDsOverConcurrencyLimit returns the ids of a workflow's child tasks that must not start yet, because earlier
 // children have used up their group's concurrency limit.
-func heldCalls(s *Steps) map[uint64]bool {
+func childIDsOverConcurrencyLimit(s *Steps) map[uint64]bool {
 	held, before := make(map[uint64]bool), make(map[string]uint32)
 	for _, w := range s.Calls {
 		if w.Limit > 0 && before[w.Group] >= w.Limit {
@@ -62,10 +62,10 @@ func heldCalls(s *Steps) map[uint64]bool {
 	return held
 }
 
-// releaseNextHeldCall is called when a workflow has stopped waiting for a child task in a group
+// enqueueUnblockOfNextChild is called when a workflow has stopped waiting for a child task in a group
 // with a concurrency limit. It plans to unblock the next child that the limit has held back. It
 // does nothing from feature level 5 on.
-func (m *Machine) releaseNextHeldCall(s *Steps, closed *Wait) {
+func (m *Machine) enqueueUnblockOfNextChild(s *Steps, closed *Wait) {
 	if closed.Limit == 0 || m.atLevel(feature.Cascades) {
 		return
 	}
@@ -76,17 +76,17 @@ func (m *Machine) releaseNextHeldCall(s *Steps, closed *Wait) {
 		}
 		n++
 		if n == closed.Limit {
-			m.childTasks.work = append(m.childTasks.work, childTaskAction{actionReleaseChild, w.Task})
+			m.childTasks.pendingActions = append(m.childTasks.pendingActions, childTaskAction{actionUnblockChild, w.Task})
 			return
 		}
 	}
 }
 
-// resumeCalls updates the child tasks that a retried workflow still waits for. The workflow
+// retryChildrenBelowLevel5 updates the child tasks that a retried workflow still waits for. The workflow
 // receives the results of children that have succeeded in the meantime, and Dead or Cancelled
 // children are retried.
-func (m *Machine) resumeCalls(old *Task) {
-	t, s := m.editForArrival(old)
+func (m *Machine) retryChildrenBelowLevel5(old *Task) {
+	t, s := m.copyTaskForExternalStep(old)
 	var toRetry []uint64
 	s.Calls = slices.Clone(s.Calls)
 	var finished []*Wait
@@ -107,13 +107,13 @@ func (m *Machine) resumeCalls(old *Task) {
 	}
 	for _, w := range finished {
 		child, _ := m.tasks.Get(w.Task)
-		m.closeCall(s, w, child)
+		m.recordChildOutcomeAsStep(s, w, child)
 	}
-	held := heldCalls(s)
+	held := childIDsOverConcurrencyLimit(s)
 	m.storeAndWakeIfNeeded(old, t)
 	for _, id := range toRetry {
 		if child, ok := m.tasks.Get(id); ok && child.State.Terminal() {
-			m.retryTask(m.queueStates[child.Queue], child, retryOptions{held: held[id]})
+			m.retryTask(m.queueStates[child.Queue], child, retryOptions{waitsForGroupLimit: held[id]})
 		}
 	}
 }

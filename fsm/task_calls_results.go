@@ -22,9 +22,9 @@ func isChildResultNeeded(class recordClass, t *Task) bool {
 	return class == pinnedRecord && t.State == Succeeded && t.IsChild() && !base.Mutated("S53b")
 }
 
-// countNeededChildResult adds sign to q.neededChildResults if t is a child task whose result an
+// updateNeededChildResultCount adds sign to q.neededChildResults if t is a child task whose result an
 // unfinished workflow still reads.
-func (q *queueState) countNeededChildResult(class recordClass, t *Task, sign int64) {
+func (q *queueState) updateNeededChildResultCount(class recordClass, t *Task, sign int64) {
 	if isChildResultNeeded(class, t) {
 		q.neededChildResults += sign
 	}

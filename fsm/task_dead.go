@@ -35,9 +35,9 @@ type DeadGroup struct {
 
 // deadGroupIndex indexes the tasks of one group of dead tasks.
 type deadGroupIndex struct {
-	queue, kind string
-	tasks       index.Sorted // ordered by time of death
-	ids         index.IDSet
+	queue, taskKind string
+	tasks           index.Sorted // ordered by time of death
+	ids             index.IDSet
 }
 
 // deadTitle returns the text by which a Dead task is grouped: a one-line summary of its error, or
@@ -66,10 +66,10 @@ func (m *Machine) indexDeadTask(old, t *Task) {
 // entry. They refer to groups of dead tasks by id, so they must finish before regroupDead changes
 // those ids.
 func (m *Machine) finishDeadRetries() {
-	budget := m.budget
-	m.budget = math.MaxInt32
+	budget := m.workBudget
+	m.workBudget = math.MaxInt32
 	m.continueDeadRetries()
-	m.budget = budget
+	m.workBudget = budget
 }
 
 // regroupDead moves every dead task to its group of feature level 4.
@@ -83,24 +83,24 @@ func (m *Machine) regroupDead() {
 // matches reports whether the command c selects the group. Unset fields match all groups.
 func (g *deadGroupIndex) matches(key uint64, c *fsmpb.RetryDead) bool {
 	return (c.GetGroup() == 0 || c.GetGroup() == key) && (c.GetQueue() == "" || c.GetQueue() == g.queue) &&
-		(c.Kind == nil || *c.Kind == g.kind)
+		(c.Kind == nil || *c.Kind == g.taskKind)
 }
 
 // DeadGroups yields the groups that c would retry and whose id is greater than after, in id order.
 func (m *Machine) DeadGroups(c *fsmpb.RetryDead, after uint64) iter.Seq[*DeadGroup] {
 	return func(yield func(*DeadGroup) bool) {
 		m.deadLetters.groups.Ascend(after, func(key uint64, g *deadGroupIndex) bool {
-			return key == after || !g.matches(key, c) || yield(m.viewDead(key, g))
+			return key == after || !g.matches(key, c) || yield(m.summarizeDeadGroup(key, g))
 		})
 	}
 }
 
-func (m *Machine) viewDead(key uint64, g *deadGroupIndex) *DeadGroup {
+func (m *Machine) summarizeDeadGroup(key uint64, g *deadGroupIndex) *DeadGroup {
 	first, _ := g.tasks.First()
 	last := g.tasks.Last()
 	t, _ := m.tasks.Get(last.ID)
 	return &DeadGroup{
-		ID: key, Queue: g.queue, Kind: g.kind, Error: m.deadTitle(t), Count: g.tasks.Len(),
+		ID: key, Queue: g.queue, Kind: g.taskKind, Error: m.deadTitle(t), Count: g.tasks.Len(),
 		FirstAt: first.At, LastAt: last.At, Example: last.ID, Message: cmp.Or(t.Error, t.Reason),
 	}
 }
@@ -159,9 +159,9 @@ func (m *Machine) retryDead(c *fsmpb.RetryDead) Result {
 // because a retried task can die again at the same timestamp, as a broadcast without matching
 // workers does.
 func (m *Machine) continueDeadRetries() {
-	for m.budget > 0 && len(m.deadLetters.retries) > 0 {
+	for m.workBudget > 0 && len(m.deadLetters.retries) > 0 {
 		r := m.deadLetters.retries[0]
-		key, g := m.deadLetters.nextGroup(r)
+		key, g := m.deadLetters.nextGroupToRetry(r)
 		if g == nil {
 			m.deadLetters.retries = m.deadLetters.retries[1:]
 			continue
@@ -170,21 +170,21 @@ func (m *Machine) continueDeadRetries() {
 		if key == r.Cursor {
 			next.DoneAt, next.DoneId = r.DoneAt, r.DoneId
 		}
-		for m.budget > 0 {
+		for m.workBudget > 0 {
 			it := g.nextToRetry(next)
 			if it.ID == 0 || it.At > r.Until {
 				break
 			}
 			next.DoneAt, next.DoneId = it.At, it.ID
 			t, _ := m.tasks.Get(it.ID)
-			if m.retryInBulk(t, retryOptions{dependents: r.What.GetDependents()}, r, &next.Full) {
+			if m.retryInBulk(t, retryOptions{retryDependents: r.What.GetDependents()}, r, &next.Full) {
 				if now, _ := m.tasks.Get(it.ID); now != nil && now.State == Dead && now.FinishedAt <= r.Until && now.Generation != t.Generation {
 					i, _ := slices.BinarySearch(next.Again, it.ID)
 					next.Again = slices.Insert(slices.Clip(next.Again), i, it.ID)
 				}
 				continue
 			}
-			m.budget--
+			m.workBudget--
 		}
 		if !proto.Equal(next, r) {
 			m.deadLetters.retries = append([]*fsmpb.DeadRetry{next}, m.deadLetters.retries[1:]...)

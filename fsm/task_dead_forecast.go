@@ -12,12 +12,12 @@ import (
 type DeadForecast struct {
 	Retried, Skipped uint64
 
-	group uint64    // the group that was read last
-	last  index.Key // the last task read from that group
+	currentGroupID   uint64    // the group that was read last
+	lastTaskPosition index.Key // the last task read from that group
 
-	retriedIDs index.IDSet
-	keys       map[string]bool        // unique keys that the retried tasks take
-	added      map[string]queueLength // what the retried tasks add to each queue that has a length limit
+	retriedIDs         index.IDSet
+	takenUniqueKeys    map[string]bool        // unique keys that the retried tasks take
+	addedLengthByQueue map[string]queueLength // what the retried tasks add to each queue that has a length limit
 	// fullQueues lists the ordered queues in which a task was skipped because the queue was full.
 	// Their later tasks are skipped too.
 	fullQueues []string
@@ -26,25 +26,25 @@ type DeadForecast struct {
 // ForecastDead continues a forecast with at most limit tasks, in the order of continueDeadRetries. It
 // reports whether the forecast is complete.
 func (m *Machine) ForecastDead(c *fsmpb.RetryDead, f *DeadForecast, limit int) (done bool) {
-	if f.keys == nil {
-		f.keys, f.added = map[string]bool{}, map[string]queueLength{}
+	if f.takenUniqueKeys == nil {
+		f.takenUniqueKeys, f.addedLengthByQueue = map[string]bool{}, map[string]queueLength{}
 	}
 	failed := func(p Parent) bool { return m.hasFailed(p.Task) && !f.retriedIDs.Has(p.Task) }
-	m.deadLetters.groups.Ascend(f.group, func(key uint64, g *deadGroupIndex) bool {
+	m.deadLetters.groups.Ascend(f.currentGroupID, func(key uint64, g *deadGroupIndex) bool {
 		if !g.matches(key, c) {
 			return true
 		}
-		if key != f.group {
-			f.group, f.last = key, index.Key{}
+		if key != f.currentGroupID {
+			f.currentGroupID, f.lastTaskPosition = key, index.Key{}
 		}
-		for it := range g.tasks.From(index.Key{At: f.last.At, ID: f.last.ID + 1}) {
-			if t, _ := m.tasks.Get(it.ID); !m.isAbandoned(t, nil) && !slices.ContainsFunc(m.parentsToCheckBeforeRetry(t), failed) && f.reserveKeyAndCapacity(m.queueStates[t.Queue], t) {
+		for it := range g.tasks.From(index.Key{At: f.lastTaskPosition.At, ID: f.lastTaskPosition.ID + 1}) {
+			if t, _ := m.tasks.Get(it.ID); !m.isAbandoned(t, nil) && !slices.ContainsFunc(m.parentsToCheckBeforeRetry(t), failed) && f.tryReserveUniqueKeyAndCapacity(m.queueStates[t.Queue], t) {
 				f.retriedIDs.Add(t.ID)
 				f.Retried++
 			} else {
 				f.Skipped++
 			}
-			f.last = it
+			f.lastTaskPosition = it
 			limit--
 			if limit == 0 {
 				return false
@@ -55,10 +55,10 @@ func (m *Machine) ForecastDead(c *fsmpb.RetryDead, f *DeadForecast, limit int) (
 	return limit > 0
 }
 
-// reserveKeyAndCapacity reports whether t can be retried, given the unique keys and queue capacity
+// tryReserveUniqueKeyAndCapacity reports whether t can be retried, given the unique keys and queue capacity
 // that the earlier tasks of the forecast use. If so, it reserves t's key and capacity. A per-worker
 // task (target) of a broadcast needs neither.
-func (f *DeadForecast) reserveKeyAndCapacity(q *queueState, t *Task) bool {
+func (f *DeadForecast) tryReserveUniqueKeyAndCapacity(q *queueState, t *Task) bool {
 	if slices.Contains(f.fullQueues, t.Queue) {
 		return false
 	}
@@ -70,21 +70,21 @@ func (f *DeadForecast) reserveKeyAndCapacity(q *queueState, t *Task) bool {
 		return true
 	}
 	keyed := t.Extras != nil && t.Extras.UniqueKey != ""
-	if keyed && f.keys[t.Extras.UniqueKey] {
+	if keyed && f.takenUniqueKeys[t.Extras.UniqueKey] {
 		return false
 	}
 	if q.hasLengthLimit() {
-		added := f.added[t.Queue]
+		added := f.addedLengthByQueue[t.Queue]
 		added.tasks++
-		added.bytes += q.m.reentryBytes(t)
-		if !q.fitsLength(added) {
+		added.bytes += q.m.bytesAfterRetryOrMove(t)
+		if !q.hasCapacityFor(added) {
 			q.m.recordFullQueue(&f.fullQueues, t.Queue, QueueFull)
 			return false
 		}
-		f.added[t.Queue] = added
+		f.addedLengthByQueue[t.Queue] = added
 	}
 	if keyed {
-		f.keys[t.Extras.UniqueKey] = true
+		f.takenUniqueKeys[t.Extras.UniqueKey] = true
 	}
 	return true
 }

@@ -37,7 +37,7 @@ func (x *deadLetterTable) hasWork() bool { return len(x.retries) > 0 }
 func (x *deadLetterTable) add(t *Task, key uint64) {
 	g, ok := x.groups.Get(key)
 	if !ok {
-		g = &deadGroupIndex{queue: t.Queue, kind: t.Kind}
+		g = &deadGroupIndex{queue: t.Queue, taskKind: t.Kind}
 		x.groups.Set(key, g)
 	}
 	g.tasks.Add(index.Key{At: t.FinishedAt, ID: t.ID})
@@ -57,8 +57,8 @@ func (x *deadLetterTable) remove(t *Task) {
 	x.groupOfTask.Delete(t.ID)
 }
 
-// nextGroup returns the first group that a bulk retry still has tasks in, or nil.
-func (x *deadLetterTable) nextGroup(r *fsmpb.DeadRetry) (key uint64, found *deadGroupIndex) {
+// nextGroupToRetry returns the first group that a bulk retry still has tasks in, or nil.
+func (x *deadLetterTable) nextGroupToRetry(r *fsmpb.DeadRetry) (key uint64, found *deadGroupIndex) {
 	x.groups.Ascend(r.Cursor, func(k uint64, g *deadGroupIndex) bool {
 		from := r
 		if k != r.Cursor {

@@ -21,11 +21,11 @@ import (
 // after a crash.
 
 const (
-	// deferralDelay is how long a workflow that could start only some of its child tasks waits
+	// capacityBackoff is how long a workflow that could start only some of its child tasks waits
 	// before it queues for capacity for the rest. The workflow wakes anyway when the started
 	// children finish. Without the delay, it would be replayed whenever there is capacity for one
 	// more child, which would take quadratic time.
-	deferralDelay = 5 * Second
+	capacityBackoff = 5 * Second
 	// rateBackoffBase and rateBackoffMax configure the backoff that spreads out the callers that
 	// wait for the same rate limit.
 	rateBackoffBase, rateBackoffMax = 100 * Millisecond, 30 * Second
@@ -39,46 +39,46 @@ func currentDeferral(t *Task) *fsmpb.Deferral {
 	return nil
 }
 
-// expireDeferralDelay ends the delay of a workflow that lacks capacity for its child tasks, if that
+// endCapacityBackoffIfDue ends the delay of a workflow that lacks capacity for its child tasks, if that
 // delay has passed. The workflow then queues for capacity. t must be a copy of the stored task.
-func expireDeferralDelay(t *Task, now int64) {
+func endCapacityBackoffIfDue(t *Task, now int64) {
 	if d := t.Deferral(); d.GetUntil() != 0 && d.Until <= now {
 		t.EditExtras().Deferral = &fsmpb.DeferralRecord{What: d.What, Fence: d.Fence, Tries: d.Tries, FirstFence: d.FirstFence, Since: d.Since}
 	}
 }
 
-// callsStartPoint returns the attempt and the time to record as the start of the new child tasks in
+// startPointForChildren returns the attempt and the time to record as the start of the new child tasks in
 // fresh. If they are exactly the children that were deferred earlier for lack of capacity, it
 // returns when the handler first tried to start them. With a later start, they could be mistaken
 // for the handler's reaction to another child's failure, and a retry would then keep that failure
 // (S25).
-func (m *Machine) callsStartPoint(t *Task, fresh []*fsmpb.Park, leaderDeferral *fsmpb.Deferral) record.StartPoint {
-	if d := t.Deferral(); d != nil && d.What.GetCalls() == fsmpb.HashCalls(fresh)+leaderDeferral.GetCalls() {
+func (m *Machine) startPointForChildren(t *Task, newWaits []*fsmpb.Park, leaderDeferral *fsmpb.Deferral) record.StartPoint {
+	if d := t.Deferral(); d != nil && d.What.GetCalls() == fsmpb.HashCalls(newWaits)+leaderDeferral.GetCalls() {
 		return record.StartPoint{Fence: d.FirstFence, At: d.Since}
 	}
 	return record.StartPoint{Fence: t.Fence, At: m.now}
 }
 
-// admitCalls returns the new waits in fresh without the child tasks that must be deferred for lack
+// admitChildTasks returns the new waits in fresh without the child tasks that must be deferred for lack
 // of capacity. It also reports whether t's attempt has any deferred children. It records a new
 // deferral in t, which must be a copy of the stored task. leaderDeferral describes the children
 // that the leader has already left out of the command, and may be nil.
-func (m *Machine) admitCalls(t *Task, fresh []*fsmpb.Park, leaderDeferral *fsmpb.Deferral, start record.StartPoint) (admitted []*fsmpb.Park, deferred bool) {
+func (m *Machine) admitChildTasks(t *Task, newWaits []*fsmpb.Park, leaderDeferral *fsmpb.Deferral, start record.StartPoint) (admitted []*fsmpb.Park, deferred bool) {
 	if !m.atLevel(feature.Admission) {
-		return fresh, false
+		return newWaits, false
 	}
-	omitted, deferral := m.findDeferredCalls(t, fresh, m.admission.shortage)
-	admitted = omitted.removeFrom(fresh)
+	omitted, deferral := m.findChildrenWithoutCapacity(t, newWaits, m.admission.scarceResource)
+	admitted = omitted.removeFrom(newWaits)
 	deferral = cmp.Or(deferral, leaderDeferral)
 	if deferral == nil || currentDeferral(t) != nil {
 		return admitted, currentDeferral(t) != nil
 	}
 	if len(omitted) > 0 {
-		deferral.Calls = fsmpb.HashCalls(fresh) - fsmpb.HashCalls(admitted) + leaderDeferral.GetCalls()
+		deferral.Calls = fsmpb.HashCalls(newWaits) - fsmpb.HashCalls(admitted) + leaderDeferral.GetCalls()
 	}
 	d := &fsmpb.DeferralRecord{What: deferral, Fence: t.Fence, Tries: t.Deferral().GetTries() + 1, FirstFence: start.Fence, Since: start.At}
 	if len(t.Steps().Calls)+len(fsmpb.ChildSpecs(admitted)) > 0 {
-		d.Until, d.Tries = base.AddTime(m.now, deferralDelay), 1
+		d.Until, d.Tries = base.AddTime(m.now, capacityBackoff), 1
 	}
 	if deferral.Wait > 0 {
 		d.Until = base.AddTime(base.AddTime(m.now, deferral.Wait), backoff(t.ID, d.Tries, rateBackoffBase, rateBackoffMax))
@@ -95,33 +95,33 @@ func (m *Machine) AdmissibleWaits(task, fence uint64, start []*fsmpb.Park, short
 	if t == nil || t.Fence != fence {
 		return start, nil
 	}
-	if _, deferral := m.findDeferredCalls(t, start, shortage); deferral == nil { // avoids reading the steps
+	if _, deferral := m.findChildrenWithoutCapacity(t, start, shortage); deferral == nil { // avoids reading the steps
 		return start, nil
 	}
-	fresh, _ := filterNewWaits(t.Steps(), start)
-	omitted, deferral := m.findDeferredCalls(t, fresh, shortage)
+	newWaits, _ := selectUnstartedWaits(t.Steps(), start)
+	omitted, deferral := m.findChildrenWithoutCapacity(t, newWaits, shortage)
 	return omitted.removeFrom(start), deferral
 }
 
-// callSet is a set of calls, keyed by name and index.
-type callSet map[StepKey]bool
+// childRequestSet is a set of calls, keyed by name and index.
+type childRequestSet map[StepKey]bool
 
-func (s callSet) removeFrom(waits []*fsmpb.Park) []*fsmpb.Park {
+func (s childRequestSet) removeFrom(waits []*fsmpb.Park) []*fsmpb.Park {
 	if len(s) == 0 {
 		return waits
 	}
 	return slices.DeleteFunc(slices.Clone(waits), func(p *fsmpb.Park) bool { return p.GetCall() != nil && s[StepKey{Name: p.Name, Index: p.Index}] })
 }
 
-// findDeferredCalls returns those of a workflow's new child tasks that cannot be created now for
+// findChildrenWithoutCapacity returns those of a workflow's new child tasks that cannot be created now for
 // lack of capacity. deferral holds the reason for the first of them.
-func (m *Machine) findDeferredCalls(caller *Task, fresh []*fsmpb.Park, shortage HoldReason) (omitted callSet, deferral *fsmpb.Deferral) {
+func (m *Machine) findChildrenWithoutCapacity(caller *Task, newWaits []*fsmpb.Park, shortage HoldReason) (omitted childRequestSet, deferral *fsmpb.Deferral) {
 	added, open := make(map[string]queueLength), len(caller.Steps().Calls)
-	for _, p := range fresh {
+	for _, p := range newWaits {
 		if p.GetCall() == nil {
 			continue
 		}
-		line, size := capacityLine{queueName(p.Call.GetQueue()), caller.Depth() + 1}, m.specBytes(p.Call)
+		line, size := capacityWaitListKey{queueName(p.Call.GetQueue()), caller.Depth() + 1}, m.specBytes(p.Call)
 		// A child that will be left out is counted too, so that no later, smaller child overtakes
 		// it.
 		added[line.queue] = added[line.queue].plus(queueLength{1, size})
@@ -143,7 +143,7 @@ func (m *Machine) findDeferredCalls(caller *Task, fresh []*fsmpb.Park, shortage 
 			continue
 		}
 		if omitted == nil {
-			omitted = make(callSet)
+			omitted = make(childRequestSet)
 			deferral = cmp.Or(currentDeferral(caller), &fsmpb.Deferral{Reason: uint32(reason), Queue: line.queue, Bytes: size})
 		}
 		omitted[StepKey{Name: p.Name, Index: p.Index}] = true
@@ -151,7 +151,7 @@ func (m *Machine) findDeferredCalls(caller *Task, fresh []*fsmpb.Park, shortage 
 	return omitted, deferral
 }
 
-// shouldRerunImmediately reports whether a workflow whose child tasks were deferred for lack of
+// shouldRerunWorkflowImmediately reports whether a workflow whose child tasks were deferred for lack of
 // capacity must run again without waiting. old is the task with the attempt that has suspended, and
 // s holds its new steps. It must run again in two cases:
 //   - The attempt has cancelled other children, which were still counted against the capacity.
@@ -159,7 +159,7 @@ func (m *Machine) findDeferredCalls(caller *Task, fresh []*fsmpb.Park, shortage 
 //     check of the capacity.
 //
 // Both cases record a step, so this cannot repeat forever.
-func shouldRerunImmediately(old *Task, s *Steps) bool {
+func shouldRerunWorkflowImmediately(old *Task, s *Steps) bool {
 	return len(s.Calls) < len(old.Steps().Calls) ||
 		(currentDeferral(old) != nil && slices.ContainsFunc(s.Done, func(d Step) bool { return d.Fence == old.Fence && d.Kind != StepValue }))
 }

@@ -25,7 +25,7 @@ func (m *Machine) deleteTasks(c *fsmpb.Delete) Result {
 			outcomes[i] = o
 		case !t.State.Terminal():
 			outcomes[i] = NotTerminal
-		case m.dependencies.isAwaited(id), t.Extras != nil && m.isHeldByBroadcast(t):
+		case m.dependencies.hasWaitingDependents(id), t.Extras != nil && m.isHeldByBroadcast(t):
 			outcomes[i] = TaskAwaited
 		case isChildResultNeeded(m.recordClassOf(t), t) && m.atLevel(feature.OwnedResults):
 			outcomes[i] = TaskAwaited
@@ -41,12 +41,12 @@ func (m *Machine) deleteTasks(c *fsmpb.Delete) Result {
 
 // deleteTask removes a finished task before retention would.
 func (m *Machine) deleteTask(q *queueState, t *Task) {
-	m.budget--
+	m.workBudget--
 	if r := m.requestOf(t); r != nil {
-		m.dropRequest(r)
+		m.deleteRequestRecord(r)
 	}
 	for last := m.lastTarget(t); last != nil; last = m.lastTarget(t) {
-		m.budget--
+		m.workBudget--
 		m.eraseExternalCopies(last.ID)
 		m.discardRecord(q, last, TrimDeleted)
 	}

@@ -17,7 +17,7 @@ import (
 
 // MayHaveDeletedSuccessor reports whether a later task with the unique key of t may have been deleted.
 func (m *Machine) MayHaveDeletedSuccessor(t *Task) bool {
-	id, _ := m.uniqueKeys.lastDeleted.Get(uint64(t.KeySlot()))
+	id, _ := m.uniqueKeys.newestDeletedIDByKeySlot.Get(uint64(t.KeySlot()))
 	return id > t.ID
 }
 
@@ -45,7 +45,7 @@ func (m *Machine) onArchivedTasksDeleted(c *fsmpb.Delete, outcomes []Outcome) {
 	if len(c.Tasks) > 0 && deleted[c.Tasks[0]] {
 		m.uniqueKeys.recordDeletion(c.KeySlot, c.Tasks[0])
 	}
-	m.budget -= m.schedules.records.Len() / partsPerTransition
+	m.workBudget -= m.schedules.records.Len() / itemsScannedPerBudgetUnit
 	for _, s := range m.schedules.records.Values() {
 		m.schedules.eraseRunErrors(s, func(id uint64) bool { return deleted[id] })
 	}

@@ -18,27 +18,27 @@ type taskOrigin struct {
 	// idsInSubmit holds the ids of the tasks of the same submit, by position.
 	idsInSubmit []uint64
 	// predecessorID is the task that the new task is a follow-up or a child of, or 0.
-	predecessorID uint64
-	followsBatch  *batchRecord
-	// called means that the new task is a child task of the workflow predecessorID. held means that
+	predecessorID    uint64
+	predecessorBatch *batchRecord
+	// isChildTask means that the new task is a child task of the workflow predecessorID. held means that
 	// the concurrency limit of its fanOut does not let it start yet.
-	called, held bool
-	// nested means that the task runs in the turn of a calling workflow with the same queue and
+	isChildTask, waitsForGroupLimit bool
+	// sharesWorkflowKeyOrder means that the task runs in the turn of a calling workflow with the same queue and
 	// concurrency key.
-	nested       bool
-	depth        uint32
-	fanOut       *FanOut
-	cancelSignal string
-	schedule     string
-	fireTime     int64
-	creator      uint64 // number of the token that submitted the task, or 0
+	sharesWorkflowKeyOrder bool
+	depth                  uint32
+	fanOut                 *FanOut
+	cancelSignal           string
+	schedule               string
+	fireTime               int64
+	creatorToken           uint64 // number of the token that submitted the task, or 0
 	// fallbackQueue receives the task if the queue in its spec cannot be created. It may be nil if
 	// the caller has already checked that creating that queue will succeed.
 	fallbackQueue *queueState
 
-	// releasesRequests is set if the submit has a deadline (Submit.until). After the deadline no
+	// clientReleasesRequestIDs is set if the submit has a deadline (Submit.until). After the deadline no
 	// copy of the submit can take effect, so the client can safely release its request ids.
-	releasesRequests bool
+	clientReleasesRequestIDs bool
 }
 
 // itemID returns the task id of an item of the same submit or batch.
@@ -54,11 +54,11 @@ func (o *taskOrigin) itemID(item uint32) uint64 {
 func (m *Machine) newExtras(spec *fsmpb.TaskSpec, q *queueState, from *taskOrigin) *TaskExtras {
 	parents := len(spec.GetAfter()) + len(spec.GetAfterItems())
 	blobs := record.BlobsFromSpec(spec)
-	plain := blobs == nil && from.batch|from.predecessorID == 0 && from.followsBatch == nil && from.schedule == "" &&
+	plain := blobs == nil && from.batch|from.predecessorID == 0 && from.predecessorBatch == nil && from.schedule == "" &&
 		spec.GetDeadline() <= 0 && spec.GetUniqueKey() == "" && spec.GetBroadcast() == nil &&
 		parents+len(spec.GetOnSuccess())+len(spec.GetOnDead())+len(spec.GetRequire())+len(spec.GetNeeds()) == 0
 	if plain && len(spec.GetLabels())+len(spec.GetTraceparent()) == 0 {
-		if x, ok := m.keyExtras.ForKey(spec.GetConcurrencyKey()); ok {
+		if x, ok := m.sharedExtrasByConcurrencyKey.ForKey(spec.GetConcurrencyKey()); ok {
 			return x
 		}
 	}
@@ -69,7 +69,7 @@ func (m *Machine) newExtras(spec *fsmpb.TaskSpec, q *queueState, from *taskOrigi
 	x.RareExtras = &RareExtras{
 		Require: record.LabelsFromProto(spec.GetRequire()), Needs: record.AmountsFromProto(spec.GetNeeds()),
 		UniqueKey: spec.GetUniqueKey(), UntilStart: spec.GetUniqueKey() != "" && spec.GetUniqueUntilStart(),
-		Batch: from.batch, Follows: from.predecessorID, Called: from.called, Nested: from.nested, Waiting: from.held,
+		Batch: from.batch, Follows: from.predecessorID, Called: from.isChildTask, Nested: from.sharesWorkflowKeyOrder, Waiting: from.waitsForGroupLimit,
 		Depth: from.depth, FanOut: from.fanOut, CancelSignal: from.cancelSignal, Blobs: blobs,
 		Schedule: from.schedule, FireTime: from.fireTime,
 		OnSuccess: spec.GetOnSuccess(), OnDead: spec.GetOnDead(),
@@ -79,14 +79,14 @@ func (m *Machine) newExtras(spec *fsmpb.TaskSpec, q *queueState, from *taskOrigi
 		x.AfterRun = spec.GetAfterRun()
 		x.After = m.resolveParents(spec, from)
 	}
-	if from.followsBatch != nil {
-		x.FollowsBatch = from.followsBatch.id
+	if from.predecessorBatch != nil {
+		x.FollowsBatch = from.predecessorBatch.id
 	}
 	if m.atLevel(feature.Workflows) {
 		x.ReadsInputs = parents > 0 || x.FollowsBatch != 0 || (x.Follows != 0 && !x.Called)
 		x.FollowUpBytes = int32(m.followUpBytes(spec))
-		if b := from.followsBatch; b != nil {
-			x.BatchFirst, x.BatchTotal = b.first, uint32(b.total)
+		if b := from.predecessorBatch; b != nil {
+			x.BatchFirst, x.BatchTotal = b.firstTaskID, uint32(b.taskCount)
 		}
 		if spec.GetDeadline() > 0 && x.Broadcast == nil {
 			x.TimeLimit, x.TimeLimitAt = spec.GetDeadline(), base.AddTime(cmp.Or(from.submittedAt, m.now), spec.GetDeadline())

@@ -21,19 +21,19 @@ type fanOutKey struct {
 
 // fanOutState is an index of a fan-out's unfinished children.
 type fanOutState struct {
-	admittedCount int // number of children that the concurrency limit allows to run
-	// unstarted holds the children that are allowed to run but have not started, and so can still
+	numChildrenWithinLimit int // number of children that the concurrency limit allows to run
+	// unstartedChildrenWithinLimit holds the children that are allowed to run but have not started, and so can still
 	// be held back in favour of an earlier child.
-	unstarted ordered.Map[uint64, struct{}]
-	// held maps each child that is not allowed to run yet to the concurrency limit that it stores.
-	held ordered.Map[uint64, uint32]
+	unstartedChildrenWithinLimit ordered.Map[uint64, struct{}]
+	// limitByBlockedChild maps each child that is not allowed to run yet to the concurrency limit that it stores.
+	limitByBlockedChild ordered.Map[uint64, uint32]
 }
 
-// joinGroups gives new child tasks the concurrency limit of their group's first child. If the
+// inheritGroupLimitAndStart gives new child tasks the concurrency limit of their group's first child. If the
 // workflow has had children deferred for lack of capacity, the new ones also take the first child's
-// start attempt and time, because starting a group can take many messages. callsStartPoint explains
+// start attempt and time, because starting a group can take many messages. startPointForChildren explains
 // why the start matters.
-func joinGroups(s *Steps, added []*Wait, deferred bool) {
+func inheritGroupLimitAndStart(s *Steps, added []*Wait, deferred bool) {
 	if !slices.ContainsFunc(added, func(w *Wait) bool { return w.Group != "" }) {
 		return
 	}
@@ -59,19 +59,19 @@ func joinGroups(s *Steps, added []*Wait, deferred bool) {
 	}
 }
 
-// balanceFanOuts unblocks the child tasks that their group's concurrency limit should now allow to
+// applyFanOutLimits unblocks the child tasks that their group's concurrency limit should now allow to
 // run, within the log entry's work budget. If the group is full, it first holds back a later child
 // that has not started.
-func (m *Machine) balanceFanOuts() {
-	for m.budget > 0 && m.childTasks.unbalanced.Len() > 0 {
-		m.childTasks.rebalanceCount++
-		first, s, _ := m.childTasks.unbalanced.Min()
-		if t, _ := m.tasks.Get(first); s.admittedCount < int(t.Extras.FanOut.Limit) {
+func (m *Machine) applyFanOutLimits() {
+	for m.workBudget > 0 && m.childTasks.fanOutByChildToUnblock.Len() > 0 {
+		m.childTasks.blockedOrUnblockedCount++
+		first, s, _ := m.childTasks.fanOutByChildToUnblock.Min()
+		if t, _ := m.tasks.Get(first); s.numChildrenWithinLimit < int(t.Extras.FanOut.Limit) {
 			m.unblockTask(m.queueStates[t.Queue], t)
 			continue
 		}
-		last, _, _ := s.unstarted.Max()
+		last, _, _ := s.unstartedChildrenWithinLimit.Max()
 		t, _ := m.tasks.Get(last)
-		m.holdBackChild(m.queueStates[t.Queue], t)
+		m.blockChildAtFanOutLimit(m.queueStates[t.Queue], t)
 	}
 }

@@ -18,7 +18,7 @@ import (
 // by pinning them, so there is nothing to do if no task is pinned.
 func (m *Machine) startFanOutUpgrade() {
 	if len(m.retention.pinnedTasks) > 0 {
-		m.childTasks.upgradeCursor = m.lastTask
+		m.childTasks.nextTaskIDToUpgrade = m.lastTaskID
 		m.continueFanOutUpgrade()
 	}
 }
@@ -26,32 +26,32 @@ func (m *Machine) startFanOutUpgrade() {
 // continueFanOutUpgrade continues to copy concurrency limits from workflows to their child tasks,
 // within the log entry's work budget.
 func (m *Machine) continueFanOutUpgrade() {
-	if m.childTasks.upgradeCursor == 0 {
+	if m.childTasks.nextTaskIDToUpgrade == 0 {
 		return
 	}
 	states := []uint32{uint32(Scheduled), uint32(Ready), uint32(Running), uint32(Stopping), uint32(Dead), uint32(Cancelled)}
-	s := m.buildQuery(&fsmpb.TaskFilter{States: states, Last: m.childTasks.upgradeCursor})
+	s := m.buildQuery(&fsmpb.TaskFilter{States: states, Last: m.childTasks.nextTaskIDToUpgrade})
 	for id := range s.Descending {
-		if m.budget <= 0 {
+		if m.workBudget <= 0 {
 			return
 		}
-		m.budget--
+		m.workBudget--
 		if t := m.tasks.Head(id); t != nil {
 			m.copyLimitsToChildren(t)
 		}
-		m.childTasks.upgradeCursor = id - 1
+		m.childTasks.nextTaskIDToUpgrade = id - 1
 	}
-	m.childTasks.upgradeCursor = 0
+	m.childTasks.nextTaskIDToUpgrade = 0
 }
 
 // copyLimitsToChildren copies the concurrency limits that a workflow stores for its groups into
 // each of its child tasks that can still run. It does nothing if the upgrade to feature level 5 has
 // already processed the workflow.
 func (m *Machine) copyLimitsToChildren(caller *Task) {
-	if caller.ID > m.childTasks.upgradeCursor {
+	if caller.ID > m.childTasks.nextTaskIDToUpgrade {
 		return
 	}
-	m.budget -= caller.Steps().Len() / partsPerTransition
+	m.workBudget -= caller.Steps().Len() / itemsScannedPerBudgetUnit
 	calls := slices.Clone(caller.Steps().Calls)
 	for _, d := range caller.Steps().Done {
 		if d.Ends != nil && d.Error != "" && d.Fence == 0 {

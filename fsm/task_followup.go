@@ -24,7 +24,7 @@ func (m *Machine) submitFollowUps(q *queueState, from *taskOrigin, specs []*fsmp
 // the follow-ups pin t themselves.
 func (m *Machine) pinForFollowUps(t *Task, next []*fsmpb.TaskSpec) {
 	if len(next) > 0 && m.atLevel(feature.Workflows) {
-		m.repinTask(t.ID, noPin, firmPin)
+		m.replacePinOnTask(t.ID, noPin, pinWhileUnfinished)
 	}
 }
 
@@ -33,10 +33,10 @@ func (m *Machine) submitTaskFollowUps(q *queueState, t *Task, maker uint64, next
 	if len(next) == 0 {
 		return
 	}
-	m.submitFollowUps(q, &taskOrigin{predecessorID: t.ID, creator: maker}, next)
+	m.submitFollowUps(q, &taskOrigin{predecessorID: t.ID, creatorToken: maker}, next)
 	m.limitGrowth(t, next)
 	if m.atLevel(feature.Workflows) {
-		m.repinTask(t.ID, firmPin, noPin)
+		m.replacePinOnTask(t.ID, pinWhileUnfinished, noPin)
 	}
 }
 

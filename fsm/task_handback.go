@@ -27,5 +27,5 @@ func (m *Machine) setMissingProgram(q *queueState, t *Task, program string) {
 	t.Options = q.internOptions(o)
 	oldHash := t.Hash()
 	t.RehashSubmitted()
-	m.hashSum += t.Hash() - oldHash
+	m.recordHashSum += t.Hash() - oldHash
 }

@@ -14,9 +14,9 @@ import (
 // Below feature level 6, that step would have been rejected. Workers without blob support can
 // therefore still run every workflow that they could run at those levels.
 
-// maxUnbundledBytes is the size up to which a result stays in its step, where it is smaller than a
+// maxAlwaysInlineResultBytes is the size up to which a result stays in its step, where it is smaller than a
 // reference.
-const maxUnbundledBytes = 32
+const maxAlwaysInlineResultBytes = 32
 
 // bundleResults concatenates the inline results of a history's steps into the bytes of one blob (a
 // bundle). It returns those bytes, and a copy of the steps that refers to the blob instead.
@@ -24,7 +24,7 @@ func bundleResults(s *Steps) (done []Step, bundle []byte) {
 	done = slices.Clone(s.Done)
 	var moved []*Step
 	for i := range done {
-		if d := &done[i]; d.Kind == StepRun && len(d.Result) > maxUnbundledBytes {
+		if d := &done[i]; d.Kind == StepRun && len(d.Result) > maxAlwaysInlineResultBytes {
 			d.Blob = record.BlobRef(d.Result)
 			d.BundleOffset = uint32(len(bundle))
 			bundle = append(bundle, d.Result...)
@@ -39,13 +39,13 @@ func bundleResults(s *Steps) (done []Step, bundle []byte) {
 	return done, bundle
 }
 
-// bundleToFitStep moves the inline results of t's steps into one blob, and reports whether that
+// moveStepResultsToBlob moves the inline results of t's steps into one blob, and reports whether that
 // frees enough space for another step. t must be a copy of the stored task, which the caller must
 // discard if the result is false.
-func (m *Machine) bundleToFitStep(t *Task) bool {
+func (m *Machine) moveStepResultsToBlob(t *Task) bool {
 	before := t.Steps()
 	done, bundle := bundleResults(before)
-	if m.historyUsage(before).inline-len(bundle) > m.historyByteLimit() {
+	if m.historyUsage(before).bytesWithInlineResults-len(bundle) > m.historyByteLimit() {
 		return false
 	}
 	if len(bundle) == 0 {

@@ -23,14 +23,14 @@ import (
 
 // historyUsage is the amount of its limits that a history has used.
 type historyUsage struct {
-	steps  int // includes the open waits
-	bytes  int // bytes that count towards MaxStepBytes
-	inline int // inline is like bytes, but also includes the step results that are not stored in blobs.
+	stepCount              int // includes the open waits
+	chargedBytes           int // bytes that count towards MaxStepBytes
+	bytesWithInlineResults int // inline is like bytes, but also includes the step results that are not stored in blobs.
 }
 
 func (m *Machine) historyUsage(s *Steps) historyUsage {
 	if !m.atLevel(feature.LongHistories) {
-		return historyUsage{steps: s.Len(), bytes: s.Size(), inline: s.Size()}
+		return historyUsage{stepCount: s.Len(), chargedBytes: s.Size(), bytesWithInlineResults: s.Size()}
 	}
 	// Signals that arrive before the workflow waits for them have their own budget. They can exceed
 	// it, because after a restart of the workflow all unreceived signals count towards it. The
@@ -38,7 +38,7 @@ func (m *Machine) historyUsage(s *Steps) historyUsage {
 	signals, signalBytes := s.EarlySignals()
 	published := s.Published()
 	inline := s.Size() - min(signalBytes, MaxStepBytes) - published.Inline
-	return historyUsage{steps: s.Len() - min(signals, MaxSteps) - published.Steps, bytes: inline - s.RunBytes(), inline: inline}
+	return historyUsage{stepCount: s.Len() - min(signals, MaxSteps) - published.Steps, chargedBytes: inline - s.RunBytes(), bytesWithInlineResults: inline}
 }
 
 // canAddWaits reports whether a history has space for these new waits. The steps that later record
@@ -47,7 +47,7 @@ func (m *Machine) canAddWaits(s *Steps, fresh []*fsmpb.Park) bool {
 	use := m.historyUsage(s)
 	waits := len(s.Waits)
 	for _, p := range fresh {
-		use.bytes += len(p.GetName()) + len(p.GetGroup())
+		use.chargedBytes += len(p.GetName()) + len(p.GetGroup())
 		if p.GetCall() == nil {
 			waits++
 		}
@@ -56,10 +56,10 @@ func (m *Machine) canAddWaits(s *Steps, fresh []*fsmpb.Park) bool {
 	if m.atLevel(feature.LongHistories) {
 		steps, bytes = MaxSteps+stepLimitMargin, m.historyByteLimit()
 	}
-	return len(fresh) == 0 || (use.steps+len(fresh) <= steps && use.bytes <= bytes && waits <= MaxWaits)
+	return len(fresh) == 0 || (use.stepCount+len(fresh) <= steps && use.chargedBytes <= bytes && waits <= MaxWaits)
 }
 
-// historyByteLimit returns the limit for historyUsage.bytes, including all slack.
+// historyByteLimit returns the limit for historyUsage.chargedBytes, including all slack.
 func (m *Machine) historyByteLimit() int {
 	if m.atLevel(feature.LongHistories) {
 		// The slack is two payloads, one of which is for the last signal that is accepted.
@@ -82,10 +82,10 @@ func (m *Machine) canAddEarlySignal(s *Steps, size int) bool {
 // one of its waits.
 func (m *Machine) canAddAwaitedSignal(s *Steps, size int) bool {
 	use := m.historyUsage(s)
-	if m.atLevel(feature.LongHistories) && use.steps > MaxSteps+stepLimitMargin/2 {
+	if m.atLevel(feature.LongHistories) && use.stepCount > MaxSteps+stepLimitMargin/2 {
 		return false
 	}
-	return use.inline <= maxInlineHistoryBytes || use.bytes+size <= MaxStepBytes
+	return use.bytesWithInlineResults <= maxInlineHistoryBytes || use.chargedBytes+size <= MaxStepBytes
 }
 
 // canAddCancelSignal reports whether a child task's history has space for its cancel signal, which

@@ -25,19 +25,19 @@ type pinStrength uint8
 
 const (
 	noPin pinStrength = iota
-	loosePin
-	firmPin
+	pinForRetry
+	pinWhileUnfinished
 )
 
 // pinCounts holds the number of pins of each strength on a record.
-type pinCounts [firmPin + 1]int32
+type pinCounts [pinWhileUnfinished + 1]int32
 
 func (p pinCounts) strongest() pinStrength {
 	switch {
-	case p[firmPin] > 0:
-		return firmPin
-	case p[loosePin] > 0:
-		return loosePin
+	case p[pinWhileUnfinished] > 0:
+		return pinWhileUnfinished
+	case p[pinForRetry] > 0:
+		return pinForRetry
 	}
 	return noPin
 }
@@ -49,9 +49,9 @@ func pinHeldBy(t *Task) pinStrength {
 	case 0, Succeeded:
 		return noPin
 	case Dead, Cancelled:
-		return loosePin
+		return pinForRetry
 	}
-	return firmPin
+	return pinWhileUnfinished
 }
 
 // replace returns p with one pin of strength oldPin replaced by one of strength newPin.
@@ -69,8 +69,8 @@ func storePinCounts(counts map[uint64]pinCounts, key uint64, p pinCounts) {
 	}
 }
 
-// repinTask replaces one pin on a task.
-func (m *Machine) repinTask(id uint64, oldPin, newPin pinStrength) {
+// replacePinOnTask replaces one pin on a task.
+func (m *Machine) replacePinOnTask(id uint64, oldPin, newPin pinStrength) {
 	before := m.retention.pinnedTasks[id]
 	after := before.replace(oldPin, newPin)
 	set := func() { storePinCounts(m.retention.pinnedTasks, id, after) }
@@ -81,8 +81,8 @@ func (m *Machine) repinTask(id uint64, oldPin, newPin pinStrength) {
 	}
 }
 
-// repinBatchTasks replaces one pin on the n tasks of a batch, whose ids start at first.
-func (m *Machine) repinBatchTasks(batch, first, n uint64, oldPin, newPin pinStrength) {
+// replacePinOnBatchTasks replaces one pin on the n tasks of a batch, whose ids start at first.
+func (m *Machine) replacePinOnBatchTasks(batch, first, n uint64, oldPin, newPin pinStrength) {
 	if oldPin == newPin || n == 0 {
 		return
 	}
@@ -97,17 +97,17 @@ func (m *Machine) indexPins(old, t *Task) {
 	oldPin, newPin := pinHeldBy(old), pinHeldBy(t)
 	x := cmp.Or(t.Extras, old.Extras)
 	if oldPin != newPin {
-		m.spendBudget((len(x.After) + old.Steps().Len()) / partsPerTransition)
+		m.spendBudget((len(x.After) + old.Steps().Len()) / itemsScannedPerBudgetUnit)
 	}
 	if x.ReadsInputs && oldPin != newPin && !base.Mutated("S26") {
 		for _, p := range x.After {
-			m.repinTask(p.Task, oldPin, newPin)
+			m.replacePinOnTask(p.Task, oldPin, newPin)
 		}
 		if x.Follows != 0 {
-			m.repinTask(x.Follows, oldPin, newPin)
+			m.replacePinOnTask(x.Follows, oldPin, newPin)
 		}
 		if x.FollowsBatch != 0 {
-			m.repinBatchTasks(x.FollowsBatch, x.BatchFirst, uint64(x.BatchTotal), oldPin, newPin)
+			m.replacePinOnBatchTasks(x.FollowsBatch, x.BatchFirst, uint64(x.BatchTotal), oldPin, newPin)
 		}
 	}
 	a, b := old.Steps(), t.Steps()
@@ -119,28 +119,28 @@ func (m *Machine) indexPins(old, t *Task) {
 	// The strength is unchanged, so only the children that were added or removed need an update.
 	// These are usually few.
 	if oldPin == newPin {
-		removed, added = diffAppended(removed, added)
+		removed, added = diffAppendOnlySlices(removed, added)
 		removedCalls, addedCalls = trimCommonEnds(removedCalls, addedCalls)
 	}
-	m.repinChildren(added, addedCalls, noPin, newPin)
-	m.repinChildren(removed, removedCalls, oldPin, noPin)
+	m.replacePinsOnChildren(added, addedCalls, noPin, newPin)
+	m.replacePinsOnChildren(removed, removedCalls, oldPin, noPin)
 }
 
-func (m *Machine) repinChildren(finished []uint64, open []*Wait, oldPin, newPin pinStrength) {
+func (m *Machine) replacePinsOnChildren(finished []uint64, open []*Wait, oldPin, newPin pinStrength) {
 	for _, id := range finished {
-		m.repinTask(id, oldPin, newPin)
+		m.replacePinOnTask(id, oldPin, newPin)
 	}
 	for _, w := range open {
 		// A child whose Wait has no fence was started below feature level 4, and is not pinned.
 		if w.Fence != 0 {
-			m.repinTask(w.Task, oldPin, newPin)
+			m.replacePinOnTask(w.Task, oldPin, newPin)
 		}
 	}
 }
 
-// diffAppended returns only the new items if b was made by appending to a in place. Otherwise it
+// diffAppendOnlySlices returns only the new items if b was made by appending to a in place. Otherwise it
 // returns all of a as removed, and all of b as added.
-func diffAppended[E any](a, b []E) (removed, added []E) {
+func diffAppendOnlySlices[E any](a, b []E) (removed, added []E) {
 	if len(a) <= len(b) && (len(a) == 0 || &a[0] == &b[0]) {
 		return nil, b[len(a):]
 	}
@@ -166,18 +166,18 @@ func (r *batchRecord) requiredPin() pinStrength {
 	switch {
 	case !r.pinsInputs || r.committedAt == 0:
 		return noPin
-	case r.holdsResults(), followed && r.finishedAt == 0, r.createdCount < r.total && r.parentIndexLimit > 0:
-		return firmPin
+	case r.holdsResults(), followed && r.finishedAt == 0, r.createdCount < r.taskCount && r.parentIndexLimit > 0:
+		return pinWhileUnfinished
 	case followed:
-		return loosePin
+		return pinForRetry
 	}
 	return noPin
 }
 
-// repinBatch replaces a batch's own pin on its tasks.
-func (m *Machine) repinBatch(b *batchState, newPin pinStrength) {
-	m.repinBatchTasks(b.rec.id, b.rec.first, b.rec.total, b.pin, newPin)
-	b.pin = newPin
+// setBatchOwnPin replaces a batch's own pin on its tasks.
+func (m *Machine) setBatchOwnPin(b *batchState, newPin pinStrength) {
+	m.replacePinOnBatchTasks(b.rec.id, b.rec.firstTaskID, b.rec.taskCount, b.retentionProtection, newPin)
+	b.retentionProtection = newPin
 }
 
 // MayRead reports whether a task may read one of its inputs. Any client that may submit to a queue

@@ -23,10 +23,10 @@ const (
 	// its handler in memory: a base time, plus a time for each recorded step. The total is several
 	// times as long as a replay on another worker would take.
 	baseReservationTime, reservationTimePerStep = 100 * Millisecond, Millisecond / 2
-	// maxNeedlessKeeps caps HandlerState.Lapses, which counts the consecutive handlers that were
+	// maxKeptHandlerBackoffLevel caps HandlerState.Lapses, which counts the consecutive handlers that were
 	// kept in memory without benefit. It thereby limits the backoff of adviseAgainstKeepingHandler
 	// to 64 attempts.
-	maxNeedlessKeeps = 7
+	maxKeptHandlerBackoffLevel = 7
 )
 
 // adviseAgainstKeepingHandler advises workers not to keep the task's suspended handler in memory
@@ -34,7 +34,7 @@ const (
 // handler is kept without benefit. Keeping can do harm, because the handler may hold a lock or a
 // connection that its child task is waiting for.
 func adviseAgainstKeepingHandler(k *record.HandlerState, attempt uint32) {
-	k.Lapses = min(k.Lapses+1, maxNeedlessKeeps)
+	k.Lapses = min(k.Lapses+1, maxKeptHandlerBackoffLevel)
 	k.AdvisedFrom = attempt + 1<<(k.Lapses-1)
 }
 
@@ -54,7 +54,7 @@ func (m *Machine) suspendHandler(old *Task, s *Steps, c *fsmpb.Suspend) (resumeR
 	case k.Reported:
 		m.recordSuspendedHandler(k, old.Fence, c.GetHandler())
 	case c.GetKeep() > 0:
-		m.wakeWhenKeepTimeExpires(s, c.GetKeep())
+		m.scheduleWakeAtHandlerExpiry(s, c.GetKeep())
 	default:
 		return false
 	}
@@ -74,8 +74,8 @@ func (m *Machine) reserveForHandlerSession(t *Task) bool {
 		return s.WakeAt > m.now && t.KeptAttempt() != nil
 	}
 	s.Handler.ReplayAt = 0
-	session := m.sessions.states[s.Handler.Session]
-	if t.KeptAttempt() == nil || session == nil || session.rec.Draining || session.drained {
+	session := m.sessions.statesByID[s.Handler.Session]
+	if t.KeptAttempt() == nil || session == nil || session.rec.Draining || session.drainedByOperator {
 		return false
 	}
 	s.Handler.Reserved, s.WakeAt = true, base.AddTime(m.now, baseReservationTime+reservationTimePerStep*int64(len(s.Done)))
@@ -83,10 +83,10 @@ func (m *Machine) reserveForHandlerSession(t *Task) bool {
 	return true
 }
 
-// wakeOrReserve stores a suspended workflow whose handler has to run. The workflow either becomes
+// wakeOrReserveForSession stores a suspended workflow whose handler has to run. The workflow either becomes
 // Ready, or is reserved for the session that has kept its handler in memory. t must be a copy of
 // the stored task, with its own copy of the steps.
-func (m *Machine) wakeOrReserve(q *queueState, old, t *Task) {
+func (m *Machine) wakeOrReserveForSession(q *queueState, old, t *Task) {
 	if m.reserveForHandlerSession(t) {
 		m.put(q, old, t)
 	} else {
@@ -98,16 +98,16 @@ func (m *Machine) wakeOrReserve(q *queueState, old, t *Task) {
 // their handlers in memory. The result is capped at the session's free slots, so it is the number
 // that an Assign command could wake now.
 func (m *Machine) Reserved(session uint64) int {
-	if ids := m.sessions.reserved[session]; ids != nil && m.sessions.states[session] != nil {
-		return min(ids.Len(), m.sessions.states[session].freeSlots())
+	if ids := m.sessions.waitingWorkflowIDsBySession[session]; ids != nil && m.sessions.statesByID[session] != nil {
+		return min(ids.Len(), m.sessions.statesByID[session].freeSlots())
 	}
 	return 0
 }
 
-// wakeReserved wakes at most n of the tasks that are reserved for a session, the oldest first.
-func (m *Machine) wakeReserved(session uint64, n int) {
-	for ; n > 0 && m.budget > 0 && m.sessions.reserved[session] != nil; n-- {
-		id, _ := m.sessions.reserved[session].First()
+// wakeWorkflowsWaitingForSession wakes at most n of the tasks that are reserved for a session, the oldest first.
+func (m *Machine) wakeWorkflowsWaitingForSession(session uint64, n int) {
+	for ; n > 0 && m.workBudget > 0 && m.sessions.waitingWorkflowIDsBySession[session] != nil; n-- {
+		id, _ := m.sessions.waitingWorkflowIDsBySession[session].First()
 		old, _ := m.tasks.Get(id)
 		m.wakeTask(m.queueStates[old.Queue], old, new(*old))
 	}

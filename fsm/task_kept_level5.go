@@ -9,7 +9,7 @@ import "github.com/taskraft/taskraft/fsm/internal/base"
 // memory. Such a worker sends no reports about the handler, so the task wakes after that time.
 const MaxKeep = 600 * Second
 
-func (m *Machine) wakeWhenKeepTimeExpires(s *Steps, keep int64) {
+func (m *Machine) scheduleWakeAtHandlerExpiry(s *Steps, keep int64) {
 	if !base.Mutated("S45") {
 		s.WakeAt = base.AddTime(m.now, min(keep, MaxKeep))
 	}

@@ -33,11 +33,11 @@ func (m *Machine) recordSuspendedHandler(k *record.HandlerState, fence uint64, c
 	}
 }
 
-// applyHandlerReport applies a worker's report on the state of a suspended handler, or that
+// updateSuspendedHandlerState applies a worker's report on the state of a suspended handler, or that
 // handler's request to be resumed. The report may arrive while the attempt is still running, before
 // the command that suspends it. old and o are the task and the outcome that checkFence returned for
 // the attempt.
-func (m *Machine) applyHandlerReport(old *Task, o Outcome, c *fsmpb.StepDone) Outcome {
+func (m *Machine) updateSuspendedHandlerState(old *Task, o Outcome, c *fsmpb.StepDone) Outcome {
 	fence := c.GetFence()
 	switch {
 	case old == nil:
@@ -58,10 +58,10 @@ func (m *Machine) applyHandlerReport(old *Task, o Outcome, c *fsmpb.StepDone) Ou
 	}
 	switch {
 	case s.Handler.Reserved:
-		m.wakeOrReserve(q, old, &t)
+		m.wakeOrReserveForSession(q, old, &t)
 	case s.Parked && c.GetResume():
 		m.moveToBackOfQueue(&t)
-		m.wakeOrReserve(q, old, &t)
+		m.wakeOrReserveForSession(q, old, &t)
 	default:
 		m.put(q, old, &t)
 	}
@@ -86,7 +86,7 @@ func (m *Machine) fireReplayTimerIfDue(t *Task) bool {
 	if k.ReplayAt == 0 || k.ReplayAt > m.now {
 		return false
 	}
-	if k.ReplayLimit > m.now && m.sessions.states[k.Session] != nil {
+	if k.ReplayLimit > m.now && m.sessions.statesByID[k.Session] != nil {
 		k.ReplayAt = min(k.ReplayLimit, base.AddTime(m.now, workerCheckInterval))
 		return false
 	}

@@ -19,8 +19,8 @@ func requiresParentSuccess(t *Task) bool {
 // markParentLost records that a task has no record and has not succeeded, if another task depends
 // on its success.
 func (m *Machine) markParentLost(id uint64) {
-	if m.dependencies.neededParents[id] > 0 && m.atLevel(feature.LateRetries) {
-		m.dependencies.lostParents.Set(id, struct{}{})
+	if m.dependencies.numTasksNeedingSuccessByParent[id] > 0 && m.atLevel(feature.LateRetries) {
+		m.dependencies.removedFailedParentIDs.Set(id, struct{}{})
 	}
 }
 
@@ -39,7 +39,7 @@ func (m *Machine) hasFailed(parent uint64) bool {
 	if t, ok := m.tasks.Get(parent); ok {
 		return t.State.Terminal() && t.State != Succeeded
 	}
-	_, lost := m.dependencies.lostParents.Get(parent)
+	_, lost := m.dependencies.removedFailedParentIDs.Get(parent)
 	return lost && !base.Mutated("S34")
 }
 

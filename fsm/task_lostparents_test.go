@@ -39,7 +39,7 @@ func TestLateRetryIsRejectedAfterParentFailed(t *testing.T) {
 					t.Errorf("%s, from level %d: the retry gives %v %v, want PARENT_FAILED (S34)", name, level, r.Outcomes, r.IDs)
 				}
 				w.advance(14 * oneDay)
-				if w.m.dependencies.lostParents.Len()+len(w.m.dependencies.neededParents) > 0 {
+				if w.m.dependencies.removedFailedParentIDs.Len()+len(w.m.dependencies.numTasksNeedingSuccessByParent) > 0 {
 					t.Errorf("%s, from level %d: a parent is remembered without a dependent", name, level)
 				}
 			}

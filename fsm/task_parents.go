@@ -13,7 +13,7 @@ import (
 // or resolved. An edge refers to one generation of the parent, so later retries of the parent do
 // not affect it.
 //
-//	parent finishes ──► endedParents ──► its pending edges are resolved, by ticks if many
+//	parent finishes ──► notifyProgressByParent ──► its pending edges are resolved, by ticks if many
 //	last edge resolved ──► the child is ready
 //
 // Which edges are pending is derived from the records (see isEdgePending). The lists of children
@@ -52,7 +52,7 @@ func (m *Machine) resolveParents(spec *fsmpb.TaskSpec, from *taskOrigin) []Paren
 // isEdgePending reports whether an edge is still unresolved, and if so, whether its parent's
 // children are being notified.
 func (m *Machine) isEdgePending(p Parent, child uint64) (pending, notifying bool) {
-	if r, ok := m.dependencies.endedParents.Get(p.Task); ok && r.generation == p.Generation {
+	if r, ok := m.dependencies.notifyProgressByParent.Get(p.Task); ok && r.generation == p.Generation {
 		pending = r.lastNotifiedID < child && child <= r.lastIDToNotify
 		return pending, pending
 	}
@@ -96,15 +96,15 @@ func (m *Machine) waitForParents(t *Task) {
 		pending, notifying := m.isEdgePending(p, t.ID)
 		switch {
 		case notifying:
-			m.dependencies.notifying[p.Task] = insertSortedID(m.dependencies.notifying[p.Task], t.ID)
+			m.dependencies.dependentsToNotifyByParent[p.Task] = insertSortedID(m.dependencies.dependentsToNotifyByParent[p.Task], t.ID)
 		case pending:
-			m.dependencies.waiting[p.Task] = insertSortedID(m.dependencies.waiting[p.Task], t.ID)
+			m.dependencies.dependentsByUnfinishedParent[p.Task] = insertSortedID(m.dependencies.dependentsByUnfinishedParent[p.Task], t.ID)
 		default:
 			continue
 		}
 		n++
 	}
-	m.dependencies.pendingParents[t.ID] = n
+	m.dependencies.pendingParentCountByTask[t.ID] = n
 }
 
 // insertSortedID inserts an id into a sorted list of children. The id is usually the largest. The
@@ -122,40 +122,40 @@ func insertSortedID(ids []uint64, id uint64) []uint64 {
 // lastIDToNotify to the last dependent that is still waiting. Dependents that have stopped waiting
 // must not affect that value, because a master that has loaded a snapshot does not list them.
 func (m *Machine) onParentFinished(t *Task) {
-	if len(m.dependencies.waiting) == 0 && m.dependencies.endedParents.Len() == 0 {
+	if len(m.dependencies.dependentsByUnfinishedParent) == 0 && m.dependencies.notifyProgressByParent.Len() == 0 {
 		return
 	}
 	// The task was retried and has finished again while its dependents were still being told of its
 	// previous outcome. Complete those notifications first.
-	if _, busy := m.dependencies.endedParents.Get(t.ID); busy {
-		m.notifyChildrenOf(t.ID, len(m.dependencies.notifying[t.ID]))
+	if _, busy := m.dependencies.notifyProgressByParent.Get(t.ID); busy {
+		m.notifyChildrenOf(t.ID, len(m.dependencies.dependentsToNotifyByParent[t.ID]))
 	}
-	children := m.dependencies.waiting[t.ID]
-	delete(m.dependencies.waiting, t.ID)
+	children := m.dependencies.dependentsByUnfinishedParent[t.ID]
+	delete(m.dependencies.dependentsByUnfinishedParent, t.ID)
 	for len(children) > 0 && m.waitingTask(children[len(children)-1]) == nil {
 		children = children[:len(children)-1]
 	}
 	if len(children) == 0 {
 		return
 	}
-	m.dependencies.notifying[t.ID] = children
-	m.dependencies.endedParents.Set(t.ID, &finishedParent{generation: t.Generation, state: t.State, lastIDToNotify: children[len(children)-1]})
+	m.dependencies.dependentsToNotifyByParent[t.ID] = children
+	m.dependencies.notifyProgressByParent.Set(t.ID, &finishedParent{generation: t.Generation, state: t.State, lastIDToNotify: children[len(children)-1]})
 }
 
 // notifyChildren continues the notifications that onParentFinished started, within the entry's
 // budget.
 func (m *Machine) notifyChildren() {
-	for m.budget > 0 {
-		parent, _, ok := m.dependencies.endedParents.Min()
+	for m.workBudget > 0 {
+		parent, _, ok := m.dependencies.notifyProgressByParent.Min()
 		if !ok {
 			return
 		}
 		if !m.atLevel(feature.LargePayloads) {
-			m.notifyChildrenOf(parent, m.budget)
+			m.notifyChildrenOf(parent, m.workBudget)
 			continue
 		}
-		for ; ok && m.budget > 0; _, ok = m.dependencies.endedParents.Get(parent) { // a few children at a time, because they may be large
-			m.notifyChildrenOf(parent, min(m.budget, MaxTransitions*bytesPerTransition/MaxPayload))
+		for ; ok && m.workBudget > 0; _, ok = m.dependencies.notifyProgressByParent.Get(parent) { // a few children at a time, because they may be large
+			m.notifyChildrenOf(parent, min(m.workBudget, MaxTransitions*bytesPerTransition/MaxPayload))
 		}
 	}
 }
@@ -165,25 +165,25 @@ func (m *Machine) notifyChildren() {
 // count alike, and a master that has loaded a snapshot after the cancellation no longer lists such
 // dependents.
 func (m *Machine) notifyChildrenOf(parent uint64, n int) {
-	r, _ := m.dependencies.endedParents.Get(parent)
-	children, after := m.dependencies.notifying[parent], r.lastNotifiedID
+	r, _ := m.dependencies.notifyProgressByParent.Get(parent)
+	children, after := m.dependencies.dependentsToNotifyByParent[parent], r.lastNotifiedID
 	for i, child := range children {
 		t := m.waitingTask(child)
 		if t == nil {
 			continue
 		}
 		if n == 0 {
-			m.dependencies.notifying[parent] = children[i:]
-			m.dependencies.endedParents.Set(parent, &finishedParent{generation: r.generation, state: r.state, lastNotifiedID: after, lastIDToNotify: r.lastIDToNotify})
+			m.dependencies.dependentsToNotifyByParent[parent] = children[i:]
+			m.dependencies.notifyProgressByParent.Set(parent, &finishedParent{generation: r.generation, state: r.state, lastNotifiedID: after, lastIDToNotify: r.lastIDToNotify})
 			return
 		}
 		n--
-		m.budget--
+		m.workBudget--
 		after = child
 		m.resolveEdge(t, parent, r.state)
 	}
-	m.dependencies.endedParents.Delete(parent)
-	delete(m.dependencies.notifying, parent)
+	m.dependencies.notifyProgressByParent.Delete(parent)
+	delete(m.dependencies.dependentsToNotifyByParent, parent)
 }
 
 // waitingTask returns the task if it waits for parents, and otherwise nil.
@@ -201,8 +201,8 @@ func (m *Machine) resolveEdge(t *Task, parent uint64, state State) {
 		m.cancelWithParent(q, t, parent, state)
 		return
 	}
-	m.dependencies.pendingParents[t.ID]--
-	if m.dependencies.pendingParents[t.ID] == 0 {
+	m.dependencies.pendingParentCountByTask[t.ID]--
+	if m.dependencies.pendingParentCountByTask[t.ID] == 0 {
 		m.unblockTask(q, t)
 	}
 }
@@ -266,9 +266,9 @@ func sortByParents(n int, parents func(int) []uint32) (order []int, cycle []uint
 	return order, nil
 }
 
-// orderWithinCall returns the order in which the tasks of one submit must be added, or nil for the
+// sortSpecsByDependencies returns the order in which the tasks of one submit must be added, or nil for the
 // given order. If no valid order exists, it stores the reason in r.
-func orderWithinCall(specs []*fsmpb.TaskSpec, r *Result) (order []int) {
+func sortSpecsByDependencies(specs []*fsmpb.TaskSpec, r *Result) (order []int) {
 	hasEdges := false
 	for i, spec := range specs {
 		for _, item := range spec.GetAfterItems() {

@@ -11,56 +11,58 @@ import (
 
 // dependencyGraph holds the edges between tasks and the parents that they depend on. task_parents.go has the rules.
 type dependencyGraph struct {
-	endedParents   ordered.Map[uint64, *finishedParent] // the finished tasks whose dependents are being notified
-	retriedParents ordered.Map[uint64, uint64]          // retried task → the last of its dependents that was considered for a retry
-	lostParents    ordered.Map[uint64, struct{}]        // failed parents whose records are gone; see task_lostparents.go
+	notifyProgressByParent ordered.Map[uint64, *finishedParent] // the finished tasks whose dependents are being notified
+	retryCursorByParent    ordered.Map[uint64, uint64]          // retried task → the last of its dependents that was considered for a retry
+	removedFailedParentIDs ordered.Map[uint64, struct{}]        // failed parents whose records are gone; see task_lostparents.go
 
 	// Indexes.
-	waiting        map[uint64][]uint64     // unfinished parent → the tasks that wait for it, ascending
-	notifying      map[uint64][]uint64     // finished parent → the tasks that are not notified yet
-	cancelled      map[uint64]*index.IDSet // parent → the tasks that were cancelled because a parent did not succeed
-	pendingParents map[uint64]int          // waiting task → the number of its unfinished parents
-	neededParents  map[uint64]int          // parent → the number of tasks that run only if it succeeds
-	stagedRefs     map[uint64]int          // parent → the number of staged tasks that will wait for it
+	dependentsByUnfinishedParent   map[uint64][]uint64     // unfinished parent → the tasks that wait for it, ascending
+	dependentsToNotifyByParent     map[uint64][]uint64     // finished parent → the tasks that are not notified yet
+	cancelledDependentsByParent    map[uint64]*index.IDSet // parent → the tasks that were cancelled because a parent did not succeed
+	pendingParentCountByTask       map[uint64]int          // waiting task → the number of its unfinished parents
+	numTasksNeedingSuccessByParent map[uint64]int          // parent → the number of tasks that run only if it succeeds
+	numStagedDependentsByParent    map[uint64]int          // parent → the number of staged tasks that will wait for it
 }
 
 func newDependencyGraph() dependencyGraph {
 	return dependencyGraph{
-		endedParents:   ordered.NewMap[uint64, *finishedParent](),
-		retriedParents: ordered.NewMap[uint64, uint64](),
-		lostParents:    ordered.NewMap[uint64, struct{}](),
-		waiting:        make(map[uint64][]uint64),
-		notifying:      make(map[uint64][]uint64),
-		cancelled:      make(map[uint64]*index.IDSet),
-		pendingParents: make(map[uint64]int),
-		neededParents:  make(map[uint64]int),
-		stagedRefs:     make(map[uint64]int),
+		notifyProgressByParent:         ordered.NewMap[uint64, *finishedParent](),
+		retryCursorByParent:            ordered.NewMap[uint64, uint64](),
+		removedFailedParentIDs:         ordered.NewMap[uint64, struct{}](),
+		dependentsByUnfinishedParent:   make(map[uint64][]uint64),
+		dependentsToNotifyByParent:     make(map[uint64][]uint64),
+		cancelledDependentsByParent:    make(map[uint64]*index.IDSet),
+		pendingParentCountByTask:       make(map[uint64]int),
+		numTasksNeedingSuccessByParent: make(map[uint64]int),
+		numStagedDependentsByParent:    make(map[uint64]int),
 	}
 }
 
 // dependencySnapshot is the dependencyGraph's part of a Snapshot.
 type dependencySnapshot struct {
-	endedParents   ordered.Map[uint64, *finishedParent]
-	retriedParents ordered.Map[uint64, uint64]
-	lostParents    ordered.Map[uint64, struct{}]
+	notifyProgressByParent ordered.Map[uint64, *finishedParent]
+	retryCursorByParent    ordered.Map[uint64, uint64]
+	removedFailedParentIDs ordered.Map[uint64, struct{}]
 }
 
 // snapshot returns a copy of the replicated fields in constant time.
 func (x *dependencyGraph) snapshot() dependencySnapshot {
-	return dependencySnapshot{ordered.Copy(x.endedParents), ordered.Copy(x.retriedParents), ordered.Copy(x.lostParents)}
+	return dependencySnapshot{ordered.Copy(x.notifyProgressByParent), ordered.Copy(x.retryCursorByParent), ordered.Copy(x.removedFailedParentIDs)}
 }
 
 // addToMeta adds the ids of the failed parents whose records were removed to a snapshot's first
 // record.
-func (s dependencySnapshot) addToMeta(meta *fsmpb.Meta) { meta.LostParents = s.lostParents.Keys() }
+func (s dependencySnapshot) addToMeta(meta *fsmpb.Meta) {
+	meta.LostParents = s.removedFailedParentIDs.Keys()
+}
 
 func (s dependencySnapshot) write(b *snapshotWriter) {
-	s.endedParents.Scan(func(parent uint64, r *finishedParent) bool {
-		return b.writeRecord(releaseKind, &fsmpb.Record{Kind: &fsmpb.Record_Release{Release: finishedParentToProto(parent, r)}})
+	s.notifyProgressByParent.Scan(func(parent uint64, r *finishedParent) bool {
+		return b.writeRecord(dependencyProgressKind, &fsmpb.Record{Kind: &fsmpb.Record_Release{Release: finishedParentToProto(parent, r)}})
 	})
-	s.retriedParents.Scan(func(parent, after uint64) bool {
+	s.retryCursorByParent.Scan(func(parent, after uint64) bool {
 		r := &fsmpb.ReleaseRecord{Parent: parent, After: after, Retry: true}
-		return b.writeRecord(releaseKind, &fsmpb.Record{Kind: &fsmpb.Record_Release{Release: r}})
+		return b.writeRecord(dependencyProgressKind, &fsmpb.Record{Kind: &fsmpb.Record_Release{Release: r}})
 	})
 }
 
@@ -71,82 +73,82 @@ func finishedParentToProto(parent uint64, r *finishedParent) *fsmpb.ReleaseRecor
 
 func (x *dependencyGraph) loadMeta(meta *fsmpb.Meta) {
 	for _, id := range meta.LostParents {
-		x.lostParents.Set(id, struct{}{})
+		x.removedFailedParentIDs.Set(id, struct{}{})
 	}
 }
 
 // load loads the next finished or retried parent of a snapshot.
 func (x *dependencyGraph) load(r *fsmpb.ReleaseRecord) error {
 	if r.Retry {
-		last, _, _ := x.retriedParents.Max()
-		x.retriedParents.Set(r.Parent, r.After)
+		last, _, _ := x.retryCursorByParent.Max()
+		x.retryCursorByParent.Set(r.Parent, r.After)
 		return consistentIf(r.Parent > last)
 	}
 	if r.State > uint32(Cancelled) {
 		return fmt.Errorf("state %d: %w", r.State, ErrNewer)
 	}
-	last, _, _ := x.endedParents.Max()
-	x.endedParents.Set(r.Parent, &finishedParent{generation: r.Generation, state: State(r.State), lastNotifiedID: r.After, lastIDToNotify: r.Last})
+	last, _, _ := x.notifyProgressByParent.Max()
+	x.notifyProgressByParent.Set(r.Parent, &finishedParent{generation: r.Generation, state: State(r.State), lastNotifiedID: r.After, lastIDToNotify: r.Last})
 	return consistentIf(r.Parent > last && r.After < r.Last && State(r.State).Terminal())
 }
 
 // addToHash adds only the number of lost parents to the state hash.
 func (x *dependencyGraph) addToHash(h base.Hash) base.Hash {
-	if x.lostParents.Len() == 0 {
+	if x.removedFailedParentIDs.Len() == 0 {
 		return h
 	}
-	return h.Word(uint64(x.lostParents.Len()))
+	return h.Word(uint64(x.removedFailedParentIDs.Len()))
 }
 
 // hasWork reports whether ticks have to continue notifying or retrying dependents.
 func (x *dependencyGraph) hasWork() bool {
-	return x.endedParents.Len() > 0 || x.retriedParents.Len() > 0
+	return x.notifyProgressByParent.Len() > 0 || x.retryCursorByParent.Len() > 0
 }
 
-// isAwaited reports whether another task still waits for this finished task, or will wait for it
+// hasWaitingDependents reports whether another task still waits for this finished task, or will wait for it
 // when its batch is committed.
-func (x *dependencyGraph) isAwaited(id uint64) bool {
-	_, notifying := x.endedParents.Get(id)
-	return notifying || x.stagedRefs[id] > 0
+func (x *dependencyGraph) hasWaitingDependents(id uint64) bool {
+	_, notifying := x.notifyProgressByParent.Get(id)
+	return notifying || x.numStagedDependentsByParent[id] > 0
 }
 
-// indexCancelled adds t to the cancelled dependents of its parents, or removes it. wasCancelled and
+// indexCancelledDependent adds t to the cancelled dependents of its parents, or removes it. wasCancelled and
 // isCancelled specify whether t belongs there before and after a change.
-func (x *dependencyGraph) indexCancelled(wasCancelled, isCancelled bool, t *Task) {
+func (x *dependencyGraph) indexCancelledDependent(wasCancelled, isCancelled bool, t *Task) {
 	if wasCancelled == isCancelled {
 		return
 	}
 	for _, p := range t.Extras.After {
-		ids := x.cancelled[p.Task]
+		ids := x.cancelledDependentsByParent[p.Task]
 		if isCancelled {
 			if ids == nil {
 				ids = new(index.IDSet)
-				x.cancelled[p.Task] = ids
+				x.cancelledDependentsByParent[p.Task] = ids
 			}
 			ids.Add(t.ID)
 			continue
 		}
 		ids.Remove(t.ID)
 		if ids.Len() == 0 {
-			delete(x.cancelled, p.Task)
+			delete(x.cancelledDependentsByParent, p.Task)
 		}
 	}
 }
 
-// indexNeededParents updates neededParents when t replaces old. Either task may be record.Absent.
-func (x *dependencyGraph) indexNeededParents(old, t *Task) {
+// countTasksNeedingSuccess updates numTasksNeedingSuccessByParent when t replaces old. Either task may be record.Absent.
+func (x *dependencyGraph) countTasksNeedingSuccess(old, t *Task) {
 	switch wasRequired, isRequired := requiresParentSuccess(old), requiresParentSuccess(t); {
 	case wasRequired == isRequired:
 	case isRequired:
 		for _, p := range t.Extras.After {
-			x.neededParents[p.Task]++
+			x.numTasksNeedingSuccessByParent[p.Task]++
 		}
 	default:
 		for _, p := range old.Extras.After {
-			x.neededParents[p.Task]--
-			if x.neededParents[p.Task] == 0 {
-				delete(x.neededParents, p.Task)
-				x.lostParents.Delete(p.Task)
+			x.numTasksNeedingSuccessByParent[p.Task]--
+			if x.numTasksNeedingSuccessByParent[p.Task] == 0 {
+				delete(x.numTasksNeedingSuccessByParent, p.Task)
+				x.removedFailedParentIDs.Delete(p.Task)
 			}
 		}
 	}
@@ -154,7 +156,7 @@ func (x *dependencyGraph) indexNeededParents(old, t *Task) {
 
 // planRetry queues a retry of the dependents that were cancelled because this task failed.
 func (x *dependencyGraph) planRetry(id uint64) {
-	if x.cancelled[id].Len() > 0 {
-		x.retriedParents.Set(id, 0)
+	if x.cancelledDependentsByParent[id].Len() > 0 {
+		x.retryCursorByParent.Set(id, 0)
 	}
 }

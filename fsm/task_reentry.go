@@ -13,7 +13,7 @@ import (
 // checkRetryOrMove decides whether an existing task may enter a queue through a retry or a move. c
 // may be nil. mover is the number of the token that requested it, or 0.
 func (m *Machine) checkRetryOrMove(t *Task, c *fsmpb.Change, mover uint64) Outcome {
-	name, size := destinationQueue(t, c), m.reentryBytes(t)
+	name, size := destinationQueue(t, c), m.bytesAfterRetryOrMove(t)
 	if c != nil && c.Payload != nil {
 		size += int64(len(c.Payload)-len(t.Payload)) + record.BlobSize(c.PayloadBlob) - record.BlobSize(t.Blobs().GetPayload())
 	}
@@ -23,7 +23,7 @@ func (m *Machine) checkRetryOrMove(t *Task, c *fsmpb.Change, mover uint64) Outco
 	switch q := m.queueStates[name]; {
 	case q == nil && !m.makeRoomForQueues(1, nil, nil):
 		return QueuesFull
-	case q != nil && !q.fitsLength(queueLength{1, size}):
+	case q != nil && !q.hasCapacityFor(queueLength{1, size}):
 		return QueueFull
 	}
 	return Accepted
@@ -37,9 +37,9 @@ func destinationQueue(t *Task, c *fsmpb.Change) string {
 	return t.Queue
 }
 
-// reentryBytes returns the number of bytes that a task counts towards max_bytes of the queue that
+// bytesAfterRetryOrMove returns the number of bytes that a task counts towards max_bytes of the queue that
 // it enters.
-func (m *Machine) reentryBytes(t *Task) int64 {
+func (m *Machine) bytesAfterRetryOrMove(t *Task) int64 {
 	if !m.atLevel(feature.Admission) {
 		return int64(len(t.Payload))
 	}
@@ -56,7 +56,7 @@ func (m *Machine) TrustOutcome(t *Task, queue string, mover uint64) Outcome {
 		return d.Sender != "" && !m.allTokens.Named(d.Sender).May(rights.Signal, queue)
 	}):
 		return UntrustedSignal
-	case t.IsWorkflow() && !m.vouchesForSteps(mover, queue):
+	case t.IsWorkflow() && !m.mayMoveStepsIntoQueue(mover, queue):
 		return UntrustedSteps
 	}
 	return Accepted
@@ -64,14 +64,14 @@ func (m *Machine) TrustOutcome(t *Task, queue string, mover uint64) Outcome {
 
 // TrustsEveryMove reports whether TrustOutcome accepts every task for this queue and token.
 func (m *Machine) TrustsEveryMove(queue string, mover uint64) bool {
-	return !m.requiresSignalRole(queue) && m.vouchesForSteps(mover, queue)
+	return !m.requiresSignalRole(queue) && m.mayMoveStepsIntoQueue(mover, queue)
 }
 
-// vouchesForSteps reports whether a token is trusted to bring recorded workflow steps into a queue.
+// mayMoveStepsIntoQueue reports whether a token is trusted to bring recorded workflow steps into a queue.
 // A token with the work role is, because its workers could record any steps there anyway. A token
 // with the operate role is too. If the queue requires the signal role, an operator also needs that
 // role, because a forged step can skip an approval.
-func (m *Machine) vouchesForSteps(token uint64, queue string) bool {
+func (m *Machine) mayMoveStepsIntoQueue(token uint64, queue string) bool {
 	t := m.allTokens.Numbered(token)
 	return token == 0 || t.May(rights.Work, queue) ||
 		(t.May(rights.Operate, queue) && (!m.requiresSignalRole(queue) || t.May(rights.Signal, queue)))

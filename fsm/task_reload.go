@@ -39,11 +39,11 @@ func (m *Machine) retryWithArchived(id uint64, c *fsmpb.Retry, opts retryOptions
 	if o != Accepted && m.isMissing(id) {
 		return o, 0
 	}
-	records := m.currentRecords(archived.GetTasks())
-	callers := m.currentRecords(archived.GetCallers())
-	opts.callers = make(map[uint64]*Task)
+	records := m.decodeUpToDateArchivedTasks(archived.GetTasks())
+	callers := m.decodeUpToDateArchivedTasks(archived.GetCallers())
+	opts.archivedAncestorsByID = make(map[uint64]*Task)
 	for _, t := range callers {
-		opts.callers[t.ID] = t
+		opts.archivedAncestorsByID[t.ID] = t
 	}
 	if len(records) == 0 || records[0].ID != id {
 		return m.retryByID(id, opts)
@@ -107,9 +107,9 @@ func (m *Machine) requireBlobs(refs []string) bool {
 	return true
 }
 
-// currentRecords decodes those archived records that are the latest of their tasks, and whose tasks
+// decodeUpToDateArchivedTasks decodes those archived records that are the latest of their tasks, and whose tasks
 // are not in the state.
-func (m *Machine) currentRecords(list []*fsmpb.ArchivedTask) (current []*Task) {
+func (m *Machine) decodeUpToDateArchivedTasks(list []*fsmpb.ArchivedTask) (current []*Task) {
 	erasures := make(map[uint64][]*fsmpb.Erasure) // keyed by task id; key 0 holds the erasures of queues
 	for _, a := range list {
 		erasures[a.GetTask().GetId()] = nil
@@ -150,7 +150,7 @@ func (m *Machine) reloadTask(r *Task) (*Task, Outcome) {
 	switch {
 	case r.Broadcast() != nil || r.Target() != nil:
 		return nil, NotChangeable
-	case exists || !check.isTaskConsistent(r) || !check.isInBatchRange(r) || (batch != nil && batch.rec.trimmed[r.State] == 0):
+	case exists || !check.isTaskConsistent(r) || !check.isInBatchRange(r) || (batch != nil && batch.rec.removedCountByState[r.State] == 0):
 		return nil, Forgotten
 	case !m.requireBlobs(r.OwnedBlobs()):
 		return nil, NoBlob
@@ -160,17 +160,17 @@ func (m *Machine) reloadTask(r *Task) (*Task, Outcome) {
 	q, t := m.ensureQueue(r.Queue), *r
 	t.Options = q.internOptions(*t.Options)
 	t.ClearDeferral()
-	q.updateTaskClass(&t)
+	q.updateRequiredWorkerFeatures(&t)
 	if base.Mutated("S54b") && t.Steps().Len() > 0 {
 		t.ReplaceSteps(nil, nil)
 	}
-	m.dependencies.lostParents.Delete(t.ID)
+	m.dependencies.removedFailedParentIDs.Delete(t.ID)
 	m.put(q, nil, &t)
 	if batch != nil {
-		m.batches.edit(batch).trimmed[t.State]--
+		m.batches.edit(batch).removedCountByState[t.State]--
 		m.updateBatchDue(batch)
 	}
-	m.editQueue(q).netTasksMovedIn++
+	m.editQueue(q).tasksMovedInMinusOut++
 	m.retention.indexQueue(q)
 	m.updateIdle(q)
 	return &t, Accepted
@@ -179,8 +179,8 @@ func (m *Machine) reloadTask(r *Task) (*Task, Outcome) {
 // unloadTask undoes reloadTask, so that a rejected retry leaves its records in the archive.
 func (m *Machine) unloadTask(t *Task) {
 	q := m.queueStates[t.Queue]
-	m.drop(q, t)
-	m.editQueue(q).netTasksMovedIn--
+	m.removeFinishedTask(q, t)
+	m.editQueue(q).tasksMovedInMinusOut--
 	m.retention.indexQueue(q)
 	m.updateIdle(q)
 }
@@ -200,7 +200,7 @@ func (m *Machine) findMissingRecord(t *Task, opts retryOptions, loaded map[uint6
 	if t.State == Succeeded {
 		return 0
 	}
-	for id, needed := range RecordsForRetry(t, opts.fromStep, opts.atOnce, loaded) {
+	for id, needed := range RecordsForRetry(t, opts.fromStep, opts.ignoreDependencies, loaded) {
 		if needed && m.isMissing(id) {
 			return id
 		}

@@ -17,58 +17,58 @@ import (
 // the retry can proceed without the record. An id may be yielded more than once.
 func RecordsForRetry(t *Task, from string, atOnce bool, archived map[uint64]*Task) iter.Seq2[uint64, bool] {
 	return func(yield func(uint64, bool) bool) {
-		w := retryWalk{archived: archived, seen: map[uint64]bool{t.ID: true}, yield: yield}
+		w := retryWalk{archived: archived, visitedTaskIDs: map[uint64]bool{t.ID: true}, yield: yield}
 		w.walkDependencies(t, from, true, !atOnce)
 	}
 }
 
 // retryWalk is the state of RecordsForRetry. Its methods report whether the walk continues.
 type retryWalk struct {
-	archived map[uint64]*Task
-	seen     map[uint64]bool
-	yield    func(id uint64, needed bool) bool
+	archived       map[uint64]*Task
+	visitedTaskIDs map[uint64]bool
+	yield          func(id uint64, needed bool) bool
 }
 
 func (w *retryWalk) walkDependencies(t *Task, from string, resumed, needsInputs bool) bool {
-	needed, handled := childrenForRetry(t, from)
+	needed, handled := childTasksRelevantToRetry(t, from)
 	for _, id := range needed {
-		if !w.yield(id, resumed) || !w.descend(id, resumed) {
+		if !w.yield(id, resumed) || !w.walkIfArchivedFailure(id, resumed) {
 			return false
 		}
 	}
 	for id := range t.Inputs(0) {
-		if !w.yield(id, needsInputs) || !w.descend(id, false) {
+		if !w.yield(id, needsInputs) || !w.walkIfArchivedFailure(id, false) {
 			return false
 		}
 	}
 	for _, id := range handled {
-		if !w.yield(id, false) || !w.descend(id, false) {
+		if !w.yield(id, false) || !w.walkIfArchivedFailure(id, false) {
 			return false
 		}
 	}
 	return true
 }
 
-func (w *retryWalk) descend(id uint64, resumed bool) bool {
+func (w *retryWalk) walkIfArchivedFailure(id uint64, resumed bool) bool {
 	t := w.archived[id]
-	if t == nil || t.State == Succeeded || w.seen[id] {
+	if t == nil || t.State == Succeeded || w.visitedTaskIDs[id] {
 		return true
 	}
-	w.seen[id] = true
+	w.visitedTaskIDs[id] = true
 	return w.walkDependencies(t, "", resumed, false)
 }
 
-// childrenForRetry returns the child tasks whose records matter for a retry of t from the step
+// childTasksRelevantToRetry returns the child tasks whose records matter for a retry of t from the step
 // named from. needed lists the children that the retry would wait for, run again or read a result
 // from. handled lists the other failed children, which only a later retry from an earlier step can
 // run again.
-func childrenForRetry(t *Task, from string) (needed, handled []uint64) {
+func childTasksRelevantToRetry(t *Task, from string) (needed, handled []uint64) {
 	s := t.Steps()
 	if from != "" {
 		draft := *t
 		s = draft.ReplaceSteps(s.Before(from))
 	}
-	unhandled := new(unhandledCallCache).lookup(s)
+	unhandled := new(unhandledChildFailureCache).lookup(s)
 	for i := range s.Done {
 		switch d := &s.Done[i]; {
 		case d.Task == 0:

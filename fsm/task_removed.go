@@ -5,14 +5,14 @@ import "github.com/taskraft/taskraft/fsm/internal/packed"
 // Removed is a handle to the complete record of a task that has been removed from the state.
 // Creating it does not read the record. It is immutable, and independent of the Machine. It pins
 // some of the state's memory or files, so do not retain it for long.
-type Removed struct{ held packed.Held[Task] }
+type Removed struct{ recordHandle packed.Held[Task] }
 
 // Removed returns the record of a TaskTrimmed event.
 func (e *Event) Removed() Removed {
-	if e.held == nil {
+	if e.removedTaskRecord == nil {
 		return Removed{packed.HoldRecord(e.Task)}
 	}
-	return Removed{*e.held}
+	return Removed{*e.removedTaskRecord}
 }
 
 // RemovedReader reads removed tasks, which is fastest in the order of their removal. It is not safe
@@ -26,12 +26,12 @@ type RemovedReader struct {
 // encoding that Packer.AppendHead would write for the task. Both are valid only until the next
 // call. Use Task.Detach to retain the task.
 func (r *RemovedReader) Read(removed Removed) (t *Task, head []byte, err error) {
-	return r.reader.Read(removed.held, &r.decoder)
+	return r.reader.Read(removed.recordHandle, &r.decoder)
 }
 
 // Release drops the reader's references to the state's memory and files. The reader can be used
 // again.
 func (r *RemovedReader) Release() {
 	r.reader.Release()
-	clear(r.decoder.buffers)
+	clear(r.decoder.reusableTaskBuffers)
 }

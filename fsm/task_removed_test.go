@@ -65,8 +65,8 @@ func TestRetentionReadsNoOrdinaryTask(t *testing.T) {
 	reads = 0
 	index, _, _ := w.m.Position()
 	done := w.m.Apply(index+1, 1, &Entry{Header: Header{Level: 1, Term: 1, Now: w.now + 2*DefaultRetain}, Commands: []*fsmpb.Command{tickCmd()}})
-	if reads != 0 || w.m.tasks.Len() != 0 || w.m.hashSum != 0 {
-		t.Errorf("after %d reads, %d tasks and the hash %x are left, want none", reads, w.m.tasks.Len(), w.m.hashSum)
+	if reads != 0 || w.m.tasks.Len() != 0 || w.m.recordHashSum != 0 {
+		t.Errorf("after %d reads, %d tasks and the hash %x are left, want none", reads, w.m.tasks.Len(), w.m.recordHashSum)
 	}
 	if bytes, shared := w.m.tasks.Stats().SummaryBytes, w.m.summarizer.Shared(); bytes != 0 || shared != 0 {
 		t.Errorf("%d bytes of summaries and %d shared values are left", bytes, shared)

@@ -54,7 +54,7 @@ func (m *Machine) olderVersionsOf(spec *fsmpb.TaskSpec) (older []*Task) {
 	if !m.atLevel(feature.LastVersionWins) || !mayReplace(spec) {
 		return nil
 	}
-	for id := range m.uniqueKeys.olderVersions[spec.GetUniqueKey()].From(0) {
+	for id := range m.uniqueKeys.formerHolderIDsByKey[spec.GetUniqueKey()].From(0) {
 		if t, _ := m.tasks.Get(id); m.callerMayOperate(t) {
 			older = append(older, t)
 		}
@@ -75,11 +75,11 @@ func (m *Machine) holderToReplace(spec *fsmpb.TaskSpec) *Task {
 	return t
 }
 
-// cancelSweptVersions cancels the tasks that specs would replace, if a bulk cancellation (sweep) in
+// applyBulkCancelsBeforeReplace cancels the tasks that specs would replace, if a bulk cancellation (sweep) in
 // progress has matched them but not reached them yet. Otherwise such a task would take the new
 // spec, and the sweep would then cancel work that was submitted after it started (S14).
-func (m *Machine) cancelSweptVersions(specs []*fsmpb.TaskSpec) {
-	if len(m.sweeps.active) == 0 {
+func (m *Machine) applyBulkCancelsBeforeReplace(specs []*fsmpb.TaskSpec) {
+	if len(m.sweeps.unfinishedIDs) == 0 {
 		return
 	}
 	for _, spec := range specs {
@@ -89,7 +89,7 @@ func (m *Machine) cancelSweptVersions(specs []*fsmpb.TaskSpec) {
 			case t.HasExpired(m.now):
 				m.expireTask(m.queueStates[t.Queue], t)
 			default:
-				m.cancelIfMarked(m.queueStates[t.Queue], t)
+				m.applyPendingCancellation(m.queueStates[t.Queue], t)
 			}
 		}
 	}
@@ -113,7 +113,7 @@ func (m *Machine) debounce(spec *fsmpb.TaskSpec, from *taskOrigin) (Outcome, uin
 	if holder != nil {
 		older = append(older, holder)
 	}
-	m.markReplaced(older, m.lastTask+1)
+	m.markReplaced(older, m.lastTaskID+1)
 	for _, t := range older {
 		if mustFinish(t) {
 			spec = proto.CloneOf(spec) // the command must stay as it is in the log

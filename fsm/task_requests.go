@@ -11,13 +11,13 @@ import (
 // immutable.
 type requestRecord struct {
 	id        string
-	number    uint64 // position in creation order; local to this master
+	localSeq  uint64 // position in creation order; local to this master
 	task      uint64
 	digest    uint64
 	createdAt int64
-	// creator is the number of the token that submitted the request. The task may have a different
+	// creatorToken is the number of the token that submitted the request. The task may have a different
 	// creator, or may have been trimmed.
-	creator uint64
+	creatorToken uint64
 	// queue is the queue whose idempotency window applies, even if the task moves or the queue is
 	// removed. If it is empty, the window is KeepRequestID.
 	queue string
@@ -56,11 +56,11 @@ func (m *Machine) registerRequestID(t *Task, spec *fsmpb.TaskSpec, creator uint6
 	if t.RequestID == "" {
 		return
 	}
-	r := &requestRecord{id: t.RequestID, task: t.ID, digest: spec.GetContentDigest(), createdAt: m.now, creator: creator}
+	r := &requestRecord{id: t.RequestID, task: t.ID, digest: spec.GetContentDigest(), createdAt: m.now, creatorToken: creator}
 	// The relay of a transactional outbox may resend a submit for almost KeepRequestID, whatever
 	// the task's queue, and then releases the request id itself. A queue's shorter window must
 	// therefore not apply to such an id.
-	needsFullDay := from.releasesRequests && m.requestWindow(t.Queue) <= KeepRequestID
+	needsFullDay := from.clientReleasesRequestIDs && m.requestWindow(t.Queue) <= KeepRequestID
 	if m.atLevel(feature.KeyWindows) && !needsFullDay {
 		r.queue = t.Queue
 	}
@@ -72,10 +72,10 @@ func (m *Machine) registerRequestID(t *Task, spec *fsmpb.TaskSpec, creator uint6
 func (m *Machine) allowRequestExpiry(t *Task) {
 	if r := m.requestOf(t); r != nil {
 		if m.isRequestExpired(r) {
-			m.dropRequest(r)
+			m.deleteRequestRecord(r)
 			return
 		}
-		m.requests.markExpirable(r, m.requestWindow(r.queue))
+		m.requests.scheduleKeyExpiry(r, m.requestWindow(r.queue))
 	}
 }
 
@@ -117,12 +117,12 @@ func (m *Machine) forgetRequests(c *fsmpb.ForgetRequests) Result {
 		m.forgetRequest(id)
 		result.Count++
 	}
-	result.Count += m.releaseBatches(c)
+	result.Count += m.releaseBatchRequestIDsAndResults(c)
 	return result
 }
 
 func (m *Machine) callerMayForget(r *requestRecord) bool {
-	if m.caller == nil || r.creator == m.caller.Number {
+	if m.caller == nil || r.creatorToken == m.caller.Number {
 		return true
 	}
 	t, _ := m.Task(r.task)
@@ -134,20 +134,20 @@ func (m *Machine) callerMayForget(r *requestRecord) bool {
 
 // forgetRequest drops a request id.
 func (m *Machine) forgetRequest(id string) {
-	m.budget--
-	m.dropRequest(m.requests.get(id))
+	m.workBudget--
+	m.deleteRequestRecord(m.requests.get(id))
 }
 
-func (m *Machine) dropRequest(r *requestRecord) {
+func (m *Machine) deleteRequestRecord(r *requestRecord) {
 	m.stopExpiry(r)
 	m.requests.remove(r)
 }
 
 // stopExpiry undoes allowRequestExpiry.
 func (m *Machine) stopExpiry(r *requestRecord) {
-	m.requests.unmarkExpirable(r)
+	m.requests.cancelKeyExpiry(r)
 	if !m.atLevel(feature.KeyWindows) {
-		m.setNameDue(dueRequest, r.id, r.expiry(KeepRequestID), 0)
+		m.setNamedDeadline(dueIdempotencyKeyExpiry, r.id, r.expiry(KeepRequestID), 0)
 	}
 }
 
@@ -162,7 +162,7 @@ func (m *Machine) expireRequests(limit int) {
 			return
 		}
 		for m.requests.nextDeadline() == at {
-			m.dropRequest(m.requests.nextToExpire())
+			m.deleteRequestRecord(m.requests.nextToExpire())
 			dropped++
 		}
 	}

@@ -22,7 +22,7 @@ func TestRequestIDsExpireInOrder(t *testing.T) {
 			var ids []uint64
 			for i := range 512 {
 				specs = append(specs, &fsmpb.TaskSpec{RequestId: name(instant, from-1-i), Retain: new(int64(1000 * Hour))})
-				ids = append(ids, w.m.lastTask+uint64(i)+1)
+				ids = append(ids, w.m.lastTaskID+uint64(i)+1)
 			}
 			w.apply(submitCmd(specs...))
 			w.apply(cancelCmd("", ids...))
@@ -49,7 +49,7 @@ func submitFinished(w *testMachine, queue string, n int) {
 	var specs []*fsmpb.TaskSpec
 	var ids []uint64
 	for i := range n {
-		ids = append(ids, w.m.lastTask+uint64(i)+1)
+		ids = append(ids, w.m.lastTaskID+uint64(i)+1)
 		specs = append(specs, &fsmpb.TaskSpec{Queue: queue, RequestId: fmt.Sprint(1_000_000 - ids[i]), Retain: new(int64(1000 * Hour))})
 	}
 	w.apply(submitCmd(specs...), cancelCmd("", ids...))
@@ -74,7 +74,7 @@ func TestShorterWindowExpiresInSteps(t *testing.T) {
 		submitFinished(w, "q", 30)
 	}
 	w.do(submitCmd(&fsmpb.TaskSpec{Delay: Hour}))
-	delayed := w.m.lastTask
+	delayed := w.m.lastTaskID
 	w.now += Hour
 	w.do(windowCmd("q", Minute))
 	packAll(w.m)

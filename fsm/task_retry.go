@@ -11,22 +11,22 @@ import (
 
 // retryOptions specifies how a task is retried.
 type retryOptions struct {
-	atOnce bool // do not wait for the task's parents
-	// held means that the task is a child task that must wait because of its group's concurrency
+	ignoreDependencies bool // do not wait for the task's parents
+	// waitsForGroupLimit means that the task is a child task that must wait because of its group's concurrency
 	// limit. It is used only at feature level 4.
-	held       bool
-	fromStep   string        // the first step to run again, or ""
-	dependents bool          // also retry the tasks that its failure has cancelled
-	change     *fsmpb.Change // may be nil
-	mover      uint64        // number of the token that requested the change
+	waitsForGroupLimit bool
+	fromStep           string        // the first step to run again, or ""
+	retryDependents    bool          // also retry the tasks that its failure has cancelled
+	change             *fsmpb.Change // may be nil
+	requesterToken     uint64        // number of the token that requested the change
 
-	callers map[uint64]*Task // archived callers of the task, by id
+	archivedAncestorsByID map[uint64]*Task // archived callers of the task, by id
 }
 
 // retry applies a Retry command, which starts the next generation of Dead and Cancelled tasks.
 func (m *Machine) retry(c *fsmpb.Retry) Result {
 	r := Result{Outcome: Accepted, Outcomes: make([]Outcome, len(c.GetTasks()))}
-	opts := retryOptions{atOnce: c.GetAtOnce(), dependents: c.GetDependents(), change: c.GetChange(), mover: m.callerToken()}
+	opts := retryOptions{ignoreDependencies: c.GetAtOnce(), retryDependents: c.GetDependents(), change: c.GetChange(), requesterToken: m.callerToken()}
 	if m.atLevel(feature.Workflows) {
 		opts.fromStep = c.GetFromStep()
 	}
@@ -66,9 +66,9 @@ func (m *Machine) retryOne(t *Task, opts retryOptions) Outcome {
 		return NotTerminal
 	case opts.fromStep != "" && !t.Steps().Has(opts.fromStep):
 		return NoStep
-	case !opts.atOnce && m.isAbandoned(t, opts.callers):
+	case !opts.ignoreDependencies && m.isAbandoned(t, opts.archivedAncestorsByID):
 		return Abandoned
-	case !opts.atOnce && m.parentBlockingRetry(t) != 0:
+	case !opts.ignoreDependencies && m.parentBlockingRetry(t) != 0:
 		return ParentFailed
 	}
 	if o := m.retryOutcomeWith(t, opts); o != Accepted && !(base.Mutated("W3") && o == UniqueKeyTaken) {
@@ -77,13 +77,13 @@ func (m *Machine) retryOne(t *Task, opts retryOptions) Outcome {
 	if !m.callerMayUseBlobs(record.NewBlobs(opts.change.GetPayloadBlob(), "", nil)) {
 		return NoBlob
 	}
-	opts.atOnce = opts.atOnce && !m.followsOlderVersion(t)
+	opts.ignoreDependencies = opts.ignoreDependencies && !m.followsOlderVersion(t)
 	m.retryTask(m.queueStates[t.Queue], t, opts)
 	if opts.change != nil {
 		retried, _ := m.tasks.Get(t.ID)
 		m.applyChange(retried, m.resolveKeepStartOption(opts.change, t))
 	}
-	if opts.dependents {
+	if opts.retryDependents {
 		m.dependencies.planRetry(t.ID)
 	}
 	return Accepted
@@ -125,7 +125,7 @@ func (m *Machine) retryOutcomeWith(t *Task, opts retryOptions) Outcome {
 	if !m.isUniqueKeyFree(t) {
 		return UniqueKeyTaken
 	}
-	return m.checkRetryOrMove(t, opts.change, opts.mover)
+	return m.checkRetryOrMove(t, opts.change, opts.requesterToken)
 }
 
 // wasCancelledWithParent reports whether t was cancelled before it started, because a parent did
@@ -149,9 +149,9 @@ func (m *Machine) waitForParentsAgain(t *Task) bool {
 		}
 		// If t was cancelled before it was notified of the parent's earlier outcome, it is still
 		// listed for that notification, which must not reach it now.
-		if children := m.dependencies.notifying[p.Task]; len(children) > 0 {
+		if children := m.dependencies.dependentsToNotifyByParent[p.Task]; len(children) > 0 {
 			if at, found := slices.BinarySearch(children, t.ID); found {
-				m.dependencies.notifying[p.Task] = slices.Delete(children, at, at+1)
+				m.dependencies.dependentsToNotifyByParent[p.Task] = slices.Delete(children, at, at+1)
 			}
 		}
 	}
@@ -164,22 +164,22 @@ func (m *Machine) waitForParentsAgain(t *Task) bool {
 // A task stays cancelled if another of its parents has failed, or if it cannot be retried. Bulk
 // retries of dead tasks run first, because they may retry that other parent.
 func (m *Machine) continueDependentRetries() {
-	for m.budget > 0 && len(m.deadLetters.retries) == 0 {
-		parent, after, ok := m.dependencies.retriedParents.Min()
+	for m.workBudget > 0 && len(m.deadLetters.retries) == 0 {
+		parent, after, ok := m.dependencies.retryCursorByParent.Min()
 		if !ok {
 			return
 		}
 		id := uint64(0)
-		for id = range m.dependencies.cancelled[parent].From(after + 1) {
+		for id = range m.dependencies.cancelledDependentsByParent[parent].From(after + 1) {
 			break
 		}
 		if id == 0 {
-			m.dependencies.retriedParents.Delete(parent)
+			m.dependencies.retryCursorByParent.Delete(parent)
 			continue
 		}
-		m.budget--
-		m.dependencies.retriedParents.Set(parent, id)
+		m.workBudget--
+		m.dependencies.retryCursorByParent.Set(parent, id)
 		t, _ := m.tasks.Get(id)
-		m.retryOne(t, retryOptions{dependents: true})
+		m.retryOne(t, retryOptions{retryDependents: true})
 	}
 }

@@ -12,24 +12,24 @@ import (
 //
 // full lists the ordered queues in which the bulk retry has skipped a task because the queue was
 // full. Their later tasks are skipped too, because they would overtake that task (S27).
-func (m *Machine) retryInBulk(t *Task, opts retryOptions, dead *fsmpb.DeadRetry, full *[]string) bool {
-	if m.resumesWithCaller(t, dead) {
-		m.budget--
-		return opts.change == nil || m.changeBeforeResume(t, opts)
+func (m *Machine) retryInBulk(t *Task, opts retryOptions, deadRetry *fsmpb.DeadRetry, fullQueues *[]string) bool {
+	if m.resumesWithCaller(t, deadRetry) {
+		m.workBudget--
+		return opts.change == nil || m.changeChildAwaitingRetry(t, opts)
 	}
 	name := destinationQueue(t, opts.change)
-	if slices.Contains(*full, name) {
+	if slices.Contains(*fullQueues, name) {
 		return false
 	}
 	o := m.retryOne(t, opts)
-	m.recordFullQueue(full, name, o)
+	m.recordFullQueue(fullQueues, name, o)
 	return o == Accepted
 }
 
-// changeBeforeResume applies a change to a finished child task that will be retried when its
+// changeChildAwaitingRetry applies a change to a finished child task that will be retried when its
 // calling workflow starts again. It reports whether the change was allowed. A full queue does not
 // prevent the change, because the child's retry then waits for capacity.
-func (m *Machine) changeBeforeResume(t *Task, opts retryOptions) bool {
+func (m *Machine) changeChildAwaitingRetry(t *Task, opts retryOptions) bool {
 	if o := m.retryOutcomeWith(t, opts); o != Accepted && o != QueueFull {
 		return false
 	}
@@ -55,7 +55,7 @@ func (m *Machine) recordFullQueue(full *[]string, queue string, o Outcome) {
 //
 // A sweep retries callers before their children. A retry of dead letters may reach a caller later,
 // so the callers that dead selects also count as retried.
-func (m *Machine) resumesWithCaller(t *Task, dead *fsmpb.DeadRetry) bool {
+func (m *Machine) resumesWithCaller(t *Task, deadRetry *fsmpb.DeadRetry) bool {
 	if !m.atLevel(feature.Cascades) || (t.State != Dead && t.State != Cancelled) || m.isAbandoned(t, nil) {
 		return false
 	}
@@ -64,9 +64,9 @@ func (m *Machine) resumesWithCaller(t *Task, dead *fsmpb.DeadRetry) bool {
 		if t.Unfinished() {
 			return t.Attempts == 0
 		}
-		if dead != nil && t.State == Dead && t.FinishedAt <= dead.Until {
+		if deadRetry != nil && t.State == Dead && t.FinishedAt <= deadRetry.Until {
 			key, _ := m.deadLetters.groupOfTask.Get(t.ID)
-			if g, _ := m.deadLetters.groups.Get(key); g.matches(key, dead.What) {
+			if g, _ := m.deadLetters.groups.Get(key); g.matches(key, deadRetry.What) {
 				return true
 			}
 		}

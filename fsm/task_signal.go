@@ -17,12 +17,12 @@ import (
 // it.
 func (m *Machine) signal(c *fsmpb.Signal) Result {
 	if !m.atLevel(feature.Workflows) {
-		return m.signalLevel3(c)
+		return m.signalBelowLevel4(c)
 	}
-	if r := m.findAskIdempotencyRecord(c); r != nil && m.tasks.Head(r.task) == nil {
-		return m.duplicateAskResult(r)
+	if r := m.findSignalIdempotencyRecord(c); r != nil && m.tasks.Head(r.task) == nil {
+		return m.duplicateSignalResult(r)
 	}
-	return m.signalTask(m.signalRecipient(c, m.signalPermission(c)), c)
+	return m.signalTask(m.signalRecipient(c, m.signalPermissionChecker(c)), c)
 }
 
 func (m *Machine) signalTask(id uint64, c *fsmpb.Signal) Result {
@@ -30,7 +30,7 @@ func (m *Machine) signalTask(id uint64, c *fsmpb.Signal) Result {
 	switch {
 	case t == nil:
 		return Result{Outcome: o}
-	case !m.signalPermission(c)(t):
+	case !m.signalPermissionChecker(c)(t):
 		return Result{Outcome: NotPermitted}
 	case hasSignal(t.Steps(), c.GetName(), c.GetRequestId()):
 		o = Duplicate
@@ -60,7 +60,7 @@ func (m *Machine) findRecipientByKey(c *fsmpb.Signal, permitted func(*Task) bool
 			older = append(older, p.Task)
 		}
 	}
-	for id := range m.uniqueKeys.olderVersions[key].From(0) {
+	for id := range m.uniqueKeys.formerHolderIDsByKey[key].From(0) {
 		if !m.searchIndex.HasFinished(id) {
 			older = append(older, id)
 		}
@@ -93,7 +93,7 @@ func (m *Machine) signalRecipient(c *fsmpb.Signal, permitted func(*Task) bool) u
 	case !m.atLevel(feature.VersionSignals) || base.Mutated("W7"):
 		return m.TaskOfUniqueKey(c.GetUniqueKey())
 	}
-	if r := m.findAskIdempotencyRecord(c); r != nil {
+	if r := m.findSignalIdempotencyRecord(c); r != nil {
 		return r.task
 	}
 	return m.findRecipientByKey(c, permitted)
@@ -127,25 +127,25 @@ func (m *Machine) requiresSignalRole(queue string) bool {
 func hasSignal(s *Steps, name, requestID string) bool {
 	return requestID != "" && slices.ContainsFunc(s.Done, func(d Step) bool {
 		if d.Kind == StepRestart {
-			return strings.Contains(d.RequestID, signalReceipt(name, requestID))
+			return strings.Contains(d.RequestID, signalDigest(name, requestID))
 		}
 		return d.RequestID == requestID && d.Name == name
 	})
 }
 
 const (
-	// maxReceipts is the number of received signals that a workflow still recognizes as duplicates
-	// after it has restarted and dropped its steps. It keeps a digest (signalReceipt) of each of
+	// maxSignalDigests is the number of received signals that a workflow still recognizes as duplicates
+	// after it has restarted and dropped its steps. It keeps a digest (signalDigest) of each of
 	// the newest ones.
-	maxReceipts  = 1000
-	receiptBytes = 24
+	maxSignalDigests  = 1000
+	signalDigestBytes = 24
 )
 
-// signalReceipt returns the digest by which a signal is still recognized after a restart has
+// signalDigest returns the digest by which a signal is still recognized after a restart has
 // dropped its step.
-func signalReceipt(name, requestID string) string {
+func signalDigest(name, requestID string) string {
 	sum := sha256.Sum256([]byte(name + "\x00" + requestID))
-	return hex.EncodeToString(sum[:receiptBytes/2])
+	return hex.EncodeToString(sum[:signalDigestBytes/2])
 }
 
 // signalStep returns the step of a signal, without its index. sender may be nil.
@@ -165,17 +165,17 @@ func (m *Machine) recordSignal(old *Task, c *fsmpb.Signal) Outcome {
 	case w != nil && m.canAddAwaitedSignal(s, step.Size()): // ignores max_bytes, because a full queue needs its signals in order to drain
 	case w != nil, !m.canAddEarlySignal(s, step.Size()):
 		return StepsFull
-	case limit != nil && uint64(q.liveBytes-q.targets.bytes)+uint64(step.Size()) > *limit:
+	case limit != nil && uint64(q.liveBytes-q.broadcastTargetBacklog.bytes)+uint64(step.Size()) > *limit:
 		return QueueFull
 	}
-	m.recordAsk(old, c)
+	m.storeSignalIdempotencyKey(old, c)
 	m.deliverSignal(old, step)
 	return Accepted
 }
 
 func (m *Machine) deliverSignal(old *Task, step Step) {
-	t, s := m.editForArrival(old)
-	m.recordArrival(s, step, s.FindWait(step.StepKey))
+	t, s := m.copyTaskForExternalStep(old)
+	m.recordExternalStep(s, step, s.FindWait(step.StepKey))
 	m.storeAndWakeIfNeeded(old, t)
 	m.emit(Event{Kind: StepRecorded, Task: t, Name: step.Name})
 }

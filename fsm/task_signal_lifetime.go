@@ -20,15 +20,15 @@ import (
 // submit.
 func (m *Machine) signalWithStart(c *fsmpb.Signal, spec *fsmpb.TaskSpec) Result {
 	specs := []*fsmpb.TaskSpec{spec}
-	m.cancelSweptVersions(specs)
-	if m.signalRecipient(c, m.signalPermission(c)) != 0 {
+	m.applyBulkCancelsBeforeReplace(specs)
+	if m.signalRecipient(c, m.signalPermissionChecker(c)) != 0 {
 		return m.signal(c)
 	}
 	queue, step := queueName(spec.GetQueue()), signalStep(c, m.caller)
 	if m.requiresSignalRole(queue) && !m.callerMay(rights.Signal, queue) {
 		return Result{Outcome: NotPermitted}
 	}
-	if q := m.queueStates[queue]; q != nil && !q.fitsLength(queueLength{1, m.specBytes(spec) + int64(step.Size())}) {
+	if q := m.queueStates[queue]; q != nil && !q.hasCapacityFor(queueLength{1, m.specBytes(spec) + int64(step.Size())}) {
 		return Result{Outcome: QueueFull, Outcomes: []Outcome{QueueFull}, IDs: []uint64{0}}
 	}
 	r := m.submit(&fsmpb.Submit{Tasks: specs})
@@ -41,7 +41,7 @@ func (m *Machine) signalWithStart(c *fsmpb.Signal, spec *fsmpb.TaskSpec) Result 
 	if r.Outcomes[0] != Accepted || t == nil || !t.Unfinished() {
 		return m.signalTask(r.IDs[0], c)
 	}
-	m.recordAsk(t, c)
+	m.storeSignalIdempotencyKey(t, c)
 	m.deliverSignal(t, step)
 	return r
 }
@@ -99,13 +99,13 @@ func (m *Machine) stopAbandonedChild(t *Task) {
 		sender != nil && restricted && !sender.May(rights.Signal, t.Queue):
 		m.cancelWithoutSignal(t, "its queue requires the role signal, and the token that called it is revoked or lacks that role")
 	case hasSignal(s, step.Name, step.RequestID):
-		m.updateNestedInSubtree(t)
+		m.updateOrderingExemptionInSubtree(t)
 	case !m.canAddCancelSignal(s, &step):
 		m.cancelWithoutSignal(t, "its history is full")
 	default:
 		m.deliverSignal(t, step)
 		t, _ = m.tasks.Get(t.ID)
-		m.updateNestedInSubtree(t)
+		m.updateOrderingExemptionInSubtree(t)
 	}
 }
 

@@ -29,13 +29,13 @@ func setRestartInput(t *Task, c *fsmpb.Change) {
 	}
 }
 
-// updateTaskClass updates t's HasSteps and HasBlobs, which restrict the sessions that may run it. t
+// updateRequiredWorkerFeatures updates t's HasSteps and HasBlobs, which restrict the sessions that may run it. t
 // must be a copy of the stored task.
 //
 // Only sessions that support steps get a task that has steps, because other sessions would run them
 // again. Signals alone do not count, because they may have been meant for another task. Likewise,
 // only sessions that support blobs get a task that needs blobs.
-func (q *queueState) updateTaskClass(t *Task) {
+func (q *queueState) updateRequiredWorkerFeatures(t *Task) {
 	if has := t.Steps().HasMoreThanSignals(); has != t.HasSteps || t.NeedsBlobs() != t.HasBlobs {
 		o := *t.Options
 		o.HasSteps, o.HasBlobs = has, t.NeedsBlobs()
@@ -48,7 +48,7 @@ func (q *queueState) updateTaskClass(t *Task) {
 // child tasks it was waiting for. t must be a copy of the stored task.
 func (m *Machine) finishHistory(q *queueState, t *Task) {
 	s := t.Steps()
-	m.abandonCalls(s.Calls)
+	m.enqueueChildCancellations(s.Calls)
 	switch {
 	case t.State == Succeeded && s.Len() > 0:
 		done := s.Done
@@ -57,7 +57,7 @@ func (m *Machine) finishHistory(q *queueState, t *Task) {
 		}
 		t.ReplaceSteps(done, nil)
 		if t.HasBlobs {
-			q.updateTaskClass(t)
+			q.updateRequiredWorkerFeatures(t)
 		}
 	case len(s.Waits)+len(s.Calls) == 0 && !s.Parked && s.Handler == (record.HandlerState{}):
 	case m.atLevel(feature.Workflows):
@@ -90,15 +90,15 @@ func (m *Machine) checkpoint(c *fsmpb.Checkpoint) Result {
 		return Result{Outcome: OtherToken}
 	}
 	if !m.atLevel(feature.Workflows) {
-		return m.checkpointLevel3(c)
+		return m.checkpointBelowLevel4(c)
 	}
 	outcomes := make([]Outcome, len(c.GetItems()))
 	for i, it := range c.GetItems() {
-		t, o := m.checkFence(attemptReport{worker: c.GetWorker(), boot: c.GetBoot(), task: it.GetTask(), fence: it.GetFence()})
+		t, o := m.checkFence(attemptReport{workerID: c.GetWorker(), workerBootID: c.GetBoot(), task: it.GetTask(), fence: it.GetFence()})
 		starts := len(it.GetStart()) > 0 || it.GetDeferral() != nil
 		switch {
 		case it.GetResume() || it.GetHandler() != nil:
-			o = m.applyHandlerReport(t, o, it)
+			o = m.updateSuspendedHandlerState(t, o, it)
 		case o == Accepted && starts:
 			o = m.startWaitsWhileRunning(t, it)
 		case o == Accepted:
@@ -132,20 +132,20 @@ func (m *Machine) recordStep(old *Task, c *fsmpb.StepDone) Outcome {
 		return o
 	}
 	use := m.historyUsage(steps)
-	if use.steps >= MaxSteps+stepLimitMargin || use.bytes > m.historyByteLimit() {
+	if use.stepCount >= MaxSteps+stepLimitMargin || use.chargedBytes > m.historyByteLimit() {
 		return StepsFull
 	}
 	switch {
 	case !m.blobs.attemptOwns(old, s.Blob):
 		return NoBlob
-	case steps.BlobBytes()-steps.Published().Large > MaxStepBlobs+stepBlobSlack:
+	case steps.BlobBytes()-steps.Published().Large > MaxStepBlobs+maxStepBlobOverrunBytes:
 		return StepsFull
 	}
 	s.Ends = concurrentStepStart(steps, &s, c.GetConcurrentFailures())
 	q, t := m.queueStates[old.Queue], *old
-	mustBundle := use.inline > maxInlineHistoryBytes
+	mustBundle := use.bytesWithInlineResults > maxInlineHistoryBytes
 	if mustBundle {
-		if ok := m.bundleToFitStep(&t); !ok {
+		if ok := m.moveStepResultsToBlob(&t); !ok {
 			return StepsFull
 		}
 	}
@@ -154,7 +154,7 @@ func (m *Machine) recordStep(old *Task, c *fsmpb.StepDone) Outcome {
 		t.Failures = 0
 	}
 	t.EditSteps().Add(s)
-	q.updateTaskClass(&t)
+	q.updateRequiredWorkerFeatures(&t)
 	m.put(q, old, &t)
 	recorded := Event{Kind: StepRecorded, Task: &t, Fence: s.Fence, Name: s.Name}
 	if c.GetElapsed() > 0 {
@@ -164,7 +164,7 @@ func (m *Machine) recordStep(old *Task, c *fsmpb.StepDone) Outcome {
 	// The results have moved into a new blob. Make space for it in the same way as for a blob that
 	// the attempt uploads.
 	if mustBundle {
-		m.evictUntilFits(t.Queue, 0, m.blobs.fitsShareWithReserve)
+		m.evictUntilFits(t.Queue, 0, m.blobs.fitsLimitForRunningTasks)
 	}
 	return Accepted
 }

@@ -13,21 +13,21 @@ import (
 
 // The limits on the number and the total size of a workflow's steps below feature level 4.
 const (
-	maxStepsLevel3     = 1000
-	maxStepBytesLevel3 = 1 << 20
+	maxStepsBelowLevel4     = 1000
+	maxStepBytesBelowLevel4 = 1 << 20
 )
 
-func canAddStepLevel3(s *Steps, size int) bool {
-	return len(s.Done) < maxStepsLevel3 && s.Size()+size <= maxStepBytesLevel3
+func canAddStepBelowLevel4(s *Steps, size int) bool {
+	return len(s.Done) < maxStepsBelowLevel4 && s.Size()+size <= maxStepBytesBelowLevel4
 }
 
-func (m *Machine) checkpointLevel3(c *fsmpb.Checkpoint) Result {
+func (m *Machine) checkpointBelowLevel4(c *fsmpb.Checkpoint) Result {
 	outcomes := make([]Outcome, len(c.GetItems()))
 	for i, it := range c.GetItems() {
-		t, o := m.checkFence(attemptReport{worker: c.GetWorker(), boot: c.GetBoot(), task: it.GetTask(), fence: it.GetFence()})
+		t, o := m.checkFence(attemptReport{workerID: c.GetWorker(), workerBootID: c.GetBoot(), task: it.GetTask(), fence: it.GetFence()})
 		switch o {
 		case Accepted:
-			o = m.recordStepLevel3(t, it)
+			o = m.recordStepBelowLevel4(t, it)
 		case Conflict: // the worker has already completed, failed or released the attempt
 			o = staleOutcome(t)
 		}
@@ -36,7 +36,7 @@ func (m *Machine) checkpointLevel3(c *fsmpb.Checkpoint) Result {
 	return Result{Outcome: Accepted, Outcomes: outcomes}
 }
 
-func (m *Machine) recordStepLevel3(old *Task, c *fsmpb.StepDone) Outcome {
+func (m *Machine) recordStepBelowLevel4(old *Task, c *fsmpb.StepDone) Outcome {
 	step := Step{
 		StepKey: StepKey{Kind: StepRun, Name: c.GetName()},
 		Result:  c.GetResult(), ContentType: c.GetContentType(), At: m.now, Fence: c.GetFence(),
@@ -44,7 +44,7 @@ func (m *Machine) recordStepLevel3(old *Task, c *fsmpb.StepDone) Outcome {
 	if o := compareStep(old.Steps(), &step); o != Accepted {
 		return o
 	}
-	if !canAddStepLevel3(old.Steps(), step.Size()) {
+	if !canAddStepBelowLevel4(old.Steps(), step.Size()) {
 		return StepsFull
 	}
 	q := m.queueStates[old.Queue]
@@ -52,24 +52,24 @@ func (m *Machine) recordStepLevel3(old *Task, c *fsmpb.StepDone) Outcome {
 	t.Crashes = 0
 	t.SoloCrashes = 0
 	t.EditSteps().Add(step)
-	q.updateTaskClass(&t)
+	q.updateRequiredWorkerFeatures(&t)
 	m.put(q, old, &t)
 	m.emit(Event{Kind: StepRecorded, Task: &t, Fence: step.Fence, Name: step.Name})
 	return Accepted
 }
 
-func (m *Machine) endWithoutSuccessLevel3(q *queueState, t *Task, c *fsmpb.Failure) {
+func (m *Machine) failOrSuspendBelowLevel4(q *queueState, t *Task, c *fsmpb.Failure) {
 	if c.GetPark() != nil {
-		m.parkLevel3(q, t, c.GetDigest(), c.GetPark())
+		m.suspendBelowLevel4(q, t, c.GetDigest(), c.GetPark())
 	} else {
 		m.failAttempt(q, t, reportedFailure(c))
 	}
 }
 
-// parkLevel3 finishes an attempt and suspends its task for one wait. If the awaited step has
+// suspendBelowLevel4 finishes an attempt and suspends its task for one wait. If the awaited step has
 // already arrived, it requeues the task.
-func (m *Machine) parkLevel3(q *queueState, old *Task, digest uint64, p *fsmpb.Park) {
-	if !canAddStepLevel3(old.Steps(), 0) {
+func (m *Machine) suspendBelowLevel4(q *queueState, old *Task, digest uint64, p *fsmpb.Park) {
+	if !canAddStepBelowLevel4(old.Steps(), 0) {
 		m.failForFullHistory(q, old, digest)
 		return
 	}
@@ -83,21 +83,21 @@ func (m *Machine) parkLevel3(q *queueState, old *Task, digest uint64, p *fsmpb.P
 		m.requeue(q, old, &t, CauseParked)
 		return
 	case p.GetCall() != nil:
-		m.lastTask++
-		w.Task = m.lastTask
+		m.lastTaskID++
+		w.Task = m.lastTaskID
 	case p.GetPatience() > 0 || w.Kind != StepSignal:
 		w.Until = base.AddTime(m.now, max(p.GetPatience(), 0))
 	}
 	s.AddWaits([]*Wait{w})
 	m.suspendTask(q, old, &t)
 	if w.Task != 0 {
-		m.createTaskWithID(w.Task, childSpec(p), &taskOrigin{predecessorID: t.ID, creator: t.Maker, fallbackQueue: q})
+		m.createTaskWithID(w.Task, childSpec(p), &taskOrigin{predecessorID: t.ID, creatorToken: t.Maker, fallbackQueue: q})
 	}
 }
 
-// closeCallLevel3 records the result or error of a finished child task in its caller's steps.
+// recordChildOutcomeBelowLevel4 records the result or error of a finished child task in its caller's steps.
 // Unlike at later feature levels, child is never nil.
-func (m *Machine) closeCallLevel3(s *Steps, w *Wait, child *Task) {
+func (m *Machine) recordChildOutcomeBelowLevel4(s *Steps, w *Wait, child *Task) {
 	step := Step{StepKey: w.StepKey, Task: w.Task}
 	switch {
 	case child.State != Succeeded:
@@ -108,12 +108,12 @@ func (m *Machine) closeCallLevel3(s *Steps, w *Wait, child *Task) {
 	default:
 		step.Error = ErrorTooLarge
 	}
-	m.recordArrival(s, step, w)
+	m.recordExternalStep(s, step, w)
 }
 
-// signalLevel3 applies a Signal command below feature level 4. It does not check permissions,
+// signalBelowLevel4 applies a Signal command below feature level 4. It does not check permissions,
 // because at those levels only package rpc checks them.
-func (m *Machine) signalLevel3(c *fsmpb.Signal) Result {
+func (m *Machine) signalBelowLevel4(c *fsmpb.Signal) Result {
 	t, o := m.findTask(c.GetTask())
 	switch {
 	case t == nil:
@@ -122,27 +122,27 @@ func (m *Machine) signalLevel3(c *fsmpb.Signal) Result {
 	case t.Broadcast() != nil:
 		o = NoHandler
 	default:
-		o = m.recordSignalLevel3(t, c)
+		o = m.recordSignalBelowLevel4(t, c)
 	}
 	return Result{Outcome: o}
 }
 
-func (m *Machine) recordSignalLevel3(t *Task, c *fsmpb.Signal) Outcome {
+func (m *Machine) recordSignalBelowLevel4(t *Task, c *fsmpb.Signal) Outcome {
 	s := t.Steps()
 	step := Step{StepKey: StepKey{Kind: StepSignal, Name: c.GetName()}, Result: c.GetPayload(), ContentType: c.GetContentType()}
 	if o := compareStep(s, &step); o != Accepted {
 		return o
 	}
-	if s.FindWait(step.StepKey) == nil && !canAddStepLevel3(s, step.Size()) {
+	if s.FindWait(step.StepKey) == nil && !canAddStepBelowLevel4(s, step.Size()) {
 		return StepsFull
 	}
 	m.deliverSignal(t, step)
 	return Accepted
 }
 
-// prepareStepsLevel3 drops all failures and timeouts from the history of a task that is retried.
-func prepareStepsLevel3(q *queueState, t *Task) {
+// dropFailedStepsBelowLevel4 drops all failures and timeouts from the history of a task that is retried.
+func dropFailedStepsBelowLevel4(q *queueState, t *Task) {
 	failed := func(s Step) bool { return s.Error != "" }
 	t.ReplaceSteps(slices.DeleteFunc(slices.Clone(t.Steps().Done), failed), nil)
-	q.updateTaskClass(t)
+	q.updateRequiredWorkerFeatures(t)
 }

@@ -26,7 +26,7 @@ func (m *Machine) prepareStepsForRetry(q *queueState, t *Task, from string) {
 		return
 	}
 	if !m.atLevel(feature.Workflows) {
-		prepareStepsLevel3(q, t)
+		dropFailedStepsBelowLevel4(q, t)
 		return
 	}
 	if base.Mutated("S25") && t.IsChild() {
@@ -37,13 +37,13 @@ func (m *Machine) prepareStepsForRetry(q *queueState, t *Task, from string) {
 	}
 	s = t.ReplaceSteps(m.withoutUnhandledFailures(t.Steps()))
 	if len(s.Calls) > 0 && !m.atLevel(feature.Cascades) {
-		m.childTasks.work = append(m.childTasks.work, childTaskAction{actionResumeCalls, t.ID})
+		m.childTasks.pendingActions = append(m.childTasks.pendingActions, childTaskAction{actionRetryChildren, t.ID})
 	}
 	// Let the replay publish the last values again. Only steps that the handler recorded or waited
 	// for are considered, because it may never have seen the rest, such as signals that arrived
 	// early.
 	t.RepublishAfter(func(d *Step) bool { return d.Fence != 0 || d.Ends != nil })
-	q.updateTaskClass(t)
+	q.updateRequiredWorkerFeatures(t)
 }
 
 // withoutUnhandledFailures returns the history that a retry starts with. done holds the steps
@@ -57,7 +57,7 @@ func (m *Machine) withoutUnhandledFailures(s *Steps) (done []Step, calls []*Wait
 	calls = slices.Clone(s.Calls)
 	effects, tries := findLatestEffects(s), failingSteps(s)
 	for name, last := range tries { // order-free: each name is decided independently
-		if effects.anyFollows(s, last) {
+		if effects.anyStartedAfterStep(s, last) {
 			delete(tries, name)
 		}
 	}
@@ -67,10 +67,10 @@ func (m *Machine) withoutUnhandledFailures(s *Steps) (done []Step, calls []*Wait
 		case (d.Kind == StepFailure || d.Kind == StepBackoff) && failing:
 			continue
 		case d.Error == "" || d.Fence != 0:
-		case d.Kind != StepCall && !effects.anyFollows(s, i):
+		case d.Kind != StepCall && !effects.anyStartedAfterStep(s, i):
 			continue
 		case d.Kind == StepCall:
-			if _, ok := m.tasks.Get(d.Task); ok && !effects.anyFollows(s, i) {
+			if _, ok := m.tasks.Get(d.Task); ok && !effects.anyStartedAfterStep(s, i) {
 				calls = append(calls, cmp.Or(d.Ends, &Wait{StepKey: d.StepKey, Since: d.At, Task: d.Task}))
 				continue
 			}
@@ -79,7 +79,7 @@ func (m *Machine) withoutUnhandledFailures(s *Steps) (done []Step, calls []*Wait
 	}
 	renumberSignals(done)
 	slices.SortFunc(calls, func(a, b *Wait) int { return cmp.Compare(a.Task, b.Task) })
-	unifyGroupLimits(nil, calls)
+	unifyChildConcurrencyLimits(nil, calls)
 	return done, calls
 }
 
@@ -102,7 +102,7 @@ func (m *Machine) isAbandoned(t *Task, archived map[uint64]*Task) bool {
 		// retried (S28).
 		case caller.IsReplaced() && m.atLevel(feature.Cascades):
 			return true
-		case caller.Steps().FindCall(t.ID) == nil && !m.childTasks.unhandledCalls.lookup(caller.Steps())[t.ID]:
+		case caller.Steps().FindCall(t.ID) == nil && !m.childTasks.retryableChildrenCache.lookup(caller.Steps())[t.ID]:
 			return true
 		}
 		t = caller
@@ -110,24 +110,24 @@ func (m *Machine) isAbandoned(t *Task, archived map[uint64]*Task) bool {
 	return false
 }
 
-// unhandledCallCache caches the failed children that a retry of one caller would resume, so that a
+// unhandledChildFailureCache caches the failed children that a retry of one caller would resume, so that a
 // bulk retry of many children does not scan the caller's steps for each of them.
-type unhandledCallCache struct {
-	steps *Steps
-	tasks map[uint64]bool
+type unhandledChildFailureCache struct {
+	steps          *Steps
+	failedChildIDs map[uint64]bool
 }
 
-func (u *unhandledCallCache) lookup(s *Steps) map[uint64]bool {
+func (u *unhandledChildFailureCache) lookup(s *Steps) map[uint64]bool {
 	if u.steps != s {
-		u.steps, u.tasks = s, make(map[uint64]bool)
+		u.steps, u.failedChildIDs = s, make(map[uint64]bool)
 		effects := findLatestEffects(s)
 		for i := range s.Done {
-			if d := &s.Done[i]; d.Kind == StepCall && d.Error != "" && d.Fence == 0 && !effects.anyFollows(s, i) {
-				u.tasks[d.Task] = true
+			if d := &s.Done[i]; d.Kind == StepCall && d.Error != "" && d.Fence == 0 && !effects.anyStartedAfterStep(s, i) {
+				u.failedChildIDs[d.Task] = true
 			}
 		}
 	}
-	return u.tasks
+	return u.failedChildIDs
 }
 
 // failingSteps maps the name of each step that has failed and never succeeded to the position of
@@ -163,21 +163,21 @@ func concurrentStepStart(s *Steps, step *Step, n uint32) (began *Wait) {
 // child task or the answer to a signal. Starts can be compared by fencing token, by time or by
 // position in the history, so it holds the latest start by each of these measures.
 type latestEffects struct {
-	byFence, byTime, byPosition record.StartPoint
+	latestByFence, latestByTime, latestByPosition record.StartPoint
 }
 
 func findLatestEffects(s *Steps) latestEffects {
 	none := record.StartPoint{Position: -1}
 	e := latestEffects{none, none, none}
 	consider := func(a record.StartPoint) {
-		if a.Fence > e.byFence.Fence {
-			e.byFence = a
+		if a.Fence > e.latestByFence.Fence {
+			e.latestByFence = a
 		}
-		if a.Position > e.byPosition.Position {
-			e.byPosition = a
+		if a.Position > e.latestByPosition.Position {
+			e.latestByPosition = a
 		}
-		if a.Position < 0 && a.At > e.byTime.At {
-			e.byTime = a
+		if a.Position < 0 && a.At > e.latestByTime.At {
+			e.latestByTime = a
 		}
 	}
 	// tried holds the names of the steps seen so far. A step that ran several times counts as
@@ -198,10 +198,10 @@ func findLatestEffects(s *Steps) latestEffects {
 	return e
 }
 
-// anyFollows reports whether the workflow started an operation with a side effect after the step at
+// anyStartedAfterStep reports whether the workflow started an operation with a side effect after the step at
 // position i.
-func (e *latestEffects) anyFollows(s *Steps, i int) bool {
-	return e.byFence.Follows(s, i) || e.byTime.Follows(s, i) || e.byPosition.Follows(s, i)
+func (e *latestEffects) anyStartedAfterStep(s *Steps, i int) bool {
+	return e.latestByFence.Follows(s, i) || e.latestByTime.Follows(s, i) || e.latestByPosition.Follows(s, i)
 }
 
 // restartWorkflow finishes an attempt whose handler restarts with a new input and without its
@@ -225,12 +225,12 @@ func (m *Machine) restartWorkflow(q *queueState, old *Task, digest uint64, c *fs
 			d.Ends = nil
 			done = append(done, d)
 		case d.RequestID != "":
-			receipts = append(receipts, signalReceipt(d.Name, d.RequestID)...)
+			receipts = append(receipts, signalDigest(d.Name, d.RequestID)...)
 		}
 	}
-	done[0].RequestID = string(receipts[max(len(receipts)-maxReceipts*receiptBytes, 0):])
+	done[0].RequestID = string(receipts[max(len(receipts)-maxSignalDigests*signalDigestBytes, 0):])
 	renumberSignals(done)
-	m.abandonCalls(old.Steps().Calls)
+	m.enqueueChildCancellations(old.Steps().Calls)
 	t := *old
 	t.EndAttempt(EndedAttempt{Cause: CauseParked, Verb: VerbFail, Digest: digest, At: m.now})
 	t.SetResult(&record.NoResultFields, "")
@@ -238,6 +238,6 @@ func (m *Machine) restartWorkflow(q *queueState, old *Task, digest uint64, c *fs
 	t.Crashes = 0
 	t.SoloCrashes = 0
 	t.ReplaceSteps(done, nil).Round++
-	q.updateTaskClass(&t)
+	q.updateRequiredWorkerFeatures(&t)
 	m.requeueAfter(q, old, &t, 0, CauseParked) // requeue at the back, so that a restart loop cannot starve other tasks
 }

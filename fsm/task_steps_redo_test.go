@@ -34,8 +34,8 @@ func TestRetryResumesTheChildTask(t *testing.T) {
 			w.wantHistory(payment, "charge")
 			w.succeed(payment, "paid")
 			w.wantHistory(order, "pay")
-			if w.m.lastTask != payment {
-				t.Errorf("there are %d tasks, want the same two", w.m.lastTask)
+			if w.m.lastTaskID != payment {
+				t.Errorf("there are %d tasks, want the same two", w.m.lastTaskID)
 			}
 		})
 	}
@@ -130,12 +130,12 @@ func TestRestartRemembersRequestIDs(t *testing.T) {
 	send := func(name string, n int) Outcome {
 		return w.do(signalCmd(&fsmpb.Signal{Task: id, Name: name, RequestId: fmt.Sprint("hook-", n)})).Outcome
 	}
-	for n := range maxReceipts + 1 {
+	for n := range maxSignalDigests + 1 {
 		send("paid", n)
 		w.do(failCmd("w01", &fsmpb.Failure{Task: id, Fence: w.startAttempt(id), Restart: &fsmpb.Restart{Received: []*fsmpb.Amount{{Name: "paid", Amount: 1}}}}))
 	}
 	w.wantHistory(id, "")
-	got := []Outcome{send("paid", 1), send("paid", maxReceipts), send("sent", 1), send("paid", 0)}
+	got := []Outcome{send("paid", 1), send("paid", maxSignalDigests), send("sent", 1), send("paid", 0)}
 	if want := []Outcome{Duplicate, Duplicate, Accepted, Accepted}; !slices.Equal(got, want) {
 		t.Errorf("the repeats: %v, want %v", got, want)
 	}

@@ -20,32 +20,32 @@ func (m *Machine) submit(c *fsmpb.Submit) Result {
 	if c.Batch != nil {
 		return m.submitBatch(c, r)
 	}
-	m.cancelSweptVersions(specs)
-	order := orderWithinCall(specs, &r)
+	m.applyBulkCancelsBeforeReplace(specs)
+	order := sortSpecsByDependencies(specs, &r)
 	if r.Outcome == Accepted {
-		r.Outcome = m.missingBlobsOutcome(m.checkSubmit(specs, order, &r, &admissionCheck{m: m}), specs, nil)
+		r.Outcome = m.rejectIfBlobsCanNeverFit(m.checkSubmit(specs, order, &r, &admissionCheck{m: m}), specs, nil)
 	}
 	if r.Outcome != Accepted {
 		return r
 	}
-	from := &taskOrigin{idsInSubmit: r.IDs, creator: firstSet(c.Maker, nil, m.callerToken()), releasesRequests: c.GetUntil() != 0}
+	from := &taskOrigin{idsInSubmit: r.IDs, creatorToken: firstSet(c.Maker, nil, m.callerToken()), clientReleasesRequestIDs: c.GetUntil() != 0}
 	// The tasks are copies of archived child tasks. They join their group's concurrency limit, like
 	// children that are retried after their caller has continued without them.
 	if f := c.FanOut; f != nil && m.wasIssued(f.Caller) {
 		from.predecessorID = f.Caller
-		from.called = true
+		from.isChildTask = true
 		from.depth = 1
 		from.fanOut = record.NewFanOut(f.Group, f.Limit)
 	}
-	m.createAll(specs, order, &r, from)
+	m.createSubmittedTasks(specs, order, &r, from)
 	return r
 }
 
-// createAll adds the tasks in the given order, or in the order of specs if order is nil, and stores
+// createSubmittedTasks adds the tasks in the given order, or in the order of specs if order is nil, and stores
 // their ids in r. Of several tasks with the same unique key only the first is created, even if it
 // is a broadcast that finishes immediately, because checkSubmit has counted only one. The later
 // specs may replace that task.
-func (m *Machine) createAll(specs []*fsmpb.TaskSpec, order []int, r *Result, from *taskOrigin) {
+func (m *Machine) createSubmittedTasks(specs []*fsmpb.TaskSpec, order []int, r *Result, from *taskOrigin) {
 	var created map[string]uint64 // unique key → task
 	for n := range specs {
 		i := n
@@ -74,7 +74,7 @@ func (m *Machine) createAll(specs []*fsmpb.TaskSpec, order []int, r *Result, fro
 				continue
 			}
 		}
-		from.held = m.childTasks.isFanOutFull(from.predecessorID, from.fanOut)
+		from.waitsForGroupLimit = m.childTasks.isFanOutFull(from.predecessorID, from.fanOut)
 		r.Outcomes[i], r.IDs[i] = Accepted, m.createTask(spec, from)
 		if key := spec.GetUniqueKey(); key != "" && len(specs) > 1 {
 			if created == nil {
@@ -90,21 +90,21 @@ func (m *Machine) createAll(specs []*fsmpb.TaskSpec, order []int, r *Result, fro
 func (m *Machine) submitBatch(c *fsmpb.Submit, r Result) Result {
 	specs := c.GetTasks()
 	if b := m.batchByRequestID(c.Batch.GetRequestId()); b != nil {
-		if b.rec.committedAt == 0 || b.rec.digest != c.Batch.GetContentDigest() || b.rec.total != uint64(len(specs)) {
+		if b.rec.committedAt == 0 || b.rec.digest != c.Batch.GetContentDigest() || b.rec.taskCount != uint64(len(specs)) {
 			return Result{Outcome: RequestIDConflict, Batch: b.rec.id}
 		}
 		for i := range r.IDs {
-			r.Outcomes[i], r.IDs[i] = Existing, b.rec.first+uint64(i)
+			r.Outcomes[i], r.IDs[i] = Existing, b.rec.firstTaskID+uint64(i)
 		}
 		r.Outcome = Existing
 		r.Batch = b.rec.id
-		r.Count = b.rec.total
+		r.Count = b.rec.taskCount
 		return r
 	}
 	for _, spec := range specs {
 		spec.RequestId = ""
 	}
-	if orderWithinCall(specs, &r) != nil || r.Outcome == DependencyCycle {
+	if sortSpecsByDependencies(specs, &r) != nil || r.Outcome == DependencyCycle {
 		if cycle := m.findCycleWithKeyOrder(len(specs), func(i int) *fsmpb.TaskSpec { return specs[i] }); cycle != nil {
 			r.Outcome, r.IDs = DependencyCycle, cycle
 		}
@@ -117,7 +117,7 @@ func (m *Machine) submitBatch(c *fsmpb.Submit, r Result) Result {
 		r.Outcome = m.admitBatch(c.Batch)
 	// The submit will be rejected, so it must not call admitBatch, which may evict another batch.
 	case NoBlob:
-		r.Outcome = m.missingBlobsOutcome(NoBlob, specs, nil)
+		r.Outcome = m.rejectIfBlobsCanNeverFit(NoBlob, specs, nil)
 		if o := m.checkCallbackQueues(c.Batch.GetFollowUp(), c.Batch.GetOnSuccess()); o != Accepted {
 			r.Outcome = o
 		}
@@ -139,9 +139,9 @@ func (m *Machine) submitBatch(c *fsmpb.Submit, r Result) Result {
 	}
 	m.commitStagedTasks(b, c.Batch.GetContentDigest())
 	for i := range r.IDs {
-		r.Outcomes[i], r.IDs[i] = Accepted, b.rec.first+uint64(i)
+		r.Outcomes[i], r.IDs[i] = Accepted, b.rec.firstTaskID+uint64(i)
 	}
-	r.Batch, r.Count = b.rec.id, b.rec.total
+	r.Batch, r.Count = b.rec.id, b.rec.taskCount
 	return r
 }
 
@@ -183,7 +183,7 @@ func (m *Machine) checkSubmit(specs []*fsmpb.TaskSpec, order []int, r *Result, a
 		if id := spec.GetRequestId(); id != "" {
 			digest, seen := newIDs[id]
 			if req := m.requests.get(id); req != nil {
-				if !m.callerMaySee(req.task, req.creator) {
+				if !m.callerMaySee(req.task, req.creatorToken) {
 					r.Outcomes[i], outcome = KeyTaken, KeyTaken
 					continue
 				}
@@ -230,8 +230,8 @@ func (m *Machine) hasUnexpiredRequest(id string) bool {
 
 // createTask creates the task of a spec with the next id, and returns that id.
 func (m *Machine) createTask(spec *fsmpb.TaskSpec, from *taskOrigin) uint64 {
-	m.lastTask++
-	id := m.lastTask
+	m.lastTaskID++
+	id := m.lastTaskID
 	m.createTaskWithID(id, spec, from)
 	return id
 }
@@ -247,10 +247,10 @@ func (m *Machine) createTaskWithID(id uint64, spec *fsmpb.TaskSpec, from *taskOr
 		q = m.ensureQueue(queueName(spec.GetQueue()))
 	}
 	t := m.buildTask(id, spec, q, from)
-	t.Options = q.internOptions(m.resolveOptions(spec, q.rec, from.creator))
-	m.keyExtras.Add(t.Extras)
-	m.editQueue(q).submitted++
-	m.countUnnamed(q, 1, 0)
+	t.Options = q.internOptions(m.resolveOptions(spec, q.rec, from.creatorToken))
+	m.sharedExtrasByConcurrencyKey.Add(t.Extras)
+	m.editQueue(q).submittedCount++
+	m.addToUnnamedQueueTotals(q, 1, 0)
 	if q.rec.idleSince != 0 {
 		m.setIdleSince(q, 0)
 	}

@@ -41,52 +41,52 @@ type Sweep struct {
 // sweepRecord is the stored state of a sweep. It may be changed in place during the epoch that
 // created it.
 type sweepRecord struct {
-	epoch  uint64
-	id     uint64
-	filter *fsmpb.TaskFilter
+	snapshotEpoch uint64
+	id            uint64
+	filter        *fsmpb.TaskFilter
 
-	action     SweepAction
-	change     *fsmpb.Change // may be nil
-	dependents bool
-	mover      uint64 // number of the token that requested the change
+	action          SweepAction
+	change          *fsmpb.Change // may be nil
+	retryDependents bool
+	requesterToken  uint64 // number of the token that requested the change
 	// fullQueues lists the ordered queues in which a retry was skipped because the queue was full.
 	// Their later tasks are skipped too.
 	fullQueues []string
 
-	reason                    string
-	startedAt, finishedAt     int64
-	matched, cancelled, ended uint64
+	reason                                   string
+	startedAt, finishedAt                    int64
+	matchedCount, appliedCount, skippedCount uint64
 
-	remaining *index.IDSet // ids of the tasks that are still to be handled
+	remainingTaskIDs *index.IDSet // ids of the tasks that are still to be handled
 }
 
-// sweep applies a Sweep command. It fixes the set of matching tasks, and starts to process them.
-func (m *Machine) sweep(c *fsmpb.Sweep) Result {
+// startSweep applies a Sweep command. It fixes the set of matching tasks, and starts to process them.
+func (m *Machine) startSweep(c *fsmpb.Sweep) Result {
 	s := m.buildQuery(c.GetWhat())
 	if len(c.GetWhat().GetStates()) == 0 {
 		s.StatesBefore(Succeeded)
 	}
 	remaining := s.IDs()
 	rec := &sweepRecord{
-		epoch: m.sweeps.epoch, id: m.sweeps.lastID + 1, filter: c.GetWhat(), reason: Clip(c.GetReason(), MaxError),
-		startedAt: m.now, matched: uint64(remaining.Len()), remaining: remaining,
-		action: SweepAction(c.GetAction()), change: c.GetChange(), dependents: c.GetDependents(),
+		snapshotEpoch: m.sweeps.snapshotEpoch, id: m.sweeps.lastID + 1, filter: c.GetWhat(), reason: Clip(c.GetReason(), MaxError),
+		startedAt: m.now, matchedCount: uint64(remaining.Len()), remainingTaskIDs: remaining,
+		action: SweepAction(c.GetAction()), change: c.GetChange(), retryDependents: c.GetDependents(),
 	}
 	if len(m.activeSweeps(m.isPrioritySweep(rec))) >= MaxSweeps {
 		return Result{Outcome: SweepsFull}
 	}
 	m.sweeps.lastID++
 	if rec.change != nil && m.atLevel(feature.TrustedMoves) {
-		rec.mover = m.callerToken()
+		rec.requesterToken = m.callerToken()
 	}
 	if rec.reason == "" && rec.action == SweepCancel {
 		rec.reason = ReasonCancelled
 	}
 	m.sweeps.records.Set(rec.id, rec)
-	m.sweeps.active = append(m.sweeps.active, rec.id)
+	m.sweeps.unfinishedIDs = append(m.sweeps.unfinishedIDs, rec.id)
 	m.emit(Event{Kind: SweepStarted})
 	m.continueSweeps()
-	return Result{Outcome: Accepted, IDs: []uint64{rec.id}, Count: rec.matched}
+	return Result{Outcome: Accepted, IDs: []uint64{rec.id}, Count: rec.matchedCount}
 }
 
 // isPrioritySweep reports whether a sweep is a small cancellation, which runs before other sweeps
@@ -94,13 +94,13 @@ func (m *Machine) sweep(c *fsmpb.Sweep) Result {
 // application that cancels by a filter. This gives no unfair advantage, because a client could
 // cancel the same number of tasks by id without waiting for any sweep.
 func (m *Machine) isPrioritySweep(rec *sweepRecord) bool {
-	return m.atLevel(feature.FairLimits) && rec.action == SweepCancel && rec.matched <= MaxBatch
+	return m.atLevel(feature.FairLimits) && rec.action == SweepCancel && rec.matchedCount <= MaxBatch
 }
 
 // activeSweeps returns the ids of the unfinished sweeps for which isPrioritySweep equals priority,
 // oldest first.
 func (m *Machine) activeSweeps(priority bool) (ids []uint64) {
-	for _, id := range m.sweeps.active {
+	for _, id := range m.sweeps.unfinishedIDs {
 		if rec, _ := m.sweeps.records.Get(id); m.isPrioritySweep(rec) == priority {
 			ids = append(ids, id)
 		}
@@ -113,10 +113,10 @@ func (m *Machine) activeSweeps(priority bool) (ids []uint64) {
 func (m *Machine) continueSweeps() {
 	retried := false
 	order := slices.Concat(m.activeSweeps(true), m.activeSweeps(false))
-	for m.budget > 0 && len(order) > 0 && m.batches.active.Len() == 0 {
+	for m.workBudget > 0 && len(order) > 0 && m.batches.batchesWithWork.Len() == 0 {
 		rec := m.sweeps.edit(order[0])
 		retried = retried || rec.action == SweepRetry
-		id, ok := rec.remaining.First()
+		id, ok := rec.remainingTaskIDs.First()
 		if !ok {
 			m.sweeps.finish(rec, m.now)
 			order = order[1:]
@@ -127,12 +127,12 @@ func (m *Machine) continueSweeps() {
 			m.cancelSweptTask(rec, id, t)
 			continue
 		}
-		rec.remaining.Remove(id)
+		rec.remainingTaskIDs.Remove(id)
 		if t != nil && m.changeSweptTask(rec, t) {
-			rec.cancelled++
+			rec.appliedCount++
 		} else {
-			m.budget--
-			rec.ended++
+			m.workBudget--
+			rec.skippedCount++
 		}
 	}
 	if retried {
@@ -143,27 +143,27 @@ func (m *Machine) continueSweeps() {
 // changeSweptTask updates or retries one task of a sweep, and reports whether that succeeded.
 func (m *Machine) changeSweptTask(rec *sweepRecord, t *Task) bool {
 	if rec.action == SweepUpdate {
-		return !m.moveBreaksKeyOrder(t, rec.change) && m.updateTask(t, rec.change, rec.mover) == Accepted
+		return !m.moveBreaksKeyOrder(t, rec.change) && m.updateTask(t, rec.change, rec.requesterToken) == Accepted
 	}
-	return m.retryInBulk(t, retryOptions{dependents: rec.dependents, change: rec.change, mover: rec.mover}, nil, &rec.fullQueues)
+	return m.retryInBulk(t, retryOptions{retryDependents: rec.retryDependents, change: rec.change, requesterToken: rec.requesterToken}, nil, &rec.fullQueues)
 }
 
 // cancelSweptTask cancels one task of a sweep, unless it has finished, is already being cancelled,
 // or was removed (t is nil).
 func (m *Machine) cancelSweptTask(rec *sweepRecord, id uint64, t *Task) {
-	rec.remaining.Remove(id)
+	rec.remainingTaskIDs.Remove(id)
 	if t == nil || t.State.Terminal() || t.Cancelling() || (base.Mutated("W2") && t.State == Running) {
-		m.budget--
-		rec.ended++
+		m.workBudget--
+		rec.skippedCount++
 		return
 	}
-	rec.cancelled++
+	rec.appliedCount++
 	m.cancelTask(m.queueStates[t.Queue], t, rec.reason)
 }
 
-// cancelIfMarked cancels a waiting task if a sweep or a cancelled batch has yet to cancel it, and
+// applyPendingCancellation cancels a waiting task if a sweep or a cancelled batch has yet to cancel it, and
 // reports whether it did. Such a task must not start.
-func (m *Machine) cancelIfMarked(q *queueState, t *Task) bool {
+func (m *Machine) applyPendingCancellation(q *queueState, t *Task) bool {
 	if s := m.sweeps.pendingCancellation(t.ID); s != 0 {
 		m.cancelSweptTask(m.sweeps.edit(s), t.ID, t)
 		return true
@@ -193,6 +193,6 @@ func (m *Machine) Sweeps() iter.Seq[*Sweep] {
 func (r *sweepRecord) view() *Sweep {
 	return &Sweep{
 		ID: r.id, Action: r.action, What: r.filter, Reason: r.reason, StartedAt: r.startedAt, FinishedAt: r.finishedAt,
-		Matched: r.matched, Cancelled: r.cancelled, Ended: r.ended, Left: uint64(r.remaining.Len()),
+		Matched: r.matchedCount, Cancelled: r.appliedCount, Ended: r.skippedCount, Left: uint64(r.remainingTaskIDs.Len()),
 	}
 }

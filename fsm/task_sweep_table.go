@@ -11,18 +11,18 @@ import (
 
 // sweepTable holds the bulk operations (sweeps) in progress, and the latest finished ones.
 type sweepTable struct {
-	records ordered.Map[uint64, *sweepRecord] // by ID
-	lastID  uint64                            // the latest ID that was issued
-	epoch   uint64                            // rises with each snapshot; a record from an earlier epoch is copied before a change
+	records       ordered.Map[uint64, *sweepRecord] // by ID
+	lastID        uint64                            // the latest ID that was issued
+	snapshotEpoch uint64                            // rises with each snapshot; a record from an earlier epoch is copied before a change
 
 	// An index.
-	active []uint64 // the IDs of the unfinished sweeps, ascending
+	unfinishedIDs []uint64 // the IDs of the unfinished sweeps, ascending
 }
 
 func newSweepTable() sweepTable {
 	return sweepTable{
-		records: ordered.NewMap[uint64, *sweepRecord](),
-		epoch:   1,
+		records:       ordered.NewMap[uint64, *sweepRecord](),
+		snapshotEpoch: 1,
 	}
 }
 
@@ -33,7 +33,7 @@ type sweepSnapshot struct {
 
 // snapshot adds the counters to meta, and returns a copy of the records in constant time.
 func (x *sweepTable) snapshot(meta *fsmpb.Meta) sweepSnapshot {
-	x.epoch++
+	x.snapshotEpoch++
 	meta.LastSweep = x.lastID
 	return sweepSnapshot{ordered.Copy(x.records)}
 }
@@ -50,8 +50,8 @@ func (x *sweepTable) loadMeta(meta *fsmpb.Meta) { x.lastID = meta.LastSweep }
 func sweepToProto(r *sweepRecord) *fsmpb.SweepRecord {
 	return &fsmpb.SweepRecord{
 		Id: r.id, What: r.filter, Reason: r.reason, StartedAt: r.startedAt, FinishedAt: r.finishedAt,
-		Matched: r.matched, Cancelled: r.cancelled, Ended: r.ended, Left: r.remaining.Runs(),
-		Action: uint32(r.action), Change: r.change, Dependents: r.dependents, Mover: r.mover, Full: r.fullQueues,
+		Matched: r.matchedCount, Cancelled: r.appliedCount, Ended: r.skippedCount, Left: r.remainingTaskIDs.Runs(),
+		Action: uint32(r.action), Change: r.change, Dependents: r.retryDependents, Mover: r.requesterToken, Full: r.fullQueues,
 	}
 }
 
@@ -60,9 +60,9 @@ func (x *sweepTable) load(r *fsmpb.SweepRecord, lastTask uint64) error {
 	last, _, _ := x.records.Max()
 	remaining, ok := index.IDSetFromRuns(r.Left, lastTask)
 	rec := &sweepRecord{
-		epoch: x.epoch, id: r.Id, filter: r.What, reason: r.Reason, startedAt: r.StartedAt, finishedAt: r.FinishedAt,
-		matched: r.Matched, cancelled: r.Cancelled, ended: r.Ended, remaining: remaining,
-		action: SweepAction(r.Action), change: r.Change, dependents: r.Dependents, mover: r.Mover, fullQueues: r.Full,
+		snapshotEpoch: x.snapshotEpoch, id: r.Id, filter: r.What, reason: r.Reason, startedAt: r.StartedAt, finishedAt: r.FinishedAt,
+		matchedCount: r.Matched, appliedCount: r.Cancelled, skippedCount: r.Ended, remainingTaskIDs: remaining,
+		action: SweepAction(r.Action), change: r.Change, retryDependents: r.Dependents, requesterToken: r.Mover, fullQueues: r.Full,
 	}
 	if !ok || r.Id <= last || r.Id > x.lastID || r.Matched != r.Cancelled+r.Ended+uint64(remaining.Len()) ||
 		(r.FinishedAt != 0 && remaining.Len() > 0) {
@@ -70,24 +70,24 @@ func (x *sweepTable) load(r *fsmpb.SweepRecord, lastTask uint64) error {
 	}
 	x.records.Set(r.Id, rec)
 	if r.FinishedAt == 0 {
-		x.active = append(x.active, r.Id)
+		x.unfinishedIDs = append(x.unfinishedIDs, r.Id)
 	}
 	// Small cancellations and other sweeps each have their own limit of MaxSweeps (see
 	// isPrioritySweep).
 	const maxActive = 2 * MaxSweeps
-	return consistentIf(len(x.active) <= maxActive && x.records.Len() <= KeepSweeps+maxActive && slices.IsSorted(x.active))
+	return consistentIf(len(x.unfinishedIDs) <= maxActive && x.records.Len() <= KeepSweeps+maxActive && slices.IsSorted(x.unfinishedIDs))
 }
 
 // hasWork reports whether ticks have to continue a sweep.
-func (x *sweepTable) hasWork() bool { return len(x.active) > 0 }
+func (x *sweepTable) hasWork() bool { return len(x.unfinishedIDs) > 0 }
 
 // edit returns a sweep's writable record, after copying it if a snapshot shares it.
 func (x *sweepTable) edit(id uint64) *sweepRecord {
 	rec, _ := x.records.Get(id)
-	if rec.epoch != x.epoch {
+	if rec.snapshotEpoch != x.snapshotEpoch {
 		c := *rec
-		c.epoch = x.epoch
-		c.remaining = rec.remaining.Clone()
+		c.snapshotEpoch = x.snapshotEpoch
+		c.remainingTaskIDs = rec.remainingTaskIDs.Clone()
 		rec = &c
 		x.records.Set(id, rec)
 	}
@@ -97,8 +97,8 @@ func (x *sweepTable) edit(id uint64) *sweepRecord {
 // finish marks an active sweep as finished, and drops the oldest finished sweeps beyond KeepSweeps.
 func (x *sweepTable) finish(rec *sweepRecord, now int64) {
 	rec.finishedAt = now
-	x.active = slices.DeleteFunc(x.active, func(id uint64) bool { return id == rec.id })
-	for x.records.Len() > KeepSweeps+len(x.active) {
+	x.unfinishedIDs = slices.DeleteFunc(x.unfinishedIDs, func(id uint64) bool { return id == rec.id })
+	for x.records.Len() > KeepSweeps+len(x.unfinishedIDs) {
 		oldest := uint64(0)
 		x.records.Scan(func(id uint64, r *sweepRecord) bool {
 			oldest = id
@@ -111,8 +111,8 @@ func (x *sweepTable) finish(rec *sweepRecord, now int64) {
 // pendingCancellation returns the ID of a bulk cancellation that has matched a task but not
 // cancelled it yet, or 0. Such a task must not start.
 func (x *sweepTable) pendingCancellation(id uint64) (sweep uint64) {
-	for _, s := range x.active {
-		if rec, _ := x.records.Get(s); rec.action == SweepCancel && rec.remaining.Has(id) {
+	for _, s := range x.unfinishedIDs {
+		if rec, _ := x.records.Get(s); rec.action == SweepCancel && rec.remainingTaskIDs.Has(id) {
 			return s
 		}
 	}
@@ -121,11 +121,11 @@ func (x *sweepTable) pendingCancellation(id uint64) (sweep uint64) {
 
 // removeTask removes a retried task from the sweeps that matched its earlier generation.
 func (x *sweepTable) removeTask(id uint64) {
-	for _, s := range x.active {
-		if rec, _ := x.records.Get(s); rec.remaining.Has(id) {
+	for _, s := range x.unfinishedIDs {
+		if rec, _ := x.records.Get(s); rec.remainingTaskIDs.Has(id) {
 			rec = x.edit(s)
-			rec.remaining.Remove(id)
-			rec.ended++
+			rec.remainingTaskIDs.Remove(id)
+			rec.skippedCount++
 		}
 	}
 }

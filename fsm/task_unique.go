@@ -21,7 +21,7 @@ func heldUniqueKey(t *Task) string {
 
 // TaskOfUniqueKey returns the id of the task that holds a unique key, or 0 if the key is free.
 func (m *Machine) TaskOfUniqueKey(key string) uint64 {
-	for id := range m.uniqueKeys.holders.Find(m.uniqueKeys.holders.HashKey(key)) {
+	for id := range m.uniqueKeys.holderIDByKeyHash.Find(m.uniqueKeys.holderIDByKeyHash.HashKey(key)) {
 		if t := m.taskMetadata(id); t != nil && t.Extras.UniqueKey == key { // t is nil while its batch is being committed
 			return id
 		}
@@ -32,7 +32,7 @@ func (m *Machine) TaskOfUniqueKey(key string) uint64 {
 // newestFinished returns the newest finished task that has a unique key, or 0.
 func (m *Machine) newestFinished(key string) uint64 {
 	first := finishedKey(key, math.MaxInt64)
-	for k := range m.uniqueKeys.finished.From(first) {
+	for k := range m.uniqueKeys.finishedTasksByKeyHash.From(first) {
 		if k.At != first.At {
 			break
 		}
@@ -50,7 +50,7 @@ func (m *Machine) LatestOfUniqueKey(key string) uint64 {
 	if id != 0 {
 		return id
 	}
-	for released := range m.uniqueKeys.olderVersions[key].From(0) {
+	for released := range m.uniqueKeys.formerHolderIDsByKey[key].From(0) {
 		id = released
 	}
 	return max(id, m.newestFinished(key))

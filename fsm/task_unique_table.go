@@ -12,67 +12,69 @@ import (
 
 // uniqueKeyTable finds tasks by their unique keys.
 type uniqueKeyTable struct {
-	lastDeleted ordered.Map[uint64, uint64] // Task.KeySlot → the newest deleted task; see task_deleted.go
+	newestDeletedIDByKeySlot ordered.Map[uint64, uint64] // Task.KeySlot → the newest deleted task; see task_deleted.go
 
 	// Indexes.
-	holders       index.HashTable         // the hash of a key → the task that holds it
-	olderVersions map[string]*index.IDSet // key → the tasks that have released it and could run again
-	finished      index.Sorted            // the finished tasks that have a key; see finishedKey
+	holderIDByKeyHash      index.HashTable         // the hash of a key → the task that holds it
+	formerHolderIDsByKey   map[string]*index.IDSet // key → the tasks that have released it and could run again
+	finishedTasksByKeyHash index.Sorted            // the finished tasks that have a key; see finishedKey
 }
 
 func newUniqueKeyTable() uniqueKeyTable {
 	return uniqueKeyTable{
-		lastDeleted:   ordered.NewMap[uint64, uint64](),
-		olderVersions: make(map[string]*index.IDSet),
+		newestDeletedIDByKeySlot: ordered.NewMap[uint64, uint64](),
+		formerHolderIDsByKey:     make(map[string]*index.IDSet),
 	}
 }
 
 // uniqueKeySnapshot is the uniqueKeyTable's part of a Snapshot.
-type uniqueKeySnapshot struct{ lastDeleted ordered.Map[uint64, uint64] }
+type uniqueKeySnapshot struct{ newestDeletedIDByKeySlot ordered.Map[uint64, uint64] }
 
 // snapshot returns a copy of the replicated fields in constant time.
 func (x *uniqueKeyTable) snapshot() uniqueKeySnapshot {
-	return uniqueKeySnapshot{ordered.Copy(x.lastDeleted)}
+	return uniqueKeySnapshot{ordered.Copy(x.newestDeletedIDByKeySlot)}
 }
 
 func (s uniqueKeySnapshot) addToMeta(meta *fsmpb.Meta) {
-	meta.DeletedKeys = flattenPairs(s.lastDeleted)
+	meta.DeletedKeys = flattenPairs(s.newestDeletedIDByKeySlot)
 }
 
-func (x *uniqueKeyTable) loadMeta(meta *fsmpb.Meta) { loadPairs(x.lastDeleted, meta.DeletedKeys) }
+func (x *uniqueKeyTable) loadMeta(meta *fsmpb.Meta) {
+	loadPairs(x.newestDeletedIDByKeySlot, meta.DeletedKeys)
+}
 
 // indexTask updates the indexes when t replaces old, which may be record.Absent.
 func (x *uniqueKeyTable) indexTask(old, t *Task) {
-	x.indexVersion(old, t)
-	x.indexFinished(old, t)
+	x.updateFormerHolderIndex(old, t)
+	x.updateFinishedTaskIndex(old, t)
 	oldKey, newKey := heldUniqueKey(old), heldUniqueKey(t)
 	switch {
 	case oldKey == newKey:
 	case newKey != "":
-		x.holders.Add(x.holders.HashKey(newKey), t.ID)
+		x.holderIDByKeyHash.Add(x.holderIDByKeyHash.HashKey(newKey), t.ID)
 	default:
-		x.holders.Remove(x.holders.HashKey(oldKey), t.ID)
+		x.holderIDByKeyHash.Remove(x.holderIDByKeyHash.HashKey(oldKey), t.ID)
 	}
 }
 
 // removeTask updates the indexes for the removal of a finished task.
 func (x *uniqueKeyTable) removeTask(t *Task) {
-	x.indexVersion(t, &record.Absent)
-	x.indexFinished(t, &record.Absent)
+	x.updateFormerHolderIndex(t, &record.Absent)
+	x.updateFinishedTaskIndex(t, &record.Absent)
 }
 
-// indexFinished updates finished when t replaces old. Either task may be record.Absent.
-func (x *uniqueKeyTable) indexFinished(old, t *Task) {
-	switch was, is := hasFinishedWithKey(old), hasFinishedWithKey(t); {
+// updateFinishedTaskIndex updates finished when t replaces old. Either task may be record.Absent.
+func (x *uniqueKeyTable) updateFinishedTaskIndex(old, t *Task) {
+	switch was, is := isFinishedAndHasUniqueKey(old), isFinishedAndHasUniqueKey(t); {
 	case was == is:
 	case is:
-		x.finished.Add(finishedKey(t.Extras.UniqueKey, t.ID))
+		x.finishedTasksByKeyHash.Add(finishedKey(t.Extras.UniqueKey, t.ID))
 	default:
-		x.finished.Remove(finishedKey(old.Extras.UniqueKey, old.ID))
+		x.finishedTasksByKeyHash.Remove(finishedKey(old.Extras.UniqueKey, old.ID))
 	}
 }
 
-func hasFinishedWithKey(t *Task) bool {
+func isFinishedAndHasUniqueKey(t *Task) bool {
 	return t.State.Terminal() && t.Extras != nil && t.Extras.UniqueKey != ""
 }
 
@@ -82,27 +84,27 @@ func finishedKey(uniqueKey string, id uint64) index.Key {
 	return index.Key{At: int64(base.Hash(0).Text(uniqueKey) >> 1), ID: math.MaxInt64 - id}
 }
 
-// indexVersion updates olderVersions when t replaces old. Either task may be record.Absent.
-func (x *uniqueKeyTable) indexVersion(old, t *Task) {
+// updateFormerHolderIndex updates formerHolderIDsByKey when t replaces old. Either task may be record.Absent.
+func (x *uniqueKeyTable) updateFormerHolderIndex(old, t *Task) {
 	switch was, is := isOlderVersion(old), isOlderVersion(t); {
 	case was == is:
 	case is:
-		if x.olderVersions[t.Extras.UniqueKey] == nil {
-			x.olderVersions[t.Extras.UniqueKey] = new(index.IDSet)
+		if x.formerHolderIDsByKey[t.Extras.UniqueKey] == nil {
+			x.formerHolderIDsByKey[t.Extras.UniqueKey] = new(index.IDSet)
 		}
-		x.olderVersions[t.Extras.UniqueKey].Add(t.ID)
+		x.formerHolderIDsByKey[t.Extras.UniqueKey].Add(t.ID)
 	default:
-		ids := x.olderVersions[old.Extras.UniqueKey]
+		ids := x.formerHolderIDsByKey[old.Extras.UniqueKey]
 		ids.Remove(old.ID)
 		if ids.Len() == 0 {
-			delete(x.olderVersions, old.Extras.UniqueKey)
+			delete(x.formerHolderIDsByKey, old.Extras.UniqueKey)
 		}
 	}
 }
 
 // recordDeletion records the deletion of a task with this Task.KeySlot. It ignores slot 0.
 func (x *uniqueKeyTable) recordDeletion(slot uint32, id uint64) {
-	if newest, _ := x.lastDeleted.Get(uint64(slot)); slot != 0 && id > newest {
-		x.lastDeleted.Set(uint64(slot), id)
+	if newest, _ := x.newestDeletedIDByKeySlot.Get(uint64(slot)); slot != 0 && id > newest {
+		x.newestDeletedIDByKeySlot.Set(uint64(slot), id)
 	}
 }

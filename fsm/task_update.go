@@ -102,7 +102,7 @@ func (m *Machine) applyChange(old *Task, c *fsmpb.Change) {
 	// The task's last attempt was lost with its session, and its worker could still complete it.
 	// That must no longer be possible once the task is moved or delayed.
 	if old.Redeemable && (q != from || start > m.now) {
-		m.voidRedeemable(from, old)
+		m.invalidateLostAttempt(from, old)
 		old, _ = m.tasks.Get(old.ID)
 	}
 	t, o := new(*old), *old.Options
@@ -129,22 +129,22 @@ func (m *Machine) applyChange(old *Task, c *fsmpb.Change) {
 	}
 	t.Options = q.internOptions(o)
 	if t.Unfinished() {
-		m.exchangeTask(old, t)
+		m.putTaskWithNewDefinition(old, t)
 	} else {
-		m.exchangeFinishedTask(old, t)
+		m.storeChangedFinishedTask(old, t)
 	}
 	starts := changesStart(c) && t.Unfinished()
 	if starts {
 		t = m.reschedule(q, t, start)
 	}
 	if q != from {
-		m.editQueue(from).netTasksMovedIn--
-		m.editQueue(q).netTasksMovedIn++
+		m.editQueue(from).tasksMovedInMinusOut--
+		m.editQueue(q).tasksMovedInMinusOut++
 		m.updateIdle(from)
 		m.updateIdle(q)
 		if t.ConcurrencyKey() != "" && t.Unfinished() {
-			m.updateNestedInSubtree(t)
-			m.reviewCapacityWaits(t)
+			m.updateOrderingExemptionInSubtree(t)
+			m.maybeBeginDeadlockCheck(t)
 		}
 	}
 	set := base.Bit(q != from) | base.Bit(c.Priority != nil)<<1 | base.Bit(c.Timeout != nil)<<2 | base.Bit(c.MaxAttempts != nil)<<3 |
@@ -152,12 +152,12 @@ func (m *Machine) applyChange(old *Task, c *fsmpb.Change) {
 	m.emit(Event{Kind: TaskUpdated, Task: t, Changed: Changed(set), Name: from.rec.name})
 }
 
-// exchangeFinishedTask is like exchangeTask for a finished task, which is also in the indexes of
+// storeChangedFinishedTask is like putTaskWithNewDefinition for a finished task, which is also in the indexes of
 // retention and of dead tasks.
-func (m *Machine) exchangeFinishedTask(old, t *Task) {
+func (m *Machine) storeChangedFinishedTask(old, t *Task) {
 	from, q := m.queueStates[old.Queue], m.queueStates[t.Queue]
 	m.removeRetained(from, m.recordClassOf(old), old)
-	m.exchangeTask(old, t)
+	m.putTaskWithNewDefinition(old, t)
 	m.addRetained(q, m.recordClassOf(t), t)
 	m.indexDeadTask(old, t)
 	m.retention.indexQueue(from)

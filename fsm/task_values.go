@@ -25,18 +25,18 @@ const (
 	KeptAnswers     = 1000
 	KeptAnswerBytes = 16 << 20
 
-	maxRejectionBytes = 1 << 10 // limits the reason with which a handler rejects a request
+	maxRejectionReasonBytes = 1 << 10 // limits the reason with which a handler rejects a request
 
-	// A history is pruned once its replaced values exceed maxOutdatedBytes, or once it has more
+	// A history is pruned once its replaced values exceed maxReplacedValueBytes, or once it has more
 	// than maxSurplusAnswers answers beyond KeptAnswers. Pruning is postponed until then, because
 	// it rewrites the history.
-	maxOutdatedBytes  = 256 << 10
-	maxSurplusAnswers = 250
+	maxReplacedValueBytes = 256 << 10
+	maxSurplusAnswers     = 250
 
-	// A record must stay small. Once the inline values and answers exceed maxInlinePublishedBytes,
+	// A record must stay small. Once the inline values and answers exceed maxInlineValueAndAnswerBytes,
 	// a result larger than maxSmallPublishedBytes is stored as a blob.
-	maxInlinePublishedBytes = 256 << 10
-	maxSmallPublishedBytes  = 256
+	maxInlineValueAndAnswerBytes = 256 << 10
+	maxSmallPublishedBytes       = 256
 )
 
 // publishValue records a value that a task's current attempt has published.
@@ -59,7 +59,7 @@ func (m *Machine) publishValue(old *Task, c *fsmpb.StepDone) Outcome {
 	if use.Names >= MaxValueNames || use.ValueBytes+value.ResultSize() > MaxValueBytes {
 		return StepsFull
 	}
-	return m.addPublished(old, value)
+	return m.addValueOrAnswerStep(old, value)
 }
 
 // isRepeatedValue reports whether the attempt has already recorded this value, or a later one.
@@ -87,8 +87,8 @@ func (m *Machine) answerRequest(old *Task, c *fsmpb.StepDone) Outcome {
 	}
 	answer := m.publishedStep(StepAnswer, c)
 	answer.RequestID = c.GetAnswers()
-	answer.Error = Clip(c.GetError(), maxRejectionBytes)
-	return m.addPublished(old, answer)
+	answer.Error = Clip(c.GetError(), maxRejectionReasonBytes)
+	return m.addValueOrAnswerStep(old, answer)
 }
 
 func (m *Machine) publishedStep(kind StepKind, c *fsmpb.StepDone) Step {
@@ -98,13 +98,13 @@ func (m *Machine) publishedStep(kind StepKind, c *fsmpb.StepDone) Step {
 	}
 }
 
-// addPublished adds a step that clients can read to a task's history: a published value, or the
+// addValueOrAnswerStep adds a step that clients can read to a task's history: a published value, or the
 // answer to a signal.
-func (m *Machine) addPublished(old *Task, step Step) Outcome {
+func (m *Machine) addValueOrAnswerStep(old *Task, step Step) Outcome {
 	if !m.blobs.attemptOwns(old, step.Blob) {
 		return NoBlob
 	}
-	storeAsBlob := len(step.Result) > maxSmallPublishedBytes && old.Steps().Published().Inline > maxInlinePublishedBytes
+	storeAsBlob := len(step.Result) > maxSmallPublishedBytes && old.Steps().Published().Inline > maxInlineValueAndAnswerBytes
 	if storeAsBlob {
 		m.storeBundle(old.Queue, step.Result)
 		step.Blob = record.BlobRef(step.Result)
@@ -113,65 +113,65 @@ func (m *Machine) addPublished(old *Task, step Step) Outcome {
 	q, t := m.queueStates[old.Queue], *old
 	t.EditSteps().Add(step)
 	use := t.Steps().Published()
-	if use.Outdated > maxOutdatedBytes || use.Answers > KeptAnswers+maxSurplusAnswers || use.AnswerBytes > 2*KeptAnswerBytes {
-		t.RewriteSteps(prunePublished(t.Steps().Done, step.Fence))
+	if use.Outdated > maxReplacedValueBytes || use.Answers > KeptAnswers+maxSurplusAnswers || use.AnswerBytes > 2*KeptAnswerBytes {
+		t.RewriteSteps(pruneOldValuesAndAnswers(t.Steps().Done, step.Fence))
 	}
-	q.updateTaskClass(&t)
+	q.updateRequiredWorkerFeatures(&t)
 	m.put(q, old, &t)
 	m.emit(Event{Kind: StepRecorded, Task: &t, Fence: step.Fence, Name: step.Name})
 	// The result has moved into a new blob. Make space for it in the same way as for a blob that
 	// the attempt uploads.
 	if storeAsBlob {
-		m.evictUntilFits(t.Queue, 0, m.blobs.fitsShareWithReserve)
+		m.evictUntilFits(t.Queue, 0, m.blobs.fitsLimitForRunningTasks)
 	}
 	return Accepted
 }
 
-// keptValueVersions records which versions of one value prunePublished has kept.
-type keptValueVersions struct {
-	hasLatest bool
-	// hasReplaySkip means that a version with an Ordinal was kept. The newest such version tells a
+// valuePruneState records which versions of one value pruneOldValuesAndAnswers has kept.
+type valuePruneState struct {
+	keptLatestVersion bool
+	// keptPublishCount means that a version with an Ordinal was kept. The newest such version tells a
 	// replay which calls must not publish the value again.
-	hasReplaySkip bool
-	// hasFinalReplaySkip means that a version was kept whose Ordinal stays valid even if the
+	keptPublishCount bool
+	// keptFinalPublishCount means that a version was kept whose Ordinal stays valid even if the
 	// current attempt fails.
-	hasFinalReplaySkip bool
+	keptFinalPublishCount bool
 }
 
-// prunePublished returns a history without the oldest answers to signals, and without the outdated
+// pruneOldValuesAndAnswers returns a history without the oldest answers to signals, and without the outdated
 // versions of published values. An outdated version that a replay needs is kept, without its
 // result. fence identifies the current attempt.
-func prunePublished(done []Step, fence uint64) []Step {
+func pruneOldValuesAndAnswers(done []Step, fence uint64) []Step {
 	kept := make([]Step, 0, len(done))
-	values := make(map[string]keptValueVersions)
-	answered := make(map[[2]string]bool) // the names and request ids of the answers that are dropped
+	values := make(map[string]valuePruneState)
+	droppedAnswers := make(map[[2]string]bool) // the names and request ids of the answers that are dropped
 	answers, answerBytes := 0, int64(0)
 	// followed means that the current attempt has done something other than publish values after
 	// the step d. A failure of the attempt then does not make a replay publish d again.
-	followed := false
+	hasLaterNonValueStep := false
 	for _, d := range slices.Backward(done) {
-		followed = followed || (d.Fence == fence && d.Kind != StepValue)
+		hasLaterNonValueStep = hasLaterNonValueStep || (d.Fence == fence && d.Kind != StepValue)
 		switch {
 		case d.Kind == StepValue:
 			before := values[d.Name]
 			replayed := d.Ordinal > 0
-			settled := replayed && (followed || d.Fence != fence)
-			after := keptValueVersions{hasLatest: true, hasReplaySkip: before.hasReplaySkip || replayed, hasFinalReplaySkip: before.hasFinalReplaySkip || settled}
+			settled := replayed && (hasLaterNonValueStep || d.Fence != fence)
+			after := valuePruneState{keptLatestVersion: true, keptPublishCount: before.keptPublishCount || replayed, keptFinalPublishCount: before.keptFinalPublishCount || settled}
 			if after == before {
 				continue
 			}
 			values[d.Name] = after
-			if before.hasLatest {
+			if before.keptLatestVersion {
 				d = Step{StepKey: d.StepKey, At: d.At, Fence: d.Fence, Ordinal: d.Ordinal, Omitted: true}
 			}
 		case d.Kind == StepAnswer:
 			if answers == KeptAnswers || answerBytes >= KeptAnswerBytes {
-				answered[[2]string{d.Name, d.RequestID}] = true
+				droppedAnswers[[2]string{d.Name, d.RequestID}] = true
 				continue
 			}
 			answers++
 			answerBytes += d.ResultSize()
-		case d.IsSignal() && answered[[2]string{d.Name, d.RequestID}]:
+		case d.IsSignal() && droppedAnswers[[2]string{d.Name, d.RequestID}]:
 			d.Answered = true
 		}
 		kept = append(kept, d)
@@ -190,5 +190,5 @@ func withLatestValuesOnly(s *Steps) []Step {
 	for i := range done {
 		done[i].Ordinal = 0
 	}
-	return prunePublished(done, 0)
+	return pruneOldValuesAndAnswers(done, 0)
 }

@@ -115,7 +115,7 @@ func TestOldAnswersDoNotPileUp(t *testing.T) {
 	check := func(when string) {
 		t.Helper()
 		task := w.task(id)
-		if use := task.Steps().Published(); use.Answers > KeptAnswers+maxSurplusAnswers || use.Inline > 2*maxInlinePublishedBytes {
+		if use := task.Steps().Published(); use.Answers > KeptAnswers+maxSurplusAnswers || use.Inline > 2*maxInlineValueAndAnswerBytes {
 			t.Errorf("%s: %+v", when, use)
 		}
 		for n := requests - KeptAnswers; n < requests; n++ {

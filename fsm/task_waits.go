@@ -14,19 +14,19 @@ import (
 // nothing else to do is parked: it holds no slot until one of its waits finishes.
 
 const (
-	// manyCallsThreshold is a number of child tasks that a workflow still waits for. Up to this
+	// manyChildTasksThreshold is a number of child tasks that a workflow still waits for. Up to this
 	// number, the workflow wakes as soon as one child succeeds. With more children each replay is
 	// long, and a replay for each child would take quadratic time.
-	manyCallsThreshold = 64
-	// wakeDelayPerStep delays the waking of a workflow that waits for more than manyCallsThreshold
+	manyChildTasksThreshold = 64
+	// wakeDelayPerStep delays the waking of a workflow that waits for more than manyChildTasksThreshold
 	// children, so that it collects several results first. The delay is this duration times the
 	// number of steps and waits that its next assignment would carry.
 	wakeDelayPerStep = Millisecond / 10
 )
 
-// recordArrival records a step that comes from outside the handler, and closes the wait w for it. w
+// recordExternalStep records a step that comes from outside the handler, and closes the wait w for it. w
 // may be nil.
-func (m *Machine) recordArrival(s *Steps, step Step, w *Wait) {
+func (m *Machine) recordExternalStep(s *Steps, step Step, w *Wait) {
 	step.At = m.now
 	if w != nil {
 		s.RemoveWait(w)
@@ -45,13 +45,13 @@ func (m *Machine) fireDueTimers(s *Steps) {
 		if w.Kind == StepSignal {
 			step.Error = ErrorNotInTime
 		}
-		m.recordArrival(s, step, w)
+		m.recordExternalStep(s, step, w)
 	}
 }
 
-// editForArrival returns a copy of a task and its writable steps, to which recordArrival can add a
+// copyTaskForExternalStep returns a copy of a task and its writable steps, to which recordExternalStep can add a
 // signal or a child's outcome. It first records the timers that are due.
-func (m *Machine) editForArrival(old *Task) (*Task, *Steps) {
+func (m *Machine) copyTaskForExternalStep(old *Task) (*Task, *Steps) {
 	t := *old
 	s := t.EditSteps()
 	if m.atLevel(feature.Workflows) {
@@ -64,9 +64,9 @@ func (m *Machine) editForArrival(old *Task) (*Task, *Steps) {
 // were added. It wakes the task if it is suspended and its handler has to run.
 func (m *Machine) storeAndWakeIfNeeded(old, t *Task) {
 	q, s := m.queueStates[t.Queue], t.Steps()
-	q.updateTaskClass(t)
+	q.updateRequiredWorkerFeatures(t)
 	if s.Parked && (m.shouldWake(t, s.Done[len(old.Steps().Done):]) || m.fireReplayTimerIfDue(t)) {
-		m.wakeOrReserve(q, old, t)
+		m.wakeOrReserveForSession(q, old, t)
 		return
 	}
 	m.put(q, old, t)
@@ -91,7 +91,7 @@ func (m *Machine) shouldWake(t *Task, arrivals []Step) bool {
 				return true
 			}
 			openGroup = w.Group
-		case w.Kind == StepCall && step.Error == "" && len(s.Calls) > manyCallsThreshold:
+		case w.Kind == StepCall && step.Error == "" && len(s.Calls) > manyChildTasksThreshold:
 			stepsToSend := s.Len()
 			if t.KeptAttempt() != nil {
 				stepsToSend = len(s.Calls)
@@ -106,17 +106,17 @@ func (m *Machine) shouldWake(t *Task, arrivals []Step) bool {
 	return false
 }
 
-// wakeDue processes the timers of a parked task that is due, and wakes the task if needed.
-func (m *Machine) wakeDue(old *Task) {
+// fireTimersAndWake processes the timers of a parked task that is due, and wakes the task if needed.
+func (m *Machine) fireTimersAndWake(old *Task) {
 	t := *old
 	m.fireDueTimers(t.EditSteps())
-	expireDeferralDelay(&t, m.now)
+	endCapacityBackoffIfDue(&t, m.now)
 	m.storeAndWakeIfNeeded(old, &t)
 }
 
-// filterNewWaits returns the requested waits that a task has not started yet, omitting invalid
+// selectUnstartedWaits returns the requested waits that a task has not started yet, omitting invalid
 // ones. arrived reports whether the step of another requested wait is already in the history.
-func filterNewWaits(s *Steps, start []*fsmpb.Park) (fresh []*fsmpb.Park, arrived bool) {
+func selectUnstartedWaits(s *Steps, start []*fsmpb.Park) (fresh []*fsmpb.Park, arrived bool) {
 	const unknown, open, done = 0, 1, 2
 	state := make(map[StepKey]uint8, len(start))
 	for _, p := range start {
@@ -130,7 +130,7 @@ func filterNewWaits(s *Steps, start []*fsmpb.Park) (fresh []*fsmpb.Park, arrived
 	for w := range s.Open() {
 		mark(w.StepKey, open)
 	}
-	if len(start) > manyCallsThreshold {
+	if len(start) > manyChildTasksThreshold {
 		for i := range s.Done {
 			mark(s.Done[i].StepKey, done)
 		}
@@ -168,7 +168,7 @@ func waitKey(p *fsmpb.Park) StepKey {
 }
 
 // startWaits adds new waits for the attempt with this fence. It allocates the ids of child tasks,
-// which submitCalls creates after t is stored. t must be a copy of the stored task, with its own
+// which createChildTasks creates after t is stored. t must be a copy of the stored task, with its own
 // copy of the steps.
 func (m *Machine) startWaits(t *Task, fence uint64, fresh []*fsmpb.Park, callsStart record.StartPoint) []*Wait {
 	waits := make([]*Wait, len(fresh))
@@ -176,8 +176,8 @@ func (m *Machine) startWaits(t *Task, fence uint64, fresh []*fsmpb.Park, callsSt
 		w := &Wait{StepKey: waitKey(p), Since: m.now, InputDigest: p.GetInputDigest()}
 		switch {
 		case p.GetCall() != nil:
-			m.lastTask++
-			w.Task = m.lastTask
+			m.lastTaskID++
+			w.Task = m.lastTaskID
 		case p.GetPatience() > 0 || w.Kind != StepSignal:
 			w.Until = base.AddTime(m.now, max(p.GetPatience(), 0))
 		}
@@ -191,16 +191,16 @@ func (m *Machine) startWaits(t *Task, fence uint64, fresh []*fsmpb.Park, callsSt
 		waits[i] = w
 	}
 	if m.atLevel(feature.Cascades) {
-		joinGroups(t.Steps(), waits, t.Deferral() != nil)
+		inheritGroupLimitAndStart(t.Steps(), waits, t.Deferral() != nil)
 	}
-	unifyGroupLimits(t.Steps().Calls, waits)
+	unifyChildConcurrencyLimits(t.Steps().Calls, waits)
 	t.Steps().AddWaits(waits)
 	return waits
 }
 
 // startWaitsWhileRunning starts waits for an attempt that keeps running.
 func (m *Machine) startWaitsWhileRunning(old *Task, c *fsmpb.StepDone) Outcome {
-	fresh, _ := filterNewWaits(old.Steps(), c.GetStart())
+	fresh, _ := selectUnstartedWaits(old.Steps(), c.GetStart())
 	if !m.canAddWaits(old.Steps(), fresh) {
 		return StepsFull
 	}
@@ -208,15 +208,15 @@ func (m *Machine) startWaitsWhileRunning(old *Task, c *fsmpb.StepDone) Outcome {
 		return NoBlob
 	}
 	q, t := m.queueStates[old.Queue], *old
-	start := m.callsStartPoint(old, fresh, c.GetDeferral())
-	fresh, deferred := m.admitCalls(&t, fresh, c.GetDeferral(), start)
+	start := m.startPointForChildren(old, fresh, c.GetDeferral())
+	fresh, deferred := m.admitChildTasks(&t, fresh, c.GetDeferral(), start)
 	if len(fresh) == 0 && !deferred {
 		return Duplicate
 	}
 	t.EditSteps()
 	waits := m.startWaits(&t, old.Fence, fresh, start)
 	m.put(q, old, &t)
-	m.submitCalls(q, &t, waits, fresh)
+	m.createChildTasks(q, &t, waits, fresh)
 	if deferred {
 		return Deferred
 	}
@@ -227,7 +227,7 @@ func (m *Machine) startWaitsWhileRunning(old *Task, c *fsmpb.StepDone) Outcome {
 // an awaited step has already arrived, the task is ready again immediately.
 func (m *Machine) parkAttempt(q *queueState, old *Task, digest uint64, c *fsmpb.Suspend) {
 	if !m.blobs.attemptOwnsChildBlobs(old, c.GetStart()) {
-		if fresh, _ := filterNewWaits(old.Steps(), c.GetStart()); !m.blobs.attemptOwnsChildBlobs(old, fresh) {
+		if fresh, _ := selectUnstartedWaits(old.Steps(), c.GetStart()); !m.blobs.attemptOwnsChildBlobs(old, fresh) {
 			m.failForUnownedBlob(old, digest)
 			return
 		}
@@ -237,15 +237,15 @@ func (m *Machine) parkAttempt(q *queueState, old *Task, digest uint64, c *fsmpb.
 	// Cancellations are applied first, so that a wait that the command both cancels and starts gets
 	// a new timer.
 	m.cancelWaits(s, old.Fence, c.GetCancel())
-	fresh, arrived := filterNewWaits(s, c.GetStart())
+	fresh, arrived := selectUnstartedWaits(s, c.GetStart())
 	if !m.canAddWaits(s, fresh) {
 		m.failForFullHistory(q, old, digest)
 		return
 	}
-	start := m.callsStartPoint(old, fresh, c.GetDeferral())
-	fresh, deferred := m.admitCalls(&t, fresh, c.GetDeferral(), start)
+	start := m.startPointForChildren(old, fresh, c.GetDeferral())
+	fresh, deferred := m.admitChildTasks(&t, fresh, c.GetDeferral(), start)
 	resumeRequested := m.suspendHandler(old, s, c)
-	arrived = arrived || (deferred && shouldRerunImmediately(old, s))
+	arrived = arrived || (deferred && shouldRerunWorkflowImmediately(old, s))
 	t.EndAttempt(EndedAttempt{Cause: CauseParked, Verb: VerbFail, Digest: digest, At: m.now})
 	t.SetResult(&record.NoResultFields, "")
 	waits := m.startWaits(&t, old.Fence, fresh, start)
@@ -260,7 +260,7 @@ func (m *Machine) parkAttempt(q *queueState, old *Task, digest uint64, c *fsmpb.
 		t.Crashes, t.SoloCrashes = 0, 0
 	}
 	m.fireDueTimers(s)
-	q.updateTaskClass(&t)
+	q.updateRequiredWorkerFeatures(&t)
 	arrived = arrived || m.shouldWake(&t, s.AddedSince(old.Fence))
 	if resumeRequested && !arrived {
 		m.moveToBackOfQueue(&t)
@@ -271,12 +271,12 @@ func (m *Machine) parkAttempt(q *queueState, old *Task, digest uint64, c *fsmpb.
 	} else {
 		m.suspendTask(q, old, &t)
 	}
-	m.submitCalls(q, &t, waits, fresh)
+	m.createChildTasks(q, &t, waits, fresh)
 }
 
 // failForFullHistory makes a task Dead because its history has no space for its new waits.
 func (m *Machine) failForFullHistory(q *queueState, t *Task, digest uint64) {
-	m.failAttempt(q, t, failureReport{verb: VerbFail, digest: digest, err: "it has recorded as many steps, or bytes of them, as a task may", permanent: true})
+	m.failAttempt(q, t, failureReport{verb: VerbFail, digest: digest, err: "it has recorded as many steps, or bytes of them, as a task may", isPermanent: true})
 }
 
 // cancelWaits closes the waits that the attempt with this fence has cancelled. A cancelled call is
@@ -290,8 +290,8 @@ func (m *Machine) cancelWaits(s *Steps, fence uint64, cancel []*fsmpb.Park) {
 		s.RemoveWait(w)
 		if w.Kind == StepCall {
 			s.Add(Step{StepKey: w.StepKey, Error: Cancelled.String() + ": " + ReasonCaller, At: m.now, Fence: fence, Task: w.Task, Ends: w})
-			m.abandonCalls([]*Wait{w})
-			m.releaseNextHeldCall(s, w)
+			m.enqueueChildCancellations([]*Wait{w})
+			m.enqueueUnblockOfNextChild(s, w)
 		}
 	}
 }

@@ -52,32 +52,32 @@ func (m *Machine) lastAttemptEndedSinceLevel6(t *Task) bool {
 
 // retainedSize is the size that finished tasks count towards the limits of retention.
 type retainedSize struct {
-	records int64 // bytes without blobs
-	blobs   int64
+	recordBytes int64 // bytes without blobs
+	blobBytes   int64
 }
 
 // retainedSizeOf returns the size that a finished task counts towards the limits of retention.
 func (m *Machine) retainedSizeOf(t *Task) retainedSize {
-	size := retainedSize{records: t.RecordBytes()}
+	size := retainedSize{recordBytes: t.RecordBytes()}
 	if !t.Extras.IsPlain() && m.isSinceLevel6(t.FinishedAt) {
-		size.blobs = t.Weight().Large
+		size.blobBytes = t.Weight().Large
 	}
 	return size
 }
 
 func (a retainedSize) plus(b retainedSize) retainedSize {
-	return retainedSize{a.records + b.records, a.blobs + b.blobs}
+	return retainedSize{a.recordBytes + b.recordBytes, a.blobBytes + b.blobBytes}
 }
 
 func (a retainedSize) minus(b retainedSize) retainedSize {
-	return retainedSize{a.records - b.records, a.blobs - b.blobs}
+	return retainedSize{a.recordBytes - b.recordBytes, a.blobBytes - b.blobBytes}
 }
 
 // byteLimit is a limit on the size of finished tasks. A limit that an operator has set includes
 // blobs. The default limit only protects memory, and leaves blobs to the queue's share of the blob
 // limit (blob_share.go).
 type byteLimit struct {
-	bytes       uint64
+	maxBytes    uint64
 	countsBlobs bool
 }
 
@@ -89,12 +89,12 @@ func newByteLimit(setting *uint64, defaultBytes uint64) byteLimit {
 // allows reports whether a size is within the limit.
 func (l byteLimit) allows(size retainedSize) bool {
 	if l.countsBlobs {
-		return uint64(size.records+size.blobs) <= l.bytes
+		return uint64(size.recordBytes+size.blobBytes) <= l.maxBytes
 	}
-	return uint64(size.records) <= l.bytes
+	return uint64(size.recordBytes) <= l.maxBytes
 }
 
 // covers reports whether l allows every size that other allows.
 func (l byteLimit) covers(other byteLimit) bool {
-	return l.bytes >= other.bytes && (other.countsBlobs || !l.countsBlobs)
+	return l.maxBytes >= other.maxBytes && (other.countsBlobs || !l.countsBlobs)
 }

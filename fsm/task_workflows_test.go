@@ -270,7 +270,7 @@ func TestInputsOutliveRetention(t *testing.T) {
 			w := newWorkflowTest(t)
 			w.do(queueCmd(&fsmpb.SetQueue{Settings: &fsmpb.QueueSettings{RetainCount: new(uint64(0)), RetainDead: new(int64(Hour))}}))
 			want := setup(w)
-			reader := w.m.lastTask
+			reader := w.m.lastTaskID
 			w.advance(30 * 24 * Hour)
 			if got := slices.Collect(w.task(reader).Inputs(0)); !slices.Equal(got, want) {
 				t.Errorf("the inputs are %v, want %v", got, want)

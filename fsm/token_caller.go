@@ -89,8 +89,8 @@ func (m *Machine) claimWorker(s *sessionState) {
 	}
 }
 
-// mayWork reports whether the token of a session's worker may work on a queue.
-func (m *Machine) mayWork(s *sessionState, queue string) bool {
+// sessionHasWorkRole reports whether the token of a session's worker may work on a queue.
+func (m *Machine) sessionHasWorkRole(s *sessionState, queue string) bool {
 	if s.token == 0 {
 		return true
 	}
@@ -105,7 +105,7 @@ func (m *Machine) mayWork(s *sessionState, queue string) bool {
 // with ordinary tasks. The worker must therefore serve either the broadcast's queue, or another
 // queue to which the submitter's token may currently submit such a task.
 func (m *Machine) broadcastMayReach(t *Task, s *sessionState) bool {
-	if !m.mayWork(s, t.Queue) {
+	if !m.sessionHasWorkRole(s, t.Queue) {
 		return false
 	}
 	if t.Maker == 0 || !m.atLevel(feature.TokenReach) {
@@ -157,12 +157,12 @@ func (m *Machine) callerMayControl(s *Schedule) bool {
 // serve, if a broadcast created that task for it.
 func (m *Machine) isSessionAuthorized(s *sessionState) bool {
 	for _, q := range s.rec.Queues {
-		if !m.mayWork(s, q.Queue) {
+		if !m.sessionHasWorkRole(s, q.Queue) {
 			return false
 		}
 	}
-	for _, id := range s.held.All() {
-		if t, _ := m.tasks.Get(id); !m.mayWork(s, t.Queue) {
+	for _, id := range s.taskIDByFence.All() {
+		if t, _ := m.tasks.Get(id); !m.sessionHasWorkRole(s, t.Queue) {
 			return false
 		}
 	}
@@ -179,19 +179,19 @@ func (m *Machine) closeUnauthorizedSessions(tokens ...*Token) {
 	}
 	var unauthorized []*sessionState
 	m.sessions.records.Scan(func(id uint64, rec *sessionRecord) bool {
-		if s := m.sessions.states[id]; changed[s.token] && rec.Ending == CauseNone && !m.isSessionAuthorized(s) {
+		if s := m.sessions.statesByID[id]; changed[s.token] && rec.Ending == CauseNone && !m.isSessionAuthorized(s) {
 			unauthorized = append(unauthorized, s)
 		}
 		return true
 	})
 	for _, t := range tokens {
 		if m.allTokens.Numbered(t.Number) == nil {
-			m.dropPushesOf(t.Number)
+			m.removePushAddressesOfToken(t.Number)
 		}
 	}
 	for _, s := range unauthorized {
 		m.markSessionClosed(s, CauseRevoked)
-		m.returnHeldTasks(s, m.budget)
+		m.requeueTasksOfClosedSession(s, m.workBudget)
 	}
 }
 
@@ -203,7 +203,7 @@ func (m *Machine) pauseSchedulesOf(token *Token, all bool) {
 		if old.Maker == token.Number && !old.Paused && (all || !m.mayFire(token, old)) {
 			s := *old
 			s.Paused = true
-			m.replanSchedule(old, &s)
+			m.putScheduleAndResetFireTimes(old, &s)
 		}
 	}
 }

@@ -24,7 +24,7 @@ func (m *Machine) setIssuer(c *fsmpb.Issuer) Result {
 		m.emit(Event{Kind: IssuerSet, Name: c.Name})
 	}
 	draft := m.allTokens.Clone()
-	m.storeTokens(draft, m.reviseIssuer(draft, c)...)
+	m.storeTokens(draft, m.putIssuerWithNewRevision(draft, c)...)
 	return Result{Outcome: Accepted}
 }
 
@@ -37,12 +37,12 @@ func SameIssuer(old, next *fsmpb.Issuer) bool {
 	return proto.Equal(old, next)
 }
 
-// reviseIssuer adds an issuer to draft with a new revision. It returns the updated tokens of the
+// putIssuerWithNewRevision adds an issuer to draft with a new revision. It returns the updated tokens of the
 // people whom its rules affect, which the caller must store.
-func (m *Machine) reviseIssuer(draft *Tokens, issuer *fsmpb.Issuer) (changed []*Token) {
-	m.lastToken++
+func (m *Machine) putIssuerWithNewRevision(draft *Tokens, issuer *fsmpb.Issuer) (changed []*Token) {
+	m.lastAccessTokenNumber++
 	issuer = proto.CloneOf(issuer)
-	issuer.Revision = m.lastToken
+	issuer.Revision = m.lastAccessTokenNumber
 	redefined := tokens.RedefinedClaims(draft.Issuer(issuer.Name), issuer)
 	draft.PutIssuer(issuer)
 	for _, t := range draft.TokensOfIssuer(issuer.Name) {
@@ -68,17 +68,17 @@ func (m *Machine) removeIssuer(name string) Result {
 	return Result{Outcome: Accepted}
 }
 
-// rebaseIssuer adds an issuer (an identity provider) to draft, which holds the tokens of a backup.
+// mergeIssuerIntoBackupTokens adds an issuer (an identity provider) to draft, which holds the tokens of a backup.
 // The issuer belongs to the cluster that the backup is restored into. The backup's tokens from an
 // issuer with that name then get their roles from the added issuer's rules. They are dropped
 // instead if the name referred to a different provider in the backup.
-func (m *Machine) rebaseIssuer(draft *Tokens, issuer *fsmpb.Issuer) {
+func (m *Machine) mergeIssuerIntoBackupTokens(draft *Tokens, issuer *fsmpb.Issuer) {
 	if draft.Issuer(issuer.Name).GetUrl() != issuer.Url {
 		for _, t := range draft.TokensOfIssuer(issuer.Name) {
 			draft.Remove(t.Name)
 		}
 	}
-	for _, t := range m.reviseIssuer(draft, issuer) {
+	for _, t := range m.putIssuerWithNewRevision(draft, issuer) {
 		draft.Put(t)
 	}
 }

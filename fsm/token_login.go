@@ -39,8 +39,8 @@ func (m *Machine) login(c *fsmpb.Login) Result {
 		if !m.ensureTokenCapacity() {
 			return Result{Outcome: TokensFull}
 		}
-		m.lastToken++
-		next.Number, next.Name = m.lastToken, m.allTokens.UnusedName(c.GetName())
+		m.lastAccessTokenNumber++
+		next.Number, next.Name = m.lastAccessTokenNumber, m.allTokens.UnusedName(c.GetName())
 	}
 	secret.Expires = base.AddTime(m.now, issuer.LoginFor)
 	next.Secrets = append(slices.Clone(old.Secrets[max(len(old.Secrets)-MaxLogins+1, 0):]), secret)

@@ -31,8 +31,8 @@ func (m *Machine) setToken(c *fsmpb.SetToken) Result {
 	}
 	draft := m.allTokens.Clone()
 	if old == nil {
-		m.lastToken++
-		next.Number = m.lastToken
+		m.lastAccessTokenNumber++
+		next.Number = m.lastAccessTokenNumber
 		next.MadeAt = m.now
 		next.MadeBy = m.principal
 	} else {

@@ -21,15 +21,15 @@ type Worker struct {
 // workerRecord is the stored state of a worker id that outlasts its sessions, such as its current
 // boot id and the replaced ones. It may be changed in place during the epoch that created it.
 type workerRecord struct {
-	epoch uint64
-	name  string
-	boot  string
-	// retiredBoots lists at most MaxRetiredBoots boot ids, oldest first. The slice is replaced
+	snapshotEpoch uint64
+	name          string
+	bootID        string
+	// rejectedBootIDs lists at most MaxRetiredBoots boot ids, oldest first. The slice is replaced
 	// instead of modified.
-	retiredBoots []string
-	seenAt       int64  // when its last session opened or closed
-	drained      bool   // if set, the worker gets no tasks except from broadcasts
-	token        uint64 // number of the token that the worker's latest process used, or 0
+	rejectedBootIDs   []string
+	seenAt            int64  // when its last session opened or closed
+	drainedByOperator bool   // if set, the worker gets no tasks except from broadcasts
+	token             uint64 // number of the token that the worker's latest process used, or 0
 }
 
 // workerState is a worker in memory: its record and its session, if it has one.
@@ -38,11 +38,11 @@ type workerState struct {
 	session *sessionState
 }
 
-// view returns the exported copy.
-func (w *workerState) view() *Worker {
-	v := &Worker{Name: w.rec.name, Boot: w.rec.boot, SeenAt: w.rec.seenAt, Drained: w.rec.drained, Token: w.rec.token}
+// publicCopy returns the exported copy.
+func (w *workerState) publicCopy() *Worker {
+	v := &Worker{Name: w.rec.name, Boot: w.rec.bootID, SeenAt: w.rec.seenAt, Drained: w.rec.drainedByOperator, Token: w.rec.token}
 	if w.session != nil && w.session.rec.Ending == CauseNone {
-		v.Session = w.session.view()
+		v.Session = w.session.publicCopy()
 	}
 	return v
 }
@@ -60,39 +60,39 @@ func (w *workerState) expiresAt() int64 {
 // It then updates the worker's due time.
 func (m *Machine) updateWorker(w *workerState, change func(*workerState, *workerRecord)) {
 	oldDue := w.expiresAt()
-	if w.rec.epoch != m.sessions.epoch {
+	if w.rec.snapshotEpoch != m.sessions.snapshotEpoch {
 		c := *w.rec
-		c.epoch = m.sessions.epoch
+		c.snapshotEpoch = m.sessions.snapshotEpoch
 		w.rec = &c
-		m.sessions.workers.Set(c.name, w.rec)
+		m.sessions.workerRecords.Set(c.name, w.rec)
 	}
 	change(w, w.rec)
-	m.setNameDue(dueWorker, w.rec.name, oldDue, w.expiresAt())
+	m.setNamedDeadline(dueWorkerExpiry, w.rec.name, oldDue, w.expiresAt())
 }
 
 // registerProcess makes boot the worker's current process, and creates the worker if w is nil. The
 // replaced boot id is rejected from then on, and its fences expire.
 func (m *Machine) registerProcess(w *workerState, name, boot string) *workerState {
 	if w == nil {
-		w = &workerState{rec: &workerRecord{epoch: m.sessions.epoch, name: name, boot: boot, seenAt: m.now}}
+		w = &workerState{rec: &workerRecord{snapshotEpoch: m.sessions.snapshotEpoch, name: name, bootID: boot, seenAt: m.now}}
 		m.sessions.workerStates[name] = w
-		m.sessions.workers.Set(name, w.rec)
-		m.setNameDue(dueWorker, name, 0, w.expiresAt())
+		m.sessions.workerRecords.Set(name, w.rec)
+		m.setNamedDeadline(dueWorkerExpiry, name, 0, w.expiresAt())
 	}
-	if w.rec.boot != boot {
+	if w.rec.bootID != boot {
 		m.updateWorker(w, func(_ *workerState, rec *workerRecord) {
-			rec.retire(rec.boot)
-			rec.boot = boot
+			rec.rejectBootID(rec.bootID)
+			rec.bootID = boot
 		})
 	}
-	m.voidOtherProcesses(name, boot)
+	m.invalidateAttemptsOfOtherProcesses(name, boot)
 	return w
 }
 
-// retire makes the state machine reject the worker's process with this boot id from now on.
-func (w *workerRecord) retire(boot string) {
-	if !slices.Contains(w.retiredBoots, boot) {
-		w.retiredBoots = record.AppendCopy(w.retiredBoots, boot, MaxRetiredBoots)
+// rejectBootID makes the state machine reject the worker's process with this boot id from now on.
+func (w *workerRecord) rejectBootID(boot string) {
+	if !slices.Contains(w.rejectedBootIDs, boot) {
+		w.rejectedBootIDs = record.AppendCopy(w.rejectedBootIDs, boot, MaxRetiredBoots)
 	}
 }
 
@@ -100,30 +100,30 @@ func (w *workerRecord) retire(boot string) {
 // has taken over the worker id or an operator has removed the worker.
 func (m *Machine) IsBootRetired(name, boot string) bool {
 	w := m.sessions.workerStates[name]
-	return w != nil && slices.Contains(w.rec.retiredBoots, boot)
+	return w != nil && slices.Contains(w.rec.rejectedBootIDs, boot)
 }
 
-// voidOtherProcesses invalidates the attempts that the worker's other processes lost with their
+// invalidateAttemptsOfOtherProcesses invalidates the attempts that the worker's other processes lost with their
 // sessions, so that those processes can no longer complete them.
-func (m *Machine) voidOtherProcesses(name, boot string) {
-	f := m.sessions.lostFences[name]
+func (m *Machine) invalidateAttemptsOfOtherProcesses(name, boot string) {
+	f := m.sessions.lostAttemptsByWorker[name]
 	if f == nil {
 		return
 	}
 	for _, id := range f.Tasks() {
 		if t, _ := m.tasks.Get(id); t.Boot != boot {
-			m.voidRedeemable(m.queueStates[t.Queue], t)
+			m.invalidateLostAttempt(m.queueStates[t.Queue], t)
 		}
 	}
 }
 
 // expireWorker drops a worker that has had no session for KeepWorker.
 func (m *Machine) expireWorker(name string) {
-	m.budget--
-	m.removeWorkerPushes(name, false)
-	m.setNameDue(dueWorker, name, m.sessions.workerStates[name].expiresAt(), 0)
+	m.workBudget--
+	m.removePushAddressesOfWorker(name, false)
+	m.setNamedDeadline(dueWorkerExpiry, name, m.sessions.workerStates[name].expiresAt(), 0)
 	delete(m.sessions.workerStates, name)
-	m.sessions.workers.Delete(name)
+	m.sessions.workerRecords.Delete(name)
 }
 
 // drainWorker stops or resumes the assignment of tasks to a worker. The setting outlasts the
@@ -133,7 +133,7 @@ func (m *Machine) drainWorker(c *fsmpb.DrainWorker) Result {
 	switch {
 	case w == nil:
 		return Result{Outcome: NoWorker}
-	case w.rec.drained != c.GetUndo():
+	case w.rec.drainedByOperator != c.GetUndo():
 		return Result{Outcome: Duplicate}
 	}
 	m.setDrained(w, !c.GetUndo())
@@ -141,12 +141,12 @@ func (m *Machine) drainWorker(c *fsmpb.DrainWorker) Result {
 }
 
 func (m *Machine) setDrained(w *workerState, on bool) {
-	m.updateWorker(w, func(_ *workerState, rec *workerRecord) { rec.drained = on })
+	m.updateWorker(w, func(_ *workerState, rec *workerRecord) { rec.drainedByOperator = on })
 	changed := Event{Kind: WorkerChanged, Name: w.rec.name}
 	if w.session != nil {
-		w.session.drained = on
+		w.session.drainedByOperator = on
 		if on {
-			m.stopWithholdingTasks(w.session)
+			m.cancelSessionReservations(w.session)
 		}
 		changed.Session = w.session.rec.ID
 	}
@@ -158,24 +158,24 @@ func (m *Machine) setDrained(w *workerState, on bool) {
 func (m *Machine) removeWorker(c *fsmpb.RemoveWorker) Result {
 	w := m.sessions.workerStates[c.GetWorker()]
 	if w == nil {
-		if m.removeWorkerPushes(c.GetWorker(), true) { // the name may be a push address
+		if m.removePushAddressesOfWorker(c.GetWorker(), true) { // the name may be a push address
 			return Result{Outcome: Accepted}
 		}
 		return Result{Outcome: NoWorker}
 	}
 	s := w.session
-	if s != nil && s.held.Len() > 0 && !c.GetForce() {
+	if s != nil && s.taskIDByFence.Len() > 0 && !c.GetForce() {
 		return Result{Outcome: WorkerBusy}
 	}
-	m.removeWorkerPushes(w.rec.name, true)
+	m.removePushAddressesOfWorker(w.rec.name, true)
 	m.updateWorker(w, func(_ *workerState, rec *workerRecord) {
-		rec.retire(rec.boot)
-		rec.drained = false
+		rec.rejectBootID(rec.bootID)
+		rec.drainedByOperator = false
 	})
 	m.emit(Event{Kind: WorkerChanged, Name: w.rec.name})
 	if s != nil {
 		m.removeSession(s, CauseRemoved)
 	}
-	m.voidOtherProcesses(w.rec.name, "")
+	m.invalidateAttemptsOfOtherProcesses(w.rec.name, "")
 	return Result{Outcome: Accepted}
 }

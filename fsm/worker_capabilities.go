@@ -14,15 +14,15 @@ const KindCommand = "command"
 // declared, minus the classes of the tasks that it has released as not runnable. It is immutable. A
 // nil *Capabilities runs everything.
 type Capabilities struct {
-	kinds, programs []string // sorted; empty means all
-	steps           bool     // whether it can continue tasks that have recorded steps
-	blobs           bool
-	rejected        map[Class]bool
-	// classes lists every combination of kind, program and features that the process has declared,
+	kinds, programs    []string // sorted; empty means all
+	supportsSteps      bool     // whether it can continue tasks that have recorded steps
+	supportsBlobs      bool
+	refusedTaskClasses map[Class]bool
+	// declaredTaskClasses lists every combination of kind, program and features that the process has declared,
 	// including those in the field rejected. It is nil if the process accepts any kind or any
 	// program.
-	classes []Class
-	key     string
+	declaredTaskClasses []Class
+	key                 string
 }
 
 // newCapabilities returns the capabilities that a session's record describes, or nil if the session
@@ -31,36 +31,36 @@ func newCapabilities(rec *sessionRecord) *Capabilities {
 	if len(rec.Kinds)+len(rec.Programs)+len(rec.Refused) == 0 && rec.Steps && rec.Blobs {
 		return nil
 	}
-	a := &Capabilities{kinds: rec.Kinds, programs: rec.Programs, steps: rec.Steps, blobs: rec.Blobs}
+	a := &Capabilities{kinds: rec.Kinds, programs: rec.Programs, supportsSteps: rec.Steps, supportsBlobs: rec.Blobs}
 	refused := make([]string, 0, len(rec.Refused))
 	for _, class := range rec.Refused {
-		if a.rejected == nil {
-			a.rejected = make(map[Class]bool, len(rec.Refused))
+		if a.refusedTaskClasses == nil {
+			a.refusedTaskClasses = make(map[Class]bool, len(rec.Refused))
 		}
-		a.rejected[class] = true
+		a.refusedTaskClasses[class] = true
 		refused = append(refused, class.Encode())
 	}
 	slices.Sort(refused)
 	a.key = fmt.Sprintf("%q %q %q %t %t", rec.Kinds, rec.Programs, refused, rec.Steps, rec.Blobs) // quoted, because a kind may be empty
-	a.classes = listClasses(rec.Kinds, rec.Programs)
-	if a.steps {
-		for _, c := range a.classes {
+	a.declaredTaskClasses = kindAndProgramCombinations(rec.Kinds, rec.Programs)
+	if a.supportsSteps {
+		for _, c := range a.declaredTaskClasses {
 			c.Steps = true
-			a.classes = append(a.classes, c)
+			a.declaredTaskClasses = append(a.declaredTaskClasses, c)
 		}
 	}
-	if a.blobs {
-		for _, c := range a.classes {
+	if a.supportsBlobs {
+		for _, c := range a.declaredTaskClasses {
 			c.Blobs = true
-			a.classes = append(a.classes, c)
+			a.declaredTaskClasses = append(a.declaredTaskClasses, c)
 		}
 	}
 	return a
 }
 
-// listClasses lists the classes of these kinds and programs. It returns nil if they are
+// kindAndProgramCombinations lists the classes of these kinds and programs. It returns nil if they are
 // unrestricted.
-func listClasses(kinds, programs []string) (all []Class) {
+func kindAndProgramCombinations(kinds, programs []string) (all []Class) {
 	for _, kind := range kinds {
 		all = append(all, Class{Kind: kind})
 		if kind != KindCommand {
@@ -88,8 +88,8 @@ func (a *Capabilities) Key() string {
 // Runs reports whether tasks of this class can be run. A task whose program is unknown can run in
 // any session that runs commands.
 func (a *Capabilities) Runs(c Class) bool {
-	return a == nil || ((a.steps || !c.Steps) && (a.blobs || !c.Blobs || base.Mutated("S49c")) && allowsName(a.kinds, c.Kind) &&
-		(c.Program == "" || allowsName(a.programs, c.Program)) && !a.rejected[Class{Kind: c.Kind, Program: c.Program}])
+	return a == nil || ((a.supportsSteps || !c.Steps) && (a.supportsBlobs || !c.Blobs || base.Mutated("S49c")) && allowsName(a.kinds, c.Kind) &&
+		(c.Program == "" || allowsName(a.programs, c.Program)) && !a.refusedTaskClasses[Class{Kind: c.Kind, Program: c.Program}])
 }
 
 // allowsName reports whether a sorted list contains name. An empty list allows every name.
@@ -117,7 +117,7 @@ func sortedNames(names []string) []string {
 
 // Capabilities returns the capabilities of a session, or nil if it can run everything.
 func (m *Machine) Capabilities(session uint64) *Capabilities {
-	if s := m.sessions.states[session]; s != nil {
+	if s := m.sessions.statesByID[session]; s != nil {
 		return s.capabilities
 	}
 	return nil
@@ -128,7 +128,7 @@ func (m *Machine) Capabilities(session uint64) *Capabilities {
 // the held attempts.
 func (s *sessionState) stuckSlots() (n int) {
 	for _, fence := range s.rec.Stuck {
-		if _, held := s.held.Get(fence); !held {
+		if _, held := s.taskIDByFence.Get(fence); !held {
 			n++
 		}
 	}

@@ -25,7 +25,7 @@ func (m *Machine) assignGPUs(s *sessionState, t *Task) {
 		return
 	}
 	var assigned GPUs
-	if s.rec.Has[s.indexOfAmount(GPU)].N <= MaxGPUs {
+	if s.rec.Has[s.resourceIndex(GPU)].N <= MaxGPUs {
 		free := ^m.gpusInUse(s)
 		for range t.Needs()[i].N {
 			assigned |= free & -free
@@ -37,7 +37,7 @@ func (m *Machine) assignGPUs(s *sessionState, t *Task) {
 
 // gpusInUse returns the GPUs of the session's attempts and of its stuck handlers.
 func (m *Machine) gpusInUse(s *sessionState) (used GPUs) {
-	for _, id := range s.held.All() {
+	for _, id := range s.taskIDByFence.All() {
 		t, _ := m.tasks.Get(id)
 		used |= t.GPUs()
 	}
@@ -47,8 +47,8 @@ func (m *Machine) gpusInUse(s *sessionState) (used GPUs) {
 	return used
 }
 
-// hasResourcesToRestore reports whether the resources and GPUs that a lost attempt was given are
+// areAttemptResourcesFree reports whether the resources and GPUs that a lost attempt was given are
 // still free in the session.
-func (m *Machine) hasResourcesToRestore(s *sessionState, t *Task) bool {
+func (m *Machine) areAttemptResourcesFree(s *sessionState, t *Task) bool {
 	return s.countFitting(t.Needs(), 1) > 0 && (t.GPUs() == 0 || t.GPUs()&m.gpusInUse(s) == 0)
 }

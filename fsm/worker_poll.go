@@ -24,8 +24,8 @@ func (m *Machine) poll(s *sessionState, c *fsmpb.UpdateSession) []*Task {
 		return repeated
 	}
 	var got []*Task
-	if held := c.GetPollHeld(); held != nil && s.held.Len() > 0 {
-		got = m.unlistedAttempts(s, held.GetFences(), n)
+	if held := c.GetPollHeld(); held != nil && s.taskIDByFence.Len() > 0 {
+		got = m.undeliveredAttempts(s, held.GetFences(), n)
 	}
 	if len(got) == 0 || len(got) < n {
 		got = append(got, m.startTarget(s)...)
@@ -39,7 +39,7 @@ func (m *Machine) poll(s *sessionState, c *fsmpb.UpdateSession) []*Task {
 	return got
 }
 
-// unlistedAttempts returns at most n running attempts of the session that its process does not
+// undeliveredAttempts returns at most n running attempts of the session that its process does not
 // list, in fence order. Either their response was lost, or their request arrived after the process
 // had abandoned it. They are sent again, as in attach, instead of being returned to their queues.
 // Their fences therefore stay valid, an older request that arrives late does no harm, and no
@@ -47,9 +47,9 @@ func (m *Machine) poll(s *sessionState, c *fsmpb.UpdateSession) []*Task {
 //
 // Stopping attempts are left to time out after StopGrace. A late request may have reopened the
 // session, in which case its list is older than the process's real state.
-func (m *Machine) unlistedAttempts(s *sessionState, listed []uint64, n int) (unlisted []*Task) {
+func (m *Machine) undeliveredAttempts(s *sessionState, listed []uint64, n int) (unlisted []*Task) {
 	listed = slices.Sorted(slices.Values(listed))
-	for fence, id := range s.held.All() {
+	for fence, id := range s.taskIDByFence.All() {
 		if len(unlisted) == n {
 			break
 		}

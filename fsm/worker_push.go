@@ -17,19 +17,19 @@ type Push struct {
 	Token uint64
 }
 
-// setPush adds or removes a push address. An address that an operator has added stays fixed when
+// setPushAddress adds or removes a push address. An address that an operator has added stays fixed when
 // the worker registers itself, and stays listed when the worker closes its session.
-func (m *Machine) setPush(c *fsmpb.SetPush) Result {
-	old, ok := m.sessions.pushes.Get(c.GetAddr())
+func (m *Machine) setPushAddress(c *fsmpb.SetPush) Result {
+	old, ok := m.sessions.pushAddresses.Get(c.GetAddr())
 	switch {
 	case c.GetRemove() && !ok:
 		return Result{Outcome: NoWorker}
 	case c.GetRemove():
-		m.removePush(old.Addr)
+		m.removePushAddress(old.Addr)
 		return Result{Outcome: Accepted}
 	case ok && (old.Fixed || !c.GetFixed()):
 		return Result{Outcome: Duplicate}
-	case !ok && m.sessions.pushes.Len() >= MaxPushes:
+	case !ok && m.sessions.pushAddresses.Len() >= MaxPushes:
 		return Result{Outcome: PushesFull}
 	}
 	p := Push{Addr: c.GetAddr(), Fixed: c.GetFixed(), AddedAt: m.now}
@@ -41,39 +41,39 @@ func (m *Machine) setPush(c *fsmpb.SetPush) Result {
 		p.AddedAt = old.AddedAt
 		p.Token = old.Token
 	}
-	m.sessions.pushes.Set(p.Addr, &p)
+	m.sessions.pushAddresses.Set(p.Addr, &p)
 	m.emit(Event{Kind: PushChanged, Name: p.Addr})
 	return Result{Outcome: Accepted}
 }
 
-func (m *Machine) removePush(addr string) {
-	m.sessions.pushes.Delete(addr)
+func (m *Machine) removePushAddress(addr string) {
+	m.sessions.pushAddresses.Delete(addr)
 	m.emit(Event{Kind: PushChanged, Name: addr})
 }
 
-// dropPushesOf removes the addresses that workers have registered with a token that no longer
+// removePushAddressesOfToken removes the addresses that workers have registered with a token that no longer
 // exists.
-func (m *Machine) dropPushesOf(token uint64) {
-	for _, p := range m.sessions.pushes.Values() {
+func (m *Machine) removePushAddressesOfToken(token uint64) {
+	for _, p := range m.sessions.pushAddresses.Values() {
 		if p.Token == token && !p.Fixed {
-			m.removePush(p.Addr)
+			m.removePushAddress(p.Addr)
 		}
 	}
 }
 
-// removeWorkerPushes removes the addresses that a worker has registered itself, and reports whether
+// removePushAddressesOfWorker removes the addresses that a worker has registered itself, and reports whether
 // it removed any. With includeFixed, it also removes those that an operator has added. worker may
 // be a name or an address.
-func (m *Machine) removeWorkerPushes(worker string, includeFixed bool) (removedAny bool) {
+func (m *Machine) removePushAddressesOfWorker(worker string, includeFixed bool) (removedAny bool) {
 	var addrs []string
-	m.sessions.pushes.Scan(func(addr string, p *Push) bool {
+	m.sessions.pushAddresses.Scan(func(addr string, p *Push) bool {
 		if (p.Worker == worker || addr == worker) && (includeFixed || !p.Fixed) {
 			addrs = append(addrs, addr)
 		}
 		return true
 	})
 	for _, addr := range addrs {
-		m.removePush(addr)
+		m.removePushAddress(addr)
 	}
 	return len(addrs) > 0
 }
@@ -81,6 +81,6 @@ func (m *Machine) removeWorkerPushes(worker string, includeFixed bool) (removedA
 // Pushes yields the addresses that the leader dials, sorted.
 func (m *Machine) Pushes() iter.Seq[*Push] {
 	return func(yield func(*Push) bool) {
-		m.sessions.pushes.Scan(func(_ string, p *Push) bool { return yield(p) })
+		m.sessions.pushAddresses.Scan(func(_ string, p *Push) bool { return yield(p) })
 	}
 }

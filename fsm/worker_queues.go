@@ -21,33 +21,33 @@ func (m *Machine) setSessionQueues(s *sessionState, queues []*fsmpb.QueueWeight)
 	rec := m.sessions.edit(s)
 	old := rec.Queues
 	rec.Queues = served
-	m.countServedQueues(served, 1)
-	m.countServedQueues(old, -1)
+	m.addSessionQueueRefs(served, 1)
+	m.addSessionQueueRefs(old, -1)
 	s.queues = make([]*queueState, len(served))
 	s.detectUnequalWeights()
-	rec.preserveQueueTurns(old, s.weighted)
+	rec.carryOverQueueVirtualTimes(old, s.hasUnequalQueueWeights)
 }
 
 // detectUnequalWeights records whether the weights of the session's queues differ. Equal weights have no
 // effect.
 func (s *sessionState) detectUnequalWeights() {
-	s.weighted = slices.ContainsFunc(s.rec.Queues, func(q QueueWeight) bool { return q.Weight != s.rec.Queues[0].Weight })
+	s.hasUnequalQueueWeights = slices.ContainsFunc(s.rec.Queues, func(q QueueWeight) bool { return q.Weight != s.rec.Queues[0].Weight })
 }
 
-// preserveQueueTurns preserves each queue's progress in the weighted rotation when the session's
+// carryOverQueueVirtualTimes preserves each queue's progress in the weighted rotation when the session's
 // queues change. A new queue starts level with the others.
-func (rec *sessionRecord) preserveQueueTurns(old []QueueWeight, weighted bool) {
-	oldServed := rec.queueTurns
-	rec.queueTurns = nil
+func (rec *sessionRecord) carryOverQueueVirtualTimes(old []QueueWeight, weighted bool) {
+	oldServed := rec.queueVirtualTimes
+	rec.queueVirtualTimes = nil
 	if !weighted {
-		rec.currentTurn = 0
+		rec.currentVirtualTime = 0
 		return
 	}
-	rec.queueTurns = make([]uint64, len(rec.Queues))
+	rec.queueVirtualTimes = make([]uint64, len(rec.Queues))
 	for i, q := range rec.Queues {
 		j := slices.IndexFunc(old, func(o QueueWeight) bool { return o.Queue == q.Queue })
 		if j >= 0 && j < len(oldServed) {
-			rec.queueTurns[i] = oldServed[j]
+			rec.queueVirtualTimes[i] = oldServed[j]
 		}
 	}
 }

@@ -26,8 +26,8 @@ const minTimeToFit = ClearAfter / 2
 // if there is none.
 type reservation struct {
 	taskCandidate
-	needs   []Amount
-	blocked bool // currently blocked by its concurrency key
+	needs                   []Amount
+	blockedByConcurrencyKey bool // currently blocked by its concurrency key
 }
 
 // currentReservation returns the large task for which the session keeps resources free. It returns
@@ -42,7 +42,7 @@ func (m *Machine) currentReservation(s *sessionState) reservation {
 	}
 	q := m.queueStates[t.Queue]
 	i := slices.IndexFunc(s.rec.Queues, func(served QueueWeight) bool { return served.Queue == t.Queue })
-	if i < 0 || q.rec.paused || !s.capabilities.Runs(t.Class()) || q.shouldSkipSession(s, avoidedSessionsOf(t), t.Extras.Require, t.Needs()) {
+	if i < 0 || q.rec.isPaused || !s.capabilities.Runs(t.Class()) || q.shouldSkipSession(s, sessionAvoidanceOf(t), t.Extras.Require, t.Needs()) {
 		return reservation{}
 	}
 	if p := q.pools[poolKey(t)]; p != nil {
@@ -53,14 +53,14 @@ func (m *Machine) currentReservation(s *sessionState) reservation {
 	// The limits of the task's concurrency key prevent it from starting. The session keeps its
 	// resources free only if it will be the first to see the key become available. That is the case
 	// if the key waits for its rate limit, or if this session runs one of the key's tasks.
-	if key := t.ConcurrencyKey(); key != "" && (q.keyOpensAt(key) > m.now || m.holdsKey(s, t.Queue, key)) {
+	if key := t.ConcurrencyKey(); key != "" && (q.keyRateTokenAvailableAt(key) > m.now || m.holdsKey(s, t.Queue, key)) {
 		return reservation{taskCandidate{q, readyKey(t), i}, t.Needs(), true}
 	}
 	return reservation{}
 }
 
 func (m *Machine) holdsKey(s *sessionState, queue, key string) bool {
-	for _, id := range s.held.All() {
+	for _, id := range s.taskIDByFence.All() {
 		if t, _ := m.tasks.Get(id); t.Queue == queue && t.ConcurrencyKey() == key {
 			return true
 		}
@@ -72,21 +72,21 @@ func (m *Machine) holdsKey(s *sessionState, queue, key string) bool {
 // if any. That is the first task that does not fit and has waited for ClearAfter. A reservation is
 // made only if a later task could otherwise take the resources, or use up a rate or concurrency
 // limit that the large task is subject to.
-func (m *Machine) newReservation(s *sessionState, heads []queueHead) (r reservation) {
+func (m *Machine) newReservation(s *sessionState, heads []queueNextTasks) (r reservation) {
 	for i := range heads {
 		h := &heads[i]
-		large := taskCandidate{h.queue, h.firstTooLarge, h.index}
-		if h.firstTooLarge.ID == 0 || m.eligibleSince(h.queue, h.firstTooLarge) > m.now-ClearAfter || !m.startsBefore(s, large, r.taskCandidate) {
+		large := taskCandidate{h.queue, h.nextExceedingFreeResources, h.indexInSession}
+		if h.nextExceedingFreeResources.ID == 0 || m.eligibleSince(h.queue, h.nextExceedingFreeResources) > m.now-ClearAfter || !m.startsBefore(s, large, r.taskCandidate) {
 			continue
 		}
-		t, _ := m.tasks.Get(h.firstTooLarge.ID)
+		t, _ := m.tasks.Get(h.nextExceedingFreeResources.ID)
 		// If the queue or the concurrency key has a limit, the large task needs a reservation even
 		// if no smaller task fits now. The limit may never allow it to start at a moment when a
 		// smaller task fits.
-		contested := h.queue.limitsStarts() || t.ConcurrencyKey() != ""
+		contested := h.queue.hasRateOrConcurrencyLimit() || t.ConcurrencyKey() != ""
 		first := true
 		for j := range heads {
-			if small := (taskCandidate{heads[j].queue, heads[j].firstFitting, heads[j].index}); small.task.ID != 0 {
+			if small := (taskCandidate{heads[j].queue, heads[j].nextWithinFreeResources, heads[j].indexInSession}); small.task.ID != 0 {
 				contested = true
 				first = first && !(s.ordersByPriority(small, large) && m.startsBefore(s, small, large))
 			}
@@ -101,7 +101,7 @@ func (m *Machine) newReservation(s *sessionState, heads []queueHead) (r reservat
 // ordersByPriority reports whether the session orders two tasks by priority and age, rather than by
 // the weighted rotation of their queues.
 func (s *sessionState) ordersByPriority(a, b taskCandidate) bool {
-	return a.queue == b.queue || !s.weighted
+	return a.queue == b.queue || !s.hasUnequalQueueWeights
 }
 
 // fitsSoonerThanElsewhere reports whether s should reserve its resources for t, given the n other
@@ -110,7 +110,7 @@ func (s *sessionState) ordersByPriority(a, b taskCandidate) bool {
 // reservations, because the estimate may be wrong.
 func (m *Machine) fitsSoonerThanElsewhere(s *sessionState, t *Task) bool {
 	others, soonest := 0, int64(0)
-	m.sessions.reservingResources.Scan(func(_ uint64, o *sessionState) bool {
+	m.sessions.sessionsReservingResources.Scan(func(_ uint64, o *sessionState) bool {
 		if o != s && o.rec.RoomFor == t.ID && m.currentReservation(o).queue != nil {
 			others++
 			soonest = base.Earliest(soonest, m.estimateTimeToFit(o, t.Needs()))
@@ -124,20 +124,20 @@ func (m *Machine) fitsSoonerThanElsewhere(s *sessionState, t *Task) bool {
 // attempt continues for as long as it has already run, but not beyond its deadline.
 func (m *Machine) estimateTimeToFit(s *sessionState, needs []Amount) int64 {
 	var running []*Task
-	for _, id := range s.held.All() {
+	for _, id := range s.taskIDByFence.All() {
 		if t, _ := m.tasks.Get(id); len(t.Needs()) > 0 {
 			running = append(running, t)
 		}
 	}
 	remaining := func(t *Task) int64 { return min(m.now-t.StartedAt, t.Deadline-m.now) }
 	slices.SortFunc(running, func(a, b *Task) int { return cmp.Compare(remaining(a), remaining(b)) })
-	later := sessionState{rec: s.rec, held: s.held, usedByAttempts: slices.Clone(s.usedByAttempts)}
+	later := sessionState{rec: s.rec, taskIDByFence: s.taskIDByFence, resourceUseByAttempts: slices.Clone(s.resourceUseByAttempts)}
 	wait := int64(minTimeToFit)
 	for _, t := range running {
 		if later.countFitting(needs, 1) > 0 {
 			break
 		}
-		later.releaseAmounts(t.Needs())
+		later.releaseResources(t.Needs())
 		wait = max(wait, remaining(t))
 	}
 	return wait
@@ -145,20 +145,20 @@ func (m *Machine) estimateTimeToFit(s *sessionState, needs []Amount) int64 {
 
 // outranksReservation reports whether a queue's first fitting task has a higher priority than the
 // reserved task, and so may take the freed resources.
-func (m *Machine) outranksReservation(s *sessionState, h *queueHead, r reservation) bool {
-	return r.queue != nil && h.firstFitting.ID != 0 && s.ordersByPriority(taskCandidate{h.queue, h.firstFitting, h.index}, r.taskCandidate) &&
-		h.queue.agedPriority(h.firstFitting, m.now) > r.queue.agedPriority(r.task, m.now)
+func (m *Machine) outranksReservation(s *sessionState, h *queueNextTasks, r reservation) bool {
+	return r.queue != nil && h.nextWithinFreeResources.ID != 0 && s.ordersByPriority(taskCandidate{h.queue, h.nextWithinFreeResources, h.indexInSession}, r.taskCandidate) &&
+		h.queue.agedPriority(h.nextWithinFreeResources, m.now) > r.queue.agedPriority(r.task, m.now)
 }
 
 // isReservedTaskNext reports whether the large task for which the session keeps resources free can
 // start now, and no task that fits has a higher priority.
-func (m *Machine) isReservedTaskNext(s *sessionState, heads []queueHead, r reservation) bool {
+func (m *Machine) isReservedTaskNext(s *sessionState, heads []queueNextTasks, r reservation) bool {
 	return r.queue != nil && r.fitsIn(s) && m.allowedStarts(r.queue) > 0 &&
-		!slices.ContainsFunc(heads, func(h queueHead) bool { return m.outranksReservation(s, &h, r) })
+		!slices.ContainsFunc(heads, func(h queueNextTasks) bool { return m.outranksReservation(s, &h, r) })
 }
 
 func (r reservation) fitsIn(s *sessionState) bool {
-	return !r.blocked && s.countFitting(r.needs, 1) > 0
+	return !r.blockedByConcurrencyKey && s.countFitting(r.needs, 1) > 0
 }
 
 // mayStartIn reports whether a queue's limits let the session start one of its tasks now. If the
@@ -166,11 +166,11 @@ func (r reservation) fitsIn(s *sessionState) bool {
 // large task of that queue, that session takes precedence.
 func (m *Machine) mayStartIn(s *sessionState, q *queueState) bool {
 	room := m.allowedStarts(q)
-	if room != 1 || m.sessions.reservingResources.Len() == 0 {
+	if room != 1 || m.sessions.sessionsReservingResources.Len() == 0 {
 		return room > 0
 	}
 	reserved := false
-	m.sessions.reservingResources.Scan(func(_ uint64, o *sessionState) bool {
+	m.sessions.sessionsReservingResources.Scan(func(_ uint64, o *sessionState) bool {
 		if o != s {
 			r := m.currentReservation(o)
 			reserved = r.queue == q && r.fitsIn(o)
@@ -185,12 +185,12 @@ func (m *Machine) mayStartIn(s *sessionState, q *queueState) bool {
 // large task of the queue. It cannot wait until the rate limit allows a start, because other tasks
 // could take each such chance first.
 func (m *Machine) canStartSoon(q *queueState) bool {
-	return !q.rec.paused && !m.admission.isStoppedByShortage(q) && q.runningCount() < q.maxRunning &&
-		(q.rate.interval == 0 || q.rec.rateFullAt-q.rate.burstWindow <= base.AddTime(m.now, ClearAfter))
+	return !q.rec.isPaused && !m.admission.isStoppedByShortage(q) && q.runningCount() < q.maxRunning &&
+		(q.rate.timePerToken == 0 || q.rec.tokenBucketFullAt-q.rate.burstWindow <= base.AddTime(m.now, ClearAfter))
 }
 
-func (q *queueState) limitsStarts() bool {
-	return q.rate.interval != 0 || q.rec.settings.MaxRunning != nil
+func (q *queueState) hasRateOrConcurrencyLimit() bool {
+	return q.rate.timePerToken != 0 || q.rec.settings.MaxRunning != nil
 }
 
 // setReservedTask sets the task that a session keeps resources free for, or clears it if id is 0.
@@ -201,7 +201,7 @@ func (m *Machine) setReservedTask(s *sessionState, id uint64) {
 		return
 	}
 	if t, ok := m.tasks.Get(s.rec.RoomFor); ok && t.State == Ready && m.allowedStarts(m.queueStates[t.Queue]) == 1 {
-		m.queueStates[t.Queue].eligibleIncreases++
+		m.queueStates[t.Queue].startableIncreaseCount++
 		m.emit(Event{Kind: QueueOpened, Name: t.Queue})
 	}
 	m.sessions.edit(s).RoomFor = id

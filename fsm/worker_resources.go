@@ -30,14 +30,14 @@ const ClearAfter = Minute
 //     large task's queue reserves any.
 //
 // This is the rule below feature level 4. For later levels, see worker_reservation.go.
-func (m *Machine) shouldReserveResources(s *sessionState, heads []queueHead) bool {
+func (m *Machine) shouldReserveResources(s *sessionState, heads []queueNextTasks) bool {
 	var fits, large taskCandidate
 	for i := range heads {
 		h := &heads[i]
-		if c := (taskCandidate{h.queue, h.firstFitting, h.index}); h.firstFitting.ID != 0 && m.startsBefore(s, c, fits) {
+		if c := (taskCandidate{h.queue, h.nextWithinFreeResources, h.indexInSession}); h.nextWithinFreeResources.ID != 0 && m.startsBefore(s, c, fits) {
 			fits = c
 		}
-		if c := (taskCandidate{h.queue, h.firstTooLarge, h.index}); h.firstTooLarge.ID != 0 && m.startsBefore(s, c, large) {
+		if c := (taskCandidate{h.queue, h.nextExceedingFreeResources, h.indexInSession}); h.nextExceedingFreeResources.ID != 0 && m.startsBefore(s, c, large) {
 			large = c
 		}
 	}
@@ -62,9 +62,9 @@ func (m *Machine) setReservation(s *sessionState, to reservationSetting) {
 	}
 	m.sessions.edit(s).MakesRoom = on
 	if on {
-		m.sessions.reservingResources.Set(s.rec.ID, s)
+		m.sessions.sessionsReservingResources.Set(s.rec.ID, s)
 	} else {
-		m.sessions.reservingResources.Delete(s.rec.ID)
+		m.sessions.sessionsReservingResources.Delete(s.rec.ID)
 	}
 }
 
@@ -73,16 +73,16 @@ func (s *Session) HasAmounts(has []*fsmpb.Amount) bool {
 	return slices.Equal(s.Has, record.AmountsFromProto(has))
 }
 
-// setAmounts sets a session's resources, and recounts the amounts that its attempts use.
-func (m *Machine) setAmounts(s *sessionState, has []Amount) {
+// setSessionResources sets a session's resources, and recounts the amounts that its attempts use.
+func (m *Machine) setSessionResources(s *sessionState, has []Amount) {
 	if len(has)+len(s.rec.Has) == 0 {
 		return
 	}
 	m.sessions.edit(s).Has = has
-	s.usedByAttempts = make([]uint64, len(has))
-	for _, id := range s.held.Tasks() {
+	s.resourceUseByAttempts = make([]uint64, len(has))
+	for _, id := range s.taskIDByFence.Tasks() {
 		t, _ := m.tasks.Get(id)
-		s.acquireAmounts(t.Needs())
+		s.acquireResources(t.Needs())
 	}
 }
 
@@ -94,14 +94,14 @@ type StuckNeeds struct {
 	GPUs  GPUs
 }
 
-// setStuck sets the fences of the session's stuck handlers, which have not returned, and records
+// setStuckHandlers sets the fences of the session's stuck handlers, which have not returned, and records
 // the resources that they still use. It takes the resources from the tasks that the session holds.
 // That works because a worker reports a stuck handler before the session has to give up the
 // attempt.
-func (m *Machine) setStuck(s *sessionState, fences []uint64) {
+func (m *Machine) setStuckHandlers(s *sessionState, fences []uint64) {
 	var stuck []StuckNeeds
 	for _, fence := range fences {
-		if id, held := s.held.Get(fence); held {
+		if id, held := s.taskIDByFence.Get(fence); held {
 			if t, _ := m.tasks.Get(id); len(t.Needs()) > 0 {
 				stuck = append(stuck, StuckNeeds{fence, t.Needs(), t.GPUs()})
 			}
@@ -116,15 +116,15 @@ func (m *Machine) setStuck(s *sessionState, fences []uint64) {
 // usedAmount returns how much of the resource rec.Has[i] is used, by the held attempts and by stuck
 // handlers.
 func (s *sessionState) usedAmount(i int) uint64 {
-	stuck := s.stuckAmount(i)
-	return s.usedByAttempts[i] + min(stuck, math.MaxUint64-s.usedByAttempts[i])
+	stuck := s.amountUsedByStuckHandlers(i)
+	return s.resourceUseByAttempts[i] + min(stuck, math.MaxUint64-s.resourceUseByAttempts[i])
 }
 
-// stuckAmount returns how much of the resource rec.Has[i] is kept by stuck handlers whose attempts
+// amountUsedByStuckHandlers returns how much of the resource rec.Has[i] is kept by stuck handlers whose attempts
 // the session no longer holds.
-func (s *sessionState) stuckAmount(i int) (n uint64) {
+func (s *sessionState) amountUsedByStuckHandlers(i int) (n uint64) {
 	for _, k := range s.rec.Keeps {
-		if _, held := s.held.Get(k.Fence); held {
+		if _, held := s.taskIDByFence.Get(k.Fence); held {
 			continue
 		}
 		for _, a := range k.Needs {
@@ -137,35 +137,35 @@ func (s *sessionState) stuckAmount(i int) (n uint64) {
 }
 
 func (s *sessionState) usedAmounts() []uint64 {
-	if len(s.usedByAttempts) == 0 {
+	if len(s.resourceUseByAttempts) == 0 {
 		return nil
 	}
-	out := make([]uint64, len(s.usedByAttempts))
+	out := make([]uint64, len(s.resourceUseByAttempts))
 	for i := range out {
 		out[i] = s.usedAmount(i)
 	}
 	return out
 }
 
-// acquireAmounts marks needs as used.
-func (s *sessionState) acquireAmounts(needs []Amount) {
+// acquireResources marks needs as used.
+func (s *sessionState) acquireResources(needs []Amount) {
 	for _, a := range needs {
-		if i := s.indexOfAmount(a.Name); i >= 0 {
-			s.usedByAttempts[i] += a.N
+		if i := s.resourceIndex(a.Name); i >= 0 {
+			s.resourceUseByAttempts[i] += a.N
 		}
 	}
 }
 
-// releaseAmounts undoes acquireAmounts.
-func (s *sessionState) releaseAmounts(needs []Amount) {
+// releaseResources undoes acquireResources.
+func (s *sessionState) releaseResources(needs []Amount) {
 	for _, a := range needs {
-		if i := s.indexOfAmount(a.Name); i >= 0 {
-			s.usedByAttempts[i] -= a.N
+		if i := s.resourceIndex(a.Name); i >= 0 {
+			s.resourceUseByAttempts[i] -= a.N
 		}
 	}
 }
 
-func (s *sessionState) indexOfAmount(name string) int {
+func (s *sessionState) resourceIndex(name string) int {
 	return slices.IndexFunc(s.rec.Has, func(a Amount) bool { return a.Name == name })
 }
 
@@ -173,8 +173,8 @@ func (s *sessionState) indexOfAmount(name string) int {
 // The resources of stuck handlers do not count as available.
 func (s *sessionState) canEverFit(needs []Amount) bool {
 	return !slices.ContainsFunc(needs, func(a Amount) bool {
-		i := s.indexOfAmount(a.Name)
-		return i < 0 || s.rec.Has[i].N < a.N || (len(s.rec.Keeps) > 0 && s.rec.Has[i].N-a.N < s.stuckAmount(i))
+		i := s.resourceIndex(a.Name)
+		return i < 0 || s.rec.Has[i].N < a.N || (len(s.rec.Keeps) > 0 && s.rec.Has[i].N-a.N < s.amountUsedByStuckHandlers(i))
 	})
 }
 
@@ -182,7 +182,7 @@ func (s *sessionState) canEverFit(needs []Amount) bool {
 func (s *sessionState) countFitting(needs []Amount, limit int) int {
 	n := uint64(max(limit, 0))
 	for _, a := range needs {
-		i := s.indexOfAmount(a.Name)
+		i := s.resourceIndex(a.Name)
 		if i < 0 {
 			return 0
 		}

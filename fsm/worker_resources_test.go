@@ -21,7 +21,7 @@ func checkAmounts(tb reporter, m *Machine) {
 			}
 		}
 		for _, k := range s.Keeps {
-			if _, held := m.sessions.states[s.ID].held.Get(k.Fence); !held {
+			if _, held := m.sessions.statesByID[s.ID].taskIDByFence.Get(k.Fence); !held {
 				for _, need := range k.Needs {
 					taken[need.Name] += need.N
 				}

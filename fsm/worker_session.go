@@ -82,47 +82,47 @@ type QueueWeight struct {
 // the epoch that created it, but its slices and maps must be replaced instead of modified.
 type sessionRecord struct {
 	Session
-	epoch uint64
+	snapshotEpoch uint64
 
 	// If the queues' weights differ, the session chooses among them by stride scheduling.
-	// queueTurns holds each queue's next turn in virtual time, and currentTurn is the turn of the
-	// latest start. Unlike the other slices, queueTurns is changed in place, so sessionTable.edit
+	// queueVirtualTimes holds each queue's next turn in virtual time, and currentVirtualTime is the turn of the
+	// latest start. Unlike the other slices, queueVirtualTimes is changed in place, so sessionTable.edit
 	// clones it after each snapshot.
-	queueTurns  []uint64
-	currentTurn uint64
+	queueVirtualTimes  []uint64
+	currentVirtualTime uint64
 }
 
 // sessionState is a session in memory: its record and the attempts that it holds.
 type sessionState struct {
-	rec          *sessionRecord
-	held         index.FenceList
-	soloAttempts int           // number of held attempts that must run alone: 0 or 1
-	targets      int           // number of held tasks that broadcasts created for this worker: 0 or 1
-	queues       []*queueState // parallel to rec.Queues; an item is nil until its queue exists
-	drained      bool          // copied from the worker's record
-	token        uint64        // copied from the worker's record
+	rec                   *sessionRecord
+	taskIDByFence         index.FenceList
+	exclusiveAttemptCount int           // number of held attempts that must run alone: 0 or 1
+	broadcastTaskCount    int           // number of held tasks that broadcasts created for this worker: 0 or 1
+	queues                []*queueState // parallel to rec.Queues; an item is nil until its queue exists
+	drainedByOperator     bool          // copied from the worker's record
+	token                 uint64        // copied from the worker's record
 
-	weighted  bool     // whether the queues' weights differ
-	labelKeys []string // the labels as Label.Append encodes them, sorted
+	hasUnequalQueueWeights bool     // whether the queues' weights differ
+	labelKeys              []string // the labels as Label.Append encodes them, sorted
 
-	capabilities   *Capabilities // nil if the session runs everything
-	usedByAttempts []uint64      // for each item of rec.Has, the amount that the held attempts use
+	capabilities          *Capabilities // nil if the session runs everything
+	resourceUseByAttempts []uint64      // for each item of rec.Has, the amount that the held attempts use
 }
 
 // freeSlots returns how many more tasks the session may get. It does not count the extra slot that
 // is reserved for tasks from broadcasts.
 func (s *sessionState) freeSlots() int {
-	if s.rec.Draining || s.drained || s.rec.Ending != CauseNone || s.soloAttempts > 0 {
+	if s.rec.Draining || s.drainedByOperator || s.rec.Ending != CauseNone || s.exclusiveAttemptCount > 0 {
 		return 0
 	}
-	return max(s.rec.Slots-(s.held.Len()-s.targets)-s.stuckSlots(), 0)
+	return max(s.rec.Slots-(s.taskIDByFence.Len()-s.broadcastTaskCount)-s.stuckSlots(), 0)
 }
 
-func (s *sessionState) view() *Session {
+func (s *sessionState) publicCopy() *Session {
 	c := s.rec.Session
-	c.Held = s.held.Len()
+	c.Held = s.taskIDByFence.Len()
 	c.StuckSlots = s.stuckSlots()
-	c.Drained = s.drained
+	c.Drained = s.drainedByOperator
 	c.Token = s.token
 	c.Taken = s.usedAmounts()
 	return &c
@@ -150,11 +150,11 @@ func (m *Machine) openSession(c *fsmpb.OpenSession) Result {
 		return Result{Outcome: BootReplaced}
 	}
 	if w != nil && w.session != nil {
-		sameBoot := w.rec.boot == c.GetBoot()
+		sameBoot := w.rec.bootID == c.GetBoot()
 		isOpen := w.session.rec.Ending == CauseNone
 		switch {
 		case isOpen && sameBoot:
-			return m.attach(w.session, c)
+			return m.attachProcessToSession(w.session, c)
 		case isOpen && !c.GetTakeover():
 			return Result{Outcome: WorkerIDInUse}
 		default:
@@ -163,19 +163,19 @@ func (m *Machine) openSession(c *fsmpb.OpenSession) Result {
 	}
 	w = m.registerProcess(w, c.GetWorker(), c.GetBoot())
 	m.sessions.lastID++
-	s := &sessionState{drained: w.rec.drained && !base.Mutated("W1"), rec: &sessionRecord{epoch: m.sessions.epoch, Session: Session{
-		ID: m.sessions.lastID, Worker: w.rec.name, Boot: w.rec.boot, OpenedAt: m.now,
+	s := &sessionState{drainedByOperator: w.rec.drainedByOperator && !base.Mutated("W1"), rec: &sessionRecord{snapshotEpoch: m.sessions.snapshotEpoch, Session: Session{
+		ID: m.sessions.lastID, Worker: w.rec.name, Boot: w.rec.bootID, OpenedAt: m.now,
 	}}}
 	m.sessions.records.Set(s.rec.ID, s.rec)
-	m.sessions.states[s.rec.ID] = s
+	m.sessions.statesByID[s.rec.ID] = s
 	m.updateWorker(w, func(w *workerState, rec *workerRecord) { w.session, rec.seenAt = s, m.now })
 	m.emit(Event{Kind: SessionOpened, Session: s.rec.ID, Name: s.rec.Worker})
-	return m.attach(s, c)
+	return m.attachProcessToSession(s, c)
 }
 
-// attach updates a session from its process's registration, and reconciles the attempts that the
+// attachProcessToSession updates a session from its process's registration, and reconciles the attempts that the
 // process runs with those that the session holds.
-func (m *Machine) attach(s *sessionState, c *fsmpb.OpenSession) Result {
+func (m *Machine) attachProcessToSession(s *sessionState, c *fsmpb.OpenSession) Result {
 	m.claimWorker(s)
 	rec := m.sessions.edit(s)
 	rec.Labels = c.GetLabels()
@@ -192,17 +192,17 @@ func (m *Machine) attach(s *sessionState, c *fsmpb.OpenSession) Result {
 	if rec.Push != "" {
 		m.sessions.recordPushWorker(s)
 	}
-	m.setStuck(s, c.GetStuck())
+	m.setStuckHandlers(s, c.GetStuck())
 	s.indexLabels()
 	m.sessions.setCapabilities(s, c)
-	m.setAmounts(s, record.AmountsFromProto(c.GetHas()))
+	m.setSessionResources(s, record.AmountsFromProto(c.GetHas()))
 	m.setSessionQueues(s, c.GetQueues())
-	if m.broadcasts.joinable.Len() > 0 {
+	if m.broadcasts.openToNewWorkers.Len() > 0 {
 		m.joinOpenBroadcasts(s)
 	}
 	r := Result{Outcome: Accepted}
 	m.reconcileAttempts(s, c.GetHeld(), &r)
-	r.Session = s.view()
+	r.Session = s.publicCopy()
 	return r
 }
 
@@ -217,7 +217,7 @@ func (m *Machine) attach(s *sessionState, c *fsmpb.OpenSession) Result {
 func (m *Machine) reconcileAttempts(s *sessionState, listed []uint64, r *Result) {
 	listed = slices.Compact(slices.Sorted(slices.Values(listed)))
 	for _, fence := range listed {
-		if id, ok := s.held.Get(fence); ok {
+		if id, ok := s.taskIDByFence.Get(fence); ok {
 			if t, _ := m.tasks.Get(id); t.State == Stopping {
 				r.Aborts = append(r.Aborts, fence)
 			}
@@ -225,14 +225,14 @@ func (m *Machine) reconcileAttempts(s *sessionState, listed []uint64, r *Result)
 		}
 		if id, ok := m.sessions.findLostAttempt(s.rec.Worker, fence); ok {
 			t, _ := m.tasks.Get(id)
-			if q := m.queueStates[t.Queue]; q.isWithinLimits(t) && m.hasResourcesToRestore(s, t) && m.callerMay(rights.Work, t.Queue) {
+			if q := m.queueStates[t.Queue]; q.isWithinLimits(t) && m.areAttemptResourcesFree(s, t) && m.callerMay(rights.Work, t.Queue) {
 				m.restoreAttempt(s, q, t)
 				continue
 			}
 		}
 		r.Aborts = append(r.Aborts, fence)
 	}
-	for _, id := range s.held.Tasks() {
+	for _, id := range s.taskIDByFence.Tasks() {
 		t, _ := m.tasks.Get(id)
 		if _, ok := slices.BinarySearch(listed, t.Fence); ok {
 			continue
@@ -249,7 +249,7 @@ func (m *Machine) reconcileAttempts(s *sessionState, listed []uint64, r *Result)
 // has one. Queues, labels and slots change if they are not empty, and the stuck fences if their
 // list is present. Draining and Beats can only be turned on. Draining lasts until the next attach.
 func (m *Machine) updateSession(c *fsmpb.UpdateSession) Result {
-	s := m.sessions.states[c.GetSession()]
+	s := m.sessions.statesByID[c.GetSession()]
 	if s == nil || s.rec.Ending != CauseNone {
 		return Result{Outcome: NoSession}
 	}
@@ -261,7 +261,7 @@ func (m *Machine) updateSession(c *fsmpb.UpdateSession) Result {
 	}
 	if c.GetDraining() && !s.rec.Draining {
 		m.sessions.edit(s).Draining = true
-		m.stopWithholdingTasks(s)
+		m.cancelSessionReservations(s)
 	}
 	if len(c.GetLabels()) > 0 && !maps.Equal(c.GetLabels(), s.rec.Labels) {
 		m.sessions.edit(s).Labels = c.GetLabels()
@@ -275,13 +275,13 @@ func (m *Machine) updateSession(c *fsmpb.UpdateSession) Result {
 		m.sessions.edit(s).Beats = true
 	}
 	if c.Stuck != nil {
-		m.setStuck(s, c.Stuck.GetFences())
+		m.setStuckHandlers(s, c.Stuck.GetFences())
 	}
 	r := Result{Outcome: Accepted}
 	if c.GetPollSeq() > 0 {
 		r.Tasks = m.poll(s, c)
 	}
-	r.Session = s.view()
+	r.Session = s.publicCopy()
 	return r
 }
 

@@ -4,7 +4,7 @@ import "github.com/taskraft/taskraft/fsm/feature"
 
 // closeSession closes a session at its worker's request, or because its heartbeats have stopped.
 func (m *Machine) closeSession(id uint64, cause Cause) Result {
-	s := m.sessions.states[id]
+	s := m.sessions.statesByID[id]
 	if s == nil {
 		return Result{Outcome: NoSession}
 	}
@@ -15,7 +15,7 @@ func (m *Machine) closeSession(id uint64, cause Cause) Result {
 		cause = CauseLeft
 	}
 	m.markSessionClosed(s, cause)
-	m.returnHeldTasks(s, m.budget)
+	m.requeueTasksOfClosedSession(s, m.workBudget)
 	return Result{Outcome: Accepted}
 }
 
@@ -26,48 +26,48 @@ func (m *Machine) removeSession(s *sessionState, cause Cause) {
 	m.markSessionClosed(s, cause)
 	n := MaxSlots
 	if m.atLevel(feature.FullTakeovers) {
-		n = s.held.Len()
+		n = s.taskIDByFence.Len()
 	}
-	m.returnHeldTasks(s, n)
+	m.requeueTasksOfClosedSession(s, n)
 }
 
 // markSessionClosed marks a session as closed, so that it gets no more tasks. Its tasks are then
-// returned by returnHeldTasks. If the session is already closed, it keeps the first cause.
+// returned by requeueTasksOfClosedSession. If the session is already closed, it keeps the first cause.
 func (m *Machine) markSessionClosed(s *sessionState, cause Cause) {
 	if s.rec.Ending != CauseNone {
 		return
 	}
-	m.stopWithholdingTasks(s)
+	m.cancelSessionReservations(s)
 	m.sessions.edit(s).Ending = cause
-	m.sessions.ending.Set(s.rec.ID, s)
+	m.sessions.closedSessionsWithTasks.Set(s.rec.ID, s)
 	if cause == CauseClosed && s.rec.Push != "" {
-		m.removeWorkerPushes(s.rec.Worker, false)
+		m.removePushAddressesOfWorker(s.rec.Worker, false)
 	}
 	m.emit(Event{Kind: SessionClosed, Cause: cause, Session: s.rec.ID, Name: s.rec.Worker})
 }
 
-// returnHeldTasks returns at most n tasks of a closed session to their queues, in fence order, and
+// requeueTasksOfClosedSession returns at most n tasks of a closed session to their queues, in fence order, and
 // removes the session if none remains. Ticks return the rest.
-func (m *Machine) returnHeldTasks(s *sessionState, n int) {
-	for i, id := range s.held.Tasks() {
+func (m *Machine) requeueTasksOfClosedSession(s *sessionState, n int) {
+	for i, id := range s.taskIDByFence.Tasks() {
 		if i >= n {
 			return
 		}
 		t, _ := m.tasks.Get(id)
 		m.loseAttempt(m.queueStates[t.Queue], t, s.rec.Ending)
 	}
-	m.sessions.ending.Delete(s.rec.ID)
-	m.countServedQueues(s.rec.Queues, -1)
+	m.sessions.closedSessionsWithTasks.Delete(s.rec.ID)
+	m.addSessionQueueRefs(s.rec.Queues, -1)
 	m.sessions.records.Delete(s.rec.ID)
-	delete(m.sessions.states, s.rec.ID)
+	delete(m.sessions.statesByID, s.rec.ID)
 	m.updateWorker(m.sessions.workerStates[s.rec.Worker], func(w *workerState, rec *workerRecord) {
 		w.session, rec.seenAt = nil, m.now
 	})
 }
 
-// stopWithholdingTasks stops withholding tasks from a session, both for a task that must run alone and for
+// cancelSessionReservations stops withholding tasks from a session, both for a task that must run alone and for
 // a large task.
-func (m *Machine) stopWithholdingTasks(s *sessionState) {
+func (m *Machine) cancelSessionReservations(s *sessionState) {
 	m.sessions.setClearingForSoloTask(s, false)
 	m.setReservation(s, reservationSetting{})
 }

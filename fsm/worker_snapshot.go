@@ -11,21 +11,21 @@ import (
 
 // sessionSnapshot is the sessionTable's part of a Snapshot.
 type sessionSnapshot struct {
-	workers  ordered.Map[string, *workerRecord]
-	sessions ordered.Map[uint64, *sessionRecord]
-	pushes   ordered.Map[string, *Push]
+	workerRecords ordered.Map[string, *workerRecord]
+	sessions      ordered.Map[uint64, *sessionRecord]
+	pushAddresses ordered.Map[string, *Push]
 }
 
 // snapshot adds the counters to meta, and returns a copy of the records in constant time.
 func (x *sessionTable) snapshot(meta *fsmpb.Meta) sessionSnapshot {
-	x.epoch++
+	x.snapshotEpoch++
 	meta.LastSession = x.lastID
-	return sessionSnapshot{ordered.Copy(x.workers), ordered.Copy(x.records), ordered.Copy(x.pushes)}
+	return sessionSnapshot{ordered.Copy(x.workerRecords), ordered.Copy(x.records), ordered.Copy(x.pushAddresses)}
 }
 
 // write writes the workers and the sessions. The push addresses come later in a snapshot.
 func (s sessionSnapshot) write(b *snapshotWriter) {
-	s.workers.Scan(func(_ string, wk *workerRecord) bool {
+	s.workerRecords.Scan(func(_ string, wk *workerRecord) bool {
 		return b.writeRecord(workerKind, &fsmpb.Record{Kind: &fsmpb.Record_Worker{Worker: workerToProto(wk)}})
 	})
 	s.sessions.Scan(func(_ uint64, r *sessionRecord) bool {
@@ -33,8 +33,8 @@ func (s sessionSnapshot) write(b *snapshotWriter) {
 	})
 }
 
-func (s sessionSnapshot) writePushes(b *snapshotWriter) {
-	s.pushes.Scan(func(addr string, p *Push) bool {
+func (s sessionSnapshot) writePushAddresses(b *snapshotWriter) {
+	s.pushAddresses.Scan(func(addr string, p *Push) bool {
 		return b.writeRecord(pushKind, &fsmpb.Record{Kind: &fsmpb.Record_Push{Push: &fsmpb.PushRecord{
 			Addr: addr, Worker: p.Worker, Fixed: p.Fixed, AddedAt: p.AddedAt, Token: p.Token,
 		}}})
@@ -46,11 +46,11 @@ func (x *sessionTable) loadMeta(meta *fsmpb.Meta) { x.lastID = meta.LastSession 
 
 // loadWorker loads the next worker of a snapshot.
 func (x *sessionTable) loadWorker(r *fsmpb.WorkerRecord) error {
-	last, _, found := x.workers.Max()
+	last, _, found := x.workerRecords.Max()
 	rec := &workerRecord{
-		epoch: x.epoch, name: r.Worker, boot: r.Boot, retiredBoots: r.RetiredBoots, seenAt: r.SeenAt, drained: r.Drained, token: r.Token,
+		snapshotEpoch: x.snapshotEpoch, name: r.Worker, bootID: r.Boot, rejectedBootIDs: r.RetiredBoots, seenAt: r.SeenAt, drainedByOperator: r.Drained, token: r.Token,
 	}
-	x.workers.Set(r.Worker, rec)
+	x.workerRecords.Set(r.Worker, rec)
 	x.workerStates[r.Worker] = &workerState{rec: rec}
 	return consistentIf((!found || last < r.Worker) && r.SeenAt >= 0 && len(r.RetiredBoots) <= MaxRetiredBoots)
 }
@@ -63,38 +63,38 @@ func (x *sessionTable) loadSession(r *fsmpb.SessionRecord) error {
 	w := x.workerStates[r.Worker]
 	last, _, _ := x.records.Max()
 	if r.Id <= last || r.Id > x.lastID || r.Slots > MaxSlots || w == nil || w.session != nil ||
-		w.rec.boot != r.Boot || r.Ending != (r.EndingCause != 0) {
+		w.rec.bootID != r.Boot || r.Ending != (r.EndingCause != 0) {
 		return base.ErrInconsistent
 	}
-	s := &sessionState{drained: w.rec.drained, token: w.rec.token, rec: sessionFromProto(r, x.epoch)}
+	s := &sessionState{drainedByOperator: w.rec.drainedByOperator, token: w.rec.token, rec: sessionFromProto(r, x.snapshotEpoch)}
 	s.queues = make([]*queueState, len(s.rec.Queues))
 	s.detectUnequalWeights()
 	s.indexLabels()
 	s.capabilities = newCapabilities(s.rec)
-	s.usedByAttempts = make([]uint64, len(s.rec.Has))
-	if s.weighted != (len(r.Served) > 0) || (s.weighted && len(r.Served) != len(r.Queues)) {
+	s.resourceUseByAttempts = make([]uint64, len(s.rec.Has))
+	if s.hasUnequalQueueWeights != (len(r.Served) > 0) || (s.hasUnequalQueueWeights && len(r.Served) != len(r.Queues)) {
 		return base.ErrInconsistent
 	}
 	w.session = s
 	x.records.Set(r.Id, s.rec)
-	x.states[r.Id] = s
+	x.statesByID[r.Id] = s
 	if r.Clearing {
-		x.clearingForSoloTask.Set(r.Id, s)
+		x.sessionsClearingForSoloTask.Set(r.Id, s)
 	}
 	if r.MakesRoom {
-		x.reservingResources.Set(r.Id, s)
+		x.sessionsReservingResources.Set(r.Id, s)
 	}
 	if r.Ending {
-		x.ending.Set(r.Id, s)
+		x.closedSessionsWithTasks.Set(r.Id, s)
 	}
 	return nil
 }
 
-// loadPush loads the next push address of a snapshot.
-func (x *sessionTable) loadPush(r *fsmpb.PushRecord) error {
-	last, _, found := x.pushes.Max()
-	x.pushes.Set(r.Addr, &Push{Addr: r.Addr, Worker: r.Worker, Fixed: r.Fixed, AddedAt: r.AddedAt, Token: r.Token})
-	return consistentIf((!found || last < r.Addr) && r.AddedAt >= 0 && x.pushes.Len() <= MaxPushes)
+// loadPushAddress loads the next push address of a snapshot.
+func (x *sessionTable) loadPushAddress(r *fsmpb.PushRecord) error {
+	last, _, found := x.pushAddresses.Max()
+	x.pushAddresses.Set(r.Addr, &Push{Addr: r.Addr, Worker: r.Worker, Fixed: r.Fixed, AddedAt: r.AddedAt, Token: r.Token})
+	return consistentIf((!found || last < r.Addr) && r.AddedAt >= 0 && x.pushAddresses.Len() <= MaxPushes)
 }
 
 func sessionToProto(s *sessionRecord) *fsmpb.SessionRecord {
@@ -105,7 +105,7 @@ func sessionToProto(s *sessionRecord) *fsmpb.SessionRecord {
 		AssignedTotal: s.AssignedTotal, PollSeq: s.PollSeq, PollTasks: s.PollTasks,
 		CompletedTotal: s.CompletedTotal, FailedTotal: s.FailedTotal, Push: s.Push,
 		Ending: s.Ending != CauseNone, EndingCause: uint32(s.Ending),
-		Served: s.queueTurns, ServedAll: s.currentTurn,
+		Served: s.queueVirtualTimes, ServedAll: s.currentVirtualTime,
 		Kinds: s.Kinds, Programs: s.Programs, Steps: s.Steps, Blobs: s.Blobs, Stuck: s.Stuck,
 		Has: record.AmountsToProto(s.Has), MakesRoom: s.MakesRoom, RoomFor: s.RoomFor,
 	}
@@ -122,7 +122,7 @@ func sessionToProto(s *sessionRecord) *fsmpb.SessionRecord {
 }
 
 func sessionFromProto(r *fsmpb.SessionRecord, epoch uint64) *sessionRecord {
-	s := &sessionRecord{epoch: epoch, queueTurns: r.Served, currentTurn: r.ServedAll, Session: Session{
+	s := &sessionRecord{snapshotEpoch: epoch, queueVirtualTimes: r.Served, currentVirtualTime: r.ServedAll, Session: Session{
 		ID: r.Id, Worker: r.Worker, Boot: r.Boot, Labels: r.Labels, Slots: int(r.Slots), TTL: r.Ttl,
 		Draining: r.Draining, Pull: r.Pull, Beats: r.Beats, Clearing: r.Clearing,
 		Host: r.Host, PID: r.Pid, Version: r.Version, OpenedAt: r.OpenedAt,
@@ -145,5 +145,5 @@ func sessionFromProto(r *fsmpb.SessionRecord, epoch uint64) *sessionRecord {
 }
 
 func workerToProto(w *workerRecord) *fsmpb.WorkerRecord {
-	return &fsmpb.WorkerRecord{Worker: w.name, Boot: w.boot, RetiredBoots: w.retiredBoots, SeenAt: w.seenAt, Drained: w.drained, Token: w.token}
+	return &fsmpb.WorkerRecord{Worker: w.name, Boot: w.bootID, RetiredBoots: w.rejectedBootIDs, SeenAt: w.seenAt, Drained: w.drainedByOperator, Token: w.token}
 }

@@ -11,51 +11,51 @@ import (
 
 // sessionTable holds the workers, their sessions, and the addresses of push workers.
 type sessionTable struct {
-	records ordered.Map[uint64, *sessionRecord] // by ID
-	workers ordered.Map[string, *workerRecord]  // by name
-	pushes  ordered.Map[string, *Push]          // by address; immutable
-	lastID  uint64                              // the latest ID that was issued
-	epoch   uint64                              // rises with each snapshot; a record from an earlier epoch is copied before a change
+	records       ordered.Map[uint64, *sessionRecord] // by ID
+	workerRecords ordered.Map[string, *workerRecord]  // by name
+	pushAddresses ordered.Map[string, *Push]          // by address; immutable
+	lastID        uint64                              // the latest ID that was issued
+	snapshotEpoch uint64                              // rises with each snapshot; a record from an earlier epoch is copied before a change
 
 	// Indexes.
-	states       map[uint64]*sessionState // by ID
+	statesByID   map[uint64]*sessionState // by ID
 	workerStates map[string]*workerState  // by name
-	// lostFences maps each worker to the attempts that were lost with its session, but that it can
+	// lostAttemptsByWorker maps each worker to the attempts that were lost with its session, but that it can
 	// still complete.
-	lostFences          map[string]*index.FenceList
-	clearingForSoloTask ordered.Map[uint64, *sessionState] // the sessions that are emptied for a task that must run alone
-	reservingResources  ordered.Map[uint64, *sessionState] // the sessions that keep resources free until a large task fits
-	ending              ordered.Map[uint64, *sessionState] // the closed sessions that still hold tasks
-	// reserved maps each session to the suspended workflows that wait to continue there, because
+	lostAttemptsByWorker        map[string]*index.FenceList
+	sessionsClearingForSoloTask ordered.Map[uint64, *sessionState] // the sessions that are emptied for a task that must run alone
+	sessionsReservingResources  ordered.Map[uint64, *sessionState] // the sessions that keep resources free until a large task fits
+	closedSessionsWithTasks     ordered.Map[uint64, *sessionState] // the closed sessions that still hold tasks
+	// waitingWorkflowIDsBySession maps each session to the suspended workflows that wait to continue there, because
 	// the session has kept their handlers in memory (task_kept.go).
-	reserved map[uint64]*index.IDSet
+	waitingWorkflowIDsBySession map[uint64]*index.IDSet
 }
 
 func newSessionTable() sessionTable {
 	return sessionTable{
-		records:             ordered.NewMap[uint64, *sessionRecord](),
-		workers:             ordered.NewMap[string, *workerRecord](),
-		pushes:              ordered.NewMap[string, *Push](),
-		epoch:               1,
-		states:              make(map[uint64]*sessionState),
-		workerStates:        make(map[string]*workerState),
-		lostFences:          make(map[string]*index.FenceList),
-		clearingForSoloTask: ordered.NewMap[uint64, *sessionState](),
-		reservingResources:  ordered.NewMap[uint64, *sessionState](),
-		ending:              ordered.NewMap[uint64, *sessionState](),
-		reserved:            make(map[uint64]*index.IDSet),
+		records:                     ordered.NewMap[uint64, *sessionRecord](),
+		workerRecords:               ordered.NewMap[string, *workerRecord](),
+		pushAddresses:               ordered.NewMap[string, *Push](),
+		snapshotEpoch:               1,
+		statesByID:                  make(map[uint64]*sessionState),
+		workerStates:                make(map[string]*workerState),
+		lostAttemptsByWorker:        make(map[string]*index.FenceList),
+		sessionsClearingForSoloTask: ordered.NewMap[uint64, *sessionState](),
+		sessionsReservingResources:  ordered.NewMap[uint64, *sessionState](),
+		closedSessionsWithTasks:     ordered.NewMap[uint64, *sessionState](),
+		waitingWorkflowIDsBySession: make(map[uint64]*index.IDSet),
 	}
 }
 
 // hasWork reports whether ticks have to continue taking tasks from a closed session.
-func (x *sessionTable) hasWork() bool { return x.ending.Len() > 0 }
+func (x *sessionTable) hasWork() bool { return x.closedSessionsWithTasks.Len() > 0 }
 
 // edit returns the session's writable record, after copying it if a snapshot shares it.
 func (x *sessionTable) edit(s *sessionState) *sessionRecord {
-	if s.rec.epoch != x.epoch {
+	if s.rec.snapshotEpoch != x.snapshotEpoch {
 		c := *s.rec
-		c.epoch = x.epoch
-		c.queueTurns = slices.Clone(c.queueTurns)
+		c.snapshotEpoch = x.snapshotEpoch
+		c.queueVirtualTimes = slices.Clone(c.queueVirtualTimes)
 		s.rec = &c
 		x.records.Set(c.ID, s.rec)
 	}
@@ -66,76 +66,76 @@ func (x *sessionTable) edit(s *sessionState) *sessionRecord {
 func (x *sessionTable) all() []*sessionState {
 	var out []*sessionState
 	x.records.Scan(func(id uint64, _ *sessionRecord) bool {
-		out = append(out, x.states[id])
+		out = append(out, x.statesByID[id])
 		return true
 	})
 	return out
 }
 
-// indexHeld updates the sessions' lists of the attempts that they hold.
-func (x *sessionTable) indexHeld(old, t *Task) {
+// indexRunningAttempt updates the sessions' lists of the attempts that they hold.
+func (x *sessionTable) indexRunningAttempt(old, t *Task) {
 	wasHeld, isHeld := old.IsHeldBySession(), t.IsHeldBySession()
 	if wasHeld == isHeld && old.Session == t.Session && old.Fence == t.Fence {
 		return
 	}
 	if wasHeld {
-		s := x.states[old.Session]
-		s.held.Remove(old.Fence)
-		s.releaseAmounts(old.Needs())
+		s := x.statesByID[old.Session]
+		s.taskIDByFence.Remove(old.Fence)
+		s.releaseResources(old.Needs())
 		if old.Solo {
-			s.soloAttempts--
+			s.exclusiveAttemptCount--
 		}
 		if old.Target() != nil {
-			s.targets--
+			s.broadcastTaskCount--
 		}
 	}
 	if isHeld {
-		s := x.states[t.Session]
-		s.held.Add(t.Fence, t.ID)
-		s.acquireAmounts(t.Needs())
+		s := x.statesByID[t.Session]
+		s.taskIDByFence.Add(t.Fence, t.ID)
+		s.acquireResources(t.Needs())
 		if t.Solo {
-			s.soloAttempts++
+			s.exclusiveAttemptCount++
 		}
 		if t.Target() != nil {
-			s.targets++
+			s.broadcastTaskCount++
 		}
 	}
 }
 
-// indexLost updates lostFences when t.Redeemable changes. That flag means that t's attempt was lost
+// indexLostAttempt updates lostAttemptsByWorker when t.Redeemable changes. That flag means that t's attempt was lost
 // with its session, but that its worker can still complete it.
-func (x *sessionTable) indexLost(old, t *Task) {
+func (x *sessionTable) indexLostAttempt(old, t *Task) {
 	if t.Redeemable {
-		f := x.lostFences[t.Worker]
+		f := x.lostAttemptsByWorker[t.Worker]
 		if f == nil {
 			f = new(index.FenceList)
-			x.lostFences[t.Worker] = f
+			x.lostAttemptsByWorker[t.Worker] = f
 		}
 		f.Add(t.Fence, t.ID)
 		return
 	}
-	f := x.lostFences[old.Worker]
+	f := x.lostAttemptsByWorker[old.Worker]
 	f.Remove(old.Fence)
 	if f.Len() == 0 {
-		delete(x.lostFences, old.Worker)
+		delete(x.lostAttemptsByWorker, old.Worker)
 	}
 }
 
-// indexReserved updates the index of the suspended workflows that wait to continue in a particular
+// indexWorkflowWaitingForSession updates the index of the suspended workflows that wait to continue in a particular
 // session, when t replaces old.
-func (x *sessionTable) indexReserved(old, t *Task) {
+func (x *sessionTable) indexWorkflowWaitingForSession(old, t *Task) {
 	switch before, after := &old.Steps().Handler, &t.Steps().Handler; {
 	case before.Reserved == after.Reserved:
 	case after.Reserved:
-		if x.reserved[after.Session] == nil {
-			x.reserved[after.Session] = new(index.IDSet)
+		if x.waitingWorkflowIDsBySession[after.Session] == nil {
+			x.waitingWorkflowIDsBySession[after.Session] = new(index.IDSet)
 		}
-		x.reserved[after.Session].Add(t.ID)
+		x.waitingWorkflowIDsBySession[after.Session].Add(t.ID)
 	default:
-		ids := x.reserved[before.Session]
+		ids := x.waitingWorkflowIDsBySession[before.Session]
 		ids.Remove(t.ID)
 		if ids.Len() == 0 {
-			delete(x.reserved, before.Session)
+			delete(x.waitingWorkflowIDsBySession, before.Session)
 		}
 	}
 }
@@ -143,7 +143,7 @@ func (x *sessionTable) indexReserved(old, t *Task) {
 // findLostAttempt returns the task of the attempt with this fence, if the worker lost that attempt
 // with its session and can still complete it.
 func (x *sessionTable) findLostAttempt(worker string, fence uint64) (task uint64, ok bool) {
-	f := x.lostFences[worker]
+	f := x.lostAttemptsByWorker[worker]
 	if f == nil {
 		return 0, false
 	}
@@ -158,9 +158,9 @@ func (x *sessionTable) setClearingForSoloTask(s *sessionState, on bool) {
 	}
 	x.edit(s).Clearing = on
 	if on {
-		x.clearingForSoloTask.Set(s.rec.ID, s)
+		x.sessionsClearingForSoloTask.Set(s.rec.ID, s)
 	} else {
-		x.clearingForSoloTask.Delete(s.rec.ID)
+		x.sessionsClearingForSoloTask.Delete(s.rec.ID)
 	}
 }
 
@@ -168,7 +168,7 @@ func (x *sessionTable) setClearingForSoloTask(s *sessionState, on bool) {
 // so that a task can run alone in it.
 func (x *sessionTable) isClearingForSoloTask(q *queueState) bool {
 	found := false
-	x.clearingForSoloTask.Scan(func(_ uint64, s *sessionState) bool {
+	x.sessionsClearingForSoloTask.Scan(func(_ uint64, s *sessionState) bool {
 		for _, served := range s.rec.Queues {
 			found = found || served.Queue == q.rec.name
 		}
@@ -180,7 +180,7 @@ func (x *sessionTable) isClearingForSoloTask(q *queueState) bool {
 // isReservingResourcesFor reports whether a session that serves the queue already keeps resources free for a large task.
 func (x *sessionTable) isReservingResourcesFor(q *queueState) bool {
 	found := false
-	x.reservingResources.Scan(func(_ uint64, s *sessionState) bool {
+	x.sessionsReservingResources.Scan(func(_ uint64, s *sessionState) bool {
 		found = slices.ContainsFunc(s.rec.Queues, func(served QueueWeight) bool { return served.Queue == q.rec.name })
 		return !found
 	})
@@ -213,10 +213,10 @@ func (x *sessionTable) rejectClass(s *sessionState, class Class) {
 
 // recordPushWorker stores which worker a leader found at an address.
 func (x *sessionTable) recordPushWorker(s *sessionState) {
-	if p, ok := x.pushes.Get(s.rec.Push); ok && p.Worker != s.rec.Worker {
+	if p, ok := x.pushAddresses.Get(s.rec.Push); ok && p.Worker != s.rec.Worker {
 		c := *p
 		c.Worker = s.rec.Worker
-		x.pushes.Set(c.Addr, &c)
+		x.pushAddresses.Set(c.Addr, &c)
 	}
 }
 
@@ -224,7 +224,7 @@ func (x *sessionTable) recordPushWorker(s *sessionState) {
 // name.
 func (x *sessionTable) evictCachedQueue(q *queueState) {
 	x.records.Scan(func(id uint64, _ *sessionRecord) bool {
-		if s := x.states[id]; slices.Contains(s.queues, q) {
+		if s := x.statesByID[id]; slices.Contains(s.queues, q) {
 			s.queues[slices.Index(s.queues, q)] = nil
 		}
 		return true

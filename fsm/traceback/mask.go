@@ -36,14 +36,14 @@ func scanToken(s string, inWord bool) (n int, varies bool) {
 		word := s[:prefixLen(s, isNameByte)]
 		word = strings.TrimRight(word, ".")
 		if word != "" {
-			return len(word), isVariable(word)
+			return len(word), variesBetweenTasks(word)
 		}
 		return prefixLen(s, isNameByte), false
 	}
 	return 1, false
 }
 
-func isVariable(word string) bool {
+func variesBetweenTasks(word string) bool {
 	for i := range len(word) - 1 {
 		if word[i] == '.' && 'a' <= word[i+1] && word[i+1] <= 'z' {
 			return true

@@ -50,7 +50,7 @@ func Headline(text string) string {
 // returns any other error unchanged. A group's own type and stack are the same whatever failed
 // inside it.
 func unwrapExceptionGroup(text string) string {
-	for strings.HasSuffix(leadingType(text), "ExceptionGroup") {
+	for strings.HasSuffix(leadingErrorTypeName(text), "ExceptionGroup") {
 		_, rest, _ := strings.Cut(text, "\n\nMember 1 of ")
 		member, ok := strings.CutPrefix(strings.TrimLeft(rest, digits), ": ")
 		if !ok {
@@ -86,7 +86,7 @@ func findErrorType(l Language, before, after []Part) string {
 			break
 		}
 		line = strings.TrimPrefix(strings.TrimPrefix(line, "Caused by: "), "Caused by ")
-		if name := leadingType(line); name != "" {
+		if name := leadingErrorTypeName(line); name != "" {
 			return name
 		}
 	}
@@ -96,9 +96,9 @@ func findErrorType(l Language, before, after []Part) string {
 	return "Error"
 }
 
-// leadingType returns the type name at the start of a line such as "KeyError: 'id'", or "" if there
+// leadingErrorTypeName returns the type name at the start of a line such as "KeyError: 'id'", or "" if there
 // is none.
-func leadingType(line string) string {
+func leadingErrorTypeName(line string) string {
 	n := prefixLen(line, func(c byte) bool { return isAlphanumeric(c) || c == '_' || c == '.' })
 	if rest := line[n:]; rest == "" || strings.HasPrefix(rest, ": ") || strings.HasPrefix(rest, " (") {
 		return line[:n]
@@ -106,8 +106,8 @@ func leadingType(line string) string {
 	return ""
 }
 
-// genericTypes are the error types that carry no information without their message.
-var genericTypes = []string{"Error", "Exception", "RuntimeError", "RuntimeException", "StandardError"}
+// uninformativeErrorTypes are the error types that carry no information without their message.
+var uninformativeErrorTypes = []string{"Error", "Exception", "RuntimeError", "RuntimeException", "StandardError"}
 
 // messageTitle returns the title of an error that has no stack.
 func messageTitle(line string) string {
@@ -126,8 +126,8 @@ func messageTitle(line string) string {
 			command += " "
 		}
 	}
-	name := leadingType(line)
-	if slices.Contains(genericTypes, name) || (!strings.HasSuffix(name, "Error") && !strings.HasSuffix(name, "Exception")) {
+	name := leadingErrorTypeName(line)
+	if slices.Contains(uninformativeErrorTypes, name) || (!strings.HasSuffix(name, "Error") && !strings.HasSuffix(name, "Exception")) {
 		name = ""
 	}
 	return command + cmp.Or(name, maskVariableParts(line))

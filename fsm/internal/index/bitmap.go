@@ -6,8 +6,8 @@ package index
 type Bitmap struct {
 	blocks map[uint64]*BlockMask
 
-	cachedBase  uint64
-	cachedBlock *BlockMask // blocks[cachedBase], or nil before the first successful lookup
+	cachedBlockNumber uint64
+	cachedBlock       *BlockMask // blocks[cachedBlockNumber], or nil before the first successful lookup
 }
 
 var emptyMask BlockMask
@@ -15,12 +15,12 @@ var emptyMask BlockMask
 // block returns the bitmap of a block. If the block has no ids, it returns &emptyMask, which must
 // not be changed.
 func (m *Bitmap) block(base uint64) *BlockMask {
-	if m.cachedBlock == nil || m.cachedBase != base {
+	if m.cachedBlock == nil || m.cachedBlockNumber != base {
 		found := m.blocks[base]
 		if found == nil {
 			return &emptyMask
 		}
-		m.cachedBlock, m.cachedBase = found, base
+		m.cachedBlock, m.cachedBlockNumber = found, base
 	}
 	return m.cachedBlock
 }

@@ -13,7 +13,7 @@ type bucketList struct {
 	// change, because the next change usually affects the same bucket.
 	recentChunk, recentIndex int
 
-	shared bool // chunks is shared with a frozen copy
+	sharedWithSnapshot bool // chunks is shared with a frozen copy
 }
 
 // maxChunkBuckets is the capacity of a chunk. A full chunk takes 3 KiB.
@@ -21,16 +21,16 @@ const maxChunkBuckets = 128
 
 // bucketChunk is a contiguous run of the buckets of a bucketList.
 type bucketChunk struct {
-	slots  []idBucket
-	start  int32 // the index in slots of the first bucket that is still in the list
-	shared bool  // the backing array is shared with a frozen copy
+	slots              []idBucket
+	start              int32 // the index in slots of the first bucket that is still in the list
+	sharedWithSnapshot bool  // the backing array is shared with a frozen copy
 }
 
 func (c *bucketChunk) buckets() []idBucket { return c.slots[c.start:] }
 
 func (c *bucketChunk) last() *idBucket { return &c.slots[len(c.slots)-1] }
 
-func (l *bucketList) empty() bool {
+func (l *bucketList) isEmpty() bool {
 	return l == nil || len(l.chunks) == 0 || len(l.chunks[0].slots) == 0
 }
 
@@ -58,9 +58,9 @@ func (l *bucketList) find(b *idBucket) (chunk, at int) {
 	return chunk, at
 }
 
-// isRecent reports whether the most recently looked up position (recentChunk, recentIndex) holds a
+// matchesCachedPosition reports whether the most recently looked up position (recentChunk, recentIndex) holds a
 // bucket with the same sort key as b.
-func (l *bucketList) isRecent(b *idBucket) bool {
+func (l *bucketList) matchesCachedPosition(b *idBucket) bool {
 	if l.recentChunk >= len(l.chunks) {
 		return false
 	}
@@ -72,13 +72,13 @@ func (l *bucketList) isRecent(b *idBucket) bool {
 // change. If there is no such bucket, findOrInsert inserts an empty one, to which the caller must
 // add ids.
 func (l *bucketList) findOrInsert(b *idBucket) *idBucket {
-	if l.shared {
+	if l.sharedWithSnapshot {
 		l.unshareChunks()
 	}
-	if l.isRecent(b) {
+	if l.matchesCachedPosition(b) {
 		return &l.writableChunk(l.recentChunk).buckets()[l.recentIndex]
 	}
-	if l.empty() || l.last().before(b) {
+	if l.isEmpty() || l.last().before(b) {
 		c := l.chunkForAppend()
 		l.recentChunk, l.recentIndex = len(l.chunks)-1, len(c.buckets())
 		return c.insert(l.recentIndex, b)
@@ -121,7 +121,7 @@ func (c *bucketChunk) insert(at int, b *idBucket) *idBucket {
 	if len(from) > 1 {
 		copy(from[1:], from)
 	}
-	from[0] = idBucket{priority: b.priority, at: b.at, base: b.base}
+	from[0] = idBucket{priority: b.priority, at: b.at, idHighBits: b.idHighBits}
 	return &from[0]
 }
 
@@ -131,23 +131,23 @@ func (l *bucketList) remove(b *idBucket) bool {
 	if l == nil {
 		return false
 	}
-	if !l.isRecent(b) {
-		if l.empty() || l.last().before(b) {
+	if !l.matchesCachedPosition(b) {
+		if l.isEmpty() || l.last().before(b) {
 			return false
 		}
 		l.recentChunk, l.recentIndex = l.find(b)
 	}
-	if l.shared {
+	if l.sharedWithSnapshot {
 		l.unshareChunks()
 	}
 	chunk, at := l.recentChunk, l.recentIndex
 	c := l.writableChunk(chunk)
 	found := &c.buckets()[at]
-	if !found.hasSameKey(b) || found.ids&b.ids == 0 {
+	if !found.hasSameKey(b) || found.idBitmap&b.idBitmap == 0 {
 		return false
 	}
-	found.ids &^= b.ids
-	if found.ids != 0 {
+	found.idBitmap &^= b.idBitmap
+	if found.idBitmap != 0 {
 		return true
 	}
 	c.slots = slices.Delete(c.slots, int(c.start)+at, int(c.start)+at+1)
@@ -162,7 +162,7 @@ func (l *bucketList) remove(b *idBucket) bool {
 
 // popFirst removes and returns the first bucket. The list must not be empty.
 func (l *bucketList) popFirst() idBucket {
-	if l.shared {
+	if l.sharedWithSnapshot {
 		l.unshareChunks()
 	}
 	c := &l.chunks[0]
@@ -179,7 +179,7 @@ func (l *bucketList) popFirst() idBucket {
 func (l *bucketList) removeChunk(chunk int) {
 	switch {
 	case len(l.chunks) == 1:
-		l.chunks[0] = bucketChunk{slots: l.chunks[0].slots[:0], shared: l.chunks[0].shared}
+		l.chunks[0] = bucketChunk{slots: l.chunks[0].slots[:0], sharedWithSnapshot: l.chunks[0].sharedWithSnapshot}
 	case chunk == 0:
 		l.chunks[0] = bucketChunk{}
 		l.chunks = l.chunks[1:]
@@ -190,7 +190,7 @@ func (l *bucketList) removeChunk(chunk int) {
 
 // ascend calls f for each bucket that does not sort before b, in order, until f returns false.
 func (l *bucketList) ascend(b *idBucket, f func(*idBucket) bool) {
-	if l.empty() || l.last().before(b) {
+	if l.isEmpty() || l.last().before(b) {
 		return
 	}
 	for chunk, at := l.find(b); chunk < len(l.chunks); chunk, at = chunk+1, 0 {

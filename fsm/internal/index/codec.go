@@ -99,7 +99,7 @@ func (d *Decoder) Err() error { return d.err }
 
 // Uvarint reads an unsigned number.
 func (d *Decoder) Uvarint() uint64 {
-	v, n := binary.Uvarint(d.unread())
+	v, n := binary.Uvarint(d.unreadFrameBytes())
 	if n <= 0 {
 		d.fail(errCorruptFrame)
 		return 0
@@ -143,7 +143,7 @@ func (d *Decoder) uint32() uint32 { return binary.LittleEndian.Uint32(d.readByte
 func (d *Decoder) uint64() uint64 { return binary.LittleEndian.Uint64(d.readBytes(8)) }
 
 func (d *Decoder) readBytes(n int) []byte {
-	rest := d.unread()
+	rest := d.unreadFrameBytes()
 	if len(rest) < n {
 		d.fail(errCorruptFrame)
 		return make([]byte, n)
@@ -152,9 +152,9 @@ func (d *Decoder) readBytes(n int) []byte {
 	return rest[:n]
 }
 
-// unread returns the unread part of the current frame, and reads the next frame if necessary. The
+// unreadFrameBytes returns the unread part of the current frame, and reads the next frame if necessary. The
 // result is empty only after an error.
-func (d *Decoder) unread() []byte {
+func (d *Decoder) unreadFrameBytes() []byte {
 	if d.offset == len(d.frame) && d.err == nil {
 		if err := d.readFrame(); err != nil {
 			d.fail(err)

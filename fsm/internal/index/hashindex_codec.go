@@ -6,12 +6,12 @@ package index
 // would soon double its memory. Instead, Encode calls view once for each shard, and view must run
 // its argument while no goroutine changes x. An entry that is removed during Encode can be missing
 // from the output.
-func (x *HashTable) Encode(e *Encoder, include *Bitmap, view func(read func())) {
+func (x *HashTable) Encode(e *Encoder, include *Bitmap, withReadLock func(read func())) {
 	x.seed.encode(e)
 	var slots []uint64
 	var maxID uint64
 	for i := range hashShards {
-		view(func() {
+		withReadLock(func() {
 			slots = slots[:0]
 			maxID = x.maxID
 			if x.shards != nil {

@@ -12,20 +12,20 @@ import (
 // An IDSet is smaller if the ids are dense. But when millions of ids are divided among many IDSets,
 // their many short lists keep the garbage collector busy.
 type IDList struct {
-	ranges []idRange // sorted by base; no range is empty
-	shared bool      // ranges is shared with a frozen copy
+	ranges             []idRange // sorted by base; no range is empty
+	sharedWithSnapshot bool      // ranges is shared with a frozen copy
 }
 
 // idRange holds the ids that differ only in their lowest rangeBits bits.
 type idRange struct {
-	base    uint64   // the high bits, which the ids have in common
-	lowBits []uint16 // sorted
-	shared  bool     // lowBits is shared with a frozen copy
+	highBits           uint64   // the high bits, which the ids have in common
+	lowBits            []uint16 // sorted
+	sharedWithSnapshot bool     // lowBits is shared with a frozen copy
 }
 
 const rangeBits = 16
 
-func (r *idRange) id(low uint16) uint64 { return r.base<<rangeBits | uint64(low) }
+func (r *idRange) id(low uint16) uint64 { return r.highBits<<rangeBits | uint64(low) }
 
 // find returns the index of a value in r.lowBits, or the index at which to insert it.
 func (r *idRange) find(low uint16) (at int, ok bool) {
@@ -43,12 +43,12 @@ func (r *idRange) find(low uint16) (at int, ok bool) {
 func (l *IDList) find(id uint64) (i int, ok bool) {
 	base := id >> rangeBits
 	switch n := len(l.ranges); {
-	case n == 0 || l.ranges[0].base == base:
+	case n == 0 || l.ranges[0].highBits == base:
 		return 0, n > 0
-	case l.ranges[n-1].base == base:
+	case l.ranges[n-1].highBits == base:
 		return n - 1, true
 	}
-	return slices.BinarySearchFunc(l.ranges, base, func(r idRange, base uint64) int { return cmp.Compare(r.base, base) })
+	return slices.BinarySearchFunc(l.ranges, base, func(r idRange, base uint64) int { return cmp.Compare(r.highBits, base) })
 }
 
 // Add adds an id, unless it is already present.
@@ -56,7 +56,7 @@ func (l *IDList) Add(id uint64) {
 	l.unshareRanges()
 	i, ok := l.find(id)
 	if !ok {
-		l.ranges = slices.Insert(l.ranges, i, idRange{base: id >> rangeBits})
+		l.ranges = slices.Insert(l.ranges, i, idRange{highBits: id >> rangeBits})
 	}
 	r := &l.ranges[i]
 	if at, ok := r.find(uint16(id)); !ok {

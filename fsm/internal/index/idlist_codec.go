@@ -5,27 +5,27 @@ import "slices"
 // Freeze returns a copy-on-write snapshot in constant time. Another goroutine may encode the
 // snapshot while l changes.
 func (l *IDList) Freeze() IDList {
-	l.shared = true
+	l.sharedWithSnapshot = true
 	return *l
 }
 
 // unshareRanges copies the slice of ranges if a frozen copy shares it. The ids of each range are
 // copied later, when they change.
 func (l *IDList) unshareRanges() {
-	if !l.shared {
+	if !l.sharedWithSnapshot {
 		return
 	}
 	l.ranges = slices.Clone(l.ranges)
 	for i := range l.ranges {
-		l.ranges[i].shared = true
+		l.ranges[i].sharedWithSnapshot = true
 	}
-	l.shared = false
+	l.sharedWithSnapshot = false
 }
 
 func (r *idRange) unshareIDs() {
-	if r.shared {
+	if r.sharedWithSnapshot {
 		r.lowBits = slices.Clone(r.lowBits)
-		r.shared = false
+		r.sharedWithSnapshot = false
 	}
 }
 
@@ -43,7 +43,7 @@ func (l *IDList) Encode(e *Encoder, include *Bitmap) {
 			continue
 		}
 		e.Len(len(included))
-		e.Uvarint(r.base)
+		e.Uvarint(r.highBits)
 		for _, low := range included {
 			e.uint16(low)
 		}
@@ -54,7 +54,7 @@ func (l *IDList) Encode(e *Encoder, include *Bitmap) {
 // DecodeIDList reads a list that [IDList.Encode] has written.
 func DecodeIDList(d *Decoder) (l IDList) {
 	for n := d.Uvarint(); n != 0; n = d.Uvarint() {
-		r := idRange{base: d.Uvarint(), lowBits: make([]uint16, n)}
+		r := idRange{highBits: d.Uvarint(), lowBits: make([]uint16, n)}
 		for i := range r.lowBits {
 			r.lowBits[i] = d.uint16()
 		}

@@ -10,10 +10,10 @@ import (
 // set of one id takes 60 bytes. Adding or removing an id costs about as much as finding its block
 // in the sorted list of blocks.
 type IDSet struct {
-	blocks      []idBlock // sorted by base; only the last block may be empty
-	n           int
-	recentBlock int32 // cached index of the most recently changed block
-	shared      bool  // blocks is shared with a frozen copy
+	sortedBlocks       []idBlock // sorted by base; only the last block may be empty
+	n                  int
+	recentBlock        int32 // cached index of the most recently changed block
+	sharedWithSnapshot bool  // blocks is shared with a frozen copy
 }
 
 const (
@@ -27,11 +27,11 @@ const (
 // idBlock holds the ids of the block that starts at base*BlockIDs, as offsets from that first id.
 // It stores the offsets in the bitmap b.bits or, if that is nil, in the sorted slice b.list.
 type idBlock struct {
-	base   uint64
-	n      int32
-	shared bool     // list or bits is shared with a frozen copy
-	list   []uint16 // sorted, with at most maxListIDs offsets
-	bits   *BlockMask
+	idHighBits         uint64
+	n                  int32
+	sharedWithSnapshot bool     // list or bits is shared with a frozen copy
+	sortedOffsets      []uint16 // sorted, with at most maxListIDs offsets
+	bits               *BlockMask
 }
 
 // BlockMask has a bit for each id of a block.
@@ -50,36 +50,36 @@ func (s *IDSet) Len() int {
 // find returns the index of the block with this base, or the index at which to insert it. It tries
 // the last block first, because new ids are the greatest.
 func (s *IDSet) find(base uint64) (int, bool) {
-	if n := len(s.blocks); n == 0 || s.blocks[n-1].base < base {
+	if n := len(s.sortedBlocks); n == 0 || s.sortedBlocks[n-1].idHighBits < base {
 		return n, false
-	} else if s.blocks[n-1].base == base {
+	} else if s.sortedBlocks[n-1].idHighBits == base {
 		return n - 1, true
 	}
 	// A large set usually has consecutive blocks, so try to compute the index from the first
 	// block's base before searching.
-	if i := base - s.blocks[0].base; i < uint64(len(s.blocks)) && s.blocks[i].base == base {
+	if i := base - s.sortedBlocks[0].idHighBits; i < uint64(len(s.sortedBlocks)) && s.sortedBlocks[i].idHighBits == base {
 		return int(i), true
 	}
-	low, high := 0, len(s.blocks)
+	low, high := 0, len(s.sortedBlocks)
 	for low < high {
-		if mid := int(uint(low+high) / 2); s.blocks[mid].base < base {
+		if mid := int(uint(low+high) / 2); s.sortedBlocks[mid].idHighBits < base {
 			low = mid + 1
 		} else {
 			high = mid
 		}
 	}
-	return low, s.blocks[low].base == base
+	return low, s.sortedBlocks[low].idHighBits == base
 }
 
 // findCached is like find, but caches the index, because successive changes often affect the same
 // block. It therefore counts as a write.
 func (s *IDSet) findCached(base uint64) (int, bool) {
-	if int(s.recentBlock) < len(s.blocks) && s.blocks[s.recentBlock].base == base {
+	if int(s.recentBlock) < len(s.sortedBlocks) && s.sortedBlocks[s.recentBlock].idHighBits == base {
 		return int(s.recentBlock), true
 	}
 	// Check the first block without caching its index. Removals of old ids usually affect the first
 	// block, and the cache should keep pointing to the block that receives new ids.
-	if len(s.blocks) > 0 && s.blocks[0].base == base {
+	if len(s.sortedBlocks) > 0 && s.sortedBlocks[0].idHighBits == base {
 		return 0, true
 	}
 	i, ok := s.find(base)
@@ -90,43 +90,43 @@ func (s *IDSet) findCached(base uint64) (int, bool) {
 // Has reports whether the set contains an id.
 func (s *IDSet) Has(id uint64) bool {
 	i, ok := s.find(id >> BlockBits)
-	return ok && s.blocks[i].has(uint16(id%BlockIDs))
+	return ok && s.sortedBlocks[i].has(uint16(id%BlockIDs))
 }
 
 func (b *idBlock) has(i uint16) bool {
 	if b.bits != nil {
 		return b.bits.has(i)
 	}
-	_, ok := slices.BinarySearch(b.list, i)
+	_, ok := slices.BinarySearch(b.sortedOffsets, i)
 	return ok
 }
 
 // Add adds an id, unless it is already present.
 func (s *IDSet) Add(id uint64) {
-	if s.shared {
+	if s.sharedWithSnapshot {
 		s.unshareBlocks()
 	}
 	base, offset := id>>BlockBits, uint16(id%BlockIDs)
 	i, ok := s.findCached(base)
-	if last := len(s.blocks) - 1; !ok && i > last && last >= 0 && s.blocks[last].n == 0 {
+	if last := len(s.sortedBlocks) - 1; !ok && i > last && last >= 0 && s.sortedBlocks[last].n == 0 {
 		i, s.recentBlock = last, int32(last)
-		s.blocks[i].base = base
+		s.sortedBlocks[i].idHighBits = base
 	} else if !ok {
-		s.blocks = slices.Insert(s.blocks, i, idBlock{base: base})
+		s.sortedBlocks = slices.Insert(s.sortedBlocks, i, idBlock{idHighBits: base})
 	}
 	b := s.writableBlock(i)
 	if b.bits == nil {
-		at := len(b.list)
-		if at > 0 && b.list[at-1] >= offset {
-			if at, ok = slices.BinarySearch(b.list, offset); ok {
+		at := len(b.sortedOffsets)
+		if at > 0 && b.sortedOffsets[at-1] >= offset {
+			if at, ok = slices.BinarySearch(b.sortedOffsets, offset); ok {
 				return
 			}
 		}
-		if len(b.list) < maxListIDs {
-			b.list = append(b.list, offset)
-			if at < len(b.list)-1 {
-				copy(b.list[at+1:], b.list[at:])
-				b.list[at] = offset
+		if len(b.sortedOffsets) < maxListIDs {
+			b.sortedOffsets = append(b.sortedOffsets, offset)
+			if at < len(b.sortedOffsets)-1 {
+				copy(b.sortedOffsets[at+1:], b.sortedOffsets[at:])
+				b.sortedOffsets[at] = offset
 			}
 			b.n++
 			s.n++
@@ -147,7 +147,7 @@ func (s *IDSet) Remove(id uint64) {
 	if !ok {
 		return
 	}
-	if s.shared {
+	if s.sharedWithSnapshot {
 		s.unshareBlocks()
 	}
 	b, offset := s.writableBlock(i), uint16(id%BlockIDs)
@@ -156,24 +156,24 @@ func (s *IDSet) Remove(id uint64) {
 			return
 		}
 		b.bits[offset/64] &^= 1 << (offset % 64)
-	} else if len(b.list) > 1 && b.list[0] == offset {
-		b.list = b.list[1:]
+	} else if len(b.sortedOffsets) > 1 && b.sortedOffsets[0] == offset {
+		b.sortedOffsets = b.sortedOffsets[1:]
 	} else {
-		at, ok := slices.BinarySearch(b.list, offset)
+		at, ok := slices.BinarySearch(b.sortedOffsets, offset)
 		if !ok {
 			return
 		}
-		b.list = slices.Delete(b.list, at, at+1)
+		b.sortedOffsets = slices.Delete(b.sortedOffsets, at, at+1)
 	}
 	b.n--
 	s.n--
 	switch {
-	case b.n == 0 && i == len(s.blocks)-1: // keep the last block, so that the next block can reuse its memory
+	case b.n == 0 && i == len(s.sortedBlocks)-1: // keep the last block, so that the next block can reuse its memory
 	case b.n == 0 && i == 0: // the common case: reslice instead of shifting thousands of blocks
-		s.blocks[0] = idBlock{}
-		s.blocks = s.blocks[1:]
+		s.sortedBlocks[0] = idBlock{}
+		s.sortedBlocks = s.sortedBlocks[1:]
 	case b.n == 0:
-		s.blocks = slices.Delete(s.blocks, i, i+1)
+		s.sortedBlocks = slices.Delete(s.sortedBlocks, i, i+1)
 	case b.bits != nil && b.n <= maxListIDs/2 && i > 0: // not the first block, which will soon be deleted or refilled
 		b.convertToList()
 	}
@@ -181,30 +181,30 @@ func (s *IDSet) Remove(id uint64) {
 
 func (b *idBlock) convertToBitmap() {
 	b.bits = new(BlockMask)
-	for _, offset := range b.list {
+	for _, offset := range b.sortedOffsets {
 		b.bits[offset/64] |= 1 << (offset % 64)
 	}
-	b.list = nil
+	b.sortedOffsets = nil
 }
 
 func (b *idBlock) convertToList() {
-	b.list = make([]uint16, 0, b.n)
+	b.sortedOffsets = make([]uint16, 0, b.n)
 	for i, word := range b.bits {
 		for ; word != 0; word &= word - 1 {
-			b.list = append(b.list, uint16(64*i+bits.TrailingZeros64(word)))
+			b.sortedOffsets = append(b.sortedOffsets, uint16(64*i+bits.TrailingZeros64(word)))
 		}
 	}
 	b.bits = nil
 }
 
-// writeMask stores the block's ids in m as a bitmap.
-func (b *idBlock) writeMask(m *BlockMask) {
+// copyToBitmap stores the block's ids in m as a bitmap.
+func (b *idBlock) copyToBitmap(m *BlockMask) {
 	if b.bits != nil {
 		*m = *b.bits
 		return
 	}
 	*m = BlockMask{}
-	for _, offset := range b.list {
+	for _, offset := range b.sortedOffsets {
 		m[offset/64] |= 1 << (offset % 64)
 	}
 }
@@ -218,12 +218,12 @@ func (s *IDSet) From(id uint64) func(yield func(uint64) bool) {
 		}
 		i, _ := s.find(id >> BlockBits)
 		var m BlockMask
-		for ; i < len(s.blocks); i++ {
-			b := &s.blocks[i]
-			b.writeMask(&m)
+		for ; i < len(s.sortedBlocks); i++ {
+			b := &s.sortedBlocks[i]
+			b.copyToBitmap(&m)
 			for w, word := range m {
 				for ; word != 0; word &= word - 1 {
-					got := b.base<<BlockBits | uint64(64*w+bits.TrailingZeros64(word))
+					got := b.idHighBits<<BlockBits | uint64(64*w+bits.TrailingZeros64(word))
 					if got >= id && !yield(got) {
 						return
 					}
@@ -234,11 +234,11 @@ func (s *IDSet) From(id uint64) func(yield func(uint64) bool) {
 }
 
 // Blocks returns the number of blocks. The last block may be empty.
-func (s *IDSet) Blocks() int { return len(s.blocks) }
+func (s *IDSet) Blocks() int { return len(s.sortedBlocks) }
 
 // BlockBase returns the base of the i-th block, which is the first id that the block covers,
 // divided by BlockIDs.
-func (s *IDSet) BlockBase(i int) uint64 { return s.blocks[i].base }
+func (s *IDSet) BlockBase(i int) uint64 { return s.sortedBlocks[i].idHighBits }
 
 // Lowest returns the smallest id, or 0 if the set is empty.
 func (s *IDSet) Lowest() uint64 {
@@ -252,7 +252,7 @@ func (s *IDSet) Lowest() uint64 {
 // index, so it must not run concurrently with other calls.
 func (s *IDSet) blockLen(base uint64) int {
 	if i, ok := s.findCached(base); ok {
-		return int(s.blocks[i].n)
+		return int(s.sortedBlocks[i].n)
 	}
 	return 0
 }

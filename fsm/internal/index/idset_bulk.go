@@ -9,7 +9,7 @@ import "math/bits"
 func (s *IDSet) Block(base uint64, m *BlockMask) bool {
 	i, ok := s.find(base)
 	if ok {
-		s.blocks[i].writeMask(m)
+		s.sortedBlocks[i].copyToBitmap(m)
 	}
 	return ok
 }
@@ -32,26 +32,26 @@ func (s *IDSet) Append(base uint64, m *BlockMask) {
 	if n == 0 {
 		return
 	}
-	b := idBlock{base: base, n: int32(n), bits: m}
+	b := idBlock{idHighBits: base, n: int32(n), bits: m}
 	if n <= maxListIDs/2 {
 		b.convertToList()
 	} else {
 		c := *m
 		b.bits = &c
 	}
-	if s.shared {
+	if s.sharedWithSnapshot {
 		s.unshareBlocks()
 	}
-	s.blocks = append(s.blocks, b)
+	s.sortedBlocks = append(s.sortedBlocks, b)
 	s.n += n
 }
 
 // Clone returns a deep copy.
 func (s *IDSet) Clone() *IDSet {
-	out := &IDSet{n: s.n, blocks: make([]idBlock, len(s.blocks))}
-	for i, b := range s.blocks {
+	out := &IDSet{n: s.n, sortedBlocks: make([]idBlock, len(s.sortedBlocks))}
+	for i, b := range s.sortedBlocks {
 		b.copyIDs()
-		out.blocks[i] = b
+		out.sortedBlocks[i] = b
 	}
 	return out
 }

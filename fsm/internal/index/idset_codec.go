@@ -8,15 +8,15 @@ import (
 // Freeze returns a copy-on-write snapshot in constant time. Another goroutine may encode the
 // snapshot while s changes.
 func (s *IDSet) Freeze() IDSet {
-	s.shared = true
+	s.sharedWithSnapshot = true
 	return *s
 }
 
 // writableBlock returns the i-th block, after copying its ids if a frozen copy shares them. The
 // slice of blocks must not be shared.
 func (s *IDSet) writableBlock(i int) *idBlock {
-	b := &s.blocks[i]
-	if b.shared {
+	b := &s.sortedBlocks[i]
+	if b.sharedWithSnapshot {
 		b.copyIDs()
 	}
 	return b
@@ -26,27 +26,27 @@ func (b *idBlock) copyIDs() {
 	if b.bits != nil {
 		b.bits = new(*b.bits)
 	}
-	b.list = slices.Clone(b.list)
-	b.shared = false
+	b.sortedOffsets = slices.Clone(b.sortedOffsets)
+	b.sharedWithSnapshot = false
 }
 
 // unshareBlocks copies the slice of blocks after a Freeze. The ids of each block are copied later,
 // when they change.
 func (s *IDSet) unshareBlocks() {
-	s.blocks = slices.Clone(s.blocks)
-	for i := range s.blocks {
-		s.blocks[i].shared = true
+	s.sortedBlocks = slices.Clone(s.sortedBlocks)
+	for i := range s.sortedBlocks {
+		s.sortedBlocks[i].sharedWithSnapshot = true
 	}
-	s.shared = false
+	s.sharedWithSnapshot = false
 }
 
 // Encode writes the set.
 func (s *IDSet) Encode(e *Encoder) {
 	var mask BlockMask
-	for i := range s.blocks {
-		b := &s.blocks[i]
-		b.writeMask(&mask)
-		encodeBlock(e, b.base, &mask)
+	for i := range s.sortedBlocks {
+		b := &s.sortedBlocks[i]
+		b.copyToBitmap(&mask)
+		encodeBlock(e, b.idHighBits, &mask)
 	}
 	e.Len(0)
 }
@@ -75,19 +75,19 @@ func encodeBlock(e *Encoder, base uint64, mask *BlockMask) {
 // DecodeIDSet reads a set that [IDSet.Encode] has written.
 func DecodeIDSet(d *Decoder) (s IDSet) {
 	for n := d.Uvarint(); n != 0; n = d.Uvarint() {
-		b := idBlock{base: d.Uvarint(), n: int32(n)}
+		b := idBlock{idHighBits: d.Uvarint(), n: int32(n)}
 		if n > maxListIDs {
 			b.bits = new(BlockMask)
 			for w := range b.bits {
 				b.bits[w] = d.uint64()
 			}
 		} else {
-			b.list = make([]uint16, n)
-			for i := range b.list {
-				b.list[i] = d.uint16()
+			b.sortedOffsets = make([]uint16, n)
+			for i := range b.sortedOffsets {
+				b.sortedOffsets[i] = d.uint16()
 			}
 		}
-		s.blocks = append(s.blocks, b)
+		s.sortedBlocks = append(s.sortedBlocks, b)
 		s.n += int(n)
 	}
 	return s

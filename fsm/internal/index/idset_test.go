@@ -42,7 +42,7 @@ func TestIDSetMatchesMap(t *testing.T) {
 	for _, id := range ids {
 		s.Remove(id)
 	}
-	if s.Len() != 0 || len(s.blocks) != 1 {
-		t.Errorf("emptied, it has %d ids in %d blocks", s.Len(), len(s.blocks))
+	if s.Len() != 0 || len(s.sortedBlocks) != 1 {
+		t.Errorf("emptied, it has %d ids in %d blocks", s.Len(), len(s.sortedBlocks))
 	}
 }

@@ -13,7 +13,7 @@ type hashSeed [2]uint64
 
 var processSeed = hashSeed{maphash.String(maphash.MakeSeed(), ""), maphash.String(maphash.MakeSeed(), "")}
 
-func (s hashSeed) orProcessSeed() hashSeed {
+func (s hashSeed) withDefault() hashSeed {
 	if s == (hashSeed{}) {
 		return processSeed
 	}
@@ -23,7 +23,7 @@ func (s hashSeed) orProcessSeed() hashSeed {
 // seededHash hashes a key with the multiply-and-fold step of wyhash. Both factors contain a part of
 // the seed, so a client cannot choose an input that makes a factor zero.
 func seededHash[T string | []byte](s hashSeed, key T) uint64 {
-	s = s.orProcessSeed()
+	s = s.withDefault()
 	h := multiplyFold(s[0]^uint64(len(key)), s[1])
 	for len(key) > 0 {
 		var chunk [16]byte
@@ -39,7 +39,7 @@ func multiplyFold(a, b uint64) uint64 {
 }
 
 func (s hashSeed) encode(e *Encoder) {
-	for _, word := range s.orProcessSeed() {
+	for _, word := range s.withDefault() {
 		e.uint64(word)
 	}
 }

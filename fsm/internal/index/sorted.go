@@ -30,39 +30,39 @@ func (a Key) Before(b Key) bool {
 // the same time and adjacent ids, so up to 32 of them share one bucket. Most changes then only set
 // a bit in the last bucket or clear a bit in the first. The zero value is ready for use.
 type Sorted struct {
-	first idBucket    // the first bucket; it has no ids only if the list is empty
-	rest  *bucketList // the buckets after the first; nil until needed
-	n     int
+	firstBucket  idBucket    // the first bucket; it has no ids only if the list is empty
+	laterBuckets *bucketList // the buckets after the first; nil until needed
+	n            int
 }
 
-// idBucket is a bitmap of the tasks that have the same priority and time, among the bucketIDs ids
-// that start at bucketIDs*base. A bucket is removed from its list when it becomes empty.
+// idBucket is a bitmap of the tasks that have the same priority and time, among the idsPerBucket ids
+// that start at idsPerBucket*base. A bucket is removed from its list when it becomes empty.
 type idBucket struct {
-	priority int32
-	ids      uint32
-	at       int64
-	base     uint64
+	priority   int32
+	idBitmap   uint32
+	at         int64
+	idHighBits uint64
 }
 
-const bucketIDs = 32
+const idsPerBucket = 32
 
 // newBucket returns a bucket that contains only the task with this key.
 func newBucket(key Key) idBucket {
-	return idBucket{priority: key.Priority, ids: 1 << (key.ID % bucketIDs), at: key.At, base: key.ID / bucketIDs}
+	return idBucket{priority: key.Priority, idBitmap: 1 << (key.ID % idsPerBucket), at: key.At, idHighBits: key.ID / idsPerBucket}
 }
 
 func (b *idBucket) before(t *idBucket) bool {
-	return Key{b.priority, b.at, b.base}.Before(Key{t.priority, t.at, t.base})
+	return Key{b.priority, b.at, b.idHighBits}.Before(Key{t.priority, t.at, t.idHighBits})
 }
 
 // hasSameKey reports whether two buckets have the same priority, time and base.
 func (b *idBucket) hasSameKey(t *idBucket) bool {
-	return b.base == t.base && b.at == t.at && b.priority == t.priority
+	return b.idHighBits == t.idHighBits && b.at == t.at && b.priority == t.priority
 }
 
 // key returns the sort key of the task that a bit of the bucket stands for.
 func (b *idBucket) key(bit int) Key {
-	return Key{b.priority, b.at, bucketIDs*b.base + uint64(bit)}
+	return Key{b.priority, b.at, idsPerBucket*b.idHighBits + uint64(bit)}
 }
 
 // Len returns the number of tasks.
@@ -70,23 +70,23 @@ func (s *Sorted) Len() int { return s.n }
 
 // Add adds a task, unless it is already present.
 func (s *Sorted) Add(key Key) {
-	b, into := newBucket(key), &s.first
+	b, into := newBucket(key), &s.firstBucket
 	switch {
 	case s.n == 0:
-		s.first, s.n = b, 1
+		s.firstBucket, s.n = b, 1
 		return
 	case b.hasSameKey(into):
 	default:
-		if s.rest == nil {
-			s.rest = new(bucketList)
+		if s.laterBuckets == nil {
+			s.laterBuckets = new(bucketList)
 		}
 		if b.before(into) {
-			s.first, b = b, s.first
+			s.firstBucket, b = b, s.firstBucket
 		}
-		into = s.rest.findOrInsert(&b)
+		into = s.laterBuckets.findOrInsert(&b)
 	}
-	if into.ids&b.ids == 0 {
-		into.ids |= b.ids
+	if into.idBitmap&b.idBitmap == 0 {
+		into.idBitmap |= b.idBitmap
 		s.n++
 	}
 }
@@ -94,15 +94,15 @@ func (s *Sorted) Add(key Key) {
 // Remove removes a task, if it is present.
 func (s *Sorted) Remove(key Key) {
 	switch b := newBucket(key); {
-	case !b.hasSameKey(&s.first):
-		if s.rest.remove(&b) {
+	case !b.hasSameKey(&s.firstBucket):
+		if s.laterBuckets.remove(&b) {
 			s.n--
 		}
-	case s.first.ids&b.ids != 0:
+	case s.firstBucket.idBitmap&b.idBitmap != 0:
 		s.n--
-		s.first.ids &^= b.ids
-		if s.first.ids == 0 && s.n > 0 {
-			s.first = s.rest.popFirst()
+		s.firstBucket.idBitmap &^= b.idBitmap
+		if s.firstBucket.idBitmap == 0 && s.n > 0 {
+			s.firstBucket = s.laterBuckets.popFirst()
 		}
 	}
 }
@@ -112,7 +112,7 @@ func (s *Sorted) First() (key Key, ok bool) {
 	if s.n == 0 {
 		return Key{}, false
 	}
-	return s.first.key(bits.TrailingZeros32(s.first.ids)), true
+	return s.firstBucket.key(bits.TrailingZeros32(s.firstBucket.idBitmap)), true
 }
 
 // FirstWithPriority returns the first key with that priority.
@@ -126,11 +126,11 @@ func (s *Sorted) FirstWithPriority(priority int32) (key Key, ok bool) {
 
 // Last returns the last key. The list must not be empty.
 func (s *Sorted) Last() Key {
-	b := &s.first
-	if !s.rest.empty() {
-		b = s.rest.last()
+	b := &s.firstBucket
+	if !s.laterBuckets.isEmpty() {
+		b = s.laterBuckets.last()
 	}
-	return b.key(bits.Len32(b.ids) - 1)
+	return b.key(bits.Len32(b.idBitmap) - 1)
 }
 
 // From yields the keys that do not sort before from, in order. The list must not change during the
@@ -141,15 +141,15 @@ func (s *Sorted) From(from Key) iter.Seq[Key] {
 			return
 		}
 		yieldBucket := func(b *idBucket) bool {
-			for remaining := b.ids; remaining != 0; remaining &= remaining - 1 {
+			for remaining := b.idBitmap; remaining != 0; remaining &= remaining - 1 {
 				if key := b.key(bits.TrailingZeros32(remaining)); !key.Before(from) && !yield(key) {
 					return false
 				}
 			}
 			return true
 		}
-		if b := newBucket(from); s.first.before(&b) || yieldBucket(&s.first) {
-			s.rest.ascend(&b, yieldBucket)
+		if b := newBucket(from); s.firstBucket.before(&b) || yieldBucket(&s.firstBucket) {
+			s.laterBuckets.ascend(&b, yieldBucket)
 		}
 	}
 }
@@ -177,7 +177,7 @@ func (s *Sorted) NextPriority(key Key) (Key, bool) {
 }
 
 // Before reports whether the first bucket of s sorts before that of t. Neither list may be empty.
-func (s *Sorted) Before(t *Sorted) bool { return s.first.before(&t.first) }
+func (s *Sorted) Before(t *Sorted) bool { return s.firstBucket.before(&t.firstBucket) }
 
 // Free releases the memory of an empty list.
-func (s *Sorted) Free() { s.rest = nil }
+func (s *Sorted) Free() { s.laterBuckets = nil }

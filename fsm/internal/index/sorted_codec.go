@@ -9,10 +9,10 @@ import (
 // Freeze returns a copy-on-write snapshot in constant time. Another goroutine may encode the
 // snapshot while s changes.
 func (s *Sorted) Freeze() Sorted {
-	frozen := Sorted{first: s.first, n: s.n}
-	if !s.rest.empty() {
-		s.rest.shared = true
-		frozen.rest = &bucketList{chunks: s.rest.chunks}
+	frozen := Sorted{firstBucket: s.firstBucket, n: s.n}
+	if !s.laterBuckets.isEmpty() {
+		s.laterBuckets.sharedWithSnapshot = true
+		frozen.laterBuckets = &bucketList{chunks: s.laterBuckets.chunks}
 	}
 	return frozen
 }
@@ -22,16 +22,16 @@ func (s *Sorted) Freeze() Sorted {
 func (l *bucketList) unshareChunks() {
 	l.chunks = slices.Clone(l.chunks)
 	for i := range l.chunks {
-		l.chunks[i].shared = true
+		l.chunks[i].sharedWithSnapshot = true
 	}
-	l.shared = false
+	l.sharedWithSnapshot = false
 }
 
 // writableChunk returns the i-th chunk, after copying its buckets if a frozen copy shares them. The
 // slice of chunks must not be shared.
 func (l *bucketList) writableChunk(i int) *bucketChunk {
 	c := &l.chunks[i]
-	if c.shared {
+	if c.sharedWithSnapshot {
 		*c = bucketChunk{slots: slices.Clone(c.buckets())}
 	}
 	return c
@@ -42,9 +42,9 @@ func (l *bucketList) writableChunk(i int) *bucketChunk {
 func (s *Sorted) Encode(e *Encoder, include, written *Bitmap) {
 	var previous idBucket
 	encode := func(b *idBucket) bool {
-		ids := b.ids
+		ids := b.idBitmap
 		if include != nil {
-			word, shift := b.base*bucketIDs/64, b.base*bucketIDs%64
+			word, shift := b.idHighBits*idsPerBucket/64, b.idHighBits*idsPerBucket%64
 			ids &= uint32(include.word(word) >> shift)
 			written.addWord(word, uint64(ids)<<shift)
 		}
@@ -55,14 +55,14 @@ func (s *Sorted) Encode(e *Encoder, include, written *Bitmap) {
 			e.Uvarint(uint64(ids>>first)<<5 | uint64(first))
 			e.Varint(int64(b.priority))
 			e.Varint(b.at - previous.at)
-			e.Varint(int64(b.base - previous.base))
+			e.Varint(int64(b.idHighBits - previous.idHighBits))
 			previous = *b
 		}
 		return true
 	}
 	if s.n > 0 {
-		encode(&s.first)
-		s.rest.ascend(&idBucket{priority: math.MaxInt32, at: math.MinInt64}, encode)
+		encode(&s.firstBucket)
+		s.laterBuckets.ascend(&idBucket{priority: math.MaxInt32, at: math.MinInt64}, encode)
 	}
 	e.Uvarint(0)
 }
@@ -71,20 +71,20 @@ func (s *Sorted) Encode(e *Encoder, include, written *Bitmap) {
 func DecodeSorted(d *Decoder) (s Sorted) {
 	var b idBucket
 	for ids := d.Uvarint(); ids != 0; ids = d.Uvarint() {
-		b.ids = uint32(ids>>5) << (ids % 32)
+		b.idBitmap = uint32(ids>>5) << (ids % 32)
 		b.priority = int32(d.Varint())
 		b.at += d.Varint()
-		b.base += uint64(d.Varint())
+		b.idHighBits += uint64(d.Varint())
 		if s.n == 0 {
-			s.first = b
+			s.firstBucket = b
 		} else {
-			if s.rest == nil {
-				s.rest = new(bucketList)
+			if s.laterBuckets == nil {
+				s.laterBuckets = new(bucketList)
 			}
-			c := s.rest.chunkForAppend()
+			c := s.laterBuckets.chunkForAppend()
 			c.slots = append(c.slots, b)
 		}
-		s.n += bits.OnesCount32(b.ids)
+		s.n += bits.OnesCount32(b.idBitmap)
 	}
 	return s
 }

@@ -92,7 +92,7 @@ func TestSortedTasksAsQueue(t *testing.T) {
 			return remove
 		})
 		capacity := 0
-		for _, c := range o.rest.chunks {
+		for _, c := range o.laterBuckets.chunks {
 			capacity += cap(c.slots)
 		}
 		if capacity > 9*len(want)+4*maxChunkBuckets {

@@ -16,10 +16,10 @@ import (
 // The index stores only a 19-bit fingerprint of each term, but it groups the ids of a block that
 // have the same term. A search reads the terms of one id in each group, so its result is exact.
 type TermIndex struct {
-	seed   hashSeed
-	ids    IDSet
-	blocks []termBlock // the sealed blocks, sorted by base
-	open   openBlock
+	seed          hashSeed
+	ids           IDSet
+	blocks        []termBlock // the sealed blocks, sorted by base
+	unsealedBlock termBlockBuilder
 }
 
 // TermsFunc returns the current terms of an id.
@@ -27,10 +27,10 @@ type TermsFunc func(id uint64) [][]byte
 
 // termBlock is the index of one block of ids.
 type termBlock struct {
-	base     uint64
-	postings []posting // sorted by fingerprint; includes postings of removed ids
-	idCount  int       // the number of ids that the postings belong to
-	shared   bool      // postings is shared with a frozen copy
+	idHighBits         uint64
+	postings           []posting // sorted by fingerprint; includes postings of removed ids
+	idCount            int       // the number of ids that the postings belong to
+	sharedWithSnapshot bool      // postings is shared with a frozen copy
 }
 
 // posting records that an id has a term. From the highest bit down, it consists of the term's
@@ -54,7 +54,7 @@ func (x *TermIndex) Has(id uint64) bool { return x.ids.Has(id) }
 func (x *TermIndex) Len() int { return x.ids.Len() }
 
 func (x *TermIndex) find(base uint64) (int, bool) {
-	return slices.BinarySearchFunc(x.blocks, base, func(b termBlock, base uint64) int { return cmp.Compare(b.base, base) })
+	return slices.BinarySearchFunc(x.blocks, base, func(b termBlock, base uint64) int { return cmp.Compare(b.idHighBits, base) })
 }
 
 // Add adds a term to an id, which must not have that term yet. Adding is cheapest in ascending
@@ -62,7 +62,7 @@ func (x *TermIndex) find(base uint64) (int, bool) {
 func (x *TermIndex) Add(id uint64, term []byte, getTerms TermsFunc) {
 	base, p := id>>BlockBits, x.seed.fingerprint(term)|posting(id%BlockIDs)
 	x.ids.Add(id)
-	if !x.open.isFilling(base) {
+	if !x.unsealedBlock.isFilling(base) {
 		if i, ok := x.find(base); ok {
 			b := &x.blocks[i]
 			at := b.search(p.fingerprint())
@@ -76,9 +76,9 @@ func (x *TermIndex) Add(id uint64, term []byte, getTerms TermsFunc) {
 			return
 		}
 		x.sealOpenBlock()
-		x.open.base = base
+		x.unsealedBlock.idHighBits = base
 	}
-	x.open.add(p, term)
+	x.unsealedBlock.add(p, term)
 }
 
 // Remove removes an id permanently, if it is present.
@@ -113,8 +113,8 @@ func (x *TermIndex) Update(id uint64, before [][]byte, getTerms TermsFunc) {
 	isStale := func(p posting) bool { return p.offset() == uint16(id%BlockIDs) && changed[p.fingerprint()] }
 	if i, ok := x.find(id >> BlockBits); ok {
 		x.blocks[i].deletePostings(isStale)
-	} else if x.open.isFilling(id >> BlockBits) {
-		x.open.deletePostings(isStale)
+	} else if x.unsealedBlock.isFilling(id >> BlockBits) {
+		x.unsealedBlock.deletePostings(isStale)
 	}
 	for _, term := range after {
 		if changed[x.seed.fingerprint(term)] {
@@ -129,9 +129,9 @@ func (x *TermIndex) Update(id uint64, before [][]byte, getTerms TermsFunc) {
 // compact deletes the postings of removed ids from a block, and frees their memory.
 func (x *TermIndex) compact(b *termBlock) {
 	var live BlockMask
-	x.ids.Block(b.base, &live)
+	x.ids.Block(b.idHighBits, &live)
 	b.deletePostings(func(p posting) bool { return !live.has(p.offset()) })
-	b.postings, b.idCount = slices.Clone(b.postings), x.ids.blockLen(b.base)
+	b.postings, b.idCount = slices.Clone(b.postings), x.ids.blockLen(b.idHighBits)
 }
 
 // deletePostings deletes the postings that shouldDelete selects. If it deletes the first posting of
@@ -152,13 +152,13 @@ func (b *termBlock) deletePostings(shouldDelete func(posting) bool) {
 // without the postings of removed ids. It then resets x.open.
 func (x *TermIndex) sealOpenBlock() {
 	var live BlockMask
-	base := x.open.base
-	if n := x.ids.blockLen(base); n > 0 && x.open.isFilling(base) {
+	base := x.unsealedBlock.idHighBits
+	if n := x.ids.blockLen(base); n > 0 && x.unsealedBlock.isFilling(base) {
 		x.ids.Block(base, &live)
 		i, _ := x.find(base)
-		x.blocks = slices.Insert(x.blocks, i, termBlock{base: base, postings: x.open.buildPostings(&live), idCount: n})
+		x.blocks = slices.Insert(x.blocks, i, termBlock{idHighBits: base, postings: x.unsealedBlock.buildPostings(&live), idCount: n})
 	}
-	x.open.reset()
+	x.unsealedBlock.reset()
 }
 
 // search returns the index of the first posting with at least this fingerprint. Fingerprints are
@@ -192,7 +192,7 @@ func (x *TermIndex) match(b *termBlock, term []byte, getTerms TermsFunc, f func(
 		to := from + 1
 		collisions := 0
 		hasTerm := false
-		if id := b.base<<BlockBits | uint64(all[from].offset()); x.ids.Has(id) {
+		if id := b.idHighBits<<BlockBits | uint64(all[from].offset()); x.ids.Has(id) {
 			for _, idTerm := range getTerms(id) {
 				if x.seed.fingerprint(idTerm) == fingerprint {
 					collisions, hasTerm = collisions+1, hasTerm || bytes.Equal(idTerm, term)
@@ -213,13 +213,13 @@ func (x *TermIndex) match(b *termBlock, term []byte, getTerms TermsFunc, f func(
 // order. It considers the bases from low to high, inclusive.
 func (x *TermIndex) CandidateBlocks(term []byte, low, high uint64) (bases []uint64) {
 	fingerprint := x.seed.fingerprint(term)
-	for i, _ := x.find(low); i < len(x.blocks) && x.blocks[i].base <= high; i++ {
+	for i, _ := x.find(low); i < len(x.blocks) && x.blocks[i].idHighBits <= high; i++ {
 		b := &x.blocks[i]
 		if at := b.search(fingerprint); at < len(b.postings) && b.postings[at].fingerprint() == fingerprint {
-			bases = append(bases, b.base)
+			bases = append(bases, b.idHighBits)
 		}
 	}
-	if base := x.open.base; x.open.isFilling(base) && low <= base && base <= high {
+	if base := x.unsealedBlock.idHighBits; x.unsealedBlock.isFilling(base) && low <= base && base <= high {
 		at, _ := slices.BinarySearch(bases, base)
 		bases = slices.Insert(bases, at, base)
 	}
@@ -238,8 +238,8 @@ func (x *TermIndex) Block(term []byte, base uint64, getTerms TermsFunc) (found B
 				add(p)
 			}
 		})
-	} else if x.open.isFilling(base) {
-		x.open.match(term, x.seed.fingerprint(term), add)
+	} else if x.unsealedBlock.isFilling(base) {
+		x.unsealedBlock.match(term, x.seed.fingerprint(term), add)
 	}
 	return found
 }

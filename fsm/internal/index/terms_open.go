@@ -5,49 +5,51 @@ import (
 	"slices"
 )
 
-// openBlock collects the postings and terms of the block of ids that a TermIndex is currently
+// termBlockBuilder collects the postings and terms of the block of ids that a TermIndex is currently
 // filling. It is sorted when it is sealed.
-type openBlock struct {
-	base                uint64
-	entries, sortBuffer []termEntry
-	text                []byte
+type termBlockBuilder struct {
+	idHighBits          uint64
+	entries, sortBuffer []postingWithTerm
+	termBytes           []byte
 }
 
-// termEntry is a posting together with the range of its term in openBlock.text.
-type termEntry struct {
+// postingWithTerm is a posting together with the range of its term in termBlockBuilder.termBytes.
+type postingWithTerm struct {
 	posting
-	from, to uint32
+	termStart, termEnd uint32
 }
 
-// maxReusedTextBytes is the largest capacity of openBlock.text that reset keeps for reuse. A larger
+// maxReusedTermBytes is the largest capacity of termBlockBuilder.termBytes that reset keeps for reuse. A larger
 // buffer is freed.
-const maxReusedTextBytes = 1 << 20
+const maxReusedTermBytes = 1 << 20
 
-func (o *openBlock) isFilling(base uint64) bool { return o.base == base && len(o.entries) > 0 }
-func (o *openBlock) term(e termEntry) []byte    { return o.text[e.from:e.to] }
+func (o *termBlockBuilder) isFilling(base uint64) bool {
+	return o.idHighBits == base && len(o.entries) > 0
+}
+func (o *termBlockBuilder) term(e postingWithTerm) []byte { return o.termBytes[e.termStart:e.termEnd] }
 
-func (o *openBlock) add(p posting, term []byte) {
-	o.entries = append(o.entries, termEntry{p, uint32(len(o.text)), uint32(len(o.text) + len(term))})
-	o.text = append(o.text, term...)
+func (o *termBlockBuilder) add(p posting, term []byte) {
+	o.entries = append(o.entries, postingWithTerm{p, uint32(len(o.termBytes)), uint32(len(o.termBytes) + len(term))})
+	o.termBytes = append(o.termBytes, term...)
 }
 
 // deletePostings deletes the postings that shouldDelete selects. It compacts o.text, the buffer
 // that holds their terms, once more than half of that buffer is unused.
-func (o *openBlock) deletePostings(shouldDelete func(posting) bool) {
-	o.entries = slices.DeleteFunc(o.entries, func(e termEntry) bool { return shouldDelete(e.posting) })
+func (o *termBlockBuilder) deletePostings(shouldDelete func(posting) bool) {
+	o.entries = slices.DeleteFunc(o.entries, func(e postingWithTerm) bool { return shouldDelete(e.posting) })
 	used := 0
 	for _, e := range o.entries {
-		used += int(e.to - e.from)
+		used += int(e.termEnd - e.termStart)
 	}
-	if old := *o; 2*used < len(o.text) {
-		o.entries, o.text = o.entries[:0], nil
+	if old := *o; 2*used < len(o.termBytes) {
+		o.entries, o.termBytes = o.entries[:0], nil
 		for _, e := range old.entries {
 			o.add(e.posting, old.term(e))
 		}
 	}
 }
 
-func (o *openBlock) match(term []byte, fingerprint posting, f func(posting)) {
+func (o *termBlockBuilder) match(term []byte, fingerprint posting, f func(posting)) {
 	for _, e := range o.entries {
 		if e.fingerprint() == fingerprint && bytes.Equal(o.term(e), term) {
 			f(e.posting)
@@ -57,8 +59,8 @@ func (o *openBlock) match(term []byte, fingerprint posting, f func(posting)) {
 
 // buildPostings returns the postings of the live ids, sorted by fingerprint and grouped by term. It
 // overwrites the entries, so the caller must call reset next.
-func (o *openBlock) buildPostings(live *BlockMask) []posting {
-	o.entries = slices.DeleteFunc(o.entries, func(e termEntry) bool { return !live.has(e.offset()) })
+func (o *termBlockBuilder) buildPostings(live *BlockMask) []posting {
+	o.entries = slices.DeleteFunc(o.entries, func(e postingWithTerm) bool { return !live.has(e.offset()) })
 	o.sort()
 	out := make([]posting, 0, len(o.entries))
 	for rest := o.entries; len(rest) > 0; {
@@ -78,7 +80,7 @@ func (o *openBlock) buildPostings(live *BlockMask) []posting {
 
 // sort sorts the entries by fingerprint with a radix sort. A comparison sort would dominate the
 // cost of the index.
-func (o *openBlock) sort() {
+func (o *termBlockBuilder) sort() {
 	const digitBits = (fingerprintBits + 1) / 2
 	o.sortBuffer = slices.Grow(o.sortBuffer[:0], len(o.entries))[:len(o.entries)]
 	for shift := 32 - 2*digitBits; shift < 32; shift += digitBits {
@@ -99,9 +101,9 @@ func (o *openBlock) sort() {
 	}
 }
 
-func (o *openBlock) reset() {
-	o.entries, o.text = o.entries[:0], o.text[:0]
-	if cap(o.text) > maxReusedTextBytes {
-		*o = openBlock{}
+func (o *termBlockBuilder) reset() {
+	o.entries, o.termBytes = o.entries[:0], o.termBytes[:0]
+	if cap(o.termBytes) > maxReusedTermBytes {
+		*o = termBlockBuilder{}
 	}
 }

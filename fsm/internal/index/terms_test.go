@@ -100,7 +100,7 @@ func TestTermIndexBoundsReadsAndMemory(t *testing.T) {
 		term = strconv.AppendInt(nil, int64(reads), 10)
 		x.Update(3*BlockIDs, before, of)
 	}
-	if len(x.open.text) > 20 {
-		t.Errorf("one term takes %d bytes", len(x.open.text))
+	if len(x.unsealedBlock.termBytes) > 20 {
+		t.Errorf("one term takes %d bytes", len(x.unsealedBlock.termBytes))
 	}
 }

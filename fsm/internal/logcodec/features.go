@@ -23,16 +23,16 @@ func Exceeds(c *fsmpb.Command, level uint16) (r Requirement, exceeds bool) {
 	if level >= feature.Newest {
 		return r, false
 	}
-	r = newerValueRequirement(c)
+	r = fieldValueRequirement(c)
 	if r.Level > level {
 		return r, true
 	}
-	return commandLevels.exceeds(c.ProtoReflect(), level)
+	return versionedCommandFields.findUnsupportedField(c.ProtoReflect(), level)
 }
 
-// newerValueRequirement returns the requirement of a command that puts a newer value into an older
+// fieldValueRequirement returns the requirement of a command that puts a newer value into an older
 // field. It returns the zero value if the command has no such value.
-func newerValueRequirement(c *fsmpb.Command) (r Requirement) {
+func fieldValueRequirement(c *fsmpb.Command) (r Requirement) {
 	switch k := c.Kind.(type) {
 	case *fsmpb.Command_SetQueue:
 		fields := (*fsmpb.QueueSettings)(nil).ProtoReflect().Descriptor().Fields()
@@ -69,35 +69,35 @@ func requiredLevel(f protoreflect.FieldDescriptor) uint16 {
 	return max(addedFields[string(f.Parent().Name()+"."+f.Name())], 1)
 }
 
-// messageLevels lists the fields of a message type that were added after feature level 1, or that
+// versionedFieldList lists the fields of a message type that were added after feature level 1, or that
 // contain such fields. Exceeds checks only these fields. It has to be cheap, because a cluster can
 // run at an old feature level for a long time.
-type messageLevels struct{ fields []versionedField }
+type versionedFieldList struct{ fields []versionedField }
 
 // versionedField is a protobuf field with the feature level that added it.
 type versionedField struct {
 	protoreflect.FieldDescriptor
-	level  uint16
-	nested *messageLevels // the levels within the field's message type, or nil if it has no added fields
+	level     uint16
+	subfields *versionedFieldList // the levels within the field's message type, or nil if it has no added fields
 }
 
-var commandLevels = buildMessageLevels((*fsmpb.Command)(nil).ProtoReflect().Descriptor(), map[protoreflect.FullName]*messageLevels{})
+var versionedCommandFields = buildVersionedFieldList((*fsmpb.Command)(nil).ProtoReflect().Descriptor(), map[protoreflect.FullName]*versionedFieldList{})
 
-// buildMessageLevels returns the messageLevels of a message type, or nil if no level has added a
+// buildVersionedFieldList returns the versionedFieldList of a message type, or nil if no level has added a
 // field to it at any depth. cache holds the results so far, which stops the recursion of TaskSpec.
-func buildMessageLevels(d protoreflect.MessageDescriptor, cache map[protoreflect.FullName]*messageLevels) *messageLevels {
+func buildVersionedFieldList(d protoreflect.MessageDescriptor, cache map[protoreflect.FullName]*versionedFieldList) *versionedFieldList {
 	if l, ok := cache[d.FullName()]; ok {
 		return l
 	}
-	l := new(messageLevels)
+	l := new(versionedFieldList)
 	cache[d.FullName()] = l
 	for i := range d.Fields().Len() {
 		f := versionedField{FieldDescriptor: d.Fields().Get(i)}
 		f.level = requiredLevel(f)
 		if f.Message() != nil && !f.IsMap() {
-			f.nested = buildMessageLevels(f.Message(), cache)
+			f.subfields = buildVersionedFieldList(f.Message(), cache)
 		}
-		if f.level > 1 || f.nested != nil {
+		if f.level > 1 || f.subfields != nil {
 			l.fields = append(l.fields, f)
 		}
 	}
@@ -107,21 +107,21 @@ func buildMessageLevels(d protoreflect.MessageDescriptor, cache map[protoreflect
 	return cache[d.FullName()]
 }
 
-// exceeds returns the first field that is set in m, at any depth, and that a feature level does not
+// findUnsupportedField returns the first field that is set in m, at any depth, and that a feature level does not
 // support.
-func (l *messageLevels) exceeds(m protoreflect.Message, level uint16) (r Requirement, exceeds bool) {
+func (l *versionedFieldList) findUnsupportedField(m protoreflect.Message, level uint16) (r Requirement, exceeds bool) {
 	for _, f := range l.fields {
 		switch {
-		case f.level <= level && f.nested == nil, !m.Has(f.FieldDescriptor):
+		case f.level <= level && f.subfields == nil, !m.Has(f.FieldDescriptor):
 		case f.level > level:
 			return Requirement{string(f.Name()), f.level}, true
 		case f.IsList():
 			list := m.Get(f.FieldDescriptor).List()
 			for i := 0; i < list.Len() && !exceeds; i++ {
-				r, exceeds = f.nested.exceeds(list.Get(i).Message(), level)
+				r, exceeds = f.subfields.findUnsupportedField(list.Get(i).Message(), level)
 			}
 		default:
-			r, exceeds = f.nested.exceeds(m.Get(f.FieldDescriptor).Message(), level)
+			r, exceeds = f.subfields.findUnsupportedField(m.Get(f.FieldDescriptor).Message(), level)
 		}
 		if exceeds {
 			break

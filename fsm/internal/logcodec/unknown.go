@@ -68,7 +68,7 @@ func hasUnknownBodyField(c *fsmpb.Command) bool {
 			(u.Stuck != nil && HasUnknownFields(u.Stuck))
 	case *fsmpb.Command_SetQueue:
 		return HasUnknownFields(k.SetQueue) || hasUnknownSettingsField(k.SetQueue.Settings) ||
-			slices.ContainsFunc(k.SetQueue.Unset, isUnknownSetting)
+			slices.ContainsFunc(k.SetQueue.Unset, isUnknownQueueSettingNumber)
 	case *fsmpb.Command_DeleteQueue:
 		return HasUnknownFields(k.DeleteQueue)
 	case *fsmpb.Command_Cancel:
@@ -195,8 +195,8 @@ func hasUnknownSettingsField(s *fsmpb.QueueSettings) bool {
 		(s.RatePerKey != nil && HasUnknownFields(s.RatePerKey)))
 }
 
-// isUnknownSetting reports whether QueueSettings has no field with this number.
-func isUnknownSetting(n uint32) bool {
+// isUnknownQueueSettingNumber reports whether QueueSettings has no field with this number.
+func isUnknownQueueSettingNumber(n uint32) bool {
 	fields := (*fsmpb.QueueSettings)(nil).ProtoReflect().Descriptor().Fields()
 	return fields.ByNumber(protoreflect.FieldNumber(n)) == nil
 }

@@ -22,7 +22,7 @@ import (
 // Numbers are little-endian. Each item has its own checksums, so it can be read without the others.
 type block struct {
 	heads, payloads []byte      // set if the block is in memory
-	extent          io.ReaderAt // set if the block is on disk
+	diskReader      io.ReaderAt // set if the block is on disk
 	headBytes, size uint32
 	itemCount       uint16
 	class           Class
@@ -32,7 +32,7 @@ type block struct {
 	// diskCopy is the copy of an in-memory block that a local snapshot has written to disk, or nil.
 	// Only Store.WriteLocal, Extents and ForgetDiskCopies use it, and they must not run
 	// concurrently.
-	diskCopy *diskCopy
+	diskCopy *blockCopyOnDisk
 }
 
 const (
@@ -41,9 +41,9 @@ const (
 	// largePayloadBytes is the size from which a payload gets a block of its own, so that it is
 	// never copied.
 	largePayloadBytes = 32 << 10
-	// headPrefixBytes is the length of the size and the checksum that precede each item's encoded
+	// sizeAndChecksumBytes is the length of the size and the checksum that precede each item's encoded
 	// fields.
-	headPrefixBytes = 8
+	sizeAndChecksumBytes = 8
 )
 
 func (b *block) memoryBytes() int64 { return int64(len(b.heads) + len(b.payloads)) }
@@ -56,12 +56,12 @@ type blockItem struct {
 
 // blockWriter builds one block at a time, and reuses its memory for the next.
 type blockWriter struct {
-	HeadWriter   // Buf holds the encoded fields (the heads) of the items added so far
-	items        []blockItem
-	summaries    []summaryRow
-	payloads     [][]byte
-	payloadBytes int
-	class        Class
+	HeadWriter    // Buf holds the encoded fields (the heads) of the items added so far
+	items         []blockItem
+	itemSummaries []summaryRow
+	payloads      [][]byte
+	payloadBytes  int
+	class         Class
 }
 
 // canAdd reports whether the block can take another item with a payload of this size.
@@ -86,8 +86,8 @@ func (w *blockWriter) beginItem(id uint64, payload []byte) {
 // finishItem fills in the size and checksum of the head that beginItem has started.
 func (w *blockWriter) finishItem() {
 	head := w.Buf[w.items[len(w.items)-1].offset:]
-	binary.LittleEndian.PutUint32(head, uint32(len(head)-headPrefixBytes))
-	binary.LittleEndian.PutUint32(head[4:], crc32.Checksum(head[headPrefixBytes:], base.Castagnoli))
+	binary.LittleEndian.PutUint32(head, uint32(len(head)-sizeAndChecksumBytes))
+	binary.LittleEndian.PutUint32(head[4:], crc32.Checksum(head[sizeAndChecksumBytes:], base.Castagnoli))
 }
 
 // newBlockWithoutData returns a block with the sizes and the item count of the writer's contents.
@@ -117,9 +117,9 @@ func (w *blockWriter) toDisk(keep func([]byte) io.ReaderAt) *block {
 	for _, payload := range w.payloads {
 		w.Buf = append(w.Buf, payload...)
 	}
-	b.extent = keep(w.Buf)
+	b.diskReader = keep(w.Buf)
 	w.Buf = w.Buf[:b.headBytes]
-	if b.extent == nil {
+	if b.diskReader == nil {
 		return nil
 	}
 	return b
@@ -132,7 +132,7 @@ func (w *blockWriter) reset() {
 		w.Buf = nil
 	}
 	w.items = w.items[:0]
-	w.summaries = w.summaries[:0]
+	w.itemSummaries = w.itemSummaries[:0]
 	w.payloads = w.payloads[:0]
 	w.payloadBytes = 0
 }

@@ -40,29 +40,29 @@ var zeroPayload [base.MaxPayload]byte
 // blockReader reads packed items. It is not safe for concurrent use. The zero value is ready for
 // use.
 type blockReader struct {
-	heads, payloads readCache // separate caches, because a head is still in use while its payload is read
-	// lendsPayloads lets readItem return a payload without copying it. The payload is then valid
+	encodedFieldsCache, payloadCache readCache // separate caches, because a head is still in use while its payload is read
+	// skipPayloadCopy lets readItem return a payload without copying it. The payload is then valid
 	// only until the next call.
-	lendsPayloads bool
+	skipPayloadCopy bool
 }
 
 // readCache holds the bytes that were last read from each of a few blocks on disk.
 type readCache struct {
-	windows [8]readWindow
-	oldest  int
+	windows           [8]readWindow
+	nextWindowToEvict int
 }
 
 // readWindow is the cached range of one block.
 type readWindow struct {
-	block  *block
-	offset int // the offset of data in the block
-	data   []byte
-	misses int // cache misses for this block
+	block          *block
+	offset         int // the offset of data in the block
+	cachedBytes    []byte
+	cacheMissCount int // cache misses for this block
 }
 
 // evict removes a block from the caches, so that its file can be deleted.
 func (r *blockReader) evict(b *block) {
-	for _, cache := range [...]*readCache{&r.heads, &r.payloads} {
+	for _, cache := range [...]*readCache{&r.encodedFieldsCache, &r.payloadCache} {
 		if w := cache.find(b); w != nil {
 			w.block = nil
 		}
@@ -80,16 +80,16 @@ func (r *blockReader) readItem(b *block, id uint64, at int, part Part) (head, pa
 	payloadOffset := fields.Uvarint()
 	size := fields.Uvarint()
 	sum := binary.LittleEndian.Uint32(fields.Take(4))
-	if payloadBytes := uint64(b.size - b.headBytes); fields.failed || storedID != id || payloadOffset > payloadBytes || size > payloadBytes-payloadOffset {
+	if payloadBytes := uint64(b.size - b.headBytes); fields.sawMalformedInput || storedID != id || payloadOffset > payloadBytes || size > payloadBytes-payloadOffset {
 		return nil, nil, errMalformed
 	}
 	switch {
 	case size == 0:
 	case part == WithoutPayload && size <= base.MaxPayload:
 		payload = zeroPayload[:size]
-	case b.extent != nil:
+	case b.diskReader != nil:
 		payload, err = r.readPayload(b, int(b.headBytes)+int(payloadOffset), int(size), sum)
-	case r.lendsPayloads || len(b.payloads) <= maxZeroCopyBytes || b.itemCount == 1:
+	case r.skipPayloadCopy || len(b.payloads) <= maxZeroCopyBytes || b.itemCount == 1:
 		payload = b.payloads[payloadOffset : payloadOffset+size : payloadOffset+size]
 	default:
 		payload = bytes.Clone(b.payloads[payloadOffset : payloadOffset+size])
@@ -100,18 +100,18 @@ func (r *blockReader) readItem(b *block, id uint64, at int, part Part) (head, pa
 // readHead returns the head at an offset, without its size and checksum. It verifies the checksum
 // if the block is on disk.
 func (r *blockReader) readHead(b *block, at int) ([]byte, error) {
-	prefix, err := r.readHeadRange(b, at, headPrefixBytes)
+	prefix, err := r.readHeadRange(b, at, sizeAndChecksumBytes)
 	if err != nil {
 		return nil, err
 	}
 	size := binary.LittleEndian.Uint32(prefix)
 	sum := binary.LittleEndian.Uint32(prefix[4:])
-	head, err := r.readHeadRange(b, at, headPrefixBytes+int(size))
+	head, err := r.readHeadRange(b, at, sizeAndChecksumBytes+int(size))
 	if err != nil {
 		return nil, err
 	}
-	head = head[headPrefixBytes:]
-	if b.extent != nil {
+	head = head[sizeAndChecksumBytes:]
+	if b.diskReader != nil {
 		err = VerifyChecksum(head, sum)
 	}
 	return head, err
@@ -124,26 +124,26 @@ func (r *blockReader) readHeadRange(b *block, at, size int) ([]byte, error) {
 	switch {
 	case at+size > int(b.headBytes):
 		return nil, errMalformed
-	case b.extent == nil:
+	case b.diskReader == nil:
 		return b.heads[at : at+size], nil
 	case size > BlockBytes: // bypass the cache, which would retain such a large buffer
 		buf := make([]byte, size)
-		return buf, ReadFull(b.extent, buf, int64(at))
+		return buf, ReadFull(b.diskReader, buf, int64(at))
 	}
-	return r.heads.read(b, at, size, 0, int(b.headBytes))
+	return r.encodedFieldsCache.read(b, at, size, 0, int(b.headBytes))
 }
 
 // readPayload reads a payload from disk, and verifies its checksum.
 func (r *blockReader) readPayload(b *block, at, size int, sum uint32) ([]byte, error) {
 	if size >= maxReadGapBytes {
 		buf := make([]byte, size)
-		return buf, ReadChecked(b.extent, buf, int64(at), sum)
+		return buf, ReadChecked(b.diskReader, buf, int64(at), sum)
 	}
-	payload, err := r.payloads.read(b, at, size, int(b.headBytes), int(b.size))
+	payload, err := r.payloadCache.read(b, at, size, int(b.headBytes), int(b.size))
 	if err != nil {
 		return nil, err
 	}
-	if !r.lendsPayloads {
+	if !r.skipPayloadCopy {
 		payload = bytes.Clone(payload)
 	}
 	return payload, VerifyChecksum(payload, sum)
@@ -160,7 +160,7 @@ func (r *blockReader) listItems(b *block) ([]blockItem, error) {
 		}
 		id, _ := binary.Uvarint(head)
 		all = append(all, blockItem{id, uint32(at)})
-		at += headPrefixBytes + len(head)
+		at += sizeAndChecksumBytes + len(head)
 	}
 	return all, nil
 }
@@ -179,31 +179,31 @@ func (c *readCache) find(b *block) *readWindow {
 func (c *readCache) read(b *block, at, size, begin, end int) ([]byte, error) {
 	w := c.find(b)
 	if w == nil {
-		w = &c.windows[c.oldest]
-		c.oldest = (c.oldest + 1) % len(c.windows)
-		*w = readWindow{block: b, offset: end, data: w.data[:0]}
-		if cap(w.data) > 2*BlockBytes {
-			w.data = nil
+		w = &c.windows[c.nextWindowToEvict]
+		c.nextWindowToEvict = (c.nextWindowToEvict + 1) % len(c.windows)
+		*w = readWindow{block: b, offset: end, cachedBytes: w.cachedBytes[:0]}
+		if cap(w.cachedBytes) > 2*BlockBytes {
+			w.cachedBytes = nil
 		}
 	}
-	if at < w.offset || at+size > w.offset+len(w.data) {
+	if at < w.offset || at+size > w.offset+len(w.cachedBytes) {
 		from := at
 		n := minReadBytes
-		w.misses++
+		w.cacheMissCount++
 		switch {
-		case at > w.offset && at <= w.offset+len(w.data)+maxReadGapBytes:
+		case at > w.offset && at <= w.offset+len(w.cachedBytes)+maxReadGapBytes:
 			n = readAheadBytes
-		case (w.misses-2)*readCostBytes >= end-begin:
+		case (w.cacheMissCount-2)*readCostBytes >= end-begin:
 			from = begin
 			n = end - begin
 		}
 		n = max(size, min(n, end-from))
 		w.offset = from
-		w.data = slices.Grow(w.data[:0], n)[:n]
-		if err := ReadFull(w.block.extent, w.data, int64(from)); err != nil {
+		w.cachedBytes = slices.Grow(w.cachedBytes[:0], n)[:n]
+		if err := ReadFull(w.block.diskReader, w.cachedBytes, int64(from)); err != nil {
 			w.block = nil
 			return nil, err
 		}
 	}
-	return w.data[at-w.offset:][:size], nil
+	return w.cachedBytes[at-w.offset:][:size], nil
 }

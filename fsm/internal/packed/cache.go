@@ -11,16 +11,16 @@ type Locker interface {
 }
 
 // itemCache holds large packed items that were read recently, so that they are not decoded for each
-// read. It is cleared when it is full, and once every longRecordGracePeriod.
+// read. It is cleared when it is full, and once every manyPartItemGracePeriod.
 type itemCache[T any] struct {
 	items       map[uint64]cachedItem[T]
-	bytes       int64
+	memoryBytes int64
 	lastResetAt int64 // when the cache was last emptied, on the state machine's clock
 }
 
 type cachedItem[T any] struct {
-	item *T
-	part Part
+	item            *T
+	includesPayload Part
 }
 
 func (c *itemCache[T]) reset(now int64) { *c = itemCache[T]{lastResetAt: now} }
@@ -32,16 +32,16 @@ func (c *itemCache[T]) evict(id uint64) {
 	}
 }
 
-// unpackCached is like mustUnpack, but caches the decoded item if the items of its block are large
+// decodeWithCache is like mustUnpack, but caches the decoded item if the items of its block are large
 // (see minCachedHeadBytes).
-func (s *pagedStore[T]) unpackCached(id uint64, loc location, part Part) *T {
+func (s *itemStore[T]) decodeWithCache(id uint64, loc location, part Part) *T {
 	b := s.blocks[loc.block]
 	if b.headBytes < minCachedHeadBytes*uint32(b.itemCount) || !s.lockCache() {
 		return s.mustUnpack(s.reader(), id, loc, part)
 	}
 	found := s.cache.items[id]
 	s.unlockCache()
-	if found.item != nil && (found.part == WithPayload || part == WithoutPayload) {
+	if found.item != nil && (found.includesPayload == WithPayload || part == WithoutPayload) {
 		return found.item
 	}
 
@@ -49,33 +49,33 @@ func (s *pagedStore[T]) unpackCached(id uint64, loc location, part Part) *T {
 	size := int64(s.format.MemorySize(item))
 	s.lockCache()
 	defer s.unlockCache()
-	if s.cache.bytes+size > s.packer.recordLimit(longRecordQueue)/2 {
-		s.cache.reset(s.packer.now)
+	if s.cache.memoryBytes+size > s.packing.unpackedBytesLimit(manyPartItemQueue)/2 {
+		s.cache.reset(s.packing.lastReportedTime)
 	}
 	if s.cache.items == nil {
 		s.cache.items = make(map[uint64]cachedItem[T])
 	}
 	s.cache.items[id] = cachedItem[T]{item, part}
-	s.cache.bytes += size
+	s.cache.memoryBytes += size
 	return item
 }
 
 // lockCache reports whether the caller may use the cache. If so, it must call unlockCache.
-func (s *pagedStore[T]) lockCache() bool {
-	switch p := s.packer; {
+func (s *itemStore[T]) lockCache() bool {
+	switch p := s.packing; {
 	case p == nil:
 		return false
-	case p.exclusive:
+	case p.usedByOneGoroutine:
 		return true
 	case p.config == nil || p.config.CacheLock == nil:
 		return false
 	}
-	s.packer.config.CacheLock.Lock()
+	s.packing.config.CacheLock.Lock()
 	return true
 }
 
-func (s *pagedStore[T]) unlockCache() {
-	if !s.packer.exclusive {
-		s.packer.config.CacheLock.Unlock()
+func (s *itemStore[T]) unlockCache() {
+	if !s.packing.usedByOneGoroutine {
+		s.packing.config.CacheLock.Unlock()
 	}
 }

@@ -6,10 +6,10 @@ import "github.com/taskraft/taskraft/fsm/internal/base"
 // deleted. Compaction moves the remaining items out of the block and frees it. That reclaims the
 // space, and erases the outdated bytes.
 
-// compact frees a block by decoding its live items and storing them as Go values. The items are
+// compactBlock frees a block by decoding its live items and storing them as Go values. The items are
 // later packed into new blocks.
-func (s *pagedStore[T]) compact(number uint32) error {
-	items, err := s.sharedReader.listItems(s.blocks[number])
+func (s *itemStore[T]) compactBlock(blockNumber uint32) error {
+	items, err := s.sharedReader.listItems(s.blocks[blockNumber])
 	if err != nil {
 		return err
 	}
@@ -18,7 +18,7 @@ func (s *pagedStore[T]) compact(number uint32) error {
 		if !ok {
 			continue
 		}
-		if loc, ok := s.pages[i].locations.get(uint8(it.id)); ok && loc.block == number && loc.offset() == it.offset {
+		if loc, ok := s.pages[i].locations.get(uint8(it.id)); ok && loc.block == blockNumber && loc.offset() == it.offset {
 			item, err := s.unpack(s.sharedReader, it.id, loc, WithPayload)
 			if err != nil {
 				return err
@@ -31,17 +31,17 @@ func (s *pagedStore[T]) compact(number uint32) error {
 
 // isWorthCompacting reports whether a block has items that have been replaced or deleted, or is in memory
 // only because the disk was full.
-func (p *packer) isWorthCompacting(b *block) bool {
+func (p *packingState) isWorthCompacting(b *block) bool {
 	if b == nil {
 		return false
 	}
-	return b.liveCount < b.itemCount || (b.extent == nil && p.shouldSpill(b.class, p.memoryBytes[b.class]-2*base.MaxPayload))
+	return b.liveCount < b.itemCount || (b.diskReader == nil && p.shouldWriteBlocksToDisk(b.class, p.memoryBytes[b.class]-2*base.MaxPayload))
 }
 
 // StaleBlocks yields the number of each block that is worth compacting, and the percentage of its items that are live.
-func (s *pagedStore[T]) StaleBlocks(yield func(number uint32, livePercent int) bool) {
+func (s *itemStore[T]) StaleBlocks(yield func(number uint32, livePercent int) bool) {
 	for number, b := range s.blocks {
-		if s.packer.isWorthCompacting(b) && !yield(uint32(number), 100*int(b.liveCount)/int(b.itemCount)) {
+		if s.packing.isWorthCompacting(b) && !yield(uint32(number), 100*int(b.liveCount)/int(b.itemCount)) {
 			return
 		}
 	}
@@ -49,9 +49,9 @@ func (s *pagedStore[T]) StaleBlocks(yield func(number uint32, livePercent int) b
 
 // CompactIfStale turns the live items of a block into records, if StaleBlocks would still yield the
 // block. A block that cannot be read is not freed.
-func (s *pagedStore[T]) CompactIfStale(number uint32) error {
-	if int(number) >= len(s.blocks) || !s.packer.isWorthCompacting(s.blocks[number]) {
+func (s *itemStore[T]) CompactIfStale(number uint32) error {
+	if int(number) >= len(s.blocks) || !s.packing.isWorthCompacting(s.blocks[number]) {
 		return nil
 	}
-	return s.compact(number)
+	return s.compactBlock(number)
 }

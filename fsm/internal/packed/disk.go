@@ -35,7 +35,7 @@ type Config struct {
 
 // Configure sets the configuration for the blocks that are created from now on. If config is nil,
 // they stay in memory.
-func (s *pagedStore[T]) Configure(config *Config) { s.packer.config = config }
+func (s *itemStore[T]) Configure(config *Config) { s.packing.config = config }
 
 // SpillError is the value with which a store panics if it cannot read an item back from disk. The state machine cannot
 // continue without the item.

@@ -41,9 +41,9 @@ func (w *HeadWriter) Bytes(b []byte) {
 // HeadReader reads the values that a HeadWriter has written. After malformed input it returns zeros, and Failed reports
 // true.
 type HeadReader struct {
-	buf    []byte
-	offset int
-	failed bool
+	buf               []byte
+	offset            int
+	sawMalformedInput bool
 }
 
 // NewHeadReader returns a reader at the start of b.
@@ -59,7 +59,7 @@ func (r *HeadReader) Uvarint() (v uint64) {
 			return v
 		}
 	}
-	r.failed = true
+	r.sawMalformedInput = true
 	return 0
 }
 
@@ -73,7 +73,7 @@ func (r *HeadReader) Varint() int64 {
 func (r *HeadReader) Count() int {
 	n := r.Uvarint()
 	if n > uint64(len(r.buf)-r.offset) {
-		r.failed = true
+		r.sawMalformedInput = true
 		return 0
 	}
 	return int(n)
@@ -82,7 +82,7 @@ func (r *HeadReader) Count() int {
 // Take reads n bytes, without copying them.
 func (r *HeadReader) Take(n int) []byte {
 	if n > len(r.buf)-r.offset {
-		r.failed = true
+		r.sawMalformedInput = true
 		return make([]byte, n)
 	}
 	r.offset += n
@@ -104,10 +104,10 @@ func (r *HeadReader) String(previous string) string {
 }
 
 // Done reports whether the whole input was read without failure.
-func (r *HeadReader) Done() bool { return !r.failed && r.offset == len(r.buf) }
+func (r *HeadReader) Done() bool { return !r.sawMalformedInput && r.offset == len(r.buf) }
 
 // Failed reports whether a read has met malformed input.
-func (r *HeadReader) Failed() bool { return r.failed }
+func (r *HeadReader) Failed() bool { return r.sawMalformedInput }
 
 // Rest returns the unread bytes, without consuming them.
 func (r *HeadReader) Rest() []byte { return r.buf[r.offset:] }

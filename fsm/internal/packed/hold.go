@@ -3,20 +3,20 @@ package packed
 // Held is a reference to an item that stays readable after the item is removed from its store. It
 // keeps the item's block alive, and therefore that block's file.
 type Held[T any] struct {
-	record *T // nil if the item is packed
-	block  *block
-	id     uint64
-	offset uint32
+	unpackedItem *T // nil if the item is packed
+	block        *block
+	id           uint64
+	offset       uint32
 }
 
 // HoldRecord returns a Held for an item that is not in a store.
-func HoldRecord[T any](item *T) Held[T] { return Held[T]{record: item} }
+func HoldRecord[T any](item *T) Held[T] { return Held[T]{unpackedItem: item} }
 
 // Hold returns a reference to an item without reading it. The item must exist, and must not be
 // marked (see Mark).
-func (s *pagedStore[T]) Hold(id uint64) Held[T] {
+func (s *itemStore[T]) Hold(id uint64) Held[T] {
 	i, _ := s.findPage(id >> pageIDBits)
-	if item, ok := s.pages[i].records.get(uint8(id)); ok {
+	if item, ok := s.pages[i].unpackedItems.get(uint8(id)); ok {
 		return HoldRecord(item)
 	}
 	loc, _ := s.pages[i].locations.get(uint8(id))
@@ -30,10 +30,10 @@ type HeldReader[T any] struct{ blocks blockReader }
 // Read returns the item that h refers to. If the item had to be decoded from a block, Read also
 // returns its encoded fields as head. Both are valid until the next call.
 func (r *HeldReader[T]) Read(h Held[T], decoder Decoder[T]) (item *T, head []byte, err error) {
-	if h.record != nil {
-		return h.record, nil, nil
+	if h.unpackedItem != nil {
+		return h.unpackedItem, nil, nil
 	}
-	r.blocks.lendsPayloads = true
+	r.blocks.skipPayloadCopy = true
 	head, payload, err := r.blocks.readItem(h.block, h.id, int(h.offset), WithPayload)
 	if err != nil {
 		return nil, nil, err
@@ -47,8 +47,8 @@ func (r *HeldReader[T]) Read(h Held[T], decoder Decoder[T]) (item *T, head []byt
 
 // Release drops the references to the blocks that were read, but keeps the buffers for reuse.
 func (r *HeldReader[T]) Release() {
-	for i := range r.blocks.heads.windows {
-		r.blocks.heads.windows[i].block = nil
-		r.blocks.payloads.windows[i].block = nil
+	for i := range r.blocks.encodedFieldsCache.windows {
+		r.blocks.encodedFieldsCache.windows[i].block = nil
+		r.blocks.payloadCache.windows[i].block = nil
 	}
 }

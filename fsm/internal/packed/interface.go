@@ -8,7 +8,7 @@ import (
 
 // Store maps IDs to items, of which there may be millions. Set stores a record, and Get decodes a
 // packed item, so callers need not know which form an item has. Stored items are immutable. The
-// methods are documented on pagedStore, which implements them.
+// methods are documented on itemStore, which implements them.
 //
 // Store is an interface to save compile time, like the types of package ordered. Otherwise every
 // package that names the state machine would compile all methods again, for each type of item.

@@ -4,10 +4,10 @@ package packed
 // needs only a few bits and no pointer. The values are reference counted. The zero value is ready
 // for use.
 type Interner[V comparable] struct {
-	entries      []internedValue[V]
-	numbers      map[V]uint32
-	freeNumbers  []uint32
-	lastAcquired uint32 // the most recently acquired number, or 0
+	entries       []internedValue[V]
+	numberByValue map[V]uint32
+	freeNumbers   []uint32
+	lastAcquired  uint32 // the most recently acquired number, or 0
 }
 
 type internedValue[V comparable] struct {
@@ -20,7 +20,7 @@ type internedValue[V comparable] struct {
 func (t *Interner[V]) Acquire(value V, limit int) uint32 {
 	n := t.lastAcquired
 	if n == 0 || t.Value(n) != value {
-		n = t.numbers[value]
+		n = t.numberByValue[value]
 	}
 	if n == 0 {
 		switch last := len(t.freeNumbers) - 1; {
@@ -33,10 +33,10 @@ func (t *Interner[V]) Acquire(value V, limit int) uint32 {
 			t.entries = append(t.entries, internedValue[V]{})
 			n = uint32(len(t.entries))
 		}
-		if t.numbers == nil {
-			t.numbers = make(map[V]uint32)
+		if t.numberByValue == nil {
+			t.numberByValue = make(map[V]uint32)
 		}
-		t.numbers[value] = n
+		t.numberByValue[value] = n
 		t.entries[n-1].value = value
 	}
 	t.entries[n-1].refCount++
@@ -52,7 +52,7 @@ func (t *Interner[V]) Release(n uint32) {
 	entry := &t.entries[n-1]
 	entry.refCount--
 	if entry.refCount == 0 {
-		delete(t.numbers, entry.value)
+		delete(t.numberByValue, entry.value)
 		*entry = internedValue[V]{}
 		t.freeNumbers = append(t.freeNumbers, n)
 		t.lastAcquired = 0
@@ -63,4 +63,4 @@ func (t *Interner[V]) Release(n uint32) {
 func (t *Interner[V]) Value(n uint32) V { return t.entries[n-1].value }
 
 // Len returns how many numbers are in use.
-func (t *Interner[V]) Len() int { return len(t.numbers) }
+func (t *Interner[V]) Len() int { return len(t.numberByValue) }

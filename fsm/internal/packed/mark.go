@@ -10,48 +10,48 @@ package packed
 // These bits of location.offsetAndFlags hold flags. They are free because an item's offset in its
 // block is always below BlockBytes.
 const (
-	// markBit is set if Store.Mark was called for the item. Local snapshots store this bit.
-	markBit = 1 << 31
-	// simpleItemBit caches the result of Format.IsSimple for the item. Local snapshots do not store
+	// pendingChangeBit is set if Store.Mark was called for the item. Local snapshots store this bit.
+	pendingChangeBit = 1 << 31
+	// indexesCacheableBit caches the result of Format.IsSimple for the item. Local snapshots do not store
 	// this bit.
-	simpleItemBit = 1 << 30
-	// outlineNumberMask selects the bits that hold the number of the item's Format.Outline in
-	// packer.outlines, or 0. Local snapshots do not store these bits.
-	outlineNumberMask = simpleItemBit - BlockBytes
+	indexesCacheableBit = 1 << 30
+	// internedOutlineIDMask selects the bits that hold the number of the item's Format.Outline in
+	// packingState.outlineInterner, or 0. Local snapshots do not store these bits.
+	internedOutlineIDMask = indexesCacheableBit - BlockBytes
 )
 
-const maxOutlines = outlineNumberMask / BlockBytes
+const maxInternedOutlines = internedOutlineIDMask / BlockBytes
 
 // offset returns where the item's head starts in its block.
 func (loc location) offset() uint32 { return loc.offsetAndFlags % BlockBytes }
 
-// outlineNumber returns the number under which packer.outlines has interned the result of
+// internedOutlineID returns the number under which packingState.outlineInterner has interned the result of
 // Format.Outline for this item, or 0 if there is none.
-func (loc location) outlineNumber() uint32 {
-	return loc.offsetAndFlags & outlineNumberMask / BlockBytes
+func (loc location) internedOutlineID() uint32 {
+	return loc.offsetAndFlags & internedOutlineIDMask / BlockBytes
 }
 
 // isMarked reports whether Store.Mark was called for the item.
-func (loc location) isMarked() bool { return loc.offsetAndFlags&markBit != 0 }
+func (loc location) isMarked() bool { return loc.offsetAndFlags&pendingChangeBit != 0 }
 
 // Outline reports whether an item is packed. If so, it also returns the value that Format.Outline
 // returned for the item, without reading the item. The item must exist. The value can be nil for
 // any item, because a store retains only a limited number of distinct values.
-func (s *pagedStore[T]) Outline(id uint64) (o any, packed bool) {
+func (s *itemStore[T]) Outline(id uint64) (o any, packed bool) {
 	i, _ := s.findPage(id >> pageIDBits)
 	loc, packed := s.pages[i].locations.get(uint8(id))
-	if n := loc.outlineNumber(); n > 0 {
-		o = s.packer.outlines.Value(n)
+	if n := loc.internedOutlineID(); n > 0 {
+		o = s.packing.outlineInterner.Value(n)
 	}
 	return o, packed
 }
 
 // Mark changes an item that is packed in a block, without rewriting the block. It only sets a flag,
 // which makes every later read call Format.ApplyMark on the decoded item.
-func (s *pagedStore[T]) Mark(id uint64) {
+func (s *itemStore[T]) Mark(id uint64) {
 	s.cache.evict(id)
 	locations := &s.pageFor(id).locations
-	loc := &locations.items[locations.used.rank(uint8(id))]
-	s.packer.outlines.Release(loc.outlineNumber())
-	loc.offsetAndFlags = loc.offsetAndFlags&^outlineNumberMask | markBit
+	loc := &locations.items[locations.occupiedSlots.countSetBitsBelow(uint8(id))]
+	s.packing.outlineInterner.Release(loc.internedOutlineID())
+	loc.offsetAndFlags = loc.offsetAndFlags&^internedOutlineIDMask | pendingChangeBit
 }

@@ -22,26 +22,26 @@ import "github.com/taskraft/taskraft/fsm/internal/base"
 // limit.
 
 const (
-	// maxRecordBytes is the most memory that waiting tasks may take as Go values (records). Beyond
+	// maxUnpackedBytes is the most memory that waiting tasks may take as Go values (records). Beyond
 	// it, the oldest ones are packed into blocks.
-	maxRecordBytes = 16 << 20
-	// packStepBytes is how much memory is freed at a time by packing Go values (records) into
+	maxUnpackedBytes = 16 << 20
+	// bytesToPackAtOnce is how much memory is freed at a time by packing Go values (records) into
 	// blocks.
-	packStepBytes = 1 << 20
+	bytesToPackAtOnce = 1 << 20
 	// finishedGracePeriod is how long finished tasks stay unpacked if they all fit into memory.
 	finishedGracePeriod = 5 * base.Second
-	// longRecordGracePeriod is how long an item with many parts (see Format.IsLong) must stay
+	// manyPartItemGracePeriod is how long an item with many parts (see Format.IsLong) must stay
 	// unchanged before it is packed into a block.
-	longRecordGracePeriod = 5 * base.Second
-	// minLongRecordBudgetBytes is the least memory that unpacked items with many parts (see
+	manyPartItemGracePeriod = 5 * base.Second
+	// minManyPartItemBudgetBytes is the least memory that unpacked items with many parts (see
 	// Format.IsLong) are allowed to take, however low Config.Above is.
-	minLongRecordBudgetBytes = 32 << 20
+	minManyPartItemBudgetBytes = 32 << 20
 	// maxSparseBlocks is how many blocks may be half empty before one is compacted. The delay lets
 	// the blocks of draining queues become empty without compaction.
 	maxSparseBlocks = 64
-	// maxCompactions is the maximum number of blocks that one PackAndCompact compacts. It bounds
+	// maxBlocksCompactedPerCall is the maximum number of blocks that one PackAndCompact compacts. It bounds
 	// the latency of a log entry.
-	maxCompactions = 16
+	maxBlocksCompactedPerCall = 16
 )
 
 // memoryLimitFactors sets how much memory the blocks of waiting and of finished items may take
@@ -50,140 +50,140 @@ const (
 // therefore does not write each task to disk only to remove it.
 var memoryLimitFactors = [NumClasses]int64{Waiting: 1, Finished: 3}
 
-// packer holds the state for packing and compaction, which read-only copies of a store do not need.
-type packer struct {
+// packingState holds the state for packing and compaction, which read-only copies of a store do not need.
+type packingState struct {
 	accessCount int // reads and writes of single items during exclusive use
 
 	config *Config // if nil, all blocks stay in memory
-	// memoryLimitDivisor scales down this store's memory limits: maxRecordBytes and Config.Above
+	// memoryLimitDivisor scales down this store's memory limits: maxUnpackedBytes and Config.Above
 	// are divided by it.
 	memoryLimitDivisor int64
 
-	now           int64 // the time passed to the last Store.SetFinished
-	finishedCount int64 // the number of finished items that was passed to the last Store.SetFinished
+	lastReportedTime int64 // the time passed to the last Store.SetFinished
+	finishedCount    int64 // the number of finished items that was passed to the last Store.SetFinished
 
-	canPackLongRecords bool // whether items with many parts (see Format.IsLong) may be packed
+	canPackManyPartItems bool // whether items with many parts (see Format.IsLong) may be packed
 
-	queues       [numQueueKinds]packQueue // the records that wait to be packed
-	memoryBytes  [NumClasses]int64        // the size of the blocks in memory
-	blockBytes   [NumClasses]int64        // the size of all blocks, in memory and on disk
-	freeNumbers  []uint32                 // block numbers that can be reused
-	sparseBlocks []uint32                 // blocks that have become half empty, oldest first
+	packQueues       [numPackQueues]packQueue // the records that wait to be packed
+	memoryBytes      [NumClasses]int64        // the size of the blocks in memory
+	blockBytes       [NumClasses]int64        // the size of all blocks, in memory and on disk
+	freeBlockNumbers []uint32                 // block numbers that can be reused
+	sparseBlocks     []uint32                 // blocks that have become half empty, oldest first
 
 	summaryBytes int64 // the size of the summaries of all blocks
 
-	outlines Interner[any] // interns the values that Format.Outline has returned for the packed items
+	outlineInterner Interner[any] // interns the values that Format.Outline has returned for the packed items
 
 	canSharePayloads bool // new blocks may refer to payloads that are already on disk
-	// payloadOrigins maps the id of an item that has changed since it was packed to the place on
+	// payloadOnDiskByID maps the id of an item that has changed since it was packed to the place on
 	// disk that still holds its payload.
-	payloadOrigins map[uint64]extentRange
-	scratch        []byte
+	payloadOnDiskByID map[uint64]diskRange
+	scratch           []byte
 
-	writer    blockWriter
-	exclusive bool // only one goroutine uses the store
+	writer             blockWriter
+	usedByOneGoroutine bool // only one goroutine uses the store
 }
 
 // PackAndCompact compacts some half-empty blocks, and packs the oldest records if the records take
 // too much memory. It does not change the value of any item.
-func (s *pagedStore[T]) PackAndCompact() {
-	packer := s.packer
-	for n := 0; n < maxCompactions && len(packer.sparseBlocks) > maxSparseBlocks; {
-		if b := s.blocks[packer.sparseBlocks[0]]; b != nil && 2*b.liveCount <= b.itemCount {
-			packer.panicOnReadError(s.compact(packer.sparseBlocks[0]))
+func (s *itemStore[T]) PackAndCompact() {
+	packing := s.packing
+	for n := 0; n < maxBlocksCompactedPerCall && len(packing.sparseBlocks) > maxSparseBlocks; {
+		if b := s.blocks[packing.sparseBlocks[0]]; b != nil && 2*b.liveCount <= b.itemCount {
+			packing.panicOnReadError(s.compactBlock(packing.sparseBlocks[0]))
 			n++
 		}
-		packer.sparseBlocks = packer.sparseBlocks[1:]
+		packing.sparseBlocks = packing.sparseBlocks[1:]
 	}
 	for class := range NumClasses {
-		kind := queueKind(class)
-		queue := &packer.queues[kind]
-		limit := packer.recordLimit(kind)
+		kind := packQueueID(class)
+		queue := &packing.packQueues[kind]
+		limit := packing.unpackedBytesLimit(kind)
 		switch {
-		case queue.weight() <= limit:
+		case queue.reclaimableBytes() <= limit:
 		case class != Finished:
-			s.packDownTo(kind, max(limit-packStepBytes/packer.memoryLimitDivisor, 0))
-		case !packer.finishedRecordsFit():
-			s.packDownTo(kind, max(queue.weight()-maxRecordBytes, 0))
+			s.packDownTo(kind, max(limit-bytesToPackAtOnce/packing.memoryLimitDivisor, 0))
+		case !packing.finishedItemsFitInMemoryUnpacked():
+			s.packDownTo(kind, max(queue.reclaimableBytes()-maxUnpackedBytes, 0))
 		default:
-			for queue.weight() > limit && queue.fifo[0].addedAt < packer.now-finishedGracePeriod {
-				s.packDownTo(kind, max(queue.weight()-packStepBytes, 0))
+			for queue.reclaimableBytes() > limit && queue.fifo[0].addedAt < packing.lastReportedTime-finishedGracePeriod {
+				s.packDownTo(kind, max(queue.reclaimableBytes()-bytesToPackAtOnce, 0))
 			}
 		}
 	}
-	s.packLongRecords()
-	if s.cache.lastResetAt < packer.now-longRecordGracePeriod {
-		s.cache.reset(packer.now)
+	s.packManyPartItems()
+	if s.cache.lastResetAt < packing.lastReportedTime-manyPartItemGracePeriod {
+		s.cache.reset(packing.lastReportedTime)
 	}
 }
 
-// packLongRecords packs the items with many parts (see Format.IsLong) into blocks. It first packs
+// packManyPartItems packs the items with many parts (see Format.IsLong) into blocks. It first packs
 // the oldest ones until the rest are within their memory limit. It then packs some of those that
 // have stopped changing.
-func (s *pagedStore[T]) packLongRecords() {
-	packer := s.packer
-	queue := &packer.queues[longRecordQueue]
-	if !packer.canPackLongRecords || len(queue.fifo) == 0 {
+func (s *itemStore[T]) packManyPartItems() {
+	packing := s.packing
+	queue := &packing.packQueues[manyPartItemQueue]
+	if !packing.canPackManyPartItems || len(queue.fifo) == 0 {
 		return
 	}
-	s.packDownTo(longRecordQueue, packer.recordLimit(longRecordQueue))
-	floor := max(queue.weight()-maxRecordBytes, 0) // limits the work per call, and so the time to apply a log entry
-	for queue.weight() > floor && queue.fifo[0].addedAt < packer.now-longRecordGracePeriod {
-		s.packOldest(longRecordQueue)
+	s.packDownTo(manyPartItemQueue, packing.unpackedBytesLimit(manyPartItemQueue))
+	stopAtBytes := max(queue.reclaimableBytes()-maxUnpackedBytes, 0) // limits the work per call, and so the time to apply a log entry
+	for queue.reclaimableBytes() > stopAtBytes && queue.fifo[0].addedAt < packing.lastReportedTime-manyPartItemGracePeriod {
+		s.packOldest(manyPartItemQueue)
 	}
 }
 
 // PackLong sets whether items with many parts (see Format.IsLong) may be packed into blocks.
-func (s *pagedStore[T]) PackLong(allowed bool) { s.packer.canPackLongRecords = allowed }
+func (s *itemStore[T]) PackLong(allowed bool) { s.packing.canPackManyPartItems = allowed }
 
 // PackAll packs all items of a class that can be packed. If PackLong allows it, PackAll also packs
 // the items with many parts (see Format.IsLong), whatever their class.
-func (s *pagedStore[T]) PackAll(class Class) {
-	s.packDownTo(queueKind(class), 0)
-	if s.packer.canPackLongRecords {
-		s.packDownTo(longRecordQueue, 0)
+func (s *itemStore[T]) PackAll(class Class) {
+	s.packDownTo(packQueueID(class), 0)
+	if s.packing.canPackManyPartItems {
+		s.packDownTo(manyPartItemQueue, 0)
 	}
 }
 
 // SetFinished gives PackAndCompact the current time and the number of items of the class Finished. Without it, those
 // items get no grace period.
-func (s *pagedStore[T]) SetFinished(now, count int64) {
-	s.packer.now = now
-	s.packer.finishedCount = count
+func (s *itemStore[T]) SetFinished(now, count int64) {
+	s.packing.lastReportedTime = now
+	s.packing.finishedCount = count
 }
 
-// finishedRecordsFit reports whether all finished tasks would fit into two thirds of their memory
+// finishedItemsFitInMemoryUnpacked reports whether all finished tasks would fit into two thirds of their memory
 // limit as records.
-func (p *packer) finishedRecordsFit() bool {
-	queue := &p.queues[Finished]
+func (p *packingState) finishedItemsFitInMemoryUnpacked() bool {
+	queue := &p.packQueues[Finished]
 	budget := int64(base.DefaultRetainBytes)
 	if p.config != nil {
 		budget = 2 * p.config.Above
 	}
-	return p.finishedCount > 0 && p.finishedCount*(queue.bytes/max(queue.records, 1)) <= budget
+	return p.finishedCount > 0 && p.finishedCount*(queue.itemMemoryBytes/max(queue.itemCount, 1)) <= budget
 }
 
-// recordLimit returns how much memory the records of a queue may take.
-func (p *packer) recordLimit(kind queueKind) int64 {
+// unpackedBytesLimit returns how much memory the records of a queue may take.
+func (p *packingState) unpackedBytesLimit(kind packQueueID) int64 {
 	switch {
 	case p.config != nil && p.config.Eager:
 		return 0
-	case kind == queueKind(Finished):
+	case kind == packQueueID(Finished):
 		return BlockBytes
-	case kind == longRecordQueue && p.config == nil:
-		return 2 * minLongRecordBudgetBytes
-	case kind == longRecordQueue:
-		return max(2*p.config.Above, minLongRecordBudgetBytes)
+	case kind == manyPartItemQueue && p.config == nil:
+		return 2 * minManyPartItemBudgetBytes
+	case kind == manyPartItemQueue:
+		return max(2*p.config.Above, minManyPartItemBudgetBytes)
 	case p.config == nil:
-		return maxRecordBytes / p.memoryLimitDivisor
+		return maxUnpackedBytes / p.memoryLimitDivisor
 	}
-	return min(max(p.config.Above/2, packStepBytes), maxRecordBytes) / p.memoryLimitDivisor
+	return min(max(p.config.Above/2, bytesToPackAtOnce), maxUnpackedBytes) / p.memoryLimitDivisor
 }
 
 // packDownTo packs the oldest items of a packQueue into blocks, until the memory that the remaining
 // items take is at most bytes.
-func (s *pagedStore[T]) packDownTo(kind queueKind, bytes int64) {
-	for s.packer.queues[kind].weight() > bytes {
+func (s *itemStore[T]) packDownTo(kind packQueueID, bytes int64) {
+	for s.packing.packQueues[kind].reclaimableBytes() > bytes {
 		s.packOldest(kind)
 	}
 	s.finishBlock()
@@ -192,12 +192,12 @@ func (s *pagedStore[T]) packDownTo(kind queueKind, bytes int64) {
 // packOldest removes the oldest entry from a packQueue, and adds its item to the block that is
 // being built. An item with many parts (see Format.IsLong) gets a block of its own, which is
 // finished immediately.
-func (s *pagedStore[T]) packOldest(kind queueKind) {
+func (s *itemStore[T]) packOldest(kind packQueueID) {
 	id, item := s.dequeueForPacking(kind)
 	if item == nil {
 		return
 	}
-	w := &s.packer.writer
+	w := &s.packing.writer
 	payload := s.format.Payload(item)
 	if !w.canAdd(len(payload)) {
 		s.finishBlock()
@@ -207,7 +207,7 @@ func (s *pagedStore[T]) packOldest(kind queueKind) {
 	s.encoder.AppendHead(&w.HeadWriter, item)
 	w.finishItem()
 	s.summarize(item)
-	if kind == longRecordQueue {
+	if kind == manyPartItemQueue {
 		s.finishBlock()
 	}
 }
@@ -217,16 +217,16 @@ func (s *pagedStore[T]) packOldest(kind queueKind) {
 //
 // A block never moves between memory and disk. When memory is short, the newest blocks are
 // therefore the ones on disk, which is good because their items are needed last.
-func (s *pagedStore[T]) finishBlock() {
-	packer := s.packer
-	w := &packer.writer
+func (s *itemStore[T]) finishBlock() {
+	packing := s.packing
+	w := &packing.writer
 	if len(w.items) == 0 {
 		return
 	}
 	class := w.class
-	b := packer.toDiskWithSharedPayloads()
-	if b == nil && packer.shouldSpill(class, packer.spillUsage(class)) {
-		b = w.toDisk(packer.config.Keep)
+	b := packing.toDiskWithSharedPayloads()
+	if b == nil && packing.shouldWriteBlocksToDisk(class, packing.bytesCountedTowardsMemoryLimit(class)) {
+		b = w.toDisk(packing.config.Keep)
 	}
 	if b == nil {
 		b = w.toMemory()
@@ -236,43 +236,43 @@ func (s *pagedStore[T]) finishBlock() {
 	number := s.addBlock(b)
 	for _, it := range w.items {
 		p := s.pageFor(it.id)
-		item, _ := p.records.remove(uint8(it.id))
+		item, _ := p.unpackedItems.remove(uint8(it.id))
 		s.addLocation(p, it.id, location{number, it.offset}, s.format.Outline(item), s.format.IsSimple(item))
 	}
 	w.reset()
 }
 
-// spillUsage returns the byte count that is compared with the memory limit of a class, to decide
+// bytesCountedTowardsMemoryLimit returns the byte count that is compared with the memory limit of a class, to decide
 // whether its next block goes to disk.
 //
 // For waiting items, that is the size of the blocks in memory. For finished tasks, it also includes
 // the blocks on disk and the summaries, so all new blocks go to disk while the finished tasks do
 // not all fit into memory. Keeping a few of them in memory would save little, because local
 // snapshots write them to disk anyway.
-func (p *packer) spillUsage(class Class) int64 {
+func (p *packingState) bytesCountedTowardsMemoryLimit(class Class) int64 {
 	if class == Finished {
 		return p.blockBytes[class] + p.summaryBytes
 	}
 	return p.memoryBytes[class]
 }
 
-// shouldSpill reports whether new blocks of a class go to disk when the class uses this many bytes.
-func (p *packer) shouldSpill(class Class, bytes int64) bool {
+// shouldWriteBlocksToDisk reports whether new blocks of a class go to disk when the class uses this many bytes.
+func (p *packingState) shouldWriteBlocksToDisk(class Class, bytes int64) bool {
 	return p.config != nil && p.config.Keep != nil && bytes >= p.config.Above/p.memoryLimitDivisor*memoryLimitFactors[class]
 }
 
 // addBlock registers a new block and returns its number. The caller must add locations that point into it.
-func (s *pagedStore[T]) addBlock(b *block) uint32 {
-	packer := s.packer
-	packer.memoryBytes[b.class] += b.memoryBytes()
-	packer.blockBytes[b.class] += int64(b.size)
-	last := len(packer.freeNumbers) - 1
+func (s *itemStore[T]) addBlock(b *block) uint32 {
+	packing := s.packing
+	packing.memoryBytes[b.class] += b.memoryBytes()
+	packing.blockBytes[b.class] += int64(b.size)
+	last := len(packing.freeBlockNumbers) - 1
 	if last < 0 {
 		s.blocks = append(s.blocks, b)
 		return uint32(len(s.blocks) - 1)
 	}
-	number := packer.freeNumbers[last]
-	packer.freeNumbers = packer.freeNumbers[:last]
+	number := packing.freeBlockNumbers[last]
+	packing.freeBlockNumbers = packing.freeBlockNumbers[:last]
 	s.blocks[number] = b
 	return number
 }
@@ -280,12 +280,12 @@ func (s *pagedStore[T]) addBlock(b *block) uint32 {
 // addLocation records where an item is packed, and counts it as live in its block. outline and
 // simple are the results of Format.Outline and Format.IsSimple for the item, which the location
 // caches.
-func (s *pagedStore[T]) addLocation(p *page[T], id uint64, loc location, outline any, simple bool) {
+func (s *itemStore[T]) addLocation(p *page[T], id uint64, loc location, outline any, simple bool) {
 	if outline != nil {
-		loc.offsetAndFlags |= s.packer.outlines.Acquire(outline, maxOutlines) * BlockBytes
+		loc.offsetAndFlags |= s.packing.outlineInterner.Acquire(outline, maxInternedOutlines) * BlockBytes
 	}
 	if simple {
-		loc.offsetAndFlags |= simpleItemBit
+		loc.offsetAndFlags |= indexesCacheableBit
 	}
 	p.locations.set(uint8(id), loc)
 	s.blocks[loc.block].liveCount++
@@ -293,33 +293,33 @@ func (s *pagedStore[T]) addLocation(p *page[T], id uint64, loc location, outline
 
 // removeLocation removes the location of an ID, and reports whether the ID had one. A block is
 // freed when its last location is removed.
-func (s *pagedStore[T]) removeLocation(p *page[T], id uint64) bool {
+func (s *itemStore[T]) removeLocation(p *page[T], id uint64) bool {
 	loc, ok := p.locations.remove(uint8(id))
 	if !ok {
 		return false
 	}
 	s.cache.evict(id)
-	packer := s.packer
+	packing := s.packing
 	b := s.blocks[loc.block]
-	packer.outlines.Release(loc.outlineNumber())
+	packing.outlineInterner.Release(loc.internedOutlineID())
 	b.liveCount--
 	switch b.liveCount {
 	case 0:
-		packer.memoryBytes[b.class] -= b.memoryBytes()
-		packer.blockBytes[b.class] -= int64(b.size)
-		packer.freeNumbers = append(packer.freeNumbers, loc.block)
+		packing.memoryBytes[b.class] -= b.memoryBytes()
+		packing.blockBytes[b.class] -= int64(b.size)
+		packing.freeBlockNumbers = append(packing.freeBlockNumbers, loc.block)
 		s.blocks[loc.block] = nil
 		s.sharedReader.evict(b)
 		s.releaseSummaries(b)
 	case b.itemCount / 2:
-		packer.sparseBlocks = append(packer.sparseBlocks, loc.block)
+		packing.sparseBlocks = append(packing.sparseBlocks, loc.block)
 	}
 	return true
 }
 
 // panicOnReadError does nothing if err is nil. Otherwise it calls Config.Lost, and panics with a
 // SpillError. A copy of a store has a nil packer, and only panics.
-func (p *packer) panicOnReadError(err error) {
+func (p *packingState) panicOnReadError(err error) {
 	if err == nil {
 		return
 	}

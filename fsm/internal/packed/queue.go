@@ -1,120 +1,120 @@
 package packed
 
-// queueKind identifies the queue in which a record waits to be packed. Each Class converts to a
-// queueKind.
-type queueKind uint8
+// packQueueID identifies the queue in which a record waits to be packed. Each Class converts to a
+// packQueueID.
+type packQueueID uint8
 
 const (
-	// longRecordQueue is the queue for the items with many parts (see Format.IsLong), whatever
+	// manyPartItemQueue is the queue for the items with many parts (see Format.IsLong), whatever
 	// their class.
-	longRecordQueue = queueKind(NumClasses)
-	numQueueKinds   = longRecordQueue + 1
+	manyPartItemQueue = packQueueID(NumClasses)
+	numPackQueues     = manyPartItemQueue + 1
 )
 
-// staleQueueEntryBytes is the memory that packQueue.weight counts for an entry whose item has been
+// staleQueueEntryBytes is the memory that packQueue.reclaimableBytes counts for an entry whose item has been
 // deleted or has moved to another queue. Counting such entries towards the memory limit keeps them
 // from piling up.
 const staleQueueEntryBytes = 256
 
 // packQueue lists the records that wait to be packed.
 type packQueue struct {
-	fifo         []queuedRecord // oldest first; at least one entry for each record
-	backingArray []queuedRecord // the backing array of fifo
+	fifo         []packQueueEntry // oldest first; at least one entry for each record
+	backingArray []packQueueEntry // the backing array of fifo
 
-	records int64
-	bytes   int64 // the sum of the records' current Format.MemorySize
+	itemCount       int64
+	itemMemoryBytes int64 // the sum of the records' current Format.MemorySize
 }
 
-// queuedRecord is an entry of a packQueue, with the time at which it was added.
-type queuedRecord struct {
+// packQueueEntry is an entry of a packQueue, with the time at which it was added.
+type packQueueEntry struct {
 	id      uint64
 	addedAt int64
 }
 
-// weight returns the memory that would be freed if all items in the queue were packed into blocks.
-func (q *packQueue) weight() int64 {
-	return q.bytes + staleQueueEntryBytes*(int64(len(q.fifo))-q.records)
+// reclaimableBytes returns the memory that would be freed if all items in the queue were packed into blocks.
+func (q *packQueue) reclaimableBytes() int64 {
+	return q.itemMemoryBytes + staleQueueEntryBytes*(int64(len(q.fifo))-q.itemCount)
 }
 
 // add appends an entry. It reuses the space of the entries that were removed from the front of the
 // queue.
-func (q *packQueue) add(entry queuedRecord) {
+func (q *packQueue) add(entry packQueueEntry) {
 	if n := len(q.fifo); n == cap(q.fifo) {
 		if len(q.backingArray) <= n*3/2 || len(q.backingArray) > 8*(n+BlockItems) {
-			q.backingArray = make([]queuedRecord, 2*(n+1))
+			q.backingArray = make([]packQueueEntry, 2*(n+1))
 		}
 		q.fifo = q.backingArray[:copy(q.backingArray, q.fifo)]
 	}
 	q.fifo = append(q.fifo, entry)
 }
 
-// classifyRecord returns the queue that a record belongs in, and the record's size. The size is 0
+// choosePackQueue returns the queue that a record belongs in, and the record's size. The size is 0
 // if the record cannot be packed.
-func (s *pagedStore[T]) classifyRecord(item *T) (queueKind, int64) {
+func (s *itemStore[T]) choosePackQueue(item *T) (packQueueID, int64) {
 	size := int64(s.format.MemorySize(item))
 	switch {
 	case size == 0:
 		return 0, 0
 	case s.format.IsLong(item):
-		return longRecordQueue, size
+		return manyPartItemQueue, size
 	}
-	return queueKind(s.format.Class(item)), size
+	return packQueueID(s.format.Class(item)), size
 }
 
 // enqueueForPacking adds an item that was just stored to the queue of items that wait to be packed.
 // If an earlier version of the item still has an entry there, that entry is reused, and the item is
 // flagged as changed. dequeueForPacking then moves it to the back of the queue instead of packing
 // it.
-func (s *pagedStore[T]) enqueueForPacking(p *page[T], id uint64, item *T) {
-	kind, size := s.classifyRecord(item)
+func (s *itemStore[T]) enqueueForPacking(p *page[T], id uint64, item *T) {
+	kind, size := s.choosePackQueue(item)
 	if size == 0 {
 		return
 	}
-	queue := &s.packer.queues[kind]
-	queue.records++
-	queue.bytes += size
-	if p.queued[kind].has(uint8(id)) {
-		p.changed.set(uint8(id))
+	queue := &s.packing.packQueues[kind]
+	queue.itemCount++
+	queue.itemMemoryBytes += size
+	if p.idsInPackQueue[kind].has(uint8(id)) {
+		p.changedSinceQueued.set(uint8(id))
 		return
 	}
-	p.changed.clear(uint8(id))
-	p.queued[kind].set(uint8(id))
-	queue.add(queuedRecord{id, s.packer.now})
+	p.changedSinceQueued.clear(uint8(id))
+	p.idsInPackQueue[kind].set(uint8(id))
+	queue.add(packQueueEntry{id, s.packing.lastReportedTime})
 }
 
-// subtractFromQueue subtracts a replaced or deleted item from the count and size of its packQueue.
+// subtractFromPackQueueTotals subtracts a replaced or deleted item from the count and size of its packQueue.
 // It does not remove the item's entry from the queue's FIFO.
-func (s *pagedStore[T]) subtractFromQueue(item *T) {
-	if kind, size := s.classifyRecord(item); size > 0 {
-		s.packer.queues[kind].records--
-		s.packer.queues[kind].bytes -= size
+func (s *itemStore[T]) subtractFromPackQueueTotals(item *T) {
+	if kind, size := s.choosePackQueue(item); size > 0 {
+		s.packing.packQueues[kind].itemCount--
+		s.packing.packQueues[kind].itemMemoryBytes -= size
 	}
 }
 
 // dequeueForPacking removes the oldest entry of a queue, and returns the entry's record if it should be
 // packed now. A record that has changed since its entry was added moves to the back instead,
 // because it will probably change again.
-func (s *pagedStore[T]) dequeueForPacking(kind queueKind) (id uint64, item *T) {
-	queue := &s.packer.queues[kind]
+func (s *itemStore[T]) dequeueForPacking(kind packQueueID) (id uint64, item *T) {
+	queue := &s.packing.packQueues[kind]
 	id = queue.fifo[0].id
 	queue.fifo = queue.fifo[1:]
 	i, ok := s.findPage(id >> pageIDBits)
-	if !ok || !s.pages[i].queued[kind].has(uint8(id)) {
+	if !ok || !s.pages[i].idsInPackQueue[kind].has(uint8(id)) {
 		return id, nil
 	}
 	p := s.writablePage(i)
-	p.queued[kind].clear(uint8(id))
-	item, ok = p.records.get(uint8(id))
+	p.idsInPackQueue[kind].clear(uint8(id))
+	item, ok = p.unpackedItems.get(uint8(id))
 	if !ok {
 		return id, nil
 	}
-	currentKind, size := s.classifyRecord(item)
+	currentKind, size := s.choosePackQueue(item)
 	if currentKind != kind || size == 0 {
 		return id, nil
 	}
-	queue.records--
-	queue.bytes -= size
-	if p.changed.has(uint8(id)) {
+	queue.itemCount--
+	queue.itemMemoryBytes -= size
+	if p.changedSinceQueued.has(uint8(id)) {
 		s.enqueueForPacking(p, id, item)
 		return id, nil
 	}

@@ -9,25 +9,25 @@ import (
 )
 
 // checkQueueTotals checks that the counters of the pack queues match the store's records.
-func checkQueueTotals(t *testing.T, s *pagedStore[testItem]) {
+func checkQueueTotals(t *testing.T, s *itemStore[testItem]) {
 	t.Helper()
-	var want [numQueueKinds]packQueue
+	var want [numPackQueues]packQueue
 	s.forEachEntry(0, func(_ uint64, item *testItem, _ location) bool {
 		if item != nil && !item.pinned {
-			kind, size := s.classifyRecord(item)
-			want[kind].records++
-			want[kind].bytes += size
+			kind, size := s.choosePackQueue(item)
+			want[kind].itemCount++
+			want[kind].itemMemoryBytes += size
 		}
 		return true
 	})
-	for kind, got := range s.packer.queues {
-		if got.records != want[kind].records || got.bytes != want[kind].bytes {
-			t.Fatalf("queue %d counts %d records of %d bytes, want %d of %d", kind, got.records, got.bytes, want[kind].records, want[kind].bytes)
+	for kind, got := range s.packing.packQueues {
+		if got.itemCount != want[kind].itemCount || got.itemMemoryBytes != want[kind].itemMemoryBytes {
+			t.Fatalf("queue %d counts %d records of %d bytes, want %d of %d", kind, got.itemCount, got.itemMemoryBytes, want[kind].itemCount, want[kind].itemMemoryBytes)
 		}
 	}
 }
 
-func isPacked(s *pagedStore[testItem], id uint64) bool {
+func isPacked(s *itemStore[testItem], id uint64) bool {
 	_, packed := s.Outline(id)
 	return packed
 }
@@ -44,7 +44,7 @@ func TestGrownRecordsArePacked(t *testing.T) {
 			s.Set(id, &testItem{title: text, long: long})
 			s.PackAndCompact()
 		}
-		if left := notes - s.Stats().Items; left*size > minLongRecordBudgetBytes {
+		if left := notes - s.Stats().Items; left*size > minManyPartItemBudgetBytes {
 			t.Errorf("long %t: %d records of 1 MiB are left", long, left)
 		}
 	}

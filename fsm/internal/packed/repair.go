@@ -8,17 +8,17 @@ import (
 
 // liveItems returns the live items of a block. Each offset includes the flag bits of the item's
 // location. It returns nil if the block has been freed.
-func (s *pagedStore[T]) liveItems(d DiskBlock) (items []blockItem) {
-	if int(d.number) >= len(s.blocks) || s.blocks[d.number] != d.block {
+func (s *itemStore[T]) liveItems(d DiskBlock) (items []blockItem) {
+	if int(d.blockNumber) >= len(s.blocks) || s.blocks[d.blockNumber] != d.block {
 		return nil
 	}
 	for _, p := range s.pages { // search the locations, because the ids in the block itself may be corrupt
-		if !slices.ContainsFunc(p.locations.items, func(loc location) bool { return loc.block == d.number }) {
+		if !slices.ContainsFunc(p.locations.items, func(loc location) bool { return loc.block == d.blockNumber }) {
 			continue
 		}
 		for low := range uint64(idsPerPage) {
-			if loc, ok := p.locations.get(uint8(low)); ok && loc.block == d.number {
-				items = append(items, blockItem{p.number<<pageIDBits | low, loc.offsetAndFlags})
+			if loc, ok := p.locations.get(uint8(low)); ok && loc.block == d.blockNumber {
+				items = append(items, blockItem{p.pageNumber<<pageIDBits | low, loc.offsetAndFlags})
 			}
 		}
 	}
@@ -26,7 +26,7 @@ func (s *pagedStore[T]) liveItems(d DiskBlock) (items []blockItem) {
 }
 
 // LiveIDs returns the IDs of the items that are still in a block, without reading it.
-func (s *pagedStore[T]) LiveIDs(d DiskBlock) (ids []uint64) {
+func (s *itemStore[T]) LiveIDs(d DiskBlock) (ids []uint64) {
 	for _, item := range s.liveItems(d) {
 		ids = append(ids, item.id)
 	}
@@ -35,10 +35,10 @@ func (s *pagedStore[T]) LiveIDs(d DiskBlock) (ids []uint64) {
 
 // Salvage turns the intact items of a corrupt block into records, and returns the IDs of the items
 // that cannot be read.
-func (s *pagedStore[T]) Salvage(d DiskBlock) (lost []uint64) {
+func (s *itemStore[T]) Salvage(d DiskBlock) (lost []uint64) {
 	r := s.newReader()
 	for _, it := range s.liveItems(d) {
-		if item, err := s.unpack(r, it.id, location{d.number, it.offset}, WithPayload); err == nil {
+		if item, err := s.unpack(r, it.id, location{d.blockNumber, it.offset}, WithPayload); err == nil {
 			s.Set(it.id, item)
 		} else {
 			lost = append(lost, it.id)
@@ -48,7 +48,7 @@ func (s *pagedStore[T]) Salvage(d DiskBlock) (lost []uint64) {
 }
 
 // ScanIntact calls f with each item from an ID on, until f returns false. It skips the items that cannot be read.
-func (s *pagedStore[T]) ScanIntact(from uint64, f func(id uint64, item *T) bool) {
+func (s *itemStore[T]) ScanIntact(from uint64, f func(id uint64, item *T) bool) {
 	r := s.newReader()
 	s.forEachEntry(from, func(id uint64, item *T, loc location) bool {
 		if item == nil {
@@ -59,7 +59,7 @@ func (s *pagedStore[T]) ScanIntact(from uint64, f func(id uint64, item *T) bool)
 }
 
 // Export calls ExportItem for each of the IDs whose item exists and is intact.
-func (s *pagedStore[T]) Export(out []byte, ids []uint64) []byte {
+func (s *itemStore[T]) Export(out []byte, ids []uint64) []byte {
 	for _, id := range ids {
 		s.ScanIntact(id, func(found uint64, item *T) bool {
 			if found == id {
@@ -74,7 +74,7 @@ func (s *pagedStore[T]) Export(out []byte, ids []uint64) []byte {
 // ExportItem appends an item to out, for the repair of another master's store. It writes the ID,
 // the size of the head, the total size, and a block that contains only this item. It omits an item
 // that cannot be packed, because that item must have changed since the other master packed it.
-func (s *pagedStore[T]) ExportItem(out []byte, id uint64, item *T) []byte {
+func (s *itemStore[T]) ExportItem(out []byte, id uint64, item *T) []byte {
 	if s.format.MemorySize(item) == 0 {
 		return out
 	}
@@ -91,16 +91,16 @@ func (s *pagedStore[T]) ExportItem(out []byte, id uint64, item *T) []byte {
 
 // ScanExported decodes the output of ExportItem, and calls f with each item. It skips corrupt
 // items.
-func (s *pagedStore[T]) ScanExported(items []byte, f func(id uint64, item *T)) {
+func (s *itemStore[T]) ScanExported(items []byte, f func(id uint64, item *T)) {
 	for r := (HeadReader{buf: items}); !r.Done(); {
 		id := r.Uvarint()
 		headBytes := r.Uvarint()
 		size := r.Count()
-		if r.failed || headBytes > uint64(size) {
+		if r.sawMalformedInput || headBytes > uint64(size) {
 			return
 		}
-		b := &block{extent: bytes.NewReader(r.Take(size)), headBytes: uint32(headBytes), size: uint32(size), itemCount: 1}
-		singleBlockStore := pagedStore[T]{format: s.format, blocks: []*block{b}}
+		b := &block{diskReader: bytes.NewReader(r.Take(size)), headBytes: uint32(headBytes), size: uint32(size), itemCount: 1}
+		singleBlockStore := itemStore[T]{format: s.format, blocks: []*block{b}}
 		if item, err := singleBlockStore.unpack(s.newReader(), id, location{}, WithPayload); err == nil {
 			f(id, item)
 		}
@@ -109,7 +109,7 @@ func (s *pagedStore[T]) ScanExported(items []byte, f func(id uint64, item *T)) {
 
 // Repair replaces the live items of a corrupt block with the items that another master has
 // exported, and reports whether the block has been freed. Both stores must use the same IDs.
-func (s *pagedStore[T]) Repair(d DiskBlock, items []byte) bool {
+func (s *itemStore[T]) Repair(d DiskBlock, items []byte) bool {
 	lost := s.liveItems(d)
 	s.ScanExported(items, func(id uint64, item *T) {
 		if i := slices.IndexFunc(lost, func(it blockItem) bool { return it.id == id }); i >= 0 {

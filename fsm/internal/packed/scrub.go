@@ -9,17 +9,17 @@ import (
 // DiskBlock refers to a block on disk. It can be checked while its store changes, and keeps the
 // block's file alive for as long as it is referenced.
 type DiskBlock struct {
-	block  *block
-	number uint32
+	block       *block
+	blockNumber uint32
 }
 
 // BlockNumbers returns n such that every block of the store has a number from 0 to n-1. Some of
 // these numbers may be unused.
-func (s *pagedStore[T]) BlockNumbers() int { return len(s.blocks) }
+func (s *itemStore[T]) BlockNumbers() int { return len(s.blocks) }
 
 // DiskBlock returns the block with this number, if it exists and is on disk.
-func (s *pagedStore[T]) DiskBlock(number int) (DiskBlock, bool) {
-	if number >= len(s.blocks) || s.blocks[number] == nil || s.blocks[number].extent == nil {
+func (s *itemStore[T]) DiskBlock(number int) (DiskBlock, bool) {
+	if number >= len(s.blocks) || s.blocks[number] == nil || s.blocks[number].diskReader == nil {
 		return DiskBlock{}, false
 	}
 	return DiskBlock{s.blocks[number], uint32(number)}, true
@@ -30,7 +30,7 @@ func (d DiskBlock) Size() int { return int(d.block.size) }
 
 // Check calls CheckBlock for this block.
 func (d DiskBlock) Check(buf *[]byte) error {
-	return CheckBlock(d.block.extent, d.block.headBytes, d.block.size, buf)
+	return CheckBlock(d.block.diskReader, d.block.headBytes, d.block.size, buf)
 }
 
 // CheckBlock reads a block from disk into buf, which it grows as needed, and verifies all of its checksums.
@@ -41,10 +41,10 @@ func CheckBlock(extent io.ReaderAt, headBytes, size uint32, buf *[]byte) error {
 	}
 	payloads := (*buf)[headBytes:]
 	for heads := (*buf)[:headBytes]; len(heads) > 0; {
-		if len(heads) < headPrefixBytes || uint64(binary.LittleEndian.Uint32(heads)) > uint64(len(heads)-headPrefixBytes) {
+		if len(heads) < sizeAndChecksumBytes || uint64(binary.LittleEndian.Uint32(heads)) > uint64(len(heads)-sizeAndChecksumBytes) {
 			return errMalformed
 		}
-		fields := HeadReader{buf: heads[headPrefixBytes:][:binary.LittleEndian.Uint32(heads)]}
+		fields := HeadReader{buf: heads[sizeAndChecksumBytes:][:binary.LittleEndian.Uint32(heads)]}
 		if err := VerifyChecksum(fields.buf, binary.LittleEndian.Uint32(heads[4:])); err != nil {
 			return err
 		}
@@ -52,13 +52,13 @@ func CheckBlock(extent io.ReaderAt, headBytes, size uint32, buf *[]byte) error {
 		payloadOffset := fields.Uvarint()
 		payloadSize := fields.Uvarint()
 		sum := binary.LittleEndian.Uint32(fields.Take(4))
-		if payloadBytes := uint64(len(payloads)); fields.failed || payloadOffset > payloadBytes || payloadSize > payloadBytes-payloadOffset {
+		if payloadBytes := uint64(len(payloads)); fields.sawMalformedInput || payloadOffset > payloadBytes || payloadSize > payloadBytes-payloadOffset {
 			return errMalformed
 		}
 		if err := VerifyChecksum(payloads[payloadOffset:][:payloadSize], sum); err != nil {
 			return err
 		}
-		heads = heads[headPrefixBytes+len(fields.buf):]
+		heads = heads[sizeAndChecksumBytes+len(fields.buf):]
 	}
 	return nil
 }

@@ -13,27 +13,27 @@ import (
 
 // minSharedPayloadBytes is the size of the smallest payload whose copy on disk is reused when its
 // item changes. For a smaller payload, the saving is not worth the memory for an entry in
-// packer.payloadOrigins.
+// packingState.payloadOnDiskByID.
 const minSharedPayloadBytes = 512
 
 // SharePayloads sets whether new blocks may refer to payloads that older blocks have already
 // written to disk, instead of writing them again. It has no effect without Config.Join.
-func (s *pagedStore[T]) SharePayloads(allowed bool) {
-	packer := s.packer
-	packer.canSharePayloads = allowed && packer.config != nil && packer.config.Join != nil
+func (s *itemStore[T]) SharePayloads(allowed bool) {
+	packing := s.packing
+	packing.canSharePayloads = allowed && packing.config != nil && packing.config.Join != nil
 }
 
-// recordPayloadOrigin remembers where on disk the stored version of an item has its payload, so
+// rememberPayloadOnDisk remembers where on disk the stored version of an item has its payload, so
 // that the block of the new version can refer to it. Call it before the new version, item, replaces
 // the stored one.
-func (s *pagedStore[T]) recordPayloadOrigin(p *page[T], id uint64, item *T) {
-	packer := s.packer
+func (s *itemStore[T]) rememberPayloadOnDisk(p *page[T], id uint64, item *T) {
+	packing := s.packing
 	size := len(s.format.Payload(item))
-	if size < minSharedPayloadBytes || !packer.canSharePayloads {
+	if size < minSharedPayloadBytes || !packing.canSharePayloads {
 		return
 	}
 	loc, ok := p.locations.get(uint8(id))
-	if !ok || s.blocks[loc.block].extent == nil {
+	if !ok || s.blocks[loc.block].diskReader == nil {
 		return
 	}
 	b := s.blocks[loc.block]
@@ -46,35 +46,35 @@ func (s *pagedStore[T]) recordPayloadOrigin(p *page[T], id uint64, item *T) {
 	payloadOffset := fields.Uvarint()
 	n := fields.Uvarint()
 	if n == uint64(size) {
-		if packer.payloadOrigins == nil {
-			packer.payloadOrigins = map[uint64]extentRange{}
+		if packing.payloadOnDiskByID == nil {
+			packing.payloadOnDiskByID = map[uint64]diskRange{}
 		}
-		packer.payloadOrigins[id] = extentRange{b.extent, int64(b.headBytes) + int64(payloadOffset), int64(size)}
+		packing.payloadOnDiskByID[id] = diskRange{b.diskReader, int64(b.headBytes) + int64(payloadOffset), int64(size)}
 	}
 }
 
-// extentRange is a range of bytes on disk. offset is relative to the start of the reader extent.
-type extentRange struct {
-	extent       io.ReaderAt
+// diskRange is a range of bytes on disk. offset is relative to the start of the reader extent.
+type diskRange struct {
+	diskReader   io.ReaderAt
 	offset, size int64
 }
 
 // toDiskWithSharedPayloads writes the current block to disk, and refers to the payloads that are
 // already on disk instead of writing them again. It returns nil if the block has no such payloads,
 // or if the disk is full.
-func (p *packer) toDiskWithSharedPayloads() *block {
+func (p *packingState) toDiskWithSharedPayloads() *block {
 	w := &p.writer
-	if len(p.payloadOrigins) == 0 || !slices.ContainsFunc(w.items, func(it blockItem) bool { return p.payloadOrigins[it.id].size > 0 }) {
+	if len(p.payloadOnDiskByID) == 0 || !slices.ContainsFunc(w.items, func(it blockItem) bool { return p.payloadOnDiskByID[it.id].size > 0 }) {
 		return nil
 	}
 	b := w.newBlockWithoutData()
 	// Within parts, a range without a reader (extent is nil) refers to w.Buf, which is not on disk
 	// yet.
-	parts := []extentRange{{size: int64(b.headBytes)}}
+	parts := []diskRange{{size: int64(b.headBytes)}}
 	for i := 0; i < len(w.items); {
 		run, n := p.takeContiguousPayloadRange(w.items[i:])
 		if payloads := w.payloads[i : i+n]; !p.matchesPayloads(run, payloads) {
-			run = extentRange{offset: int64(len(w.Buf))}
+			run = diskRange{offset: int64(len(w.Buf))}
 			for _, payload := range payloads {
 				w.Buf = append(w.Buf, payload...)
 				run.size += int64(len(payload))
@@ -90,39 +90,39 @@ func (p *packer) toDiskWithSharedPayloads() *block {
 	}
 	sections := make([]*io.SectionReader, len(parts))
 	for i, part := range parts {
-		if part.extent == nil {
-			part.extent = newExtent
+		if part.diskReader == nil {
+			part.diskReader = newExtent
 		}
-		sections[i] = io.NewSectionReader(part.extent, part.offset, part.size)
+		sections[i] = io.NewSectionReader(part.diskReader, part.offset, part.size)
 	}
-	b.extent = p.config.Join(sections)
+	b.diskReader = p.config.Join(sections)
 	return b
 }
 
 // takeContiguousPayloadRange finds the longest prefix of items whose payloads are adjacent on disk,
 // and removes these items from p.payloadOrigins. It returns the range that their payloads cover,
 // and the number of those items.
-func (p *packer) takeContiguousPayloadRange(items []blockItem) (run extentRange, n int) {
+func (p *packingState) takeContiguousPayloadRange(items []blockItem) (run diskRange, n int) {
 	for ; n < len(items); n++ {
-		switch next := p.payloadOrigins[items[n].id]; {
+		switch next := p.payloadOnDiskByID[items[n].id]; {
 		case n == 0:
 			run = next
-		case next.extent == run.extent && next.offset == run.offset+run.size:
+		case next.diskReader == run.diskReader && next.offset == run.offset+run.size:
 			run.size += next.size
 		default:
 			return run, n
 		}
-		delete(p.payloadOrigins, items[n].id)
+		delete(p.payloadOnDiskByID, items[n].id)
 	}
 	return run, n
 }
 
 // matchesPayloads reports whether a range on disk consists of exactly these payloads. It may not,
 // because a payload may have been replaced, or corrupted on disk.
-func (p *packer) matchesPayloads(run extentRange, payloads [][]byte) bool {
+func (p *packingState) matchesPayloads(run diskRange, payloads [][]byte) bool {
 	p.scratch = slices.Grow(p.scratch[:0], int(run.size))[:run.size]
 	rest := p.scratch
-	ok := run.extent != nil && ReadFull(run.extent, p.scratch, run.offset) == nil
+	ok := run.diskReader != nil && ReadFull(run.diskReader, p.scratch, run.offset) == nil
 	for i := 0; ok && i < len(payloads); i++ {
 		rest, ok = bytes.CutPrefix(rest, payloads[i])
 	}

@@ -25,7 +25,7 @@ const (
 
 // LoadBlock adds the next block of a local snapshot to a store that is being loaded. open returns
 // the extent that has a name from Local.Name.
-func (s *pagedStore[T]) LoadBlock(r *fsmpb.BlockRecord, open func(name []byte) (io.ReaderAt, error)) error {
+func (s *itemStore[T]) LoadBlock(r *fsmpb.BlockRecord, open func(name []byte) (io.ReaderAt, error)) error {
 	if r.Items == 0 || r.Items > BlockItems || r.Heads == 0 || r.Heads > r.Size {
 		return base.ErrInconsistent
 	}
@@ -42,7 +42,7 @@ func (s *pagedStore[T]) LoadBlock(r *fsmpb.BlockRecord, open func(name []byte) (
 		if err != nil {
 			return err
 		}
-		b.extent = extent
+		b.diskReader = extent
 	default:
 		return base.ErrInconsistent
 	}
@@ -51,10 +51,10 @@ func (s *pagedStore[T]) LoadBlock(r *fsmpb.BlockRecord, open func(name []byte) (
 }
 
 // FinishLoad queues the loaded blocks that are at least half empty for compaction.
-func (s *pagedStore[T]) FinishLoad() {
+func (s *itemStore[T]) FinishLoad() {
 	for number, b := range s.blocks {
 		if b != nil && 2*b.liveCount <= b.itemCount {
-			s.packer.sparseBlocks = append(s.packer.sparseBlocks, uint32(number))
+			s.packing.sparseBlocks = append(s.packing.sparseBlocks, uint32(number))
 		}
 	}
 }
@@ -80,42 +80,42 @@ type LoadOptions struct {
 
 // Loader adds the packed items of a local snapshot to a store that has loaded their blocks.
 type Loader[T any] struct {
-	store   *pagedStore[T]
+	store   *itemStore[T]
 	options LoadOptions
 
 	// readItems changes only the following fields, so it can run concurrently with addItems.
-	reader     *itemReader[T]
-	run        HeadReader
-	lastReadID uint64
-	readErr    error
-	lastBlock  *block // the block of the last item that was read
-	// prefetched tracks which groups of prefetchGroupBlocks consecutive blocks have been
+	reader             *itemReader[T]
+	locationListReader HeadReader
+	lastReadID         uint64
+	readErr            error
+	lastBlock          *block // the block of the last item that was read
+	// isGroupPrefetched tracks which groups of prefetchGroupBlocks consecutive blocks have been
 	// prefetched. The key is a group's first block.
-	prefetched map[*block]bool
+	isGroupPrefetched map[*block]bool
 }
 
 // loadedItem is an item that has been read, but not yet added to the store.
 type loadedItem[T any] struct {
-	id      uint64
-	loc     location
-	item    *T  // nil if LoadOptions.Cached returned true
-	outline any // the value from LoadOptions.Cached; set only if item is nil
+	id            uint64
+	loc           location
+	item          *T  // nil if LoadOptions.Cached returned true
+	cachedOutline any // the value from LoadOptions.Cached; set only if item is nil
 }
 
 // NewLoader returns a Loader for a store.
 func NewLoader[T any](store Store[T], options LoadOptions) *Loader[T] {
-	s := store.(*pagedStore[T])
+	s := store.(*itemStore[T])
 	if options.Cached == nil {
 		options.Cached = func(uint64) (any, bool) { return nil, false }
 	}
-	return &Loader[T]{store: s, options: options, reader: s.newReader(), prefetched: make(map[*block]bool)}
+	return &Loader[T]{store: s, options: options, reader: s.newReader(), isGroupPrefetched: make(map[*block]bool)}
 }
 
 // LoadRun loads the items that run lists, and calls visit for each of them. run is an encoded list
 // of IDs and locations, as WriteLocal has passed it to SnapshotSink.Locations. An item is valid
 // only during its visit. Each ID must be greater than *lastID, which visit must advance.
 func (l *Loader[T]) LoadRun(run []byte, lastID *uint64, visit func(*T) error) error {
-	batchSize := minBatchItems * min(1+8*len(run)/maxRunBytes, 8)
+	batchSize := minBatchItems * min(1+8*len(run)/maxLocationListBytes, 8)
 	runConcurrently := l.options.Beside
 	if l.options.Stream || runConcurrently == nil {
 		batchSize = 1
@@ -124,26 +124,26 @@ func (l *Loader[T]) LoadRun(run []byte, lastID *uint64, visit func(*T) error) er
 			other()
 		}
 	}
-	l.run = NewHeadReader(run)
+	l.locationListReader = NewHeadReader(run)
 	l.lastReadID = 0
 	ready := l.readItems(nil, 0, batchSize)
 	// One batch is decoded while the other is still in use, so they need separate decoder buffers.
 	// freeBuffers is the number of the next batch's first buffer, and alternates between batchSize
 	// and 0.
-	freeBuffers := batchSize
+	nextFirstBuffer := batchSize
 	var next []loadedItem[T]
 	var err error
-	readNext := func() { next = l.readItems(next[:0], freeBuffers, batchSize) }
+	readNext := func() { next = l.readItems(next[:0], nextFirstBuffer, batchSize) }
 	addReady := func() { err = l.addItems(ready, lastID, visit) }
 	for err == nil && l.readErr == nil {
-		if l.run.Done() {
+		if l.locationListReader.Done() {
 			addReady()
 			break
 		}
 		runConcurrently(readNext, addReady)
 		clear(ready)
 		ready, next = next, ready
-		freeBuffers = batchSize - freeBuffers
+		nextFirstBuffer = batchSize - nextFirstBuffer
 	}
 	return cmp.Or(err, l.readErr)
 }
@@ -153,21 +153,21 @@ func (l *Loader[T]) LoadRun(run []byte, lastID *uint64, visit func(*T) error) er
 // firstBuffer.
 func (l *Loader[T]) readItems(out []loadedItem[T], firstBuffer, n int) []loadedItem[T] {
 	blocks := l.store.blocks
-	for bytes := 0; len(out) < n && bytes < maxBatchBytes && !l.run.Done(); {
-		l.lastReadID += l.run.Uvarint()
-		number := l.run.Uvarint()
-		offset := l.run.Uvarint()
-		if l.run.Failed() || number >= uint64(len(blocks)) || blocks[number] == nil || offset&^markBit >= BlockBytes {
+	for bytes := 0; len(out) < n && bytes < maxBatchBytes && !l.locationListReader.Done(); {
+		l.lastReadID += l.locationListReader.Uvarint()
+		number := l.locationListReader.Uvarint()
+		offset := l.locationListReader.Uvarint()
+		if l.locationListReader.Failed() || number >= uint64(len(blocks)) || blocks[number] == nil || offset&^pendingChangeBit >= BlockBytes {
 			l.readErr = base.ErrInconsistent
 			break
 		}
 		loc := location{uint32(number), uint32(offset)}
 		if outline, ok := l.options.Cached(l.lastReadID); ok {
-			out = append(out, loadedItem[T]{id: l.lastReadID, loc: loc, outline: outline})
+			out = append(out, loadedItem[T]{id: l.lastReadID, loc: loc, cachedOutline: outline})
 			continue
 		}
 		l.prefetch(blocks, int(number))
-		l.reader.buffer = firstBuffer + len(out)
+		l.reader.decoderBufferNumber = firstBuffer + len(out)
 		item, err := l.store.unpack(l.reader, l.lastReadID, loc, Part(l.options.Stream))
 		if err != nil {
 			l.readErr = WrapCorrupt(err)
@@ -187,14 +187,14 @@ func (l *Loader[T]) addItems(items []loadedItem[T], lastID *uint64, visit func(*
 			return base.ErrInconsistent
 		}
 		if it.item == nil {
-			s.addLocation(s.pageFor(it.id), it.id, it.loc, it.outline, true)
-			s.count++
+			s.addLocation(s.pageFor(it.id), it.id, it.loc, it.cachedOutline, true)
+			s.itemCount++
 			*lastID = it.id
 			continue
 		}
 		if !stream {
 			s.addLocation(s.pageFor(it.id), it.id, it.loc, s.format.Outline(it.item), s.format.IsSimple(it.item))
-			s.count++
+			s.itemCount++
 		}
 		if err := visit(it.item); err != nil {
 			return err
@@ -212,13 +212,13 @@ func (l *Loader[T]) prefetch(blocks []*block, number int) {
 	}
 	l.lastBlock = blocks[number]
 	for group := number / prefetchGroupBlocks * prefetchGroupBlocks; group <= number+prefetchGroupBlocks && group < len(blocks); group += prefetchGroupBlocks {
-		if l.prefetched[blocks[group]] {
+		if l.isGroupPrefetched[blocks[group]] {
 			continue
 		}
-		l.prefetched[blocks[group]] = true
+		l.isGroupPrefetched[blocks[group]] = true
 		for _, b := range blocks[group:min(group+prefetchGroupBlocks, len(blocks))] {
-			if b != nil && b.extent != nil {
-				l.options.Prefetch(b.extent, int64(b.headBytes))
+			if b != nil && b.diskReader != nil {
+				l.options.Prefetch(b.diskReader, int64(b.headBytes))
 			}
 		}
 	}

@@ -32,23 +32,23 @@ type Local struct {
 	Damaged func(error)
 }
 
-// diskCopy is the copy of an in-memory block that a local snapshot has written to disk, with its
+// blockCopyOnDisk is the copy of an in-memory block that a local snapshot has written to disk, with its
 // CRC32C.
-type diskCopy struct {
-	extent   io.ReaderAt
-	checksum uint32
+type blockCopyOnDisk struct {
+	diskReader io.ReaderAt
+	checksum   uint32
 }
 
-// maxRunBytes is the size at which an encoded list of item locations is flushed as one snapshot
+// maxLocationListBytes is the size at which an encoded list of item locations is flushed as one snapshot
 // record. It is large because a Loader can use two cores only within one record.
-const maxRunBytes = 512 << 10
+const maxLocationListBytes = 512 << 10
 
 // SnapshotSink receives the parts of a store in a local snapshot. Each function reports whether to continue.
 type SnapshotSink[T any] struct {
 	Block func(*fsmpb.BlockRecord) bool
 	// Locations receives an encoded list of where consecutive packed items are stored. The list has
 	// three varints for each item: the delta from the previous ID, the position of the item's block
-	// in the snapshot, and the item's offset in that block. The offset includes markBit if
+	// in the snapshot, and the item's offset in that block. The offset includes pendingChangeBit if
 	// Store.Mark was called for the item.
 	Locations func([]byte) bool
 	Record    func(*T) bool
@@ -56,8 +56,8 @@ type SnapshotSink[T any] struct {
 
 // WriteLocal passes all blocks to sink, and then all items in the order of their IDs. It returns the first error of
 // local.Name. Only one local snapshot may be written at a time.
-func (s *pagedStore[T]) WriteLocal(local Local, sink SnapshotSink[T]) error {
-	w := &localWriter{Local: local}
+func (s *itemStore[T]) WriteLocal(local Local, sink SnapshotSink[T]) error {
+	w := &snapshotBlockWriter{Local: local}
 	positions := make([]uint64, len(s.blocks))
 	written := uint64(0)
 	for number, b := range s.blocks {
@@ -83,11 +83,11 @@ func (s *pagedStore[T]) WriteLocal(local Local, sink SnapshotSink[T]) error {
 		if item != nil {
 			return flush() && sink.Record(item)
 		}
-		for _, n := range [...]uint64{id - lastID, positions[loc.block], uint64(loc.offsetAndFlags &^ (simpleItemBit | outlineNumberMask))} {
+		for _, n := range [...]uint64{id - lastID, positions[loc.block], uint64(loc.offsetAndFlags &^ (indexesCacheableBit | internedOutlineIDMask))} {
 			run = binary.AppendUvarint(run, n)
 		}
 		lastID = id
-		return len(run) < maxRunBytes || flush()
+		return len(run) < maxLocationListBytes || flush()
 	})
 	flush()
 	return nil
@@ -96,14 +96,14 @@ func (s *pagedStore[T]) WriteLocal(local Local, sink SnapshotSink[T]) error {
 // SimpleItems yields the ID of each packed item for which Format.IsSimple was true, together with
 // the item's outline as Store.Outline returns it, which can be nil. It yields them in ID order,
 // without reading the items. Call it only on a store that Copy has returned.
-func (s *pagedStore[T]) SimpleItems(yield func(id uint64, outline any) bool) {
+func (s *itemStore[T]) SimpleItems(yield func(id uint64, outline any) bool) {
 	for _, p := range s.pages {
 		for low, loc := range p.locations.all {
 			var outline any
-			if n := loc.outlineNumber(); n > 0 {
-				outline = s.copiedOutlines[n-1].value
+			if n := loc.internedOutlineID(); n > 0 {
+				outline = s.internedOutlinesCopy[n-1].value
 			}
-			if loc.offsetAndFlags&simpleItemBit != 0 && !yield(p.number<<pageIDBits|uint64(low), outline) {
+			if loc.offsetAndFlags&indexesCacheableBit != 0 && !yield(p.pageNumber<<pageIDBits|uint64(low), outline) {
 				return
 			}
 		}
@@ -112,19 +112,19 @@ func (s *pagedStore[T]) SimpleItems(yield func(id uint64, outline any) bool) {
 
 // Extents yields a reader for each piece of data that the store has on disk. These are the blocks
 // on disk, and the copies that local snapshots have made of the blocks in memory.
-func (s *pagedStore[T]) Extents(yield func(io.ReaderAt) bool) {
+func (s *itemStore[T]) Extents(yield func(io.ReaderAt) bool) {
 	for _, b := range s.blocks {
 		if b == nil {
 			continue
 		}
-		if (b.extent != nil && !yield(b.extent)) || (b.diskCopy != nil && !yield(b.diskCopy.extent)) {
+		if (b.diskReader != nil && !yield(b.diskReader)) || (b.diskCopy != nil && !yield(b.diskCopy.diskReader)) {
 			return
 		}
 	}
 }
 
 // ForgetDiskCopies releases the copies that local snapshots have made, so that their files can be deleted.
-func (s *pagedStore[T]) ForgetDiskCopies() {
+func (s *itemStore[T]) ForgetDiskCopies() {
 	for _, b := range s.blocks {
 		if b != nil {
 			b.diskCopy = nil
@@ -132,8 +132,8 @@ func (s *pagedStore[T]) ForgetDiskCopies() {
 	}
 }
 
-// localWriter ensures that the blocks of a local snapshot are on disk.
-type localWriter struct {
+// snapshotBlockWriter ensures that the blocks of a local snapshot are on disk.
+type snapshotBlockWriter struct {
 	Local
 	scratch []byte
 }
@@ -141,9 +141,9 @@ type localWriter struct {
 // blockRecord returns the snapshot record of a block. The record refers to the block's data on disk
 // by name. If the block is in memory and the disk is too full for a copy, the record contains the
 // block's bytes instead.
-func (w *localWriter) blockRecord(b *block) (r *fsmpb.BlockRecord, err error) {
+func (w *snapshotBlockWriter) blockRecord(b *block) (r *fsmpb.BlockRecord, err error) {
 	r = &fsmpb.BlockRecord{Finished: b.class == Finished, Items: uint32(b.itemCount), Heads: b.headBytes, Size: b.size}
-	extent := b.extent
+	extent := b.diskReader
 	if extent == nil {
 		extent = w.copyToDisk(b)
 	}
@@ -157,15 +157,15 @@ func (w *localWriter) blockRecord(b *block) (r *fsmpb.BlockRecord, err error) {
 
 // copyToDisk returns the disk copy of a block that is in memory, and writes it if necessary. If the disk is full it
 // returns nil, and w.scratch has the block's bytes.
-func (w *localWriter) copyToDisk(b *block) io.ReaderAt {
+func (w *snapshotBlockWriter) copyToDisk(b *block) io.ReaderAt {
 	if b.diskCopy != nil && !w.isCopyCorrupt(b) {
-		return b.diskCopy.extent
+		return b.diskCopy.diskReader
 	}
 	w.scratch = append(append(w.scratch[:0], b.heads...), b.payloads...)
 	extent := w.Keep(w.scratch)
 	b.diskCopy = nil
 	if extent != nil {
-		b.diskCopy = &diskCopy{extent, crc32.Checksum(w.scratch, base.Castagnoli)}
+		b.diskCopy = &blockCopyOnDisk{extent, crc32.Checksum(w.scratch, base.Castagnoli)}
 	}
 	return extent
 }
@@ -174,12 +174,12 @@ func (w *localWriter) copyToDisk(b *block) io.ReaderAt {
 // whether it is corrupt. A copy is due if its checksum equals the snapshot's sequence number,
 // modulo SnapshotsPerCheck. The checksum is used because it is the same in every snapshot, unlike
 // the block's number.
-func (w *localWriter) isCopyCorrupt(b *block) bool {
+func (w *snapshotBlockWriter) isCopyCorrupt(b *block) bool {
 	if !w.CheckAll && b.diskCopy.checksum%SnapshotsPerCheck != w.Turn%SnapshotsPerCheck {
 		return false
 	}
 	w.scratch = slices.Grow(w.scratch[:0], int(b.size))[:b.size]
-	err := ReadChecked(b.diskCopy.extent, w.scratch, 0, b.diskCopy.checksum)
+	err := ReadChecked(b.diskCopy.diskReader, w.scratch, 0, b.diskCopy.checksum)
 	if err != nil && w.Damaged != nil {
 		w.Damaged(err)
 	}

@@ -6,18 +6,18 @@ import (
 	"slices"
 )
 
-// pagedStore implements Store. Items with adjacent IDs share a page. A Copy shares all blocks,
+// itemStore implements Store. Items with adjacent IDs share a page. A Copy shares all blocks,
 // which are immutable, and all pages that have not changed since the copy was made.
-type pagedStore[T any] struct {
-	pages  []numberedPage[T] // sorted by number; no page is empty
-	blocks []*block          // indexed by number; nil if the number is not in use
-	count  int
-	owner  *copyOnWriteOwner
-	packer *packer // nil in a copy, which is read-only
+type itemStore[T any] struct {
+	pages     []numberedPage[T] // sorted by number; no page is empty
+	blocks    []*block          // indexed by number; nil if the number is not in use
+	itemCount int
+	owner     *copyOnWriteOwner
+	packing   *packingState // nil in a copy, which is read-only
 
-	// copiedOutlines holds the entries of packer.outlines in a store that Copy has returned,
+	// internedOutlinesCopy holds the entries of packingState.outlineInterner in a store that Copy has returned,
 	// because such a store has no packer.
-	copiedOutlines []internedValue[any]
+	internedOutlinesCopy []internedValue[any]
 
 	format       Format[T]
 	encoder      Encoder[T]     // nil in a read-only store that Copy has returned
@@ -31,7 +31,7 @@ const NoMemory = math.MaxInt64
 
 // New returns an empty store. Its memory limits, such as Config.Above, are divided by divisor.
 func New[T any](format Format[T], divisor int64) Store[T] {
-	s := &pagedStore[T]{format: format, encoder: format.NewEncoder(), packer: &packer{memoryLimitDivisor: divisor}}
+	s := &itemStore[T]{format: format, encoder: format.NewEncoder(), packing: &packingState{memoryLimitDivisor: divisor}}
 	s.sharedReader = s.newReader()
 	return s
 }
@@ -48,19 +48,19 @@ type copyOnWriteOwner struct{ _ byte }
 // numberedPage is a page together with its number, which is any of its ids shifted right by
 // pageIDBits.
 type numberedPage[T any] struct {
-	number uint64
+	pageNumber uint64
 	*page[T]
 }
 
 // page holds the items whose IDs differ only in their lowest pageIDBits bits. An item has either a
 // record or a location.
 type page[T any] struct {
-	owner     *copyOnWriteOwner
-	records   sparseArray[*T]
-	locations sparseArray[location]
+	copyOnWriteOwner *copyOnWriteOwner
+	unpackedItems    sparseArray[*T]
+	locations        sparseArray[location]
 	// for each queue of items that wait to be packed, the IDs that have an entry in it
-	queued  [numQueueKinds]pageBits
-	changed pageBits // the IDs whose items have changed since they were queued for packing
+	idsInPackQueue     [numPackQueues]pageBitmap
+	changedSinceQueued pageBitmap // the IDs whose items have changed since they were queued for packing
 }
 
 // location identifies a packed item by the number of its block and its offset in that block. The
@@ -69,80 +69,80 @@ type page[T any] struct {
 type location struct{ block, offsetAndFlags uint32 }
 
 // Copy returns a read-only copy, which other goroutines may use while s changes.
-func (s *pagedStore[T]) Copy() Store[T] {
+func (s *itemStore[T]) Copy() Store[T] {
 	s.owner = new(copyOnWriteOwner)
 	// Forget where on disk the changed items have their old payloads. Later blocks then reuse only
 	// payloads that the returned copy has too, and a long-running task does not keep an old file
 	// alive.
-	s.packer.payloadOrigins = nil
-	return &pagedStore[T]{
-		pages: slices.Clone(s.pages), blocks: slices.Clone(s.blocks), count: s.count, format: s.format,
-		copiedOutlines: slices.Clone(s.packer.outlines.entries),
+	s.packing.payloadOnDiskByID = nil
+	return &itemStore[T]{
+		pages: slices.Clone(s.pages), blocks: slices.Clone(s.blocks), itemCount: s.itemCount, format: s.format,
+		internedOutlinesCopy: slices.Clone(s.packing.outlineInterner.entries),
 	}
 }
 
 // Len returns the number of items.
-func (s *pagedStore[T]) Len() int { return s.count }
+func (s *itemStore[T]) Len() int { return s.itemCount }
 
 // findPage returns the index of the page with this number, or the index at which to insert it. IDs
 // are dense, so the index can usually be computed without a search.
-func (s *pagedStore[T]) findPage(number uint64) (i int, ok bool) {
+func (s *itemStore[T]) findPage(number uint64) (i int, ok bool) {
 	if last := len(s.pages) - 1; last >= 0 {
-		if back := s.pages[last].number - number; back <= uint64(last) && s.pages[last-int(back)].number == number {
+		if back := s.pages[last].pageNumber - number; back <= uint64(last) && s.pages[last-int(back)].pageNumber == number {
 			return last - int(back), true
 		}
 	}
-	return slices.BinarySearchFunc(s.pages, number, func(p numberedPage[T], number uint64) int { return cmp.Compare(p.number, number) })
+	return slices.BinarySearchFunc(s.pages, number, func(p numberedPage[T], number uint64) int { return cmp.Compare(p.pageNumber, number) })
 }
 
 // writablePage returns the i-th page, after copying it if a Copy shares it.
-func (s *pagedStore[T]) writablePage(i int) *page[T] {
+func (s *itemStore[T]) writablePage(i int) *page[T] {
 	p := s.pages[i].page
-	if p.owner != s.owner {
-		p = &page[T]{owner: s.owner, records: p.records.clone(), locations: p.locations.clone(), queued: p.queued, changed: p.changed}
+	if p.copyOnWriteOwner != s.owner {
+		p = &page[T]{copyOnWriteOwner: s.owner, unpackedItems: p.unpackedItems.clone(), locations: p.locations.clone(), idsInPackQueue: p.idsInPackQueue, changedSinceQueued: p.changedSinceQueued}
 		s.pages[i].page = p
 	}
 	return p
 }
 
 // pageFor returns the writable page of an ID. If that page is new, the caller must add an item to it.
-func (s *pagedStore[T]) pageFor(id uint64) *page[T] {
+func (s *itemStore[T]) pageFor(id uint64) *page[T] {
 	i, ok := s.findPage(id >> pageIDBits)
 	if !ok {
-		s.pages = slices.Insert(s.pages, i, numberedPage[T]{id >> pageIDBits, &page[T]{owner: s.owner}})
+		s.pages = slices.Insert(s.pages, i, numberedPage[T]{id >> pageIDBits, &page[T]{copyOnWriteOwner: s.owner}})
 	}
 	return s.writablePage(i)
 }
 
 // Set stores an item, and replaces any existing item with that ID. The item stays a Go value until
 // it is packed into a block later.
-func (s *pagedStore[T]) Set(id uint64, item *T) {
+func (s *itemStore[T]) Set(id uint64, item *T) {
 	s.incrementAccessCount()
 	p := s.pageFor(id)
-	s.recordPayloadOrigin(p, id, item)
-	if old, ok := p.records.set(uint8(id), item); ok {
-		s.subtractFromQueue(old)
+	s.rememberPayloadOnDisk(p, id, item)
+	if old, ok := p.unpackedItems.set(uint8(id), item); ok {
+		s.subtractFromPackQueueTotals(old)
 	} else if !s.removeLocation(p, id) {
-		s.count++
+		s.itemCount++
 	}
 	s.enqueueForPacking(p, id, item)
 }
 
 // Delete removes an item, which must exist.
-func (s *pagedStore[T]) Delete(id uint64) {
+func (s *itemStore[T]) Delete(id uint64) {
 	i, _ := s.findPage(id >> pageIDBits)
 	p := s.writablePage(i)
-	if old, ok := p.records.remove(uint8(id)); ok {
-		s.subtractFromQueue(old)
+	if old, ok := p.unpackedItems.remove(uint8(id)); ok {
+		s.subtractFromPackQueueTotals(old)
 	} else {
 		s.removeLocation(p, id)
 	}
-	if len(s.packer.payloadOrigins) > 0 {
-		delete(s.packer.payloadOrigins, id)
+	if len(s.packing.payloadOnDiskByID) > 0 {
+		delete(s.packing.payloadOnDiskByID, id)
 	}
-	s.count--
+	s.itemCount--
 	switch {
-	case len(p.records.items)+len(p.locations.items) > 0:
+	case len(p.unpackedItems.items)+len(p.locations.items) > 0:
 	case i < len(s.pages)/2: // the oldest pages are usually removed first
 		copy(s.pages[1:], s.pages[:i])
 		s.pages[0] = numberedPage[T]{}
@@ -166,7 +166,7 @@ type Stats struct {
 }
 
 // Stats counts the packed items and blocks. It takes time in proportion to the number of blocks and pages.
-func (s *pagedStore[T]) Stats() (stats Stats) {
+func (s *itemStore[T]) Stats() (stats Stats) {
 	for _, p := range s.pages {
 		stats.Items += len(p.locations.items)
 	}
@@ -178,9 +178,9 @@ func (s *pagedStore[T]) Stats() (stats Stats) {
 			stats.SummaryBytes += b.summaryBytes()
 		}
 	}
-	if s.packer != nil {
-		stats.Outlines = s.packer.outlines.Len()
-		stats.SharedPayloads = len(s.packer.payloadOrigins)
+	if s.packing != nil {
+		stats.Outlines = s.packing.outlineInterner.Len()
+		stats.SharedPayloads = len(s.packing.payloadOnDiskByID)
 	}
 	return stats
 }

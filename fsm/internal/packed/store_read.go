@@ -5,17 +5,17 @@ import "slices"
 // itemReader reads and decodes packed items. It is not safe for concurrent use.
 type itemReader[T any] struct {
 	blockReader
-	decoder Decoder[T]
-	buffer  int // selects the memory that decoder reuses for an item, or is NoBuffer to allocate
+	decoder             Decoder[T]
+	decoderBufferNumber int // selects the memory that decoder reuses for an item, or is NoBuffer to allocate
 }
 
-func (s *pagedStore[T]) newReader() *itemReader[T] {
-	return &itemReader[T]{decoder: s.format.NewDecoder(), buffer: NoBuffer}
+func (s *itemStore[T]) newReader() *itemReader[T] {
+	return &itemReader[T]{decoder: s.format.NewDecoder(), decoderBufferNumber: NoBuffer}
 }
 
 // reader returns a reader that no other goroutine uses.
-func (s *pagedStore[T]) reader() *itemReader[T] {
-	if s.packer != nil && s.packer.exclusive {
+func (s *itemStore[T]) reader() *itemReader[T] {
+	if s.packing != nil && s.packing.usedByOneGoroutine {
 		return s.sharedReader
 	}
 	return s.newReader()
@@ -23,30 +23,30 @@ func (s *pagedStore[T]) reader() *itemReader[T] {
 
 // SetExclusive sets whether a single goroutine has exclusive use of the store. During exclusive
 // use, reads share caches, and Accesses counts them.
-func (s *pagedStore[T]) SetExclusive(exclusive bool) { s.packer.exclusive = exclusive }
+func (s *itemStore[T]) SetExclusive(exclusive bool) { s.packing.usedByOneGoroutine = exclusive }
 
 // Accesses returns how many reads and writes of single items there have been during exclusive use.
-func (s *pagedStore[T]) Accesses() int { return s.packer.accessCount }
+func (s *itemStore[T]) Accesses() int { return s.packing.accessCount }
 
-func (s *pagedStore[T]) incrementAccessCount() {
-	if s.packer != nil && s.packer.exclusive {
-		s.packer.accessCount++
+func (s *itemStore[T]) incrementAccessCount() {
+	if s.packing != nil && s.packing.usedByOneGoroutine {
+		s.packing.accessCount++
 	}
 }
 
 // Get returns the item with this ID. Like all reads, it panics with a *SpillError if the disk fails.
-func (s *pagedStore[T]) Get(id uint64) (item *T, ok bool) {
+func (s *itemStore[T]) Get(id uint64) (item *T, ok bool) {
 	item = s.read(id, WithPayload)
 	return item, item != nil
 }
 
 // Head returns the item with this ID, or nil. It replaces the payload of a packed item with zeros
 // instead of reading it, so the result must not be stored.
-func (s *pagedStore[T]) Head(id uint64) *T { return s.read(id, WithoutPayload) }
+func (s *itemStore[T]) Head(id uint64) *T { return s.read(id, WithoutPayload) }
 
 // ReadWith is like Get or Head, but uses the caller's decoder, which can decode a packed item into
 // memory of its choice. It requires exclusive use.
-func (s *pagedStore[T]) ReadWith(decoder Decoder[T], id uint64, part Part) *T {
+func (s *itemStore[T]) ReadWith(decoder Decoder[T], id uint64, part Part) *T {
 	saved := s.sharedReader.decoder
 	s.sharedReader.decoder = decoder
 	item, loc, packed := s.find(id)
@@ -57,24 +57,24 @@ func (s *pagedStore[T]) ReadWith(decoder Decoder[T], id uint64, part Part) *T {
 	return item
 }
 
-func (s *pagedStore[T]) read(id uint64, part Part) *T {
+func (s *itemStore[T]) read(id uint64, part Part) *T {
 	item, loc, packed := s.find(id)
 	if packed {
-		return s.unpackCached(id, loc, part)
+		return s.decodeWithCache(id, loc, part)
 	}
 	return item
 }
 
 // find returns either the record or the location of an item. It returns neither if the item does
 // not exist.
-func (s *pagedStore[T]) find(id uint64) (record *T, loc location, packed bool) {
+func (s *itemStore[T]) find(id uint64) (record *T, loc location, packed bool) {
 	s.incrementAccessCount()
 	i, ok := s.findPage(id >> pageIDBits)
 	if !ok {
 		return nil, loc, false
 	}
 	p := s.pages[i].page
-	if item, ok := p.records.get(uint8(id)); ok {
+	if item, ok := p.unpackedItems.get(uint8(id)); ok {
 		return item, loc, false
 	}
 	loc, packed = p.locations.get(uint8(id))
@@ -82,12 +82,12 @@ func (s *pagedStore[T]) find(id uint64) (record *T, loc location, packed bool) {
 }
 
 // unpack reads and decodes an item.
-func (s *pagedStore[T]) unpack(r *itemReader[T], id uint64, loc location, part Part) (*T, error) {
+func (s *itemStore[T]) unpack(r *itemReader[T], id uint64, loc location, part Part) (*T, error) {
 	head, payload, err := r.readItem(s.blocks[loc.block], id, int(loc.offset()), part)
 	if err != nil {
 		return nil, err
 	}
-	item := r.decoder.Decode(id, head, payload, r.buffer)
+	item := r.decoder.Decode(id, head, payload, r.decoderBufferNumber)
 	if item == nil {
 		return nil, errMalformed
 	}
@@ -97,29 +97,29 @@ func (s *pagedStore[T]) unpack(r *itemReader[T], id uint64, loc location, part P
 	return item, nil
 }
 
-func (s *pagedStore[T]) mustUnpack(r *itemReader[T], id uint64, loc location, part Part) *T {
+func (s *itemStore[T]) mustUnpack(r *itemReader[T], id uint64, loc location, part Part) *T {
 	item, err := s.unpack(r, id, loc, part)
-	s.packer.panicOnReadError(err)
+	s.packing.panicOnReadError(err)
 	return item
 }
 
 // forEachEntry calls f for each item whose ID is at least from, in ID order, until f returns false.
 // For a packed item, record is nil and loc is the item's location.
-func (s *pagedStore[T]) forEachEntry(from uint64, f func(id uint64, record *T, loc location) bool) {
+func (s *itemStore[T]) forEachEntry(from uint64, f func(id uint64, record *T, loc location) bool) {
 	i, _ := s.findPage(from >> pageIDBits)
 	for _, p := range s.pages[i:] {
-		for id := max(from, p.number<<pageIDBits); id>>pageIDBits == p.number; id++ {
-			if !p.visit(id, f) {
+		for id := max(from, p.pageNumber<<pageIDBits); id>>pageIDBits == p.pageNumber; id++ {
+			if !p.visitIfPresent(id, f) {
 				return
 			}
 		}
 	}
 }
 
-// visit calls f and returns its result if the page has an item with this id. Otherwise it returns
+// visitIfPresent calls f and returns its result if the page has an item with this id. Otherwise it returns
 // true.
-func (p *page[T]) visit(id uint64, f func(id uint64, record *T, loc location) bool) bool {
-	if record, ok := p.records.get(uint8(id)); ok {
+func (p *page[T]) visitIfPresent(id uint64, f func(id uint64, record *T, loc location) bool) bool {
+	if record, ok := p.unpackedItems.get(uint8(id)); ok {
 		return f(id, record, location{})
 	}
 	loc, ok := p.locations.get(uint8(id))
@@ -127,7 +127,7 @@ func (p *page[T]) visit(id uint64, f func(id uint64, record *T, loc location) bo
 }
 
 // unpackingVisitor wraps f in a callback for forEachEntry that decodes packed items first.
-func (s *pagedStore[T]) unpackingVisitor(r *itemReader[T], part Part, f func(uint64, *T) bool) func(uint64, *T, location) bool {
+func (s *itemStore[T]) unpackingVisitor(r *itemReader[T], part Part, f func(uint64, *T) bool) func(uint64, *T, location) bool {
 	return func(id uint64, item *T, loc location) bool {
 		if item == nil {
 			item = s.mustUnpack(r, id, loc, part)
@@ -138,15 +138,15 @@ func (s *pagedStore[T]) unpackingVisitor(r *itemReader[T], part Part, f func(uin
 
 // Scan calls f for each item in ID order, until f returns false. An item is valid only until f
 // returns.
-func (s *pagedStore[T]) Scan(f func(id uint64, item *T) bool) {
+func (s *itemStore[T]) Scan(f func(id uint64, item *T) bool) {
 	r := s.newReader()
-	r.buffer = 0
+	r.decoderBufferNumber = 0
 	s.forEachEntry(0, s.unpackingVisitor(r, WithPayload, f))
 }
 
 // Next returns the first item whose ID is at least from, or nil. If the item is packed, its payload
 // is not read, and is replaced with zeros.
-func (s *pagedStore[T]) Next(from uint64) (next *T) {
+func (s *itemStore[T]) Next(from uint64) (next *T) {
 	s.forEachEntry(from, s.unpackingVisitor(s.reader(), WithoutPayload, func(_ uint64, item *T) bool {
 		next = item
 		return false
@@ -156,15 +156,15 @@ func (s *pagedStore[T]) Next(from uint64) (next *T) {
 
 // Descend calls f for each item whose ID is at most from, in descending order, until f returns
 // false.
-func (s *pagedStore[T]) Descend(from uint64, f func(id uint64, item *T) bool) {
+func (s *itemStore[T]) Descend(from uint64, f func(id uint64, item *T) bool) {
 	i, ok := s.findPage(from >> pageIDBits)
 	if ok {
 		i++
 	}
 	visit := s.unpackingVisitor(s.reader(), WithPayload, f)
 	for _, p := range slices.Backward(s.pages[:i]) {
-		for id := min(from, p.number<<pageIDBits|(idsPerPage-1)); id>>pageIDBits == p.number; id-- {
-			if !p.visit(id, visit) {
+		for id := min(from, p.pageNumber<<pageIDBits|(idsPerPage-1)); id>>pageIDBits == p.pageNumber; id-- {
+			if !p.visitIfPresent(id, visit) {
 				return
 			}
 		}

@@ -54,17 +54,17 @@ func (testFormat) Decode(_ uint64, head, payload []byte, _ int) *testItem {
 	return &testItem{title: r.String(""), class: Class(r.Uvarint()), long: r.Uvarint() == 1, body: payload}
 }
 
-func newTestStore(config *Config) *pagedStore[testItem] {
+func newTestStore(config *Config) *itemStore[testItem] {
 	s := New[testItem](testFormat{}, 1)
 	s.Configure(config)
 	s.PackLong(true)
-	return s.(*pagedStore[testItem])
+	return s.(*itemStore[testItem])
 }
 
 func keepInMemory(b []byte) io.ReaderAt { return bytes.NewReader(bytes.Clone(b)) }
 
 // reloadFromSnapshot writes a local snapshot of s, and loads it into a new store.
-func reloadFromSnapshot(t *testing.T, s *pagedStore[testItem]) *pagedStore[testItem] {
+func reloadFromSnapshot(t *testing.T, s *itemStore[testItem]) *itemStore[testItem] {
 	var extents []io.ReaderAt
 	local := Local{Keep: keepInMemory, Name: func(extent io.ReaderAt) ([]byte, error) {
 		extents = append(extents, extent)
@@ -106,8 +106,8 @@ func TestStoreMatchesMap(t *testing.T) {
 			s.Configure([]*Config{nil, {Keep: keepInMemory}}[rnd.IntN(2)])
 			s.SetExclusive(rnd.IntN(2) == 0)
 			checkQueueTotals(t, s)
-			kind := queueKind(rnd.IntN(int(numQueueKinds)))
-			s.packDownTo(kind, rnd.Int64N(s.packer.queues[kind].weight()+1))
+			kind := packQueueID(rnd.IntN(int(numPackQueues)))
+			s.packDownTo(kind, rnd.Int64N(s.packing.packQueues[kind].reclaimableBytes()+1))
 			s.PackAndCompact()
 		case want[id] == nil || rnd.IntN(3) > 0:
 			want[id] = &testItem{title: strconv.Itoa(i), body: binary.BigEndian.AppendUint64(nil, id), class: class, long: i%7 == 0, pinned: i%50 == 0}

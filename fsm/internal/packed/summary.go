@@ -23,32 +23,32 @@ type Summarizer[T any] interface {
 	Release(Summary)
 }
 
-// summaryRow is a summary together with the headPosition of its item.
+// summaryRow is a summary together with the compressItemOffset of its item.
 type summaryRow struct {
-	position uint16
-	summary  Summary
+	compressedItemOffset uint16
+	summary              Summary
 }
 
 const summaryRowBytes = 16
 
-// headPosition compresses the offset of a head to 16 bits. Every head is at least headPrefixBytes
+// compressItemOffset compresses the offset of a head to 16 bits. Every head is at least sizeAndChecksumBytes
 // long, so the heads of a block have distinct positions.
-func headPosition(offset uint32) uint16 { return uint16(offset / headPrefixBytes) }
+func compressItemOffset(offset uint32) uint16 { return uint16(offset / sizeAndChecksumBytes) }
 
 // SetSummarizer sets the summarizer for the blocks that are created from now on. Call it at most
 // once.
-func (s *pagedStore[T]) SetSummarizer(summarizer Summarizer[T]) { s.summarizer = summarizer }
+func (s *itemStore[T]) SetSummarizer(summarizer Summarizer[T]) { s.summarizer = summarizer }
 
 // Summary returns the summary of an existing item, if it is packed and has one.
-func (s *pagedStore[T]) Summary(id uint64) (summary Summary, ok bool) {
+func (s *itemStore[T]) Summary(id uint64) (summary Summary, ok bool) {
 	_, loc, packed := s.find(id)
 	if !packed {
 		return summary, false
 	}
 	rows := s.blocks[loc.block].summaries
-	position := headPosition(loc.offset())
-	i := sort.Search(len(rows), func(i int) bool { return rows[i].position >= position })
-	if i == len(rows) || rows[i].position != position {
+	position := compressItemOffset(loc.offset())
+	i := sort.Search(len(rows), func(i int) bool { return rows[i].compressedItemOffset >= position })
+	if i == len(rows) || rows[i].compressedItemOffset != position {
 		return summary, false
 	}
 	return rows[i].summary, true
@@ -56,25 +56,25 @@ func (s *pagedStore[T]) Summary(id uint64) (summary Summary, ok bool) {
 
 // summarize creates the in-memory Summary of item, which must be the last item that was added to
 // the block writer. It does so only if the item is finished and the memory limit allows it.
-func (s *pagedStore[T]) summarize(item *T) {
-	w := &s.packer.writer
-	if s.summarizer == nil || w.class != Finished || s.packer.shouldSpill(Finished, s.packer.summaryBytes) {
+func (s *itemStore[T]) summarize(item *T) {
+	w := &s.packing.writer
+	if s.summarizer == nil || w.class != Finished || s.packing.shouldWriteBlocksToDisk(Finished, s.packing.summaryBytes) {
 		return
 	}
 	if summary, ok := s.summarizer.Summarize(item); ok {
-		w.summaries = append(w.summaries, summaryRow{headPosition(w.items[len(w.items)-1].offset), summary})
+		w.itemSummaries = append(w.itemSummaries, summaryRow{compressItemOffset(w.items[len(w.items)-1].offset), summary})
 	}
 }
 
 // attachSummaries copies the summaries that the writer has collected into a new block.
-func (s *pagedStore[T]) attachSummaries(b *block) {
-	b.summaries = slices.Clone(s.packer.writer.summaries)
-	s.packer.summaryBytes += b.summaryBytes()
+func (s *itemStore[T]) attachSummaries(b *block) {
+	b.summaries = slices.Clone(s.packing.writer.itemSummaries)
+	s.packing.summaryBytes += b.summaryBytes()
 }
 
 // releaseSummaries releases the summaries of a block that has been freed.
-func (s *pagedStore[T]) releaseSummaries(b *block) {
-	s.packer.summaryBytes -= b.summaryBytes()
+func (s *itemStore[T]) releaseSummaries(b *block) {
+	s.packing.summaryBytes -= b.summaryBytes()
 	for _, row := range b.summaries {
 		s.summarizer.Release(row.summary)
 	}

@@ -88,9 +88,9 @@ func (t *Task) WithAttemptEnded(e EndedAttempt) *Task {
 	}
 	c := new(taskWithEndedAttempt)
 	c.Task = *t
-	c.ended[0] = e
-	t.CopyAttemptTo(&c.ended[0])
-	c.Ended = c.ended[:]
+	c.firstEndedAttempt[0] = e
+	t.CopyAttemptTo(&c.firstEndedAttempt[0])
+	c.Ended = c.firstEndedAttempt[:]
 	c.ClearAttempt()
 	return &c.Task
 }
@@ -98,7 +98,7 @@ func (t *Task) WithAttemptEnded(e EndedAttempt) *Task {
 // taskWithEndedAttempt lets a task and its first ended attempt share one allocation.
 type taskWithEndedAttempt struct {
 	Task
-	ended [1]EndedAttempt
+	firstEndedAttempt [1]EndedAttempt
 }
 
 // CopyAttemptTo copies the fencing token, worker, boot id and start time of t's current attempt

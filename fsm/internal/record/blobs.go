@@ -37,7 +37,7 @@ func (t *Task) Blobs() *fsmpb.BlobsRecord {
 }
 
 // OwnedBlobs returns the references to all blobs that t keeps alive, including those of its steps.
-func (t *Task) OwnedBlobs() []string { return append(BlobRefs(t.Blobs()), t.Steps().blobs...) }
+func (t *Task) OwnedBlobs() []string { return append(BlobRefs(t.Blobs()), t.Steps().ownedBlobRefs...) }
 
 // OutcomeBlobs returns the references to the blobs that clients wait for. These blobs hold t's
 // result, the values that its handler has published, and its handler's answers to signals.
@@ -46,7 +46,7 @@ func (t *Task) OutcomeBlobs() (refs []string) {
 		refs = append(refs, result)
 	}
 	s := t.Steps()
-	if s.published.Large == 0 {
+	if s.valueAndAnswerUsage.Large == 0 {
 		return refs
 	}
 	for i := range s.Done {
@@ -99,4 +99,4 @@ func InputBlobBytes(b *fsmpb.BlobsRecord) (n int64) {
 }
 
 // NeedsBlobs reports whether a worker must be able to download blobs to run t.
-func (t *Task) NeedsBlobs() bool { return InputBlobBytes(t.Blobs()) > 0 || t.Steps().refersToBlobs }
+func (t *Task) NeedsBlobs() bool { return InputBlobBytes(t.Blobs()) > 0 || t.Steps().replayNeedsBlobs }

@@ -124,11 +124,11 @@ type Trace struct {
 }
 
 // newTrace returns a Trace, or nil if parent is empty.
-func newTrace(parent []byte, state string) *Trace {
-	if len(parent) == 0 {
+func newTrace(traceparent []byte, tracestate string) *Trace {
+	if len(traceparent) == 0 {
 		return nil
 	}
-	return &Trace{parent, state}
+	return &Trace{traceparent, tracestate}
 }
 
 // FanOut names the group of calls that a child task belongs to, and how many of those calls may run

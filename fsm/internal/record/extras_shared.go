@@ -4,8 +4,8 @@ package record
 // other optional field share that struct. Dropping the cache affects nothing but memory use.
 type SharedExtras map[string]*TaskExtras
 
-// maxSharedExtras is the maximum number of keys in a SharedExtras. That many keys take 4 MiB.
-const maxSharedExtras = 1 << 14
+// maxCachedConcurrencyKeys is the maximum number of keys in a SharedExtras. That many keys take 4 MiB.
+const maxCachedConcurrencyKeys = 1 << 14
 
 // ForKey returns the extras for a task that has only this concurrency key, and whether they are cached. The empty key
 // has nil extras.
@@ -23,7 +23,7 @@ func (s *SharedExtras) Add(x *TaskExtras) {
 	if x == nil || x.sharedNumber != 0 || !x.hasOnlyKey() {
 		return
 	}
-	if len(*s) >= maxSharedExtras {
+	if len(*s) >= maxCachedConcurrencyKeys {
 		clear(*s)
 	}
 	if *s == nil {

@@ -9,9 +9,9 @@ import (
 // TestSharedExtrasAreBounded checks that the cache stays bounded when each task has its own key.
 func TestSharedExtrasAreBounded(t *testing.T) {
 	var all SharedExtras
-	for i := range 2*maxSharedExtras + 1 {
+	for i := range 2*maxCachedConcurrencyKeys + 1 {
 		all.Add(&TaskExtras{RareExtras: &NoRareExtras, ConcurrencyKey: strconv.Itoa(i)})
-		if x, ok := all.ForKey(strconv.Itoa(i)); !ok || len(all) > maxSharedExtras {
+		if x, ok := all.ForKey(strconv.Itoa(i)); !ok || len(all) > maxCachedConcurrencyKeys {
 			t.Fatalf("after %d keys: %d are there, the last one is %v", i+1, len(all), x)
 		}
 	}

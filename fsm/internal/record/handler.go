@@ -98,7 +98,7 @@ func (s HandlerState) toProto() *fsmpb.KeptRecord {
 	}
 }
 
-func handlerFromProto(r *fsmpb.KeptRecord) HandlerState {
+func handlerStateFromProto(r *fsmpb.KeptRecord) HandlerState {
 	if r == nil {
 		return HandlerState{}
 	}

@@ -9,12 +9,12 @@ import (
 // Hash returns the hash of a stored task. It covers all fields, except a few that follow from the
 // others or affect no decision (see TestHashCoversEveryField). The state hash includes the sum of
 // these hashes.
-func (t *Task) Hash() base.Hash { return t.submittedHash + t.HashChanging() }
+func (t *Task) Hash() base.Hash { return t.stableFieldsHash + t.HashChanging() }
 
 // RehashSubmitted recomputes the cached hash of the fields that are set at submit, and that state
 // transitions do not change. Call it for a new task, and after changing a task's payload, options
 // or keys.
-func (t *Task) RehashSubmitted() { t.submittedHash = t.hashStableFields() }
+func (t *Task) RehashSubmitted() { t.stableFieldsHash = t.hashStableFields() }
 
 // hashStableFields hashes the fields of t that state transitions do not change. Its result is
 // cached, so these fields are rarely hashed again.
@@ -29,9 +29,9 @@ func (t *Task) hashStableFields() base.Hash {
 		return h
 	}
 	if t.Extras.sharedNumber != 0 {
-		return h + t.Extras.sharedHash - noExtrasHash
+		return h + t.Extras.sharedHash - emptyTaskExtrasHash
 	}
-	return h + t.Extras.hashStableFields() - noExtrasHash
+	return h + t.Extras.hashStableFields() - emptyTaskExtrasHash
 }
 
 // hashStableFields hashes the fields of x that the task's state transitions do not change.
@@ -49,10 +49,10 @@ func (x *TaskExtras) hashStableFields() base.Hash {
 	return h
 }
 
-// noExtrasHash is the hash of an empty TaskExtras. A state transition may give a task an empty
+// emptyTaskExtrasHash is the hash of an empty TaskExtras. A state transition may give a task an empty
 // TaskExtras where it had nil, and that must not change the task's hash. Task.hashStableFields
 // therefore subtracts this value.
-var noExtrasHash = (&TaskExtras{RareExtras: &NoRareExtras}).hashStableFields()
+var emptyTaskExtrasHash = (&TaskExtras{RareExtras: &NoRareExtras}).hashStableFields()
 
 // HashChanging hashes the fields that change as the task moves between states, such as its state,
 // attempts and result.
@@ -82,12 +82,12 @@ func (t *Task) HashChanging() base.Hash {
 				Word(uint64(b.Targets) | uint64(len(b.Audience))<<32).Word(uint64(b.ActionDone) | uint64(b.Action)<<32)
 		}
 		if s := x.Steps; s != nil && (s.Len() > 0 || s.Round != 0) {
-			h = h.Word(uint64(s.doneHash))
+			h = h.Word(uint64(s.historyHash))
 			if w := s.BlockingWait(); w != nil {
 				h = h.Word(uint64(w.Kind) | w.Task<<8).Word(uint64(w.Since)).Word(uint64(w.Until)).Text(w.Name)
 			}
-			if s.openHash != 0 || s.Round != 0 || s.WakeAt != 0 {
-				h = h.Word(uint64(s.openHash)).Word(uint64(s.Round)).Word(uint64(s.WakeAt))
+			if s.pendingWaitsHash != 0 || s.Round != 0 || s.WakeAt != 0 {
+				h = h.Word(uint64(s.pendingWaitsHash)).Word(uint64(s.Round)).Word(uint64(s.WakeAt))
 			}
 		}
 		if x.Steps != nil {

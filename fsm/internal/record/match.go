@@ -60,13 +60,13 @@ func GroupID(queue, kind, title string) uint64 {
 	return max(h, 1)
 }
 
-const numKeySlots = 1 << 14
+const numUniqueKeyHashBuckets = 1 << 14
 
-// KeySlot hashes t's unique key to a number from 1 to numKeySlots, so that a deletion can be
+// KeySlot hashes t's unique key to a number from 1 to numUniqueKeyHashBuckets, so that a deletion can be
 // recorded without storing the key. It returns 0 if t has no unique key.
 func (t *Task) KeySlot() uint32 {
 	if t.Extras == nil || t.Extras.UniqueKey == "" {
 		return 0
 	}
-	return 1 + uint32(GroupID("", "", t.Extras.UniqueKey)%numKeySlots)
+	return 1 + uint32(GroupID("", "", t.Extras.UniqueKey)%numUniqueKeyHashBuckets)
 }

@@ -13,8 +13,8 @@ import (
 // These flags specify which optional parts a packed task has.
 const (
 	hasResult = 1 << iota
-	hasFixedLayoutExtras
-	hasProtobufExtras
+	hasOptionalFieldsInFixedLayout
+	hasOptionalFieldsInProtobuf
 )
 
 // Packer encodes tasks for a packed.Store. It writes a task's head, which has every field except
@@ -24,9 +24,9 @@ const (
 // TaskExtras is written as protobuf, as in a snapshot. A new, rarely used field therefore needs no
 // change here.
 type Packer struct {
-	lastOptions  *Options            // the most recently encoded options
-	lastEncoding []byte              // the encoding of lastOptions
-	cache        map[*Options][]byte // cached encodings
+	lastEncodedOptions *Options            // the most recently encoded options
+	lastEncoding       []byte              // the encoding of lastOptions
+	encodingByOptions  map[*Options][]byte // cached encodings
 }
 
 // AppendHead appends the encoding of t without its ID and its payload.
@@ -38,13 +38,13 @@ func (p *Packer) AppendHead(w *packed.HeadWriter, t *Task) {
 	switch x := t.Extras; {
 	case x == nil:
 	case x.IsPlain() || x.fitsFixedLayout():
-		flags |= hasFixedLayoutExtras
+		flags |= hasOptionalFieldsInFixedLayout
 	default:
-		flags |= hasProtobufExtras
+		flags |= hasOptionalFieldsInProtobuf
 	}
 	w.Uvarint(uint64(t.State)<<3 | flags)
 	w.Bytes(p.packedOptions(t.Options))
-	w.Uint64(uint64(t.submittedHash))
+	w.Uint64(uint64(t.stableFieldsHash))
 	w.Uint64(uint64(t.SubmittedAt))
 	w.Varint(t.EligibleAt - t.SubmittedAt)
 	w.Varint(t.ExpiresAt)
@@ -73,9 +73,9 @@ func (p *Packer) AppendHead(w *packed.HeadWriter, t *Task) {
 		w.String(t.Reason)
 	}
 	switch x := t.Extras; {
-	case flags&hasFixedLayoutExtras != 0:
+	case flags&hasOptionalFieldsInFixedLayout != 0:
 		x.appendFixedLayout(w)
-	case flags&hasProtobufExtras != 0:
+	case flags&hasOptionalFieldsInProtobuf != 0:
 		w.Message(x.toProto())
 		if x.Steps != nil {
 			w.Message(x.Steps.toProto())
@@ -85,17 +85,17 @@ func (p *Packer) AppendHead(w *packed.HeadWriter, t *Task) {
 
 // packedOptions is Options.AppendPacked with a cache.
 func (p *Packer) packedOptions(o *Options) []byte {
-	if o == p.lastOptions {
+	if o == p.lastEncodedOptions {
 		return p.lastEncoding
 	}
-	p.lastOptions = o
-	p.lastEncoding = p.cache[o]
+	p.lastEncodedOptions = o
+	p.lastEncoding = p.encodingByOptions[o]
 	if p.lastEncoding == nil {
-		if p.cache == nil || len(p.cache) >= maxCachedOptions {
-			p.cache = make(map[*Options][]byte)
+		if p.encodingByOptions == nil || len(p.encodingByOptions) >= maxCachedOptions {
+			p.encodingByOptions = make(map[*Options][]byte)
 		}
 		p.lastEncoding = o.AppendPacked(nil)
-		p.cache[o] = p.lastEncoding
+		p.encodingByOptions[o] = p.lastEncoding
 	}
 	return p.lastEncoding
 }
@@ -103,17 +103,17 @@ func (p *Packer) packedOptions(o *Options) []byte {
 // Unpacker decodes the tasks that a Packer has encoded. It caches options and strings, so that
 // neighbouring tasks share them. The zero value is ready for use.
 type Unpacker struct {
-	cache                    map[string]*Options
-	lastOptions              *Options
-	lastEncoding             []byte
-	worker, boot, resultType string
+	optionsByEncoding                                      map[string]*Options
+	lastOptions                                            *Options
+	lastEncoding                                           []byte
+	lastWorker, lastWorkerProcessID, lastResultContentType string
 }
 
 // Buffer is reusable memory for decoding a task. A task that uses only common fields is decoded
 // into it without allocations.
 type Buffer struct {
 	taskWithEndedAttempt
-	extras ordinaryExtras
+	optionalFields taskExtrasStorage
 }
 
 // Unpack decodes a task from its payload and from head, the output of Packer.AppendHead. It decodes
@@ -131,7 +131,7 @@ func (u *Unpacker) Unpack(id uint64, head, payload []byte, into *Buffer) *Task {
 	t := &storage.Task
 	*t = Task{ID: id, State: State(flags >> 3), Payload: payload, Attempt: &NoAttempt, ResultFields: &NoResultFields}
 	t.Options = u.unpackOptions(r.Bytes())
-	t.submittedHash = base.Hash(r.Uint64())
+	t.stableFieldsHash = base.Hash(r.Uint64())
 	t.SubmittedAt = int64(r.Uint64())
 	t.EligibleAt = t.SubmittedAt + r.Varint()
 	t.ExpiresAt = r.Varint()
@@ -143,39 +143,39 @@ func (u *Unpacker) Unpack(id uint64, head, payload []byte, into *Buffer) *Task {
 	t.SoloCrashes = uint32(r.Uvarint())
 	t.RequestID = r.String("")
 	if n := r.Count(); n == 1 {
-		t.Ended = storage.ended[:]
+		t.Ended = storage.firstEndedAttempt[:]
 	} else if n > 1 {
 		t.Ended = make([]EndedAttempt, n)
 	}
 	for i := range t.Ended {
 		e := &t.Ended[i]
 		e.Fence = r.Uvarint()
-		e.Worker = r.String(u.worker)
-		e.Boot = r.String(u.boot)
+		e.Worker = r.String(u.lastWorker)
+		e.Boot = r.String(u.lastWorkerProcessID)
 		e.Cause = Cause(r.Uvarint())
 		e.Verb = Verb(r.Uvarint())
 		e.Digest = r.Uint64()
 		e.StartedAt = t.SubmittedAt + r.Varint()
 		e.At = e.StartedAt + r.Varint()
 		e.Error = r.String("")
-		u.worker = e.Worker
-		u.boot = e.Boot
+		u.lastWorker = e.Worker
+		u.lastWorkerProcessID = e.Boot
 	}
 	if flags&hasResult != 0 {
 		t.ResultFields = &ResultFields{
 			Result:            CloneBytes(r.Bytes()),
-			ResultContentType: r.String(u.resultType),
+			ResultContentType: r.String(u.lastResultContentType),
 			Error:             r.String(""),
 			Reason:            r.String(""),
 		}
-		u.resultType = t.ResultContentType
+		u.lastResultContentType = t.ResultContentType
 	}
 	switch {
-	case flags&hasFixedLayoutExtras != 0 && into != nil:
-		t.Extras = into.extras.decode(&r)
-	case flags&hasFixedLayoutExtras != 0:
-		t.Extras = new(ordinaryExtras).decode(&r)
-	case flags&hasProtobufExtras != 0:
+	case flags&hasOptionalFieldsInFixedLayout != 0 && into != nil:
+		t.Extras = into.optionalFields.decodeFixedLayout(&r)
+	case flags&hasOptionalFieldsInFixedLayout != 0:
+		t.Extras = new(taskExtrasStorage).decodeFixedLayout(&r)
+	case flags&hasOptionalFieldsInProtobuf != 0:
 		var record fsmpb.TaskRecord
 		if proto.Unmarshal(r.Take(len(r.Rest())), &record) != nil {
 			return nil
@@ -204,14 +204,14 @@ func (u *Unpacker) unpackOptions(b []byte) *Options {
 	if u.lastOptions != nil && bytes.Equal(b, u.lastEncoding) {
 		return u.lastOptions
 	}
-	o := u.cache[string(b)]
+	o := u.optionsByEncoding[string(b)]
 	if o == nil {
 		o = UnpackOptions(b)
 		if u.lastOptions != nil { // most readers read only one task, so the first options are not put into the map
-			if u.cache == nil || len(u.cache) >= maxCachedOptions {
-				u.cache = make(map[string]*Options)
+			if u.optionsByEncoding == nil || len(u.optionsByEncoding) >= maxCachedOptions {
+				u.optionsByEncoding = make(map[string]*Options)
 			}
-			u.cache[string(b)] = o
+			u.optionsByEncoding[string(b)] = o
 		}
 	}
 	u.lastOptions = o

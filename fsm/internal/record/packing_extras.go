@@ -9,13 +9,13 @@ import (
 // Ordinary extras are the optional fields that applications commonly set: keys, labels, a trace, a
 // batch and a deadline. They are packed in a fixed layout, without protobuf.
 
-// ordinaryExtras lets a TaskExtras share one allocation with its labels and its trace.
-type ordinaryExtras struct {
+// taskExtrasStorage lets a TaskExtras share one allocation with its labels and its trace.
+type taskExtrasStorage struct {
 	TaskExtras
-	labels      [2]Label
-	trace       Trace
-	traceParent [32]byte
-	rare        *RareExtras // reused by the next decode
+	labels           [2]Label
+	trace            Trace
+	traceParent      [32]byte
+	reusedRareExtras *RareExtras // reused by the next decode
 }
 
 // fitsFixedLayout reports whether x can be packed without protobuf. That is the case if it has at
@@ -53,9 +53,9 @@ func (x *TaskExtras) appendFixedLayout(w *packed.HeadWriter) {
 	}
 }
 
-// decode reads a TaskExtras that appendFixedLayout has written. It must be the last thing in r's
+// decodeFixedLayout reads a TaskExtras that appendFixedLayout has written. It must be the last thing in r's
 // input.
-func (o *ordinaryExtras) decode(r *packed.HeadReader) *TaskExtras {
+func (o *taskExtrasStorage) decodeFixedLayout(r *packed.HeadReader) *TaskExtras {
 	x := &o.TaskExtras
 	batch := r.Uvarint()
 	untilStart := r.Uvarint() != 0
@@ -75,10 +75,10 @@ func (o *ordinaryExtras) decode(r *packed.HeadReader) *TaskExtras {
 	x.RareExtras = &NoRareExtras
 	key := readString()
 	if key != "" || batch != 0 || untilStart || limit|limitAt != 0 {
-		if o.rare == nil {
-			o.rare = new(RareExtras)
+		if o.reusedRareExtras == nil {
+			o.reusedRareExtras = new(RareExtras)
 		}
-		x.RareExtras = o.rare
+		x.RareExtras = o.reusedRareExtras
 		x.UniqueKey = key
 		x.Batch = batch
 		x.UntilStart = untilStart
@@ -101,7 +101,7 @@ func (o *ordinaryExtras) decode(r *packed.HeadReader) *TaskExtras {
 // PlainExtrasFromSpec returns extras with only the concurrency key, labels and trace of a submitted
 // task.
 func PlainExtrasFromSpec(spec *fsmpb.TaskSpec) *TaskExtras {
-	o := new(ordinaryExtras)
+	o := new(taskExtrasStorage)
 	o.ConcurrencyKey = spec.GetConcurrencyKey()
 	o.RareExtras = &NoRareExtras
 	if n := len(spec.GetLabels()); n > 0 {
@@ -114,7 +114,7 @@ func PlainExtrasFromSpec(spec *fsmpb.TaskSpec) *TaskExtras {
 	return &o.TaskExtras
 }
 
-func (o *ordinaryExtras) allocLabels(n int) []Label {
+func (o *taskExtrasStorage) allocLabels(n int) []Label {
 	if n > len(o.labels) {
 		return make([]Label, n)
 	}

@@ -46,7 +46,7 @@ func stepsFromProto(r *fsmpb.TaskRecord) *Steps {
 	}
 	s := &Steps{
 		Done: make([]Step, 0, len(r.Steps)), Parked: r.Wait != nil || r.Parked,
-		WakeAt: r.WakeAt, Round: r.Round, Handler: handlerFromProto(r.Kept),
+		WakeAt: r.WakeAt, Round: r.Round, Handler: handlerStateFromProto(r.Kept),
 	}
 	for _, d := range r.Steps {
 		s.Add(Step{
@@ -57,14 +57,14 @@ func stepsFromProto(r *fsmpb.TaskRecord) *Steps {
 		})
 	}
 	var open []*Wait
-	for _, w := range openWaitRecords(r) {
+	for _, w := range pendingWaitRecords(r) {
 		open = append(open, waitFromProto(w))
 	}
 	s.AddWaits(open)
 	return s
 }
 
-func openWaitRecords(r *fsmpb.TaskRecord) []*fsmpb.WaitRecord {
+func pendingWaitRecords(r *fsmpb.TaskRecord) []*fsmpb.WaitRecord {
 	if r.Wait == nil {
 		return r.MoreWaits
 	}

@@ -53,8 +53,8 @@ type StepKey struct {
 	Name  string
 }
 
-// hashByte returns one byte of the key's hash, which is the same for all versions of a value.
-func (k StepKey) hashByte() byte {
+// oneByteHash returns one byte of the key's hash, which is the same for all versions of a value.
+func (k StepKey) oneByteHash() byte {
 	if k.Kind == StepValue {
 		k.Index = 0
 	}
@@ -132,29 +132,29 @@ type Steps struct {
 	// history so that they run again.
 	Round uint32
 
-	Handler        HandlerState
-	neededChildren []uint64 // the finished child tasks whose records the history still needs
-	keyHashes      []byte   // StepKey.hashByte of each step in Done, which makes Find fast
-	signalCount    int      // how many steps are signals or their timeouts
-	sizeBytes      int      // the size of the steps and the pending waits, without their blobs
-	runBytes       int      // the part of sizeBytes that the results of StepRun steps take
+	Handler             HandlerState
+	childIDsToRetain    []uint64 // the finished child tasks whose records the history still needs
+	keyHashes           []byte   // StepKey.oneByteHash of each step in Done, which makes Find fast
+	signalCount         int      // how many steps are signals or their timeouts
+	sizeBytes           int      // the size of the steps and the pending waits, without their blobs
+	functionResultBytes int      // the part of sizeBytes that the results of StepRun steps take
 	// earlySignals and earlySignalBytes are the number and size of the signals that arrived before
 	// the workflow waited for them.
 	earlySignals, earlySignalBytes int
 	// the running hash of Done, so that a change of the task need not hash all steps again
-	doneHash  base.Hash
-	openHash  base.Hash // the sum of the hashes of all elements of s.Waits and s.Calls
-	published PublishedUsage
+	historyHash         base.Hash
+	pendingWaitsHash    base.Hash // the sum of the hashes of all elements of s.Waits and s.Calls
+	valueAndAnswerUsage PublishedUsage
 
-	blobs []string // the references to the blobs that the steps own
-	// lastBundle is the Step.Bundle that was last added to blobs. The steps that share such a blob
+	ownedBlobRefs []string // the references to the blobs that the steps own
+	// lastSharedResultBlob is the Step.Bundle that was last added to blobs. The steps that share such a blob
 	// are consecutive, so this is enough to add it only once.
-	lastBundle     string
-	blobBytes      int64 // the size of the blobs that the steps own, except for the results of child tasks
-	childBlobBytes int64 // the size of the blobs that the steps own and that hold results of child tasks
-	// refersToBlobs is set if the handler needs a blob to replay one of the steps. That includes
+	lastSharedResultBlob string
+	blobBytes            int64 // the size of the blobs that the steps own, except for the results of child tasks
+	childBlobBytes       int64 // the size of the blobs that the steps own and that hold results of child tasks
+	// replayNeedsBlobs is set if the handler needs a blob to replay one of the steps. That includes
 	// blobs that belong to a child task.
-	refersToBlobs bool
+	replayNeedsBlobs bool
 }
 
 var emptySteps Steps
@@ -194,14 +194,14 @@ func (s *Steps) HasMoreThanSignals() bool { return len(s.Done) > s.signalCount }
 
 // NeededChildren returns the finished child tasks whose records the history still needs, because they have failed or
 // their results were not copied. The caller must not change the slice.
-func (s *Steps) NeededChildren() []uint64 { return s.neededChildren }
+func (s *Steps) NeededChildren() []uint64 { return s.childIDsToRetain }
 
 // OwnedBlobs returns the references to the large results of the steps. The caller must not change the slice.
-func (s *Steps) OwnedBlobs() []string { return s.blobs }
+func (s *Steps) OwnedBlobs() []string { return s.ownedBlobRefs }
 
 // Find returns the step with this key, or nil.
 func (s *Steps) Find(key StepKey) *Step {
-	want := key.hashByte()
+	want := key.oneByteHash()
 	for i := 0; ; i++ {
 		skipped := bytes.IndexByte(s.keyHashes[i:], want)
 		if skipped < 0 {
@@ -221,33 +221,33 @@ func (s *Steps) Add(step Step) {
 		s.updatePublishedUsage(&step)
 	}
 	s.Done = append(s.Done, step)
-	s.keyHashes = append(s.keyHashes, step.hashByte())
+	s.keyHashes = append(s.keyHashes, step.oneByteHash())
 	s.addSize(&step)
 	s.signalCount += int(base.Bit(step.Kind == StepSignal))
-	s.doneHash = s.doneHash.Word(uint64(step.Kind)).Text(step.Name).Bytes(step.Result).Text(step.ContentType).
+	s.historyHash = s.historyHash.Word(uint64(step.Kind)).Text(step.Name).Bytes(step.Result).Text(step.ContentType).
 		Text(step.Error).Word(uint64(step.At)).Word(step.Fence).Word(step.Task)
 	if step.LastFence != 0 || step.Index != 0 || step.Sender != "" || step.RequestID != "" {
-		s.doneHash = s.doneHash.Word(step.LastFence).Word(uint64(step.Index) | base.Bit(step.Omitted)<<32).Text(step.Sender).
+		s.historyHash = s.historyHash.Word(step.LastFence).Word(uint64(step.Index) | base.Bit(step.Omitted)<<32).Text(step.Sender).
 			Text(step.RequestID)
 	}
 	if step.Blob != "" {
-		s.doneHash = s.doneHash.Text(step.Blob)
-		s.refersToBlobs = s.refersToBlobs || !step.IsPublished()
+		s.historyHash = s.historyHash.Text(step.Blob)
+		s.replayNeedsBlobs = s.replayNeedsBlobs || !step.IsPublished()
 	}
 	if step.Bundle != "" || step.BundleOffset != 0 {
-		s.doneHash = s.doneHash.Text(step.Bundle).Word(uint64(step.BundleOffset))
+		s.historyHash = s.historyHash.Text(step.Bundle).Word(uint64(step.BundleOffset))
 	}
 	s.addBlob(&step)
 	if step.Unreceived {
-		s.doneHash = s.doneHash.Word(1)
+		s.historyHash = s.historyHash.Word(1)
 	}
 	if step.Ordinal != 0 || step.Answered {
-		s.doneHash = s.doneHash.Word(uint64(step.Ordinal)<<2 | base.Bit(step.Answered)<<1)
+		s.historyHash = s.historyHash.Word(uint64(step.Ordinal)<<2 | base.Bit(step.Answered)<<1)
 	}
 	if step.Ends != nil {
-		s.doneHash = s.doneHash.Word(uint64(step.Ends.hash()))
+		s.historyHash = s.historyHash.Word(uint64(step.Ends.hash()))
 		if step.Task != 0 && step.Fence == 0 && (step.Omitted || step.Error != "") {
-			s.neededChildren = append(s.neededChildren, step.Task)
+			s.childIDsToRetain = append(s.childIDsToRetain, step.Task)
 		}
 	}
 }
@@ -256,17 +256,17 @@ func (s *Steps) Add(step Step) {
 func (s *Steps) addBlob(step *Step) {
 	switch {
 	case step.Bundle != "":
-		if step.Bundle != s.lastBundle {
-			s.lastBundle = step.Bundle
-			s.blobs = append(s.blobs, step.Bundle)
+		if step.Bundle != s.lastSharedResultBlob {
+			s.lastSharedResultBlob = step.Bundle
+			s.ownedBlobRefs = append(s.ownedBlobRefs, step.Bundle)
 			s.blobBytes += BlobSize(step.Bundle)
 		}
 	case step.Blob == "" || step.Omitted:
 	case step.Kind == StepCall:
-		s.blobs = append(s.blobs, step.Blob)
+		s.ownedBlobRefs = append(s.ownedBlobRefs, step.Blob)
 		s.childBlobBytes += BlobSize(step.Blob)
 	default:
-		s.blobs = append(s.blobs, step.Blob)
+		s.ownedBlobRefs = append(s.ownedBlobRefs, step.Blob)
 		s.blobBytes += BlobSize(step.Blob)
 	}
 }
@@ -308,10 +308,10 @@ func (s *Steps) InReplayOrder(since uint64) iter.Seq[*Step] {
 	return func(yield func(*Step) bool) {
 		// next tracks the steps that no attempt has recorded, such as signals. All such steps
 		// before this index have been yielded.
-		next := 0
+		nextExternal := 0
 		yieldArrivals := func(end int, seenBy uint64) bool {
-			for ; next < end && (done[next].Fence != 0 || done[next].LastFence < seenBy); next++ {
-				if done[next].Fence == 0 && !yield(&done[next]) {
+			for ; nextExternal < end && (done[nextExternal].Fence != 0 || done[nextExternal].LastFence < seenBy); nextExternal++ {
+				if done[nextExternal].Fence == 0 && !yield(&done[nextExternal]) {
 					return false
 				}
 			}

@@ -26,14 +26,14 @@ func (w *Wait) StartPoint() StartPoint { return StartPoint{w.Fence, w.Since, -1}
 
 // Follows reports whether b is later than the step at index i, in the sense that the handler had
 // already seen that step when it started b's step or child task.
-func (b StartPoint) Follows(s *Steps, i int) bool {
+func (p StartPoint) Follows(s *Steps, i int) bool {
 	switch d := &s.Done[i]; {
 	case d.LastFence != 0:
-		return b.Fence > d.LastFence
-	case b.Position >= 0:
-		return b.Position > i
+		return p.Fence > d.LastFence
+	case p.Position >= 0:
+		return p.Position > i
 	default:
-		return b.At >= d.At
+		return p.At >= d.At
 	}
 }
 

@@ -33,12 +33,12 @@ type PublishedUsage struct {
 
 // Published returns the counts and sizes of the values that the handler has published, and of its
 // answers to signals.
-func (s *Steps) Published() PublishedUsage { return s.published }
+func (s *Steps) Published() PublishedUsage { return s.valueAndAnswerUsage }
 
 // updatePublishedUsage adds a StepValue or StepAnswer to the counters in s.published. Call it
 // before the step is appended to the history.
 func (s *Steps) updatePublishedUsage(step *Step) {
-	p := &s.published
+	p := &s.valueAndAnswerUsage
 	p.Steps++
 	p.Inline += step.Size()
 	p.Large += BlobSize(step.Blob)
@@ -55,14 +55,14 @@ func (s *Steps) updatePublishedUsage(step *Step) {
 	}
 	p.ValueBytes -= replaced.ResultSize()
 	if !replaced.Omitted {
-		p.Outdated += stepBytes + int64(replaced.Size()) + BlobSize(replaced.Blob)
+		p.Outdated += bytesPerRecordedStep + int64(replaced.Size()) + BlobSize(replaced.Blob)
 	}
 }
 
-// versions yields the versions of the value with this name, newest first.
-func (s *Steps) versions(name string) iter.Seq[*Step] {
+// publishedValueVersions yields the versions of the value with this name, newest first.
+func (s *Steps) publishedValueVersions(name string) iter.Seq[*Step] {
 	return func(yield func(*Step) bool) {
-		want := StepKey{Kind: StepValue, Name: name}.hashByte()
+		want := StepKey{Kind: StepValue, Name: name}.oneByteHash()
 		for i := bytes.LastIndexByte(s.keyHashes, want); i >= 0; i = bytes.LastIndexByte(s.keyHashes[:i], want) {
 			if d := &s.Done[i]; d.Kind == StepValue && d.Name == name && !yield(d) {
 				return
@@ -73,7 +73,7 @@ func (s *Steps) versions(name string) iter.Seq[*Step] {
 
 // Value returns the latest value that was published under a name, or nil.
 func (s *Steps) Value(name string) *Step {
-	for d := range s.versions(name) {
+	for d := range s.publishedValueVersions(name) {
 		return d
 	}
 	return nil
@@ -82,7 +82,7 @@ func (s *Steps) Value(name string) *Step {
 // ReplayedValue returns the latest version of the named value whose publication a replay skips (see
 // Step.Ordinal). It returns nil if a replay publishes every version again.
 func (s *Steps) ReplayedValue(name string) *Step {
-	for d := range s.versions(name) {
+	for d := range s.publishedValueVersions(name) {
 		if d.Ordinal > 0 {
 			return d
 		}
@@ -119,7 +119,7 @@ func (t *Task) RewriteSteps(done []Step) {
 // Clients continue to see the old values until the replay. t must be a mutable copy of the stored
 // task.
 func (t *Task) RepublishAfter(isRedone func(*Step) bool) {
-	if t.Steps().published.Names == 0 {
+	if t.Steps().valueAndAnswerUsage.Names == 0 {
 		return
 	}
 	done := t.Steps().Done

@@ -4,7 +4,7 @@ package record
 func (s *Steps) Size() int { return s.sizeBytes }
 
 // RunBytes returns the part of Size that the results of StepRun steps take.
-func (s *Steps) RunBytes() int { return s.runBytes }
+func (s *Steps) RunBytes() int { return s.functionResultBytes }
 
 // EarlySignals returns the number and the size of the signals that arrived before the workflow
 // waited for them. Both are included in Len and Size.
@@ -33,7 +33,7 @@ func (s *Steps) addSize(step *Step) {
 	s.sizeBytes += step.Size()
 	switch {
 	case step.Kind == StepRun:
-		s.runBytes += step.inlineResultSize()
+		s.functionResultBytes += step.inlineResultSize()
 	case step.IsEarlySignal():
 		s.earlySignals++
 		s.earlySignalBytes += step.Size()

@@ -37,8 +37,8 @@ type finalStatus struct {
 
 // Summarizer implements packed.Summarizer for tasks. The zero value is ready for use.
 type Summarizer struct {
-	options  packed.Interner[*Options]
-	statuses packed.Interner[finalStatus]
+	optionsInterner packed.Interner[*Options]
+	statusInterner  packed.Interner[finalStatus]
 }
 
 // Summarize implements packed.Summarizer. Dead tasks and tasks that use RareExtras get no summary.
@@ -51,8 +51,8 @@ func (x *Summarizer) Summarize(t *Task) (s packed.Summary, ok bool) {
 	if size >= MaxSummarizedBytes {
 		return s, false
 	}
-	options := x.options.Acquire(t.Options, maxInternedValues)
-	status := x.statuses.Acquire(finalStatus{t.LastWorker(), t.State, t.Generation, t.Attempts}, maxInternedValues)
+	options := x.optionsInterner.Acquire(t.Options, maxInternedValues)
+	status := x.statusInterner.Acquire(finalStatus{t.LastWorker(), t.State, t.Generation, t.Attempts}, maxInternedValues)
 	binary.LittleEndian.PutUint64(s[:], uint64(t.Hash()))
 	binary.LittleEndian.PutUint16(s[8:], uint16(size))
 	binary.LittleEndian.PutUint16(s[10:], uint16(options))
@@ -71,17 +71,17 @@ func decodeInternedRefs(s *packed.Summary) (options, status uint32) {
 // Release implements packed.Summarizer.
 func (x *Summarizer) Release(s packed.Summary) {
 	options, status := decodeInternedRefs(&s)
-	x.options.Release(options)
-	x.statuses.Release(status)
+	x.optionsInterner.Release(options)
+	x.statusInterner.Release(status)
 }
 
 // Shared returns how many distinct options and final statuses the summaries refer to.
-func (x *Summarizer) Shared() int { return x.options.Len() + x.statuses.Len() }
+func (x *Summarizer) Shared() int { return x.optionsInterner.Len() + x.statusInterner.Len() }
 
 // OptionsOf returns the options of the task that s summarizes.
 func (x *Summarizer) OptionsOf(s packed.Summary) *Options {
 	number, _ := decodeInternedRefs(&s)
-	return x.options.Value(number)
+	return x.optionsInterner.Value(number)
 }
 
 // StandIn builds a placeholder in a buffer for the task that s summarizes, so that the real task
@@ -89,15 +89,15 @@ func (x *Summarizer) OptionsOf(s packed.Summary) *Options {
 // last worker, finish time, hash and RecordBytes.
 func (x *Summarizer) StandIn(id uint64, s packed.Summary, finishedAt int64, into *Buffer) *Task {
 	optionsNumber, statusNumber := decodeInternedRefs(&s)
-	options := x.options.Value(optionsNumber)
-	status := x.statuses.Value(statusNumber)
+	options := x.optionsInterner.Value(optionsNumber)
+	status := x.statusInterner.Value(statusNumber)
 	size := int(binary.LittleEndian.Uint16(s[8:]))
-	into.ended[0] = EndedAttempt{Worker: status.worker}
+	into.firstEndedAttempt[0] = EndedAttempt{Worker: status.worker}
 	t := &into.Task
 	*t = Task{
 		ID: id, Generation: status.generation, State: status.state, Options: options, Attempt: &NoAttempt, ResultFields: &NoResultFields,
-		Payload: zeroPayload[:size-len(options.Kind)], FinishedAt: finishedAt, Attempts: status.attempts, Ended: into.ended[:],
+		Payload: zeroPayload[:size-len(options.Kind)], FinishedAt: finishedAt, Attempts: status.attempts, Ended: into.firstEndedAttempt[:],
 	}
-	t.submittedHash = base.Hash(binary.LittleEndian.Uint64(s[:])) - t.HashChanging()
+	t.stableFieldsHash = base.Hash(binary.LittleEndian.Uint64(s[:])) - t.HashChanging()
 	return t
 }

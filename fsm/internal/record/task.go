@@ -37,7 +37,7 @@ type Task struct {
 
 	Ended []EndedAttempt // oldest first, at most KeepEnded
 
-	submittedHash base.Hash // caches hashStableFields, so that removing a task need not read its payload
+	stableFieldsHash base.Hash // caches hashStableFields, so that removing a task need not read its payload
 }
 
 // Absent is the placeholder for the old version of a new task, and for the new version of a removed
@@ -135,7 +135,7 @@ func (t *Task) Detach() *Task {
 func (t *Task) WithoutPayload() *Task {
 	c := *t
 	c.Payload = nil
-	c.submittedHash = 0
+	c.stableFieldsHash = 0
 	if len(c.Result) > 0 {
 		c.EditResultFields().Result = nil
 	}

@@ -29,7 +29,7 @@ type Wait struct {
 	InputDigest uint64
 }
 
-// hash returns the wait's contribution to Steps.openHash. It is 0 for a wait that started below
+// hash returns the wait's contribution to Steps.pendingWaitsHash. It is 0 for a wait that started below
 // feature level 4, unless Resume is set.
 func (w *Wait) hash() base.Hash {
 	if w.Fence == 0 && !w.Resume {
@@ -83,7 +83,7 @@ func (s *Steps) AddWaits(waits []*Wait) {
 		list := s.waitList(w.Kind)
 		*list = append(*list, w)
 		s.sizeBytes += w.size()
-		s.openHash += w.hash()
+		s.pendingWaitsHash += w.hash()
 	}
 }
 
@@ -97,7 +97,7 @@ func (s *Steps) RemoveWait(w *Wait) {
 		*list = slices.Concat((*list)[:i], (*list)[i+1:])
 	}
 	s.sizeBytes -= w.size()
-	s.openHash -= w.hash()
+	s.pendingWaitsHash -= w.hash()
 }
 
 // FindWait returns the pending wait with this key, or nil.
@@ -133,6 +133,6 @@ func (s *Steps) NextTimer() (next *Wait) {
 func (s *Steps) SetResume(i int, resume bool) {
 	changed := *s.Calls[i]
 	changed.Resume = resume
-	s.openHash += changed.hash() - s.Calls[i].hash()
+	s.pendingWaitsHash += changed.hash() - s.Calls[i].hash()
 	s.Calls[i] = &changed
 }

@@ -5,31 +5,31 @@ import "github.com/taskraft/taskraft/fsm/internal/index"
 // Freeze returns a snapshot, which another goroutine may encode while x changes. The snapshot omits
 // the index of awaited steps.
 func (x *Index) Freeze() *Index {
-	frozen := &Index{kinds: x.kinds.freeze(), workers: x.workers.freeze(), labels: x.labels.Freeze()}
-	for state := range x.states {
-		frozen.states[state] = x.states[state].Freeze()
+	frozen := &Index{idsByKind: x.idsByKind.freeze(), idsByWorker: x.idsByWorker.freeze(), labels: x.labels.Freeze()}
+	for state := range x.idsByState {
+		frozen.idsByState[state] = x.idsByState[state].Freeze()
 	}
 	return frozen
 }
 
 // Encode writes the parts of the index that Freeze copies.
 func (x *Index) Encode(e *index.Encoder) {
-	for state := range x.states {
-		x.states[state].Encode(e)
+	for state := range x.idsByState {
+		x.idsByState[state].Encode(e)
 	}
-	x.kinds.encode(e)
-	x.workers.encode(e)
+	x.idsByKind.encode(e)
+	x.idsByWorker.encode(e)
 	x.labels.Encode(e)
 }
 
 // Decode reads an index that [Index.Encode] has written.
 func Decode(d *index.Decoder) Index {
 	x := NewIndex()
-	for state := range x.states {
-		x.states[state] = index.DecodeIDSet(d)
+	for state := range x.idsByState {
+		x.idsByState[state] = index.DecodeIDSet(d)
 	}
-	x.kinds.decode(d)
-	x.workers.decode(d)
+	x.idsByKind.decode(d)
+	x.idsByWorker.decode(d)
 	x.labels = index.DecodeTermIndex(d)
 	return x
 }
@@ -37,24 +37,24 @@ func Decode(d *index.Decoder) Index {
 // ReplaceWith replaces x with an index that Decode has returned, but preserves x's index of awaited
 // steps.
 func (x *Index) ReplaceWith(decoded *Index) {
-	waits := x.waits
+	waits := x.idsByAwaitedStep
 	*x = *decoded
-	x.waits = waits
+	x.idsByAwaitedStep = waits
 }
 
 func (s *idSets) freeze() idSets {
 	frozen := newIDSets()
-	for key, set := range s.sets { // order-free: each iteration writes a different key
+	for key, set := range s.setByKey { // order-free: each iteration writes a different key
 		if set.Len() > 0 {
-			frozen.sets[key] = new(set.Freeze())
+			frozen.setByKey[key] = new(set.Freeze())
 		}
 	}
 	return frozen
 }
 
 func (s *idSets) encode(e *index.Encoder) {
-	e.Len(len(s.sets))
-	for key, set := range s.sets { // order-free: the decoder reads the sets back into a map
+	e.Len(len(s.setByKey))
+	for key, set := range s.setByKey { // order-free: the decoder reads the sets back into a map
 		e.Text(key)
 		set.Encode(e)
 	}
@@ -63,6 +63,6 @@ func (s *idSets) encode(e *index.Encoder) {
 func (s *idSets) decode(d *index.Decoder) {
 	for range d.Items() {
 		key := d.Text()
-		s.sets[key] = new(index.DecodeIDSet(d))
+		s.setByKey[key] = new(index.DecodeIDSet(d))
 	}
 }

@@ -5,21 +5,21 @@ import "github.com/taskraft/taskraft/fsm/internal/index"
 // idSets maps each non-empty key to a set of ids. Consecutive changes often have the same key, so
 // the most recently used set is cached.
 type idSets struct {
-	sets      map[string]*index.IDSet
+	setByKey  map[string]*index.IDSet
 	cachedKey string
 	cachedSet *index.IDSet // the set of cachedKey, or nil if none is cached
 }
 
-// maxEmptySets is the number of keys up to which sets that become empty are retained for reuse.
-const maxEmptySets = 256
+// maxKeysToRetainEmptySets is the number of keys up to which sets that become empty are retained for reuse.
+const maxKeysToRetainEmptySets = 256
 
-func newIDSets() idSets { return idSets{sets: make(map[string]*index.IDSet)} }
+func newIDSets() idSets { return idSets{setByKey: make(map[string]*index.IDSet)} }
 
 // get returns the set of a key, or nil if the key has none.
 func (s *idSets) get(key string) *index.IDSet {
 	if s.cachedSet == nil || s.cachedKey != key {
 		s.cachedKey = key
-		s.cachedSet = s.sets[key]
+		s.cachedSet = s.setByKey[key]
 	}
 	return s.cachedSet
 }
@@ -31,7 +31,7 @@ func (s *idSets) add(key string, id uint64) {
 	set := s.get(key)
 	if set == nil {
 		set = new(index.IDSet)
-		s.sets[key] = set
+		s.setByKey[key] = set
 		s.cachedSet = set
 	}
 	set.Add(id)
@@ -46,8 +46,8 @@ func (s *idSets) remove(key string, id uint64) {
 		return
 	}
 	set.Remove(id)
-	if set.Len() == 0 && len(s.sets) > maxEmptySets {
-		delete(s.sets, key)
+	if set.Len() == 0 && len(s.setByKey) > maxKeysToRetainEmptySets {
+		delete(s.setByKey, key)
 		s.cachedSet = nil
 	}
 }

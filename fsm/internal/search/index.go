@@ -10,18 +10,18 @@ import (
 // Index has a set of task IDs for each state, kind, worker, label and awaited step. Each queue owns
 // the set of its own tasks, so the methods that add or remove a task take that set as an argument.
 type Index struct {
-	states     [record.Cancelled + 1]index.IDSet
-	kinds      idSets
-	labels     index.TermIndex // the terms are labels, encoded by Label.Append
-	termBuffer []byte          // scratch space for encoding one term
-	workers    idSets          // keyed by the worker that holds a task, or held it last
-	waits      idSets          // keyed by the step that a suspended task waits for
-	emptySet   index.IDSet     // always empty
+	idsByState       [record.Cancelled + 1]index.IDSet
+	idsByKind        idSets
+	labels           index.TermIndex // the terms are labels, encoded by Label.Append
+	termBuffer       []byte          // scratch space for encoding one term
+	idsByWorker      idSets          // keyed by the worker that holds a task, or held it last
+	idsByAwaitedStep idSets          // keyed by the step that a suspended task waits for
+	emptySet         index.IDSet     // always empty
 }
 
 // NewIndex returns an empty index.
 func NewIndex() Index {
-	return Index{kinds: newIDSets(), workers: newIDSets(), waits: newIDSets()}
+	return Index{idsByKind: newIDSets(), idsByWorker: newIDSets(), idsByAwaitedStep: newIDSets()}
 }
 
 // Update reindexes a task that changes from old to t, except for its labels. For a new task, old is
@@ -29,86 +29,86 @@ func NewIndex() Index {
 func (x *Index) Update(queue *index.IDSet, old, t *record.Task) {
 	if old == &record.Absent {
 		x.addQueueAndKind(queue, t.ID, t.Kind)
-		x.states[t.State].Add(t.ID)
+		x.idsByState[t.State].Add(t.ID)
 	} else if old.State != t.State {
-		x.states[old.State].Remove(t.ID)
-		x.states[t.State].Add(t.ID)
+		x.idsByState[old.State].Remove(t.ID)
+		x.idsByState[t.State].Add(t.ID)
 	}
 	if before, after := old.LastWorker(), t.LastWorker(); before != after {
-		x.workers.remove(before, t.ID)
-		x.workers.add(after, t.ID)
+		x.idsByWorker.remove(before, t.ID)
+		x.idsByWorker.add(after, t.ID)
 	}
 	if before, after := old.Steps(), t.Steps(); before != after && (before.Parked || after.Parked) {
 		for _, name := range awaitedNames(before) {
-			x.waits.remove(name, t.ID)
+			x.idsByAwaitedStep.remove(name, t.ID)
 		}
 		for _, name := range awaitedNames(after) {
-			x.waits.add(name, t.ID)
+			x.idsByAwaitedStep.add(name, t.ID)
 		}
 	}
 }
 
 // Remove removes a task from the index, except for its labels.
 func (x *Index) Remove(queue *index.IDSet, t *record.Task) {
-	x.states[t.State].Remove(t.ID)
+	x.idsByState[t.State].Remove(t.ID)
 	x.removeQueueAndKind(queue, t.ID, t.Kind)
-	x.workers.remove(t.LastWorker(), t.ID)
+	x.idsByWorker.remove(t.LastWorker(), t.ID)
 }
 
 // AddStaged indexes a task whose batch has been committed, but whose record has not been created
 // yet. The task counts as Scheduled.
 func (x *Index) AddStaged(queue *index.IDSet, id uint64, kind string) {
-	x.states[record.Scheduled].Add(id)
+	x.idsByState[record.Scheduled].Add(id)
 	x.addQueueAndKind(queue, id, kind)
 }
 
 // RemoveStaged undoes AddStaged.
 func (x *Index) RemoveStaged(queue *index.IDSet, id uint64, kind string) {
-	x.states[record.Scheduled].Remove(id)
+	x.idsByState[record.Scheduled].Remove(id)
 	x.removeQueueAndKind(queue, id, kind)
 }
 
 // InState returns the IDs of the tasks in a state. The caller must not change the set.
-func (x *Index) InState(state record.State) *index.IDSet { return &x.states[state] }
+func (x *Index) InState(state record.State) *index.IDSet { return &x.idsByState[state] }
 
 // HasFinished reports whether a task is in the index, and has finished.
 func (x *Index) HasFinished(id uint64) bool {
-	return x.states[record.Succeeded].Has(id) || x.states[record.Dead].Has(id) || x.states[record.Cancelled].Has(id)
+	return x.idsByState[record.Succeeded].Has(id) || x.idsByState[record.Dead].Has(id) || x.idsByState[record.Cancelled].Has(id)
 }
 
 // IsUnfinished reports whether a task is in the index, and has not finished.
 func (x *Index) IsUnfinished(id uint64) bool {
-	return x.states[record.Running].Has(id) || x.states[record.Scheduled].Has(id) || x.states[record.Ready].Has(id) ||
-		x.states[record.Stopping].Has(id)
+	return x.idsByState[record.Running].Has(id) || x.idsByState[record.Scheduled].Has(id) || x.idsByState[record.Ready].Has(id) ||
+		x.idsByState[record.Stopping].Has(id)
 }
 
 // Contents returns every set under a descriptive name, and the number of tasks with labels. Tests compare them with a
 // rebuilt index.
 func (x *Index) Contents() (sets map[string]*index.IDSet, labelled int) {
 	sets = make(map[string]*index.IDSet)
-	for state := range x.states {
-		sets[record.State(state).String()] = &x.states[state]
+	for state := range x.idsByState {
+		sets[record.State(state).String()] = &x.idsByState[state]
 	}
 	add := func(prefix string, from idSets) {
-		for key, set := range from.sets { // order-free: each iteration writes a different key
+		for key, set := range from.setByKey { // order-free: each iteration writes a different key
 			sets[prefix+key] = set
 		}
 	}
-	add("kind ", x.kinds)
-	add("worker ", x.workers)
-	add("waits for ", x.waits)
+	add("kind ", x.idsByKind)
+	add("worker ", x.idsByWorker)
+	add("waits for ", x.idsByAwaitedStep)
 	return sets, x.labels.Len()
 }
 
 // addQueueAndKind indexes a task by its queue and kind, which no transition changes.
 func (x *Index) addQueueAndKind(queue *index.IDSet, id uint64, kind string) {
 	queue.Add(id)
-	x.kinds.add(kind, id)
+	x.idsByKind.add(kind, id)
 }
 
 func (x *Index) removeQueueAndKind(queue *index.IDSet, id uint64, kind string) {
 	queue.Remove(id)
-	x.kinds.remove(kind, id)
+	x.idsByKind.remove(kind, id)
 }
 
 // maxIndexedChildWaits limits how many of the child tasks that a suspended workflow waits for are

@@ -14,11 +14,11 @@ import (
 // wanted state. A block of 4,096 IDs costs one lookup and 64 word operations per set, so finding a
 // page of results among a million tasks costs little more than reading the tasks on that page.
 type Query struct {
-	index            *Index
-	getTerms         index.TermsFunc
-	required, states []*index.IDSet
-	labels           [][]byte // the required labels, encoded by Label.Append
-	low, high        uint64
+	index                         *Index
+	getTerms                      index.TermsFunc
+	requiredSets, wantedStateSets []*index.IDSet
+	requiredLabels                [][]byte // the required labels, encoded by Label.Append
+	low, high                     uint64
 }
 
 // Query builds a query from a filter. A filter without fields matches all tasks up to lastID. The
@@ -30,27 +30,27 @@ func (x *Index) Query(f *fsmpb.TaskFilter, lastID uint64, getTerms index.TermsFu
 		q.UpTo(f.GetLast())
 	}
 	for _, state := range f.GetStates() {
-		if state < uint32(len(x.states)) {
-			q.states = append(q.states, &x.states[state])
+		if state < uint32(len(x.idsByState)) {
+			q.wantedStateSets = append(q.wantedStateSets, &x.idsByState[state])
 		}
 	}
 	if len(f.GetStates()) == 0 {
 		q.StatesBefore(record.Cancelled + 1)
 	}
 	if f.GetKind() != "" {
-		q.Require(x.kinds.sets[f.GetKind()])
+		q.Require(x.idsByKind.setByKey[f.GetKind()])
 	}
 	for _, label := range f.GetLabels() {
 		if label.GetKey()+label.GetValue() == "" {
 			q.Require(nil)
 		}
-		q.labels = append(q.labels, record.Label{Key: label.GetKey(), Value: label.GetValue()}.Append(nil))
+		q.requiredLabels = append(q.requiredLabels, record.Label{Key: label.GetKey(), Value: label.GetValue()}.Append(nil))
 	}
 	if f.GetWorker() != "" {
-		q.Require(x.workers.sets[f.GetWorker()])
+		q.Require(x.idsByWorker.setByKey[f.GetWorker()])
 	}
 	if f.GetWaitsFor() != "" {
-		q.Require(x.waits.sets[f.GetWaitsFor()])
+		q.Require(x.idsByAwaitedStep.setByKey[f.GetWaitsFor()])
 	}
 	if len(f.GetRuns()) > 0 {
 		ids, _ := index.IDSetFromRuns(f.GetRuns(), lastID) // on error, ids has the runs before the first invalid one
@@ -61,7 +61,7 @@ func (x *Index) Query(f *fsmpb.TaskFilter, lastID uint64, getTerms index.TermsFu
 
 // Require restricts the query to the IDs in a set. If set is nil, nothing matches.
 func (q *Query) Require(set *index.IDSet) {
-	q.required = append(q.required, cmp.Or(set, &q.index.emptySet))
+	q.requiredSets = append(q.requiredSets, cmp.Or(set, &q.index.emptySet))
 }
 
 // From excludes the IDs below first.
@@ -72,21 +72,21 @@ func (q *Query) UpTo(last uint64) { q.high = min(q.high, last) }
 
 // StatesBefore replaces the wanted states with all states whose numbers are below end.
 func (q *Query) StatesBefore(end record.State) {
-	q.states = nil
+	q.wantedStateSets = nil
 	for state := range end {
-		q.states = append(q.states, q.index.InState(state))
+		q.wantedStateSets = append(q.wantedStateSets, q.index.InState(state))
 	}
 }
 
 // candidateBlocks returns the numbers of the blocks that may contain results, in order.
 func (q *Query) candidateBlocks() []uint64 {
 	var out []uint64
-	for i, label := range q.labels {
+	for i, label := range q.requiredLabels {
 		if blocks := q.index.labels.CandidateBlocks(label, q.low>>index.BlockBits, q.high>>index.BlockBits); i == 0 || len(blocks) < len(out) {
 			out = blocks
 		}
 	}
-	if len(q.labels) > 0 {
+	if len(q.requiredLabels) > 0 {
 		return out
 	}
 	addBlocks := func(set *index.IDSet) {
@@ -96,11 +96,11 @@ func (q *Query) candidateBlocks() []uint64 {
 			}
 		}
 	}
-	if len(q.required) > 0 {
-		addBlocks(slices.MinFunc(q.required, func(a, b *index.IDSet) int { return a.Blocks() - b.Blocks() }))
+	if len(q.requiredSets) > 0 {
+		addBlocks(slices.MinFunc(q.requiredSets, func(a, b *index.IDSet) int { return a.Blocks() - b.Blocks() }))
 		return out
 	}
-	for _, set := range q.states {
+	for _, set := range q.wantedStateSets {
 		addBlocks(set)
 	}
 	slices.Sort(out)
@@ -110,14 +110,14 @@ func (q *Query) candidateBlocks() []uint64 {
 // matchBlock returns a bitmap of the matching IDs in the block with this base.
 func (q *Query) matchBlock(base uint64) index.BlockMask {
 	var found, mask index.BlockMask
-	for _, set := range q.states {
+	for _, set := range q.wantedStateSets {
 		if set.Block(base, &mask) {
 			for w := range found {
 				found[w] |= mask[w]
 			}
 		}
 	}
-	for _, set := range q.required {
+	for _, set := range q.requiredSets {
 		if !set.Block(base, &mask) {
 			return index.BlockMask{}
 		}
@@ -135,8 +135,8 @@ func (q *Query) matchBlock(base uint64) index.BlockMask {
 			}
 		}
 	}
-	for i := 0; i < len(q.labels) && found != (index.BlockMask{}); i++ { // labels come last, because matching them reads a task
-		for w, word := range q.index.labels.Block(q.labels[i], base, q.getTerms) {
+	for i := 0; i < len(q.requiredLabels) && found != (index.BlockMask{}); i++ { // labels come last, because matching them reads a task
+		for w, word := range q.index.labels.Block(q.requiredLabels[i], base, q.getTerms) {
 			found[w] &= word
 		}
 	}

@@ -45,7 +45,7 @@ func (t *Table) RemoveIssuer(name string) {
 
 // TokensOfIssuer returns the tokens that are bound to an issuer.
 func (t *Table) TokensOfIssuer(name string) []*Token {
-	return slices.DeleteFunc(slices.Clone(t.sorted), func(v *Token) bool { return v.Issuer != name })
+	return slices.DeleteFunc(slices.Clone(t.sortedTokens), func(v *Token) bool { return v.Issuer != name })
 }
 
 // IsEmailClaim reports whether a claim, written as NAME=VALUE, is about the email address.

@@ -7,10 +7,10 @@ import (
 	"github.com/taskraft/taskraft/fsm/rights"
 )
 
-// numOriginalEmailsKept is how many of a person's earliest email addresses are retained
+// numEarliestEmailAddressesKept is how many of a person's earliest email addresses are retained
 // permanently. Users can often edit their address at the provider, and must not be able to make the
 // token lose the original address.
-const numOriginalEmailsKept = 4
+const numEarliestEmailAddressesKept = 4
 
 // Person is the part of a token that single sign-on maintains. It is immutable.
 type Person struct {
@@ -28,10 +28,10 @@ func (p *Person) hasClaim(claim string) bool {
 }
 
 // AddressesAfter returns the email addresses to store after a login that presented the addresses in
-// login. The first numOriginalEmailsKept stored addresses always stay, and the other addresses in
+// login. The first numEarliestEmailAddressesKept stored addresses always stay, and the other addresses in
 // login follow them.
 func (p *Person) AddressesAfter(login []string) []string {
-	all := slices.Clone(p.Addresses[:min(len(p.Addresses), numOriginalEmailsKept)])
+	all := slices.Clone(p.Addresses[:min(len(p.Addresses), numEarliestEmailAddressesKept)])
 	for _, address := range login {
 		if !slices.Contains(all, address) {
 			all = append(all, address)

@@ -15,29 +15,29 @@ import (
 // Table holds all tokens and issuers at one position of the log. To change it, edit a Clone and
 // then call UpdateNextExpiry. After that the table is immutable, and any goroutine may read it.
 type Table struct {
-	sorted         []*Token // all tokens, sorted by name
-	byNumber       map[uint64]*Token
-	byID           map[[16]byte]*Token
-	bySum          map[[32]byte]*Token
-	byBinding      map[Binding]*Token
-	issuers        []*fsmpb.Issuer // sorted by name
-	tombstones     []*Tombstone    // oldest first, at most MaxTokens
-	tombstoneByID  map[[16]byte]*Tombstone
-	tombstoneBySum map[[32]byte]*Tombstone
-	nextExpiry     int64     // when the first token, secret or tombstone expires, or 0
-	contentHash    base.Hash // the sum of the hashes of all tokens, issuers and tombstones
+	sortedTokens       []*Token // all tokens, sorted by name
+	byNumber           map[uint64]*Token
+	byID               map[[16]byte]*Token
+	byCredentialSHA256 map[[32]byte]*Token
+	byBinding          map[Binding]*Token
+	issuers            []*fsmpb.Issuer // sorted by name
+	tombstones         []*Tombstone    // oldest first, at most MaxTokens
+	tombstoneByID      map[[16]byte]*Tombstone
+	tombstoneBySum     map[[32]byte]*Tombstone
+	nextExpiry         int64     // when the first token, secret or tombstone expires, or 0
+	contentHash        base.Hash // the sum of the hashes of all tokens, issuers and tombstones
 }
 
 // All yields the tokens, sorted by name.
-func (t *Table) All() iter.Seq[*Token] { return slices.Values(t.sorted) }
+func (t *Table) All() iter.Seq[*Token] { return slices.Values(t.sortedTokens) }
 
 // Len returns how many tokens there are.
-func (t *Table) Len() int { return len(t.sorted) }
+func (t *Table) Len() int { return len(t.sortedTokens) }
 
 // Named returns the token with this name, or nil.
 func (t *Table) Named(name string) *Token {
 	if i, ok := t.findToken(name); ok {
-		return t.sorted[i]
+		return t.sortedTokens[i]
 	}
 	return nil
 }
@@ -49,7 +49,7 @@ func (t *Table) Numbered(n uint64) *Token { return t.byNumber[n] }
 func (t *Table) WithID(id [16]byte) *Token { return t.byID[id] }
 
 // WithSum returns the token that has a credential with this SHA-256, or nil.
-func (t *Table) WithSum(sum [32]byte) *Token { return t.bySum[sum] }
+func (t *Table) WithSum(sum [32]byte) *Token { return t.byCredentialSHA256[sum] }
 
 // BoundTo returns the token of an account at an identity provider, or nil.
 func (t *Table) BoundTo(b Binding) *Token { return t.byBinding[b] }
@@ -62,7 +62,7 @@ func (t *Table) ForSubject(issuer, subject string) *Token {
 		return exact
 	}
 	var best *Token
-	for _, v := range t.sorted {
+	for _, v := range t.sortedTokens {
 		if !v.Pattern || v.Issuer != issuer || !wildcard.Match(v.Subject, subject) {
 			continue
 		}
@@ -76,7 +76,7 @@ func (t *Table) ForSubject(issuer, subject string) *Token {
 // findToken returns the index of the named token in t.sorted, or the index at which to insert it,
 // and whether it exists.
 func (t *Table) findToken(name string) (int, bool) {
-	return slices.BinarySearchFunc(t.sorted, name, func(v *Token, name string) int { return cmp.Compare(v.Name, name) })
+	return slices.BinarySearchFunc(t.sortedTokens, name, func(v *Token, name string) int { return cmp.Compare(v.Name, name) })
 }
 
 // UnusedName returns wanted, with a suffix such as "-2" if a token already has that name.
@@ -92,7 +92,7 @@ func (t *Table) UnusedName(wanted string) string {
 // tombstone. Tombstones count so that a late retry of a command cannot recreate a removed token.
 func (t *Table) IsSecretTaken(secrets []Secret, old *Token) bool {
 	return slices.ContainsFunc(secrets, func(s Secret) bool {
-		a, b := t.byID[s.ID], t.bySum[s.Sum]
+		a, b := t.byID[s.ID], t.byCredentialSHA256[s.Sum]
 		return (a != nil && a != old) || (b != nil && b != old) || t.tombstoneByID[s.ID] != nil || t.tombstoneBySum[s.Sum] != nil
 	})
 }
@@ -100,8 +100,8 @@ func (t *Table) IsSecretTaken(secrets []Secret, old *Token) bool {
 // Clone returns a copy that may be changed until it is shared with other goroutines.
 func (t *Table) Clone() *Table {
 	return &Table{
-		sorted: slices.Clone(t.sorted), tombstones: slices.Clone(t.tombstones), contentHash: t.contentHash,
-		byNumber: cloneMap(t.byNumber), byID: cloneMap(t.byID), bySum: cloneMap(t.bySum),
+		sortedTokens: slices.Clone(t.sortedTokens), tombstones: slices.Clone(t.tombstones), contentHash: t.contentHash,
+		byNumber: cloneMap(t.byNumber), byID: cloneMap(t.byID), byCredentialSHA256: cloneMap(t.byCredentialSHA256),
 		tombstoneByID: cloneMap(t.tombstoneByID), tombstoneBySum: cloneMap(t.tombstoneBySum),
 		byBinding: cloneMap(t.byBinding), issuers: slices.Clone(t.issuers),
 	}
@@ -119,14 +119,14 @@ func cloneMap[K comparable, V any](m map[K]V) map[K]V {
 func (t *Table) Put(v *Token) {
 	t.Remove(v.Name)
 	i, _ := t.findToken(v.Name)
-	t.sorted = slices.Insert(t.sorted, i, v)
+	t.sortedTokens = slices.Insert(t.sortedTokens, i, v)
 	t.byNumber[v.Number] = v
 	if v.Issuer != "" {
 		t.byBinding[v.Binding] = v
 	}
 	for _, s := range v.Secrets {
 		t.byID[s.ID] = v
-		t.bySum[s.Sum] = v
+		t.byCredentialSHA256[s.Sum] = v
 	}
 	t.contentHash += v.hash()
 }
@@ -137,13 +137,13 @@ func (t *Table) Remove(name string) {
 	if !ok {
 		return
 	}
-	old := t.sorted[i]
-	t.sorted = slices.Delete(t.sorted, i, i+1)
+	old := t.sortedTokens[i]
+	t.sortedTokens = slices.Delete(t.sortedTokens, i, i+1)
 	delete(t.byNumber, old.Number)
 	delete(t.byBinding, old.Binding)
 	for _, s := range old.Secrets {
 		delete(t.byID, s.ID)
-		delete(t.bySum, s.Sum)
+		delete(t.byCredentialSHA256, s.Sum)
 	}
 	t.contentHash -= old.hash()
 }
@@ -152,7 +152,7 @@ func (t *Table) Remove(name string) {
 func (t *Table) UpdateNextExpiry() {
 	t.nextExpiry = 0
 	consider := func(at int64) { t.nextExpiry = base.Earliest(t.nextExpiry, at) }
-	for _, v := range t.sorted {
+	for _, v := range t.sortedTokens {
 		consider(v.Expires)
 		if v.Person != nil {
 			consider(v.Person.KeepUntil)

@@ -103,7 +103,7 @@ func expiryText(now time.Time, t *taskraftv1.Token) string {
 }
 
 // oldKeyNote returns a note for a token with a secret that depends on a cluster key other than
-// inUse, and will stop working when that key is rotated out. It returns "" for other tokens. A
+// groups, and will stop working when that key is rotated out. It returns "" for other tokens. A
 // token lists one key for each of its secrets, with the newest last.
 func oldKeyNote(inUse string, t *taskraftv1.Token) string {
 	keys := t.GetClusterKeys()
