@@ -30,11 +30,13 @@ type (
 	ResultFields = record.ResultFields
 	// EndedAttempt is an entry in a task's history of attempts.
 	EndedAttempt = record.EndedAttempt
-	// Superseded is a result that was rejected because its fence had expired.
+	// Superseded is a result that was rejected because the worker reported it with an expired
+	// fencing token.
 	Superseded = record.Superseded
 	// TaskExtras holds the fields that most tasks do not use.
 	TaskExtras = record.TaskExtras
-	// RareExtras holds the extras that link a task to other tasks, or that have indexes of their own.
+	// RareExtras holds the least used of a task's optional fields: those that link it to other
+	// tasks, or that have their own indexes.
 	RareExtras = record.RareExtras
 	// Parent is a dependency of a task.
 	Parent = record.Parent

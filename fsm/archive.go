@@ -44,10 +44,11 @@ func SeriesOf(t *Task) Series {
 
 // Archive is the replicated metadata of the archive.
 type Archive struct {
-	Retain   int64               // how long a task is retained after it finishes; 0 disables the archive
-	Counts   [SeriesCount]uint64 // the number of the newest record in each series
-	Erased   uint64              // the total number of erasures so far
-	Erasures []*fsmpb.Erasure    // the latest erasures, oldest first; must not be modified
+	Retain int64 // how long a task is retained after it finishes; 0 disables the archive
+	// Counts holds the number of the newest record in each Series. Records are numbered from 1.
+	Counts   [SeriesCount]uint64
+	Erased   uint64           // the total number of erasures so far
+	Erasures []*fsmpb.Erasure // the latest erasures, oldest first; must not be modified
 
 	// These fields are set by a restore. They hold the id of the cluster that was backed up, the
 	// index of its last entry, and its Counts at that entry.
@@ -86,7 +87,9 @@ func (m *Machine) ArchiveFor() int64 { return m.archive.Retain }
 // ArchivesSuccessOf reports whether a task with the queue and options of t would, after succeeding,
 // be archived for the archive's full retention period.
 func (m *Machine) ArchivesSuccessOf(t *Task) bool {
-	q := m.queueStates[t.Queue] // a missing queue had no settings, or it would not have been removed
+	// A queue is removed as unused only if it has no settings, so the defaults apply to a queue
+	// that no longer exists.
+	q := m.queueStates[t.Queue]
 	return q == nil || (m.archive.Retain > 0 && q.policy().archivePeriod(t.Options, finishedSucceeded) == m.archive.Retain)
 }
 

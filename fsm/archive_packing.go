@@ -5,8 +5,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// The archive stores a task in the same form as packed blocks do: as a head, which encodes its
-// fields, and a separate payload.
+// The archive stores a task in two parts: the payload, and an encoding of the other fields, which
+// is called the head. The state machine's own task store uses the same format.
 
 // Packer encodes a finished task for the archive. It writes only the task's head, which consists of
 // all fields except the id and the payload. The zero value is ready to use.
@@ -23,8 +23,8 @@ func (p *Packer) AppendHead(b []byte, t *Task) []byte {
 	return b
 }
 
-// Unpacker rebuilds a task from its id, its payload, and the other fields that a Packer has encoded
-// (the head). The zero value is ready to use.
+// Unpacker decodes an archived task. It takes the task's id, its payload, and the encoding of its
+// other fields that Packer.AppendHead has written. The zero value is ready to use.
 type Unpacker struct {
 	r      record.Unpacker
 	buffer record.Buffer

@@ -49,13 +49,14 @@ func (p *ValuePart) Read() ([]byte, error) {
 	return data, nil
 }
 
-// archivedBlobRefIndex lists the archived tasks whose blobs are still in the replicated state.
+// archivedBlobRefIndex lists the references from archived tasks to blobs that are still in the
+// replicated state.
 type archivedBlobRefIndex struct {
 	byBlob ordered.Map[string, *fsmpb.ValueOwner] // keyed by blob reference and then task id; the values are immutable
 	byTask ordered.Map[string, *fsmpb.ValueOwner] // the same owners, keyed by task id and then blob reference
 
-	// pendingParts holds the blob parts that the current command has passed to the archive. They
-	// get their record numbers when the command ends.
+	// pendingParts holds the byte ranges of blobs that the current command has passed to the
+	// archive. Each range gets its archive record number when the command ends.
 	pendingParts []ValuePart
 }
 
@@ -104,9 +105,8 @@ func (x *archivedBlobRefIndex) applyErasure(e *fsmpb.Erasure) {
 	}
 }
 
-// addArchivedBlobRefs records that the archived task t refers to each of its blobs, so that those blobs
-// are archived too when they leave the replicated state. Call it when t is archived with its
-// payload.
+// addArchivedBlobRefs records that the archived task t refers to its blobs. Those blobs are then
+// archived too, when they leave the replicated state. Call it when t is archived with its payload.
 func (m *Machine) addArchivedBlobRefs(t *Task, archiveLimit int64) {
 	if t.Extras.IsPlain() || !m.atLevel(feature.ArchivedValues) {
 		return
@@ -116,8 +116,9 @@ func (m *Machine) addArchivedBlobRefs(t *Task, archiveLimit int64) {
 	}
 }
 
-// archiveBlob splits a blob into parts for the archive, if archived tasks have owned it. The parts
-// refer to the blob's chunks, which are not read.
+// archiveBlob queues a blob for the archive, split into fixed-size parts. It does nothing unless an
+// archived task refers to the blob. It reads no data, because each part only points to the blob's
+// chunks.
 func (x *blobTable) archiveBlob(ref string) {
 	owners := x.refsFromArchivedTasks.removePrefix(x.refsFromArchivedTasks.byBlob, ref+" ")
 	if len(owners) == 0 {
@@ -133,10 +134,12 @@ func (x *blobTable) archiveBlob(ref string) {
 	}
 }
 
-// emitArchivedBlobParts gives record numbers to the blob parts that wait to be archived, and appends them
-// to a.Values. Before that, it archives further blobs until archivedBlobRefIndex has at most
-// maxArchivedBlobRefs entries. It runs after each command, so that if the next command deletes a queue's
-// archived tasks, the deletion includes these parts.
+// emitArchivedBlobParts appends the blob parts that are queued for the archive to a.Values, and
+// gives each part its archive record number. If there are more than maxArchivedBlobRefs references
+// from archived tasks to blobs, it first queues further blobs to get within that limit.
+//
+// It runs after each command. If the next command deletes a queue's archived tasks, the deletion
+// therefore covers these parts too.
 func (m *Machine) emitArchivedBlobParts(a *Applied) {
 	x := &m.blobs.refsFromArchivedTasks
 	for x.byTask.Len() > maxArchivedBlobRefs {

@@ -7,9 +7,8 @@ import (
 )
 
 // A batch is a set of tasks that are submitted together, with counters of their progress. Its tasks
-// have the consecutive ids first … first+total−1. A small batch arrives in a single Submit. A
-// larger batch is staged in chunks (batch_stage.go), which stay invisible until one commit creates
-// all of its tasks.
+// have consecutive ids. A small batch arrives in a single Submit. A larger batch is staged in
+// chunks (batch_stage.go), which stay invisible until one commit creates all of its tasks.
 
 // Batch is a copy of a batch's settings and progress.
 type Batch struct {
@@ -35,9 +34,9 @@ type Batch struct {
 	FollowUp, OnSuccess []*fsmpb.TaskSpec // immutable; nil once they are submitted
 }
 
-// batchRecord is the replicated state of a batch. It may be modified in place during the epoch that
-// created it (see batchTable.edit). Its slices may be replaced or appended to, but their elements
-// must not change.
+// batchRecord is the replicated state of a batch. It is copy-on-write: it may be modified in place
+// only if no snapshot has been taken since it was created (see batchTable.edit). Its slices may be
+// replaced or appended to, but their elements must not change.
 type batchRecord struct {
 	snapshotEpoch uint64
 	id            uint64
@@ -60,8 +59,9 @@ type batchRecord struct {
 	followUp  []*fsmpb.TaskSpec // nil once they are submitted
 	onSuccess []*fsmpb.TaskSpec
 
-	// pinsInputs is set if the batch protects from retention the finished tasks whose results its
-	// own tasks and follow-ups need. Batches opened at feature level 4 or later do so.
+	// pinsInputs is set if the batch keeps retention from removing its inputs. The inputs are the
+	// finished tasks whose results the batch's tasks and follow-ups need. It is set for batches
+	// that were opened at feature level 4 or later.
 	pinsInputs bool
 
 	// resultRetentionPeriod is how long the batch protects the records of its tasks from retention after it
@@ -106,11 +106,11 @@ type batchState struct {
 	// retentionProtection is how strongly the batch currently protects the records of its tasks from retention.
 	retentionProtection pinStrength
 
-	// evictableAt is the time under which batchTable.evictionCandidates lists the batch, or 0 if it is not
-	// listed.
+	// evictableAt is the batch's key in batchTable.evictionCandidates, or 0 if it is not listed
+	// there.
 	evictableAt int64
-	// releaseResultsAt is the time under which batchTable.byResultReleaseTime lists the batch, or 0 if it is not
-	// listed.
+	// releaseResultsAt is the batch's key in batchTable.byResultReleaseTime, or 0 if it is not
+	// listed there.
 	releaseResultsAt int64
 }
 
@@ -146,9 +146,10 @@ func (b *batchState) toBatch() *Batch {
 // batchDueAt returns the time at which a tick must drop a batch, or 0 for never.
 //
 // An open batch is dropped after KeepStaging without a new chunk. A finished batch is dropped after
-// KeepBatch, but not before its results are due, nor while one of its tasks can be retried (S34).
-// If such a retry could still trigger the OnSuccess callbacks, the result is 0, so that the batch
-// is not even evicted for a new batch.
+// KeepBatch, or after the period for which it keeps its results, if that is longer. It also stays
+// while one of its tasks can be retried, so that a late retry has the same effect as an early one
+// (S34). If such a retry could still trigger the OnSuccess callbacks, the result is 0, so that the
+// batch is not even evicted for a new batch.
 func (m *Machine) batchDueAt(b *batchState) int64 {
 	switch r := b.rec; {
 	case r.committedAt == 0:
@@ -215,8 +216,8 @@ func (m *Machine) reindexBatch(b *batchState) {
 }
 
 // admitBatch checks whether another batch fits within MaxBatches. At the limit, it evicts the
-// finished batch that is due first. From level 6 on, only evictable batches count toward the limit.
-// The others are bounded by the leader's memory, like their tasks.
+// finished batch that would expire soonest. From feature level 6 on, only batches that can be
+// evicted count towards the limit. The others are bounded by the leader's memory, like their tasks.
 func (m *Machine) admitBatch(spec *fsmpb.BatchSpec) Outcome {
 	counted := m.batches.records.Len()
 	if m.atLevel(feature.FairLimits) {
@@ -278,8 +279,8 @@ func (m *Machine) finishBatch(b *batchState, q *queueState) {
 	}
 	m.emit(Event{Kind: BatchFinished, Batch: rec.id})
 	m.submitFollowUps(q, &taskOrigin{predecessorBatch: rec, creatorToken: rec.creator}, specs)
-	// Reindexing may expose the batch's tasks to retention, so it must wait until the follow-ups
-	// protect them.
+	// reindexBatch may allow retention to remove the batch's tasks. It must therefore run after the
+	// follow-ups are submitted, because they protect the tasks that they need.
 	m.reindexBatch(b)
 }
 

@@ -6,10 +6,13 @@ import (
 )
 
 // A batch can keep its results for the client that collects them. It then protects the records of
-// its tasks from every retention limit (see pinWhileUnfinished in task_inputs.go). The protection lasts while
-// the batch is unfinished and for resultRetentionPeriod afterwards, unless the client releases the results
-// sooner. If a retry reopens a finished batch, the remaining records are protected again. If the
-// batch was still unfinished, a retry leaves released results unprotected.
+// its tasks from every retention limit (see task_inputs.go). The protection lasts while the batch
+// is unfinished and for resultRetentionPeriod afterwards, unless the client releases the results
+// sooner.
+//
+// Retrying a task of a finished batch reopens the batch, and protects the remaining records again.
+// Retrying a task of an unfinished batch does not: results that the client has released stay
+// unprotected.
 
 func (r *batchRecord) holdsResults() bool { return r.resultRetentionPeriod > 0 && !r.resultsReleased }
 

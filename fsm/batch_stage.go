@@ -86,8 +86,9 @@ func (m *Machine) stageBatch(c *fsmpb.StageBatch) Result {
 	r.Count = b.rec.taskCount
 	switch {
 	case b.rec.committedAt != 0:
-		// The batch is already committed. The chunk needs no check here, because the repeated
-		// commit compares the digest of the entire batch.
+		// The batch is already committed, so the client is repeating its upload. The chunk needs no
+		// check here, because the client's final CommitBatch is checked against the digest of the
+		// entire batch.
 		r.Outcome = Duplicate
 	case c.GetOffset() != b.rec.taskCount:
 		r.Outcome = b.checkRepeatedChunk(c)
@@ -233,8 +234,9 @@ func (m *Machine) createNextBatchTask(b *batchState) {
 	id := rec.firstTaskID + rec.createdCount
 	rec.createdCount++
 	if rec.createdCount == ch.endOffset() {
-		// Snapshots share the backing array, so it cannot be cleared. Even an empty slice of it
-		// would keep all of its chunks alive.
+		// The finished chunk cannot be cleared from the backing array, because snapshots share that
+		// array. Drop the slice once it is empty, because even an empty slice would keep all chunks
+		// in the array alive.
 		rec.chunks = rec.chunks[1:]
 		if len(rec.chunks) == 0 {
 			rec.chunks = nil
@@ -289,7 +291,9 @@ func (m *Machine) countDeferredTask(id uint64, spec *fsmpb.TaskSpec, sign int64)
 		m.searchIndex.AddStaged(&q.taskIDs, id, spec.GetKind())
 		m.searchIndex.AddLabels(id, record.LabelsFromProto(spec.GetLabels()), m.labelTerms)
 	} else {
-		m.searchIndex.RemoveStaged(&q.taskIDs, id, spec.GetKind()) // the labels stay indexed for the task's record
+		// The task's labels stay in the search index, because the caller creates the task's record
+		// next.
+		m.searchIndex.RemoveStaged(&q.taskIDs, id, spec.GetKind())
 	}
 	if q.ordering != Unordered && specFollowsKeyOrder(spec) {
 		q.indexDeferred(id, spec.GetConcurrencyKey(), sign > 0)
@@ -298,9 +302,10 @@ func (m *Machine) countDeferredTask(id uint64, spec *fsmpb.TaskSpec, sign int64)
 	q.liveBytes += sign * (int64(len(spec.GetPayload())) + record.InputBlobBytes(record.BlobsFromSpec(spec)))
 }
 
-// countChunk adds a chunk to the counters if sign is 1, and removes it if sign is -1. It counts the
-// chunk's size, and its references to blobs, queues and parent tasks, which must not be deleted
-// while the chunk exists.
+// countChunk accounts for a staged chunk that is added (sign 1) or removed (sign -1). It updates
+// the total size of the staged tasks. It also updates the reference counts of the blobs, queues and
+// parent tasks that the chunk's tasks name, because those must not be deleted while the chunk
+// exists.
 func (m *Machine) countChunk(b *batchState, c *batchChunk, sign int) {
 	m.batches.countStaged(b, c, int64(sign))
 	for name, n := range c.consecutiveTasksPerQueue() {

@@ -12,16 +12,18 @@ type batchTable struct {
 	lastID        uint64                            // the latest ID that was issued
 	snapshotEpoch uint64                            // incremented by each snapshot; a record of an earlier epoch is copied before it is modified
 
-	// Indexes.
+	// The remaining fields are indexes, which are derived from the records.
 	states     map[uint64]*batchState     // by ID
 	byRequest  map[batchRequestKey]uint64 // idempotency key → batch
 	byDropTime dueIndex                   // ordered by the time at which a batch is dropped
-	// evictionCandidates is like due, but lists only committed batches. They can be dropped early to make
-	// room for a new batch.
+	// evictionCandidates orders the committed batches by the time at which they are dropped. They
+	// can be dropped early to make room for a new batch.
 	evictionCandidates  dueIndex
-	byResultReleaseTime dueIndex                         // ordered by the time at which a batch releases its results
-	batchesWithWork     ordered.Map[uint64, *batchState] // the batches whose tasks ticks still have to create or cancel
-	totalStagedSize     stagedSize                       // the total over all batches
+	byResultReleaseTime dueIndex // ordered by the time at which a batch releases its results
+	// batchesWithWork holds the batches that have tasks left to create or cancel. Ticks do that
+	// work.
+	batchesWithWork ordered.Map[uint64, *batchState]
+	totalStagedSize stagedSize // the total over all batches
 
 	stagedByQueue   map[string]int64 // staged bytes by queue; see chunkQueue
 	stagedByCreator map[uint64]int64 // staged bytes by token number

@@ -12,9 +12,10 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// A blob is a large value that tasks identify by a reference. It exists while it has an owner or an
-// unexpired deadline (S49). The comment of fsmpb.OpenBlob states the rules. blob_upload.go creates
-// blobs, task_blobs.go attaches them to tasks, and blob_share.go charges them to queues.
+// A blob is a large value that tasks identify by a reference. It exists while a task or an attempt
+// owns it, or until its deadline, so that no reference ever lacks its blob (S49). The comment of
+// fsmpb.OpenBlob states the rules. blob_upload.go creates blobs, task_blobs.go attaches them to
+// tasks, and blob_share.go charges them to queues.
 
 // blobTable holds the blobs and the uploads in progress.
 type blobTable struct {
@@ -25,7 +26,7 @@ type blobTable struct {
 	configuredLimitBytes  uint64 // the limit on the total size of all blobs, in bytes; 0 means DefaultBlobBytes
 	rejectedUploads       uint64 // how many uploads the limit has rejected
 
-	// Indexes.
+	// The following fields are indexes, which are derived from the blob and task records.
 	recordsHash           base.Hash // the sum of the hashes of all records
 	usedBytes             int64     // bytes that count towards the limit
 	byRef                 map[string]*fsmpb.BlobRecord

@@ -7,10 +7,11 @@ import (
 )
 
 // When a queue runs out of space for blobs, finished tasks that own blobs are evicted before their
-// retention expires, starting with the queue that uses the most space. No task is evicted from a
-// queue that uses less space than the queue that has run out (S52). Archiving the task is no
-// substitute, because the archive may be full and drop its blobs. Dead letters, and the tasks that
-// they need for a retry, are never evicted.
+// retention expires. Eviction starts with the queue that uses the most space. Dead letters, and the
+// tasks that they need for a retry, are never evicted.
+//
+// A queue never evicts the tasks of a queue that uses less space than itself (S52). That holds even
+// for tasks that would be archived, because a full archive may drop their blobs.
 
 // blobEvictionKey returns the sort key of a finished task among the tasks that can be evicted to
 // free their blobs. ok is false if the task is not a candidate for eviction. A child task or a
@@ -123,9 +124,9 @@ func (m *Machine) firstEvictionVictim(lists *evictionLists, victimFor func(liste
 	return nil
 }
 
-// evictionVictimFor returns the task to evict in order to free the blobs of the candidate with the
-// given id. That is the candidate itself, or a cancelled workflow that retains it. It returns nil
-// if a retry still needs the candidate.
+// evictionVictimFor returns the task that must be evicted to free the blobs of the finished task
+// with the given id. That is either the task itself, or a cancelled workflow for which the task is
+// retained. It returns nil if a retry still needs the task.
 func (m *Machine) evictionVictimFor(id uint64) *Task {
 	t := m.retainingTask(id)
 	if t != nil && (m.recordClassOf(t) == ordinaryRecord || m.isKeptForCancelledBatch(t)) {
@@ -134,10 +135,12 @@ func (m *Machine) evictionVictimFor(id uint64) *Task {
 	return nil
 }
 
-// retainingTask returns the task that keeps the record with the given id in the state. A child task
-// is retained for a retry of the workflow that started it, and that workflow may be such a child
-// too. retainingTask follows this chain upwards and returns its last task, which is the given task
-// if no workflow retains it. It returns nil if a workflow in the chain is not cancelled.
+// retainingTask returns the topmost workflow for whose retry the task with the given id is
+// retained. A finished child task can be retained for a retry of the workflow that started it. That
+// workflow can in turn be a child that is retained in the same way.
+//
+// It returns the task itself if no workflow retains it. It returns nil if one of the retaining
+// workflows is not cancelled.
 func (m *Machine) retainingTask(id uint64) *Task {
 	t, _ := m.tasks.Get(id)
 	for m.recordClassOf(t) == keptForRetry && t.IsChild() {

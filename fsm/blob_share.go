@@ -10,9 +10,11 @@ import (
 )
 
 // A blob is charged once to each queue whose tasks refer to it. While no task refers to it, it is
-// charged to the queue that it was uploaded for. From feature level 6 on, each queue may use only
-// its share of blob storage, so that no queue takes all the space from another (S52). The share is
-// the cluster's limit minus four fifths of the other queues' usage.
+// charged to the queue that it was uploaded for.
+//
+// From feature level 6 on, each queue may use only part of the blob storage, called its share. This
+// guarantees that no queue takes all the space from another (S52). The share is the cluster's limit
+// minus four fifths of the other queues' usage.
 //
 // A single queue can therefore use the entire limit, and still leaves a fifth of it to the next
 // queue, which leaves a fifth of that to a third queue. The total stays below 1.25 times the limit.
@@ -100,8 +102,8 @@ func (x *blobTable) limitBytes() int64 {
 	return int64(min(cmp.Or(x.configuredLimitBytes, DefaultBlobBytes), 1<<62))
 }
 
-// shareBytes returns a queue's share of blob storage: the total size of its blobs above which the
-// uploads of producers are rejected. The result can be negative.
+// shareBytes returns how many bytes of blob storage a queue may use, given what the other queues
+// use. Uploads by producers are rejected above that size. The result can be negative.
 func (x *blobTable) shareBytes(queue string) int64 {
 	limit := x.limitBytes()
 	others := x.usedBytes - x.accounts.chargedBytes(queue)

@@ -20,7 +20,8 @@ func (x *blobTable) snapshot(meta *fsmpb.Meta) blobSnapshot {
 	return blobSnapshot{ordered.Copy(x.records), x.chunks.Copy()}
 }
 
-// write writes the blobs without their chunks, whose form depends on the kind of snapshot.
+// write writes the records of the blobs. It omits their chunks, because local and full snapshots
+// store chunks differently.
 func (s *blobSnapshot) write(b *snapshotWriter) {
 	s.records.Scan(func(_ uint64, r *fsmpb.BlobRecord) bool {
 		return b.writeRecord(blobKind, &fsmpb.Record{Kind: &fsmpb.Record_Blob{Blob: r}})

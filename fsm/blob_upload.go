@@ -55,8 +55,8 @@ func (m *Machine) openBlob(c *fsmpb.OpenBlob) Result {
 }
 
 // admitBlob evicts finished tasks to free space for an upload, and reports whether the upload may
-// start. From level 6 on, the output of a running attempt is accepted work, so it is never rejected
-// (S51). Its queue starts fewer tasks instead.
+// start. From feature level 6 on, it never rejects an upload by a running attempt, because a lack
+// of space must not fail an attempt (S51). The attempt's queue starts fewer tasks instead.
 func (m *Machine) admitBlob(queue string, bytes int64, fromAttempt bool) bool {
 	switch {
 	case !m.atLevel(feature.Shares):

@@ -6,12 +6,14 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
-// A broadcast is a task that every matching worker runs. The broadcast itself is never assigned.
-// When it is due, it opens: it becomes RUNNING without a session, and gets one target for each
-// worker in its audience.
+// A broadcast is a task that every matching worker runs. The broadcast itself is never assigned to
+// a worker. When it is due, it opens, which means that it becomes RUNNING without a session. The
+// workers that match at that moment are its audience.
 //
-// A target is a separate task that is bound to its worker and has the broadcast's options. Like any
-// task, it has attempts and fences, and can be retried, cancelled or lost (broadcast_target.go).
+// The broadcast creates one task for each worker in its audience. Such a task is called a target.
+// It is bound to its worker and has the broadcast's options. Like any task, it has attempts and
+// fencing tokens, and can be retried, cancelled or lost (broadcast_target.go).
+//
 // This file derives the outcome of the broadcast from the outcomes of its targets.
 
 // hasEnoughAcks reports whether the required number of targets has acknowledged, which by default
@@ -87,16 +89,17 @@ func (m *Machine) advanceBroadcast(id uint64) {
 			m.extendTargetDeadline(q, t, b.Until)
 		}
 		if _, active := m.broadcasts.broadcastsWithWork.Get(id); !active {
-			// The change to this target task has finished the broadcast, so retention may already
-			// have removed the broadcast's record.
+			// Changing this per-worker task has finished the broadcast. Stop here, because
+			// retention may already have removed the broadcast's record.
 			return
 		}
 	}
 	m.saveActionProgress(q, id, position, int(position) == len(targets))
 }
 
-// saveActionProgress stores how many targets the broadcast's pending action has processed, or
-// clears the action if it is done. This may finish the broadcast.
+// saveActionProgress records how far the cancellation or retry of a broadcast has got. position is
+// the number of the broadcast's per-worker tasks that have been processed. If done is set, the
+// operation is cleared instead. Either change may finish the broadcast.
 func (m *Machine) saveActionProgress(q *queueState, id uint64, position uint32, done bool) {
 	old, _ := m.tasks.Get(id)
 	t := *old
@@ -120,9 +123,10 @@ func (m *Machine) onTargetFinished(q *queueState, target *Task) {
 	m.decideBroadcast(q, old, &t)
 }
 
-// decideBroadcast stores the updated broadcast t, and finishes it if its targets determine the
-// outcome. It becomes SUCCEEDED as soon as enough targets have acknowledged. It becomes DEAD only
-// once all targets have finished without that, because a failed target may be retried until then.
+// decideBroadcast stores the updated broadcast t, and finishes it if its per-worker tasks determine
+// the outcome. The broadcast becomes SUCCEEDED as soon as enough of those tasks have succeeded. If
+// too few succeed, it becomes DEAD only after all of them have finished, because a failed task may
+// be retried until then.
 func (m *Machine) decideBroadcast(q *queueState, old, t *Task) {
 	m.put(q, old, t)
 	switch b := t.Broadcast(); {
@@ -159,8 +163,8 @@ func (m *Machine) finishBroadcast(q *queueState, old *Task, s State, cause Cause
 	if s == Dead {
 		t.EditResultFields().Error = deadBroadcastError(b, reason)
 	}
-	// Only a broadcast that has succeeded goes on to create tasks for the matching workers that
-	// have none yet.
+	// Some matching workers may still lack their tasks. A broadcast that has succeeded continues to
+	// create those tasks, but any other finished broadcast stops.
 	if s != Succeeded {
 		b.Audience = nil
 		b.Action = ActionNone

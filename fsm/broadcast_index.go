@@ -9,10 +9,14 @@ import (
 // broadcastIndex indexes broadcasts and their targets. It is derived from the tasks, so it is not
 // part of snapshots or of the state hash.
 type broadcastIndex struct {
-	targetsByBroadcast map[uint64]*targetList        // by broadcast
-	readyTargets       map[string]*index.Sorted      // worker → its Ready targets
-	broadcastsWithWork ordered.Map[uint64, struct{}] // the broadcasts whose targets ticks still have to create or change
-	openToNewWorkers   index.Sorted                  // the broadcasts that accept late joiners, by deadline
+	targetsByBroadcast map[uint64]*targetList
+	readyTargets       map[string]*index.Sorted // worker → its Ready targets
+	// broadcastsWithWork holds the ids of the broadcasts that have per-worker tasks left to create,
+	// cancel or retry.
+	broadcastsWithWork ordered.Map[uint64, struct{}]
+	// openToNewWorkers holds the broadcasts that also run on workers that connect after the
+	// broadcast has started. It is ordered by deadline.
+	openToNewWorkers index.Sorted
 }
 
 func newBroadcastIndex() broadcastIndex {
@@ -98,8 +102,9 @@ func (x *broadcastIndex) ensureTargetList(broadcast uint64) *targetList {
 	return list
 }
 
-// hasTrimmedTargets reports whether retention has started to remove the targets of a broadcast.
-// From then on it is unknown which workers had a target, and how each target finished.
+// hasTrimmedTargets reports whether retention has started to remove the per-worker tasks (targets)
+// of the broadcast t. From then on it is unknown which workers have received the broadcast, and
+// with what outcome.
 func (x *broadcastIndex) hasTrimmedTargets(t *Task) bool {
 	return len(x.targetsByBroadcast[t.ID].taskIDs) < int(t.Broadcast().Targets)
 }

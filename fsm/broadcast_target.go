@@ -100,7 +100,7 @@ func (m *Machine) CanStartTarget(session uint64) bool {
 	return t != nil
 }
 
-// targetList is the index of a broadcast's targets.
+// targetList lists the tasks that one broadcast has created, one for each worker.
 type targetList struct {
 	taskIDs        []uint64 // ascending
 	taskIDByWorker map[string]uint64

@@ -200,9 +200,9 @@ func (m *Machine) makeReady(q *queueState, old *Task) {
 	m.emit(Event{Kind: TaskReady, Task: &t, Due: true})
 }
 
-// makeReadyWithoutDecoding is like makeReady for a task that is stored in encoded (packed) form. t is a
-// temporary copy, which need not have the payload. The task is marked as Ready in the store, which
-// avoids decoding and rewriting it.
+// makeReadyWithoutDecoding is a fast version of makeReady for a task that the task store holds in
+// encoded form. It only sets a Ready mark in the store, which avoids decoding and rewriting the
+// task. t is a temporary copy of the task, and need not have the payload.
 func (m *Machine) makeReadyWithoutDecoding(q *queueState, t *Task) {
 	old := *t
 	m.tasks.Mark(t.ID)
@@ -211,8 +211,9 @@ func (m *Machine) makeReadyWithoutDecoding(q *queueState, t *Task) {
 	m.emit(Event{Kind: TaskReady, Task: t, Due: true})
 }
 
-// newMinimalDelayedTask returns a stub with the fields that makeReadyWithoutDecoding needs, for a task that has
-// only waited since it was submitted.
+// newMinimalDelayedTask returns a Scheduled task that has only the fields that
+// makeReadyWithoutDecoding needs. It stands in for a stored task that has done nothing but wait
+// since its submit.
 func newMinimalDelayedTask(id uint64, due int64, o *Options) Task {
 	return Task{ID: id, Generation: 1, State: Scheduled, Options: o, Attempt: &record.NoAttempt, ResultFields: &record.NoResultFields, EligibleAt: due}
 }
@@ -277,12 +278,13 @@ func (m *Machine) addTarget(q *queueState, t *Task, worker string) {
 	m.emit(Event{Kind: TaskSubmitted, Task: target})
 }
 
-// startAttempt assigns a Ready task to a session under a new fence, and returns the new record. An
-// older fence that was still redeemable becomes void.
+// startAttempt assigns a Ready task to a session under a new fencing token, and returns the new
+// record. If an earlier attempt was lost with its session, its worker can no longer complete the
+// task.
 func (m *Machine) startAttempt(s *sessionState, q *queueState, old *Task, solo bool) *Task {
 	m.emitLostAttemptInvalidated(old)
 	if !base.Mutated("M6") || old.Attempts == 0 {
-		// Every fencing token is greater than all earlier ones (S6).
+		// Every fencing token must be greater than all earlier ones (invariant S6).
 		m.lastFence++
 	}
 	t := old.WithAttempt(Attempt{
@@ -364,7 +366,7 @@ type failureReport struct {
 }
 
 // failAttempt finishes an attempt without success. The task is retried after a delay, unless the
-// failure is permanent or this was its last attempt (S8).
+// failure is permanent or the task has reached its maximum number of attempts (invariant S8).
 func (m *Machine) failAttempt(q *queueState, old *Task, f failureReport) {
 	t, cause := *old, CauseFailed
 	if f.retryElsewhere && m.avoidCurrentSessionOnRetry(q, &t) && f.isPermanent {
@@ -533,7 +535,9 @@ func (m *Machine) restoreAttempt(s *sessionState, q *queueState, old *Task) {
 	t := *old
 	cause := t.Ended[len(t.Ended)-1].Cause
 	t.DropLastEnded()
-	if cause == CauseExpired && t.Crashes > 0 { // Crashes is 0 if a step has been recorded since the loss
+	// Stop counting the lost attempt as a crash. The count can already be 0, because recording a
+	// workflow step resets it.
+	if cause == CauseExpired && t.Crashes > 0 {
 		t.Crashes--
 		if t.Solo {
 			t.SoloCrashes--
@@ -546,8 +550,8 @@ func (m *Machine) restoreAttempt(s *sessionState, q *queueState, old *Task) {
 	m.emit(Event{Kind: TaskAssigned, Cause: cause, Task: &t, Fence: t.Fence, Session: t.Session})
 }
 
-// invalidateLostAttempt invalidates the attempt that a Ready task has lost with its session, so that the
-// old worker can no longer complete the task. The task stays in its queue.
+// invalidateLostAttempt keeps a worker whose session has ended from still completing the task old.
+// The task is Ready, and stays in its queue.
 func (m *Machine) invalidateLostAttempt(q *queueState, old *Task) {
 	m.emitLostAttemptInvalidated(old)
 	t := *old
@@ -688,8 +692,8 @@ func resetForManualRetry(t *Task, now int64) {
 	}
 }
 
-// expireTask cancels a task that has not started in time, or a target that has not finished in
-// time. A task that has exceeded its own deadline becomes Dead instead.
+// expireTask cancels a task that has not started in time, or a broadcast's per-worker task that has
+// not finished in time. A task that has exceeded its own deadline becomes Dead instead.
 func (m *Machine) expireTask(q *queueState, t *Task) {
 	if t.Expiry() == t.TimeLimitAt() {
 		m.killTask(q, t, ReasonDeadline)
@@ -733,9 +737,9 @@ func (m *Machine) requeue(q *queueState, old, t *Task, cause Cause) {
 	m.emit(Event{Kind: TaskReady, Cause: cause, Task: t, Fence: old.Fence, Session: old.Session})
 }
 
-// finishTask finishes t's generation in the terminal state s, which happens only once (S4). It then
-// updates the task's request id, dependents, schedule, caller, broadcast and batch, applies
-// retention, and submits the follow-up tasks.
+// finishTask moves t to the terminal state s. A task finishes only once, unless it is retried
+// manually (S4). finishTask then updates the task's request id, dependents, schedule, calling
+// workflow, broadcast and batch. It also applies retention, and submits the follow-up tasks.
 func (m *Machine) finishTask(q *queueState, old, t *Task, s State, cause Cause, reason string) {
 	t.State, t.FinishedAt = s, m.now
 	t.SetReason(reason)
@@ -767,7 +771,8 @@ func (m *Machine) finishTask(q *queueState, old, t *Task, s State, cause Cause, 
 	}
 }
 
-// emitAttemptInvalidated emits the event that an attempt has become void without a report from its worker.
+// emitAttemptInvalidated emits the event that t's attempt has become invalid without a report from
+// its worker.
 func (m *Machine) emitAttemptInvalidated(t *Task, cause Cause) {
 	m.emit(Event{Kind: AttemptVoid, Cause: cause, Task: t, Fence: t.Fence, Session: t.Session})
 }

@@ -33,15 +33,16 @@ type Machine struct {
 	// (see queue_named.go).
 	unnamedQueueTotals queueTotals
 	archive            Archive
-	// level6UpgradeTime is the time from which data counts as stored at feature level 6 or later.
-	// It is 0 below that level (see task_weight.go).
+	// level6UpgradeTime is the time from which data counts as stored at feature level 6 or later,
+	// or 0 below that level. Data that was stored earlier keeps the older rules, such as those for
+	// its size (see task_weight.go).
 	level6UpgradeTime                int64
 	decisionHashChain, recordHashSum base.Hash
 
-	// The tables that all parts of the state machine use. Snapshot copies them in constant time,
-	// and increments epoch. Tasks, requests and members are immutable. A queue's or client's record
-	// may be modified in place only if it was created in the current epoch, because no snapshot
-	// shares it then.
+	// snapshotEpoch is incremented by each snapshot, which copies the tables below in constant
+	// time. All parts of the state machine use these tables. Their tasks, requests and members are
+	// immutable. A queue's or client's record may be modified in place only if it was created in
+	// the current epoch, because no snapshot shares it then.
 	snapshotEpoch uint64
 	tasks         taskTable
 	queues        ordered.Map[string, *queueRecord]
@@ -80,9 +81,8 @@ type Machine struct {
 
 	isLoadingSnapshot bool // a snapshot is being read, so the indexes are incomplete
 
-	// The state of the entry that is being applied.
-	// budget is how much work the entry may still do, counted in changes of task state
-	// (transitions).
+	// workBudget is how much work the entry that is being applied may still do, counted in changes
+	// of task state (transitions). The following fields also belong to that entry.
 	workBudget int
 	// taskAccesses counts the last entry's reads and writes of task records.
 	taskAccesses int
@@ -91,13 +91,15 @@ type Machine struct {
 	caller       *Token  // the token of the current command's caller, or nil if it has none
 	events       []Event // the next entry reuses the memory
 	entryBuffers taskBufferPool
-	// summarizer keeps a few fields of encoded finished tasks at hand, so that retention can remove
-	// those tasks without reading them.
+	// summarizer extracts a small summary from most of the finished tasks that the task store
+	// encodes. The summary has the fields that retention needs, so retention can remove such a task
+	// without reading it.
 	summarizer                   record.Summarizer
 	nextTaskCache                nextTaskCache // scratch space for startTasks
 	freeKeys                     keyFreeList   // reusable objects for ensureKey
 	sharedExtrasByConcurrencyKey record.SharedExtras
-	// concurrencyKeyCache is the cache of queueState.ensureKeyForTask.
+	// concurrencyKeyCache lets queueState.ensureKeyForTask find a task's concurrency key without
+	// hashing its name.
 	concurrencyKeyCache []*concurrencyKey
 	recentQueue         *queueState // the last result of cachedQueue
 }
@@ -185,21 +187,23 @@ func (m *Machine) Apply(index, term uint64, e *Entry) *Applied {
 	}
 	clear(m.events[len(m.events):max(len(m.events), previousEvents)]) // leftover events would keep old records alive
 	a.Events = m.events
-	m.entryBuffers.removedTaskRefs = nil // from here on, only the events keep removed tasks alive
+	// Drop the buffers' reference to the records of removed tasks, so that only the events keep
+	// those records alive.
+	m.entryBuffers.removedTaskRefs = nil
 	m.taskAccesses = m.tasks.Accesses() - accesses
 	m.extendHashChain(a)
 	m.packAndCompactStores()
 	return a
 }
 
-// TaskAccesses returns how many times the last entry has read or written the record of a task
-// (S36).
+// TaskAccesses returns how many times the last entry has read or written the record of a task. It
+// is a measure of the entry's work, which must be bounded (S36).
 func (m *Machine) TaskAccesses() int { return m.taskAccesses }
 
 // CascadeProgress returns how much work the last entry has done to pass changes from workflows on
-// to their child tasks. visits counts the child tasks that were checked for whether to cancel or
-// resume them. places counts those that the concurrency limit of their group (their fan-out) has
-// released or held back.
+// to their child tasks. reconciled counts the child tasks that were compared with their workflows,
+// to decide whether to cancel or resume them. rebalanced counts the child tasks that were released
+// or held back by the concurrency limit of their group of siblings (their fan-out).
 func (m *Machine) CascadeProgress() (reconciled, rebalanced int) {
 	return m.childTasks.reconciledChildCount, m.childTasks.blockedOrUnblockedCount
 }

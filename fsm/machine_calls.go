@@ -11,7 +11,8 @@ import (
 )
 
 // clientRecord stores the results of an SDK client's calls, so that a repeated call gets the first
-// result and has no second effect. It may be modified in place during the epoch that created it.
+// result and has no second effect. It is copy-on-write: it may be modified in place only if no
+// snapshot has been taken since it was created.
 type clientRecord struct {
 	snapshotEpoch uint64
 	id            string
@@ -36,7 +37,7 @@ func (c *clientRecord) expiresAt() int64 {
 
 // applyOnce applies a numbered call at most once, however often its caller repeats it. A forked
 // process or a cloned machine reuses the call numbers of its original for different requests. Such
-// calls are rejected, and never get the original's results (S3).
+// calls are rejected, because a call must never get the result of a different request (S3).
 func (m *Machine) applyOnce(c *fsmpb.Command) Result {
 	id, seq := clientKey(c.Call, m.callerToken()), c.Call.GetSeq()
 	cl, known := m.clients.Get(id)
@@ -56,8 +57,8 @@ func (m *Machine) applyOnce(c *fsmpb.Command) Result {
 	case found:
 		return decodeOutcome(cl.calls[i].outcome)
 	case seq < cl.ackedBelow && digest != 0 && !c.Call.GetRepeat():
-		// This process sends the sequence number for the first time, but it is already
-		// acknowledged. Another process must be using the same client id.
+		// The client is sending this sequence number for the first time, but the number has already
+		// been acknowledged. A second process must therefore be using the same client id.
 		return Result{Outcome: CallReused}
 	case seq < cl.ackedBelow:
 		return Result{Outcome: CallForgotten}
@@ -104,8 +105,8 @@ func (m *Machine) touchClient(cl *clientRecord, at int64) *clientRecord {
 	return cl
 }
 
-// acknowledge drops the results with sequence numbers less than below, which the client has
-// received.
+// acknowledge drops the stored results that the client has confirmed receiving, which are those
+// with sequence numbers less than seqLimit.
 func (c *clientRecord) acknowledge(seqLimit uint64) {
 	if seqLimit <= c.ackedBelow {
 		return
@@ -217,7 +218,8 @@ func validateOutcome(b []byte) error {
 		}
 		b = b[k:]
 	}
-	if len(b) > 0 { // batch and count
+	// The optional fields Result.Batch and Result.Count follow.
+	if len(b) > 0 {
 		for range 2 {
 			_, k = binary.Uvarint(b)
 			if k <= 0 {

@@ -3,9 +3,11 @@ package fsm
 // These limits are part of the state machine's rules, so they are the same on every master,
 // whatever its configuration. Durations are in nanoseconds, and sizes in bytes.
 const (
-	MaxResult      = 1 << 20
-	MaxBatch       = 1000 // tasks in one atomic submit
-	MaxTransitions = 4096 // per entry; later ticks continue larger jobs
+	MaxResult = 1 << 20
+	MaxBatch  = 1000 // tasks in one atomic submit
+	// MaxTransitions is the work budget of one log entry, counted in changes of task state. Later
+	// ticks continue a job that needs more.
+	MaxTransitions = 4096
 	MaxQueues      = 100_000
 	// MaxRearranged limits the size of a queue whose settings change in a way that rebuilds its
 	// indexes. It is the maximum number of tasks for a change of Ordered, and of concurrency keys
@@ -23,17 +25,21 @@ const (
 	MaxLogins         = 8 // valid secrets of one person
 	MaxCallsPerClient = 1024
 	KeepSuperseded    = 4
-	MaxSuperseded     = 4 << 10 // bytes retained of a superseded result
-	MaxError          = 4 << 10 // bytes retained of an error
+	// MaxSuperseded is how many bytes are kept of a result that was rejected for its expired
+	// fencing token.
+	MaxSuperseded = 4 << 10
+	MaxError      = 4 << 10 // bytes retained of an error
 	// MaxRetiredBoots is how many ids of a worker's replaced processes are remembered.
 	MaxRetiredBoots = 1024
 	// MaxKinds is how many task kinds a session may declare that it can run. The same limit applies
 	// to the programs that it declares.
 	MaxKinds = 1000
-	// MaxRefused is how many types of task (see Class) a session remembers as rejected because its
-	// worker cannot run them. The oldest is dropped first.
-	MaxRefused  = 1000
-	MaxUnwell   = 5    // consecutive hand-backs of a task by unhealthy workers; the next one counts as a failure
+	// MaxRefused limits a session's list of the types of task (see Class) that its worker has
+	// reported it cannot run. When the list is full, the oldest entry is dropped.
+	MaxRefused = 1000
+	// MaxUnwell is how many times in a row unhealthy workers may return a task to its queue without
+	// penalty. The next return counts as a failure.
+	MaxUnwell   = 5
 	MaxBackfill = 1000 // fire times in one command
 	// MaxSchedules is the most schedules that a single queue or token can have. It can have fewer
 	// if others have schedules too. From feature level 6 on, the cluster as a whole may have up to
@@ -65,8 +71,8 @@ const (
 	stepLimitMargin       = 1000
 	maxInlineHistoryBytes = MaxStepBytes + 1<<20
 
-	// itemsScannedPerBudgetUnit converts the work of traversing a task's steps, waits or parents into an
-	// entry's budget. Visiting this many of them costs as much as one change of a task's state.
+	// itemsScannedPerBudgetUnit is how many of a task's steps, waits or parents can be scanned for
+	// one unit of an entry's work budget. One unit is the cost of one change of a task's state.
 	itemsScannedPerBudgetUnit = 16
 
 	maxQueuesAtLevel1        = 10_000
@@ -108,7 +114,8 @@ const (
 	// the limit was reached can still store their results.
 	maxStepBlobOverrunBytes = 4 * MaxStepBlobs
 	DefaultBlobBytes        = 2 << 30
-	// the minimum charge for a blob; it bounds the number of blobs, whose records are in memory
+	// minBlobChargeBytes is the minimum size that a blob counts towards the limit on blob storage.
+	// It bounds the number of blobs, because each blob has a record in memory.
 	minBlobChargeBytes = 16 << 10
 
 	// KeepUpload is how long an unfinished upload is kept after its last chunk arrives.

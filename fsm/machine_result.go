@@ -26,20 +26,29 @@ func (a *Applied) Release() {
 
 // Result is the response to one command.
 type Result struct {
-	Outcome  Outcome   // the outcome of the command as a whole
-	Outcomes []Outcome // per item, for Submit, Complete, Fail, Release, Cancel, Retry, Fire
-	// Submit: the task ids, in the order of the specs; CommitBatch: the first task id; Fire: a task
-	// id per item; TriggerSchedule: the ids of its tasks
+	Outcome Outcome // the outcome of the command as a whole
+	// Outcomes holds one outcome for each item of a Submit, Complete, Fail, Release, Cancel, Retry
+	// or Fire command.
+	Outcomes []Outcome
+	// IDs holds task ids, which depend on the command:
+	//   - Submit returns one id for each spec, in order.
+	//   - CommitBatch returns the id of the batch's first task.
+	//   - Fire returns one id for each item.
+	//   - TriggerSchedule returns the ids of the tasks that it has created.
 	IDs []uint64
-	// Assign and polls: the tasks assigned to the session; OpenSession: the tasks that the session
-	// holds, but the worker did not list
+	// Tasks holds the tasks that an Assign or a poll has assigned to the session. For OpenSession,
+	// it holds the session's tasks that the worker did not report as running.
 	Tasks []*Task
 	// Aborts is set by OpenSession. It holds the fencing tokens that the worker reported as
 	// running, but that are no longer valid. The worker must abort those attempts.
 	Aborts  []uint64
 	Session *Session // the session that OpenSession has opened, or UpdateSession has changed
-	Batch   uint64   // Submit of a batch, OpenBatch, StageBatch, CommitBatch, CancelBatch
-	Count   uint64   // for batches, the number of tasks so far; CancelBatch, RetryDead: the number of matching tasks
+	// Batch is the id of the batch. It is set by OpenBatch, StageBatch, CommitBatch, CancelBatch,
+	// and a Submit that creates a batch.
+	Batch uint64
+	// Count is the number of tasks that a batch has so far. For CancelBatch and RetryDead, it is
+	// the number of matching tasks.
+	Count uint64
 }
 
 // EventKind identifies the type of change that an Event describes.
@@ -56,7 +65,9 @@ const (
 	TaskScheduled // the task has become Scheduled again
 	TaskStopping  // Fence, Session: the attempt that must stop; Cause: the reason
 	TaskFinished  // the task has reached a terminal state
-	AttemptVoid   // Fence, Session: the attempt that is no longer valid; Cause: the reason
+	// AttemptVoid means that an attempt is no longer valid. Fence and Session identify the attempt,
+	// and Cause is the reason.
+	AttemptVoid
 	SessionOpened
 	SessionClosed // Cause: expired, closed, taken over or removed
 	QueueChanged
@@ -116,9 +127,9 @@ type Event struct {
 	// large entry, the task records have left the CPU cache.
 	ID      uint64
 	Options *Options
-	// Ordinary is set for the events that most tasks go through: submitted as ready, due, assigned
-	// for the first time, succeeded in that attempt, and trimmed afterwards. It is not set for
-	// tasks of a batch, a schedule or a broadcast.
+	// Ordinary marks the events in the life of a typical task. Such a task is submitted as Ready or
+	// becomes due, is assigned once, succeeds in that attempt, and is later removed by retention.
+	// Ordinary is not set for the tasks of a batch, a schedule or a broadcast.
 	Ordinary bool
 
 	Changed Changed // TaskUpdated: the fields that have changed
@@ -133,8 +144,8 @@ type Event struct {
 	WithoutPayload bool  // the task is archived without its payload; see Task.WithoutPayload
 	ArchiveLimit   int64 // limits how long the task is archived; see Options.ArchiveLimit
 
-	// removedTaskRecord refers to the complete record of the task in a TaskTrimmed event. Event.Removed returns
-	// it.
+	// removedTaskRecord is set in a TaskTrimmed event. It refers to the complete record of the
+	// removed task, which Event.Removed returns.
 	removedTaskRecord *packed.Held[Task]
 }
 
@@ -145,7 +156,7 @@ type StepTry struct {
 	Elapsed int64  // nanoseconds from the call to the report, or 0 if unknown
 }
 
-// fillTaskFields sets the fields that are derived from e.Task: ID, Options and Ordinary.
+// fillTaskFields derives e.ID, e.Options and e.Ordinary from e.Task.
 func (e *Event) fillTaskFields() {
 	t := e.Task
 	e.ID, e.Options = t.ID, t.Options

@@ -11,9 +11,11 @@ import (
 // task that finishes may finish its dependents, and so take their queues over their retention
 // limits. Work that exceeds the entry's budget stays due for the next tick.
 //
-// Attempts that timed out at or before c.SpareBefore are skipped too, because the cluster had no
-// leader then, and their workers could not report. With c.Most, the leader reserves part of the
-// budget for the commands that follow the tick.
+// The tick does not time out attempts whose deadlines are at or before c.SpareBefore. The cluster
+// had no leader then, so their workers could not report.
+//
+// If c.Most is set, the tick uses at most that much of the budget, and leaves the rest to the
+// commands that follow it.
 func (m *Machine) tick(c *fsmpb.Tick) Result {
 	spareBefore, reserved := c.GetSpareBefore(), 0
 	limit := MaxTransitions
@@ -81,7 +83,9 @@ func (m *Machine) tickOnce(spareBefore int64) {
 		previousBudget := m.workBudget
 		m.handleNamedDeadline(it)
 		if next, _ := m.nextNamedDeadline(); next == it && m.workBudget == previousBudget {
-			break // the queue waits for the end of this entry; see finishDeletion
+			// Nothing has changed: a queue that is being deleted cannot make progress until this
+			// entry ends (see finishDeletion).
+			break
 		}
 	}
 	// Remove one record at a time, because a large record costs more than one unit of the budget.
@@ -132,9 +136,10 @@ func (m *Machine) nextDueTask(skipTimeoutsUpTo int64) (index.Key, bool) {
 	return next, ok
 }
 
-// taskForReadyFastPath supports a fast path for a due task that is stored in encoded (packed) form and
-// only has to become Ready. For such a task it returns a temporary copy for makeReadyWithoutDecoding, and
-// for any other task nil. A packed task has no attempt, and is not a broadcast.
+// taskForReadyFastPath returns a temporary copy of a due task if makeReadyWithoutDecoding can
+// handle the task, and otherwise nil. The task must be stored in encoded form, and must only have
+// to become Ready. An encoded task has no attempt and is not a broadcast, so those cases need no
+// check.
 func (m *Machine) taskForReadyFastPath(it index.Key) *Task {
 	switch outline, isPacked := m.tasks.Outline(it.ID); {
 	case !isPacked || !m.atLevel(feature.MarkedRows) || base.Mutated("M25"):
@@ -199,7 +204,9 @@ func (m *Machine) handleNamedDeadline(it namedDeadline) {
 // it returns the current time.
 func (m *Machine) NextDue() int64 { return m.NextDueSparing(0) }
 
-// NextDueSparing is like NextDue for Ticks that skip the timeouts at or before the given time.
+// NextDueSparing returns the earliest time at which a Tick has work, like NextDue. It ignores the
+// timeouts of attempts that are due at or before the given time, as a Tick with that SpareBefore
+// does.
 func (m *Machine) NextDueSparing(before int64) int64 {
 	if m.HasPendingWork() || len(m.resumableQueues()) > 0 ||
 		m.exceedsClusterRetention(ordinaryRecord) || m.exceedsClusterRetention(deadLetter) || m.exceedsClusterRetention(cancelledDependent) || m.exceedsClusterRetention(keptForRetry) {

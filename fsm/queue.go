@@ -49,23 +49,23 @@ func (q *Queue) Unfinished() int64 {
 // Demand describes how many tasks a queue could start now.
 type Demand struct {
 	// Ready counts the ready tasks that no limit per concurrency key holds back. It ignores the
-	// limits of the queue as a whole, which Room reflects.
+	// limits of the queue as a whole, such as the queue's concurrency limit and rate limit.
 	Ready      int
 	Restricted int // the part of Ready that requires labels or resources
 	Room       int // how many tasks the queue's own limits allow to start
-	// Unfinished counts the queue's unfinished tasks. In one case it omits the tasks that the
-	// session cannot run: if every unfinished task is in the Ready state, and the field Ready is 0.
+	// Unfinished counts the queue's unfinished tasks. If all of them are in the Ready state, but
+	// Demand.Ready is 0, it omits the tasks that the session lacks the capabilities to run.
 	Unfinished int64
-	// Gains is a counter that changes whenever Ready may have increased. It is not replicated, so
-	// each master has its own value.
+	// Gains is a counter that changes whenever the number of tasks that could start (Demand.Ready)
+	// may have increased. It is not replicated, so each master has its own value.
 	Gains uint64
-	// Avoiding is set if some ready tasks avoid the sessions on which they have failed. A change to
-	// any other session may then let those tasks start.
+	// Avoiding is set if some ready tasks are to be retried on a session other than those on which
+	// they have failed. A change to any other session may then let those tasks start.
 	Avoiding bool
 }
 
-// queueRecord is the replicated state of a queue. It may be modified in place during the epoch that
-// created it (see Machine.editQueue).
+// queueRecord is the replicated state of a queue. It is copy-on-write: it may be modified in place
+// only if no snapshot has been taken since it was created (see Machine.editQueue).
 type queueRecord struct {
 	snapshotEpoch     uint64
 	name              string
@@ -79,7 +79,7 @@ type queueRecord struct {
 	isReportedByName  bool  // monitoring reports the queue's counters by name
 	deleting          bool  // the queue was deleted, and ticks are still removing its records
 	// trimmedBy counts the removed records by TrimReason. The count for TrimAge is not stored,
-	// because it can be derived from trimmed.
+	// because it can be derived from removedTaskCount.
 	trimmedBy [TrimDeleted + 1]uint64
 	// roundRobinByPriority holds the state of the round robin among concurrency keys, for each priority, highest
 	// first (see queue_fairshare.go).
@@ -117,10 +117,10 @@ type queueState struct {
 	poolsByLabel                   map[string][]*readyPool
 	keys                           map[string]*concurrencyKey
 	startableCount                 int // ready tasks that the limits per key allow to start
-	startableWithRequirementsCount int // the eligible tasks that require labels or resources
-	// startableCountExcess is how far eligible exceeds the number of tasks that the limits per key
-	// really allow to start. If a key has tasks in several ready lists, its free slots are counted
-	// once in each list.
+	startableWithRequirementsCount int // the part of startableCount that requires labels or resources
+	// startableCountExcess is how far startableCount exceeds the number of tasks that the limits
+	// per key really allow to start. If a key has tasks in several ready lists, its free slots are
+	// counted once in each list.
 	startableCountExcess   int
 	throttledKeyCount      int // keys whose tasks wait for a rate token
 	startableIncreaseCount uint64
@@ -227,7 +227,7 @@ func (m *Machine) viewQueue(q *queueState) *Queue {
 		}
 	}
 	oldest(&q.unrestrictedPool)
-	for _, p := range q.pools { // order-free: the minimum
+	for _, p := range q.pools { // order-free: a minimum does not depend on the map's order
 		oldest(p)
 	}
 	return v

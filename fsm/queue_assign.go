@@ -2,9 +2,10 @@ package fsm
 
 import "github.com/taskraft/taskraft/fsm/fsmpb"
 
-// assign assigns tasks to a session. Only the state machine chooses which tasks (S9). A task that a
-// broadcast has created for the session's worker comes first. It runs in a reserved slot, so it
-// does not reduce the number of other tasks that the session gets.
+// assign assigns tasks to a session. The state machine alone chooses the tasks, according to the
+// session's capabilities, the limits and the priorities (S9). A task that a broadcast has created
+// for the session's worker comes first. It runs in a reserved slot, so it does not reduce the
+// number of other tasks that the session gets.
 func (m *Machine) assign(c *fsmpb.Assign) Result {
 	s := m.sessions.statesByID[c.GetSession()]
 	if s == nil || s.rec.Ending != CauseNone {
@@ -38,7 +39,8 @@ func (m *Machine) startTasks(s *sessionState, n int) []*Task {
 		t, _ := m.tasks.Get(c.task.ID)
 		if at := t.Expiry(); at != 0 && at <= m.now {
 			m.expireTask(c.queue, t)
-			cache.refresh(m, s, 0) // a task that finishes may change other queues
+			// The expired task has finished, which may change the next tasks of other queues too.
+			cache.refresh(m, s, 0)
 			continue
 		}
 		if m.applyPendingCancellation(c.queue, t) || m.reconcileChildBeforeStart(t) {
@@ -73,9 +75,11 @@ func (m *Machine) startTasks(s *sessionState, n int) []*Task {
 	return assigned
 }
 
-// chooseTask returns the session's next task, or the zero candidate. A task that must run alone
-// waits for a session without tasks. To get one, a single session at a time is cleared, which means
-// that it gets no new tasks. The other sessions continue with the following tasks.
+// chooseTask returns the session's next task, or the zero candidate if there is none.
+//
+// A task that must run alone needs a session without other tasks. To get one, a single session at a
+// time receives no new tasks until it is empty. Meanwhile, the other sessions skip that task and
+// start the tasks behind it.
 func (m *Machine) chooseTask(s *sessionState, queues []queueNextTasks) taskCandidate {
 	if len(queues) == 1 && len(s.rec.Has) == 0 && !s.rec.MakesRoom && !s.rec.Clearing {
 		if h := &queues[0]; h.nextConcurrent.ID != 0 && h.nextSolo.ID == 0 { // fast path: there is only one candidate

@@ -8,10 +8,12 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// When a queue has no capacity for more child tasks, two kinds of task wait for it: suspended
-// workflows that must create their next child, and finished children that a retried workflow must
-// run again. Such a task has a deferral in its record. The tasks wait in one list (a line) for each
-// queue and nesting depth, lowest id first. The lines are an index, which is derived from the
+// When a queue has no capacity for more child tasks, two kinds of task wait for it:
+//   - suspended workflows that must create their next child;
+//   - finished children that a retried workflow must run again.
+//
+// Such a task notes the wait in its record (see Task.Deferral). There is one waiting list for each
+// queue and nesting depth, ordered by task id. The lists are an index, which is derived from the
 // records.
 
 const (
@@ -24,9 +26,11 @@ const (
 	admitInterval = 20 * Millisecond
 )
 
-// capacityWaitListKey identifies a waiting list of tasks that need capacity for child tasks in one queue,
-// at one nesting depth. A workflow that has only waited for a rate limit is listed under the empty
-// queue name. No queue has that name, so no queue's length limit holds the workflow back.
+// capacityWaitListKey identifies a list of tasks that wait until a queue has capacity for more
+// child tasks. There is one list for each queue and nesting depth.
+//
+// A workflow that has only waited for a rate limit is listed under the empty queue name. No queue
+// has that name, so no length limit applies to the workflow.
 type capacityWaitListKey struct {
 	queue      string
 	childDepth uint32 // how deeply the child tasks are nested in workflows
@@ -113,8 +117,9 @@ func capacityRequestOf(t *Task) capacityRequest {
 	return capacityRequest{capacityWaitListKey{d.Queue, t.Depth() + uint32(base.Bit(t.Unfinished()))}, t.ID, d.Bytes}
 }
 
-// onChildDeletedDuringCapacityWait notifies the caller of a child task that was deleted while it waited for
-// capacity.
+// onChildDeletedDuringCapacityWait is called when the record of a task is removed. If the task is a
+// child that was waiting for queue capacity, it ends that wait. It also queues the child for
+// reconciliation, which notifies the workflow that started the child.
 func (m *Machine) onChildDeletedDuringCapacityWait(t *Task) {
 	if t.Deferral() != nil {
 		m.admission.indexTask(t, &record.Absent)
@@ -153,8 +158,9 @@ func (m *Machine) admitCapacityWaiters() {
 	}
 }
 
-// endCapacityWait ends a task's wait for queue capacity. A suspended workflow is woken. A finished
-// child task is queued for a check against its workflow, which resumes the child.
+// endCapacityWait ends a task's wait for queue capacity. If the task is a suspended workflow, it is
+// woken. If it is a finished child task, it is queued for reconciliation with its retried workflow,
+// which resumes the child.
 func (m *Machine) endCapacityWait(old *Task) {
 	q, t := m.queueStates[old.Queue], *old
 	if old.Unfinished() {

@@ -3,21 +3,22 @@ package fsm
 import "github.com/taskraft/taskraft/fsm/fsmpb"
 
 // A task that already waits for queue capacity can later come to risk a deadlock with the tasks of
-// an ordered queue (see mayDeadlockOnCapacity). This happens if a queue is made ordered, or if a
-// workflow above the task is moved or retried. Ticks then check every waiting task, and let those
-// at risk continue without the capacity (S35).
+// an ordered queue (see mayDeadlockOnCapacity). This happens if a queue is made ordered, or if one
+// of the task's ancestor workflows is retried or moved to another queue. Ticks then check every
+// waiting task. Those at risk continue without the capacity, because a wait for capacity must
+// eventually end (S35).
 
-// maybeBeginDeadlockCheck is called after the workflow t was moved or retried. If t or a workflow above
-// it has a concurrency key in an ordered queue, it makes ticks check all tasks that wait for queue
-// capacity for deadlocks.
+// maybeBeginDeadlockCheck must be called after the workflow t was retried or moved to another
+// queue. If t or one of its ancestor workflows has a concurrency key in an ordered queue, the tasks
+// that wait for queue capacity may now deadlock. In that case it makes ticks check all of them.
 func (m *Machine) maybeBeginDeadlockCheck(t *Task) {
 	if m.admission.capacityWaiters.Len() > 0 && (len(t.Steps().Calls) > 0 || t.Deferral() != nil) && m.mayDeadlockOnCapacity(t, "") {
 		m.admission.beginDeadlockCheck()
 	}
 }
 
-// continueDeadlockCheck continues to check the tasks that wait for queue capacity for deadlocks,
-// within the entry's budget. It ends the wait of each task that is at risk.
+// continueDeadlockCheck examines further tasks that wait for queue capacity, within the entry's
+// budget. It ends the wait of each task that risks a deadlock.
 func (m *Machine) continueDeadlockCheck() {
 	for m.workBudget > 0 && m.admission.deadlockCursor != nil {
 		cursor := m.admission.deadlockCursor

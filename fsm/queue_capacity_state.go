@@ -18,9 +18,8 @@ type admissionState struct {
 	queueThrottles queueThrottleTable
 	deadlockCursor *fsmpb.RoomPlace // the cursor of the deadlock check in queue_capacity_review.go, or nil; immutable
 
-	// An index, which is derived from the task records.
-	// waiting holds the tasks that wait for queue capacity, sorted by queue, nesting depth and task
-	// id.
+	// capacityWaiters holds the tasks that wait for queue capacity, sorted by queue, nesting depth
+	// and task id. It is an index, which is derived from the task records.
 	capacityWaiters ordered.Set[capacityRequest]
 }
 
@@ -32,7 +31,8 @@ func newAdmissionState() admissionState {
 	}
 }
 
-// snapshot adds everything except the index to meta.
+// snapshot adds the admission state to meta. It omits capacityWaiters, which is rebuilt from the
+// task records.
 func (x *admissionState) snapshot(meta *fsmpb.Meta) {
 	meta.Shortage = uint32(x.scarceResource)
 	meta.AdmitAt = x.nextCapacityOfferAt
@@ -81,7 +81,8 @@ func (x *admissionState) firstRequestInOrAfterList(waitList capacityWaitListKey)
 	return x.firstRequestAtOrAfter(capacityRequest{capacityWaitListKey: waitList})
 }
 
-// firstRequestAtOrAfter returns the first waiting request that is not before from, or the zero value.
+// firstRequestAtOrAfter returns the first entry of capacityWaiters that does not sort before start.
+// It returns the zero value if there is none.
 func (x *admissionState) firstRequestAtOrAfter(start capacityRequest) capacityRequest {
 	if x.capacityWaiters.Len() == 0 {
 		return capacityRequest{}
@@ -100,16 +101,19 @@ func (x *admissionState) hasWaiters(waitList capacityWaitListKey) bool {
 	return x.firstRequestInOrAfterList(waitList).capacityWaitListKey == waitList
 }
 
-// firstRequestPerWaitList yields the first request of each waiting list for queue capacity.
+// firstRequestPerWaitList yields the entry of the first task in each list of tasks that wait for
+// queue capacity.
 func (x *admissionState) firstRequestPerWaitList(yield func(capacityRequest) bool) {
 	for r := x.firstRequestInOrAfterList(capacityWaitListKey{}); r.taskID != 0 && yield(r); {
 		r = x.firstRequestInOrAfterList(capacityWaitListKey{r.queue, r.childDepth + 1})
 	}
 }
 
-// isStoppedByShortage reports whether a queue may start no task while the leader is low on disk or
-// memory. That is the case if its follow-up tasks have grown a queue too far, or if it has grown
-// too far itself and the disk is nearly full.
+// isStoppedByShortage reports whether q may start no task because the leader is low on disk or
+// memory. That is the case in two situations:
+//   - The follow-up tasks from q have taken some queue above its temporary size limit (see
+//     queue_growth.go).
+//   - The disk is nearly full, and q is throttled because of its own size (see queue_starts.go).
 func (x *admissionState) isStoppedByShortage(q *queueState) bool {
 	if x.scarceResource == NotHeld {
 		return false

@@ -8,10 +8,11 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/index"
 )
 
-// This file chooses the next task of a session (S9). It considers the session's queues that may
-// start tasks. Within those, it considers the tasks whose required labels the session has, whose
-// resource requests fit into the session's free resources, and whose concurrency keys are below
-// their limits.
+// This file chooses the next task of a session. It considers the session's queues that may start
+// tasks. Within those, a task qualifies under three conditions (invariant S9):
+//   - The session has the labels that the task requires.
+//   - The task's resource requests fit into the session's free resources.
+//   - The task's concurrency key is below its limits.
 
 // taskCandidate is a task that a session could start next, with its queue. A nil queue means that
 // there is no candidate.
@@ -23,8 +24,8 @@ type taskCandidate struct {
 
 // queueNextTasks holds the tasks of one queue that a session could start next, one for each of four
 // categories:
-//   - shared is the next task that may run concurrently with others;
-//   - exclusive is the next task that must run alone;
+//   - nextConcurrent is the next task that may run concurrently with others;
+//   - nextSolo is the next task that must run alone;
 //   - nextWithinFreeResources is the next task whose resource requests fit into the session now;
 //   - nextExceedingFreeResources is the next task whose resource requests do not fit now.
 type queueNextTasks struct {
@@ -70,8 +71,8 @@ func (m *Machine) findNextTasks(s *sessionState, h *queueNextTasks) {
 	}
 }
 
-// appendQueueNextTasks appends one queueNextTasks, with the tasks that could start next, for each of the
-// session's queues that has eligible tasks.
+// appendQueueNextTasks appends one queueNextTasks for each of the session's queues that has ready
+// tasks within their limits per key.
 func (m *Machine) appendQueueNextTasks(s *sessionState, to []queueNextTasks) []queueNextTasks {
 	for i, q := range s.queues {
 		if q == nil {
@@ -85,17 +86,16 @@ func (m *Machine) appendQueueNextTasks(s *sessionState, to []queueNextTasks) []q
 	return to
 }
 
-// findCandidates chooses among the next tasks of a session's queues, which heads lists. It returns
-// these values:
+// findCandidates chooses among the next tasks of a session's queues. It returns these values:
 //   - best is the next task that may run concurrently with others.
 //   - solo is the next task that must run alone, among those that are first in their queues.
 //   - soloWaits reports whether any task waits to run alone.
-//   - makeRoom specifies whether tasks that request resources are held back in favour of a larger
-//     task.
+//   - wantReservation specifies whether the session should save its resources for a large task,
+//     instead of starting smaller tasks that request them.
 //
 // It first picks a task within each queue, and then compares the queues. Within a queue,
 // concurrency keys take turns, whereas age decides between queues. A single pass over all tasks
-// could therefore pick a key out of turn (S24).
+// could therefore give a key more than its fair share of starts (S24).
 func (m *Machine) findCandidates(s *sessionState, queues []queueNextTasks) (best, solo taskCandidate, soloWaits bool, wantReservation reservationSetting) {
 	hasResources := len(s.rec.Has) > 0
 	var reserved reservation
@@ -138,8 +138,8 @@ func (m *Machine) findCandidates(s *sessionState, queues []queueNextTasks) (best
 }
 
 // firstInPool returns the next tasks that the session can run from p, which holds ready tasks with
-// the same required labels and resources. firstShared may run concurrently with other tasks, and
-// firstExclusive must run alone.
+// the same required labels and resources. nextConcurrent may run concurrently with other tasks, and
+// nextSolo must run alone.
 func (m *Machine) firstInPool(s *sessionState, q *queueState, p *readyPool) (nextConcurrent, nextSolo index.Key) {
 	throttled := m.admission.queueThrottles.reasonToDelayNewTask(q) != NotHeld
 	switch c := p.lastUsedGroup; {
@@ -168,14 +168,15 @@ func (m *Machine) firstInPool(s *sessionState, q *queueState, p *readyPool) (nex
 	return nextConcurrent, nextSolo
 }
 
-// groupChecksPerTaskRead is the number of classes that can be examined in the time that it takes to read
-// one task.
+// groupChecksPerTaskRead is a cost estimate. It is the number of capabilityGroups that can be
+// checked against a session in the time that it takes to read one task.
 const groupChecksPerTaskRead = 16
 
-// searchMergedListForRunnable returns the next task in merged that the session has the capabilities to run.
-// merged is one of the lists in which a capabilityIndex combines the next tasks of all its classes.
-// searchMergedListForRunnable has to read each task to learn which capabilities it needs. To bound the work of an
-// entry (S36), it gives up and returns false after the given number of reads.
+// searchMergedListForRunnable returns the next task in mergedList that the session has the
+// capabilities to run. mergedList holds the next tasks of all groups of a capabilityIndex.
+//
+// The search has to read each task to learn which capabilities it needs. It gives up and returns
+// false after maxReads tasks, because the work of a log entry must be bounded (S36).
 func (m *Machine) searchMergedListForRunnable(s *sessionState, q *queueState, mergedList *index.Sorted, maxReads int) (best index.Key, found bool) {
 	it, ok := mergedList.First()
 	for ; ok; maxReads-- {
@@ -204,7 +205,7 @@ func (m *Machine) startsBefore(s *sessionState, a, b taskCandidate) bool {
 	case a.queue == nil || b.queue == nil:
 		return a.queue != nil
 	case base.Mutated("M13") && a.queue != b.queue:
-		for _, q := range m.queueStates { // order-free: only mutant M13 runs this, to simulate depending on map order
+		for _, q := range m.queueStates { // order-free: only a mutant runs this, to simulate a task choice that depends on map order (M13)
 			if q == a.queue || q == b.queue {
 				return q == a.queue
 			}
@@ -234,8 +235,9 @@ func (m *Machine) eligibleSince(q *queueState, it index.Key) int64 {
 	return m.tasks.Head(it.ID).EligibleAt
 }
 
-// queueStride is how far each started task advances the turn of a queue with weight 1 (stride
-// scheduling).
+// queueStride is the stride of a queue with weight 1, in the stride scheduling among a session's
+// queues. Each started task advances its queue's virtual time by queueStride divided by the queue's
+// weight.
 const queueStride = 1 << 20
 
 // virtualTimeOfQueue returns the virtual time at which the session next serves a queue (stride scheduling).
@@ -282,8 +284,8 @@ func (m *Machine) Demand(queue string, a *Capabilities) Demand {
 			d.Unfinished -= q.countNotRunnable(a)
 		}
 	}
-	// The queue is throttled. Ready only has to be an upper bound on the tasks that can start,
-	// because Assignable makes the final decision.
+	// If the queue is throttled for lack of space, omit the tasks that it holds back. d.Ready may
+	// still be too high. That is harmless, because Assignable makes the final decision.
 	if m.admission.queueThrottles.reasonToDelayNewTask(q) != NotHeld {
 		d.Ready = min(d.Ready, q.startableCount-m.countThrottledTasks(q))
 		d.Restricted = min(d.Restricted, d.Ready)
@@ -295,16 +297,17 @@ func (m *Machine) Demand(queue string, a *Capabilities) Demand {
 // capabilities.
 func (q *queueState) countNotRunnable(a *Capabilities) int64 {
 	n := q.unrestrictedPool.countNotRunnable(a)
-	for _, p := range q.pools { // order-free: the sum
+	for _, p := range q.pools { // order-free: a sum does not depend on the map's order
 		n += p.countNotRunnable(a)
 	}
 	return int64(n)
 }
 
 // Assignable returns how many tasks, at most limit, an Assign would give to this session now. The
-// result is positive exactly when an Assign would change something. It is 1 if the Assign would
-// only clear the session for a task that runs alone, or start or stop reserving resources for a
-// large task.
+// result is positive exactly when an Assign would change something. It is therefore 1 if the Assign
+// would start no task, but would do one of the following:
+//   - stop giving tasks to the session, to empty it for a task that must run alone;
+//   - start or stop reserving the session's resources for a large task.
 //
 // The result may be too high while a task waits that must run alone, if tasks of one concurrency
 // key require different labels, and if tasks request different resources. The cost is O(queues of

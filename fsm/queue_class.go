@@ -14,24 +14,27 @@ func changesRequiredCapabilities(old, t *Task) bool {
 	return old.HasSteps != t.HasSteps || old.HasBlobs != t.HasBlobs
 }
 
-// capabilityIndex groups the ready tasks of a readyPool by class, which means by the worker capabilities
-// that they need. Most queues have one class.
+// capabilityIndex groups the ready tasks of a readyPool by the worker capabilities that they need.
+// Most queues have one group.
 //
-// If there are several classes, the index also maintains two merged lists: shared for the tasks
-// that may run concurrently with others, and exclusive for those that must run alone. They hold the
-// next task to start from each class, at each priority. A session that can run every class
-// therefore finds its next task in O(log n), however many classes there are.
+// If there are several groups, the index also maintains two merged lists. They hold each group's
+// next task to start, at each priority. One list is for the tasks that may run concurrently with
+// others, and the other is for the tasks that must run alone. A session that can run the tasks of
+// every group therefore finds its next task in O(log n), however many groups there are.
 type capabilityIndex struct {
 	groups                                 []*capabilityGroup                      // in no particular order
-	groupByKey                             map[capabilityGroupKey]*capabilityGroup // indexes groups; nil while there are few classes
-	lastUsedGroup                          *capabilityGroup                        // the class that was used last, which is the only class if there is just one
-	freeList                               []*capabilityGroup                      // a few dropped classes, for reuse
+	groupByKey                             map[capabilityGroupKey]*capabilityGroup // nil while there are few enough groups for a linear search
+	lastUsedGroup                          *capabilityGroup                        // the most recently used group; if there is only one group, it is this one
+	freeList                               []*capabilityGroup                      // a few dropped groups, for reuse
 	mergedConcurrentTasks, mergedSoloTasks index.Sorted
-	startableConcurrentCount               int // shared tasks that the limits per key allow to start
+	// startableConcurrentCount counts the tasks that the limits per concurrency key allow to start.
+	// It omits the tasks that must run alone.
+	startableConcurrentCount int
 }
 
-// maxGroupsWithoutMap is the number of classes up to which a linear search replaces the map. In a
-// short queue with several kinds, classes are added and dropped with nearly every task.
+// maxGroupsWithoutMap is the largest number of groups that a capabilityIndex searches linearly,
+// without keeping a map. A short queue with several kinds of task adds or drops a group with nearly
+// every task.
 const maxGroupsWithoutMap = 8
 
 // capabilityGroupKey is the key by which ready tasks are grouped. It separates tasks by the worker
@@ -42,28 +45,29 @@ type capabilityGroupKey struct {
 	isChildTask bool
 }
 
-// capabilityGroupKeyOf returns the key under which a ready task is grouped in a capabilityIndex. The grouping
-// affects the order of the tasks of a concurrency key. Child tasks that were submitted below
-// feature level 6 are therefore not separated from other tasks.
+// capabilityGroupKeyOf returns the key of the capabilityGroup that a ready task belongs to. Child
+// tasks get groups of their own only if they were submitted at feature level 6 or later. Older
+// child tasks stay with the other tasks, because the grouping affects the order in which the tasks
+// of a concurrency key start.
 func (m *Machine) capabilityGroupKeyOf(t *Task) capabilityGroupKey {
 	return capabilityGroupKey{t.Class(), t.IsChild() && m.isSinceLevel6(t.SubmittedAt)}
 }
 
-// belongsToStartedWorkflow reports whether the tasks of the class belong to workflows that have already
-// started.
+// belongsToStartedWorkflow reports whether the tasks with this key are part of workflows that have
+// already started: they either have recorded steps, or are child tasks.
 func (c capabilityGroupKey) belongsToStartedWorkflow() bool { return c.Steps || c.isChildTask }
 
-// capabilityGroup holds the ready tasks that have the same capabilityGroupKey, and so need the same worker
-// capabilities. It may be empty only if its capabilityIndex has no other capabilityGroup.
+// capabilityGroup holds the ready tasks that need the same worker capabilities. It may be empty
+// only if it is the only group of its capabilityIndex.
 type capabilityGroup struct {
 	key                        capabilityGroupKey
-	indexInGroups              int // the index in capabilityIndex.groups
+	indexInGroups              int // the group's position in capabilityIndex.groups
 	taskCount                  int
 	concurrentTasks, soloTasks readyList
 }
 
-// ensureGroup returns the capabilityGroup of a class, and creates it if necessary. The result becomes
-// s.recent.
+// ensureGroup returns the group with the given key, and creates it if necessary. It also stores the
+// result in s.lastUsedGroup.
 func (s *capabilityIndex) ensureGroup(key capabilityGroupKey) *capabilityGroup {
 	if c := s.lastUsedGroup; c != nil && c.key == key {
 		return c
@@ -76,7 +80,7 @@ func (s *capabilityIndex) ensureGroup(key capabilityGroupKey) *capabilityGroup {
 	return c
 }
 
-// findGroup returns the capabilityGroup of a class, or nil.
+// findGroup returns the group with the given key, or nil.
 func (s *capabilityIndex) findGroup(key capabilityGroupKey) *capabilityGroup {
 	if s.groupByKey != nil {
 		return s.groupByKey[key]
@@ -89,7 +93,8 @@ func (s *capabilityIndex) findGroup(key capabilityGroupKey) *capabilityGroup {
 	return nil
 }
 
-// addGroup adds a capabilityGroup. If the only existing class is empty, it is reused for the new class.
+// addGroup adds a group for the given key. If the only existing group is empty, it reuses that
+// group.
 func (s *capabilityIndex) addGroup(key capabilityGroupKey) *capabilityGroup {
 	if len(s.groups) == 1 {
 		only := s.groups[0]
@@ -124,22 +129,23 @@ func (s *capabilityIndex) addGroup(key capabilityGroupKey) *capabilityGroup {
 	return c
 }
 
-// countTask adds n to the number of tasks in p and in p.recent. p.recent is the capabilityGroup that the
-// caller has just changed, because ensureGroup sets it.
+// countTask adds n to the task counts of the pool and of its most recently used capabilityGroup.
+// That is the group that the caller has just changed, because the caller has obtained it from
+// ensureGroup.
 func (p *readyPool) countTask(n int) {
 	p.taskCount += n
 	p.lastUsedGroup.taskCount += n
 }
 
-// addToMergedLists adds the next task to start in c, at each priority, to the lists in which s combines all
-// its classes (s.shared and s.exclusive).
+// addToMergedLists adds the group's next task at each priority to the lists in which s combines the
+// next tasks of all its groups.
 func (c *capabilityGroup) addToMergedLists(s *capabilityIndex) {
 	c.concurrentTasks.joinMergedList(&s.mergedConcurrentTasks)
 	c.soloTasks.joinMergedList(&s.mergedSoloTasks)
 }
 
-// dropEmptyGroup removes the most recently used capabilityGroup (s.recent) if it has no tasks, unless it
-// is the only one.
+// dropEmptyGroup removes the most recently used group if it has no tasks, unless it is the only
+// group.
 func (s *capabilityIndex) dropEmptyGroup() {
 	c := s.lastUsedGroup
 	if c == nil || c.taskCount > 0 || len(s.groups) == 1 {
@@ -162,28 +168,29 @@ func (s *capabilityIndex) dropEmptyGroup() {
 	}
 }
 
-// buildMergedLists fills s.shared and s.exclusive with the next task to start from each capabilityGroup, at each
-// priority. It does nothing unless there are several classPools.
+// buildMergedLists fills the index's two merged lists with each group's next task at each priority.
+// It does nothing unless there are several groups.
 func (s *capabilityIndex) buildMergedLists() {
 	if len(s.groups) > 1 {
-		for _, c := range s.groups { // order-free: the lists are sorted
+		for _, c := range s.groups { // order-free: the merged lists are sorted, whatever the order of insertion
 			c.addToMergedLists(s)
 		}
 	}
 }
 
-// clearMergedLists empties s.shared and s.exclusive, and stops their updates until buildMergedLists is called.
+// clearMergedLists empties the lists that combine the next tasks of all groups. They are not
+// updated again until buildMergedLists is called.
 func (s *capabilityIndex) clearMergedLists() {
 	if len(s.groups) > 1 {
-		for _, c := range s.groups { // order-free: the lists are sorted
+		for _, c := range s.groups { // order-free: each group removes only its own tasks
 			c.concurrentTasks.leaveMergedList()
 			c.soloTasks.leaveMergedList()
 		}
 	}
 }
 
-// joinMergedList adds f's next task at each priority to into, a list that combines several ready lists. From
-// then on, f keeps its entries in that list up to date.
+// joinMergedList adds f's next task at each priority to mergedList, which combines the next tasks
+// of several ready lists. From then on, f keeps its entries in mergedList up to date.
 func (f *readyList) joinMergedList(mergedList *index.Sorted) {
 	f.mergedList = mergedList
 	for it := range f.firstPerPriority {
@@ -227,8 +234,9 @@ func (f *readyList) firstWithPriority(priority int32) (index.Key, bool) {
 	return a, hasA
 }
 
-// addTask inserts a task into to, which is f.withoutKey or f.firstPerLane. If the task becomes f's next
-// task at its priority, it replaces the previous one in f.merged.
+// addTask inserts a task into sublist, which must be f.keylessTasks or f.nextTasksOfKeys. If the
+// task becomes f's next task at its priority, it also replaces the previous next task in
+// f.mergedList.
 func (f *readyList) addTask(sublist *index.Sorted, it index.Key) {
 	if f.mergedList == nil {
 		sublist.Add(it)
@@ -245,8 +253,8 @@ func (f *readyList) addTask(sublist *index.Sorted, it index.Key) {
 	}
 }
 
-// removeTask deletes a task from f.withoutKey or f.firstPerLane, whichever from points to. If the task
-// was f's next task at its priority, its successor replaces it in f.merged.
+// removeTask deletes a task from sublist, which must be f.keylessTasks or f.nextTasksOfKeys. If the
+// task was f's next task at its priority, its successor replaces it in f.mergedList.
 func (f *readyList) removeTask(sublist *index.Sorted, it index.Key) {
 	if f.mergedList == nil {
 		sublist.Remove(it)
@@ -276,9 +284,9 @@ func (p *readyPool) nextConcurrentAndSoloTasks(q *queueState) [2]index.Key {
 	}
 }
 
-// runnableGroups yields the groups of ready tasks that a session with the given capabilities can
-// run, in no particular order. held specifies that the queue may start no new tasks. In that case
-// it yields only the groups whose tasks belong to workflows that have already started.
+// runnableGroups yields the groups whose tasks a session with the given capabilities can run, in no
+// particular order. If throttled is set, the queue may start no new work, so it yields only the
+// groups whose tasks belong to workflows that have already started.
 func (s *capabilityIndex) runnableGroups(a *Capabilities, throttled bool) iter.Seq[*capabilityGroup] {
 	return func(yield func(*capabilityGroup) bool) {
 		visit := func(c *capabilityGroup) bool {
@@ -292,7 +300,7 @@ func (s *capabilityIndex) runnableGroups(a *Capabilities, throttled bool) iter.S
 			}
 			return
 		}
-		for _, c := range s.groups { // order-free: callers take a sum or a minimum
+		for _, c := range s.groups { // order-free: callers compute a sum or a minimum, which does not depend on the order
 			if !visit(c) {
 				return
 			}
@@ -300,9 +308,10 @@ func (s *capabilityIndex) runnableGroups(a *Capabilities, throttled bool) iter.S
 	}
 }
 
-// countStartable returns how many tasks a session with the given capabilities could start, as far as
-// the limits per key allow. It omits tasks that must run alone. If held is set, it counts only the
-// tasks of workflows that have already started.
+// countStartable returns how many tasks a session with the given capabilities could start, as far
+// as the limits per concurrency key allow. It omits tasks that must run alone. If throttled is set,
+// the queue may start no new work, so it counts only the tasks of workflows that have already
+// started.
 func (s *capabilityIndex) countStartable(a *Capabilities, throttled bool) (n int) {
 	if a == nil && !throttled {
 		return s.startableConcurrentCount
@@ -313,21 +322,21 @@ func (s *capabilityIndex) countStartable(a *Capabilities, throttled bool) (n int
 	return n
 }
 
-// countThrottledTasks returns how many of the queue's tasks could start, but must wait because the queue
-// is throttled for lack of space (see queue_starts.go).
+// countThrottledTasks returns how many of the queue's tasks wait only because the queue is
+// throttled for lack of space (see queue_starts.go).
 func (m *Machine) countThrottledTasks(q *queueState) int {
 	if m.admission.queueThrottles.reasonToDelayNewTask(q) == NotHeld {
 		return 0
 	}
 	n := q.unrestrictedPool.countStartableNewTasks()
-	for _, p := range q.pools { // order-free: the sum
+	for _, p := range q.pools { // order-free: a sum does not depend on the map's order
 		n += p.countStartableNewTasks()
 	}
 	return n
 }
 
-// countStartableNewTasks returns how many ready tasks the limits per key allow to start, without the tasks
-// of workflows that have already started.
+// countStartableNewTasks returns how many ready tasks the limits per concurrency key allow to
+// start. It does not count the tasks of workflows that have already started.
 func (s *capabilityIndex) countStartableNewTasks() (n int) {
 	for _, c := range s.groups {
 		if !c.key.belongsToStartedWorkflow() {
@@ -348,8 +357,9 @@ func (s *capabilityIndex) countNotRunnable(a *Capabilities) (n int) {
 	return n
 }
 
-// isLookupFasterThanScan reports whether the capabilities list some classes of tasks, but fewer than s
-// has. Looking up each listed class is then faster than scanning s.
+// isLookupFasterThanScan reports whether the capabilities list the types of task that they can run,
+// and that list is shorter than the list of groups in s. Looking up each listed type in s is then
+// faster than scanning all groups.
 func (a *Capabilities) isLookupFasterThanScan(s *capabilityIndex) bool {
 	return len(a.declaredTaskClasses) > 0 && len(a.declaredTaskClasses) < len(s.groups)
 }

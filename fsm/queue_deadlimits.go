@@ -16,14 +16,14 @@ type deadLimits struct {
 	maxCount uint64
 	maxBytes byteLimit
 
-	// evictsOversizedRecordFirst is set if the last record of a list is removed before the others when it
-	// exceeds the byte limit by itself (see lastExceedsByteLimit).
+	// evictsOversizedRecordFirst applies when the record that expires last exceeds the byte limit
+	// by itself. If it is set, that record is removed before all others (see lastExceedsByteLimit).
 	evictsOversizedRecordFirst bool
 }
 
 // deadLimitsFromSettings returns the limits on dead letters that the settings imply at a feature
-// level. From feature.DeadLetterFloor on, the ordinary limits can raise a limit that is not set,
-// but never lower it.
+// level. From feature level 4 on, a limit on dead letters that is not set is the greater of its
+// default and the queue's corresponding limit for other finished tasks.
 func deadLimitsFromSettings(s *fsmpb.QueueSettings, level uint16) deadLimits {
 	age := firstSet(nil, s.Retain, DefaultRetainDead)
 	count, bytes := uint64(DefaultRetainCount), uint64(DefaultRetainBytes)
@@ -84,14 +84,16 @@ func (m *Machine) addDeadLetter(to *deadAndCancelledLists, t *Task, l deadLimits
 	*list = append(*list, r)
 }
 
-// countOverLimits returns how many records of each list exceed the limits at the time now.
+// countOverLimits returns how many records retention would delete from each of the two lists at the
+// time now, because they exceed the limits l.
 func (d *deadAndCancelledLists) countOverLimits(l deadLimits, now int64) (lost [2]uint64) {
 	for i, list := range d {
 		slices.SortFunc(list, func(a, b deadRecord) int { return cmp.Or(cmp.Compare(b.At, a.At), cmp.Compare(b.ID, a.ID)) })
 		var count uint64
 		var size retainedSize
-		// The list is sorted by expiry, latest first. trailingOversize stays true while every
-		// record so far exceeds the byte limit by itself.
+		// The list is sorted by expiry, latest first. Records at its start that exceed the byte
+		// limit by themselves are deleted first, so they do not add to size. trailingOversize stays
+		// true while the loop is among those records.
 		trailingOversize := l.evictsOversizedRecordFirst
 		for _, r := range list {
 			count += r.count

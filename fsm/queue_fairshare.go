@@ -10,17 +10,20 @@ import (
 )
 
 // A fair-share queue serves its concurrency keys by weighted round robin, separately for each
-// priority (S24). A turn is a key's chance to start one task. In every round, each key with waiting
-// tasks has as many turns as its weight, evenly spread. All tasks without a key count as one key.
-// The key with the earliest turn starts its first task.
+// priority. This keeps any key from getting ahead of its weighted share (S24). All tasks without a
+// key count as one key.
+//
+// A turn is a key's chance to start one task. In every round, each key with waiting tasks has as
+// many turns as its weight, evenly spread. The key with the earliest turn starts its first task.
 //
 // A new key gets its first turn after the last turn that any key has taken. It therefore gets no
 // extra turns for the rounds that it has missed. However many new keys arrive, the keys that are
 // already waiting have their turns first.
 //
-// A turn is represented by an integer in virtual time, where round r starts at r·roundLength. In
-// the ready lists (queue_pool.go), the key's turn replaces a task's eligible time in the sort key.
-// Every ready task is in a per-key list (a keyTaskList), even if it has no key.
+// A turn is represented by an integer in virtual time, where round r starts at r·roundLength. The
+// ready lists (queue_pool.go) normally sort tasks by the time at which they became eligible. In a
+// fair-share queue they sort by the next turn of the task's key instead. Every ready task is then
+// in a keyTaskList, even if it has no key.
 
 // roundLength is the length of one round of the fair-share round robin, in virtual time. A key of
 // weight w is served at multiples of 1/w of a round. The length is so large that two different
@@ -55,8 +58,8 @@ func (q *queueState) keyWeight(key string) int64 {
 	return int64(min(max(q.rec.settings.GetWeights()[key], 1), MaxWeight))
 }
 
-// findRoundRobin searches rec.rounds for the round-robin state of a priority. It returns the index of
-// that state and true, or the index at which to insert it and false.
+// findRoundRobin searches rec.roundRobinByPriority for the given priority. It returns the index of
+// that priority's entry and true, or the index at which to insert the entry and false.
 func (rec *queueRecord) findRoundRobin(priority int32) (int, bool) {
 	return slices.BinarySearchFunc(rec.roundRobinByPriority, priority, func(r keyRoundRobin, priority int32) int {
 		switch {
@@ -69,9 +72,9 @@ func (rec *queueRecord) findRoundRobin(priority int32) (int, bool) {
 	})
 }
 
-// readyListKey returns the sort key under which a ready list holds the next task of the concurrency
-// key k. That is normally the task's own sort key. In a fair-share queue, the time in it is
-// replaced by the virtual time at which k is served next.
+// readyListKey returns the sort key that a ready list uses for a task of the concurrency key k.
+// Normally that is the task's own sort key. A fair-share queue replaces the time in the sort key
+// with the virtual time at which the round robin next serves k.
 func (q *queueState) readyListKey(k *concurrencyKey, it index.Key) index.Key {
 	if !q.fairShare {
 		return it
@@ -116,9 +119,10 @@ func (q *queueState) hashRoundRobin(r *keyRoundRobin) base.Hash {
 	return base.Hash(1).Text(q.rec.name).Word(uint64(uint32(r.priority))).Word(uint64(r.lastServedVirtualTime))
 }
 
-// markKeyIfNoReadyTasks adds a concurrency key to q.drainedKeys if it has no waiting task of the given
-// priority. The key leaves the round robin only when the queue next starts a task. It therefore
-// keeps its position if its only task is replaced by another.
+// markKeyIfNoReadyTasks marks a concurrency key for removal from the round robin of a priority, if
+// the key has no ready task of that priority. The removal is delayed until the queue next starts a
+// task. The key therefore keeps its position if it gets another task before then, such as a
+// replacement for its only task.
 func (q *queueState) markKeyIfNoReadyTasks(k *concurrencyKey, priority int32) {
 	for _, keyList := range k.taskLists {
 		if _, found := keyList.first(priority); found {
@@ -173,9 +177,10 @@ func (m *Machine) advanceRoundRobin(q *queueState, t *Task) {
 	k.updateNextTasksInReadyLists(q, t.Priority, (*readyList).addTask)
 }
 
-// updateNextTasksInReadyLists adds the key's next tasks of one priority to the ready lists, or removes them.
-// The key has one such task for each ready list in which it has tasks. change is readyList.addTask or
-// readyList.removeTask. It does nothing if the key is at its limit.
+// updateNextTasksInReadyLists adds the key's next tasks of one priority to the ready lists, or
+// removes them. The key has one next task for each ready list in which it has tasks. change is
+// readyList.addTask or readyList.removeTask. It does nothing while the key is at its concurrency or
+// rate limit.
 func (k *concurrencyKey) updateNextTasksInReadyLists(q *queueState, priority int32, change func(*readyList, *index.Sorted, index.Key)) {
 	if k.atConcurrencyOrRateLimit {
 		return
@@ -187,8 +192,9 @@ func (k *concurrencyKey) updateNextTasksInReadyLists(q *queueState, priority int
 	}
 }
 
-// reindexForFairShareChange turns fair sharing on or off, and rearranges all ready tasks accordingly. apply must
-// install the new settings. The cost is O(keys), whatever the backlog.
+// reindexForFairShareChange rearranges all ready tasks when fair sharing is turned on or off. It
+// calls installSettings midway, which must put the new settings into effect. The cost is O(keys),
+// whatever the backlog.
 func (q *queueState) reindexForFairShareChange(installSettings func()) {
 	pools := []*readyPool{&q.unrestrictedPool}
 	for _, p := range q.pools { // order-free: each pool is independent
@@ -219,9 +225,9 @@ func (q *queueState) reindexForFairShareChange(installSettings func()) {
 	}
 }
 
-// updateNextTasksOfAllKeys is like concurrencyKey.updateNextTasksInReadyLists for all keys and priorities. It adds
-// the next tasks of every key that is not at its limit to the ready lists, or removes them. change
-// is readyList.addTask or readyList.removeTask.
+// updateNextTasksOfAllKeys adds the next tasks of every concurrency key to the ready lists, or
+// removes them, for all priorities. It skips the keys that are at their limits. change is
+// readyList.addTask or readyList.removeTask.
 func (q *queueState) updateNextTasksOfAllKeys(change func(*readyList, *index.Sorted, index.Key)) {
 	for _, k := range q.keys { // order-free: each key has its own tasks
 		for _, keyList := range k.taskLists {
@@ -238,7 +244,7 @@ func (q *queueState) updateNextTasksOfAllKeys(change func(*readyList, *index.Sor
 // concurrency key into per-key lists (keyTaskList) under the key "", so that they take turns like the
 // tasks of any other key.
 func (q *queueState) moveKeylessTasksToEmptyKey(p *readyPool) {
-	for _, c := range p.groups { // order-free: each class has its own ready lists
+	for _, c := range p.groups { // order-free: each capabilityGroup has its own ready lists
 		for _, f := range []*readyList{&c.concurrentTasks, &c.soloTasks} {
 			if f.keylessTasks.Len() > 0 {
 				keyList := q.ensureKey("").ensureTaskList(p, f)
@@ -305,8 +311,9 @@ func (q *queueState) loadRoundRobins(records []*fsmpb.RoundsRecord) error {
 	return nil
 }
 
-// rebuildEmptyRoundRobinKeys finds the concurrency keys that are in the round robin but have no waiting
-// tasks, and adds them to q.drainedKeys. Call it after the tasks of a snapshot are loaded.
+// rebuildEmptyRoundRobinKeys finds the concurrency keys that are in the round robin but have no
+// waiting tasks, and adds them to q.emptyRoundRobinKeys. Call it after the tasks of a snapshot are
+// loaded.
 func (q *queueState) rebuildEmptyRoundRobinKeys() {
 	for i := range q.rec.roundRobinByPriority {
 		r := &q.rec.roundRobinByPriority[i]

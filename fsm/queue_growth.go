@@ -8,27 +8,29 @@ import (
 )
 
 // Follow-up tasks are part of a completion, so they can be neither rejected nor omitted. While the
-// leader is low on disk or memory, they could therefore grow the backlog without bound. Delaying
+// leader is low on disk or memory, they could therefore enlarge the backlog without bound. Delaying
 // the follow-ups after they are stored would be too late, because every task of the backlog would
-// still add its own. Instead, the queue whose tasks produce them is stopped (S35).
+// still add its own. Instead, the queue whose tasks produce the follow-ups stops starting tasks
+// (invariant S35).
 //
-// Each queue that follow-ups grow during the shortage gets a size limit, called its ceiling. The
-// producing queue starts no task while a queue that it has grown is above its ceiling. A pipeline
+// During the shortage, each queue that follow-ups enlarge gets a temporary size limit. While such a
+// queue is above its limit, the queue that produced the follow-ups starts no task. A pipeline
 // therefore drains from its last stage, and tasks that keep creating more tasks in their own queues
 // stop.
 
 // recordOverheadBytes is the estimated size of a task without its payload.
 const recordOverheadBytes = 512
 
-// growthLimits tracks the queues that follow-up tasks have grown while the leader is low on disk or
-// memory. Its maps are empty at other times.
+// growthLimits limits how much follow-up tasks may add to the backlogs of queues while the leader
+// is low on disk or memory. Its maps are empty at other times.
 type growthLimits struct {
 	allowedGrowthBytes int64
-	// maxBytesByQueue maps a queue to its size limit in bytes: its size when follow-ups first grew it,
-	// plus the growth that the leader allows (headroom).
+	// maxBytesByQueue holds the temporary size limit of each queue that follow-up tasks have
+	// enlarged. The limit is the queue's size when that first happened, plus allowedGrowthBytes.
 	maxBytesByQueue ordered.Map[string, int64]
-	// overfullQueuesByStoppedQueue maps each queue that may start no tasks to the queues that its follow-ups have
-	// grown too far. It resumes when those have shrunk.
+	// overfullQueuesByStoppedQueue has an entry for each queue that may start no tasks. The entry
+	// lists the queues that its follow-up tasks have taken above their size limits. The stopped
+	// queue resumes when all of those are within their limits again.
 	overfullQueuesByStoppedQueue ordered.Map[string, []string]
 }
 
@@ -55,12 +57,15 @@ func forEachSpecWithCallbacks(specs []*fsmpb.TaskSpec, do func(*fsmpb.TaskSpec))
 	}
 }
 
-// limitGrowth stops the queue of the finished task t if t's follow-up tasks add to a queue that is
-// above its size limit (its ceiling). It applies only while the leader is low on disk or memory.
-// Follow-ups count as adding to a queue in two cases:
+// limitGrowth keeps follow-up tasks from enlarging a backlog without bound while the leader is low
+// on disk or memory. If the follow-ups of the finished task t enlarge a queue, that queue gets a
+// temporary size limit. If the queue is already above its limit, t's own queue stops starting
+// tasks.
+//
+// Follow-ups count as enlarging a queue in two cases:
 //   - They take more space than t has freed.
-//   - They go to another queue, and t's own queue has already grown. Otherwise, tasks could
-//     multiply in one queue and pile up in the next.
+//   - They go to another queue, and t's own queue already has a size limit. Without this rule,
+//     tasks could multiply in one queue and pile up in the next.
 func (m *Machine) limitGrowth(t *Task, followUps []*fsmpb.TaskSpec) {
 	if m.admission.scarceResource == NotHeld {
 		return
@@ -81,7 +86,8 @@ func (m *Machine) limitGrowth(t *Task, followUps []*fsmpb.TaskSpec) {
 	})
 }
 
-// resumableQueues returns the queues that limitGrowth has stopped, but that may start tasks again.
+// resumableQueues returns the queues that were stopped because their follow-up tasks enlarged a
+// backlog too much, but that may now start tasks again.
 func (m *Machine) resumableQueues() []string {
 	if m.admission.followUpGrowthLimits.overfullQueuesByStoppedQueue.Len() == 0 {
 		return nil
@@ -95,9 +101,9 @@ func (m *Machine) resumableQueues() []string {
 	return queues
 }
 
-// resumeQueuesStoppedForGrowth resumes the queues that limitGrowth has stopped, if they may start tasks
-// again. Once the leader is no longer low on disk or memory, it also clears the queues' size
-// limits. It runs at the end of every tick.
+// resumeQueuesStoppedForGrowth lets the queues that resumableQueues returns start tasks again. Once
+// the leader is no longer low on disk or memory, it also clears all temporary size limits. It runs
+// at the end of every tick.
 func (m *Machine) resumeQueuesStoppedForGrowth() {
 	for _, name := range m.resumableQueues() {
 		m.admission.followUpGrowthLimits.overfullQueuesByStoppedQueue.Delete(name)

@@ -2,20 +2,21 @@ package fsm
 
 import "slices"
 
-// nextTaskCache caches the next tasks of each of a session's queues (their heads) while one Assign
-// starts tasks. Starting a task changes only the head of its own queue, and the order among the
-// other heads stays the same. If many tasks are to start, the heads are therefore sorted once. They
-// stay unsorted if a task runs alone or requests resources, because the choice then depends on all
-// heads.
+// nextTaskCache caches the next tasks of each of a session's queues while one Assign starts tasks.
+// Starting a task changes only the entry of its own queue, and the order among the other queues
+// stays the same. If many tasks are to start, the queues are therefore sorted once. They stay
+// unsorted if a task runs alone or requests resources, because the choice then depends on all
+// queues.
 type nextTaskCache struct {
 	queues []queueNextTasks
-	// sortedQueueIndexes holds indexes into all, starting with the queue whose task starts first. It is empty if
-	// the queues are not sorted.
+	// sortedQueueIndexes holds indexes into the slice queues, in the order in which the next tasks
+	// of those queues would start. It is empty if the queues are not sorted.
 	sortedQueueIndexes []int
 }
 
-// minStartsToSortQueues is the number of tasks to start from which it pays to sort a session's queues by
-// their next tasks. For fewer tasks, searching all queues each time takes fewer comparisons.
+// minStartsToSortQueues is how many tasks an Assign must request before the session's queues are
+// sorted by their next tasks. For fewer tasks, searching all queues each time takes fewer
+// comparisons.
 const minStartsToSortQueues = 4
 
 // refresh looks up the next tasks of all the session's queues again. It sorts the queues by those
@@ -53,8 +54,8 @@ func (h *nextTaskCache) advance(m *Machine, s *sessionState, q *queueState) {
 		return
 	}
 	best := h.sortedQueueIndexes[0]
-	// The queue's next task must run alone, so the sorted order no longer applies. That task was
-	// hidden behind the started task, which has the same concurrency key.
+	// Starting a task can uncover a later task with the same concurrency key that must run alone.
+	// The sorted order does not account for such tasks, so discard it.
 	if h.queues[best].nextSolo.ID != 0 {
 		h.sortedQueueIndexes = h.sortedQueueIndexes[:0]
 		return
@@ -63,8 +64,9 @@ func (h *nextTaskCache) advance(m *Machine, s *sessionState, q *queueState) {
 	h.insert(m, s, best)
 }
 
-// insert adds the queue h.all[i] to h.order, if the queue has a task to start. The binary search
-// tries the last position first, which is the right one when queues receive tasks in rotation.
+// insert adds the queue at index i to the sorted order, if that queue has a task to start. The
+// binary search tries the last position first, which is the right one when queues receive tasks in
+// rotation.
 func (h *nextTaskCache) insert(m *Machine, s *sessionState, i int) {
 	candidateAt := func(i int) taskCandidate {
 		return taskCandidate{h.queues[i].queue, h.queues[i].nextConcurrent, h.queues[i].indexInSession}

@@ -71,8 +71,8 @@ func (m *Machine) addQueueRefs(name string, n int) {
 	m.updateIdle(m.queueStates[name])
 }
 
-// addSessionQueueRefs adds a session to the users of its queues if sign is 1, and removes it if sign
-// is -1.
+// addSessionQueueRefs updates the reference counts of the queues that a session takes tasks from.
+// sign is 1 to add the session's references, and -1 to remove them.
 func (m *Machine) addSessionQueueRefs(queues []QueueWeight, sign int) {
 	for _, q := range queues {
 		m.addQueueRefs(q.Queue, sign)

@@ -77,8 +77,8 @@ func (q *queueState) keyBucketHash(key string, at int64) base.Hash {
 	return base.Hash(2).Text(q.rec.name).Text(key).Word(uint64(at))
 }
 
-// setKeyThrottledUntil sets the time at which a throttled key with waiting tasks gets a token. 0 removes
-// the key from Machine.throttledKeys.
+// setKeyThrottledUntil records that the waiting tasks of a concurrency key must wait for a rate
+// token until the given time. If at is 0, it removes the key from Machine.throttledKeys instead.
 func (m *Machine) setKeyThrottledUntil(q *queueState, k *concurrencyKey, at int64) {
 	if at == k.throttledUntil {
 		return

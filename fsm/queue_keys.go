@@ -9,8 +9,8 @@ import (
 
 // Concurrency keys limit how many tasks of a queue with the same key run concurrently.
 
-// keyFreeList holds dropped keys for reuse. If each task has its own key, a key and its lane would
-// otherwise be allocated for every task.
+// keyFreeList holds dropped keys for reuse. If each task has its own key, a key and its task list
+// would otherwise be allocated for every task.
 type keyFreeList []*concurrencyKey
 
 // maxFreeKeys is the maximum length of a keyFreeList. It is enough for the keys of a few large
@@ -40,9 +40,9 @@ func (q *queueState) ensureKey(name string) *concurrencyKey {
 	return k
 }
 
-// ensureKeyForTask is like ensureKey for the concurrency key of a task. Tasks with equal extras can share
-// one numbered copy of them. ensureKeyForTask uses that number as an index into a cache, which avoids
-// hashing the key's name.
+// ensureKeyForTask returns the concurrency key of t, and creates it if it is not in use. Tasks with
+// equal optional fields can share one TaskExtras, which then has a small unique number. That number
+// is used as an index into a cache of keys, which avoids hashing the key's name.
 func (q *queueState) ensureKeyForTask(t *Task) *concurrencyKey {
 	x := t.Extras
 	if x == nil || x.SharedNumber() == 0 {
@@ -70,8 +70,8 @@ func (q *queueState) dropKey(k *concurrencyKey) {
 	}
 }
 
-// ensureTaskList returns the list of the key's tasks (its lane) within the ready list f, and creates it
-// if necessary. A key has one lane for each distinct set of requirements among its tasks.
+// ensureTaskList returns the list of the key's tasks within the ready list f, and creates it if
+// necessary. A key has one such list for each distinct set of requirements among its tasks.
 func (k *concurrencyKey) ensureTaskList(p *readyPool, f *readyList) *keyTaskList {
 	for _, keyList := range k.taskLists {
 		if keyList.readyList == f {
@@ -87,8 +87,9 @@ func (k *concurrencyKey) ensureTaskList(p *readyPool, f *readyList) *keyTaskList
 	return keyList
 }
 
-// add adds a ready task of the concurrency key k. If the task now comes first at its priority in
-// ln, and k is not blocked, the task also replaces the previous first task in the ready list.
+// add adds a ready task to the list, which belongs to the concurrency key k. The ready list holds
+// only the key's next task at each priority. If the new task becomes that next task, it replaces
+// the previous one in the ready list, unless k is at its limit.
 func (keyList *keyTaskList) add(q *queueState, k *concurrencyKey, it index.Key) {
 	head, found := keyList.first(it.Priority)
 	keyList.readyTasks.Add(it)
@@ -104,8 +105,8 @@ func (keyList *keyTaskList) add(q *queueState, k *concurrencyKey, it index.Key) 
 	keyList.readyList.addTask(&keyList.readyList.nextTasksOfKeys, q.readyListKey(k, it))
 }
 
-// remove removes a ready task of the concurrency key k. If the task came first at its priority in
-// ln, its successor takes its place in the ready list.
+// remove removes a ready task from the list, which belongs to the concurrency key k. If it was the
+// list's next task at its priority, its successor takes its place in the ready list.
 func (keyList *keyTaskList) remove(q *queueState, k *concurrencyKey, it index.Key) {
 	head, _ := keyList.first(it.Priority)
 	keyList.readyTasks.Remove(it)
@@ -124,13 +125,12 @@ func (keyList *keyTaskList) remove(q *queueState, k *concurrencyKey, it index.Ke
 	}
 }
 
-// first returns the task in ln that starts first among those with the given priority.
+// first returns the list's next task to start among those with the given priority.
 func (keyList *keyTaskList) first(priority int32) (index.Key, bool) {
 	return keyList.readyTasks.FirstWithPriority(priority)
 }
 
-// forEachFirstPerPriority calls f once for each priority in ln, with the task of that priority that
-// starts first.
+// forEachFirstPerPriority calls f with the list's next task to start at each priority.
 func (keyList *keyTaskList) forEachFirstPerPriority(f func(index.Key)) {
 	it, ok := keyList.readyTasks.First()
 	for ok {
@@ -139,9 +139,9 @@ func (keyList *keyTaskList) forEachFirstPerPriority(f func(index.Key)) {
 	}
 }
 
-// enforceKeyLimits applies the concurrency and rate limits of a key to its ready tasks. While a limit is
-// reached, the key's tasks are taken out of the ready lists. It also drops the key's empty task
-// lists (lanes), and the key itself if it is no longer used.
+// enforceKeyLimits applies the concurrency and rate limits of a key to its ready tasks. While a
+// limit is reached, the key's tasks are taken out of the ready lists. It also drops the key's empty
+// task lists, and the key itself if it is no longer used.
 func (q *queueState) enforceKeyLimits(k *concurrencyKey) {
 	freeSlots := max(q.keyLimit(k.name)-k.runningCount, 0)
 	if base.Mutated("S9") {
@@ -196,7 +196,8 @@ func (q *queueState) enforceKeyLimits(k *concurrencyKey) {
 	}
 }
 
-// enforceLimitsOfAllKeys updates every key after the limit has changed.
+// enforceLimitsOfAllKeys calls enforceKeyLimits for every concurrency key of the queue. Call it
+// after a change that may affect the limits of all keys.
 func (q *queueState) enforceLimitsOfAllKeys() {
 	for _, k := range q.keys { // order-free: each key has its own tasks, and the counts are sums
 		q.enforceKeyLimits(k)

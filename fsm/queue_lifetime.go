@@ -8,9 +8,10 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
-// This file decides how long a finished task and its values are readable (S56). A task stays in the
+// This file decides how long a finished task and its values are readable. A task stays in the
 // replicated state until it reaches its age limit, or until a limit on counts or bytes removes it.
-// The archive then retains it for the rest of the archive's period.
+// The archive then retains it for the rest of the archive's period. More generous settings must
+// never make a task unreadable sooner without a warning (S56).
 //
 // An explicit retention period of a task or its queue is also a promise not to retain the task any
 // longer, so the archive retains such a task only until that period has passed. An explicit period
@@ -61,7 +62,9 @@ func (p retentionPolicy) minAgeLimitOfNonDeadLetters() int64 {
 	return firstSet(nil, p.settings.Retain, DefaultRetain)
 }
 
-// ageLimitOfNonDeadLetter returns the age limit of an ordinary record. A queue's new period can extend it, but never shortens it.
+// ageLimitOfNonDeadLetter returns how long a finished task that is not a dead letter is retained.
+// If the task inherited its retention period from its queue, the result is at least minAge. A later
+// change of the queue's period can therefore extend the task's period, but never shortens it.
 func ageLimitOfNonDeadLetter(o *Options, minAge int64) int64 {
 	if o.QueueRetain {
 		return max(o.Retain, minAge)
@@ -69,7 +72,8 @@ func ageLimitOfNonDeadLetter(o *Options, minAge int64) int64 {
 	return o.Retain
 }
 
-// ageLimit returns how long the state retains a task after it finishes, if no other task needs it.
+// ageLimit returns how long a task stays in the replicated state after it finishes, if no other
+// task needs it.
 func (p retentionPolicy) ageLimit(o *Options, finish finishKind) int64 {
 	if finish == finishedDeadLetter {
 		return deadLimitsFromSettings(p.settings, p.level).ageLimit(o)
@@ -87,8 +91,9 @@ func (p retentionPolicy) classLimits(class recordClass) (count uint64, bytes byt
 	return firstSet(nil, p.settings.RetainCount, DefaultRetainCount), newByteLimit(p.settings.RetainBytes, DefaultRetainBytes)
 }
 
-// archives reports whether a task is archived when retention removes it. The queue's Archive
-// setting overrides the promise of an explicit period.
+// archives reports whether a task is archived when retention removes it. A short explicit retention
+// period normally keeps a task out of the archive, but the queue's Archive setting takes
+// precedence.
 func (p retentionPolicy) archives(o *Options, finish finishKind) bool {
 	s := p.settings
 	switch {
@@ -105,7 +110,9 @@ func (p retentionPolicy) archives(o *Options, finish finishKind) bool {
 	return p.level >= feature.Lifetimes && p.ageLimit(o, finish) > DefaultRetain
 }
 
-// archiveLimit returns the Options.ArchiveLimit of a task that is archived.
+// archiveLimit returns the longest time for which the archive may retain a task after it finishes,
+// which is the task's explicit retention period. It returns 0 if only the archive's own period
+// applies. The result becomes the archived task's Options.ArchiveLimit.
 func (p retentionPolicy) archiveLimit(o *Options, finish finishKind) int64 {
 	if p.settings.Archive != nil || !p.hasExplicitPeriod(o, finish) {
 		return 0
@@ -127,8 +134,8 @@ func (p retentionPolicy) hasExplicitPeriod(o *Options, finish finishKind) bool {
 	if !o.QueueRetain || p.settings.Retain != nil {
 		return true
 	}
-	// Below feature level 7, a period for dead letters counts as the explicit period of every
-	// cancelled task too.
+	// Below feature level 7, the queue's retention period for dead letters counts as an explicit
+	// period for all cancelled tasks, even those that are not dead letters.
 	if p.level < feature.Lifetimes {
 		return p.settings.RetainDead != nil && finish != finishedSucceeded
 	}

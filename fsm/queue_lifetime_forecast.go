@@ -22,28 +22,33 @@ type Lifetime struct {
 // Longest returns how long the task is readable if no limit on counts or bytes applies.
 func (l Lifetime) Longest() int64 { return max(l.Memory, l.Archive) }
 
-// isAtLeastAsLongAs reports whether l keeps every task at least as long as other, under the same limits on counts and bytes.
+// isAtLeastAsLongAs reports whether l keeps every task readable for at least as long as the other
+// lifetime does. It assumes that the limits on counts and bytes are the same for both.
 func (l Lifetime) isAtLeastAsLongAs(other Lifetime) bool {
 	return l.Longest() >= other.Longest() && l.Archive >= other.Archive
 }
 
-// Shortening describes how a change of settings makes some finished tasks of a queue unreadable
-// sooner.
+// Shortening describes how a change of a queue's settings reduces the retention of its finished
+// tasks.
 type Shortening struct {
 	States        []State
 	Before, After Lifetime
 
-	OnlyValues   bool // the lifetimes apply only to payloads, results and steps; the rest of each task is unaffected
+	// OnlyValues is set if Before and After apply only to payloads, results and steps. The
+	// retention of the rest of each task is unaffected.
+	OnlyValues   bool
 	OnlyExisting bool // only the tasks that were submitted before the change are affected
-	// LowerLimits is set if a limit on counts or bytes is lowered, and the archive would not keep
-	// the evicted tasks for as long as the replicated state did.
+	// LowerLimits is set if the change lowers a limit on the number or size of retained tasks, and
+	// the archive does not make up for it. The tasks that the lower limit evicts are then readable
+	// for less time than before.
 	LowerLimits bool
-	// ByNamedPeriod is set if the queue's own retention settings keep the tasks in the archive for
-	// less than the archive's period.
+	// ByNamedPeriod is set if the cause is the queue's own retention settings, which keep the tasks
+	// in the archive for less than the archive's full period.
 	ByNamedPeriod bool
 }
 
-// ShorteningsOfQueue returns the lifetimes that a change of a queue's settings would shorten.
+// ShorteningsOfQueue predicts how a change of a queue's settings would reduce the retention of its
+// finished tasks.
 func (m *Machine) ShorteningsOfQueue(c *fsmpb.SetQueue) []Shortening {
 	settings := new(fsmpb.QueueSettings)
 	hasTasks := false
@@ -65,9 +70,9 @@ func (m *Machine) LowersLimit(c *fsmpb.SetRetention) bool {
 	return cmp.Or(c.Count, m.retention.defaultMaxCount()) < m.RetainCount()
 }
 
-// findRetentionReductions compares two policies for each final state of a task, and returns the lifetimes
-// that become shorter. Consecutive states whose lifetimes are shortened in the same way share one
-// Shortening.
+// findRetentionReductions returns the ways in which retention becomes shorter when a queue's policy
+// changes from before to after. It examines succeeded, cancelled and dead tasks, in that order.
+// Consecutive states with the same reduction share one Shortening.
 func findRetentionReductions(before, after retentionPolicy, hasTasks bool) (all []Shortening) {
 	states := [...]State{finishedSucceeded: Succeeded, finishedCancelled: Cancelled, finishedDeadLetter: Dead}
 	for finish, state := range states {
@@ -88,8 +93,10 @@ func findRetentionReductions(before, after retentionPolicy, hasTasks bool) (all 
 	return all
 }
 
-// findRetentionReduction compares the lifetime of a new task under the policy before with the lifetime of a
-// task with the options o under the policy after.
+// findRetentionReduction reports whether a change of a queue's retention policy shortens the time
+// for which a finished task is readable, and how. The baseline is a task that is submitted and
+// retained under the old policy. It is compared with a task that has the options o, and is retained
+// under the new policy.
 func findRetentionReduction(before, after retentionPolicy, o *Options, finish finishKind) (_ Shortening, shortens bool) {
 	taskBefore, valuesBefore := before.lifetimes(before.newTaskOptions(), finish)
 	taskAfter, valuesAfter := after.lifetimes(o, finish)

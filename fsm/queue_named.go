@@ -10,7 +10,8 @@ import "github.com/taskraft/taskraft/fsm/feature"
 // queueTotals holds the sums of the counters of several queues.
 type queueTotals struct{ submittedCount, removedTaskCount uint64 }
 
-// maybeReportQueueByName marks a new queue as named, if there are fewer than MaxNamedQueues named queues.
+// maybeReportQueueByName makes monitoring report a new queue's counters under the queue's name,
+// unless it already does so for MaxNamedQueues queues.
 func (m *Machine) maybeReportQueueByName(q *queueState) {
 	if m.atLevel(feature.NamedQueues) && m.queuesReportedByNameCount < MaxNamedQueues {
 		m.editQueue(q).isReportedByName = true
@@ -18,8 +19,8 @@ func (m *Machine) maybeReportQueueByName(q *queueState) {
 	}
 }
 
-// addToUnnamedQueueTotals adds to the combined counters of the queues that monitoring does not report by name.
-// It does nothing if q is reported by name.
+// addToUnnamedQueueTotals adds submitted and removed tasks of q to the totals that monitoring
+// reports for all queues that it does not list by name. It does nothing if q is listed by name.
 func (m *Machine) addToUnnamedQueueTotals(q *queueState, submitted, trimmed uint64) {
 	if m.atLevel(feature.NamedQueues) && !q.rec.isReportedByName {
 		m.unnamedQueueTotals.submittedCount += submitted

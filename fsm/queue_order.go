@@ -8,17 +8,18 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/index"
 )
 
-// In an ordered queue, the tasks of each concurrency key run in the order of their ids (S27). Each
-// key has a sorted list of its unfinished tasks, called its line. The line includes the tasks of
-// committed batches that have no records yet. In a strictly ordered queue it also holds the key's
-// Dead tasks. Only the first task of a line is added to the ready lists (queue_pool.go), so a
-// blocked key adds nothing to the cost of dispatch.
+// In an ordered queue, the tasks of each concurrency key run one at a time, in the order of their
+// ids (invariant S27). Each key has a sorted list of its unfinished tasks,
+// concurrencyKey.orderedTasks. The list includes the tasks of committed batches that have no
+// records yet. In a strictly ordered queue it also holds the key's Dead tasks. Only the first task
+// of the list is added to the ready lists (queue_pool.go), so a blocked key adds nothing to the
+// cost of dispatch.
 //
 // A task that has started since its submit or its last manual retry precedes all tasks that have
 // not. It therefore keeps its position through backoff, steps and lost workers, even if an older
 // task is retried manually.
 //
-// The lines are an index, which is derived from the records.
+// The keys' lists are an index, which is derived from the records.
 
 // followsKeyOrder reports whether t must wait for the earlier tasks of its concurrency key if its
 // queue is ordered. A child task is exempt while a started workflow with the same queue and key
@@ -63,8 +64,9 @@ func (q *queueState) firstInKeyOrder(k *concurrencyKey) uint64 {
 	return it.ID
 }
 
-// indexOrderedTask implements indexReady for a task of an ordered queue. It updates the task's position
-// among the tasks of its concurrency key, of which only the first can be in a ready list.
+// indexOrderedTask implements indexReady for a task of an ordered queue. It updates the task's
+// position among the tasks of its concurrency key. Only the first task of a key can be in a ready
+// list.
 func (q *queueState) indexOrderedTask(old, t *Task) {
 	from, to := q.keyOrderPosition(old), q.keyOrderPosition(t)
 	if from.ID|to.ID == 0 {
@@ -102,10 +104,10 @@ func (q *queueState) indexDeferred(id uint64, key string, add bool) {
 	q.reindexFirstTaskOfKey(k, id, oldHead, q.firstInKeyOrder(k))
 }
 
-// reindexFirstTaskOfKey updates the indexes after a change to one task of a concurrency key in an ordered
-// queue. oldHead and newHead are the ids of the key's first task before and after the change. It
-// skips the task with the id changed, which the caller indexes itself. If the key has no tasks
-// left, the key is dropped.
+// reindexFirstTaskOfKey updates the indexes if a concurrency key of an ordered queue has a new
+// first task. Call it after a change to the task changedID. That task is skipped, because the
+// caller indexes it. oldFirstID and newFirstID identify the key's first task before and after the
+// change. If the key has no tasks left, the key is dropped.
 func (q *queueState) reindexFirstTaskOfKey(k *concurrencyKey, changedID, oldFirstID, newFirstID uint64) {
 	if oldFirstID != newFirstID && oldFirstID != changedID {
 		q.indexFirstTaskOfKey(oldFirstID, -1)
@@ -118,10 +120,10 @@ func (q *queueState) reindexFirstTaskOfKey(k *concurrencyKey, changedID, oldFirs
 	}
 }
 
-// indexFirstTaskOfKey updates the indexes when a task becomes the first of its concurrency key in an
-// ordered queue (sign 1), or stops being the first (sign -1). The task enters or leaves the ready
-// lists if it is Ready, and q.blockingTasks if it has failed. A batch's task that has no record yet
-// is ignored.
+// indexFirstTaskOfKey updates the indexes when a task of an ordered queue becomes the first task of
+// its concurrency key (sign 1), or stops being the first (sign -1). A Ready task enters or leaves
+// the ready lists. A task that has failed enters or leaves q.blockingTasks. A batch's task that has
+// no record yet is ignored.
 func (q *queueState) indexFirstTaskOfKey(id uint64, sign int) {
 	if id == 0 {
 		return
@@ -132,8 +134,8 @@ func (q *queueState) indexFirstTaskOfKey(id uint64, sign int) {
 	}
 }
 
-// updateReadyTasksOfKey adds a Ready task to the ready tasks of its concurrency key if sign is 1, and removes
-// it if sign is -1. It ignores tasks in other states.
+// updateReadyTasksOfKey adds t to the ready tasks of its concurrency key if sign is 1, and removes
+// it if sign is -1. It does nothing unless t is Ready.
 func (q *queueState) updateReadyTasksOfKey(t *Task, sign int) {
 	if t.State == Ready {
 		q.indexReadyGeneralCase(t, t, sign < 0, sign > 0)
@@ -156,7 +158,7 @@ func (q *queueState) updateBlockingTasks(t *Task, sign int) {
 	}
 }
 
-// indexFirstTasksOfAllKeys calls indexFirstTaskOfKey for the heads of all keys.
+// indexFirstTasksOfAllKeys calls indexFirstTaskOfKey for every concurrency key of an ordered queue.
 func (q *queueState) indexFirstTasksOfAllKeys(sign int) {
 	if q.ordering == Unordered {
 		return
@@ -213,8 +215,8 @@ func (m *Machine) changeOrdering(q *queueState, to Ordering) {
 }
 
 // findCycleWithKeyOrder returns the indexes of a batch's tasks that wait for each other in a cycle,
-// or nil. Ids follow the indexes, so a task of an ordered queue waits for the previous task with
-// its key, in addition to its parents.
+// or nil. A task waits for its parents. In an ordered queue, it also waits for the batch's previous
+// task with the same concurrency key, because the tasks get their ids in the order of the batch.
 func (m *Machine) findCycleWithKeyOrder(n int, spec func(int) *fsmpb.TaskSpec) []uint64 {
 	last := make(map[*queueState]map[string]uint32)
 	previous := make(map[int]uint32)
@@ -254,9 +256,12 @@ func (m *Machine) WaitsBehind(t *Task) uint64 {
 	return 0
 }
 
-// moveBreaksKeyOrder reports whether a bulk update would move t out of an ordered queue, and leave
-// behind the earlier task of its concurrency key that t waits for. The update proceeds in id order.
-// That task is therefore left behind if its id is lower than t's, or if it is not pending.
+// moveBreaksKeyOrder reports whether a bulk update would break the order of t's concurrency key by
+// moving t out of an ordered queue. That happens if t waits for an earlier task that stays behind.
+// The earlier task stays behind in two cases:
+//   - Its id is lower than t's. The update proceeds in id order, so it has already passed that
+//     task.
+//   - It is neither Scheduled nor Ready.
 func (m *Machine) moveBreaksKeyOrder(t *Task, c *fsmpb.Change) bool {
 	if c == nil || !changesQueue(t, c) {
 		return false

@@ -5,14 +5,15 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
-// A child task is nested while a workflow with the same queue and concurrency key has started and
-// waits for it, directly or through other children. In an ordered queue, a nested child runs as
-// part of that workflow, ahead of the key's other tasks. At any other time the child waits for the
-// earlier tasks of its key, like any task (S27).
+// A child task is called nested while a workflow with the same queue and concurrency key has
+// started and waits for it, directly or through other children. In an ordered queue, a nested child
+// runs as part of that workflow, ahead of the key's other tasks. At any other time the child waits
+// for the earlier tasks of its key, like any task (invariant S27).
 
-// hasStartedAncestorWithKey reports whether caller, or a workflow that waits for caller, has started and has
-// the given queue and concurrency key. A child of caller with that queue and key is then exempt
-// from the key's order.
+// hasStartedAncestorWithKey reports whether a child of the workflow caller is exempt from the order
+// of the given concurrency key in the given queue. It examines caller, the workflow that waits for
+// caller, and so on upwards. The child is exempt if one of these workflows has started, and has
+// that queue and key.
 func (m *Machine) hasStartedAncestorWithKey(caller *Task, queue, key string) bool {
 	for n := 0; key != "" && caller != nil && n < maxAncestors; n++ {
 		if caller.Queue == queue && caller.ConcurrencyKey() == key && caller.Attempts > 0 {
@@ -23,9 +24,9 @@ func (m *Machine) hasStartedAncestorWithKey(caller *Task, queue, key string) boo
 	return false
 }
 
-// updateKeyOrderExemption recomputes whether an unfinished child task is exempt from the order of its
-// concurrency key (see hasStartedAncestorWithKey). Call it after the task, or a workflow above it, was retried
-// or moved.
+// updateKeyOrderExemption recomputes whether an unfinished child task is exempt from the order of
+// its concurrency key (see hasStartedAncestorWithKey). Call it after the task, or one of its
+// ancestor workflows, was retried or moved to another queue.
 func (m *Machine) updateKeyOrderExemption(old *Task) {
 	if !old.IsChild() || old.ConcurrencyKey() == "" || old.Broadcast() != nil || !m.atLevel(feature.Cascades) || base.Mutated("S27b") {
 		return

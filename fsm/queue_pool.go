@@ -11,17 +11,18 @@ import (
 // The ready tasks of a queue are indexed so that choosing a task costs O(log n), whatever else is
 // waiting:
 //
-//	queueState ──► readyPool, by required labels and resources (unrestricted: none)
-//	                 └ capabilityGroup, by the capabilities that a session needs
-//	                     └ readyList, one for shared tasks and one for tasks that must run alone
-//	                         ├ keylessTasks    tasks without a concurrency key
-//	                         └ nextTasksOfKeys  from each lane that is not at its limit, the first
-//	                             │           task of each priority
-//	                             └ keyTaskList, by concurrency key
+//	queueState
+//	 └ readyPool               one for each set of required labels and resources
+//	    └ capabilityGroup      one for each set of required worker capabilities
+//	       └ readyList         one for the tasks that must run alone, one for the others
+//	          ├ keylessTasks     the tasks without a concurrency key
+//	          └ nextTasksOfKeys  each concurrency key's next task at each priority
+//	             └ keyTaskList   all tasks of one key that belong to this readyList
 //
-// A session examines the first tasks of the ready lists in the pools whose labels and resources it
-// has, and within those in the classes that it can run (queue_class.go). Tasks that a limit per key
-// holds back are not in these lists.
+// To find its next task, a session examines the pools whose labels and resources it has. Within
+// those, it examines the groups that it has the capabilities for (queue_class.go), and compares the
+// first tasks of their ready lists. While a concurrency key is at its limit, none of its tasks is
+// in nextTasksOfKeys.
 
 // readyPool holds the ready tasks that require the same labels and request the same resources.
 type readyPool struct {
@@ -34,15 +35,15 @@ type readyPool struct {
 	capabilityIndex
 }
 
-// readyList holds the ready tasks of a class in the order in which they start.
+// readyList holds ready tasks that have the same requirements, in the order in which they start.
 type readyList struct {
 	keylessTasks    index.Sorted
 	nextTasksOfKeys index.Sorted
 	tasksRunAlone   bool // the tasks must run alone
 	startableCount  int  // tasks that the limits per key allow to start
-	// mergedList points to the list in which the capabilityIndex combines the ready lists of all its
-	// classes. It holds this list's next task at each priority. It is nil if the index has only one
-	// class.
+	// mergedList points to the list in which the capabilityIndex combines the next tasks of all its
+	// groups. This readyList keeps its own next task at each priority there. The pointer is nil if
+	// the index has only one group.
 	mergedList *index.Sorted
 }
 
@@ -53,14 +54,17 @@ type concurrencyKey struct {
 	queue                    *queueState // nil once the key is dropped
 	runningCount             int         // the number of RUNNING and STOPPING tasks
 	atConcurrencyOrRateLimit bool
-	throttledUntil           int64 // the key's time in Machine.throttledKeys, or 0 if absent
-	startableCountExcess     int   // the part of queueState.startableCountExcess that this key causes
+	// when the key's waiting tasks get a rate token; 0 if the key is not in Machine.throttledKeys
+	throttledUntil       int64
+	startableCountExcess int // the part of queueState.startableCountExcess that this key causes
 	// taskLists holds the key's ready tasks, in one non-empty keyTaskList for each ready list.
-	taskLists      []*keyTaskList
-	inlineTaskList keyTaskList // storage for one of lanes, because most keys have only one; unused if its list is nil
+	taskLists []*keyTaskList
+	// inlineTaskList provides the memory for one element of taskLists, because most keys have only
+	// one. It is unused while its readyList field is nil.
+	inlineTaskList keyTaskList
 
 	// orderedTasks holds the key's tasks in the order in which they must run, if the queue is
-	// ordered. queue_order.go calls it the key's line.
+	// ordered (see queue_order.go).
 	orderedTasks index.Sorted
 }
 
@@ -69,8 +73,8 @@ type keyTaskList struct {
 	pool       *readyPool
 	readyList  *readyList
 	readyTasks index.Sorted
-	// startableCount is how many of these tasks the key's limits allow to start. It is included in
-	// list.eligible.
+	// startableCount is how many of readyTasks the concurrency key's limits allow to start. It is
+	// included in readyList.startableCount.
 	startableCount int
 }
 
@@ -143,7 +147,9 @@ func (q *queueState) removeReady(p *readyPool, t *Task) {
 	q.addStartableCount(p, f, -1)
 }
 
-// addStartableCount adds n to the number of eligible tasks of a ready list, and of its pool and queue.
+// addStartableCount adds n to the number of tasks that the limits per concurrency key allow to
+// start. It updates that count in the ready list f, in the pool p that contains f, and in the
+// queue.
 func (q *queueState) addStartableCount(p *readyPool, f *readyList, n int) {
 	f.startableCount += n
 	q.startableCount += n
@@ -158,9 +164,9 @@ func (q *queueState) addStartableCount(p *readyPool, f *readyList, n int) {
 	}
 }
 
-// indexReadyGeneralCase implements indexReady for tasks with extras such as required labels or a
-// concurrency key, and for all tasks of a fair-share queue. wasListed and isListed specify whether
-// old and t belong in a ready list.
+// indexReadyGeneralCase implements indexReady for tasks with optional fields such as required
+// labels or a concurrency key, and for all tasks of a fair-share queue. wasInReadyList specifies
+// whether old is in a ready list, and isInReadyList whether t belongs in one.
 func (q *queueState) indexReadyGeneralCase(old, t *Task, wasInReadyList, isInReadyList bool) {
 	heldDelta := 0
 	if old.IsHeldBySession() != t.IsHeldBySession() {
@@ -243,8 +249,8 @@ func (q *queueState) dropPool(p *readyPool) {
 	}
 }
 
-// forEachMatchingPool calls f for every pool of restricted tasks that the session could run if it
-// had no other tasks.
+// forEachMatchingPool calls f for every pool whose tasks the session could run if it had no other
+// tasks. It omits the pool of the tasks that require no labels and no resources.
 func (q *queueState) forEachMatchingPool(s *sessionState, f func(*readyPool)) {
 	if len(q.pools) == 0 {
 		return
@@ -281,8 +287,9 @@ func (q *queueState) pickEarlierTask(a, b index.Key) index.Key {
 	return b
 }
 
-// nextTaskToStartIn returns the task of a sorted list that starts first. With ageing, it compares the first
-// tasks of all priorities.
+// nextTaskToStartIn returns the task in s that should start next. Without ageing, that is the first
+// element of s. With ageing, a task of lower priority can win by having waited longer, so it
+// compares the oldest task of each priority.
 func (q *queueState) nextTaskToStartIn(s *index.Sorted) index.Key {
 	best, ok := s.First()
 	if q.ageingInterval == 0 || !ok {

@@ -13,7 +13,7 @@ import (
 // which all tokens taken so far have been replenished. A task may start while tokenBucketFullAt is at most
 // burst−1 token intervals ahead of now.
 
-// tokenRate is a rate limit in a form that is fast to use. interval is 0 if there is no limit.
+// tokenRate is a rate limit in a form that is fast to use. timePerToken is 0 if there is no limit.
 type tokenRate struct {
 	// timePerToken is the time that the bucket takes to gain one token. It is rounded up, so that the
 	// rate is never exceeded.

@@ -8,25 +8,28 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// A relisting moves the records of finished tasks to their new positions in the retention lists
-// (queue_retention_lists.go), after a value has changed on which many positions depend. There are
-// three such values:
-//   - how strongly a batch's tasks are protected from retention (their pin);
+// A reposition job (an fsmpb.Relisting) moves the records of finished tasks to new positions in the
+// retention lists (queue_retention_lists.go). It runs after a setting has changed on which many
+// positions depend. There are three such settings:
+//   - how strongly a batch's tasks are protected from retention;
 //   - a queue's age limit for dead letters;
 //   - a queue's age limit for its other (ordinary) records.
 //
-// A relisting moves the affected records newest first, and takes as many log entries as necessary,
-// so that the work of each entry is bounded (S36). If the value has changed again by the end, the
-// relisting starts over. Retention removes nothing while a relisting is in progress.
+// A job moves the affected records newest first. It takes as many log entries as necessary, because
+// the work of each entry must be bounded (S36). If the setting has changed again by the end, the
+// job starts over. Retention removes nothing while a job is in progress.
 
-// repositionJobExtraBudget is how far an entry may exceed its budget when it begins to move records
-// between positions in the retention lists (a relisting). Retention pauses until all records have
-// moved. Most relistings are small, and should not pause it just because their entry is full.
+// repositionJobExtraBudget is how far an entry may exceed its budget when it starts a job that
+// moves records to new positions in the retention lists. Retention pauses until all records have
+// moved. Most jobs are small, and should not pause it just because their entry is full.
 const repositionJobExtraBudget = 2 * MaxTransitions
 
-// retentionSettingID identifies a value that determines the positions of many records in the retention
-// lists. It is either the protection of a batch's tasks from retention, or one of a queue's two age
-// limits: for dead letters, or for other records.
+// retentionSettingID identifies a setting that determines the positions of many records in the
+// retention lists. The setting is one of the following:
+//   - If batch is set, it is how strongly that batch's tasks are protected from retention.
+//   - If isOrdinaryAgeLimit is set, it is the queue's age limit for tasks that are not dead
+//     letters.
+//   - Otherwise it is the queue's age limit for dead letters.
 type retentionSettingID struct {
 	batch              uint64
 	queue              string
@@ -44,8 +47,8 @@ func repositionJobKey(r *fsmpb.Relisting) string {
 	return retentionSettingID{r.Batch, r.Queue, r.Ordinary}.key()
 }
 
-// deadLimitsUsedForPosition returns the limits on dead letters from which t's current position in its retention
-// list was computed. After the age limit has changed, it returns the old limit until t's record has
+// deadLimitsUsedForPosition returns the limits on dead letters that t's position in its retention
+// list is based on. After a change of the age limit, it returns the old limit until t's record has
 // been moved.
 func (q *queueState) deadLimitsUsedForPosition(t *Task) deadLimits {
 	l := q.deadLimits()
@@ -53,9 +56,9 @@ func (q *queueState) deadLimitsUsedForPosition(t *Task) deadLimits {
 	return l
 }
 
-// ageLimitUsedForPosition returns the age limit from which a record's current position in the list of
-// ordinary records was computed. After the queue's retention period has changed, it uses the old
-// period until the record has been moved.
+// ageLimitUsedForPosition returns the age limit that a finished task's position in its retention
+// list is based on, for a task that is not a dead letter. After a change of the queue's retention
+// period, it uses the old period until the task's record has been moved.
 func (q *queueState) ageLimitUsedForPosition(o *Options, id uint64) int64 {
 	value := retentionSettingID{queue: q.rec.name, isOrdinaryAgeLimit: true}
 	return ageLimitOfNonDeadLetter(o, q.m.retention.settingUsedForPosition(value, id, q.policy().minAgeLimitOfNonDeadLetters()))
@@ -74,18 +77,20 @@ func (m *Machine) repositionJobsForLevel7Upgrade() (jobs []*fsmpb.Relisting) {
 	return jobs
 }
 
-// repositionRecords begins to move records to their new positions in the retention lists, after
-// some values have changed. There is one Relisting for each value. The caller must set the New
-// field of each Relisting to the value before the change, because New is the value that the
-// records' positions currently reflect.
+// repositionRecords starts jobs that move records to their new positions in the retention lists,
+// one job for each retention setting that has changed. A job's New field is the value that the
+// records' positions currently reflect. The caller must therefore set it to the value before the
+// change.
 func (m *Machine) repositionRecords(jobs ...*fsmpb.Relisting) {
 	m.startRepositionJobs(m.registerRepositionJobs(jobs))
 }
 
-// registerRepositionJobs records that the given values have changed, without moving any record in the
-// retention lists. The old values apply to each record until it is moved. It returns the relistings
-// that were not already in progress. A record's position can depend on several values, so all
-// relistings must be registered before any record moves.
+// registerRepositionJobs records that some retention settings have changed, with one job for each
+// setting. It moves no record, and the old setting applies to each record until its job moves it.
+// It returns the jobs that were not already in progress.
+//
+// A record's position can depend on several settings, so all jobs must be registered before any
+// record moves.
 func (m *Machine) registerRepositionJobs(jobs []*fsmpb.Relisting) (added []*fsmpb.Relisting) {
 	for _, r := range jobs {
 		if _, busy := m.retention.repositionJobs.Get(repositionJobKey(r)); !busy {
@@ -96,8 +101,8 @@ func (m *Machine) registerRepositionJobs(jobs []*fsmpb.Relisting) (added []*fsmp
 	return added
 }
 
-// startRepositionJobs begins to move the records that the newly registered relistings affect to their
-// new positions in the retention lists. It may exceed the entry's budget.
+// startRepositionJobs runs the first part of newly registered jobs, which move records to new
+// positions in the retention lists. It may exceed the entry's budget.
 func (m *Machine) startRepositionJobs(jobs []*fsmpb.Relisting) {
 	minBudget := -repositionJobExtraBudget
 	if m.isLoadingSnapshot || !m.atLevel(feature.Cascades) {
@@ -117,8 +122,9 @@ func (m *Machine) continueRepositionJobs() {
 	}
 }
 
-// advanceRepositionJob moves the records that r affects to the positions in the retention lists that
-// the current value gives them. It stops early if the entry's remaining budget falls to floor.
+// advanceRepositionJob continues the job r, which handles the change of one retention setting. It
+// moves the affected records to the positions in the retention lists that follow from the setting's
+// current value. It stops early if the entry's remaining budget falls to minBudget.
 func (m *Machine) advanceRepositionJob(r *fsmpb.Relisting, minBudget int) {
 	current, states := r.New, []uint32{uint32(Dead), uint32(Cancelled)}
 	switch q := m.queueStates[r.Queue]; {
@@ -152,8 +158,8 @@ func (m *Machine) advanceRepositionJob(r *fsmpb.Relisting, minBudget int) {
 	m.retention.repositionJobs.Delete(repositionJobKey(r))
 }
 
-// repositionRecord calls change, which affects the position of a finished task's record, and moves the
-// record accordingly.
+// repositionRecord takes a finished task's record out of its retention list, calls applyChange, and
+// inserts the record again. applyChange may alter anything that determines the record's position.
 func (m *Machine) repositionRecord(id uint64, applyChange func()) {
 	m.spendBudget(1)
 	t, _ := m.tasks.Get(id)

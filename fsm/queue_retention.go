@@ -9,8 +9,8 @@ import (
 
 // trimsPerFinish is how many old records may be removed in the same entry when a task finishes.
 // Ticks remove the rest. It is greater than 1, so that a queue at its byte limit shrinks even under
-// load. These removals do not count as transitions, so the leader can plan an entry without knowing
-// how full a queue is.
+// load. These removals are not charged to the entry's work budget, so the leader can plan an entry
+// without knowing how full a queue is.
 const trimsPerFinish = 4
 
 // trimOverLimits removes a few of the oldest records that exceed the queue's limits or the
@@ -31,8 +31,8 @@ func (m *Machine) trimOverLimits(q *queueState) {
 	m.trimCluster(trimsPerFinish)
 }
 
-// trimDue removes the queue's records that exceed its limits or have expired, within the entry's
-// budget.
+// trimDue removes the queue's records that have expired or exceed its retention limits. It stops
+// when the current log entry has used up its work budget.
 func (m *Machine) trimDue(q *queueState) {
 	// Removing a task ends the protection of the finished tasks that it needed. That can move them
 	// to a list that trimLists has already processed. If the queue is being deleted, repeat so that
@@ -72,8 +72,9 @@ func (q *queueState) hasTrimmable() bool {
 	return false
 }
 
-// trimNext removes the record of a class that expires first. If that is a broadcast, each call
-// removes one of its targets, until the broadcast itself can be removed.
+// trimNext removes the record that expires first from one of the queue's retention lists. If that
+// record is a broadcast, each call removes one of its per-worker tasks, until the broadcast itself
+// can be removed.
 func (m *Machine) trimNext(q *queueState, class recordClass) {
 	reason := q.trimReason(class)
 	it, _ := q.retentionLists[class].removalOrder.First()
@@ -100,7 +101,9 @@ func (m *Machine) trimNext(q *queueState, class recordClass) {
 // does not have to be read.
 func (m *Machine) taskToTrim(q *queueState, class recordClass, it index.Key) *Task {
 	summary, ok := m.tasks.Summary(it.ID)
-	if !ok || class != ordinaryRecord || it.At == math.MaxInt64 { // the finish time cannot be derived from an expiry that has overflowed
+	// The fast path below derives the finish time from the expiry time, which is impossible if the
+	// expiry time has overflowed.
+	if !ok || class != ordinaryRecord || it.At == math.MaxInt64 {
 		return m.entryBuffers.readTaskWithoutPayload(m.tasks, it.ID)
 	}
 	finishedAt := it.At - q.ageLimitUsedForPosition(m.summarizer.OptionsOf(summary), it.ID)
@@ -112,8 +115,8 @@ func (m *Machine) taskToTrim(q *queueState, class recordClass, it index.Key) *Ta
 // would not save it.
 func (m *Machine) lastExceedsByteLimit(q *queueState, class recordClass) bool {
 	_, limit := q.policy().classLimits(class)
-	// Only an explicit limit counts blobs. Without them, no single record is large enough to reach
-	// the default limit.
+	// Blobs count only towards a byte limit that is set explicitly. The default limit needs no
+	// check, because no record without its blobs is large enough to reach it.
 	if !limit.countsBlobs || !m.atLevel(feature.Weights) {
 		return false
 	}
@@ -131,7 +134,8 @@ const (
 	TrimDeleted                   // a user deleted the task or its queue
 )
 
-// trimReason returns the reason for which the queue's next record of a class would be removed.
+// trimReason returns the reason for which the next record in one of the queue's retention lists
+// would be removed.
 func (q *queueState) trimReason(class recordClass) TrimReason {
 	k := &q.retentionLists[class]
 	count, bytes := q.policy().classLimits(class)
@@ -182,9 +186,9 @@ func (q *queueState) isOverLimit(class recordClass) bool {
 	return q.retentionLists[class].removalOrder.Len() > 0 && q.trimReason(class) != TrimAge
 }
 
-// nextTrimAt returns the time at which the queue next has a record of a class to remove, or 0 for
-// never. For a queue that is over its limits or is being deleted, it returns 1, which is the
-// earliest possible time.
+// nextTrimAt returns the time at which the next record must be removed from one of the queue's
+// retention lists, or 0 for never. For a queue that is over its limits or is being deleted, it
+// returns 1, which is the earliest possible time.
 func (q *queueState) nextTrimAt(class recordClass) int64 {
 	if q.rec.retentionPaused {
 		return 0

@@ -64,11 +64,13 @@ func (m *Machine) trimCluster(n int) (removed int) {
 	return removed
 }
 
-// queueToTrim chooses the queue from which to remove a record, when the records of the given class
-// exceed the cluster-wide limit. Queues that exceed their own limits come first, and then those
-// with an expired record. Otherwise it chooses the queue with the most records, so that no queue
-// evicts the tasks of a smaller queue (S56). Below feature level 7, that last choice is the queue
-// whose next record expires first.
+// queueToTrim chooses the queue from which to remove a record, when the records of one category,
+// such as dead letters, exceed the cluster-wide limit. Queues that exceed their own limits come
+// first, and then those with an expired record.
+//
+// Otherwise it chooses the queue with the most records, because a queue within its fair share of
+// the limit must lose no task to another queue (S56). Below feature level 7, it chooses the queue
+// whose next record expires first instead.
 func (m *Machine) queueToTrim(class recordClass) *queueState {
 	first := m.retention.queuesByNextRemoval[class][0]
 	if first.key <= m.now || !m.atLevel(feature.FairRetention) || base.Mutated("S56b") {

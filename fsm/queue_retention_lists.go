@@ -19,8 +19,8 @@ const (
 	// cancelledDependent is for tasks that were cancelled because a parent did not succeed. A retry of
 	// the parent brings them back, so the settings for dead letters apply to them too.
 	cancelledDependent
-	// keptForRetry is for the records that would be in the list ordinaryRecord, except that a Dead
-	// or Cancelled task needs them if it is retried. The settings for dead letters apply to them,
+	// keptForRetry is for finished tasks that are not dead letters themselves, but that a Dead or
+	// Cancelled task needs if it is retried. The retention settings for dead letters apply to them,
 	// too.
 	keptForRetry
 	// pinnedRecord is for the records that an unfinished task needs. It is also for Dead tasks that
@@ -30,8 +30,7 @@ const (
 	numRecordClasses
 )
 
-// retentionList holds a queue's finished tasks that have the same recordClass, such as its dead
-// letters.
+// retentionList holds one category of a queue's finished tasks, such as its dead letters.
 type retentionList struct {
 	removalOrder   index.Sorted // the records that retention may remove, in the order of removal
 	count          int64
@@ -40,8 +39,8 @@ type retentionList struct {
 	lengthHeapSlot heapSlot // the queue's position in the heap retentionState.longestQueues
 }
 
-// recordClassOf returns the class of a task's record. Targets are removed with their broadcast, so
-// they have its class.
+// recordClassOf returns which retention list a task's record belongs in. The per-worker tasks of a
+// broadcast are removed with the broadcast, so they belong in the same list as the broadcast.
 func (m *Machine) recordClassOf(t *Task) recordClass {
 	if !m.atLevel(feature.DeadRetention) {
 		return ordinaryRecord
@@ -77,8 +76,9 @@ func (q *queueState) retentionKey(class recordClass, t *Task) index.Key {
 		retain = unlimitedAge
 	case class != keptForRetry:
 		return index.Key{At: q.deadLimitsUsedForPosition(t).expiry(t), ID: t.ID}
-	// This record needs a finite age limit. A cancelled task and its batch keep each other from
-	// being removed, so both would otherwise stay.
+	// The remaining case is a cancelled task that is kept for a retry. It needs a finite age limit,
+	// because a cancelled task and its batch keep each other from being removed, and would
+	// otherwise both stay forever.
 	default:
 		retain = max(retain, q.deadLimitsUsedForPosition(t).maxAge)
 	}
@@ -200,8 +200,9 @@ func (m *Machine) separateDeadLetters() {
 	}
 }
 
-// raiseDeadLimits applies feature.DeadLetterFloor to the existing dead letters, after an upgrade
-// from oldLevel.
+// raiseDeadLimits updates the retention lists of dead letters after an upgrade from oldLevel. From
+// feature level 4 on, a queue's limits for other finished tasks can raise its limits for dead
+// letters, but no longer lower them (see deadLimitsFromSettings).
 func (m *Machine) raiseDeadLimits(oldLevel uint16) {
 	m.queues.Scan(func(name string, rec *queueRecord) bool {
 		q := m.queueStates[name]

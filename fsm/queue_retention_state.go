@@ -12,12 +12,13 @@ import (
 // tasks.
 type retentionState struct {
 	maxCount         uint64 // the cluster-wide limit on retained records; 0 means the default
-	removedTaskCount uint64 // how many tasks were ever removed
-	// repositionJobs holds the jobs in progress that move records within the retention lists, after an
-	// age limit or the protection of a batch's tasks has changed (see queue_relist.go).
+	removedTaskCount uint64 // how many finished tasks were ever removed from the state, by retention or by deletion
+	// repositionJobs holds the jobs in progress that move records to new positions in the retention
+	// lists (see queue_relist.go). A job starts when a queue's age limit changes, or when a batch's
+	// tasks become more or less strongly protected from retention.
 	repositionJobs ordered.Map[string, *fsmpb.Relisting]
 
-	// Indexes.
+	// The remaining fields are indexes, which are derived from the rest of the state.
 	counts              [numRecordClasses]int64     // finished tasks over all queues
 	queuesByNextRemoval [numRecordClasses]queueHeap // ordered by the time at which each queue's next record is removed
 	// longestQueues orders the queues of queuesByNextRemoval by their number of removable records, highest
@@ -25,7 +26,9 @@ type retentionState struct {
 	longestQueues   [numRecordClasses]queueHeap
 	highLimitQueues ordered.Set[namedDeadline] // the queues whose own limits exceed DefaultRetainAll, ordered by that limit
 	pinnedTasks     map[uint64]pinCounts       // reference counts of the tasks whose records others need; see task_inputs.go
-	pinnedBatches   map[uint64]pinCounts       // pins on all tasks of a batch
+	// pinnedBatches counts, by batch id, the references that protect all tasks of that batch from
+	// retention.
+	pinnedBatches map[uint64]pinCounts
 }
 
 func newRetentionState() retentionState {
@@ -98,16 +101,17 @@ func (x *retentionState) strongestProtection(t *Task) pinStrength {
 	return p
 }
 
-// awaitsRetry reports whether t's record is exempt from its age limit, because a Dead or Cancelled
-// task would need it if it were retried. That task would either read t's result, or resume t as its
-// child.
+// awaitsRetry reports whether t's record is exempt from its age limit. It is exempt while a retry
+// of a Dead or Cancelled task would need it. The retried task would either read t's result, or
+// resume t as its child task.
 func (x *retentionState) awaitsRetry(class recordClass, t *Task) bool {
 	return (class == keptForRetry && t.State == Succeeded) || (t.IsChild() && x.strongestProtection(t) == pinForRetry)
 }
 
-// settingUsedForPosition returns the value of v from which the position of the task id in the retention
-// lists was computed. That is normally current. After v has changed, records are moved over several
-// entries, and those that have not moved yet still have the old value.
+// settingUsedForPosition returns the value of a retention setting that a task's position in the
+// retention lists is based on. Normally that is the setting's current value. After a change of the
+// setting, moving the records takes several log entries, and the records that have not moved yet
+// still use the old value.
 func (x *retentionState) settingUsedForPosition(setting retentionSettingID, id uint64, current int64) int64 {
 	if x.repositionJobs.Len() == 0 {
 		return current

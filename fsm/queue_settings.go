@@ -51,9 +51,11 @@ func (m *Machine) setQueue(c *fsmpb.SetQueue) Result {
 	return Result{Outcome: Accepted}
 }
 
-// countToReindex returns how many tasks or keys of the queue would have to be indexed again under
-// the settings s. q may be nil. This work cannot be spread over several entries, because dispatch
-// needs all of a queue's indexes in the same form (S36).
+// countToReindex returns how many of the queue's tasks or concurrency keys would have to be indexed
+// again if its settings changed to s. q may be nil.
+//
+// Dispatch cannot use a queue whose indexes are partly built for the old settings, so one log entry
+// must do all of this work. The count lets setQueue bound the work of that entry (S36).
 func (q *queueState) countToReindex(s *fsmpb.QueueSettings) (n int64) {
 	if q == nil {
 		return 0
@@ -142,9 +144,9 @@ func (m *Machine) removeMember(c *fsmpb.RemoveMember) Result {
 	return Result{Outcome: Accepted}
 }
 
-// finalizeFeatureLevel raises the feature level, provided that every member has reported support for it. The
-// level is never lowered. It may be higher than this binary's own level, in which case this master
-// must stop at this entry.
+// finalizeFeatureLevel applies a Finalize command, which raises the cluster's feature level if
+// every member has reported support for the new level. The level is never lowered. If the new level
+// is higher than this binary supports, this master must stop at this log entry.
 func (m *Machine) finalizeFeatureLevel(c *fsmpb.Finalize) Result {
 	level := c.GetLevel()
 	ok := level >= uint32(m.level) && level <= 1<<16-1 && m.members.Len() > 0
@@ -169,7 +171,8 @@ func (m *Machine) raiseLevel(level uint16) {
 	}
 	m.level = level
 	var relistings []*fsmpb.Relisting
-	if crosses(feature.Lifetimes) { // must precede any migration that moves a record
+	// This step must precede every migration that moves a finished task within the retention lists.
+	if crosses(feature.Lifetimes) {
 		relistings = m.registerRepositionJobs(m.repositionJobsForLevel7Upgrade())
 	}
 	if crosses(feature.QueueRemoval) {

@@ -7,22 +7,24 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// Steps and results come from tasks that were already accepted, so a lack of space must neither
-// reject nor drop them. From feature level 6 on, the queue that produces them starts fewer tasks
-// instead (S51). A queue is short of capacity in two cases:
+// This file throttles queues that are short of space.
+//
+// Workflow steps and results come from tasks that were already accepted, so they must not be
+// rejected or dropped for lack of space (S51). From feature level 6 on, the queue that produces
+// them starts fewer tasks instead. A queue is short of space in two cases:
 //   - Its blobs exceed its share of blob storage by more than a quarter of the cluster's limit
 //     (blob_share.go).
 //   - The leader is low on disk or memory, and the queue's attempts have made it grow by more bytes
 //     than the leader allows (the headroom).
 //
-// Such a queue is throttled, or held. So is a queue whose workflows start child tasks with blobs in
-// such a queue. A held queue starts one new task at a time: the next starts when the previous has
-// finished, or after maxThrottledStartInterval.
+// A queue is throttled if it is short of space, or if its workflows start child tasks with blobs in
+// a queue that is. A throttled queue starts one new task at a time. The next task starts when the
+// previous one has finished, or after maxThrottledStartInterval.
 //
-// Workflows that have already started, and their children, are not throttled, because they free
-// capacity when they finish. New tasks are not stopped altogether either, because a batch or a
-// signal may be waiting for them. A queue that has grown too far starts nothing only when the disk
-// is nearly full.
+// Throttling does not apply to workflows that have already started, or to their child tasks,
+// because they free space when they finish. It does not stop new tasks altogether either, because a
+// batch or a signal may be waiting for them. Only when the disk is nearly full does a queue that
+// has grown too far start nothing.
 
 // maxThrottledStartInterval applies to a queue that is short of space, and so starts one new task at a
 // time. It is the longest time that the queue waits for that task to finish before it starts the
@@ -34,7 +36,8 @@ func (m *Machine) isPartOfStartedWorkflow(t *Task) bool {
 	return m.capabilityGroupKeyOf(t).belongsToStartedWorkflow()
 }
 
-// spaceShortageReason returns the resource that a queue is short of, or NotHeld.
+// spaceShortageReason returns the kind of space that a queue is short of: disk, memory or blob
+// storage. It returns NotHeld if the queue has enough space.
 func (m *Machine) spaceShortageReason(queue string) HoldReason {
 	ceiling, known := m.admission.queueThrottles.thresholdBytesByQueue.Get(queue)
 	switch {
@@ -46,10 +49,13 @@ func (m *Machine) spaceShortageReason(queue string) HoldReason {
 	return NotHeld
 }
 
-// storedBytes returns the size of the data that a queue's running tasks can keep adding to. It
-// counts unfinished tasks and the blobs of finished tasks. Retention bounds the records of finished
-// tasks, unless other tasks need them. Only the needed records are therefore counted, and only
-// above DefaultRetainBytes.
+// storedBytes returns the size of a queue for the purpose of throttling. It counts the data that
+// can keep growing while the queue runs tasks:
+//   - the unfinished tasks
+//   - the blobs of finished tasks
+//   - the finished tasks that other tasks still need, as far as they exceed DefaultRetainBytes
+//
+// Other finished tasks do not count, because retention limits their size.
 func (m *Machine) storedBytes(queue string) int64 {
 	q := m.queueStates[queue]
 	if q == nil {
@@ -59,9 +65,9 @@ func (m *Machine) storedBytes(queue string) int64 {
 	return q.liveBytes + q.blobBytes[Succeeded] + q.blobBytes[Dead] + q.blobBytes[Cancelled] + needed
 }
 
-// updateThrottleThreshold updates the size above which a queue is throttled (its ceiling). Call it when a
-// task starts while the leader is low on disk or memory. The limit is the smallest size that the
-// queue has had at any such start, plus the growth that the leader allows.
+// updateThrottleThreshold updates the size above which a queue is throttled. Call it when a task
+// starts while the leader is low on disk or memory. It sets the threshold to the queue's current
+// size plus the growth that the leader allows, unless the queue already has a lower threshold.
 func (m *Machine) updateThrottleThreshold(queue string) {
 	ceilings, ceiling := m.admission.queueThrottles.thresholdBytesByQueue, m.storedBytes(queue)+m.admission.followUpGrowthLimits.allowedGrowthBytes
 	if old, known := ceilings.Get(queue); !known || ceiling < old {
@@ -69,10 +75,11 @@ func (m *Machine) updateThrottleThreshold(queue string) {
 	}
 }
 
-// raiseThrottleThresholdForNewTask keeps a new task from counting as growth of its queue while the leader is low on
-// disk or memory. It raises the size above which the queue is throttled by the size of the task.
-// Other rules limit new tasks at such times, and a queue must be able to drain the tasks that it
-// receives.
+// raiseThrottleThresholdForNewTask adds the size of the new task t to the size above which t's
+// queue is throttled. It does so only while the leader is low on disk or memory.
+//
+// New tasks must not cause throttling, because a queue must be able to run the tasks that it
+// receives. Other rules limit how many tasks are accepted at such times.
 func (m *Machine) raiseThrottleThresholdForNewTask(t *Task) {
 	if m.admission.scarceResource == NotHeld {
 		return
@@ -114,9 +121,10 @@ func (m *Machine) throttleIfOutOfSpace(t *Task, shortQueue string) {
 	m.admission.queueThrottles.throttleByQueue.Set(t.Queue, h)
 }
 
-// throttleIfChildQueuesLackSpace checks the queues of a workflow's new child tasks that have blobs. If one of
-// those queues is short of space, it throttles the queue of the outermost workflow to one new task
-// at a time. Call it after the child tasks are created.
+// throttleIfChildQueuesLackSpace slows down a queue whose workflows start child tasks with blobs.
+// If such a child of the workflow caller is in a queue that is short of space, the queue of the
+// outermost calling workflow is throttled to one new task at a time. Call it after the child tasks
+// are created.
 func (m *Machine) throttleIfChildQueuesLackSpace(caller *Task, requests []*fsmpb.Park) {
 	if m.blobs.usedBytes == 0 || !m.atLevel(feature.Shares) {
 		return
@@ -141,9 +149,8 @@ func (m *Machine) outermostCaller(caller *Task) *Task {
 	return caller
 }
 
-// recomputeThrottle recomputes h, the throttling of one queue, for the current state, and returns the
-// result without storing it. The result's reason is NotHeld if the queue no longer has to be
-// throttled.
+// recomputeThrottle returns an up-to-date copy of one queue's throttling state, and stores nothing.
+// The copy's reason is NotHeld if the queue no longer has to be throttled.
 func (m *Machine) recomputeThrottle(throttle queueThrottle) queueThrottle {
 	throttle.reason = m.spaceShortageReason(throttle.shortQueue)
 	waited := base.AddTime(throttle.waitStartedAt, maxThrottledStartInterval) <= m.now && !base.Mutated("S51b")
@@ -170,10 +177,9 @@ func (m *Machine) nextThrottleCheckTime() (due int64) {
 	return due
 }
 
-// updateQueueThrottles runs at the end of every tick, and checks the queues that are throttled for lack
-// of space. It lets a queue start its next task when that is due, and ends the throttling when
-// there is space again. exhausted specifies whether the tick reports that the leader's disk is
-// nearly full.
+// updateQueueThrottles runs at the end of every tick, and checks the queues that are throttled for
+// lack of space. It lets a queue start its next task when that is due, and ends the throttling when
+// there is space again. diskNearlyFull is the tick's report on the leader's disk.
 func (m *Machine) updateQueueThrottles(diskNearlyFull bool) {
 	throttles := &m.admission.queueThrottles
 	diskChanged := throttles.diskNearlyFull != diskNearlyFull

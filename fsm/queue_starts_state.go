@@ -9,30 +9,35 @@ import (
 // queueThrottleTable tracks the queues that start fewer tasks because they are short of capacity
 // (queue_starts.go). It is empty while there is enough capacity.
 type queueThrottleTable struct {
-	diskNearlyFull        bool                               // the leader's disk was nearly full at the last tick
-	thresholdBytesByQueue ordered.Map[string, int64]         // queue → the size up to which it may grow during this shortage
-	throttleByQueue       ordered.Map[string, queueThrottle] // keyed by the held queue
+	// diskNearlyFull is set if the last tick reported that the leader's disk was nearly full.
+	diskNearlyFull bool
+	// thresholdBytesByQueue holds the size above which each queue is throttled. It is used only
+	// while the leader is low on disk or memory.
+	thresholdBytesByQueue ordered.Map[string, int64]
+	// throttleByQueue holds the state of each throttled queue, keyed by the queue's name.
+	throttleByQueue ordered.Map[string, queueThrottle]
 }
 
-// queueThrottle is the state of a queue that is throttled for lack of space. Such a queue starts one
-// new task at a time.
+// queueThrottle is the state of a queue that may start only one new task at a time, because space
+// is short.
 type queueThrottle struct {
 	// shortQueue is the queue that lacks space. It is either the throttled queue itself, or a queue
 	// in which its workflows start child tasks.
 	shortQueue string
 	reason     HoldReason
-	// awaitedTaskID is the task that the queue waits for, which is usually the last new task that it has
-	// started. The next new task starts when this one finishes, or after maxThrottledStartInterval. It is 0
-	// if the next one may start.
+	// awaitedTaskID identifies the task that the queue waits for, which is usually the last new
+	// task that it has started. The next new task starts when this one finishes, or after
+	// maxThrottledStartInterval. The ID is 0 if the next task may start.
 	awaitedTaskID uint64
-	waitStartedAt int64 // when the wait for task to finish began
+	// waitStartedAt is the time at which the queue began to wait for that task.
+	waitStartedAt int64
 }
 
 func newQueueThrottleTable() queueThrottleTable {
 	return queueThrottleTable{thresholdBytesByQueue: ordered.NewMap[string, int64](), throttleByQueue: ordered.NewMap[string, queueThrottle]()}
 }
 
-// snapshot adds the state to meta.
+// snapshot adds the throttling state of all queues to a snapshot's metadata.
 func (x *queueThrottleTable) snapshot(meta *fsmpb.Meta) {
 	meta.Exhausted = x.diskNearlyFull
 	for queue, size := range x.thresholdBytesByQueue.Scan {
@@ -72,7 +77,8 @@ func (x *queueThrottleTable) reasonToDelayNewTask(q *queueState) HoldReason {
 	return NotHeld
 }
 
-// isQueueStoppedForFullDisk reports whether a queue starts no task at all, because it would fill the disk.
+// isQueueStoppedForFullDisk reports whether a queue may start no task at all. That is the case if
+// the leader's disk is nearly full, and the queue has grown by more than the leader allows.
 func (x *queueThrottleTable) isQueueStoppedForFullDisk(q *queueState) bool {
 	if !x.diskNearlyFull {
 		return false
@@ -81,7 +87,7 @@ func (x *queueThrottleTable) isQueueStoppedForFullDisk(q *queueState) bool {
 	return h.reason == HeldByDisk && h.shortQueue == q.rec.name
 }
 
-// countQueuesThrottledForBlobs returns how many queues are held because of the limit on blobs.
+// countQueuesThrottledForBlobs returns how many queues are throttled because blob storage is short.
 func (x *queueThrottleTable) countQueuesThrottledForBlobs() (n int) {
 	for _, h := range x.throttleByQueue.Scan {
 		if h.reason == HeldByBlobs {

@@ -44,8 +44,9 @@ func (s *sessionState) couldRun(class Class, require []Label, needs []Amount) bo
 	return s.capabilities.Runs(class) && s.hasLabels(require) && s.canEverFit(needs)
 }
 
-// Unserved is a group of a queue's ready tasks that wait for a worker, because no session that
-// serves the queue has their labels, enough resources, and support for their class.
+// Unserved describes a group of a queue's ready tasks that no connected worker can run. Each
+// session that serves the queue lacks a required label, enough resources, or a capability such as
+// the tasks' kind.
 type Unserved struct {
 	Class
 	Require []Label  // the labels that the tasks require; must not be modified
@@ -53,16 +54,16 @@ type Unserved struct {
 	Tasks   int
 }
 
-// Unserved returns the ready tasks of a queue that wait for a worker, grouped by their
-// requirements, largest group first. It costs O(sessions of the queue · distinct requirements),
-// whatever the backlog.
+// Unserved returns the ready tasks of a queue that no connected worker can run. They are grouped by
+// their requirements, largest group first. The cost is O(sessions of the queue · distinct
+// requirements), and does not depend on the number of tasks.
 func (p Presence) Unserved(queue string) []Unserved {
 	q := p.m.queueStates[queue]
 	if q == nil || q.taskCountByState[Ready] == 0 {
 		return nil
 	}
 	out := p.appendTaskGroupsWithoutWorker(nil, queue, &q.unrestrictedPool)
-	for _, pool := range q.pools { // order-free: sorted below
+	for _, pool := range q.pools { // order-free: the result is sorted after the loop
 		out = p.appendTaskGroupsWithoutWorker(out, queue, pool)
 	}
 	slices.SortFunc(out, func(a, b Unserved) int {
@@ -73,10 +74,12 @@ func (p Presence) Unserved(queue string) []Unserved {
 }
 
 func (p Presence) appendTaskGroupsWithoutWorker(out []Unserved, queue string, pool *readyPool) []Unserved {
-	for _, c := range pool.groups { // order-free: the caller sorts
+	for _, c := range pool.groups { // order-free: Presence.Unserved sorts the result
 		class := c.key
 		other := pool.findGroup(capabilityGroupKey{class.Class, !class.isChildTask})
-		if other != nil && class.isChildTask { // child tasks are counted with the other tasks of their class
+		// Child tasks are indexed apart from the other tasks that need the same capabilities.
+		// Report both as one group, when the loop reaches the other tasks.
+		if other != nil && class.isChildTask {
 			continue
 		}
 		tasks := c.taskCount

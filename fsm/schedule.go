@@ -23,14 +23,17 @@ type Schedule struct {
 	Overlap     Overlap
 	Jitter      int64 // each fire time's task is delayed by a pseudo-random duration below this
 	Paused      bool
-	// Maker identifies the access token that set the fields above, by its Token.Number. It is 0 if
-	// the client had no token.
+	// Maker is the Token.Number of the access token that last defined the schedule. It is 0 if the
+	// client had no token.
 	Maker uint64
 
-	Version  uint64 // changes with the fields above; never reused for the same name
-	Planned  bool   // NextFire is known
-	NextFire int64  // the next nominal fire time if Planned is set; 0 means never
-	PlanFrom int64  // the next fire time is the first one after this time
+	// Version changes whenever the schedule's settings or its Maker change. It is never reused for
+	// the same name.
+	Version  uint64
+	Planned  bool  // NextFire is known
+	NextFire int64 // the next nominal fire time if Planned is set; 0 means never
+	// PlanFrom is the time after which the leader searches for the next fire time.
+	PlanFrom int64
 	CaughtUp uint32 // how many misfires have been caught up in a row
 
 	CreatedAt   int64
@@ -44,10 +47,14 @@ type Schedule struct {
 	OverlapsTotal uint64 // fire times that created no task because an earlier task had not finished
 	RefusedTotal  uint64 // fire times whose task the state machine rejected
 
-	History []Run // oldest first, at most KeepRuns; from level 4 on
-	LastRun Run   // the task that finished last; its Task is 0 if none has
+	// History lists the latest runs, oldest first and at most KeepRuns. It is recorded from feature
+	// level 4 on.
+	History []Run
+	LastRun Run // the task that finished last; its Task is 0 if none has
 
-	cancelTasksBelowID uint64 // unfinished tasks with lower ids must be cancelled; 0 if there are none
+	// cancelTasksBelowID is set while the overlap policy cancels older runs. The schedule's
+	// unfinished tasks with a lower ID must be cancelled. It is 0 if no task has to be.
+	cancelTasksBelowID uint64
 }
 
 // setSchedule creates or replaces a schedule, with immediate effect. From feature.LastingPause on,
@@ -97,7 +104,8 @@ func (m *Machine) setSchedule(c *fsmpb.SetSchedule) Result {
 // hasRoomForSchedule reports whether a new schedule fits within MaxSchedules; see fitsSharedLimit.
 func (m *Machine) hasRoomForSchedule(s *Schedule) bool {
 	used := sharedUsage{total: int64(m.schedules.records.Len())}
-	if used.total < MaxSchedules { // below the limit it fits, whoever owns the other schedules
+	// While the total is below the limit, a new schedule fits no matter who owns the others.
+	if used.total < MaxSchedules {
 		return true
 	}
 	for _, other := range m.schedules.records.Scan {
@@ -111,8 +119,9 @@ func (m *Machine) hasRoomForSchedule(s *Schedule) bool {
 	return m.fitsSharedLimit(used, 1, MaxSchedules)
 }
 
-// scheduleTemplate returns the spec of a schedule's tasks, without the fields that only make sense
-// for a single task. Below level 4, it removes the follow-ups too.
+// scheduleTemplate returns the spec from which a schedule creates its tasks. It is spec without the
+// fields that only make sense for a single task. Below feature level 4, the tasks to submit on
+// success or failure (OnSuccess and OnDead) are removed too.
 func (m *Machine) scheduleTemplate(spec *fsmpb.TaskSpec) *fsmpb.TaskSpec {
 	if spec == nil {
 		return new(fsmpb.TaskSpec)
@@ -160,8 +169,8 @@ func (m *Machine) pauseSchedule(c *fsmpb.PauseSchedule) Result {
 	return Result{Outcome: Accepted}
 }
 
-// putScheduleAndResetFireTimes stores s as a new version whose fire times start again from the current time. It
-// discards the next fire time that the leader had computed.
+// putScheduleAndResetFireTimes stores s as a new version of the schedule, and discards its next
+// fire time. The leader then computes a new one, counting from the current time.
 func (m *Machine) putScheduleAndResetFireTimes(old, s *Schedule) {
 	s.Planned = false
 	s.NextFire = 0
@@ -170,8 +179,8 @@ func (m *Machine) putScheduleAndResetFireTimes(old, s *Schedule) {
 	m.putScheduleVersion(old, s)
 }
 
-// putScheduleVersion stores a schedule whose settings have changed, under a new version. This
-// invalidates any Fire that is in flight.
+// putScheduleVersion stores a schedule whose settings have changed, under a new version. A command
+// to fire the old version, which the leader may already have proposed, then has no effect.
 func (m *Machine) putScheduleVersion(old, s *Schedule) {
 	m.schedules.lastScheduleVersion++
 	s.Version, s.UpdatedAt = m.schedules.lastScheduleVersion, m.now
@@ -221,8 +230,9 @@ func (m *Machine) indexSchedule(old, s *Schedule) {
 	}
 }
 
-// leaderDueTime returns the time at which the leader must plan or fire the schedule, or 0 for never. While
-// the next fire time is unknown, it returns 1, which means immediately.
+// leaderDueTime returns the time at which the leader must next act on the schedule, or 0 for never.
+// That is the next fire time if it is known. Otherwise the leader has to compute it, and
+// leaderDueTime returns 1, which means immediately.
 func (s *Schedule) leaderDueTime() int64 {
 	switch {
 	case s.Paused:
@@ -234,6 +244,7 @@ func (s *Schedule) leaderDueTime() int64 {
 	}
 }
 
-// cancellationDueTime returns the due time 1, which means immediately, while ticks have tasks left to cancel.
-// Otherwise it returns 0.
+// cancellationDueTime returns the time at which a tick must continue to cancel the schedule's older
+// tasks. It is 1, which means immediately, while such tasks remain. Otherwise it is 0, which means
+// never.
 func (s *Schedule) cancellationDueTime() int64 { return int64(min(s.cancelTasksBelowID, 1)) }

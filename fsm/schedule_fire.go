@@ -10,9 +10,10 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
-// fireSchedules applies the fire times that the leader has found due. Each item is a
-// compare-and-set on the schedule, its version and the fire time. If two leaders overlap or an
-// entry is repeated, the second item therefore has no effect (S11).
+// fireSchedules applies a Fire command, which lists the fire times that the leader has found due.
+// Each fire time takes effect only if the schedule still has the expected version and next fire
+// time. A schedule therefore never fires twice for one time, even if two leaders overlap or a log
+// entry is repeated (S11).
 func (m *Machine) fireSchedules(c *fsmpb.Fire) Result {
 	r := Result{Outcome: Accepted, Outcomes: make([]Outcome, len(c.GetItems())), IDs: make([]uint64, len(c.GetItems()))}
 	for i, it := range c.GetItems() {
@@ -82,10 +83,12 @@ func (s *Schedule) shouldRunMissedFireTime(next, now int64) bool {
 
 // runRequest describes the tasks that a schedule is to submit, and what has caused them.
 type runRequest struct {
-	fireTimes         []int64 // one task for each fire time; 0 stands for a task without a fire time
-	triggeredManually bool    // a caller has triggered the tasks, instead of the clock
-	// waitOnOverlap overrides the overlap policies that would skip the new tasks, or cancel the
-	// older ones, if the schedule has unfinished tasks.
+	// fireTimes has one element for each task to submit. It is 0 for a task that has no fire time.
+	fireTimes []int64
+	// triggeredManually is set if a client has asked for the tasks, and not the clock.
+	triggeredManually bool
+	// waitOnOverlap makes the new tasks wait for the schedule's unfinished tasks, in the cases
+	// where the overlap policy would skip the new tasks or cancel the unfinished ones.
 	waitOnOverlap bool
 }
 
@@ -149,9 +152,11 @@ func (s *Schedule) jitterFor(task uint64) int64 {
 	return int64(splitmix64(task) % uint64(s.Jitter))
 }
 
-// runSpec returns the spec of one task of the schedule. The spec has its own copy of the
-// follow-ups, because submitting them modifies them. A backfilled task does not expire, because it
-// is late on purpose and may have to wait for a thousand others.
+// runSpec returns the spec for one task of the schedule, delayed by jitter. It copies the
+// template's OnSuccess and OnDead specs, because they are modified when they are submitted.
+//
+// If backfill is set, the task gets no expiry time. Such a task is late on purpose, and may have to
+// wait for a thousand others.
 func (s *Schedule) runSpec(jitter int64, backfill bool) *fsmpb.TaskSpec {
 	if jitter == 0 && (!backfill || s.Task.GetExpiresIn() == 0) && len(s.Task.GetOnSuccess())+len(s.Task.GetOnDead()) == 0 {
 		return s.Task
@@ -164,11 +169,13 @@ func (s *Schedule) runSpec(jitter int64, backfill bool) *fsmpb.TaskSpec {
 	return spec
 }
 
-// cancelOldRuns cancels the older tasks of a schedule for its overlap policy, within the entry's
-// budget. Later ticks do the rest. It clears s.cancelBelow once all of them are cancelled.
+// cancelOldRuns cancels the older tasks of a schedule for its overlap policy, within the log
+// entry's work budget. Later ticks do the rest. It clears s.cancelTasksBelowID once all of them are
+// cancelled.
 func (m *Machine) cancelOldRuns(s *Schedule) {
-	// If the budget is negative, leave the work to a later tick. Below feature.ScheduleRuns, the
-	// code goes on to clear cancelTasksBelowID, so the tasks are never cancelled.
+	// If the log entry has overspent its work budget, leave the cancellations to a later tick.
+	// Below feature.ScheduleRuns there is no such return: the function cancels nothing but still
+	// clears cancelTasksBelowID, so the tasks are never cancelled.
 	if m.workBudget < 0 && m.atLevel(feature.ScheduleRuns) {
 		return
 	}

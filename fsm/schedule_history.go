@@ -28,7 +28,9 @@ const (
 // Run is an entry in a schedule's history. It is either a finished task, or consecutive fire times
 // that created no task for the same reason.
 type Run struct {
-	FireTime int64 // 0 if the task was triggered without a fire time; for skipped fire times, the first
+	// FireTime is the task's fire time, or the first of the skipped fire times. It is 0 if the task
+	// was triggered without a fire time.
+	FireTime int64
 	Task     uint64
 	State    State
 	At       int64   // when the task finished, or when the last fire time was skipped
@@ -62,8 +64,8 @@ func (m *Machine) onRunFinished(t *Task) {
 	m.schedules.finishedRuns = append(m.schedules.finishedRuns, finishedRun{t.Schedule(), run})
 }
 
-// processFinishedRuns adds the finished tasks to the histories of their schedules, and releases the
-// held tasks that waited for them.
+// processFinishedRuns adds the tasks that the last command has finished to the histories of their
+// schedules. It also unblocks the tasks that had to wait for those runs to finish.
 func (m *Machine) processFinishedRuns() {
 	for i := 0; i < len(m.schedules.finishedRuns); i++ { // the list can grow, because a released broadcast may finish immediately
 		e := m.schedules.finishedRuns[i]
@@ -71,7 +73,7 @@ func (m *Machine) processFinishedRuns() {
 			s := *old
 			s.History = record.AppendCopy(s.History, e.Run, KeepRuns)
 			s.LastRun = e.Run
-			m.schedules.records.Set(s.Name, &s) // this affects no index
+			m.schedules.records.Set(s.Name, &s) // no index depends on the history
 		}
 		m.unblockNextRunOfSchedule(e.schedule)
 	}

@@ -5,9 +5,10 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/index"
 )
 
-// From level 4 on, the tasks of a schedule run one at a time unless its overlap policy is
-// OverlapAllow (S30). A task that is created while another is unfinished is held, which means that
-// it is Waiting without having parents. When only held tasks remain, the oldest is released.
+// From feature level 4 on, the tasks of a schedule run one at a time, unless its overlap policy is
+// OverlapAllow (S30). A task that is created while another one is unfinished is blocked: it has the
+// Waiting flag, although it has no parent tasks to wait for. When all unfinished tasks of the
+// schedule are blocked, the oldest is unblocked.
 
 // mustWaitForEarlierRuns reports whether a new task of the schedule must wait for the schedule's unfinished
 // tasks before it may start. s is nil if the schedule was deleted.
@@ -15,9 +16,12 @@ func (m *Machine) mustWaitForEarlierRuns(s *Schedule) bool {
 	return s != nil && s.Overlap != OverlapAllow && m.schedules.unfinishedIDsBySchedule[s.Name].Len() > 0 && m.atLevel(feature.ScheduleRuns)
 }
 
-// retryMustWaitForOtherRuns is like mustWaitForEarlierRuns for a finished task that is retried. A task with a
-// concurrency key never waits for the schedule's other tasks, and only its key limits it. In an
-// ordered queue the later tasks wait for the retried task, so waiting for them would be a deadlock.
+// retryMustWaitForOtherRuns reports whether the finished task t, if it is retried, must wait for
+// the unfinished tasks of its schedule.
+//
+// A task with a concurrency key never has to, and is limited only by its key. In an ordered queue,
+// the schedule's later tasks wait for the retried task, so it would deadlock if it also waited for
+// them.
 func (m *Machine) retryMustWaitForOtherRuns(t *Task) bool {
 	return t.Schedule() != "" && t.ConcurrencyKey() == "" && m.mustWaitForEarlierRuns(m.Schedule(t.Schedule()))
 }
@@ -36,6 +40,8 @@ func (m *Machine) unblockNextRunOfSchedule(name string) {
 	}
 }
 
+// updateScheduleTaskSet adds a task ID to the named schedule's set, or removes it, if the task's
+// membership has changed. It deletes a set that becomes empty.
 func updateScheduleTaskSet(idsBySchedule map[string]*index.IDSet, name string, id uint64, wasMember, isMember bool) {
 	switch ids := idsBySchedule[name]; {
 	case wasMember == isMember:

@@ -46,7 +46,7 @@ func (x *scheduleTable) load(r *fsmpb.ScheduleRecord, lastTask uint64) error {
 		s.Jitter < 0 || len(s.History) > KeepRuns,
 		s.NextFire < 0 || (s.NextFire > 0 && !s.Planned),
 		s.cancelTasksBelowID > lastTask+1,
-		x.records.Len() >= 2*MaxSchedules: // fitsSharedLimit allows at most twice the limit in total
+		x.records.Len() >= 2*MaxSchedules: // fitsSharedLimit lets all owners together have up to twice MaxSchedules.
 		return base.ErrInconsistent
 	}
 	x.records.Set(s.Name, s)

@@ -13,13 +13,18 @@ type scheduleTable struct {
 	records             ordered.Map[string, *Schedule] // by name; immutable
 	lastScheduleVersion uint64                         // the latest Schedule.Version that was issued
 
-	// Indexes.
-	byLeaderDueTime         ordered.Set[namedDeadline] // the schedules that are not paused, ordered by the time at which the leader must plan or fire them
-	unfinishedIDsBySchedule map[string]*index.IDSet    // schedule → its unfinished tasks
-	blockedIDsBySchedule    map[string]*index.IDSet    // schedule → its tasks that wait for an earlier run
+	// The following indexes are derived from the schedules and their tasks.
+	// byLeaderDueTime lists the schedules that are not paused, ordered by the time at which the
+	// leader must fire them or compute their next fire time.
+	byLeaderDueTime ordered.Set[namedDeadline]
+	// unfinishedIDsBySchedule holds the IDs of each schedule's unfinished tasks.
+	unfinishedIDsBySchedule map[string]*index.IDSet
+	// blockedIDsBySchedule holds the IDs of each schedule's tasks that wait for an earlier run.
+	blockedIDsBySchedule map[string]*index.IDSet
 
-	// The state of the current command.
-	finishedRuns []finishedRun // the finished tasks that Machine.processFinishedRuns has yet to add to the histories
+	// finishedRuns lists the tasks that the current command has finished. After the command,
+	// Machine.processFinishedRuns adds them to the histories of their schedules.
+	finishedRuns []finishedRun
 }
 
 func newScheduleTable() scheduleTable {
@@ -41,7 +46,8 @@ func (x *scheduleTable) updateLeaderDueTimeIndex(old, s *Schedule) {
 	}
 }
 
-// indexTask updates unfinishedIDsBySchedule and blockedIDsBySchedule when a schedule's task changes from old to t.
+// indexTask updates the sets of unfinished and blocked tasks of t's schedule when t replaces old.
+// It does nothing for a task without a schedule.
 func (x *scheduleTable) indexTask(old, t *Task) {
 	if name := t.Schedule(); name != "" {
 		updateScheduleTaskSet(x.unfinishedIDsBySchedule, name, t.ID, old != &record.Absent && !old.State.Terminal(), !t.State.Terminal())
@@ -66,7 +72,7 @@ func (x *scheduleTable) eraseRunErrors(old *Schedule, selected func(task uint64)
 	if mustErase(s.LastRun) {
 		s.LastRun.Error = ""
 	}
-	x.records.Set(s.Name, &s) // this affects no index
+	x.records.Set(s.Name, &s) // no index depends on the history
 	return &s
 }
 

@@ -66,7 +66,9 @@ func (k recordKind) trailerIndex() recordKind { return min(k, numCountedKinds-1)
 // Snapshot is an immutable copy of the state. It is taken in constant time under the write lock,
 // and can be written without holding the lock.
 type Snapshot struct {
-	meta     *fsmpb.Meta // without the lists that are slow to build, which Snapshot.write adds
+	// meta is the snapshot's metadata record. It lacks the lists that are slow to build, which
+	// Snapshot.write adds later.
+	meta     *fsmpb.Meta
 	tokens   *Tokens
 	members  ordered.Map[string, *fsmpb.SetMember]
 	queues   ordered.Map[string, *queueRecord]

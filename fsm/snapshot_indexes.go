@@ -9,24 +9,28 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/search"
 )
 
-// A local snapshot can be accompanied by a cache of the indexes, so that a restart need not read
-// the tasks and request ids that are stored in encoded blocks. The cache covers the request ids. It
-// also covers the simple tasks, which are in no index that the cache omits (see
-// taskFormat.IsSimple), in these lists:
+// indexCacheVersion identifies the format of the index cache. The cache is an optional companion of
+// a local snapshot. It stores in-memory indexes, so that a restart need not decode every task and
+// idempotency key to rebuild them.
+//
+// The cache covers only tasks and keys that are stored in encoded blocks. It covers all such keys.
+// It covers such a task if the task is in no index that the cache omits (see taskFormat.IsSimple),
+// and is in one of these lists:
 //   - the ready tasks without a concurrency key, in queues that do not use fair sharing
 //   - the due times of Scheduled tasks
-//   - the retention lists of the class ordinaryRecord
+//   - the retention lists of ordinary finished tasks (ordinaryRecord)
 //
-// The loader reads and indexes every other item as usual, and adds it to the cached lists. The
-// search index and the counters are stored for all tasks, and replace those that the loader has
-// built.
+// The loader reads all other tasks and keys as usual, and adds them to the cached lists. The cache
+// also stores the search index and the counters for all tasks. They replace the ones that the
+// loader has built.
 //
 // The cache is not a stable format, so any version may reject it. Change indexCacheVersion whenever
 // the layout of the cache or of one of its containers changes, or the meaning of a cached index.
 const indexCacheVersion = "taskraft indexes 4"
 
-// minCachedItemsPerQueue is the average number of items per queue from which an index cache pays
-// off. Freezing the indexes takes time for each queue, with the write lock held.
+// minCachedItemsPerQueue is the minimum average number of tasks and idempotency keys per queue for
+// which an index cache is written. With fewer, the cache is not worth its cost: the indexes of
+// every queue have to be copied while the write lock is held.
 const minCachedItemsPerQueue = 100
 
 // frozenIndexes holds copy-on-write copies of the indexes at the time of a snapshot.
@@ -39,7 +43,8 @@ type frozenIndexes struct {
 	requestsByID *index.HashTable // not a copy, but the live index, which keeps changing
 }
 
-// frozenQueue is the part of frozenIndexes for one queue.
+// frozenQueue holds copy-on-write copies of one queue's indexes and counters at the time of a
+// snapshot.
 type frozenQueue struct {
 	name              string
 	counters          queueIndexTotals
@@ -68,8 +73,9 @@ type frozenRequestGroup struct {
 	expirableNumbers index.IDList
 }
 
-// SnapshotWithIndexes is like Snapshot, but also freezes the indexes if the state is large enough
-// for a cache to pay off. See Snapshot.HasIndexes.
+// SnapshotWithIndexes is like Snapshot, but also takes copy-on-write copies of the indexes, from
+// which Snapshot.WriteIndexes can write an index cache. It omits them if the state is too small to
+// benefit from a cache. Snapshot.HasIndexes reports which case applies.
 func (m *Machine) SnapshotWithIndexes() *Snapshot {
 	s := m.Snapshot()
 	if m.tasks.Len()+m.requests.Len() >= minCachedItemsPerQueue*m.queues.Len() {
@@ -80,15 +86,16 @@ func (m *Machine) SnapshotWithIndexes() *Snapshot {
 
 func (m *Machine) freezeIndexes() *frozenIndexes {
 	if !m.atLevel(feature.KeyWindows) && !base.Mutated("C3") {
-		// Move the request ids that are due to expire from m.dueNames back to the lists of their
-		// queues, because the cache stores only those lists.
+		// Idempotency keys that have reached their expiry time may be waiting in the general index
+		// of deadlines (m.dueNames) for a tick to drop them. Move them back to the expiry lists of
+		// their queues, because the cache stores only those lists.
 		m.moveRequestsFromNamedDeadlines()
 	}
 	x := &frozenIndexes{search: m.searchIndex.Freeze(), tasksByDueTime: m.tasksByDueTime.Freeze(), requestsByID: &m.requests.byID}
 	for _, q := range m.queueStates { // order-free: the loader finds each queue by its name
 		x.queues = append(x.queues, q.freezeIndexes())
 	}
-	for queue, g := range m.requests.groups { // order-free: the loader puts the groups into a map
+	for queue, g := range m.requests.groups { // order-free: the loader finds each group by its queue's name
 		x.groups = append(x.groups, frozenRequestGroup{queue, g.keyCount, g.expirableKeyNumbers.Freeze()})
 	}
 	return x
@@ -127,8 +134,9 @@ func (s *Snapshot) WriteIndexes(w io.Writer, view func(read func())) error {
 }
 
 func (s *Snapshot) writeRequestIndexes(e *index.Encoder, view func(read func())) {
-	// The cache includes only the requests that are stored in encoded blocks. The loader renumbers
-	// all others, so their cached numbers would be wrong.
+	// The cache refers to idempotency keys by their sequence numbers, and includes only the keys
+	// that are stored in encoded blocks. The loader gives all other keys new numbers, so cached
+	// numbers for them would be wrong.
 	var packed index.Bitmap
 	for number := range s.requests.SimpleItems {
 		packed.Add(number)
@@ -166,8 +174,9 @@ func (s *Snapshot) writeTaskIndexes(e *index.Encoder) {
 	ranges.finish()
 }
 
-// writeToIndexCache writes the queue's counters and lists to the index cache. From the retention and ready
-// lists it writes only the tasks whose ids are in simple, and adds those ids to listed.
+// writeToIndexCache writes the queue's counters and task lists. From the lists of retained and
+// ready tasks, it writes only the IDs that are in cacheableIDs. It adds the IDs that it has written
+// to writtenIDs.
 func (q *frozenQueue) writeToIndexCache(e *index.Encoder, cacheableIDs, writtenIDs *index.Bitmap) {
 	e.Text(q.name)
 	for _, n := range q.counters.fields() {

@@ -5,28 +5,31 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// An index cache ends with the ids of the tasks that it covers, so that the loader can read them in
-// step with the snapshot's list of task locations. Each id has an outline (see taskFormat.Outline):
-// the task's options if it is a delayed task that can become ready without being read, and
-// otherwise nil.
+// An index cache ends with the IDs of the tasks that it covers. The loader reads this list in step
+// with the snapshot's list of task locations. For a delayed task that can become ready without
+// being read, the list also holds the task's options (see taskFormat.Outline). For any other task,
+// the options are nil.
 //
-// The ids are stored as runs of consecutive ids with the same outline. A run consists of its
-// length, its distance from the previous run, and a number that stands for its outline. The first
-// use of a number is followed by the options themselves. A length of 0 terminates the list.
+// The list consists of ranges of consecutive IDs with the same options. Each range is encoded as
+// its length, its distance from the previous range, and a number that stands for its options. The
+// first use of a number is followed by the options themselves. A length of 0 terminates the list.
 
-// cachedIDRangeWriter writes the runs of task ids at the end of an index cache.
+// cachedIDRangeWriter writes the ranges of task IDs at the end of an index cache.
 type cachedIDRangeWriter struct {
 	e *index.Encoder
 	// numberByOptions maps the task options that have been written to the numbers that stand for
 	// them. The number of nil is 0.
 	numberByOptions map[any]int
 
-	firstID, length  uint64 // the current run, which has not been written yet
-	rangeOptions     any
-	previousRangeEnd uint64 // the id after the last written run
+	// firstID and length describe the current range of IDs, which has not been written yet.
+	firstID, length uint64
+	rangeOptions    any
+	// previousRangeEnd is the first ID after the last range that was written.
+	previousRangeEnd uint64
 }
 
-// add adds an id, which must be greater than all earlier ids.
+// add appends a task to the list of tasks that the index cache covers. id must be greater than all
+// earlier IDs. options may be nil.
 func (w *cachedIDRangeWriter) add(id uint64, options any) {
 	if id != w.firstID+w.length || options != w.rangeOptions {
 		w.flushRange()
@@ -58,12 +61,14 @@ func (w *cachedIDRangeWriter) finish() {
 	w.e.Uvarint(0)
 }
 
-// cachedIDRangeReader reads the runs that a cachedIDRangeWriter has written.
+// cachedIDRangeReader reads the ranges of task IDs at the end of an index cache.
 type cachedIDRangeReader struct {
 	d               *index.Decoder
 	optionsByNumber []any // the task options read so far; element 0 is nil
 
-	nextID, remainingIDs uint64 // the next id of the current run, and how many remain; remaining is 0 after the last run
+	// nextID and remainingIDs describe the unread part of the current range of IDs. remainingIDs is
+	// 0 after the last range.
+	nextID, remainingIDs uint64
 	rangeOptions         any
 }
 
@@ -90,7 +95,9 @@ func (r *cachedIDRangeReader) readRange() {
 	}
 }
 
-// consumeIfCached implements packed.LoadOptions.Cached. It must be called with ascending ids.
+// consumeIfCached reports whether the index cache covers the task with this ID. If so, it advances
+// past the ID and returns the task's cached options, which may be nil. It must be called with
+// ascending IDs. It implements packed.LoadOptions.Cached.
 func (r *cachedIDRangeReader) consumeIfCached(id uint64) (options any, ok bool) {
 	if r.remainingIDs == 0 || id != r.nextID {
 		return nil, false

@@ -8,17 +8,21 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
-// Clients outlive a cluster, and bring its ids, fencing tokens, cursors and calls to the cluster
-// that is restored from its backup. The same backup may have been restored before, so its contents
-// cannot distinguish two restored clusters. From feature.RestoreIdentity on, the time and the
-// random id of the restore distinguish them.
+// Clients outlive a cluster. They present its IDs, fencing tokens and event cursors to the cluster
+// that is restored from its backup, and retry their requests there. The restored cluster must not
+// mistake these for its own.
+//
+// The same backup may be restored more than once, so its contents cannot distinguish two restored
+// clusters. From feature.RestoreIdentity on, the time and the random ID of the restore distinguish
+// them.
 
 const (
 	// numRestoreMarks is the number of distinct values of RestoreMark. An event cursor stores the
 	// mark multiplied by a million, so that product must fit into 32 bits.
 	numRestoreMarks = 4000
-	// maxRandomIDJump bounds the random amount by which a restore advances the counters if its clock
-	// is unusable.
+	// maxRandomIDJump bounds the random amount that a restore adds to the ID counters. A restore
+	// normally derives their new values from the clock, and uses a random amount only if the clock
+	// is wrong.
 	maxRandomIDJump = 1 << 42
 )
 
@@ -69,9 +73,9 @@ func (m *Machine) wasIssued(id uint64) bool {
 	return id > 0 && id <= m.lastTaskID && !m.SkippedByRestore(id)
 }
 
-// wasRecentlyRestored reports whether the last restore is so recent that no client record has
-// expired since. An unknown client is then newer than the backup, so none of its calls has been
-// applied to this state.
+// wasRecentlyRestored reports whether the last restore happened less than KeepClient ago. No
+// client's deduplication record can have expired since then. A client without a record is therefore
+// newer than the backup, and none of its requests has been applied to this state.
 func (m *Machine) wasRecentlyRestored() bool {
 	r := m.restoreHistory.latest()
 	return r != nil && m.now < base.AddTime(r.At, KeepClient)
@@ -85,8 +89,9 @@ func (m *Machine) advanceIDsAndRecordRestore(point RebasePoint) {
 		At: max(m.now, point.Now), LastTask: m.lastTaskID,
 		Mark: (m.RestoreMark()+uint32(random%(numRestoreMarks-1)))%numRestoreMarks + 1,
 	}
-	// Such large fencing tokens come from a restore below feature level 3. An older version may
-	// have restored this backup in the same way, so skip the tokens that it would have issued too.
+	// A fencing token above maxExactFence comes from a restore below feature level 3, which derived
+	// tokens from the clock in another way. An older Taskraft version may already have restored
+	// this backup with that method. Skip the tokens that such a cluster would have issued.
 	if m.lastFence > maxExactFence {
 		m.lastFence = rebasedFence(m.lastFence, point.Now)
 	}
@@ -95,7 +100,9 @@ func (m *Machine) advanceIDsAndRecordRestore(point RebasePoint) {
 	}
 	r.SkippedTo = m.lastTaskID
 	m.restoreHistory = append(slices.Clip(m.restoreHistory), r)
-	for _, cl := range m.clients.Values() { // the outage does not count as a client's idle time
+	// Restart each client's idle timeout, so that the time between the backup and the restore does
+	// not count.
+	for _, cl := range m.clients.Values() {
 		m.touchClient(cl, r.At)
 	}
 }
@@ -113,7 +120,9 @@ func microsSinceOrigin(at int64) uint64 { return uint64(max(at-fenceOrigin, 0)) 
 func advanceCounter(last, backupTime, now, random uint64) uint64 {
 	switch {
 	case now > backupTime:
-		return max(now, last+now-backupTime) // a counter that was ahead of the clock keeps its lead
+		// Advance the counter by at least the time since the backup, because it may already have
+		// been ahead of the clock.
+		return max(now, last+now-backupTime)
 	// The restore seems to precede the backup, so the clock of this cluster or of the backed-up
 	// cluster is wrong.
 	case now > last+minFenceStep:

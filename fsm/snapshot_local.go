@@ -8,11 +8,15 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/packed"
 )
 
-// A local snapshot is only for the master that wrote it. It has the format of a full snapshot with
-// a different version. For packed tasks and request ids it holds only their locations (rows), and
-// refers to their blocks, which are in this master's files. A block in memory is written to a file
-// only once. Restoring a local snapshot and writing the state with WriteTo gives the bytes of the
-// full snapshot.
+// A local snapshot can be read only by the master that wrote it. It has the format of a full
+// snapshot, with a different version.
+//
+// Most tasks and idempotency keys are stored in encoded blocks. A local snapshot does not copy
+// them. It refers to the blocks in this master's files, and lists the location of each task or key
+// within them. A block that is in memory is written to a file only once.
+//
+// Restoring a local snapshot and writing the state with WriteTo gives the bytes of the full
+// snapshot.
 
 // localVersion is the format version of local snapshots. No full snapshot has this version.
 const localVersion = 3
@@ -43,9 +47,10 @@ func (s *Snapshot) LocalBytes() (n int64) {
 	return n
 }
 
-// Spilled yields the data on disk that the snapshot's blocks refer to. That includes the blocks
-// that were moved out of memory, and the disk copies that Local.Keep has returned for blocks that
-// are still in memory. It must not be called while a local snapshot is being written.
+// Spilled yields a reader for all data on disk that the snapshot refers to. That includes the
+// blocks that were moved out of memory. It also includes the blocks that are still in memory, but
+// were copied to disk (by Local.Keep) for a local snapshot. It must not be called while a local
+// snapshot is being written.
 func (s *Snapshot) Spilled(yield func(io.ReaderAt) bool) {
 	for _, store := range s.stores() {
 		for extent := range store.Extents {
@@ -68,7 +73,9 @@ func (s *Snapshot) ForgetDiskCopies() {
 	}
 }
 
-// writeStore writes the records of a store in a local snapshot. writeItem writes an item that is not packed.
+// writeStore writes all tasks, all idempotency keys or all blob chunks to a local snapshot. For
+// those that are stored in encoded blocks, it writes the blocks' records and the locations within
+// them. It calls writeItem for each of the others.
 func writeStore[T any](w *snapshotWriter, l Local, s packed.Store[T], kind recordKind, writeItem func(*T) bool) {
 	if w.Err != nil {
 		return

@@ -12,21 +12,24 @@ import (
 // encoded (packed) blocks. To build the indexes, the loader reads each item's fields, unless an
 // index cache covers the item. It does not read the payloads.
 
-// openSpilledData opens data on disk that a local snapshot refers to. name is the name that Local.Name
-// gave that data when the snapshot was written. A failure counts as corruption.
+// openSpilledData opens data on disk that a local snapshot refers to. name is the reference that
+// the snapshot stores for the data (see Local.Name). A failure counts as corruption.
 func (l *snapshotLoader) openSpilledData(name []byte) (io.ReaderAt, error) {
 	piece, err := l.spill.Open(name)
 	return piece, packed.WrapCorrupt(err)
 }
 
-// blockLoaders load the packed items of the three stores.
+// blockLoaders holds the loaders for the tasks, idempotency keys and blob chunks that a local
+// snapshot keeps in encoded blocks.
 type blockLoaders struct {
 	tasks           *packed.Loader[Task]
 	idempotencyKeys *packed.Loader[requestRecord]
 	blobChunks      *packed.Loader[blobChunk]
 }
 
-// initBlockLoaders prepares the loading of packed items. The queues must be loaded already.
+// initBlockLoaders prepares to load the tasks, idempotency keys and blob chunks that are stored in
+// encoded blocks. It also reads the index cache, if there is one. The queues must be loaded
+// already.
 func (l *snapshotLoader) initBlockLoaders() error {
 	options := packed.LoadOptions{Stream: l.fullWriter != nil, Beside: l.spill.Beside, Prefetch: l.spill.Prefetch}
 	forTasks, forRequests := options, options
@@ -45,8 +48,9 @@ func (l *snapshotLoader) initBlockLoaders() error {
 	return nil
 }
 
-// loadPackedBlock loads the record that describes a block of encoded items. Later records (see
-// loadItemLocations) give the locations of the items within the blocks.
+// loadPackedBlock loads the record that describes one encoded block of tasks, idempotency keys or
+// blob chunks. Later records give the location of each of them within the blocks (see
+// loadItemLocations).
 func (l *snapshotLoader) loadPackedBlock(r *fsmpb.BlockRecord) error {
 	if l.version != localVersion || r.Size > maxFrameBytes {
 		return base.ErrInconsistent
@@ -54,7 +58,8 @@ func (l *snapshotLoader) loadPackedBlock(r *fsmpb.BlockRecord) error {
 	return l.m.stores()[storeKindOf(r)].LoadBlock(r, l.openSpilledData)
 }
 
-// loadItemLocations loads the locations of a run of packed items of one store.
+// loadItemLocations loads a record that lists where a sequence of tasks, idempotency keys or blob
+// chunks is stored in the encoded blocks.
 func (l *snapshotLoader) loadItemLocations(r *fsmpb.RowsRecord) error {
 	switch {
 	case l.version != localVersion:
@@ -67,8 +72,9 @@ func (l *snapshotLoader) loadItemLocations(r *fsmpb.RowsRecord) error {
 	return l.blockLoaders.tasks.LoadRun(r.Rows, &l.lastID, l.addPackedTask)
 }
 
-// addPackedTask is like addTask for a packed task, whose location the store already has. t is valid
-// only until the next task is read.
+// addPackedTask validates and indexes a task that was decoded from a block. Unlike addTask it does
+// not store the task, because the store already has its location. t is valid only until the next
+// task is read.
 func (l *snapshotLoader) addPackedTask(t *Task) error {
 	if l.fullWriter != nil {
 		return l.addTask(t)

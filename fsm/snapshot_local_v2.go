@@ -14,33 +14,39 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// localVersion2 is the version of the local snapshots of format 2. They are only read, never
-// written. All their tasks are decoded into records, and then packed again.
+// localVersion2 is the header version of an older format of local snapshots, which is read but
+// never written. Loading such a snapshot decodes all its tasks, and then encodes them in the
+// current block format.
 const localVersion2 = 2
 
-// v2IDsPerPage is the number of consecutive task IDs that form a page in version 2.
+// v2IDsPerPage is the size of a page in a version 2 local snapshot. A page is an aligned range of
+// consecutive task IDs.
 const v2IDsPerPage = 256
 
-// v2Loader loads the tasks of a version 2 local snapshot. The records of one page are not ordered
-// by task ID, so it buffers one page at a time.
+// v2Loader loads the tasks of a version 2 local snapshot. That format lists tasks in pages of 256
+// consecutive IDs, and in no order within a page. v2Loader therefore buffers one page at a time.
 type v2Loader struct {
-	bufferedTasks [v2IDsPerPage]*Task // the tasks of the current page that have been read
+	// bufferedTasks holds the tasks that have been read from the current range of IDs.
+	bufferedTasks [v2IDsPerPage]*Task
 	pageNumber    uint64
 	groups        []*fsmpb.GroupRecord
-	groupCache    map[uint32]*v2SucceededTasks // keyed by group number
+	// groupCache holds recently decoded groups of succeeded tasks, keyed by the group's number in
+	// the snapshot.
+	groupCache map[uint32]*v2SucceededTasks
 }
 
 // v2SucceededTasks is a group of tasks that a version 2 local snapshot encodes together. All of
 // them have succeeded in their first attempt.
 type v2SucceededTasks struct {
 	*fsmpb.Group
-	// templates holds the fields that several tasks of the group share: the options, the worker and
-	// the result's content type.
+	// templates holds partial tasks from which the encoded tasks take their common fields: the
+	// options, the worker and the result's content type.
 	templates          []*Task
 	taskExtrasByNumber []*TaskExtras
 }
 
-// add buffers a task. The tasks of one page may arrive in any order.
+// add buffers a task, so that tasks reach the loader in ID order. If t starts a new page (a range
+// of 256 IDs), add first flushes the previous page.
 func (v *v2Loader) add(l *snapshotLoader, t *Task) error {
 	if t.ID/v2IDsPerPage != v.pageNumber {
 		if err := v.flush(l); err != nil {
@@ -116,7 +122,8 @@ func (v *v2Loader) loadSpilled(l *snapshotLoader, r *fsmpb.SpilledRecord) error 
 	return nil
 }
 
-// addTaskGroupRecord registers a group. Later records list its tasks.
+// addTaskGroupRecord registers a group of succeeded tasks that are encoded together, without
+// decoding it. Later records assign IDs to its tasks.
 func (v *v2Loader) addTaskGroupRecord(r *fsmpb.GroupRecord) error {
 	if v == nil || r.Size > maxFrameBytes {
 		return base.ErrInconsistent
@@ -125,7 +132,8 @@ func (v *v2Loader) addTaskGroupRecord(r *fsmpb.GroupRecord) error {
 	return nil
 }
 
-// loadSucceededTasks loads the tasks of one page that belong to groups.
+// loadSucceededTasks loads those succeeded tasks in a range of 256 IDs that are encoded in groups.
+// For each such task, r gives the number of its group and its index in that group.
 func (v *v2Loader) loadSucceededTasks(l *snapshotLoader, r *fsmpb.GroupedRecord) error {
 	if v == nil || r.First%v2IDsPerPage != 0 || len(r.Groups) > v2IDsPerPage {
 		return base.ErrInconsistent
@@ -154,8 +162,8 @@ func (v *v2Loader) loadSucceededTasks(l *snapshotLoader, r *fsmpb.GroupedRecord)
 	return nil
 }
 
-// readGroup returns a decoded group. The cache has capacity for as many groups as the tasks of one
-// page can belong to.
+// readGroup returns the decoded group of succeeded tasks that has the given number. It caches up to
+// v2IDsPerPage groups, which is as many as one GroupedRecord can refer to.
 func (v *v2Loader) readGroup(l *snapshotLoader, number uint32) (*v2SucceededTasks, error) {
 	if g := v.groupCache[number]; g != nil {
 		return g, nil
@@ -204,9 +212,9 @@ func decodeV2SucceededTasks(m *Machine, b []byte) (*v2SucceededTasks, error) {
 	return g, nil
 }
 
-// decodeTask returns the task at an index of the group, and gives it the id. It returns nil if the
-// group is malformed. The encoded tasks are followed by their start offsets, of 2 bytes each and in
-// reverse order.
+// decodeTask decodes the task at the index at, and gives it the ID id. It returns nil if the
+// encoding is malformed. In g.Packed, the encoded tasks are followed by their start offsets, of 2
+// bytes each and in reverse order.
 func (g *v2SucceededTasks) decodeTask(at int, id uint64) *Task {
 	n := int(g.Tasks)
 	start := func(at int) int {

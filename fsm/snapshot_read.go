@@ -21,21 +21,30 @@ import (
 
 // snapshotLoader builds a Machine from the records of a snapshot.
 type snapshotLoader struct {
-	m                    *Machine
-	lastKind             recordKind // -1 before the first record
-	counts               [numCountedKinds]uint64
-	lastTask             *Task    // from the last task record; its ID is 0 before the first
-	lastID               uint64   // ID of the last task that was added
-	tasksWithAttempts    []*Task  // attempts holds the tasks that have an attempt. They are indexed last, in fence order.
+	m        *Machine
+	lastKind recordKind // -1 before the first record
+	counts   [numCountedKinds]uint64
+	// lastTask is the task that was decoded from the last task record. Its ID is 0 until a record
+	// has been read.
+	lastTask *Task
+	lastID   uint64 // ID of the last task that was added
+	// tasksWithAttempts holds the tasks that have a fencing token. They are indexed at the end of
+	// the load, in the order of those tokens.
+	tasksWithAttempts    []*Task
 	idsWaitingForParents []uint64 // idsWaitingForParents lists the tasks that wait for parents. They are added to their parents' lists last.
 
 	broadcastTasks []*Task
 
 	expectedHashSum base.Hash // the snapshot's own hash sum of all tasks and blobs
 
-	unfinishedTaskIDs      index.IDSet      // unfinished tasks that have a request id
-	replaceableTaskIDs     index.IDSet      // the subset of unfinished that has a unique key
-	unsortedRequestRecords []*requestRecord // requests that still have to be sorted
+	// unfinishedTaskIDs holds the unfinished tasks that have an idempotency key.
+	unfinishedTaskIDs index.IDSet
+	// replaceableTaskIDs holds the unfinished tasks that have both an idempotency key and a unique
+	// key. A later submit with the same unique key may have replaced such a task.
+	replaceableTaskIDs index.IDSet
+	// unsortedRequestRecords holds the idempotency keys that still have to be sorted by creation
+	// time.
+	unsortedRequestRecords []*requestRecord
 	lastRequest            *requestRecord
 
 	lastChunk    uint64
@@ -43,9 +52,9 @@ type snapshotLoader struct {
 
 	version      uint16
 	spill        *Spill
-	blockLoaders blockLoaders        // only for a local snapshot
+	blockLoaders blockLoaders        // set only while a local snapshot is read
 	cache        *cachedIndexes      // nil without an index cache
-	v2           *v2Loader           // nil unless the version is localVersion2
+	v2           *v2Loader           // nil unless a version 2 local snapshot is read
 	fullWriter   *fullSnapshotWriter // nil unless converting to a full snapshot
 
 	// Every record is decoded into these messages. Nearly all records are tasks, and a new message
@@ -57,8 +66,8 @@ type snapshotLoader struct {
 
 func newSnapshotLoader(s *Spill) *snapshotLoader {
 	m := New()
-	// The Lost callback is left out, because a failed read during the load must be returned as an
-	// error of the snapshot.
+	// Do not install Spill.Lost, the callback for failed disk reads. During the load, such a
+	// failure must be returned as an error.
 	if s != nil {
 		m.Spill(&Spill{Above: s.Above, Eager: s.Eager, Keep: s.Keep})
 	}
@@ -111,8 +120,9 @@ func (l *snapshotLoader) loadFrame(b []byte) error {
 	return nil
 }
 
-// beginKind prepares for a record of kind k, and adds the records of earlier kinds that are still
-// buffered.
+// beginKind is called before each record of kind k is loaded. If the record starts a new section of
+// the snapshot, beginKind adds the tasks or idempotency keys that are still buffered to the state.
+// Before the first task of a local snapshot, it creates the block loaders.
 func (l *snapshotLoader) beginKind(k recordKind) error {
 	if k >= taskKind && l.lastKind < taskKind && l.version == localVersion {
 		if err := l.initBlockLoaders(); err != nil {
@@ -428,8 +438,9 @@ func (l *snapshotLoader) finish(counts []byte, r io.Reader) error {
 	if !conserved || trimmed != 0 {
 		return fmt.Errorf("snapshot's queues miss tasks: %w", ErrCorrupt)
 	}
-	// Building the indexes changes the hash if a concurrency key with waiting tasks has no turn in
-	// its queue's round-robin. The snapshot must have contained all those turns.
+	// In a queue that uses fair sharing, each concurrency key with waiting tasks has a position in
+	// a round robin. The snapshot must contain all these positions. If one was missing, building
+	// the indexes has assigned it, which has changed the hash.
 	if l.m.totalHashSum() != l.expectedHashSum {
 		return fmt.Errorf("snapshot's queues miss turns: %w", ErrCorrupt)
 	}

@@ -64,8 +64,9 @@ func (l *snapshotLoader) finishBatches() error {
 		}
 	}
 	l.m.updateAllBatchesDue()
-	// For each committed batch, ends holds the id range of the tasks whose records have not been
-	// created yet. It maps the range's first id to its exclusive end.
+	// A committed batch reserves IDs for its tasks before their records are created. ends collects
+	// the reserved ID ranges that have no records yet, to check that they do not overlap. It maps
+	// the first ID of each range to the range's exclusive end.
 	complete, ends := true, make(map[uint64]uint64)
 	l.m.batches.records.Scan(func(id uint64, r *batchRecord) bool {
 		b := l.m.batches.states[id]

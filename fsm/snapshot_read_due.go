@@ -7,15 +7,15 @@ import (
 )
 
 // dueTimeSorter collects the due times of a snapshot's tasks, which arrive in id order. Inserting
-// millions of them at random positions would dominate the time of a restart, and leave the list a
-// third empty. They are therefore sorted in runs that fit into the CPU cache, and merged at the
-// end.
+// millions of them at random positions would dominate the time of a restart, and leave the index a
+// third empty. They are therefore sorted in short lists that fit into the CPU cache, and merged at
+// the end.
 type dueTimeSorter struct {
-	sortedLists []*index.Sorted // no run is empty
+	sortedLists []*index.Sorted // none of the lists is empty
 }
 
-// maxDueTimesPerList is the maximum number of due times in each of the sorted lists (runs) that
-// dueTimeSorter merges at the end.
+// maxDueTimesPerList is the maximum length of each of the sorted lists that dueTimeSorter merges at
+// the end.
 const maxDueTimesPerList = 1 << 16
 
 func (d *dueTimeSorter) add(at int64, id uint64) {
@@ -25,7 +25,8 @@ func (d *dueTimeSorter) add(at int64, id uint64) {
 	d.sortedLists[len(d.sortedLists)-1].Add(index.Key{At: at, ID: id})
 }
 
-// mergeInto moves all due times to list. The runs release their memory as the list grows.
+// mergeInto moves all collected due times to list, in order. The sorter's own lists release their
+// memory as they are emptied.
 func (d *dueTimeSorter) mergeInto(list *index.Sorted) {
 	for heap.Init(d); len(d.sortedLists) > 0; {
 		first, _ := d.sortedLists[0].First()

@@ -9,14 +9,17 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/search"
 )
 
-// cachedIndexes holds the parts of an index cache that a snapshotLoader needs while it loads the
-// items. See snapshot_indexes.go.
+// cachedIndexes holds the parts of an index cache that a snapshotLoader needs while it loads tasks
+// and idempotency keys. See snapshot_indexes.go.
 type cachedIndexes struct {
-	taskIDReader         *cachedIDRangeReader
-	cachedRequestNumbers index.Bitmap // the numbers of the cached requests
+	taskIDReader *cachedIDRangeReader
+	// cachedRequestNumbers holds the sequence numbers of the idempotency keys that the cache
+	// covers.
+	cachedRequestNumbers index.Bitmap
 
-	// The following fields replace the state's own indexes at the end of the load. Until then,
-	// rules that search must find only tasks that are already loaded.
+	// The following fields replace the state's own indexes at the end of the load. They cannot be
+	// installed earlier, because code that uses the search index during the load must find only
+	// tasks that are already loaded.
 	search      search.Index
 	queues      []cachedQueue
 	groupCounts map[string]int
@@ -31,8 +34,8 @@ type cachedQueue struct {
 
 var errForeignCache = errors.New("it belongs to another snapshot or version")
 
-// loadIndexes reads the index cache up to its list of tasks. It must be called after the queues are
-// loaded, and before any item is.
+// loadIndexes reads the index cache, except for the list of task IDs at its end. It must be called
+// after the queues are loaded, and before any task or idempotency key is loaded.
 func (l *snapshotLoader) loadIndexes() error {
 	m := l.m
 	d := index.NewDecoder(l.spill.Indexes)
@@ -84,8 +87,9 @@ func (q *queueState) loadIndexes(d *index.Decoder) cachedQueue {
 	return cached
 }
 
-// addReadyList is like addReady for all tasks of a class at once. The class must have no ready
-// tasks yet.
+// addReadyList installs a sorted list of ready tasks that all need the worker capabilities in
+// class. It has the effect of calling addReady for each of them. The queue must not have ready
+// tasks of that class yet.
 func (q *queueState) addReadyList(class Class, tasks index.Sorted) {
 	p := &q.unrestrictedPool
 	list := &p.ensureGroup(capabilityGroupKey{Class: class}).concurrentTasks

@@ -55,8 +55,9 @@ func (l *snapshotLoader) validateNextTask(t *Task) bool {
 		l.isTaskConsistent(t) && l.isInBatchRange(t) && (t.Extras == nil || l.isBroadcastConsistent(t))
 }
 
-// indexTaskNowOrLater adds a task to the indexes, or defers that for a task with an attempt. If t was packed,
-// its memory is reused for the next task.
+// indexTaskNowOrLater adds a loaded task to the indexes. A task with a fencing token is only
+// remembered, and is indexed at the end of the load. If t was decoded from a block, the loader
+// reuses t's memory for the next task.
 func (l *snapshotLoader) indexTaskNowOrLater(t *Task) error {
 	if t.Broadcast() != nil {
 		l.broadcastTasks = append(l.broadcastTasks, t)
@@ -71,7 +72,8 @@ func (l *snapshotLoader) indexTaskNowOrLater(t *Task) error {
 		}
 	}
 	if t.Fence != 0 {
-		l.m.searchIndex.AddLabels(t.ID, t.Labels(), l.m.labelTerms) // cheapest in id order
+		// Index the labels already now, because that is cheapest when tasks arrive in ID order.
+		l.m.searchIndex.AddLabels(t.ID, t.Labels(), l.m.labelTerms)
 		l.tasksWithAttempts = append(l.tasksWithAttempts, t)
 		return nil
 	}

@@ -13,16 +13,22 @@ import (
 // also holds the parts of that target cluster's own state that survive the restore.
 type RebasePoint struct {
 	Index, Term uint64
-	Now         int64              // wall clock, Unix nanoseconds
-	Level       uint16             // the restored state is raised to at least this feature level
-	Lock        Lock               // the target cluster's lock
-	Tokens      *Tokens            // the target cluster's tokens; nil if it has none
-	Members     []*fsmpb.SetMember // the target cluster's members
-	Pushes      []*Push            // the target cluster's push workers
-	KeepTokens  bool               // whether to keep the backup's tokens as well
-	Paused      bool               // whether to pause every restored queue and schedule
-	RestoreID   string             // identifies this restore, so that a retry of it can be recognized
-	Origin      string             // the id of the cluster that the backup is from
+	Now         int64  // wall clock, Unix nanoseconds
+	Level       uint16 // the restored state is raised to at least this feature level
+	// Lock records whether the cluster that receives the backup accepts only TLS.
+	Lock Lock
+	// Tokens holds the access tokens of the cluster that receives the backup. It is nil if there
+	// are none.
+	Tokens *Tokens
+	// Members lists the masters of the cluster that receives the backup.
+	Members []*fsmpb.SetMember
+	// Pushes lists the push workers (workers that the leader dials) of the cluster that receives
+	// the backup.
+	Pushes     []*Push
+	KeepTokens bool   // whether to keep the backup's tokens as well
+	Paused     bool   // whether to pause every restored queue and schedule
+	RestoreID  string // identifies this restore, so that a retry of it can be recognized
+	Origin     string // the id of the cluster that the backup is from
 }
 
 // RebasePoint returns the parts of this state that survive when a backup replaces it.
@@ -37,26 +43,30 @@ func (m *Machine) RestoreID() string { return m.restoreID }
 const (
 	// minFenceStep is the minimum amount by which a restore advances the fencing tokens.
 	minFenceStep = 1 << 32
-	// Before level 3, a restore put the number of fenceEpochs since fenceOrigin above the low
-	// legacyFenceCounterBits bits of the fencing token. Those tokens exceed maxExactFence.
+	// Before feature level 3, a restore built the next fencing token from two parts. The low
+	// legacyFenceCounterBits bits were zero. The bits above them held the time since fenceOrigin,
+	// in units of legacyFenceInterval. Such tokens exceed maxExactFence.
 	legacyFenceCounterBits = 40
 	legacyFenceInterval    = 5 * Minute
 	// maxExactFence is the largest integer that JavaScript and many JSON parsers represent exactly.
 	maxExactFence = 1<<53 - 1
 	// fenceOrigin is 2025-01-01 00:00 UTC.
 	fenceOrigin = 1735689600 * Second
-	// After a restore, the numbers of access tokens continue at the next multiple of rebaseIDStep.
-	// Below feature.RestoreIdentity, so do the ids of tasks, sessions, batches and sweeps.
+	// rebaseIDStep separates the numbers issued after a restore from the older ones. The numbers of
+	// access tokens continue at the next multiple of rebaseIDStep. Below feature.RestoreIdentity,
+	// the same holds for the IDs of tasks, sessions, batches and bulk operations (sweeps).
 	rebaseIDStep = 1_000_000_000
 )
 
-// Rebase turns a state that was read from a backup into the initial state of a new cluster. It is
-// unknown what the old cluster did after the backup, so none of its numbers may be valid here.
-// Fencing tokens and ids continue far above the old ones. Every attempt becomes void, and its task
-// returns to its position in the queue. The old sessions, members and tokens are removed.
+// Rebase turns a state that was read from a backup into the initial state of a new cluster.
 //
-// Every master calls Rebase at the same log entry, so the result depends only on the backup and
-// point (C1).
+// It is unknown which IDs and fencing tokens the old cluster issued after the backup, and none of
+// them may be valid here. The counters therefore continue far above the old ones. Every attempt is
+// invalidated, and its task returns to its position in the queue. The old sessions and members are
+// removed. So are the old access tokens, unless point.KeepTokens is set.
+//
+// Every master calls Rebase at the same log entry. The result depends only on the backup and on
+// point, so it is the same on all masters (C1).
 func (m *Machine) Rebase(point RebasePoint) {
 	backupIndex := m.index
 	m.index = point.Index
@@ -96,10 +106,13 @@ func (m *Machine) Rebase(point RebasePoint) {
 	m.events = nil
 }
 
-// rebasedFence returns a fencing token above any that the old cluster can have issued. It uses the
-// microseconds since fenceOrigin, because no cluster starts a million attempts per second on
-// average. That stays within maxExactFence for 285 years. A state that already exceeds
-// maxExactFence advances by epochs instead.
+// rebasedFence returns a fencing token above any that the old cluster can have issued. last is the
+// backup's latest token.
+//
+// The result is at least the number of microseconds since fenceOrigin. That is high enough, because
+// no cluster starts a million attempts per second on average. It stays within maxExactFence for 285
+// years. If last already exceeds maxExactFence, the result has the older format that
+// legacyFenceCounterBits describes.
 func rebasedFence(last uint64, now int64) uint64 {
 	since := uint64(max(now-fenceOrigin, 0))
 	if last > maxExactFence {
@@ -156,8 +169,8 @@ func (m *Machine) rebaseTokens(targetTokens *Tokens, keepBackupTokens bool) {
 	}
 	owners := m.schedules.ownerTokens()
 	for t := range m.allTokens.All() {
-		// The restore drops this token. Pause the schedules that it was no longer allowed to run,
-		// which would otherwise start firing again.
+		// If the restore drops an access token, pause those of its schedules that it was no longer
+		// allowed to run. Without the token's record, they would start firing again.
 		if m.atLevel(feature.RestoredRoles) && owners[t.Number] && draft.Numbered(t.Number) == nil {
 			m.pauseSchedulesOf(t, false)
 		}
@@ -170,7 +183,7 @@ func (m *Machine) rebaseTokens(targetTokens *Tokens, keepBackupTokens bool) {
 // disk.
 func (m *Machine) tasksWithLostAttempts() []*Task {
 	var out []*Task
-	for _, lost := range m.sessions.lostAttemptsByWorker { // order-free: sorted below
+	for _, lost := range m.sessions.lostAttemptsByWorker { // order-free: the tasks are sorted by ID after the loop
 		for _, id := range lost.All() {
 			t, _ := m.tasks.Get(id)
 			out = append(out, t)

@@ -34,8 +34,8 @@ func (w *snapshotWriter) writeRequest(r *requestRecord) bool {
 	return w.finishRecord(requestKind, start)
 }
 
-// requestSorter receives requests in creation order, and writes them in the order of a full
-// snapshot.
+// requestSorter receives the records of idempotency keys in creation order, and writes them in the
+// order that a full snapshot requires.
 type requestSorter struct {
 	writer             *snapshotWriter
 	sortByCreationTime bool
@@ -72,7 +72,8 @@ func (l *snapshotLoader) loadRequest(record *fsmpb.RequestRecord) error {
 	return l.addRequest(r)
 }
 
-// finishRequests adds the requests that arrived in alphabetical order, sorted by creation time.
+// finishRequests sorts the buffered idempotency keys by creation time, and adds them to the state.
+// Keys are buffered only if the snapshot lists them in alphabetical order.
 func (l *snapshotLoader) finishRequests() error {
 	slices.SortStableFunc(l.unsortedRequestRecords, func(a, b *requestRecord) int { return cmp.Compare(a.createdAt, b.createdAt) })
 	for i, r := range l.unsortedRequestRecords {
@@ -85,8 +86,9 @@ func (l *snapshotLoader) finishRequests() error {
 	return nil
 }
 
-// addRequest adds a request, which must not be older than those added before. A request that has a
-// number is packed, and the store already has its location.
+// addRequest adds the record of an idempotency key, which must not be older than those added
+// before. If the record already has a sequence number, it was decoded from a block. It is then only
+// indexed, because the store already has its location.
 func (l *snapshotLoader) addRequest(r *requestRecord) error {
 	last, requests := l.lastRequest, &l.m.requests
 	l.lastRequest = r
@@ -122,11 +124,14 @@ func (l *snapshotLoader) isRequestConsistent(r *requestRecord) bool {
 	return l.m.requests.get(r.id) == nil && (t == nil || t.RequestID == r.id || (t.Extras != nil && t.Extras.UniqueKey != ""))
 }
 
-// isRequestInUse reports whether a request id still belongs to an unfinished task, and so must not
-// expire. It is false if a later submit has replaced the task. For most requests it need not read
-// the task.
+// isRequestInUse reports whether the idempotency key r still belongs to an unfinished task, and so
+// must not expire. It is false if a later submit has replaced the task. For most keys it need not
+// read the task.
 func (l *snapshotLoader) isRequestInUse(r *requestRecord) bool {
-	if l.cache != nil { // the loader has not seen all tasks, but checks only a few requests
+	// With an index cache, the loader has skipped most tasks, so its own sets of task IDs are
+	// incomplete. Reading the task is affordable, because only the few keys that the cache omits
+	// get here.
+	if l.cache != nil {
 		return l.cache.search.IsUnfinished(r.task) && l.m.tasks.Head(r.task).RequestID == r.id
 	}
 	return l.unfinishedTaskIDs.Has(r.task) && (!l.replaceableTaskIDs.Has(r.task) || l.m.tasks.Head(r.task).RequestID == r.id)

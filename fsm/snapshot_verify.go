@@ -47,9 +47,10 @@ func (l *snapshotLoader) isTaskConsistent(t *Task) bool {
 	}
 }
 
-// isBroadcastConsistent checks a broadcast, or checks one of the per-worker tasks (targets) of a
-// broadcast against that broadcast. It also makes a target share the broadcast's payload. It
-// returns true for any other task.
+// isBroadcastConsistent reports whether a task that takes part in a broadcast is valid. If t is the
+// broadcast itself, its state and counters must agree. If t is one of the broadcast's per-worker
+// tasks (targets), it must match the broadcast, and is changed to share the broadcast's payload.
+// Any other task is valid.
 func (l *snapshotLoader) isBroadcastConsistent(t *Task) bool {
 	if b := t.Broadcast(); b != nil {
 		return t.Target() == nil && t.State != Ready && b.Acked+b.Failed <= b.Targets && b.ActionDone <= b.Targets &&
@@ -68,7 +69,8 @@ func (l *snapshotLoader) isBroadcastConsistent(t *Task) bool {
 	return true
 }
 
-// areBroadcastCountersConsistent reports whether the counters of an unfinished broadcast match its targets.
+// areBroadcastCountersConsistent reports whether the counters of the unfinished broadcast t match
+// the states of its per-worker tasks.
 func (l *snapshotLoader) areBroadcastCountersConsistent(t *Task) bool {
 	var n, acked, failed uint32
 	for target := range l.m.Targets(t.ID, 0) {

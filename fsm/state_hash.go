@@ -2,13 +2,12 @@ package fsm
 
 import "github.com/taskraft/taskraft/fsm/internal/base"
 
-// The state hash (C1) is equal on all masters that have applied the same entries. It has two parts,
-// and every entry updates both:
-//
-//	chain  hashes all decisions, outcomes and events in sequence, so that a single
-//	       different decision changes every later hash
-//	sum    adds the hashes of all task records, so that it can be recomputed from the
-//	       state. Restore does so, and rejects a snapshot that has lost data.
+// The state hash is equal on all masters that have applied the same log entries (C1). It has two
+// parts, and every entry updates both:
+//   - The hash chain covers all decisions, outcomes and events in sequence. A single different
+//     decision therefore changes every later hash.
+//   - The hash sum adds up the hashes of all task records, so it can be recomputed from the state.
+//     Restore recomputes it, and rejects a snapshot that has lost data.
 
 // updateTaskHashSum updates the hash sum when t replaces old. old is nil for a new task.
 func (m *Machine) updateTaskHashSum(old, t *Task) {

@@ -8,8 +8,9 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// The indexes are derived from the records. put and drop update them, Restore rebuilds them with
-// the same code, and tests compare them with a recount.
+// The indexes are derived from the records. Machine.put and Machine.removeFinishedTask update them
+// whenever a task is stored or removed. Restore rebuilds them with the same code, and tests compare
+// them with a recount.
 
 // put stores t in place of old, which is nil for a new task, and updates the hash and the indexes.
 // It is the usual way to change a task, and is charged to the work budget of the log entry. A
@@ -24,10 +25,10 @@ func (m *Machine) put(q *queueState, old, t *Task) {
 // replaced old in the task store.
 func (m *Machine) afterTaskChange(q *queueState, old, t *Task) {
 	m.workBudget--
-	if old != nil && old.Fence == 0 && t.Fence == 0 { // a task with an attempt is in memory anyway
+	if old != nil && old.Fence == 0 && t.Fence == 0 { // The size of the old task is charged to the work budget, because the task may have been read from disk. A task with a fencing token is exempt, because it is in memory anyway.
 		m.spendBudgetForPayload(old)
-		// The workflow history is charged only when the state changes. A signal or a child's result
-		// that merely arrives usually finds the history in memory.
+		// Reading the workflow history is charged only if the task's state changes. When a signal
+		// or a child's result arrives without changing the state, the history is usually in memory.
 		if old.State != t.State {
 			m.spendBudgetForHistory(old)
 		}
@@ -44,9 +45,10 @@ func (m *Machine) afterTaskChange(q *queueState, old, t *Task) {
 // so the whole budget is worth 16 MiB.
 const bytesPerTransition = 4 << 10
 
-// Retention can remove a small finished task without reading it, by using a stub that is built from
-// the task's summary. The stub and the full task must cost the same budget. This assertion
-// therefore checks that a task with a summary is too small to be charged for its size.
+// Retention can remove a small finished task without reading it from disk. It then uses a stub in
+// the task's place, built from a compact summary of the task. Removing the stub must cost the same
+// work budget as removing the full task. This compile-time assertion therefore checks that every
+// task with a summary is too small to be charged for its size.
 const _ = uint(bytesPerTransition - record.MaxSummarizedBytes)
 
 // spendBudgetForPayload charges the log entry's work budget for the size of a task's payload and
@@ -67,9 +69,10 @@ func (m *Machine) spendBudgetForHistory(t *Task) {
 	}
 }
 
-// putTaskWithNewDefinition stores t in place of old when they differ in queue, options, extras or payload. Both
-// must be unfinished, and have the same attempt, waits and parents. If the task is in a batch, they
-// must also have the same state.
+// putTaskWithNewDefinition is like put for a change of the task's queue, options, payload or
+// optional fields (TaskExtras). old and t must both be unfinished. They must have the same attempt
+// and parent tasks, and wait for the same timers, signals and child tasks. If the task is in a
+// batch, they must also have the same state.
 func (m *Machine) putTaskWithNewDefinition(old, t *Task) {
 	from, q := m.queueStates[old.Queue], m.queueStates[t.Queue]
 	m.workBudget--
@@ -171,8 +174,9 @@ func (m *Machine) reindex(q *queueState, old, t *Task) {
 	}
 }
 
-// updateOptionalFeatureIndexes updates the indexes that only tasks with RareExtras can be in, such as those of
-// batches, schedules, child tasks and dependencies.
+// updateOptionalFeatureIndexes updates the indexes of features that most tasks do not use, such as
+// batches, schedules, child tasks and dependencies. Only a task with RareExtras can be in these
+// indexes.
 func (m *Machine) updateOptionalFeatureIndexes(old, t *Task) {
 	if t.Extras.Batch != 0 && old.State != t.State {
 		m.batches.indexTask(old, t)
@@ -246,7 +250,7 @@ func (x *dueIndex) firstAfter(at int64) (index.Key, bool) {
 	return x.Next(index.Key{At: at + 1})
 }
 
-// dueKind specifies what must be done when a dueName is due.
+// dueKind specifies what a tick must do when a namedDeadline is reached.
 type dueKind uint8
 
 const (
@@ -258,7 +262,8 @@ const (
 	dueOldRunCancellation                      // a schedule still has older tasks to cancel
 )
 
-// namedDeadline is the due time of a record that is keyed by name.
+// namedDeadline is the time at which a tick must process a record that has a name instead of a
+// numeric ID, such as a queue, a worker or a schedule.
 type namedDeadline struct {
 	at   int64
 	kind dueKind
@@ -275,8 +280,8 @@ func (a namedDeadline) before(b namedDeadline) bool {
 	return a.name < b.name
 }
 
-// setNamedDeadline changes a name's due time from oldTime to newTime. A time of 0 means that the name is
-// not due.
+// setNamedDeadline changes the time at which a tick must process the named record, such as a worker
+// or a schedule, from oldTime to newTime. A time of 0 means that there is no deadline.
 func (m *Machine) setNamedDeadline(kind dueKind, name string, oldTime, newTime int64) {
 	updateNamedDeadline(m.namedDeadlines, kind, name, oldTime, newTime)
 }
@@ -293,7 +298,8 @@ func updateNamedDeadline(deadlines ordered.Set[namedDeadline], kind dueKind, nam
 	}
 }
 
-// nextNamedDeadline returns the name that is due next.
+// nextNamedDeadline returns the earliest deadline of any named record, including the retention
+// deadlines of queues.
 func (m *Machine) nextNamedDeadline() (namedDeadline, bool) {
 	next, ok := m.namedDeadlines.Min()
 	if q, found := m.retention.nextDue(); found && (!ok || q.before(next)) {

@@ -14,7 +14,9 @@ const maxInternedOptions = 256
 // usually has few distinct options. It is not part of the replicated state: dropping it affects
 // only memory use.
 type optionsInterner struct {
-	latestPerTaskKind []*Options // latestPerTaskKind holds the latest options of a few kinds, which can be found without hashing.
+	// latestPerTaskKind caches the most recently used options of each task kind, for a small number
+	// of kinds. Scanning it avoids hashing the options.
+	latestPerTaskKind []*Options
 	sharedCopyByValue map[Options]*Options
 }
 
@@ -61,8 +63,8 @@ func (q *queueState) internExtras(x *TaskExtras) *TaskExtras {
 	return x
 }
 
-// extrasFromProto is like record.ExtrasFromProto, but shares memory with other tasks. It returns
-// nil if the task has no extras.
+// extrasFromProto decodes a task's optional fields, and returns nil if it has none. Unlike
+// record.ExtrasFromProto, it shares memory with other tasks.
 func (q *queueState) extrasFromProto(r *fsmpb.TaskRecord) *TaskExtras {
 	if record.IsPlainProto(r) && len(r.Labels)+len(r.Traceparent) == 0 {
 		if x, ok := q.m.sharedExtrasByConcurrencyKey.ForKey(r.ConcurrencyKey); ok {

@@ -7,19 +7,22 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/packed"
 )
 
-// A packed block retains the bytes of items that were changed or deleted. To reclaim that space, or
-// to erase those bytes, a master repacks the block's live items. Repacking has no observable
-// effect.
+// Tasks, idempotency keys and blob chunks are stored in immutable encoded blocks. A block therefore
+// still contains the old bytes of an item that was changed or deleted. To reclaim that space, or to
+// erase those bytes, a master rewrites the block's live items into new blocks. This is called
+// repacking, and has no observable effect.
 
-// StaleBlock identifies a block that is worth repacking. It does not keep the block alive.
+// StaleBlock identifies a storage block that is worth rewriting, usually because it contains
+// changed or deleted items. It does not keep the block alive.
 type StaleBlock struct {
 	number      uint32
 	store       storeKind
 	livePercent int // percentage of the block's items that are still live
 }
 
-// StaleBlocks returns the blocks that contain dead items, emptiest first. They are followed by the
-// blocks in memory, if a full disk has left too many of them there.
+// StaleBlocks returns the storage blocks that contain changed or deleted items, starting with the
+// block that has the lowest share of live items. If a full disk has left too many blocks in memory,
+// those follow at the end.
 func (m *Machine) StaleBlocks() []StaleBlock {
 	var list []StaleBlock
 	for kind, s := range m.stores() {
@@ -31,9 +34,10 @@ func (m *Machine) StaleBlocks() []StaleBlock {
 	return list
 }
 
-// Repack rewrites those of the given blocks that are still stale, and packs all records. The caller
-// must hold the write lock. A block that cannot be read stays in place, and Repack returns its
-// error.
+// Repack rewrites the given storage blocks to drop their changed and deleted items, and skips any
+// block that no longer needs it. It then encodes into blocks all records that are not in one yet. A
+// block that cannot be read stays in place, and Repack returns its error. The caller must hold the
+// write lock.
 func (m *Machine) Repack(blocks []StaleBlock) (err error) {
 	m.setStoresExclusive(true)
 	defer m.setStoresExclusive(false)

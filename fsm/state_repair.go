@@ -6,33 +6,35 @@ import (
 	"sort"
 )
 
-// A master repairs a corrupt block by turning its items into records, after which it drops the
-// block. The steps are:
+// This file repairs a corrupt storage block. The master replaces each item of the block (a task, an
+// idempotency key or a blob chunk) with a decoded copy in memory, and then drops the block. There
+// are three steps:
+//   - At log index i, this master calls Salvage. It copies the intact items, and lists the others
+//     as Wanted.
+//   - At an index j ≥ i, a peer calls Supply, which encodes its own copies of the wanted items.
+//   - At an index k ≥ j, this master calls Repair with those copies.
 //
-//	this master   Salvage at index i: intact items become records, the others are Wanted
-//	a peer        Supply at an index j ≥ i
-//	this master   Repair at an index k ≥ j
-//
-// Every change of an item removes or marks its location. So an item that still has its location at
-// k equals the item that the peer had at j, apart from the mark (C1). A repair has no observable
-// effect.
+// Every change of an item either removes its location in the block, or sets a mark on that
+// location. Masters have equal states at equal indexes (C1). An item that is still in the block at
+// k therefore equals the peer's item at j, apart from the mark. A repair has no observable effect.
 
-// Wanted lists the items that a master cannot read. Masters exchange it as JSON.
+// Wanted lists the tasks, blob chunks and idempotency keys that a master cannot read from its disk,
+// and wants from a peer. Masters exchange it as JSON.
 type Wanted struct {
-	Format int      // format version of packed items
+	Format int      // the version of the block encoding that the master can read
 	Tasks  []uint64 `json:",omitempty"`
 	Chunks []uint64 `json:",omitempty"` // ids of blob chunks
-	// Keys holds, for each lost idempotency key, the earliest and the latest time at which it can
-	// have been created. The key itself is unreadable, and its number is meaningless to another
-	// master.
+	// Keys holds one range of creation times for each unreadable idempotency key: the earliest and
+	// the latest time at which the key can have been created. The master cannot name the key
+	// itself, and its local sequence number would mean nothing to a peer.
 	Keys [][2]int64 `json:",omitempty"`
 }
 
 // Len returns how many tasks, chunks and ranges of keys are wanted.
 func (w *Wanted) Len() int { return len(w.Tasks) + len(w.Chunks) + len(w.Keys) }
 
-// Salvage turns the intact items of a block into records, and returns a list of the corrupt items.
-// The caller must hold the write lock.
+// Salvage copies the intact tasks, idempotency keys or blob chunks of a corrupt block into memory,
+// and returns a list of those that it cannot read. The caller must hold the write lock.
 func (m *Machine) Salvage(d DiskBlock) *Wanted {
 	w := &Wanted{Format: localVersion}
 	switch d.store {
@@ -49,8 +51,8 @@ func (m *Machine) Salvage(d DiskBlock) *Wanted {
 	return w
 }
 
-// firstCreationTime returns the creation time of the first readable request whose number is at
-// least number. It returns now if there is none.
+// firstCreationTime returns the creation time of the first idempotency key whose sequence number is
+// at least number, skipping corrupt keys. It returns now if there is none.
 func (x *requestTable) firstCreationTime(number uint64, now int64) int64 {
 	x.ScanIntact(number, func(_ uint64, r *requestRecord) bool {
 		now = r.createdAt
@@ -59,8 +61,8 @@ func (x *requestTable) firstCreationTime(number uint64, now int64) int64 {
 	return now
 }
 
-// creationTimeRange returns the creation times of the nearest readable requests before and after
-// the given number.
+// creationTimeRange bounds the creation time of the corrupt idempotency key that has the given
+// sequence number. It returns the creation times of the nearest intact keys before and after it.
 func (x *requestTable) creationTimeRange(number uint64, now int64) (span [2]int64) {
 	span[1] = x.firstCreationTime(number, now)
 	for back := uint64(1); span[0] == 0 && back/2 < number; back *= 2 {
@@ -74,8 +76,9 @@ func (x *requestTable) creationTimeRange(number uint64, now int64) (span [2]int6
 	return span
 }
 
-// Supply returns the wanted items that this master can read, encoded for Repair. Each item is
-// encoded as its id, the size of its head, its total size, and then a block that holds only that
+// Supply returns this master's copies of the tasks, blob chunks and idempotency keys that a peer
+// wants, encoded for Repair. It omits those that it cannot read. Each is encoded as its ID, the
+// size of its fields other than the payload, its total size, and then a block that holds only that
 // item.
 func (m *Machine) Supply(w *Wanted) ([]byte, error) {
 	if w.Format != localVersion {
@@ -95,9 +98,9 @@ func (m *Machine) Supply(w *Wanted) ([]byte, error) {
 	return out, nil
 }
 
-// Repair replaces the remaining items of a block with those that a peer's Supply returned, and
-// reports whether the block could be dropped. This master must have applied every entry that the
-// peer had applied. The caller must hold the write lock.
+// Repair replaces the unreadable contents of a corrupt block with the copies in items, which a
+// peer's Supply has returned. It reports whether the block could be dropped. This master must have
+// applied every log entry that the peer had applied. The caller must hold the write lock.
 func (m *Machine) Repair(d DiskBlock, items []byte) bool {
 	switch d.store {
 	case storeKindTasks:
@@ -109,9 +112,12 @@ func (m *Machine) Repair(d DiskBlock, items []byte) bool {
 	return len(m.requests.LiveIDs(d.DiskBlock)) == 0
 }
 
-// repairBlockFromPeer replaces the unreadable requests of a block with those in items, which a peer has
-// supplied. Request numbers differ between masters, so it matches each request by the bits of its
-// id's hash that byID stores. If two supplied requests match, it uses neither.
+// repairBlockFromPeer replaces the unreadable idempotency keys of a block with the peer's copies in
+// items.
+//
+// The copies cannot be matched by sequence number, because each master has its own numbers. They
+// are matched through byID instead, which still holds some bits of each unreadable key's hash. If
+// two different copies match one key, neither is used.
 func (x *requestTable) repairBlockFromPeer(d DiskBlock, items []byte) {
 	lost := x.LiveIDs(d.DiskBlock)
 	matches := make([][]requestRecord, len(lost))

@@ -13,21 +13,28 @@ type requestTable struct {
 	lastNumber uint64
 	byID       index.HashTable // request numbers, by the hash of the request id
 
-	groups             map[string]*requestGroup   // keyed by requestRecord.queue; no group is empty
-	groupsByExpiryTime ordered.Set[namedDeadline] // due holds the groups that have requests that may expire, ordered by requestGroup.nextExpiryTime.
+	groups map[string]*requestGroup // keyed by requestRecord.queue; no group is empty
+	// groupsByExpiryTime lists the queues that have an idempotency key that may expire, ordered by
+	// their next expiry time.
+	groupsByExpiryTime ordered.Set[namedDeadline]
 }
 
-// requestGroup indexes the requests of one queue. They share an idempotency window, so they expire
-// in the order of their numbers, and only the first needs a due time.
+// requestGroup indexes the idempotency keys of one queue. These keys are all kept for the same
+// time, so they expire in creation order, and only the oldest needs a deadline.
 type requestGroup struct {
 	keyCount int
 
-	// expirableKeyNumbers holds the numbers of the requests that may be dropped at the end of their window,
-	// except for those that are already in Machine.namedDeadlines.
+	// expirableKeyNumbers holds the sequence numbers of the idempotency keys that may be dropped
+	// once they are old enough. It omits the keys that already have their own deadline in
+	// Machine.namedDeadlines.
 	expirableKeyNumbers index.IDList
-	oldestExpirableKey  *requestRecord // the oldest request in expirable, or nil
-	idempotencyWindow   int64          // window is how long the queue retains request ids. It is valid only while oldestExpirableKey is set.
-	nextExpiryTime      int64          // when the oldest expirable request expires; 0 means never
+	// oldestExpirableKey is the oldest idempotency key in expirableKeyNumbers, or nil.
+	oldestExpirableKey *requestRecord
+	// idempotencyWindow is how long the queue keeps an idempotency key. It is valid only while
+	// oldestExpirableKey is set.
+	idempotencyWindow int64
+	// nextExpiryTime is the time at which oldestExpirableKey expires, or 0 for never.
+	nextExpiryTime int64
 }
 
 func newRequestTable() requestTable {
@@ -44,7 +51,9 @@ const requestMemoryDivisor = 4
 // get returns the request with this id, or nil.
 func (x *requestTable) get(id string) *requestRecord {
 	for number := range x.byID.Find(x.byID.HashKey(id)) {
-		if r := x.Head(number); r != nil && r.id == id { // r can be nil, because a cached index is loaded before the requests
+		// r can be nil while a snapshot is read, because byID is loaded from the index cache before
+		// the records that it refers to.
+		if r := x.Head(number); r != nil && r.id == id {
 			return r
 		}
 	}
@@ -69,8 +78,8 @@ func (x *requestTable) addToIndexes(r *requestRecord) {
 	g.keyCount++
 }
 
-// remove removes a request. If the request was marked as expirable, the caller must first call
-// cancelKeyExpiry.
+// remove removes the record of an idempotency key. If the key's expiry is scheduled, the caller
+// must first call cancelKeyExpiry.
 func (x *requestTable) remove(r *requestRecord) {
 	x.byID.Remove(x.byID.HashKey(r.id), r.localSeq)
 	x.Delete(r.localSeq)
@@ -89,7 +98,8 @@ func (x *requestTable) countInQueue(queue string) int {
 	return 0
 }
 
-// scheduleKeyExpiry lets a request expire at the end of its queue's idempotency window.
+// scheduleKeyExpiry makes the idempotency key r expire once it is older than window, which must be
+// the idempotency window of its queue.
 func (x *requestTable) scheduleKeyExpiry(r *requestRecord, window int64) {
 	g := x.groups[r.queue]
 	g.expirableKeyNumbers.Add(r.localSeq)
@@ -100,7 +110,8 @@ func (x *requestTable) scheduleKeyExpiry(r *requestRecord, window int64) {
 	}
 }
 
-// cancelKeyExpiry undoes scheduleKeyExpiry. The request need not have been marked.
+// cancelKeyExpiry keeps the idempotency key r from expiring. Its expiry need not have been
+// scheduled.
 func (x *requestTable) cancelKeyExpiry(r *requestRecord) {
 	g := x.groups[r.queue]
 	g.expirableKeyNumbers.Remove(r.localSeq)
@@ -109,8 +120,8 @@ func (x *requestTable) cancelKeyExpiry(r *requestRecord) {
 	}
 }
 
-// updateOldestExpirableKey recomputes g.firstExpirable and the group's due time after g.expirable has
-// changed.
+// updateOldestExpirableKey finds the queue's next idempotency key to expire, and updates the
+// queue's expiry time. Call it after g.expirableKeyNumbers has changed.
 func (x *requestTable) updateOldestExpirableKey(queue string, g *requestGroup) {
 	g.oldestExpirableKey = nil
 	if number, ok := g.expirableKeyNumbers.First(); ok {
@@ -128,7 +139,8 @@ func (x *requestTable) setWindow(queue string, window int64) {
 	}
 }
 
-// updateGroupExpiryTime updates a group's due time.
+// updateGroupExpiryTime recomputes when the next idempotency key of a queue expires, and updates
+// groupsByExpiryTime.
 func (x *requestTable) updateGroupExpiryTime(queue string, g *requestGroup) {
 	oldDue := g.nextExpiryTime
 	g.nextExpiryTime = 0
@@ -171,7 +183,8 @@ func (requestFormat) AppendHead(w *packed.HeadWriter, r *requestRecord) {
 	w.Uint64(r.digest)
 	w.Uint64(uint64(r.createdAt))
 	w.Uvarint(r.creatorToken)
-	if r.queue != "" { // older feature levels have no such field
+	// The queue is an optional last field, because records of older feature levels have none.
+	if r.queue != "" {
 		w.String(r.queue)
 	}
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/packed"
 )
 
-// DiskBlock is an on-disk block of packed tasks, idempotency keys or blobs. It can be checked
-// without the state's lock, and its file stays open while the DiskBlock is reachable.
+// DiskBlock is an on-disk block of encoded tasks, idempotency keys or blob chunks. Its checksums
+// can be verified without the state's lock. Its file stays open while the DiskBlock is reachable.
 type DiskBlock struct {
 	packed.DiskBlock
 	store storeKind
@@ -34,8 +34,8 @@ func (m *Machine) NextDiskBlock(from int) (b DiskBlock, next int, ok bool) {
 	return DiskBlock{}, 0, false
 }
 
-// PackedBytes returns the total size of all packed blocks, in memory and on disk. They make up most
-// of a large state.
+// PackedBytes returns the total size of all encoded blocks of tasks, idempotency keys and blob
+// chunks, in memory and on disk. These blocks make up most of a large state.
 func (m *Machine) PackedBytes() (n int64) {
 	for _, s := range m.stores() {
 		n += s.Stats().Bytes

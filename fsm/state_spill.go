@@ -7,18 +7,20 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/packed"
 )
 
-// Spill configures how a master moves blocks of packed tasks, idempotency keys and blobs to disk.
-// Spilling is local to the master: it affects neither hashes nor full snapshots.
+// Spill configures how a master moves encoded blocks of tasks, idempotency keys and blob chunks
+// from memory to disk. Spilling is local to the master: it affects neither hashes nor full
+// snapshots.
 type Spill struct {
-	// Above is the number of bytes of packed waiting tasks that stay in memory before further
-	// blocks are spilled. The other memory limits are multiples of it:
-	//   - Finished tasks may use three times Above.
-	//   - Idempotency keys may use a quarter of Above.
-	//   - Waiting tasks that are not packed yet may use half of Above.
-	//   - Tasks with long workflow histories may use twice Above while they change, and as much
+	// Above is the memory limit, in bytes, for the encoded blocks of unfinished tasks. Blocks
+	// beyond that limit are moved to disk. The other memory limits are multiples of it:
+	//   - Finished tasks may use three times the limit.
+	//   - Idempotency keys may use a quarter of it.
+	//   - Unfinished tasks that are not encoded in a block yet may use half of it.
+	//   - Tasks with long workflow histories may use twice the limit while they change, and as much
 	//     again while they are read.
 	Above int64
-	// Eager packs all records after each entry. It is for tests.
+	// Eager makes the state machine encode all records into blocks after each log entry. It is for
+	// tests.
 	Eager bool
 	// Keep writes b to disk, and returns a reader that stays valid while it is reachable. It
 	// returns nil if b must stay in memory. If Keep is nil, all blocks stay in memory.
@@ -34,22 +36,23 @@ type Spill struct {
 	// restored. It may be nil. A bad cache can make Restore fail, so after an error the caller
 	// should retry without it.
 	Indexes io.Reader
-	// Beside runs other on another goroutine and own on the calling goroutine. It must not return
-	// or panic until both have returned. If Beside is nil, a local snapshot is read on one core.
+	// Beside runs two functions concurrently: other on another goroutine, and own on the calling
+	// goroutine. It must not return or panic until both have returned. If Beside is nil, a local
+	// snapshot is read on one core.
 	Beside func(other, own func())
-	// Prefetch starts readahead of the first size bytes of a piece, without blocking. It may be
-	// nil.
+	// Prefetch starts readahead of the first size bytes of data that was spilled to disk, without
+	// blocking. It may be nil.
 	Prefetch func(piece io.ReaderAt, size int64)
 	// CacheLock lets concurrent readers share a cache of decoded tasks that have many steps, waits
 	// or parents. It may be nil.
 	CacheLock packed.Locker
-	// Lost is called when the state machine cannot read a spilled item back, possibly in the middle
-	// of an entry. It should not return. If it returns or is nil, the state machine panics.
-	// Snapshots return the error instead.
+	// Lost is the callback for a failed read of data that was spilled to disk. It may be called in
+	// the middle of a log entry, and should not return. If it returns or is nil, the state machine
+	// panics. Reading or writing a snapshot returns the error instead.
 	Lost func(*SpillError)
 }
 
-// Spill sets the spill configuration of all stores.
+// Spill configures how the state machine moves tasks, idempotency keys and blob chunks to disk.
 func (m *Machine) Spill(s *Spill) {
 	var config *packed.Config
 	if s != nil {
@@ -60,22 +63,22 @@ func (m *Machine) Spill(s *Spill) {
 	}
 }
 
-// setStoresExclusive tells the stores whether the caller has exclusive access to the state, in
-// which case reads may share buffers. It also enables the storage features that the feature level
-// allows.
+// setStoresExclusive tells the stores of tasks and idempotency keys whether the caller has
+// exclusive access to the state. With exclusive access, their reads may share buffers. It also
+// enables the storage features that the feature level allows.
 func (m *Machine) setStoresExclusive(exclusive bool) {
 	m.tasks.SetExclusive(exclusive)
 	m.requests.SetExclusive(exclusive)
-	// Sharing needs a feature level, because older Taskraft versions cannot open the data that
-	// Spill.Join produces.
+	// Versions of a task may share one payload on disk only from this feature level on, because
+	// older Taskraft versions cannot open the data that Spill.Join produces.
 	m.tasks.SharePayloads(m.atLevel(feature.LargePayloads))
-	// Older Taskraft versions cannot load a task with many steps, waits or parents from a packed
-	// block.
+	// A task with many steps, waits or parents may be encoded into a block only from this feature
+	// level on, because older Taskraft versions cannot load it from there.
 	m.tasks.PackLong(m.atLevel(feature.LongHistories))
 }
 
-// packAndCompactStores packs the records and compacts the blocks that are due. It has no observable
-// effect.
+// packAndCompactStores does the storage maintenance that is due. It encodes tasks, idempotency keys
+// and blob chunks into blocks, and compacts existing blocks. It has no observable effect.
 func (m *Machine) packAndCompactStores() {
 	m.tasks.SetFinished(m.now, m.retention.finishedTasks())
 	m.tasks.PackAndCompact()

@@ -2,7 +2,8 @@ package fsm
 
 import "github.com/taskraft/taskraft/fsm/internal/packed"
 
-// storeKind identifies one of the state's packed stores.
+// storeKind identifies one of the state's three block stores, which hold tasks, idempotency keys
+// and blob chunks.
 type storeKind uint8
 
 const (

@@ -22,7 +22,8 @@ func (taskFormat) Class(t *Task) packed.Class {
 	return packed.Waiting
 }
 
-// IsSimple reports whether an index cache covers all indexes that the task can be in.
+// IsSimple reports whether the task is in no index that the index cache omits. Only such a task can
+// be covered by the cache, so that a restart need not decode it.
 func (taskFormat) IsSimple(t *Task) bool {
 	return t.Extras.IsPlain() && t.ConcurrencyKey() == "" && t.Fence == 0 && t.State != Dead
 }
@@ -55,7 +56,9 @@ func (d *taskDecoder) Decode(id uint64, head, payload []byte, buffer int) *Task 
 	if buffer == packed.NoBuffer {
 		return d.unpacker.Unpack(id, head, payload, nil)
 	}
-	if buffer >= len(d.reusableTaskBuffers) { // earlier tasks stay valid in the old array
+	// Allocate a new array without copying. Tasks that were decoded earlier stay valid, because
+	// they still point into the old array.
+	if buffer >= len(d.reusableTaskBuffers) {
 		d.reusableTaskBuffers = make([]record.Buffer, max(2*buffer, 1))
 	}
 	return d.unpacker.Unpack(id, head, payload, &d.reusableTaskBuffers[buffer])

@@ -5,20 +5,23 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// taskBufferPool is reusable memory for packed tasks that are decoded only to be removed or to become
-// ready. Under load that happens to every task, and only the events of the current entry refer to
-// the decoded tasks.
+// taskBufferPool provides reusable memory for tasks that are decoded from storage blocks only to be
+// removed or to become ready. Under load, every task is decoded for those reasons. The memory can
+// be reused for the next log entry, because only the events of the current entry refer to the
+// decoded tasks.
 type taskBufferPool struct {
 	buffers      []*record.Buffer
 	buffersInUse int
 	unpacker     record.Unpacker
 
-	removedTaskRefs []packed.Held[Task] // for the events of removed tasks
+	// removedTaskRefs holds the references through which events can still read tasks that were
+	// removed.
+	removedTaskRefs []packed.Held[Task]
 }
 
 const (
 	maxPooledTaskBuffers = MaxTransitions
-	// removedTasksPerAllocation is the capacity of each array that hold allocates.
+	// removedTasksPerAllocation is how many references to removed tasks are allocated at a time.
 	removedTasksPerAllocation = 32
 )
 
@@ -44,7 +47,8 @@ func (b *taskBufferPool) next() *record.Buffer {
 	return b.buffers[b.buffersInUse-1]
 }
 
-// newRemovedTaskRef keeps a task that is about to be removed readable, for its event.
+// newRemovedTaskRef returns a reference through which a task can still be read after its removal.
+// Call it before the task is removed. The event that reports the removal carries the reference.
 func (b *taskBufferPool) newRemovedTaskRef(tasks taskTable, id uint64) *packed.Held[Task] {
 	if len(b.removedTaskRefs) == cap(b.removedTaskRefs) {
 		b.removedTaskRefs = make([]packed.Held[Task], 0, removedTasksPerAllocation)

@@ -21,8 +21,9 @@ func (m *Machine) FeatureLevel() uint16 { return m.level }
 // must check it, so that logs of earlier levels still produce the same state.
 func (m *Machine) atLevel(n uint16) bool { return m.level >= n }
 
-// Task returns a task, which the caller must not modify. If t is nil, known reports whether the id
-// was ever issued, which means that the task has been trimmed.
+// Task returns the task with the given id, or nil. The caller must not modify it. known reports
+// whether the id was ever issued. If t is nil and known is true, the task has been removed, such as
+// by retention.
 func (m *Machine) Task(id uint64) (t *Task, known bool) {
 	t, ok := m.tasks.Get(id)
 	if !ok && m.batches.batchesWithWork.Len() > 0 {
@@ -52,8 +53,8 @@ func (m *Machine) TasksBefore(before uint64) iter.Seq[*Task] {
 			return
 		}
 		at, more := before-1, true
-		// A task of a committed batch is deferred until a tick creates its record. yieldDeferred
-		// yields those tasks with ids in (down, at], newest first.
+		// The tasks of a committed batch have no records until ticks create them. yieldDeferred
+		// yields such tasks with down < ID ≤ at, newest first.
 		yieldDeferred := func(down uint64) {
 			for id := m.batches.lastDeferredUpTo(at); id > down && more; id = m.batches.lastDeferredUpTo(id - 1) {
 				more = yield(m.previewDeferredTask(id))
@@ -114,9 +115,9 @@ func (m *Machine) WorkersAfter(after string) iter.Seq[*Worker] {
 	}
 }
 
-// ClearingSessions yields the ids of the sessions from which tasks are being withheld. Such a
-// session is either emptying so that a task can run alone, or freeing resources until a large task
-// fits.
+// ClearingSessions yields the ids of the sessions that are deliberately given no new tasks. Such a
+// session is either emptying so that a task can run alone on it, or freeing resources until a large
+// task fits.
 func (m *Machine) ClearingSessions() iter.Seq[uint64] {
 	return func(yield func(uint64) bool) {
 		more := true
@@ -131,8 +132,9 @@ func (m *Machine) ClearingSessions() iter.Seq[uint64] {
 	}
 }
 
-// HasUnlisted reports whether the session runs an attempt whose fence is not in listed. A poll with
-// that list receives the attempt again.
+// HasUnlisted reports whether the session runs an attempt that its worker does not know about.
+// listed holds the fencing tokens that the worker has reported. A poll with that list receives the
+// missing attempt again.
 func (m *Machine) HasUnlisted(session uint64, listed []uint64) bool {
 	s := m.sessions.statesByID[session]
 	return s != nil && s.taskIDByFence.Len() > 0 && len(m.undeliveredAttempts(s, listed, 1)) > 0

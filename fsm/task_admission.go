@@ -117,7 +117,8 @@ func (m *Machine) specBytes(spec *fsmpb.TaskSpec) int64 {
 	return int64(len(spec.GetPayload())) + m.followUpBytes(spec) + record.InputBlobBytes(record.BlobsFromSpec(spec))
 }
 
-// rememberUniqueKey records spec as the latest version of the task with its unique key.
+// rememberUniqueKey notes that spec is now the latest task with its unique key, for the checks of
+// the later tasks.
 func (e *admissionCheck) rememberUniqueKey(spec *fsmpb.TaskSpec) {
 	if e.specByUniqueKey == nil {
 		e.specByUniqueKey = make(map[string]*fsmpb.TaskSpec)
@@ -125,8 +126,9 @@ func (e *admissionCheck) rememberUniqueKey(spec *fsmpb.TaskSpec) {
 	e.specByUniqueKey[spec.GetUniqueKey()] = spec
 }
 
-// reserveQueueCapacity counts adds towards the tasks and bytes that the checked tasks add to spec's queue.
-// It returns QueueFull if the queue has no capacity for the total, and otherwise Accepted.
+// reserveQueueCapacity adds increase to the number of tasks and bytes that this check has reserved
+// in spec's queue. It returns QueueFull if the queue has no capacity for the new total, and
+// otherwise Accepted.
 func (e *admissionCheck) reserveQueueCapacity(spec *fsmpb.TaskSpec, increase queueLength) Outcome {
 	q := e.m.cachedQueue(queueName(spec.GetQueue()))
 	if q == nil || !q.hasLengthLimit() {
@@ -137,9 +139,9 @@ func (e *admissionCheck) reserveQueueCapacity(spec *fsmpb.TaskSpec, increase que
 	}
 	e.addedLengthByQueue[q] = e.addedLengthByQueue[q].plus(increase)
 	total := e.addedLengthByQueue[q]
-	// A spec that replaces a waiting task adds no task, so max_tasks must not prevent it from
-	// updating the payload. Setting the resulting task count to zero leaves only max_bytes to be
-	// checked.
+	// A submit that replaces a waiting task does not add a task, so max_tasks must not prevent it
+	// from updating the payload. Only max_bytes applies. To skip the check of max_tasks, cancel out
+	// the queue's current task count.
 	if increase.tasks == 0 && e.m.atLevel(feature.LastVersionWins) {
 		total.tasks = -(q.unfinishedCount() - q.broadcastTargetBacklog.tasks)
 	}
@@ -159,9 +161,12 @@ func (q *queueState) hasCapacityFor(more queueLength) bool {
 	return q.allowsLength(q.lengthAtNestingDepth(0).plus(more))
 }
 
-// lengthAtNestingDepth returns the queue's length for admitting a task of the given depth. Only tasks that
-// are at least as deep count. Callers wait for their children, so a queue that is full of callers
-// must still admit children.
+// lengthAtNestingDepth returns the queue length that is compared with the limits when a task of the
+// given depth is added. A top-level task has depth 0, and a child task is one deeper than the
+// workflow that starts it.
+//
+// Only tasks that are at least as deep count. Workflows wait for their child tasks, so a queue that
+// is full of workflows must still accept their children.
 func (q *queueState) lengthAtNestingDepth(depth uint32) (n queueLength) {
 	if depth == 0 {
 		return queueLength{q.unfinishedCount(), q.liveBytes}.minus(q.broadcastTargetBacklog)
@@ -172,8 +177,9 @@ func (q *queueState) lengthAtNestingDepth(depth uint32) (n queueLength) {
 	return n
 }
 
-// countChildTask adds an unfinished child task to the queue's lengths by depth if sign is 1, and
-// subtracts it if sign is -1. It ignores other tasks.
+// countChildTask updates the queue's count of child tasks and their bytes, which is kept for each
+// nesting depth. It adds t if sign is 1, and subtracts t if sign is -1. It does nothing unless t is
+// an unfinished child task.
 func (q *queueState) countChildTask(t *Task, sign int64) {
 	if !t.IsChild() || !t.Unfinished() {
 		return

@@ -26,9 +26,9 @@ func (m *Machine) signalPermissionChecker(c *fsmpb.Signal) func(*Task) bool {
 	}
 }
 
-// signalIdempotencyKey returns the idempotency key of a signal that expects an answer (an ask) and addresses its
-// task by unique key. It returns "" for any other signal. The idempotency key starts with a control
-// character, which that of a submit cannot contain.
+// signalIdempotencyKey returns the idempotency key of a signal that expects an answer (an ask) and
+// addresses its task by unique key. It returns "" for any other signal. The key starts with a
+// control character. The idempotency keys of submits cannot contain one, so the two never collide.
 func signalIdempotencyKey(c *fsmpb.Signal) string {
 	if !c.GetAsk() || c.GetUniqueKey() == "" || c.GetRequestId() == "" {
 		return ""

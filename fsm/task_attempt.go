@@ -75,8 +75,10 @@ func (m *Machine) failAttempts(c *fsmpb.Fail) Result {
 	return Result{Outcome: Accepted, Outcomes: outcomes}
 }
 
-// setFailedStep copies the failed step of a report into the event that finished the attempt. That
-// includes an attempt that has timed out, whose report is rejected but still finishes it.
+// setFailedStep records which workflow step has failed in the event that finished the attempt. c is
+// the worker's failure report, and events holds the events that applying it has emitted. It also
+// does so for an attempt that has timed out, because the report finishes such an attempt even
+// though it is rejected.
 func setFailedStep(events []Event, c *fsmpb.Failure) {
 	for i := range events {
 		e := &events[i]
@@ -86,7 +88,9 @@ func setFailedStep(events []Event, c *fsmpb.Failure) {
 	}
 }
 
-// endWithoutSuccess applies the report of a valid attempt that has restarted its workflow, suspended it, or failed.
+// endWithoutSuccess finishes t's current attempt as the worker's report c specifies: it restarts
+// the workflow, suspends the workflow, or fails the attempt. The caller must have checked the
+// report's fencing token.
 func (m *Machine) endWithoutSuccess(t *Task, c *fsmpb.Failure) {
 	q := m.queueStates[t.Queue]
 	switch {
@@ -111,8 +115,9 @@ func reportedFailure(c *fsmpb.Failure) failureReport {
 	}
 }
 
-// releaseAttempts applies a Release command, which returns tasks to their queues unfinished. If an attempt
-// was lost with its session, its task is in the queue already.
+// releaseAttempts applies a Release command, with which a worker gives tasks back to their queues
+// without finishing them. If an attempt was lost with its session, its task is in the queue
+// already.
 func (m *Machine) releaseAttempts(c *fsmpb.Release) Result {
 	if m.isForeignWorker(c.GetWorker()) {
 		return Result{Outcome: OtherToken}
@@ -162,7 +167,8 @@ func (m *Machine) checkFence(r attemptReport) (t *Task, o Outcome) {
 		}
 	}
 	if len(t.Ended) == KeepEnded && r.fence < t.Ended[0].Fence {
-		return nil, staleOutcome(t) // older than the attempts that the task retains
+		// The fencing token is older than every attempt that the task still has a record of.
+		return nil, staleOutcome(t)
 	}
 	return nil, UnknownTask
 }
@@ -183,8 +189,8 @@ func checkEndedFence(t *Task, e *EndedAttempt, r attemptReport) (*Task, Outcome)
 	}
 }
 
-// staleOutcome returns the outcome of a report with an expired fence, which depends on the task's
-// current state.
+// staleOutcome returns the outcome for a worker that completes, fails or releases an attempt whose
+// fencing token is no longer valid. The outcome depends on the task's current state.
 func staleOutcome(t *Task) Outcome {
 	switch t.State {
 	case Running, Stopping:

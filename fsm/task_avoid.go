@@ -12,10 +12,12 @@ import (
 // slots are always free, would take every retry.
 //
 // A queue groups its ready tasks into pools by the labels and resources that they require. Tasks
-// that avoid the same sessions and have the same kind and program get a pool of their own.
+// that avoid sessions get separate pools. All tasks of such a pool avoid the same sessions, have
+// the same kind and, if they are commands, run the same program.
 
 const (
-	maxAvoidedSessions = 32 // per task
+	// maxAvoidedSessions is the maximum number of sessions that one task avoids.
+	maxAvoidedSessions = 32
 	// maxPoolsWithAvoidedSessions is the number of pools (groups of ready tasks) with avoided sessions at
 	// which a queue stops recording further sessions to avoid. Without this limit, many failures on
 	// many workers would slow down the choice of the queue's next task.
@@ -26,8 +28,8 @@ const (
 // another session needs to run those tasks.
 type sessionAvoidance struct {
 	avoidedSessionIDs []uint64
-	// requiredCapabilities holds the capabilities that the tasks need. Steps is always set, because a task can
-	// gain workflow steps while it is ready.
+	// requiredCapabilities holds the capabilities that a worker needs to run the tasks. Its Steps
+	// field is always set, because a task can gain workflow steps while it is ready.
 	requiredCapabilities Class
 }
 
@@ -71,15 +73,20 @@ func (m *Machine) avoidCurrentSessionOnRetry(q *queueState, t *Task) bool {
 	return q.hasAlternativeSession(m.sessions.statesByID[t.Session], sessionAvoidanceOf(t), x.Require, x.Needs)
 }
 
-// shouldSkipSession reports whether tasks must wait for a session other than s. That is the case if
-// s is among the sessions that they avoid, and another session could run them.
+// shouldSkipSession reports whether the session s must not get the ready tasks that a, require and
+// needs describe. That is the case if those tasks avoid s, and a session that they do not avoid
+// could run them.
 func (q *queueState) shouldSkipSession(s *sessionState, a sessionAvoidance, require []Label, needs []Amount) bool {
 	return slices.Contains(a.avoidedSessionIDs, s.rec.ID) && q.hasAlternativeSession(s, a, require, needs) && !base.Mutated("S47")
 }
 
+// hasAlternativeSession reports whether the queue has a session that could run the described tasks,
+// and that they do not avoid.
 func (q *queueState) hasAlternativeSession(avoided *sessionState, a sessionAvoidance, require []Label, needs []Amount) bool {
-	a.requiredCapabilities.Blobs = avoided.rec.Blobs // a ready task can also gain blobs
-	for id, s := range q.m.sessions.statesByID {     // order-free: any matching session gives the same result
+	// A task can gain blobs while it is ready. If the avoided session supports blobs, the
+	// alternative must therefore support them too.
+	a.requiredCapabilities.Blobs = avoided.rec.Blobs
+	for id, s := range q.m.sessions.statesByID { // order-free: any matching session gives the same result
 		if s.takesTasks() && !slices.Contains(a.avoidedSessionIDs, id) && s.couldRun(a.requiredCapabilities, require, needs) &&
 			slices.ContainsFunc(s.rec.Queues, func(served QueueWeight) bool { return served.Queue == q.rec.name }) {
 			return true

@@ -17,8 +17,8 @@ func (q *queueState) setAttachments(t *Task, refs []string) {
 	q.updateRequiredWorkerFeatures(t)
 }
 
-// callerMayUseBlobs reports whether the command's caller has uploaded all these blobs, and records
-// that the command needs them.
+// callerMayUseBlobs reports whether the client that sent the command has uploaded all the blobs in
+// b. It also adds them to the list of blobs that the current command refers to.
 func (m *Machine) callerMayUseBlobs(b *fsmpb.BlobsRecord) bool {
 	for _, ref := range record.BlobRefs(b) {
 		if !m.callerHasBlob(ref) {
@@ -29,10 +29,12 @@ func (m *Machine) callerMayUseBlobs(b *fsmpb.BlobsRecord) bool {
 	return true
 }
 
-// rejectIfBlobsCanNeverFit decides whether a producer should upload the missing blobs of tasks that are
-// to be added together. It returns o unchanged, except that NoBlob becomes BlobsFull if the blobs
-// can never fit. The producer then learns this before it uploads any, and nothing is evicted in
-// vain. staged holds the batch's earlier chunks.
+// rejectIfBlobsCanNeverFit refines the outcome o of submitting tasks whose blobs have not all been
+// uploaded. It changes NoBlob, which asks the producer to upload them, to BlobsFull if the blobs
+// together exceed the limit on blob storage. The producer then uploads nothing, and no other blobs
+// are evicted in vain. Any other outcome is returned unchanged.
+//
+// If the tasks belong to a batch, staged holds the batch's earlier chunks, whose blobs count too.
 func (m *Machine) rejectIfBlobsCanNeverFit(o Outcome, specs []*fsmpb.TaskSpec, staged []*batchChunk) Outcome {
 	if o != NoBlob || !m.atLevel(feature.Shares) {
 		return o

@@ -10,24 +10,28 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// A workflow starts a child task with a call, and is that child's caller. The child's lifetime is
-// tied to its caller: it is cancelled when the caller finishes, and from level 4 on a retry of the
-// caller resumes it with its steps (S25). task_cascade.go implements both.
+// A workflow can start a child task and wait for its outcome. The code refers to this as a call,
+// and to the workflow as the child's caller.
+//
+// A child's lifetime is tied to its caller. The child is cancelled when the caller finishes. From
+// feature level 4 on, retrying the caller also retries the child, which keeps its recorded steps
+// and does not repeat them (S25). task_cascade.go implements both rules.
 
 const (
 	// maxCopiedResultBytes limits the copying of child tasks' results into their caller's history.
 	// A result is copied only if the history then stays within this size.
 	maxCopiedResultBytes = 1 << 20
-	// minChildErrorBytes is the number of bytes of a child's error that its step keeps even if the
-	// history is too large.
+	// minChildErrorBytes is the length to which a child task's error is truncated if the whole
+	// error would make the calling workflow's history too large.
 	minChildErrorBytes = 32
 	// maxInheritedLabels is the number of labels at which a child task stops inheriting those of
 	// its caller.
 	maxInheritedLabels = 16
 )
 
-// createChildTasks creates the child tasks of a caller's new waits. requests holds the request for each
-// wait.
+// createChildTasks creates the child tasks that the workflow caller has just asked for. waits lists
+// the timers, signals and child tasks that the workflow has begun to wait for, and requests[i] is
+// the worker's request for waits[i].
 func (m *Machine) createChildTasks(q *queueState, caller *Task, waits []*Wait, requests []*fsmpb.Park) {
 	if !m.atLevel(feature.Cascades) {
 		m.createChildTasksAtLevel4(q, caller, waits, requests)
@@ -55,7 +59,8 @@ func (m *Machine) createChildTasks(q *queueState, caller *Task, waits []*Wait, r
 	m.throttleIfChildQueuesLackSpace(caller, requests)
 }
 
-// childSpec returns the task of a call, after removing the keys and dependencies that a child task cannot have.
+// childSpec returns the spec of the child task that a workflow requests. It first removes the keys
+// and dependencies that a child task cannot have.
 func childSpec(request *fsmpb.Park) *fsmpb.TaskSpec {
 	spec := request.GetCall()
 	clearTaskIdentity(spec)
@@ -64,8 +69,8 @@ func childSpec(request *fsmpb.Park) *fsmpb.TaskSpec {
 	return spec
 }
 
-// inheritFromCaller gives a spec the priority, labels and trace of its caller, unless the spec has
-// its own.
+// inheritFromCaller copies the priority, labels and trace context of the workflow caller to the
+// spec of its child task. Values that the spec sets itself take precedence.
 func inheritFromCaller(spec *fsmpb.TaskSpec, caller *Task) {
 	// A priority of 0 is not inherited, so that the default of the child's queue applies.
 	if spec.Priority == nil && caller.Priority != 0 {
@@ -82,9 +87,10 @@ func inheritFromCaller(spec *fsmpb.TaskSpec, caller *Task) {
 	}
 }
 
-// unifyChildConcurrencyLimits makes all child tasks of a group have the same concurrency limit. It gives each
-// added wait the limit of its group's first wait, which may be in open. With different limits in
-// one group, enqueueUnblockOfNextChild would skip children that wait to start.
+// unifyChildConcurrencyLimits gives all child tasks in one of a workflow's groups the same
+// concurrency limit. Each child in added gets the limit of its group's first child, which may be in
+// existing. With different limits in one group, enqueueUnblockOfNextChild would skip children that
+// wait to start.
 func unifyChildConcurrencyLimits(existing, added []*Wait) {
 	if !slices.ContainsFunc(added, func(w *Wait) bool { return w.Group != "" }) {
 		return
@@ -118,8 +124,9 @@ func (m *Machine) findWaitingCaller(caller, child uint64) (*Task, *Wait) {
 	return nil, nil
 }
 
-// notifyCaller reports the outcome of a finished child to its caller, if the caller still waits for
-// it. A caller that was retried is not told of a cancellation that it is about to undo.
+// notifyCaller reports the outcome of a finished child task to the workflow that started it, if
+// that workflow still waits for it. It does not report a cancellation that a retry of the workflow
+// is about to undo by retrying the child.
 func (m *Machine) notifyCaller(child *Task) {
 	retryingCallerID, _ := m.childTasks.childrenToReconcile.Get(child.ID)
 	switch caller, w := m.findWaitingCaller(child.Extras.Follows, child.ID); {
@@ -141,8 +148,8 @@ func (m *Machine) deliverChildOutcome(caller *Task, w *Wait, child *Task) {
 	m.storeAndWakeIfNeeded(caller, t)
 }
 
-// recordChildOutcomeAsStep records the outcome of a child task as a step in s. child is nil if its record has been
-// removed.
+// recordChildOutcomeAsStep adds the result or error of a child task to the workflow history s, and
+// ends the workflow's wait w for that child. child is nil if its record has been removed.
 func (m *Machine) recordChildOutcomeAsStep(s *Steps, w *Wait, child *Task) {
 	if !m.atLevel(feature.Workflows) {
 		m.recordChildOutcomeBelowLevel4(s, w, child)
@@ -176,5 +183,6 @@ func childError(child *Task) string {
 	return Clip(child.State.String()+": "+cmp.Or(child.Error, child.Reason), MaxError)
 }
 
-// ErrorTooLarge is the error of a call whose result was omitted from its step.
+// ErrorTooLarge is the error that a workflow gets for a child task whose result was too large to be
+// stored in the workflow's history.
 const ErrorTooLarge = "its result is too large for the steps of one task"

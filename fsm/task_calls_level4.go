@@ -12,8 +12,8 @@ import (
 // however many there are. A group's concurrency limit applies to the children in the order in which
 // their caller lists them. The current rules are in task_cascade.go and task_fanout.go.
 
-// runChildTaskActionBelowLevel5 performs one of the planned actions that exist only below feature level
-// 5, which are all but actionReconcileChild.
+// runChildTaskActionBelowLevel5 cancels a child task, unblocks a child task, or retries a
+// workflow's failed children, as work specifies. These actions exist only below feature level 5.
 func (m *Machine) runChildTaskActionBelowLevel5(work childTaskAction) {
 	switch t, ok := m.tasks.Get(work.taskID); {
 	case !ok || t.State.Terminal() || t.Cancelling():
@@ -49,8 +49,8 @@ func (m *Machine) createChildTasksAtLevel4(q *queueState, caller *Task, waits []
 	}
 }
 
-// childIDsOverConcurrencyLimit returns the ids of a workflow's child tasks that must not start yet, because earlier
-// children have used up their group's concurrency limit.
+// childIDsOverConcurrencyLimit returns the IDs of the child tasks in the workflow history s that
+// must not start yet, because earlier children of the same group use up its concurrency limit.
 func childIDsOverConcurrencyLimit(s *Steps) map[uint64]bool {
 	held, before := make(map[uint64]bool), make(map[string]uint32)
 	for _, w := range s.Calls {
@@ -62,9 +62,9 @@ func childIDsOverConcurrencyLimit(s *Steps) map[uint64]bool {
 	return held
 }
 
-// enqueueUnblockOfNextChild is called when a workflow has stopped waiting for a child task in a group
-// with a concurrency limit. It plans to unblock the next child that the limit has held back. It
-// does nothing from feature level 5 on.
+// enqueueUnblockOfNextChild is called when a workflow has stopped waiting for a child task in a
+// group with a concurrency limit. It queues an action that unblocks the next child of that group
+// after the current command. It does nothing from feature level 5 on.
 func (m *Machine) enqueueUnblockOfNextChild(s *Steps, closed *Wait) {
 	if closed.Limit == 0 || m.atLevel(feature.Cascades) {
 		return

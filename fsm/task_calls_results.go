@@ -16,14 +16,15 @@ import (
 // From feature level 6 on, such a child cannot be deleted while its caller is unfinished. Once such
 // a child's record is gone, its caller cannot be retried.
 
-// isChildResultNeeded reports whether t, a finished task of the given retention class, is a child whose
-// result an unfinished task reads.
+// isChildResultNeeded reports whether the finished task t is a child task whose result an
+// unfinished task still reads. class specifies which retention rules currently apply to t.
 func isChildResultNeeded(class recordClass, t *Task) bool {
 	return class == pinnedRecord && t.State == Succeeded && t.IsChild() && !base.Mutated("S53b")
 }
 
-// updateNeededChildResultCount adds sign to q.neededChildResults if t is a child task whose result an
-// unfinished workflow still reads.
+// updateNeededChildResultCount updates the queue's count of child tasks whose results an unfinished
+// workflow still reads. If t is such a task, it is added to the count if sign is 1, and subtracted
+// if sign is -1.
 func (q *queueState) updateNeededChildResultCount(class recordClass, t *Task, sign int64) {
 	if isChildResultNeeded(class, t) {
 		q.neededChildResults += sign

@@ -19,17 +19,26 @@ type childTaskState struct {
 	// process, or 0.
 	nextTaskIDToUpgrade uint64
 
-	// Indexes.
-	fanOuts map[fanOutKey]*fanOutState // the groups of child tasks with a concurrency limit; see task_fanout.go
-	// fanOutByChildToUnblock holds the fan-outs in which a child task that the concurrency limit holds back
-	// should be unblocked. The key is that child's ID.
+	// fanOuts indexes the groups of child tasks that have a concurrency limit (see task_fanout.go).
+	// This field and the next two are derived from the tasks.
+	fanOuts map[fanOutKey]*fanOutState
+	// fanOutByChildToUnblock lists the groups of child tasks in which a blocked child should now be
+	// allowed to start. The key is the ID of that child.
 	fanOutByChildToUnblock ordered.Map[uint64, *fanOutState]
-	retryableChildrenCache unhandledChildFailureCache // caches the failed children that a retry of one caller would resume
+	// retryableChildrenCache caches, for one workflow, the failed child tasks that would be retried
+	// if the workflow were retried.
+	retryableChildrenCache unhandledChildFailureCache
 
-	// The following fields belong to the entry being applied.
-	pendingActions          []childTaskAction // work lists the changes to children that Machine.runChildTaskActions makes after the command.
-	reconciledChildCount    int               // number of children that were checked against their callers
-	blockedOrUnblockedCount int               // number of children that applyFanOutLimits has unblocked or held back
+	// pendingActions lists the actions on child tasks, such as cancellations and retries, that
+	// Machine.runChildTaskActions performs after the current command. This field and the next two
+	// belong to the log entry that is being applied.
+	pendingActions []childTaskAction
+	// reconciledChildCount is the number of child tasks that were checked against their calling
+	// workflows.
+	reconciledChildCount int
+	// blockedOrUnblockedCount is the number of child tasks that applyFanOutLimits has blocked or
+	// unblocked.
+	blockedOrUnblockedCount int
 }
 
 func newChildTaskState() childTaskState {
@@ -67,9 +76,9 @@ func (x *childTaskState) hasWork() bool {
 	return x.childrenToReconcile.Len() > 0 || x.fanOutByChildToUnblock.Len() > 0 || x.nextTaskIDToUpgrade != 0
 }
 
-// enqueueChildReconciliation queues a check (a visit) of whether a child task must be cancelled or retried, given
-// the state of the workflow that called it. resumer is that workflow's ID if the visit may retry
-// the child, and otherwise 0.
+// enqueueChildReconciliation queues a check of whether a child task must be cancelled or retried,
+// given the state of the workflow that started it. If the check may retry the child,
+// retryingCallerID is the ID of that workflow. Otherwise it is 0.
 func (x *childTaskState) enqueueChildReconciliation(child, retryingCallerID uint64) {
 	x.childrenToReconcile.Set(child, retryingCallerID)
 	x.pendingActions = append(x.pendingActions, childTaskAction{actionReconcileChild, child})
@@ -91,7 +100,8 @@ func (x *childTaskState) retriedChildMustWait(t *Task) bool {
 	return t.IsChild() && x.isFanOutFull(t.Extras.Follows, t.Extras.FanOut) && !base.Mutated("S37")
 }
 
-// indexTask updates the state of a task's fan-out when t replaces old, which may be record.Absent.
+// indexTask updates the index of t's fan-out (a group of child tasks with a concurrency limit) when
+// t replaces old. old is record.Absent for a new task.
 func (x *childTaskState) indexTask(old, t *Task) {
 	f := t.Extras.FanOut
 	if f == nil {

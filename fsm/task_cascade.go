@@ -8,14 +8,15 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
-// When a workflow finishes, moves, or starts after a retry, the change cascades to its child tasks.
-// Each child gets a visit, which is a check of whether the child must be cancelled, retried or
-// updated. A visit may plan visits of that child's own children. Visits are charged to the log
-// entry's work budget, and ticks continue the rest (S36).
+// When a workflow finishes, moves to another queue, or starts after a retry, the change cascades to
+// its child tasks. Each child is reconciled with the workflow, which means that it is cancelled,
+// retried or updated as the workflow's state requires. That may queue the reconciliation of the
+// child's own children. To bound the work per log entry, each reconciliation is charged to the
+// entry's budget, and ticks continue the rest (S36).
 //
-// A visit uses only the current states of the child and of its caller. The order of visits
-// therefore does not matter, and neither do changes since they were planned.
-// childTaskState.childrenToReconcile stores the id of the caller if the visit may retry the child, and
+// A reconciliation uses only the current states of the child and of its workflow. The order of
+// reconciliations therefore does not matter, and neither do changes since they were queued.
+// childTaskState.childrenToReconcile stores the ID of the workflow if the child may be retried, and
 // otherwise 0.
 
 // maxAncestors bounds a walk from a task up through its callers.
@@ -34,13 +35,17 @@ type childActionKind uint8
 const (
 	actionReconcileChild childActionKind = iota
 
-	// The remaining actions are used only below feature level 5.
-	actionCancelChild   // the child's caller no longer waits for it
-	actionUnblockChild  // the concurrency limit of the child's group lets it start
-	actionRetryChildren // the task is a retried workflow, whose failed children must be retried too
+	// actionCancelChild cancels a child task that its workflow no longer waits for. This action and
+	// the next two are used only below feature level 5.
+	actionCancelChild
+	// actionUnblockChild lets a child task start that its group's concurrency limit has blocked.
+	actionUnblockChild
+	// actionRetryChildren retries the failed child tasks of a workflow that was retried.
+	actionRetryChildren
 )
 
-// enqueueChildCancellations plans the cancellation of the child tasks of these calls.
+// enqueueChildCancellations queues the cancellation of the child tasks in childWaits, which their
+// workflow no longer waits for.
 func (m *Machine) enqueueChildCancellations(childWaits []*Wait) {
 	for _, w := range childWaits {
 		if m.atLevel(feature.Cascades) {
@@ -63,9 +68,10 @@ func (m *Machine) resumeChildren(caller *Task) {
 	}
 }
 
-// updateOrderingExemptionInSubtree recomputes TaskExtras.Nested for t, and plans the same for all its
-// descendants. That flag lets a child task run in the turn of a calling workflow with the same
-// queue and concurrency key.
+// updateOrderingExemptionInSubtree recomputes TaskExtras.Nested for t, and queues the same for all
+// its descendants. The flag is set while a started workflow with the same queue and concurrency key
+// waits for the task. The task then takes that workflow's place in the key's order, instead of
+// waiting behind it.
 func (m *Machine) updateOrderingExemptionInSubtree(t *Task) {
 	if !m.atLevel(feature.Cascades) {
 		return
@@ -92,21 +98,24 @@ func (m *Machine) runChildTaskActions() {
 	m.childTasks.pendingActions = nil
 }
 
-// reconcilePendingChildren performs the pending checks of child tasks against their callers (see enqueueChildReconciliation),
-// within the log entry's work budget. The newest task comes first, so that a tree is walked depth
-// first and few checks are pending at a time.
+// reconcilePendingChildren cancels, retries or updates the child tasks that are queued for a check
+// against their workflows, until the log entry's work budget is used up. The newest task comes
+// first, so that a tree of tasks is walked depth first and few checks are pending at a time.
 func (m *Machine) reconcilePendingChildren() {
 	planned := len(m.childTasks.pendingActions)
 	for m.workBudget > 0 && m.childTasks.childrenToReconcile.Len() > 0 {
 		id, _, _ := m.childTasks.childrenToReconcile.Max()
 		m.reconcileChildWithWorkflow(id)
 	}
-	m.childTasks.pendingActions = m.childTasks.pendingActions[:planned] // otherwise runChildTaskActions would exceed the tick's share of the budget
+	// Discard the actions that the loop has queued. Otherwise runChildTaskActions would perform
+	// them, and exceed the tick's share of the budget. The children remain in childrenToReconcile.
+	m.childTasks.pendingActions = m.childTasks.pendingActions[:planned]
 }
 
-// reconcileChildBeforeStart is called before the child task t starts. If a check against the caller
-// (see enqueueChildReconciliation) is pending for t or for one of its ancestors, it performs that check, which could
-// cancel t (S14). It reports whether there was such a check.
+// reconcileChildBeforeStart keeps the child task t from starting while its cancellation is still
+// queued (S14). It looks for the nearest task, among t and the workflows above it, that has yet to
+// be reconciled with its calling workflow. It reconciles that task, which may cancel it, and
+// reports whether it has found one.
 func (m *Machine) reconcileChildBeforeStart(t *Task) bool {
 	for n := 0; m.childTasks.childrenToReconcile.Len() > 0 && t != nil && t.IsChild() && n < maxAncestors; n++ {
 		if m.reconcileChildWithWorkflow(t.ID) {
@@ -117,9 +126,12 @@ func (m *Machine) reconcileChildBeforeStart(t *Task) bool {
 	return false
 }
 
-// reconcileChildWithWorkflow checks a child task against its calling workflow, if enqueueChildReconciliation has queued such a
-// check, and reports whether it had. An unfinished child that the workflow no longer waits for is
-// stopped. A finished child of a retried workflow is passed to retryChildOrDeliverOutcome.
+// reconcileChildWithWorkflow brings a child task in line with the state of the workflow that
+// started it. It returns false, and does nothing, unless the child is queued for this check.
+//   - An unfinished child is stopped if the workflow no longer waits for it. Otherwise its
+//     exemption from the order of its concurrency key is recomputed.
+//   - A finished child of a retried workflow is retried, or its outcome is delivered to the
+//     workflow. A child that is being cancelled is handled in that way once it has stopped.
 func (m *Machine) reconcileChildWithWorkflow(id uint64) bool {
 	retryingCallerID, planned := m.childTasks.childrenToReconcile.Delete(id)
 	if !planned {
@@ -163,8 +175,9 @@ func (m *Machine) retryChildOrDeliverOutcome(caller *Task, w *Wait, child *Task)
 	}
 }
 
-// setRetryAfterChildStops sets w.Resume in the stored caller. That flag marks a child task that is still
-// stopping, and must be retried when it has stopped.
+// setRetryAfterChildStops sets or clears the Resume flag of w, which is the workflow caller's wait
+// for a child task, and stores the workflow. The flag means that the child is still stopping, and
+// must be retried once it has stopped.
 func (m *Machine) setRetryAfterChildStops(caller *Task, w *Wait, resume bool) {
 	if w.Resume == resume {
 		return

@@ -72,7 +72,8 @@ func (m *Machine) finishDeadRetries() {
 	m.workBudget = budget
 }
 
-// regroupDead moves every dead task to its group of feature level 4.
+// regroupDead reassigns every dead task to a group. It runs on the upgrade to feature level 4, from
+// which dead tasks are grouped by the title of their error instead of its fingerprint.
 func (m *Machine) regroupDead() {
 	for _, id := range m.deadLetters.groupOfTask.Keys() {
 		t, _ := m.tasks.Get(id)
@@ -130,12 +131,15 @@ func (g *deadGroupIndex) nextToRetry(r *fsmpb.DeadRetry) index.Key {
 	return index.Key{}
 }
 
-// retryDead starts the next generation of the matching dead tasks. The set of tasks is fixed at
-// this log index, so tasks that die later are not retried. Ticks continue the work that exceeds the
-// entry's budget.
+// retryDead applies a RetryDead command, which retries the matching dead tasks. The set of tasks is
+// fixed at this log index, so tasks that die later are not retried. Ticks continue the work that
+// exceeds the log entry's budget.
 //
-// A task stays dead if, when it is handled, its queue is full, its unique key is taken, its caller
-// has continued without it, or it never started and one of its parents has failed.
+// A task stays dead if any of the following is true when the retry reaches it:
+//   - Its queue is full.
+//   - Its unique key is taken.
+//   - It is a child task, and its workflow has continued without it.
+//   - It never started, and a task that it depends on has failed.
 func (m *Machine) retryDead(c *fsmpb.RetryDead) Result {
 	r := Result{Outcome: Accepted}
 	for g := range m.DeadGroups(c, 0) {
@@ -154,10 +158,12 @@ func (m *Machine) retryDead(c *fsmpb.RetryDead) Result {
 	return r
 }
 
-// continueDeadRetries continues bulk retries within the entry's budget. A bulk retry handles the
-// tasks of a group in the order in which they died. It must take care to handle no task twice,
-// because a retried task can die again at the same timestamp, as a broadcast without matching
-// workers does.
+// continueDeadRetries continues the bulk retries of dead tasks, within the log entry's work budget.
+// Within each group of tasks with the same error, it retries the tasks in the order in which they
+// died.
+//
+// A retried task can die again at the same timestamp, such as a broadcast that no worker matches.
+// DeadRetry.Again lists those tasks, so that none is retried twice.
 func (m *Machine) continueDeadRetries() {
 	for m.workBudget > 0 && len(m.deadLetters.retries) > 0 {
 		r := m.deadLetters.retries[0]

@@ -12,19 +12,24 @@ import (
 type DeadForecast struct {
 	Retried, Skipped uint64
 
-	currentGroupID   uint64    // the group that was read last
-	lastTaskPosition index.Key // the last task read from that group
+	// currentGroupID identifies the group of dead tasks at which the dry run continues.
+	currentGroupID uint64
+	// lastTaskPosition is the time of death and the ID of the last task that the dry run has
+	// examined.
+	lastTaskPosition index.Key
 
-	retriedIDs         index.IDSet
-	takenUniqueKeys    map[string]bool        // unique keys that the retried tasks take
+	retriedIDs index.IDSet
+	// takenUniqueKeys holds the unique keys of the tasks that would be retried.
+	takenUniqueKeys    map[string]bool
 	addedLengthByQueue map[string]queueLength // what the retried tasks add to each queue that has a length limit
-	// fullQueues lists the ordered queues in which a task was skipped because the queue was full.
-	// Their later tasks are skipped too.
+	// fullQueues lists the ordered queues in which the retry would skip a task because the queue is
+	// full. To preserve the order, it would skip all later tasks of those queues too.
 	fullQueues []string
 }
 
-// ForecastDead continues a forecast with at most limit tasks, in the order of continueDeadRetries. It
-// reports whether the forecast is complete.
+// ForecastDead continues the dry run f of the RetryDead command c. It examines at most limit
+// further tasks, in the order in which the command would retry them, and reports whether the dry
+// run is complete.
 func (m *Machine) ForecastDead(c *fsmpb.RetryDead, f *DeadForecast, limit int) (done bool) {
 	if f.takenUniqueKeys == nil {
 		f.takenUniqueKeys, f.addedLengthByQueue = map[string]bool{}, map[string]queueLength{}

@@ -12,9 +12,10 @@ type deadLetterTable struct {
 	// must be replaced instead of modified.
 	retries []*fsmpb.DeadRetry
 
-	// Indexes.
-	groups      ordered.Map[uint64, *deadGroupIndex] // by GroupID
-	groupOfTask ordered.Map[uint64, uint64]          // task → GroupID
+	// groups holds the groups of dead tasks, keyed by GroupID. This field and the next are derived
+	// from the tasks.
+	groups      ordered.Map[uint64, *deadGroupIndex]
+	groupOfTask ordered.Map[uint64, uint64] // maps the ID of each dead task to its GroupID
 }
 
 func newDeadLetterTable() deadLetterTable {

@@ -21,17 +21,19 @@ import (
 // after a crash.
 
 const (
-	// capacityBackoff is how long a workflow that could start only some of its child tasks waits
-	// before it queues for capacity for the rest. The workflow wakes anyway when the started
-	// children finish. Without the delay, it would be replayed whenever there is capacity for one
-	// more child, which would take quadratic time.
+	// capacityBackoff applies to a workflow that had capacity to start only some of its child
+	// tasks. It is how long the workflow waits before it joins the line of workflows that wait for
+	// capacity. The workflow wakes anyway when the started children finish. Without this delay, it
+	// would be replayed whenever there is capacity for one more child, which would take quadratic
+	// time.
 	capacityBackoff = 5 * Second
-	// rateBackoffBase and rateBackoffMax configure the backoff that spreads out the callers that
-	// wait for the same rate limit.
+	// rateBackoffBase and rateBackoffMax configure the backoff of workflows whose child tasks were
+	// postponed by a rate limit. The backoff keeps them from all trying again at once.
 	rateBackoffBase, rateBackoffMax = 100 * Millisecond, 30 * Second
 )
 
-// currentDeferral returns the deferral of t's current attempt, or nil.
+// currentDeferral returns the reason why t's current attempt could not start some of its child
+// tasks, or nil if it has started all of them.
 func currentDeferral(t *Task) *fsmpb.Deferral {
 	if d := t.Deferral(); d != nil && d.Fence == t.Fence {
 		return d.What
@@ -39,19 +41,22 @@ func currentDeferral(t *Task) *fsmpb.Deferral {
 	return nil
 }
 
-// endCapacityBackoffIfDue ends the delay of a workflow that lacks capacity for its child tasks, if that
-// delay has passed. The workflow then queues for capacity. t must be a copy of the stored task.
+// endCapacityBackoffIfDue ends the backoff of a workflow that lacks capacity for its child tasks,
+// if the backoff has elapsed. The workflow then joins the line of workflows that wait for capacity.
+// t must be a copy of the stored task.
 func endCapacityBackoffIfDue(t *Task, now int64) {
 	if d := t.Deferral(); d.GetUntil() != 0 && d.Until <= now {
 		t.EditExtras().Deferral = &fsmpb.DeferralRecord{What: d.What, Fence: d.Fence, Tries: d.Tries, FirstFence: d.FirstFence, Since: d.Since}
 	}
 }
 
-// startPointForChildren returns the attempt and the time to record as the start of the new child tasks in
-// fresh. If they are exactly the children that were deferred earlier for lack of capacity, it
-// returns when the handler first tried to start them. With a later start, they could be mistaken
-// for the handler's reaction to another child's failure, and a retry would then keep that failure
-// (S25).
+// startPointForChildren returns the attempt and the time to record as the start of the child tasks
+// in newWaits. Normally these are the current attempt and the current time.
+//
+// If exactly these children were postponed earlier for lack of capacity, it returns the attempt and
+// the time of the workflow's first try to start them. With a later start, they could be mistaken
+// for the workflow's reaction to another child's failure. A retry of the workflow would then keep
+// that failure instead of retrying the failed child (S25).
 func (m *Machine) startPointForChildren(t *Task, newWaits []*fsmpb.Park, leaderDeferral *fsmpb.Deferral) record.StartPoint {
 	if d := t.Deferral(); d != nil && d.What.GetCalls() == fsmpb.HashCalls(newWaits)+leaderDeferral.GetCalls() {
 		return record.StartPoint{Fence: d.FirstFence, At: d.Since}
@@ -59,10 +64,14 @@ func (m *Machine) startPointForChildren(t *Task, newWaits []*fsmpb.Park, leaderD
 	return record.StartPoint{Fence: t.Fence, At: m.now}
 }
 
-// admitChildTasks returns the new waits in fresh without the child tasks that must be deferred for lack
-// of capacity. It also reports whether t's attempt has any deferred children. It records a new
-// deferral in t, which must be a copy of the stored task. leaderDeferral describes the children
-// that the leader has already left out of the command, and may be nil.
+// admitChildTasks decides which of a workflow's new child tasks can be created now. newWaits lists
+// the timers, signals and child tasks that the workflow t asks to wait for. admitted is that list
+// without the children that must be postponed for lack of capacity. deferred reports whether t's
+// attempt has any postponed children.
+//
+// The reason for the postponement is recorded in t, which must be a copy of the stored task.
+// leaderDeferral describes the children that the leader has already left out of the command, and
+// may be nil.
 func (m *Machine) admitChildTasks(t *Task, newWaits []*fsmpb.Park, leaderDeferral *fsmpb.Deferral, start record.StartPoint) (admitted []*fsmpb.Park, deferred bool) {
 	if !m.atLevel(feature.Admission) {
 		return newWaits, false
@@ -87,15 +96,18 @@ func (m *Machine) admitChildTasks(t *Task, newWaits []*fsmpb.Park, leaderDeferra
 	return admitted, true
 }
 
-// AdmissibleWaits returns the waits of an attempt without the calls for which there is currently no
-// capacity, and the deferral of the first such call. The leader uses it to keep those calls out of
-// the log. It does not change the state.
+// AdmissibleWaits filters start, which lists the timers, signals and child tasks that a workflow's
+// attempt asks to wait for. It returns the list without the child tasks for which there is
+// currently no capacity, and the reason why the first of them was left out. The leader uses it to
+// keep those children out of the log. It does not change the state.
 func (m *Machine) AdmissibleWaits(task, fence uint64, start []*fsmpb.Park, shortage HoldReason) ([]*fsmpb.Park, *fsmpb.Deferral) {
 	t := m.tasks.Head(task)
 	if t == nil || t.Fence != fence {
 		return start, nil
 	}
-	if _, deferral := m.findChildrenWithoutCapacity(t, start, shortage); deferral == nil { // avoids reading the steps
+	// If all requested children fit, there is no need to read the workflow's steps to find out
+	// which of them are new.
+	if _, deferral := m.findChildrenWithoutCapacity(t, start, shortage); deferral == nil {
 		return start, nil
 	}
 	newWaits, _ := selectUnstartedWaits(t.Steps(), start)
@@ -103,7 +115,8 @@ func (m *Machine) AdmissibleWaits(task, fence uint64, start []*fsmpb.Park, short
 	return omitted.removeFrom(start), deferral
 }
 
-// childRequestSet is a set of calls, keyed by name and index.
+// childRequestSet is a set of a workflow's requests to start child tasks. The key is the name and
+// index of the requesting step.
 type childRequestSet map[StepKey]bool
 
 func (s childRequestSet) removeFrom(waits []*fsmpb.Park) []*fsmpb.Park {
@@ -122,8 +135,8 @@ func (m *Machine) findChildrenWithoutCapacity(caller *Task, newWaits []*fsmpb.Pa
 			continue
 		}
 		line, size := capacityWaitListKey{queueName(p.Call.GetQueue()), caller.Depth() + 1}, m.specBytes(p.Call)
-		// A child that will be left out is counted too, so that no later, smaller child overtakes
-		// it.
+		// Count the child even if it turns out not to fit. The later children of that queue then do
+		// not fit either, so that a smaller one cannot overtake it.
 		added[line.queue] = added[line.queue].plus(queueLength{1, size})
 		reason := m.childHoldReason(line, added[line.queue], shortage)
 		switch {
@@ -151,14 +164,17 @@ func (m *Machine) findChildrenWithoutCapacity(caller *Task, newWaits []*fsmpb.Pa
 	return omitted, deferral
 }
 
-// shouldRerunWorkflowImmediately reports whether a workflow whose child tasks were deferred for lack of
-// capacity must run again without waiting. old is the task with the attempt that has suspended, and
-// s holds its new steps. It must run again in two cases:
-//   - The attempt has cancelled other children, which were still counted against the capacity.
-//   - The attempt has continued after the deferral, so its later children were deferred without a
-//     check of the capacity.
+// shouldRerunWorkflowImmediately reports whether a workflow must run again without waiting for
+// capacity, although some of its child tasks were postponed for lack of it. old is the task before
+// its attempt suspended, and s is its history afterwards.
 //
-// Both cases record a step, so this cannot repeat forever.
+// The workflow must run again in two cases, in which there may be enough capacity after all:
+//   - The attempt has cancelled other children, which still counted against the capacity when it
+//     was checked.
+//   - The attempt has continued after the first child was postponed. Its later children were then
+//     postponed without a check of the capacity.
+//
+// In both cases the attempt has recorded a step, so the workflow cannot run again forever.
 func shouldRerunWorkflowImmediately(old *Task, s *Steps) bool {
 	return len(s.Calls) < len(old.Steps().Calls) ||
 		(currentDeferral(old) != nil && slices.ContainsFunc(s.Done, func(d Step) bool { return d.Fence == old.Fence && d.Kind != StepValue }))

@@ -7,13 +7,14 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// This file handles the consequences of deleting a task from the state or from the archive. The
-// task's error is erased from its schedule's history. Its id is retained, because an older,
-// archived task with the same unique key must not be mistaken for the newest (S28).
+// This file handles the two consequences of deleting a task from the state or from the archive:
+//   - If a schedule created the task, the task's error is erased from that schedule's history.
+//   - If the task has a unique key, its id is remembered. Otherwise an older, archived task with
+//     the same key could be mistaken for the newest one, and run again after it was replaced (S28).
 //
-// The key itself may be personal data, and the number of deletions is unbounded. Keys are therefore
-// mapped to a fixed number of buckets (Task.KeySlot), and only the newest deleted id of each bucket
-// is stored.
+// The unique key itself is not stored, because it may be personal data and the number of deletions
+// is unbounded. Keys are mapped to a fixed number of buckets (Task.KeySlot), and each bucket stores
+// only the id of its newest deleted task.
 
 // MayHaveDeletedSuccessor reports whether a later task with the unique key of t may have been deleted.
 func (m *Machine) MayHaveDeletedSuccessor(t *Task) bool {
@@ -21,7 +22,8 @@ func (m *Machine) MayHaveDeletedSuccessor(t *Task) bool {
 	return id > t.ID
 }
 
-// onTaskDeleted records the deletion of a task that was still in the state.
+// onTaskDeleted handles the deletion of a task that retention had not removed yet. It remembers the
+// task's id for its unique key, and erases the task's error from its schedule's history.
 func (m *Machine) onTaskDeleted(t *Task) {
 	if !m.atLevel(feature.DeletionTraces) || t.Extras.IsPlain() {
 		return
@@ -32,8 +34,9 @@ func (m *Machine) onTaskDeleted(t *Task) {
 	}
 }
 
-// onArchivedTasksDeleted records the effects of a Delete command that may have deleted trimmed
-// tasks. Their schedules are unknown, so it checks all schedules.
+// onArchivedTasksDeleted is like onTaskDeleted for a Delete command whose tasks may exist only in
+// the archive. The state machine cannot tell which schedules created such tasks, so it checks the
+// histories of all schedules.
 func (m *Machine) onArchivedTasksDeleted(c *fsmpb.Delete, outcomes []Outcome) {
 	if !m.atLevel(feature.DeletionTraces) || (!c.GetArchived() && !slices.Contains(outcomes, Forgotten)) {
 		return

@@ -17,14 +17,17 @@ type taskOrigin struct {
 	submittedAt  int64  // 0 means now
 	// idsInSubmit holds the ids of the tasks of the same submit, by position.
 	idsInSubmit []uint64
-	// predecessorID is the task that the new task is a follow-up or a child of, or 0.
+	// predecessorID is the id of the finished task if the new task is a follow-up, and the id of
+	// the workflow if the new task is a child task. Otherwise it is 0.
 	predecessorID    uint64
 	predecessorBatch *batchRecord
-	// isChildTask means that the new task is a child task of the workflow predecessorID. held means that
-	// the concurrency limit of its fanOut does not let it start yet.
+	// isChildTask means that a workflow, whose id is predecessorID, starts the new task as its
+	// child. waitsForGroupLimit means that the child cannot start yet, because its group (fanOut)
+	// has reached its concurrency limit.
 	isChildTask, waitsForGroupLimit bool
-	// sharesWorkflowKeyOrder means that the task runs in the turn of a calling workflow with the same queue and
-	// concurrency key.
+	// sharesWorkflowKeyOrder is set for a child task if a workflow with the same queue and
+	// concurrency key waits for it. The child then takes that workflow's place in the key's order,
+	// instead of waiting behind it.
 	sharesWorkflowKeyOrder bool
 	depth                  uint32
 	fanOut                 *FanOut
@@ -36,8 +39,9 @@ type taskOrigin struct {
 	// the caller has already checked that creating that queue will succeed.
 	fallbackQueue *queueState
 
-	// clientReleasesRequestIDs is set if the submit has a deadline (Submit.until). After the deadline no
-	// copy of the submit can take effect, so the client can safely release its request ids.
+	// clientReleasesRequestIDs is set if the submit has a deadline (Submit.until). After the
+	// deadline no copy of the submit can take effect, so the client can safely release its request
+	// ids.
 	clientReleasesRequestIDs bool
 }
 

@@ -7,12 +7,13 @@ import (
 )
 
 // fanOutKey identifies a fan-out, which is a group of one workflow's child tasks with a concurrency
-// limit. Each child stores the limit, so the limit also applies after a retry, and whatever has
-// happened to the workflow (S37). A child within the limit is admitted. A child beyond it is held:
-// it is Waiting, although it depends on no other task.
+// limit. The children beyond the limit are blocked: they have the flag Waiting, although they
+// depend on no other task. Each child stores a copy of the limit. The limit therefore still applies
+// after a retry, whatever has happened to the workflow (S37).
 //
-// The children that have started are admitted first, and then those with the lowest ids. Otherwise,
-// in an ordered queue, an admitted child could wait behind an earlier child that is held.
+// The limit's places go first to the children that have started, and then to those with the lowest
+// ids. With any other choice, a child in an ordered queue could have a place and yet wait behind an
+// earlier child that is blocked.
 
 type fanOutKey struct {
 	caller uint64
@@ -22,17 +23,21 @@ type fanOutKey struct {
 // fanOutState is an index of a fan-out's unfinished children.
 type fanOutState struct {
 	numChildrenWithinLimit int // number of children that the concurrency limit allows to run
-	// unstartedChildrenWithinLimit holds the children that are allowed to run but have not started, and so can still
-	// be held back in favour of an earlier child.
+	// unstartedChildrenWithinLimit holds the ids of the children that the concurrency limit allows
+	// to run, but that have not started. Such a child can still lose its place to an earlier child.
 	unstartedChildrenWithinLimit ordered.Map[uint64, struct{}]
-	// limitByBlockedChild maps each child that is not allowed to run yet to the concurrency limit that it stores.
+	// limitByBlockedChild has an entry for each child that the concurrency limit keeps from
+	// running. It maps the child's id to the child's own copy of the limit.
 	limitByBlockedChild ordered.Map[uint64, uint32]
 }
 
-// inheritGroupLimitAndStart gives new child tasks the concurrency limit of their group's first child. If the
-// workflow has had children deferred for lack of capacity, the new ones also take the first child's
-// start attempt and time, because starting a group can take many messages. startPointForChildren explains
-// why the start matters.
+// inheritGroupLimitAndStart makes new child tasks (added) inherit the concurrency limit of the
+// first child in their group.
+//
+// deferred means that some of the workflow's children were postponed for lack of capacity, such as
+// space in their queue or on disk. Starting one group can then take many messages, so the new
+// children also inherit the attempt and the time at which the first child was started.
+// startPointForChildren explains why a retry needs these.
 func inheritGroupLimitAndStart(s *Steps, added []*Wait, deferred bool) {
 	if !slices.ContainsFunc(added, func(w *Wait) bool { return w.Group != "" }) {
 		return
@@ -59,9 +64,10 @@ func inheritGroupLimitAndStart(s *Steps, added []*Wait, deferred bool) {
 	}
 }
 
-// applyFanOutLimits unblocks the child tasks that their group's concurrency limit should now allow to
-// run, within the log entry's work budget. If the group is full, it first holds back a later child
-// that has not started.
+// applyFanOutLimits unblocks the child tasks that their group's concurrency limit now allows to
+// run. Earlier children have precedence: if the group is at its limit, it makes space by blocking
+// the last child that is allowed to run but has not started. It stops when the log entry's work
+// budget is used up.
 func (m *Machine) applyFanOutLimits() {
 	for m.workBudget > 0 && m.childTasks.fanOutByChildToUnblock.Len() > 0 {
 		m.childTasks.blockedOrUnblockedCount++

@@ -8,14 +8,17 @@ import (
 )
 
 // This file upgrades fan-outs (groups of child tasks with a concurrency limit) to feature level 5.
-// Below that level, only the calling workflow stores a fan-out's limit. When the state reaches it,
-// ticks copy the limits to the children, newest workflow first (S36). A fan-out unblocks none of
-// its waiting children until it is upgraded. A workflow that starts or retries children in the
-// meantime is upgraded first.
+// Below that level, only the workflow stores a fan-out's limit. From that level on, each child task
+// stores it too.
+//
+// When the cluster reaches feature level 5, ticks copy the limits to the children, newest workflow
+// first. Each log entry handles a bounded number of records (S36). Until a fan-out is upgraded, its
+// blocked children stay blocked. A workflow that starts or retries children in the meantime is
+// upgraded at that moment.
 
 // startFanOutUpgrade starts to copy concurrency limits from workflows to their child tasks, as
-// feature level 5 requires. A workflow protects all its children that can still run from retention
-// by pinning them, so there is nothing to do if no task is pinned.
+// feature level 5 requires. Every child task that can still run is protected from retention
+// (pinned). If no task is protected, there is therefore nothing to upgrade.
 func (m *Machine) startFanOutUpgrade() {
 	if len(m.retention.pinnedTasks) > 0 {
 		m.childTasks.nextTaskIDToUpgrade = m.lastTaskID

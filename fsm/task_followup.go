@@ -19,9 +19,9 @@ func (m *Machine) submitFollowUps(q *queueState, from *taskOrigin, specs []*fsmp
 	}
 }
 
-// pinForFollowUps prevents retention from removing t, a task that is about to finish, if next lists
-// any follow-up tasks. The pin lasts until submitTaskFollowUps has submitted them. From then on,
-// the follow-ups pin t themselves.
+// pinForFollowUps protects t from retention until its follow-up tasks (next) exist, because they
+// may read its result. t is about to finish. submitTaskFollowUps removes this protection, and from
+// then on the follow-ups protect t themselves.
 func (m *Machine) pinForFollowUps(t *Task, next []*fsmpb.TaskSpec) {
 	if len(next) > 0 && m.atLevel(feature.Workflows) {
 		m.replacePinOnTask(t.ID, noPin, pinWhileUnfinished)
@@ -40,9 +40,10 @@ func (m *Machine) submitTaskFollowUps(q *queueState, t *Task, maker uint64, next
 	}
 }
 
-// canAddFollowUpQueues reports whether the queues of follow-up tasks exist or can be created. An
-// empty batch needs this check. A follow-up whose queue cannot be created normally goes to the
-// queue of a finished task, but an empty batch has no such task.
+// canAddFollowUpQueues reports whether the queues of these follow-up tasks exist or can be created.
+// The submit of an empty batch needs this check. If a follow-up's queue cannot be created, the
+// follow-up normally falls back to the queue of a finished task. An empty batch has no tasks, and
+// so no queue to fall back to.
 func (m *Machine) canAddFollowUpQueues(lists ...[]*fsmpb.TaskSpec) bool {
 	specs := slices.Concat(lists...)
 	names := make(map[string]bool)

@@ -14,8 +14,8 @@ import (
 // Below feature level 6, that step would have been rejected. Workers without blob support can
 // therefore still run every workflow that they could run at those levels.
 
-// maxAlwaysInlineResultBytes is the size up to which a result stays in its step, where it is smaller than a
-// reference.
+// maxAlwaysInlineResultBytes is the size of the largest step result that is never moved into a
+// blob. A reference to the blob would take more space than such a result.
 const maxAlwaysInlineResultBytes = 32
 
 // bundleResults concatenates the inline results of a history's steps into the bytes of one blob (a
@@ -56,7 +56,8 @@ func (m *Machine) moveStepResultsToBlob(t *Task) bool {
 	return true
 }
 
-// storeBundle stores data as a blob, which must get an owner within the same command.
+// storeBundle stores data as a blob. The caller must make a task refer to that blob within the same
+// command.
 func (m *Machine) storeBundle(queue string, data []byte) {
 	ref := record.BlobRef(data)
 	if m.blobs.byRef[ref] != nil {

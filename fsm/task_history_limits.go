@@ -21,20 +21,26 @@ import (
 // Below feature level 6, early signals and small results count towards the last budget. Together,
 // the budgets keep an assignment and a record below the message limit of 16 MiB.
 
-// historyUsage is the amount of its limits that a history has used.
+// historyUsage holds the sizes of a workflow's history that are compared with its limits.
 type historyUsage struct {
-	stepCount              int // includes the open waits
-	chargedBytes           int // bytes that count towards MaxStepBytes
-	bytesWithInlineResults int // inline is like bytes, but also includes the step results that are not stored in blobs.
+	// stepCount is the number of recorded steps, plus the timers, signals and child tasks that the
+	// workflow still waits for. From feature level 6 on, it leaves out the steps that count towards
+	// another budget: early signals, published values and answers.
+	stepCount int
+	// chargedBytes is the number of bytes that count towards MaxStepBytes.
+	chargedBytes int
+	// bytesWithInlineResults is chargedBytes plus the size of the step results that are not stored
+	// in blobs.
+	bytesWithInlineResults int
 }
 
 func (m *Machine) historyUsage(s *Steps) historyUsage {
 	if !m.atLevel(feature.LongHistories) {
 		return historyUsage{stepCount: s.Len(), chargedBytes: s.Size(), bytesWithInlineResults: s.Size()}
 	}
-	// Signals that arrive before the workflow waits for them have their own budget. They can exceed
-	// it, because after a restart of the workflow all unreceived signals count towards it. The
-	// excess is charged to the general budget.
+	// Signals that arrive before the workflow waits for them have a separate budget, so they are
+	// subtracted here, but only up to that budget. They can exceed it after a restart of the
+	// workflow, when all signals that the handler has not received count as early.
 	signals, signalBytes := s.EarlySignals()
 	published := s.Published()
 	inline := s.Size() - min(signalBytes, MaxStepBytes) - published.Inline
@@ -62,7 +68,8 @@ func (m *Machine) canAddWaits(s *Steps, fresh []*fsmpb.Park) bool {
 // historyByteLimit returns the limit for historyUsage.chargedBytes, including all slack.
 func (m *Machine) historyByteLimit() int {
 	if m.atLevel(feature.LongHistories) {
-		// The slack is two payloads, one of which is for the last signal that is accepted.
+		// Allow two more payloads of the maximum size. One of them is for the last accepted signal,
+		// which may cross the limit.
 		return maxInlineHistoryBytes + 2*MaxPayload
 	}
 	return maxInlineHistoryBytes

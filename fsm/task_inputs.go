@@ -14,9 +14,9 @@ import (
 //
 // A task that needs a record holds a pin on it, which is a reference that protects the record from
 // retention. There are two strengths:
-//   - An unfinished task holds a firm pin. No limit removes the record.
-//   - A Dead or Cancelled task holds a loose pin, in case it is retried. Only the limits for dead
-//     letters remove the record.
+//   - An unfinished task holds the stronger pin, pinWhileUnfinished. No limit removes the record.
+//   - A Dead or Cancelled task holds the weaker pin, pinForRetry, in case it is retried. Only the
+//     limits for dead letters remove the record.
 //
 // The pins are an index, which is derived from the records.
 
@@ -54,7 +54,8 @@ func pinHeldBy(t *Task) pinStrength {
 	return pinWhileUnfinished
 }
 
-// replace returns p with one pin of strength oldPin replaced by one of strength newPin.
+// replace returns the counts after one reference that protects a record from retention (a pin) has
+// changed its strength from oldPin to newPin.
 func (p pinCounts) replace(oldPin, newPin pinStrength) pinCounts {
 	p[oldPin]--
 	p[newPin]++
@@ -69,7 +70,8 @@ func storePinCounts(counts map[uint64]pinCounts, key uint64, p pinCounts) {
 	}
 }
 
-// replacePinOnTask replaces one pin on a task.
+// replacePinOnTask changes the strength of one reference that protects a task from retention (a
+// pin). Either strength may be noPin, which adds or removes the reference.
 func (m *Machine) replacePinOnTask(id uint64, oldPin, newPin pinStrength) {
 	before := m.retention.pinnedTasks[id]
 	after := before.replace(oldPin, newPin)
@@ -81,7 +83,8 @@ func (m *Machine) replacePinOnTask(id uint64, oldPin, newPin pinStrength) {
 	}
 }
 
-// replacePinOnBatchTasks replaces one pin on the n tasks of a batch, whose ids start at first.
+// replacePinOnBatchTasks changes the strength of one reference that protects all tasks of a batch
+// from retention (a pin). The batch has n tasks, whose ids start at first.
 func (m *Machine) replacePinOnBatchTasks(batch, first, n uint64, oldPin, newPin pinStrength) {
 	if oldPin == newPin || n == 0 {
 		return
@@ -116,8 +119,8 @@ func (m *Machine) indexPins(old, t *Task) {
 	}
 	removed, added := a.NeededChildren(), b.NeededChildren()
 	removedCalls, addedCalls := a.Calls, b.Calls
-	// The strength is unchanged, so only the children that were added or removed need an update.
-	// These are usually few.
+	// The task protects its children from retention as strongly as before, so only the children
+	// that were added or removed need an update. These are usually few.
 	if oldPin == newPin {
 		removed, added = diffAppendOnlySlices(removed, added)
 		removedCalls, addedCalls = trimCommonEnds(removedCalls, addedCalls)
@@ -131,15 +134,17 @@ func (m *Machine) replacePinsOnChildren(finished []uint64, open []*Wait, oldPin,
 		m.replacePinOnTask(id, oldPin, newPin)
 	}
 	for _, w := range open {
-		// A child whose Wait has no fence was started below feature level 4, and is not pinned.
+		// A child task without a fencing token in w was started below feature level 4. Such
+		// children are not protected from retention.
 		if w.Fence != 0 {
 			m.replacePinOnTask(w.Task, oldPin, newPin)
 		}
 	}
 }
 
-// diffAppendOnlySlices returns only the new items if b was made by appending to a in place. Otherwise it
-// returns all of a as removed, and all of b as added.
+// diffAppendOnlySlices returns the items to remove from a and to add to it in order to get b. If b
+// was made by appending to a in place, the result is just the appended items. Otherwise it does not
+// compare items, and returns all of a as removed and all of b as added.
 func diffAppendOnlySlices[E any](a, b []E) (removed, added []E) {
 	if len(a) <= len(b) && (len(a) == 0 || &a[0] == &b[0]) {
 		return nil, b[len(a):]
@@ -158,9 +163,9 @@ func trimCommonEnds(a, b []*Wait) (restOfA, restOfB []*Wait) {
 	return a, b
 }
 
-// requiredPin returns the strength with which a batch must pin its own tasks. It needs them for
-// follow-ups that it has not submitted yet, for dependents that have no records yet, and for a
-// client that collects its results.
+// requiredPin returns how strongly a batch must protect its own tasks from retention. Their records
+// are needed by follow-ups that the batch has not submitted yet, by dependent tasks that have not
+// been created yet, and by a client that collects the batch's results.
 func (r *batchRecord) requiredPin() pinStrength {
 	followed := len(r.followUp)+len(r.onSuccess) > 0
 	switch {
@@ -174,7 +179,7 @@ func (r *batchRecord) requiredPin() pinStrength {
 	return noPin
 }
 
-// setBatchOwnPin replaces a batch's own pin on its tasks.
+// setBatchOwnPin sets how strongly a batch itself protects its tasks from retention.
 func (m *Machine) setBatchOwnPin(b *batchState, newPin pinStrength) {
 	m.replacePinOnBatchTasks(b.rec.id, b.rec.firstTaskID, b.rec.taskCount, b.retentionProtection, newPin)
 	b.retentionProtection = newPin

@@ -19,13 +19,15 @@ import (
 // that send no reports about their handlers.
 
 const (
-	// These constants set how long a workflow that should wake waits for the worker that has kept
-	// its handler in memory: a base time, plus a time for each recorded step. The total is several
-	// times as long as a replay on another worker would take.
+	// When a suspended workflow can continue, it is first reserved for the worker that still has
+	// its handler in memory. The reservation lasts for baseReservationTime, plus
+	// reservationTimePerStep for each recorded step. That is several times as long as a replay on
+	// another worker would take.
 	baseReservationTime, reservationTimePerStep = 100 * Millisecond, Millisecond / 2
-	// maxKeptHandlerBackoffLevel caps HandlerState.Lapses, which counts the consecutive handlers that were
-	// kept in memory without benefit. It thereby limits the backoff of adviseAgainstKeepingHandler
-	// to 64 attempts.
+	// maxKeptHandlerBackoffLevel caps an exponential backoff at 64 attempts. Each time in a row
+	// that a worker keeps a suspended handler in memory without benefit, the level
+	// (HandlerState.Lapses) rises by one. Workers are then advised not to keep the handler for
+	// 2^(level-1) attempts.
 	maxKeptHandlerBackoffLevel = 7
 )
 
@@ -38,9 +40,10 @@ func adviseAgainstKeepingHandler(k *record.HandlerState, attempt uint32) {
 	k.AdvisedFrom = attempt + 1<<(k.Lapses-1)
 }
 
-// suspendHandler is called when the current attempt of old suspends. It records in s whether the
-// worker keeps the handler in memory, and when the task must run again if that handler is lost. It
-// reports whether the handler has already asked to be resumed.
+// suspendHandler updates the handler's state in s when a workflow suspends. old is the task before
+// the suspension. It records whether the worker keeps the handler in memory, and when the task must
+// run again if that handler is lost. It reports whether the handler has already asked to be
+// resumed.
 func (m *Machine) suspendHandler(old *Task, s *Steps, c *fsmpb.Suspend) (resumeRequested bool) {
 	k := &s.Handler
 	if old.WasKeptNeedlessly() {
@@ -104,7 +107,9 @@ func (m *Machine) Reserved(session uint64) int {
 	return 0
 }
 
-// wakeWorkflowsWaitingForSession wakes at most n of the tasks that are reserved for a session, the oldest first.
+// wakeWorkflowsWaitingForSession wakes at most n suspended workflows, the oldest first. They are
+// those that wait to continue in this session, because its worker still has their handlers in
+// memory.
 func (m *Machine) wakeWorkflowsWaitingForSession(session uint64, n int) {
 	for ; n > 0 && m.workBudget > 0 && m.sessions.waitingWorkflowIDsBySession[session] != nil; n-- {
 		id, _ := m.sessions.waitingWorkflowIDsBySession[session].First()

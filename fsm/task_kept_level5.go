@@ -2,8 +2,9 @@ package fsm
 
 import "github.com/taskraft/taskraft/fsm/internal/base"
 
-// A worker of feature level 5 may keep a suspended handler in memory for a time that it announces,
-// but it sends no reports about that handler. The task therefore wakes when that time has passed.
+// This file supports workers that were built for feature level 5. When such a worker suspends a
+// workflow, it announces how long it will keep the handler in memory. It sends no later reports
+// about that handler, so the workflow is woken when the announced time has passed.
 
 // MaxKeep is the longest time for which a worker of feature level 5 can keep a suspended handler in
 // memory. Such a worker sends no reports about the handler, so the task wakes after that time.

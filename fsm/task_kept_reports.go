@@ -6,15 +6,18 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// When a workflow is suspended, its handler may still be running code that no step has recorded.
-// That work would be lost with the worker, so the task gets a replay timer. The worker cancels the
-// timer by reporting that the handler has settled, meaning that no such work remains.
+// When a workflow is suspended, a concurrent branch of its handler may still be running code that
+// no step has recorded. That work would be lost if the worker crashed, so the task gets a timer
+// that replays it. The worker cancels the timer by reporting that the handler has no unfinished
+// work left (it has "settled").
 //
-// If the worker is lost or has interrupted that work, the task is replayed once. None of its waits
-// has finished in that case, so it queues behind the ready tasks (S45).
+// If the worker is lost, or has interrupted the unfinished work, the workflow is replayed once
+// (S45). Nothing that the workflow waits for has arrived in that case, so it goes behind the other
+// ready tasks of its queue.
 
-// MaxReplayAfter is the longest duration of a replay timer. That timer replays a suspended workflow
-// unless its worker reports in time that the handler has no unfinished work.
+// MaxReplayAfter is the longest time that a worker can ask for to finish the work that a suspended
+// workflow's handler still has in progress. If the worker does not report the end of that work in
+// time, the workflow is replayed.
 const MaxReplayAfter = 15 * Minute
 
 // workerCheckInterval is how often the state machine checks that a worker still has its session,
@@ -77,10 +80,12 @@ func (m *Machine) moveToBackOfQueue(t *Task) {
 	}
 }
 
-// fireReplayTimerIfDue reports whether t must be replayed because its replay timer has fired, in
-// which case it marks the handler as lost. If only the periodic check of the worker's session is
-// due, and the session exists, it rearms the timer. t must be a copy of a stored, suspended task,
-// with its own copy of the steps.
+// fireReplayTimerIfDue reports whether a suspended workflow must be replayed, because its worker
+// has not reported the end of the handler's remaining work. That is the case if the timer is due,
+// and either the worker's time is up or its session is gone. It then marks the handler as lost.
+//
+// The timer is also due periodically, just to check the session. If the session still exists, the
+// timer is set again. t must be a copy of a stored, suspended task, with its own copy of the steps.
 func (m *Machine) fireReplayTimerIfDue(t *Task) bool {
 	k := &t.Steps().Handler
 	if k.ReplayAt == 0 || k.ReplayAt > m.now {

@@ -16,16 +16,16 @@ func requiresParentSuccess(t *Task) bool {
 	return t.State != Succeeded && t.Extras != nil && len(t.Extras.After) > 0 && !t.Extras.AfterRun
 }
 
-// markParentLost records that a task has no record and has not succeeded, if another task depends
-// on its success.
+// markParentLost remembers that a task has not succeeded, although its record is gone. It does
+// nothing unless another task can run only if this one succeeds.
 func (m *Machine) markParentLost(id uint64) {
 	if m.dependencies.numTasksNeedingSuccessByParent[id] > 0 && m.atLevel(feature.LateRetries) {
 		m.dependencies.removedFailedParentIDs.Set(id, struct{}{})
 	}
 }
 
-// markMissingParentsLost marks as lost those parents of t whose records were removed before t was
-// added.
+// markMissingParentsLost treats as failed the parents of t whose records were removed before t was
+// added, because their outcomes are unknown.
 func (m *Machine) markMissingParentsLost(t *Task) {
 	for _, p := range t.Extras.After {
 		if m.isMissing(p.Task) {
@@ -44,7 +44,7 @@ func (m *Machine) hasFailed(parent uint64) bool {
 }
 
 // parentsToCheckBeforeRetry returns the parents that must not have failed if t is to be retried.
-// Before level 2, a retried task does not wait for its parents.
+// Below feature level 2 there are none, because a retried task does not wait for its parents.
 func (m *Machine) parentsToCheckBeforeRetry(t *Task) []Parent {
 	diedWaiting := t.State == Dead && t.Attempts == 0 && m.atLevel(feature.LateRetries)
 	if !requiresParentSuccess(t) || !m.atLevel(feature.RetryDependents) || (t.State != Cancelled && !diedWaiting) {

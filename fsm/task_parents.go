@@ -8,22 +8,26 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// A task may wait for other tasks, its parents, and is Scheduled until all of them have finished.
-// In this file, a child is such a dependent task. Each edge between a parent and a child is pending
-// or resolved. An edge refers to one generation of the parent, so later retries of the parent do
+// A task may depend on other tasks, its parents, and is Scheduled until all of them have finished.
+// In this file, a child is such a dependent task, and an edge is one child's dependency on one
+// parent. An edge refers to one run (generation) of the parent, so later retries of the parent do
 // not affect it.
 //
-//	parent finishes ──► notifyProgressByParent ──► its pending edges are resolved, by ticks if many
-//	last edge resolved ──► the child is ready
+// An edge is pending until the child has been notified of the parent's outcome:
+//   - When a parent finishes, it is added to dependencyGraph.notifyProgressByParent.
+//   - Its children are then notified, which resolves their edges. If there are many, later ticks
+//     continue this work.
+//   - A child is ready when its last edge is resolved.
 //
-// Which edges are pending is derived from the records (see isEdgePending). The lists of children
-// and the counts are only indexes.
+// Whether an edge is pending is derived from the records (see isEdgePending). The lists of children
+// and the counts of pending edges are only indexes.
 
-// finishedParent is the progress of notifying the children of a finished task. It is immutable.
+// finishedParent records how far the tasks that depend on a finished task have been notified of its
+// outcome. It is immutable.
 type finishedParent struct {
 	generation     uint32
 	state          State
-	lastNotifiedID uint64 // id of the last child that was notified, or 0
+	lastNotifiedID uint64 // id of the last dependent task that was notified, or 0
 	lastIDToNotify uint64
 }
 
@@ -49,8 +53,9 @@ func (m *Machine) resolveParents(spec *fsmpb.TaskSpec, from *taskOrigin) []Paren
 	return all
 }
 
-// isEdgePending reports whether an edge is still unresolved, and if so, whether its parent's
-// children are being notified.
+// isEdgePending reports whether the task with the id child still has to wait for the outcome of its
+// parent p. notifying means that p has finished, but that the notification of its dependent tasks
+// has not reached child yet.
 func (m *Machine) isEdgePending(p Parent, child uint64) (pending, notifying bool) {
 	if r, ok := m.dependencies.notifyProgressByParent.Get(p.Task); ok && r.generation == p.Generation {
 		pending = r.lastNotifiedID < child && child <= r.lastIDToNotify
@@ -79,7 +84,7 @@ func (m *Machine) failedParent(t *Task) (parent uint64, state State, found bool)
 	return 0, 0, false
 }
 
-// countPendingEdges counts the pending edges of t.
+// countPendingEdges returns the number of parents whose outcomes t still waits for.
 func (m *Machine) countPendingEdges(t *Task) (n int) {
 	for _, p := range t.Extras.After {
 		if ok, _ := m.isEdgePending(p, t.ID); ok {
@@ -89,7 +94,8 @@ func (m *Machine) countPendingEdges(t *Task) (n int) {
 	return n
 }
 
-// waitForParents adds a waiting task to its parents' lists and counts its edges.
+// waitForParents registers t as a dependent of each parent whose outcome it still needs, and stores
+// the number of those parents.
 func (m *Machine) waitForParents(t *Task) {
 	n := 0
 	for _, p := range t.Extras.After {
@@ -107,9 +113,9 @@ func (m *Machine) waitForParents(t *Task) {
 	m.dependencies.pendingParentCountByTask[t.ID] = n
 }
 
-// insertSortedID inserts an id into a sorted list of children. The id is usually the largest. The
-// exception arises when a task was submitted while the records of a batch were still being created,
-// so that lower ids are added after its own.
+// insertSortedID inserts an id into an ascending list of task ids, unless the list contains it. The
+// id usually belongs at the end. It may belong earlier if its task is part of a batch, because a
+// batch's tasks get their ids at once but are created gradually, while other submits continue.
 func insertSortedID(ids []uint64, id uint64) []uint64 {
 	i, found := slices.BinarySearch(ids, id)
 	if found { // the task was cancelled and retried in the meantime
@@ -118,9 +124,11 @@ func insertSortedID(ids []uint64, id uint64) []uint64 {
 	return slices.Insert(ids, i, id)
 }
 
-// onParentFinished starts notifying the tasks that depend on a finished task. It sets
-// lastIDToNotify to the last dependent that is still waiting. Dependents that have stopped waiting
-// must not affect that value, because a master that has loaded a snapshot does not list them.
+// onParentFinished starts notifying the tasks that depend on a finished task.
+//
+// The id of the last task to notify is replicated state, so all masters must choose the same one.
+// It therefore chooses the last dependent that is still waiting. Dependents that have stopped
+// waiting are listed on some masters, but not on one that has since loaded a snapshot.
 func (m *Machine) onParentFinished(t *Task) {
 	if len(m.dependencies.dependentsByUnfinishedParent) == 0 && m.dependencies.notifyProgressByParent.Len() == 0 {
 		return
@@ -154,16 +162,18 @@ func (m *Machine) notifyChildren() {
 			m.notifyChildrenOf(parent, m.workBudget)
 			continue
 		}
-		for ; ok && m.workBudget > 0; _, ok = m.dependencies.notifyProgressByParent.Get(parent) { // a few children at a time, because they may be large
+		// Notify only a few dependent tasks between checks of the budget, because their payloads
+		// may be large.
+		for ; ok && m.workBudget > 0; _, ok = m.dependencies.notifyProgressByParent.Get(parent) {
 			m.notifyChildrenOf(parent, min(m.workBudget, MaxTransitions*bytesPerTransition/MaxPayload))
 		}
 	}
 }
 
 // notifyChildrenOf applies the outcome of a finished parent to at most n of the tasks that depend
-// on it. Dependents that were cancelled in the meantime do not count towards n. All masters must
-// count alike, and a master that has loaded a snapshot after the cancellation no longer lists such
-// dependents.
+// on it. Dependents that were cancelled in the meantime do not count towards n. Otherwise the
+// replicas would diverge, because a replica that has loaded a snapshot since the cancellation no
+// longer lists those dependents.
 func (m *Machine) notifyChildrenOf(parent uint64, n int) {
 	r, _ := m.dependencies.notifyProgressByParent.Get(parent)
 	children, after := m.dependencies.dependentsToNotifyByParent[parent], r.lastNotifiedID
@@ -194,7 +204,9 @@ func (m *Machine) waitingTask(id uint64) *Task {
 	return nil
 }
 
-// resolveEdge applies the outcome of one parent to a waiting task.
+// resolveEdge applies the final state of one parent to t, which depends on it. It cancels t if t
+// needed the parent to succeed and the parent did not. Otherwise it unblocks t if t waits for no
+// other parent.
 func (m *Machine) resolveEdge(t *Task, parent uint64, state State) {
 	q := m.queueStates[t.Queue]
 	if state != Succeeded && !t.Extras.AfterRun {

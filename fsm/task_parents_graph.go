@@ -11,17 +11,26 @@ import (
 
 // dependencyGraph holds the edges between tasks and the parents that they depend on. task_parents.go has the rules.
 type dependencyGraph struct {
-	notifyProgressByParent ordered.Map[uint64, *finishedParent] // the finished tasks whose dependents are being notified
-	retryCursorByParent    ordered.Map[uint64, uint64]          // retried task → the last of its dependents that was considered for a retry
-	removedFailedParentIDs ordered.Map[uint64, struct{}]        // failed parents whose records are gone; see task_lostparents.go
+	// notifyProgressByParent holds the finished tasks whose dependents are being notified, by id.
+	notifyProgressByParent ordered.Map[uint64, *finishedParent]
+	// retryCursorByParent holds the retried tasks whose cancelled dependents are being retried too,
+	// in id order. The value is the id of the last dependent that was processed.
+	retryCursorByParent ordered.Map[uint64, uint64]
+	// removedFailedParentIDs holds the ids of the failed parents whose records are gone (see
+	// task_lostparents.go).
+	removedFailedParentIDs ordered.Map[uint64, struct{}]
 
-	// Indexes.
-	dependentsByUnfinishedParent   map[uint64][]uint64     // unfinished parent → the tasks that wait for it, ascending
-	dependentsToNotifyByParent     map[uint64][]uint64     // finished parent → the tasks that are not notified yet
-	cancelledDependentsByParent    map[uint64]*index.IDSet // parent → the tasks that were cancelled because a parent did not succeed
-	pendingParentCountByTask       map[uint64]int          // waiting task → the number of its unfinished parents
-	numTasksNeedingSuccessByParent map[uint64]int          // parent → the number of tasks that run only if it succeeds
-	numStagedDependentsByParent    map[uint64]int          // parent → the number of staged tasks that will wait for it
+	// The remaining fields are indexes, which snapshots omit.
+	dependentsByUnfinishedParent map[uint64][]uint64 // the ids of the tasks that wait for each unfinished parent, ascending
+	dependentsToNotifyByParent   map[uint64][]uint64 // the ids of the tasks that still have to learn each finished parent's outcome
+	// each parent's dependents that were cancelled because one of their parents did not succeed
+	cancelledDependentsByParent    map[uint64]*index.IDSet
+	pendingParentCountByTask       map[uint64]int // the number of parents that each waiting task still waits for
+	numTasksNeedingSuccessByParent map[uint64]int // the number of tasks that can run only if the parent succeeds
+	// numStagedDependentsByParent counts the tasks in the stored chunks of batches that depend on
+	// each parent. A chunk is stored until the records of all its tasks have been created, which
+	// can be later than the batch's commit.
+	numStagedDependentsByParent map[uint64]int
 }
 
 func newDependencyGraph() dependencyGraph {
@@ -50,8 +59,8 @@ func (x *dependencyGraph) snapshot() dependencySnapshot {
 	return dependencySnapshot{ordered.Copy(x.notifyProgressByParent), ordered.Copy(x.retryCursorByParent), ordered.Copy(x.removedFailedParentIDs)}
 }
 
-// addToMeta adds the ids of the failed parents whose records were removed to a snapshot's first
-// record.
+// addToMeta stores in meta, a snapshot's first record, the ids of the failed parents that no longer
+// have records.
 func (s dependencySnapshot) addToMeta(meta *fsmpb.Meta) {
 	meta.LostParents = s.removedFailedParentIDs.Keys()
 }
@@ -77,7 +86,8 @@ func (x *dependencyGraph) loadMeta(meta *fsmpb.Meta) {
 	}
 }
 
-// load loads the next finished or retried parent of a snapshot.
+// load loads one snapshot record, which holds the progress of either notifying or retrying the
+// tasks that depend on one parent.
 func (x *dependencyGraph) load(r *fsmpb.ReleaseRecord) error {
 	if r.Retry {
 		last, _, _ := x.retryCursorByParent.Max()
@@ -92,7 +102,8 @@ func (x *dependencyGraph) load(r *fsmpb.ReleaseRecord) error {
 	return consistentIf(r.Parent > last && r.After < r.Last && State(r.State).Terminal())
 }
 
-// addToHash adds only the number of lost parents to the state hash.
+// addToHash adds the graph to the hash of the state. It hashes just one value: the number of failed
+// parents whose records are gone.
 func (x *dependencyGraph) addToHash(h base.Hash) base.Hash {
 	if x.removedFailedParentIDs.Len() == 0 {
 		return h

@@ -37,8 +37,8 @@ func destinationQueue(t *Task, c *fsmpb.Change) string {
 	return t.Queue
 }
 
-// bytesAfterRetryOrMove returns the number of bytes that a task counts towards max_bytes of the queue that
-// it enters.
+// bytesAfterRetryOrMove returns the number of bytes that a retried or moved task will count towards
+// the max_bytes of its destination queue.
 func (m *Machine) bytesAfterRetryOrMove(t *Task) int64 {
 	if !m.atLevel(feature.Admission) {
 		return int64(len(t.Payload))
@@ -67,10 +67,11 @@ func (m *Machine) TrustsEveryMove(queue string, mover uint64) bool {
 	return !m.requiresSignalRole(queue) && m.mayMoveStepsIntoQueue(mover, queue)
 }
 
-// mayMoveStepsIntoQueue reports whether a token is trusted to bring recorded workflow steps into a queue.
-// A token with the work role is, because its workers could record any steps there anyway. A token
-// with the operate role is too. If the queue requires the signal role, an operator also needs that
-// role, because a forged step can skip an approval.
+// mayMoveStepsIntoQueue reports whether a token may move a workflow with its recorded steps into a
+// queue. The token needs one of two roles in that queue:
+//   - The work role suffices, because the token's workers could record any steps there anyway.
+//   - The operate role suffices unless the queue requires the signal role. The token then needs
+//     that role too, because a forged step can skip an approval.
 func (m *Machine) mayMoveStepsIntoQueue(token uint64, queue string) bool {
 	t := m.allTokens.Numbered(token)
 	return token == 0 || t.May(rights.Work, queue) ||

@@ -10,12 +10,15 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// A Retry command can carry task records from the archive, which are loaded back into the state for
-// retryOne. fsmpb.ArchivedTasks documents the rules. Loading a record deletes it from the archive,
-// and the state lists those deletions (erasures). The state machine can therefore recognize an
-// outdated record (S54).
+// This file retries tasks that exist only in the archive. The Retry command contains their archived
+// records, which are loaded back into the state and then retried as usual. fsmpb.ArchivedTasks
+// documents the rules.
+//
+// Loading a record deletes it from the archive, and the state keeps a list of such deletions
+// (erasures). The state machine uses that list to reject a record that is outdated or deleted
+// (S54).
 
-// MaxReloaded is the maximum number of archived records that one retry can carry.
+// MaxReloaded is the maximum number of archived task records that one Retry command can contain.
 const MaxReloaded = 1000
 
 // ArchivedTaskToProto encodes an archived task, with its number in the archive, in the form that a
@@ -34,8 +37,8 @@ func ArchivedTaskToProto(t *Task, number uint64) (*fsmpb.ArchivedTask, error) {
 // carries. It unloads them again if the retry is rejected.
 func (m *Machine) retryWithArchived(id uint64, c *fsmpb.Retry, opts retryOptions) (_ Outcome, cause uint64) {
 	archived, o := m.decodeArchivedTasks(c)
-	// If the task is in the state, an identical retry may have loaded it already and released the
-	// blobs with the records. The error is then ignored.
+	// Ignore a failure to decode the archived records if the task is in the state. An identical
+	// retry may already have loaded the task, and released the blobs that held the records.
 	if o != Accepted && m.isMissing(id) {
 		return o, 0
 	}
@@ -107,8 +110,8 @@ func (m *Machine) requireBlobs(refs []string) bool {
 	return true
 }
 
-// decodeUpToDateArchivedTasks decodes those archived records that are the latest of their tasks, and whose tasks
-// are not in the state.
+// decodeUpToDateArchivedTasks decodes archived task records. It skips a record that is invalid,
+// that has since been erased from the archive, or whose task is in the state.
 func (m *Machine) decodeUpToDateArchivedTasks(list []*fsmpb.ArchivedTask) (current []*Task) {
 	erasures := make(map[uint64][]*fsmpb.Erasure) // keyed by task id; key 0 holds the erasures of queues
 	for _, a := range list {
@@ -138,8 +141,9 @@ func (m *Machine) decodeUpToDateArchivedTasks(list []*fsmpb.ArchivedTask) (curre
 // reloadTask adds an archived record of a finished task to the state, and returns the stored task.
 // On failure it returns nil and the reason.
 //
-// The task was counted as trimmed when retention removed it, and a queue's totals never decrease.
-// To keep the totals consistent, reloadTask counts the task as moved into its queue (S16).
+// A queue's counters must agree with a recount of its tasks (S16). The task was counted as removed
+// when retention removed it, and that total must never decrease. reloadTask therefore counts the
+// task as moved into its queue.
 func (m *Machine) reloadTask(r *Task) (*Task, Outcome) {
 	_, exists := m.tasks.Get(r.ID)
 	var batch *batchState
@@ -185,8 +189,9 @@ func (m *Machine) unloadTask(t *Task) {
 	m.updateIdle(q)
 }
 
-// finalizeReloadedTask erases the archive's copy of a reloaded task that stays in the state. It marks the
-// task's absent parents as lost, because their outcomes are no longer known (S34).
+// finalizeReloadedTask completes the loading of a task from the archive, once its retry is
+// accepted. It erases the archive's copy. It also treats the task's parents that have no records as
+// failed, because their outcomes are no longer known (S34).
 func (m *Machine) finalizeReloadedTask(t *Task) {
 	m.recordErasure(&fsmpb.Erasure{Task: t.ID, Counts: encodeSeriesCounts(m.archive.Counts)})
 	if requiresParentSuccess(t) {

@@ -11,10 +11,12 @@ import (
 // This file determines which archived records the retry of an archived task needs. The leader
 // collects those records, and the state machine checks that none is missing.
 
-// RecordsForRetry yields the ids of the tasks that retention keeps for a retry of t. These are t's
-// children and inputs, and recursively those of each such task that has failed and is in archived.
-// The loop body may add the task that was just yielded to archived. The second value is false if
-// the retry can proceed without the record. An id may be yielded more than once.
+// RecordsForRetry yields the ids of the tasks whose records a retry of t may use. With each id it
+// yields whether the retry requires that record. An id may be yielded more than once.
+//
+// It starts with t's child tasks, and the tasks whose results t can read. If such a task has failed
+// and is in the map archived, it continues recursively with that task. The loop body may add the
+// task that was just yielded to archived.
 func RecordsForRetry(t *Task, from string, atOnce bool, archived map[uint64]*Task) iter.Seq2[uint64, bool] {
 	return func(yield func(uint64, bool) bool) {
 		w := retryWalk{archived: archived, visitedTaskIDs: map[uint64]bool{t.ID: true}, yield: yield}
@@ -84,9 +86,9 @@ func childTasksRelevantToRetry(t *Task, from string) (needed, handled []uint64) 
 	return needed, handled
 }
 
-// WithoutDiscarded returns a copy of a failed task without the blobs that its retry discards,
-// because they may no longer exist. These are its result, a payload that the change replaces, and
-// the blobs of the steps that will run again.
+// WithoutDiscarded returns a copy of a failed task without its references to the blobs that a retry
+// discards. Those blobs may no longer exist, so the retry must not require them. They are the blobs
+// of the task's result, of a payload that c replaces, and of the steps that will run again.
 func WithoutDiscarded(old *Task, from string, c *fsmpb.Change) *Task {
 	t := *old
 	if len(t.OwnedBlobs()) == 0 {

@@ -7,7 +7,8 @@ import "github.com/taskraft/taskraft/fsm/internal/packed"
 // some of the state's memory or files, so do not retain it for long.
 type Removed struct{ recordHandle packed.Held[Task] }
 
-// Removed returns the record of a TaskTrimmed event.
+// Removed returns a handle to the record of the task that retention has removed. e must be a
+// TaskTrimmed event.
 func (e *Event) Removed() Removed {
 	if e.removedTaskRecord == nil {
 		return Removed{packed.HoldRecord(e.Task)}
@@ -22,9 +23,9 @@ type RemovedReader struct {
 	decoder taskDecoder
 }
 
-// Read returns a removed task, and may have to read it from disk. head is either nil or the
-// encoding that Packer.AppendHead would write for the task. Both are valid only until the next
-// call. Use Task.Detach to retain the task.
+// Read returns a removed task, and may have to read it from disk. head, if not nil, is the task's
+// encoding without its id and payload, as Packer.AppendHead would write it. t and head are valid
+// only until the next call. Use Task.Detach to retain the task.
 func (r *RemovedReader) Read(removed Removed) (t *Task, head []byte, err error) {
 	return r.reader.Read(removed.recordHandle, &r.decoder)
 }

@@ -29,19 +29,21 @@ func mayReplace(spec *fsmpb.TaskSpec) bool {
 	return spec.GetReplace() && len(spec.GetAfter())+len(spec.GetAfterItems()) == 0 && spec.GetBroadcast() == nil
 }
 
-// isReplaceable reports whether a later submit may replace t, which must have a unique key. Tasks
-// of batches and broadcasts cannot be replaced: a batch keeps the tasks that it was submitted with,
-// and a broadcast the contents that its audience receives.
+// isReplaceable reports whether a later submit may replace t, which must have a unique key. A task
+// of a batch cannot be replaced, because a batch keeps the tasks that it was submitted with. A
+// broadcast cannot be replaced, because the contents that its workers receive must not change.
 func isReplaceable(t *Task) bool { return t.Broadcast() == nil && t.Extras.Batch == 0 }
 
 // neverStarted reports whether t is waiting, and has not started in any generation.
 func neverStarted(t *Task) bool { return t.IsPending() && t.Attempts == 0 && len(t.Ended) == 0 }
 
-// mustFinish reports whether t continues although a newer version replaces it, because cancelling
-// it would leave its work half done.
+// mustFinish reports whether t has to run to its end even if a newer submit with its unique key
+// replaces it. That is true for a running task and for an unfinished workflow, because cancelling
+// them would leave their work half done.
 func mustFinish(t *Task) bool { return t.IsHeldBySession() || (t.IsWorkflow() && t.Unfinished()) }
 
-// isOlderVersion reports whether t has released its unique key, and could still run or be retried.
+// isOlderVersion reports whether t was submitted with a unique key that it no longer holds, and
+// could still run or be retried.
 func isOlderVersion(t *Task) bool {
 	return t.Extras != nil && t.Extras.UniqueKey != "" && t.State != 0 && t.State != Succeeded && heldUniqueKey(t) == "" &&
 		isReplaceable(t) && (t.Unfinished() || !t.IsReplaced())
@@ -75,9 +77,10 @@ func (m *Machine) holderToReplace(spec *fsmpb.TaskSpec) *Task {
 	return t
 }
 
-// applyBulkCancelsBeforeReplace cancels the tasks that specs would replace, if a bulk cancellation (sweep) in
-// progress has matched them but not reached them yet. Otherwise such a task would take the new
-// spec, and the sweep would then cancel work that was submitted after it started (S14).
+// applyBulkCancelsBeforeReplace cancels each task that one of the specs would replace, if a bulk
+// cancellation in progress is going to cancel that task anyway. Otherwise the task would be updated
+// with the new spec first. The bulk cancellation would then cancel work that was submitted after it
+// had started (S14).
 func (m *Machine) applyBulkCancelsBeforeReplace(specs []*fsmpb.TaskSpec) {
 	if len(m.sweeps.unfinishedIDs) == 0 {
 		return
@@ -95,9 +98,9 @@ func (m *Machine) applyBulkCancelsBeforeReplace(specs []*fsmpb.TaskSpec) {
 	}
 }
 
-// debounce makes a spec the latest version of its unique key. It returns Replaced and the id of the
-// task that it updated in place, or Accepted and the id of a new task. It returns OutcomeNone if
-// the spec must be handled as an ordinary submit.
+// debounce submits a spec that replaces the earlier tasks with its unique key. It returns Replaced
+// and the id of the task that it updated in place, or Accepted and the id of a new task. It returns
+// OutcomeNone if the spec must be handled as an ordinary submit.
 func (m *Machine) debounce(spec *fsmpb.TaskSpec, from *taskOrigin) (Outcome, uint64) {
 	holder := m.holderToReplace(spec)
 	if holder == nil && (!m.atLevel(feature.LastVersionWins) || !mayReplace(spec) || m.TaskOfUniqueKey(spec.GetUniqueKey()) != 0) {
@@ -125,8 +128,8 @@ func (m *Machine) debounce(spec *fsmpb.TaskSpec, from *taskOrigin) (Outcome, uin
 	return Accepted, id
 }
 
-// waitsForOlderVersions reports whether t already waits for each of the older versions that must
-// finish.
+// waitsForOlderVersions reports whether t already depends on each task in older that has to run to
+// its end (see mustFinish). older holds the earlier tasks with t's unique key.
 func waitsForOlderVersions(t *Task, older []*Task) bool {
 	return !slices.ContainsFunc(older, func(o *Task) bool {
 		return mustFinish(o) && !(t.IsBlocked() && slices.Contains(t.Extras.After, Parent{Task: o.ID, Generation: o.Generation}))
@@ -147,8 +150,9 @@ func (m *Machine) markReplaced(older []*Task, by uint64) {
 	for _, old := range older {
 		if !old.IsReplaced() {
 			q, t := m.queueStates[old.Queue], *old
-			// Once it is replaced, the Dead task stops blocking the later tasks of its concurrency
-			// key. No other event may announce that they can start.
+			// This Dead task blocks the later tasks with its concurrency key, but only until it is
+			// replaced. Announce here that those tasks can start, because there may be no other
+			// event that does.
 			if m.blocksKey(old) {
 				m.emit(Event{Kind: QueueOpened, Name: old.Queue})
 			}
@@ -159,7 +163,8 @@ func (m *Machine) markReplaced(older []*Task, by uint64) {
 	}
 }
 
-// cancelReplaced cancels the older versions that are only waiting for an attempt.
+// cancelReplaced cancels the replaced tasks in older, except those that have finished or have to
+// run to their end (see mustFinish).
 func (m *Machine) cancelReplaced(older []*Task) {
 	for _, old := range older {
 		if old.Unfinished() && !mustFinish(old) {
@@ -170,11 +175,12 @@ func (m *Machine) cancelReplaced(older []*Task) {
 }
 
 // replaceWaitingTask updates the waiting task old in place from a spec. The request id of the
-// previous submit still refers to the task, and expires as if that submit's task had finished now.
+// previous submit keeps referring to the task. That id can expire from now on, as if the task had
+// finished.
 func (m *Machine) replaceWaitingTask(old *Task, spec *fsmpb.TaskSpec, from *taskOrigin) {
 	q := m.queueStates[old.Queue]
-	// The new origin need not copy a predecessor, because old has a unique key, which a follow-up
-	// never has.
+	// Only the schedule is copied from old's origin. old cannot be a follow-up of another task,
+	// because follow-ups have no unique keys.
 	t := m.buildTask(old.ID, spec, q, &taskOrigin{schedule: old.Extras.Schedule, fireTime: old.Extras.FireTime})
 	t.Options = q.internOptions(m.resolveOptions(spec, q.rec, old.Maker))
 	t.Generation, t.SubmittedAt = old.Generation, old.SubmittedAt
@@ -193,7 +199,9 @@ func (m *Machine) replaceWaitingTask(old *Task, spec *fsmpb.TaskSpec, from *task
 	m.admitReplacement(old, t)
 }
 
-// capStartTime limits a task's start time to the spec's AtLatest after the first submit.
+// capStartTime returns the start time, limited to submitted + spec.AtLatest if the spec sets that
+// duration. submitted is the time of the task's first submit, so replacements cannot postpone the
+// task beyond the limit.
 func capStartTime(start, submitted int64, spec *fsmpb.TaskSpec) int64 {
 	if spec.GetAtLatest() <= 0 {
 		return start

@@ -10,13 +10,15 @@ import (
 // requestRecord maps a request id to the task that its submit created or replaced (S3). It is
 // immutable.
 type requestRecord struct {
-	id        string
-	localSeq  uint64 // position in creation order; local to this master
+	id string
+	// localSeq numbers the records in the order of their creation. It is not replicated, and may
+	// differ between replicas.
+	localSeq  uint64
 	task      uint64
 	digest    uint64
 	createdAt int64
-	// creatorToken is the number of the token that submitted the request. The task may have a different
-	// creator, or may have been trimmed.
+	// creatorToken is the number of the token that submitted this request id. It cannot be taken
+	// from the task, which may have a different creator or may have been removed by retention.
 	creatorToken uint64
 	// queue is the queue whose idempotency window applies, even if the task moves or the queue is
 	// removed. If it is empty, the window is KeepRequestID.
@@ -57,9 +59,10 @@ func (m *Machine) registerRequestID(t *Task, spec *fsmpb.TaskSpec, creator uint6
 		return
 	}
 	r := &requestRecord{id: t.RequestID, task: t.ID, digest: spec.GetContentDigest(), createdAt: m.now, creatorToken: creator}
-	// The relay of a transactional outbox may resend a submit for almost KeepRequestID, whatever
-	// the task's queue, and then releases the request id itself. A queue's shorter window must
-	// therefore not apply to such an id.
+	// Store the queue, so that its idempotency window applies to the request id. The exception is
+	// an id that the client releases itself, as the relay of a transactional outbox does. Such a
+	// client may resend a submit for almost KeepRequestID, so a shorter window of the queue must
+	// not apply.
 	needsFullDay := from.clientReleasesRequestIDs && m.requestWindow(t.Queue) <= KeepRequestID
 	if m.atLevel(feature.KeyWindows) && !needsFullDay {
 		r.queue = t.Queue
@@ -67,8 +70,8 @@ func (m *Machine) registerRequestID(t *Task, spec *fsmpb.TaskSpec, creator uint6
 	m.requests.add(r)
 }
 
-// allowRequestExpiry lets the request id of a finished task expire at the end of its window. It drops the
-// id immediately if that time has passed.
+// allowRequestExpiry lets the request id of a finished task expire at the end of its queue's
+// idempotency window. It drops the id immediately if that time has passed.
 func (m *Machine) allowRequestExpiry(t *Task) {
 	if r := m.requestOf(t); r != nil {
 		if m.isRequestExpired(r) {
@@ -99,14 +102,16 @@ func (m *Machine) requestOf(t *Task) *requestRecord {
 	return r
 }
 
-// forgetRequests drops request ids before they expire. The guarantee that a request id creates only
-// one task (S3) then depends on the client, which must be sure that no submit with those ids can
-// still take effect. That is the case once the state machine's time is past the latest Submit.until
-// of those submits.
+// forgetRequests applies a ForgetRequests command, which drops request ids before they expire. The
+// result counts the ids that were released.
+//
+// A late copy of a submit would then create a second task, which request ids are meant to prevent
+// (S3). The client must therefore be sure that no submit with those ids can still take effect. It
+// can be sure once the state machine's time is past the deadline (Submit.until) of each such
+// submit.
 //
 // A client may drop another token's id if it may submit to the task's queue. If retention has
 // removed the task, its queue is unknown, so the client must be allowed to submit to all queues.
-// The result counts the ids that were released.
 func (m *Machine) forgetRequests(c *fsmpb.ForgetRequests) Result {
 	result := Result{Outcome: Accepted}
 	for _, id := range c.GetRequestIds() {
@@ -151,10 +156,12 @@ func (m *Machine) stopExpiry(r *requestRecord) {
 	}
 }
 
-// expireRequests drops about limit expired request ids. They are not charged to the entry's budget,
-// so the millions of ids that a shorter window can make due neither delay other work nor are
-// delayed by it. Ids with the same expiry time are always dropped together, because their order
-// differs between masters. A single entry has created them, so they are few.
+// expireRequests drops about limit expired request ids. This work does not use the log entry's work
+// budget. Shortening a queue's idempotency window can make millions of ids expire at once, and they
+// must neither delay other work nor wait for it.
+//
+// Ids with the same expiry time are always dropped together, even beyond the limit, because their
+// order differs between replicas. They are few, because a single log entry has created them.
 func (m *Machine) expireRequests(limit int) {
 	for dropped := 0; dropped < limit; {
 		at := m.requests.nextDeadline()

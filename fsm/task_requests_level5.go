@@ -2,11 +2,12 @@ package fsm
 
 import "github.com/taskraft/taskraft/fsm/feature"
 
-// Below feature level 6, the number of request ids is limited, and they expire through the general
-// index of deadlines, Machine.namedDeadlines.
+// This file has the rules for request ids (idempotency keys) below feature level 6. At those levels
+// the number of ids is limited, and they expire through Machine.namedDeadlines, the general index
+// of deadlines.
 
-// canAddRequests reports whether n more request ids can be stored. From level 6 on, only the
-// leader's memory and disk limit them.
+// canAddRequests reports whether n more request ids can be stored. From feature level 6 on it is
+// always true, because only the leader's memory and disk limit their number.
 func (m *Machine) canAddRequests(n int) bool {
 	switch {
 	case m.atLevel(feature.KeyWindows):
@@ -17,9 +18,10 @@ func (m *Machine) canAddRequests(n int) bool {
 	return m.requests.Len()+n <= maxRequestIDsBelowLevel4
 }
 
-// moveRequestsToNamedDeadlines moves the request ids with the earliest expiry time into Machine.namedDeadlines,
-// the index of deadlines that ticks process. It does so only if they have expired, and nothing in
-// that index is due earlier. Ids with the same expiry time are then dropped in alphabetical order.
+// moveRequestsToNamedDeadlines hands the next expired request ids to Machine.namedDeadlines, the
+// index of deadlines that ticks process. It moves all ids that share the earliest expiry time, and
+// the index then drops them in alphabetical order. It does nothing if they have not expired yet, or
+// if the index has an earlier deadline.
 func (m *Machine) moveRequestsToNamedDeadlines() {
 	at := m.requests.nextDeadline()
 	if at == 0 || at > m.now || m.atLevel(feature.KeyWindows) {
@@ -35,10 +37,11 @@ func (m *Machine) moveRequestsToNamedDeadlines() {
 	}
 }
 
-// moveRequestsFromNamedDeadlines moves all request ids from Machine.namedDeadlines back to the request table,
-// which affects no decision. A master that has loaded a snapshot has no request ids in namedDeadlines. To
-// keep all masters equal (C1), the index cache and the upgrade to feature level 6 must not leave
-// any there either.
+// moveRequestsFromNamedDeadlines undoes moveRequestsToNamedDeadlines: it moves all request ids from
+// the index of deadlines back to the request table. This changes no decision of the state machine.
+//
+// It is called before the indexes are cached, and at the upgrade to feature level 6. A replica that
+// has loaded a snapshot has no request ids in that index, and all replicas must be equal (C1).
 func (m *Machine) moveRequestsFromNamedDeadlines() {
 	for _, it := range m.namedDeadlines.Items() {
 		if it.kind == dueIdempotencyKeyExpiry {

@@ -11,19 +11,27 @@ import (
 
 // retryOptions specifies how a task is retried.
 type retryOptions struct {
-	ignoreDependencies bool // do not wait for the task's parents
-	// waitsForGroupLimit means that the task is a child task that must wait because of its group's concurrency
-	// limit. It is used only at feature level 4.
+	// ignoreDependencies retries the task without waiting for its parents. It also allows the retry
+	// of a child task whose workflow has continued without it.
+	ignoreDependencies bool
+	// waitsForGroupLimit means that the task is a child task that must wait because of its group's
+	// concurrency limit. It is used only at feature level 4.
 	waitsForGroupLimit bool
-	fromStep           string        // the first step to run again, or ""
-	retryDependents    bool          // also retry the tasks that its failure has cancelled
-	change             *fsmpb.Change // may be nil
-	requesterToken     uint64        // number of the token that requested the change
+	fromStep           string // the first step to run again, or ""
+	// retryDependents also retries the tasks that were cancelled because this task failed.
+	retryDependents bool
+	change          *fsmpb.Change // may be nil
+	// requesterToken is the number of the token that requested the retry and its change to the
+	// task.
+	requesterToken uint64
 
-	archivedAncestorsByID map[uint64]*Task // archived callers of the task, by id
+	// archivedAncestorsByID holds the archived workflows that have started the task as a child,
+	// directly or indirectly.
+	archivedAncestorsByID map[uint64]*Task
 }
 
-// retry applies a Retry command, which starts the next generation of Dead and Cancelled tasks.
+// retry applies a Retry command, which makes Dead and Cancelled tasks run again under their old
+// ids.
 func (m *Machine) retry(c *fsmpb.Retry) Result {
 	r := Result{Outcome: Accepted, Outcomes: make([]Outcome, len(c.GetTasks()))}
 	opts := retryOptions{ignoreDependencies: c.GetAtOnce(), retryDependents: c.GetDependents(), change: c.GetChange(), requesterToken: m.callerToken()}
@@ -89,12 +97,14 @@ func (m *Machine) retryOne(t *Task, opts retryOptions) Outcome {
 	return Accepted
 }
 
-// retryOutcome checks whether a Dead or Cancelled task can be retried.
+// retryOutcome returns Accepted if a Dead or Cancelled task can be retried, and otherwise the
+// reason why not.
 //
-// Retrying a per-worker task (target) of a broadcast that has finished without success makes the
-// broadcast run again, so in that case the broadcast is checked. A target cannot be retried while
-// its broadcast is being cancelled. Once retention has started to remove a broadcast's targets,
-// neither they nor the broadcast can be retried.
+// A broadcast creates one task for each worker, and these tasks have further rules:
+//   - If the broadcast has finished without success, retrying one of its tasks makes the broadcast
+//     run again. The checks then apply to the broadcast.
+//   - They cannot be retried while the broadcast is being cancelled.
+//   - Once retention has removed one of them, neither they nor the broadcast can be retried.
 func (m *Machine) retryOutcome(t *Task) Outcome { return m.retryOutcomeWith(t, retryOptions{}) }
 
 // retryOutcomeWith is like retryOutcome for a retry that may also change the task.
@@ -134,8 +144,9 @@ func wasCancelledWithParent(t *Task) bool {
 	return t.State == Cancelled && t.Reason == ReasonParent && t.Attempts == 0 && t.Error != "" && t.Extras != nil && len(t.Extras.After) > 0
 }
 
-// waitForParentsAgain makes a task that is being retried depend on the latest runs (generations) of
-// its parents. It reports whether one of them is unfinished. t must be a copy of the stored task.
+// waitForParentsAgain makes a task that is being retried depend on the latest run of each parent,
+// because the parents may have been retried too. It reports whether t has to wait for one of them.
+// t must be a copy of the stored task.
 func (m *Machine) waitForParentsAgain(t *Task) bool {
 	if !m.atLevel(feature.RetryDependents) || t.Extras == nil || len(t.Extras.After) == 0 {
 		return false
@@ -147,8 +158,9 @@ func (m *Machine) waitForParentsAgain(t *Task) bool {
 		if u, ok := m.tasks.Get(p.Task); ok {
 			p.Generation = u.Generation
 		}
-		// If t was cancelled before it was notified of the parent's earlier outcome, it is still
-		// listed for that notification, which must not reach it now.
+		// t may have been cancelled while the notification of the parent's earlier outcome was
+		// still on its way. Remove t from that notification's list, so that the old outcome does
+		// not affect the retry.
 		if children := m.dependencies.dependentsToNotifyByParent[p.Task]; len(children) > 0 {
 			if at, found := slices.BinarySearch(children, t.ID); found {
 				m.dependencies.dependentsToNotifyByParent[p.Task] = slices.Delete(children, at, at+1)
@@ -159,8 +171,11 @@ func (m *Machine) waitForParentsAgain(t *Task) bool {
 	return x.Waiting
 }
 
-// continueDependentRetries continues the retries that dependencyGraph.planRetry has planned, within
-// the entry's budget. It retries one task at a time, and plans the same for that task's dependents.
+// continueDependentRetries retries the tasks that were cancelled because a parent failed, after
+// that parent was retried (see dependencyGraph.planRetry). It proceeds one task at a time within
+// the log entry's work budget, and continues with the cancelled dependents of each task that it
+// retries.
+//
 // A task stays cancelled if another of its parents has failed, or if it cannot be retried. Bulk
 // retries of dead tasks run first, because they may retry that other parent.
 func (m *Machine) continueDependentRetries() {

@@ -7,11 +7,12 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// retryInBulk retries one task of a bulk retry, and reports whether the task will run again. dead
-// is nil for a sweep.
+// retryInBulk retries one task of a bulk retry, and reports whether the task will run again.
+// deadRetry describes a bulk retry of dead letters, and is nil for a bulk retry by filter.
 //
-// full lists the ordered queues in which the bulk retry has skipped a task because the queue was
-// full. Their later tasks are skipped too, because they would overtake that task (S27).
+// fullQueues lists the ordered queues in which the bulk retry has skipped a task because the queue
+// was full. All later tasks for those queues are skipped too, because they would overtake that task
+// (S27).
 func (m *Machine) retryInBulk(t *Task, opts retryOptions, deadRetry *fsmpb.DeadRetry, fullQueues *[]string) bool {
 	if m.resumesWithCaller(t, deadRetry) {
 		m.workBudget--
@@ -33,7 +34,7 @@ func (m *Machine) changeChildAwaitingRetry(t *Task, opts retryOptions) bool {
 	if o := m.retryOutcomeWith(t, opts); o != Accepted && o != QueueFull {
 		return false
 	}
-	// The child may be waiting for capacity in a queue that the change moves it out of.
+	// End the child's wait for capacity, because the change may move it out of the full queue.
 	if t.Deferral() != nil {
 		m.endCapacityWait(t)
 		t, _ = m.tasks.Get(t.ID)
@@ -48,13 +49,13 @@ func (m *Machine) recordFullQueue(full *[]string, queue string, o Outcome) {
 	}
 }
 
-// resumesWithCaller reports whether a bulk retry can leave the child task t to a workflow above it.
-// That is the case if a direct or indirect caller is also retried, because that caller retries t
-// when it starts. If t were retried by itself, it would bypass the caller's position in an ordered
-// queue (S27) and the concurrency limit of the caller's group (S37).
+// resumesWithCaller reports whether a bulk retry can skip the child task t, because it also retries
+// a workflow that has started t, directly or indirectly. That workflow retries t when it runs. If t
+// were retried by itself, it would bypass the workflow's position in an ordered queue (S27), and
+// the concurrency limit of its group (S37).
 //
-// A sweep retries callers before their children. A retry of dead letters may reach a caller later,
-// so the callers that dead selects also count as retried.
+// A bulk retry by filter retries workflows before their children. A bulk retry of dead letters may
+// reach a workflow later, so a workflow also counts as retried if deadRetry selects it.
 func (m *Machine) resumesWithCaller(t *Task, deadRetry *fsmpb.DeadRetry) bool {
 	if !m.atLevel(feature.Cascades) || (t.State != Dead && t.State != Cancelled) || m.isAbandoned(t, nil) {
 		return false

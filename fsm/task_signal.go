@@ -134,15 +134,15 @@ func hasSignal(s *Steps, name, requestID string) bool {
 }
 
 const (
-	// maxSignalDigests is the number of received signals that a workflow still recognizes as duplicates
-	// after it has restarted and dropped its steps. It keeps a digest (signalDigest) of each of
-	// the newest ones.
+	// maxSignalDigests is the number of received signals that a workflow still recognizes as
+	// duplicates after it has restarted and dropped its steps. It keeps a digest of each of the
+	// newest ones.
 	maxSignalDigests  = 1000
 	signalDigestBytes = 24
 )
 
-// signalDigest returns the digest by which a signal is still recognized after a restart has
-// dropped its step.
+// signalDigest returns a digest of a signal's name and request id. When a workflow restarts itself
+// and drops its steps, it keeps these digests in order to recognize repeated signals.
 func signalDigest(name, requestID string) string {
 	sum := sha256.Sum256([]byte(name + "\x00" + requestID))
 	return hex.EncodeToString(sum[:signalDigestBytes/2])
@@ -162,7 +162,9 @@ func (m *Machine) recordSignal(old *Task, c *fsmpb.Signal) Outcome {
 	step.Index = nextSignalIndex(s, step.Name, m.now)
 	w, q := s.FindWait(step.StepKey), m.queueStates[old.Queue]
 	switch limit := q.rec.settings.MaxBytes; {
-	case w != nil && m.canAddAwaitedSignal(s, step.Size()): // ignores max_bytes, because a full queue needs its signals in order to drain
+	// An awaited signal is accepted even beyond the queue's max_bytes. The workflows of a full
+	// queue need their signals in order to finish and free space.
+	case w != nil && m.canAddAwaitedSignal(s, step.Size()):
 	case w != nil, !m.canAddEarlySignal(s, step.Size()):
 		return StepsFull
 	case limit != nil && uint64(q.liveBytes-q.broadcastTargetBacklog.bytes)+uint64(step.Size()) > *limit:
@@ -185,8 +187,8 @@ func (m *Machine) deliverSignal(old *Task, step Step) {
 // has timed out by now.
 func nextSignalIndex(s *Steps, name string, now int64) (next uint32) {
 	for i := len(s.Done) - 1; i >= 0 && next == 0; i-- {
-		// The search can start after the latest signal with this name, because all lower indexes
-		// were already taken when that signal arrived.
+		// Find the latest signal with this name. No index below its own can be free, because all of
+		// them were already taken when it arrived.
 		if d := &s.Done[i]; d.IsSignal() && d.Name == name {
 			next = d.Index + 1
 		}

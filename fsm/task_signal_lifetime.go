@@ -46,9 +46,12 @@ func (m *Machine) signalWithStart(c *fsmpb.Signal, spec *fsmpb.TaskSpec) Result 
 	return r
 }
 
-// findUnreceivedSignals returns the positions of the signals that t's attempt has not received, and
-// reports whether one of them prevents t from succeeding. For a name that the worker does not list,
-// it can only identify the signals that arrived during the attempt.
+// findUnreceivedSignals returns the positions in t's history of the signals that the handler has
+// not read. pending reports whether the handler has asked to run again, instead of succeeding, if
+// one of those signals is unread.
+//
+// listed is the worker's report of how many signals of each name the handler has read. For a name
+// that is not listed, only the signals that arrived during the attempt count as unread.
 func (m *Machine) findUnreceivedSignals(t *Task, listed []*fsmpb.ReceivedSignals) (positions []int, pending bool) {
 	done := t.Steps().Done
 	if len(done) == 0 || !m.atLevel(feature.PendingSignals) {
@@ -68,8 +71,8 @@ func (m *Machine) findUnreceivedSignals(t *Task, listed []*fsmpb.ReceivedSignals
 	return positions, pending
 }
 
-// markUnreceived marks the signals at these positions of t's history as unreceived. t must be a
-// copy of the stored task, and is about to succeed.
+// markUnreceived records that the handler has never read the signals at these positions of t's
+// history. t must be a copy of the stored task, and is about to succeed.
 func markUnreceived(t *Task, positions []int) {
 	if len(positions) == 0 {
 		return

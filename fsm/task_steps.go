@@ -82,9 +82,10 @@ func withoutResults(s *Steps) []Step {
 	return done
 }
 
-// checkpoint applies a Checkpoint command, which records the steps of attempts and starts their
-// waits. Fences are checked as for completions. Unlike a rejected report, a rejected step does not
-// finish a Stopping attempt.
+// checkpoint applies a Checkpoint command, with which workflows record steps and start to wait for
+// timers, signals and child tasks. It checks each item's fencing token in the same way as for a
+// completion. A rejected completion finishes an attempt that is Stopping, but a rejected step does
+// not.
 func (m *Machine) checkpoint(c *fsmpb.Checkpoint) Result {
 	if m.isForeignWorker(c.GetWorker()) {
 		return Result{Outcome: OtherToken}
@@ -103,7 +104,7 @@ func (m *Machine) checkpoint(c *fsmpb.Checkpoint) Result {
 			o = m.startWaitsWhileRunning(t, it)
 		case o == Accepted:
 			o = m.recordStep(t, it)
-		case o == Conflict: // a report has already finished the attempt
+		case o == Conflict: // the worker has already completed, failed or released the attempt
 			o = staleOutcome(t)
 		case t != nil && t.State == Stopping && t.Fence == it.GetFence() && !starts:
 			m.recordStep(t, it) // the step's effect has happened, and a retry must not repeat it
@@ -149,7 +150,9 @@ func (m *Machine) recordStep(old *Task, c *fsmpb.StepDone) Outcome {
 			return StepsFull
 		}
 	}
-	if t.State != Stopping { // the task makes progress, so its earlier failures were transient
+	// A recorded step is progress, which shows that the task's earlier failures and crashes were
+	// transient. Reset their counts.
+	if t.State != Stopping {
 		t.Crashes, t.SoloCrashes = 0, 0
 		t.Failures = 0
 	}
@@ -161,8 +164,8 @@ func (m *Machine) recordStep(old *Task, c *fsmpb.StepDone) Outcome {
 		recorded.Try = &StepTry{Elapsed: c.GetElapsed()}
 	}
 	m.emit(recorded)
-	// The results have moved into a new blob. Make space for it in the same way as for a blob that
-	// the attempt uploads.
+	// The earlier steps' results were moved into a new blob above. Make space for that blob in the
+	// same way as for one that the attempt uploads.
 	if mustBundle {
 		m.evictUntilFits(t.Queue, 0, m.blobs.fitsLimitForRunningTasks)
 	}
@@ -181,7 +184,8 @@ func compareStep(s *Steps, step *Step) Outcome {
 	return Conflict
 }
 
-// hasSameResult reports whether a repeated step has the result of the recorded one, which may have been bundled since.
+// hasSameResult reports whether a step that is reported again has the same result as the recorded
+// step. If the recorded result has since been moved into a shared blob, it compares digests.
 func hasSameResult(recorded, repeated *Step) bool {
 	if recorded.Bundle != "" {
 		return recorded.Blob == record.BlobRef(repeated.Result)

@@ -8,8 +8,10 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// These are the rules for workflows below level 4, which old logs need. They must not change. A task has at most one
-// wait, and only while it is suspended. It takes one signal of each name, and records no failed steps.
+// This file has the rules for workflows below feature level 4. They must not change, because old
+// logs are replayed with them. At those levels, a workflow waits for at most one timer, signal or
+// child task, and only while it is suspended. It accepts one signal of each name, and records no
+// failed steps.
 
 // The limits on the number and the total size of a workflow's steps below feature level 4.
 const (
@@ -66,8 +68,9 @@ func (m *Machine) failOrSuspendBelowLevel4(q *queueState, t *Task, c *fsmpb.Fail
 	}
 }
 
-// suspendBelowLevel4 finishes an attempt and suspends its task for one wait. If the awaited step has
-// already arrived, it requeues the task.
+// suspendBelowLevel4 finishes an attempt, and suspends its workflow until one timer, signal or
+// child task arrives. If that has already happened, it requeues the workflow instead. It is used
+// below feature level 4.
 func (m *Machine) suspendBelowLevel4(q *queueState, old *Task, digest uint64, p *fsmpb.Park) {
 	if !canAddStepBelowLevel4(old.Steps(), 0) {
 		m.failForFullHistory(q, old, digest)
@@ -95,8 +98,8 @@ func (m *Machine) suspendBelowLevel4(q *queueState, old *Task, digest uint64, p 
 	}
 }
 
-// recordChildOutcomeBelowLevel4 records the result or error of a finished child task in its caller's steps.
-// Unlike at later feature levels, child is never nil.
+// recordChildOutcomeBelowLevel4 records the result or error of a finished child task in s, the
+// steps of the workflow that waits for it. Unlike at later feature levels, child is never nil.
 func (m *Machine) recordChildOutcomeBelowLevel4(s *Steps, w *Wait, child *Task) {
 	step := Step{StepKey: w.StepKey, Task: w.Task}
 	switch {

@@ -39,9 +39,9 @@ func (m *Machine) prepareStepsForRetry(q *queueState, t *Task, from string) {
 	if len(s.Calls) > 0 && !m.atLevel(feature.Cascades) {
 		m.childTasks.pendingActions = append(m.childTasks.pendingActions, childTaskAction{actionRetryChildren, t.ID})
 	}
-	// Let the replay publish the last values again. Only steps that the handler recorded or waited
-	// for are considered, because it may never have seen the rest, such as signals that arrived
-	// early.
+	// Make the replay publish the handler's last published values again, instead of skipping them.
+	// To find the values that came last, consider only the steps that the handler recorded or
+	// waited for. It may never have seen the other steps, such as signals that arrived early.
 	t.RepublishAfter(func(d *Step) bool { return d.Fence != 0 || d.Ends != nil })
 	q.updateRequiredWorkerFeatures(t)
 }
@@ -98,8 +98,8 @@ func (m *Machine) isAbandoned(t *Task, archived map[uint64]*Task) bool {
 			return true
 		case caller.Unfinished():
 			return caller.Steps().FindCall(t.ID) == nil
-		// A newer task with the same unique key has replaced the caller, which therefore cannot be
-		// retried (S28).
+		// A newer task with the same unique key has replaced the calling workflow. A replaced task
+		// must not run again (S28), so the workflow can never resume t.
 		case caller.IsReplaced() && m.atLevel(feature.Cascades):
 			return true
 		case caller.Steps().FindCall(t.ID) == nil && !m.childTasks.retryableChildrenCache.lookup(caller.Steps())[t.ID]:
@@ -110,8 +110,9 @@ func (m *Machine) isAbandoned(t *Task, archived map[uint64]*Task) bool {
 	return false
 }
 
-// unhandledChildFailureCache caches the failed children that a retry of one caller would resume, so that a
-// bulk retry of many children does not scan the caller's steps for each of them.
+// unhandledChildFailureCache caches, for one workflow, the failed child tasks that a retry of that
+// workflow would run again. It saves a bulk retry of many children from scanning the workflow's
+// steps for each child.
 type unhandledChildFailureCache struct {
 	steps          *Steps
 	failedChildIDs map[uint64]bool
@@ -160,8 +161,10 @@ func concurrentStepStart(s *Steps, step *Step, n uint32) (began *Wait) {
 }
 
 // latestEffects records when a workflow last started an operation with a side effect: a step, a
-// child task or the answer to a signal. Starts can be compared by fencing token, by time or by
-// position in the history, so it holds the latest start by each of these measures.
+// child task or the answer to a signal. Whether an operation started after a given step is decided
+// by fencing token, by time or by position in the history, depending on the two (see
+// record.StartPoint.Follows). It therefore holds the latest operation in each of these three
+// orders.
 type latestEffects struct {
 	latestByFence, latestByTime, latestByPosition record.StartPoint
 }
@@ -205,8 +208,10 @@ func (e *latestEffects) anyStartedAfterStep(s *Steps, i int) bool {
 }
 
 // restartWorkflow finishes an attempt whose handler restarts with a new input and without its
-// steps. The history keeps the unreceived signals, the receipts of the received signals, and the
-// latest values and answers.
+// steps. The history keeps only the following:
+//   - The signals that the handler has not received.
+//   - Digests of the received signals, in order to recognize duplicates.
+//   - The latest published values, and the answers to signals.
 func (m *Machine) restartWorkflow(q *queueState, old *Task, digest uint64, c *fsmpb.Restart) {
 	received := make(map[string]uint64, len(c.GetReceived()))
 	for _, r := range c.GetReceived() {

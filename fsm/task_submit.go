@@ -29,8 +29,9 @@ func (m *Machine) submit(c *fsmpb.Submit) Result {
 		return r
 	}
 	from := &taskOrigin{idsInSubmit: r.IDs, creatorToken: firstSet(c.Maker, nil, m.callerToken()), clientReleasesRequestIDs: c.GetUntil() != 0}
-	// The tasks are copies of archived child tasks. They join their group's concurrency limit, like
-	// children that are retried after their caller has continued without them.
+	// This submit creates copies of archived child tasks of a workflow. The copies are subject to
+	// the concurrency limit of the originals' group, like children that are retried after their
+	// workflow has continued without them.
 	if f := c.FanOut; f != nil && m.wasIssued(f.Caller) {
 		from.predecessorID = f.Caller
 		from.isChildTask = true
@@ -41,10 +42,12 @@ func (m *Machine) submit(c *fsmpb.Submit) Result {
 	return r
 }
 
-// createSubmittedTasks adds the tasks in the given order, or in the order of specs if order is nil, and stores
-// their ids in r. Of several tasks with the same unique key only the first is created, even if it
-// is a broadcast that finishes immediately, because checkSubmit has counted only one. The later
-// specs may replace that task.
+// createSubmittedTasks creates the tasks of specs, and stores their ids in r. order lists the
+// indexes of specs in the order of creation, and may be nil.
+//
+// If several specs have the same unique key, only the first creates a task, because checkSubmit has
+// counted only one. That holds even if the key is free again at once, as with a broadcast that
+// finishes immediately. The later specs may replace the first one's task.
 func (m *Machine) createSubmittedTasks(specs []*fsmpb.TaskSpec, order []int, r *Result, from *taskOrigin) {
 	var created map[string]uint64 // unique key → task
 	for n := range specs {
@@ -115,7 +118,8 @@ func (m *Machine) submitBatch(c *fsmpb.Submit, r Result) Result {
 	switch r.Outcome {
 	case Accepted:
 		r.Outcome = m.admitBatch(c.Batch)
-	// The submit will be rejected, so it must not call admitBatch, which may evict another batch.
+	// The submit will be rejected for a missing blob. Skip the batch's admission (admitBatch),
+	// because that may evict another batch to make space.
 	case NoBlob:
 		r.Outcome = m.rejectIfBlobsCanNeverFit(NoBlob, specs, nil)
 		if o := m.checkCallbackQueues(c.Batch.GetFollowUp(), c.Batch.GetOnSuccess()); o != Accepted {
@@ -218,8 +222,9 @@ func (m *Machine) checkSubmit(specs []*fsmpb.TaskSpec, order []int, r *Result, a
 	return outcome
 }
 
-// hasUnexpiredRequest reports whether a request id is stored, and will stay stored until the end of the
-// command. An expired id is dropped as soon as an earlier spec replaces its task.
+// hasUnexpiredRequest reports whether a request id is stored and has not expired. Only such an id
+// is sure to stay stored until the end of the command. An expired id is dropped at once if another
+// spec of the same submit replaces the id's task.
 func (m *Machine) hasUnexpiredRequest(id string) bool {
 	if id == "" {
 		return false

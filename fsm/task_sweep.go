@@ -18,7 +18,8 @@ import (
 // prevent them from starting, and skips any task that cannot be updated or retried when the sweep
 // reaches it.
 
-// Sweep is a copy of the progress of a sweep. Matched is the sum of Cancelled, Ended and Left.
+// Sweep is a copy of the progress of a bulk operation, which cancels, updates or retries the tasks
+// that match a filter. Matched is the sum of Cancelled, Ended and Left.
 type Sweep struct {
 	ID         uint64
 	Action     SweepAction
@@ -27,19 +28,19 @@ type Sweep struct {
 	StartedAt  int64
 	FinishedAt int64 // 0 while unfinished
 	Matched    uint64
-	// Cancelled counts the tasks that the sweep has acted on. Despite its name, it also counts
-	// updates and retries, depending on Action. A cancelled task that was running may still be
-	// stopping.
+	// Cancelled counts the tasks that the bulk operation has acted on. Despite its name, it also
+	// counts updates and retries, depending on Action. A cancelled task that was running may still
+	// be stopping.
 	Cancelled uint64
-	// Ended counts the matched tasks that the sweep has skipped. A cancellation skips the tasks
-	// that finished in another way before it reached them. Some of those may have been retried
-	// since.
+	// Ended counts the matched tasks that the bulk operation has skipped. A bulk cancellation skips
+	// the tasks that finished in another way before it reached them. Some of those may have been
+	// retried since.
 	Ended uint64
 	Left  uint64
 }
 
-// sweepRecord is the stored state of a sweep. It may be changed in place during the epoch that
-// created it.
+// sweepRecord is the stored state of a bulk operation on tasks (a sweep). It is copy-on-write: it
+// may be changed in place only until the next snapshot is taken.
 type sweepRecord struct {
 	snapshotEpoch uint64
 	id            uint64
@@ -49,8 +50,9 @@ type sweepRecord struct {
 	change          *fsmpb.Change // may be nil
 	retryDependents bool
 	requesterToken  uint64 // number of the token that requested the change
-	// fullQueues lists the ordered queues in which a retry was skipped because the queue was full.
-	// Their later tasks are skipped too.
+	// fullQueues lists the ordered queues in which this bulk retry has skipped a task because the
+	// queue was full. It skips all later tasks for those queues too, so that none overtakes the
+	// skipped task.
 	fullQueues []string
 
 	reason                                   string
@@ -60,7 +62,8 @@ type sweepRecord struct {
 	remainingTaskIDs *index.IDSet // ids of the tasks that are still to be handled
 }
 
-// startSweep applies a Sweep command. It fixes the set of matching tasks, and starts to process them.
+// startSweep applies a Sweep command, which starts a bulk operation. It fixes the set of matching
+// tasks, and starts to process them.
 func (m *Machine) startSweep(c *fsmpb.Sweep) Result {
 	s := m.buildQuery(c.GetWhat())
 	if len(c.GetWhat().GetStates()) == 0 {
@@ -97,8 +100,9 @@ func (m *Machine) isPrioritySweep(rec *sweepRecord) bool {
 	return m.atLevel(feature.FairLimits) && rec.action == SweepCancel && rec.matchedCount <= MaxBatch
 }
 
-// activeSweeps returns the ids of the unfinished sweeps for which isPrioritySweep equals priority,
-// oldest first.
+// activeSweeps returns the ids of unfinished bulk operations, oldest first. If priority is true it
+// returns the small cancellations, which run first (see isPrioritySweep). Otherwise it returns the
+// rest.
 func (m *Machine) activeSweeps(priority bool) (ids []uint64) {
 	for _, id := range m.sweeps.unfinishedIDs {
 		if rec, _ := m.sweeps.records.Get(id); m.isPrioritySweep(rec) == priority {
@@ -108,8 +112,8 @@ func (m *Machine) activeSweeps(priority bool) (ids []uint64) {
 	return ids
 }
 
-// continueSweeps continues sweeps within the entry's budget. It waits until the deferred tasks of
-// all batches have been created.
+// continueSweeps continues the bulk operations in progress, within the log entry's work budget. It
+// does nothing while a committed batch still has tasks whose records have not been created.
 func (m *Machine) continueSweeps() {
 	retried := false
 	order := slices.Concat(m.activeSweeps(true), m.activeSweeps(false))
@@ -140,7 +144,8 @@ func (m *Machine) continueSweeps() {
 	}
 }
 
-// changeSweptTask updates or retries one task of a sweep, and reports whether that succeeded.
+// changeSweptTask applies a bulk update or a bulk retry to one task, and reports whether that
+// succeeded.
 func (m *Machine) changeSweptTask(rec *sweepRecord, t *Task) bool {
 	if rec.action == SweepUpdate {
 		return !m.moveBreaksKeyOrder(t, rec.change) && m.updateTask(t, rec.change, rec.requesterToken) == Accepted
@@ -148,8 +153,8 @@ func (m *Machine) changeSweptTask(rec *sweepRecord, t *Task) bool {
 	return m.retryInBulk(t, retryOptions{retryDependents: rec.retryDependents, change: rec.change, requesterToken: rec.requesterToken}, nil, &rec.fullQueues)
 }
 
-// cancelSweptTask cancels one task of a sweep, unless it has finished, is already being cancelled,
-// or was removed (t is nil).
+// cancelSweptTask applies a bulk cancellation to one task. It skips a task that has finished, is
+// already being cancelled, or was removed (t is nil).
 func (m *Machine) cancelSweptTask(rec *sweepRecord, id uint64, t *Task) {
 	rec.remainingTaskIDs.Remove(id)
 	if t == nil || t.State.Terminal() || t.Cancelling() || (base.Mutated("W2") && t.State == Running) {
@@ -161,8 +166,9 @@ func (m *Machine) cancelSweptTask(rec *sweepRecord, id uint64, t *Task) {
 	m.cancelTask(m.queueStates[t.Queue], t, rec.reason)
 }
 
-// applyPendingCancellation cancels a waiting task if a sweep or a cancelled batch has yet to cancel it, and
-// reports whether it did. Such a task must not start.
+// applyPendingCancellation cancels a waiting task now if a bulk cancellation, or the cancellation
+// of its batch, covers the task but has not reached it yet. Such a task must not start. It reports
+// whether it cancelled the task.
 func (m *Machine) applyPendingCancellation(q *queueState, t *Task) bool {
 	if s := m.sweeps.pendingCancellation(t.ID); s != 0 {
 		m.cancelSweptTask(m.sweeps.edit(s), t.ID, t)

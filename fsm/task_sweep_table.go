@@ -15,8 +15,8 @@ type sweepTable struct {
 	lastID        uint64                            // the latest ID that was issued
 	snapshotEpoch uint64                            // rises with each snapshot; a record from an earlier epoch is copied before a change
 
-	// An index.
-	unfinishedIDs []uint64 // the IDs of the unfinished sweeps, ascending
+	// The remaining field is an index, which snapshots omit.
+	unfinishedIDs []uint64 // the IDs of the bulk operations in progress, ascending
 }
 
 func newSweepTable() sweepTable {
@@ -55,7 +55,8 @@ func sweepToProto(r *sweepRecord) *fsmpb.SweepRecord {
 	}
 }
 
-// load loads the next sweep of a snapshot.
+// load loads one bulk operation from a snapshot. The records must be loaded in the order of their
+// IDs.
 func (x *sweepTable) load(r *fsmpb.SweepRecord, lastTask uint64) error {
 	last, _, _ := x.records.Max()
 	remaining, ok := index.IDSetFromRuns(r.Left, lastTask)
@@ -72,13 +73,14 @@ func (x *sweepTable) load(r *fsmpb.SweepRecord, lastTask uint64) error {
 	if r.FinishedAt == 0 {
 		x.unfinishedIDs = append(x.unfinishedIDs, r.Id)
 	}
-	// Small cancellations and other sweeps each have their own limit of MaxSweeps (see
-	// isPrioritySweep).
+	// Up to MaxSweeps small bulk cancellations can be in progress, and as many other bulk
+	// operations (see isPrioritySweep).
 	const maxActive = 2 * MaxSweeps
 	return consistentIf(len(x.unfinishedIDs) <= maxActive && x.records.Len() <= KeepSweeps+maxActive && slices.IsSorted(x.unfinishedIDs))
 }
 
-// hasWork reports whether ticks have to continue a sweep.
+// hasWork reports whether a bulk operation is in progress, which later log entries have to
+// continue.
 func (x *sweepTable) hasWork() bool { return len(x.unfinishedIDs) > 0 }
 
 // edit returns a sweep's writable record, after copying it if a snapshot shares it.
@@ -119,7 +121,8 @@ func (x *sweepTable) pendingCancellation(id uint64) (sweep uint64) {
 	return 0
 }
 
-// removeTask removes a retried task from the sweeps that matched its earlier generation.
+// removeTask excludes a task that is being retried from the bulk operations in progress, and counts
+// it as skipped. They matched the task before the retry, and must not affect its new run.
 func (x *sweepTable) removeTask(id uint64) {
 	for _, s := range x.unfinishedIDs {
 		if rec, _ := x.records.Get(s); rec.remainingTaskIDs.Has(id) {

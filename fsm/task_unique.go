@@ -56,8 +56,9 @@ func (m *Machine) LatestOfUniqueKey(key string) uint64 {
 	return max(id, m.newestFinished(key))
 }
 
-// KeyHolder returns the other task that holds a task's unique key and so prevents its retry, or
-// nil. For a per-worker task (target) of a broadcast, it checks the broadcast's key.
+// KeyHolder returns the task that prevents a retry of the task with this id, by holding the same
+// unique key. It returns nil if there is none. If id is one of the tasks that a broadcast creates
+// for each worker, the broadcast's unique key is checked.
 func (m *Machine) KeyHolder(id uint64) *Task {
 	t, _ := m.Task(id)
 	if t != nil && t.Target() != nil {

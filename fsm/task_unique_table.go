@@ -12,12 +12,15 @@ import (
 
 // uniqueKeyTable finds tasks by their unique keys.
 type uniqueKeyTable struct {
-	newestDeletedIDByKeySlot ordered.Map[uint64, uint64] // Task.KeySlot → the newest deleted task; see task_deleted.go
+	// newestDeletedIDByKeySlot maps each bucket of unique keys (Task.KeySlot) to the id of its
+	// newest deleted task. See task_deleted.go.
+	newestDeletedIDByKeySlot ordered.Map[uint64, uint64]
 
-	// Indexes.
-	holderIDByKeyHash      index.HashTable         // the hash of a key → the task that holds it
-	formerHolderIDsByKey   map[string]*index.IDSet // key → the tasks that have released it and could run again
-	finishedTasksByKeyHash index.Sorted            // the finished tasks that have a key; see finishedKey
+	// The remaining fields are indexes, which snapshots omit.
+	holderIDByKeyHash index.HashTable // the task that currently holds each unique key
+	// the tasks that no longer hold their unique key, but could still run or be retried
+	formerHolderIDsByKey   map[string]*index.IDSet
+	finishedTasksByKeyHash index.Sorted // the finished tasks that have a unique key, in the order of finishedKey
 }
 
 func newUniqueKeyTable() uniqueKeyTable {
@@ -63,7 +66,8 @@ func (x *uniqueKeyTable) removeTask(t *Task) {
 	x.updateFinishedTaskIndex(t, &record.Absent)
 }
 
-// updateFinishedTaskIndex updates finished when t replaces old. Either task may be record.Absent.
+// updateFinishedTaskIndex updates the index of the finished tasks that have a unique key, when t
+// replaces old. Either task may be record.Absent.
 func (x *uniqueKeyTable) updateFinishedTaskIndex(old, t *Task) {
 	switch was, is := isFinishedAndHasUniqueKey(old), isFinishedAndHasUniqueKey(t); {
 	case was == is:
@@ -84,7 +88,8 @@ func finishedKey(uniqueKey string, id uint64) index.Key {
 	return index.Key{At: int64(base.Hash(0).Text(uniqueKey) >> 1), ID: math.MaxInt64 - id}
 }
 
-// updateFormerHolderIndex updates formerHolderIDsByKey when t replaces old. Either task may be record.Absent.
+// updateFormerHolderIndex updates the index of the tasks that no longer hold their unique key but
+// could still run, when t replaces old. Either task may be record.Absent.
 func (x *uniqueKeyTable) updateFormerHolderIndex(old, t *Task) {
 	switch was, is := isOlderVersion(old), isOlderVersion(t); {
 	case was == is:

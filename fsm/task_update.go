@@ -12,8 +12,9 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// An update changes a waiting task, and a retry may change the generation that it starts. The task
-// keeps its id, its history and all options that the change does not set (S29).
+// This file changes existing tasks. An update changes a waiting task, and a retry may change a task
+// before it runs again. In both cases the task keeps its id, its history and all options that the
+// change does not set (S29).
 
 // Changed is the set of a task's fields that an update or a retry has set.
 type Changed uint8
@@ -41,9 +42,9 @@ func (m *Machine) update(c *fsmpb.Update) Result {
 	return Result{Outcome: Accepted, Outcomes: outcomes}
 }
 
-// updateTask changes a task if that is allowed. The start of a parked task cannot be changed,
-// because its handler decides when it continues. An earlier start would cut a sleep short, or run
-// before the awaited signal has arrived.
+// updateTask changes a task if that is allowed. The start time of a suspended workflow cannot be
+// changed, because its handler decides when it continues. With an earlier start, the workflow would
+// cut a sleep short, or run before the awaited signal has arrived.
 func (m *Machine) updateTask(t *Task, c *fsmpb.Change, mover uint64) Outcome {
 	if c == nil || !t.IsPending() || !allowsChange(t, c) || (t.Steps().Parked && changesStart(c)) {
 		return NotChangeable
@@ -72,9 +73,9 @@ func allowsChange(t *Task, c *fsmpb.Change) bool {
 // would start it before it was due.
 func StartsEarlyOnRetry(t *Task, now int64) bool { return t.Attempts == 0 && t.EligibleAt > now }
 
-// resolveKeepStartOption returns the change to apply in the retry of t. If c.KeepStart is set and t
-// never started and is not due yet, that is a copy of c with t's original start time. Otherwise, or
-// if c sets a start itself, it is c.
+// resolveKeepStartOption implements the option c.KeepStart, with which a retried task keeps its
+// original start time. It returns a copy of c with that start time if t has never started and is
+// not due yet. It returns c itself in all other cases, and if c sets a start time of its own.
 func (m *Machine) resolveKeepStartOption(c *fsmpb.Change, t *Task) *fsmpb.Change {
 	if !c.KeepStart || changesStart(c) || !StartsEarlyOnRetry(t, m.now) {
 		return c
@@ -90,8 +91,9 @@ func changesQueue(t *Task, c *fsmpb.Change) bool {
 	return c.Queue != nil && queueName(*c.Queue) != t.Queue
 }
 
-// applyChange applies a change to a waiting task, or to a finished child task that will be retried
-// when its calling workflow starts again. It leaves the start time of such a child unchanged.
+// applyChange applies a change to a task, and stores the result. The task is usually waiting. It
+// may also be a finished child task, which its workflow will retry when that workflow runs again.
+// The start time of a finished task is not changed.
 func (m *Machine) applyChange(old *Task, c *fsmpb.Change) {
 	from := m.queueStates[old.Queue]
 	q := from
@@ -152,8 +154,8 @@ func (m *Machine) applyChange(old *Task, c *fsmpb.Change) {
 	m.emit(Event{Kind: TaskUpdated, Task: t, Changed: Changed(set), Name: from.rec.name})
 }
 
-// storeChangedFinishedTask is like putTaskWithNewDefinition for a finished task, which is also in the indexes of
-// retention and of dead tasks.
+// storeChangedFinishedTask stores t in place of old, a finished task whose queue, options or
+// payload have changed. Besides the usual indexes, it updates those of retention and of dead tasks.
 func (m *Machine) storeChangedFinishedTask(old, t *Task) {
 	from, q := m.queueStates[old.Queue], m.queueStates[t.Queue]
 	m.removeRetained(from, m.recordClassOf(old), old)

@@ -8,12 +8,16 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// A handler can publish values, and answer signals that have a request id (S55). Values and answers
-// are steps, with a budget of their own (task_history_limits.go). A new value replaces the previous
-// one with its name, and new answers evict old ones, so they never fill a history. Neither counts
-// as progress: a task that only publishes and then fails still uses up its attempts.
+// A workflow's handler has two ways to give data to clients while it runs (S55). It can publish
+// named values, and it can answer a signal that has a request id. Both are recorded as steps, with
+// a size budget of their own (task_history_limits.go).
+//
+// They never fill a history, because a new value replaces the previous one with the same name, and
+// new answers evict old ones. They do not count as progress either: a task that only publishes
+// values and then fails still uses up its attempts.
 
-// The limits of published values and answers.
+// These constants limit the named values that a workflow publishes for clients to read, and its
+// answers to signals.
 const (
 	MaxValueNames = 1000
 	// MaxValueBytes limits the total size of a task's published values, counting only the latest
@@ -25,7 +29,9 @@ const (
 	KeptAnswers     = 1000
 	KeptAnswerBytes = 16 << 20
 
-	maxRejectionReasonBytes = 1 << 10 // limits the reason with which a handler rejects a request
+	// maxRejectionReasonBytes limits the length of the error with which a handler can answer a
+	// signal.
+	maxRejectionReasonBytes = 1 << 10
 
 	// A history is pruned once its replaced values exceed maxReplacedValueBytes, or once it has more
 	// than maxSurplusAnswers answers beyond KeptAnswers. Pruning is postponed until then, because
@@ -33,8 +39,9 @@ const (
 	maxReplacedValueBytes = 256 << 10
 	maxSurplusAnswers     = 250
 
-	// A record must stay small. Once the inline values and answers exceed maxInlineValueAndAnswerBytes,
-	// a result larger than maxSmallPublishedBytes is stored as a blob.
+	// A task's record must stay small. Once the published values and the answers to signals in the
+	// record exceed maxInlineValueAndAnswerBytes, each new one that is larger than
+	// maxSmallPublishedBytes is stored as a blob.
 	maxInlineValueAndAnswerBytes = 256 << 10
 	maxSmallPublishedBytes       = 256
 )
@@ -62,7 +69,8 @@ func (m *Machine) publishValue(old *Task, c *fsmpb.StepDone) Outcome {
 	return m.addValueOrAnswerStep(old, value)
 }
 
-// isRepeatedValue reports whether the attempt has already recorded this value, or a later one.
+// isRepeatedValue reports whether the publication of a value is a duplicate. That is the case if
+// the same attempt has already published this value under its name, or a later value.
 func isRepeatedValue(s *Steps, value *Step) bool {
 	if value.Ordinal > 0 {
 		last := s.ReplayedValue(value.Name)
@@ -127,14 +135,16 @@ func (m *Machine) addValueOrAnswerStep(old *Task, step Step) Outcome {
 	return Accepted
 }
 
-// valuePruneState records which versions of one value pruneOldValuesAndAnswers has kept.
+// valuePruneState records which versions of one published value have been kept so far, while a
+// workflow's history is pruned from its newest step to its oldest.
 type valuePruneState struct {
 	keptLatestVersion bool
-	// keptPublishCount means that a version with an Ordinal was kept. The newest such version tells a
-	// replay which calls must not publish the value again.
+	// keptPublishCount means that a kept version records how often the handler had published the
+	// value (Step.Ordinal). A replay takes that count from the newest such version, and skips that
+	// many publications.
 	keptPublishCount bool
-	// keptFinalPublishCount means that a version was kept whose Ordinal stays valid even if the
-	// current attempt fails.
+	// keptFinalPublishCount is like keptPublishCount, but the kept count of publications stays
+	// valid even if the current attempt fails.
 	keptFinalPublishCount bool
 }
 
@@ -144,10 +154,11 @@ type valuePruneState struct {
 func pruneOldValuesAndAnswers(done []Step, fence uint64) []Step {
 	kept := make([]Step, 0, len(done))
 	values := make(map[string]valuePruneState)
-	droppedAnswers := make(map[[2]string]bool) // the names and request ids of the answers that are dropped
+	// droppedAnswers holds the signal name and the request id of each answer that is pruned.
+	droppedAnswers := make(map[[2]string]bool)
 	answers, answerBytes := 0, int64(0)
-	// followed means that the current attempt has done something other than publish values after
-	// the step d. A failure of the attempt then does not make a replay publish d again.
+	// hasLaterNonValueStep means that the current attempt has recorded a step after d that is not a
+	// published value. If d is a published value, a replay then skips it even if the attempt fails.
 	hasLaterNonValueStep := false
 	for _, d := range slices.Backward(done) {
 		hasLaterNonValueStep = hasLaterNonValueStep || (d.Fence == fence && d.Kind != StepValue)
@@ -180,8 +191,8 @@ func pruneOldValuesAndAnswers(done []Step, fence uint64) []Step {
 	return kept
 }
 
-// withLatestValuesOnly returns a copy of a history that will not be replayed, with only the latest
-// value of each name.
+// withLatestValuesOnly returns a copy of a history without the published values that newer ones
+// have replaced. A replay would need some of those, so the history must not be replayed afterwards.
 func withLatestValuesOnly(s *Steps) []Step {
 	done := slices.Clone(s.Done)
 	if s.Published().Steps == 0 {

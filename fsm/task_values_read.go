@@ -3,14 +3,14 @@ package fsm
 // ValueQuery selects a published value of a task, or one of its answers.
 type ValueQuery struct {
 	Name string
-	// After excludes the value with this version. Any other version matches: usually a higher one,
-	// but after a restore possibly a lower one.
+	// After is a version of the value that the query must not return. Any other version matches.
+	// That is usually a higher one, but it may be lower after a restore from a backup.
 	After     uint32
 	RequestID string // if set, the query is for the answer to this request
 }
 
-// Find returns the step that q selects. If there is none, final reports whether none can appear
-// unless the task is retried.
+// Find returns the step that q selects. If there is no such step, final is true if it is pointless
+// to wait for one, because only a retry of the task could produce it.
 func (q ValueQuery) Find(t *Task) (found *Step, final bool) {
 	s := t.Steps()
 	if q.RequestID == "" {
@@ -30,9 +30,9 @@ func (q ValueQuery) Find(t *Task) (found *Step, final bool) {
 	return nil, t.State.Terminal() || request.Answered
 }
 
-// IsEndedBy reports whether a client can stop waiting for q after this event of an unfinished task.
-// That is the case if Find would now return a step, or report that none can appear. It is cheaper
-// than Find, because it searches the history only after a restart of the workflow.
+// IsEndedBy reports whether a client that waits for q's result can stop waiting after the event e,
+// whose task is unfinished. That is the case if the result now exists, or can no longer appear. It
+// is cheaper than Find, because it searches the history only after a restart of the workflow.
 func (q ValueQuery) IsEndedBy(e *Event) bool {
 	done := e.Task.Steps().Done
 	if e.Kind == StepRecorded {

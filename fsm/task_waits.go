@@ -18,9 +18,10 @@ const (
 	// number, the workflow wakes as soon as one child succeeds. With more children each replay is
 	// long, and a replay for each child would take quadratic time.
 	manyChildTasksThreshold = 64
-	// wakeDelayPerStep delays the waking of a workflow that waits for more than manyChildTasksThreshold
-	// children, so that it collects several results first. The delay is this duration times the
-	// number of steps and waits that its next assignment would carry.
+	// wakeDelayPerStep lets a workflow with many unfinished children (more than
+	// manyChildTasksThreshold) collect several results before it wakes. After a child succeeds, the
+	// workflow wakes with a delay. The delay is this duration for each step and each wait that
+	// would have to be sent to the worker.
 	wakeDelayPerStep = Millisecond / 10
 )
 
@@ -37,8 +38,9 @@ func (m *Machine) recordExternalStep(s *Steps, step Step, w *Wait) {
 	s.Add(step)
 }
 
-// fireDueTimers closes the waits whose time has passed, in time order. Ticks do this only for
-// parked tasks, so it must precede any other arrival, which would otherwise overtake those timers.
+// fireDueTimers records a step for each timer in s that is due, in time order. Ticks fire timers
+// only for suspended workflows. It must therefore be called before a signal or a child's outcome is
+// recorded, which would otherwise overtake the due timers in the history.
 func (m *Machine) fireDueTimers(s *Steps) {
 	for w := s.NextTimer(); w != nil && w.Until <= m.now; w = s.NextTimer() {
 		step := Step{StepKey: w.StepKey}
@@ -114,8 +116,9 @@ func (m *Machine) fireTimersAndWake(old *Task) {
 	m.storeAndWakeIfNeeded(old, &t)
 }
 
-// selectUnstartedWaits returns the requested waits that a task has not started yet, omitting invalid
-// ones. arrived reports whether the step of another requested wait is already in the history.
+// selectUnstartedWaits returns those of the requested waits (for timers, signals and child tasks)
+// that are valid and have not been started yet. arrived reports whether any requested wait has
+// already finished, so that its outcome is in the history.
 func selectUnstartedWaits(s *Steps, start []*fsmpb.Park) (fresh []*fsmpb.Park, arrived bool) {
 	const unknown, open, done = 0, 1, 2
 	state := make(map[StepKey]uint8, len(start))
@@ -198,7 +201,8 @@ func (m *Machine) startWaits(t *Task, fence uint64, fresh []*fsmpb.Park, callsSt
 	return waits
 }
 
-// startWaitsWhileRunning starts waits for an attempt that keeps running.
+// startWaitsWhileRunning starts the timers, signal waits and child tasks that a workflow requests
+// without suspending. Its attempt keeps running.
 func (m *Machine) startWaitsWhileRunning(old *Task, c *fsmpb.StepDone) Outcome {
 	fresh, _ := selectUnstartedWaits(old.Steps(), c.GetStart())
 	if !m.canAddWaits(old.Steps(), fresh) {
@@ -251,8 +255,8 @@ func (m *Machine) parkAttempt(q *queueState, old *Task, digest uint64, c *fsmpb.
 	waits := m.startWaits(&t, old.Fence, fresh, start)
 	if !deferred {
 		t.ClearDeferral()
-		// The workflow may now exceed the limit that deferred its child tasks, so it need not wait for
-		// capacity.
+		// Some child tasks were postponed because their queue is full. If waiting for capacity
+		// risks a deadlock, the workflow may exceed the queue's limit, so it continues immediately.
 	} else if m.isExemptFromCapacityWait(&t) {
 		arrived = true
 	}
@@ -279,8 +283,9 @@ func (m *Machine) failForFullHistory(q *queueState, t *Task, digest uint64) {
 	m.failAttempt(q, t, failureReport{verb: VerbFail, digest: digest, err: "it has recorded as many steps, or bytes of them, as a task may", isPermanent: true})
 }
 
-// cancelWaits closes the waits that the attempt with this fence has cancelled. A cancelled call is
-// recorded as a failed step, so that no replay submits its child again.
+// cancelWaits removes the waits for timers, signals and child tasks that the attempt with this
+// fencing token has cancelled. A cancelled child task is recorded as a failed step, so that no
+// replay submits it again.
 func (m *Machine) cancelWaits(s *Steps, fence uint64, cancel []*fsmpb.Park) {
 	for _, p := range cancel {
 		w := s.FindWait(waitKey(p))

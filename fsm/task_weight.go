@@ -2,12 +2,16 @@ package fsm
 
 import "github.com/taskraft/taskraft/fsm/internal/base"
 
-// From feature level 6 on, the size limits of a queue count a task's entire Weight: its payload,
-// result, steps, signals and files (S50). Below that level, max_bytes omits the result of a failed
-// attempt, and retention omits blobs. Data that was stored before the upgrade is still counted in
-// the old way, so that finalizing the upgrade deletes nothing and reads no record.
+// From feature level 6 on, the size limits of a queue count everything that a task stores
+// (Task.Weight): its payload, result, steps, signals and files (S50). Below that level they count
+// less. The limit max_bytes omits the result of a failed attempt, and the limits of retention omit
+// blobs.
+//
+// Data that was stored before the upgrade is still counted in the old way. The upgrade therefore
+// deletes no task, and does not have to read any record.
 
-// recordLevel6Start records the time of the upgrade to level 6.
+// recordLevel6Start records the time of the upgrade to feature level 6. Data that was stored
+// earlier still counts towards the size limits in the old way.
 func (m *Machine) recordLevel6Start() {
 	m.level6UpgradeTime = 1
 	if m.tasks.Len() > 0 {
@@ -50,9 +54,9 @@ func (m *Machine) lastAttemptEndedSinceLevel6(t *Task) bool {
 	return len(t.Ended) > 0 && m.isSinceLevel6(t.Ended[len(t.Ended)-1].At)
 }
 
-// retainedSize is the size that finished tasks count towards the limits of retention.
+// retainedSize is the size of one or more finished tasks, as the limits of retention measure it.
 type retainedSize struct {
-	recordBytes int64 // bytes without blobs
+	recordBytes int64 // size of the tasks' records, which excludes their blobs
 	blobBytes   int64
 }
 
@@ -73,9 +77,10 @@ func (a retainedSize) minus(b retainedSize) retainedSize {
 	return retainedSize{a.recordBytes - b.recordBytes, a.blobBytes - b.blobBytes}
 }
 
-// byteLimit is a limit on the size of finished tasks. A limit that an operator has set includes
-// blobs. The default limit only protects memory, and leaves blobs to the queue's share of the blob
-// limit (blob_share.go).
+// byteLimit is a limit on the total size of finished tasks. If an operator has set the limit, the
+// tasks' blobs count towards it. They do not count towards the default limit, whose only purpose is
+// to protect memory. Blobs are then limited only by the queue's share of the blob storage
+// (blob_share.go).
 type byteLimit struct {
 	maxBytes    uint64
 	countsBlobs bool

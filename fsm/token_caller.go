@@ -60,7 +60,9 @@ func (m *Machine) callerMaySee(id, creator uint64) bool {
 	return t.Maker == m.caller.Number || m.caller.Rights.May(rights.Watch, t.Queue)
 }
 
-// clientKey returns the key of a call's client record. Client ids are scoped to the caller's token.
+// clientKey returns the key under which Machine.clients stores a client's calls, in order to
+// recognize repeated ones. The key includes the caller's token, so the same client id with another
+// token is a different client.
 func clientKey(call *fsmpb.Call, token uint64) string {
 	if token == 0 {
 		return string(call.GetClient())
@@ -98,12 +100,13 @@ func (m *Machine) sessionHasWorkRole(s *sessionState, queue string) bool {
 	return t != nil && t.Rights.May(rights.Work, queue)
 }
 
-// broadcastMayReach reports whether a broadcast may run in a session. t is the broadcast or one of
-// its per-worker tasks. The worker's token must allow work on the broadcast's queue.
+// broadcastMayReach reports whether a broadcast is permitted to run on a session's worker. t is the
+// broadcast, or one of the tasks that it creates for each worker. The worker's token must have the
+// work role in the broadcast's queue.
 //
-// From feature level 4 on, a broadcast reaches only workers that its submitter could also reach
-// with ordinary tasks. The worker must therefore serve either the broadcast's queue, or another
-// queue to which the submitter's token may currently submit such a task.
+// From feature level 4 on, the submitter must also be able to send ordinary tasks to that worker.
+// The worker must therefore serve the broadcast's queue, or another queue to which the submitter's
+// token may currently submit a task of this kind.
 func (m *Machine) broadcastMayReach(t *Task, s *sessionState) bool {
 	if !m.sessionHasWorkRole(s, t.Queue) {
 		return false
@@ -124,15 +127,15 @@ func roleToSubmit(kind string) rights.Role {
 	return rights.Submit
 }
 
-// callerMayAdopt reports whether a schedule's token no longer exists, and the caller may become its
-// owner.
+// callerMayAdopt reports whether the caller may become the new owner of a schedule. That requires
+// that the token that owned the schedule no longer exists.
 func (m *Machine) callerMayAdopt(s *Schedule) bool {
 	return m.atLevel(feature.OrphanAdoption) && s.Maker != 0 && m.allTokens.Numbered(s.Maker) == nil && m.callerMayControl(s)
 }
 
-// creatorMayFire reports whether a schedule's token may still submit the schedule's task and
-// follow-ups. It is true if the token no longer exists, because its removal has already paused the
-// schedules that must not continue.
+// creatorMayFire reports whether the token that created a schedule is still permitted to submit the
+// schedule's task and follow-ups. It returns true if that token no longer exists. The schedules
+// that must not continue were already paused when the token was removed.
 func (m *Machine) creatorMayFire(s *Schedule) bool {
 	creator := m.allTokens.Numbered(s.Maker)
 	return creator == nil || m.mayFire(creator, s)

@@ -9,11 +9,14 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/tokens"
 )
 
-// setIssuer creates or replaces an issuer. Its URL cannot change, because subjects are unique only within it.
+// setIssuer creates or replaces an issuer (an OpenID Connect identity provider). An issuer's URL
+// cannot change, because the same subject could mean another user at another URL.
 func (m *Machine) setIssuer(c *fsmpb.Issuer) Result {
 	old := m.allTokens.Issuer(c.GetName())
 	switch {
-	case c.GetName() == "": // ordinary tokens would count as bound to an issuer with an empty name
+	// The empty name is rejected, because tokens without an issuer would appear to belong to an
+	// issuer with that name.
+	case c.GetName() == "":
 		return Result{Outcome: NoIssuer}
 	case old.GetRevision() != c.Revision, old != nil && old.Url != c.Url:
 		return Result{Outcome: IssuerChanged}
@@ -68,10 +71,12 @@ func (m *Machine) removeIssuer(name string) Result {
 	return Result{Outcome: Accepted}
 }
 
-// mergeIssuerIntoBackupTokens adds an issuer (an identity provider) to draft, which holds the tokens of a backup.
-// The issuer belongs to the cluster that the backup is restored into. The backup's tokens from an
-// issuer with that name then get their roles from the added issuer's rules. They are dropped
-// instead if the name referred to a different provider in the backup.
+// mergeIssuerIntoBackupTokens is used when a backup is restored into a cluster. It adds one of that
+// cluster's issuers (identity providers) to draft, which holds the backup's tokens.
+//
+// The backup may have tokens from an issuer with the same name. If the URL is also the same, those
+// tokens get their roles from the added issuer's rules. Otherwise the name meant a different
+// provider, and they are dropped.
 func (m *Machine) mergeIssuerIntoBackupTokens(draft *Tokens, issuer *fsmpb.Issuer) {
 	if draft.Issuer(issuer.Name).GetUrl() != issuer.Url {
 		for _, t := range draft.TokensOfIssuer(issuer.Name) {

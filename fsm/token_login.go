@@ -62,8 +62,9 @@ func (m *Machine) logout(secretID []byte) Result {
 	return Result{Outcome: Accepted}
 }
 
-// ensureTokenCapacity reports whether a token can be added. At the limit, it evicts the signed-out
-// person without schedules whose last login is oldest.
+// ensureTokenCapacity reports whether a token can be added. If the number of tokens is at its
+// limit, it tries to evict the token of a single sign-on user who is logged out and owns no
+// schedule. It chooses the user whose last login is oldest.
 func (m *Machine) ensureTokenCapacity() bool {
 	if m.allTokens.Len() < MaxTokens {
 		return true

@@ -18,14 +18,15 @@ type Worker struct {
 	Session *Session // nil if it has no session, or its session is closing
 }
 
-// workerRecord is the stored state of a worker id that outlasts its sessions, such as its current
-// boot id and the replaced ones. It may be changed in place during the epoch that created it.
+// workerRecord is the stored state of a worker id that outlasts its sessions, such as the boot ids
+// of its current and earlier processes. It is copy-on-write: it may be changed in place only until
+// the next snapshot is taken.
 type workerRecord struct {
 	snapshotEpoch uint64
 	name          string
 	bootID        string
-	// rejectedBootIDs lists at most MaxRetiredBoots boot ids, oldest first. The slice is replaced
-	// instead of modified.
+	// rejectedBootIDs identifies the worker's processes that were replaced or removed. It has at
+	// most MaxRetiredBoots items, oldest first. The slice is replaced instead of modified.
 	rejectedBootIDs   []string
 	seenAt            int64  // when its last session opened or closed
 	drainedByOperator bool   // if set, the worker gets no tasks except from broadcasts
@@ -38,7 +39,7 @@ type workerState struct {
 	session *sessionState
 }
 
-// publicCopy returns the exported copy.
+// publicCopy returns a copy of the worker's state for readers outside this package.
 func (w *workerState) publicCopy() *Worker {
 	v := &Worker{Name: w.rec.name, Boot: w.rec.bootID, SeenAt: w.rec.seenAt, Drained: w.rec.drainedByOperator, Token: w.rec.token}
 	if w.session != nil && w.session.rec.Ending == CauseNone {
@@ -57,7 +58,7 @@ func (w *workerState) expiresAt() int64 {
 }
 
 // updateWorker applies change to a worker's record, which it first copies if a snapshot shares it.
-// It then updates the worker's due time.
+// It then updates the deadline at which the worker is dropped for having no session.
 func (m *Machine) updateWorker(w *workerState, change func(*workerState, *workerRecord)) {
 	oldDue := w.expiresAt()
 	if w.rec.snapshotEpoch != m.sessions.snapshotEpoch {
@@ -89,7 +90,8 @@ func (m *Machine) registerProcess(w *workerState, name, boot string) *workerStat
 	return w
 }
 
-// rejectBootID makes the state machine reject the worker's process with this boot id from now on.
+// rejectBootID permanently bars one process of the worker from opening a session. boot is the id
+// that identifies that run of the process.
 func (w *workerRecord) rejectBootID(boot string) {
 	if !slices.Contains(w.rejectedBootIDs, boot) {
 		w.rejectedBootIDs = record.AppendCopy(w.rejectedBootIDs, boot, MaxRetiredBoots)
@@ -103,8 +105,9 @@ func (m *Machine) IsBootRetired(name, boot string) bool {
 	return w != nil && slices.Contains(w.rec.rejectedBootIDs, boot)
 }
 
-// invalidateAttemptsOfOtherProcesses invalidates the attempts that the worker's other processes lost with their
-// sessions, so that those processes can no longer complete them.
+// invalidateAttemptsOfOtherProcesses prevents all processes of a worker, except the one with this
+// boot id, from completing their attempts. It affects the attempts whose sessions have closed,
+// which a worker can otherwise still complete.
 func (m *Machine) invalidateAttemptsOfOtherProcesses(name, boot string) {
 	f := m.sessions.lostAttemptsByWorker[name]
 	if f == nil {

@@ -10,17 +10,17 @@ import (
 // KindCommand is the kind of tasks whose payload names a program.
 const KindCommand = "command"
 
-// Capabilities specifies which tasks a session can run: the kinds and programs that its process has
-// declared, minus the classes of the tasks that it has released as not runnable. It is immutable. A
-// nil *Capabilities runs everything.
+// Capabilities specifies which tasks a session can run. These are the tasks whose kinds and
+// programs the worker has declared, except for the kinds and programs that it has since handed back
+// as not runnable. It is immutable. A nil *Capabilities runs everything.
 type Capabilities struct {
 	kinds, programs    []string // sorted; empty means all
-	supportsSteps      bool     // whether it can continue tasks that have recorded steps
+	supportsSteps      bool     // whether the worker can continue tasks that have recorded steps
 	supportsBlobs      bool
 	refusedTaskClasses map[Class]bool
-	// declaredTaskClasses lists every combination of kind, program and features that the process has declared,
-	// including those in the field rejected. It is nil if the process accepts any kind or any
-	// program.
+	// declaredTaskClasses lists every combination of kind, program and protocol features that the
+	// worker has declared, including those that it has refused since. It is nil if the worker
+	// accepts any kind or any program.
 	declaredTaskClasses []Class
 	key                 string
 }
@@ -58,8 +58,9 @@ func newCapabilities(rec *sessionRecord) *Capabilities {
 	return a
 }
 
-// kindAndProgramCombinations lists the classes of these kinds and programs. It returns nil if they are
-// unrestricted.
+// kindAndProgramCombinations returns one Class for each task kind, and one more for each program if
+// the kinds include KindCommand. It returns nil if the combinations cannot be listed, because an
+// empty list allows any kind or any program.
 func kindAndProgramCombinations(kinds, programs []string) (all []Class) {
 	for _, kind := range kinds {
 		all = append(all, Class{Kind: kind})
@@ -85,8 +86,8 @@ func (a *Capabilities) Key() string {
 	return a.key
 }
 
-// Runs reports whether tasks of this class can be run. A task whose program is unknown can run in
-// any session that runs commands.
+// Runs reports whether the session can run tasks with the kind, program and protocol features in c.
+// A task whose program is unknown can run in any session that runs commands.
 func (a *Capabilities) Runs(c Class) bool {
 	return a == nil || ((a.supportsSteps || !c.Steps) && (a.supportsBlobs || !c.Blobs || base.Mutated("S49c")) && allowsName(a.kinds, c.Kind) &&
 		(c.Program == "" || allowsName(a.programs, c.Program)) && !a.refusedTaskClasses[Class{Kind: c.Kind, Program: c.Program}])
@@ -123,9 +124,9 @@ func (m *Machine) Capabilities(session uint64) *Capabilities {
 	return nil
 }
 
-// stuckSlots returns the number of slots that are taken by handlers that have not returned although
-// their fences are void. A fence that the session still holds is omitted, because it counts among
-// the held attempts.
+// stuckSlots returns the number of slots that are occupied by stuck handlers, which keep running
+// although their attempts are no longer valid. It omits a handler whose attempt the session still
+// holds, because that slot is already counted as in use.
 func (s *sessionState) stuckSlots() (n int) {
 	for _, fence := range s.rec.Stuck {
 		if _, held := s.taskIDByFence.Get(fence); !held {

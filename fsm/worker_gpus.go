@@ -6,19 +6,21 @@ import (
 	"github.com/taskraft/taskraft/fsm/feature"
 )
 
-// From level 4 on, the GPUs of a session are not only counted but also numbered. Each attempt that
-// needs GPUs gets numbers that no other handler of the session has (S32).
+// From feature level 4 on, an attempt that needs GPUs is told which of its worker's devices to use.
+// No two handlers of a session get the same device (S32).
 
 const (
-	// GPU is the name of the resource whose units are numbered.
+	// GPU is the name of the resource for GPUs. It is the only resource whose units are assigned to
+	// attempts individually, by device index.
 	GPU = "gpu"
-	// MaxGPUs is the largest number of GPUs that are numbered. A session that declares more is
-	// assumed to count fractions of devices.
+	// MaxGPUs is the largest number of GPUs for which a session's attempts get device indexes. A
+	// session that declares more is assumed to count fractions of devices.
 	MaxGPUs = 64
 )
 
-// assignGPUs gives the lowest free GPU numbers to t, a draft that is about to start in the session.
-// There are enough, because its needs fit.
+// assignGPUs gives t the lowest free GPU device indexes of the session in which it is about to
+// start. The caller must have checked that the session has enough free resources for t. t must be a
+// copy of the stored task.
 func (m *Machine) assignGPUs(s *sessionState, t *Task) {
 	i := slices.IndexFunc(t.Needs(), func(a Amount) bool { return a.Name == GPU })
 	if i < 0 || !m.atLevel(feature.GPUs) {
@@ -35,7 +37,8 @@ func (m *Machine) assignGPUs(s *sessionState, t *Task) {
 	t.EditExtras().GPUs = assigned
 }
 
-// gpusInUse returns the GPUs of the session's attempts and of its stuck handlers.
+// gpusInUse returns the GPUs that are assigned to the session's attempts, or to handlers that keep
+// running although their attempts are no longer valid.
 func (m *Machine) gpusInUse(s *sessionState) (used GPUs) {
 	for _, id := range s.taskIDByFence.All() {
 		t, _ := m.tasks.Get(id)
@@ -47,8 +50,9 @@ func (m *Machine) gpusInUse(s *sessionState) (used GPUs) {
 	return used
 }
 
-// areAttemptResourcesFree reports whether the resources and GPUs that a lost attempt was given are
-// still free in the session.
+// areAttemptResourcesFree reports whether the resources and GPUs that t's last attempt was given
+// are free in the session. A worker that reconnects can continue an attempt of its closed session
+// only if they are.
 func (m *Machine) areAttemptResourcesFree(s *sessionState, t *Task) bool {
 	return s.countFitting(t.Needs(), 1) > 0 && (t.GPUs() == 0 || t.GPUs()&m.gpusInUse(s) == 0)
 }

@@ -39,14 +39,17 @@ func (m *Machine) poll(s *sessionState, c *fsmpb.UpdateSession) []*Task {
 	return got
 }
 
-// undeliveredAttempts returns at most n running attempts of the session that its process does not
-// list, in fence order. Either their response was lost, or their request arrived after the process
-// had abandoned it. They are sent again, as in attach, instead of being returned to their queues.
-// Their fences therefore stay valid, an older request that arrives late does no harm, and no
+// undeliveredAttempts returns at most n running attempts that a session holds but its worker does
+// not know of, ordered by fencing token. listed holds the fencing tokens that the worker reports.
+// An attempt is undelivered if the response to a poll was lost, or if the poll arrived after the
+// worker had abandoned it.
+//
+// Such attempts are sent again, as after a reconnect, instead of being returned to their queues.
+// Their fencing tokens therefore stay valid, an older poll that arrives late does no harm, and no
 // attempt is lost.
 //
-// Stopping attempts are left to time out after StopGrace. A late request may have reopened the
-// session, in which case its list is older than the process's real state.
+// Attempts that are Stopping are left to time out after StopGrace, because the worker may still run
+// them. A late poll may have reopened the session, in which case listed is out of date.
 func (m *Machine) undeliveredAttempts(s *sessionState, listed []uint64, n int) (unlisted []*Task) {
 	listed = slices.Sorted(slices.Values(listed))
 	for fence, id := range s.taskIDByFence.All() {

@@ -8,17 +8,20 @@ import (
 
 // Push is an address at which a push worker accepts connections from the leader. It is immutable.
 type Push struct {
-	Addr    string
-	Worker  string // the worker that a leader last found at Addr; empty if none yet
-	Fixed   bool   // added by an operator, so only an operator can remove it
+	Addr string
+	// Worker is the name of the worker that last opened a session through Addr. It is empty if none
+	// has.
+	Worker  string
+	Fixed   bool // added by an operator, so only an operator can remove it
 	AddedAt int64
 	// Token is the number of the token with which a worker added the address, and whose permissions
 	// apply to it. It is 0 if there is none.
 	Token uint64
 }
 
-// setPushAddress adds or removes a push address. An address that an operator has added stays fixed when
-// the worker registers itself, and stays listed when the worker closes its session.
+// setPushAddress adds or removes an address at which the leader dials a worker. If an operator has
+// added the address, only an operator can remove it (Push.Fixed). That remains so if the worker
+// registers the same address itself, or closes its session.
 func (m *Machine) setPushAddress(c *fsmpb.SetPush) Result {
 	old, ok := m.sessions.pushAddresses.Get(c.GetAddr())
 	switch {

@@ -34,8 +34,9 @@ func (s *sessionState) detectUnequalWeights() {
 	s.hasUnequalQueueWeights = slices.ContainsFunc(s.rec.Queues, func(q QueueWeight) bool { return q.Weight != s.rec.Queues[0].Weight })
 }
 
-// carryOverQueueVirtualTimes preserves each queue's progress in the weighted rotation when the session's
-// queues change. A new queue starts level with the others.
+// carryOverQueueVirtualTimes preserves each queue's progress in the weighted rotation when the
+// session's list of queues changes. old is the previous list. A new queue starts neither ahead of
+// the others nor behind them.
 func (rec *sessionRecord) carryOverQueueVirtualTimes(old []QueueWeight, weighted bool) {
 	oldServed := rec.queueVirtualTimes
 	rec.queueVirtualTimes = nil

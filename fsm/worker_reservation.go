@@ -7,16 +7,18 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
-// A large task, which needs more resources than a session has free, could be overtaken by smaller
-// tasks forever. From feature level 4 on, a session prevents that by reserving itself for the large
-// task (S31). A reservation lasts until the task has started, regardless of its queue's rate limit
-// and of the rotation among the session's queues. While it lasts:
-//   - The session starts other tasks that need resources only if they have a higher priority.
-//   - Once the task fits, it is the session's next task. If its queue's limits then allow only one
-//     more task to start, other sessions start none.
+// This file prevents the starvation of large tasks. A large task needs more resources than a
+// session has free, so smaller tasks could overtake it forever. From feature level 4 on, a session
+// can therefore reserve its resources for one large task (S31).
 //
-// Tasks that need the same labels and resources can use the same freed resources, so the
-// reservation passes to the first of them in the queue.
+// A reservation lasts until the large task has started. Neither the queue's rate limit nor the
+// rotation among the session's queues interrupts it. It has these effects:
+//   - The session starts other tasks that need resources only if they have a higher priority.
+//   - Once the large task fits, it is the session's next task. If the queue's limits then allow
+//     only one more task to start, other sessions leave that start to the large task.
+//
+// Tasks that need the same labels and resources can use the same freed resources. A reservation
+// therefore passes to whichever of those tasks is first in the queue.
 
 // minTimeToFit is the lower bound of estimateTimeToFit, which estimates when a session will have
 // enough free resources for a task.
@@ -27,7 +29,7 @@ const minTimeToFit = ClearAfter / 2
 type reservation struct {
 	taskCandidate
 	needs                   []Amount
-	blockedByConcurrencyKey bool // currently blocked by its concurrency key
+	blockedByConcurrencyKey bool // the limits of the task's concurrency key do not let it start now
 }
 
 // currentReservation returns the large task for which the session keeps resources free. It returns
@@ -50,9 +52,9 @@ func (m *Machine) currentReservation(s *sessionState) reservation {
 			return reservation{taskCandidate{q, first, i}, t.Needs(), false}
 		}
 	}
-	// The limits of the task's concurrency key prevent it from starting. The session keeps its
-	// resources free only if it will be the first to see the key become available. That is the case
-	// if the key waits for its rate limit, or if this session runs one of the key's tasks.
+	// The limits of the task's concurrency key prevent the task from starting. Keep the reservation
+	// only if no other session can notice earlier that the key is available again. That is the case
+	// if the key only waits for its rate limit, or if this session runs one of the key's tasks.
 	if key := t.ConcurrencyKey(); key != "" && (q.keyRateTokenAvailableAt(key) > m.now || m.holdsKey(s, t.Queue, key)) {
 		return reservation{taskCandidate{q, readyKey(t), i}, t.Needs(), true}
 	}
@@ -68,10 +70,13 @@ func (m *Machine) holdsKey(s *sessionState, queue, key string) bool {
 	return false
 }
 
-// newReservation returns the large task for which the session should start to keep resources free,
-// if any. That is the first task that does not fit and has waited for ClearAfter. A reservation is
-// made only if a later task could otherwise take the resources, or use up a rate or concurrency
-// limit that the large task is subject to.
+// newReservation chooses a task for which the session should start to keep resources free, or
+// returns the zero value. It chooses the first task that needs more resources than are free and has
+// waited for ClearAfter.
+//
+// It makes a reservation only if the task could otherwise starve. That is the case if a later task
+// could take the resources, or could use up a rate or concurrency limit that applies to the chosen
+// task.
 func (m *Machine) newReservation(s *sessionState, heads []queueNextTasks) (r reservation) {
 	for i := range heads {
 		h := &heads[i]
@@ -80,9 +85,9 @@ func (m *Machine) newReservation(s *sessionState, heads []queueNextTasks) (r res
 			continue
 		}
 		t, _ := m.tasks.Get(h.nextExceedingFreeResources.ID)
-		// If the queue or the concurrency key has a limit, the large task needs a reservation even
-		// if no smaller task fits now. The limit may never allow it to start at a moment when a
-		// smaller task fits.
+		// If the queue or the concurrency key has a rate or concurrency limit, reserve resources
+		// even if no smaller task fits now. Otherwise the large task might never get a reservation,
+		// because the limit may always be used up at the moments when a smaller task fits.
 		contested := h.queue.hasRateOrConcurrencyLimit() || t.ConcurrencyKey() != ""
 		first := true
 		for j := range heads {
@@ -104,10 +109,12 @@ func (s *sessionState) ordersByPriority(a, b taskCandidate) bool {
 	return a.queue == b.queue || !s.hasUnequalQueueWeights
 }
 
-// fitsSoonerThanElsewhere reports whether s should reserve its resources for t, given the n other
-// sessions that have already done so. It is true if n is 0, or if the estimated wait until t fits
-// in s is less than 1/2^n of the shortest estimate of the others. The other sessions keep their
-// reservations, because the estimate may be wrong.
+// fitsSoonerThanElsewhere reports whether s should reserve its resources for t, although other
+// sessions may have done so already. It is true if none has.
+//
+// Otherwise it compares the estimated times until the sessions have enough free resources for t.
+// With n other sessions, s must be more than 2^n times as fast as the fastest of them. The other
+// sessions keep their reservations, because the estimate may be wrong.
 func (m *Machine) fitsSoonerThanElsewhere(s *sessionState, t *Task) bool {
 	others, soonest := 0, int64(0)
 	m.sessions.sessionsReservingResources.Scan(func(_ uint64, o *sessionState) bool {
@@ -143,8 +150,9 @@ func (m *Machine) estimateTimeToFit(s *sessionState, needs []Amount) int64 {
 	return wait
 }
 
-// outranksReservation reports whether a queue's first fitting task has a higher priority than the
-// reserved task, and so may take the freed resources.
+// outranksReservation reports whether a task of h's queue may take the resources that the session
+// keeps free for another task (r). It considers the queue's first task that fits into the free
+// resources, which must have a higher priority than r's task.
 func (m *Machine) outranksReservation(s *sessionState, h *queueNextTasks, r reservation) bool {
 	return r.queue != nil && h.nextWithinFreeResources.ID != 0 && s.ordersByPriority(taskCandidate{h.queue, h.nextWithinFreeResources, h.indexInSession}, r.taskCandidate) &&
 		h.queue.agedPriority(h.nextWithinFreeResources, m.now) > r.queue.agedPriority(r.task, m.now)
@@ -161,9 +169,9 @@ func (r reservation) fitsIn(s *sessionState) bool {
 	return !r.blockedByConcurrencyKey && s.countFitting(r.needs, 1) > 0
 }
 
-// mayStartIn reports whether a queue's limits let the session start one of its tasks now. If the
-// limits allow only one more task to start, and another session has freed enough resources for a
-// large task of that queue, that session takes precedence.
+// mayStartIn reports whether a queue's limits let the session start one of the queue's tasks now.
+// If the limits allow only one more task to start, another session may have precedence. It has
+// precedence if it has kept resources free for a task of this queue, and that task now fits.
 func (m *Machine) mayStartIn(s *sessionState, q *queueState) bool {
 	room := m.allowedStarts(q)
 	if room != 1 || m.sessions.sessionsReservingResources.Len() == 0 {
@@ -180,10 +188,12 @@ func (m *Machine) mayStartIn(s *sessionState, q *queueState) bool {
 	return !reserved
 }
 
-// canStartSoon reports whether a task of the queue may start now, or is held back only by a rate
-// limit that will allow it within ClearAfter. A session may then already reserve resources for a
-// large task of the queue. It cannot wait until the rate limit allows a start, because other tasks
-// could take each such chance first.
+// canStartSoon reports whether the queue's limits allow a task to start now, or only its rate limit
+// prevents that and will allow it within ClearAfter.
+//
+// A session may then already keep resources free for one of the queue's tasks. It must not wait
+// with that until the rate limit allows a start, because smaller tasks could use up each allowed
+// start first.
 func (m *Machine) canStartSoon(q *queueState) bool {
 	return !q.rec.isPaused && !m.admission.isStoppedByShortage(q) && q.runningCount() < q.maxRunning &&
 		(q.rate.timePerToken == 0 || q.rec.tokenBucketFullAt-q.rate.burstWindow <= base.AddTime(m.now, ClearAfter))
@@ -194,8 +204,8 @@ func (q *queueState) hasRateOrConcurrencyLimit() bool {
 }
 
 // setReservedTask sets the task that a session keeps resources free for, or clears it if id is 0.
-// Other sessions may have been kept from starting tasks in favour of the previous task (see
-// mayStartIn). In that case it announces that they can use that task's queue again.
+// The previous task may have had a claim to the last start that its queue's limits allow (see
+// mayStartIn). If so, a QueueOpened event tells the other sessions to try that queue again.
 func (m *Machine) setReservedTask(s *sessionState, id uint64) {
 	if s.rec.RoomFor == id {
 		return

@@ -94,10 +94,12 @@ type StuckNeeds struct {
 	GPUs  GPUs
 }
 
-// setStuckHandlers sets the fences of the session's stuck handlers, which have not returned, and records
-// the resources that they still use. It takes the resources from the tasks that the session holds.
-// That works because a worker reports a stuck handler before the session has to give up the
-// attempt.
+// setStuckHandlers records the session's stuck handlers, which keep running although their attempts
+// are no longer valid. fences holds their fencing tokens.
+//
+// It also records the resources that those handlers still use. For a newly reported handler, it
+// copies them from the task. The session still holds that task, because a worker reports a stuck
+// handler before the session has to give up the attempt.
 func (m *Machine) setStuckHandlers(s *sessionState, fences []uint64) {
 	var stuck []StuckNeeds
 	for _, fence := range fences {
@@ -113,15 +115,15 @@ func (m *Machine) setStuckHandlers(s *sessionState, fences []uint64) {
 	rec.Stuck, rec.Keeps = fences, stuck
 }
 
-// usedAmount returns how much of the resource rec.Has[i] is used, by the held attempts and by stuck
-// handlers.
+// usedAmount returns how much of the session's i-th resource is in use. That includes the use by
+// handlers that keep running although their attempts are no longer valid.
 func (s *sessionState) usedAmount(i int) uint64 {
 	stuck := s.amountUsedByStuckHandlers(i)
 	return s.resourceUseByAttempts[i] + min(stuck, math.MaxUint64-s.resourceUseByAttempts[i])
 }
 
-// amountUsedByStuckHandlers returns how much of the resource rec.Has[i] is kept by stuck handlers whose attempts
-// the session no longer holds.
+// amountUsedByStuckHandlers returns how much of the session's i-th resource is used by handlers
+// that keep running although the session no longer holds their attempts.
 func (s *sessionState) amountUsedByStuckHandlers(i int) (n uint64) {
 	for _, k := range s.rec.Keeps {
 		if _, held := s.taskIDByFence.Get(k.Fence); held {
@@ -169,8 +171,9 @@ func (s *sessionState) resourceIndex(name string) int {
 	return slices.IndexFunc(s.rec.Has, func(a Amount) bool { return a.Name == name })
 }
 
-// canEverFit reports whether these needs fit into the session once all its attempts have finished.
-// The resources of stuck handlers do not count as available.
+// canEverFit reports whether the session has enough resources for these needs once all its attempts
+// have finished. Resources do not count as available if a stuck handler uses them, which is one
+// that keeps running after its attempt.
 func (s *sessionState) canEverFit(needs []Amount) bool {
 	return !slices.ContainsFunc(needs, func(a Amount) bool {
 		i := s.resourceIndex(a.Name)
@@ -187,7 +190,8 @@ func (s *sessionState) countFitting(needs []Amount, limit int) int {
 			return 0
 		}
 		has, taken := s.rec.Has[i].N, s.usedAmount(i)
-		if has <= taken { // the session may have attached again with less than it uses
+		// The use can exceed the total if the worker has reconnected and declared a smaller amount.
+		if has <= taken {
 			return 0
 		}
 		n = min(n, (has-taken)/a.N)

@@ -30,14 +30,14 @@ type Session struct {
 	Beats     bool // for a pull session, whether its process sends heartbeats
 	Clearing  bool // Clearing means that the session gets no tasks until it is empty, so that a task can run alone.
 	MakesRoom bool // MakesRoom means that the session gets no tasks that need resources until a large task fits.
-	// RoomFor is the id of the large task that the session keeps resources free for. It is set from
-	// feature level 4 on.
+	// RoomFor is the id of the task that the session keeps resources free for, because that task
+	// needs more than are free now. It is set from feature level 4 on.
 	RoomFor uint64
 	Host    string
 	PID     uint32
 	Version string
-	// Push is the address at which the leader has dialled the worker. It is empty if the worker
-	// connected.
+	// Push is the worker's address if the leader has opened the connection to the worker. It is
+	// empty if the worker has connected to the leader.
 	Push     string
 	OpenedAt int64
 
@@ -46,28 +46,31 @@ type Session struct {
 	// all.
 	Programs []string
 	Steps    bool // whether it can continue tasks that have recorded steps
-	Blobs    bool // whether it can download blobs
+	Blobs    bool // whether the worker can download blobs
 	// Refused lists the classes of tasks (kind and program) that the worker has handed back because
 	// it cannot run them. It has at most MaxRefused items, oldest first.
 	Refused []Class
-	// Stuck lists the void fences whose handlers have not returned. Each still occupies a slot
-	// after the session has ceased to hold its attempt.
+	// Stuck lists the fencing tokens of the handlers that keep running although their attempts are
+	// no longer valid. Each such handler still occupies a slot.
 	Stuck []uint64
 	Has   []Amount // the resources that its tasks share, sorted by name
 	Keeps []StuckNeeds
 
 	Held int // number of Running and Stopping attempts
-	// Taken holds, for each item of Has, the amount that the attempts and stuck handlers use. It is
-	// derived, and not stored in the session's record.
-	Taken          []uint64
-	StuckSlots     int // number of slots that stuck handlers occupy
+	// Taken holds the amount of each resource that is in use, in the order of the field Has. It
+	// includes the use by the handlers in Stuck. It is derived, and not stored in the session's
+	// record.
+	Taken []uint64
+	// StuckSlots is the number of slots that are occupied by handlers that keep running after their
+	// attempts.
+	StuckSlots     int
 	AssignedTotal  uint64
 	CompletedTotal uint64
 	FailedTotal    uint64
 	PollSeq        uint64
 	PollTasks      []uint64
 	// Ending is CauseNone while the session is open. Otherwise it is the reason why the session has
-	// closed, and its tasks are being returned.
+	// closed. A closed session exists until all its tasks are back in their queues.
 	Ending Cause
 }
 
@@ -78,35 +81,44 @@ type QueueWeight struct {
 }
 
 // sessionRecord is the stored state of a session. It leaves the derived counts of Session unset, as
-// well as Drained and Token, which are in the worker's record. It may be changed in place during
-// the epoch that created it, but its slices and maps must be replaced instead of modified.
+// well as Drained and Token, which are in the worker's record.
+//
+// It is copy-on-write: it may be changed in place only until the next snapshot is taken. Its slices
+// and maps must always be replaced instead of modified.
 type sessionRecord struct {
 	Session
 	snapshotEpoch uint64
 
 	// If the queues' weights differ, the session chooses among them by stride scheduling.
-	// queueVirtualTimes holds each queue's next turn in virtual time, and currentVirtualTime is the turn of the
-	// latest start. Unlike the other slices, queueVirtualTimes is changed in place, so sessionTable.edit
-	// clones it after each snapshot.
+	// queueVirtualTimes holds the virtual time of each queue's next turn, and currentVirtualTime is
+	// that of the latest task start. Unlike the other slices, queueVirtualTimes is changed in
+	// place, so sessionTable.edit clones it after each snapshot.
 	queueVirtualTimes  []uint64
 	currentVirtualTime uint64
 }
 
 // sessionState is a session in memory: its record and the attempts that it holds.
 type sessionState struct {
-	rec                   *sessionRecord
-	taskIDByFence         index.FenceList
-	exclusiveAttemptCount int           // number of held attempts that must run alone: 0 or 1
-	broadcastTaskCount    int           // number of held tasks that broadcasts created for this worker: 0 or 1
-	queues                []*queueState // parallel to rec.Queues; an item is nil until its queue exists
-	drainedByOperator     bool          // copied from the worker's record
-	token                 uint64        // copied from the worker's record
+	rec           *sessionRecord
+	taskIDByFence index.FenceList
+	// exclusiveAttemptCount is the number of the session's attempts that must run alone: 0 or 1.
+	exclusiveAttemptCount int
+	// broadcastTaskCount is the number of the session's attempts that run a broadcast on this
+	// worker: 0 or 1.
+	broadcastTaskCount int
+	// queues caches the state of each queue that the session serves, in the order of
+	// Session.Queues. An item is nil until its queue exists.
+	queues            []*queueState
+	drainedByOperator bool   // if set, the worker gets no tasks except from broadcasts; copied from the worker's record
+	token             uint64 // copied from the worker's record
 
-	hasUnequalQueueWeights bool     // whether the queues' weights differ
+	hasUnequalQueueWeights bool     // whether the queues that the session serves have different weights
 	labelKeys              []string // the labels as Label.Append encodes them, sorted
 
-	capabilities          *Capabilities // nil if the session runs everything
-	resourceUseByAttempts []uint64      // for each item of rec.Has, the amount that the held attempts use
+	capabilities *Capabilities // nil if the session runs everything
+	// resourceUseByAttempts holds how much of each resource the session's attempts use, in the
+	// order of Session.Has.
+	resourceUseByAttempts []uint64
 }
 
 // freeSlots returns how many more tasks the session may get. It does not count the extra slot that
@@ -245,9 +257,12 @@ func (m *Machine) reconcileAttempts(s *sessionState, listed []uint64, r *Result)
 	}
 }
 
-// updateSession changes the fields that the command sets, and then serves the command's poll, if it
-// has one. Queues, labels and slots change if they are not empty, and the stuck fences if their
-// list is present. Draining and Beats can only be turned on. Draining lasts until the next attach.
+// updateSession applies an UpdateSession command. It changes the fields that the command sets, and
+// then serves the command's request for tasks, if it has one.
+//   - Queues, labels and slots change if the command's values are not empty.
+//   - The list of stuck handlers changes if the command has such a list, even an empty one.
+//   - Draining and heartbeats (Beats) can only be turned on. Draining lasts until the worker
+//     registers again.
 func (m *Machine) updateSession(c *fsmpb.UpdateSession) Result {
 	s := m.sessions.statesByID[c.GetSession()]
 	if s == nil || s.rec.Ending != CauseNone {

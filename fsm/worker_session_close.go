@@ -19,9 +19,9 @@ func (m *Machine) closeSession(id uint64, cause Cause) Result {
 	return Result{Outcome: Accepted}
 }
 
-// removeSession closes a session and returns all of its tasks regardless of the entry's budget,
-// because a worker must never have two sessions. A session can hold a broadcast's target in
-// addition to MaxSlots other tasks.
+// removeSession closes a session, and returns all of its tasks to their queues at once. It ignores
+// the log entry's work budget, because a worker must never have two sessions. A session can hold
+// more than MaxSlots tasks, because a task from a broadcast uses an extra slot.
 func (m *Machine) removeSession(s *sessionState, cause Cause) {
 	m.markSessionClosed(s, cause)
 	n := MaxSlots
@@ -65,8 +65,9 @@ func (m *Machine) requeueTasksOfClosedSession(s *sessionState, n int) {
 	})
 }
 
-// cancelSessionReservations stops withholding tasks from a session, both for a task that must run alone and for
-// a large task.
+// cancelSessionReservations ends both ways in which a session can be saved for a particular task.
+// The session is no longer emptied for a task that must run alone, and no longer keeps resources
+// free for a task that needs more than are free.
 func (m *Machine) cancelSessionReservations(s *sessionState) {
 	m.sessions.setClearingForSoloTask(s, false)
 	m.setReservation(s, reservationSetting{})

@@ -13,21 +13,23 @@ import (
 type sessionTable struct {
 	records       ordered.Map[uint64, *sessionRecord] // by ID
 	workerRecords ordered.Map[string, *workerRecord]  // by name
-	pushAddresses ordered.Map[string, *Push]          // by address; immutable
-	lastID        uint64                              // the latest ID that was issued
-	snapshotEpoch uint64                              // rises with each snapshot; a record from an earlier epoch is copied before a change
+	// pushAddresses holds the addresses at which the leader dials workers. The values are
+	// immutable.
+	pushAddresses ordered.Map[string, *Push]
+	lastID        uint64 // the latest ID that was issued
+	snapshotEpoch uint64 // rises with each snapshot; a record from an earlier epoch is copied before a change
 
-	// Indexes.
-	statesByID   map[uint64]*sessionState // by ID
-	workerStates map[string]*workerState  // by name
+	// The remaining fields are indexes, which snapshots omit.
+	statesByID   map[uint64]*sessionState
+	workerStates map[string]*workerState // by name
 	// lostAttemptsByWorker maps each worker to the attempts that were lost with its session, but that it can
 	// still complete.
 	lostAttemptsByWorker        map[string]*index.FenceList
 	sessionsClearingForSoloTask ordered.Map[uint64, *sessionState] // the sessions that are emptied for a task that must run alone
 	sessionsReservingResources  ordered.Map[uint64, *sessionState] // the sessions that keep resources free until a large task fits
 	closedSessionsWithTasks     ordered.Map[uint64, *sessionState] // the closed sessions that still hold tasks
-	// waitingWorkflowIDsBySession maps each session to the suspended workflows that wait to continue there, because
-	// the session has kept their handlers in memory (task_kept.go).
+	// waitingWorkflowIDsBySession maps each session to the suspended workflows that wait to
+	// continue there, because the session has kept their handlers in memory (task_kept.go).
 	waitingWorkflowIDsBySession map[uint64]*index.IDSet
 }
 
@@ -47,7 +49,8 @@ func newSessionTable() sessionTable {
 	}
 }
 
-// hasWork reports whether ticks have to continue taking tasks from a closed session.
+// hasWork reports whether a closed session still has tasks, which later log entries have to return
+// to their queues.
 func (x *sessionTable) hasWork() bool { return x.closedSessionsWithTasks.Len() > 0 }
 
 // edit returns the session's writable record, after copying it if a snapshot shares it.
@@ -72,7 +75,8 @@ func (x *sessionTable) all() []*sessionState {
 	return out
 }
 
-// indexRunningAttempt updates the sessions' lists of the attempts that they hold.
+// indexRunningAttempt updates a session's list of running attempts, and its use of resources, when
+// t replaces old. It has an effect only if an attempt has started or finished.
 func (x *sessionTable) indexRunningAttempt(old, t *Task) {
 	wasHeld, isHeld := old.IsHeldBySession(), t.IsHeldBySession()
 	if wasHeld == isHeld && old.Session == t.Session && old.Fence == t.Fence {
@@ -140,8 +144,8 @@ func (x *sessionTable) indexWorkflowWaitingForSession(old, t *Task) {
 	}
 }
 
-// findLostAttempt returns the task of the attempt with this fence, if the worker lost that attempt
-// with its session and can still complete it.
+// findLostAttempt looks up a fencing token among the attempts that a worker was running when its
+// session closed, and that it can still complete. It returns the id of the attempt's task.
 func (x *sessionTable) findLostAttempt(worker string, fence uint64) (task uint64, ok bool) {
 	f := x.lostAttemptsByWorker[worker]
 	if f == nil {
@@ -150,8 +154,8 @@ func (x *sessionTable) findLostAttempt(worker string, fence uint64) (task uint64
 	return f.Get(fence)
 }
 
-// setClearingForSoloTask starts or stops the clearing of a session. A clearing session gets no tasks until it
-// is empty, so that a task can run alone in it.
+// setClearingForSoloTask sets whether a session is being emptied, so that a task can run alone in
+// it. Such a session gets no new tasks until its running tasks have finished.
 func (x *sessionTable) setClearingForSoloTask(s *sessionState, on bool) {
 	if s.rec.Clearing == on {
 		return
@@ -187,8 +191,8 @@ func (x *sessionTable) isReservingResourcesFor(q *queueState) bool {
 	return found
 }
 
-// setCapabilities stores the kinds, programs and features that a session's worker supports, and
-// clears the list of classes that it has rejected.
+// setCapabilities stores the kinds, programs and features that a session's worker supports. It also
+// forgets which kinds and programs the worker has handed back as not runnable.
 func (x *sessionTable) setCapabilities(s *sessionState, c *fsmpb.OpenSession) {
 	rec := x.edit(s)
 	rec.Kinds = sortedNames(c.GetKinds())
@@ -199,8 +203,8 @@ func (x *sessionTable) setCapabilities(s *sessionState, c *fsmpb.OpenSession) {
 	s.capabilities = newCapabilities(rec)
 }
 
-// rejectClass stops the assignment of a class of tasks to a session, until its process attaches
-// again.
+// rejectClass stops the assignment of tasks with this kind and program to a session, until its
+// worker registers again.
 func (x *sessionTable) rejectClass(s *sessionState, class Class) {
 	class.Steps = false
 	class.Blobs = false
@@ -211,7 +215,8 @@ func (x *sessionTable) rejectClass(s *sessionState, class Class) {
 	}
 }
 
-// recordPushWorker stores which worker a leader found at an address.
+// recordPushWorker stores the name of the session's worker with the address at which the leader has
+// dialled it.
 func (x *sessionTable) recordPushWorker(s *sessionState) {
 	if p, ok := x.pushAddresses.Get(s.rec.Push); ok && p.Worker != s.rec.Worker {
 		c := *p

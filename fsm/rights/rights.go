@@ -162,12 +162,13 @@ func (r Rights) Everywhere(required Role) bool {
 	})
 }
 
-// Somewhere reports whether the rights include a role in at least one queue.
+// Somewhere reports whether the rights include the required role in at least one queue.
 func (r Rights) Somewhere(required Role) bool {
 	return slices.ContainsFunc(r, func(g Grant) bool { return slices.Contains(impliedRoles[g.Role], required) })
 }
 
-// Covers reports whether the rights include any role, other than Backup, in a queue.
+// Covers reports whether the rights grant at least one role in a queue. The role Backup does not
+// count.
 func (r Rights) Covers(queue string) bool {
 	return slices.ContainsFunc([]Role{Watch, Submit, Command, Work, Signal}, func(role Role) bool { return r.May(role, queue) })
 }

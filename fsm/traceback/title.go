@@ -6,7 +6,8 @@ import (
 	"strings"
 )
 
-// maxTitleBytes is the maximum length of a title.
+// maxTitleBytes is the maximum length of an error's title, the short description that Title
+// returns.
 const maxTitleBytes = 256
 
 const pythonHeader = "Traceback (most recent call last)"
@@ -75,7 +76,8 @@ func culpritFrame(frames []Part) Part {
 // findErrorType finds the type of an error in the lines before and after its first stack.
 func findErrorType(l Language, before, after []Part) string {
 	if len(before) > 0 && strings.HasPrefix(before[0].Text, pythonHeader) {
-		before = after // Python's own format has the type after the stack
+		// A Python traceback names the error's type after the stack, so search the lines there.
+		before = after
 	}
 	for _, p := range before {
 		line := strings.TrimSpace(p.Text)

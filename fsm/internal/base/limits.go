@@ -1,6 +1,7 @@
 package base
 
-// These are the limits that the packages below fsm need. The others are in fsm/machine_limits.go.
+// These limits are defined here because packages that fsm imports need them. The state machine's
+// other limits are in fsm/machine_limits.go.
 const (
 	MaxEntry           = 4 << 20        // bytes of one encoded log entry
 	MaxPayload         = 1 << 20        // bytes of a payload that is stored in its task

@@ -7,7 +7,9 @@ type Bitmap struct {
 	blocks map[uint64]*BlockMask
 
 	cachedBlockNumber uint64
-	cachedBlock       *BlockMask // blocks[cachedBlockNumber], or nil before the first successful lookup
+	// cachedBlock is the element of blocks that the last successful lookup returned. Its key is
+	// cachedBlockNumber. It is nil before the first successful lookup.
+	cachedBlock *BlockMask
 }
 
 var emptyMask BlockMask

@@ -13,7 +13,8 @@ type bucketList struct {
 	// change, because the next change usually affects the same bucket.
 	recentChunk, recentIndex int
 
-	sharedWithSnapshot bool // chunks is shared with a frozen copy
+	// sharedWithSnapshot is set while a copy-on-write snapshot may also use the chunks slice.
+	sharedWithSnapshot bool
 }
 
 // maxChunkBuckets is the capacity of a chunk. A full chunk takes 3 KiB.
@@ -21,9 +22,11 @@ const maxChunkBuckets = 128
 
 // bucketChunk is a contiguous run of the buckets of a bucketList.
 type bucketChunk struct {
-	slots              []idBucket
-	start              int32 // the index in slots of the first bucket that is still in the list
-	sharedWithSnapshot bool  // the backing array is shared with a frozen copy
+	slots []idBucket
+	start int32 // the index in slots of the first bucket that is still in the list
+	// sharedWithSnapshot is set while a copy-on-write snapshot may also use the backing array of
+	// slots.
+	sharedWithSnapshot bool
 }
 
 func (c *bucketChunk) buckets() []idBucket { return c.slots[c.start:] }

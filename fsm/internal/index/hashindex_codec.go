@@ -1,11 +1,13 @@
 package index
 
-// Encode writes the entries whose ids are in include.
+// Encode writes the entries whose ids are in the set include.
 //
-// A HashTable has no Freeze method, because its changes are scattered and a copy-on-write snapshot
-// would soon double its memory. Instead, Encode calls view once for each shard, and view must run
-// its argument while no goroutine changes x. An entry that is removed during Encode can be missing
+// Encode reads the live table, one shard at a time. It passes each read to withReadLock, which must
+// run that read while no goroutine changes x. An entry that is removed during Encode can be missing
 // from the output.
+//
+// Unlike the other containers, a HashTable offers no copy-on-write snapshot to encode. Its changes
+// are scattered, so such a snapshot would soon double its memory.
 func (x *HashTable) Encode(e *Encoder, include *Bitmap, withReadLock func(read func())) {
 	x.seed.encode(e)
 	var slots []uint64

@@ -9,18 +9,21 @@ import (
 // takes 2 bytes for each id, and one allocation for each range of 65,536 ids. The zero value is
 // ready for use.
 //
-// An IDSet is smaller if the ids are dense. But when millions of ids are divided among many IDSets,
-// their many short lists keep the garbage collector busy.
+// An IDSet takes less memory for dense ids. An IDList is the better choice when millions of ids are
+// divided among many containers, because IDSets would then allocate many short slices and keep the
+// garbage collector busy.
 type IDList struct {
-	ranges             []idRange // sorted by base; no range is empty
-	sharedWithSnapshot bool      // ranges is shared with a frozen copy
+	ranges []idRange // sorted by highBits; no range is empty
+	// sharedWithSnapshot is set while a copy-on-write snapshot may also use the ranges slice.
+	sharedWithSnapshot bool
 }
 
 // idRange holds the ids that differ only in their lowest rangeBits bits.
 type idRange struct {
-	highBits           uint64   // the high bits, which the ids have in common
-	lowBits            []uint16 // sorted
-	sharedWithSnapshot bool     // lowBits is shared with a frozen copy
+	highBits uint64   // the bits that all ids in the range have in common
+	lowBits  []uint16 // sorted
+	// sharedWithSnapshot is set while a copy-on-write snapshot may also use the lowBits slice.
+	sharedWithSnapshot bool
 }
 
 const rangeBits = 16

@@ -10,10 +10,11 @@ import (
 // set of one id takes 60 bytes. Adding or removing an id costs about as much as finding its block
 // in the sorted list of blocks.
 type IDSet struct {
-	sortedBlocks       []idBlock // sorted by base; only the last block may be empty
-	n                  int
-	recentBlock        int32 // cached index of the most recently changed block
-	sharedWithSnapshot bool  // blocks is shared with a frozen copy
+	sortedBlocks []idBlock // in ascending order of ids; only the last block may be empty
+	n            int
+	recentBlock  int32 // cached index of the most recently changed block
+	// sharedWithSnapshot is set while a copy-on-write snapshot may also use the sortedBlocks slice.
+	sharedWithSnapshot bool
 }
 
 const (
@@ -24,13 +25,17 @@ const (
 	blockWords = BlockIDs / 64
 )
 
-// idBlock holds the ids of the block that starts at base*BlockIDs, as offsets from that first id.
-// It stores the offsets in the bitmap b.bits or, if that is nil, in the sorted slice b.list.
+// idBlock holds a set's ids from one block of BlockIDs consecutive ids. The block starts at
+// idHighBits*BlockIDs, and the methods of IDSet call idHighBits the block's base. Each id is stored
+// as its offset from the start of the block. The offsets are in the bitmap b.bits or, if that is
+// nil, in b.sortedOffsets.
 type idBlock struct {
-	idHighBits         uint64
-	n                  int32
-	sharedWithSnapshot bool     // list or bits is shared with a frozen copy
-	sortedOffsets      []uint16 // sorted, with at most maxListIDs offsets
+	idHighBits uint64
+	n          int32
+	// sharedWithSnapshot is set while a copy-on-write snapshot may also use the block's list or
+	// bitmap of offsets.
+	sharedWithSnapshot bool
+	sortedOffsets      []uint16 // has at most maxListIDs elements
 	bits               *BlockMask
 }
 
@@ -174,7 +179,9 @@ func (s *IDSet) Remove(id uint64) {
 		s.sortedBlocks = s.sortedBlocks[1:]
 	case b.n == 0:
 		s.sortedBlocks = slices.Delete(s.sortedBlocks, i, i+1)
-	case b.bits != nil && b.n <= maxListIDs/2 && i > 0: // not the first block, which will soon be deleted or refilled
+	// Convert a sparse bitmap back to a list. The set's first block is not converted, because it
+	// will soon be deleted or refilled.
+	case b.bits != nil && b.n <= maxListIDs/2 && i > 0:
 		b.convertToList()
 	}
 }

@@ -30,13 +30,14 @@ func (a Key) Before(b Key) bool {
 // the same time and adjacent ids, so up to 32 of them share one bucket. Most changes then only set
 // a bit in the last bucket or clear a bit in the first. The zero value is ready for use.
 type Sorted struct {
-	firstBucket  idBucket    // the first bucket; it has no ids only if the list is empty
-	laterBuckets *bucketList // the buckets after the first; nil until needed
+	firstBucket  idBucket    // has no ids only if the list is empty
+	laterBuckets *bucketList // all buckets after firstBucket; nil until needed
 	n            int
 }
 
-// idBucket is a bitmap of the tasks that have the same priority and time, among the idsPerBucket ids
-// that start at idsPerBucket*base. A bucket is removed from its list when it becomes empty.
+// idBucket is a bitmap of tasks that have the same priority and time. It covers idsPerBucket
+// consecutive ids, starting at idHighBits*idsPerBucket. A bucket is removed from its list when it
+// becomes empty.
 type idBucket struct {
 	priority   int32
 	idBitmap   uint32
@@ -55,7 +56,8 @@ func (b *idBucket) before(t *idBucket) bool {
 	return Key{b.priority, b.at, b.idHighBits}.Before(Key{t.priority, t.at, t.idHighBits})
 }
 
-// hasSameKey reports whether two buckets have the same priority, time and base.
+// hasSameKey reports whether two buckets have the same priority and time, and cover the same range
+// of ids.
 func (b *idBucket) hasSameKey(t *idBucket) bool {
 	return b.idHighBits == t.idHighBits && b.at == t.at && b.priority == t.priority
 }

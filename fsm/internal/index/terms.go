@@ -18,7 +18,7 @@ import (
 type TermIndex struct {
 	seed          hashSeed
 	ids           IDSet
-	blocks        []termBlock // the sealed blocks, sorted by base
+	blocks        []termBlock // the sealed blocks, in ascending order of ids
 	unsealedBlock termBlockBuilder
 }
 
@@ -27,10 +27,11 @@ type TermsFunc func(id uint64) [][]byte
 
 // termBlock is the index of one block of ids.
 type termBlock struct {
-	idHighBits         uint64
-	postings           []posting // sorted by fingerprint; includes postings of removed ids
-	idCount            int       // the number of ids that the postings belong to
-	sharedWithSnapshot bool      // postings is shared with a frozen copy
+	idHighBits uint64
+	postings   []posting // sorted by fingerprint; includes postings of removed ids
+	idCount    int       // the number of ids that the postings belong to
+	// sharedWithSnapshot is set while a copy-on-write snapshot may also use the postings slice.
+	sharedWithSnapshot bool
 }
 
 // posting records that an id has a term. From the highest bit down, it consists of the term's
@@ -134,8 +135,10 @@ func (x *TermIndex) compact(b *termBlock) {
 	b.postings, b.idCount = slices.Clone(b.postings), x.ids.blockLen(b.idHighBits)
 }
 
-// deletePostings deletes the postings that shouldDelete selects. If it deletes the first posting of
-// a group, the next remaining posting starts that group.
+// deletePostings deletes the postings for which shouldDelete returns true. Adjacent postings with
+// the same term form a group, and all but the first of them have sameTermBit set. If the first
+// posting of a group is deleted, deletePostings clears that bit in the group's next remaining
+// posting.
 func (b *termBlock) deletePostings(shouldDelete func(posting) bool) {
 	b.unsharePostings()
 	kept, groupStart := b.postings[:0], posting(0)
@@ -148,8 +151,8 @@ func (b *termBlock) deletePostings(shouldDelete func(posting) bool) {
 	b.postings = kept
 }
 
-// sealOpenBlock converts the block that is currently being filled (x.open) into a sorted termBlock,
-// without the postings of removed ids. It then resets x.open.
+// sealOpenBlock converts the block that is currently being filled (x.unsealedBlock) into a sorted
+// termBlock, without the postings of removed ids. It then resets x.unsealedBlock.
 func (x *TermIndex) sealOpenBlock() {
 	var live BlockMask
 	base := x.unsealedBlock.idHighBits
@@ -178,14 +181,17 @@ func (b *termBlock) search(fingerprint posting) int {
 	return low + i
 }
 
-// match finds the postings in b whose ids have the given term, and calls f with each index range of
-// such postings. A range can include removed ids.
+// match finds the postings in b whose ids have the given term. It calls f with the index range of
+// each run of such postings. A range can include the postings of removed ids.
 //
-// Postings store only a fingerprint of their term, but adjacent postings with the same term form a
-// group. match therefore reads the real terms of only the first id in a group that has not been
-// removed. If exactly one of these terms has the fingerprint, the result applies to the rest of the
-// group, and f is called with group set to true. Otherwise the result applies only to that id, and
-// the range has a single posting.
+// A posting stores only a fingerprint of its term, so match must call getTerms to rule out a
+// collision. To save calls, it uses the fact that adjacent postings with the same term form a
+// group. It gets the terms of the group's first id that has not been removed:
+//   - If exactly one of these terms has the fingerprint, that term is the group's term. If it is
+//     the wanted term, f receives the rest of the group, with group set to true.
+//   - If several of these terms have the fingerprint, the group's term is still unknown. If the id
+//     has the wanted term, f receives only that id's posting, with group set to false. match then
+//     continues with the next id.
 func (x *TermIndex) match(b *termBlock, term []byte, getTerms TermsFunc, f func(from, to int, group bool)) {
 	all, fingerprint := b.postings, x.seed.fingerprint(term)
 	for from := b.search(fingerprint); from < len(all) && all[from].fingerprint() == fingerprint; {

@@ -34,7 +34,8 @@ func (x *TermIndex) Encode(e *Encoder) {
 		}
 	}
 	e.Uvarint(x.unsealedBlock.idHighBits)
-	// The terms of removed ids must not reach the disk, because a deletion promises to erase them.
+	// Leave out the entries of removed ids. Deleting a task must erase its data, so its terms must
+	// not be written to disk.
 	live := slices.DeleteFunc(slices.Clone(x.unsealedBlock.entries), func(entry postingWithTerm) bool {
 		return !x.ids.Has(x.unsealedBlock.idHighBits<<BlockBits | uint64(entry.offset()))
 	})

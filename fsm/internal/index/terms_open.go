@@ -13,14 +13,15 @@ type termBlockBuilder struct {
 	termBytes           []byte
 }
 
-// postingWithTerm is a posting together with the range of its term in termBlockBuilder.termBytes.
+// postingWithTerm is a posting together with the position of its term in the buffer
+// termBlockBuilder.termBytes.
 type postingWithTerm struct {
 	posting
 	termStart, termEnd uint32
 }
 
-// maxReusedTermBytes is the largest capacity of termBlockBuilder.termBytes that reset keeps for reuse. A larger
-// buffer is freed.
+// maxReusedTermBytes is the largest capacity of the buffer termBlockBuilder.termBytes that is kept
+// for the next block. A larger buffer is freed.
 const maxReusedTermBytes = 1 << 20
 
 func (o *termBlockBuilder) isFilling(base uint64) bool {
@@ -33,8 +34,8 @@ func (o *termBlockBuilder) add(p posting, term []byte) {
 	o.termBytes = append(o.termBytes, term...)
 }
 
-// deletePostings deletes the postings that shouldDelete selects. It compacts o.text, the buffer
-// that holds their terms, once more than half of that buffer is unused.
+// deletePostings deletes the postings for which shouldDelete returns true. It compacts o.termBytes,
+// the buffer that holds their terms, once more than half of that buffer is unused.
 func (o *termBlockBuilder) deletePostings(shouldDelete func(posting) bool) {
 	o.entries = slices.DeleteFunc(o.entries, func(e postingWithTerm) bool { return shouldDelete(e.posting) })
 	used := 0

@@ -47,16 +47,17 @@ const (
 	HeldByKeyConcurrency
 	HeldByKeyRate
 
-	// These reasons postpone the creation of a workflow's child tasks (fsm/task_deferral.go). Low
-	// disk space and low memory can also keep the tasks of a queue from starting
-	// (fsm/queue_growth.go).
+	// The next four constants are the reasons for which the creation of a workflow's child tasks is
+	// postponed (fsm/task_deferral.go). HeldByDisk and HeldByMemory mean low disk space and low
+	// memory. Those two can also keep a queue from starting its tasks (fsm/queue_growth.go).
 	HeldByLength // the child tasks' queue is full
 	HeldByDisk
 	HeldByMemory
 	HeldByTokenRate
 
 	// HeldByBlobs means that the queue uses more than its share of the cluster's storage for large
-	// values. Only new tasks have to wait (fsm/queue_starts.go).
+	// values (blobs). The queue then delays the start of new tasks, but not of workflows that have
+	// already started (fsm/queue_starts.go).
 	HeldByBlobs
 )
 

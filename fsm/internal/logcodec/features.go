@@ -30,8 +30,9 @@ func Exceeds(c *fsmpb.Command, level uint16) (r Requirement, exceeds bool) {
 	return versionedCommandFields.findUnsupportedField(c.ProtoReflect(), level)
 }
 
-// fieldValueRequirement returns the requirement of a command that puts a newer value into an older
-// field. It returns the zero value if the command has no such value.
+// fieldValueRequirement returns the feature level that a command needs because of a field's value
+// rather than the field itself. An example is an enum value that was added later than its field. It
+// returns the zero Requirement if the command has no such value.
 func fieldValueRequirement(c *fsmpb.Command) (r Requirement) {
 	switch k := c.Kind.(type) {
 	case *fsmpb.Command_SetQueue:
@@ -69,16 +70,19 @@ func requiredLevel(f protoreflect.FieldDescriptor) uint16 {
 	return max(addedFields[string(f.Parent().Name()+"."+f.Name())], 1)
 }
 
-// versionedFieldList lists the fields of a message type that were added after feature level 1, or that
-// contain such fields. Exceeds checks only these fields. It has to be cheap, because a cluster can
-// run at an old feature level for a long time.
+// versionedFieldList lists the fields of a message type that were added after feature level 1, or
+// that contain such fields. Only these fields have to be examined to find out whether a feature
+// level supports a command. That check must be cheap, because a cluster can run at an old feature
+// level for a long time.
 type versionedFieldList struct{ fields []versionedField }
 
 // versionedField is a protobuf field with the feature level that added it.
 type versionedField struct {
 	protoreflect.FieldDescriptor
-	level     uint16
-	subfields *versionedFieldList // the levels within the field's message type, or nil if it has no added fields
+	level uint16
+	// subfields lists the fields of this field's message type that were added after feature level
+	// 1, or that contain such fields. It is nil if there are none.
+	subfields *versionedFieldList
 }
 
 var versionedCommandFields = buildVersionedFieldList((*fsmpb.Command)(nil).ProtoReflect().Descriptor(), map[protoreflect.FullName]*versionedFieldList{})
@@ -107,8 +111,8 @@ func buildVersionedFieldList(d protoreflect.MessageDescriptor, cache map[protore
 	return cache[d.FullName()]
 }
 
-// findUnsupportedField returns the first field that is set in m, at any depth, and that a feature level does not
-// support.
+// findUnsupportedField returns the first field that is set in m, at any depth, and that a feature
+// level does not support.
 func (l *versionedFieldList) findUnsupportedField(m protoreflect.Message, level uint16) (r Requirement, exceeds bool) {
 	for _, f := range l.fields {
 		switch {

@@ -28,7 +28,9 @@ type block struct {
 	class           Class
 	summaries       []summaryRow // sorted by the item's position in the block
 
-	liveCount uint16 // the number of locations that point into the block; copies of the store must not read it
+	// liveCount is the number of the block's items that have not been replaced or deleted.
+	// Read-only copies of the store must not read it.
+	liveCount uint16
 	// diskCopy is the copy of an in-memory block that a local snapshot has written to disk, or nil.
 	// Only Store.WriteLocal, Extents and ForgetDiskCopies use it, and they must not run
 	// concurrently.
@@ -48,7 +50,8 @@ const (
 
 func (b *block) memoryBytes() int64 { return int64(len(b.heads) + len(b.payloads)) }
 
-// blockItem identifies an item in a block by its id and the offset of its head.
+// blockItem identifies an item in a block by its id, and by the offset at which its encoded fields
+// start.
 type blockItem struct {
 	id     uint64
 	offset uint32
@@ -70,8 +73,8 @@ func (w *blockWriter) canAdd(payloadSize int) bool {
 		payloadSize < largePayloadBytes && (len(w.items) != 1 || w.payloadBytes < largePayloadBytes)
 }
 
-// beginItem starts the head of an item. The caller appends the item's fields, and then calls
-// finishItem.
+// beginItem starts a new item in the block. It writes the item's id and the position, size and
+// checksum of its payload. The caller appends the item's other fields, and then calls finishItem.
 func (w *blockWriter) beginItem(id uint64, payload []byte) {
 	w.items = append(w.items, blockItem{id, uint32(len(w.Buf))})
 	w.Buf = binary.LittleEndian.AppendUint64(w.Buf, 0)
@@ -83,7 +86,8 @@ func (w *blockWriter) beginItem(id uint64, payload []byte) {
 	w.payloadBytes += len(payload)
 }
 
-// finishItem fills in the size and checksum of the head that beginItem has started.
+// finishItem completes the item that beginItem has started. It fills in the size and the checksum
+// of the item's encoded fields.
 func (w *blockWriter) finishItem() {
 	head := w.Buf[w.items[len(w.items)-1].offset:]
 	binary.LittleEndian.PutUint32(head, uint32(len(head)-sizeAndChecksumBytes))
@@ -128,7 +132,8 @@ func (w *blockWriter) toDisk(keep func([]byte) io.ReaderAt) *block {
 func (w *blockWriter) reset() {
 	clear(w.payloads)
 	w.Buf = w.Buf[:0]
-	if cap(w.Buf) > 2*base.MaxPayload { // do not retain the buffer of a long history
+	// Do not retain a very large buffer, such as the one that a workflow with many steps needed.
+	if cap(w.Buf) > 2*base.MaxPayload {
 		w.Buf = nil
 	}
 	w.items = w.items[:0]

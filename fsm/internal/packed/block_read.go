@@ -40,7 +40,9 @@ var zeroPayload [base.MaxPayload]byte
 // blockReader reads packed items. It is not safe for concurrent use. The zero value is ready for
 // use.
 type blockReader struct {
-	encodedFieldsCache, payloadCache readCache // separate caches, because a head is still in use while its payload is read
+	// There are two caches because an item's encoded fields are still in use while its payload is
+	// read.
+	encodedFieldsCache, payloadCache readCache
 	// skipPayloadCopy lets readItem return a payload without copying it. The payload is then valid
 	// only until the next call.
 	skipPayloadCopy bool
@@ -55,9 +57,9 @@ type readCache struct {
 // readWindow is the cached range of one block.
 type readWindow struct {
 	block          *block
-	offset         int // the offset of data in the block
+	offset         int // the offset of cachedBytes in the block
 	cachedBytes    []byte
-	cacheMissCount int // cache misses for this block
+	cacheMissCount int
 }
 
 // evict removes a block from the caches, so that its file can be deleted.
@@ -97,8 +99,9 @@ func (r *blockReader) readItem(b *block, id uint64, at int, part Part) (head, pa
 	return head[fields.offset:], payload, err
 }
 
-// readHead returns the head at an offset, without its size and checksum. It verifies the checksum
-// if the block is on disk.
+// readHead returns the encoded fields (the head) of the item that starts at the given offset,
+// without the size and checksum that precede them. It verifies the checksum if the block is on
+// disk.
 func (r *blockReader) readHead(b *block, at int) ([]byte, error) {
 	prefix, err := r.readHeadRange(b, at, sizeAndChecksumBytes)
 	if err != nil {

@@ -47,7 +47,8 @@ func (s *itemStore[T]) StaleBlocks(yield func(number uint32, livePercent int) bo
 	}
 }
 
-// CompactIfStale turns the live items of a block into records, if StaleBlocks would still yield the
+// CompactIfStale compacts the block with this number, if that is still worthwhile (see
+// StaleBlocks). It decodes the block's remaining items, stores them as Go values, and frees the
 // block. A block that cannot be read is not freed.
 func (s *itemStore[T]) CompactIfStale(number uint32) error {
 	if int(number) >= len(s.blocks) || !s.packing.isWorthCompacting(s.blocks[number]) {

@@ -10,24 +10,30 @@ import (
 
 // Config specifies when and how a store moves blocks to disk.
 type Config struct {
-	// Above is the threshold for spilling to disk: once the blocks of the class Waiting take this
-	// many bytes of memory, further blocks of that class go to disk. The store's other memory
-	// limits derive from it:
-	//   - Blocks of the class Finished may take three times Above.
-	//   - Waiting items that are not packed yet may take half of Above.
-	//   - Unpacked items with many parts (see Format.IsLong) may take twice Above.
-	//   - The cache of decoded items may take as much as Above.
+	// Above is the memory threshold for spilling to disk, in bytes. Once the in-memory blocks of
+	// waiting items, such as unfinished tasks, reach this size, new blocks of such items go to
+	// disk.
+	//
+	// The store's other memory limits are multiples of this threshold:
+	//   - Blocks of finished tasks may take three times the threshold.
+	//   - Waiting items that are still stored as Go values may take half of the threshold.
+	//   - Go values with many parts, such as long workflows (see Format.IsLong), may take twice the
+	//     threshold.
+	//   - The cache of decoded items may take as much as the threshold.
 	Above int64
-	// Eager makes PackAndCompact pack all records. It is for tests.
+	// Eager makes PackAndCompact encode every packable item into a block immediately, instead of
+	// leaving recently changed items as Go values. It is for tests.
 	Eager bool
 	// Keep writes b to disk, and returns an extent that stays readable for as long as it is referenced. It returns nil if
 	// the disk is full. Without Keep, all blocks stay in memory.
 	Keep func(b []byte) io.ReaderAt
-	// Join concatenates sections of data that Keep has written, and returns one reader for them. It
-	// does not copy the data. It may be nil.
+	// Join returns one reader for the concatenation of several sections of data that is already on
+	// disk. The sections come from readers that Config.Keep has returned. Join does not copy the
+	// data. It may be nil.
 	Join func(sections []*io.SectionReader) io.ReaderAt
-	// CacheLock guards the cache of decoded items, so that concurrent readers can share it. If it
-	// is nil, only exclusive reads use the cache.
+	// CacheLock guards the cache of decoded items, so that concurrent readers can share the cache.
+	// If CacheLock is nil, the cache is used only while a single goroutine uses the store (see
+	// Store.SetExclusive).
 	CacheLock Locker
 	// Lost is called before the store panics with a read error. It may be nil.
 	Lost func(*SpillError)

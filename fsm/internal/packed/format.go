@@ -12,15 +12,17 @@ type Format[T any] interface {
 	Class(*T) Class
 	// Payload returns the part of an item that Store.Head does not read.
 	Payload(*T) []byte
-	// ApplyMark applies the deferred change of Store.Mark to an item that was just decoded.
+	// ApplyMark updates an item that was just decoded from a block. Blocks are immutable, so
+	// Store.Mark records a change to an item as a flag only. Each read of a flagged item calls
+	// ApplyMark to make that change.
 	ApplyMark(*T)
 	// Outline returns an item's outline, or nil if it has none. An outline is a value that many
 	// items have in common, such as the options of a task. It must be comparable with ==. The store
 	// keeps it in memory, so that Store.Outline can return it without decoding the item.
 	Outline(*T) any
-	// IsSimple reports whether Store.SimpleItems yields the item. The caller can cache its indexes
-	// for such items, and then skip them when it loads a snapshot (see LoadOptions.Cached). The
-	// result must be the same before and after ApplyMark.
+	// IsSimple reports whether the store's user can cache the item's index entries with a snapshot,
+	// and so load that snapshot without reading the item. Store.SimpleItems lists such items, and
+	// LoadOptions.Cached skips them. ApplyMark must not change the result of IsSimple.
 	IsSimple(*T) bool
 
 	NewEncoder() Encoder[T]
@@ -36,9 +38,12 @@ type Encoder[T any] interface {
 
 // Decoder is the inverse of Encoder.
 type Decoder[T any] interface {
-	// Decode decodes an item, or returns nil if the head is malformed. The item may alias payload,
-	// but not head. Unless buffer is NoBuffer, the item need only be valid until the next call with
-	// the same buffer number, so its memory can be reused.
+	// Decode decodes an item from its payload and from head, which holds its other fields as an
+	// Encoder has written them. It returns nil if head is malformed. The item may alias payload,
+	// but not head.
+	//
+	// Unless buffer is NoBuffer, the item need only be valid until the next call with the same
+	// buffer number, so its memory can be reused.
 	Decode(id uint64, head, payload []byte, buffer int) *T
 }
 
@@ -52,13 +57,13 @@ type Class uint8
 const (
 	Waiting    Class = iota // unfinished tasks, and all items that are not tasks
 	Finished                // finished tasks
-	NumClasses              // the number of classes
+	NumClasses              // the number of Class values
 )
 
 // Part selects whether a read of a packed item includes the payload.
 type Part bool
 
-// The parts that a read can return.
+// A read returns an item either with or without its payload.
 const (
 	WithPayload    Part = true
 	WithoutPayload Part = false // the payload is not read, and the item gets zeros of the same length instead

@@ -6,7 +6,8 @@ import (
 	"github.com/taskraft/taskraft/internal/codec/protofast"
 )
 
-// HeadWriter appends the fields of an item's head to Buf.
+// HeadWriter encodes an item's head, which is all of its fields except the payload. It appends each
+// value to Buf.
 type HeadWriter struct{ protofast.Writer }
 
 // Uvarint appends an unsigned varint. Unlike binary.AppendUvarint it appends to the field directly,

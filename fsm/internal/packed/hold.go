@@ -9,11 +9,12 @@ type Held[T any] struct {
 	offset       uint32
 }
 
-// HoldRecord returns a Held for an item that is not in a store.
+// HoldRecord wraps an item that is not in a store, so that a HeldReader can read it like an item
+// that Store.Hold has returned.
 func HoldRecord[T any](item *T) Held[T] { return Held[T]{unpackedItem: item} }
 
-// Hold returns a reference to an item without reading it. The item must exist, and must not be
-// marked (see Mark).
+// Hold returns a reference to an item without reading it. The item must exist, and must have no
+// pending change from Store.Mark.
 func (s *itemStore[T]) Hold(id uint64) Held[T] {
 	i, _ := s.findPage(id >> pageIDBits)
 	if item, ok := s.pages[i].unpackedItems.get(uint8(id)); ok {

@@ -2,31 +2,37 @@ package packed
 
 // A million delayed tasks can become due in one second, and their order on disk is random. Reading
 // and rewriting each of them would be too slow, so this file avoids both:
-//   - To make a packed task ready, Store.Mark only sets a bit in its location. Every later read
-//     sees that bit, and applies the change to the decoded task.
-//   - To update its indexes, the state machine usually needs only values that many tasks have in
-//     common. The store keeps these in memory as the task's outline (see Format.Outline).
+//   - To make a task in a block ready, Store.Mark only sets a bit in the in-memory reference to the
+//     task (its location). Every later read sees that bit, and applies the change to the decoded
+//     task.
+//   - To update its indexes, the state machine usually needs only fields that many tasks have in
+//     common, such as their options. The store keeps these fields in memory, and calls them the
+//     task's outline (see Format.Outline).
 
 // These bits of location.offsetAndFlags hold flags. They are free because an item's offset in its
 // block is always below BlockBytes.
 const (
-	// pendingChangeBit is set if Store.Mark was called for the item. Local snapshots store this bit.
+	// pendingChangeBit means that the item has changed since it was encoded into its block, so
+	// every read must call Format.ApplyMark on the decoded item. Store.Mark sets this bit, and
+	// local snapshots store it.
 	pendingChangeBit = 1 << 31
-	// indexesCacheableBit caches the result of Format.IsSimple for the item. Local snapshots do not store
-	// this bit.
+	// indexesCacheableBit means that the item's index entries can be cached with a snapshot, as
+	// Format.IsSimple has reported. Local snapshots do not store this bit.
 	indexesCacheableBit = 1 << 30
-	// internedOutlineIDMask selects the bits that hold the number of the item's Format.Outline in
-	// packingState.outlineInterner, or 0. Local snapshots do not store these bits.
+	// internedOutlineIDMask selects the bits that refer to the item's outline: the fields that it
+	// has in common with many other items, and that stay in memory (see Format.Outline). The bits
+	// hold the outline's number in packingState.outlineInterner, or 0 for none. Local snapshots do
+	// not store these bits.
 	internedOutlineIDMask = indexesCacheableBit - BlockBytes
 )
 
 const maxInternedOutlines = internedOutlineIDMask / BlockBytes
 
-// offset returns where the item's head starts in its block.
+// offset returns where the item's encoded fields start in its block.
 func (loc location) offset() uint32 { return loc.offsetAndFlags % BlockBytes }
 
-// internedOutlineID returns the number under which packingState.outlineInterner has interned the result of
-// Format.Outline for this item, or 0 if there is none.
+// internedOutlineID returns the number under which the store has interned the item's outline, or 0
+// if it has not. An outline holds the fields that many items have in common (see Format.Outline).
 func (loc location) internedOutlineID() uint32 {
 	return loc.offsetAndFlags & internedOutlineIDMask / BlockBytes
 }
@@ -34,9 +40,12 @@ func (loc location) internedOutlineID() uint32 {
 // isMarked reports whether Store.Mark was called for the item.
 func (loc location) isMarked() bool { return loc.offsetAndFlags&pendingChangeBit != 0 }
 
-// Outline reports whether an item is packed. If so, it also returns the value that Format.Outline
-// returned for the item, without reading the item. The item must exist. The value can be nil for
-// any item, because a store retains only a limited number of distinct values.
+// Outline reports whether an item is packed into a block. If so, it also returns the item's outline
+// without reading the block. An outline holds the fields that many items have in common, such as
+// the options of a task (see Format.Outline).
+//
+// The item must exist. The outline can be nil for any item, because a store retains only a limited
+// number of distinct outlines.
 func (s *itemStore[T]) Outline(id uint64) (o any, packed bool) {
 	i, _ := s.findPage(id >> pageIDBits)
 	loc, packed := s.pages[i].locations.get(uint8(id))

@@ -2,31 +2,30 @@ package packed
 
 import "github.com/taskraft/taskraft/fsm/internal/base"
 
-// This file decides when a record (an item that is stored as a Go value) is packed into a block.
+// This file decides when an item that is stored as a Go value is packed, which means encoded into a
+// block.
 //
-// The garbage collector has to visit every record, and a record is several times as large as its
-// packed form. A store therefore keeps only recently changed items as records. A task that starts
-// and finishes quickly is not packed in between.
+// The garbage collector has to visit every Go value, and a Go value is several times as large as
+// its packed form. A store therefore keeps only recently changed items as Go values. A task that
+// starts and finishes quickly is not packed in between.
 //
-// Older records are packed in the order in which they changed. That is roughly the order in which
-// they are removed, so most blocks become empty without further work. The other blocks are
-// compacted.
+// Older items are packed in the order in which they changed. They are removed in roughly the same
+// order, so most blocks become empty without further work. The other blocks are compacted.
 //
 // A finished task rarely changes again, so it is packed while it is still in the CPU cache. If all
-// finished tasks fit into memory as records, they get a grace period instead, during which
-// retention may remove them.
+// finished tasks fit into memory as Go values, packing waits for a grace period instead, during
+// which retention may remove them.
 //
-// A record is called long if it has many parts, such as a workflow with many child tasks. It may
-// change once for each part, and decoding it for each change would take quadratic time. It is
-// therefore packed only when it has stopped changing, or when the long records exceed their memory
-// limit.
+// Some items have many parts, such as a workflow with many child tasks (see Format.IsLong). Such an
+// item may change once for each part, and decoding it for each change would take quadratic time. It
+// is therefore packed only when it has stopped changing, or when these items together exceed their
+// memory limit.
 
 const (
-	// maxUnpackedBytes is the most memory that waiting tasks may take as Go values (records). Beyond
-	// it, the oldest ones are packed into blocks.
+	// maxUnpackedBytes is the most memory that waiting tasks may take as Go values. Beyond it, the
+	// oldest ones are packed into blocks.
 	maxUnpackedBytes = 16 << 20
-	// bytesToPackAtOnce is how much memory is freed at a time by packing Go values (records) into
-	// blocks.
+	// bytesToPackAtOnce is how much memory is freed at a time by packing Go values into blocks.
 	bytesToPackAtOnce = 1 << 20
 	// finishedGracePeriod is how long finished tasks stay unpacked if they all fit into memory.
 	finishedGracePeriod = 5 * base.Second
@@ -44,10 +43,12 @@ const (
 	maxBlocksCompactedPerCall = 16
 )
 
-// memoryLimitFactors sets how much memory the blocks of waiting and of finished items may take
-// before they spill to disk, as multiples of the threshold Config.Above. By default, the limit for
-// finished items is large enough for the finished tasks that one queue retains. A busy queue
-// therefore does not write each task to disk only to remove it.
+// memoryLimitFactors holds the memory limits for the blocks of waiting items and of finished items.
+// Each limit is a multiple of the configured spill threshold (Config.Above). Beyond the limit, new
+// blocks go to disk.
+//
+// With the default settings, the finished tasks that one queue retains fit within their limit. A
+// busy queue therefore does not write each finished task to disk just before retention removes it.
 var memoryLimitFactors = [NumClasses]int64{Waiting: 1, Finished: 3}
 
 // packingState holds the state for packing and compaction, which read-only copies of a store do not need.
@@ -59,20 +60,22 @@ type packingState struct {
 	// are divided by it.
 	memoryLimitDivisor int64
 
-	lastReportedTime int64 // the time passed to the last Store.SetFinished
+	lastReportedTime int64 // the current time as of the last call of Store.SetFinished
 	finishedCount    int64 // the number of finished items that was passed to the last Store.SetFinished
 
 	canPackManyPartItems bool // whether items with many parts (see Format.IsLong) may be packed
 
-	packQueues       [numPackQueues]packQueue // the records that wait to be packed
+	packQueues       [numPackQueues]packQueue // the items that wait to be packed into blocks
 	memoryBytes      [NumClasses]int64        // the size of the blocks in memory
 	blockBytes       [NumClasses]int64        // the size of all blocks, in memory and on disk
-	freeBlockNumbers []uint32                 // block numbers that can be reused
-	sparseBlocks     []uint32                 // blocks that have become half empty, oldest first
+	freeBlockNumbers []uint32
+	sparseBlocks     []uint32 // blocks that have become half empty, oldest first
 
 	summaryBytes int64 // the size of the summaries of all blocks
 
-	outlineInterner Interner[any] // interns the values that Format.Outline has returned for the packed items
+	// outlineInterner stores each distinct outline of the packed items once. An outline holds the
+	// fields that many items have in common, such as the options of a task (see Format.Outline).
+	outlineInterner Interner[any]
 
 	canSharePayloads bool // new blocks may refer to payloads that are already on disk
 	// payloadOnDiskByID maps the id of an item that has changed since it was packed to the place on
@@ -81,11 +84,12 @@ type packingState struct {
 	scratch           []byte
 
 	writer             blockWriter
-	usedByOneGoroutine bool // only one goroutine uses the store
+	usedByOneGoroutine bool // set by Store.SetExclusive
 }
 
-// PackAndCompact compacts some half-empty blocks, and packs the oldest records if the records take
-// too much memory. It does not change the value of any item.
+// PackAndCompact compacts some half-empty blocks. If the items that are stored as Go values take
+// too much memory, it also packs the oldest of them into blocks. It does not change the value of
+// any item.
 func (s *itemStore[T]) PackAndCompact() {
 	packing := s.packing
 	for n := 0; n < maxBlocksCompactedPerCall && len(packing.sparseBlocks) > maxSparseBlocks; {
@@ -117,9 +121,10 @@ func (s *itemStore[T]) PackAndCompact() {
 	}
 }
 
-// packManyPartItems packs the items with many parts (see Format.IsLong) into blocks. It first packs
-// the oldest ones until the rest are within their memory limit. It then packs some of those that
-// have stopped changing.
+// packManyPartItems packs items that have many parts, such as workflows with many child tasks (see
+// Format.IsLong), into blocks. It first packs the oldest of these items, until the others are
+// within their memory limit. It then also packs some items that have not changed for a grace
+// period.
 func (s *itemStore[T]) packManyPartItems() {
 	packing := s.packing
 	queue := &packing.packQueues[manyPartItemQueue]
@@ -127,7 +132,9 @@ func (s *itemStore[T]) packManyPartItems() {
 		return
 	}
 	s.packDownTo(manyPartItemQueue, packing.unpackedBytesLimit(manyPartItemQueue))
-	stopAtBytes := max(queue.reclaimableBytes()-maxUnpackedBytes, 0) // limits the work per call, and so the time to apply a log entry
+	// Pack only about maxUnpackedBytes of unchanged items per call, so that applying one log entry
+	// does not take too long.
+	stopAtBytes := max(queue.reclaimableBytes()-maxUnpackedBytes, 0)
 	for queue.reclaimableBytes() > stopAtBytes && queue.fifo[0].addedAt < packing.lastReportedTime-manyPartItemGracePeriod {
 		s.packOldest(manyPartItemQueue)
 	}
@@ -145,15 +152,16 @@ func (s *itemStore[T]) PackAll(class Class) {
 	}
 }
 
-// SetFinished gives PackAndCompact the current time and the number of items of the class Finished. Without it, those
-// items get no grace period.
+// SetFinished tells the store the current time and how many of its items are finished tasks. If all
+// of those tasks fit into memory as Go values, PackAndCompact waits a few seconds before it packs
+// each of them. Without a call of SetFinished, it does not wait.
 func (s *itemStore[T]) SetFinished(now, count int64) {
 	s.packing.lastReportedTime = now
 	s.packing.finishedCount = count
 }
 
-// finishedItemsFitInMemoryUnpacked reports whether all finished tasks would fit into two thirds of their memory
-// limit as records.
+// finishedItemsFitInMemoryUnpacked reports whether all finished tasks would fit into two thirds of
+// their memory limit if they were stored as Go values instead of in blocks.
 func (p *packingState) finishedItemsFitInMemoryUnpacked() bool {
 	queue := &p.packQueues[Finished]
 	budget := int64(base.DefaultRetainBytes)
@@ -163,7 +171,8 @@ func (p *packingState) finishedItemsFitInMemoryUnpacked() bool {
 	return p.finishedCount > 0 && p.finishedCount*(queue.itemMemoryBytes/max(queue.itemCount, 1)) <= budget
 }
 
-// unpackedBytesLimit returns how much memory the records of a queue may take.
+// unpackedBytesLimit returns how much memory the items in one packQueue may take as Go values while
+// they wait to be packed into blocks.
 func (p *packingState) unpackedBytesLimit(kind packQueueID) int64 {
 	switch {
 	case p.config != nil && p.config.Eager:
@@ -242,13 +251,13 @@ func (s *itemStore[T]) finishBlock() {
 	w.reset()
 }
 
-// bytesCountedTowardsMemoryLimit returns the byte count that is compared with the memory limit of a class, to decide
-// whether its next block goes to disk.
+// bytesCountedTowardsMemoryLimit returns how much of its memory limit a class of items (waiting or
+// finished) has used. Once the limit is reached, the new blocks of that class go to disk.
 //
-// For waiting items, that is the size of the blocks in memory. For finished tasks, it also includes
-// the blocks on disk and the summaries, so all new blocks go to disk while the finished tasks do
-// not all fit into memory. Keeping a few of them in memory would save little, because local
-// snapshots write them to disk anyway.
+// For waiting items, only the blocks in memory count. For finished tasks, the blocks on disk and
+// the in-memory summaries count too. All new blocks of finished tasks therefore go to disk as long
+// as these tasks do not all fit into memory. Keeping a few of them in memory would save little,
+// because local snapshots write them to disk anyway.
 func (p *packingState) bytesCountedTowardsMemoryLimit(class Class) int64 {
 	if class == Finished {
 		return p.blockBytes[class] + p.summaryBytes
@@ -277,9 +286,12 @@ func (s *itemStore[T]) addBlock(b *block) uint32 {
 	return number
 }
 
-// addLocation records where an item is packed, and counts it as live in its block. outline and
-// simple are the results of Format.Outline and Format.IsSimple for the item, which the location
-// caches.
+// addLocation records where an item is packed, and increments the number of live items in its
+// block. It also stores two facts with the location, so that they are available without reading the
+// block:
+//   - outline holds the fields that the item has in common with many others (see Format.Outline).
+//   - simple tells whether the item's index entries can be cached with a snapshot (see
+//     Format.IsSimple).
 func (s *itemStore[T]) addLocation(p *page[T], id uint64, loc location, outline any, simple bool) {
 	if outline != nil {
 		loc.offsetAndFlags |= s.packing.outlineInterner.Acquire(outline, maxInternedOutlines) * BlockBytes
@@ -318,7 +330,7 @@ func (s *itemStore[T]) removeLocation(p *page[T], id uint64) bool {
 }
 
 // panicOnReadError does nothing if err is nil. Otherwise it calls Config.Lost, and panics with a
-// SpillError. A copy of a store has a nil packer, and only panics.
+// SpillError. In a read-only copy of a store, p is nil, so panicOnReadError only panics.
 func (p *packingState) panicOnReadError(err error) {
 	if err == nil {
 		return

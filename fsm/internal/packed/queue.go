@@ -1,37 +1,38 @@
 package packed
 
-// packQueueID identifies the queue in which a record waits to be packed. Each Class converts to a
-// packQueueID.
+// packQueueID identifies one of the queues in which items wait to be packed into blocks. Each Class
+// has its own queue, whose ID is the number of that Class.
 type packQueueID uint8
 
 const (
-	// manyPartItemQueue is the queue for the items with many parts (see Format.IsLong), whatever
-	// their class.
+	// manyPartItemQueue is the queue in which items with many parts, such as workflows with many
+	// child tasks (see Format.IsLong), wait to be packed. It holds both waiting and finished items.
 	manyPartItemQueue = packQueueID(NumClasses)
 	numPackQueues     = manyPartItemQueue + 1
 )
 
-// staleQueueEntryBytes is the memory that packQueue.reclaimableBytes counts for an entry whose item has been
-// deleted or has moved to another queue. Counting such entries towards the memory limit keeps them
-// from piling up.
+// staleQueueEntryBytes is the memory that packQueue.reclaimableBytes counts for an entry whose item
+// has been deleted or has moved to another queue. Counting such entries towards the memory limit
+// keeps them from piling up.
 const staleQueueEntryBytes = 256
 
-// packQueue lists the records that wait to be packed.
+// packQueue lists items that are stored as Go values, and that wait to be packed into blocks.
 type packQueue struct {
-	fifo         []packQueueEntry // oldest first; at least one entry for each record
+	fifo         []packQueueEntry // fifo has the queue's entries, oldest first. Each queued item has at least one entry.
 	backingArray []packQueueEntry // the backing array of fifo
 
 	itemCount       int64
-	itemMemoryBytes int64 // the sum of the records' current Format.MemorySize
+	itemMemoryBytes int64 // the total Format.MemorySize of the queued items
 }
 
-// packQueueEntry is an entry of a packQueue, with the time at which it was added.
+// packQueueEntry is the ID of an item in a packQueue, with the time at which it was added.
 type packQueueEntry struct {
 	id      uint64
 	addedAt int64
 }
 
-// reclaimableBytes returns the memory that would be freed if all items in the queue were packed into blocks.
+// reclaimableBytes returns the memory that would be freed if all items in the queue were packed
+// into blocks. It includes an estimate for the entries whose items are no longer in the queue.
 func (q *packQueue) reclaimableBytes() int64 {
 	return q.itemMemoryBytes + staleQueueEntryBytes*(int64(len(q.fifo))-q.itemCount)
 }
@@ -48,8 +49,8 @@ func (q *packQueue) add(entry packQueueEntry) {
 	q.fifo = append(q.fifo, entry)
 }
 
-// choosePackQueue returns the queue that a record belongs in, and the record's size. The size is 0
-// if the record cannot be packed.
+// choosePackQueue returns the queue in which an item should wait to be packed into a block, and the
+// item's size in memory. The size is 0 if the item cannot be packed.
 func (s *itemStore[T]) choosePackQueue(item *T) (packQueueID, int64) {
 	size := int64(s.format.MemorySize(item))
 	switch {
@@ -82,8 +83,8 @@ func (s *itemStore[T]) enqueueForPacking(p *page[T], id uint64, item *T) {
 	queue.add(packQueueEntry{id, s.packing.lastReportedTime})
 }
 
-// subtractFromPackQueueTotals subtracts a replaced or deleted item from the count and size of its packQueue.
-// It does not remove the item's entry from the queue's FIFO.
+// subtractFromPackQueueTotals updates the item count and the memory total of a packQueue after one
+// of its items was replaced or deleted. The item's entry stays in the queue.
 func (s *itemStore[T]) subtractFromPackQueueTotals(item *T) {
 	if kind, size := s.choosePackQueue(item); size > 0 {
 		s.packing.packQueues[kind].itemCount--
@@ -91,9 +92,9 @@ func (s *itemStore[T]) subtractFromPackQueueTotals(item *T) {
 	}
 }
 
-// dequeueForPacking removes the oldest entry of a queue, and returns the entry's record if it should be
-// packed now. A record that has changed since its entry was added moves to the back instead,
-// because it will probably change again.
+// dequeueForPacking removes the oldest entry from a packQueue, and returns the entry's item if that
+// item should be packed into a block now. An item that has changed since it was queued moves to the
+// back of the queue instead, because it will probably change again.
 func (s *itemStore[T]) dequeueForPacking(kind packQueueID) (id uint64, item *T) {
 	queue := &s.packing.packQueues[kind]
 	id = queue.fifo[0].id

@@ -6,8 +6,9 @@ import (
 	"slices"
 )
 
-// liveItems returns the live items of a block. Each offset includes the flag bits of the item's
-// location. It returns nil if the block has been freed.
+// liveItems returns the items of a block that have not been replaced or deleted. It returns nil if
+// the block has been freed. The offset field of each result is a whole location.offsetAndFlags, so
+// its high bits hold flags.
 func (s *itemStore[T]) liveItems(d DiskBlock) (items []blockItem) {
 	if int(d.blockNumber) >= len(s.blocks) || s.blocks[d.blockNumber] != d.block {
 		return nil
@@ -33,8 +34,8 @@ func (s *itemStore[T]) LiveIDs(d DiskBlock) (ids []uint64) {
 	return ids
 }
 
-// Salvage turns the intact items of a corrupt block into records, and returns the IDs of the items
-// that cannot be read.
+// Salvage decodes the intact items of a corrupt block, and stores them as Go values. It returns the
+// IDs of the items that cannot be read.
 func (s *itemStore[T]) Salvage(d DiskBlock) (lost []uint64) {
 	r := s.newReader()
 	for _, it := range s.liveItems(d) {
@@ -71,9 +72,12 @@ func (s *itemStore[T]) Export(out []byte, ids []uint64) []byte {
 	return out
 }
 
-// ExportItem appends an item to out, for the repair of another master's store. It writes the ID,
-// the size of the head, the total size, and a block that contains only this item. It omits an item
-// that cannot be packed, because that item must have changed since the other master packed it.
+// ExportItem appends an encoded item to out, so that another master can repair its corrupt copy of
+// the item. The encoding consists of the item's ID, the size of its encoded fields, its total size,
+// and a block that contains only this item.
+//
+// ExportItem omits an item that cannot be packed into a block. Such an item must have changed since
+// the other master packed it.
 func (s *itemStore[T]) ExportItem(out []byte, id uint64, item *T) []byte {
 	if s.format.MemorySize(item) == 0 {
 		return out

@@ -6,10 +6,12 @@ import (
 	"slices"
 )
 
-// Most changes to a task do not change its payload. If the payload is already on disk, the block
-// that holds the changed task refers to that copy, so the change needs disk space only for the
-// task's other fields. Such a block has the usual format, but Config.Join assembles it from ranges
-// of old and new data on disk.
+// This file avoids writing a task's payload to disk again when the task changes. Most changes leave
+// the payload as it is. The new block for the changed task then refers to the payload's existing
+// copy, and only the task's other fields need new disk space.
+//
+// To its readers, such a block has the usual format. Config.Join assembles it from ranges of old
+// and new data on disk.
 
 // minSharedPayloadBytes is the size of the smallest payload whose copy on disk is reused when its
 // item changes. For a smaller payload, the saving is not worth the memory for an entry in
@@ -23,9 +25,9 @@ func (s *itemStore[T]) SharePayloads(allowed bool) {
 	packing.canSharePayloads = allowed && packing.config != nil && packing.config.Join != nil
 }
 
-// rememberPayloadOnDisk remembers where on disk the stored version of an item has its payload, so
-// that the block of the new version can refer to it. Call it before the new version, item, replaces
-// the stored one.
+// rememberPayloadOnDisk records where an item's payload is on disk, so that the payload need not be
+// written again when the item's new version is packed. The argument item is that new version. Call
+// rememberPayloadOnDisk before it replaces the stored version.
 func (s *itemStore[T]) rememberPayloadOnDisk(p *page[T], id uint64, item *T) {
 	packing := s.packing
 	size := len(s.format.Payload(item))
@@ -53,7 +55,7 @@ func (s *itemStore[T]) rememberPayloadOnDisk(p *page[T], id uint64, item *T) {
 	}
 }
 
-// diskRange is a range of bytes on disk. offset is relative to the start of the reader extent.
+// diskRange is a range of bytes on disk. offset is relative to the start of diskReader.
 type diskRange struct {
 	diskReader   io.ReaderAt
 	offset, size int64
@@ -68,8 +70,8 @@ func (p *packingState) toDiskWithSharedPayloads() *block {
 		return nil
 	}
 	b := w.newBlockWithoutData()
-	// Within parts, a range without a reader (extent is nil) refers to w.Buf, which is not on disk
-	// yet.
+	// parts lists the ranges that make up the new block. A range with a nil diskReader refers to
+	// w.Buf, which has not been written to disk yet.
 	parts := []diskRange{{size: int64(b.headBytes)}}
 	for i := 0; i < len(w.items); {
 		run, n := p.takeContiguousPayloadRange(w.items[i:])
@@ -99,9 +101,9 @@ func (p *packingState) toDiskWithSharedPayloads() *block {
 	return b
 }
 
-// takeContiguousPayloadRange finds the longest prefix of items whose payloads are adjacent on disk,
-// and removes these items from p.payloadOrigins. It returns the range that their payloads cover,
-// and the number of those items.
+// takeContiguousPayloadRange returns one range on disk that covers the payloads of the first n
+// items. n is as large as possible, so the range ends before the first payload that is not adjacent
+// to the previous one. The n items are removed from p.payloadOnDiskByID.
 func (p *packingState) takeContiguousPayloadRange(items []blockItem) (run diskRange, n int) {
 	for ; n < len(items); n++ {
 		switch next := p.payloadOnDiskByID[items[n].id]; {
@@ -117,8 +119,8 @@ func (p *packingState) takeContiguousPayloadRange(items []blockItem) (run diskRa
 	return run, n
 }
 
-// matchesPayloads reports whether a range on disk consists of exactly these payloads. It may not,
-// because a payload may have been replaced, or corrupted on disk.
+// matchesPayloads reports whether a range on disk consists of exactly these payloads. They can
+// differ if an item's payload has been replaced, or if the data on disk is corrupt.
 func (p *packingState) matchesPayloads(run diskRange, payloads [][]byte) bool {
 	p.scratch = slices.Grow(p.scratch[:0], int(run.size))[:run.size]
 	rest := p.scratch

@@ -70,9 +70,12 @@ type LoadOptions struct {
 	// Prefetch starts readahead of the first size bytes of an extent, without blocking. It may be
 	// nil.
 	Prefetch func(extent io.ReaderAt, size int64)
-	// Cached reports whether the caller already knows an item, in which case the Loader neither
-	// reads nor visits it. Cached then also returns the value that Format.Outline would return for
-	// the item. It may report true only for items for which Format.IsSimple is true.
+	// Cached lets the Loader skip items whose index entries the caller has restored from a cache.
+	// If Cached returns true for an ID, the Loader neither reads nor visits that item. It may
+	// return true only for items that allow such caching (see Format.IsSimple).
+	//
+	// Cached must then also return the item's outline, which holds the fields that the item has in
+	// common with many others (see Format.Outline).
 	//
 	// Cached is called in ID order, possibly concurrently with a visit. It may be nil.
 	Cached func(id uint64) (outline any, ok bool)
@@ -96,10 +99,12 @@ type Loader[T any] struct {
 
 // loadedItem is an item that has been read, but not yet added to the store.
 type loadedItem[T any] struct {
-	id            uint64
-	loc           location
-	item          *T  // nil if LoadOptions.Cached returned true
-	cachedOutline any // the value from LoadOptions.Cached; set only if item is nil
+	id   uint64
+	loc  location
+	item *T // nil if LoadOptions.Cached returned true
+	// cachedOutline is set only if the item was not read. It holds the fields that the item has in
+	// common with many others, as LoadOptions.Cached has returned them.
+	cachedOutline any
 }
 
 // NewLoader returns a Loader for a store.
@@ -127,9 +132,9 @@ func (l *Loader[T]) LoadRun(run []byte, lastID *uint64, visit func(*T) error) er
 	l.locationListReader = NewHeadReader(run)
 	l.lastReadID = 0
 	ready := l.readItems(nil, 0, batchSize)
-	// One batch is decoded while the other is still in use, so they need separate decoder buffers.
-	// freeBuffers is the number of the next batch's first buffer, and alternates between batchSize
-	// and 0.
+	// The next batch is decoded while the previous batch is still in use, so the two need separate
+	// decoder buffers. The batches therefore alternate between the buffers that start at number 0
+	// and those that start at number batchSize.
 	nextFirstBuffer := batchSize
 	var next []loadedItem[T]
 	var err error

@@ -23,9 +23,12 @@ type Local struct {
 	// a restart, the data is opened by that name. Name must keep the data readable for as long as
 	// the snapshot exists.
 	Name func(extent io.ReaderAt) ([]byte, error)
-	// Turn is the snapshot's sequence number. A snapshot reuses the copies of in-memory blocks that
-	// earlier snapshots have written to disk, and Turn selects which of these copies it verifies.
-	// If CheckAll is set, it verifies all of them. A corrupt copy is written again.
+	// Turn is the snapshot's sequence number, which selects the block copies that this snapshot
+	// verifies.
+	//
+	// Earlier snapshots have written copies of the in-memory blocks to disk, and a new snapshot
+	// reuses them. It verifies only some of these copies, or all of them if CheckAll is set. A
+	// corrupt copy is written again.
 	Turn     uint32
 	CheckAll bool
 	// Damaged is called for each corrupt copy. It may be nil.
@@ -39,8 +42,9 @@ type blockCopyOnDisk struct {
 	checksum   uint32
 }
 
-// maxLocationListBytes is the size at which an encoded list of item locations is flushed as one snapshot
-// record. It is large because a Loader can use two cores only within one record.
+// maxLocationListBytes is the size at which an encoded list of item locations is flushed as one
+// snapshot record. The size is large because a Loader reads and indexes items in parallel only
+// within one record.
 const maxLocationListBytes = 512 << 10
 
 // SnapshotSink receives the parts of a store in a local snapshot. Each function reports whether to continue.
@@ -54,8 +58,10 @@ type SnapshotSink[T any] struct {
 	Record    func(*T) bool
 }
 
-// WriteLocal passes all blocks to sink, and then all items in the order of their IDs. It returns the first error of
-// local.Name. Only one local snapshot may be written at a time.
+// WriteLocal writes the store to a local snapshot, which refers to the blocks on disk by name
+// instead of containing them. It passes all blocks to sink, and then all items in the order of
+// their IDs. If the callback local.Name fails for a block, WriteLocal stops and returns that error.
+// Only one local snapshot may be written at a time.
 func (s *itemStore[T]) WriteLocal(local Local, sink SnapshotSink[T]) error {
 	w := &snapshotBlockWriter{Local: local}
 	positions := make([]uint64, len(s.blocks))
@@ -93,9 +99,12 @@ func (s *itemStore[T]) WriteLocal(local Local, sink SnapshotSink[T]) error {
 	return nil
 }
 
-// SimpleItems yields the ID of each packed item for which Format.IsSimple was true, together with
-// the item's outline as Store.Outline returns it, which can be nil. It yields them in ID order,
-// without reading the items. Call it only on a store that Copy has returned.
+// SimpleItems yields the ID of each packed item whose index entries can be cached with a snapshot
+// (see Format.IsSimple). It yields the IDs in ascending order, without reading the items. Call it
+// only on a store that Copy has returned.
+//
+// With each ID it yields the item's outline, which holds the fields that the item has in common
+// with many others. As with Store.Outline, the outline can be nil.
 func (s *itemStore[T]) SimpleItems(yield func(id uint64, outline any) bool) {
 	for _, p := range s.pages {
 		for low, loc := range p.locations.all {
@@ -155,8 +164,9 @@ func (w *snapshotBlockWriter) blockRecord(b *block) (r *fsmpb.BlockRecord, err e
 	return r, err
 }
 
-// copyToDisk returns the disk copy of a block that is in memory, and writes it if necessary. If the disk is full it
-// returns nil, and w.scratch has the block's bytes.
+// copyToDisk returns a reader for the disk copy of an in-memory block. If the block has no copy
+// yet, or its copy is found to be corrupt, copyToDisk writes a new copy first. If the disk is full,
+// it returns nil and leaves the block's bytes in w.scratch.
 func (w *snapshotBlockWriter) copyToDisk(b *block) io.ReaderAt {
 	if b.diskCopy != nil && !w.isCopyCorrupt(b) {
 		return b.diskCopy.diskReader

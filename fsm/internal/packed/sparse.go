@@ -12,7 +12,7 @@ func (p *pageBitmap) has(i uint8) bool { return p[i/64]>>(i%64)&1 != 0 }
 func (p *pageBitmap) set(i uint8)      { p[i/64] |= 1 << (i % 64) }
 func (p *pageBitmap) clear(i uint8)    { p[i/64] &^= 1 << (i % 64) }
 
-// countSetBitsBelow counts the set bits below i.
+// countSetBitsBelow returns how many of the bits below bit i are set.
 func (p *pageBitmap) countSetBitsBelow(i uint8) int {
 	n := bits.OnesCount64(p[i/64] & (1<<(i%64) - 1))
 	for _, word := range p[:i/64] {

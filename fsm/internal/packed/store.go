@@ -9,14 +9,15 @@ import (
 // itemStore implements Store. Items with adjacent IDs share a page. A Copy shares all blocks,
 // which are immutable, and all pages that have not changed since the copy was made.
 type itemStore[T any] struct {
-	pages     []numberedPage[T] // sorted by number; no page is empty
+	pages     []numberedPage[T] // sorted by pageNumber; no page is empty
 	blocks    []*block          // indexed by number; nil if the number is not in use
 	itemCount int
 	owner     *copyOnWriteOwner
 	packing   *packingState // nil in a copy, which is read-only
 
-	// internedOutlinesCopy holds the entries of packingState.outlineInterner in a store that Copy has returned,
-	// because such a store has no packer.
+	// internedOutlinesCopy is set only in a read-only copy of a store, which has no packingState.
+	// It holds the outlines that the original store had interned. An outline is the fields that
+	// many items have in common (see Format.Outline).
 	internedOutlinesCopy []internedValue[any]
 
 	format       Format[T]
@@ -26,7 +27,8 @@ type itemStore[T any] struct {
 	cache        itemCache[T]
 }
 
-// NoMemory is the divisor for a store whose items go to disk immediately.
+// NoMemory is the value of New's divisor argument that reduces the store's memory limits to zero,
+// so that its items go to disk immediately.
 const NoMemory = math.MaxInt64
 
 // New returns an empty store. Its memory limits, such as Config.Above, are divided by divisor.
@@ -52,8 +54,8 @@ type numberedPage[T any] struct {
 	*page[T]
 }
 
-// page holds the items whose IDs differ only in their lowest pageIDBits bits. An item has either a
-// record or a location.
+// page holds the items whose IDs differ only in their lowest pageIDBits bits. For each item, it has
+// either the item's Go value or the item's location in a block.
 type page[T any] struct {
 	copyOnWriteOwner *copyOnWriteOwner
 	unpackedItems    sparseArray[*T]
@@ -64,16 +66,16 @@ type page[T any] struct {
 }
 
 // location identifies a packed item by the number of its block and its offset in that block. The
-// high bits of offsetAndFlags hold flags, and a reference to the item's Format.Outline (see
-// mark.go).
+// high bits of offsetAndFlags hold flags, and a reference to the fields that the item has in common
+// with many others (see mark.go).
 type location struct{ block, offsetAndFlags uint32 }
 
 // Copy returns a read-only copy, which other goroutines may use while s changes.
 func (s *itemStore[T]) Copy() Store[T] {
 	s.owner = new(copyOnWriteOwner)
-	// Forget where on disk the changed items have their old payloads. Later blocks then reuse only
-	// payloads that the returned copy has too, and a long-running task does not keep an old file
-	// alive.
+	// Discard the remembered disk positions of the changed items' payloads. This has two effects.
+	// Blocks that are written later reuse only payloads that the returned copy refers to as well.
+	// And a long-running task does not keep an old file alive.
 	s.packing.payloadOnDiskByID = nil
 	return &itemStore[T]{
 		pages: slices.Clone(s.pages), blocks: slices.Clone(s.blocks), itemCount: s.itemCount, format: s.format,
@@ -159,9 +161,11 @@ type Stats struct {
 	Bytes        int64 // the size of all blocks
 	MemoryBytes  int64 // the size of the blocks in memory
 	SummaryBytes int64 // the size of the summaries of all blocks
-	Outlines     int   // how many distinct Format.Outline values are interned; 0 in a read-only copy
-	// SharedPayloads is the number of changed items that wait to be packed again, and whose
-	// payloads are known to be on disk already. It is 0 in a read-only copy.
+	// Outlines is the number of distinct outlines in memory. An outline holds the fields that many
+	// items have in common (see Format.Outline). It is 0 in a read-only copy.
+	Outlines int
+	// SharedPayloads is the number of payloads on disk that the store plans to reuse. Each belongs
+	// to an item that has changed, and that waits to be packed again. It is 0 in a read-only copy.
 	SharedPayloads int
 }
 

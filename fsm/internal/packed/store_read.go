@@ -40,12 +40,13 @@ func (s *itemStore[T]) Get(id uint64) (item *T, ok bool) {
 	return item, item != nil
 }
 
-// Head returns the item with this ID, or nil. It replaces the payload of a packed item with zeros
-// instead of reading it, so the result must not be stored.
+// Head returns the item with this ID, or nil. If the item is packed, Head does not read its
+// payload, and the returned item has zeros of the same length instead. The caller must therefore
+// not store the returned item.
 func (s *itemStore[T]) Head(id uint64) *T { return s.read(id, WithoutPayload) }
 
 // ReadWith is like Get or Head, but uses the caller's decoder, which can decode a packed item into
-// memory of its choice. It requires exclusive use.
+// memory of its choice. No other goroutine may use the store meanwhile (see SetExclusive).
 func (s *itemStore[T]) ReadWith(decoder Decoder[T], id uint64, part Part) *T {
 	saved := s.sharedReader.decoder
 	s.sharedReader.decoder = decoder
@@ -65,8 +66,8 @@ func (s *itemStore[T]) read(id uint64, part Part) *T {
 	return item
 }
 
-// find returns either the record or the location of an item. It returns neither if the item does
-// not exist.
+// find returns either an item's Go value or, if the item is packed, its location in a block. It
+// returns neither if the item does not exist.
 func (s *itemStore[T]) find(id uint64) (record *T, loc location, packed bool) {
 	s.incrementAccessCount()
 	i, ok := s.findPage(id >> pageIDBits)
@@ -116,8 +117,8 @@ func (s *itemStore[T]) forEachEntry(from uint64, f func(id uint64, record *T, lo
 	}
 }
 
-// visitIfPresent calls f and returns its result if the page has an item with this id. Otherwise it returns
-// true.
+// visitIfPresent calls f if the page has an item with this id. It reports whether the iteration
+// should continue, which is the case unless f returns false.
 func (p *page[T]) visitIfPresent(id uint64, f func(id uint64, record *T, loc location) bool) bool {
 	if record, ok := p.unpackedItems.get(uint8(id)); ok {
 		return f(id, record, location{})

@@ -5,11 +5,14 @@ import (
 	"sort"
 )
 
-// Under load, retention removes a finished task for each new one. Reading each of these tasks back
-// would make the state machine wait for the disk. A block of finished items therefore keeps a
-// summary of each item in memory, with the data that its removal needs. Summaries count towards the
-// memory limit for blocks. They are not written to disk, and an item without a summary is read
-// instead.
+// This file lets retention remove a finished task without reading the task from disk. Under load,
+// retention removes one finished task for each new one, and so many reads would stall the state
+// machine.
+//
+// A block of finished items therefore keeps a few bytes in memory for each item, called its
+// summary. The summary has the data that is needed to remove the item. Summaries count towards the
+// memory limit for blocks, and are not written to disk. An item without a summary must be read
+// before it is removed.
 
 // Summary is the data about a finished item that stays in memory, so that the item can be removed
 // without reading its block. A Summarizer defines its contents.
@@ -23,7 +26,8 @@ type Summarizer[T any] interface {
 	Release(Summary)
 }
 
-// summaryRow is a summary together with the compressItemOffset of its item.
+// summaryRow is the in-memory Summary of one item, together with the item's offset in its block,
+// compressed to 16 bits.
 type summaryRow struct {
 	compressedItemOffset uint16
 	summary              Summary
@@ -31,8 +35,9 @@ type summaryRow struct {
 
 const summaryRowBytes = 16
 
-// compressItemOffset compresses the offset of a head to 16 bits. Every head is at least sizeAndChecksumBytes
-// long, so the heads of a block have distinct positions.
+// compressItemOffset reduces an item's offset in its block to 16 bits, by dividing it by
+// sizeAndChecksumBytes. Every item takes at least that many bytes, so the items of a block have
+// distinct results.
 func compressItemOffset(offset uint32) uint16 { return uint16(offset / sizeAndChecksumBytes) }
 
 // SetSummarizer sets the summarizer for the blocks that are created from now on. Call it at most

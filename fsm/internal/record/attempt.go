@@ -6,17 +6,20 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
-// Attempt is the current attempt of a Running or Stopping task. If Redeemable is set, the attempt
-// was lost with its session, but its worker can still complete the task. Use Task.EditAttempt to
-// change it.
+// Attempt is the current attempt of a Running or Stopping task. Use Task.EditAttempt to change it.
+//
+// A task can also keep its Attempt after the worker's session has been lost. Redeemable is then
+// set, which means that the worker can still complete the task.
 type Attempt struct {
-	Fence      uint64
-	Session    uint64
-	Worker     string
-	Boot       string // identifies the worker's process
-	StartedAt  int64
-	Deadline   int64 // when the attempt times out or, if the task is Stopping, when the grace period expires
-	Solo       bool  // the attempt runs alone in its session, because workers have crashed with the task
+	Fence     uint64
+	Session   uint64
+	Worker    string
+	Boot      string // identifies the worker's process
+	StartedAt int64
+	Deadline  int64 // when the attempt times out or, if the task is Stopping, when the grace period expires
+	// Solo means that the worker's session runs no other task beside this attempt. A task is
+	// isolated like this after workers have crashed while they ran it.
+	Solo       bool
 	Redeemable bool
 	SelfFence  bool // the worker must stop the attempt itself if it cannot reach any master
 	StopCause  Cause
@@ -116,9 +119,9 @@ func (t *Task) AddEnded(e EndedAttempt) {
 	t.Ended = AppendCopy(t.Ended, e, base.KeepEnded)
 }
 
-// DropLastEnded removes t's newest ended attempt. It is used when that attempt was recorded as
-// lost, but its worker continues it or reports on it after all. t must be a mutable copy of the
-// stored task.
+// DropLastEnded removes the newest entry from t's list of ended attempts. This is needed when an
+// attempt was recorded as lost, but its worker then continues the attempt or reports its outcome. t
+// must be a mutable copy of the stored task.
 func (t *Task) DropLastEnded() {
 	t.Ended = t.Ended[:len(t.Ended)-1]
 }
@@ -145,7 +148,8 @@ func (t *Task) LastWorker() string {
 	return ""
 }
 
-// Superseded returns the rejected results of t, oldest first.
+// Superseded returns the results that workers reported for t with an expired fencing token, and
+// that were therefore rejected. The oldest comes first.
 func (t *Task) Superseded() []Superseded {
 	if t.Extras == nil {
 		return nil

@@ -9,14 +9,16 @@ type Broadcast struct {
 	Require  uint32  // how many targets must succeed for the broadcast to succeed; 0 means all
 	// Patience is the broadcast's timeout. Its deadline is this long after it starts.
 	Patience int64
-	Late     bool // workers that join before the deadline also get a task
+	// Late means that workers that connect after the broadcast has started, but before its
+	// deadline, also get a task.
+	Late bool
 
-	Until      int64         // the deadline, or 0 if the broadcast is not open yet
-	Targets    uint32        // targets created so far
-	Acked      uint32        // targets that are SUCCEEDED
-	Failed     uint32        // targets that are DEAD or CANCELLED
+	Until      int64         // the deadline, or 0 if the broadcast has not started yet
+	Targets    uint32        // how many per-worker tasks have been created
+	Acked      uint32        // how many per-worker tasks have succeeded
+	Failed     uint32        // how many per-worker tasks are Dead or Cancelled
 	Audience   []string      // the workers for which a task (a target) still has to be created
-	Action     TargetsAction // a change that is being applied to all targets
+	Action     TargetsAction // a change that is being applied to all per-worker tasks
 	ActionDone uint32        // how many of the per-worker tasks (the targets) Action has been applied to so far
 }
 
@@ -28,8 +30,10 @@ type TargetsAction uint8
 // numbers are stored in snapshots, so only append, and never reuse a number.
 const (
 	ActionNone   TargetsAction = iota
-	ActionCancel               // cancel the unfinished targets
-	ActionRetry                // retry the targets that finished without success, and give all targets the new deadline
+	ActionCancel               // cancel the unfinished per-worker tasks
+	// ActionRetry retries the per-worker tasks that finished without success, and gives all
+	// per-worker tasks the broadcast's new deadline.
+	ActionRetry
 )
 
 // BroadcastFromSpec returns the broadcast that a spec describes, or nil if spec is nil.
@@ -78,10 +82,11 @@ func broadcastFromProto(r *fsmpb.BroadcastRecord) *Broadcast {
 	return b
 }
 
-// Open returns the number of unfinished targets.
+// Open returns how many of the broadcast's per-worker tasks have not finished.
 func (b *Broadcast) Open() uint32 { return b.Targets - b.Acked - b.Failed }
 
-// HasAllTargets reports whether no more targets can be added.
+// HasAllTargets reports whether the broadcast has created all of its per-worker tasks (the
+// targets), so that no more can be added.
 func (b *Broadcast) HasAllTargets() bool {
 	return !b.Late && len(b.Audience) == 0 && b.Action == ActionNone
 }
@@ -107,16 +112,18 @@ func (t *Task) EditBroadcast() *Broadcast {
 }
 
 // Target holds the fields of a task that a broadcast has created for one worker. Only a session of
-// that worker gets the task, in a slot that is reserved for targets. While the worker has no
-// session, its target waits. If the same process attaches again, it keeps its attempt. A new
-// process is assigned the target again.
+// that worker gets the task, in a slot that is reserved for such tasks.
+//
+// While the worker has no session, the task waits. If the same worker process reconnects, that
+// process continues its attempt. If a new process connects instead, the task is assigned again.
 type Target struct {
-	Broadcast uint64 // the id of the broadcast
+	Broadcast uint64 // the id of the broadcast task that created this task
 	Worker    string
 	Until     int64 // the deadline
 }
 
-// Target returns t's target fields, or nil if t is not a target of a broadcast.
+// Target returns the extra fields of a task that a broadcast has created for one worker. It returns
+// nil for any other task.
 func (t *Task) Target() *Target {
 	if t.Extras == nil {
 		return nil

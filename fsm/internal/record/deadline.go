@@ -8,11 +8,12 @@ func (t *Task) HasExpired(now int64) bool {
 	return at != 0 && at <= now
 }
 
-// Expiry returns the time from which t may no longer start, or 0 if there is none.
-//
-// If a broadcast has created t for one worker, that time is the deadline in t's Target. For other
-// tasks it is the earlier of ExpiresAt and TimeLimitAt. ExpiresAt applies only to the first attempt
-// after a submit or a manual retry, and the other two deadlines apply to every attempt.
+// Expiry returns the time from which t may no longer start, or 0 if there is none. Up to three
+// deadlines are involved:
+//   - ExpiresAt applies only to the first attempt after a submit or a manual retry.
+//   - TimeLimitAt applies to every attempt. If both deadlines apply, the earlier one counts.
+//   - A task that a broadcast has created for one worker ignores both. Its deadline for every
+//     attempt is Target.Until.
 func (t *Task) Expiry() int64 {
 	if x := t.Target(); x != nil {
 		return x.Until

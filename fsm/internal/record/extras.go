@@ -14,9 +14,13 @@ type TaskExtras struct {
 	ConcurrencyKey string
 	Labels         []Label // for searches; sorted, without duplicates
 	Trace          *Trace  // nil if the task is not traced
-	*RareExtras            // never nil; &NoRareExtras if the task has none
+	// RareExtras holds the least used fields. It is never nil: if the task sets none of those
+	// fields, it points to the empty NoRareExtras.
+	*RareExtras
 
-	sharedNumber uint16    // the number that a SharedExtras cache has assigned, or 0 if tasks do not share this struct
+	// sharedNumber is 0 unless several tasks share this struct through a SharedExtras cache. It is
+	// then the number of the struct's entry in that cache.
+	sharedNumber uint16
 	sharedHash   base.Hash // the result of hashStableFields; set only if tasks share this struct
 }
 
@@ -37,12 +41,14 @@ type RareExtras struct {
 	Schedule string // the schedule that submitted the task, or ""
 	FireTime int64  // the schedule's nominal fire time, or 0 if the schedule was triggered manually
 
-	pool string // Require and Needs encoded as one string, by which a queue groups its ready tasks
+	// pool encodes the worker labels and resources that the task requires (Require and Needs) as
+	// one string. A queue groups its ready tasks by this string.
+	pool string
 
 	Batch uint64 // the batch that the task was submitted in, or 0
 
 	After    []Parent // the task's dependencies, sorted by ID
-	AfterRun bool     // the task runs even if a parent did not succeed
+	AfterRun bool     // the task runs even if one of its dependencies did not succeed
 	Waiting  bool     // the task is blocked by other tasks; see Task.IsBlocked
 
 	OnSuccess []*fsmpb.TaskSpec // callbacks that are submitted when the task succeeds; nil afterwards
@@ -50,48 +56,58 @@ type RareExtras struct {
 
 	Superseded []Superseded // oldest first, at most KeepSuperseded
 
-	Follows      uint64 // the task that this task is a follow-up of, or 0
+	// Follows is the ID of the task that has submitted this task as a callback or follow-up, or 0.
+	// For a child task, it is the ID of the workflow (see Called).
+	Follows      uint64
 	FollowsBatch uint64 // the batch that this task is a follow-up of, or 0
 
 	// The following fields require feature level 4.
 	// TimeLimit is how long the task may take over all of its attempts, or 0 for no limit. It
 	// applies anew after a manual retry.
-	TimeLimit     int64
-	TimeLimitAt   int64  // the deadline that results from TimeLimit
-	BatchFirst    uint64 // the ID of the first task of FollowsBatch
-	BatchTotal    uint32 // the number of tasks in FollowsBatch
-	FollowUpBytes int32  // the payload size of OnSuccess and OnDead when the task was submitted
-	Called        bool   // the task is a child task, and Follows is the ID of the workflow that started it
+	TimeLimit   int64
+	TimeLimitAt int64  // the deadline that results from TimeLimit
+	BatchFirst  uint64 // the ID of the first task of FollowsBatch
+	BatchTotal  uint32 // the number of tasks in FollowsBatch
+	// FollowUpBytes is the total payload size of the task's callbacks (OnSuccess and OnDead) when
+	// the task was submitted.
+	FollowUpBytes int32
+	Called        bool // the task is a child task, and Follows is the ID of the workflow that started it
 	// ReadsInputs means that the task reads the results of other tasks (see Task.Inputs), so
 	// retention must keep those tasks.
 	ReadsInputs bool
-	// Nested is set for a child task while a started workflow with the same queue and concurrency
-	// key waits for it. The child then takes that workflow's place in the key's order, instead of
-	// waiting behind it.
+	// Nested exempts a child task from the order of its concurrency key. It is set while a started
+	// workflow with the same queue and concurrency key waits for the child. The child then takes
+	// that workflow's place in the order, instead of waiting behind it.
 	Nested     bool
 	ReplacedBy uint64 // the newer task with the same unique key, or 0
 	GPUs       GPUs   // the GPUs of the latest attempt
 
 	// The following fields require feature level 5.
-	Revision uint32  // how often a retry has changed the payload
-	Depth    uint32  // the nesting depth of a child task
-	FanOut   *FanOut // nil unless the task is in a group of calls with a concurrency limit
-	// Deferral is set while there is no capacity to create the task's child tasks, or to retry the
-	// task itself. It records the reason. See fsm/task_deferral.go.
-	Deferral     *fsmpb.DeferralRecord
-	CancelSignal string // the signal that the task gets, instead of being cancelled, when its caller abandons it
+	Revision uint32 // how often a retry has changed the payload
+	Depth    uint32 // the nesting depth of a child task
+	// FanOut is set only for a child task that belongs to a group of child tasks with a concurrency
+	// limit.
+	FanOut *FanOut
+	// Deferral records why the task waits for capacity, such as space in a queue or on disk. It is
+	// set while the task's child tasks cannot be created, or while the task itself cannot be
+	// retried. See fsm/task_deferral.go.
+	Deferral *fsmpb.DeferralRecord
+	// CancelSignal is the name of a signal that a child task receives when its workflow stops
+	// waiting for it. The signal replaces the child's cancellation.
+	CancelSignal string
 	// Avoids lists the sessions whose workers have reported that their own machine may have made
 	// the task fail. It is sorted. See fsm/task_avoid.go.
 	Avoids []uint64
 	Blobs  *fsmpb.BlobsRecord // the task's large payload, large result and attachments
 }
 
-// NoRareExtras is the empty RareExtras that a TaskExtras points to if it uses none of those fields.
-// It must not be changed.
+// NoRareExtras is shared by all tasks that have a TaskExtras, but set none of its rarely used
+// fields. It must not be changed.
 var NoRareExtras RareExtras
 
-// IsPlain reports whether x is nil or points to the shared, empty NoRareExtras. It only compares
-// pointers, so it returns false if x has its own RareExtras, even an empty one.
+// IsPlain reports whether a task is known to set none of the rarely used fields in RareExtras. That
+// is the case if x is nil, or points to the shared NoRareExtras. IsPlain only compares pointers, so
+// it returns false if x has its own RareExtras, even an empty one.
 func (x *TaskExtras) IsPlain() bool { return x == nil || x.RareExtras == &NoRareExtras }
 
 // EditExtras replaces t.Extras with a copy, which the caller may change. t must be a mutable copy
@@ -123,7 +139,7 @@ type Trace struct {
 	State  string
 }
 
-// newTrace returns a Trace, or nil if parent is empty.
+// newTrace returns a Trace, or nil if traceparent is empty.
 func newTrace(traceparent []byte, tracestate string) *Trace {
 	if len(traceparent) == 0 {
 		return nil
@@ -190,9 +206,10 @@ func (t *Task) Deferral() *fsmpb.DeferralRecord {
 	return t.Extras.Deferral
 }
 
-// WaitsForRoom returns the reason why t waits for capacity, or nil if it does not. There are two
-// such cases. Either t is a suspended workflow whose child tasks could not be created yet, or t is
-// a finished child task that could not be run again yet.
+// WaitsForRoom returns the reason why t waits for capacity, such as space in a queue or on disk. It
+// returns nil if t does not wait for capacity. A task can wait in two cases:
+//   - t is a suspended workflow whose child tasks could not be created yet.
+//   - t is a finished child task that could not be run again yet.
 func (t *Task) WaitsForRoom() *fsmpb.Deferral {
 	if d := t.Deferral(); d != nil && (t.Steps().Parked || t.State.Terminal()) {
 		return d.What
@@ -208,8 +225,9 @@ func (t *Task) ClearDeferral() {
 	}
 }
 
-// Inputs yields the IDs of the tasks whose results t can read: its dependencies, or the task or
-// batch whose callback it is. It yields only IDs greater than after, in ascending order.
+// Inputs yields the IDs of the tasks whose results t can read. These are t's dependencies. If t is
+// the callback of a task, they include that task, and if t is the callback of a batch, they include
+// the tasks of that batch. Inputs yields only IDs greater than after, in ascending order.
 func (t *Task) Inputs(after uint64) iter.Seq[uint64] {
 	return func(yield func(uint64) bool) {
 		x := t.Extras

@@ -7,8 +7,9 @@ type SharedExtras map[string]*TaskExtras
 // maxCachedConcurrencyKeys is the maximum number of keys in a SharedExtras. That many keys take 4 MiB.
 const maxCachedConcurrencyKeys = 1 << 14
 
-// ForKey returns the extras for a task that has only this concurrency key, and whether they are cached. The empty key
-// has nil extras.
+// ForKey returns the cached TaskExtras for a task whose only optional field is this concurrency
+// key. ok is false if none is cached. A task with the empty key needs no TaskExtras, so ForKey
+// returns nil and true for that key.
 func (s SharedExtras) ForKey(key string) (x *TaskExtras, ok bool) {
 	if key == "" {
 		return nil, true
@@ -39,6 +40,7 @@ func (x *TaskExtras) hasOnlyKey() bool {
 	return x.ConcurrencyKey != "" && len(x.Labels) == 0 && x.Trace == nil && x.IsPlain()
 }
 
-// SharedNumber returns the small number that a SharedExtras has assigned to x, or 0 if x is not
-// shared. Numbers are reused, so use them only to index a cache.
+// SharedNumber returns the number of x's entry in the SharedExtras cache, through which tasks with
+// the same concurrency key share x. It returns 0 if tasks do not share x. The numbers are small and
+// are reused, so use them only to index another cache.
 func (x *TaskExtras) SharedNumber() uint16 { return x.sharedNumber }

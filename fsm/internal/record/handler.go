@@ -11,30 +11,35 @@ import (
 // in memory.
 const CheapReplaySteps = 20
 
-// baseKeepAlive and keepAlivePerStep determine how long a suspended handler stays in memory.
-// The duration grows with the history, so that a replay is short compared with the wait before it.
+// baseKeepAlive and keepAlivePerStep determine how long a worker keeps a suspended workflow's
+// handler in memory: a base time, plus a time for each recorded step. A handler with a longer
+// history stays longer. It is therefore replayed only after a wait that is much longer than the
+// replay.
 const (
 	baseKeepAlive    = base.Second
 	keepAlivePerStep = 5 * base.Millisecond
 )
 
-// HandlerState describes the handler that a suspended workflow has left behind on its worker. The
-// worker may keep that handler in memory, so that the next attempt can resume it instead of
-// replaying the history. The handler may also have had unfinished work when the task was suspended.
-// Only the latest such handler is described. The rules are in fsm/task_kept.go.
+// HandlerState describes a workflow's handler after the workflow was suspended. The worker may keep
+// that handler in memory, so that the next attempt can resume it instead of replaying the history.
+// The handler may also have had unfinished work at the time of the suspension.
+//
+// HandlerState describes only the latest suspended handler. The rules are in fsm/task_kept.go.
 type HandlerState struct {
 	Fence, Session uint64 // the fencing token and session of the suspended attempt
 	// Asked is the fencing token of the latest attempt whose worker has requested that the task be
 	// woken, so that its suspended handler can continue.
 	Asked uint64
-	// Reserved means that the task is ready to wake, but waits for the worker that still has its
-	// handler in memory. It stays suspended until Session has a free slot, or until Steps.WakeAt.
+	// Reserved means that the task should wake, but stays suspended so that it can resume on the
+	// worker that still has its handler in memory. The reservation ends when that worker's session
+	// has a free slot, or at the time Steps.WakeAt.
 	Reserved bool
-	// Lapses counts how many times in a row a worker has kept the suspended handler in memory
+	// Lapses counts the consecutive suspensions in which a worker kept the handler in memory
 	// without any benefit.
 	Lapses uint32
-	// AdvisedFrom ends the backoff that follows a lapse. Attempts with a lower number are advised
-	// not to keep their suspended handler in memory.
+	// AdvisedFrom is the number of the first attempt whose worker is again advised to keep the
+	// suspended handler in memory. It is set to a later attempt each time that a handler was kept
+	// without any benefit.
 	AdvisedFrom uint32
 	HandlerReports
 }
@@ -42,17 +47,20 @@ type HandlerState struct {
 // HandlerReports holds a worker's reports about a suspended handler. It requires feature level 6.
 type HandlerReports struct {
 	Reported bool // the task's latest suspension included a report about its handler
-	// These fields each hold the fencing token of the latest attempt for which the worker has
-	// reported a fact about the handler:
+	// Dropped, Settled and CutOff each record one fact that a worker can report about a suspended
+	// handler:
 	//   - Dropped: the handler is no longer in memory.
-	//   - Settled: the handler has no unfinished work outside steps.
-	//   - CutOff: the handler was interrupted during such work.
+	//   - Settled: the handler has no unfinished work outside its steps.
+	//   - CutOff: the handler was interrupted during work outside its steps.
 	//
-	// They are not booleans, because a report can arrive before the attempt's suspension.
+	// Each field holds the fencing token of the latest attempt for which its fact was reported. A
+	// boolean would not be enough, because a report can arrive before the attempt's suspension
+	// does.
 	Dropped, Settled, CutOff uint64
 
-	// ReplayAt is when the suspended task wakes for a replay, or 0 for never. This timer is
-	// cancelled if the worker reports that the handler has no unfinished work.
+	// ReplayAt is when the suspended task wakes so that a replay can finish the work that its
+	// handler had not finished. It is 0 if no such replay is planned, and is reset to 0 when the
+	// worker reports that the handler has no unfinished work.
 	ReplayAt int64
 	// ReplayLimit is the latest time to which ReplayAt can be postponed. Until then, ReplayAt is
 	// postponed each time that it is reached while the worker's session still exists.
@@ -111,8 +119,8 @@ func handlerStateFromProto(r *fsmpb.KeptRecord) HandlerState {
 	}
 }
 
-// HandlerAttempt returns the attempt that Steps.Handler describes, if that is t's most recently
-// ended attempt. Otherwise it returns nil.
+// HandlerAttempt returns t's most recently ended attempt, if t.Steps().Handler describes the
+// suspended handler of that attempt. Otherwise it returns nil.
 func (t *Task) HandlerAttempt() *EndedAttempt {
 	if n := len(t.Ended); n > 0 && t.Ended[n-1].Fence == t.Steps().Handler.Fence {
 		return &t.Ended[n-1]
@@ -139,9 +147,11 @@ func (t *Task) ResumedFence() uint64 {
 	return 0
 }
 
-// IsSecondRun reports whether the current attempt is a replay that has to redo unfinished work.
-// That is the case if the previous handler is not resumed, although it had asked to continue, or
-// although it was interrupted and its replay timer has fired.
+// IsSecondRun reports whether the current attempt is a replay that has to redo unfinished work of
+// the previous, suspended handler. That is the case if the attempt does not resume that handler,
+// and one of these conditions holds:
+//   - The handler had asked to continue.
+//   - The handler was interrupted during its work, and the timer ReplayAt has fired.
 func (t *Task) IsSecondRun() bool {
 	handler := &t.Steps().Handler
 	return handler.Reported && t.ResumedFence() == 0 &&
@@ -164,10 +174,13 @@ func (t *Task) KeepAdvice() (keep int64, allowed bool) {
 }
 
 // WasKeptNeedlessly reports whether a worker has kept t's suspended handler in memory without any
-// benefit. It applies only to workers of feature level 5, which send no reports about handlers.
-// Both of these conditions must hold:
-//   - No step has arrived between the suspension and the current attempt.
+// benefit. That is the case if both of these conditions hold:
+//   - Nothing that the handler could wait for, such as a signal or a child task's result, has
+//     arrived between the suspension and the current attempt.
 //   - The current attempt replays the history, or resumes a handler that has not asked to continue.
+//
+// The result can be true only for a worker of feature level 5, which sends no reports about its
+// handlers.
 func (t *Task) WasKeptNeedlessly() bool {
 	s := t.Steps()
 	return !s.Handler.Reported && t.KeptAttempt() != nil && (t.ResumedFence() == 0 || s.Handler.Asked < s.Handler.Fence) &&

@@ -16,8 +16,8 @@ func (t *Task) Hash() base.Hash { return t.stableFieldsHash + t.HashChanging() }
 // or keys.
 func (t *Task) RehashSubmitted() { t.stableFieldsHash = t.hashStableFields() }
 
-// hashStableFields hashes the fields of t that state transitions do not change. Its result is
-// cached, so these fields are rarely hashed again.
+// hashStableFields hashes the fields of t that state transitions do not change, such as its payload
+// and options. The task caches the result, so these fields are rarely hashed again.
 func (t *Task) hashStableFields() base.Hash {
 	o := t.Options
 	h := base.Hash(0).Word(t.ID).Word(uint64(t.SubmittedAt)).Bytes(t.Payload).

@@ -5,19 +5,21 @@ const (
 	taskStructBytes       = 256
 	taskExtrasStructBytes = 256
 	rareExtrasStructBytes = 384
-	// The approximate memory of a recorded step together with the Wait that it has completed, of a
-	// Wait that is still pending, and of one dependency in RareExtras.After.
+	// These constants estimate the memory of the parts of a task. The estimate for a recorded step
+	// includes the Wait that the step has completed.
 	bytesPerRecordedStep = 320
 	bytesPerPendingWait  = 128
 	bytesPerDependency   = 16
 
-	// manyStepsOrDependenciesThreshold is the total number of steps, waits and parents above which a task counts as
-	// long.
+	// manyStepsOrDependenciesThreshold is the total number of steps, pending waits and dependencies
+	// above which Task.IsLong reports true.
 	manyStepsOrDependenciesThreshold = 64
 )
 
 // MemorySize estimates the memory of a decoded task in bytes. It returns 0 for a task that must not
-// be packed, because it is about to change or shares its payload.
+// be packed into a block:
+//   - A task with a current attempt is about to change.
+//   - A broadcast and its per-worker tasks share one payload.
 func (t *Task) MemorySize() int {
 	if t.Attempt != &NoAttempt && *t.Attempt != NoAttempt {
 		return 0
@@ -43,8 +45,9 @@ func (s *Steps) structOverheadBytes() int {
 	return bytesPerRecordedStep*len(s.Done) + bytesPerPendingWait*(len(s.Waits)+len(s.Calls))
 }
 
-// IsLong reports whether t has many steps, waits and dependencies. Each of them can cause a read of
-// t, so it would be costly to store t in encoded form and decode it for each read.
+// IsLong reports whether t has a large total number of steps, pending waits and dependencies. The
+// state machine may read t once for each of these. Storing such a task in encoded form would be
+// costly, because every read would decode it.
 func (t *Task) IsLong() bool {
 	return !t.Extras.IsPlain() && t.Steps().Len()+len(t.Extras.After) > manyStepsOrDependenciesThreshold
 }

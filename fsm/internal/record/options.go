@@ -28,8 +28,9 @@ type Options struct {
 	Retain      int64
 	Program     string // the program of a task of the kind "command", or "" if unknown
 	Maker       uint64 // the number of the token that submitted the task, or 0
-	// QueueRetain means that the submit did not set Retain, so the queue's retention for dead
-	// letters applies. It requires feature level 3.
+	// QueueRetain means that the task was submitted without a retention period of its own (Retain).
+	// If the task becomes Dead, its queue's retention for dead letters then applies. QueueRetain
+	// requires feature level 3.
 	QueueRetain bool
 	HasSteps    bool // the task has recorded steps other than signals
 	// HasBlobs means that the worker must download blobs to run the task. HasBlobs and HasSteps are
@@ -100,8 +101,9 @@ func OptionsFromProto(r *fsmpb.TaskRecord, queue string) Options {
 	}
 }
 
-// handlerNeedsBlob applies the rule of Task.NeedsBlobs to a step in a snapshot. The two must agree,
-// or a restarted master would assign tasks differently from the others.
+// handlerNeedsBlob reports whether a worker must download a blob to replay a step that is stored in
+// a snapshot. It must agree with Task.NeedsBlobs, or a restarted master would assign tasks
+// differently from the others.
 func handlerNeedsBlob(r *fsmpb.StepRecord) bool {
 	step := Step{StepKey: StepKey{Kind: StepKind(r.Kind)}}
 	return r.Blob != "" && !step.IsPublished()

@@ -16,7 +16,9 @@ const (
 	Duplicate           // the same command has taken effect before
 	// Conflict means that the worker has already sent a different report about this attempt.
 	Conflict
-	StaleTimedOut   // the attempt timed out, and the task waits to be assigned again
+	// StaleTimedOut rejects a worker's report because the attempt has timed out, and the task waits
+	// to be assigned again.
+	StaleTimedOut
 	StaleReassigned // another attempt of the task is running
 	AlreadyTerminal // the task has already finished in another way
 	TaskCancelled   // the task was cancelled
@@ -42,7 +44,9 @@ const (
 	CallsFull
 	NoSession     // the session does not exist, or no longer does
 	WorkerIDInUse // another process of this worker has a live session
-	BootReplaced  // a newer process of this worker has taken over permanently
+	// BootReplaced rejects a session of a worker process that may never connect again. Another
+	// process has taken over its worker id, or an operator has removed the worker.
+	BootReplaced
 	// NotTerminal rejects the retry of a task that is neither Dead nor Cancelled, or the deletion
 	// of a task that has not finished.
 	NotTerminal
@@ -103,7 +107,8 @@ const (
 	NoWorker // no such worker
 	// WorkerBusy rejects the removal of a worker that still holds tasks.
 	WorkerBusy
-	// PushesFull rejects a SetPush command because MaxPushes is reached.
+	// PushesFull rejects a SetPush command, which registers the address of a worker that the leader
+	// dials, because MaxPushes addresses are registered.
 	PushesFull
 	// QueueInUse rejects the deletion of a queue that is in use. Result.IDs has three counts: the
 	// queue's unfinished tasks, the schedules that submit to it, and its finished tasks. If
@@ -185,8 +190,9 @@ const (
 	// BacklogTooLarge rejects queue settings for which more than MaxRearranged tasks or keys would
 	// have to be indexed again.
 	BacklogTooLarge
-	// SignalPending means that a completion has not finished the task. The task runs again, because
-	// its handler has asked to receive a signal first.
+	// SignalPending means that a worker has reported a task as complete, but the task has not
+	// finished. Its handler has asked to receive any pending signal first, and there is one, so the
+	// task runs again.
 	SignalPending
 
 	NoIssuer // no such issuer

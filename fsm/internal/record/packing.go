@@ -17,16 +17,17 @@ const (
 	hasOptionalFieldsInProtobuf
 )
 
-// Packer encodes tasks for a packed.Store. It writes a task's head, which has every field except
-// the ID and the payload. The zero value is ready for use.
+// Packer encodes tasks for a packed.Store. It writes every field of a task except the ID and the
+// payload. The zero value is ready for use.
 //
-// The commonly used fields are written in a fixed order. If a task uses any other field, its whole
-// TaskExtras is written as protobuf, as in a snapshot. A new, rarely used field therefore needs no
-// change here.
+// The common fields are written in a fixed order. They include some optional fields, such as keys
+// and labels (see packing_extras.go). If a task sets any other field, all of its optional fields
+// (TaskExtras) are written as protobuf instead, as in a snapshot. A new, rarely used field
+// therefore needs no change here.
 type Packer struct {
-	lastEncodedOptions *Options            // the most recently encoded options
-	lastEncoding       []byte              // the encoding of lastOptions
-	encodingByOptions  map[*Options][]byte // cached encodings
+	lastEncodedOptions *Options
+	lastEncoding       []byte              // the encoding of lastEncodedOptions
+	encodingByOptions  map[*Options][]byte // a cache
 }
 
 // AppendHead appends the encoding of t without its ID and its payload.
@@ -116,9 +117,11 @@ type Buffer struct {
 	optionalFields taskExtrasStorage
 }
 
-// Unpack decodes a task from its payload and from head, the output of Packer.AppendHead. It decodes
-// into a buffer, or into new memory if into is nil. It returns nil if head is malformed. The task
-// aliases payload, but not head.
+// Unpack decodes a task. head holds all of the task's fields except the ID and the payload, as
+// Packer.AppendHead has encoded them. Unpack returns nil if head is malformed.
+//
+// The task is decoded into the buffer into, or into new memory if that is nil. The task aliases
+// payload, but not head.
 func (u *Unpacker) Unpack(id uint64, head, payload []byte, into *Buffer) *Task {
 	r := packed.NewHeadReader(head)
 	flags := r.Uvarint()
@@ -207,7 +210,8 @@ func (u *Unpacker) unpackOptions(b []byte) *Options {
 	o := u.optionsByEncoding[string(b)]
 	if o == nil {
 		o = UnpackOptions(b)
-		if u.lastOptions != nil { // most readers read only one task, so the first options are not put into the map
+		// Most Unpackers decode only one task, so the first call does not allocate the map.
+		if u.lastOptions != nil {
 			if u.optionsByEncoding == nil || len(u.optionsByEncoding) >= maxCachedOptions {
 				u.optionsByEncoding = make(map[string]*Options)
 			}

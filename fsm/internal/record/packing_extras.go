@@ -6,20 +6,23 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/packed"
 )
 
-// Ordinary extras are the optional fields that applications commonly set: keys, labels, a trace, a
-// batch and a deadline. They are packed in a fixed layout, without protobuf.
+// This file encodes the optional fields that applications commonly set: keys, labels, a trace, a
+// batch and a deadline. They are written in a fixed order (the fixed layout), without protobuf.
 
-// taskExtrasStorage lets a TaskExtras share one allocation with its labels and its trace.
+// taskExtrasStorage holds a TaskExtras together with the memory for its labels and its trace, so
+// that all of them need only one allocation.
 type taskExtrasStorage struct {
 	TaskExtras
-	labels           [2]Label
-	trace            Trace
-	traceParent      [32]byte
-	reusedRareExtras *RareExtras // reused by the next decode
+	labels      [2]Label
+	trace       Trace
+	traceParent [32]byte
+	// reusedRareExtras is allocated by the first decoded task that needs a RareExtras. Later tasks
+	// that are decoded into this storage reuse it.
+	reusedRareExtras *RareExtras
 }
 
-// fitsFixedLayout reports whether x can be packed without protobuf. That is the case if it has at
-// most a batch, a unique key and a time limit.
+// fitsFixedLayout reports whether x can be encoded in the fixed order of appendFixedLayout, instead
+// of as protobuf. That is the case if x has nothing but a batch, a unique key and a time limit.
 func (x *RareExtras) fitsFixedLayout() bool {
 	return x.Schedule == "" && x.pool == "" && x.Follows|x.FollowsBatch|uint64(x.FireTime) == 0 && !x.AfterRun && !x.Waiting &&
 		x.Broadcast == nil && x.Target == nil && x.Steps == nil && x.Revision == 0 && x.Depth == 0 && x.FanOut == nil &&
@@ -53,8 +56,8 @@ func (x *TaskExtras) appendFixedLayout(w *packed.HeadWriter) {
 	}
 }
 
-// decodeFixedLayout reads a TaskExtras that appendFixedLayout has written. It must be the last thing in r's
-// input.
+// decodeFixedLayout reads the optional fields of a task that appendFixedLayout has written, and
+// stores them in o. These fields must be the last part of r's input.
 func (o *taskExtrasStorage) decodeFixedLayout(r *packed.HeadReader) *TaskExtras {
 	x := &o.TaskExtras
 	batch := r.Uvarint()
@@ -98,8 +101,8 @@ func (o *taskExtrasStorage) decodeFixedLayout(r *packed.HeadReader) *TaskExtras 
 	return x
 }
 
-// PlainExtrasFromSpec returns extras with only the concurrency key, labels and trace of a submitted
-// task.
+// PlainExtrasFromSpec returns a TaskExtras with the concurrency key, labels and trace of a
+// submitted task. It leaves all other optional fields unset.
 func PlainExtrasFromSpec(spec *fsmpb.TaskSpec) *TaskExtras {
 	o := new(taskExtrasStorage)
 	o.ConcurrencyKey = spec.GetConcurrencyKey()

@@ -92,15 +92,17 @@ func (t *Task) Needs() []Amount {
 	return t.Extras.Needs
 }
 
-// PoolName identifies the combination of Require and Needs. A queue groups its ready tasks into
-// pools by this name.
+// PoolName returns a string that encodes the worker labels and resources that the task requires. A
+// queue puts the ready tasks with the same string into one group, called a pool.
 func (x *RareExtras) PoolName() string { return x.pool }
 
-// UpdatePoolName recomputes the pool name. Call it after changing Require or Needs.
+// UpdatePoolName recomputes the string that encodes the task's required worker labels and resources
+// (see PoolName). Call it after changing x.Require or x.Needs.
 func (x *RareExtras) UpdatePoolName() { x.pool = poolName(x.Require, x.Needs) }
 
-// SharePool replaces Require, Needs and the name that encodes them (see PoolName) with equal values
-// that other tasks already use, to save memory.
+// SharePool saves memory by sharing the task's requirements with other tasks. It replaces the
+// required worker labels, the required resources and the string that encodes them (see PoolName)
+// with equal values that other tasks already use.
 func (x *RareExtras) SharePool(name string, require []Label, needs []Amount) {
 	x.pool = name
 	x.Require = require
@@ -112,7 +114,9 @@ func (x *RareExtras) SharePool(name string, require []Label, needs []Amount) {
 func poolName(labels []Label, needs []Amount) string {
 	var b []byte
 	if len(needs) > 0 {
-		b = append(b, 0x80, 0, byte(len(needs))) // a non-minimal varint, which cannot be the length of a label
+		// Start the resources with the bytes 0x80 0, so that they cannot be mistaken for a label. A
+		// label starts with its length as a varint, and the encoder never produces these bytes.
+		b = append(b, 0x80, 0, byte(len(needs)))
 	}
 	for _, a := range needs {
 		b = binary.AppendUvarint(b, uint64(len(a.Name)))

@@ -18,7 +18,9 @@ func (e *SnapshotEncoder) Task(t *Task) {
 	e.Number(3, uint64(t.State))
 	e.Text(4, t.Queue)
 	e.Text(5, t.Kind)
-	if t.Target() == nil { // a target's payload is stored with its broadcast
+	// A task that a broadcast has created for one worker shares the broadcast's payload, so the
+	// payload is stored only with the broadcast.
+	if t.Target() == nil {
 		e.Blob(6, t.Payload)
 	}
 	e.Text(7, t.ContentType)
@@ -90,8 +92,8 @@ func (e *SnapshotEncoder) NextTask(t, last *Task) {
 	e.Bool(111, true)
 }
 
-// IsContinuationOf reports whether t has the id after last, and differs from last only in its
-// payload and submit time. A snapshot then stores only that difference.
+// IsContinuationOf reports whether t's id is last.ID+1, and the two tasks otherwise differ only in
+// their payloads and submit times. A snapshot then stores only these two fields of t.
 func (t *Task) IsContinuationOf(last *Task) bool {
 	return t.ID == last.ID+1 && last.IsAsSubmitted() && t.IsAsSubmitted() && (t.Options == last.Options || *t.Options == *last.Options)
 }

@@ -55,15 +55,16 @@ func (x *TaskExtras) toProto() *fsmpb.TaskRecord {
 	return r
 }
 
-// IsPlainProto reports whether a task in a snapshot uses none of the fields of RareExtras. Some of
-// these fields are only ever set together with another one, so it does not test all of them.
+// IsPlainProto reports whether a task in a snapshot sets none of the rarely used fields (see
+// RareExtras). It skips the fields that are set only together with a field that it does test.
 func IsPlainProto(r *fsmpb.TaskRecord) bool {
 	return r.Batch|r.Follows|r.FollowsBatch == 0 && r.UniqueKey == "" && r.Schedule == "" && r.Broadcast == nil && r.Target == nil &&
 		r.TimeLimit == 0 && r.FollowUpBytes == 0 && r.Revision == 0 && r.Deferral == nil && r.Blobs == nil && !hasSteps(r) &&
 		len(r.Avoids)+len(r.Require)+len(r.Needs)+len(r.After)+len(r.OnSuccess)+len(r.OnDead)+len(r.Superseded) == 0
 }
 
-// ExtrasFromProto returns the extras of a task in a snapshot, with its steps. They share no memory with other tasks.
+// ExtrasFromProto decodes the optional fields of a task in a snapshot, including its workflow
+// steps. The result shares no memory with other tasks.
 func ExtrasFromProto(r *fsmpb.TaskRecord) *TaskExtras {
 	x := &TaskExtras{ConcurrencyKey: r.ConcurrencyKey, Labels: LabelsFromProto(r.Labels), Trace: newTrace(r.Traceparent, r.Tracestate)}
 	x.RareExtras = &RareExtras{

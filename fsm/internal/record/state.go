@@ -28,7 +28,8 @@ func (s State) Terminal() bool { return s >= Succeeded }
 // Cause is why an attempt ended or is stopping.
 type Cause uint8
 
-// The causes. Their numbers are stored in snapshots, so only append, and never reuse a number.
+// The causes for which an attempt ends or is stopping. Their numbers are stored in snapshots, so
+// only append, and never reuse a number.
 const (
 	CauseNone Cause = iota
 	CauseCompleted
@@ -64,7 +65,7 @@ func (c Cause) String() string { return base.EnumName(causeNames[:], int(c)) }
 // distinguish a duplicate report from a conflicting one.
 type Verb uint8
 
-// The kinds of reports.
+// The ways in which a worker can report the end of an attempt.
 const (
 	VerbNone Verb = iota
 	VerbComplete

@@ -53,7 +53,8 @@ type StepKey struct {
 	Name  string
 }
 
-// oneByteHash returns one byte of the key's hash, which is the same for all versions of a value.
+// oneByteHash returns one byte of the key's hash. For a value that a handler has published
+// (StepValue) it ignores the version number, so all versions of that value have the same hash.
 func (k StepKey) oneByteHash() byte {
 	if k.Kind == StepValue {
 		k.Index = 0
@@ -71,46 +72,60 @@ type Step struct {
 	// has failed.
 	Error string
 	At    int64
-	Fence uint64 // the attempt that recorded the step, or 0 if the step arrived from outside
+	// Fence is the fencing token of the attempt that recorded the step. It is 0 if no attempt did,
+	// as for a signal or the result of a child task.
+	Fence uint64
 	Task  uint64 // the child task of a call
 
 	// The following fields require feature level 4.
-	LastFence uint64 // the newest fencing token when the step arrived; only later attempts have seen the step
+	//
+	// LastFence is set for a step that no attempt has recorded, such as a signal. It is the highest
+	// fencing token that had been issued when the step arrived. Only attempts with a higher token
+	// have seen the step.
+	LastFence uint64
 	// Ends is the wait that the step has completed, or nil.
 	//
-	// It has a second use for a step that was already running when its attempt recorded the failure
-	// of another step. Ends then holds a Wait that only records when the step started.
+	// Ends is also set for a step whose function was already running when its attempt recorded the
+	// failure of another step. The Wait then only records the step's earlier start, so that the
+	// step does not look like a reaction to that failure.
 	Ends   *Wait
 	Sender string // the name of the token that sent a signal
-	// RequestID is the request id of a signal, or of the signal that an answer belongs to. In a
-	// StepRestart, it instead holds receipts that identify the signals that the workflow received
-	// before it restarted.
+	// RequestID is the idempotency key of a signal. In the handler's answer to a signal, it is the
+	// key of that signal.
+	//
+	// A StepRestart uses the field differently. There it holds the concatenated digests of the
+	// signals that the workflow received before it restarted, so that those signals are still
+	// recognized.
 	RequestID string
-	// Omitted means that the step does not hold its full outcome. Either the result or error is
-	// only in the child task's record, or the step is a published value that a newer version has
-	// replaced.
+	// Omitted means that the step does not hold its full outcome. There are two cases:
+	//   - The step is the outcome of a child task, and only the child task itself has the result or
+	//     error.
+	//   - The step is a value that the handler has published, and a newer version has replaced it.
 	Omitted bool
 
 	// Unreceived marks a signal that the task had not received when it succeeded. It requires
 	// feature level 5.
 	Unreceived bool
-	// Blob refers to a large result, which is then not in Result. It requires feature level 5. If
-	// Omitted is set, the blob belongs to the child task and not to this step. Below feature level
-	// 6, that is true of every large result of a child task.
+	// Blob refers to the blob that holds a large result. The field Result is then empty. Blob
+	// requires feature level 5.
+	//
+	// If Omitted is set, the blob is the result of a child task, and that task owns it instead of
+	// this step. Below feature level 6, a child task always owns its large result.
 	Blob string
 
 	// Bundle refers to a blob that holds the results of many steps. This step's result starts at
-	// BundleOffset in it. Blob then only describes those bytes, and is not a separate blob. Bundles
-	// require feature level 6.
+	// BundleOffset in that blob. If Bundle is set, the field Blob names no blob of its own, and
+	// only gives the digest and size of this step's result. Bundle requires feature level 6.
 	Bundle       string
 	BundleOffset uint32
 
-	// Ordinal applies to a published value. It is the number of times that the handler had
-	// published a value with this name, and a replay skips that many publications. It is 0 if a
-	// replay does not skip this one. It requires feature level 6.
+	// Ordinal is set for a value that the handler has published (StepValue). It counts the
+	// handler's publications under this name, up to and including this one. A replay skips that
+	// many publications, because they are already recorded. Ordinal is 0 if a replay should publish
+	// this version again. It requires feature level 6.
 	Ordinal uint32
-	// Answered marks a signal whose answer has been dropped from the history. It requires feature
-	// level 6.
+	// Answered means that the step is a signal that the handler has answered, and that the answer
+	// has since been removed from the history. It requires feature level 6.
 	Answered bool
 }
 
@@ -128,30 +143,36 @@ type Steps struct {
 	Calls  []*Wait // the child tasks that the workflow still waits for, sorted by task id
 	Parked bool    // the task is suspended: it stays Scheduled until a wait completes
 	WakeAt int64   // if not 0, the suspended task wakes at this time even if no further wait completes
-	// Round counts how often a restart, or a retry from a named step, has dropped steps from the
-	// history so that they run again.
+	// Round counts how often steps have been dropped from the history so that they run again. That
+	// happens when the workflow restarts itself, and when it is retried from a named step.
 	Round uint32
 
-	Handler             HandlerState
-	childIDsToRetain    []uint64 // the finished child tasks whose records the history still needs
-	keyHashes           []byte   // StepKey.oneByteHash of each step in Done, which makes Find fast
-	signalCount         int      // how many steps are signals or their timeouts
-	sizeBytes           int      // the size of the steps and the pending waits, without their blobs
-	functionResultBytes int      // the part of sizeBytes that the results of StepRun steps take
+	Handler HandlerState
+	// childIDsToRetain lists the finished child tasks that must not be removed, because the history
+	// still needs their results or errors.
+	childIDsToRetain    []uint64
+	keyHashes           []byte // the oneByteHash of each step's key, which makes Find fast
+	signalCount         int    // how many steps are signals or their timeouts
+	sizeBytes           int    // the size of the steps and the pending waits, without their blobs
+	functionResultBytes int    // the part of sizeBytes that the results of the handler's functions (StepRun) take
 	// earlySignals and earlySignalBytes are the number and size of the signals that arrived before
 	// the workflow waited for them.
 	earlySignals, earlySignalBytes int
-	// the running hash of Done, so that a change of the task need not hash all steps again
-	historyHash         base.Hash
-	pendingWaitsHash    base.Hash // the sum of the hashes of all elements of s.Waits and s.Calls
+	// historyHash is the running hash of all recorded steps. It saves hashing them again each time
+	// that the task changes.
+	historyHash base.Hash
+	// pendingWaitsHash is the sum of the hashes of the timers, signals and child tasks that the
+	// workflow still waits for.
+	pendingWaitsHash    base.Hash
 	valueAndAnswerUsage PublishedUsage
 
 	ownedBlobRefs []string // the references to the blobs that the steps own
-	// lastSharedResultBlob is the Step.Bundle that was last added to blobs. The steps that share such a blob
-	// are consecutive, so this is enough to add it only once.
+	// lastSharedResultBlob refers to the most recently added blob that holds the results of several
+	// steps (Step.Bundle). The steps that share such a blob are consecutive, so comparing with this
+	// field ensures that the blob is added to ownedBlobRefs only once.
 	lastSharedResultBlob string
 	blobBytes            int64 // the size of the blobs that the steps own, except for the results of child tasks
-	childBlobBytes       int64 // the size of the blobs that the steps own and that hold results of child tasks
+	childBlobBytes       int64 // the size of the child tasks' results in blobs that the steps own
 	// replayNeedsBlobs is set if the handler needs a blob to replay one of the steps. That includes
 	// blobs that belong to a child task.
 	replayNeedsBlobs bool
@@ -192,8 +213,9 @@ func (s *Steps) Has(name string) bool {
 // HasMoreThanSignals reports whether the history has a step that is neither a signal nor the timeout of one.
 func (s *Steps) HasMoreThanSignals() bool { return len(s.Done) > s.signalCount }
 
-// NeededChildren returns the finished child tasks whose records the history still needs, because they have failed or
-// their results were not copied. The caller must not change the slice.
+// NeededChildren returns the IDs of the finished child tasks that must not be removed, because the
+// history still needs them. Each of these children has failed, or has a result that was not copied
+// into the history. The caller must not change the slice.
 func (s *Steps) NeededChildren() []uint64 { return s.childIDsToRetain }
 
 // OwnedBlobs returns the references to the large results of the steps. The caller must not change the slice.
@@ -271,8 +293,9 @@ func (s *Steps) addBlob(step *Step) {
 	}
 }
 
-// FindBundled returns a step whose Blob is ref, and whose result is stored together with other
-// results in a shared blob (Step.Bundle). It returns nil if there is none.
+// FindBundled looks for a result that is stored with other results in one shared blob (see
+// Step.Bundle). ref is the digest and size of the wanted result, as in Step.Blob. FindBundled
+// returns a step with that result, or nil.
 func (s *Steps) FindBundled(ref string) *Step {
 	for i := range s.Done {
 		if d := &s.Done[i]; d.Bundle != "" && d.Blob == ref {
@@ -282,8 +305,9 @@ func (s *Steps) FindBundled(ref string) *Step {
 	return nil
 }
 
-// ReplaceSteps replaces t's history with done, and its pending waits with open. Of the old Steps,
-// only Round is preserved. t must be a mutable copy of the stored task, and must not be suspended.
+// ReplaceSteps gives t a new Steps, with the history done and the pending waits open. It resets all
+// other fields of Steps, except for the counter Round. t must be a mutable copy of the stored task,
+// and must not be suspended.
 func (t *Task) ReplaceSteps(done []Step, open []*Wait) *Steps {
 	s := &Steps{Done: make([]Step, 0, len(done)), Round: t.Steps().Round}
 	for _, step := range done {
@@ -294,20 +318,20 @@ func (t *Task) ReplaceSteps(done []Step, open []*Wait) *Steps {
 	return s
 }
 
-// InReplayOrder yields the steps in the order in which handlers have seen them, which can differ
-// from the order in Done.
+// InReplayOrder yields the steps in the order in which the workflow's handlers have seen them. A
+// replay needs this order to decide each race as the original run did.
 //
-// An attempt does not see a step that arrives from outside while it runs, such as a signal. Such a
-// step is therefore yielded after all steps of that attempt, so that a replay decides a race in the
-// same way.
+// The order can differ from the order in which the steps were recorded. A running attempt does not
+// see external steps, such as signals, that arrive meanwhile. Such a step is therefore yielded
+// after all steps of that attempt.
 //
 // If since is the fencing token of an attempt, InReplayOrder skips the steps that already existed
 // when that attempt started.
 func (s *Steps) InReplayOrder(since uint64) iter.Seq[*Step] {
 	done := s.AddedSince(since)
 	return func(yield func(*Step) bool) {
-		// next tracks the steps that no attempt has recorded, such as signals. All such steps
-		// before this index have been yielded.
+		// An external step is one that no attempt has recorded, such as a signal. All external
+		// steps before the index nextExternal have been yielded.
 		nextExternal := 0
 		yieldArrivals := func(end int, seenBy uint64) bool {
 			for ; nextExternal < end && (done[nextExternal].Fence != 0 || done[nextExternal].LastFence < seenBy); nextExternal++ {

@@ -2,13 +2,14 @@ package record
 
 import "slices"
 
-// StartPoint describes when a handler started a step or a call. A retry uses it to determine
+// StartPoint describes when a handler started a step or a child task. A retry uses it to determine
 // whether the handler may have been reacting to an earlier step.
 type StartPoint struct {
 	Fence uint64 // the attempt's fencing token, or 0 for a wait that started below feature level 4
 	At    int64
-	// Position is the step's index in Steps.Done. It is -1 for a wait, and for a step whose start
-	// is recorded in Step.Ends, because such a step started earlier than its index suggests.
+	// Position is the step's index in the history, or -1 if no index tells when the step started.
+	// That is the case for a pending wait. It is also the case for a step that started earlier than
+	// its index suggests, and that has its real start in Step.Ends.
 	Position int
 }
 
@@ -24,8 +25,8 @@ func (s *Steps) StartPointAt(i int) StartPoint {
 // StartPoint returns when the handler started the wait.
 func (w *Wait) StartPoint() StartPoint { return StartPoint{w.Fence, w.Since, -1} }
 
-// Follows reports whether b is later than the step at index i, in the sense that the handler had
-// already seen that step when it started b's step or child task.
+// Follows reports whether the handler had already seen the step at index i of the history when it
+// started the step or child task that p describes.
 func (p StartPoint) Follows(s *Steps, i int) bool {
 	switch d := &s.Done[i]; {
 	case d.LastFence != 0:

@@ -20,13 +20,13 @@ func (s *Step) ResultSize() int64 { return int64(len(s.Result)) + BlobSize(s.Blo
 // PublishedUsage holds the counts and sizes of a workflow's published steps: the values that its
 // handler has published, and its answers to signals.
 type PublishedUsage struct {
-	Steps  int   // how much the published steps add to Steps.Len
-	Inline int   // how much the published steps add to Steps.Size
-	Large  int64 // how much the published steps add to Steps.BlobBytes
+	Steps  int   // how much the published values and answers add to Steps.Len
+	Inline int   // how much the published values and answers add to Steps.Size
+	Large  int64 // how much the published values and answers add to Steps.BlobBytes
 
-	Names       int   // the number of distinct value names
-	ValueBytes  int64 // the total size of the latest versions of all values
-	Outdated    int64 // the bytes that superseded versions of values still take
+	Names       int   // how many distinct names the handler has published values under
+	ValueBytes  int64 // the total size of the latest versions of all published values
+	Outdated    int64 // the bytes that replaced versions of published values still take
 	Answers     int
 	AnswerBytes int64 // the total size of the handler's answers to signals
 }
@@ -35,8 +35,8 @@ type PublishedUsage struct {
 // answers to signals.
 func (s *Steps) Published() PublishedUsage { return s.valueAndAnswerUsage }
 
-// updatePublishedUsage adds a StepValue or StepAnswer to the counters in s.published. Call it
-// before the step is appended to the history.
+// updatePublishedUsage adds a StepValue or StepAnswer to the counters in s.valueAndAnswerUsage.
+// Call it before the step is appended to the history.
 func (s *Steps) updatePublishedUsage(step *Step) {
 	p := &s.valueAndAnswerUsage
 	p.Steps++
@@ -59,7 +59,8 @@ func (s *Steps) updatePublishedUsage(step *Step) {
 	}
 }
 
-// publishedValueVersions yields the versions of the value with this name, newest first.
+// publishedValueVersions yields each version of the value that the handler has published under this
+// name, newest first.
 func (s *Steps) publishedValueVersions(name string) iter.Seq[*Step] {
 	return func(yield func(*Step) bool) {
 		want := StepKey{Kind: StepValue, Name: name}.oneByteHash()
@@ -71,7 +72,8 @@ func (s *Steps) publishedValueVersions(name string) iter.Seq[*Step] {
 	}
 }
 
-// Value returns the latest value that was published under a name, or nil.
+// Value returns the step with the latest value that the handler has published for clients under
+// this name, or nil.
 func (s *Steps) Value(name string) *Step {
 	for d := range s.publishedValueVersions(name) {
 		return d
@@ -79,8 +81,9 @@ func (s *Steps) Value(name string) *Step {
 	return nil
 }
 
-// ReplayedValue returns the latest version of the named value whose publication a replay skips (see
-// Step.Ordinal). It returns nil if a replay publishes every version again.
+// ReplayedValue returns the last value under this name that a replay of the handler does not
+// publish again. A replay skips a publication that is already recorded, unless its Step.Ordinal is
+// 0. ReplayedValue returns nil if a replay publishes every version again.
 func (s *Steps) ReplayedValue(name string) *Step {
 	for d := range s.publishedValueVersions(name) {
 		if d.Ordinal > 0 {
@@ -112,9 +115,12 @@ func (t *Task) RewriteSteps(done []Step) {
 	s.Handler = before.Handler
 }
 
-// RepublishAfter makes the next replay of t publish some values again, instead of skipping them. It
-// considers only the steps for which isRedone returns true. Among these, it affects the published
-// values that come after the last step of any other kind.
+// RepublishAfter makes the next replay of t publish some values again. A replay normally skips the
+// publications that are already recorded.
+//
+// RepublishAfter walks the history backwards, and ignores the steps for which isRedone returns
+// false. It sets Step.Ordinal to 0 in each published value that it meets, and stops at the first
+// step of another kind.
 //
 // Clients continue to see the old values until the replay. t must be a mutable copy of the stored
 // task.
@@ -142,12 +148,13 @@ func (t *Task) RepublishAfter(isRedone func(*Step) bool) {
 	}
 }
 
-// RepublishLastValues makes t's next attempt publish the latest values again, instead of skipping
-// them. It affects the values that the current attempt has published since its last other step. The
-// next attempt redoes the work after that step, and may publish different values.
+// RepublishLastValues makes t's next attempt publish the current attempt's last values again. These
+// are the values that the current attempt has published after its last step of any other kind. The
+// next attempt redoes the work after that step, so it may publish different values, which must not
+// be skipped as already recorded.
 //
-// Call it when an attempt ends without being suspended or completed. t must be a mutable copy of
-// the stored task.
+// Call RepublishLastValues when an attempt ends without being suspended or completed. t must be a
+// mutable copy of the stored task.
 func (t *Task) RepublishLastValues() {
 	fence := t.Fence
 	t.RepublishAfter(func(d *Step) bool { return d.Fence == fence })

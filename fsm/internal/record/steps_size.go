@@ -3,7 +3,8 @@ package record
 // Size returns the bytes of the steps and open waits, without their blobs.
 func (s *Steps) Size() int { return s.sizeBytes }
 
-// RunBytes returns the part of Size that the results of StepRun steps take.
+// RunBytes returns how many bytes of Steps.Size are results of the functions that the handler has
+// run (StepRun).
 func (s *Steps) RunBytes() int { return s.functionResultBytes }
 
 // EarlySignals returns the number and the size of the signals that arrived before the workflow
@@ -18,9 +19,9 @@ func (s *Step) Size() int {
 	return len(s.Name) + s.inlineResultSize() + len(s.ContentType) + len(s.Error) + len(s.Sender) + len(s.RequestID)
 }
 
-// inlineResultSize returns the part of Size that the result or its blob reference takes. It returns
-// 0 for a result in a blob that several steps share (Step.Bundle), because that blob is counted as
-// a whole.
+// inlineResultSize returns the size of the step's inline result, or of the reference to its large
+// result. It returns 0 if the result is in a blob that several steps share (Step.Bundle), because
+// the size of that blob is counted separately.
 func (s *Step) inlineResultSize() int {
 	if s.Bundle != "" {
 		return 0

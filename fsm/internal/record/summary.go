@@ -15,17 +15,20 @@ import (
 //   - 2 bytes that refer to its interned finalStatus.
 
 const (
-	// MaxSummarizedBytes limits which finished tasks get an in-memory summary (see packed.Summary):
-	// their RecordBytes must be below it. To remove a larger task, retention reads all of its
-	// fields except the payload, which costs little in relation to the payload's size.
+	// MaxSummarizedBytes is the size limit for summaries, which are the few bytes in memory that
+	// let retention remove a finished task without reading it. A task gets a summary only if its
+	// Task.RecordBytes is below this limit.
+	//
+	// To remove a larger task, retention reads all of its fields except the payload. That read
+	// costs little in relation to the payload's size.
 	MaxSummarizedBytes = 4 << 10
 	// maxInternedValues is the most distinct Options that a Summarizer interns, and also the most
 	// distinct finalStatus values. It bounds their memory.
 	maxInternedValues = 1 << 14
 )
 
-// zeroPayload provides the payload of the placeholder tasks that StandIn builds, so that they have
-// the size of the real tasks. It is never written.
+// zeroPayload supplies dummy payloads for the placeholder tasks that are built from summaries (see
+// Summarizer.StandIn), so that each placeholder has the size of the real task. It is never written.
 var zeroPayload [MaxSummarizedBytes]byte
 
 // finalStatus holds the facts about a finished task that indexes and events need.
@@ -41,8 +44,11 @@ type Summarizer struct {
 	statusInterner  packed.Interner[finalStatus]
 }
 
-// Summarize implements packed.Summarizer. Dead tasks and tasks that use RareExtras get no summary.
-// They are in additional indexes, and a summary has too little data to remove them from those.
+// Summarize returns the few bytes that let retention remove a finished task without reading it. It
+// implements packed.Summarizer.
+//
+// Dead tasks get no summary, and neither do tasks with rarely used fields (RareExtras). Such tasks
+// are in additional indexes, and a summary has too little data to remove them from those indexes.
 func (x *Summarizer) Summarize(t *Task) (s packed.Summary, ok bool) {
 	if t.State == Dead || !t.Extras.IsPlain() {
 		return s, false
@@ -75,7 +81,8 @@ func (x *Summarizer) Release(s packed.Summary) {
 	x.statusInterner.Release(status)
 }
 
-// Shared returns how many distinct options and final statuses the summaries refer to.
+// Shared returns how many interned values the summaries refer to. It counts each distinct Options
+// and each distinct finalStatus once.
 func (x *Summarizer) Shared() int { return x.optionsInterner.Len() + x.statusInterner.Len() }
 
 // OptionsOf returns the options of the task that s summarizes.
@@ -84,9 +91,10 @@ func (x *Summarizer) OptionsOf(s packed.Summary) *Options {
 	return x.optionsInterner.Value(number)
 }
 
-// StandIn builds a placeholder in a buffer for the task that s summarizes, so that the real task
-// need not be read. The placeholder has only the task's ID, options, state, generation, attempts,
-// last worker, finish time, hash and RecordBytes.
+// StandIn builds a placeholder for the finished task that s summarizes, so that the real task need
+// not be read. It uses the memory of the buffer into. The placeholder has only the real task's ID,
+// options, state, generation, attempts, last worker, finish time, hash and size (see
+// Task.RecordBytes).
 func (x *Summarizer) StandIn(id uint64, s packed.Summary, finishedAt int64, into *Buffer) *Task {
 	optionsNumber, statusNumber := decodeInternedRefs(&s)
 	options := x.optionsInterner.Value(optionsNumber)

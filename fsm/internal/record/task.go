@@ -26,18 +26,22 @@ type Task struct {
 	Extras    *TaskExtras // nil for most tasks
 
 	SubmittedAt int64
-	EligibleAt  int64 // orders the task among those of its priority; a crash does not change it
-	ExpiresAt   int64
-	FinishedAt  int64
+	// EligibleAt is the time from which the task may start. It orders the tasks of equal priority.
+	// A worker's crash does not change it, so the task returns to its old place in the queue.
+	EligibleAt int64
+	ExpiresAt  int64
+	FinishedAt int64
 
 	Attempts    uint32 // how often the task was assigned to a worker since its submit or last manual retry
 	Failures    uint32 // failures and timeouts, limited by MaxAttempts
-	Crashes     uint32 // sessions that were lost while they ran the task
+	Crashes     uint32 // how often a worker's session was lost during an attempt
 	SoloCrashes uint32 // crashes while the task ran alone in its session
 
 	Ended []EndedAttempt // oldest first, at most KeepEnded
 
-	stableFieldsHash base.Hash // caches hashStableFields, so that removing a task need not read its payload
+	// stableFieldsHash caches the hash of the fields that state transitions do not change, such as
+	// the payload. Removing a task therefore need not read its payload.
+	stableFieldsHash base.Hash
 }
 
 // Absent is the placeholder for the old version of a new task, and for the new version of a removed
@@ -91,8 +95,8 @@ func (t *Task) Unfinished() bool { return t.State != 0 && !t.State.Terminal() }
 // IsPending reports whether t is Scheduled or Ready.
 func (t *Task) IsPending() bool { return t.State == Scheduled || t.State == Ready }
 
-// IsHeldBySession reports whether t occupies a slot of a worker's session. An open broadcast is
-// Running, but has no session.
+// IsHeldBySession reports whether t occupies a slot of a worker's session. It is false for a
+// broadcast, which is Running while its per-worker tasks run, but has no session itself.
 func (t *Task) IsHeldBySession() bool {
 	return (t.State == Running || t.State == Stopping) && t.Session != 0
 }

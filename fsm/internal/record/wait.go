@@ -17,11 +17,12 @@ type Wait struct {
 
 	// The following fields require feature level 4.
 	Fence uint64 // the attempt that started the wait
-	Group string // the calls of a group wake their task only when all of them have finished
-	Limit uint32 // how many calls of the group may run concurrently, or 0 for all
-	// Resume means that the child task may have to run again once it has finished, so its outcome
-	// is not delivered to the workflow. It is set if the child was still stopping when the workflow
-	// was retried.
+	// Group names a group of child tasks. The child tasks of a group wake the workflow only when
+	// all of them have finished.
+	Group string
+	Limit uint32 // how many child tasks of the group may run concurrently, or 0 for all
+	// Resume is set if the workflow was retried while this child task was still stopping. The child
+	// may have to run again once it has stopped, so its outcome is not delivered to the workflow.
 	Resume bool
 
 	// InputDigest is the digest of the child task's input, as the workflow's worker has computed
@@ -29,8 +30,8 @@ type Wait struct {
 	InputDigest uint64
 }
 
-// hash returns the wait's contribution to Steps.pendingWaitsHash. It is 0 for a wait that started below
-// feature level 4, unless Resume is set.
+// hash returns the wait's contribution to the task's hash. It is 0 for a wait that started below
+// feature level 4, unless the field w.Resume is set.
 func (w *Wait) hash() base.Hash {
 	if w.Fence == 0 && !w.Resume {
 		return 0
@@ -91,7 +92,9 @@ func (s *Steps) AddWaits(waits []*Wait) {
 func (s *Steps) RemoveWait(w *Wait) {
 	list := s.waitList(w.Kind)
 	i := slices.Index(*list, w)
-	if i == 0 { // the usual case in a large fan-out, which needs no copy
+	// Removing the first wait needs no copy. This is the usual case in a workflow with many child
+	// tasks.
+	if i == 0 {
 		*list = (*list)[1:]
 	} else {
 		*list = slices.Concat((*list)[:i], (*list)[i+1:])
@@ -128,7 +131,8 @@ func (s *Steps) NextTimer() (next *Wait) {
 	return next
 }
 
-// SetResume sets Wait.Resume of s.Calls[i], by replacing that wait with a changed copy. The caller
+// SetResume records whether the child task of s.Calls[i] may have to run again once it has stopped
+// (see Wait.Resume). Waits are immutable, so it replaces that wait with a changed copy. The caller
 // must have cloned the slice s.Calls.
 func (s *Steps) SetResume(i int, resume bool) {
 	changed := *s.Calls[i]

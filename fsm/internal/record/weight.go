@@ -10,9 +10,9 @@ import (
 // signals and files. Queue limits, retention and spilling are all based on it, so they count this
 // data whether it is inline or in blobs (S50).
 type Weight struct {
-	Inline int64 // bytes in the record itself
+	Inline int64 // bytes that are stored in the task, and not in blobs
 	Large  int64 // bytes in the blobs that the task owns
-	Result int64 // the part of Inline or Large that is the result
+	Result int64 // the size of the result, which Inline or Large also includes
 }
 
 // Total returns the size of all data, wherever it is stored.
@@ -51,8 +51,8 @@ func (t *Task) RecordBytes() int64 {
 	if t.Extras != nil {
 		n += t.Extras.recordBytes()
 	}
-	// A task that a broadcast has created for one worker shares the broadcast's payload, which is
-	// counted there.
+	// A task that a broadcast has created for one worker shares the broadcast's payload. That
+	// payload counts only towards the broadcast's size.
 	if t.Target() != nil {
 		n -= len(t.Payload)
 	}

@@ -44,7 +44,7 @@ func (x *Index) ReplaceWith(decoded *Index) {
 
 func (s *idSets) freeze() idSets {
 	frozen := newIDSets()
-	for key, set := range s.setByKey { // order-free: each iteration writes a different key
+	for key, set := range s.setByKey { // order-free: each set is copied under its own key
 		if set.Len() > 0 {
 			frozen.setByKey[key] = new(set.Freeze())
 		}
@@ -54,7 +54,7 @@ func (s *idSets) freeze() idSets {
 
 func (s *idSets) encode(e *index.Encoder) {
 	e.Len(len(s.setByKey))
-	for key, set := range s.setByKey { // order-free: the decoder reads the sets back into a map
+	for key, set := range s.setByKey { // order-free: the decoder puts the sets into a map, whatever their order
 		e.Text(key)
 		set.Encode(e)
 	}

@@ -10,7 +10,8 @@ type idSets struct {
 	cachedSet *index.IDSet // the set of cachedKey, or nil if none is cached
 }
 
-// maxKeysToRetainEmptySets is the number of keys up to which sets that become empty are retained for reuse.
+// maxKeysToRetainEmptySets bounds the memory of empty sets. A set that becomes empty is retained
+// for reuse only if its idSets has at most this many keys.
 const maxKeysToRetainEmptySets = 256
 
 func newIDSets() idSets { return idSets{setByKey: make(map[string]*index.IDSet)} }

@@ -90,7 +90,7 @@ func (x *Index) Contents() (sets map[string]*index.IDSet, labelled int) {
 		sets[record.State(state).String()] = &x.idsByState[state]
 	}
 	add := func(prefix string, from idSets) {
-		for key, set := range from.setByKey { // order-free: each iteration writes a different key
+		for key, set := range from.setByKey { // order-free: each set is stored under its own key
 			sets[prefix+key] = set
 		}
 	}

@@ -16,8 +16,9 @@ func Terms(labels []record.Label) [][]byte {
 	return terms
 }
 
-// AddLabels indexes the labels of a task, unless they were indexed while the task was staged. The
-// index stores only hashes of labels, so it calls getTerms for the Terms of other tasks.
+// AddLabels indexes the labels of a task, unless they are already indexed. That happens for a task
+// of a committed batch, which is indexed before its record is created (see AddStaged). The index
+// stores only hashes of labels, so it calls getTerms to get the encoded labels of other tasks.
 func (x *Index) AddLabels(id uint64, labels []record.Label, getTerms index.TermsFunc) {
 	if len(labels) == 0 || x.labels.Has(id) {
 		return

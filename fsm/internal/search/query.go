@@ -17,7 +17,7 @@ type Query struct {
 	index                         *Index
 	getTerms                      index.TermsFunc
 	requiredSets, wantedStateSets []*index.IDSet
-	requiredLabels                [][]byte // the required labels, encoded by Label.Append
+	requiredLabels                [][]byte // encoded by Label.Append
 	low, high                     uint64
 }
 

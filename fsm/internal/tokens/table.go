@@ -73,8 +73,8 @@ func (t *Table) ForSubject(issuer, subject string) *Token {
 	return best
 }
 
-// findToken returns the index of the named token in t.sorted, or the index at which to insert it,
-// and whether it exists.
+// findToken returns the index of the named token in t.sortedTokens, or the index at which to insert
+// it, and whether it exists.
 func (t *Table) findToken(name string) (int, bool) {
 	return slices.BinarySearchFunc(t.sortedTokens, name, func(v *Token, name string) int { return cmp.Compare(v.Name, name) })
 }

@@ -22,8 +22,10 @@ type Token struct {
 	MadeAt   int64
 	MadeBy   string // the principal that created the token
 
-	Binding         // zero for an ordinary token
-	Person  *Person // nil unless a login created the token
+	// Binding is the account at an identity provider that the token stands for. It is zero for a
+	// token without such an account.
+	Binding
+	Person *Person // nil unless a login created the token
 }
 
 // Binding identifies the account at an identity provider (the issuer) that a token stands for.

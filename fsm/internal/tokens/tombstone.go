@@ -9,9 +9,11 @@ import (
 // Tombstone records a token or secret that was revoked or rotated, or has expired, so that a client
 // that still presents it can be told why it is rejected.
 type Tombstone struct {
-	Name    string
-	At      int64
-	By      string // the principal that removed the token or secret; for an expiry, the leader
+	Name string
+	At   int64
+	// By is the principal that removed the token or secret. If the token or secret has expired,
+	// that principal is the leader.
+	By      string
 	Expired bool
 	// Renewed means that the token continued with another secret. Only the secrets in IDs and Sums
 	// were removed.
