@@ -39,7 +39,7 @@
 // budget of MaxTransitions for assignments, ticks and the ends of sessions. Work that exceeds the
 // budget stays due, and later ticks continue it. This applies to the tasks of a session that has
 // ended (Session.Ending), the deferred tasks of batches, cancelled batches, the dependents of a
-// finished parent, bulk retries, sweeps, cascades over child tasks, and relistings of retained
+// finished parent, bulk retries, sweeps, cascades over child tasks, and the repositioning of retained
 // records. The items that a command lists explicitly are always processed. The expiry of request
 // ids has a separate budget.
 //

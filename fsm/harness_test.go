@@ -387,7 +387,7 @@ func dumpUniqueKeys(m *Machine) map[string]uint64 {
 	return holders
 }
 
-// dumpDueNames returns m.dueNames together with the expiry times of the request ids that it does
+// dumpDueNames returns m.namedDeadlines together with the expiry times of the request ids that it does
 // not contain yet.
 func dumpDueNames(m *Machine) []namedDeadline {
 	all := newNamedDeadlineSet()

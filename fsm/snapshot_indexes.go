@@ -87,7 +87,7 @@ func (m *Machine) SnapshotWithIndexes() *Snapshot {
 func (m *Machine) freezeIndexes() *frozenIndexes {
 	if !m.atLevel(feature.KeyWindows) && !base.Mutated("C3") {
 		// Idempotency keys that have reached their expiry time may be waiting in the general index
-		// of deadlines (m.dueNames) for a tick to drop them. Move them back to the expiry lists of
+		// of deadlines (m.namedDeadlines) for a tick to drop them. Move them back to the expiry lists of
 		// their queues, because the cache stores only those lists.
 		m.moveRequestsFromNamedDeadlines()
 	}
