@@ -268,6 +268,9 @@ func (m *Machine) openBroadcast(q *queueState, old, t *Task, kind EventKind) {
 func (m *Machine) addTarget(q *queueState, t *Task, worker string) {
 	m.lastTaskID++
 	m.editQueue(q).submittedCount++
+	if m.atLevel(feature.TargetTotals) {
+		m.addToUnnamedQueueTotals(q, 1, 0)
+	}
 	target := &Task{
 		ID: m.lastTaskID, Generation: 1, State: Ready,
 		Options: t.Options, Attempt: &record.NoAttempt, ResultFields: &record.NoResultFields,

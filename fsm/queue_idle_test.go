@@ -69,6 +69,18 @@ func TestUnnamedTotalsOnlyGrow(t *testing.T) {
 	}
 }
 
+func TestUnnamedTotalsCountBroadcastTargets(t *testing.T) {
+	w := newMachineAtLatestLevel(t)
+	for i := range MaxNamedQueues {
+		w.do(submitCmd(&fsmpb.TaskSpec{Queue: fmt.Sprint("q", i)}))
+	}
+	w.do(openCmd(&fsmpb.OpenSession{Worker: "w", Boot: "a", Slots: 1, Queues: []*fsmpb.QueueWeight{{Queue: "unnamed"}}}))
+	w.do(submitCmd(&fsmpb.TaskSpec{Queue: "unnamed", Broadcast: &fsmpb.BroadcastSpec{}}))
+	if submitted, _ := w.m.UnnamedTotals(); submitted != 2 {
+		t.Errorf("got %d submitted tasks, want the broadcast and its target", submitted)
+	}
+}
+
 // TestLargeRetryAndDeletion checks that ticks continue the retry of a large pipeline, and the
 // deletion of a queue with many records.
 func TestLargeRetryAndDeletion(t *testing.T) {

@@ -107,4 +107,5 @@ const (
 	ScheduleNames = 7 // the name of a schedule can have upper case and 128 bytes
 	KeptFireTimes = 7 // replacing a schedule without changing its times keeps the runs that are due
 	FullTakeovers = 7 // taking over or removing a worker returns all of its session's tasks, also beyond MaxSlots
+	TargetTotals  = 7 // the totals of the queues that metrics do not name include the targets of broadcasts
 )
