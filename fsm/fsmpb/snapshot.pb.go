@@ -64,7 +64,7 @@ type Meta struct {
 	LostParents []uint64 `protobuf:"varint,150,rep,packed,name=lost_parents,json=lostParents,proto3" json:"lost_parents,omitempty"`
 	// The following fields require level 5.
 	//
-	// The planned visits of child tasks, as pairs sorted by child. Each pair is the id of a child,
+	// The child tasks that are to be reconciled, as pairs sorted by child. Each pair is the id of a child,
 	// and the id of the caller that resumes it, or 0.
 	Visits     []uint64        `protobuf:"varint,160,rep,packed,name=visits,proto3" json:"visits,omitempty"`
 	Relistings []*Relisting    `protobuf:"bytes,161,rep,name=relistings,proto3" json:"relistings,omitempty"`
