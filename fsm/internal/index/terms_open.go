@@ -27,6 +27,7 @@ const maxReusedTermBytes = 1 << 20
 func (o *termBlockBuilder) isFilling(base uint64) bool {
 	return o.idHighBits == base && len(o.entries) > 0
 }
+
 func (o *termBlockBuilder) term(e postingWithTerm) []byte { return o.termBytes[e.termStart:e.termEnd] }
 
 func (o *termBlockBuilder) add(p posting, term []byte) {
