@@ -44,9 +44,10 @@ test("the bytes are those of Go's golden test, which Python has too", () => {
   const file = join(directory, "golden.json");
   writeFileSync(file, `\ufeff${/goldenKeys = `(.*?)`/s.exec(go)![1]}`, { mode: 0o600 });
   const keys: any = Keys.read(file); // seal and open are internal
-  const rows = [...go.matchAll(/\{(payload|result), "[\\x\d]+(\d)", "(\w*)", "(\w+)", content\{(?:data: \[\]byte\(.(.*).\), contentType: "(.*)")?\}\}/g)];
+  const rows = [...go.matchAll(/\{purpose(Payload|Result), "[\\x\d]+(\d)", "(\w*)", "(\w+)", plaintext\{(?:data: \[\]byte\(.(.*).\), contentType: "(.*)")?\}\}/g)];
   assert.equal(rows.length, 3);
-  for (const [, role, key, queue, want, text = "", type = ""] of rows) {
+  for (const [, purpose, key, queue, want, text = "", type = ""] of rows) {
+    const role = purpose.toLowerCase();
     const plain = { data: Buffer.from(text).toString("base64"), type, key: Number(key) };
     const sealed = keys.seal(role, { queue, kind: "send" }, plain);
     assert.equal(Buffer.from(sealed.data, "base64").toString("hex"), want);
