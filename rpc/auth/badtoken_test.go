@@ -4,6 +4,7 @@ import (
 	"errors"
 	"log/slog"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -31,10 +32,12 @@ func TestMalformedAndExpiredTokensAreRejected(t *testing.T) {
 			Secrets: []*fsmpb.TokenSecret{{Id: id[:], Sum: sum[:], ClusterKey: pin[:]}},
 		}}},
 	}})
+	var tokens atomic.Pointer[fsm.Tokens] // the authenticator also reads them on its own goroutine
+	tokens.Store(machine.Tokens())
 	a := New(Config{
 		Logger:   slog.New(slog.DiscardHandler),
 		IsLeader: func() bool { return true },
-		Tokens:   func() (*fsm.Tokens, <-chan struct{}) { return machine.Tokens(), nil },
+		Tokens:   func() (*fsm.Tokens, <-chan struct{}) { return tokens.Load(), nil },
 		Age:      func() time.Duration { return 0 },
 	})
 	defer a.Close()
@@ -63,5 +66,6 @@ func TestMalformedAndExpiredTokensAreRejected(t *testing.T) {
 	machine.Apply(2, 1, &fsm.Entry{Header: fsm.Header{Level: 2, Term: 1, Now: expiry}, Commands: []*fsmpb.Command{
 		{Kind: &fsmpb.Command_Tick{Tick: &fsmpb.Tick{}}},
 	}})
+	tokens.Store(machine.Tokens())
 	wantRejection("expired", line, "token ci expired on")
 }
