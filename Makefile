@@ -151,12 +151,11 @@ test-stages:
 
 # Stages with real processes run one after the other, and wait for much of their time. Stages that only
 # compute use that time, at a low priority: at the lowest, any other load on the machine would starve them.
-# They get more time before they count as hung.
 .PHONY: test-foreground test-background test-and-servers full-test
 test-foreground:
 	@$(MAKE) -k -j1 test-and-servers outbox e2e chaos rollout sdk-workflows
 test-background:
-	@HANG_TIMEOUT=$${HANG_TIMEOUT:-80m} nice -n 10 $(MAKE) -k -j1 lint seeds LINT=late
+	@nice -n 10 $(MAKE) -k -j1 lint seeds LINT=late
 
 # The SDK suites use little CPU, so they run beside the longest stage.
 test-and-servers: test-build

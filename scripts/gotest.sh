@@ -3,7 +3,7 @@
 # (scripts/stage.sh), and saves the results as NAME.json for the summary. It prints one line per
 # package, or with -v one line per test, and at the end the output of the tests that failed.
 # ONLY='PACKAGE TEST' selects one test, and the tests of left-out.sh do not run. A package counts
-# as hung after PACKAGE_TIMEOUT (default 30m).
+# as hung after PACKAGE_TIMEOUT (default 15m).
 set -euo pipefail
 root=$(cd "$(dirname "$0")/.." && pwd)
 cd "$root"
@@ -20,4 +20,4 @@ name=$1
 shift
 read -r _ only <<<"${ONLY:-}"
 exec "$root/scripts/suite.sh" "$name" "$root/.tools/gotestsum" --format "$format" --hide-summary=skipped --jsonfile "$STAGE_RESULTS/$name.json" -- \
-	-vet=off -timeout "${PACKAGE_TIMEOUT:-30m}" -exec "'$root/scripts/gotest-exec.sh'" ${only:+"-run=^$only\$"} "$@"
+	-vet=off -timeout "${PACKAGE_TIMEOUT:-15m}" -exec "'$root/scripts/gotest-exec.sh'" ${only:+"-run=^$only\$"} "$@"

@@ -47,7 +47,7 @@ test("the bytes are those of Go's golden test, which Python has too", () => {
   const rows = [...go.matchAll(/\{purpose(Payload|Result), "[\\x\d]+(\d)", "(\w*)", "(\w+)", plaintext\{(?:data: \[\]byte\(.(.*).\), contentType: "(.*)")?\}\}/g)];
   assert.equal(rows.length, 3);
   for (const [, purpose, key, queue, want, text = "", type = ""] of rows) {
-    const role = purpose.toLowerCase();
+    const role = purpose!.toLowerCase();
     const plain = { data: Buffer.from(text).toString("base64"), type, key: Number(key) };
     const sealed = keys.seal(role, { queue, kind: "send" }, plain);
     assert.equal(Buffer.from(sealed.data, "base64").toString("hex"), want);
