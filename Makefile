@@ -112,7 +112,7 @@ test: ## the Go tests, a leader kill, and the SDKs whose interpreters are instal
 .PHONY: lint
 lint: ## linters, types, generated code and API compatibility (TESTARGS='ruff shellcheck')
 	$(TOOLS) lint
-	$(RUN) lint scripts/check.sh $(or $(TESTARGS),$(LINT))
+	$(RUN) lint scripts/check.sh $(or $(TESTARGS),$(LINT_GROUP))
 
 .PHONY: ci
 ci: export CI := true
@@ -155,7 +155,7 @@ test-stages:
 test-foreground:
 	@$(MAKE) -k -j1 test-and-servers outbox e2e chaos rollout sdk-workflows
 test-background:
-	@nice -n 10 $(MAKE) -k -j1 lint seeds LINT=late
+	@nice -n 10 $(MAKE) -k -j1 lint seeds LINT_GROUP=late
 
 # The SDK suites use little CPU, so they run beside the longest stage.
 test-and-servers: test-build
