@@ -64,10 +64,15 @@ func TestRegressionSeedsAtLevel6(t *testing.T) {
 	}
 }
 
-// A backoff that ends causes no event. The model must not conclude that the tick has stopped there.
-func TestRegressionSeedWithSilentBackoff(t *testing.T) {
-	if r := runAtLevel(7, 2369320016, nil); r.Err != nil {
-		t.Errorf("after %d entries: %v", r.Entries, r.Err)
+// TestRegressionSeedsAtLevel7 is TestRegressionSeeds for the seeds that were found at level 7.
+func TestRegressionSeedsAtLevel7(t *testing.T) {
+	for scenario, seed := range map[string]uint64{
+		"a backoff that ends without an event":                2369320016,
+		"a retry that gives two child tasks the same payload": 203203554,
+	} {
+		if r := runAtLevel(7, seed, nil); r.Err != nil {
+			t.Errorf("%s: after %d entries: %v", scenario, r.Entries, r.Err)
+		}
 	}
 }
 

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"bytes"
 	"cmp"
 	"fmt"
 	"slices"
@@ -22,9 +23,10 @@ const (
 )
 
 // workPath identifies the work that a task does, even if another task takes it over. A child task
-// has its path in its payload.
+// has its path in its payload, unless a retry has replaced the payload. One retry can give the same
+// payload to several tasks, so such a child is identified by its id.
 func workPath(t *fsm.Task) string {
-	if t.Extras != nil && t.Extras.Called && len(t.Payload) > 0 {
+	if t.Extras != nil && t.Extras.Called && bytes.ContainsRune(t.Payload, '/') {
 		return fmt.Sprintf("%s#%d", t.Payload, t.Steps().Round)
 	}
 	return fmt.Sprintf("%d#%d", t.ID, t.Steps().Round)
