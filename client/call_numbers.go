@@ -62,8 +62,9 @@ func (c *callTracker) renewClientID() {
 	c.finishedBitmap = [callWindowSize / 64]uint64{}
 }
 
-// start returns the number for a new call. It blocks while the oldest unfinished call is callWindowSize
-// numbers behind. The caller must pass the sequence number to finish.
+// start assigns the next sequence number to a new call. It blocks while the oldest unfinished call
+// is callWindowSize numbers behind. When the call is over, the caller must call c.finish with that
+// sequence number.
 func (c *callTracker) start(ctx context.Context) (callNumber, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -87,9 +87,9 @@ func (r *relay) forgetRequests(ctx context.Context, ids ...string) error {
 	return nil
 }
 
-// retainIDs removes rows that have become tasks. It stores their request ids in the table, so that
-// the masters can later be told to forget them. A row that was ever submitted without a deadline is
-// simply deleted.
+// retainIDs deletes the outbox rows that have become tasks, but keeps their request ids in the
+// table, so that the masters can later be told to forget those ids. If any submit of a row had no
+// deadline, the row is deleted and its id is not kept.
 //
 // The rows with a deadline are removed together or not at all. If another relay has claimed one of
 // them, they all stay and are sent again, which creates no new tasks.

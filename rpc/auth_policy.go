@@ -11,7 +11,7 @@ import (
 // methodPolicy is the permission that a method requires of a caller with a token.
 type methodPolicy struct {
 	role      rights.Role
-	authorize authorizer // checks the role in the queues that a message concerns
+	authorize authorizer // checks that the caller has role in the request's queues
 	public    bool       // requires no authentication at all
 
 	audited bool // changes or copies the cluster itself, so calls are logged

@@ -297,7 +297,8 @@ func (v *violations) parseRunAt(field string, at *timestamppb.Timestamp) int64 {
 		v.add(field, "got %s, want at most 100 years ahead", t.Format(time.RFC3339))
 		return 0
 	}
-	if at.GetSeconds() <= 0 { // may be too early to express in nanoseconds
+	// A time before 1970 can overflow UnixNano, so it becomes the earliest valid time.
+	if at.GetSeconds() <= 0 {
 		return 1
 	}
 	return at.AsTime().UnixNano()

@@ -92,12 +92,12 @@ func followUpDigest(sum uint64, specs []*fsmpb.TaskSpec) uint64 {
 }
 
 // missingParentError returns an error that names the first task with a dependency that does not
-// exist. The command may hold only a part of a batch, so the argument first gives the position in
-// the whole call or batch at which the command's tasks start.
-func missingParentError(res fsm.Result, first int) error {
+// exist. The command may hold only a part of a call or batch, so offset is the position of the
+// command's first task within the whole.
+func missingParentError(res fsm.Result, offset int) error {
 	for i, o := range res.Outcomes {
 		if o == fsm.NoParent {
-			item := strconv.Itoa(first + i)
+			item := strconv.Itoa(offset + i)
 			parent := strconv.FormatUint(res.IDs[i], 10)
 			return statusError(codes.NotFound, reason.ParentNotFound, "tasks["+item+"].after: there is no task "+parent,
 				map[string]string{"item": item, "id": parent})

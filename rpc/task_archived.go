@@ -117,8 +117,8 @@ func (s *Server) newDeleteCommand(ctx context.Context, id uint64) (*fsmpb.Delete
 		return d, err
 	}
 	if level := s.node.FeatureLevel(); level >= feature.Archive && level < feature.Erasures {
-		// The master may still cache the record of a task that retention has just removed. At these
-		// feature levels, only a deletion with Archived set clears the task from that cache.
+		// Trimmed looks in the master's cache of the tasks that retention has just removed. Below
+		// feature.Erasures, a deletion clears a task from that cache only if Archived is set.
 		d.Archived = s.node.Trimmed(id) != nil
 	}
 	if !archiveOn {

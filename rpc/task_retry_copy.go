@@ -15,7 +15,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// retryOfLabel is the label in which the copy of an archived task has the id of the original.
+// retryOfLabel is set on the copy of an archived task. Its value is the id of the original task.
 const retryOfLabel = "retry_of"
 
 // retryAsCopy retries an archived task by submitting a copy of it as a new task. It is used below

@@ -58,7 +58,8 @@ func (s *Server) parseFailureReport(ctx context.Context, f *taskraftv1.Failure) 
 	return s.parseFailureAtFeatureLevel(s.node.FeatureLevel(), t, f)
 }
 
-// parseReleaseReport converts a release (a Handback) that a worker sends in its own call.
+// parseReleaseReport converts a Handback to its log form. With a Handback, a worker returns a task
+// to its queue without a result. The task is looked up only if the Handback gives a reason.
 func (s *Server) parseReleaseReport(ctx context.Context, h *taskraftv1.Handback) (unsuccessfulReport, error) {
 	if h.GetReason() == taskraftv1.HandbackReason_HANDBACK_REASON_UNSPECIFIED {
 		return unsuccessfulReport{release: newRelease(h.GetTask(), h.GetFence())}, nil

@@ -9,7 +9,8 @@ import (
 // of known failures cannot excuse it. A failure outside any test is final too: a build error, a
 // finding of a linter or an API check, a seed of a simulator, or a process that did not finish.
 
-// rerunStages are the stages without a test framework that depend on the machine's timing.
+// rerunStages are rerun as a whole after a failure. They have no single tests to rerun, and a slow
+// machine can make them fail.
 var rerunStages = []string{"chaos", "rollout", "sdk-failover"}
 
 // finalTests matches the ids of the tests whose failures are always final: those of the state

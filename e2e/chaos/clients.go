@@ -214,7 +214,9 @@ func (c *clientPool) drain(ctx context.Context) error {
 	defer cl.Close()
 	for _, id := range c.acked {
 		t, err := cl.Wait(ctx, id)
-		if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) { // the checker reports an unfinished task (L1)
+		// If the task has not finished in time, record its current state. The checker then reports
+		// it as a violation of liveness (L1).
+		if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
 			err = withTimeout(context.WithoutCancel(ctx), healTimeout, func(ctx context.Context) (err error) {
 				t, err = cl.Get(ctx, id)
 				return err

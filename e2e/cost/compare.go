@@ -6,7 +6,8 @@ import (
 	"io"
 )
 
-// failingRatio is the lowest ratio of a current count to the release's that fails.
+// failingRatio is the regression threshold. The check fails if the current version's count divided
+// by the release's count reaches it.
 const failingRatio = 1.05
 
 // result has the counts per task of both binaries.

@@ -15,7 +15,8 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// goSubmitter submits with package client, which finds the leader regardless of the route.
+// goSubmitter submits tasks with the Go SDK. That SDK always connects to the leader directly, so a
+// new route only makes goSubmitter create a new client.
 type goSubmitter struct {
 	bed    *testbed
 	route  *route // the route for which client was created

@@ -156,8 +156,8 @@ func (s *Bridge) Heal() error {
 	return s.runOnEachMaster("tc", "qdisc", "del", "dev", "eth0", "root")
 }
 
-// Slow delays the packets that masters send, and drops the fraction loss of them. It needs tc with
-// netem.
+// Slow delays the packets that masters send, and drops some of them. loss is the fraction to drop,
+// from 0 to 1. Slow needs tc with netem.
 func (s *Bridge) Slow(delay time.Duration, loss float64) error {
 	s.isDelayingPackets = true
 	err := s.runOnEachMaster("tc", "qdisc", "replace", "dev", "eth0", "root", "netem",

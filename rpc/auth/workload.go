@@ -71,8 +71,8 @@ func (a *Authenticator) identifyByJWT(jwt string, s CallCredentials) (*Caller, e
 		return nil, provisionalError{err}
 	}
 	t := known.BoundTo(b)
-	// A JWT cannot use the token of a single sign-on user, because a user's roles last only as long
-	// as a login.
+	// The subject must be bound to a workload token. The token of a single sign-on user does not
+	// count, because that user's roles are valid only during a login, and a JWT has no login.
 	if t == nil || t.Person != nil {
 		return nil, provisionalError{&Rejection{Reason: reason.TokenRefused, Message: fmt.Sprintf(
 			"no workload token is bound to the subject %q: taskraft token create NAME --may ROLE --issuer %s --subject SUBJECT", b.Subject, b.Issuer)}}

@@ -126,8 +126,8 @@ func (r *retryState) tryOnce(to target, call Call) (done bool, err error) {
 	switch {
 	case r.interrupted && context.Cause(ctx) == errNewLeader: // another master is known to be the leader
 		r.noLeader = false
-	// The try was interrupted at the leader, and this try or an earlier one has reached it. The
-	// cluster therefore has a leader, which is merely slow.
+	// The interrupted try was sent to the known leader, and some try of this call may have been
+	// applied. That suggests a slow leader, so the cluster is not reported as leaderless.
 	case r.interrupted && r.outcomeUnknown && r.tracker.isLeader(to.master):
 		r.noLeader = false
 	// An interrupted try does not reveal whether there is a leader. If the previous try found none,

@@ -83,8 +83,8 @@ func Pack(sc trace.SpanContext) (parent []byte, state string) {
 	return append(parent, byte(sc.TraceFlags())), sc.TraceState().String()
 }
 
-// Unpack is the inverse of Pack. It returns an invalid context if parent has another length, such
-// as from a version that stores more.
+// Unpack is the inverse of Pack. It returns an invalid context if parent is not packedBytes long,
+// for example because a later version has packed more fields into it.
 func Unpack(parent []byte, state string) trace.SpanContext {
 	if len(parent) != packedBytes {
 		return trace.SpanContext{}

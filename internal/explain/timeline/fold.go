@@ -53,8 +53,8 @@ func isUnexplainedWorkerWait(p *Part) bool {
 	return p.Kind == Wait && !p.Open && p.Why == "" && p.What == "waited "+workerWait.What
 }
 
-// foldMoments replaces each long run of instants with the same description, such as recorded steps
-// or signals, by one summary.
+// foldMoments replaces a long sequence of Moment parts by one summary part, if they all have the
+// same description. An example is a workflow that records many steps in a row.
 func foldMoments(parts []Part) []Part {
 	var out []Part
 	for i := 0; i < len(parts); {

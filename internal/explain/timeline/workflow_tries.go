@@ -29,7 +29,8 @@ type failedAttempt struct {
 	stepStart time.Time // when the step was called; zero if unknown
 }
 
-// tryEvents holds the information about the tries of steps that only events provide.
+// tryEvents holds what the event log knows about the tries of a workflow's steps. The task's own
+// history lacks this information.
 type tryEvents struct {
 	tryStart              map[recordedTry]time.Time
 	failedInStep          []failedAttempt // the attempts that failed during a step and are not yet in the timeline, in order

@@ -92,8 +92,8 @@ func tokenIDFromCert(c *x509.Certificate) (Pin, bool) {
 	return computePin(c.RawSubjectPublicKeyInfo), true
 }
 
-// identifyMaster returns the identity of a peer whose certificate is signed by a cluster key that
-// the token or the CA file names.
+// identifyMaster verifies a peer's certificate and returns its identity. The certificate must be
+// signed by a trusted cluster key, which is one that is pinned in the token or in the CA file.
 func (s secrets) identifyMaster(certs []*x509.Certificate) (Identity, error) {
 	if len(certs) < 2 {
 		return Identity{}, errUntrustedCert

@@ -88,8 +88,9 @@ var flagAliases = []flagAlias{
 	{names: "-v", target: "--version"},
 }
 
-// valueAlias declares case-insensitive aliases for the target, as an element of a flag's
-// comma-separated value. names is separated by spaces.
+// valueAlias declares other spellings for one of a flag's comma-separated values, so that
+// "--state failed" means "--state dead". names lists the case-insensitive spellings, separated by
+// spaces, and target replaces them.
 type valueAlias struct{ flag, names, target string }
 
 var valueAliases = []valueAlias{

@@ -309,9 +309,9 @@ func printCommandOutput(ctx context.Context, a *app.App, c *client.Client, t *ta
 	return p.finish(ctx, c)
 }
 
-// combineOutcome returns the final error of a command that has printed a finished task's output
-// with the error printErr. If the task failed, its failure determines the exit code, and missing
-// output is only a warning.
+// combineOutcome returns the final error of a command that prints a finished task's output.
+// printErr is the error from printing, if any. If the task failed, its failure determines the exit
+// code, and missing output is only a warning.
 func combineOutcome(a *app.App, t *taskraftv1.Task, printErr error) error {
 	taskErr := StateError(t)
 	if taskErr != nil && errors.Is(printErr, client.ErrOutputIncomplete) {

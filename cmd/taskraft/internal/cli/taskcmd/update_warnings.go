@@ -13,8 +13,8 @@ import (
 // expiresBefore reports whether a task would have expired or reached its deadline by the time
 // start, which is the new start time that an update or a retry would give it.
 func expiresBefore(t *taskraftv1.Task, start time.Time) bool {
-	// The task has finished, so it would be retried. A retry removes its expiry time, and counts
-	// its deadline from now.
+	// Only a retry can give a finished task a new start time. A retry removes the task's expiry
+	// time, and counts its deadline from now.
 	if t.GetFinishTime() != nil {
 		limit := t.GetSpec().GetDeadline().AsDuration()
 		return limit > 0 && time.Until(start).Round(time.Second) >= limit
