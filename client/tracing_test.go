@@ -34,6 +34,14 @@ func (r *traceRecorder) handle(ctx context.Context, t *worker.Task) (worker.Resu
 	return worker.Result{}, nil
 }
 
+// spanContext returns the span context that a task's handler has found. Other handlers may still be
+// running.
+func (r *traceRecorder) spanContext(id uint64) trace.SpanContext {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.traces[id]
+}
+
 // However a task is submitted, its handler joins the submitter's trace, below a submit span and a
 // run span. A submit without a tracer gives the task no trace.
 func TestHandlerJoinsSubmittersTrace(t *testing.T) {
@@ -87,10 +95,10 @@ func TestHandlerJoinsSubmittersTrace(t *testing.T) {
 			}
 			span.End()
 			wait(t, id)
-			if got := s.traces[id]; got.TraceID() != span.SpanContext().TraceID() || !got.IsSampled() {
+			if got := s.spanContext(id); got.TraceID() != span.SpanContext().TraceID() || !got.IsSampled() {
 				t.Errorf("the handler of task %d is in trace %s, want %s", id, got.TraceID(), span.SpanContext().TraceID())
 			}
-			if ancestors := spanAncestry(exported.GetSpans(), s.traces[id].SpanID()); !slices.Contains(ancestors, "caller") || ancestors[0] != "taskraft.run" || !slices.Contains(ancestors, "taskraft.submit") {
+			if ancestors := spanAncestry(exported.GetSpans(), s.spanContext(id).SpanID()); !slices.Contains(ancestors, "caller") || ancestors[0] != "taskraft.run" || !slices.Contains(ancestors, "taskraft.submit") {
 				t.Errorf("the handler ran below %v", ancestors)
 			}
 		})
@@ -101,7 +109,7 @@ func TestHandlerJoinsSubmittersTrace(t *testing.T) {
 			t.Fatal(err)
 		}
 		wait(t, r.ID)
-		if got := spanAncestry(exported.GetSpans(), s.traces[r.ID].SpanID()); !slices.Equal(got, []string{"taskraft.run"}) {
+		if got := spanAncestry(exported.GetSpans(), s.spanContext(r.ID).SpanID()); !slices.Equal(got, []string{"taskraft.run"}) {
 			t.Errorf("the handler ran below %v, want its run alone", got)
 		}
 		if rec, err := c.Get(testContext(t), r.ID); err != nil || rec.GetSpec().GetTraceparent() != "" {
