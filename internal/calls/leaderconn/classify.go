@@ -33,8 +33,8 @@ type GaveUpError struct {
 	Maybe bool
 	// NoLeader is true if the last try found no leader.
 	NoLeader bool
-	// Unreachable gives, for each address, the reason why no master responds there. It is nil if a
-	// master responds.
+	// Unreachable gives, for each address, the reason why no leader responds there. It is nil if
+	// the error of the last try explains the failure better.
 	Unreachable error
 }
 

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 )
 
 const (
@@ -187,6 +189,10 @@ func (r *retryState) newGaveUpError(cause error) error {
 	err := &GaveUpError{Cause: cause, Last: r.lastErr, Maybe: r.outcomeUnknown, NoLeader: r.noLeader}
 	if r.noLeader {
 		err.Unreachable = r.tracker.Unreachable()
+		// A connection error concerns only the address that happened to be tried last.
+		if err.Unreachable == nil && status.Code(r.lastErr) == codes.Unavailable && Reason(r.lastErr) == "" {
+			err.Unreachable = r.tracker.leaderUnreachable()
+		}
 		err.NoLeader = cause != ErrNotTrusted // if the credentials fail, the cluster may well have a leader
 	}
 	return err

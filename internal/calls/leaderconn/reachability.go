@@ -15,15 +15,9 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-const (
-	// nonMasterGracePeriod is how long other services must respond at every address before calls
-	// fail with ErrNoMaster. A proxy may respond in place of a master that is still starting.
-	nonMasterGracePeriod = 3 * time.Second
-
-	// An outage is logged once it has lasted for outageLogDelay, and then every outageLogInterval.
-	outageLogDelay    = 3 * time.Second
-	outageLogInterval = 5 * time.Minute
-)
+// nonMasterGracePeriod is how long other services must respond at every address before calls fail
+// with ErrNoMaster. A proxy may respond in place of a master that is still starting.
+const nonMasterGracePeriod = 3 * time.Second
 
 // ErrNoMaster is the cause of a GaveUpError when a service other than a master responds at every
 // address, and no master has responded since New.
@@ -153,18 +147,43 @@ func (t *Tracker) Unreachable() error {
 	if t.anyUp() {
 		return nil
 	}
+	return t.describeAddresses()
+}
+
+// leaderUnreachable is like Unreachable, but returns nil only while the leader responds. It
+// therefore also describes a cluster that has lost its quorum.
+func (t *Tracker) leaderUnreachable() error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.isLeaderUp() {
+		return nil
+	}
+	return t.describeAddresses()
+}
+
+// describeAddresses returns an error that explains, for each address, why no leader responds there.
+// The caller must hold mu.
+func (t *Tracker) describeAddresses() error {
 	reasons := make([]string, len(t.rotation))
 	for i, m := range t.rotation {
-		reasons[i] = m.addr + " " + m.unreachableReason()
+		if m.isUp() {
+			reasons[i] = m.addr + " answers, but is not the leader"
+		} else {
+			reasons[i] = m.addr + " " + m.unreachableReason()
+		}
 	}
 	return errors.New(strings.Join(reasons, "; "))
 }
 
-// anyUp reports whether any master is up and trusted. It checks both because a call's handshake can
-// fail before the watcher notices that its stream has closed. The caller must hold mu.
-func (t *Tracker) anyUp() bool {
-	return slices.ContainsFunc(t.rotation, func(m *master) bool { return m.up && m.trustFailure.Load() == nil })
-}
+// isUp reports whether m responds and is trusted. It checks both because a call's handshake can
+// fail before the watcher notices that its stream has closed. The caller must hold Tracker.mu.
+func (m *master) isUp() bool { return m.up && m.trustFailure.Load() == nil }
+
+// anyUp reports whether any master is up. The caller must hold mu.
+func (t *Tracker) anyUp() bool { return slices.ContainsFunc(t.rotation, (*master).isUp) }
+
+// isLeaderUp reports whether a leader is known, and is up. The caller must hold mu.
+func (t *Tracker) isLeaderUp() bool { return t.current.master != nil && t.current.master.isUp() }
 
 // unreachableReason describes why no master responds at m's address. The caller must hold
 // Tracker.mu.
@@ -213,34 +232,4 @@ func proxyHint(proxy *url.URL, err error, addr string) string {
 		return " (through the proxy " + proxy.Host + " from HTTPS_PROXY; add " + host + " to NO_PROXY to connect directly)"
 	}
 	return ""
-}
-
-// outageLogger logs the periods in which no master responds.
-type outageLogger struct {
-	// since is the time since which no master has responded, or zero while one responds. lastLogged
-	// is when this outage was last logged, or zero if it has not been logged yet.
-	since, lastLogged time.Time
-}
-
-// update checks for an outage. It logs a lasting outage, repeats the message every
-// outageLogInterval, and logs the recovery.
-func (o *outageLogger) update(tracker *Tracker) {
-	tracker.mu.Lock()
-	up := tracker.anyUp()
-	tracker.mu.Unlock()
-	now := time.Now()
-	switch {
-	case up:
-		if !o.lastLogged.IsZero() {
-			tracker.log.Info("a master answers again", "dur", now.Sub(o.since).Round(time.Millisecond))
-		}
-		*o = outageLogger{}
-	case o.since.IsZero():
-		o.since = now
-	case now.Sub(o.since) >= outageLogDelay && (o.lastLogged.IsZero() || now.Sub(o.lastLogged) >= outageLogInterval):
-		if err := tracker.Unreachable(); err != nil {
-			tracker.log.Warn("no master answers", "err", err)
-			o.lastLogged = now
-		}
-	}
 }

@@ -210,7 +210,7 @@ func TestOutageLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log strings.Builder
 		a := &master{addr: "127.0.0.1:1"}
-		tracker := &Tracker{rotation: []*master{a}, log: slog.New(slog.NewTextHandler(&log, nil))}
+		tracker := &Tracker{rotation: []*master{a}, current: &leadership{master: a}, log: slog.New(slog.NewTextHandler(&log, nil))}
 		a.tracker = tracker
 		var o outageLogger
 		lines := func(d time.Duration) int {
@@ -245,6 +245,39 @@ func TestOutageLog(t *testing.T) {
 		}
 		if !strings.Contains(log.String(), "127.0.0.1:1 connection refused") {
 			t.Errorf("the log does not name the address and its reason:\n%s", &log)
+		}
+	})
+}
+
+// After a loss of quorum, one master still responds. The log and the errors of calls then describe
+// every address.
+func TestLossOfQuorumIsExplained(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var log strings.Builder
+		leader, follower := &master{addr: "127.0.0.1:1"}, &master{addr: "127.0.0.1:2"}
+		tracker := &Tracker{rotation: []*master{leader, follower}, current: &leadership{master: leader}, log: slog.New(slog.NewTextHandler(&log, nil))}
+		leader.tracker, follower.tracker = tracker, tracker
+		refused := status.Error(codes.Unavailable, "connection refused")
+		tracker.markDown(leader, refused)
+		tracker.markUp(follower)
+		const addresses = "127.0.0.1:1 connection refused; 127.0.0.1:2 answers, but is not the leader"
+
+		var o outageLogger
+		for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(time.Second) {
+			o.update(tracker)
+		}
+		if got := log.String(); strings.Count(got, "\n") != 1 || !strings.Contains(got, `msg="no leader answers" err="`+addresses) {
+			t.Errorf("the log is:\n%s", got)
+		}
+		call := retryState{tracker: tracker, lastErr: refused, errorClass: errorClass{noLeader: true}}
+		if err := call.newGaveUpError(context.DeadlineExceeded); !strings.Contains(err.Error(), addresses) {
+			t.Errorf("a call fails with: %v", err)
+		}
+
+		tracker.markUp(leader)
+		o.update(tracker)
+		if !strings.Contains(log.String(), `msg="the leader answers again" dur=1m0s`) {
+			t.Errorf("after the recovery, the log is:\n%s", &log)
 		}
 	})
 }
