@@ -230,7 +230,12 @@ func (l *leadership) expireSession(s *session) {
 	s.expiring = true
 	l.sessionsToExpire = append(l.sessionsToExpire, s)
 	l.e.counters.expiredSessions.Add(1)
-	l.e.log.Debug("session missed its heartbeats", slog.String("worker", s.worker), slog.Uint64("session", s.id))
+	level := slog.LevelInfo
+	if s.usesPolling && !s.sendsHeartbeats { // it is normal for such a worker to stop polling
+		level = slog.LevelDebug
+	}
+	l.e.log.Log(context.Background(), level, "worker is unresponsive: its session expires, and its tasks are requeued",
+		slog.String("worker", s.worker), slog.Uint64("session", s.id))
 	l.workReady.Notify()
 }
 

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log"
 	"log/slog"
+	"regexp"
 	"sync"
 	"time"
 
@@ -14,7 +15,8 @@ import (
 // Logger is an hclog.Logger that writes to slog. Raft logs transient conditions, such as an
 // unresponsive peer, as errors, and repeats them many times per second. Logger turns Raft's errors
 // into warnings, and logs each message at most once per minRepeatInterval. Everything else becomes
-// debug output, because the node itself logs each change of leader in one line.
+// debug output, except for plainMessages, because the node itself logs each change of leader in one
+// line.
 type Logger struct {
 	hclog.Logger // a null logger, for the methods that Raft never calls
 	log          *slog.Logger
@@ -35,6 +37,23 @@ var expectedErrors = map[string]bool{
 	"failed to decode incoming command": true,
 	"failed to flush response":          true,
 }
+
+// plainMessages replaces the messages that operators see in ordinary incidents. Raft's own texts
+// name its RPCs, and some run on into the first attribute, which is not the peer in our logs. These
+// messages are always warnings.
+var plainMessages = map[string]string{
+	"failed to heartbeat to":                           "failed to send heartbeat to follower",
+	"failed to appendEntries to":                       "failed to replicate log to follower",
+	"failed to pipeline appendEntries":                 "failed to replicate log to follower",
+	"failed to start pipeline replication to":          "failed to replicate log to follower",
+	"failed to send snapshot to":                       "failed to send snapshot to follower",
+	"failed to make requestVote RPC":                   "failed to request vote from peer",
+	"failed to contact quorum of nodes, stepping down": "lost contact with the quorum: stepping down as leader",
+}
+
+// codecPrefix matches the text that Raft's codec puts before a network error, and captures the
+// start of that error. The prefix suggests corrupt data when a peer is merely down.
+var codecPrefix = regexp.MustCompile(`^msgpack (?:de|en)code error(?: \[pos \d+\])?: ((?:read|write) tcp |EOF|unexpected EOF)`)
 
 // New returns a Logger that writes to l.
 func New(l *slog.Logger) *Logger {
@@ -63,6 +82,10 @@ func (l *Logger) Log(level hclog.Level, msg string, args ...any) {
 	if level >= hclog.Error && !expectedErrors[msg] {
 		slogLevel = slog.LevelWarn
 	}
+	if plain, ok := plainMessages[msg]; ok {
+		msg = plain
+		slogLevel = slog.LevelWarn
+	}
 	ctx := context.Background()
 	if !l.log.Enabled(ctx, slogLevel) || (slogLevel > slog.LevelDebug && !l.limiter.allow(msg)) {
 		return
@@ -70,12 +93,16 @@ func (l *Logger) Log(level hclog.Level, msg string, args ...any) {
 	l.log.Log(ctx, slogLevel, msg, toSlogArgs(args)...)
 }
 
-// toSlogArgs converts hclog.Format values to strings, and drops a final key that has no value.
+// toSlogArgs converts hclog.Format values to strings, removes codecPrefix from network errors, and
+// drops a final key that has no value.
 func toSlogArgs(args []any) []any {
 	out := make([]any, 0, len(args))
 	for i, a := range args {
 		if f, ok := a.(hclog.Format); ok && len(f) > 0 {
 			a = fmt.Sprintf(fmt.Sprint(f[0]), f[1:]...)
+		}
+		if err, ok := a.(error); ok {
+			a = codecPrefix.ReplaceAllString(err.Error(), "$1")
 		}
 		if i%2 == 0 && i == len(args)-1 {
 			break

@@ -2,7 +2,12 @@ package raftlogger
 
 import (
 	"bytes"
+	"errors"
 	"log/slog"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -26,5 +31,43 @@ func TestRaftLog(t *testing.T) {
 	}
 	if !strings.Contains(got, "peer=n2") || !strings.Contains(got, `servers="[1 2]"`) || strings.Contains(got, "odd") {
 		t.Errorf("attributes are wrong: %s", got)
+	}
+}
+
+func TestIncidentsAreLoggedInPlainWords(t *testing.T) {
+	var b bytes.Buffer
+	l := New(slog.New(slog.NewTextHandler(&b, nil)))
+	l.Error("failed to heartbeat to", "error", errors.New("msgpack decode error [pos 81357]: read tcp 127.0.0.1:1: i/o timeout"))
+	l.Error("failed to appendEntries to", "error", errors.New("msgpack decode error [pos 3]: invalid length"))
+	l.Warn("failed to contact quorum of nodes, stepping down")
+	for _, want := range []string{
+		`level=WARN msg="failed to send heartbeat to follower" part=raft error="read tcp 127.0.0.1:1: i/o timeout"`,
+		`level=WARN msg="failed to replicate log to follower" part=raft error="msgpack decode error [pos 3]: invalid length"`,
+		`level=WARN msg="lost contact with the quorum: stepping down as leader"`,
+	} {
+		if !strings.Contains(b.String(), want) {
+			t.Errorf("the log lacks %s:\n%s", want, &b)
+		}
+	}
+}
+
+// An upgrade of Raft must not silently bring its own wording back.
+func TestRaftStillLogsTheReplacedMessages(t *testing.T) {
+	dir, err := exec.Command("go", "list", "-m", "-f", "{{.Dir}}", "github.com/hashicorp/raft").Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	var source []byte
+	for _, name := range []string{"raft.go", "replication.go"} {
+		data, err := os.ReadFile(filepath.Join(strings.TrimSpace(string(dir)), name))
+		if err != nil {
+			t.Fatal(err)
+		}
+		source = append(source, data...)
+	}
+	for message := range plainMessages {
+		if !bytes.Contains(source, []byte(strconv.Quote(message))) {
+			t.Errorf("Raft no longer logs %q", message)
+		}
 	}
 }
