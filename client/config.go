@@ -59,7 +59,7 @@ type Config struct {
 	// execution join the caller's trace.
 	TracerProvider trace.TracerProvider
 	// Logger receives leader changes at debug level, and unresponsive or unreachable masters at
-	// warn level. If it is nil, nothing is logged.
+	// warn level. If it is nil, these messages are dropped.
 	Logger *slog.Logger
 	// OnWarning receives warnings about calls that have succeeded, such as a setting that shortens
 	// retention, or a task that expires before it is due. It may be called concurrently. If it is

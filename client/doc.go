@@ -37,9 +37,13 @@
 //	ErrUncertain   the call may or may not have taken effect, now or later
 //	*Error         the masters rejected the call: see Code, Reason (package rpc/reason) and Fields
 //	*EndedError    a task finished without success: ErrDead or ErrCancelled
-//	context errors the context is done; nothing was changed
+//	context errors the context is done
 //
-// # Source files
+// A timeout can match both a context error and ErrUncertain, so test for ErrUncertain first. If
+// only the context error matches, nothing was changed.
+package client
+
+// Source files:
 //
 //	config.go          configuration
 //	client.go          New and Close, and the retry loops of reads and mutating calls
@@ -62,4 +66,3 @@
 //	ended.go           errors for tasks that finished without success
 //	check.go           client-side validation
 //	tasks.go, batches.go, queues.go, schedules.go, cluster.go …  the other calls, by subject
-package client

@@ -13,8 +13,7 @@ import (
 // and 0 means 100. The query's Follow and Limit are ignored.
 //
 // To get the following page, set q.Since to the page's Next. A page can be empty even though more
-// events follow. You have reached the end when no log entry before the index in the page's Position
-// remains to be read.
+// events follow. To read exactly up to the newest event, use Events without Follow.
 func (c *Client) EventPage(ctx context.Context, q EventQuery, size int) (*taskraftv1.ListEventsResponse, error) {
 	const op = "read events"
 	bad := checkText(nil, "since", q.Since, "queue", q.Queue, "worker_id", q.Worker)

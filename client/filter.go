@@ -26,8 +26,8 @@ type TaskFilter struct {
 	Since, Until time.Time // submitted at or after Since, and before Until
 
 	// Text must occur in the payload, the result, an error or a key. The match is case-insensitive,
-	// and encrypted data is not searched. Text and UniqueKey have no index in the replicated state,
-	// so combine them with other fields.
+	// and encrypted data is not searched. A search by Text or UniqueKey reads every task that the
+	// other fields match, so set some of those too.
 	Text      string
 	UniqueKey string // matches finished tasks too
 	Archived  *bool  // true: only archived tasks; false: no archived tasks; nil: both

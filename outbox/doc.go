@@ -23,8 +23,9 @@
 // When a queue rejects a row temporarily, as a full queue does, that queue backs off and the others
 // continue. The queue's rows are parked: their holder column identifies the queue, so that the
 // search for rows skips them without reading their tasks.
-//
-// # Source files
+package outbox
+
+// Source files:
 //
 //	dialect.go      the SQL of each database
 //	submit.go       inserting a task as a row
@@ -35,4 +36,3 @@
 //	send.go         submitting rows as tasks
 //	backoff.go      the backoff of queues that reject rows
 //	request_ids.go  freeing idempotency keys
-package outbox

@@ -34,8 +34,9 @@
 // steps, published values and answers use "result" instead of "payload". A signal uses "signal",
 // "default" and the signal's name. A ciphertext therefore cannot be passed off as belonging to
 // another queue or kind, nor a payload as a result.
-//
-// # Source files
+package sealed
+
+// Source files:
 //
 //	keys.go     encryption and decryption
 //	keyfile.go  creating, rotating and reading the key file
@@ -43,4 +44,3 @@
 //	handler.go  the middleware for workers
 //	steps.go    the steps, child tasks and inputs of workflows
 //	values.go   signals, requests, answers and published values
-package sealed

@@ -12,8 +12,9 @@
 //
 // Package worker describes how a handler's error controls retries (Permanent, RetryAfter, Snooze).
 // In a handler, worker.TaskOf(ctx) returns the task with its fencing token.
-//
-// # Source files
+package task
+
+// Source files:
 //
 //	define.go   Definition: a kind with its types and options
 //	codec.go    serialization of payloads and results
@@ -23,4 +24,3 @@
 //	call.go     child tasks and restarts of workflows
 //	inputs.go   the results of a task's dependencies
 //	value.go    published values and requests
-package task

@@ -11,11 +11,11 @@
 // A master starts within tens of milliseconds. Use [Master.Restart] to test how your application
 // handles an outage, and [Master.Advance] or [Master.SkipWaits] to skip time. The package links
 // Raft and the server code, so import it only in tests.
-//
-// # Source files
+package tasktest
+
+// Source files:
 //
 //	master.go   starting, restarting and stopping the master
 //	work.go     in-process workers
 //	clock.go    advancing the master's clock
 //	history.go  loading workflow histories for worker.Replay
-package tasktest

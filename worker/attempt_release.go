@@ -86,7 +86,9 @@ func (e outageError) Unwrap() error { return e.error }
 //
 // Use Outage by itself only if the task cannot be the cause of the error. If the task may be the
 // cause, make err wrap a [Snooze] error too. The task then waits for the snooze delay, and the
-// worker tries other tasks after its pause.
+// worker tries other tasks after its pause:
+//
+//	return worker.Result{}, worker.Outage(errors.Join(err, worker.Snooze(time.Minute)))
 func Outage(err error) error {
 	if err == nil {
 		return nil

@@ -119,7 +119,8 @@ type Config struct {
 	// DrainTimeout is how long running handlers can continue during a graceful shutdown. After that
 	// their contexts are cancelled, and the tasks of handlers that do not return within StopGrace
 	// are released. Run can take 7 s longer than both durations together, so give the process that
-	// much time before it is killed.
+	// much time before it is killed. Zero means the default: 30 s for DrainTimeout, and 10 s for
+	// StopGrace.
 	DrainTimeout time.Duration
 	StopGrace    time.Duration
 	// Push makes this a push worker, which the leader dials. If it is nil, the worker dials the

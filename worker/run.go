@@ -273,7 +273,7 @@ func (w *worker) runStreams(ctx context.Context) error {
 			}
 			lockedOut = true // keep retrying, because the cluster may allow plaintext again
 		}
-		w.log.Log(ctx, level, "stream rejected, retrying", "worker", w.cfg.ID, "err", err)
+		w.log.Log(ctx, level, "the leader rejected this worker, retrying", "worker", w.cfg.ID, "err", status.Convert(err).Message())
 		backoff.Wait(ctx, nil)
 	}
 }

@@ -24,7 +24,7 @@ import (
 // Within an attempt, only one step with a given name can succeed. A task can record up to 20,000
 // steps, with results of up to 16 MiB each and 64 MiB in total. [Restart] continues beyond these
 // limits. Step results count towards the queue's byte limit, and are deleted when the task
-// succeeds.
+// succeeds, unless its queue has the setting KeepSteps.
 func Step[T any](ctx context.Context, name string, do func(context.Context) (T, error)) (T, error) {
 	return runStep(ctx, name, nil, do)
 }

@@ -68,8 +68,9 @@
 // A command with a sandbox, another user or limits starts as a stub, which sets them up and then
 // executes the command. Like the guard, the stub is the worker's own executable, and takes over in
 // an init function.
-//
-// # Source files
+package command
+
+// Source files:
 //
 //	command.go                 the configuration, and the path from a task to its result
 //	payload.go                 parsing and checking a payload
@@ -104,4 +105,3 @@
 //	runid_linux.go             finding processes by the run id in their environment
 //	orphans_linux.go           reaping orphans as PID 1
 //	proc_linux.go              waiting for processes on Linux
-package command

@@ -30,8 +30,9 @@
 //
 // The request is cancelled when the handler's context is done. A task cannot influence the URL, and
 // redirects are not followed. At most MaxResult bytes of a response are read.
-//
-// # Source files
+package post
+
+// Source files:
 //
 //	post.go       the configuration, and the handler
 //	request.go    building a request
@@ -40,4 +41,3 @@
 //	health.go     whether a failure is caused by the task or by the endpoint
 //	crashes.go    finding the task that crashes the application
 //	transport.go  connections without automatic retries, and proxies
-package post
