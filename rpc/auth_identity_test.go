@@ -77,6 +77,7 @@ func TestAuthenticationFailuresGiveReason(t *testing.T) {
 		{"of another cluster", ctx, k.dialWithBearer(foreign), reason.TokenRefused, "is for cluster key"},
 		{"never made", ctx, k.dialWithBearer(trust.NewToken(k.key.Pin())), reason.TokenRefused, "this cluster has no token"},
 		{"cut", ctx, k.dialWithBearer(good[:len(good)-3]), reason.TokenRefused, "copy the whole line again"},
+		{"in quotes", ctx, k.dialWithBearer(`"` + good + `"`), reason.NoClusterKey, "without quotes"},
 		{"two sets of credentials", two, k.dialWithTokenCert(good), reason.TokenRefused, "two sets of credentials"},
 		{"a token and the cluster key", two, k.testMaster, reason.TokenRefused, "two sets of credentials"},
 		{"two bearers", two, k.dialWithBearer(good), reason.TokenRefused, "two sets of credentials"},

@@ -86,7 +86,7 @@ func Parse(grants []string) (Rights, error) {
 			}
 		}
 		if role == Admin && !slices.Equal(queues, []string{allQueues}) {
-			return nil, fmt.Errorf("%s: who may do everything is not limited to queues: want admin, or operate:%s", g, list)
+			return nil, fmt.Errorf("%s: the role admin cannot be limited to queues: want admin, or operate:%s", g, list)
 		}
 		if role == Backup && !slices.Equal(queues, []string{allQueues}) {
 			return nil, fmt.Errorf("%s: a backup holds all queues: want backup", g)

@@ -23,7 +23,7 @@ func TestParse(t *testing.T) {
 		{"submit:Mail", `"Mail" names no queue`},
 		{"submit:*mail", `"*mail" names no queue`},
 		{"submit:" + strings.Repeat("a", 65), "at most 64 bytes"},
-		{"admin:mail", "who may do everything is not limited to queues"},
+		{"admin:mail", "the role admin cannot be limited to queues"},
 		{"watch:" + strings.Repeat("a", 3) + manyQueues(65), "at most 64 may be named"},
 	} {
 		got, err := Parse(splitGrants(c.in))

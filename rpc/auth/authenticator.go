@@ -137,6 +137,8 @@ func (a *Authenticator) identifyWithoutToken(s *CallCredentials) (*Caller, error
 		return clusterKeyCaller, nil
 	case a.cfg.Negotiator.AllowsPlaintext():
 		return anonymousCaller, nil
+	case len(s.Authorization) > 0:
+		return nil, errUnknownAuthorization
 	}
 	return nil, errNoCredentials
 }

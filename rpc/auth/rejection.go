@@ -29,6 +29,8 @@ var (
 	errNoCredentials = &Rejection{Reason: reason.NoClusterKey, Message: "authentication required: this cluster is locked, and the call has no token. Create one with taskraft token create, and send it in TASKRAFT_TOKEN or an Authorization: Bearer header"}
 	errCorruptToken  = &Rejection{Reason: reason.TokenRefused, Message: "the token is truncated or corrupted: copy the whole line again"}
 
+	errUnknownAuthorization = &Rejection{Reason: reason.NoClusterKey, Message: "authentication required: the Authorization header has no Taskraft token. Send \"Bearer\", a space and the whole token, without quotes"}
+
 	errTwoIdentities = &Rejection{Reason: reason.TokenRefused, Message: "the call has two sets of credentials: send a token either as a bearer token or as a certificate, and never together with the cluster key"}
 )
 

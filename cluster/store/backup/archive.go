@@ -159,7 +159,7 @@ func verifyChecksum(f File, end int64) error {
 
 func compareSums(want, got []byte) error {
 	if !bytes.Equal(got, want) {
-		return fmt.Errorf("%w: checksum %x, its bytes have %x", ErrDamaged, want[:8], got[:8])
+		return fmt.Errorf("%w: checksum mismatch: stored %x, computed %x", ErrDamaged, want[:8], got[:8])
 	}
 	return nil
 }

@@ -67,7 +67,7 @@ func openSegment(path, owner string, from uint64) (*segment, error) {
 		return nil, err
 	}
 	if h != (format.Header{Owner: owner, From: from}) {
-		return nil, fmt.Errorf("%w: it belongs to another master", format.ErrDamaged)
+		return nil, fmt.Errorf("%w: it was written under another member id, for example before a rejoin", format.ErrDamaged)
 	}
 	info, err := f.Stat()
 	if err != nil {

@@ -190,7 +190,7 @@ func (mgr *Coordinator) ReplaceMember(ctx context.Context, rf *raft.Raft, old ra
 	if err := mgr.awaitChange(f); err != nil {
 		return 0, err
 	}
-	mgr.Log.Warn("member replaced, its data is lost", slog.String("peer", string(old.ID)))
+	mgr.Log.Warn("removed the old member of a master that rejoins with an empty data directory", slog.String("peer", string(old.ID)))
 	return f.Index(), nil
 }
 

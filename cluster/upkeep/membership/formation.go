@@ -180,7 +180,8 @@ func (mgr *Coordinator) ConfirmIdentity(ctx context.Context) {
 		agree, mismatches := countAgreement(own, mgr.Peers.IdentifyAll(ctx, mgr.Peers.List()))
 		switch {
 		case len(mismatches) >= majority:
-			mgr.Fail(&fault.Error{Kind: fault.Identity, Err: errors.Join(mismatches...)})
+			err := fmt.Errorf("%w: this master's data directory belongs to another cluster", mismatches[0])
+			mgr.Fail(&fault.Error{Kind: fault.Identity, Err: err})
 			return
 		case len(mismatches) > 0 && !warned:
 			warned = true

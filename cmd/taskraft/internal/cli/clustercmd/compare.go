@@ -188,7 +188,7 @@ func compareStates(ctx context.Context, a *app.App, masters []*survey.Master, he
 	case !answered && denied.Why != nil:
 		return nil, denied.Why
 	case !answered:
-		return nil, exit.With(exit.NoLeader, "taskraft cluster status", "no master answered")
+		return nil, exit.With(exit.NoLeader, "taskraft cluster status", "no master returned a result")
 	case differ:
 		return nil, divergenceError()
 	}

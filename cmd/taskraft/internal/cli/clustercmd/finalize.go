@@ -122,7 +122,7 @@ func newLevelsView(clusterLevel uint32, members []*taskraftv1.Member) *levelsVie
 }
 
 func (v *levelsView) describe(w io.Writer) error {
-	pairs := []string{"table", fmt.Sprintf("feature level %d", v.Level)}
+	pairs := []string{"state", fmt.Sprintf("feature level %d", v.Level)}
 	for _, m := range v.Masters {
 		text := fmt.Sprintf("version %s, supports level %d", m.Version, m.Level)
 		if !m.Reachable {

@@ -103,7 +103,7 @@ func (v *recoverView) describe(w io.Writer) error {
 	return show.Fields(w,
 		"data of", fmt.Sprintf("%s, cluster %s", v.Master, v.ClusterID),
 		"entry", fmt.Sprintf("%d of term %d", v.Index, v.Term),
-		"table", fmt.Sprintf("%s in %s", phrase.Plural(v.Counts.Tasks, "task"), phrase.Plural(v.Counts.Queues, "queue")),
+		"state", fmt.Sprintf("%s in %s", phrase.Plural(v.Counts.Tasks, "task"), phrase.Plural(v.Counts.Queues, "queue")),
 		"read", v.TakenAt.Local().Format(time.RFC3339),
 		"backup", file,
 		"next", next,

@@ -156,7 +156,7 @@ func (v *BackupView) describe(w io.Writer) error {
 		"cluster", v.ClusterID,
 		"entry", fmt.Sprintf("%d of term %d, written by %s %s", v.Index, v.Term, v.Master, v.Version),
 		"taken", v.TakenAt.Local().Format(time.RFC3339),
-		"table", counts,
+		"state", counts,
 	}
 	return show.Fields(w, append(fields, v.Contents.fields()...)...)
 }
