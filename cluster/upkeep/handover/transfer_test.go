@@ -141,8 +141,9 @@ func (r *raftCluster) timeoutNow(from, to raft.ServerID) error {
 	return r.transports[from].TimeoutNow(to, raft.ServerAddress(to), req, &raft.TimeoutNowResponse{})
 }
 
-// makeLeader waits until the node is the leader. Once in each term of another leader, it makes the
-// node start an election as soon as it has that leader's log.
+// makeLeader waits until the node is the leader. It makes the node start an election as soon as the
+// node has the current leader's log and term. An election in an older term would not depose that
+// leader. Each term gets one request, so that a second one does not interrupt the election.
 func (r *raftCluster) makeLeader(id raft.ServerID) {
 	r.t.Helper()
 	asked := uint64(0)
@@ -150,6 +151,9 @@ func (r *raftCluster) makeLeader(id raft.ServerID) {
 		for at, n := range r.nodes {
 			term := n.CurrentTerm()
 			if n.State() != raft.Leader || at == id || term == asked || r.nodes[id].LastIndex() < n.LastIndex() {
+				continue
+			}
+			if r.nodes[id].CurrentTerm() != term {
 				continue
 			}
 			asked = term
