@@ -138,8 +138,10 @@ for line in "${mutants[@]}"; do
 	chosen "$id" || continue
 	go build -tags mutant -ldflags "-X $module/fsm/internal/base.mutant=$id" -o "$scratch/simulate" ./verify/sim/simulate
 	status=0
+	seeds=200 # a run ends with the first that fails
+	[[ $id != none ]] || seeds=40
 	# The limit is in CPU time. By the clock, a busy machine would look like an endless loop.
-	(ulimit -t 180 && exec "$scratch/simulate" -first 1 -seeds 40 -for 0s -first-failure) >"$scratch/out" 2>&1 || status=$?
+	(ulimit -t 180 && exec "$scratch/simulate" -first 1 -seeds "$seeds" -for 0s -first-failure) >"$scratch/out" 2>&1 || status=$?
 	found=$(seed "$scratch/out")
 	((status != 137)) || found=${found:-it never came to an end}
 	[[ $id != none ]] || ((status == 0)) || found=${found:-exit status $status}
