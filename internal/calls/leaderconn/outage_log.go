@@ -8,23 +8,21 @@ const (
 	outageLogInterval = 5 * time.Minute
 )
 
-// outageKind is a reason why calls cannot reach the leader, with its log messages.
-type outageKind struct {
-	warning, recovery string
-}
+// outageKind is the reason why calls cannot reach the leader.
+type outageKind uint8
 
-var (
-	noMasterOutage = &outageKind{warning: "no master answers", recovery: "a master answers again"}
-	noLeaderOutage = &outageKind{warning: "no leader answers", recovery: "the leader answers again"}
+const (
+	noOutage       outageKind = iota
+	noLeaderOutage            // some master responds, but the leader does not
+	noMasterOutage            // no master responds
 )
 
-// currentOutage returns the kind of the current outage, or nil if the leader responds.
-func (t *Tracker) currentOutage() *outageKind {
+func (t *Tracker) currentOutage() outageKind {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	switch {
 	case t.isLeaderUp():
-		return nil
+		return noOutage
 	case t.anyUp():
 		return noLeaderOutage
 	}
@@ -33,10 +31,10 @@ func (t *Tracker) currentOutage() *outageKind {
 
 // outageLogger logs the periods in which the leader does not respond.
 type outageLogger struct {
-	startTime time.Time   // when the leader stopped responding
-	kind      *outageKind // nil while the leader responds
-	nextLog   time.Time   // when kind is logged, if it lasts until then
-	logged    *outageKind // the kind that was last logged during this outage, if any
+	startTime  time.Time // when the leader stopped responding
+	kind       outageKind
+	nextLog    time.Time  // when kind is logged, if it lasts until then
+	lastLogged outageKind // noOutage if the current outage has not been logged yet
 }
 
 // update checks for an outage. It logs a lasting outage, repeats the message every
@@ -44,22 +42,32 @@ type outageLogger struct {
 func (o *outageLogger) update(tracker *Tracker) {
 	now := time.Now()
 	switch kind := tracker.currentOutage(); {
-	case kind == nil:
-		if o.logged != nil {
-			tracker.log.Info(o.logged.recovery, "dur", now.Sub(o.startTime).Round(time.Millisecond))
+	case kind == noOutage:
+		duration := now.Sub(o.startTime).Round(time.Millisecond)
+		switch o.lastLogged {
+		case noMasterOutage:
+			tracker.log.Info("a master answers again", "dur", duration)
+		case noLeaderOutage:
+			tracker.log.Info("the leader answers again", "dur", duration)
 		}
 		*o = outageLogger{}
 	case kind != o.kind:
-		if o.kind == nil {
+		if o.kind == noOutage {
 			o.startTime = now
 		}
 		o.kind = kind
 		o.nextLog = now.Add(outageLogDelay)
 	case !now.Before(o.nextLog):
-		if err := tracker.leaderUnreachable(); err != nil {
-			tracker.log.Warn(kind.warning, "err", err)
-			o.logged = kind
-			o.nextLog = now.Add(outageLogInterval)
+		err := tracker.leaderUnreachable()
+		if err == nil {
+			return // the leader has just come back
 		}
+		if kind == noMasterOutage {
+			tracker.log.Warn("no master answers", "err", err)
+		} else {
+			tracker.log.Warn("no leader answers", "err", err)
+		}
+		o.lastLogged = kind
+		o.nextLog = now.Add(outageLogInterval)
 	}
 }
