@@ -97,7 +97,9 @@ func eventDetails(e *taskraftv1.Event, wide bool) string {
 	if e.GetGeneration() > 1 {
 		add("generation %d", e.GetGeneration())
 	}
-	if c := e.GetCause(); c != "" && c != e.GetType() {
+	if c := e.GetCause(); e.GetType() == "resumed" { // its cause is the reason why the attempt had been lost
+		add("its worker reconnected")
+	} else if c != "" && c != e.GetType() {
 		add("%s", strings.ReplaceAll(c, "_", " "))
 	}
 	if e.GetReason() != "" && e.GetReason() != e.GetType() {
