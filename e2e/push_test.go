@@ -97,6 +97,8 @@ func TestPushWorkersShareTasks(t *testing.T) {
 		}
 		return countByWorker
 	}
+	// A worker can be online before the leader has its first request for tasks.
+	must(t, localcluster.Poll(withTimeout(t, time.Minute), 20*time.Millisecond, "w2 gets tasks", func() bool { return gather()["w2"] > 0 }))
 	if countByWorker := gather(); countByWorker["w1"] < 2 || countByWorker["w2"] < 2 {
 		t.Errorf("the tasks went to %v, want them spread over both", countByWorker)
 	}
