@@ -84,6 +84,7 @@ func featureLevelForSettings(names []string) (level uint32) {
 		"keep_steps": feature.KeptSteps, "key_limits": feature.KeyOverrides,
 		"ordered": feature.OrderedQueues, "require_signal_role": feature.NarrowRoles, "keep_output": feature.Output,
 		"archive": feature.Archive, "archive_payloads": feature.Archive, "idempotency_window": feature.KeyWindows,
+		"stop_grace": feature.StopGraces,
 	}
 	for _, name := range names {
 		level = max(level, levels[name])

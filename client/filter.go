@@ -18,7 +18,8 @@ type TaskFilter struct {
 	Batch  uint64
 	Worker string // the worker that is running the task, or ran it last
 	// Error is the id of a group of DEAD tasks whose errors have the same cause. See
-	// [Client.DeadGroups].
+	// [Client.DeadGroups]. With the ScheduledFor "retry", it selects the tasks that wait for a
+	// retry after such an error instead.
 	Error string
 
 	WaitsFor string // the name of the signal, sleep or call that the task is suspended on
@@ -31,6 +32,10 @@ type TaskFilter struct {
 	Text      string
 	UniqueKey string // matches finished tasks too
 	Archived  *bool  // true: only archived tasks; false: no archived tasks; nil: both
+
+	// ScheduledFor selects SCHEDULED tasks by the reason why they wait: "delay", "retry", "snooze",
+	// "parents" or "workflow". A bulk operation with it needs feature level 7.
+	ScheduledFor string
 }
 
 // String returns the filter as space-separated terms.
@@ -52,6 +57,7 @@ func (f TaskFilter) String() string {
 	}
 	add("worker=", f.Worker)
 	add("waits_for=", f.WaitsFor)
+	add("scheduled_for=", f.ScheduledFor)
 	add("error=", f.Error)
 	add("text=", f.Text)
 	add("unique=", f.UniqueKey)

@@ -41,6 +41,10 @@ type QueueSettings struct {
 	// 24 hours. A change also applies to the keys that are already stored. It requires feature
 	// level 6.
 	IdempotencyWindow time.Duration
+	// StopGrace is how long a task stays STOPPING at most, if its handler keeps running after a
+	// timeout or a cancellation. Its retry waits that long. The default is 10 s, and the maximum 24
+	// hours. It needs feature level 7.
+	StopGrace time.Duration
 
 	MaxRunning       uint32        // concurrency limit, including STOPPING tasks
 	MaxRunningPerKey uint32        // concurrency limit for each ConcurrencyKey; the default is 1
@@ -101,7 +105,8 @@ type QueueSettings struct {
 	// priority, timeout, max_attempts, backoff, retain, retain_count, retain_bytes, retain_dead,
 	// retain_dead_count, retain_dead_bytes, max_running, max_running_per_key, rate, ageing,
 	// max_tasks, max_bytes, self_fence, share, weights, rate_per_key, require_signal_role,
-	// keep_steps, key_limits, ordered, keep_output, archive, archive_payloads, idempotency_window.
+	// keep_steps, key_limits, ordered, keep_output, archive, archive_payloads, idempotency_window,
+	// stop_grace.
 	Unset []string
 }
 
@@ -139,7 +144,8 @@ func (s *QueueSettings) toProto() *taskraftv1.QueueSettings {
 		RetainCount: s.RetainCount, RetainBytes: s.RetainBytes, Ageing: duration(s.Ageing),
 		RetainDead: duration(s.RetainDead), RetainDeadCount: s.RetainDeadCount, RetainDeadBytes: s.RetainDeadBytes, RequireSignalRole: s.RequireSignalRole,
 		KeepSteps: s.KeepSteps, KeyLimits: s.KeyLimits, IdempotencyWindow: duration(s.IdempotencyWindow),
-		MaxTasks: s.MaxTasks, MaxBytes: s.MaxBytes, KeepOutput: s.KeepOutput,
+		StopGrace: duration(s.StopGrace),
+		MaxTasks:  s.MaxTasks, MaxBytes: s.MaxBytes, KeepOutput: s.KeepOutput,
 	}
 	if s.MaxAttempts != 0 {
 		n := int32(min(max(s.MaxAttempts, math.MinInt32), math.MaxInt32))

@@ -18,6 +18,10 @@ type (
 	Label = record.Label
 	// State is the state of a task.
 	State = record.State
+	// ScheduledFor is the reason why a task is in the Scheduled state.
+	ScheduledFor = record.ScheduledFor
+	// ScheduledCounts has a number of tasks for each ScheduledFor.
+	ScheduledCounts = record.ScheduledCounts
 	// Cause is the reason why an attempt has finished or is stopping.
 	Cause = record.Cause
 	// Verb is the type of a worker's report on an attempt.
@@ -193,3 +197,12 @@ const (
 
 // GroupID returns the ID of the group of dead letters with this queue, kind and error title.
 func GroupID(queue, kind, title string) uint64 { return record.GroupID(queue, kind, title) }
+
+// The reasons why a task is Scheduled.
+const (
+	ForDelay    = record.ForDelay
+	ForRetry    = record.ForRetry
+	ForSnooze   = record.ForSnooze
+	ForParents  = record.ForParents
+	ForWorkflow = record.ForWorkflow
+)

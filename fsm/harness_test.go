@@ -256,6 +256,7 @@ func dumpIndexes(m *Machine) indexDump {
 		x.Bytes[name+" targets"] = q.broadcastTargetBacklog.bytes
 		x.Packed[name+" beside"] = q.runningBroadcasts
 		x.Counts[name] = q.taskCountByState
+		x.Children[name+" scheduled"] = fmt.Sprint(q.scheduledCounts)
 		x.Bytes[name] = q.retentionLists[ordinaryRecord].size.recordBytes + q.retentionLists[ordinaryRecord].size.blobBytes
 		x.Bytes[name+" live"] = q.liveBytes
 		x.Terminal[name] = collectKeys(&q.retentionLists[ordinaryRecord].removalOrder)

@@ -461,13 +461,14 @@ func (m *Machine) timeOutAttempt(q *queueState, old *Task) {
 	m.startStopping(q, old, &t, CauseTimedOut, ReasonTimedOut)
 }
 
-// startStopping moves a running task to the Stopping state, in which its worker has StopGrace to
-// stop the attempt. finishStopping ends that state.
+// startStopping moves a running task to the Stopping state, in which its worker has the queue's
+// grace period to stop the attempt. finishStopping ends that state.
 func (m *Machine) startStopping(q *queueState, old, t *Task, cause Cause, reason string) {
 	t.State = Stopping
 	t.SetReason(reason)
 	a := t.EditAttempt()
-	a.StopCause, a.Deadline = cause, base.AddTime(m.now, StopGrace)
+	a.StopCause = cause
+	a.Deadline = base.AddTime(m.now, firstSet(nil, q.rec.settings.StopGrace, StopGrace))
 	m.put(q, old, t)
 	m.emit(Event{Kind: TaskStopping, Cause: cause, Task: t, Fence: t.Fence, Session: t.Session})
 }

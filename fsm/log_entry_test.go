@@ -419,13 +419,21 @@ func setLevel7Fields(c *fsmpb.Command) {
 			change.KeepStart = true
 		}
 	}
+	if settings := c.GetSetQueue().GetSettings(); settings != nil {
+		settings.StopGrace = new(int64(Minute))
+	}
+	if filter := c.GetSweep().GetWhat(); filter != nil {
+		filter.ScheduledFor = uint32(ForRetry)
+	}
 }
 
 func TestLevel7Golden(t *testing.T) {
-	c := proto.CloneOf(everyCommand()["retry"])
-	setLevel4Fields(c)
-	setLevel7Fields(c)
-	checkGolden(t, "retry_level7", c)
+	for _, name := range []string{"retry", "set_queue", "sweep"} {
+		c := proto.CloneOf(everyCommand()[name])
+		setLevel4Fields(c)
+		setLevel7Fields(c)
+		checkGolden(t, name+"_level7", c)
+	}
 }
 
 // checkEveryFieldSet fails if a command leaves a field unset, because its golden file would then

@@ -38,6 +38,9 @@ type Queue struct {
 	DeadKeys      int64      // the blocked keys whose first task is Dead
 	RequestIDs    int        // the request ids to which the queue's idempotency window applies
 
+	// ScheduledFor breaks Counts[Scheduled] down by the reason why the tasks wait.
+	ScheduledFor ScheduledCounts
+
 	RetentionPaused bool // set by a restore, until the queue is resumed
 }
 
@@ -135,6 +138,8 @@ type queueState struct {
 	blobBytes        [Cancelled + 1]int64 // the size of the blobs that the tasks own, by State
 	liveBytes        int64                // the bytes of unfinished tasks that count towards max_bytes
 	taskCountByState [Cancelled + 1]int64
+	// scheduledCounts breaks taskCountByState[Scheduled] down by the reason why the tasks wait.
+	scheduledCounts ScheduledCounts
 	// uncreatedBatchTaskCount counts the queue's tasks in committed batches whose records have not been created
 	// yet (see batch_stage.go).
 	uncreatedBatchTaskCount int64
@@ -205,6 +210,13 @@ func (m *Machine) queueHoldReason(q *queueState) HoldReason {
 	return NotHeld
 }
 
+// countScheduled adds delta to the count for the reason why t waits, if t is Scheduled.
+func (q *queueState) countScheduled(t *Task, delta int64) {
+	if t.State == Scheduled {
+		q.scheduledCounts[t.ScheduledFor()] += delta
+	}
+}
+
 // viewQueue returns an exported copy of the queue.
 func (m *Machine) viewQueue(q *queueState) *Queue {
 	v := &Queue{
@@ -218,6 +230,8 @@ func (m *Machine) viewQueue(q *queueState) *Queue {
 	}
 	v.TrimmedBy[TrimAge] = v.TrimmedTotal - v.TrimmedBy[TrimCount] - v.TrimmedBy[TrimBytes] - v.TrimmedBy[TrimDeleted]
 	v.Counts[Scheduled] += q.uncreatedBatchTaskCount
+	v.ScheduledFor = q.scheduledCounts
+	v.ScheduledFor[ForDelay] += q.uncreatedBatchTaskCount
 	v.SubmittedTotal += uint64(q.uncreatedBatchTaskCount)
 	oldest := func(p *readyPool) {
 		for _, it := range p.nextConcurrentAndSoloTasks(q) {

@@ -26,7 +26,7 @@ import (
 //
 // The cache is not a stable format, so any version may reject it. Change indexCacheVersion whenever
 // the layout of the cache or of one of its containers changes, or the meaning of a cached index.
-const indexCacheVersion = "taskraft indexes 4"
+const indexCacheVersion = "taskraft indexes 5"
 
 // minCachedItemsPerQueue is the minimum average number of tasks and idempotency keys per queue for
 // which an index cache is written. With fewer, the cache is not worth its cost: the indexes of
@@ -57,6 +57,7 @@ type frozenQueue struct {
 // compute them, because it does not read the tasks that the cache covers.
 type queueIndexTotals struct {
 	counts        [Cancelled + 1]int64
+	scheduled     ScheduledCounts
 	liveBytes     int64
 	retainedCount int64
 	retainedSize  retainedSize
@@ -105,7 +106,7 @@ func (q *queueState) freezeIndexes() frozenQueue {
 	retained := &q.retentionLists[ordinaryRecord]
 	frozen := frozenQueue{
 		name:          q.rec.name,
-		counters:      queueIndexTotals{q.taskCountByState, q.liveBytes, retained.count, retained.size},
+		counters:      queueIndexTotals{q.taskCountByState, q.scheduledCounts, q.liveBytes, retained.count, retained.size},
 		taskIDs:       q.taskIDs.Freeze(),
 		retainedTasks: retained.removalOrder.Freeze(),
 	}
@@ -199,6 +200,9 @@ func (t *queueIndexTotals) fields() []*int64 {
 	fields := []*int64{&t.liveBytes, &t.retainedCount, &t.retainedSize.recordBytes, &t.retainedSize.blobBytes}
 	for state := range t.counts {
 		fields = append(fields, &t.counts[state])
+	}
+	for reason := range t.scheduled {
+		fields = append(fields, &t.scheduled[reason])
 	}
 	return fields
 }

@@ -113,6 +113,7 @@ func (l *snapshotLoader) finishIndexes() error {
 		q, totals := cached.queue, cached.counters
 		q.taskIDs = cached.ids
 		q.taskCountByState = totals.counts
+		q.scheduledCounts = totals.scheduled
 		q.liveBytes = totals.liveBytes
 		q.retentionLists[ordinaryRecord].count = totals.retainedCount
 		q.retentionLists[ordinaryRecord].size = totals.retainedSize

@@ -84,6 +84,8 @@ func (m *Machine) putTaskWithNewDefinition(old, t *Task) {
 
 	from.taskCountByState[old.State]--
 	q.taskCountByState[t.State]++
+	from.countScheduled(old, -1)
+	q.countScheduled(t, 1)
 	from.liveBytes -= m.liveBytes(old)
 	q.liveBytes += m.liveBytes(t)
 	q.countChildTask(t, 1)
@@ -141,6 +143,8 @@ func (m *Machine) reindex(q *queueState, old, t *Task) {
 			q.taskCountByState[old.State]--
 		}
 	}
+	q.countScheduled(old, -1)
+	q.countScheduled(t, 1)
 	q.liveBytes += m.liveBytes(t) - m.liveBytes(old)
 	if !t.Extras.IsPlain() {
 		m.uniqueKeys.indexTask(old, t)

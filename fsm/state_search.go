@@ -19,7 +19,7 @@ func (m *Machine) buildQuery(f *fsmpb.TaskFilter) search.Query {
 			s.Require(nil)
 		}
 	}
-	if f.GetGroup() != 0 {
+	if f.GetGroup() != 0 && f.GetScheduledFor() == 0 { // the search index has the groups of retrying tasks
 		if g, ok := m.deadLetters.groups.Get(f.GetGroup()); ok {
 			s.Require(&g.ids)
 		} else {

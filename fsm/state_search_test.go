@@ -8,6 +8,7 @@ import (
 
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/internal/index"
+	"github.com/taskraft/taskraft/fsm/traceback"
 )
 
 // filter returns a random task filter.
@@ -58,6 +59,14 @@ func matchesFilter(m *Machine, f *fsmpb.TaskFilter, t *Task) bool {
 	if t.IsHeldBySession() || t.Redeemable {
 		lastWorker = t.Worker
 	}
+	var group uint64
+	switch {
+	case f.Group == 0:
+	case f.ScheduledFor == 0 && t.State == Dead:
+		group = m.deadGroupID(t)
+	case f.ScheduledFor == uint32(ForRetry):
+		group = retryGroup(t)
+	}
 	b := m.Batch(f.Batch)
 	for _, want := range f.Labels {
 		if t.Extras == nil || !slices.Contains(t.Extras.Labels, Label{Key: want.Key, Value: want.Value}) {
@@ -67,10 +76,12 @@ func matchesFilter(m *Machine, f *fsmpb.TaskFilter, t *Task) bool {
 	return (len(f.States) == 0 || slices.Contains(f.States, uint32(t.State))) &&
 		(f.Queue == "" || f.Queue == t.Queue) && (f.Kind == "" || f.Kind == t.Kind) && (f.Worker == "" || f.Worker == lastWorker) &&
 		(f.WaitsFor == "" || (t.Steps().Parked && slices.ContainsFunc(slices.Collect(t.Steps().Open()), func(w *Wait) bool { return w.Name == f.WaitsFor }))) &&
-		(f.Group == 0 || (t.State == Dead && f.Group == m.deadGroupID(t))) && (f.Batch == 0 || (b != nil && t.Extras != nil && t.Extras.Batch == f.Batch)) &&
+		(f.ScheduledFor == 0 || f.ScheduledFor == uint32(t.ScheduledFor())) && (f.Group == 0 || f.Group == group) && (f.Batch == 0 || (b != nil && t.Extras != nil && t.Extras.Batch == f.Batch)) &&
 		(f.Since == 0 || t.SubmittedAt >= f.Since) && (f.Until == 0 || t.SubmittedAt < f.Until) &&
 		t.ID >= f.First && (f.Last == 0 || t.ID <= f.Last)
 }
+
+func retryGroup(t *Task) uint64 { return GroupID(t.Queue, t.Kind, traceback.Title(t.Error)) }
 
 // checkSearches checks that searches find the same tasks as a scan of all tasks. That must hold at
 // every log index.
@@ -80,6 +91,11 @@ func checkSearches(tb reporter, m *Machine) {
 	filters := []*fsmpb.TaskFilter{{}, c.filter(), c.filter()}
 	if key, _, ok := m.deadLetters.groups.Min(); ok {
 		filters = append(filters, &fsmpb.TaskFilter{Group: key})
+	}
+	filters = append(filters, &fsmpb.TaskFilter{ScheduledFor: uint32(ForDelay) + uint32(m.index%5)})
+	for t := range m.Find(&fsmpb.TaskFilter{ScheduledFor: uint32(ForRetry)}, 0) {
+		filters = append(filters, &fsmpb.TaskFilter{ScheduledFor: uint32(ForRetry), Group: retryGroup(t)})
+		break
 	}
 	for _, f := range filters {
 		var want, got []uint64

@@ -359,6 +359,7 @@ func (o storyArgs) queue() *fsmpb.SetQueue {
 	}
 	d.RetainDead = o.optDur("retain_dead")
 	d.IdempotencyWindow = o.optDur("window")
+	d.StopGrace = o.optDur("stop_grace")
 	if _, ok := o.values["retain_dead_count"]; ok {
 		d.RetainDeadCount = new(o.num("retain_dead_count"))
 	}
@@ -446,6 +447,11 @@ func (o storyArgs) filter() *fsmpb.TaskFilter {
 	f := &fsmpb.TaskFilter{
 		Queue: o.values["queue"], Kind: o.values["kind"], Labels: o.sortedLabels("labels"), Batch: o.num("batch"), Worker: o.values["worker"], WaitsFor: o.values["waits_for"],
 		First: o.num("first"), Last: o.num("last"),
+	}
+	for reason := ForDelay; reason <= ForWorkflow; reason++ {
+		if reason.String() == o.values["scheduled_for"] {
+			f.ScheduledFor = uint32(reason)
+		}
 	}
 	for name := range strings.FieldsFuncSeq(o.values["state"], func(r rune) bool { return r == ',' }) {
 		state := Scheduled

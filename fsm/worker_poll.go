@@ -48,7 +48,7 @@ func (m *Machine) poll(s *sessionState, c *fsmpb.UpdateSession) []*Task {
 // Their fencing tokens therefore stay valid, an older poll that arrives late does no harm, and no
 // attempt is lost.
 //
-// Attempts that are Stopping are left to time out after StopGrace, because the worker may still run
+// Attempts that are Stopping are left to time out after their grace, because the worker may still run
 // them. A late poll may have reopened the session, in which case listed is out of date.
 func (m *Machine) undeliveredAttempts(s *sessionState, listed []uint64, n int) (unlisted []*Task) {
 	listed = slices.Sorted(slices.Values(listed))

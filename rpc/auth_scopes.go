@@ -250,9 +250,9 @@ func authorizeFilter(a *accessRequest) error {
 	if err := v.err(); err != nil {
 		return err
 	}
-	// A text filter also requires the read role, because the number of matches reveals what the
-	// tasks contain.
-	if f.text != nil {
+	// A filter by text, or by the error of retrying tasks, also requires the read role, because the
+	// number of matches reveals what the tasks contain.
+	if f.text != nil || (f.Group != 0 && f.ScheduledFor != 0) {
 		if err := a.call.Want(rights.Read, cmp.Or(f.GetQueue(), auth.AllQueues)); err != nil {
 			return err
 		}

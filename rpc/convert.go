@@ -85,6 +85,7 @@ func toAPITask(t *fsm.Task, withContent bool) *taskraftv1.Task {
 		FinishTime: toTimestamp(t.FinishedAt), ExpireTime: toTimestamp(t.ExpiresAt),
 		Attempts: t.Attempts, Failures: t.Failures, Crashes: t.Crashes,
 		ResultContentType: t.ResultContentType, Error: t.Error, Reason: t.Reason,
+		ScheduledFor: t.ScheduledFor().String(),
 	}
 	if t.Extras != nil {
 		addTaskExtras(out, t.Extras)
@@ -289,7 +290,7 @@ func toAPIQueue(q *fsm.Queue, presence fsm.Presence) *taskraftv1.Queue {
 		TrimmedByAge: q.TrimmedBy[fsm.TrimAge], TrimmedByCount: q.TrimmedBy[fsm.TrimCount],
 		TrimmedByBytes: q.TrimmedBy[fsm.TrimBytes], DeadEvictedTotal: q.DeadEvicted, DeadEvictedTime: toTimestamp(q.DeadEvictedAt),
 		BlockedKeys: toAPIBlockedKeys(presence.BlockedKeys(q.Name, maxBlockedKeys)), BlockedKeyCount: uint64(q.BlockedKeys), DeadKeyCount: uint64(q.DeadKeys),
-		Blobs: blobHoldings(q), RequestIds: uint64(q.RequestIDs),
+		Blobs: blobHoldings(q), RequestIds: uint64(q.RequestIDs), ScheduledFor: toAPIScheduledCounts(q),
 	}
 }
 

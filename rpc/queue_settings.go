@@ -66,6 +66,9 @@ func (v *violations) parseQueueSettings(in *taskraftv1.QueueSettings, mask *fiel
 	if d := in.GetRetainDead(); d != nil {
 		set.RetainDead = new(v.duration(prefix+"retain_dead", d, time.Second, year))
 	}
+	if d := in.GetStopGrace(); d != nil {
+		set.StopGrace = new(v.duration(prefix+"stop_grace", d, time.Second, 24*time.Hour))
+	}
 	if d := in.GetIdempotencyWindow(); d != nil {
 		set.IdempotencyWindow = new(v.duration(prefix+"idempotency_window", d, time.Second, year))
 	}
@@ -184,6 +187,9 @@ func toAPIQueueSettings(s *fsmpb.QueueSettings) *taskraftv1.QueueSettings {
 	}
 	if s.RetainDead != nil {
 		out.RetainDead = duration(*s.RetainDead)
+	}
+	if s.StopGrace != nil {
+		out.StopGrace = duration(*s.StopGrace)
 	}
 	if s.IdempotencyWindow != nil {
 		out.IdempotencyWindow = duration(*s.IdempotencyWindow)

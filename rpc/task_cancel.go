@@ -86,6 +86,9 @@ func (s *Server) startSweep(ctx context.Context, v *violations, cmd *fsmpb.Comma
 		}
 		return 0, count, s.position(pos), nil
 	}
+	if filter.ScheduledFor != 0 && !s.hasFeatureLevel(ctx, feature.WaitFilters) { // the filter enters the log
+		return 0, 0, nil, featureLevelError(feature.WaitFilters, "a bulk operation with scheduled_for=")
+	}
 	if err := s.checkBulkMove(ctx, filter, sweep.GetChange()); err != nil {
 		return 0, 0, nil, err
 	}

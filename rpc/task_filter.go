@@ -23,7 +23,7 @@ const maxFilterBytes = 4096
 // filterTerms lists all terms of a filter except label.KEY=.
 var filterTerms = []string{
 	"state=", "queue=", "kind=", "batch=", "worker=", "waits_for=", "error=", "time>=", "time<", "since=", "until=", "id>=", "id<=",
-	"text=", "unique=", "archived=",
+	"text=", "unique=", "archived=", "scheduled_for=",
 }
 
 // termAliases maps the names that the CLI's flags use to the equivalent terms.
@@ -46,7 +46,7 @@ func (f *taskFilter) needsScan() bool { return f.text != nil || f.uniqueKey != "
 //
 //	state=READY,RUNNING queue=mail kind=send label.tenant=7 batch=3 worker=w1 waits_for=approve
 //	error=9a3f01c2d4e5b687 time>=2026-01-31T09:00:00Z time<1h id>=1000 id<=2000
-//	text="no such host" unique=order-17 archived=false
+//	text="no such host" unique=order-17 archived=false scheduled_for=retry
 //
 // A value or a label's key may be in double quotes, with Go's escapes, or in single quotes, without
 // escapes. since= and until= are aliases of time>= and time<. A duration as a time means that long
@@ -225,6 +225,8 @@ func (p *filterParser) setCondition(termText, name, value string) (err error) {
 		if len(value) > maxStepNameBytes || strings.ContainsFunc(value, isControl) {
 			err = fmt.Errorf("waits_for %s: not a valid step name, want at most %d bytes without control characters", quoted(value), maxStepNameBytes)
 		}
+	case "scheduled_for=":
+		f.ScheduledFor, err = parseScheduledFor(value)
 	case "batch=":
 		f.Batch, err = parseFilterID("batch", value)
 	case "id>=":
@@ -320,8 +322,8 @@ func (v *violations) parseCancelFilter(s string) *taskFilter {
 			v.add("filter", "state %s: %v", fsm.State(state), err)
 		}
 	}
-	if f.Group != 0 {
-		v.add("filter", "error=: %v", err)
+	if f.selectsDeadGroup() {
+		v.add("filter", "error=: %v; with scheduled_for=retry it selects retrying tasks", err)
 	}
 	return f
 }

@@ -44,8 +44,8 @@ func (s *Server) UpdateTask(ctx context.Context, req *taskraftv1.UpdateTaskReque
 func (s *Server) UpdateTasks(ctx context.Context, req *taskraftv1.UpdateTasksRequest) (*taskraftv1.UpdateTasksResponse, error) {
 	var v violations
 	filter := v.parseFilterForStates(req.GetFilter(), waitingStates, waitingStates, "want SCHEDULED or READY: only waiting tasks can be updated")
-	if filter.Group != 0 {
-		v.add("filter", "error= selects DEAD tasks, which cannot be updated: retry them with changes instead")
+	if filter.selectsDeadGroup() {
+		v.add("filter", "error= selects DEAD tasks, which cannot be updated: retry them with changes instead, or add scheduled_for=retry to select retrying tasks")
 	}
 	change := s.parseUpdateChanges(&v, req.GetChanges())
 	cmd := newCommand(ctx, &v, req.GetCall())

@@ -108,4 +108,6 @@ const (
 	KeptFireTimes = 7 // replacing a schedule without changing its times keeps the runs that are due
 	FullTakeovers = 7 // taking over or removing a worker returns all of its session's tasks, also beyond MaxSlots
 	TargetTotals  = 7 // the totals of the queues that metrics do not name include the targets of broadcasts
+	WaitFilters   = 7 // a bulk operation can select tasks by the reason why they are Scheduled
+	StopGraces    = 7 // each queue sets how long its tasks may stay Stopping
 )

@@ -4181,7 +4181,7 @@ type TaskFilter struct {
 	Labels []*Label               `protobuf:"bytes,4,rep,name=labels,proto3" json:"labels,omitempty"` // the task has all of these labels
 	Batch  uint64                 `protobuf:"varint,5,opt,name=batch,proto3" json:"batch,omitempty"`
 	Worker string                 `protobuf:"bytes,6,opt,name=worker,proto3" json:"worker,omitempty"` // the worker that holds the task, or held it last
-	Group  uint64                 `protobuf:"fixed64,7,opt,name=group,proto3" json:"group,omitempty"` // the id of a group of DEAD tasks
+	Group  uint64                 `protobuf:"fixed64,7,opt,name=group,proto3" json:"group,omitempty"` // the id of an error group: of DEAD tasks, or with scheduled_for of retrying ones
 	Since  int64                  `protobuf:"varint,8,opt,name=since,proto3" json:"since,omitempty"`  // the task was submitted at this time or later
 	Until  int64                  `protobuf:"varint,9,opt,name=until,proto3" json:"until,omitempty"`  // the task was submitted before this time
 	First  uint64                 `protobuf:"varint,10,opt,name=first,proto3" json:"first,omitempty"` // first and last are the inclusive bounds of the task's id
@@ -4190,7 +4190,9 @@ type TaskFilter struct {
 	WaitsFor string `protobuf:"bytes,12,opt,name=waits_for,json=waitsFor,proto3" json:"waits_for,omitempty"` // feature.Steps
 	// The task's id is in this run-length encoded set. Each pair of numbers is the length of a gap,
 	// and the length of the run of ids that follows it.
-	Runs          []uint64 `protobuf:"varint,13,rep,packed,name=runs,proto3" json:"runs,omitempty"` // feature.Archive
+	Runs []uint64 `protobuf:"varint,13,rep,packed,name=runs,proto3" json:"runs,omitempty"` // feature.Archive
+	// The task is Scheduled for this reason.
+	ScheduledFor  uint32 `protobuf:"varint,14,opt,name=scheduled_for,json=scheduledFor,proto3" json:"scheduled_for,omitempty"` // feature.WaitFilters: fsm.ScheduledFor
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4314,6 +4316,13 @@ func (x *TaskFilter) GetRuns() []uint64 {
 		return x.Runs
 	}
 	return nil
+}
+
+func (x *TaskFilter) GetScheduledFor() uint32 {
+	if x != nil {
+		return x.ScheduledFor
+	}
+	return 0
 }
 
 type QueueWeight struct {
@@ -5135,8 +5144,10 @@ type QueueSettings struct {
 	// How long the request ids of the queue's submits are retained, in nanoseconds. Unset means 24
 	// hours.
 	IdempotencyWindow *int64 `protobuf:"varint,62,opt,name=idempotency_window,json=idempotencyWindow,proto3,oneof" json:"idempotency_window,omitempty"` // feature.KeyWindows
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// How long a task may stay Stopping, in nanoseconds. Unset means fsm.StopGrace.
+	StopGrace     *int64 `protobuf:"varint,63,opt,name=stop_grace,json=stopGrace,proto3,oneof" json:"stop_grace,omitempty"` // feature.StopGraces
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *QueueSettings) Reset() {
@@ -5368,6 +5379,13 @@ func (x *QueueSettings) GetArchivePayloads() bool {
 func (x *QueueSettings) GetIdempotencyWindow() int64 {
 	if x != nil && x.IdempotencyWindow != nil {
 		return *x.IdempotencyWindow
+	}
+	return 0
+}
+
+func (x *QueueSettings) GetStopGrace() int64 {
+	if x != nil && x.StopGrace != nil {
+		return *x.StopGrace
 	}
 	return 0
 }
@@ -7725,7 +7743,7 @@ const file_log_proto_rawDesc = "" +
 	"\x06change\x18\x04 \x01(\v2\x14.taskraft.fsm.ChangeR\x06change\x12\x1e\n" +
 	"\n" +
 	"dependents\x18\x05 \x01(\bR\n" +
-	"dependents\"\xc6\x02\n" +
+	"dependents\"\xeb\x02\n" +
 	"\n" +
 	"TaskFilter\x12\x16\n" +
 	"\x06states\x18\x01 \x03(\rR\x06states\x12\x14\n" +
@@ -7741,7 +7759,8 @@ const file_log_proto_rawDesc = "" +
 	" \x01(\x04R\x05first\x12\x12\n" +
 	"\x04last\x18\v \x01(\x04R\x04last\x12\x1b\n" +
 	"\twaits_for\x18\f \x01(\tR\bwaitsFor\x12\x12\n" +
-	"\x04runs\x18\r \x03(\x04R\x04runs\";\n" +
+	"\x04runs\x18\r \x03(\x04R\x04runs\x12#\n" +
+	"\rscheduled_for\x18\x0e \x01(\rR\fscheduledFor\";\n" +
 	"\vQueueWeight\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x16\n" +
 	"\x06weight\x18\x02 \x01(\rR\x06weight\"\xc2\x04\n" +
@@ -7807,7 +7826,7 @@ const file_log_proto_rawDesc = "" +
 	"\vDeleteQueue\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x18\n" +
 	"\arecords\x18\x02 \x01(\bR\arecords\x12\x1a\n" +
-	"\barchived\x18\x03 \x01(\bR\barchived\"\xdd\r\n" +
+	"\barchived\x18\x03 \x01(\bR\barchived\"\x90\x0e\n" +
 	"\rQueueSettings\x12\x1f\n" +
 	"\bpriority\x18\x01 \x01(\x11H\x00R\bpriority\x88\x01\x01\x12\x1d\n" +
 	"\atimeout\x18\x02 \x01(\x03H\x01R\atimeout\x88\x01\x01\x12&\n" +
@@ -7847,7 +7866,9 @@ const file_log_proto_rawDesc = "" +
 	"keepOutput\x88\x01\x01\x12\x1d\n" +
 	"\aarchive\x182 \x01(\rH\x16R\aarchive\x88\x01\x01\x12.\n" +
 	"\x10archive_payloads\x183 \x01(\bH\x17R\x0farchivePayloads\x88\x01\x01\x122\n" +
-	"\x12idempotency_window\x18> \x01(\x03H\x18R\x11idempotencyWindow\x88\x01\x01\x1a:\n" +
+	"\x12idempotency_window\x18> \x01(\x03H\x18R\x11idempotencyWindow\x88\x01\x01\x12\"\n" +
+	"\n" +
+	"stop_grace\x18? \x01(\x03H\x19R\tstopGrace\x88\x01\x01\x1a:\n" +
 	"\fWeightsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\x1a<\n" +
@@ -7883,7 +7904,8 @@ const file_log_proto_rawDesc = "" +
 	"\n" +
 	"\b_archiveB\x13\n" +
 	"\x11_archive_payloadsB\x15\n" +
-	"\x13_idempotency_window\"Q\n" +
+	"\x13_idempotency_windowB\r\n" +
+	"\v_stop_grace\"Q\n" +
 	"\tRateLimit\x12\x16\n" +
 	"\x06tokens\x18\x01 \x01(\rR\x06tokens\x12\x16\n" +
 	"\x06period\x18\x02 \x01(\x03R\x06period\x12\x14\n" +

@@ -201,8 +201,12 @@ type QueueSettings struct {
 	// until their tasks have finished. The default is 24 hours. A change also applies to the stored keys. Needs feature
 	// level 6.
 	IdempotencyWindow *durationpb.Duration `protobuf:"bytes,160,opt,name=idempotency_window,json=idempotencyWindow,proto3" json:"idempotency_window,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// How long a task stays STOPPING at most, from 1 second to 24 hours, if its handler keeps running after a timeout or a
+	// cancellation. The retry does not start before then, unless the handler returns or its worker's session ends. The
+	// default is 10 seconds. Needs feature level 7.
+	StopGrace     *durationpb.Duration `protobuf:"bytes,170,opt,name=stop_grace,json=stopGrace,proto3" json:"stop_grace,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *QueueSettings) Reset() {
@@ -431,6 +435,13 @@ func (x *QueueSettings) GetIdempotencyWindow() *durationpb.Duration {
 	return nil
 }
 
+func (x *QueueSettings) GetStopGrace() *durationpb.Duration {
+	if x != nil {
+		return x.StopGrace
+	}
+	return nil
+}
+
 // RateLimit is a token bucket. On average, tokens attempts start per period, and at most burst
 // attempts start together.
 type RateLimit struct {
@@ -534,9 +545,10 @@ type Queue struct {
 	// of that change.
 	DeadLettersDeleted uint64 `protobuf:"varint,131,opt,name=dead_letters_deleted,json=deadLettersDeleted,proto3" json:"dead_letters_deleted,omitempty"`
 	// Only in the response to an update: which finished tasks that change keeps for a shorter time, as text for people.
-	Warnings      []string       `protobuf:"bytes,132,rep,name=warnings,proto3" json:"warnings,omitempty"`
-	Blobs         []*BlobHolding `protobuf:"bytes,140,rep,name=blobs,proto3" json:"blobs,omitempty"`                              // The states whose tasks have large values.
-	RequestIds    uint64         `protobuf:"varint,150,opt,name=request_ids,json=requestIds,proto3" json:"request_ids,omitempty"` // Stored idempotency keys that follow the queue's idempotency_window.
+	Warnings      []string         `protobuf:"bytes,132,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	Blobs         []*BlobHolding   `protobuf:"bytes,140,rep,name=blobs,proto3" json:"blobs,omitempty"`                                   // The states whose tasks have large values.
+	RequestIds    uint64           `protobuf:"varint,150,opt,name=request_ids,json=requestIds,proto3" json:"request_ids,omitempty"`      // Stored idempotency keys that follow the queue's idempotency_window.
+	ScheduledFor  *ScheduledCounts `protobuf:"bytes,170,opt,name=scheduled_for,json=scheduledFor,proto3" json:"scheduled_for,omitempty"` // The SCHEDULED tasks by the reason why they wait. Unset if there are none.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -788,6 +800,90 @@ func (x *Queue) GetRequestIds() uint64 {
 	return 0
 }
 
+func (x *Queue) GetScheduledFor() *ScheduledCounts {
+	if x != nil {
+		return x.ScheduledFor
+	}
+	return nil
+}
+
+// ScheduledCounts has the number of SCHEDULED tasks for each value of Task.scheduled_for.
+type ScheduledCounts struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Delay         uint64                 `protobuf:"varint,1,opt,name=delay,proto3" json:"delay,omitempty"`       // Their start time has not come.
+	Retry         uint64                 `protobuf:"varint,2,opt,name=retry,proto3" json:"retry,omitempty"`       // Their last attempt has failed or timed out.
+	Snooze        uint64                 `protobuf:"varint,3,opt,name=snooze,proto3" json:"snooze,omitempty"`     // Their handler has postponed them.
+	Parents       uint64                 `protobuf:"varint,4,opt,name=parents,proto3" json:"parents,omitempty"`   // They wait for dependencies, for their turn among child tasks, or for earlier runs of their schedule.
+	Workflow      uint64                 `protobuf:"varint,5,opt,name=workflow,proto3" json:"workflow,omitempty"` // They are suspended workflows.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ScheduledCounts) Reset() {
+	*x = ScheduledCounts{}
+	mi := &file_taskraft_v1_queue_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ScheduledCounts) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ScheduledCounts) ProtoMessage() {}
+
+func (x *ScheduledCounts) ProtoReflect() protoreflect.Message {
+	mi := &file_taskraft_v1_queue_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ScheduledCounts.ProtoReflect.Descriptor instead.
+func (*ScheduledCounts) Descriptor() ([]byte, []int) {
+	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *ScheduledCounts) GetDelay() uint64 {
+	if x != nil {
+		return x.Delay
+	}
+	return 0
+}
+
+func (x *ScheduledCounts) GetRetry() uint64 {
+	if x != nil {
+		return x.Retry
+	}
+	return 0
+}
+
+func (x *ScheduledCounts) GetSnooze() uint64 {
+	if x != nil {
+		return x.Snooze
+	}
+	return 0
+}
+
+func (x *ScheduledCounts) GetParents() uint64 {
+	if x != nil {
+		return x.Parents
+	}
+	return 0
+}
+
+func (x *ScheduledCounts) GetWorkflow() uint64 {
+	if x != nil {
+		return x.Workflow
+	}
+	return 0
+}
+
 // BlobHolding is the large values of a queue's tasks in one state.
 type BlobHolding struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -799,7 +895,7 @@ type BlobHolding struct {
 
 func (x *BlobHolding) Reset() {
 	*x = BlobHolding{}
-	mi := &file_taskraft_v1_queue_proto_msgTypes[3]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -811,7 +907,7 @@ func (x *BlobHolding) String() string {
 func (*BlobHolding) ProtoMessage() {}
 
 func (x *BlobHolding) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_queue_proto_msgTypes[3]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -824,7 +920,7 @@ func (x *BlobHolding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobHolding.ProtoReflect.Descriptor instead.
 func (*BlobHolding) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{3}
+	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *BlobHolding) GetState() TaskState {
@@ -856,7 +952,7 @@ type BlockedKey struct {
 
 func (x *BlockedKey) Reset() {
 	*x = BlockedKey{}
-	mi := &file_taskraft_v1_queue_proto_msgTypes[4]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -868,7 +964,7 @@ func (x *BlockedKey) String() string {
 func (*BlockedKey) ProtoMessage() {}
 
 func (x *BlockedKey) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_queue_proto_msgTypes[4]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -881,7 +977,7 @@ func (x *BlockedKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlockedKey.ProtoReflect.Descriptor instead.
 func (*BlockedKey) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{4}
+	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *BlockedKey) GetKey() string {
@@ -940,7 +1036,7 @@ type Unserved struct {
 
 func (x *Unserved) Reset() {
 	*x = Unserved{}
-	mi := &file_taskraft_v1_queue_proto_msgTypes[5]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -952,7 +1048,7 @@ func (x *Unserved) String() string {
 func (*Unserved) ProtoMessage() {}
 
 func (x *Unserved) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_queue_proto_msgTypes[5]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -965,7 +1061,7 @@ func (x *Unserved) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unserved.ProtoReflect.Descriptor instead.
 func (*Unserved) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{5}
+	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Unserved) GetKind() string {
@@ -1015,7 +1111,7 @@ type DeleteQueueRequest struct {
 
 func (x *DeleteQueueRequest) Reset() {
 	*x = DeleteQueueRequest{}
-	mi := &file_taskraft_v1_queue_proto_msgTypes[6]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1027,7 +1123,7 @@ func (x *DeleteQueueRequest) String() string {
 func (*DeleteQueueRequest) ProtoMessage() {}
 
 func (x *DeleteQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_queue_proto_msgTypes[6]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1040,7 +1136,7 @@ func (x *DeleteQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteQueueRequest.ProtoReflect.Descriptor instead.
 func (*DeleteQueueRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{6}
+	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *DeleteQueueRequest) GetName() string {
@@ -1074,7 +1170,7 @@ type DeleteQueueResponse struct {
 
 func (x *DeleteQueueResponse) Reset() {
 	*x = DeleteQueueResponse{}
-	mi := &file_taskraft_v1_queue_proto_msgTypes[7]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1086,7 +1182,7 @@ func (x *DeleteQueueResponse) String() string {
 func (*DeleteQueueResponse) ProtoMessage() {}
 
 func (x *DeleteQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_queue_proto_msgTypes[7]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1099,7 +1195,7 @@ func (x *DeleteQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteQueueResponse.ProtoReflect.Descriptor instead.
 func (*DeleteQueueResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{7}
+	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *DeleteQueueResponse) GetRecords() uint64 {
@@ -1128,7 +1224,7 @@ type ListQueuesRequest struct {
 
 func (x *ListQueuesRequest) Reset() {
 	*x = ListQueuesRequest{}
-	mi := &file_taskraft_v1_queue_proto_msgTypes[8]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1140,7 +1236,7 @@ func (x *ListQueuesRequest) String() string {
 func (*ListQueuesRequest) ProtoMessage() {}
 
 func (x *ListQueuesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_queue_proto_msgTypes[8]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1153,7 +1249,7 @@ func (x *ListQueuesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListQueuesRequest.ProtoReflect.Descriptor instead.
 func (*ListQueuesRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{8}
+	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ListQueuesRequest) GetPageSize() int32 {
@@ -1195,7 +1291,7 @@ type ListQueuesResponse struct {
 
 func (x *ListQueuesResponse) Reset() {
 	*x = ListQueuesResponse{}
-	mi := &file_taskraft_v1_queue_proto_msgTypes[9]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1207,7 +1303,7 @@ func (x *ListQueuesResponse) String() string {
 func (*ListQueuesResponse) ProtoMessage() {}
 
 func (x *ListQueuesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_queue_proto_msgTypes[9]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1220,7 +1316,7 @@ func (x *ListQueuesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListQueuesResponse.ProtoReflect.Descriptor instead.
 func (*ListQueuesResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{9}
+	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ListQueuesResponse) GetQueues() []*Queue {
@@ -1255,7 +1351,7 @@ type GetQueueRequest struct {
 
 func (x *GetQueueRequest) Reset() {
 	*x = GetQueueRequest{}
-	mi := &file_taskraft_v1_queue_proto_msgTypes[10]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1267,7 +1363,7 @@ func (x *GetQueueRequest) String() string {
 func (*GetQueueRequest) ProtoMessage() {}
 
 func (x *GetQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_queue_proto_msgTypes[10]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1280,7 +1376,7 @@ func (x *GetQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetQueueRequest.ProtoReflect.Descriptor instead.
 func (*GetQueueRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{10}
+	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *GetQueueRequest) GetName() string {
@@ -1314,7 +1410,7 @@ type GetQueueResponse struct {
 
 func (x *GetQueueResponse) Reset() {
 	*x = GetQueueResponse{}
-	mi := &file_taskraft_v1_queue_proto_msgTypes[11]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1326,7 +1422,7 @@ func (x *GetQueueResponse) String() string {
 func (*GetQueueResponse) ProtoMessage() {}
 
 func (x *GetQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_queue_proto_msgTypes[11]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1339,7 +1435,7 @@ func (x *GetQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetQueueResponse.ProtoReflect.Descriptor instead.
 func (*GetQueueResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{11}
+	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *GetQueueResponse) GetQueue() *Queue {
@@ -1366,7 +1462,7 @@ type PauseQueueRequest struct {
 
 func (x *PauseQueueRequest) Reset() {
 	*x = PauseQueueRequest{}
-	mi := &file_taskraft_v1_queue_proto_msgTypes[12]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1378,7 +1474,7 @@ func (x *PauseQueueRequest) String() string {
 func (*PauseQueueRequest) ProtoMessage() {}
 
 func (x *PauseQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_queue_proto_msgTypes[12]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1391,7 +1487,7 @@ func (x *PauseQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseQueueRequest.ProtoReflect.Descriptor instead.
 func (*PauseQueueRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{12}
+	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *PauseQueueRequest) GetName() string {
@@ -1418,7 +1514,7 @@ type PauseQueueResponse struct {
 
 func (x *PauseQueueResponse) Reset() {
 	*x = PauseQueueResponse{}
-	mi := &file_taskraft_v1_queue_proto_msgTypes[13]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1430,7 +1526,7 @@ func (x *PauseQueueResponse) String() string {
 func (*PauseQueueResponse) ProtoMessage() {}
 
 func (x *PauseQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_queue_proto_msgTypes[13]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1443,7 +1539,7 @@ func (x *PauseQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseQueueResponse.ProtoReflect.Descriptor instead.
 func (*PauseQueueResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{13}
+	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *PauseQueueResponse) GetQueue() *Queue {
@@ -1471,7 +1567,7 @@ type ResumeQueueRequest struct {
 
 func (x *ResumeQueueRequest) Reset() {
 	*x = ResumeQueueRequest{}
-	mi := &file_taskraft_v1_queue_proto_msgTypes[14]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1483,7 +1579,7 @@ func (x *ResumeQueueRequest) String() string {
 func (*ResumeQueueRequest) ProtoMessage() {}
 
 func (x *ResumeQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_queue_proto_msgTypes[14]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1496,7 +1592,7 @@ func (x *ResumeQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeQueueRequest.ProtoReflect.Descriptor instead.
 func (*ResumeQueueRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{14}
+	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ResumeQueueRequest) GetName() string {
@@ -1530,7 +1626,7 @@ type ResumeQueueResponse struct {
 
 func (x *ResumeQueueResponse) Reset() {
 	*x = ResumeQueueResponse{}
-	mi := &file_taskraft_v1_queue_proto_msgTypes[15]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1542,7 +1638,7 @@ func (x *ResumeQueueResponse) String() string {
 func (*ResumeQueueResponse) ProtoMessage() {}
 
 func (x *ResumeQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_queue_proto_msgTypes[15]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1555,7 +1651,7 @@ func (x *ResumeQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeQueueResponse.ProtoReflect.Descriptor instead.
 func (*ResumeQueueResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{15}
+	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ResumeQueueResponse) GetQueue() *Queue {
@@ -1587,7 +1683,7 @@ type UpdateQueueRequest struct {
 
 func (x *UpdateQueueRequest) Reset() {
 	*x = UpdateQueueRequest{}
-	mi := &file_taskraft_v1_queue_proto_msgTypes[16]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1599,7 +1695,7 @@ func (x *UpdateQueueRequest) String() string {
 func (*UpdateQueueRequest) ProtoMessage() {}
 
 func (x *UpdateQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_queue_proto_msgTypes[16]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1612,7 +1708,7 @@ func (x *UpdateQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateQueueRequest.ProtoReflect.Descriptor instead.
 func (*UpdateQueueRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{16}
+	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *UpdateQueueRequest) GetName() string {
@@ -1660,7 +1756,7 @@ type UpdateQueueResponse struct {
 
 func (x *UpdateQueueResponse) Reset() {
 	*x = UpdateQueueResponse{}
-	mi := &file_taskraft_v1_queue_proto_msgTypes[17]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1672,7 +1768,7 @@ func (x *UpdateQueueResponse) String() string {
 func (*UpdateQueueResponse) ProtoMessage() {}
 
 func (x *UpdateQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_queue_proto_msgTypes[17]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1685,7 +1781,7 @@ func (x *UpdateQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateQueueResponse.ProtoReflect.Descriptor instead.
 func (*UpdateQueueResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{17}
+	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *UpdateQueueResponse) GetQueue() *Queue {
@@ -1714,7 +1810,7 @@ type PurgeQueueRequest struct {
 
 func (x *PurgeQueueRequest) Reset() {
 	*x = PurgeQueueRequest{}
-	mi := &file_taskraft_v1_queue_proto_msgTypes[18]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1726,7 +1822,7 @@ func (x *PurgeQueueRequest) String() string {
 func (*PurgeQueueRequest) ProtoMessage() {}
 
 func (x *PurgeQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_queue_proto_msgTypes[18]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1739,7 +1835,7 @@ func (x *PurgeQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PurgeQueueRequest.ProtoReflect.Descriptor instead.
 func (*PurgeQueueRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{18}
+	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *PurgeQueueRequest) GetName() string {
@@ -1781,7 +1877,7 @@ type PurgeQueueResponse struct {
 
 func (x *PurgeQueueResponse) Reset() {
 	*x = PurgeQueueResponse{}
-	mi := &file_taskraft_v1_queue_proto_msgTypes[19]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1793,7 +1889,7 @@ func (x *PurgeQueueResponse) String() string {
 func (*PurgeQueueResponse) ProtoMessage() {}
 
 func (x *PurgeQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_queue_proto_msgTypes[19]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1806,7 +1902,7 @@ func (x *PurgeQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PurgeQueueResponse.ProtoReflect.Descriptor instead.
 func (*PurgeQueueResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{19}
+	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *PurgeQueueResponse) GetSweep() uint64 {
@@ -1834,7 +1930,7 @@ var File_taskraft_v1_queue_proto protoreflect.FileDescriptor
 
 const file_taskraft_v1_queue_proto_rawDesc = "" +
 	"\n" +
-	"\x17taskraft/v1/queue.proto\x12\vtaskraft.v1\x1a\x1egoogle/protobuf/duration.proto\x1a google/protobuf/field_mask.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16taskraft/v1/task.proto\"\xf2\r\n" +
+	"\x17taskraft/v1/queue.proto\x12\vtaskraft.v1\x1a\x1egoogle/protobuf/duration.proto\x1a google/protobuf/field_mask.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16taskraft/v1/task.proto\"\xad\x0e\n" +
 	"\rQueueSettings\x12\x1f\n" +
 	"\bpriority\x18\x01 \x01(\x05H\x00R\bpriority\x88\x01\x01\x123\n" +
 	"\atimeout\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\atimeout\x12&\n" +
@@ -1871,7 +1967,9 @@ const file_taskraft_v1_queue_proto_rawDesc = "" +
 	"keepOutput\x88\x01\x01\x126\n" +
 	"\aarchive\x18\x96\x01 \x01(\x0e2\x16.taskraft.v1.ArchivingH\x10R\aarchive\x88\x01\x01\x12/\n" +
 	"\x10archive_payloads\x18\x97\x01 \x01(\bH\x11R\x0farchivePayloads\x88\x01\x01\x12I\n" +
-	"\x12idempotency_window\x18\xa0\x01 \x01(\v2\x19.google.protobuf.DurationR\x11idempotencyWindow\x1a:\n" +
+	"\x12idempotency_window\x18\xa0\x01 \x01(\v2\x19.google.protobuf.DurationR\x11idempotencyWindow\x129\n" +
+	"\n" +
+	"stop_grace\x18\xaa\x01 \x01(\v2\x19.google.protobuf.DurationR\tstopGrace\x1a:\n" +
 	"\fWeightsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\x1a<\n" +
@@ -1903,7 +2001,8 @@ const file_taskraft_v1_queue_proto_rawDesc = "" +
 	"\tRateLimit\x12\x16\n" +
 	"\x06tokens\x18\x01 \x01(\rR\x06tokens\x121\n" +
 	"\x06period\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x06period\x12\x14\n" +
-	"\x05burst\x18\x03 \x01(\rR\x05burst\"\xd1\t\n" +
+	"\x05burst\x18\x03 \x01(\rR\x05burst\"\x95\n" +
+	"\n" +
 	"\x05Queue\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06paused\x18\x02 \x01(\bR\x06paused\x126\n" +
@@ -1937,8 +2036,15 @@ const file_taskraft_v1_queue_proto_rawDesc = "" +
 	"\bwarnings\x18\x84\x01 \x03(\tR\bwarnings\x12/\n" +
 	"\x05blobs\x18\x8c\x01 \x03(\v2\x18.taskraft.v1.BlobHoldingR\x05blobs\x12 \n" +
 	"\vrequest_ids\x18\x96\x01 \x01(\x04R\n" +
-	"requestIdsB\t\n" +
-	"\a_wanted\"O\n" +
+	"requestIds\x12B\n" +
+	"\rscheduled_for\x18\xaa\x01 \x01(\v2\x1c.taskraft.v1.ScheduledCountsR\fscheduledForB\t\n" +
+	"\a_wanted\"\x8b\x01\n" +
+	"\x0fScheduledCounts\x12\x14\n" +
+	"\x05delay\x18\x01 \x01(\x04R\x05delay\x12\x14\n" +
+	"\x05retry\x18\x02 \x01(\x04R\x05retry\x12\x16\n" +
+	"\x06snooze\x18\x03 \x01(\x04R\x06snooze\x12\x18\n" +
+	"\aparents\x18\x04 \x01(\x04R\aparents\x12\x1a\n" +
+	"\bworkflow\x18\x05 \x01(\x04R\bworkflow\"O\n" +
 	"\vBlobHolding\x12,\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x16.taskraft.v1.TaskStateR\x05state\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\x04R\x04size\"\xd1\x01\n" +
@@ -2057,108 +2163,111 @@ func file_taskraft_v1_queue_proto_rawDescGZIP() []byte {
 }
 
 var file_taskraft_v1_queue_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_taskraft_v1_queue_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
+var file_taskraft_v1_queue_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
 var file_taskraft_v1_queue_proto_goTypes = []any{
 	(Archiving)(0),                // 0: taskraft.v1.Archiving
 	(Ordering)(0),                 // 1: taskraft.v1.Ordering
 	(*QueueSettings)(nil),         // 2: taskraft.v1.QueueSettings
 	(*RateLimit)(nil),             // 3: taskraft.v1.RateLimit
 	(*Queue)(nil),                 // 4: taskraft.v1.Queue
-	(*BlobHolding)(nil),           // 5: taskraft.v1.BlobHolding
-	(*BlockedKey)(nil),            // 6: taskraft.v1.BlockedKey
-	(*Unserved)(nil),              // 7: taskraft.v1.Unserved
-	(*DeleteQueueRequest)(nil),    // 8: taskraft.v1.DeleteQueueRequest
-	(*DeleteQueueResponse)(nil),   // 9: taskraft.v1.DeleteQueueResponse
-	(*ListQueuesRequest)(nil),     // 10: taskraft.v1.ListQueuesRequest
-	(*ListQueuesResponse)(nil),    // 11: taskraft.v1.ListQueuesResponse
-	(*GetQueueRequest)(nil),       // 12: taskraft.v1.GetQueueRequest
-	(*GetQueueResponse)(nil),      // 13: taskraft.v1.GetQueueResponse
-	(*PauseQueueRequest)(nil),     // 14: taskraft.v1.PauseQueueRequest
-	(*PauseQueueResponse)(nil),    // 15: taskraft.v1.PauseQueueResponse
-	(*ResumeQueueRequest)(nil),    // 16: taskraft.v1.ResumeQueueRequest
-	(*ResumeQueueResponse)(nil),   // 17: taskraft.v1.ResumeQueueResponse
-	(*UpdateQueueRequest)(nil),    // 18: taskraft.v1.UpdateQueueRequest
-	(*UpdateQueueResponse)(nil),   // 19: taskraft.v1.UpdateQueueResponse
-	(*PurgeQueueRequest)(nil),     // 20: taskraft.v1.PurgeQueueRequest
-	(*PurgeQueueResponse)(nil),    // 21: taskraft.v1.PurgeQueueResponse
-	nil,                           // 22: taskraft.v1.QueueSettings.WeightsEntry
-	nil,                           // 23: taskraft.v1.QueueSettings.KeyLimitsEntry
-	nil,                           // 24: taskraft.v1.Unserved.RequireEntry
-	nil,                           // 25: taskraft.v1.Unserved.NeedsEntry
-	(*durationpb.Duration)(nil),   // 26: google.protobuf.Duration
-	(*Backoff)(nil),               // 27: taskraft.v1.Backoff
-	(*timestamppb.Timestamp)(nil), // 28: google.protobuf.Timestamp
-	(TaskState)(0),                // 29: taskraft.v1.TaskState
-	(*Call)(nil),                  // 30: taskraft.v1.Call
-	(*Position)(nil),              // 31: taskraft.v1.Position
-	(Consistency)(0),              // 32: taskraft.v1.Consistency
-	(*fieldmaskpb.FieldMask)(nil), // 33: google.protobuf.FieldMask
+	(*ScheduledCounts)(nil),       // 5: taskraft.v1.ScheduledCounts
+	(*BlobHolding)(nil),           // 6: taskraft.v1.BlobHolding
+	(*BlockedKey)(nil),            // 7: taskraft.v1.BlockedKey
+	(*Unserved)(nil),              // 8: taskraft.v1.Unserved
+	(*DeleteQueueRequest)(nil),    // 9: taskraft.v1.DeleteQueueRequest
+	(*DeleteQueueResponse)(nil),   // 10: taskraft.v1.DeleteQueueResponse
+	(*ListQueuesRequest)(nil),     // 11: taskraft.v1.ListQueuesRequest
+	(*ListQueuesResponse)(nil),    // 12: taskraft.v1.ListQueuesResponse
+	(*GetQueueRequest)(nil),       // 13: taskraft.v1.GetQueueRequest
+	(*GetQueueResponse)(nil),      // 14: taskraft.v1.GetQueueResponse
+	(*PauseQueueRequest)(nil),     // 15: taskraft.v1.PauseQueueRequest
+	(*PauseQueueResponse)(nil),    // 16: taskraft.v1.PauseQueueResponse
+	(*ResumeQueueRequest)(nil),    // 17: taskraft.v1.ResumeQueueRequest
+	(*ResumeQueueResponse)(nil),   // 18: taskraft.v1.ResumeQueueResponse
+	(*UpdateQueueRequest)(nil),    // 19: taskraft.v1.UpdateQueueRequest
+	(*UpdateQueueResponse)(nil),   // 20: taskraft.v1.UpdateQueueResponse
+	(*PurgeQueueRequest)(nil),     // 21: taskraft.v1.PurgeQueueRequest
+	(*PurgeQueueResponse)(nil),    // 22: taskraft.v1.PurgeQueueResponse
+	nil,                           // 23: taskraft.v1.QueueSettings.WeightsEntry
+	nil,                           // 24: taskraft.v1.QueueSettings.KeyLimitsEntry
+	nil,                           // 25: taskraft.v1.Unserved.RequireEntry
+	nil,                           // 26: taskraft.v1.Unserved.NeedsEntry
+	(*durationpb.Duration)(nil),   // 27: google.protobuf.Duration
+	(*Backoff)(nil),               // 28: taskraft.v1.Backoff
+	(*timestamppb.Timestamp)(nil), // 29: google.protobuf.Timestamp
+	(TaskState)(0),                // 30: taskraft.v1.TaskState
+	(*Call)(nil),                  // 31: taskraft.v1.Call
+	(*Position)(nil),              // 32: taskraft.v1.Position
+	(Consistency)(0),              // 33: taskraft.v1.Consistency
+	(*fieldmaskpb.FieldMask)(nil), // 34: google.protobuf.FieldMask
 }
 var file_taskraft_v1_queue_proto_depIdxs = []int32{
-	26, // 0: taskraft.v1.QueueSettings.timeout:type_name -> google.protobuf.Duration
-	27, // 1: taskraft.v1.QueueSettings.backoff:type_name -> taskraft.v1.Backoff
-	26, // 2: taskraft.v1.QueueSettings.retain:type_name -> google.protobuf.Duration
+	27, // 0: taskraft.v1.QueueSettings.timeout:type_name -> google.protobuf.Duration
+	28, // 1: taskraft.v1.QueueSettings.backoff:type_name -> taskraft.v1.Backoff
+	27, // 2: taskraft.v1.QueueSettings.retain:type_name -> google.protobuf.Duration
 	3,  // 3: taskraft.v1.QueueSettings.rate:type_name -> taskraft.v1.RateLimit
-	26, // 4: taskraft.v1.QueueSettings.ageing:type_name -> google.protobuf.Duration
-	22, // 5: taskraft.v1.QueueSettings.weights:type_name -> taskraft.v1.QueueSettings.WeightsEntry
-	23, // 6: taskraft.v1.QueueSettings.key_limits:type_name -> taskraft.v1.QueueSettings.KeyLimitsEntry
+	27, // 4: taskraft.v1.QueueSettings.ageing:type_name -> google.protobuf.Duration
+	23, // 5: taskraft.v1.QueueSettings.weights:type_name -> taskraft.v1.QueueSettings.WeightsEntry
+	24, // 6: taskraft.v1.QueueSettings.key_limits:type_name -> taskraft.v1.QueueSettings.KeyLimitsEntry
 	3,  // 7: taskraft.v1.QueueSettings.rate_per_key:type_name -> taskraft.v1.RateLimit
-	26, // 8: taskraft.v1.QueueSettings.retain_dead:type_name -> google.protobuf.Duration
+	27, // 8: taskraft.v1.QueueSettings.retain_dead:type_name -> google.protobuf.Duration
 	1,  // 9: taskraft.v1.QueueSettings.ordered:type_name -> taskraft.v1.Ordering
 	0,  // 10: taskraft.v1.QueueSettings.archive:type_name -> taskraft.v1.Archiving
-	26, // 11: taskraft.v1.QueueSettings.idempotency_window:type_name -> google.protobuf.Duration
-	26, // 12: taskraft.v1.RateLimit.period:type_name -> google.protobuf.Duration
-	2,  // 13: taskraft.v1.Queue.settings:type_name -> taskraft.v1.QueueSettings
-	28, // 14: taskraft.v1.Queue.oldest_ready_time:type_name -> google.protobuf.Timestamp
-	28, // 15: taskraft.v1.Queue.dead_evicted_time:type_name -> google.protobuf.Timestamp
-	7,  // 16: taskraft.v1.Queue.unserved:type_name -> taskraft.v1.Unserved
-	6,  // 17: taskraft.v1.Queue.blocked_keys:type_name -> taskraft.v1.BlockedKey
-	5,  // 18: taskraft.v1.Queue.blobs:type_name -> taskraft.v1.BlobHolding
-	29, // 19: taskraft.v1.BlobHolding.state:type_name -> taskraft.v1.TaskState
-	29, // 20: taskraft.v1.BlockedKey.state:type_name -> taskraft.v1.TaskState
-	28, // 21: taskraft.v1.BlockedKey.submit_time:type_name -> google.protobuf.Timestamp
-	24, // 22: taskraft.v1.Unserved.require:type_name -> taskraft.v1.Unserved.RequireEntry
-	25, // 23: taskraft.v1.Unserved.needs:type_name -> taskraft.v1.Unserved.NeedsEntry
-	30, // 24: taskraft.v1.DeleteQueueRequest.call:type_name -> taskraft.v1.Call
-	31, // 25: taskraft.v1.DeleteQueueResponse.position:type_name -> taskraft.v1.Position
-	32, // 26: taskraft.v1.ListQueuesRequest.consistency:type_name -> taskraft.v1.Consistency
-	4,  // 27: taskraft.v1.ListQueuesResponse.queues:type_name -> taskraft.v1.Queue
-	31, // 28: taskraft.v1.ListQueuesResponse.position:type_name -> taskraft.v1.Position
-	32, // 29: taskraft.v1.GetQueueRequest.consistency:type_name -> taskraft.v1.Consistency
-	4,  // 30: taskraft.v1.GetQueueResponse.queue:type_name -> taskraft.v1.Queue
-	31, // 31: taskraft.v1.GetQueueResponse.position:type_name -> taskraft.v1.Position
-	30, // 32: taskraft.v1.PauseQueueRequest.call:type_name -> taskraft.v1.Call
-	4,  // 33: taskraft.v1.PauseQueueResponse.queue:type_name -> taskraft.v1.Queue
-	31, // 34: taskraft.v1.PauseQueueResponse.position:type_name -> taskraft.v1.Position
-	30, // 35: taskraft.v1.ResumeQueueRequest.call:type_name -> taskraft.v1.Call
-	4,  // 36: taskraft.v1.ResumeQueueResponse.queue:type_name -> taskraft.v1.Queue
-	31, // 37: taskraft.v1.ResumeQueueResponse.position:type_name -> taskraft.v1.Position
-	2,  // 38: taskraft.v1.UpdateQueueRequest.settings:type_name -> taskraft.v1.QueueSettings
-	33, // 39: taskraft.v1.UpdateQueueRequest.update_mask:type_name -> google.protobuf.FieldMask
-	30, // 40: taskraft.v1.UpdateQueueRequest.call:type_name -> taskraft.v1.Call
-	4,  // 41: taskraft.v1.UpdateQueueResponse.queue:type_name -> taskraft.v1.Queue
-	31, // 42: taskraft.v1.UpdateQueueResponse.position:type_name -> taskraft.v1.Position
-	30, // 43: taskraft.v1.PurgeQueueRequest.call:type_name -> taskraft.v1.Call
-	31, // 44: taskraft.v1.PurgeQueueResponse.position:type_name -> taskraft.v1.Position
-	10, // 45: taskraft.v1.QueueService.ListQueues:input_type -> taskraft.v1.ListQueuesRequest
-	12, // 46: taskraft.v1.QueueService.GetQueue:input_type -> taskraft.v1.GetQueueRequest
-	14, // 47: taskraft.v1.QueueService.PauseQueue:input_type -> taskraft.v1.PauseQueueRequest
-	16, // 48: taskraft.v1.QueueService.ResumeQueue:input_type -> taskraft.v1.ResumeQueueRequest
-	18, // 49: taskraft.v1.QueueService.UpdateQueue:input_type -> taskraft.v1.UpdateQueueRequest
-	20, // 50: taskraft.v1.QueueService.PurgeQueue:input_type -> taskraft.v1.PurgeQueueRequest
-	8,  // 51: taskraft.v1.QueueService.DeleteQueue:input_type -> taskraft.v1.DeleteQueueRequest
-	11, // 52: taskraft.v1.QueueService.ListQueues:output_type -> taskraft.v1.ListQueuesResponse
-	13, // 53: taskraft.v1.QueueService.GetQueue:output_type -> taskraft.v1.GetQueueResponse
-	15, // 54: taskraft.v1.QueueService.PauseQueue:output_type -> taskraft.v1.PauseQueueResponse
-	17, // 55: taskraft.v1.QueueService.ResumeQueue:output_type -> taskraft.v1.ResumeQueueResponse
-	19, // 56: taskraft.v1.QueueService.UpdateQueue:output_type -> taskraft.v1.UpdateQueueResponse
-	21, // 57: taskraft.v1.QueueService.PurgeQueue:output_type -> taskraft.v1.PurgeQueueResponse
-	9,  // 58: taskraft.v1.QueueService.DeleteQueue:output_type -> taskraft.v1.DeleteQueueResponse
-	52, // [52:59] is the sub-list for method output_type
-	45, // [45:52] is the sub-list for method input_type
-	45, // [45:45] is the sub-list for extension type_name
-	45, // [45:45] is the sub-list for extension extendee
-	0,  // [0:45] is the sub-list for field type_name
+	27, // 11: taskraft.v1.QueueSettings.idempotency_window:type_name -> google.protobuf.Duration
+	27, // 12: taskraft.v1.QueueSettings.stop_grace:type_name -> google.protobuf.Duration
+	27, // 13: taskraft.v1.RateLimit.period:type_name -> google.protobuf.Duration
+	2,  // 14: taskraft.v1.Queue.settings:type_name -> taskraft.v1.QueueSettings
+	29, // 15: taskraft.v1.Queue.oldest_ready_time:type_name -> google.protobuf.Timestamp
+	29, // 16: taskraft.v1.Queue.dead_evicted_time:type_name -> google.protobuf.Timestamp
+	8,  // 17: taskraft.v1.Queue.unserved:type_name -> taskraft.v1.Unserved
+	7,  // 18: taskraft.v1.Queue.blocked_keys:type_name -> taskraft.v1.BlockedKey
+	6,  // 19: taskraft.v1.Queue.blobs:type_name -> taskraft.v1.BlobHolding
+	5,  // 20: taskraft.v1.Queue.scheduled_for:type_name -> taskraft.v1.ScheduledCounts
+	30, // 21: taskraft.v1.BlobHolding.state:type_name -> taskraft.v1.TaskState
+	30, // 22: taskraft.v1.BlockedKey.state:type_name -> taskraft.v1.TaskState
+	29, // 23: taskraft.v1.BlockedKey.submit_time:type_name -> google.protobuf.Timestamp
+	25, // 24: taskraft.v1.Unserved.require:type_name -> taskraft.v1.Unserved.RequireEntry
+	26, // 25: taskraft.v1.Unserved.needs:type_name -> taskraft.v1.Unserved.NeedsEntry
+	31, // 26: taskraft.v1.DeleteQueueRequest.call:type_name -> taskraft.v1.Call
+	32, // 27: taskraft.v1.DeleteQueueResponse.position:type_name -> taskraft.v1.Position
+	33, // 28: taskraft.v1.ListQueuesRequest.consistency:type_name -> taskraft.v1.Consistency
+	4,  // 29: taskraft.v1.ListQueuesResponse.queues:type_name -> taskraft.v1.Queue
+	32, // 30: taskraft.v1.ListQueuesResponse.position:type_name -> taskraft.v1.Position
+	33, // 31: taskraft.v1.GetQueueRequest.consistency:type_name -> taskraft.v1.Consistency
+	4,  // 32: taskraft.v1.GetQueueResponse.queue:type_name -> taskraft.v1.Queue
+	32, // 33: taskraft.v1.GetQueueResponse.position:type_name -> taskraft.v1.Position
+	31, // 34: taskraft.v1.PauseQueueRequest.call:type_name -> taskraft.v1.Call
+	4,  // 35: taskraft.v1.PauseQueueResponse.queue:type_name -> taskraft.v1.Queue
+	32, // 36: taskraft.v1.PauseQueueResponse.position:type_name -> taskraft.v1.Position
+	31, // 37: taskraft.v1.ResumeQueueRequest.call:type_name -> taskraft.v1.Call
+	4,  // 38: taskraft.v1.ResumeQueueResponse.queue:type_name -> taskraft.v1.Queue
+	32, // 39: taskraft.v1.ResumeQueueResponse.position:type_name -> taskraft.v1.Position
+	2,  // 40: taskraft.v1.UpdateQueueRequest.settings:type_name -> taskraft.v1.QueueSettings
+	34, // 41: taskraft.v1.UpdateQueueRequest.update_mask:type_name -> google.protobuf.FieldMask
+	31, // 42: taskraft.v1.UpdateQueueRequest.call:type_name -> taskraft.v1.Call
+	4,  // 43: taskraft.v1.UpdateQueueResponse.queue:type_name -> taskraft.v1.Queue
+	32, // 44: taskraft.v1.UpdateQueueResponse.position:type_name -> taskraft.v1.Position
+	31, // 45: taskraft.v1.PurgeQueueRequest.call:type_name -> taskraft.v1.Call
+	32, // 46: taskraft.v1.PurgeQueueResponse.position:type_name -> taskraft.v1.Position
+	11, // 47: taskraft.v1.QueueService.ListQueues:input_type -> taskraft.v1.ListQueuesRequest
+	13, // 48: taskraft.v1.QueueService.GetQueue:input_type -> taskraft.v1.GetQueueRequest
+	15, // 49: taskraft.v1.QueueService.PauseQueue:input_type -> taskraft.v1.PauseQueueRequest
+	17, // 50: taskraft.v1.QueueService.ResumeQueue:input_type -> taskraft.v1.ResumeQueueRequest
+	19, // 51: taskraft.v1.QueueService.UpdateQueue:input_type -> taskraft.v1.UpdateQueueRequest
+	21, // 52: taskraft.v1.QueueService.PurgeQueue:input_type -> taskraft.v1.PurgeQueueRequest
+	9,  // 53: taskraft.v1.QueueService.DeleteQueue:input_type -> taskraft.v1.DeleteQueueRequest
+	12, // 54: taskraft.v1.QueueService.ListQueues:output_type -> taskraft.v1.ListQueuesResponse
+	14, // 55: taskraft.v1.QueueService.GetQueue:output_type -> taskraft.v1.GetQueueResponse
+	16, // 56: taskraft.v1.QueueService.PauseQueue:output_type -> taskraft.v1.PauseQueueResponse
+	18, // 57: taskraft.v1.QueueService.ResumeQueue:output_type -> taskraft.v1.ResumeQueueResponse
+	20, // 58: taskraft.v1.QueueService.UpdateQueue:output_type -> taskraft.v1.UpdateQueueResponse
+	22, // 59: taskraft.v1.QueueService.PurgeQueue:output_type -> taskraft.v1.PurgeQueueResponse
+	10, // 60: taskraft.v1.QueueService.DeleteQueue:output_type -> taskraft.v1.DeleteQueueResponse
+	54, // [54:61] is the sub-list for method output_type
+	47, // [47:54] is the sub-list for method input_type
+	47, // [47:47] is the sub-list for extension type_name
+	47, // [47:47] is the sub-list for extension extendee
+	0,  // [0:47] is the sub-list for field type_name
 }
 
 func init() { file_taskraft_v1_queue_proto_init() }
@@ -2175,7 +2284,7 @@ func file_taskraft_v1_queue_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_taskraft_v1_queue_proto_rawDesc), len(file_taskraft_v1_queue_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   24,
+			NumMessages:   25,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -1613,7 +1613,10 @@ type Task struct {
 	UploadHeldBy     string `protobuf:"bytes,171,opt,name=upload_held_by,json=uploadHeldBy,proto3" json:"upload_held_by,omitempty"`
 	ResultRestricted bool   `protobuf:"varint,172,opt,name=result_restricted,json=resultRestricted,proto3" json:"result_restricted,omitempty"` // The task has a result, which the caller may not read.
 	// The steps that the current attempt was running at its worker's last heartbeat, oldest first. Only the leader has them.
-	RunningSteps  []*RunningStep `protobuf:"bytes,173,rep,name=running_steps,json=runningSteps,proto3" json:"running_steps,omitempty"`
+	RunningSteps []*RunningStep `protobuf:"bytes,173,rep,name=running_steps,json=runningSteps,proto3" json:"running_steps,omitempty"`
+	// Why the task is SCHEDULED: delay, retry, snooze, parents or workflow. For the first three, eligible_time is the end
+	// of the wait.
+	ScheduledFor  string `protobuf:"bytes,180,opt,name=scheduled_for,json=scheduledFor,proto3" json:"scheduled_for,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1968,6 +1971,13 @@ func (x *Task) GetRunningSteps() []*RunningStep {
 		return x.RunningSteps
 	}
 	return nil
+}
+
+func (x *Task) GetScheduledFor() string {
+	if x != nil {
+		return x.ScheduledFor
+	}
+	return ""
 }
 
 // Step is a completed workflow step. Later attempts reuse its result instead of repeating it.
@@ -6830,7 +6840,7 @@ const file_taskraft_v1_task_proto_rawDesc = "" +
 	"\aoutcome\x18\x03 \x01(\tR\aoutcome\x12\x16\n" +
 	"\x06result\x18\x04 \x01(\fR\x06result\x12\x1c\n" +
 	"\ttruncated\x18\x05 \x01(\bR\ttruncated\x12.\n" +
-	"\x04time\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"\xc7\x0e\n" +
+	"\x04time\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"\xed\x0e\n" +
 	"\x04Task\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1e\n" +
 	"\n" +
@@ -6890,7 +6900,8 @@ const file_taskraft_v1_task_proto_rawDesc = "" +
 	"resultBlob\x12%\n" +
 	"\x0eupload_held_by\x18\xab\x01 \x01(\tR\fuploadHeldBy\x12,\n" +
 	"\x11result_restricted\x18\xac\x01 \x01(\bR\x10resultRestricted\x12>\n" +
-	"\rrunning_steps\x18\xad\x01 \x03(\v2\x18.taskraft.v1.RunningStepR\frunningSteps\"\xc6\x04\n" +
+	"\rrunning_steps\x18\xad\x01 \x03(\v2\x18.taskraft.v1.RunningStepR\frunningSteps\x12$\n" +
+	"\rscheduled_for\x18\xb4\x01 \x01(\tR\fscheduledFor\"\xc6\x04\n" +
 	"\x04Step\x12)\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x15.taskraft.v1.StepKindR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +

@@ -109,7 +109,11 @@ var stateNames = []string{"", Scheduled, Ready, Running, Stopping, Succeeded, De
 
 // matches reports whether a filter selects a task: all its conditions must hold.
 func (m *Machine) matches(t *Task, f *fsmpb.TaskFilter) bool {
-	if f.GetGroup() != 0 && (t.State != Dead || m.errorGroup(t) != f.GetGroup()) {
+	if f.GetScheduledFor() != 0 && t.waitReason() != waitReasons[f.GetScheduledFor()] {
+		return false
+	}
+	hasGroup := t.State == Dead || waitReasons[f.GetScheduledFor()] == "retry"
+	if f.GetGroup() != 0 && (!hasGroup || m.errorGroup(t) != f.GetGroup()) {
 		return false
 	}
 	inState := len(f.GetStates()) == 0 || slices.ContainsFunc(f.GetStates(), func(s uint32) bool { return stateNames[s] == t.State })
@@ -123,6 +127,30 @@ func (m *Machine) matches(t *Task, f *fsmpb.TaskFilter) bool {
 		(f.GetWorker() == "" || t.lastWorker() == f.GetWorker()) &&
 		(f.GetSince() == 0 || t.Submitted >= f.GetSince()) && (f.GetUntil() == 0 || t.Submitted < f.GetUntil()) &&
 		t.ID >= f.GetFirst() && (f.GetLast() == 0 || t.ID <= f.GetLast())
+}
+
+// waitReasons maps the numbers of TaskFilter.scheduled_for to names.
+var waitReasons = []string{"", "delay", "retry", "snooze", "parents", "workflow"}
+
+// waitReason returns why the task is SCHEDULED, or "" if it is in another state.
+func (t *Task) waitReason() string {
+	lastCause := ""
+	if t.Attempts > 0 && len(t.pastAttempts) > 0 {
+		lastCause = t.pastAttempts[len(t.pastAttempts)-1].cause
+	}
+	switch {
+	case t.State != Scheduled:
+		return ""
+	case t.suspended:
+		return "workflow"
+	case t.Waiting:
+		return "parents"
+	case lastCause == "failed", lastCause == "timed_out":
+		return "retry"
+	case lastCause == "snoozed":
+		return "snooze"
+	}
+	return "delay"
 }
 
 // lastWorker returns the worker that holds the task, or held it last.

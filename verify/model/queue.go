@@ -37,7 +37,7 @@ func (m *Machine) ensureQueue(name string) *queue {
 // setQueue changes a queue's settings. It first clears the fields that the command unsets, and then
 // applies those that it sets.
 func (m *Machine) setQueue(c *fsmpb.SetQueue) Result {
-	requireModelledFields(c.GetSettings().ProtoReflect(), 1, 2, 3, 4, 5, 6, 7, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 22, 30, 40, 50, 51, 60, 61, 62)
+	requireModelledFields(c.GetSettings().ProtoReflect(), 1, 2, 3, 4, 5, 6, 7, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 22, 30, 40, 50, 51, 60, 61, 62, 63)
 	settings := new(fsmpb.QueueSettings)
 	if q := m.queues[c.GetQueue()]; q != nil {
 		settings = proto.CloneOf(q.settings)

@@ -64,12 +64,12 @@ func (m *Machine) cancelOne(id uint64, reason string) string {
 		t.State = Stopping
 		t.Stop = "cancelled"
 		t.Reason = reason
-		t.Deadline = m.now + stopGracePeriod
+		t.Deadline = m.now + m.stopGrace(t.Queue)
 	case t.State == Stopping: // already stopping after a timeout, and now also cancelled
 		m.touch(t)
 		t.Stop = "cancelled"
 		t.Reason = reason
-		t.Deadline = m.now + stopGracePeriod
+		t.Deadline = m.now + m.stopGrace(t.Queue)
 	default:
 		m.finish(t, Cancelled, reason)
 	}
@@ -258,7 +258,7 @@ func (m *Machine) tickOnce(c *fsmpb.Tick) {
 			t.State = Stopping
 			t.Stop = "timed_out"
 			t.Reason = "timed_out"
-			t.Deadline = m.now + stopGracePeriod
+			t.Deadline = m.now + m.stopGrace(t.Queue)
 			t.Failures++ // the failure counts now (S8), but the next attempt waits for the worker to stop
 			t.Error = "attempt timed out"
 		case t.State == Stopping:
@@ -367,4 +367,12 @@ func (m *Machine) expireMetadata() {
 			delete(m.workers, name)
 		}
 	}
+}
+
+// stopGrace returns how long the tasks of a queue may stay STOPPING.
+func (m *Machine) stopGrace(queue string) int64 {
+	if q := m.queues[queue]; q != nil && q.settings.StopGrace != nil {
+		return q.settings.GetStopGrace()
+	}
+	return stopGracePeriod
 }

@@ -21,6 +21,9 @@ func (env *simEnv) changeDeadRetention() {
 			windows := []int64{millisecond, second, 1 + *set.RetainDead, 48 * hour}
 			set.IdempotencyWindow = &windows[*set.RetainDeadCount%4]
 		}
+		if env.hasFeature(feature.StopGraces) {
+			set.StopGrace = new(second + *set.RetainDead/2)
+		}
 		queue := []string{"a", "b"}[env.rng.IntN(2)]
 		env.propose(&fsmpb.Command{Kind: &fsmpb.Command_SetQueue{SetQueue: &fsmpb.SetQueue{Queue: queue, Settings: set}}}, nil)
 	})

@@ -6,6 +6,7 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
+	"github.com/taskraft/taskraft/fsm/traceback"
 )
 
 // updateCommand returns an update of random tasks, or a bulk update or retry of the tasks that
@@ -26,8 +27,25 @@ func (c *client) updateCommand() *fsmpb.Command {
 		if env.chance(0.5) {
 			sweep.Change = nil
 		}
+	} else if env.hasFeature(feature.WaitFilters) {
+		c.selectByWaitReason(sweep.What)
 	}
 	return &fsmpb.Command{Kind: &fsmpb.Command_Sweep{Sweep: sweep}}
+}
+
+// selectByWaitReason often narrows a filter to the tasks that wait for the same reason as the newest
+// Scheduled task of its queue, and for a retry also to the same error.
+func (c *client) selectByWaitReason(f *fsmpb.TaskFilter) {
+	for t := range c.env.table.Find(&fsmpb.TaskFilter{Queue: f.Queue, States: []uint32{uint32(fsm.Scheduled)}}, 0) {
+		if t.ID%3 == 0 {
+			return
+		}
+		f.ScheduledFor = uint32(t.ScheduledFor())
+		if t.ScheduledFor() == fsm.ForRetry && t.ID%3 == 1 {
+			f.Group = fsm.GroupID(t.Queue, t.Kind, traceback.Title(t.Error))
+		}
+		return
+	}
 }
 
 // randomChange returns a change with random options.

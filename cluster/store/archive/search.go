@@ -229,7 +229,7 @@ func (s *searchState) mayMatchSeries(series fsm.Series) bool {
 	f := s.Filter
 	allowsState := func(x fsm.State) bool { return len(f.States) == 0 || slices.Contains(f.States, uint32(x)) }
 	switch {
-	case f.WaitsFor != "" || s.low > s.High:
+	case f.WaitsFor != "" || f.ScheduledFor != 0 || s.low > s.High:
 		return false
 	case s.searchesValues || series == fsm.SeriesValues:
 		return s.searchesValues && series == fsm.SeriesValues

@@ -19,7 +19,7 @@ func (t *Task) Matches(f *fsmpb.TaskFilter) bool {
 		f.Worker != "" && t.LastWorker() != f.Worker,
 		f.Batch != 0 && (t.Extras == nil || t.Extras.Batch != f.Batch),
 		f.Group != 0 && t.DeadGroup() != f.Group,
-		f.WaitsFor != "":
+		f.WaitsFor != "", f.ScheduledFor != 0:
 		return false
 	}
 	for _, label := range f.Labels {

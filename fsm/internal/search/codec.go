@@ -5,7 +5,7 @@ import "github.com/taskraft/taskraft/fsm/internal/index"
 // Freeze returns a snapshot, which another goroutine may encode while x changes. The snapshot omits
 // the index of awaited steps.
 func (x *Index) Freeze() *Index {
-	frozen := &Index{idsByKind: x.idsByKind.freeze(), idsByWorker: x.idsByWorker.freeze(), labels: x.labels.Freeze()}
+	frozen := &Index{idsByKind: x.idsByKind.freeze(), idsByWorker: x.idsByWorker.freeze(), labels: x.labels.Freeze(), scheduled: x.scheduled.freeze()}
 	for state := range x.idsByState {
 		frozen.idsByState[state] = x.idsByState[state].Freeze()
 	}
@@ -20,6 +20,7 @@ func (x *Index) Encode(e *index.Encoder) {
 	x.idsByKind.encode(e)
 	x.idsByWorker.encode(e)
 	x.labels.Encode(e)
+	x.scheduled.encode(e)
 }
 
 // Decode reads an index that [Index.Encode] has written.
@@ -31,6 +32,7 @@ func Decode(d *index.Decoder) Index {
 	x.idsByKind.decode(d)
 	x.idsByWorker.decode(d)
 	x.labels = index.DecodeTermIndex(d)
+	x.scheduled.decode(d)
 	return x
 }
 

@@ -7,8 +7,9 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// Index has a set of task IDs for each state, kind, worker, label and awaited step. Each queue owns
-// the set of its own tasks, so the methods that add or remove a task take that set as an argument.
+// Index has a set of task IDs for each state, kind, worker, label, awaited step and reason to be
+// Scheduled. Each queue owns the set of its own tasks, so the methods that add or remove a task
+// take that set as an argument.
 type Index struct {
 	idsByState       [record.Cancelled + 1]index.IDSet
 	idsByKind        idSets
@@ -17,11 +18,15 @@ type Index struct {
 	idsByWorker      idSets          // keyed by the worker that holds a task, or held it last
 	idsByAwaitedStep idSets          // keyed by the step that a suspended task waits for
 	emptySet         index.IDSet     // always empty
+	scheduled        scheduledIndex
 }
 
 // NewIndex returns an empty index.
 func NewIndex() Index {
-	return Index{idsByKind: newIDSets(), idsByWorker: newIDSets(), idsByAwaitedStep: newIDSets()}
+	return Index{
+		idsByKind: newIDSets(), idsByWorker: newIDSets(), idsByAwaitedStep: newIDSets(),
+		scheduled: scheduledIndex{retryingByGroup: newIDSets()},
+	}
 }
 
 // Update reindexes a task that changes from old to t, except for its labels. For a new task, old is
@@ -33,6 +38,12 @@ func (x *Index) Update(queue *index.IDSet, old, t *record.Task) {
 	} else if old.State != t.State {
 		x.idsByState[old.State].Remove(t.ID)
 		x.idsByState[t.State].Add(t.ID)
+	}
+	if old.State == record.Scheduled {
+		x.scheduled.remove(old)
+	}
+	if t.State == record.Scheduled {
+		x.scheduled.add(t)
 	}
 	if before, after := old.LastWorker(), t.LastWorker(); before != after {
 		x.idsByWorker.remove(before, t.ID)
@@ -53,6 +64,7 @@ func (x *Index) Remove(queue *index.IDSet, t *record.Task) {
 	x.idsByState[t.State].Remove(t.ID)
 	x.removeQueueAndKind(queue, t.ID, t.Kind)
 	x.idsByWorker.remove(t.LastWorker(), t.ID)
+	x.scheduled.remove(t)
 }
 
 // AddStaged indexes a task whose batch has been committed, but whose record has not been created
@@ -97,6 +109,10 @@ func (x *Index) Contents() (sets map[string]*index.IDSet, labelled int) {
 	add("kind ", x.idsByKind)
 	add("worker ", x.idsByWorker)
 	add("waits for ", x.idsByAwaitedStep)
+	add("retries after ", x.scheduled.retryingByGroup)
+	for reason := record.ForRetry; reason <= record.ForWorkflow; reason++ {
+		sets["scheduled for "+reason.String()] = &x.scheduled.idsByReason[reason]
+	}
 	return sets, x.labels.Len()
 }
 

@@ -10,13 +10,15 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
 
-// Query finds the IDs in a range that are in every required set, and in the set of at least one
-// wanted state. A block of 4,096 IDs costs one lookup and 64 word operations per set, so finding a
-// page of results among a million tasks costs little more than reading the tasks on that page.
+// Query finds the IDs in a range that are in every required set, in no excluded set, and in the set
+// of at least one wanted state. A block of 4,096 IDs costs one lookup and 64 word operations per
+// set, so finding a page of results among a million tasks costs little more than reading the tasks
+// on that page.
 type Query struct {
 	index                         *Index
 	getTerms                      index.TermsFunc
 	requiredSets, wantedStateSets []*index.IDSet
+	excludedSets                  []*index.IDSet
 	requiredLabels                [][]byte // encoded by Label.Append
 	low, high                     uint64
 }
@@ -51,6 +53,9 @@ func (x *Index) Query(f *fsmpb.TaskFilter, lastID uint64, getTerms index.TermsFu
 	}
 	if f.GetWaitsFor() != "" {
 		q.Require(x.idsByAwaitedStep.setByKey[f.GetWaitsFor()])
+	}
+	if f.GetScheduledFor() != 0 {
+		q.requireScheduled(f.GetScheduledFor(), f.GetGroup())
 	}
 	if len(f.GetRuns()) > 0 {
 		ids, _ := index.IDSetFromRuns(f.GetRuns(), lastID) // on error, ids has the runs before the first invalid one
@@ -123,6 +128,13 @@ func (q *Query) matchBlock(base uint64) index.BlockMask {
 		}
 		for w := range found {
 			found[w] &= mask[w]
+		}
+	}
+	for _, set := range q.excludedSets {
+		if set.Block(base, &mask) {
+			for w := range found {
+				found[w] &^= mask[w]
+			}
 		}
 	}
 	if start := base << index.BlockBits; start < q.low || start+index.BlockIDs-1 > q.high {

@@ -750,6 +750,10 @@ func (w *writer) messageTask(m *taskraftv1.Task) {
 		w.key(`"running_steps":`)
 		writeList(w, m.RunningSteps, w.messageRunningStep)
 	}
+	if m.ScheduledFor != "" {
+		w.key(`"scheduled_for":`)
+		w.text(m.ScheduledFor)
+	}
 	w.close('}')
 }
 

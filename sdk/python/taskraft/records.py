@@ -340,6 +340,9 @@ class TaskRecord(Record):
     running_steps: Field[list[RunningStep]] = repeated(RunningStep)
     """The steps that the current attempt was running at its worker's last heartbeat, oldest
     first. Only the leader has them."""
+    scheduled_for: Field[str] = Field(str, "")
+    """Why the task is SCHEDULED: delay, retry, snooze, parents or workflow. For the first three,
+    eligible_time is the end of the wait."""
 
 
 class SweepRecord(Record):
@@ -502,6 +505,11 @@ class QueueSettings(Record):
     """How long the idempotency keys (request ids) of the queue's submits are kept, from 1 second
     to a year, and at least until their tasks have finished. The default is 24 hours. A change
     also applies to the stored keys. Needs feature level 6."""
+    stop_grace: Field[timedelta | None] = optional(read_duration)
+    """How long a task stays STOPPING at most, from 1 second to 24 hours, if its handler keeps
+    running after a timeout or a cancellation. The retry does not start before then, unless
+    the handler returns or its worker's session ends. The default is 10 seconds. Needs feature
+    level 7."""
 
 
 class Unserved(Record):
@@ -539,6 +547,22 @@ class BlobHolding(Record):
     state: Field[TaskState] = Field(unchanged, "TASK_STATE_UNSPECIFIED")
     size: Field[int] = Field(int, 0)
     """In bytes. A value that several tasks share counts for each."""
+
+
+class ScheduledCounts(Record):
+    """The API's message ScheduledCounts."""
+
+    delay: Field[int] = Field(int, 0)
+    """Their start time has not come."""
+    retry: Field[int] = Field(int, 0)
+    """Their last attempt has failed or timed out."""
+    snooze: Field[int] = Field(int, 0)
+    """Their handler has postponed them."""
+    parents: Field[int] = Field(int, 0)
+    """They wait for dependencies, for their turn among child tasks, or for earlier runs of their
+    schedule."""
+    workflow: Field[int] = Field(int, 0)
+    """They are suspended workflows."""
 
 
 class QueueRecord(Record):
@@ -601,6 +625,8 @@ class QueueRecord(Record):
     """The states whose tasks have large values."""
     request_ids: Field[int] = Field(int, 0)
     """Stored idempotency keys that follow the queue's idempotency_window."""
+    scheduled_for: Field[ScheduledCounts | None] = optional(ScheduledCounts)
+    """The SCHEDULED tasks by the reason why they wait. Unset if there are none."""
 
 
 class ScheduleSpec(Record):

@@ -131,6 +131,7 @@ def test_queues(client):
     settings = client.update_queue_sync("tuned", max_running=None, rate=None).settings
     assert (settings.max_running, settings.rate, settings.backoff.max) == (None, None, 2 * SECOND)
     assert client.update_queue_sync("tuned", idempotency_window=90).settings.idempotency_window == 90 * SECOND
+    assert client.update_queue_sync("tuned", stop_grace="2m").settings.stop_grace == 120 * SECOND
     assert client.pause_queue_sync("tuned").paused and client.queue_sync("tuned").paused
     assert not client.resume_queue_sync("tuned").paused
     assert "tuned" in [q.name for q in client.queues_sync()]

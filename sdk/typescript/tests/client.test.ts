@@ -128,6 +128,7 @@ test("queues", async () => {
   const reset = (await client.queues.update("slow", { maxRunning: null })).settings!;
   assert.deepEqual([reset.maxRunning, reset.timeout], [undefined, 120]);
   assert.equal((await client.queues.update("slow", { idempotencyWindow: "30m" })).settings?.idempotencyWindow, 1800);
+  assert.equal((await client.queues.update("slow", { stopGrace: "2m" })).settings?.stopGrace, 120);
   assert.deepEqual([(await client.queues.pause("slow")).paused, (await client.queues.resume("slow")).paused], [true, false]);
   await client.submit(call("a", 1, { queue: "slow" }));
   assert.equal((await client.queues.purge("slow", { dryRun: true })).count, 1);

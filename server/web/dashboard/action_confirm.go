@@ -31,6 +31,7 @@ type confirmation struct {
 	Risk    string
 	Targets []string
 	Groups  []affectedGroup
+	Reasons []string // counts of the SCHEDULED tasks by the reason why they wait, such as "40 delayed"
 	// Sorted is the number of tasks that are counted in Groups. It can be less than Count.
 	Sorted     int
 	Count      int // the number of objects that the action would change
@@ -108,6 +109,7 @@ func (h *Handler) previewAction(r *http.Request, c *confirmation) (status int, m
 			return http.StatusConflict, "Nothing to do: no task matches any more. This action leaves out archived tasks."
 		}
 	}
+	c.Reasons = h.countAffectedByReason(r, c)
 	c.Sorted = len(all)
 	c.First = all[:min(len(all), previewTaskCount)]
 	c.Groups = groupByQueueAndState(all)

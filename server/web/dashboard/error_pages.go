@@ -124,6 +124,8 @@ type errorPage struct {
 	Trace *stackTrace
 	Chart template.HTML
 	Tasks []*taskraftv1.Task // the newest dead tasks
+
+	Retrying *retryingTasks
 }
 
 func (h *Handler) loadErrorPage(r *http.Request) (string, any, error) {
@@ -156,7 +158,9 @@ func (h *Handler) loadErrorPage(r *http.Request) (string, any, error) {
 	}
 	slices.SortFunc(p.Tasks, func(a, b *taskraftv1.Task) int { return cmp.Compare(b.GetId(), a.GetId()) })
 	p.Tasks = p.Tasks[:min(len(p.Tasks), shown)]
-	return c.Title, p, nil
+	var err error
+	p.Retrying, err = h.findRetrying(r, c, shown)
+	return c.Title, p, err
 }
 
 // errorWindow is the time range of the trend charts of errors: n steps of step seconds, starting at

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/taskraft/taskraft/internal/explain/scheduled"
 	"github.com/taskraft/taskraft/rpc/stateview"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -67,6 +68,9 @@ func (h *Handler) loadAutocomplete(ctx context.Context) autocompleteLists {
 		add("errors", g.GetId(), g.GetQueue()+": "+shortenText(g.GetError()))
 	}
 	out := autocompleteLists{"times": {{"15m", ""}, {"1h", ""}, {"1d", ""}, {"7d", ""}}, "switch": {{"true", ""}, {"false", ""}}}
+	for _, reason := range scheduled.Reasons {
+		out["reasons"] = append(out["reasons"], autocompleteOption{reason.Name, reason.Label})
+	}
 	for list, names := range seen {
 		for _, value := range slices.SortedFunc(maps.Keys(names), compareNames) {
 			out[list] = append(out[list], autocompleteOption{value, names[value]})

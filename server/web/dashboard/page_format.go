@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/taskraft/taskraft/fsm/traceback"
+	"github.com/taskraft/taskraft/internal/explain/scheduled"
 	"github.com/taskraft/taskraft/internal/explain/timeline"
 	"github.com/taskraft/taskraft/internal/input/quantity"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
@@ -43,7 +44,7 @@ var templateFuncs = template.FuncMap{
 	"age": formatAge, "clock": formatTimestamp, "content": formatContent, "duration": formatProtoDuration, "lower": strings.ToLower, "number": formatNumber,
 	"short": shortenText, "spared": skippedText, "span": formatDuration, "state": stateName, "upper": strings.ToUpper, "visible": revealInvisible, "percent": progressPercent,
 	"activities": timeline.Activities, "ago": timestamppb.New, "since": func(t time.Time) string { return formatCoarseDuration(max(time.Since(t), 0)) },
-	"usedAttempts": timeline.UsedAttempts, "errorRows": newErrorRows, "groupID": groupID, "headline": traceback.Summary, "lastAttempt": lastAttempt, "plural": plural, "size": func(n uint64) string { return quantity.FormatSize(int64(n)) }, "iso": formatISOTimestamp, "moment": formatDateTime, "rfc": formatRFC3339,
+	"usedAttempts": timeline.UsedAttempts, "errorRows": newErrorRows, "groupID": groupID, "headline": traceback.Summary, "lastAttempt": lastAttempt, "waitReason": scheduled.ReasonOf, "plural": plural, "size": func(n uint64) string { return quantity.FormatSize(int64(n)) }, "iso": formatISOTimestamp, "moment": formatDateTime, "rfc": formatRFC3339,
 	"answer": targetStateText, "author": parseAuthor, "masterPage": masterURL, "plain": formatEnumName, "saved": func(list string) downloadLinks { return newDownloadLinks(list, nil) }, "stamp": formatColumnTime, "tasksIn": newTaskListLink, "schedulePage": scheduleURL,
 }
 

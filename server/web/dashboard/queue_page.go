@@ -71,6 +71,7 @@ func describeQueueSettings(s *taskraftv1.QueueSettings) (out []settingRow) {
 	addDuration("Ageing", s.GetAgeing())
 	addDuration("Retention time", s.GetRetain())
 	addCount("Retention count", s.RetainCount != nil, s.GetRetainCount())
+	addDuration("Stop grace", s.GetStopGrace())
 	addDuration("Idempotency window", s.GetIdempotencyWindow())
 	addDuration("Dead letter retention time", s.GetRetainDead())
 	addCount("Dead letter retention count", s.RetainDeadCount != nil, s.GetRetainDeadCount())

@@ -128,6 +128,6 @@ func filterListURL(text string) string {
 // filterParamsByTerm translates the terms of the API's filter syntax to the URL parameters of the
 // task list. A key is a term's name and operator without "=", such as "id>" for id>=5.
 var filterParamsByTerm = map[string]string{
-	"state": "state", "queue": "queue", "kind": "kind", "worker": "worker", "batch": "batch", "error": "error", "waits_for": "waits_for",
+	"state": "state", "queue": "queue", "kind": "kind", "worker": "worker", "batch": "batch", "error": "error", "waits_for": "waits_for", "scheduled_for": "scheduled_for",
 	"text": "text", "unique": "unique", "archived": "archived", "since": "since", "until": "until", "time>": "since", "time<": "until", "id>": "first", "id<": "last",
 }

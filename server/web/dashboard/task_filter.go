@@ -63,6 +63,7 @@ func parseTaskFilter(q url.Values) *taskFilter {
 			{Name: "until", Label: "and before", List: "times", Hint: "15m"},
 			{Name: "batch", Label: "Batch", List: "batches", Numeric: true},
 			{Name: "error", Label: "Error group", List: "errors"},
+			{Name: "scheduled_for", Label: "Scheduled for", List: "reasons", Hint: "retry"},
 			{Name: "waits_for", Label: "Waiting for", List: "waits", Hint: "a signal, sleep or call"},
 			{Name: "unique", Label: "Unique key"},
 			{Name: "archived", Label: "Archived", List: "switch", Hint: "true or false"},
@@ -119,9 +120,12 @@ func (f *taskFilter) requiresScan() bool {
 }
 
 // Narrow reports whether the page must expand the section "More filters", because the filter uses
-// one of its fields or selects several states.
+// one of its fields or selects several states. The field scheduled_for does not count, because tabs
+// show its value.
 func (f *taskFilter) Narrow() bool {
-	return len(f.States) > 1 || slices.ContainsFunc(f.More, func(x *filterField) bool { return len(x.Values) > 0 })
+	return len(f.States) > 1 || slices.ContainsFunc(f.More, func(x *filterField) bool {
+		return len(x.Values) > 0 && (x.Name != "scheduled_for" || x.Fault != "")
+	})
 }
 
 // Has reports whether the filter selects a state.
@@ -225,6 +229,8 @@ func (f *filterField) add(out *fsmpb.TaskFilter, v string, now time.Time) {
 		out.Batch = id
 	case "error":
 		out.Group, _ = strconv.ParseUint(v, 16, 64)
+	case "scheduled_for":
+		out.ScheduledFor = scheduledForNumber(v)
 	case "waits_for":
 		out.WaitsFor = v
 	case "first":

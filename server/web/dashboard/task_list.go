@@ -21,11 +21,13 @@ type taskListPage struct {
 	Filter *taskFilter
 	States []string // all task states
 	Tabs   []stateTab
-	Known  autocompleteLists
-	Tasks  []*taskraftv1.Task
-	First  string // the URL of the first page; "" on that page
-	Next   string // the URL of the next page, if any
-	Save   downloadLinks
+	// Reasons has a tab for each reason why tasks are SCHEDULED, in a list of such tasks.
+	Reasons []stateTab
+	Known   autocompleteLists
+	Tasks   []*taskraftv1.Task
+	First   string // the URL of the first page; "" on that page
+	Next    string // the URL of the next page, if any
+	Save    downloadLinks
 
 	SearchedTo uint64 // the id at which the search timed out
 	Warning    string
@@ -91,6 +93,7 @@ func (h *Handler) loadTaskList(r *http.Request) (string, any, error) {
 	p.Warning = resp.GetWarning()
 	p.counts = h.countByState(r.Context(), p.Filter)
 	p.Tabs = p.tabs()
+	p.Reasons = h.reasonTabs(r.Context(), p)
 	if q.Get("page") != "" {
 		p.First = pageURL("ui/tasks", p.Filter.query())
 	}
@@ -161,13 +164,15 @@ func (p *taskListPage) tabs() []stateTab {
 	for _, state := range append([]string{""}, taskStates...) {
 		q := f.query()
 		q.Del("state")
+		q.Del("scheduled_for")
 		tab := stateTab{Text: "all", Here: len(f.States) == 0}
 		if state != "" {
 			q.Set("state", state)
 			tab.Text, tab.Here = strings.ToLower(state), f.Has(state)
 		}
 		tab.To = pageURL("ui/tasks", q)
-		if p.counts != nil && (slices.Contains(unfinishedStates, state) || !p.Archived()) {
+		// With a reason in the filter, the counts cover only that reason, but the tabs drop it.
+		if p.counts != nil && f.value("scheduled_for") == "" && (slices.Contains(unfinishedStates, state) || !p.Archived()) {
 			tab.Count = formatNumber(p.counts[state])
 		}
 		out = append(out, tab)

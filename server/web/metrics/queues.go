@@ -69,6 +69,10 @@ func (s metricSink) emitQueueMetrics(q *fsm.Queue, now int64) {
 	for state := fsm.Scheduled; state <= fsm.Cancelled; state++ {
 		s.gauge("queue_tasks", "Number of tasks in each state: the queue depth (table).", float64(q.Counts[state]), "queue", q.Name, "state", strings.ToLower(state.String()))
 	}
+	for reason := fsm.ForDelay; reason <= fsm.ForWorkflow; reason++ {
+		s.gauge("queue_scheduled", "Scheduled tasks, by the reason why they wait: delay, retry, snooze, parents or workflow (table).",
+			float64(q.ScheduledFor[reason]), "queue", q.Name, "reason", reason.String())
+	}
 	for _, x := range perQueueMetrics {
 		emit := s.gauge
 		if x.counter {
@@ -91,6 +95,9 @@ func (s metricSink) emitQueueMetrics(q *fsm.Queue, now int64) {
 func addQueueGauges(total, q *fsm.Queue) {
 	for state, n := range q.Counts {
 		total.Counts[state] += n
+	}
+	for reason, n := range q.ScheduledFor {
+		total.ScheduledFor[reason] += n
 	}
 	total.Wanted += q.Wanted
 	total.DeadKeys += q.DeadKeys

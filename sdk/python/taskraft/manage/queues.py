@@ -40,6 +40,7 @@ class QueueOptions(TypedDict, total=False):
     retain_dead_count: int | None
     retain_dead_bytes: int | None
     idempotency_window: Duration | None
+    stop_grace: Duration | None
     keep_output: int | None
     archive: Literal["all", "failed", "none"] | None
     archive_payloads: bool | None
@@ -60,7 +61,7 @@ class QueueOptions(TypedDict, total=False):
 
 
 def _setting(name: str, value: Any) -> Any:
-    if name in ("timeout", "retain", "retain_dead", "idempotency_window", "ageing"):
+    if name in ("timeout", "retain", "retain_dead", "idempotency_window", "stop_grace", "ageing"):
         return duration(value, name)
     if name == "backoff":
         return backoff(value)

@@ -45,7 +45,8 @@ class TaskFilter(TypedDict, total=False):
     batch: int
     worker: str
     waits_for: str
-    error: str  # the id of a DeadGroup
+    scheduled_for: str  # why a task is SCHEDULED: delay, retry, snooze, parents or workflow
+    error: str  # the id of a DeadGroup; with scheduled_for="retry" it selects retrying tasks
     since: datetime.datetime | datetime.timedelta | str  # a duration, such as "2h", is that long ago
     until: datetime.datetime | datetime.timedelta | str
     text: str  # in the payload, the result, an error or a key

@@ -22,6 +22,7 @@ interface Friendlier {
   retain: Duration;
   retainDead: Duration;
   idempotencyWindow: Duration;
+  stopGrace: Duration;
   ageing: Duration;
   backoff: { base?: Duration | undefined; max?: Duration | undefined };
   rate: RateLimit;

@@ -116,6 +116,11 @@ export interface TaskRecord {
    * has them.
    */
   runningSteps: Array<RunningStepRecord>;
+  /**
+   * Why the task is SCHEDULED: delay, retry, snooze, parents or workflow. For the first three, eligible_time is
+   * the end of the wait.
+   */
+  scheduledFor: string;
 }
 
 /** TaskSpec is a task with its options, as a producer submits it. */
@@ -580,6 +585,8 @@ export interface QueueRecord {
   blobs: Array<BlobHoldingRecord>;
   /** Stored idempotency keys that follow the queue's idempotency_window. */
   requestIds: number;
+  /** The SCHEDULED tasks by the reason why they wait. Unset if there are none. */
+  scheduledFor: ScheduledCountsRecord | undefined;
 }
 
 /** QueueSettings are a queue's options. An unset option uses the cluster's default. */
@@ -684,6 +691,12 @@ export interface QueueSettingsRecord {
    * Needs feature level 6.
    */
   idempotencyWindow: number | undefined;
+  /**
+   * How long a task stays STOPPING at most, from 1 second to 24 hours, if its handler keeps running after a
+   * timeout or a cancellation. The retry does not start before then, unless the handler returns or its worker's
+   * session ends. The default is 10 seconds. Needs feature level 7.
+   */
+  stopGrace: number | undefined;
 }
 
 /**
@@ -731,6 +744,20 @@ export interface BlobHoldingRecord {
   state: "SCHEDULED" | "READY" | "RUNNING" | "STOPPING" | "SUCCEEDED" | "DEAD" | "CANCELLED" | undefined;
   /** In bytes. A value that several tasks share counts for each. */
   size: number;
+}
+
+/** ScheduledCounts has the number of SCHEDULED tasks for each value of Task.scheduled_for. */
+export interface ScheduledCountsRecord {
+  /** Their start time has not come. */
+  delay: number;
+  /** Their last attempt has failed or timed out. */
+  retry: number;
+  /** Their handler has postponed them. */
+  snooze: number;
+  /** They wait for dependencies, for their turn among child tasks, or for earlier runs of their schedule. */
+  parents: number;
+  /** They are suspended workflows. */
+  workflow: number;
 }
 
 export interface ScheduleRecord {
@@ -1153,6 +1180,7 @@ export const FIELDS: Record<string, Record<string, string>> = {
     upload_held_by: "string",
     result_restricted: "boolean",
     running_steps: "RunningStep[]",
+    scheduled_for: "string",
   },
   TaskSpec: {
     queue: "string",
@@ -1354,6 +1382,7 @@ export const FIELDS: Record<string, Record<string, string>> = {
     warnings: "string[]",
     blobs: "BlobHolding[]",
     request_ids: "number",
+    scheduled_for: "ScheduledCounts?",
   },
   QueueSettings: {
     priority: "number?",
@@ -1384,6 +1413,7 @@ export const FIELDS: Record<string, Record<string, string>> = {
     archive: "string?",
     archive_payloads: "boolean?",
     idempotency_window: "duration?",
+    stop_grace: "duration?",
   },
   RateLimit: {
     tokens: "number",
@@ -1408,6 +1438,13 @@ export const FIELDS: Record<string, Record<string, string>> = {
   BlobHolding: {
     state: "string?",
     size: "number",
+  },
+  ScheduledCounts: {
+    delay: "number",
+    retry: "number",
+    snooze: "number",
+    parents: "number",
+    workflow: "number",
   },
   Schedule: {
     name: "string",

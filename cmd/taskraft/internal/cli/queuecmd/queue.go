@@ -17,6 +17,7 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/taskcmd"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/show"
+	"github.com/taskraft/taskraft/internal/explain/scheduled"
 	"github.com/taskraft/taskraft/internal/input/quantity"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -46,6 +47,7 @@ func newQueueList(a *app.App) *show.List[*taskraftv1.Queue] {
 			Tint: func(q Q) int { return min(int(q.GetDead()), 1) * show.Red },
 		},
 		number("CANCELLED", 4, Q.GetCancelled), number("SUBMITTED", 5, Q.GetSubmittedTotal), app.Wide(number("TRIMMED", 0, Q.GetTrimmedTotal)),
+		app.Wide(number("RETRYING", 0, func(q Q) uint64 { return q.GetScheduledFor().GetRetry() })),
 		{Head: "OLDEST READY", Right: true, Drop: 1, Cell: func(q Q) string { return phrase.Since(now, q.GetOldestReadyTime()) }},
 	})
 }
@@ -90,8 +92,18 @@ func printQueue(a *app.App, q *taskraftv1.Queue) error {
 		if err := list.Close(); err != nil {
 			return err
 		}
-		return show.Fields(w, slices.Concat(settingFields(q), removedRecordFields(q), unroutableTaskFields(q), blockedKeyFields(q))...)
+		return show.Fields(w, slices.Concat(scheduledFields(q), settingFields(q), removedRecordFields(q), unroutableTaskFields(q), blockedKeyFields(q))...)
 	})
+}
+
+// scheduledFields counts a queue's SCHEDULED tasks by the reason why they wait, as label-value
+// pairs for show.Fields.
+func scheduledFields(q *taskraftv1.Queue) []string {
+	var out []string
+	for _, reason := range scheduled.Reasons {
+		out = append(out, reason.Label, phrase.NonZero(reason.Count(q.GetScheduledFor())))
+	}
+	return out
 }
 
 // settingFields lists a queue's explicit settings, as label-value pairs for show.Fields.
@@ -105,6 +117,7 @@ func settingFields(q *taskraftv1.Queue) []string {
 	}
 	add(q.GetRetentionPaused(), "retention", "paused by a restore, until the queue is resumed")
 	add(s.GetTimeout() != nil, "default timeout", s.GetTimeout().AsDuration().String())
+	add(s.GetStopGrace() != nil, "stop grace", s.GetStopGrace().AsDuration().String())
 	add(s != nil && s.Priority != nil, "default priority", strconv.Itoa(int(s.GetPriority())))
 	add(s != nil && s.MaxAttempts != nil, "default max attempts", strconv.Itoa(int(s.GetMaxAttempts())))
 	add(s.GetBackoff() != nil, "default backoff", fmt.Sprintf("%s, at most %s", s.GetBackoff().GetBase().AsDuration(), s.GetBackoff().GetMax().AsDuration()))

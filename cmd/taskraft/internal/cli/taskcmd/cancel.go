@@ -53,7 +53,7 @@ starts afterwards. The number of cancelled tasks is printed.`,
 			}
 			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
 				return runBulkOperation(ctx, a, c, bulkOperation{
-					noun: "matching task", verb: "cancel", pastVerb: "cancelled", skipConfirm: skipConfirm,
+					noun: "matching task", verb: "cancel", pastVerb: "cancelled", skipConfirm: skipConfirm, waitingFilter: filter,
 					count: func(ctx context.Context) (uint64, error) { return c.CountLive(ctx, filter) },
 					start: func(ctx context.Context) (uint64, uint64, error) { return c.CancelAll(ctx, filter, reason) },
 				})
@@ -98,7 +98,7 @@ affected. The number of cancelled tasks is printed.`,
 		Run: func(ctx context.Context, _ []string) error {
 			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
 				return runBulkOperation(ctx, a, c, bulkOperation{
-					noun: "task of " + name, plural: "tasks of " + name, verb: "cancel", pastVerb: "cancelled", skipConfirm: skipConfirm,
+					noun: "task of " + name, plural: "tasks of " + name, verb: "cancel", pastVerb: "cancelled", skipConfirm: skipConfirm, waitingFilter: "queue=" + name,
 					count: func(ctx context.Context) (uint64, error) { return c.CountPurge(ctx, name, running) },
 					start: func(ctx context.Context) (uint64, uint64, error) { return c.PurgeQueue(ctx, name, running) },
 				})
@@ -115,6 +115,7 @@ type bulkOperation struct {
 	verb, pastVerb string // such as "retry" and "retried"
 	skipCondition  string // describes when a matching task is skipped, for messages such as a dry run's
 	skipConfirm    bool
+	waitingFilter  string // selects the operation's tasks if they can be SCHEDULED, to count them by reason
 	count          func(context.Context) (uint64, error)
 	start          func(context.Context) (sweep, count uint64, err error)
 }
@@ -135,8 +136,11 @@ func runBulkOperation(ctx context.Context, a *app.App, c *client.Client, s bulkO
 	if err != nil {
 		return err
 	}
-	if n > 0 && !s.skipConfirm && !a.Confirm(fmt.Sprintf("%s %s?", s.verb, s.formatCount(n))) {
-		return exit.With(exit.Error, "{same} --yes", "nothing was %s", s.pastVerb)
+	if n > 0 && !s.skipConfirm {
+		question := fmt.Sprintf("%s %s%s?", s.verb, s.formatCount(n), describeScheduledMatches(ctx, a, c, s.waitingFilter))
+		if !a.Confirm(question) {
+			return exit.With(exit.Error, "{same} --yes", "nothing was %s", s.pastVerb)
+		}
 	}
 	var sweep *taskraftv1.Sweep
 	if n > 0 {

@@ -9,6 +9,7 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/phrase"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
+	"github.com/taskraft/taskraft/internal/explain/scheduled"
 )
 
 // filterFlags are the flags that select tasks.
@@ -38,11 +39,21 @@ func (f *filterFlags) rows(states []string) settings.Table {
 		{Flag: "unique", Arg: "KEY", Whole: true, Value: settings.Text(&f.filter.UniqueKey, checkNotBlank), Doc: "only tasks that were submitted with this unique key"},
 		{Flag: "filter", Arg: "TERMS", Whole: true, Value: settings.Text(&f.extraFilterExpr, checkNotBlank), Doc: "additional filter terms, for example 'id>=1000 label.tenant=7'"},
 	}
+	var groupDocs []string
 	if slices.Contains(states, "DEAD") {
+		groupDocs = append(groupDocs, "only DEAD tasks in this error group, as listed by taskraft dead groups")
+	}
+	if slices.Contains(states, "SCHEDULED") {
+		groupDocs = append(groupDocs, "with --scheduled-for retry: only retrying tasks in this error group, as shown by taskraft task get")
+		reasons := scheduled.Names()
+		reason := func(s string) error { return settings.OneOf(reasons...)(strings.ToLower(s)) }
 		rows = append(rows, &settings.Row{
-			Flag: "group", Short: "g", Arg: "GROUP", Value: settings.Text(&f.filter.Error, checkGroupID), Doc: "only DEAD tasks in this error group, as listed by taskraft dead groups", Example: "9a3f01c2d4e5b687",
+			Flag: "scheduled-for", Arg: "REASON", Among: reasons, Value: settings.Text(&f.filter.ScheduledFor, reason), Doc: "only SCHEDULED tasks that wait for this reason: " + strings.Join(reasons, ", "),
 		})
 	}
+	rows = append(rows, &settings.Row{
+		Flag: "group", Short: "g", Arg: "GROUP", Value: settings.Text(&f.filter.Error, checkGroupID), Doc: strings.Join(groupDocs, "; "), Example: "9a3f01c2d4e5b687",
+	})
 	// Offer --archived only for commands that read tasks, which are the ones that can select
 	// SUCCEEDED. Bulk operations never touch the archive.
 	if slices.Contains(states, "SUCCEEDED") {

@@ -113,7 +113,7 @@ func runOrPreview(ctx context.Context, a *app.App, c *client.Client, f *bulkFlag
 	if n > 0 {
 		err = listTasks(ctx, a, c, &f.filterFlags, maxPreviewTasks)
 	}
-	a.Info("%s, nothing was %s", s.formatCount(n), s.pastVerb)
+	a.Info("%s%s, nothing was %s", s.formatCount(n), describeScheduledMatches(ctx, a, c, s.waitingFilter), s.pastVerb)
 	if n > 0 {
 		a.Info("without --dry-run, a match is %s unless %s", s.pastVerb, s.skipCondition)
 	}
@@ -139,7 +139,7 @@ With a filter, the number of matches is shown first, and on a terminal you are a
 confirm. --dry-run lists them. The number of updated tasks is printed.`,
 		Example: `  taskraft task update 1042 --now --priority 100
   taskraft task update --queue mail --label tenant=7 --to-queue slow --dry-run
-  taskraft task update --queue mail --state scheduled --now --yes`,
+  taskraft task update --queue mail --scheduled-for retry --now --yes`,
 		Rows: slices.Concat(options, bulk.rows(taskStates[:2], "all waiting tasks in the cluster"), a.DataRows()),
 		Args: func(_ *cobra.Command, args []string) (bad []settings.Problem) {
 			ids, bad = bulk.parseIDs(args, "taskraft task update 1042 --now")
@@ -167,7 +167,7 @@ confirm. --dry-run lists them. The number of updated tasks is printed.`,
 			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
 				warnAboutMatches(ctx, a, c, bulk.filterExpr(), taskStates[:2], requested)
 				return runOrPreview(ctx, a, c, bulk, taskStates[:2], bulkOperation{
-					noun: "matching task", verb: "update", pastVerb: "updated",
+					noun: "matching task", verb: "update", pastVerb: "updated", waitingFilter: bulk.filterExpr(),
 					skipCondition: "it has started, it cannot take the changes, its new queue is full, permissions keep its steps or signals out of that queue, or the move would take it past an earlier task in an ordered queue",
 					count:         func(ctx context.Context) (uint64, error) { return c.CountUpdate(ctx, bulk.filterExpr(), requested) },
 					start: func(ctx context.Context) (uint64, uint64, error) {

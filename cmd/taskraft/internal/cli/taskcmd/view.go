@@ -155,6 +155,7 @@ func describeTask(w io.Writer, t *taskraftv1.Task, facts timeline.Facts) error {
 	if err := show.Fields(w, slices.Concat([]string{
 		"task", FormatID(t) + generation,
 		"state", t.GetState().String(),
+		"scheduled for", t.GetScheduledFor(),
 		"archived", archivedText(t),
 		"waits behind", describeBlockingTask(t),
 		"replaced by", describeReplacement(t),
@@ -165,6 +166,7 @@ func describeTask(w io.Writer, t *taskraftv1.Task, facts timeline.Facts) error {
 	}, runningStepFields(t), waitFields(t), []string{
 		"reason", show.Clean(t.GetReason()),
 		"error", show.Clean(traceback.Headline(t.GetError())),
+		"error group", describeRetryGroup(t),
 		"attempts", describeAttempts(t),
 		"submitted", phrase.Timestamp(t.GetSubmitTime()),
 		"not before", eligible,

@@ -1,0 +1,2 @@
+// Package scheduled names the reasons why a task is SCHEDULED, for the CLI and the dashboard.
+package scheduled
