@@ -139,7 +139,7 @@ func (lk *Lock) run(ctx context.Context, fatal func(error)) {
 			fatal(err)
 			return
 		}
-		lk.log.Info("TLS requirement (cluster lock) changed", slog.Bool("locked", l.Locked))
+		lk.log.Info("requirement of TLS changed (cluster lock)", slog.Bool("locked", l.Locked))
 	}
 }
 
