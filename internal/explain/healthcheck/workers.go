@@ -10,14 +10,31 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// CheckWorkers reports the workers that are disconnected but still have a session.
+// CheckWorkers reports the workers that are disconnected but still have a session, and the
+// connected workers that have stuck slots.
 func (l *List) CheckWorkers(workers []*taskraftv1.Worker) {
 	for _, w := range workers {
 		if w.GetState() == taskraftv1.WorkerState_WORKER_AWAY {
 			ttl := quantity.FormatDuration(w.GetTtl().AsDuration())
 			l.Add(Problem, "workers", w.GetWorkerId(), "restart it, or wait: its tasks are requeued when its TTL of "+ttl+" expires",
 				"is disconnected with %s", plural(int(w.GetHeld()), "task"))
+			continue
 		}
+		l.checkStuckSlots(w)
+	}
+}
+
+// checkStuckSlots reports the slots whose handlers were told to stop and have not returned. They
+// are a problem if they leave the worker no slot for other tasks.
+func (l *List) checkStuckSlots(w *taskraftv1.Worker) {
+	const advice = "restart it; with --exit-when-stuck it exits by itself, for its supervisor to restart"
+	stuck := plural(int(w.GetStuck()), "stuck slot")
+	switch {
+	case w.GetStuck() == 0:
+	case w.GetStuck() < w.GetSlots():
+		l.Add(Note, "workers", w.GetWorkerId(), advice, "has %s of %d: a handler that was told to stop has not returned", stuck, w.GetSlots())
+	default:
+		l.Add(Problem, "workers", w.GetWorkerId(), advice, "has %s of %d: it cannot run tasks until a handler returns", stuck, w.GetSlots())
 	}
 }
 

@@ -21,10 +21,12 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-func newWorkerList(a *app.App) *show.List[*taskraftv1.Worker] {
+// newWorkerList returns a table of workers. The extra columns come last, so that the other columns
+// keep their positions.
+func newWorkerList(a *app.App, extra ...show.Column[*taskraftv1.Worker]) *show.List[*taskraftv1.Worker] {
 	now := time.Now()
 	type W = *taskraftv1.Worker
-	return show.NewList(a.Printer(), "workers", W.GetWorkerId, []show.Column[W]{
+	columns := []show.Column[W]{
 		{Head: "WORKER", Cell: W.GetWorkerId, Full: true},
 		{Head: "STATE", Cell: workerState, Tint: workerColor},
 		{Head: "MODE", Drop: 5, Cell: W.GetMode},
@@ -44,7 +46,17 @@ func newWorkerList(a *app.App) *show.List[*taskraftv1.Worker] {
 		{Head: "VERSION", Drop: 7, Cell: W.GetVersion},
 		{Head: "KINDS", Wide: true, Cell: func(w W) string { return strings.Join(w.GetKinds(), ",") }},
 		{Head: "PROGRAMS", Wide: true, Cell: func(w W) string { return strings.Join(w.GetPrograms(), ",") }},
-	})
+	}
+	return show.NewList(a.Printer(), "workers", W.GetWorkerId, append(columns, extra...))
+}
+
+// stuckColumns returns the column STUCK if any of the workers has a stuck slot, and nil otherwise.
+func stuckColumns(workers []*taskraftv1.Worker) []show.Column[*taskraftv1.Worker] {
+	type W = *taskraftv1.Worker
+	if !slices.ContainsFunc(workers, func(w W) bool { return w.GetStuck() > 0 }) {
+		return nil
+	}
+	return []show.Column[W]{{Head: "STUCK", Right: true, Cell: func(w W) string { return phrase.NonZero(uint64(w.GetStuck())) }}}
 }
 
 // workerState returns the worker's state in lower case, such as "online".
@@ -121,7 +133,7 @@ func workerListCommand(a *app.App) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				return app.PrintList(a, newWorkerList(a), workers, "no workers: start one with taskraft worker run")
+				return app.PrintList(a, newWorkerList(a, stuckColumns(workers)...), workers, "no workers: start one with taskraft worker run")
 			})
 		},
 	})

@@ -1,0 +1,41 @@
+package healthcheck
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
+)
+
+func TestStuckSlotsAreReported(t *testing.T) {
+	const online, away = taskraftv1.WorkerState_WORKER_ONLINE, taskraftv1.WorkerState_WORKER_AWAY
+	for _, tt := range []struct {
+		name                   string
+		state                  taskraftv1.WorkerState
+		stuck                  uint32
+		severity, text, advice string
+	}{
+		{"none", online, 0, "", "", ""},
+		{"some", online, 1, Note, "has 1 stuck slot of 2", "--exit-when-stuck"},
+		{"all", online, 2, Problem, "has 2 stuck slots of 2", "--exit-when-stuck"},
+		{"disconnected", away, 2, Problem, "is disconnected", "restart it"},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			var l List
+			l.CheckWorkers([]*taskraftv1.Worker{{WorkerId: "mailer", State: tt.state, Slots: 2, Stuck: tt.stuck}})
+			if tt.severity == "" {
+				if len(l.Findings) != 0 {
+					t.Errorf("got %+v, want no finding", l.Findings)
+				}
+				return
+			}
+			if len(l.Findings) != 1 {
+				t.Fatalf("got %+v, want one finding", l.Findings)
+			}
+			f := l.Findings[0]
+			if f.Severity != tt.severity || f.Who != "mailer" || !strings.HasPrefix(f.Text, tt.text) || !strings.Contains(f.Do, tt.advice) {
+				t.Errorf("got %+v, want a %s that mailer %s, with the advice %s", f, tt.severity, tt.text, tt.advice)
+			}
+		})
+	}
+}
