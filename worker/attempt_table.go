@@ -51,6 +51,7 @@ type attempt struct {
 	out               atomic.Pointer[attemptOutput] // the attempt's output and progress; nil until the handler reports either
 	outputEnded       atomic.Bool                   // further output is discarded
 	failureCountReset atomic.Bool                   // a step or a wait has reset the task's failure count
+	handlerReturned   atomic.Bool                   // the slot only waits for the upload of the output
 	errorLogged       atomic.Bool                   // the middleware Log has logged the handler's error
 }
 

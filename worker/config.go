@@ -129,6 +129,19 @@ type Config struct {
 	// ExitWhenDone makes Run return when the worker's queues have no more tasks that it can run,
 	// after it has seen at least one task.
 	ExitWhenDone bool
+	// ExitWhenStuck makes the worker shut down gracefully once a handler has not returned for this
+	// long after it was told to stop, by a timeout, a cancellation or the loss of its attempt. Run
+	// does not wait for that handler, and returns an error that matches ErrHandlerStuck. A handler
+	// always has at least a second to return. Zero turns this off.
+	ExitWhenStuck time.Duration
+
+	// HealthAddr is a host:port at which Run serves the probes /livez and /readyz over plain HTTP,
+	// until it returns. ":8080" means all interfaces, and "" turns the server off. See Health for
+	// the meaning of the probes.
+	HealthAddr string
+	// Probe, if it is not nil, gives the application the worker's Health, with or without
+	// HealthAddr.
+	Probe *Probe `json:"-"`
 
 	// MaxResult should match the masters' --max-result, and is at most 1 MiB. Zero means their
 	// default of 64 KiB. Below feature level 5, a larger result makes its task DEAD. From that
@@ -206,6 +219,9 @@ func (c *Config) setDefaultsAndValidate(bootID string) error {
 	if c.Logger == nil {
 		c.Logger = slog.Default()
 	}
+	if c.Probe == nil && c.HealthAddr != "" {
+		c.Probe = new(Probe)
+	}
 	var errs []error
 	if len(c.Handlers) == 0 && c.Default == nil {
 		errs = append(errs, errors.New("no handler given"))
@@ -229,6 +245,9 @@ func (c *Config) setDefaultsAndValidate(bootID string) error {
 	}
 	if c.TTL < 0 || c.DrainTimeout < 0 || c.StopGrace < 0 {
 		errs = append(errs, fmt.Errorf("negative duration: ttl %s, drain timeout %s, stop grace %s", c.TTL, c.DrainTimeout, c.StopGrace))
+	}
+	if c.ExitWhenStuck < 0 {
+		errs = append(errs, fmt.Errorf("negative duration: exit when stuck %s", c.ExitWhenStuck))
 	}
 	for _, q := range c.Queues {
 		if q.Weight < 0 || q.Weight > 1000 {

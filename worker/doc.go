@@ -41,7 +41,8 @@
 //
 // A handler that does not return after its context is done keeps its slot. The worker reports this
 // to the masters, and releases any assignment that finds no free slot, so other tasks lose neither
-// time nor attempts.
+// time nor attempts. Only a restart frees such a stuck slot: Config.ExitWhenStuck makes Run return
+// [ErrHandlerStuck], and Config.HealthAddr and [Probe] provide liveness and readiness probes.
 //
 // # Workflows, progress and middleware
 //

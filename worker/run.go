@@ -35,7 +35,7 @@ const (
 //
 // The package's central files are run.go, config.go, task.go and middleware.go. The name of every
 // other file starts with its subject:
-//   - run_*.go: shutting down, and serving several clusters.
+//   - run_*.go: shutting down, health checks, and serving several clusters.
 //   - stream_*.go: the gRPC stream to the leader.
 //   - push_*.go: push workers, which the leader dials instead.
 //   - slot_*.go: the goroutines that run handlers, and why they can be unavailable.
@@ -64,6 +64,7 @@ type worker struct {
 	noMoreTasks     chan struct{} // closed when the masters report that no tasks are left
 	noMoreTasksOnce sync.Once
 	streamOpen      atomic.Bool // a stream is attached, or about to be
+	streamAttached  atomic.Bool // the leader has accepted the current stream
 	goodbyeSent     atomic.Bool
 	executor        *pushExecutor // nil unless this is a push worker
 
@@ -83,6 +84,9 @@ type worker struct {
 // (client.ErrNotAllowed), if another process has the worker's id (reason.WorkerIDInUse) or has
 // taken it over (reason.BootReplaced), or if the masters reject the worker for another permanent
 // reason. An expired JWT is not permanent: the worker logs it and keeps retrying.
+//
+// Run also returns an error if it cannot bind Config.HealthAddr, and after a shutdown that
+// Config.ExitWhenStuck has caused (ErrHandlerStuck).
 func Run(ctx context.Context, cfg Config) error {
 	var random [16]byte
 	rand.Read(random[:])
@@ -91,6 +95,14 @@ func Run(ctx context.Context, cfg Config) error {
 		return fmt.Errorf("start worker: %w", err)
 	}
 	cfg.warnAboutUnservedQueues()
+	cfg.Probe.reset(cfg.Slots)
+	if cfg.HealthAddr != "" {
+		stopServing, err := serveHealth(ctx, &cfg)
+		if err != nil {
+			return fmt.Errorf("start worker: %w", err)
+		}
+		defer stopServing()
+	}
 	if cfg.Clusters != "" {
 		return runClusters(ctx, cfg, bootID)
 	}
@@ -153,23 +165,31 @@ func (w *worker) run(ctx context.Context) error {
 		w.executor = &pushExecutor{w: w, goodbyeSent: make(chan struct{})}
 		connect = w.servePush
 	}
+	cfg.Probe.addWorker(w)
+	overdue, stopWatchdog := w.startWatchdog(workerCtx)
+	defer stopWatchdog()
 	connErr := make(chan error, 1)
 	connected, markDisconnected := context.WithCancel(context.Background())
 	go func() {
 		defer markDisconnected()
 		connErr <- connect(workerCtx)
 	}()
+	var stuckErr error
 	select {
 	case <-ctx.Done():
 		w.log.Info("draining", "worker", cfg.ID)
 	case <-w.noMoreTasks:
 		w.log.Info("no more tasks", "worker", cfg.ID)
+	case a := <-overdue:
+		stuckErr = w.reportOverdue(a)
 	case err := <-connErr:
+		cfg.Probe.markShuttingDown()
 		w.kept.close()
 		w.table.cancelRunning(ErrLost)
 		w.table.close(w.waitWithTimeout(context.Background(), cfg.StopGrace, w.table.isIdle))
 		return err
 	}
+	cfg.Probe.markShuttingDown()
 	idle := w.drainAndReport(connected)
 	if idle {
 		w.flushKeptHandlers(workerCtx)
@@ -177,6 +197,9 @@ func (w *worker) run(ctx context.Context) error {
 	w.table.closeAndNotify(w.sendGoodbye)
 	err = w.awaitGoodbye(connErr, stop)
 	w.table.close(idle)
+	if stuckErr != nil {
+		return errors.Join(stuckErr, err)
+	}
 	return err
 }
 
@@ -192,7 +215,10 @@ func (w *worker) drainAndReport(connected context.Context) (idle bool) {
 	w.kept.close()
 	w.waitWithTimeout(context.Background(), w.cfg.DrainTimeout, w.table.hasOnlyStuck)
 	w.table.cancelRunning(ErrDraining)
-	idle = w.waitWithTimeout(context.Background(), w.cfg.StopGrace, w.table.isIdle)
+	w.waitWithTimeout(context.Background(), w.cfg.StopGrace, func() bool {
+		idle = w.table.isIdle()
+		return w.table.hasOnlyOverdue()
+	})
 	if n := w.table.releaseRunning(); n > 0 {
 		w.log.Warn("handlers did not finish in time: their tasks are requeued", "worker", w.cfg.ID, "tasks", n)
 	}

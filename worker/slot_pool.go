@@ -100,6 +100,7 @@ func (t *attemptTable) runAttempt(p *slotPool, a *attempt) {
 	}
 	r = t.run(a)
 	if o := a.out.Load(); o != nil {
+		a.handlerReturned.Store(true)
 		r = o.flush(&a.task, r)
 	}
 }

@@ -23,6 +23,7 @@ type stuckSlot struct {
 	// reported to the masters.
 	broadcast bool
 	logged    bool
+	overdue   bool // the handler has been stuck for Config.ExitWhenStuck
 }
 
 // watchForStuck schedules one check of whether the handler of an aborted attempt has returned. The

@@ -69,6 +69,8 @@ func (w *worker) runStream(ctx context.Context, conn grpc.ClientConnInterface) e
 	if err != nil {
 		return s.translateCancel(ctx, err)
 	}
+	w.streamAttached.Store(true)
+	defer w.streamAttached.Store(false)
 
 	s.heartbeatTicker = time.NewTicker(s.heartbeatInterval)
 	defer s.heartbeatTicker.Stop()

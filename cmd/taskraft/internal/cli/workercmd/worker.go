@@ -33,6 +33,7 @@ type workerConfig struct {
 	allowedPrograms []string
 	passEnv         []string
 	exitWhenDone    bool
+	health          healthConfig
 	drainTimeout    time.Duration
 	ttl             time.Duration
 	journal         string
@@ -54,7 +55,7 @@ func workerSetting(path string, r settings.Row) *settings.Row {
 }
 
 func (w *workerConfig) rows() settings.Table {
-	return slices.Concat(w.generalRows(), w.post.rows(), w.limitRows(), w.sandbox.rows(), w.lifecycleRows(), w.push.rows())
+	return slices.Concat(w.generalRows(), w.post.rows(), w.limitRows(), w.sandbox.rows(), w.lifecycleRows(), w.health.rows(), w.push.rows())
 }
 
 func (w *workerConfig) generalRows() settings.Table {
@@ -244,6 +245,8 @@ func runWorker(ctx context.Context, a *app.App, w *workerConfig, mastersFromFlag
 	cfg.TTL = w.ttl
 	cfg.DrainTimeout = w.drainTimeout
 	cfg.ExitWhenDone = w.exitWhenDone
+	cfg.ExitWhenStuck = w.health.exitWhenStuck
+	cfg.HealthAddr = w.health.addr
 	cfg.Version, cfg.Logger = a.Version, log
 	if cfg.ID == "" {
 		cfg.ID = defaultWorkerID()
@@ -266,7 +269,7 @@ func runWorker(ctx context.Context, a *app.App, w *workerConfig, mastersFromFlag
 		}
 		cfg.Push = &worker.Push{Listener: l, Advertise: w.push.advertisedAddr(l)}
 	}
-	err := worker.Run(drain, cfg)
+	err := w.health.explainError(worker.Run(drain, cfg))
 	if err == nil && drain.Err() == nil && a.IsSupervised() {
 		return exit.Silent(exit.WorkDone)
 	}
