@@ -8,6 +8,7 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -64,6 +65,7 @@ func TestWatchdogIgnoresHandlerThatReturnsInTime(t *testing.T) {
 		time.Sleep(time.Minute - time.Second)
 		r.release <- struct{}{}
 		time.Sleep(time.Minute)
+		synctest.Wait()
 		if len(overdue) > 0 {
 			r.t.Error("a handler that has returned is overdue")
 		}
