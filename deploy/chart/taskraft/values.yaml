@@ -84,6 +84,7 @@ workers:
   queues: [default]
   slots: 8
   allowCommands: []
+  healthPort: 0 # a port, such as 8080, turns on the liveness and readiness probes
   extraArgs: [] # of taskraft worker run
   resources: {}
   podAnnotations: {}

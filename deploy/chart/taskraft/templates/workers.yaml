@@ -55,9 +55,20 @@ spec:
             {{- range .Values.workers.allowCommands }}
             - {{ toJson (printf "--allow-command=%s" .) }}
             {{- end }}
+            {{- with .Values.workers.healthPort }}
+            - --health-addr=:{{ int . }}
+            {{- end }}
             {{- range .Values.workers.extraArgs }}
             - {{ toJson . }}
             {{- end }}
+          {{- with .Values.workers.healthPort }}
+          livenessProbe: # a command that is being stopped has a minute to exit
+            httpGet: {path: /livez, port: {{ int . }}}
+            periodSeconds: 10
+            failureThreshold: 6
+          readinessProbe:
+            httpGet: {path: /readyz, port: {{ int . }}}
+          {{- end }}
           {{- if .Values.workers.audience }}
           env:
             - {name: TASKRAFT_TOKEN_FILE, value: /var/run/secrets/taskraft/token}
