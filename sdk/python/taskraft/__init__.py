@@ -38,6 +38,7 @@ from .errors import (
     AskTimeout,
     CallTimeout,
     CannotRun,
+    HandlerStuck,
     NoAnswer,
     NoMaster,
     NotTrusted,
@@ -91,7 +92,7 @@ from .task import Task, task
 from .values import EncodeError, register_codec
 from .timeouts import timeout
 from .version import VERSION as __version__
-from .worker import Attempt, Worker, attempt
+from .worker import Attempt, Health, Worker, attempt
 from .workflow.combine import (
     fan_out,
     fan_out_sync,
@@ -117,6 +118,8 @@ __all__ = [
     "Client",
     "EncodeError",
     "Ended",
+    "HandlerStuck",
+    "Health",
     "Input",
     "KeyedTask",
     "Middleware",

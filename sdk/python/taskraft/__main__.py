@@ -12,8 +12,9 @@ from collections.abc import Sequence
 
 from . import frameworks
 from .durations import parse
-from .errors import TaskraftError
+from .errors import HandlerStuck, TaskraftError
 from .worker import Worker, logs
+from .worker.stuck import force_exit_soon
 
 
 def main() -> int:
@@ -47,6 +48,8 @@ def main() -> int:
         print(f"taskraft: {e.filename or 'worker'}: {e.strerror or e}", file=sys.stderr)
         return 1
     except (TaskraftError, ValueError) as e:
+        if isinstance(e, HandlerStuck):
+            force_exit_soon()
         print(f"taskraft: {e}", file=sys.stderr)
         return 1
     return 0
@@ -93,6 +96,18 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--exit-when-done",
         action="store_true",
         help="exit when the queues have no unfinished tasks, after running at least one task",
+    )
+    parser.add_argument(
+        "--health-addr",
+        default="",
+        metavar="HOST:PORT",
+        help="serve /livez and /readyz on this address; :8080 means all interfaces (default: off)",
+    )
+    parser.add_argument(
+        "--exit-when-stuck",
+        type=_seconds,
+        metavar="DURATION",
+        help="drain and exit with status 1 once a handler has not returned this long after it was told to stop (default: off)",
     )
     parser.add_argument(
         "--max-tasks-per-process",
@@ -145,6 +160,8 @@ def make_worker(args: argparse.Namespace, setup_modules: Sequence[str] = ()) -> 
         kill_grace=args.kill_grace,
         max_kept=args.max_kept,
         max_kept_bytes=args.max_kept_bytes,
+        health_addr=args.health_addr,
+        exit_when_stuck=args.exit_when_stuck,
     )
 
 

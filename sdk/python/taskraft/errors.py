@@ -143,6 +143,16 @@ class TaskCancelled(TaskFailed):
     """The task was cancelled."""
 
 
+class HandlerStuck(TaskraftError):
+    """A worker has shut down because a handler was stuck for exit_when_stuck. id and kind are its task's."""
+
+    def __init__(self, id: int, kind: str, seconds: float) -> None:
+        self.id, self.kind = id, kind
+        super().__init__(f"the handler of task {id}, kind {kind}, is stuck: it has not returned {seconds:g} s after it was told to stop")
+
+    __reduce__ = _reduce
+
+
 class Permanent(Exception):
     """Raise it in a handler, and the task is DEAD: to try again would not help."""
 

@@ -194,7 +194,7 @@ EXPECTED = {
     "Batch.cancel": understood("reason timeout"),
     "Worker.__init__": understood(
         "tasks queues labels drain_timeout exit_when_done client has setup_modules max_tasks_per_process "
-        "max_memory_per_process kill_grace max_kept max_kept_bytes",
+        "max_memory_per_process kill_grace max_kept max_kept_bytes health_addr exit_when_stuck",
         slots=Effect(lambda s: 1 if s.make() is True else integer("").expect(s), field("slots")),
         id=text("id"),
     ),

@@ -14,11 +14,13 @@ Each thread has one thing to do, and all share one table of attempts:
     heart.py      tells what is held, and learns what has to stop
     standby.py    takes over the heartbeats while a handler holds the GIL
     clock.py      stops what has run too long, and what fences itself
+    health.py     answers liveness and readiness probes
     link.py       all of these for one cluster
     run.py        the life of a worker from its start to its goodbye
 """
 
 from .attempt import Attempt, attempt
+from .health import Health
 from .run import Worker
 
-__all__ = ["Attempt", "Worker", "attempt"]
+__all__ = ["Attempt", "Health", "Worker", "attempt"]

@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 import threading
 import time
+from collections.abc import Callable
 
 from .heart import Heart
 from .identity import Identity
@@ -22,10 +23,11 @@ MARGIN = 0.5  # seconds for a handler to end
 class Clock(SupervisedThread):
     """Looks at everything that runs, four times a second."""
 
-    def __init__(self, me: Identity, table: Table, heart: Heart, session: Session, kept: Kept) -> None:
+    def __init__(self, me: Identity, table: Table, heart: Heart, session: Session, kept: Kept, on_tick: Callable[[], None]) -> None:
         super().__init__(name="taskraft-clock", daemon=True)
         self._me, self._table, self._heart = me, table, heart
         self._session, self._kept = session, kept
+        self._on_tick = on_tick
         self._closed = threading.Event()
 
     def close(self) -> None:
@@ -67,3 +69,4 @@ class Clock(SupervisedThread):
             self._heart.beat_now()
         self._kept.expire(now)
         self._session.tell_slots()
+        self._on_tick()

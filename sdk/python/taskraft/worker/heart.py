@@ -37,6 +37,7 @@ class Heart(SupervisedThread):
         self._me, self._table = me, table
         self.contact = time.monotonic()
         self.known = threading.Event()  # the masters count on heartbeats of this worker
+        self.answered = False  # a leader has accepted the last heartbeat
         self.standby = Standby(me)
         self._interrupt = Interrupt()
         self._wake = threading.Event()
@@ -74,16 +75,20 @@ class Heart(SupervisedThread):
         with self._lock:
             try:
                 self._beat(attempts)
+                self.answered = True
                 self.known.set()
                 return True
             except NoMaster as e:
+                self.answered = False
                 self._me.silence(e)
             except Interrupted:
                 pass
             except NotTrusted as e:
+                self.answered = False
                 self._me.silence(e)
                 return True  # soon would be no better
             except Refused as e:
+                self.answered = False
                 if e.reason not in ("NO_SESSION", "BOOT_REPLACED"):
                     if str(e) != self._refusal:
                         log.warning("the masters refuse heartbeats: %s", e)

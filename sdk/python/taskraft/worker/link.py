@@ -43,6 +43,7 @@ class Link:
         begin: Callable[[Link, list[Attempt]], None],
         ended: Callable[[Exception | None], None],
         kept_limits: KeptLimits,
+        on_tick: Callable[[], None],
     ) -> None:
         self.me = me
         self.closed = False
@@ -54,7 +55,7 @@ class Link:
         session = Session(me, table)
         start = functools.partial(self.transfers.fetch, begin=lambda some: begin(self, self.kept.resume(some)))
         self.poller = Poller(me, table, start, ended, self.heart, session)
-        self._clock = Clock(me, table, self.heart, session, self.kept)
+        self._clock = Clock(me, table, self.heart, session, self.kept, on_tick)
         self._reporter = Reporter(me, table, self.heart, session, self.recorder.requests)
         self._uploaders = Uploader(me, table, complete=False), Uploader(me, table, complete=True)
 

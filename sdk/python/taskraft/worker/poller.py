@@ -60,6 +60,15 @@ class Poller(SupervisedThread):
         self._pause = 0.0  # the next one, if the worker is still unwell
         self._resume = 0.0  # when the present one ends
 
+    def why_not_ready(self) -> str:
+        """Returns why the worker cannot get tasks from this cluster, or ""."""
+        if self._session.draining:
+            return "draining"
+        connected = self._polls or self._session.attached
+        if not (self.is_alive() and connected and self._heart.answered):
+            return "not attached to a leader"
+        return ""
+
     def drain(self) -> None:
         """Takes no more tasks. A stream stays open, for the reports of those that run."""
         self._session.drain()

@@ -20,21 +20,24 @@ from ..background import Threads, in_background, serve_handlers
 from ..client import Client, client
 from ..convert import to_dict, to_json, to_list, to_number, to_text, to_worker_labels
 from ..durations import Duration, to_seconds
-from ..errors import TaskraftError
+from ..errors import HandlerStuck, TaskraftError
 from ..process import this_process
 from ..task import Task, registry
 from . import logs
 from .attempt import Attempt
 from .handler import log_failure
+from .health import Health, HealthServer, parse_address
 from .identity import Identity, queues_of
 from .kept import KeptLimits
 from .lanes import Loop, ThreadLane
 from .link import Link
 from .processes import Limits, Processes
 from .report import Report, failed, released
+from .session import STUCK
 from .signals import handled
 from .sizes import parse_size
 from .snoozes import SnoozeCounter
+from .stuck import is_stuck, run_hooks_within
 from .supervision import supervised
 from .table import Slots
 
@@ -54,6 +57,9 @@ class Worker:
     `async with` its `async def` handlers run on the caller's event loop. max_kept is how many
     handlers of suspended workflows stay alive, so that they need no replay; 0 keeps none.
     max_kept_bytes limits the total size of their payloads, histories and buffered output.
+
+    health_addr, such as ":8080", serves /livez and /readyz. With exit_when_stuck, the worker shuts
+    down and raises HandlerStuck once a handler has not returned that long after it was told to stop.
 
     The other options are for handlers with process=True. A pool process imports setup_modules
     first, and is replaced after max_tasks_per_process tasks or when it holds more than
@@ -78,7 +84,18 @@ class Worker:
         kill_grace: Duration = 5.0,
         max_kept: int = 1000,
         max_kept_bytes: int | str = "64MiB",
+        health_addr: str = "",
+        exit_when_stuck: Duration | None = None,
     ) -> None:
+        self._health_addr = to_text(health_addr or "", "health_addr")
+        if self._health_addr:
+            parse_address(self._health_addr)
+        self._health_server: HealthServer | None = None
+        self._exit_when_stuck = 0.0 if exit_when_stuck is None else to_seconds(exit_when_stuck, "exit_when_stuck")
+        if not self._exit_when_stuck >= 0:
+            raise ValueError(f"exit_when_stuck: got {exit_when_stuck!r}, want a positive duration, or 0 to turn it off")
+        self._stuck_error: HandlerStuck | None = None
+        self._ended_stuck = False  # the shutdown that _stuck_error began is over
         self._max_kept_bytes = parse_size(max_kept_bytes)
         if self._max_kept_bytes <= 0:
             raise ValueError(f"max_kept_bytes: got {max_kept_bytes!r}, want a size such as 64MiB")
@@ -150,6 +167,7 @@ class Worker:
             self._process, self._runs, self._links = this_process(), False, []
             self._asked = threading.Event()
             self._starting = threading.Lock()
+            self._health_server, self._stuck_error = None, None
 
     def start(self) -> None:
         """Begins to take tasks, on threads of its own."""
@@ -157,6 +175,7 @@ class Worker:
         if self._runs:
             raise RuntimeError("the worker runs already")
         self._error, self._hurry = None, False
+        self._stuck_error, self._ended_stuck = None, False
         self._crash_stop = None
         for module in self._modules:
             frameworks.import_module(module)
@@ -186,7 +205,9 @@ class Worker:
             id, me.generated = me.id, not self._given_id
             me.check_queue = functools.partial(self._of.check_following, me.cluster)
             kept_limits = KeptLimits(self._max_kept // len(places), self._max_kept_bytes // len(places))
-            self._links.append(Link(me, slots, self._begin, self._ended, kept_limits))
+            self._links.append(Link(me, slots, self._begin, self._ended, kept_limits, self._check_stuck))
+        if self._health_addr:
+            self._health_server = HealthServer(self._health_addr, {"/livez": self._why_not_live, "/readyz": self._why_not_ready})
         finish = supervised(self._finish, self._crashed)
         self._loop = Loop(self._tasks, finish, self._host)
         self._threads = ThreadLane(self._tasks, finish, self.slots)
@@ -205,6 +226,7 @@ class Worker:
                 self._loop.call(hook, self)
         except BaseException:
             self._loop.close()
+            self._close_health_server()
             raise
         self._runs = True
         with self._starting:
@@ -219,8 +241,43 @@ class Worker:
         end = time.monotonic() + to_seconds(timeout, "timeout")
         return all(link.heart.known.wait(end - time.monotonic()) for link in self._links)
 
+    def health(self) -> Health:
+        """Returns what /livez and /readyz report, for an application with an HTTP server of its own. It makes no request."""
+        self._forget_parent()
+        return Health(live=not self._why_not_live(), ready=not self._why_not_ready(), slots=self.slots, stuck=self._stuck_slots())
+
+    def _stuck_slots(self) -> int:
+        return sum(is_stuck(a, STUCK) and "broadcast" not in a.assignment for a in self._running())
+
+    def _why_not_live(self) -> str:
+        if self._ended_stuck:
+            return "stopped because a handler is stuck"
+        return f"all slots are stuck ({self.slots})" if self._stuck_slots() >= self.slots else ""
+
+    def _why_not_ready(self) -> str:
+        if not self._runs or self._error is not None:
+            return "starting or shutting down"
+        return next(filter(None, (link.poller.why_not_ready() for link in self._links)), "")
+
+    def _close_health_server(self) -> None:
+        server, self._health_server = self._health_server, None
+        if server is not None:
+            server.close()
+
     def stop(self) -> None:
-        """Takes no more tasks, lets handlers end, hands back the rest, and says goodbye."""
+        """Takes no more tasks, lets handlers end, hands back the rest, and says goodbye.
+
+        It raises HandlerStuck if exit_when_stuck has ended the worker.
+        """
+        self._shut_down()
+        if self._stuck_error is not None:
+            raise self._stuck_error
+
+    def _stop_without_raising(self) -> None:
+        with contextlib.suppress(HandlerStuck):
+            self.stop()
+
+    def _shut_down(self) -> None:
         self._forget_parent()
         if not self._runs:
             self._await_crash_stop()
@@ -234,26 +291,35 @@ class Worker:
         for link in self._links:
             link.kept.close()
         self._idle_within(self._drain_timeout)
-        left = self._running()
+        left = [attempt for attempt in self._running() if not self._is_stuck_too_long(attempt)]
         if left:
             log.info("%d handlers have to stop now", len(left))
         for attempt in left:
             attempt.stop("draining")
         in_pool = any(self._lane.get(attempt.kind) is self._processes for attempt in left)
         self._wait_idle(max(STOP_GRACE, self._limits.grace + 1) if in_pool else STOP_GRACE)
+        self._check_stuck()  # the waits above may have ended before the clock's next tick
         for link in self._links:
             link.release_all()
             link.kept.wait_unwound(STOP_GRACE)
         _each(self._links, lambda link: link.close(quiet=self._error is not None))
         self._processes.close()
         self._threads.close()
+        if self._stuck_error is None:
+            self._run_stop_hooks()
+        else:
+            run_hooks_within(max(self._drain_timeout, STOP_GRACE), self._run_stop_hooks)
+        self._loop.close()
+        self._close_health_server()
+        self._ended_stuck = self._stuck_error is not None
+        log.info("worker %s has ended", self.id)
+
+    def _run_stop_hooks(self) -> None:
         for hook in hooks.worker_stop[::-1]:
             try:
                 self._loop.call(hook, self)
             except Exception:
                 log.exception("a shutdown hook has failed")
-        self._loop.close()
-        log.info("worker %s has ended", self.id)
 
     async def __aenter__(self) -> Worker:
         """Starts the worker, with its `async def` handlers and hooks on the running event loop."""
@@ -288,7 +354,7 @@ class Worker:
 
     def _stop_hosted(self) -> None:
         try:
-            self.stop()
+            self._stop_without_raising()
         finally:
             claimed, self._claimed = self._claimed, None
             if claimed is not None and self._of.stand_in is not None:
@@ -298,9 +364,9 @@ class Worker:
         return [attempt for link in self._links for attempt in link.table.running()]
 
     def _wait_idle(self, timeout: float) -> bool:
-        """Waits until no handler runs."""
+        """Waits until no handler runs, apart from those that have been stuck for exit_when_stuck."""
         end = time.monotonic() + timeout
-        return all(link.table.wait_idle(end - time.monotonic()) for link in self._links)
+        return all(link.table.wait_idle(end - time.monotonic(), self._is_stuck_too_long) for link in self._links)
 
     def _idle_within(self, timeout: float) -> None:
         """Waits until no handler runs, or a second signal asks for haste."""
@@ -375,14 +441,32 @@ class Worker:
         self._snoozes.note(attempt, report)
         link.transfers.finish(attempt, report)
 
+    def _is_stuck_too_long(self, attempt: Attempt) -> bool:
+        return self._exit_when_stuck > 0 and is_stuck(attempt, self._exit_when_stuck)
+
+    def _check_stuck(self) -> None:
+        """Begins a graceful shutdown once a handler has been stuck for exit_when_stuck."""
+        if not self._exit_when_stuck or self._stuck_error is not None:
+            return
+        attempt = next(filter(self._is_stuck_too_long, self._running()), None)
+        if attempt is not None:
+            self._stuck_error = error = HandlerStuck(attempt.task, attempt.kind, self._exit_when_stuck)
+            log.error("worker %s shuts down: %s", self.id, error)
+            self._stop_with(error)
+            self._asked.set()
+
+    def _stop_with(self, error: Exception) -> None:
+        """Records the error that ends the worker, and stops a worker for which run does not wait."""
+        with self._starting:
+            self._error = self._error or error
+            if self._crash_stop is None and not self._waited_for and self._runs:
+                self._crash_stop = threading.Thread(target=self._stop_without_raising, name="taskraft-stop", daemon=True)
+                self._crash_stop.start()
+
     def _crashed(self, error: Exception) -> None:
         """Stops the worker without a drain. Without one of its threads, its tasks would stay RUNNING or run twice."""
         self._hurry = True
-        with self._starting:
-            self._error = self._error or error
-            if self._crash_stop is None and not self._waited_for:
-                self._crash_stop = threading.Thread(target=self.stop, name="taskraft-stop", daemon=True)
-                self._crash_stop.start()
+        self._stop_with(error)
         with contextlib.suppress(Exception):  # a filter or handler of the application may be the cause
             log.error("worker %s stops: %s", self.id, error, exc_info=error)
         self._asked.set()

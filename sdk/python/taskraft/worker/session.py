@@ -52,6 +52,11 @@ class Session:
         self._resume = 0.0  # the end of a pause
         self._slots: tuple[list[int], int] = ([], 0)  # stuck and withheld, as the masters know them
 
+    @property
+    def attached(self) -> bool:
+        """Whether a leader has accepted the present stream."""
+        return self._attached
+
     def receive(self) -> dict[str, Any]:
         """Returns the next message, after it has applied the outcomes and aborts in it.
 

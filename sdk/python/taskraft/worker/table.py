@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import threading
+from collections.abc import Callable
 from typing import Any
 
 from .attempt import Attempt
@@ -166,10 +167,10 @@ class Table:
             self._closed = True
             self._reporter.notify_all()
 
-    def wait_idle(self, timeout: float) -> bool:
-        """Waits until no handler runs."""
+    def wait_idle(self, timeout: float, ignored: Callable[[Attempt], bool] = lambda _: False) -> bool:
+        """Waits until no handler runs, apart from those that are ignored."""
         with self._changed:
-            return self._changed.wait_for(lambda: not self._running, timeout)
+            return self._changed.wait_for(lambda: all(map(ignored, self._running.values())), timeout)
 
     def wait_settled(self, timeout: float) -> bool:
         """Waits until the masters have every report."""

@@ -13,10 +13,11 @@ from django.utils import autoreload
 from django.utils.module_loading import autodiscover_modules
 
 from .... import __main__ as cli
-from ....errors import TaskraftError
+from ....errors import HandlerStuck, TaskraftError
 from ....task import registry
 from ....worker import Worker, logs
 from ....worker.identity import queues_of
+from ....worker.stuck import force_exit_soon
 
 
 class Command(BaseCommand):
@@ -35,12 +36,16 @@ class Command(BaseCommand):
 
     def handle(self, **options: Any) -> None:
         args = argparse.Namespace(**options)
+        if args.reload and args.exit_when_stuck:
+            raise CommandError("--exit-when-stuck cannot be combined with --reload")
         try:
             if args.reload:
                 self._run_with_reloader(args)
             else:
                 self._worker(args).run()
         except (OSError, TaskraftError, ValueError) as e:
+            if isinstance(e, HandlerStuck) and self._called_from_command_line:  # call_command must not end its caller
+                force_exit_soon()
             raise CommandError(e) from e
 
     def _run_with_reloader(self, args: argparse.Namespace) -> None:

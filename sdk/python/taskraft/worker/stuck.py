@@ -1,0 +1,36 @@
+"""Handlers that were told to stop and have not returned, and exiting in spite of them."""
+
+from __future__ import annotations
+
+import logging
+import os
+import threading
+import time
+from collections.abc import Callable
+
+from .attempt import Attempt
+
+log = logging.getLogger("taskraft")
+
+_EXIT_TIME = 3.0  # seconds for the interpreter to exit normally, which runs the atexit functions
+
+
+def is_stuck(attempt: Attempt, seconds: float) -> bool:
+    """Reports whether a running attempt has timed out, was cancelled or was lost at least so many seconds ago."""
+    return attempt.stopping not in ("", "draining") and time.monotonic() - attempt.stopped_at >= seconds
+
+
+def run_hooks_within(seconds: float, run_hooks: Callable[[], None]) -> None:
+    """Runs the shutdown hooks with a time limit, because a stuck handler may hold a lock or the event loop that they need."""
+    thread = threading.Thread(target=run_hooks, name="taskraft-hooks", daemon=True)
+    thread.start()
+    thread.join(min(seconds, threading.TIMEOUT_MAX))
+    if thread.is_alive():
+        log.warning("the shutdown hooks have not finished within %g s", seconds)
+
+
+def force_exit_soon() -> None:
+    """Makes the process exit with status 1 even if the interpreter waits for a thread. Only commands may call it."""
+    timer = threading.Timer(_EXIT_TIME, os._exit, args=(1,))
+    timer.daemon = True
+    timer.start()
