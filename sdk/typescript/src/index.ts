@@ -50,6 +50,7 @@ export type { ListOptions } from "./transport/api.js";
 export type { RequestOptions } from "./transport/limit.js";
 export { fromEnvironment, type Settings } from "./transport/settings.js";
 export type { WorkerEvents } from "./worker/events.js";
+export type { Health } from "./worker/health.js";
 export type { Middleware } from "./worker/middleware.js";
 export { work } from "./worker/work.js";
 export { Worker, type WorkerOptions } from "./worker/worker.js";

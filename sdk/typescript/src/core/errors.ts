@@ -238,6 +238,17 @@ export class Stopped extends TaskraftError {
   }
 }
 
+/** A worker has shut down because a handler was stuck for `exitWhenStuck`. `id` and `kind` are its task's. */
+export class HandlerStuck extends TaskraftError {
+  constructor(
+    readonly id: number,
+    readonly kind: string,
+    seconds: number,
+  ) {
+    super(`the handler of task ${id}, kind ${kind}, is stuck: it has not returned ${seconds} s after it was told to stop`);
+  }
+}
+
 /** Marks classes under names that a minifier does not change. */
 function brand(classes: Record<string, { prototype: object }>): void {
   for (const [name, type] of Object.entries(classes)) {
@@ -248,5 +259,5 @@ function brand(classes: Record<string, { prototype: object }>): void {
 
 brand({ TaskraftError, Refused, NoMaster, NotTrusted, InvalidInput, CannotDecrypt, NotYet, OutputIncomplete });
 brand({ RequestRejected, NoAnswer, NoValue, AskTimeout, CannotReplay });
-brand({ TaskFailed, TaskDead, TaskCancelled });
+brand({ TaskFailed, TaskDead, TaskCancelled, HandlerStuck });
 brand({ Permanent, StepFailed, RetryAfter, Snooze, CannotRun, Unwell, Parked, NotInTime, Stopped });

@@ -25,7 +25,7 @@ export interface WorkerEvents {
   /** No master responds. The worker keeps trying. */
   disconnected: [error: Error];
   reconnected: [];
-  /** The masters have rejected the worker permanently, or an internal error has stopped it, and `done` rejects. */
+  /** The masters have rejected the worker permanently, or an internal error, `healthAddr` or `exitWhenStuck` has stopped it, and `done` rejects. */
   error: [error: Error];
   /** The graceful shutdown has begun. */
   stopping: [];

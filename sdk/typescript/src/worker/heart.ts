@@ -24,6 +24,8 @@ const HUNG = 6; // TTLs for which the event loop may be blocked, unless the time
 export class Heart {
   /** Ends the waiting for the first heartbeat that is answered. */
   readonly known: Promise<void>;
+  /** Whether a leader has accepted the last heartbeat, or an attach since then. */
+  answered = false;
   #setKnown: () => void = () => undefined;
   readonly #keeper: Keeper;
   readonly #closed = new AbortController();
@@ -55,6 +57,7 @@ export class Heart {
   attached(sent: number): void {
     this.#keeper.vitals.contact = sent;
     this.#keeper.update();
+    this.answered = true;
     this.#setKnown();
   }
 
@@ -98,9 +101,11 @@ export class Heart {
   async #tell(attempts: Attempt[]): Promise<boolean> {
     try {
       await this.#beat(attempts);
+      this.answered = true;
       this.#setKnown();
       return true;
     } catch (e) {
+      this.answered = false;
       if (e instanceof NoMaster) {
         this.me.silence(e);
       } else if (e instanceof NotTrusted) {

@@ -28,6 +28,8 @@ export interface LinkOptions {
   exitWhenDone: boolean;
   /** false: it polls, as it must if it shares its slots with other clusters. */
   streams: boolean;
+  /** Called at each tick of the clock. */
+  onTick: () => void;
 }
 
 /** A worker's session in one cluster, and what speaks to its masters. Links share the slots. */
@@ -50,20 +52,24 @@ export class Link implements Host {
   readonly #uploaders: [ordinary: Uploader, complete: Uploader];
   readonly #level4Kinds = new Set<string>(); // workflows, until the cluster has a higher level
   readonly #changedKinds = new Set<string>(); // workflows whose code no longer asks for a recorded step
+  #source: "stream" | "poll" | "none" = "stream"; // where tasks come from
 
   constructor(
     readonly me: Identity,
     readonly suspensions: Suspensions,
     slots: Slots,
     start: (link: Link, attempts: Attempt[]) => void,
-    { exitWhenDone, streams }: LinkOptions,
+    { exitWhenDone, streams, onTick }: LinkOptions,
   ) {
     const table = (this.table = new Table(slots));
     this.#recorder = new Recorder(me);
     const { requests } = this.#recorder;
     const heart = (this.heart = new Heart(me, table, requests));
     const intake = (this.intake = new Intake(me, table, heart, this, (attempts) => start(this, attempts)));
-    this.clock = new Clock(table, heart, () => this.#stream?.update());
+    this.clock = new Clock(table, heart, () => {
+      this.#stream?.update();
+      onTick();
+    });
     this.#stream = streams ? new Stream(me, table, heart, intake, exitWhenDone) : undefined;
     this.#poller = new Poller(me, table, heart, intake, exitWhenDone);
     this.transfers = new Transfers(me, table, this.#recorder);
@@ -130,9 +136,23 @@ export class Link implements Host {
   }
 
   async #run(): Promise<void> {
-    if (!(await this.#stream?.done)) {
-      await this.#poller.run();
+    try {
+      if (!(await this.#stream?.done)) {
+        this.#source = "poll";
+        await this.#poller.run();
+      }
+    } finally {
+      this.#source = "none";
     }
+  }
+
+  /** Returns why the worker cannot get tasks from this cluster, or "". */
+  whyNotReady(): string {
+    if (this.#source === "none") {
+      return "takes no more tasks";
+    }
+    const connected = this.#source === "poll" || this.#stream?.attached;
+    return connected && this.heart.answered ? "" : "not attached to a leader";
   }
 
   /** Takes no more tasks. */

@@ -42,6 +42,11 @@ export class Stream {
     });
   }
 
+  /** Whether a leader has accepted the present socket. */
+  get attached(): boolean {
+    return this.#attached;
+  }
+
   /** Sends reports, unless the stream is down. If it breaks before their outcomes, the table gets them back. */
   report(ended: Ended[]): boolean {
     if (this.#attached) {

@@ -13,6 +13,11 @@ export const MAX_BYTES = 600 << 10; // of results or output in one request, whos
 
 const STUCK = 1; // seconds that a handler may take to obey its signal
 
+/** Reports whether a running attempt has timed out, was cancelled or was lost more than so many seconds ago. */
+export function isStuck(attempt: Attempt, seconds: number): boolean {
+  return Boolean(attempt.stopping) && attempt.stopping !== "draining" && now() > attempt.stoppedAt + seconds;
+}
+
 /** An attempt that has ended, and how. */
 export type Ended = [attempt: Attempt, report: Report];
 
@@ -89,8 +94,8 @@ export class Table {
 
   /** Returns the fences of handlers that keep a slot though their task was taken from them. */
   stuck(): string[] {
-    const stuck = this.running().filter((a) => a.stopping && a.stopping !== "draining" && !a.assignment.broadcast);
-    return stuck.filter((a) => now() > a.stoppedAt + STUCK).map((a) => a.assignment.fence);
+    const stuck = this.running().filter((a) => isStuck(a, STUCK) && !a.assignment.broadcast);
+    return stuck.map((a) => a.assignment.fence);
   }
 
   /** Returns the attempts whose handlers run. */
@@ -153,13 +158,14 @@ export class Table {
     this.#changed.ring();
   }
 
-  /** Waits until no handler runs. false: the time was over, or haste fired. */
-  async idle(seconds: number, haste?: AbortSignal): Promise<boolean> {
+  /** Waits until no handler runs, apart from those that are ignored. false: the time was over, or haste fired. */
+  async idle(seconds: number, ignored: (attempt: Attempt) => boolean, haste?: AbortSignal): Promise<boolean> {
+    const isIdle = (): boolean => this.running().every(ignored);
     const wake = (): void => this.#changed.ring();
     haste?.addEventListener("abort", wake);
-    await this.#until(() => this.#running.size === 0 || haste?.aborted === true, seconds);
+    await this.#until(() => isIdle() || haste?.aborted === true, seconds);
     haste?.removeEventListener("abort", wake);
-    return this.#running.size === 0;
+    return isIdle();
   }
 
   /** Waits until the masters have every report. */

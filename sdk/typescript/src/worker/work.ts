@@ -1,6 +1,7 @@
 /** A program that is a worker and nothing else. */
 
 import type { Duration } from "../core/durations.js";
+import { HandlerStuck } from "../core/errors.js";
 import { now } from "../core/pause.js";
 import { shared } from "../core/shared.js";
 import type { Task } from "../handler/task.js";
@@ -14,7 +15,8 @@ const SIGNALS = { SIGTERM: 15, SIGINT: 2 } as const;
  * hands back the rest. A second signal tells the handlers to end now, and a third ends the process.
  *
  * A handler that ignores its signal does not keep the process alive: the process exits once the code after `work` has
- * finished, unless the program has its own listener of the signal.
+ * finished, unless the program has its own listener of the signal. After `exitWhenStuck`, it rejects with
+ * `HandlerStuck`, and the process exits in the same way, with status 1.
  */
 export function work(tasks: readonly Task<any, unknown>[], options?: WorkerOptions<Duration>): Promise<void>;
 export function work(tasks: readonly Task<any, unknown>[], options?: WorkerOptions): Promise<void>;
@@ -48,12 +50,22 @@ export async function work(tasks: readonly Task<any, unknown>[], options: Worker
   try {
     await Promise.race([asked, worker.done]);
   } finally {
-    await worker.stop(haste.signal);
-    names.forEach((signal) => process.off(signal, heard));
+    await worker
+      .stop(haste.signal)
+      .finally(() => names.forEach((signal) => process.off(signal, heard)))
+      .catch(rethrowAndExitIfStuck);
   }
   if (ownsProcess && worker.abandoned().length > 0) {
     await afterContinuation(() => exitIfHandlersRun(worker));
   }
+}
+
+/** Rethrows the error of a shutdown. A program that catches `HandlerStuck` still exits, so that its supervisor restarts it. */
+async function rethrowAndExitIfStuck(error: unknown): Promise<never> {
+  if (error instanceof HandlerStuck && process.listenerCount("SIGTERM") === 0) {
+    await afterContinuation(() => process.exit(1));
+  }
+  throw error;
 }
 
 /** Ends the process if a handler would otherwise continue beside the next attempt of its task. */

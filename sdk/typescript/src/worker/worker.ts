@@ -6,6 +6,7 @@ import { type Client, client } from "../client/client.js";
 import { hintAtMethods } from "../core/bullmq.js";
 import * as is from "../core/checks.js";
 import { type Duration, duration, parseSeconds, toSeconds } from "../core/durations.js";
+import { HandlerStuck } from "../core/errors.js";
 import { guardLog, log as logToStderr, warn } from "../core/log.js";
 import { onAbort } from "../core/pause.js";
 import { shared } from "../core/shared.js";
@@ -13,6 +14,7 @@ import type { Attempt } from "../handler/attempt.js";
 import type { AnyTask } from "../handler/execute.js";
 import type { Amounts } from "../tasks/options.js";
 import { Emitter, type Listener, type Listeners, type WorkerEvents } from "./events.js";
+import { type Health, HealthServer } from "./health.js";
 import { Identity } from "./identity.js";
 import { isInlineHost } from "./inline-host.js";
 import { Isolates } from "./isolates.js";
@@ -25,6 +27,7 @@ import { Slots } from "./slots.js";
 import { SnoozeLoops } from "./snooze-loops.js";
 import { Starter } from "./starter.js";
 import { Suspensions } from "./suspensions.js";
+import { isStuck } from "./table.js";
 
 const STOP_GRACE = 5; // seconds for handlers that were told to stop
 
@@ -56,6 +59,10 @@ export interface WorkerOptions<Time extends Duration = number> {
   on?: Listeners;
   /** Ends when the queues have nothing left. */
   exitWhenDone?: boolean;
+  /** Serves /livez and /readyz on HOST:PORT; ":8080" means all interfaces. Default: off. */
+  healthAddr?: string;
+  /** Shuts down with `HandlerStuck` once a handler has not returned this long after it was told to stop. Default: 0, off. */
+  exitWhenStuck?: Duration;
   client?: Client;
   /** Where messages go; default: standard error. */
   log?: (text: string) => void;
@@ -78,19 +85,28 @@ const WORKER: is.Shape<WorkerOptions> = {
   middleware: is.listOf("an array of functions", is.callable),
   on: is.objectOf("an object of functions", "function", "undefined"),
   exitWhenDone: is.boolean,
+  healthAddr: is.text,
+  exitWhenStuck: is.rule(`${is.duration.want}, not negative`, (value) => parseSeconds(value) >= 0),
   client: is.rule("a Client", (value) => typeof value?.forQueues === "function"),
   log: is.callable,
 };
 
 /** Takes tasks from the masters and runs their handlers, as one part of a program. */
 export class Worker {
-  /** Ends when the worker gets no more tasks; it throws if the masters refuse to give any, or after an internal error. */
+  /** Ends when the worker gets no more tasks; it throws if the masters refuse to give any, after an internal error, if `healthAddr` cannot be bound, or with `HandlerStuck`. */
   readonly done: Promise<void>;
   readonly #tasks: Map<string, AnyTask>;
   readonly #links: Link[];
   readonly #of: Client;
   readonly #log: (text: string) => void;
   readonly #drainTimeout: number;
+  readonly #slots: number;
+  readonly #exitWhenStuck: number;
+  readonly #healthServer: HealthServer | undefined;
+  /** Set until the health address is bound. No handler starts before that. */
+  #binding: Promise<void> | undefined;
+  #stuckError: HandlerStuck | undefined;
+  #hasEnded = false;
   readonly #events: Emitter;
   readonly #isolates = new Isolates((text) => this.#log(text));
   readonly #starter = new Starter();
@@ -114,12 +130,12 @@ export class Worker {
     this.#tasks = byKind(tasks);
     const { labels = {}, has } = is.converted(options, WORKER);
     const { slots = 16, drainTimeout = 30, exitWhenDone = false, middleware = [], on = {} } = options;
-    const { maxKept = 1000, maxKeptBytes = 64 << 20 } = options;
+    const { maxKept = 1000, maxKeptBytes = 64 << 20, healthAddr, exitWhenStuck } = options;
     const ttl = options.ttl === undefined ? undefined : toSeconds(options.ttl);
     if (ttl !== undefined && !(ttl >= 1 && ttl <= 600)) {
       throw new RangeError(`ttl: got ${ttl}, want 1 to 600 seconds`);
     }
-    is.requireOptions("Worker", { middleware, on, maxKept, maxKeptBytes }, WORKER);
+    is.requireOptions("Worker", { middleware, on, maxKept, maxKeptBytes, healthAddr, exitWhenStuck }, WORKER);
     if (!Number.isInteger(slots) || slots < 1 || slots > 4096) {
       throw new RangeError(`slots: got ${is.show(slots)}, want ${typeof slots === "number" ? "" : "a number from "}1 to 4096`);
     }
@@ -127,6 +143,8 @@ export class Worker {
     is.warnOfOptions("Worker", options, WORKER);
     this.#log = guardLog(options.log ?? logToStderr);
     this.#drainTimeout = parseSeconds(drainTimeout) || 0;
+    this.#slots = slots;
+    this.#exitWhenStuck = parseSeconds(exitWhenStuck) || 0;
     this.#events = new Emitter(this.#log);
     Object.entries(on).forEach(([name, listener]) => listener && this.#events.on(name as keyof WorkerEvents, listener));
     const limits = new KeptLimits(maxKept, maxKeptBytes, slots);
@@ -136,14 +154,21 @@ export class Worker {
     if (places.length > 1 && (exitWhenDone || options.has)) {
       throw new TypeError(`${options.has ? "has" : "exitWhenDone"} is for a worker whose queues are in one cluster`);
     }
+    if (healthAddr) {
+      const checks = new Map([["/livez", () => this.#whyNotLive()], ["/readyz", () => this.#whyNotReady()]]);
+      this.#healthServer = new HealthServer(healthAddr, checks, this.#log);
+      this.#binding = this.#healthServer.listening.then(() => (this.#binding = undefined));
+    }
+    const bindFailed = new Promise<never>((_, reject) => this.#binding?.catch(reject));
     const first = places[0]?.[0];
     if (first && isInlineHost(first)) {
       const { signal } = this.#stopping;
       const worker = { queues: Object.keys(queues), tasks: this.#tasks, runner: new Runner(middleware, this.#events) };
       this.#links = [];
-      void this.known.then(() => this.#events.emit("ready"));
+      this.#emitReady();
       const caughtUp = first.serve(worker, signal);
-      this.done = exitWhenDone ? caughtUp : new Promise((resolve) => onAbort(signal, () => resolve()));
+      this.done = Promise.race([bindFailed, exitWhenDone ? caughtUp : new Promise<void>((resolve) => onAbort(signal, () => resolve()))]);
+      void bindFailed.catch(() => this.stop());
       return;
     }
     const room = new Slots(slots);
@@ -166,19 +191,27 @@ export class Worker {
         record: (request) => link.record(request),
         report: (attempt, report) => link.transfers.shrink(attempt, report)?.then((small) => this.#finish(link, attempt, small)) ?? this.#finish(link, attempt, report),
       });
-      const link: Link = new Link(me, suspensions, room, (to, attempts) => this.#start(to, attempts), { exitWhenDone, streams: places.length === 1 });
+      const linkOptions = { exitWhenDone, streams: places.length === 1, onTick: () => this.#checkStuck() };
+      const link: Link = new Link(me, suspensions, room, (to, attempts) => this.#start(to, attempts), linkOptions);
       return link;
     });
     // It ends with the first cluster that gives no more tasks: who starts it should know why.
     const crashed = Promise.race(this.#links.map((link) => link.crashed)).then((e) => Promise.reject(e));
-    this.done = Promise.race([...this.#links.map((link) => link.done), crashed]);
+    this.done = Promise.race([...this.#links.map((link) => link.done), crashed, bindFailed]).then(() => this.#stuckError && this.stop());
     this.done.catch((e: Error) => {
       this.#log(`worker ${this.id} gets no more tasks: ${e.message}`);
       this.#events.emit("error", e);
     });
     // A worker that cannot report would keep its tasks RUNNING, so it hands them back.
-    void crashed.catch(() => this.stop(AbortSignal.abort()));
-    void this.known.then(() => this.#events.emit("ready"));
+    Promise.race([crashed, bindFailed]).catch(() => this.#stopInBackground(AbortSignal.abort()));
+    this.#emitReady();
+  }
+
+  #emitReady(): void {
+    this.known.then(
+      () => this.#events.emit("ready"),
+      () => undefined, // done rejects with the same error
+    );
   }
 
   /** Adds a listener of an event. */
@@ -198,14 +231,64 @@ export class Worker {
     return this.#links[0]?.me.id ?? "inline";
   }
 
-  /** Ends when the masters know the worker, and broadcasts reach it. */
+  /** Ends when the masters know the worker, and broadcasts reach it. Rejects if `healthAddr` cannot be bound. */
   get known(): Promise<void> {
-    return Promise.all(this.#links.map((link) => link.heart.known)).then(() => undefined);
+    return Promise.all([this.#binding, ...this.#links.map((link) => link.heart.known)]).then(() => undefined);
+  }
+
+  /** Returns what /livez and /readyz report, for an application with an HTTP server of its own. It makes no request. */
+  health(): Health {
+    return { live: !this.#whyNotLive(), ready: !this.#whyNotReady(), slots: this.#slots, stuck: this.#stuckSlots() };
+  }
+
+  #stuckSlots(): number {
+    return this.#links.reduce((sum, link) => sum + link.table.stuck().length, 0);
+  }
+
+  #whyNotLive(): string {
+    if (this.#hasEnded && this.#stuckError) {
+      return "stopped because a handler is stuck";
+    }
+    return this.#stuckSlots() >= this.#slots ? `all slots are stuck (${this.#slots})` : "";
+  }
+
+  #whyNotReady(): string {
+    if (this.#stopping.signal.aborted) {
+      return "shutting down";
+    }
+    return this.#links.map((link) => link.whyNotReady()).find(Boolean) ?? "";
+  }
+
+  #isStuckTooLong(attempt: Attempt): boolean {
+    return this.#exitWhenStuck > 0 && isStuck(attempt, this.#exitWhenStuck);
+  }
+
+  /** Begins a graceful shutdown once a handler has been stuck for `exitWhenStuck`. */
+  #checkStuck(): void {
+    const attempt = this.#exitWhenStuck > 0 && this.#running().find((one) => this.#isStuckTooLong(one));
+    if (!attempt) {
+      return;
+    }
+    this.#links.forEach((link) => link.table.wake()); // a drain may be waiting for this handler
+    if (!this.#stuckError) {
+      this.#stuckError = new HandlerStuck(attempt.task, attempt.kind, this.#exitWhenStuck);
+      this.#log(`error: worker ${this.id} shuts down: ${this.#stuckError.message}`);
+      this.#stopInBackground();
+    }
+  }
+
+  #stopInBackground(haste?: AbortSignal): void {
+    this.stop(haste).catch((e: unknown) => {
+      if (e !== this.#stuckError) {
+        throw e;
+      }
+    });
   }
 
   /**
    * Takes no more tasks, lets handlers end, hands back the rest, and says goodbye. When haste fires,
-   * handlers have to end now, also if an earlier call has begun the shutdown.
+   * handlers have to end now, also if an earlier call has begun the shutdown. Rejects with `HandlerStuck` if
+   * `exitWhenStuck` has ended the worker.
    */
   stop(haste?: AbortSignal): Promise<void> {
     if (haste && !is.abortSignal.accepts(haste)) {
@@ -237,9 +320,11 @@ export class Worker {
       this.#log(`stopping: ${running} running, for ${this.#drainTimeout} s at most`);
     }
     await Promise.all(this.#links.map((link) => link.drain()));
-    await Promise.all(this.#links.map((link) => link.table.idle(this.#drainTimeout, haste)));
+    const ignored = (attempt: Attempt): boolean => this.#isStuckTooLong(attempt);
+    await Promise.all(this.#links.map((link) => link.table.idle(this.#drainTimeout, ignored, haste)));
     this.#running().forEach((attempt) => attempt.stop("draining"));
-    await Promise.all(this.#links.map((link) => link.table.idle(STOP_GRACE)));
+    await Promise.all(this.#links.map((link) => link.table.idle(STOP_GRACE, ignored)));
+    this.#checkStuck(); // the waits above may have ended before the clock's next tick
     this.#requeued = this.#running();
     await Promise.all(this.#links.map((link) => link.close()));
     await this.#isolates.close();
@@ -248,8 +333,13 @@ export class Worker {
       const remedy = "make them stop at their signal, or call process.exit() after your cleanup";
       this.#log(`warning: the handlers of these requeued tasks continue beside their next attempts: ${abandoned.join(", ")}: ${remedy}`);
     }
+    await this.#healthServer?.close();
+    this.#hasEnded = true;
     this.#log(`worker ${this.id} has ended`);
     this.#events.emit("stopped");
+    if (this.#stuckError) {
+      throw this.#stuckError;
+    }
   }
 
   #running(): Attempt[] {
@@ -257,6 +347,11 @@ export class Worker {
   }
 
   #start(link: Link, attempts: Attempt[]): void {
+    if (this.#binding) {
+      const release = (): void => attempts.forEach((attempt) => link.table.finish(attempt, released(attempt)));
+      this.#binding.then(() => this.#start(link, attempts), release);
+      return;
+    }
     this.#starter.start(attempts.map((attempt) => () => this.#run(link, attempt)));
   }
 
