@@ -72,7 +72,7 @@ var impactByCheck = map[string]findingImpact{
 	"versions":         {rankInformational, "The cluster works normally. New features may be unavailable until all masters are upgraded.", clusterPath, clusterLinkText},
 	"level":            {rankInformational, "New features are unavailable until you finalize the upgrade. After that, you cannot roll back.", clusterPath, clusterLinkText},
 	"security":         {rankDegraded, "Plaintext clients bypass authentication until the cluster requires TLS.", clusterPath, clusterLinkText},
-	"workers":          {rankDegraded, "The worker is disconnected from the leader.", "ui/workers/", "View worker"}, // lookupImpact appends the worker's id
+	"workers":          {rankDegraded, "The worker is disconnected from the leader, or has slots that cannot run tasks.", "ui/workers/", "View worker"}, // lookupImpact appends the worker's id
 }
 
 func lookupImpact(f healthcheck.Finding) findingImpact {

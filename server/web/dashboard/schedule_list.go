@@ -2,6 +2,7 @@ package dashboard
 
 import (
 	"net/http"
+	"net/url"
 	"slices"
 	"time"
 
@@ -23,8 +24,17 @@ type scheduleRow struct {
 // zonedTime is a time as text for display, and in RFC 3339 for scripts.
 type zonedTime struct{ Text, ISO string }
 
+// scheduleListPage is one page of the schedules. Pages follow the order of names, and each page
+// shows its failing schedules first.
+type scheduleListPage struct {
+	Rows  []scheduleRow
+	First string // the URL of the first page; "" on that page
+	Next  string // the URL of the next page, if any
+}
+
 func (h *Handler) loadScheduleList(r *http.Request) (string, any, error) {
-	list, err := h.schedules.ListSchedules(r.Context(), &taskraftv1.ListSchedulesRequest{PageSize: 200, Consistency: stale})
+	token := r.URL.Query().Get("page")
+	list, err := h.schedules.ListSchedules(r.Context(), &taskraftv1.ListSchedulesRequest{PageSize: 4 * pageSize, PageToken: token, Consistency: stale})
 	if err != nil {
 		return "", nil, err
 	}
@@ -38,7 +48,14 @@ func (h *Handler) loadScheduleList(r *http.Request) (string, any, error) {
 		out = append(out, scheduleRow{s, zoneName(s.GetSpec().GetTimeZone()), formatInZone(toTimes(s.GetNextTimes()), s.GetSpec().GetTimeZone())})
 	}
 	slices.SortStableFunc(out, func(a, b scheduleRow) int { return min(len(b.Failing()), 1) - min(len(a.Failing()), 1) })
-	return "Schedules", out, nil
+	page := &scheduleListPage{Rows: out}
+	if token != "" {
+		page.First = "ui/schedules"
+	}
+	if next := list.GetNextPageToken(); next != "" {
+		page.Next = pageURL("ui/schedules", url.Values{"page": {next}})
+	}
+	return "Schedules", page, nil
 }
 
 func zoneName(zone string) string {
