@@ -20,8 +20,8 @@ type Health struct {
 	// Live is false while every slot is stuck, which calls for a restart of the process. It does
 	// not depend on the masters.
 	Live bool
-	// Ready is true while the worker is attached to a leader and is not shutting down. For a worker
-	// that serves several clusters, the leader of any cluster is enough.
+	// Ready is true while the worker is attached to a leader and is not shutting down. A worker
+	// that serves several clusters must be attached in all of them.
 	Ready bool
 	// Slots is the worker's concurrency. It is 0 until Run has started.
 	Slots int
@@ -80,10 +80,10 @@ func (p *Probe) inspect() (health Health, notReady string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	health.Slots = p.slots
-	attached := false
+	attached := len(p.workers) > 0
 	for _, w := range p.workers {
 		health.Stuck += len(w.table.stuckFences())
-		attached = attached || w.isAttached()
+		attached = attached && w.isAttached()
 	}
 	health.Live = health.Slots == 0 || health.Stuck < health.Slots
 	switch {
