@@ -6,7 +6,6 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
-	"github.com/taskraft/taskraft/fsm/traceback"
 )
 
 // updateCommand returns an update of random tasks, or a bulk update or retry of the tasks that
@@ -42,7 +41,7 @@ func (c *client) selectByWaitReason(f *fsmpb.TaskFilter) {
 		}
 		f.ScheduledFor = uint32(t.ScheduledFor())
 		if t.ScheduledFor() == fsm.ForRetry && t.ID%3 == 1 {
-			f.Group = fsm.GroupID(t.Queue, t.Kind, traceback.Title(t.Error))
+			f.Group = t.RetryGroup()
 		}
 		return
 	}

@@ -11,8 +11,7 @@ import (
 // numerous, so they are in no set: they are the Scheduled tasks that have no other reason.
 type scheduledIndex struct {
 	idsByReason [record.ForWorkflow + 1]index.IDSet
-	// retryingByGroup has the tasks that wait for a retry. A task's key is the error group that it
-	// would join if it died of its last error.
+	// retryingByGroup has the tasks that wait for a retry, keyed by Task.RetryGroup.
 	retryingByGroup idSets
 }
 
@@ -22,7 +21,7 @@ func (x *scheduledIndex) add(t *record.Task) {
 		x.idsByReason[reason].Add(t.ID)
 	}
 	if reason == record.ForRetry {
-		x.retryingByGroup.add(retryGroupKey(t), t.ID)
+		x.retryingByGroup.add(groupKey(t.RetryGroup()), t.ID)
 	}
 }
 
@@ -32,12 +31,8 @@ func (x *scheduledIndex) remove(t *record.Task) {
 		x.idsByReason[reason].Remove(t.ID)
 	}
 	if reason == record.ForRetry {
-		x.retryingByGroup.remove(retryGroupKey(t), t.ID)
+		x.retryingByGroup.remove(groupKey(t.RetryGroup()), t.ID)
 	}
-}
-
-func retryGroupKey(t *record.Task) string {
-	return groupKey(record.GroupID(t.Queue, t.Kind, record.DeadTitle(t)))
 }
 
 func groupKey(group uint64) string { return strconv.FormatUint(group, 16) }
