@@ -23,5 +23,5 @@ def slow() -> str:
 
 
 @taskraft.task(queue="health")
-def mail() -> str:
+def send_receipt() -> str:
     return "sent"

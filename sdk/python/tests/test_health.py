@@ -62,7 +62,7 @@ def probe(port: int, path: str, method: str = "GET") -> tuple[int, str]:
 
 
 def new_worker(client: taskraft.Client, **options: object) -> taskraft.Worker:
-    return taskraft.Worker(jobs.hang, jobs.slow, jobs.mail, client=client, **options)
+    return taskraft.Worker(jobs.hang, jobs.slow, jobs.send_receipt, client=client, **options)
 
 
 def start_slow(master: Master) -> taskraft.Submitted:
@@ -152,7 +152,7 @@ def test_command_exits_and_the_next_worker_continues(master: Master, tmp_path: P
     flags = ["hung_jobs", "--queue", "health", "--slots", "1", "--drain-timeout", "1h", "--exit-when-stuck", "1s"]
     flags += ["--health-addr", f"127.0.0.1:{port}"]
     hung = master.client.submit_sync(jobs.hang.call())
-    mail = master.client.submit_sync(jobs.mail.call())
+    mail = master.client.submit_sync(jobs.send_receipt.call())
     with Workers([master.http], tmp_path) as workers:
         assert workers.start(*flags).wait(30) == 1
         assert f"shuts down: the handler of task {hung.id}, kind {jobs.hang.kind}, is stuck" in workers.log()
@@ -177,4 +177,4 @@ def test_address_forms() -> None:
 )
 def test_invalid_option(option: str, value: object) -> None:
     with pytest.raises(ValueError, match=option):
-        taskraft.Worker(jobs.mail, **{option: value})
+        taskraft.Worker(jobs.send_receipt, **{option: value})
