@@ -143,7 +143,7 @@ func (t *Task) waitReason() string {
 		return ""
 	case t.suspended:
 		return "workflow"
-	case t.Waiting:
+	case len(t.pendingParents) > 0, t.heldBack:
 		return "parents"
 	case lastCause == "failed", lastCause == "timed_out":
 		return "retry"
