@@ -110,7 +110,7 @@ func TestBadFlags(t *testing.T) {
 		{"memory too small", []string{"worker", "run", "--allow-command", "*", "--limit-memory", "1KiB"}, []string{"--limit-memory", "1MiB"}},
 		{"half a second of processor time", []string{"worker", "run", "--allow-command", "*", "--limit-cpu", "1500ms"}, []string{"--limit-", "whole seconds"}},
 		{"not a group", []string{"task", "list", "--group", "boom"}, []string{"--group", "an error group id"}},
-		{"cancel what has ended", []string{"task", "cancel", "--error", "9a3f01c2d4e5b687"}, []string{"unknown flag --error"}},
+		{"cancel what has ended", []string{"task", "cancel", "--error", "9a3f01c2d4e5b687"}, []string{"add --scheduled-for retry"}},
 		{"two worker queues alike", []string{"worker", "run", "--allow-command", "*", "--queue", "a", "--queue", "a=2"}, []string{"--queue", "listed twice"}},
 		{"raft timing", masterArgsWith(t, "--raft-timing", "slow"), []string{"--raft-timing", "default, lan, wan"}},
 		{"same addresses", masterArgsWith(t, "--grpc-addr", "127.0.0.1:7401"), []string{"the same address as --grpc-addr"}},

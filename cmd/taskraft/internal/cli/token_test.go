@@ -158,7 +158,7 @@ func TestTokenCreateExplainsMistypedArguments(t *testing.T) {
 		{"ci --may submit=mail", "write submit:mail"},
 		{"ci --may submit,work", "write --may submit --may work"},
 		{"ci --may root", "no such role (got \"root\", want watch, read, operate, submit, command, work, signal, backup, admin)"},
-		{"ci --may admin:mail", "not limited to queues"},
+		{"ci --may admin:mail", "cannot be limited to queues"},
 		{"ci --may submit:Mail", "names no queue"},
 		{"ci --may submit:", "is missing after the colon"},
 		{"ci --may work --expires 90", "not a duration with a unit"},

@@ -19,6 +19,7 @@ type filterFlags struct {
 	table           settings.Table
 
 	archived, archivedSet bool
+	canSelectDead         bool
 }
 
 // rows returns the settings for the flags. states lists the task states that the command can
@@ -40,7 +41,8 @@ func (f *filterFlags) rows(states []string) settings.Table {
 		{Flag: "filter", Arg: "TERMS", Whole: true, Value: settings.Text(&f.extraFilterExpr, checkNotBlank), Doc: "additional filter terms, for example 'id>=1000 label.tenant=7'"},
 	}
 	var groupDocs []string
-	if slices.Contains(states, "DEAD") {
+	f.canSelectDead = slices.Contains(states, "DEAD")
+	if f.canSelectDead {
 		groupDocs = append(groupDocs, "only DEAD tasks in this error group, as listed by taskraft dead groups")
 	}
 	if slices.Contains(states, "SCHEDULED") {
@@ -71,10 +73,12 @@ func lowercaseAll(words []string) []string {
 	return out
 }
 
-// check validates the combination of --since and --until.
+// check validates the combinations of flags.
 func (f *filterFlags) check() []settings.Problem {
 	since, until := f.filter.Since, f.filter.Until
 	switch {
+	case f.filter.Error != "" && !f.canSelectDead && f.filter.ScheduledFor == "":
+		return []settings.Problem{{Where: "--group", Problem: "by itself selects DEAD tasks, which have finished", Do: "add --scheduled-for retry to select the tasks that will retry after this error"}}
 	case time.Until(since) > time.Minute: // allow for clock skew
 		return []settings.Problem{{Where: "--since", Problem: "is in the future: no task could match", Got: phrase.Quoted(since.Format(time.RFC3339)), Want: "an earlier time", Do: "correct it"}}
 	case !since.IsZero() && !until.IsZero() && !since.Before(until):
