@@ -75,12 +75,13 @@ func (m *Machine) retryArchived(id uint64, c *fsmpb.Retry) (outcome string, caus
 		return m.retryByID(id, c)
 	}
 	t := m.archive.currentRecord(list[0])
-	if outcome := m.loadArchived(t, t.blobsAfterRetry(c)); outcome != "ACCEPTED" {
+	t.dropDiscardedBlobs(c)
+	if outcome := m.loadArchived(t); outcome != "ACCEPTED" {
 		return outcome, 0
 	}
 	loaded := map[uint64]archivedID{id: toArchivedID(list[0])}
 	for _, a := range list[1:] {
-		if other := m.archive.currentRecord(a); m.tasks[other.ID] == nil && m.loadArchived(other, other.blobs()) == "ACCEPTED" {
+		if other := m.archive.currentRecord(a); m.tasks[other.ID] == nil && m.loadArchived(other) == "ACCEPTED" {
 			loaded[other.ID] = toArchivedID(a)
 		}
 	}
@@ -110,28 +111,37 @@ func (m *Machine) claimBlobsOfAnyUploader(blobs []string) bool {
 	return true
 }
 
-// blobsAfterRetry returns the task's blobs that a retry keeps.
-func (t *Task) blobsAfterRetry(c *fsmpb.Retry) []string {
+// dropDiscardedBlobs removes a record's references to the blobs that a retry discards. The retry
+// does not need those blobs, and they do not count towards the queue's max_bytes.
+func (t *Task) dropDiscardedBlobs(c *fsmpb.Retry) {
+	t.ResultBlob = ""
 	after := *t
-	after.ResultBlob = ""
 	if c.GetFromStep() != "" {
 		after.rewindTo(c.GetFromStep())
 	}
 	if change := c.GetChange(); change != nil && change.Payload != nil {
 		after.steps = slices.DeleteFunc(slices.Clone(after.steps), func(s step) bool { return s.kind == stepKindRestart && s.blob != change.PayloadBlob })
-		if after.PayloadBlob != change.PayloadBlob {
-			after.PayloadBlob = ""
+		if t.PayloadBlob != change.PayloadBlob {
+			t.PayloadBlob = ""
 		}
 	}
-	return after.blobs()
+	if !slices.ContainsFunc(t.steps, func(s step) bool { return s.blob != "" && !s.childOwnsBlob }) {
+		return
+	}
+	t.steps = slices.Clone(t.steps)
+	for i, s := range t.steps {
+		if !slices.ContainsFunc(after.steps, func(kept step) bool { return kept.blob == s.blob }) {
+			t.steps[i].blob = ""
+		}
+	}
 }
 
 // loadArchived adds a removed record to the state again, and returns the outcome.
-func (m *Machine) loadArchived(t *Task, blobs []string) string {
+func (m *Machine) loadArchived(t *Task) string {
 	switch {
 	case t.broadcast != nil || t.Of != 0:
 		return "NOT_CHANGEABLE"
-	case !m.claimBlobsOfAnyUploader(blobs):
+	case !m.claimBlobsOfAnyUploader(t.blobs()):
 		return "NO_BLOB"
 	}
 	t.deferral, t.submittingFollowUps = nil, false
