@@ -198,6 +198,9 @@ const (
 // GroupID returns the ID of the group of dead letters with this queue, kind and error title.
 func GroupID(queue, kind, title string) uint64 { return record.GroupID(queue, kind, title) }
 
+// GroupMayHaveStatus reports whether a group id can be that of an error with a status code.
+func GroupMayHaveStatus(id uint64) bool { return record.GroupMayHaveStatus(id) }
+
 // The reasons why a task is Scheduled.
 const (
 	ForDelay    = record.ForDelay

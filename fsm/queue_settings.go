@@ -166,7 +166,8 @@ func (m *Machine) finalizeFeatureLevel(c *fsmpb.Finalize) Result {
 func (m *Machine) raiseLevel(level uint16) {
 	oldLevel := m.level
 	crosses := func(needed uint16) bool { return oldLevel < needed && needed <= level }
-	if crosses(feature.ErrorTitles) {
+	changesErrorGroups := crosses(feature.ErrorTitles) || crosses(feature.ErrorStatuses)
+	if changesErrorGroups {
 		m.finishDeadRetries()
 	}
 	m.level = level
@@ -190,7 +191,7 @@ func (m *Machine) raiseLevel(level uint16) {
 	if crosses(feature.KeyLimits) {
 		m.upgradeKeysToOwnLimits()
 	}
-	if crosses(feature.ErrorTitles) {
+	if changesErrorGroups {
 		m.regroupDead()
 	}
 	if crosses(feature.Cascades) {

@@ -16,7 +16,7 @@ import (
 
 // Dead tasks stay in the state until retention removes them. They are grouped by queue, kind and
 // the title of their error (package traceback). Below feature level 4, the error's Fingerprint is
-// used instead of the title.
+// used instead of the title. Below level 7, titles have no status codes.
 
 // DeadGroup is a summary of one group of dead tasks. It is a copy that the caller owns.
 type DeadGroup struct {
@@ -41,16 +41,24 @@ type deadGroupIndex struct {
 }
 
 // deadTitle returns the text by which a Dead task is grouped: a one-line summary of its error, or
-// its reason if it has no error. Below feature.ErrorTitles, the summary is the error's Fingerprint.
+// its reason if it has no error. The summary depends on the feature level.
 func (m *Machine) deadTitle(t *Task) string {
-	if t.Error != "" && !m.atLevel(feature.ErrorTitles) {
-		return Fingerprint(t.Error)
+	switch {
+	case m.atLevel(feature.ErrorStatuses):
+		return record.DeadTitle(t)
+	case m.atLevel(feature.ErrorTitles) || t.Error == "":
+		return record.DeadTitleWithoutStatus(t)
 	}
-	return record.DeadTitle(t)
+	return Fingerprint(t.Error)
 }
 
 // deadGroupID is like Task.DeadGroup, but follows the rules of the state's feature level.
-func (m *Machine) deadGroupID(t *Task) uint64 { return GroupID(t.Queue, t.Kind, m.deadTitle(t)) }
+func (m *Machine) deadGroupID(t *Task) uint64 {
+	if m.atLevel(feature.ErrorStatuses) {
+		return t.DeadGroup()
+	}
+	return record.HashTexts(t.Queue, t.Kind, m.deadTitle(t))
+}
 
 // indexDeadTask updates the groups of dead tasks when t replaces old.
 func (m *Machine) indexDeadTask(old, t *Task) {
@@ -72,8 +80,8 @@ func (m *Machine) finishDeadRetries() {
 	m.workBudget = budget
 }
 
-// regroupDead reassigns every dead task to a group. It runs on the upgrade to feature level 4, from
-// which dead tasks are grouped by the title of their error instead of its fingerprint.
+// regroupDead reassigns every dead task to a group. It runs on the upgrade to a feature level that
+// changes deadTitle.
 func (m *Machine) regroupDead() {
 	for _, id := range m.deadLetters.groupOfTask.Keys() {
 		t, _ := m.tasks.Get(id)

@@ -45,3 +45,31 @@ func TestLevel4RegroupsDeadTasks(t *testing.T) {
 	}
 	checkMachine(t, w.m)
 }
+
+func TestLevel7SplitsErrorGroupsByStatus(t *testing.T) {
+	w := newTestMachine(t)
+	w.apply(memberCmd(&fsmpb.SetMember{Name: "n1", ServerId: "n1/1", Level: Level}), finalizeCmd(6))
+	w.do(openCmd(&fsmpb.OpenSession{Worker: "w", Boot: "a", Slots: 1, Queues: []*fsmpb.QueueWeight{{Queue: DefaultQueue, Weight: 1}}}))
+	for i, text := range []string{"HTTP 404", "HTTP 500", "HTTP 500"} {
+		id := uint64(i + 1)
+		failure := &fsmpb.Failure{Task: id, Fence: id, Error: text, Permanent: true}
+		w.apply(submitCmd(&fsmpb.TaskSpec{Queue: DefaultQueue}), assignCmd(1, 1), failCmd("w/a", failure))
+	}
+	requireGroups := func(want ...string) {
+		t.Helper()
+		var got []string
+		for g := range w.m.DeadGroups(new(fsmpb.RetryDead), 0) {
+			got = append(got, fmt.Sprint(g.Count, " ", g.Error))
+		}
+		slices.Sort(got)
+		if !slices.Equal(got, want) {
+			t.Errorf("at level %d: got the groups %q, want %q", w.m.level, got, want)
+		}
+	}
+	requireGroups("3 HTTP #")
+	w.raiseLevel()
+	requireGroups("1 HTTP #, status 404", "2 HTTP #, status 500")
+	w.do(retryDeadCmd(&fsmpb.RetryDead{Group: GroupID(DefaultQueue, "", "HTTP #, status 500")}))
+	requireGroups("1 HTTP #, status 404")
+	checkMachine(t, w.m)
+}

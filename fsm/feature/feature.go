@@ -110,4 +110,5 @@ const (
 	TargetTotals  = 7 // the totals of the queues that metrics do not name include the targets of broadcasts
 	WaitFilters   = 7 // a bulk operation can select tasks by the reason why they are Scheduled
 	StopGraces    = 7 // each queue sets how long its tasks may stay Stopping
+	ErrorStatuses = 7 // errors with different HTTP or SMTP status codes are in different groups
 )

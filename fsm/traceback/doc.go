@@ -2,6 +2,6 @@
 // stack frames of Python, Node.js and Go, distinguishes the application's frames from those of
 // libraries, and gives errors with the same cause the same title.
 //
-// From feature level 4 on, the state machine groups dead tasks by Title. A change to the result of
-// Title therefore needs a new feature level.
+// The state machine groups dead tasks by TitleWithoutStatus from feature level 4 on, and by Title
+// from level 7 on. A change to the result of either therefore needs a new feature level.
 package traceback

@@ -6,8 +6,7 @@ import (
 	"strings"
 )
 
-// maxTitleBytes is the maximum length of an error's title, the short description that Title
-// returns.
+// maxTitleBytes is the maximum length of an error's title, not counting its status code.
 const maxTitleBytes = 256
 
 const pythonHeader = "Traceback (most recent call last)"
@@ -18,8 +17,18 @@ const pythonHeader = "Traceback (most recent call last)"
 //	import.py: exit status 1: KeyError  without a stack: the type, after a command's name and exit status
 //	open #: no such file or directory   without a type: the first line, with # for the variable parts
 //
-// Line numbers and directories are omitted, because deployments change them.
+// Line numbers and directories are omitted, because deployments change them. If the error's message
+// has an HTTP or SMTP status code, the title ends with that code, as in ", status 404".
 func Title(text string) string {
+	title := TitleWithoutStatus(text)
+	if status := findStatus(messageLine(unwrapExceptionGroup(text))); status != "" {
+		return title + statusSeparator + status
+	}
+	return title
+}
+
+// TitleWithoutStatus is like Title, but never adds a status code.
+func TitleWithoutStatus(text string) string {
 	text = unwrapExceptionGroup(text)
 	parts := Parse(text)
 	start := slices.IndexFunc(parts, isFrame)

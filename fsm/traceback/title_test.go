@@ -46,7 +46,7 @@ func FuzzParse(f *testing.F) {
 		if whole.String() != text {
 			t.Errorf("the parts of %q add up to %q", text, &whole)
 		}
-		if title := Title(text); len(title) > maxTitleBytes || !utf8.ValidString(title) {
+		if title := Title(text); len(title) > maxTitleBytes+len(", status 404") || !utf8.ValidString(title) {
 			t.Errorf("%q has the title %q", text, title)
 		}
 	})

@@ -9,7 +9,8 @@ import (
 )
 
 // errorGroup returns the id of a dead task's error group. It is the FNV-1a hash of the queue, the
-// kind, and the title of the error or, without an error, the reason.
+// kind, and the title of the error or, without an error, the reason. From feature level 7 on, the
+// error's status code replaces the last 16 bits.
 func (m *Machine) errorGroup(t *Task) uint64 {
 	text := t.Reason
 	switch {
@@ -21,6 +22,9 @@ func (m *Machine) errorGroup(t *Task) uint64 {
 	h := fnv.New64a()
 	for _, part := range []string{t.Queue, t.Kind, text} {
 		h.Write([]byte(part + "\xff"))
+	}
+	if status := errorStatus(t.Error); status != 0 && m.level >= 7 {
+		return h.Sum64()>>16<<16 + status
 	}
 	return max(h.Sum64(), 1)
 }

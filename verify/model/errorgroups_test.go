@@ -2,6 +2,7 @@ package model
 
 import (
 	"encoding/json"
+	"fmt"
 	"os"
 	"testing"
 )
@@ -19,7 +20,11 @@ func TestTitlesAgree(t *testing.T) {
 	}
 	for want, texts := range titles {
 		for _, text := range texts {
-			if got := errorTitle(text); got != want {
+			got := errorTitle(text)
+			if status := errorStatus(text); status != 0 {
+				got += fmt.Sprint(", status ", status)
+			}
+			if got != want {
 				t.Errorf("%q:\n got %q\nwant %q", text, got, want)
 			}
 		}

@@ -26,9 +26,9 @@ func (m *Machine) finalize(c *fsmpb.Finalize) Result {
 	if !ok {
 		return Result{Outcome: "LEVEL_REFUSED"}
 	}
-	// Feature level 4 changes the ids of error groups, so bulk retries of dead tasks must finish
-	// first.
-	if m.level < 4 && c.GetLevel() >= 4 {
+	// Feature levels 4 and 7 change the ids of error groups, so bulk retries of dead tasks must
+	// finish first.
+	if (m.level < 4 && c.GetLevel() >= 4) || (m.level < 7 && c.GetLevel() >= 7) {
 		m.finishDeadRetries()
 	}
 	if m.level < 5 && c.GetLevel() >= 5 {

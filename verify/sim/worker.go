@@ -375,7 +375,7 @@ func (w *worker) reportCommand(batch []*job, boot string) *fsmpb.Command {
 	}
 	c := &fsmpb.Fail{Worker: w.name, Boot: boot}
 	for _, j := range batch {
-		f := &fsmpb.Failure{Task: j.task, Fence: j.fence, Digest: j.digest, Error: "no", Elsewhere: w.env.hasFeature(feature.Avoidance) && j.digest%5 == 0}
+		f := &fsmpb.Failure{Task: j.task, Fence: j.fence, Digest: j.digest, Error: failureMessages[j.task%uint64(len(failureMessages))], Elsewhere: w.env.hasFeature(feature.Avoidance) && j.digest%5 == 0}
 		switch {
 		case j.verb == "park":
 			f.Error = ""
@@ -429,3 +429,7 @@ func (w *worker) leave() {
 	w.sendCommand(c, w.boot(), func(fsm.Result) {})
 	w.after(3*second, w.crash)
 }
+
+// failureMessages are the errors that workers report. The last two are in one error group below
+// feature level 7.
+var failureMessages = []string{"no", "HTTP 404", "HTTP 500"}

@@ -53,6 +53,13 @@ func TestFiltersMatchSameTasksAsStateMachine(t *testing.T) {
 			}
 			want = append(want, ids)
 		}
+		// The id that the group had below feature level 7 selects the errors with any status code.
+		var withAnyStatus []uint64
+		for task := range w.m.Find(&fsmpb.TaskFilter{Queue: dead.Queue, Kind: dead.Kind, States: []uint32{uint32(fsm.Dead)}}, 0) {
+			withAnyStatus = append(withAnyStatus, task.ID)
+		}
+		filters = append(filters, &fsmpb.TaskFilter{Group: dead.DeadGroupWithoutStatus()})
+		want = append(want, withAnyStatus)
 		check := func(when string, a *Archive) {
 			t.Helper()
 			for i, f := range filters {

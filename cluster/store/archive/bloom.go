@@ -55,7 +55,7 @@ func (l *bloomKeys) add(t *fsm.Task) {
 	addText(fieldQueue, &l.queue, t.Queue)
 	addText(fieldKind, &l.kind, t.Kind)
 	addText(fieldWorker, &l.worker, t.LastWorker())
-	if group := t.DeadGroup(); group != 0 {
+	if group := t.DeadGroupWithoutStatus(); group != 0 {
 		l.keys = append(l.keys, numberKey(fieldDeadGroup, group))
 	}
 	if t.ArchiveLimit > 0 && !l.hasArchiveLimitKey {
@@ -86,10 +86,12 @@ func (q *Query) requiredKeys() (keys []uint64) {
 			keys = append(keys, textKey(uint64(kind), text))
 		}
 	}
-	for kind, n := range [...]uint64{fieldBatch: f.GetBatch(), fieldDeadGroup: f.GetGroup()} {
-		if n != 0 {
-			keys = append(keys, numberKey(uint64(kind), n))
-		}
+	if f.GetBatch() != 0 {
+		keys = append(keys, numberKey(fieldBatch, f.GetBatch()))
+	}
+	// The filters have no keys for the error groups of individual status codes.
+	if f.GetGroup() != 0 && !fsm.GroupMayHaveStatus(f.GetGroup()) {
+		keys = append(keys, numberKey(fieldDeadGroup, f.GetGroup()))
 	}
 	for _, label := range f.GetLabels() {
 		keys = append(keys, labelKey(label.GetKey(), label.GetValue()))

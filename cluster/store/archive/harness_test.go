@@ -100,7 +100,7 @@ func (w *testEnv) runTasks(queue string, n, size int) (ids []uint64) {
 		fail := &fsmpb.Fail{Worker: worker, Boot: open.Boot}
 		for _, t := range w.apply(&fsmpb.Command{Kind: &fsmpb.Command_Assign{Assign: &fsmpb.Assign{Session: session, N: 100}}}).Tasks {
 			if t.ID%5 == 0 {
-				fail.Items = append(fail.Items, &fsmpb.Failure{Task: t.ID, Fence: t.Fence, Error: "no such host", Permanent: true})
+				fail.Items = append(fail.Items, &fsmpb.Failure{Task: t.ID, Fence: t.Fence, Error: fmt.Sprint("HTTP ", 400+t.ID%2*100), Permanent: true})
 			} else {
 				complete.Items = append(complete.Items, &fsmpb.Completion{Task: t.ID, Fence: t.Fence, Result: []byte("done")})
 			}

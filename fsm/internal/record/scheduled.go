@@ -45,7 +45,3 @@ func (t *Task) ScheduledFor() ScheduledFor {
 		return ForDelay
 	}
 }
-
-// RetryGroup returns the ID of the error group that t would join if it died of its last error. It
-// is meaningful for a task that waits for a retry.
-func (t *Task) RetryGroup() uint64 { return GroupID(t.Queue, t.Kind, DeadTitle(t)) }
