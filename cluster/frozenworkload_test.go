@@ -38,6 +38,9 @@ func (w *frozenWorkload) firstHalf() {
 	}
 	w.complete("w1", held[0])
 	w.fail("w1", held[1], false)
+	w.propose(&fsmpb.Command{Kind: &fsmpb.Command_SaveProgress{SaveProgress: &fsmpb.SaveProgress{Items: []*fsmpb.AttemptProgress{
+		{Task: held[1].ID, Fence: held[1].Fence, FractionBits: 0x3fe8 << 48, Done: 3, Total: 4, Message: "importing"},
+	}}}})
 	w.propose(&fsmpb.Command{Kind: &fsmpb.Command_Release{Release: &fsmpb.Release{Worker: "w1", Boot: "b1", Items: []*fsmpb.Handback{{Task: held[2].ID, Fence: held[2].Fence}}}}})
 	for _, name := range []string{"nightly", "gone"} {
 		w.propose(&fsmpb.Command{Kind: &fsmpb.Command_SetSchedule{SetSchedule: &fsmpb.SetSchedule{

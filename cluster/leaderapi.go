@@ -84,7 +84,7 @@ func (n *Node) LiveOutput(id uint64) []leader.Output { return n.engine.LiveOutpu
 // the state machine's clock.
 func (n *Node) IsLeaderSince(at int64) bool { return n.engine.IsLeaderSince(at) }
 
-// Progress returns the last progress report of a task's current attempt. It returns nil if there is
+// Progress returns the last progress report of any attempt of a task. It returns nil if there is
 // no report, or if this node is not the leader.
 func (n *Node) Progress(t *fsm.Task) *leader.Progress { return n.engine.Progress(t) }
 
@@ -161,3 +161,7 @@ func (n *Node) TrimmedWithKey(key string) *fsm.Task { return n.engine.TrimmedWit
 // Trimmed returns the record of a task that retention has just removed, or nil. It serves callers
 // that wait for the task. See leader.Engine.Trimmed.
 func (n *Node) Trimmed(id uint64) *fsm.Task { return n.engine.Trimmed(id) }
+
+// StopGrace returns a queue's setting stop_grace in nanoseconds, or 0 if it is unset. It takes no
+// lock, and is up to date only on the leader.
+func (n *Node) StopGrace(queue string) int64 { return n.engine.StopGrace(queue) }

@@ -468,7 +468,7 @@ func (m *Machine) startStopping(q *queueState, old, t *Task, cause Cause, reason
 	t.SetReason(reason)
 	a := t.EditAttempt()
 	a.StopCause = cause
-	a.Deadline = base.AddTime(m.now, firstSet(nil, q.rec.settings.StopGrace, StopGrace))
+	a.Deadline = base.AddTime(m.now, q.stopGrace())
 	m.put(q, old, t)
 	m.emit(Event{Kind: TaskStopping, Cause: cause, Task: t, Fence: t.Fence, Session: t.Session})
 }
@@ -478,8 +478,12 @@ func (m *Machine) startStopping(q *queueState, old, t *Task, cause Cause, reason
 // session has ended.
 func (m *Machine) finishStopping(q *queueState, old *Task) {
 	cause := old.StopCause
+	ended := EndedAttempt{Cause: cause, At: m.now}
+	if cause == CauseTimedOut && m.now >= old.Deadline && m.atLevel(feature.StopGraces) {
+		ended.Error = notStoppedError
+	}
 	t := *old
-	t.EndAttempt(EndedAttempt{Cause: cause, At: m.now})
+	t.EndAttempt(ended)
 	switch {
 	case cause == CauseCancelled:
 		m.finishTask(q, old, &t, Cancelled, cause, old.Reason)

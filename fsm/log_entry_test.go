@@ -121,6 +121,7 @@ func everyCommand() map[string]*fsmpb.Command {
 		"open_blob":           openBlobCmd(&fsmpb.OpenBlob{Size: 1, Blob: "a-1", Queue: "q", Task: 2, Fence: 3, Prepare: true, First: &fsmpb.WriteBlob{Upload: 4, Offset: 5, Data: []byte("a"), Blob: "a-1"}}),
 		"write_blob":          writeBlobCmd(&fsmpb.WriteBlob{Upload: 4, Offset: 5, Data: []byte("a"), Blob: "a-1"}),
 		"release_attachments": releaseAttachmentsCmd(1, 2),
+		"save_progress":       saveProgressCmd(&fsmpb.AttemptProgress{Task: 5, Fence: 9, FractionBits: 0x3fe8 << 48, Done: 3, Total: 4, Message: "rows", At: testStartTime}),
 		"remove_token":        removeTokenCmd("ci", true),
 		"drain_worker":        drainCmd("w01", true),
 		"remove_worker":       removeCmd("w01", true),
@@ -529,4 +530,8 @@ func TestEntryOfDeposedLeaderHasNoEffect(t *testing.T) {
 	if got := fmt.Sprint(a.NotLeader, len(a.Results), len(a.Events), index, term, now-w.now, tasks); got != "true 0 0 2 2 0 1" {
 		t.Errorf("got %s", got)
 	}
+}
+
+func saveProgressCmd(items ...*fsmpb.AttemptProgress) *fsmpb.Command {
+	return &fsmpb.Command{Kind: &fsmpb.Command_SaveProgress{SaveProgress: &fsmpb.SaveProgress{Items: items}}}
 }

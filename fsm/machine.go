@@ -363,6 +363,8 @@ func (m *Machine) executeCommand(c *fsmpb.Command) Result {
 		return Result{Outcome: m.writeBlob(k.WriteBlob.GetUpload(), k.WriteBlob)}
 	case *fsmpb.Command_ReleaseAttachments:
 		return m.releaseAttachments(k.ReleaseAttachments)
+	case *fsmpb.Command_SaveProgress:
+		return m.saveProgress(k.SaveProgress)
 	default:
 		return m.applyVNextCommand(c)
 	}

@@ -201,6 +201,9 @@ func (s *story) buildCommand(verb string, o storyArgs) *fsmpb.Command {
 		return releaseCmd(o.positional[0], &fsmpb.Handback{
 			Task: task, Fence: fence, Reason: uint32(reasons[o.values["why"]]), Detail: o.values["detail"], Program: o.values["program"],
 		})
+	case "progress":
+		task, fence := s.parseAttempt(o.positional[0])
+		return saveProgressCmd(&fsmpb.AttemptProgress{Task: task, Fence: fence, Done: s.parseNumber(o.values["done"])})
 	case "kill":
 		return killCmd(o.values["reason"], o.ids()...)
 	case "cancel":

@@ -217,6 +217,9 @@ func (s *story) taskText(t *Task) string {
 	if w := t.Steps().BlockingWait(); w != nil {
 		fmt.Fprintf(&b, " waits_for=%d/%s until=%s%s", w.Kind, w.Name, s.formatTime(w.Until), formatNonZero(" of", w.Task))
 	}
+	if p := t.LastProgress(); p != nil {
+		fmt.Fprintf(&b, " progress=%d#%d", p.Done, p.Fence)
+	}
 	if t.Reason != "" {
 		fmt.Fprintf(&b, " reason=%q", t.Reason)
 	}

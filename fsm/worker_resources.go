@@ -94,13 +94,13 @@ type StuckNeeds struct {
 	GPUs  GPUs
 }
 
-// setStuckHandlers records the session's stuck handlers, which keep running although their attempts
-// are no longer valid. fences holds their fencing tokens.
+// withholdStuckCapacity takes the slots of the session's stuck handlers out of use. Those handlers
+// keep running although their attempts are no longer valid. fences holds their fencing tokens.
 //
 // It also records the resources that those handlers still use. For a newly reported handler, it
 // copies them from the task. The session still holds that task, because a worker reports a stuck
 // handler before the session has to give up the attempt.
-func (m *Machine) setStuckHandlers(s *sessionState, fences []uint64) {
+func (m *Machine) withholdStuckCapacity(s *sessionState, fences []uint64) {
 	var stuck []StuckNeeds
 	for _, fence := range fences {
 		if id, held := s.taskIDByFence.Get(fence); held {

@@ -55,15 +55,15 @@ type Session struct {
 	Stuck []uint64
 	Has   []Amount // the resources that its tasks share, sorted by name
 	Keeps []StuckNeeds
+	// StuckHandlers describes the stuck handlers for display. Unlike Stuck, it includes those of a
+	// polling worker.
+	StuckHandlers []StuckHandler
 
 	Held int // number of Running and Stopping attempts
 	// Taken holds the amount of each resource that is in use, in the order of the field Has. It
 	// includes the use by the handlers in Stuck. It is derived, and not stored in the session's
 	// record.
-	Taken []uint64
-	// StuckSlots is the number of slots that are occupied by handlers that keep running after their
-	// attempts.
-	StuckSlots     int
+	Taken          []uint64
 	AssignedTotal  uint64
 	CompletedTotal uint64
 	FailedTotal    uint64
@@ -133,7 +133,7 @@ func (s *sessionState) freeSlots() int {
 func (s *sessionState) publicCopy() *Session {
 	c := s.rec.Session
 	c.Held = s.taskIDByFence.Len()
-	c.StuckSlots = s.stuckSlots()
+	c.StuckHandlers = s.publicStuckHandlers()
 	c.Drained = s.drainedByOperator
 	c.Token = s.token
 	c.Taken = s.usedAmounts()

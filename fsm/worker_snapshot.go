@@ -109,6 +109,9 @@ func sessionToProto(s *sessionRecord) *fsmpb.SessionRecord {
 		Kinds: s.Kinds, Programs: s.Programs, Steps: s.Steps, Blobs: s.Blobs, Stuck: s.Stuck,
 		Has: record.AmountsToProto(s.Has), MakesRoom: s.MakesRoom, RoomFor: s.RoomFor,
 	}
+	for _, h := range s.StuckHandlers {
+		r.StuckHandlers = append(r.StuckHandlers, &fsmpb.StuckHandlerRecord{Fence: h.Fence, Task: h.Task, Queue: h.Queue, Kind: h.Kind})
+	}
 	for _, k := range s.Keeps {
 		r.StuckNeeds = append(r.StuckNeeds, &fsmpb.StuckNeedsRecord{Fence: k.Fence, Needs: record.AmountsToProto(k.Needs), Gpus: uint64(k.GPUs)})
 	}
@@ -132,6 +135,9 @@ func sessionFromProto(r *fsmpb.SessionRecord, epoch uint64) *sessionRecord {
 		Kinds: r.Kinds, Programs: r.Programs, Steps: r.Steps, Blobs: r.Blobs, Stuck: r.Stuck,
 		Has: record.AmountsFromProto(r.Has), MakesRoom: r.MakesRoom, RoomFor: r.RoomFor,
 	}}
+	for _, h := range r.StuckHandlers {
+		s.StuckHandlers = append(s.StuckHandlers, StuckHandler{Fence: h.Fence, Task: h.Task, Queue: h.Queue, Kind: h.Kind})
+	}
 	for _, k := range r.StuckNeeds {
 		s.Keeps = append(s.Keeps, StuckNeeds{k.Fence, record.AmountsFromProto(k.Needs), GPUs(k.Gpus)})
 	}

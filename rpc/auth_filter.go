@@ -152,6 +152,9 @@ func clearTaskContent(x *taskraftv1.Task) {
 	clearStepContent(x.Steps)
 	for _, e := range x.Ended {
 		e.Error = ""
+		if e.Progress != nil {
+			e.Progress.Message = ""
+		}
 	}
 	if x.Progress != nil {
 		x.Progress.Message = ""

@@ -116,6 +116,12 @@ func toAPITask(t *fsm.Task, withContent bool) *taskraftv1.Task {
 			Fence: e.Fence, WorkerId: e.Worker, Cause: causeNames[e.Cause], StartTime: toTimestamp(e.StartedAt), EndTime: toTimestamp(e.At), Error: e.Error,
 		})
 	}
+	if p := t.LastProgress(); p != nil && t.KeepsProgressOf(p.Fence) {
+		setLastProgress(out, &leader.Progress{
+			Task: t.ID, Fence: p.Fence, Fraction: math.Float64frombits(p.FractionBits), Done: p.Done, Total: p.Total,
+			Message: p.Message, At: p.At,
+		})
+	}
 	if x := t.Extras; x != nil {
 		out.Batch = x.Batch
 		out.Follows = x.Follows
@@ -144,14 +150,29 @@ func toAPITask(t *fsm.Task, withContent bool) *taskraftv1.Task {
 // master has them.
 func (s *Server) toLiveTask(t *fsm.Task, withContent bool) *taskraftv1.Task {
 	out := toAPITask(t, withContent)
-	if p := s.node.Progress(t); p != nil {
+	switch p := s.node.Progress(t); {
+	case p == nil:
+	case p.Fence == out.GetAttempt().GetFence():
 		out.Progress = toAPIProgress(p)
+	case t.KeepsProgressOf(p.Fence): // the report may not have reached the task's record yet
+		setLastProgress(out, p)
 	}
 	if out.Attempt != nil {
 		out.UploadHeldBy = s.blockedUploads.reasonFor(t.Fence)
 		out.RunningSteps = s.runningSteps(t)
 	}
 	return out
+}
+
+// setLastProgress adds a progress report to the ended attempt that has sent it, and removes the
+// progress of the other attempts.
+func setLastProgress(t *taskraftv1.Task, p *leader.Progress) {
+	for _, e := range t.Ended {
+		e.Progress = nil
+		if e.Fence == p.Fence {
+			e.Progress = toAPIProgress(p)
+		}
+	}
 }
 
 // toAPITaskSpec returns a task's spec with the defaults filled in, and without the payload.
@@ -229,6 +250,9 @@ func (s *Server) toAssignments(storage []taskraftv1.Assignment, tasks []*fsm.Tas
 			timeout, submitted = duration(left), toTimestamp(t.SubmittedAt)
 		}
 		a.Timeout, a.SubmitTime = timeout, submitted
+		if grace := s.node.StopGrace(t.Queue); grace != 0 {
+			a.StopGrace = duration(grace)
+		}
 		a.SelfFence = t.SelfFence
 		a.CompleteOutput = t.CompleteOutput
 		a.Failures = t.Failures

@@ -150,7 +150,14 @@ func (s *Server) toAPIWorker(w *fsm.Worker, held []*fsm.Task) *taskraftv1.Worker
 	}
 	out.Kinds = r.Kinds
 	out.Programs = r.Programs
-	out.Stuck = uint32(r.StuckSlots)
+	for _, h := range r.StuckHandlers {
+		out.StuckHandlers = append(out.StuckHandlers, &taskraftv1.StuckHandler{
+			Fence: h.Fence, Task: h.Task, Queue: h.Queue, Kind: h.Kind, Stopping: h.Stopping,
+		})
+		if !h.Stopping {
+			out.Stuck++
+		}
+	}
 	out.Steps = r.Steps
 	out.Has, out.Taken = amountsToMap(r.Has), usedResources(r)
 	for _, class := range r.Refused {

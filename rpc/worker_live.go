@@ -13,8 +13,6 @@ import (
 // them would cost the worker its session, and make all its tasks start again. So invalid progress
 // is corrected, and invalid output is dropped.
 
-const maxProgressTextBytes = 256
-
 // parseProgress converts the progress of running attempts, and clamps each value to its valid
 // range.
 func parseProgress(in []*taskraftv1.Progress) []*leader.Progress {
@@ -30,7 +28,7 @@ func parseProgress(in []*taskraftv1.Progress) []*leader.Progress {
 		}
 		out[i] = &leader.Progress{
 			Task: p.GetTask(), Fence: p.GetFence(), Fraction: min(max(fraction, 0), 1), Done: p.GetDone(), Total: total,
-			Message: fsm.Clip(strings.Map(controlToSpace, p.GetMessage()), maxProgressTextBytes),
+			Message: fsm.Clip(strings.Map(controlToSpace, p.GetMessage()), fsm.MaxProgressMessage),
 		}
 	}
 	return out

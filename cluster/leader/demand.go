@@ -77,7 +77,7 @@ func classifyDemand(cmd *fsmpb.Command) commandDemand {
 	// finish until the batch is committed.
 	case *fsmpb.Command_CommitBatch,
 		*fsmpb.Command_Cancel, *fsmpb.Command_CancelBatch, *fsmpb.Command_Kill, *fsmpb.Command_Delete, *fsmpb.Command_ForgetRequests,
-		*fsmpb.Command_Assign, *fsmpb.Command_Tick, *fsmpb.Command_ReleaseAttachments,
+		*fsmpb.Command_Assign, *fsmpb.Command_Tick, *fsmpb.Command_ReleaseAttachments, *fsmpb.Command_SaveProgress,
 		*fsmpb.Command_OpenSession, *fsmpb.Command_UpdateSession, *fsmpb.Command_CloseSession, *fsmpb.Command_ExpireSession,
 		*fsmpb.Command_DrainWorker, *fsmpb.Command_RemoveWorker, *fsmpb.Command_SetPush,
 		*fsmpb.Command_SetQueue, *fsmpb.Command_DeleteQueue, *fsmpb.Command_SetRetention, *fsmpb.Command_SetArchive,

@@ -49,6 +49,7 @@ type Engine struct {
 	counters    counters
 	latencies   latencyRecorder
 	traceEvents traceEventQueue
+	stopGraces  atomic.Pointer[map[string]int64] // by queue; the map is immutable
 
 	proposalPool sync.Pool
 

@@ -85,6 +85,7 @@ func (l *leadership) start() {
 	l.e.wg.Go(l.runTimers)
 	l.e.wg.Go(l.watchClock)
 	l.e.wg.Go(l.fireSchedules)
+	l.e.wg.Go(l.saveLastProgress)
 	if l.e.cfg.PushDialer != nil {
 		l.e.wg.Go(l.runPushLinks)
 	}
@@ -96,6 +97,7 @@ func (l *leadership) load(m *fsm.Machine) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.loadSessions(m)
+	l.e.loadStopGraces(m)
 	_, _, l.loadedAt = m.Position()
 	l.postponeTimeoutsUpTo = l.loadedAt
 	l.observeState(m)
@@ -116,6 +118,7 @@ func (l *leadership) reload(m *fsm.Machine) {
 		}
 	}
 	l.loadSessions(m)
+	l.e.loadStopGraces(m)
 	l.observeState(m)
 	l.nextDue = m.NextDueSparing(l.postponeTimeoutsUpTo)
 	l.nextDueChanged.Notify()
@@ -242,6 +245,7 @@ func (l *leadership) handleEvent(m *fsm.Machine, ev *fsm.Event) {
 		if ev.Fence == 0 {
 			break
 		}
+		l.live.queueLastProgress(m, ev.Task)
 		switch s := l.sessionsByID[ev.Session]; {
 		case s == nil:
 		case s.stream != nil:
@@ -268,8 +272,11 @@ func (l *leadership) handleEvent(m *fsm.Machine, ev *fsm.Event) {
 	case fsm.ScheduleChanged:
 		l.schedulesChanged.Notify()
 	case fsm.QueueChanged, fsm.QueueOpened:
+		l.e.updateStopGrace(m, ev.Name)
 		l.markQueueChanged(ev.Name)
 		l.recheckAllWorkers()
+	case fsm.QueueRemoved:
+		l.e.updateStopGrace(m, ev.Name)
 	// The token's workers may now be permitted to run broadcast tasks that are waiting for them.
 	case fsm.TokenSet:
 		l.recheckAllWorkers()

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/internal/notify"
 )
 
 // The progress and output of running attempts never enter the log. The leader keeps them in memory,
@@ -54,12 +55,17 @@ type liveStore struct {
 	lru   *list.List // holds *liveTask, most recently updated first
 	bytes int
 	steps map[string]workerSteps // keyed by worker id
+
+	// unsavedProgress holds the last progress of ended attempts until it is proposed, by task id.
+	unsavedProgress map[uint64]*Progress
+	progressQueued  notify.Wakeup
 }
 
 type liveTask struct {
 	id               uint64
 	element          *list.Element
 	progress         *Progress // immutable
+	queuedProgress   *Progress // the last progress that was added to unsavedProgress
 	chunks           []Output  // ordered by position; their data is immutable
 	bytes            int
 	end              outputPosition // the position after the last chunk
@@ -68,7 +74,10 @@ type liveTask struct {
 }
 
 func newLiveStore() *liveStore {
-	return &liveStore{tasks: make(map[uint64]*liveTask), lru: list.New(), steps: make(map[string]workerSteps)}
+	return &liveStore{
+		tasks: make(map[uint64]*liveTask), lru: list.New(), steps: make(map[string]workerSteps),
+		unsavedProgress: make(map[uint64]*Progress), progressQueued: notify.NewWakeup(),
+	}
 }
 
 // add stores progress and output. The caller must have verified that the attempts belong to the
@@ -222,16 +231,16 @@ func (v *liveStore) allOutput(id uint64) []Output {
 	return out
 }
 
-// Progress returns the latest progress of a task's current attempt. It returns nil if there is
-// none, or if this master is not the leader.
+// Progress returns the latest progress that any attempt of a task has reported. It returns nil if
+// there is none, or if this master is not the leader.
 func (e *Engine) Progress(t *fsm.Task) *Progress {
 	l := e.leadership.Load()
-	if l == nil || l.live.taskCount.Load() == 0 || !l.open.Load() || (t.State != fsm.Running && t.State != fsm.Stopping) {
+	if l == nil || l.live.taskCount.Load() == 0 || !l.open.Load() {
 		return nil
 	}
 	l.live.mu.Lock()
 	defer l.live.mu.Unlock()
-	if v := l.live.tasks[t.ID]; v != nil && v.progress != nil && v.progress.Fence == t.Fence {
+	if v := l.live.tasks[t.ID]; v != nil {
 		return v.progress
 	}
 	return nil

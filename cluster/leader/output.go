@@ -82,6 +82,7 @@ func (e *Engine) ingestOutput(ctx context.Context, worker string, progress []*Pr
 	}
 	if err == nil && len(progress)+len(chunks) > 0 {
 		l.live.add(progress, splitLargeChunks(chunks))
+		l.queueLateProgress(progress)
 	}
 	return rules, receipt, err
 }

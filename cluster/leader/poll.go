@@ -388,17 +388,38 @@ func (e *Engine) Heartbeat(ctx context.Context, worker, boot string, held []uint
 	if err != nil {
 		return nil, 0, err
 	}
+	r, err := l.acceptHeartbeat(ctx, worker, boot, held)
+	if err != nil {
+		return nil, 0, err
+	}
+	if r.stuck != nil {
+		l.recordStuckHandlers(ctx, r.session, r.stuck)
+	}
+	return r.aborts, r.ttl, nil
+}
+
+// heartbeatResult is the outcome of an accepted heartbeat.
+type heartbeatResult struct {
+	session *fsm.Session
+	aborts  []Abort
+	ttl     time.Duration
+	stuck   *fsmpb.StuckSlots // nil unless the worker's stuck handlers have changed
+}
+
+// acceptHeartbeat is the part of Heartbeat that holds the locks.
+func (l *leadership) acceptHeartbeat(ctx context.Context, worker, boot string, held []uint64) (*heartbeatResult, error) {
+	e := l.e
 	e.state.mu.RLock()
 	defer e.state.mu.RUnlock()
 	if err := TokenFromContext(ctx).checkWorkerOwner(e.state.machine, worker); err != nil {
-		return nil, 0, err
+		return nil, err
 	}
 	rec := e.state.machine.SessionOf(worker)
 	switch {
 	case rec == nil || rec.Ending != fsm.CauseNone:
-		return nil, 0, &RejectedError{Outcome: fsm.NoSession}
+		return nil, &RejectedError{Outcome: fsm.NoSession}
 	case rec.Boot != boot:
-		return nil, 0, &RejectedError{Outcome: fsm.BootReplaced}
+		return nil, &RejectedError{Outcome: fsm.BootReplaced}
 	}
 	valid := make(map[uint64]*fsm.Task, rec.Held)
 	for t := range e.state.machine.HeldTasks(rec.ID) {
@@ -417,7 +438,7 @@ func (e *Engine) Heartbeat(ctx context.Context, worker, boot string, held []uint
 	defer l.mu.Unlock()
 	s := l.sessionsByID[rec.ID]
 	if s == nil {
-		return nil, 0, &RejectedError{Outcome: fsm.NoSession}
+		return nil, &RejectedError{Outcome: fsm.NoSession}
 	}
 	l.keepAlive(s)
 	if s.usesPolling && !s.sendsHeartbeats {
@@ -426,7 +447,7 @@ func (e *Engine) Heartbeat(ctx context.Context, worker, boot string, held []uint
 		l.workReady.Notify()
 	}
 	e.counters.heartbeats.Add(1)
-	return aborts, s.ttl, nil
+	return &heartbeatResult{session: rec, aborts: aborts, ttl: s.ttl, stuck: l.findStuckHandlers(s, rec, aborts)}, nil
 }
 
 // keepWorkerAlive treats a worker's unary report as a heartbeat.

@@ -101,6 +101,8 @@ func estimateTransitions(cmd *fsmpb.Command) int {
 		return len(k.Delete.GetTasks())
 	case *fsmpb.Command_ReleaseAttachments:
 		return len(k.ReleaseAttachments.GetTasks())
+	case *fsmpb.Command_SaveProgress:
+		return len(k.SaveProgress.GetItems())
 	case *fsmpb.Command_UpdateSession:
 		return 1 + int(min(k.UpdateSession.GetPollMax(), fsm.MaxSlots))
 	default:

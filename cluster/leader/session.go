@@ -51,6 +51,9 @@ type session struct {
 	pushAddr        string // address of a push worker
 	connRefused     bool   // connections to pushAddr are refused, so the process is dead
 	draining        bool   // the process has announced that it is stopping
+	// abortedAt holds the attempts that a polling worker listed in its last heartbeat although they
+	// were no longer valid. It maps their fences to the monotonic time of the first abort.
+	abortedAt map[uint64]time.Duration
 	// disconnectedAt is when a draining worker lost its stream, on the clock of sessionNow, or 0.
 	disconnectedAt time.Duration
 }

@@ -120,6 +120,13 @@ groups:
         annotations:
           summary: "No Taskraft worker is connected"
           description: "Tasks are ready, but there is no worker to run them."
+      - alert: TaskraftWorkersStuck
+        expr: max by (cluster, namespace) (taskraft_session_stuck) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Taskraft workers have stuck slots"
+          description: "Handlers that keep running after a timeout or a cancellation: {{ $value }}. taskraft cluster health names their workers and tasks."
       - alert: TaskraftTasksDie
         # A kind's counter appears when its first task finishes, and increase() misses that jump.
         # A new counter therefore counts in full, if its master is new or was already being scraped.

@@ -125,6 +125,16 @@ tests:
           - {labels: '{alertname="TaskraftQueueWaits",cluster="bad"}', value: 1}
           - {labels: '{alertname="TaskraftNoLeader",cluster="good",namespace="gone"}', value: 1}
           - {labels: '{alertname="TaskraftMasterDown",cluster="good",namespace="gone"}', value: 1}
+  - name: a slot that stays stuck raises an alert, and a handler that stops late does not
+    interval: 1m
+    input_series:
+      - {series: 'taskraft_session_stuck{cluster="hung",instance="n1"}', values: '2x20'}
+      - {series: 'taskraft_session_stuck{cluster="late",instance="n1"}', values: '0x5 1x5 0x10'}
+    promql_expr_test:
+      - expr: count by (cluster) (max_over_time(ALERTS{alertname="TaskraftWorkersStuck",alertstate="firing"}[20m]))
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{cluster="hung"}', value: 1}
   - name: clusters are not compared with each other, and their counts are not added
     interval: 1m
     input_series:

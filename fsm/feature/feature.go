@@ -111,4 +111,6 @@ const (
 	WaitFilters   = 7 // a bulk operation can select tasks by the reason why they are Scheduled
 	StopGraces    = 7 // each queue sets how long its tasks may stay Stopping
 	ErrorStatuses = 7 // errors with different HTTP or SMTP status codes are in different groups
+	LastProgress  = 7 // a task keeps the last progress of an attempt that has ended without success
+	StuckTasks    = 7 // a session lists the tasks of its stuck handlers, also if its worker polls
 )

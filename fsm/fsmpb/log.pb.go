@@ -140,6 +140,7 @@ type Command struct {
 	//	*Command_OpenBlob
 	//	*Command_WriteBlob
 	//	*Command_ReleaseAttachments
+	//	*Command_SaveProgress
 	Kind          isCommand_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -651,6 +652,15 @@ func (x *Command) GetReleaseAttachments() *ReleaseAttachments {
 	return nil
 }
 
+func (x *Command) GetSaveProgress() *SaveProgress {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_SaveProgress); ok {
+			return x.SaveProgress
+		}
+	}
+	return nil
+}
+
 type isCommand_Kind interface {
 	isCommand_Kind()
 }
@@ -851,6 +861,10 @@ type Command_ReleaseAttachments struct {
 	ReleaseAttachments *ReleaseAttachments `protobuf:"bytes,97,opt,name=release_attachments,json=releaseAttachments,proto3,oneof"` // feature.Blobs
 }
 
+type Command_SaveProgress struct {
+	SaveProgress *SaveProgress `protobuf:"bytes,98,opt,name=save_progress,json=saveProgress,proto3,oneof"` // feature.LastProgress
+}
+
 func (*Command_Submit) isCommand_Kind() {}
 
 func (*Command_Assign) isCommand_Kind() {}
@@ -948,6 +962,8 @@ func (*Command_OpenBlob) isCommand_Kind() {}
 func (*Command_WriteBlob) isCommand_Kind() {}
 
 func (*Command_ReleaseAttachments) isCommand_Kind() {}
+
+func (*Command_SaveProgress) isCommand_Kind() {}
 
 // Call identifies one call of one SDK client, so that a repeated call gets the outcome of the first
 // try.
@@ -7365,13 +7381,155 @@ func (x *ReleaseAttachments) GetTasks() []uint64 {
 	return nil
 }
 
+// SaveProgress stores the last progress of attempts that have ended without success. A task keeps
+// the progress of one attempt. An item is ignored in these cases:
+//   - The task has no record, or does not list the attempt among its ended attempts.
+//   - The attempt has completed, snoozed or suspended the task.
+//   - The task has the progress of a later attempt.
+type SaveProgress struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Items         []*AttemptProgress     `protobuf:"bytes,1,rep,name=items,proto3" json:"items,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SaveProgress) Reset() {
+	*x = SaveProgress{}
+	mi := &file_log_proto_msgTypes[79]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SaveProgress) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SaveProgress) ProtoMessage() {}
+
+func (x *SaveProgress) ProtoReflect() protoreflect.Message {
+	mi := &file_log_proto_msgTypes[79]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SaveProgress.ProtoReflect.Descriptor instead.
+func (*SaveProgress) Descriptor() ([]byte, []int) {
+	return file_log_proto_rawDescGZIP(), []int{79}
+}
+
+func (x *SaveProgress) GetItems() []*AttemptProgress {
+	if x != nil {
+		return x.Items
+	}
+	return nil
+}
+
+// AttemptProgress is a handler's report of its progress.
+type AttemptProgress struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Task          uint64                 `protobuf:"varint,1,opt,name=task,proto3" json:"task,omitempty"` // 0 in a task's own record
+	Fence         uint64                 `protobuf:"varint,2,opt,name=fence,proto3" json:"fence,omitempty"`
+	FractionBits  uint64                 `protobuf:"fixed64,3,opt,name=fraction_bits,json=fractionBits,proto3" json:"fraction_bits,omitempty"` // an IEEE 754 double, which the state machine never interprets
+	Done          uint64                 `protobuf:"varint,4,opt,name=done,proto3" json:"done,omitempty"`
+	Total         uint64                 `protobuf:"varint,5,opt,name=total,proto3" json:"total,omitempty"`
+	Message       string                 `protobuf:"bytes,6,opt,name=message,proto3" json:"message,omitempty"`
+	At            int64                  `protobuf:"varint,7,opt,name=at,proto3" json:"at,omitempty"` // when the leader received the report
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AttemptProgress) Reset() {
+	*x = AttemptProgress{}
+	mi := &file_log_proto_msgTypes[80]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AttemptProgress) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AttemptProgress) ProtoMessage() {}
+
+func (x *AttemptProgress) ProtoReflect() protoreflect.Message {
+	mi := &file_log_proto_msgTypes[80]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AttemptProgress.ProtoReflect.Descriptor instead.
+func (*AttemptProgress) Descriptor() ([]byte, []int) {
+	return file_log_proto_rawDescGZIP(), []int{80}
+}
+
+func (x *AttemptProgress) GetTask() uint64 {
+	if x != nil {
+		return x.Task
+	}
+	return 0
+}
+
+func (x *AttemptProgress) GetFence() uint64 {
+	if x != nil {
+		return x.Fence
+	}
+	return 0
+}
+
+func (x *AttemptProgress) GetFractionBits() uint64 {
+	if x != nil {
+		return x.FractionBits
+	}
+	return 0
+}
+
+func (x *AttemptProgress) GetDone() uint64 {
+	if x != nil {
+		return x.Done
+	}
+	return 0
+}
+
+func (x *AttemptProgress) GetTotal() uint64 {
+	if x != nil {
+		return x.Total
+	}
+	return 0
+}
+
+func (x *AttemptProgress) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
+func (x *AttemptProgress) GetAt() int64 {
+	if x != nil {
+		return x.At
+	}
+	return 0
+}
+
 var File_log_proto protoreflect.FileDescriptor
 
 const file_log_proto_rawDesc = "" +
 	"\n" +
 	"\tlog.proto\x12\ftaskraft.fsm\"=\n" +
 	"\bCommands\x121\n" +
-	"\bcommands\x18\x01 \x03(\v2\x15.taskraft.fsm.CommandR\bcommands\"\xa8\x17\n" +
+	"\bcommands\x18\x01 \x03(\v2\x15.taskraft.fsm.CommandR\bcommands\"\xeb\x17\n" +
 	"\aCommand\x12\x1c\n" +
 	"\tprincipal\x18\x01 \x01(\tR\tprincipal\x12&\n" +
 	"\x04call\x18\x02 \x01(\v2\x12.taskraft.fsm.CallR\x04call\x12\x14\n" +
@@ -7434,7 +7592,8 @@ const file_log_proto_rawDesc = "" +
 	"\topen_blob\x18_ \x01(\v2\x16.taskraft.fsm.OpenBlobH\x00R\bopenBlob\x128\n" +
 	"\n" +
 	"write_blob\x18` \x01(\v2\x17.taskraft.fsm.WriteBlobH\x00R\twriteBlob\x12S\n" +
-	"\x13release_attachments\x18a \x01(\v2 .taskraft.fsm.ReleaseAttachmentsH\x00R\x12releaseAttachmentsB\x06\n" +
+	"\x13release_attachments\x18a \x01(\v2 .taskraft.fsm.ReleaseAttachmentsH\x00R\x12releaseAttachments\x12A\n" +
+	"\rsave_progress\x18b \x01(\v2\x1a.taskraft.fsm.SaveProgressH\x00R\fsaveProgressB\x06\n" +
 	"\x04kind\"\x81\x01\n" +
 	"\x04Call\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\fR\x06client\x12\x10\n" +
@@ -8044,7 +8203,17 @@ const file_log_proto_rawDesc = "" +
 	"\x04data\x18\x03 \x01(\fR\x04data\x12\x12\n" +
 	"\x04blob\x18\x04 \x01(\tR\x04blob\"*\n" +
 	"\x12ReleaseAttachments\x12\x14\n" +
-	"\x05tasks\x18\x01 \x03(\x04R\x05tasksB(Z&github.com/taskraft/taskraft/fsm/fsmpbb\x06proto3"
+	"\x05tasks\x18\x01 \x03(\x04R\x05tasks\"C\n" +
+	"\fSaveProgress\x123\n" +
+	"\x05items\x18\x01 \x03(\v2\x1d.taskraft.fsm.AttemptProgressR\x05items\"\xb4\x01\n" +
+	"\x0fAttemptProgress\x12\x12\n" +
+	"\x04task\x18\x01 \x01(\x04R\x04task\x12\x14\n" +
+	"\x05fence\x18\x02 \x01(\x04R\x05fence\x12#\n" +
+	"\rfraction_bits\x18\x03 \x01(\x06R\ffractionBits\x12\x12\n" +
+	"\x04done\x18\x04 \x01(\x04R\x04done\x12\x14\n" +
+	"\x05total\x18\x05 \x01(\x04R\x05total\x12\x18\n" +
+	"\amessage\x18\x06 \x01(\tR\amessage\x12\x0e\n" +
+	"\x02at\x18\a \x01(\x03R\x02atB(Z&github.com/taskraft/taskraft/fsm/fsmpbb\x06proto3"
 
 var (
 	file_log_proto_rawDescOnce sync.Once
@@ -8058,7 +8227,7 @@ func file_log_proto_rawDescGZIP() []byte {
 	return file_log_proto_rawDescData
 }
 
-var file_log_proto_msgTypes = make([]protoimpl.MessageInfo, 83)
+var file_log_proto_msgTypes = make([]protoimpl.MessageInfo, 85)
 var file_log_proto_goTypes = []any{
 	(*Commands)(nil),           // 0: taskraft.fsm.Commands
 	(*Command)(nil),            // 1: taskraft.fsm.Command
@@ -8139,10 +8308,12 @@ var file_log_proto_goTypes = []any{
 	(*OpenBlob)(nil),           // 76: taskraft.fsm.OpenBlob
 	(*WriteBlob)(nil),          // 77: taskraft.fsm.WriteBlob
 	(*ReleaseAttachments)(nil), // 78: taskraft.fsm.ReleaseAttachments
-	nil,                        // 79: taskraft.fsm.OpenSession.LabelsEntry
-	nil,                        // 80: taskraft.fsm.UpdateSession.LabelsEntry
-	nil,                        // 81: taskraft.fsm.QueueSettings.WeightsEntry
-	nil,                        // 82: taskraft.fsm.QueueSettings.KeyLimitsEntry
+	(*SaveProgress)(nil),       // 79: taskraft.fsm.SaveProgress
+	(*AttemptProgress)(nil),    // 80: taskraft.fsm.AttemptProgress
+	nil,                        // 81: taskraft.fsm.OpenSession.LabelsEntry
+	nil,                        // 82: taskraft.fsm.UpdateSession.LabelsEntry
+	nil,                        // 83: taskraft.fsm.QueueSettings.WeightsEntry
+	nil,                        // 84: taskraft.fsm.QueueSettings.KeyLimitsEntry
 }
 var file_log_proto_depIdxs = []int32{
 	1,   // 0: taskraft.fsm.Commands.commands:type_name -> taskraft.fsm.Command
@@ -8196,67 +8367,69 @@ var file_log_proto_depIdxs = []int32{
 	76,  // 48: taskraft.fsm.Command.open_blob:type_name -> taskraft.fsm.OpenBlob
 	77,  // 49: taskraft.fsm.Command.write_blob:type_name -> taskraft.fsm.WriteBlob
 	78,  // 50: taskraft.fsm.Command.release_attachments:type_name -> taskraft.fsm.ReleaseAttachments
-	5,   // 51: taskraft.fsm.Submit.tasks:type_name -> taskraft.fsm.TaskSpec
-	6,   // 52: taskraft.fsm.Submit.batch:type_name -> taskraft.fsm.BatchSpec
-	4,   // 53: taskraft.fsm.Submit.fan_out:type_name -> taskraft.fsm.FanOutPlace
-	29,  // 54: taskraft.fsm.Submit.signal:type_name -> taskraft.fsm.Signal
-	12,  // 55: taskraft.fsm.TaskSpec.require:type_name -> taskraft.fsm.Label
-	12,  // 56: taskraft.fsm.TaskSpec.labels:type_name -> taskraft.fsm.Label
-	14,  // 57: taskraft.fsm.TaskSpec.broadcast:type_name -> taskraft.fsm.BroadcastSpec
-	5,   // 58: taskraft.fsm.TaskSpec.on_success:type_name -> taskraft.fsm.TaskSpec
-	5,   // 59: taskraft.fsm.TaskSpec.on_dead:type_name -> taskraft.fsm.TaskSpec
-	13,  // 60: taskraft.fsm.TaskSpec.needs:type_name -> taskraft.fsm.Amount
-	5,   // 61: taskraft.fsm.BatchSpec.follow_up:type_name -> taskraft.fsm.TaskSpec
-	5,   // 62: taskraft.fsm.BatchSpec.on_success:type_name -> taskraft.fsm.TaskSpec
-	6,   // 63: taskraft.fsm.OpenBatch.batch:type_name -> taskraft.fsm.BatchSpec
-	5,   // 64: taskraft.fsm.StageBatch.tasks:type_name -> taskraft.fsm.TaskSpec
-	12,  // 65: taskraft.fsm.BroadcastSpec.selector:type_name -> taskraft.fsm.Label
-	17,  // 66: taskraft.fsm.Complete.items:type_name -> taskraft.fsm.Completion
-	5,   // 67: taskraft.fsm.Completion.follow_up:type_name -> taskraft.fsm.TaskSpec
-	18,  // 68: taskraft.fsm.Completion.signals:type_name -> taskraft.fsm.ReceivedSignals
-	20,  // 69: taskraft.fsm.Fail.items:type_name -> taskraft.fsm.Failure
-	26,  // 70: taskraft.fsm.Failure.park:type_name -> taskraft.fsm.Park
-	21,  // 71: taskraft.fsm.Failure.suspend:type_name -> taskraft.fsm.Suspend
-	25,  // 72: taskraft.fsm.Failure.restart:type_name -> taskraft.fsm.Restart
-	26,  // 73: taskraft.fsm.Suspend.start:type_name -> taskraft.fsm.Park
-	26,  // 74: taskraft.fsm.Suspend.cancel:type_name -> taskraft.fsm.Park
-	24,  // 75: taskraft.fsm.Suspend.deferral:type_name -> taskraft.fsm.Deferral
-	22,  // 76: taskraft.fsm.Suspend.handler:type_name -> taskraft.fsm.SuspendedHandler
-	13,  // 77: taskraft.fsm.Restart.received:type_name -> taskraft.fsm.Amount
-	5,   // 78: taskraft.fsm.Park.call:type_name -> taskraft.fsm.TaskSpec
-	28,  // 79: taskraft.fsm.Checkpoint.items:type_name -> taskraft.fsm.StepDone
-	26,  // 80: taskraft.fsm.StepDone.start:type_name -> taskraft.fsm.Park
-	24,  // 81: taskraft.fsm.StepDone.deferral:type_name -> taskraft.fsm.Deferral
-	23,  // 82: taskraft.fsm.StepDone.handler:type_name -> taskraft.fsm.HandlerReport
-	31,  // 83: taskraft.fsm.Release.items:type_name -> taskraft.fsm.Handback
-	36,  // 84: taskraft.fsm.Retry.change:type_name -> taskraft.fsm.Change
-	36,  // 85: taskraft.fsm.Update.change:type_name -> taskraft.fsm.Change
-	40,  // 86: taskraft.fsm.Sweep.what:type_name -> taskraft.fsm.TaskFilter
-	36,  // 87: taskraft.fsm.Sweep.change:type_name -> taskraft.fsm.Change
-	12,  // 88: taskraft.fsm.TaskFilter.labels:type_name -> taskraft.fsm.Label
-	41,  // 89: taskraft.fsm.OpenSession.queues:type_name -> taskraft.fsm.QueueWeight
-	79,  // 90: taskraft.fsm.OpenSession.labels:type_name -> taskraft.fsm.OpenSession.LabelsEntry
-	13,  // 91: taskraft.fsm.OpenSession.has:type_name -> taskraft.fsm.Amount
-	41,  // 92: taskraft.fsm.UpdateSession.queues:type_name -> taskraft.fsm.QueueWeight
-	80,  // 93: taskraft.fsm.UpdateSession.labels:type_name -> taskraft.fsm.UpdateSession.LabelsEntry
-	45,  // 94: taskraft.fsm.UpdateSession.poll_held:type_name -> taskraft.fsm.PollHeld
-	44,  // 95: taskraft.fsm.UpdateSession.stuck:type_name -> taskraft.fsm.StuckSlots
-	51,  // 96: taskraft.fsm.SetQueue.settings:type_name -> taskraft.fsm.QueueSettings
-	52,  // 97: taskraft.fsm.QueueSettings.rate:type_name -> taskraft.fsm.RateLimit
-	81,  // 98: taskraft.fsm.QueueSettings.weights:type_name -> taskraft.fsm.QueueSettings.WeightsEntry
-	52,  // 99: taskraft.fsm.QueueSettings.rate_per_key:type_name -> taskraft.fsm.RateLimit
-	82,  // 100: taskraft.fsm.QueueSettings.key_limits:type_name -> taskraft.fsm.QueueSettings.KeyLimitsEntry
-	63,  // 101: taskraft.fsm.SetToken.secrets:type_name -> taskraft.fsm.TokenSecret
-	66,  // 102: taskraft.fsm.Issuer.rules:type_name -> taskraft.fsm.IssuerRule
-	63,  // 103: taskraft.fsm.Login.secret:type_name -> taskraft.fsm.TokenSecret
-	5,   // 104: taskraft.fsm.SetSchedule.task:type_name -> taskraft.fsm.TaskSpec
-	75,  // 105: taskraft.fsm.Fire.items:type_name -> taskraft.fsm.FireItem
-	77,  // 106: taskraft.fsm.OpenBlob.first:type_name -> taskraft.fsm.WriteBlob
-	107, // [107:107] is the sub-list for method output_type
-	107, // [107:107] is the sub-list for method input_type
-	107, // [107:107] is the sub-list for extension type_name
-	107, // [107:107] is the sub-list for extension extendee
-	0,   // [0:107] is the sub-list for field type_name
+	79,  // 51: taskraft.fsm.Command.save_progress:type_name -> taskraft.fsm.SaveProgress
+	5,   // 52: taskraft.fsm.Submit.tasks:type_name -> taskraft.fsm.TaskSpec
+	6,   // 53: taskraft.fsm.Submit.batch:type_name -> taskraft.fsm.BatchSpec
+	4,   // 54: taskraft.fsm.Submit.fan_out:type_name -> taskraft.fsm.FanOutPlace
+	29,  // 55: taskraft.fsm.Submit.signal:type_name -> taskraft.fsm.Signal
+	12,  // 56: taskraft.fsm.TaskSpec.require:type_name -> taskraft.fsm.Label
+	12,  // 57: taskraft.fsm.TaskSpec.labels:type_name -> taskraft.fsm.Label
+	14,  // 58: taskraft.fsm.TaskSpec.broadcast:type_name -> taskraft.fsm.BroadcastSpec
+	5,   // 59: taskraft.fsm.TaskSpec.on_success:type_name -> taskraft.fsm.TaskSpec
+	5,   // 60: taskraft.fsm.TaskSpec.on_dead:type_name -> taskraft.fsm.TaskSpec
+	13,  // 61: taskraft.fsm.TaskSpec.needs:type_name -> taskraft.fsm.Amount
+	5,   // 62: taskraft.fsm.BatchSpec.follow_up:type_name -> taskraft.fsm.TaskSpec
+	5,   // 63: taskraft.fsm.BatchSpec.on_success:type_name -> taskraft.fsm.TaskSpec
+	6,   // 64: taskraft.fsm.OpenBatch.batch:type_name -> taskraft.fsm.BatchSpec
+	5,   // 65: taskraft.fsm.StageBatch.tasks:type_name -> taskraft.fsm.TaskSpec
+	12,  // 66: taskraft.fsm.BroadcastSpec.selector:type_name -> taskraft.fsm.Label
+	17,  // 67: taskraft.fsm.Complete.items:type_name -> taskraft.fsm.Completion
+	5,   // 68: taskraft.fsm.Completion.follow_up:type_name -> taskraft.fsm.TaskSpec
+	18,  // 69: taskraft.fsm.Completion.signals:type_name -> taskraft.fsm.ReceivedSignals
+	20,  // 70: taskraft.fsm.Fail.items:type_name -> taskraft.fsm.Failure
+	26,  // 71: taskraft.fsm.Failure.park:type_name -> taskraft.fsm.Park
+	21,  // 72: taskraft.fsm.Failure.suspend:type_name -> taskraft.fsm.Suspend
+	25,  // 73: taskraft.fsm.Failure.restart:type_name -> taskraft.fsm.Restart
+	26,  // 74: taskraft.fsm.Suspend.start:type_name -> taskraft.fsm.Park
+	26,  // 75: taskraft.fsm.Suspend.cancel:type_name -> taskraft.fsm.Park
+	24,  // 76: taskraft.fsm.Suspend.deferral:type_name -> taskraft.fsm.Deferral
+	22,  // 77: taskraft.fsm.Suspend.handler:type_name -> taskraft.fsm.SuspendedHandler
+	13,  // 78: taskraft.fsm.Restart.received:type_name -> taskraft.fsm.Amount
+	5,   // 79: taskraft.fsm.Park.call:type_name -> taskraft.fsm.TaskSpec
+	28,  // 80: taskraft.fsm.Checkpoint.items:type_name -> taskraft.fsm.StepDone
+	26,  // 81: taskraft.fsm.StepDone.start:type_name -> taskraft.fsm.Park
+	24,  // 82: taskraft.fsm.StepDone.deferral:type_name -> taskraft.fsm.Deferral
+	23,  // 83: taskraft.fsm.StepDone.handler:type_name -> taskraft.fsm.HandlerReport
+	31,  // 84: taskraft.fsm.Release.items:type_name -> taskraft.fsm.Handback
+	36,  // 85: taskraft.fsm.Retry.change:type_name -> taskraft.fsm.Change
+	36,  // 86: taskraft.fsm.Update.change:type_name -> taskraft.fsm.Change
+	40,  // 87: taskraft.fsm.Sweep.what:type_name -> taskraft.fsm.TaskFilter
+	36,  // 88: taskraft.fsm.Sweep.change:type_name -> taskraft.fsm.Change
+	12,  // 89: taskraft.fsm.TaskFilter.labels:type_name -> taskraft.fsm.Label
+	41,  // 90: taskraft.fsm.OpenSession.queues:type_name -> taskraft.fsm.QueueWeight
+	81,  // 91: taskraft.fsm.OpenSession.labels:type_name -> taskraft.fsm.OpenSession.LabelsEntry
+	13,  // 92: taskraft.fsm.OpenSession.has:type_name -> taskraft.fsm.Amount
+	41,  // 93: taskraft.fsm.UpdateSession.queues:type_name -> taskraft.fsm.QueueWeight
+	82,  // 94: taskraft.fsm.UpdateSession.labels:type_name -> taskraft.fsm.UpdateSession.LabelsEntry
+	45,  // 95: taskraft.fsm.UpdateSession.poll_held:type_name -> taskraft.fsm.PollHeld
+	44,  // 96: taskraft.fsm.UpdateSession.stuck:type_name -> taskraft.fsm.StuckSlots
+	51,  // 97: taskraft.fsm.SetQueue.settings:type_name -> taskraft.fsm.QueueSettings
+	52,  // 98: taskraft.fsm.QueueSettings.rate:type_name -> taskraft.fsm.RateLimit
+	83,  // 99: taskraft.fsm.QueueSettings.weights:type_name -> taskraft.fsm.QueueSettings.WeightsEntry
+	52,  // 100: taskraft.fsm.QueueSettings.rate_per_key:type_name -> taskraft.fsm.RateLimit
+	84,  // 101: taskraft.fsm.QueueSettings.key_limits:type_name -> taskraft.fsm.QueueSettings.KeyLimitsEntry
+	63,  // 102: taskraft.fsm.SetToken.secrets:type_name -> taskraft.fsm.TokenSecret
+	66,  // 103: taskraft.fsm.Issuer.rules:type_name -> taskraft.fsm.IssuerRule
+	63,  // 104: taskraft.fsm.Login.secret:type_name -> taskraft.fsm.TokenSecret
+	5,   // 105: taskraft.fsm.SetSchedule.task:type_name -> taskraft.fsm.TaskSpec
+	75,  // 106: taskraft.fsm.Fire.items:type_name -> taskraft.fsm.FireItem
+	77,  // 107: taskraft.fsm.OpenBlob.first:type_name -> taskraft.fsm.WriteBlob
+	80,  // 108: taskraft.fsm.SaveProgress.items:type_name -> taskraft.fsm.AttemptProgress
+	109, // [109:109] is the sub-list for method output_type
+	109, // [109:109] is the sub-list for method input_type
+	109, // [109:109] is the sub-list for extension type_name
+	109, // [109:109] is the sub-list for extension extendee
+	0,   // [0:109] is the sub-list for field type_name
 }
 
 func init() { file_log_proto_init() }
@@ -8314,6 +8487,7 @@ func file_log_proto_init() {
 		(*Command_OpenBlob)(nil),
 		(*Command_WriteBlob)(nil),
 		(*Command_ReleaseAttachments)(nil),
+		(*Command_SaveProgress)(nil),
 	}
 	file_log_proto_msgTypes[3].OneofWrappers = []any{}
 	file_log_proto_msgTypes[5].OneofWrappers = []any{}
@@ -8328,7 +8502,7 @@ func file_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_log_proto_rawDesc), len(file_log_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   83,
+			NumMessages:   85,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

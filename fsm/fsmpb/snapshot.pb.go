@@ -1223,7 +1223,7 @@ func (x *Erasure) GetAt() int64 {
 // Otherwise the records in tasks are loaded back into the state. A record is skipped if it is a
 // broadcast or a target, or if its blobs do not exist. If the first record is skipped, the outcome
 // of the retry is NOT_CHANGEABLE or NO_BLOB, respectively. The first record does not need the blobs
-// that the retry discards.
+// that the retry discards, and they do not count towards its queue's max_bytes.
 //
 // The outcome is also NOT_CHANGEABLE if a required record is missing, and the result then has the
 // id of the missing task. The retry requires the records of the children that it would resume or
@@ -1916,14 +1916,15 @@ type TaskRecord struct {
 	Nested        bool   `protobuf:"varint,51,opt,name=nested,proto3" json:"nested,omitempty"`                           // the task was called by a task with the same queue and concurrency key
 	// The following fields, except for next, require level 5. They too are encoded together with the
 	// fields 37 to 102.
-	Revision     uint32          `protobuf:"varint,52,opt,name=revision,proto3" json:"revision,omitempty"`
-	Depth        uint32          `protobuf:"varint,53,opt,name=depth,proto3" json:"depth,omitempty"`
-	FanOut       string          `protobuf:"bytes,45,opt,name=fan_out,json=fanOut,proto3" json:"fan_out,omitempty"` // the group of the call that started the task, if the group has a limit
-	FanOutLimit  uint32          `protobuf:"varint,46,opt,name=fan_out_limit,json=fanOutLimit,proto3" json:"fan_out_limit,omitempty"`
-	Deferral     *DeferralRecord `protobuf:"bytes,47,opt,name=deferral,proto3" json:"deferral,omitempty"`
-	CancelSignal string          `protobuf:"bytes,48,opt,name=cancel_signal,json=cancelSignal,proto3" json:"cancel_signal,omitempty"`
-	Avoids       []uint64        `protobuf:"varint,49,rep,packed,name=avoids,proto3" json:"avoids,omitempty"` // the ids of the sessions that the task avoids, ascending
-	Blobs        *BlobsRecord    `protobuf:"bytes,102,opt,name=blobs,proto3" json:"blobs,omitempty"`
+	Revision     uint32           `protobuf:"varint,52,opt,name=revision,proto3" json:"revision,omitempty"`
+	Depth        uint32           `protobuf:"varint,53,opt,name=depth,proto3" json:"depth,omitempty"`
+	FanOut       string           `protobuf:"bytes,45,opt,name=fan_out,json=fanOut,proto3" json:"fan_out,omitempty"` // the group of the call that started the task, if the group has a limit
+	FanOutLimit  uint32           `protobuf:"varint,46,opt,name=fan_out_limit,json=fanOutLimit,proto3" json:"fan_out_limit,omitempty"`
+	Deferral     *DeferralRecord  `protobuf:"bytes,47,opt,name=deferral,proto3" json:"deferral,omitempty"`
+	CancelSignal string           `protobuf:"bytes,48,opt,name=cancel_signal,json=cancelSignal,proto3" json:"cancel_signal,omitempty"`
+	Avoids       []uint64         `protobuf:"varint,49,rep,packed,name=avoids,proto3" json:"avoids,omitempty"` // the ids of the sessions that the task avoids, ascending
+	Blobs        *BlobsRecord     `protobuf:"bytes,102,opt,name=blobs,proto3" json:"blobs,omitempty"`
+	LastProgress *AttemptProgress `protobuf:"bytes,54,opt,name=last_progress,json=lastProgress,proto3" json:"last_progress,omitempty"` // level 7
 	// If set, the task has the id after that of the previous record, and takes its omitted fields
 	// from that record.
 	Next          bool `protobuf:"varint,111,opt,name=next,proto3" json:"next,omitempty"`
@@ -2573,6 +2574,13 @@ func (x *TaskRecord) GetAvoids() []uint64 {
 func (x *TaskRecord) GetBlobs() *BlobsRecord {
 	if x != nil {
 		return x.Blobs
+	}
+	return nil
+}
+
+func (x *TaskRecord) GetLastProgress() *AttemptProgress {
+	if x != nil {
+		return x.LastProgress
 	}
 	return nil
 }
@@ -3929,21 +3937,22 @@ type SessionRecord struct {
 	Beats         bool                   `protobuf:"varint,20,opt,name=beats,proto3" json:"beats,omitempty"`
 	// If the weights of the session's queues differ, served holds each queue's progress in the
 	// weighted rotation, and served_all holds the progress of the whole rotation.
-	Served         []uint64            `protobuf:"varint,21,rep,packed,name=served,proto3" json:"served,omitempty"`
-	ServedAll      uint64              `protobuf:"varint,22,opt,name=served_all,json=servedAll,proto3" json:"served_all,omitempty"`
-	CompletedTotal uint64              `protobuf:"varint,30,opt,name=completed_total,json=completedTotal,proto3" json:"completed_total,omitempty"`
-	FailedTotal    uint64              `protobuf:"varint,31,opt,name=failed_total,json=failedTotal,proto3" json:"failed_total,omitempty"`
-	Push           string              `protobuf:"bytes,32,opt,name=push,proto3" json:"push,omitempty"`
-	Kinds          []string            `protobuf:"bytes,60,rep,name=kinds,proto3" json:"kinds,omitempty"`
-	Programs       []string            `protobuf:"bytes,61,rep,name=programs,proto3" json:"programs,omitempty"`
-	Stuck          []uint64            `protobuf:"varint,62,rep,packed,name=stuck,proto3" json:"stuck,omitempty"`
-	Refused        []string            `protobuf:"bytes,63,rep,name=refused,proto3" json:"refused,omitempty"` // classes of tasks that the session has released as not runnable
-	Steps          bool                `protobuf:"varint,64,opt,name=steps,proto3" json:"steps,omitempty"`
-	Has            []*Amount           `protobuf:"bytes,72,rep,name=has,proto3" json:"has,omitempty"`
-	MakesRoom      bool                `protobuf:"varint,73,opt,name=makes_room,json=makesRoom,proto3" json:"makes_room,omitempty"` // the session gets no tasks that need resources until a large task fits
-	StuckNeeds     []*StuckNeedsRecord `protobuf:"bytes,74,rep,name=stuck_needs,json=stuckNeeds,proto3" json:"stuck_needs,omitempty"`
-	RoomFor        uint64              `protobuf:"varint,75,opt,name=room_for,json=roomFor,proto3" json:"room_for,omitempty"` // level 4: the large task that the session is reserved for
-	Blobs          bool                `protobuf:"varint,90,opt,name=blobs,proto3" json:"blobs,omitempty"`                    // level 5
+	Served         []uint64              `protobuf:"varint,21,rep,packed,name=served,proto3" json:"served,omitempty"`
+	ServedAll      uint64                `protobuf:"varint,22,opt,name=served_all,json=servedAll,proto3" json:"served_all,omitempty"`
+	CompletedTotal uint64                `protobuf:"varint,30,opt,name=completed_total,json=completedTotal,proto3" json:"completed_total,omitempty"`
+	FailedTotal    uint64                `protobuf:"varint,31,opt,name=failed_total,json=failedTotal,proto3" json:"failed_total,omitempty"`
+	Push           string                `protobuf:"bytes,32,opt,name=push,proto3" json:"push,omitempty"`
+	Kinds          []string              `protobuf:"bytes,60,rep,name=kinds,proto3" json:"kinds,omitempty"`
+	Programs       []string              `protobuf:"bytes,61,rep,name=programs,proto3" json:"programs,omitempty"`
+	Stuck          []uint64              `protobuf:"varint,62,rep,packed,name=stuck,proto3" json:"stuck,omitempty"`
+	Refused        []string              `protobuf:"bytes,63,rep,name=refused,proto3" json:"refused,omitempty"` // classes of tasks that the session has released as not runnable
+	Steps          bool                  `protobuf:"varint,64,opt,name=steps,proto3" json:"steps,omitempty"`
+	Has            []*Amount             `protobuf:"bytes,72,rep,name=has,proto3" json:"has,omitempty"`
+	MakesRoom      bool                  `protobuf:"varint,73,opt,name=makes_room,json=makesRoom,proto3" json:"makes_room,omitempty"` // the session gets no tasks that need resources until a large task fits
+	StuckNeeds     []*StuckNeedsRecord   `protobuf:"bytes,74,rep,name=stuck_needs,json=stuckNeeds,proto3" json:"stuck_needs,omitempty"`
+	RoomFor        uint64                `protobuf:"varint,75,opt,name=room_for,json=roomFor,proto3" json:"room_for,omitempty"`                  // level 4: the large task that the session is reserved for
+	Blobs          bool                  `protobuf:"varint,90,opt,name=blobs,proto3" json:"blobs,omitempty"`                                     // level 5
+	StuckHandlers  []*StuckHandlerRecord `protobuf:"bytes,91,rep,name=stuck_handlers,json=stuckHandlers,proto3" json:"stuck_handlers,omitempty"` // level 7
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -4223,6 +4232,82 @@ func (x *SessionRecord) GetBlobs() bool {
 	return false
 }
 
+func (x *SessionRecord) GetStuckHandlers() []*StuckHandlerRecord {
+	if x != nil {
+		return x.StuckHandlers
+	}
+	return nil
+}
+
+// StuckHandlerRecord names the task of a handler that has not returned.
+type StuckHandlerRecord struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Fence         uint64                 `protobuf:"varint,1,opt,name=fence,proto3" json:"fence,omitempty"`
+	Task          uint64                 `protobuf:"varint,2,opt,name=task,proto3" json:"task,omitempty"` // 0 if unknown
+	Queue         string                 `protobuf:"bytes,3,opt,name=queue,proto3" json:"queue,omitempty"`
+	Kind          string                 `protobuf:"bytes,4,opt,name=kind,proto3" json:"kind,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StuckHandlerRecord) Reset() {
+	*x = StuckHandlerRecord{}
+	mi := &file_snapshot_proto_msgTypes[31]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StuckHandlerRecord) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StuckHandlerRecord) ProtoMessage() {}
+
+func (x *StuckHandlerRecord) ProtoReflect() protoreflect.Message {
+	mi := &file_snapshot_proto_msgTypes[31]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StuckHandlerRecord.ProtoReflect.Descriptor instead.
+func (*StuckHandlerRecord) Descriptor() ([]byte, []int) {
+	return file_snapshot_proto_rawDescGZIP(), []int{31}
+}
+
+func (x *StuckHandlerRecord) GetFence() uint64 {
+	if x != nil {
+		return x.Fence
+	}
+	return 0
+}
+
+func (x *StuckHandlerRecord) GetTask() uint64 {
+	if x != nil {
+		return x.Task
+	}
+	return 0
+}
+
+func (x *StuckHandlerRecord) GetQueue() string {
+	if x != nil {
+		return x.Queue
+	}
+	return ""
+}
+
+func (x *StuckHandlerRecord) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
 // StuckNeedsRecord lists the resources that a handler still occupies because it has not returned.
 type StuckNeedsRecord struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -4235,7 +4320,7 @@ type StuckNeedsRecord struct {
 
 func (x *StuckNeedsRecord) Reset() {
 	*x = StuckNeedsRecord{}
-	mi := &file_snapshot_proto_msgTypes[31]
+	mi := &file_snapshot_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4247,7 +4332,7 @@ func (x *StuckNeedsRecord) String() string {
 func (*StuckNeedsRecord) ProtoMessage() {}
 
 func (x *StuckNeedsRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[31]
+	mi := &file_snapshot_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4260,7 +4345,7 @@ func (x *StuckNeedsRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StuckNeedsRecord.ProtoReflect.Descriptor instead.
 func (*StuckNeedsRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{31}
+	return file_snapshot_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *StuckNeedsRecord) GetFence() uint64 {
@@ -4298,7 +4383,7 @@ type WorkerRecord struct {
 
 func (x *WorkerRecord) Reset() {
 	*x = WorkerRecord{}
-	mi := &file_snapshot_proto_msgTypes[32]
+	mi := &file_snapshot_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4310,7 +4395,7 @@ func (x *WorkerRecord) String() string {
 func (*WorkerRecord) ProtoMessage() {}
 
 func (x *WorkerRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[32]
+	mi := &file_snapshot_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4323,7 +4408,7 @@ func (x *WorkerRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerRecord.ProtoReflect.Descriptor instead.
 func (*WorkerRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{32}
+	return file_snapshot_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *WorkerRecord) GetWorker() string {
@@ -4383,7 +4468,7 @@ type RequestRecord struct {
 
 func (x *RequestRecord) Reset() {
 	*x = RequestRecord{}
-	mi := &file_snapshot_proto_msgTypes[33]
+	mi := &file_snapshot_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4395,7 +4480,7 @@ func (x *RequestRecord) String() string {
 func (*RequestRecord) ProtoMessage() {}
 
 func (x *RequestRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[33]
+	mi := &file_snapshot_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4408,7 +4493,7 @@ func (x *RequestRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestRecord.ProtoReflect.Descriptor instead.
 func (*RequestRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{33}
+	return file_snapshot_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *RequestRecord) GetRequestId() string {
@@ -4464,7 +4549,7 @@ type CallRecord struct {
 
 func (x *CallRecord) Reset() {
 	*x = CallRecord{}
-	mi := &file_snapshot_proto_msgTypes[34]
+	mi := &file_snapshot_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4476,7 +4561,7 @@ func (x *CallRecord) String() string {
 func (*CallRecord) ProtoMessage() {}
 
 func (x *CallRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[34]
+	mi := &file_snapshot_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4489,7 +4574,7 @@ func (x *CallRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallRecord.ProtoReflect.Descriptor instead.
 func (*CallRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{34}
+	return file_snapshot_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *CallRecord) GetSeq() uint64 {
@@ -4525,7 +4610,7 @@ type ClientRecord struct {
 
 func (x *ClientRecord) Reset() {
 	*x = ClientRecord{}
-	mi := &file_snapshot_proto_msgTypes[35]
+	mi := &file_snapshot_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4537,7 +4622,7 @@ func (x *ClientRecord) String() string {
 func (*ClientRecord) ProtoMessage() {}
 
 func (x *ClientRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[35]
+	mi := &file_snapshot_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4550,7 +4635,7 @@ func (x *ClientRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientRecord.ProtoReflect.Descriptor instead.
 func (*ClientRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{35}
+	return file_snapshot_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ClientRecord) GetClient() []byte {
@@ -4594,7 +4679,7 @@ type PushRecord struct {
 
 func (x *PushRecord) Reset() {
 	*x = PushRecord{}
-	mi := &file_snapshot_proto_msgTypes[36]
+	mi := &file_snapshot_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4606,7 +4691,7 @@ func (x *PushRecord) String() string {
 func (*PushRecord) ProtoMessage() {}
 
 func (x *PushRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[36]
+	mi := &file_snapshot_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4619,7 +4704,7 @@ func (x *PushRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PushRecord.ProtoReflect.Descriptor instead.
 func (*PushRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{36}
+	return file_snapshot_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *PushRecord) GetAddr() string {
@@ -4666,7 +4751,7 @@ type MemberRecord struct {
 
 func (x *MemberRecord) Reset() {
 	*x = MemberRecord{}
-	mi := &file_snapshot_proto_msgTypes[37]
+	mi := &file_snapshot_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4678,7 +4763,7 @@ func (x *MemberRecord) String() string {
 func (*MemberRecord) ProtoMessage() {}
 
 func (x *MemberRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[37]
+	mi := &file_snapshot_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4691,7 +4776,7 @@ func (x *MemberRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberRecord.ProtoReflect.Descriptor instead.
 func (*MemberRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{37}
+	return file_snapshot_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *MemberRecord) GetMember() *SetMember {
@@ -4737,7 +4822,7 @@ type ScheduleRecord struct {
 
 func (x *ScheduleRecord) Reset() {
 	*x = ScheduleRecord{}
-	mi := &file_snapshot_proto_msgTypes[38]
+	mi := &file_snapshot_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4749,7 +4834,7 @@ func (x *ScheduleRecord) String() string {
 func (*ScheduleRecord) ProtoMessage() {}
 
 func (x *ScheduleRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[38]
+	mi := &file_snapshot_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4762,7 +4847,7 @@ func (x *ScheduleRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduleRecord.ProtoReflect.Descriptor instead.
 func (*ScheduleRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{38}
+	return file_snapshot_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ScheduleRecord) GetName() string {
@@ -4971,7 +5056,7 @@ type RunRecord struct {
 
 func (x *RunRecord) Reset() {
 	*x = RunRecord{}
-	mi := &file_snapshot_proto_msgTypes[39]
+	mi := &file_snapshot_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4983,7 +5068,7 @@ func (x *RunRecord) String() string {
 func (*RunRecord) ProtoMessage() {}
 
 func (x *RunRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[39]
+	mi := &file_snapshot_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4996,7 +5081,7 @@ func (x *RunRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunRecord.ProtoReflect.Descriptor instead.
 func (*RunRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{39}
+	return file_snapshot_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *RunRecord) GetFireTime() int64 {
@@ -5074,7 +5159,7 @@ type SweepRecord struct {
 
 func (x *SweepRecord) Reset() {
 	*x = SweepRecord{}
-	mi := &file_snapshot_proto_msgTypes[40]
+	mi := &file_snapshot_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5086,7 +5171,7 @@ func (x *SweepRecord) String() string {
 func (*SweepRecord) ProtoMessage() {}
 
 func (x *SweepRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[40]
+	mi := &file_snapshot_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5099,7 +5184,7 @@ func (x *SweepRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SweepRecord.ProtoReflect.Descriptor instead.
 func (*SweepRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{40}
+	return file_snapshot_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *SweepRecord) GetId() uint64 {
@@ -5233,7 +5318,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_snapshot_proto_msgTypes[41]
+	mi := &file_snapshot_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5245,7 +5330,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[41]
+	mi := &file_snapshot_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5258,7 +5343,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{41}
+	return file_snapshot_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Record) GetKind() isRecord_Kind {
@@ -5607,7 +5692,7 @@ type BlockRecord struct {
 
 func (x *BlockRecord) Reset() {
 	*x = BlockRecord{}
-	mi := &file_snapshot_proto_msgTypes[42]
+	mi := &file_snapshot_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5619,7 +5704,7 @@ func (x *BlockRecord) String() string {
 func (*BlockRecord) ProtoMessage() {}
 
 func (x *BlockRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[42]
+	mi := &file_snapshot_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5632,7 +5717,7 @@ func (x *BlockRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlockRecord.ProtoReflect.Descriptor instead.
 func (*BlockRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{42}
+	return file_snapshot_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *BlockRecord) GetRequests() bool {
@@ -5705,7 +5790,7 @@ type RowsRecord struct {
 
 func (x *RowsRecord) Reset() {
 	*x = RowsRecord{}
-	mi := &file_snapshot_proto_msgTypes[43]
+	mi := &file_snapshot_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5717,7 +5802,7 @@ func (x *RowsRecord) String() string {
 func (*RowsRecord) ProtoMessage() {}
 
 func (x *RowsRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[43]
+	mi := &file_snapshot_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5730,7 +5815,7 @@ func (x *RowsRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RowsRecord.ProtoReflect.Descriptor instead.
 func (*RowsRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{43}
+	return file_snapshot_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *RowsRecord) GetRequests() bool {
@@ -5770,7 +5855,7 @@ type SpilledRecord struct {
 
 func (x *SpilledRecord) Reset() {
 	*x = SpilledRecord{}
-	mi := &file_snapshot_proto_msgTypes[44]
+	mi := &file_snapshot_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5782,7 +5867,7 @@ func (x *SpilledRecord) String() string {
 func (*SpilledRecord) ProtoMessage() {}
 
 func (x *SpilledRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[44]
+	mi := &file_snapshot_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5795,7 +5880,7 @@ func (x *SpilledRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SpilledRecord.ProtoReflect.Descriptor instead.
 func (*SpilledRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{44}
+	return file_snapshot_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *SpilledRecord) GetLike() *TaskRecord {
@@ -5847,7 +5932,7 @@ type GroupRecord struct {
 
 func (x *GroupRecord) Reset() {
 	*x = GroupRecord{}
-	mi := &file_snapshot_proto_msgTypes[45]
+	mi := &file_snapshot_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5859,7 +5944,7 @@ func (x *GroupRecord) String() string {
 func (*GroupRecord) ProtoMessage() {}
 
 func (x *GroupRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[45]
+	mi := &file_snapshot_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5872,7 +5957,7 @@ func (x *GroupRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupRecord.ProtoReflect.Descriptor instead.
 func (*GroupRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{45}
+	return file_snapshot_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *GroupRecord) GetPiece() []byte {
@@ -5919,7 +6004,7 @@ type Group struct {
 
 func (x *Group) Reset() {
 	*x = Group{}
-	mi := &file_snapshot_proto_msgTypes[46]
+	mi := &file_snapshot_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5931,7 +6016,7 @@ func (x *Group) String() string {
 func (*Group) ProtoMessage() {}
 
 func (x *Group) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[46]
+	mi := &file_snapshot_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5944,7 +6029,7 @@ func (x *Group) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Group.ProtoReflect.Descriptor instead.
 func (*Group) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{46}
+	return file_snapshot_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Group) GetCommon() []*TaskRecord {
@@ -6010,7 +6095,7 @@ type GroupedRecord struct {
 
 func (x *GroupedRecord) Reset() {
 	*x = GroupedRecord{}
-	mi := &file_snapshot_proto_msgTypes[47]
+	mi := &file_snapshot_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6022,7 +6107,7 @@ func (x *GroupedRecord) String() string {
 func (*GroupedRecord) ProtoMessage() {}
 
 func (x *GroupedRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[47]
+	mi := &file_snapshot_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6035,7 +6120,7 @@ func (x *GroupedRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupedRecord.ProtoReflect.Descriptor instead.
 func (*GroupedRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{47}
+	return file_snapshot_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *GroupedRecord) GetFirst() uint64 {
@@ -6071,7 +6156,7 @@ type BlobsRecord struct {
 
 func (x *BlobsRecord) Reset() {
 	*x = BlobsRecord{}
-	mi := &file_snapshot_proto_msgTypes[48]
+	mi := &file_snapshot_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6083,7 +6168,7 @@ func (x *BlobsRecord) String() string {
 func (*BlobsRecord) ProtoMessage() {}
 
 func (x *BlobsRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[48]
+	mi := &file_snapshot_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6096,7 +6181,7 @@ func (x *BlobsRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobsRecord.ProtoReflect.Descriptor instead.
 func (*BlobsRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{48}
+	return file_snapshot_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *BlobsRecord) GetPayload() string {
@@ -6140,7 +6225,7 @@ type BlobRecord struct {
 
 func (x *BlobRecord) Reset() {
 	*x = BlobRecord{}
-	mi := &file_snapshot_proto_msgTypes[49]
+	mi := &file_snapshot_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6152,7 +6237,7 @@ func (x *BlobRecord) String() string {
 func (*BlobRecord) ProtoMessage() {}
 
 func (x *BlobRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[49]
+	mi := &file_snapshot_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6165,7 +6250,7 @@ func (x *BlobRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobRecord.ProtoReflect.Descriptor instead.
 func (*BlobRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{49}
+	return file_snapshot_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *BlobRecord) GetUpload() uint64 {
@@ -6249,7 +6334,7 @@ type BlobChunkRecord struct {
 
 func (x *BlobChunkRecord) Reset() {
 	*x = BlobChunkRecord{}
-	mi := &file_snapshot_proto_msgTypes[50]
+	mi := &file_snapshot_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6261,7 +6346,7 @@ func (x *BlobChunkRecord) String() string {
 func (*BlobChunkRecord) ProtoMessage() {}
 
 func (x *BlobChunkRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[50]
+	mi := &file_snapshot_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6274,7 +6359,7 @@ func (x *BlobChunkRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobChunkRecord.ProtoReflect.Descriptor instead.
 func (*BlobChunkRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{50}
+	return file_snapshot_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *BlobChunkRecord) GetId() uint64 {
@@ -6470,7 +6555,7 @@ const file_snapshot_proto_rawDesc = "" +
 	"\aoutcome\x18\x03 \x01(\rR\aoutcome\x12\x16\n" +
 	"\x06result\x18\x04 \x01(\fR\x06result\x12\x1c\n" +
 	"\ttruncated\x18\x05 \x01(\bR\ttruncated\x12\x0e\n" +
-	"\x02at\x18\x06 \x01(\x03R\x02at\"\xfc\x16\n" +
+	"\x02at\x18\x06 \x01(\x03R\x02at\"\xc0\x17\n" +
 	"\n" +
 	"TaskRecord\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1e\n" +
@@ -6584,7 +6669,8 @@ const file_snapshot_proto_rawDesc = "" +
 	"\bdeferral\x18/ \x01(\v2\x1c.taskraft.fsm.DeferralRecordR\bdeferral\x12#\n" +
 	"\rcancel_signal\x180 \x01(\tR\fcancelSignal\x12\x16\n" +
 	"\x06avoids\x181 \x03(\x04R\x06avoids\x12/\n" +
-	"\x05blobs\x18f \x01(\v2\x19.taskraft.fsm.BlobsRecordR\x05blobs\x12\x12\n" +
+	"\x05blobs\x18f \x01(\v2\x19.taskraft.fsm.BlobsRecordR\x05blobs\x12B\n" +
+	"\rlast_progress\x186 \x01(\v2\x1d.taskraft.fsm.AttemptProgressR\flastProgress\x12\x12\n" +
 	"\x04next\x18o \x01(\bR\x04next\"\x9e\x04\n" +
 	"\n" +
 	"StepRecord\x12\x12\n" +
@@ -6729,7 +6815,7 @@ const file_snapshot_proto_rawDesc = "" +
 	"\x05turns\x18\x03 \x03(\v2\x1b.taskraft.fsm.KeyTimeRecordR\x05turns\"1\n" +
 	"\rKeyTimeRecord\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x0e\n" +
-	"\x02at\x18\x02 \x01(\x03R\x02at\"\xc5\b\n" +
+	"\x02at\x18\x02 \x01(\x03R\x02at\"\x8e\t\n" +
 	"\rSessionRecord\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x16\n" +
 	"\x06worker\x18\x02 \x01(\tR\x06worker\x12\x12\n" +
@@ -6770,10 +6856,16 @@ const file_snapshot_proto_rawDesc = "" +
 	"\vstuck_needs\x18J \x03(\v2\x1e.taskraft.fsm.StuckNeedsRecordR\n" +
 	"stuckNeeds\x12\x19\n" +
 	"\broom_for\x18K \x01(\x04R\aroomFor\x12\x14\n" +
-	"\x05blobs\x18Z \x01(\bR\x05blobs\x1a9\n" +
+	"\x05blobs\x18Z \x01(\bR\x05blobs\x12G\n" +
+	"\x0estuck_handlers\x18[ \x03(\v2 .taskraft.fsm.StuckHandlerRecordR\rstuckHandlers\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"h\n" +
+	"\x12StuckHandlerRecord\x12\x14\n" +
+	"\x05fence\x18\x01 \x01(\x04R\x05fence\x12\x12\n" +
+	"\x04task\x18\x02 \x01(\x04R\x04task\x12\x14\n" +
+	"\x05queue\x18\x03 \x01(\tR\x05queue\x12\x12\n" +
+	"\x04kind\x18\x04 \x01(\tR\x04kind\"h\n" +
 	"\x10StuckNeedsRecord\x12\x14\n" +
 	"\x05fence\x18\x01 \x01(\x04R\x05fence\x12*\n" +
 	"\x05needs\x18\x02 \x03(\v2\x14.taskraft.fsm.AmountR\x05needs\x12\x12\n" +
@@ -6968,7 +7060,7 @@ func file_snapshot_proto_rawDescGZIP() []byte {
 	return file_snapshot_proto_rawDescData
 }
 
-var file_snapshot_proto_msgTypes = make([]protoimpl.MessageInfo, 52)
+var file_snapshot_proto_msgTypes = make([]protoimpl.MessageInfo, 53)
 var file_snapshot_proto_goTypes = []any{
 	(*Meta)(nil),               // 0: taskraft.fsm.Meta
 	(*QueueCeiling)(nil),       // 1: taskraft.fsm.QueueCeiling
@@ -7001,40 +7093,42 @@ var file_snapshot_proto_goTypes = []any{
 	(*RoundsRecord)(nil),       // 28: taskraft.fsm.RoundsRecord
 	(*KeyTimeRecord)(nil),      // 29: taskraft.fsm.KeyTimeRecord
 	(*SessionRecord)(nil),      // 30: taskraft.fsm.SessionRecord
-	(*StuckNeedsRecord)(nil),   // 31: taskraft.fsm.StuckNeedsRecord
-	(*WorkerRecord)(nil),       // 32: taskraft.fsm.WorkerRecord
-	(*RequestRecord)(nil),      // 33: taskraft.fsm.RequestRecord
-	(*CallRecord)(nil),         // 34: taskraft.fsm.CallRecord
-	(*ClientRecord)(nil),       // 35: taskraft.fsm.ClientRecord
-	(*PushRecord)(nil),         // 36: taskraft.fsm.PushRecord
-	(*MemberRecord)(nil),       // 37: taskraft.fsm.MemberRecord
-	(*ScheduleRecord)(nil),     // 38: taskraft.fsm.ScheduleRecord
-	(*RunRecord)(nil),          // 39: taskraft.fsm.RunRecord
-	(*SweepRecord)(nil),        // 40: taskraft.fsm.SweepRecord
-	(*Record)(nil),             // 41: taskraft.fsm.Record
-	(*BlockRecord)(nil),        // 42: taskraft.fsm.BlockRecord
-	(*RowsRecord)(nil),         // 43: taskraft.fsm.RowsRecord
-	(*SpilledRecord)(nil),      // 44: taskraft.fsm.SpilledRecord
-	(*GroupRecord)(nil),        // 45: taskraft.fsm.GroupRecord
-	(*Group)(nil),              // 46: taskraft.fsm.Group
-	(*GroupedRecord)(nil),      // 47: taskraft.fsm.GroupedRecord
-	(*BlobsRecord)(nil),        // 48: taskraft.fsm.BlobsRecord
-	(*BlobRecord)(nil),         // 49: taskraft.fsm.BlobRecord
-	(*BlobChunkRecord)(nil),    // 50: taskraft.fsm.BlobChunkRecord
-	nil,                        // 51: taskraft.fsm.SessionRecord.LabelsEntry
-	(*Issuer)(nil),             // 52: taskraft.fsm.Issuer
-	(*Deferral)(nil),           // 53: taskraft.fsm.Deferral
-	(*SetToken)(nil),           // 54: taskraft.fsm.SetToken
-	(*RetryDead)(nil),          // 55: taskraft.fsm.RetryDead
-	(*Label)(nil),              // 56: taskraft.fsm.Label
-	(*Amount)(nil),             // 57: taskraft.fsm.Amount
-	(*TaskSpec)(nil),           // 58: taskraft.fsm.TaskSpec
-	(*BroadcastSpec)(nil),      // 59: taskraft.fsm.BroadcastSpec
-	(*QueueSettings)(nil),      // 60: taskraft.fsm.QueueSettings
-	(*QueueWeight)(nil),        // 61: taskraft.fsm.QueueWeight
-	(*SetMember)(nil),          // 62: taskraft.fsm.SetMember
-	(*TaskFilter)(nil),         // 63: taskraft.fsm.TaskFilter
-	(*Change)(nil),             // 64: taskraft.fsm.Change
+	(*StuckHandlerRecord)(nil), // 31: taskraft.fsm.StuckHandlerRecord
+	(*StuckNeedsRecord)(nil),   // 32: taskraft.fsm.StuckNeedsRecord
+	(*WorkerRecord)(nil),       // 33: taskraft.fsm.WorkerRecord
+	(*RequestRecord)(nil),      // 34: taskraft.fsm.RequestRecord
+	(*CallRecord)(nil),         // 35: taskraft.fsm.CallRecord
+	(*ClientRecord)(nil),       // 36: taskraft.fsm.ClientRecord
+	(*PushRecord)(nil),         // 37: taskraft.fsm.PushRecord
+	(*MemberRecord)(nil),       // 38: taskraft.fsm.MemberRecord
+	(*ScheduleRecord)(nil),     // 39: taskraft.fsm.ScheduleRecord
+	(*RunRecord)(nil),          // 40: taskraft.fsm.RunRecord
+	(*SweepRecord)(nil),        // 41: taskraft.fsm.SweepRecord
+	(*Record)(nil),             // 42: taskraft.fsm.Record
+	(*BlockRecord)(nil),        // 43: taskraft.fsm.BlockRecord
+	(*RowsRecord)(nil),         // 44: taskraft.fsm.RowsRecord
+	(*SpilledRecord)(nil),      // 45: taskraft.fsm.SpilledRecord
+	(*GroupRecord)(nil),        // 46: taskraft.fsm.GroupRecord
+	(*Group)(nil),              // 47: taskraft.fsm.Group
+	(*GroupedRecord)(nil),      // 48: taskraft.fsm.GroupedRecord
+	(*BlobsRecord)(nil),        // 49: taskraft.fsm.BlobsRecord
+	(*BlobRecord)(nil),         // 50: taskraft.fsm.BlobRecord
+	(*BlobChunkRecord)(nil),    // 51: taskraft.fsm.BlobChunkRecord
+	nil,                        // 52: taskraft.fsm.SessionRecord.LabelsEntry
+	(*Issuer)(nil),             // 53: taskraft.fsm.Issuer
+	(*Deferral)(nil),           // 54: taskraft.fsm.Deferral
+	(*SetToken)(nil),           // 55: taskraft.fsm.SetToken
+	(*RetryDead)(nil),          // 56: taskraft.fsm.RetryDead
+	(*Label)(nil),              // 57: taskraft.fsm.Label
+	(*Amount)(nil),             // 58: taskraft.fsm.Amount
+	(*TaskSpec)(nil),           // 59: taskraft.fsm.TaskSpec
+	(*AttemptProgress)(nil),    // 60: taskraft.fsm.AttemptProgress
+	(*BroadcastSpec)(nil),      // 61: taskraft.fsm.BroadcastSpec
+	(*QueueSettings)(nil),      // 62: taskraft.fsm.QueueSettings
+	(*QueueWeight)(nil),        // 63: taskraft.fsm.QueueWeight
+	(*SetMember)(nil),          // 64: taskraft.fsm.SetMember
+	(*TaskFilter)(nil),         // 65: taskraft.fsm.TaskFilter
+	(*Change)(nil),             // 66: taskraft.fsm.Change
 }
 var file_snapshot_proto_depIdxs = []int32{
 	15, // 0: taskraft.fsm.Meta.dead_retries:type_name -> taskraft.fsm.DeadRetry
@@ -7046,82 +7140,84 @@ var file_snapshot_proto_depIdxs = []int32{
 	1,  // 6: taskraft.fsm.Meta.ceilings:type_name -> taskraft.fsm.QueueCeiling
 	2,  // 7: taskraft.fsm.Meta.holds:type_name -> taskraft.fsm.QueueHold
 	4,  // 8: taskraft.fsm.Meta.room_review:type_name -> taskraft.fsm.RoomPlace
-	52, // 9: taskraft.fsm.Meta.issuers:type_name -> taskraft.fsm.Issuer
+	53, // 9: taskraft.fsm.Meta.issuers:type_name -> taskraft.fsm.Issuer
 	1,  // 10: taskraft.fsm.Meta.start_ceilings:type_name -> taskraft.fsm.QueueCeiling
 	3,  // 11: taskraft.fsm.Meta.start_holds:type_name -> taskraft.fsm.StartHold
-	53, // 12: taskraft.fsm.DeferralRecord.what:type_name -> taskraft.fsm.Deferral
+	54, // 12: taskraft.fsm.DeferralRecord.what:type_name -> taskraft.fsm.Deferral
 	10, // 13: taskraft.fsm.ArchiveRecord.erasures:type_name -> taskraft.fsm.Erasure
 	9,  // 14: taskraft.fsm.ArchiveRecord.value_owners:type_name -> taskraft.fsm.ValueOwner
 	12, // 15: taskraft.fsm.ArchivedTasks.tasks:type_name -> taskraft.fsm.ArchivedTask
 	12, // 16: taskraft.fsm.ArchivedTasks.callers:type_name -> taskraft.fsm.ArchivedTask
 	18, // 17: taskraft.fsm.ArchivedTask.task:type_name -> taskraft.fsm.TaskRecord
-	54, // 18: taskraft.fsm.TokenRecord.token:type_name -> taskraft.fsm.SetToken
-	55, // 19: taskraft.fsm.DeadRetry.what:type_name -> taskraft.fsm.RetryDead
+	55, // 18: taskraft.fsm.TokenRecord.token:type_name -> taskraft.fsm.SetToken
+	56, // 19: taskraft.fsm.DeadRetry.what:type_name -> taskraft.fsm.RetryDead
 	16, // 20: taskraft.fsm.TaskRecord.ended:type_name -> taskraft.fsm.EndedFence
 	17, // 21: taskraft.fsm.TaskRecord.superseded:type_name -> taskraft.fsm.SupersededResult
-	56, // 22: taskraft.fsm.TaskRecord.require:type_name -> taskraft.fsm.Label
-	56, // 23: taskraft.fsm.TaskRecord.labels:type_name -> taskraft.fsm.Label
-	57, // 24: taskraft.fsm.TaskRecord.needs:type_name -> taskraft.fsm.Amount
+	57, // 22: taskraft.fsm.TaskRecord.require:type_name -> taskraft.fsm.Label
+	57, // 23: taskraft.fsm.TaskRecord.labels:type_name -> taskraft.fsm.Label
+	58, // 24: taskraft.fsm.TaskRecord.needs:type_name -> taskraft.fsm.Amount
 	25, // 25: taskraft.fsm.TaskRecord.broadcast:type_name -> taskraft.fsm.BroadcastRecord
 	26, // 26: taskraft.fsm.TaskRecord.target:type_name -> taskraft.fsm.TargetRecord
-	58, // 27: taskraft.fsm.TaskRecord.on_success:type_name -> taskraft.fsm.TaskSpec
-	58, // 28: taskraft.fsm.TaskRecord.on_dead:type_name -> taskraft.fsm.TaskSpec
+	59, // 27: taskraft.fsm.TaskRecord.on_success:type_name -> taskraft.fsm.TaskSpec
+	59, // 28: taskraft.fsm.TaskRecord.on_dead:type_name -> taskraft.fsm.TaskSpec
 	19, // 29: taskraft.fsm.TaskRecord.steps:type_name -> taskraft.fsm.StepRecord
 	21, // 30: taskraft.fsm.TaskRecord.wait:type_name -> taskraft.fsm.WaitRecord
 	21, // 31: taskraft.fsm.TaskRecord.more_waits:type_name -> taskraft.fsm.WaitRecord
 	20, // 32: taskraft.fsm.TaskRecord.kept:type_name -> taskraft.fsm.KeptRecord
 	6,  // 33: taskraft.fsm.TaskRecord.deferral:type_name -> taskraft.fsm.DeferralRecord
-	48, // 34: taskraft.fsm.TaskRecord.blobs:type_name -> taskraft.fsm.BlobsRecord
-	21, // 35: taskraft.fsm.StepRecord.ends:type_name -> taskraft.fsm.WaitRecord
-	58, // 36: taskraft.fsm.BatchRecord.follow_up:type_name -> taskraft.fsm.TaskSpec
-	58, // 37: taskraft.fsm.BatchRecord.on_success:type_name -> taskraft.fsm.TaskSpec
-	58, // 38: taskraft.fsm.ChunkRecord.tasks:type_name -> taskraft.fsm.TaskSpec
-	59, // 39: taskraft.fsm.BroadcastRecord.spec:type_name -> taskraft.fsm.BroadcastSpec
-	60, // 40: taskraft.fsm.QueueRecord.settings:type_name -> taskraft.fsm.QueueSettings
-	28, // 41: taskraft.fsm.QueueRecord.rounds:type_name -> taskraft.fsm.RoundsRecord
-	29, // 42: taskraft.fsm.QueueRecord.spent:type_name -> taskraft.fsm.KeyTimeRecord
-	29, // 43: taskraft.fsm.RoundsRecord.turns:type_name -> taskraft.fsm.KeyTimeRecord
-	61, // 44: taskraft.fsm.SessionRecord.queues:type_name -> taskraft.fsm.QueueWeight
-	51, // 45: taskraft.fsm.SessionRecord.labels:type_name -> taskraft.fsm.SessionRecord.LabelsEntry
-	57, // 46: taskraft.fsm.SessionRecord.has:type_name -> taskraft.fsm.Amount
-	31, // 47: taskraft.fsm.SessionRecord.stuck_needs:type_name -> taskraft.fsm.StuckNeedsRecord
-	57, // 48: taskraft.fsm.StuckNeedsRecord.needs:type_name -> taskraft.fsm.Amount
-	34, // 49: taskraft.fsm.ClientRecord.calls:type_name -> taskraft.fsm.CallRecord
-	62, // 50: taskraft.fsm.MemberRecord.member:type_name -> taskraft.fsm.SetMember
-	58, // 51: taskraft.fsm.ScheduleRecord.task:type_name -> taskraft.fsm.TaskSpec
-	39, // 52: taskraft.fsm.ScheduleRecord.history:type_name -> taskraft.fsm.RunRecord
-	39, // 53: taskraft.fsm.ScheduleRecord.last_run:type_name -> taskraft.fsm.RunRecord
-	63, // 54: taskraft.fsm.SweepRecord.what:type_name -> taskraft.fsm.TaskFilter
-	64, // 55: taskraft.fsm.SweepRecord.change:type_name -> taskraft.fsm.Change
-	0,  // 56: taskraft.fsm.Record.meta:type_name -> taskraft.fsm.Meta
-	18, // 57: taskraft.fsm.Record.task:type_name -> taskraft.fsm.TaskRecord
-	27, // 58: taskraft.fsm.Record.queue:type_name -> taskraft.fsm.QueueRecord
-	30, // 59: taskraft.fsm.Record.session:type_name -> taskraft.fsm.SessionRecord
-	32, // 60: taskraft.fsm.Record.worker:type_name -> taskraft.fsm.WorkerRecord
-	33, // 61: taskraft.fsm.Record.request:type_name -> taskraft.fsm.RequestRecord
-	35, // 62: taskraft.fsm.Record.client:type_name -> taskraft.fsm.ClientRecord
-	37, // 63: taskraft.fsm.Record.member:type_name -> taskraft.fsm.MemberRecord
-	40, // 64: taskraft.fsm.Record.sweep:type_name -> taskraft.fsm.SweepRecord
-	22, // 65: taskraft.fsm.Record.batch:type_name -> taskraft.fsm.BatchRecord
-	23, // 66: taskraft.fsm.Record.chunk:type_name -> taskraft.fsm.ChunkRecord
-	24, // 67: taskraft.fsm.Record.release:type_name -> taskraft.fsm.ReleaseRecord
-	38, // 68: taskraft.fsm.Record.schedule:type_name -> taskraft.fsm.ScheduleRecord
-	36, // 69: taskraft.fsm.Record.push:type_name -> taskraft.fsm.PushRecord
-	49, // 70: taskraft.fsm.Record.blob:type_name -> taskraft.fsm.BlobRecord
-	50, // 71: taskraft.fsm.Record.blob_chunk:type_name -> taskraft.fsm.BlobChunkRecord
-	42, // 72: taskraft.fsm.Record.block:type_name -> taskraft.fsm.BlockRecord
-	43, // 73: taskraft.fsm.Record.rows:type_name -> taskraft.fsm.RowsRecord
-	44, // 74: taskraft.fsm.Record.spilled:type_name -> taskraft.fsm.SpilledRecord
-	45, // 75: taskraft.fsm.Record.group:type_name -> taskraft.fsm.GroupRecord
-	47, // 76: taskraft.fsm.Record.grouped:type_name -> taskraft.fsm.GroupedRecord
-	18, // 77: taskraft.fsm.SpilledRecord.like:type_name -> taskraft.fsm.TaskRecord
-	18, // 78: taskraft.fsm.Group.common:type_name -> taskraft.fsm.TaskRecord
-	18, // 79: taskraft.fsm.Group.extras:type_name -> taskraft.fsm.TaskRecord
-	80, // [80:80] is the sub-list for method output_type
-	80, // [80:80] is the sub-list for method input_type
-	80, // [80:80] is the sub-list for extension type_name
-	80, // [80:80] is the sub-list for extension extendee
-	0,  // [0:80] is the sub-list for field type_name
+	49, // 34: taskraft.fsm.TaskRecord.blobs:type_name -> taskraft.fsm.BlobsRecord
+	60, // 35: taskraft.fsm.TaskRecord.last_progress:type_name -> taskraft.fsm.AttemptProgress
+	21, // 36: taskraft.fsm.StepRecord.ends:type_name -> taskraft.fsm.WaitRecord
+	59, // 37: taskraft.fsm.BatchRecord.follow_up:type_name -> taskraft.fsm.TaskSpec
+	59, // 38: taskraft.fsm.BatchRecord.on_success:type_name -> taskraft.fsm.TaskSpec
+	59, // 39: taskraft.fsm.ChunkRecord.tasks:type_name -> taskraft.fsm.TaskSpec
+	61, // 40: taskraft.fsm.BroadcastRecord.spec:type_name -> taskraft.fsm.BroadcastSpec
+	62, // 41: taskraft.fsm.QueueRecord.settings:type_name -> taskraft.fsm.QueueSettings
+	28, // 42: taskraft.fsm.QueueRecord.rounds:type_name -> taskraft.fsm.RoundsRecord
+	29, // 43: taskraft.fsm.QueueRecord.spent:type_name -> taskraft.fsm.KeyTimeRecord
+	29, // 44: taskraft.fsm.RoundsRecord.turns:type_name -> taskraft.fsm.KeyTimeRecord
+	63, // 45: taskraft.fsm.SessionRecord.queues:type_name -> taskraft.fsm.QueueWeight
+	52, // 46: taskraft.fsm.SessionRecord.labels:type_name -> taskraft.fsm.SessionRecord.LabelsEntry
+	58, // 47: taskraft.fsm.SessionRecord.has:type_name -> taskraft.fsm.Amount
+	32, // 48: taskraft.fsm.SessionRecord.stuck_needs:type_name -> taskraft.fsm.StuckNeedsRecord
+	31, // 49: taskraft.fsm.SessionRecord.stuck_handlers:type_name -> taskraft.fsm.StuckHandlerRecord
+	58, // 50: taskraft.fsm.StuckNeedsRecord.needs:type_name -> taskraft.fsm.Amount
+	35, // 51: taskraft.fsm.ClientRecord.calls:type_name -> taskraft.fsm.CallRecord
+	64, // 52: taskraft.fsm.MemberRecord.member:type_name -> taskraft.fsm.SetMember
+	59, // 53: taskraft.fsm.ScheduleRecord.task:type_name -> taskraft.fsm.TaskSpec
+	40, // 54: taskraft.fsm.ScheduleRecord.history:type_name -> taskraft.fsm.RunRecord
+	40, // 55: taskraft.fsm.ScheduleRecord.last_run:type_name -> taskraft.fsm.RunRecord
+	65, // 56: taskraft.fsm.SweepRecord.what:type_name -> taskraft.fsm.TaskFilter
+	66, // 57: taskraft.fsm.SweepRecord.change:type_name -> taskraft.fsm.Change
+	0,  // 58: taskraft.fsm.Record.meta:type_name -> taskraft.fsm.Meta
+	18, // 59: taskraft.fsm.Record.task:type_name -> taskraft.fsm.TaskRecord
+	27, // 60: taskraft.fsm.Record.queue:type_name -> taskraft.fsm.QueueRecord
+	30, // 61: taskraft.fsm.Record.session:type_name -> taskraft.fsm.SessionRecord
+	33, // 62: taskraft.fsm.Record.worker:type_name -> taskraft.fsm.WorkerRecord
+	34, // 63: taskraft.fsm.Record.request:type_name -> taskraft.fsm.RequestRecord
+	36, // 64: taskraft.fsm.Record.client:type_name -> taskraft.fsm.ClientRecord
+	38, // 65: taskraft.fsm.Record.member:type_name -> taskraft.fsm.MemberRecord
+	41, // 66: taskraft.fsm.Record.sweep:type_name -> taskraft.fsm.SweepRecord
+	22, // 67: taskraft.fsm.Record.batch:type_name -> taskraft.fsm.BatchRecord
+	23, // 68: taskraft.fsm.Record.chunk:type_name -> taskraft.fsm.ChunkRecord
+	24, // 69: taskraft.fsm.Record.release:type_name -> taskraft.fsm.ReleaseRecord
+	39, // 70: taskraft.fsm.Record.schedule:type_name -> taskraft.fsm.ScheduleRecord
+	37, // 71: taskraft.fsm.Record.push:type_name -> taskraft.fsm.PushRecord
+	50, // 72: taskraft.fsm.Record.blob:type_name -> taskraft.fsm.BlobRecord
+	51, // 73: taskraft.fsm.Record.blob_chunk:type_name -> taskraft.fsm.BlobChunkRecord
+	43, // 74: taskraft.fsm.Record.block:type_name -> taskraft.fsm.BlockRecord
+	44, // 75: taskraft.fsm.Record.rows:type_name -> taskraft.fsm.RowsRecord
+	45, // 76: taskraft.fsm.Record.spilled:type_name -> taskraft.fsm.SpilledRecord
+	46, // 77: taskraft.fsm.Record.group:type_name -> taskraft.fsm.GroupRecord
+	48, // 78: taskraft.fsm.Record.grouped:type_name -> taskraft.fsm.GroupedRecord
+	18, // 79: taskraft.fsm.SpilledRecord.like:type_name -> taskraft.fsm.TaskRecord
+	18, // 80: taskraft.fsm.Group.common:type_name -> taskraft.fsm.TaskRecord
+	18, // 81: taskraft.fsm.Group.extras:type_name -> taskraft.fsm.TaskRecord
+	82, // [82:82] is the sub-list for method output_type
+	82, // [82:82] is the sub-list for method input_type
+	82, // [82:82] is the sub-list for extension type_name
+	82, // [82:82] is the sub-list for extension extendee
+	0,  // [0:82] is the sub-list for field type_name
 }
 
 func init() { file_snapshot_proto_init() }
@@ -7130,7 +7226,7 @@ func file_snapshot_proto_init() {
 		return
 	}
 	file_log_proto_init()
-	file_snapshot_proto_msgTypes[41].OneofWrappers = []any{
+	file_snapshot_proto_msgTypes[42].OneofWrappers = []any{
 		(*Record_Meta)(nil),
 		(*Record_Task)(nil),
 		(*Record_Queue)(nil),
@@ -7159,7 +7255,7 @@ func file_snapshot_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_snapshot_proto_rawDesc), len(file_snapshot_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   52,
+			NumMessages:   53,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

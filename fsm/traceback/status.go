@@ -2,7 +2,6 @@ package traceback
 
 import (
 	"slices"
-	"strconv"
 	"strings"
 )
 
@@ -101,6 +100,8 @@ func CutStatus(title string) (rest string, status int) {
 	if at < 0 || !isStatusCode(title[at+len(statusSeparator):]) {
 		return title, 0
 	}
-	status, _ = strconv.Atoi(title[at+len(statusSeparator):]) // isStatusCode has checked the digits
+	for _, digit := range title[at+len(statusSeparator):] {
+		status = 10*status + int(digit-'0')
+	}
 	return title[:at], status
 }

@@ -1379,10 +1379,14 @@ type EndedAttempt struct {
 	WorkerId string                 `protobuf:"bytes,2,opt,name=worker_id,json=workerId,proto3" json:"worker_id,omitempty"`
 	// One of completed, failed, snoozed, released, timed_out, expired, taken_over, closed or
 	// cancelled.
-	Cause         string                 `protobuf:"bytes,3,opt,name=cause,proto3" json:"cause,omitempty"`
-	EndTime       *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=end_time,json=endTime,proto3" json:"end_time,omitempty"`
-	Error         string                 `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`
-	StartTime     *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=start_time,json=startTime,proto3" json:"start_time,omitempty"`
+	Cause   string                 `protobuf:"bytes,3,opt,name=cause,proto3" json:"cause,omitempty"`
+	EndTime *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=end_time,json=endTime,proto3" json:"end_time,omitempty"`
+	// With the cause timed_out, it is set only if the handler had not stopped when the queue's stop grace ended.
+	Error     string                 `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`
+	StartTime *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=start_time,json=startTime,proto3" json:"start_time,omitempty"`
+	// How far the attempt got. Of the attempts that have reported progress and ended without success, only the latest has
+	// it. Below feature level 7, only the leader has it.
+	Progress      *Progress `protobuf:"bytes,7,opt,name=progress,proto3" json:"progress,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1455,6 +1459,13 @@ func (x *EndedAttempt) GetError() string {
 func (x *EndedAttempt) GetStartTime() *timestamppb.Timestamp {
 	if x != nil {
 		return x.StartTime
+	}
+	return nil
+}
+
+func (x *EndedAttempt) GetProgress() *Progress {
+	if x != nil {
+		return x.Progress
 	}
 	return nil
 }
@@ -6824,7 +6835,7 @@ const file_taskraft_v1_task_proto_rawDesc = "" +
 	"\n" +
 	"start_time\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\tstartTime\x126\n" +
 	"\bdeadline\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\bdeadline\x12\x12\n" +
-	"\x04gpus\x18\x06 \x03(\rR\x04gpus\"\xdf\x01\n" +
+	"\x04gpus\x18\x06 \x03(\rR\x04gpus\"\x92\x02\n" +
 	"\fEndedAttempt\x12\x14\n" +
 	"\x05fence\x18\x01 \x01(\x04R\x05fence\x12\x1b\n" +
 	"\tworker_id\x18\x02 \x01(\tR\bworkerId\x12\x14\n" +
@@ -6832,7 +6843,8 @@ const file_taskraft_v1_task_proto_rawDesc = "" +
 	"\bend_time\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\aendTime\x12\x14\n" +
 	"\x05error\x18\x05 \x01(\tR\x05error\x129\n" +
 	"\n" +
-	"start_time\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\tstartTime\"\xbf\x01\n" +
+	"start_time\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\tstartTime\x121\n" +
+	"\bprogress\x18\a \x01(\v2\x15.taskraft.v1.ProgressR\bprogress\"\xbf\x01\n" +
 	"\n" +
 	"Superseded\x12\x14\n" +
 	"\x05fence\x18\x01 \x01(\x04R\x05fence\x12\x1b\n" +
@@ -7545,181 +7557,182 @@ var file_taskraft_v1_task_proto_depIdxs = []int32{
 	84,  // 23: taskraft.v1.Attempt.deadline:type_name -> google.protobuf.Timestamp
 	84,  // 24: taskraft.v1.EndedAttempt.end_time:type_name -> google.protobuf.Timestamp
 	84,  // 25: taskraft.v1.EndedAttempt.start_time:type_name -> google.protobuf.Timestamp
-	84,  // 26: taskraft.v1.Superseded.time:type_name -> google.protobuf.Timestamp
-	0,   // 27: taskraft.v1.Task.state:type_name -> taskraft.v1.TaskState
-	12,  // 28: taskraft.v1.Task.spec:type_name -> taskraft.v1.TaskSpec
-	84,  // 29: taskraft.v1.Task.submit_time:type_name -> google.protobuf.Timestamp
-	84,  // 30: taskraft.v1.Task.eligible_time:type_name -> google.protobuf.Timestamp
-	84,  // 31: taskraft.v1.Task.finish_time:type_name -> google.protobuf.Timestamp
-	84,  // 32: taskraft.v1.Task.expire_time:type_name -> google.protobuf.Timestamp
-	14,  // 33: taskraft.v1.Task.attempt:type_name -> taskraft.v1.Attempt
-	15,  // 34: taskraft.v1.Task.ended:type_name -> taskraft.v1.EndedAttempt
-	16,  // 35: taskraft.v1.Task.superseded:type_name -> taskraft.v1.Superseded
-	84,  // 36: taskraft.v1.Task.fire_time:type_name -> google.protobuf.Timestamp
-	23,  // 37: taskraft.v1.Task.broadcast:type_name -> taskraft.v1.BroadcastState
-	24,  // 38: taskraft.v1.Task.target_of:type_name -> taskraft.v1.TargetOf
-	21,  // 39: taskraft.v1.Task.progress:type_name -> taskraft.v1.Progress
-	18,  // 40: taskraft.v1.Task.steps:type_name -> taskraft.v1.Step
-	20,  // 41: taskraft.v1.Task.parked_for:type_name -> taskraft.v1.StepWait
-	20,  // 42: taskraft.v1.Task.waits:type_name -> taskraft.v1.StepWait
-	84,  // 43: taskraft.v1.Task.deadline_time:type_name -> google.protobuf.Timestamp
-	84,  // 44: taskraft.v1.Task.kept_until:type_name -> google.protobuf.Timestamp
-	19,  // 45: taskraft.v1.Task.running_steps:type_name -> taskraft.v1.RunningStep
-	4,   // 46: taskraft.v1.Step.kind:type_name -> taskraft.v1.StepKind
-	84,  // 47: taskraft.v1.Step.time:type_name -> google.protobuf.Timestamp
-	84,  // 48: taskraft.v1.Step.since:type_name -> google.protobuf.Timestamp
-	84,  // 49: taskraft.v1.RunningStep.start_time:type_name -> google.protobuf.Timestamp
-	4,   // 50: taskraft.v1.StepWait.kind:type_name -> taskraft.v1.StepKind
-	84,  // 51: taskraft.v1.StepWait.since:type_name -> google.protobuf.Timestamp
-	84,  // 52: taskraft.v1.StepWait.until:type_name -> google.protobuf.Timestamp
-	84,  // 53: taskraft.v1.Progress.time:type_name -> google.protobuf.Timestamp
-	5,   // 54: taskraft.v1.OutputChunk.stream:type_name -> taskraft.v1.OutputStream
-	84,  // 55: taskraft.v1.BroadcastState.deadline:type_name -> google.protobuf.Timestamp
-	84,  // 56: taskraft.v1.TargetOf.deadline:type_name -> google.protobuf.Timestamp
-	6,   // 57: taskraft.v1.Target.state:type_name -> taskraft.v1.TargetState
-	84,  // 58: taskraft.v1.Target.start_time:type_name -> google.protobuf.Timestamp
-	84,  // 59: taskraft.v1.Target.finish_time:type_name -> google.protobuf.Timestamp
-	7,   // 60: taskraft.v1.GetBroadcastRequest.consistency:type_name -> taskraft.v1.Consistency
-	17,  // 61: taskraft.v1.GetBroadcastResponse.task:type_name -> taskraft.v1.Task
-	25,  // 62: taskraft.v1.GetBroadcastResponse.targets:type_name -> taskraft.v1.Target
-	9,   // 63: taskraft.v1.GetBroadcastResponse.position:type_name -> taskraft.v1.Position
-	12,  // 64: taskraft.v1.SubmitTaskRequest.task:type_name -> taskraft.v1.TaskSpec
-	10,  // 65: taskraft.v1.SubmitTaskRequest.call:type_name -> taskraft.v1.Call
-	9,   // 66: taskraft.v1.SubmitTaskResponse.position:type_name -> taskraft.v1.Position
-	12,  // 67: taskraft.v1.SubmitTasksRequest.tasks:type_name -> taskraft.v1.TaskSpec
-	10,  // 68: taskraft.v1.SubmitTasksRequest.call:type_name -> taskraft.v1.Call
-	84,  // 69: taskraft.v1.SubmitTasksRequest.until:type_name -> google.protobuf.Timestamp
-	9,   // 70: taskraft.v1.SubmitTasksResponse.position:type_name -> taskraft.v1.Position
-	7,   // 71: taskraft.v1.GetTaskRequest.consistency:type_name -> taskraft.v1.Consistency
-	17,  // 72: taskraft.v1.GetTaskResponse.task:type_name -> taskraft.v1.Task
-	9,   // 73: taskraft.v1.GetTaskResponse.position:type_name -> taskraft.v1.Position
-	7,   // 74: taskraft.v1.ListTasksRequest.consistency:type_name -> taskraft.v1.Consistency
-	17,  // 75: taskraft.v1.ListTasksResponse.tasks:type_name -> taskraft.v1.Task
-	9,   // 76: taskraft.v1.ListTasksResponse.position:type_name -> taskraft.v1.Position
-	10,  // 77: taskraft.v1.SignalTaskRequest.call:type_name -> taskraft.v1.Call
-	12,  // 78: taskraft.v1.SignalTaskRequest.start:type_name -> taskraft.v1.TaskSpec
-	8,   // 79: taskraft.v1.SignalTaskResponse.outcome:type_name -> taskraft.v1.Outcome
-	9,   // 80: taskraft.v1.SignalTaskResponse.position:type_name -> taskraft.v1.Position
-	10,  // 81: taskraft.v1.AskTaskRequest.call:type_name -> taskraft.v1.Call
-	12,  // 82: taskraft.v1.AskTaskRequest.start:type_name -> taskraft.v1.TaskSpec
-	83,  // 83: taskraft.v1.AskTaskRequest.timeout:type_name -> google.protobuf.Duration
-	18,  // 84: taskraft.v1.AskTaskResponse.answer:type_name -> taskraft.v1.Step
-	9,   // 85: taskraft.v1.AskTaskResponse.position:type_name -> taskraft.v1.Position
-	0,   // 86: taskraft.v1.AskTaskResponse.state:type_name -> taskraft.v1.TaskState
-	83,  // 87: taskraft.v1.GetValueRequest.timeout:type_name -> google.protobuf.Duration
-	18,  // 88: taskraft.v1.GetValueResponse.value:type_name -> taskraft.v1.Step
-	0,   // 89: taskraft.v1.GetValueResponse.state:type_name -> taskraft.v1.TaskState
-	9,   // 90: taskraft.v1.GetValueResponse.position:type_name -> taskraft.v1.Position
-	44,  // 91: taskraft.v1.ListInputsResponse.inputs:type_name -> taskraft.v1.Input
-	9,   // 92: taskraft.v1.ListInputsResponse.position:type_name -> taskraft.v1.Position
-	0,   // 93: taskraft.v1.Input.state:type_name -> taskraft.v1.TaskState
-	10,  // 94: taskraft.v1.CancelTaskRequest.call:type_name -> taskraft.v1.Call
-	8,   // 95: taskraft.v1.CancelTaskResponse.outcome:type_name -> taskraft.v1.Outcome
-	17,  // 96: taskraft.v1.CancelTaskResponse.task:type_name -> taskraft.v1.Task
-	9,   // 97: taskraft.v1.CancelTaskResponse.position:type_name -> taskraft.v1.Position
-	10,  // 98: taskraft.v1.CancelTasksRequest.call:type_name -> taskraft.v1.Call
-	9,   // 99: taskraft.v1.CancelTasksResponse.position:type_name -> taskraft.v1.Position
-	84,  // 100: taskraft.v1.Sweep.start_time:type_name -> google.protobuf.Timestamp
-	84,  // 101: taskraft.v1.Sweep.finish_time:type_name -> google.protobuf.Timestamp
-	7,   // 102: taskraft.v1.GetSweepRequest.consistency:type_name -> taskraft.v1.Consistency
-	49,  // 103: taskraft.v1.GetSweepResponse.sweep:type_name -> taskraft.v1.Sweep
-	9,   // 104: taskraft.v1.GetSweepResponse.position:type_name -> taskraft.v1.Position
-	10,  // 105: taskraft.v1.KillTaskRequest.call:type_name -> taskraft.v1.Call
-	8,   // 106: taskraft.v1.KillTaskResponse.outcome:type_name -> taskraft.v1.Outcome
-	17,  // 107: taskraft.v1.KillTaskResponse.task:type_name -> taskraft.v1.Task
-	9,   // 108: taskraft.v1.KillTaskResponse.position:type_name -> taskraft.v1.Position
-	10,  // 109: taskraft.v1.RetryTaskRequest.call:type_name -> taskraft.v1.Call
-	58,  // 110: taskraft.v1.RetryTaskRequest.changes:type_name -> taskraft.v1.TaskChanges
-	17,  // 111: taskraft.v1.RetryTaskResponse.task:type_name -> taskraft.v1.Task
-	9,   // 112: taskraft.v1.RetryTaskResponse.position:type_name -> taskraft.v1.Position
-	58,  // 113: taskraft.v1.RetryTasksRequest.changes:type_name -> taskraft.v1.TaskChanges
-	10,  // 114: taskraft.v1.RetryTasksRequest.call:type_name -> taskraft.v1.Call
-	9,   // 115: taskraft.v1.RetryTasksResponse.position:type_name -> taskraft.v1.Position
-	83,  // 116: taskraft.v1.TaskChanges.delay:type_name -> google.protobuf.Duration
-	84,  // 117: taskraft.v1.TaskChanges.run_at:type_name -> google.protobuf.Timestamp
-	83,  // 118: taskraft.v1.TaskChanges.timeout:type_name -> google.protobuf.Duration
-	58,  // 119: taskraft.v1.UpdateTaskRequest.changes:type_name -> taskraft.v1.TaskChanges
-	10,  // 120: taskraft.v1.UpdateTaskRequest.call:type_name -> taskraft.v1.Call
-	17,  // 121: taskraft.v1.UpdateTaskResponse.task:type_name -> taskraft.v1.Task
-	9,   // 122: taskraft.v1.UpdateTaskResponse.position:type_name -> taskraft.v1.Position
-	58,  // 123: taskraft.v1.UpdateTasksRequest.changes:type_name -> taskraft.v1.TaskChanges
-	10,  // 124: taskraft.v1.UpdateTasksRequest.call:type_name -> taskraft.v1.Call
-	9,   // 125: taskraft.v1.UpdateTasksResponse.position:type_name -> taskraft.v1.Position
-	10,  // 126: taskraft.v1.DeleteTaskRequest.call:type_name -> taskraft.v1.Call
-	9,   // 127: taskraft.v1.DeleteTaskResponse.position:type_name -> taskraft.v1.Position
-	10,  // 128: taskraft.v1.ForgetRequestsRequest.call:type_name -> taskraft.v1.Call
-	9,   // 129: taskraft.v1.ForgetRequestsResponse.position:type_name -> taskraft.v1.Position
-	84,  // 130: taskraft.v1.ForgetRequestsResponse.time:type_name -> google.protobuf.Timestamp
-	83,  // 131: taskraft.v1.WaitTaskRequest.timeout:type_name -> google.protobuf.Duration
-	17,  // 132: taskraft.v1.WaitTaskResponse.task:type_name -> taskraft.v1.Task
-	9,   // 133: taskraft.v1.WaitTaskResponse.position:type_name -> taskraft.v1.Position
-	17,  // 134: taskraft.v1.WatchTasksResponse.ended:type_name -> taskraft.v1.Task
-	9,   // 135: taskraft.v1.WatchTasksResponse.position:type_name -> taskraft.v1.Position
-	17,  // 136: taskraft.v1.FollowTaskResponse.task:type_name -> taskraft.v1.Task
-	22,  // 137: taskraft.v1.FollowTaskResponse.output:type_name -> taskraft.v1.OutputChunk
-	21,  // 138: taskraft.v1.FollowTaskResponse.progress:type_name -> taskraft.v1.Progress
-	9,   // 139: taskraft.v1.FollowTaskResponse.position:type_name -> taskraft.v1.Position
-	7,   // 140: taskraft.v1.ReadOutputRequest.consistency:type_name -> taskraft.v1.Consistency
-	22,  // 141: taskraft.v1.ReadOutputResponse.output:type_name -> taskraft.v1.OutputChunk
-	75,  // 142: taskraft.v1.ReadOutputResponse.attempts:type_name -> taskraft.v1.AttemptOutput
-	9,   // 143: taskraft.v1.ReadOutputResponse.position:type_name -> taskraft.v1.Position
-	7,   // 144: taskraft.v1.SearchOutputRequest.consistency:type_name -> taskraft.v1.Consistency
-	78,  // 145: taskraft.v1.SearchOutputResponse.lines:type_name -> taskraft.v1.OutputLine
-	9,   // 146: taskraft.v1.SearchOutputResponse.position:type_name -> taskraft.v1.Position
-	5,   // 147: taskraft.v1.OutputLine.stream:type_name -> taskraft.v1.OutputStream
-	28,  // 148: taskraft.v1.TaskService.SubmitTask:input_type -> taskraft.v1.SubmitTaskRequest
-	30,  // 149: taskraft.v1.TaskService.SubmitTasks:input_type -> taskraft.v1.SubmitTasksRequest
-	32,  // 150: taskraft.v1.TaskService.GetTask:input_type -> taskraft.v1.GetTaskRequest
-	34,  // 151: taskraft.v1.TaskService.ListTasks:input_type -> taskraft.v1.ListTasksRequest
-	45,  // 152: taskraft.v1.TaskService.CancelTask:input_type -> taskraft.v1.CancelTaskRequest
-	47,  // 153: taskraft.v1.TaskService.CancelTasks:input_type -> taskraft.v1.CancelTasksRequest
-	50,  // 154: taskraft.v1.TaskService.GetSweep:input_type -> taskraft.v1.GetSweepRequest
-	52,  // 155: taskraft.v1.TaskService.KillTask:input_type -> taskraft.v1.KillTaskRequest
-	54,  // 156: taskraft.v1.TaskService.RetryTask:input_type -> taskraft.v1.RetryTaskRequest
-	56,  // 157: taskraft.v1.TaskService.RetryTasks:input_type -> taskraft.v1.RetryTasksRequest
-	59,  // 158: taskraft.v1.TaskService.UpdateTask:input_type -> taskraft.v1.UpdateTaskRequest
-	61,  // 159: taskraft.v1.TaskService.UpdateTasks:input_type -> taskraft.v1.UpdateTasksRequest
-	63,  // 160: taskraft.v1.TaskService.DeleteTask:input_type -> taskraft.v1.DeleteTaskRequest
-	65,  // 161: taskraft.v1.TaskService.ForgetRequests:input_type -> taskraft.v1.ForgetRequestsRequest
-	67,  // 162: taskraft.v1.TaskService.WaitTask:input_type -> taskraft.v1.WaitTaskRequest
-	69,  // 163: taskraft.v1.TaskService.WatchTasks:input_type -> taskraft.v1.WatchTasksRequest
-	71,  // 164: taskraft.v1.TaskService.FollowTask:input_type -> taskraft.v1.FollowTaskRequest
-	73,  // 165: taskraft.v1.TaskService.ReadOutput:input_type -> taskraft.v1.ReadOutputRequest
-	76,  // 166: taskraft.v1.TaskService.SearchOutput:input_type -> taskraft.v1.SearchOutputRequest
-	36,  // 167: taskraft.v1.TaskService.SignalTask:input_type -> taskraft.v1.SignalTaskRequest
-	38,  // 168: taskraft.v1.TaskService.AskTask:input_type -> taskraft.v1.AskTaskRequest
-	40,  // 169: taskraft.v1.TaskService.GetValue:input_type -> taskraft.v1.GetValueRequest
-	42,  // 170: taskraft.v1.TaskService.ListInputs:input_type -> taskraft.v1.ListInputsRequest
-	26,  // 171: taskraft.v1.TaskService.GetBroadcast:input_type -> taskraft.v1.GetBroadcastRequest
-	29,  // 172: taskraft.v1.TaskService.SubmitTask:output_type -> taskraft.v1.SubmitTaskResponse
-	31,  // 173: taskraft.v1.TaskService.SubmitTasks:output_type -> taskraft.v1.SubmitTasksResponse
-	33,  // 174: taskraft.v1.TaskService.GetTask:output_type -> taskraft.v1.GetTaskResponse
-	35,  // 175: taskraft.v1.TaskService.ListTasks:output_type -> taskraft.v1.ListTasksResponse
-	46,  // 176: taskraft.v1.TaskService.CancelTask:output_type -> taskraft.v1.CancelTaskResponse
-	48,  // 177: taskraft.v1.TaskService.CancelTasks:output_type -> taskraft.v1.CancelTasksResponse
-	51,  // 178: taskraft.v1.TaskService.GetSweep:output_type -> taskraft.v1.GetSweepResponse
-	53,  // 179: taskraft.v1.TaskService.KillTask:output_type -> taskraft.v1.KillTaskResponse
-	55,  // 180: taskraft.v1.TaskService.RetryTask:output_type -> taskraft.v1.RetryTaskResponse
-	57,  // 181: taskraft.v1.TaskService.RetryTasks:output_type -> taskraft.v1.RetryTasksResponse
-	60,  // 182: taskraft.v1.TaskService.UpdateTask:output_type -> taskraft.v1.UpdateTaskResponse
-	62,  // 183: taskraft.v1.TaskService.UpdateTasks:output_type -> taskraft.v1.UpdateTasksResponse
-	64,  // 184: taskraft.v1.TaskService.DeleteTask:output_type -> taskraft.v1.DeleteTaskResponse
-	66,  // 185: taskraft.v1.TaskService.ForgetRequests:output_type -> taskraft.v1.ForgetRequestsResponse
-	68,  // 186: taskraft.v1.TaskService.WaitTask:output_type -> taskraft.v1.WaitTaskResponse
-	70,  // 187: taskraft.v1.TaskService.WatchTasks:output_type -> taskraft.v1.WatchTasksResponse
-	72,  // 188: taskraft.v1.TaskService.FollowTask:output_type -> taskraft.v1.FollowTaskResponse
-	74,  // 189: taskraft.v1.TaskService.ReadOutput:output_type -> taskraft.v1.ReadOutputResponse
-	77,  // 190: taskraft.v1.TaskService.SearchOutput:output_type -> taskraft.v1.SearchOutputResponse
-	37,  // 191: taskraft.v1.TaskService.SignalTask:output_type -> taskraft.v1.SignalTaskResponse
-	39,  // 192: taskraft.v1.TaskService.AskTask:output_type -> taskraft.v1.AskTaskResponse
-	41,  // 193: taskraft.v1.TaskService.GetValue:output_type -> taskraft.v1.GetValueResponse
-	43,  // 194: taskraft.v1.TaskService.ListInputs:output_type -> taskraft.v1.ListInputsResponse
-	27,  // 195: taskraft.v1.TaskService.GetBroadcast:output_type -> taskraft.v1.GetBroadcastResponse
-	172, // [172:196] is the sub-list for method output_type
-	148, // [148:172] is the sub-list for method input_type
-	148, // [148:148] is the sub-list for extension type_name
-	148, // [148:148] is the sub-list for extension extendee
-	0,   // [0:148] is the sub-list for field type_name
+	21,  // 26: taskraft.v1.EndedAttempt.progress:type_name -> taskraft.v1.Progress
+	84,  // 27: taskraft.v1.Superseded.time:type_name -> google.protobuf.Timestamp
+	0,   // 28: taskraft.v1.Task.state:type_name -> taskraft.v1.TaskState
+	12,  // 29: taskraft.v1.Task.spec:type_name -> taskraft.v1.TaskSpec
+	84,  // 30: taskraft.v1.Task.submit_time:type_name -> google.protobuf.Timestamp
+	84,  // 31: taskraft.v1.Task.eligible_time:type_name -> google.protobuf.Timestamp
+	84,  // 32: taskraft.v1.Task.finish_time:type_name -> google.protobuf.Timestamp
+	84,  // 33: taskraft.v1.Task.expire_time:type_name -> google.protobuf.Timestamp
+	14,  // 34: taskraft.v1.Task.attempt:type_name -> taskraft.v1.Attempt
+	15,  // 35: taskraft.v1.Task.ended:type_name -> taskraft.v1.EndedAttempt
+	16,  // 36: taskraft.v1.Task.superseded:type_name -> taskraft.v1.Superseded
+	84,  // 37: taskraft.v1.Task.fire_time:type_name -> google.protobuf.Timestamp
+	23,  // 38: taskraft.v1.Task.broadcast:type_name -> taskraft.v1.BroadcastState
+	24,  // 39: taskraft.v1.Task.target_of:type_name -> taskraft.v1.TargetOf
+	21,  // 40: taskraft.v1.Task.progress:type_name -> taskraft.v1.Progress
+	18,  // 41: taskraft.v1.Task.steps:type_name -> taskraft.v1.Step
+	20,  // 42: taskraft.v1.Task.parked_for:type_name -> taskraft.v1.StepWait
+	20,  // 43: taskraft.v1.Task.waits:type_name -> taskraft.v1.StepWait
+	84,  // 44: taskraft.v1.Task.deadline_time:type_name -> google.protobuf.Timestamp
+	84,  // 45: taskraft.v1.Task.kept_until:type_name -> google.protobuf.Timestamp
+	19,  // 46: taskraft.v1.Task.running_steps:type_name -> taskraft.v1.RunningStep
+	4,   // 47: taskraft.v1.Step.kind:type_name -> taskraft.v1.StepKind
+	84,  // 48: taskraft.v1.Step.time:type_name -> google.protobuf.Timestamp
+	84,  // 49: taskraft.v1.Step.since:type_name -> google.protobuf.Timestamp
+	84,  // 50: taskraft.v1.RunningStep.start_time:type_name -> google.protobuf.Timestamp
+	4,   // 51: taskraft.v1.StepWait.kind:type_name -> taskraft.v1.StepKind
+	84,  // 52: taskraft.v1.StepWait.since:type_name -> google.protobuf.Timestamp
+	84,  // 53: taskraft.v1.StepWait.until:type_name -> google.protobuf.Timestamp
+	84,  // 54: taskraft.v1.Progress.time:type_name -> google.protobuf.Timestamp
+	5,   // 55: taskraft.v1.OutputChunk.stream:type_name -> taskraft.v1.OutputStream
+	84,  // 56: taskraft.v1.BroadcastState.deadline:type_name -> google.protobuf.Timestamp
+	84,  // 57: taskraft.v1.TargetOf.deadline:type_name -> google.protobuf.Timestamp
+	6,   // 58: taskraft.v1.Target.state:type_name -> taskraft.v1.TargetState
+	84,  // 59: taskraft.v1.Target.start_time:type_name -> google.protobuf.Timestamp
+	84,  // 60: taskraft.v1.Target.finish_time:type_name -> google.protobuf.Timestamp
+	7,   // 61: taskraft.v1.GetBroadcastRequest.consistency:type_name -> taskraft.v1.Consistency
+	17,  // 62: taskraft.v1.GetBroadcastResponse.task:type_name -> taskraft.v1.Task
+	25,  // 63: taskraft.v1.GetBroadcastResponse.targets:type_name -> taskraft.v1.Target
+	9,   // 64: taskraft.v1.GetBroadcastResponse.position:type_name -> taskraft.v1.Position
+	12,  // 65: taskraft.v1.SubmitTaskRequest.task:type_name -> taskraft.v1.TaskSpec
+	10,  // 66: taskraft.v1.SubmitTaskRequest.call:type_name -> taskraft.v1.Call
+	9,   // 67: taskraft.v1.SubmitTaskResponse.position:type_name -> taskraft.v1.Position
+	12,  // 68: taskraft.v1.SubmitTasksRequest.tasks:type_name -> taskraft.v1.TaskSpec
+	10,  // 69: taskraft.v1.SubmitTasksRequest.call:type_name -> taskraft.v1.Call
+	84,  // 70: taskraft.v1.SubmitTasksRequest.until:type_name -> google.protobuf.Timestamp
+	9,   // 71: taskraft.v1.SubmitTasksResponse.position:type_name -> taskraft.v1.Position
+	7,   // 72: taskraft.v1.GetTaskRequest.consistency:type_name -> taskraft.v1.Consistency
+	17,  // 73: taskraft.v1.GetTaskResponse.task:type_name -> taskraft.v1.Task
+	9,   // 74: taskraft.v1.GetTaskResponse.position:type_name -> taskraft.v1.Position
+	7,   // 75: taskraft.v1.ListTasksRequest.consistency:type_name -> taskraft.v1.Consistency
+	17,  // 76: taskraft.v1.ListTasksResponse.tasks:type_name -> taskraft.v1.Task
+	9,   // 77: taskraft.v1.ListTasksResponse.position:type_name -> taskraft.v1.Position
+	10,  // 78: taskraft.v1.SignalTaskRequest.call:type_name -> taskraft.v1.Call
+	12,  // 79: taskraft.v1.SignalTaskRequest.start:type_name -> taskraft.v1.TaskSpec
+	8,   // 80: taskraft.v1.SignalTaskResponse.outcome:type_name -> taskraft.v1.Outcome
+	9,   // 81: taskraft.v1.SignalTaskResponse.position:type_name -> taskraft.v1.Position
+	10,  // 82: taskraft.v1.AskTaskRequest.call:type_name -> taskraft.v1.Call
+	12,  // 83: taskraft.v1.AskTaskRequest.start:type_name -> taskraft.v1.TaskSpec
+	83,  // 84: taskraft.v1.AskTaskRequest.timeout:type_name -> google.protobuf.Duration
+	18,  // 85: taskraft.v1.AskTaskResponse.answer:type_name -> taskraft.v1.Step
+	9,   // 86: taskraft.v1.AskTaskResponse.position:type_name -> taskraft.v1.Position
+	0,   // 87: taskraft.v1.AskTaskResponse.state:type_name -> taskraft.v1.TaskState
+	83,  // 88: taskraft.v1.GetValueRequest.timeout:type_name -> google.protobuf.Duration
+	18,  // 89: taskraft.v1.GetValueResponse.value:type_name -> taskraft.v1.Step
+	0,   // 90: taskraft.v1.GetValueResponse.state:type_name -> taskraft.v1.TaskState
+	9,   // 91: taskraft.v1.GetValueResponse.position:type_name -> taskraft.v1.Position
+	44,  // 92: taskraft.v1.ListInputsResponse.inputs:type_name -> taskraft.v1.Input
+	9,   // 93: taskraft.v1.ListInputsResponse.position:type_name -> taskraft.v1.Position
+	0,   // 94: taskraft.v1.Input.state:type_name -> taskraft.v1.TaskState
+	10,  // 95: taskraft.v1.CancelTaskRequest.call:type_name -> taskraft.v1.Call
+	8,   // 96: taskraft.v1.CancelTaskResponse.outcome:type_name -> taskraft.v1.Outcome
+	17,  // 97: taskraft.v1.CancelTaskResponse.task:type_name -> taskraft.v1.Task
+	9,   // 98: taskraft.v1.CancelTaskResponse.position:type_name -> taskraft.v1.Position
+	10,  // 99: taskraft.v1.CancelTasksRequest.call:type_name -> taskraft.v1.Call
+	9,   // 100: taskraft.v1.CancelTasksResponse.position:type_name -> taskraft.v1.Position
+	84,  // 101: taskraft.v1.Sweep.start_time:type_name -> google.protobuf.Timestamp
+	84,  // 102: taskraft.v1.Sweep.finish_time:type_name -> google.protobuf.Timestamp
+	7,   // 103: taskraft.v1.GetSweepRequest.consistency:type_name -> taskraft.v1.Consistency
+	49,  // 104: taskraft.v1.GetSweepResponse.sweep:type_name -> taskraft.v1.Sweep
+	9,   // 105: taskraft.v1.GetSweepResponse.position:type_name -> taskraft.v1.Position
+	10,  // 106: taskraft.v1.KillTaskRequest.call:type_name -> taskraft.v1.Call
+	8,   // 107: taskraft.v1.KillTaskResponse.outcome:type_name -> taskraft.v1.Outcome
+	17,  // 108: taskraft.v1.KillTaskResponse.task:type_name -> taskraft.v1.Task
+	9,   // 109: taskraft.v1.KillTaskResponse.position:type_name -> taskraft.v1.Position
+	10,  // 110: taskraft.v1.RetryTaskRequest.call:type_name -> taskraft.v1.Call
+	58,  // 111: taskraft.v1.RetryTaskRequest.changes:type_name -> taskraft.v1.TaskChanges
+	17,  // 112: taskraft.v1.RetryTaskResponse.task:type_name -> taskraft.v1.Task
+	9,   // 113: taskraft.v1.RetryTaskResponse.position:type_name -> taskraft.v1.Position
+	58,  // 114: taskraft.v1.RetryTasksRequest.changes:type_name -> taskraft.v1.TaskChanges
+	10,  // 115: taskraft.v1.RetryTasksRequest.call:type_name -> taskraft.v1.Call
+	9,   // 116: taskraft.v1.RetryTasksResponse.position:type_name -> taskraft.v1.Position
+	83,  // 117: taskraft.v1.TaskChanges.delay:type_name -> google.protobuf.Duration
+	84,  // 118: taskraft.v1.TaskChanges.run_at:type_name -> google.protobuf.Timestamp
+	83,  // 119: taskraft.v1.TaskChanges.timeout:type_name -> google.protobuf.Duration
+	58,  // 120: taskraft.v1.UpdateTaskRequest.changes:type_name -> taskraft.v1.TaskChanges
+	10,  // 121: taskraft.v1.UpdateTaskRequest.call:type_name -> taskraft.v1.Call
+	17,  // 122: taskraft.v1.UpdateTaskResponse.task:type_name -> taskraft.v1.Task
+	9,   // 123: taskraft.v1.UpdateTaskResponse.position:type_name -> taskraft.v1.Position
+	58,  // 124: taskraft.v1.UpdateTasksRequest.changes:type_name -> taskraft.v1.TaskChanges
+	10,  // 125: taskraft.v1.UpdateTasksRequest.call:type_name -> taskraft.v1.Call
+	9,   // 126: taskraft.v1.UpdateTasksResponse.position:type_name -> taskraft.v1.Position
+	10,  // 127: taskraft.v1.DeleteTaskRequest.call:type_name -> taskraft.v1.Call
+	9,   // 128: taskraft.v1.DeleteTaskResponse.position:type_name -> taskraft.v1.Position
+	10,  // 129: taskraft.v1.ForgetRequestsRequest.call:type_name -> taskraft.v1.Call
+	9,   // 130: taskraft.v1.ForgetRequestsResponse.position:type_name -> taskraft.v1.Position
+	84,  // 131: taskraft.v1.ForgetRequestsResponse.time:type_name -> google.protobuf.Timestamp
+	83,  // 132: taskraft.v1.WaitTaskRequest.timeout:type_name -> google.protobuf.Duration
+	17,  // 133: taskraft.v1.WaitTaskResponse.task:type_name -> taskraft.v1.Task
+	9,   // 134: taskraft.v1.WaitTaskResponse.position:type_name -> taskraft.v1.Position
+	17,  // 135: taskraft.v1.WatchTasksResponse.ended:type_name -> taskraft.v1.Task
+	9,   // 136: taskraft.v1.WatchTasksResponse.position:type_name -> taskraft.v1.Position
+	17,  // 137: taskraft.v1.FollowTaskResponse.task:type_name -> taskraft.v1.Task
+	22,  // 138: taskraft.v1.FollowTaskResponse.output:type_name -> taskraft.v1.OutputChunk
+	21,  // 139: taskraft.v1.FollowTaskResponse.progress:type_name -> taskraft.v1.Progress
+	9,   // 140: taskraft.v1.FollowTaskResponse.position:type_name -> taskraft.v1.Position
+	7,   // 141: taskraft.v1.ReadOutputRequest.consistency:type_name -> taskraft.v1.Consistency
+	22,  // 142: taskraft.v1.ReadOutputResponse.output:type_name -> taskraft.v1.OutputChunk
+	75,  // 143: taskraft.v1.ReadOutputResponse.attempts:type_name -> taskraft.v1.AttemptOutput
+	9,   // 144: taskraft.v1.ReadOutputResponse.position:type_name -> taskraft.v1.Position
+	7,   // 145: taskraft.v1.SearchOutputRequest.consistency:type_name -> taskraft.v1.Consistency
+	78,  // 146: taskraft.v1.SearchOutputResponse.lines:type_name -> taskraft.v1.OutputLine
+	9,   // 147: taskraft.v1.SearchOutputResponse.position:type_name -> taskraft.v1.Position
+	5,   // 148: taskraft.v1.OutputLine.stream:type_name -> taskraft.v1.OutputStream
+	28,  // 149: taskraft.v1.TaskService.SubmitTask:input_type -> taskraft.v1.SubmitTaskRequest
+	30,  // 150: taskraft.v1.TaskService.SubmitTasks:input_type -> taskraft.v1.SubmitTasksRequest
+	32,  // 151: taskraft.v1.TaskService.GetTask:input_type -> taskraft.v1.GetTaskRequest
+	34,  // 152: taskraft.v1.TaskService.ListTasks:input_type -> taskraft.v1.ListTasksRequest
+	45,  // 153: taskraft.v1.TaskService.CancelTask:input_type -> taskraft.v1.CancelTaskRequest
+	47,  // 154: taskraft.v1.TaskService.CancelTasks:input_type -> taskraft.v1.CancelTasksRequest
+	50,  // 155: taskraft.v1.TaskService.GetSweep:input_type -> taskraft.v1.GetSweepRequest
+	52,  // 156: taskraft.v1.TaskService.KillTask:input_type -> taskraft.v1.KillTaskRequest
+	54,  // 157: taskraft.v1.TaskService.RetryTask:input_type -> taskraft.v1.RetryTaskRequest
+	56,  // 158: taskraft.v1.TaskService.RetryTasks:input_type -> taskraft.v1.RetryTasksRequest
+	59,  // 159: taskraft.v1.TaskService.UpdateTask:input_type -> taskraft.v1.UpdateTaskRequest
+	61,  // 160: taskraft.v1.TaskService.UpdateTasks:input_type -> taskraft.v1.UpdateTasksRequest
+	63,  // 161: taskraft.v1.TaskService.DeleteTask:input_type -> taskraft.v1.DeleteTaskRequest
+	65,  // 162: taskraft.v1.TaskService.ForgetRequests:input_type -> taskraft.v1.ForgetRequestsRequest
+	67,  // 163: taskraft.v1.TaskService.WaitTask:input_type -> taskraft.v1.WaitTaskRequest
+	69,  // 164: taskraft.v1.TaskService.WatchTasks:input_type -> taskraft.v1.WatchTasksRequest
+	71,  // 165: taskraft.v1.TaskService.FollowTask:input_type -> taskraft.v1.FollowTaskRequest
+	73,  // 166: taskraft.v1.TaskService.ReadOutput:input_type -> taskraft.v1.ReadOutputRequest
+	76,  // 167: taskraft.v1.TaskService.SearchOutput:input_type -> taskraft.v1.SearchOutputRequest
+	36,  // 168: taskraft.v1.TaskService.SignalTask:input_type -> taskraft.v1.SignalTaskRequest
+	38,  // 169: taskraft.v1.TaskService.AskTask:input_type -> taskraft.v1.AskTaskRequest
+	40,  // 170: taskraft.v1.TaskService.GetValue:input_type -> taskraft.v1.GetValueRequest
+	42,  // 171: taskraft.v1.TaskService.ListInputs:input_type -> taskraft.v1.ListInputsRequest
+	26,  // 172: taskraft.v1.TaskService.GetBroadcast:input_type -> taskraft.v1.GetBroadcastRequest
+	29,  // 173: taskraft.v1.TaskService.SubmitTask:output_type -> taskraft.v1.SubmitTaskResponse
+	31,  // 174: taskraft.v1.TaskService.SubmitTasks:output_type -> taskraft.v1.SubmitTasksResponse
+	33,  // 175: taskraft.v1.TaskService.GetTask:output_type -> taskraft.v1.GetTaskResponse
+	35,  // 176: taskraft.v1.TaskService.ListTasks:output_type -> taskraft.v1.ListTasksResponse
+	46,  // 177: taskraft.v1.TaskService.CancelTask:output_type -> taskraft.v1.CancelTaskResponse
+	48,  // 178: taskraft.v1.TaskService.CancelTasks:output_type -> taskraft.v1.CancelTasksResponse
+	51,  // 179: taskraft.v1.TaskService.GetSweep:output_type -> taskraft.v1.GetSweepResponse
+	53,  // 180: taskraft.v1.TaskService.KillTask:output_type -> taskraft.v1.KillTaskResponse
+	55,  // 181: taskraft.v1.TaskService.RetryTask:output_type -> taskraft.v1.RetryTaskResponse
+	57,  // 182: taskraft.v1.TaskService.RetryTasks:output_type -> taskraft.v1.RetryTasksResponse
+	60,  // 183: taskraft.v1.TaskService.UpdateTask:output_type -> taskraft.v1.UpdateTaskResponse
+	62,  // 184: taskraft.v1.TaskService.UpdateTasks:output_type -> taskraft.v1.UpdateTasksResponse
+	64,  // 185: taskraft.v1.TaskService.DeleteTask:output_type -> taskraft.v1.DeleteTaskResponse
+	66,  // 186: taskraft.v1.TaskService.ForgetRequests:output_type -> taskraft.v1.ForgetRequestsResponse
+	68,  // 187: taskraft.v1.TaskService.WaitTask:output_type -> taskraft.v1.WaitTaskResponse
+	70,  // 188: taskraft.v1.TaskService.WatchTasks:output_type -> taskraft.v1.WatchTasksResponse
+	72,  // 189: taskraft.v1.TaskService.FollowTask:output_type -> taskraft.v1.FollowTaskResponse
+	74,  // 190: taskraft.v1.TaskService.ReadOutput:output_type -> taskraft.v1.ReadOutputResponse
+	77,  // 191: taskraft.v1.TaskService.SearchOutput:output_type -> taskraft.v1.SearchOutputResponse
+	37,  // 192: taskraft.v1.TaskService.SignalTask:output_type -> taskraft.v1.SignalTaskResponse
+	39,  // 193: taskraft.v1.TaskService.AskTask:output_type -> taskraft.v1.AskTaskResponse
+	41,  // 194: taskraft.v1.TaskService.GetValue:output_type -> taskraft.v1.GetValueResponse
+	43,  // 195: taskraft.v1.TaskService.ListInputs:output_type -> taskraft.v1.ListInputsResponse
+	27,  // 196: taskraft.v1.TaskService.GetBroadcast:output_type -> taskraft.v1.GetBroadcastResponse
+	173, // [173:197] is the sub-list for method output_type
+	149, // [149:173] is the sub-list for method input_type
+	149, // [149:149] is the sub-list for extension type_name
+	149, // [149:149] is the sub-list for extension extendee
+	0,   // [0:149] is the sub-list for field type_name
 }
 
 func init() { file_taskraft_v1_task_proto_init() }

@@ -2417,7 +2417,10 @@ type Assignment struct {
 	Published []*Published `protobuf:"bytes,76,rep,name=published,proto3" json:"published,omitempty"` // Unless resumes is set. Published values and answers are not among steps.
 	// The task has steps and was retried manually. A retry drops steps but keeps the waits that followed them, so unchanged
 	// code may reach those late, or never.
-	Retried       bool `protobuf:"varint,77,opt,name=retried,proto3" json:"retried,omitempty"`
+	Retried bool `protobuf:"varint,77,opt,name=retried,proto3" json:"retried,omitempty"`
+	// The queue's stop_grace, if it is set. Keep the session alive for this long after the timeout while the handler is
+	// running, or the task is retried beside it.
+	StopGrace     *durationpb.Duration `protobuf:"bytes,78,opt,name=stop_grace,json=stopGrace,proto3" json:"stop_grace,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2674,6 +2677,13 @@ func (x *Assignment) GetRetried() bool {
 		return x.Retried
 	}
 	return false
+}
+
+func (x *Assignment) GetStopGrace() *durationpb.Duration {
+	if x != nil {
+		return x.StopGrace
+	}
+	return nil
 }
 
 type OutcomeReply struct {
@@ -3861,17 +3871,20 @@ type Worker struct {
 	AssignedTotal  uint64                 `protobuf:"varint,18,opt,name=assigned_total,json=assignedTotal,proto3" json:"assigned_total,omitempty"`
 	CompletedTotal uint64                 `protobuf:"varint,19,opt,name=completed_total,json=completedTotal,proto3" json:"completed_total,omitempty"`
 	FailedTotal    uint64                 `protobuf:"varint,20,opt,name=failed_total,json=failedTotal,proto3" json:"failed_total,omitempty"`
-	Tasks          []*HeldTask            `protobuf:"bytes,21,rep,name=tasks,proto3" json:"tasks,omitempty"`                                                                            // GetWorker only.
-	Push           string                 `protobuf:"bytes,22,opt,name=push,proto3" json:"push,omitempty"`                                                                              // For a push worker: the address that the leader connects to.
-	Kinds          []string               `protobuf:"bytes,60,rep,name=kinds,proto3" json:"kinds,omitempty"`                                                                            // The task kinds that it has handlers for; empty means all.
-	Programs       []string               `protobuf:"bytes,61,rep,name=programs,proto3" json:"programs,omitempty"`                                                                      // The programs that it runs; empty means all.
-	Stuck          uint32                 `protobuf:"varint,62,opt,name=stuck,proto3" json:"stuck,omitempty"`                                                                           // Number of slots whose handlers have not returned.
-	Refused        []string               `protobuf:"bytes,63,rep,name=refused,proto3" json:"refused,omitempty"`                                                                        // Kinds and programs that it has reported as unable to run.
-	Steps          bool                   `protobuf:"varint,64,opt,name=steps,proto3" json:"steps,omitempty"`                                                                           // True if it can resume tasks that have recorded steps.
-	Has            map[string]uint64      `protobuf:"bytes,71,rep,name=has,proto3" json:"has,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`     // The resources that it offers.
-	Taken          map[string]uint64      `protobuf:"bytes,72,rep,name=taken,proto3" json:"taken,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // The resources currently in use.
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	Tasks          []*HeldTask            `protobuf:"bytes,21,rep,name=tasks,proto3" json:"tasks,omitempty"`       // GetWorker only.
+	Push           string                 `protobuf:"bytes,22,opt,name=push,proto3" json:"push,omitempty"`         // For a push worker: the address that the leader connects to.
+	Kinds          []string               `protobuf:"bytes,60,rep,name=kinds,proto3" json:"kinds,omitempty"`       // The task kinds that it has handlers for; empty means all.
+	Programs       []string               `protobuf:"bytes,61,rep,name=programs,proto3" json:"programs,omitempty"` // The programs that it runs; empty means all.
+	// Number of slots whose handlers have not returned, although their tasks are no longer STOPPING. held omits them.
+	Stuck uint32 `protobuf:"varint,62,opt,name=stuck,proto3" json:"stuck,omitempty"`
+	// All handlers that were told to stop and have not returned, including those that held counts.
+	StuckHandlers []*StuckHandler   `protobuf:"bytes,65,rep,name=stuck_handlers,json=stuckHandlers,proto3" json:"stuck_handlers,omitempty"`
+	Refused       []string          `protobuf:"bytes,63,rep,name=refused,proto3" json:"refused,omitempty"`                                                                        // Kinds and programs that it has reported as unable to run.
+	Steps         bool              `protobuf:"varint,64,opt,name=steps,proto3" json:"steps,omitempty"`                                                                           // True if it can resume tasks that have recorded steps.
+	Has           map[string]uint64 `protobuf:"bytes,71,rep,name=has,proto3" json:"has,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`     // The resources that it offers.
+	Taken         map[string]uint64 `protobuf:"bytes,72,rep,name=taken,proto3" json:"taken,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // The resources currently in use.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Worker) Reset() {
@@ -4079,6 +4092,13 @@ func (x *Worker) GetStuck() uint32 {
 	return 0
 }
 
+func (x *Worker) GetStuckHandlers() []*StuckHandler {
+	if x != nil {
+		return x.StuckHandlers
+	}
+	return nil
+}
+
 func (x *Worker) GetRefused() []string {
 	if x != nil {
 		return x.Refused
@@ -4107,6 +4127,83 @@ func (x *Worker) GetTaken() map[string]uint64 {
 	return nil
 }
 
+// StuckHandler is a handler that keeps running, and occupying its slot, after a timeout or a cancellation.
+type StuckHandler struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Fence         uint64                 `protobuf:"varint,1,opt,name=fence,proto3" json:"fence,omitempty"`
+	Task          uint64                 `protobuf:"varint,2,opt,name=task,proto3" json:"task,omitempty"` // 0 if the task is not known, as below feature level 7.
+	Queue         string                 `protobuf:"bytes,3,opt,name=queue,proto3" json:"queue,omitempty"`
+	Kind          string                 `protobuf:"bytes,4,opt,name=kind,proto3" json:"kind,omitempty"`
+	Stopping      bool                   `protobuf:"varint,5,opt,name=stopping,proto3" json:"stopping,omitempty"` // The task is still STOPPING, so its retry has not started.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StuckHandler) Reset() {
+	*x = StuckHandler{}
+	mi := &file_taskraft_v1_worker_proto_msgTypes[45]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StuckHandler) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StuckHandler) ProtoMessage() {}
+
+func (x *StuckHandler) ProtoReflect() protoreflect.Message {
+	mi := &file_taskraft_v1_worker_proto_msgTypes[45]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StuckHandler.ProtoReflect.Descriptor instead.
+func (*StuckHandler) Descriptor() ([]byte, []int) {
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{45}
+}
+
+func (x *StuckHandler) GetFence() uint64 {
+	if x != nil {
+		return x.Fence
+	}
+	return 0
+}
+
+func (x *StuckHandler) GetTask() uint64 {
+	if x != nil {
+		return x.Task
+	}
+	return 0
+}
+
+func (x *StuckHandler) GetQueue() string {
+	if x != nil {
+		return x.Queue
+	}
+	return ""
+}
+
+func (x *StuckHandler) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *StuckHandler) GetStopping() bool {
+	if x != nil {
+		return x.Stopping
+	}
+	return false
+}
+
 // HeldTask is an attempt that a worker is running or stopping.
 type HeldTask struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -4123,7 +4220,7 @@ type HeldTask struct {
 
 func (x *HeldTask) Reset() {
 	*x = HeldTask{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[45]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4135,7 +4232,7 @@ func (x *HeldTask) String() string {
 func (*HeldTask) ProtoMessage() {}
 
 func (x *HeldTask) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[45]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4148,7 +4245,7 @@ func (x *HeldTask) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeldTask.ProtoReflect.Descriptor instead.
 func (*HeldTask) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{45}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *HeldTask) GetTask() uint64 {
@@ -4213,7 +4310,7 @@ type ListWorkersRequest struct {
 
 func (x *ListWorkersRequest) Reset() {
 	*x = ListWorkersRequest{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[46]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4225,7 +4322,7 @@ func (x *ListWorkersRequest) String() string {
 func (*ListWorkersRequest) ProtoMessage() {}
 
 func (x *ListWorkersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[46]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4238,7 +4335,7 @@ func (x *ListWorkersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWorkersRequest.ProtoReflect.Descriptor instead.
 func (*ListWorkersRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{46}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ListWorkersRequest) GetPageSize() int32 {
@@ -4287,7 +4384,7 @@ type ListWorkersResponse struct {
 
 func (x *ListWorkersResponse) Reset() {
 	*x = ListWorkersResponse{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[47]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4299,7 +4396,7 @@ func (x *ListWorkersResponse) String() string {
 func (*ListWorkersResponse) ProtoMessage() {}
 
 func (x *ListWorkersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[47]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4312,7 +4409,7 @@ func (x *ListWorkersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWorkersResponse.ProtoReflect.Descriptor instead.
 func (*ListWorkersResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{47}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *ListWorkersResponse) GetWorkers() []*Worker {
@@ -4347,7 +4444,7 @@ type GetWorkerRequest struct {
 
 func (x *GetWorkerRequest) Reset() {
 	*x = GetWorkerRequest{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[48]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4359,7 +4456,7 @@ func (x *GetWorkerRequest) String() string {
 func (*GetWorkerRequest) ProtoMessage() {}
 
 func (x *GetWorkerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[48]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4372,7 +4469,7 @@ func (x *GetWorkerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetWorkerRequest.ProtoReflect.Descriptor instead.
 func (*GetWorkerRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{48}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *GetWorkerRequest) GetWorkerId() string {
@@ -4406,7 +4503,7 @@ type GetWorkerResponse struct {
 
 func (x *GetWorkerResponse) Reset() {
 	*x = GetWorkerResponse{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[49]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4418,7 +4515,7 @@ func (x *GetWorkerResponse) String() string {
 func (*GetWorkerResponse) ProtoMessage() {}
 
 func (x *GetWorkerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[49]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4431,7 +4528,7 @@ func (x *GetWorkerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetWorkerResponse.ProtoReflect.Descriptor instead.
 func (*GetWorkerResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{49}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *GetWorkerResponse) GetWorker() *Worker {
@@ -4459,7 +4556,7 @@ type DrainWorkerRequest struct {
 
 func (x *DrainWorkerRequest) Reset() {
 	*x = DrainWorkerRequest{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[50]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4471,7 +4568,7 @@ func (x *DrainWorkerRequest) String() string {
 func (*DrainWorkerRequest) ProtoMessage() {}
 
 func (x *DrainWorkerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[50]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4484,7 +4581,7 @@ func (x *DrainWorkerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainWorkerRequest.ProtoReflect.Descriptor instead.
 func (*DrainWorkerRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{50}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *DrainWorkerRequest) GetWorkerId() string {
@@ -4519,7 +4616,7 @@ type DrainWorkerResponse struct {
 
 func (x *DrainWorkerResponse) Reset() {
 	*x = DrainWorkerResponse{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[51]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4531,7 +4628,7 @@ func (x *DrainWorkerResponse) String() string {
 func (*DrainWorkerResponse) ProtoMessage() {}
 
 func (x *DrainWorkerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[51]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4544,7 +4641,7 @@ func (x *DrainWorkerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainWorkerResponse.ProtoReflect.Descriptor instead.
 func (*DrainWorkerResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{51}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *DrainWorkerResponse) GetOutcome() Outcome {
@@ -4579,7 +4676,7 @@ type AddWorkerRequest struct {
 
 func (x *AddWorkerRequest) Reset() {
 	*x = AddWorkerRequest{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[52]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4591,7 +4688,7 @@ func (x *AddWorkerRequest) String() string {
 func (*AddWorkerRequest) ProtoMessage() {}
 
 func (x *AddWorkerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[52]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4604,7 +4701,7 @@ func (x *AddWorkerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddWorkerRequest.ProtoReflect.Descriptor instead.
 func (*AddWorkerRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{52}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *AddWorkerRequest) GetPush() string {
@@ -4638,7 +4735,7 @@ type AddWorkerResponse struct {
 
 func (x *AddWorkerResponse) Reset() {
 	*x = AddWorkerResponse{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[53]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4650,7 +4747,7 @@ func (x *AddWorkerResponse) String() string {
 func (*AddWorkerResponse) ProtoMessage() {}
 
 func (x *AddWorkerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[53]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4663,7 +4760,7 @@ func (x *AddWorkerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddWorkerResponse.ProtoReflect.Descriptor instead.
 func (*AddWorkerResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{53}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *AddWorkerResponse) GetOutcome() Outcome {
@@ -4691,7 +4788,7 @@ type RemoveWorkerRequest struct {
 
 func (x *RemoveWorkerRequest) Reset() {
 	*x = RemoveWorkerRequest{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[54]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4703,7 +4800,7 @@ func (x *RemoveWorkerRequest) String() string {
 func (*RemoveWorkerRequest) ProtoMessage() {}
 
 func (x *RemoveWorkerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[54]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4716,7 +4813,7 @@ func (x *RemoveWorkerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveWorkerRequest.ProtoReflect.Descriptor instead.
 func (*RemoveWorkerRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{54}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *RemoveWorkerRequest) GetWorkerId() string {
@@ -4749,7 +4846,7 @@ type RemoveWorkerResponse struct {
 
 func (x *RemoveWorkerResponse) Reset() {
 	*x = RemoveWorkerResponse{}
-	mi := &file_taskraft_v1_worker_proto_msgTypes[55]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4761,7 +4858,7 @@ func (x *RemoveWorkerResponse) String() string {
 func (*RemoveWorkerResponse) ProtoMessage() {}
 
 func (x *RemoveWorkerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_worker_proto_msgTypes[55]
+	mi := &file_taskraft_v1_worker_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4774,7 +4871,7 @@ func (x *RemoveWorkerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveWorkerResponse.ProtoReflect.Descriptor instead.
 func (*RemoveWorkerResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{55}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *RemoveWorkerResponse) GetPosition() *Position {
@@ -4978,7 +5075,7 @@ const file_taskraft_v1_worker_proto_rawDesc = "" +
 	"\t_withheld\"$\n" +
 	"\n" +
 	"StuckSlots\x12\x16\n" +
-	"\x06fences\x18\x01 \x03(\x04R\x06fences\"\x97\t\n" +
+	"\x06fences\x18\x01 \x03(\x04R\x06fences\"\xd1\t\n" +
 	"\n" +
 	"Assignment\x12\x12\n" +
 	"\x04task\x18\x01 \x01(\x04R\x04task\x12\x14\n" +
@@ -5018,7 +5115,9 @@ const file_taskraft_v1_worker_proto_rawDesc = "" +
 	"\n" +
 	"second_run\x18K \x01(\bR\tsecondRun\x124\n" +
 	"\tpublished\x18L \x03(\v2\x16.taskraft.v1.PublishedR\tpublished\x12\x18\n" +
-	"\aretried\x18M \x01(\bR\aretried\x1a9\n" +
+	"\aretried\x18M \x01(\bR\aretried\x128\n" +
+	"\n" +
+	"stop_grace\x18N \x01(\v2\x19.google.protobuf.DurationR\tstopGrace\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"h\n" +
@@ -5119,7 +5218,7 @@ const file_taskraft_v1_worker_proto_rawDesc = "" +
 	"\x11HeartbeatResponse\x12*\n" +
 	"\x06aborts\x18\x01 \x03(\v2\x12.taskraft.v1.AbortR\x06aborts\x12+\n" +
 	"\x03ttl\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x03ttl\x121\n" +
-	"\bposition\x18\x03 \x01(\v2\x15.taskraft.v1.PositionR\bposition\"\x9c\t\n" +
+	"\bposition\x18\x03 \x01(\v2\x15.taskraft.v1.PositionR\bposition\"\xde\t\n" +
 	"\x06Worker\x12\x1b\n" +
 	"\tworker_id\x18\x01 \x01(\tR\bworkerId\x12\x17\n" +
 	"\aboot_id\x18\x02 \x01(\tR\x06bootId\x12.\n" +
@@ -5146,7 +5245,8 @@ const file_taskraft_v1_worker_proto_rawDesc = "" +
 	"\x04push\x18\x16 \x01(\tR\x04push\x12\x14\n" +
 	"\x05kinds\x18< \x03(\tR\x05kinds\x12\x1a\n" +
 	"\bprograms\x18= \x03(\tR\bprograms\x12\x14\n" +
-	"\x05stuck\x18> \x01(\rR\x05stuck\x12\x18\n" +
+	"\x05stuck\x18> \x01(\rR\x05stuck\x12@\n" +
+	"\x0estuck_handlers\x18A \x03(\v2\x19.taskraft.v1.StuckHandlerR\rstuckHandlers\x12\x18\n" +
 	"\arefused\x18? \x03(\tR\arefused\x12\x14\n" +
 	"\x05steps\x18@ \x01(\bR\x05steps\x12.\n" +
 	"\x03has\x18G \x03(\v2\x1c.taskraft.v1.Worker.HasEntryR\x03has\x124\n" +
@@ -5160,7 +5260,13 @@ const file_taskraft_v1_worker_proto_rawDesc = "" +
 	"\n" +
 	"TakenEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xff\x01\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"~\n" +
+	"\fStuckHandler\x12\x14\n" +
+	"\x05fence\x18\x01 \x01(\x04R\x05fence\x12\x12\n" +
+	"\x04task\x18\x02 \x01(\x04R\x04task\x12\x14\n" +
+	"\x05queue\x18\x03 \x01(\tR\x05queue\x12\x12\n" +
+	"\x04kind\x18\x04 \x01(\tR\x04kind\x12\x1a\n" +
+	"\bstopping\x18\x05 \x01(\bR\bstopping\"\xff\x01\n" +
 	"\bHeldTask\x12\x12\n" +
 	"\x04task\x18\x01 \x01(\x04R\x04task\x12\x14\n" +
 	"\x05fence\x18\x02 \x01(\x04R\x05fence\x12\x14\n" +
@@ -5262,7 +5368,7 @@ func file_taskraft_v1_worker_proto_rawDescGZIP() []byte {
 }
 
 var file_taskraft_v1_worker_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_taskraft_v1_worker_proto_msgTypes = make([]protoimpl.MessageInfo, 65)
+var file_taskraft_v1_worker_proto_msgTypes = make([]protoimpl.MessageInfo, 66)
 var file_taskraft_v1_worker_proto_goTypes = []any{
 	(StepOutcome)(0),               // 0: taskraft.v1.StepOutcome
 	(HandbackReason)(0),            // 1: taskraft.v1.HandbackReason
@@ -5312,192 +5418,195 @@ var file_taskraft_v1_worker_proto_goTypes = []any{
 	(*HeartbeatRequest)(nil),       // 45: taskraft.v1.HeartbeatRequest
 	(*HeartbeatResponse)(nil),      // 46: taskraft.v1.HeartbeatResponse
 	(*Worker)(nil),                 // 47: taskraft.v1.Worker
-	(*HeldTask)(nil),               // 48: taskraft.v1.HeldTask
-	(*ListWorkersRequest)(nil),     // 49: taskraft.v1.ListWorkersRequest
-	(*ListWorkersResponse)(nil),    // 50: taskraft.v1.ListWorkersResponse
-	(*GetWorkerRequest)(nil),       // 51: taskraft.v1.GetWorkerRequest
-	(*GetWorkerResponse)(nil),      // 52: taskraft.v1.GetWorkerResponse
-	(*DrainWorkerRequest)(nil),     // 53: taskraft.v1.DrainWorkerRequest
-	(*DrainWorkerResponse)(nil),    // 54: taskraft.v1.DrainWorkerResponse
-	(*AddWorkerRequest)(nil),       // 55: taskraft.v1.AddWorkerRequest
-	(*AddWorkerResponse)(nil),      // 56: taskraft.v1.AddWorkerResponse
-	(*RemoveWorkerRequest)(nil),    // 57: taskraft.v1.RemoveWorkerRequest
-	(*RemoveWorkerResponse)(nil),   // 58: taskraft.v1.RemoveWorkerResponse
-	nil,                            // 59: taskraft.v1.Attach.LabelsEntry
-	nil,                            // 60: taskraft.v1.Attach.HasEntry
-	nil,                            // 61: taskraft.v1.Restart.ReceivedEntry
-	nil,                            // 62: taskraft.v1.Assignment.LabelsEntry
-	nil,                            // 63: taskraft.v1.RequestTaskRequest.LabelsEntry
-	nil,                            // 64: taskraft.v1.RequestTaskRequest.HasEntry
-	nil,                            // 65: taskraft.v1.Worker.LabelsEntry
-	nil,                            // 66: taskraft.v1.Worker.HasEntry
-	nil,                            // 67: taskraft.v1.Worker.TakenEntry
-	(*durationpb.Duration)(nil),    // 68: google.protobuf.Duration
-	(*TaskSpec)(nil),               // 69: taskraft.v1.TaskSpec
-	(*Position)(nil),               // 70: taskraft.v1.Position
-	(StepKind)(0),                  // 71: taskraft.v1.StepKind
-	(*OutputChunk)(nil),            // 72: taskraft.v1.OutputChunk
-	(*Progress)(nil),               // 73: taskraft.v1.Progress
-	(*timestamppb.Timestamp)(nil),  // 74: google.protobuf.Timestamp
-	(*Step)(nil),                   // 75: taskraft.v1.Step
-	(*StepWait)(nil),               // 76: taskraft.v1.StepWait
-	(Outcome)(0),                   // 77: taskraft.v1.Outcome
-	(TaskState)(0),                 // 78: taskraft.v1.TaskState
-	(Consistency)(0),               // 79: taskraft.v1.Consistency
-	(*Call)(nil),                   // 80: taskraft.v1.Call
+	(*StuckHandler)(nil),           // 48: taskraft.v1.StuckHandler
+	(*HeldTask)(nil),               // 49: taskraft.v1.HeldTask
+	(*ListWorkersRequest)(nil),     // 50: taskraft.v1.ListWorkersRequest
+	(*ListWorkersResponse)(nil),    // 51: taskraft.v1.ListWorkersResponse
+	(*GetWorkerRequest)(nil),       // 52: taskraft.v1.GetWorkerRequest
+	(*GetWorkerResponse)(nil),      // 53: taskraft.v1.GetWorkerResponse
+	(*DrainWorkerRequest)(nil),     // 54: taskraft.v1.DrainWorkerRequest
+	(*DrainWorkerResponse)(nil),    // 55: taskraft.v1.DrainWorkerResponse
+	(*AddWorkerRequest)(nil),       // 56: taskraft.v1.AddWorkerRequest
+	(*AddWorkerResponse)(nil),      // 57: taskraft.v1.AddWorkerResponse
+	(*RemoveWorkerRequest)(nil),    // 58: taskraft.v1.RemoveWorkerRequest
+	(*RemoveWorkerResponse)(nil),   // 59: taskraft.v1.RemoveWorkerResponse
+	nil,                            // 60: taskraft.v1.Attach.LabelsEntry
+	nil,                            // 61: taskraft.v1.Attach.HasEntry
+	nil,                            // 62: taskraft.v1.Restart.ReceivedEntry
+	nil,                            // 63: taskraft.v1.Assignment.LabelsEntry
+	nil,                            // 64: taskraft.v1.RequestTaskRequest.LabelsEntry
+	nil,                            // 65: taskraft.v1.RequestTaskRequest.HasEntry
+	nil,                            // 66: taskraft.v1.Worker.LabelsEntry
+	nil,                            // 67: taskraft.v1.Worker.HasEntry
+	nil,                            // 68: taskraft.v1.Worker.TakenEntry
+	(*durationpb.Duration)(nil),    // 69: google.protobuf.Duration
+	(*TaskSpec)(nil),               // 70: taskraft.v1.TaskSpec
+	(*Position)(nil),               // 71: taskraft.v1.Position
+	(StepKind)(0),                  // 72: taskraft.v1.StepKind
+	(*OutputChunk)(nil),            // 73: taskraft.v1.OutputChunk
+	(*Progress)(nil),               // 74: taskraft.v1.Progress
+	(*timestamppb.Timestamp)(nil),  // 75: google.protobuf.Timestamp
+	(*Step)(nil),                   // 76: taskraft.v1.Step
+	(*StepWait)(nil),               // 77: taskraft.v1.StepWait
+	(Outcome)(0),                   // 78: taskraft.v1.Outcome
+	(TaskState)(0),                 // 79: taskraft.v1.TaskState
+	(Consistency)(0),               // 80: taskraft.v1.Consistency
+	(*Call)(nil),                   // 81: taskraft.v1.Call
 }
 var file_taskraft_v1_worker_proto_depIdxs = []int32{
 	3,   // 0: taskraft.v1.Attach.queues:type_name -> taskraft.v1.QueueWeight
-	59,  // 1: taskraft.v1.Attach.labels:type_name -> taskraft.v1.Attach.LabelsEntry
-	68,  // 2: taskraft.v1.Attach.ttl:type_name -> google.protobuf.Duration
-	60,  // 3: taskraft.v1.Attach.has:type_name -> taskraft.v1.Attach.HasEntry
-	69,  // 4: taskraft.v1.Completion.follow_up:type_name -> taskraft.v1.TaskSpec
+	60,  // 1: taskraft.v1.Attach.labels:type_name -> taskraft.v1.Attach.LabelsEntry
+	69,  // 2: taskraft.v1.Attach.ttl:type_name -> google.protobuf.Duration
+	61,  // 3: taskraft.v1.Attach.has:type_name -> taskraft.v1.Attach.HasEntry
+	70,  // 4: taskraft.v1.Completion.follow_up:type_name -> taskraft.v1.TaskSpec
 	6,   // 5: taskraft.v1.Completion.signals:type_name -> taskraft.v1.ReceivedSignals
-	68,  // 6: taskraft.v1.Failure.retry_after:type_name -> google.protobuf.Duration
+	69,  // 6: taskraft.v1.Failure.retry_after:type_name -> google.protobuf.Duration
 	14,  // 7: taskraft.v1.Failure.park:type_name -> taskraft.v1.Park
 	8,   // 8: taskraft.v1.Failure.suspend:type_name -> taskraft.v1.Suspend
 	13,  // 9: taskraft.v1.Failure.restart:type_name -> taskraft.v1.Restart
-	68,  // 10: taskraft.v1.Failure.step_elapsed:type_name -> google.protobuf.Duration
+	69,  // 10: taskraft.v1.Failure.step_elapsed:type_name -> google.protobuf.Duration
 	14,  // 11: taskraft.v1.Suspend.start:type_name -> taskraft.v1.Park
 	14,  // 12: taskraft.v1.Suspend.cancel:type_name -> taskraft.v1.Park
-	68,  // 13: taskraft.v1.Suspend.keep:type_name -> google.protobuf.Duration
+	69,  // 13: taskraft.v1.Suspend.keep:type_name -> google.protobuf.Duration
 	9,   // 14: taskraft.v1.Suspend.handler:type_name -> taskraft.v1.SuspendedHandler
-	68,  // 15: taskraft.v1.SuspendedHandler.replay_after:type_name -> google.protobuf.Duration
+	69,  // 15: taskraft.v1.SuspendedHandler.replay_after:type_name -> google.protobuf.Duration
 	10,  // 16: taskraft.v1.ReportHandlersRequest.reports:type_name -> taskraft.v1.HandlerReport
-	70,  // 17: taskraft.v1.ReportHandlersResponse.position:type_name -> taskraft.v1.Position
-	61,  // 18: taskraft.v1.Restart.received:type_name -> taskraft.v1.Restart.ReceivedEntry
-	71,  // 19: taskraft.v1.Park.kind:type_name -> taskraft.v1.StepKind
-	68,  // 20: taskraft.v1.Park.patience:type_name -> google.protobuf.Duration
-	69,  // 21: taskraft.v1.Park.call:type_name -> taskraft.v1.TaskSpec
+	71,  // 17: taskraft.v1.ReportHandlersResponse.position:type_name -> taskraft.v1.Position
+	62,  // 18: taskraft.v1.Restart.received:type_name -> taskraft.v1.Restart.ReceivedEntry
+	72,  // 19: taskraft.v1.Park.kind:type_name -> taskraft.v1.StepKind
+	69,  // 20: taskraft.v1.Park.patience:type_name -> google.protobuf.Duration
+	70,  // 21: taskraft.v1.Park.call:type_name -> taskraft.v1.TaskSpec
 	14,  // 22: taskraft.v1.StartWaitsRequest.start:type_name -> taskraft.v1.Park
 	0,   // 23: taskraft.v1.StartWaitsResponse.outcome:type_name -> taskraft.v1.StepOutcome
-	70,  // 24: taskraft.v1.StartWaitsResponse.position:type_name -> taskraft.v1.Position
-	68,  // 25: taskraft.v1.StepDone.elapsed:type_name -> google.protobuf.Duration
+	71,  // 24: taskraft.v1.StartWaitsResponse.position:type_name -> taskraft.v1.Position
+	69,  // 25: taskraft.v1.StepDone.elapsed:type_name -> google.protobuf.Duration
 	20,  // 26: taskraft.v1.RunningSteps.steps:type_name -> taskraft.v1.StepInProgress
-	68,  // 27: taskraft.v1.StepInProgress.elapsed:type_name -> google.protobuf.Duration
+	69,  // 27: taskraft.v1.StepInProgress.elapsed:type_name -> google.protobuf.Duration
 	17,  // 28: taskraft.v1.RecordStepsRequest.steps:type_name -> taskraft.v1.StepDone
 	0,   // 29: taskraft.v1.RecordStepsResponse.outcomes:type_name -> taskraft.v1.StepOutcome
-	70,  // 30: taskraft.v1.RecordStepsResponse.position:type_name -> taskraft.v1.Position
-	72,  // 31: taskraft.v1.WriteOutputRequest.output:type_name -> taskraft.v1.OutputChunk
+	71,  // 30: taskraft.v1.RecordStepsResponse.position:type_name -> taskraft.v1.Position
+	73,  // 31: taskraft.v1.WriteOutputRequest.output:type_name -> taskraft.v1.OutputChunk
 	25,  // 32: taskraft.v1.WriteOutputResponse.limits:type_name -> taskraft.v1.OutputLimit
-	70,  // 33: taskraft.v1.WriteOutputResponse.position:type_name -> taskraft.v1.Position
+	71,  // 33: taskraft.v1.WriteOutputResponse.position:type_name -> taskraft.v1.Position
 	1,   // 34: taskraft.v1.Handback.reason:type_name -> taskraft.v1.HandbackReason
 	4,   // 35: taskraft.v1.WorkerMessage.attach:type_name -> taskraft.v1.Attach
 	5,   // 36: taskraft.v1.WorkerMessage.completions:type_name -> taskraft.v1.Completion
 	7,   // 37: taskraft.v1.WorkerMessage.failures:type_name -> taskraft.v1.Failure
 	26,  // 38: taskraft.v1.WorkerMessage.releases:type_name -> taskraft.v1.Handback
 	27,  // 39: taskraft.v1.WorkerMessage.heartbeat:type_name -> taskraft.v1.StreamHeartbeat
-	73,  // 40: taskraft.v1.WorkerMessage.progress:type_name -> taskraft.v1.Progress
-	72,  // 41: taskraft.v1.WorkerMessage.output:type_name -> taskraft.v1.OutputChunk
+	74,  // 40: taskraft.v1.WorkerMessage.progress:type_name -> taskraft.v1.Progress
+	73,  // 41: taskraft.v1.WorkerMessage.output:type_name -> taskraft.v1.OutputChunk
 	29,  // 42: taskraft.v1.WorkerMessage.stuck:type_name -> taskraft.v1.StuckSlots
 	19,  // 43: taskraft.v1.WorkerMessage.running:type_name -> taskraft.v1.RunningSteps
-	68,  // 44: taskraft.v1.Assignment.timeout:type_name -> google.protobuf.Duration
-	74,  // 45: taskraft.v1.Assignment.submit_time:type_name -> google.protobuf.Timestamp
-	74,  // 46: taskraft.v1.Assignment.fire_time:type_name -> google.protobuf.Timestamp
-	75,  // 47: taskraft.v1.Assignment.steps:type_name -> taskraft.v1.Step
-	76,  // 48: taskraft.v1.Assignment.waits:type_name -> taskraft.v1.StepWait
-	62,  // 49: taskraft.v1.Assignment.labels:type_name -> taskraft.v1.Assignment.LabelsEntry
-	68,  // 50: taskraft.v1.Assignment.keep:type_name -> google.protobuf.Duration
+	69,  // 44: taskraft.v1.Assignment.timeout:type_name -> google.protobuf.Duration
+	75,  // 45: taskraft.v1.Assignment.submit_time:type_name -> google.protobuf.Timestamp
+	75,  // 46: taskraft.v1.Assignment.fire_time:type_name -> google.protobuf.Timestamp
+	76,  // 47: taskraft.v1.Assignment.steps:type_name -> taskraft.v1.Step
+	77,  // 48: taskraft.v1.Assignment.waits:type_name -> taskraft.v1.StepWait
+	63,  // 49: taskraft.v1.Assignment.labels:type_name -> taskraft.v1.Assignment.LabelsEntry
+	69,  // 50: taskraft.v1.Assignment.keep:type_name -> google.protobuf.Duration
 	18,  // 51: taskraft.v1.Assignment.published:type_name -> taskraft.v1.Published
-	77,  // 52: taskraft.v1.OutcomeReply.outcome:type_name -> taskraft.v1.Outcome
-	68,  // 53: taskraft.v1.Attached.ttl:type_name -> google.protobuf.Duration
-	68,  // 54: taskraft.v1.Attached.heartbeat_every:type_name -> google.protobuf.Duration
-	70,  // 55: taskraft.v1.Attached.position:type_name -> taskraft.v1.Position
-	70,  // 56: taskraft.v1.HeartbeatAck.position:type_name -> taskraft.v1.Position
-	33,  // 57: taskraft.v1.MasterMessage.attached:type_name -> taskraft.v1.Attached
-	30,  // 58: taskraft.v1.MasterMessage.assignments:type_name -> taskraft.v1.Assignment
-	31,  // 59: taskraft.v1.MasterMessage.outcomes:type_name -> taskraft.v1.OutcomeReply
-	32,  // 60: taskraft.v1.MasterMessage.aborts:type_name -> taskraft.v1.Abort
-	34,  // 61: taskraft.v1.MasterMessage.heartbeat:type_name -> taskraft.v1.HeartbeatAck
-	35,  // 62: taskraft.v1.MasterMessage.moved:type_name -> taskraft.v1.LeaderInfo
-	3,   // 63: taskraft.v1.RequestTaskRequest.queues:type_name -> taskraft.v1.QueueWeight
-	63,  // 64: taskraft.v1.RequestTaskRequest.labels:type_name -> taskraft.v1.RequestTaskRequest.LabelsEntry
-	68,  // 65: taskraft.v1.RequestTaskRequest.wait:type_name -> google.protobuf.Duration
-	68,  // 66: taskraft.v1.RequestTaskRequest.ttl:type_name -> google.protobuf.Duration
-	64,  // 67: taskraft.v1.RequestTaskRequest.has:type_name -> taskraft.v1.RequestTaskRequest.HasEntry
-	30,  // 68: taskraft.v1.RequestTaskResponse.assignments:type_name -> taskraft.v1.Assignment
-	68,  // 69: taskraft.v1.RequestTaskResponse.ttl:type_name -> google.protobuf.Duration
-	70,  // 70: taskraft.v1.RequestTaskResponse.position:type_name -> taskraft.v1.Position
-	5,   // 71: taskraft.v1.CompleteTaskRequest.completion:type_name -> taskraft.v1.Completion
-	77,  // 72: taskraft.v1.CompleteTaskResponse.outcome:type_name -> taskraft.v1.Outcome
-	70,  // 73: taskraft.v1.CompleteTaskResponse.position:type_name -> taskraft.v1.Position
-	7,   // 74: taskraft.v1.FailTaskRequest.failure:type_name -> taskraft.v1.Failure
-	77,  // 75: taskraft.v1.FailTaskResponse.outcome:type_name -> taskraft.v1.Outcome
-	70,  // 76: taskraft.v1.FailTaskResponse.position:type_name -> taskraft.v1.Position
-	5,   // 77: taskraft.v1.ReportTasksRequest.completions:type_name -> taskraft.v1.Completion
-	7,   // 78: taskraft.v1.ReportTasksRequest.failures:type_name -> taskraft.v1.Failure
-	26,  // 79: taskraft.v1.ReportTasksRequest.releases:type_name -> taskraft.v1.Handback
-	31,  // 80: taskraft.v1.ReportTasksResponse.outcomes:type_name -> taskraft.v1.OutcomeReply
-	70,  // 81: taskraft.v1.ReportTasksResponse.position:type_name -> taskraft.v1.Position
-	73,  // 82: taskraft.v1.HeartbeatRequest.progress:type_name -> taskraft.v1.Progress
-	72,  // 83: taskraft.v1.HeartbeatRequest.output:type_name -> taskraft.v1.OutputChunk
-	19,  // 84: taskraft.v1.HeartbeatRequest.running:type_name -> taskraft.v1.RunningSteps
-	32,  // 85: taskraft.v1.HeartbeatResponse.aborts:type_name -> taskraft.v1.Abort
-	68,  // 86: taskraft.v1.HeartbeatResponse.ttl:type_name -> google.protobuf.Duration
-	70,  // 87: taskraft.v1.HeartbeatResponse.position:type_name -> taskraft.v1.Position
-	2,   // 88: taskraft.v1.Worker.state:type_name -> taskraft.v1.WorkerState
-	74,  // 89: taskraft.v1.Worker.seen_time:type_name -> google.protobuf.Timestamp
-	3,   // 90: taskraft.v1.Worker.queues:type_name -> taskraft.v1.QueueWeight
-	65,  // 91: taskraft.v1.Worker.labels:type_name -> taskraft.v1.Worker.LabelsEntry
-	68,  // 92: taskraft.v1.Worker.ttl:type_name -> google.protobuf.Duration
-	68,  // 93: taskraft.v1.Worker.silent:type_name -> google.protobuf.Duration
-	74,  // 94: taskraft.v1.Worker.open_time:type_name -> google.protobuf.Timestamp
-	48,  // 95: taskraft.v1.Worker.tasks:type_name -> taskraft.v1.HeldTask
-	66,  // 96: taskraft.v1.Worker.has:type_name -> taskraft.v1.Worker.HasEntry
-	67,  // 97: taskraft.v1.Worker.taken:type_name -> taskraft.v1.Worker.TakenEntry
-	78,  // 98: taskraft.v1.HeldTask.state:type_name -> taskraft.v1.TaskState
-	74,  // 99: taskraft.v1.HeldTask.start_time:type_name -> google.protobuf.Timestamp
-	74,  // 100: taskraft.v1.HeldTask.deadline:type_name -> google.protobuf.Timestamp
-	79,  // 101: taskraft.v1.ListWorkersRequest.consistency:type_name -> taskraft.v1.Consistency
-	47,  // 102: taskraft.v1.ListWorkersResponse.workers:type_name -> taskraft.v1.Worker
-	70,  // 103: taskraft.v1.ListWorkersResponse.position:type_name -> taskraft.v1.Position
-	79,  // 104: taskraft.v1.GetWorkerRequest.consistency:type_name -> taskraft.v1.Consistency
-	47,  // 105: taskraft.v1.GetWorkerResponse.worker:type_name -> taskraft.v1.Worker
-	70,  // 106: taskraft.v1.GetWorkerResponse.position:type_name -> taskraft.v1.Position
-	80,  // 107: taskraft.v1.DrainWorkerRequest.call:type_name -> taskraft.v1.Call
-	77,  // 108: taskraft.v1.DrainWorkerResponse.outcome:type_name -> taskraft.v1.Outcome
-	47,  // 109: taskraft.v1.DrainWorkerResponse.worker:type_name -> taskraft.v1.Worker
-	70,  // 110: taskraft.v1.DrainWorkerResponse.position:type_name -> taskraft.v1.Position
-	80,  // 111: taskraft.v1.AddWorkerRequest.call:type_name -> taskraft.v1.Call
-	77,  // 112: taskraft.v1.AddWorkerResponse.outcome:type_name -> taskraft.v1.Outcome
-	70,  // 113: taskraft.v1.AddWorkerResponse.position:type_name -> taskraft.v1.Position
-	80,  // 114: taskraft.v1.RemoveWorkerRequest.call:type_name -> taskraft.v1.Call
-	70,  // 115: taskraft.v1.RemoveWorkerResponse.position:type_name -> taskraft.v1.Position
-	28,  // 116: taskraft.v1.WorkerService.Work:input_type -> taskraft.v1.WorkerMessage
-	37,  // 117: taskraft.v1.WorkerService.RequestTask:input_type -> taskraft.v1.RequestTaskRequest
-	39,  // 118: taskraft.v1.WorkerService.CompleteTask:input_type -> taskraft.v1.CompleteTaskRequest
-	41,  // 119: taskraft.v1.WorkerService.FailTask:input_type -> taskraft.v1.FailTaskRequest
-	45,  // 120: taskraft.v1.WorkerService.Heartbeat:input_type -> taskraft.v1.HeartbeatRequest
-	21,  // 121: taskraft.v1.WorkerService.RecordSteps:input_type -> taskraft.v1.RecordStepsRequest
-	23,  // 122: taskraft.v1.WorkerService.WriteOutput:input_type -> taskraft.v1.WriteOutputRequest
-	15,  // 123: taskraft.v1.WorkerService.StartWaits:input_type -> taskraft.v1.StartWaitsRequest
-	11,  // 124: taskraft.v1.WorkerService.ReportHandlers:input_type -> taskraft.v1.ReportHandlersRequest
-	43,  // 125: taskraft.v1.WorkerService.ReportTasks:input_type -> taskraft.v1.ReportTasksRequest
-	49,  // 126: taskraft.v1.WorkerService.ListWorkers:input_type -> taskraft.v1.ListWorkersRequest
-	51,  // 127: taskraft.v1.WorkerService.GetWorker:input_type -> taskraft.v1.GetWorkerRequest
-	53,  // 128: taskraft.v1.WorkerService.DrainWorker:input_type -> taskraft.v1.DrainWorkerRequest
-	55,  // 129: taskraft.v1.WorkerService.AddWorker:input_type -> taskraft.v1.AddWorkerRequest
-	57,  // 130: taskraft.v1.WorkerService.RemoveWorker:input_type -> taskraft.v1.RemoveWorkerRequest
-	36,  // 131: taskraft.v1.WorkerService.Work:output_type -> taskraft.v1.MasterMessage
-	38,  // 132: taskraft.v1.WorkerService.RequestTask:output_type -> taskraft.v1.RequestTaskResponse
-	40,  // 133: taskraft.v1.WorkerService.CompleteTask:output_type -> taskraft.v1.CompleteTaskResponse
-	42,  // 134: taskraft.v1.WorkerService.FailTask:output_type -> taskraft.v1.FailTaskResponse
-	46,  // 135: taskraft.v1.WorkerService.Heartbeat:output_type -> taskraft.v1.HeartbeatResponse
-	22,  // 136: taskraft.v1.WorkerService.RecordSteps:output_type -> taskraft.v1.RecordStepsResponse
-	24,  // 137: taskraft.v1.WorkerService.WriteOutput:output_type -> taskraft.v1.WriteOutputResponse
-	16,  // 138: taskraft.v1.WorkerService.StartWaits:output_type -> taskraft.v1.StartWaitsResponse
-	12,  // 139: taskraft.v1.WorkerService.ReportHandlers:output_type -> taskraft.v1.ReportHandlersResponse
-	44,  // 140: taskraft.v1.WorkerService.ReportTasks:output_type -> taskraft.v1.ReportTasksResponse
-	50,  // 141: taskraft.v1.WorkerService.ListWorkers:output_type -> taskraft.v1.ListWorkersResponse
-	52,  // 142: taskraft.v1.WorkerService.GetWorker:output_type -> taskraft.v1.GetWorkerResponse
-	54,  // 143: taskraft.v1.WorkerService.DrainWorker:output_type -> taskraft.v1.DrainWorkerResponse
-	56,  // 144: taskraft.v1.WorkerService.AddWorker:output_type -> taskraft.v1.AddWorkerResponse
-	58,  // 145: taskraft.v1.WorkerService.RemoveWorker:output_type -> taskraft.v1.RemoveWorkerResponse
-	131, // [131:146] is the sub-list for method output_type
-	116, // [116:131] is the sub-list for method input_type
-	116, // [116:116] is the sub-list for extension type_name
-	116, // [116:116] is the sub-list for extension extendee
-	0,   // [0:116] is the sub-list for field type_name
+	69,  // 52: taskraft.v1.Assignment.stop_grace:type_name -> google.protobuf.Duration
+	78,  // 53: taskraft.v1.OutcomeReply.outcome:type_name -> taskraft.v1.Outcome
+	69,  // 54: taskraft.v1.Attached.ttl:type_name -> google.protobuf.Duration
+	69,  // 55: taskraft.v1.Attached.heartbeat_every:type_name -> google.protobuf.Duration
+	71,  // 56: taskraft.v1.Attached.position:type_name -> taskraft.v1.Position
+	71,  // 57: taskraft.v1.HeartbeatAck.position:type_name -> taskraft.v1.Position
+	33,  // 58: taskraft.v1.MasterMessage.attached:type_name -> taskraft.v1.Attached
+	30,  // 59: taskraft.v1.MasterMessage.assignments:type_name -> taskraft.v1.Assignment
+	31,  // 60: taskraft.v1.MasterMessage.outcomes:type_name -> taskraft.v1.OutcomeReply
+	32,  // 61: taskraft.v1.MasterMessage.aborts:type_name -> taskraft.v1.Abort
+	34,  // 62: taskraft.v1.MasterMessage.heartbeat:type_name -> taskraft.v1.HeartbeatAck
+	35,  // 63: taskraft.v1.MasterMessage.moved:type_name -> taskraft.v1.LeaderInfo
+	3,   // 64: taskraft.v1.RequestTaskRequest.queues:type_name -> taskraft.v1.QueueWeight
+	64,  // 65: taskraft.v1.RequestTaskRequest.labels:type_name -> taskraft.v1.RequestTaskRequest.LabelsEntry
+	69,  // 66: taskraft.v1.RequestTaskRequest.wait:type_name -> google.protobuf.Duration
+	69,  // 67: taskraft.v1.RequestTaskRequest.ttl:type_name -> google.protobuf.Duration
+	65,  // 68: taskraft.v1.RequestTaskRequest.has:type_name -> taskraft.v1.RequestTaskRequest.HasEntry
+	30,  // 69: taskraft.v1.RequestTaskResponse.assignments:type_name -> taskraft.v1.Assignment
+	69,  // 70: taskraft.v1.RequestTaskResponse.ttl:type_name -> google.protobuf.Duration
+	71,  // 71: taskraft.v1.RequestTaskResponse.position:type_name -> taskraft.v1.Position
+	5,   // 72: taskraft.v1.CompleteTaskRequest.completion:type_name -> taskraft.v1.Completion
+	78,  // 73: taskraft.v1.CompleteTaskResponse.outcome:type_name -> taskraft.v1.Outcome
+	71,  // 74: taskraft.v1.CompleteTaskResponse.position:type_name -> taskraft.v1.Position
+	7,   // 75: taskraft.v1.FailTaskRequest.failure:type_name -> taskraft.v1.Failure
+	78,  // 76: taskraft.v1.FailTaskResponse.outcome:type_name -> taskraft.v1.Outcome
+	71,  // 77: taskraft.v1.FailTaskResponse.position:type_name -> taskraft.v1.Position
+	5,   // 78: taskraft.v1.ReportTasksRequest.completions:type_name -> taskraft.v1.Completion
+	7,   // 79: taskraft.v1.ReportTasksRequest.failures:type_name -> taskraft.v1.Failure
+	26,  // 80: taskraft.v1.ReportTasksRequest.releases:type_name -> taskraft.v1.Handback
+	31,  // 81: taskraft.v1.ReportTasksResponse.outcomes:type_name -> taskraft.v1.OutcomeReply
+	71,  // 82: taskraft.v1.ReportTasksResponse.position:type_name -> taskraft.v1.Position
+	74,  // 83: taskraft.v1.HeartbeatRequest.progress:type_name -> taskraft.v1.Progress
+	73,  // 84: taskraft.v1.HeartbeatRequest.output:type_name -> taskraft.v1.OutputChunk
+	19,  // 85: taskraft.v1.HeartbeatRequest.running:type_name -> taskraft.v1.RunningSteps
+	32,  // 86: taskraft.v1.HeartbeatResponse.aborts:type_name -> taskraft.v1.Abort
+	69,  // 87: taskraft.v1.HeartbeatResponse.ttl:type_name -> google.protobuf.Duration
+	71,  // 88: taskraft.v1.HeartbeatResponse.position:type_name -> taskraft.v1.Position
+	2,   // 89: taskraft.v1.Worker.state:type_name -> taskraft.v1.WorkerState
+	75,  // 90: taskraft.v1.Worker.seen_time:type_name -> google.protobuf.Timestamp
+	3,   // 91: taskraft.v1.Worker.queues:type_name -> taskraft.v1.QueueWeight
+	66,  // 92: taskraft.v1.Worker.labels:type_name -> taskraft.v1.Worker.LabelsEntry
+	69,  // 93: taskraft.v1.Worker.ttl:type_name -> google.protobuf.Duration
+	69,  // 94: taskraft.v1.Worker.silent:type_name -> google.protobuf.Duration
+	75,  // 95: taskraft.v1.Worker.open_time:type_name -> google.protobuf.Timestamp
+	49,  // 96: taskraft.v1.Worker.tasks:type_name -> taskraft.v1.HeldTask
+	48,  // 97: taskraft.v1.Worker.stuck_handlers:type_name -> taskraft.v1.StuckHandler
+	67,  // 98: taskraft.v1.Worker.has:type_name -> taskraft.v1.Worker.HasEntry
+	68,  // 99: taskraft.v1.Worker.taken:type_name -> taskraft.v1.Worker.TakenEntry
+	79,  // 100: taskraft.v1.HeldTask.state:type_name -> taskraft.v1.TaskState
+	75,  // 101: taskraft.v1.HeldTask.start_time:type_name -> google.protobuf.Timestamp
+	75,  // 102: taskraft.v1.HeldTask.deadline:type_name -> google.protobuf.Timestamp
+	80,  // 103: taskraft.v1.ListWorkersRequest.consistency:type_name -> taskraft.v1.Consistency
+	47,  // 104: taskraft.v1.ListWorkersResponse.workers:type_name -> taskraft.v1.Worker
+	71,  // 105: taskraft.v1.ListWorkersResponse.position:type_name -> taskraft.v1.Position
+	80,  // 106: taskraft.v1.GetWorkerRequest.consistency:type_name -> taskraft.v1.Consistency
+	47,  // 107: taskraft.v1.GetWorkerResponse.worker:type_name -> taskraft.v1.Worker
+	71,  // 108: taskraft.v1.GetWorkerResponse.position:type_name -> taskraft.v1.Position
+	81,  // 109: taskraft.v1.DrainWorkerRequest.call:type_name -> taskraft.v1.Call
+	78,  // 110: taskraft.v1.DrainWorkerResponse.outcome:type_name -> taskraft.v1.Outcome
+	47,  // 111: taskraft.v1.DrainWorkerResponse.worker:type_name -> taskraft.v1.Worker
+	71,  // 112: taskraft.v1.DrainWorkerResponse.position:type_name -> taskraft.v1.Position
+	81,  // 113: taskraft.v1.AddWorkerRequest.call:type_name -> taskraft.v1.Call
+	78,  // 114: taskraft.v1.AddWorkerResponse.outcome:type_name -> taskraft.v1.Outcome
+	71,  // 115: taskraft.v1.AddWorkerResponse.position:type_name -> taskraft.v1.Position
+	81,  // 116: taskraft.v1.RemoveWorkerRequest.call:type_name -> taskraft.v1.Call
+	71,  // 117: taskraft.v1.RemoveWorkerResponse.position:type_name -> taskraft.v1.Position
+	28,  // 118: taskraft.v1.WorkerService.Work:input_type -> taskraft.v1.WorkerMessage
+	37,  // 119: taskraft.v1.WorkerService.RequestTask:input_type -> taskraft.v1.RequestTaskRequest
+	39,  // 120: taskraft.v1.WorkerService.CompleteTask:input_type -> taskraft.v1.CompleteTaskRequest
+	41,  // 121: taskraft.v1.WorkerService.FailTask:input_type -> taskraft.v1.FailTaskRequest
+	45,  // 122: taskraft.v1.WorkerService.Heartbeat:input_type -> taskraft.v1.HeartbeatRequest
+	21,  // 123: taskraft.v1.WorkerService.RecordSteps:input_type -> taskraft.v1.RecordStepsRequest
+	23,  // 124: taskraft.v1.WorkerService.WriteOutput:input_type -> taskraft.v1.WriteOutputRequest
+	15,  // 125: taskraft.v1.WorkerService.StartWaits:input_type -> taskraft.v1.StartWaitsRequest
+	11,  // 126: taskraft.v1.WorkerService.ReportHandlers:input_type -> taskraft.v1.ReportHandlersRequest
+	43,  // 127: taskraft.v1.WorkerService.ReportTasks:input_type -> taskraft.v1.ReportTasksRequest
+	50,  // 128: taskraft.v1.WorkerService.ListWorkers:input_type -> taskraft.v1.ListWorkersRequest
+	52,  // 129: taskraft.v1.WorkerService.GetWorker:input_type -> taskraft.v1.GetWorkerRequest
+	54,  // 130: taskraft.v1.WorkerService.DrainWorker:input_type -> taskraft.v1.DrainWorkerRequest
+	56,  // 131: taskraft.v1.WorkerService.AddWorker:input_type -> taskraft.v1.AddWorkerRequest
+	58,  // 132: taskraft.v1.WorkerService.RemoveWorker:input_type -> taskraft.v1.RemoveWorkerRequest
+	36,  // 133: taskraft.v1.WorkerService.Work:output_type -> taskraft.v1.MasterMessage
+	38,  // 134: taskraft.v1.WorkerService.RequestTask:output_type -> taskraft.v1.RequestTaskResponse
+	40,  // 135: taskraft.v1.WorkerService.CompleteTask:output_type -> taskraft.v1.CompleteTaskResponse
+	42,  // 136: taskraft.v1.WorkerService.FailTask:output_type -> taskraft.v1.FailTaskResponse
+	46,  // 137: taskraft.v1.WorkerService.Heartbeat:output_type -> taskraft.v1.HeartbeatResponse
+	22,  // 138: taskraft.v1.WorkerService.RecordSteps:output_type -> taskraft.v1.RecordStepsResponse
+	24,  // 139: taskraft.v1.WorkerService.WriteOutput:output_type -> taskraft.v1.WriteOutputResponse
+	16,  // 140: taskraft.v1.WorkerService.StartWaits:output_type -> taskraft.v1.StartWaitsResponse
+	12,  // 141: taskraft.v1.WorkerService.ReportHandlers:output_type -> taskraft.v1.ReportHandlersResponse
+	44,  // 142: taskraft.v1.WorkerService.ReportTasks:output_type -> taskraft.v1.ReportTasksResponse
+	51,  // 143: taskraft.v1.WorkerService.ListWorkers:output_type -> taskraft.v1.ListWorkersResponse
+	53,  // 144: taskraft.v1.WorkerService.GetWorker:output_type -> taskraft.v1.GetWorkerResponse
+	55,  // 145: taskraft.v1.WorkerService.DrainWorker:output_type -> taskraft.v1.DrainWorkerResponse
+	57,  // 146: taskraft.v1.WorkerService.AddWorker:output_type -> taskraft.v1.AddWorkerResponse
+	59,  // 147: taskraft.v1.WorkerService.RemoveWorker:output_type -> taskraft.v1.RemoveWorkerResponse
+	133, // [133:148] is the sub-list for method output_type
+	118, // [118:133] is the sub-list for method input_type
+	118, // [118:118] is the sub-list for extension type_name
+	118, // [118:118] is the sub-list for extension extendee
+	0,   // [0:118] is the sub-list for field type_name
 }
 
 func init() { file_taskraft_v1_worker_proto_init() }
@@ -5513,7 +5622,7 @@ func file_taskraft_v1_worker_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_taskraft_v1_worker_proto_rawDesc), len(file_taskraft_v1_worker_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   65,
+			NumMessages:   66,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

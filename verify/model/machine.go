@@ -380,6 +380,8 @@ func (m *Machine) applyCommand(c *fsmpb.Command) Result {
 		return Result{Outcome: m.writeBlob(k.WriteBlob.GetUpload(), k.WriteBlob)}
 	case *fsmpb.Command_ReleaseAttachments:
 		return m.releaseAttachments(k.ReleaseAttachments)
+	case *fsmpb.Command_SaveProgress:
+		return m.saveProgress(k.SaveProgress)
 	default:
 		panic(unmodelled(fmt.Sprintf("command %T", k)))
 	}

@@ -84,6 +84,10 @@ func (m *Machine) stuckResources(s *session) resources {
 // holds such an attempt, setStuck also records its resources and GPUs, which stay in use after the
 // attempt is lost.
 func (m *Machine) setStuck(s *session, fences []uint64) {
+	// From feature level 7 on, the stuck handlers of a polling worker do not affect assignments.
+	if s.pull && m.level >= 7 {
+		fences = nil
+	}
 	needs, gpus := make(map[uint64]resources), make(map[uint64][]uint32)
 	for _, fence := range fences {
 		needs[fence], gpus[fence] = s.stuckNeeds[fence], s.stuckGPUs[fence]

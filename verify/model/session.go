@@ -9,6 +9,7 @@ import (
 
 // session is one worker process's registration.
 type session struct {
+	pull         bool // the worker polls for tasks
 	id           uint64
 	worker, boot string
 	queues       []*fsmpb.QueueWeight
@@ -81,6 +82,7 @@ func (m *Machine) openSession(c *fsmpb.OpenSession) Result {
 	}
 	w.Token = m.caller.number()
 	s.draining = false
+	s.pull = c.GetPull()
 	s.caps = capabilities{kinds: c.GetKinds(), programs: c.GetPrograms(), steps: c.GetSteps(), blobs: c.GetBlobs()}
 	m.setStuck(s, c.GetStuck())
 	has := toResources(c.GetHas())

@@ -24,6 +24,10 @@ type Task struct {
 	Generation uint32
 	State      string
 
+	// ProgressFence identifies the attempt whose last progress is stored, or is 0. ProgressDone is
+	// the number of items that the attempt had done.
+	ProgressFence, ProgressDone uint64
+
 	Queue              string
 	Kind               string
 	Payload            string

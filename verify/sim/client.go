@@ -76,6 +76,8 @@ func (c *client) nextCommand() *fsmpb.Command {
 		return c.submitChildCopy()
 	case env.hasBlobs() && env.chance(0.05):
 		return &fsmpb.Command{Kind: &fsmpb.Command_ReleaseAttachments{ReleaseAttachments: &fsmpb.ReleaseAttachments{Tasks: c.randomTaskIDs()}}}
+	case env.hasFeature(feature.LastProgress) && env.chance(0.05):
+		return c.saveProgressCommand()
 	case env.cfg.schedules && env.chance(0.1):
 		return c.scheduleCommand()
 	case env.chance(0.02):

@@ -31,6 +31,7 @@ func toModelTask(t *fsm.Task) model.Task {
 		Alone: t.Solo, Redeemable: t.Redeemable, Stop: t.StopCause.String(),
 		Result: t.Result, Error: t.Error, Reason: t.Reason, Maker: t.Maker, ContentType: t.ContentType, SelfFence: t.SelfFence,
 		PayloadBlob: t.Blobs().GetPayload(), ResultBlob: t.Blobs().GetResult(), Attachments: t.Blobs().GetAttachments(),
+		ProgressFence: t.LastProgress().GetFence(), ProgressDone: t.LastProgress().GetDone(),
 	}
 	for s := range t.Steps().InReplayOrder(0) {
 		out.Steps += model.DescribeStep(uint32(s.Kind), s.Index, s.Name, string(s.Result)+s.Blob, s.Error, s.Sender, s.Fence, s.Task) + model.DescribeReplay(s.Ordinal)

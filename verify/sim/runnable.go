@@ -2,6 +2,7 @@ package sim
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
@@ -118,7 +119,7 @@ func (env *simEnv) coverStart(e fsm.Event) {
 		if len(s.Refused) > 0 {
 			env.cover["started beside what is refused"]++
 		}
-		if s.StuckSlots > 0 {
+		if slices.ContainsFunc(s.StuckHandlers, func(h fsm.StuckHandler) bool { return !h.Stopping }) {
 			env.cover["started beside a stuck slot"]++
 		}
 		env.coverResources(s)

@@ -27,6 +27,7 @@ var addedFields = map[string]uint16{
 	"Command.open_blob":                 feature.Blobs,
 	"Command.write_blob":                feature.Blobs,
 	"Command.release_attachments":       feature.Blobs,
+	"Command.save_progress":             feature.LastProgress,
 	"Call.digest":                       feature.CallDigests,
 	"Submit.until":                      feature.ForgetRequests,
 	"Submit.maker":                      feature.CopyOwners,

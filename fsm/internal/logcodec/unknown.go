@@ -157,6 +157,8 @@ func hasUnknownBodyField(c *fsmpb.Command) bool {
 		return HasUnknownFields(k.WriteBlob)
 	case *fsmpb.Command_ReleaseAttachments:
 		return HasUnknownFields(k.ReleaseAttachments)
+	case *fsmpb.Command_SaveProgress:
+		return HasUnknownFields(k.SaveProgress) || AnyHasUnknownFields(k.SaveProgress.Items)
 	}
 	return hasUnknownVNextField(c)
 }

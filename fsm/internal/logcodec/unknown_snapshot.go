@@ -30,6 +30,7 @@ func UnknownInRecord(r *fsmpb.Record) bool {
 		return HasUnknownFields(k.Worker)
 	case *fsmpb.Record_Session:
 		return HasUnknownFields(k.Session) || AnyHasUnknownFields(k.Session.Queues) || AnyHasUnknownFields(k.Session.Has) ||
+			AnyHasUnknownFields(k.Session.StuckHandlers) ||
 			slices.ContainsFunc(k.Session.StuckNeeds, func(n *fsmpb.StuckNeedsRecord) bool {
 				return HasUnknownFields(n) || AnyHasUnknownFields(n.Needs)
 			})
@@ -84,6 +85,7 @@ func UnknownInExtras(r *fsmpb.TaskRecord) bool {
 	return AnyHasUnknownFields(r.Require) || AnyHasUnknownFields(r.Needs) || hasUnknownStepField(r) ||
 		(r.Target != nil && HasUnknownFields(r.Target)) ||
 		(r.Blobs != nil && HasUnknownFields(r.Blobs)) ||
+		(r.LastProgress != nil && HasUnknownFields(r.LastProgress)) ||
 		(r.Deferral != nil && (HasUnknownFields(r.Deferral) || hasUnknownDeferralField(r.Deferral.What))) ||
 		(r.Broadcast != nil && (HasUnknownFields(r.Broadcast) || (r.Broadcast.Spec != nil && hasUnknownBroadcastField(r.Broadcast.Spec))))
 }

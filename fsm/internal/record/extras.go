@@ -99,6 +99,9 @@ type RareExtras struct {
 	// the task fail. It is sorted. See fsm/task_avoid.go.
 	Avoids []uint64
 	Blobs  *fsmpb.BlobsRecord // the task's large payload, large result and attachments
+
+	// LastProgress requires feature level 7. See Task.LastProgress.
+	LastProgress *fsmpb.AttemptProgress
 }
 
 // NoRareExtras is shared by all tasks that have a TaskExtras, but set none of its rarely used

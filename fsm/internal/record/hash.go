@@ -121,6 +121,9 @@ func (t *Task) HashChanging() base.Hash {
 			h = h.Word(d.Fence).Word(uint64(d.Until)).Word(uint64(d.Tries)).Word(uint64(d.What.GetBytes())).Text(d.What.GetQueue())
 			h = h.Word(d.FirstFence).Word(uint64(d.Since)).Word(d.What.GetCalls())
 		}
+		if p := x.LastProgress; p != nil {
+			h = h.Word(p.Fence).Word(uint64(p.At)).Word(p.Done).Text(p.Message)
+		}
 		if x.Target != nil {
 			h = h.Word(x.Target.Broadcast).Word(uint64(x.Target.Until)).Text(x.Target.Worker)
 		}

@@ -16,6 +16,7 @@ func (x *TaskExtras) toProto() *fsmpb.TaskRecord {
 		TimeLimit: x.TimeLimit, TimeLimitAt: x.TimeLimitAt, BatchFirst: x.BatchFirst, BatchTotal: x.BatchTotal,
 		FollowUpBytes: x.FollowUpBytes, Called: x.Called, ReadsInputs: x.ReadsInputs, Nested: x.Nested, ReplacedBy: x.ReplacedBy,
 		Revision: x.Revision, Depth: x.Depth, Deferral: x.Deferral, CancelSignal: x.CancelSignal, Avoids: x.Avoids, Blobs: x.Blobs,
+		LastProgress: x.LastProgress,
 	}
 	if f := x.FanOut; f != nil {
 		r.FanOut = f.Group
@@ -60,6 +61,7 @@ func (x *TaskExtras) toProto() *fsmpb.TaskRecord {
 func IsPlainProto(r *fsmpb.TaskRecord) bool {
 	return r.Batch|r.Follows|r.FollowsBatch == 0 && r.UniqueKey == "" && r.Schedule == "" && r.Broadcast == nil && r.Target == nil &&
 		r.TimeLimit == 0 && r.FollowUpBytes == 0 && r.Revision == 0 && r.Deferral == nil && r.Blobs == nil && !hasSteps(r) &&
+		r.LastProgress == nil &&
 		len(r.Avoids)+len(r.Require)+len(r.Needs)+len(r.After)+len(r.OnSuccess)+len(r.OnDead)+len(r.Superseded) == 0
 }
 
@@ -77,7 +79,7 @@ func ExtrasFromProto(r *fsmpb.TaskRecord) *TaskExtras {
 		TimeLimit: r.TimeLimit, TimeLimitAt: r.TimeLimitAt, BatchFirst: r.BatchFirst, BatchTotal: r.BatchTotal,
 		FollowUpBytes: r.FollowUpBytes, Called: r.Called, ReadsInputs: r.ReadsInputs, Nested: r.Nested, ReplacedBy: r.ReplacedBy,
 		Revision: r.Revision, Depth: r.Depth, FanOut: NewFanOut(r.FanOut, r.FanOutLimit), Deferral: r.Deferral,
-		CancelSignal: r.CancelSignal, Avoids: slices.Clone(r.Avoids),
+		CancelSignal: r.CancelSignal, Avoids: slices.Clone(r.Avoids), LastProgress: r.LastProgress,
 	}
 	for i, id := range r.After {
 		p := Parent{id, 1}

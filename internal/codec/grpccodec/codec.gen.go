@@ -15,6 +15,7 @@ type lastTimes struct {
 	assignmentSubmitTime    times[timestamppb.Timestamp]
 	assignmentFireTime      times[timestamppb.Timestamp]
 	assignmentKeep          times[durationpb.Duration]
+	assignmentStopGrace     times[durationpb.Duration]
 	submitTasksRequestUntil times[timestamppb.Timestamp]
 	taskSpecTimeout         times[durationpb.Duration]
 	taskSpecExpiresIn       times[durationpb.Duration]
@@ -177,6 +178,8 @@ func (r *reader) readAssignment(b []byte, m, last *taskraftv1.Assignment) bool {
 			m.SecondRun = f.Number() != 0
 		case 77:
 			m.Retried = f.Number() != 0
+		case 78:
+			m.StopGrace = r.assignmentStopGrace.read(&f, duration)
 		default:
 			return false
 		}
@@ -223,6 +226,7 @@ func (w *writer) writeAssignment(m *taskraftv1.Assignment) bool {
 	w.Text(74, m.PayloadBlob)
 	w.Bool(75, m.SecondRun)
 	w.Bool(77, m.Retried)
+	w.duration(78, m.StopGrace)
 	return true
 }
 
@@ -255,7 +259,7 @@ func maxSizeAssignment(m *taskraftv1.Assignment) (n int) {
 	n += len(m.Traceparent)
 	n += len(m.Tracestate)
 	n += len(m.PayloadBlob)
-	return n + 274
+	return n + 300
 }
 
 // readOutcomeReply decodes b into the empty m. If it returns false, protobuf must decode b.

@@ -242,6 +242,10 @@ func (w *writer) messageAssignment(m *taskraftv1.Assignment) {
 		w.key(`"retried":`)
 		w.flag(m.Retried)
 	}
+	if m.StopGrace != nil {
+		w.key(`"stop_grace":`)
+		w.duration(m.StopGrace)
+	}
 	w.close('}')
 }
 
@@ -997,6 +1001,45 @@ func (w *writer) messageEndedAttempt(m *taskraftv1.EndedAttempt) {
 		w.key(`"start_time":`)
 		w.timestamp(m.StartTime)
 	}
+	if m.Progress != nil {
+		w.key(`"progress":`)
+		w.messageProgress(m.Progress)
+	}
+	w.close('}')
+}
+
+func (w *writer) messageProgress(m *taskraftv1.Progress) {
+	if !w.open(m != nil) {
+		return
+	}
+	if m.Task != 0 {
+		w.key(`"task":`)
+		w.uint64(m.Task)
+	}
+	if m.Fence != 0 {
+		w.key(`"fence":`)
+		w.uint64(m.Fence)
+	}
+	if m.Fraction != 0 {
+		w.key(`"fraction":`)
+		w.failed = true
+	}
+	if m.Done != 0 {
+		w.key(`"done":`)
+		w.uint64(m.Done)
+	}
+	if m.Total != 0 {
+		w.key(`"total":`)
+		w.uint64(m.Total)
+	}
+	if m.Message != "" {
+		w.key(`"message":`)
+		w.text(m.Message)
+	}
+	if m.Time != nil {
+		w.key(`"time":`)
+		w.timestamp(m.Time)
+	}
 	w.close('}')
 }
 
@@ -1073,41 +1116,6 @@ func (w *writer) messageTargetOf(m *taskraftv1.TargetOf) {
 	if m.Deadline != nil {
 		w.key(`"deadline":`)
 		w.timestamp(m.Deadline)
-	}
-	w.close('}')
-}
-
-func (w *writer) messageProgress(m *taskraftv1.Progress) {
-	if !w.open(m != nil) {
-		return
-	}
-	if m.Task != 0 {
-		w.key(`"task":`)
-		w.uint64(m.Task)
-	}
-	if m.Fence != 0 {
-		w.key(`"fence":`)
-		w.uint64(m.Fence)
-	}
-	if m.Fraction != 0 {
-		w.key(`"fraction":`)
-		w.failed = true
-	}
-	if m.Done != 0 {
-		w.key(`"done":`)
-		w.uint64(m.Done)
-	}
-	if m.Total != 0 {
-		w.key(`"total":`)
-		w.uint64(m.Total)
-	}
-	if m.Message != "" {
-		w.key(`"message":`)
-		w.text(m.Message)
-	}
-	if m.Time != nil {
-		w.key(`"time":`)
-		w.timestamp(m.Time)
 	}
 	w.close('}')
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/taskraft/taskraft/internal/explain/stuck"
 	"github.com/taskraft/taskraft/internal/input/quantity"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -25,17 +26,21 @@ func (l *List) CheckWorkers(workers []*taskraftv1.Worker) {
 }
 
 // checkStuckSlots reports the slots whose handlers were told to stop and have not returned. They
-// are a problem if they leave the worker no slot for other tasks.
+// are a problem if they leave the worker no slot for other tasks, and their stop grace has ended.
 func (l *List) checkStuckSlots(w *taskraftv1.Worker) {
 	const advice = "restart it; with --exit-when-stuck it exits by itself, for its supervisor to restart"
-	stuck := plural(int(w.GetStuck()), "stuck slot")
-	switch {
-	case w.GetStuck() == 0:
-	case w.GetStuck() < w.GetSlots():
-		l.Add(Note, "workers", w.GetWorkerId(), advice, "has %s of %d: a handler that was told to stop has not returned", stuck, w.GetSlots())
-	default:
-		l.Add(Problem, "workers", w.GetWorkerId(), advice, "has %s of %d: it cannot run tasks until a handler returns", stuck, w.GetSlots())
+	if stuck.Slots(w) == 0 {
+		return
 	}
+	slots := fmt.Sprintf("%s of %d", plural(stuck.Slots(w), "stuck slot"), w.GetSlots())
+	if tasks := stuck.Tasks(w); tasks != "" {
+		slots += ", in " + tasks
+	}
+	if w.GetStuck() < w.GetSlots() {
+		l.Add(Note, "workers", w.GetWorkerId(), advice, "has %s: a handler that was told to stop has not returned", slots)
+		return
+	}
+	l.Add(Problem, "workers", w.GetWorkerId(), advice, "has %s: it cannot run tasks until a handler returns", slots)
 }
 
 // CheckQueues reports these conditions for each queue. Call it after CheckMasters.

@@ -39,3 +39,15 @@ func TestStuckSlotsAreReported(t *testing.T) {
 		})
 	}
 }
+
+func TestSlotsInTheirStopGraceAreNoProblem(t *testing.T) {
+	var l List
+	l.CheckWorkers([]*taskraftv1.Worker{{
+		WorkerId: "importer", State: taskraftv1.WorkerState_WORKER_ONLINE, Slots: 1, Held: 1,
+		StuckHandlers: []*taskraftv1.StuckHandler{{Fence: 9, Task: 17, Kind: "import", Stopping: true}},
+	}})
+	const want = "has 1 stuck slot of 1, in task 17 (import)"
+	if len(l.Findings) != 1 || l.Findings[0].Severity != Note || !strings.HasPrefix(l.Findings[0].Text, want) {
+		t.Errorf("got %+v, want a note that it %s", l.Findings, want)
+	}
+}

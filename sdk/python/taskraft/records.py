@@ -122,6 +122,22 @@ class AttemptRecord(Record):
     """The worker's GPUs that it was given, numbered from 0."""
 
 
+class Progress(Record):
+    """The API's message Progress."""
+
+    task: Field[int] = Field(int, 0)
+    fence: Field[int] = Field(int, 0)
+    fraction: Field[float] = Field(float, 0)
+    """From 0 to 1. Optional if total is set."""
+    done: Field[int] = Field(int, 0)
+    """Number of items done, out of total."""
+    total: Field[int] = Field(int, 0)
+    message: Field[str] = Field(str, "")
+    """At most 256 bytes."""
+    time: Field[datetime | None] = optional(read_time)
+    """When the leader received the report."""
+
+
 class EndedAttempt(Record):
     """The API's message EndedAttempt."""
 
@@ -132,7 +148,12 @@ class EndedAttempt(Record):
     cancelled."""
     end_time: Field[datetime | None] = optional(read_time)
     error: Field[str] = Field(str, "")
+    """With the cause timed_out, it is set only if the handler had not stopped when the queue's
+    stop grace ended."""
     start_time: Field[datetime | None] = optional(read_time)
+    progress: Field[Progress | None] = optional(Progress)
+    """How far the attempt got. Of the attempts that have reported progress and ended without
+    success, only the latest has it. Below feature level 7, only the leader has it."""
 
 
 class Superseded(Record):
@@ -165,22 +186,6 @@ class TargetOf(Record):
     """The task id of the broadcast."""
     worker_id: Field[str] = Field(str, "")
     deadline: Field[datetime | None] = optional(read_time)
-
-
-class Progress(Record):
-    """The API's message Progress."""
-
-    task: Field[int] = Field(int, 0)
-    fence: Field[int] = Field(int, 0)
-    fraction: Field[float] = Field(float, 0)
-    """From 0 to 1. Optional if total is set."""
-    done: Field[int] = Field(int, 0)
-    """Number of items done, out of total."""
-    total: Field[int] = Field(int, 0)
-    message: Field[str] = Field(str, "")
-    """At most 256 bytes."""
-    time: Field[datetime | None] = optional(read_time)
-    """When the leader received the report."""
 
 
 class StepRecord(Record):
@@ -787,6 +792,18 @@ class HeldTask(Record):
     deadline: Field[datetime | None] = optional(read_time)
 
 
+class StuckHandler(Record):
+    """The API's message StuckHandler."""
+
+    fence: Field[int] = Field(int, 0)
+    task: Field[int] = Field(int, 0)
+    """0 if the task is not known, as below feature level 7."""
+    queue: Field[str] = Field(str, "")
+    kind: Field[str] = Field(str, "")
+    stopping: Field[bool] = Field(bool, False)
+    """The task is still STOPPING, so its retry has not started."""
+
+
 class WorkerRecord(Record):
     """The API's message Worker."""
 
@@ -826,7 +843,11 @@ class WorkerRecord(Record):
     programs: Field[list[str]] = repeated(str)
     """The programs that it runs; empty means all."""
     stuck: Field[int] = Field(int, 0)
-    """Number of slots whose handlers have not returned."""
+    """Number of slots whose handlers have not returned, although their tasks are no longer
+    STOPPING. held omits them."""
+    stuck_handlers: Field[list[StuckHandler]] = repeated(StuckHandler)
+    """All handlers that were told to stop and have not returned, including those that held
+    counts."""
     refused: Field[list[str]] = repeated(str)
     """Kinds and programs that it has reported as unable to run."""
     steps: Field[bool] = Field(bool, False)

@@ -12,7 +12,7 @@ import (
 func (c *collector) collectState(s metricSink) {
 	var tasks, sessions, queues, schedules, requests int
 	var blobs fsm.BlobUsage
-	slots, held := 0, 0
+	slots, held, stuck := 0, 0, 0
 	now := c.node.Now()
 	// A stale read fails only if the node has stopped, and then there is nothing to collect.
 	_, _ = c.node.Read(context.Background(), leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) {
@@ -20,6 +20,7 @@ func (c *collector) collectState(s metricSink) {
 		for x := range m.Sessions() {
 			slots += x.Slots
 			held += x.Held
+			stuck += len(x.StuckHandlers)
 		}
 		for range m.SchedulesAfter("") {
 			schedules++
@@ -38,6 +39,7 @@ func (c *collector) collectState(s metricSink) {
 	s.gauge("request_ids", "Number of stored request ids (idempotency keys). Below feature level 6 there are at most 20,000,000, and below level 4 2,000,000 (table).", float64(requests))
 	s.gauge("session_slots", "Total slots of all worker sessions (table).", float64(slots))
 	s.gauge("session_held", "Number of attempts currently assigned to workers (table).", float64(held))
+	s.gauge("session_stuck", "Number of worker slots whose handlers keep running after a timeout or a cancellation (table).", float64(stuck))
 	c.collectQueues(s, now)
 }
 

@@ -106,6 +106,9 @@ func (m *Model) drawCounters(s totals) string {
 		running = fmt.Sprintf("%s of %s slots", running, formatCount(s.slots))
 	}
 	add("running", running, boldStyle)
+	if s.stuck > 0 {
+		add("stuck", formatCount(s.stuck), badStyle.Bold(true))
+	}
 	add("scheduled", formatCount(s.scheduled), boldStyle)
 	add("dead", formatCount(s.dead), styleIf(s.dead > 0, badStyle).Bold(true))
 	add("oldest", formatDuration(s.oldest), ageStyle(s.oldest).Bold(true))
@@ -166,7 +169,7 @@ func (m *Model) drawPage(height int) []string {
 	case queuesPage:
 		return m.withEmptyMessage(drawTable(queueColumns(snap.At), m.sortedQueues(), offset, m.width, height, order), cmp.Or(snap.NoQueues, "no queue has been used yet: taskraft submit -- echo hello"))
 	case workersPage:
-		return m.withEmptyMessage(drawTable(workerColumns(), m.sortedWorkers(), offset, m.width, height, order), cmp.Or(snap.NoWorkers, "no worker is connected: taskraft worker run --allow-command '*'"))
+		return m.withEmptyMessage(drawTable(workerColumns(m.snapshot.Workers), m.sortedWorkers(), offset, m.width, height, order), cmp.Or(snap.NoWorkers, "no worker is connected: taskraft worker run --allow-command '*'"))
 	case tasksPage:
 		return m.highlightSelection(m.withEmptyMessage(drawTable(taskColumns(snap.At), m.sortedTasks(), max(offset-height+2, 0), m.width, height, order), cmp.Or(snap.NoTasks, "no running tasks")), height)
 	case mastersPage:

@@ -124,8 +124,10 @@ func (m *Model) sortedWorkers() []Worker {
 	return sortRows(m, m.snapshot.Workers, workerOrders, func(a, b Worker) int { return cmp.Compare(a.ID, b.ID) })
 }
 
-func workerColumns() []column[Worker] {
-	return []column[Worker]{
+// workerColumns returns the columns for a list of these workers. It has columns for stuck slots
+// only if there are any.
+func workerColumns(workers []Worker) []column[Worker] {
+	columns := []column[Worker]{
 		{heading: "WORKER", flex: true, cell: func(w Worker) string { return w.ID }},
 		{heading: "STATE", cell: func(w Worker) string { return w.State }, style: func(w Worker) lipgloss.Style { return stateStyle(w.State) }},
 		{heading: "HELD", alignRight: true, cell: func(w Worker) string { return formatCountOrDot(w.Held) + "/" + formatCount(w.Slots) }, style: func(w Worker) lipgloss.Style { return styleIf(w.Held > 0, goodStyle) }},
@@ -138,6 +140,14 @@ func workerColumns() []column[Worker] {
 		{heading: "HOST", dropPriority: 4, cell: func(w Worker) string { return w.Host }},
 		{heading: "VERSION", dropPriority: 5, cell: func(w Worker) string { return w.Version }},
 	}
+	if !slices.ContainsFunc(workers, func(w Worker) bool { return w.Stuck > 0 }) {
+		return columns
+	}
+	const afterHeld = 3
+	return slices.Insert(columns, afterHeld,
+		column[Worker]{heading: "STUCK", alignRight: true, cell: func(w Worker) string { return formatCountOrDot(w.Stuck) }, style: func(w Worker) lipgloss.Style { return styleIf(w.Stuck > 0, badStyle) }},
+		column[Worker]{heading: "STUCK IN", flex: true, cell: func(w Worker) string { return w.StuckTasks }},
+	)
 }
 
 func stateStyle(state string) lipgloss.Style {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/show"
+	"github.com/taskraft/taskraft/internal/explain/stuck"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -241,7 +242,7 @@ func (snap *Snapshot) readWorkers(ctx context.Context, c *client.Client) error {
 			ID: show.Clean(w.GetWorkerId()), State: strings.ToLower(strings.TrimPrefix(w.GetState().String(), "WORKER_")), Mode: w.GetMode(),
 			Queues: strings.Join(queues, ","), Host: show.Clean(w.GetHost()), Version: show.Clean(w.GetVersion()),
 			Slots: uint64(w.GetSlots()), Held: uint64(w.GetHeld()), Completed: w.GetCompletedTotal(), Failed: w.GetFailedTotal(),
-			Silent: w.GetSilent().AsDuration(),
+			Silent: w.GetSilent().AsDuration(), Stuck: uint64(stuck.Slots(w)), StuckTasks: show.Clean(stuck.Tasks(w)),
 		})
 	}
 	return nil

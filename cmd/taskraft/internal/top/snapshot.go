@@ -51,7 +51,8 @@ type Queue struct {
 // Worker is one worker with a session.
 type Worker struct {
 	ID, State, Mode, Queues, Host, Version string
-	Slots, Held                            uint64
+	Slots, Held, Stuck                     uint64
+	StuckTasks                             string // the tasks that occupy the stuck slots
 	Completed, Failed                      uint64
 	Silent                                 time.Duration
 
@@ -80,7 +81,7 @@ func (snap *Snapshot) leader() *Master {
 // totals holds the sums over a Snapshot's queues and workers.
 type totals struct {
 	scheduled, ready, running, dead uint64
-	slots, held                     uint64
+	slots, held, stuck              uint64
 	oldest                          time.Duration
 }
 
@@ -96,6 +97,7 @@ func (snap *Snapshot) totals() (t totals) {
 	for i := range snap.Workers {
 		t.slots += snap.Workers[i].Slots
 		t.held += snap.Workers[i].Held
+		t.stuck += snap.Workers[i].Stuck
 	}
 	return t
 }

@@ -312,3 +312,21 @@ func TestTicksDoNotMultiply(t *testing.T) {
 		t.Error("no tick refreshes")
 	}
 }
+
+func TestStuckSlotsAreShown(t *testing.T) {
+	m := modelAfter(160, 40, 2)
+	if screen := renderScreen(t, m); strings.Contains(strings.ToLower(screen), "stuck") {
+		t.Errorf("no slot is stuck:\n%s", screen)
+	}
+	snap := snapshotAt(3)
+	snap.Workers[0].Stuck = 2
+	snap.Workers[0].StuckTasks = "task 17 (fetch)"
+	m.feedSnapshot(snap)
+	if screen := renderScreen(t, m); !strings.Contains(screen, "stuck 2") {
+		t.Errorf("the overview lacks the stuck slots:\n%s", screen)
+	}
+	m.page = workersPage
+	if screen := renderScreen(t, m); !strings.Contains(screen, "task 17 (fetch)") {
+		t.Errorf("the list of workers lacks the stuck task:\n%s", screen)
+	}
+}

@@ -18,6 +18,7 @@ import threading
 import time
 from collections.abc import Callable
 
+from ..durations import seconds
 from ..process import interpreter
 from .attempt import Attempt
 from .identity import Identity
@@ -27,6 +28,12 @@ log = logging.getLogger("taskraft")
 _MAIN = os.path.join(os.path.dirname(os.path.abspath(__file__)), "standby_main.py")
 _SLACK = 1.0  # seconds added to a deadline, so that not every attempt needs a message
 _RESTART = 10.0  # seconds between two starts of the process
+
+
+def _end_of_grace(attempt: Attempt) -> float:
+    """Returns the attempt's deadline, plus the stop grace if its queue sets one."""
+    grace = attempt.assignment.get("stop_grace")
+    return attempt.deadline + (seconds(grace) if grace else 0.0)
 
 
 class Standby:
@@ -42,8 +49,8 @@ class Standby:
         self._contact = 0.0
 
     def cover(self, attempts: list[Attempt]) -> None:
-        """Has the session kept until the timeouts of these attempts. Call it before they begin."""
-        until = max(attempt.deadline for attempt in attempts)
+        """Has the session kept until the stop grace of these attempts ends. Call it before they begin."""
+        until = max(map(_end_of_grace, attempts))
         with self._lock:
             if self._process is None:
                 self._start()
@@ -54,7 +61,7 @@ class Standby:
         """Tells the standby that the worker is sending a heartbeat itself."""
         with self._lock:
             self._beat = time.monotonic()
-            self._tell(max((attempt.deadline for attempt in running()), default=0.0))
+            self._tell(max(map(_end_of_grace, running()), default=0.0))
 
     def contact(self) -> float:
         """Returns when the standby sent its last heartbeat that was answered."""

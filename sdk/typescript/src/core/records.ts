@@ -338,8 +338,29 @@ export interface EndedAttemptRecord {
   /** One of completed, failed, snoozed, released, timed_out, expired, taken_over, closed or cancelled. */
   cause: string;
   endTime: Date | undefined;
+  /** With the cause timed_out, it is set only if the handler had not stopped when the queue's stop grace ended. */
   error: string;
   startTime: Date | undefined;
+  /**
+   * How far the attempt got. Of the attempts that have reported progress and ended without success, only the
+   * latest has it. Below feature level 7, only the leader has it.
+   */
+  progress: ProgressRecord | undefined;
+}
+
+/** Progress is an attempt's progress, as reported by its handler. */
+export interface ProgressRecord {
+  task: number;
+  fence: bigint;
+  /** From 0 to 1. Optional if total is set. */
+  fraction: number;
+  /** Number of items done, out of total. */
+  done: number;
+  total: number;
+  /** At most 256 bytes. */
+  message: string;
+  /** When the leader received the report. */
+  time: Date | undefined;
 }
 
 /** Superseded is a result that arrived too late to count. It is kept, truncated if it is large. */
@@ -369,21 +390,6 @@ export interface TargetOfRecord {
   broadcast: number;
   workerId: string;
   deadline: Date | undefined;
-}
-
-/** Progress is an attempt's progress, as reported by its handler. */
-export interface ProgressRecord {
-  task: number;
-  fence: bigint;
-  /** From 0 to 1. Optional if total is set. */
-  fraction: number;
-  /** Number of items done, out of total. */
-  done: number;
-  total: number;
-  /** At most 256 bytes. */
-  message: string;
-  /** When the leader received the report. */
-  time: Date | undefined;
 }
 
 /** Step is a completed workflow step. Later attempts reuse its result instead of repeating it. */
@@ -932,8 +938,13 @@ export interface WorkerRecord {
   kinds: Array<string>;
   /** The programs that it runs; empty means all. */
   programs: Array<string>;
-  /** Number of slots whose handlers have not returned. */
+  /**
+   * Number of slots whose handlers have not returned, although their tasks are no longer STOPPING. held omits
+   * them.
+   */
   stuck: number;
+  /** All handlers that were told to stop and have not returned, including those that held counts. */
+  stuckHandlers: Array<StuckHandlerRecord>;
   /** Kinds and programs that it has reported as unable to run. */
   refused: Array<string>;
   /** True if it can resume tasks that have recorded steps. */
@@ -961,6 +972,17 @@ export interface HeldTaskRecord {
   state: "SCHEDULED" | "READY" | "RUNNING" | "STOPPING" | "SUCCEEDED" | "DEAD" | "CANCELLED" | undefined;
   startTime: Date | undefined;
   deadline: Date | undefined;
+}
+
+/** StuckHandler is a handler that keeps running, and occupying its slot, after a timeout or a cancellation. */
+export interface StuckHandlerRecord {
+  fence: bigint;
+  /** 0 if the task is not known, as below feature level 7. */
+  task: number;
+  queue: string;
+  kind: string;
+  /** The task is still STOPPING, so its retry has not started. */
+  stopping: boolean;
 }
 
 /** Member is a master in the cluster. */
@@ -1243,6 +1265,16 @@ export const FIELDS: Record<string, Record<string, string>> = {
     end_time: "timestamp?",
     error: "string",
     start_time: "timestamp?",
+    progress: "Progress?",
+  },
+  Progress: {
+    task: "number",
+    fence: "bigint",
+    fraction: "number",
+    done: "number",
+    total: "number",
+    message: "string",
+    time: "timestamp?",
   },
   Superseded: {
     fence: "bigint",
@@ -1263,15 +1295,6 @@ export const FIELDS: Record<string, Record<string, string>> = {
     broadcast: "number",
     worker_id: "string",
     deadline: "timestamp?",
-  },
-  Progress: {
-    task: "number",
-    fence: "bigint",
-    fraction: "number",
-    done: "number",
-    total: "number",
-    message: "string",
-    time: "timestamp?",
   },
   Step: {
     kind: "string?",
@@ -1542,6 +1565,7 @@ export const FIELDS: Record<string, Record<string, string>> = {
     kinds: "string[]",
     programs: "string[]",
     stuck: "number",
+    stuck_handlers: "StuckHandler[]",
     refused: "string[]",
     steps: "boolean",
     has: "number{}",
@@ -1559,6 +1583,13 @@ export const FIELDS: Record<string, Record<string, string>> = {
     state: "string?",
     start_time: "timestamp?",
     deadline: "timestamp?",
+  },
+  StuckHandler: {
+    fence: "bigint",
+    task: "number",
+    queue: "string",
+    kind: "string",
+    stopping: "boolean",
   },
   Member: {
     name: "string",

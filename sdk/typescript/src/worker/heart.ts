@@ -5,6 +5,7 @@ import { now } from "../core/pause.js";
 import type { Json } from "../core/values.js";
 import type { Attempt } from "../handler/attempt.js";
 import type { Live } from "../handler/live.js";
+import { seconds } from "../tasks/options.js";
 import { Bell } from "./bell.js";
 import type { Identity } from "./identity.js";
 import { Keeper } from "./keeper.js";
@@ -68,7 +69,7 @@ export class Heart {
   cover(attempts: Attempt[], only = false): void {
     const { vitals } = this.#keeper;
     const least = Math.max(now() + HUNG * this.me.ttl, only ? 0 : vitals.until);
-    vitals.until = attempts.reduce((latest, { deadline }) => Math.max(latest, deadline), least);
+    vitals.until = attempts.reduce((latest, attempt) => Math.max(latest, endOfGrace(attempt)), least);
     this.#keeper.update();
   }
 
@@ -169,4 +170,9 @@ function newsOf(attempts: Attempt[]): [Live, Json][] {
   const all = attempts.flatMap(({ live }): [Live, Json][] => (live?.fresh ? [[live, live.latest!]] : []));
   const first = Math.floor(Math.random() * all.length);
   return [...all.slice(first), ...all.slice(0, first)].slice(0, MAX_BYTES / 1024);
+}
+
+/** Returns the attempt's deadline, plus the stop grace if its queue sets one. */
+function endOfGrace({ deadline, assignment }: Attempt): number {
+  return deadline + (assignment.stop_grace ? seconds(assignment.stop_grace) : 0);
 }

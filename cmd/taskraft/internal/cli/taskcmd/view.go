@@ -167,6 +167,7 @@ func describeTask(w io.Writer, t *taskraftv1.Task, facts timeline.Facts) error {
 		"reason", show.Clean(t.GetReason()),
 		"error", show.Clean(traceback.Headline(t.GetError())),
 		"error group", describeRetryGroup(t),
+		"last progress", describeProgress(timeline.LastProgress(t)),
 		"attempts", describeAttempts(t),
 		"submitted", phrase.Timestamp(t.GetSubmitTime()),
 		"not before", eligible,

@@ -42,11 +42,12 @@ func TestHealthErrorsHaveExitStatuses(t *testing.T) {
 
 func TestStuckColumnAppearsOnlyWithStuckSlots(t *testing.T) {
 	healthy, stuck := &taskraftv1.Worker{Slots: 4}, &taskraftv1.Worker{Slots: 4, Stuck: 3}
+	stuck.StuckHandlers = []*taskraftv1.StuckHandler{{Task: 17, Kind: "fetch"}, {Task: 17, Kind: "fetch"}, {Task: 20}}
 	if got := stuckColumns([]*taskraftv1.Worker{healthy}); len(got) != 0 {
 		t.Errorf("got %d extra columns without a stuck slot", len(got))
 	}
 	got := stuckColumns([]*taskraftv1.Worker{healthy, stuck})
-	if len(got) != 1 || got[0].Head != "STUCK" || got[0].Cell(stuck) != "3" {
-		t.Errorf("got the columns %+v, want STUCK with the cell 3", got)
+	if len(got) != 2 || got[0].Head != "STUCK" || got[0].Cell(stuck) != "3" || got[1].Cell(stuck) != "task 17 (fetch), task 20" {
+		t.Errorf("got the columns %+v, want STUCK with the cell 3, and the tasks", got)
 	}
 }

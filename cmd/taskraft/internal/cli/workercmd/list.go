@@ -17,6 +17,7 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/phrase"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/show"
+	"github.com/taskraft/taskraft/internal/explain/stuck"
 	"github.com/taskraft/taskraft/internal/input/quantity"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -50,13 +51,16 @@ func newWorkerList(a *app.App, extra ...show.Column[*taskraftv1.Worker]) *show.L
 	return show.NewList(a.Printer(), "workers", W.GetWorkerId, append(columns, extra...))
 }
 
-// stuckColumns returns the column STUCK if any of the workers has a stuck slot, and nil otherwise.
+// stuckColumns returns the columns for stuck slots if any of the workers has one, and nil otherwise.
 func stuckColumns(workers []*taskraftv1.Worker) []show.Column[*taskraftv1.Worker] {
 	type W = *taskraftv1.Worker
-	if !slices.ContainsFunc(workers, func(w W) bool { return w.GetStuck() > 0 }) {
+	if !slices.ContainsFunc(workers, func(w W) bool { return stuck.Slots(w) > 0 }) {
 		return nil
 	}
-	return []show.Column[W]{{Head: "STUCK", Right: true, Cell: func(w W) string { return phrase.NonZero(uint64(w.GetStuck())) }}}
+	return []show.Column[W]{
+		{Head: "STUCK", Right: true, Cell: func(w W) string { return phrase.NonZero(uint64(stuck.Slots(w))) }},
+		{Head: "STUCK IN", Drop: 3, Cell: stuck.Tasks},
+	}
 }
 
 // workerState returns the worker's state in lower case, such as "online".
@@ -213,7 +217,8 @@ func describeWorker(out io.Writer, w *taskraftv1.Worker) error {
 		"last heard", withAgoSuffix(lastContactText(now, w)),
 		"session since", phrase.Timestamp(w.GetOpenTime()),
 		"slots", ifInSession(w, fmt.Sprintf("%d of %d in use", w.GetHeld(), w.GetSlots())),
-		"stuck slots", phrase.NonZero(uint64(w.GetStuck())),
+		"stuck slots", phrase.NonZero(uint64(stuck.Slots(w))),
+		"stuck in", show.Clean(stuck.Tasks(w)),
 		"tasks", ifInSession(w, fmt.Sprintf("%d assigned, %d completed, %d failed in this session", w.GetAssignedTotal(), w.GetCompletedTotal(), w.GetFailedTotal())),
 	)
 	if err != nil {
