@@ -28,6 +28,7 @@ type Batch struct {
 func (snap *Snapshot) readBatches(ctx context.Context, c *client.Client) error {
 	for b, err := range c.Batches(ctx) {
 		if err != nil || len(snap.Batches) == maxBatches {
+			snap.MoreBatches = err == nil
 			return err
 		}
 		snap.Batches = append(snap.Batches, Batch{

@@ -284,14 +284,14 @@ func (m *Model) drawFooter() string {
 }
 
 // positionText returns the scroll position, such as "3 of 200+". The plus means that not all tasks
-// were fetched.
+// or batches were fetched.
 func (m *Model) positionText() string {
 	n := m.rowCount()
 	if m.snapshot == nil || m.page == overviewPage || n == 0 {
 		return ""
 	}
 	more := ""
-	if m.page == tasksPage && m.snapshot.More {
+	if (m.page == tasksPage && m.snapshot.More) || (m.page == batchesPage && m.snapshot.MoreBatches) {
 		more = "+"
 	}
 	return fmt.Sprintf("%d of %d%s", m.offset[m.page]+1, n, more)

@@ -14,8 +14,9 @@ type Snapshot struct {
 	More    bool          // there are more such tasks than were read
 	Life    *TaskTimeline // the timeline of the requested task; nil if none was requested
 
-	Failures []Failure // read only on request
-	Batches  []Batch   // the newest batches; read only on request
+	Failures    []Failure // read only on request
+	Batches     []Batch   // the newest batches; read only on request
+	MoreBatches bool      // there are more batches than were read
 
 	// Each of these fields holds the reason why the caller's token may not see the list, or "" if
 	// it may.

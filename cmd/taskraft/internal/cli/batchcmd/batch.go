@@ -63,22 +63,7 @@ func batchListCommand(a *app.App) *cobra.Command {
 		Use: "list [flags]", Short: "List batches with their counters, newest first", Rows: slices.Concat(rows, a.DataRows()),
 		Run: func(ctx context.Context, _ []string) error {
 			return a.WithReadCall(ctx, func(ctx context.Context, c *client.Client) error {
-				list := newBatchList(a)
-				for b, err := range c.Batches(ctx) {
-					if err == nil {
-						err = list.Add(b)
-					}
-					if err != nil {
-						return errors.Join(list.Close(), err)
-					}
-					if limit > 0 && list.Count() == limit {
-						break
-					}
-				}
-				if list.Count() == 0 && a.Printer().IsHumanReadable() {
-					a.Info("no batches: create one with taskraft submit --batch NAME")
-				}
-				return list.Close()
+				return app.PrintLimited(a, newBatchList(a), c.Batches(ctx), limit, "no batches: create one with taskraft submit --batch NAME")
 			})
 		},
 	})

@@ -36,6 +36,9 @@ func topBlobUsage(ctx context.Context, a *app.App, c *client.Client) (all []blob
 		}
 	}
 	slices.SortStableFunc(all, func(x, y blobUsage) int { return cmp.Compare(y.Bytes, x.Bytes) })
+	if len(all) > maxBlobUsageRows {
+		a.Info("only the %d largest of %d uses of large values are listed: taskraft queue list -o json has all", maxBlobUsageRows, len(all))
+	}
 	return all[:min(len(all), maxBlobUsageRows)]
 }
 

@@ -217,8 +217,7 @@ func printHistory(a *app.App, s *taskraftv1.Schedule) error {
 		}
 	}
 	switch more := int(s.GetActiveCount()) - len(active); {
-	case !a.Printer().IsHumanReadable():
-	case list.Count() == 0:
+	case list.Count() == 0 && a.Printer().IsHumanReadable():
 		a.Info("schedule %s has no recorded runs", s.GetName())
 	case more > 0:
 		a.Info("not shown: %s", phrase.Plural(more, "newer unfinished run"))

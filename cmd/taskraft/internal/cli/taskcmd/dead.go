@@ -24,7 +24,7 @@ import (
 // DeadCommand returns `taskraft dead`.
 func DeadCommand(a *app.App) *cobra.Command {
 	return a.Group("dead", "Inspect and retry tasks in the dead-letter queue (DLQ)",
-		deadListCommand(a), deadGroupsCommand(a), deadRetryCommand(a))
+		deadListCommand(a), deadGroupsCommand(a), deadMessagesCommand(a), deadRetryCommand(a))
 }
 
 // deadFlags are the flags that select DEAD tasks.
@@ -59,22 +59,7 @@ func deadListCommand(a *app.App) *cobra.Command {
 		Use: "list [flags]", Short: "List DEAD tasks, newest first", Rows: slices.Concat(f.rows(), rows, a.DataRows()),
 		Run: func(ctx context.Context, _ []string) error {
 			return a.WithReadCall(ctx, func(ctx context.Context, c *client.Client) error {
-				list := newTaskList(a)
-				for t, err := range c.Dead(ctx, f.deadFilter()) {
-					if err == nil {
-						err = list.Add(t)
-					}
-					if err != nil {
-						return errors.Join(list.Close(), err)
-					}
-					if limit > 0 && list.Count() == limit {
-						break
-					}
-				}
-				if list.Count() == 0 && a.Printer().IsHumanReadable() {
-					a.Info("no dead tasks")
-				}
-				return list.Close()
+				return app.PrintLimited(a, newTaskList(a), c.Dead(ctx, f.deadFilter()), limit, "no dead tasks")
 			})
 		},
 	})
@@ -111,7 +96,8 @@ func deadGroupsCommand(a *app.App) *cobra.Command {
 		Long: `Group DEAD tasks by queue, kind and error, the largest group first. Errors belong to the same
 group if they have the same type and come from the same function of your application. Errors
 without a stack trace are grouped by their message, with # for ids, paths and quoted text. Each
-group also shows the id and the error of the task that failed most recently.`,
+group also shows the id and the error of the task that failed most recently. To see the other
+messages of a group, use taskraft dead messages --group GROUP.`,
 		Example: "  taskraft dead groups --limit 10\n  taskraft dead groups --sort new    # which errors began after the deployment?",
 		Rows:    slices.Concat(f.rows(), rows, a.DataRows()),
 		Run: func(ctx context.Context, _ []string) error {
@@ -144,6 +130,9 @@ func printGroups(a *app.App, groups []*taskraftv1.DeadGroup, limit int) error {
 		a.Info("%s not shown: raise --limit", phrase.Plural(len(groups)-limit, "more group"))
 	case len(groups) == 0 && a.Printer().IsHumanReadable():
 		a.Info("no dead tasks")
+	}
+	if len(groups) > 0 && app.IsTerminal(a.Err) && a.Printer().IsHumanReadable() {
+		a.Info("for all messages of a group: taskraft dead messages --group %s", groups[0].GetId())
 	}
 	return err
 }

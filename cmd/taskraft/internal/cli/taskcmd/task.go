@@ -56,7 +56,7 @@ func listTasks(ctx context.Context, a *app.App, c *client.Client, f *filterFlags
 		return errors.Join(list.Close(), err)
 	}
 	if more {
-		defer a.Info("… and more: the first %d are shown; --limit 0 shows all", limit)
+		defer a.ReportLimit(limit)
 	}
 	if list.Count() == 0 && a.Printer().IsHumanReadable() {
 		a.Info("no tasks")
