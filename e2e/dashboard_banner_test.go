@@ -30,7 +30,8 @@ func TestDashboardBannerReportsLostMasters(t *testing.T) {
 	b.open("http://" + survivor.HTTP + "/ui/submit") // a page with a form gets banner updates too
 
 	must(t, leader.Kill())
-	t.Logf("a lost majority is named after %v", b.waitForText(bannerHeadline, "There is no leader: 1 of 3 masters respond"))
+	t.Logf("a lost majority is named after %v", b.waitForText(bannerHeadline, "The cluster is unavailable"))
+	b.waitUntil(`document.querySelector("#trouble .internals").textContent.includes("There is no leader: 1 of 3 masters respond")`)
 	b.waitUntil(`document.querySelector("#trouble").textContent.includes("No task is accepted")`)
 	start := time.Now()
 	b.open("http://" + survivor.HTTP + "/ui/cluster")

@@ -55,7 +55,8 @@ func TestDashboardTaskTimeline(t *testing.T) {
 	must(t, leader.Kill())
 	successor, err := c.NextLeader(withTimeout(t, time.Minute), leader)
 	must(t, err)
-	b.waitForText(".life", "new leader in term")
+	b.waitForText(".life", "the cluster switched to master")
+	b.waitUntil(`document.querySelector(".life .internals").textContent.includes("new leader in term")`)
 	b.waitForText(".life", successor.Name)
 
 	b.open(url + "/ui/tasks/" + id)

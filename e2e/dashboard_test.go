@@ -298,9 +298,9 @@ func TestDashboardSurvivesLeaderKill(t *testing.T) {
 	successor, err := c.NextLeader(withTimeout(t, time.Minute), leader)
 	must(t, err)
 	t.Logf("a follower's page tells of the new leader after %v", followerTab.waitForText("#says", successor.Name+" leads now"))
-	followerTab.waitForText("#where", successor.Name+" leads")
+	followerTab.waitForLeader(successor.Name)
 	t.Logf("the leader's page goes on elsewhere after %v", leaderTab.waitForText("#says", leader.Name+" was lost"))
-	leaderTab.waitForText("#where", successor.Name+" leads")
+	leaderTab.waitForLeader(successor.Name)
 
 	// Both pages must still get live updates.
 	sleepFor(t, time.Second)
@@ -338,8 +338,14 @@ func TestDashboardFollowsLeadershipTransfer(t *testing.T) {
 	must(t, err)
 	for i, b := range tabs {
 		t.Logf("the page of %s tells of the hand-over after %v", c.Masters()[i].Name, b.waitForText("#says", successor.Name+" leads now"))
-		b.waitForText("#where", successor.Name+" leads")
+		b.waitForLeader(successor.Name)
 		b.waitUntil(`window.stays && !document.querySelector("#says").textContent.includes("lost")`)
 		b.checkNoErrors()
 	}
+}
+
+// waitForLeader waits until the collapsed details in the page's footer name the leader.
+func (b *browser) waitForLeader(name string) {
+	b.t.Helper()
+	b.waitUntil(`document.querySelector("footer .internals").textContent.includes("` + name + ` leads")`)
 }

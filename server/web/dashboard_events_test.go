@@ -53,11 +53,11 @@ func checkEventPages(t *testing.T, m *testMaster) {
 		t.Errorf("got %d events %v, want %d %v", len(got), got, len(want), want)
 	}
 	for filter, want := range map[string]string{
-		"type=queue_paused": "queue paused", "type=trouble": "dead", "worker=eu-1&type=assigned": "assigned", fmt.Sprintf("task=%v&type=created", last): "created",
+		"type=queue_paused": "queue paused", "type=trouble": "dead", "worker=eu-1&type=assigned": "started", fmt.Sprintf("task=%v&type=created", last): "submitted",
 		"queue=q1&type=people": "queue paused", "by=worker:eu-1&type=dead": "dead",
 	} {
 		_, _, body := m.getPageText("/ui/events?" + filter)
-		if got := findSubmatches(body, `<td data-th="Event"><span class="state \w+">([^<]*)<`); !slices.Equal(got, []string{want}) {
+		if got := findSubmatches(body, `<td data-th="Event"><span class="state \w+" title="\w+">([^<]*)<`); !slices.Equal(got, []string{want}) {
 			t.Errorf("%s: got %v, want %s", filter, got, want)
 		}
 	}

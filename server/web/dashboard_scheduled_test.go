@@ -93,5 +93,5 @@ func TestSchedulesPageLinksToTheRest(t *testing.T) {
 	if len(next) != 1 {
 		t.Fatalf("the first page has the links %q to the next", next)
 	}
-	mustContain(t, "the second page", m.mustGetPage("/"+next[0]), "digest-200", "First page")
+	mustContain(t, "the second page", m.mustGetPage("/"+next[0]), "digest-200", "Previous")
 }

@@ -70,7 +70,7 @@ func TestSearchLeadsToMatchingPage(t *testing.T) {
 	for text, want := range map[string]string{
 		order: "tasks/" + order, "#1": "tasks/1", "task 1": "tasks/1", "order-7": "tasks/" + order, "invoice/8": "tasks/7",
 		"batch 1": "batches/1", "spring": "batches/1", "mailing": "batches/1", "letters": "queues/letters", "EU-1": "workers/eu-1", "worker eu-1": "workers/eu-1",
-		"nightly": "schedules#s-nightly", "master n1": "cluster#m-n1", "tenant=7": "tasks?label=tenant%3D7", "only": "tasks?label=only%3Dhere",
+		"nightly": "schedules?show=nightly#s-nightly", "master n1": "cluster#m-n1", "tenant=7": "tasks?label=tenant%3D7", "only": "tasks?label=only%3Dhere",
 		"disk is full": "tasks/7", "state=DEAD queue=mail": "tasks?queue=mail&state=DEAD",
 	} {
 		status, location, body := m.getPageText("/ui/find?q=" + url.QueryEscape(text))

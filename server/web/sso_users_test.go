@@ -181,5 +181,5 @@ func TestSchedulesNameTheirOwner(t *testing.T) {
 	shows(`"owner":"ada@example.com"`, "<dd>ada@example.com")
 	c.adminCall("DELETE", "/v1/tokens/ada@example.com", "")
 	c.cliToken() // creates a new token with the same name
-	shows(`"owner_removed":true`, "a token that was removed")
+	shows(`"owner_removed":true`, "a token that was revoked")
 }

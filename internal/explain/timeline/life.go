@@ -43,6 +43,7 @@ type Part struct {
 
 	Attempt uint32
 	Fence   uint64
+	Term    uint64 // for a change of the leader, the new Raft term
 	Task    uint64 // the id of a related task, such as a dependency or a child task
 	Parts   []Part // for a summary, the stretch of the timeline that it replaces
 }

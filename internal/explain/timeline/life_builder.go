@@ -79,7 +79,7 @@ func (b *timelineBuilder) addRelatedEvent(e *taskraftv1.Event) {
 	waiting := b.currentPeriodIndex >= 0 && b.parts[b.currentPeriodIndex].Kind == Wait
 	switch {
 	case e.GetType() == LeaderChanged && len(b.parts) > 0:
-		b.addMoment(Part{From: at, What: fmt.Sprintf("new leader in term %d:", e.GetTerm()), Name: cmp.Or(e.GetMember(), "not known")})
+		b.addMoment(Part{From: at, Term: e.GetTerm(), What: fmt.Sprintf("new leader in term %d:", e.GetTerm()), Name: cmp.Or(e.GetMember(), "not known")})
 	case !waiting:
 	case e.GetType() == "session_opened":
 		if b.connectedAt == nil {
@@ -200,7 +200,7 @@ func (b *timelineBuilder) addFinish(e *taskraftv1.Event, workerLost bool) {
 		}
 	}
 	if workerLost && e.GetWorkerId() != "" {
-		p.Why = "the result came from a worker whose session had expired:"
+		p.Why = "the result came from a worker that was considered lost:"
 		p.Worker = e.GetWorkerId()
 	}
 	b.addMoment(p)

@@ -31,6 +31,10 @@ var reasonTexts = map[string]string{
 	"gone":             "its worker did not come back in time",
 }
 
+// ReasonText describes a value of Task.reason that the masters set. It returns "" for any other
+// value.
+func ReasonText(reason string) string { return reasonTexts[reason] }
+
 // rejectionTexts explains why a worker's late result was rejected. It is keyed by Event.outcome.
 var rejectionTexts = map[string]string{
 	"STALE_TIMED_OUT":  "its attempt had expired",
@@ -39,6 +43,10 @@ var rejectionTexts = map[string]string{
 	"TASK_CANCELLED":   "the task was cancelled",
 	"CONFLICT":         "another report was recorded before",
 }
+
+// RejectionText explains why a late result was rejected, for an outcome such as "STALE_REASSIGNED".
+// It returns "" for an unknown outcome.
+func RejectionText(outcome string) string { return rejectionTexts[outcome] }
 
 // causeTexts describes the causes with which an attempt can finish.
 var causeTexts = map[string]string{

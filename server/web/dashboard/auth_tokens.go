@@ -3,6 +3,7 @@ package dashboard
 import (
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
@@ -17,9 +18,7 @@ import (
 // tokenList is the page that lists all tokens.
 type tokenList struct {
 	Tokens []tokenView
-	// Since is how far back the event log was searched for the last use of each token.
-	Since *timestamppb.Timestamp
-	Save  downloadLinks
+	Save   downloadLinks
 }
 
 // tokenView is a token without its secrets.
@@ -27,6 +26,8 @@ type tokenView struct {
 	*taskraftv1.Token
 	// LastUse is the time of the newest event that the token has caused, or nil if none was found.
 	LastUse *timestamppb.Timestamp
+	// Unsearched is set if the search for LastUse has timed out before the oldest event.
+	Unsearched bool
 }
 
 // Ended reports whether the token has expired.
@@ -70,11 +71,12 @@ func (h *Handler) loadTokenList(r *http.Request) (string, any, error) {
 	}
 	p := &tokenList{Save: newDownloadLinks("tokens", nil)}
 	uses := make(map[string]*taskraftv1.Event)
+	isUnused := func(t *taskraftv1.Token) bool { return uses[t.GetName()] == nil }
 	reader := &reverseEventReader{h: h, ctx: r.Context(), request: new(taskraftv1.ListEventsRequest), matchesAuthor: func(principal string) bool { return parseAuthor(principal).Token != "" }}
 	if err := reader.start(); err != nil {
 		return "", nil, err
 	}
-	for start := time.Now(); len(uses) < len(tokens) && !reader.done() && time.Since(start) < eventScanTimeout; {
+	for start := time.Now(); slices.ContainsFunc(tokens, isUnused) && !reader.done() && time.Since(start) < eventScanTimeout; {
 		found, err := reader.next()
 		if err != nil {
 			return "", nil, err
@@ -83,11 +85,10 @@ func (h *Handler) loadTokenList(r *http.Request) (string, any, error) {
 			if name := parseAuthor(e.GetPrincipal()).Token; uses[name] == nil {
 				uses[name] = e
 			}
-			p.Since = e.GetTime()
 		}
 	}
 	for _, t := range tokens {
-		p.Tokens = append(p.Tokens, tokenView{t, uses[t.GetName()].GetTime()})
+		p.Tokens = append(p.Tokens, tokenView{t, uses[t.GetName()].GetTime(), isUnused(t) && !reader.done()})
 	}
 	return "Tokens", p, nil
 }
@@ -95,8 +96,9 @@ func (h *Handler) loadTokenList(r *http.Request) (string, any, error) {
 // tokenPage is the page of one token, with its recent events.
 type tokenPage struct {
 	tokenView
-	Workers []string // the workers whose sessions use the token
-	Events  []*taskraftv1.Event
+	Workers  []string // the workers whose sessions use the token
+	Events   []*taskraftv1.Event
+	HasOlder bool // the token may have more events
 }
 
 func (h *Handler) loadTokenPage(r *http.Request) (string, any, error) {
@@ -121,6 +123,8 @@ func (h *Handler) loadTokenPage(r *http.Request) (string, any, error) {
 		found, err = reader.next()
 		p.Events = append(p.Events, found...)
 	}
+	p.HasOlder = len(p.Events) >= reader.maxEventsPerScan || !reader.done()
+	p.Unsearched = len(p.Events) == 0 && !reader.done()
 	if len(p.Events) > 0 {
 		p.Events = p.Events[:min(len(p.Events), reader.maxEventsPerScan)]
 		p.LastUse = p.Events[0].GetTime()

@@ -3,7 +3,6 @@ package dashboard
 import (
 	"cmp"
 	"net/http"
-	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -18,9 +17,9 @@ import (
 
 // batchList is one page of batches.
 type batchList struct {
-	Batches     []batchView
-	First, Next string // URLs of the first and next page, or ""
-	Save        downloadLinks
+	cursorLinks
+	Batches []batchView
+	Save    downloadLinks
 }
 
 // batchView is a batch with a bar that shows its tasks by state.
@@ -103,15 +102,9 @@ func (b batchView) Left() string {
 func (h *Handler) loadBatchList(r *http.Request) (string, any, error) {
 	token := r.URL.Query().Get("page")
 	resp, err := h.batches.ListBatches(r.Context(), &taskraftv1.ListBatchesRequest{PageSize: pageSize, PageToken: token, Consistency: stale})
-	p := &batchList{Save: newDownloadLinks("batches", nil)}
+	p := &batchList{cursorLinks: newCursorLinks(r, nil, resp.GetNextPageToken()), Save: newDownloadLinks("batches", nil)}
 	for _, b := range resp.GetBatches() {
 		p.Batches = append(p.Batches, newBatchView(b))
-	}
-	if token != "" {
-		p.First = "ui/batches"
-	}
-	if next := resp.GetNextPageToken(); next != "" {
-		p.Next = pageURL("ui/batches", url.Values{"page": {next}})
 	}
 	return "Batches", p, err
 }
@@ -119,7 +112,8 @@ func (h *Handler) loadBatchList(r *http.Request) (string, any, error) {
 // batchPage is the page of one batch.
 type batchPage struct {
 	batchView
-	Failed []batchFailure
+	Failed      []batchFailure
+	FailedRange listRange
 	// Cut is set if the batch has too many dead tasks to scan, so that the counts in the field
 	// Failed are incomplete.
 	Cut    bool
@@ -129,6 +123,11 @@ type batchPage struct {
 	// Searching is set while the scan for the batch's callbacks is incomplete. The field After may
 	// then lack the callbacks that were submitted before the batch was retried.
 	Searching bool
+}
+
+// NewestExcerpt tells how many of the batch's tasks the field Newest has.
+func (p *batchPage) NewestExcerpt() listExcerpt {
+	return listExcerpt{Noun: "tasks", Shown: len(p.Newest), All: int(p.GetTotal())}
 }
 
 // batchFailure is a group of a batch's dead tasks that have the same queue, kind and error title.
@@ -152,14 +151,16 @@ func (h *Handler) loadBatchPage(r *http.Request) (string, any, error) {
 		return "", nil, err
 	}
 	p := &batchPage{batchView: newBatchView(resp.GetBatch())}
-	p.Failed, p.Cut = h.batchFailures(r, id)
+	failures, cut := h.batchFailures(r, id)
+	p.Cut = cut
+	p.Failed, p.FailedRange = paginate(failures, newListPaging(r, 20), "errors")
 	p.After, p.Searching = h.findCallbacks(r.Context(), id)
 	p.Newest, err = h.newestTasks(r.Context(), "batch="+strconv.FormatUint(id, 10), 20)
 	return "Batch " + strconv.FormatUint(id, 10), p, err
 }
 
-// batchFailures groups the newest dead tasks of a batch, and returns the 20 largest groups. A
-// viewer who may not read errors sees only the counts.
+// batchFailures groups the newest dead tasks of a batch, the largest group first. A viewer
+// who may not read errors sees only the counts.
 func (h *Handler) batchFailures(r *http.Request, id uint64) (out []batchFailure, truncated bool) {
 	scanned := 0
 	groups := make(map[batchFailure]*batchFailure)
@@ -181,5 +182,5 @@ func (h *Handler) batchFailures(r *http.Request, id uint64) (out []batchFailure,
 		out = append(out, *g)
 	}
 	slices.SortFunc(out, func(a, b batchFailure) int { return cmp.Or(b.Count-a.Count, cmp.Compare(b.Example, a.Example)) })
-	return out[:min(len(out), 20)], truncated
+	return out, truncated
 }

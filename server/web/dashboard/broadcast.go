@@ -106,8 +106,8 @@ func (h *Handler) findBroadcasts(ctx context.Context, before uint64) (ids []uint
 // broadcastPage is the page of one broadcast, with the responses of its workers.
 type broadcastPage struct {
 	broadcastView
-	Targets     []*taskraftv1.Target
-	First, Next string
+	cursorLinks
+	Targets []*taskraftv1.Target
 }
 
 func (h *Handler) loadBroadcastPage(r *http.Request) (string, any, error) {
@@ -118,14 +118,7 @@ func (h *Handler) loadBroadcastPage(r *http.Request) (string, any, error) {
 	if err != nil {
 		return "", nil, err
 	}
-	p := &broadcastPage{broadcastView: newBroadcastView(resp.GetTask()), Targets: resp.GetTargets()}
-	here := "ui/broadcasts/" + strconv.FormatUint(id, 10)
-	if token != "" {
-		p.First = here
-	}
-	if next := resp.GetNextPageToken(); next != "" {
-		p.Next = pageURL(here, url.Values{"page": {next}})
-	}
+	p := &broadcastPage{newBroadcastView(resp.GetTask()), newCursorLinks(r, nil, resp.GetNextPageToken()), resp.GetTargets()}
 	return "Broadcast " + strconv.FormatUint(id, 10), p, nil
 }
 

@@ -46,7 +46,7 @@ func TestQueuesPageReportsAGap(t *testing.T) {
 		h.seriesStore.Put(timeseries.Step{At: at, Watched: 5000})
 	}
 	var page strings.Builder
-	if err := templates["queues"]().ExecuteTemplate(&page, "body", &pageView{Name: "n2", coverage: h.trendCoverage}); err != nil {
+	if err := templates["queues"]().ExecuteTemplate(&page, "body", &pageView{Name: "n2", Data: new(queueListPage), coverage: h.trendCoverage}); err != nil {
 		t.Fatal(err)
 	}
 	for _, want := range []string{"Incomplete data.</b> n2 missed ", "cover only the last "} {

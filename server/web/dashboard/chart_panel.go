@@ -135,6 +135,21 @@ func (h *Handler) trimSpan(s timeSpan, to int64) *timeSpan {
 	return &s
 }
 
+// kindMenu returns links to the heat maps of the selected kind and of the kinds that are about as
+// busy. If there are other kinds, the last link leads to the next ones.
+func kindMenu(kinds []string, selected, span string) (out []menuItem) {
+	i := max(slices.Index(kinds, selected), 0)
+	start := i - i%maxKindLinks
+	end := min(start+maxKindLinks, len(kinds))
+	for _, k := range kinds[start:end] {
+		out = append(out, menuItem{chartsURL(span, k), shortenText(cmp.Or(k, "no kind")), k == selected})
+	}
+	if others := len(kinds) - len(out); others > 0 {
+		out = append(out, menuItem{To: chartsURL(span, kinds[end%len(kinds)]), Text: "and " + formatNumber(others) + " more"})
+	}
+	return out
+}
+
 func (h *Handler) drawOverview(scope stateview.Scope, span *timeSpan, kind string, to int64) *chartPanel {
 	t := h.readSeries(scope, span, to)
 	lines := []*chart.Lines{t.byQueueChart("ended", "Finished per second, by queue", false), t.byQueueChart("running", "Running, by queue", true)}
@@ -159,9 +174,7 @@ func (h *Handler) drawOverview(scope stateview.Scope, span *timeSpan, kind strin
 	for _, s := range timeSpans {
 		c.Spans = append(c.Spans, menuItem{chartsURL(s.Name, kind), s.Text, s.Name == span.Name})
 	}
-	for _, k := range kinds[:min(len(kinds), maxKindLinks)] {
-		c.Kinds = append(c.Kinds, menuItem{chartsURL(span.Name, k), shortenText(cmp.Or(k, "no kind")), k == kind})
-	}
+	c.Kinds = kindMenu(kinds, kind, span.Name)
 	c.valuesJSON = encodeChartValues(lines, runs)
 	return c
 }

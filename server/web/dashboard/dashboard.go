@@ -122,7 +122,7 @@ func New(cfg Config) *Handler {
 	}
 	h.ctx, h.cancel = context.WithCancel(context.Background())
 	h.mux.HandleFunc("GET /ui/{$}", h.pageHandler("overview", h.loadOverview))
-	h.mux.HandleFunc("GET /ui/queues", h.pageHandler("queues", h.loadQueueList))
+	h.mux.HandleFunc("GET /ui/queues", h.pageHandler("queues", h.loadQueueListPage))
 	h.mux.HandleFunc("GET /ui/queues/{name}", h.pageHandler("queue", h.loadQueuePage))
 	h.mux.HandleFunc("GET /ui/tasks", dropEmptyParams(h.pageHandler("tasks", h.loadTaskList)))
 	h.mux.HandleFunc("GET /ui/tasks/{id}", h.pageHandler("task", h.loadTaskPage))
@@ -376,7 +376,7 @@ func (h *Handler) showError(w http.ResponseWriter, r *http.Request, status int, 
 }
 
 // sharedTemplates are the template files that every page includes.
-var sharedTemplates = []string{"layout", "parts", "names", "trouble", "matching", "form", "errors"}
+var sharedTemplates = []string{"layout", "parts", "names", "lists", "trouble", "matching", "form", "errors"}
 
 // pageTemplates returns, for each page, a function that returns its template together with the
 // layout. The files in overrides replace shared definitions. A page is parsed on first use, because

@@ -15,6 +15,12 @@
 // Templates look up exported fields and methods by name at run time, so the compiler does not
 // notice if one of them is renamed.
 //
+// # Lists and wording
+//
+// A page that shows a part of a list says so, and links to the rest (page_paging.go). Pages are
+// written for the developers of applications. Raft terms, log indexes, fencing tokens and the like
+// appear only on the Cluster page, or in a collapsed element <details class="internals">.
+//
 // # Access control
 //
 // If the cluster requires tokens, users log in with a code (auth_login.go) or by single sign-on

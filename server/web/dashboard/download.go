@@ -38,7 +38,7 @@ type downloadSpec struct {
 
 var downloadSpecs = map[string]downloadSpec{
 	"tasks": {path: "/v1/tasks", rowsField: "tasks", apiParams: taskAPIParams, columns: taskColumns},
-	"dead": {path: "/v1/dead/groups", rowsField: "groups", columns: []string{
+	"dead": {path: "/v1/dead/groups", rowsField: "groups", apiParams: deadAPIParams, columns: []string{
 		"id", "queue", "kind", "error", "count", "first_time", "last_time", "example", "example_error",
 	}},
 	"queues": {path: "/v1/queues", rowsField: "queues", columns: []string{
@@ -76,6 +76,13 @@ var taskColumns = []string{
 func taskAPIParams(q url.Values) url.Values {
 	if filter := parseTaskFilter(q).String(); filter != "" {
 		return url.Values{"filter": {filter}}
+	}
+	return url.Values{}
+}
+
+func deadAPIParams(q url.Values) url.Values {
+	if queue := q.Get("queue"); queue != "" {
+		return url.Values{"filter.queue": {queue}}
 	}
 	return url.Values{}
 }

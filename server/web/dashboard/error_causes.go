@@ -10,6 +10,7 @@ import (
 
 	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/feature"
+	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/traceback"
 	"github.com/taskraft/taskraft/rpc/stateview"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
@@ -51,11 +52,7 @@ type queueKind struct{ Queue, Kind string }
 // Archived returns the URL of the list of archived tasks that failed with this error in one queue
 // and kind.
 func (c *errorCause) Archived(p queueKind) string {
-	title := c.Title
-	if title == noMessageTitle {
-		title = ""
-	}
-	id := fsm.GroupID(p.Queue, p.Kind, title)
+	id := c.groupIn(p)
 	for _, g := range c.Groups {
 		// A workflow that failed because of a step or a child task is grouped under its own error,
 		// not the underlying one. Use the id of that group.
@@ -64,6 +61,32 @@ func (c *errorCause) Archived(p queueKind) string {
 		}
 	}
 	return fmt.Sprintf("ui/tasks?archived=true&error=%016x&queue=%s", id, p.Queue)
+}
+
+// groupIn returns the id of the group that tasks with this error have in one queue and kind.
+func (c *errorCause) groupIn(p queueKind) uint64 {
+	if c.Title == noMessageTitle {
+		return fsm.GroupID(p.Queue, p.Kind, "")
+	}
+	return fsm.GroupID(p.Queue, p.Kind, c.Title)
+}
+
+// deadFilters returns a filter for each group of dead tasks with this error.
+func (c *errorCause) deadFilters() (out []*fsmpb.TaskFilter) {
+	for _, g := range c.Groups {
+		out = append(out, &fsmpb.TaskFilter{Queue: g.Queue, Group: g.ID})
+	}
+	return out
+}
+
+// MayLackWorkers reports whether the error may have occurred on more workers than were recorded.
+func (c *errorCause) MayLackWorkers() bool {
+	return slices.ContainsFunc(c.failureCounts, func(e timeseries.Error) bool { return len(e.Workers) >= timeseries.MaxWorkersPerError })
+}
+
+// MayLackSteps reports whether the error may have occurred in more steps than were recorded.
+func (c *errorCause) MayLackSteps() bool {
+	return slices.ContainsFunc(c.failureCounts, func(e timeseries.Error) bool { return len(e.Steps) >= timeseries.MaxStepsPerError })
 }
 
 // New reports whether the error first occurred within newErrorAge.
@@ -163,17 +186,7 @@ func (h *Handler) addMessages(ctx context.Context, causes []*errorCause) {
 			if t == nil {
 				continue
 			}
-			if message := findFailedTry(t.Steps().Done, c.Title); message != "" {
-				c.Message = message
-			}
-			for _, e := range t.Ended {
-				if traceback.Title(e.Error) == c.Title {
-					c.Message = e.Error
-				}
-			}
-			if traceback.Title(t.Error) == c.Title {
-				c.Message = t.Error
-			}
+			c.Message = cmp.Or(findMessage(t, c.Title), c.Message)
 		}
 	})
 }

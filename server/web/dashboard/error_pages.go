@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/taskraft/taskraft/fsm"
@@ -30,12 +29,15 @@ var causeOrders = []causeOrder{
 
 // errorList is one page of errors.
 type errorList struct {
-	Rows           []errorRow
-	Orders         []menuItem
-	Queue          string // the queue that the list is filtered by
-	Span           string // the time that the trend charts cover
-	From, To, All  int
-	Previous, Next string
+	listRange
+	Rows   []errorRow
+	Orders []menuItem
+	Queue  string // the queue that the list is filtered by
+	Span   string // the time that the trend charts cover
+	Save   downloadLinks
+	// CountLimit is the number of errors whose failures this master can count, if it has reached
+	// that limit, and otherwise 0.
+	CountLimit int
 }
 
 // errorRow is an error as the Errors page lists it, with a trend chart and the dead tasks that the
@@ -52,20 +54,29 @@ type errorRow struct {
 // newErrorList returns up to limit of the errors that the viewer may read, starting at offset. If
 // queue is not "", it lists only that queue's errors.
 func (h *Handler) newErrorList(r *http.Request, queue string, order causeOrder, offset, limit int) *errorList {
+	paging := listPaging{offset: offset, size: limit, page: "ui/dead", query: errorListQuery(queue, order)}
 	all := h.listCauses(r.Context(), queue)
 	slices.SortFunc(all, func(a, b *errorCause) int {
 		return cmp.Or(order.compare(a, b), cmp.Compare(a.Title, b.Title), cmp.Compare(a.Kind, b.Kind))
 	})
-	if offset >= len(all) {
-		offset = max(len(all)-1, 0) / limit * limit
-	}
-	shown, w := all[offset:min(offset+limit, len(all))], chooseErrorWindow(all)
+	shown, extent := paginate(all, paging, "errors")
+	w := chooseErrorWindow(all)
 	h.addMessages(r.Context(), shown)
-	l := &errorList{Queue: queue, Span: w.String(), From: offset + 1, To: offset + len(shown), All: len(all)}
+	l := &errorList{listRange: extent, Queue: queue, Span: w.String()}
 	for _, c := range shown {
 		l.Rows = append(l.Rows, newErrorRow(c, requestViewer(r), w))
 	}
 	return l
+}
+
+// errorListQuery returns the parameters of the Errors page for a queue, which may be "", and an
+// order.
+func errorListQuery(queue string, order causeOrder) url.Values {
+	q := url.Values{"sort": {order.name}}
+	if queue != "" {
+		q.Set("queue", queue)
+	}
+	return q
 }
 
 func newErrorRow(c *errorCause, who viewer, w errorWindow) errorRow {
@@ -94,26 +105,14 @@ func (h *Handler) loadErrorList(r *http.Request) (string, any, error) {
 	}
 	q := r.URL.Query()
 	order := causeOrders[max(slices.IndexFunc(causeOrders, func(o causeOrder) bool { return o.name == q.Get("sort") }), 0)]
-	from, _ := strconv.Atoi(q.Get("from")) // an invalid value selects the first page
-	l := h.newErrorList(r, q.Get("queue"), order, max(from, 0), pageSize)
-	link := func(sort string, from int) string {
-		to := url.Values{"sort": {sort}}
-		if l.Queue != "" {
-			to.Set("queue", l.Queue)
-		}
-		if from > 0 {
-			to.Set("from", strconv.Itoa(from))
-		}
-		return pageURL("ui/dead", to)
-	}
+	paging := newListPaging(r, pageSize, "queue")
+	l := h.newErrorList(r, q.Get("queue"), order, paging.offset, paging.size)
+	l.Save = newDownloadLinks("dead", paging.query)
 	for _, o := range causeOrders {
-		l.Orders = append(l.Orders, menuItem{link(o.name, 0), o.text, o.name == order.name})
+		l.Orders = append(l.Orders, menuItem{pageURL("ui/dead", errorListQuery(l.Queue, o)), o.text, o.name == order.name})
 	}
-	if l.From > 1 {
-		l.Previous = link(order.name, l.From-1-pageSize)
-	}
-	if l.To < l.All {
-		l.Next = link(order.name, l.To)
+	if len(h.countedErrors(r.Context())) >= timeseries.MaxErrors {
+		l.CountLimit = timeseries.MaxErrors
 	}
 	return "Errors and dead letters", l, nil
 }
@@ -121,11 +120,17 @@ func (h *Handler) loadErrorList(r *http.Request) (string, any, error) {
 // errorPage is the page with the details of one error.
 type errorPage struct {
 	errorRow
-	Trace *stackTrace
-	Chart template.HTML
-	Tasks []*taskraftv1.Task // the newest dead tasks
+	Messages errorMessages
+	Trace    *stackTrace
+	Chart    template.HTML
+	Tasks    []*taskraftv1.Task // the newest dead tasks
 
 	Retrying *retryingTasks
+}
+
+// TasksExcerpt tells how many of the dead tasks the field Tasks has.
+func (p *errorPage) TasksExcerpt() listExcerpt {
+	return listExcerpt{Noun: "dead tasks", Shown: len(p.Tasks), All: int(p.Dead)}
 }
 
 func (h *Handler) loadErrorPage(r *http.Request) (string, any, error) {
@@ -149,15 +154,14 @@ func (h *Handler) loadErrorPage(r *http.Request) (string, any, error) {
 	}
 	p := &errorPage{errorRow: newErrorRow(c, requestViewer(r), w), Trace: parseStackTrace(c.Message), Chart: lines.Draw()}
 	const shown = 10
-	for _, g := range c.Groups[:min(len(c.Groups), shown)] {
-		tasks, err := h.newestTasks(r.Context(), "queue="+g.Queue+" error="+groupID(g), shown)
+	p.Messages = h.loadErrorMessages(r, c)
+	for _, id := range h.newestTaskIDs(r.Context(), c.deadFilters(), shown) {
+		tasks, err := h.newestTasks(r.Context(), fmt.Sprintf("id>=%d id<=%[1]d", id), 1)
 		if err != nil {
 			return "", nil, err
 		}
 		p.Tasks = append(p.Tasks, tasks...)
 	}
-	slices.SortFunc(p.Tasks, func(a, b *taskraftv1.Task) int { return cmp.Compare(b.GetId(), a.GetId()) })
-	p.Tasks = p.Tasks[:min(len(p.Tasks), shown)]
 	var err error
 	p.Retrying, err = h.findRetrying(r, c, shown)
 	return c.Title, p, err

@@ -29,9 +29,9 @@ type eventPage struct {
 	Events []*taskraftv1.Event
 	First  string // the URL of the first page; "" on that page
 	Next   string // the URL of older events, if there may be any
-	// Cut is a notice that tells how far back the scan got. It is set only if the scan timed out.
-	Cut  string
-	Save downloadLinks
+	// SearchedTo is the log index at which the scan timed out, or 0.
+	SearchedTo uint64
+	Save       downloadLinks
 }
 
 // eventCategory is a named set of event types that users search for together.
@@ -134,6 +134,12 @@ func newEventPage(q url.Values) *eventPage {
 	return &eventPage{Fields: parseEventFields(q), Kinds: eventCategories, Types: events.TypeNames(), Type: strings.TrimSpace(q.Get("type"))}
 }
 
+// HasCustomType reports whether the URL selects types that are no single option of the menu.
+func (p *eventPage) HasCustomType() bool {
+	isCategory := slices.ContainsFunc(p.Kinds, func(k eventCategory) bool { return k.Name == p.Type })
+	return p.Type != "" && !isCategory && !slices.Contains(p.Types, p.Type)
+}
+
 // query returns the filter as URL parameters.
 func (p *eventPage) query() url.Values {
 	q := url.Values{}
@@ -174,7 +180,7 @@ func (h *Handler) loadEventList(r *http.Request) (string, any, error) {
 	b.maxEventsPerScan = pageSize
 	for start := time.Now(); len(p.Events) < pageSize && !b.done(); {
 		if time.Since(start) > eventScanTimeout {
-			p.Cut = "Searched back to log entry " + formatNumber(b.position.Index) + "."
+			p.SearchedTo = b.position.Index
 			break
 		}
 		found, err := b.next()
@@ -191,7 +197,7 @@ func (h *Handler) loadEventList(r *http.Request) (string, any, error) {
 	if r.URL.Query().Has("before") {
 		p.First = pageURL("ui/events", p.query())
 	}
-	if len(p.Events) == pageSize || p.Cut != "" {
+	if len(p.Events) == pageSize || p.SearchedTo != 0 {
 		next := p.query()
 		next.Set("before", older.String())
 		p.Next = pageURL("ui/events", next)

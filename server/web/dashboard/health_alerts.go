@@ -50,21 +50,10 @@ func (h *Handler) findAlerts(ctx context.Context) (out []alert) {
 		}
 	}
 	h.readState(ctx, func(m stateview.View) {
-		for s := range takeFirst(m.Schedules(), maxScannedNames) {
-			var outcomes []fsm.State
-			since := int64(0)
-			for _, run := range slices.Backward(s.History) {
-				if run.Task == 0 {
-					continue
-				}
-				outcomes = append(outcomes, run.State)
-				if consecutiveFailures(outcomes) == len(outcomes) {
-					since = run.At
-				}
-			}
-			if text := scheduleFailureText(outcomes); text != "" && !s.Paused {
+		for s := range m.Schedules() {
+			if text, since := describeScheduleFailure(s); text != "" && !s.Paused {
 				out = append(out, alert{
-					category: "schedule", Key: s.Name, role: "watch", queue: cmp.Or(s.Task.GetQueue(), fsm.DefaultQueue), Since: time.Unix(0, since), Bad: true,
+					category: "schedule", Key: s.Name, role: "watch", queue: cmp.Or(s.Task.GetQueue(), fsm.DefaultQueue), Since: since, Bad: true,
 					Fact: "Schedule " + s.Name + " is failing", Detail: text, To: scheduleURL(s.Name), At: "View schedule",
 				})
 			}
@@ -105,6 +94,22 @@ func visibleAlerts(s *healthSnapshot, who viewer) (out []alert) {
 		}
 	}
 	return out
+}
+
+// describeScheduleFailure describes a failing schedule, and returns the time of the first run in its
+// streak of failures. The text is "" if the schedule is not failing.
+func describeScheduleFailure(s *fsm.Schedule) (text string, since time.Time) {
+	var outcomes []fsm.State
+	for _, run := range slices.Backward(s.History) {
+		if run.Task == 0 {
+			continue
+		}
+		outcomes = append(outcomes, run.State)
+		if consecutiveFailures(outcomes) == len(outcomes) {
+			since = time.Unix(0, run.At)
+		}
+	}
+	return scheduleFailureText(outcomes), since
 }
 
 // consecutiveFailures counts the dead runs at the start of a schedule's outcomes, which are newest

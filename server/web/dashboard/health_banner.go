@@ -28,12 +28,15 @@ const maxBannerFindings = 20
 
 // bannerFinding is a finding with its impact, and a link to the page where a user can act on it.
 type bannerFinding struct {
-	Bad    bool   // a problem, not only a note
-	Text   string // the description of the problem or note
-	Means  string // what the finding means for tasks
-	Do     []advicePart
-	To, At string // the URL and label of the link
-	rank   int
+	Bad   bool   // a problem, not only a note
+	Text  string // the description of the problem or note
+	Means string // what the finding means for tasks
+	Do    []advicePart
+	// Internals has the finding in the terms of the cluster's operators, if the fields Text and Means
+	// are in plainer words. The page collapses it, together with the advice.
+	Internals string
+	To, At    string // the URL and label of the link
+	rank      int
 	// Key identifies the finding, so that the browser can remember that the user has dismissed it.
 	// It stays the same when numbers in the text change.
 	Key string
@@ -76,6 +79,16 @@ func newHealthBanner(s *healthSnapshot, who viewer) healthBanner {
 			a.Text = f.Who + " " + f.Text
 		} else {
 			a.Text = capitalize(f.Text)
+		}
+		if plain, ok := lookupPlainWording(f); ok {
+			a.Internals = a.Text + ". " + a.Means
+			a.Means = plain.means
+			if plain.fact != "" {
+				a.Text = capitalize(plain.fact)
+			}
+			if plain.fact != "" && f.Who != "" {
+				a.Text = f.Who + " " + plain.fact
+			}
 		}
 		t.Shown = append(t.Shown, a)
 		if a.Bad {

@@ -1,6 +1,8 @@
 package dashboard
 
 import (
+	"html"
+	"regexp"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -65,6 +67,23 @@ func TestEveryFindingHasImpact(t *testing.T) {
 	for check := range impactByCheck {
 		if !seen[check] {
 			t.Errorf("%s has a meaning, but no finding here", check)
+		}
+	}
+}
+
+// Whatever the finding, the banner mentions internals only in its collapsed details, which have the
+// finding's original text.
+func TestBannerCollapsesInternals(t *testing.T) {
+	internals := regexp.MustCompile(`(?i)\braft|divergence|quorum|feature level|entries|\bterm\b`)
+	details := regexp.MustCompile(`(?s)<details class="internals">.*?</details>`)
+	tags := regexp.MustCompile(`<[^>]*>`)
+	for _, f := range allFindings() {
+		banner := new(Handler).renderBanner(&healthSnapshot{results: healthcheck.List{Findings: []healthcheck.Finding{f}}}, rootViewer)
+		if shown := tags.ReplaceAllString(details.ReplaceAllString(banner, ""), ""); internals.MatchString(shown) {
+			t.Errorf("the check %s shows %s", f.Check, shown)
+		}
+		if !strings.Contains(html.UnescapeString(banner), f.Text[1:]) {
+			t.Errorf("%q is missing from %s", f.Text, banner)
 		}
 	}
 }

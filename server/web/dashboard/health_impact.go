@@ -88,3 +88,34 @@ func lookupImpact(f healthcheck.Finding) findingImpact {
 	}
 	return m
 }
+
+// plainWording restates a finding for readers who do not know Raft.
+type plainWording struct {
+	fact  string // replaces the finding's text; "" keeps that text
+	means string // replaces the explanation of its impact
+}
+
+const lessRedundancyText = "Tasks still run, but the cluster survives fewer failures."
+
+// plainWordingByCheck has the checks whose text, explanation or advice mentions internals.
+var plainWordingByCheck = map[string]plainWording{
+	"quorum":      {"", "Tasks still run. They stop if half of the masters or more are down."},
+	"reachable":   {"", "The cluster works only while more than half of its masters do."},
+	"replication": {"is not receiving the cluster's changes", lessRedundancyText},
+	"network":     {"", lessRedundancyText},
+	"formed":      {"", "It serves no requests yet."},
+	"membership":  {"", "The cluster cannot rely on it yet if another master fails."},
+	"lag":         {"is behind the other masters", "Tasks still run. That master's dashboard shows old data."},
+	"disk_speed":  {"has a slow disk", "Submitting and completing tasks may be slower."},
+	"tables":      {"has data that differs from another master's", "The data of one master is corrupt. An operator must find out which."},
+	"level":       {"an upgrade is not finalized", "Tasks run normally. New features are unavailable until an operator finalizes it."},
+}
+
+// lookupPlainWording returns the plain wording of a finding, if it needs one.
+func lookupPlainWording(f healthcheck.Finding) (plainWording, bool) {
+	if f.Check == "quorum" && f.Who == "" {
+		return plainWording{"the cluster is unavailable", "No task is accepted, started or completed until more than half of the masters work together. Acknowledged tasks are safe and will resume then."}, true
+	}
+	plain, ok := plainWordingByCheck[f.Check]
+	return plain, ok
+}

@@ -158,21 +158,15 @@ func (h *Handler) membersFromLeader(ctx context.Context, lead leader.Leader, loc
 // allWorkers lists the workers on the leader, because only the leader knows which of them are
 // disconnected.
 func (h *Handler) allWorkers(ctx context.Context, lead leader.Leader) []*taskraftv1.Worker {
-	var all []*taskraftv1.Worker
-	for token := ""; ; {
+	// Ignore the error. The next health check asks the leader again.
+	all, _ := readAllPages(func(token string) ([]*taskraftv1.Worker, string, error) {
 		resp, err := new(taskraftv1.ListWorkersResponse), error(nil)
 		if lead.Self {
 			resp, err = h.workers.ListWorkers(ctx, &taskraftv1.ListWorkersRequest{PageSize: 1000, PageToken: token, Consistency: stale})
 		} else {
 			err = h.cfg.Ask(ctx, lead.HTTP, "/v1/workers?consistency=STALE&page_size=1000&page_token="+token, resp)
 		}
-		if err != nil {
-			return all
-		}
-		all = append(all, resp.GetWorkers()...)
-		token = resp.GetNextPageToken()
-		if token == "" {
-			return all
-		}
-	}
+		return resp.GetWorkers(), resp.GetNextPageToken(), err
+	})
+	return all
 }

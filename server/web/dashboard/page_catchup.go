@@ -36,5 +36,5 @@ func (h *Handler) awaitCatchUp(ctx context.Context) bool {
 func (h *Handler) showCatchingUp(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Refresh", "3")
 	h.showError(w, r, http.StatusServiceUnavailable,
-		"This master has not caught up with a leader since it started, so its state is out of date. The Cluster page shows the other masters.")
+		"This master has not caught up with the cluster since it started, so its state is out of date. The Cluster page shows the other masters.")
 }

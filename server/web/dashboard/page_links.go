@@ -52,7 +52,7 @@ func dropEmptyParams(next http.HandlerFunc) http.HandlerFunc {
 }
 
 // Schedules and masters have no pages of their own, so their URLs are anchors in a list.
-func scheduleURL(name string) string { return "ui/schedules#s-" + name }
+func scheduleURL(name string) string { return "ui/schedules?show=" + name + "#s-" + name }
 func masterURL(name string) string   { return "ui/cluster#m-" + name }
 
 // unquote removes double or single quotes from a string. It returns any other string unchanged.

@@ -78,7 +78,7 @@ func (h *Handler) handleBackfill(w http.ResponseWriter, r *http.Request) {
 	case apiResp.Status >= 300 || protojson.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(apiResp.Body.Bytes(), resp) != nil:
 		f.setAPIError(apiResp)
 	case confirmed:
-		redirect(w, r, withParam("/ui/schedules", "after", apiResp.Header.Get("Taskraft-Index")))
+		redirect(w, r, withParam(withParam("/ui/schedules", "show", f.Name), "after", apiResp.Header.Get("Taskraft-Index")))
 		return
 	default:
 		f.Times = formatInZone(toTimes(resp.GetFireTimes()), f.Zone)

@@ -144,7 +144,7 @@ func (h *Handler) handleSaveSchedule(w http.ResponseWriter, r *http.Request) {
 		h.redisplayForm(w, r, resp.Status, "schedule", f.title(), f)
 		return
 	}
-	redirect(w, r, withParam("/ui/schedules", "after", resp.Header.Get("Taskraft-Index")))
+	redirect(w, r, withParam(withParam("/ui/schedules", "show", f.trimmed("name")), "after", resp.Header.Get("Taskraft-Index")))
 }
 
 // buildScheduleSpec converts the form to a schedule spec for the API. When it edits a schedule, the

@@ -1,9 +1,11 @@
 package dashboard
 
 import (
+	"context"
 	"net/http"
 	"net/url"
 	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -11,6 +13,7 @@ import (
 	"github.com/taskraft/taskraft/cluster/cron"
 	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/internal/input/cmdline"
+	"github.com/taskraft/taskraft/rpc/stateview"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -24,38 +27,61 @@ type scheduleRow struct {
 // zonedTime is a time as text for display, and in RFC 3339 for scripts.
 type zonedTime struct{ Text, ISO string }
 
-// scheduleListPage is one page of the schedules. Pages follow the order of names, and each page
-// shows its failing schedules first.
+// scheduleListPage is one page of the schedules. The failing schedules come first, and the others
+// follow in the order of their names.
 type scheduleListPage struct {
-	Rows  []scheduleRow
-	First string // the URL of the first page; "" on that page
-	Next  string // the URL of the next page, if any
+	listRange
+	Rows []scheduleRow
 }
 
+// loadScheduleList returns the page at the offset in the parameter "from", or else the page with the
+// schedule that the parameter "show" names.
 func (h *Handler) loadScheduleList(r *http.Request) (string, any, error) {
-	token := r.URL.Query().Get("page")
-	list, err := h.schedules.ListSchedules(r.Context(), &taskraftv1.ListSchedulesRequest{PageSize: 4 * pageSize, PageToken: token, Consistency: stale})
+	names, err := h.sortedScheduleNames(r.Context())
 	if err != nil {
 		return "", nil, err
 	}
-	var out []scheduleRow
-	for _, s := range list.GetSchedules() {
-		resp, err := h.schedules.GetSchedule(r.Context(), &taskraftv1.GetScheduleRequest{Name: s.GetName(), Next: 5, Consistency: stale})
+	paging := newListPaging(r, 4*pageSize)
+	if i := slices.Index(names, r.URL.Query().Get("show")); i >= 0 {
+		paging.offset = i - i%paging.size
+	}
+	page := new(scheduleListPage)
+	names, page.listRange = paginate(names, paging, "schedules")
+	for _, name := range names {
+		resp, err := h.schedules.GetSchedule(r.Context(), &taskraftv1.GetScheduleRequest{Name: name, Next: 5, Consistency: stale})
 		if err != nil { // the schedule was deleted after the list was read
 			continue
 		}
 		s := resp.GetSchedule()
-		out = append(out, scheduleRow{s, zoneName(s.GetSpec().GetTimeZone()), formatInZone(toTimes(s.GetNextTimes()), s.GetSpec().GetTimeZone())})
-	}
-	slices.SortStableFunc(out, func(a, b scheduleRow) int { return min(len(b.Failing()), 1) - min(len(a.Failing()), 1) })
-	page := &scheduleListPage{Rows: out}
-	if token != "" {
-		page.First = "ui/schedules"
-	}
-	if next := list.GetNextPageToken(); next != "" {
-		page.Next = pageURL("ui/schedules", url.Values{"page": {next}})
+		page.Rows = append(page.Rows, scheduleRow{s, zoneName(s.GetSpec().GetTimeZone()), formatInZone(toTimes(s.GetNextTimes()), s.GetSpec().GetTimeZone())})
 	}
 	return "Schedules", page, nil
+}
+
+// sortedScheduleNames returns the names of all schedules that the viewer may see, the failing ones
+// first. The API's list has no runs, so the outcomes come from the state.
+func (h *Handler) sortedScheduleNames(ctx context.Context) ([]string, error) {
+	all, err := readAllPages(func(token string) ([]*taskraftv1.Schedule, string, error) {
+		resp, err := h.schedules.ListSchedules(ctx, &taskraftv1.ListSchedulesRequest{PageSize: 1000, PageToken: token, Consistency: stale})
+		return resp.GetSchedules(), resp.GetNextPageToken(), err
+	})
+	isFailing := make(map[string]bool)
+	h.readState(ctx, func(m stateview.View) {
+		for s := range m.Schedules() {
+			if text, _ := describeScheduleFailure(s); text != "" {
+				isFailing[s.Name] = true
+			}
+		}
+	})
+	var failing, others []string
+	for _, s := range all {
+		if isFailing[s.GetName()] {
+			failing = append(failing, s.GetName())
+		} else {
+			others = append(others, s.GetName())
+		}
+	}
+	return append(failing, others...), err
 }
 
 func zoneName(zone string) string {
@@ -154,4 +180,13 @@ func (s scheduleRow) Strip() []*taskraftv1.ScheduleRun {
 	runs := slices.Clone(s.GetHistory())
 	slices.Reverse(runs)
 	return append(runs, s.GetActiveRuns()...)
+}
+
+// UnfinishedExcerpt tells how many of the schedule's unfinished runs are in its Strip.
+func (s scheduleRow) UnfinishedExcerpt() listExcerpt {
+	filter := url.Values{"queue": {s.Queue()}, "state": {strings.Join(unfinishedStates, ",")}}
+	if kind := s.GetSpec().GetTask().GetKind(); kind != "" {
+		filter.Set("kind", kind)
+	}
+	return listExcerpt{"unfinished runs", len(s.GetActiveRuns()), int(s.GetActiveCount()), pageURL("ui/tasks", filter)}
 }

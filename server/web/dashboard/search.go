@@ -2,6 +2,7 @@ package dashboard
 
 import (
 	"net/http"
+	"net/url"
 	"regexp"
 	"slices"
 	"strings"
@@ -16,14 +17,30 @@ type searchPage struct {
 	Cut           []string
 	Further       string // the URL that continues the search
 	FurtherOutput string // the URL that continues the search in output
+	// Sampled is the number of tasks in which parts of labels and kinds were searched, or 0 if
+	// those were all tasks.
+	Sampled int
 }
 
 // searchGroup has the results of one category, such as queues.
 type searchGroup struct {
 	Title string
 	Items []searchResult
-	More  bool   // there are more results than Items
-	All   string // the URL of a list of all results, if any
+	// Omitted is the number of further results. More is set instead if their number is unknown.
+	Omitted int
+	More    bool
+	All     string // the URL of the task list with all results, if any
+}
+
+// Excerpt tells how many of a group's results the page shows.
+func (p *searchPage) Excerpt(g searchGroup) listExcerpt {
+	e := listExcerpt{Noun: "results", Shown: len(g.Items), All: len(g.Items) + g.Omitted}
+	if e.Shown < maxResultsOnRequest {
+		e.To = pageURL("ui/find", url.Values{"q": {p.Text}, "all": {"1"}})
+	} else {
+		e.Noun = "results. Type more to narrow them down"
+	}
+	return e
 }
 
 // searchResult is one match, with a link to its page.
@@ -37,6 +54,10 @@ type searchResult struct {
 
 // maxResultsPerGroup is the number of results that are shown for each category.
 const maxResultsPerGroup = 12
+
+// maxResultsOnRequest replaces maxResultsPerGroup for names and errors if the URL has the parameter
+// "all".
+const maxResultsOnRequest = 1000
 
 // handleSearch redirects to the only object that the search text identifies, or else shows the
 // results.
@@ -59,6 +80,7 @@ func (h *Handler) handleSearch(w http.ResponseWriter, r *http.Request) {
 			p.Groups = s.searchAll()
 		}
 		p.Cut = s.notices
+		p.Sampled = s.sampledTasks
 		p.Further = s.continueURL
 		p.FurtherOutput = s.continueOutputURL
 		if to := p.soleResultURL(s.category != ""); to != "" {

@@ -34,9 +34,9 @@ func (s *searcher) findErrors() searchGroup {
 		if !similar && !strings.Contains(title, s.lowerText) && !strings.Contains(strings.ToLower(c.Message), s.lowerText) {
 			continue
 		}
-		g.More = len(g.Items) == maxResultsPerGroup
-		if g.More {
-			break
+		if s.isFull(&g) {
+			g.Omitted++
+			continue
 		}
 		note := plural(int(c.Failures), "failure") + " in " + strings.Join(c.Queues(), ", ")
 		if c.Kind != "" {

@@ -12,10 +12,8 @@ import (
 func (s *searcher) findQueues(m stateview.View) searchGroup {
 	g := searchGroup{Title: "Queues"}
 	if s.wantsCategory("queue") {
-		for q := range takeFirst(m.Queues(), maxScannedNames) {
-			if !g.add(s, "ui/queues/"+q.Name, q.Name, "") {
-				break
-			}
+		for q := range m.Queues() {
+			g.add(s, "ui/queues/"+q.Name, q.Name, "")
 		}
 	}
 	return g
@@ -24,14 +22,12 @@ func (s *searcher) findQueues(m stateview.View) searchGroup {
 func (s *searcher) findWorkers(m stateview.View) searchGroup {
 	g := searchGroup{Title: "Workers"}
 	if s.wantsCategory("worker") {
-		for w := range takeFirst(m.Workers(), maxScannedNames) {
+		for w := range m.Workers() {
 			note := "gone"
 			if w.Session != nil {
 				note = w.Session.Host
 			}
-			if !g.add(s, "ui/workers/"+w.Name, w.Name, note) {
-				break
-			}
+			g.add(s, "ui/workers/"+w.Name, w.Name, note)
 		}
 	}
 	return g
@@ -40,10 +36,8 @@ func (s *searcher) findWorkers(m stateview.View) searchGroup {
 func (s *searcher) findSchedules(m stateview.View) searchGroup {
 	g := searchGroup{Title: "Schedules"}
 	if s.wantsCategory("schedule") {
-		for schedule := range takeFirst(m.Schedules(), maxScannedNames) {
-			if !g.add(s, scheduleURL(schedule.Name), schedule.Name, "") {
-				break
-			}
+		for schedule := range m.Schedules() {
+			g.add(s, scheduleURL(schedule.Name), schedule.Name, "")
 		}
 	}
 	return g
@@ -54,13 +48,13 @@ func (s *searcher) findBatchesByName(m stateview.View) searchGroup {
 	if !s.wantsCategory("batch") {
 		return g
 	}
-	for b := range takeFirst(m.Batches(), maxScannedNames) {
+	for b := range m.Batches() {
 		to := "ui/batches/" + strconv.FormatUint(b.ID, 10)
 		id := "batch " + strconv.FormatUint(b.ID, 10)
 		if b.RequestID == s.text {
 			g.Items = slices.Insert(g.Items, 0, searchResult{To: to, Text: id, Note: "by its idempotency key", Exact: true})
-		} else if b.Name != "" && !g.add(s, to, b.Name, id) {
-			break
+		} else if b.Name != "" {
+			g.add(s, to, b.Name, id)
 		}
 	}
 	return g
@@ -100,11 +94,11 @@ func (s *searcher) findLabelsAndKinds(m stateview.View) searchGroup {
 		if seen[to] {
 			return
 		}
-		if len(g.Items) == maxResultsPerGroup {
-			g.More = true
+		seen[to] = true
+		if s.isFull(&g) {
+			g.Omitted++
 			return
 		}
-		seen[to] = true
 		if n := m.Count(f); n > 0 {
 			g.Items = append(g.Items, searchResult{To: to, Text: name + " " + value, Note: formatTaskCount(n), Exact: exact})
 		}
@@ -116,7 +110,11 @@ func (s *searcher) findLabelsAndKinds(m stateview.View) searchGroup {
 		addLabel(key, value, true)
 	}
 	addList("kind", s.text, &fsmpb.TaskFilter{Kind: s.text}, true)
-	for t := range takeFirst(m.Sample().TasksBefore(0), autocompleteTaskSample) {
+	sample, partial := sampleNewestTasks(m)
+	if partial {
+		s.sampledTasks = len(sample)
+	}
+	for _, t := range sample {
 		if strings.Contains(strings.ToLower(t.Kind), s.lowerText) {
 			addList("kind", t.Kind, &fsmpb.TaskFilter{Kind: t.Kind}, false)
 		}

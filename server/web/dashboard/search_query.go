@@ -9,18 +9,15 @@ import (
 	"github.com/taskraft/taskraft/rpc/stateview"
 )
 
-// maxScannedNames limits how many objects of one category, such as queues, a scan of their names
-// reads.
-const maxScannedNames = 10_000
-
 // searcher runs one search.
 type searcher struct {
-	h         *Handler
-	r         *http.Request
-	text      string // without the category prefix
-	lowerText string
-	category  string // the prefix, as in "task 12"; "" searches all categories
-	notices   []string
+	h            *Handler
+	r            *http.Request
+	text         string // without the category prefix
+	lowerText    string
+	category     string // the prefix, as in "task 12"; "" searches all categories
+	notices      []string
+	sampledTasks int // see searchPage.Sampled
 
 	continueURL       string // continues a search that timed out
 	continueOutputURL string // continues the search in output
@@ -72,15 +69,24 @@ func (s *searcher) wantsCategory(category string) bool {
 	return s.category == "" || s.category == category
 }
 
-// add adds a result if name contains the search text. It returns false once the group is full.
-func (g *searchGroup) add(s *searcher, to, name, note string) bool {
+// isFull reports whether a group has as many results as the page shows.
+func (s *searcher) isFull(g *searchGroup) bool {
+	if s.r.URL.Query().Has("all") {
+		return len(g.Items) >= maxResultsOnRequest
+	}
+	return len(g.Items) >= maxResultsPerGroup
+}
+
+// add adds a result if name contains the search text. A full group only counts the result, unless it
+// is an exact match.
+func (g *searchGroup) add(s *searcher, to, name, note string) {
 	exact := strings.EqualFold(name, s.text)
 	if !exact && !strings.Contains(strings.ToLower(name), s.lowerText) {
-		return true
+		return
 	}
-	if len(g.Items) == maxResultsPerGroup && !exact {
-		g.More = true
-		return false
+	if s.isFull(g) && !exact {
+		g.Omitted++
+		return
 	}
 	item := searchResult{To: to, Text: name, Note: note, Exact: exact}
 	if exact {
@@ -88,7 +94,6 @@ func (g *searchGroup) add(s *searcher, to, name, note string) bool {
 	} else {
 		g.Items = append(g.Items, item)
 	}
-	return true
 }
 
 // findTasksByID looks the text up as a task id, a request id and a unique key. Each lookup uses an

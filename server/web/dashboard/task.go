@@ -48,6 +48,9 @@ func (v *taskView) Self() taskNode {
 	return taskNode{v.GetId(), revealInvisible(displayName(v.GetSpec().GetKind(), v.GetSpec().GetPayload())), stateName(v.GetState())}
 }
 
+// ManualRetries returns how often the task was retried after it had finished.
+func (v *taskView) ManualRetries() uint32 { return max(v.GetGeneration(), 1) - 1 }
+
 // Waiting reports whether the task's start time and priority can be changed.
 func (v *taskView) Waiting() bool { return slices.Contains(waitingStates, v.GetState().String()) }
 
@@ -119,7 +122,7 @@ func (h *Handler) loadTaskPage(r *http.Request) (string, any, error) {
 	facts.ErrorsHidden = h.hidesErrors(ctx, t)
 	facts.Leaders = mergeLeaderChanges(facts.Leaders, h.leaderLog.leaders())
 	v := &taskView{Task: t, Own: h.isOwnTask(ctx, id), Command: cmdline.FromPayload(t.GetSpec().GetKind(), t.GetSpec().GetPayload())}
-	v.Related = h.loadRelations(ctx, t)
+	v.Related = h.loadRelations(r, t)
 	v.Output = h.loadOutputCards(r, t)
 	var output []byte
 	if len(v.Output.Links) == 0 && v.Output.Fault == "" && len(t.GetSteps()) < longHistorySteps {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/internal/input/cmdline"
 	"github.com/taskraft/taskraft/rpc/stateview"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
@@ -18,7 +20,7 @@ import (
 
 const (
 	// maxNodesPerGroup is the number of tasks that are drawn for each kind of relation. The others
-	// are only counted.
+	// are counted, and listed on request.
 	maxNodesPerGroup = 6
 	// nearbyIDRange is the number of task ids next to a task that are scanned for its dependents.
 	nearbyIDRange = 2048
@@ -28,13 +30,18 @@ const (
 type taskRelations struct {
 	Before, After []relationGroup
 	Batch         *taskBatchView
+	// SearchedTo is the last id that was scanned for dependents that no longer wait, or 0 if there is
+	// no newer task.
+	SearchedTo uint64
 }
 
 // relationGroup is a set of tasks that have the same relation to a task.
 type relationGroup struct {
 	Title  string
 	Nodes  []taskNode
-	Others string // the counts, by state, of the tasks that are not drawn
+	Others string    // the counts, by state, of the tasks that are not drawn
+	All    string    // the URL that lists those tasks
+	Range  listRange // set instead of Others and All if the URL has asked for the list
 }
 
 // taskNode is a related task, or a callback that has not been submitted yet.
@@ -51,6 +58,9 @@ func (r *taskRelations) Any() bool { return len(r.Before)+len(r.After) > 0 || r.
 type relationBuilder struct {
 	m stateview.View
 	taskRelations
+	// paging selects the tasks of each group if listAll is set, and has the URL that sets it.
+	paging  listPaging
+	listAll bool
 }
 
 // displayName returns the command line of a command task, and the kind of any other task.
@@ -58,10 +68,14 @@ func displayName(kind string, payload []byte) string {
 	return cmp.Or(cmdline.FromPayload(kind, payload), kind)
 }
 
-// loadRelations finds the tasks that are related to t.
-func (h *Handler) loadRelations(ctx context.Context, t *taskraftv1.Task) *taskRelations {
+// loadRelations finds the tasks that are related to t. With the query parameter "related", it lists
+// a page of each group instead of the first few tasks.
+func (h *Handler) loadRelations(r *http.Request, t *taskraftv1.Task) *taskRelations {
+	ctx := r.Context()
 	followUps := h.findFollowUps(ctx, t)
-	var b relationBuilder
+	b := relationBuilder{paging: newListPaging(r, pageSize), listAll: r.URL.Query().Has("related")}
+	b.paging.query.Set("related", "all")
+	b.paging.anchor = "#related"
 	h.readState(ctx, func(m stateview.View) {
 		b.m = m
 		b.addPredecessors(t)
@@ -94,8 +108,20 @@ func (b *relationBuilder) newNode(id uint64) taskNode {
 	return taskNode{id, revealInvisible(displayName(t.Kind, t.Payload)), b.taskState(id)}
 }
 
-// newGroup returns a group of related tasks. It lists up to maxNodesPerGroup of them individually,
-// unsuccessful ones first, and counts the rest by state. It reorders ids.
+// selectNodes returns the items of a group that the page draws and those that it only counts. It
+// sets the group's links to the other items.
+func selectNodes[T any](b *relationBuilder, g *relationGroup, all []T) (drawn, counted []T) {
+	if b.listAll {
+		drawn, g.Range = paginate(all, b.paging, "tasks")
+		return drawn, nil
+	}
+	g.All = b.paging.link(0)
+	n := min(len(all), maxNodesPerGroup)
+	return all[:n], all[n:]
+}
+
+// newGroup returns a group of related tasks. It lists some of them individually, unsuccessful ones
+// first, and counts the rest by state. It reorders ids.
 func (b *relationBuilder) newGroup(title string, ids []uint64) relationGroup {
 	g := relationGroup{Title: title}
 	rest := make(map[string]int)
@@ -107,12 +133,12 @@ func (b *relationBuilder) newGroup(title string, ids []uint64) relationGroup {
 		return slices.Index([]string{"dead", "cancelled", "stopping", "running", "ready", "scheduled", "removed", "restricted", "succeeded"}, states[id])
 	}
 	slices.SortStableFunc(ids, func(a, b uint64) int { return rank(a) - rank(b) })
-	for i, id := range ids {
-		if i < maxNodesPerGroup {
-			g.Nodes = append(g.Nodes, b.newNode(id))
-		} else {
-			rest[states[id]]++
-		}
+	drawn, counted := selectNodes(b, &g, ids)
+	for _, id := range drawn {
+		g.Nodes = append(g.Nodes, b.newNode(id))
+	}
+	for _, id := range counted {
+		rest[states[id]]++
 	}
 	var counts []string
 	for state, n := range rest {
@@ -169,11 +195,14 @@ func (b *relationBuilder) addSuccessors(t *taskraftv1.Task, followUps []uint64) 
 			waiting = append(waiting, other.ID)
 		}
 	}
+	for range takeFirst(b.m.Find(&fsmpb.TaskFilter{First: t.GetId() + nearbyIDRange}, 0), 1) {
+		b.SearchedTo = t.GetId() + nearbyIDRange - 1
+	}
 	slices.Sort(waiting)
 	for _, g := range []struct {
 		title string
 		ids   []uint64
-	}{{"For each worker", targets}, {"Called", called}, {"Dependents", slices.Compact(waiting)}, {"Submitted by this task", followUps}} {
+	}{{"For each worker", targets}, {"Child tasks", called}, {"Dependents", slices.Compact(waiting)}, {"Submitted by this task", followUps}} {
 		if ids := slices.DeleteFunc(g.ids, func(id uint64) bool { return g.title == "Submitted by this task" && slices.Contains(called, id) }); len(ids) > 0 {
 			b.After = append(b.After, b.newGroup(g.title, ids))
 		}
@@ -186,11 +215,12 @@ func (b *relationBuilder) addSuccessors(t *taskraftv1.Task, followUps []uint64) 
 			continue
 		}
 		x := relationGroup{Title: g.title}
-		for _, s := range g.specs[:min(len(g.specs), maxNodesPerGroup)] {
+		drawn, counted := selectNodes(b, &x, g.specs)
+		for _, s := range drawn {
 			x.Nodes = append(x.Nodes, taskNode{Name: revealInvisible(cmp.Or(displayName(s.GetKind(), s.GetPayload()), s.GetQueue())), State: "later"})
 		}
-		if n := len(g.specs) - maxNodesPerGroup; n > 0 {
-			x.Others = formatNumber(n) + " more"
+		if len(counted) > 0 {
+			x.Others = formatNumber(len(counted)) + " more"
 		}
 		b.After = append(b.After, x)
 	}
@@ -211,13 +241,15 @@ func (h *Handler) findFollowUps(ctx context.Context, t *taskraftv1.Task) (ids []
 		}
 		seen[end.AsTime().UnixNano()] = true
 		at := end.AsTime().UTC()
-		resp, err := h.tasks.ListTasks(ctx, &taskraftv1.ListTasksRequest{
-			PageSize: 1000, Consistency: stale, Filter: fmt.Sprintf("archived=false time>=%s time<%s", at.Format(time.RFC3339Nano), at.Add(1).Format(time.RFC3339Nano)),
+		filter := fmt.Sprintf("archived=false time>=%s time<%s", at.Format(time.RFC3339Nano), at.Add(1).Format(time.RFC3339Nano))
+		tasks, err := readAllPages(func(token string) ([]*taskraftv1.Task, string, error) {
+			resp, err := h.tasks.ListTasks(ctx, &taskraftv1.ListTasksRequest{PageSize: 1000, PageToken: token, Filter: filter, Consistency: stale})
+			return resp.GetTasks(), resp.GetNextPageToken(), err
 		})
 		if err != nil {
 			return ids // the page is still useful without the follow-ups
 		}
-		for _, x := range resp.GetTasks() {
+		for _, x := range tasks {
 			if x.GetFollows() == t.GetId() {
 				ids = append(ids, x.GetId())
 			}

@@ -18,6 +18,7 @@ const (
 	// maxTextBytes is how much of a payload, result or output a page shows. The download has all of
 	// it.
 	maxTextBytes = 64 << 10
+	maxHexBytes  = 4 << 10 // the same for binary data
 	// A long text is collapsed to about this many lines or bytes, until the user expands it.
 	initiallyVisibleLines = 12
 	initiallyVisibleBytes = 1500
@@ -76,6 +77,7 @@ func newTextBlock(title, part string, data []byte, fromEnd bool) *textBlock {
 	default:
 		shown = prettyPayload(data)
 	}
+	x.Cut = x.Cut || (!isText && len(data) > maxHexBytes)
 	shown = revealInvisible(strings.TrimRight(shown, "\n"))
 	x.Lines = strings.Count(shown, "\n") + 1
 	at := foldOffset(shown, fromEnd)
@@ -132,7 +134,7 @@ func textOrHex(b []byte) string {
 	if s, ok := decodeText(b); ok {
 		return s
 	}
-	return hex.Dump(b[:min(len(b), 4096)])
+	return hex.Dump(b[:min(len(b), maxHexBytes)])
 }
 
 // decodeText returns b as a string, and whether it is text: valid UTF-8 without NUL bytes.
@@ -174,7 +176,7 @@ func taskTextBlocks(t *taskraftv1.Task, output []byte, outputStored bool) []*tex
 		if p != nil {
 			x = newTextBlock("Late output", x.Part, slices.Concat(p.stdout(), p.stderr()), true)
 		}
-		x.Note = fmt.Sprintf("from %s, fence %d: %s", revealInvisible(s.GetWorkerId()), s.GetFence(), strings.ToLower(strings.ReplaceAll(s.GetOutcome(), "_", " ")))
+		x.Note = fmt.Sprintf("from %s, rejected: %s", revealInvisible(s.GetWorkerId()), rejectionLabel(s.GetOutcome()))
 		out = append(out, x)
 	}
 	if payload := t.GetSpec().GetPayload(); len(payload) > 0 {

@@ -49,11 +49,12 @@ type timelineRow struct {
 
 	// Depth is the row's indentation level. The individual tries of a retried step, and the steps
 	// of a child task, are one level below their parent row.
-	Depth  int
-	Value  *textBlock      // the step's result
-	Trace  *stackTrace     // the error of the step or attempt, if it has a stack trace
-	Doing  []timeline.Part // what a child task is running or waiting for
-	Unfold string          // the URL that expands a row that summarizes several others
+	Depth     int
+	Value     *textBlock      // the step's result
+	Trace     *stackTrace     // the error of the step or attempt, if it has a stack trace
+	Doing     []timeline.Part // what a child task is running or waiting for
+	Unfold    string          // the URL that expands a row that summarizes several others
+	Internals string          // the text of the row's collapsed details
 }
 
 // timelineBar is one bar of a row's drawing. X and Width are percentages of the row's width.
@@ -86,11 +87,15 @@ func (h *Handler) newTimelineView(r *http.Request, t *taskraftv1.Task, f timelin
 	return l
 }
 
-// setRows sets the rows, and fills in their Day and After.
+// setRows sets the rows, and fills in their Day, After and Internals.
 func (l *timelineView) setRows(rows []timelineRow) {
 	day := ""
 	for i := range rows {
 		row := &rows[i]
+		if row.Term != 0 {
+			row.Internals = row.What + " " + row.Name
+			row.What = "the cluster switched to master"
+		}
 		row.After = "+" + formatTotalDuration(row.From.Sub(l.From))
 		if d := row.From.UTC().Format("2 Jan 2006"); d != day {
 			row.Day, day = d, d

@@ -13,10 +13,10 @@ import (
 
 // workerList is one page of workers.
 type workerList struct {
-	Workers     []workerView
-	Gone        bool // the list includes workers without a session
-	First, Next string
-	Save        downloadLinks
+	cursorLinks
+	Workers []workerView
+	Gone    bool // the list includes workers without a session
+	Save    downloadLinks
 }
 
 // workerView is a worker with the methods that its templates use.
@@ -25,6 +25,14 @@ type workerView struct{ *taskraftv1.Worker }
 // Status returns the worker's state in lower case, such as "draining".
 func (w workerView) Status() string {
 	return strings.ToLower(strings.TrimPrefix(w.GetState().String(), "WORKER_"))
+}
+
+// StatusLabel returns the worker's state for display.
+func (w workerView) StatusLabel() string {
+	if w.GetState() == taskraftv1.WorkerState_WORKER_AWAY {
+		return "disconnected"
+	}
+	return w.Status()
 }
 
 // Load returns the percentage of the worker's slots that are in use.
@@ -55,13 +63,7 @@ func (h *Handler) loadWorkerList(r *http.Request) (string, any, error) {
 	for _, w := range resp.GetWorkers() {
 		p.Workers = append(p.Workers, workerView{w})
 	}
-	if q.Get("page") != "" {
-		p.First = pageURL("ui/workers", filter)
-	}
-	if next := resp.GetNextPageToken(); next != "" {
-		filter.Set("page", next)
-		p.Next = pageURL("ui/workers", filter)
-	}
+	p.cursorLinks = newCursorLinks(r, filter, resp.GetNextPageToken())
 	return "Workers", p, err
 }
 
@@ -70,6 +72,8 @@ type workerPage struct {
 	workerView
 	Runs []runningAttempt
 	Ran  []finishedAttempt // the recently finished attempts, newest first
+	// HasOlder is set if the worker may have finished more attempts than the field Ran has.
+	HasOlder bool
 }
 
 // finishedAttempt is an attempt that has finished on the worker.
@@ -98,14 +102,15 @@ func (h *Handler) loadWorkerPage(r *http.Request) (string, any, error) {
 		used := 100 * time.Since(start) / max(deadline.Sub(start), 1)
 		p.Runs = append(p.Runs, runningAttempt{t, int(min(max(used, 0), 100))})
 	}
-	p.Ran, err = h.recentAttempts(r.Context(), id)
+	p.Ran, p.HasOlder, err = h.recentAttempts(r.Context(), id)
 	return "Worker " + id, p, err
 }
 
 // recentAttempts returns a worker's most recently finished attempts. It searches only the newest
 // tasks whose last worker it is.
-func (h *Handler) recentAttempts(ctx context.Context, worker string) (out []finishedAttempt, err error) {
-	tasks, err := h.newestTasks(ctx, "worker="+worker, 4*pageSize)
+func (h *Handler) recentAttempts(ctx context.Context, worker string) (out []finishedAttempt, hasOlder bool, err error) {
+	const searchedTasks, shownAttempts = 4 * pageSize, 25
+	tasks, err := h.newestTasks(ctx, "worker="+worker, searchedTasks)
 	for _, t := range tasks {
 		for _, e := range t.GetEnded() {
 			if e.GetWorkerId() == worker {
@@ -115,5 +120,6 @@ func (h *Handler) recentAttempts(ctx context.Context, worker string) (out []fini
 		}
 	}
 	slices.SortFunc(out, func(a, b finishedAttempt) int { return b.GetEndTime().AsTime().Compare(a.GetEndTime().AsTime()) })
-	return out[:min(len(out), 25)], err
+	hasOlder = len(out) > shownAttempts || len(tasks) == searchedTasks
+	return out[:min(len(out), shownAttempts)], hasOlder, err
 }

@@ -10,10 +10,14 @@ import (
 )
 
 const (
-	maxErrors          = 500
-	maxWorkersPerError = 20
-	maxStepsPerError   = 5
-	errorRetention     = 7 * 24 * time.Hour
+	// MaxErrors is the number of errors that a store counts. A further error evicts another.
+	MaxErrors = 500
+	// MaxWorkersPerError is the number of workers that an Error records.
+	MaxWorkersPerError = 20
+	// MaxStepsPerError is the number of workflow steps that an Error records.
+	MaxStepsPerError = 5
+
+	errorRetention = 7 * 24 * time.Hour
 )
 
 // ErrorKey identifies an error.
@@ -67,10 +71,10 @@ func (st *Store) RecordFailure(key ErrorKey, f cluster.Failure) {
 	e.Count += n
 	e.Last = at
 	e.Example = f.Task
-	if len(e.Workers) < maxWorkersPerError && !slices.Contains(e.Workers, f.Worker) {
+	if len(e.Workers) < MaxWorkersPerError && !slices.Contains(e.Workers, f.Worker) {
 		e.Workers = append(e.Workers, f.Worker)
 	}
-	if f.Step != "" && len(e.Steps) < maxStepsPerError && !slices.Contains(e.Steps, f.Step) {
+	if f.Step != "" && len(e.Steps) < MaxStepsPerError && !slices.Contains(e.Steps, f.Step) {
 		e.Steps = append(e.Steps, f.Step)
 	}
 	e.Minutes = addPoint(e.Minutes, at.Truncate(time.Minute), n, time.Hour)
@@ -84,7 +88,7 @@ func (l *errorLog) put(e *Error) {
 	if l.byKey == nil {
 		l.byKey = make(map[ErrorKey]*Error)
 	}
-	if l.byKey[e.ErrorKey] == nil && len(l.byKey) >= maxErrors {
+	if l.byKey[e.ErrorKey] == nil && len(l.byKey) >= MaxErrors {
 		var victim *Error
 		for _, x := range l.byKey {
 			if victim == nil || cmp.Or(cmp.Compare(min(x.Count, 2), min(victim.Count, 2)), x.Last.Compare(victim.Last)) < 0 {

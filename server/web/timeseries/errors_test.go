@@ -39,11 +39,11 @@ func TestErrorsSurviveARestart(t *testing.T) {
 func TestSingleErrorsDoNotDisplaceOthers(t *testing.T) {
 	h := openLoaded(t, "")
 	h.RecordFailure(ErrorKey{Title: "often"}, cluster.Failure{At: time.Now().Add(-time.Hour).UnixNano(), Count: 30})
-	for i := range 2 * maxErrors {
+	for i := range 2 * MaxErrors {
 		h.RecordFailure(ErrorKey{Title: fmt.Sprint(i)}, cluster.Failure{At: time.Now().UnixNano(), Count: 1})
 	}
-	if all := h.Errors(); len(all) != maxErrors || !slices.ContainsFunc(all, func(e Error) bool { return e.Title == "often" }) {
-		t.Errorf("%d errors are kept, want %d with the frequent one", len(all), maxErrors)
+	if all := h.Errors(); len(all) != MaxErrors || !slices.ContainsFunc(all, func(e Error) bool { return e.Title == "often" }) {
+		t.Errorf("%d errors are kept, want %d with the frequent one", len(all), MaxErrors)
 	}
 }
 

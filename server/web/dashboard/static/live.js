@@ -94,8 +94,8 @@ function hear(event) {
   document.body.classList.remove("away");
   document.getElementById("choose")?.remove();
   if (news.leader !== leader || String(news.term) !== term) {
-    if (leader && !news.leader) say(leader + " is no longer the leader. An election is in progress.", "warn");
-    else if (news.leader && (news.leader !== leader || news.term > Number(term))) say(`${news.leader} leads now, in term ${news.term}.`, "good");
+    if (leader && !news.leader) say(`The cluster is switching from ${leader} to another master. Tasks wait until it has.`, "warn");
+    else if (news.leader && (news.leader !== leader || news.term > Number(term))) say(`The cluster is available. ${news.leader} leads now.`, "good");
     leader = news.leader;
     term = String(news.term);
     refresh();
