@@ -29,15 +29,27 @@ func (c *Client) CancelAll(ctx context.Context, filter, reason string) (sweep, c
 
 // CountLive returns how many tasks CancelAll would cancel.
 func (c *Client) CountLive(ctx context.Context, filter string) (count uint64, err error) {
+	resp, err := c.countUnfinished(ctx, filter)
+	return resp.GetCount(), err
+}
+
+// CountScheduled counts the SCHEDULED tasks that match a filter, by the reason why they wait. Like
+// CountLive, it needs the role operate. The result is nil if there are none, or if the masters are
+// too old to count them.
+func (c *Client) CountScheduled(ctx context.Context, filter string) (*taskraftv1.ScheduledCounts, error) {
+	resp, err := c.countUnfinished(ctx, filter)
+	return resp.GetScheduledFor(), err
+}
+
+func (c *Client) countUnfinished(ctx context.Context, filter string) (*taskraftv1.CancelTasksResponse, error) {
 	const op = "count tasks"
 	if bad := checkText(nil, "filter", filter); bad != nil {
-		return 0, invalidArgument(op, bad...)
+		return nil, invalidArgument(op, bad...)
 	}
 	o := readOptions{consistency: taskraftv1.Consistency_LINEARIZABLE}
-	resp, err := read(ctx, c, op, o, func(ctx context.Context, conn grpc.ClientConnInterface) (*taskraftv1.CancelTasksResponse, error) {
+	return read(ctx, c, op, o, func(ctx context.Context, conn grpc.ClientConnInterface) (*taskraftv1.CancelTasksResponse, error) {
 		return taskraftv1.NewTaskServiceClient(conn).CancelTasks(ctx, &taskraftv1.CancelTasksRequest{Filter: filter, ValidateOnly: true})
 	})
-	return resp.GetCount(), err
 }
 
 // PurgeQueue cancels the waiting tasks of a queue, like [Client.CancelAll]. If running is true, it

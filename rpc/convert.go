@@ -314,7 +314,7 @@ func toAPIQueue(q *fsm.Queue, presence fsm.Presence) *taskraftv1.Queue {
 		TrimmedByAge: q.TrimmedBy[fsm.TrimAge], TrimmedByCount: q.TrimmedBy[fsm.TrimCount],
 		TrimmedByBytes: q.TrimmedBy[fsm.TrimBytes], DeadEvictedTotal: q.DeadEvicted, DeadEvictedTime: toTimestamp(q.DeadEvictedAt),
 		BlockedKeys: toAPIBlockedKeys(presence.BlockedKeys(q.Name, maxBlockedKeys)), BlockedKeyCount: uint64(q.BlockedKeys), DeadKeyCount: uint64(q.DeadKeys),
-		Blobs: blobHoldings(q), RequestIds: uint64(q.RequestIDs), ScheduledFor: toAPIScheduledCounts(q),
+		Blobs: blobHoldings(q), RequestIds: uint64(q.RequestIDs), ScheduledFor: toAPIScheduledCounts(q.ScheduledFor),
 	}
 }
 

@@ -35,11 +35,11 @@ func (s *Server) CancelTasks(ctx context.Context, req *taskraftv1.CancelTasksReq
 	if len(filter.States) == 0 {
 		filter.States = unfinishedStates
 	}
-	sweep, count, pos, err := s.startSweep(ctx, &v, cmd, filter, &fsmpb.Sweep{Reason: req.GetReason()}, req.GetValidateOnly())
+	r, err := s.startSweep(ctx, &v, cmd, filter, &fsmpb.Sweep{Reason: req.GetReason()}, req.GetValidateOnly())
 	if err != nil {
 		return nil, err
 	}
-	return &taskraftv1.CancelTasksResponse{Sweep: sweep, Count: count, Position: pos}, nil
+	return &taskraftv1.CancelTasksResponse{Sweep: r.id, Count: r.count, ScheduledFor: r.scheduledFor, Position: r.position}, nil
 }
 
 // PurgeQueue cancels the waiting tasks of a queue. With validate_only, it only counts them.
@@ -61,46 +61,56 @@ func (s *Server) PurgeQueue(ctx context.Context, req *taskraftv1.PurgeQueueReque
 	if !known {
 		return nil, outcomeError(fsm.NoQueue, map[string]string{"queue": req.GetName()})
 	}
-	sweep, count, pos, err := s.startSweep(ctx, &v, cmd, &taskFilter{TaskFilter: filter}, &fsmpb.Sweep{Reason: reasonPurged}, req.GetValidateOnly())
+	r, err := s.startSweep(ctx, &v, cmd, &taskFilter{TaskFilter: filter}, &fsmpb.Sweep{Reason: reasonPurged}, req.GetValidateOnly())
 	if err != nil {
 		return nil, err
 	}
-	return &taskraftv1.PurgeQueueResponse{Sweep: sweep, Count: count, Position: pos}, nil
+	return &taskraftv1.PurgeQueueResponse{Sweep: r.id, Count: r.count, ScheduledFor: r.scheduledFor, Position: r.position}, nil
+}
+
+// sweepResult is the result of starting a bulk operation, or of counting its tasks.
+type sweepResult struct {
+	id           uint64 // 0 if the tasks were only counted
+	count        uint64
+	scheduledFor *taskraftv1.ScheduledCounts // set only if the tasks were only counted
+	position     *taskraftv1.Position
 }
 
 // startSweep starts a bulk operation on the tasks that match filter. If countOnly is set, it only
 // counts those tasks.
-func (s *Server) startSweep(ctx context.Context, v *violations, cmd *fsmpb.Command, filter *taskFilter, sweep *fsmpb.Sweep, countOnly bool) (id, count uint64, at *taskraftv1.Position, err error) {
+func (s *Server) startSweep(ctx context.Context, v *violations, cmd *fsmpb.Command, filter *taskFilter, sweep *fsmpb.Sweep, countOnly bool) (r sweepResult, err error) {
 	if sweep.What, err = s.resolveSweepFilter(ctx, filter); err != nil {
-		return 0, 0, nil, err
+		return r, err
 	}
 	if sweep.Action == uint32(fsm.SweepRetry) && !setsStartTime(sweep.Change) {
 		s.warnIfRetryStartsEarly(ctx, v, sweep.What)
 	}
 	if countOnly {
 		pos, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Linearizable}, func(m *fsm.Machine) {
-			count = uint64(m.Count(sweep.GetWhat()))
+			r.count = uint64(m.Count(sweep.GetWhat()))
+			r.scheduledFor = toAPIScheduledCounts(countScheduled(m, sweep.GetWhat()))
 		})
 		if err != nil {
-			return 0, 0, nil, s.toStatus(err)
+			return r, s.toStatus(err)
 		}
-		return 0, count, s.position(pos), nil
+		r.position = s.position(pos)
+		return r, nil
 	}
 	if filter.ScheduledFor != 0 && !s.hasFeatureLevel(ctx, feature.WaitFilters) { // the filter enters the log
-		return 0, 0, nil, featureLevelError(feature.WaitFilters, "a bulk operation with scheduled_for=")
+		return r, featureLevelError(feature.WaitFilters, "a bulk operation with scheduled_for=")
 	}
 	if err := s.checkBulkMove(ctx, filter, sweep.GetChange()); err != nil {
-		return 0, 0, nil, err
+		return r, err
 	}
 	cmd.Kind = &fsmpb.Command_Sweep{Sweep: sweep}
 	res, pos, err := s.node.Propose(ctx, cmd)
 	switch {
 	case err != nil:
-		return 0, 0, nil, s.toStatus(err)
+		return r, s.toStatus(err)
 	case res.Outcome != fsm.Accepted:
-		return 0, 0, nil, outcomeError(res.Outcome, nil)
+		return r, outcomeError(res.Outcome, nil)
 	}
-	return res.IDs[0], res.Count, s.position(pos), nil
+	return sweepResult{id: res.IDs[0], count: res.Count, position: s.position(pos)}, nil
 }
 
 // GetSweep returns the progress of a bulk operation.

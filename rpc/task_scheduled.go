@@ -5,7 +5,10 @@ import (
 	"slices"
 	"strings"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -27,14 +30,30 @@ func parseScheduledFor(value string) (uint32, error) {
 // scheduled_for, that term selects retrying tasks instead.
 func (f *taskFilter) selectsDeadGroup() bool { return f.Group != 0 && f.ScheduledFor == 0 }
 
-// toAPIScheduledCounts returns nil if the queue has no Scheduled tasks.
-func toAPIScheduledCounts(q *fsm.Queue) *taskraftv1.ScheduledCounts {
-	if q.Counts[fsm.Scheduled] == 0 {
+// countScheduled counts the Scheduled tasks that match a filter, by the reason why they wait.
+func countScheduled(m *fsm.Machine, f *fsmpb.TaskFilter) (counts fsm.ScheduledCounts) {
+	if f.ScheduledFor != 0 {
+		counts[f.ScheduledFor] = int64(m.Count(f))
+		return counts
+	}
+	if f.Group != 0 { // the filter selects dead tasks
+		return counts
+	}
+	narrow := proto.CloneOf(f)
+	for reason := fsm.ForDelay; reason <= fsm.ForWorkflow; reason++ {
+		narrow.ScheduledFor = uint32(reason)
+		counts[reason] = int64(m.Count(narrow))
+	}
+	return counts
+}
+
+// toAPIScheduledCounts returns nil if all counts are 0.
+func toAPIScheduledCounts(counts fsm.ScheduledCounts) *taskraftv1.ScheduledCounts {
+	if counts == (fsm.ScheduledCounts{}) {
 		return nil
 	}
-	count := func(reason fsm.ScheduledFor) uint64 { return uint64(q.ScheduledFor[reason]) }
 	return &taskraftv1.ScheduledCounts{
-		Delay: count(fsm.ForDelay), Retry: count(fsm.ForRetry), Snooze: count(fsm.ForSnooze),
-		Parents: count(fsm.ForParents), Workflow: count(fsm.ForWorkflow),
+		Delay: uint64(counts[fsm.ForDelay]), Retry: uint64(counts[fsm.ForRetry]), Snooze: uint64(counts[fsm.ForSnooze]),
+		Parents: uint64(counts[fsm.ForParents]), Workflow: uint64(counts[fsm.ForWorkflow]),
 	}
 }

@@ -55,11 +55,11 @@ func (s *Server) UpdateTasks(ctx context.Context, req *taskraftv1.UpdateTasksReq
 	if !s.hasFeatureLevel(ctx, feature.Updates) {
 		return nil, featureLevelError(feature.Updates, "updating tasks")
 	}
-	sweep, count, pos, err := s.startSweep(ctx, &v, cmd, filter, &fsmpb.Sweep{Action: uint32(fsm.SweepUpdate), Change: change}, req.GetValidateOnly())
+	r, err := s.startSweep(ctx, &v, cmd, filter, &fsmpb.Sweep{Action: uint32(fsm.SweepUpdate), Change: change}, req.GetValidateOnly())
 	if err != nil {
 		return nil, err
 	}
-	return &taskraftv1.UpdateTasksResponse{Sweep: sweep, Count: count, Position: pos}, nil
+	return &taskraftv1.UpdateTasksResponse{Sweep: r.id, Count: r.count, ScheduledFor: r.scheduledFor, Position: r.position}, nil
 }
 
 // RetryTasks retries all tasks that match a filter. With validate_only, it only counts them.
@@ -75,11 +75,11 @@ func (s *Server) RetryTasks(ctx context.Context, req *taskraftv1.RetryTasksReque
 	if !s.hasFeatureLevel(ctx, feature.Updates) {
 		return nil, featureLevelError(feature.Updates, "a retry by filter")
 	}
-	sweep, count, pos, err := s.startSweep(ctx, &v, cmd, filter, retry, req.GetValidateOnly())
+	r, err := s.startSweep(ctx, &v, cmd, filter, retry, req.GetValidateOnly())
 	if err != nil {
 		return nil, err
 	}
-	return &taskraftv1.RetryTasksResponse{Sweep: sweep, Count: count, Position: pos, Warnings: v.warnings}, nil
+	return &taskraftv1.RetryTasksResponse{Sweep: r.id, Count: r.count, Position: r.position, Warnings: v.warnings}, nil
 }
 
 // parseFilterForStates parses the filter of a bulk operation that applies only to the allowed

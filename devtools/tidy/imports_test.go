@@ -87,7 +87,7 @@ var layers = []layer{
 	{dir: "server/web/debug", local: []string{"rpc/reason", "server/web/problem"}, external: []string{}, reason: "it describes the process, and never a task"},
 	{dir: "server/web/metrics", local: []string{"cluster", "cluster/leader", "fsm"}, reason: "it reads counters of the node and of the table"},
 	{
-		dir: "server/web/dashboard", local: []string{"internal/codec/blobref", "internal/command/cmdpayload", "cluster", "cluster/cron", "cluster/store/erasure", "cluster/store/events", "cluster/leader", "fsm", "fsm/fsmpb", "fsm/rights", "fsm/traceback", "internal/clock/aligned", "internal/input/cmdline", "internal/explain/errortally", "internal/explain/healthcheck", "internal/calls/httprecord", "internal/input/quantity", "internal/explain/scheduled", "internal/explain/stuck", "internal/explain/timeline", "internal/security/trust", "rpc/auth", "rpc/reason", "rpc/stateview", "rpc/taskraftv1", "server/sso", "server/web/timeseries", "server/web/problem"},
+		dir: "server/web/dashboard", local: []string{"internal/codec/blobref", "internal/command/cmdpayload", "cluster", "cluster/cron", "cluster/store/erasure", "cluster/store/events", "cluster/leader", "fsm", "fsm/fsmpb", "fsm/rights", "fsm/traceback", "internal/clock/aligned", "internal/input/cmdline", "internal/explain/errortally", "internal/explain/healthcheck", "internal/calls/httprecord", "internal/input/quantity", "internal/explain/scheduled", "internal/explain/stuck", "internal/explain/timeline", "internal/explain/timeouts", "internal/security/trust", "rpc/auth", "rpc/reason", "rpc/stateview", "rpc/taskraftv1", "server/sso", "server/web/timeseries", "server/web/problem"},
 		reason: "pages read this master's table, and act through the API",
 	},
 	{dir: "server/web/dashboard/chart", local: []string{}, external: []string{}, reason: "a picture knows only its values"},
@@ -160,6 +160,7 @@ var layers = []layer{
 	{dir: "internal/explain/errortally", local: []string{}, external: []string{}, reason: "it counts the errors that it is given, for pages and terminals"},
 	{dir: "internal/explain/scheduled", local: []string{"rpc/taskraftv1"}, external: []string{}, reason: "it only names values of the API, for pages and terminals"},
 	{dir: "internal/explain/stuck", local: []string{"rpc/taskraftv1"}, external: []string{}, reason: "it only describes a worker's record, for pages and terminals"},
+	{dir: "internal/explain/timeouts", local: []string{"internal/input/quantity", "internal/input/tasklimit", "rpc/taskraftv1"}, external: []string{}, reason: "it advises on a task's record, for pages and terminals"},
 	{dir: "internal/explain/timeline", local: []string{"rpc/taskraftv1"}, external: grpcModules, reason: "it tells what it is given, to pages and to terminals"},
 	{dir: "internal/logqueue", local: []string{}, external: []string{}, reason: "it passes lines on"},
 	{dir: "internal/dirsync", local: []string{}, external: []string{}, reason: "SDKs write their key files with it"},

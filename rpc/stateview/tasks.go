@@ -54,13 +54,6 @@ func (v View) Count(f *fsmpb.TaskFilter) (n int) {
 	return n
 }
 
-// Size returns the number of tasks in all queues. It ignores the scope, because every token can see
-// this number in a master's status anyway.
-func (v View) Size() int {
-	tasks, _, _ := v.m.Counts()
-	return tasks
-}
-
 // AwaitedBy yields the tasks that wait for a task.
 func (v View) AwaitedBy(id uint64) iter.Seq[*fsm.Task] { return v.filterTasks(v.m.AwaitedBy(id)) }
 

@@ -807,83 +807,6 @@ func (x *Queue) GetScheduledFor() *ScheduledCounts {
 	return nil
 }
 
-// ScheduledCounts has the number of SCHEDULED tasks for each value of Task.scheduled_for.
-type ScheduledCounts struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Delay         uint64                 `protobuf:"varint,1,opt,name=delay,proto3" json:"delay,omitempty"`       // Their start time has not come.
-	Retry         uint64                 `protobuf:"varint,2,opt,name=retry,proto3" json:"retry,omitempty"`       // Their last attempt has failed or timed out.
-	Snooze        uint64                 `protobuf:"varint,3,opt,name=snooze,proto3" json:"snooze,omitempty"`     // Their handler has postponed them.
-	Parents       uint64                 `protobuf:"varint,4,opt,name=parents,proto3" json:"parents,omitempty"`   // They wait for dependencies, for their turn among child tasks, or for earlier runs of their schedule.
-	Workflow      uint64                 `protobuf:"varint,5,opt,name=workflow,proto3" json:"workflow,omitempty"` // They are suspended workflows.
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *ScheduledCounts) Reset() {
-	*x = ScheduledCounts{}
-	mi := &file_taskraft_v1_queue_proto_msgTypes[3]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *ScheduledCounts) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*ScheduledCounts) ProtoMessage() {}
-
-func (x *ScheduledCounts) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_queue_proto_msgTypes[3]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use ScheduledCounts.ProtoReflect.Descriptor instead.
-func (*ScheduledCounts) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{3}
-}
-
-func (x *ScheduledCounts) GetDelay() uint64 {
-	if x != nil {
-		return x.Delay
-	}
-	return 0
-}
-
-func (x *ScheduledCounts) GetRetry() uint64 {
-	if x != nil {
-		return x.Retry
-	}
-	return 0
-}
-
-func (x *ScheduledCounts) GetSnooze() uint64 {
-	if x != nil {
-		return x.Snooze
-	}
-	return 0
-}
-
-func (x *ScheduledCounts) GetParents() uint64 {
-	if x != nil {
-		return x.Parents
-	}
-	return 0
-}
-
-func (x *ScheduledCounts) GetWorkflow() uint64 {
-	if x != nil {
-		return x.Workflow
-	}
-	return 0
-}
-
 // BlobHolding is the large values of a queue's tasks in one state.
 type BlobHolding struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -895,7 +818,7 @@ type BlobHolding struct {
 
 func (x *BlobHolding) Reset() {
 	*x = BlobHolding{}
-	mi := &file_taskraft_v1_queue_proto_msgTypes[4]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -907,7 +830,7 @@ func (x *BlobHolding) String() string {
 func (*BlobHolding) ProtoMessage() {}
 
 func (x *BlobHolding) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_queue_proto_msgTypes[4]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -920,7 +843,7 @@ func (x *BlobHolding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobHolding.ProtoReflect.Descriptor instead.
 func (*BlobHolding) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{4}
+	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *BlobHolding) GetState() TaskState {
@@ -952,7 +875,7 @@ type BlockedKey struct {
 
 func (x *BlockedKey) Reset() {
 	*x = BlockedKey{}
-	mi := &file_taskraft_v1_queue_proto_msgTypes[5]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -964,7 +887,7 @@ func (x *BlockedKey) String() string {
 func (*BlockedKey) ProtoMessage() {}
 
 func (x *BlockedKey) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_queue_proto_msgTypes[5]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -977,7 +900,7 @@ func (x *BlockedKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlockedKey.ProtoReflect.Descriptor instead.
 func (*BlockedKey) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{5}
+	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *BlockedKey) GetKey() string {
@@ -1036,7 +959,7 @@ type Unserved struct {
 
 func (x *Unserved) Reset() {
 	*x = Unserved{}
-	mi := &file_taskraft_v1_queue_proto_msgTypes[6]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1048,7 +971,7 @@ func (x *Unserved) String() string {
 func (*Unserved) ProtoMessage() {}
 
 func (x *Unserved) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_queue_proto_msgTypes[6]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1061,7 +984,7 @@ func (x *Unserved) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unserved.ProtoReflect.Descriptor instead.
 func (*Unserved) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{6}
+	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Unserved) GetKind() string {
@@ -1111,7 +1034,7 @@ type DeleteQueueRequest struct {
 
 func (x *DeleteQueueRequest) Reset() {
 	*x = DeleteQueueRequest{}
-	mi := &file_taskraft_v1_queue_proto_msgTypes[7]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1123,7 +1046,7 @@ func (x *DeleteQueueRequest) String() string {
 func (*DeleteQueueRequest) ProtoMessage() {}
 
 func (x *DeleteQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_queue_proto_msgTypes[7]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1136,7 +1059,7 @@ func (x *DeleteQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteQueueRequest.ProtoReflect.Descriptor instead.
 func (*DeleteQueueRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{7}
+	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *DeleteQueueRequest) GetName() string {
@@ -1170,7 +1093,7 @@ type DeleteQueueResponse struct {
 
 func (x *DeleteQueueResponse) Reset() {
 	*x = DeleteQueueResponse{}
-	mi := &file_taskraft_v1_queue_proto_msgTypes[8]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1182,7 +1105,7 @@ func (x *DeleteQueueResponse) String() string {
 func (*DeleteQueueResponse) ProtoMessage() {}
 
 func (x *DeleteQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_queue_proto_msgTypes[8]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1195,7 +1118,7 @@ func (x *DeleteQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteQueueResponse.ProtoReflect.Descriptor instead.
 func (*DeleteQueueResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{8}
+	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *DeleteQueueResponse) GetRecords() uint64 {
@@ -1224,7 +1147,7 @@ type ListQueuesRequest struct {
 
 func (x *ListQueuesRequest) Reset() {
 	*x = ListQueuesRequest{}
-	mi := &file_taskraft_v1_queue_proto_msgTypes[9]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1236,7 +1159,7 @@ func (x *ListQueuesRequest) String() string {
 func (*ListQueuesRequest) ProtoMessage() {}
 
 func (x *ListQueuesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_queue_proto_msgTypes[9]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1249,7 +1172,7 @@ func (x *ListQueuesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListQueuesRequest.ProtoReflect.Descriptor instead.
 func (*ListQueuesRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{9}
+	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ListQueuesRequest) GetPageSize() int32 {
@@ -1291,7 +1214,7 @@ type ListQueuesResponse struct {
 
 func (x *ListQueuesResponse) Reset() {
 	*x = ListQueuesResponse{}
-	mi := &file_taskraft_v1_queue_proto_msgTypes[10]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1303,7 +1226,7 @@ func (x *ListQueuesResponse) String() string {
 func (*ListQueuesResponse) ProtoMessage() {}
 
 func (x *ListQueuesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_queue_proto_msgTypes[10]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1316,7 +1239,7 @@ func (x *ListQueuesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListQueuesResponse.ProtoReflect.Descriptor instead.
 func (*ListQueuesResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{10}
+	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ListQueuesResponse) GetQueues() []*Queue {
@@ -1351,7 +1274,7 @@ type GetQueueRequest struct {
 
 func (x *GetQueueRequest) Reset() {
 	*x = GetQueueRequest{}
-	mi := &file_taskraft_v1_queue_proto_msgTypes[11]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1363,7 +1286,7 @@ func (x *GetQueueRequest) String() string {
 func (*GetQueueRequest) ProtoMessage() {}
 
 func (x *GetQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_queue_proto_msgTypes[11]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1376,7 +1299,7 @@ func (x *GetQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetQueueRequest.ProtoReflect.Descriptor instead.
 func (*GetQueueRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{11}
+	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *GetQueueRequest) GetName() string {
@@ -1410,7 +1333,7 @@ type GetQueueResponse struct {
 
 func (x *GetQueueResponse) Reset() {
 	*x = GetQueueResponse{}
-	mi := &file_taskraft_v1_queue_proto_msgTypes[12]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1422,7 +1345,7 @@ func (x *GetQueueResponse) String() string {
 func (*GetQueueResponse) ProtoMessage() {}
 
 func (x *GetQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_queue_proto_msgTypes[12]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1435,7 +1358,7 @@ func (x *GetQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetQueueResponse.ProtoReflect.Descriptor instead.
 func (*GetQueueResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{12}
+	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *GetQueueResponse) GetQueue() *Queue {
@@ -1462,7 +1385,7 @@ type PauseQueueRequest struct {
 
 func (x *PauseQueueRequest) Reset() {
 	*x = PauseQueueRequest{}
-	mi := &file_taskraft_v1_queue_proto_msgTypes[13]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1474,7 +1397,7 @@ func (x *PauseQueueRequest) String() string {
 func (*PauseQueueRequest) ProtoMessage() {}
 
 func (x *PauseQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_queue_proto_msgTypes[13]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1487,7 +1410,7 @@ func (x *PauseQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseQueueRequest.ProtoReflect.Descriptor instead.
 func (*PauseQueueRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{13}
+	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *PauseQueueRequest) GetName() string {
@@ -1514,7 +1437,7 @@ type PauseQueueResponse struct {
 
 func (x *PauseQueueResponse) Reset() {
 	*x = PauseQueueResponse{}
-	mi := &file_taskraft_v1_queue_proto_msgTypes[14]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1526,7 +1449,7 @@ func (x *PauseQueueResponse) String() string {
 func (*PauseQueueResponse) ProtoMessage() {}
 
 func (x *PauseQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_queue_proto_msgTypes[14]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1539,7 +1462,7 @@ func (x *PauseQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseQueueResponse.ProtoReflect.Descriptor instead.
 func (*PauseQueueResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{14}
+	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *PauseQueueResponse) GetQueue() *Queue {
@@ -1567,7 +1490,7 @@ type ResumeQueueRequest struct {
 
 func (x *ResumeQueueRequest) Reset() {
 	*x = ResumeQueueRequest{}
-	mi := &file_taskraft_v1_queue_proto_msgTypes[15]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1579,7 +1502,7 @@ func (x *ResumeQueueRequest) String() string {
 func (*ResumeQueueRequest) ProtoMessage() {}
 
 func (x *ResumeQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_queue_proto_msgTypes[15]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1592,7 +1515,7 @@ func (x *ResumeQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeQueueRequest.ProtoReflect.Descriptor instead.
 func (*ResumeQueueRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{15}
+	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ResumeQueueRequest) GetName() string {
@@ -1626,7 +1549,7 @@ type ResumeQueueResponse struct {
 
 func (x *ResumeQueueResponse) Reset() {
 	*x = ResumeQueueResponse{}
-	mi := &file_taskraft_v1_queue_proto_msgTypes[16]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1638,7 +1561,7 @@ func (x *ResumeQueueResponse) String() string {
 func (*ResumeQueueResponse) ProtoMessage() {}
 
 func (x *ResumeQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_queue_proto_msgTypes[16]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1651,7 +1574,7 @@ func (x *ResumeQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeQueueResponse.ProtoReflect.Descriptor instead.
 func (*ResumeQueueResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{16}
+	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ResumeQueueResponse) GetQueue() *Queue {
@@ -1683,7 +1606,7 @@ type UpdateQueueRequest struct {
 
 func (x *UpdateQueueRequest) Reset() {
 	*x = UpdateQueueRequest{}
-	mi := &file_taskraft_v1_queue_proto_msgTypes[17]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1695,7 +1618,7 @@ func (x *UpdateQueueRequest) String() string {
 func (*UpdateQueueRequest) ProtoMessage() {}
 
 func (x *UpdateQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_queue_proto_msgTypes[17]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1708,7 +1631,7 @@ func (x *UpdateQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateQueueRequest.ProtoReflect.Descriptor instead.
 func (*UpdateQueueRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{17}
+	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *UpdateQueueRequest) GetName() string {
@@ -1756,7 +1679,7 @@ type UpdateQueueResponse struct {
 
 func (x *UpdateQueueResponse) Reset() {
 	*x = UpdateQueueResponse{}
-	mi := &file_taskraft_v1_queue_proto_msgTypes[18]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1768,7 +1691,7 @@ func (x *UpdateQueueResponse) String() string {
 func (*UpdateQueueResponse) ProtoMessage() {}
 
 func (x *UpdateQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_queue_proto_msgTypes[18]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1781,7 +1704,7 @@ func (x *UpdateQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateQueueResponse.ProtoReflect.Descriptor instead.
 func (*UpdateQueueResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{18}
+	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *UpdateQueueResponse) GetQueue() *Queue {
@@ -1810,7 +1733,7 @@ type PurgeQueueRequest struct {
 
 func (x *PurgeQueueRequest) Reset() {
 	*x = PurgeQueueRequest{}
-	mi := &file_taskraft_v1_queue_proto_msgTypes[19]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1822,7 +1745,7 @@ func (x *PurgeQueueRequest) String() string {
 func (*PurgeQueueRequest) ProtoMessage() {}
 
 func (x *PurgeQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_queue_proto_msgTypes[19]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1835,7 +1758,7 @@ func (x *PurgeQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PurgeQueueRequest.ProtoReflect.Descriptor instead.
 func (*PurgeQueueRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{19}
+	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *PurgeQueueRequest) GetName() string {
@@ -1871,13 +1794,14 @@ type PurgeQueueResponse struct {
 	Sweep         uint64                 `protobuf:"varint,1,opt,name=sweep,proto3" json:"sweep,omitempty"` // See TaskService.GetSweep; 0 with validate_only.
 	Count         uint64                 `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"` // Number of matching tasks.
 	Position      *Position              `protobuf:"bytes,3,opt,name=position,proto3" json:"position,omitempty"`
+	ScheduledFor  *ScheduledCounts       `protobuf:"bytes,4,opt,name=scheduled_for,json=scheduledFor,proto3" json:"scheduled_for,omitempty"` // With validate_only: the SCHEDULED tasks among them, by reason.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PurgeQueueResponse) Reset() {
 	*x = PurgeQueueResponse{}
-	mi := &file_taskraft_v1_queue_proto_msgTypes[20]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1889,7 +1813,7 @@ func (x *PurgeQueueResponse) String() string {
 func (*PurgeQueueResponse) ProtoMessage() {}
 
 func (x *PurgeQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_queue_proto_msgTypes[20]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1902,7 +1826,7 @@ func (x *PurgeQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PurgeQueueResponse.ProtoReflect.Descriptor instead.
 func (*PurgeQueueResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{20}
+	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *PurgeQueueResponse) GetSweep() uint64 {
@@ -1922,6 +1846,13 @@ func (x *PurgeQueueResponse) GetCount() uint64 {
 func (x *PurgeQueueResponse) GetPosition() *Position {
 	if x != nil {
 		return x.Position
+	}
+	return nil
+}
+
+func (x *PurgeQueueResponse) GetScheduledFor() *ScheduledCounts {
+	if x != nil {
+		return x.ScheduledFor
 	}
 	return nil
 }
@@ -2038,13 +1969,7 @@ const file_taskraft_v1_queue_proto_rawDesc = "" +
 	"\vrequest_ids\x18\x96\x01 \x01(\x04R\n" +
 	"requestIds\x12B\n" +
 	"\rscheduled_for\x18\xaa\x01 \x01(\v2\x1c.taskraft.v1.ScheduledCountsR\fscheduledForB\t\n" +
-	"\a_wanted\"\x8b\x01\n" +
-	"\x0fScheduledCounts\x12\x14\n" +
-	"\x05delay\x18\x01 \x01(\x04R\x05delay\x12\x14\n" +
-	"\x05retry\x18\x02 \x01(\x04R\x05retry\x12\x16\n" +
-	"\x06snooze\x18\x03 \x01(\x04R\x06snooze\x12\x18\n" +
-	"\aparents\x18\x04 \x01(\x04R\aparents\x12\x1a\n" +
-	"\bworkflow\x18\x05 \x01(\x04R\bworkflow\"O\n" +
+	"\a_wanted\"O\n" +
 	"\vBlobHolding\x12,\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x16.taskraft.v1.TaskStateR\x05state\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\x04R\x04size\"\xd1\x01\n" +
@@ -2121,11 +2046,12 @@ const file_taskraft_v1_queue_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\arunning\x18\x02 \x01(\bR\arunning\x12#\n" +
 	"\rvalidate_only\x18\x03 \x01(\bR\fvalidateOnly\x12%\n" +
-	"\x04call\x18\x04 \x01(\v2\x11.taskraft.v1.CallR\x04call\"s\n" +
+	"\x04call\x18\x04 \x01(\v2\x11.taskraft.v1.CallR\x04call\"\xb6\x01\n" +
 	"\x12PurgeQueueResponse\x12\x14\n" +
 	"\x05sweep\x18\x01 \x01(\x04R\x05sweep\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\x04R\x05count\x121\n" +
-	"\bposition\x18\x03 \x01(\v2\x15.taskraft.v1.PositionR\bposition*c\n" +
+	"\bposition\x18\x03 \x01(\v2\x15.taskraft.v1.PositionR\bposition\x12A\n" +
+	"\rscheduled_for\x18\x04 \x01(\v2\x1c.taskraft.v1.ScheduledCountsR\fscheduledFor*c\n" +
 	"\tArchiving\x12\x19\n" +
 	"\x15ARCHIVING_UNSPECIFIED\x10\x00\x12\x11\n" +
 	"\rARCHIVING_ALL\x10\x01\x12\x14\n" +
@@ -2163,38 +2089,38 @@ func file_taskraft_v1_queue_proto_rawDescGZIP() []byte {
 }
 
 var file_taskraft_v1_queue_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_taskraft_v1_queue_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
+var file_taskraft_v1_queue_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
 var file_taskraft_v1_queue_proto_goTypes = []any{
 	(Archiving)(0),                // 0: taskraft.v1.Archiving
 	(Ordering)(0),                 // 1: taskraft.v1.Ordering
 	(*QueueSettings)(nil),         // 2: taskraft.v1.QueueSettings
 	(*RateLimit)(nil),             // 3: taskraft.v1.RateLimit
 	(*Queue)(nil),                 // 4: taskraft.v1.Queue
-	(*ScheduledCounts)(nil),       // 5: taskraft.v1.ScheduledCounts
-	(*BlobHolding)(nil),           // 6: taskraft.v1.BlobHolding
-	(*BlockedKey)(nil),            // 7: taskraft.v1.BlockedKey
-	(*Unserved)(nil),              // 8: taskraft.v1.Unserved
-	(*DeleteQueueRequest)(nil),    // 9: taskraft.v1.DeleteQueueRequest
-	(*DeleteQueueResponse)(nil),   // 10: taskraft.v1.DeleteQueueResponse
-	(*ListQueuesRequest)(nil),     // 11: taskraft.v1.ListQueuesRequest
-	(*ListQueuesResponse)(nil),    // 12: taskraft.v1.ListQueuesResponse
-	(*GetQueueRequest)(nil),       // 13: taskraft.v1.GetQueueRequest
-	(*GetQueueResponse)(nil),      // 14: taskraft.v1.GetQueueResponse
-	(*PauseQueueRequest)(nil),     // 15: taskraft.v1.PauseQueueRequest
-	(*PauseQueueResponse)(nil),    // 16: taskraft.v1.PauseQueueResponse
-	(*ResumeQueueRequest)(nil),    // 17: taskraft.v1.ResumeQueueRequest
-	(*ResumeQueueResponse)(nil),   // 18: taskraft.v1.ResumeQueueResponse
-	(*UpdateQueueRequest)(nil),    // 19: taskraft.v1.UpdateQueueRequest
-	(*UpdateQueueResponse)(nil),   // 20: taskraft.v1.UpdateQueueResponse
-	(*PurgeQueueRequest)(nil),     // 21: taskraft.v1.PurgeQueueRequest
-	(*PurgeQueueResponse)(nil),    // 22: taskraft.v1.PurgeQueueResponse
-	nil,                           // 23: taskraft.v1.QueueSettings.WeightsEntry
-	nil,                           // 24: taskraft.v1.QueueSettings.KeyLimitsEntry
-	nil,                           // 25: taskraft.v1.Unserved.RequireEntry
-	nil,                           // 26: taskraft.v1.Unserved.NeedsEntry
-	(*durationpb.Duration)(nil),   // 27: google.protobuf.Duration
-	(*Backoff)(nil),               // 28: taskraft.v1.Backoff
-	(*timestamppb.Timestamp)(nil), // 29: google.protobuf.Timestamp
+	(*BlobHolding)(nil),           // 5: taskraft.v1.BlobHolding
+	(*BlockedKey)(nil),            // 6: taskraft.v1.BlockedKey
+	(*Unserved)(nil),              // 7: taskraft.v1.Unserved
+	(*DeleteQueueRequest)(nil),    // 8: taskraft.v1.DeleteQueueRequest
+	(*DeleteQueueResponse)(nil),   // 9: taskraft.v1.DeleteQueueResponse
+	(*ListQueuesRequest)(nil),     // 10: taskraft.v1.ListQueuesRequest
+	(*ListQueuesResponse)(nil),    // 11: taskraft.v1.ListQueuesResponse
+	(*GetQueueRequest)(nil),       // 12: taskraft.v1.GetQueueRequest
+	(*GetQueueResponse)(nil),      // 13: taskraft.v1.GetQueueResponse
+	(*PauseQueueRequest)(nil),     // 14: taskraft.v1.PauseQueueRequest
+	(*PauseQueueResponse)(nil),    // 15: taskraft.v1.PauseQueueResponse
+	(*ResumeQueueRequest)(nil),    // 16: taskraft.v1.ResumeQueueRequest
+	(*ResumeQueueResponse)(nil),   // 17: taskraft.v1.ResumeQueueResponse
+	(*UpdateQueueRequest)(nil),    // 18: taskraft.v1.UpdateQueueRequest
+	(*UpdateQueueResponse)(nil),   // 19: taskraft.v1.UpdateQueueResponse
+	(*PurgeQueueRequest)(nil),     // 20: taskraft.v1.PurgeQueueRequest
+	(*PurgeQueueResponse)(nil),    // 21: taskraft.v1.PurgeQueueResponse
+	nil,                           // 22: taskraft.v1.QueueSettings.WeightsEntry
+	nil,                           // 23: taskraft.v1.QueueSettings.KeyLimitsEntry
+	nil,                           // 24: taskraft.v1.Unserved.RequireEntry
+	nil,                           // 25: taskraft.v1.Unserved.NeedsEntry
+	(*durationpb.Duration)(nil),   // 26: google.protobuf.Duration
+	(*Backoff)(nil),               // 27: taskraft.v1.Backoff
+	(*timestamppb.Timestamp)(nil), // 28: google.protobuf.Timestamp
+	(*ScheduledCounts)(nil),       // 29: taskraft.v1.ScheduledCounts
 	(TaskState)(0),                // 30: taskraft.v1.TaskState
 	(*Call)(nil),                  // 31: taskraft.v1.Call
 	(*Position)(nil),              // 32: taskraft.v1.Position
@@ -2202,32 +2128,32 @@ var file_taskraft_v1_queue_proto_goTypes = []any{
 	(*fieldmaskpb.FieldMask)(nil), // 34: google.protobuf.FieldMask
 }
 var file_taskraft_v1_queue_proto_depIdxs = []int32{
-	27, // 0: taskraft.v1.QueueSettings.timeout:type_name -> google.protobuf.Duration
-	28, // 1: taskraft.v1.QueueSettings.backoff:type_name -> taskraft.v1.Backoff
-	27, // 2: taskraft.v1.QueueSettings.retain:type_name -> google.protobuf.Duration
+	26, // 0: taskraft.v1.QueueSettings.timeout:type_name -> google.protobuf.Duration
+	27, // 1: taskraft.v1.QueueSettings.backoff:type_name -> taskraft.v1.Backoff
+	26, // 2: taskraft.v1.QueueSettings.retain:type_name -> google.protobuf.Duration
 	3,  // 3: taskraft.v1.QueueSettings.rate:type_name -> taskraft.v1.RateLimit
-	27, // 4: taskraft.v1.QueueSettings.ageing:type_name -> google.protobuf.Duration
-	23, // 5: taskraft.v1.QueueSettings.weights:type_name -> taskraft.v1.QueueSettings.WeightsEntry
-	24, // 6: taskraft.v1.QueueSettings.key_limits:type_name -> taskraft.v1.QueueSettings.KeyLimitsEntry
+	26, // 4: taskraft.v1.QueueSettings.ageing:type_name -> google.protobuf.Duration
+	22, // 5: taskraft.v1.QueueSettings.weights:type_name -> taskraft.v1.QueueSettings.WeightsEntry
+	23, // 6: taskraft.v1.QueueSettings.key_limits:type_name -> taskraft.v1.QueueSettings.KeyLimitsEntry
 	3,  // 7: taskraft.v1.QueueSettings.rate_per_key:type_name -> taskraft.v1.RateLimit
-	27, // 8: taskraft.v1.QueueSettings.retain_dead:type_name -> google.protobuf.Duration
+	26, // 8: taskraft.v1.QueueSettings.retain_dead:type_name -> google.protobuf.Duration
 	1,  // 9: taskraft.v1.QueueSettings.ordered:type_name -> taskraft.v1.Ordering
 	0,  // 10: taskraft.v1.QueueSettings.archive:type_name -> taskraft.v1.Archiving
-	27, // 11: taskraft.v1.QueueSettings.idempotency_window:type_name -> google.protobuf.Duration
-	27, // 12: taskraft.v1.QueueSettings.stop_grace:type_name -> google.protobuf.Duration
-	27, // 13: taskraft.v1.RateLimit.period:type_name -> google.protobuf.Duration
+	26, // 11: taskraft.v1.QueueSettings.idempotency_window:type_name -> google.protobuf.Duration
+	26, // 12: taskraft.v1.QueueSettings.stop_grace:type_name -> google.protobuf.Duration
+	26, // 13: taskraft.v1.RateLimit.period:type_name -> google.protobuf.Duration
 	2,  // 14: taskraft.v1.Queue.settings:type_name -> taskraft.v1.QueueSettings
-	29, // 15: taskraft.v1.Queue.oldest_ready_time:type_name -> google.protobuf.Timestamp
-	29, // 16: taskraft.v1.Queue.dead_evicted_time:type_name -> google.protobuf.Timestamp
-	8,  // 17: taskraft.v1.Queue.unserved:type_name -> taskraft.v1.Unserved
-	7,  // 18: taskraft.v1.Queue.blocked_keys:type_name -> taskraft.v1.BlockedKey
-	6,  // 19: taskraft.v1.Queue.blobs:type_name -> taskraft.v1.BlobHolding
-	5,  // 20: taskraft.v1.Queue.scheduled_for:type_name -> taskraft.v1.ScheduledCounts
+	28, // 15: taskraft.v1.Queue.oldest_ready_time:type_name -> google.protobuf.Timestamp
+	28, // 16: taskraft.v1.Queue.dead_evicted_time:type_name -> google.protobuf.Timestamp
+	7,  // 17: taskraft.v1.Queue.unserved:type_name -> taskraft.v1.Unserved
+	6,  // 18: taskraft.v1.Queue.blocked_keys:type_name -> taskraft.v1.BlockedKey
+	5,  // 19: taskraft.v1.Queue.blobs:type_name -> taskraft.v1.BlobHolding
+	29, // 20: taskraft.v1.Queue.scheduled_for:type_name -> taskraft.v1.ScheduledCounts
 	30, // 21: taskraft.v1.BlobHolding.state:type_name -> taskraft.v1.TaskState
 	30, // 22: taskraft.v1.BlockedKey.state:type_name -> taskraft.v1.TaskState
-	29, // 23: taskraft.v1.BlockedKey.submit_time:type_name -> google.protobuf.Timestamp
-	25, // 24: taskraft.v1.Unserved.require:type_name -> taskraft.v1.Unserved.RequireEntry
-	26, // 25: taskraft.v1.Unserved.needs:type_name -> taskraft.v1.Unserved.NeedsEntry
+	28, // 23: taskraft.v1.BlockedKey.submit_time:type_name -> google.protobuf.Timestamp
+	24, // 24: taskraft.v1.Unserved.require:type_name -> taskraft.v1.Unserved.RequireEntry
+	25, // 25: taskraft.v1.Unserved.needs:type_name -> taskraft.v1.Unserved.NeedsEntry
 	31, // 26: taskraft.v1.DeleteQueueRequest.call:type_name -> taskraft.v1.Call
 	32, // 27: taskraft.v1.DeleteQueueResponse.position:type_name -> taskraft.v1.Position
 	33, // 28: taskraft.v1.ListQueuesRequest.consistency:type_name -> taskraft.v1.Consistency
@@ -2249,25 +2175,26 @@ var file_taskraft_v1_queue_proto_depIdxs = []int32{
 	32, // 44: taskraft.v1.UpdateQueueResponse.position:type_name -> taskraft.v1.Position
 	31, // 45: taskraft.v1.PurgeQueueRequest.call:type_name -> taskraft.v1.Call
 	32, // 46: taskraft.v1.PurgeQueueResponse.position:type_name -> taskraft.v1.Position
-	11, // 47: taskraft.v1.QueueService.ListQueues:input_type -> taskraft.v1.ListQueuesRequest
-	13, // 48: taskraft.v1.QueueService.GetQueue:input_type -> taskraft.v1.GetQueueRequest
-	15, // 49: taskraft.v1.QueueService.PauseQueue:input_type -> taskraft.v1.PauseQueueRequest
-	17, // 50: taskraft.v1.QueueService.ResumeQueue:input_type -> taskraft.v1.ResumeQueueRequest
-	19, // 51: taskraft.v1.QueueService.UpdateQueue:input_type -> taskraft.v1.UpdateQueueRequest
-	21, // 52: taskraft.v1.QueueService.PurgeQueue:input_type -> taskraft.v1.PurgeQueueRequest
-	9,  // 53: taskraft.v1.QueueService.DeleteQueue:input_type -> taskraft.v1.DeleteQueueRequest
-	12, // 54: taskraft.v1.QueueService.ListQueues:output_type -> taskraft.v1.ListQueuesResponse
-	14, // 55: taskraft.v1.QueueService.GetQueue:output_type -> taskraft.v1.GetQueueResponse
-	16, // 56: taskraft.v1.QueueService.PauseQueue:output_type -> taskraft.v1.PauseQueueResponse
-	18, // 57: taskraft.v1.QueueService.ResumeQueue:output_type -> taskraft.v1.ResumeQueueResponse
-	20, // 58: taskraft.v1.QueueService.UpdateQueue:output_type -> taskraft.v1.UpdateQueueResponse
-	22, // 59: taskraft.v1.QueueService.PurgeQueue:output_type -> taskraft.v1.PurgeQueueResponse
-	10, // 60: taskraft.v1.QueueService.DeleteQueue:output_type -> taskraft.v1.DeleteQueueResponse
-	54, // [54:61] is the sub-list for method output_type
-	47, // [47:54] is the sub-list for method input_type
-	47, // [47:47] is the sub-list for extension type_name
-	47, // [47:47] is the sub-list for extension extendee
-	0,  // [0:47] is the sub-list for field type_name
+	29, // 47: taskraft.v1.PurgeQueueResponse.scheduled_for:type_name -> taskraft.v1.ScheduledCounts
+	10, // 48: taskraft.v1.QueueService.ListQueues:input_type -> taskraft.v1.ListQueuesRequest
+	12, // 49: taskraft.v1.QueueService.GetQueue:input_type -> taskraft.v1.GetQueueRequest
+	14, // 50: taskraft.v1.QueueService.PauseQueue:input_type -> taskraft.v1.PauseQueueRequest
+	16, // 51: taskraft.v1.QueueService.ResumeQueue:input_type -> taskraft.v1.ResumeQueueRequest
+	18, // 52: taskraft.v1.QueueService.UpdateQueue:input_type -> taskraft.v1.UpdateQueueRequest
+	20, // 53: taskraft.v1.QueueService.PurgeQueue:input_type -> taskraft.v1.PurgeQueueRequest
+	8,  // 54: taskraft.v1.QueueService.DeleteQueue:input_type -> taskraft.v1.DeleteQueueRequest
+	11, // 55: taskraft.v1.QueueService.ListQueues:output_type -> taskraft.v1.ListQueuesResponse
+	13, // 56: taskraft.v1.QueueService.GetQueue:output_type -> taskraft.v1.GetQueueResponse
+	15, // 57: taskraft.v1.QueueService.PauseQueue:output_type -> taskraft.v1.PauseQueueResponse
+	17, // 58: taskraft.v1.QueueService.ResumeQueue:output_type -> taskraft.v1.ResumeQueueResponse
+	19, // 59: taskraft.v1.QueueService.UpdateQueue:output_type -> taskraft.v1.UpdateQueueResponse
+	21, // 60: taskraft.v1.QueueService.PurgeQueue:output_type -> taskraft.v1.PurgeQueueResponse
+	9,  // 61: taskraft.v1.QueueService.DeleteQueue:output_type -> taskraft.v1.DeleteQueueResponse
+	55, // [55:62] is the sub-list for method output_type
+	48, // [48:55] is the sub-list for method input_type
+	48, // [48:48] is the sub-list for extension type_name
+	48, // [48:48] is the sub-list for extension extendee
+	0,  // [0:48] is the sub-list for field type_name
 }
 
 func init() { file_taskraft_v1_queue_proto_init() }
@@ -2284,7 +2211,7 @@ func file_taskraft_v1_queue_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_taskraft_v1_queue_proto_rawDesc), len(file_taskraft_v1_queue_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   25,
+			NumMessages:   24,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

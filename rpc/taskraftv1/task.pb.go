@@ -4512,6 +4512,7 @@ type CancelTasksResponse struct {
 	Sweep         uint64                 `protobuf:"varint,1,opt,name=sweep,proto3" json:"sweep,omitempty"` // The id for GetSweep; 0 with validate_only.
 	Count         uint64                 `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"` // Number of matching tasks.
 	Position      *Position              `protobuf:"bytes,3,opt,name=position,proto3" json:"position,omitempty"`
+	ScheduledFor  *ScheduledCounts       `protobuf:"bytes,4,opt,name=scheduled_for,json=scheduledFor,proto3" json:"scheduled_for,omitempty"` // With validate_only: the SCHEDULED tasks among them, by reason.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4567,6 +4568,90 @@ func (x *CancelTasksResponse) GetPosition() *Position {
 	return nil
 }
 
+func (x *CancelTasksResponse) GetScheduledFor() *ScheduledCounts {
+	if x != nil {
+		return x.ScheduledFor
+	}
+	return nil
+}
+
+// ScheduledCounts has the number of SCHEDULED tasks for each value of Task.scheduled_for.
+type ScheduledCounts struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Delay         uint64                 `protobuf:"varint,1,opt,name=delay,proto3" json:"delay,omitempty"`       // Their start time has not come.
+	Retry         uint64                 `protobuf:"varint,2,opt,name=retry,proto3" json:"retry,omitempty"`       // Their last attempt has failed or timed out.
+	Snooze        uint64                 `protobuf:"varint,3,opt,name=snooze,proto3" json:"snooze,omitempty"`     // Their handler has postponed them.
+	Parents       uint64                 `protobuf:"varint,4,opt,name=parents,proto3" json:"parents,omitempty"`   // They wait for dependencies, for their turn among child tasks, or for earlier runs of their schedule.
+	Workflow      uint64                 `protobuf:"varint,5,opt,name=workflow,proto3" json:"workflow,omitempty"` // They are suspended workflows.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ScheduledCounts) Reset() {
+	*x = ScheduledCounts{}
+	mi := &file_taskraft_v1_task_proto_msgTypes[40]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ScheduledCounts) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ScheduledCounts) ProtoMessage() {}
+
+func (x *ScheduledCounts) ProtoReflect() protoreflect.Message {
+	mi := &file_taskraft_v1_task_proto_msgTypes[40]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ScheduledCounts.ProtoReflect.Descriptor instead.
+func (*ScheduledCounts) Descriptor() ([]byte, []int) {
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{40}
+}
+
+func (x *ScheduledCounts) GetDelay() uint64 {
+	if x != nil {
+		return x.Delay
+	}
+	return 0
+}
+
+func (x *ScheduledCounts) GetRetry() uint64 {
+	if x != nil {
+		return x.Retry
+	}
+	return 0
+}
+
+func (x *ScheduledCounts) GetSnooze() uint64 {
+	if x != nil {
+		return x.Snooze
+	}
+	return 0
+}
+
+func (x *ScheduledCounts) GetParents() uint64 {
+	if x != nil {
+		return x.Parents
+	}
+	return 0
+}
+
+func (x *ScheduledCounts) GetWorkflow() uint64 {
+	if x != nil {
+		return x.Workflow
+	}
+	return 0
+}
+
 // Sweep is a bulk cancellation, update or retry. Its counters satisfy
 // matched = cancelled + changed + ended + left.
 type Sweep struct {
@@ -4589,7 +4674,7 @@ type Sweep struct {
 
 func (x *Sweep) Reset() {
 	*x = Sweep{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[40]
+	mi := &file_taskraft_v1_task_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4601,7 +4686,7 @@ func (x *Sweep) String() string {
 func (*Sweep) ProtoMessage() {}
 
 func (x *Sweep) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[40]
+	mi := &file_taskraft_v1_task_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4614,7 +4699,7 @@ func (x *Sweep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Sweep.ProtoReflect.Descriptor instead.
 func (*Sweep) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{40}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Sweep) GetId() uint64 {
@@ -4698,7 +4783,7 @@ type GetSweepRequest struct {
 
 func (x *GetSweepRequest) Reset() {
 	*x = GetSweepRequest{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[41]
+	mi := &file_taskraft_v1_task_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4710,7 +4795,7 @@ func (x *GetSweepRequest) String() string {
 func (*GetSweepRequest) ProtoMessage() {}
 
 func (x *GetSweepRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[41]
+	mi := &file_taskraft_v1_task_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4723,7 +4808,7 @@ func (x *GetSweepRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSweepRequest.ProtoReflect.Descriptor instead.
 func (*GetSweepRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{41}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *GetSweepRequest) GetId() uint64 {
@@ -4757,7 +4842,7 @@ type GetSweepResponse struct {
 
 func (x *GetSweepResponse) Reset() {
 	*x = GetSweepResponse{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[42]
+	mi := &file_taskraft_v1_task_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4769,7 +4854,7 @@ func (x *GetSweepResponse) String() string {
 func (*GetSweepResponse) ProtoMessage() {}
 
 func (x *GetSweepResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[42]
+	mi := &file_taskraft_v1_task_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4782,7 +4867,7 @@ func (x *GetSweepResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSweepResponse.ProtoReflect.Descriptor instead.
 func (*GetSweepResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{42}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *GetSweepResponse) GetSweep() *Sweep {
@@ -4810,7 +4895,7 @@ type KillTaskRequest struct {
 
 func (x *KillTaskRequest) Reset() {
 	*x = KillTaskRequest{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[43]
+	mi := &file_taskraft_v1_task_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4822,7 +4907,7 @@ func (x *KillTaskRequest) String() string {
 func (*KillTaskRequest) ProtoMessage() {}
 
 func (x *KillTaskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[43]
+	mi := &file_taskraft_v1_task_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4835,7 +4920,7 @@ func (x *KillTaskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KillTaskRequest.ProtoReflect.Descriptor instead.
 func (*KillTaskRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{43}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *KillTaskRequest) GetId() uint64 {
@@ -4870,7 +4955,7 @@ type KillTaskResponse struct {
 
 func (x *KillTaskResponse) Reset() {
 	*x = KillTaskResponse{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[44]
+	mi := &file_taskraft_v1_task_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4882,7 +4967,7 @@ func (x *KillTaskResponse) String() string {
 func (*KillTaskResponse) ProtoMessage() {}
 
 func (x *KillTaskResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[44]
+	mi := &file_taskraft_v1_task_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4895,7 +4980,7 @@ func (x *KillTaskResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KillTaskResponse.ProtoReflect.Descriptor instead.
 func (*KillTaskResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{44}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *KillTaskResponse) GetOutcome() Outcome {
@@ -4942,7 +5027,7 @@ type RetryTaskRequest struct {
 
 func (x *RetryTaskRequest) Reset() {
 	*x = RetryTaskRequest{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[45]
+	mi := &file_taskraft_v1_task_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4954,7 +5039,7 @@ func (x *RetryTaskRequest) String() string {
 func (*RetryTaskRequest) ProtoMessage() {}
 
 func (x *RetryTaskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[45]
+	mi := &file_taskraft_v1_task_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4967,7 +5052,7 @@ func (x *RetryTaskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetryTaskRequest.ProtoReflect.Descriptor instead.
 func (*RetryTaskRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{45}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *RetryTaskRequest) GetId() uint64 {
@@ -5044,7 +5129,7 @@ type RetryTaskResponse struct {
 
 func (x *RetryTaskResponse) Reset() {
 	*x = RetryTaskResponse{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[46]
+	mi := &file_taskraft_v1_task_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5056,7 +5141,7 @@ func (x *RetryTaskResponse) String() string {
 func (*RetryTaskResponse) ProtoMessage() {}
 
 func (x *RetryTaskResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[46]
+	mi := &file_taskraft_v1_task_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5069,7 +5154,7 @@ func (x *RetryTaskResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetryTaskResponse.ProtoReflect.Descriptor instead.
 func (*RetryTaskResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{46}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *RetryTaskResponse) GetTask() *Task {
@@ -5107,7 +5192,7 @@ type RetryTasksRequest struct {
 
 func (x *RetryTasksRequest) Reset() {
 	*x = RetryTasksRequest{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[47]
+	mi := &file_taskraft_v1_task_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5119,7 +5204,7 @@ func (x *RetryTasksRequest) String() string {
 func (*RetryTasksRequest) ProtoMessage() {}
 
 func (x *RetryTasksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[47]
+	mi := &file_taskraft_v1_task_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5132,7 +5217,7 @@ func (x *RetryTasksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetryTasksRequest.ProtoReflect.Descriptor instead.
 func (*RetryTasksRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{47}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *RetryTasksRequest) GetFilter() string {
@@ -5182,7 +5267,7 @@ type RetryTasksResponse struct {
 
 func (x *RetryTasksResponse) Reset() {
 	*x = RetryTasksResponse{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[48]
+	mi := &file_taskraft_v1_task_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5194,7 +5279,7 @@ func (x *RetryTasksResponse) String() string {
 func (*RetryTasksResponse) ProtoMessage() {}
 
 func (x *RetryTasksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[48]
+	mi := &file_taskraft_v1_task_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5207,7 +5292,7 @@ func (x *RetryTasksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetryTasksResponse.ProtoReflect.Descriptor instead.
 func (*RetryTasksResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{48}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *RetryTasksResponse) GetSweep() uint64 {
@@ -5259,7 +5344,7 @@ type TaskChanges struct {
 
 func (x *TaskChanges) Reset() {
 	*x = TaskChanges{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[49]
+	mi := &file_taskraft_v1_task_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5271,7 +5356,7 @@ func (x *TaskChanges) String() string {
 func (*TaskChanges) ProtoMessage() {}
 
 func (x *TaskChanges) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[49]
+	mi := &file_taskraft_v1_task_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5284,7 +5369,7 @@ func (x *TaskChanges) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskChanges.ProtoReflect.Descriptor instead.
 func (*TaskChanges) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{49}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *TaskChanges) GetQueue() string {
@@ -5384,7 +5469,7 @@ type UpdateTaskRequest struct {
 
 func (x *UpdateTaskRequest) Reset() {
 	*x = UpdateTaskRequest{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[50]
+	mi := &file_taskraft_v1_task_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5396,7 +5481,7 @@ func (x *UpdateTaskRequest) String() string {
 func (*UpdateTaskRequest) ProtoMessage() {}
 
 func (x *UpdateTaskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[50]
+	mi := &file_taskraft_v1_task_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5409,7 +5494,7 @@ func (x *UpdateTaskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateTaskRequest.ProtoReflect.Descriptor instead.
 func (*UpdateTaskRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{50}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *UpdateTaskRequest) GetId() uint64 {
@@ -5444,7 +5529,7 @@ type UpdateTaskResponse struct {
 
 func (x *UpdateTaskResponse) Reset() {
 	*x = UpdateTaskResponse{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[51]
+	mi := &file_taskraft_v1_task_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5456,7 +5541,7 @@ func (x *UpdateTaskResponse) String() string {
 func (*UpdateTaskResponse) ProtoMessage() {}
 
 func (x *UpdateTaskResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[51]
+	mi := &file_taskraft_v1_task_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5469,7 +5554,7 @@ func (x *UpdateTaskResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateTaskResponse.ProtoReflect.Descriptor instead.
 func (*UpdateTaskResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{51}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *UpdateTaskResponse) GetTask() *Task {
@@ -5505,7 +5590,7 @@ type UpdateTasksRequest struct {
 
 func (x *UpdateTasksRequest) Reset() {
 	*x = UpdateTasksRequest{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[52]
+	mi := &file_taskraft_v1_task_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5517,7 +5602,7 @@ func (x *UpdateTasksRequest) String() string {
 func (*UpdateTasksRequest) ProtoMessage() {}
 
 func (x *UpdateTasksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[52]
+	mi := &file_taskraft_v1_task_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5530,7 +5615,7 @@ func (x *UpdateTasksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateTasksRequest.ProtoReflect.Descriptor instead.
 func (*UpdateTasksRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{52}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *UpdateTasksRequest) GetFilter() string {
@@ -5566,13 +5651,14 @@ type UpdateTasksResponse struct {
 	Sweep         uint64                 `protobuf:"varint,1,opt,name=sweep,proto3" json:"sweep,omitempty"` // The id for GetSweep; 0 with validate_only.
 	Count         uint64                 `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"` // Number of matching tasks.
 	Position      *Position              `protobuf:"bytes,3,opt,name=position,proto3" json:"position,omitempty"`
+	ScheduledFor  *ScheduledCounts       `protobuf:"bytes,4,opt,name=scheduled_for,json=scheduledFor,proto3" json:"scheduled_for,omitempty"` // With validate_only: the SCHEDULED tasks among them, by reason.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *UpdateTasksResponse) Reset() {
 	*x = UpdateTasksResponse{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[53]
+	mi := &file_taskraft_v1_task_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5584,7 +5670,7 @@ func (x *UpdateTasksResponse) String() string {
 func (*UpdateTasksResponse) ProtoMessage() {}
 
 func (x *UpdateTasksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[53]
+	mi := &file_taskraft_v1_task_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5597,7 +5683,7 @@ func (x *UpdateTasksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateTasksResponse.ProtoReflect.Descriptor instead.
 func (*UpdateTasksResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{53}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *UpdateTasksResponse) GetSweep() uint64 {
@@ -5621,6 +5707,13 @@ func (x *UpdateTasksResponse) GetPosition() *Position {
 	return nil
 }
 
+func (x *UpdateTasksResponse) GetScheduledFor() *ScheduledCounts {
+	if x != nil {
+		return x.ScheduledFor
+	}
+	return nil
+}
+
 type DeleteTaskRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -5631,7 +5724,7 @@ type DeleteTaskRequest struct {
 
 func (x *DeleteTaskRequest) Reset() {
 	*x = DeleteTaskRequest{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[54]
+	mi := &file_taskraft_v1_task_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5643,7 +5736,7 @@ func (x *DeleteTaskRequest) String() string {
 func (*DeleteTaskRequest) ProtoMessage() {}
 
 func (x *DeleteTaskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[54]
+	mi := &file_taskraft_v1_task_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5656,7 +5749,7 @@ func (x *DeleteTaskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTaskRequest.ProtoReflect.Descriptor instead.
 func (*DeleteTaskRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{54}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *DeleteTaskRequest) GetId() uint64 {
@@ -5682,7 +5775,7 @@ type DeleteTaskResponse struct {
 
 func (x *DeleteTaskResponse) Reset() {
 	*x = DeleteTaskResponse{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[55]
+	mi := &file_taskraft_v1_task_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5694,7 +5787,7 @@ func (x *DeleteTaskResponse) String() string {
 func (*DeleteTaskResponse) ProtoMessage() {}
 
 func (x *DeleteTaskResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[55]
+	mi := &file_taskraft_v1_task_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5707,7 +5800,7 @@ func (x *DeleteTaskResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTaskResponse.ProtoReflect.Descriptor instead.
 func (*DeleteTaskResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{55}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *DeleteTaskResponse) GetPosition() *Position {
@@ -5732,7 +5825,7 @@ type ForgetRequestsRequest struct {
 
 func (x *ForgetRequestsRequest) Reset() {
 	*x = ForgetRequestsRequest{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[56]
+	mi := &file_taskraft_v1_task_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5744,7 +5837,7 @@ func (x *ForgetRequestsRequest) String() string {
 func (*ForgetRequestsRequest) ProtoMessage() {}
 
 func (x *ForgetRequestsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[56]
+	mi := &file_taskraft_v1_task_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5757,7 +5850,7 @@ func (x *ForgetRequestsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetRequestsRequest.ProtoReflect.Descriptor instead.
 func (*ForgetRequestsRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{56}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ForgetRequestsRequest) GetRequestIds() []string {
@@ -5801,7 +5894,7 @@ type ForgetRequestsResponse struct {
 
 func (x *ForgetRequestsResponse) Reset() {
 	*x = ForgetRequestsResponse{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[57]
+	mi := &file_taskraft_v1_task_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5813,7 +5906,7 @@ func (x *ForgetRequestsResponse) String() string {
 func (*ForgetRequestsResponse) ProtoMessage() {}
 
 func (x *ForgetRequestsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[57]
+	mi := &file_taskraft_v1_task_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5826,7 +5919,7 @@ func (x *ForgetRequestsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetRequestsResponse.ProtoReflect.Descriptor instead.
 func (*ForgetRequestsResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{57}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ForgetRequestsResponse) GetForgotten() uint64 {
@@ -5860,7 +5953,7 @@ type WaitTaskRequest struct {
 
 func (x *WaitTaskRequest) Reset() {
 	*x = WaitTaskRequest{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[58]
+	mi := &file_taskraft_v1_task_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5872,7 +5965,7 @@ func (x *WaitTaskRequest) String() string {
 func (*WaitTaskRequest) ProtoMessage() {}
 
 func (x *WaitTaskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[58]
+	mi := &file_taskraft_v1_task_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5885,7 +5978,7 @@ func (x *WaitTaskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitTaskRequest.ProtoReflect.Descriptor instead.
 func (*WaitTaskRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{58}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *WaitTaskRequest) GetId() uint64 {
@@ -5913,7 +6006,7 @@ type WaitTaskResponse struct {
 
 func (x *WaitTaskResponse) Reset() {
 	*x = WaitTaskResponse{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[59]
+	mi := &file_taskraft_v1_task_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5925,7 +6018,7 @@ func (x *WaitTaskResponse) String() string {
 func (*WaitTaskResponse) ProtoMessage() {}
 
 func (x *WaitTaskResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[59]
+	mi := &file_taskraft_v1_task_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5938,7 +6031,7 @@ func (x *WaitTaskResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitTaskResponse.ProtoReflect.Descriptor instead.
 func (*WaitTaskResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{59}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *WaitTaskResponse) GetTask() *Task {
@@ -5972,7 +6065,7 @@ type WatchTasksRequest struct {
 
 func (x *WatchTasksRequest) Reset() {
 	*x = WatchTasksRequest{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[60]
+	mi := &file_taskraft_v1_task_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5984,7 +6077,7 @@ func (x *WatchTasksRequest) String() string {
 func (*WatchTasksRequest) ProtoMessage() {}
 
 func (x *WatchTasksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[60]
+	mi := &file_taskraft_v1_task_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5997,7 +6090,7 @@ func (x *WatchTasksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchTasksRequest.ProtoReflect.Descriptor instead.
 func (*WatchTasksRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{60}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *WatchTasksRequest) GetIds() []uint64 {
@@ -6027,7 +6120,7 @@ type WatchTasksResponse struct {
 
 func (x *WatchTasksResponse) Reset() {
 	*x = WatchTasksResponse{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[61]
+	mi := &file_taskraft_v1_task_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6039,7 +6132,7 @@ func (x *WatchTasksResponse) String() string {
 func (*WatchTasksResponse) ProtoMessage() {}
 
 func (x *WatchTasksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[61]
+	mi := &file_taskraft_v1_task_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6052,7 +6145,7 @@ func (x *WatchTasksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchTasksResponse.ProtoReflect.Descriptor instead.
 func (*WatchTasksResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{61}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *WatchTasksResponse) GetEnded() []*Task {
@@ -6097,7 +6190,7 @@ type FollowTaskRequest struct {
 
 func (x *FollowTaskRequest) Reset() {
 	*x = FollowTaskRequest{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[62]
+	mi := &file_taskraft_v1_task_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6109,7 +6202,7 @@ func (x *FollowTaskRequest) String() string {
 func (*FollowTaskRequest) ProtoMessage() {}
 
 func (x *FollowTaskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[62]
+	mi := &file_taskraft_v1_task_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6122,7 +6215,7 @@ func (x *FollowTaskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowTaskRequest.ProtoReflect.Descriptor instead.
 func (*FollowTaskRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{62}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *FollowTaskRequest) GetId() uint64 {
@@ -6180,7 +6273,7 @@ type FollowTaskResponse struct {
 
 func (x *FollowTaskResponse) Reset() {
 	*x = FollowTaskResponse{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[63]
+	mi := &file_taskraft_v1_task_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6192,7 +6285,7 @@ func (x *FollowTaskResponse) String() string {
 func (*FollowTaskResponse) ProtoMessage() {}
 
 func (x *FollowTaskResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[63]
+	mi := &file_taskraft_v1_task_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6205,7 +6298,7 @@ func (x *FollowTaskResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowTaskResponse.ProtoReflect.Descriptor instead.
 func (*FollowTaskResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{63}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *FollowTaskResponse) GetTask() *Task {
@@ -6260,7 +6353,7 @@ type ReadOutputRequest struct {
 
 func (x *ReadOutputRequest) Reset() {
 	*x = ReadOutputRequest{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[64]
+	mi := &file_taskraft_v1_task_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6272,7 +6365,7 @@ func (x *ReadOutputRequest) String() string {
 func (*ReadOutputRequest) ProtoMessage() {}
 
 func (x *ReadOutputRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[64]
+	mi := &file_taskraft_v1_task_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6285,7 +6378,7 @@ func (x *ReadOutputRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadOutputRequest.ProtoReflect.Descriptor instead.
 func (*ReadOutputRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{64}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *ReadOutputRequest) GetId() uint64 {
@@ -6358,7 +6451,7 @@ type ReadOutputResponse struct {
 
 func (x *ReadOutputResponse) Reset() {
 	*x = ReadOutputResponse{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[65]
+	mi := &file_taskraft_v1_task_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6370,7 +6463,7 @@ func (x *ReadOutputResponse) String() string {
 func (*ReadOutputResponse) ProtoMessage() {}
 
 func (x *ReadOutputResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[65]
+	mi := &file_taskraft_v1_task_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6383,7 +6476,7 @@ func (x *ReadOutputResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadOutputResponse.ProtoReflect.Descriptor instead.
 func (*ReadOutputResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{65}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *ReadOutputResponse) GetOutput() []*OutputChunk {
@@ -6430,7 +6523,7 @@ type AttemptOutput struct {
 
 func (x *AttemptOutput) Reset() {
 	*x = AttemptOutput{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[66]
+	mi := &file_taskraft_v1_task_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6442,7 +6535,7 @@ func (x *AttemptOutput) String() string {
 func (*AttemptOutput) ProtoMessage() {}
 
 func (x *AttemptOutput) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[66]
+	mi := &file_taskraft_v1_task_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6455,7 +6548,7 @@ func (x *AttemptOutput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttemptOutput.ProtoReflect.Descriptor instead.
 func (*AttemptOutput) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{66}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *AttemptOutput) GetFence() uint64 {
@@ -6508,7 +6601,7 @@ type SearchOutputRequest struct {
 
 func (x *SearchOutputRequest) Reset() {
 	*x = SearchOutputRequest{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[67]
+	mi := &file_taskraft_v1_task_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6520,7 +6613,7 @@ func (x *SearchOutputRequest) String() string {
 func (*SearchOutputRequest) ProtoMessage() {}
 
 func (x *SearchOutputRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[67]
+	mi := &file_taskraft_v1_task_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6533,7 +6626,7 @@ func (x *SearchOutputRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchOutputRequest.ProtoReflect.Descriptor instead.
 func (*SearchOutputRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{67}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *SearchOutputRequest) GetText() string {
@@ -6600,7 +6693,7 @@ type SearchOutputResponse struct {
 
 func (x *SearchOutputResponse) Reset() {
 	*x = SearchOutputResponse{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[68]
+	mi := &file_taskraft_v1_task_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6612,7 +6705,7 @@ func (x *SearchOutputResponse) String() string {
 func (*SearchOutputResponse) ProtoMessage() {}
 
 func (x *SearchOutputResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[68]
+	mi := &file_taskraft_v1_task_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6625,7 +6718,7 @@ func (x *SearchOutputResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchOutputResponse.ProtoReflect.Descriptor instead.
 func (*SearchOutputResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{68}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *SearchOutputResponse) GetLines() []*OutputLine {
@@ -6679,7 +6772,7 @@ type OutputLine struct {
 
 func (x *OutputLine) Reset() {
 	*x = OutputLine{}
-	mi := &file_taskraft_v1_task_proto_msgTypes[69]
+	mi := &file_taskraft_v1_task_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6691,7 +6784,7 @@ func (x *OutputLine) String() string {
 func (*OutputLine) ProtoMessage() {}
 
 func (x *OutputLine) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_task_proto_msgTypes[69]
+	mi := &file_taskraft_v1_task_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6704,7 +6797,7 @@ func (x *OutputLine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OutputLine.ProtoReflect.Descriptor instead.
 func (*OutputLine) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{69}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *OutputLine) GetTask() uint64 {
@@ -7142,11 +7235,18 @@ const file_taskraft_v1_task_proto_rawDesc = "" +
 	"\x06filter\x18\x01 \x01(\tR\x06filter\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12#\n" +
 	"\rvalidate_only\x18\x03 \x01(\bR\fvalidateOnly\x12%\n" +
-	"\x04call\x18\x04 \x01(\v2\x11.taskraft.v1.CallR\x04call\"t\n" +
+	"\x04call\x18\x04 \x01(\v2\x11.taskraft.v1.CallR\x04call\"\xb7\x01\n" +
 	"\x13CancelTasksResponse\x12\x14\n" +
 	"\x05sweep\x18\x01 \x01(\x04R\x05sweep\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\x04R\x05count\x121\n" +
-	"\bposition\x18\x03 \x01(\v2\x15.taskraft.v1.PositionR\bposition\"\xbb\x02\n" +
+	"\bposition\x18\x03 \x01(\v2\x15.taskraft.v1.PositionR\bposition\x12A\n" +
+	"\rscheduled_for\x18\x04 \x01(\v2\x1c.taskraft.v1.ScheduledCountsR\fscheduledFor\"\x8b\x01\n" +
+	"\x0fScheduledCounts\x12\x14\n" +
+	"\x05delay\x18\x01 \x01(\x04R\x05delay\x12\x14\n" +
+	"\x05retry\x18\x02 \x01(\x04R\x05retry\x12\x16\n" +
+	"\x06snooze\x18\x03 \x01(\x04R\x06snooze\x12\x18\n" +
+	"\aparents\x18\x04 \x01(\x04R\aparents\x12\x1a\n" +
+	"\bworkflow\x18\x05 \x01(\x04R\bworkflow\"\xbb\x02\n" +
 	"\x05Sweep\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x129\n" +
@@ -7233,11 +7333,12 @@ const file_taskraft_v1_task_proto_rawDesc = "" +
 	"\x06filter\x18\x01 \x01(\tR\x06filter\x122\n" +
 	"\achanges\x18\x02 \x01(\v2\x18.taskraft.v1.TaskChangesR\achanges\x12#\n" +
 	"\rvalidate_only\x18\x03 \x01(\bR\fvalidateOnly\x12%\n" +
-	"\x04call\x18\x04 \x01(\v2\x11.taskraft.v1.CallR\x04call\"t\n" +
+	"\x04call\x18\x04 \x01(\v2\x11.taskraft.v1.CallR\x04call\"\xb7\x01\n" +
 	"\x13UpdateTasksResponse\x12\x14\n" +
 	"\x05sweep\x18\x01 \x01(\x04R\x05sweep\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\x04R\x05count\x121\n" +
-	"\bposition\x18\x03 \x01(\v2\x15.taskraft.v1.PositionR\bposition\"J\n" +
+	"\bposition\x18\x03 \x01(\v2\x15.taskraft.v1.PositionR\bposition\x12A\n" +
+	"\rscheduled_for\x18\x04 \x01(\v2\x1c.taskraft.v1.ScheduledCountsR\fscheduledFor\"J\n" +
 	"\x11DeleteTaskRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12%\n" +
 	"\x04call\x18\x02 \x01(\v2\x11.taskraft.v1.CallR\x04call\"G\n" +
@@ -7442,7 +7543,7 @@ func file_taskraft_v1_task_proto_rawDescGZIP() []byte {
 }
 
 var file_taskraft_v1_task_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
-var file_taskraft_v1_task_proto_msgTypes = make([]protoimpl.MessageInfo, 74)
+var file_taskraft_v1_task_proto_msgTypes = make([]protoimpl.MessageInfo, 75)
 var file_taskraft_v1_task_proto_goTypes = []any{
 	(TaskState)(0),                 // 0: taskraft.v1.TaskState
 	(AfterPolicy)(0),               // 1: taskraft.v1.AfterPolicy
@@ -7493,105 +7594,106 @@ var file_taskraft_v1_task_proto_goTypes = []any{
 	(*CancelTaskResponse)(nil),     // 46: taskraft.v1.CancelTaskResponse
 	(*CancelTasksRequest)(nil),     // 47: taskraft.v1.CancelTasksRequest
 	(*CancelTasksResponse)(nil),    // 48: taskraft.v1.CancelTasksResponse
-	(*Sweep)(nil),                  // 49: taskraft.v1.Sweep
-	(*GetSweepRequest)(nil),        // 50: taskraft.v1.GetSweepRequest
-	(*GetSweepResponse)(nil),       // 51: taskraft.v1.GetSweepResponse
-	(*KillTaskRequest)(nil),        // 52: taskraft.v1.KillTaskRequest
-	(*KillTaskResponse)(nil),       // 53: taskraft.v1.KillTaskResponse
-	(*RetryTaskRequest)(nil),       // 54: taskraft.v1.RetryTaskRequest
-	(*RetryTaskResponse)(nil),      // 55: taskraft.v1.RetryTaskResponse
-	(*RetryTasksRequest)(nil),      // 56: taskraft.v1.RetryTasksRequest
-	(*RetryTasksResponse)(nil),     // 57: taskraft.v1.RetryTasksResponse
-	(*TaskChanges)(nil),            // 58: taskraft.v1.TaskChanges
-	(*UpdateTaskRequest)(nil),      // 59: taskraft.v1.UpdateTaskRequest
-	(*UpdateTaskResponse)(nil),     // 60: taskraft.v1.UpdateTaskResponse
-	(*UpdateTasksRequest)(nil),     // 61: taskraft.v1.UpdateTasksRequest
-	(*UpdateTasksResponse)(nil),    // 62: taskraft.v1.UpdateTasksResponse
-	(*DeleteTaskRequest)(nil),      // 63: taskraft.v1.DeleteTaskRequest
-	(*DeleteTaskResponse)(nil),     // 64: taskraft.v1.DeleteTaskResponse
-	(*ForgetRequestsRequest)(nil),  // 65: taskraft.v1.ForgetRequestsRequest
-	(*ForgetRequestsResponse)(nil), // 66: taskraft.v1.ForgetRequestsResponse
-	(*WaitTaskRequest)(nil),        // 67: taskraft.v1.WaitTaskRequest
-	(*WaitTaskResponse)(nil),       // 68: taskraft.v1.WaitTaskResponse
-	(*WatchTasksRequest)(nil),      // 69: taskraft.v1.WatchTasksRequest
-	(*WatchTasksResponse)(nil),     // 70: taskraft.v1.WatchTasksResponse
-	(*FollowTaskRequest)(nil),      // 71: taskraft.v1.FollowTaskRequest
-	(*FollowTaskResponse)(nil),     // 72: taskraft.v1.FollowTaskResponse
-	(*ReadOutputRequest)(nil),      // 73: taskraft.v1.ReadOutputRequest
-	(*ReadOutputResponse)(nil),     // 74: taskraft.v1.ReadOutputResponse
-	(*AttemptOutput)(nil),          // 75: taskraft.v1.AttemptOutput
-	(*SearchOutputRequest)(nil),    // 76: taskraft.v1.SearchOutputRequest
-	(*SearchOutputResponse)(nil),   // 77: taskraft.v1.SearchOutputResponse
-	(*OutputLine)(nil),             // 78: taskraft.v1.OutputLine
-	nil,                            // 79: taskraft.v1.TaskSpec.RequireEntry
-	nil,                            // 80: taskraft.v1.TaskSpec.LabelsEntry
-	nil,                            // 81: taskraft.v1.TaskSpec.NeedsEntry
-	nil,                            // 82: taskraft.v1.BroadcastSpec.SelectorEntry
-	(*durationpb.Duration)(nil),    // 83: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil),  // 84: google.protobuf.Timestamp
+	(*ScheduledCounts)(nil),        // 49: taskraft.v1.ScheduledCounts
+	(*Sweep)(nil),                  // 50: taskraft.v1.Sweep
+	(*GetSweepRequest)(nil),        // 51: taskraft.v1.GetSweepRequest
+	(*GetSweepResponse)(nil),       // 52: taskraft.v1.GetSweepResponse
+	(*KillTaskRequest)(nil),        // 53: taskraft.v1.KillTaskRequest
+	(*KillTaskResponse)(nil),       // 54: taskraft.v1.KillTaskResponse
+	(*RetryTaskRequest)(nil),       // 55: taskraft.v1.RetryTaskRequest
+	(*RetryTaskResponse)(nil),      // 56: taskraft.v1.RetryTaskResponse
+	(*RetryTasksRequest)(nil),      // 57: taskraft.v1.RetryTasksRequest
+	(*RetryTasksResponse)(nil),     // 58: taskraft.v1.RetryTasksResponse
+	(*TaskChanges)(nil),            // 59: taskraft.v1.TaskChanges
+	(*UpdateTaskRequest)(nil),      // 60: taskraft.v1.UpdateTaskRequest
+	(*UpdateTaskResponse)(nil),     // 61: taskraft.v1.UpdateTaskResponse
+	(*UpdateTasksRequest)(nil),     // 62: taskraft.v1.UpdateTasksRequest
+	(*UpdateTasksResponse)(nil),    // 63: taskraft.v1.UpdateTasksResponse
+	(*DeleteTaskRequest)(nil),      // 64: taskraft.v1.DeleteTaskRequest
+	(*DeleteTaskResponse)(nil),     // 65: taskraft.v1.DeleteTaskResponse
+	(*ForgetRequestsRequest)(nil),  // 66: taskraft.v1.ForgetRequestsRequest
+	(*ForgetRequestsResponse)(nil), // 67: taskraft.v1.ForgetRequestsResponse
+	(*WaitTaskRequest)(nil),        // 68: taskraft.v1.WaitTaskRequest
+	(*WaitTaskResponse)(nil),       // 69: taskraft.v1.WaitTaskResponse
+	(*WatchTasksRequest)(nil),      // 70: taskraft.v1.WatchTasksRequest
+	(*WatchTasksResponse)(nil),     // 71: taskraft.v1.WatchTasksResponse
+	(*FollowTaskRequest)(nil),      // 72: taskraft.v1.FollowTaskRequest
+	(*FollowTaskResponse)(nil),     // 73: taskraft.v1.FollowTaskResponse
+	(*ReadOutputRequest)(nil),      // 74: taskraft.v1.ReadOutputRequest
+	(*ReadOutputResponse)(nil),     // 75: taskraft.v1.ReadOutputResponse
+	(*AttemptOutput)(nil),          // 76: taskraft.v1.AttemptOutput
+	(*SearchOutputRequest)(nil),    // 77: taskraft.v1.SearchOutputRequest
+	(*SearchOutputResponse)(nil),   // 78: taskraft.v1.SearchOutputResponse
+	(*OutputLine)(nil),             // 79: taskraft.v1.OutputLine
+	nil,                            // 80: taskraft.v1.TaskSpec.RequireEntry
+	nil,                            // 81: taskraft.v1.TaskSpec.LabelsEntry
+	nil,                            // 82: taskraft.v1.TaskSpec.NeedsEntry
+	nil,                            // 83: taskraft.v1.BroadcastSpec.SelectorEntry
+	(*durationpb.Duration)(nil),    // 84: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil),  // 85: google.protobuf.Timestamp
 }
 var file_taskraft_v1_task_proto_depIdxs = []int32{
-	83,  // 0: taskraft.v1.Position.age:type_name -> google.protobuf.Duration
-	83,  // 1: taskraft.v1.Backoff.base:type_name -> google.protobuf.Duration
-	83,  // 2: taskraft.v1.Backoff.max:type_name -> google.protobuf.Duration
-	83,  // 3: taskraft.v1.TaskSpec.delay:type_name -> google.protobuf.Duration
-	84,  // 4: taskraft.v1.TaskSpec.run_at:type_name -> google.protobuf.Timestamp
-	83,  // 5: taskraft.v1.TaskSpec.timeout:type_name -> google.protobuf.Duration
+	84,  // 0: taskraft.v1.Position.age:type_name -> google.protobuf.Duration
+	84,  // 1: taskraft.v1.Backoff.base:type_name -> google.protobuf.Duration
+	84,  // 2: taskraft.v1.Backoff.max:type_name -> google.protobuf.Duration
+	84,  // 3: taskraft.v1.TaskSpec.delay:type_name -> google.protobuf.Duration
+	85,  // 4: taskraft.v1.TaskSpec.run_at:type_name -> google.protobuf.Timestamp
+	84,  // 5: taskraft.v1.TaskSpec.timeout:type_name -> google.protobuf.Duration
 	11,  // 6: taskraft.v1.TaskSpec.backoff:type_name -> taskraft.v1.Backoff
-	83,  // 7: taskraft.v1.TaskSpec.expires_in:type_name -> google.protobuf.Duration
-	83,  // 8: taskraft.v1.TaskSpec.retain:type_name -> google.protobuf.Duration
-	79,  // 9: taskraft.v1.TaskSpec.require:type_name -> taskraft.v1.TaskSpec.RequireEntry
+	84,  // 7: taskraft.v1.TaskSpec.expires_in:type_name -> google.protobuf.Duration
+	84,  // 8: taskraft.v1.TaskSpec.retain:type_name -> google.protobuf.Duration
+	80,  // 9: taskraft.v1.TaskSpec.require:type_name -> taskraft.v1.TaskSpec.RequireEntry
 	3,   // 10: taskraft.v1.TaskSpec.unique_until:type_name -> taskraft.v1.UniqueUntil
-	80,  // 11: taskraft.v1.TaskSpec.labels:type_name -> taskraft.v1.TaskSpec.LabelsEntry
+	81,  // 11: taskraft.v1.TaskSpec.labels:type_name -> taskraft.v1.TaskSpec.LabelsEntry
 	1,   // 12: taskraft.v1.TaskSpec.after_policy:type_name -> taskraft.v1.AfterPolicy
 	12,  // 13: taskraft.v1.TaskSpec.on_success:type_name -> taskraft.v1.TaskSpec
 	12,  // 14: taskraft.v1.TaskSpec.on_dead:type_name -> taskraft.v1.TaskSpec
 	13,  // 15: taskraft.v1.TaskSpec.broadcast:type_name -> taskraft.v1.BroadcastSpec
 	2,   // 16: taskraft.v1.TaskSpec.on_existing:type_name -> taskraft.v1.OnExisting
-	83,  // 17: taskraft.v1.TaskSpec.at_latest:type_name -> google.protobuf.Duration
-	81,  // 18: taskraft.v1.TaskSpec.needs:type_name -> taskraft.v1.TaskSpec.NeedsEntry
-	83,  // 19: taskraft.v1.TaskSpec.deadline:type_name -> google.protobuf.Duration
-	82,  // 20: taskraft.v1.BroadcastSpec.selector:type_name -> taskraft.v1.BroadcastSpec.SelectorEntry
-	83,  // 21: taskraft.v1.BroadcastSpec.deadline:type_name -> google.protobuf.Duration
-	84,  // 22: taskraft.v1.Attempt.start_time:type_name -> google.protobuf.Timestamp
-	84,  // 23: taskraft.v1.Attempt.deadline:type_name -> google.protobuf.Timestamp
-	84,  // 24: taskraft.v1.EndedAttempt.end_time:type_name -> google.protobuf.Timestamp
-	84,  // 25: taskraft.v1.EndedAttempt.start_time:type_name -> google.protobuf.Timestamp
+	84,  // 17: taskraft.v1.TaskSpec.at_latest:type_name -> google.protobuf.Duration
+	82,  // 18: taskraft.v1.TaskSpec.needs:type_name -> taskraft.v1.TaskSpec.NeedsEntry
+	84,  // 19: taskraft.v1.TaskSpec.deadline:type_name -> google.protobuf.Duration
+	83,  // 20: taskraft.v1.BroadcastSpec.selector:type_name -> taskraft.v1.BroadcastSpec.SelectorEntry
+	84,  // 21: taskraft.v1.BroadcastSpec.deadline:type_name -> google.protobuf.Duration
+	85,  // 22: taskraft.v1.Attempt.start_time:type_name -> google.protobuf.Timestamp
+	85,  // 23: taskraft.v1.Attempt.deadline:type_name -> google.protobuf.Timestamp
+	85,  // 24: taskraft.v1.EndedAttempt.end_time:type_name -> google.protobuf.Timestamp
+	85,  // 25: taskraft.v1.EndedAttempt.start_time:type_name -> google.protobuf.Timestamp
 	21,  // 26: taskraft.v1.EndedAttempt.progress:type_name -> taskraft.v1.Progress
-	84,  // 27: taskraft.v1.Superseded.time:type_name -> google.protobuf.Timestamp
+	85,  // 27: taskraft.v1.Superseded.time:type_name -> google.protobuf.Timestamp
 	0,   // 28: taskraft.v1.Task.state:type_name -> taskraft.v1.TaskState
 	12,  // 29: taskraft.v1.Task.spec:type_name -> taskraft.v1.TaskSpec
-	84,  // 30: taskraft.v1.Task.submit_time:type_name -> google.protobuf.Timestamp
-	84,  // 31: taskraft.v1.Task.eligible_time:type_name -> google.protobuf.Timestamp
-	84,  // 32: taskraft.v1.Task.finish_time:type_name -> google.protobuf.Timestamp
-	84,  // 33: taskraft.v1.Task.expire_time:type_name -> google.protobuf.Timestamp
+	85,  // 30: taskraft.v1.Task.submit_time:type_name -> google.protobuf.Timestamp
+	85,  // 31: taskraft.v1.Task.eligible_time:type_name -> google.protobuf.Timestamp
+	85,  // 32: taskraft.v1.Task.finish_time:type_name -> google.protobuf.Timestamp
+	85,  // 33: taskraft.v1.Task.expire_time:type_name -> google.protobuf.Timestamp
 	14,  // 34: taskraft.v1.Task.attempt:type_name -> taskraft.v1.Attempt
 	15,  // 35: taskraft.v1.Task.ended:type_name -> taskraft.v1.EndedAttempt
 	16,  // 36: taskraft.v1.Task.superseded:type_name -> taskraft.v1.Superseded
-	84,  // 37: taskraft.v1.Task.fire_time:type_name -> google.protobuf.Timestamp
+	85,  // 37: taskraft.v1.Task.fire_time:type_name -> google.protobuf.Timestamp
 	23,  // 38: taskraft.v1.Task.broadcast:type_name -> taskraft.v1.BroadcastState
 	24,  // 39: taskraft.v1.Task.target_of:type_name -> taskraft.v1.TargetOf
 	21,  // 40: taskraft.v1.Task.progress:type_name -> taskraft.v1.Progress
 	18,  // 41: taskraft.v1.Task.steps:type_name -> taskraft.v1.Step
 	20,  // 42: taskraft.v1.Task.parked_for:type_name -> taskraft.v1.StepWait
 	20,  // 43: taskraft.v1.Task.waits:type_name -> taskraft.v1.StepWait
-	84,  // 44: taskraft.v1.Task.deadline_time:type_name -> google.protobuf.Timestamp
-	84,  // 45: taskraft.v1.Task.kept_until:type_name -> google.protobuf.Timestamp
+	85,  // 44: taskraft.v1.Task.deadline_time:type_name -> google.protobuf.Timestamp
+	85,  // 45: taskraft.v1.Task.kept_until:type_name -> google.protobuf.Timestamp
 	19,  // 46: taskraft.v1.Task.running_steps:type_name -> taskraft.v1.RunningStep
 	4,   // 47: taskraft.v1.Step.kind:type_name -> taskraft.v1.StepKind
-	84,  // 48: taskraft.v1.Step.time:type_name -> google.protobuf.Timestamp
-	84,  // 49: taskraft.v1.Step.since:type_name -> google.protobuf.Timestamp
-	84,  // 50: taskraft.v1.RunningStep.start_time:type_name -> google.protobuf.Timestamp
+	85,  // 48: taskraft.v1.Step.time:type_name -> google.protobuf.Timestamp
+	85,  // 49: taskraft.v1.Step.since:type_name -> google.protobuf.Timestamp
+	85,  // 50: taskraft.v1.RunningStep.start_time:type_name -> google.protobuf.Timestamp
 	4,   // 51: taskraft.v1.StepWait.kind:type_name -> taskraft.v1.StepKind
-	84,  // 52: taskraft.v1.StepWait.since:type_name -> google.protobuf.Timestamp
-	84,  // 53: taskraft.v1.StepWait.until:type_name -> google.protobuf.Timestamp
-	84,  // 54: taskraft.v1.Progress.time:type_name -> google.protobuf.Timestamp
+	85,  // 52: taskraft.v1.StepWait.since:type_name -> google.protobuf.Timestamp
+	85,  // 53: taskraft.v1.StepWait.until:type_name -> google.protobuf.Timestamp
+	85,  // 54: taskraft.v1.Progress.time:type_name -> google.protobuf.Timestamp
 	5,   // 55: taskraft.v1.OutputChunk.stream:type_name -> taskraft.v1.OutputStream
-	84,  // 56: taskraft.v1.BroadcastState.deadline:type_name -> google.protobuf.Timestamp
-	84,  // 57: taskraft.v1.TargetOf.deadline:type_name -> google.protobuf.Timestamp
+	85,  // 56: taskraft.v1.BroadcastState.deadline:type_name -> google.protobuf.Timestamp
+	85,  // 57: taskraft.v1.TargetOf.deadline:type_name -> google.protobuf.Timestamp
 	6,   // 58: taskraft.v1.Target.state:type_name -> taskraft.v1.TargetState
-	84,  // 59: taskraft.v1.Target.start_time:type_name -> google.protobuf.Timestamp
-	84,  // 60: taskraft.v1.Target.finish_time:type_name -> google.protobuf.Timestamp
+	85,  // 59: taskraft.v1.Target.start_time:type_name -> google.protobuf.Timestamp
+	85,  // 60: taskraft.v1.Target.finish_time:type_name -> google.protobuf.Timestamp
 	7,   // 61: taskraft.v1.GetBroadcastRequest.consistency:type_name -> taskraft.v1.Consistency
 	17,  // 62: taskraft.v1.GetBroadcastResponse.task:type_name -> taskraft.v1.Task
 	25,  // 63: taskraft.v1.GetBroadcastResponse.targets:type_name -> taskraft.v1.Target
@@ -7601,7 +7703,7 @@ var file_taskraft_v1_task_proto_depIdxs = []int32{
 	9,   // 67: taskraft.v1.SubmitTaskResponse.position:type_name -> taskraft.v1.Position
 	12,  // 68: taskraft.v1.SubmitTasksRequest.tasks:type_name -> taskraft.v1.TaskSpec
 	10,  // 69: taskraft.v1.SubmitTasksRequest.call:type_name -> taskraft.v1.Call
-	84,  // 70: taskraft.v1.SubmitTasksRequest.until:type_name -> google.protobuf.Timestamp
+	85,  // 70: taskraft.v1.SubmitTasksRequest.until:type_name -> google.protobuf.Timestamp
 	9,   // 71: taskraft.v1.SubmitTasksResponse.position:type_name -> taskraft.v1.Position
 	7,   // 72: taskraft.v1.GetTaskRequest.consistency:type_name -> taskraft.v1.Consistency
 	17,  // 73: taskraft.v1.GetTaskResponse.task:type_name -> taskraft.v1.Task
@@ -7615,11 +7717,11 @@ var file_taskraft_v1_task_proto_depIdxs = []int32{
 	9,   // 81: taskraft.v1.SignalTaskResponse.position:type_name -> taskraft.v1.Position
 	10,  // 82: taskraft.v1.AskTaskRequest.call:type_name -> taskraft.v1.Call
 	12,  // 83: taskraft.v1.AskTaskRequest.start:type_name -> taskraft.v1.TaskSpec
-	83,  // 84: taskraft.v1.AskTaskRequest.timeout:type_name -> google.protobuf.Duration
+	84,  // 84: taskraft.v1.AskTaskRequest.timeout:type_name -> google.protobuf.Duration
 	18,  // 85: taskraft.v1.AskTaskResponse.answer:type_name -> taskraft.v1.Step
 	9,   // 86: taskraft.v1.AskTaskResponse.position:type_name -> taskraft.v1.Position
 	0,   // 87: taskraft.v1.AskTaskResponse.state:type_name -> taskraft.v1.TaskState
-	83,  // 88: taskraft.v1.GetValueRequest.timeout:type_name -> google.protobuf.Duration
+	84,  // 88: taskraft.v1.GetValueRequest.timeout:type_name -> google.protobuf.Duration
 	18,  // 89: taskraft.v1.GetValueResponse.value:type_name -> taskraft.v1.Step
 	0,   // 90: taskraft.v1.GetValueResponse.state:type_name -> taskraft.v1.TaskState
 	9,   // 91: taskraft.v1.GetValueResponse.position:type_name -> taskraft.v1.Position
@@ -7632,107 +7734,109 @@ var file_taskraft_v1_task_proto_depIdxs = []int32{
 	9,   // 98: taskraft.v1.CancelTaskResponse.position:type_name -> taskraft.v1.Position
 	10,  // 99: taskraft.v1.CancelTasksRequest.call:type_name -> taskraft.v1.Call
 	9,   // 100: taskraft.v1.CancelTasksResponse.position:type_name -> taskraft.v1.Position
-	84,  // 101: taskraft.v1.Sweep.start_time:type_name -> google.protobuf.Timestamp
-	84,  // 102: taskraft.v1.Sweep.finish_time:type_name -> google.protobuf.Timestamp
-	7,   // 103: taskraft.v1.GetSweepRequest.consistency:type_name -> taskraft.v1.Consistency
-	49,  // 104: taskraft.v1.GetSweepResponse.sweep:type_name -> taskraft.v1.Sweep
-	9,   // 105: taskraft.v1.GetSweepResponse.position:type_name -> taskraft.v1.Position
-	10,  // 106: taskraft.v1.KillTaskRequest.call:type_name -> taskraft.v1.Call
-	8,   // 107: taskraft.v1.KillTaskResponse.outcome:type_name -> taskraft.v1.Outcome
-	17,  // 108: taskraft.v1.KillTaskResponse.task:type_name -> taskraft.v1.Task
-	9,   // 109: taskraft.v1.KillTaskResponse.position:type_name -> taskraft.v1.Position
-	10,  // 110: taskraft.v1.RetryTaskRequest.call:type_name -> taskraft.v1.Call
-	58,  // 111: taskraft.v1.RetryTaskRequest.changes:type_name -> taskraft.v1.TaskChanges
-	17,  // 112: taskraft.v1.RetryTaskResponse.task:type_name -> taskraft.v1.Task
-	9,   // 113: taskraft.v1.RetryTaskResponse.position:type_name -> taskraft.v1.Position
-	58,  // 114: taskraft.v1.RetryTasksRequest.changes:type_name -> taskraft.v1.TaskChanges
-	10,  // 115: taskraft.v1.RetryTasksRequest.call:type_name -> taskraft.v1.Call
-	9,   // 116: taskraft.v1.RetryTasksResponse.position:type_name -> taskraft.v1.Position
-	83,  // 117: taskraft.v1.TaskChanges.delay:type_name -> google.protobuf.Duration
-	84,  // 118: taskraft.v1.TaskChanges.run_at:type_name -> google.protobuf.Timestamp
-	83,  // 119: taskraft.v1.TaskChanges.timeout:type_name -> google.protobuf.Duration
-	58,  // 120: taskraft.v1.UpdateTaskRequest.changes:type_name -> taskraft.v1.TaskChanges
-	10,  // 121: taskraft.v1.UpdateTaskRequest.call:type_name -> taskraft.v1.Call
-	17,  // 122: taskraft.v1.UpdateTaskResponse.task:type_name -> taskraft.v1.Task
-	9,   // 123: taskraft.v1.UpdateTaskResponse.position:type_name -> taskraft.v1.Position
-	58,  // 124: taskraft.v1.UpdateTasksRequest.changes:type_name -> taskraft.v1.TaskChanges
-	10,  // 125: taskraft.v1.UpdateTasksRequest.call:type_name -> taskraft.v1.Call
-	9,   // 126: taskraft.v1.UpdateTasksResponse.position:type_name -> taskraft.v1.Position
-	10,  // 127: taskraft.v1.DeleteTaskRequest.call:type_name -> taskraft.v1.Call
-	9,   // 128: taskraft.v1.DeleteTaskResponse.position:type_name -> taskraft.v1.Position
-	10,  // 129: taskraft.v1.ForgetRequestsRequest.call:type_name -> taskraft.v1.Call
-	9,   // 130: taskraft.v1.ForgetRequestsResponse.position:type_name -> taskraft.v1.Position
-	84,  // 131: taskraft.v1.ForgetRequestsResponse.time:type_name -> google.protobuf.Timestamp
-	83,  // 132: taskraft.v1.WaitTaskRequest.timeout:type_name -> google.protobuf.Duration
-	17,  // 133: taskraft.v1.WaitTaskResponse.task:type_name -> taskraft.v1.Task
-	9,   // 134: taskraft.v1.WaitTaskResponse.position:type_name -> taskraft.v1.Position
-	17,  // 135: taskraft.v1.WatchTasksResponse.ended:type_name -> taskraft.v1.Task
-	9,   // 136: taskraft.v1.WatchTasksResponse.position:type_name -> taskraft.v1.Position
-	17,  // 137: taskraft.v1.FollowTaskResponse.task:type_name -> taskraft.v1.Task
-	22,  // 138: taskraft.v1.FollowTaskResponse.output:type_name -> taskraft.v1.OutputChunk
-	21,  // 139: taskraft.v1.FollowTaskResponse.progress:type_name -> taskraft.v1.Progress
-	9,   // 140: taskraft.v1.FollowTaskResponse.position:type_name -> taskraft.v1.Position
-	7,   // 141: taskraft.v1.ReadOutputRequest.consistency:type_name -> taskraft.v1.Consistency
-	22,  // 142: taskraft.v1.ReadOutputResponse.output:type_name -> taskraft.v1.OutputChunk
-	75,  // 143: taskraft.v1.ReadOutputResponse.attempts:type_name -> taskraft.v1.AttemptOutput
-	9,   // 144: taskraft.v1.ReadOutputResponse.position:type_name -> taskraft.v1.Position
-	7,   // 145: taskraft.v1.SearchOutputRequest.consistency:type_name -> taskraft.v1.Consistency
-	78,  // 146: taskraft.v1.SearchOutputResponse.lines:type_name -> taskraft.v1.OutputLine
-	9,   // 147: taskraft.v1.SearchOutputResponse.position:type_name -> taskraft.v1.Position
-	5,   // 148: taskraft.v1.OutputLine.stream:type_name -> taskraft.v1.OutputStream
-	28,  // 149: taskraft.v1.TaskService.SubmitTask:input_type -> taskraft.v1.SubmitTaskRequest
-	30,  // 150: taskraft.v1.TaskService.SubmitTasks:input_type -> taskraft.v1.SubmitTasksRequest
-	32,  // 151: taskraft.v1.TaskService.GetTask:input_type -> taskraft.v1.GetTaskRequest
-	34,  // 152: taskraft.v1.TaskService.ListTasks:input_type -> taskraft.v1.ListTasksRequest
-	45,  // 153: taskraft.v1.TaskService.CancelTask:input_type -> taskraft.v1.CancelTaskRequest
-	47,  // 154: taskraft.v1.TaskService.CancelTasks:input_type -> taskraft.v1.CancelTasksRequest
-	50,  // 155: taskraft.v1.TaskService.GetSweep:input_type -> taskraft.v1.GetSweepRequest
-	52,  // 156: taskraft.v1.TaskService.KillTask:input_type -> taskraft.v1.KillTaskRequest
-	54,  // 157: taskraft.v1.TaskService.RetryTask:input_type -> taskraft.v1.RetryTaskRequest
-	56,  // 158: taskraft.v1.TaskService.RetryTasks:input_type -> taskraft.v1.RetryTasksRequest
-	59,  // 159: taskraft.v1.TaskService.UpdateTask:input_type -> taskraft.v1.UpdateTaskRequest
-	61,  // 160: taskraft.v1.TaskService.UpdateTasks:input_type -> taskraft.v1.UpdateTasksRequest
-	63,  // 161: taskraft.v1.TaskService.DeleteTask:input_type -> taskraft.v1.DeleteTaskRequest
-	65,  // 162: taskraft.v1.TaskService.ForgetRequests:input_type -> taskraft.v1.ForgetRequestsRequest
-	67,  // 163: taskraft.v1.TaskService.WaitTask:input_type -> taskraft.v1.WaitTaskRequest
-	69,  // 164: taskraft.v1.TaskService.WatchTasks:input_type -> taskraft.v1.WatchTasksRequest
-	71,  // 165: taskraft.v1.TaskService.FollowTask:input_type -> taskraft.v1.FollowTaskRequest
-	73,  // 166: taskraft.v1.TaskService.ReadOutput:input_type -> taskraft.v1.ReadOutputRequest
-	76,  // 167: taskraft.v1.TaskService.SearchOutput:input_type -> taskraft.v1.SearchOutputRequest
-	36,  // 168: taskraft.v1.TaskService.SignalTask:input_type -> taskraft.v1.SignalTaskRequest
-	38,  // 169: taskraft.v1.TaskService.AskTask:input_type -> taskraft.v1.AskTaskRequest
-	40,  // 170: taskraft.v1.TaskService.GetValue:input_type -> taskraft.v1.GetValueRequest
-	42,  // 171: taskraft.v1.TaskService.ListInputs:input_type -> taskraft.v1.ListInputsRequest
-	26,  // 172: taskraft.v1.TaskService.GetBroadcast:input_type -> taskraft.v1.GetBroadcastRequest
-	29,  // 173: taskraft.v1.TaskService.SubmitTask:output_type -> taskraft.v1.SubmitTaskResponse
-	31,  // 174: taskraft.v1.TaskService.SubmitTasks:output_type -> taskraft.v1.SubmitTasksResponse
-	33,  // 175: taskraft.v1.TaskService.GetTask:output_type -> taskraft.v1.GetTaskResponse
-	35,  // 176: taskraft.v1.TaskService.ListTasks:output_type -> taskraft.v1.ListTasksResponse
-	46,  // 177: taskraft.v1.TaskService.CancelTask:output_type -> taskraft.v1.CancelTaskResponse
-	48,  // 178: taskraft.v1.TaskService.CancelTasks:output_type -> taskraft.v1.CancelTasksResponse
-	51,  // 179: taskraft.v1.TaskService.GetSweep:output_type -> taskraft.v1.GetSweepResponse
-	53,  // 180: taskraft.v1.TaskService.KillTask:output_type -> taskraft.v1.KillTaskResponse
-	55,  // 181: taskraft.v1.TaskService.RetryTask:output_type -> taskraft.v1.RetryTaskResponse
-	57,  // 182: taskraft.v1.TaskService.RetryTasks:output_type -> taskraft.v1.RetryTasksResponse
-	60,  // 183: taskraft.v1.TaskService.UpdateTask:output_type -> taskraft.v1.UpdateTaskResponse
-	62,  // 184: taskraft.v1.TaskService.UpdateTasks:output_type -> taskraft.v1.UpdateTasksResponse
-	64,  // 185: taskraft.v1.TaskService.DeleteTask:output_type -> taskraft.v1.DeleteTaskResponse
-	66,  // 186: taskraft.v1.TaskService.ForgetRequests:output_type -> taskraft.v1.ForgetRequestsResponse
-	68,  // 187: taskraft.v1.TaskService.WaitTask:output_type -> taskraft.v1.WaitTaskResponse
-	70,  // 188: taskraft.v1.TaskService.WatchTasks:output_type -> taskraft.v1.WatchTasksResponse
-	72,  // 189: taskraft.v1.TaskService.FollowTask:output_type -> taskraft.v1.FollowTaskResponse
-	74,  // 190: taskraft.v1.TaskService.ReadOutput:output_type -> taskraft.v1.ReadOutputResponse
-	77,  // 191: taskraft.v1.TaskService.SearchOutput:output_type -> taskraft.v1.SearchOutputResponse
-	37,  // 192: taskraft.v1.TaskService.SignalTask:output_type -> taskraft.v1.SignalTaskResponse
-	39,  // 193: taskraft.v1.TaskService.AskTask:output_type -> taskraft.v1.AskTaskResponse
-	41,  // 194: taskraft.v1.TaskService.GetValue:output_type -> taskraft.v1.GetValueResponse
-	43,  // 195: taskraft.v1.TaskService.ListInputs:output_type -> taskraft.v1.ListInputsResponse
-	27,  // 196: taskraft.v1.TaskService.GetBroadcast:output_type -> taskraft.v1.GetBroadcastResponse
-	173, // [173:197] is the sub-list for method output_type
-	149, // [149:173] is the sub-list for method input_type
-	149, // [149:149] is the sub-list for extension type_name
-	149, // [149:149] is the sub-list for extension extendee
-	0,   // [0:149] is the sub-list for field type_name
+	49,  // 101: taskraft.v1.CancelTasksResponse.scheduled_for:type_name -> taskraft.v1.ScheduledCounts
+	85,  // 102: taskraft.v1.Sweep.start_time:type_name -> google.protobuf.Timestamp
+	85,  // 103: taskraft.v1.Sweep.finish_time:type_name -> google.protobuf.Timestamp
+	7,   // 104: taskraft.v1.GetSweepRequest.consistency:type_name -> taskraft.v1.Consistency
+	50,  // 105: taskraft.v1.GetSweepResponse.sweep:type_name -> taskraft.v1.Sweep
+	9,   // 106: taskraft.v1.GetSweepResponse.position:type_name -> taskraft.v1.Position
+	10,  // 107: taskraft.v1.KillTaskRequest.call:type_name -> taskraft.v1.Call
+	8,   // 108: taskraft.v1.KillTaskResponse.outcome:type_name -> taskraft.v1.Outcome
+	17,  // 109: taskraft.v1.KillTaskResponse.task:type_name -> taskraft.v1.Task
+	9,   // 110: taskraft.v1.KillTaskResponse.position:type_name -> taskraft.v1.Position
+	10,  // 111: taskraft.v1.RetryTaskRequest.call:type_name -> taskraft.v1.Call
+	59,  // 112: taskraft.v1.RetryTaskRequest.changes:type_name -> taskraft.v1.TaskChanges
+	17,  // 113: taskraft.v1.RetryTaskResponse.task:type_name -> taskraft.v1.Task
+	9,   // 114: taskraft.v1.RetryTaskResponse.position:type_name -> taskraft.v1.Position
+	59,  // 115: taskraft.v1.RetryTasksRequest.changes:type_name -> taskraft.v1.TaskChanges
+	10,  // 116: taskraft.v1.RetryTasksRequest.call:type_name -> taskraft.v1.Call
+	9,   // 117: taskraft.v1.RetryTasksResponse.position:type_name -> taskraft.v1.Position
+	84,  // 118: taskraft.v1.TaskChanges.delay:type_name -> google.protobuf.Duration
+	85,  // 119: taskraft.v1.TaskChanges.run_at:type_name -> google.protobuf.Timestamp
+	84,  // 120: taskraft.v1.TaskChanges.timeout:type_name -> google.protobuf.Duration
+	59,  // 121: taskraft.v1.UpdateTaskRequest.changes:type_name -> taskraft.v1.TaskChanges
+	10,  // 122: taskraft.v1.UpdateTaskRequest.call:type_name -> taskraft.v1.Call
+	17,  // 123: taskraft.v1.UpdateTaskResponse.task:type_name -> taskraft.v1.Task
+	9,   // 124: taskraft.v1.UpdateTaskResponse.position:type_name -> taskraft.v1.Position
+	59,  // 125: taskraft.v1.UpdateTasksRequest.changes:type_name -> taskraft.v1.TaskChanges
+	10,  // 126: taskraft.v1.UpdateTasksRequest.call:type_name -> taskraft.v1.Call
+	9,   // 127: taskraft.v1.UpdateTasksResponse.position:type_name -> taskraft.v1.Position
+	49,  // 128: taskraft.v1.UpdateTasksResponse.scheduled_for:type_name -> taskraft.v1.ScheduledCounts
+	10,  // 129: taskraft.v1.DeleteTaskRequest.call:type_name -> taskraft.v1.Call
+	9,   // 130: taskraft.v1.DeleteTaskResponse.position:type_name -> taskraft.v1.Position
+	10,  // 131: taskraft.v1.ForgetRequestsRequest.call:type_name -> taskraft.v1.Call
+	9,   // 132: taskraft.v1.ForgetRequestsResponse.position:type_name -> taskraft.v1.Position
+	85,  // 133: taskraft.v1.ForgetRequestsResponse.time:type_name -> google.protobuf.Timestamp
+	84,  // 134: taskraft.v1.WaitTaskRequest.timeout:type_name -> google.protobuf.Duration
+	17,  // 135: taskraft.v1.WaitTaskResponse.task:type_name -> taskraft.v1.Task
+	9,   // 136: taskraft.v1.WaitTaskResponse.position:type_name -> taskraft.v1.Position
+	17,  // 137: taskraft.v1.WatchTasksResponse.ended:type_name -> taskraft.v1.Task
+	9,   // 138: taskraft.v1.WatchTasksResponse.position:type_name -> taskraft.v1.Position
+	17,  // 139: taskraft.v1.FollowTaskResponse.task:type_name -> taskraft.v1.Task
+	22,  // 140: taskraft.v1.FollowTaskResponse.output:type_name -> taskraft.v1.OutputChunk
+	21,  // 141: taskraft.v1.FollowTaskResponse.progress:type_name -> taskraft.v1.Progress
+	9,   // 142: taskraft.v1.FollowTaskResponse.position:type_name -> taskraft.v1.Position
+	7,   // 143: taskraft.v1.ReadOutputRequest.consistency:type_name -> taskraft.v1.Consistency
+	22,  // 144: taskraft.v1.ReadOutputResponse.output:type_name -> taskraft.v1.OutputChunk
+	76,  // 145: taskraft.v1.ReadOutputResponse.attempts:type_name -> taskraft.v1.AttemptOutput
+	9,   // 146: taskraft.v1.ReadOutputResponse.position:type_name -> taskraft.v1.Position
+	7,   // 147: taskraft.v1.SearchOutputRequest.consistency:type_name -> taskraft.v1.Consistency
+	79,  // 148: taskraft.v1.SearchOutputResponse.lines:type_name -> taskraft.v1.OutputLine
+	9,   // 149: taskraft.v1.SearchOutputResponse.position:type_name -> taskraft.v1.Position
+	5,   // 150: taskraft.v1.OutputLine.stream:type_name -> taskraft.v1.OutputStream
+	28,  // 151: taskraft.v1.TaskService.SubmitTask:input_type -> taskraft.v1.SubmitTaskRequest
+	30,  // 152: taskraft.v1.TaskService.SubmitTasks:input_type -> taskraft.v1.SubmitTasksRequest
+	32,  // 153: taskraft.v1.TaskService.GetTask:input_type -> taskraft.v1.GetTaskRequest
+	34,  // 154: taskraft.v1.TaskService.ListTasks:input_type -> taskraft.v1.ListTasksRequest
+	45,  // 155: taskraft.v1.TaskService.CancelTask:input_type -> taskraft.v1.CancelTaskRequest
+	47,  // 156: taskraft.v1.TaskService.CancelTasks:input_type -> taskraft.v1.CancelTasksRequest
+	51,  // 157: taskraft.v1.TaskService.GetSweep:input_type -> taskraft.v1.GetSweepRequest
+	53,  // 158: taskraft.v1.TaskService.KillTask:input_type -> taskraft.v1.KillTaskRequest
+	55,  // 159: taskraft.v1.TaskService.RetryTask:input_type -> taskraft.v1.RetryTaskRequest
+	57,  // 160: taskraft.v1.TaskService.RetryTasks:input_type -> taskraft.v1.RetryTasksRequest
+	60,  // 161: taskraft.v1.TaskService.UpdateTask:input_type -> taskraft.v1.UpdateTaskRequest
+	62,  // 162: taskraft.v1.TaskService.UpdateTasks:input_type -> taskraft.v1.UpdateTasksRequest
+	64,  // 163: taskraft.v1.TaskService.DeleteTask:input_type -> taskraft.v1.DeleteTaskRequest
+	66,  // 164: taskraft.v1.TaskService.ForgetRequests:input_type -> taskraft.v1.ForgetRequestsRequest
+	68,  // 165: taskraft.v1.TaskService.WaitTask:input_type -> taskraft.v1.WaitTaskRequest
+	70,  // 166: taskraft.v1.TaskService.WatchTasks:input_type -> taskraft.v1.WatchTasksRequest
+	72,  // 167: taskraft.v1.TaskService.FollowTask:input_type -> taskraft.v1.FollowTaskRequest
+	74,  // 168: taskraft.v1.TaskService.ReadOutput:input_type -> taskraft.v1.ReadOutputRequest
+	77,  // 169: taskraft.v1.TaskService.SearchOutput:input_type -> taskraft.v1.SearchOutputRequest
+	36,  // 170: taskraft.v1.TaskService.SignalTask:input_type -> taskraft.v1.SignalTaskRequest
+	38,  // 171: taskraft.v1.TaskService.AskTask:input_type -> taskraft.v1.AskTaskRequest
+	40,  // 172: taskraft.v1.TaskService.GetValue:input_type -> taskraft.v1.GetValueRequest
+	42,  // 173: taskraft.v1.TaskService.ListInputs:input_type -> taskraft.v1.ListInputsRequest
+	26,  // 174: taskraft.v1.TaskService.GetBroadcast:input_type -> taskraft.v1.GetBroadcastRequest
+	29,  // 175: taskraft.v1.TaskService.SubmitTask:output_type -> taskraft.v1.SubmitTaskResponse
+	31,  // 176: taskraft.v1.TaskService.SubmitTasks:output_type -> taskraft.v1.SubmitTasksResponse
+	33,  // 177: taskraft.v1.TaskService.GetTask:output_type -> taskraft.v1.GetTaskResponse
+	35,  // 178: taskraft.v1.TaskService.ListTasks:output_type -> taskraft.v1.ListTasksResponse
+	46,  // 179: taskraft.v1.TaskService.CancelTask:output_type -> taskraft.v1.CancelTaskResponse
+	48,  // 180: taskraft.v1.TaskService.CancelTasks:output_type -> taskraft.v1.CancelTasksResponse
+	52,  // 181: taskraft.v1.TaskService.GetSweep:output_type -> taskraft.v1.GetSweepResponse
+	54,  // 182: taskraft.v1.TaskService.KillTask:output_type -> taskraft.v1.KillTaskResponse
+	56,  // 183: taskraft.v1.TaskService.RetryTask:output_type -> taskraft.v1.RetryTaskResponse
+	58,  // 184: taskraft.v1.TaskService.RetryTasks:output_type -> taskraft.v1.RetryTasksResponse
+	61,  // 185: taskraft.v1.TaskService.UpdateTask:output_type -> taskraft.v1.UpdateTaskResponse
+	63,  // 186: taskraft.v1.TaskService.UpdateTasks:output_type -> taskraft.v1.UpdateTasksResponse
+	65,  // 187: taskraft.v1.TaskService.DeleteTask:output_type -> taskraft.v1.DeleteTaskResponse
+	67,  // 188: taskraft.v1.TaskService.ForgetRequests:output_type -> taskraft.v1.ForgetRequestsResponse
+	69,  // 189: taskraft.v1.TaskService.WaitTask:output_type -> taskraft.v1.WaitTaskResponse
+	71,  // 190: taskraft.v1.TaskService.WatchTasks:output_type -> taskraft.v1.WatchTasksResponse
+	73,  // 191: taskraft.v1.TaskService.FollowTask:output_type -> taskraft.v1.FollowTaskResponse
+	75,  // 192: taskraft.v1.TaskService.ReadOutput:output_type -> taskraft.v1.ReadOutputResponse
+	78,  // 193: taskraft.v1.TaskService.SearchOutput:output_type -> taskraft.v1.SearchOutputResponse
+	37,  // 194: taskraft.v1.TaskService.SignalTask:output_type -> taskraft.v1.SignalTaskResponse
+	39,  // 195: taskraft.v1.TaskService.AskTask:output_type -> taskraft.v1.AskTaskResponse
+	41,  // 196: taskraft.v1.TaskService.GetValue:output_type -> taskraft.v1.GetValueResponse
+	43,  // 197: taskraft.v1.TaskService.ListInputs:output_type -> taskraft.v1.ListInputsResponse
+	27,  // 198: taskraft.v1.TaskService.GetBroadcast:output_type -> taskraft.v1.GetBroadcastResponse
+	175, // [175:199] is the sub-list for method output_type
+	151, // [151:175] is the sub-list for method input_type
+	151, // [151:151] is the sub-list for extension type_name
+	151, // [151:151] is the sub-list for extension extendee
+	0,   // [0:151] is the sub-list for field type_name
 }
 
 func init() { file_taskraft_v1_task_proto_init() }
@@ -7744,8 +7848,8 @@ func file_taskraft_v1_task_proto_init() {
 		(*TaskSpec_Delay)(nil),
 		(*TaskSpec_RunAt)(nil),
 	}
-	file_taskraft_v1_task_proto_msgTypes[45].OneofWrappers = []any{}
-	file_taskraft_v1_task_proto_msgTypes[49].OneofWrappers = []any{
+	file_taskraft_v1_task_proto_msgTypes[46].OneofWrappers = []any{}
+	file_taskraft_v1_task_proto_msgTypes[50].OneofWrappers = []any{
 		(*TaskChanges_Delay)(nil),
 		(*TaskChanges_RunAt)(nil),
 		(*TaskChanges_KeepStart)(nil),
@@ -7756,7 +7860,7 @@ func file_taskraft_v1_task_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_taskraft_v1_task_proto_rawDesc), len(file_taskraft_v1_task_proto_rawDesc)),
 			NumEnums:      9,
-			NumMessages:   74,
+			NumMessages:   75,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

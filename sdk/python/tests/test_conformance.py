@@ -319,6 +319,20 @@ def test_12_a_handler_that_holds_the_gil_is_no_frozen_worker(
     assert len(workers.journal("begun")) == 1
 
 
+def test_stop_grace_covers_a_handler_that_holds_the_gil(client: taskraft.Client, workers: Workers) -> None:
+    """The handler outlasts its timeout by twice the TTL, and its attempt still ends only when it returns."""
+    client.update_queue_sync("sdk", stop_grace="5m")
+    try:
+        workers.start()
+        held = jobs.hold_the_gil.using(timeout=1).submit_sync(9)
+        with pytest.raises(taskraft.TaskDead):
+            held.result_sync(timeout=120)
+        attempt = held.record_sync().ended[0]
+        assert (attempt.end_time - attempt.start_time).total_seconds() >= 9
+    finally:
+        client.update_queue_sync("sdk", stop_grace=None)
+
+
 def test_13_reasons(client: taskraft.Client) -> None:
     """Refusals carry the reason of the API, and what is wrong with which field."""
     with pytest.raises(taskraft.Refused) as refused:

@@ -78,3 +78,18 @@ def test_attempt_is_a_file_for_print(attempt, monkeypatch):
     monkeypatch.setattr(attempt, "_write", lambda data, stderr: written.append(data))
     print("row 1", file=attempt, flush=True)
     assert b"".join(written) == b"row 1\n"
+
+
+@taskraft.task(max_attempts=1)
+def fails_after_some_rows() -> None:
+    for row in range(1, 81):
+        taskraft.attempt().progress_of(row, 100, "importing")
+    raise ValueError("bad row")
+
+
+def test_failed_attempt_keeps_its_last_progress(taskraft_master):
+    task = fails_after_some_rows.submit_sync()
+    with pytest.raises(taskraft.TaskDead):
+        task.result_sync(60)
+    progress = task.record_sync().ended[0].progress
+    assert (progress.done, progress.total, progress.message) == (80, 100, "importing")

@@ -357,3 +357,17 @@ test("in inline mode, a worker runs the tasks of its queues until it stops", asy
   await work([xmpp], { exitWhenDone: true, log: () => undefined });
   assert.deepEqual([tasks.submitted[1]!.value, states()[3]], ["xmpp 2", "READY"]);
 });
+
+test("a failed attempt keeps its last progress", async (t) => {
+  const load = task("load-badly", { queue: "last-progress", maxAttempts: 1 }, (_: undefined, attempt) => {
+    for (let row = 1; row <= 80; row++) {
+      attempt.progressOf(row, 100, "importing");
+    }
+    throw new Error("bad row");
+  });
+  startWorker(t, [load]);
+  const submitted = await load.submit(undefined);
+  await assert.rejects(submitted.result());
+  const progress = (await submitted.get()).ended[0]?.progress;
+  assert.deepEqual([progress?.done, progress?.total, progress?.message], [80, 100, "importing"]);
+});

@@ -144,6 +144,18 @@ test("the TTL can be set, and an event loop that hangs for good gives its sessio
   await until(async () => (await client.workers.get("hung")).state === "WORKER_GONE", "the session expires", 60);
 });
 
+test("the stop grace of a queue covers a handler that blocks the event loop", async (t) => {
+  await client.queues.update("graceful", { stopGrace: "5m" });
+  const program = `
+    import { task, work } from "taskraft";
+    await work([task("slow", { queue: "graceful" }, () => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 10_000))], { ttl: "1s" });`;
+  const slow = await client.submit(task("slow", { queue: "graceful", timeout: 1, maxAttempts: 1 }, () => 0).call());
+  startWorker(t, [process.execPath, join(project(t, { "slow.mjs": program }), "slow.mjs")]);
+  await assert.rejects(slow.result(), TaskDead);
+  const { startTime, endTime } = (await slow.get()).ended[0]!;
+  assert.ok(endTime!.getTime() - startTime!.getTime() >= 10_000, "the attempt lasts until the handler returns");
+});
+
 for (const isolated of [inThread, inProcess]) {
   describe(isolated.kind, () => {
     let worker: Worker;

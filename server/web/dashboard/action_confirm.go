@@ -2,12 +2,13 @@ package dashboard
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"net/http"
 	"slices"
 	"strconv"
 	"strings"
+
+	"google.golang.org/protobuf/encoding/protojson"
 
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 	"github.com/taskraft/taskraft/server/web/problem"
@@ -82,6 +83,7 @@ func (h *Handler) previewAction(r *http.Request, c *confirmation) (status int, m
 		c.Targets, c.Count = taskIDs(all), len(all)
 	} else {
 		c.Count = 0
+		var scheduledCounts []*taskraftv1.ScheduledCounts
 		for i, target := range c.Targets {
 			matches, err := h.matchingTasks(r.Context(), c.Verb, target, maxPreviewTasks)
 			if err != nil {
@@ -99,17 +101,19 @@ func (h *Handler) previewAction(r *http.Request, c *confirmation) (status int, m
 				c.Targets[i] = strings.TrimSpace(fmt.Sprintf("%s id<=%d", target, matches[0].GetId()))
 				c.Final = len(matches) > pageSize && (c.Verb == "filter.cancel" || c.Verb == "filter.purge")
 			}
-			n, status, message := h.countAffected(r, c.Verb, c.Targets[i])
+			affected, status, message := h.countAffected(r, c.Verb, c.Targets[i])
 			if message != "" {
 				return status, message
 			}
-			all, c.Count = append(all, matches...), c.Count+n
+			all = append(all, matches...)
+			c.Count += int(affected.GetCount())
+			scheduledCounts = append(scheduledCounts, affected.GetScheduledFor())
 		}
+		c.Reasons = describeByReason(scheduledCounts)
 		if len(all) == 0 {
 			return http.StatusConflict, "Nothing to do: no task matches any more. This action leaves out archived tasks."
 		}
 	}
-	c.Reasons = h.countAffectedByReason(r, c)
 	c.Sorted = len(all)
 	c.First = all[:min(len(all), previewTaskCount)]
 	c.Groups = groupByQueueAndState(all)
@@ -195,17 +199,18 @@ func deadFilter(verb, target string) *taskraftv1.DeadFilter {
 }
 
 // countAffected asks the leader how many tasks an action would change, with a dry run. On failure
-// it returns an HTTP status and a message.
-func (h *Handler) countAffected(r *http.Request, verb, target string) (n, status int, message string) {
+// it returns an HTTP status and a message. The responses of all dry runs name their counts as
+// CancelTasksResponse does.
+func (h *Handler) countAffected(r *http.Request, verb, target string) (counts *taskraftv1.CancelTasksResponse, status int, message string) {
 	body := actionBody(verb, target, r.PostForm)
 	body["validate_only"] = true
 	status, data := h.callAPIBody(r, http.MethodPost, actions[verb].path, body)
-	var resp struct{ Count string }
-	if status != http.StatusOK || json.Unmarshal(data, &resp) != nil {
-		return 0, status, apiErrorText(status, data)
+	counts = new(taskraftv1.CancelTasksResponse)
+	decoder := protojson.UnmarshalOptions{DiscardUnknown: true}
+	if status != http.StatusOK || decoder.Unmarshal(data, counts) != nil {
+		return nil, status, apiErrorText(status, data)
 	}
-	n, _ = strconv.Atoi(resp.Count) // the response omits a count of 0
-	return n, status, ""
+	return counts, status, ""
 }
 
 // groupByQueueAndState counts tasks by queue and state, the largest group first.

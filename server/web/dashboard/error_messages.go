@@ -3,6 +3,7 @@ package dashboard
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"net/http"
 	"slices"
 
@@ -12,6 +13,7 @@ import (
 	"github.com/taskraft/taskraft/internal/explain/errortally"
 	"github.com/taskraft/taskraft/internal/explain/scheduled"
 	"github.com/taskraft/taskraft/rpc/stateview"
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
 const (
@@ -95,6 +97,19 @@ func findMessage(t *fsm.Task, title string) string {
 		}
 	}
 	return findFailedTry(t.Steps().Done, title)
+}
+
+// newestMatches returns the n newest tasks that match any of the filters, as the API shows them to
+// the viewer.
+func (h *Handler) newestMatches(ctx context.Context, filters []*fsmpb.TaskFilter, n int) (out []*taskraftv1.Task, err error) {
+	for _, id := range h.newestTaskIDs(ctx, filters, n) {
+		tasks, err := h.newestTasks(ctx, fmt.Sprintf("id>=%d id<=%[1]d", id), 1)
+		if err != nil {
+			return nil, err
+		}
+		out = append(out, tasks...)
+	}
+	return out, nil
 }
 
 // newestTaskIDs returns the n highest ids of the tasks that match any of the filters, in descending

@@ -155,14 +155,11 @@ func (h *Handler) loadErrorPage(r *http.Request) (string, any, error) {
 	p := &errorPage{errorRow: newErrorRow(c, requestViewer(r), w), Trace: parseStackTrace(c.Message), Chart: lines.Draw()}
 	const shown = 10
 	p.Messages = h.loadErrorMessages(r, c)
-	for _, id := range h.newestTaskIDs(r.Context(), c.deadFilters(), shown) {
-		tasks, err := h.newestTasks(r.Context(), fmt.Sprintf("id>=%d id<=%[1]d", id), 1)
-		if err != nil {
-			return "", nil, err
-		}
-		p.Tasks = append(p.Tasks, tasks...)
-	}
 	var err error
+	p.Tasks, err = h.newestMatches(r.Context(), c.deadFilters(), shown)
+	if err != nil {
+		return "", nil, err
+	}
 	p.Retrying, err = h.findRetrying(r, c, shown)
 	return c.Title, p, err
 }

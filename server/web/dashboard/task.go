@@ -12,6 +12,7 @@ import (
 
 	"github.com/taskraft/taskraft/fsm/rights"
 	"github.com/taskraft/taskraft/internal/explain/timeline"
+	"github.com/taskraft/taskraft/internal/explain/timeouts"
 	"github.com/taskraft/taskraft/internal/input/cmdline"
 	"github.com/taskraft/taskraft/rpc/auth"
 	"github.com/taskraft/taskraft/rpc/reason"
@@ -47,6 +48,18 @@ type taskView struct {
 func (v *taskView) Self() taskNode {
 	return taskNode{v.GetId(), revealInvisible(displayName(v.GetSpec().GetKind(), v.GetSpec().GetPayload())), stateName(v.GetState())}
 }
+
+// LastProgress returns how far the latest attempt had got when it ended without success, or nil.
+func (v *taskView) LastProgress() *taskraftv1.Progress { return timeline.LastProgress(v.Task) }
+
+// LongerTimeout returns the timeout to suggest after an attempt has timed out, or "".
+func (v *taskView) LongerTimeout() string { return timeouts.LongerTimeout(v.Task) }
+
+// TimeoutAdvice returns how to give the task more time, or nil.
+func (v *taskView) TimeoutAdvice() *timeouts.Advice { return timeouts.ForTimeout(v.Task) }
+
+// OverlapAdvice returns how to keep the task from running beside itself, or nil.
+func (v *taskView) OverlapAdvice() *timeouts.Advice { return timeouts.ForOverlap(v.Task) }
 
 // ManualRetries returns how often the task was retried after it had finished.
 func (v *taskView) ManualRetries() uint32 { return max(v.GetGeneration(), 1) - 1 }

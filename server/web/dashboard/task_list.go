@@ -70,10 +70,6 @@ type stateTab struct {
 	Here     bool
 }
 
-// maxCountedTasks is the size of the state, in tasks, up to which a page counts matches. Counting
-// takes a millisecond for each million tasks.
-const maxCountedTasks = 5_000_000
-
 func (h *Handler) loadTaskList(r *http.Request) (string, any, error) {
 	q := r.URL.Query()
 	p := &taskListPage{Filter: parseTaskFilter(q), States: taskStates, Known: h.loadAutocomplete(r.Context())}
@@ -134,20 +130,19 @@ func (h *Handler) findFilterFaults(ctx context.Context, f *taskFilter) (found bo
 }
 
 // countByState counts the matches in each state, with the total under the key "". It returns nil if
-// the filter requires a scan, or if there are too many tasks.
-func (h *Handler) countByState(ctx context.Context, f *taskFilter) (counts map[string]int) {
+// the filter requires a scan. It takes the state's lock for one count at a time, because a count
+// among many millions of tasks takes about a millisecond.
+func (h *Handler) countByState(ctx context.Context, f *taskFilter) map[string]int {
+	if f.requiresScan() {
+		return nil
+	}
 	search := f.toStateFilter(time.Now())
-	h.readState(ctx, func(m stateview.View) {
-		if m.Size() > maxCountedTasks || f.requiresScan() {
-			return
-		}
-		counts = make(map[string]int)
-		for _, state := range taskStates {
-			search.States = []uint32{uint32(taskraftv1.TaskState_value[state])}
-			counts[state] = m.Count(search)
-			counts[""] += counts[state]
-		}
-	})
+	counts := make(map[string]int)
+	for _, state := range taskStates {
+		search.States = []uint32{uint32(taskraftv1.TaskState_value[state])}
+		h.readState(ctx, func(m stateview.View) { counts[state] = m.Count(search) })
+		counts[""] += counts[state]
+	}
 	return counts
 }
 

@@ -52,6 +52,9 @@ func (h *Handler) loadRerunForm(r *http.Request) (string, any, error) {
 		return "", nil, err
 	}
 	f := &rerunForm{&form{Values: rerunFormValues(t.GetSpec())}, t}
+	if timeout := r.URL.Query().Get("timeout"); timeout != "" {
+		f.Set("timeout", timeout)
+	}
 	if !f.Opaque() {
 		f.Set("payload", string(t.GetSpec().GetPayload()))
 	}

@@ -1,7 +1,6 @@
 package dashboard
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -10,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/internal/explain/scheduled"
 	"github.com/taskraft/taskraft/rpc/stateview"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
@@ -46,22 +45,12 @@ func (h *Handler) reasonTabs(ctx context.Context, p *taskListPage) []stateTab {
 	return tabs
 }
 
-// countAffectedByReason asks the leader how many of the tasks that a bulk action would change are
-// SCHEDULED for each reason. It returns texts such as "40 delayed". The table of a confirmation
-// cannot replace these counts, because it covers only the newest tasks.
-func (h *Handler) countAffectedByReason(r *http.Request, c *confirmation) []string {
-	if a := actions[c.Verb]; a.targetField != "filter" || a.isRetry() {
-		return nil
-	}
-	var texts []string
+// describeByReason adds up counts of SCHEDULED tasks, and returns texts such as "40 delayed".
+func describeByReason(counts []*taskraftv1.ScheduledCounts) (texts []string) {
 	for _, reason := range scheduled.Reasons {
-		total := 0
-		for _, target := range c.Targets {
-			n, _, message := h.countAffected(r, c.Verb, target+" scheduled_for="+reason.Name)
-			if message != "" { // the filter already has this term, or the leader is too old for it
-				return nil
-			}
-			total += n
+		total := uint64(0)
+		for _, c := range counts {
+			total += reason.Count(c)
 		}
 		if total > 0 {
 			texts = append(texts, formatNumber(total)+" "+reason.Label)
@@ -89,15 +78,12 @@ type retryingGroup struct {
 // findRetrying finds the tasks that wait for a retry after an error, and reads up to limit of the
 // newest.
 func (h *Handler) findRetrying(r *http.Request, c *errorCause, limit int) (*retryingTasks, error) {
-	title := c.Title
-	if title == noMessageTitle {
-		title = ""
-	}
+	var filters []*fsmpb.TaskFilter
 	out := new(retryingTasks)
 	for _, place := range c.Places {
 		q := url.Values{
 			"state": {"SCHEDULED"}, "scheduled_for": {scheduled.Retry}, "queue": {place.Queue},
-			"error": {fmt.Sprintf("%016x", fsm.GroupID(place.Queue, place.Kind, title))},
+			"error": {fmt.Sprintf("%016x", c.groupIn(place))},
 		}
 		filter := parseTaskFilter(q)
 		group := retryingGroup{queueKind: place, To: pageURL("ui/tasks", q)}
@@ -110,16 +96,9 @@ func (h *Handler) findRetrying(r *http.Request, c *errorCause, limit int) (*retr
 		if requestViewer(r).May("operate", place.Queue) {
 			out.Targets = append(out.Targets, filter.String())
 		}
-		if len(out.Groups) > limit {
-			continue
-		}
-		tasks, err := h.newestTasks(r.Context(), filter.String(), int32(limit))
-		if err != nil {
-			return nil, err
-		}
-		out.Newest = append(out.Newest, tasks...)
+		filters = append(filters, filter.toStateFilter(time.Now()))
 	}
-	slices.SortFunc(out.Newest, func(a, b *taskraftv1.Task) int { return cmp.Compare(b.GetId(), a.GetId()) })
-	out.Newest = out.Newest[:min(len(out.Newest), limit)]
-	return out, nil
+	var err error
+	out.Newest, err = h.newestMatches(r.Context(), filters, limit)
+	return out, err
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/taskraft/taskraft/internal/explain/stuck"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -35,8 +36,14 @@ func (w workerView) StatusLabel() string {
 	return w.Status()
 }
 
+// InUse returns the number of the worker's slots that are occupied, including the stuck ones.
+func (w workerView) InUse() uint32 { return w.GetHeld() + w.GetStuck() }
+
+// StuckSlots returns the number of slots whose handlers were told to stop and have not returned.
+func (w workerView) StuckSlots() int { return stuck.Slots(w.Worker) }
+
 // Load returns the percentage of the worker's slots that are in use.
-func (w workerView) Load() uint32 { return min(100*w.GetHeld()/max(w.GetSlots(), 1), 100) }
+func (w workerView) Load() uint32 { return min(100*w.InUse()/max(w.GetSlots(), 1), 100) }
 
 // LabelTexts returns the worker's labels as KEY=VALUE.
 func (w workerView) LabelTexts() []string { return keyValuePairs(w.GetLabels()) }

@@ -137,7 +137,11 @@ func runBulkOperation(ctx context.Context, a *app.App, c *client.Client, s bulkO
 		return err
 	}
 	if n > 0 && !s.skipConfirm {
-		question := fmt.Sprintf("%s %s%s?", s.verb, s.formatCount(n), describeScheduledMatches(ctx, a, c, s.waitingFilter))
+		byReason, err := describeScheduledMatches(ctx, a, c, s.waitingFilter)
+		if err != nil {
+			return err
+		}
+		question := fmt.Sprintf("%s %s%s?", s.verb, s.formatCount(n), byReason)
 		if !a.Confirm(question) {
 			return exit.With(exit.Error, "{same} --yes", "nothing was %s", s.pastVerb)
 		}

@@ -27,26 +27,21 @@ func describeRetryGroup(t *taskraftv1.Task) string {
 // describeScheduledMatches counts the SCHEDULED tasks that match a filter by the reason why they
 // wait, and formats the counts as the end of a sentence, such as " (40 delayed, 26 retrying)". It
 // returns "" if there are none, or if the filter is empty.
-func describeScheduledMatches(ctx context.Context, a *app.App, c *client.Client, filter string) string {
+func describeScheduledMatches(ctx context.Context, a *app.App, c *client.Client, filter string) (string, error) {
 	if filter == "" {
-		return ""
+		return "", nil
 	}
 	ctx, cancel := a.CallContext(ctx)
 	defer cancel()
+	counts, err := c.CountScheduled(ctx, filter)
+	if counts == nil {
+		return "", err
+	}
 	var parts []string
 	for _, reason := range scheduled.Reasons {
-		n, err := c.CountLive(ctx, filter+" scheduled_for="+reason.Name)
-		if err != nil {
-			// The counts are optional. The masters may be too old for the term, or the filter may
-			// already have it.
-			return ""
-		}
-		if n > 0 {
+		if n := reason.Count(counts); n > 0 {
 			parts = append(parts, fmt.Sprintf("%d %s", n, reason.Label))
 		}
 	}
-	if len(parts) == 0 {
-		return ""
-	}
-	return " (" + strings.Join(parts, ", ") + ")"
+	return " (" + strings.Join(parts, ", ") + ")", nil
 }

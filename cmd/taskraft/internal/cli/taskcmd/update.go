@@ -106,6 +106,10 @@ func runOrPreview(ctx context.Context, a *app.App, c *client.Client, f *bulkFlag
 	if err != nil {
 		return err
 	}
+	byReason, err := describeScheduledMatches(ctx, a, c, s.waitingFilter)
+	if err != nil {
+		return err
+	}
 	if len(f.filter.States) == 0 && !strings.Contains(" "+f.filterFlags.extraFilterExpr, " state=") {
 		f.filter.States = defaultStates
 	}
@@ -113,7 +117,7 @@ func runOrPreview(ctx context.Context, a *app.App, c *client.Client, f *bulkFlag
 	if n > 0 {
 		err = listTasks(ctx, a, c, &f.filterFlags, maxPreviewTasks)
 	}
-	a.Info("%s%s, nothing was %s", s.formatCount(n), describeScheduledMatches(ctx, a, c, s.waitingFilter), s.pastVerb)
+	a.Info("%s%s, nothing was %s", s.formatCount(n), byReason, s.pastVerb)
 	if n > 0 {
 		a.Info("without --dry-run, a match is %s unless %s", s.pastVerb, s.skipCondition)
 	}

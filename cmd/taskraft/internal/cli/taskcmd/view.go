@@ -199,7 +199,10 @@ func describeTask(w io.Writer, t *taskraftv1.Task, facts timeline.Facts) error {
 	if err := describePast(w, t); err != nil {
 		return err
 	}
-	return describeLateResults(w, t)
+	if err := describeLateResults(w, t); err != nil {
+		return err
+	}
+	return describeTimeoutAdvice(w, t)
 }
 
 // describeError prints a multi-line error, such as a stack trace, in full. It prints nothing for a
