@@ -146,3 +146,6 @@ const (
 
 	DefaultRunningPerKey = 1
 )
+
+// MaxUnserved limits the distinct unmet requirements that the API lists for a queue.
+const MaxUnserved = 20

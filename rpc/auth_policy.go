@@ -64,6 +64,7 @@ var methodPolicies = map[string]methodPolicy{
 
 	"/taskraft.v1.QueueService/ListQueues":  {role: rights.Watch, authorize: authorizeList},
 	"/taskraft.v1.QueueService/GetQueue":    {role: rights.Watch, authorize: authorizeNamedQueue},
+	"/taskraft.v1.QueueService/ListKinds":   {role: rights.Watch, authorize: authorizeList},
 	"/taskraft.v1.QueueService/PauseQueue":  {role: rights.Operate, authorize: authorizeNamedQueue},
 	"/taskraft.v1.QueueService/ResumeQueue": {role: rights.Operate, authorize: authorizeNamedQueue},
 	"/taskraft.v1.QueueService/UpdateQueue": {role: rights.Operate, authorize: authorizeNamedQueue},

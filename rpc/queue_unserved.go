@@ -8,13 +8,10 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// maxUnserved limits the distinct unmet requirements that are listed for a queue.
-const maxUnserved = 20
-
 // toAPIUnserved converts the groups of tasks that no current worker can run.
 func toAPIUnserved(in []fsm.Unserved) []*taskraftv1.Unserved {
 	var out []*taskraftv1.Unserved
-	for _, u := range in[:min(len(in), maxUnserved)] {
+	for _, u := range in[:min(len(in), fsm.MaxUnserved)] {
 		x := &taskraftv1.Unserved{Kind: u.Kind, Program: u.Program, Tasks: uint64(u.Tasks), Needs: amountsToMap(u.Needs)}
 		for _, label := range u.Require {
 			if x.Require == nil {

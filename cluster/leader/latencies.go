@@ -57,6 +57,8 @@ type QueueLatencies struct {
 	FailedAttempts, FailedTries uint64
 	// Ended counts finished tasks by kind and terminal state.
 	Ended map[string]*[fsm.Cancelled + 1]uint64
+	// Kinds has the latencies and failures by kind.
+	Kinds map[string]*KindLatencies
 }
 
 // OverflowName is the name under which the queues and kinds beyond the tracking limit are counted
@@ -73,6 +75,7 @@ type latencyRecorder struct {
 	queues    map[string]*QueueLatencies
 	lastQueue *QueueLatencies // cached, because consecutive events usually concern the same queue
 	numKinds  int
+	kinds     kindIndex
 	commit    Histogram
 }
 
@@ -109,6 +112,7 @@ func (l *latencyRecorder) recordEntry(a *fsm.Applied, now int64) {
 	if len(a.Results) > 0 {
 		l.commit.add(now - a.Stamp)
 	}
+	l.recordKinds(a.Events, a.Stamp)
 	for i := range a.Events {
 		ev := &a.Events[i]
 		switch ev.Kind {
@@ -171,7 +175,7 @@ func (l *latencyRecorder) queueLatencies(queue string) *QueueLatencies {
 		q = l.queues[queue]
 	}
 	if q == nil {
-		q = &QueueLatencies{Queue: queue, Ended: make(map[string]*[fsm.Cancelled + 1]uint64)}
+		q = &QueueLatencies{Queue: queue, Ended: make(map[string]*[fsm.Cancelled + 1]uint64), Kinds: make(map[string]*KindLatencies)}
 		if l.queues == nil {
 			l.queues = make(map[string]*QueueLatencies)
 		}

@@ -14,6 +14,7 @@ import (
 // become records too.
 var recordRoots = []protoreflect.Name{
 	"Task", "Batch", "Sweep", "DeadGroup", "Queue", "Schedule", "Event", "Worker", "Member", "GetStatusResponse",
+	"ListKindsResponse",
 }
 
 // unlistedEnumValues are enum values that were added after their record type was released. The
@@ -74,6 +75,9 @@ func appendWithNested(list []*protogen.Message, m *protogen.Message) []*protogen
 }
 
 func recordName(m *protogen.Message) string {
+	if m.GoIdent.GoName == "ListKindsResponse" {
+		return "KindReport" // the name in the Python SDK
+	}
 	return strings.TrimSuffix(strings.TrimPrefix(m.GoIdent.GoName, "Get"), "Response")
 }
 

@@ -18,6 +18,7 @@ var unfiltered = map[string][]string{
 	"(server/web/dashboard.Node).Events":                 {"event_reader.go scan"},
 	"(*cluster.Node).Events":                             nil,
 	"(*cluster.Node).Feed":                               nil,
+	"(*cluster.Node).KindStats":                          nil,
 	"(*cluster.Node).SearchArchive":                      nil,
 	"(*cluster.Node).WaitTask":                           nil,
 	"rpc/stateview.Everything":                           {"error_causes.go allDeadGroups"},

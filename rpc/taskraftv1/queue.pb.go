@@ -1375,6 +1375,381 @@ func (x *GetQueueResponse) GetPosition() *Position {
 	return nil
 }
 
+type ListKindsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Queue         string                 `protobuf:"bytes,1,opt,name=queue,proto3" json:"queue,omitempty"`   // Empty means all queues that the caller may watch.
+	Window        *durationpb.Duration   `protobuf:"bytes,2,opt,name=window,proto3" json:"window,omitempty"` // How far back to look, from 1 minute to 1 hour, which is the default.
+	Consistency   Consistency            `protobuf:"varint,3,opt,name=consistency,proto3,enum=taskraft.v1.Consistency" json:"consistency,omitempty"`
+	MinIndex      uint64                 `protobuf:"varint,4,opt,name=min_index,json=minIndex,proto3" json:"min_index,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListKindsRequest) Reset() {
+	*x = ListKindsRequest{}
+	mi := &file_taskraft_v1_queue_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListKindsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListKindsRequest) ProtoMessage() {}
+
+func (x *ListKindsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_taskraft_v1_queue_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListKindsRequest.ProtoReflect.Descriptor instead.
+func (*ListKindsRequest) Descriptor() ([]byte, []int) {
+	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *ListKindsRequest) GetQueue() string {
+	if x != nil {
+		return x.Queue
+	}
+	return ""
+}
+
+func (x *ListKindsRequest) GetWindow() *durationpb.Duration {
+	if x != nil {
+		return x.Window
+	}
+	return nil
+}
+
+func (x *ListKindsRequest) GetConsistency() Consistency {
+	if x != nil {
+		return x.Consistency
+	}
+	return Consistency_CONSISTENCY_UNSPECIFIED
+}
+
+func (x *ListKindsRequest) GetMinIndex() uint64 {
+	if x != nil {
+		return x.MinIndex
+	}
+	return 0
+}
+
+// ListKindsResponse has the statistics of the kinds that were active in a window.
+type ListKindsResponse struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Kinds  []*KindStats           `protobuf:"bytes,1,rep,name=kinds,proto3" json:"kinds,omitempty"`   // Sorted by run_time, the largest first.
+	Window *durationpb.Duration   `protobuf:"bytes,2,opt,name=window,proto3" json:"window,omitempty"` // The requested window.
+	// The time that the statistics cover, up to now. It starts at a whole minute, so it can exceed the
+	// window by up to a minute. It is shorter if the master has restarted or loaded a snapshot.
+	Covered *durationpb.Duration `protobuf:"bytes,3,opt,name=covered,proto3" json:"covered,omitempty"`
+	// Attempts may be missing. So many queues and kinds are active that some share one row, which
+	// only a request for all queues by a caller who may watch all of them returns.
+	Incomplete    bool      `protobuf:"varint,4,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
+	Position      *Position `protobuf:"bytes,5,opt,name=position,proto3" json:"position,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListKindsResponse) Reset() {
+	*x = ListKindsResponse{}
+	mi := &file_taskraft_v1_queue_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListKindsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListKindsResponse) ProtoMessage() {}
+
+func (x *ListKindsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_taskraft_v1_queue_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListKindsResponse.ProtoReflect.Descriptor instead.
+func (*ListKindsResponse) Descriptor() ([]byte, []int) {
+	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *ListKindsResponse) GetKinds() []*KindStats {
+	if x != nil {
+		return x.Kinds
+	}
+	return nil
+}
+
+func (x *ListKindsResponse) GetWindow() *durationpb.Duration {
+	if x != nil {
+		return x.Window
+	}
+	return nil
+}
+
+func (x *ListKindsResponse) GetCovered() *durationpb.Duration {
+	if x != nil {
+		return x.Covered
+	}
+	return nil
+}
+
+func (x *ListKindsResponse) GetIncomplete() bool {
+	if x != nil {
+		return x.Incomplete
+	}
+	return false
+}
+
+func (x *ListKindsResponse) GetPosition() *Position {
+	if x != nil {
+		return x.Position
+	}
+	return nil
+}
+
+// KindStats describes the attempts of one kind of task in one queue.
+type KindStats struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Queue string                 `protobuf:"bytes,1,opt,name=queue,proto3" json:"queue,omitempty"` // Empty only if other is set, and the row adds up several queues.
+	Kind  string                 `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`   // Empty for tasks without a kind, and if other is set.
+	// The row adds up kinds that have no row of their own. A master tracks 1,000 pairs of queue and
+	// kind, and prefers those with the most run time.
+	Other bool `protobuf:"varint,3,opt,name=other,proto3" json:"other,omitempty"`
+	// How long attempts have occupied worker slots within the covered time, whatever their outcome.
+	// It includes the attempts that are still running, but not the time that a workflow is suspended.
+	RunTime        *durationpb.Duration `protobuf:"bytes,4,opt,name=run_time,json=runTime,proto3" json:"run_time,omitempty"`
+	Share          float64              `protobuf:"fixed64,5,opt,name=share,proto3" json:"share,omitempty"`                                       // The row's fraction of the run time of all returned rows, from 0 to 1.
+	Running        uint64               `protobuf:"varint,6,opt,name=running,proto3" json:"running,omitempty"`                                    // Attempts that occupy a slot now.
+	LongestRunning *durationpb.Duration `protobuf:"bytes,7,opt,name=longest_running,json=longestRunning,proto3" json:"longest_running,omitempty"` // The age of the oldest running attempt, if there is one.
+	// Attempts that have ended, including those that were cancelled, lost or suspended.
+	Attempts  uint64       `protobuf:"varint,8,opt,name=attempts,proto3" json:"attempts,omitempty"`
+	Rate      float64      `protobuf:"fixed64,9,opt,name=rate,proto3" json:"rate,omitempty"`           // Ended attempts per second of the covered time.
+	Succeeded uint64       `protobuf:"varint,10,opt,name=succeeded,proto3" json:"succeeded,omitempty"` // Attempts that completed their task.
+	Failures  uint64       `protobuf:"varint,11,opt,name=failures,proto3" json:"failures,omitempty"`   // Attempts that failed or timed out, and failed tries of workflow steps.
+	Lost      uint64       `protobuf:"varint,12,opt,name=lost,proto3" json:"lost,omitempty"`           // Attempts that were lost with their worker, and that it can no longer resume.
+	Run       *Percentiles `protobuf:"bytes,13,opt,name=run,proto3" json:"run,omitempty"`              // The durations of the ended attempts. Unset if there are none.
+	// How long the attempts that started had waited for a worker, apart from those that resumed a
+	// workflow. Unset if there are none.
+	Wait          *Percentiles `protobuf:"bytes,14,opt,name=wait,proto3" json:"wait,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KindStats) Reset() {
+	*x = KindStats{}
+	mi := &file_taskraft_v1_queue_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KindStats) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KindStats) ProtoMessage() {}
+
+func (x *KindStats) ProtoReflect() protoreflect.Message {
+	mi := &file_taskraft_v1_queue_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KindStats.ProtoReflect.Descriptor instead.
+func (*KindStats) Descriptor() ([]byte, []int) {
+	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *KindStats) GetQueue() string {
+	if x != nil {
+		return x.Queue
+	}
+	return ""
+}
+
+func (x *KindStats) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *KindStats) GetOther() bool {
+	if x != nil {
+		return x.Other
+	}
+	return false
+}
+
+func (x *KindStats) GetRunTime() *durationpb.Duration {
+	if x != nil {
+		return x.RunTime
+	}
+	return nil
+}
+
+func (x *KindStats) GetShare() float64 {
+	if x != nil {
+		return x.Share
+	}
+	return 0
+}
+
+func (x *KindStats) GetRunning() uint64 {
+	if x != nil {
+		return x.Running
+	}
+	return 0
+}
+
+func (x *KindStats) GetLongestRunning() *durationpb.Duration {
+	if x != nil {
+		return x.LongestRunning
+	}
+	return nil
+}
+
+func (x *KindStats) GetAttempts() uint64 {
+	if x != nil {
+		return x.Attempts
+	}
+	return 0
+}
+
+func (x *KindStats) GetRate() float64 {
+	if x != nil {
+		return x.Rate
+	}
+	return 0
+}
+
+func (x *KindStats) GetSucceeded() uint64 {
+	if x != nil {
+		return x.Succeeded
+	}
+	return 0
+}
+
+func (x *KindStats) GetFailures() uint64 {
+	if x != nil {
+		return x.Failures
+	}
+	return 0
+}
+
+func (x *KindStats) GetLost() uint64 {
+	if x != nil {
+		return x.Lost
+	}
+	return 0
+}
+
+func (x *KindStats) GetRun() *Percentiles {
+	if x != nil {
+		return x.Run
+	}
+	return nil
+}
+
+func (x *KindStats) GetWait() *Percentiles {
+	if x != nil {
+		return x.Wait
+	}
+	return nil
+}
+
+// Percentiles summarizes durations. The percentiles are approximate: they can be off by up to a
+// factor of two.
+type Percentiles struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	P50           *durationpb.Duration   `protobuf:"bytes,1,opt,name=p50,proto3" json:"p50,omitempty"`
+	P95           *durationpb.Duration   `protobuf:"bytes,2,opt,name=p95,proto3" json:"p95,omitempty"`
+	P99           *durationpb.Duration   `protobuf:"bytes,3,opt,name=p99,proto3" json:"p99,omitempty"`
+	Max           *durationpb.Duration   `protobuf:"bytes,4,opt,name=max,proto3" json:"max,omitempty"` // The longest duration, which is exact.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Percentiles) Reset() {
+	*x = Percentiles{}
+	mi := &file_taskraft_v1_queue_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Percentiles) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Percentiles) ProtoMessage() {}
+
+func (x *Percentiles) ProtoReflect() protoreflect.Message {
+	mi := &file_taskraft_v1_queue_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Percentiles.ProtoReflect.Descriptor instead.
+func (*Percentiles) Descriptor() ([]byte, []int) {
+	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *Percentiles) GetP50() *durationpb.Duration {
+	if x != nil {
+		return x.P50
+	}
+	return nil
+}
+
+func (x *Percentiles) GetP95() *durationpb.Duration {
+	if x != nil {
+		return x.P95
+	}
+	return nil
+}
+
+func (x *Percentiles) GetP99() *durationpb.Duration {
+	if x != nil {
+		return x.P99
+	}
+	return nil
+}
+
+func (x *Percentiles) GetMax() *durationpb.Duration {
+	if x != nil {
+		return x.Max
+	}
+	return nil
+}
+
 type PauseQueueRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -1385,7 +1760,7 @@ type PauseQueueRequest struct {
 
 func (x *PauseQueueRequest) Reset() {
 	*x = PauseQueueRequest{}
-	mi := &file_taskraft_v1_queue_proto_msgTypes[12]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1397,7 +1772,7 @@ func (x *PauseQueueRequest) String() string {
 func (*PauseQueueRequest) ProtoMessage() {}
 
 func (x *PauseQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_queue_proto_msgTypes[12]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1410,7 +1785,7 @@ func (x *PauseQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseQueueRequest.ProtoReflect.Descriptor instead.
 func (*PauseQueueRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{12}
+	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *PauseQueueRequest) GetName() string {
@@ -1437,7 +1812,7 @@ type PauseQueueResponse struct {
 
 func (x *PauseQueueResponse) Reset() {
 	*x = PauseQueueResponse{}
-	mi := &file_taskraft_v1_queue_proto_msgTypes[13]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1449,7 +1824,7 @@ func (x *PauseQueueResponse) String() string {
 func (*PauseQueueResponse) ProtoMessage() {}
 
 func (x *PauseQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_queue_proto_msgTypes[13]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1462,7 +1837,7 @@ func (x *PauseQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseQueueResponse.ProtoReflect.Descriptor instead.
 func (*PauseQueueResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{13}
+	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *PauseQueueResponse) GetQueue() *Queue {
@@ -1490,7 +1865,7 @@ type ResumeQueueRequest struct {
 
 func (x *ResumeQueueRequest) Reset() {
 	*x = ResumeQueueRequest{}
-	mi := &file_taskraft_v1_queue_proto_msgTypes[14]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1502,7 +1877,7 @@ func (x *ResumeQueueRequest) String() string {
 func (*ResumeQueueRequest) ProtoMessage() {}
 
 func (x *ResumeQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_queue_proto_msgTypes[14]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1515,7 +1890,7 @@ func (x *ResumeQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeQueueRequest.ProtoReflect.Descriptor instead.
 func (*ResumeQueueRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{14}
+	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ResumeQueueRequest) GetName() string {
@@ -1549,7 +1924,7 @@ type ResumeQueueResponse struct {
 
 func (x *ResumeQueueResponse) Reset() {
 	*x = ResumeQueueResponse{}
-	mi := &file_taskraft_v1_queue_proto_msgTypes[15]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1561,7 +1936,7 @@ func (x *ResumeQueueResponse) String() string {
 func (*ResumeQueueResponse) ProtoMessage() {}
 
 func (x *ResumeQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_queue_proto_msgTypes[15]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1574,7 +1949,7 @@ func (x *ResumeQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeQueueResponse.ProtoReflect.Descriptor instead.
 func (*ResumeQueueResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{15}
+	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ResumeQueueResponse) GetQueue() *Queue {
@@ -1606,7 +1981,7 @@ type UpdateQueueRequest struct {
 
 func (x *UpdateQueueRequest) Reset() {
 	*x = UpdateQueueRequest{}
-	mi := &file_taskraft_v1_queue_proto_msgTypes[16]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1618,7 +1993,7 @@ func (x *UpdateQueueRequest) String() string {
 func (*UpdateQueueRequest) ProtoMessage() {}
 
 func (x *UpdateQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_queue_proto_msgTypes[16]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1631,7 +2006,7 @@ func (x *UpdateQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateQueueRequest.ProtoReflect.Descriptor instead.
 func (*UpdateQueueRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{16}
+	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *UpdateQueueRequest) GetName() string {
@@ -1679,7 +2054,7 @@ type UpdateQueueResponse struct {
 
 func (x *UpdateQueueResponse) Reset() {
 	*x = UpdateQueueResponse{}
-	mi := &file_taskraft_v1_queue_proto_msgTypes[17]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1691,7 +2066,7 @@ func (x *UpdateQueueResponse) String() string {
 func (*UpdateQueueResponse) ProtoMessage() {}
 
 func (x *UpdateQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_queue_proto_msgTypes[17]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1704,7 +2079,7 @@ func (x *UpdateQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateQueueResponse.ProtoReflect.Descriptor instead.
 func (*UpdateQueueResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{17}
+	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *UpdateQueueResponse) GetQueue() *Queue {
@@ -1733,7 +2108,7 @@ type PurgeQueueRequest struct {
 
 func (x *PurgeQueueRequest) Reset() {
 	*x = PurgeQueueRequest{}
-	mi := &file_taskraft_v1_queue_proto_msgTypes[18]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1745,7 +2120,7 @@ func (x *PurgeQueueRequest) String() string {
 func (*PurgeQueueRequest) ProtoMessage() {}
 
 func (x *PurgeQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_queue_proto_msgTypes[18]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1758,7 +2133,7 @@ func (x *PurgeQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PurgeQueueRequest.ProtoReflect.Descriptor instead.
 func (*PurgeQueueRequest) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{18}
+	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *PurgeQueueRequest) GetName() string {
@@ -1801,7 +2176,7 @@ type PurgeQueueResponse struct {
 
 func (x *PurgeQueueResponse) Reset() {
 	*x = PurgeQueueResponse{}
-	mi := &file_taskraft_v1_queue_proto_msgTypes[19]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1813,7 +2188,7 @@ func (x *PurgeQueueResponse) String() string {
 func (*PurgeQueueResponse) ProtoMessage() {}
 
 func (x *PurgeQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_taskraft_v1_queue_proto_msgTypes[19]
+	mi := &file_taskraft_v1_queue_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1826,7 +2201,7 @@ func (x *PurgeQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PurgeQueueResponse.ProtoReflect.Descriptor instead.
 func (*PurgeQueueResponse) Descriptor() ([]byte, []int) {
-	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{19}
+	return file_taskraft_v1_queue_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *PurgeQueueResponse) GetSweep() uint64 {
@@ -2018,7 +2393,41 @@ const file_taskraft_v1_queue_proto_rawDesc = "" +
 	"\tmin_index\x18\x03 \x01(\x04R\bminIndex\"o\n" +
 	"\x10GetQueueResponse\x12(\n" +
 	"\x05queue\x18\x01 \x01(\v2\x12.taskraft.v1.QueueR\x05queue\x121\n" +
-	"\bposition\x18\x02 \x01(\v2\x15.taskraft.v1.PositionR\bposition\"N\n" +
+	"\bposition\x18\x02 \x01(\v2\x15.taskraft.v1.PositionR\bposition\"\xb4\x01\n" +
+	"\x10ListKindsRequest\x12\x14\n" +
+	"\x05queue\x18\x01 \x01(\tR\x05queue\x121\n" +
+	"\x06window\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x06window\x12:\n" +
+	"\vconsistency\x18\x03 \x01(\x0e2\x18.taskraft.v1.ConsistencyR\vconsistency\x12\x1b\n" +
+	"\tmin_index\x18\x04 \x01(\x04R\bminIndex\"\xfc\x01\n" +
+	"\x11ListKindsResponse\x12,\n" +
+	"\x05kinds\x18\x01 \x03(\v2\x16.taskraft.v1.KindStatsR\x05kinds\x121\n" +
+	"\x06window\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x06window\x123\n" +
+	"\acovered\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\acovered\x12\x1e\n" +
+	"\n" +
+	"incomplete\x18\x04 \x01(\bR\n" +
+	"incomplete\x121\n" +
+	"\bposition\x18\x05 \x01(\v2\x15.taskraft.v1.PositionR\bposition\"\xcd\x03\n" +
+	"\tKindStats\x12\x14\n" +
+	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x12\n" +
+	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x14\n" +
+	"\x05other\x18\x03 \x01(\bR\x05other\x124\n" +
+	"\brun_time\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\arunTime\x12\x14\n" +
+	"\x05share\x18\x05 \x01(\x01R\x05share\x12\x18\n" +
+	"\arunning\x18\x06 \x01(\x04R\arunning\x12B\n" +
+	"\x0flongest_running\x18\a \x01(\v2\x19.google.protobuf.DurationR\x0elongestRunning\x12\x1a\n" +
+	"\battempts\x18\b \x01(\x04R\battempts\x12\x12\n" +
+	"\x04rate\x18\t \x01(\x01R\x04rate\x12\x1c\n" +
+	"\tsucceeded\x18\n" +
+	" \x01(\x04R\tsucceeded\x12\x1a\n" +
+	"\bfailures\x18\v \x01(\x04R\bfailures\x12\x12\n" +
+	"\x04lost\x18\f \x01(\x04R\x04lost\x12*\n" +
+	"\x03run\x18\r \x01(\v2\x18.taskraft.v1.PercentilesR\x03run\x12,\n" +
+	"\x04wait\x18\x0e \x01(\v2\x18.taskraft.v1.PercentilesR\x04wait\"\xc1\x01\n" +
+	"\vPercentiles\x12+\n" +
+	"\x03p50\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\x03p50\x12+\n" +
+	"\x03p95\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x03p95\x12+\n" +
+	"\x03p99\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x03p99\x12+\n" +
+	"\x03max\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x03max\"N\n" +
 	"\x11PauseQueueRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12%\n" +
 	"\x04call\x18\x02 \x01(\v2\x11.taskraft.v1.CallR\x04call\"q\n" +
@@ -2061,11 +2470,12 @@ const file_taskraft_v1_queue_proto_rawDesc = "" +
 	"\x14ORDERING_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fORDERING_OFF\x10\x01\x12\x0f\n" +
 	"\vORDERING_ON\x10\x02\x12\x13\n" +
-	"\x0fORDERING_STRICT\x10\x032\xba\x04\n" +
+	"\x0fORDERING_STRICT\x10\x032\x86\x05\n" +
 	"\fQueueService\x12M\n" +
 	"\n" +
 	"ListQueues\x12\x1e.taskraft.v1.ListQueuesRequest\x1a\x1f.taskraft.v1.ListQueuesResponse\x12G\n" +
-	"\bGetQueue\x12\x1c.taskraft.v1.GetQueueRequest\x1a\x1d.taskraft.v1.GetQueueResponse\x12M\n" +
+	"\bGetQueue\x12\x1c.taskraft.v1.GetQueueRequest\x1a\x1d.taskraft.v1.GetQueueResponse\x12J\n" +
+	"\tListKinds\x12\x1d.taskraft.v1.ListKindsRequest\x1a\x1e.taskraft.v1.ListKindsResponse\x12M\n" +
 	"\n" +
 	"PauseQueue\x12\x1e.taskraft.v1.PauseQueueRequest\x1a\x1f.taskraft.v1.PauseQueueResponse\x12P\n" +
 	"\vResumeQueue\x12\x1f.taskraft.v1.ResumeQueueRequest\x1a .taskraft.v1.ResumeQueueResponse\x12P\n" +
@@ -2089,7 +2499,7 @@ func file_taskraft_v1_queue_proto_rawDescGZIP() []byte {
 }
 
 var file_taskraft_v1_queue_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_taskraft_v1_queue_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
+var file_taskraft_v1_queue_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
 var file_taskraft_v1_queue_proto_goTypes = []any{
 	(Archiving)(0),                // 0: taskraft.v1.Archiving
 	(Ordering)(0),                 // 1: taskraft.v1.Ordering
@@ -2105,96 +2515,116 @@ var file_taskraft_v1_queue_proto_goTypes = []any{
 	(*ListQueuesResponse)(nil),    // 11: taskraft.v1.ListQueuesResponse
 	(*GetQueueRequest)(nil),       // 12: taskraft.v1.GetQueueRequest
 	(*GetQueueResponse)(nil),      // 13: taskraft.v1.GetQueueResponse
-	(*PauseQueueRequest)(nil),     // 14: taskraft.v1.PauseQueueRequest
-	(*PauseQueueResponse)(nil),    // 15: taskraft.v1.PauseQueueResponse
-	(*ResumeQueueRequest)(nil),    // 16: taskraft.v1.ResumeQueueRequest
-	(*ResumeQueueResponse)(nil),   // 17: taskraft.v1.ResumeQueueResponse
-	(*UpdateQueueRequest)(nil),    // 18: taskraft.v1.UpdateQueueRequest
-	(*UpdateQueueResponse)(nil),   // 19: taskraft.v1.UpdateQueueResponse
-	(*PurgeQueueRequest)(nil),     // 20: taskraft.v1.PurgeQueueRequest
-	(*PurgeQueueResponse)(nil),    // 21: taskraft.v1.PurgeQueueResponse
-	nil,                           // 22: taskraft.v1.QueueSettings.WeightsEntry
-	nil,                           // 23: taskraft.v1.QueueSettings.KeyLimitsEntry
-	nil,                           // 24: taskraft.v1.Unserved.RequireEntry
-	nil,                           // 25: taskraft.v1.Unserved.NeedsEntry
-	(*durationpb.Duration)(nil),   // 26: google.protobuf.Duration
-	(*Backoff)(nil),               // 27: taskraft.v1.Backoff
-	(*timestamppb.Timestamp)(nil), // 28: google.protobuf.Timestamp
-	(*ScheduledCounts)(nil),       // 29: taskraft.v1.ScheduledCounts
-	(TaskState)(0),                // 30: taskraft.v1.TaskState
-	(*Call)(nil),                  // 31: taskraft.v1.Call
-	(*Position)(nil),              // 32: taskraft.v1.Position
-	(Consistency)(0),              // 33: taskraft.v1.Consistency
-	(*fieldmaskpb.FieldMask)(nil), // 34: google.protobuf.FieldMask
+	(*ListKindsRequest)(nil),      // 14: taskraft.v1.ListKindsRequest
+	(*ListKindsResponse)(nil),     // 15: taskraft.v1.ListKindsResponse
+	(*KindStats)(nil),             // 16: taskraft.v1.KindStats
+	(*Percentiles)(nil),           // 17: taskraft.v1.Percentiles
+	(*PauseQueueRequest)(nil),     // 18: taskraft.v1.PauseQueueRequest
+	(*PauseQueueResponse)(nil),    // 19: taskraft.v1.PauseQueueResponse
+	(*ResumeQueueRequest)(nil),    // 20: taskraft.v1.ResumeQueueRequest
+	(*ResumeQueueResponse)(nil),   // 21: taskraft.v1.ResumeQueueResponse
+	(*UpdateQueueRequest)(nil),    // 22: taskraft.v1.UpdateQueueRequest
+	(*UpdateQueueResponse)(nil),   // 23: taskraft.v1.UpdateQueueResponse
+	(*PurgeQueueRequest)(nil),     // 24: taskraft.v1.PurgeQueueRequest
+	(*PurgeQueueResponse)(nil),    // 25: taskraft.v1.PurgeQueueResponse
+	nil,                           // 26: taskraft.v1.QueueSettings.WeightsEntry
+	nil,                           // 27: taskraft.v1.QueueSettings.KeyLimitsEntry
+	nil,                           // 28: taskraft.v1.Unserved.RequireEntry
+	nil,                           // 29: taskraft.v1.Unserved.NeedsEntry
+	(*durationpb.Duration)(nil),   // 30: google.protobuf.Duration
+	(*Backoff)(nil),               // 31: taskraft.v1.Backoff
+	(*timestamppb.Timestamp)(nil), // 32: google.protobuf.Timestamp
+	(*ScheduledCounts)(nil),       // 33: taskraft.v1.ScheduledCounts
+	(TaskState)(0),                // 34: taskraft.v1.TaskState
+	(*Call)(nil),                  // 35: taskraft.v1.Call
+	(*Position)(nil),              // 36: taskraft.v1.Position
+	(Consistency)(0),              // 37: taskraft.v1.Consistency
+	(*fieldmaskpb.FieldMask)(nil), // 38: google.protobuf.FieldMask
 }
 var file_taskraft_v1_queue_proto_depIdxs = []int32{
-	26, // 0: taskraft.v1.QueueSettings.timeout:type_name -> google.protobuf.Duration
-	27, // 1: taskraft.v1.QueueSettings.backoff:type_name -> taskraft.v1.Backoff
-	26, // 2: taskraft.v1.QueueSettings.retain:type_name -> google.protobuf.Duration
+	30, // 0: taskraft.v1.QueueSettings.timeout:type_name -> google.protobuf.Duration
+	31, // 1: taskraft.v1.QueueSettings.backoff:type_name -> taskraft.v1.Backoff
+	30, // 2: taskraft.v1.QueueSettings.retain:type_name -> google.protobuf.Duration
 	3,  // 3: taskraft.v1.QueueSettings.rate:type_name -> taskraft.v1.RateLimit
-	26, // 4: taskraft.v1.QueueSettings.ageing:type_name -> google.protobuf.Duration
-	22, // 5: taskraft.v1.QueueSettings.weights:type_name -> taskraft.v1.QueueSettings.WeightsEntry
-	23, // 6: taskraft.v1.QueueSettings.key_limits:type_name -> taskraft.v1.QueueSettings.KeyLimitsEntry
+	30, // 4: taskraft.v1.QueueSettings.ageing:type_name -> google.protobuf.Duration
+	26, // 5: taskraft.v1.QueueSettings.weights:type_name -> taskraft.v1.QueueSettings.WeightsEntry
+	27, // 6: taskraft.v1.QueueSettings.key_limits:type_name -> taskraft.v1.QueueSettings.KeyLimitsEntry
 	3,  // 7: taskraft.v1.QueueSettings.rate_per_key:type_name -> taskraft.v1.RateLimit
-	26, // 8: taskraft.v1.QueueSettings.retain_dead:type_name -> google.protobuf.Duration
+	30, // 8: taskraft.v1.QueueSettings.retain_dead:type_name -> google.protobuf.Duration
 	1,  // 9: taskraft.v1.QueueSettings.ordered:type_name -> taskraft.v1.Ordering
 	0,  // 10: taskraft.v1.QueueSettings.archive:type_name -> taskraft.v1.Archiving
-	26, // 11: taskraft.v1.QueueSettings.idempotency_window:type_name -> google.protobuf.Duration
-	26, // 12: taskraft.v1.QueueSettings.stop_grace:type_name -> google.protobuf.Duration
-	26, // 13: taskraft.v1.RateLimit.period:type_name -> google.protobuf.Duration
+	30, // 11: taskraft.v1.QueueSettings.idempotency_window:type_name -> google.protobuf.Duration
+	30, // 12: taskraft.v1.QueueSettings.stop_grace:type_name -> google.protobuf.Duration
+	30, // 13: taskraft.v1.RateLimit.period:type_name -> google.protobuf.Duration
 	2,  // 14: taskraft.v1.Queue.settings:type_name -> taskraft.v1.QueueSettings
-	28, // 15: taskraft.v1.Queue.oldest_ready_time:type_name -> google.protobuf.Timestamp
-	28, // 16: taskraft.v1.Queue.dead_evicted_time:type_name -> google.protobuf.Timestamp
+	32, // 15: taskraft.v1.Queue.oldest_ready_time:type_name -> google.protobuf.Timestamp
+	32, // 16: taskraft.v1.Queue.dead_evicted_time:type_name -> google.protobuf.Timestamp
 	7,  // 17: taskraft.v1.Queue.unserved:type_name -> taskraft.v1.Unserved
 	6,  // 18: taskraft.v1.Queue.blocked_keys:type_name -> taskraft.v1.BlockedKey
 	5,  // 19: taskraft.v1.Queue.blobs:type_name -> taskraft.v1.BlobHolding
-	29, // 20: taskraft.v1.Queue.scheduled_for:type_name -> taskraft.v1.ScheduledCounts
-	30, // 21: taskraft.v1.BlobHolding.state:type_name -> taskraft.v1.TaskState
-	30, // 22: taskraft.v1.BlockedKey.state:type_name -> taskraft.v1.TaskState
-	28, // 23: taskraft.v1.BlockedKey.submit_time:type_name -> google.protobuf.Timestamp
-	24, // 24: taskraft.v1.Unserved.require:type_name -> taskraft.v1.Unserved.RequireEntry
-	25, // 25: taskraft.v1.Unserved.needs:type_name -> taskraft.v1.Unserved.NeedsEntry
-	31, // 26: taskraft.v1.DeleteQueueRequest.call:type_name -> taskraft.v1.Call
-	32, // 27: taskraft.v1.DeleteQueueResponse.position:type_name -> taskraft.v1.Position
-	33, // 28: taskraft.v1.ListQueuesRequest.consistency:type_name -> taskraft.v1.Consistency
+	33, // 20: taskraft.v1.Queue.scheduled_for:type_name -> taskraft.v1.ScheduledCounts
+	34, // 21: taskraft.v1.BlobHolding.state:type_name -> taskraft.v1.TaskState
+	34, // 22: taskraft.v1.BlockedKey.state:type_name -> taskraft.v1.TaskState
+	32, // 23: taskraft.v1.BlockedKey.submit_time:type_name -> google.protobuf.Timestamp
+	28, // 24: taskraft.v1.Unserved.require:type_name -> taskraft.v1.Unserved.RequireEntry
+	29, // 25: taskraft.v1.Unserved.needs:type_name -> taskraft.v1.Unserved.NeedsEntry
+	35, // 26: taskraft.v1.DeleteQueueRequest.call:type_name -> taskraft.v1.Call
+	36, // 27: taskraft.v1.DeleteQueueResponse.position:type_name -> taskraft.v1.Position
+	37, // 28: taskraft.v1.ListQueuesRequest.consistency:type_name -> taskraft.v1.Consistency
 	4,  // 29: taskraft.v1.ListQueuesResponse.queues:type_name -> taskraft.v1.Queue
-	32, // 30: taskraft.v1.ListQueuesResponse.position:type_name -> taskraft.v1.Position
-	33, // 31: taskraft.v1.GetQueueRequest.consistency:type_name -> taskraft.v1.Consistency
+	36, // 30: taskraft.v1.ListQueuesResponse.position:type_name -> taskraft.v1.Position
+	37, // 31: taskraft.v1.GetQueueRequest.consistency:type_name -> taskraft.v1.Consistency
 	4,  // 32: taskraft.v1.GetQueueResponse.queue:type_name -> taskraft.v1.Queue
-	32, // 33: taskraft.v1.GetQueueResponse.position:type_name -> taskraft.v1.Position
-	31, // 34: taskraft.v1.PauseQueueRequest.call:type_name -> taskraft.v1.Call
-	4,  // 35: taskraft.v1.PauseQueueResponse.queue:type_name -> taskraft.v1.Queue
-	32, // 36: taskraft.v1.PauseQueueResponse.position:type_name -> taskraft.v1.Position
-	31, // 37: taskraft.v1.ResumeQueueRequest.call:type_name -> taskraft.v1.Call
-	4,  // 38: taskraft.v1.ResumeQueueResponse.queue:type_name -> taskraft.v1.Queue
-	32, // 39: taskraft.v1.ResumeQueueResponse.position:type_name -> taskraft.v1.Position
-	2,  // 40: taskraft.v1.UpdateQueueRequest.settings:type_name -> taskraft.v1.QueueSettings
-	34, // 41: taskraft.v1.UpdateQueueRequest.update_mask:type_name -> google.protobuf.FieldMask
-	31, // 42: taskraft.v1.UpdateQueueRequest.call:type_name -> taskraft.v1.Call
-	4,  // 43: taskraft.v1.UpdateQueueResponse.queue:type_name -> taskraft.v1.Queue
-	32, // 44: taskraft.v1.UpdateQueueResponse.position:type_name -> taskraft.v1.Position
-	31, // 45: taskraft.v1.PurgeQueueRequest.call:type_name -> taskraft.v1.Call
-	32, // 46: taskraft.v1.PurgeQueueResponse.position:type_name -> taskraft.v1.Position
-	29, // 47: taskraft.v1.PurgeQueueResponse.scheduled_for:type_name -> taskraft.v1.ScheduledCounts
-	10, // 48: taskraft.v1.QueueService.ListQueues:input_type -> taskraft.v1.ListQueuesRequest
-	12, // 49: taskraft.v1.QueueService.GetQueue:input_type -> taskraft.v1.GetQueueRequest
-	14, // 50: taskraft.v1.QueueService.PauseQueue:input_type -> taskraft.v1.PauseQueueRequest
-	16, // 51: taskraft.v1.QueueService.ResumeQueue:input_type -> taskraft.v1.ResumeQueueRequest
-	18, // 52: taskraft.v1.QueueService.UpdateQueue:input_type -> taskraft.v1.UpdateQueueRequest
-	20, // 53: taskraft.v1.QueueService.PurgeQueue:input_type -> taskraft.v1.PurgeQueueRequest
-	8,  // 54: taskraft.v1.QueueService.DeleteQueue:input_type -> taskraft.v1.DeleteQueueRequest
-	11, // 55: taskraft.v1.QueueService.ListQueues:output_type -> taskraft.v1.ListQueuesResponse
-	13, // 56: taskraft.v1.QueueService.GetQueue:output_type -> taskraft.v1.GetQueueResponse
-	15, // 57: taskraft.v1.QueueService.PauseQueue:output_type -> taskraft.v1.PauseQueueResponse
-	17, // 58: taskraft.v1.QueueService.ResumeQueue:output_type -> taskraft.v1.ResumeQueueResponse
-	19, // 59: taskraft.v1.QueueService.UpdateQueue:output_type -> taskraft.v1.UpdateQueueResponse
-	21, // 60: taskraft.v1.QueueService.PurgeQueue:output_type -> taskraft.v1.PurgeQueueResponse
-	9,  // 61: taskraft.v1.QueueService.DeleteQueue:output_type -> taskraft.v1.DeleteQueueResponse
-	55, // [55:62] is the sub-list for method output_type
-	48, // [48:55] is the sub-list for method input_type
-	48, // [48:48] is the sub-list for extension type_name
-	48, // [48:48] is the sub-list for extension extendee
-	0,  // [0:48] is the sub-list for field type_name
+	36, // 33: taskraft.v1.GetQueueResponse.position:type_name -> taskraft.v1.Position
+	30, // 34: taskraft.v1.ListKindsRequest.window:type_name -> google.protobuf.Duration
+	37, // 35: taskraft.v1.ListKindsRequest.consistency:type_name -> taskraft.v1.Consistency
+	16, // 36: taskraft.v1.ListKindsResponse.kinds:type_name -> taskraft.v1.KindStats
+	30, // 37: taskraft.v1.ListKindsResponse.window:type_name -> google.protobuf.Duration
+	30, // 38: taskraft.v1.ListKindsResponse.covered:type_name -> google.protobuf.Duration
+	36, // 39: taskraft.v1.ListKindsResponse.position:type_name -> taskraft.v1.Position
+	30, // 40: taskraft.v1.KindStats.run_time:type_name -> google.protobuf.Duration
+	30, // 41: taskraft.v1.KindStats.longest_running:type_name -> google.protobuf.Duration
+	17, // 42: taskraft.v1.KindStats.run:type_name -> taskraft.v1.Percentiles
+	17, // 43: taskraft.v1.KindStats.wait:type_name -> taskraft.v1.Percentiles
+	30, // 44: taskraft.v1.Percentiles.p50:type_name -> google.protobuf.Duration
+	30, // 45: taskraft.v1.Percentiles.p95:type_name -> google.protobuf.Duration
+	30, // 46: taskraft.v1.Percentiles.p99:type_name -> google.protobuf.Duration
+	30, // 47: taskraft.v1.Percentiles.max:type_name -> google.protobuf.Duration
+	35, // 48: taskraft.v1.PauseQueueRequest.call:type_name -> taskraft.v1.Call
+	4,  // 49: taskraft.v1.PauseQueueResponse.queue:type_name -> taskraft.v1.Queue
+	36, // 50: taskraft.v1.PauseQueueResponse.position:type_name -> taskraft.v1.Position
+	35, // 51: taskraft.v1.ResumeQueueRequest.call:type_name -> taskraft.v1.Call
+	4,  // 52: taskraft.v1.ResumeQueueResponse.queue:type_name -> taskraft.v1.Queue
+	36, // 53: taskraft.v1.ResumeQueueResponse.position:type_name -> taskraft.v1.Position
+	2,  // 54: taskraft.v1.UpdateQueueRequest.settings:type_name -> taskraft.v1.QueueSettings
+	38, // 55: taskraft.v1.UpdateQueueRequest.update_mask:type_name -> google.protobuf.FieldMask
+	35, // 56: taskraft.v1.UpdateQueueRequest.call:type_name -> taskraft.v1.Call
+	4,  // 57: taskraft.v1.UpdateQueueResponse.queue:type_name -> taskraft.v1.Queue
+	36, // 58: taskraft.v1.UpdateQueueResponse.position:type_name -> taskraft.v1.Position
+	35, // 59: taskraft.v1.PurgeQueueRequest.call:type_name -> taskraft.v1.Call
+	36, // 60: taskraft.v1.PurgeQueueResponse.position:type_name -> taskraft.v1.Position
+	33, // 61: taskraft.v1.PurgeQueueResponse.scheduled_for:type_name -> taskraft.v1.ScheduledCounts
+	10, // 62: taskraft.v1.QueueService.ListQueues:input_type -> taskraft.v1.ListQueuesRequest
+	12, // 63: taskraft.v1.QueueService.GetQueue:input_type -> taskraft.v1.GetQueueRequest
+	14, // 64: taskraft.v1.QueueService.ListKinds:input_type -> taskraft.v1.ListKindsRequest
+	18, // 65: taskraft.v1.QueueService.PauseQueue:input_type -> taskraft.v1.PauseQueueRequest
+	20, // 66: taskraft.v1.QueueService.ResumeQueue:input_type -> taskraft.v1.ResumeQueueRequest
+	22, // 67: taskraft.v1.QueueService.UpdateQueue:input_type -> taskraft.v1.UpdateQueueRequest
+	24, // 68: taskraft.v1.QueueService.PurgeQueue:input_type -> taskraft.v1.PurgeQueueRequest
+	8,  // 69: taskraft.v1.QueueService.DeleteQueue:input_type -> taskraft.v1.DeleteQueueRequest
+	11, // 70: taskraft.v1.QueueService.ListQueues:output_type -> taskraft.v1.ListQueuesResponse
+	13, // 71: taskraft.v1.QueueService.GetQueue:output_type -> taskraft.v1.GetQueueResponse
+	15, // 72: taskraft.v1.QueueService.ListKinds:output_type -> taskraft.v1.ListKindsResponse
+	19, // 73: taskraft.v1.QueueService.PauseQueue:output_type -> taskraft.v1.PauseQueueResponse
+	21, // 74: taskraft.v1.QueueService.ResumeQueue:output_type -> taskraft.v1.ResumeQueueResponse
+	23, // 75: taskraft.v1.QueueService.UpdateQueue:output_type -> taskraft.v1.UpdateQueueResponse
+	25, // 76: taskraft.v1.QueueService.PurgeQueue:output_type -> taskraft.v1.PurgeQueueResponse
+	9,  // 77: taskraft.v1.QueueService.DeleteQueue:output_type -> taskraft.v1.DeleteQueueResponse
+	70, // [70:78] is the sub-list for method output_type
+	62, // [62:70] is the sub-list for method input_type
+	62, // [62:62] is the sub-list for extension type_name
+	62, // [62:62] is the sub-list for extension extendee
+	0,  // [0:62] is the sub-list for field type_name
 }
 
 func init() { file_taskraft_v1_queue_proto_init() }
@@ -2211,7 +2641,7 @@ func file_taskraft_v1_queue_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_taskraft_v1_queue_proto_rawDesc), len(file_taskraft_v1_queue_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   24,
+			NumMessages:   28,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -158,6 +158,7 @@ func callTokens(m *testMaster) {
 
 func callQueues(m *testMaster) {
 	m.wantStatus(200, "GET", "/v1/queues", "")
+	m.wantStatus(200, "GET", "/v1/kinds?window=300s", "")
 	if got := m.wantStatus(200, "PATCH", "/v1/queues/q", `{"max_running": 3, "rate": {"tokens": 5, "period": "1s"}}`); got.body["settings"].(map[string]any)["max_running"] != 3.0 {
 		m.t.Errorf("settings of q: %s", got.raw)
 	}

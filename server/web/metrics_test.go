@@ -187,8 +187,8 @@ func TestNativeHistograms(t *testing.T) {
 			t.Errorf("%s is not both native and classic: %v", f.GetName(), h)
 		}
 	}
-	if found != 4 {
-		t.Errorf("got %d histograms, want 4", found)
+	if found != 6 {
+		t.Errorf("got %d histograms, want 6", found)
 	}
 }
 

@@ -173,6 +173,8 @@ http:
     - selector: taskraft.v1.QueueService.GetQueue
       get: /v1/queues/{name}
       response_body: queue
+    - selector: taskraft.v1.QueueService.ListKinds
+      get: /v1/kinds
     - selector: taskraft.v1.QueueService.UpdateQueue
       patch: /v1/queues/{name}
       body: settings

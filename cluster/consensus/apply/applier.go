@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/taskraft/taskraft/cluster/await"
+	"github.com/taskraft/taskraft/cluster/consensus/apply/kindstats"
 	"github.com/taskraft/taskraft/cluster/consensus/peers"
 	"github.com/taskraft/taskraft/cluster/consensus/snapshots"
 	"github.com/taskraft/taskraft/cluster/fault"
@@ -71,6 +72,7 @@ type Applier struct {
 	output    outputNotifier
 	erased    erasure.Set
 	attempts  attemptCounter
+	kinds     kindstats.Collector // guarded by the state's lock
 	recorder  applyRecorder
 	failed    bool
 	decoder   fsm.Decoder // decodes small entries
@@ -185,6 +187,7 @@ func (a *Applier) applyRestore(l *raft.Log) any {
 	default:
 		a.State.Replace(restored, func() {
 			a.publishReplacement(restored)
+			a.kinds.Reset(0) // the restored state still has the time of its backup
 			a.output.backupRestored()
 			a.recorder.record(l, nil)
 			a.callApplyHook(restored, l, nil)
@@ -257,6 +260,7 @@ func (a *Applier) commitLocked(m *fsm.Machine, logs []*raft.Log, entries []*fsm.
 		}
 		a.output.entryApplied(done.Events, m.Archive(), now)
 		a.attempts.countEvents(done.Events)
+		a.kinds.Record(done.Events, now)
 		a.recorder.record(l, done)
 		a.callApplyHook(m, l, done)
 		done.Release()
@@ -336,10 +340,17 @@ func (a *Applier) publishReplacement(m *fsm.Machine) {
 		a.archive.ResetState(m.Archive(), now)
 	}
 	a.output.stateReplaced(m.Archive(), now)
+	a.kinds.Reset(now)
 	a.publishPosition(m, index, term)
 	a.OnClusterLock(m.Lock())
 	a.Tokens.Set(m.Tokens())
 	a.OnReplaced(m)
+}
+
+// KindStats returns the recent statistics of each queue and kind, as of the cluster's time now. The
+// caller holds the state's read lock, under which it has received m.
+func (a *Applier) KindStats(m *fsm.Machine, q kindstats.Query, now int64) kindstats.Report {
+	return a.kinds.Report(m, q, now)
 }
 
 // Snapshot implements raft.FSM. It takes a copy-on-write snapshot of the state, which is almost

@@ -1074,4 +1074,68 @@ class InputRecord(Record):
     """Instead of result: the reference of a blob."""
 
 
+class Percentiles(Record):
+    """The API's message Percentiles."""
+
+    p50: Field[timedelta | None] = optional(read_duration)
+    p95: Field[timedelta | None] = optional(read_duration)
+    p99: Field[timedelta | None] = optional(read_duration)
+    max: Field[timedelta | None] = optional(read_duration)
+    """The longest duration, which is exact."""
+
+
+class KindStats(Record):
+    """The API's message KindStats."""
+
+    queue: Field[str] = Field(str, "")
+    """Empty only if other is set, and the row adds up several queues."""
+    kind: Field[str] = Field(str, "")
+    """Empty for tasks without a kind, and if other is set."""
+    other: Field[bool] = Field(bool, False)
+    """The row adds up kinds that have no row of their own. A master tracks 1,000 pairs of queue
+    and kind, and prefers those with the most run time."""
+    run_time: Field[timedelta | None] = optional(read_duration)
+    """How long attempts have occupied worker slots within the covered time, whatever their
+    outcome. It includes the attempts that are still running, but not the time that a workflow
+    is suspended."""
+    share: Field[float] = Field(float, 0)
+    """The row's fraction of the run time of all returned rows, from 0 to 1."""
+    running: Field[int] = Field(int, 0)
+    """Attempts that occupy a slot now."""
+    longest_running: Field[timedelta | None] = optional(read_duration)
+    """The age of the oldest running attempt, if there is one."""
+    attempts: Field[int] = Field(int, 0)
+    """Attempts that have ended, including those that were cancelled, lost or suspended."""
+    rate: Field[float] = Field(float, 0)
+    """Ended attempts per second of the covered time."""
+    succeeded: Field[int] = Field(int, 0)
+    """Attempts that completed their task."""
+    failures: Field[int] = Field(int, 0)
+    """Attempts that failed or timed out, and failed tries of workflow steps."""
+    lost: Field[int] = Field(int, 0)
+    """Attempts that were lost with their worker, and that it can no longer resume."""
+    run: Field[Percentiles | None] = optional(Percentiles)
+    """The durations of the ended attempts. Unset if there are none."""
+    wait: Field[Percentiles | None] = optional(Percentiles)
+    """How long the attempts that started had waited for a worker, apart from those that resumed
+    a workflow. Unset if there are none."""
+
+
+class KindReport(Record):
+    """The API's message ListKindsResponse."""
+
+    kinds: Field[list[KindStats]] = repeated(KindStats)
+    """Sorted by run_time, the largest first."""
+    window: Field[timedelta | None] = optional(read_duration)
+    """The requested window."""
+    covered: Field[timedelta | None] = optional(read_duration)
+    """The time that the statistics cover, up to now. It starts at a whole minute, so it can
+    exceed the window by up to a minute. It is shorter if the master has restarted or loaded a
+    snapshot."""
+    incomplete: Field[bool] = Field(bool, False)
+    """Attempts may be missing. So many queues and kinds are active that some share one row,
+    which only a request for all queues by a caller who may watch all of them returns."""
+    position: Field[Position | None] = optional(Position)
+
+
 # END GENERATED

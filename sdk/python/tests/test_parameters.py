@@ -173,6 +173,7 @@ EXPECTED = {
     "Client.forget_requests": understood("request_ids timeout"),
     "Client.queues": understood("timeout"),
     "Client.queue": understood("name timeout"),
+    "Client.kinds": understood("queue window timeout"),
     "Client.update_queue": understood("name dry_run timeout"),
     "Client.pause_queue": understood("name timeout"),
     "Client.resume_queue": understood("name dry_run timeout"),

@@ -20,7 +20,7 @@ export type { Batches } from "./admin/batches.js";
 export type { Admin, Caller, Retention } from "./admin/cluster.js";
 export type { DeadFilter, DeadLetters } from "./admin/dead.js";
 export type { EventOptions } from "./admin/events.js";
-export type { Queues, QueueSettings, RateLimit } from "./admin/queues.js";
+export type { KindOptions, Queues, QueueSettings, RateLimit } from "./admin/queues.js";
 export type { Schedules } from "./admin/schedules.js";
 export type { BulkChange, Cancellation, Tasks } from "./admin/tasks.js";
 export type { Workers } from "./admin/workers.js";

@@ -124,6 +124,7 @@ func New(cfg Config) *Handler {
 	h.mux.HandleFunc("GET /ui/{$}", h.pageHandler("overview", h.loadOverview))
 	h.mux.HandleFunc("GET /ui/queues", h.pageHandler("queues", h.loadQueueListPage))
 	h.mux.HandleFunc("GET /ui/queues/{name}", h.pageHandler("queue", h.loadQueuePage))
+	h.mux.HandleFunc("GET /ui/kinds", h.pageHandler("kinds", h.loadKindPage))
 	h.mux.HandleFunc("GET /ui/tasks", dropEmptyParams(h.pageHandler("tasks", h.loadTaskList)))
 	h.mux.HandleFunc("GET /ui/tasks/{id}", h.pageHandler("task", h.loadTaskPage))
 	h.mux.HandleFunc("GET /ui/tasks/{id}/{part}", h.serveTaskDownload)

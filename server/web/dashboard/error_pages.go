@@ -40,6 +40,9 @@ type errorList struct {
 	CountLimit int
 }
 
+// Extent returns the part of the errors that the list has.
+func (l *errorList) Extent() listRange { return l.listRange }
+
 // errorRow is an error as the Errors page lists it, with a trend chart and the dead tasks that the
 // viewer may retry.
 type errorRow struct {

@@ -20,15 +20,16 @@ const (
 
 // overviewPage is the dashboard's start page.
 type overviewPage struct {
-	Status   cluster.Status
-	Members  []memberView
-	Sum      taskraftv1.Queue
-	Sessions int
-	Slots    int
-	Oldest   string
-	Queues   []*taskraftv1.Queue // the busiest queues
-	Charts   *chartPanel
-	Errors   *errorList
+	Status        cluster.Status
+	Members       []memberView
+	Sum           taskraftv1.Queue
+	Sessions      int
+	Slots         int
+	Oldest        string
+	Queues        []*taskraftv1.Queue // the busiest queues
+	QueuesExcerpt listExcerpt
+	Charts        *chartPanel
+	Errors        *errorList
 }
 
 // memberView is a master, with the number of entries by which it lags behind the most advanced
@@ -55,19 +56,10 @@ func (h *Handler) memberViews(r *http.Request) []memberView {
 }
 
 func (h *Handler) allQueues(ctx context.Context) ([]*taskraftv1.Queue, error) {
-	var all []*taskraftv1.Queue
-	token := ""
-	for {
+	return readAllPages(func(token string) ([]*taskraftv1.Queue, string, error) {
 		resp, err := h.queues.ListQueues(ctx, &taskraftv1.ListQueuesRequest{PageSize: 1000, PageToken: token, Consistency: stale})
-		if err != nil {
-			return nil, err
-		}
-		all = append(all, resp.GetQueues()...)
-		token = resp.GetNextPageToken()
-		if token == "" || len(all) >= 2000 {
-			return all, nil
-		}
-	}
+		return resp.GetQueues(), resp.GetNextPageToken(), err
+	})
 }
 
 func (h *Handler) loadOverview(r *http.Request) (string, any, error) {
@@ -97,6 +89,7 @@ func (h *Handler) loadOverview(r *http.Request) (string, any, error) {
 	}
 	slices.SortStableFunc(queues, func(a, b *taskraftv1.Queue) int { return int(taskCount(b) - taskCount(a)) })
 	o.Queues = queues[:min(len(queues), 8)]
+	o.QueuesExcerpt = listExcerpt{"queues", len(o.Queues), len(queues), "ui/queues"}
 	h.readState(r.Context(), func(m stateview.View) {
 		for s := range m.Sessions() {
 			o.Sessions++
@@ -104,32 +97,4 @@ func (h *Handler) loadOverview(r *http.Request) (string, any, error) {
 		}
 	})
 	return "Overview", o, nil
-}
-
-func (h *Handler) loadQueueList(r *http.Request) (string, any, error) {
-	queues, err := h.allQueues(r.Context())
-	return "Queues", queues, err
-}
-
-// queuePage is the page of one queue, with its newest tasks.
-type queuePage struct {
-	*taskraftv1.Queue
-	Tasks   []*taskraftv1.Task
-	Workers []string // the workers that serve the queue
-	Others  int      // the number of further workers
-	Options []settingRow
-	Charts  *chartPanel
-	Errors  *errorList
-}
-
-func (h *Handler) loadQueuePage(r *http.Request) (string, any, error) {
-	name := r.PathValue("name")
-	resp, err := h.queues.GetQueue(r.Context(), &taskraftv1.GetQueueRequest{Name: name, Consistency: stale})
-	if err != nil {
-		return "", nil, err
-	}
-	tasks, err := h.newestTasks(r.Context(), "queue="+name, 20)
-	p := h.newQueuePage(r.Context(), resp.GetQueue(), tasks)
-	p.Charts, p.Errors = h.loadCharts(r, name), h.newErrorList(r, name, causeOrders[0], 0, errorPreviewCount)
-	return "Queue " + name, p, err
 }

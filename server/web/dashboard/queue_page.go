@@ -3,6 +3,7 @@ package dashboard
 import (
 	"context"
 	"fmt"
+	"net/http"
 	"slices"
 	"strings"
 
@@ -17,23 +18,58 @@ import (
 // settingRow is the name and formatted value of a setting.
 type settingRow struct{ Name, Value string }
 
-// maxListedWorkers is the number of workers that a queue's page lists.
-const maxListedWorkers = 50
+// queuePage is the page of one queue, with its newest tasks.
+type queuePage struct {
+	*taskraftv1.Queue
+	Tasks        []*taskraftv1.Task
+	Workers      []string // a page of the workers that serve the queue
+	WorkersRange listRange
+	Options      []settingRow
+	Kinds        *kindTable
+	Charts       *chartPanel
+	Errors       *errorList
+}
 
-func (h *Handler) newQueuePage(ctx context.Context, q *taskraftv1.Queue, tasks []*taskraftv1.Task) *queuePage {
-	p := &queuePage{Queue: q, Tasks: tasks, Options: describeQueueSettings(q.GetSettings())}
+func (h *Handler) loadQueuePage(r *http.Request) (string, any, error) {
+	name := r.PathValue("name")
+	resp, err := h.queues.GetQueue(r.Context(), &taskraftv1.GetQueueRequest{Name: name, Consistency: stale})
+	if err != nil {
+		return "", nil, err
+	}
+	kinds, err := h.listKinds(r, name, defaultKindWindow)
+	if err != nil {
+		return "", nil, err
+	}
+	tasks, err := h.newestTasks(r.Context(), "queue="+name, 20)
+	p := &queuePage{Queue: resp.GetQueue(), Tasks: tasks, Options: describeQueueSettings(resp.GetQueue().GetSettings())}
+	paging := newListPaging(r, pageSize)
+	paging.anchor = "#workers"
+	p.Workers, p.WorkersRange = paginate(h.workersOfQueue(r.Context(), name), paging, "workers")
+	p.Kinds = newKindTable(r, kinds, defaultKindWindow, kindPreviewRows)
+	p.Charts, p.Errors = h.loadCharts(r, name), h.newErrorList(r, name, causeOrders[0], 0, errorPreviewCount)
+	return "Queue " + name, p, err
+}
+
+// BlockedKeysExcerpt tells how many of the blocked keys the page lists.
+func (p *queuePage) BlockedKeysExcerpt() listExcerpt {
+	return listExcerpt{Noun: "keys", Shown: len(p.GetBlockedKeys()), All: int(p.GetBlockedKeyCount())}
+}
+
+// MayHaveMoreUnserved reports whether the API may have left out groups of tasks that no worker can
+// run.
+func (p *queuePage) MayHaveMoreUnserved() bool { return len(p.GetUnserved()) >= fsm.MaxUnserved }
+
+// workersOfQueue returns the sorted ids of the workers that serve a queue.
+func (h *Handler) workersOfQueue(ctx context.Context, queue string) (ids []string) {
 	h.readState(ctx, func(m stateview.View) {
 		for s := range m.Sessions() {
-			switch serves := slices.ContainsFunc(s.Queues, func(w fsm.QueueWeight) bool { return w.Queue == q.GetName() }); {
-			case serves && len(p.Workers) < maxListedWorkers:
-				p.Workers = append(p.Workers, s.Worker)
-			case serves:
-				p.Others++
+			if slices.ContainsFunc(s.Queues, func(w fsm.QueueWeight) bool { return w.Queue == queue }) {
+				ids = append(ids, s.Worker)
 			}
 		}
 	})
-	slices.Sort(p.Workers)
-	return p
+	slices.Sort(ids)
+	return ids
 }
 
 // describeQueueSettings returns the settings in which a queue overrides the cluster's defaults.
@@ -93,7 +129,7 @@ func describeQueueSettings(s *taskraftv1.QueueSettings) (out []settingRow) {
 		out = append(out, settingRow{"Signals", "only from tokens with the role signal or admin"})
 	}
 	if len(s.GetKeyLimits()) > 0 {
-		out = append(out, settingRow{"Keys with their own limit", formatNumber(len(s.GetKeyLimits()))})
+		out = append(out, settingRow{"Keys with their own limit", formatLargest(s.GetKeyLimits())})
 	}
 	if s.GetKeepSteps() {
 		out = append(out, settingRow{"Step results", "kept after a success"})
@@ -109,13 +145,18 @@ func formatWeights(weights map[string]uint32) string {
 	if len(weights) == 0 {
 		return "equal weights"
 	}
-	keys, more := quantity.Heaviest(weights)
-	var out strings.Builder
+	return formatLargest(weights) + ", others 1"
+}
+
+// formatLargest lists the concurrency keys with the largest values, and counts the other keys.
+func formatLargest(valueByKey map[string]uint32) string {
+	keys, more := quantity.Heaviest(valueByKey)
+	var parts []string
 	for _, key := range keys {
-		fmt.Fprintf(&out, "%s %s, ", revealInvisible(key), formatNumber(weights[key]))
+		parts = append(parts, revealInvisible(key)+" "+formatNumber(valueByKey[key]))
 	}
 	if more > 0 {
-		fmt.Fprintf(&out, "%s more, ", formatNumber(more))
+		parts = append(parts, formatNumber(more)+" more")
 	}
-	return out.String() + "others 1"
+	return strings.Join(parts, ", ")
 }

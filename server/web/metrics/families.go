@@ -57,7 +57,11 @@ func (fakeNode) Read(context.Context, leader.ReadOptions, func(*fsm.Machine)) (l
 }
 
 func (fakeNode) QueueLatencies(visit func(*leader.QueueLatencies)) {
-	visit(&leader.QueueLatencies{Queue: "sample", Ended: map[string]*[fsm.Cancelled + 1]uint64{"sample": {}}})
+	visit(&leader.QueueLatencies{
+		Queue: "sample",
+		Ended: map[string]*[fsm.Cancelled + 1]uint64{"sample": {}},
+		Kinds: map[string]*leader.KindLatencies{"sample": {}},
+	})
 }
 
 func (fakeNode) Position() leader.Position                { return leader.Position{} }

@@ -54,6 +54,10 @@ func (c *collector) collectQueueLatencies(s metricSink) {
 			n := *states
 			x.Ended[kind] = &n
 		}
+		x.Kinds = make(map[string]*leader.KindLatencies, len(w.Kinds))
+		for kind, k := range w.Kinds {
+			x.Kinds[kind] = new(*k)
+		}
 		all = append(all, x)
 	})
 	for i := range all {
@@ -64,6 +68,11 @@ func (c *collector) collectQueueLatencies(s metricSink) {
 		const failuresHelp = "Failed or timed-out attempts, and failed tries of workflow steps. A try that makes its task DEAD counts only as a step (leader)."
 		s.counter("failures_total", failuresHelp, float64(w.FailedAttempts), "queue", w.Queue, "of", "attempt")
 		s.counter("failures_total", failuresHelp, float64(w.FailedTries), "queue", w.Queue, "of", "step")
+		for kind, k := range w.Kinds {
+			s.histogram("kind_run_seconds", "Duration of finished attempts, by kind. The rate of its sum is the number of slots that the kind occupies (leader).", k.Run, "queue", w.Queue, "kind", kind)
+			s.histogram("kind_wait_seconds", "Time that attempts waited for a worker, by kind (leader).", k.Wait, "queue", w.Queue, "kind", kind)
+			s.counter("kind_failures_total", "Failed or timed-out attempts, and failed tries of workflow steps, by kind (leader).", float64(k.Failures), "queue", w.Queue, "kind", kind)
+		}
 		for kind, states := range w.Ended {
 			for _, state := range []fsm.State{fsm.Succeeded, fsm.Dead, fsm.Cancelled} {
 				s.counter("tasks_ended_total", "Finished tasks, by kind and final state (leader).", float64(states[state]),

@@ -5,11 +5,12 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Mapping
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple, TypedDict
 
-from ..convert import to_dict, to_json
+from ..convert import to_dict, to_json, to_text
 from ..durations import Duration, backoff, duration
+from ..errors import Refused
 from ..notices import log_warnings
 from ..pages import listed, query, segment
-from ..records import QueueRecord, SweepRecord
+from ..records import KindReport, QueueRecord, SweepRecord
 from ..twins import blocking, blocking_iterator
 from .base import Calls
 from .tasks import sweep_of
@@ -86,6 +87,31 @@ class QueueCalls(Calls):
         """Returns a queue's counters and settings."""
         return QueueRecord(await self.masters.read(f"/v1/queues/{segment(name)}", timeout=timeout))
 
+    async def kinds(
+        self,
+        *,
+        queue: str | None = None,
+        window: Duration | None = None,
+        timeout: Duration | None = None,
+    ) -> KindReport:
+        """Returns the run time, rate, failures and latency of each kind, the most run time first.
+
+        Without `queue`, it includes all queues that you may watch. `window` is how far back to
+        look, from a minute to an hour, which is the default.
+        """
+        fields = query(
+            queue=None if queue is None else to_text(queue, "queue"),
+            window=None if window is None else duration(window, "window"),
+            consistency="LINEARIZABLE",
+        )
+        try:
+            return KindReport(await self.masters.read(f"/v1/kinds?{fields}", timeout=timeout))
+        except Refused as e:
+            if e.reason != "NO_ROUTE":
+                raise
+            detail = "the master runs an older version without statistics of kinds: upgrade the masters"
+            raise Refused(e.status, {"reason": e.reason, "detail": detail}) from None
+
     async def update_queue(
         self,
         name: str,
@@ -149,6 +175,7 @@ class QueueCalls(Calls):
 
     queues_sync = blocking_iterator(queues)
     queue_sync = blocking(queue)
+    kinds_sync = blocking(kinds)
     update_queue_sync = blocking(update_queue)
     pause_queue_sync = blocking(pause_queue)
     resume_queue_sync = blocking(resume_queue)

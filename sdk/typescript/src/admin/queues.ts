@@ -1,9 +1,10 @@
 /** Queues: their counters and settings. */
 
-import { boolean } from "../core/checks.js";
+import { anyDuration, anyText, boolean, converted } from "../core/checks.js";
 import { fromRecord, toRecord } from "../core/convert.js";
-import type { Duration } from "../core/durations.js";
-import type { QueueRecord, QueueSettingsRecord } from "../core/records.js";
+import { type Duration, duration } from "../core/durations.js";
+import { Refused } from "../core/errors.js";
+import type { KindReportRecord, QueueRecord, QueueSettingsRecord } from "../core/records.js";
 import type { Json } from "../core/values.js";
 import { checked, list, type ListOptions, named, query } from "../transport/api.js";
 import type { RequestOptions } from "../transport/limit.js";
@@ -39,6 +40,18 @@ export type QueueSettings = {
     | null;
 };
 
+/** Selects the statistics of `queues.kinds()`. */
+export interface KindOptions extends RequestOptions {
+  /** Default: all queues that you may watch. */
+  queue?: string | undefined;
+  /** How far back to look, from a minute to an hour. Default: an hour. */
+  window?: Duration | undefined;
+  /** true: any master responds from its own state, which may lag. Default: the leader responds. */
+  stale?: boolean | undefined;
+}
+
+const KINDS = { queue: anyText, window: anyDuration, stale: boolean };
+
 const convert = (json: Json): QueueRecord => toRecord("Queue", json);
 
 /** `client.queues`. */
@@ -58,6 +71,26 @@ export class Queues {
   /** Returns a queue's settings and the number of its tasks in each state. */
   async get(name: string, options: RequestOptions = {}): Promise<QueueRecord> {
     return convert(await this.#masters.get(`/v1/queues/${named(name)}`, checked("queues.get()", options)));
+  }
+
+  /** Returns the run time, rate, failures and latency of each kind, the most run time first. */
+  async kinds(options: KindOptions = {}): Promise<KindReportRecord> {
+    const request = checked("queues.kinds()", options, KINDS);
+    const { queue, window, stale } = converted(options, KINDS);
+    const parameters = {
+      queue,
+      window: window === undefined ? undefined : duration(window),
+      consistency: stale ? "stale" : "linearizable",
+    };
+    try {
+      return toRecord("KindReport", await this.#masters.get(`/v1/kinds?${query(parameters)}`, request));
+    } catch (e) {
+      if (e instanceof Refused && e.reason === "NO_ROUTE") {
+        const detail = "the master runs an older version without statistics of kinds: upgrade the masters";
+        throw new Refused(e.status, { reason: e.reason, detail });
+      }
+      throw e;
+    }
   }
 
   /** Changes the given settings, and creates the queue if it does not exist. `dryRun` only counts `deadLettersDeleted`. */

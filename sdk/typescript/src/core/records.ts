@@ -1153,6 +1153,75 @@ export interface BlobStatusRecord {
   heldQueues: number;
 }
 
+/** ListKindsResponse has the statistics of the kinds that were active in a window. */
+export interface KindReportRecord {
+  /** Sorted by run_time, the largest first. */
+  kinds: Array<KindStatsRecord>;
+  /** The requested window. */
+  window: number | undefined;
+  /**
+   * The time that the statistics cover, up to now. It starts at a whole minute, so it can exceed the window by up
+   * to a minute. It is shorter if the master has restarted or loaded a snapshot.
+   */
+  covered: number | undefined;
+  /**
+   * Attempts may be missing. So many queues and kinds are active that some share one row, which only a request for
+   * all queues by a caller who may watch all of them returns.
+   */
+  incomplete: boolean;
+  position: PositionRecord | undefined;
+}
+
+/** KindStats describes the attempts of one kind of task in one queue. */
+export interface KindStatsRecord {
+  /** Empty only if other is set, and the row adds up several queues. */
+  queue: string;
+  /** Empty for tasks without a kind, and if other is set. */
+  kind: string;
+  /**
+   * The row adds up kinds that have no row of their own. A master tracks 1,000 pairs of queue and kind, and
+   * prefers those with the most run time.
+   */
+  other: boolean;
+  /**
+   * How long attempts have occupied worker slots within the covered time, whatever their outcome. It includes the
+   * attempts that are still running, but not the time that a workflow is suspended.
+   */
+  runTime: number | undefined;
+  /** The row's fraction of the run time of all returned rows, from 0 to 1. */
+  share: number;
+  /** Attempts that occupy a slot now. */
+  running: number;
+  /** The age of the oldest running attempt, if there is one. */
+  longestRunning: number | undefined;
+  /** Attempts that have ended, including those that were cancelled, lost or suspended. */
+  attempts: number;
+  /** Ended attempts per second of the covered time. */
+  rate: number;
+  /** Attempts that completed their task. */
+  succeeded: number;
+  /** Attempts that failed or timed out, and failed tries of workflow steps. */
+  failures: number;
+  /** Attempts that were lost with their worker, and that it can no longer resume. */
+  lost: number;
+  /** The durations of the ended attempts. Unset if there are none. */
+  run: PercentilesRecord | undefined;
+  /**
+   * How long the attempts that started had waited for a worker, apart from those that resumed a workflow. Unset if
+   * there are none.
+   */
+  wait: PercentilesRecord | undefined;
+}
+
+/** Percentiles summarizes durations. The percentiles are approximate: they can be off by up to a factor of two. */
+export interface PercentilesRecord {
+  p50: number | undefined;
+  p95: number | undefined;
+  p99: number | undefined;
+  /** The longest duration, which is exact. */
+  max: number | undefined;
+}
+
 /** @internal The fields of each record in the API's JSON, with their types. convert.ts explains the notation. */
 export const FIELDS: Record<string, Record<string, string>> = {
   Task: {
@@ -1690,5 +1759,34 @@ export const FIELDS: Record<string, Record<string, string>> = {
     limit: "number",
     waiting: "number",
     held_queues: "number",
+  },
+  KindReport: {
+    kinds: "KindStats[]",
+    window: "duration?",
+    covered: "duration?",
+    incomplete: "boolean",
+    position: "Position?",
+  },
+  KindStats: {
+    queue: "string",
+    kind: "string",
+    other: "boolean",
+    run_time: "duration?",
+    share: "number",
+    running: "number",
+    longest_running: "duration?",
+    attempts: "number",
+    rate: "number",
+    succeeded: "number",
+    failures: "number",
+    lost: "number",
+    run: "Percentiles?",
+    wait: "Percentiles?",
+  },
+  Percentiles: {
+    p50: "duration?",
+    p95: "duration?",
+    p99: "duration?",
+    max: "duration?",
   },
 };

@@ -25,7 +25,7 @@ import (
 // Command returns `taskraft queue`.
 func Command(a *app.App) *cobra.Command {
 	return a.Group("queue", "List, configure, pause, purge and delete queues",
-		queueListCommand(a), queueGetCommand(a), queueSetCommand(a),
+		queueListCommand(a), queueGetCommand(a), queueKindsCommand(a), queueSetCommand(a),
 		queuePauseResumeCommand(a, "pause", "Pause queues; running tasks continue", (*client.Client).PauseQueue),
 		queuePauseResumeCommand(a, "resume", "Resume paused queues", (*client.Client).ResumeQueue),
 		taskcmd.QueuePurgeCommand(a), queueDeleteCommand(a))
@@ -47,8 +47,8 @@ func newQueueList(a *app.App) *show.List[*taskraftv1.Queue] {
 			Tint: func(q Q) int { return min(int(q.GetDead()), 1) * show.Red },
 		},
 		number("CANCELLED", 4, Q.GetCancelled), number("SUBMITTED", 5, Q.GetSubmittedTotal), app.Wide(number("TRIMMED", 0, Q.GetTrimmedTotal)),
-		app.Wide(number("RETRYING", 0, func(q Q) uint64 { return q.GetScheduledFor().GetRetry() })),
 		{Head: "OLDEST READY", Right: true, Drop: 1, Cell: func(q Q) string { return phrase.Since(now, q.GetOldestReadyTime()) }},
+		app.Wide(number("RETRYING", 0, func(q Q) uint64 { return q.GetScheduledFor().GetRetry() })),
 	})
 }
 

@@ -3,6 +3,7 @@ package queuecmd
 import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/phrase"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/show"
+	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/internal/explain/healthcheck"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -16,6 +17,9 @@ func unroutableTaskFields(q *taskraftv1.Queue) (out []string) {
 			text += " of " + needs
 		}
 		out = append(out, "waits for a worker", text)
+	}
+	if len(q.GetUnserved()) >= fsm.MaxUnserved {
+		out = append(out, "waits for a worker", "possibly further groups, which are smaller")
 	}
 	return out
 }
