@@ -209,3 +209,14 @@ const (
 	ForParents  = record.ForParents
 	ForWorkflow = record.ForWorkflow
 )
+
+// Verdict records what the sender of a request was told.
+type Verdict = record.Verdict
+
+// The verdicts.
+const (
+	NoVerdict       = record.NoVerdict
+	VerdictAnswered = record.VerdictAnswered
+	VerdictRejected = record.VerdictRejected
+	VerdictReleased = record.VerdictReleased
+)

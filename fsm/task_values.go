@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"slices"
 
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
@@ -96,6 +97,12 @@ func (m *Machine) answerRequest(old *Task, c *fsmpb.StepDone) Outcome {
 	answer := m.publishedStep(StepAnswer, c)
 	answer.RequestID = c.GetAnswers()
 	answer.Error = Clip(c.GetError(), maxRejectionReasonBytes)
+	if m.atLevel(feature.Verdicts) {
+		answer.Verdict = VerdictAnswered
+		if answer.Error != "" {
+			answer.Verdict = VerdictRejected
+		}
+	}
 	return m.addValueOrAnswerStep(old, answer)
 }
 
@@ -154,8 +161,8 @@ type valuePruneState struct {
 func pruneOldValuesAndAnswers(done []Step, fence uint64) []Step {
 	kept := make([]Step, 0, len(done))
 	values := make(map[string]valuePruneState)
-	// droppedAnswers holds the signal name and the request id of each answer that is pruned.
-	droppedAnswers := make(map[[2]string]bool)
+	// droppedAnswers holds the verdict of each answer that is pruned, by signal name and request id.
+	droppedAnswers := make(map[[2]string]Verdict)
 	answers, answerBytes := 0, int64(0)
 	// hasLaterNonValueStep means that the current attempt has recorded a step after d that is not a
 	// published value. If d is a published value, a replay then skips it even if the attempt fails.
@@ -177,13 +184,16 @@ func pruneOldValuesAndAnswers(done []Step, fence uint64) []Step {
 			}
 		case d.Kind == StepAnswer:
 			if answers == KeptAnswers || answerBytes >= KeptAnswerBytes {
-				droppedAnswers[[2]string{d.Name, d.RequestID}] = true
+				droppedAnswers[[2]string{d.Name, d.RequestID}] = d.Verdict
 				continue
 			}
 			answers++
 			answerBytes += d.ResultSize()
-		case d.IsSignal() && droppedAnswers[[2]string{d.Name, d.RequestID}]:
-			d.Answered = true
+		case d.IsSignal():
+			if verdict, dropped := droppedAnswers[[2]string{d.Name, d.RequestID}]; dropped {
+				d.Answered = true
+				d.Verdict = verdict
+			}
 		}
 		kept = append(kept, d)
 	}

@@ -125,6 +125,9 @@ func TestOldAnswersDoNotPileUp(t *testing.T) {
 		}
 	}
 	check("before the restart")
+	if oldest := w.task(id).Steps().FindRequest("add", "0"); !oldest.Answered || oldest.Verdict != VerdictAnswered {
+		t.Errorf("the oldest request has lost its verdict with its answer: %+v (S57)", oldest)
+	}
 	if got, final := (ValueQuery{Name: "add", RequestID: "0"}).Find(w.task(id)); got != nil || !final {
 		t.Errorf("the oldest request has the answer %+v, final: %t", got, final)
 	}

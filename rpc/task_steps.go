@@ -123,7 +123,7 @@ func toAPISteps(t *fsm.Task, withResults bool) (out []*taskraftv1.Step) {
 	answered := collectAnswers(t.Steps().Done)
 	for d := range t.Steps().InReplayOrder(0) {
 		converted := toAPIStep(d, withResults)
-		converted.Answered = answered.isAnswered(d)
+		answered.describe(d, converted)
 		out = append(out, converted)
 	}
 	return out
@@ -143,7 +143,7 @@ func addHistory(a *taskraftv1.Assignment, t *fsm.Task) {
 			continue
 		}
 		converted := toAPIStep(d, true)
-		converted.Answered = answered.isAnswered(d)
+		answered.describe(d, converted)
 		if d.Ends != nil {
 			converted.InputDigest = d.Ends.InputDigest
 		}
@@ -186,8 +186,8 @@ func toAPIStep(d *fsm.Step, withResult bool) *taskraftv1.Step {
 	return out
 }
 
-// answerSet is a set of answers, keyed by signal name and request id.
-type answerSet map[[2]string]bool
+// answerSet holds a history's answers, keyed by signal name and request id.
+type answerSet map[[2]string]*fsm.Step
 
 func collectAnswers(done []fsm.Step) (set answerSet) {
 	for i := range done {
@@ -195,16 +195,31 @@ func collectAnswers(done []fsm.Step) (set answerSet) {
 			if set == nil {
 				set = make(answerSet)
 			}
-			set[[2]string{d.Name, d.RequestID}] = true
+			set[[2]string{d.Name, d.RequestID}] = d
 		}
 	}
 	return set
 }
 
-// isAnswered reports whether the history entry d records a received signal, and the workflow has
-// answered that signal.
-func (set answerSet) isAnswered(d *fsm.Step) bool {
-	return d.IsSignal() && (d.Answered || set[[2]string{d.Name, d.RequestID}])
+// describe records in out whether the workflow has answered the signal d, and how. It does nothing
+// if d is another kind of step.
+func (set answerSet) describe(d *fsm.Step, out *taskraftv1.Step) {
+	if !d.IsSignal() {
+		return
+	}
+	answer, verdict := set[[2]string{d.Name, d.RequestID}], d.Verdict
+	if answer != nil {
+		verdict = answer.Verdict
+	}
+	out.Answered = d.Answered || answer != nil
+	out.OutcomeBinding = verdict == fsm.VerdictAnswered || verdict == fsm.VerdictRejected
+	isOlderAnswer := answer != nil && verdict == fsm.NoVerdict
+	switch {
+	case verdict == fsm.VerdictRejected || (isOlderAnswer && answer.Error != ""):
+		out.Outcome = taskraftv1.RequestOutcome_REQUEST_REJECTED
+	case verdict == fsm.VerdictAnswered || isOlderAnswer:
+		out.Outcome = taskraftv1.RequestOutcome_REQUEST_ANSWERED
+	}
 }
 
 // maxListedWaits limits the waits that a list shows for each task.

@@ -113,4 +113,5 @@ const (
 	ErrorStatuses = 7 // errors with different HTTP or SMTP status codes are in different groups
 	LastProgress  = 7 // a task keeps the last progress of an attempt that has ended without success
 	StuckTasks    = 7 // a session lists the tasks of its stuck handlers, also if its worker polls
+	Verdicts      = 7 // a history records whether each request was answered or rejected, and a replay must agree
 )

@@ -2617,6 +2617,7 @@ type StepRecord struct {
 	BundleOffset  uint32 `protobuf:"varint,221,opt,name=bundle_offset,json=bundleOffset,proto3" json:"bundle_offset,omitempty"`
 	Ordinal       uint32 `protobuf:"varint,222,opt,name=ordinal,proto3" json:"ordinal,omitempty"`   // level 6
 	Answered      bool   `protobuf:"varint,223,opt,name=answered,proto3" json:"answered,omitempty"` // level 6
+	Verdict       uint32 `protobuf:"varint,224,opt,name=verdict,proto3" json:"verdict,omitempty"`   // level 7
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2789,6 +2790,13 @@ func (x *StepRecord) GetAnswered() bool {
 		return x.Answered
 	}
 	return false
+}
+
+func (x *StepRecord) GetVerdict() uint32 {
+	if x != nil {
+		return x.Verdict
+	}
+	return 0
 }
 
 // KeptRecord stores a record.HandlerState, which describes the handler of a task's latest
@@ -6671,7 +6679,7 @@ const file_snapshot_proto_rawDesc = "" +
 	"\x06avoids\x181 \x03(\x04R\x06avoids\x12/\n" +
 	"\x05blobs\x18f \x01(\v2\x19.taskraft.fsm.BlobsRecordR\x05blobs\x12B\n" +
 	"\rlast_progress\x186 \x01(\v2\x1d.taskraft.fsm.AttemptProgressR\flastProgress\x12\x12\n" +
-	"\x04next\x18o \x01(\bR\x04next\"\x9e\x04\n" +
+	"\x04next\x18o \x01(\bR\x04next\"\xb9\x04\n" +
 	"\n" +
 	"StepRecord\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\rR\x04kind\x12\x12\n" +
@@ -6698,7 +6706,8 @@ const file_snapshot_proto_rawDesc = "" +
 	"\x06bundle\x18\xdc\x01 \x01(\tR\x06bundle\x12$\n" +
 	"\rbundle_offset\x18\xdd\x01 \x01(\rR\fbundleOffset\x12\x19\n" +
 	"\aordinal\x18\xde\x01 \x01(\rR\aordinal\x12\x1b\n" +
-	"\banswered\x18\xdf\x01 \x01(\bR\banswered\"\xef\x02\n" +
+	"\banswered\x18\xdf\x01 \x01(\bR\banswered\x12\x19\n" +
+	"\averdict\x18\xe0\x01 \x01(\rR\averdict\"\xef\x02\n" +
 	"\n" +
 	"KeptRecord\x12\x14\n" +
 	"\x05fence\x18\x01 \x01(\x04R\x05fence\x12\x18\n" +

@@ -320,6 +320,56 @@ func (StepKind) EnumDescriptor() ([]byte, []int) {
 	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{4}
 }
 
+// RequestOutcome is what the sender of a request was told.
+type RequestOutcome int32
+
+const (
+	RequestOutcome_REQUEST_OUTCOME_UNSPECIFIED RequestOutcome = 0
+	RequestOutcome_REQUEST_ANSWERED            RequestOutcome = 1
+	RequestOutcome_REQUEST_REJECTED            RequestOutcome = 2
+)
+
+// Enum value maps for RequestOutcome.
+var (
+	RequestOutcome_name = map[int32]string{
+		0: "REQUEST_OUTCOME_UNSPECIFIED",
+		1: "REQUEST_ANSWERED",
+		2: "REQUEST_REJECTED",
+	}
+	RequestOutcome_value = map[string]int32{
+		"REQUEST_OUTCOME_UNSPECIFIED": 0,
+		"REQUEST_ANSWERED":            1,
+		"REQUEST_REJECTED":            2,
+	}
+)
+
+func (x RequestOutcome) Enum() *RequestOutcome {
+	p := new(RequestOutcome)
+	*p = x
+	return p
+}
+
+func (x RequestOutcome) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (RequestOutcome) Descriptor() protoreflect.EnumDescriptor {
+	return file_taskraft_v1_task_proto_enumTypes[5].Descriptor()
+}
+
+func (RequestOutcome) Type() protoreflect.EnumType {
+	return &file_taskraft_v1_task_proto_enumTypes[5]
+}
+
+func (x RequestOutcome) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use RequestOutcome.Descriptor instead.
+func (RequestOutcome) EnumDescriptor() ([]byte, []int) {
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{5}
+}
+
 type OutputStream int32
 
 const (
@@ -353,11 +403,11 @@ func (x OutputStream) String() string {
 }
 
 func (OutputStream) Descriptor() protoreflect.EnumDescriptor {
-	return file_taskraft_v1_task_proto_enumTypes[5].Descriptor()
+	return file_taskraft_v1_task_proto_enumTypes[6].Descriptor()
 }
 
 func (OutputStream) Type() protoreflect.EnumType {
-	return &file_taskraft_v1_task_proto_enumTypes[5]
+	return &file_taskraft_v1_task_proto_enumTypes[6]
 }
 
 func (x OutputStream) Number() protoreflect.EnumNumber {
@@ -366,7 +416,7 @@ func (x OutputStream) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use OutputStream.Descriptor instead.
 func (OutputStream) EnumDescriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{5}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{6}
 }
 
 type TargetState int32
@@ -411,11 +461,11 @@ func (x TargetState) String() string {
 }
 
 func (TargetState) Descriptor() protoreflect.EnumDescriptor {
-	return file_taskraft_v1_task_proto_enumTypes[6].Descriptor()
+	return file_taskraft_v1_task_proto_enumTypes[7].Descriptor()
 }
 
 func (TargetState) Type() protoreflect.EnumType {
-	return &file_taskraft_v1_task_proto_enumTypes[6]
+	return &file_taskraft_v1_task_proto_enumTypes[7]
 }
 
 func (x TargetState) Number() protoreflect.EnumNumber {
@@ -424,7 +474,7 @@ func (x TargetState) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use TargetState.Descriptor instead.
 func (TargetState) EnumDescriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{6}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{7}
 }
 
 // Consistency is the consistency level of a read.
@@ -461,11 +511,11 @@ func (x Consistency) String() string {
 }
 
 func (Consistency) Descriptor() protoreflect.EnumDescriptor {
-	return file_taskraft_v1_task_proto_enumTypes[7].Descriptor()
+	return file_taskraft_v1_task_proto_enumTypes[8].Descriptor()
 }
 
 func (Consistency) Type() protoreflect.EnumType {
-	return &file_taskraft_v1_task_proto_enumTypes[7]
+	return &file_taskraft_v1_task_proto_enumTypes[8]
 }
 
 func (x Consistency) Number() protoreflect.EnumNumber {
@@ -474,7 +524,7 @@ func (x Consistency) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Consistency.Descriptor instead.
 func (Consistency) EnumDescriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{7}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{8}
 }
 
 // Outcome is the result of a completion, failure, release or cancellation. The set of values is
@@ -536,11 +586,11 @@ func (x Outcome) String() string {
 }
 
 func (Outcome) Descriptor() protoreflect.EnumDescriptor {
-	return file_taskraft_v1_task_proto_enumTypes[8].Descriptor()
+	return file_taskraft_v1_task_proto_enumTypes[9].Descriptor()
 }
 
 func (Outcome) Type() protoreflect.EnumType {
-	return &file_taskraft_v1_task_proto_enumTypes[8]
+	return &file_taskraft_v1_task_proto_enumTypes[9]
 }
 
 func (x Outcome) Number() protoreflect.EnumNumber {
@@ -549,7 +599,7 @@ func (x Outcome) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Outcome.Descriptor instead.
 func (Outcome) EnumDescriptor() ([]byte, []int) {
-	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{8}
+	return file_taskraft_v1_task_proto_rawDescGZIP(), []int{9}
 }
 
 // Position is the point in the replicated log that a response reflects. A client uses it to make
@@ -2012,12 +2062,18 @@ type Step struct {
 	InputDigest uint64 `protobuf:"fixed64,15,opt,name=input_digest,json=inputDigest,proto3" json:"input_digest,omitempty"` // Only in an assignment: the digest with which the call was started.
 	// In a long history, the reference of a blob that has this result among others, from bundle_offset on. Downloading it
 	// once is faster than downloading each result_blob.
-	Bundle        string `protobuf:"bytes,16,opt,name=bundle,proto3" json:"bundle,omitempty"`
-	BundleOffset  uint32 `protobuf:"varint,17,opt,name=bundle_offset,json=bundleOffset,proto3" json:"bundle_offset,omitempty"`
-	RequestId     string `protobuf:"bytes,18,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"` // Of a signal or an answer.
-	Answered      bool   `protobuf:"varint,19,opt,name=answered,proto3" json:"answered,omitempty"`                   // The handler has answered or rejected this signal.
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Bundle       string `protobuf:"bytes,16,opt,name=bundle,proto3" json:"bundle,omitempty"`
+	BundleOffset uint32 `protobuf:"varint,17,opt,name=bundle_offset,json=bundleOffset,proto3" json:"bundle_offset,omitempty"`
+	RequestId    string `protobuf:"bytes,18,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"` // Of a signal or an answer.
+	Answered     bool   `protobuf:"varint,19,opt,name=answered,proto3" json:"answered,omitempty"`                   // The handler has answered or rejected this signal.
+	// With answered: what the sender was told. It is unspecified if the handler may decide again, after a retry from an earlier
+	// step. It is also unspecified for an answer from below feature level 7 that is no longer kept.
+	Outcome RequestOutcome `protobuf:"varint,20,opt,name=outcome,proto3,enum=taskraft.v1.RequestOutcome" json:"outcome,omitempty"`
+	// The outcome was recorded at feature level 7 or later. A replay that disagrees with it must stop. A replay that disagrees
+	// with any other outcome only warns, because its history may have disagreed with itself before.
+	OutcomeBinding bool `protobuf:"varint,21,opt,name=outcome_binding,json=outcomeBinding,proto3" json:"outcome_binding,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Step) Reset() {
@@ -2179,6 +2235,20 @@ func (x *Step) GetRequestId() string {
 func (x *Step) GetAnswered() bool {
 	if x != nil {
 		return x.Answered
+	}
+	return false
+}
+
+func (x *Step) GetOutcome() RequestOutcome {
+	if x != nil {
+		return x.Outcome
+	}
+	return RequestOutcome_REQUEST_OUTCOME_UNSPECIFIED
+}
+
+func (x *Step) GetOutcomeBinding() bool {
+	if x != nil {
+		return x.OutcomeBinding
 	}
 	return false
 }
@@ -7006,7 +7076,7 @@ const file_taskraft_v1_task_proto_rawDesc = "" +
 	"\x0eupload_held_by\x18\xab\x01 \x01(\tR\fuploadHeldBy\x12,\n" +
 	"\x11result_restricted\x18\xac\x01 \x01(\bR\x10resultRestricted\x12>\n" +
 	"\rrunning_steps\x18\xad\x01 \x03(\v2\x18.taskraft.v1.RunningStepR\frunningSteps\x12$\n" +
-	"\rscheduled_for\x18\xb4\x01 \x01(\tR\fscheduledFor\"\xc6\x04\n" +
+	"\rscheduled_for\x18\xb4\x01 \x01(\tR\fscheduledFor\"\xa6\x05\n" +
 	"\x04Step\x12)\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x15.taskraft.v1.StepKindR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
@@ -7031,7 +7101,9 @@ const file_taskraft_v1_task_proto_rawDesc = "" +
 	"\rbundle_offset\x18\x11 \x01(\rR\fbundleOffset\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x12 \x01(\tR\trequestId\x12\x1a\n" +
-	"\banswered\x18\x13 \x01(\bR\banswered\"\\\n" +
+	"\banswered\x18\x13 \x01(\bR\banswered\x125\n" +
+	"\aoutcome\x18\x14 \x01(\x0e2\x1b.taskraft.v1.RequestOutcomeR\aoutcome\x12'\n" +
+	"\x0foutcome_binding\x18\x15 \x01(\bR\x0eoutcomeBinding\"\\\n" +
 	"\vRunningStep\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x129\n" +
 	"\n" +
@@ -7462,7 +7534,11 @@ const file_taskraft_v1_task_proto_rawDesc = "" +
 	"\n" +
 	"STEP_VALUE\x10\t\x12\x0f\n" +
 	"\vSTEP_ANSWER\x10\n" +
-	"*E\n" +
+	"*]\n" +
+	"\x0eRequestOutcome\x12\x1f\n" +
+	"\x1bREQUEST_OUTCOME_UNSPECIFIED\x10\x00\x12\x14\n" +
+	"\x10REQUEST_ANSWERED\x10\x01\x12\x14\n" +
+	"\x10REQUEST_REJECTED\x10\x02*E\n" +
 	"\fOutputStream\x12\x1d\n" +
 	"\x19OUTPUT_STREAM_UNSPECIFIED\x10\x00\x12\n" +
 	"\n" +
@@ -7542,7 +7618,7 @@ func file_taskraft_v1_task_proto_rawDescGZIP() []byte {
 	return file_taskraft_v1_task_proto_rawDescData
 }
 
-var file_taskraft_v1_task_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
+var file_taskraft_v1_task_proto_enumTypes = make([]protoimpl.EnumInfo, 10)
 var file_taskraft_v1_task_proto_msgTypes = make([]protoimpl.MessageInfo, 75)
 var file_taskraft_v1_task_proto_goTypes = []any{
 	(TaskState)(0),                 // 0: taskraft.v1.TaskState
@@ -7550,293 +7626,295 @@ var file_taskraft_v1_task_proto_goTypes = []any{
 	(OnExisting)(0),                // 2: taskraft.v1.OnExisting
 	(UniqueUntil)(0),               // 3: taskraft.v1.UniqueUntil
 	(StepKind)(0),                  // 4: taskraft.v1.StepKind
-	(OutputStream)(0),              // 5: taskraft.v1.OutputStream
-	(TargetState)(0),               // 6: taskraft.v1.TargetState
-	(Consistency)(0),               // 7: taskraft.v1.Consistency
-	(Outcome)(0),                   // 8: taskraft.v1.Outcome
-	(*Position)(nil),               // 9: taskraft.v1.Position
-	(*Call)(nil),                   // 10: taskraft.v1.Call
-	(*Backoff)(nil),                // 11: taskraft.v1.Backoff
-	(*TaskSpec)(nil),               // 12: taskraft.v1.TaskSpec
-	(*BroadcastSpec)(nil),          // 13: taskraft.v1.BroadcastSpec
-	(*Attempt)(nil),                // 14: taskraft.v1.Attempt
-	(*EndedAttempt)(nil),           // 15: taskraft.v1.EndedAttempt
-	(*Superseded)(nil),             // 16: taskraft.v1.Superseded
-	(*Task)(nil),                   // 17: taskraft.v1.Task
-	(*Step)(nil),                   // 18: taskraft.v1.Step
-	(*RunningStep)(nil),            // 19: taskraft.v1.RunningStep
-	(*StepWait)(nil),               // 20: taskraft.v1.StepWait
-	(*Progress)(nil),               // 21: taskraft.v1.Progress
-	(*OutputChunk)(nil),            // 22: taskraft.v1.OutputChunk
-	(*BroadcastState)(nil),         // 23: taskraft.v1.BroadcastState
-	(*TargetOf)(nil),               // 24: taskraft.v1.TargetOf
-	(*Target)(nil),                 // 25: taskraft.v1.Target
-	(*GetBroadcastRequest)(nil),    // 26: taskraft.v1.GetBroadcastRequest
-	(*GetBroadcastResponse)(nil),   // 27: taskraft.v1.GetBroadcastResponse
-	(*SubmitTaskRequest)(nil),      // 28: taskraft.v1.SubmitTaskRequest
-	(*SubmitTaskResponse)(nil),     // 29: taskraft.v1.SubmitTaskResponse
-	(*SubmitTasksRequest)(nil),     // 30: taskraft.v1.SubmitTasksRequest
-	(*SubmitTasksResponse)(nil),    // 31: taskraft.v1.SubmitTasksResponse
-	(*GetTaskRequest)(nil),         // 32: taskraft.v1.GetTaskRequest
-	(*GetTaskResponse)(nil),        // 33: taskraft.v1.GetTaskResponse
-	(*ListTasksRequest)(nil),       // 34: taskraft.v1.ListTasksRequest
-	(*ListTasksResponse)(nil),      // 35: taskraft.v1.ListTasksResponse
-	(*SignalTaskRequest)(nil),      // 36: taskraft.v1.SignalTaskRequest
-	(*SignalTaskResponse)(nil),     // 37: taskraft.v1.SignalTaskResponse
-	(*AskTaskRequest)(nil),         // 38: taskraft.v1.AskTaskRequest
-	(*AskTaskResponse)(nil),        // 39: taskraft.v1.AskTaskResponse
-	(*GetValueRequest)(nil),        // 40: taskraft.v1.GetValueRequest
-	(*GetValueResponse)(nil),       // 41: taskraft.v1.GetValueResponse
-	(*ListInputsRequest)(nil),      // 42: taskraft.v1.ListInputsRequest
-	(*ListInputsResponse)(nil),     // 43: taskraft.v1.ListInputsResponse
-	(*Input)(nil),                  // 44: taskraft.v1.Input
-	(*CancelTaskRequest)(nil),      // 45: taskraft.v1.CancelTaskRequest
-	(*CancelTaskResponse)(nil),     // 46: taskraft.v1.CancelTaskResponse
-	(*CancelTasksRequest)(nil),     // 47: taskraft.v1.CancelTasksRequest
-	(*CancelTasksResponse)(nil),    // 48: taskraft.v1.CancelTasksResponse
-	(*ScheduledCounts)(nil),        // 49: taskraft.v1.ScheduledCounts
-	(*Sweep)(nil),                  // 50: taskraft.v1.Sweep
-	(*GetSweepRequest)(nil),        // 51: taskraft.v1.GetSweepRequest
-	(*GetSweepResponse)(nil),       // 52: taskraft.v1.GetSweepResponse
-	(*KillTaskRequest)(nil),        // 53: taskraft.v1.KillTaskRequest
-	(*KillTaskResponse)(nil),       // 54: taskraft.v1.KillTaskResponse
-	(*RetryTaskRequest)(nil),       // 55: taskraft.v1.RetryTaskRequest
-	(*RetryTaskResponse)(nil),      // 56: taskraft.v1.RetryTaskResponse
-	(*RetryTasksRequest)(nil),      // 57: taskraft.v1.RetryTasksRequest
-	(*RetryTasksResponse)(nil),     // 58: taskraft.v1.RetryTasksResponse
-	(*TaskChanges)(nil),            // 59: taskraft.v1.TaskChanges
-	(*UpdateTaskRequest)(nil),      // 60: taskraft.v1.UpdateTaskRequest
-	(*UpdateTaskResponse)(nil),     // 61: taskraft.v1.UpdateTaskResponse
-	(*UpdateTasksRequest)(nil),     // 62: taskraft.v1.UpdateTasksRequest
-	(*UpdateTasksResponse)(nil),    // 63: taskraft.v1.UpdateTasksResponse
-	(*DeleteTaskRequest)(nil),      // 64: taskraft.v1.DeleteTaskRequest
-	(*DeleteTaskResponse)(nil),     // 65: taskraft.v1.DeleteTaskResponse
-	(*ForgetRequestsRequest)(nil),  // 66: taskraft.v1.ForgetRequestsRequest
-	(*ForgetRequestsResponse)(nil), // 67: taskraft.v1.ForgetRequestsResponse
-	(*WaitTaskRequest)(nil),        // 68: taskraft.v1.WaitTaskRequest
-	(*WaitTaskResponse)(nil),       // 69: taskraft.v1.WaitTaskResponse
-	(*WatchTasksRequest)(nil),      // 70: taskraft.v1.WatchTasksRequest
-	(*WatchTasksResponse)(nil),     // 71: taskraft.v1.WatchTasksResponse
-	(*FollowTaskRequest)(nil),      // 72: taskraft.v1.FollowTaskRequest
-	(*FollowTaskResponse)(nil),     // 73: taskraft.v1.FollowTaskResponse
-	(*ReadOutputRequest)(nil),      // 74: taskraft.v1.ReadOutputRequest
-	(*ReadOutputResponse)(nil),     // 75: taskraft.v1.ReadOutputResponse
-	(*AttemptOutput)(nil),          // 76: taskraft.v1.AttemptOutput
-	(*SearchOutputRequest)(nil),    // 77: taskraft.v1.SearchOutputRequest
-	(*SearchOutputResponse)(nil),   // 78: taskraft.v1.SearchOutputResponse
-	(*OutputLine)(nil),             // 79: taskraft.v1.OutputLine
-	nil,                            // 80: taskraft.v1.TaskSpec.RequireEntry
-	nil,                            // 81: taskraft.v1.TaskSpec.LabelsEntry
-	nil,                            // 82: taskraft.v1.TaskSpec.NeedsEntry
-	nil,                            // 83: taskraft.v1.BroadcastSpec.SelectorEntry
-	(*durationpb.Duration)(nil),    // 84: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil),  // 85: google.protobuf.Timestamp
+	(RequestOutcome)(0),            // 5: taskraft.v1.RequestOutcome
+	(OutputStream)(0),              // 6: taskraft.v1.OutputStream
+	(TargetState)(0),               // 7: taskraft.v1.TargetState
+	(Consistency)(0),               // 8: taskraft.v1.Consistency
+	(Outcome)(0),                   // 9: taskraft.v1.Outcome
+	(*Position)(nil),               // 10: taskraft.v1.Position
+	(*Call)(nil),                   // 11: taskraft.v1.Call
+	(*Backoff)(nil),                // 12: taskraft.v1.Backoff
+	(*TaskSpec)(nil),               // 13: taskraft.v1.TaskSpec
+	(*BroadcastSpec)(nil),          // 14: taskraft.v1.BroadcastSpec
+	(*Attempt)(nil),                // 15: taskraft.v1.Attempt
+	(*EndedAttempt)(nil),           // 16: taskraft.v1.EndedAttempt
+	(*Superseded)(nil),             // 17: taskraft.v1.Superseded
+	(*Task)(nil),                   // 18: taskraft.v1.Task
+	(*Step)(nil),                   // 19: taskraft.v1.Step
+	(*RunningStep)(nil),            // 20: taskraft.v1.RunningStep
+	(*StepWait)(nil),               // 21: taskraft.v1.StepWait
+	(*Progress)(nil),               // 22: taskraft.v1.Progress
+	(*OutputChunk)(nil),            // 23: taskraft.v1.OutputChunk
+	(*BroadcastState)(nil),         // 24: taskraft.v1.BroadcastState
+	(*TargetOf)(nil),               // 25: taskraft.v1.TargetOf
+	(*Target)(nil),                 // 26: taskraft.v1.Target
+	(*GetBroadcastRequest)(nil),    // 27: taskraft.v1.GetBroadcastRequest
+	(*GetBroadcastResponse)(nil),   // 28: taskraft.v1.GetBroadcastResponse
+	(*SubmitTaskRequest)(nil),      // 29: taskraft.v1.SubmitTaskRequest
+	(*SubmitTaskResponse)(nil),     // 30: taskraft.v1.SubmitTaskResponse
+	(*SubmitTasksRequest)(nil),     // 31: taskraft.v1.SubmitTasksRequest
+	(*SubmitTasksResponse)(nil),    // 32: taskraft.v1.SubmitTasksResponse
+	(*GetTaskRequest)(nil),         // 33: taskraft.v1.GetTaskRequest
+	(*GetTaskResponse)(nil),        // 34: taskraft.v1.GetTaskResponse
+	(*ListTasksRequest)(nil),       // 35: taskraft.v1.ListTasksRequest
+	(*ListTasksResponse)(nil),      // 36: taskraft.v1.ListTasksResponse
+	(*SignalTaskRequest)(nil),      // 37: taskraft.v1.SignalTaskRequest
+	(*SignalTaskResponse)(nil),     // 38: taskraft.v1.SignalTaskResponse
+	(*AskTaskRequest)(nil),         // 39: taskraft.v1.AskTaskRequest
+	(*AskTaskResponse)(nil),        // 40: taskraft.v1.AskTaskResponse
+	(*GetValueRequest)(nil),        // 41: taskraft.v1.GetValueRequest
+	(*GetValueResponse)(nil),       // 42: taskraft.v1.GetValueResponse
+	(*ListInputsRequest)(nil),      // 43: taskraft.v1.ListInputsRequest
+	(*ListInputsResponse)(nil),     // 44: taskraft.v1.ListInputsResponse
+	(*Input)(nil),                  // 45: taskraft.v1.Input
+	(*CancelTaskRequest)(nil),      // 46: taskraft.v1.CancelTaskRequest
+	(*CancelTaskResponse)(nil),     // 47: taskraft.v1.CancelTaskResponse
+	(*CancelTasksRequest)(nil),     // 48: taskraft.v1.CancelTasksRequest
+	(*CancelTasksResponse)(nil),    // 49: taskraft.v1.CancelTasksResponse
+	(*ScheduledCounts)(nil),        // 50: taskraft.v1.ScheduledCounts
+	(*Sweep)(nil),                  // 51: taskraft.v1.Sweep
+	(*GetSweepRequest)(nil),        // 52: taskraft.v1.GetSweepRequest
+	(*GetSweepResponse)(nil),       // 53: taskraft.v1.GetSweepResponse
+	(*KillTaskRequest)(nil),        // 54: taskraft.v1.KillTaskRequest
+	(*KillTaskResponse)(nil),       // 55: taskraft.v1.KillTaskResponse
+	(*RetryTaskRequest)(nil),       // 56: taskraft.v1.RetryTaskRequest
+	(*RetryTaskResponse)(nil),      // 57: taskraft.v1.RetryTaskResponse
+	(*RetryTasksRequest)(nil),      // 58: taskraft.v1.RetryTasksRequest
+	(*RetryTasksResponse)(nil),     // 59: taskraft.v1.RetryTasksResponse
+	(*TaskChanges)(nil),            // 60: taskraft.v1.TaskChanges
+	(*UpdateTaskRequest)(nil),      // 61: taskraft.v1.UpdateTaskRequest
+	(*UpdateTaskResponse)(nil),     // 62: taskraft.v1.UpdateTaskResponse
+	(*UpdateTasksRequest)(nil),     // 63: taskraft.v1.UpdateTasksRequest
+	(*UpdateTasksResponse)(nil),    // 64: taskraft.v1.UpdateTasksResponse
+	(*DeleteTaskRequest)(nil),      // 65: taskraft.v1.DeleteTaskRequest
+	(*DeleteTaskResponse)(nil),     // 66: taskraft.v1.DeleteTaskResponse
+	(*ForgetRequestsRequest)(nil),  // 67: taskraft.v1.ForgetRequestsRequest
+	(*ForgetRequestsResponse)(nil), // 68: taskraft.v1.ForgetRequestsResponse
+	(*WaitTaskRequest)(nil),        // 69: taskraft.v1.WaitTaskRequest
+	(*WaitTaskResponse)(nil),       // 70: taskraft.v1.WaitTaskResponse
+	(*WatchTasksRequest)(nil),      // 71: taskraft.v1.WatchTasksRequest
+	(*WatchTasksResponse)(nil),     // 72: taskraft.v1.WatchTasksResponse
+	(*FollowTaskRequest)(nil),      // 73: taskraft.v1.FollowTaskRequest
+	(*FollowTaskResponse)(nil),     // 74: taskraft.v1.FollowTaskResponse
+	(*ReadOutputRequest)(nil),      // 75: taskraft.v1.ReadOutputRequest
+	(*ReadOutputResponse)(nil),     // 76: taskraft.v1.ReadOutputResponse
+	(*AttemptOutput)(nil),          // 77: taskraft.v1.AttemptOutput
+	(*SearchOutputRequest)(nil),    // 78: taskraft.v1.SearchOutputRequest
+	(*SearchOutputResponse)(nil),   // 79: taskraft.v1.SearchOutputResponse
+	(*OutputLine)(nil),             // 80: taskraft.v1.OutputLine
+	nil,                            // 81: taskraft.v1.TaskSpec.RequireEntry
+	nil,                            // 82: taskraft.v1.TaskSpec.LabelsEntry
+	nil,                            // 83: taskraft.v1.TaskSpec.NeedsEntry
+	nil,                            // 84: taskraft.v1.BroadcastSpec.SelectorEntry
+	(*durationpb.Duration)(nil),    // 85: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil),  // 86: google.protobuf.Timestamp
 }
 var file_taskraft_v1_task_proto_depIdxs = []int32{
-	84,  // 0: taskraft.v1.Position.age:type_name -> google.protobuf.Duration
-	84,  // 1: taskraft.v1.Backoff.base:type_name -> google.protobuf.Duration
-	84,  // 2: taskraft.v1.Backoff.max:type_name -> google.protobuf.Duration
-	84,  // 3: taskraft.v1.TaskSpec.delay:type_name -> google.protobuf.Duration
-	85,  // 4: taskraft.v1.TaskSpec.run_at:type_name -> google.protobuf.Timestamp
-	84,  // 5: taskraft.v1.TaskSpec.timeout:type_name -> google.protobuf.Duration
-	11,  // 6: taskraft.v1.TaskSpec.backoff:type_name -> taskraft.v1.Backoff
-	84,  // 7: taskraft.v1.TaskSpec.expires_in:type_name -> google.protobuf.Duration
-	84,  // 8: taskraft.v1.TaskSpec.retain:type_name -> google.protobuf.Duration
-	80,  // 9: taskraft.v1.TaskSpec.require:type_name -> taskraft.v1.TaskSpec.RequireEntry
+	85,  // 0: taskraft.v1.Position.age:type_name -> google.protobuf.Duration
+	85,  // 1: taskraft.v1.Backoff.base:type_name -> google.protobuf.Duration
+	85,  // 2: taskraft.v1.Backoff.max:type_name -> google.protobuf.Duration
+	85,  // 3: taskraft.v1.TaskSpec.delay:type_name -> google.protobuf.Duration
+	86,  // 4: taskraft.v1.TaskSpec.run_at:type_name -> google.protobuf.Timestamp
+	85,  // 5: taskraft.v1.TaskSpec.timeout:type_name -> google.protobuf.Duration
+	12,  // 6: taskraft.v1.TaskSpec.backoff:type_name -> taskraft.v1.Backoff
+	85,  // 7: taskraft.v1.TaskSpec.expires_in:type_name -> google.protobuf.Duration
+	85,  // 8: taskraft.v1.TaskSpec.retain:type_name -> google.protobuf.Duration
+	81,  // 9: taskraft.v1.TaskSpec.require:type_name -> taskraft.v1.TaskSpec.RequireEntry
 	3,   // 10: taskraft.v1.TaskSpec.unique_until:type_name -> taskraft.v1.UniqueUntil
-	81,  // 11: taskraft.v1.TaskSpec.labels:type_name -> taskraft.v1.TaskSpec.LabelsEntry
+	82,  // 11: taskraft.v1.TaskSpec.labels:type_name -> taskraft.v1.TaskSpec.LabelsEntry
 	1,   // 12: taskraft.v1.TaskSpec.after_policy:type_name -> taskraft.v1.AfterPolicy
-	12,  // 13: taskraft.v1.TaskSpec.on_success:type_name -> taskraft.v1.TaskSpec
-	12,  // 14: taskraft.v1.TaskSpec.on_dead:type_name -> taskraft.v1.TaskSpec
-	13,  // 15: taskraft.v1.TaskSpec.broadcast:type_name -> taskraft.v1.BroadcastSpec
+	13,  // 13: taskraft.v1.TaskSpec.on_success:type_name -> taskraft.v1.TaskSpec
+	13,  // 14: taskraft.v1.TaskSpec.on_dead:type_name -> taskraft.v1.TaskSpec
+	14,  // 15: taskraft.v1.TaskSpec.broadcast:type_name -> taskraft.v1.BroadcastSpec
 	2,   // 16: taskraft.v1.TaskSpec.on_existing:type_name -> taskraft.v1.OnExisting
-	84,  // 17: taskraft.v1.TaskSpec.at_latest:type_name -> google.protobuf.Duration
-	82,  // 18: taskraft.v1.TaskSpec.needs:type_name -> taskraft.v1.TaskSpec.NeedsEntry
-	84,  // 19: taskraft.v1.TaskSpec.deadline:type_name -> google.protobuf.Duration
-	83,  // 20: taskraft.v1.BroadcastSpec.selector:type_name -> taskraft.v1.BroadcastSpec.SelectorEntry
-	84,  // 21: taskraft.v1.BroadcastSpec.deadline:type_name -> google.protobuf.Duration
-	85,  // 22: taskraft.v1.Attempt.start_time:type_name -> google.protobuf.Timestamp
-	85,  // 23: taskraft.v1.Attempt.deadline:type_name -> google.protobuf.Timestamp
-	85,  // 24: taskraft.v1.EndedAttempt.end_time:type_name -> google.protobuf.Timestamp
-	85,  // 25: taskraft.v1.EndedAttempt.start_time:type_name -> google.protobuf.Timestamp
-	21,  // 26: taskraft.v1.EndedAttempt.progress:type_name -> taskraft.v1.Progress
-	85,  // 27: taskraft.v1.Superseded.time:type_name -> google.protobuf.Timestamp
+	85,  // 17: taskraft.v1.TaskSpec.at_latest:type_name -> google.protobuf.Duration
+	83,  // 18: taskraft.v1.TaskSpec.needs:type_name -> taskraft.v1.TaskSpec.NeedsEntry
+	85,  // 19: taskraft.v1.TaskSpec.deadline:type_name -> google.protobuf.Duration
+	84,  // 20: taskraft.v1.BroadcastSpec.selector:type_name -> taskraft.v1.BroadcastSpec.SelectorEntry
+	85,  // 21: taskraft.v1.BroadcastSpec.deadline:type_name -> google.protobuf.Duration
+	86,  // 22: taskraft.v1.Attempt.start_time:type_name -> google.protobuf.Timestamp
+	86,  // 23: taskraft.v1.Attempt.deadline:type_name -> google.protobuf.Timestamp
+	86,  // 24: taskraft.v1.EndedAttempt.end_time:type_name -> google.protobuf.Timestamp
+	86,  // 25: taskraft.v1.EndedAttempt.start_time:type_name -> google.protobuf.Timestamp
+	22,  // 26: taskraft.v1.EndedAttempt.progress:type_name -> taskraft.v1.Progress
+	86,  // 27: taskraft.v1.Superseded.time:type_name -> google.protobuf.Timestamp
 	0,   // 28: taskraft.v1.Task.state:type_name -> taskraft.v1.TaskState
-	12,  // 29: taskraft.v1.Task.spec:type_name -> taskraft.v1.TaskSpec
-	85,  // 30: taskraft.v1.Task.submit_time:type_name -> google.protobuf.Timestamp
-	85,  // 31: taskraft.v1.Task.eligible_time:type_name -> google.protobuf.Timestamp
-	85,  // 32: taskraft.v1.Task.finish_time:type_name -> google.protobuf.Timestamp
-	85,  // 33: taskraft.v1.Task.expire_time:type_name -> google.protobuf.Timestamp
-	14,  // 34: taskraft.v1.Task.attempt:type_name -> taskraft.v1.Attempt
-	15,  // 35: taskraft.v1.Task.ended:type_name -> taskraft.v1.EndedAttempt
-	16,  // 36: taskraft.v1.Task.superseded:type_name -> taskraft.v1.Superseded
-	85,  // 37: taskraft.v1.Task.fire_time:type_name -> google.protobuf.Timestamp
-	23,  // 38: taskraft.v1.Task.broadcast:type_name -> taskraft.v1.BroadcastState
-	24,  // 39: taskraft.v1.Task.target_of:type_name -> taskraft.v1.TargetOf
-	21,  // 40: taskraft.v1.Task.progress:type_name -> taskraft.v1.Progress
-	18,  // 41: taskraft.v1.Task.steps:type_name -> taskraft.v1.Step
-	20,  // 42: taskraft.v1.Task.parked_for:type_name -> taskraft.v1.StepWait
-	20,  // 43: taskraft.v1.Task.waits:type_name -> taskraft.v1.StepWait
-	85,  // 44: taskraft.v1.Task.deadline_time:type_name -> google.protobuf.Timestamp
-	85,  // 45: taskraft.v1.Task.kept_until:type_name -> google.protobuf.Timestamp
-	19,  // 46: taskraft.v1.Task.running_steps:type_name -> taskraft.v1.RunningStep
+	13,  // 29: taskraft.v1.Task.spec:type_name -> taskraft.v1.TaskSpec
+	86,  // 30: taskraft.v1.Task.submit_time:type_name -> google.protobuf.Timestamp
+	86,  // 31: taskraft.v1.Task.eligible_time:type_name -> google.protobuf.Timestamp
+	86,  // 32: taskraft.v1.Task.finish_time:type_name -> google.protobuf.Timestamp
+	86,  // 33: taskraft.v1.Task.expire_time:type_name -> google.protobuf.Timestamp
+	15,  // 34: taskraft.v1.Task.attempt:type_name -> taskraft.v1.Attempt
+	16,  // 35: taskraft.v1.Task.ended:type_name -> taskraft.v1.EndedAttempt
+	17,  // 36: taskraft.v1.Task.superseded:type_name -> taskraft.v1.Superseded
+	86,  // 37: taskraft.v1.Task.fire_time:type_name -> google.protobuf.Timestamp
+	24,  // 38: taskraft.v1.Task.broadcast:type_name -> taskraft.v1.BroadcastState
+	25,  // 39: taskraft.v1.Task.target_of:type_name -> taskraft.v1.TargetOf
+	22,  // 40: taskraft.v1.Task.progress:type_name -> taskraft.v1.Progress
+	19,  // 41: taskraft.v1.Task.steps:type_name -> taskraft.v1.Step
+	21,  // 42: taskraft.v1.Task.parked_for:type_name -> taskraft.v1.StepWait
+	21,  // 43: taskraft.v1.Task.waits:type_name -> taskraft.v1.StepWait
+	86,  // 44: taskraft.v1.Task.deadline_time:type_name -> google.protobuf.Timestamp
+	86,  // 45: taskraft.v1.Task.kept_until:type_name -> google.protobuf.Timestamp
+	20,  // 46: taskraft.v1.Task.running_steps:type_name -> taskraft.v1.RunningStep
 	4,   // 47: taskraft.v1.Step.kind:type_name -> taskraft.v1.StepKind
-	85,  // 48: taskraft.v1.Step.time:type_name -> google.protobuf.Timestamp
-	85,  // 49: taskraft.v1.Step.since:type_name -> google.protobuf.Timestamp
-	85,  // 50: taskraft.v1.RunningStep.start_time:type_name -> google.protobuf.Timestamp
-	4,   // 51: taskraft.v1.StepWait.kind:type_name -> taskraft.v1.StepKind
-	85,  // 52: taskraft.v1.StepWait.since:type_name -> google.protobuf.Timestamp
-	85,  // 53: taskraft.v1.StepWait.until:type_name -> google.protobuf.Timestamp
-	85,  // 54: taskraft.v1.Progress.time:type_name -> google.protobuf.Timestamp
-	5,   // 55: taskraft.v1.OutputChunk.stream:type_name -> taskraft.v1.OutputStream
-	85,  // 56: taskraft.v1.BroadcastState.deadline:type_name -> google.protobuf.Timestamp
-	85,  // 57: taskraft.v1.TargetOf.deadline:type_name -> google.protobuf.Timestamp
-	6,   // 58: taskraft.v1.Target.state:type_name -> taskraft.v1.TargetState
-	85,  // 59: taskraft.v1.Target.start_time:type_name -> google.protobuf.Timestamp
-	85,  // 60: taskraft.v1.Target.finish_time:type_name -> google.protobuf.Timestamp
-	7,   // 61: taskraft.v1.GetBroadcastRequest.consistency:type_name -> taskraft.v1.Consistency
-	17,  // 62: taskraft.v1.GetBroadcastResponse.task:type_name -> taskraft.v1.Task
-	25,  // 63: taskraft.v1.GetBroadcastResponse.targets:type_name -> taskraft.v1.Target
-	9,   // 64: taskraft.v1.GetBroadcastResponse.position:type_name -> taskraft.v1.Position
-	12,  // 65: taskraft.v1.SubmitTaskRequest.task:type_name -> taskraft.v1.TaskSpec
-	10,  // 66: taskraft.v1.SubmitTaskRequest.call:type_name -> taskraft.v1.Call
-	9,   // 67: taskraft.v1.SubmitTaskResponse.position:type_name -> taskraft.v1.Position
-	12,  // 68: taskraft.v1.SubmitTasksRequest.tasks:type_name -> taskraft.v1.TaskSpec
-	10,  // 69: taskraft.v1.SubmitTasksRequest.call:type_name -> taskraft.v1.Call
-	85,  // 70: taskraft.v1.SubmitTasksRequest.until:type_name -> google.protobuf.Timestamp
-	9,   // 71: taskraft.v1.SubmitTasksResponse.position:type_name -> taskraft.v1.Position
-	7,   // 72: taskraft.v1.GetTaskRequest.consistency:type_name -> taskraft.v1.Consistency
-	17,  // 73: taskraft.v1.GetTaskResponse.task:type_name -> taskraft.v1.Task
-	9,   // 74: taskraft.v1.GetTaskResponse.position:type_name -> taskraft.v1.Position
-	7,   // 75: taskraft.v1.ListTasksRequest.consistency:type_name -> taskraft.v1.Consistency
-	17,  // 76: taskraft.v1.ListTasksResponse.tasks:type_name -> taskraft.v1.Task
-	9,   // 77: taskraft.v1.ListTasksResponse.position:type_name -> taskraft.v1.Position
-	10,  // 78: taskraft.v1.SignalTaskRequest.call:type_name -> taskraft.v1.Call
-	12,  // 79: taskraft.v1.SignalTaskRequest.start:type_name -> taskraft.v1.TaskSpec
-	8,   // 80: taskraft.v1.SignalTaskResponse.outcome:type_name -> taskraft.v1.Outcome
-	9,   // 81: taskraft.v1.SignalTaskResponse.position:type_name -> taskraft.v1.Position
-	10,  // 82: taskraft.v1.AskTaskRequest.call:type_name -> taskraft.v1.Call
-	12,  // 83: taskraft.v1.AskTaskRequest.start:type_name -> taskraft.v1.TaskSpec
-	84,  // 84: taskraft.v1.AskTaskRequest.timeout:type_name -> google.protobuf.Duration
-	18,  // 85: taskraft.v1.AskTaskResponse.answer:type_name -> taskraft.v1.Step
-	9,   // 86: taskraft.v1.AskTaskResponse.position:type_name -> taskraft.v1.Position
-	0,   // 87: taskraft.v1.AskTaskResponse.state:type_name -> taskraft.v1.TaskState
-	84,  // 88: taskraft.v1.GetValueRequest.timeout:type_name -> google.protobuf.Duration
-	18,  // 89: taskraft.v1.GetValueResponse.value:type_name -> taskraft.v1.Step
-	0,   // 90: taskraft.v1.GetValueResponse.state:type_name -> taskraft.v1.TaskState
-	9,   // 91: taskraft.v1.GetValueResponse.position:type_name -> taskraft.v1.Position
-	44,  // 92: taskraft.v1.ListInputsResponse.inputs:type_name -> taskraft.v1.Input
-	9,   // 93: taskraft.v1.ListInputsResponse.position:type_name -> taskraft.v1.Position
-	0,   // 94: taskraft.v1.Input.state:type_name -> taskraft.v1.TaskState
-	10,  // 95: taskraft.v1.CancelTaskRequest.call:type_name -> taskraft.v1.Call
-	8,   // 96: taskraft.v1.CancelTaskResponse.outcome:type_name -> taskraft.v1.Outcome
-	17,  // 97: taskraft.v1.CancelTaskResponse.task:type_name -> taskraft.v1.Task
-	9,   // 98: taskraft.v1.CancelTaskResponse.position:type_name -> taskraft.v1.Position
-	10,  // 99: taskraft.v1.CancelTasksRequest.call:type_name -> taskraft.v1.Call
-	9,   // 100: taskraft.v1.CancelTasksResponse.position:type_name -> taskraft.v1.Position
-	49,  // 101: taskraft.v1.CancelTasksResponse.scheduled_for:type_name -> taskraft.v1.ScheduledCounts
-	85,  // 102: taskraft.v1.Sweep.start_time:type_name -> google.protobuf.Timestamp
-	85,  // 103: taskraft.v1.Sweep.finish_time:type_name -> google.protobuf.Timestamp
-	7,   // 104: taskraft.v1.GetSweepRequest.consistency:type_name -> taskraft.v1.Consistency
-	50,  // 105: taskraft.v1.GetSweepResponse.sweep:type_name -> taskraft.v1.Sweep
-	9,   // 106: taskraft.v1.GetSweepResponse.position:type_name -> taskraft.v1.Position
-	10,  // 107: taskraft.v1.KillTaskRequest.call:type_name -> taskraft.v1.Call
-	8,   // 108: taskraft.v1.KillTaskResponse.outcome:type_name -> taskraft.v1.Outcome
-	17,  // 109: taskraft.v1.KillTaskResponse.task:type_name -> taskraft.v1.Task
-	9,   // 110: taskraft.v1.KillTaskResponse.position:type_name -> taskraft.v1.Position
-	10,  // 111: taskraft.v1.RetryTaskRequest.call:type_name -> taskraft.v1.Call
-	59,  // 112: taskraft.v1.RetryTaskRequest.changes:type_name -> taskraft.v1.TaskChanges
-	17,  // 113: taskraft.v1.RetryTaskResponse.task:type_name -> taskraft.v1.Task
-	9,   // 114: taskraft.v1.RetryTaskResponse.position:type_name -> taskraft.v1.Position
-	59,  // 115: taskraft.v1.RetryTasksRequest.changes:type_name -> taskraft.v1.TaskChanges
-	10,  // 116: taskraft.v1.RetryTasksRequest.call:type_name -> taskraft.v1.Call
-	9,   // 117: taskraft.v1.RetryTasksResponse.position:type_name -> taskraft.v1.Position
-	84,  // 118: taskraft.v1.TaskChanges.delay:type_name -> google.protobuf.Duration
-	85,  // 119: taskraft.v1.TaskChanges.run_at:type_name -> google.protobuf.Timestamp
-	84,  // 120: taskraft.v1.TaskChanges.timeout:type_name -> google.protobuf.Duration
-	59,  // 121: taskraft.v1.UpdateTaskRequest.changes:type_name -> taskraft.v1.TaskChanges
-	10,  // 122: taskraft.v1.UpdateTaskRequest.call:type_name -> taskraft.v1.Call
-	17,  // 123: taskraft.v1.UpdateTaskResponse.task:type_name -> taskraft.v1.Task
-	9,   // 124: taskraft.v1.UpdateTaskResponse.position:type_name -> taskraft.v1.Position
-	59,  // 125: taskraft.v1.UpdateTasksRequest.changes:type_name -> taskraft.v1.TaskChanges
-	10,  // 126: taskraft.v1.UpdateTasksRequest.call:type_name -> taskraft.v1.Call
-	9,   // 127: taskraft.v1.UpdateTasksResponse.position:type_name -> taskraft.v1.Position
-	49,  // 128: taskraft.v1.UpdateTasksResponse.scheduled_for:type_name -> taskraft.v1.ScheduledCounts
-	10,  // 129: taskraft.v1.DeleteTaskRequest.call:type_name -> taskraft.v1.Call
-	9,   // 130: taskraft.v1.DeleteTaskResponse.position:type_name -> taskraft.v1.Position
-	10,  // 131: taskraft.v1.ForgetRequestsRequest.call:type_name -> taskraft.v1.Call
-	9,   // 132: taskraft.v1.ForgetRequestsResponse.position:type_name -> taskraft.v1.Position
-	85,  // 133: taskraft.v1.ForgetRequestsResponse.time:type_name -> google.protobuf.Timestamp
-	84,  // 134: taskraft.v1.WaitTaskRequest.timeout:type_name -> google.protobuf.Duration
-	17,  // 135: taskraft.v1.WaitTaskResponse.task:type_name -> taskraft.v1.Task
-	9,   // 136: taskraft.v1.WaitTaskResponse.position:type_name -> taskraft.v1.Position
-	17,  // 137: taskraft.v1.WatchTasksResponse.ended:type_name -> taskraft.v1.Task
-	9,   // 138: taskraft.v1.WatchTasksResponse.position:type_name -> taskraft.v1.Position
-	17,  // 139: taskraft.v1.FollowTaskResponse.task:type_name -> taskraft.v1.Task
-	22,  // 140: taskraft.v1.FollowTaskResponse.output:type_name -> taskraft.v1.OutputChunk
-	21,  // 141: taskraft.v1.FollowTaskResponse.progress:type_name -> taskraft.v1.Progress
-	9,   // 142: taskraft.v1.FollowTaskResponse.position:type_name -> taskraft.v1.Position
-	7,   // 143: taskraft.v1.ReadOutputRequest.consistency:type_name -> taskraft.v1.Consistency
-	22,  // 144: taskraft.v1.ReadOutputResponse.output:type_name -> taskraft.v1.OutputChunk
-	76,  // 145: taskraft.v1.ReadOutputResponse.attempts:type_name -> taskraft.v1.AttemptOutput
-	9,   // 146: taskraft.v1.ReadOutputResponse.position:type_name -> taskraft.v1.Position
-	7,   // 147: taskraft.v1.SearchOutputRequest.consistency:type_name -> taskraft.v1.Consistency
-	79,  // 148: taskraft.v1.SearchOutputResponse.lines:type_name -> taskraft.v1.OutputLine
-	9,   // 149: taskraft.v1.SearchOutputResponse.position:type_name -> taskraft.v1.Position
-	5,   // 150: taskraft.v1.OutputLine.stream:type_name -> taskraft.v1.OutputStream
-	28,  // 151: taskraft.v1.TaskService.SubmitTask:input_type -> taskraft.v1.SubmitTaskRequest
-	30,  // 152: taskraft.v1.TaskService.SubmitTasks:input_type -> taskraft.v1.SubmitTasksRequest
-	32,  // 153: taskraft.v1.TaskService.GetTask:input_type -> taskraft.v1.GetTaskRequest
-	34,  // 154: taskraft.v1.TaskService.ListTasks:input_type -> taskraft.v1.ListTasksRequest
-	45,  // 155: taskraft.v1.TaskService.CancelTask:input_type -> taskraft.v1.CancelTaskRequest
-	47,  // 156: taskraft.v1.TaskService.CancelTasks:input_type -> taskraft.v1.CancelTasksRequest
-	51,  // 157: taskraft.v1.TaskService.GetSweep:input_type -> taskraft.v1.GetSweepRequest
-	53,  // 158: taskraft.v1.TaskService.KillTask:input_type -> taskraft.v1.KillTaskRequest
-	55,  // 159: taskraft.v1.TaskService.RetryTask:input_type -> taskraft.v1.RetryTaskRequest
-	57,  // 160: taskraft.v1.TaskService.RetryTasks:input_type -> taskraft.v1.RetryTasksRequest
-	60,  // 161: taskraft.v1.TaskService.UpdateTask:input_type -> taskraft.v1.UpdateTaskRequest
-	62,  // 162: taskraft.v1.TaskService.UpdateTasks:input_type -> taskraft.v1.UpdateTasksRequest
-	64,  // 163: taskraft.v1.TaskService.DeleteTask:input_type -> taskraft.v1.DeleteTaskRequest
-	66,  // 164: taskraft.v1.TaskService.ForgetRequests:input_type -> taskraft.v1.ForgetRequestsRequest
-	68,  // 165: taskraft.v1.TaskService.WaitTask:input_type -> taskraft.v1.WaitTaskRequest
-	70,  // 166: taskraft.v1.TaskService.WatchTasks:input_type -> taskraft.v1.WatchTasksRequest
-	72,  // 167: taskraft.v1.TaskService.FollowTask:input_type -> taskraft.v1.FollowTaskRequest
-	74,  // 168: taskraft.v1.TaskService.ReadOutput:input_type -> taskraft.v1.ReadOutputRequest
-	77,  // 169: taskraft.v1.TaskService.SearchOutput:input_type -> taskraft.v1.SearchOutputRequest
-	36,  // 170: taskraft.v1.TaskService.SignalTask:input_type -> taskraft.v1.SignalTaskRequest
-	38,  // 171: taskraft.v1.TaskService.AskTask:input_type -> taskraft.v1.AskTaskRequest
-	40,  // 172: taskraft.v1.TaskService.GetValue:input_type -> taskraft.v1.GetValueRequest
-	42,  // 173: taskraft.v1.TaskService.ListInputs:input_type -> taskraft.v1.ListInputsRequest
-	26,  // 174: taskraft.v1.TaskService.GetBroadcast:input_type -> taskraft.v1.GetBroadcastRequest
-	29,  // 175: taskraft.v1.TaskService.SubmitTask:output_type -> taskraft.v1.SubmitTaskResponse
-	31,  // 176: taskraft.v1.TaskService.SubmitTasks:output_type -> taskraft.v1.SubmitTasksResponse
-	33,  // 177: taskraft.v1.TaskService.GetTask:output_type -> taskraft.v1.GetTaskResponse
-	35,  // 178: taskraft.v1.TaskService.ListTasks:output_type -> taskraft.v1.ListTasksResponse
-	46,  // 179: taskraft.v1.TaskService.CancelTask:output_type -> taskraft.v1.CancelTaskResponse
-	48,  // 180: taskraft.v1.TaskService.CancelTasks:output_type -> taskraft.v1.CancelTasksResponse
-	52,  // 181: taskraft.v1.TaskService.GetSweep:output_type -> taskraft.v1.GetSweepResponse
-	54,  // 182: taskraft.v1.TaskService.KillTask:output_type -> taskraft.v1.KillTaskResponse
-	56,  // 183: taskraft.v1.TaskService.RetryTask:output_type -> taskraft.v1.RetryTaskResponse
-	58,  // 184: taskraft.v1.TaskService.RetryTasks:output_type -> taskraft.v1.RetryTasksResponse
-	61,  // 185: taskraft.v1.TaskService.UpdateTask:output_type -> taskraft.v1.UpdateTaskResponse
-	63,  // 186: taskraft.v1.TaskService.UpdateTasks:output_type -> taskraft.v1.UpdateTasksResponse
-	65,  // 187: taskraft.v1.TaskService.DeleteTask:output_type -> taskraft.v1.DeleteTaskResponse
-	67,  // 188: taskraft.v1.TaskService.ForgetRequests:output_type -> taskraft.v1.ForgetRequestsResponse
-	69,  // 189: taskraft.v1.TaskService.WaitTask:output_type -> taskraft.v1.WaitTaskResponse
-	71,  // 190: taskraft.v1.TaskService.WatchTasks:output_type -> taskraft.v1.WatchTasksResponse
-	73,  // 191: taskraft.v1.TaskService.FollowTask:output_type -> taskraft.v1.FollowTaskResponse
-	75,  // 192: taskraft.v1.TaskService.ReadOutput:output_type -> taskraft.v1.ReadOutputResponse
-	78,  // 193: taskraft.v1.TaskService.SearchOutput:output_type -> taskraft.v1.SearchOutputResponse
-	37,  // 194: taskraft.v1.TaskService.SignalTask:output_type -> taskraft.v1.SignalTaskResponse
-	39,  // 195: taskraft.v1.TaskService.AskTask:output_type -> taskraft.v1.AskTaskResponse
-	41,  // 196: taskraft.v1.TaskService.GetValue:output_type -> taskraft.v1.GetValueResponse
-	43,  // 197: taskraft.v1.TaskService.ListInputs:output_type -> taskraft.v1.ListInputsResponse
-	27,  // 198: taskraft.v1.TaskService.GetBroadcast:output_type -> taskraft.v1.GetBroadcastResponse
-	175, // [175:199] is the sub-list for method output_type
-	151, // [151:175] is the sub-list for method input_type
-	151, // [151:151] is the sub-list for extension type_name
-	151, // [151:151] is the sub-list for extension extendee
-	0,   // [0:151] is the sub-list for field type_name
+	86,  // 48: taskraft.v1.Step.time:type_name -> google.protobuf.Timestamp
+	86,  // 49: taskraft.v1.Step.since:type_name -> google.protobuf.Timestamp
+	5,   // 50: taskraft.v1.Step.outcome:type_name -> taskraft.v1.RequestOutcome
+	86,  // 51: taskraft.v1.RunningStep.start_time:type_name -> google.protobuf.Timestamp
+	4,   // 52: taskraft.v1.StepWait.kind:type_name -> taskraft.v1.StepKind
+	86,  // 53: taskraft.v1.StepWait.since:type_name -> google.protobuf.Timestamp
+	86,  // 54: taskraft.v1.StepWait.until:type_name -> google.protobuf.Timestamp
+	86,  // 55: taskraft.v1.Progress.time:type_name -> google.protobuf.Timestamp
+	6,   // 56: taskraft.v1.OutputChunk.stream:type_name -> taskraft.v1.OutputStream
+	86,  // 57: taskraft.v1.BroadcastState.deadline:type_name -> google.protobuf.Timestamp
+	86,  // 58: taskraft.v1.TargetOf.deadline:type_name -> google.protobuf.Timestamp
+	7,   // 59: taskraft.v1.Target.state:type_name -> taskraft.v1.TargetState
+	86,  // 60: taskraft.v1.Target.start_time:type_name -> google.protobuf.Timestamp
+	86,  // 61: taskraft.v1.Target.finish_time:type_name -> google.protobuf.Timestamp
+	8,   // 62: taskraft.v1.GetBroadcastRequest.consistency:type_name -> taskraft.v1.Consistency
+	18,  // 63: taskraft.v1.GetBroadcastResponse.task:type_name -> taskraft.v1.Task
+	26,  // 64: taskraft.v1.GetBroadcastResponse.targets:type_name -> taskraft.v1.Target
+	10,  // 65: taskraft.v1.GetBroadcastResponse.position:type_name -> taskraft.v1.Position
+	13,  // 66: taskraft.v1.SubmitTaskRequest.task:type_name -> taskraft.v1.TaskSpec
+	11,  // 67: taskraft.v1.SubmitTaskRequest.call:type_name -> taskraft.v1.Call
+	10,  // 68: taskraft.v1.SubmitTaskResponse.position:type_name -> taskraft.v1.Position
+	13,  // 69: taskraft.v1.SubmitTasksRequest.tasks:type_name -> taskraft.v1.TaskSpec
+	11,  // 70: taskraft.v1.SubmitTasksRequest.call:type_name -> taskraft.v1.Call
+	86,  // 71: taskraft.v1.SubmitTasksRequest.until:type_name -> google.protobuf.Timestamp
+	10,  // 72: taskraft.v1.SubmitTasksResponse.position:type_name -> taskraft.v1.Position
+	8,   // 73: taskraft.v1.GetTaskRequest.consistency:type_name -> taskraft.v1.Consistency
+	18,  // 74: taskraft.v1.GetTaskResponse.task:type_name -> taskraft.v1.Task
+	10,  // 75: taskraft.v1.GetTaskResponse.position:type_name -> taskraft.v1.Position
+	8,   // 76: taskraft.v1.ListTasksRequest.consistency:type_name -> taskraft.v1.Consistency
+	18,  // 77: taskraft.v1.ListTasksResponse.tasks:type_name -> taskraft.v1.Task
+	10,  // 78: taskraft.v1.ListTasksResponse.position:type_name -> taskraft.v1.Position
+	11,  // 79: taskraft.v1.SignalTaskRequest.call:type_name -> taskraft.v1.Call
+	13,  // 80: taskraft.v1.SignalTaskRequest.start:type_name -> taskraft.v1.TaskSpec
+	9,   // 81: taskraft.v1.SignalTaskResponse.outcome:type_name -> taskraft.v1.Outcome
+	10,  // 82: taskraft.v1.SignalTaskResponse.position:type_name -> taskraft.v1.Position
+	11,  // 83: taskraft.v1.AskTaskRequest.call:type_name -> taskraft.v1.Call
+	13,  // 84: taskraft.v1.AskTaskRequest.start:type_name -> taskraft.v1.TaskSpec
+	85,  // 85: taskraft.v1.AskTaskRequest.timeout:type_name -> google.protobuf.Duration
+	19,  // 86: taskraft.v1.AskTaskResponse.answer:type_name -> taskraft.v1.Step
+	10,  // 87: taskraft.v1.AskTaskResponse.position:type_name -> taskraft.v1.Position
+	0,   // 88: taskraft.v1.AskTaskResponse.state:type_name -> taskraft.v1.TaskState
+	85,  // 89: taskraft.v1.GetValueRequest.timeout:type_name -> google.protobuf.Duration
+	19,  // 90: taskraft.v1.GetValueResponse.value:type_name -> taskraft.v1.Step
+	0,   // 91: taskraft.v1.GetValueResponse.state:type_name -> taskraft.v1.TaskState
+	10,  // 92: taskraft.v1.GetValueResponse.position:type_name -> taskraft.v1.Position
+	45,  // 93: taskraft.v1.ListInputsResponse.inputs:type_name -> taskraft.v1.Input
+	10,  // 94: taskraft.v1.ListInputsResponse.position:type_name -> taskraft.v1.Position
+	0,   // 95: taskraft.v1.Input.state:type_name -> taskraft.v1.TaskState
+	11,  // 96: taskraft.v1.CancelTaskRequest.call:type_name -> taskraft.v1.Call
+	9,   // 97: taskraft.v1.CancelTaskResponse.outcome:type_name -> taskraft.v1.Outcome
+	18,  // 98: taskraft.v1.CancelTaskResponse.task:type_name -> taskraft.v1.Task
+	10,  // 99: taskraft.v1.CancelTaskResponse.position:type_name -> taskraft.v1.Position
+	11,  // 100: taskraft.v1.CancelTasksRequest.call:type_name -> taskraft.v1.Call
+	10,  // 101: taskraft.v1.CancelTasksResponse.position:type_name -> taskraft.v1.Position
+	50,  // 102: taskraft.v1.CancelTasksResponse.scheduled_for:type_name -> taskraft.v1.ScheduledCounts
+	86,  // 103: taskraft.v1.Sweep.start_time:type_name -> google.protobuf.Timestamp
+	86,  // 104: taskraft.v1.Sweep.finish_time:type_name -> google.protobuf.Timestamp
+	8,   // 105: taskraft.v1.GetSweepRequest.consistency:type_name -> taskraft.v1.Consistency
+	51,  // 106: taskraft.v1.GetSweepResponse.sweep:type_name -> taskraft.v1.Sweep
+	10,  // 107: taskraft.v1.GetSweepResponse.position:type_name -> taskraft.v1.Position
+	11,  // 108: taskraft.v1.KillTaskRequest.call:type_name -> taskraft.v1.Call
+	9,   // 109: taskraft.v1.KillTaskResponse.outcome:type_name -> taskraft.v1.Outcome
+	18,  // 110: taskraft.v1.KillTaskResponse.task:type_name -> taskraft.v1.Task
+	10,  // 111: taskraft.v1.KillTaskResponse.position:type_name -> taskraft.v1.Position
+	11,  // 112: taskraft.v1.RetryTaskRequest.call:type_name -> taskraft.v1.Call
+	60,  // 113: taskraft.v1.RetryTaskRequest.changes:type_name -> taskraft.v1.TaskChanges
+	18,  // 114: taskraft.v1.RetryTaskResponse.task:type_name -> taskraft.v1.Task
+	10,  // 115: taskraft.v1.RetryTaskResponse.position:type_name -> taskraft.v1.Position
+	60,  // 116: taskraft.v1.RetryTasksRequest.changes:type_name -> taskraft.v1.TaskChanges
+	11,  // 117: taskraft.v1.RetryTasksRequest.call:type_name -> taskraft.v1.Call
+	10,  // 118: taskraft.v1.RetryTasksResponse.position:type_name -> taskraft.v1.Position
+	85,  // 119: taskraft.v1.TaskChanges.delay:type_name -> google.protobuf.Duration
+	86,  // 120: taskraft.v1.TaskChanges.run_at:type_name -> google.protobuf.Timestamp
+	85,  // 121: taskraft.v1.TaskChanges.timeout:type_name -> google.protobuf.Duration
+	60,  // 122: taskraft.v1.UpdateTaskRequest.changes:type_name -> taskraft.v1.TaskChanges
+	11,  // 123: taskraft.v1.UpdateTaskRequest.call:type_name -> taskraft.v1.Call
+	18,  // 124: taskraft.v1.UpdateTaskResponse.task:type_name -> taskraft.v1.Task
+	10,  // 125: taskraft.v1.UpdateTaskResponse.position:type_name -> taskraft.v1.Position
+	60,  // 126: taskraft.v1.UpdateTasksRequest.changes:type_name -> taskraft.v1.TaskChanges
+	11,  // 127: taskraft.v1.UpdateTasksRequest.call:type_name -> taskraft.v1.Call
+	10,  // 128: taskraft.v1.UpdateTasksResponse.position:type_name -> taskraft.v1.Position
+	50,  // 129: taskraft.v1.UpdateTasksResponse.scheduled_for:type_name -> taskraft.v1.ScheduledCounts
+	11,  // 130: taskraft.v1.DeleteTaskRequest.call:type_name -> taskraft.v1.Call
+	10,  // 131: taskraft.v1.DeleteTaskResponse.position:type_name -> taskraft.v1.Position
+	11,  // 132: taskraft.v1.ForgetRequestsRequest.call:type_name -> taskraft.v1.Call
+	10,  // 133: taskraft.v1.ForgetRequestsResponse.position:type_name -> taskraft.v1.Position
+	86,  // 134: taskraft.v1.ForgetRequestsResponse.time:type_name -> google.protobuf.Timestamp
+	85,  // 135: taskraft.v1.WaitTaskRequest.timeout:type_name -> google.protobuf.Duration
+	18,  // 136: taskraft.v1.WaitTaskResponse.task:type_name -> taskraft.v1.Task
+	10,  // 137: taskraft.v1.WaitTaskResponse.position:type_name -> taskraft.v1.Position
+	18,  // 138: taskraft.v1.WatchTasksResponse.ended:type_name -> taskraft.v1.Task
+	10,  // 139: taskraft.v1.WatchTasksResponse.position:type_name -> taskraft.v1.Position
+	18,  // 140: taskraft.v1.FollowTaskResponse.task:type_name -> taskraft.v1.Task
+	23,  // 141: taskraft.v1.FollowTaskResponse.output:type_name -> taskraft.v1.OutputChunk
+	22,  // 142: taskraft.v1.FollowTaskResponse.progress:type_name -> taskraft.v1.Progress
+	10,  // 143: taskraft.v1.FollowTaskResponse.position:type_name -> taskraft.v1.Position
+	8,   // 144: taskraft.v1.ReadOutputRequest.consistency:type_name -> taskraft.v1.Consistency
+	23,  // 145: taskraft.v1.ReadOutputResponse.output:type_name -> taskraft.v1.OutputChunk
+	77,  // 146: taskraft.v1.ReadOutputResponse.attempts:type_name -> taskraft.v1.AttemptOutput
+	10,  // 147: taskraft.v1.ReadOutputResponse.position:type_name -> taskraft.v1.Position
+	8,   // 148: taskraft.v1.SearchOutputRequest.consistency:type_name -> taskraft.v1.Consistency
+	80,  // 149: taskraft.v1.SearchOutputResponse.lines:type_name -> taskraft.v1.OutputLine
+	10,  // 150: taskraft.v1.SearchOutputResponse.position:type_name -> taskraft.v1.Position
+	6,   // 151: taskraft.v1.OutputLine.stream:type_name -> taskraft.v1.OutputStream
+	29,  // 152: taskraft.v1.TaskService.SubmitTask:input_type -> taskraft.v1.SubmitTaskRequest
+	31,  // 153: taskraft.v1.TaskService.SubmitTasks:input_type -> taskraft.v1.SubmitTasksRequest
+	33,  // 154: taskraft.v1.TaskService.GetTask:input_type -> taskraft.v1.GetTaskRequest
+	35,  // 155: taskraft.v1.TaskService.ListTasks:input_type -> taskraft.v1.ListTasksRequest
+	46,  // 156: taskraft.v1.TaskService.CancelTask:input_type -> taskraft.v1.CancelTaskRequest
+	48,  // 157: taskraft.v1.TaskService.CancelTasks:input_type -> taskraft.v1.CancelTasksRequest
+	52,  // 158: taskraft.v1.TaskService.GetSweep:input_type -> taskraft.v1.GetSweepRequest
+	54,  // 159: taskraft.v1.TaskService.KillTask:input_type -> taskraft.v1.KillTaskRequest
+	56,  // 160: taskraft.v1.TaskService.RetryTask:input_type -> taskraft.v1.RetryTaskRequest
+	58,  // 161: taskraft.v1.TaskService.RetryTasks:input_type -> taskraft.v1.RetryTasksRequest
+	61,  // 162: taskraft.v1.TaskService.UpdateTask:input_type -> taskraft.v1.UpdateTaskRequest
+	63,  // 163: taskraft.v1.TaskService.UpdateTasks:input_type -> taskraft.v1.UpdateTasksRequest
+	65,  // 164: taskraft.v1.TaskService.DeleteTask:input_type -> taskraft.v1.DeleteTaskRequest
+	67,  // 165: taskraft.v1.TaskService.ForgetRequests:input_type -> taskraft.v1.ForgetRequestsRequest
+	69,  // 166: taskraft.v1.TaskService.WaitTask:input_type -> taskraft.v1.WaitTaskRequest
+	71,  // 167: taskraft.v1.TaskService.WatchTasks:input_type -> taskraft.v1.WatchTasksRequest
+	73,  // 168: taskraft.v1.TaskService.FollowTask:input_type -> taskraft.v1.FollowTaskRequest
+	75,  // 169: taskraft.v1.TaskService.ReadOutput:input_type -> taskraft.v1.ReadOutputRequest
+	78,  // 170: taskraft.v1.TaskService.SearchOutput:input_type -> taskraft.v1.SearchOutputRequest
+	37,  // 171: taskraft.v1.TaskService.SignalTask:input_type -> taskraft.v1.SignalTaskRequest
+	39,  // 172: taskraft.v1.TaskService.AskTask:input_type -> taskraft.v1.AskTaskRequest
+	41,  // 173: taskraft.v1.TaskService.GetValue:input_type -> taskraft.v1.GetValueRequest
+	43,  // 174: taskraft.v1.TaskService.ListInputs:input_type -> taskraft.v1.ListInputsRequest
+	27,  // 175: taskraft.v1.TaskService.GetBroadcast:input_type -> taskraft.v1.GetBroadcastRequest
+	30,  // 176: taskraft.v1.TaskService.SubmitTask:output_type -> taskraft.v1.SubmitTaskResponse
+	32,  // 177: taskraft.v1.TaskService.SubmitTasks:output_type -> taskraft.v1.SubmitTasksResponse
+	34,  // 178: taskraft.v1.TaskService.GetTask:output_type -> taskraft.v1.GetTaskResponse
+	36,  // 179: taskraft.v1.TaskService.ListTasks:output_type -> taskraft.v1.ListTasksResponse
+	47,  // 180: taskraft.v1.TaskService.CancelTask:output_type -> taskraft.v1.CancelTaskResponse
+	49,  // 181: taskraft.v1.TaskService.CancelTasks:output_type -> taskraft.v1.CancelTasksResponse
+	53,  // 182: taskraft.v1.TaskService.GetSweep:output_type -> taskraft.v1.GetSweepResponse
+	55,  // 183: taskraft.v1.TaskService.KillTask:output_type -> taskraft.v1.KillTaskResponse
+	57,  // 184: taskraft.v1.TaskService.RetryTask:output_type -> taskraft.v1.RetryTaskResponse
+	59,  // 185: taskraft.v1.TaskService.RetryTasks:output_type -> taskraft.v1.RetryTasksResponse
+	62,  // 186: taskraft.v1.TaskService.UpdateTask:output_type -> taskraft.v1.UpdateTaskResponse
+	64,  // 187: taskraft.v1.TaskService.UpdateTasks:output_type -> taskraft.v1.UpdateTasksResponse
+	66,  // 188: taskraft.v1.TaskService.DeleteTask:output_type -> taskraft.v1.DeleteTaskResponse
+	68,  // 189: taskraft.v1.TaskService.ForgetRequests:output_type -> taskraft.v1.ForgetRequestsResponse
+	70,  // 190: taskraft.v1.TaskService.WaitTask:output_type -> taskraft.v1.WaitTaskResponse
+	72,  // 191: taskraft.v1.TaskService.WatchTasks:output_type -> taskraft.v1.WatchTasksResponse
+	74,  // 192: taskraft.v1.TaskService.FollowTask:output_type -> taskraft.v1.FollowTaskResponse
+	76,  // 193: taskraft.v1.TaskService.ReadOutput:output_type -> taskraft.v1.ReadOutputResponse
+	79,  // 194: taskraft.v1.TaskService.SearchOutput:output_type -> taskraft.v1.SearchOutputResponse
+	38,  // 195: taskraft.v1.TaskService.SignalTask:output_type -> taskraft.v1.SignalTaskResponse
+	40,  // 196: taskraft.v1.TaskService.AskTask:output_type -> taskraft.v1.AskTaskResponse
+	42,  // 197: taskraft.v1.TaskService.GetValue:output_type -> taskraft.v1.GetValueResponse
+	44,  // 198: taskraft.v1.TaskService.ListInputs:output_type -> taskraft.v1.ListInputsResponse
+	28,  // 199: taskraft.v1.TaskService.GetBroadcast:output_type -> taskraft.v1.GetBroadcastResponse
+	176, // [176:200] is the sub-list for method output_type
+	152, // [152:176] is the sub-list for method input_type
+	152, // [152:152] is the sub-list for extension type_name
+	152, // [152:152] is the sub-list for extension extendee
+	0,   // [0:152] is the sub-list for field type_name
 }
 
 func init() { file_taskraft_v1_task_proto_init() }
@@ -7859,7 +7937,7 @@ func file_taskraft_v1_task_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_taskraft_v1_task_proto_rawDesc), len(file_taskraft_v1_task_proto_rawDesc)),
-			NumEnums:      9,
+			NumEnums:      10,
 			NumMessages:   75,
 			NumExtensions: 0,
 			NumServices:   1,

@@ -117,6 +117,7 @@ func (t *Task) rewindTo(name string) {
 		later := first >= 0 && s.kind != stepKindRestart && t.startedAfterSeeing(t.actionAt(t.firstTry(i)), first)
 		if later {
 			s.skips = 0
+			s.binding = false
 		}
 		if s.isPublished() || (s.name != name && (!later || (s.kind == stepKindSignal && s.error == ""))) {
 			kept = append(kept, s)

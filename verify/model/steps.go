@@ -58,7 +58,8 @@ type step struct {
 	// skips is set for a published value. It is how many of the handler's calls to publish this
 	// name a replay skips, because they have already had their effect. It is used from feature
 	// level 6 on.
-	skips uint32
+	skips   uint32
+	binding bool // for an answer: a replay must agree with it
 }
 
 // describeSteps describes a task's steps, in the order in which its handler saw them. It then
@@ -74,6 +75,9 @@ func (t *Task) describeSteps() (text string) {
 	}
 	for _, s := range seen {
 		text += DescribeStep(s.kind, s.index, s.name, s.result+s.blob, s.error, s.sender, s.fence, s.task) + DescribeReplay(s.skips)
+		if s.binding {
+			text += Binding
+		}
 		if s.unread {
 			text += Unreceived
 		}
@@ -88,6 +92,9 @@ func (t *Task) describeSteps() (text string) {
 func DescribeStep(kind, index uint32, name, result, err, sender string, fence, task uint64) string {
 	return fmt.Sprintf("%d/%s/%d=%q %q from %q by #%d of %d; ", kind, name, index, result, err, sender, fence, task)
 }
+
+// Binding is the text that marks an answer in Task.Steps that a replay must agree with (S57).
+const Binding = "binding; "
 
 // Unreceived is the text that marks a signal as unread in Task.Steps. It comes right after the
 // signal's description.

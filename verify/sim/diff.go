@@ -35,6 +35,9 @@ func toModelTask(t *fsm.Task) model.Task {
 	}
 	for s := range t.Steps().InReplayOrder(0) {
 		out.Steps += model.DescribeStep(uint32(s.Kind), s.Index, s.Name, string(s.Result)+s.Blob, s.Error, s.Sender, s.Fence, s.Task) + model.DescribeReplay(s.Ordinal)
+		if s.Verdict == fsm.VerdictAnswered || s.Verdict == fsm.VerdictRejected {
+			out.Steps += model.Binding
+		}
 		if s.Unreceived {
 			out.Steps += model.Unreceived
 		}

@@ -97,7 +97,7 @@ func hasUnknownStepField(r *fsmpb.TaskRecord) bool {
 		return w != nil && (HasUnknownFields(w) || w.Kind > uint32(record.LastWaitKind))
 	}
 	for _, s := range r.Steps {
-		if HasUnknownFields(s) || s.Kind > uint32(record.LastStepKind) || unknown(s.Ends) {
+		if HasUnknownFields(s) || s.Kind > uint32(record.LastStepKind) || s.Verdict > uint32(record.LastVerdict) || unknown(s.Ends) {
 			return true
 		}
 	}

@@ -127,7 +127,26 @@ type Step struct {
 	// Answered means that the step is a signal that the handler has answered, and that the answer
 	// has since been removed from the history. It requires feature level 6.
 	Answered bool
+	// Verdict is set for an answer, and for a signal whose answer has been removed. It is NoVerdict
+	// if the answer was recorded below feature level 7.
+	Verdict Verdict
 }
+
+// Verdict records what the sender of a request was told, which a replay must not contradict (S57).
+type Verdict uint8
+
+// The verdicts. Their numbers are stored in snapshots.
+const (
+	NoVerdict Verdict = iota
+	VerdictAnswered
+	VerdictRejected
+	// VerdictReleased means that the workflow was retried from a step before the answer, so the
+	// handler may decide again.
+	VerdictReleased
+
+	// LastVerdict is the highest Verdict that this version knows.
+	LastVerdict = VerdictReleased
+)
 
 // IsSignal reports whether a step is a signal, and not the timeout of a wait for one.
 func (s *Step) IsSignal() bool { return s.Kind == StepSignal && s.Error == "" }
@@ -265,6 +284,9 @@ func (s *Steps) Add(step Step) {
 	}
 	if step.Ordinal != 0 || step.Answered {
 		s.historyHash = s.historyHash.Word(uint64(step.Ordinal)<<2 | base.Bit(step.Answered)<<1)
+	}
+	if step.Verdict != NoVerdict {
+		s.historyHash = s.historyHash.Word(uint64(step.Verdict))
 	}
 	if step.Ends != nil {
 		s.historyHash = s.historyHash.Word(uint64(step.Ends.hash()))

@@ -46,7 +46,8 @@ func (p StartPoint) Follows(s *Steps, i int) bool {
 //   - Signals with other names remain, because the handler did not cause them.
 //   - A StepRestart remains, because it holds the handler's input.
 //   - Published values and answers to signals remain, because clients read them. Only the answer to
-//     a dropped signal is dropped too, so that its sender can ask again.
+//     a dropped signal is dropped too, so that its sender can ask again. The answers that
+//     followed the step no longer bind the handler (VerdictReleased).
 func (s *Steps) Before(name string) (done []Step, calls []*Wait) {
 	first := slices.IndexFunc(s.Done, func(d Step) bool { return d.Name == name && !d.IsPublished() })
 	isDropped := func(n string, start StartPoint) bool { return n == name || (first >= 0 && start.Follows(s, first)) }
@@ -70,6 +71,9 @@ func (s *Steps) Before(name string) (done []Step, calls []*Wait) {
 		}
 		if d.Kind == StepValue && isDropped("", start) {
 			d.Ordinal = 0
+		}
+		if d.Verdict != NoVerdict && isDropped("", start) {
+			d.Verdict = VerdictReleased
 		}
 		if (d.IsSignal() && d.Name != name) || d.Kind == StepRestart || d.IsPublished() || !isDropped(d.Name, start) {
 			done = append(done, d)

@@ -329,6 +329,14 @@ func (w *writer) messageStep(m *taskraftv1.Step) {
 		w.key(`"answered":`)
 		w.flag(m.Answered)
 	}
+	if m.Outcome != 0 {
+		w.key(`"outcome":`)
+		w.enum(taskraftv1.RequestOutcome_name, int32(m.Outcome))
+	}
+	if m.OutcomeBinding {
+		w.key(`"outcome_binding":`)
+		w.flag(m.OutcomeBinding)
+	}
 	w.close('}')
 }
 

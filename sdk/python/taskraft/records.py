@@ -26,6 +26,9 @@ StepKind = Literal[
     "STEP_KIND_UNSPECIFIED", "STEP_RUN", "STEP_SLEEP", "STEP_SIGNAL", "STEP_CALL", "STEP_FAILURE",
     "STEP_BACKOFF", "STEP_REPEATED_SIGNAL", "STEP_RESTART", "STEP_VALUE", "STEP_ANSWER",
 ]
+RequestOutcome = Literal[
+    "REQUEST_OUTCOME_UNSPECIFIED", "REQUEST_ANSWERED", "REQUEST_REJECTED",
+]
 BatchState = Literal[
     "BATCH_STATE_UNSPECIFIED", "BATCH_STAGING", "BATCH_RUNNING", "BATCH_FINISHED",
 ]
@@ -225,6 +228,14 @@ class StepRecord(Record):
     """Of a signal or an answer."""
     answered: Field[bool] = Field(bool, False)
     """The handler has answered or rejected this signal."""
+    outcome: Field[RequestOutcome] = Field(unchanged, "REQUEST_OUTCOME_UNSPECIFIED")
+    """With answered: what the sender was told. It is unspecified if the handler may decide
+    again, after a retry from an earlier step. It is also unspecified for an answer from below
+    feature level 7 that is no longer kept."""
+    outcome_binding: Field[bool] = Field(bool, False)
+    """The outcome was recorded at feature level 7 or later. A replay that disagrees with it must
+    stop. A replay that disagrees with any other outcome only warns, because its history may
+    have disagreed with itself before."""
 
 
 class StepWait(Record):

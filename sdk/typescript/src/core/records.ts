@@ -431,6 +431,16 @@ export interface StepRecord {
   requestId: string;
   /** The handler has answered or rejected this signal. */
   answered: boolean;
+  /**
+   * With answered: what the sender was told. It is unspecified if the handler may decide again, after a retry from
+   * an earlier step. It is also unspecified for an answer from below feature level 7 that is no longer kept.
+   */
+  outcome: "REQUEST_ANSWERED" | "REQUEST_REJECTED" | undefined;
+  /**
+   * The outcome was recorded at feature level 7 or later. A replay that disagrees with it must stop. A replay that
+   * disagrees with any other outcome only warns, because its history may have disagreed with itself before.
+   */
+  outcomeBinding: boolean;
 }
 
 /** StepWait is a step that a task is waiting for. */
@@ -1385,6 +1395,8 @@ export const FIELDS: Record<string, Record<string, string>> = {
     bundle_offset: "number",
     request_id: "string",
     answered: "boolean",
+    outcome: "string?",
+    outcome_binding: "boolean",
   },
   StepWait: {
     kind: "string?",
