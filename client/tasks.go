@@ -72,6 +72,10 @@ type Task struct {
 	// or, if UniqueUntilStart is set, when its task starts. It is at most 128 bytes long.
 	UniqueKey        string
 	UniqueUntilStart bool
+	// UniqueUntilResolved makes the task keep its UniqueKey while it is DEAD, until it is retried
+	// or deleted. Submits and signals with that key are rejected meanwhile. Set it for a workflow
+	// that stands for an entity. It overrides UniqueUntilStart, and needs feature level 7.
+	UniqueUntilResolved bool
 	// OnExisting determines what happens to a task that already has the UniqueKey. See [Replace].
 	OnExisting OnExisting
 	// AtLatest is the maximum wait of a debounced task. However often the task is replaced, it
@@ -152,6 +156,9 @@ func (t *Task) fillSpec(s *taskraftv1.TaskSpec) {
 	}
 	if t.UniqueUntilStart {
 		s.UniqueUntil = taskraftv1.UniqueUntil_UNIQUE_UNTIL_START
+	}
+	if t.UniqueUntilResolved {
+		s.UniqueUntil = taskraftv1.UniqueUntil_UNIQUE_UNTIL_RESOLVED
 	}
 	if t.Delay != 0 {
 		s.Start = &taskraftv1.TaskSpec_Delay{Delay: durationpb.New(max(t.Delay, 0))} // older masters reject a negative delay

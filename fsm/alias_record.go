@@ -151,6 +151,7 @@ const (
 	NoBlob            = record.NoBlob
 	BlobsFull         = record.BlobsFull
 	ResultGone        = record.ResultGone
+	KeyHolderDead     = record.KeyHolderDead
 
 	Scheduled = record.Scheduled
 	Ready     = record.Ready

@@ -415,6 +415,11 @@ func TestLevel6Golden(t *testing.T) {
 }
 
 func setLevel7Fields(c *fsmpb.Command) {
+	forEachMessage(c.ProtoReflect(), func(m protoreflect.Message) {
+		if spec, ok := m.Interface().(*fsmpb.TaskSpec); ok {
+			spec.UniqueUntilResolved = true
+		}
+	})
 	for _, change := range []*fsmpb.Change{c.GetRetry().GetChange(), c.GetSweep().GetChange(), c.GetUpdate().GetChange()} {
 		if change != nil {
 			change.KeepStart = true
@@ -429,7 +434,7 @@ func setLevel7Fields(c *fsmpb.Command) {
 }
 
 func TestLevel7Golden(t *testing.T) {
-	for _, name := range []string{"retry", "set_queue", "sweep"} {
+	for _, name := range []string{"retry", "set_queue", "submit", "sweep"} {
 		c := proto.CloneOf(everyCommand()[name])
 		setLevel4Fields(c)
 		setLevel7Fields(c)

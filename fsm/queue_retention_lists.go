@@ -24,8 +24,8 @@ const (
 	// too.
 	keptForRetry
 	// pinnedRecord is for the records that an unfinished task needs. It is also for Dead tasks that
-	// block the later tasks of their concurrency key in an ordered queue. Only the deletion of the
-	// queue removes such a record.
+	// block the later tasks of their concurrency key in an ordered queue, or that still hold their
+	// unique key. Retention never removes such a record.
 	pinnedRecord
 	numRecordClasses
 )
@@ -52,7 +52,7 @@ func (m *Machine) recordClassOf(t *Task) recordClass {
 		return ordinaryRecord
 	}
 	switch pin := m.retention.strongestProtection(t); {
-	case pin == pinWhileUnfinished, m.blocksKey(t):
+	case pin == pinWhileUnfinished, m.blocksKey(t), IsDeadKeyHolder(t):
 		return pinnedRecord
 	case t.State == Dead:
 		return deadLetter

@@ -37,6 +37,7 @@ func (a queueLength) minus(b queueLength) queueLength {
 //   - Accepted.
 //   - UniqueKeyTaken, with the id of the task that holds the key, or 0 if that is an earlier task
 //     of the group.
+//   - KeyHolderDead, with the id of the Dead task that holds the key.
 //   - KeyTaken, if the command's caller may not learn about the task that holds the key.
 //   - QueueFull or CallbackQueueFull.
 //
@@ -55,6 +56,9 @@ func (e *admissionCheck) checkTask(spec *fsmpb.TaskSpec) (o Outcome, holder uint
 		earlier := e.specByUniqueKey[key]
 		if (taken || earlier != nil) && e.rejectTakenKeys {
 			return UniqueKeyTaken, holder
+		}
+		if taken && e.m.searchIndex.HasFinished(holder) {
+			return KeyHolderDead, holder
 		}
 		if taken || earlier != nil {
 			return e.checkTakenKey(spec, earlier, holder)

@@ -73,7 +73,8 @@ func (m *Machine) newExtras(spec *fsmpb.TaskSpec, q *queueState, from *taskOrigi
 	x.RareExtras = &RareExtras{
 		Require: record.LabelsFromProto(spec.GetRequire()), Needs: record.AmountsFromProto(spec.GetNeeds()),
 		UniqueKey: spec.GetUniqueKey(), UntilStart: spec.GetUniqueKey() != "" && spec.GetUniqueUntilStart(),
-		Batch: from.batch, Follows: from.predecessorID, Called: from.isChildTask, Nested: from.sharesWorkflowKeyOrder, Waiting: from.waitsForGroupLimit,
+		UntilResolved: holdsKeyUntilResolved(spec),
+		Batch:         from.batch, Follows: from.predecessorID, Called: from.isChildTask, Nested: from.sharesWorkflowKeyOrder, Waiting: from.waitsForGroupLimit,
 		Depth: from.depth, FanOut: from.fanOut, CancelSignal: from.cancelSignal, Blobs: blobs,
 		Schedule: from.schedule, FireTime: from.fireTime,
 		OnSuccess: spec.GetOnSuccess(), OnDead: spec.GetOnDead(),

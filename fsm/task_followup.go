@@ -61,6 +61,7 @@ func clearTaskIdentity(spec *fsmpb.TaskSpec) {
 	spec.RequestId = ""
 	spec.UniqueKey = ""
 	spec.UniqueUntilStart = false
+	spec.UniqueUntilResolved = false
 }
 
 // takeFollowUps returns the follow-ups of t, which has just finished. It removes them from t, so

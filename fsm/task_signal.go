@@ -34,6 +34,8 @@ func (m *Machine) signalTask(id uint64, c *fsmpb.Signal) Result {
 		return Result{Outcome: NotPermitted}
 	case hasSignal(t.Steps(), c.GetName(), c.GetRequestId()):
 		o = Duplicate
+	case IsDeadKeyHolder(t) && c.GetUniqueKey() != "":
+		o = KeyHolderDead
 	case t.State.Terminal(), t.Cancelling():
 		o = AlreadyTerminal
 	// A broadcast has no handler. Only the tasks that it creates for each worker have one.

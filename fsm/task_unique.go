@@ -3,16 +3,34 @@ package fsm
 import (
 	"math"
 
+	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
-// At most one unfinished task holds a given unique key. The index is derived from the tasks, so a
+// At most one task holds a given unique key. The index is derived from the tasks, so a
 // key becomes free in the same entry in which its task finishes for any reason, starts (with
 // UntilStart), or is replaced by a newer task.
+//
+// With UntilResolved, a task also holds its key while it is Dead. Nothing can then start under that
+// key, so a workflow that stands for an entity cannot silently begin again with an empty history.
+// Retention does not remove such a task.
+
+// holdsKeyUntilResolved reports whether the task of a spec keeps its unique key while it is Dead.
+func holdsKeyUntilResolved(spec *fsmpb.TaskSpec) bool {
+	return spec.GetUniqueUntilResolved() && spec.GetUniqueKey() != "" && !spec.GetUniqueUntilStart() && spec.GetBroadcast() == nil
+}
+
+// IsDeadKeyHolder reports whether t is a Dead task that still holds its unique key.
+func IsDeadKeyHolder(t *Task) bool {
+	return t.State == Dead && t.Extras != nil && t.Extras.UntilResolved && !t.IsReplaced()
+}
 
 // heldUniqueKey returns the unique key that t currently holds, or "".
 func heldUniqueKey(t *Task) string {
 	x := t.Extras
+	if IsDeadKeyHolder(t) {
+		return x.UniqueKey
+	}
 	if x == nil || x.UniqueKey == "" || !t.Unfinished() || x.ReplacedBy != 0 || (x.UntilStart && t.HasStarted()) || (base.Mutated("S20") && t.State == Running) {
 		return ""
 	}

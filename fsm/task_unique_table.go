@@ -64,6 +64,9 @@ func (x *uniqueKeyTable) indexTask(old, t *Task) {
 func (x *uniqueKeyTable) removeTask(t *Task) {
 	x.updateFormerHolderIndex(t, &record.Absent)
 	x.updateFinishedTaskIndex(t, &record.Absent)
+	if key := heldUniqueKey(t); key != "" {
+		x.holderIDByKeyHash.Remove(x.holderIDByKeyHash.HashKey(key), t.ID)
+	}
 }
 
 // updateFinishedTaskIndex updates the index of the finished tasks that have a unique key, when t

@@ -194,6 +194,8 @@ func addSpecExtras(out *taskraftv1.TaskSpec, x *fsm.TaskExtras) {
 	case x.UniqueKey == "":
 	case x.UntilStart:
 		out.UniqueUntil = taskraftv1.UniqueUntil_UNIQUE_UNTIL_START
+	case x.UntilResolved:
+		out.UniqueUntil = taskraftv1.UniqueUntil_UNIQUE_UNTIL_RESOLVED
 	default:
 		out.UniqueUntil = taskraftv1.UniqueUntil_UNIQUE_UNTIL_TERMINAL
 	}

@@ -231,12 +231,15 @@ func isControl(r rune) bool { return r < ' ' || r == 0x7f }
 // key.
 func (v *violations) parseUniqueUntil(in *taskraftv1.TaskSpec, out *fsmpb.TaskSpec) {
 	switch until := in.GetUniqueUntil(); {
-	case until < 0 || until > taskraftv1.UniqueUntil_UNIQUE_UNTIL_START:
-		v.add("unique_until", "unknown value %d, want UNIQUE_UNTIL_TERMINAL or UNIQUE_UNTIL_START", until)
+	case until < 0 || until > taskraftv1.UniqueUntil_UNIQUE_UNTIL_RESOLVED:
+		v.add("unique_until", "unknown value %d, want UNIQUE_UNTIL_TERMINAL, UNIQUE_UNTIL_START or UNIQUE_UNTIL_RESOLVED", until)
 	case until != 0 && out.UniqueKey == "":
 		v.add("unique_until", "given without a unique_key")
+	case until == taskraftv1.UniqueUntil_UNIQUE_UNTIL_RESOLVED && in.GetBroadcast() != nil:
+		v.add("unique_until", "a broadcast cannot keep its key until it is resolved")
 	default:
 		out.UniqueUntilStart = until == taskraftv1.UniqueUntil_UNIQUE_UNTIL_START
+		out.UniqueUntilResolved = until == taskraftv1.UniqueUntil_UNIQUE_UNTIL_RESOLVED
 	}
 }
 

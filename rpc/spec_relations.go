@@ -121,8 +121,14 @@ func blockedSubmitError(o fsm.Outcome, index int, id uint64, queue string) error
 		msg = field + ": an earlier task in the batch has the same key"
 		if id != 0 {
 			meta["id"] = strconv.FormatUint(id, 10)
-			msg = field + ": the unfinished task " + meta["id"] + " has the same key"
+			msg = field + ": task " + meta["id"] + " has the same key"
 		}
+	}
+	if o == fsm.KeyHolderDead {
+		field = "tasks[" + item + "].unique_key"
+		meta["id"] = strconv.FormatUint(id, 10)
+		meta["holder"] = meta["id"]
+		msg = field + ": " + deadKeyHolderMessage(id)
 	}
 	return statusError(r.code, r.reason, msg, meta,
 		&errdetails.BadRequest{FieldViolations: []*errdetails.BadRequest_FieldViolation{{Field: field, Description: msg}}})

@@ -24,6 +24,9 @@ func toAPISpec(t *fsmpb.TaskSpec) *taskraftv1.TaskSpec {
 	if t.GetUniqueUntilStart() {
 		out.UniqueUntil = taskraftv1.UniqueUntil_UNIQUE_UNTIL_START
 	}
+	if t.GetUniqueUntilResolved() {
+		out.UniqueUntil = taskraftv1.UniqueUntil_UNIQUE_UNTIL_RESOLVED
+	}
 	if b := t.GetBroadcast(); b != nil {
 		out.Broadcast = &taskraftv1.BroadcastSpec{Selector: logLabelsToMap(b.GetSelector()), Require: b.GetRequire(), LateJoiners: b.GetLate()}
 		if b.GetPatience() != 0 {

@@ -131,7 +131,7 @@ func submitError(cmd *fsmpb.Command, res fsm.Result) error {
 		return missingParentError(res, 0)
 	case res.Outcome == fsm.DependencyCycle:
 		return cycleError(res.IDs)
-	case res.Outcome == fsm.UniqueKeyTaken || res.Outcome == fsm.QueueFull:
+	case res.Outcome == fsm.UniqueKeyTaken || res.Outcome == fsm.KeyHolderDead || res.Outcome == fsm.QueueFull:
 		i := slices.Index(res.Outcomes, res.Outcome)
 		spec := cmd.GetSubmit().GetTasks()[i]
 		if res.Outcome == fsm.UniqueKeyTaken && spec.GetReplace() {
@@ -370,6 +370,9 @@ func (s *Server) keyTakenError(ctx context.Context, id uint64) error {
 	if err != nil || holder == nil || !canSeeTask(ctx, holder) {
 		return outcomeError(fsm.UniqueKeyTaken, meta)
 	}
+	if holder.State == fsm.Dead {
+		return deadKeyHolderError(holder.ID, meta)
+	}
 	if blocked {
 		return keyHeldError(holder.ID, fmt.Sprintf("it waits behind task %d, so cancel it and retry, or delete task %[1]d to let it run", id), meta)
 	}
@@ -377,6 +380,17 @@ func (s *Server) keyTakenError(ctx context.Context, id uint64) error {
 }
 
 const waitOrCancelAdvice = "wait for it, or cancel it"
+
+// deadKeyHolderMessage explains that a Dead task holds a unique key, and names the remedies.
+func deadKeyHolderMessage(holder uint64) string {
+	return fmt.Sprintf("task %d is DEAD, and keeps the unique key until it is resolved: "+
+		"continue it with taskraft task retry %[1]d, or discard it with taskraft task delete %[1]d", holder)
+}
+
+func deadKeyHolderError(holder uint64, meta map[string]string) error {
+	meta["holder"] = strconv.FormatUint(holder, 10)
+	return statusError(outcomeStatuses[fsm.KeyHolderDead].code, reason.UniqueKeyTaken, deadKeyHolderMessage(holder), meta)
+}
 
 func keyHeldError(holder uint64, advice string, meta map[string]string) error {
 	meta["holder"] = strconv.FormatUint(holder, 10)

@@ -133,6 +133,8 @@ func signalError(o fsm.Outcome, task uint64, req signalRequest) error {
 	switch {
 	case o == fsm.UnknownTask && task == 0:
 		return keyNotFoundError(req.GetUniqueKey())
+	case o == fsm.KeyHolderDead:
+		return deadKeyHolderError(task, meta)
 	case o == fsm.AlreadyTerminal:
 		return statusError(codes.FailedPrecondition, reason.TaskEnded, "task "+id+" has already finished", meta)
 	case o == fsm.Conflict:

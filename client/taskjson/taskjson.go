@@ -65,7 +65,7 @@ func checkRepresentable(prefix string, spec *taskraftv1.TaskSpec) error {
 	case spec.GetUniqueUntil() != 0 && spec.GetUniqueKey() == "":
 		return fmt.Errorf("%sunique_until: given without unique_key", prefix)
 	case taskraftv1.UniqueUntil_name[int32(spec.GetUniqueUntil())] == "":
-		return fmt.Errorf("%sunique_until: got %d, want terminal or start", prefix, spec.GetUniqueUntil())
+		return fmt.Errorf("%sunique_until: got %d, want terminal, start or resolved", prefix, spec.GetUniqueUntil())
 	case taskraftv1.OnExisting_name[int32(spec.GetOnExisting())] == "":
 		return fmt.Errorf("%son_existing: got %d, want keep or replace", prefix, spec.GetOnExisting())
 	case spec.GetAtLatest() != nil && spec.GetAtLatest().AsDuration() == 0:
@@ -89,7 +89,7 @@ func checkRepresentable(prefix string, spec *taskraftv1.TaskSpec) error {
 // Overlay returns t with the options that are set in spec. Options that spec does not set keep
 // their values from t, with these exceptions:
 //   - Traceparent, Tracestate, Attachments, AfterItems, OnSuccess and OnDead always come from spec.
-//   - If spec has a unique key, UniqueUntilStart comes from spec too.
+//   - If spec has a unique key, UniqueUntilStart and UniqueUntilResolved come from spec too.
 //   - If spec sets one option of a pair, it replaces both. The pairs are Payload and PayloadBlob,
 //     Delay and RunAt, and BackoffBase and BackoffMax.
 //
@@ -102,6 +102,7 @@ func Overlay(t client.Task, spec *taskraftv1.TaskSpec) client.Task {
 	t.Tracestate = spec.GetTracestate()
 	if spec.GetUniqueKey() != "" {
 		t.UniqueUntilStart = spec.GetUniqueUntil() == taskraftv1.UniqueUntil_UNIQUE_UNTIL_START
+		t.UniqueUntilResolved = spec.GetUniqueUntil() == taskraftv1.UniqueUntil_UNIQUE_UNTIL_RESOLVED
 	}
 	if on := spec.GetOnExisting(); on != 0 {
 		t.OnExisting = client.OnExisting(on - taskraftv1.OnExisting_ON_EXISTING_KEEP)

@@ -114,4 +114,5 @@ const (
 	LastProgress  = 7 // a task keeps the last progress of an attempt that has ended without success
 	StuckTasks    = 7 // a session lists the tasks of its stuck handlers, also if its worker polls
 	Verdicts      = 7 // a history records whether each request was answered or rejected, and a replay must agree
+	ResolvedKeys  = 7 // a Dead task can keep its unique key until it is retried or deleted
 )

@@ -1256,8 +1256,11 @@ type TaskSpec struct {
 	CompleteOutput bool     `protobuf:"varint,65,opt,name=complete_output,json=completeOutput,proto3" json:"complete_output,omitempty"` // feature.Output
 	PayloadBlob    string   `protobuf:"bytes,66,opt,name=payload_blob,json=payloadBlob,proto3" json:"payload_blob,omitempty"`           // feature.Blobs: see OpenBlob
 	Attachments    []string `protobuf:"bytes,67,rep,name=attachments,proto3" json:"attachments,omitempty"`                              // feature.Blobs
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The task keeps unique_key while it is DEAD, and retention does not remove it then. It is
+	// ignored for a broadcast, and together with unique_until_start.
+	UniqueUntilResolved bool `protobuf:"varint,68,opt,name=unique_until_resolved,json=uniqueUntilResolved,proto3" json:"unique_until_resolved,omitempty"` // feature.ResolvedKeys
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *TaskSpec) Reset() {
@@ -1540,6 +1543,13 @@ func (x *TaskSpec) GetAttachments() []string {
 		return x.Attachments
 	}
 	return nil
+}
+
+func (x *TaskSpec) GetUniqueUntilResolved() bool {
+	if x != nil {
+		return x.UniqueUntilResolved
+	}
+	return false
 }
 
 // BatchSpec holds the settings that apply to a batch as a whole.
@@ -7613,7 +7623,7 @@ const file_log_proto_rawDesc = "" +
 	"\vFanOutPlace\x12\x16\n" +
 	"\x06caller\x18\x01 \x01(\x04R\x06caller\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12\x14\n" +
-	"\x05limit\x18\x03 \x01(\rR\x05limit\"\xbe\n" +
+	"\x05limit\x18\x03 \x01(\rR\x05limit\"\xf2\n" +
 	"\n" +
 	"\bTaskSpec\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x12\n" +
@@ -7660,7 +7670,8 @@ const file_log_proto_rawDesc = "" +
 	"\bdeadline\x18@ \x01(\x03R\bdeadline\x12'\n" +
 	"\x0fcomplete_output\x18A \x01(\bR\x0ecompleteOutput\x12!\n" +
 	"\fpayload_blob\x18B \x01(\tR\vpayloadBlob\x12 \n" +
-	"\vattachments\x18C \x03(\tR\vattachmentsB\v\n" +
+	"\vattachments\x18C \x03(\tR\vattachments\x122\n" +
+	"\x15unique_until_resolved\x18D \x01(\bR\x13uniqueUntilResolvedB\v\n" +
 	"\t_priorityB\n" +
 	"\n" +
 	"\b_timeoutB\x0f\n" +

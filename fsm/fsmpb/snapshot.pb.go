@@ -1916,15 +1916,16 @@ type TaskRecord struct {
 	Nested        bool   `protobuf:"varint,51,opt,name=nested,proto3" json:"nested,omitempty"`                           // the task was called by a task with the same queue and concurrency key
 	// The following fields, except for next, require level 5. They too are encoded together with the
 	// fields 37 to 102.
-	Revision     uint32           `protobuf:"varint,52,opt,name=revision,proto3" json:"revision,omitempty"`
-	Depth        uint32           `protobuf:"varint,53,opt,name=depth,proto3" json:"depth,omitempty"`
-	FanOut       string           `protobuf:"bytes,45,opt,name=fan_out,json=fanOut,proto3" json:"fan_out,omitempty"` // the group of the call that started the task, if the group has a limit
-	FanOutLimit  uint32           `protobuf:"varint,46,opt,name=fan_out_limit,json=fanOutLimit,proto3" json:"fan_out_limit,omitempty"`
-	Deferral     *DeferralRecord  `protobuf:"bytes,47,opt,name=deferral,proto3" json:"deferral,omitempty"`
-	CancelSignal string           `protobuf:"bytes,48,opt,name=cancel_signal,json=cancelSignal,proto3" json:"cancel_signal,omitempty"`
-	Avoids       []uint64         `protobuf:"varint,49,rep,packed,name=avoids,proto3" json:"avoids,omitempty"` // the ids of the sessions that the task avoids, ascending
-	Blobs        *BlobsRecord     `protobuf:"bytes,102,opt,name=blobs,proto3" json:"blobs,omitempty"`
-	LastProgress *AttemptProgress `protobuf:"bytes,54,opt,name=last_progress,json=lastProgress,proto3" json:"last_progress,omitempty"` // level 7
+	Revision            uint32           `protobuf:"varint,52,opt,name=revision,proto3" json:"revision,omitempty"`
+	Depth               uint32           `protobuf:"varint,53,opt,name=depth,proto3" json:"depth,omitempty"`
+	FanOut              string           `protobuf:"bytes,45,opt,name=fan_out,json=fanOut,proto3" json:"fan_out,omitempty"` // the group of the call that started the task, if the group has a limit
+	FanOutLimit         uint32           `protobuf:"varint,46,opt,name=fan_out_limit,json=fanOutLimit,proto3" json:"fan_out_limit,omitempty"`
+	Deferral            *DeferralRecord  `protobuf:"bytes,47,opt,name=deferral,proto3" json:"deferral,omitempty"`
+	CancelSignal        string           `protobuf:"bytes,48,opt,name=cancel_signal,json=cancelSignal,proto3" json:"cancel_signal,omitempty"`
+	Avoids              []uint64         `protobuf:"varint,49,rep,packed,name=avoids,proto3" json:"avoids,omitempty"` // the ids of the sessions that the task avoids, ascending
+	Blobs               *BlobsRecord     `protobuf:"bytes,102,opt,name=blobs,proto3" json:"blobs,omitempty"`
+	LastProgress        *AttemptProgress `protobuf:"bytes,54,opt,name=last_progress,json=lastProgress,proto3" json:"last_progress,omitempty"`                         // level 7
+	UniqueUntilResolved bool             `protobuf:"varint,64,opt,name=unique_until_resolved,json=uniqueUntilResolved,proto3" json:"unique_until_resolved,omitempty"` // level 7
 	// If set, the task has the id after that of the previous record, and takes its omitted fields
 	// from that record.
 	Next          bool `protobuf:"varint,111,opt,name=next,proto3" json:"next,omitempty"`
@@ -2583,6 +2584,13 @@ func (x *TaskRecord) GetLastProgress() *AttemptProgress {
 		return x.LastProgress
 	}
 	return nil
+}
+
+func (x *TaskRecord) GetUniqueUntilResolved() bool {
+	if x != nil {
+		return x.UniqueUntilResolved
+	}
+	return false
 }
 
 func (x *TaskRecord) GetNext() bool {
@@ -6563,7 +6571,7 @@ const file_snapshot_proto_rawDesc = "" +
 	"\aoutcome\x18\x03 \x01(\rR\aoutcome\x12\x16\n" +
 	"\x06result\x18\x04 \x01(\fR\x06result\x12\x1c\n" +
 	"\ttruncated\x18\x05 \x01(\bR\ttruncated\x12\x0e\n" +
-	"\x02at\x18\x06 \x01(\x03R\x02at\"\xc0\x17\n" +
+	"\x02at\x18\x06 \x01(\x03R\x02at\"\xf4\x17\n" +
 	"\n" +
 	"TaskRecord\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1e\n" +
@@ -6678,7 +6686,8 @@ const file_snapshot_proto_rawDesc = "" +
 	"\rcancel_signal\x180 \x01(\tR\fcancelSignal\x12\x16\n" +
 	"\x06avoids\x181 \x03(\x04R\x06avoids\x12/\n" +
 	"\x05blobs\x18f \x01(\v2\x19.taskraft.fsm.BlobsRecordR\x05blobs\x12B\n" +
-	"\rlast_progress\x186 \x01(\v2\x1d.taskraft.fsm.AttemptProgressR\flastProgress\x12\x12\n" +
+	"\rlast_progress\x186 \x01(\v2\x1d.taskraft.fsm.AttemptProgressR\flastProgress\x122\n" +
+	"\x15unique_until_resolved\x18@ \x01(\bR\x13uniqueUntilResolved\x12\x12\n" +
 	"\x04next\x18o \x01(\bR\x04next\"\xb9\x04\n" +
 	"\n" +
 	"StepRecord\x12\x12\n" +

@@ -199,8 +199,9 @@ const (
 	// CANCELLED tasks can be retried. Check the state with `taskraft task get`.
 	NotTerminal = "NOT_TERMINAL"
 	// UniqueKeyTaken: ALREADY_EXISTS. Another unfinished task has the unique key. A task can replace
-	// it only within the same queue. Wait for that task, or cancel it. A rejected retry names it in the
-	// metadata `holder`, if the caller may see it.
+	// it only within the same queue. Wait for that task, or cancel it. With `unique_until` set to
+	// `resolved`, the task can also be DEAD: retry or delete it. A rejected retry, and any call that a
+	// DEAD task has rejected, names the task in the metadata `holder`, if the caller may see it.
 	UniqueKeyTaken = "UNIQUE_KEY_TAKEN"
 	// NotWaiting: FAILED_PRECONDITION. The task is running, and only waiting tasks can be killed.
 	// Use `taskraft task cancel`.

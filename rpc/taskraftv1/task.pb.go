@@ -200,6 +200,9 @@ const (
 	UniqueUntil_UNIQUE_UNTIL_UNSPECIFIED UniqueUntil = 0 // Same as UNIQUE_UNTIL_TERMINAL.
 	UniqueUntil_UNIQUE_UNTIL_TERMINAL    UniqueUntil = 1 // When the task finishes, in any state.
 	UniqueUntil_UNIQUE_UNTIL_START       UniqueUntil = 2 // When the task first starts, or finishes without starting.
+	// When the task succeeds, is cancelled or is deleted. While it is DEAD, retention does not remove it, and submits and
+	// signals with its key are rejected. Needs feature level 7.
+	UniqueUntil_UNIQUE_UNTIL_RESOLVED UniqueUntil = 3
 )
 
 // Enum value maps for UniqueUntil.
@@ -208,11 +211,13 @@ var (
 		0: "UNIQUE_UNTIL_UNSPECIFIED",
 		1: "UNIQUE_UNTIL_TERMINAL",
 		2: "UNIQUE_UNTIL_START",
+		3: "UNIQUE_UNTIL_RESOLVED",
 	}
 	UniqueUntil_value = map[string]int32{
 		"UNIQUE_UNTIL_UNSPECIFIED": 0,
 		"UNIQUE_UNTIL_TERMINAL":    1,
 		"UNIQUE_UNTIL_START":       2,
+		"UNIQUE_UNTIL_RESOLVED":    3,
 	}
 )
 
@@ -874,8 +879,9 @@ type TaskSpec struct {
 	// Default: none.
 	// See docs/guides/idempotency.md.
 	UniqueKey string `protobuf:"bytes,22,opt,name=unique_key,json=uniqueKey,proto3" json:"unique_key,omitempty"`
-	// When `unique_key` is released: `terminal` when the task has finished, or `start` as soon as its
-	// first attempt starts. Requires `unique_key`.
+	// When `unique_key` is released: `terminal` when the task has finished, `start` as soon as its
+	// first attempt starts, or `resolved` when it has succeeded, is cancelled or is deleted, so that a DEAD task keeps the key.
+	// Requires `unique_key`.
 	// Default: `terminal`.
 	// See docs/guides/idempotency.md.
 	UniqueUntil UniqueUntil `protobuf:"varint,23,opt,name=unique_until,json=uniqueUntil,proto3,enum=taskraft.v1.UniqueUntil" json:"unique_until,omitempty"`
@@ -7515,11 +7521,12 @@ const file_taskraft_v1_task_proto_rawDesc = "" +
 	"OnExisting\x12\x1b\n" +
 	"\x17ON_EXISTING_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10ON_EXISTING_KEEP\x10\x01\x12\x17\n" +
-	"\x13ON_EXISTING_REPLACE\x10\x02*^\n" +
+	"\x13ON_EXISTING_REPLACE\x10\x02*y\n" +
 	"\vUniqueUntil\x12\x1c\n" +
 	"\x18UNIQUE_UNTIL_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15UNIQUE_UNTIL_TERMINAL\x10\x01\x12\x16\n" +
-	"\x12UNIQUE_UNTIL_START\x10\x02*\xd4\x01\n" +
+	"\x12UNIQUE_UNTIL_START\x10\x02\x12\x19\n" +
+	"\x15UNIQUE_UNTIL_RESOLVED\x10\x03*\xd4\x01\n" +
 	"\bStepKind\x12\x19\n" +
 	"\x15STEP_KIND_UNSPECIFIED\x10\x00\x12\f\n" +
 	"\bSTEP_RUN\x10\x01\x12\x0e\n" +

@@ -194,12 +194,12 @@ func (m *Machine) checkVersion(t *Task) {
 	m.history.versions[t.Unique] = t.version
 }
 
-// checkUniqueKeys checks that at most one task with a given unique key waits for its first attempt
-// (S20).
+// checkUniqueKeys checks that at most one task with a given unique key waits for its first attempt,
+// or keeps that key while it is dead (S20).
 func (m *Machine) checkUniqueKeys() {
 	waiting := make(map[string]uint64)
 	for _, t := range m.live {
-		if t.Unique == "" || t.Terminal() || t.started || t.ReplacedBy != 0 {
+		if !t.isUnresolved() && (t.Unique == "" || t.Terminal() || t.started || t.ReplacedBy != 0) {
 			continue
 		}
 		if other := waiting[t.Unique]; other != 0 {

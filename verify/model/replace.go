@@ -44,6 +44,9 @@ func (m *Machine) checkKeyAndLimits(s *fsmpb.TaskSpec, pendingSpecs map[string]*
 	if t != nil && m.isHiddenFromCaller(t.ID, t.Maker) {
 		return "KEY_TAKEN", 0
 	}
+	if t != nil && t.State == Dead {
+		return "KEY_HOLDER_DEAD", t.ID
+	}
 	if t == nil && earlier == nil {
 		pendingSpecs[key] = s
 		return m.chargeTask(added, s), 0

@@ -42,6 +42,8 @@ func (m *Machine) signal(c *fsmpb.Signal) Result {
 	switch {
 	case t.hasReceived(c):
 		r.Outcome = "DUPLICATE"
+	case t.isUnresolved() && c.GetUniqueKey() != "":
+		r.Outcome = "KEY_HOLDER_DEAD"
 	case t.Terminal(), t.State == Stopping && t.Stop == "cancelled":
 		r.Outcome = "ALREADY_TERMINAL"
 	case t.broadcast != nil:

@@ -45,11 +45,12 @@ type Task struct {
 	Unique             string
 	// Waiting is set if the task waits for its parents, for a fan-out's concurrency limit, or for
 	// other tasks of its schedule.
-	Waiting     bool
-	ReplacedBy  uint64 // the newer task with the same unique key
-	ContentType string
-	UntilStart  bool // the unique key is released when the task starts
-	Batch       uint64
+	Waiting       bool
+	ReplacedBy    uint64 // the newer task with the same unique key
+	ContentType   string
+	UntilStart    bool // the unique key is released when the task starts
+	UntilResolved bool // the task keeps the unique key while it is dead
+	Batch         uint64
 	// Follows is the id of the task that submitted this one as a follow-up or as a child task.
 	// FollowsBatch is the id of the batch that submitted it as a follow-up.
 	Follows      uint64

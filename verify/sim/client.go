@@ -195,6 +195,7 @@ func (c *client) randomSpec() *fsmpb.TaskSpec {
 	}
 	if env.cfg.unique && env.chance(0.3) {
 		s.UniqueKey, s.UniqueUntilStart = fmt.Sprintf("u%d", env.rng.IntN(4)), env.chance(0.3)
+		s.UniqueUntilResolved = env.hasFeature(feature.ResolvedKeys) && env.chance(0.4)
 	}
 	if env.cfg.broadcasts && env.chance(0.05) {
 		c.makeBroadcast(s)

@@ -49,6 +49,7 @@ func toModelTask(t *fsm.Task) model.Task {
 	if t.Extras != nil {
 		out.Key, out.ReplacedBy = t.Extras.ConcurrencyKey, t.Extras.ReplacedBy
 		out.Unique, out.UntilStart = t.Extras.UniqueKey, t.Extras.UntilStart
+		out.UntilResolved = t.Extras.UntilResolved
 		out.Batch = t.Extras.Batch
 		out.Follows = t.Extras.Follows
 		out.FollowsBatch = t.Extras.FollowsBatch

@@ -52,7 +52,8 @@ func (env *simEnv) ageRecords() {
 		env.compareBatches()
 	}
 	for t := range env.table.TasksBefore(0) {
-		if q := env.table.Queue(t.Queue); fsm.Ordering(q.Settings.GetOrdered()) == fsm.OrderedStrictly && t.State == fsm.Dead {
+		isStrict := fsm.Ordering(env.table.Queue(t.Queue).Settings.GetOrdered()) == fsm.OrderedStrictly
+		if (isStrict && t.State == fsm.Dead) || fsm.IsDeadKeyHolder(t) {
 			return // the task blocks its key until an operator acts, and retains its inputs
 		}
 	}

@@ -379,6 +379,8 @@ func (d *Decoder) readTaskSpec(b []byte, m, last *fsmpb.TaskSpec) bool {
 			m.CompleteOutput = f.Number() != 0
 		case 66:
 			m.PayloadBlob = f.Text(last.GetPayloadBlob())
+		case 68:
+			m.UniqueUntilResolved = f.Number() != 0
 		default:
 			return false
 		}
@@ -448,6 +450,7 @@ func (e *encoder) writeTaskSpec(m *fsmpb.TaskSpec) bool {
 	e.Number(64, uint64(m.Deadline))
 	e.Bool(65, m.CompleteOutput)
 	e.Text(66, m.PayloadBlob)
+	e.Bool(68, m.UniqueUntilResolved)
 	return true
 }
 
@@ -558,6 +561,9 @@ func sizeTaskSpec(m *fsmpb.TaskSpec) (n int) {
 	}
 	if m.PayloadBlob != "" {
 		n += 2 + protowire.SizeBytes(len(m.PayloadBlob))
+	}
+	if m.UniqueUntilResolved {
+		n += 2 + 1
 	}
 	return n
 }

@@ -41,6 +41,7 @@ var addedFields = map[string]uint16{
 	"TaskSpec.complete_output":          feature.Output,
 	"TaskSpec.payload_blob":             feature.Blobs,
 	"TaskSpec.attachments":              feature.Blobs,
+	"TaskSpec.unique_until_resolved":    feature.ResolvedKeys,
 	"BatchSpec.keep_results":            feature.Output,
 	"RetryDead.dependents":              feature.RetryDependents,
 	"Completion.signals":                feature.PendingSignals,

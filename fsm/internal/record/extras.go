@@ -37,6 +37,8 @@ type RareExtras struct {
 	// releases the key.
 	UniqueKey  string
 	UntilStart bool // the task releases UniqueKey when it starts, instead of when it finishes
+	// UntilResolved means that the task keeps UniqueKey while it is Dead. It requires feature level 7.
+	UntilResolved bool
 
 	Schedule string // the schedule that submitted the task, or ""
 	FireTime int64  // the schedule's nominal fire time, or 0 if the schedule was triggered manually

@@ -37,7 +37,7 @@ func (t *Task) hashStableFields() base.Hash {
 // hashStableFields hashes the fields of x that the task's state transitions do not change.
 func (x *TaskExtras) hashStableFields() base.Hash {
 	h := base.Hash(0).Word(x.Batch).Word(x.Follows).Word(x.FollowsBatch).Word(uint64(x.FireTime)).
-		Word(base.Bit(x.UntilStart) | base.Bit(x.AfterRun)<<1).
+		Word(base.Bit(x.UntilStart) | base.Bit(x.AfterRun)<<1 | base.Bit(x.UntilResolved)<<2).
 		Text(x.ConcurrencyKey).Text(x.UniqueKey).Text(x.Schedule).Text(x.pool)
 	for _, l := range x.Labels {
 		h = h.Text(l.Key).Text(l.Value)

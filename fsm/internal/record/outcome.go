@@ -210,10 +210,14 @@ const (
 	// ResultGone rejects the retry of a workflow whose history needs the result of a child task
 	// that has been removed.
 	ResultGone
+
+	// KeyHolderDead rejects a submit, or a signal to a unique key, because a Dead task holds that
+	// key until it is retried or deleted. Result.IDs has that task.
+	KeyHolderDead
 )
 
 // LastOutcome is the highest Outcome that this version knows.
-const LastOutcome = ResultGone
+const LastOutcome = KeyHolderDead
 
 var outcomeNames = [...]string{
 	"NONE", "ACCEPTED", "DUPLICATE", "CONFLICT", "STALE_TIMED_OUT", "STALE_REASSIGNED",
@@ -230,7 +234,7 @@ var outcomeNames = [...]string{
 	"OUTDATED", "NOT_CHANGEABLE", "ORDERED_PER_KEY",
 	"DEFERRED", "CALLBACK_QUEUE_FULL", "UNTRUSTED_STEPS", "UNTRUSTED_SIGNAL", "BACKLOG_TOO_LARGE", "SIGNAL_PENDING",
 	"NO_ISSUER", "ISSUER_CHANGED", "ISSUERS_FULL", "NO_BLOB", "BLOBS_FULL",
-	"RESULT_GONE",
+	"RESULT_GONE", "KEY_HOLDER_DEAD",
 }
 
 // String returns the outcome's name, as in "STALE_TIMED_OUT".

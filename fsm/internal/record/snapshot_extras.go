@@ -16,7 +16,7 @@ func (x *TaskExtras) toProto() *fsmpb.TaskRecord {
 		TimeLimit: x.TimeLimit, TimeLimitAt: x.TimeLimitAt, BatchFirst: x.BatchFirst, BatchTotal: x.BatchTotal,
 		FollowUpBytes: x.FollowUpBytes, Called: x.Called, ReadsInputs: x.ReadsInputs, Nested: x.Nested, ReplacedBy: x.ReplacedBy,
 		Revision: x.Revision, Depth: x.Depth, Deferral: x.Deferral, CancelSignal: x.CancelSignal, Avoids: x.Avoids, Blobs: x.Blobs,
-		LastProgress: x.LastProgress,
+		LastProgress: x.LastProgress, UniqueUntilResolved: x.UntilResolved,
 	}
 	if f := x.FanOut; f != nil {
 		r.FanOut = f.Group
@@ -71,7 +71,7 @@ func ExtrasFromProto(r *fsmpb.TaskRecord) *TaskExtras {
 	x := &TaskExtras{ConcurrencyKey: r.ConcurrencyKey, Labels: LabelsFromProto(r.Labels), Trace: newTrace(r.Traceparent, r.Tracestate)}
 	x.RareExtras = &RareExtras{
 		Require: LabelsFromProto(r.Require), Needs: AmountsFromProto(r.Needs), UniqueKey: r.UniqueKey,
-		UntilStart: r.UniqueUntilStart, GPUs: GPUs(r.Gpus),
+		UntilStart: r.UniqueUntilStart, UntilResolved: r.UniqueUntilResolved, GPUs: GPUs(r.Gpus),
 		Schedule: r.Schedule, FireTime: r.FireTime,
 		Batch: r.Batch, AfterRun: r.AfterRun, Waiting: r.Waiting, Follows: r.Follows, FollowsBatch: r.FollowsBatch,
 		OnSuccess: r.OnSuccess, OnDead: r.OnDead, Broadcast: broadcastFromProto(r.Broadcast), Target: targetFromProto(r.Target),

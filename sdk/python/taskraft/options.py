@@ -80,8 +80,9 @@ class Options(TypedDict, total=False):
     128 bytes. Default: none."""
 
     unique_until: str
-    """When `unique_key` is released: `terminal` when the task has finished, or `start` as soon
-    as its first attempt starts. Requires `unique_key`. Default: `terminal`."""
+    """When `unique_key` is released: `terminal` when the task has finished, `start` as soon as
+    its first attempt starts, or `resolved` when it has succeeded, is cancelled or is deleted,
+    so that a DEAD task keeps the key. Requires `unique_key`. Default: `terminal`."""
 
     labels: Mapping[str, str]
     """Up to 16 labels to search by. A key has at most 64 bytes and a value at most 256. Default:

@@ -15,6 +15,7 @@ TaskState = Literal[
 ]
 UniqueUntil = Literal[
     "UNIQUE_UNTIL_UNSPECIFIED", "UNIQUE_UNTIL_TERMINAL", "UNIQUE_UNTIL_START",
+    "UNIQUE_UNTIL_RESOLVED",
 ]
 AfterPolicy = Literal[
     "AFTER_POLICY_UNSPECIFIED", "AFTER_CANCEL", "AFTER_RUN",

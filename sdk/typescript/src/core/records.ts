@@ -204,10 +204,11 @@ export interface TaskSpecRecord {
    */
   uniqueKey: string;
   /**
-   * When `unique_key` is released: `terminal` when the task has finished, or `start` as soon as its first attempt
-   * starts. Requires `unique_key`. Default: `terminal`. See docs/guides/idempotency.md.
+   * When `unique_key` is released: `terminal` when the task has finished, `start` as soon as its first attempt
+   * starts, or `resolved` when it has succeeded, is cancelled or is deleted, so that a DEAD task keeps the key.
+   * Requires `unique_key`. Default: `terminal`. See docs/guides/idempotency.md.
    */
-  uniqueUntil: "UNIQUE_UNTIL_TERMINAL" | "UNIQUE_UNTIL_START" | undefined;
+  uniqueUntil: "UNIQUE_UNTIL_TERMINAL" | "UNIQUE_UNTIL_START" | "UNIQUE_UNTIL_RESOLVED" | undefined;
   /**
    * Up to 16 labels to search by. A key has at most 64 bytes and a value at most 256. Default: none. See
    * docs/guides/search.md.

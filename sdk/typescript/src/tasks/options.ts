@@ -74,10 +74,11 @@ export interface Options {
    */
   uniqueKey?: string;
   /**
-   * When `uniqueKey` is released: `terminal` when the task has finished, or `start` as soon as its first attempt
-   * starts. Requires `uniqueKey`. Default: `terminal`.
+   * When `uniqueKey` is released: `terminal` when the task has finished, `start` as soon as its first attempt
+   * starts, or `resolved` when it has succeeded, is cancelled or is deleted, so that a DEAD task keeps the key.
+   * Requires `uniqueKey`. Default: `terminal`.
    */
-  uniqueUntil?: "terminal" | "start";
+  uniqueUntil?: "terminal" | "start" | "resolved";
   /** Up to 16 labels to search by. A key has at most 64 bytes and a value at most 256. Default: none. */
   labels?: Readonly<Record<string, string | number | boolean>>;
   /**
@@ -145,7 +146,7 @@ const TYPES: Record<keyof Options, string> = {
   require: `Readonly<Record<string, string | number | boolean>>`,
   concurrencyKey: `string`,
   uniqueKey: `string`,
-  uniqueUntil: `"terminal" | "start"`,
+  uniqueUntil: `"terminal" | "start" | "resolved"`,
   labels: `Readonly<Record<string, string | number | boolean>>`,
   after: `readonly (number | { readonly id: number })[]`,
   afterItems: `readonly number[]`,

@@ -81,7 +81,7 @@ func (f *Flags) TaskRows() settings.Table {
 		{Flag: "label", Arg: "KEY=VALUE", List: true, Value: settings.Pairs(&f.Labels, 16), Doc: "label to search by with taskraft task list --label; may be repeated", Example: "tenant=7"},
 		{Flag: "concurrency-key", Arg: "KEY", Value: settings.Text(&f.concurrencyKey, nil), Doc: "key, such as a tenant, for the queue's per-key concurrency limit, rate limit and fair scheduling"},
 		{Flag: "unique", Arg: "KEY", Value: settings.Text(&f.unique, nil), Doc: "deduplicate: if an unfinished task has this key, print its id instead of creating another"},
-		{Flag: "unique-until", Arg: "start|terminal", Value: settings.Text(&f.uniqueUntil, settings.OneOf("start", "terminal")), Doc: "hold the unique key until the task starts or until it finishes (default terminal)"},
+		{Flag: "unique-until", Arg: "start|terminal|resolved", Value: settings.Text(&f.uniqueUntil, settings.OneOf("start", "terminal", "resolved")), Doc: "hold the unique key until the task starts, until it finishes (the default), or also while it is DEAD (resolved)"},
 		{Flag: "replace", Value: settings.Switch(&f.replace), Doc: "debounce, with --unique: replace the existing task and keep its id, or follow it with a new task if it has started"},
 		{Flag: "at-latest", Arg: "DURATION", Value: settings.Duration(&f.maxDebounceDelay, tasklimit.MinAtLatest, tasklimit.MaxAtLatest), Doc: "with --replace: start no later than this long after the first submit, however often the task is replaced", Example: "1m"},
 		{Flag: "expires-in", Arg: "DURATION", Value: settings.Duration(&f.expiresIn, tasklimit.MinExpiresIn, tasklimit.MaxExpiresIn), Doc: "cancel the task if it has not started within this time", Example: "1h"},
@@ -304,7 +304,8 @@ func BuildTask(a *app.App, f *Flags) (client.Task, error) {
 		Delay: f.delay, RunAt: f.at, Timeout: f.timeout, MaxAttempts: f.maxAttempts,
 		RequestID: f.requestID, ExpiresIn: f.expiresIn, Retain: f.retain,
 		Require: f.require, Needs: f.Needs, Labels: f.Labels, ConcurrencyKey: f.concurrencyKey, UniqueKey: f.unique, UniqueUntilStart: f.uniqueUntil == "start",
-		AtLatest: f.maxDebounceDelay, Broadcast: f.broadcast.broadcast(f.deadline),
+		UniqueUntilResolved: f.uniqueUntil == "resolved",
+		AtLatest:            f.maxDebounceDelay, Broadcast: f.broadcast.broadcast(f.deadline),
 		After: f.after, AfterRun: f.runIfDependencyFails, CompleteOutput: f.completeOutput || f.printsOutput(),
 	}
 	if t.Broadcast == nil {

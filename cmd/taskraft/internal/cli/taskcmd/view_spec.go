@@ -92,6 +92,9 @@ func describeUniqueKey(spec *taskraftv1.TaskSpec) string {
 	if key != "" && spec.GetUniqueUntil() == taskraftv1.UniqueUntil_UNIQUE_UNTIL_START {
 		key += " (until it starts)"
 	}
+	if key != "" && spec.GetUniqueUntil() == taskraftv1.UniqueUntil_UNIQUE_UNTIL_RESOLVED {
+		key += " (kept while it is DEAD)"
+	}
 	if key != "" && spec.GetOnExisting() == taskraftv1.OnExisting_ON_EXISTING_REPLACE {
 		key += ", replaces a waiting task"
 	}
