@@ -165,3 +165,12 @@ func (n *Node) Trimmed(id uint64) *fsm.Task { return n.engine.Trimmed(id) }
 // StopGrace returns a queue's setting stop_grace in nanoseconds, or 0 if it is unset. It takes no
 // lock, and is up to date only on the leader.
 func (n *Node) StopGrace(queue string) int64 { return n.engine.StopGrace(queue) }
+
+// EstimateNow returns the cluster's time in Unix nanoseconds. Only the leader measures it.
+// A follower uses its wall clock, because the state's time stands still between entries.
+func (n *Node) EstimateNow() int64 {
+	if l, _ := n.Leader(); l.Self {
+		return n.Now()
+	}
+	return n.cfg.wallClock().UnixNano()
+}

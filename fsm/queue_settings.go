@@ -41,7 +41,9 @@ func (m *Machine) setQueue(c *fsmpb.SetQueue) Result {
 		rec.retentionPaused = rec.retentionPaused && !resumesRetention
 	}
 	if changes {
+		oldGrace := q.stopGrace()
 		m.replaceSettings(q, settings)
+		m.applyNewStopGrace(q, oldGrace)
 	}
 	if changes || resumesRetention {
 		m.retention.indexQueue(q)

@@ -1,7 +1,29 @@
 package fsm
 
+import (
+	"slices"
+
+	"github.com/taskraft/taskraft/fsm/fsmpb"
+)
+
 // stopGrace returns how long a task of the queue may stay Stopping.
 func (q *queueState) stopGrace() int64 { return firstSet(nil, q.rec.settings.StopGrace, StopGrace) }
+
+// applyNewStopGrace moves the deadlines of the queue's Stopping tasks after its grace period has
+// changed from oldGrace. An operator can thereby hold back or release a retry during an incident.
+func (m *Machine) applyNewStopGrace(q *queueState, oldGrace int64) {
+	if q.stopGrace() == oldGrace {
+		return
+	}
+	stopping := &fsmpb.TaskFilter{Queue: q.rec.name, States: []uint32{uint32(Stopping)}}
+	for _, old := range slices.Collect(m.Find(stopping, 0)) {
+		if old.IsHeldBySession() { // a broadcast has no attempt of its own
+			t := *old
+			t.EditAttempt().Deadline += q.stopGrace() - oldGrace
+			m.put(q, old, &t)
+		}
+	}
+}
 
 // notStoppedError is the error of a timed-out attempt whose worker has not confirmed the stop within
 // the grace period.

@@ -60,6 +60,18 @@ func (m *Machine) deadGroupID(t *Task) uint64 {
 	return record.HashTexts(t.Queue, t.Kind, m.deadTitle(t))
 }
 
+// ErrorGroup returns the id of the error group of a task that is Dead or waits for a retry, and 0
+// for any other task.
+func (m *Machine) ErrorGroup(t *Task) uint64 {
+	switch {
+	case t.State == Dead:
+		return m.deadGroupID(t)
+	case t.ScheduledFor() == ForRetry:
+		return t.RetryGroup()
+	}
+	return 0
+}
+
 // indexDeadTask updates the groups of dead tasks when t replaces old.
 func (m *Machine) indexDeadTask(old, t *Task) {
 	if old.State == Dead {

@@ -55,7 +55,7 @@ type Session struct {
 	Stuck []uint64
 	Has   []Amount // the resources that its tasks share, sorted by name
 	Keeps []StuckNeeds
-	// StuckHandlers describes the stuck handlers for display. Unlike Stuck, it includes those of a
+	// StuckHandlers describes the reported stuck handlers for display. Unlike Stuck, it includes those of a
 	// polling worker.
 	StuckHandlers []StuckHandler
 
@@ -133,7 +133,6 @@ func (s *sessionState) freeSlots() int {
 func (s *sessionState) publicCopy() *Session {
 	c := s.rec.Session
 	c.Held = s.taskIDByFence.Len()
-	c.StuckHandlers = s.publicStuckHandlers()
 	c.Drained = s.drainedByOperator
 	c.Token = s.token
 	c.Taken = s.usedAmounts()

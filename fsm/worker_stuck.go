@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/taskraft/taskraft/fsm/feature"
+	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
 // StuckHandler describes a handler that was told to stop, and has not returned.
@@ -13,8 +14,10 @@ type StuckHandler struct {
 	// first reported, and below feature level 7.
 	Task        uint64
 	Queue, Kind string
+
+	// The remaining fields are derived. Only Machine.StuckHandlers sets them.
+	Worker string
 	// Stopping means that the task is still Stopping, so the slot also counts towards Session.Held.
-	// It is derived, and not stored in the session's record.
 	Stopping bool
 }
 
@@ -52,8 +55,31 @@ func (m *Machine) describeStuckHandlers(s *sessionState, fences []uint64) (handl
 	return handlers
 }
 
-// publicStuckHandlers returns a copy of the session's stuck handlers, with Stopping set.
-func (s *sessionState) publicStuckHandlers() []StuckHandler {
+// StuckHandlers returns the stuck handlers of all workers, as of the cluster's time now.
+//
+// A worker whose process is blocked cannot report its stuck handlers. A handler therefore also
+// counts as stuck once its task has been Stopping for the default grace period.
+func (m *Machine) StuckHandlers(now int64) (all []StuckHandler) {
+	isReported := make(map[uint64]bool)
+	m.sessions.records.Scan(func(id uint64, _ *sessionRecord) bool {
+		for _, h := range m.sessions.statesByID[id].reportedStuckHandlers() {
+			isReported[h.Fence] = true
+			all = append(all, h)
+		}
+		return true
+	})
+	for t := range m.Find(&fsmpb.TaskFilter{States: []uint32{uint32(Stopping)}}, 0) {
+		stoppingSince := t.Deadline - m.queueStates[t.Queue].stopGrace()
+		if t.IsHeldBySession() && !isReported[t.Fence] && now-stoppingSince > StopGrace {
+			all = append(all, StuckHandler{Fence: t.Fence, Task: t.ID, Queue: t.Queue, Kind: t.Kind, Worker: t.Worker, Stopping: true})
+		}
+	}
+	return all
+}
+
+// reportedStuckHandlers returns a copy of the stuck handlers in the session's record, with their
+// derived fields.
+func (s *sessionState) reportedStuckHandlers() []StuckHandler {
 	handlers := slices.Clone(s.rec.StuckHandlers)
 	if len(handlers) == 0 { // any stuck handlers were reported below feature level 7
 		for _, fence := range s.rec.Stuck {
@@ -61,6 +87,7 @@ func (s *sessionState) publicStuckHandlers() []StuckHandler {
 		}
 	}
 	for i := range handlers {
+		handlers[i].Worker = s.rec.Worker
 		_, handlers[i].Stopping = s.taskIDByFence.Get(handlers[i].Fence)
 	}
 	return handlers

@@ -147,6 +147,7 @@ func clearTaskContent(x *taskraftv1.Task) {
 	x.Result = nil
 	x.ResultBlob = ""
 	x.Error = ""
+	x.ErrorGroup = ""
 	x.Superseded = nil
 	x.Summary = ""
 	clearStepContent(x.Steps)

@@ -114,6 +114,7 @@ func toAPITask(t *fsm.Task, withContent bool) *taskraftv1.Task {
 	for _, e := range t.Ended {
 		out.Ended = append(out.Ended, &taskraftv1.EndedAttempt{
 			Fence: e.Fence, WorkerId: e.Worker, Cause: causeNames[e.Cause], StartTime: toTimestamp(e.StartedAt), EndTime: toTimestamp(e.At), Error: e.Error,
+			NotStopped: e.Cause == fsm.CauseTimedOut && e.Error != "",
 		})
 	}
 	if p := t.LastProgress(); p != nil && t.KeepsProgressOf(p.Fence) {

@@ -60,6 +60,7 @@ func toAPIKinds(report kindstats.Report) []*taskraftv1.KindStats {
 			Other:     row.Overflow,
 			RunTime:   &durationpb.Duration{Seconds: int64(wholeSeconds), Nanos: int32(fraction * 1e9)},
 			Running:   row.Running,
+			Stuck:     row.Stuck,
 			Attempts:  row.Run.Count(),
 			Succeeded: row.Succeeded,
 			Failures:  row.Failures,

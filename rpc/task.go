@@ -174,7 +174,8 @@ func (s *Server) GetTask(ctx context.Context, req *taskraftv1.GetTaskRequest) (*
 	var waits int
 	var needs, heldBy string
 	var keptUntil int64
-	var behind uint64
+	var behind, errorGroup uint64
+	var stuck []fsm.StuckHandler
 	var archiveFor int64
 	pos, err := s.node.Read(ctx, leader.ReadOptions{Level: level, MinIndex: req.GetMinIndex()}, func(m *fsm.Machine) {
 		id := cmp.Or(req.GetId(), m.TaskOfUniqueKey(req.GetUniqueKey()))
@@ -183,6 +184,10 @@ func (s *Server) GetTask(ctx context.Context, req *taskraftv1.GetTaskRequest) (*
 		if found != nil {
 			needs, heldBy = (&waitExplainer{m: m}).explain(found)
 			keptUntil, behind = m.KeptUntil(found), m.WaitsBehind(found)
+			errorGroup = m.ErrorGroup(found)
+			if slices.ContainsFunc(found.Ended, wasToldToStop) {
+				stuck = m.StuckHandlers(s.node.EstimateNow())
+			}
 		}
 	})
 	if err != nil {
@@ -198,6 +203,7 @@ func (s *Server) GetTask(ctx context.Context, req *taskraftv1.GetTaskRequest) (*
 		}
 		out := toAPIArchivedTask(r, true)
 		out.KeptUntil = toTimestamp(r.KeptUntil(archiveFor))
+		out.ErrorGroup = formatGroupID(r.DeadGroup())
 		return &taskraftv1.GetTaskResponse{Task: out, Position: s.position(pos)}, nil
 	}
 	out := s.toLiveTask(found, true)
@@ -206,6 +212,8 @@ func (s *Server) GetTask(ctx context.Context, req *taskraftv1.GetTaskRequest) (*
 	out.KeptUntil = toTimestamp(keptUntil)
 	out.WaitsBehind = behind
 	out.HeldBy = heldBy
+	out.ErrorGroup = formatGroupID(errorGroup)
+	markStuckAttempts(out, stuck)
 	return &taskraftv1.GetTaskResponse{Task: out, Position: s.position(pos)}, nil
 }
 
@@ -412,6 +420,9 @@ func (s *Server) wrongStateMessage(ctx context.Context, cmd *fsmpb.Command, id u
 	_, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) { t, _ = m.Task(id) })
 	if err != nil || t == nil || slices.Contains(accepted, t.State) {
 		return rule
+	}
+	if cmd.GetRetry() != nil && t.ScheduledFor() == fsm.ForRetry {
+		rule = fmt.Sprintf("it already waits for a retry, which taskraft task update %d --now starts immediately", id)
 	}
 	return fmt.Sprintf("task %d is %s: %s", id, strings.ToUpper(t.State.String()), rule)
 }

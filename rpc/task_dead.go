@@ -175,3 +175,11 @@ func toAPIDeadGroup(g *fsm.DeadGroup) *taskraftv1.DeadGroup {
 func deadFilterScope(f *taskraftv1.DeadFilter) string {
 	return fmt.Sprintf("%q %t %q %q", f.GetQueue(), f != nil && f.Kind != nil, f.GetKind(), f.GetGroup())
 }
+
+// formatGroupID formats the id of an error group for the API. It returns "" for 0.
+func formatGroupID(id uint64) string {
+	if id == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%016x", id)
+}

@@ -37,12 +37,14 @@ func (s *Server) ListWorkers(ctx context.Context, req *taskraftv1.ListWorkersReq
 	}
 	var found []*fsm.Worker
 	var addresses []*taskraftv1.Worker
+	var stuck map[string][]fsm.StuckHandler
 	next := "" // where the next page starts; "" if there is none
 	pos, err := s.node.Read(ctx, leader.ReadOptions{Level: level, MinIndex: req.GetMinIndex()}, func(m *fsm.Machine) {
 		if uncontactedOnly {
 			addresses = uncontactedWorkers(m, after)
 			return
 		}
+		stuck = s.stuckHandlersByWorker(m)
 		read, last := 0, ""
 		for w := range m.WorkersAfter(after) {
 			if len(found) == size || read == 10*maxPageSize {
@@ -62,7 +64,7 @@ func (s *Server) ListWorkers(ctx context.Context, req *taskraftv1.ListWorkersReq
 	out := &taskraftv1.ListWorkersResponse{Position: s.position(pos)}
 	var page pageBudget
 	for i, w := range found {
-		row := s.toAPIWorker(w, nil)
+		row := s.toAPIWorker(w, nil, stuck[w.Name])
 		if !page.add(row) {
 			next, addresses = found[i-1].Name, nil
 			break
@@ -102,11 +104,13 @@ func (s *Server) GetWorker(ctx context.Context, req *taskraftv1.GetWorkerRequest
 func (s *Server) readWorker(ctx context.Context, id string, o leader.ReadOptions) (*taskraftv1.Worker, leader.Position, error) {
 	var w *fsm.Worker
 	var held []*fsm.Task
+	var stuck []fsm.StuckHandler
 	pos, err := s.node.Read(ctx, o, func(m *fsm.Machine) {
 		w = m.Worker(id)
 		if w == nil || w.Session == nil {
 			return
 		}
+		stuck = s.stuckHandlersByWorker(m)[id]
 		for t := range m.HeldTasks(w.Session.ID) {
 			held = append(held, t)
 		}
@@ -117,12 +121,12 @@ func (s *Server) readWorker(ctx context.Context, id string, o leader.ReadOptions
 	case w == nil:
 		return nil, pos, outcomeError(fsm.NoWorker, map[string]string{"worker": id})
 	}
-	return s.toAPIWorker(w, held), pos, nil
+	return s.toAPIWorker(w, held, stuck), pos, nil
 }
 
 // toAPIWorker converts a worker's record. It includes the state of the worker's connection if this
 // master is the leader.
-func (s *Server) toAPIWorker(w *fsm.Worker, held []*fsm.Task) *taskraftv1.Worker {
+func (s *Server) toAPIWorker(w *fsm.Worker, held []*fsm.Task, stuck []fsm.StuckHandler) *taskraftv1.Worker {
 	out := &taskraftv1.Worker{
 		WorkerId: w.Name, BootId: w.Boot, SeenTime: toTimestamp(w.SeenAt), Drained: w.Drained,
 		State: taskraftv1.WorkerState_WORKER_GONE,
@@ -150,14 +154,7 @@ func (s *Server) toAPIWorker(w *fsm.Worker, held []*fsm.Task) *taskraftv1.Worker
 	}
 	out.Kinds = r.Kinds
 	out.Programs = r.Programs
-	for _, h := range r.StuckHandlers {
-		out.StuckHandlers = append(out.StuckHandlers, &taskraftv1.StuckHandler{
-			Fence: h.Fence, Task: h.Task, Queue: h.Queue, Kind: h.Kind, Stopping: h.Stopping,
-		})
-		if !h.Stopping {
-			out.Stuck++
-		}
-	}
+	addStuckHandlers(out, stuck)
 	out.Steps = r.Steps
 	out.Has, out.Taken = amountsToMap(r.Has), usedResources(r)
 	for _, class := range r.Refused {

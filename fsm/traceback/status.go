@@ -14,7 +14,7 @@ var statusWordParts = []string{"http", "status", "respon", "smtp"}
 
 // statusWords are whole words that introduce a status code. They cannot be matched as parts,
 // because the number after KeyError or postcode is no status.
-var statusWords = []string{"code", "error", "returned", "answered"}
+var statusWords = []string{"code", "error", "returned", "answered", "rejected", "failed", "got"}
 
 // reasonPhrases are the usual texts after an HTTP status code.
 var reasonPhrases = []string{
@@ -48,6 +48,12 @@ func isStatusCode(word string) bool {
 	return len(word) == 3 && prefixLen(word, isDigit) == 3 && (word[0] == '4' || word[0] == '5')
 }
 
+func isEnhancedStatusCode(word string) bool {
+	parts := strings.Split(word, ".")
+	isNoNumber := func(part string) bool { return part == "" || prefixLen(part, isDigit) != len(part) }
+	return len(parts) == 3 && (parts[0] == "4" || parts[0] == "5") && !slices.ContainsFunc(parts, isNoNumber)
+}
+
 // isPluralUnit reports whether a word looks like "rows", "bytes" or "ms".
 func isPluralUnit(word string) bool {
 	word = strings.TrimRight(word, ".,;")
@@ -56,7 +62,12 @@ func isPluralUnit(word string) bool {
 
 func isLowerCase(c byte) bool { return 'a' <= c && c <= 'z' }
 
+// startsWithReasonPhrase reports whether words start with the text of an HTTP status, or with an
+// enhanced SMTP status code such as 5.1.1.
 func startsWithReasonPhrase(words []string) bool {
+	if len(words) > 0 && isEnhancedStatusCode(words[0]) {
+		return true
+	}
 	text := strings.Join(words, " ")
 	return slices.ContainsFunc(reasonPhrases, func(phrase string) bool {
 		return strings.HasPrefix(text, phrase)

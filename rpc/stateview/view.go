@@ -3,6 +3,7 @@ package stateview
 import (
 	"context"
 	"iter"
+	"slices"
 
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/fsm"
@@ -89,6 +90,11 @@ func (v View) Workers() iter.Seq[*fsm.Worker] { return onlyIf(v.scope.All(), v.m
 
 // Sessions yields the workers' sessions. It requires Scope.All.
 func (v View) Sessions() iter.Seq[*fsm.Session] { return onlyIf(v.scope.All(), v.m.Sessions()) }
+
+// StuckHandlers returns the stuck handlers in the scope's queues, as of the cluster's time now.
+func (v View) StuckHandlers(now int64) []fsm.StuckHandler {
+	return slices.DeleteFunc(v.m.StuckHandlers(now), func(h fsm.StuckHandler) bool { return !v.scope.Queue(h.Queue) })
+}
 
 // Tokens yields the tokens. It requires the role admin.
 func (v View) Tokens() iter.Seq[*fsm.Token] {

@@ -1537,6 +1537,7 @@ type KindStats struct {
 	RunTime        *durationpb.Duration `protobuf:"bytes,4,opt,name=run_time,json=runTime,proto3" json:"run_time,omitempty"`
 	Share          float64              `protobuf:"fixed64,5,opt,name=share,proto3" json:"share,omitempty"`                                       // The row's fraction of the run time of all returned rows, from 0 to 1.
 	Running        uint64               `protobuf:"varint,6,opt,name=running,proto3" json:"running,omitempty"`                                    // Attempts that occupy a slot now.
+	Stuck          uint64               `protobuf:"varint,15,opt,name=stuck,proto3" json:"stuck,omitempty"`                                       // How many of those have a handler that keeps running after a timeout or a cancellation.
 	LongestRunning *durationpb.Duration `protobuf:"bytes,7,opt,name=longest_running,json=longestRunning,proto3" json:"longest_running,omitempty"` // The age of the oldest running attempt, if there is one.
 	// Attempts that have ended, including those that were cancelled, lost or suspended.
 	Attempts  uint64       `protobuf:"varint,8,opt,name=attempts,proto3" json:"attempts,omitempty"`
@@ -1620,6 +1621,13 @@ func (x *KindStats) GetShare() float64 {
 func (x *KindStats) GetRunning() uint64 {
 	if x != nil {
 		return x.Running
+	}
+	return 0
+}
+
+func (x *KindStats) GetStuck() uint64 {
+	if x != nil {
+		return x.Stuck
 	}
 	return 0
 }
@@ -2406,14 +2414,15 @@ const file_taskraft_v1_queue_proto_rawDesc = "" +
 	"\n" +
 	"incomplete\x18\x04 \x01(\bR\n" +
 	"incomplete\x121\n" +
-	"\bposition\x18\x05 \x01(\v2\x15.taskraft.v1.PositionR\bposition\"\xcd\x03\n" +
+	"\bposition\x18\x05 \x01(\v2\x15.taskraft.v1.PositionR\bposition\"\xe3\x03\n" +
 	"\tKindStats\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x14\n" +
 	"\x05other\x18\x03 \x01(\bR\x05other\x124\n" +
 	"\brun_time\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\arunTime\x12\x14\n" +
 	"\x05share\x18\x05 \x01(\x01R\x05share\x12\x18\n" +
-	"\arunning\x18\x06 \x01(\x04R\arunning\x12B\n" +
+	"\arunning\x18\x06 \x01(\x04R\arunning\x12\x14\n" +
+	"\x05stuck\x18\x0f \x01(\x04R\x05stuck\x12B\n" +
 	"\x0flongest_running\x18\a \x01(\v2\x19.google.protobuf.DurationR\x0elongestRunning\x12\x1a\n" +
 	"\battempts\x18\b \x01(\x04R\battempts\x12\x12\n" +
 	"\x04rate\x18\t \x01(\x01R\x04rate\x12\x1c\n" +

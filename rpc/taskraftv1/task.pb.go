@@ -1435,14 +1435,15 @@ type EndedAttempt struct {
 	WorkerId string                 `protobuf:"bytes,2,opt,name=worker_id,json=workerId,proto3" json:"worker_id,omitempty"`
 	// One of completed, failed, snoozed, released, timed_out, expired, taken_over, closed or
 	// cancelled.
-	Cause   string                 `protobuf:"bytes,3,opt,name=cause,proto3" json:"cause,omitempty"`
-	EndTime *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=end_time,json=endTime,proto3" json:"end_time,omitempty"`
-	// With the cause timed_out, it is set only if the handler had not stopped when the queue's stop grace ended.
+	Cause     string                 `protobuf:"bytes,3,opt,name=cause,proto3" json:"cause,omitempty"`
+	EndTime   *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=end_time,json=endTime,proto3" json:"end_time,omitempty"`
 	Error     string                 `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`
 	StartTime *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=start_time,json=startTime,proto3" json:"start_time,omitempty"`
 	// How far the attempt got. Of the attempts that have reported progress and ended without success, only the latest has
 	// it. Below feature level 7, only the leader has it.
 	Progress      *Progress `protobuf:"bytes,7,opt,name=progress,proto3" json:"progress,omitempty"`
+	NotStopped    bool      `protobuf:"varint,8,opt,name=not_stopped,json=notStopped,proto3" json:"not_stopped,omitempty"` // The attempt timed out, and its handler was still running when the queue's stop grace ended.
+	Stuck         bool      `protobuf:"varint,9,opt,name=stuck,proto3" json:"stuck,omitempty"`                             // The handler is still running, and occupies a slot of its worker. Only GetTask sets it.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1524,6 +1525,20 @@ func (x *EndedAttempt) GetProgress() *Progress {
 		return x.Progress
 	}
 	return nil
+}
+
+func (x *EndedAttempt) GetNotStopped() bool {
+	if x != nil {
+		return x.NotStopped
+	}
+	return false
+}
+
+func (x *EndedAttempt) GetStuck() bool {
+	if x != nil {
+		return x.Stuck
+	}
+	return false
 }
 
 // Superseded is a result that arrived too late to count. It is kept, truncated if it is large.
@@ -1683,7 +1698,9 @@ type Task struct {
 	RunningSteps []*RunningStep `protobuf:"bytes,173,rep,name=running_steps,json=runningSteps,proto3" json:"running_steps,omitempty"`
 	// Why the task is SCHEDULED: delay, retry, snooze, parents or workflow. For the first three, eligible_time is the end
 	// of the wait.
-	ScheduledFor  string `protobuf:"bytes,180,opt,name=scheduled_for,json=scheduledFor,proto3" json:"scheduled_for,omitempty"`
+	ScheduledFor string `protobuf:"bytes,180,opt,name=scheduled_for,json=scheduledFor,proto3" json:"scheduled_for,omitempty"`
+	// For a task that is DEAD or waits for a retry: the id of its error group, for the filter term error=. Only GetTask sets it.
+	ErrorGroup    string `protobuf:"bytes,181,opt,name=error_group,json=errorGroup,proto3" json:"error_group,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2043,6 +2060,13 @@ func (x *Task) GetRunningSteps() []*RunningStep {
 func (x *Task) GetScheduledFor() string {
 	if x != nil {
 		return x.ScheduledFor
+	}
+	return ""
+}
+
+func (x *Task) GetErrorGroup() string {
+	if x != nil {
+		return x.ErrorGroup
 	}
 	return ""
 }
@@ -7004,7 +7028,7 @@ const file_taskraft_v1_task_proto_rawDesc = "" +
 	"\n" +
 	"start_time\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\tstartTime\x126\n" +
 	"\bdeadline\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\bdeadline\x12\x12\n" +
-	"\x04gpus\x18\x06 \x03(\rR\x04gpus\"\x92\x02\n" +
+	"\x04gpus\x18\x06 \x03(\rR\x04gpus\"\xc9\x02\n" +
 	"\fEndedAttempt\x12\x14\n" +
 	"\x05fence\x18\x01 \x01(\x04R\x05fence\x12\x1b\n" +
 	"\tworker_id\x18\x02 \x01(\tR\bworkerId\x12\x14\n" +
@@ -7013,7 +7037,10 @@ const file_taskraft_v1_task_proto_rawDesc = "" +
 	"\x05error\x18\x05 \x01(\tR\x05error\x129\n" +
 	"\n" +
 	"start_time\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\tstartTime\x121\n" +
-	"\bprogress\x18\a \x01(\v2\x15.taskraft.v1.ProgressR\bprogress\"\xbf\x01\n" +
+	"\bprogress\x18\a \x01(\v2\x15.taskraft.v1.ProgressR\bprogress\x12\x1f\n" +
+	"\vnot_stopped\x18\b \x01(\bR\n" +
+	"notStopped\x12\x14\n" +
+	"\x05stuck\x18\t \x01(\bR\x05stuck\"\xbf\x01\n" +
 	"\n" +
 	"Superseded\x12\x14\n" +
 	"\x05fence\x18\x01 \x01(\x04R\x05fence\x12\x1b\n" +
@@ -7021,7 +7048,7 @@ const file_taskraft_v1_task_proto_rawDesc = "" +
 	"\aoutcome\x18\x03 \x01(\tR\aoutcome\x12\x16\n" +
 	"\x06result\x18\x04 \x01(\fR\x06result\x12\x1c\n" +
 	"\ttruncated\x18\x05 \x01(\bR\ttruncated\x12.\n" +
-	"\x04time\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"\xed\x0e\n" +
+	"\x04time\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"\x8f\x0f\n" +
 	"\x04Task\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1e\n" +
 	"\n" +
@@ -7082,7 +7109,9 @@ const file_taskraft_v1_task_proto_rawDesc = "" +
 	"\x0eupload_held_by\x18\xab\x01 \x01(\tR\fuploadHeldBy\x12,\n" +
 	"\x11result_restricted\x18\xac\x01 \x01(\bR\x10resultRestricted\x12>\n" +
 	"\rrunning_steps\x18\xad\x01 \x03(\v2\x18.taskraft.v1.RunningStepR\frunningSteps\x12$\n" +
-	"\rscheduled_for\x18\xb4\x01 \x01(\tR\fscheduledFor\"\xa6\x05\n" +
+	"\rscheduled_for\x18\xb4\x01 \x01(\tR\fscheduledFor\x12 \n" +
+	"\verror_group\x18\xb5\x01 \x01(\tR\n" +
+	"errorGroup\"\xa6\x05\n" +
 	"\x04Step\x12)\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x15.taskraft.v1.StepKindR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +

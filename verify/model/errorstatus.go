@@ -11,9 +11,9 @@ var (
 	pythonStackPrefix = regexp.MustCompile(`^Traceback \(most recent call last\).*\n?( .*\n?)*`)
 	wordSeparators    = regexp.MustCompile(`[ \t\r:=()\[\]{}<>'"]+`)
 	statusNumber      = regexp.MustCompile(`^([45]\d\d)[.,;]*$`)
-	statusIntro       = regexp.MustCompile(`(^| )(?i:\S*(http|status|respon|smtp)\S*|code|error|returned|answered)( with)?$`)
+	statusIntro       = regexp.MustCompile(`(^| )(?i:\S*(http|status|respon|smtp)\S*|code|error|returned|answered|rejected|failed|got)( with)?$`)
 	amountWithUnit    = regexp.MustCompile(`^\d+ [a-z]*s[.,;]*( |$)`)
-	statusWithPhrase  = regexp.MustCompile(`^\S+ (Bad Request|Unauthorized|Payment Required|Forbidden|Not Found|` +
+	statusWithPhrase  = regexp.MustCompile(`^\S+ ([45]\.\d+\.\d+( |$)|Bad Request|Unauthorized|Payment Required|Forbidden|Not Found|` +
 		`Method Not Allowed|Request Timeout|Conflict|Gone|Unprocessable|Too Many Requests|` +
 		`Internal Server Error|Bad Gateway|Service Unavailable|Gateway Timeout)`)
 )

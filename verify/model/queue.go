@@ -2,6 +2,7 @@ package model
 
 import (
 	"regexp"
+	"slices"
 	"strconv"
 
 	"google.golang.org/protobuf/proto"
@@ -77,7 +78,15 @@ func (m *Machine) setQueue(c *fsmpb.SetQueue) Result {
 	if c.Settings != nil || len(c.GetUnset()) > 0 {
 		m.reconfigureTurns(q, settings.GetShare())
 	}
+	oldGrace := m.stopGrace(q.name)
 	q.settings = settings
+	// A new grace period also applies to the attempts that are already stopping.
+	for _, t := range slices.Clone(m.live) {
+		if change := m.stopGrace(q.name) - oldGrace; change != 0 && t.Queue == q.name && t.State == Stopping && t.broadcast == nil {
+			m.touch(t)
+			t.Deadline += change
+		}
+	}
 	return Result{Outcome: "ACCEPTED"}
 }
 

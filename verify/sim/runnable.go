@@ -2,7 +2,6 @@ package sim
 
 import (
 	"fmt"
-	"slices"
 
 	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
@@ -119,7 +118,7 @@ func (env *simEnv) coverStart(e fsm.Event) {
 		if len(s.Refused) > 0 {
 			env.cover["started beside what is refused"]++
 		}
-		if slices.ContainsFunc(s.StuckHandlers, func(h fsm.StuckHandler) bool { return !h.Stopping }) {
+		if len(s.Stuck) > 0 {
 			env.cover["started beside a stuck slot"]++
 		}
 		env.coverResources(s)

@@ -766,6 +766,10 @@ func (w *writer) messageTask(m *taskraftv1.Task) {
 		w.key(`"scheduled_for":`)
 		w.text(m.ScheduledFor)
 	}
+	if m.ErrorGroup != "" {
+		w.key(`"error_group":`)
+		w.text(m.ErrorGroup)
+	}
 	w.close('}')
 }
 
@@ -1012,6 +1016,14 @@ func (w *writer) messageEndedAttempt(m *taskraftv1.EndedAttempt) {
 	if m.Progress != nil {
 		w.key(`"progress":`)
 		w.messageProgress(m.Progress)
+	}
+	if m.NotStopped {
+		w.key(`"not_stopped":`)
+		w.flag(m.NotStopped)
+	}
+	if m.Stuck {
+		w.key(`"stuck":`)
+		w.flag(m.Stuck)
 	}
 	w.close('}')
 }

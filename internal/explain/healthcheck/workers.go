@@ -11,24 +11,30 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// CheckWorkers reports the workers that are disconnected but still have a session, and the
-// connected workers that have stuck slots.
+// The checks that report the stuck slots of a worker.
+const (
+	StuckSlots  = "stuck_slots"  // the worker has slots left, or may get them back in a stop grace
+	StuckWorker = "stuck_worker" // the worker cannot run any task
+)
+
+// CheckWorkers reports the workers that are disconnected but still have a session, and the workers
+// that have stuck slots.
 func (l *List) CheckWorkers(workers []*taskraftv1.Worker) {
 	for _, w := range workers {
 		if w.GetState() == taskraftv1.WorkerState_WORKER_AWAY {
 			ttl := quantity.FormatDuration(w.GetTtl().AsDuration())
-			l.Add(Problem, "workers", w.GetWorkerId(), "restart it, or wait: its tasks are requeued when its TTL of "+ttl+" expires",
+			l.Add(Problem, "workers", w.GetWorkerId(), "restart it, or wait: its tasks are requeued once it has been silent for its TTL of "+ttl,
 				"is disconnected with %s", plural(int(w.GetHeld()), "task"))
-			continue
 		}
 		l.checkStuckSlots(w)
 	}
 }
 
 // checkStuckSlots reports the slots whose handlers were told to stop and have not returned. They
-// are a problem if they leave the worker no slot for other tasks, and their stop grace has ended.
+// are only notes, because scripts wait for a healthy cluster between the restarts of masters, and
+// a hung handler does not endanger those.
 func (l *List) checkStuckSlots(w *taskraftv1.Worker) {
-	const advice = "restart it; with --exit-when-stuck it exits by itself, for its supervisor to restart"
+	const restart = "restart it; with --exit-when-stuck it exits by itself, for its supervisor to restart"
 	if stuck.Slots(w) == 0 {
 		return
 	}
@@ -36,11 +42,15 @@ func (l *List) checkStuckSlots(w *taskraftv1.Worker) {
 	if tasks := stuck.Tasks(w); tasks != "" {
 		slots += ", in " + tasks
 	}
-	if w.GetStuck() < w.GetSlots() {
-		l.Add(Note, "workers", w.GetWorkerId(), advice, "has %s: a handler that was told to stop has not returned", slots)
-		return
+	switch id := w.GetWorkerId(); {
+	case w.GetStuck() == 0:
+		l.Add(Note, StuckSlots, id, "wait if the task is only slow, and restart the worker if it hangs",
+			"has %s: a handler was told to stop, and its queue's stop grace has not ended", slots)
+	case w.GetStuck() < w.GetSlots():
+		l.Add(Note, StuckSlots, id, restart, "has %s: a handler that was told to stop has not returned", slots)
+	default:
+		l.Add(Note, StuckWorker, id, restart, "has %s: it cannot run tasks until a handler returns", slots)
 	}
-	l.Add(Problem, "workers", w.GetWorkerId(), advice, "has %s: it cannot run tasks until a handler returns", slots)
 }
 
 // CheckQueues reports these conditions for each queue. Call it after CheckMasters.

@@ -17,8 +17,8 @@ func TestStuckSlotsAreReported(t *testing.T) {
 	}{
 		{"none", online, 0, "", "", ""},
 		{"some", online, 1, Note, "has 1 stuck slot of 2", "--exit-when-stuck"},
-		{"all", online, 2, Problem, "has 2 stuck slots of 2", "--exit-when-stuck"},
-		{"disconnected", away, 2, Problem, "is disconnected", "restart it"},
+		{"all", online, 2, Note, "has 2 stuck slots of 2", "--exit-when-stuck"},
+		{"disconnected", away, 0, Problem, "is disconnected", "restart it"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			var l List

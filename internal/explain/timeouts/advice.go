@@ -25,10 +25,40 @@ func LongerTimeout(t *taskraftv1.Task) string {
 	isWaiting := t.GetState() == taskraftv1.TaskState_SCHEDULED || t.GetState() == taskraftv1.TaskState_READY
 	diedOfTimeout := t.GetState() == taskraftv1.TaskState_DEAD && t.GetReason() == causeTimedOut
 	timeout := t.GetSpec().GetTimeout().AsDuration()
-	if (!isWaiting && !diedOfTimeout) || timeout >= tasklimit.MaxTimeout {
+	needed, known := estimateRunTime(t, ended[len(ended)-1])
+	if (!isWaiting && !diedOfTimeout) || !known || timeout >= tasklimit.MaxTimeout {
 		return ""
 	}
-	return quantity.FormatDuration(min(max(2*timeout, time.Second), tasklimit.MaxTimeout))
+	longer := roundUp(max(2*timeout, needed+needed/2))
+	return quantity.FormatDuration(min(longer, tasklimit.MaxTimeout))
+}
+
+// estimateRunTime estimates how long a timed-out attempt would have needed. known is false if its
+// handler seems to hang, so that more time would only occupy a slot for longer.
+func estimateRunTime(t *taskraftv1.Task, a *taskraftv1.EndedAttempt) (needed time.Duration, known bool) {
+	start := a.GetStartTime().AsTime()
+	for _, late := range t.GetSuperseded() {
+		if late.GetFence() == a.GetFence() {
+			return late.GetTime().AsTime().Sub(start), true
+		}
+	}
+	if p := a.GetProgress(); p.GetFraction() > 0 {
+		seconds := p.GetTime().AsTime().Sub(start).Seconds() / p.GetFraction()
+		return time.Duration(min(seconds, tasklimit.MaxTimeout.Seconds())) * time.Second, true
+	}
+	return a.GetEndTime().AsTime().Sub(start), !a.GetNotStopped()
+}
+
+// roundUp rounds a positive duration up to whole hours, minutes or seconds.
+func roundUp(d time.Duration) time.Duration {
+	unit := time.Second
+	switch {
+	case d > time.Hour:
+		unit = time.Hour
+	case d > time.Minute:
+		unit = time.Minute
+	}
+	return (d + unit - 1).Truncate(unit)
 }
 
 // ForTimeout returns how to give a task more time, or nil if LongerTimeout has no suggestion.
@@ -49,16 +79,60 @@ func ForTimeout(t *taskraftv1.Task) *Advice {
 	}
 }
 
-// ForOverlap returns how to keep a task from running beside itself. It returns nil unless a handler
-// was still running when the stop grace of its attempt ended.
-func ForOverlap(t *taskraftv1.Task) *Advice {
-	didNotStop := func(a *taskraftv1.EndedAttempt) bool { return a.GetCause() == causeTimedOut && a.GetError() != "" }
-	if !slices.ContainsFunc(t.GetEnded(), didNotStop) {
+// StuckWorkers returns the sorted ids of the workers in which handlers of a task are stuck.
+func StuckWorkers(t *taskraftv1.Task) (ids []string) {
+	for _, a := range t.GetEnded() {
+		if a.GetStuck() {
+			ids = append(ids, a.GetWorkerId())
+		}
+	}
+	slices.Sort(ids)
+	return slices.Compact(ids)
+}
+
+// ForStuckHandlers returns what to do if handlers of a task are still running after their attempts
+// have ended, and otherwise nil.
+func ForStuckHandlers(t *taskraftv1.Task) *Advice {
+	workers := StuckWorkers(t)
+	if len(workers) == 0 {
 		return nil
 	}
 	return &Advice{
-		Text: "A handler kept running after its timeout, so attempts of this task may overlap. " +
-			"Raise the timeout, make the handler stop when it is cancelled, or let retries wait for it with a longer stop grace:",
-		Command: fmt.Sprintf("taskraft queue set %s --stop-grace 1h", t.GetSpec().GetQueue()),
+		Text: "Earlier attempts of this task are still running, and each occupies a slot. If the handler hangs, a retry takes " +
+			"another slot. Give its network calls timeouts, and restart the workers that are stuck:",
+		Command: "taskraft worker get " + workers[0],
 	}
+}
+
+// ForOverlap returns how to keep a task from running beside itself. It returns nil unless an
+// attempt may have overlapped a later one.
+func ForOverlap(t *taskraftv1.Task) *Advice {
+	queue := t.GetSpec().GetQueue()
+	switch {
+	case slices.ContainsFunc(t.GetEnded(), (*taskraftv1.EndedAttempt).GetNotStopped):
+		return &Advice{
+			Text: "A handler kept running after its timeout, so attempts of this task may overlap. Make the handler stop " +
+				"when it is cancelled. If it is only slow, raise the timeout, or let retries wait for it with a longer stop grace:",
+			Command: fmt.Sprintf("taskraft queue set %s --stop-grace 1h", queue),
+		}
+	case hasResultOfLostAttempt(t):
+		return &Advice{
+			Text: "A worker missed its heartbeats but kept running, so attempts of this task have overlapped. " +
+				"Raise that worker's TTL, or make workers stop their tasks when they lose contact:",
+			Command: fmt.Sprintf("taskraft queue set %s --self-fence", queue),
+		}
+	}
+	return nil
+}
+
+// hasResultOfLostAttempt reports whether an attempt that was lost with its worker's session has
+// reported a result after another attempt had started.
+func hasResultOfLostAttempt(t *taskraftv1.Task) bool {
+	return slices.ContainsFunc(t.GetSuperseded(), func(late *taskraftv1.Superseded) bool {
+		i := slices.IndexFunc(t.GetEnded(), func(a *taskraftv1.EndedAttempt) bool { return a.GetFence() == late.GetFence() })
+		if i < 0 || t.GetEnded()[i].GetCause() != "expired" {
+			return false
+		}
+		return i < len(t.GetEnded())-1 || t.GetAttempt() != nil
+	})
 }

@@ -152,12 +152,15 @@ class EndedAttempt(Record):
     cancelled."""
     end_time: Field[datetime | None] = optional(read_time)
     error: Field[str] = Field(str, "")
-    """With the cause timed_out, it is set only if the handler had not stopped when the queue's
-    stop grace ended."""
     start_time: Field[datetime | None] = optional(read_time)
     progress: Field[Progress | None] = optional(Progress)
     """How far the attempt got. Of the attempts that have reported progress and ended without
     success, only the latest has it. Below feature level 7, only the leader has it."""
+    not_stopped: Field[bool] = Field(bool, False)
+    """The attempt timed out, and its handler was still running when the queue's stop grace
+    ended."""
+    stuck: Field[bool] = Field(bool, False)
+    """The handler is still running, and occupies a slot of its worker. Only GetTask sets it."""
 
 
 class Superseded(Record):
@@ -360,6 +363,9 @@ class TaskRecord(Record):
     scheduled_for: Field[str] = Field(str, "")
     """Why the task is SCHEDULED: delay, retry, snooze, parents or workflow. For the first three,
     eligible_time is the end of the wait."""
+    error_group: Field[str] = Field(str, "")
+    """For a task that is DEAD or waits for a retry: the id of its error group, for the filter
+    term error=. Only GetTask sets it."""
 
 
 class SweepRecord(Record):
@@ -1114,6 +1120,8 @@ class KindStats(Record):
     """The row's fraction of the run time of all returned rows, from 0 to 1."""
     running: Field[int] = Field(int, 0)
     """Attempts that occupy a slot now."""
+    stuck: Field[int] = Field(int, 0)
+    """How many of those have a handler that keeps running after a timeout or a cancellation."""
     longest_running: Field[timedelta | None] = optional(read_duration)
     """The age of the oldest running attempt, if there is one."""
     attempts: Field[int] = Field(int, 0)

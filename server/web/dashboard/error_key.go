@@ -17,7 +17,7 @@ type causeID struct {
 // vagueTitle matches error titles that are too generic to identify an error, because unrelated task
 // handlers can produce them.
 var vagueTitle = regexp.MustCompile(`^(?:` +
-	`\(no message\)` +
+	`\(no message\)|attempt timed out` +
 	`|[\w.]*(?:Error|Exception)` + // only an exception type, without a stack frame
 	`|(?:Error|Exception|RuntimeError) in .* \(.*\)` + // a catch-all exception type, such as RuntimeError
 	`|[\w.]+ in [^()]*\.[cm]?[jt]sx?` + // an anonymous function

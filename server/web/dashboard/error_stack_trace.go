@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/traceback"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 	"github.com/taskraft/taskraft/server/web/timeseries"
@@ -58,9 +57,8 @@ func (h *Handler) taskStackTrace(ctx context.Context, t *taskraftv1.Task) *stack
 	// If a workflow failed because of a step or a child task, link to the page of that underlying
 	// error.
 	if grouped && len(t.GetSteps()) > 0 {
-		id := fsm.GroupID(t.GetSpec().GetQueue(), t.GetSpec().GetKind(), title)
 		for _, g := range h.deadGroups(ctx) {
-			if g.ID == id {
+			if groupID(g.DeadGroup) == t.GetErrorGroup() {
 				trace.To = g.cause().To()
 			}
 		}

@@ -71,10 +71,10 @@ func newHealthBanner(s *healthSnapshot, who viewer) healthBanner {
 	var t healthBanner
 	for _, f := range s.results.Findings {
 		m := lookupImpact(f)
-		if (f.Queue != "" || f.Check == "workers") && !stateview.For(who.caller, rights.Watch).Queue(f.Queue) {
+		if (f.Queue != "" || strings.HasPrefix(m.linkURL, workersPath)) && !stateview.For(who.caller, rights.Watch).Queue(f.Queue) {
 			continue
 		}
-		a := bannerFinding{rank: m.rank, Bad: f.Severity == healthcheck.Problem, Text: f.Text, Means: m.explanation, Do: splitCommands(capitalize(f.Do)), To: m.linkURL, At: m.linkText, Key: f.Check + " " + f.Who + " " + f.Queue}
+		a := bannerFinding{rank: m.rank, Bad: f.Severity == healthcheck.Problem || f.Check == healthcheck.StuckWorker, Text: f.Text, Means: m.explanation, Do: splitCommands(capitalize(f.Do)), To: m.linkURL, At: m.linkText, Key: f.Check + " " + f.Who + " " + f.Queue}
 		if f.Who != "" {
 			a.Text = f.Who + " " + f.Text
 		} else {

@@ -35,45 +35,50 @@ const (
 )
 
 var impactByCheck = map[string]findingImpact{
-	"quorum":           {rankNoRedundancy, "The cluster is still working. If it loses its quorum, it will accept nothing.", clusterPath, clusterLinkText},
-	"reachable":        {rankNoRedundancy, "It does not help to form a quorum.", clusterPath, clusterLinkText},
-	"replication":      {rankNoRedundancy, "It does not help to form a quorum.", clusterPath, clusterLinkText},
-	"network":          {rankNoRedundancy, "If another master fails, the rest may be unable to elect a leader.", clusterPath, clusterLinkText},
-	"identity":         {rankPartialOutage, "These masters do not share their tasks.", clusterPath, clusterLinkText},
-	"formed":           {rankNoRedundancy, "It serves no requests and does not help to form a quorum.", clusterPath, clusterLinkText},
-	"lag":              {rankDegraded, "Its dashboard shows stale data, and it could not take over as leader immediately.", clusterPath, clusterLinkText},
-	"isolated":         {rankNoRedundancy, "It does not participate until its disk responds.", clusterPath, clusterLinkText},
-	"disk_space":       {rankPartialOutage, "Existing tasks still run and finish, but new tasks are rejected.", clusterPath, clusterLinkText},
-	"disk_speed":       {rankInformational, "Every write waits for the disks of a quorum. A slow disk can cause unnecessary elections.", clusterPath, clusterLinkText},
-	"memory":           {rankPartialOutage, "Existing tasks still run and finish, but new tasks are rejected.", queuesPath, queuesLinkText},
-	"disk_filling":     {rankDegraded, "Tasks are still accepted.", clusterPath, clusterLinkText},
-	"memory_filling":   {rankDegraded, "Tasks are still accepted.", queuesPath, queuesLinkText},
-	"idempotency_keys": {rankDegraded, "A shorter window also frees the keys that are already stored.", queuesPath, queuesLinkText},
-	"blobs":            {rankDegraded, "These tasks keep their slots until there is room or they time out.", queuesPath, queuesLinkText},
-	"clock":            {rankDegraded, "Timeouts and schedules follow the median of the masters' clocks, so they are not affected yet.", clusterPath, clusterLinkText},
-	"time":             {rankDegraded, "Delayed tasks and schedules start at the wrong time.", clusterPath, clusterLinkText},
-	"damage":           {rankNoRedundancy, "The master exits if it needs the damaged data before it is repaired.", clusterPath, clusterLinkText},
-	"tables":           {rankPartialOutage, "One master's state is corrupt, and there is no majority to decide which.", clusterPath, clusterLinkText},
-	"tasks":            {rankPartialOutage, "Acknowledged tasks may be missing.", clusterPath, clusterLinkText},
-	"issuer_key":       {rankDegraded, "Workloads cannot authenticate if their provider has rotated its signing key. The JWTs can also be forged.", clusterPath, clusterLinkText},
-	"issuer":           {rankDegraded, "Sign-ins and JWTs fail if the provider has a new key, and a key that it has withdrawn is still accepted.", clusterPath, clusterLinkText},
-	"certificate":      {rankDegraded, "Browsers may show a certificate warning. Workers and clients are not affected.", clusterPath, clusterLinkText},
-	"restore":          {rankOutage, "No task is accepted or started before the restore.", clusterPath, clusterLinkText},
-	"archive":          {rankDegraded, "Tasks still run. Searches on that master may miss archived tasks.", clusterPath, clusterLinkText},
-	"backup":           {rankNoRedundancy, "Tasks still run. If all masters were lost, a restore would lack the recent changes.", clusterPath, clusterLinkText},
-	"history_copy":     {rankNoRedundancy, "Tasks still run. Replacing the other masters now would lose history.", clusterPath, clusterLinkText},
-	"history_space":    {rankNoRedundancy, "Tasks still run. If the disk keeps filling, that master loses history and then rejects submits.", clusterPath, clusterLinkText},
-	"history_unsaved":  {rankNoRedundancy, "Tasks still run. If that master stops now, it loses history that the others may lack too.", clusterPath, clusterLinkText},
-	"archive_reach":    {rankInformational, "Older tasks or their large values are gone, unless another master has them.", clusterPath, clusterLinkText},
-	"history_lost":     {rankInformational, "Old tasks and their output may be gone, unless another master has them.", clusterPath, clusterLinkText},
-	"settings":         {rankInformational, "The cluster behaves differently, depending on which master leads.", clusterPath, clusterLinkText},
-	"alarm":            {rankDegraded, "That master runs a newer version.", clusterPath, clusterLinkText},
-	"membership":       {rankNoRedundancy, "It does not count towards the quorum yet.", clusterPath, clusterLinkText},
-	"versions":         {rankInformational, "The cluster works normally. New features may be unavailable until all masters are upgraded.", clusterPath, clusterLinkText},
-	"level":            {rankInformational, "New features are unavailable until you finalize the upgrade. After that, you cannot roll back.", clusterPath, clusterLinkText},
-	"security":         {rankDegraded, "Plaintext clients bypass authentication until the cluster requires TLS.", clusterPath, clusterLinkText},
-	"workers":          {rankDegraded, "The worker is disconnected from the leader, or has slots that cannot run tasks.", "ui/workers/", "View worker"}, // lookupImpact appends the worker's id
+	"quorum":                {rankNoRedundancy, "The cluster is still working. If it loses its quorum, it will accept nothing.", clusterPath, clusterLinkText},
+	"reachable":             {rankNoRedundancy, "It does not help to form a quorum.", clusterPath, clusterLinkText},
+	"replication":           {rankNoRedundancy, "It does not help to form a quorum.", clusterPath, clusterLinkText},
+	"network":               {rankNoRedundancy, "If another master fails, the rest may be unable to elect a leader.", clusterPath, clusterLinkText},
+	"identity":              {rankPartialOutage, "These masters do not share their tasks.", clusterPath, clusterLinkText},
+	"formed":                {rankNoRedundancy, "It serves no requests and does not help to form a quorum.", clusterPath, clusterLinkText},
+	"lag":                   {rankDegraded, "Its dashboard shows stale data, and it could not take over as leader immediately.", clusterPath, clusterLinkText},
+	"isolated":              {rankNoRedundancy, "It does not participate until its disk responds.", clusterPath, clusterLinkText},
+	"disk_space":            {rankPartialOutage, "Existing tasks still run and finish, but new tasks are rejected.", clusterPath, clusterLinkText},
+	"disk_speed":            {rankInformational, "Every write waits for the disks of a quorum. A slow disk can cause unnecessary elections.", clusterPath, clusterLinkText},
+	"memory":                {rankPartialOutage, "Existing tasks still run and finish, but new tasks are rejected.", queuesPath, queuesLinkText},
+	"disk_filling":          {rankDegraded, "Tasks are still accepted.", clusterPath, clusterLinkText},
+	"memory_filling":        {rankDegraded, "Tasks are still accepted.", queuesPath, queuesLinkText},
+	"idempotency_keys":      {rankDegraded, "A shorter window also frees the keys that are already stored.", queuesPath, queuesLinkText},
+	"blobs":                 {rankDegraded, "These tasks keep their slots until there is room or they time out.", queuesPath, queuesLinkText},
+	"clock":                 {rankDegraded, "Timeouts and schedules follow the median of the masters' clocks, so they are not affected yet.", clusterPath, clusterLinkText},
+	"time":                  {rankDegraded, "Delayed tasks and schedules start at the wrong time.", clusterPath, clusterLinkText},
+	"damage":                {rankNoRedundancy, "The master exits if it needs the damaged data before it is repaired.", clusterPath, clusterLinkText},
+	"tables":                {rankPartialOutage, "One master's state is corrupt, and there is no majority to decide which.", clusterPath, clusterLinkText},
+	"tasks":                 {rankPartialOutage, "Acknowledged tasks may be missing.", clusterPath, clusterLinkText},
+	"issuer_key":            {rankDegraded, "Workloads cannot authenticate if their provider has rotated its signing key. The JWTs can also be forged.", clusterPath, clusterLinkText},
+	"issuer":                {rankDegraded, "Sign-ins and JWTs fail if the provider has a new key, and a key that it has withdrawn is still accepted.", clusterPath, clusterLinkText},
+	"certificate":           {rankDegraded, "Browsers may show a certificate warning. Workers and clients are not affected.", clusterPath, clusterLinkText},
+	"restore":               {rankOutage, "No task is accepted or started before the restore.", clusterPath, clusterLinkText},
+	"archive":               {rankDegraded, "Tasks still run. Searches on that master may miss archived tasks.", clusterPath, clusterLinkText},
+	"backup":                {rankNoRedundancy, "Tasks still run. If all masters were lost, a restore would lack the recent changes.", clusterPath, clusterLinkText},
+	"history_copy":          {rankNoRedundancy, "Tasks still run. Replacing the other masters now would lose history.", clusterPath, clusterLinkText},
+	"history_space":         {rankNoRedundancy, "Tasks still run. If the disk keeps filling, that master loses history and then rejects submits.", clusterPath, clusterLinkText},
+	"history_unsaved":       {rankNoRedundancy, "Tasks still run. If that master stops now, it loses history that the others may lack too.", clusterPath, clusterLinkText},
+	"archive_reach":         {rankInformational, "Older tasks or their large values are gone, unless another master has them.", clusterPath, clusterLinkText},
+	"history_lost":          {rankInformational, "Old tasks and their output may be gone, unless another master has them.", clusterPath, clusterLinkText},
+	"settings":              {rankInformational, "The cluster behaves differently, depending on which master leads.", clusterPath, clusterLinkText},
+	"alarm":                 {rankDegraded, "That master runs a newer version.", clusterPath, clusterLinkText},
+	"membership":            {rankNoRedundancy, "It does not count towards the quorum yet.", clusterPath, clusterLinkText},
+	"versions":              {rankInformational, "The cluster works normally. New features may be unavailable until all masters are upgraded.", clusterPath, clusterLinkText},
+	"level":                 {rankInformational, "New features are unavailable until you finalize the upgrade. After that, you cannot roll back.", clusterPath, clusterLinkText},
+	"security":              {rankDegraded, "Plaintext clients bypass authentication until the cluster requires TLS.", clusterPath, clusterLinkText},
+	"workers":               {rankDegraded, "The worker gets no tasks meanwhile.", workersPath, "View worker"},
+	healthcheck.StuckSlots:  {rankDegraded, "Those slots cannot run other tasks.", workersPath, "View worker"},
+	healthcheck.StuckWorker: {rankTasksWaiting, "Its tasks wait for other workers.", workersPath, "View worker"},
 }
+
+// workersPath is the link of the findings about a worker. lookupImpact appends the worker's id.
+const workersPath = "ui/workers/"
 
 func lookupImpact(f healthcheck.Finding) findingImpact {
 	switch {
@@ -83,7 +88,7 @@ func lookupImpact(f healthcheck.Finding) findingImpact {
 		return findingImpact{rankTasksWaiting, "These tasks wait until a suitable worker connects.", "ui/queues/" + url.PathEscape(f.Queue), "View queue"}
 	}
 	m := impactByCheck[f.Check]
-	if f.Check == "workers" {
+	if m.linkURL == workersPath {
 		m.linkURL += url.PathEscape(f.Who)
 	}
 	return m

@@ -25,6 +25,7 @@ type overviewPage struct {
 	Sum           taskraftv1.Queue
 	Sessions      int
 	Slots         int
+	Stuck         int // slots whose handlers were told to stop and have not returned
 	Oldest        string
 	Queues        []*taskraftv1.Queue // the busiest queues
 	QueuesExcerpt listExcerpt
@@ -95,6 +96,7 @@ func (h *Handler) loadOverview(r *http.Request) (string, any, error) {
 			o.Sessions++
 			o.Slots += s.Slots
 		}
+		o.Stuck = len(m.StuckHandlers(time.Now().UnixNano()))
 	})
 	return "Overview", o, nil
 }

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
@@ -24,6 +25,7 @@ type queuePage struct {
 	Tasks        []*taskraftv1.Task
 	Workers      []string // a page of the workers that serve the queue
 	WorkersRange listRange
+	StuckSlots   int // of the workers that serve the queue
 	Options      []settingRow
 	Kinds        *kindTable
 	Charts       *chartPanel
@@ -44,7 +46,9 @@ func (h *Handler) loadQueuePage(r *http.Request) (string, any, error) {
 	p := &queuePage{Queue: resp.GetQueue(), Tasks: tasks, Options: describeQueueSettings(resp.GetQueue().GetSettings())}
 	paging := newListPaging(r, pageSize)
 	paging.anchor = "#workers"
-	p.Workers, p.WorkersRange = paginate(h.workersOfQueue(r.Context(), name), paging, "workers")
+	var workers []string
+	workers, p.StuckSlots = h.workersOfQueue(r.Context(), name)
+	p.Workers, p.WorkersRange = paginate(workers, paging, "workers")
 	p.Kinds = newKindTable(r, kinds, defaultKindWindow, kindPreviewRows)
 	p.Charts, p.Errors = h.loadCharts(r, name), h.newErrorList(r, name, causeOrders[0], 0, errorPreviewCount)
 	return "Queue " + name, p, err
@@ -59,17 +63,23 @@ func (p *queuePage) BlockedKeysExcerpt() listExcerpt {
 // run.
 func (p *queuePage) MayHaveMoreUnserved() bool { return len(p.GetUnserved()) >= fsm.MaxUnserved }
 
-// workersOfQueue returns the sorted ids of the workers that serve a queue.
-func (h *Handler) workersOfQueue(ctx context.Context, queue string) (ids []string) {
+// workersOfQueue returns the sorted ids of the workers that serve a queue, and the number of their
+// stuck slots.
+func (h *Handler) workersOfQueue(ctx context.Context, queue string) (ids []string, stuckSlots int) {
 	h.readState(ctx, func(m stateview.View) {
 		for s := range m.Sessions() {
 			if slices.ContainsFunc(s.Queues, func(w fsm.QueueWeight) bool { return w.Queue == queue }) {
 				ids = append(ids, s.Worker)
 			}
 		}
+		slices.Sort(ids)
+		for _, handler := range m.StuckHandlers(time.Now().UnixNano()) {
+			if _, serves := slices.BinarySearch(ids, handler.Worker); serves {
+				stuckSlots++
+			}
+		}
 	})
-	slices.Sort(ids)
-	return ids
+	return ids, stuckSlots
 }
 
 // describeQueueSettings returns the settings in which a queue overrides the cluster's defaults.

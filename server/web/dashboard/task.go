@@ -58,6 +58,12 @@ func (v *taskView) LongerTimeout() string { return timeouts.LongerTimeout(v.Task
 // TimeoutAdvice returns how to give the task more time, or nil.
 func (v *taskView) TimeoutAdvice() *timeouts.Advice { return timeouts.ForTimeout(v.Task) }
 
+// StuckAdvice returns what to do about the task's stuck handlers, or nil if it has none.
+func (v *taskView) StuckAdvice() *timeouts.Advice { return timeouts.ForStuckHandlers(v.Task) }
+
+// StuckWorkers returns the workers in which handlers of the task are stuck.
+func (v *taskView) StuckWorkers() []string { return timeouts.StuckWorkers(v.Task) }
+
 // OverlapAdvice returns how to keep the task from running beside itself, or nil.
 func (v *taskView) OverlapAdvice() *timeouts.Advice { return timeouts.ForOverlap(v.Task) }
 

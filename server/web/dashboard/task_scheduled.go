@@ -45,6 +45,17 @@ func (h *Handler) reasonTabs(ctx context.Context, p *taskListPage) []stateTab {
 	return tabs
 }
 
+// ScheduledLinks returns a link to the queue's SCHEDULED tasks for each reason that some have.
+func (p *queuePage) ScheduledLinks() (links []menuItem) {
+	for _, reason := range scheduled.Reasons {
+		if n := reason.Count(p.GetScheduledFor()); n > 0 {
+			filter := url.Values{"queue": {p.GetName()}, "state": {"SCHEDULED"}, "scheduled_for": {reason.Name}}
+			links = append(links, menuItem{To: pageURL("ui/tasks", filter), Text: formatNumber(n) + " " + reason.Label})
+		}
+	}
+	return links
+}
+
 // describeByReason adds up counts of SCHEDULED tasks, and returns texts such as "40 delayed".
 func describeByReason(counts []*taskraftv1.ScheduledCounts) (texts []string) {
 	for _, reason := range scheduled.Reasons {

@@ -26,7 +26,7 @@ type Node interface {
 	Read(context.Context, leader.ReadOptions, func(*fsm.Machine)) (leader.Position, error)
 	QueueLatencies(func(*leader.QueueLatencies))
 	CommitLatencies() leader.Histogram
-	Now() int64
+	EstimateNow() int64
 	EventStats() cluster.EventStats
 }
 

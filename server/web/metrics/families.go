@@ -68,5 +68,5 @@ func (fakeNode) Position() leader.Position                { return leader.Positi
 func (fakeNode) Members(context.Context) []cluster.Member { return make([]cluster.Member, 1) }
 func (fakeNode) CommitLatencies() leader.Histogram        { return leader.Histogram{} }
 func (fakeNode) CaughtUp() bool                           { return true }
-func (fakeNode) Now() int64                               { return 0 }
+func (fakeNode) EstimateNow() int64                       { return 0 }
 func (fakeNode) EventStats() cluster.EventStats           { return cluster.EventStats{} }

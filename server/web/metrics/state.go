@@ -13,14 +13,13 @@ func (c *collector) collectState(s metricSink) {
 	var tasks, sessions, queues, schedules, requests int
 	var blobs fsm.BlobUsage
 	slots, held, stuck := 0, 0, 0
-	now := c.node.Now()
+	now := c.node.EstimateNow()
 	// A stale read fails only if the node has stopped, and then there is nothing to collect.
 	_, _ = c.node.Read(context.Background(), leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) {
 		tasks, sessions, queues = m.Counts()
 		for x := range m.Sessions() {
 			slots += x.Slots
 			held += x.Held
-			stuck += len(x.StuckHandlers)
 		}
 		for range m.SchedulesAfter("") {
 			schedules++
@@ -28,6 +27,7 @@ func (c *collector) collectState(s metricSink) {
 		requests, blobs = m.RequestIDs(), m.BlobUsage()
 		_, _, at := m.Position()
 		now = max(now, at)
+		stuck = len(m.StuckHandlers(now))
 	})
 	s.gauge("tasks", "Number of task records, finished and unfinished (table).", float64(tasks))
 	s.gauge("blob_bytes", "Room that large values take, including those of finished tasks (table).", float64(blobs.Used))

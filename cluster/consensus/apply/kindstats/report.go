@@ -45,6 +45,7 @@ type Row struct {
 	// the oldest of them.
 	Running        uint64
 	LongestRunning time.Duration
+	Stuck          uint64 // how many of the running handlers were told to stop, and have not returned
 }
 
 // Report returns the statistics that q selects. m is the state to which the recorded entries were
@@ -76,6 +77,7 @@ func (c *Collector) Report(m *fsm.Machine, q Query, now int64) Report {
 		}
 	}
 	rows.addRunningAttempts(m, q, from, now)
+	rows.addStuckHandlers(m, q, from, now)
 	report.Rows = slices.SortedFunc(maps.Values(rows), func(a, b *Row) int {
 		return cmp.Or(cmp.Compare(b.RunSeconds, a.RunSeconds), compareKeys(a.Key, b.Key))
 	})
@@ -103,19 +105,57 @@ func (rows rowSet) addRunningAttempts(m *fsm.Machine, q Query, from, now int64) 
 		if !t.IsHeldBySession() { // an open broadcast is RUNNING, but only its targets have slots
 			continue
 		}
-		key := Key{Queue: t.Queue, Kind: t.Kind}
-		row := rows[key]
-		if row == nil {
-			if !q.Visible(t.Queue) {
-				continue
-			}
-			if len(rows) >= maxReportRows {
-				key = Key{Queue: q.Queue, Overflow: true}
-			}
-			row = rows.rowFor(key)
+		if row := rows.visibleRow(q, t.Queue, t.Kind); row != nil {
+			row.addRunning(t.StartedAt, max(t.StartedAt, from), now)
 		}
-		row.Running++
-		row.LongestRunning = max(row.LongestRunning, time.Duration(now-t.StartedAt))
-		row.RunSeconds += seconds(now - max(t.StartedAt, from))
 	}
+}
+
+// addStuckHandlers adds the handlers that still occupy a slot after their attempts have ended. The
+// time until such an attempt ended is already counted.
+func (rows rowSet) addStuckHandlers(m *fsm.Machine, q Query, from, now int64) {
+	for _, h := range m.StuckHandlers(now) {
+		if h.Task == 0 || (q.Queue != "" && h.Queue != q.Queue) {
+			continue
+		}
+		row := rows.visibleRow(q, h.Queue, h.Kind)
+		if row == nil {
+			continue
+		}
+		row.Stuck++
+		if h.Stopping { // addRunningAttempts has counted it
+			continue
+		}
+		startedAt, endedAt := now, now // unknown if the task has been removed
+		if t, _ := m.Task(h.Task); t != nil {
+			for _, a := range t.Ended {
+				if a.Fence == h.Fence {
+					startedAt, endedAt = a.StartedAt, a.At
+				}
+			}
+		}
+		row.addRunning(startedAt, max(endedAt, from), now)
+	}
+}
+
+// visibleRow returns the row that counts the running attempts of a queue and kind, or nil if the
+// caller may not see the queue.
+func (rows rowSet) visibleRow(q Query, queue, kind string) *Row {
+	key := Key{Queue: queue, Kind: kind}
+	switch row := rows[key]; {
+	case row != nil:
+		return row
+	case !q.Visible(queue):
+		return nil
+	case len(rows) >= maxReportRows:
+		key = Key{Queue: q.Queue, Overflow: true}
+	}
+	return rows.rowFor(key)
+}
+
+// addRunning counts a handler that is running now, with its run time from the time countFrom on.
+func (r *Row) addRunning(startedAt, countFrom, now int64) {
+	r.Running++
+	r.LongestRunning = max(r.LongestRunning, time.Duration(now-startedAt))
+	r.RunSeconds += seconds(now - countFrom)
 }

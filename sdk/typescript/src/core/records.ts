@@ -121,6 +121,11 @@ export interface TaskRecord {
    * the end of the wait.
    */
   scheduledFor: string;
+  /**
+   * For a task that is DEAD or waits for a retry: the id of its error group, for the filter term error=. Only
+   * GetTask sets it.
+   */
+  errorGroup: string;
 }
 
 /** TaskSpec is a task with its options, as a producer submits it. */
@@ -339,7 +344,6 @@ export interface EndedAttemptRecord {
   /** One of completed, failed, snoozed, released, timed_out, expired, taken_over, closed or cancelled. */
   cause: string;
   endTime: Date | undefined;
-  /** With the cause timed_out, it is set only if the handler had not stopped when the queue's stop grace ended. */
   error: string;
   startTime: Date | undefined;
   /**
@@ -347,6 +351,10 @@ export interface EndedAttemptRecord {
    * latest has it. Below feature level 7, only the leader has it.
    */
   progress: ProgressRecord | undefined;
+  /** The attempt timed out, and its handler was still running when the queue's stop grace ended. */
+  notStopped: boolean;
+  /** The handler is still running, and occupies a slot of its worker. Only GetTask sets it. */
+  stuck: boolean;
 }
 
 /** Progress is an attempt's progress, as reported by its handler. */
@@ -1203,6 +1211,8 @@ export interface KindStatsRecord {
   share: number;
   /** Attempts that occupy a slot now. */
   running: number;
+  /** How many of those have a handler that keeps running after a timeout or a cancellation. */
+  stuck: number;
   /** The age of the oldest running attempt, if there is one. */
   longestRunning: number | undefined;
   /** Attempts that have ended, including those that were cancelled, lost or suspended. */
@@ -1283,6 +1293,7 @@ export const FIELDS: Record<string, Record<string, string>> = {
     result_restricted: "boolean",
     running_steps: "RunningStep[]",
     scheduled_for: "string",
+    error_group: "string",
   },
   TaskSpec: {
     queue: "string",
@@ -1346,6 +1357,8 @@ export const FIELDS: Record<string, Record<string, string>> = {
     error: "string",
     start_time: "timestamp?",
     progress: "Progress?",
+    not_stopped: "boolean",
+    stuck: "boolean",
   },
   Progress: {
     task: "number",
@@ -1787,6 +1800,7 @@ export const FIELDS: Record<string, Record<string, string>> = {
     run_time: "duration?",
     share: "number",
     running: "number",
+    stuck: "number",
     longest_running: "duration?",
     attempts: "number",
     rate: "number",

@@ -100,6 +100,7 @@ func newKindList(a *app.App) *show.List[*taskraftv1.KindStats] {
 		duration("RUN TIME", 0, K.GetRunTime),
 		{Head: "SHARE", Right: true, Cell: kindtext.Share},
 		number("RUNNING", 0, K.GetRunning),
+		number("STUCK", 1, K.GetStuck),
 		{Head: "RATE", Right: true, Drop: 1, Cell: kindtext.Rate},
 		failures,
 		duration("~RUN P50", 4, func(k K) *durationpb.Duration { return k.GetRun().GetP50() }),

@@ -1,6 +1,7 @@
 package taskcmd
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -25,7 +26,14 @@ type filterFlags struct {
 // rows returns the settings for the flags. states lists the task states that the command can
 // select.
 func (f *filterFlags) rows(states []string) settings.Table {
-	state := func(s string) error { return settings.OneOf(states...)(strings.ToUpper(s)) }
+	state := func(s string) error {
+		for _, reason := range scheduled.Reasons {
+			if strings.EqualFold(s, reason.Label) || strings.EqualFold(s, reason.Name) {
+				return fmt.Errorf("that is no state: use --scheduled-for %s", reason.Name)
+			}
+		}
+		return settings.OneOf(states...)(strings.ToUpper(s))
+	}
 	rows := settings.Table{
 		{Flag: "state", Arg: "STATE,…", List: true, Among: lowercaseAll(states), Value: settings.List(&f.filter.States, state), Doc: "only tasks in these states: " + strings.Join(states, ", ")},
 		{Flag: "queue", Short: "q", Arg: "QUEUE", Value: settings.Text(&f.filter.Queue, app.CheckQueue), Doc: "only tasks in this queue"},

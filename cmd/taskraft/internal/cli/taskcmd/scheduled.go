@@ -7,21 +7,20 @@ import (
 
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
-	"github.com/taskraft/taskraft/fsm"
-	"github.com/taskraft/taskraft/fsm/traceback"
 	"github.com/taskraft/taskraft/internal/explain/scheduled"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// describeRetryGroup returns the id of a retrying task's error group, with the command that lists
-// the group's other retrying tasks. It returns "" for any other task, and if the caller may not
-// read the error.
-func describeRetryGroup(t *taskraftv1.Task) string {
-	if t.GetScheduledFor() != scheduled.Retry || t.GetError() == "" {
+// describeErrorGroup returns the id of a task's error group, with the command that lists the
+// group's other tasks in the same state. It returns "" if the task's record names no group.
+func describeErrorGroup(t *taskraftv1.Task) string {
+	switch {
+	case t.GetErrorGroup() == "":
 		return ""
+	case t.GetScheduledFor() == scheduled.Retry:
+		return fmt.Sprintf("%s (taskraft task list --scheduled-for retry --group %[1]s)", t.GetErrorGroup())
 	}
-	group := fsm.GroupID(t.GetSpec().GetQueue(), t.GetSpec().GetKind(), traceback.Title(t.GetError()))
-	return fmt.Sprintf("%016x (taskraft task list --scheduled-for retry --group %016x)", group, group)
+	return fmt.Sprintf("%s (taskraft task list --group %[1]s)", t.GetErrorGroup())
 }
 
 // describeScheduledMatches counts the SCHEDULED tasks that match a filter by the reason why they

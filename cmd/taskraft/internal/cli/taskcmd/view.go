@@ -166,7 +166,7 @@ func describeTask(w io.Writer, t *taskraftv1.Task, facts timeline.Facts) error {
 	}, runningStepFields(t), waitFields(t), []string{
 		"reason", show.Clean(t.GetReason()),
 		"error", show.Clean(traceback.Headline(t.GetError())),
-		"error group", describeRetryGroup(t),
+		"error group", describeErrorGroup(t),
 		"last progress", describeProgress(timeline.LastProgress(t)),
 		"attempts", describeAttempts(t),
 		"submitted", phrase.Timestamp(t.GetSubmitTime()),
@@ -299,6 +299,9 @@ func describeEndedAttempts(w io.Writer, t *taskraftv1.Task) error {
 		ran := ""
 		if e.GetStartTime() != nil {
 			ran = " after " + show.Duration(e.GetEndTime().AsTime().Sub(e.GetStartTime().AsTime()))
+		}
+		if p := e.GetProgress(); p != nil {
+			ran += ", at " + describeProgress(p)
 		}
 		if err := show.Line(w, 4, "  %s  on %s (fence %d): %s%s %s", phrase.Timestamp(e.GetEndTime()), show.Clean(e.GetWorkerId()),
 			e.GetFence(), e.GetCause(), ran, show.Clean(traceback.Headline(e.GetError()))); err != nil {

@@ -216,7 +216,7 @@ func describeWorker(out io.Writer, w *taskraftv1.Worker) error {
 		"ttl", ttl,
 		"last heard", withAgoSuffix(lastContactText(now, w)),
 		"session since", phrase.Timestamp(w.GetOpenTime()),
-		"slots", ifInSession(w, fmt.Sprintf("%d of %d in use", w.GetHeld(), w.GetSlots())),
+		"slots", ifInSession(w, fmt.Sprintf("%d of %d in use", w.GetHeld()+w.GetStuck(), w.GetSlots())),
 		"stuck slots", phrase.NonZero(uint64(stuck.Slots(w))),
 		"stuck in", show.Clean(stuck.Tasks(w)),
 		"tasks", ifInSession(w, fmt.Sprintf("%d assigned, %d completed, %d failed in this session", w.GetAssignedTotal(), w.GetCompletedTotal(), w.GetFailedTotal())),
