@@ -60,7 +60,7 @@ func TestDecodeRejectsUnrepresentableValues(t *testing.T) {
 		`{"backoff": {"max": "0s"}}`:                    "backoff.max: got 0s",
 		`{"unique_until": "start"}`:                     "unique_until: given without unique_key",
 		`{"after_policy": 7}`:                           "after_policy: got 7, want cancel or run",
-		`{"unique_key": "k", "unique_until": 7}`:        "unique_until: got 7, want terminal or start",
+		`{"unique_key": "k", "unique_until": 7}`:        "unique_until: got 7, want terminal, start or resolved",
 		`{"on_dead": [{}, {"retain": "0s"}]}`:           "on_dead[1].retain: got 0s, want at least 1s",
 		`{"on_success": [{"kind": "k", "cmd": "a|b"}]}`: "on_success[0].cmd: ",
 	} {
