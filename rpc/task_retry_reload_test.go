@@ -100,6 +100,31 @@ func TestArchivedWorkflowResumesWithStepsAndBlobs(t *testing.T) {
 	}
 }
 
+// A retry from a step does not load that step's blob, so the blob needs no room in the queue.
+func TestDiscardedBlobsOfArchivedTaskNeedNoRoom(t *testing.T) {
+	m := startMaster(t)
+	archiveDead(t, m, "flows", true)
+	id := submit(t, m, &v1.TaskSpec{Queue: "flows"})
+	a := startAttempt(t, m, "flows", 1)
+	blob := mustUpload(t, m, &v1.Upload{Task: id, Fence: a.Fence}, largeDocument)
+	steps := []*v1.StepDone{{Task: id, Fence: a.Fence, Name: "large", ResultBlob: blob}}
+	if _, err := m.RecordSteps(t.Context(), &v1.RecordStepsRequest{WorkerId: "flows", BootId: "flows-boot", Steps: steps}); err != nil {
+		t.Fatal(err)
+	}
+	failAttempt(t, m, "flows", a, &v1.Failure{Error: "broken", Permanent: true})
+
+	settings := &v1.QueueSettings{MaxBytes: new(uint64(len(largeDocument) / 2))}
+	if _, err := m.UpdateQueue(t.Context(), &v1.UpdateQueueRequest{Name: "flows", Settings: settings}); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := m.RetryTask(t.Context(), &v1.RetryTaskRequest{Id: id}); errorReason(err) != reason.QueueFull {
+		t.Errorf("a retry that keeps the blob: got %v, want QUEUE_FULL", err)
+	}
+	if _, err := m.RetryTask(t.Context(), &v1.RetryTaskRequest{Id: id, FromStep: "large"}); err != nil {
+		t.Errorf("a retry that discards the blob: %v", err)
+	}
+}
+
 func TestRetryOfArchivedWorkflowNeedsFailedChild(t *testing.T) {
 	for _, payloads := range []bool{true, false} {
 		m := startMaster(t)

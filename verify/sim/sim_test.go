@@ -69,7 +69,6 @@ func TestRegressionSeedsAtLevel7(t *testing.T) {
 	for scenario, seed := range map[string]uint64{
 		"a backoff that ends without an event":                2369320016,
 		"a retry that gives two child tasks the same payload": 203203554,
-		"a retry that discards blobs of an archived task":     20257184,
 	} {
 		if r := runAtLevel(7, seed, nil); r.Err != nil {
 			t.Errorf("%s: after %d entries: %v", scenario, r.Entries, r.Err)

@@ -126,15 +126,18 @@ func TestGetShowsEveryField(t *testing.T) {
 		"progress.time":  "a moment ago",
 		// A workflow's timeline shows these fields where they apply. See the tests in
 		// taskcmd/step_view_test.go.
-		"ended.fence":      "of an attempt that went wrong",
-		"ended.worker_id":  "of an attempt that went wrong",
-		"steps.time":       "as a duration",
-		"steps.task":       "of a call",
-		"steps.omitted":    "of a call",
-		"steps.index":      "of a signal",
-		"steps.sender":     "of a signal",
-		"steps.unreceived": "of a signal",
-		"steps.answered":   "of a signal",
+		"ended.fence":           "of an attempt that went wrong",
+		"ended.worker_id":       "of an attempt that went wrong",
+		"steps.time":            "as a duration",
+		"steps.task":            "of a call",
+		"steps.omitted":         "of a call",
+		"steps.index":           "of a signal",
+		"steps.sender":          "of a signal",
+		"steps.unreceived":      "of a signal",
+		"steps.answered":        "of a signal",
+		"ended.progress":        "shown as the last progress unless the task is running again",
+		"steps.outcome":         "the signal's answer or rejection is a step of its own",
+		"steps.outcome_binding": "only a replay needs it",
 	}
 	for name, tt := range map[string]struct {
 		root  proto.Message
