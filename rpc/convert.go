@@ -221,6 +221,18 @@ func labelMap(labels []fsm.Label) map[string]string {
 	return out
 }
 
+// toSessionAssignments is toAssignments for a worker that keeps its own session alive, and so needs
+// to know each queue's stop grace. A push worker does not, because the leader calls it.
+func (s *Server) toSessionAssignments(storage []taskraftv1.Assignment, tasks []*fsm.Task) []*taskraftv1.Assignment {
+	assignments := s.toAssignments(storage, tasks, s.node.Now())
+	for _, a := range assignments {
+		if grace := s.node.StopGrace(a.Queue); grace != 0 {
+			a.StopGrace = duration(grace)
+		}
+	}
+	return assignments
+}
+
 // toAssignments converts assigned tasks to the messages that a worker receives. storage must hold
 // one empty message for each task. now is the state machine's time, which is needed because an
 // attempt that is sent again has less of its timeout left.
@@ -253,9 +265,6 @@ func (s *Server) toAssignments(storage []taskraftv1.Assignment, tasks []*fsm.Tas
 			timeout, submitted = duration(left), toTimestamp(t.SubmittedAt)
 		}
 		a.Timeout, a.SubmitTime = timeout, submitted
-		if grace := s.node.StopGrace(t.Queue); grace != 0 {
-			a.StopGrace = duration(grace)
-		}
 		a.SelfFence = t.SelfFence
 		a.CompleteOutput = t.CompleteOutput
 		a.Failures = t.Failures

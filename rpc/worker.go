@@ -61,7 +61,7 @@ func (s *Server) RequestTask(ctx context.Context, req *taskraftv1.RequestTaskReq
 		return nil, s.toStatus(err)
 	}
 	return &taskraftv1.RequestTaskResponse{
-		Assignments: truncateToPage(s.toAssignments(make([]taskraftv1.Assignment, len(res.Tasks)), res.Tasks, s.node.Now())), NoMoreTasks: res.NoMoreTasks,
+		Assignments: truncateToPage(s.toSessionAssignments(make([]taskraftv1.Assignment, len(res.Tasks)), res.Tasks)), NoMoreTasks: res.NoMoreTasks,
 		Ttl: durationpb.New(res.TTL), Position: s.position(pos),
 	}, nil
 }

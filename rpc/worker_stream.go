@@ -280,7 +280,7 @@ func (s *Server) buildMessage(d *leader.Delivery, buf *messageBuffer) *taskraftv
 	buf.outcomes.Reset()
 	m := &taskraftv1.MasterMessage{
 		NoMoreTasks: d.NoMoreTasks,
-		Assignments: s.toAssignments(buf.assignments.Take(len(d.Assignments)), d.Assignments, s.node.Now()),
+		Assignments: s.toSessionAssignments(buf.assignments.Take(len(d.Assignments)), d.Assignments),
 		Outcomes:    toOutcomeReplies(buf.outcomes.Take(len(d.Outcomes)), d.Outcomes),
 	}
 	if len(d.Aborts) > 0 {

@@ -38,7 +38,11 @@ func allFindings() []healthcheck.Finding {
 		{Name: "a", Reachable: true, Version: "v1", FeatureLevel: 2}, {Name: "b", Reachable: true, Version: "v2", FeatureLevel: 2, ClockOffset: durationpb.New(time.Hour)}, {Name: "d", FeatureLevel: 2},
 	}})
 	l.CheckMasters(&healthcheck.Cluster{Leader: "a", Masters: masters[:1], Members: []*taskraftv1.Member{{Name: "a", Voter: true, Reachable: true, FeatureLevel: 2}}})
-	l.CheckWorkers([]*taskraftv1.Worker{{WorkerId: "w", State: taskraftv1.WorkerState_WORKER_AWAY}})
+	l.CheckWorkers([]*taskraftv1.Worker{
+		{WorkerId: "w", State: taskraftv1.WorkerState_WORKER_AWAY},
+		{WorkerId: "w", Slots: 2, Stuck: 1},
+		{WorkerId: "w", Slots: 2, Stuck: 2},
+	})
 	l.CheckQueues([]*taskraftv1.Queue{{Name: "mail", RequestIds: 18_000_000, Unserved: []*taskraftv1.Unserved{{Kind: "<b>send</b>", Tasks: 3}}}})
 	l.Finish()
 	return l.Findings
@@ -58,6 +62,9 @@ func TestEveryFindingHasImpact(t *testing.T) {
 		page := strings.NewReplacer("ui/", "", "queues/mail", "queue", "workers/w", "worker").Replace(a.To)
 		if a.Means == "" || len(a.Do) == 0 || a.At == "" || templates[page] == nil {
 			t.Errorf("%+v lacks something", a)
+		}
+		if check == healthcheck.StuckWorker { // a note for scripts, but a problem in the dashboard
+			continue
 		}
 		if a.Bad && !bad {
 			t.Errorf("%d: a problem stands behind a note", i)
