@@ -20,7 +20,7 @@ var recordRoots = []protoreflect.Name{
 // unlistedEnumValues are enum values that were added after their record type was released. The
 // type's union cannot grow, because a program that handles each member would no longer compile. The
 // property's comment mentions these values instead.
-var unlistedEnumValues = []protoreflect.Name{"STEP_VALUE", "STEP_ANSWER"}
+var unlistedEnumValues = []protoreflect.Name{"STEP_VALUE", "STEP_ANSWER", "UNIQUE_UNTIL_RESOLVED"}
 
 // generateRecords writes the TypeScript SDK's record types, and the table by which it converts
 // the API's JSON to them.

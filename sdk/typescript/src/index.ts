@@ -42,7 +42,7 @@ export { Call, call } from "./tasks/call.js";
 export type { Changes } from "./tasks/changes.js";
 export type { FollowOptions, Update } from "./tasks/follow.js";
 export type { TaskInfo } from "./tasks/info.js";
-export type { Amounts, Duration, Options } from "./tasks/options.js";
+export type { Amounts, Duration, Options, StoredOptions } from "./tasks/options.js";
 export type { Output, OutputLine, OutputOptions } from "./tasks/output.js";
 export type { AskOptions, ValueOptions } from "./tasks/recipient.js";
 export { type ParkedFor, type RetryOptions, type SendSignalOptions, Submitted, type Waiting } from "./tasks/submitted.js";

@@ -211,9 +211,10 @@ export interface TaskSpecRecord {
   /**
    * When `unique_key` is released: `terminal` when the task has finished, `start` as soon as its first attempt
    * starts, or `resolved` when it has succeeded, is cancelled or is deleted, so that a DEAD task keeps the key.
-   * Requires `unique_key`. Default: `terminal`. See docs/guides/idempotency.md.
+   * Requires `unique_key`. Default: `terminal`. See docs/guides/idempotency.md. Later feature levels add
+   * "UNIQUE_UNTIL_RESOLVED": compare it `as string` to find them.
    */
-  uniqueUntil: "UNIQUE_UNTIL_TERMINAL" | "UNIQUE_UNTIL_START" | "UNIQUE_UNTIL_RESOLVED" | undefined;
+  uniqueUntil: "UNIQUE_UNTIL_TERMINAL" | "UNIQUE_UNTIL_START" | undefined;
   /**
    * Up to 16 labels to search by. A key has at most 64 bytes and a value at most 256. Default: none. See
    * docs/guides/search.md.

@@ -12,7 +12,7 @@ import { shared } from "../core/shared.js";
 import type { Sent } from "../core/values.js";
 import type { Keys } from "../sealed/keys.js";
 import { Call } from "../tasks/call.js";
-import { KEYS, OPTIONS, type Options } from "../tasks/options.js";
+import { KEYS, OPTIONS, type Options, type StoredOptions } from "../tasks/options.js";
 import type { AskOptions } from "../tasks/recipient.js";
 import type { SendSignalOptions, Submitted } from "../tasks/submitted.js";
 import type { RequestOptions } from "../transport/limit.js";
@@ -48,16 +48,18 @@ export class Task<Input, Result> {
   handling: HandlingOptions = {};
   /** @internal The options that come from `using`. */
   chosen: Options = {};
+  readonly options: StoredOptions;
 
   constructor(
     readonly kind: string,
-    readonly options: Options,
+    options: Options,
     readonly handler: Handler<any, Result>,
     readonly schema?: StandardSchema<unknown, unknown>,
   ) {
     if (!kind || typeof kind !== "string") {
       throw new TypeError("a task needs a kind, which is a string");
     }
+    this.options = options as StoredOptions;
   }
 
   /** Returns the same task with other options, as in `send.using({ delay: "1m" }).submit(…)`. undefined changes nothing. */

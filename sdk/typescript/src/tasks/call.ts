@@ -8,12 +8,12 @@ import { type Checked, describeIssues, isPending, type StandardSchema } from "..
 import { checkInline } from "../core/sizes.js";
 import { CONTENT_TYPE, decode, encode, type Json } from "../core/values.js";
 import type { Keys } from "../sealed/keys.js";
-import { callbacksOf, KEYS, OPTIONS, type Options, toSpec } from "./options.js";
+import { callbacksOf, KEYS, OPTIONS, type Options, type StoredOptions, toSpec } from "./options.js";
 
 /** A Task, as far as its calls and their results depend on it. */
 export interface Definition<Result> {
   readonly kind: string;
-  readonly options: Options;
+  readonly options: StoredOptions;
   readonly handler: (value: any, attempt: never) => Result | Promise<Result>;
   readonly schema?: StandardSchema<unknown, unknown> | undefined;
   /** @internal */
@@ -30,13 +30,15 @@ export class Call<Result> {
   keys: Keys | undefined;
   /** @internal The options that the caller chose, if others come from the definition. */
   chosen: Options | undefined;
+  readonly options: StoredOptions;
   readonly #payload: string | undefined;
 
   constructor(
     readonly kind: string,
     value: unknown,
-    readonly options: Options = {},
+    options: Options = {},
   ) {
+    this.options = options as StoredOptions;
     this.#payload = encode(value, `the input of ${kind}`);
   }
 

@@ -163,6 +163,15 @@ const TYPES: Record<keyof Options, string> = {
 const DURATIONS = ["delay", "timeout", "expiresIn", "retain", "atLatest", "deadline"] as const;
 // END GENERATED
 
+/** Options as a program reads them from a task or a call. */
+export interface StoredOptions extends Options {
+  /**
+   * It can also be "resolved": compare it `as string` to find that. The union cannot grow, because a program that
+   * handles each member would no longer compile.
+   */
+  uniqueUntil?: "terminal" | "start";
+}
+
 /** The rule for each type in TYPES. Any other type is a choice of words. */
 const RULES: Record<string, is.Rule> = {
   string: is.anyText,
