@@ -96,6 +96,7 @@ func (w *worker) buildExitReport(ctx context.Context, res Result, err error) rep
 	h.indexOnce.Do(h.buildIndex)
 	if replay := recorderFrom(ctx).replay; replay != nil {
 		replay.recordUnused(h)
+		replay.recordOwedRejection(h)
 	}
 	override := h.overridingError()
 	if override != nil && (IsPermanent(err) || !errors.Is(err, override)) {

@@ -23,8 +23,8 @@ func Recover(next Handler) Handler {
 }
 
 // Log returns middleware that logs every execution when it finishes, at info level for a success
-// and at warn level for an error. A nil logger means slog.Default(). Without this middleware, the
-// worker logs only the executions that fail.
+// or a suspension, and at warn level for an error. A nil logger means slog.Default(). Without this
+// middleware, the worker logs only the executions that fail.
 func Log(log *slog.Logger) Middleware {
 	if log == nil {
 		log = slog.Default()
@@ -36,13 +36,16 @@ func Log(log *slog.Logger) Middleware {
 			attrs := []any{
 				"worker", t.Worker, "task", t.ID, "attempt", t.Attempt, "queue", t.Queue, "kind", t.Kind, "dur", time.Since(start),
 			}
-			if err != nil {
+			switch {
+			case err == nil:
+				log.InfoContext(ctx, "task done", attrs...)
+			case isParked(err):
+				log.InfoContext(ctx, "task suspended", attrs...)
+			default:
 				log.WarnContext(ctx, "task not done", append(attrs, "err", err)...)
 				if a := attemptFrom(ctx); a != nil {
 					a.errorLogged.Store(true)
 				}
-			} else {
-				log.InfoContext(ctx, "task done", attrs...)
 			}
 			return res, err
 		}

@@ -59,6 +59,7 @@ type worker struct {
 	reruns          postponedReruns
 	handlerReporter handlerReporter
 	runningSteps    runningSteps
+	warnings        taskWarnings
 
 	sendGoodbye     chan struct{} // closed when the goodbye is to be sent
 	noMoreTasks     chan struct{} // closed when the masters report that no tasks are left

@@ -164,6 +164,17 @@ func (h *history) checkMayStart(ctx context.Context, name string) error {
 	return h.parkGoroutine(ctx, caller, name)
 }
 
+// checkMayRecord returns nil if the calling goroutine may record a value, an answer or a verdict.
+// It follows the rules of checkMayStart, and also stops a handler that has contradicted its history.
+func (h *history) checkMayRecord(ctx context.Context, name string) error {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.mismatchErr != nil {
+		return &parkError{name: name}
+	}
+	return h.checkMayStart(ctx, name)
+}
+
 // checkMayRunStep returns nil if a step's function may be called, and ErrParked if the task is
 // being suspended instead. It follows the rules of checkMayStart, but acquires h.mu itself.
 func (h *history) checkMayRunStep(ctx context.Context, name string) error {

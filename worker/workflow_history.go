@@ -86,7 +86,7 @@ type history struct {
 	// stepIDClaimed is closed when the handler next uses the id of a step or a wait. It is nil if
 	// no goroutine is waiting for that.
 	stepIDClaimed chan struct{}
-	mismatchErr   error // set if the handler contradicts its history; see checkStepType
+	mismatchErr   error // set if the handler contradicts its history; see checkStepType and disagree
 	waitState
 	markerState
 	activityState
@@ -95,6 +95,7 @@ type history struct {
 	childTaskChecks
 	childTaskMatcher
 	publishState
+	requestState
 	stepTries
 }
 

@@ -86,10 +86,7 @@ func encodeValue(ctx context.Context, step *taskraftv1.StepDone, value any) erro
 // it is recorded. Unlike other steps, it takes no position in the history.
 func (h *history) recordPublished(ctx context.Context, step *taskraftv1.StepDone) error {
 	defer h.beginOperation(ctx).end()
-	h.mu.Lock()
-	err := h.checkMayStart(ctx, step.GetName())
-	h.mu.Unlock()
-	if err != nil {
+	if err := h.checkMayRecord(ctx, step.GetName()); err != nil {
 		return err
 	}
 	if err := requireLevel(ctx, feature.Values, "a published value or an answer"); err != nil {

@@ -39,6 +39,9 @@ type ReplayReport struct {
 	// them. Waits inside steps are listed, because a history does not show where a wait was
 	// started.
 	Unused []string
+	// Disagreements describes the requests whose recorded outcomes the handler contradicts, or
+	// whose rejections it has not repeated. It includes those about which a worker only warns.
+	Disagreements []string
 }
 
 // ReplayOutcome describes how a replay finished.

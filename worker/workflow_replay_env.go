@@ -21,11 +21,12 @@ import (
 type replayEnv struct {
 	history History
 
-	mu        sync.Mutex
-	started   []*taskraftv1.Park
-	published []string
-	unused    []string
-	sealer    Sealer // the sealer that the handler uses
+	mu            sync.Mutex
+	disagreements []string
+	started       []*taskraftv1.Park
+	published     []string
+	unused        []string
+	sealer        Sealer // the sealer that the handler uses
 }
 
 var errUnavailableInReplay = errors.New("not available in a replay")
@@ -100,6 +101,25 @@ func (r *replayEnv) setSealer(s Sealer) {
 	r.sealer = s
 }
 
+func (r *replayEnv) addDisagreement(reason error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !slices.Contains(r.disagreements, reason.Error()) {
+		r.disagreements = append(r.disagreements, reason.Error())
+	}
+}
+
+// recordOwedRejection reports a rejection that the handler has not repeated when it returns. A
+// replay runs no step, so it cannot reach an answer that follows a new step.
+func (r *replayEnv) recordOwedRejection(h *history) {
+	h.mu.Lock()
+	reason := h.owedRejectionError()
+	h.mu.Unlock()
+	if reason != nil {
+		r.addDisagreement(reason)
+	}
+}
+
 // recordUnused records which steps of h the handler has not used. It is called after the handler
 // returns.
 func (r *replayEnv) recordUnused(h *history) {
@@ -116,7 +136,7 @@ func (r *replayEnv) recordUnused(h *history) {
 func (r *replayEnv) buildReplayReport(last report) ReplayReport {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	out := ReplayReport{Outcome: ReplayPending, WouldPublish: r.published, Unused: r.unused}
+	out := ReplayReport{Outcome: ReplayPending, WouldPublish: r.published, Unused: r.unused, Disagreements: r.disagreements}
 	for _, p := range slices.Concat(r.started, last.fail.GetSuspend().GetStart()) {
 		if p.GetKind() == taskraftv1.StepKind_STEP_RUN {
 			out.WouldRun = append(out.WouldRun, p.GetName())

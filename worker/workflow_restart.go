@@ -13,6 +13,8 @@ import (
 // steps. The task keeps its id, its unique key and the signals that it has not received yet. Its
 // unfinished child tasks are cancelled, and its steps get new keys. Definition.Restart in package
 // task is the typed form.
+//
+// A replay must not restart before a request that an earlier run has answered. See [Request.Answer].
 func Restart(ctx context.Context, payload []byte, contentType string) error {
 	h, err := ensureHistory(ctx)
 	if err == nil {
@@ -28,6 +30,9 @@ func Restart(ctx context.Context, payload []byte, contentType string) error {
 	}
 	large, err := checkCall(ctx, "restart", next)
 	if err != nil {
+		return err
+	}
+	if err := h.checkLeftBehind(ctx); err != nil {
 		return err
 	}
 	h.mu.Lock()

@@ -148,6 +148,8 @@ func (h *history) expectsStep(s *taskraftv1.Step) bool {
 		return s.GetContentType() != ""
 	case taskraftv1.StepKind_STEP_CALL, taskraftv1.StepKind_STEP_SLEEP:
 		return !claimed
+	case taskraftv1.StepKind_STEP_SIGNAL, taskraftv1.StepKind_STEP_REPEATED_SIGNAL:
+		return true
 	}
 	return false
 }

@@ -153,6 +153,9 @@ func (s *Saga) Finish(err error) error {
 	if s.err != nil {
 		return s.err
 	}
+	if s.history.hasMismatch() { // the workflow has not failed, and other code can continue it
+		return err
+	}
 	cause := s.compensationCause(err)
 	if cause == nil {
 		if err == nil {

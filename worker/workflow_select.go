@@ -217,6 +217,9 @@ func (h *history) chooseWinner(cases []selectCase) int {
 				if p.done.GetError() != "" {
 					h.observeFailure(p.position)
 				}
+				if p.signal != nil && p.signal.rejectInvalid {
+					h.trackRejection(p.done)
+				}
 			case p.signal != nil:
 				mapPut(&h.abandonedSignals, p.park.GetName(), true)
 			}

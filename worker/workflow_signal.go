@@ -76,6 +76,7 @@ func nextSignalStep[T any](ctx context.Context, name string, timeout time.Durati
 		data, err := openSignal(sealer, done)
 		return &taskraftv1.Step{
 			Name: name, Result: data, Sender: done.GetSender(), Time: done.GetTime(), RequestId: done.GetRequestId(), Answered: done.GetAnswered(),
+			Index: done.GetIndex(), Outcome: done.GetOutcome(), OutcomeBinding: done.GetOutcomeBinding(),
 		}, err
 	})
 }

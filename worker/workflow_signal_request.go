@@ -27,16 +27,18 @@ func NextRequest[In, Out any](ctx context.Context, name string, timeout time.Dur
 
 // Answer sends value, encoded as JSON, to the sender of the request. Only the first answer or
 // rejection counts, so repeating the call in a replay has no effect. The handler must return any
-// error, including [ErrParked]. Answer requires feature level 6.
+// error. Answer requires feature level 6.
+//
+// A replay must not answer a request that was rejected, or the reverse. From feature level 7, that
+// makes the task DEAD unless another worker can run it. Use [Request.Validate] for rules that can
+// change.
 func (r Request[In, Out]) Answer(ctx context.Context, value Out) error {
-	if !awaitsAnswer(r.step) {
+	return reply(ctx, r.step, requestAnswered, func(answer *taskraftv1.StepDone) error {
+		if err := encodeValue(ctx, answer, value); err != nil {
+			return Permanent(fmt.Errorf("answer %q: %w", r.step.GetName(), err))
+		}
 		return nil
-	}
-	answer := new(taskraftv1.StepDone)
-	if err := encodeValue(ctx, answer, value); err != nil {
-		return Permanent(fmt.Errorf("answer %q: %w", r.step.GetName(), err))
-	}
-	return recordAnswer(ctx, r.step, answer)
+	})
 }
 
 // Reject is like [Request.Answer], but the sender gets an error with this reason. The reason is not encrypted.
@@ -50,17 +52,28 @@ func awaitsAnswer(signal *taskraftv1.Step) bool {
 }
 
 func rejectRequest(ctx context.Context, signal *taskraftv1.Step, reason string) error {
-	if !awaitsAnswer(signal) {
+	return reply(ctx, signal, requestRejected, func(answer *taskraftv1.StepDone) error {
+		answer.Error = cmp.Or(truncateUTF8(reason, maxErrorBytes), "rejected")
 		return nil
-	}
-	return recordAnswer(ctx, signal, &taskraftv1.StepDone{Error: cmp.Or(truncateUTF8(reason, maxErrorBytes), "rejected")})
+	})
 }
 
-func recordAnswer(ctx context.Context, signal *taskraftv1.Step, answer *taskraftv1.StepDone) error {
+// reply records the answer that fill builds. If the request already has an answer, reply only
+// compares the outcomes.
+func reply(ctx context.Context, request *taskraftv1.Step, outcome taskraftv1.RequestOutcome, fill func(*taskraftv1.StepDone) error) error {
 	h, err := ensureHistory(ctx)
+	if !awaitsAnswer(request) {
+		if err != nil { // a repeated reply needs no handler's context
+			return nil
+		}
+		return h.checkReply(ctx, request, outcome)
+	}
 	if err != nil {
 		return err
 	}
-	answer.Name, answer.Answers = signal.GetName(), signal.GetRequestId()
+	answer := &taskraftv1.StepDone{Name: request.GetName(), Answers: request.GetRequestId()}
+	if err := fill(answer); err != nil {
+		return err
+	}
 	return h.recordPublished(ctx, answer)
 }

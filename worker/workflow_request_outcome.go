@@ -1,0 +1,153 @@
+package worker
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
+)
+
+// A replay must not contradict what the sender of a request was told. The history has the outcome
+// of each request, which is "answered" or "rejected". Values and reasons are not compared, because
+// they may contain the time, for example.
+
+const (
+	requestAnswered = taskraftv1.RequestOutcome_REQUEST_ANSWERED
+	requestRejected = taskraftv1.RequestOutcome_REQUEST_REJECTED
+
+	restoreRemedy  = "restore the old code for this task"
+	validateRemedy = restoreRemedy + ", or decide in Validate"
+	// rejectionRemedy also covers unchanged code, because a replay runs a failed step again unless
+	// its failure is recorded.
+	rejectionRemedy = validateRemedy + "; if a failed step led to the rejection, give that step a retry policy"
+)
+
+// requestState is the part of a history that tracks this run's replies to requests. It is guarded
+// by history.mu.
+type requestState struct {
+	replied  map[stepID]bool // the requests that this run has answered or rejected
+	verdicts map[stepID]bool // the results of Request.Validate in this run
+	// owedRejections lists the requests with a binding rejection that this run has received, but
+	// has not replied to yet.
+	owedRejections []*taskraftv1.Step
+}
+
+func requestID(request *taskraftv1.Step) stepID {
+	return stepID{taskraftv1.StepKind_STEP_SIGNAL, request.GetName(), request.GetIndex()}
+}
+
+// disagreement describes how a replay differs from the recorded outcome of a request.
+func disagreement(request *taskraftv1.Step, was, does, remedy string) error {
+	return fmt.Errorf("request %q number %d was %s, but this replay %s: %s", request.GetName(), request.GetIndex()+1, was, does, remedy)
+}
+
+// markReplied records that this run has replied to a request, and reports whether that is its
+// first reply. The caller must hold history.mu.
+func (s *requestState) markReplied(request *taskraftv1.Step) (first bool) {
+	id := requestID(request)
+	first = !s.replied[id]
+	mapPut(&s.replied, id, true)
+	s.owedRejections = slices.DeleteFunc(s.owedRejections, func(owed *taskraftv1.Step) bool { return requestID(owed) == id })
+	return first
+}
+
+// trackRejection is called when the handler receives a signal as a request. The caller must hold
+// history.mu.
+func (s *requestState) trackRejection(request *taskraftv1.Step) {
+	if request.GetOutcomeBinding() && request.GetOutcome() == requestRejected && !s.replied[requestID(request)] {
+		s.owedRejections = append(s.owedRejections, request)
+	}
+}
+
+// owedRejectionError describes the oldest rejection that this run has not repeated. It returns nil
+// if there is none. The caller must hold history.mu.
+func (s *requestState) owedRejectionError() error {
+	if len(s.owedRejections) == 0 {
+		return nil
+	}
+	return disagreement(s.owedRejections[0], "rejected", "continues with it", rejectionRemedy)
+}
+
+// checkReply compares this run's first reply to a request with the recorded outcome.
+func (h *history) checkReply(ctx context.Context, request *taskraftv1.Step, reply taskraftv1.RequestOutcome) error {
+	h.mu.Lock()
+	first := h.markReplied(request)
+	// An interrupted handler may reject in a deferred call, before it has reached its real reply.
+	interrupted := h.dropped || handlerContext(ctx).Err() != nil
+	h.mu.Unlock()
+	if !first || interrupted {
+		return nil
+	}
+	switch recorded := request.GetOutcome(); {
+	case recorded == requestRejected && reply == requestAnswered:
+		return h.disagree(ctx, request, disagreement(request, "rejected", "answers it", rejectionRemedy))
+	case recorded == requestAnswered && reply == requestRejected:
+		return h.disagree(ctx, request, disagreement(request, "answered", "rejects it", validateRemedy))
+	}
+	return nil
+}
+
+// checkLeftBehind detects a restart before a request that an earlier run has replied to. The
+// restarted handler would receive that request again, and repeat its steps under new keys.
+//
+// It ignores the names that this run has not waited for, because new code may have removed them.
+func (h *history) checkLeftBehind(ctx context.Context) error {
+	var left *taskraftv1.Step
+	h.mu.Lock()
+	for _, s := range h.steps {
+		name := s.GetName()
+		unreceived := h.examinedSignals[name] > 0 && s.GetIndex() >= h.received[name]
+		// A wait rejects a request that it cannot decode, even if it receives nothing.
+		if !s.GetAnswered() || !unreceived || h.replied[requestID(s)] {
+			continue
+		}
+		if left == nil || (s.GetOutcomeBinding() && !left.GetOutcomeBinding()) {
+			left = s
+		}
+	}
+	h.mu.Unlock()
+	if left == nil {
+		return nil
+	}
+	return h.disagree(ctx, left, disagreement(left, "answered", "restarts before it", restoreRemedy))
+}
+
+// disagree handles a replay that contradicts the outcome of a request. The attempt fails
+// permanently once other workers, which may have other code, have tried the task. The handler gets
+// ErrParked, so that it neither falls back nor compensates.
+//
+// disagree only warns, and returns nil, if unchanged code may have caused the disagreement. That is
+// the case for an outcome that is not binding, and for goroutines, whose order is uncertain.
+func (h *history) disagree(ctx context.Context, request *taskraftv1.Step, reason error) error {
+	if replay := recorderFrom(ctx).replay; replay != nil {
+		replay.addDisagreement(reason)
+	}
+	h.mu.Lock()
+	stops := request.GetOutcomeBinding() && !h.concurrent
+	if stops {
+		h.failForDisagreement(reason)
+	}
+	h.mu.Unlock()
+	if stops {
+		return &parkError{name: request.GetName()}
+	}
+	warnOnce(ctx, "disagreement", reason.Error())
+	return nil
+}
+
+// failForDisagreement makes the attempt fail regardless of what the handler returns. The caller
+// must hold h.mu.
+func (h *history) failForDisagreement(reason error) {
+	if h.mismatchErr == nil {
+		h.mismatchErr = Elsewhere(Permanent(reason))
+	}
+}
+
+// hasMismatch reports whether the handler has contradicted its history. Such a handler must record
+// nothing more.
+func (h *history) hasMismatch() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.mismatchErr != nil
+}

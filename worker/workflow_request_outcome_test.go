@@ -1,0 +1,422 @@
+package worker_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/taskraft/taskraft/client"
+	"github.com/taskraft/taskraft/worker"
+)
+
+// shopCode is a version of a shop. It sells the items from 1 to highestItem, and closes at item 0.
+type shopCode struct {
+	highestItem int
+	validates   bool
+	reserves    bool // it runs a step before it answers
+}
+
+func (code shopCode) check(item int) error {
+	if item > code.highestItem {
+		return errors.New(time.Now().String()) // reasons may differ between runs
+	}
+	return nil
+}
+
+func (code shopCode) accept(ctx context.Context, request rigRequest) (bool, error) {
+	if code.validates {
+		return request.Validate(ctx, code.check)
+	}
+	if reason := code.check(request.Value); reason != nil {
+		return false, request.Reject(ctx, reason.Error())
+	}
+	return true, nil
+}
+
+func (code shopCode) handler(r *workflowRig) rigHandler {
+	return func(ctx context.Context, total int) (int, error) {
+		for {
+			request, err := depositRequest.Next(ctx, 0).Get(ctx)
+			if err != nil {
+				return 0, err
+			}
+			if request.Value == 0 {
+				return total, errors.Join(r.step(ctx, "charge ", total), request.Answer(ctx, total))
+			}
+			ok, err := code.accept(ctx, request)
+			if ok && err == nil && code.reserves {
+				err = r.step(ctx, "reserve ", request.Value)
+			}
+			if ok && err == nil {
+				total += request.Value
+				err = request.Answer(ctx, total)
+			}
+			if err != nil {
+				return 0, err
+			}
+		}
+	}
+}
+
+// openShop deploys a shop that sells item 1 and rejects item 2.
+func (r *workflowRig) openShop(form handlerForm, code shopCode) {
+	r.Helper()
+	code.highestItem = 1
+	r.deploy(form, code.handler(r))
+	r.wantAnswer(depositRequest, 1, "1")
+	r.wantAnswer(depositRequest, 2, "rejected")
+}
+
+func TestChangedRulesKeepAnswers(t *testing.T) {
+	for name, c := range map[string]struct {
+		before, after        shopCode
+		state, text, effects string
+	}{
+		"unchanged": {shopCode{}, shopCode{highestItem: 1}, "SUCCEEDED", "", "charge 1"},
+		"wider":     {shopCode{}, shopCode{highestItem: 2}, "DEAD", `request "deposit" number 2 was rejected, but this replay answers it: `, ""},
+		"narrower":  {shopCode{}, shopCode{}, "DEAD", `request "deposit" number 1 was answered, but this replay rejects it: `, ""},
+		"wider, newly validated": {
+			shopCode{reserves: true}, shopCode{highestItem: 2, validates: true, reserves: true}, "SUCCEEDED", "", "reserve 1, charge 1",
+		},
+		"narrower, newly validated": {shopCode{}, shopCode{validates: true}, "SUCCEEDED", "", "charge 1"},
+		"wider, validated":          {shopCode{validates: true}, shopCode{highestItem: 2, validates: true}, "SUCCEEDED", "", "charge 1"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			forEachForm(t, func(r *workflowRig, form handlerForm) {
+				r.openShop(handleForm, c.before)
+				report := r.replay(form, c.after.handler(r), r.history())
+				stops := c.state == "DEAD"
+				if stops != (len(report.Disagreements) > 0) || !strings.Contains(report.Error, c.text) || (!stops && len(report.Unused) > 0) {
+					r.Errorf("the replay test reports %+v", report)
+				}
+				r.deploy(form, c.after.handler(r))
+				r.ask(depositRequest, 0)
+				r.wantEnd(c.state, c.text, c.effects)
+			})
+		})
+	}
+}
+
+func TestReplayReportsAStepForARejectedRequest(t *testing.T) {
+	forEachForm(t, func(r *workflowRig, form handlerForm) {
+		r.openShop(form, shopCode{reserves: true})
+		report := r.replay(form, shopCode{highestItem: 2, reserves: true}.handler(r), r.history())
+		if !strings.Contains(fmt.Sprint(report.Disagreements), "number 2 was rejected") {
+			r.Errorf("got %+v", report)
+		}
+	})
+}
+
+func TestValidateRevivesAStoppedWorkflow(t *testing.T) {
+	forEachForm(t, func(r *workflowRig, form handlerForm) {
+		r.openShop(form, shopCode{})
+		r.deploy(form, shopCode{highestItem: 2}.handler(r))
+		r.ask(depositRequest, 0)
+		r.wantEnd("DEAD", "was rejected", "")
+		r.deploy(form, shopCode{highestItem: 2, validates: true}.handler(r))
+		_, err := r.master.Client().Retry(r.Context(), r.id)
+		r.must(err)
+		r.wantEnd("SUCCEEDED", "", "charge 1")
+	})
+}
+
+func TestOlderOutcomesDoNotStopAReplay(t *testing.T) {
+	forEachForm(t, func(r *workflowRig, form handlerForm) {
+		r.openShop(form, shopCode{})
+		history := r.history()
+		for _, s := range history.Task.GetSteps() {
+			s.OutcomeBinding = false
+		}
+		restarting := func(ctx context.Context, _ int) (int, error) {
+			_, err := depositRequest.Next(ctx, 0).Get(ctx)
+			return 0, errors.Join(err, rigFlow.Restart(ctx, 0))
+		}
+		for _, c := range []struct {
+			handler       rigHandler
+			outcome       worker.ReplayOutcome
+			disagreements int
+		}{
+			{shopCode{highestItem: 2}.handler(r), worker.ReplayPending, 1},
+			{shopCode{highestItem: 2, validates: true}.handler(r), worker.ReplayPending, 0},
+			{restarting, worker.ReplayRestarted, 1},
+		} {
+			if report := r.replay(form, c.handler, history); report.Outcome != c.outcome || len(report.Disagreements) != c.disagreements {
+				r.Errorf("got %+v, want %s with %d disagreements", report, c.outcome, c.disagreements)
+			}
+		}
+	})
+}
+
+func TestOldWorkerServesWhatNewCodeContradicts(t *testing.T) {
+	forEachForm(t, func(r *workflowRig, form handlerForm) {
+		r.openShop(form, shopCode{})
+		r.addWorker(form, shopCode{highestItem: 2}.handler(r))
+		for total := 2; r.countInLog("was rejected, but") == 0; total++ {
+			r.wantAnswer(depositRequest, 1, fmt.Sprint(total))
+		}
+		r.wantAnswer(depositRequest, 2, "rejected")
+		r.stopWorker()
+		r.ask(depositRequest, 0)
+		r.wantEnd("DEAD", "was rejected", "")
+	})
+}
+
+func TestDisagreementRunsNoCompensation(t *testing.T) {
+	forEachForm(t, func(r *workflowRig, form handlerForm) {
+		version := func(highestItem int) rigHandler {
+			return func(ctx context.Context, _ int) (_ int, err error) {
+				ctx, saga := worker.NewSaga(ctx, "order")
+				defer func() { err = saga.Finish(err) }()
+				saga.OnFailure("refund", func(context.Context) error { r.record("refund"); return nil })
+				total, err := shopCode{highestItem: highestItem}.handler(r)(ctx, 0)
+				if err != nil && highestItem == 2 { // the worst that a handler can do with the error
+					_ = errors.Is(err, worker.ErrParked)
+					_ = r.step(ctx, "fall back")
+					_ = worker.Publish(ctx, "status", "failed")
+					return 0, worker.Permanent(errDeclined)
+				}
+				return total, err
+			}
+		}
+		r.deploy(form, version(1))
+		r.wantAnswer(depositRequest, 2, "rejected")
+		r.deploy(form, version(2))
+		r.ask(depositRequest, 0)
+		r.wantEnd("DEAD", "was rejected", "")
+		for _, s := range r.history().Task.GetSteps() {
+			if s.GetName() != "deposit" {
+				r.Errorf("the history has %v", s)
+			}
+		}
+	})
+}
+
+func TestVerdictsOutlastTheirRules(t *testing.T) {
+	forEachForm(t, func(r *workflowRig, form handlerForm) {
+		version := func(acceptedValue int) rigHandler {
+			check := func(n int) error {
+				if n != acceptedValue {
+					return errDeclined
+				}
+				return nil
+			}
+			return func(ctx context.Context, _ int) (int, error) {
+				var verdicts []bool
+				for range 3 {
+					request, err := depositRequest.Next(ctx, 0).Get(ctx)
+					if err != nil {
+						return 0, err
+					}
+					first, firstErr := request.Validate(ctx, check)
+					again, err := request.Validate(ctx, func(int) error { panic("the verdict is known") })
+					if err := errors.Join(firstErr, err); err != nil {
+						return 0, err
+					}
+					verdicts = append(verdicts, first, again)
+				}
+				if _, err := worker.WaitSignal[int](ctx, "finish", 0); err != nil {
+					return 0, err
+				}
+				return 0, r.step(ctx, verdicts)
+			}
+		}
+		r.deploy(form, version(1))
+		for _, s := range []client.Signal{{Value: 1, RequestID: "a"}, {Value: 1}, {Value: 2}} {
+			s.Task, s.Name = r.id, "deposit"
+			_, err := r.master.Client().SendSignal(r.Context(), s)
+			r.must(err)
+		}
+		r.awaitWait("finish")
+		var markers []string
+		for _, s := range r.history().Task.GetSteps() {
+			if s.GetName() != "deposit" {
+				markers = append(markers, s.GetName())
+			}
+		}
+		if got := strings.Join(markers, ", "); got != "deposit a (accepted), deposit 1 (accepted), deposit 2 (refused)" {
+			r.Errorf("the markers are %s, but all SDKs must use the same names", got)
+		}
+		r.deploy(form, version(2))
+		r.must(r.master.Client().Signal(r.Context(), r.id, "finish", 0))
+		r.wantEnd("SUCCEEDED", "", "[true true true true false false]")
+	})
+}
+
+// Rejected requests still count, and only a run's first reply is compared.
+func TestWrongPINsAndDeferredRejections(t *testing.T) {
+	forEachForm(t, func(r *workflowRig, form handlerForm) {
+		handle := func(ctx context.Context, request rigRequest, wrong *int) error {
+			defer func() { _ = request.Reject(ctx, "last resort") }()
+			if request.Value != 7 || *wrong >= 2 {
+				*wrong++
+				return request.Reject(ctx, "wrong PIN")
+			}
+			return request.Answer(ctx, *wrong)
+		}
+		r.deploy(form, func(ctx context.Context, wrong int) (int, error) {
+			for {
+				request, err := depositRequest.Next(ctx, 0).Get(ctx)
+				if err == nil {
+					err = handle(ctx, request, &wrong)
+				}
+				if err != nil {
+					return 0, err
+				}
+			}
+		})
+		r.wantAnswer(depositRequest, 1, "rejected")
+		r.wantAnswer(depositRequest, 7, "1")
+		r.wantAnswer(depositRequest, 1, "rejected")
+		r.wantAnswer(depositRequest, 7, "rejected")
+	})
+}
+
+// payer returns a handler that pays perRound requests before it restarts.
+func (r *workflowRig) payer(perRound int) rigHandler {
+	return func(ctx context.Context, paid int) (int, error) {
+		for range perRound {
+			request, err := withdrawRequest.Next(ctx, 0).Get(ctx)
+			if err != nil {
+				return 0, err
+			}
+			paid++
+			if err := errors.Join(r.step(ctx, request.Value), request.Answer(ctx, paid)); err != nil {
+				return 0, err
+			}
+		}
+		return 0, rigFlow.Restart(ctx, paid)
+	}
+}
+
+func TestEarlierRestartStops(t *testing.T) {
+	forEachForm(t, func(r *workflowRig, form handlerForm) {
+		r.deploy(form, r.payer(5))
+		for i := range 8 {
+			r.wantAnswer(withdrawRequest, i, fmt.Sprint(i+1))
+		}
+		r.deploy(form, r.payer(2))
+		r.ask(withdrawRequest, 8)
+		r.wantEnd("DEAD", `request "withdraw" number 3 was answered, but this replay restarts before it: `, "0, 1, 2, 3, 4, 5, 6, 7")
+	})
+}
+
+func TestRestartLeavesHarmlessRequestsBehind(t *testing.T) {
+	version := func(waitsForWithdrawals bool) rigHandler {
+		return func(ctx context.Context, round int) (int, error) {
+			deposit := depositRequest.Next(ctx, 0)
+			if waitsForWithdrawals {
+				if _, err := worker.Select(ctx, deposit, withdrawRequest.Next(ctx, 0)); err != nil {
+					return 0, err
+				}
+			}
+			request, err := deposit.Get(ctx)
+			if err != nil {
+				return 0, err
+			}
+			if err := request.Answer(ctx, round); err != nil {
+				return 0, err
+			}
+			return 0, rigFlow.Restart(ctx, round+1)
+		}
+	}
+	for name, stillWaits := range map[string]bool{"an undecodable request": true, "a removed name": false} {
+		t.Run(name, func(t *testing.T) {
+			forEachForm(t, func(r *workflowRig, form handlerForm) {
+				r.deploy(form, version(true))
+				_, err := r.master.Client().Ask(r.Context(), client.Signal{Task: r.id, Name: "withdraw", Value: "text"})
+				if !errors.Is(err, client.ErrRejected) {
+					r.Fatal(err)
+				}
+				r.deploy(form, version(stillWaits))
+				for round := range 3 {
+					r.wantAnswer(depositRequest, 0, fmt.Sprint(round))
+				}
+			})
+		})
+	}
+}
+
+func TestRetryFromAStepDecidesAgain(t *testing.T) {
+	forEachForm(t, func(r *workflowRig, form handlerForm) {
+		var passes atomic.Bool
+		r.deploy(form, func(ctx context.Context, _ int) (int, error) {
+			request, err := depositRequest.Next(ctx, 0).Get(ctx)
+			if err != nil {
+				return 0, err
+			}
+			ok, err := worker.Step(ctx, "check", func(context.Context) (bool, error) { return passes.Load(), nil })
+			if err != nil {
+				return 0, err
+			}
+			if !ok {
+				return 0, worker.Permanent(errors.Join(errDeclined, request.Reject(ctx, "fraud")))
+			}
+			return 0, errors.Join(request.Answer(ctx, 1), r.step(ctx, "ship"))
+		})
+		r.wantAnswer(depositRequest, 1, "rejected")
+		r.wantEnd("DEAD", "declined", "")
+		passes.Store(true)
+		_, err := r.master.Client().RetryWith(r.Context(), r.id, client.RetryOptions{FromStep: "check"})
+		r.must(err)
+		r.wantEnd("SUCCEEDED", "", "ship")
+	})
+}
+
+func TestRejectionAfterAnUnrecordedFailureNamesThePolicy(t *testing.T) {
+	r := newWorkflowRig(t)
+	var tries atomic.Int32
+	r.deploy(handleForm, func(ctx context.Context, _ int) (int, error) {
+		request, err := depositRequest.Next(ctx, 0).Get(ctx)
+		if err != nil {
+			return 0, err
+		}
+		_, err = worker.Step(ctx, "look up", func(context.Context) (int, error) {
+			if tries.Add(1) == 1 {
+				return 0, errDeclined
+			}
+			return 0, nil
+		})
+		if err != nil {
+			return 0, errors.Join(request.Reject(ctx, "try later"), worker.Sleep(ctx, "nap", time.Millisecond))
+		}
+		return 0, request.Answer(ctx, 1)
+	})
+	r.wantAnswer(depositRequest, 0, "rejected")
+	r.wantEnd("DEAD", "give that step a retry policy", "")
+}
+
+func TestGoroutinesThatDisagreeGetOneWarning(t *testing.T) {
+	r := newWorkflowRig(t)
+	r.openShop(handleForm, shopCode{})
+	r.deploy(handleForm, func(ctx context.Context, _ int) (int, error) {
+		var g errgroup.Group
+		g.Go(func() error {
+			_, err := shopCode{highestItem: 2}.handler(r)(ctx, 0)
+			return err
+		})
+		return 0, g.Wait()
+	})
+	r.wantAnswer(depositRequest, 1, "4")
+	r.wantAnswer(depositRequest, 1, "5")
+	if n := r.countInLog("but this replay answers it"); n != 1 {
+		t.Errorf("got %d warnings, want 1", n)
+	}
+}
+
+func TestLogDoesNotWarnOfSuspensions(t *testing.T) {
+	forEachForm(t, func(r *workflowRig, form handlerForm) {
+		r.config.Middleware = []worker.Middleware{worker.Log(slog.New(slog.NewTextHandler(r, nil)))}
+		r.deploy(form, func(ctx context.Context, _ int) (int, error) { return 0, worker.Sleep(ctx, "nap", time.Millisecond) })
+		r.wantEnd("SUCCEEDED", "", "")
+		if r.countInLog(`level=INFO msg="task suspended"`) != 1 || r.countInLog("task not done") != 0 {
+			r.Errorf("the log is %s", &r.log)
+		}
+	})
+}

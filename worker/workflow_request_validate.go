@@ -1,0 +1,78 @@
+package worker
+
+import (
+	"cmp"
+	"context"
+	"strconv"
+
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
+)
+
+// Validate reports whether the handler should carry out the request. If check returns an error,
+// Validate rejects the request with that error's text, which is not encrypted.
+//
+// The verdict is recorded. A replay gets it without calling check, so new code can change the rules
+// while workflows are running. check must therefore have no side effects. An accepted request costs
+// one step, and can still be rejected. The handler must return any error.
+func (r Request[In, Out]) Validate(ctx context.Context, check func(In) error) (bool, error) {
+	h, err := ensureHistory(ctx)
+	if err != nil {
+		return false, err
+	}
+	accepted, known := h.findVerdict(r.step)
+	if !known {
+		reason := check(r.Value)
+		accepted = reason == nil
+		if err := h.recordVerdict(ctx, r.step, reason); err != nil {
+			return false, err
+		}
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	mapPut(&h.verdicts, requestID(r.step), accepted)
+	if !accepted {
+		h.markReplied(r.step)
+	}
+	return accepted, nil
+}
+
+// verdictMarker returns the id of the marker step for a verdict. All SDKs use the same names.
+func verdictMarker(request *taskraftv1.Step, accepted bool) stepID {
+	note := "refused"
+	if accepted {
+		note = "accepted"
+	}
+	id := cmp.Or(request.GetRequestId(), strconv.Itoa(int(request.GetIndex())))
+	return stepID{kind: taskraftv1.StepKind_STEP_RUN, name: markerName(request.GetName()+" "+id, note)}
+}
+
+// findVerdict returns the earlier verdict on a request. Without a marker, the request's outcome is
+// the verdict, so Validate also works for the requests that older code has handled.
+func (h *history) findVerdict(request *taskraftv1.Step) (accepted, known bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if accepted, known := h.verdicts[requestID(request)]; known {
+		return accepted, true
+	}
+	acceptance, _ := h.find(verdictMarker(request, true))
+	refusal, _ := h.find(verdictMarker(request, false))
+	accepted = acceptance != nil || request.GetOutcome() == requestAnswered
+	return accepted, accepted || refusal != nil || request.GetOutcome() == requestRejected
+}
+
+// recordVerdict records a rejection for reason, or an acceptance if reason is nil. An acceptance
+// needs a marker because the answer may follow days later.
+func (h *history) recordVerdict(ctx context.Context, request *taskraftv1.Step, reason error) error {
+	if reason != nil && awaitsAnswer(request) {
+		return rejectRequest(ctx, request, reason.Error())
+	}
+	name := verdictMarker(request, reason == nil).name
+	defer h.beginOperation(ctx).end()
+	if err := h.checkMayRecord(ctx, name); err != nil {
+		return err
+	}
+	if err := h.reserveSteps(ctx, name, 1); err != nil {
+		return err
+	}
+	return h.recordMarker(ctx, &taskraftv1.StepDone{Name: name})
+}
