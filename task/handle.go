@@ -35,6 +35,14 @@ func Handle[In, Out any](d *Definition[In, Out], h func(ctx context.Context, in 
 	}}
 }
 
+// Workflow is like [Handle], for a handler with steps and waits. A suspension is not an error for
+// it, and its branches take turns. See worker.Workflow.
+func Workflow[In, Out any](d *Definition[In, Out], h func(ctx context.Context, in In) (Out, error)) Route {
+	route := Handle(d, h)
+	route.Handler = worker.Workflow(route.Handler)
+	return route
+}
+
 // Handlers collects routes into the map for worker.Config. It panics if a kind appears twice.
 func Handlers(routes ...Route) map[string]worker.Handler {
 	handlers := make(map[string]worker.Handler, len(routes))

@@ -46,6 +46,7 @@
 //
 // # Workflows, progress and middleware
 //
+// Register a workflow with [Workflow], and run its branches with [NewGroup] and [Await].
 // [Step] records durable steps, so that a retried handler resumes where the earlier attempt
 // stopped. [Sleep], [WaitSignal] and [CallTask] wait without occupying a slot. Each wait is also
 // available as a [Future], and [Select] and [All] combine futures. [Saga] undoes steps, and

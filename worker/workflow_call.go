@@ -106,12 +106,19 @@ func startCalls(ctx context.Context, name string, parks []*taskraftv1.Park) []*F
 	sealer := sealerFrom(ctx)
 	futures := make([]*Future[Result], len(parks))
 	for i, p := range parks {
-		futures[i] = Then(h.newFuture(p), func(ctx context.Context, done *taskraftv1.Step) (Result, error) {
-			res, err := h.childResult(ctx, done)
+		futures[i] = Then(h.newFuture(p), func(ctx context.Context, done *taskraftv1.Step) (res Result, err error) {
+			b, err := h.callingBranch(ctx)
 			if err != nil {
 				return Result{}, err
 			}
-			return sealer.OpenCall(p.GetCall(), res)
+			err = b.keepTurn(ctx, func(ctx context.Context) error {
+				result, err := h.childResult(ctx, done)
+				if err == nil {
+					res, err = sealer.OpenCall(p.GetCall(), result)
+				}
+				return err
+			})
+			return res, err
 		})
 	}
 	return futures

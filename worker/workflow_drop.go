@@ -17,6 +17,9 @@ import (
 // ErrParked is not a failure. So that the handler's ordinary error handling has no durable effects,
 // all further steps and waits return ErrParked too, unless the handler has checked for it with
 // errors.Is.
+//
+// A [Workflow] never gets ErrParked from its steps and waits. Only its middleware and the functions
+// of its steps do.
 var ErrParked = errors.New("the task is suspended, and its handler will run again later")
 
 // parkError is the concrete error that wraps ErrParked.

@@ -86,7 +86,8 @@ type history struct {
 	// stepIDClaimed is closed when the handler next uses the id of a step or a wait. It is nil if
 	// no goroutine is waiting for that.
 	stepIDClaimed chan struct{}
-	mismatchErr   error // set if the handler contradicts its history; see checkStepType and disagree
+	mismatchErr   error      // set if the handler contradicts its history; see checkStepType and disagree
+	scheduler     *scheduler // nil unless the handler is a Workflow
 	waitState
 	markerState
 	activityState
@@ -225,8 +226,17 @@ func (h *history) find(id stepID) (*taskraftv1.Step, int) {
 	return nil, 0
 }
 
-// observeStep records that the handler receives the step s. The caller must hold h.mu.
+// observeStep records that the handler receives the step s. In a Workflow, the branch with the turn
+// does that instead, because a replay skips the steps and waits inside a step. The caller must hold
+// h.mu.
 func (h *history) observeStep(s *taskraftv1.Step) {
+	if !h.isScheduled() {
+		h.advanceSeen(s)
+	}
+}
+
+// advanceSeen updates the latest step that the handler has seen. The caller must hold h.mu.
+func (h *history) advanceSeen(s *taskraftv1.Step) {
 	if s.GetTime() == nil {
 		h.lastRecordedName = s.GetName()
 	} else if at := s.GetTime().AsTime(); at.After(h.lastSeenTime) {
@@ -262,7 +272,7 @@ func (h *history) claimAndFind(id stepID) (*taskraftv1.Step, error) {
 // claim marks id as used, and returns an error if it already is. The caller must hold h.mu.
 func (h *history) claim(id stepID) error {
 	if h.claimed[id] {
-		return Permanent(fmt.Errorf("step %q is used twice in one attempt", id.name))
+		return errStepUsedTwice(id.name)
 	}
 	mapPut(&h.claimed, id, true)
 	if h.stepIDClaimed != nil {
@@ -270,6 +280,10 @@ func (h *history) claim(id stepID) error {
 		h.stepIDClaimed = nil
 	}
 	return nil
+}
+
+func errStepUsedTwice(name string) error {
+	return Permanent(fmt.Errorf("step %q is used twice in one attempt", name))
 }
 
 // unclaim lets the attempt use the name of a failed step again.

@@ -118,6 +118,8 @@ func (op *operation) block(ctx context.Context, caller goroutineID) {
 	h.nestedWait = h.nestedWait || op.outer != nil
 	if h.wakeup == nil {
 		h.wakeup = make(chan struct{})
+	}
+	if h.firstBlockTime.IsZero() {
 		h.firstBlockTime = time.Now()
 	}
 	wake := h.wakeup
@@ -163,13 +165,17 @@ func (h *history) wakeAll() {
 		close(h.wakeup)
 		h.wakeup = make(chan struct{})
 	}
+	if h.isScheduled() {
+		h.scheduler.updatePositions()
+	}
 }
 
 // isBlockedInSlot reports whether the handler is blocked in a wait while it occupies a slot. It
 // returns false once the handler's waits have started to return ErrParked. The caller must hold
 // h.mu.
 func (h *history) isBlockedInSlot() bool {
-	return len(h.blocked) > 0 && !h.dropped && (h.kept == nil || !h.kept.suspended)
+	blocked := len(h.blocked) > 0 || (h.isScheduled() && h.scheduler.idle)
+	return blocked && !h.dropped && (h.kept == nil || !h.kept.suspended)
 }
 
 // checkIdle decides when a handler that is blocked in a wait counts as idle, so that its task can
@@ -177,6 +183,8 @@ func (h *history) isBlockedInSlot() bool {
 // wait starts, blocks or finishes. The caller must hold h.mu.
 func (h *history) checkIdle() {
 	switch {
+	case h.isScheduled():
+		h.scheduler.dispatch()
 	case !h.isBlockedInSlot():
 	case h.busyCount > 0:
 		h.scheduleIdle(runningStepIdleDelay)

@@ -34,7 +34,7 @@ type Input struct {
 func Inputs(ctx context.Context) iter.Seq2[Input, error] {
 	return func(yield func(Input, error) bool) {
 		if err := requireWorkflows(ctx, "reading a task's inputs"); err != nil {
-			yield(Input{}, err)
+			yield(Input{}, filterError(ctx, err))
 			return
 		}
 		for raw, err := range listInputs(ctx, nil) {
@@ -49,7 +49,7 @@ func Inputs(ctx context.Context) iter.Seq2[Input, error] {
 				in, err = openInput(sealerFrom(ctx), raw)
 				raw.Reset() // so that the page does not retain the downloaded blobs
 			}
-			if !yield(in, err) || err != nil {
+			if !yield(in, filterError(ctx, err)) || err != nil {
 				return
 			}
 		}

@@ -24,17 +24,23 @@ func Publish(ctx context.Context, name string, value any) error {
 	if err != nil {
 		return err
 	}
+	b, err := h.callingBranch(ctx)
+	if err != nil {
+		return err
+	}
 	if err := checkStepName(name); err != nil {
 		return err
 	}
 	step := &taskraftv1.StepDone{Name: name, Nested: ctx.Value(stepNameKey{}) != nil}
-	if replayed := h.assignPublishSeq(step); replayed {
+	replayed := h.assignPublishSeq(step)
+	// While a rejection is owed, an earlier run has come further, and has published later values.
+	if replayed || (b != nil && h.owesRejection()) {
 		return nil
 	}
 	if err := encodeValue(ctx, step, value); err != nil {
 		return Permanent(fmt.Errorf("publish %q: %w", name, err))
 	}
-	return h.recordPublished(ctx, step)
+	return b.keepTurn(ctx, func(ctx context.Context) error { return h.recordPublished(ctx, step) })
 }
 
 // publishState is the part of a history that tracks published values. It is guarded by history.mu.

@@ -69,6 +69,12 @@ func (s *requestState) owedRejectionError() error {
 	return disagreement(s.owedRejections[0], "rejected", "continues with it", rejectionRemedy)
 }
 
+func (h *history) owesRejection() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return len(h.owedRejections) > 0
+}
+
 // checkReply compares this run's first reply to a request with the recorded outcome.
 func (h *history) checkReply(ctx context.Context, request *taskraftv1.Step, reply taskraftv1.RequestOutcome) error {
 	h.mu.Lock()
@@ -118,13 +124,14 @@ func (h *history) checkLeftBehind(ctx context.Context) error {
 // ErrParked, so that it neither falls back nor compensates.
 //
 // disagree only warns, and returns nil, if unchanged code may have caused the disagreement. That is
-// the case for an outcome that is not binding, and for goroutines, whose order is uncertain.
+// the case for an outcome that is not binding, and for goroutines outside a Workflow, whose order
+// is uncertain.
 func (h *history) disagree(ctx context.Context, request *taskraftv1.Step, reason error) error {
 	if replay := recorderFrom(ctx).replay; replay != nil {
 		replay.addDisagreement(reason)
 	}
 	h.mu.Lock()
-	stops := request.GetOutcomeBinding() && !h.concurrent
+	stops := request.GetOutcomeBinding() && (h.isScheduled() || !h.concurrent)
 	if stops {
 		h.failForDisagreement(reason)
 	}

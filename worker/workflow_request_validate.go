@@ -19,11 +19,17 @@ func (r Request[In, Out]) Validate(ctx context.Context, check func(In) error) (b
 	if err != nil {
 		return false, err
 	}
+	b, err := h.replyingBranch(ctx)
+	if err != nil {
+		return false, err
+	}
 	accepted, known := h.findVerdict(r.step)
 	if !known {
+		b.exitIfRejectionIsOwed()
 		reason := check(r.Value)
 		accepted = reason == nil
-		if err := h.recordVerdict(ctx, r.step, reason); err != nil {
+		err := b.keepTurn(ctx, func(ctx context.Context) error { return h.recordVerdict(ctx, r.step, reason) })
+		if err != nil {
 			return false, err
 		}
 	}

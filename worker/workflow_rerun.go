@@ -87,6 +87,12 @@ func (h *history) classifyExit(ctx context.Context, err error) handlerExit {
 	defer h.beginOperation(ctx).end()
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	// A Workflow's branches have all ended, so ErrParked has interrupted nothing, unless a step has
+	// goroutines with their own steps and waits.
+	if s := h.scheduler; s != nil && !(isParked(s.err) && h.hasLateGoroutine) {
+		h.endRun()
+		return handlerExit{discarded: !h.kept.hasAttempt(), suspend: isParked(s.err) || isParked(err)}
+	}
 	suspend := h.returnedDueToSuspension(err)
 	// The handler reports success although its waits have returned ErrParked. It may have ignored
 	// the errors of its goroutines.
@@ -106,12 +112,17 @@ func (h *history) classifyExit(ctx context.Context, err error) handlerExit {
 	if e.discarded && h.hasLateGoroutine && h.allowAll {
 		e.suspend = false
 	}
+	h.endRun()
+	return e
+}
+
+// endRun ends the waits of the goroutines that outlive the handler. The caller must hold h.mu.
+func (h *history) endRun() {
 	h.drop()
 	h.onLateGoroutine = func() {}
 	if h.overdueTimer != nil {
 		h.overdueTimer.Stop()
 	}
-	return e
 }
 
 // mayHaveInterruptedGoroutine reports whether a handler that has returned because of ErrParked may

@@ -15,14 +15,25 @@ import (
 // task is the typed form.
 //
 // A replay must not restart before a request that an earlier run has answered. See [Request.Answer].
+// In a [Workflow], Restart returns only if it fails, and all other branches must have ended.
 func Restart(ctx context.Context, payload []byte, contentType string) error {
 	h, err := ensureHistory(ctx)
 	if err == nil {
 		err = requireWorkflows(ctx, "a restart")
 	}
 	if err != nil {
+		return filterError(ctx, err)
+	}
+	b, err := h.callingBranch(ctx)
+	if err != nil {
 		return err
 	}
+	b.checkMayRestart()
+	return b.keepTurn(ctx, func(ctx context.Context) error { return h.restart(ctx, payload, contentType) })
+}
+
+// restart returns the error that restarts the task, or the reason why it cannot restart.
+func (h *history) restart(ctx context.Context, payload []byte, contentType string) error {
 	t := TaskOf(ctx)
 	next, err := sealerFrom(ctx).SealCall(&taskraftv1.TaskSpec{Queue: t.Queue, Kind: t.Kind, Payload: payload, ContentType: contentType})
 	if err != nil {

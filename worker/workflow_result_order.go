@@ -44,8 +44,14 @@ type deliveryTurn struct {
 }
 
 // awaitDeliveryTurn blocks until the calling goroutine may receive the result at a position. The root
-// goroutine never waits.
+// goroutine never waits, and a Workflow has its own order.
 func (h *history) awaitDeliveryTurn(position int) {
+	h.mu.Lock()
+	scheduled := h.isScheduled()
+	h.mu.Unlock()
+	if scheduled {
+		return
+	}
 	caller := currentGoroutine()
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -31,7 +31,8 @@ const (
 
 var (
 	handleForm   handlerForm = task.Handle[int, int]
-	handlerForms             = map[string]handlerForm{"Handle": handleForm}
+	workflowForm handlerForm = task.Workflow[int, int]
+	handlerForms             = map[string]handlerForm{"Handle": handleForm, "Workflow": workflowForm}
 
 	rigFlow = task.Define[int, int]("rig", func(t *client.Task) {
 		t.MaxAttempts = 2
@@ -204,6 +205,21 @@ func (r *workflowRig) awaitWait(name string) {
 		return false
 	})
 }
+
+// keepHandlers makes the next workers keep a handler that has called fillHistory.
+func (r *workflowRig) keepHandlers() { r.config.MaxKept = 100 }
+
+// fillHistory records enough steps for the masters to advise keeping the handler.
+func fillHistory(ctx context.Context) error {
+	for i := range 25 {
+		if _, err := worker.Step(ctx, fmt.Sprint("filler ", i), func(context.Context) (int, error) { return 0, nil }); err != nil {
+			return err
+		}
+	}
+	return nap(ctx, "filler")
+}
+
+func nap(ctx context.Context, name string) error { return worker.Sleep(ctx, name, 10*time.Millisecond) }
 
 // forEachForm runs a test for each way to register a workflow.
 func forEachForm(t *testing.T, test func(*workflowRig, handlerForm)) {

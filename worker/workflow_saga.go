@@ -34,11 +34,12 @@ type Saga struct {
 
 	// These fields are guarded by history.mu. The lists include the entries of unfinished inner
 	// sagas.
-	stopped       bool
-	misuseErr     error // an invalid call of OnFailure, which fails the saga
-	compensations []*compensation
-	steps         []string
-	waits         []stepID
+	stopped          bool
+	stoppedInThisRun bool  // unlike stopped, it is not set by a recorded marker
+	misuseErr        error // an invalid call of OnFailure, which fails the saga
+	compensations    []*compensation
+	steps            []string
+	waits            []stepID
 }
 
 type compensation struct {
@@ -64,6 +65,7 @@ func NewSaga(ctx context.Context, name string) (context.Context, *Saga) {
 	if s.err == nil {
 		s.recordedMarker, s.err = s.history.claimAndFind(stepID{kind: taskraftv1.StepKind_STEP_RUN, name: s.marker})
 	}
+	s.err = filterError(ctx, s.err)
 	s.stopped = s.recordedMarker != nil || s.err != nil
 	return context.WithValue(ctx, sagaKey{}, s), s
 }
@@ -153,6 +155,10 @@ func (s *Saga) Finish(err error) error {
 	if s.err != nil {
 		return s.err
 	}
+	b, strayErr := s.history.callingBranch(s.ctx)
+	if strayErr != nil {
+		return strayErr
+	}
 	if s.history.hasMismatch() { // the workflow has not failed, and other code can continue it
 		return err
 	}
@@ -168,7 +174,7 @@ func (s *Saga) Finish(err error) error {
 	}
 	ctx, release := withOnlyAttemptCancel(s.ctx)
 	defer release()
-	err = s.compensate(ctx, cause)
+	err = s.compensate(ctx, b, cause)
 	s.history.mu.Lock()
 	defer s.history.mu.Unlock()
 	if !IsPermanent(err) && !s.outer.isStopped() { // otherwise the outer saga handles the error
@@ -193,8 +199,9 @@ func withOnlyAttemptCancel(ctx context.Context) (context.Context, func()) {
 }
 
 // compensate stops the saga and runs its compensations in reverse order. Once all have run, it
-// returns cause as a permanent error. Otherwise it returns the error that interrupted them.
-func (s *Saga) compensate(ctx context.Context, cause error) error {
+// returns cause as a permanent error. Otherwise it returns the error that interrupted them. b is
+// nil outside a Workflow.
+func (s *Saga) compensate(ctx context.Context, b *branch, cause error) error {
 	addCompensating := func(n int) {
 		s.history.mu.Lock()
 		defer s.history.mu.Unlock()
@@ -205,7 +212,11 @@ func (s *Saga) compensate(ctx context.Context, cause error) error {
 	}
 	addCompensating(1)
 	defer addCompensating(-1)
-	if failed := s.stop(ctx, cause); failed != nil {
+	if s.recordedMarker == nil {
+		b.exitIfRejectionIsOwed()
+	}
+	failed := b.keepTurn(ctx, func(ctx context.Context) error { return s.stop(ctx, cause) })
+	if failed != nil {
 		return failed
 	}
 	for _, u := range slices.Backward(s.pendingCompensations()) {
@@ -301,6 +312,7 @@ func (s *Saga) stop(ctx context.Context, cause error) error {
 	ctx = op.innerContext(ctx)
 	h.mu.Lock()
 	s.stopped = true
+	s.stoppedInThisRun = true
 	h.wakeAll()
 	h.mu.Unlock()
 	s.running.Wait()

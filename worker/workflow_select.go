@@ -32,7 +32,7 @@ func selectAndRead(ctx context.Context, futures []Waitable, read func(context.Co
 	for i, f := range futures {
 		var err error
 		if cases[i].parts, err = f.partsOrError(); err != nil {
-			return -1, err
+			return -1, filterError(ctx, err)
 		}
 	}
 	h, err := ensureHistory(ctx)
@@ -40,7 +40,18 @@ func selectAndRead(ctx context.Context, futures []Waitable, read func(context.Co
 		err = requireWorkflows(ctx, "selecting among several waits")
 	}
 	if err != nil {
+		return -1, filterError(ctx, err)
+	}
+	b, err := h.callingBranch(ctx)
+	if err != nil {
 		return -1, err
+	}
+	if b != nil {
+		winner, err := b.awaitWinner(ctx, cases)
+		if err == nil {
+			read(ctx)
+		}
+		return winner, err
 	}
 	op := h.beginOperation(ctx)
 	defer op.end()
@@ -136,9 +147,7 @@ func (h *history) handleContextDeadline(ctx context.Context, name string) (relea
 	if !ok || isAttemptDeadline(ctx, deadline) {
 		return false
 	}
-	if k := h.kept; k != nil {
-		k.keepDeadline = k.startTime.Add(deadline.Sub(k.startTime) / timeoutToKeepTimeRatio)
-	}
+	h.limitKeepTime(ctx)
 	if middlewareDeadline, _ := ctx.Value(timeoutKey{}).(time.Time); h.deadlineWarned || deadline.Equal(middlewareDeadline) {
 		return false
 	}
@@ -147,6 +156,15 @@ func (h *history) handleContextDeadline(ctx context.Context, name string) (relea
 	defer h.mu.Lock()
 	fmt.Fprintf(Output(ctx, Stderr), "the deadline of a context does not end the wait %q: for a durable timeout, use Select with StartSleep\n", name)
 	return true
+}
+
+// limitKeepTime limits how long the handler stays alive across suspensions, if ctx has a deadline
+// other than the attempt's. The caller must hold h.mu.
+func (h *history) limitKeepTime(ctx context.Context) {
+	deadline, ok := ctx.Deadline()
+	if k := h.kept; k != nil && ok && !isAttemptDeadline(ctx, deadline) {
+		k.keepDeadline = k.startTime.Add(deadline.Sub(k.startTime) / timeoutToKeepTimeRatio)
+	}
 }
 
 // hasNewSignalWait reports whether any future of a Select waits for a signal that the masters do

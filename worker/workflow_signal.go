@@ -16,6 +16,9 @@ import (
 // result.
 var ErrNotInTime = errors.New("timed out waiting for the signal")
 
+// afterAllTimers is later than the start of any timer.
+var afterAllTimers = time.Unix(1<<40, 0)
+
 // Signal is a signal that a handler has received.
 type Signal[T any] struct {
 	Value  T
@@ -69,7 +72,7 @@ func nextSignalStep[T any](ctx context.Context, name string, timeout time.Durati
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	f.parts[0].signal = &signalWait{timeout: timeout, createdAt: h.lastSeenTime, precedingStep: h.lastRecordedName, check: check, rejectInvalid: rejectInvalid}
-	return Then(f, func(_ context.Context, done *taskraftv1.Step) (*taskraftv1.Step, error) {
+	return Then(f, func(ctx context.Context, done *taskraftv1.Step) (*taskraftv1.Step, error) {
 		if done.GetError() != "" {
 			return nil, ErrNotInTime
 		}
@@ -77,7 +80,7 @@ func nextSignalStep[T any](ctx context.Context, name string, timeout time.Durati
 		return &taskraftv1.Step{
 			Name: name, Result: data, Sender: done.GetSender(), Time: done.GetTime(), RequestId: done.GetRequestId(), Answered: done.GetAnswered(),
 			Index: done.GetIndex(), Outcome: done.GetOutcome(), OutcomeBinding: done.GetOutcomeBinding(),
-		}, err
+		}, filterError(ctx, err)
 	})
 }
 
@@ -121,6 +124,7 @@ type signalWait struct {
 type awaitedSignal struct {
 	park      *taskraftv1.Park
 	createdAt time.Time
+	wait      *signalWait
 }
 
 // needsNewTimer reports whether the masters' unfinished wait w must be replaced by a new one for s.
@@ -154,10 +158,17 @@ func (h *history) isTimerOfAbandonedWait(name string, since, createdAt time.Time
 // history has neither, findNextSignal returns nil, and adds the awaited signal to c.signals. The
 // caller must hold h.mu.
 func (h *history) findNextSignal(c *selectCase, p *futurePart) (*taskraftv1.Step, int) {
-	if ran, _ := h.find(stepID{kind: taskraftv1.StepKind_STEP_RUN, name: p.signal.precedingStep}); ran != nil && ran.GetTime().AsTime().After(p.signal.createdAt) {
+	ran, _ := h.find(stepID{kind: taskraftv1.StepKind_STEP_RUN, name: p.signal.precedingStep})
+	if ran != nil && ran.GetTime().AsTime().After(p.signal.createdAt) {
 		// A handler that stays alive learns the recording time of its own step only in its next
 		// attempt. Correct createdAt now, so that it has the value that a replay would compute.
 		p.signal.createdAt = ran.GetTime().AsTime()
+	}
+	createdAt := p.signal.createdAt
+	if h.scheduler != nil && ran == nil && p.signal.precedingStep != "" {
+		// This attempt has recorded the preceding step. A replay will find that step later than
+		// every timer that exists now, and this run must decide in the same way.
+		createdAt = afterAllTimers
 	}
 	id, remaining := parkID(p.park), p.signal.timeout
 	for id.index = max(h.received[id.name], c.nextIndex[id.name]); ; id.index++ {
@@ -169,11 +180,11 @@ func (h *history) findNextSignal(c *selectCase, p *futurePart) (*taskraftv1.Step
 			if p.signal.timeout > 0 {
 				park.Patience = durationpb.New(max(remaining, time.Millisecond))
 			}
-			c.signals = append(c.signals, awaitedSignal{park, p.signal.createdAt})
+			c.signals = append(c.signals, awaitedSignal{park, createdAt, p.signal})
 			return nil, 0
 		}
 		timed := s.GetSince() != nil
-		inherited := timed && h.isTimerOfAbandonedWait(id.name, s.GetSince().AsTime(), p.signal.createdAt)
+		inherited := timed && h.isTimerOfAbandonedWait(id.name, s.GetSince().AsTime(), createdAt)
 		if s.GetError() != "" {
 			if inherited {
 				continue

@@ -25,7 +25,7 @@ func MayFinish(ctx context.Context, name string) (bool, error) {
 		err = requireLevel(ctx, feature.PendingSignals, "MayFinish")
 	}
 	if err != nil {
-		return false, err
+		return false, filterError(ctx, err)
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -3,11 +3,14 @@ package worker
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
+
+var errReplyInStep = Permanent(errors.New("a Workflow cannot answer, reject or validate a request inside a step: do so after the step"))
 
 // Request is a signal whose sender waits for an answer of type Out. See client.Client.Ask.
 type Request[In, Out any] struct {
@@ -62,18 +65,38 @@ func rejectRequest(ctx context.Context, signal *taskraftv1.Step, reason string) 
 // compares the outcomes.
 func reply(ctx context.Context, request *taskraftv1.Step, outcome taskraftv1.RequestOutcome, fill func(*taskraftv1.StepDone) error) error {
 	h, err := ensureHistory(ctx)
-	if !awaitsAnswer(request) {
-		if err != nil { // a repeated reply needs no handler's context
-			return nil
-		}
-		return h.checkReply(ctx, request, outcome)
+	if err != nil && !awaitsAnswer(request) { // a repeated reply needs no handler's context
+		return nil
 	}
 	if err != nil {
 		return err
 	}
+	b, err := h.replyingBranch(ctx)
+	if err != nil {
+		return err
+	}
+	if !awaitsAnswer(request) {
+		return b.exitUnlessRepeatable(h.checkReply(ctx, request, outcome))
+	}
+	b.exitIfRejectionIsOwed()
 	answer := &taskraftv1.StepDone{Name: request.GetName(), Answers: request.GetRequestId()}
 	if err := fill(answer); err != nil {
 		return err
 	}
-	return h.recordPublished(ctx, answer)
+	return b.keepTurn(ctx, func(ctx context.Context) error { return h.recordPublished(ctx, answer) })
+}
+
+// replyingBranch is callingBranch for a reply or a verdict. A Workflow cannot make those inside a
+// step, because a replay would skip them and so could not repeat a rejection.
+func (h *history) replyingBranch(ctx context.Context) (*branch, error) {
+	h.mu.Lock()
+	inStep := h.isScheduled() && ctx.Value(stepNameKey{}) != nil
+	if inStep {
+		h.scheduler.stop(errReplyInStep)
+	}
+	h.mu.Unlock()
+	if inStep {
+		return nil, errReplyInStep
+	}
+	return h.callingBranch(ctx)
 }

@@ -19,7 +19,9 @@ import (
 //
 // An error from do is not recorded. Step returns it, and runs do again the next time that the
 // handler calls the step. [StepWith] gives a step its own retry policy and records its failure. Use
-// StepWith if the handler falls back to another step after an error.
+// StepWith if the handler falls back to another step after an error. In a [Workflow], a retryable
+// error fails the attempt instead of being returned, and a [Permanent] error is recorded and returned
+// as a [*StepError].
 //
 // Within an attempt, only one step with a given name can succeed. A task can record up to 20,000
 // steps, with results of up to 16 MiB each and 64 MiB in total. [Restart] continues beyond these
@@ -35,6 +37,25 @@ func runStep[T any](ctx context.Context, name string, policy *StepPolicy, do fun
 	if err != nil {
 		return out, err
 	}
+	b, err := h.callingBranch(ctx)
+	if err != nil {
+		return out, err
+	}
+	if b == nil {
+		return replayOrRunStep(ctx, h, name, policy, do)
+	}
+	err = b.step(ctx, name, func(ctx context.Context) (err error) {
+		out, err = replayOrRunStep(ctx, h, name, policy, do)
+		return err
+	})
+	if err != nil { // a replay has no value either
+		return *new(T), err
+	}
+	return out, nil
+}
+
+// replayOrRunStep returns the recorded outcome of a step, or else calls do and records its outcome.
+func replayOrRunStep[T any](ctx context.Context, h *history, name string, policy *StepPolicy, do func(context.Context) (T, error)) (out T, err error) {
 	op := h.beginOperation(ctx)
 	defer op.end()
 	ctx = op.innerContext(ctx)
@@ -71,7 +92,7 @@ func runStep[T any](ctx context.Context, name string, policy *StepPolicy, do fun
 		}
 		defer h.awaitDeliveryTurn(position)
 		h.mu.Lock()
-		h.lastRecordedName = name
+		h.observeStep(&taskraftv1.Step{Name: name})
 		h.mu.Unlock()
 		return decodeStepResult[T](name, Result{Data: data}, nil)
 	}
@@ -182,6 +203,7 @@ func (h *history) recordStep(ctx context.Context, step *taskraftv1.StepDone) (po
 	index := len(h.recorded)
 	h.recorded = append(h.recorded, toHistoryStep(step, result))
 	h.size.add(h.recorded[index])
+	h.scheduler.assignPosition(step, len(h.steps)+index)
 	pending := recorderFrom(ctx).enqueue(step)
 	h.mu.Unlock()
 	err = pending.wait(ctx)
@@ -243,15 +265,8 @@ func withoutParkCancel(ctx context.Context) (context.Context, context.CancelFunc
 	if ctx == handlerCtx || ctx.Done() == handlerCtx.Done() {
 		return ctx, func() {}
 	}
-	out, expire := context.WithoutCancel(ctx), context.CancelFunc(func() {})
-	deadline, hasDeadline := ctx.Deadline()
-	if hasDeadline {
-		var cause error
-		if isAttemptDeadline(ctx, deadline) {
-			cause = ErrTimedOut
-		}
-		out, expire = context.WithDeadlineCause(out, deadline, cause)
-	}
+	out, expire := withDeadlineOnly(ctx)
+	_, hasDeadline := out.Deadline()
 	out, cancel := context.WithCancelCause(out)
 	propagate := func() {
 		expiresItself := hasDeadline && ctx.Err() == context.DeadlineExceeded
@@ -272,6 +287,20 @@ func withoutParkCancel(ctx context.Context) (context.Context, context.CancelFunc
 		cancel(nil)
 		expire()
 	}
+}
+
+// withDeadlineOnly returns a context that has the values and the deadline of ctx, but is not
+// cancelled with it.
+func withDeadlineOnly(ctx context.Context) (context.Context, context.CancelFunc) {
+	deadline, ok := ctx.Deadline()
+	if !ok {
+		return context.WithoutCancel(ctx), func() {}
+	}
+	var cause error
+	if isAttemptDeadline(ctx, deadline) {
+		cause = ErrTimedOut
+	}
+	return context.WithDeadlineCause(context.WithoutCancel(ctx), deadline, cause)
 }
 
 // stepNameKey is the context key for the name of the running step.

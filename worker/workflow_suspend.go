@@ -69,6 +69,9 @@ type waitState struct {
 // have already been started. The waits are sent immediately if a step is running, and otherwise
 // before the next step or with the suspension.
 func (h *history) queueWaits(ctx context.Context, name string, parks ...*taskraftv1.Park) error {
+	if _, err := h.callingBranch(ctx); err != nil {
+		return err
+	}
 	defer h.beginOperation(ctx).end()
 	saga := sagaFrom(ctx)
 	h.mu.Lock()
@@ -127,7 +130,8 @@ func (h *history) suspendFor(ctx context.Context, p *taskraftv1.Park) error {
 func (h *history) cancelPart(p *futurePart) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if p.done != nil || p.cancelled || h.checkMayStart(context.Background(), p.park.GetName()) != nil {
+	unwinding := h.isScheduled() && h.scheduler.phase != phaseRunning // a deferred Cancel must not cancel a suspended wait
+	if p.done != nil || p.cancelled || unwinding || h.checkMayStart(context.Background(), p.park.GetName()) != nil {
 		return
 	}
 	p.cancelled = true
@@ -141,7 +145,7 @@ func (h *history) cancelPart(p *futurePart) {
 		h.pendingStarts = slices.Delete(h.pendingStarts, i, i+1)
 		h.stepCount--
 	}
-	if p.awaited && h.isBlockedInSlot() {
+	if h.isScheduled() || (p.awaited && h.isBlockedInSlot()) {
 		h.wakeAll()
 	}
 }
@@ -177,8 +181,9 @@ func (h *history) cancelWaits(ids ...stepID) {
 func (h *history) flushWaits(ctx context.Context) error {
 	h.mu.Lock()
 	empty := len(h.pendingStarts) == 0
+	withheld := h.isScheduled() && len(h.owedRejections) > 0 // see stopIfRejectionIsOwed
 	h.mu.Unlock()
-	if empty {
+	if empty || withheld {
 		return nil
 	}
 	r, t := recorderFrom(ctx), TaskOf(ctx)
@@ -285,7 +290,7 @@ func (h *history) buildSuspension(ctx context.Context, returned error, maybeInte
 	defer h.mu.Unlock()
 	s.Handler = new(taskraftv1.SuspendedHandler)
 	switch {
-	case h.secondRun:
+	case h.secondRun, h.scheduler != nil && !maybeInterrupted:
 	case maybeInterrupted || h.hasLateGoroutine || contextWatchFrom(ctx).usedByOtherGoroutine.Load():
 		s.Handler.CutOff = true
 		s.Handler.ReplayAfter = durationpb.New(delayBeforeSecondRun)

@@ -1,0 +1,147 @@
+package worker
+
+import (
+	"context"
+	"errors"
+)
+
+var errNoWorkflow = Permanent(errors.New("groups and Await work only in a handler that is registered with Workflow, and not inside its steps"))
+
+// Workflow returns the handler of a workflow. Workflow in package task is the typed form.
+//
+// From its steps and waits, handler gets only the errors that a replay gets too, such as a
+// [*StepError], a [*CallError] or [ErrNotInTime]. A suspension, a restart, a shutdown or the
+// retryable error of a [Step] instead cancels its context and unwinds its stack, as
+// [runtime.Goexit] does. Deferred calls then run, but end at their first step or wait. They see no
+// error in the handler's results, so a call that commits on success must also check ctx.Err.
+// [Middleware] sees the error, which is [ErrParked] for a suspension.
+//
+// Use [NewGroup] instead of goroutines, and [Await] instead of mutexes and channels.
+func Workflow(handler Handler) Handler {
+	return func(ctx context.Context, t *Task) (Result, error) {
+		h, err := ensureHistory(ctx)
+		if err != nil {
+			return Result{}, err
+		}
+		h.mu.Lock()
+		nested := h.isScheduled()
+		h.mu.Unlock()
+		if nested { // another Workflow is calling this one as a function
+			return handler(ctx, t)
+		}
+		return h.runWorkflow(ctx, t, handler)
+	}
+}
+
+func (h *history) runWorkflow(outerCtx context.Context, t *Task, handler Handler) (Result, error) {
+	ctx, cancel := context.WithCancelCause(outerCtx)
+	defer cancel(nil)
+	s := &scheduler{history: h, outerCtx: outerCtx, cancel: cancel, done: make(chan struct{})}
+	var result Result
+	h.mu.Lock()
+	h.scheduler = s
+	if h.wakeup == nil { // a kept handler waits on it for its next attempt
+		h.wakeup = make(chan struct{})
+	}
+	s.spawn(func() {
+		res, err := handler(ctx, t)
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		if err == nil || IsPermanent(err) {
+			s.stopIfRejectionIsOwed()
+		}
+		if s.phase == phaseRunning {
+			result = res
+		}
+		s.stop(err)
+	})
+	s.dispatch()
+	h.mu.Unlock()
+	err := s.supervise()
+	return result, err
+}
+
+// requireBranch returns the calling branch, or an error outside a Workflow.
+func requireBranch(ctx context.Context) (*branch, error) {
+	h, err := ensureHistory(ctx)
+	if err != nil {
+		return nil, err
+	}
+	b, err := h.callingBranch(ctx)
+	if b == nil && err == nil {
+		return nil, errNoWorkflow
+	}
+	return b, err
+}
+
+// Await blocks a branch of a [Workflow] until condition is true, which it still is when Await
+// returns. The condition may depend only on what the branches change, and must not call a step or a
+// wait. If the handler cancels ctx first, Await returns the context's error.
+func Await(ctx context.Context, condition func() bool) error {
+	b, err := requireBranch(ctx)
+	if err != nil {
+		return err
+	}
+	b.checkDeadline(ctx)
+	isOver := func() bool { return condition() || b.scheduler.isCancelledByHandler(ctx) }
+	for !b.evaluate(condition) {
+		if b.scheduler.isCancelledByHandler(ctx) {
+			return ctx.Err()
+		}
+		b.yield(noPosition, isOver)
+	}
+	return nil
+}
+
+// Group runs branches of a [Workflow], as an errgroup runs goroutines. Only one branch runs at a
+// time, until its next step or wait, and every replay repeats their order. So branches can share
+// variables without a mutex. The functions of their steps do run in parallel: copy a shared variable
+// before a step uses it.
+type Group struct {
+	ctx        context.Context // the context passed to NewGroup
+	cancel     context.CancelCauseFunc
+	unfinished int
+	err        error
+}
+
+// NewGroup returns a group, and a context that is cancelled when a branch fails or [Group.Wait]
+// returns. A cancellation ends waits, but no steps.
+func NewGroup(ctx context.Context) (*Group, context.Context) {
+	groupCtx, cancel := context.WithCancelCause(ctx)
+	return &Group{ctx: ctx, cancel: cancel}, groupCtx
+}
+
+// Go adds a branch, which begins when the caller next runs a step or waits. A branch that is
+// unfinished when the handler returns is unwound.
+func (g *Group) Go(run func() error) {
+	b, err := requireBranch(g.ctx)
+	if err != nil {
+		return // Wait returns the error, or the run has stopped with it
+	}
+	g.unfinished++
+	h := b.scheduler.history
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	b.scheduler.spawn(func() { g.finish(run()) })
+}
+
+func (g *Group) finish(err error) {
+	g.unfinished--
+	if err != nil && g.err == nil {
+		g.err = err
+		g.cancel(err)
+	}
+}
+
+// Wait blocks until all branches have returned, and returns the first error.
+func (g *Group) Wait() error {
+	b, err := requireBranch(g.ctx)
+	if err != nil {
+		return err
+	}
+	if g.unfinished > 0 {
+		b.yield(noPosition, func() bool { return g.unfinished == 0 })
+	}
+	g.cancel(nil)
+	return g.err
+}

@@ -1,0 +1,190 @@
+package worker
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
+)
+
+// step runs a step of a branch, and returns in the turn of the step's outcome. call replays or runs
+// the step, as outside a Workflow.
+func (b *branch) step(ctx context.Context, name string, call func(context.Context) error) error {
+	s, h := b.scheduler, b.scheduler.history
+	h.mu.Lock()
+	position := h.outcomePosition(name)
+	h.mu.Unlock()
+	if position != noPosition {
+		return b.replayStep(ctx, position, call)
+	}
+	if h.owesRejection() { // see stopIfRejectionIsOwed
+		b.yield(noPosition, func() bool { return !h.owesRejection() })
+	}
+	h.mu.Lock()
+	closing := sagaFrom(ctx).closingPosition()
+	running := s.stepping[name] != nil
+	h.mu.Unlock()
+	switch {
+	case running:
+		return errStepUsedTwice(name)
+	case closing != noPosition:
+		b.yield(closing, nil)
+		return errSagaClosed(name)
+	}
+	return b.runNewStep(ctx, name, call)
+}
+
+func errSagaClosed(step string) error {
+	return fmt.Errorf("step %q was not run, because its saga has failed: %w", step, context.Canceled)
+}
+
+// outcomePosition returns the position of a step's result or final failure, as runTries finds them.
+// The caller must hold h.mu.
+func (h *history) outcomePosition(name string) int {
+	for index := h.nextTryIndex[name]; ; index++ {
+		failure, position := h.find(stepID{taskraftv1.StepKind_STEP_FAILURE, name, index})
+		if failure == nil {
+			break
+		}
+		if string(failure.GetResult()) == finalFailureResult {
+			return position
+		}
+	}
+	if done, position := h.find(stepID{kind: taskraftv1.StepKind_STEP_RUN, name: name}); done != nil {
+		return position
+	}
+	return noPosition
+}
+
+func (b *branch) replayStep(ctx context.Context, position int, call func(context.Context) error) error {
+	h := b.scheduler.history
+	b.yield(position, nil)
+	h.mu.Lock()
+	h.markDelivered(position)
+	if done := h.steps[position]; done.GetKind() == taskraftv1.StepKind_STEP_RUN {
+		h.advanceSeen(done)
+	}
+	h.mu.Unlock()
+	return b.keepTurn(ctx, call)
+}
+
+// runNewStep calls a step's function while other branches have the turn.
+func (b *branch) runNewStep(ctx context.Context, name string, call func(context.Context) error) error {
+	s, h := b.scheduler, b.scheduler.history
+	err := b.runWithoutTurn(ctx, name, call)
+	b.awaitTurn()
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	delete(s.stepping, name)
+	h.markDelivered(b.position)
+	if err == nil {
+		h.lastRecordedName = name
+	}
+	return err
+}
+
+// runWithoutTurn gives up the turn, and runs a step. Afterwards the branch has a position in the
+// queue, or the run is stopping.
+func (b *branch) runWithoutTurn(ctx context.Context, name string, call func(context.Context) error) (err error) {
+	s, h := b.scheduler, b.scheduler.history
+	ready := b.findReady()
+	b.exitIfStopping()
+	op := h.beginOperation(ctx) // keeps the run from becoming idle
+	h.mu.Lock()
+	mapPut(&s.stepping, name, b)
+	b.release(noPosition, nil, ready)
+	h.mu.Unlock()
+
+	returned := false
+	defer func() {
+		p := recover()
+		switch {
+		case p != nil:
+			err = panicError(p)
+		case !returned:
+			err = errGoexit
+		}
+		err = b.settleStep(ctx, name, err)
+		op.end()
+		if p == nil && !returned { // the goroutine is exiting, and its deferred calls need the turn
+			b.awaitTurn()
+		}
+	}()
+	stepCtx, release := s.stepContext(op.innerContext(ctx))
+	defer release()
+	err = h.recordPermanentError(stepCtx, name, call(stepCtx))
+	returned = true
+	return err
+}
+
+// settleStep decides how a branch continues after its new step has ended with err, and returns the
+// error for the handler. It is called without the turn.
+func (b *branch) settleStep(ctx context.Context, name string, err error) error {
+	s, h := b.scheduler, b.scheduler.history
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	_, resultLost := errors.AsType[*encodeError](err)
+	switch {
+	case err == nil:
+	case isParked(err) && sagaFrom(ctx).isStopped(): // the saga has ended the step's backoff
+		b.position = anyPosition
+		return errSagaClosed(name)
+	case isParked(err) || resultLost || !IsPermanent(err):
+		s.stopIfInterrupted()
+		s.stop(err)
+	case b.position == noPosition: // nothing was recorded, because of a limit or an invalid name
+		b.position = anyPosition
+	}
+	return err
+}
+
+// recordPermanentError records the permanent error of a step without a policy, because the handler
+// may react to it. It returns the error that a replay will get, or any other err unchanged.
+func (h *history) recordPermanentError(ctx context.Context, name string, err error) error {
+	if _, resultLost := errors.AsType[*encodeError](err); err == nil || resultLost {
+		return err
+	}
+	h.mu.Lock()
+	text, unrecorded := h.permanentErrors[name]
+	index := h.nextTryIndex[name]
+	if unrecorded {
+		delete(h.permanentErrors, name)
+		delete(h.maskedStepErrors, name)
+		h.unrecordedFailures = nil
+	}
+	h.mu.Unlock()
+	if !unrecorded {
+		return err
+	}
+	if err := h.recordFailure(ctx, name, index, text, true); err != nil {
+		return err
+	}
+	return h.failStep(name, index, text, len(h.steps))
+}
+
+// assignPosition gives the branch of a new step the position at which its outcome is being recorded
+// (rule 2). s may be nil.
+func (s *scheduler) assignPosition(step *taskraftv1.StepDone, position int) {
+	willBeRetried := step.GetError() != "" && string(step.GetResult()) != finalFailureResult
+	if s == nil || willBeRetried {
+		return
+	}
+	if b := s.stepping[step.GetName()]; b != nil {
+		b.position = position
+	}
+}
+
+// stepContext returns the context for a step's function. It keeps the deadline of ctx, but is
+// cancelled only with the attempt: a replay could not repeat how far a cancelled step has come. It
+// needs no lock.
+func (s *scheduler) stepContext(ctx context.Context) (context.Context, func()) {
+	out, expire := withDeadlineOnly(ctx)
+	out, cancel := context.WithCancelCause(out)
+	stop := context.AfterFunc(s.outerCtx, func() { cancel(context.Cause(s.outerCtx)) })
+	return out, func() {
+		stop()
+		cancel(nil)
+		expire()
+	}
+}
