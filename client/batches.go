@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/taskraft/taskraft/internal/calls/handlerinfo"
 	"github.com/taskraft/taskraft/internal/calls/tracing"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -185,6 +186,7 @@ func iteratePages[T any](fetchPage func(token string) (rows []T, next string, er
 
 // WaitBatch waits until all tasks of the batch have finished, and returns the batch.
 func (c *Client) WaitBatch(ctx context.Context, id uint64) (*taskraftv1.Batch, error) {
+	defer handlerinfo.BeginTaskWait(ctx)()
 	ctx = withoutCallTimeout(ctx)
 	o := readOptions{consistency: taskraftv1.Consistency_LINEARIZABLE}
 	req := &taskraftv1.WaitBatchRequest{Id: id, Timeout: durationpb.New(longPollTimeout)}

@@ -8,6 +8,7 @@ import (
 
 	"go.opentelemetry.io/otel/trace"
 
+	"github.com/taskraft/taskraft/internal/calls/handlerinfo"
 	"github.com/taskraft/taskraft/internal/calls/tracing"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -185,7 +186,12 @@ func (h *Handle) Done() <-chan struct{} { return h.done }
 // The error is nil if the task SUCCEEDED, and an [*EndedError] if it finished in another state. If
 // the record is nil, the error comes from the submit or from the context.
 func (h *Handle) Result() (*taskraftv1.Task, error) {
-	<-h.done
+	select {
+	case <-h.done:
+	default: // only a Handle from SubmitAsync can be unfinished here, and it has its context
+		defer handlerinfo.BeginTaskWait(h.ctx)()
+		<-h.done
+	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.record, h.err

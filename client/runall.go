@@ -7,6 +7,7 @@ import (
 	"iter"
 	"sync"
 
+	"github.com/taskraft/taskraft/internal/calls/handlerinfo"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -154,10 +155,13 @@ func (r *runAllIteration) collect(yield func(Ended, error) bool) {
 	inputTotal := r.inputTotal
 	outOfOrder := make(map[int]*Handle) // keyed by input position
 	for yielded, total := 0, -1; total < 0 || yielded < total; {
+		endWait := handlerinfo.BeginTaskWait(r.ctx)
 		select {
 		case total = <-inputTotal:
+			endWait()
 			inputTotal = nil
 		case h := <-r.finished:
+			endWait()
 			if r.ordered && h.inputIndex != yielded {
 				outOfOrder[h.inputIndex] = h
 				continue

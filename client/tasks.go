@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/taskraft/taskraft/internal/calls/handlerinfo"
 	"github.com/taskraft/taskraft/internal/calls/leaderconn"
 	"github.com/taskraft/taskraft/internal/calls/tracing"
 	"github.com/taskraft/taskraft/internal/codec/slab"
@@ -365,6 +366,7 @@ func (c *Client) ListPage(ctx context.Context, filter string, size int, token st
 // Wait waits until the task has finished, and returns its record. It downloads a large result like
 // [Client.LoadResult], and leaves a large payload as a reference.
 func (c *Client) Wait(ctx context.Context, id uint64) (*taskraftv1.Task, error) {
+	defer handlerinfo.BeginTaskWait(ctx)()
 	ctx = withoutCallTimeout(ctx)
 	o := readOptions{consistency: taskraftv1.Consistency_LINEARIZABLE}
 	req := &taskraftv1.WaitTaskRequest{Id: id, Timeout: durationpb.New(longPollTimeout)}

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/taskraft/taskraft/internal/calls/handlerinfo"
 	"github.com/taskraft/taskraft/rpc/reason"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -91,6 +92,7 @@ func (c *Client) readValue(ctx context.Context, op string, req *taskraftv1.GetVa
 		return Value{}, invalidArgument(op, bad...)
 	}
 	if wait {
+		defer handlerinfo.BeginTaskWait(ctx)()
 		ctx = withoutCallTimeout(ctx)
 		req.Timeout = durationpb.New(longPollTimeout)
 	}

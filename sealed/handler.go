@@ -10,8 +10,9 @@ import (
 )
 
 // Handler is a worker.Middleware that decrypts the payload for next, and encrypts next's result,
-// steps, published values, answers and callbacks. Errors are not encrypted. Signals are encrypted
-// only if their sender uses [Keys.SealSignal].
+// steps, published values, answers and callbacks. Errors are not encrypted, so those from
+// encoding and decoding omit their details. Signals are encrypted only if their sender uses
+// [Keys.SealSignal], or AskSealed in package task.
 //
 // A task whose payload is unencrypted or corrupt fails permanently. A task that was encrypted with
 // an unknown key fails and is retried after its backoff, by which time a worker may have the key.

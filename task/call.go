@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/taskraft/taskraft/internal/calls/handlerinfo"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 	"github.com/taskraft/taskraft/worker"
 )
@@ -23,7 +24,7 @@ func (d *Definition[In, Out]) Call(ctx context.Context, name string, in In, opts
 func (d *Definition[In, Out]) Start(ctx context.Context, name string, in In, opts ...Option) *worker.Future[Out] {
 	t, err := d.Task(in, opts...)
 	if err != nil {
-		return worker.FailedFuture[Out](worker.Permanent(err))
+		return worker.FailedFuture[Out](worker.Permanent(handlerinfo.Redact(ctx, err)))
 	}
 	return d.decodeFuture(name, worker.StartTask(ctx, name, t.Spec()))
 }
@@ -36,7 +37,7 @@ func (d *Definition[In, Out]) FanOut(ctx context.Context, name string, inputs []
 	for i, in := range inputs {
 		t, err := d.Task(in, opts...)
 		if err != nil {
-			return worker.FailedFuture[[]Out](worker.Permanent(err))
+			return worker.FailedFuture[[]Out](worker.Permanent(handlerinfo.Redact(ctx, err)))
 		}
 		specs[i] = t.Spec()
 	}
@@ -48,9 +49,9 @@ func (d *Definition[In, Out]) FanOut(ctx context.Context, name string, inputs []
 }
 
 func (d *Definition[In, Out]) decodeFuture(name string, f *worker.Future[worker.Result]) *worker.Future[Out] {
-	return worker.Then(f, func(_ context.Context, res worker.Result) (out Out, err error) {
+	return worker.Then(f, func(ctx context.Context, res worker.Result) (out Out, err error) {
 		if err := decode(d.codec, res.ContentType, res.Data, &out); err != nil {
-			return out, worker.Permanent(fmt.Errorf("read the result of call %q: %w", name, err))
+			return out, worker.Permanent(fmt.Errorf("read the result of call %q: %w", name, handlerinfo.Redact(ctx, err)))
 		}
 		return out, nil
 	})
@@ -65,7 +66,7 @@ func (d *Definition[In, Out]) Restart(ctx context.Context, in In) error {
 	}
 	t, err := d.Task(in)
 	if err != nil {
-		return worker.Permanent(err)
+		return worker.Permanent(handlerinfo.Redact(ctx, err))
 	}
 	return worker.Restart(ctx, t.Payload, t.ContentType)
 }

@@ -21,7 +21,7 @@ func Handle[In, Out any](d *Definition[In, Out], h func(ctx context.Context, in 
 	return Route{Kind: d.kind, Handler: func(ctx context.Context, t *worker.Task) (worker.Result, error) {
 		var in In
 		if err := decode(d.codec, t.ContentType, t.Payload, &in); err != nil {
-			return worker.Result{}, worker.Permanent(fmt.Errorf("read the payload of a task of kind %s: %w", d.kind, err))
+			return worker.Result{}, worker.Permanent(fmt.Errorf("read the payload of a task of kind %s: %w", d.kind, handlerinfo.Redact(ctx, err)))
 		}
 		out, err := h(ctx, in)
 		if err != nil {
@@ -29,7 +29,7 @@ func Handle[In, Out any](d *Definition[In, Out], h func(ctx context.Context, in 
 		}
 		data, err := d.codec.Marshal(out)
 		if err != nil {
-			return worker.Result{}, worker.Permanent(fmt.Errorf("encode the result of a task of kind %s: %w", d.kind, err))
+			return worker.Result{}, worker.Permanent(fmt.Errorf("encode the result of a task of kind %s: %w", d.kind, handlerinfo.Redact(ctx, err)))
 		}
 		return worker.Result{Data: data, ContentType: d.codec.ContentType()}, nil
 	}}

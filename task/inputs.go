@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"iter"
 
+	"github.com/taskraft/taskraft/internal/calls/handlerinfo"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 	"github.com/taskraft/taskraft/worker"
 )
@@ -30,7 +31,7 @@ func (d *Definition[In, Out]) Inputs(ctx context.Context) iter.Seq2[Input[In, Ou
 			}
 			var in Input[In, Out]
 			if err == nil {
-				in, err = d.decodeInput(raw)
+				in, err = d.decodeInput(ctx, raw)
 			}
 			if !yield(in, err) || err != nil {
 				return
@@ -52,7 +53,7 @@ func (d *Definition[In, Out]) Results(ctx context.Context) ([]Out, error) {
 	return results, nil
 }
 
-func (d *Definition[In, Out]) decodeInput(raw worker.Input) (Input[In, Out], error) {
+func (d *Definition[In, Out]) decodeInput(ctx context.Context, raw worker.Input) (Input[In, Out], error) {
 	in := Input[In, Out]{ID: raw.ID}
 	if raw.Unavailable != "" {
 		return in, worker.Permanent(fmt.Errorf("input task %d is %s", raw.ID, raw.Unavailable))
@@ -69,7 +70,7 @@ func (d *Definition[In, Out]) decodeInput(raw worker.Input) (Input[In, Out], err
 		return in, nil
 	}
 	if err = errors.Join(err, decode(d.codec, raw.Result.ContentType, raw.Result.Data, &in.Result)); err != nil {
-		return in, worker.Permanent(fmt.Errorf("read input task %d: %w", raw.ID, err))
+		return in, worker.Permanent(fmt.Errorf("read input task %d: %w", raw.ID, handlerinfo.Redact(ctx, err)))
 	}
 	return in, nil
 }

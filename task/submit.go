@@ -41,6 +41,9 @@ func (d *Definition[In, Out]) Submit(ctx context.Context, c *client.Client, in I
 // SignalWithStart sends a signal to the unfinished task that has s.UniqueKey. If there is no such
 // task, it atomically submits one with this input and key, and sends the signal to it. It returns
 // the id of the task that receives the signal.
+//
+// Set UniqueUntilResolved in the Definition's options. Otherwise a DEAD task frees its key, and the
+// next signal starts a new task without its state.
 func (d *Definition[In, Out]) SignalWithStart(ctx context.Context, c *client.Client, s client.Signal, in In, opts ...Option) (uint64, error) {
 	t, err := d.Task(in, opts...)
 	if err != nil {

@@ -2,10 +2,12 @@ package task
 
 import (
 	"context"
+	"fmt"
 	"iter"
 	"time"
 
 	"github.com/taskraft/taskraft/client"
+	"github.com/taskraft/taskraft/internal/calls/handlerinfo"
 	"github.com/taskraft/taskraft/worker"
 )
 
@@ -70,6 +72,35 @@ type Request[In, Out any] string
 func (name Request[In, Out]) Ask(ctx context.Context, c *client.Client, to client.Signal, in In) (Out, error) {
 	to.Name, to.Value = string(name), in
 	return decodeValue[Out](c.Ask(ctx, to))
+}
+
+// Keys encrypts requests and decrypts their answers. *sealed.Keys implements it.
+type Keys interface {
+	SealSignal(client.Signal) (client.Signal, error)
+	OpenValue(client.Value) (client.Value, error)
+}
+
+// AskSealed is like [Request.Ask] for an encrypted workflow. It encrypts the input and to.Start, and
+// decrypts the answer.
+func (name Request[In, Out]) AskSealed(ctx context.Context, c *client.Client, keys Keys, to client.Signal, in In) (Out, error) {
+	var out Out
+	to.Name, to.Value = string(name), in
+	request, err := keys.SealSignal(to)
+	if err != nil {
+		return out, err
+	}
+	answer, err := c.Ask(ctx, request)
+	if err != nil {
+		return out, err
+	}
+	answer, err = keys.OpenValue(answer)
+	if err != nil {
+		return out, err
+	}
+	if err := answer.Decode(&out); err != nil { // the caller may be a handler, whose errors are stored
+		return out, fmt.Errorf("decode the answer of task %d: %w", answer.Task, handlerinfo.Redacted(err))
+	}
+	return out, nil
 }
 
 // Next returns a future for the next request with this name, for use in a handler. It is the typed

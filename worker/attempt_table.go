@@ -28,6 +28,7 @@ const (
 // report arrives.
 type attempt struct {
 	task    Task
+	table   *attemptTable
 	ctx     taskContext
 	timeout time.Duration // 0 means no timeout
 
@@ -100,6 +101,7 @@ type attemptTable struct {
 
 	stuck            []stuckSlot
 	stuckSlotChanges uint64
+	taskWaits        taskWaits
 
 	balancer    *slotBalancer // nil unless the slots are shared with the tables of other clusters
 	unusedSlots int           // unusedSlots is the number of slots that no task has used since the previous call of sampleSlots.
@@ -176,7 +178,7 @@ func (t *attemptTable) assign(in []*taskraftv1.Assignment) {
 // newAttempt creates the attempt for an assignment, and takes ownership of the assignment's payload
 // and steps.
 func (t *attemptTable) newAttempt(as *taskraftv1.Assignment, now time.Time) *attempt {
-	a := &attempt{buffer: t.output, selfFence: as.GetSelfFence(), completeOutput: as.GetCompleteOutput(), revision: as.GetRevision(), task: Task{
+	a := &attempt{table: t, buffer: t.output, selfFence: as.GetSelfFence(), completeOutput: as.GetCompleteOutput(), revision: as.GetRevision(), task: Task{
 		ID: as.GetTask(), Fence: as.GetFence(), Attempt: int(as.GetAttempt()), Worker: t.worker,
 		Queue: as.GetQueue(), Kind: as.GetKind(), Payload: as.GetPayload(), ContentType: as.GetContentType(),
 		SubmitTime: as.GetSubmitTime().AsTime(), Broadcast: as.GetBroadcast(), Cluster: t.cluster,

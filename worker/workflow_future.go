@@ -33,6 +33,7 @@ type futurePart struct {
 	done      *taskraftv1.Step // the step that finished the wait; nil until the handler has received it
 	position  int
 	cancelled bool
+	consumed  bool // the wait has been counted for ShouldRestart
 	awaited   bool // a goroutine is blocked on this wait
 }
 

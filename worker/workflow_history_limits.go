@@ -22,9 +22,10 @@ const (
 
 // historySize measures the steps of a history for the history's limits.
 type historySize struct {
-	bytes       int // inline bytes, which exclude blobs
-	blobBytes   int // size of the blob results, except those of child tasks
-	resultBytes int // how many of the inline bytes are results of step functions
+	bytes          int // inline bytes, which exclude blobs
+	blobBytes      int // size of the blob results, except those of child tasks
+	resultBytes    int // how many of the inline bytes are results of step functions
+	requestIDBytes int // size of the signals' request ids, which bytes excludes
 
 	earlySignalCount int // number of signals that arrived before the handler waited for them
 	earlySignalBytes int // how many of the inline bytes are signals that arrived before their waits
@@ -38,6 +39,7 @@ func (z *historySize) add(s *taskraftv1.Step) {
 		z.blobBytes += blobref.Size(s.GetResultBlob())
 	}
 	z.bytes += size
+	z.requestIDBytes += len(s.GetRequestId())
 	switch s.GetKind() {
 	case taskraftv1.StepKind_STEP_RUN:
 		z.resultBytes += result
@@ -88,6 +90,7 @@ func (h *history) reserveSteps(ctx context.Context, name string, n int) error {
 	if exempt {
 		return nil
 	}
+	h.warnIfNearlyFull(ctx)
 	err := checkHistoryLimits(ctx, name, count, size)
 	if err != nil {
 		h.mu.Lock()

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/taskraft/taskraft/fsm/feature"
+	"github.com/taskraft/taskraft/internal/calls/handlerinfo"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -81,7 +82,7 @@ func (h *history) assignPublishSeq(step *taskraftv1.StepDone) (replayed bool) {
 func encodeValue(ctx context.Context, step *taskraftv1.StepDone, value any) error {
 	data, err := json.Marshal(value)
 	if err != nil {
-		return err
+		return handlerinfo.Redact(ctx, err)
 	}
 	sealed, err := sealerFrom(ctx).SealStep(Result{Data: data, ContentType: "application/json"})
 	step.Result, step.ContentType = sealed.Data, sealed.ContentType

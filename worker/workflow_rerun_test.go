@@ -7,6 +7,7 @@ import (
 
 func init() {
 	stallTimeout = 2 * time.Second
+	taskWaitWarningDelay = 100 * time.Millisecond
 	minRerunWaitTime = 50 * time.Millisecond
 	overdueWarningDelay = 300 * time.Millisecond
 	delayBeforeSecondRun = 500 * time.Millisecond

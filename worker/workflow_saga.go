@@ -255,7 +255,7 @@ func (s *Saga) compensationCause(err error) error {
 	if s.recordedMarker == nil {
 		return err
 	}
-	text, unreadable := decodeStepResult[string](s.marker, Result{Data: s.recordedMarker.GetResult()}, nil)
+	text, unreadable := decodeStepResult[string](s.ctx, s.marker, Result{Data: s.recordedMarker.GetResult()}, nil)
 	if unreadable != nil || (err != nil && truncateUTF8(err.Error(), maxErrorBytes) == text) {
 		return errors.Join(err, unreadable)
 	}

@@ -3,6 +3,7 @@ package worker
 import (
 	"context"
 
+	"github.com/taskraft/taskraft/internal/calls/handlerinfo"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -31,10 +32,10 @@ type SignalOpener interface {
 	OpenSignal(name string, payload Result) (Result, error)
 }
 
-type sealerKey struct{}
+type sealerKey = handlerinfo.SealerKey
 
 // WithSealer returns a copy of ctx in which s encrypts the handler's steps. It is meant for
-// [Middleware].
+// [Middleware]. With that context, errors from encoding and decoding values do not quote the values.
 func WithSealer(ctx context.Context, s Sealer) context.Context {
 	if r, ok := ctx.Value(stepRecorderKey{}).(*stepRecorder); ok && r.replay != nil {
 		r.replay.setSealer(s)

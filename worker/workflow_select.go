@@ -49,6 +49,7 @@ func selectAndRead(ctx context.Context, futures []Waitable, read func(context.Co
 	if b != nil {
 		winner, err := b.awaitWinner(ctx, cases)
 		if err == nil {
+			h.consumeWaits(&cases[winner])
 			read(ctx)
 		}
 		return winner, err
@@ -58,6 +59,9 @@ func selectAndRead(ctx context.Context, futures []Waitable, read func(context.Co
 	winner, err := h.awaitWinner(ctx, op, cases)
 	if err != nil {
 		return -1, err
+	}
+	if op.outer == nil {
+		h.consumeWaits(&cases[winner])
 	}
 	read(op.innerContext(ctx))
 	h.awaitDeliveryTurn(cases[winner].position)

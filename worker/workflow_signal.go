@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/taskraft/taskraft/internal/calls/handlerinfo"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -66,7 +67,7 @@ func nextSignalStep[T any](ctx context.Context, name string, timeout time.Durati
 			return nil
 		}
 		_, err = decodeSignal[T](data)
-		return err
+		return handlerinfo.Redact(ctx, err)
 	}
 	f := h.newFuture(&taskraftv1.Park{Kind: taskraftv1.StepKind_STEP_SIGNAL, Name: name})
 	h.mu.Lock()

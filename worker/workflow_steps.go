@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/taskraft/taskraft/internal/calls/handlerinfo"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -41,28 +42,40 @@ func runStep[T any](ctx context.Context, name string, policy *StepPolicy, do fun
 	if err != nil {
 		return out, err
 	}
-	if b == nil {
-		return replayOrRunStep(ctx, h, name, policy, do)
-	}
-	err = b.step(ctx, name, func(ctx context.Context) (err error) {
-		out, err = replayOrRunStep(ctx, h, name, policy, do)
+	h.mu.Lock()
+	firstTry := h.nextTryIndex[name]
+	h.mu.Unlock()
+	var resultBytes int
+	call := func(ctx context.Context) (err error) {
+		out, resultBytes, err = replayOrRunStep(ctx, h, name, policy, do)
 		return err
-	})
-	if err != nil { // a replay has no value either
+	}
+	if b == nil {
+		err = call(ctx)
+	} else {
+		err = b.step(ctx, name, call)
+	}
+	if operationFrom(ctx) == nil {
+		h.consumeStep(name, firstTry, resultBytes, err)
+	}
+	if err != nil && b != nil { // a replay has no value either
 		return *new(T), err
 	}
-	return out, nil
+	return out, err
 }
 
 // replayOrRunStep returns the recorded outcome of a step, or else calls do and records its outcome.
-func replayOrRunStep[T any](ctx context.Context, h *history, name string, policy *StepPolicy, do func(context.Context) (T, error)) (out T, err error) {
+// It also returns the size of the result's JSON.
+func replayOrRunStep[T any](
+	ctx context.Context, h *history, name string, policy *StepPolicy, do func(context.Context) (T, error),
+) (out T, resultBytes int, err error) {
 	op := h.beginOperation(ctx)
 	defer op.end()
 	ctx = op.innerContext(ctx)
 	id := stepID{kind: taskraftv1.StepKind_STEP_RUN, name: name}
 	done, err := h.claimAndFind(id)
 	if err != nil {
-		return out, err
+		return out, 0, err
 	}
 	h.recordWhetherNested(ctx, name)
 	defer h.enterSagas(ctx, name)()
@@ -72,7 +85,7 @@ func replayOrRunStep[T any](ctx context.Context, h *history, name string, policy
 			return err
 		}
 		if data, err = json.Marshal(out); err != nil {
-			return Permanent(&encodeError{name, err})
+			return Permanent(&encodeError{name, handlerinfo.Redact(ctx, err)})
 		}
 		return nil
 	})
@@ -84,17 +97,18 @@ func replayOrRunStep[T any](ctx context.Context, h *history, name string, policy
 		if policy != nil {
 			out = *new(T)
 		}
-		return out, err
+		return out, 0, err
 	case done == nil:
 		position, err := h.recordResult(ctx, name, data)
 		if err != nil {
-			return out, err
+			return out, 0, err
 		}
 		defer h.awaitDeliveryTurn(position)
 		h.mu.Lock()
 		h.observeStep(&taskraftv1.Step{Name: name})
 		h.mu.Unlock()
-		return decodeStepResult[T](name, Result{Data: data}, nil)
+		out, err = decodeStepResult[T](ctx, name, Result{Data: data}, nil)
+		return out, len(data), err
 	}
 	h.mu.Lock()
 	h.observeStep(done)
@@ -102,7 +116,8 @@ func replayOrRunStep[T any](ctx context.Context, h *history, name string, policy
 	h.mu.Unlock()
 	defer h.awaitDeliveryTurn(position)
 	opened, err := sealerFrom(ctx).OpenStep(Result{Data: done.GetResult(), ContentType: done.GetContentType()})
-	return decodeStepResult[T](name, opened, err)
+	out, err = decodeStepResult[T](ctx, name, opened, err)
+	return out, len(opened.Data), err
 }
 
 // encodeError reports that a step has had its effect, but its result cannot be encoded. It does not
@@ -246,10 +261,10 @@ func (h *history) recordResult(ctx context.Context, name string, data []byte) (p
 
 // decodeStepResult decodes the result of a recorded step. err is the error from decrypting the
 // result, if any.
-func decodeStepResult[T any](name string, result Result, err error) (T, error) {
+func decodeStepResult[T any](ctx context.Context, name string, result Result, err error) (T, error) {
 	var out T
 	if err == nil && len(result.Data) > 0 {
-		err = json.Unmarshal(result.Data, &out)
+		err = handlerinfo.Redact(ctx, json.Unmarshal(result.Data, &out))
 	}
 	if err != nil {
 		err = Permanent(fmt.Errorf("read the saved result of step %q: %w", name, err))

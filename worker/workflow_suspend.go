@@ -328,6 +328,7 @@ func (h *history) buildLegacySuspension(ctx context.Context, s *taskraftv1.Suspe
 // returns an error instead in two cases: a step has failed, but the handler returned ErrParked in
 // place of that failure, or a child task has the name of a recorded step.
 func (h *history) takePendingWaits(ctx context.Context) (*taskraftv1.Suspend, error) {
+	h.warnIfNearlyFull(ctx)
 	h.flushMu.Lock() // wait for a flush in progress, which requeues its waits if it fails
 	h.mu.Lock()
 	h.flushMu.Unlock()

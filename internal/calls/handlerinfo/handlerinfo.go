@@ -1,5 +1,3 @@
-// Package handlerinfo connects the public packages client, task and worker without adding to their APIs. It tells a client
-// which task's handler is calling it, and a worker which queues its typed handlers expect.
 package handlerinfo
 
 import (
@@ -15,6 +13,18 @@ type Attempt interface {
 	// IsOfTask reports whether the attempt executes the given task. cluster is empty if there is no
 	// cluster map.
 	IsOfTask(cluster string, id uint64) bool
+	// BeginTaskWait records that the handler waits for other tasks, until end is called once.
+	BeginTaskWait() (end func())
+}
+
+// BeginTaskWait tells the worker, if ctx belongs to a handler, that the handler is waiting for other
+// tasks in its slot. The caller must call end once, when the wait is over.
+func BeginTaskWait(ctx context.Context) (end func()) {
+	a, ok := ctx.Value(AttemptKey{}).(Attempt)
+	if !ok {
+		return func() {}
+	}
+	return a.BeginTaskWait()
 }
 
 // IsOwnTask reports whether ctx belongs to the handler of this task.
