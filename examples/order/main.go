@@ -34,7 +34,7 @@ func main() {
 		err = worker.Run(ctx, worker.Config{
 			Masters: addrs, Token: token, ID: *id, Slots: *slots,
 			Queues:   []worker.Queue{{Name: "orders"}},
-			Handlers: task.Handlers(task.Handle(ProcessOrder, shop{*ledger, *approvalTimeout}.processOrder)),
+			Handlers: task.Handlers(task.Workflow(ProcessOrder, shop{*ledger, *approvalTimeout}.processOrder)),
 		})
 	}
 	if err != nil {

@@ -16,7 +16,10 @@ var catalogue = []string{"tea", "cake", "milk"}
 
 // Cart defines the workflow of one cart. This definition, and the requests and values below, are
 // shared by the pages and the workflow.
-var Cart = task.Define[struct{}, string]("cart", func(t *client.Task) { t.Queue = "shop" })
+var Cart = task.Define[struct{}, string]("cart", func(t *client.Task) {
+	t.Queue = "shop"
+	t.UniqueUntilResolved = true // so that no empty cart replaces a DEAD one before it is retried
+})
 
 const (
 	Add      = task.Request[string, int]("add")           // answers with the number of items
@@ -57,14 +60,23 @@ func addItem(ctx context.Context, add *worker.Future[worker.Request[string, int]
 	if err != nil {
 		return nil, err
 	}
-	if !slices.Contains(catalogue, request.Value) {
-		return items, request.Reject(ctx, fmt.Sprintf("we do not sell %q", request.Value))
+	// The verdict is recorded, so a deployment can change the catalogue while carts are open.
+	ok, err := request.Validate(ctx, checkItem)
+	if !ok {
+		return items, err
 	}
 	items = append(items, request.Value)
 	if err := Items.Publish(ctx, items); err != nil { // publish before answering, so that the customer's next page shows the item
 		return nil, err
 	}
 	return items, request.Answer(ctx, len(items))
+}
+
+func checkItem(item string) error {
+	if !slices.Contains(catalogue, item) {
+		return fmt.Errorf("we do not sell %q", item)
+	}
+	return nil
 }
 
 func rejectCheckout(ctx context.Context, checkout *worker.Future[worker.Request[struct{}, string]]) error {

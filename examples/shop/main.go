@@ -26,7 +26,7 @@ func main() {
 	if *work {
 		ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 		defer stop()
-		handlers := task.Handlers(task.Handle(Cart, runCart))
+		handlers := task.Handlers(task.Workflow(Cart, runCart))
 		if err := worker.Run(ctx, worker.Config{Masters: addrs, Token: token, ID: *id, Queues: []worker.Queue{{Name: "shop"}}, Handlers: handlers}); err != nil {
 			log.Fatal(err)
 		}
