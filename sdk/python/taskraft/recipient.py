@@ -105,8 +105,7 @@ class Recipient:
             if request_id := step.get("request_id"):  # a new ID would have its effect a second time
                 advice += f", and repeat it with request_id={request_id!r}"
             raise ValueError(f"{self._describe(step)} is encrypted: {advice}")
-        value, read = values.decode(data, content_type), values.reader(want)
-        return value if read is None else read(value)
+        return values.read_value(data, content_type, values.reader(want), encrypted=self.keys is not None)
 
     def _describe(self, step: Json) -> str:
         """Returns the subject of an error about a value or an answer that cannot be read."""

@@ -21,7 +21,6 @@ from typing import Any, Generic, TypeVar, cast
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESSIV
 
-from . import values
 from .call import Call
 from .errors import Permanent, TaskraftError
 from .workflow.needs import Assigned
@@ -160,18 +159,16 @@ class Keys:
 
 
 class _Result(Generic[R]):
-    """Reads the result of a sealed task: Submitted finds decode in the place of values.decode."""
+    """Reads the result of a sealed task: values.read_result calls decrypt first."""
 
     def __init__(
         self, keys: Keys, queue: str, kind: str, read: Callable[[Any], R] | None
     ) -> None:
         self.keys, self._queue, self._kind, self._read = keys, queue, kind, read
 
-    def decode(self, data: bytes, content_type: str) -> Any:
-        """Returns what JSON has in a sealed result."""
-        return values.decode(
-            *self.keys.open("result", self._queue, self._kind, data, content_type)
-        )
+    def decrypt(self, data: bytes, content_type: str) -> tuple[bytes, str]:
+        """Opens a sealed result, and returns it with its content type."""
+        return self.keys.open("result", self._queue, self._kind, data, content_type)
 
     def __call__(self, value: Any) -> R:
         return cast(R, value) if self._read is None else self._read(value)

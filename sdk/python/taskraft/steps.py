@@ -241,8 +241,7 @@ def _read_signal(steps: Steps, read: values.Reader | None, signal: Json) -> Any:
             if steps.keys._lacks_key(e):
                 return _MissingKey(e)
             raise
-    value = values.decode(data, content_type)
-    return value if read is None else read(value)
+    return values.read_value(data, content_type, read, encrypted=steps.keys is not None)
 
 
 async def may_finish(name: str, /) -> bool:

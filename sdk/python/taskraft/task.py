@@ -186,7 +186,7 @@ class Task(Generic[P, R]):
         Raises RetryAfter if another version of the function has submitted an unknown argument.
         """
         try:
-            return self._signature.arguments(values.decode(data, content_type), content_type == _EXACT)
+            return self._signature.arguments(values.decode(data, content_type), content_type == _EXACT, self.keys is not None)
         except UnknownArguments as e:
             raise RetryAfter(_DEPLOYMENT_PAUSE, f"{e}: is it running other code?") from None
 

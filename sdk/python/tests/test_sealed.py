@@ -1,6 +1,7 @@
 """Payloads and results that masters cannot read."""
 
 import base64
+import dataclasses
 import json
 import os
 import shutil
@@ -11,6 +12,7 @@ import pytest
 from workers import until
 
 import taskraft
+from taskraft import values
 from taskraft.testing import Master
 
 pytest.importorskip("cryptography", reason="Debian's python3-cryptography")
@@ -241,3 +243,49 @@ def test_a_request_with_an_unknown_key_waits_for_a_worker_that_has_it(_taskraft_
         assert task.ask_sync("echo", request_id="r", timeout=30) == "secret"
     finally:
         worker.stop()
+
+
+CARD = "4242 4242 4242 4242"
+
+
+@taskraft.task(queue="t", max_attempts=1, keys=keys)
+async def tell_card() -> str:
+    return CARD
+
+
+@taskraft.task(queue="t", max_attempts=1, keys=keys)
+async def misread(where: str, number: int = 0) -> None:
+    """Expects an integer in every place where it gets a card number."""
+    mistyped = keys.seal(dataclasses.replace(taskraft.call(tell_card.kind, queue="t"), read=values.reader(int)))
+    if where == "request":
+        await taskraft.next_request("card", int)
+    elif where == "child":
+        await mistyped.step("tell")
+    elif where == "result":
+        submitted = await taskraft.client().submit(mistyped)
+        await submitted.result()
+    elif where == "value":
+        await taskraft.publish("card", CARD)
+        await taskraft.client().task(taskraft.attempt().task, of=misread).value("card", int)
+    elif where == "step":
+
+        def read() -> str:
+            return CARD
+
+        if taskraft.attempt().number > 1:
+            read.__annotations__["return"] = int
+        await taskraft.step("read", read)
+        raise taskraft.Snooze(0.01)
+
+
+@pytest.mark.parametrize("where", ["payload", "field", "request", "child", "result", "value", "step"])
+def test_errors_do_not_quote_decrypted_values(taskraft_master: Master, caplog: pytest.LogCaptureFixture, where: str) -> None:
+    payload = {"where": where, **{"payload": {"number": CARD}, "field": {CARD: 1}}.get(where, {})}
+    submitted = taskraft.client().submit_sync(keys.seal(taskraft.call(misread.kind, payload, queue="t", max_attempts=1)))
+    if where == "request":
+        with pytest.raises(taskraft.RequestRejected, match="withheld"):
+            submitted.ask_sync("card", CARD)
+        submitted.signal_sync("card", 1)
+    record = submitted.wait_sync(30)
+    assert "withheld" in caplog.text
+    assert "4242 4242" not in caplog.text + json.dumps(record)

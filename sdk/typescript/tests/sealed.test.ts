@@ -7,8 +7,9 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 
-import { call, CannotDecrypt, type Client, connect, Keys, task, TaskDead, Worker } from "taskraft";
+import { call, CannotDecrypt, type Client, connect, Keys, RequestRejected, type StandardSchema, task, TaskDead, Worker } from "taskraft";
 import { Master } from "taskraft/testing";
+import { decodeContent } from "../dist/core/values.js";
 import { Siv } from "../dist/sealed/siv.js";
 import { all } from "./mocks.js";
 import { MASTER, REPOSITORY, TASKRAFT } from "./places.js";
@@ -120,4 +121,30 @@ test("a bad key file is named, and not quoted", () => {
   }
   chmodSync(file, 0o644);
   assert.throws(() => Keys.read(file), /readable by all users: chmod 600/);
+});
+
+test("errors, output and logs do not quote decrypted values", async (t) => {
+  const card = "4242 4242 4242 4242";
+  const keys = Keys.read(newKeys("quotes.json"));
+  const number: StandardSchema<unknown, number> = {
+    "~standard": { version: 1, vendor: "test", validate: (value) => (typeof value === "number" ? { value } : { issues: [{ message: `got ${value}` }] }) },
+  };
+  const pay = task("pay", { queue: "quotes", keys, input: number }, async (_, { nextRequest }) => (await nextRequest("card", { input: number })).value);
+  const lines: string[] = [];
+  const worker = new Worker([pay], { log: (line) => lines.push(line) });
+  t.after(() => worker.stop());
+
+  const paying = await pay.submit(1);
+  await assert.rejects(paying.ask("card", card), (e) => e instanceof RequestRejected && /withheld/.test(e.error));
+  await paying.signal("card", 2);
+  assert.equal(await paying.result(), 2);
+  const mistyped = await client.submit(call("pay", card, { queue: "quotes", keys }));
+  await assert.rejects(mistyped.result(), /withheld/);
+  const shown = [lines, await all(paying.output()), await paying.record(), await mistyped.record()];
+  assert.doesNotMatch(JSON.stringify(shown), /4242 4242/);
+
+  // JSON.parse quotes text that is not JSON, as another SDK may have encrypted it.
+  const data = btoa(`card ${card}`);
+  assert.throws(() => decodeContent({ data }), /card 4242/);
+  assert.throws(() => decodeContent({ data, key: 1 }), /withheld/);
 });

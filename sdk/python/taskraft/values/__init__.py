@@ -29,6 +29,7 @@ from .shapes import forget_shapes, shape_of
 
 __all__ = [
     "CONTENT_TYPE",
+    "WITHHELD",
     "EncodeError",
     "Reader",
     "decode",
@@ -37,6 +38,7 @@ __all__ = [
     "encode_step_result",
     "hints",
     "read_result",
+    "read_value",
     "reader",
     "register_codec",
 ]
@@ -44,6 +46,10 @@ __all__ = [
 T = TypeVar("T")
 
 CONTENT_TYPE = "application/json"
+
+# Replaces the reason why a decrypted value cannot be decoded. Such a reason may quote the value,
+# and errors, output and logs are not encrypted.
+WITHHELD = "the value does not fit its type (the details are withheld, because it is encrypted)"
 
 Reader = Callable[[Any], Any]  # converts decoded JSON to the annotated type, or raises ValueError
 
@@ -107,11 +113,24 @@ def reader(annotation: Any) -> Reader | None:
     return None if shape is ANY else shape.read
 
 
+def read_value(data: bytes, content_type: str, read: Reader | None, encrypted: bool) -> Any:
+    """Parses JSON and converts it, or raises ValueError. encrypted keeps the data out of that error."""
+    try:
+        value = decode(data, content_type)
+        return value if read is None else read(value)
+    except ValueError:
+        if encrypted:
+            raise ValueError(WITHHELD) from None
+        raise
+
+
 def read_result(data: str, content_type: str, read: Reader | None) -> Any:
     """Converts a result in the API's base64 to the value that the submitter gets."""
-    open_it = getattr(read, "decode", decode)  # taskraft.sealed has its own
-    value = open_it(base64.b64decode(data), content_type)
-    return value if read is None else read(value)
+    content = base64.b64decode(data)
+    decrypt = getattr(read, "decrypt", None)  # the readers of taskraft.sealed have it
+    if decrypt is not None:
+        content, content_type = decrypt(content, content_type)
+    return read_value(content, content_type, read, encrypted=decrypt is not None)
 
 
 def register_codec(cls: type[T], encode: Callable[[T], Any], decode: Callable[[Any], T]) -> None:

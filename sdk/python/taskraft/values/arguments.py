@@ -135,10 +135,11 @@ class Signature(Shape):
         warn_once(f"the result of {self._function.__name__}() does not match its annotation, and is sent as plain JSON")
         return dumps(data)
 
-    def arguments(self, payload: Any, exact: bool) -> tuple[tuple[Any, ...], dict[str, Any]]:
+    def arguments(self, payload: Any, exact: bool, encrypted: bool = False) -> tuple[tuple[Any, ...], dict[str, Any]]:
         """Returns the arguments for a decoded payload, or raises ValueError.
 
         With exact, every key is an argument, and an unknown key raises UnknownArguments.
+        encrypted keeps unknown keys, which may be data, out of that error and out of the log.
         """
         shapes = self._shapes
         if self.whole or (len(shapes) == 1 and payload is not None and type(payload) is not dict):
@@ -154,7 +155,8 @@ class Signature(Shape):
             return (), read_fields(shapes, payload, self._own_keys)
         keys = {key: key for key in payload} if self._rest else match_keys(shapes, payload)
         if len(keys) < len(payload):
-            self._unknown(sorted(payload.keys() - keys.values()), exact)
+            unknown = ["(withheld, because the payload is encrypted)"] if encrypted else sorted(payload.keys() - keys.values())
+            self._unknown(unknown, exact)
         found = read_fields(self._shapes_for(keys), payload, keys)
         if missing := self.required - found.keys():
             raise ValueError(f"the payload lacks {', '.join(n for n in shapes if n in missing)}")

@@ -11,6 +11,7 @@ import logging
 import time
 from typing import Any
 
+from .. import values
 from ..chain import Chain, layers
 from ..errors import Parked, Permanent, RetryAfter, Snooze, Stopped
 from ..limits import DEFAULT_SIZE, decoded_size, largest
@@ -124,7 +125,8 @@ def read_arguments(
     try:
         return task.decode_payload(data, content_type)
     except (TypeError, ValueError) as e:
-        raise Permanent(f"read the payload of a task of kind {attempt.kind}: {e}") from None
+        why = e if task.keys is None else values.WITHHELD
+        raise Permanent(f"read the payload of a task of kind {attempt.kind}: {why}") from None
 
 
 def _completion(task: Task[Any, Any], attempt: Attempt, chain: Chain) -> Report | None:

@@ -410,8 +410,7 @@ class _Step:
         data, content_type = open_result(self._steps, step)
         read = values.reader(self._annotation)
         try:
-            value = values.decode(data, content_type)
-            return value if read is None else read(value)
+            return values.read_value(data, content_type, read, encrypted=self._steps.keys is not None)
         except ValueError as e:
             raise unreadable(step, e) from None
 

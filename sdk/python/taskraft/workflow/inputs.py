@@ -70,8 +70,7 @@ class Input(Generic[R]):
         if self._keys is not None:
             data, content_type = self._keys.open(field, self.queue, self.kind, data, content_type)
         try:
-            value = values.decode(data, content_type)
-            return value if read is None else read(value)
+            return values.read_value(data, content_type, read, encrypted=self._keys is not None)
         except ValueError as e:
             raise Permanent(f"read the {field} of input task {self.id}: {e}") from None
 

@@ -80,6 +80,21 @@ export function decode(data = "", contentType = ""): unknown {
   return value;
 }
 
+/**
+ * Replaces the reason why a decrypted value cannot be decoded. Such a reason may quote the value,
+ * and errors, output and logs are not encrypted.
+ */
+export const WITHHELD = "the value does not fit its type (the details are withheld, because it is encrypted)";
+
+/** Is `decode` for content that may have been decrypted, which `key` shows. Its error then quotes nothing. */
+export function decodeContent({ data, type, key }: { data?: string | undefined; type?: string | undefined; key?: number | undefined }): unknown {
+  try {
+    return decode(data, type);
+  } catch (e) {
+    throw key === undefined ? e : new TypeError(WITHHELD);
+  }
+}
+
 /** Reports whether valid JSON has an integer that a number cannot hold, such as a 64-bit id from Go or Python. */
 function hasRoundedInteger(text: string): boolean {
   const outsideStrings = text.replace(/\\./g, "").replace(/"[^"]*"/g, "");

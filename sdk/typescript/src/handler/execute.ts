@@ -3,7 +3,7 @@
 import { asRunningTask, beginTracking, endTracking } from "../client/running-task.js";
 import { CannotDecrypt, Parked, Permanent } from "../core/errors.js";
 import { type Checked, isPending, listIssues } from "../core/schema.js";
-import { decode, type Json } from "../core/values.js";
+import { decodeContent, type Json, WITHHELD } from "../core/values.js";
 import { IoWatch } from "../workflow/io.js";
 import { insideHandler } from "../workflow/place.js";
 import { useHooks } from "../workflow/promises.js";
@@ -145,8 +145,7 @@ export function inputOf(task: AnyTask, attempt: Attempt): unknown {
   const invalid = (why: string): Error => new Permanent(`read the payload of a task of kind ${attempt.kind}: ${why}`);
   let payload: unknown;
   try {
-    const { data, type } = attempt.open(task.handling.keys);
-    payload = decode(data, type);
+    payload = decodeContent(attempt.open(task.handling.keys));
   } catch (e) {
     throw e instanceof CannotDecrypt && e.reason === "unknown_key" ? e : invalid((e as Error).message);
   }
@@ -155,7 +154,7 @@ export function inputOf(task: AnyTask, attempt: Attempt): unknown {
   }
   const judge = (checked: Checked<unknown>): unknown => {
     if (checked.issues) {
-      throw invalid(listIssues(checked.issues));
+      throw invalid(attempt.sealer ? WITHHELD : listIssues(checked.issues));
     }
     return checked.value;
   };

@@ -2,7 +2,7 @@
 
 import * as is from "../core/checks.js";
 import { inline } from "../core/sizes.js";
-import { decode, type Json } from "../core/values.js";
+import { decodeContent, type Json } from "../core/values.js";
 import type { Keys } from "../sealed/keys.js";
 import { fill } from "../transport/blobs.js";
 import { bounds, REQUEST, type RequestOptions } from "../transport/limit.js";
@@ -83,8 +83,8 @@ export class Broadcast<Result> {
 function toTarget<Result>(t: Json, spec: Json, keys: Keys | undefined): Target<Result> {
   const acked = t.state === "TARGET_ACKED";
   const result = { data: acked ? inline(t, "result") : undefined, type: t.result_content_type };
-  const { data, type } = acked && keys ? keys.open("result", spec, result) : result;
-  const value = acked ? (decode(data, type) as Result) : undefined;
+  const content = acked && keys ? keys.open("result", spec, result) : result;
+  const value = acked ? (decodeContent(content) as Result) : undefined;
   return { worker: t.worker_id, state: t.state, value, error: t.error ?? "" };
 }
 

@@ -4,7 +4,7 @@ import { toRecord } from "../core/convert.js";
 import { Refused, TaskCancelled, TaskDead } from "../core/errors.js";
 import type { TaskRecord, TaskSpecRecord } from "../core/records.js";
 import { guard, inline } from "../core/sizes.js";
-import { decode, type Json } from "../core/values.js";
+import { decodeContent, type Json } from "../core/values.js";
 import type { Keys } from "../sealed/keys.js";
 
 /** All that the masters know of a task. Lists leave out the input and the value. */
@@ -25,7 +25,7 @@ export function toInfo<Result>(json: Json, keys?: Keys): TaskInfo<Result> {
   const read = (role: "payload" | "result", data: string | undefined, type: string | undefined): unknown => {
     const plain = keys && data ? keys.open(role, spec, { data, type }) : { data, type };
     try {
-      return decode(plain.data, plain.type);
+      return decodeContent(plain);
     } catch {
       return undefined; // any bytes may be a payload
     }
@@ -53,6 +53,5 @@ export function resultOf(record: Json, keys?: Keys): unknown {
     throw new Refused(403, { reason: "NO_RIGHT", detail: `the result of task ${record.id} needs the role read on its queue` });
   }
   const result = { data: inline(record, "result"), type: record.result_content_type };
-  const { data, type } = keys && !record.broadcast ? keys.open("result", record.spec ?? {}, result) : result;
-  return decode(data, type);
+  return decodeContent(keys && !record.broadcast ? keys.open("result", record.spec ?? {}, result) : result);
 }

@@ -6,7 +6,7 @@ import { AskTimeout, NoAnswer, NoMaster, NotYet, NoValue, Refused, RequestReject
 import { lacks, VALUES } from "../core/feature.js";
 import { after, now, onAbort, pause } from "../core/pause.js";
 import { absent, checkInline, SEALED } from "../core/sizes.js";
-import { CONTENT_TYPE, decode, encode, type Json } from "../core/values.js";
+import { CONTENT_TYPE, decodeContent, encode, type Json } from "../core/values.js";
 import type { Keys } from "../sealed/keys.js";
 import { query } from "../transport/api.js";
 import { fill } from "../transport/blobs.js";
@@ -214,7 +214,6 @@ export class Recipient {
       const again = value.request_id ? `, and repeat it with the requestId "${value.request_id}"` : "";
       throw new TypeError(`${what} of task ${this.#id} is encrypted: pass the task's definition, which has its keys${again}`);
     }
-    const { data, type } = this.keys?.open("result", { queue, kind }, given) ?? given;
-    return decode(data, type);
+    return decodeContent(this.keys?.open("result", { queue, kind }, given) ?? given);
   }
 }

@@ -2,7 +2,7 @@
 
 import { Permanent, TaskCancelled, TaskDead } from "../core/errors.js";
 import { absent, decodedSize, inline } from "../core/sizes.js";
-import { decode, type Json } from "../core/values.js";
+import { decodeContent, type Json } from "../core/values.js";
 import type { Keys } from "../sealed/keys.js";
 import { keyOf } from "./history.js";
 import type { Session } from "./session.js";
@@ -55,9 +55,9 @@ export class Input<Payload = unknown, Result = unknown> {
       throw new Permanent(`input task ${this.id} is ${this.unavailable}`);
     }
     const given = { data: inline(this.#record, field), type: contentType };
-    const { data, type } = this.#keys?.open(field, this, given) ?? given;
+    const content = this.#keys?.open(field, this, given) ?? given;
     try {
-      return decode(data, type);
+      return decodeContent(content);
     } catch (e) {
       throw new Permanent(`read the ${field} of input task ${this.id}: ${(e as Error).message}`);
     }

@@ -24,7 +24,7 @@ export class Sealer {
   }
 }
 
-/** Decrypts the result in a step, which the task `of` has left. */
+/** Decrypts the result in a step, which the task `of` has left. The step gets the `key` for decodeContent. */
 export function openStep(keys: Keys, of: Binding, step: Json): Json {
   let plain: Content;
   try {
@@ -33,5 +33,5 @@ export function openStep(keys: Keys, of: Binding, step: Json): Json {
     const mayPass = e instanceof CannotDecrypt && e.reason === "unknown_key";
     throw mayPass ? e : new Permanent(`read what step "${step.name}" has left: ${(e as Error).message}`);
   }
-  return { ...step, result: plain.data, content_type: plain.type };
+  return { ...step, result: plain.data, content_type: plain.type, key: plain.key };
 }

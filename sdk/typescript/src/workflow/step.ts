@@ -8,7 +8,7 @@ import { LONG_HISTORIES } from "../core/feature.js";
 import { now, pause } from "../core/pause.js";
 import { retrySeconds } from "../core/retry-delay.js";
 import { largest } from "../core/sizes.js";
-import { CONTENT_TYPE, decode, encode, type Json } from "../core/values.js";
+import { CONTENT_TYPE, decodeContent, encode, type Json } from "../core/values.js";
 import { describeTry, textOfTry } from "./failure.js";
 import { FINAL, keyOf, NESTED } from "./history.js";
 import { insideStep, runningStep } from "./place.js";
@@ -343,9 +343,9 @@ function keyOfOwn({ name, index, error }: Json): string {
 }
 
 /** @internal Returns the result in a step. */
-export function read({ name, result, content_type }: Json): unknown {
+export function read({ name, result, content_type, key }: Json): unknown {
   try {
-    return decode(result, content_type);
+    return decodeContent({ data: result, type: content_type, key });
   } catch (e) {
     throw new Permanent(`read what step "${name}" has left: ${(e as Error).message}`);
   }

@@ -6,7 +6,7 @@ import { HANDLER_REPORTS, KEPT_HANDLERS, VALUES } from "../core/feature.js";
 import { now } from "../core/pause.js";
 import { type Checked, isPending, listIssues, type StandardSchema } from "../core/schema.js";
 import { decodedSize, SEALED } from "../core/sizes.js";
-import { decode, type Json } from "../core/values.js";
+import { decodeContent, type Json, WITHHELD } from "../core/values.js";
 import { Call, type Definition } from "../tasks/call.js";
 import { fanOutName, InputDigests } from "./digests.js";
 import { keyOf, MAX_NAME, SIGNAL } from "./history.js";
@@ -259,12 +259,17 @@ export class Workflow {
       into.set(step, { problem });
       this.attempt.write(`skipped signal "${step.name}" number ${(step.index ?? 0) + 1}, which cannot be decoded: ${problem}\n`);
     };
-    const judge = (checked: Checked<unknown>): unknown => (checked.issues ? skip(listIssues(checked.issues)) : into.set(step, { value: checked.value }));
+    const judge = (checked: Checked<unknown>): void => {
+      if (checked.issues) {
+        skip(step.content_type === SEALED ? WITHHELD : listIssues(checked.issues));
+      } else {
+        into.set(step, { value: checked.value });
+      }
+    };
     let value: unknown;
     try {
       const given = { data: step.result, type: step.content_type };
-      const { data, type } = (given.type === SEALED && this.attempt.keys?.open("signal", { kind: step.name }, given)) || given;
-      value = decode(data, type);
+      value = decodeContent((given.type === SEALED && this.attempt.keys?.open("signal", { kind: step.name }, given)) || given);
     } catch (e) {
       if (e instanceof CannotDecrypt && e.reason === "unknown_key") {
         into.set(step, undefined);
