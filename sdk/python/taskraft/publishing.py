@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import functools
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from typing import Any, TypeVar, overload
 
 from .background import may_block
-from .convert import to_step_name
+from .convert import to_function, to_step_name
 from .durations import Duration
 from .feature import VALUES
 from .steps import Signal, arrival_time, receive, signal_wait
@@ -38,6 +40,20 @@ class Request(Signal[R]):
     """A signal whose sender may wait for an answer. Only the first answer or rejection counts."""
 
     _reply: published.Reply = field(repr=False, compare=False)
+
+    async def validate(self, check: Callable[[R], str | None | Awaitable[str | None]]) -> bool:
+        """Returns whether to carry out the request. check gets the value, and returns a reason for rejecting it, or None.
+
+        The verdict is recorded. A replay gets it without calling check, so new code can change the rules while
+        workflows are running. check must have no side effects, steps or waits, and its exception fails the attempt.
+        Call validate once, before you answer. An accepted request costs one step, and can still be rejected.
+        """
+        return await self._reply.validate(functools.partial(to_function(check, "check"), self.value), blocking=False)
+
+    def validate_sync(self, check: Callable[[R], str | None]) -> bool:
+        """Validates as validate does, in a handler that is a plain function."""
+        may_block("await validate(…)")
+        return finish(self._reply.validate(functools.partial(to_function(check, "check"), self.value), blocking=True))
 
     async def answer(self, value: Any = None) -> None:
         """Makes the caller's ask return a value. It returns when that is recorded."""

@@ -76,6 +76,7 @@ IN_WORKFLOWS: dict[str, dict[str, Expectation]] = {
     "next_request": SIGNAL_WAIT,
     "may_finish": {"name": text},
     "publish": {"name": name, "value": json_value},
+    "Request.validate": {"check": never},
     "Request.answer": {"value": json_value},
     "Request.reject": {"reason": anything},
     "Task.step": {"name": name},
@@ -119,6 +120,8 @@ def call_with(target: str, given: dict[str, Any]) -> None:
             taskraft.may_finish_sync(named)
         case "publish":
             taskraft.publish_sync(named, given.get("value", 1))
+        case "Request.validate":
+            taskraft.next_request_sync("request").validate_sync(**given)
         case "Request.answer":
             taskraft.next_request_sync("request").answer_sync(**given)
         case "Request.reject":

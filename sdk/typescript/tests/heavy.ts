@@ -22,6 +22,11 @@ let trip = (): void => undefined; // makes what an earlier task has left behind 
 
 async function handle({ act, file = "" }: { act: string; file?: string }, attempt: Attempt): Promise<unknown> {
   switch (act) {
+    case "contradict": {
+      const { answer, reject } = await attempt.nextRequest("add");
+      await (existsSync(file) ? answer(1) : reject("not yet"));
+      return attempt.waitSignal("end");
+    }
     case "spin":
       appendFileSync(file, `${process.pid}\n`);
       for (;;) {

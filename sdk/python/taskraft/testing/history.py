@@ -7,10 +7,13 @@ import itertools
 from typing import Any
 
 from ..durations import seconds
+from ..workflow.outcomes import ANSWERED, REJECTED
 
 Json = dict[str, Any]
 
 SIGNAL, CALL, VALUE, ANSWER = "STEP_SIGNAL", "STEP_CALL", "STEP_VALUE", "STEP_ANSWER"
+
+_CARRIED_OVER = ("result", "content_type", "request_id", "answered", "outcome", "outcome_binding")  # of a signal, in a restart
 
 
 def now() -> str:
@@ -68,10 +71,10 @@ class History:
         step = {field: done[field] for field in ("name", "result", "content_type", "error") if field in done} | {"time": now()}
         if request_id := done.get("answers"):
             self._settle()
-            self.answers.setdefault((name, request_id), {**step, "kind": ANSWER, "request_id": request_id})
+            first = self.answers.setdefault((name, request_id), {**step, "kind": ANSWER, "request_id": request_id})
             for signal in self.steps:
                 if (signal["name"], signal.get("request_id")) == (name, request_id):
-                    signal["answered"] = True
+                    signal.update(answered=True, outcome=REJECTED if "error" in first else ANSWERED, outcome_binding=True)
             return
         version = self.values.get(name, {}).get("index", 0) + 1
         self.values[name] = {**step, "kind": VALUE, "index": version, "position": len(self.steps)}
@@ -152,4 +155,4 @@ class History:
         signals = self._unreceived(received)
         self.steps, self._open, self.round = [], {}, self.round + 1
         for step in signals:
-            self.signal(step["name"], {k: step[k] for k in ("result", "content_type", "request_id") if k in step})
+            self.signal(step["name"], {k: step[k] for k in _CARRIED_OVER if k in step})

@@ -58,6 +58,11 @@ class LocalTask(Submitted[R]):
     def _masters(self) -> Masters:  # type: ignore[override]
         return self._client.masters  # raises
 
+    @property
+    def _holds_key(self) -> bool:
+        until_resolved = str(self.options.get("unique_until")).lower().endswith("resolved")  # also UNIQUE_UNTIL_RESOLVED
+        return self.state not in FINISHED or (self.state == "DEAD" and until_resolved)
+
     def _recipient(self) -> Recipient:
         return self._client._recipient(keys_of(self._read), self.id)
 

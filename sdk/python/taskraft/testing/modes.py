@@ -25,7 +25,7 @@ from ..task import Task
 from ..twins import blocking
 from ..workflow.needs import Sealing
 from .checks import check_spec
-from .local import FINISHED, LocalTask
+from .local import LocalTask
 from .recipient import LocalRecipient
 
 R = TypeVar("R")
@@ -111,6 +111,7 @@ class LocalClient(Client):
     async def _accept(self, calls: Sequence[Call[R]]) -> list[Submitted[R]]:
         for call in calls:
             check_spec(call.spec(), self.max_payload)
+            self._check_not_dead(call.options.get("unique_key"))
         return [self.add(call) for call in calls]
 
     async def submit(self, call: Call[R], **_: Any) -> Submitted[R]:
@@ -131,6 +132,7 @@ class LocalClient(Client):
 
     async def _signal_with_start(self, call: Call[R], signal: dict[str, str]) -> Submitted[R]:
         check_spec(call.spec(), self.max_payload)
+        self._check_not_dead(call.options["unique_key"])
         holder = self._holder(call.options["unique_key"])
         task = holder or self.add(call)
         task.existing = holder is not None
@@ -192,6 +194,7 @@ class LocalClient(Client):
 
     async def signal_by_key(self, unique_key: str, name: str, value: Any = None, **options: Any) -> Submitted[Any]:
         """Signals the task that find returns."""
+        self._check_not_dead(unique_key)
         task = self.task((await self.find(unique_key)).id)
         await task.signal(name, value, **options)
         return task
@@ -200,9 +203,16 @@ class LocalClient(Client):
         wanted = to_text(unique_key, "unique_key")
         for task in self.submitted:
             key = task.options.get("unique_key")
-            if key is not None and task.state not in FINISHED and to_text(key, "unique_key") == wanted:
+            if key is not None and task._holds_key and to_text(key, "unique_key") == wanted:
                 return task
         return None
+
+    def _check_not_dead(self, unique_key: str | None) -> None:
+        """Raises Refused if a DEAD task holds a unique key."""
+        holder = self._holder(unique_key) if unique_key else None
+        if holder is not None and holder.state == "DEAD":
+            detail = f"task {holder.id} is DEAD, and keeps the unique key until it is resolved"
+            raise Refused(409, {"reason": "UNIQUE_KEY_TAKEN", "detail": detail, "metadata": {"holder": str(holder.id)}})
 
     def of(self, task: Task[..., R]) -> list[LocalTask[R]]:
         """Returns the recorded tasks of one kind."""

@@ -44,6 +44,8 @@ class LocalRecipient(Recipient):
     async def ask_task(self, request: Json, end: float) -> Json:
         name, request_id = request["name"], request["request_id"]
         earlier = self._search(lambda found: (name, request_id) in found._signal_keys)
+        if earlier is None:
+            self._client._check_not_dead(self.unique_key)
         task = earlier or self._find(lambda found: found.state not in FINISHED)
         if task.state not in FINISHED and task._receive(request):
             await self._client.run_if_inline([task])

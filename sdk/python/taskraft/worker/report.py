@@ -13,6 +13,7 @@ from ..durations import duration
 from ..errors import CannotRun, Permanent, RetryAfter, Snooze, Stopped, Unwell
 from ..tracebacks import MAX_ERROR, cut, describe, is_permanent
 from ..workflow.failed_steps import Try
+from ..workflow.outcomes import Disagreement
 from .attempt import Attempt
 
 if TYPE_CHECKING:
@@ -75,6 +76,9 @@ def step_fields(culprit: Try | None) -> dict[str, Any]:
 
 
 def _classify(attempt: Attempt, error: BaseException) -> Report:
+    if isinstance(attempt.steps.error, Disagreement):
+        # Only masters of feature level 7 have binding outcomes, and they know elsewhere.
+        return failed(attempt, str(attempt.steps.error), permanent=True, elsewhere=True)
     if is_permanent(error):
         return failed(attempt, describe(error, plain=isinstance(error, Permanent)), permanent=True)
     if attempt.steps.failure:

@@ -10,3 +10,5 @@ if TYPE_CHECKING:
 
 of_attempt: contextvars.ContextVar[Steps] = contextvars.ContextVar("taskraft_steps")
 inside: contextvars.ContextVar[str] = contextvars.ContextVar("taskraft_step", default="")
+
+VALIDATOR = "the check of validate"  # the value of inside while such a check runs

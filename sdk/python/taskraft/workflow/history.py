@@ -28,7 +28,7 @@ MAX_NAME = 128  # bytes
 
 # Ends the content type of a step inside another step, which a replay of the outer one does not ask for.
 NESTED = "; nested=1"
-_MARKER = re.compile(r" \((started|compensating|after cancelling|checking waits|runs again)( \d+)?\)$")
+_MARKER = re.compile(r" \((started|compensating|after cancelling|checking waits|runs again|accepted|refused)( \d+)?\)$")
 
 Json = dict[str, Any]
 Key = tuple[str, str, int]  # kind, name and index
@@ -338,6 +338,19 @@ class History:
     def received(self) -> dict[str, int]:
         """Returns for each name how many signals the handler has got."""
         return dict(self._first)
+
+    def left_behind(self) -> Json | None:
+        """Returns an answered request that the handler has not received, preferably one with a binding outcome.
+
+        It ignores the names that the handler has not waited for, because new code may have removed them.
+        """
+        names = {name for kind, name, _ in self.asked if kind == SIGNAL}
+        left = [step for step in self.steps if step.get("answered") and step["name"] in names and not self._has_received(step)]
+        return max(left, key=lambda step: bool(step.get("outcome_binding")), default=None)
+
+    def _has_received(self, signal: Json) -> bool:
+        _, name, index = key_of(signal)
+        return index < self._first.get(name, 0) or index in self._received.get(name, ())
 
     def is_pending(self, name: str) -> bool:
         """Reports whether a signal was sent that the handler has not received."""

@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 import base64
+import contextlib
+import inspect
+from collections.abc import Callable, Iterator
 from typing import Any
 
 from .. import values
@@ -11,9 +14,10 @@ from ..errors import Permanent
 from ..feature import VALUES
 from ..limits import DEFAULT_SIZE, largest
 from ..tracebacks import MAX_ERROR, cut
-from . import execute
-from .context import inside
-from .history import Json
+from . import execute, outcomes
+from .block import block_of
+from .context import VALIDATOR, inside
+from .history import RUN, Json, marker_name
 from .state import Steps
 
 
@@ -37,7 +41,9 @@ class Reply:
     """The answer to one signal."""
 
     def __init__(self, steps: Steps, signal: Json) -> None:
-        self._steps, self._name = steps, signal["name"]
+        self._steps, self._name, self._signal = steps, signal["name"], signal
+        self._replied = False  # in this run. Only the first reply is compared with the recorded outcome.
+        self._validated = False
         self._awaited: str = "" if signal.get("answered") else signal.get("request_id", "")
 
     async def answer(self, value: Any, blocking: bool) -> None:
@@ -50,8 +56,62 @@ class Reply:
         """Records an error."""
         await self._send({"error": cut(str(reason), MAX_ERROR) or "rejected"}, blocking)
 
+    async def validate(self, check: Callable[[], Any], blocking: bool) -> bool:
+        """Returns the recorded verdict. If there is none, it calls check and records one."""
+        self._steps.check_not_unwinding()
+        if self._validated or self._replied:  # a replay could not tell the verdicts apart
+            raise Permanent(f"request {self._name!r} is already validated or answered: call validate once, before you answer")
+        accepted = self._recorded_verdict()
+        if accepted is None:
+            if not blocking:
+                await self._steps.awake(blocking=False)
+            with _skipped_by_replays(self._steps, blocking):
+                reason = await _reason_from(check, blocking)
+                await self._record_verdict(reason, blocking)
+            accepted = reason is None
+        self._validated = True
+        self._replied = not accepted
+        return accepted
+
+    def _marker(self, accepted: bool) -> str:
+        """Returns the name of the step that records a verdict. All SDKs build it alike."""
+        request = self._signal.get("request_id") or self._signal.get("index", 0)
+        return marker_name(f"{self._name} {request}", "accepted" if accepted else "refused")
+
+    def _recorded_verdict(self) -> bool | None:
+        """Without a marker, the outcome is the verdict. That covers the requests that code without validate has handled."""
+        history, outcome = self._steps.history, self._signal.get("outcome")
+        if outcome == outcomes.ANSWERED or history.find((RUN, self._marker(True), 0)):
+            return True
+        if outcome == outcomes.REJECTED or history.find((RUN, self._marker(False), 0)):
+            return False
+        return None
+
+    async def _record_verdict(self, reason: str | None, blocking: bool) -> None:
+        """Records a rejection as the answer. An acceptance needs a marker, because its answer may follow days later."""
+        steps = self._steps
+        if reason is not None and self._awaited:
+            await self.reject(reason, blocking)
+            return
+        name = self._marker(reason is None)
+        data, content_type = (b"", "") if steps.keys is None else steps.keys.seal_result(steps.attempt, b"", "")
+        await steps.reserve(name, 1, blocking)
+        await execute.mark(steps, {"name": name, "result": base64.b64encode(data).decode(), "content_type": content_type}, blocking)
+
+    async def _compare(self, reply: str, blocking: bool) -> None:
+        """Compares this run's first reply with the recorded outcome."""
+        if self._replied:
+            return
+        error = outcomes.of_reply(self._signal, reply)
+        if error is not None and _is_interrupted(self._steps):
+            return
+        self._replied = True
+        if error is not None:
+            await self._steps.disagree(self._signal, error, blocking)
+
     async def _send(self, outcome: Json, blocking: bool) -> None:
         self._steps.check_not_unwinding()
+        await self._compare(outcomes.REJECTED if "error" in outcome else outcomes.ANSWERED, blocking)
         with self._steps.lock:
             request_id, self._awaited = self._awaited, ""
         if not request_id:
@@ -61,6 +121,26 @@ class Reply:
         except BaseException:
             self._awaited = request_id  # the handler may try again, and only the first answer counts
             raise
+
+
+def _is_interrupted(steps: Steps) -> bool:
+    """Reports whether the attempt is ending, or the branch's saga has failed. The first run has sent no reply from there either."""
+    block = block_of.get()
+    return bool(steps.attempt.stopping or steps.park) or (block is not None and block.closed)
+
+
+async def _reason_from(check: Callable[[], Any], blocking: bool) -> str | None:
+    """Calls a validator, and returns its reason for rejecting."""
+    before = inside.set(VALIDATOR)
+    try:
+        reason = check()
+        if inspect.isawaitable(reason) and not blocking:
+            reason = await reason
+    finally:
+        inside.reset(before)
+    if reason is not None and not isinstance(reason, str):
+        raise TypeError(f"{VALIDATOR} returned a {type(reason).__name__}, want a reason for rejecting, or None")
+    return reason
 
 
 def _encode(value: Any, failure: str) -> bytes:
@@ -83,12 +163,18 @@ def _result(steps: Steps, data: bytes, what: str) -> Json:
     return result
 
 
+@contextlib.contextmanager
+def _skipped_by_replays(steps: Steps, blocking: bool) -> Iterator[None]:
+    """Surrounds work that a replay skips, and takes no time for. So no result may overtake the branch meanwhile."""
+    execute.check_branch(steps, blocking)
+    with steps.doing(""), steps.holding_results(not blocking and not inside.get()):
+        yield
+
+
 async def _send(steps: Steps, message: Json, blocking: bool) -> None:
     if not blocking:
         await steps.awake(blocking=False)
-    execute.check_branch(steps, blocking)
-    # A replay skips this call, and takes no time for it. So no result may overtake the branch meanwhile.
-    with steps.doing(""), steps.holding_results(not blocking and not inside.get()):
+    with _skipped_by_replays(steps, blocking):
         with steps.lock:
             answer = steps.attempt.record(message)
         outcome = await execute.outcome_of(steps, answer, blocking)

@@ -22,7 +22,8 @@ from ..feature import BLOBS, KEPT_HANDLERS, LONG_HISTORIES, WORKFLOWS, lacks
 from ..limits import DEFAULT_SIZE, decoded_size
 from ..tracebacks import is_permanent
 from ..twins import finish
-from .context import inside, of_attempt
+from . import outcomes
+from .context import VALIDATOR, inside, of_attempt
 from .failed_steps import FailedSteps, Try
 from .history import MAX_NAME, RUN, History, Json, Match
 from .idle import Task, has_just_scheduled
@@ -72,6 +73,7 @@ class Steps:
     receipts: list[Json] | None = None  # of signals, for the completion
     cancelled_root = False
     returned = False  # the handler has succeeded
+    _warned_of_disagreement = False
     _abandoned: list[str] | None = None  # the calls for a warning that is about to be written
     marking: tuple[int, Future[str]] | None = None  # the latest marker: History.failures then, and the answer
     _root: Task | None = None
@@ -238,6 +240,14 @@ class Steps:
         self.abort(error)
         raise Parked(self.park or {})
 
+    async def disagree(self, request: Json, error: outcomes.Disagreement, blocking: bool) -> None:
+        """Fails the attempt if the request's outcome is binding. An older history may contradict itself, so it gets a warning."""
+        if request.get("outcome_binding"):
+            await self.fail(error, blocking)
+        if not self._warned_of_disagreement:
+            self._warned_of_disagreement = True
+            self.warn(str(error))
+
     def _prevails(self, error: BaseException) -> bool:
         """Reports whether the attempt ends with what the handler has raised."""
         if self.undo_error is not None and isinstance(error, Exception):
@@ -269,6 +279,8 @@ class Steps:
     def check(self, kind: str, name: str) -> None:
         """Rejects a step or a wait that cannot be made here."""
         self.check_name(name)
+        if inside.get() == VALIDATOR:
+            raise Permanent(f"{name!r} is inside {VALIDATOR}, which a replay skips: put steps and waits before validate")
         if inside.get() and inside.get() in self.leaves:
             self.leaves[inside.get()] = False
             raise NotALeaf
@@ -467,6 +479,10 @@ class Steps:
         """Ends the attempt with a restart."""
         self.keepable = False
         await self.awake(blocking)
+        with self.lock:
+            left = self.history.left_behind()
+        if left is not None:
+            await self.disagree(left, outcomes.of_restart(left), blocking)
         self.failure = {"restart": {**restart, "received": self.history.received()}}
         self.park = {"kind": "STEP_RESTART", "name": "restart"}
         raise Parked(self.park)

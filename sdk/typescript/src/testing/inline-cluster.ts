@@ -72,6 +72,7 @@ export class InlineCluster {
 
   /** Adds a task, and runs it until it has finished or waits for a signal. */
   async submit(spec: Json, follows?: number): Promise<number> {
+    this.#checkNotDead(spec.uniqueKey);
     const task = this.#add(spec, { follows });
     await this.#run(task);
     return task.record.id;
@@ -140,7 +141,16 @@ export class InlineCluster {
   }
 
   #holder(uniqueKey: string): Json | undefined {
-    return this.records.find((record) => record.spec.unique_key === uniqueKey && !hasEnded(record));
+    return this.records.find((record) => record.spec.unique_key === uniqueKey && holdsKey(record));
+  }
+
+  /** Throws Refused if a DEAD task holds a unique key. */
+  #checkNotDead(uniqueKey: string | undefined): void {
+    const holder = uniqueKey ? this.#holder(uniqueKey) : undefined;
+    if (holder?.state === "DEAD") {
+      const detail = `task ${holder.id} is DEAD, and keeps the unique key until it is resolved`;
+      throw new Refused(409, { reason: "UNIQUE_KEY_TAKEN", detail, metadata: { holder: String(holder.id) } });
+    }
   }
 
   /** Changes the options of a waiting task, and returns its record. */
@@ -158,6 +168,7 @@ export class InlineCluster {
 
   /** Signals the unfinished task that has a unique key. If there is none, it adds the task `start`. */
   async signalByKey({ uniqueKey, start, ...signal }: Json): Promise<Json> {
+    this.#checkNotDead(uniqueKey);
     const found = start ? this.#holder(uniqueKey) : this.find(uniqueKey);
     const { id } = found ?? this.#add(start, {}).record;
     await this.signal(id, signal);
@@ -387,4 +398,9 @@ export class InlineCluster {
       await this.#run(this.#task(record.caller));
     }
   }
+}
+
+function holdsKey(record: Json): boolean {
+  const untilResolved = /resolved$/i.test(record.spec.unique_until ?? ""); // also UNIQUE_UNTIL_RESOLVED
+  return !hasEnded(record) || (record.state === "DEAD" && untilResolved);
 }

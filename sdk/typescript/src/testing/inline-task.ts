@@ -6,6 +6,7 @@ import type { Json } from "../core/values.js";
 import type { Attempt } from "../handler/attempt.js";
 import type { Report } from "../worker/report.js";
 import { isSignal, SIGNAL } from "../workflow/history.js";
+import { ANSWERED, REJECTED } from "../workflow/outcomes.js";
 
 const MAX_ATTEMPTS = 3; // the masters' default
 
@@ -130,7 +131,8 @@ export class InlineTask {
       if (!known) {
         this.#lasting.push({ ...step, kind: "STEP_ANSWER", request_id: answers });
       }
-      this.#history.filter((one) => one.name === name && one.request_id === answers).forEach((signal) => (signal.answered = true));
+      const replied = { answered: true, outcome: (known ?? step).error ? REJECTED : ANSWERED, outcome_binding: true };
+      this.#history.filter((one) => one.name === name && one.request_id === answers).forEach((signal) => Object.assign(signal, replied));
       return;
     }
     const value = { ...step, kind: "STEP_VALUE", index: (known?.index ?? 0) + 1 };
@@ -204,7 +206,9 @@ export class InlineTask {
     this.unsettled.clear();
     this.#lasting.forEach((step) => (step.position = 0));
     this.woken = true;
-    kept.forEach(({ name, result, content_type, request_id }) => this.signal(name, { result, content_type, request_id }));
+    for (const { name, result, content_type, request_id, answered, outcome, outcome_binding } of kept) {
+      this.signal(name, { result, content_type, request_id, answered, outcome, outcome_binding });
+    }
   }
 
   signal(name: string, content: Json): void {

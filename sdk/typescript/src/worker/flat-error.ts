@@ -4,6 +4,7 @@ import { show } from "../core/checks.js";
 import { describe, DESCRIBED, explain, EXPLAINED, isError } from "../core/describe.js";
 import { parseSeconds } from "../core/durations.js";
 import { CannotRun, Parked, Permanent, RetryAfter, Snooze, Stopped, type StopReason, Unwell } from "../core/errors.js";
+import { Disagreement } from "../workflow/outcomes.js";
 
 /** What is left of an error in JSON. */
 export interface FlatError {
@@ -31,7 +32,7 @@ type Inner = { error: FlatError } | { value: unknown };
 const MAX_INNER = 100; // errors behind one error
 const BUILT_IN = { EvalError, RangeError, ReferenceError, SyntaxError, TypeError, URIError, AggregateError };
 
-const CLASSES = { Permanent, RetryAfter, Snooze, CannotRun, Unwell, Stopped, Parked };
+const CLASSES = { Disagreement, Permanent, RetryAfter, Snooze, CannotRun, Unwell, Stopped, Parked };
 
 export function flatten(error: unknown): FlatError {
   const text = describe(error);
@@ -102,6 +103,7 @@ function construct({ type, message, detail }: FlatError): Error {
     case "RetryAfter":
     case "Snooze":
       return new CLASSES[type](Number(detail), message);
+    case "Disagreement":
     case "Permanent":
     case "CannotRun":
     case "Unwell":

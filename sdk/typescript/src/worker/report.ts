@@ -8,6 +8,7 @@ import { retrySeconds, snoozeSeconds } from "../core/retry-delay.js";
 import { decodedSize, largest } from "../core/sizes.js";
 import { CONTENT_TYPE, encodeResult, type Json } from "../core/values.js";
 import type { Attempt } from "../handler/attempt.js";
+import { Disagreement } from "../workflow/outcomes.js";
 
 const MAX_ERROR = 4 << 10; // bytes that masters keep
 const YEAR = 364 * 86400; // seconds; masters take no longer pauses
@@ -57,6 +58,10 @@ export function threw(attempt: Attempt, error: unknown): Report {
 
 function classify(attempt: Attempt, error: unknown): Report {
   const { stopping } = attempt;
+  if (error instanceof Disagreement) {
+    // Only masters of feature level 7 have binding outcomes, and they know `elsewhere`.
+    return failed(attempt, explain(error), { permanent: true, elsewhere: true });
+  }
   if (error instanceof Permanent) {
     return failed(attempt, explain(error), { permanent: true });
   }

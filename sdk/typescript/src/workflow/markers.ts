@@ -9,14 +9,35 @@ import type { Workflow } from "./workflow.js";
 
 const AGAIN = "runs again";
 
-/** @internal Returns "NAME (NOTE)", shortened to fit. */
-export function markerName(name: string, note: string): string {
+/** @internal Returns "NAME (NOTE)", shortened to fit. `digest` returns the 8 hex digits that keep shortened names apart. */
+export function markerName(name: string, note: string, digest = sha256): string {
   if (Buffer.byteLength(`${name} (${note})`) <= MAX_NAME) {
     return `${name} (${note})`;
   }
-  const suffix = `~${createHash("sha256").update(name).digest("hex").slice(0, 8)} (${note})`;
+  const suffix = `~${digest(name)} (${note})`;
   const { read } = new TextEncoder().encodeInto(name, new Uint8Array(MAX_NAME - suffix.length));
   return name.slice(0, read) + suffix;
+}
+
+/** Returns the name of the marker for a validator's verdict. All SDKs build it alike, and so shorten it with CRC-32. */
+function verdictName({ name, request_id, index = 0 }: Json, accepted: boolean): string {
+  return markerName(`${name} ${request_id || index}`, accepted ? "accepted" : "refused", crc32);
+}
+
+function sha256(text: string): string {
+  return createHash("sha256").update(text).digest("hex").slice(0, 8);
+}
+
+/** zlib.crc32 is missing before Node 20.15. */
+function crc32(text: string): string {
+  let crc = ~0;
+  for (const byte of Buffer.from(text)) {
+    crc ^= byte;
+    for (let bit = 0; bit < 8; bit++) {
+      crc = crc & 1 ? (crc >>> 1) ^ 0xedb88320 : crc >>> 1;
+    }
+  }
+  return (~crc >>> 0).toString(16).padStart(8, "0");
 }
 
 /** @internal The markers of one run of a handler. */
@@ -72,6 +93,17 @@ export class Markers {
   /** Returns the position of a step's marker from `continuesAfter`. */
   failedAt(step: string): number | undefined {
     return this.flow.session.history.positions.get(keyOf({ kind: "STEP_RUN", name: markerName(step, AGAIN) }));
+  }
+
+  /** Reports whether an earlier run has recorded this verdict on a request. */
+  hasVerdict(request: Json, accepted: boolean): boolean {
+    return this.flow.session.history.positions.has(keyOf({ kind: "STEP_RUN", name: verdictName(request, accepted) }));
+  }
+
+  async recordVerdict(request: Json, accepted: boolean): Promise<void> {
+    const name = verdictName(request, accepted);
+    await this.flow.session.reserve(name, 1);
+    await this.record({ name, result: "", content_type: "" });
   }
 
   /** Records a marker, which follows all failures that the handler has got. */

@@ -5,18 +5,26 @@ import { Permanent, Stopped } from "../core/errors.js";
 import { VALUES } from "../core/feature.js";
 import { decodedSize, isLarge, largest } from "../core/sizes.js";
 import { CONTENT_TYPE, encode, type Json } from "../core/values.js";
-import { runningBlock, runningStep } from "./place.js";
+import { ANSWERED, REJECTED, replyDisagreement } from "./outcomes.js";
+import { insideStep, runningBlock, runningStep } from "./place.js";
 import type { Replay } from "./replay.js";
 import type { Session } from "./session.js";
 import { never } from "./wait.js";
 
 const MAX_REASON = 4 << 10; // bytes
 
+/** The value of runningStep while a validator runs. */
+export const VALIDATOR = "the check of validate";
+
 /** The part of Workflow that a Publisher uses. */
 interface Flow {
   readonly session: Session;
   readonly replay: Replay;
   readonly draining: boolean;
+  readonly markers: {
+    hasVerdict(request: Json, accepted: boolean): boolean;
+    recordVerdict(request: Json, accepted: boolean): Promise<void>;
+  };
 }
 
 /** @internal The values and answers of one run of a handler. */
@@ -27,6 +35,9 @@ export class Publisher {
   readonly #counts = new Map<string, number>();
   /** The signals that this run has answered. */
   readonly #answered = new WeakSet<Json>();
+  /** The signals that this run has replied to, also in a replay. Only the first reply is compared with the recorded outcome. */
+  readonly #replied = new WeakSet<Json>();
+  readonly #validated = new WeakSet<Json>();
 
   constructor(readonly flow: Flow) {
     const { published = [] } = flow.session.attempt.assignment;
@@ -52,11 +63,68 @@ export class Publisher {
   }
 
   async reject(signal: Json, reason: unknown): Promise<void> {
-    await this.#reply(signal, { error: cut(String(reason ?? ""), MAX_REASON) || "rejected" });
+    await this.#reply(signal, rejection(reason));
+  }
+
+  /** Returns the recorded verdict. If there is none, it calls `check` and records one. */
+  async validate(signal: Json, check: () => unknown): Promise<boolean> {
+    if (this.#validated.has(signal) || this.#replied.has(signal)) {
+      // A replay could not tell the verdicts apart.
+      throw new Permanent(`request "${signal.name}" is already validated or answered: call validate once, before you answer`);
+    }
+    const accepted = this.#recordedVerdict(signal) ?? (await this.#skippedByReplays(signal.name, () => this.#decide(signal, check)));
+    (accepted ? this.#validated : this.#replied).add(signal);
+    return accepted;
+  }
+
+  /** Without a marker, the outcome is the verdict. That covers the requests that code without `validate` has handled. */
+  #recordedVerdict(signal: Json): boolean | undefined {
+    const { markers } = this.flow;
+    if (signal.outcome === ANSWERED || markers.hasVerdict(signal, true)) {
+      return true;
+    }
+    if (signal.outcome === REJECTED || markers.hasVerdict(signal, false)) {
+      return false;
+    }
+    return undefined;
+  }
+
+  /** Records a rejection as the answer. An acceptance needs a marker, because its answer may follow days later. */
+  async #decide(signal: Json, check: () => unknown): Promise<boolean> {
+    const reason = (await insideStep(VALIDATOR, check)) ?? undefined;
+    if (reason !== undefined && typeof reason !== "string") {
+      throw new TypeError(`${VALIDATOR} returned a ${typeof reason}, want a reason for rejecting, or undefined`);
+    }
+    const accepted = reason === undefined;
+    if (!accepted && this.#awaitsAnswer(signal)) {
+      await this.#record({ name: signal.name, answers: signal.request_id, ...rejection(reason) });
+      this.#answered.add(signal);
+    } else {
+      await this.flow.markers.recordVerdict(signal, accepted);
+    }
+    return accepted;
+  }
+
+  #awaitsAnswer(signal: Json): boolean {
+    return Boolean(signal.request_id) && !signal.answered && !this.#answered.has(signal);
+  }
+
+  /** Whether the handler is ending, or the branch's saga has failed. The first run has sent no reply from there either. */
+  get #interrupted(): boolean {
+    const { attempt } = this.flow.session;
+    return attempt.stopping !== undefined || !attempt.running || runningBlock()?.closed === true;
   }
 
   async #reply(signal: Json, outcome: Json): Promise<void> {
-    if (signal.answered || !signal.request_id || this.#answered.has(signal)) {
+    const error = this.#replied.has(signal) ? undefined : replyDisagreement(signal, outcome.error ? REJECTED : ANSWERED);
+    if (error && this.#interrupted) {
+      return;
+    }
+    this.#replied.add(signal);
+    if (error) {
+      return this.flow.session.disagree(signal, error);
+    }
+    if (!this.#awaitsAnswer(signal)) {
       return;
     }
     this.#answered.add(signal);
@@ -69,18 +137,22 @@ export class Publisher {
   }
 
   #send(message: Json): Promise<void> {
+    return this.#skippedByReplays(message.name, () => this.#record(message));
+  }
+
+  /** Does work that a replay skips, and takes no time for. So no result may overtake the branch meanwhile. */
+  #skippedByReplays<T>(name: string, work: () => Promise<T>): Promise<T> {
     const { replay, draining } = this.flow;
     if (runningStep()) {
-      return replay.running(() => this.#record(message));
+      return replay.running(work);
     }
     if (runningBlock()?.closed) {
       return never();
     }
     if (draining) {
-      throw new Error(`"${message.name}" was not recorded: the handler has ended`);
+      throw new Error(`"${name}" was not recorded: the handler has ended`);
     }
-    // A replay skips this call, and takes no time for it. So no result may overtake the branch meanwhile.
-    return replay.running(() => replay.preparing(this.#record(message)));
+    return replay.running(() => replay.preparing(work()));
   }
 
   async #record(message: Json): Promise<void> {
@@ -97,6 +169,11 @@ export class Publisher {
     }
     session.confirm(message.name, outcome);
   }
+}
+
+/** Returns the fields of a StepDone for a rejection. */
+function rejection(reason: unknown): Json {
+  return { error: cut(String(reason ?? ""), MAX_REASON) || "rejected" };
 }
 
 /** Returns the fields of a StepDone for a value. */

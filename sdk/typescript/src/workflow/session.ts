@@ -7,6 +7,8 @@ import { decodedSize } from "../core/sizes.js";
 import type { Json } from "../core/values.js";
 import { History, keyOf } from "./history.js";
 import type { Owner } from "./needs.js";
+import type { Disagreement } from "./outcomes.js";
+import { never } from "./wait.js";
 
 const MAX_STARTS = 1000; // waits in one request
 const MAX_START_BYTES = 768 << 10;
@@ -28,6 +30,7 @@ export class Session {
   compensating = 0;
   #flushing: Promise<void> | undefined;
   #sendsAhead = true;
+  #warnedOfDisagreement = false;
 
   constructor(readonly attempt: Owner) {
     this.history.extend(attempt.assignment);
@@ -46,6 +49,24 @@ export class Session {
   /** Fails the attempt without its handler. Outside the handler, the middleware gets the error with its next step. */
   fail(error: unknown): void {
     this.attempt.running?.fail(error);
+  }
+
+  /** Fails the attempt if the request's outcome is binding. An older history may contradict itself, so it gets a warning. */
+  async disagree(request: Json, error: Disagreement): Promise<void> {
+    if (request.outcome_binding) {
+      this.fail(error);
+      return never();
+    }
+    if (!this.#warnedOfDisagreement) {
+      this.#warnedOfDisagreement = true;
+      this.warn(error.message);
+    }
+  }
+
+  /** Writes a line to the task's output and to the worker's log. */
+  warn(text: string): void {
+    this.attempt.writeError(`${text}\n`);
+    this.attempt.host.log(`task ${this.attempt.task}: ${text}`);
   }
 
   /** Makes one of the requests in worker/requests.ts. */

@@ -190,6 +190,15 @@ export class Signals {
     return Object.fromEntries([...this.#received].map(([name, { first }]) => [name, first]));
   }
 
+  /**
+   * Returns an answered request that the handler has not received, preferably one with a binding outcome. It ignores the
+   * names that the handler has not waited for, because new code may have removed them.
+   */
+  leftBehind(): Json | undefined {
+    const left = this.history.steps.filter(({ answered, name, index = 0 }) => answered && this.asked.has(name) && !this.#has(name, index));
+    return left.find((step) => step.outcome_binding) ?? left[0];
+  }
+
   /** Reports whether no signal of a name is left. If so, the task succeeds only while that holds. */
   mayFinish(name: string): boolean {
     const { left } = this.#read(name);

@@ -14,9 +14,10 @@ import { fetchBlobs, fetchOmitted, Input, listInputs } from "./inputs.js";
 import { Leftovers } from "./leftovers.js";
 import { Markers } from "./markers.js";
 import type { Owner } from "./needs.js";
+import { restartDisagreement } from "./outcomes.js";
 import { runningBlock, runningStep } from "./place.js";
 import { own, unobserved } from "./promises.js";
-import { Publisher } from "./published.js";
+import { Publisher, VALIDATOR } from "./published.js";
 import { expectRejection } from "./rejections.js";
 import { Replay } from "./replay.js";
 import { Saga, Sagas } from "./saga.js";
@@ -52,6 +53,14 @@ export interface Signal<Value> {
 
 /** A signal whose sender may wait for an answer. Only the first answer or rejection counts. */
 export interface IncomingRequest<Value, Answer> extends Signal<Value> {
+  /**
+   * Resolves to whether to carry out the request. `check` returns a reason for rejecting it, or undefined.
+   *
+   * The verdict is recorded. A replay gets it without calling `check`, so new code can change the rules while workflows
+   * are running. `check` must have no side effects, steps or waits, and its error fails the attempt. Call `validate` once,
+   * before you answer. An accepted request costs one step, and can still be rejected.
+   */
+  validate(this: void, check: (value: Value) => string | void | Promise<string | void>): Promise<boolean>;
   /** Makes the caller's `ask` return a value. It resolves when that is recorded. */
   answer(this: void, value: Answer): Promise<void>;
   /** Makes the caller's `ask` throw RequestRejected. The reason is not encrypted. */
@@ -166,6 +175,7 @@ export class Workflow {
         if ("value" in decoded) {
           return {
             ...toSignal(step, decoded),
+            validate: (check) => this.#operation(() => publisher.validate(step, () => check(decoded.value))),
             answer: (value) => this.#operation(() => publisher.answer(step, value)),
             reject: (reason) => this.#operation(() => publisher.reject(step, reason)),
           };
@@ -230,7 +240,7 @@ export class Workflow {
     const { attempt, session } = this;
     const { signals, dropped } = this.replay.signals.summary();
     if (dropped.length > 0) {
-      this.#warn(`the handler has returned without receiving the signals ${JSON.stringify(dropped)}`);
+      session.warn(`the handler has returned without receiving the signals ${JSON.stringify(dropped)}`);
     }
     if (await session.has(KEPT_HANDLERS, true).catch(() => false)) {
       attempt.signals = signals;
@@ -244,13 +254,8 @@ export class Workflow {
       const names = JSON.stringify(calls.slice(0, MAX_NAMED).map(({ name }) => name));
       const more = calls.length > MAX_NAMED ? ` and ${calls.length - MAX_NAMED} more` : "";
       const remedy = "to start a task that outlives its parent, submit it inside a step";
-      this.#warn(`the handler has returned without awaiting the child tasks ${names}${more}, which are cancelled or never start: ${remedy}`);
+      this.session.warn(`the handler has returned without awaiting the child tasks ${names}${more}, which are cancelled or never start: ${remedy}`);
     }
-  }
-
-  #warn(text: string): void {
-    this.attempt.writeError(`${text}\n`);
-    this.attempt.host.log(`task ${this.attempt.task}: ${text}`);
   }
 
   /** Puts a signal's value, or its problem, into a map. A schema that throws, or a key that is missing, fails the attempt. */
@@ -483,6 +488,10 @@ export class Workflow {
       if (replay.suspender.suspended) {
         await replay.until(() => true);
       }
+      const left = replay.signals.leftBehind();
+      if (left) {
+        await session.disagree(left, restartDisagreement(left));
+      }
       const { payload, contentType } = attempt.callSpec(new Call(attempt.kind, input, { queue: attempt.queue }));
       attempt.running?.suspend("restart", { restart: { payload, content_type: contentType, received: replay.signals.received() } });
       return never();
@@ -567,6 +576,9 @@ export class Workflow {
     }
     if (/\p{Surrogate}/u.test(name)) {
       throw new Permanent(`${ANY_NAME} has no lone surrogates, got ${JSON.stringify(name)}`);
+    }
+    if (runningStep() === VALIDATOR) {
+      throw new Permanent(`"${name}" is inside ${VALIDATOR}, which a replay skips: put steps and waits before validate`);
     }
     if (kind !== "STEP_RUN" && runningStep()) {
       throw new Permanent(`"${name}" waits inside of step "${runningStep()}": wait between steps`);

@@ -1,0 +1,336 @@
+"""A replay never contradicts what the sender of a request was told, with a real master and inline."""
+
+import asyncio
+import contextlib
+import os
+import random
+from collections import Counter
+from dataclasses import dataclass
+
+import pytest
+from workers import until
+
+import taskraft
+from taskraft import NoAnswer, RequestRejected, testing
+from taskraft.client import use
+
+define = taskraft.task(queue="outcomes", max_attempts=1)
+effects = []
+
+
+@pytest.fixture(scope="module")
+def master():
+    with testing.Master(flags=["--raft-timing", "lan"]) as master:
+        before = use(master.client)
+        yield master
+        use(before)
+
+
+@contextlib.contextmanager
+def working(*tasks):
+    worker = taskraft.Worker(*tasks, slots=2, queues={"outcomes": 1}, drain_timeout=0, max_kept=0)
+    worker.start()
+    try:
+        yield
+    finally:
+        worker.stop()
+
+
+@pytest.fixture
+def inline():
+    effects.clear()
+    with testing.inline(raise_errors=False):
+        yield
+
+
+@pytest.fixture(params=["master", "inline"])
+def anywhere(request):
+    effects.clear()
+    request.getfixturevalue(request.param)
+    with working() if request.param == "master" else contextlib.nullcontext():
+        yield
+
+
+@pytest.fixture
+def catalogue(tmp_path):
+    """Stands for the deployed code. It is a file, so that pool processes see its changes."""
+    file = tmp_path / "catalogue"
+    file.write_text("tea")
+    return file
+
+
+def objection(catalogue, item):
+    with open(catalogue) as file:
+        return None if item in file.read().split() else "not sold"
+
+
+@define
+async def cart(catalogue: str, validates: bool) -> list[str]:
+    async def check(item):
+        await asyncio.sleep(0.001)
+        return objection(catalogue, item)
+
+    items = []
+    async with taskraft.Saga() as saga:
+        saga.on_failure("release", effects.append, "compensated")
+        while (request := await taskraft.next_request("add", str)).value != "end":
+            try:
+                if await request.validate(check) if validates else objection(catalogue, request.value) is None:
+                    items.append(request.value)
+                    await request.answer(len(items))
+            except Exception:
+                await taskraft.step("fallback", effects.append, "fell back")
+            await request.reject("not sold")  # only the first reply counts
+    return items
+
+
+def _cart_sync(catalogue: str, validates: bool) -> list[str]:
+    items = []
+    while (request := taskraft.next_request_sync("add", str)).value != "end":
+        if request.validate_sync(lambda item: objection(catalogue, item)) if validates else objection(catalogue, request.value) is None:
+            items.append(request.value)
+            request.answer_sync(len(items))
+        request.reject_sync("not sold")
+    return items
+
+
+cart_on_thread = taskraft.task(kind="cart_on_thread", queue="outcomes", max_attempts=1)(_cart_sync)
+cart_in_pool = taskraft.task(kind="cart_in_pool", queue="outcomes", max_attempts=1, process=True)(_cart_sync)
+every_cart = pytest.mark.parametrize("definition", [cart, cart_on_thread, cart_in_pool], ids=lambda task: task.kind)
+
+
+def open_cart(definition, catalogue, validates):
+    """Returns a suspended cart that has accepted tea, and rejected a piano."""
+    task = definition.submit_sync(str(catalogue), validates)
+    assert task.ask_sync("add", "tea") == 1
+    with pytest.raises(RequestRejected, match="not sold"):
+        task.ask_sync("add", "piano")
+    until(lambda: task.record_sync().state == "SCHEDULED", "the suspension")
+    return task
+
+
+@every_cart
+@pytest.mark.parametrize(
+    ("deployed", "error"),
+    [
+        ("tea piano", 'request "add" number 2 was rejected, but this replay answers it: '),
+        ("", 'request "add" number 1 was answered, but this replay rejects it: '),
+    ],
+)
+def test_a_disagreement_stops_the_task(anywhere, catalogue, definition, deployed, error):
+    task = open_cart(definition, catalogue, validates=False)
+    catalogue.write_text(deployed)
+    assert testing.replay_sync(definition, task.record_sync()).error.startswith(error)
+    task.signal_sync("add", "end")
+    record = task.wait_sync(30)
+    assert (record.state, effects) == ("DEAD", [])
+    assert record.error.startswith(error)
+
+
+@every_cart
+def test_a_validator_keeps_its_verdicts(anywhere, catalogue, definition):
+    task = open_cart(definition, catalogue, validates=True)
+    task.signal_sync("add", "cake")  # which awaits no answer
+    assert task.ask_sync("add", "tea", request_id="second") == 2
+    catalogue.write_text("piano cake")
+    assert task.ask_sync("add", "piano") == 3
+    names = [step.name for step in task.record_sync().steps]
+    assert {"add 2 (refused)", "add second (accepted)"} <= set(names)
+    assert testing.replay_sync(definition, task.record_sync()).unused == []
+    task.signal_sync("add", "end")
+    assert task.result_sync(30) == ["tea", "tea", "piano"]
+
+
+def test_a_validator_adopts_the_outcomes_of_older_code(inline, catalogue):
+    record = open_cart(cart, catalogue, validates=False).record_sync()
+    record["spec"]["payload"] = cart.call(str(catalogue), True).spec()["payload"]
+    catalogue.write_text("piano")
+    assert testing.replay_sync(cart, record).outcome == "pending"
+
+
+def test_an_outcome_that_is_not_binding_causes_one_warning(inline, catalogue, caplog):
+    record = open_cart(cart, catalogue, validates=False).record_sync()
+    for step in record["steps"]:
+        step.pop("outcome_binding", None)
+    catalogue.write_text("piano")
+    assert testing.replay_sync(cart, record).outcome == "pending"
+    assert caplog.text.count("but this replay") == 1
+
+
+def test_a_worker_with_the_old_code_takes_over(master):
+    runs = Counter()
+
+    def version(sells):
+        async def shop() -> None:
+            runs[sells] += 1
+            while True:
+                request = await taskraft.next_request("add", str)
+                await (request.answer() if request.value == sells else request.reject("not sold"))
+
+        return taskraft.Task(shop, "versioned", False, {"queue": "outcomes", "max_attempts": 1})
+
+    old = version("tea")
+    with working(old):
+        task = old.submit_sync()
+        task.ask_sync("add", "tea")
+        with working(version("piano")):
+            while runs["piano"] == 0:
+                task.ask_sync("add", "tea", timeout=30)
+                until(task.parked_for_sync, "the suspension")
+            task.ask_sync("add", "tea", timeout=30)
+            task.cancel_sync()
+
+
+@define
+async def late_answer() -> None:
+    """Its answer comes after its saga has failed, and so is never sent."""
+    request, failed = await taskraft.next_request("book"), asyncio.Event()
+
+    async def book():
+        async def work():
+            await failed.wait()
+            await asyncio.sleep(0.05)
+
+        await taskraft.step("book", work)
+        await request.answer()
+
+    async def pay():
+        def decline():
+            raise taskraft.Permanent("declined")
+
+        try:
+            await taskraft.StepPolicy().step("pay", decline)
+        finally:
+            failed.set()
+
+    with contextlib.suppress(taskraft.Permanent):
+        async with taskraft.Saga() as saga:
+            saga.on_failure("undo", lambda: None)
+            await asyncio.gather(book(), pay())
+    await request.reject("declined")
+    await taskraft.wait_signal("end")
+
+
+def test_the_reply_of_a_failed_saga_is_not_compared(inline):
+    task = late_answer.submit_sync()
+    with pytest.raises(RequestRejected):
+        task.ask_sync("book")
+    task.signal_sync("end")
+    task.result_sync()
+
+
+@define
+async def misused(how: str) -> None:
+    request = await taskraft.next_request("n" * 120)
+    checks = {"twice": lambda _: None, "boolean": lambda _: True, "step": lambda _: taskraft.step("look", str), "raises": lambda _: 1 / 0}
+    await request.validate(checks[how])
+    await request.validate(checks[how])
+
+
+@pytest.mark.parametrize(
+    ("how", "error"),
+    [("twice", "call validate once"), ("boolean", "returned a bool"), ("step", "a replay skips"), ("raises", "ZeroDivisionError")],
+)
+def test_a_misused_validator_fails_the_attempt(inline, how, error):
+    task = misused.submit_sync(how)
+    with pytest.raises(NoAnswer):
+        task.ask_sync("n" * 120, request_id="id")
+    record = task.record_sync()
+    assert error in record.error
+    # The TypeScript test has the same name.
+    assert [step.name for step in record.steps[1:]] == (["n" * 108 + "~b62fc40f (accepted)"] if how == "twice" else [])
+
+
+def test_a_dead_task_keeps_its_key_until_it_is_resolved(anywhere):
+    key = f"account {random.random()}"
+    start = misused.using(unique_key=key, unique_until="resolved")
+    start.signal_with_start_sync("n" * 120, None, "raises").wait_sync(30)
+    for call in (
+        lambda: start.submit_sync("raises"),
+        lambda: start.signal_with_start_sync("other", None, "raises"),
+        lambda: start.ask_with_start_sync("other", None, int, "raises"),
+        lambda: taskraft.client().signal_by_key_sync(key, "other"),
+    ):
+        with pytest.raises(taskraft.Refused) as refused:
+            call()
+        assert refused.value.reason == "UNIQUE_KEY_TAKEN"
+
+
+@dataclass
+class Deployment:
+    """The code of the generated handler."""
+
+    styles: dict[str, str]  # by request name: how its branch decides
+    largest: int = 5  # amount that is accepted
+    per_round: int = 6  # requests before a restart
+
+
+code = Deployment({})
+
+
+@define
+async def ledger(balance: int) -> None:
+    handled = 0
+
+    def check(amount):
+        return "too large" if amount > code.largest else "overdrawn" if balance + amount < 0 else None
+
+    async def serve(name, style):
+        nonlocal balance, handled
+        while True:
+            request = await taskraft.next_request(name, tuple[int, int])
+            number, amount = request.value
+            if await request.validate(lambda value: check(value[1])) if style == "validates" else check(amount) is None:
+                balance += amount
+                if style == "answers first":
+                    await request.answer(balance)
+                await taskraft.step(f"book {number}", effects.append, number)
+                await request.answer(balance)
+            else:
+                await request.reject("no")
+            handled += 1
+            if handled >= code.per_round:
+                await taskraft.restart(balance)
+
+    await asyncio.gather(*(serve(name, style) for name, style in code.styles.items()))
+
+
+def check_deployments(seed):
+    """Sends random requests between random deployments, and returns whether the task has stopped."""
+    rng = random.Random(seed)
+    styles = ["validates"] if seed % 2 else ["validates", "answers first", "acts first"]
+    code.styles = {name: rng.choice(styles) for name in "abc"[: rng.randint(1, 3)]}
+    code.largest, code.per_round = 5, 6
+    effects.clear()
+    task, answered, rejected, balance, lowered = ledger.submit_sync(0), [], [], 0, False
+    for number in range(20):
+        if rng.random() < 0.2:
+            code.largest = rng.randint(1, 9)
+        if rng.random() < 0.1:
+            per_round = rng.randint(2, 9)
+            lowered |= per_round < code.per_round
+            code.per_round = per_round
+        amount = rng.randint(-6, 9)
+        try:
+            answer = task.ask_sync(rng.choice(list(code.styles)), (number, amount))
+        except RequestRejected:
+            rejected.append(number)
+            continue
+        except NoAnswer:
+            error = task.record_sync().error
+            assert "but this replay" in error, f"seed {seed}"
+            assert "validates" not in styles[-1] or (lowered and "restarts before it" in error), f"seed {seed}"
+            # Without a validator, a step before the answer runs before the disagreement shows.
+            early = set(rejected) if "acts first" in code.styles.values() else set()
+            assert [effect for effect in effects if effect not in early] == answered, f"seed {seed}"
+            return True
+        answered.append(number)
+        balance += amount
+        assert (answer, effects) == (balance, answered), f"seed {seed}"
+    assert effects == answered, f"seed {seed}"
+    return False
+
+
+def test_every_effect_agrees_with_its_answer_through_deployments(inline):
+    stopped = Counter(check_deployments(seed) for seed in range(400 if os.environ.get("TIER") == "all" else 40))
+    assert stopped.keys() == {True, False}

@@ -1,0 +1,277 @@
+/** A replay never contradicts what the sender of a request was told, with a real master and in inline mode. */
+
+import assert from "node:assert/strict";
+import { mkdtempSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { describe, test, type TestContext } from "node:test";
+import { setTimeout } from "node:timers/promises";
+
+import { type Attempt, client, NoAnswer, Permanent, RequestRejected, type Submitted, type Task, task } from "taskraft";
+import { inline, replay } from "taskraft/testing";
+import { flow, newKeys, PATIENCE, serve, useMaster } from "./flows.js";
+import { inProcess, inThread } from "./heavy.js";
+import { until } from "./mocks.js";
+
+useMaster();
+
+/** Stands for the deployed code of a cart, and collects its effects. */
+class Shop {
+  catalogue = ["tea"];
+  validates = false;
+  effects: string[] = [];
+
+  readonly handle = ({ nextRequest, saga, step }: Attempt): Promise<string[]> =>
+    saga(async (onFailure) => {
+      onFailure("release", () => this.effects.push("compensated"));
+      const items: string[] = [];
+      const check = (item: string) => setTimeout(1, this.catalogue.includes(item) ? undefined : "not sold");
+      for (;;) {
+        const { value, validate, answer, reject } = await nextRequest<string>("add");
+        if (value === "end") {
+          return items;
+        }
+        try {
+          if (this.validates ? await validate(check) : this.catalogue.includes(value)) {
+            await answer(items.push(value));
+          }
+        } catch {
+          await step("fallback", () => this.effects.push("fell back"));
+        }
+        await reject("not sold"); // only the first reply counts
+      }
+    });
+}
+
+const suspended = (sent: Submitted<unknown>) => until(async () => (await sent.record()).state === "SCHEDULED", "the suspension");
+
+/** Returns a suspended cart that has accepted tea, and rejected a piano. */
+async function openCart(cart: Task<undefined, string[]>): Promise<Submitted<unknown>> {
+  const sent = await cart.submit();
+  assert.equal(await sent.ask("add", "tea"), 1);
+  await assert.rejects(sent.ask("add", "piano"), /not sold/);
+  await suspended(sent);
+  return sent;
+}
+
+type Start = (t: TestContext, tasks: Task<any, unknown>[]) => void;
+
+const served: Start = (t, tasks) => void serve(t, tasks, { maxKept: 0 });
+const inlined: Start = (t, tasks) => t.after(inline(tasks).close);
+
+for (const [mode, start] of Object.entries({ served, inlined })) {
+  describe(mode, () => {
+    for (const [catalogue, error] of [
+      [["tea", "piano"], /request "add" number 2 was rejected, but this replay answers it: /],
+      [[], /request "add" number 1 was answered, but this replay rejects it: /],
+    ] as const) {
+      test(`a disagreement stops the task, with the catalogue [${catalogue}]`, async (t) => {
+        const shop = new Shop();
+        const cart = flow(shop.handle);
+        start(t, [cart]);
+        const sent = await openCart(cart);
+        shop.catalogue = [...catalogue];
+        assert.match((await replay(cart, await sent.record())).error!, error);
+        await sent.signal("add", "end");
+        await assert.rejects(sent.result(PATIENCE), error);
+        assert.deepEqual(shop.effects, []);
+      });
+    }
+
+    test("a validator keeps its verdicts, and adopts the outcomes of older code", async (t) => {
+      const shop = new Shop();
+      const cart = flow(shop.handle, { keys: newKeys() });
+      start(t, [cart]);
+      const sent = await openCart(cart);
+      shop.validates = true;
+      await sent.signal("add", "cake"); // which awaits no answer
+      await assert.rejects(sent.ask("add", "cake"), /not sold/);
+      assert.equal(await sent.ask("add", "tea", { requestId: "second" }), 2);
+      shop.catalogue = ["piano", "cake"];
+      assert.equal(await sent.ask("add", "piano"), 3);
+      const record = await sent.record();
+      const markers = record.steps.filter(({ kind }: any) => kind === "STEP_RUN").map(({ name }: any) => name);
+      assert.deepEqual(markers.slice(0, 2), ["add 2 (refused)", "add second (accepted)"]);
+      assert.deepEqual((await replay(cart, record)).unused, []);
+      await sent.signal("add", "end");
+      assert.deepEqual(await sent.result(PATIENCE), ["tea", "tea", "piano"]);
+    });
+
+    test("a dead task keeps its key until it is resolved", async (t) => {
+      const uniqueKey = `account ${mode}`;
+      const dying = flow(() => Promise.reject(new Permanent("no")), { uniqueKey, uniqueUntil: "resolved" });
+      start(t, [dying]);
+      await assert.rejects(dying.run());
+      const taken = { reason: "UNIQUE_KEY_TAKEN" };
+      await assert.rejects(dying.submit(), taken);
+      await assert.rejects(dying.signalWithStart(undefined, "add", 1), taken);
+      await assert.rejects(dying.askWithStart(undefined, "add", 1), taken);
+      await assert.rejects(client().ask({ uniqueKey }, "add", 1), taken);
+    });
+  });
+}
+
+test("an outcome that is not binding causes one warning", async (t) => {
+  const shop = new Shop();
+  const cart = flow(shop.handle);
+  inlined(t, [cart]);
+  const record = structuredClone(await (await openCart(cart)).record());
+  record.steps.forEach((step: any) => delete step.outcome_binding);
+  shop.catalogue = ["piano"];
+  const written = t.mock.method(process.stderr, "write", () => true);
+  assert.equal((await replay(cart, record)).outcome, "pending");
+  assert.equal(written.mock.calls.filter((call) => String(call.arguments[0]).includes("but this replay")).length, 1);
+});
+
+test("a worker with the old code takes over", async (t) => {
+  const old = new Shop();
+  const cart = flow(old.handle);
+  served(t, [cart]);
+  const sent = await openCart(cart);
+  const changed = Object.assign(new Shop(), { catalogue: [] });
+  let runs = 0;
+  served(t, [task(cart.kind, { queue: cart.kind }, (_: undefined, attempt) => (runs++, changed.handle(attempt)))]);
+  await until(async () => {
+    await sent.ask("add", "tea", PATIENCE);
+    await suspended(sent);
+    return runs > 0;
+  }, "an attempt with the new code");
+  await sent.ask("add", "tea", PATIENCE);
+});
+
+test("an isolated handler reports its disagreement alike", async (t) => {
+  served(t, [inThread, inProcess]);
+  for (const isolated of [inThread, inProcess]) {
+    const file = join(mkdtempSync(join(tmpdir(), "taskraft-outcomes-")), "deployed");
+    const sent = await isolated.submit({ act: "contradict", file });
+    await assert.rejects(sent.ask("add"), RequestRejected);
+    await suspended(sent);
+    writeFileSync(file, "");
+    await sent.signal("end");
+    await assert.rejects(sent.result(PATIENCE), /was rejected, but this replay answers it/);
+  }
+});
+
+test("the reply of a failed saga is not compared", async (t) => {
+  const booking = flow(async ({ nextRequest, saga, step, waitSignal }) => {
+    const { answer, reject } = await nextRequest("book");
+    await saga(async (onFailure) => {
+      onFailure("undo", () => undefined);
+      await Promise.all([step("book", () => setTimeout(50)).then(answer), step("pay", () => Promise.reject(new Permanent("declined")), {})]);
+    }).catch(() => reject("declined"));
+    await waitSignal("end");
+  });
+  inlined(t, [booking]);
+  const sent = await booking.submit();
+  await sent.signal("book");
+  // The history of a first run whose answer came too late to be sent.
+  const record = structuredClone(await sent.record());
+  Object.assign(record.steps[0], { request_id: "id", answered: true, outcome: "REQUEST_REJECTED", outcome_binding: true });
+  assert.equal((await replay(booking, record)).outcome, "pending");
+});
+
+test("a misused validator fails the attempt", async (t) => {
+  const name = "n".repeat(120);
+  const misuses: [(attempt: Attempt) => any, RegExp, string[]][] = [
+    [() => undefined, /call validate once/, [`${"n".repeat(108)}~b62fc40f (accepted)`]], // the Python test has the same name
+    [() => true, /returned a boolean/, []],
+    [({ step }) => step("look", () => ""), /a replay skips/, []],
+    [() => JSON.parse("{"), /SyntaxError/, []],
+  ];
+  for (const [check, error, markers] of misuses) {
+    const misused = flow(async (attempt) => {
+      const { validate } = await attempt.nextRequest(name);
+      await validate(() => check(attempt));
+      await validate(() => check(attempt));
+    });
+    const mode = inline([misused]);
+    t.after(mode.close);
+    const sent = await misused.submit();
+    await assert.rejects(sent.ask(name, 1, { requestId: "id" }), NoAnswer);
+    const record = await sent.record();
+    mode.close();
+    assert.match(record.error, error);
+    assert.deepEqual(record.steps.slice(1).map((step: any) => step.name), markers);
+  }
+});
+
+/** Sends random requests to a generated handler between random deployments, and returns whether the task has stopped. */
+async function checkDeployments(seed: number): Promise<boolean> {
+  let state = seed + 1;
+  const between = (low: number, high: number): number => {
+    state = (state * 48271) % 2147483647;
+    return low + ((state >> 4) % (high - low + 1));
+  };
+  const alwaysValidates = seed % 2 === 1;
+  const styles = Array.from({ length: between(1, 3) }, () => ["validates", "answers first", "acts first"][alwaysValidates ? 0 : between(0, 2)]);
+  const code = { largest: 5, perRound: 6 };
+  const effects: number[] = [];
+  const account = task(`account-${seed}`, { maxAttempts: 1 }, (balance: number, { nextRequest, step, restart }) => {
+    let handled = 0;
+    const check = (amount: number) => (amount > code.largest || balance + amount < 0 ? "no" : undefined);
+    const branches = styles.map(async (style, branch) => {
+      for (;;) {
+        const { value, validate, answer, reject } = await nextRequest<{ number: number; amount: number }>(`branch ${branch}`);
+        if (style === "validates" ? await validate(({ amount }) => check(amount)) : !check(value.amount)) {
+          balance += value.amount;
+          if (style === "answers first") {
+            await answer(balance);
+          }
+          await step(`book ${value.number}`, () => void effects.push(value.number));
+          await answer(balance);
+        } else {
+          await reject("no");
+        }
+        if (++handled >= code.perRound) {
+          await restart(balance);
+        }
+      }
+    });
+    return Promise.all(branches);
+  });
+
+  const mode = inline([account]);
+  try {
+    const sent = await account.submit(0);
+    const answered: number[] = [];
+    const rejected: number[] = [];
+    let balance = 0;
+    let lowered = false;
+    for (let number = 0; number < 20; number++) {
+      code.largest = between(1, 5) === 1 ? between(1, 9) : code.largest;
+      const perRound = between(1, 10) === 1 ? between(2, 9) : code.perRound;
+      lowered ||= perRound < code.perRound;
+      code.perRound = perRound;
+      const amount = between(-6, 9);
+      const answer = await sent.ask(`branch ${between(0, styles.length - 1)}`, { number, amount }).catch((e) => e);
+      if (answer instanceof NoAnswer) {
+        const { error } = await sent.record();
+        assert.match(error, alwaysValidates ? /but this replay restarts before it/ : /but this replay/, `seed ${seed}`);
+        assert.ok(lowered || !alwaysValidates, `seed ${seed}`);
+        // Without a validator, a step before the answer runs before the disagreement shows.
+        const early = styles.includes("acts first") ? rejected : [];
+        assert.deepEqual(effects.filter((effect) => !early.includes(effect)), answered, `seed ${seed}`);
+        return true;
+      }
+      if (answer instanceof RequestRejected) {
+        rejected.push(number);
+      } else {
+        answered.push(number);
+        balance += amount;
+        assert.equal(answer, balance, `seed ${seed}`);
+      }
+      assert.deepEqual(effects, answered, `seed ${seed}`);
+    }
+    return false;
+  } finally {
+    mode.close();
+  }
+}
+
+test("every effect agrees with its answer through deployments", async () => {
+  const stopped = new Set<boolean>();
+  for (let seed = 0; seed < (process.env.TIER === "all" ? 400 : 40); seed++) {
+    stopped.add(await checkDeployments(seed));
+  }
+  assert.equal(stopped.size, 2);
+});
