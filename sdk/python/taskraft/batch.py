@@ -19,6 +19,7 @@ from .streams import NoStream
 from .submitted import Submitted
 from .twins import blocking, blocking_iterator
 from .watch import End, Watch
+from .workflow.context import waiting_for_task
 
 R = TypeVar("R")
 
@@ -94,7 +95,7 @@ class Batch(Generic[R]):
         try:
             while left:
                 try:
-                    with timeouts.until(limit):
+                    with timeouts.until(limit), waiting_for_task():
                         ends = await (watch.ends() if events is None else events.ends())
                 except NoStream:
                     events = _Events(self._masters, self.id, self._index, left)
@@ -114,7 +115,7 @@ class Batch(Generic[R]):
         """Waits until all tasks have finished, and returns how many did in which state."""
         may_block("await wait()", if_blocking=True)
         path = f"/v1/batches/{self.id}:wait?timeout={WAIT}s"
-        with timeouts.timeout(timeout):
+        with timeouts.timeout(timeout), waiting_for_task():
             while True:
                 record = BatchRecord(await self._masters.read(path, wait=WAIT))
                 if record.state == "BATCH_FINISHED":

@@ -16,6 +16,7 @@ from .feature import VALUES, lacks
 from .limits import SEALED, check_inline
 from .masters import Masters
 from .pages import query
+from .workflow.context import waiting_for_task
 from .workflow.needs import Sealing
 
 Json = dict[str, Any]
@@ -52,7 +53,7 @@ class Recipient:
         else:
             path = f"/v1/tasks:value?{which}&{query(unique_key=self.unique_key)}"
         try:
-            with _limited(end):
+            with _limited(end), waiting_for_task():
                 response = await self._masters.read(path, wait=wait, patience=_patience(end))
         except Refused as e:
             raise await self._explained(e, "reading a published value") from None
@@ -65,7 +66,7 @@ class Recipient:
         body = {**request, "timeout": duration(wait)}
         options: Json = {"wait": wait, "patience": _patience(end)}
         try:
-            with _limited(end):
+            with _limited(end), waiting_for_task():
                 if self.id:
                     response = await masters.write("POST", f"/v1/tasks/{self.id}:ask", body, **options)
                 else:

@@ -19,6 +19,7 @@ from .submits import MAX_BYTES, MAX_TASKS, may_be_one_task
 from .submitted import Submitted
 from .timeouts import deadline, until
 from .watch import Watch
+from .workflow.context import waiting_for_task
 
 R = TypeVar("R")
 
@@ -61,7 +62,7 @@ async def run_all(
                 return
             oldest = next(iter(running))
             try:
-                with until(limit):
+                with until(limit), waiting_for_task():
                     ends = {oldest: await end_of(masters, oldest)} if polling else await watch.ends()
             except NoStream:
                 polling = True

@@ -19,6 +19,7 @@ from .convert import to_function, to_step_name
 from .durations import Duration, duration
 from .errors import Permanent, WaitTimeout
 from .feature import KEPT_HANDLERS, WORKFLOWS
+from .limits import decoded_size
 from .twins import finish
 from .workflow import execute, waits
 from .workflow.context import inside
@@ -212,6 +213,7 @@ async def signal_wait(steps: Steps, name: str, want: Any, timeout: Duration | No
 async def receive(steps: Steps, wait: SignalWait, blocking: bool) -> tuple[Json, Any]:
     """Returns the step of the next signal, and its entry in SignalWait.values. Raises WaitTimeout."""
     done = await waits.signal(steps, wait, blocking)
+    steps.consume(wait.name + done.get("request_id", ""), payload_bytes=decoded_size(done.get("result", "")))
     if done.get("error"):
         raise WaitTimeout(f"signal {wait.name!r} did not come in time")
     decoded = wait.values[done.get("index", 0)]
@@ -274,6 +276,17 @@ async def _may_finish(name: str, blocking: bool) -> bool:
             return False
         steps.history.closing.add(name)
         return True
+
+
+def should_restart() -> bool:
+    """Reports whether the handler has used half of a limit of its history, and should call restart.
+
+    It is true from 10,000 steps, signals and waits, from 1 MiB of names, errors and signal payloads,
+    or from 32 MiB of step results. It counts only what the handler has got so far, so a replay gets
+    the same result at the same point. With concurrent branches, that holds directly after a step
+    or a wait, and not across threads.
+    """
+    return current().should_restart()
 
 
 async def restart(*args: Any, **kwargs: Any) -> NoReturn:

@@ -23,6 +23,7 @@ from .pages import listed
 from .recipient import Recipient, keys_of
 from .records import InputRecord, TaskRecord
 from .twins import blocking, blocking_iterator
+from .workflow.context import waiting_for_task
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -86,7 +87,7 @@ class Submitted(Askable, Generic[R]):
         """Waits until the task has finished in any state. The record may lack the payload."""
         may_block("await run(…) or await result()", if_blocking=True)
         try:
-            with timeouts.timeout(timeout):
+            with timeouts.timeout(timeout), waiting_for_task():
                 record = TaskRecord(await results.finished(self._masters, int(self.id)))
         except CallTimeout as e:
             limit = "the timeout" if timeout is None else f"{to_seconds(timeout):g} s"

@@ -7,7 +7,8 @@ import { after, before, test, type TestContext } from "node:test";
 
 import { call, type Client, connect, type Json, outboxInsert, Permanent, RetryAfter, Snooze, type Task, task, traceWith, work, Worker, type WorkerOptions } from "taskraft";
 import { inline, Master } from "taskraft/testing";
-import { FIRST_ATTEMPTS, noteSubmit } from "../dist/client/running-task.js";
+import { noteSubmit } from "../dist/client/running-task.js";
+import { FIRST_ATTEMPTS } from "../dist/core/tracking.js";
 import { warned } from "../dist/core/log.js";
 import { Table } from "../dist/worker/table.js";
 import { until } from "./mocks.js";

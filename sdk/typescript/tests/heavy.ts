@@ -5,7 +5,7 @@ import { appendFileSync, existsSync } from "node:fs";
 import { setTimeout as pause } from "node:timers/promises";
 import { isMainThread } from "node:worker_threads";
 
-import { type Attempt, Permanent, RetryAfter, task, work } from "taskraft";
+import { type Attempt, Client, Permanent, RetryAfter, task, work } from "taskraft";
 
 /** Blocks the thread as a computation does, without using a core. */
 export function block(seconds: number): void {
@@ -22,6 +22,8 @@ let trip = (): void => undefined; // makes what an earlier task has left behind 
 
 async function handle({ act, file = "" }: { act: string; file?: string }, attempt: Attempt): Promise<unknown> {
   switch (act) {
+    case "await":
+      return new Client({ masters: [file] }).task(Number(attempt.labels.awaited)).result();
     case "contradict": {
       const { answer, reject } = await attempt.nextRequest("add");
       await (existsSync(file) ? answer(1) : reject("not yet"));

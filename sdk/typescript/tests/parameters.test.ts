@@ -226,7 +226,7 @@ for (const [parameter, expect] of Object.entries(BROADCAST)) {
 }
 
 type Methods = { [Name in keyof Attempt]: Attempt[Name] extends (...args: never[]) => unknown ? Name : never }[keyof Attempt];
-type WorkflowMethods = "step" | "stepKey" | "sleep" | "waitSignal" | "nextSignal" | "nextRequest" | "publish" | "mayFinish" | "callTask" | "fanOut" | "inputs" | "saga" | "restart";
+type WorkflowMethods = "step" | "stepKey" | "sleep" | "waitSignal" | "nextSignal" | "nextRequest" | "publish" | "mayFinish" | "callTask" | "fanOut" | "inputs" | "saga" | "restart" | "shouldRestart";
 
 /** Each method of an attempt, with a value in each of its parameters. */
 const REPORTS: Record<Exclude<Methods, WorkflowMethods>, (value: any) => unknown[][]> = {

@@ -87,6 +87,8 @@ class Attempt:
     _advanced = False  # it has recorded a step or started a wait
     _pauses = 0  # while it is not 0, the clock moves the deadline along
     _pausing = threading.Lock()
+    _task_waits = 0  # how many of the handler's calls of a client wait for other tasks
+    _counting = threading.Lock()
     _uploading: Future[str] | None = None  # the answer to its latest step that had to wait for an upload
 
     def __init__(self, assignment: dict[str, Any]) -> None:
@@ -126,6 +128,11 @@ class Attempt:
             self._running_steps[name] = time.monotonic()
         else:
             self._running_steps.pop(name, None)
+
+    def _count_task_waits(self, change: int) -> None:
+        """Notes that the handler begins to wait for another task (1), or has stopped (-1)."""
+        with self._counting:
+            self._task_waits += change
 
     def _oldest_step(self) -> Try | None:
         """Returns the step whose function has been running for longest."""

@@ -40,6 +40,7 @@ from .snoozes import SnoozeCounter
 from .stuck import is_stuck, run_hooks_within
 from .supervision import supervised
 from .table import Slots
+from .waiting_slots import WaitingSlots
 
 log = logging.getLogger("taskraft")
 
@@ -191,6 +192,7 @@ class Worker:
             what = "has" if self._has else "exit_when_done"
             raise ValueError(f"{what} is for a worker whose queues are in one cluster")
         slots = Slots(self.slots, shared=len(places) > 1)
+        self._waiting_slots = WaitingSlots(self.slots)
         id, self._links = self.id, []
         for masters, queues in places:
             me = Identity(
@@ -205,7 +207,7 @@ class Worker:
             id, me.generated = me.id, not self._given_id
             me.check_queue = functools.partial(self._of.check_following, me.cluster)
             kept_limits = KeptLimits(self._max_kept // len(places), self._max_kept_bytes // len(places))
-            self._links.append(Link(me, slots, self._begin, self._ended, kept_limits, self._check_stuck))
+            self._links.append(Link(me, slots, self._begin, self._ended, kept_limits, self._on_tick))
         if self._health_addr:
             self._health_server = HealthServer(self._health_addr, {"/livez": self._why_not_live, "/readyz": self._why_not_ready})
         finish = supervised(self._finish, self._crashed)
@@ -443,6 +445,10 @@ class Worker:
 
     def _is_stuck_too_long(self, attempt: Attempt) -> bool:
         return self._exit_when_stuck > 0 and is_stuck(attempt, self._exit_when_stuck)
+
+    def _on_tick(self) -> None:
+        self._check_stuck()
+        self._waiting_slots.check(self._running(), time.monotonic())
 
     def _check_stuck(self) -> None:
         """Begins a graceful shutdown once a handler has been stuck for exit_when_stuck."""

@@ -153,6 +153,7 @@ class _Step:
         self._annotation = Any if discard else _returned_by(do)
         self._outer = inside.get()
         self._nested = NESTED if self._outer else ""
+        self._retried: list[Json] = []  # the failed tries that another try has followed
 
     async def done(self) -> Json:
         """Replays the failed tries, and returns the step once it is recorded."""
@@ -162,6 +163,7 @@ class _Step:
             if failure.get("result") == FINAL:
                 await self._deliver(failure, history.positions[FAILURE, name, index])
                 self._give_up(failure)
+            self._retried.append(failure)
             index += 1
         if done := history.find((RUN, name, 0)):
             return await self._deliver(done, history.positions[RUN, name, 0])
@@ -198,6 +200,7 @@ class _Step:
             history.failures += 1
             self._give_up(done, error)
         assert policy is not None
+        self._retried.append(done)
         delay = error.seconds if isinstance(error, RetryAfter) else None
         if delay is None:
             delay = _delay(policy, index - first)
@@ -252,7 +255,16 @@ class _Step:
 
     def _give_up(self, failure: Json, cause: Exception | None = None) -> NoReturn:
         self._steps.history.tries[self._name] = failure.get("index", 0) + 1
+        if self._policy is not None:  # otherwise only a replay gets here, for an error that a saga has recorded
+            self._consume(failure["error"], 0)
         raise StepFailed(self._name, failure["error"].partition(TRACE)[0].partition(DETAILS)[0]) from cause
+
+    def _consume(self, error: str, result_bytes: int) -> None:
+        """Counts the step when it ends. Its earlier tries count only now, because a replay does not deliver them."""
+        for failure in self._retried:
+            self._steps.consume(self._name + failure["error"])
+            self._steps.consume(self._name)  # the backoff
+        self._steps.consume(self._name + error, result_bytes=result_bytes)
 
     async def _back_off(self, index: int, seconds: float) -> None:
         seconds = await patience(self._steps, self._name, seconds, "backoff", self._blocking)
@@ -408,6 +420,7 @@ class _Step:
     def read(self, step: Json) -> Any:
         """Returns a recorded result, as the function's annotation wants it."""
         data, content_type = open_result(self._steps, step)
+        self._consume("", len(data))
         read = values.reader(self._annotation)
         try:
             return values.read_value(data, content_type, read, encrypted=self._steps.keys is not None)

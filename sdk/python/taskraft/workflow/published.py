@@ -61,7 +61,7 @@ class Reply:
         self._steps.check_not_unwinding()
         if self._validated or self._replied:  # a replay could not tell the verdicts apart
             raise Permanent(f"request {self._name!r} is already validated or answered: call validate once, before you answer")
-        accepted = self._recorded_verdict()
+        accepted = self._replay_verdict()
         if accepted is None:
             if not blocking:
                 await self._steps.awake(blocking=False)
@@ -78,14 +78,14 @@ class Reply:
         request = self._signal.get("request_id") or self._signal.get("index", 0)
         return marker_name(f"{self._name} {request}", "accepted" if accepted else "refused")
 
-    def _recorded_verdict(self) -> bool | None:
+    def _replay_verdict(self) -> bool | None:
         """Without a marker, the outcome is the verdict. That covers the requests that code without validate has handled."""
-        history, outcome = self._steps.history, self._signal.get("outcome")
-        if outcome == outcomes.ANSWERED or history.find((RUN, self._marker(True), 0)):
-            return True
-        if outcome == outcomes.REJECTED or history.find((RUN, self._marker(False), 0)):
-            return False
-        return None
+        for accepted in (True, False):
+            name = self._marker(accepted)
+            if self._steps.history.find((RUN, name, 0)):
+                self._steps.consume(name)
+                return accepted
+        return {outcomes.ANSWERED: True, outcomes.REJECTED: False}.get(self._signal.get("outcome", ""))
 
     async def _record_verdict(self, reason: str | None, blocking: bool) -> None:
         """Records a rejection as the answer. An acceptance needs a marker, because its answer may follow days later."""
@@ -97,6 +97,7 @@ class Reply:
         data, content_type = (b"", "") if steps.keys is None else steps.keys.seal_result(steps.attempt, b"", "")
         await steps.reserve(name, 1, blocking)
         await execute.mark(steps, {"name": name, "result": base64.b64encode(data).decode(), "content_type": content_type}, blocking)
+        steps.consume(name)
 
     async def _compare(self, reply: str, blocking: bool) -> None:
         """Compares this run's first reply with the recorded outcome."""

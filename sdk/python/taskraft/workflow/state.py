@@ -23,6 +23,7 @@ from ..limits import DEFAULT_SIZE, decoded_size
 from ..tracebacks import is_permanent
 from ..twins import finish
 from . import outcomes
+from .consumed import NEARLY_FULL, Consumed
 from .context import VALIDATOR, inside, of_attempt
 from .failed_steps import FailedSteps, Try
 from .history import MAX_NAME, RUN, History, Json, Match
@@ -95,6 +96,7 @@ class Steps:
                     self.suspension = Suspension(self)
                     self.transactions = Transactions(self.warn)
                     self.leaves: dict[str, bool] = {}  # steps that must contain no step or wait; False once one has tried
+                    self.consumed = Consumed()
                     self._skipped: set[tuple[str, int]] = set()
                     history = History(self.attempt.assignment)
                     self.call_matcher = CallMatcher(history)
@@ -460,6 +462,20 @@ class Steps:
         self.history.see(step)
         self.log_skipped([match])
         return step
+
+    def consume(self, text: str, payload_bytes: int = 0, result_bytes: int = 0) -> None:
+        """Counts an entry that the handler gets. It leaves out those inside a step, which a replay does not reach."""
+        if inside.get():
+            return
+        with self.lock:
+            self.consumed.add(text, payload_bytes, result_bytes)
+            warns = self.consumed.needs_warning(self.attempt)
+        if warns:
+            self.warn(NEARLY_FULL)
+
+    def should_restart(self) -> bool:
+        """Reports whether the handler has consumed half of a limit."""
+        return self._history is not None and self.consumed.reaches(1 / 2)
 
     def log_skipped(self, matches: list[Match]) -> None:
         """Warns, once each, of the signals that these waits could not decode."""

@@ -9,7 +9,7 @@ from collections.abc import Collection
 from ..errors import Parked
 from .block import Compensating, block_of
 from .context import inside
-from .history import CALL, SIGNAL, SLEEP, Json, Key, Match, SignalWait, key_of, moved, park_of
+from .history import CALL, SIGNAL, SLEEP, Json, Key, Match, SignalWait, is_replayed, key_of, moved, park_of
 from .idle import Activity
 from .replay import MOVED
 from .state import Steps
@@ -35,6 +35,8 @@ async def wait(steps: Steps, name: str, parks: list[Json], blocking: bool) -> li
     done = [history.steps[history.positions[k]] for k in keys]
     for step in done:
         history.see(step)
+        if is_replayed(step):
+            steps.consume(step["name"])
     return done
 
 

@@ -52,6 +52,8 @@ export interface Host {
   skipsStep?(name: string): void;
   /** Takes the place of Attempt.runningSteps. */
   noteStep?(name: string, running: boolean): void;
+  /** Takes the place of Attempt.taskWaits. */
+  countTaskWaits?(change: number): void;
   /** Default: the attempt keeps progress and output until they are sent. */
   readonly teller?: Teller;
   /** Returns a buffer that is sent to the masters. Without this and a teller, output is dropped. */
@@ -94,6 +96,8 @@ export class Attempt {
   runningSteps: Map<string, number> | undefined;
   /** @internal The oldest of those when the attempt timed out. */
   timedOutIn: Try | undefined;
+  /** @internal How many of the handler's calls of a client wait for other tasks. */
+  taskWaits = 0;
   /** @internal Set when a step first fails without a record. */
   failedSteps: FailedSteps | undefined;
   /** @internal Those of its task's definition. */
@@ -350,6 +354,17 @@ export class Attempt {
     return (input) => flow.restart(input) as Promise<never>;
   }
 
+  /**
+   * Reports whether the handler has used half of a limit of its history, and should call `restart`: from 10,000 steps,
+   * signals and waits, 1 MiB of names, errors and signal payloads, or 32 MiB of step results.
+   *
+   * It counts only what the handler has got so far, so a replay gets the same result at the same point. With concurrent
+   * branches, that holds directly after a step or a wait.
+   */
+  get shouldRestart(): () => boolean {
+    return () => this.flow.session.consumed.reaches(1 / 2);
+  }
+
   get #watchedFlow(): Workflow {
     this.running?.expectWaits();
     return this.flow;
@@ -422,6 +437,15 @@ export class Attempt {
       this.runningSteps.set(name, now());
     } else {
       this.runningSteps?.delete(name);
+    }
+  }
+
+  /** @internal Notes that the handler begins to wait for another task (1), or has stopped (-1). */
+  countTaskWaits(change: number): void {
+    if (this.host.countTaskWaits) {
+      this.host.countTaskWaits(change);
+    } else {
+      this.taskWaits += change;
     }
   }
 

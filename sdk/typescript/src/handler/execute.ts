@@ -1,8 +1,8 @@
 /** Calling a handler, on whichever thread or process it runs. */
 
-import { asRunningTask, beginTracking, endTracking } from "../client/running-task.js";
 import { CannotDecrypt, Parked, Permanent } from "../core/errors.js";
 import { type Checked, isPending, listIssues } from "../core/schema.js";
+import { asRunningTask, beginTracking, endTracking } from "../core/tracking.js";
 import { decodeContent, type Json, WITHHELD } from "../core/values.js";
 import { IoWatch } from "../workflow/io.js";
 import { insideHandler } from "../workflow/place.js";

@@ -4,6 +4,7 @@ import { reasonOf } from "../core/checks.js";
 import { toSeconds } from "../core/durations.js";
 import { CannotDecrypt, NotYet, Refused, TaskFailed } from "../core/errors.js";
 import { after, onAbort } from "../core/pause.js";
+import { waitingForTask } from "../core/tracking.js";
 import type { Json } from "../core/values.js";
 import { bounds, type RequestOptions } from "../transport/limit.js";
 import type { Masters } from "../transport/masters.js";
@@ -85,7 +86,7 @@ export class Batch<Result> {
     const { signal, release } = this.#bound("wait()", options);
     try {
       for (let first = true; ; first = false) {
-        const record = await this.#masters.wait((wait) => `/v1/batches/${this.id}:wait?timeout=${wait}`, Infinity, signal, first);
+        const record = await waitingForTask(this.#masters.wait((wait) => `/v1/batches/${this.id}:wait?timeout=${wait}`, Infinity, signal, first));
         if (record.state === "BATCH_FINISHED") {
           return record;
         }

@@ -6,6 +6,7 @@ import { AskTimeout, NoAnswer, NoMaster, NotYet, NoValue, Refused, RequestReject
 import { lacks, VALUES } from "../core/feature.js";
 import { after, now, onAbort, pause } from "../core/pause.js";
 import { absent, checkInline, SEALED } from "../core/sizes.js";
+import { waitingForTask } from "../core/tracking.js";
 import { CONTENT_TYPE, decodeContent, encode, type Json } from "../core/values.js";
 import type { Keys } from "../sealed/keys.js";
 import { query } from "../transport/api.js";
@@ -103,9 +104,9 @@ export class Recipient {
     const late = (why: string): Error => new AskTimeout(`${why}; repeat request "${name}" with the requestId "${request_id}" to get its answer`, this.#id, request_id);
     let response: Json | undefined;
     try {
-      response = await this.#askTask(request, start);
+      response = await waitingForTask(this.#askTask(request, start));
       while (!response.value && this.#left > 0) {
-        response = await this.#poll({ name, request_id });
+        response = await waitingForTask(this.#poll({ name, request_id }));
       }
       await this.#download(response);
     } catch (e) {
@@ -138,7 +139,7 @@ export class Recipient {
   async #nextValue(name: string, version: number, waits: boolean): Promise<Json> {
     const which = { name, after: version || undefined };
     for (let gone; ; ) {
-      const response = await (waits ? this.#poll(which) : this.#found(this.masters.get(this.#path(which), { signal: this.#signal })));
+      const response = await (waits ? waitingForTask(this.#poll(which)) : this.#found(this.masters.get(this.#path(which), { signal: this.#signal })));
       await this.#download(response);
       const missing = response.value && absent(response.value, "result"); // a newer version has replaced it meanwhile
       if (response.value ? !missing || missing === gone : !waits || hasEnded(response) || this.#left === 0) {

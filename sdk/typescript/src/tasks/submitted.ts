@@ -5,6 +5,7 @@ import { boolean, reasonOf, requireOptions, rule, type Shape, strict, text } fro
 import { type Duration, toSeconds } from "../core/durations.js";
 import { Refused } from "../core/errors.js";
 import { checkInline } from "../core/sizes.js";
+import { waitingForTask } from "../core/tracking.js";
 import { CONTENT_TYPE, encode, type Json } from "../core/values.js";
 import type { Keys } from "../sealed/keys.js";
 import { fill, fillTask } from "../transport/blobs.js";
@@ -109,7 +110,7 @@ export class Submitted<Result> {
    */
   async result(options?: Waiting): Promise<Result> {
     const { timeout = Infinity, signal } = bounds("result()", options);
-    const record = await this.#masters.watcher.wait(Number(this.id), toSeconds(timeout), signal);
+    const record = await waitingForTask(this.#masters.watcher.wait(Number(this.id), toSeconds(timeout), signal));
     if (record.result_blob) {
       await fill(this.#masters, this.id, record, "result", { signal }); // outside the timeout, or a short one would never get it
     }

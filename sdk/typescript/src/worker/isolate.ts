@@ -196,6 +196,8 @@ export class Isolate {
       attempt.host.stepFailed(attempt, message.step, revive(message.error));
     } else if ("running" in message) {
       attempt.noteStep(message.name, message.running);
+    } else if ("taskWaits" in message) {
+      attempt.countTaskWaits(message.taskWaits);
     } else if ("progress" in message) {
       attempt.teller.progress(message.progress, message.message);
     }

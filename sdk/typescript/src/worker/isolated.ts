@@ -30,6 +30,7 @@ export type FromIsolate = { fence: string } & (
   | { log: string }
   | { step: string; error: FlatError }
   | { running: boolean; name: string }
+  | { taskWaits: number }
   | { stray: string }
   | Finished
 );
@@ -76,6 +77,7 @@ export function serve(port: Port, module: string, load: (url: string) => Promise
     log: (log) => port.send({ fence, log }),
     stepFailed: (_, step, error) => port.send({ fence, step, error: flatten(error) }),
     noteStep: (name, running) => port.send({ fence, running, name }),
+    countTaskWaits: (taskWaits) => port.send({ fence, taskWaits }),
     record: (record) =>
       new Promise((resolve) => {
         recording.set(++lastNumber, resolve);

@@ -8,7 +8,7 @@ import * as is from "../core/checks.js";
 import { type Duration, duration, parseSeconds, toSeconds } from "../core/durations.js";
 import { HandlerStuck } from "../core/errors.js";
 import { guardLog, log as logToStderr, warn } from "../core/log.js";
-import { onAbort } from "../core/pause.js";
+import { now, onAbort } from "../core/pause.js";
 import { shared } from "../core/shared.js";
 import type { Attempt } from "../handler/attempt.js";
 import type { AnyTask } from "../handler/execute.js";
@@ -24,6 +24,7 @@ import type { Middleware } from "./middleware.js";
 import { failed, released, type Report } from "./report.js";
 import { Runner } from "./runner.js";
 import { Slots } from "./slots.js";
+import { WaitingSlots } from "./waiting-slots.js";
 import { SnoozeLoops } from "./snooze-loops.js";
 import { Starter } from "./starter.js";
 import { Suspensions } from "./suspensions.js";
@@ -172,6 +173,11 @@ export class Worker {
       return;
     }
     const room = new Slots(slots);
+    const waitingSlots = new WaitingSlots(slots, (text) => this.#log(text));
+    const onTick = (): void => {
+      this.#checkStuck();
+      waitingSlots.check(this.#running(), now());
+    };
     let id = options.id;
     this.#links = places.map(([masters, some]) => {
       const hello = {
@@ -191,7 +197,7 @@ export class Worker {
         record: (request) => link.record(request),
         report: (attempt, report) => link.transfers.shrink(attempt, report)?.then((small) => this.#finish(link, attempt, small)) ?? this.#finish(link, attempt, report),
       });
-      const linkOptions = { exitWhenDone, streams: places.length === 1, onTick: () => this.#checkStuck() };
+      const linkOptions = { exitWhenDone, streams: places.length === 1, onTick };
       const link: Link = new Link(me, suspensions, room, (to, attempts) => this.#start(to, attempts), linkOptions);
       return link;
     });

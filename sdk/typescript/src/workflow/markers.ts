@@ -4,6 +4,7 @@ import { createHash } from "node:crypto";
 
 import type { Json } from "../core/values.js";
 import { keyOf, MAX_NAME } from "./history.js";
+import { runningStep } from "./place.js";
 import { record } from "./step.js";
 import type { Workflow } from "./workflow.js";
 
@@ -95,15 +96,29 @@ export class Markers {
     return this.flow.session.history.positions.get(keyOf({ kind: "STEP_RUN", name: markerName(step, AGAIN) }));
   }
 
-  /** Reports whether an earlier run has recorded this verdict on a request. */
-  hasVerdict(request: Json, accepted: boolean): boolean {
-    return this.flow.session.history.positions.has(keyOf({ kind: "STEP_RUN", name: verdictName(request, accepted) }));
+  /** Returns the verdict on a request for which an earlier run has recorded a marker. */
+  replayVerdict(request: Json): boolean | undefined {
+    for (const accepted of [true, false]) {
+      const name = verdictName(request, accepted);
+      if (this.flow.session.history.positions.has(keyOf({ kind: "STEP_RUN", name }))) {
+        this.#consume(name);
+        return accepted;
+      }
+    }
+    return undefined;
   }
 
   async recordVerdict(request: Json, accepted: boolean): Promise<void> {
     const name = verdictName(request, accepted);
     await this.flow.session.reserve(name, 1);
     await this.record({ name, result: "", content_type: "" });
+    this.#consume(name);
+  }
+
+  #consume(name: string): void {
+    if (!runningStep()) {
+      this.flow.session.consume(name);
+    }
   }
 
   /** Records a marker, which follows all failures that the handler has got. */

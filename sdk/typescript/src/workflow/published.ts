@@ -22,7 +22,7 @@ interface Flow {
   readonly replay: Replay;
   readonly draining: boolean;
   readonly markers: {
-    hasVerdict(request: Json, accepted: boolean): boolean;
+    replayVerdict(request: Json): boolean | undefined;
     recordVerdict(request: Json, accepted: boolean): Promise<void>;
   };
 }
@@ -72,21 +72,15 @@ export class Publisher {
       // A replay could not tell the verdicts apart.
       throw new Permanent(`request "${signal.name}" is already validated or answered: call validate once, before you answer`);
     }
-    const accepted = this.#recordedVerdict(signal) ?? (await this.#skippedByReplays(signal.name, () => this.#decide(signal, check)));
+    const accepted = this.#replayVerdict(signal) ?? (await this.#skippedByReplays(signal.name, () => this.#decide(signal, check)));
     (accepted ? this.#validated : this.#replied).add(signal);
     return accepted;
   }
 
   /** Without a marker, the outcome is the verdict. That covers the requests that code without `validate` has handled. */
-  #recordedVerdict(signal: Json): boolean | undefined {
-    const { markers } = this.flow;
-    if (signal.outcome === ANSWERED || markers.hasVerdict(signal, true)) {
-      return true;
-    }
-    if (signal.outcome === REJECTED || markers.hasVerdict(signal, false)) {
-      return false;
-    }
-    return undefined;
+  #replayVerdict(signal: Json): boolean | undefined {
+    const verdicts: Record<string, boolean> = { [ANSWERED]: true, [REJECTED]: false };
+    return this.flow.markers.replayVerdict(signal) ?? verdicts[signal.outcome];
   }
 
   /** Records a rejection as the answer. An acceptance needs a marker, because its answer may follow days later. */

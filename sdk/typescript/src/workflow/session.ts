@@ -5,6 +5,7 @@ import { lacks, LONG_HISTORIES, WORKFLOWS } from "../core/feature.js";
 import { now } from "../core/pause.js";
 import { decodedSize } from "../core/sizes.js";
 import type { Json } from "../core/values.js";
+import { Consumed, NEARLY_FULL } from "./consumed.js";
 import { History, keyOf } from "./history.js";
 import type { Owner } from "./needs.js";
 import type { Disagreement } from "./outcomes.js";
@@ -24,6 +25,7 @@ const levels = new WeakMap<object, number>();
 /** The requests of one run of a handler. */
 export class Session {
   readonly history = new History();
+  readonly consumed = new Consumed();
   /** When the history was last brought up to date. */
   updated = now();
   /** Counts sagas. A limit may be what has failed them, so they use the slack that masters leave beyond it. */
@@ -60,6 +62,14 @@ export class Session {
     if (!this.#warnedOfDisagreement) {
       this.#warnedOfDisagreement = true;
       this.warn(error.message);
+    }
+  }
+
+  /** Counts an entry that the handler gets. Callers leave out those inside a step, which a replay does not reach. */
+  consume(text: string, payloadBytes = 0, resultBytes = 0): void {
+    this.consumed.add(text, payloadBytes, resultBytes);
+    if (this.consumed.needsWarning(this.attempt.assignment)) {
+      this.warn(NEARLY_FULL);
     }
   }
 

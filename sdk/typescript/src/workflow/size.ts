@@ -5,8 +5,8 @@ import { decodedSize } from "../core/sizes.js";
 import type { Json } from "../core/values.js";
 
 const BASIC_LIMITS = { steps: 1000, bytes: 1 << 20 }; // below WORKFLOWS
-const LIMITS = { steps: 20_000, bytes: 2 << 20 };
-const MAX_RESULT_BYTES = 64 << 20; // of all steps
+export const LIMITS = { steps: 20_000, bytes: 2 << 20 };
+export const MAX_RESULT_BYTES = 64 << 20; // of all steps
 const REFERENCE = 73; // bytes of the longest reference of a blob
 
 /** Adds up the steps of a history. */

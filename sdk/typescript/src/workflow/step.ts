@@ -7,7 +7,7 @@ import { CannotRun, Permanent, RetryAfter, Snooze, StepFailed, Stopped, Unwell }
 import { LONG_HISTORIES } from "../core/feature.js";
 import { now, pause } from "../core/pause.js";
 import { retrySeconds } from "../core/retry-delay.js";
-import { largest } from "../core/sizes.js";
+import { decodedSize, largest } from "../core/sizes.js";
 import { CONTENT_TYPE, decodeContent, encode, type Json } from "../core/values.js";
 import { describeTry, textOfTry } from "./failure.js";
 import { FINAL, keyOf, NESTED } from "./history.js";
@@ -39,6 +39,8 @@ export class Step {
   readonly #nested = this.#outer !== undefined;
   /** Whether it was called after the handler was told to stop, as for a cleanup. */
   #afterStop = false;
+  /** The failed tries that another try has followed. */
+  readonly #retried: Json[] = [];
 
   constructor(
     readonly flow: Workflow,
@@ -61,6 +63,7 @@ export class Step {
         asked.add(keyOf(steps[at]!));
         this.#giveUp(await flow.deliver(at));
       }
+      this.#retried.push(steps[at]!);
     }
     const key = keyOf({ kind: "STEP_RUN", name });
     const recorded = positions.get(key);
@@ -70,7 +73,7 @@ export class Step {
       flow.replay.detours.set(name, { from, to: recorded ?? Infinity });
     }
     if (recorded !== undefined) {
-      return read(await flow.deliver(recorded));
+      return this.#read(await flow.deliver(recorded));
     }
     if (policy) {
       check(name, policy);
@@ -146,12 +149,13 @@ export class Step {
       session.history.seen = { time: session.history.seen.time, own: keyOfOwn(step) };
     }
     if (!step.error) {
-      return read(step);
+      return this.#read(step);
     }
     if (step.result === FINAL) {
       session.history.failures++;
       this.#giveUp(step, error);
     }
+    this.#retried.push(step);
     const requested = error instanceof RetryAfter ? retrySeconds(this.flow.attempt.kind, error.seconds) : undefined;
     await this.#backOff(index, requested ?? delay(policy!, index - first));
     return this.#run(index + 1, first);
@@ -301,7 +305,29 @@ export class Step {
 
   #giveUp({ index = 0, error }: Json, cause?: unknown): never {
     this.flow.tries.set(this.name, index + 1);
+    // Without a policy only a replay gets here, for an error that a saga has recorded.
+    if (this.policy) {
+      this.#consume(error, 0);
+    }
     throw new StepFailed(this.name, textOfTry(error), cause === undefined ? undefined : { cause });
+  }
+
+  #read(step: Json): unknown {
+    this.#consume("", decodedSize(step.result));
+    return read(step);
+  }
+
+  /** Counts the step when it ends. Its earlier tries count only now, because a replay does not deliver them. */
+  #consume(error: string, resultBytes: number): void {
+    const { session } = this.flow;
+    if (this.#nested) {
+      return;
+    }
+    for (const failure of this.#retried) {
+      session.consume(this.name + failure.error);
+      session.consume(this.name); // the backoff
+    }
+    session.consume(this.name + error, 0, resultBytes);
   }
 
   async #backOff(index: number, seconds: number): Promise<void> {

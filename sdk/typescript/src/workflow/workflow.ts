@@ -9,7 +9,7 @@ import { decodedSize, SEALED } from "../core/sizes.js";
 import { decodeContent, type Json, WITHHELD } from "../core/values.js";
 import { Call, type Definition } from "../tasks/call.js";
 import { fanOutName, InputDigests } from "./digests.js";
-import { keyOf, MAX_NAME, SIGNAL } from "./history.js";
+import { isMarker, keyOf, MAX_NAME, SIGNAL } from "./history.js";
 import { fetchBlobs, fetchOmitted, Input, listInputs } from "./inputs.js";
 import { Leftovers } from "./leftovers.js";
 import { Markers } from "./markers.js";
@@ -214,6 +214,7 @@ export class Workflow {
       replay.signals.add({ name, timeout: seconds, promise, made, takesUndecodable: isRequest, decode: decodeOnce, deliver });
     });
     session.history.see(step);
+    session.consume(name + (step.request_id ?? ""), decodedSize(step.result));
     if (step.error) {
       throw new NotInTime(`signal "${name}" did not come in time`);
     }
@@ -411,7 +412,15 @@ export class Workflow {
       await replay.turn(at.reduce((a, b) => Math.max(a, b)));
       at.forEach((position) => session.history.see(steps[position]!));
     }
-    return cancelled ? never() : at.map((position) => steps[position]!);
+    if (cancelled) {
+      return never();
+    }
+    for (const park of parks) {
+      if (park.kind !== "STEP_BACKOFF" && !isMarker(park.name)) {
+        session.consume(park.name);
+      }
+    }
+    return at.map((position) => steps[position]!);
   }
 
   /** Fails the task before new steps or calls repeat what the history has under their names as the other type. */

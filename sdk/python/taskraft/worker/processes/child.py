@@ -185,6 +185,9 @@ class _Far(Attempt):
         super()._note_step(name, running)
         self._child.tell("step", self.fence, name, running)  # now, because the function may hold the GIL
 
+    def _count_task_waits(self, change: int) -> None:
+        self._child.tell("task_waits", self.fence, change)
+
     def _write(self, data: bytes, stderr: bool) -> None:
         for at in range(0, len(data), WINDOW):  # the pipe blocks while the worker has no room
             self._child.tell("write", self.fence, data[at : at + WINDOW], stderr)

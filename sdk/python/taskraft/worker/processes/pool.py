@@ -258,6 +258,8 @@ class _Process:
             self._outbox.put(("answer", data[0], attempt.result_problem(data[1])))
         elif verb == "step":
             attempt._note_step(*data)
+        elif verb == "task_waits":
+            attempt._count_task_waits(*data)
         elif verb == "progress":
             attempt._progress(*data)
         else:
