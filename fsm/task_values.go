@@ -97,11 +97,14 @@ func (m *Machine) answerRequest(old *Task, c *fsmpb.StepDone) Outcome {
 	answer := m.publishedStep(StepAnswer, c)
 	answer.RequestID = c.GetAnswers()
 	answer.Error = Clip(c.GetError(), maxRejectionReasonBytes)
-	if m.atLevel(feature.Verdicts) {
+	switch {
+	case !m.atLevel(feature.Verdicts):
+	case c.GetNested():
+		answer.Verdict = VerdictReleased
+	case answer.Error != "":
+		answer.Verdict = VerdictRejected
+	default:
 		answer.Verdict = VerdictAnswered
-		if answer.Error != "" {
-			answer.Verdict = VerdictRejected
-		}
 	}
 	return m.addValueOrAnswerStep(old, answer)
 }

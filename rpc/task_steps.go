@@ -73,8 +73,8 @@ func (s *Server) RecordSteps(ctx context.Context, req *taskraftv1.RecordStepsReq
 func (v *violations) checkPublishFields(prefix string, step *taskraftv1.StepDone) {
 	v.text(prefix+"answers", step.GetAnswers(), tasklimit.MaxRequestID)
 	switch {
-	case step.GetNested() && step.GetPublish() == 0:
-		v.add(prefix+"nested", "given without publish")
+	case step.GetNested() && step.GetPublish() == 0 && step.GetAnswers() == "":
+		v.add(prefix+"nested", "given without publish or answers")
 	case step.GetPublish() > 0 && step.GetAnswers()+step.GetError() != "":
 		v.add(prefix+"publish", "cannot be combined with answers or error")
 	case step.GetAnswers() != "" && step.GetError() != "" && len(step.GetResult())+len(step.GetResultBlob()) > 0:

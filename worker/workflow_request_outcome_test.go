@@ -104,6 +104,30 @@ func TestChangedRulesKeepAnswers(t *testing.T) {
 	}
 }
 
+// A replay skips the answer inside the step, and sees only the rejection, which had no effect.
+func TestReplyInsideAStepIsNotCompared(t *testing.T) {
+	r := newWorkflowRig(t)
+	r.deploy(handleForm, func(ctx context.Context, total int) (int, error) {
+		for total < 3 {
+			request, err := depositRequest.Next(ctx, 0).Get(ctx)
+			if err != nil {
+				return 0, err
+			}
+			total += request.Value
+			_, err = worker.Step(ctx, fmt.Sprint("book ", total), func(ctx context.Context) (int, error) {
+				return total, request.Answer(ctx, total)
+			})
+			if err := errors.Join(err, request.Reject(ctx, "not booked")); err != nil {
+				return 0, err
+			}
+		}
+		return total, nil
+	})
+	r.wantAnswer(depositRequest, 1, "1")
+	r.wantAnswer(depositRequest, 2, "3")
+	r.wantEnd("SUCCEEDED", "", "")
+}
+
 func TestReplayReportsAStepForARejectedRequest(t *testing.T) {
 	forEachForm(t, func(r *workflowRig, form handlerForm) {
 		r.openShop(form, shopCode{reserves: true})
@@ -240,7 +264,7 @@ func TestVerdictsOutlastTheirRules(t *testing.T) {
 				markers = append(markers, s.GetName())
 			}
 		}
-		if got := strings.Join(markers, ", "); got != "deposit a (accepted), deposit 1 (accepted), deposit 2 (refused)" {
+		if got := strings.Join(markers, ", "); got != "deposit a (validator accepted), deposit 1 (validator accepted), deposit 2 (validator refused)" {
 			r.Errorf("the markers are %s, but all SDKs must use the same names", got)
 		}
 		r.deploy(form, version(2))

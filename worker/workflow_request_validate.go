@@ -49,9 +49,9 @@ func (r Request[In, Out]) Validate(ctx context.Context, check func(In) error) (b
 
 // verdictMarker returns the id of the marker step for a verdict. All SDKs use the same names.
 func verdictMarker(request *taskraftv1.Step, accepted bool) stepID {
-	note := "refused"
+	note := "validator refused"
 	if accepted {
-		note = "accepted"
+		note = "validator accepted"
 	}
 	id := cmp.Or(request.GetRequestId(), strconv.Itoa(int(request.GetIndex())))
 	return stepID{kind: taskraftv1.StepKind_STEP_RUN, name: markerName(request.GetName()+" "+id, note)}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -82,6 +83,13 @@ func reply(ctx context.Context, request *taskraftv1.Step, outcome taskraftv1.Req
 	answer := &taskraftv1.StepDone{Name: request.GetName(), Answers: request.GetRequestId()}
 	if err := fill(answer); err != nil {
 		return err
+	}
+	// A replay skips a reply inside a step, so the masters must not bind it to that outcome.
+	if ctx.Value(stepNameKey{}) != nil {
+		answer.Nested, err = recorderFrom(ctx).hasFeatureLevel(ctx, feature.Verdicts)
+		if err != nil {
+			return err
+		}
 	}
 	return b.keepTurn(ctx, func(ctx context.Context) error { return h.recordPublished(ctx, answer) })
 }

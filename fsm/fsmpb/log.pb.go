@@ -3199,7 +3199,7 @@ type StepDone struct {
 	// this request id.
 	Answers string `protobuf:"bytes,15,opt,name=answers,proto3" json:"answers,omitempty"` // feature.Values
 	// With publish: the value was published inside a step's function, so a replay does not repeat the
-	// call.
+	// call. With answers: the same for the answer, whose verdict is therefore released.
 	Nested bool `protobuf:"varint,16,opt,name=nested,proto3" json:"nested,omitempty"` // feature.Values
 	// How long the step's function ran, in nanoseconds. It is used only for the event.
 	Elapsed       int64 `protobuf:"varint,17,opt,name=elapsed,proto3" json:"elapsed,omitempty"` // feature.Values

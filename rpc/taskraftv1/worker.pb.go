@@ -1470,6 +1470,7 @@ type StepDone struct {
 	// error. Only the first answer counts. Needs feature level 6.
 	Answers string `protobuf:"bytes,11,opt,name=answers,proto3" json:"answers,omitempty"`
 	// With publish: the call is inside a step's function. A replay does not reach it, so it does not count.
+	// From feature level 7 also with answers: such an answer has no outcome that a replay must agree with.
 	Nested bool `protobuf:"varint,12,opt,name=nested,proto3" json:"nested,omitempty"`
 	// For how long the step's function ran. Only the step's event gets it. Ignored below feature level 6.
 	Elapsed       *durationpb.Duration `protobuf:"bytes,13,opt,name=elapsed,proto3" json:"elapsed,omitempty"`

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
@@ -25,6 +26,7 @@ func (w *worker) publish(j *job, t *fsm.Task) {
 		if env.chance(0.2) {
 			answer.Result, answer.Error = nil, "no"
 		}
+		answer.Nested = env.hasFeature(feature.Verdicts) && env.chance(0.2)
 		w.checkpoint(j, answer, func() {})
 	}
 }

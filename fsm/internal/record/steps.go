@@ -140,8 +140,8 @@ const (
 	NoVerdict Verdict = iota
 	VerdictAnswered
 	VerdictRejected
-	// VerdictReleased means that the workflow was retried from a step before the answer, so the
-	// handler may decide again.
+	// VerdictReleased means that a replay need not repeat the answer. Either the workflow was
+	// retried from a step before the answer, or it answered inside a step, which a replay skips.
 	VerdictReleased
 
 	// LastVerdict is the highest Verdict that this version knows.

@@ -9,6 +9,7 @@ HANDLER_REPORTS: Final = 6  # also the input digests of calls
 LONG_HISTORIES: Final = 6  # masters bundle small results, and early signals have limits of their own
 VALUES: Final = 6  # published values, and answers to requests
 STEP_DETAILS: Final = 6  # running steps, their durations, and the step of a failure: earlier masters reject these fields
+VERDICTS: Final = 7  # a replay must agree with the outcomes of requests
 
 
 def lacks(feature: str, level: int) -> str:

@@ -135,7 +135,7 @@ def test_a_validator_keeps_its_verdicts(anywhere, catalogue, definition):
     catalogue.write_text("piano cake")
     assert task.ask_sync("add", "piano") == 3
     names = [step.name for step in task.record_sync().steps]
-    assert {"add 2 (refused)", "add second (accepted)"} <= set(names)
+    assert {"add 2 (validator refused)", "add second (validator accepted)"} <= set(names)
     assert testing.replay_sync(definition, task.record_sync()).unused == []
     task.signal_sync("add", "end")
     assert task.result_sync(30) == ["tea", "tea", "piano"]
@@ -238,7 +238,7 @@ def test_a_misused_validator_fails_the_attempt(inline, how, error):
     record = task.record_sync()
     assert error in record.error
     # The TypeScript test has the same name.
-    assert [step.name for step in record.steps[1:]] == (["n" * 108 + "~b62fc40f (accepted)"] if how == "twice" else [])
+    assert [step.name for step in record.steps[1:]] == (["n" * 98 + "~b62fc40f (validator accepted)"] if how == "twice" else [])
 
 
 def test_a_dead_task_keeps_its_key_until_it_is_resolved(anywhere):
@@ -334,3 +334,21 @@ def check_deployments(seed):
 def test_every_effect_agrees_with_its_answer_through_deployments(inline):
     stopped = Counter(check_deployments(seed) for seed in range(400 if os.environ.get("TIER") == "all" else 40))
     assert stopped.keys() == {True, False}
+
+
+@define
+async def ledger() -> int:
+    total = 0
+    while total < 3:
+        request = await taskraft.next_request("deposit", int)
+        total += request.value
+        await taskraft.step(f"book {total}", request.answer, total)
+        await request.reject("not booked")  # a replay sees only this reply
+    return total
+
+
+def test_a_reply_inside_a_step_is_not_compared(anywhere):
+    sent = ledger.submit_sync()
+    assert sent.ask_sync("deposit", 1) == 1
+    assert sent.ask_sync("deposit", 2) == 3
+    assert sent.result_sync() == 3

@@ -61,6 +61,36 @@ const inlined: Start = (t, tasks) => t.after(inline(tasks).close);
 
 for (const [mode, start] of Object.entries({ served, inlined })) {
   describe(mode, () => {
+    test("a reply inside a step is not compared", async (t) => {
+      const ledger = flow(async ({ nextRequest, step }) => {
+        let total = 0;
+        while (total < 3) {
+          const { value, answer, reject } = await nextRequest<number>("deposit");
+          total += value;
+          await step(`book ${total}`, () => answer(total));
+          await reject("not booked"); // a replay sees only this reply
+        }
+        return total;
+      });
+      start(t, [ledger]);
+      const sent = await ledger.submit();
+      assert.equal(await sent.ask("deposit", 1), 1);
+      await suspended(sent);
+      assert.equal(await sent.ask("deposit", 2), 3);
+      assert.equal(await sent.result(), 3);
+    });
+
+    test("a branch of a failed saga leaves the reply to the handler", async (t) => {
+      const booking = flow(async ({ nextRequest, saga, step }) => {
+        const { answer, reject } = await nextRequest("book");
+        const slow = async () => answer(await step("hotel", () => setTimeout(50, "booked")));
+        const failing = () => step("flight", () => Promise.reject(new Permanent("sold out")));
+        await saga(() => Promise.all([slow(), failing()])).catch(() => reject("sold out"));
+      });
+      start(t, [booking]);
+      await assert.rejects((await booking.submit()).ask("book", null), RequestRejected);
+    });
+
     for (const [catalogue, error] of [
       [["tea", "piano"], /request "add" number 2 was rejected, but this replay answers it: /],
       [[], /request "add" number 1 was answered, but this replay rejects it: /],
@@ -91,7 +121,7 @@ for (const [mode, start] of Object.entries({ served, inlined })) {
       assert.equal(await sent.ask("add", "piano"), 3);
       const record = await sent.record();
       const markers = record.steps.filter(({ kind }: any) => kind === "STEP_RUN").map(({ name }: any) => name);
-      assert.deepEqual(markers.slice(0, 2), ["add 2 (refused)", "add second (accepted)"]);
+      assert.deepEqual(markers.slice(0, 2), ["add 2 (validator refused)", "add second (validator accepted)"]);
       assert.deepEqual((await replay(cart, record)).unused, []);
       await sent.signal("add", "end");
       assert.deepEqual(await sent.result(PATIENCE), ["tea", "tea", "piano"]);
@@ -173,7 +203,7 @@ test("the reply of a failed saga is not compared", async (t) => {
 test("a misused validator fails the attempt", async (t) => {
   const name = "n".repeat(120);
   const misuses: [(attempt: Attempt) => any, RegExp, string[]][] = [
-    [() => undefined, /call validate once/, [`${"n".repeat(108)}~b62fc40f (accepted)`]], // the Python test has the same name
+    [() => undefined, /call validate once/, [`${"n".repeat(98)}~b62fc40f (validator accepted)`]], // the Python test has the same name
     [() => true, /returned a boolean/, []],
     [({ step }) => step("look", () => ""), /a replay skips/, []],
     [() => JSON.parse("{"), /SyntaxError/, []],

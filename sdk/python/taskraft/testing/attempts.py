@@ -10,7 +10,7 @@ import sys
 from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Any, cast
 
-from ..feature import HANDLER_REPORTS
+from ..feature import VERDICTS
 from ..task import Task
 from ..twins import is_blocking
 from ..worker import Attempt, handler
@@ -18,7 +18,7 @@ from ..worker.report import Report
 from .history import History
 
 _ANSWERS: dict[str, dict[str, Any]] = {
-    "level": {"level": HANDLER_REPORTS},
+    "level": {"level": VERDICTS},
     "waits": {"outcome": "STEP_RECORDED"},
     "inputs": {"refused": "inputs need a master: use taskraft_master", "permanent": True},
 }

@@ -71,10 +71,11 @@ class History:
         step = {field: done[field] for field in ("name", "result", "content_type", "error") if field in done} | {"time": now()}
         if request_id := done.get("answers"):
             self._settle()
-            first = self.answers.setdefault((name, request_id), {**step, "kind": ANSWER, "request_id": request_id})
+            self.answers.setdefault((name, request_id), {**step, "kind": ANSWER, "request_id": request_id})
+            outcome = {} if done.get("nested") else {"outcome": REJECTED if "error" in step else ANSWERED, "outcome_binding": True}
             for signal in self.steps:
-                if (signal["name"], signal.get("request_id")) == (name, request_id):
-                    signal.update(answered=True, outcome=REJECTED if "error" in first else ANSWERED, outcome_binding=True)
+                if (signal["name"], signal.get("request_id")) == (name, request_id) and not signal.get("answered"):
+                    signal.update(outcome, answered=True)
             return
         version = self.values.get(name, {}).get("index", 0) + 1
         self.values[name] = {**step, "kind": VALUE, "index": version, "position": len(self.steps)}

@@ -28,7 +28,7 @@ MAX_NAME = 128  # bytes
 
 # Ends the content type of a step inside another step, which a replay of the outer one does not ask for.
 NESTED = "; nested=1"
-_MARKER = re.compile(r" \((started|compensating|after cancelling|checking waits|runs again|accepted|refused)( \d+)?\)$")
+_MARKER = re.compile(r" \((started|compensating|after cancelling|checking waits|runs again|validator accepted|validator refused)( \d+)?\)$")
 
 Json = dict[str, Any]
 Key = tuple[str, str, int]  # kind, name and index

@@ -11,7 +11,7 @@ from typing import Any
 from .. import values
 from ..convert import to_step_name
 from ..errors import Permanent
-from ..feature import VALUES
+from ..feature import VALUES, VERDICTS
 from ..limits import DEFAULT_SIZE, largest
 from ..tracebacks import MAX_ERROR, cut
 from . import execute, outcomes
@@ -76,7 +76,7 @@ class Reply:
     def _marker(self, accepted: bool) -> str:
         """Returns the name of the step that records a verdict. All SDKs build it alike."""
         request = self._signal.get("request_id") or self._signal.get("index", 0)
-        return marker_name(f"{self._name} {request}", "accepted" if accepted else "refused")
+        return marker_name(f"{self._name} {request}", "validator accepted" if accepted else "validator refused")
 
     def _replay_verdict(self) -> bool | None:
         """Without a marker, the outcome is the verdict. That covers the requests that code without validate has handled."""
@@ -117,8 +117,12 @@ class Reply:
             request_id, self._awaited = self._awaited, ""
         if not request_id:
             return
+        message = {"name": self._name, "answers": request_id, **outcome}
         try:
-            await _send(self._steps, {"name": self._name, "answers": request_id, **outcome}, blocking)
+            # A replay skips a reply inside a step, so the masters must not bind it to that outcome.
+            if inside.get() and await self._steps.has_level(VERDICTS, blocking, recent=True):
+                message["nested"] = True
+            await _send(self._steps, message, blocking)
         except BaseException:
             self._awaited = request_id  # the handler may try again, and only the first answer counts
             raise

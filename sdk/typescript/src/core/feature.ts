@@ -17,6 +17,9 @@ export const VALUES = 6;
 /** The feature level of running steps, their durations, and the step of a failure. Earlier masters reject these fields. */
 export const STEP_DETAILS = 6;
 
+/** A replay must agree with the outcomes of requests. */
+export const VERDICTS = 7;
+
 /** Returns the message for a feature that a cluster does not have yet. */
 export function lacks(feature: string, level: number): string {
   return `${feature} needs feature level ${level}: upgrade the masters and run taskraft cluster finalize`;

@@ -442,8 +442,9 @@ export interface StepRecord {
   /** The handler has answered or rejected this signal. */
   answered: boolean;
   /**
-   * With answered: what the sender was told. It is unspecified if the handler may decide again, after a retry from
-   * an earlier step. It is also unspecified for an answer from below feature level 7 that is no longer kept.
+   * With answered: what the sender was told. It is unspecified after a retry from an earlier step, and if the
+   * handler has answered inside a step. It is also unspecified for an answer from below feature level 7 that is no
+   * longer kept.
    */
   outcome: "REQUEST_ANSWERED" | "REQUEST_REJECTED" | undefined;
   /**

@@ -1,7 +1,7 @@
 /** The life of tasks in inline mode: a small model of the masters, whose clock jumps instead of waiting. */
 
 import { Refused, TaskraftError } from "../core/errors.js";
-import { HANDLER_REPORTS } from "../core/feature.js";
+import { VERDICTS } from "../core/feature.js";
 import { log } from "../core/log.js";
 import { now, onAbort, pause } from "../core/pause.js";
 import type { Json } from "../core/values.js";
@@ -333,7 +333,7 @@ export class InlineCluster {
       const inputs = ((follows ? [follows] : (spec.after ?? [])) as string[]).map((id) => this.record(Number(id)));
       return { inputs: inputs.map((input) => ({ ...input.spec, ...input })) };
     }
-    return { level: HANDLER_REPORTS };
+    return { level: VERDICTS };
   }
 
   #start(task: InlineTask, parks: Json[]): void {

@@ -131,8 +131,9 @@ export class InlineTask {
       if (!known) {
         this.#lasting.push({ ...step, kind: "STEP_ANSWER", request_id: answers });
       }
-      const replied = { answered: true, outcome: (known ?? step).error ? REJECTED : ANSWERED, outcome_binding: true };
-      this.#history.filter((one) => one.name === name && one.request_id === answers).forEach((signal) => Object.assign(signal, replied));
+      const outcome = nested ? {} : { outcome: error ? REJECTED : ANSWERED, outcome_binding: true };
+      const signals = this.#history.filter((one) => one.name === name && one.request_id === answers && !one.answered);
+      signals.forEach((signal) => Object.assign(signal, outcome, { answered: true }));
       return;
     }
     const value = { ...step, kind: "STEP_VALUE", index: (known?.index ?? 0) + 1 };

@@ -18,7 +18,7 @@ export const FINAL = Buffer.from('{"final":true}').toString("base64");
 /** The content type of a step inside another, which a replay skips together with the outer step's function. */
 export const NESTED = "application/json; nested=1";
 /** The names of markers.ts. */
-const MARKER = / \((started|compensating|after cancelling|checking waits|runs again|accepted|refused)( \d+)?\)$/;
+const MARKER = / \((started|compensating|after cancelling|checking waits|runs again|validator accepted|validator refused)( \d+)?\)$/;
 
 /** Reports whether the SDK has added the step with this name by itself. */
 export function isMarker(name: string): boolean {

@@ -22,7 +22,7 @@ export function markerName(name: string, note: string, digest = sha256): string 
 
 /** Returns the name of the marker for a validator's verdict. All SDKs build it alike, and so shorten it with CRC-32. */
 function verdictName({ name, request_id, index = 0 }: Json, accepted: boolean): string {
-  return markerName(`${name} ${request_id || index}`, accepted ? "accepted" : "refused", crc32);
+  return markerName(`${name} ${request_id || index}`, accepted ? "validator accepted" : "validator refused", crc32);
 }
 
 function sha256(text: string): string {

@@ -2,7 +2,7 @@
 
 import { cut } from "../core/describe.js";
 import { Permanent, Stopped } from "../core/errors.js";
-import { VALUES } from "../core/feature.js";
+import { VALUES, VERDICTS } from "../core/feature.js";
 import { decodedSize, isLarge, largest } from "../core/sizes.js";
 import { CONTENT_TYPE, encode, type Json } from "../core/values.js";
 import { ANSWERED, REJECTED, replyDisagreement } from "./outcomes.js";
@@ -121,6 +121,9 @@ export class Publisher {
     if (!this.#awaitsAnswer(signal)) {
       return;
     }
+    if (!runningStep() && runningBlock()?.closed) {
+      return never(); // the branch's saga has failed, and the code that handles that can still reply
+    }
     this.#answered.add(signal);
     try {
       await this.#send({ name: signal.name, answers: signal.request_id, ...outcome });
@@ -153,6 +156,10 @@ export class Publisher {
     const { session, replay } = this.flow;
     const { attempt } = session;
     await session.need("publish", VALUES);
+    // A replay skips a reply inside a step, so the masters must not bind it to that outcome.
+    if (message.answers && runningStep() && (await session.has(VERDICTS))) {
+      message.nested = true;
+    }
     if (replay.over) {
       throw new Stopped(attempt.stopping ?? "lost");
     }
