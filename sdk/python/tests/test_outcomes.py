@@ -337,7 +337,7 @@ def test_every_effect_agrees_with_its_answer_through_deployments(inline):
 
 
 @define
-async def ledger() -> int:
+async def cashbook() -> int:
     total = 0
     while total < 3:
         request = await taskraft.next_request("deposit", int)
@@ -348,7 +348,7 @@ async def ledger() -> int:
 
 
 def test_a_reply_inside_a_step_is_not_compared(anywhere):
-    sent = ledger.submit_sync()
+    sent = cashbook.submit_sync()
     assert sent.ask_sync("deposit", 1) == 1
     assert sent.ask_sync("deposit", 2) == 3
     assert sent.result_sync() == 3
