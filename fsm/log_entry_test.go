@@ -419,6 +419,9 @@ func setLevel7Fields(c *fsmpb.Command) {
 		if spec, ok := m.Interface().(*fsmpb.TaskSpec); ok {
 			spec.UniqueUntilResolved = true
 		}
+		if step, ok := m.Interface().(*fsmpb.StepDone); ok {
+			step.Binding = true
+		}
 	})
 	for _, change := range []*fsmpb.Change{c.GetRetry().GetChange(), c.GetSweep().GetChange(), c.GetUpdate().GetChange()} {
 		if change != nil {
@@ -434,7 +437,7 @@ func setLevel7Fields(c *fsmpb.Command) {
 }
 
 func TestLevel7Golden(t *testing.T) {
-	for _, name := range []string{"retry", "set_queue", "submit", "sweep"} {
+	for _, name := range []string{"checkpoint", "retry", "set_queue", "submit", "sweep"} {
 		c := proto.CloneOf(everyCommand()[name])
 		setLevel4Fields(c)
 		setLevel7Fields(c)

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"slices"
 
-	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/internal/record"
 )
@@ -97,14 +96,11 @@ func (m *Machine) answerRequest(old *Task, c *fsmpb.StepDone) Outcome {
 	answer := m.publishedStep(StepAnswer, c)
 	answer.RequestID = c.GetAnswers()
 	answer.Error = Clip(c.GetError(), maxRejectionReasonBytes)
-	switch {
-	case !m.atLevel(feature.Verdicts):
-	case c.GetNested():
-		answer.Verdict = VerdictReleased
-	case answer.Error != "":
-		answer.Verdict = VerdictRejected
-	default:
+	if c.GetBinding() {
 		answer.Verdict = VerdictAnswered
+		if answer.Error != "" {
+			answer.Verdict = VerdictRejected
+		}
 	}
 	return m.addValueOrAnswerStep(old, answer)
 }

@@ -110,7 +110,7 @@ func TestOldAnswersDoNotPileUp(t *testing.T) {
 	w.startAttempt(id)
 	for n := range requests {
 		w.ask("cart", fmt.Sprint(n))
-		w.sendSteps(id, &fsmpb.StepDone{Name: "add", Answers: fmt.Sprint(n), Result: answerTo(n)})
+		w.sendSteps(id, &fsmpb.StepDone{Name: "add", Answers: fmt.Sprint(n), Result: answerTo(n), Binding: true})
 	}
 	check := func(when string) {
 		t.Helper()

@@ -42,6 +42,7 @@ func (s *Server) RecordSteps(ctx context.Context, req *taskraftv1.RecordStepsReq
 			Task: step.GetTask(), Fence: step.GetFence(), Name: step.GetName(), Result: step.GetResult(), ResultBlob: step.GetResultBlob(), ContentType: step.GetContentType(),
 			Error: fsm.Clip(step.GetError(), fsm.MaxError), Index: step.GetIndex(), ConcurrentFailures: step.GetConcurrentFailures(),
 			Publish: step.GetPublish(), Nested: step.GetNested(), Answers: step.GetAnswers(), Elapsed: parseStepElapsed(level, step.GetElapsed()),
+			Binding: step.GetBinding() && level >= feature.Verdicts,
 		})
 	}
 	if err := v.err(); err != nil {
@@ -73,8 +74,10 @@ func (s *Server) RecordSteps(ctx context.Context, req *taskraftv1.RecordStepsReq
 func (v *violations) checkPublishFields(prefix string, step *taskraftv1.StepDone) {
 	v.text(prefix+"answers", step.GetAnswers(), tasklimit.MaxRequestID)
 	switch {
-	case step.GetNested() && step.GetPublish() == 0 && step.GetAnswers() == "":
-		v.add(prefix+"nested", "given without publish or answers")
+	case step.GetNested() && step.GetPublish() == 0:
+		v.add(prefix+"nested", "given without publish")
+	case step.GetBinding() && step.GetAnswers() == "":
+		v.add(prefix+"binding", "given without answers")
 	case step.GetPublish() > 0 && step.GetAnswers()+step.GetError() != "":
 		v.add(prefix+"publish", "cannot be combined with answers or error")
 	case step.GetAnswers() != "" && step.GetError() != "" && len(step.GetResult())+len(step.GetResultBlob()) > 0:

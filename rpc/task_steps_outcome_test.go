@@ -58,9 +58,9 @@ func TestAssignmentHasOutcomesOfRequests(t *testing.T) {
 
 			fence, _ := startAttempt()
 			check(m.RecordSteps(ctx, &taskraftv1.RecordStepsRequest{WorkerId: "cart", BootId: "cart-boot", Steps: []*taskraftv1.StepDone{
-				{Task: id, Fence: fence, Name: "add", Answers: "piano", Error: "not sold"},
+				{Task: id, Fence: fence, Name: "add", Answers: "piano", Error: "not sold", Binding: true},
 				{Task: id, Fence: fence, Name: "reserve"},
-				{Task: id, Fence: fence, Name: "add", Answers: "tea"},
+				{Task: id, Fence: fence, Name: "add", Answers: "tea", Binding: true},
 			}}))
 			for i, fromStep := range []string{"", "reserve"} {
 				fail(fence)

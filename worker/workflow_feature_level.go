@@ -50,8 +50,19 @@ func (r *stepRecorder) fetchLevel(ctx context.Context, conn grpc.ClientConnInter
 // recentLevel returns the cluster's feature level, which may be stale. Use it only for optional
 // features, where a level that is too low is harmless.
 func (r *stepRecorder) recentLevel() uint32 {
+	return r.refreshLevelBelow(feature.HandlerReports)
+}
+
+// hadFeatureLevel is like hasFeatureLevel for an optional feature. Its result may be stale.
+func (r *stepRecorder) hadFeatureLevel(level uint32) bool {
+	return r.refreshLevelBelow(level) >= level
+}
+
+// refreshLevelBelow returns the cached feature level. It first queries the masters if that level is
+// below wanted, unless it has done so recently.
+func (r *stepRecorder) refreshLevelBelow(wanted uint32) uint32 {
 	const maxAge, timeout = 5 * time.Second, 3 * time.Second
-	if at := r.featureLevelFetchTime.Load(); r.level.Load() < feature.HandlerReports && (at == nil || time.Since(*at) > maxAge) {
+	if at := r.featureLevelFetchTime.Load(); r.level.Load() < wanted && (at == nil || time.Since(*at) > maxAge) {
 		ctx, cancel := context.WithTimeout(r.workerCtx, timeout)
 		defer cancel()
 		_ = r.masters.Do(ctx, r.fetchLevel) // errors are ignored, because a suspension must not wait for the masters

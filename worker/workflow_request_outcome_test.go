@@ -105,7 +105,7 @@ func TestChangedRulesKeepAnswers(t *testing.T) {
 }
 
 // A replay skips the answer inside the step, and sees only the rejection, which had no effect.
-func TestReplyInsideAStepIsNotCompared(t *testing.T) {
+func TestReplyInsideAStepIsNotBinding(t *testing.T) {
 	r := newWorkflowRig(t)
 	r.deploy(handleForm, func(ctx context.Context, total int) (int, error) {
 		for total < 3 {
@@ -126,6 +126,32 @@ func TestReplyInsideAStepIsNotCompared(t *testing.T) {
 	r.wantAnswer(depositRequest, 1, "1")
 	r.wantAnswer(depositRequest, 2, "3")
 	r.wantEnd("SUCCEEDED", "", "")
+}
+
+func TestInterruptedAttemptLeavesRequestToTheNext(t *testing.T) {
+	forEachForm(t, func(r *workflowRig, form handlerForm) {
+		var tries atomic.Int32
+		r.timeout = time.Second
+		r.deploy(form, func(ctx context.Context, _ int) (int, error) {
+			request, err := depositRequest.Next(ctx, 0).Get(ctx)
+			if err != nil {
+				return 0, err
+			}
+			defer func() { _ = request.Reject(context.WithoutCancel(ctx), "not booked") }()
+			_, err = worker.Step(ctx, "book", func(ctx context.Context) (bool, error) {
+				if tries.Add(1) == 1 {
+					<-ctx.Done()
+				}
+				return true, ctx.Err()
+			})
+			if err != nil {
+				return 0, err
+			}
+			return 0, request.Answer(ctx, request.Value)
+		})
+		r.wantAnswer(depositRequest, 1, "1")
+		r.wantEnd("SUCCEEDED", "", "")
+	})
 }
 
 func TestReplayReportsAStepForARejectedRequest(t *testing.T) {

@@ -47,10 +47,11 @@ var (
 // workflowRig runs one workflow at a time under changing code, and records its effects.
 type workflowRig struct {
 	*testing.T
-	master *tasktest.Master
-	id     uint64
-	worker *tasktest.Worker
-	config worker.Config // for the next deployments
+	master  *tasktest.Master
+	id      uint64
+	worker  *tasktest.Worker
+	config  worker.Config // for the next deployments
+	timeout time.Duration // of the workflow's attempts; 0 means the default
 
 	mu      sync.Mutex
 	effects []string
@@ -97,7 +98,7 @@ func (r *workflowRig) deploy(form handlerForm, handler rigHandler) {
 	r.stopWorker()
 	r.worker = r.addWorker(form, handler)
 	if r.id == 0 {
-		receipt, err := rigFlow.Submit(r.Context(), r.master.Client(), 0)
+		receipt, err := rigFlow.Submit(r.Context(), r.master.Client(), 0, func(t *client.Task) { t.Timeout = r.timeout })
 		r.must(err)
 		r.id = receipt.ID
 	}

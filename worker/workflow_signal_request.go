@@ -46,6 +46,7 @@ func (r Request[In, Out]) Answer(ctx context.Context, value Out) error {
 }
 
 // Reject is like [Request.Answer], but the sender gets an error with this reason. The reason is not encrypted.
+// It fails after a timeout or a shutdown has stopped the handler, because the next attempt continues with the request.
 func (r Request[In, Out]) Reject(ctx context.Context, reason string) error {
 	return rejectRequest(ctx, r.step, reason)
 }
@@ -84,14 +85,24 @@ func reply(ctx context.Context, request *taskraftv1.Step, outcome taskraftv1.Req
 	if err := fill(answer); err != nil {
 		return err
 	}
-	// A replay skips a reply inside a step, so the masters must not bind it to that outcome.
-	if ctx.Value(stepNameKey{}) != nil {
-		answer.Nested, err = recorderFrom(ctx).hasFeatureLevel(ctx, feature.Verdicts)
-		if err != nil {
-			return err
+	return b.keepTurn(ctx, func(ctx context.Context) error {
+		if cause := interruption(ctx); cause != nil && outcome == requestRejected {
+			return cause
 		}
+		inStep := ctx.Value(stepNameKey{}) != nil // a replay skips such a reply
+		answer.Binding = !inStep && recorderFrom(ctx).hadFeatureLevel(feature.Verdicts)
+		return h.recordPublished(ctx, answer)
+	})
+}
+
+// interruption returns the reason why the attempt has been stopped, if a later attempt will continue
+// its work. A rejection would then be wrong, because that attempt may carry out the request.
+func interruption(ctx context.Context) error {
+	cause := context.Cause(handlerContext(ctx))
+	if errors.Is(cause, ErrTimedOut) || errors.Is(cause, ErrDraining) || errors.Is(cause, ErrLost) {
+		return cause
 	}
-	return b.keepTurn(ctx, func(ctx context.Context) error { return h.recordPublished(ctx, answer) })
+	return nil
 }
 
 // replyingBranch is callingBranch for a reply or a verdict. A Workflow cannot make those inside a

@@ -3199,10 +3199,12 @@ type StepDone struct {
 	// this request id.
 	Answers string `protobuf:"bytes,15,opt,name=answers,proto3" json:"answers,omitempty"` // feature.Values
 	// With publish: the value was published inside a step's function, so a replay does not repeat the
-	// call. With answers: the same for the answer, whose verdict is therefore released.
+	// call.
 	Nested bool `protobuf:"varint,16,opt,name=nested,proto3" json:"nested,omitempty"` // feature.Values
 	// How long the step's function ran, in nanoseconds. It is used only for the event.
-	Elapsed       int64 `protobuf:"varint,17,opt,name=elapsed,proto3" json:"elapsed,omitempty"` // feature.Values
+	Elapsed int64 `protobuf:"varint,17,opt,name=elapsed,proto3" json:"elapsed,omitempty"` // feature.Values
+	// With answers: the worker's replays will repeat the outcome, so it gets a verdict.
+	Binding       bool `protobuf:"varint,18,opt,name=binding,proto3" json:"binding,omitempty"` // feature.Verdicts
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3354,6 +3356,13 @@ func (x *StepDone) GetElapsed() int64 {
 		return x.Elapsed
 	}
 	return 0
+}
+
+func (x *StepDone) GetBinding() bool {
+	if x != nil {
+		return x.Binding
+	}
+	return false
 }
 
 // Signal sends a signal to a task, whether or not the task already waits for it.
@@ -7811,7 +7820,7 @@ const file_log_proto_rawDesc = "" +
 	"Checkpoint\x12\x16\n" +
 	"\x06worker\x18\x01 \x01(\tR\x06worker\x12\x12\n" +
 	"\x04boot\x18\x02 \x01(\tR\x04boot\x12,\n" +
-	"\x05items\x18\x03 \x03(\v2\x16.taskraft.fsm.StepDoneR\x05items\"\x94\x04\n" +
+	"\x05items\x18\x03 \x03(\v2\x16.taskraft.fsm.StepDoneR\x05items\"\xae\x04\n" +
 	"\bStepDone\x12\x12\n" +
 	"\x04task\x18\x01 \x01(\x04R\x04task\x12\x14\n" +
 	"\x05fence\x18\x02 \x01(\x04R\x05fence\x12\x12\n" +
@@ -7831,7 +7840,8 @@ const file_log_proto_rawDesc = "" +
 	"\apublish\x18\x0e \x01(\rR\apublish\x12\x18\n" +
 	"\aanswers\x18\x0f \x01(\tR\aanswers\x12\x16\n" +
 	"\x06nested\x18\x10 \x01(\bR\x06nested\x12\x18\n" +
-	"\aelapsed\x18\x11 \x01(\x03R\aelapsed\"\xbd\x01\n" +
+	"\aelapsed\x18\x11 \x01(\x03R\aelapsed\x12\x18\n" +
+	"\abinding\x18\x12 \x01(\bR\abinding\"\xbd\x01\n" +
 	"\x06Signal\x12\x12\n" +
 	"\x04task\x18\x01 \x01(\x04R\x04task\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +

@@ -2096,10 +2096,10 @@ type Step struct {
 	BundleOffset uint32 `protobuf:"varint,17,opt,name=bundle_offset,json=bundleOffset,proto3" json:"bundle_offset,omitempty"`
 	RequestId    string `protobuf:"bytes,18,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"` // Of a signal or an answer.
 	Answered     bool   `protobuf:"varint,19,opt,name=answered,proto3" json:"answered,omitempty"`                   // The handler has answered or rejected this signal.
-	// With answered: what the sender was told. It is unspecified after a retry from an earlier step, and if the handler has
-	// answered inside a step. It is also unspecified for an answer from below feature level 7 that is no longer kept.
+	// With answered: what the sender was told. It is unspecified if the handler may decide again, after a retry from an earlier
+	// step. It is also unspecified for an answer that was never binding, and is no longer kept.
 	Outcome RequestOutcome `protobuf:"varint,20,opt,name=outcome,proto3,enum=taskraft.v1.RequestOutcome" json:"outcome,omitempty"`
-	// The outcome was recorded at feature level 7 or later. A replay that disagrees with it must stop. A replay that disagrees
+	// The outcome was recorded with StepDone.binding. A replay that disagrees with it must stop. A replay that disagrees
 	// with any other outcome only warns, because its history may have disagreed with itself before.
 	OutcomeBinding bool `protobuf:"varint,21,opt,name=outcome_binding,json=outcomeBinding,proto3" json:"outcome_binding,omitempty"`
 	unknownFields  protoimpl.UnknownFields

@@ -1470,10 +1470,12 @@ type StepDone struct {
 	// error. Only the first answer counts. Needs feature level 6.
 	Answers string `protobuf:"bytes,11,opt,name=answers,proto3" json:"answers,omitempty"`
 	// With publish: the call is inside a step's function. A replay does not reach it, so it does not count.
-	// From feature level 7 also with answers: such an answer has no outcome that a replay must agree with.
 	Nested bool `protobuf:"varint,12,opt,name=nested,proto3" json:"nested,omitempty"`
 	// For how long the step's function ran. Only the step's event gets it. Ignored below feature level 6.
-	Elapsed       *durationpb.Duration `protobuf:"bytes,13,opt,name=elapsed,proto3" json:"elapsed,omitempty"`
+	Elapsed *durationpb.Duration `protobuf:"bytes,13,opt,name=elapsed,proto3" json:"elapsed,omitempty"`
+	// With answers: every replay will repeat this outcome, or stop. Set it if the worker compares outcomes, and the reply is not
+	// inside a step, which a replay skips. See Step.outcome_binding. Ignored below feature level 7, but earlier versions reject it.
+	Binding       bool `protobuf:"varint,14,opt,name=binding,proto3" json:"binding,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1597,6 +1599,13 @@ func (x *StepDone) GetElapsed() *durationpb.Duration {
 		return x.Elapsed
 	}
 	return nil
+}
+
+func (x *StepDone) GetBinding() bool {
+	if x != nil {
+		return x.Binding
+	}
+	return false
 }
 
 // Published says which calls to publish a value a replay must skip, so that it does not publish old values again.
@@ -5005,7 +5014,7 @@ const file_taskraft_v1_worker_proto_rawDesc = "" +
 	"\x12StartWaitsResponse\x122\n" +
 	"\aoutcome\x18\x01 \x01(\x0e2\x18.taskraft.v1.StepOutcomeR\aoutcome\x121\n" +
 	"\bposition\x18\x02 \x01(\v2\x15.taskraft.v1.PositionR\bposition\x12\x1a\n" +
-	"\bdeferred\x18\x03 \x01(\bR\bdeferred\"\x82\x03\n" +
+	"\bdeferred\x18\x03 \x01(\bR\bdeferred\"\x9c\x03\n" +
 	"\bStepDone\x12\x12\n" +
 	"\x04task\x18\x01 \x01(\x04R\x04task\x12\x14\n" +
 	"\x05fence\x18\x02 \x01(\x04R\x05fence\x12\x12\n" +
@@ -5021,7 +5030,8 @@ const file_taskraft_v1_worker_proto_rawDesc = "" +
 	" \x01(\rR\apublish\x12\x18\n" +
 	"\aanswers\x18\v \x01(\tR\aanswers\x12\x16\n" +
 	"\x06nested\x18\f \x01(\bR\x06nested\x123\n" +
-	"\aelapsed\x18\r \x01(\v2\x19.google.protobuf.DurationR\aelapsed\"Q\n" +
+	"\aelapsed\x18\r \x01(\v2\x19.google.protobuf.DurationR\aelapsed\x12\x18\n" +
+	"\abinding\x18\x0e \x01(\bR\abinding\"Q\n" +
 	"\tPublished\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\rR\x05count\x12\x1a\n" +

@@ -67,7 +67,7 @@ func (m *Machine) answerRequest(t *Task, i *fsmpb.StepDone) string {
 		return "DUPLICATE"
 	}
 	return m.addPublished(t, step{
-		stepKey: stepKey{kind: stepKindAnswer, name: i.GetName()}, requestID: i.GetAnswers(), binding: m.level >= 7 && !i.GetNested(),
+		stepKey: stepKey{kind: stepKindAnswer, name: i.GetName()}, requestID: i.GetAnswers(), binding: i.GetBinding(),
 		result: string(i.GetResult()), blob: i.GetResultBlob(), error: i.GetError(), fence: i.GetFence(), at: m.now,
 	})
 }

@@ -26,7 +26,7 @@ func (w *worker) publish(j *job, t *fsm.Task) {
 		if env.chance(0.2) {
 			answer.Result, answer.Error = nil, "no"
 		}
-		answer.Nested = env.hasFeature(feature.Verdicts) && env.chance(0.2)
+		answer.Binding = env.hasFeature(feature.Verdicts) && env.chance(0.8)
 		w.checkpoint(j, answer, func() {})
 	}
 }

@@ -76,6 +76,7 @@ var addedFields = map[string]uint16{
 	"StepDone.answers":                  feature.Values,
 	"StepDone.nested":                   feature.Values,
 	"StepDone.elapsed":                  feature.Values,
+	"StepDone.binding":                  feature.Verdicts,
 	"Signal.unique_key":                 feature.Workflows,
 	"Signal.request_id":                 feature.Workflows,
 	"Signal.ask":                        feature.Values,

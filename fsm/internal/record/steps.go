@@ -128,7 +128,7 @@ type Step struct {
 	// has since been removed from the history. It requires feature level 6.
 	Answered bool
 	// Verdict is set for an answer, and for a signal whose answer has been removed. It is NoVerdict
-	// if the answer was recorded below feature level 7.
+	// if the answer was recorded without StepDone.binding, which requires feature level 7.
 	Verdict Verdict
 }
 
@@ -140,8 +140,8 @@ const (
 	NoVerdict Verdict = iota
 	VerdictAnswered
 	VerdictRejected
-	// VerdictReleased means that a replay need not repeat the answer. Either the workflow was
-	// retried from a step before the answer, or it answered inside a step, which a replay skips.
+	// VerdictReleased means that the workflow was retried from a step before the answer, so the
+	// handler may decide again.
 	VerdictReleased
 
 	// LastVerdict is the highest Verdict that this version knows.

@@ -19,6 +19,7 @@ from .errors import RetryAfter
 from .options import Options, check_names, normalized, warn_of_dropped_keys
 from .submitted import Submitted
 from .values.arguments import Signature, UnknownArguments
+from .workflow.context import of_attempt
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -109,7 +110,12 @@ class Task(Generic[P, R]):
 
     def encode(self, arguments: dict[str, Any]) -> Call[R]:
         """Returns the call for the result of bind, or raises EncodeError."""
-        payload = self._signature.encode_arguments(arguments, secrets=self.keys is not None)
+        try:
+            payload = self._signature.encode_arguments(arguments, secrets=self.keys is not None)
+        except values.EncodeError:
+            if self.keys is not None and of_attempt.get(None) is not None:  # a handler's errors are stored
+                raise values.EncodeError(f"an argument of {self.kind}: {values.WITHHELD}") from None
+            raise
         content_type = _EXACT if self._is_exact(arguments) else values.CONTENT_TYPE
         call = Call(self.kind, payload, self.options, self._read_result, content_type, declared=self._declared)
         return call if self.keys is None else self.keys.seal(call)

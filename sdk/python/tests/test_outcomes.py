@@ -347,8 +347,68 @@ async def cashbook() -> int:
     return total
 
 
-def test_a_reply_inside_a_step_is_not_compared(anywhere):
+def test_a_reply_inside_a_step_is_not_binding(anywhere):
     sent = cashbook.submit_sync()
     assert sent.ask_sync("deposit", 1) == 1
     assert sent.ask_sync("deposit", 2) == 3
     assert sent.result_sync() == 3
+
+
+async def charge():
+    if taskraft.attempt().failures == 0:
+        await asyncio.sleep(60)
+    effects.append("charged")
+
+
+@taskraft.task(queue="outcomes", timeout=1, backoff=(0.01, 0.01))
+async def till() -> None:
+    request = await taskraft.next_request("pay")
+    try:
+        await taskraft.step("charge", charge)
+        await request.answer("paid")
+    finally:
+        await request.reject("not paid")
+
+
+def test_an_interrupted_attempt_leaves_the_request_to_the_next(master):
+    effects.clear()
+    with working(till):
+        sent = till.submit_sync()
+        assert sent.ask_sync("pay") == "paid"
+        sent.result_sync()
+    assert effects == ["charged"]
+
+
+@define
+async def hasty(restarted: bool = False) -> None:
+    if not restarted:
+        await taskraft.next_request("pay")
+        await taskraft.restart(True)
+
+
+def test_a_restart_warns_of_a_request_in_hand(inline, caplog):
+    with pytest.raises(NoAnswer):
+        hasty.submit_sync().ask_sync("pay")
+    assert "restarts without answering the requests ['pay']" in caplog.text
+
+
+def test_the_replay_test_reports_a_step_for_a_rejected_request(master):
+    limit = 100
+
+    @define
+    async def teller() -> None:
+        while True:
+            request = await taskraft.next_request("pay", int)
+            if request.value <= limit:
+                await taskraft.step(f"pay {request.value}", effects.append, "paid")
+                await request.answer()
+            await request.reject("too much")
+
+    with working(teller):
+        sent = teller.submit_sync()
+        with pytest.raises(RequestRejected):
+            sent.ask_sync("pay", 500)
+        until(lambda: sent.record_sync().state == "SCHEDULED", "the suspension")
+    assert testing.replay_sync(teller, sent.id).ok
+    limit = 1000
+    assert "was rejected, but this replay continues with it" in testing.replay_sync(teller, sent.id).error

@@ -2,6 +2,7 @@
 
 import base64
 import dataclasses
+import datetime
 import json
 import os
 import shutil
@@ -267,6 +268,12 @@ async def misread(where: str, number: int = 0) -> None:
     elif where == "value":
         await taskraft.publish("card", CARD)
         await taskraft.client().task(taskraft.attempt().task, of=misread).value("card", int)
+    elif where == "returned":
+
+        def mistyped_step() -> datetime.date:
+            return CARD
+
+        await taskraft.step("read", mistyped_step)
     elif where == "step":
 
         def read() -> str:
@@ -278,7 +285,7 @@ async def misread(where: str, number: int = 0) -> None:
         raise taskraft.Snooze(0.01)
 
 
-@pytest.mark.parametrize("where", ["payload", "field", "request", "child", "result", "value", "step"])
+@pytest.mark.parametrize("where", ["payload", "field", "request", "child", "result", "value", "returned", "step"])
 def test_errors_do_not_quote_decrypted_values(taskraft_master: Master, caplog: pytest.LogCaptureFixture, where: str) -> None:
     payload = {"where": where, **{"payload": {"number": CARD}, "field": {CARD: 1}}.get(where, {})}
     submitted = taskraft.client().submit_sync(keys.seal(taskraft.call(misread.kind, payload, queue="t", max_attempts=1)))

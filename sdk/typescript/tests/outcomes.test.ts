@@ -61,7 +61,7 @@ const inlined: Start = (t, tasks) => t.after(inline(tasks).close);
 
 for (const [mode, start] of Object.entries({ served, inlined })) {
   describe(mode, () => {
-    test("a reply inside a step is not compared", async (t) => {
+    test("a reply inside a step is not binding", async (t) => {
       const ledger = flow(async ({ nextRequest, step }) => {
         let total = 0;
         while (total < 3) {
@@ -304,4 +304,57 @@ test("every effect agrees with its answer through deployments", async () => {
     stopped.add(await checkDeployments(seed));
   }
   assert.equal(stopped.size, 2);
+});
+
+test("an interrupted attempt leaves the request to the next", async (t) => {
+  let tries = 0;
+  const till = flow(
+    async ({ nextRequest, step, signal }) => {
+      const { answer, reject } = await nextRequest("pay");
+      try {
+        await step("charge", () => (++tries === 1 ? setTimeout(60_000, undefined, { signal }) : undefined));
+        await answer("paid");
+      } finally {
+        await reject("not paid");
+      }
+    },
+    { timeout: 1, maxAttempts: 2, backoff: [0.01, 0.01] },
+  );
+  served(t, [till]);
+  const sent = await till.submit();
+  assert.equal(await sent.ask("pay", null), "paid");
+  await sent.result();
+});
+
+test("a restart warns of a request in hand", async (t) => {
+  const hasty = task("hasty", async (restarted: boolean, { nextRequest, restart }) => {
+    if (!restarted) {
+      await nextRequest("pay");
+      await restart(true);
+    }
+  });
+  const lines: string[] = [];
+  serve(t, [hasty], { log: (line) => void lines.push(line) });
+  await assert.rejects((await hasty.submit(false)).ask("pay", null), NoAnswer);
+  assert.match(lines.join("\n"), /restarts without answering the requests \["pay"\]/);
+});
+
+test("the replay test reports a step for a rejected request", async (t) => {
+  let limit = 100;
+  const teller = flow(async ({ nextRequest, step }) => {
+    for (;;) {
+      const { value, answer, reject } = await nextRequest<number>("pay");
+      if (value <= limit) {
+        await answer(await step(`pay ${value}`, () => "paid"));
+      }
+      await reject("too much");
+    }
+  });
+  served(t, [teller]);
+  const sent = await teller.submit();
+  await assert.rejects(sent.ask("pay", 500), RequestRejected);
+  await suspended(sent);
+  assert.ok((await replay(teller, Number(sent.id))).ok);
+  limit = 1000;
+  assert.match((await replay(teller, Number(sent.id))).error!, /was rejected, but this replay continues with it/);
 });

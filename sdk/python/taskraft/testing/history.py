@@ -72,7 +72,7 @@ class History:
         if request_id := done.get("answers"):
             self._settle()
             self.answers.setdefault((name, request_id), {**step, "kind": ANSWER, "request_id": request_id})
-            outcome = {} if done.get("nested") else {"outcome": REJECTED if "error" in step else ANSWERED, "outcome_binding": True}
+            outcome = {"outcome": REJECTED if "error" in step else ANSWERED, "outcome_binding": done.get("binding", False)}
             for signal in self.steps:
                 if (signal["name"], signal.get("request_id")) == (name, request_id) and not signal.get("answered"):
                     signal.update(outcome, answered=True)

@@ -18,6 +18,7 @@ from ..task import Task, registry
 from ..twins import block
 from ..worker import Attempt
 from ..worker.report import Report
+from ..workflow import outcomes
 from ..workflow.history import NESTED, RUN, SLEEP, is_marker, key_of
 from . import exports
 from .attempts import run_handler
@@ -191,6 +192,9 @@ class _Replay:
             report.outcome = "restarted"
         elif ended.to == "releases" or ("error" in body and not body.get("snooze")):
             report.outcome, report.error = "failed", body.get("error") or body.get("detail", "")
+        owed = outcomes.of_unreplied(list(attempt.steps.unreplied.values()))
+        if owed is not None and report.outcome != "failed":
+            report.outcome, report.error = "failed", str(owed)
 
     def _is_sealed_nested(self, attempt: Attempt, name: str) -> bool:
         """Reports whether an encrypted step was recorded inside another step. Its result contains its content type."""

@@ -47,8 +47,8 @@ T = TypeVar("T")
 
 CONTENT_TYPE = "application/json"
 
-# Replaces the reason why a decrypted value cannot be decoded. Such a reason may quote the value,
-# and errors, output and logs are not encrypted.
+# Replaces the reason why a value of an encrypted task cannot be converted. Such a reason may quote
+# the value, and errors, output and logs are not encrypted.
 WITHHELD = "the value does not fit its type (the details are withheld, because it is encrypted)"
 
 Reader = Callable[[Any], Any]  # converts decoded JSON to the annotated type, or raises ValueError

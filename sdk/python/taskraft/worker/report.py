@@ -52,7 +52,7 @@ def returned(attempt: Attempt, value: Any, keys: Keys | None = None) -> Report:
             secrets = keys is not None and keys.seals_results_of(attempt)
             data, content_type = attempt.handler.encode_result(value, secrets), values.CONTENT_TYPE
         except (TypeError, ValueError) as e:
-            raise Permanent(f"the result cannot be sent: {e}") from None
+            raise Permanent(f"the result cannot be sent: {e if keys is None else values.WITHHELD}") from None
     if keys is not None:
         data, content_type = keys.seal_result(attempt, data, content_type)
     if content_type:

@@ -409,7 +409,7 @@ class _Step:
         try:
             data = values.encode_step_result(value, self._annotation, secrets)
         except (TypeError, ValueError) as e:
-            raise Permanent(f"what step {name!r} returns cannot be recorded: {e}") from None
+            raise Permanent(f"what step {name!r} returns cannot be recorded: {e if keys is None else values.WITHHELD}") from None
         content_type = values.CONTENT_TYPE + self._nested
         if keys is not None:
             data, content_type = keys.seal_result(attempt, data, content_type)

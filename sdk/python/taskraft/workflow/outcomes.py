@@ -32,5 +32,21 @@ def of_restart(request: Json) -> Disagreement:
     return _describe(request, "was answered, but this replay restarts before it", _RESTORE)
 
 
+def of_unreplied(requests: list[Json]) -> Disagreement | None:
+    """Describes a rejection that a replay test has not repeated. It runs no step, so it cannot reach an answer behind a new one."""
+    for request in requests:
+        if request.get("outcome_binding") and request.get("outcome") == REJECTED:
+            return _describe(request, "was rejected, but this replay continues with it", _VALIDATE)
+    return None
+
+
+def describe_abandoned(requests: list[Json]) -> str | None:
+    """Returns the warning for a restart while the handler has these requests in hand."""
+    names = sorted({request["name"] for request in requests if request.get("request_id") and not request.get("answered")})
+    if not names:
+        return None
+    return f"the handler restarts without answering the requests {names} that it has received: wait for all branches before a restart"
+
+
 def _describe(request: Json, problem: str, remedy: str) -> Disagreement:
     return Disagreement(f'request "{request["name"]}" number {request.get("index", 0) + 1} {problem}: {remedy}')

@@ -17,7 +17,7 @@ from ..tracebacks import MAX_ERROR, cut
 from . import execute, outcomes
 from .block import block_of
 from .context import VALIDATOR, inside
-from .history import RUN, Json, marker_name
+from .history import RUN, Json, key_of, marker_name
 from .state import Steps
 
 
@@ -26,7 +26,7 @@ async def publish(steps: Steps, name: str, value: Any, blocking: bool) -> None:
     name = to_step_name(name)
     steps.check_name(name)
     steps.check_not_unwinding()
-    data = _encode(value, f"the value {name!r} cannot be published")
+    data = _encode(steps, value, f"the value {name!r} cannot be published")
     nested = bool(inside.get())
     with steps.lock:
         number = steps.history.count_publish(name, nested)
@@ -42,18 +42,29 @@ class Reply:
 
     def __init__(self, steps: Steps, signal: Json) -> None:
         self._steps, self._name, self._signal = steps, signal["name"], signal
-        self._replied = False  # in this run. Only the first reply is compared with the recorded outcome.
+        self._key = key_of(signal)
+        steps.unreplied[self._key] = signal
         self._validated = False
         self._awaited: str = "" if signal.get("answered") else signal.get("request_id", "")
+
+    @property
+    def _replied(self) -> bool:
+        """Whether this run has replied. Only its first reply is compared with the recorded outcome."""
+        return self._key not in self._steps.unreplied
+
+    def _note_reply(self) -> None:
+        self._steps.unreplied.pop(self._key, None)
 
     async def answer(self, value: Any, blocking: bool) -> None:
         """Records a result."""
         what = f"the answer to request {self._name!r}"
-        data = _encode(value, f"{what} cannot be recorded")
+        data = _encode(self._steps, value, f"{what} cannot be recorded")
         await self._send(_result(self._steps, data, what), blocking)
 
     async def reject(self, reason: object, blocking: bool) -> None:
-        """Records an error."""
+        """Records an error, unless the attempt was interrupted: the next one may carry out the request."""
+        if self._steps.attempt.stopping not in ("", "cancelled"):
+            return
         await self._send({"error": cut(str(reason), MAX_ERROR) or "rejected"}, blocking)
 
     async def validate(self, check: Callable[[], Any], blocking: bool) -> bool:
@@ -70,7 +81,8 @@ class Reply:
                 await self._record_verdict(reason, blocking)
             accepted = reason is None
         self._validated = True
-        self._replied = not accepted
+        if not accepted:
+            self._note_reply()
         return accepted
 
     def _marker(self, accepted: bool) -> str:
@@ -106,7 +118,7 @@ class Reply:
         error = outcomes.of_reply(self._signal, reply)
         if error is not None and _is_interrupted(self._steps):
             return
-        self._replied = True
+        self._note_reply()
         if error is not None:
             await self._steps.disagree(self._signal, error, blocking)
 
@@ -117,12 +129,8 @@ class Reply:
             request_id, self._awaited = self._awaited, ""
         if not request_id:
             return
-        message = {"name": self._name, "answers": request_id, **outcome}
         try:
-            # A replay skips a reply inside a step, so the masters must not bind it to that outcome.
-            if inside.get() and await self._steps.has_level(VERDICTS, blocking, recent=True):
-                message["nested"] = True
-            await _send(self._steps, message, blocking)
+            await _send(self._steps, {"name": self._name, "answers": request_id, **outcome}, blocking)
         except BaseException:
             self._awaited = request_id  # the handler may try again, and only the first answer counts
             raise
@@ -148,11 +156,11 @@ async def _reason_from(check: Callable[[], Any], blocking: bool) -> str | None:
     return reason
 
 
-def _encode(value: Any, failure: str) -> bytes:
+def _encode(steps: Steps, value: Any, failure: str) -> bytes:
     try:
         return values.encode(value)
     except (TypeError, ValueError) as e:
-        raise Permanent(f"{failure}: {e}") from None
+        raise Permanent(f"{failure}: {e if steps.keys is None else values.WITHHELD}") from None
 
 
 def _result(steps: Steps, data: bytes, what: str) -> Json:
@@ -180,6 +188,9 @@ async def _send(steps: Steps, message: Json, blocking: bool) -> None:
     if not blocking:
         await steps.awake(blocking=False)
     with _skipped_by_replays(steps, blocking):
+        # A replay skips a reply inside a step, and so could not repeat it.
+        if "answers" in message and not inside.get() and await steps.has_level(VERDICTS, blocking, recent=True):
+            message["binding"] = True
         with steps.lock:
             answer = steps.attempt.record(message)
         outcome = await execute.outcome_of(steps, answer, blocking)

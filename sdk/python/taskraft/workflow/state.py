@@ -26,7 +26,7 @@ from . import outcomes
 from .consumed import NEARLY_FULL, Consumed
 from .context import VALIDATOR, inside, of_attempt
 from .failed_steps import FailedSteps, Try
-from .history import MAX_NAME, RUN, History, Json, Match
+from .history import MAX_NAME, RUN, History, Json, Key, Match
 from .idle import Task, has_just_scheduled
 from .matching import CallMatcher
 from .needs import Running, Sealing
@@ -97,6 +97,7 @@ class Steps:
                     self.transactions = Transactions(self.warn)
                     self.leaves: dict[str, bool] = {}  # steps that must contain no step or wait; False once one has tried
                     self.consumed = Consumed()
+                    self.unreplied: dict[Key, Json] = {}  # the requests that this run has received, and not replied to yet
                     self._skipped: set[tuple[str, int]] = set()
                     history = History(self.attempt.assignment)
                     self.call_matcher = CallMatcher(history)
@@ -499,6 +500,8 @@ class Steps:
             left = self.history.left_behind()
         if left is not None:
             await self.disagree(left, outcomes.of_restart(left), blocking)
+        if warning := outcomes.describe_abandoned(list(self.unreplied.values())):
+            self.warn(warning)
         self.failure = {"restart": {**restart, "received": self.history.received()}}
         self.park = {"kind": "STEP_RESTART", "name": "restart"}
         raise Parked(self.park)

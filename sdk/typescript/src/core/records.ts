@@ -442,13 +442,12 @@ export interface StepRecord {
   /** The handler has answered or rejected this signal. */
   answered: boolean;
   /**
-   * With answered: what the sender was told. It is unspecified after a retry from an earlier step, and if the
-   * handler has answered inside a step. It is also unspecified for an answer from below feature level 7 that is no
-   * longer kept.
+   * With answered: what the sender was told. It is unspecified if the handler may decide again, after a retry from
+   * an earlier step. It is also unspecified for an answer that was never binding, and is no longer kept.
    */
   outcome: "REQUEST_ANSWERED" | "REQUEST_REJECTED" | undefined;
   /**
-   * The outcome was recorded at feature level 7 or later. A replay that disagrees with it must stop. A replay that
+   * The outcome was recorded with StepDone.binding. A replay that disagrees with it must stop. A replay that
    * disagrees with any other outcome only warns, because its history may have disagreed with itself before.
    */
   outcomeBinding: boolean;

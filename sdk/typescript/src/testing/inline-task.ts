@@ -124,14 +124,14 @@ export class InlineTask {
     return "STEP_RECORDED";
   }
 
-  #publish({ name, result, content_type, error, publish, nested, answers }: Json): void {
+  #publish({ name, result, content_type, error, publish, nested, answers, binding }: Json): void {
     const step = { name, result, content_type, error, time: this.clock.read(), position: this.record.steps.length };
     const known = this.find(name, answers);
     if (answers) {
       if (!known) {
         this.#lasting.push({ ...step, kind: "STEP_ANSWER", request_id: answers });
       }
-      const outcome = nested ? {} : { outcome: error ? REJECTED : ANSWERED, outcome_binding: true };
+      const outcome = { outcome: error ? REJECTED : ANSWERED, outcome_binding: binding };
       const signals = this.#history.filter((one) => one.name === name && one.request_id === answers && !one.answered);
       signals.forEach((signal) => Object.assign(signal, outcome, { answered: true }));
       return;

@@ -17,6 +17,7 @@ import type { Report } from "../worker/report.js";
 import { readInput } from "../worker/requests.js";
 import { Runner } from "../worker/runner.js";
 import { isMarker, keyOf } from "../workflow/history.js";
+import { unrepliedDisagreement } from "../workflow/outcomes.js";
 import { hasHooks } from "../workflow/promises.js";
 import { checkLargeValues, checkWhole, readExport, receivedSignals } from "./exports.js";
 
@@ -206,16 +207,17 @@ class DryRun {
 
   #conclude(attempt: Attempt, report: Report | undefined): ReplayReport<unknown> {
     const { to, body = {} } = report ?? {};
-    const failed = to === "releases" || (body.error !== undefined && !body.snooze);
+    const owed = unrepliedDisagreement([...attempt.flow.publisher.unreplied]);
+    const failed = to === "releases" || (body.error !== undefined && !body.snooze) || owed !== undefined;
     const given = { data: body.result, type: body.content_type };
     const { data, type } = (to === "completions" && attempt.sealer?.keys.open("result", attempt.assignment, given)) || given;
     const unused = this.#unused(attempt);
     attempt.finish();
     return {
-      outcome: to === "completions" ? "returned" : body.restart ? "restarted" : failed ? "failed" : "pending",
+      outcome: failed ? "failed" : to === "completions" ? "returned" : body.restart ? "restarted" : "pending",
       ok: !failed,
       result: decode(data, type),
-      error: failed ? (body.error ?? body.detail) : undefined,
+      error: failed ? (body.error ?? body.detail ?? owed?.message) : undefined,
       wouldRun: [...this.#wouldRun],
       wouldWait: [...this.#wouldWait],
       wouldPublish: [...this.#wouldPublish],

@@ -30,6 +30,21 @@ export function restartDisagreement(request: Json): Disagreement {
   return describe(request, "was answered, but this replay restarts before it", RESTORE);
 }
 
+/** Describes a rejection that a replay test has not repeated. It runs no step, so it cannot reach an answer behind a new one. */
+export function unrepliedDisagreement(requests: Json[]): Disagreement | undefined {
+  const owed = requests.find((request) => request.outcome_binding && request.outcome === REJECTED);
+  return owed && describe(owed, "was rejected, but this replay continues with it", VALIDATE);
+}
+
+/** Returns the warning for a restart while the handler has these requests in hand. */
+export function describeAbandoned(requests: Json[]): string | undefined {
+  const names = new Set(requests.filter((request) => request.request_id && !request.answered).map((request) => request.name));
+  if (names.size === 0) {
+    return undefined;
+  }
+  return `the handler restarts without answering the requests ${JSON.stringify([...names])} that it has received: wait for all branches before a restart`;
+}
+
 function describe({ name, index = 0 }: Json, problem: string, remedy: string): Disagreement {
   return new Disagreement(`request "${name}" number ${index + 1} ${problem}: ${remedy}`);
 }

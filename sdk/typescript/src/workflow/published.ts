@@ -35,8 +35,8 @@ export class Publisher {
   readonly #counts = new Map<string, number>();
   /** The signals that this run has answered. */
   readonly #answered = new WeakSet<Json>();
-  /** The signals that this run has replied to, also in a replay. Only the first reply is compared with the recorded outcome. */
-  readonly #replied = new WeakSet<Json>();
+  /** The requests that this run has received, and not replied to yet. Only its first reply is compared with the recorded outcome. */
+  readonly unreplied = new Set<Json>();
   readonly #validated = new WeakSet<Json>();
 
   constructor(readonly flow: Flow) {
@@ -62,18 +62,25 @@ export class Publisher {
     await this.#reply(signal, encodeResult(value, `the answer to request "${signal.name}"`));
   }
 
+  /** Does nothing if the attempt was interrupted, because the next one may carry out the request. */
   async reject(signal: Json, reason: unknown): Promise<void> {
-    await this.#reply(signal, rejection(reason));
+    const { stopping } = this.flow.session.attempt;
+    if (stopping === undefined || stopping === "cancelled") {
+      await this.#reply(signal, rejection(reason));
+    }
   }
 
   /** Returns the recorded verdict. If there is none, it calls `check` and records one. */
   async validate(signal: Json, check: () => unknown): Promise<boolean> {
-    if (this.#validated.has(signal) || this.#replied.has(signal)) {
+    if (this.#validated.has(signal) || !this.unreplied.has(signal)) {
       // A replay could not tell the verdicts apart.
       throw new Permanent(`request "${signal.name}" is already validated or answered: call validate once, before you answer`);
     }
     const accepted = this.#replayVerdict(signal) ?? (await this.#skippedByReplays(signal.name, () => this.#decide(signal, check)));
-    (accepted ? this.#validated : this.#replied).add(signal);
+    this.#validated.add(signal);
+    if (!accepted) {
+      this.unreplied.delete(signal);
+    }
     return accepted;
   }
 
@@ -110,11 +117,11 @@ export class Publisher {
   }
 
   async #reply(signal: Json, outcome: Json): Promise<void> {
-    const error = this.#replied.has(signal) ? undefined : replyDisagreement(signal, outcome.error ? REJECTED : ANSWERED);
+    const error = this.unreplied.has(signal) ? replyDisagreement(signal, outcome.error ? REJECTED : ANSWERED) : undefined;
     if (error && this.#interrupted) {
       return;
     }
-    this.#replied.add(signal);
+    this.unreplied.delete(signal);
     if (error) {
       return this.flow.session.disagree(signal, error);
     }
@@ -155,10 +162,10 @@ export class Publisher {
   async #record(message: Json): Promise<void> {
     const { session, replay } = this.flow;
     const { attempt } = session;
+    const inStep = runningStep() !== undefined; // a replay skips such a reply, and so could not repeat it
     await session.need("publish", VALUES);
-    // A replay skips a reply inside a step, so the masters must not bind it to that outcome.
-    if (message.answers && runningStep() && (await session.has(VERDICTS))) {
-      message.nested = true;
+    if (message.answers && !inStep && (await session.has(VERDICTS, true))) {
+      message.binding = true;
     }
     if (replay.over) {
       throw new Stopped(attempt.stopping ?? "lost");

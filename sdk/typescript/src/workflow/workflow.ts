@@ -14,7 +14,7 @@ import { fetchBlobs, fetchOmitted, Input, listInputs } from "./inputs.js";
 import { Leftovers } from "./leftovers.js";
 import { Markers } from "./markers.js";
 import type { Owner } from "./needs.js";
-import { restartDisagreement } from "./outcomes.js";
+import { describeAbandoned, restartDisagreement } from "./outcomes.js";
 import { runningBlock, runningStep } from "./place.js";
 import { own, unobserved } from "./promises.js";
 import { Publisher, VALIDATOR } from "./published.js";
@@ -172,6 +172,7 @@ export class Workflow {
       const { publisher } = this;
       for (let left = timeout; ; ) {
         const { step, decoded, waited } = await this.#receive(promise, name, left, input, true);
+        publisher.unreplied.add(step);
         if ("value" in decoded) {
           return {
             ...toSignal(step, decoded),
@@ -500,6 +501,10 @@ export class Workflow {
       const left = replay.signals.leftBehind();
       if (left) {
         await session.disagree(left, restartDisagreement(left));
+      }
+      const warning = describeAbandoned([...this.publisher.unreplied]);
+      if (warning) {
+        session.warn(warning);
       }
       const { payload, contentType } = attempt.callSpec(new Call(attempt.kind, input, { queue: attempt.queue }));
       attempt.running?.suspend("restart", { restart: { payload, content_type: contentType, received: replay.signals.received() } });
