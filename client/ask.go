@@ -30,7 +30,8 @@ const askCallTimeout = 50 * time.Millisecond
 
 // Ask sends a signal to a task as a request, and waits until the task's handler answers it (see
 // worker.NextRequest). It fails with [ErrRejected] if the handler rejects the request, and with
-// [ErrNoAnswer] if the task finishes first.
+// [ErrNoAnswer] if the task finishes first. A DEAD task keeps the request, and carries it out if it
+// is retried, so repeat such a request only with the same s.RequestID.
 //
 // The request is delivered once, even across a failover. Cancelling ctx does not withdraw the
 // request. Set s.RequestID if you want to call Ask again and receive the same answer.

@@ -154,6 +154,19 @@ func TestInterruptedAttemptLeavesRequestToTheNext(t *testing.T) {
 	})
 }
 
+func TestStepInsideAValidatorStopsAWorkflow(t *testing.T) {
+	r := newWorkflowRig(t)
+	r.deploy(workflowForm, func(ctx context.Context, _ int) (int, error) {
+		request, err := depositRequest.Next(ctx, 0).Get(ctx)
+		if err == nil {
+			_, err = request.Validate(ctx, func(int) error { return r.step(ctx, "look up") })
+		}
+		return 0, err
+	})
+	r.ask(depositRequest, 1)
+	r.wantEnd("DEAD", "or a validator", "")
+}
+
 func TestReplayReportsAStepForARejectedRequest(t *testing.T) {
 	forEachForm(t, func(r *workflowRig, form handlerForm) {
 		r.openShop(form, shopCode{reserves: true})

@@ -12,8 +12,9 @@ import (
 // Validate rejects the request with that error's text, which is not encrypted.
 //
 // The verdict is recorded. A replay gets it without calling check, so new code can change the rules
-// while workflows are running. check must therefore have no side effects. An accepted request costs
-// one step, and can still be rejected. The handler must return any error.
+// while workflows are running. check must therefore have no side effects, steps or waits. An
+// accepted request costs one step, and can still be rejected. In a [Workflow], no other branch runs
+// between check and the return of Validate. The handler must return any error.
 func (r Request[In, Out]) Validate(ctx context.Context, check func(In) error) (bool, error) {
 	h, err := ensureHistory(ctx)
 	if err != nil {
@@ -26,8 +27,11 @@ func (r Request[In, Out]) Validate(ctx context.Context, check func(In) error) (b
 	accepted, known := h.findVerdict(r.step)
 	if !known {
 		b.exitIfRejectionIsOwed()
-		reason := check(r.Value)
-		accepted = reason == nil
+		var reason error
+		accepted = b.evaluate(func() bool {
+			reason = check(r.Value)
+			return reason == nil
+		})
 		err := b.keepTurn(ctx, func(ctx context.Context) error { return h.recordVerdict(ctx, r.step, reason) })
 		if err != nil {
 			return false, err

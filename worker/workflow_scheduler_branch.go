@@ -8,7 +8,7 @@ import (
 )
 
 var (
-	errStrayCall = Permanent(errors.New("a Workflow has called a step or a wait from its own goroutine, from a condition, " +
+	errStrayCall = Permanent(errors.New("a Workflow has called a step or a wait from its own goroutine, from a condition or a validator, " +
 		"or inside a step with the outer context: use worker.NewGroup for branches"))
 	errRestartBesideBranch = Permanent(errors.New("restart: other branches have not ended: cancel their context, and wait for their group"))
 	errGoexit              = errors.New("the handler exited its goroutine")
@@ -101,8 +101,11 @@ func (s *scheduler) branchOf(caller goroutineID) (*branch, error) {
 	return nil, errStrayCall
 }
 
-// evaluate calls a condition, which must not call a step or a wait.
+// evaluate calls a condition, which must not call a step or a wait. b may be nil.
 func (b *branch) evaluate(condition func() bool) bool {
+	if b == nil {
+		return condition()
+	}
 	b.inCondition = true
 	defer func() { b.inCondition = false }()
 	return condition()
