@@ -165,7 +165,7 @@ func checkNextDue(t *rapid.T, w *testMachine, spare int64) []Event {
 	before := records(w.m)
 	a := w.apply(sparingTickCmd(spare))
 	for _, e := range a.Events {
-		if e.Kind == TaskStopping && base.AddTime(e.Task.StartedAt, e.Task.Timeout) <= spare {
+		if e.Kind == TaskStopping && e.Cause != CauseCancelled && base.AddTime(e.Task.StartedAt, e.Task.Timeout) <= spare {
 			t.Fatalf("task %d timed out, though what fell due until %d is spared", e.Task.ID, spare)
 		}
 	}
