@@ -20,6 +20,8 @@ type (
 	// HoldReason is the reason why tasks cannot start, or why child tasks have not been created
 	// yet.
 	HoldReason = logcodec.HoldReason
+	// HoldScope selects the other tasks that a snooze keeps from starting.
+	HoldScope = logcodec.HoldScope
 	// Ordering is a queue's setting for the order within a concurrency key.
 	Ordering = logcodec.Ordering
 	// Misfire is the policy for fire times that are more than MisfireAfter late because the cluster
@@ -55,6 +57,12 @@ const (
 	HeldByMemory         = logcodec.HeldByMemory
 	HeldByTokenRate      = logcodec.HeldByTokenRate
 	HeldByBlobs          = logcodec.HeldByBlobs
+	HeldByHandler        = logcodec.HeldByHandler
+	HeldByKeyHandler     = logcodec.HeldByKeyHandler
+
+	HoldNothing = logcodec.HoldNothing
+	HoldQueue   = logcodec.HoldQueue
+	HoldKey     = logcodec.HoldKey
 
 	Unordered       = logcodec.Unordered
 	Ordered         = logcodec.Ordered

@@ -104,6 +104,7 @@ const (
 	RetriesFull       = record.RetriesFull
 	NoSchedule        = record.NoSchedule
 	ScheduleExists    = record.ScheduleExists
+	ScheduleTaken     = record.ScheduleTaken
 	SchedulesFull     = record.SchedulesFull
 	ScheduleBusy      = record.ScheduleBusy
 	FireStale         = record.FireStale

@@ -362,6 +362,7 @@ type failureReport struct {
 	err            string
 	isPermanent    bool
 	isSnooze       bool
+	hold           HoldScope
 	retryElsewhere bool
 	retryAfter     int64
 	result         []byte
@@ -387,6 +388,7 @@ func (m *Machine) failAttempt(q *queueState, old *Task, f failureReport) {
 	t.EndAttempt(EndedAttempt{Cause: cause, Verb: f.verb, Digest: f.digest, At: m.now, Error: f.err})
 	t.SetResult(&ResultFields{Error: f.err, Result: f.result, ResultContentType: f.contentType}, f.blob)
 	if cause == CauseSnoozed {
+		m.holdOtherTasks(q, old, f.hold, f.retryAfter)
 		m.requeueAfter(q, old, &t, max(f.retryAfter, 0), cause)
 		return
 	}

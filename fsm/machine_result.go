@@ -98,6 +98,9 @@ const (
 	IssuerSet       // Name: the issuer that was created or changed
 	IssuerRemoved   // Name: the issuer that was removed
 	ArchivedDeleted // ID: an archived task that was deleted; Name: its queue
+	ScheduleDormant // Name: a schedule that no worker of its application declares any more
+	ScheduleWoken   // Name: a schedule that is no longer dormant
+	ScheduleExpired // Name: a schedule that was deleted after KeepDormant
 )
 
 // Event describes a change that an entry has caused. Task is immutable. In TaskReady, TaskScheduled

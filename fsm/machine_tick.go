@@ -197,6 +197,10 @@ func (m *Machine) handleNamedDeadline(it namedDeadline) {
 		m.announceRateToken(m.queueStates[it.name])
 	case dueOldRunCancellation:
 		m.cancelRemainingOldRuns(it.name)
+	case dueQueueResume:
+		m.endTimedPause(m.queueStates[it.name])
+	case dueScheduleRemoval:
+		m.removeDormantSchedule(it.name)
 	}
 }
 

@@ -41,7 +41,9 @@ type Queue struct {
 	// ScheduledFor breaks Counts[Scheduled] down by the reason why the tasks wait.
 	ScheduledFor ScheduledCounts
 
-	RetentionPaused bool // set by a restore, until the queue is resumed
+	RetentionPaused bool      // set by a restore, until the queue is resumed
+	ResumeAt        int64     // when the pause ends, or 0 if it has no end
+	Hold            QueueHold // a handler's hold of the queue; zero unless it is in force
 }
 
 // Unfinished returns how many of the queue's tasks are not terminal.
@@ -94,7 +96,9 @@ type queueRecord struct {
 	deadEvictedAt        int64
 	tasksMovedInMinusOut int64 // tasks moved into the queue, minus tasks moved out of it
 
-	retentionPaused bool // retention removes no records until the queue is resumed
+	retentionPaused bool      // retention removes no records until the queue is resumed
+	resumeAt        int64     // when the pause ends, or 0 if it has no end
+	hold            QueueHold // the latest hold, which may have ended
 }
 
 // queueState is the in-memory state of a queue: its record, its settings in a form that is fast to
@@ -175,7 +179,7 @@ func (q *queueState) applySettings() {
 
 // allowedStarts returns how many tasks the queue's own limits allow to start now.
 func (m *Machine) allowedStarts(q *queueState) int {
-	if q.rec.isPaused || m.admission.isStoppedByShortage(q) {
+	if q.rec.isPaused || m.isHeldByHandler(q) || m.admission.isStoppedByShortage(q) {
 		return 0
 	}
 	allowed := q.maxRunning
@@ -198,6 +202,8 @@ func (m *Machine) queueHoldReason(q *queueState) HoldReason {
 	switch {
 	case q.rec.isPaused:
 		return HeldByPause
+	case m.isHeldByHandler(q):
+		return HeldByHandler
 	case m.admission.isStoppedByShortage(q):
 		return m.admission.scarceResource
 	case q.runningCount() >= q.maxRunning:
@@ -226,7 +232,10 @@ func (m *Machine) viewQueue(q *queueState) *Queue {
 		HeldBy: m.queueHoldReason(q), Wanted: m.wantedSlots(q), TrimmedBy: q.rec.trimmedBy, IdleSince: q.rec.idleSince, Named: q.rec.isReportedByName,
 		DeadEvicted: q.rec.deadEvicted, DeadEvictedAt: q.rec.deadEvictedAt,
 		BlockedKeys: int64(q.blockingTasks.Len()), DeadKeys: q.deadBlockingCount, RetentionPaused: q.rec.retentionPaused,
-		RequestIDs: m.requests.countInQueue(q.rec.name),
+		RequestIDs: m.requests.countInQueue(q.rec.name), ResumeAt: q.rec.resumeAt,
+	}
+	if m.isHeldByHandler(q) {
+		v.Hold = q.rec.hold
 	}
 	v.TrimmedBy[TrimAge] = v.TrimmedTotal - v.TrimmedBy[TrimCount] - v.TrimmedBy[TrimBytes] - v.TrimmedBy[TrimDeleted]
 	v.Counts[Scheduled] += q.uncreatedBatchTaskCount

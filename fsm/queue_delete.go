@@ -43,10 +43,8 @@ func (m *Machine) deleteQueue(c *fsmpb.DeleteQueue) Result {
 	if erase {
 		m.eraseQueue(name)
 	}
-	rec := m.editQueue(q)
-	rec.deleting = true
-	rec.isPaused = false
-	rec.retentionPaused = false
+	m.editQueue(q).deleting = true
+	m.resumeQueue(q)
 	m.replaceSettings(q, &fsmpb.QueueSettings{})
 	m.trimDue(q)
 	return Result{Outcome: Accepted, Count: records}

@@ -129,7 +129,8 @@ func (m *Machine) dropQueue(q *queueState) {
 		m.retention.setDue(q, class, 0)
 	}
 	q.clearRoundRobins()
-	m.changeKeyRate(q, tokenRate{})
+	q.keyRate = tokenRate{}
+	m.limitKeyBuckets(q)
 	m.requests.setWindow(name, KeepRequestID)
 	m.removedQueueTotals.submittedCount += rec.submittedCount
 	m.removedQueueTotals.removedTaskCount += rec.removedTaskCount

@@ -84,6 +84,8 @@ func (m *Machine) HeldBy(t *Task) HoldReason {
 	switch k := q.keys[t.ConcurrencyKey()]; {
 	case k == nil || k.name == "":
 		return NotHeld
+	case m.isKeyHeldByHandler(q, k.name):
+		return HeldByKeyHandler
 	case k.runningCount >= q.keyLimit(k.name):
 		return HeldByKeyConcurrency
 	case q.keyRateTokenAvailableAt(k.name) > m.now:

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/fsm/internal/base"
 	"github.com/taskraft/taskraft/fsm/internal/ordered"
@@ -10,6 +11,7 @@ import (
 // queue_rate.go describes. A key without a token is blocked like a key at its concurrency limit.
 // The key is unblocked by the first log entry that is applied once its next token is due. If tasks
 // are waiting for the key, a tick is scheduled for that time, so that there is such an entry.
+// A key that a handler holds has a bucket even if the queue has no such rate limit (queue_hold.go).
 
 // keyDeadline is an entry in an index of concurrency keys by time.
 type keyDeadline struct {
@@ -33,7 +35,7 @@ func newKeyDeadlineSet() ordered.Set[keyDeadline] {
 
 // keyRateTokenAvailableAt returns the time from which a key has a rate token, which may be in the past.
 func (q *queueState) keyRateTokenAvailableAt(key string) int64 {
-	if q.keyRate.timePerToken == 0 || key == "" || q.rec.tokenBucketFullAtByKey == nil {
+	if key == "" || q.rec.tokenBucketFullAtByKey == nil {
 		return 0
 	}
 	at, _ := q.rec.tokenBucketFullAtByKey.Get(key)
@@ -46,18 +48,23 @@ func (m *Machine) takeKeyRateToken(q *queueState, t *Task) {
 	if q.keyRate.timePerToken == 0 || key == "" {
 		return
 	}
+	at, _ := m.editKeyBuckets(q).Get(key)
+	m.setKeyTokenBucketFullAt(q, key, base.AddTime(max(at, m.now), q.keyRate.timePerToken))
+}
+
+// editKeyBuckets returns the writable token buckets of a queue's keys.
+func (m *Machine) editKeyBuckets(q *queueState) ordered.Map[string, int64] {
 	rec := m.editQueue(q)
 	if rec.tokenBucketFullAtByKey == nil {
 		rec.tokenBucketFullAtByKey = ordered.NewMap[string, int64]()
 	}
-	at, _ := rec.tokenBucketFullAtByKey.Get(key)
-	m.setKeyTokenBucketFullAt(q, key, base.AddTime(max(at, m.now), q.keyRate.timePerToken))
+	return rec.tokenBucketFullAtByKey
 }
 
 // setKeyTokenBucketFullAt sets the time at which a key's token bucket is full again. If that time is not in
 // the future, it drops the bucket, because a full bucket is the same as none.
 func (m *Machine) setKeyTokenBucketFullAt(q *queueState, key string, at int64) {
-	fullAt, name := m.editQueue(q).tokenBucketFullAtByKey, q.rec.name
+	fullAt, name := m.editKeyBuckets(q), q.rec.name
 	if old, had := fullAt.Delete(key); had {
 		m.recordHashSum -= q.keyBucketHash(key, old)
 		m.refillingKeys.Delete(keyDeadline{old, name, key})
@@ -124,23 +131,26 @@ func (m *Machine) unblockThrottledKeys() {
 }
 
 // changeKeyRate applies a new rate limit per key, and reports whether it differs from the old
-// limit. However much debt a key had under the old limit, its bucket is at worst empty afterwards.
+// limit.
 func (m *Machine) changeKeyRate(q *queueState, r tokenRate) bool {
 	if r == q.keyRate {
 		return false
 	}
 	q.keyRate = r
+	m.limitKeyBuckets(q)
+	return true
+}
+
+// limitKeyBuckets leaves the bucket of each key at worst empty, however much debt it had. Without a
+// rate limit per key, it drops all buckets.
+func (m *Machine) limitKeyBuckets(q *queueState) {
 	if q.rec.tokenBucketFullAtByKey == nil {
-		return true
+		return
 	}
 	for _, key := range q.rec.tokenBucketFullAtByKey.Keys() {
 		at, _ := q.rec.tokenBucketFullAtByKey.Get(key)
-		if r.timePerToken == 0 {
-			at = 0
-		}
-		m.setKeyTokenBucketFullAt(q, key, min(at, base.AddTime(base.AddTime(m.now, r.burstWindow), r.timePerToken)))
+		m.setKeyTokenBucketFullAt(q, key, min(at, m.emptyBucketFullAt(q.keyRate)))
 	}
-	return true
 }
 
 func encodeKeyTimes(times ordered.Map[string, int64]) (out []*fsmpb.KeyTimeRecord) {
@@ -159,7 +169,7 @@ func (m *Machine) loadKeyBuckets(q *queueState, records []*fsmpb.KeyTimeRecord) 
 		q.rec.tokenBucketFullAtByKey = ordered.NewMap[string, int64]()
 	}
 	for i, r := range records {
-		if (i > 0 && records[i-1].Key >= r.Key) || r.Key == "" || q.keyRate.timePerToken == 0 {
+		if (i > 0 && records[i-1].Key >= r.Key) || r.Key == "" || (q.keyRate.timePerToken == 0 && !m.atLevel(feature.Holds)) {
 			return base.ErrInconsistent
 		}
 		m.addKeyTokenBucket(q, r.Key, r.At)

@@ -49,11 +49,15 @@ func (m *Machine) takeRateToken(q *queueState) {
 	m.updateRateTokenDue(q)
 }
 
-// updateRateTokenDue updates the time at which a tick must announce the queue's next token.
+// updateRateTokenDue updates the time at which a tick must announce the queue's next token, which
+// is not before the end of a handler's hold.
 func (m *Machine) updateRateTokenDue(q *queueState) {
 	nextTokenAt := int64(0)
 	if q.rate.timePerToken != 0 && m.availableRateTokens(q) == 0 {
 		nextTokenAt = q.rec.tokenBucketFullAt - q.rate.burstWindow
+	}
+	if m.isHeldByHandler(q) {
+		nextTokenAt = max(nextTokenAt, q.rec.hold.Until)
 	}
 	if nextTokenAt != q.rec.nextTokenAt {
 		m.setNamedDeadline(dueRateLimitRefill, q.rec.name, q.rec.nextTokenAt, nextTokenAt)
@@ -77,9 +81,15 @@ func (m *Machine) changeRate(q *queueState, r tokenRate) {
 	}
 	q.rate = r
 	if r.timePerToken != 0 {
-		m.editQueue(q).tokenBucketFullAt = min(q.rec.tokenBucketFullAt, base.AddTime(base.AddTime(m.now, r.burstWindow), r.timePerToken))
+		m.editQueue(q).tokenBucketFullAt = min(q.rec.tokenBucketFullAt, m.emptyBucketFullAt(r))
 	}
 	m.updateRateTokenDue(q)
+}
+
+// emptyBucketFullAt returns when a token bucket that is empty now will be full. Without a rate limit,
+// that is now.
+func (m *Machine) emptyBucketFullAt(r tokenRate) int64 {
+	return base.AddTime(base.AddTime(m.now, r.burstWindow), r.timePerToken)
 }
 
 // saturatingMul multiplies two non-negative numbers, and returns math.MaxInt64 on overflow.

@@ -35,10 +35,11 @@ func (m *Machine) setQueue(c *fsmpb.SetQueue) Result {
 	}
 	q := m.ensureQueue(name)
 	resumesRetention := q.rec.retentionPaused && c.Paused != nil && !*c.Paused
-	if c.Paused != nil {
-		rec := m.editQueue(q)
-		rec.isPaused = *c.Paused
-		rec.retentionPaused = rec.retentionPaused && !resumesRetention
+	switch {
+	case c.GetPaused():
+		m.pauseQueue(q, c.GetResumeAt())
+	case c.Paused != nil:
+		m.resumeQueue(q)
 	}
 	if changes {
 		oldGrace := q.stopGrace()

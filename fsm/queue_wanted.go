@@ -4,13 +4,15 @@ package fsm
 // one for each task that its limits allow to start immediately. It reads only counters that are
 // maintained anyway.
 //
-// A rate limit that has no token now will have one soon, so it counts as one slot. Otherwise the
-// queue would seem to need no workers between two tokens, and an autoscaler that follows this
-// number would stop its last worker.
+// A rate limit that has no token now will have one soon, so it counts as one slot, and so does a
+// handler's hold. Otherwise the queue would seem to need no workers between two tokens, and an
+// autoscaler that follows this number would stop its last worker.
 func (m *Machine) wantedSlots(q *queueState) int64 {
 	start := min(q.startableCount-q.startableCountExcess, q.startableCount-m.countThrottledTasks(q), m.allowedStarts(q))
 	held := m.queueHoldReason(q)
-	if start == 0 && ((held == HeldByRate && q.startableCount > 0) || (held != HeldByPause && q.throttledKeyCount > 0 && q.runningCount() == 0)) {
+	isQueueThrottled := (held == HeldByRate || held == HeldByHandler) && q.startableCount > 0
+	areKeysThrottled := held != HeldByPause && q.throttledKeyCount > 0 && q.runningCount() == 0
+	if start == 0 && (isQueueThrottled || areKeysThrottled) {
 		start = 1
 	}
 	return int64(q.runningCount() + start)

@@ -22,10 +22,18 @@ type Schedule struct {
 	MaxMisfires uint32
 	Overlap     Overlap
 	Jitter      int64 // each fire time's task is delayed by a pseudo-random duration below this
-	Paused      bool
+	// StartAt and EndAt limit the fire times to [StartAt, EndAt). 0 means no limit.
+	StartAt, EndAt int64
+	RunAtCreate    bool // the creation of the schedule has also submitted a task
+	Paused         bool
 	// Maker is the Token.Number of the access token that last defined the schedule. It is 0 if the
 	// client had no token.
 	Maker uint64
+
+	// App is the application that owns the schedule, or "". Revision is its digest of the settings.
+	// See schedule_app.go.
+	App, Revision string
+	DormantSince  int64 // when the schedule became dormant, or 0 if it is not
 
 	// Version changes whenever the schedule's settings or its Maker change. It is never reused for
 	// the same name.
@@ -66,40 +74,90 @@ func (m *Machine) setSchedule(c *fsmpb.SetSchedule) Result {
 		Name: c.GetSchedule(), Cron: c.GetCron(), TimeZone: c.GetTimeZone(), Task: m.scheduleTemplate(c.GetTask()),
 		Misfire: Misfire(c.GetMisfire()), MaxMisfires: c.GetMaxMisfires(), Overlap: Overlap(c.GetOverlap()),
 		Jitter: max(c.GetJitter(), 0), Paused: c.GetPaused(), CreatedAt: m.now, Maker: m.callerToken(),
+		StartAt: max(c.GetStartAt(), 0), EndAt: max(c.GetEndAt(), 0), RunAtCreate: c.GetRunAtCreate(),
 	}
-	if exists && m.atLevel(feature.LastingPause) {
+	if c.GetApp() != "" {
+		s.App, s.Revision = c.GetApp(), c.GetRevision()
+	}
+	if !exists {
+		return Result{Outcome: m.createSchedule(s)}
+	}
+	if m.atLevel(feature.LastingPause) {
 		s.Paused = old.Paused || (s.Paused && c.GetReplace())
 	}
-	switch {
-	case exists && s.hasSameSettings(old) && !(c.GetReplace() && m.callerMayAdopt(old)):
-		return Result{Outcome: Existing}
-	case exists && !(c.GetReplace() && m.callerMayControl(old)):
-		return Result{Outcome: ScheduleExists}
-	case !exists && !m.hasRoomForSchedule(s):
-		return Result{Outcome: SchedulesFull}
-	case exists:
-		if queueName(s.Task.GetQueue()) != queueName(old.Task.GetQueue()) && m.atLevel(feature.DeletionTraces) {
-			old = m.schedules.eraseRunErrors(old, func(uint64) bool { return true })
-		}
-		next := *old
-		next.Cron = s.Cron
-		next.TimeZone = s.TimeZone
-		next.Task = s.Task
-		next.Maker = s.Maker
-		next.Jitter = s.Jitter
-		next.Misfire = s.Misfire
-		next.MaxMisfires = s.MaxMisfires
-		next.Overlap = s.Overlap
-		next.Paused = s.Paused
-		s = &next
+	outcome := m.checkReplacement(old, s, c.GetReplace())
+	if outcome == Accepted {
+		m.replaceSchedule(old, s)
 	}
-	if exists && s.hasSameFireTimes(old) && m.atLevel(feature.KeptFireTimes) {
-		m.putScheduleVersion(old, s)
-	} else {
-		m.putScheduleAndResetFireTimes(old, s)
-	}
-	return Result{Outcome: Accepted}
+	return Result{Outcome: outcome}
 }
+
+func (m *Machine) createSchedule(s *Schedule) Outcome {
+	if !m.hasRoomForSchedule(s) {
+		return SchedulesFull
+	}
+	m.putScheduleAndResetFireTimes(nil, s)
+	if s.RunAtCreate && !s.Paused && s.spans(m.now) {
+		next := *s
+		m.submitRuns(&next, runRequest{fireTimes: []int64{m.now}})
+		m.putSchedule(s, &next)
+	}
+	m.updateDormancyOf(s.Name)
+	return Accepted
+}
+
+// checkReplacement returns Accepted if s is to replace the stored schedule old, Existing if old is
+// to stay, and otherwise the reason for the rejection.
+func (m *Machine) checkReplacement(old, s *Schedule, replace bool) Outcome {
+	switch {
+	case s.App != "":
+		return m.checkDeclaration(old, s, replace)
+	case !s.hasSameSettings(old) && replace && m.callerMayControl(old):
+		return Accepted
+	case !s.hasSameSettings(old):
+		return ScheduleExists
+	case replace && m.callerMayAdopt(old):
+		return Accepted
+	// The caller knows nothing of applications, as after the rollback of a deployment. Its schedule
+	// must neither be dormant nor ever be deleted.
+	case old.App != "" && m.callerMayControl(old):
+		return Accepted
+	}
+	return Existing
+}
+
+// replaceSchedule gives the stored schedule old the settings and the owners of s. It keeps the
+// history and the counters.
+func (m *Machine) replaceSchedule(old, s *Schedule) {
+	if s.queue() != old.queue() && m.atLevel(feature.DeletionTraces) {
+		old = m.schedules.eraseRunErrors(old, func(uint64) bool { return true })
+	}
+	next := *old
+	next.Cron = s.Cron
+	next.TimeZone = s.TimeZone
+	next.StartAt, next.EndAt = s.StartAt, s.EndAt
+	next.RunAtCreate = s.RunAtCreate
+	next.Task = s.Task
+	next.Maker = s.Maker
+	next.App, next.Revision = s.App, s.Revision
+	next.Jitter = s.Jitter
+	next.Misfire = s.Misfire
+	next.MaxMisfires = s.MaxMisfires
+	next.Overlap = s.Overlap
+	next.Paused = s.Paused
+	if next.hasSameFireTimes(old) && m.atLevel(feature.KeptFireTimes) {
+		m.putScheduleVersion(old, &next)
+	} else {
+		m.putScheduleAndResetFireTimes(old, &next)
+	}
+	m.updateDormancyOf(s.Name)
+}
+
+// queue returns the name of the queue that the schedule submits to.
+func (s *Schedule) queue() string { return queueName(s.Task.GetQueue()) }
+
+// spans reports whether a time is within the schedule's start and end.
+func (s *Schedule) spans(at int64) bool { return at >= s.StartAt && (s.EndAt == 0 || at < s.EndAt) }
 
 // hasRoomForSchedule reports whether a new schedule fits within MaxSchedules; see fitsSharedLimit.
 func (m *Machine) hasRoomForSchedule(s *Schedule) bool {
@@ -109,7 +167,7 @@ func (m *Machine) hasRoomForSchedule(s *Schedule) bool {
 		return true
 	}
 	for _, other := range m.schedules.records.Scan {
-		if queueName(other.Task.GetQueue()) == queueName(s.Task.GetQueue()) {
+		if other.queue() == s.queue() {
 			used.usedByQueue++
 		}
 		if other.Maker == s.Maker {
@@ -145,12 +203,12 @@ func (m *Machine) scheduleTemplate(spec *fsmpb.TaskSpec) *fsmpb.TaskSpec {
 // hasSameSettings reports whether two schedules have the same settings.
 func (s *Schedule) hasSameSettings(o *Schedule) bool {
 	return s.hasSameFireTimes(o) && s.Misfire == o.Misfire && s.MaxMisfires == o.MaxMisfires &&
-		s.Overlap == o.Overlap && s.Jitter == o.Jitter && proto.Equal(s.Task, o.Task)
+		s.Overlap == o.Overlap && s.Jitter == o.Jitter && s.RunAtCreate == o.RunAtCreate && proto.Equal(s.Task, o.Task)
 }
 
 // hasSameFireTimes reports whether two schedules have the same fire times.
 func (s *Schedule) hasSameFireTimes(o *Schedule) bool {
-	return s.Cron == o.Cron && s.TimeZone == o.TimeZone && s.Paused == o.Paused
+	return s.Cron == o.Cron && s.TimeZone == o.TimeZone && s.StartAt == o.StartAt && s.EndAt == o.EndAt && s.Paused == o.Paused
 }
 
 // pauseSchedule pauses or resumes a schedule. Fire times during the pause do not count as misfires,
@@ -209,25 +267,18 @@ func (m *Machine) putSchedule(old, s *Schedule) {
 
 // indexSchedule updates the indexes when s replaces old. Either may be nil.
 func (m *Machine) indexSchedule(old, s *Schedule) {
-	var oldCancelAt, newCancelAt int64
-	if s != nil {
-		newCancelAt = s.cancellationDueTime()
-	}
-	if old != nil {
-		oldCancelAt = old.cancellationDueTime()
-	}
 	if old == nil || s == nil || old.Task != s.Task {
 		if s != nil {
-			m.addQueueRefs(queueName(s.Task.GetQueue()), 1)
+			m.addQueueRefs(s.queue(), 1)
 		}
 		if old != nil {
-			m.addQueueRefs(queueName(old.Task.GetQueue()), -1)
+			m.addQueueRefs(old.queue(), -1)
 		}
 	}
 	m.schedules.updateLeaderDueTimeIndex(old, s)
-	if oldCancelAt != newCancelAt {
-		m.setNamedDeadline(dueOldRunCancellation, cmp.Or(s, old).Name, oldCancelAt, newCancelAt)
-	}
+	name := cmp.Or(s, old).Name
+	m.setNamedDeadline(dueOldRunCancellation, name, old.cancellationDueTime(), s.cancellationDueTime())
+	m.setNamedDeadline(dueScheduleRemoval, name, old.removalDueTime(), s.removalDueTime())
 }
 
 // leaderDueTime returns the time at which the leader must next act on the schedule, or 0 for never.
@@ -235,7 +286,7 @@ func (m *Machine) indexSchedule(old, s *Schedule) {
 // leaderDueTime returns 1, which means immediately.
 func (s *Schedule) leaderDueTime() int64 {
 	switch {
-	case s.Paused:
+	case s.Paused, s.DormantSince != 0:
 		return 0
 	case !s.Planned:
 		return 1
@@ -246,5 +297,10 @@ func (s *Schedule) leaderDueTime() int64 {
 
 // cancellationDueTime returns the time at which a tick must continue to cancel the schedule's older
 // tasks. It is 1, which means immediately, while such tasks remain. Otherwise it is 0, which means
-// never.
-func (s *Schedule) cancellationDueTime() int64 { return int64(min(s.cancelTasksBelowID, 1)) }
+// never. s may be nil.
+func (s *Schedule) cancellationDueTime() int64 {
+	if s == nil || s.cancelTasksBelowID == 0 {
+		return 0
+	}
+	return 1
+}

@@ -44,6 +44,7 @@ func (x *scheduleTable) load(r *fsmpb.ScheduleRecord, lastTask uint64) error {
 	case (found && last >= s.Name) || s.Name == "" || s.Task == nil,
 		s.Version == 0 || s.Version > x.lastScheduleVersion,
 		s.Jitter < 0 || len(s.History) > KeepRuns,
+		s.StartAt < 0 || s.EndAt < 0 || s.DormantSince < 0 || (s.DormantSince > 0 && s.App == ""),
 		s.NextFire < 0 || (s.NextFire > 0 && !s.Planned),
 		s.cancelTasksBelowID > lastTask+1,
 		x.records.Len() >= 2*MaxSchedules: // fitsSharedLimit lets all owners together have up to twice MaxSchedules.
@@ -62,6 +63,7 @@ func encodeSchedule(s *Schedule) *fsmpb.ScheduleRecord {
 		LastFire: s.LastFire, LastTask: s.LastTask, LastRefusal: uint32(s.LastRefusal),
 		FiredTotal: s.FiredTotal, MisfiresTotal: s.MisfiresTotal, OverlapsTotal: s.OverlapsTotal, RefusedTotal: s.RefusedTotal,
 		CancelBelow: s.cancelTasksBelowID, Maker: s.Maker, Jitter: s.Jitter,
+		App: s.App, Revision: s.Revision, DormantSince: s.DormantSince, StartAt: s.StartAt, EndAt: s.EndAt, RunAtCreate: s.RunAtCreate,
 	}
 	for _, run := range s.History {
 		r.History = append(r.History, run.toRecord())
@@ -81,6 +83,7 @@ func decodeSchedule(r *fsmpb.ScheduleRecord) *Schedule {
 		LastFire: r.LastFire, LastTask: r.LastTask, LastRefusal: Outcome(r.LastRefusal),
 		FiredTotal: r.FiredTotal, MisfiresTotal: r.MisfiresTotal, OverlapsTotal: r.OverlapsTotal, RefusedTotal: r.RefusedTotal,
 		cancelTasksBelowID: r.CancelBelow, Maker: r.Maker, Jitter: r.Jitter, LastRun: decodeRun(r.LastRun),
+		App: r.App, Revision: r.Revision, DormantSince: r.DormantSince, StartAt: r.StartAt, EndAt: r.EndAt, RunAtCreate: r.RunAtCreate,
 	}
 	for _, run := range r.History {
 		s.History = append(s.History, decodeRun(run))

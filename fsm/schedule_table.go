@@ -14,8 +14,8 @@ type scheduleTable struct {
 	lastScheduleVersion uint64                         // the latest Schedule.Version that was issued
 
 	// The following indexes are derived from the schedules and their tasks.
-	// byLeaderDueTime lists the schedules that are not paused, ordered by the time at which the
-	// leader must fire them or compute their next fire time.
+	// byLeaderDueTime lists the schedules that are neither paused nor dormant, ordered by the time at
+	// which the leader must fire them or compute their next fire time.
 	byLeaderDueTime ordered.Set[namedDeadline]
 	// unfinishedIDsBySchedule holds the IDs of each schedule's unfinished tasks.
 	unfinishedIDsBySchedule map[string]*index.IDSet

@@ -24,7 +24,8 @@ func queueToProto(q *queueRecord) *fsmpb.QueueRecord {
 		IdleSince: q.idleSince, Deleting: q.deleting, Named: q.isReportedByName,
 		TrimmedCount: q.trimmedBy[TrimCount], TrimmedBytes: q.trimmedBy[TrimBytes], TrimmedDeleted: q.trimmedBy[TrimDeleted],
 		Rounds: encodeRoundRobins(q.roundRobinByPriority), Spent: encodeKeyTimes(q.tokenBucketFullAtByKey), DeadEvicted: q.deadEvicted, DeadEvictedAt: q.deadEvictedAt,
-		Moved: q.tasksMovedInMinusOut, RetentionPaused: q.retentionPaused,
+		Moved: q.tasksMovedInMinusOut, RetentionPaused: q.retentionPaused, ResumeAt: q.resumeAt,
+		HeldSince: q.hold.Since, HeldUntil: q.hold.Until, HeldByTask: q.hold.Task,
 	}
 }
 

@@ -264,6 +264,8 @@ const (
 	dueClientExpiry                            // a client has been idle for too long
 	dueRateLimitRefill                         // a queue's rate limit has a token again
 	dueOldRunCancellation                      // a schedule still has older tasks to cancel
+	dueQueueResume                             // the pause of a queue has reached its end
+	dueScheduleRemoval                         // a schedule has been dormant for KeepDormant
 )
 
 // namedDeadline is the time at which a tick must process a record that has a name instead of a

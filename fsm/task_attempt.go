@@ -110,7 +110,7 @@ func (m *Machine) endWithoutSuccess(t *Task, c *fsmpb.Failure) {
 func reportedFailure(c *fsmpb.Failure) failureReport {
 	return failureReport{
 		verb: VerbFail, digest: c.GetDigest(), err: Clip(c.GetError(), MaxError),
-		isPermanent: c.GetPermanent(), isSnooze: c.GetSnooze(), retryElsewhere: c.GetElsewhere(), retryAfter: c.GetRetryAfter(),
+		isPermanent: c.GetPermanent(), isSnooze: c.GetSnooze(), hold: HoldScope(c.GetHold()), retryElsewhere: c.GetElsewhere(), retryAfter: c.GetRetryAfter(),
 		result: c.GetResult(), blob: c.GetResultBlob(), contentType: c.GetContentType(),
 	}
 }

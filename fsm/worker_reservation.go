@@ -195,7 +195,7 @@ func (m *Machine) mayStartIn(s *sessionState, q *queueState) bool {
 // with that until the rate limit allows a start, because smaller tasks could use up each allowed
 // start first.
 func (m *Machine) canStartSoon(q *queueState) bool {
-	return !q.rec.isPaused && !m.admission.isStoppedByShortage(q) && q.runningCount() < q.maxRunning &&
+	return !q.rec.isPaused && !m.isHeldByHandler(q) && !m.admission.isStoppedByShortage(q) && q.runningCount() < q.maxRunning &&
 		(q.rate.timePerToken == 0 || q.rec.tokenBucketFullAt-q.rate.burstWindow <= base.AddTime(m.now, ClearAfter))
 }
 

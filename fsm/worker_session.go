@@ -41,6 +41,11 @@ type Session struct {
 	Push     string
 	OpenedAt int64
 
+	// App is the application that its process belongs to, or "". Schedules holds the revision of each
+	// schedule that the process declares, by name. See schedule_app.go.
+	App       string
+	Schedules map[string]string
+
 	Kinds []string // Kinds lists the kinds that its process has handlers for, sorted. Empty means all.
 	// Programs lists the programs that it runs for tasks of the kind "command", sorted. Empty means
 	// all.
@@ -207,7 +212,7 @@ func (m *Machine) attachProcessToSession(s *sessionState, c *fsmpb.OpenSession) 
 	s.indexLabels()
 	m.sessions.setCapabilities(s, c)
 	m.setSessionResources(s, record.AmountsFromProto(c.GetHas()))
-	m.setSessionQueues(s, c.GetQueues())
+	m.setQueuesAndDeclarations(s, c.GetQueues(), c.GetApp(), c.GetSchedules())
 	if m.broadcasts.openToNewWorkers.Len() > 0 {
 		m.joinOpenBroadcasts(s)
 	}
@@ -280,7 +285,7 @@ func (m *Machine) updateSession(c *fsmpb.UpdateSession) Result {
 		return Result{Outcome: OtherToken}
 	}
 	if len(c.GetQueues()) > 0 {
-		m.setSessionQueues(s, c.GetQueues())
+		m.setQueuesAndDeclarations(s, c.GetQueues(), s.rec.App, s.rec.Schedules)
 	}
 	if c.GetDraining() && !s.rec.Draining {
 		m.sessions.edit(s).Draining = true

@@ -107,7 +107,7 @@ func sessionToProto(s *sessionRecord) *fsmpb.SessionRecord {
 		Ending: s.Ending != CauseNone, EndingCause: uint32(s.Ending),
 		Served: s.queueVirtualTimes, ServedAll: s.currentVirtualTime,
 		Kinds: s.Kinds, Programs: s.Programs, Steps: s.Steps, Blobs: s.Blobs, Stuck: s.Stuck,
-		Has: record.AmountsToProto(s.Has), MakesRoom: s.MakesRoom, RoomFor: s.RoomFor,
+		Has: record.AmountsToProto(s.Has), MakesRoom: s.MakesRoom, RoomFor: s.RoomFor, App: s.App, Schedules: s.Schedules,
 	}
 	for _, h := range s.StuckHandlers {
 		r.StuckHandlers = append(r.StuckHandlers, &fsmpb.StuckHandlerRecord{Fence: h.Fence, Task: h.Task, Queue: h.Queue, Kind: h.Kind})
@@ -133,7 +133,7 @@ func sessionFromProto(r *fsmpb.SessionRecord, epoch uint64) *sessionRecord {
 		CompletedTotal: r.CompletedTotal, FailedTotal: r.FailedTotal, Push: r.Push,
 		Ending: Cause(r.EndingCause), Queues: make([]QueueWeight, len(r.Queues)),
 		Kinds: r.Kinds, Programs: r.Programs, Steps: r.Steps, Blobs: r.Blobs, Stuck: r.Stuck,
-		Has: record.AmountsFromProto(r.Has), MakesRoom: r.MakesRoom, RoomFor: r.RoomFor,
+		Has: record.AmountsFromProto(r.Has), MakesRoom: r.MakesRoom, RoomFor: r.RoomFor, App: r.App, Schedules: r.Schedules,
 	}}
 	for _, h := range r.StuckHandlers {
 		s.StuckHandlers = append(s.StuckHandlers, StuckHandler{Fence: h.Fence, Task: h.Task, Queue: h.Queue, Kind: h.Kind})

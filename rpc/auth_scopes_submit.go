@@ -29,7 +29,7 @@ func authorizeSubmit(a *accessRequest) error {
 		}
 		return a.checkDependencies(err, m.GetTasks()...)
 	case *taskraftv1.CreateScheduleRequest:
-		if err = a.checkSubmit(m.GetSpec().GetTask()); err == nil && m.GetReplace() {
+		if err = a.checkSubmit(m.GetSpec().GetTask()); err == nil && (m.GetReplace() || m.GetApp() != "") {
 			err = a.checkReplaceSchedule(m)
 		}
 	}

@@ -2,9 +2,13 @@ package rpc
 
 import (
 	"context"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
@@ -32,14 +36,32 @@ func (s *Server) GetQueue(ctx context.Context, req *taskraftv1.GetQueueRequest) 
 
 // PauseQueue stops assignments from a queue. Running tasks continue.
 func (s *Server) PauseQueue(ctx context.Context, req *taskraftv1.PauseQueueRequest) (*taskraftv1.PauseQueueResponse, error) {
-	q, pos, err := s.setQueue(ctx, req.GetName(), req.GetCall(), &fsmpb.SetQueue{Paused: new(true)}, false, violations{})
+	var v violations
+	set := &fsmpb.SetQueue{Paused: new(true), ResumeAt: s.parseResumeTime(&v, req.GetUntil())}
+	q, pos, err := s.setQueue(ctx, req.GetName(), req.GetCall(), set, false, v)
 	if err != nil {
 		return nil, err
 	}
 	return &taskraftv1.PauseQueueResponse{Queue: q, Position: pos}, nil
 }
 
-// ResumeQueue resumes assignments from a paused queue.
+// parseResumeTime validates the end of a pause, and returns 0 if there is none. It rejects a time
+// in the past, because a mistyped date would resume a queue that was already paused.
+func (s *Server) parseResumeTime(v *violations, until *timestamppb.Timestamp) int64 {
+	if until == nil {
+		return 0
+	}
+	at := v.parseFireTime("until", until)
+	if time.Since(at) > maxClientClockSkew {
+		v.add("until", "got %s, want a time in the future", at.Format(time.RFC3339))
+	}
+	if s.isBelowLevel(v, feature.TimedPauses) {
+		v.add("until", "%s", featureLevelMessage(feature.TimedPauses, "a pause with an end"))
+	}
+	return at.UnixNano()
+}
+
+// ResumeQueue resumes assignments from a queue that is paused, or that handlers hold.
 func (s *Server) ResumeQueue(ctx context.Context, req *taskraftv1.ResumeQueueRequest) (*taskraftv1.ResumeQueueResponse, error) {
 	q, pos, err := s.setQueue(ctx, req.GetName(), req.GetCall(), &fsmpb.SetQueue{Paused: new(false)}, req.GetValidateOnly(), violations{})
 	if err != nil {

@@ -21,13 +21,15 @@ const (
 )
 
 // CreateSchedule creates a schedule. It replaces an existing schedule only if the request sets
-// replace.
+// replace, or declares the schedule for an application.
 func (s *Server) CreateSchedule(ctx context.Context, req *taskraftv1.CreateScheduleRequest) (*taskraftv1.CreateScheduleResponse, error) {
 	var v violations
 	set := s.parseScheduleSpec(&v, req.GetSpec())
 	set.Schedule = req.GetName()
 	set.Replace = req.GetReplace()
 	set.Paused = req.GetPaused()
+	set.App, set.Revision = req.GetApp(), req.GetRevision()
+	s.checkScheduleApp(&v, req)
 	cmd := newCommand(ctx, &v, req.GetCall())
 	cmd.Kind = &fsmpb.Command_SetSchedule{SetSchedule: set}
 	if name := req.GetName(); scheduleNameRule.matches(name) && !queueNameRule.matches(name) && s.isBelowLevel(&v, feature.ScheduleNames) {
@@ -45,15 +47,22 @@ func (s *Server) CreateSchedule(ctx context.Context, req *taskraftv1.CreateSched
 }
 
 // warnOfTakeover adds a warning if the request replaces an existing schedule whose task has a
-// different queue or kind. Without the warning, two applications that use the same schedule name
-// would silently stop each other's tasks.
+// different queue or kind, or takes it from its application. Without the warning, two programs
+// that use the same schedule name would silently stop each other's tasks.
 func (s *Server) warnOfTakeover(ctx context.Context, v *violations, set *fsmpb.SetSchedule) {
-	if !set.Replace || set.Task == nil {
+	if !set.Replace || set.Task == nil || set.App != "" {
 		return
 	}
 	s.readForWarnings(ctx, func(m *fsm.Machine) {
 		old := m.Schedule(set.Schedule)
-		if old == nil || (scheduleQueue(old) == set.Task.Queue && old.Task.GetKind() == set.Task.Kind) {
+		if old == nil {
+			return
+		}
+		if old.App != "" {
+			v.warn(fmt.Sprintf("schedule %s was declared in the code of the application %s, and no longer belongs to it: "+
+				"the next worker that declares it in this queue replaces it again", set.Schedule, old.App))
+		}
+		if scheduleQueue(old) == set.Task.Queue && old.Task.GetKind() == set.Task.Kind {
 			return
 		}
 		was := "another task"

@@ -105,7 +105,7 @@ func (v *violations) parseBackfillRange(from, to *timestamppb.Timestamp) (start,
 
 // backfillTimes returns the schedule's fire times from start up to, but not including, end.
 func backfillTimes(c *fsm.Schedule, start, end time.Time) ([]int64, error) {
-	rule, err := cron.Parse(c.Cron, c.TimeZone)
+	rule, err := cron.ParseBetween(c.Cron, c.TimeZone, c.StartAt, c.EndAt)
 	if err != nil {
 		return nil, invalidFieldError("name", "its cron expression cannot be evaluated: "+err.Error())
 	}

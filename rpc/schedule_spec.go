@@ -89,20 +89,41 @@ func (s *Server) parseScheduleSpec(v *violations, in *taskraftv1.ScheduleSpec) *
 		v.add("spec.task.after", "a schedule's task cannot have dependencies")
 	}
 	out.Jitter = v.parseJitter(in.GetJitter(), out.Task)
+	out.StartAt, out.EndAt = v.parseScheduleSpan(in.GetStartTime(), in.GetEndTime())
+	out.RunAtCreate = in.GetRunAtCreate()
 	for _, use := range []struct {
 		field, what string
+		level       uint16
 		used        bool
 	}{
-		{"spec.overlap", "the overlap policy queue", overlap == fsm.OverlapQueue},
-		{"spec.jitter", "jitter", out.Jitter != 0},
-		{"spec.task.on_success", "a callback of a schedule's task", len(out.Task.GetOnSuccess()) > 0},
-		{"spec.task.on_dead", "a callback of a schedule's task", len(out.Task.GetOnDead()) > 0},
+		{"spec.overlap", "the overlap policy queue", feature.ScheduleRuns, overlap == fsm.OverlapQueue},
+		{"spec.jitter", "jitter", feature.ScheduleRuns, out.Jitter != 0},
+		{"spec.task.on_success", "a callback of a schedule's task", feature.ScheduleRuns, len(out.Task.GetOnSuccess()) > 0},
+		{"spec.task.on_dead", "a callback of a schedule's task", feature.ScheduleRuns, len(out.Task.GetOnDead()) > 0},
+		{"spec.start_time", "the start of a schedule", feature.ScheduleSpans, out.StartAt != 0},
+		{"spec.end_time", "the end of a schedule", feature.ScheduleSpans, out.EndAt != 0},
+		{"spec.run_at_create", "a run at the creation of a schedule", feature.ScheduleSpans, out.RunAtCreate},
 	} {
-		if use.used && s.isBelowLevel(v, feature.ScheduleRuns) {
-			v.add(use.field, "%s", featureLevelMessage(feature.ScheduleRuns, use.what))
+		if use.used && s.isBelowLevel(v, use.level) {
+			v.add(use.field, "%s", featureLevelMessage(use.level, use.what))
 		}
 	}
 	return out
+}
+
+// parseScheduleSpan validates the start and end of a schedule, and returns 0 for one that is unset.
+// An end in the past is valid, because code continues to declare a schedule after its end.
+func (v *violations) parseScheduleSpan(start, end *timestamppb.Timestamp) (startAt, endAt int64) {
+	if start != nil {
+		startAt = v.parseFireTime("spec.start_time", start).UnixNano()
+	}
+	if end != nil {
+		endAt = v.parseFireTime("spec.end_time", end).UnixNano()
+	}
+	if start != nil && end != nil && !end.AsTime().After(start.AsTime()) {
+		v.add("spec.end_time", "got %s, want a time after start_time, %s", end.AsTime().Format(time.RFC3339), start.AsTime().Format(time.RFC3339))
+	}
+	return startAt, endAt
 }
 
 // parseJitter validates a schedule's jitter, which must leave the task enough time to start before
@@ -152,11 +173,14 @@ func (v *violations) parseNamePageToken(token string, rule *nameRule) string {
 // scheduleWarning returns a warning if a schedule will never fire, or has options that drop runs.
 // Otherwise it returns "".
 func scheduleWarning(set *fsmpb.SetSchedule) string {
-	rule, err := cron.Parse(set.GetCron(), set.GetTimeZone())
+	rule, err := cron.ParseBetween(set.GetCron(), set.GetTimeZone(), set.GetStartAt(), set.GetEndAt())
 	if err != nil {
 		return ""
 	}
 	next := rule.Upcoming(time.Now(), defaultNextTimes)
+	if len(next) == 0 && set.GetEndAt() != 0 {
+		return fmt.Sprintf("%s does not fire again before the schedule's end", rule)
+	}
 	if len(next) == 0 {
 		return fmt.Sprintf("%s never fires in the next %d years", rule, cron.HorizonYears)
 	}
@@ -184,7 +208,9 @@ func toAPISchedule(c *fsm.Schedule, n int) *taskraftv1.Schedule {
 		Spec: &taskraftv1.ScheduleSpec{
 			Cron: c.Cron, TimeZone: c.TimeZone, Task: toAPISpec(c.Task),
 			Misfire: misfireToAPI[c.Misfire], MaxMisfires: int32(c.MaxMisfires), Overlap: overlapToAPI[c.Overlap],
+			StartTime: toTimestamp(c.StartAt), EndTime: toTimestamp(c.EndAt), RunAtCreate: c.RunAtCreate,
 		},
+		App: c.App, Revision: c.Revision, DormantSince: toTimestamp(c.DormantSince),
 		LastTime: toTimestamp(c.LastFire), LastTask: c.LastTask,
 		CreateTime: toTimestamp(c.CreatedAt), UpdateTime: toTimestamp(c.UpdatedAt),
 		FiredTotal: c.FiredTotal, MisfiresTotal: c.MisfiresTotal, OverlapsTotal: c.OverlapsTotal, RefusedTotal: c.RefusedTotal,
@@ -205,10 +231,10 @@ func toAPISchedule(c *fsm.Schedule, n int) *taskraftv1.Schedule {
 // nextFireTimes returns a schedule's next n nominal fire times. The first is the time that the
 // state machine has planned, if any, and the rest are computed from the cron rule.
 func nextFireTimes(c *fsm.Schedule, n int) []*timestamppb.Timestamp {
-	if c.Paused || (c.Planned && c.NextFire == 0) {
+	if c.Paused || c.DormantSince != 0 || (c.Planned && c.NextFire == 0) {
 		return nil
 	}
-	rule, err := cron.Parse(c.Cron, c.TimeZone)
+	rule, err := cron.ParseBetween(c.Cron, c.TimeZone, c.StartAt, c.EndAt)
 	if err != nil {
 		return nil
 	}

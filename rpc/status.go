@@ -211,6 +211,7 @@ var outcomeStatuses = map[fsm.Outcome]outcomeStatus{
 	fsm.WorkerBusy:        {codes.FailedPrecondition, reason.WorkerBusy, "the worker has running tasks: drain it first, or force its removal"},
 	fsm.NoSchedule:        {codes.NotFound, reason.ScheduleNotFound, "no such schedule"},
 	fsm.ScheduleExists:    {codes.AlreadyExists, reason.ScheduleExists, "a schedule with this name already exists with a different definition: replace it, or choose another name"},
+	fsm.ScheduleTaken:     {codes.AlreadyExists, reason.ScheduleExists, "a schedule with this name belongs to another application or queue: choose another name, or delete that schedule"},
 	fsm.SchedulesFull:     {codes.ResourceExhausted, reason.SchedulesFull, "too many schedules"},
 	fsm.ScheduleBusy:      {codes.FailedPrecondition, reason.ScheduleBusy, "the schedule's previous task has not finished, and its overlap policy is skip"},
 	fsm.NotTerminal:       {codes.FailedPrecondition, reason.NotTerminal, "the task's state does not allow this: only finished tasks can be deleted, and only DEAD or CANCELLED tasks can be retried"},

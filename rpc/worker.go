@@ -31,6 +31,7 @@ func (s *Server) RequestTask(ctx context.Context, req *taskraftv1.RequestTaskReq
 	var v violations
 	v.checkWorkerAndBoot(req.GetWorkerId(), req.GetBootId())
 	v.parseLabels("labels", req.GetLabels())
+	v.checkDeclarations(req.GetApp(), req.GetSchedules())
 	if req.GetMax() == 0 {
 		v.add("max", "got 0, want 1 or more")
 	}
@@ -47,6 +48,7 @@ func (s *Server) RequestTask(ctx context.Context, req *taskraftv1.RequestTaskReq
 			Worker: req.GetWorkerId(), Boot: req.GetBootId(), Queues: v.parseQueueWeights(req.GetQueues()),
 			Labels: req.GetLabels(), Slots: int(min(req.GetSlots(), fsm.MaxSlots)), Held: req.GetHeld(), Host: remoteAddr(ctx),
 			TTL: time.Duration(v.duration("ttl", req.GetTtl(), minSessionTTL, maxSessionTTL)), Has: v.parseResources("has", req.GetHas()),
+			App: req.GetApp(), Schedules: req.GetSchedules(),
 		},
 		Seq:  req.GetPollSeq(),
 		Max:  int(min(limit, fsm.MaxSlots)),
@@ -61,10 +63,14 @@ func (s *Server) RequestTask(ctx context.Context, req *taskraftv1.RequestTaskReq
 	if err != nil {
 		return nil, s.toStatus(err)
 	}
-	return &taskraftv1.RequestTaskResponse{
+	out := &taskraftv1.RequestTaskResponse{
 		Assignments: truncateToPage(s.toSessionAssignments(make([]taskraftv1.Assignment, len(res.Tasks)), res.Tasks)), NoMoreTasks: res.NoMoreTasks,
 		Ttl: durationpb.New(res.TTL), Position: s.position(pos),
-	}, nil
+	}
+	if poll.App != "" {
+		out.Session = res.Session
+	}
+	return out, nil
 }
 
 // truncateToPage returns the leading assignments that fit into one response. The worker receives
@@ -257,6 +263,11 @@ func (s *Server) parseFailure(f *taskraftv1.Failure) (*fsmpb.Failure, error) {
 	if f.GetPermanent() && (f.GetSnooze() || after != 0) {
 		v.add("failure.permanent", "contradicts retry_after and snooze")
 	}
+	if _, known := holdScopes[f.GetHold()]; !known {
+		v.add("failure.hold", "unknown value %d", f.GetHold())
+	} else if f.GetHold() != 0 && !f.GetSnooze() {
+		v.add("failure.hold", "not allowed without snooze")
+	}
 	if len(f.GetContentType()) > tasklimit.MaxContentType {
 		v.add("failure.content_type", "too long")
 	}
@@ -277,6 +288,13 @@ func (s *Server) parseFailure(f *taskraftv1.Failure) (*fsmpb.Failure, error) {
 		Digest: digestParts([]byte(text), append(flags, f.GetResultBlob()...), f.GetResult(), []byte(f.GetContentType())),
 	}
 	return item, nil
+}
+
+// holdScopes converts the API's scopes of a hold to the state machine's.
+var holdScopes = map[taskraftv1.HoldScope]fsm.HoldScope{
+	taskraftv1.HoldScope_HOLD_SCOPE_UNSPECIFIED: fsm.HoldNothing,
+	taskraftv1.HoldScope_HOLD_QUEUE:             fsm.HoldQueue,
+	taskraftv1.HoldScope_HOLD_KEY:               fsm.HoldKey,
 }
 
 // checkResultSize rejects a result that is too large. The task's attempt stays valid.

@@ -92,6 +92,9 @@ func (s *Server) parseFailureAtFeatureLevel(level uint32, t *fsm.Task, f *taskra
 	if err == nil {
 		item.Elsewhere = f.GetElsewhere() && level >= feature.Avoidance
 		addFailedStep(level, item, f)
+		if level >= feature.Holds {
+			item.Hold = uint32(holdScopes[f.GetHold()])
+		}
 	}
 	return unsuccessfulReport{failure: item}, err
 }

@@ -82,6 +82,7 @@ func parseAttach(a *taskraftv1.Attach) (leader.Hello, error) {
 	var v violations
 	v.checkWorkerAndBoot(a.GetWorkerId(), a.GetBootId())
 	v.parseLabels("labels", a.GetLabels())
+	v.checkDeclarations(a.GetApp(), a.GetSchedules())
 	if n := a.GetSlots(); n < 1 || n > fsm.MaxSlots {
 		v.add("slots", "got %d, want 1 to %d", n, fsm.MaxSlots)
 	}
@@ -91,6 +92,7 @@ func parseAttach(a *taskraftv1.Attach) (leader.Hello, error) {
 		Labels: a.GetLabels(), Slots: int(a.GetSlots()), TTL: time.Duration(v.duration("ttl", a.GetTtl(), minSessionTTL, maxSessionTTL)),
 		Has: v.parseResources("has", a.GetHas()), Withheld: int(min(a.GetWithheld(), fsm.MaxSlots)),
 		Held: a.GetHeld(), ExitWhenDone: a.GetExitWhenDone(), Host: a.GetHost(), PID: a.GetPid(), Version: a.GetVersion(),
+		App: a.GetApp(), Schedules: a.GetSchedules(),
 	}
 	v.text("host", h.Host, maxLabelValueBytes)
 	v.text("version", h.Version, maxLabelValueBytes)

@@ -19,16 +19,46 @@ type Rule struct {
 	// byWallClock is set if the rule selects specific hours. Such a rule follows the wall clock
 	// across daylight saving changes, instead of elapsed time (see the package comment).
 	byWallClock bool
+	// start and end are the limits of ParseBetween, in Unix nanoseconds, or 0.
+	start, end int64
 }
 
-// Next returns the first fire time after t. It returns false if the rule does not fire within
-// HorizonYears.
-func (r *Rule) Next(t time.Time) (next time.Time, ok bool) {
-	if r.interval > 0 {
-		unix := t.Unix()
-		step := int64(r.interval / time.Second)
-		return time.Unix(unix+step-floorMod(unix, step), 0).UTC(), true
+// ParseBetween is like Parse, but the rule fires only at or after start, and before end. Both are in
+// Unix nanoseconds, and 0 means no limit. An interval counts from the first whole second that is
+// not before start.
+func ParseBetween(expr, zone string, start, end int64) (*Rule, error) {
+	r, err := Parse(expr, zone)
+	if err != nil {
+		return nil, err
 	}
+	r.start, r.end = start, end
+	return r, nil
+}
+
+// Next returns the first fire time after t. It returns false if the rule does not fire again before
+// its end, or within HorizonYears.
+func (r *Rule) Next(t time.Time) (next time.Time, ok bool) {
+	if start := time.Unix(0, r.start); r.start != 0 && t.Before(start) {
+		t = start.Add(-1)
+	}
+	if r.interval > 0 {
+		next, ok = r.nextInterval(t), true
+	} else {
+		next, ok = r.nextMatch(t)
+	}
+	return next, ok && (r.end == 0 || next.Before(time.Unix(0, r.end)))
+}
+
+// nextInterval returns the first time after t that is a whole number of intervals from the rule's
+// start, or from the Unix epoch if it has none.
+func (r *Rule) nextInterval(t time.Time) time.Time {
+	origin := time.Unix(0, r.start).Add(time.Second - 1).Unix()
+	step := int64(r.interval / time.Second)
+	return time.Unix(t.Unix()+step-floorMod(t.Unix()-origin, step), 0).UTC()
+}
+
+// nextMatch returns the first time after t that matches the rule's five fields.
+func (r *Rule) nextMatch(t time.Time) (next time.Time, ok bool) {
 	t = time.Unix(t.Unix(), 0).In(r.zone)
 	local, inclusive := wallClock(t), false
 	if repeatEnd := r.repeatedPeriodEnd(t); local.Before(repeatEnd) {

@@ -36,6 +36,9 @@ type Hello struct {
 	// not returned.
 	Stuck    []uint64
 	Withheld int // slots that are currently in use for other clusters
+
+	App       string            // the application that the worker belongs to, or ""
+	Schedules map[string]string // the revision of each schedule that the worker declares, by name
 }
 
 // Attached is the first message to the worker.
@@ -70,6 +73,9 @@ func (l *leadership) openSessionCommand(ctx context.Context, h Hello, takeover, 
 		open.Steps = h.Steps
 		open.Stuck = h.Stuck
 		open.Has, open.Blobs = h.Has, h.Blobs && l.featureLevel() >= feature.Blobs
+	}
+	if l.featureLevel() >= feature.AppSchedules {
+		open.App, open.Schedules = h.App, h.Schedules
 	}
 	return &fsmpb.Command{Principal: TokenFromContext(ctx).Principal("worker:" + h.Worker), Kind: &fsmpb.Command_OpenSession{OpenSession: open}}
 }

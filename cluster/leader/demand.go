@@ -44,6 +44,11 @@ func classifyDemand(cmd *fsmpb.Command) commandDemand {
 		return commandDemand{class: newWork, tasks: countWithCallbacks(k.StageBatch.GetTasks()), alreadyAdmitted: true}
 	case *fsmpb.Command_TriggerSchedule:
 		return commandDemand{class: newWork, tasks: max(len(k.TriggerSchedule.GetFireTimes()), 1)}
+	case *fsmpb.Command_SetSchedule:
+		if k.SetSchedule.GetRunAtCreate() {
+			return commandDemand{class: newWork, tasks: 1}
+		}
+		return commandDemand{class: upkeepWork}
 	// A Fire command is not charged here, because limitToRate charges each schedule to its own
 	// token.
 	case *fsmpb.Command_Fire:
@@ -81,7 +86,7 @@ func classifyDemand(cmd *fsmpb.Command) commandDemand {
 		*fsmpb.Command_OpenSession, *fsmpb.Command_UpdateSession, *fsmpb.Command_CloseSession, *fsmpb.Command_ExpireSession,
 		*fsmpb.Command_DrainWorker, *fsmpb.Command_RemoveWorker, *fsmpb.Command_SetPush,
 		*fsmpb.Command_SetQueue, *fsmpb.Command_DeleteQueue, *fsmpb.Command_SetRetention, *fsmpb.Command_SetArchive,
-		*fsmpb.Command_SetSchedule, *fsmpb.Command_PauseSchedule, *fsmpb.Command_DeleteSchedule,
+		*fsmpb.Command_PauseSchedule, *fsmpb.Command_DeleteSchedule,
 		*fsmpb.Command_SetToken, *fsmpb.Command_RemoveToken, *fsmpb.Command_SetLock,
 		*fsmpb.Command_SetIssuer, *fsmpb.Command_RemoveIssuer, *fsmpb.Command_Login, *fsmpb.Command_Logout,
 		*fsmpb.Command_SetMember, *fsmpb.Command_RemoveMember, *fsmpb.Command_Finalize:

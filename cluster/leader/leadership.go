@@ -275,7 +275,7 @@ func (l *leadership) handleEvent(m *fsm.Machine, ev *fsm.Event) {
 	case fsm.SessionClosed:
 		l.live.setSteps(ev.Name, workerSteps{})
 		l.untrackSession(ev.Session, ev.Cause)
-	case fsm.ScheduleChanged:
+	case fsm.ScheduleChanged, fsm.ScheduleWoken:
 		l.schedulesChanged.Notify()
 	case fsm.QueueChanged, fsm.QueueOpened:
 		l.e.updateStopGrace(m, ev.Name)

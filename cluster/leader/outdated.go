@@ -1,6 +1,7 @@
 package leader
 
 import (
+	"maps"
 	"math"
 
 	"github.com/taskraft/taskraft/fsm"
@@ -17,6 +18,8 @@ func (h *Hello) reregistrationLevel(rec *fsm.Session) uint16 {
 		return feature.TaskMatching
 	case rec.Blobs != h.Blobs:
 		return feature.Blobs
+	case rec.App != h.App || !maps.Equal(rec.Schedules, h.Schedules):
+		return feature.AppSchedules
 	}
 	return math.MaxUint16
 }

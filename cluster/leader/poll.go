@@ -34,6 +34,7 @@ type PollResult struct {
 	Tasks       []*fsm.Task
 	NoMoreTasks bool
 	TTL         time.Duration
+	Session     uint64
 }
 
 // pendingPoll is a poll that is waiting for tasks. Like a stream, it subscribes to its queues, with
@@ -85,7 +86,7 @@ func (e *Engine) Poll(ctx context.Context, p Poll) (PollResult, Position, error)
 	}
 	if w == nil { // the process has sent a later poll, so it no longer waits for this one
 		pos, err := e.Read(ctx, ReadOptions{Level: Stale}, func(*fsm.Machine) {})
-		return PollResult{TTL: e.sessionTTL(p.Hello)}, pos, err
+		return PollResult{TTL: e.sessionTTL(p.Hello), Session: rec.ID}, pos, err
 	}
 	defer l.removePoll(w)
 	// Do not wait if the state machine already has tasks for this poll. For a retried poll, it
@@ -295,7 +296,7 @@ func (l *leadership) proposePoll(ctx context.Context, w *pendingPoll, p Poll) (P
 	case res.Outcome != fsm.Accepted:
 		return PollResult{}, Position{}, &RejectedError{Outcome: res.Outcome}
 	}
-	return PollResult{Tasks: res.Tasks, TTL: w.ttl}, pos, nil
+	return PollResult{Tasks: res.Tasks, TTL: w.ttl, Session: w.session.id}, pos, nil
 }
 
 // taskOverheadBytes is an upper bound on the size of a task in a response, without its payload.
@@ -327,7 +328,7 @@ func (l *leadership) maxPollTasks(p Poll) int {
 // confirmed this master's leadership.
 func (l *leadership) emptyPollResult(ctx context.Context, w *pendingPoll, batch *batchWatch) (PollResult, Position, error) {
 	l.mu.Lock()
-	r := PollResult{TTL: w.ttl, NoMoreTasks: w.consumer.areQueuesFinished()}
+	r := PollResult{TTL: w.ttl, Session: w.session.id, NoMoreTasks: w.consumer.areQueuesFinished()}
 	l.mu.Unlock()
 	if batch != nil {
 		r.NoMoreTasks = batch.isFinished()

@@ -152,7 +152,7 @@ func ruleKey(s *fsm.Schedule) string { return s.TimeZone + "\n" + s.Cron }
 // dueItems parses a schedule's cron rule, and returns the schedule's part of a Fire command at the
 // time now. If the rule cannot be parsed, it logs that and adds the rule to invalidRules.
 func (l *leadership) dueItems(s *fsm.Schedule, now int64) []*fsmpb.FireItem {
-	rule, err := cron.Parse(s.Cron, s.TimeZone)
+	rule, err := cron.ParseBetween(s.Cron, s.TimeZone, s.StartAt, s.EndAt)
 	if err != nil {
 		l.invalidRules[ruleKey(s)] = true
 		l.e.log.Error("schedule cannot fire", slog.String("schedule", s.Name), slog.Any("err", err))

@@ -115,6 +115,10 @@ const (
 	StuckTasks    = 7 // a session lists the tasks of its stuck handlers, also if its worker polls
 	Verdicts      = 7 // a history records whether each request was answered or rejected, and a replay must agree
 	ResolvedKeys  = 7 // a Dead task can keep its unique key until it is retried or deleted
+	Holds         = 7 // a snooze can hold back the other tasks of its queue or concurrency key
+	TimedPauses   = 7 // the pause of a queue can end at a given time
+	AppSchedules  = 7 // an application owns the schedules that its workers declare
+	ScheduleSpans = 7 // a schedule can have a start, an end and a run at its creation
 
 	LostAssignments = 7 // an assignment that has not reached its worker uses neither the timeout nor an attempt
 )

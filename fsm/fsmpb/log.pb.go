@@ -2487,7 +2487,9 @@ type Failure struct {
 	// The step in which the attempt failed or timed out. It is used only for the event.
 	Step string `protobuf:"bytes,15,opt,name=step,proto3" json:"step,omitempty"` // feature.Values
 	// Nanoseconds since the function of that step was called.
-	StepElapsed   int64 `protobuf:"varint,16,opt,name=step_elapsed,json=stepElapsed,proto3" json:"step_elapsed,omitempty"` // feature.Values
+	StepElapsed int64 `protobuf:"varint,16,opt,name=step_elapsed,json=stepElapsed,proto3" json:"step_elapsed,omitempty"` // feature.Values
+	// With snooze: the fsm.HoldScope whose tasks do not start for retry_after.
+	Hold          uint32 `protobuf:"varint,17,opt,name=hold,proto3" json:"hold,omitempty"` // feature.Holds
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2630,6 +2632,13 @@ func (x *Failure) GetStep() string {
 func (x *Failure) GetStepElapsed() int64 {
 	if x != nil {
 		return x.StepElapsed
+	}
+	return 0
+}
+
+func (x *Failure) GetHold() uint32 {
+	if x != nil {
+		return x.Hold
 	}
 	return 0
 }
@@ -4443,7 +4452,10 @@ type OpenSession struct {
 	// The resources that the session's tasks share.
 	Has []*Amount `protobuf:"bytes,64,rep,name=has,proto3" json:"has,omitempty"` // feature.Resources
 	// The worker can run tasks whose payload, attachments or steps have blobs.
-	Blobs         bool `protobuf:"varint,65,opt,name=blobs,proto3" json:"blobs,omitempty"` // feature.Blobs
+	Blobs bool `protobuf:"varint,65,opt,name=blobs,proto3" json:"blobs,omitempty"` // feature.Blobs
+	// The worker's application, and the revision of each schedule that its code declares, by name.
+	App           string            `protobuf:"bytes,66,opt,name=app,proto3" json:"app,omitempty"`                                                                                       // feature.AppSchedules
+	Schedules     map[string]string `protobuf:"bytes,67,rep,name=schedules,proto3" json:"schedules,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // feature.AppSchedules
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4609,6 +4621,20 @@ func (x *OpenSession) GetBlobs() bool {
 		return x.Blobs
 	}
 	return false
+}
+
+func (x *OpenSession) GetApp() string {
+	if x != nil {
+		return x.App
+	}
+	return ""
+}
+
+func (x *OpenSession) GetSchedules() map[string]string {
+	if x != nil {
+		return x.Schedules
+	}
+	return nil
 }
 
 // UpdateSession changes the fields that it sets. queues, labels and slots change unless they are
@@ -5016,11 +5042,13 @@ func (x *Tick) GetExhausted() bool {
 
 // SetQueue changes the settings that it specifies, and leaves the queue's other settings unchanged.
 type SetQueue struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Queue         string                 `protobuf:"bytes,1,opt,name=queue,proto3" json:"queue,omitempty"`
-	Paused        *bool                  `protobuf:"varint,2,opt,name=paused,proto3,oneof" json:"paused,omitempty"`
-	Settings      *QueueSettings         `protobuf:"bytes,3,opt,name=settings,proto3" json:"settings,omitempty"`   // the fields to set; applied after unset
-	Unset         []uint32               `protobuf:"varint,4,rep,packed,name=unset,proto3" json:"unset,omitempty"` // the numbers of the fields of QueueSettings to clear
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Queue    string                 `protobuf:"bytes,1,opt,name=queue,proto3" json:"queue,omitempty"`
+	Paused   *bool                  `protobuf:"varint,2,opt,name=paused,proto3,oneof" json:"paused,omitempty"`
+	Settings *QueueSettings         `protobuf:"bytes,3,opt,name=settings,proto3" json:"settings,omitempty"`   // the fields to set; applied after unset
+	Unset    []uint32               `protobuf:"varint,4,rep,packed,name=unset,proto3" json:"unset,omitempty"` // the numbers of the fields of QueueSettings to clear
+	// If paused is true: when the pause ends. 0 means never.
+	ResumeAt      int64 `protobuf:"varint,5,opt,name=resume_at,json=resumeAt,proto3" json:"resume_at,omitempty"` // feature.TimedPauses
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5081,6 +5109,13 @@ func (x *SetQueue) GetUnset() []uint32 {
 		return x.Unset
 	}
 	return nil
+}
+
+func (x *SetQueue) GetResumeAt() int64 {
+	if x != nil {
+		return x.ResumeAt
+	}
+	return 0
 }
 
 // DeleteQueue removes an unused queue, even if the queue has settings.
@@ -6717,7 +6752,14 @@ type SetSchedule struct {
 	Replace     bool                   `protobuf:"varint,8,opt,name=replace,proto3" json:"replace,omitempty"`
 	Paused      bool                   `protobuf:"varint,9,opt,name=paused,proto3" json:"paused,omitempty"`
 	// Each fire time's task is delayed by less than this many nanoseconds.
-	Jitter        int64 `protobuf:"varint,10,opt,name=jitter,proto3" json:"jitter,omitempty"` // feature.ScheduleRuns
+	Jitter int64 `protobuf:"varint,10,opt,name=jitter,proto3" json:"jitter,omitempty"` // feature.ScheduleRuns
+	// The application that declares the schedule, and its digest of the declaration.
+	App      string `protobuf:"bytes,11,opt,name=app,proto3" json:"app,omitempty"`           // feature.AppSchedules
+	Revision string `protobuf:"bytes,12,opt,name=revision,proto3" json:"revision,omitempty"` // feature.AppSchedules
+	// Fire times are at or after start_at, and before end_at. 0 means no limit.
+	StartAt       int64 `protobuf:"varint,13,opt,name=start_at,json=startAt,proto3" json:"start_at,omitempty"`               // feature.ScheduleSpans
+	EndAt         int64 `protobuf:"varint,14,opt,name=end_at,json=endAt,proto3" json:"end_at,omitempty"`                     // feature.ScheduleSpans
+	RunAtCreate   bool  `protobuf:"varint,15,opt,name=run_at_create,json=runAtCreate,proto3" json:"run_at_create,omitempty"` // feature.ScheduleSpans
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6820,6 +6862,41 @@ func (x *SetSchedule) GetJitter() int64 {
 		return x.Jitter
 	}
 	return 0
+}
+
+func (x *SetSchedule) GetApp() string {
+	if x != nil {
+		return x.App
+	}
+	return ""
+}
+
+func (x *SetSchedule) GetRevision() string {
+	if x != nil {
+		return x.Revision
+	}
+	return ""
+}
+
+func (x *SetSchedule) GetStartAt() int64 {
+	if x != nil {
+		return x.StartAt
+	}
+	return 0
+}
+
+func (x *SetSchedule) GetEndAt() int64 {
+	if x != nil {
+		return x.EndAt
+	}
+	return 0
+}
+
+func (x *SetSchedule) GetRunAtCreate() bool {
+	if x != nil {
+		return x.RunAtCreate
+	}
+	return false
 }
 
 // PauseSchedule stops a schedule from firing, or resumes it.
@@ -7767,7 +7844,7 @@ const file_log_proto_rawDesc = "" +
 	"\x04Fail\x12\x16\n" +
 	"\x06worker\x18\x01 \x01(\tR\x06worker\x12\x12\n" +
 	"\x04boot\x18\x02 \x01(\tR\x04boot\x12+\n" +
-	"\x05items\x18\x03 \x03(\v2\x15.taskraft.fsm.FailureR\x05items\"\xf3\x03\n" +
+	"\x05items\x18\x03 \x03(\v2\x15.taskraft.fsm.FailureR\x05items\"\x87\x04\n" +
 	"\aFailure\x12\x12\n" +
 	"\x04task\x18\x01 \x01(\x04R\x04task\x12\x14\n" +
 	"\x05fence\x18\x02 \x01(\x04R\x05fence\x12\x16\n" +
@@ -7787,7 +7864,8 @@ const file_log_proto_rawDesc = "" +
 	"\vresult_blob\x18\x0e \x01(\tR\n" +
 	"resultBlob\x12\x12\n" +
 	"\x04step\x18\x0f \x01(\tR\x04step\x12!\n" +
-	"\fstep_elapsed\x18\x10 \x01(\x03R\vstepElapsed\"\xe1\x01\n" +
+	"\fstep_elapsed\x18\x10 \x01(\x03R\vstepElapsed\x12\x12\n" +
+	"\x04hold\x18\x11 \x01(\rR\x04hold\"\xe1\x01\n" +
 	"\aSuspend\x12(\n" +
 	"\x05start\x18\x01 \x03(\v2\x12.taskraft.fsm.ParkR\x05start\x12*\n" +
 	"\x06cancel\x18\x02 \x03(\v2\x12.taskraft.fsm.ParkR\x06cancel\x122\n" +
@@ -7953,7 +8031,7 @@ const file_log_proto_rawDesc = "" +
 	"\rscheduled_for\x18\x0e \x01(\rR\fscheduledFor\";\n" +
 	"\vQueueWeight\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x16\n" +
-	"\x06weight\x18\x02 \x01(\rR\x06weight\"\xc2\x04\n" +
+	"\x06weight\x18\x02 \x01(\rR\x06weight\"\xda\x05\n" +
 	"\vOpenSession\x12\x16\n" +
 	"\x06worker\x18\x01 \x01(\tR\x06worker\x12\x12\n" +
 	"\x04boot\x18\x02 \x01(\tR\x04boot\x121\n" +
@@ -7974,8 +8052,13 @@ const file_log_proto_rawDesc = "" +
 	"\x05stuck\x18> \x03(\x04R\x05stuck\x12\x14\n" +
 	"\x05steps\x18? \x01(\bR\x05steps\x12&\n" +
 	"\x03has\x18@ \x03(\v2\x14.taskraft.fsm.AmountR\x03has\x12\x14\n" +
-	"\x05blobs\x18A \x01(\bR\x05blobs\x1a9\n" +
+	"\x05blobs\x18A \x01(\bR\x05blobs\x12\x10\n" +
+	"\x03app\x18B \x01(\tR\x03app\x12F\n" +
+	"\tschedules\x18C \x03(\v2(.taskraft.fsm.OpenSession.SchedulesEntryR\tschedules\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a<\n" +
+	"\x0eSchedulesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xdd\x03\n" +
 	"\rUpdateSession\x12\x18\n" +
@@ -8008,12 +8091,13 @@ const file_log_proto_rawDesc = "" +
 	"\x04most\x18\x02 \x01(\rR\x04most\x12\x1a\n" +
 	"\bshortage\x18\x03 \x01(\rR\bshortage\x12\x1a\n" +
 	"\bheadroom\x18\x04 \x01(\x03R\bheadroom\x12\x1c\n" +
-	"\texhausted\x18\x05 \x01(\bR\texhausted\"\x97\x01\n" +
+	"\texhausted\x18\x05 \x01(\bR\texhausted\"\xb4\x01\n" +
 	"\bSetQueue\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x1b\n" +
 	"\x06paused\x18\x02 \x01(\bH\x00R\x06paused\x88\x01\x01\x127\n" +
 	"\bsettings\x18\x03 \x01(\v2\x1b.taskraft.fsm.QueueSettingsR\bsettings\x12\x14\n" +
-	"\x05unset\x18\x04 \x03(\rR\x05unsetB\t\n" +
+	"\x05unset\x18\x04 \x03(\rR\x05unset\x12\x1b\n" +
+	"\tresume_at\x18\x05 \x01(\x03R\bresumeAtB\t\n" +
 	"\a_paused\"Y\n" +
 	"\vDeleteQueue\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x18\n" +
@@ -8190,7 +8274,7 @@ const file_log_proto_rawDesc = "" +
 	"\taddresses\x18\a \x03(\tR\taddresses\x12)\n" +
 	"\x10unverified_email\x18\b \x01(\bR\x0funverifiedEmail\"%\n" +
 	"\x06Logout\x12\x1b\n" +
-	"\tsecret_id\x18\x01 \x01(\fR\bsecretId\"\xa7\x02\n" +
+	"\tsecret_id\x18\x01 \x01(\fR\bsecretId\"\xab\x03\n" +
 	"\vSetSchedule\x12\x1a\n" +
 	"\bschedule\x18\x01 \x01(\tR\bschedule\x12\x12\n" +
 	"\x04cron\x18\x02 \x01(\tR\x04cron\x12\x1b\n" +
@@ -8202,7 +8286,12 @@ const file_log_proto_rawDesc = "" +
 	"\areplace\x18\b \x01(\bR\areplace\x12\x16\n" +
 	"\x06paused\x18\t \x01(\bR\x06paused\x12\x16\n" +
 	"\x06jitter\x18\n" +
-	" \x01(\x03R\x06jitter\"C\n" +
+	" \x01(\x03R\x06jitter\x12\x10\n" +
+	"\x03app\x18\v \x01(\tR\x03app\x12\x1a\n" +
+	"\brevision\x18\f \x01(\tR\brevision\x12\x19\n" +
+	"\bstart_at\x18\r \x01(\x03R\astartAt\x12\x15\n" +
+	"\x06end_at\x18\x0e \x01(\x03R\x05endAt\x12\"\n" +
+	"\rrun_at_create\x18\x0f \x01(\bR\vrunAtCreate\"C\n" +
 	"\rPauseSchedule\x12\x1a\n" +
 	"\bschedule\x18\x01 \x01(\tR\bschedule\x12\x16\n" +
 	"\x06paused\x18\x02 \x01(\bR\x06paused\",\n" +
@@ -8260,7 +8349,7 @@ func file_log_proto_rawDescGZIP() []byte {
 	return file_log_proto_rawDescData
 }
 
-var file_log_proto_msgTypes = make([]protoimpl.MessageInfo, 85)
+var file_log_proto_msgTypes = make([]protoimpl.MessageInfo, 86)
 var file_log_proto_goTypes = []any{
 	(*Commands)(nil),           // 0: taskraft.fsm.Commands
 	(*Command)(nil),            // 1: taskraft.fsm.Command
@@ -8344,9 +8433,10 @@ var file_log_proto_goTypes = []any{
 	(*SaveProgress)(nil),       // 79: taskraft.fsm.SaveProgress
 	(*AttemptProgress)(nil),    // 80: taskraft.fsm.AttemptProgress
 	nil,                        // 81: taskraft.fsm.OpenSession.LabelsEntry
-	nil,                        // 82: taskraft.fsm.UpdateSession.LabelsEntry
-	nil,                        // 83: taskraft.fsm.QueueSettings.WeightsEntry
-	nil,                        // 84: taskraft.fsm.QueueSettings.KeyLimitsEntry
+	nil,                        // 82: taskraft.fsm.OpenSession.SchedulesEntry
+	nil,                        // 83: taskraft.fsm.UpdateSession.LabelsEntry
+	nil,                        // 84: taskraft.fsm.QueueSettings.WeightsEntry
+	nil,                        // 85: taskraft.fsm.QueueSettings.KeyLimitsEntry
 }
 var file_log_proto_depIdxs = []int32{
 	1,   // 0: taskraft.fsm.Commands.commands:type_name -> taskraft.fsm.Command
@@ -8442,27 +8532,28 @@ var file_log_proto_depIdxs = []int32{
 	41,  // 90: taskraft.fsm.OpenSession.queues:type_name -> taskraft.fsm.QueueWeight
 	81,  // 91: taskraft.fsm.OpenSession.labels:type_name -> taskraft.fsm.OpenSession.LabelsEntry
 	13,  // 92: taskraft.fsm.OpenSession.has:type_name -> taskraft.fsm.Amount
-	41,  // 93: taskraft.fsm.UpdateSession.queues:type_name -> taskraft.fsm.QueueWeight
-	82,  // 94: taskraft.fsm.UpdateSession.labels:type_name -> taskraft.fsm.UpdateSession.LabelsEntry
-	45,  // 95: taskraft.fsm.UpdateSession.poll_held:type_name -> taskraft.fsm.PollHeld
-	44,  // 96: taskraft.fsm.UpdateSession.stuck:type_name -> taskraft.fsm.StuckSlots
-	51,  // 97: taskraft.fsm.SetQueue.settings:type_name -> taskraft.fsm.QueueSettings
-	52,  // 98: taskraft.fsm.QueueSettings.rate:type_name -> taskraft.fsm.RateLimit
-	83,  // 99: taskraft.fsm.QueueSettings.weights:type_name -> taskraft.fsm.QueueSettings.WeightsEntry
-	52,  // 100: taskraft.fsm.QueueSettings.rate_per_key:type_name -> taskraft.fsm.RateLimit
-	84,  // 101: taskraft.fsm.QueueSettings.key_limits:type_name -> taskraft.fsm.QueueSettings.KeyLimitsEntry
-	63,  // 102: taskraft.fsm.SetToken.secrets:type_name -> taskraft.fsm.TokenSecret
-	66,  // 103: taskraft.fsm.Issuer.rules:type_name -> taskraft.fsm.IssuerRule
-	63,  // 104: taskraft.fsm.Login.secret:type_name -> taskraft.fsm.TokenSecret
-	5,   // 105: taskraft.fsm.SetSchedule.task:type_name -> taskraft.fsm.TaskSpec
-	75,  // 106: taskraft.fsm.Fire.items:type_name -> taskraft.fsm.FireItem
-	77,  // 107: taskraft.fsm.OpenBlob.first:type_name -> taskraft.fsm.WriteBlob
-	80,  // 108: taskraft.fsm.SaveProgress.items:type_name -> taskraft.fsm.AttemptProgress
-	109, // [109:109] is the sub-list for method output_type
-	109, // [109:109] is the sub-list for method input_type
-	109, // [109:109] is the sub-list for extension type_name
-	109, // [109:109] is the sub-list for extension extendee
-	0,   // [0:109] is the sub-list for field type_name
+	82,  // 93: taskraft.fsm.OpenSession.schedules:type_name -> taskraft.fsm.OpenSession.SchedulesEntry
+	41,  // 94: taskraft.fsm.UpdateSession.queues:type_name -> taskraft.fsm.QueueWeight
+	83,  // 95: taskraft.fsm.UpdateSession.labels:type_name -> taskraft.fsm.UpdateSession.LabelsEntry
+	45,  // 96: taskraft.fsm.UpdateSession.poll_held:type_name -> taskraft.fsm.PollHeld
+	44,  // 97: taskraft.fsm.UpdateSession.stuck:type_name -> taskraft.fsm.StuckSlots
+	51,  // 98: taskraft.fsm.SetQueue.settings:type_name -> taskraft.fsm.QueueSettings
+	52,  // 99: taskraft.fsm.QueueSettings.rate:type_name -> taskraft.fsm.RateLimit
+	84,  // 100: taskraft.fsm.QueueSettings.weights:type_name -> taskraft.fsm.QueueSettings.WeightsEntry
+	52,  // 101: taskraft.fsm.QueueSettings.rate_per_key:type_name -> taskraft.fsm.RateLimit
+	85,  // 102: taskraft.fsm.QueueSettings.key_limits:type_name -> taskraft.fsm.QueueSettings.KeyLimitsEntry
+	63,  // 103: taskraft.fsm.SetToken.secrets:type_name -> taskraft.fsm.TokenSecret
+	66,  // 104: taskraft.fsm.Issuer.rules:type_name -> taskraft.fsm.IssuerRule
+	63,  // 105: taskraft.fsm.Login.secret:type_name -> taskraft.fsm.TokenSecret
+	5,   // 106: taskraft.fsm.SetSchedule.task:type_name -> taskraft.fsm.TaskSpec
+	75,  // 107: taskraft.fsm.Fire.items:type_name -> taskraft.fsm.FireItem
+	77,  // 108: taskraft.fsm.OpenBlob.first:type_name -> taskraft.fsm.WriteBlob
+	80,  // 109: taskraft.fsm.SaveProgress.items:type_name -> taskraft.fsm.AttemptProgress
+	110, // [110:110] is the sub-list for method output_type
+	110, // [110:110] is the sub-list for method input_type
+	110, // [110:110] is the sub-list for extension type_name
+	110, // [110:110] is the sub-list for extension extendee
+	0,   // [0:110] is the sub-list for field type_name
 }
 
 func init() { file_log_proto_init() }
@@ -8535,7 +8626,7 @@ func file_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_log_proto_rawDesc), len(file_log_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   85,
+			NumMessages:   86,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

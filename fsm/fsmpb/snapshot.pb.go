@@ -3657,8 +3657,13 @@ type QueueRecord struct {
 	DeadEvictedAt   int64  `protobuf:"varint,101,opt,name=dead_evicted_at,json=deadEvictedAt,proto3" json:"dead_evicted_at,omitempty"`     // level 3: the time of the last such removal
 	Moved           int64  `protobuf:"zigzag64,102,opt,name=moved,proto3" json:"moved,omitempty"`                                          // level 4: tasks moved into the queue, minus tasks moved out of it
 	RetentionPaused bool   `protobuf:"varint,103,opt,name=retention_paused,json=retentionPaused,proto3" json:"retention_paused,omitempty"` // level 4: set by a restore, until the queue is resumed
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	ResumeAt        int64  `protobuf:"varint,104,opt,name=resume_at,json=resumeAt,proto3" json:"resume_at,omitempty"`                      // level 7: when the pause ends
+	// Level 7: the latest hold by a handler, which may have ended. See fsm.QueueHold.
+	HeldSince     int64  `protobuf:"varint,105,opt,name=held_since,json=heldSince,proto3" json:"held_since,omitempty"`
+	HeldUntil     int64  `protobuf:"varint,106,opt,name=held_until,json=heldUntil,proto3" json:"held_until,omitempty"`
+	HeldByTask    uint64 `protobuf:"varint,107,opt,name=held_by_task,json=heldByTask,proto3" json:"held_by_task,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *QueueRecord) Reset() {
@@ -3824,6 +3829,34 @@ func (x *QueueRecord) GetRetentionPaused() bool {
 	return false
 }
 
+func (x *QueueRecord) GetResumeAt() int64 {
+	if x != nil {
+		return x.ResumeAt
+	}
+	return 0
+}
+
+func (x *QueueRecord) GetHeldSince() int64 {
+	if x != nil {
+		return x.HeldSince
+	}
+	return 0
+}
+
+func (x *QueueRecord) GetHeldUntil() int64 {
+	if x != nil {
+		return x.HeldUntil
+	}
+	return 0
+}
+
+func (x *QueueRecord) GetHeldByTask() uint64 {
+	if x != nil {
+		return x.HeldByTask
+	}
+	return 0
+}
+
 // RoundsRecord holds the turns of the concurrency keys among the tasks of one priority.
 type RoundsRecord struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3974,9 +4007,11 @@ type SessionRecord struct {
 	Has            []*Amount             `protobuf:"bytes,72,rep,name=has,proto3" json:"has,omitempty"`
 	MakesRoom      bool                  `protobuf:"varint,73,opt,name=makes_room,json=makesRoom,proto3" json:"makes_room,omitempty"` // the session gets no tasks that need resources until a large task fits
 	StuckNeeds     []*StuckNeedsRecord   `protobuf:"bytes,74,rep,name=stuck_needs,json=stuckNeeds,proto3" json:"stuck_needs,omitempty"`
-	RoomFor        uint64                `protobuf:"varint,75,opt,name=room_for,json=roomFor,proto3" json:"room_for,omitempty"`                  // level 4: the large task that the session is reserved for
-	Blobs          bool                  `protobuf:"varint,90,opt,name=blobs,proto3" json:"blobs,omitempty"`                                     // level 5
-	StuckHandlers  []*StuckHandlerRecord `protobuf:"bytes,91,rep,name=stuck_handlers,json=stuckHandlers,proto3" json:"stuck_handlers,omitempty"` // level 7
+	RoomFor        uint64                `protobuf:"varint,75,opt,name=room_for,json=roomFor,proto3" json:"room_for,omitempty"`                                                               // level 4: the large task that the session is reserved for
+	Blobs          bool                  `protobuf:"varint,90,opt,name=blobs,proto3" json:"blobs,omitempty"`                                                                                  // level 5
+	StuckHandlers  []*StuckHandlerRecord `protobuf:"bytes,91,rep,name=stuck_handlers,json=stuckHandlers,proto3" json:"stuck_handlers,omitempty"`                                              // level 7
+	App            string                `protobuf:"bytes,92,opt,name=app,proto3" json:"app,omitempty"`                                                                                       // level 7
+	Schedules      map[string]string     `protobuf:"bytes,93,rep,name=schedules,proto3" json:"schedules,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // level 7
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -4259,6 +4294,20 @@ func (x *SessionRecord) GetBlobs() bool {
 func (x *SessionRecord) GetStuckHandlers() []*StuckHandlerRecord {
 	if x != nil {
 		return x.StuckHandlers
+	}
+	return nil
+}
+
+func (x *SessionRecord) GetApp() string {
+	if x != nil {
+		return x.App
+	}
+	return ""
+}
+
+func (x *SessionRecord) GetSchedules() map[string]string {
+	if x != nil {
+		return x.Schedules
 	}
 	return nil
 }
@@ -4837,9 +4886,16 @@ type ScheduleRecord struct {
 	RefusedTotal  uint64                 `protobuf:"varint,23,opt,name=refused_total,json=refusedTotal,proto3" json:"refused_total,omitempty"`
 	Maker         uint64                 `protobuf:"varint,24,opt,name=maker,proto3" json:"maker,omitempty"` // the number of the token that owns the schedule
 	// The following fields require level 4.
-	Jitter        int64        `protobuf:"varint,25,opt,name=jitter,proto3" json:"jitter,omitempty"`
-	History       []*RunRecord `protobuf:"bytes,26,rep,name=history,proto3" json:"history,omitempty"` // oldest first
-	LastRun       *RunRecord   `protobuf:"bytes,27,opt,name=last_run,json=lastRun,proto3" json:"last_run,omitempty"`
+	Jitter  int64        `protobuf:"varint,25,opt,name=jitter,proto3" json:"jitter,omitempty"`
+	History []*RunRecord `protobuf:"bytes,26,rep,name=history,proto3" json:"history,omitempty"` // oldest first
+	LastRun *RunRecord   `protobuf:"bytes,27,opt,name=last_run,json=lastRun,proto3" json:"last_run,omitempty"`
+	// The following fields require level 7.
+	App           string `protobuf:"bytes,28,opt,name=app,proto3" json:"app,omitempty"`
+	Revision      string `protobuf:"bytes,29,opt,name=revision,proto3" json:"revision,omitempty"`
+	DormantSince  int64  `protobuf:"varint,30,opt,name=dormant_since,json=dormantSince,proto3" json:"dormant_since,omitempty"`
+	StartAt       int64  `protobuf:"varint,31,opt,name=start_at,json=startAt,proto3" json:"start_at,omitempty"`
+	EndAt         int64  `protobuf:"varint,32,opt,name=end_at,json=endAt,proto3" json:"end_at,omitempty"`
+	RunAtCreate   bool   `protobuf:"varint,33,opt,name=run_at_create,json=runAtCreate,proto3" json:"run_at_create,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5061,6 +5117,48 @@ func (x *ScheduleRecord) GetLastRun() *RunRecord {
 		return x.LastRun
 	}
 	return nil
+}
+
+func (x *ScheduleRecord) GetApp() string {
+	if x != nil {
+		return x.App
+	}
+	return ""
+}
+
+func (x *ScheduleRecord) GetRevision() string {
+	if x != nil {
+		return x.Revision
+	}
+	return ""
+}
+
+func (x *ScheduleRecord) GetDormantSince() int64 {
+	if x != nil {
+		return x.DormantSince
+	}
+	return 0
+}
+
+func (x *ScheduleRecord) GetStartAt() int64 {
+	if x != nil {
+		return x.StartAt
+	}
+	return 0
+}
+
+func (x *ScheduleRecord) GetEndAt() int64 {
+	if x != nil {
+		return x.EndAt
+	}
+	return 0
+}
+
+func (x *ScheduleRecord) GetRunAtCreate() bool {
+	if x != nil {
+		return x.RunAtCreate
+	}
+	return false
 }
 
 // RunRecord is an entry in a schedule's history: either a finished task, or consecutive fire times
@@ -6814,7 +6912,7 @@ const file_snapshot_proto_rawDesc = "" +
 	"\fTargetRecord\x12\x1c\n" +
 	"\tbroadcast\x18\x01 \x01(\x04R\tbroadcast\x12\x16\n" +
 	"\x06worker\x18\x02 \x01(\tR\x06worker\x12\x14\n" +
-	"\x05until\x18\x03 \x01(\x03R\x05until\"\xab\x05\n" +
+	"\x05until\x18\x03 \x01(\x03R\x05until\"\xa8\x06\n" +
 	"\vQueueRecord\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06paused\x18\x02 \x01(\bR\x06paused\x127\n" +
@@ -6835,14 +6933,22 @@ const file_snapshot_proto_rawDesc = "" +
 	"\fdead_evicted\x18d \x01(\x04R\vdeadEvicted\x12&\n" +
 	"\x0fdead_evicted_at\x18e \x01(\x03R\rdeadEvictedAt\x12\x14\n" +
 	"\x05moved\x18f \x01(\x12R\x05moved\x12)\n" +
-	"\x10retention_paused\x18g \x01(\bR\x0fretentionPaused\"m\n" +
+	"\x10retention_paused\x18g \x01(\bR\x0fretentionPaused\x12\x1b\n" +
+	"\tresume_at\x18h \x01(\x03R\bresumeAt\x12\x1d\n" +
+	"\n" +
+	"held_since\x18i \x01(\x03R\theldSince\x12\x1d\n" +
+	"\n" +
+	"held_until\x18j \x01(\x03R\theldUntil\x12 \n" +
+	"\fheld_by_task\x18k \x01(\x04R\n" +
+	"heldByTask\"m\n" +
 	"\fRoundsRecord\x12\x1a\n" +
 	"\bpriority\x18\x01 \x01(\x11R\bpriority\x12\x0e\n" +
 	"\x02at\x18\x02 \x01(\x03R\x02at\x121\n" +
 	"\x05turns\x18\x03 \x03(\v2\x1b.taskraft.fsm.KeyTimeRecordR\x05turns\"1\n" +
 	"\rKeyTimeRecord\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x0e\n" +
-	"\x02at\x18\x02 \x01(\x03R\x02at\"\x8e\t\n" +
+	"\x02at\x18\x02 \x01(\x03R\x02at\"\xa8\n" +
+	"\n" +
 	"\rSessionRecord\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x16\n" +
 	"\x06worker\x18\x02 \x01(\tR\x06worker\x12\x12\n" +
@@ -6884,8 +6990,13 @@ const file_snapshot_proto_rawDesc = "" +
 	"stuckNeeds\x12\x19\n" +
 	"\broom_for\x18K \x01(\x04R\aroomFor\x12\x14\n" +
 	"\x05blobs\x18Z \x01(\bR\x05blobs\x12G\n" +
-	"\x0estuck_handlers\x18[ \x03(\v2 .taskraft.fsm.StuckHandlerRecordR\rstuckHandlers\x1a9\n" +
+	"\x0estuck_handlers\x18[ \x03(\v2 .taskraft.fsm.StuckHandlerRecordR\rstuckHandlers\x12\x10\n" +
+	"\x03app\x18\\ \x01(\tR\x03app\x12H\n" +
+	"\tschedules\x18] \x03(\v2*.taskraft.fsm.SessionRecord.SchedulesEntryR\tschedules\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a<\n" +
+	"\x0eSchedulesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"h\n" +
 	"\x12StuckHandlerRecord\x12\x14\n" +
@@ -6932,7 +7043,7 @@ const file_snapshot_proto_rawDesc = "" +
 	"\badded_at\x18\x04 \x01(\x03R\aaddedAt\x12\x14\n" +
 	"\x05token\x18\x05 \x01(\x04R\x05token\"?\n" +
 	"\fMemberRecord\x12/\n" +
-	"\x06member\x18\x01 \x01(\v2\x17.taskraft.fsm.SetMemberR\x06member\"\xe2\x06\n" +
+	"\x06member\x18\x01 \x01(\v2\x17.taskraft.fsm.SetMemberR\x06member\"\x8b\b\n" +
 	"\x0eScheduleRecord\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04cron\x18\x02 \x01(\tR\x04cron\x12\x1b\n" +
@@ -6964,7 +7075,13 @@ const file_snapshot_proto_rawDesc = "" +
 	"\x05maker\x18\x18 \x01(\x04R\x05maker\x12\x16\n" +
 	"\x06jitter\x18\x19 \x01(\x03R\x06jitter\x121\n" +
 	"\ahistory\x18\x1a \x03(\v2\x17.taskraft.fsm.RunRecordR\ahistory\x122\n" +
-	"\blast_run\x18\x1b \x01(\v2\x17.taskraft.fsm.RunRecordR\alastRun\"\xa8\x01\n" +
+	"\blast_run\x18\x1b \x01(\v2\x17.taskraft.fsm.RunRecordR\alastRun\x12\x10\n" +
+	"\x03app\x18\x1c \x01(\tR\x03app\x12\x1a\n" +
+	"\brevision\x18\x1d \x01(\tR\brevision\x12#\n" +
+	"\rdormant_since\x18\x1e \x01(\x03R\fdormantSince\x12\x19\n" +
+	"\bstart_at\x18\x1f \x01(\x03R\astartAt\x12\x15\n" +
+	"\x06end_at\x18  \x01(\x03R\x05endAt\x12\"\n" +
+	"\rrun_at_create\x18! \x01(\bR\vrunAtCreate\"\xa8\x01\n" +
 	"\tRunRecord\x12\x1b\n" +
 	"\tfire_time\x18\x01 \x01(\x03R\bfireTime\x12\x12\n" +
 	"\x04task\x18\x02 \x01(\x04R\x04task\x12\x14\n" +
@@ -7087,7 +7204,7 @@ func file_snapshot_proto_rawDescGZIP() []byte {
 	return file_snapshot_proto_rawDescData
 }
 
-var file_snapshot_proto_msgTypes = make([]protoimpl.MessageInfo, 53)
+var file_snapshot_proto_msgTypes = make([]protoimpl.MessageInfo, 54)
 var file_snapshot_proto_goTypes = []any{
 	(*Meta)(nil),               // 0: taskraft.fsm.Meta
 	(*QueueCeiling)(nil),       // 1: taskraft.fsm.QueueCeiling
@@ -7142,20 +7259,21 @@ var file_snapshot_proto_goTypes = []any{
 	(*BlobRecord)(nil),         // 50: taskraft.fsm.BlobRecord
 	(*BlobChunkRecord)(nil),    // 51: taskraft.fsm.BlobChunkRecord
 	nil,                        // 52: taskraft.fsm.SessionRecord.LabelsEntry
-	(*Issuer)(nil),             // 53: taskraft.fsm.Issuer
-	(*Deferral)(nil),           // 54: taskraft.fsm.Deferral
-	(*SetToken)(nil),           // 55: taskraft.fsm.SetToken
-	(*RetryDead)(nil),          // 56: taskraft.fsm.RetryDead
-	(*Label)(nil),              // 57: taskraft.fsm.Label
-	(*Amount)(nil),             // 58: taskraft.fsm.Amount
-	(*TaskSpec)(nil),           // 59: taskraft.fsm.TaskSpec
-	(*AttemptProgress)(nil),    // 60: taskraft.fsm.AttemptProgress
-	(*BroadcastSpec)(nil),      // 61: taskraft.fsm.BroadcastSpec
-	(*QueueSettings)(nil),      // 62: taskraft.fsm.QueueSettings
-	(*QueueWeight)(nil),        // 63: taskraft.fsm.QueueWeight
-	(*SetMember)(nil),          // 64: taskraft.fsm.SetMember
-	(*TaskFilter)(nil),         // 65: taskraft.fsm.TaskFilter
-	(*Change)(nil),             // 66: taskraft.fsm.Change
+	nil,                        // 53: taskraft.fsm.SessionRecord.SchedulesEntry
+	(*Issuer)(nil),             // 54: taskraft.fsm.Issuer
+	(*Deferral)(nil),           // 55: taskraft.fsm.Deferral
+	(*SetToken)(nil),           // 56: taskraft.fsm.SetToken
+	(*RetryDead)(nil),          // 57: taskraft.fsm.RetryDead
+	(*Label)(nil),              // 58: taskraft.fsm.Label
+	(*Amount)(nil),             // 59: taskraft.fsm.Amount
+	(*TaskSpec)(nil),           // 60: taskraft.fsm.TaskSpec
+	(*AttemptProgress)(nil),    // 61: taskraft.fsm.AttemptProgress
+	(*BroadcastSpec)(nil),      // 62: taskraft.fsm.BroadcastSpec
+	(*QueueSettings)(nil),      // 63: taskraft.fsm.QueueSettings
+	(*QueueWeight)(nil),        // 64: taskraft.fsm.QueueWeight
+	(*SetMember)(nil),          // 65: taskraft.fsm.SetMember
+	(*TaskFilter)(nil),         // 66: taskraft.fsm.TaskFilter
+	(*Change)(nil),             // 67: taskraft.fsm.Change
 }
 var file_snapshot_proto_depIdxs = []int32{
 	15, // 0: taskraft.fsm.Meta.dead_retries:type_name -> taskraft.fsm.DeadRetry
@@ -7167,84 +7285,85 @@ var file_snapshot_proto_depIdxs = []int32{
 	1,  // 6: taskraft.fsm.Meta.ceilings:type_name -> taskraft.fsm.QueueCeiling
 	2,  // 7: taskraft.fsm.Meta.holds:type_name -> taskraft.fsm.QueueHold
 	4,  // 8: taskraft.fsm.Meta.room_review:type_name -> taskraft.fsm.RoomPlace
-	53, // 9: taskraft.fsm.Meta.issuers:type_name -> taskraft.fsm.Issuer
+	54, // 9: taskraft.fsm.Meta.issuers:type_name -> taskraft.fsm.Issuer
 	1,  // 10: taskraft.fsm.Meta.start_ceilings:type_name -> taskraft.fsm.QueueCeiling
 	3,  // 11: taskraft.fsm.Meta.start_holds:type_name -> taskraft.fsm.StartHold
-	54, // 12: taskraft.fsm.DeferralRecord.what:type_name -> taskraft.fsm.Deferral
+	55, // 12: taskraft.fsm.DeferralRecord.what:type_name -> taskraft.fsm.Deferral
 	10, // 13: taskraft.fsm.ArchiveRecord.erasures:type_name -> taskraft.fsm.Erasure
 	9,  // 14: taskraft.fsm.ArchiveRecord.value_owners:type_name -> taskraft.fsm.ValueOwner
 	12, // 15: taskraft.fsm.ArchivedTasks.tasks:type_name -> taskraft.fsm.ArchivedTask
 	12, // 16: taskraft.fsm.ArchivedTasks.callers:type_name -> taskraft.fsm.ArchivedTask
 	18, // 17: taskraft.fsm.ArchivedTask.task:type_name -> taskraft.fsm.TaskRecord
-	55, // 18: taskraft.fsm.TokenRecord.token:type_name -> taskraft.fsm.SetToken
-	56, // 19: taskraft.fsm.DeadRetry.what:type_name -> taskraft.fsm.RetryDead
+	56, // 18: taskraft.fsm.TokenRecord.token:type_name -> taskraft.fsm.SetToken
+	57, // 19: taskraft.fsm.DeadRetry.what:type_name -> taskraft.fsm.RetryDead
 	16, // 20: taskraft.fsm.TaskRecord.ended:type_name -> taskraft.fsm.EndedFence
 	17, // 21: taskraft.fsm.TaskRecord.superseded:type_name -> taskraft.fsm.SupersededResult
-	57, // 22: taskraft.fsm.TaskRecord.require:type_name -> taskraft.fsm.Label
-	57, // 23: taskraft.fsm.TaskRecord.labels:type_name -> taskraft.fsm.Label
-	58, // 24: taskraft.fsm.TaskRecord.needs:type_name -> taskraft.fsm.Amount
+	58, // 22: taskraft.fsm.TaskRecord.require:type_name -> taskraft.fsm.Label
+	58, // 23: taskraft.fsm.TaskRecord.labels:type_name -> taskraft.fsm.Label
+	59, // 24: taskraft.fsm.TaskRecord.needs:type_name -> taskraft.fsm.Amount
 	25, // 25: taskraft.fsm.TaskRecord.broadcast:type_name -> taskraft.fsm.BroadcastRecord
 	26, // 26: taskraft.fsm.TaskRecord.target:type_name -> taskraft.fsm.TargetRecord
-	59, // 27: taskraft.fsm.TaskRecord.on_success:type_name -> taskraft.fsm.TaskSpec
-	59, // 28: taskraft.fsm.TaskRecord.on_dead:type_name -> taskraft.fsm.TaskSpec
+	60, // 27: taskraft.fsm.TaskRecord.on_success:type_name -> taskraft.fsm.TaskSpec
+	60, // 28: taskraft.fsm.TaskRecord.on_dead:type_name -> taskraft.fsm.TaskSpec
 	19, // 29: taskraft.fsm.TaskRecord.steps:type_name -> taskraft.fsm.StepRecord
 	21, // 30: taskraft.fsm.TaskRecord.wait:type_name -> taskraft.fsm.WaitRecord
 	21, // 31: taskraft.fsm.TaskRecord.more_waits:type_name -> taskraft.fsm.WaitRecord
 	20, // 32: taskraft.fsm.TaskRecord.kept:type_name -> taskraft.fsm.KeptRecord
 	6,  // 33: taskraft.fsm.TaskRecord.deferral:type_name -> taskraft.fsm.DeferralRecord
 	49, // 34: taskraft.fsm.TaskRecord.blobs:type_name -> taskraft.fsm.BlobsRecord
-	60, // 35: taskraft.fsm.TaskRecord.last_progress:type_name -> taskraft.fsm.AttemptProgress
+	61, // 35: taskraft.fsm.TaskRecord.last_progress:type_name -> taskraft.fsm.AttemptProgress
 	21, // 36: taskraft.fsm.StepRecord.ends:type_name -> taskraft.fsm.WaitRecord
-	59, // 37: taskraft.fsm.BatchRecord.follow_up:type_name -> taskraft.fsm.TaskSpec
-	59, // 38: taskraft.fsm.BatchRecord.on_success:type_name -> taskraft.fsm.TaskSpec
-	59, // 39: taskraft.fsm.ChunkRecord.tasks:type_name -> taskraft.fsm.TaskSpec
-	61, // 40: taskraft.fsm.BroadcastRecord.spec:type_name -> taskraft.fsm.BroadcastSpec
-	62, // 41: taskraft.fsm.QueueRecord.settings:type_name -> taskraft.fsm.QueueSettings
+	60, // 37: taskraft.fsm.BatchRecord.follow_up:type_name -> taskraft.fsm.TaskSpec
+	60, // 38: taskraft.fsm.BatchRecord.on_success:type_name -> taskraft.fsm.TaskSpec
+	60, // 39: taskraft.fsm.ChunkRecord.tasks:type_name -> taskraft.fsm.TaskSpec
+	62, // 40: taskraft.fsm.BroadcastRecord.spec:type_name -> taskraft.fsm.BroadcastSpec
+	63, // 41: taskraft.fsm.QueueRecord.settings:type_name -> taskraft.fsm.QueueSettings
 	28, // 42: taskraft.fsm.QueueRecord.rounds:type_name -> taskraft.fsm.RoundsRecord
 	29, // 43: taskraft.fsm.QueueRecord.spent:type_name -> taskraft.fsm.KeyTimeRecord
 	29, // 44: taskraft.fsm.RoundsRecord.turns:type_name -> taskraft.fsm.KeyTimeRecord
-	63, // 45: taskraft.fsm.SessionRecord.queues:type_name -> taskraft.fsm.QueueWeight
+	64, // 45: taskraft.fsm.SessionRecord.queues:type_name -> taskraft.fsm.QueueWeight
 	52, // 46: taskraft.fsm.SessionRecord.labels:type_name -> taskraft.fsm.SessionRecord.LabelsEntry
-	58, // 47: taskraft.fsm.SessionRecord.has:type_name -> taskraft.fsm.Amount
+	59, // 47: taskraft.fsm.SessionRecord.has:type_name -> taskraft.fsm.Amount
 	32, // 48: taskraft.fsm.SessionRecord.stuck_needs:type_name -> taskraft.fsm.StuckNeedsRecord
 	31, // 49: taskraft.fsm.SessionRecord.stuck_handlers:type_name -> taskraft.fsm.StuckHandlerRecord
-	58, // 50: taskraft.fsm.StuckNeedsRecord.needs:type_name -> taskraft.fsm.Amount
-	35, // 51: taskraft.fsm.ClientRecord.calls:type_name -> taskraft.fsm.CallRecord
-	64, // 52: taskraft.fsm.MemberRecord.member:type_name -> taskraft.fsm.SetMember
-	59, // 53: taskraft.fsm.ScheduleRecord.task:type_name -> taskraft.fsm.TaskSpec
-	40, // 54: taskraft.fsm.ScheduleRecord.history:type_name -> taskraft.fsm.RunRecord
-	40, // 55: taskraft.fsm.ScheduleRecord.last_run:type_name -> taskraft.fsm.RunRecord
-	65, // 56: taskraft.fsm.SweepRecord.what:type_name -> taskraft.fsm.TaskFilter
-	66, // 57: taskraft.fsm.SweepRecord.change:type_name -> taskraft.fsm.Change
-	0,  // 58: taskraft.fsm.Record.meta:type_name -> taskraft.fsm.Meta
-	18, // 59: taskraft.fsm.Record.task:type_name -> taskraft.fsm.TaskRecord
-	27, // 60: taskraft.fsm.Record.queue:type_name -> taskraft.fsm.QueueRecord
-	30, // 61: taskraft.fsm.Record.session:type_name -> taskraft.fsm.SessionRecord
-	33, // 62: taskraft.fsm.Record.worker:type_name -> taskraft.fsm.WorkerRecord
-	34, // 63: taskraft.fsm.Record.request:type_name -> taskraft.fsm.RequestRecord
-	36, // 64: taskraft.fsm.Record.client:type_name -> taskraft.fsm.ClientRecord
-	38, // 65: taskraft.fsm.Record.member:type_name -> taskraft.fsm.MemberRecord
-	41, // 66: taskraft.fsm.Record.sweep:type_name -> taskraft.fsm.SweepRecord
-	22, // 67: taskraft.fsm.Record.batch:type_name -> taskraft.fsm.BatchRecord
-	23, // 68: taskraft.fsm.Record.chunk:type_name -> taskraft.fsm.ChunkRecord
-	24, // 69: taskraft.fsm.Record.release:type_name -> taskraft.fsm.ReleaseRecord
-	39, // 70: taskraft.fsm.Record.schedule:type_name -> taskraft.fsm.ScheduleRecord
-	37, // 71: taskraft.fsm.Record.push:type_name -> taskraft.fsm.PushRecord
-	50, // 72: taskraft.fsm.Record.blob:type_name -> taskraft.fsm.BlobRecord
-	51, // 73: taskraft.fsm.Record.blob_chunk:type_name -> taskraft.fsm.BlobChunkRecord
-	43, // 74: taskraft.fsm.Record.block:type_name -> taskraft.fsm.BlockRecord
-	44, // 75: taskraft.fsm.Record.rows:type_name -> taskraft.fsm.RowsRecord
-	45, // 76: taskraft.fsm.Record.spilled:type_name -> taskraft.fsm.SpilledRecord
-	46, // 77: taskraft.fsm.Record.group:type_name -> taskraft.fsm.GroupRecord
-	48, // 78: taskraft.fsm.Record.grouped:type_name -> taskraft.fsm.GroupedRecord
-	18, // 79: taskraft.fsm.SpilledRecord.like:type_name -> taskraft.fsm.TaskRecord
-	18, // 80: taskraft.fsm.Group.common:type_name -> taskraft.fsm.TaskRecord
-	18, // 81: taskraft.fsm.Group.extras:type_name -> taskraft.fsm.TaskRecord
-	82, // [82:82] is the sub-list for method output_type
-	82, // [82:82] is the sub-list for method input_type
-	82, // [82:82] is the sub-list for extension type_name
-	82, // [82:82] is the sub-list for extension extendee
-	0,  // [0:82] is the sub-list for field type_name
+	53, // 50: taskraft.fsm.SessionRecord.schedules:type_name -> taskraft.fsm.SessionRecord.SchedulesEntry
+	59, // 51: taskraft.fsm.StuckNeedsRecord.needs:type_name -> taskraft.fsm.Amount
+	35, // 52: taskraft.fsm.ClientRecord.calls:type_name -> taskraft.fsm.CallRecord
+	65, // 53: taskraft.fsm.MemberRecord.member:type_name -> taskraft.fsm.SetMember
+	60, // 54: taskraft.fsm.ScheduleRecord.task:type_name -> taskraft.fsm.TaskSpec
+	40, // 55: taskraft.fsm.ScheduleRecord.history:type_name -> taskraft.fsm.RunRecord
+	40, // 56: taskraft.fsm.ScheduleRecord.last_run:type_name -> taskraft.fsm.RunRecord
+	66, // 57: taskraft.fsm.SweepRecord.what:type_name -> taskraft.fsm.TaskFilter
+	67, // 58: taskraft.fsm.SweepRecord.change:type_name -> taskraft.fsm.Change
+	0,  // 59: taskraft.fsm.Record.meta:type_name -> taskraft.fsm.Meta
+	18, // 60: taskraft.fsm.Record.task:type_name -> taskraft.fsm.TaskRecord
+	27, // 61: taskraft.fsm.Record.queue:type_name -> taskraft.fsm.QueueRecord
+	30, // 62: taskraft.fsm.Record.session:type_name -> taskraft.fsm.SessionRecord
+	33, // 63: taskraft.fsm.Record.worker:type_name -> taskraft.fsm.WorkerRecord
+	34, // 64: taskraft.fsm.Record.request:type_name -> taskraft.fsm.RequestRecord
+	36, // 65: taskraft.fsm.Record.client:type_name -> taskraft.fsm.ClientRecord
+	38, // 66: taskraft.fsm.Record.member:type_name -> taskraft.fsm.MemberRecord
+	41, // 67: taskraft.fsm.Record.sweep:type_name -> taskraft.fsm.SweepRecord
+	22, // 68: taskraft.fsm.Record.batch:type_name -> taskraft.fsm.BatchRecord
+	23, // 69: taskraft.fsm.Record.chunk:type_name -> taskraft.fsm.ChunkRecord
+	24, // 70: taskraft.fsm.Record.release:type_name -> taskraft.fsm.ReleaseRecord
+	39, // 71: taskraft.fsm.Record.schedule:type_name -> taskraft.fsm.ScheduleRecord
+	37, // 72: taskraft.fsm.Record.push:type_name -> taskraft.fsm.PushRecord
+	50, // 73: taskraft.fsm.Record.blob:type_name -> taskraft.fsm.BlobRecord
+	51, // 74: taskraft.fsm.Record.blob_chunk:type_name -> taskraft.fsm.BlobChunkRecord
+	43, // 75: taskraft.fsm.Record.block:type_name -> taskraft.fsm.BlockRecord
+	44, // 76: taskraft.fsm.Record.rows:type_name -> taskraft.fsm.RowsRecord
+	45, // 77: taskraft.fsm.Record.spilled:type_name -> taskraft.fsm.SpilledRecord
+	46, // 78: taskraft.fsm.Record.group:type_name -> taskraft.fsm.GroupRecord
+	48, // 79: taskraft.fsm.Record.grouped:type_name -> taskraft.fsm.GroupedRecord
+	18, // 80: taskraft.fsm.SpilledRecord.like:type_name -> taskraft.fsm.TaskRecord
+	18, // 81: taskraft.fsm.Group.common:type_name -> taskraft.fsm.TaskRecord
+	18, // 82: taskraft.fsm.Group.extras:type_name -> taskraft.fsm.TaskRecord
+	83, // [83:83] is the sub-list for method output_type
+	83, // [83:83] is the sub-list for method input_type
+	83, // [83:83] is the sub-list for extension type_name
+	83, // [83:83] is the sub-list for extension extendee
+	0,  // [0:83] is the sub-list for field type_name
 }
 
 func init() { file_snapshot_proto_init() }
@@ -7282,7 +7401,7 @@ func file_snapshot_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_snapshot_proto_rawDesc), len(file_snapshot_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   53,
+			NumMessages:   54,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

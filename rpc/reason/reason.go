@@ -280,7 +280,8 @@ const (
 	// concurrency keys to change `--share`. Let it drain, or move its tasks to a new queue with that setting.
 	BacklogTooLarge = "BACKLOG_TOO_LARGE"
 	// ScheduleExists: ALREADY_EXISTS. A schedule with this name has a different definition. Use
-	// --replace, or choose another name.
+	// --replace, or choose another name. An application cannot declare the name of a schedule that
+	// belongs to another application or queue.
 	ScheduleExists = "SCHEDULE_EXISTS"
 	// ScheduleBusy: FAILED_PRECONDITION. The schedule's previous task has not finished, and its
 	// overlap policy is skip. Wait for that task, whose id is in the metadata.

@@ -529,7 +529,7 @@ type Queue struct {
 	// number or size, and when the last one was.
 	DeadEvictedTotal uint64                 `protobuf:"varint,110,opt,name=dead_evicted_total,json=deadEvictedTotal,proto3" json:"dead_evicted_total,omitempty"`
 	DeadEvictedTime  *timestamppb.Timestamp `protobuf:"bytes,111,opt,name=dead_evicted_time,json=deadEvictedTime,proto3" json:"dead_evicted_time,omitempty"`
-	HeldBy           string                 `protobuf:"bytes,20,opt,name=held_by,json=heldBy,proto3" json:"held_by,omitempty"` // Why no task can start: paused, concurrency, rate, blobs_full, disk_low or memory_low. Empty if tasks can start.
+	HeldBy           string                 `protobuf:"bytes,20,opt,name=held_by,json=heldBy,proto3" json:"held_by,omitempty"` // Why no task can start: paused, handler, concurrency, rate, blobs_full, disk_low or memory_low. Empty if tasks can start.
 	Unserved         []*Unserved            `protobuf:"bytes,64,rep,name=unserved,proto3" json:"unserved,omitempty"`           // Groups of tasks that no worker can run, largest first; at most 20.
 	// Worker slots that the queue could use now: its running and stopping tasks, plus the ready
 	// tasks that its limits allow to start. In JSON it is always present as a number, for
@@ -545,10 +545,16 @@ type Queue struct {
 	// of that change.
 	DeadLettersDeleted uint64 `protobuf:"varint,131,opt,name=dead_letters_deleted,json=deadLettersDeleted,proto3" json:"dead_letters_deleted,omitempty"`
 	// Only in the response to an update: which finished tasks that change keeps for a shorter time, as text for people.
-	Warnings      []string         `protobuf:"bytes,132,rep,name=warnings,proto3" json:"warnings,omitempty"`
-	Blobs         []*BlobHolding   `protobuf:"bytes,140,rep,name=blobs,proto3" json:"blobs,omitempty"`                                   // The states whose tasks have large values.
-	RequestIds    uint64           `protobuf:"varint,150,opt,name=request_ids,json=requestIds,proto3" json:"request_ids,omitempty"`      // Stored idempotency keys that follow the queue's idempotency_window.
-	ScheduledFor  *ScheduledCounts `protobuf:"bytes,170,opt,name=scheduled_for,json=scheduledFor,proto3" json:"scheduled_for,omitempty"` // The SCHEDULED tasks by the reason why they wait. Unset if there are none.
+	Warnings     []string               `protobuf:"bytes,132,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	Blobs        []*BlobHolding         `protobuf:"bytes,140,rep,name=blobs,proto3" json:"blobs,omitempty"`                                   // The states whose tasks have large values.
+	RequestIds   uint64                 `protobuf:"varint,150,opt,name=request_ids,json=requestIds,proto3" json:"request_ids,omitempty"`      // Stored idempotency keys that follow the queue's idempotency_window.
+	ScheduledFor *ScheduledCounts       `protobuf:"bytes,170,opt,name=scheduled_for,json=scheduledFor,proto3" json:"scheduled_for,omitempty"` // The SCHEDULED tasks by the reason why they wait. Unset if there are none.
+	ResumeTime   *timestamppb.Timestamp `protobuf:"bytes,180,opt,name=resume_time,json=resumeTime,proto3" json:"resume_time,omitempty"`       // When the pause ends. Unset if it lasts until the queue is resumed.
+	HeldUntil    *timestamppb.Timestamp `protobuf:"bytes,181,opt,name=held_until,json=heldUntil,proto3" json:"held_until,omitempty"`          // While a handler holds the queue: when the hold ends.
+	// With held_until: since when handlers have held the queue for most of the time. A hold continues the previous one
+	// if it is longer than the break between them.
+	HeldSince     *timestamppb.Timestamp `protobuf:"bytes,182,opt,name=held_since,json=heldSince,proto3" json:"held_since,omitempty"`
+	HeldByTask    uint64                 `protobuf:"varint,183,opt,name=held_by_task,json=heldByTask,proto3" json:"held_by_task,omitempty"` // With held_until: the task whose handler has asked for the hold.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -805,6 +811,34 @@ func (x *Queue) GetScheduledFor() *ScheduledCounts {
 		return x.ScheduledFor
 	}
 	return nil
+}
+
+func (x *Queue) GetResumeTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.ResumeTime
+	}
+	return nil
+}
+
+func (x *Queue) GetHeldUntil() *timestamppb.Timestamp {
+	if x != nil {
+		return x.HeldUntil
+	}
+	return nil
+}
+
+func (x *Queue) GetHeldSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.HeldSince
+	}
+	return nil
+}
+
+func (x *Queue) GetHeldByTask() uint64 {
+	if x != nil {
+		return x.HeldByTask
+	}
+	return 0
 }
 
 // BlobHolding is the large values of a queue's tasks in one state.
@@ -1759,9 +1793,12 @@ func (x *Percentiles) GetMax() *durationpb.Duration {
 }
 
 type PauseQueueRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Call          *Call                  `protobuf:"bytes,2,opt,name=call,proto3" json:"call,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Call  *Call                  `protobuf:"bytes,2,opt,name=call,proto3" json:"call,omitempty"`
+	// When the queue resumes automatically. Without it, the pause lasts until ResumeQueue, even if an earlier pause had
+	// an end. Needs feature level 7.
+	Until         *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=until,proto3" json:"until,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1806,6 +1843,13 @@ func (x *PauseQueueRequest) GetName() string {
 func (x *PauseQueueRequest) GetCall() *Call {
 	if x != nil {
 		return x.Call
+	}
+	return nil
+}
+
+func (x *PauseQueueRequest) GetUntil() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Until
 	}
 	return nil
 }
@@ -2315,8 +2359,7 @@ const file_taskraft_v1_queue_proto_rawDesc = "" +
 	"\tRateLimit\x12\x16\n" +
 	"\x06tokens\x18\x01 \x01(\rR\x06tokens\x121\n" +
 	"\x06period\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x06period\x12\x14\n" +
-	"\x05burst\x18\x03 \x01(\rR\x05burst\"\x95\n" +
-	"\n" +
+	"\x05burst\x18\x03 \x01(\rR\x05burst\"\xee\v\n" +
 	"\x05Queue\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06paused\x18\x02 \x01(\bR\x06paused\x126\n" +
@@ -2351,7 +2394,15 @@ const file_taskraft_v1_queue_proto_rawDesc = "" +
 	"\x05blobs\x18\x8c\x01 \x03(\v2\x18.taskraft.v1.BlobHoldingR\x05blobs\x12 \n" +
 	"\vrequest_ids\x18\x96\x01 \x01(\x04R\n" +
 	"requestIds\x12B\n" +
-	"\rscheduled_for\x18\xaa\x01 \x01(\v2\x1c.taskraft.v1.ScheduledCountsR\fscheduledForB\t\n" +
+	"\rscheduled_for\x18\xaa\x01 \x01(\v2\x1c.taskraft.v1.ScheduledCountsR\fscheduledFor\x12<\n" +
+	"\vresume_time\x18\xb4\x01 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
+	"resumeTime\x12:\n" +
+	"\n" +
+	"held_until\x18\xb5\x01 \x01(\v2\x1a.google.protobuf.TimestampR\theldUntil\x12:\n" +
+	"\n" +
+	"held_since\x18\xb6\x01 \x01(\v2\x1a.google.protobuf.TimestampR\theldSince\x12!\n" +
+	"\fheld_by_task\x18\xb7\x01 \x01(\x04R\n" +
+	"heldByTaskB\t\n" +
 	"\a_wanted\"O\n" +
 	"\vBlobHolding\x12,\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x16.taskraft.v1.TaskStateR\x05state\x12\x12\n" +
@@ -2436,10 +2487,11 @@ const file_taskraft_v1_queue_proto_rawDesc = "" +
 	"\x03p50\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\x03p50\x12+\n" +
 	"\x03p95\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x03p95\x12+\n" +
 	"\x03p99\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x03p99\x12+\n" +
-	"\x03max\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x03max\"N\n" +
+	"\x03max\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x03max\"\x80\x01\n" +
 	"\x11PauseQueueRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12%\n" +
-	"\x04call\x18\x02 \x01(\v2\x11.taskraft.v1.CallR\x04call\"q\n" +
+	"\x04call\x18\x02 \x01(\v2\x11.taskraft.v1.CallR\x04call\x120\n" +
+	"\x05until\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\"q\n" +
 	"\x12PauseQueueResponse\x12(\n" +
 	"\x05queue\x18\x01 \x01(\v2\x12.taskraft.v1.QueueR\x05queue\x121\n" +
 	"\bposition\x18\x02 \x01(\v2\x15.taskraft.v1.PositionR\bposition\"u\n" +
@@ -2572,68 +2624,72 @@ var file_taskraft_v1_queue_proto_depIdxs = []int32{
 	6,  // 18: taskraft.v1.Queue.blocked_keys:type_name -> taskraft.v1.BlockedKey
 	5,  // 19: taskraft.v1.Queue.blobs:type_name -> taskraft.v1.BlobHolding
 	33, // 20: taskraft.v1.Queue.scheduled_for:type_name -> taskraft.v1.ScheduledCounts
-	34, // 21: taskraft.v1.BlobHolding.state:type_name -> taskraft.v1.TaskState
-	34, // 22: taskraft.v1.BlockedKey.state:type_name -> taskraft.v1.TaskState
-	32, // 23: taskraft.v1.BlockedKey.submit_time:type_name -> google.protobuf.Timestamp
-	28, // 24: taskraft.v1.Unserved.require:type_name -> taskraft.v1.Unserved.RequireEntry
-	29, // 25: taskraft.v1.Unserved.needs:type_name -> taskraft.v1.Unserved.NeedsEntry
-	35, // 26: taskraft.v1.DeleteQueueRequest.call:type_name -> taskraft.v1.Call
-	36, // 27: taskraft.v1.DeleteQueueResponse.position:type_name -> taskraft.v1.Position
-	37, // 28: taskraft.v1.ListQueuesRequest.consistency:type_name -> taskraft.v1.Consistency
-	4,  // 29: taskraft.v1.ListQueuesResponse.queues:type_name -> taskraft.v1.Queue
-	36, // 30: taskraft.v1.ListQueuesResponse.position:type_name -> taskraft.v1.Position
-	37, // 31: taskraft.v1.GetQueueRequest.consistency:type_name -> taskraft.v1.Consistency
-	4,  // 32: taskraft.v1.GetQueueResponse.queue:type_name -> taskraft.v1.Queue
-	36, // 33: taskraft.v1.GetQueueResponse.position:type_name -> taskraft.v1.Position
-	30, // 34: taskraft.v1.ListKindsRequest.window:type_name -> google.protobuf.Duration
-	37, // 35: taskraft.v1.ListKindsRequest.consistency:type_name -> taskraft.v1.Consistency
-	16, // 36: taskraft.v1.ListKindsResponse.kinds:type_name -> taskraft.v1.KindStats
-	30, // 37: taskraft.v1.ListKindsResponse.window:type_name -> google.protobuf.Duration
-	30, // 38: taskraft.v1.ListKindsResponse.covered:type_name -> google.protobuf.Duration
-	36, // 39: taskraft.v1.ListKindsResponse.position:type_name -> taskraft.v1.Position
-	30, // 40: taskraft.v1.KindStats.run_time:type_name -> google.protobuf.Duration
-	30, // 41: taskraft.v1.KindStats.longest_running:type_name -> google.protobuf.Duration
-	17, // 42: taskraft.v1.KindStats.run:type_name -> taskraft.v1.Percentiles
-	17, // 43: taskraft.v1.KindStats.wait:type_name -> taskraft.v1.Percentiles
-	30, // 44: taskraft.v1.Percentiles.p50:type_name -> google.protobuf.Duration
-	30, // 45: taskraft.v1.Percentiles.p95:type_name -> google.protobuf.Duration
-	30, // 46: taskraft.v1.Percentiles.p99:type_name -> google.protobuf.Duration
-	30, // 47: taskraft.v1.Percentiles.max:type_name -> google.protobuf.Duration
-	35, // 48: taskraft.v1.PauseQueueRequest.call:type_name -> taskraft.v1.Call
-	4,  // 49: taskraft.v1.PauseQueueResponse.queue:type_name -> taskraft.v1.Queue
-	36, // 50: taskraft.v1.PauseQueueResponse.position:type_name -> taskraft.v1.Position
-	35, // 51: taskraft.v1.ResumeQueueRequest.call:type_name -> taskraft.v1.Call
-	4,  // 52: taskraft.v1.ResumeQueueResponse.queue:type_name -> taskraft.v1.Queue
-	36, // 53: taskraft.v1.ResumeQueueResponse.position:type_name -> taskraft.v1.Position
-	2,  // 54: taskraft.v1.UpdateQueueRequest.settings:type_name -> taskraft.v1.QueueSettings
-	38, // 55: taskraft.v1.UpdateQueueRequest.update_mask:type_name -> google.protobuf.FieldMask
-	35, // 56: taskraft.v1.UpdateQueueRequest.call:type_name -> taskraft.v1.Call
-	4,  // 57: taskraft.v1.UpdateQueueResponse.queue:type_name -> taskraft.v1.Queue
-	36, // 58: taskraft.v1.UpdateQueueResponse.position:type_name -> taskraft.v1.Position
-	35, // 59: taskraft.v1.PurgeQueueRequest.call:type_name -> taskraft.v1.Call
-	36, // 60: taskraft.v1.PurgeQueueResponse.position:type_name -> taskraft.v1.Position
-	33, // 61: taskraft.v1.PurgeQueueResponse.scheduled_for:type_name -> taskraft.v1.ScheduledCounts
-	10, // 62: taskraft.v1.QueueService.ListQueues:input_type -> taskraft.v1.ListQueuesRequest
-	12, // 63: taskraft.v1.QueueService.GetQueue:input_type -> taskraft.v1.GetQueueRequest
-	14, // 64: taskraft.v1.QueueService.ListKinds:input_type -> taskraft.v1.ListKindsRequest
-	18, // 65: taskraft.v1.QueueService.PauseQueue:input_type -> taskraft.v1.PauseQueueRequest
-	20, // 66: taskraft.v1.QueueService.ResumeQueue:input_type -> taskraft.v1.ResumeQueueRequest
-	22, // 67: taskraft.v1.QueueService.UpdateQueue:input_type -> taskraft.v1.UpdateQueueRequest
-	24, // 68: taskraft.v1.QueueService.PurgeQueue:input_type -> taskraft.v1.PurgeQueueRequest
-	8,  // 69: taskraft.v1.QueueService.DeleteQueue:input_type -> taskraft.v1.DeleteQueueRequest
-	11, // 70: taskraft.v1.QueueService.ListQueues:output_type -> taskraft.v1.ListQueuesResponse
-	13, // 71: taskraft.v1.QueueService.GetQueue:output_type -> taskraft.v1.GetQueueResponse
-	15, // 72: taskraft.v1.QueueService.ListKinds:output_type -> taskraft.v1.ListKindsResponse
-	19, // 73: taskraft.v1.QueueService.PauseQueue:output_type -> taskraft.v1.PauseQueueResponse
-	21, // 74: taskraft.v1.QueueService.ResumeQueue:output_type -> taskraft.v1.ResumeQueueResponse
-	23, // 75: taskraft.v1.QueueService.UpdateQueue:output_type -> taskraft.v1.UpdateQueueResponse
-	25, // 76: taskraft.v1.QueueService.PurgeQueue:output_type -> taskraft.v1.PurgeQueueResponse
-	9,  // 77: taskraft.v1.QueueService.DeleteQueue:output_type -> taskraft.v1.DeleteQueueResponse
-	70, // [70:78] is the sub-list for method output_type
-	62, // [62:70] is the sub-list for method input_type
-	62, // [62:62] is the sub-list for extension type_name
-	62, // [62:62] is the sub-list for extension extendee
-	0,  // [0:62] is the sub-list for field type_name
+	32, // 21: taskraft.v1.Queue.resume_time:type_name -> google.protobuf.Timestamp
+	32, // 22: taskraft.v1.Queue.held_until:type_name -> google.protobuf.Timestamp
+	32, // 23: taskraft.v1.Queue.held_since:type_name -> google.protobuf.Timestamp
+	34, // 24: taskraft.v1.BlobHolding.state:type_name -> taskraft.v1.TaskState
+	34, // 25: taskraft.v1.BlockedKey.state:type_name -> taskraft.v1.TaskState
+	32, // 26: taskraft.v1.BlockedKey.submit_time:type_name -> google.protobuf.Timestamp
+	28, // 27: taskraft.v1.Unserved.require:type_name -> taskraft.v1.Unserved.RequireEntry
+	29, // 28: taskraft.v1.Unserved.needs:type_name -> taskraft.v1.Unserved.NeedsEntry
+	35, // 29: taskraft.v1.DeleteQueueRequest.call:type_name -> taskraft.v1.Call
+	36, // 30: taskraft.v1.DeleteQueueResponse.position:type_name -> taskraft.v1.Position
+	37, // 31: taskraft.v1.ListQueuesRequest.consistency:type_name -> taskraft.v1.Consistency
+	4,  // 32: taskraft.v1.ListQueuesResponse.queues:type_name -> taskraft.v1.Queue
+	36, // 33: taskraft.v1.ListQueuesResponse.position:type_name -> taskraft.v1.Position
+	37, // 34: taskraft.v1.GetQueueRequest.consistency:type_name -> taskraft.v1.Consistency
+	4,  // 35: taskraft.v1.GetQueueResponse.queue:type_name -> taskraft.v1.Queue
+	36, // 36: taskraft.v1.GetQueueResponse.position:type_name -> taskraft.v1.Position
+	30, // 37: taskraft.v1.ListKindsRequest.window:type_name -> google.protobuf.Duration
+	37, // 38: taskraft.v1.ListKindsRequest.consistency:type_name -> taskraft.v1.Consistency
+	16, // 39: taskraft.v1.ListKindsResponse.kinds:type_name -> taskraft.v1.KindStats
+	30, // 40: taskraft.v1.ListKindsResponse.window:type_name -> google.protobuf.Duration
+	30, // 41: taskraft.v1.ListKindsResponse.covered:type_name -> google.protobuf.Duration
+	36, // 42: taskraft.v1.ListKindsResponse.position:type_name -> taskraft.v1.Position
+	30, // 43: taskraft.v1.KindStats.run_time:type_name -> google.protobuf.Duration
+	30, // 44: taskraft.v1.KindStats.longest_running:type_name -> google.protobuf.Duration
+	17, // 45: taskraft.v1.KindStats.run:type_name -> taskraft.v1.Percentiles
+	17, // 46: taskraft.v1.KindStats.wait:type_name -> taskraft.v1.Percentiles
+	30, // 47: taskraft.v1.Percentiles.p50:type_name -> google.protobuf.Duration
+	30, // 48: taskraft.v1.Percentiles.p95:type_name -> google.protobuf.Duration
+	30, // 49: taskraft.v1.Percentiles.p99:type_name -> google.protobuf.Duration
+	30, // 50: taskraft.v1.Percentiles.max:type_name -> google.protobuf.Duration
+	35, // 51: taskraft.v1.PauseQueueRequest.call:type_name -> taskraft.v1.Call
+	32, // 52: taskraft.v1.PauseQueueRequest.until:type_name -> google.protobuf.Timestamp
+	4,  // 53: taskraft.v1.PauseQueueResponse.queue:type_name -> taskraft.v1.Queue
+	36, // 54: taskraft.v1.PauseQueueResponse.position:type_name -> taskraft.v1.Position
+	35, // 55: taskraft.v1.ResumeQueueRequest.call:type_name -> taskraft.v1.Call
+	4,  // 56: taskraft.v1.ResumeQueueResponse.queue:type_name -> taskraft.v1.Queue
+	36, // 57: taskraft.v1.ResumeQueueResponse.position:type_name -> taskraft.v1.Position
+	2,  // 58: taskraft.v1.UpdateQueueRequest.settings:type_name -> taskraft.v1.QueueSettings
+	38, // 59: taskraft.v1.UpdateQueueRequest.update_mask:type_name -> google.protobuf.FieldMask
+	35, // 60: taskraft.v1.UpdateQueueRequest.call:type_name -> taskraft.v1.Call
+	4,  // 61: taskraft.v1.UpdateQueueResponse.queue:type_name -> taskraft.v1.Queue
+	36, // 62: taskraft.v1.UpdateQueueResponse.position:type_name -> taskraft.v1.Position
+	35, // 63: taskraft.v1.PurgeQueueRequest.call:type_name -> taskraft.v1.Call
+	36, // 64: taskraft.v1.PurgeQueueResponse.position:type_name -> taskraft.v1.Position
+	33, // 65: taskraft.v1.PurgeQueueResponse.scheduled_for:type_name -> taskraft.v1.ScheduledCounts
+	10, // 66: taskraft.v1.QueueService.ListQueues:input_type -> taskraft.v1.ListQueuesRequest
+	12, // 67: taskraft.v1.QueueService.GetQueue:input_type -> taskraft.v1.GetQueueRequest
+	14, // 68: taskraft.v1.QueueService.ListKinds:input_type -> taskraft.v1.ListKindsRequest
+	18, // 69: taskraft.v1.QueueService.PauseQueue:input_type -> taskraft.v1.PauseQueueRequest
+	20, // 70: taskraft.v1.QueueService.ResumeQueue:input_type -> taskraft.v1.ResumeQueueRequest
+	22, // 71: taskraft.v1.QueueService.UpdateQueue:input_type -> taskraft.v1.UpdateQueueRequest
+	24, // 72: taskraft.v1.QueueService.PurgeQueue:input_type -> taskraft.v1.PurgeQueueRequest
+	8,  // 73: taskraft.v1.QueueService.DeleteQueue:input_type -> taskraft.v1.DeleteQueueRequest
+	11, // 74: taskraft.v1.QueueService.ListQueues:output_type -> taskraft.v1.ListQueuesResponse
+	13, // 75: taskraft.v1.QueueService.GetQueue:output_type -> taskraft.v1.GetQueueResponse
+	15, // 76: taskraft.v1.QueueService.ListKinds:output_type -> taskraft.v1.ListKindsResponse
+	19, // 77: taskraft.v1.QueueService.PauseQueue:output_type -> taskraft.v1.PauseQueueResponse
+	21, // 78: taskraft.v1.QueueService.ResumeQueue:output_type -> taskraft.v1.ResumeQueueResponse
+	23, // 79: taskraft.v1.QueueService.UpdateQueue:output_type -> taskraft.v1.UpdateQueueResponse
+	25, // 80: taskraft.v1.QueueService.PurgeQueue:output_type -> taskraft.v1.PurgeQueueResponse
+	9,  // 81: taskraft.v1.QueueService.DeleteQueue:output_type -> taskraft.v1.DeleteQueueResponse
+	74, // [74:82] is the sub-list for method output_type
+	66, // [66:74] is the sub-list for method input_type
+	66, // [66:66] is the sub-list for extension type_name
+	66, // [66:66] is the sub-list for extension extendee
+	0,  // [0:66] is the sub-list for field type_name
 }
 
 func init() { file_taskraft_v1_queue_proto_init() }

@@ -148,7 +148,14 @@ type ScheduleSpec struct {
 	MaxMisfires int32         `protobuf:"varint,5,opt,name=max_misfires,json=maxMisfires,proto3" json:"max_misfires,omitempty"` // With MISFIRE_ALL: 1 to 1,000, default 10.
 	Overlap     OverlapPolicy `protobuf:"varint,6,opt,name=overlap,proto3,enum=taskraft.v1.OverlapPolicy" json:"overlap,omitempty"`
 	// Delays the task of each fire time by a random duration below this one, at most 24 hours.
-	Jitter        *durationpb.Duration `protobuf:"bytes,7,opt,name=jitter,proto3" json:"jitter,omitempty"`
+	Jitter *durationpb.Duration `protobuf:"bytes,7,opt,name=jitter,proto3" json:"jitter,omitempty"`
+	// No fire time is earlier. The intervals of @every count from this time. Needs feature level 7.
+	StartTime *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=start_time,json=startTime,proto3" json:"start_time,omitempty"`
+	// All fire times are earlier. The schedule still exists afterwards. Needs feature level 7.
+	EndTime *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=end_time,json=endTime,proto3" json:"end_time,omitempty"`
+	// Also submit the task when the schedule is created, unless it is paused or outside its start and end. Updating the
+	// schedule submits nothing. Needs feature level 7.
+	RunAtCreate   bool `protobuf:"varint,10,opt,name=run_at_create,json=runAtCreate,proto3" json:"run_at_create,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -230,6 +237,27 @@ func (x *ScheduleSpec) GetJitter() *durationpb.Duration {
 		return x.Jitter
 	}
 	return nil
+}
+
+func (x *ScheduleSpec) GetStartTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.StartTime
+	}
+	return nil
+}
+
+func (x *ScheduleSpec) GetEndTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.EndTime
+	}
+	return nil
+}
+
+func (x *ScheduleSpec) GetRunAtCreate() bool {
+	if x != nil {
+		return x.RunAtCreate
+	}
+	return false
 }
 
 // ScheduleRun is a task of a schedule, or consecutive fire times that created no task.
@@ -334,7 +362,7 @@ type Schedule struct {
 	Spec    *ScheduleSpec          `protobuf:"bytes,2,opt,name=spec,proto3" json:"spec,omitempty"`
 	Paused  bool                   `protobuf:"varint,3,opt,name=paused,proto3" json:"paused,omitempty"`
 	Version uint64                 `protobuf:"varint,4,opt,name=version,proto3" json:"version,omitempty"` // Changes when the schedule is updated, paused or resumed.
-	// The next fire times; empty while the schedule is paused.
+	// The next fire times; empty while the schedule is paused or dormant, and after its end.
 	NextTimes     []*timestamppb.Timestamp `protobuf:"bytes,5,rep,name=next_times,json=nextTimes,proto3" json:"next_times,omitempty"`
 	LastTime      *timestamppb.Timestamp   `protobuf:"bytes,6,opt,name=last_time,json=lastTime,proto3" json:"last_time,omitempty"`          // The latest fire time that created a task.
 	LastTask      uint64                   `protobuf:"varint,7,opt,name=last_task,json=lastTask,proto3" json:"last_task,omitempty"`         // The most recently created task.
@@ -352,8 +380,13 @@ type Schedule struct {
 	ActiveRuns  []*ScheduleRun `protobuf:"bytes,17,rep,name=active_runs,json=activeRuns,proto3" json:"active_runs,omitempty"`
 	ActiveCount uint64         `protobuf:"varint,18,opt,name=active_count,json=activeCount,proto3" json:"active_count,omitempty"` // Set only by GetSchedule: the number of unfinished runs.
 	// The token that created or last changed the schedule, whose roles its runs need. Empty if it had none, or is gone.
-	Owner         string `protobuf:"bytes,19,opt,name=owner,proto3" json:"owner,omitempty"`
-	OwnerRemoved  bool   `protobuf:"varint,20,opt,name=owner_removed,json=ownerRemoved,proto3" json:"owner_removed,omitempty"` // That token was revoked or has expired.
+	Owner        string `protobuf:"bytes,19,opt,name=owner,proto3" json:"owner,omitempty"`
+	OwnerRemoved bool   `protobuf:"varint,20,opt,name=owner_removed,json=ownerRemoved,proto3" json:"owner_removed,omitempty"` // That token was revoked or has expired.
+	App          string `protobuf:"bytes,21,opt,name=app,proto3" json:"app,omitempty"`                                        // The application whose code declares the schedule, if any.
+	Revision     string `protobuf:"bytes,22,opt,name=revision,proto3" json:"revision,omitempty"`                              // With app: the revision of the stored definition.
+	// Set while the schedule is dormant: workers of the application have served its queue since this time, and none of
+	// them declares it. A dormant schedule does not fire, and is deleted after 7 days.
+	DormantSince  *timestamppb.Timestamp `protobuf:"bytes,23,opt,name=dormant_since,json=dormantSince,proto3" json:"dormant_since,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -528,14 +561,43 @@ func (x *Schedule) GetOwnerRemoved() bool {
 	return false
 }
 
+func (x *Schedule) GetApp() string {
+	if x != nil {
+		return x.App
+	}
+	return ""
+}
+
+func (x *Schedule) GetRevision() string {
+	if x != nil {
+		return x.Revision
+	}
+	return ""
+}
+
+func (x *Schedule) GetDormantSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.DormantSince
+	}
+	return nil
+}
+
 type CreateScheduleRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// [A-Za-z0-9][A-Za-z0-9_.-]{0,127}. Upper case and more than 64 characters need feature level 7.
-	Name          string        `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Spec          *ScheduleSpec `protobuf:"bytes,2,opt,name=spec,proto3" json:"spec,omitempty"`
-	Replace       bool          `protobuf:"varint,3,opt,name=replace,proto3" json:"replace,omitempty"` // Update the schedule if it already exists.
-	Paused        bool          `protobuf:"varint,4,opt,name=paused,proto3" json:"paused,omitempty"`   // Create the schedule paused.
-	Call          *Call         `protobuf:"bytes,5,opt,name=call,proto3" json:"call,omitempty"`
+	Name    string        `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Spec    *ScheduleSpec `protobuf:"bytes,2,opt,name=spec,proto3" json:"spec,omitempty"`
+	Replace bool          `protobuf:"varint,3,opt,name=replace,proto3" json:"replace,omitempty"` // Update the schedule if it already exists.
+	Paused  bool          `protobuf:"varint,4,opt,name=paused,proto3" json:"paused,omitempty"`   // Create the schedule paused.
+	Call    *Call         `protobuf:"bytes,5,opt,name=call,proto3" json:"call,omitempty"`
+	// Declares the schedule for an application, which then owns it: [A-Za-z0-9][A-Za-z0-9_.-]{0,127}. A schedule of
+	// another application or queue is never changed. Otherwise the definition is updated, unless replace is unset and a
+	// worker still declares the stored revision. A request without app leaves the schedule without an application.
+	// Needs feature level 7.
+	App string `protobuf:"bytes,6,opt,name=app,proto3" json:"app,omitempty"`
+	// With app: a digest of the declaration, of up to 64 bytes. Repeat the request later if the response has another
+	// revision.
+	Revision      string `protobuf:"bytes,7,opt,name=revision,proto3" json:"revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -605,10 +667,24 @@ func (x *CreateScheduleRequest) GetCall() *Call {
 	return nil
 }
 
+func (x *CreateScheduleRequest) GetApp() string {
+	if x != nil {
+		return x.App
+	}
+	return ""
+}
+
+func (x *CreateScheduleRequest) GetRevision() string {
+	if x != nil {
+		return x.Revision
+	}
+	return ""
+}
+
 type CreateScheduleResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Schedule      *Schedule              `protobuf:"bytes,1,opt,name=schedule,proto3" json:"schedule,omitempty"`
-	Existing      bool                   `protobuf:"varint,2,opt,name=existing,proto3" json:"existing,omitempty"` // True if an identical schedule already existed.
+	Existing      bool                   `protobuf:"varint,2,opt,name=existing,proto3" json:"existing,omitempty"` // True if nothing has changed: the schedule was identical, or a worker still declares its revision.
 	Warning       string                 `protobuf:"bytes,3,opt,name=warning,proto3" json:"warning,omitempty"`    // For example, that the schedule never fires.
 	Position      *Position              `protobuf:"bytes,4,opt,name=position,proto3" json:"position,omitempty"`
 	Warnings      []string               `protobuf:"bytes,5,rep,name=warnings,proto3" json:"warnings,omitempty"` // Effects that the caller may not intend, such as replacing a schedule of another queue or kind.
@@ -1487,7 +1563,7 @@ var File_taskraft_v1_schedule_proto protoreflect.FileDescriptor
 
 const file_taskraft_v1_schedule_proto_rawDesc = "" +
 	"\n" +
-	"\x1ataskraft/v1/schedule.proto\x12\vtaskraft.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16taskraft/v1/task.proto\"\xac\x02\n" +
+	"\x1ataskraft/v1/schedule.proto\x12\vtaskraft.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16taskraft/v1/task.proto\"\xc2\x03\n" +
 	"\fScheduleSpec\x12\x12\n" +
 	"\x04cron\x18\x01 \x01(\tR\x04cron\x12\x1b\n" +
 	"\ttime_zone\x18\x02 \x01(\tR\btimeZone\x12)\n" +
@@ -1495,7 +1571,12 @@ const file_taskraft_v1_schedule_proto_rawDesc = "" +
 	"\amisfire\x18\x04 \x01(\x0e2\x1a.taskraft.v1.MisfirePolicyR\amisfire\x12!\n" +
 	"\fmax_misfires\x18\x05 \x01(\x05R\vmaxMisfires\x124\n" +
 	"\aoverlap\x18\x06 \x01(\x0e2\x1a.taskraft.v1.OverlapPolicyR\aoverlap\x121\n" +
-	"\x06jitter\x18\a \x01(\v2\x19.google.protobuf.DurationR\x06jitter\"\x9a\x02\n" +
+	"\x06jitter\x18\a \x01(\v2\x19.google.protobuf.DurationR\x06jitter\x129\n" +
+	"\n" +
+	"start_time\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\tstartTime\x125\n" +
+	"\bend_time\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\aendTime\x12\"\n" +
+	"\rrun_at_create\x18\n" +
+	" \x01(\bR\vrunAtCreate\"\x9a\x02\n" +
 	"\vScheduleRun\x127\n" +
 	"\tfire_time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\bfireTime\x12\x12\n" +
 	"\x04task\x18\x02 \x01(\x04R\x04task\x12,\n" +
@@ -1504,7 +1585,7 @@ const file_taskraft_v1_schedule_proto_rawDesc = "" +
 	"finishTime\x12\x14\n" +
 	"\x05error\x18\x05 \x01(\tR\x05error\x12\x18\n" +
 	"\askipped\x18\x06 \x01(\tR\askipped\x12#\n" +
-	"\rskipped_count\x18\a \x01(\x04R\fskippedCount\"\xc3\x06\n" +
+	"\rskipped_count\x18\a \x01(\x04R\fskippedCount\"\xb2\a\n" +
 	"\bSchedule\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12-\n" +
 	"\x04spec\x18\x02 \x01(\v2\x19.taskraft.v1.ScheduleSpecR\x04spec\x12\x16\n" +
@@ -1531,13 +1612,18 @@ const file_taskraft_v1_schedule_proto_rawDesc = "" +
 	"activeRuns\x12!\n" +
 	"\factive_count\x18\x12 \x01(\x04R\vactiveCount\x12\x14\n" +
 	"\x05owner\x18\x13 \x01(\tR\x05owner\x12#\n" +
-	"\rowner_removed\x18\x14 \x01(\bR\fownerRemoved\"\xb3\x01\n" +
+	"\rowner_removed\x18\x14 \x01(\bR\fownerRemoved\x12\x10\n" +
+	"\x03app\x18\x15 \x01(\tR\x03app\x12\x1a\n" +
+	"\brevision\x18\x16 \x01(\tR\brevision\x12?\n" +
+	"\rdormant_since\x18\x17 \x01(\v2\x1a.google.protobuf.TimestampR\fdormantSince\"\xe1\x01\n" +
 	"\x15CreateScheduleRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12-\n" +
 	"\x04spec\x18\x02 \x01(\v2\x19.taskraft.v1.ScheduleSpecR\x04spec\x12\x18\n" +
 	"\areplace\x18\x03 \x01(\bR\areplace\x12\x16\n" +
 	"\x06paused\x18\x04 \x01(\bR\x06paused\x12%\n" +
-	"\x04call\x18\x05 \x01(\v2\x11.taskraft.v1.CallR\x04call\"\xd0\x01\n" +
+	"\x04call\x18\x05 \x01(\v2\x11.taskraft.v1.CallR\x04call\x12\x10\n" +
+	"\x03app\x18\x06 \x01(\tR\x03app\x12\x1a\n" +
+	"\brevision\x18\a \x01(\tR\brevision\"\xd0\x01\n" +
 	"\x16CreateScheduleResponse\x121\n" +
 	"\bschedule\x18\x01 \x01(\v2\x15.taskraft.v1.ScheduleR\bschedule\x12\x1a\n" +
 	"\bexisting\x18\x02 \x01(\bR\bexisting\x12\x18\n" +
@@ -1669,64 +1755,67 @@ var file_taskraft_v1_schedule_proto_depIdxs = []int32{
 	0,  // 1: taskraft.v1.ScheduleSpec.misfire:type_name -> taskraft.v1.MisfirePolicy
 	1,  // 2: taskraft.v1.ScheduleSpec.overlap:type_name -> taskraft.v1.OverlapPolicy
 	22, // 3: taskraft.v1.ScheduleSpec.jitter:type_name -> google.protobuf.Duration
-	23, // 4: taskraft.v1.ScheduleRun.fire_time:type_name -> google.protobuf.Timestamp
-	24, // 5: taskraft.v1.ScheduleRun.state:type_name -> taskraft.v1.TaskState
-	23, // 6: taskraft.v1.ScheduleRun.finish_time:type_name -> google.protobuf.Timestamp
-	2,  // 7: taskraft.v1.Schedule.spec:type_name -> taskraft.v1.ScheduleSpec
-	23, // 8: taskraft.v1.Schedule.next_times:type_name -> google.protobuf.Timestamp
-	23, // 9: taskraft.v1.Schedule.last_time:type_name -> google.protobuf.Timestamp
-	23, // 10: taskraft.v1.Schedule.create_time:type_name -> google.protobuf.Timestamp
-	23, // 11: taskraft.v1.Schedule.update_time:type_name -> google.protobuf.Timestamp
-	3,  // 12: taskraft.v1.Schedule.last_run:type_name -> taskraft.v1.ScheduleRun
-	3,  // 13: taskraft.v1.Schedule.history:type_name -> taskraft.v1.ScheduleRun
-	3,  // 14: taskraft.v1.Schedule.active_runs:type_name -> taskraft.v1.ScheduleRun
-	2,  // 15: taskraft.v1.CreateScheduleRequest.spec:type_name -> taskraft.v1.ScheduleSpec
-	25, // 16: taskraft.v1.CreateScheduleRequest.call:type_name -> taskraft.v1.Call
-	4,  // 17: taskraft.v1.CreateScheduleResponse.schedule:type_name -> taskraft.v1.Schedule
-	26, // 18: taskraft.v1.CreateScheduleResponse.position:type_name -> taskraft.v1.Position
-	27, // 19: taskraft.v1.GetScheduleRequest.consistency:type_name -> taskraft.v1.Consistency
-	4,  // 20: taskraft.v1.GetScheduleResponse.schedule:type_name -> taskraft.v1.Schedule
-	26, // 21: taskraft.v1.GetScheduleResponse.position:type_name -> taskraft.v1.Position
-	27, // 22: taskraft.v1.ListSchedulesRequest.consistency:type_name -> taskraft.v1.Consistency
-	4,  // 23: taskraft.v1.ListSchedulesResponse.schedules:type_name -> taskraft.v1.Schedule
-	26, // 24: taskraft.v1.ListSchedulesResponse.position:type_name -> taskraft.v1.Position
-	25, // 25: taskraft.v1.PauseScheduleRequest.call:type_name -> taskraft.v1.Call
-	4,  // 26: taskraft.v1.PauseScheduleResponse.schedule:type_name -> taskraft.v1.Schedule
-	26, // 27: taskraft.v1.PauseScheduleResponse.position:type_name -> taskraft.v1.Position
-	25, // 28: taskraft.v1.ResumeScheduleRequest.call:type_name -> taskraft.v1.Call
-	4,  // 29: taskraft.v1.ResumeScheduleResponse.schedule:type_name -> taskraft.v1.Schedule
-	26, // 30: taskraft.v1.ResumeScheduleResponse.position:type_name -> taskraft.v1.Position
-	25, // 31: taskraft.v1.TriggerScheduleRequest.call:type_name -> taskraft.v1.Call
-	23, // 32: taskraft.v1.TriggerScheduleRequest.fire_time:type_name -> google.protobuf.Timestamp
-	26, // 33: taskraft.v1.TriggerScheduleResponse.position:type_name -> taskraft.v1.Position
-	23, // 34: taskraft.v1.BackfillScheduleRequest.start_time:type_name -> google.protobuf.Timestamp
-	23, // 35: taskraft.v1.BackfillScheduleRequest.end_time:type_name -> google.protobuf.Timestamp
-	25, // 36: taskraft.v1.BackfillScheduleRequest.call:type_name -> taskraft.v1.Call
-	23, // 37: taskraft.v1.BackfillScheduleResponse.fire_times:type_name -> google.protobuf.Timestamp
-	26, // 38: taskraft.v1.BackfillScheduleResponse.position:type_name -> taskraft.v1.Position
-	25, // 39: taskraft.v1.DeleteScheduleRequest.call:type_name -> taskraft.v1.Call
-	26, // 40: taskraft.v1.DeleteScheduleResponse.position:type_name -> taskraft.v1.Position
-	5,  // 41: taskraft.v1.ScheduleService.CreateSchedule:input_type -> taskraft.v1.CreateScheduleRequest
-	7,  // 42: taskraft.v1.ScheduleService.GetSchedule:input_type -> taskraft.v1.GetScheduleRequest
-	9,  // 43: taskraft.v1.ScheduleService.ListSchedules:input_type -> taskraft.v1.ListSchedulesRequest
-	11, // 44: taskraft.v1.ScheduleService.PauseSchedule:input_type -> taskraft.v1.PauseScheduleRequest
-	13, // 45: taskraft.v1.ScheduleService.ResumeSchedule:input_type -> taskraft.v1.ResumeScheduleRequest
-	15, // 46: taskraft.v1.ScheduleService.TriggerSchedule:input_type -> taskraft.v1.TriggerScheduleRequest
-	17, // 47: taskraft.v1.ScheduleService.BackfillSchedule:input_type -> taskraft.v1.BackfillScheduleRequest
-	19, // 48: taskraft.v1.ScheduleService.DeleteSchedule:input_type -> taskraft.v1.DeleteScheduleRequest
-	6,  // 49: taskraft.v1.ScheduleService.CreateSchedule:output_type -> taskraft.v1.CreateScheduleResponse
-	8,  // 50: taskraft.v1.ScheduleService.GetSchedule:output_type -> taskraft.v1.GetScheduleResponse
-	10, // 51: taskraft.v1.ScheduleService.ListSchedules:output_type -> taskraft.v1.ListSchedulesResponse
-	12, // 52: taskraft.v1.ScheduleService.PauseSchedule:output_type -> taskraft.v1.PauseScheduleResponse
-	14, // 53: taskraft.v1.ScheduleService.ResumeSchedule:output_type -> taskraft.v1.ResumeScheduleResponse
-	16, // 54: taskraft.v1.ScheduleService.TriggerSchedule:output_type -> taskraft.v1.TriggerScheduleResponse
-	18, // 55: taskraft.v1.ScheduleService.BackfillSchedule:output_type -> taskraft.v1.BackfillScheduleResponse
-	20, // 56: taskraft.v1.ScheduleService.DeleteSchedule:output_type -> taskraft.v1.DeleteScheduleResponse
-	49, // [49:57] is the sub-list for method output_type
-	41, // [41:49] is the sub-list for method input_type
-	41, // [41:41] is the sub-list for extension type_name
-	41, // [41:41] is the sub-list for extension extendee
-	0,  // [0:41] is the sub-list for field type_name
+	23, // 4: taskraft.v1.ScheduleSpec.start_time:type_name -> google.protobuf.Timestamp
+	23, // 5: taskraft.v1.ScheduleSpec.end_time:type_name -> google.protobuf.Timestamp
+	23, // 6: taskraft.v1.ScheduleRun.fire_time:type_name -> google.protobuf.Timestamp
+	24, // 7: taskraft.v1.ScheduleRun.state:type_name -> taskraft.v1.TaskState
+	23, // 8: taskraft.v1.ScheduleRun.finish_time:type_name -> google.protobuf.Timestamp
+	2,  // 9: taskraft.v1.Schedule.spec:type_name -> taskraft.v1.ScheduleSpec
+	23, // 10: taskraft.v1.Schedule.next_times:type_name -> google.protobuf.Timestamp
+	23, // 11: taskraft.v1.Schedule.last_time:type_name -> google.protobuf.Timestamp
+	23, // 12: taskraft.v1.Schedule.create_time:type_name -> google.protobuf.Timestamp
+	23, // 13: taskraft.v1.Schedule.update_time:type_name -> google.protobuf.Timestamp
+	3,  // 14: taskraft.v1.Schedule.last_run:type_name -> taskraft.v1.ScheduleRun
+	3,  // 15: taskraft.v1.Schedule.history:type_name -> taskraft.v1.ScheduleRun
+	3,  // 16: taskraft.v1.Schedule.active_runs:type_name -> taskraft.v1.ScheduleRun
+	23, // 17: taskraft.v1.Schedule.dormant_since:type_name -> google.protobuf.Timestamp
+	2,  // 18: taskraft.v1.CreateScheduleRequest.spec:type_name -> taskraft.v1.ScheduleSpec
+	25, // 19: taskraft.v1.CreateScheduleRequest.call:type_name -> taskraft.v1.Call
+	4,  // 20: taskraft.v1.CreateScheduleResponse.schedule:type_name -> taskraft.v1.Schedule
+	26, // 21: taskraft.v1.CreateScheduleResponse.position:type_name -> taskraft.v1.Position
+	27, // 22: taskraft.v1.GetScheduleRequest.consistency:type_name -> taskraft.v1.Consistency
+	4,  // 23: taskraft.v1.GetScheduleResponse.schedule:type_name -> taskraft.v1.Schedule
+	26, // 24: taskraft.v1.GetScheduleResponse.position:type_name -> taskraft.v1.Position
+	27, // 25: taskraft.v1.ListSchedulesRequest.consistency:type_name -> taskraft.v1.Consistency
+	4,  // 26: taskraft.v1.ListSchedulesResponse.schedules:type_name -> taskraft.v1.Schedule
+	26, // 27: taskraft.v1.ListSchedulesResponse.position:type_name -> taskraft.v1.Position
+	25, // 28: taskraft.v1.PauseScheduleRequest.call:type_name -> taskraft.v1.Call
+	4,  // 29: taskraft.v1.PauseScheduleResponse.schedule:type_name -> taskraft.v1.Schedule
+	26, // 30: taskraft.v1.PauseScheduleResponse.position:type_name -> taskraft.v1.Position
+	25, // 31: taskraft.v1.ResumeScheduleRequest.call:type_name -> taskraft.v1.Call
+	4,  // 32: taskraft.v1.ResumeScheduleResponse.schedule:type_name -> taskraft.v1.Schedule
+	26, // 33: taskraft.v1.ResumeScheduleResponse.position:type_name -> taskraft.v1.Position
+	25, // 34: taskraft.v1.TriggerScheduleRequest.call:type_name -> taskraft.v1.Call
+	23, // 35: taskraft.v1.TriggerScheduleRequest.fire_time:type_name -> google.protobuf.Timestamp
+	26, // 36: taskraft.v1.TriggerScheduleResponse.position:type_name -> taskraft.v1.Position
+	23, // 37: taskraft.v1.BackfillScheduleRequest.start_time:type_name -> google.protobuf.Timestamp
+	23, // 38: taskraft.v1.BackfillScheduleRequest.end_time:type_name -> google.protobuf.Timestamp
+	25, // 39: taskraft.v1.BackfillScheduleRequest.call:type_name -> taskraft.v1.Call
+	23, // 40: taskraft.v1.BackfillScheduleResponse.fire_times:type_name -> google.protobuf.Timestamp
+	26, // 41: taskraft.v1.BackfillScheduleResponse.position:type_name -> taskraft.v1.Position
+	25, // 42: taskraft.v1.DeleteScheduleRequest.call:type_name -> taskraft.v1.Call
+	26, // 43: taskraft.v1.DeleteScheduleResponse.position:type_name -> taskraft.v1.Position
+	5,  // 44: taskraft.v1.ScheduleService.CreateSchedule:input_type -> taskraft.v1.CreateScheduleRequest
+	7,  // 45: taskraft.v1.ScheduleService.GetSchedule:input_type -> taskraft.v1.GetScheduleRequest
+	9,  // 46: taskraft.v1.ScheduleService.ListSchedules:input_type -> taskraft.v1.ListSchedulesRequest
+	11, // 47: taskraft.v1.ScheduleService.PauseSchedule:input_type -> taskraft.v1.PauseScheduleRequest
+	13, // 48: taskraft.v1.ScheduleService.ResumeSchedule:input_type -> taskraft.v1.ResumeScheduleRequest
+	15, // 49: taskraft.v1.ScheduleService.TriggerSchedule:input_type -> taskraft.v1.TriggerScheduleRequest
+	17, // 50: taskraft.v1.ScheduleService.BackfillSchedule:input_type -> taskraft.v1.BackfillScheduleRequest
+	19, // 51: taskraft.v1.ScheduleService.DeleteSchedule:input_type -> taskraft.v1.DeleteScheduleRequest
+	6,  // 52: taskraft.v1.ScheduleService.CreateSchedule:output_type -> taskraft.v1.CreateScheduleResponse
+	8,  // 53: taskraft.v1.ScheduleService.GetSchedule:output_type -> taskraft.v1.GetScheduleResponse
+	10, // 54: taskraft.v1.ScheduleService.ListSchedules:output_type -> taskraft.v1.ListSchedulesResponse
+	12, // 55: taskraft.v1.ScheduleService.PauseSchedule:output_type -> taskraft.v1.PauseScheduleResponse
+	14, // 56: taskraft.v1.ScheduleService.ResumeSchedule:output_type -> taskraft.v1.ResumeScheduleResponse
+	16, // 57: taskraft.v1.ScheduleService.TriggerSchedule:output_type -> taskraft.v1.TriggerScheduleResponse
+	18, // 58: taskraft.v1.ScheduleService.BackfillSchedule:output_type -> taskraft.v1.BackfillScheduleResponse
+	20, // 59: taskraft.v1.ScheduleService.DeleteSchedule:output_type -> taskraft.v1.DeleteScheduleResponse
+	52, // [52:60] is the sub-list for method output_type
+	44, // [44:52] is the sub-list for method input_type
+	44, // [44:44] is the sub-list for extension type_name
+	44, // [44:44] is the sub-list for extension extendee
+	0,  // [0:44] is the sub-list for field type_name
 }
 
 func init() { file_taskraft_v1_schedule_proto_init() }

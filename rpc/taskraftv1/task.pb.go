@@ -1679,8 +1679,8 @@ type Task struct {
 	// and ListTasks set it.
 	WaitsBehind uint64 `protobuf:"varint,120,opt,name=waits_behind,json=waitsBehind,proto3" json:"waits_behind,omitempty"`
 	ReplacedBy  uint64 `protobuf:"varint,121,opt,name=replaced_by,json=replacedBy,proto3" json:"replaced_by,omitempty"` // Debounce: the newer task that has taken this task's place.
-	// Set only by GetTask and ListTasks: the limit that keeps a READY task from starting. One of paused,
-	// concurrency, rate, key_concurrency, key_rate, blobs_full, disk_low or memory_low. For a suspended workflow whose child tasks wait for
+	// Set only by GetTask and ListTasks: the limit that keeps a READY task from starting. One of paused, handler,
+	// concurrency, rate, key_handler, key_concurrency, key_rate, blobs_full, disk_low or memory_low. For a suspended workflow whose child tasks wait for
 	// room, and for a finished child that waits to be resumed, one of queue_full, disk_low, memory_low or
 	// token_rate.
 	HeldBy    string `protobuf:"bytes,150,opt,name=held_by,json=heldBy,proto3" json:"held_by,omitempty"`

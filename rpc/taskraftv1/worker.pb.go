@@ -25,6 +25,56 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// HoldScope selects the tasks that a snooze holds back, as after a provider's response 429.
+type HoldScope int32
+
+const (
+	HoldScope_HOLD_SCOPE_UNSPECIFIED HoldScope = 0 // None.
+	HoldScope_HOLD_QUEUE             HoldScope = 1 // The tasks of the same queue.
+	HoldScope_HOLD_KEY               HoldScope = 2 // The tasks of the same queue and concurrency key. None if the task has no key.
+)
+
+// Enum value maps for HoldScope.
+var (
+	HoldScope_name = map[int32]string{
+		0: "HOLD_SCOPE_UNSPECIFIED",
+		1: "HOLD_QUEUE",
+		2: "HOLD_KEY",
+	}
+	HoldScope_value = map[string]int32{
+		"HOLD_SCOPE_UNSPECIFIED": 0,
+		"HOLD_QUEUE":             1,
+		"HOLD_KEY":               2,
+	}
+)
+
+func (x HoldScope) Enum() *HoldScope {
+	p := new(HoldScope)
+	*p = x
+	return p
+}
+
+func (x HoldScope) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (HoldScope) Descriptor() protoreflect.EnumDescriptor {
+	return file_taskraft_v1_worker_proto_enumTypes[0].Descriptor()
+}
+
+func (HoldScope) Type() protoreflect.EnumType {
+	return &file_taskraft_v1_worker_proto_enumTypes[0]
+}
+
+func (x HoldScope) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use HoldScope.Descriptor instead.
+func (HoldScope) EnumDescriptor() ([]byte, []int) {
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{0}
+}
+
 type StepOutcome int32
 
 const (
@@ -67,11 +117,11 @@ func (x StepOutcome) String() string {
 }
 
 func (StepOutcome) Descriptor() protoreflect.EnumDescriptor {
-	return file_taskraft_v1_worker_proto_enumTypes[0].Descriptor()
+	return file_taskraft_v1_worker_proto_enumTypes[1].Descriptor()
 }
 
 func (StepOutcome) Type() protoreflect.EnumType {
-	return &file_taskraft_v1_worker_proto_enumTypes[0]
+	return &file_taskraft_v1_worker_proto_enumTypes[1]
 }
 
 func (x StepOutcome) Number() protoreflect.EnumNumber {
@@ -80,7 +130,7 @@ func (x StepOutcome) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use StepOutcome.Descriptor instead.
 func (StepOutcome) EnumDescriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{0}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{1}
 }
 
 // HandbackReason is why a worker releases a task. A release does not use an attempt.
@@ -121,11 +171,11 @@ func (x HandbackReason) String() string {
 }
 
 func (HandbackReason) Descriptor() protoreflect.EnumDescriptor {
-	return file_taskraft_v1_worker_proto_enumTypes[1].Descriptor()
+	return file_taskraft_v1_worker_proto_enumTypes[2].Descriptor()
 }
 
 func (HandbackReason) Type() protoreflect.EnumType {
-	return &file_taskraft_v1_worker_proto_enumTypes[1]
+	return &file_taskraft_v1_worker_proto_enumTypes[2]
 }
 
 func (x HandbackReason) Number() protoreflect.EnumNumber {
@@ -134,7 +184,7 @@ func (x HandbackReason) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use HandbackReason.Descriptor instead.
 func (HandbackReason) EnumDescriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{1}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{2}
 }
 
 type WorkerState int32
@@ -179,11 +229,11 @@ func (x WorkerState) String() string {
 }
 
 func (WorkerState) Descriptor() protoreflect.EnumDescriptor {
-	return file_taskraft_v1_worker_proto_enumTypes[2].Descriptor()
+	return file_taskraft_v1_worker_proto_enumTypes[3].Descriptor()
 }
 
 func (WorkerState) Type() protoreflect.EnumType {
-	return &file_taskraft_v1_worker_proto_enumTypes[2]
+	return &file_taskraft_v1_worker_proto_enumTypes[3]
 }
 
 func (x WorkerState) Number() protoreflect.EnumNumber {
@@ -192,7 +242,7 @@ func (x WorkerState) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use WorkerState.Descriptor instead.
 func (WorkerState) EnumDescriptor() ([]byte, []int) {
-	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{2}
+	return file_taskraft_v1_worker_proto_rawDescGZIP(), []int{3}
 }
 
 // QueueWeight is a queue that a worker serves, with its weight.
@@ -271,8 +321,13 @@ type Attach struct {
 	Steps    bool   `protobuf:"varint,63,opt,name=steps,proto3" json:"steps,omitempty"`
 	Withheld uint32 `protobuf:"varint,64,opt,name=withheld,proto3" json:"withheld,omitempty"` // As in WorkerMessage.
 	// The worker's resources by name, at most 8. A task waits until enough of them are free.
-	Has           map[string]uint64 `protobuf:"bytes,71,rep,name=has,proto3" json:"has,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
-	Blobs         bool              `protobuf:"varint,72,opt,name=blobs,proto3" json:"blobs,omitempty"` // Like the header Taskraft-Blobs, for a worker that cannot send it.
+	Has   map[string]uint64 `protobuf:"bytes,71,rep,name=has,proto3" json:"has,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	Blobs bool              `protobuf:"varint,72,opt,name=blobs,proto3" json:"blobs,omitempty"` // Like the header Taskraft-Blobs, for a worker that cannot send it.
+	// The application that the worker belongs to: [A-Za-z0-9][A-Za-z0-9_.-]{0,127}. Ignored below feature level 7.
+	App string `protobuf:"bytes,80,opt,name=app,proto3" json:"app,omitempty"`
+	// With app: the revision of each schedule that the worker's code declares, by name; at most 1,000. The worker also
+	// calls CreateSchedule for each of them, once it has a session. See docs/guides/schedules.md.
+	Schedules     map[string]string `protobuf:"bytes,81,rep,name=schedules,proto3" json:"schedules,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -431,6 +486,20 @@ func (x *Attach) GetBlobs() bool {
 		return x.Blobs
 	}
 	return false
+}
+
+func (x *Attach) GetApp() string {
+	if x != nil {
+		return x.App
+	}
+	return ""
+}
+
+func (x *Attach) GetSchedules() map[string]string {
+	if x != nil {
+		return x.Schedules
+	}
+	return nil
 }
 
 // Completion reports a successful attempt.
@@ -620,8 +689,11 @@ type Failure struct {
 	ResultBlob string `protobuf:"bytes,13,opt,name=result_blob,json=resultBlob,proto3" json:"result_blob,omitempty"` // Instead of result: the reference of a blob.
 	// The step whose error has failed the attempt, or in which it has timed out. Only the attempt's event gets it.
 	// Ignored below feature level 6, or if it is no valid name.
-	Step          string               `protobuf:"bytes,14,opt,name=step,proto3" json:"step,omitempty"`
-	StepElapsed   *durationpb.Duration `protobuf:"bytes,15,opt,name=step_elapsed,json=stepElapsed,proto3" json:"step_elapsed,omitempty"` // With step: since its function was called.
+	Step        string               `protobuf:"bytes,14,opt,name=step,proto3" json:"step,omitempty"`
+	StepElapsed *durationpb.Duration `protobuf:"bytes,15,opt,name=step_elapsed,json=stepElapsed,proto3" json:"step_elapsed,omitempty"` // With step: since its function was called.
+	// With snooze: the other tasks that do not start for retry_after, and for an hour at most. Ignored below feature
+	// level 7.
+	Hold          HoldScope `protobuf:"varint,16,opt,name=hold,proto3,enum=taskraft.v1.HoldScope" json:"hold,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -759,6 +831,13 @@ func (x *Failure) GetStepElapsed() *durationpb.Duration {
 		return x.StepElapsed
 	}
 	return nil
+}
+
+func (x *Failure) GetHold() HoldScope {
+	if x != nil {
+		return x.Hold
+	}
+	return HoldScope_HOLD_SCOPE_UNSPECIFIED
 }
 
 // Suspend suspends a task until one of its waits ends: one of these, or one that was started
@@ -3150,7 +3229,9 @@ type RequestTaskRequest struct {
 	Has map[string]uint64    `protobuf:"bytes,71,rep,name=has,proto3" json:"has,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // As in Attach.
 	// Promises a heartbeat after each response with an assignment whose timeout is less than twice the
 	// TTL. From feature level 7, such an attempt that times out without one is no failure.
-	Acknowledges  bool `protobuf:"varint,79,opt,name=acknowledges,proto3" json:"acknowledges,omitempty"`
+	Acknowledges  bool              `protobuf:"varint,79,opt,name=acknowledges,proto3" json:"acknowledges,omitempty"`
+	App           string            `protobuf:"bytes,80,opt,name=app,proto3" json:"app,omitempty"`                                                                                       // As in Attach.
+	Schedules     map[string]string `protobuf:"bytes,81,rep,name=schedules,proto3" json:"schedules,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // As in Attach.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3297,6 +3378,20 @@ func (x *RequestTaskRequest) GetAcknowledges() bool {
 	return false
 }
 
+func (x *RequestTaskRequest) GetApp() string {
+	if x != nil {
+		return x.App
+	}
+	return ""
+}
+
+func (x *RequestTaskRequest) GetSchedules() map[string]string {
+	if x != nil {
+		return x.Schedules
+	}
+	return nil
+}
+
 type RequestTaskResponse struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Assignments []*Assignment          `protobuf:"bytes,1,rep,name=assignments,proto3" json:"assignments,omitempty"`
@@ -3305,6 +3400,7 @@ type RequestTaskResponse struct {
 	NoMoreTasks   bool                 `protobuf:"varint,2,opt,name=no_more_tasks,json=noMoreTasks,proto3" json:"no_more_tasks,omitempty"`
 	Ttl           *durationpb.Duration `protobuf:"bytes,3,opt,name=ttl,proto3" json:"ttl,omitempty"`
 	Position      *Position            `protobuf:"bytes,4,opt,name=position,proto3" json:"position,omitempty"`
+	Session       uint64               `protobuf:"varint,5,opt,name=session,proto3" json:"session,omitempty"` // Only for a request with app: the id of the worker's session.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3365,6 +3461,13 @@ func (x *RequestTaskResponse) GetPosition() *Position {
 		return x.Position
 	}
 	return nil
+}
+
+func (x *RequestTaskResponse) GetSession() uint64 {
+	if x != nil {
+		return x.Session
+	}
+	return 0
 }
 
 type CompleteTaskRequest struct {
@@ -3904,10 +4007,12 @@ type Worker struct {
 	Stuck uint32 `protobuf:"varint,62,opt,name=stuck,proto3" json:"stuck,omitempty"`
 	// All handlers that were told to stop and have not returned, including those that held counts.
 	StuckHandlers []*StuckHandler   `protobuf:"bytes,65,rep,name=stuck_handlers,json=stuckHandlers,proto3" json:"stuck_handlers,omitempty"`
-	Refused       []string          `protobuf:"bytes,63,rep,name=refused,proto3" json:"refused,omitempty"`                                                                        // Kinds and programs that it has reported as unable to run.
-	Steps         bool              `protobuf:"varint,64,opt,name=steps,proto3" json:"steps,omitempty"`                                                                           // True if it can resume tasks that have recorded steps.
-	Has           map[string]uint64 `protobuf:"bytes,71,rep,name=has,proto3" json:"has,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`     // The resources that it offers.
-	Taken         map[string]uint64 `protobuf:"bytes,72,rep,name=taken,proto3" json:"taken,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // The resources currently in use.
+	Refused       []string          `protobuf:"bytes,63,rep,name=refused,proto3" json:"refused,omitempty"`                                                                               // Kinds and programs that it has reported as unable to run.
+	Steps         bool              `protobuf:"varint,64,opt,name=steps,proto3" json:"steps,omitempty"`                                                                                  // True if it can resume tasks that have recorded steps.
+	Has           map[string]uint64 `protobuf:"bytes,71,rep,name=has,proto3" json:"has,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`            // The resources that it offers.
+	Taken         map[string]uint64 `protobuf:"bytes,72,rep,name=taken,proto3" json:"taken,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`        // The resources currently in use.
+	App           string            `protobuf:"bytes,80,opt,name=app,proto3" json:"app,omitempty"`                                                                                       // The application that it belongs to.
+	Schedules     map[string]string `protobuf:"bytes,81,rep,name=schedules,proto3" json:"schedules,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // The revision of each schedule that its code declares, by name.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4162,6 +4267,20 @@ func (x *Worker) GetHas() map[string]uint64 {
 func (x *Worker) GetTaken() map[string]uint64 {
 	if x != nil {
 		return x.Taken
+	}
+	return nil
+}
+
+func (x *Worker) GetApp() string {
+	if x != nil {
+		return x.App
+	}
+	return ""
+}
+
+func (x *Worker) GetSchedules() map[string]string {
+	if x != nil {
+		return x.Schedules
 	}
 	return nil
 }
@@ -4927,7 +5046,7 @@ const file_taskraft_v1_worker_proto_rawDesc = "" +
 	"\x18taskraft/v1/worker.proto\x12\vtaskraft.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16taskraft/v1/task.proto\";\n" +
 	"\vQueueWeight\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x16\n" +
-	"\x06weight\x18\x02 \x01(\rR\x06weight\"\x99\x05\n" +
+	"\x06weight\x18\x02 \x01(\rR\x06weight\"\xab\x06\n" +
 	"\x06Attach\x12\x1b\n" +
 	"\tworker_id\x18\x01 \x01(\tR\bworkerId\x12\x17\n" +
 	"\aboot_id\x18\x02 \x01(\tR\x06bootId\x120\n" +
@@ -4947,13 +5066,18 @@ const file_taskraft_v1_worker_proto_rawDesc = "" +
 	"\x05steps\x18? \x01(\bR\x05steps\x12\x1a\n" +
 	"\bwithheld\x18@ \x01(\rR\bwithheld\x12.\n" +
 	"\x03has\x18G \x03(\v2\x1c.taskraft.v1.Attach.HasEntryR\x03has\x12\x14\n" +
-	"\x05blobs\x18H \x01(\bR\x05blobs\x1a9\n" +
+	"\x05blobs\x18H \x01(\bR\x05blobs\x12\x10\n" +
+	"\x03app\x18P \x01(\tR\x03app\x12@\n" +
+	"\tschedules\x18Q \x03(\v2\".taskraft.v1.Attach.SchedulesEntryR\tschedules\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a6\n" +
 	"\bHasEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xa0\x02\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\x1a<\n" +
+	"\x0eSchedulesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa0\x02\n" +
 	"\n" +
 	"Completion\x12\x12\n" +
 	"\x04task\x18\x01 \x01(\x04R\x04task\x12\x14\n" +
@@ -4968,7 +5092,7 @@ const file_taskraft_v1_worker_proto_rawDesc = "" +
 	"\x0fReceivedSignals\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\rR\x05count\x12!\n" +
-	"\fnone_pending\x18\x03 \x01(\bR\vnonePending\"\x8e\x04\n" +
+	"\fnone_pending\x18\x03 \x01(\bR\vnonePending\"\xba\x04\n" +
 	"\aFailure\x12\x12\n" +
 	"\x04task\x18\x01 \x01(\x04R\x04task\x12\x14\n" +
 	"\x05fence\x18\x02 \x01(\x04R\x05fence\x12\x14\n" +
@@ -4987,7 +5111,8 @@ const file_taskraft_v1_worker_proto_rawDesc = "" +
 	"\vresult_blob\x18\r \x01(\tR\n" +
 	"resultBlob\x12\x12\n" +
 	"\x04step\x18\x0e \x01(\tR\x04step\x12<\n" +
-	"\fstep_elapsed\x18\x0f \x01(\v2\x19.google.protobuf.DurationR\vstepElapsed\"\xc5\x01\n" +
+	"\fstep_elapsed\x18\x0f \x01(\v2\x19.google.protobuf.DurationR\vstepElapsed\x12*\n" +
+	"\x04hold\x18\x10 \x01(\x0e2\x16.taskraft.v1.HoldScopeR\x04hold\"\xc5\x01\n" +
 	"\aSuspend\x12'\n" +
 	"\x05start\x18\x01 \x03(\v2\x11.taskraft.v1.ParkR\x05start\x12)\n" +
 	"\x06cancel\x18\x02 \x03(\v2\x11.taskraft.v1.ParkR\x06cancel\x12-\n" +
@@ -5194,7 +5319,7 @@ const file_taskraft_v1_worker_proto_rawDesc = "" +
 	"\x06aborts\x18\x04 \x03(\v2\x12.taskraft.v1.AbortR\x06aborts\x127\n" +
 	"\theartbeat\x18\x05 \x01(\v2\x19.taskraft.v1.HeartbeatAckR\theartbeat\x12-\n" +
 	"\x05moved\x18\x06 \x01(\v2\x17.taskraft.v1.LeaderInfoR\x05moved\x12\"\n" +
-	"\rno_more_tasks\x18\a \x01(\bR\vnoMoreTasks\"\xa5\x05\n" +
+	"\rno_more_tasks\x18\a \x01(\bR\vnoMoreTasks\"\xc3\x06\n" +
 	"\x12RequestTaskRequest\x12\x1b\n" +
 	"\tworker_id\x18\x01 \x01(\tR\bworkerId\x12\x17\n" +
 	"\aboot_id\x18\x02 \x01(\tR\x06bootId\x120\n" +
@@ -5211,18 +5336,24 @@ const file_taskraft_v1_worker_proto_rawDesc = "" +
 	"\x05steps\x18? \x01(\bR\x05steps\x12+\n" +
 	"\x03ttl\x18F \x01(\v2\x19.google.protobuf.DurationR\x03ttl\x12:\n" +
 	"\x03has\x18G \x03(\v2(.taskraft.v1.RequestTaskRequest.HasEntryR\x03has\x12\"\n" +
-	"\facknowledges\x18O \x01(\bR\facknowledges\x1a9\n" +
+	"\facknowledges\x18O \x01(\bR\facknowledges\x12\x10\n" +
+	"\x03app\x18P \x01(\tR\x03app\x12L\n" +
+	"\tschedules\x18Q \x03(\v2..taskraft.v1.RequestTaskRequest.SchedulesEntryR\tschedules\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a6\n" +
 	"\bHasEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xd4\x01\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\x1a<\n" +
+	"\x0eSchedulesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xee\x01\n" +
 	"\x13RequestTaskResponse\x129\n" +
 	"\vassignments\x18\x01 \x03(\v2\x17.taskraft.v1.AssignmentR\vassignments\x12\"\n" +
 	"\rno_more_tasks\x18\x02 \x01(\bR\vnoMoreTasks\x12+\n" +
 	"\x03ttl\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x03ttl\x121\n" +
-	"\bposition\x18\x04 \x01(\v2\x15.taskraft.v1.PositionR\bposition\"\x84\x01\n" +
+	"\bposition\x18\x04 \x01(\v2\x15.taskraft.v1.PositionR\bposition\x12\x18\n" +
+	"\asession\x18\x05 \x01(\x04R\asession\"\x84\x01\n" +
 	"\x13CompleteTaskRequest\x12\x1b\n" +
 	"\tworker_id\x18\x01 \x01(\tR\bworkerId\x12\x17\n" +
 	"\aboot_id\x18\x02 \x01(\tR\x06bootId\x127\n" +
@@ -5259,8 +5390,7 @@ const file_taskraft_v1_worker_proto_rawDesc = "" +
 	"\x11HeartbeatResponse\x12*\n" +
 	"\x06aborts\x18\x01 \x03(\v2\x12.taskraft.v1.AbortR\x06aborts\x12+\n" +
 	"\x03ttl\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x03ttl\x121\n" +
-	"\bposition\x18\x03 \x01(\v2\x15.taskraft.v1.PositionR\bposition\"\x9e\n" +
-	"\n" +
+	"\bposition\x18\x03 \x01(\v2\x15.taskraft.v1.PositionR\bposition\"\xb0\v\n" +
 	"\x06Worker\x12\x1b\n" +
 	"\tworker_id\x18\x01 \x01(\tR\bworkerId\x12\x17\n" +
 	"\aboot_id\x18\x02 \x01(\tR\x06bootId\x12.\n" +
@@ -5296,7 +5426,9 @@ const file_taskraft_v1_worker_proto_rawDesc = "" +
 	"\arefused\x18? \x03(\tR\arefused\x12\x14\n" +
 	"\x05steps\x18@ \x01(\bR\x05steps\x12.\n" +
 	"\x03has\x18G \x03(\v2\x1c.taskraft.v1.Worker.HasEntryR\x03has\x124\n" +
-	"\x05taken\x18H \x03(\v2\x1e.taskraft.v1.Worker.TakenEntryR\x05taken\x1a9\n" +
+	"\x05taken\x18H \x03(\v2\x1e.taskraft.v1.Worker.TakenEntryR\x05taken\x12\x10\n" +
+	"\x03app\x18P \x01(\tR\x03app\x12@\n" +
+	"\tschedules\x18Q \x03(\v2\".taskraft.v1.Worker.SchedulesEntryR\tschedules\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a6\n" +
@@ -5306,7 +5438,10 @@ const file_taskraft_v1_worker_proto_rawDesc = "" +
 	"\n" +
 	"TakenEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"~\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\x1a<\n" +
+	"\x0eSchedulesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"~\n" +
 	"\fStuckHandler\x12\x14\n" +
 	"\x05fence\x18\x01 \x01(\x04R\x05fence\x12\x12\n" +
 	"\x04task\x18\x02 \x01(\x04R\x04task\x12\x14\n" +
@@ -5360,7 +5495,12 @@ const file_taskraft_v1_worker_proto_rawDesc = "" +
 	"\x05force\x18\x02 \x01(\bR\x05force\x12%\n" +
 	"\x04call\x18\x03 \x01(\v2\x11.taskraft.v1.CallR\x04call\"I\n" +
 	"\x14RemoveWorkerResponse\x121\n" +
-	"\bposition\x18\x01 \x01(\v2\x15.taskraft.v1.PositionR\bposition*~\n" +
+	"\bposition\x18\x01 \x01(\v2\x15.taskraft.v1.PositionR\bposition*E\n" +
+	"\tHoldScope\x12\x1a\n" +
+	"\x16HOLD_SCOPE_UNSPECIFIED\x10\x00\x12\x0e\n" +
+	"\n" +
+	"HOLD_QUEUE\x10\x01\x12\f\n" +
+	"\bHOLD_KEY\x10\x02*~\n" +
 	"\vStepOutcome\x12\x1c\n" +
 	"\x18STEP_OUTCOME_UNSPECIFIED\x10\x00\x12\x11\n" +
 	"\rSTEP_RECORDED\x10\x01\x12\x0e\n" +
@@ -5413,246 +5553,254 @@ func file_taskraft_v1_worker_proto_rawDescGZIP() []byte {
 	return file_taskraft_v1_worker_proto_rawDescData
 }
 
-var file_taskraft_v1_worker_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_taskraft_v1_worker_proto_msgTypes = make([]protoimpl.MessageInfo, 66)
+var file_taskraft_v1_worker_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
+var file_taskraft_v1_worker_proto_msgTypes = make([]protoimpl.MessageInfo, 69)
 var file_taskraft_v1_worker_proto_goTypes = []any{
-	(StepOutcome)(0),               // 0: taskraft.v1.StepOutcome
-	(HandbackReason)(0),            // 1: taskraft.v1.HandbackReason
-	(WorkerState)(0),               // 2: taskraft.v1.WorkerState
-	(*QueueWeight)(nil),            // 3: taskraft.v1.QueueWeight
-	(*Attach)(nil),                 // 4: taskraft.v1.Attach
-	(*Completion)(nil),             // 5: taskraft.v1.Completion
-	(*ReceivedSignals)(nil),        // 6: taskraft.v1.ReceivedSignals
-	(*Failure)(nil),                // 7: taskraft.v1.Failure
-	(*Suspend)(nil),                // 8: taskraft.v1.Suspend
-	(*SuspendedHandler)(nil),       // 9: taskraft.v1.SuspendedHandler
-	(*HandlerReport)(nil),          // 10: taskraft.v1.HandlerReport
-	(*ReportHandlersRequest)(nil),  // 11: taskraft.v1.ReportHandlersRequest
-	(*ReportHandlersResponse)(nil), // 12: taskraft.v1.ReportHandlersResponse
-	(*Restart)(nil),                // 13: taskraft.v1.Restart
-	(*Park)(nil),                   // 14: taskraft.v1.Park
-	(*StartWaitsRequest)(nil),      // 15: taskraft.v1.StartWaitsRequest
-	(*StartWaitsResponse)(nil),     // 16: taskraft.v1.StartWaitsResponse
-	(*StepDone)(nil),               // 17: taskraft.v1.StepDone
-	(*Published)(nil),              // 18: taskraft.v1.Published
-	(*RunningSteps)(nil),           // 19: taskraft.v1.RunningSteps
-	(*StepInProgress)(nil),         // 20: taskraft.v1.StepInProgress
-	(*RecordStepsRequest)(nil),     // 21: taskraft.v1.RecordStepsRequest
-	(*RecordStepsResponse)(nil),    // 22: taskraft.v1.RecordStepsResponse
-	(*WriteOutputRequest)(nil),     // 23: taskraft.v1.WriteOutputRequest
-	(*WriteOutputResponse)(nil),    // 24: taskraft.v1.WriteOutputResponse
-	(*OutputLimit)(nil),            // 25: taskraft.v1.OutputLimit
-	(*Handback)(nil),               // 26: taskraft.v1.Handback
-	(*StreamHeartbeat)(nil),        // 27: taskraft.v1.StreamHeartbeat
-	(*WorkerMessage)(nil),          // 28: taskraft.v1.WorkerMessage
-	(*StuckSlots)(nil),             // 29: taskraft.v1.StuckSlots
-	(*Assignment)(nil),             // 30: taskraft.v1.Assignment
-	(*OutcomeReply)(nil),           // 31: taskraft.v1.OutcomeReply
-	(*Abort)(nil),                  // 32: taskraft.v1.Abort
-	(*Attached)(nil),               // 33: taskraft.v1.Attached
-	(*HeartbeatAck)(nil),           // 34: taskraft.v1.HeartbeatAck
-	(*LeaderInfo)(nil),             // 35: taskraft.v1.LeaderInfo
-	(*MasterMessage)(nil),          // 36: taskraft.v1.MasterMessage
-	(*RequestTaskRequest)(nil),     // 37: taskraft.v1.RequestTaskRequest
-	(*RequestTaskResponse)(nil),    // 38: taskraft.v1.RequestTaskResponse
-	(*CompleteTaskRequest)(nil),    // 39: taskraft.v1.CompleteTaskRequest
-	(*CompleteTaskResponse)(nil),   // 40: taskraft.v1.CompleteTaskResponse
-	(*FailTaskRequest)(nil),        // 41: taskraft.v1.FailTaskRequest
-	(*FailTaskResponse)(nil),       // 42: taskraft.v1.FailTaskResponse
-	(*ReportTasksRequest)(nil),     // 43: taskraft.v1.ReportTasksRequest
-	(*ReportTasksResponse)(nil),    // 44: taskraft.v1.ReportTasksResponse
-	(*HeartbeatRequest)(nil),       // 45: taskraft.v1.HeartbeatRequest
-	(*HeartbeatResponse)(nil),      // 46: taskraft.v1.HeartbeatResponse
-	(*Worker)(nil),                 // 47: taskraft.v1.Worker
-	(*StuckHandler)(nil),           // 48: taskraft.v1.StuckHandler
-	(*HeldTask)(nil),               // 49: taskraft.v1.HeldTask
-	(*ListWorkersRequest)(nil),     // 50: taskraft.v1.ListWorkersRequest
-	(*ListWorkersResponse)(nil),    // 51: taskraft.v1.ListWorkersResponse
-	(*GetWorkerRequest)(nil),       // 52: taskraft.v1.GetWorkerRequest
-	(*GetWorkerResponse)(nil),      // 53: taskraft.v1.GetWorkerResponse
-	(*DrainWorkerRequest)(nil),     // 54: taskraft.v1.DrainWorkerRequest
-	(*DrainWorkerResponse)(nil),    // 55: taskraft.v1.DrainWorkerResponse
-	(*AddWorkerRequest)(nil),       // 56: taskraft.v1.AddWorkerRequest
-	(*AddWorkerResponse)(nil),      // 57: taskraft.v1.AddWorkerResponse
-	(*RemoveWorkerRequest)(nil),    // 58: taskraft.v1.RemoveWorkerRequest
-	(*RemoveWorkerResponse)(nil),   // 59: taskraft.v1.RemoveWorkerResponse
-	nil,                            // 60: taskraft.v1.Attach.LabelsEntry
-	nil,                            // 61: taskraft.v1.Attach.HasEntry
-	nil,                            // 62: taskraft.v1.Restart.ReceivedEntry
-	nil,                            // 63: taskraft.v1.Assignment.LabelsEntry
-	nil,                            // 64: taskraft.v1.RequestTaskRequest.LabelsEntry
-	nil,                            // 65: taskraft.v1.RequestTaskRequest.HasEntry
-	nil,                            // 66: taskraft.v1.Worker.LabelsEntry
-	nil,                            // 67: taskraft.v1.Worker.HasEntry
-	nil,                            // 68: taskraft.v1.Worker.TakenEntry
-	(*durationpb.Duration)(nil),    // 69: google.protobuf.Duration
-	(*TaskSpec)(nil),               // 70: taskraft.v1.TaskSpec
-	(*Position)(nil),               // 71: taskraft.v1.Position
-	(StepKind)(0),                  // 72: taskraft.v1.StepKind
-	(*OutputChunk)(nil),            // 73: taskraft.v1.OutputChunk
-	(*Progress)(nil),               // 74: taskraft.v1.Progress
-	(*timestamppb.Timestamp)(nil),  // 75: google.protobuf.Timestamp
-	(*Step)(nil),                   // 76: taskraft.v1.Step
-	(*StepWait)(nil),               // 77: taskraft.v1.StepWait
-	(Outcome)(0),                   // 78: taskraft.v1.Outcome
-	(TaskState)(0),                 // 79: taskraft.v1.TaskState
-	(Consistency)(0),               // 80: taskraft.v1.Consistency
-	(*Call)(nil),                   // 81: taskraft.v1.Call
+	(HoldScope)(0),                 // 0: taskraft.v1.HoldScope
+	(StepOutcome)(0),               // 1: taskraft.v1.StepOutcome
+	(HandbackReason)(0),            // 2: taskraft.v1.HandbackReason
+	(WorkerState)(0),               // 3: taskraft.v1.WorkerState
+	(*QueueWeight)(nil),            // 4: taskraft.v1.QueueWeight
+	(*Attach)(nil),                 // 5: taskraft.v1.Attach
+	(*Completion)(nil),             // 6: taskraft.v1.Completion
+	(*ReceivedSignals)(nil),        // 7: taskraft.v1.ReceivedSignals
+	(*Failure)(nil),                // 8: taskraft.v1.Failure
+	(*Suspend)(nil),                // 9: taskraft.v1.Suspend
+	(*SuspendedHandler)(nil),       // 10: taskraft.v1.SuspendedHandler
+	(*HandlerReport)(nil),          // 11: taskraft.v1.HandlerReport
+	(*ReportHandlersRequest)(nil),  // 12: taskraft.v1.ReportHandlersRequest
+	(*ReportHandlersResponse)(nil), // 13: taskraft.v1.ReportHandlersResponse
+	(*Restart)(nil),                // 14: taskraft.v1.Restart
+	(*Park)(nil),                   // 15: taskraft.v1.Park
+	(*StartWaitsRequest)(nil),      // 16: taskraft.v1.StartWaitsRequest
+	(*StartWaitsResponse)(nil),     // 17: taskraft.v1.StartWaitsResponse
+	(*StepDone)(nil),               // 18: taskraft.v1.StepDone
+	(*Published)(nil),              // 19: taskraft.v1.Published
+	(*RunningSteps)(nil),           // 20: taskraft.v1.RunningSteps
+	(*StepInProgress)(nil),         // 21: taskraft.v1.StepInProgress
+	(*RecordStepsRequest)(nil),     // 22: taskraft.v1.RecordStepsRequest
+	(*RecordStepsResponse)(nil),    // 23: taskraft.v1.RecordStepsResponse
+	(*WriteOutputRequest)(nil),     // 24: taskraft.v1.WriteOutputRequest
+	(*WriteOutputResponse)(nil),    // 25: taskraft.v1.WriteOutputResponse
+	(*OutputLimit)(nil),            // 26: taskraft.v1.OutputLimit
+	(*Handback)(nil),               // 27: taskraft.v1.Handback
+	(*StreamHeartbeat)(nil),        // 28: taskraft.v1.StreamHeartbeat
+	(*WorkerMessage)(nil),          // 29: taskraft.v1.WorkerMessage
+	(*StuckSlots)(nil),             // 30: taskraft.v1.StuckSlots
+	(*Assignment)(nil),             // 31: taskraft.v1.Assignment
+	(*OutcomeReply)(nil),           // 32: taskraft.v1.OutcomeReply
+	(*Abort)(nil),                  // 33: taskraft.v1.Abort
+	(*Attached)(nil),               // 34: taskraft.v1.Attached
+	(*HeartbeatAck)(nil),           // 35: taskraft.v1.HeartbeatAck
+	(*LeaderInfo)(nil),             // 36: taskraft.v1.LeaderInfo
+	(*MasterMessage)(nil),          // 37: taskraft.v1.MasterMessage
+	(*RequestTaskRequest)(nil),     // 38: taskraft.v1.RequestTaskRequest
+	(*RequestTaskResponse)(nil),    // 39: taskraft.v1.RequestTaskResponse
+	(*CompleteTaskRequest)(nil),    // 40: taskraft.v1.CompleteTaskRequest
+	(*CompleteTaskResponse)(nil),   // 41: taskraft.v1.CompleteTaskResponse
+	(*FailTaskRequest)(nil),        // 42: taskraft.v1.FailTaskRequest
+	(*FailTaskResponse)(nil),       // 43: taskraft.v1.FailTaskResponse
+	(*ReportTasksRequest)(nil),     // 44: taskraft.v1.ReportTasksRequest
+	(*ReportTasksResponse)(nil),    // 45: taskraft.v1.ReportTasksResponse
+	(*HeartbeatRequest)(nil),       // 46: taskraft.v1.HeartbeatRequest
+	(*HeartbeatResponse)(nil),      // 47: taskraft.v1.HeartbeatResponse
+	(*Worker)(nil),                 // 48: taskraft.v1.Worker
+	(*StuckHandler)(nil),           // 49: taskraft.v1.StuckHandler
+	(*HeldTask)(nil),               // 50: taskraft.v1.HeldTask
+	(*ListWorkersRequest)(nil),     // 51: taskraft.v1.ListWorkersRequest
+	(*ListWorkersResponse)(nil),    // 52: taskraft.v1.ListWorkersResponse
+	(*GetWorkerRequest)(nil),       // 53: taskraft.v1.GetWorkerRequest
+	(*GetWorkerResponse)(nil),      // 54: taskraft.v1.GetWorkerResponse
+	(*DrainWorkerRequest)(nil),     // 55: taskraft.v1.DrainWorkerRequest
+	(*DrainWorkerResponse)(nil),    // 56: taskraft.v1.DrainWorkerResponse
+	(*AddWorkerRequest)(nil),       // 57: taskraft.v1.AddWorkerRequest
+	(*AddWorkerResponse)(nil),      // 58: taskraft.v1.AddWorkerResponse
+	(*RemoveWorkerRequest)(nil),    // 59: taskraft.v1.RemoveWorkerRequest
+	(*RemoveWorkerResponse)(nil),   // 60: taskraft.v1.RemoveWorkerResponse
+	nil,                            // 61: taskraft.v1.Attach.LabelsEntry
+	nil,                            // 62: taskraft.v1.Attach.HasEntry
+	nil,                            // 63: taskraft.v1.Attach.SchedulesEntry
+	nil,                            // 64: taskraft.v1.Restart.ReceivedEntry
+	nil,                            // 65: taskraft.v1.Assignment.LabelsEntry
+	nil,                            // 66: taskraft.v1.RequestTaskRequest.LabelsEntry
+	nil,                            // 67: taskraft.v1.RequestTaskRequest.HasEntry
+	nil,                            // 68: taskraft.v1.RequestTaskRequest.SchedulesEntry
+	nil,                            // 69: taskraft.v1.Worker.LabelsEntry
+	nil,                            // 70: taskraft.v1.Worker.HasEntry
+	nil,                            // 71: taskraft.v1.Worker.TakenEntry
+	nil,                            // 72: taskraft.v1.Worker.SchedulesEntry
+	(*durationpb.Duration)(nil),    // 73: google.protobuf.Duration
+	(*TaskSpec)(nil),               // 74: taskraft.v1.TaskSpec
+	(*Position)(nil),               // 75: taskraft.v1.Position
+	(StepKind)(0),                  // 76: taskraft.v1.StepKind
+	(*OutputChunk)(nil),            // 77: taskraft.v1.OutputChunk
+	(*Progress)(nil),               // 78: taskraft.v1.Progress
+	(*timestamppb.Timestamp)(nil),  // 79: google.protobuf.Timestamp
+	(*Step)(nil),                   // 80: taskraft.v1.Step
+	(*StepWait)(nil),               // 81: taskraft.v1.StepWait
+	(Outcome)(0),                   // 82: taskraft.v1.Outcome
+	(TaskState)(0),                 // 83: taskraft.v1.TaskState
+	(Consistency)(0),               // 84: taskraft.v1.Consistency
+	(*Call)(nil),                   // 85: taskraft.v1.Call
 }
 var file_taskraft_v1_worker_proto_depIdxs = []int32{
-	3,   // 0: taskraft.v1.Attach.queues:type_name -> taskraft.v1.QueueWeight
-	60,  // 1: taskraft.v1.Attach.labels:type_name -> taskraft.v1.Attach.LabelsEntry
-	69,  // 2: taskraft.v1.Attach.ttl:type_name -> google.protobuf.Duration
-	61,  // 3: taskraft.v1.Attach.has:type_name -> taskraft.v1.Attach.HasEntry
-	70,  // 4: taskraft.v1.Completion.follow_up:type_name -> taskraft.v1.TaskSpec
-	6,   // 5: taskraft.v1.Completion.signals:type_name -> taskraft.v1.ReceivedSignals
-	69,  // 6: taskraft.v1.Failure.retry_after:type_name -> google.protobuf.Duration
-	14,  // 7: taskraft.v1.Failure.park:type_name -> taskraft.v1.Park
-	8,   // 8: taskraft.v1.Failure.suspend:type_name -> taskraft.v1.Suspend
-	13,  // 9: taskraft.v1.Failure.restart:type_name -> taskraft.v1.Restart
-	69,  // 10: taskraft.v1.Failure.step_elapsed:type_name -> google.protobuf.Duration
-	14,  // 11: taskraft.v1.Suspend.start:type_name -> taskraft.v1.Park
-	14,  // 12: taskraft.v1.Suspend.cancel:type_name -> taskraft.v1.Park
-	69,  // 13: taskraft.v1.Suspend.keep:type_name -> google.protobuf.Duration
-	9,   // 14: taskraft.v1.Suspend.handler:type_name -> taskraft.v1.SuspendedHandler
-	69,  // 15: taskraft.v1.SuspendedHandler.replay_after:type_name -> google.protobuf.Duration
-	10,  // 16: taskraft.v1.ReportHandlersRequest.reports:type_name -> taskraft.v1.HandlerReport
-	71,  // 17: taskraft.v1.ReportHandlersResponse.position:type_name -> taskraft.v1.Position
-	62,  // 18: taskraft.v1.Restart.received:type_name -> taskraft.v1.Restart.ReceivedEntry
-	72,  // 19: taskraft.v1.Park.kind:type_name -> taskraft.v1.StepKind
-	69,  // 20: taskraft.v1.Park.patience:type_name -> google.protobuf.Duration
-	70,  // 21: taskraft.v1.Park.call:type_name -> taskraft.v1.TaskSpec
-	14,  // 22: taskraft.v1.StartWaitsRequest.start:type_name -> taskraft.v1.Park
-	0,   // 23: taskraft.v1.StartWaitsResponse.outcome:type_name -> taskraft.v1.StepOutcome
-	71,  // 24: taskraft.v1.StartWaitsResponse.position:type_name -> taskraft.v1.Position
-	69,  // 25: taskraft.v1.StepDone.elapsed:type_name -> google.protobuf.Duration
-	20,  // 26: taskraft.v1.RunningSteps.steps:type_name -> taskraft.v1.StepInProgress
-	69,  // 27: taskraft.v1.StepInProgress.elapsed:type_name -> google.protobuf.Duration
-	17,  // 28: taskraft.v1.RecordStepsRequest.steps:type_name -> taskraft.v1.StepDone
-	0,   // 29: taskraft.v1.RecordStepsResponse.outcomes:type_name -> taskraft.v1.StepOutcome
-	71,  // 30: taskraft.v1.RecordStepsResponse.position:type_name -> taskraft.v1.Position
-	73,  // 31: taskraft.v1.WriteOutputRequest.output:type_name -> taskraft.v1.OutputChunk
-	25,  // 32: taskraft.v1.WriteOutputResponse.limits:type_name -> taskraft.v1.OutputLimit
-	71,  // 33: taskraft.v1.WriteOutputResponse.position:type_name -> taskraft.v1.Position
-	1,   // 34: taskraft.v1.Handback.reason:type_name -> taskraft.v1.HandbackReason
-	4,   // 35: taskraft.v1.WorkerMessage.attach:type_name -> taskraft.v1.Attach
-	5,   // 36: taskraft.v1.WorkerMessage.completions:type_name -> taskraft.v1.Completion
-	7,   // 37: taskraft.v1.WorkerMessage.failures:type_name -> taskraft.v1.Failure
-	26,  // 38: taskraft.v1.WorkerMessage.releases:type_name -> taskraft.v1.Handback
-	27,  // 39: taskraft.v1.WorkerMessage.heartbeat:type_name -> taskraft.v1.StreamHeartbeat
-	74,  // 40: taskraft.v1.WorkerMessage.progress:type_name -> taskraft.v1.Progress
-	73,  // 41: taskraft.v1.WorkerMessage.output:type_name -> taskraft.v1.OutputChunk
-	29,  // 42: taskraft.v1.WorkerMessage.stuck:type_name -> taskraft.v1.StuckSlots
-	19,  // 43: taskraft.v1.WorkerMessage.running:type_name -> taskraft.v1.RunningSteps
-	69,  // 44: taskraft.v1.Assignment.timeout:type_name -> google.protobuf.Duration
-	75,  // 45: taskraft.v1.Assignment.submit_time:type_name -> google.protobuf.Timestamp
-	75,  // 46: taskraft.v1.Assignment.fire_time:type_name -> google.protobuf.Timestamp
-	76,  // 47: taskraft.v1.Assignment.steps:type_name -> taskraft.v1.Step
-	77,  // 48: taskraft.v1.Assignment.waits:type_name -> taskraft.v1.StepWait
-	63,  // 49: taskraft.v1.Assignment.labels:type_name -> taskraft.v1.Assignment.LabelsEntry
-	69,  // 50: taskraft.v1.Assignment.keep:type_name -> google.protobuf.Duration
-	18,  // 51: taskraft.v1.Assignment.published:type_name -> taskraft.v1.Published
-	69,  // 52: taskraft.v1.Assignment.stop_grace:type_name -> google.protobuf.Duration
-	78,  // 53: taskraft.v1.OutcomeReply.outcome:type_name -> taskraft.v1.Outcome
-	69,  // 54: taskraft.v1.Attached.ttl:type_name -> google.protobuf.Duration
-	69,  // 55: taskraft.v1.Attached.heartbeat_every:type_name -> google.protobuf.Duration
-	71,  // 56: taskraft.v1.Attached.position:type_name -> taskraft.v1.Position
-	71,  // 57: taskraft.v1.HeartbeatAck.position:type_name -> taskraft.v1.Position
-	33,  // 58: taskraft.v1.MasterMessage.attached:type_name -> taskraft.v1.Attached
-	30,  // 59: taskraft.v1.MasterMessage.assignments:type_name -> taskraft.v1.Assignment
-	31,  // 60: taskraft.v1.MasterMessage.outcomes:type_name -> taskraft.v1.OutcomeReply
-	32,  // 61: taskraft.v1.MasterMessage.aborts:type_name -> taskraft.v1.Abort
-	34,  // 62: taskraft.v1.MasterMessage.heartbeat:type_name -> taskraft.v1.HeartbeatAck
-	35,  // 63: taskraft.v1.MasterMessage.moved:type_name -> taskraft.v1.LeaderInfo
-	3,   // 64: taskraft.v1.RequestTaskRequest.queues:type_name -> taskraft.v1.QueueWeight
-	64,  // 65: taskraft.v1.RequestTaskRequest.labels:type_name -> taskraft.v1.RequestTaskRequest.LabelsEntry
-	69,  // 66: taskraft.v1.RequestTaskRequest.wait:type_name -> google.protobuf.Duration
-	69,  // 67: taskraft.v1.RequestTaskRequest.ttl:type_name -> google.protobuf.Duration
-	65,  // 68: taskraft.v1.RequestTaskRequest.has:type_name -> taskraft.v1.RequestTaskRequest.HasEntry
-	30,  // 69: taskraft.v1.RequestTaskResponse.assignments:type_name -> taskraft.v1.Assignment
-	69,  // 70: taskraft.v1.RequestTaskResponse.ttl:type_name -> google.protobuf.Duration
-	71,  // 71: taskraft.v1.RequestTaskResponse.position:type_name -> taskraft.v1.Position
-	5,   // 72: taskraft.v1.CompleteTaskRequest.completion:type_name -> taskraft.v1.Completion
-	78,  // 73: taskraft.v1.CompleteTaskResponse.outcome:type_name -> taskraft.v1.Outcome
-	71,  // 74: taskraft.v1.CompleteTaskResponse.position:type_name -> taskraft.v1.Position
-	7,   // 75: taskraft.v1.FailTaskRequest.failure:type_name -> taskraft.v1.Failure
-	78,  // 76: taskraft.v1.FailTaskResponse.outcome:type_name -> taskraft.v1.Outcome
-	71,  // 77: taskraft.v1.FailTaskResponse.position:type_name -> taskraft.v1.Position
-	5,   // 78: taskraft.v1.ReportTasksRequest.completions:type_name -> taskraft.v1.Completion
-	7,   // 79: taskraft.v1.ReportTasksRequest.failures:type_name -> taskraft.v1.Failure
-	26,  // 80: taskraft.v1.ReportTasksRequest.releases:type_name -> taskraft.v1.Handback
-	31,  // 81: taskraft.v1.ReportTasksResponse.outcomes:type_name -> taskraft.v1.OutcomeReply
-	71,  // 82: taskraft.v1.ReportTasksResponse.position:type_name -> taskraft.v1.Position
-	74,  // 83: taskraft.v1.HeartbeatRequest.progress:type_name -> taskraft.v1.Progress
-	73,  // 84: taskraft.v1.HeartbeatRequest.output:type_name -> taskraft.v1.OutputChunk
-	19,  // 85: taskraft.v1.HeartbeatRequest.running:type_name -> taskraft.v1.RunningSteps
-	32,  // 86: taskraft.v1.HeartbeatResponse.aborts:type_name -> taskraft.v1.Abort
-	69,  // 87: taskraft.v1.HeartbeatResponse.ttl:type_name -> google.protobuf.Duration
-	71,  // 88: taskraft.v1.HeartbeatResponse.position:type_name -> taskraft.v1.Position
-	2,   // 89: taskraft.v1.Worker.state:type_name -> taskraft.v1.WorkerState
-	75,  // 90: taskraft.v1.Worker.seen_time:type_name -> google.protobuf.Timestamp
-	3,   // 91: taskraft.v1.Worker.queues:type_name -> taskraft.v1.QueueWeight
-	66,  // 92: taskraft.v1.Worker.labels:type_name -> taskraft.v1.Worker.LabelsEntry
-	69,  // 93: taskraft.v1.Worker.ttl:type_name -> google.protobuf.Duration
-	69,  // 94: taskraft.v1.Worker.silent:type_name -> google.protobuf.Duration
-	75,  // 95: taskraft.v1.Worker.open_time:type_name -> google.protobuf.Timestamp
-	49,  // 96: taskraft.v1.Worker.tasks:type_name -> taskraft.v1.HeldTask
-	48,  // 97: taskraft.v1.Worker.stuck_handlers:type_name -> taskraft.v1.StuckHandler
-	67,  // 98: taskraft.v1.Worker.has:type_name -> taskraft.v1.Worker.HasEntry
-	68,  // 99: taskraft.v1.Worker.taken:type_name -> taskraft.v1.Worker.TakenEntry
-	79,  // 100: taskraft.v1.HeldTask.state:type_name -> taskraft.v1.TaskState
-	75,  // 101: taskraft.v1.HeldTask.start_time:type_name -> google.protobuf.Timestamp
-	75,  // 102: taskraft.v1.HeldTask.deadline:type_name -> google.protobuf.Timestamp
-	80,  // 103: taskraft.v1.ListWorkersRequest.consistency:type_name -> taskraft.v1.Consistency
-	47,  // 104: taskraft.v1.ListWorkersResponse.workers:type_name -> taskraft.v1.Worker
-	71,  // 105: taskraft.v1.ListWorkersResponse.position:type_name -> taskraft.v1.Position
-	80,  // 106: taskraft.v1.GetWorkerRequest.consistency:type_name -> taskraft.v1.Consistency
-	47,  // 107: taskraft.v1.GetWorkerResponse.worker:type_name -> taskraft.v1.Worker
-	71,  // 108: taskraft.v1.GetWorkerResponse.position:type_name -> taskraft.v1.Position
-	81,  // 109: taskraft.v1.DrainWorkerRequest.call:type_name -> taskraft.v1.Call
-	78,  // 110: taskraft.v1.DrainWorkerResponse.outcome:type_name -> taskraft.v1.Outcome
-	47,  // 111: taskraft.v1.DrainWorkerResponse.worker:type_name -> taskraft.v1.Worker
-	71,  // 112: taskraft.v1.DrainWorkerResponse.position:type_name -> taskraft.v1.Position
-	81,  // 113: taskraft.v1.AddWorkerRequest.call:type_name -> taskraft.v1.Call
-	78,  // 114: taskraft.v1.AddWorkerResponse.outcome:type_name -> taskraft.v1.Outcome
-	71,  // 115: taskraft.v1.AddWorkerResponse.position:type_name -> taskraft.v1.Position
-	81,  // 116: taskraft.v1.RemoveWorkerRequest.call:type_name -> taskraft.v1.Call
-	71,  // 117: taskraft.v1.RemoveWorkerResponse.position:type_name -> taskraft.v1.Position
-	28,  // 118: taskraft.v1.WorkerService.Work:input_type -> taskraft.v1.WorkerMessage
-	37,  // 119: taskraft.v1.WorkerService.RequestTask:input_type -> taskraft.v1.RequestTaskRequest
-	39,  // 120: taskraft.v1.WorkerService.CompleteTask:input_type -> taskraft.v1.CompleteTaskRequest
-	41,  // 121: taskraft.v1.WorkerService.FailTask:input_type -> taskraft.v1.FailTaskRequest
-	45,  // 122: taskraft.v1.WorkerService.Heartbeat:input_type -> taskraft.v1.HeartbeatRequest
-	21,  // 123: taskraft.v1.WorkerService.RecordSteps:input_type -> taskraft.v1.RecordStepsRequest
-	23,  // 124: taskraft.v1.WorkerService.WriteOutput:input_type -> taskraft.v1.WriteOutputRequest
-	15,  // 125: taskraft.v1.WorkerService.StartWaits:input_type -> taskraft.v1.StartWaitsRequest
-	11,  // 126: taskraft.v1.WorkerService.ReportHandlers:input_type -> taskraft.v1.ReportHandlersRequest
-	43,  // 127: taskraft.v1.WorkerService.ReportTasks:input_type -> taskraft.v1.ReportTasksRequest
-	50,  // 128: taskraft.v1.WorkerService.ListWorkers:input_type -> taskraft.v1.ListWorkersRequest
-	52,  // 129: taskraft.v1.WorkerService.GetWorker:input_type -> taskraft.v1.GetWorkerRequest
-	54,  // 130: taskraft.v1.WorkerService.DrainWorker:input_type -> taskraft.v1.DrainWorkerRequest
-	56,  // 131: taskraft.v1.WorkerService.AddWorker:input_type -> taskraft.v1.AddWorkerRequest
-	58,  // 132: taskraft.v1.WorkerService.RemoveWorker:input_type -> taskraft.v1.RemoveWorkerRequest
-	36,  // 133: taskraft.v1.WorkerService.Work:output_type -> taskraft.v1.MasterMessage
-	38,  // 134: taskraft.v1.WorkerService.RequestTask:output_type -> taskraft.v1.RequestTaskResponse
-	40,  // 135: taskraft.v1.WorkerService.CompleteTask:output_type -> taskraft.v1.CompleteTaskResponse
-	42,  // 136: taskraft.v1.WorkerService.FailTask:output_type -> taskraft.v1.FailTaskResponse
-	46,  // 137: taskraft.v1.WorkerService.Heartbeat:output_type -> taskraft.v1.HeartbeatResponse
-	22,  // 138: taskraft.v1.WorkerService.RecordSteps:output_type -> taskraft.v1.RecordStepsResponse
-	24,  // 139: taskraft.v1.WorkerService.WriteOutput:output_type -> taskraft.v1.WriteOutputResponse
-	16,  // 140: taskraft.v1.WorkerService.StartWaits:output_type -> taskraft.v1.StartWaitsResponse
-	12,  // 141: taskraft.v1.WorkerService.ReportHandlers:output_type -> taskraft.v1.ReportHandlersResponse
-	44,  // 142: taskraft.v1.WorkerService.ReportTasks:output_type -> taskraft.v1.ReportTasksResponse
-	51,  // 143: taskraft.v1.WorkerService.ListWorkers:output_type -> taskraft.v1.ListWorkersResponse
-	53,  // 144: taskraft.v1.WorkerService.GetWorker:output_type -> taskraft.v1.GetWorkerResponse
-	55,  // 145: taskraft.v1.WorkerService.DrainWorker:output_type -> taskraft.v1.DrainWorkerResponse
-	57,  // 146: taskraft.v1.WorkerService.AddWorker:output_type -> taskraft.v1.AddWorkerResponse
-	59,  // 147: taskraft.v1.WorkerService.RemoveWorker:output_type -> taskraft.v1.RemoveWorkerResponse
-	133, // [133:148] is the sub-list for method output_type
-	118, // [118:133] is the sub-list for method input_type
-	118, // [118:118] is the sub-list for extension type_name
-	118, // [118:118] is the sub-list for extension extendee
-	0,   // [0:118] is the sub-list for field type_name
+	4,   // 0: taskraft.v1.Attach.queues:type_name -> taskraft.v1.QueueWeight
+	61,  // 1: taskraft.v1.Attach.labels:type_name -> taskraft.v1.Attach.LabelsEntry
+	73,  // 2: taskraft.v1.Attach.ttl:type_name -> google.protobuf.Duration
+	62,  // 3: taskraft.v1.Attach.has:type_name -> taskraft.v1.Attach.HasEntry
+	63,  // 4: taskraft.v1.Attach.schedules:type_name -> taskraft.v1.Attach.SchedulesEntry
+	74,  // 5: taskraft.v1.Completion.follow_up:type_name -> taskraft.v1.TaskSpec
+	7,   // 6: taskraft.v1.Completion.signals:type_name -> taskraft.v1.ReceivedSignals
+	73,  // 7: taskraft.v1.Failure.retry_after:type_name -> google.protobuf.Duration
+	15,  // 8: taskraft.v1.Failure.park:type_name -> taskraft.v1.Park
+	9,   // 9: taskraft.v1.Failure.suspend:type_name -> taskraft.v1.Suspend
+	14,  // 10: taskraft.v1.Failure.restart:type_name -> taskraft.v1.Restart
+	73,  // 11: taskraft.v1.Failure.step_elapsed:type_name -> google.protobuf.Duration
+	0,   // 12: taskraft.v1.Failure.hold:type_name -> taskraft.v1.HoldScope
+	15,  // 13: taskraft.v1.Suspend.start:type_name -> taskraft.v1.Park
+	15,  // 14: taskraft.v1.Suspend.cancel:type_name -> taskraft.v1.Park
+	73,  // 15: taskraft.v1.Suspend.keep:type_name -> google.protobuf.Duration
+	10,  // 16: taskraft.v1.Suspend.handler:type_name -> taskraft.v1.SuspendedHandler
+	73,  // 17: taskraft.v1.SuspendedHandler.replay_after:type_name -> google.protobuf.Duration
+	11,  // 18: taskraft.v1.ReportHandlersRequest.reports:type_name -> taskraft.v1.HandlerReport
+	75,  // 19: taskraft.v1.ReportHandlersResponse.position:type_name -> taskraft.v1.Position
+	64,  // 20: taskraft.v1.Restart.received:type_name -> taskraft.v1.Restart.ReceivedEntry
+	76,  // 21: taskraft.v1.Park.kind:type_name -> taskraft.v1.StepKind
+	73,  // 22: taskraft.v1.Park.patience:type_name -> google.protobuf.Duration
+	74,  // 23: taskraft.v1.Park.call:type_name -> taskraft.v1.TaskSpec
+	15,  // 24: taskraft.v1.StartWaitsRequest.start:type_name -> taskraft.v1.Park
+	1,   // 25: taskraft.v1.StartWaitsResponse.outcome:type_name -> taskraft.v1.StepOutcome
+	75,  // 26: taskraft.v1.StartWaitsResponse.position:type_name -> taskraft.v1.Position
+	73,  // 27: taskraft.v1.StepDone.elapsed:type_name -> google.protobuf.Duration
+	21,  // 28: taskraft.v1.RunningSteps.steps:type_name -> taskraft.v1.StepInProgress
+	73,  // 29: taskraft.v1.StepInProgress.elapsed:type_name -> google.protobuf.Duration
+	18,  // 30: taskraft.v1.RecordStepsRequest.steps:type_name -> taskraft.v1.StepDone
+	1,   // 31: taskraft.v1.RecordStepsResponse.outcomes:type_name -> taskraft.v1.StepOutcome
+	75,  // 32: taskraft.v1.RecordStepsResponse.position:type_name -> taskraft.v1.Position
+	77,  // 33: taskraft.v1.WriteOutputRequest.output:type_name -> taskraft.v1.OutputChunk
+	26,  // 34: taskraft.v1.WriteOutputResponse.limits:type_name -> taskraft.v1.OutputLimit
+	75,  // 35: taskraft.v1.WriteOutputResponse.position:type_name -> taskraft.v1.Position
+	2,   // 36: taskraft.v1.Handback.reason:type_name -> taskraft.v1.HandbackReason
+	5,   // 37: taskraft.v1.WorkerMessage.attach:type_name -> taskraft.v1.Attach
+	6,   // 38: taskraft.v1.WorkerMessage.completions:type_name -> taskraft.v1.Completion
+	8,   // 39: taskraft.v1.WorkerMessage.failures:type_name -> taskraft.v1.Failure
+	27,  // 40: taskraft.v1.WorkerMessage.releases:type_name -> taskraft.v1.Handback
+	28,  // 41: taskraft.v1.WorkerMessage.heartbeat:type_name -> taskraft.v1.StreamHeartbeat
+	78,  // 42: taskraft.v1.WorkerMessage.progress:type_name -> taskraft.v1.Progress
+	77,  // 43: taskraft.v1.WorkerMessage.output:type_name -> taskraft.v1.OutputChunk
+	30,  // 44: taskraft.v1.WorkerMessage.stuck:type_name -> taskraft.v1.StuckSlots
+	20,  // 45: taskraft.v1.WorkerMessage.running:type_name -> taskraft.v1.RunningSteps
+	73,  // 46: taskraft.v1.Assignment.timeout:type_name -> google.protobuf.Duration
+	79,  // 47: taskraft.v1.Assignment.submit_time:type_name -> google.protobuf.Timestamp
+	79,  // 48: taskraft.v1.Assignment.fire_time:type_name -> google.protobuf.Timestamp
+	80,  // 49: taskraft.v1.Assignment.steps:type_name -> taskraft.v1.Step
+	81,  // 50: taskraft.v1.Assignment.waits:type_name -> taskraft.v1.StepWait
+	65,  // 51: taskraft.v1.Assignment.labels:type_name -> taskraft.v1.Assignment.LabelsEntry
+	73,  // 52: taskraft.v1.Assignment.keep:type_name -> google.protobuf.Duration
+	19,  // 53: taskraft.v1.Assignment.published:type_name -> taskraft.v1.Published
+	73,  // 54: taskraft.v1.Assignment.stop_grace:type_name -> google.protobuf.Duration
+	82,  // 55: taskraft.v1.OutcomeReply.outcome:type_name -> taskraft.v1.Outcome
+	73,  // 56: taskraft.v1.Attached.ttl:type_name -> google.protobuf.Duration
+	73,  // 57: taskraft.v1.Attached.heartbeat_every:type_name -> google.protobuf.Duration
+	75,  // 58: taskraft.v1.Attached.position:type_name -> taskraft.v1.Position
+	75,  // 59: taskraft.v1.HeartbeatAck.position:type_name -> taskraft.v1.Position
+	34,  // 60: taskraft.v1.MasterMessage.attached:type_name -> taskraft.v1.Attached
+	31,  // 61: taskraft.v1.MasterMessage.assignments:type_name -> taskraft.v1.Assignment
+	32,  // 62: taskraft.v1.MasterMessage.outcomes:type_name -> taskraft.v1.OutcomeReply
+	33,  // 63: taskraft.v1.MasterMessage.aborts:type_name -> taskraft.v1.Abort
+	35,  // 64: taskraft.v1.MasterMessage.heartbeat:type_name -> taskraft.v1.HeartbeatAck
+	36,  // 65: taskraft.v1.MasterMessage.moved:type_name -> taskraft.v1.LeaderInfo
+	4,   // 66: taskraft.v1.RequestTaskRequest.queues:type_name -> taskraft.v1.QueueWeight
+	66,  // 67: taskraft.v1.RequestTaskRequest.labels:type_name -> taskraft.v1.RequestTaskRequest.LabelsEntry
+	73,  // 68: taskraft.v1.RequestTaskRequest.wait:type_name -> google.protobuf.Duration
+	73,  // 69: taskraft.v1.RequestTaskRequest.ttl:type_name -> google.protobuf.Duration
+	67,  // 70: taskraft.v1.RequestTaskRequest.has:type_name -> taskraft.v1.RequestTaskRequest.HasEntry
+	68,  // 71: taskraft.v1.RequestTaskRequest.schedules:type_name -> taskraft.v1.RequestTaskRequest.SchedulesEntry
+	31,  // 72: taskraft.v1.RequestTaskResponse.assignments:type_name -> taskraft.v1.Assignment
+	73,  // 73: taskraft.v1.RequestTaskResponse.ttl:type_name -> google.protobuf.Duration
+	75,  // 74: taskraft.v1.RequestTaskResponse.position:type_name -> taskraft.v1.Position
+	6,   // 75: taskraft.v1.CompleteTaskRequest.completion:type_name -> taskraft.v1.Completion
+	82,  // 76: taskraft.v1.CompleteTaskResponse.outcome:type_name -> taskraft.v1.Outcome
+	75,  // 77: taskraft.v1.CompleteTaskResponse.position:type_name -> taskraft.v1.Position
+	8,   // 78: taskraft.v1.FailTaskRequest.failure:type_name -> taskraft.v1.Failure
+	82,  // 79: taskraft.v1.FailTaskResponse.outcome:type_name -> taskraft.v1.Outcome
+	75,  // 80: taskraft.v1.FailTaskResponse.position:type_name -> taskraft.v1.Position
+	6,   // 81: taskraft.v1.ReportTasksRequest.completions:type_name -> taskraft.v1.Completion
+	8,   // 82: taskraft.v1.ReportTasksRequest.failures:type_name -> taskraft.v1.Failure
+	27,  // 83: taskraft.v1.ReportTasksRequest.releases:type_name -> taskraft.v1.Handback
+	32,  // 84: taskraft.v1.ReportTasksResponse.outcomes:type_name -> taskraft.v1.OutcomeReply
+	75,  // 85: taskraft.v1.ReportTasksResponse.position:type_name -> taskraft.v1.Position
+	78,  // 86: taskraft.v1.HeartbeatRequest.progress:type_name -> taskraft.v1.Progress
+	77,  // 87: taskraft.v1.HeartbeatRequest.output:type_name -> taskraft.v1.OutputChunk
+	20,  // 88: taskraft.v1.HeartbeatRequest.running:type_name -> taskraft.v1.RunningSteps
+	33,  // 89: taskraft.v1.HeartbeatResponse.aborts:type_name -> taskraft.v1.Abort
+	73,  // 90: taskraft.v1.HeartbeatResponse.ttl:type_name -> google.protobuf.Duration
+	75,  // 91: taskraft.v1.HeartbeatResponse.position:type_name -> taskraft.v1.Position
+	3,   // 92: taskraft.v1.Worker.state:type_name -> taskraft.v1.WorkerState
+	79,  // 93: taskraft.v1.Worker.seen_time:type_name -> google.protobuf.Timestamp
+	4,   // 94: taskraft.v1.Worker.queues:type_name -> taskraft.v1.QueueWeight
+	69,  // 95: taskraft.v1.Worker.labels:type_name -> taskraft.v1.Worker.LabelsEntry
+	73,  // 96: taskraft.v1.Worker.ttl:type_name -> google.protobuf.Duration
+	73,  // 97: taskraft.v1.Worker.silent:type_name -> google.protobuf.Duration
+	79,  // 98: taskraft.v1.Worker.open_time:type_name -> google.protobuf.Timestamp
+	50,  // 99: taskraft.v1.Worker.tasks:type_name -> taskraft.v1.HeldTask
+	49,  // 100: taskraft.v1.Worker.stuck_handlers:type_name -> taskraft.v1.StuckHandler
+	70,  // 101: taskraft.v1.Worker.has:type_name -> taskraft.v1.Worker.HasEntry
+	71,  // 102: taskraft.v1.Worker.taken:type_name -> taskraft.v1.Worker.TakenEntry
+	72,  // 103: taskraft.v1.Worker.schedules:type_name -> taskraft.v1.Worker.SchedulesEntry
+	83,  // 104: taskraft.v1.HeldTask.state:type_name -> taskraft.v1.TaskState
+	79,  // 105: taskraft.v1.HeldTask.start_time:type_name -> google.protobuf.Timestamp
+	79,  // 106: taskraft.v1.HeldTask.deadline:type_name -> google.protobuf.Timestamp
+	84,  // 107: taskraft.v1.ListWorkersRequest.consistency:type_name -> taskraft.v1.Consistency
+	48,  // 108: taskraft.v1.ListWorkersResponse.workers:type_name -> taskraft.v1.Worker
+	75,  // 109: taskraft.v1.ListWorkersResponse.position:type_name -> taskraft.v1.Position
+	84,  // 110: taskraft.v1.GetWorkerRequest.consistency:type_name -> taskraft.v1.Consistency
+	48,  // 111: taskraft.v1.GetWorkerResponse.worker:type_name -> taskraft.v1.Worker
+	75,  // 112: taskraft.v1.GetWorkerResponse.position:type_name -> taskraft.v1.Position
+	85,  // 113: taskraft.v1.DrainWorkerRequest.call:type_name -> taskraft.v1.Call
+	82,  // 114: taskraft.v1.DrainWorkerResponse.outcome:type_name -> taskraft.v1.Outcome
+	48,  // 115: taskraft.v1.DrainWorkerResponse.worker:type_name -> taskraft.v1.Worker
+	75,  // 116: taskraft.v1.DrainWorkerResponse.position:type_name -> taskraft.v1.Position
+	85,  // 117: taskraft.v1.AddWorkerRequest.call:type_name -> taskraft.v1.Call
+	82,  // 118: taskraft.v1.AddWorkerResponse.outcome:type_name -> taskraft.v1.Outcome
+	75,  // 119: taskraft.v1.AddWorkerResponse.position:type_name -> taskraft.v1.Position
+	85,  // 120: taskraft.v1.RemoveWorkerRequest.call:type_name -> taskraft.v1.Call
+	75,  // 121: taskraft.v1.RemoveWorkerResponse.position:type_name -> taskraft.v1.Position
+	29,  // 122: taskraft.v1.WorkerService.Work:input_type -> taskraft.v1.WorkerMessage
+	38,  // 123: taskraft.v1.WorkerService.RequestTask:input_type -> taskraft.v1.RequestTaskRequest
+	40,  // 124: taskraft.v1.WorkerService.CompleteTask:input_type -> taskraft.v1.CompleteTaskRequest
+	42,  // 125: taskraft.v1.WorkerService.FailTask:input_type -> taskraft.v1.FailTaskRequest
+	46,  // 126: taskraft.v1.WorkerService.Heartbeat:input_type -> taskraft.v1.HeartbeatRequest
+	22,  // 127: taskraft.v1.WorkerService.RecordSteps:input_type -> taskraft.v1.RecordStepsRequest
+	24,  // 128: taskraft.v1.WorkerService.WriteOutput:input_type -> taskraft.v1.WriteOutputRequest
+	16,  // 129: taskraft.v1.WorkerService.StartWaits:input_type -> taskraft.v1.StartWaitsRequest
+	12,  // 130: taskraft.v1.WorkerService.ReportHandlers:input_type -> taskraft.v1.ReportHandlersRequest
+	44,  // 131: taskraft.v1.WorkerService.ReportTasks:input_type -> taskraft.v1.ReportTasksRequest
+	51,  // 132: taskraft.v1.WorkerService.ListWorkers:input_type -> taskraft.v1.ListWorkersRequest
+	53,  // 133: taskraft.v1.WorkerService.GetWorker:input_type -> taskraft.v1.GetWorkerRequest
+	55,  // 134: taskraft.v1.WorkerService.DrainWorker:input_type -> taskraft.v1.DrainWorkerRequest
+	57,  // 135: taskraft.v1.WorkerService.AddWorker:input_type -> taskraft.v1.AddWorkerRequest
+	59,  // 136: taskraft.v1.WorkerService.RemoveWorker:input_type -> taskraft.v1.RemoveWorkerRequest
+	37,  // 137: taskraft.v1.WorkerService.Work:output_type -> taskraft.v1.MasterMessage
+	39,  // 138: taskraft.v1.WorkerService.RequestTask:output_type -> taskraft.v1.RequestTaskResponse
+	41,  // 139: taskraft.v1.WorkerService.CompleteTask:output_type -> taskraft.v1.CompleteTaskResponse
+	43,  // 140: taskraft.v1.WorkerService.FailTask:output_type -> taskraft.v1.FailTaskResponse
+	47,  // 141: taskraft.v1.WorkerService.Heartbeat:output_type -> taskraft.v1.HeartbeatResponse
+	23,  // 142: taskraft.v1.WorkerService.RecordSteps:output_type -> taskraft.v1.RecordStepsResponse
+	25,  // 143: taskraft.v1.WorkerService.WriteOutput:output_type -> taskraft.v1.WriteOutputResponse
+	17,  // 144: taskraft.v1.WorkerService.StartWaits:output_type -> taskraft.v1.StartWaitsResponse
+	13,  // 145: taskraft.v1.WorkerService.ReportHandlers:output_type -> taskraft.v1.ReportHandlersResponse
+	45,  // 146: taskraft.v1.WorkerService.ReportTasks:output_type -> taskraft.v1.ReportTasksResponse
+	52,  // 147: taskraft.v1.WorkerService.ListWorkers:output_type -> taskraft.v1.ListWorkersResponse
+	54,  // 148: taskraft.v1.WorkerService.GetWorker:output_type -> taskraft.v1.GetWorkerResponse
+	56,  // 149: taskraft.v1.WorkerService.DrainWorker:output_type -> taskraft.v1.DrainWorkerResponse
+	58,  // 150: taskraft.v1.WorkerService.AddWorker:output_type -> taskraft.v1.AddWorkerResponse
+	60,  // 151: taskraft.v1.WorkerService.RemoveWorker:output_type -> taskraft.v1.RemoveWorkerResponse
+	137, // [137:152] is the sub-list for method output_type
+	122, // [122:137] is the sub-list for method input_type
+	122, // [122:122] is the sub-list for extension type_name
+	122, // [122:122] is the sub-list for extension extendee
+	0,   // [0:122] is the sub-list for field type_name
 }
 
 func init() { file_taskraft_v1_worker_proto_init() }
@@ -5667,8 +5815,8 @@ func file_taskraft_v1_worker_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_taskraft_v1_worker_proto_rawDesc), len(file_taskraft_v1_worker_proto_rawDesc)),
-			NumEnums:      3,
-			NumMessages:   66,
+			NumEnums:      4,
+			NumMessages:   69,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -306,6 +306,12 @@ func fillNonTaskEvent(v *events.Event, ev *fsm.Event, command *fsmpb.Command, re
 	case fsm.ScheduleChanged:
 		v.Schedule = ev.Name
 		v.Type, v.Detail = describeScheduleChange(command)
+	case fsm.ScheduleDormant:
+		v.Type, v.Schedule, v.Detail = events.SchedulePaused, ev.Name, "dormant: no worker declares it"
+	case fsm.ScheduleWoken:
+		v.Type, v.Schedule, v.Detail = events.ScheduleResumed, ev.Name, "no longer dormant"
+	case fsm.ScheduleExpired:
+		v.Type, v.Schedule, v.Detail = events.ScheduleDeleted, ev.Name, "dormant for 7 days"
 	case fsm.BatchAccepted:
 		v.Type = events.BatchCreated
 		v.Batch = ev.Batch
@@ -373,8 +379,11 @@ func fillNonTaskEvent(v *events.Event, ev *fsm.Event, command *fsmpb.Command, re
 }
 
 // describeQueueChange returns the event type for a SetQueue command, and a list of the settings
-// that it changes.
+// that it changes. c is nil if a tick has ended a pause.
 func describeQueueChange(c *fsmpb.SetQueue) (events.Type, string) {
+	if c == nil {
+		return events.QueueResumed, "the pause has reached its end"
+	}
 	var words []string
 	c.GetSettings().ProtoReflect().Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
 		switch {
@@ -395,8 +404,10 @@ func describeQueueChange(c *fsmpb.SetQueue) (events.Type, string) {
 	}
 	detail := truncateText(strings.Join(slices.Sorted(slices.Values(words)), ", "))
 	switch {
-	case c == nil || c.Paused == nil || detail != "":
+	case c.Paused == nil || detail != "":
 		return events.QueueSet, detail
+	case c.GetResumeAt() != 0:
+		return events.QueuePaused, "until " + time.Unix(0, c.GetResumeAt()).UTC().Format(time.RFC3339)
 	case c.GetPaused():
 		return events.QueuePaused, ""
 	default:

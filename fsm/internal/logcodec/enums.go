@@ -59,14 +59,33 @@ const (
 	// values (blobs). The queue then delays the start of new tasks, but not of workflows that have
 	// already started (fsm/queue_starts.go).
 	HeldByBlobs
+
+	// These two reasons mean that a handler holds its queue or its concurrency key
+	// (fsm/queue_hold.go). They never appear in the log.
+	HeldByHandler
+	HeldByKeyHandler
 )
 
+// lastHoldReason is the highest HoldReason that a log entry can have.
 const lastHoldReason = HeldByBlobs
 
-var holdReasonNames = [...]string{"", "paused", "concurrency", "rate", "key_concurrency", "key_rate", "queue_full", "disk_low", "memory_low", "token_rate", "blobs_full"}
+var holdReasonNames = [...]string{
+	"", "paused", "concurrency", "rate", "key_concurrency", "key_rate", "queue_full", "disk_low", "memory_low", "token_rate", "blobs_full",
+	"handler", "key_handler",
+}
 
 // String returns the reason's name, as in "rate". It returns "" for NotHeld.
 func (h HoldReason) String() string { return base.EnumName(holdReasonNames[:], int(h)) }
+
+// HoldScope selects the other tasks that a snooze keeps from starting.
+type HoldScope uint8
+
+// The scopes of a hold. Their numbers are stored in the log.
+const (
+	HoldNothing HoldScope = iota
+	HoldQueue
+	HoldKey // the tasks of the same queue and concurrency key
+)
 
 // Ordering is a queue's setting for the order within a concurrency key.
 type Ordering uint8

@@ -54,7 +54,7 @@ func hasUnknownBodyField(c *fsmpb.Command) bool {
 	case *fsmpb.Command_Fail:
 		return HasUnknownFields(k.Fail) || slices.ContainsFunc(k.Fail.Items, func(f *fsmpb.Failure) bool {
 			return HasUnknownFields(f) || (f.Park != nil && hasUnknownParkField(f.Park)) || (f.Suspend != nil && hasUnknownSuspendField(f.Suspend)) ||
-				(f.Restart != nil && (HasUnknownFields(f.Restart) || AnyHasUnknownFields(f.Restart.Received)))
+				f.Hold > uint32(HoldKey) || (f.Restart != nil && (HasUnknownFields(f.Restart) || AnyHasUnknownFields(f.Restart.Received)))
 		})
 	case *fsmpb.Command_Release:
 		return HasUnknownFields(k.Release) || slices.ContainsFunc(k.Release.Items, func(h *fsmpb.Handback) bool {

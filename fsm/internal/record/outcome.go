@@ -214,10 +214,14 @@ const (
 	// KeyHolderDead rejects a submit, or a signal to a unique key, because a Dead task holds that
 	// key until it is retried or deleted. Result.IDs has that task.
 	KeyHolderDead
+
+	// ScheduleTaken rejects an application's declaration of a schedule, because the schedule of that
+	// name belongs to another application or queue.
+	ScheduleTaken
 )
 
 // LastOutcome is the highest Outcome that this version knows.
-const LastOutcome = KeyHolderDead
+const LastOutcome = ScheduleTaken
 
 var outcomeNames = [...]string{
 	"NONE", "ACCEPTED", "DUPLICATE", "CONFLICT", "STALE_TIMED_OUT", "STALE_REASSIGNED",
@@ -234,7 +238,7 @@ var outcomeNames = [...]string{
 	"OUTDATED", "NOT_CHANGEABLE", "ORDERED_PER_KEY",
 	"DEFERRED", "CALLBACK_QUEUE_FULL", "UNTRUSTED_STEPS", "UNTRUSTED_SIGNAL", "BACKLOG_TOO_LARGE", "SIGNAL_PENDING",
 	"NO_ISSUER", "ISSUER_CHANGED", "ISSUERS_FULL", "NO_BLOB", "BLOBS_FULL",
-	"RESULT_GONE", "KEY_HOLDER_DEAD",
+	"RESULT_GONE", "KEY_HOLDER_DEAD", "SCHEDULE_TAKEN",
 }
 
 // String returns the outcome's name, as in "STALE_TIMED_OUT".

@@ -502,6 +502,10 @@ func (w *writer) messageRequestTaskResponse(m *taskraftv1.RequestTaskResponse) {
 		w.key(`"position":`)
 		w.messagePosition(m.Position)
 	}
+	if m.Session != 0 {
+		w.key(`"session":`)
+		w.uint64(m.Session)
+	}
 	w.close('}')
 }
 
@@ -1482,6 +1486,9 @@ func (r *reader) messageFailure(m *taskraftv1.Failure) *taskraftv1.Failure {
 		case "step_elapsed", "stepElapsed":
 			r.once(&seen, 14)
 			m.StepElapsed = r.duration()
+		case "hold":
+			r.once(&seen, 15)
+			m.Hold = taskraftv1.HoldScope(r.enum(taskraftv1.HoldScope_value))
 		default:
 			r.fail()
 		}
@@ -1668,6 +1675,12 @@ func (r *reader) messageRequestTaskRequest(m *taskraftv1.RequestTaskRequest) *ta
 		case "acknowledges":
 			r.once(&seen, 15)
 			m.Acknowledges = r.flag()
+		case "app":
+			r.once(&seen, 16)
+			m.App = r.text()
+		case "schedules":
+			r.once(&seen, 17)
+			m.Schedules = readMap(r, r.text)
 		default:
 			r.fail()
 		}
@@ -1854,6 +1867,12 @@ func (r *reader) messageAttach(m *taskraftv1.Attach) *taskraftv1.Attach {
 		case "blobs":
 			r.once(&seen, 17)
 			m.Blobs = r.flag()
+		case "app":
+			r.once(&seen, 18)
+			m.App = r.text()
+		case "schedules":
+			r.once(&seen, 19)
+			m.Schedules = readMap(r, r.text)
 		default:
 			r.fail()
 		}

@@ -338,9 +338,10 @@ class TaskRecord(Record):
     """Debounce: the newer task that has taken this task's place."""
     held_by: Field[str] = Field(str, "")
     """Set only by GetTask and ListTasks: the limit that keeps a READY task from starting. One of
-    paused, concurrency, rate, key_concurrency, key_rate, blobs_full, disk_low or memory_low.
-    For a suspended workflow whose child tasks wait for room, and for a finished child that
-    waits to be resumed, one of queue_full, disk_low, memory_low or token_rate."""
+    paused, handler, concurrency, rate, key_handler, key_concurrency, key_rate, blobs_full,
+    disk_low or memory_low. For a suspended workflow whose child tasks wait for room, and for
+    a finished child that waits to be resumed, one of queue_full, disk_low, memory_low or
+    token_rate."""
     full_queue: Field[str] = Field(str, "")
     """With the held_by queue_full: the queue that has no room."""
     summary: Field[str] = Field(str, "")
@@ -621,8 +622,8 @@ class QueueRecord(Record):
     size, and when the last one was."""
     dead_evicted_time: Field[datetime | None] = optional(read_time)
     held_by: Field[str] = Field(str, "")
-    """Why no task can start: paused, concurrency, rate, blobs_full, disk_low or memory_low.
-    Empty if tasks can start."""
+    """Why no task can start: paused, handler, concurrency, rate, blobs_full, disk_low or
+    memory_low. Empty if tasks can start."""
     unserved: Field[list[Unserved]] = repeated(Unserved)
     """Groups of tasks that no worker can run, largest first; at most 20."""
     wanted: Field[int | None] = optional(int)
@@ -650,6 +651,15 @@ class QueueRecord(Record):
     """Stored idempotency keys that follow the queue's idempotency_window."""
     scheduled_for: Field[ScheduledCounts | None] = optional(ScheduledCounts)
     """The SCHEDULED tasks by the reason why they wait. Unset if there are none."""
+    resume_time: Field[datetime | None] = optional(read_time)
+    """When the pause ends. Unset if it lasts until the queue is resumed."""
+    held_until: Field[datetime | None] = optional(read_time)
+    """While a handler holds the queue: when the hold ends."""
+    held_since: Field[datetime | None] = optional(read_time)
+    """With held_until: since when handlers have held the queue for most of the time. A hold
+    continues the previous one if it is longer than the break between them."""
+    held_by_task: Field[int] = Field(int, 0)
+    """With held_until: the task whose handler has asked for the hold."""
 
 
 class ScheduleSpec(Record):
@@ -668,6 +678,14 @@ class ScheduleSpec(Record):
     overlap: Field[OverlapPolicy] = Field(unchanged, "OVERLAP_POLICY_UNSPECIFIED")
     jitter: Field[timedelta | None] = optional(read_duration)
     """Delays the task of each fire time by a random duration below this one, at most 24 hours."""
+    start_time: Field[datetime | None] = optional(read_time)
+    """No fire time is earlier. The intervals of @every count from this time. Needs feature level
+    7."""
+    end_time: Field[datetime | None] = optional(read_time)
+    """All fire times are earlier. The schedule still exists afterwards. Needs feature level 7."""
+    run_at_create: Field[bool] = Field(bool, False)
+    """Also submit the task when the schedule is created, unless it is paused or outside its
+    start and end. Updating the schedule submits nothing. Needs feature level 7."""
 
 
 class ScheduleRun(Record):
@@ -698,7 +716,7 @@ class ScheduleRecord(Record):
     version: Field[int] = Field(int, 0)
     """Changes when the schedule is updated, paused or resumed."""
     next_times: Field[list[datetime]] = repeated(read_time)
-    """The next fire times; empty while the schedule is paused."""
+    """The next fire times; empty while the schedule is paused or dormant, and after its end."""
     last_time: Field[datetime | None] = optional(read_time)
     """The latest fire time that created a task."""
     last_task: Field[int] = Field(int, 0)
@@ -727,6 +745,14 @@ class ScheduleRecord(Record):
     it had none, or is gone."""
     owner_removed: Field[bool] = Field(bool, False)
     """That token was revoked or has expired."""
+    app: Field[str] = Field(str, "")
+    """The application whose code declares the schedule, if any."""
+    revision: Field[str] = Field(str, "")
+    """With app: the revision of the stored definition."""
+    dormant_since: Field[datetime | None] = optional(read_time)
+    """Set while the schedule is dormant: workers of the application have served its queue since
+    this time, and none of them declares it. A dormant schedule does not fire, and is deleted
+    after 7 days."""
 
 
 class Event(Record):
@@ -878,6 +904,10 @@ class WorkerRecord(Record):
     """The resources that it offers."""
     taken: Field[dict[str, int]] = mapping(int)
     """The resources currently in use."""
+    app: Field[str] = Field(str, "")
+    """The application that it belongs to."""
+    schedules: Field[dict[str, str]] = mapping(str)
+    """The revision of each schedule that its code declares, by name."""
 
 
 class LeaderInfo(Record):

@@ -85,10 +85,10 @@ export interface TaskRecord {
   /** Debounce: the newer task that has taken this task's place. */
   replacedBy: number;
   /**
-   * Set only by GetTask and ListTasks: the limit that keeps a READY task from starting. One of paused,
-   * concurrency, rate, key_concurrency, key_rate, blobs_full, disk_low or memory_low. For a suspended workflow
-   * whose child tasks wait for room, and for a finished child that waits to be resumed, one of queue_full,
-   * disk_low, memory_low or token_rate.
+   * Set only by GetTask and ListTasks: the limit that keeps a READY task from starting. One of paused, handler,
+   * concurrency, rate, key_handler, key_concurrency, key_rate, blobs_full, disk_low or memory_low. For a suspended
+   * workflow whose child tasks wait for room, and for a finished child that waits to be resumed, one of
+   * queue_full, disk_low, memory_low or token_rate.
    */
   heldBy: string;
   /** With the held_by queue_full: the queue that has no room. */
@@ -581,8 +581,8 @@ export interface QueueRecord {
   deadEvictedTotal: number;
   deadEvictedTime: Date | undefined;
   /**
-   * Why no task can start: paused, concurrency, rate, blobs_full, disk_low or memory_low. Empty if tasks can
-   * start.
+   * Why no task can start: paused, handler, concurrency, rate, blobs_full, disk_low or memory_low. Empty if tasks
+   * can start.
    */
   heldBy: string;
   /** Groups of tasks that no worker can run, largest first; at most 20. */
@@ -613,6 +613,17 @@ export interface QueueRecord {
   requestIds: number;
   /** The SCHEDULED tasks by the reason why they wait. Unset if there are none. */
   scheduledFor: ScheduledCountsRecord | undefined;
+  /** When the pause ends. Unset if it lasts until the queue is resumed. */
+  resumeTime: Date | undefined;
+  /** While a handler holds the queue: when the hold ends. */
+  heldUntil: Date | undefined;
+  /**
+   * With held_until: since when handlers have held the queue for most of the time. A hold continues the previous
+   * one if it is longer than the break between them.
+   */
+  heldSince: Date | undefined;
+  /** With held_until: the task whose handler has asked for the hold. */
+  heldByTask: number;
 }
 
 /** QueueSettings are a queue's options. An unset option uses the cluster's default. */
@@ -792,7 +803,7 @@ export interface ScheduleRecord {
   paused: boolean;
   /** Changes when the schedule is updated, paused or resumed. */
   version: number;
-  /** The next fire times; empty while the schedule is paused. */
+  /** The next fire times; empty while the schedule is paused or dormant, and after its end. */
   nextTimes: Array<Date>;
   /** The latest fire time that created a task. */
   lastTime: Date | undefined;
@@ -824,6 +835,15 @@ export interface ScheduleRecord {
   owner: string;
   /** That token was revoked or has expired. */
   ownerRemoved: boolean;
+  /** The application whose code declares the schedule, if any. */
+  app: string;
+  /** With app: the revision of the stored definition. */
+  revision: string;
+  /**
+   * Set while the schedule is dormant: workers of the application have served its queue since this time, and none
+   * of them declares it. A dormant schedule does not fire, and is deleted after 7 days.
+   */
+  dormantSince: Date | undefined;
 }
 
 /** ScheduleSpec defines a schedule. */
@@ -840,6 +860,15 @@ export interface ScheduleSpecRecord {
   overlap: "OVERLAP_ALLOW" | "OVERLAP_SKIP" | "OVERLAP_CANCEL_OLD" | "OVERLAP_QUEUE" | undefined;
   /** Delays the task of each fire time by a random duration below this one, at most 24 hours. */
   jitter: number | undefined;
+  /** No fire time is earlier. The intervals of @every count from this time. Needs feature level 7. */
+  startTime: Date | undefined;
+  /** All fire times are earlier. The schedule still exists afterwards. Needs feature level 7. */
+  endTime: Date | undefined;
+  /**
+   * Also submit the task when the schedule is created, unless it is paused or outside its start and end. Updating
+   * the schedule submits nothing. Needs feature level 7.
+   */
+  runAtCreate: boolean;
 }
 
 /** ScheduleRun is a task of a schedule, or consecutive fire times that created no task. */
@@ -977,6 +1006,10 @@ export interface WorkerRecord {
   has: Record<string, number>;
   /** The resources currently in use. */
   taken: Record<string, number>;
+  /** The application that it belongs to. */
+  app: string;
+  /** The revision of each schedule that its code declares, by name. */
+  schedules: Record<string, string>;
 }
 
 /** QueueWeight is a queue that a worker serves, with its weight. */
@@ -1522,6 +1555,10 @@ export const FIELDS: Record<string, Record<string, string>> = {
     blobs: "BlobHolding[]",
     request_ids: "number",
     scheduled_for: "ScheduledCounts?",
+    resume_time: "timestamp?",
+    held_until: "timestamp?",
+    held_since: "timestamp?",
+    held_by_task: "number",
   },
   QueueSettings: {
     priority: "number?",
@@ -1606,6 +1643,9 @@ export const FIELDS: Record<string, Record<string, string>> = {
     active_count: "number",
     owner: "string",
     owner_removed: "boolean",
+    app: "string",
+    revision: "string",
+    dormant_since: "timestamp?",
   },
   ScheduleSpec: {
     cron: "string",
@@ -1615,6 +1655,9 @@ export const FIELDS: Record<string, Record<string, string>> = {
     max_misfires: "number",
     overlap: "string?",
     jitter: "duration?",
+    start_time: "timestamp?",
+    end_time: "timestamp?",
+    run_at_create: "boolean",
   },
   ScheduleRun: {
     fire_time: "timestamp?",
@@ -1688,6 +1731,8 @@ export const FIELDS: Record<string, Record<string, string>> = {
     steps: "boolean",
     has: "number{}",
     taken: "number{}",
+    app: "string",
+    schedules: "string{}",
   },
   QueueWeight: {
     queue: "string",
