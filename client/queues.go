@@ -10,7 +10,9 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/types/known/fieldmaskpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -257,17 +259,27 @@ func (c *Client) Queue(ctx context.Context, name string, opts ...ReadOption) (*t
 
 // PauseQueue stops a queue's tasks from starting. Running tasks continue.
 func (c *Client) PauseQueue(ctx context.Context, name string) (*taskraftv1.Queue, error) {
+	return c.pauseQueue(ctx, name, nil)
+}
+
+// PauseQueueUntil is like [Client.PauseQueue], but the queue resumes automatically at the given time,
+// which must not have passed. It replaces the end of an earlier pause.
+func (c *Client) PauseQueueUntil(ctx context.Context, name string, until time.Time) (*taskraftv1.Queue, error) {
+	return c.pauseQueue(withRequiredLevel(ctx, feature.TimedPauses), name, timestamppb.New(until))
+}
+
+func (c *Client) pauseQueue(ctx context.Context, name string, until *timestamppb.Timestamp) (*taskraftv1.Queue, error) {
 	const op = "pause queue"
 	if bad := checkText(nil, "name", name); bad != nil {
 		return nil, invalidArgument(op, bad...)
 	}
 	resp, err := mutate(ctx, c, op, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.PauseQueueResponse, error) {
-		return taskraftv1.NewQueueServiceClient(conn).PauseQueue(ctx, &taskraftv1.PauseQueueRequest{Name: name, Call: call})
+		return taskraftv1.NewQueueServiceClient(conn).PauseQueue(ctx, &taskraftv1.PauseQueueRequest{Name: name, Call: call, Until: until})
 	})
 	return resp.GetQueue(), err
 }
 
-// ResumeQueue resumes a paused queue.
+// ResumeQueue resumes a paused queue, and ends the holds that handlers have put on it and on its keys.
 func (c *Client) ResumeQueue(ctx context.Context, name string) (*taskraftv1.Queue, error) {
 	const op = "resume queue"
 	if bad := checkText(nil, "name", name); bad != nil {

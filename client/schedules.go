@@ -2,10 +2,13 @@ package client
 
 import (
 	"context"
+	"crypto/sha256"
+	"encoding/hex"
 	"math"
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
@@ -30,40 +33,84 @@ type Schedule struct {
 	// Jitter delays the task of each fire time by a random duration that is less than Jitter. It is
 	// at most 24 hours.
 	Jitter time.Duration
+
+	// Start and End limit the fire times to those at or after Start, and before End. The intervals of
+	// @every count from Start. The zero time means no limit.
+	Start, End time.Time
+	// RunAtCreate also submits the task when the schedule is created, unless the schedule is paused or
+	// outside its Start and End. Updating the schedule submits nothing.
+	RunAtCreate bool
+
+	// App names the application that owns the schedule. A worker sets it for the schedules in its
+	// Config. Set it yourself, with Replace, to apply those schedules in a deployment whose workers may
+	// not submit tasks. Without Replace, a different definition is stored only once no worker declares
+	// the current one.
+	App string
 }
 
 // Spec returns the schedule as the API message that CreateSchedule sends.
 func (s *Schedule) Spec() *taskraftv1.ScheduleSpec {
 	spec := &taskraftv1.ScheduleSpec{
 		Cron: s.Cron, TimeZone: s.TimeZone, Task: s.Task.Spec(), Misfire: s.Misfire, Overlap: s.Overlap,
-		MaxMisfires: int32(min(max(s.MaxMisfires, math.MinInt32), math.MaxInt32)),
+		MaxMisfires: int32(min(max(s.MaxMisfires, math.MinInt32), math.MaxInt32)), RunAtCreate: s.RunAtCreate,
 	}
 	if s.Jitter != 0 {
 		spec.Jitter = durationpb.New(s.Jitter)
 	}
+	if !s.Start.IsZero() {
+		spec.StartTime = timestamppb.New(s.Start)
+	}
+	if !s.End.IsZero() {
+		spec.EndTime = timestamppb.New(s.End)
+	}
 	return spec
+}
+
+// Revision returns a digest of the schedule's Spec, by which the masters tell the versions of an
+// application's schedule apart.
+func (s *Schedule) Revision() string {
+	// A spec that cannot be encoded is rejected by CreateSchedule, so its revision is never stored.
+	encoded, _ := proto.MarshalOptions{Deterministic: true}.Marshal(s.Spec())
+	sum := sha256.Sum256(encoded)
+	return hex.EncodeToString(sum[:8])
+}
+
+// featureLevel returns the feature level that a master must support so that it ignores no field of
+// the schedule.
+func (s *Schedule) featureLevel() uint32 {
+	level := s.Task.featureLevel()
+	if s.Jitter != 0 || s.Overlap == taskraftv1.OverlapPolicy_OVERLAP_QUEUE || len(s.Task.OnSuccess)+len(s.Task.OnDead) > 0 {
+		level = max(level, feature.ScheduleRuns)
+	}
+	if !s.Start.IsZero() || !s.End.IsZero() || s.RunAtCreate {
+		level = max(level, feature.ScheduleSpans)
+	}
+	if s.App != "" {
+		level = max(level, feature.AppSchedules)
+	}
+	return level
 }
 
 // ScheduleReceipt confirms that a schedule is stored durably on a quorum.
 type ScheduleReceipt struct {
 	Schedule *taskraftv1.Schedule // with its next five fire times
-	Existing bool                 // an identical schedule already existed
+	Existing bool                 // an identical schedule already existed, or a worker still declares the stored one
 	Warning  string               // for example, that the schedule never fires; also sent to Config.OnWarning
 }
 
 // CreateSchedule creates a schedule. Creating an identical schedule again is not an error.
 func (c *Client) CreateSchedule(ctx context.Context, s Schedule) (ScheduleReceipt, error) {
 	const op = "create schedule"
-	bad := checkText(c.check(&s.Task, "spec.task."), "name", s.Name, "spec.cron", s.Cron, "spec.time_zone", s.TimeZone)
+	bad := checkText(c.check(&s.Task, "spec.task."), "name", s.Name, "spec.cron", s.Cron, "spec.time_zone", s.TimeZone, "app", s.App)
 	bad = checkInline(bad, "spec.task.payload", "schedule", s.Task.Payload)
 	if bad != nil {
 		return ScheduleReceipt{}, invalidArgument(op, bad...)
 	}
-	ctx = withRequiredLevel(ctx, s.Task.featureLevel())
-	if s.Jitter != 0 || s.Overlap == taskraftv1.OverlapPolicy_OVERLAP_QUEUE || len(s.Task.OnSuccess)+len(s.Task.OnDead) > 0 {
-		ctx = withRequiredLevel(ctx, feature.ScheduleRuns)
-	}
+	ctx = withRequiredLevel(ctx, s.featureLevel())
 	req := taskraftv1.CreateScheduleRequest{Name: s.Name, Replace: s.Replace, Paused: s.Paused, Spec: s.Spec()}
+	if s.App != "" {
+		req.App, req.Revision = s.App, s.Revision()
+	}
 	resp, err := mutate(ctx, c, op, func(ctx context.Context, conn grpc.ClientConnInterface, call *taskraftv1.Call) (*taskraftv1.CreateScheduleResponse, error) {
 		req.Call = call
 		return taskraftv1.NewScheduleServiceClient(conn).CreateSchedule(ctx, &req)

@@ -29,7 +29,10 @@ func (s *Server) CreateSchedule(ctx context.Context, req *taskraftv1.CreateSched
 	set.Replace = req.GetReplace()
 	set.Paused = req.GetPaused()
 	set.App, set.Revision = req.GetApp(), req.GetRevision()
-	s.checkScheduleApp(&v, req)
+	v.checkScheduleApp(req)
+	if set.App != "" && !s.hasFeatureLevel(ctx, feature.AppSchedules) {
+		return nil, featureLevelError(feature.AppSchedules, "a schedule that belongs to an application")
+	}
 	cmd := newCommand(ctx, &v, req.GetCall())
 	cmd.Kind = &fsmpb.Command_SetSchedule{SetSchedule: set}
 	if name := req.GetName(); scheduleNameRule.matches(name) && !queueNameRule.matches(name) && s.isBelowLevel(&v, feature.ScheduleNames) {

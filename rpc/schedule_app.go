@@ -4,7 +4,6 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
@@ -15,7 +14,7 @@ const (
 
 // checkScheduleApp validates the application and the revision with which a request declares a
 // schedule.
-func (s *Server) checkScheduleApp(v *violations, req *taskraftv1.CreateScheduleRequest) {
+func (v *violations) checkScheduleApp(req *taskraftv1.CreateScheduleRequest) {
 	if req.GetApp() == "" {
 		if req.GetRevision() != "" {
 			v.add("revision", "not allowed without app")
@@ -24,9 +23,6 @@ func (s *Server) checkScheduleApp(v *violations, req *taskraftv1.CreateScheduleR
 	}
 	v.checkAppName(req.GetApp())
 	v.checkRevision("revision", req.GetRevision())
-	if s.isBelowLevel(v, feature.AppSchedules) {
-		v.add("app", "%s", featureLevelMessage(feature.AppSchedules, "a schedule that belongs to an application"))
-	}
 }
 
 // checkDeclarations validates a worker's application, and the revisions of the schedules that the

@@ -28,6 +28,7 @@ func CheckSchedule(name string, spec *taskraftv1.ScheduleSpec) (*taskraftv1.Sche
 	return toAPISchedule(&fsm.Schedule{
 		Cron: set.GetCron(), TimeZone: set.GetTimeZone(), Task: set.GetTask(), Paused: true,
 		Misfire: fsm.Misfire(set.GetMisfire()), MaxMisfires: set.GetMaxMisfires(), Overlap: fsm.Overlap(set.GetOverlap()), Jitter: set.GetJitter(),
+		StartAt: set.GetStartAt(), EndAt: set.GetEndAt(), RunAtCreate: set.GetRunAtCreate(),
 	}, 0).GetSpec(), nil
 }
 

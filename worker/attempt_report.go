@@ -106,6 +106,7 @@ func buildReport(a *attempt, res Result, err error, maxResult int) report {
 		f.Permanent = true
 	} else if s, ok := errors.AsType[snoozeError](err); ok {
 		f.Snooze, f.RetryAfter = true, clampDelay(s.d)
+		f.Hold = s.hold
 	} else if r, ok := errors.AsType[retryError](err); ok {
 		f.RetryAfter = clampDelay(r.after)
 	}
@@ -124,7 +125,7 @@ func outageReport(t *Task, err error) report {
 	r := releaseReport(t)
 	cause := cmp.Or(truncateUTF8(err.Error(), maxReleaseDetailBytes), "outage")
 	if s, ok := errors.AsType[snoozeError](err); ok {
-		r = report{fail: &taskraftv1.Failure{Task: t.ID, Fence: t.Fence, Error: cause, Snooze: true, RetryAfter: clampDelay(s.d)}}
+		r = report{fail: &taskraftv1.Failure{Task: t.ID, Fence: t.Fence, Error: cause, Snooze: true, RetryAfter: clampDelay(s.d), Hold: s.hold}}
 	} else if t.Attempt == 1 {
 		r.release.Reason = taskraftv1.HandbackReason_UNWELL
 		r.release.Detail = cause

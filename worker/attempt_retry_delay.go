@@ -5,10 +5,8 @@ import (
 	"time"
 
 	"github.com/taskraft/taskraft/internal/input/retryafter"
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
-
-// defaultSnoozeDelay is the delay of SnoozeHeader if the header is missing or invalid.
-const defaultSnoozeDelay = 10 * time.Second
 
 type retryError struct {
 	error
@@ -41,19 +39,45 @@ func RetryAfterHeader(err error, value string) error {
 	return err
 }
 
-type snoozeError struct{ d time.Duration }
+type snoozeError struct {
+	d    time.Duration
+	hold taskraftv1.HoldScope
+}
 
 func (e snoozeError) Error() string { return "snoozed for " + e.d.String() }
 
 // Snooze returns an error that postpones the task by d without using an attempt. A negative d means
 // one second.
-func Snooze(d time.Duration) error { return snoozeError{retryafter.Clamp(d)} }
+func Snooze(d time.Duration) error { return snoozeError{d: retryafter.Clamp(d)} }
 
 // SnoozeHeader is like [Snooze], but takes the value of the HTTP header Retry-After. If the value
 // is missing or invalid, the task is postponed by 10 s.
-func SnoozeHeader(value string) error {
+func SnoozeHeader(value string) error { return Snooze(headerDelay(value)) }
+
+// HoldQueue is like [Snooze], but no other task of the queue starts during d either, on any worker.
+// Return it when a provider that all tasks of the queue call responds with 429. Running tasks
+// continue. The hold lasts an hour at most, and never shortens an earlier one. In a cluster below
+// feature level 7, only the task itself waits.
+func HoldQueue(d time.Duration) error {
+	return snoozeError{retryafter.Clamp(d), taskraftv1.HoldScope_HOLD_QUEUE}
+}
+
+// HoldKey is like [HoldQueue], but holds only the tasks that have the same concurrency key. For a task
+// without a key, it is the same as [Snooze].
+func HoldKey(d time.Duration) error {
+	return snoozeError{retryafter.Clamp(d), taskraftv1.HoldScope_HOLD_KEY}
+}
+
+// HoldQueueHeader is like [HoldQueue], but takes the delay as [SnoozeHeader] does.
+func HoldQueueHeader(value string) error { return HoldQueue(headerDelay(value)) }
+
+// HoldKeyHeader is like [HoldKey], but takes the delay as [SnoozeHeader] does.
+func HoldKeyHeader(value string) error { return HoldKey(headerDelay(value)) }
+
+// headerDelay returns the delay of a snooze for a value of the header Retry-After.
+func headerDelay(value string) time.Duration {
 	if d, ok := retryafter.Parse(value, time.Now()); ok {
-		return Snooze(d)
+		return d
 	}
-	return Snooze(defaultSnoozeDelay)
+	return retryafter.DefaultSnooze
 }

@@ -15,6 +15,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 	"google.golang.org/grpc"
 
+	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/internal/calls/handlerinfo"
 	"github.com/taskraft/taskraft/internal/calls/leaderconn"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
@@ -112,6 +113,16 @@ type Config struct {
 	Programs []string
 	// Middleware wraps every handler. The first element is the outermost.
 	Middleware []Middleware
+
+	// Schedules are cron schedules that the worker creates or updates when it starts, which needs the
+	// role submit. Their fields App and Replace are ignored.
+	Schedules []client.Schedule
+	// App names the application that the worker belongs to. The application then owns Schedules: no
+	// other application or queue can take their names, a definition changes when the last worker with
+	// the old one has stopped, and a schedule stops firing once no worker declares it. All workers of
+	// one application and queue must have the same Schedules. Without App, a worker replaces the
+	// schedules with these names, and none is ever removed.
+	App string
 
 	// TTL is the heartbeat timeout: how long the cluster waits for a disconnected worker before it
 	// requeues the worker's tasks. Zero means the masters' default (10 s).
@@ -234,6 +245,7 @@ func (c *Config) setDefaultsAndValidate(bootID string) error {
 	if slices.ContainsFunc(c.Middleware, func(m Middleware) bool { return m == nil }) {
 		errs = append(errs, errors.New("a middleware is nil"))
 	}
+	errs = append(errs, c.validateSchedules())
 	if c.Push != nil {
 		errs = append(errs, c.Push.validate(c))
 	}
@@ -264,10 +276,11 @@ func (c *Config) setDefaultsAndValidate(bootID string) error {
 			errs = append(errs, fmt.Errorf("has %q: want UTF-8", name))
 		}
 	}
-	if errs == nil {
-		c.applyMiddleware()
+	if err := errors.Join(errs...); err != nil {
+		return err
 	}
-	return errors.Join(errs...)
+	c.applyMiddleware()
+	return nil
 }
 
 // warnAboutUnservedQueues warns of typed handlers whose definitions submit to a queue that the worker does not serve.

@@ -143,6 +143,7 @@ func (e *pushExecutor) Describe(_ context.Context, req *taskraftv1.DescribeReque
 	e.mu.Unlock()
 	attach := e.w.attachMessage(0)
 	attach.Blobs = blobs
+	e.w.declarer.onSessionOpened() // a push worker does not learn whether its session is new
 	return &taskraftv1.DescribeResponse{Worker: attach}, nil
 }
 

@@ -35,7 +35,7 @@ const (
 //
 // The package's central files are run.go, config.go, task.go and middleware.go. The name of every
 // other file starts with its subject:
-//   - run_*.go: shutting down, health checks, and serving several clusters.
+//   - run_*.go: shutting down, health checks, schedules, and serving several clusters.
 //   - stream_*.go: the gRPC stream to the leader.
 //   - push_*.go: push workers, which the leader dials instead.
 //   - slot_*.go: the goroutines that run handlers, and why they can be unavailable.
@@ -54,6 +54,8 @@ type worker struct {
 	tracer     trace.Tracer  // nil if tracing is off
 	home       *homeCluster  // nil without a cluster map
 	balancer   *slotBalancer // nil unless the slots are shared with other clusters
+	declarer   *scheduleDeclarer
+	session    uint64 // the id of the latest session; used only by the goroutine that opens streams
 
 	kept            keptSet
 	reruns          postponedReruns
@@ -104,10 +106,13 @@ func Run(ctx context.Context, cfg Config) error {
 		}
 		defer stopServing()
 	}
+	declarer := newScheduleDeclarer(&cfg)
+	stopDeclaring := declarer.start(ctx)
+	defer stopDeclaring()
 	if cfg.Clusters != "" {
-		return runClusters(ctx, cfg, bootID)
+		return runClusters(ctx, cfg, bootID, declarer)
 	}
-	w := &worker{cfg: cfg, bootID: bootID}
+	w := &worker{cfg: cfg, bootID: bootID, declarer: declarer}
 	return w.run(ctx)
 }
 

@@ -22,7 +22,7 @@ type homeCluster struct {
 // runClusters runs one worker for each cluster that has any of the queues in cfg. The workers share
 // the slots. If one of them stops, the others drain too, so that the process exits and its
 // supervisor notices the failure.
-func runClusters(ctx context.Context, cfg Config, bootID string) error {
+func runClusters(ctx context.Context, cfg Config, bootID string, declarer *scheduleDeclarer) error {
 	clusterMap, err := clustermap.Read(cfg.Clusters)
 	if err != nil {
 		return fmt.Errorf("start worker: %w", err)
@@ -57,7 +57,7 @@ func runClusters(ctx context.Context, cfg Config, bootID string) error {
 		clusterCfg.ClusterKeyFile = cluster.ClusterKeyFile
 		clusterCfg.CAFile = cluster.CAFile
 		clusterCfg.Logger = cfg.Logger.With("cluster", cluster.Name)
-		w := &worker{cfg: clusterCfg, bootID: bootID, home: &homeCluster{cluster.Name, clusterMap}, balancer: balancer}
+		w := &worker{cfg: clusterCfg, bootID: bootID, home: &homeCluster{cluster.Name, clusterMap}, balancer: balancer, declarer: declarer}
 		wg.Go(func() {
 			defer stop()
 			if err := w.run(ctx); err != nil {

@@ -147,6 +147,10 @@ func (s *stream) attach() (*taskraftv1.MasterMessage, error) {
 	}
 	s.ttl = attached.GetTtl().AsDuration()
 	w.table.lease.onAttached(sent, s.ttl)
+	if attached.GetSession() != w.session {
+		w.session = attached.GetSession()
+		w.declarer.onSessionOpened()
+	}
 	w.log.Info("attached", "worker", w.cfg.ID, "session", attached.GetSession(), "term", pos.Term, "master", w.leaderConn.Leader().GetGrpc())
 	return m, nil
 }
@@ -157,6 +161,7 @@ func (w *worker) attachMessage(withheld int) *taskraftv1.Attach {
 		Held: w.table.prepareAttach(), ExitWhenDone: w.cfg.ExitWhenDone,
 		Host: w.host, Pid: uint32(os.Getpid()), Version: w.cfg.Version,
 		Stuck: w.table.stuckFences(), Steps: true, Has: w.cfg.Has, Withheld: uint32(withheld),
+		App: w.cfg.App, Schedules: w.declarer.revisions,
 	}
 	// List the kinds and the commands that the worker can run, but omit a list that is longer than
 	// the masters allow. The masters then assign any such task, and the worker releases those that

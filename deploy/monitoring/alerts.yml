@@ -106,6 +106,12 @@ groups:
         annotations:
           summary: "Tasks are waiting too long in queue {{ $labels.queue }}"
           description: "The oldest ready task could have started {{ $value | humanizeDuration }} ago. Add workers, or check the queue's rate and concurrency limits."
+      - alert: TaskraftQueueHeld
+        expr: max by (cluster, namespace, queue) (max_over_time(taskraft_queue_handler_hold_seconds[2m])) > 600
+        labels: {severity: warning}
+        annotations:
+          summary: "Handlers keep holding queue {{ $labels.queue }}"
+          description: "It has been held for {{ $value | humanizeDuration }}. taskraft queue get names the task whose handler holds it."
       - alert: TaskraftKeysBlocked
         expr: max by (cluster, namespace, queue) (taskraft_queue_dead_keys) > 0
         for: 5m

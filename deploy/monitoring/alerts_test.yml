@@ -40,6 +40,20 @@ tests:
             exp_annotations:
               summary: Tasks are waiting too long in queue mail
               description: "The oldest ready task could have started 12m 0s ago. Add workers, or check the queue's rate and concurrency limits."
+  - name: handlers hold one queue for long, with a break, and another briefly
+    interval: 1m
+    input_series:
+      - {series: 'taskraft_queue_handler_hold_seconds{queue="mail",instance="n1"}', values: '0+60x11 0 780+60x5'}
+      - {series: 'taskraft_queue_handler_hold_seconds{queue="sms",instance="n1"}', values: '0+60x4 0x14'}
+    alert_rule_test:
+      - {eval_time: 9m, alertname: TaskraftQueueHeld}
+      - eval_time: 12m
+        alertname: TaskraftQueueHeld
+        exp_alerts:
+          - exp_labels: {severity: warning, queue: mail}
+            exp_annotations:
+              summary: Handlers keep holding queue mail
+              description: "It has been held for 11m 0s. taskraft queue get names the task whose handler holds it."
   - name: dead tasks block keys
     interval: 1m
     input_series:

@@ -26,7 +26,8 @@
 // Each attempt is one request. If the worker cannot connect, or a proxy responds for an application
 // that is down, the task uses no attempt and the worker pauses ([worker.Outage]). While every task
 // gets the status 401, 403, 407, 429 or 503, each task is snoozed, and the worker continues with
-// the next. A task that crashes the application repeatedly does use its attempts.
+// the next. A task that crashes the application repeatedly does use its attempts. With
+// Config.Hold, the status 429 holds back the other tasks of the queue or concurrency key instead.
 //
 // The request is cancelled when the handler's context is done. A task cannot influence the URL, and
 // redirects are not followed. At most MaxResult bytes of a response are read.

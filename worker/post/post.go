@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"net/http"
 	"net/url"
+	"time"
 
 	"github.com/taskraft/taskraft/internal/codec/blobref"
 	"github.com/taskraft/taskraft/worker"
@@ -26,6 +27,10 @@ type Config struct {
 	// MiB. The default is 16 MiB, or 64 KiB if worker.HasLargeValues is false. A task with a larger
 	// response still succeeds, with a note as its result.
 	MaxResult int
+	// Hold is [worker.HoldQueue], [worker.HoldKey] or nil. If it is set, the status 429, or 503 with the
+	// header Retry-After, uses no attempt and holds back other tasks until that time. The hold lasts at
+	// least a second, and 10 s without the header.
+	Hold func(time.Duration) error
 	// Logger receives a warning while the endpoint accepts no task. The default is slog.Default().
 	Logger *slog.Logger
 }
@@ -37,7 +42,8 @@ const maxInlineResultBytes = 64 << 10
 type endpoint struct {
 	url       *url.URL
 	keys      [][]byte
-	maxResult int // in bytes; 0 means the default
+	maxResult int                       // in bytes; 0 means the default
+	hold      func(time.Duration) error // nil unless responses can hold other tasks
 	transport http.RoundTripper
 	health    endpointHealth
 	crashes   crashDetector
@@ -53,7 +59,7 @@ func Handler(cfg Config) (worker.Handler, error) {
 	if cfg.MaxResult < 0 || cfg.MaxResult > blobref.MaxSize {
 		return nil, fmt.Errorf("max result: got %d bytes, want 1 to %d", cfg.MaxResult, blobref.MaxSize)
 	}
-	ep := &endpoint{url: u, maxResult: cfg.MaxResult, transport: newTransport(), log: cmp.Or(cfg.Logger, slog.Default())}
+	ep := &endpoint{url: u, maxResult: cfg.MaxResult, hold: cfg.Hold, transport: newTransport(), log: cmp.Or(cfg.Logger, slog.Default())}
 	if cfg.SignKeyFile != "" {
 		if ep.keys, err = readKeys(cfg.SignKeyFile); err != nil {
 			return nil, fmt.Errorf("read the signing keys: %w", err)
@@ -108,6 +114,9 @@ func (ep *endpoint) handle(ctx context.Context, t *worker.Task) (worker.Result, 
 		ep.health.recordSuccess(t.ID, start.time)
 		ep.crashes.forget(t.ID)
 		return res, nil
+	}
+	if ep.hold != nil && f.holdFor > 0 {
+		return res, snoozeWithCause{f.err, ep.hold(f.holdFor)}
 	}
 	return res, ep.classifyFailure(ctx, t.ID, start, *f)
 }

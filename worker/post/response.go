@@ -36,6 +36,7 @@ type requestFailure struct {
 	err        error         // describes the failure, without marking it as permanent or setting a retry delay
 	taskErr    error         // the error to return if the task, and not an outage, has caused the failure
 	retryAfter time.Duration // from Retry-After; 0 if there was none
+	holdFor    time.Duration // how long the endpoint wants no requests; 0 if it has not asked for a pause
 }
 
 // readResponse converts a response into a result, and a failure if there is one. cancel aborts the
@@ -70,6 +71,11 @@ func (ep *endpoint) readResponse(ctx context.Context, resp *http.Response, cance
 		f.taskErr = worker.Permanent(f.err)
 	} else if d, ok := retryafter.Parse(resp.Header.Get("Retry-After"), time.Now()); ok {
 		f.taskErr, f.retryAfter = worker.RetryAfter(f.err, d), d
+		if resp.StatusCode == http.StatusTooManyRequests || resp.StatusCode == http.StatusServiceUnavailable {
+			f.holdFor = max(d, minSnooze)
+		}
+	} else if resp.StatusCode == http.StatusTooManyRequests {
+		f.holdFor = retryafter.DefaultSnooze
 	}
 	return res, f
 }

@@ -79,6 +79,7 @@ func (l *List) CheckQueues(queues []*taskraftv1.Queue) {
 	for _, q := range queues {
 		l.checkEvictedDeadLetters(q)
 		l.checkBlockedKeys(q)
+		l.checkLongHold(q)
 		l.checkIdempotencyKeys(q)
 		n := uint64(0)
 		for _, u := range q.GetUnserved() {

@@ -146,6 +146,11 @@ func (b *timelineBuilder) explainWhyNotStarted(p *Part) {
 		p.Text = b.task.GetWaitsForWorker()
 	case DeferralReason(b.task) != "":
 		p.Why = "the queue's tasks add to the stored data, and " + DeferralReason(b.task)
+	case q.GetHeldBy() == "handler":
+		p.Why = fmt.Sprintf("the handler of task %d holds the queue", q.GetHeldByTask())
+	case b.task.GetHeldBy() == "key_handler":
+		p.Why = "a handler holds its concurrency key:"
+		p.Text = spec.GetConcurrencyKey()
 	case q.GetHeldBy() == "concurrency":
 		p.Why = fmt.Sprintf("the queue is at its concurrency limit of %d", q.GetSettings().GetMaxRunning())
 	case q.GetHeldBy() == "rate":

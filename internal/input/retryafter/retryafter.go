@@ -13,6 +13,8 @@ const (
 	// OverdueDelay replaces a negative delay, so that a provider whose clock is behind is not
 	// flooded with requests.
 	OverdueDelay = time.Second
+	// DefaultSnooze is how long a task snoozes if the header is missing or unreadable.
+	DefaultSnooze = 10 * time.Second
 	// MaxDelay is the longest delay that a task can have between two attempts.
 	MaxDelay = 364 * 24 * time.Hour
 )

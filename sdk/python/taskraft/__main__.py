@@ -70,6 +70,9 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--id", default="", help="the worker's name (default: host and a random part)"
     )
     parser.add_argument(
+        "--app", default="", metavar="NAME", help="the application that owns the periodic tasks; those that leave its code stop firing"
+    )
+    parser.add_argument(
         "--label",
         type=_label,
         action="append",
@@ -150,6 +153,7 @@ def make_worker(args: argparse.Namespace, setup_modules: Sequence[str] = ()) -> 
         slots=args.slots,
         queues=dict(args.queue),
         id=args.id,
+        app=args.app,
         labels=dict(args.label),
         has=dict(amount for some in args.has for amount in some),
         drain_timeout=args.drain_timeout,

@@ -33,6 +33,7 @@ from .process import PerProcess
 from .recipient import Recipient, keys_of
 from .records import ScheduleRecord
 from .runall import run_all
+from .schedules import create_schedule, schedule_spec
 from .settings import Settings
 from .stand_in import StandIn
 from .submitted import Submitted, signal_body
@@ -309,31 +310,32 @@ class Client(Management):
         max_misfires: int = 0,
         overlap: str = "allow",
         jitter: Duration = 0,
+        start: Time | None = None,
+        end: Time | None = None,
+        run_at_create: bool = False,
         replace: bool = True,
         paused: bool = False,
         timeout: Duration | None = None,
     ) -> ScheduleRecord:
         """Submits the task at each time of a rule, such as "30 2 * * MON-FRI" or "@every 90s".
 
+        It fires at or after start, and before end. With run_at_create, creating it also submits the task.
         To call it again with the same is no error. docs/guides/schedules.md has the policies.
         """
         check_call(call)
-        rule = {
-            "cron": to_cron(cron),
-            "time_zone": to_time_zone(time_zone),
-            "task": check_inline(call.spec(), "a schedule"),
-            "misfire": "MISFIRE_" + to_text(misfire, "misfire").upper(),
-            "max_misfires": max_misfires,
-            "overlap": "OVERLAP_" + to_text(overlap, "overlap").upper(),
-        }
-        if jitter:
-            rule["jitter"] = duration(jitter, "jitter")
-        body = {"name": name, "spec": rule, "replace": replace, "paused": paused}
-        answer = await self._of(call).write("POST", "/v1/schedules", body, timeout=timeout)
-        if answer.get("warning"):
-            log_warnings({"warnings": [answer["warning"]]})
-        log_warnings(answer)
-        return ScheduleRecord(answer["schedule"])
+        spec = schedule_spec(
+            cron,
+            call,
+            time_zone=time_zone,
+            misfire=misfire,
+            max_misfires=max_misfires,
+            overlap=overlap,
+            jitter=jitter,
+            start=start,
+            end=end,
+            run_at_create=run_at_create,
+        )
+        return await create_schedule(self._of(call), {"name": name, "spec": spec, "replace": replace, "paused": paused}, timeout)
 
     async def signal(
         self,

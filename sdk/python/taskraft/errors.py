@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any
+from typing import Any, Literal
 
 from .durations import RetryDelay, retry_delay
 from .notices import warn_once
@@ -194,10 +194,17 @@ class RetryAfter(Exception):
 class Snooze(Exception):
     """Raise it in a handler to run the task again after so many seconds, at no attempt's cost.
 
-    The delay is as in RetryAfter. If it is missing or unreadable, the task waits 10 s.
+    The delay is as in RetryAfter. If it is missing or unreadable, the task waits 10 s. With
+    hold="queue" or hold="key", no other task of its queue or concurrency key starts meanwhile, for
+    an hour at most. That is for a provider that has responded with 429.
     """
 
-    def __init__(self, seconds: RetryDelay, why: str = "") -> None:
+    _hold: str = ""  # private, because subclasses may have an attribute hold of their own
+
+    def __init__(self, seconds: RetryDelay, why: str = "", *, hold: Literal["queue", "key"] | None = None) -> None:
+        if hold not in (None, "queue", "key"):
+            raise ValueError(f'hold: got {hold!r}, want "queue" or "key"')
+        self._hold = hold or ""
         delay = retry_delay(seconds)
         if delay is None:
             delay = _DEFAULT_SNOOZE

@@ -11,6 +11,8 @@ VALUES: Final = 6  # published values, and answers to requests
 STEP_DETAILS: Final = 6  # running steps, their durations, and the step of a failure: earlier masters reject these fields
 VERDICTS: Final = 7  # a replay must agree with the outcomes of requests
 ACKNOWLEDGEMENTS: Final = 7  # of assignments with short timeouts: earlier masters reject a poll that promises them
+HOLDS: Final = 7  # a snooze can hold its queue or key: earlier masters reject the field
+APP_SCHEDULES: Final = 7  # an application owns the schedules that its workers declare
 
 
 def lacks(feature: str, level: int) -> str:

@@ -115,6 +115,11 @@ class Stream:
             connection.shut_down()  # wakes a thread that sends
             connection.close()
 
+    def shut_down(self) -> None:
+        """Ends the connection from another thread. The receiver finds it lost."""
+        if (connection := self._connection) is not None:
+            connection.shut_down()
+
     def post(self, message: dict[str, Any] | bytes) -> bool:
         """Sends a message without ever waiting. False: a part of it awaits the next flush."""
         if (connection := self._connection) is not None:

@@ -51,7 +51,7 @@ func (h *Handler) findAlerts(ctx context.Context) (out []alert) {
 	}
 	h.readState(ctx, func(m stateview.View) {
 		for s := range m.Schedules() {
-			if text, since := describeScheduleFailure(s); text != "" && !s.Paused {
+			if text, since := describeScheduleFailure(s); text != "" && !s.Paused && s.DormantSince == 0 {
 				out = append(out, alert{
 					category: "schedule", Key: s.Name, role: "watch", queue: cmp.Or(s.Task.GetQueue(), fsm.DefaultQueue), Since: since, Bad: true,
 					Fact: "Schedule " + s.Name + " is failing", Detail: text, To: scheduleURL(s.Name), At: "View schedule",

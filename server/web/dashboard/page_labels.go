@@ -41,6 +41,7 @@ func eventLabel(name string) string { return cmp.Or(eventLabels[name], formatEnu
 
 // holdLabels explains the values of Queue.held_by and Task.upload_held_by.
 var holdLabels = map[string]string{
+	"handler":     "held by a handler",
 	"concurrency": "at concurrency limit",
 	"rate":        "at rate limit",
 	"blobs_full":  "storage for large values is full",

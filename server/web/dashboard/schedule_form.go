@@ -32,6 +32,17 @@ type scheduleForm struct {
 	Unsaved bool
 	Opaque  bool // the payload is not editable text, and stays unchanged
 	Choices map[string][]selectOption
+	App     string // the application that declares the edited schedule, if any
+
+	startAt, endAt int64 // the edited schedule's start and end in Unix nanoseconds, or 0
+}
+
+// setUneditedFields takes from the edited schedule what the form shows but cannot change.
+func (f *scheduleForm) setUneditedFields(s *taskraftv1.Schedule) {
+	f.Opaque = hasOpaquePayload(s.GetSpec().GetTask())
+	f.App = s.GetApp()
+	f.startAt = s.GetSpec().GetStartTime().AsTime().UnixNano()
+	f.endAt = s.GetSpec().GetEndTime().AsTime().UnixNano()
 }
 
 // selectOption is an option of a select box.
@@ -80,7 +91,7 @@ func (h *Handler) loadScheduleForm(r *http.Request) (string, any, error) {
 	for field, value := range taskFormValues(spec.GetTask()) {
 		f.Set(field, value)
 	}
-	f.Opaque = hasOpaquePayload(spec.GetTask())
+	f.setUneditedFields(s)
 	f.previewTimes()
 	return f.title(), f, nil
 }
@@ -102,7 +113,7 @@ func (f *scheduleForm) previewTimes() {
 		f.setError("cron", capitalize(err.Error()))
 		return
 	}
-	parsed, err := cron.Parse(rule, zone)
+	parsed, err := cron.ParseBetween(rule, zone, f.startAt, f.endAt)
 	if err != nil {
 		f.setError("cron", capitalize(err.Error()))
 		return
@@ -124,11 +135,11 @@ func (h *Handler) handleSaveSchedule(w http.ResponseWriter, r *http.Request) {
 	if f.trimmed("name") == "" {
 		f.setError("name", "A schedule needs a name.")
 	}
-	f.previewTimes()
 	spec, err := h.buildScheduleSpec(r.Context(), f)
 	if err != nil {
 		f.Why = err.Error()
 	}
+	f.previewTimes()
 	if f.Bad() || f.Get("do") != "save" || f.Get("looked") != f.Looked {
 		status := http.StatusOK
 		f.Unsaved = !f.Bad()
@@ -162,7 +173,7 @@ func (h *Handler) buildScheduleSpec(ctx context.Context, f *scheduleForm) (map[s
 		if err := specToMap(s.GetSpec(), &spec); err != nil {
 			return nil, err
 		}
-		f.Opaque = hasOpaquePayload(s.GetSpec().GetTask())
+		f.setUneditedFields(s)
 		task, _ := spec["task"].(map[string]any)
 		if task == nil {
 			task = make(map[string]any)

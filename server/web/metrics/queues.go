@@ -19,16 +19,24 @@ var perQueueMetrics = []struct {
 	{"queue_submitted_total", "Tasks submitted to the queue (table).", true, func(q *fsm.Queue, _ int64) float64 { return float64(q.SubmittedTotal) }},
 	{"queue_trimmed_total", "Finished task records removed by retention (table).", true, func(q *fsm.Queue, _ int64) float64 { return float64(q.TrimmedTotal) }},
 	{"queue_paused", "1 while the queue is paused (table).", false, func(q *fsm.Queue, _ int64) float64 { return boolToFloat(q.Paused) }},
-	{"queue_held", "1 while a pause, concurrency limit, rate limit or lack of room prevents all of the queue's tasks from starting (table).", false, func(q *fsm.Queue, _ int64) float64 { return boolToFloat(q.HeldBy != fsm.NotHeld) }},
+	{"queue_held", "1 while a pause, handler's hold, concurrency limit, rate limit or lack of room prevents all of the queue's tasks from starting (table).", false, func(q *fsm.Queue, _ int64) float64 { return boolToFloat(q.HeldBy != fsm.NotHeld) }},
+	{"queue_handler_hold_seconds", "While a handler holds the queue: for how long handlers have held it, apart from short breaks. Otherwise 0 (table).", false, func(q *fsm.Queue, now int64) float64 {
+		return secondsSince(q.Hold.Since, now)
+	}},
 	{"queue_wanted", "Worker slots that the queue could use now: running tasks, plus ready tasks that its limits allow to start. Use it for autoscaling (table).", false, func(q *fsm.Queue, _ int64) float64 { return float64(q.Wanted) }},
 	{"queue_dead_keys", "Concurrency keys of a strictly ordered queue that a DEAD task blocks until it is retried or deleted (table).", false, func(q *fsm.Queue, _ int64) float64 { return float64(q.DeadKeys) }},
 	{"queue_request_ids", "Stored request ids (idempotency keys) that follow the queue's idempotency window (table).", false, func(q *fsm.Queue, _ int64) float64 { return float64(q.RequestIDs) }},
 	{"queue_oldest_ready_seconds", "Age of the oldest task that is ready to start (table).", false, func(q *fsm.Queue, now int64) float64 {
-		if q.OldestReadyAt == 0 {
-			return 0
-		}
-		return float64(max(now-q.OldestReadyAt, 0)) / 1e9
+		return secondsSince(q.OldestReadyAt, now)
 	}},
+}
+
+// secondsSince returns the time from at to now, or 0 if at is 0.
+func secondsSince(at, now int64) float64 {
+	if at == 0 {
+		return 0
+	}
+	return float64(max(now-at, 0)) / 1e9
 }
 
 // collectQueues collects the per-queue metrics. Up to fsm.MaxNamedQueues queues get series of their
@@ -104,5 +112,8 @@ func addQueueGauges(total, q *fsm.Queue) {
 	total.RequestIDs += q.RequestIDs
 	if q.OldestReadyAt != 0 && (total.OldestReadyAt == 0 || q.OldestReadyAt < total.OldestReadyAt) {
 		total.OldestReadyAt = q.OldestReadyAt
+	}
+	if q.Hold.Since != 0 && (total.Hold.Since == 0 || q.Hold.Since < total.Hold.Since) {
+		total.Hold = q.Hold
 	}
 }

@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator, Mapping
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple, TypedDict
 
 from ..convert import to_dict, to_json, to_text
-from ..durations import Duration, backoff, duration
+from ..durations import Duration, Time, backoff, duration, rfc3339
 from ..errors import Refused
 from ..notices import log_warnings
 from ..pages import listed, query, segment
@@ -138,15 +138,16 @@ class QueueCalls(Calls):
         log_warnings(answer)
         return QueueRecord(answer)
 
-    async def pause_queue(self, name: str, *, timeout: Duration | None = None) -> QueueRecord:
-        """Stops assigning a queue's tasks. Running tasks continue."""
+    async def pause_queue(self, name: str, *, until: Time | None = None, timeout: Duration | None = None) -> QueueRecord:
+        """Stops assigning a queue's tasks, until the given time or until it is resumed. Running tasks continue."""
         path = f"/v1/queues/{segment(name)}:pause"
-        return QueueRecord(await self.masters.write("POST", path, {}, timeout=timeout))
+        body = {} if until is None else {"until": rfc3339(until, "until")}
+        return QueueRecord(await self.masters.write("POST", path, body, timeout=timeout))
 
     async def resume_queue(
         self, name: str, *, dry_run: bool = False, timeout: Duration | None = None
     ) -> QueueRecord:
-        """Resumes a paused queue. `dry_run` only counts the dead letters that this deletes."""
+        """Resumes a paused queue, and ends the holds of handlers. `dry_run` only counts the dead letters that this deletes."""
         path = f"/v1/queues/{segment(name)}:resume"
         body = {"validate_only": True} if dry_run else {}
         return QueueRecord(await self.masters.write("POST", path, body, timeout=timeout))

@@ -12,6 +12,7 @@ from urllib.parse import quote
 
 from ..durations import seconds
 from ..errors import NoMaster, TaskraftError
+from ..feature import APP_SCHEDULES
 from ..masters import ANSWER_TIME, Masters
 from ..numbers import unique_hex
 from ..task import Task
@@ -48,6 +49,11 @@ class Identity:
         self.cluster = masters.cluster
         self.masters = masters
         self.check_queue: Callable[[str], None] = lambda _: None  # ValueError: in another cluster
+        self.app = ""  # that the worker belongs to
+        self.schedules: dict[str, str] = {}  # with app: the revision of each declared schedule
+        self.on_session_opened: Callable[[], None] = lambda: None
+        self.announced = False  # the latest request for tasks had app
+        self._session: tuple[str, bool] | None = None  # the latest session's id, and whether it has app
         self._told = 0.0  # when it was logged that no master answers
 
     def renew(self) -> None:
@@ -56,15 +62,26 @@ class Identity:
         if self.generated:
             self.id = f"{_host()}-{self.boot[:8]}"
 
-    def hello(self) -> dict[str, Any]:
-        """Returns what each request for tasks says of the worker."""
+    def hello(self, allows: Callable[[int], bool]) -> dict[str, Any]:
+        """Returns what each request for tasks says of the worker. allows reports whether the cluster has a feature level."""
         hello = {
             "queues": [{"queue": q, "weight": w} for q, w in self.queues.items()],
             "kinds": sorted(self.tasks),
             "labels": self.labels,
             "steps": True,
         }
+        self.announced = bool(self.app) and allows(APP_SCHEDULES)
+        if self.announced:
+            hello |= {"app": self.app, "schedules": self.schedules}
         return {**hello, "has": self.has} if self.has else hello
+
+    def note_answer(self, answer: dict[str, Any]) -> None:
+        """Notes the masters' response to an attach or a poll."""
+        self.ttl = self.ttl_of(answer)
+        session = (answer.get("session", ""), self.announced)
+        if self.app and session != self._session:
+            self._session = session
+            self.on_session_opened()
 
     def needs_acknowledgement(self, assignments: Iterable[dict[str, Any]]) -> bool:
         """Reports whether the masters must be shown that assignments have arrived, before a handler can block the process."""

@@ -9,6 +9,7 @@ from concurrent.futures import Future
 from typing import Any
 
 from ..errors import TaskraftError
+from ..feature import APP_SCHEDULES
 from .attempt import Attempt
 from .buffer import OutputBuffer
 from .clock import Clock
@@ -52,7 +53,7 @@ class Link:
         self.heart = Heart(me, table, self.recorder.requests)
         self.transfers = Transfers(me.masters, table, self.recorder, lambda a, report: self.uploader(a).finish(a, report))
         self.kept = Kept(me, table, self.heart, self.recorder.requests, self.transfers.finish, kept_limits)
-        session = Session(me, table)
+        self._session = session = Session(me, table, self.recorder.requests)
         start = functools.partial(self.transfers.fetch, begin=lambda some: begin(self, self.kept.resume(some)))
         self.poller = Poller(me, table, start, ended, self.heart, session, self.recorder.requests)
         self._clock = Clock(me, table, self.heart, session, self.kept, on_tick)
@@ -75,6 +76,11 @@ class Link:
         """Begins to take tasks. on_crash gets the error of a thread that has failed."""
         for thread in (self.heart, self._clock, self.recorder, *self._uploaders, self._reporter, self.kept.reporter, self.poller):
             thread.start_supervised(on_crash)
+
+    def announce_app(self) -> None:
+        """Attaches again if the stream lacks the worker's application, and the cluster can now record it."""
+        if self.me.app and self._session.attached and not self.me.announced and self.recorder.requests.allows(APP_SCHEDULES):
+            self._session.reattach()
 
     def release_all(self) -> None:
         """Hands back what still runs."""

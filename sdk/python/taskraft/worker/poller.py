@@ -165,7 +165,7 @@ class Poller(SupervisedThread):
         # A request that waits keeps the session alive, also that of a machine which is gone.
         wait = 0.5 if self._me.exit_when_done else min(self._me.ttl / 2, LONG_WAIT)
         self._asking = body = {
-            **self._me.hello(),
+            **self._me.hello(self._requests.allows),
             "slots": self._table.slots,
             "max": most,
             "held": held,
@@ -204,7 +204,7 @@ class Poller(SupervisedThread):
             self._me.ask("heartbeat", {"held": self._table.held()}, patience=0.0, answer_time=ACKNOWLEDGE_TIME)
 
     def _note_answer(self, answer: dict[str, Any]) -> None:
-        self._me.ttl = self._me.ttl_of(answer)
+        self._me.note_answer(answer)
         self._refused = 0.0
         self._answered, self._refusal = True, ""
 

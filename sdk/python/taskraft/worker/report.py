@@ -34,9 +34,9 @@ class Report(NamedTuple):
         waits = self.body.get("park") or self.body.get("suspend") or self.body.get("restart")
         return len(self.body.get("result", "")) + (len(json.dumps(waits)) if waits else 0)
 
-    def without_step(self) -> Report:
-        """Returns the report without the fields of step_fields."""
-        return Report(self.to, {field: value for field, value in self.body.items() if field not in ("step", "step_elapsed")})
+    def without(self, fields: tuple[str, ...]) -> Report:
+        """Returns the report without these fields."""
+        return Report(self.to, {field: value for field, value in self.body.items() if field not in fields})
 
 
 def returned(attempt: Attempt, value: Any, keys: Keys | None = None) -> Report:
@@ -87,7 +87,8 @@ def _classify(attempt: Attempt, error: BaseException) -> Report:
         return released(attempt)
     if isinstance(error, Snooze):
         why = describe(error, plain=True)
-        return failed(attempt, why, snooze=True, retry_after=_wait(error.seconds))
+        hold = {"hold": f"HOLD_{error._hold.upper()}"} if error._hold else {}
+        return failed(attempt, why, snooze=True, retry_after=_wait(error.seconds), **hold)
     if isinstance(error, RetryAfter):
         delay = {} if error.seconds is None else {"retry_after": _wait(error.seconds)}
         return failed(attempt, describe(error, plain=True), **delay)

@@ -6,7 +6,7 @@ import logging
 import time
 
 from ..errors import NoMaster, NotTrusted, Refused
-from ..feature import STEP_DETAILS
+from ..feature import HOLDS, STEP_DETAILS
 from .attempt import Attempt
 from .handler import log_failure
 from .heart import Heart
@@ -21,6 +21,7 @@ log = logging.getLogger("taskraft")
 
 _GONE = {"NO_SESSION", "BOOT_REPLACED"}  # the tasks are others' by now
 _BAD = {"INVALID_FIELD", "BODY_TOO_LARGE", "MALFORMED_REQUEST"}  # it is a report's own fault
+_OPTIONAL_FIELDS = ((("step", "step_elapsed"), STEP_DETAILS), (("hold",), HOLDS))  # of failures, with their feature levels
 
 
 class Reporter(SupervisedThread):
@@ -41,10 +42,11 @@ class Reporter(SupervisedThread):
                 self._table.settled()
 
     def _for_level(self, reports: list[tuple[Attempt, Report]]) -> list[tuple[Attempt, Report]]:
-        """Returns reports without the steps of their failures, unless every master knows those fields."""
-        if not any("step" in report.body for _, report in reports) or self._requests.allows(STEP_DETAILS):
-            return reports
-        return [(attempt, report.without_step()) for attempt, report in reports]
+        """Returns reports without the optional fields that some master may not know."""
+        for fields, level in _OPTIONAL_FIELDS:
+            if any(fields[0] in report.body for _, report in reports) and not self._requests.allows(level):
+                reports = [(attempt, report.without(fields)) for attempt, report in reports]
+        return reports
 
     def _tell_last_news(self, ended: list[Attempt]) -> None:
         """Sends the last progress of handlers, in as many heartbeats as it takes."""

@@ -33,6 +33,7 @@ from .lanes import Loop, ThreadLane
 from .link import Link
 from .processes import Limits, Processes
 from .report import Report, failed, released
+from .schedules import Declarer
 from .session import STUCK
 from .signals import handled
 from .sizes import parse_size
@@ -62,6 +63,9 @@ class Worker:
     health_addr, such as ":8080", serves /livez and /readyz. With exit_when_stuck, the worker shuts
     down and raises HandlerStuck once a handler has not returned that long after it was told to stop.
 
+    app names the application, which then owns the schedules of @taskraft.periodic: no other
+    application or queue can take them, and a schedule that leaves the code stops firing.
+
     The other options are for handlers with process=True. A pool process imports setup_modules
     first, and is replaced after max_tasks_per_process tasks or when it holds more than
     max_memory_per_process, such as "512MiB". kill_grace is how long a handler that has to
@@ -87,7 +91,10 @@ class Worker:
         max_kept_bytes: int | str = "64MiB",
         health_addr: str = "",
         exit_when_stuck: Duration | None = None,
+        app: str = "",
     ) -> None:
+        self._app = to_text(app or "", "app")
+        self._declarer: Declarer | None = None
         self._health_addr = to_text(health_addr or "", "health_addr")
         if self._health_addr:
             parse_address(self._health_addr)
@@ -232,11 +239,22 @@ class Worker:
             raise
         self._runs = True
         with self._starting:
+            self._declare_schedules()
             for link in self._links:
                 link.start(self._crashed)
         for link in self._links:
             where = f" in cluster {link.me.cluster}" if link.me.cluster else ""
             log.info("worker %s takes tasks of %s%s", self.id, ", ".join(link.me.queues), where)
+
+    def _declare_schedules(self) -> None:
+        """Begins to store the declared schedules, and gives the links what they announce."""
+        if self.under_test:
+            return
+        self._declarer = declarer = Declarer(self._of, self._app, list(self._tasks))
+        for link in self._links:
+            link.me.app, link.me.schedules = self._app, declarer.revisions
+            link.me.on_session_opened = declarer.on_session_opened
+        declarer.start(self._links)
 
     def wait_known(self, timeout: Duration = 30.0) -> bool:
         """Waits until the masters know the worker, and broadcasts reach it."""
@@ -287,6 +305,8 @@ class Worker:
         if self._host is not None and self._host is asyncio._get_running_loop():
             raise RuntimeError("this would block the worker's handlers: leave `async with` instead")
         self._runs = False
+        if self._declarer is not None:
+            self._declarer.close()
         if running := len(self._running()):
             log.info("stopping: %d running, for %g s at most", running, self._drain_timeout)
         _each(self._links, lambda link: link.poller.drain())

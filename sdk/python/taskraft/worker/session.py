@@ -17,6 +17,7 @@ from ..wire import Interrupt
 from .attempt import Attempt
 from .identity import Identity
 from .report import Report
+from .requests import Requests
 from .table import Table
 
 PATH = "/v1/workers:work"
@@ -42,10 +43,10 @@ class Session:
     also isolates a report that the masters reject.
     """
 
-    def __init__(self, me: Identity, table: Table) -> None:
+    def __init__(self, me: Identity, table: Table, requests: Requests) -> None:
         self.interrupt = Interrupt()
         self.draining = False
-        self._me, self._table = me, table
+        self._me, self._table, self._requests = me, table, requests
         self._stream = Stream(me.masters, 3.0, self.interrupt)
         self._lock = threading.Lock()  # keeps messages for one connection off the next
         self._attached = False
@@ -94,7 +95,7 @@ class Session:
         await self._open()
         self._slots = stuck, withheld = self._present_slots(0.0)
         attach = {
-            **self._me.hello(),
+            **self._me.hello(self._requests.allows),
             "worker_id": self._me.id,
             "boot_id": self._me.boot,
             "slots": self._table.slots,
@@ -117,6 +118,12 @@ class Session:
         with contextlib.suppress(Refused):  # a poll gets the same error, if it matters
             self._me.ask("heartbeat", {"held": self._table.held()}, interrupt=self.interrupt)
         await self._stream.open_socket(PATH)
+
+    def reattach(self) -> None:
+        """Makes the receiver connect again, as after a failover. It does nothing without a stream."""
+        with self._lock:
+            if self._attached:
+                self._stream.shut_down()
 
     def _detach(self) -> None:
         with self._lock:

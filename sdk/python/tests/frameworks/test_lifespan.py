@@ -8,7 +8,6 @@ import pytest
 from fastapi import FastAPI
 
 import taskraft
-from taskraft.periodic import _stopped as applying
 from taskraft.periodic import declared
 
 loops = []
@@ -79,11 +78,11 @@ def test_hooks_run_and_no_schedule_is_created(fixture, request):
     request.getfixturevalue(fixture)
     seen = []
     taskraft.periodic("@daily")(on_loop_of_app)
-    hook = taskraft.on_worker_start(lambda worker: seen.append((worker.slots, worker.under_test)))
+    hook = taskraft.on_worker_start(lambda worker: seen.append(worker))
     try:
         with serving():
-            assert seen[-1] == (16, True)
-            assert 16 not in [worker.slots for worker in applying]
+            assert (seen[-1].slots, seen[-1].under_test) == (16, True)
+            assert seen[-1]._declarer is None
     finally:
         taskraft.remove_hook(hook)
         del declared["on_loop_of_app"]

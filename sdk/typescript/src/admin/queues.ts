@@ -1,6 +1,6 @@
 /** Queues: their counters and settings. */
 
-import { anyDuration, anyText, boolean, converted } from "../core/checks.js";
+import { anyDate, anyDuration, anyText, boolean, converted } from "../core/checks.js";
 import { fromRecord, toRecord } from "../core/convert.js";
 import { type Duration, duration } from "../core/durations.js";
 import { Refused } from "../core/errors.js";
@@ -10,6 +10,8 @@ import { checked, list, type ListOptions, named, query } from "../transport/api.
 import type { RequestOptions } from "../transport/limit.js";
 import type { Masters } from "../transport/masters.js";
 import type { Cancellation } from "./tasks.js";
+
+const PAUSE = { until: anyDate };
 
 /** A rate limit: `tokens` attempts start in each `period`, and at most `burst` together. */
 export interface RateLimit {
@@ -104,12 +106,14 @@ export class Queues {
     return convert(await this.#masters.change("PATCH", `/v1/queues/${named(name)}?${mask}`, changed, request));
   }
 
-  /** Stops assigning the queue's tasks. Running tasks continue. */
-  async pause(name: string, options: RequestOptions = {}): Promise<QueueRecord> {
-    return convert(await this.#masters.change("POST", `/v1/queues/${named(name)}:pause`, {}, checked("queues.pause()", options)));
+  /** Stops assigning the queue's tasks, until the given time or until it is resumed. Running tasks continue. */
+  async pause(name: string, options: RequestOptions & { until?: Date } = {}): Promise<QueueRecord> {
+    const request = checked("queues.pause()", options, PAUSE);
+    const body = { until: converted(options, PAUSE).until?.toISOString() };
+    return convert(await this.#masters.change("POST", `/v1/queues/${named(name)}:pause`, body, request));
   }
 
-  /** Resumes a paused queue. `dryRun` only counts `deadLettersDeleted`. */
+  /** Resumes a paused queue, and ends the holds of handlers. `dryRun` only counts `deadLettersDeleted`. */
   async resume(name: string, options: RequestOptions & { dryRun?: boolean } = {}): Promise<QueueRecord> {
     const request = checked("queues.resume()", options, { dryRun: boolean });
     const body = options.dryRun ? { validateOnly: true } : {};

@@ -9,7 +9,7 @@ import { Schedules } from "../admin/schedules.js";
 import { Tasks } from "../admin/tasks.js";
 import { Workers } from "../admin/workers.js";
 import * as is from "../core/checks.js";
-import { asText, asTimeZone } from "../core/coerce.js";
+import { asText } from "../core/coerce.js";
 import { toSeconds } from "../core/durations.js";
 import { Refused } from "../core/errors.js";
 import { warn, withWarnings } from "../core/log.js";
@@ -23,6 +23,7 @@ import { BROADCAST, Broadcast, type BroadcastOptions, toBroadcast } from "../tas
 import { type Call, checkInputs, type Definition } from "../tasks/call.js";
 import { callbacksOf, type Duration, duration, OPTIONS } from "../tasks/options.js";
 import { ASK, type AskOptions, Recipient, type ValueOptions } from "../tasks/recipient.js";
+import { createSchedule, SCHEDULE, type ScheduleOptions, scheduleSpec } from "../tasks/schedule.js";
 import { type SendSignalOptions, Submitted, toSignal } from "../tasks/submitted.js";
 import { checked, named, query, toId } from "../transport/api.js";
 import { sendBatch } from "../transport/batch-submit.js";
@@ -54,32 +55,9 @@ export interface BatchOptions extends RequestOptions {
   keepResults?: Duration;
 }
 
-/** The policies of a schedule; docs/guides/schedules.md explains them. */
-export interface ScheduleOptions extends RequestOptions {
-  timeZone?: string;
-  misfire?: string;
-  maxMisfires?: number;
-  overlap?: string;
-  /** Delays each run by a random duration below this one. */
-  jitter?: Duration;
-  paused?: boolean;
-  /** false: a schedule that is there with other content is an error. */
-  replace?: boolean;
-}
-
 const BATCH: is.Shape<BatchOptions> = { ...REQUEST, name: is.anyText, onSuccess: is.calls, followUp: is.calls, keepResults: is.strict(is.anyDuration) };
 const DEFINITION = { task: is.rule("a task", (value) => typeof value?.kind === "string") };
 const TRIGGER = { ...REQUEST, fireTime: is.strict(is.anyDate) };
-const SCHEDULE: is.Shape<ScheduleOptions> = {
-  ...REQUEST,
-  timeZone: is.converting(asTimeZone, is.text),
-  misfire: is.text,
-  maxMisfires: is.strict(is.integer),
-  overlap: is.text,
-  jitter: is.strict(is.anyDuration),
-  paused: is.boolean,
-  replace: is.boolean,
-};
 
 /**
  * A program's way to the masters.
@@ -131,6 +109,11 @@ export class Client {
     }
     const found = this.#names.map((name): [string, string[]] => [name, queues.filter((q) => has(name, q))]);
     return found.filter(([, some]) => some.length > 0).map(([name, some]) => [this.#places.masters(name), some]);
+  }
+
+  /** @internal Returns the masters of the cluster that has the call's queue. */
+  mastersFor(call: Call<unknown>): Masters {
+    return this.#of([call]);
   }
 
   /** @internal Throws if a task of a cluster may not be followed by one of this queue. */
@@ -265,17 +248,11 @@ export class Client {
    */
   async schedule(name: string, cron: string, call: Call<unknown>, options: ScheduleOptions = {}): Promise<Json> {
     const request = bounds("schedule()", options, SCHEDULE);
-    const { timeZone = "UTC", misfire = "last", maxMisfires, overlap = "allow", paused = false, replace = true, jitter } = is.converted(options, SCHEDULE);
+    const { paused = false, replace = true } = is.converted(options, SCHEDULE);
     await checkInputs([call]);
-    const policies = { cron: asText(cron), timeZone, misfire, maxMisfires, overlap, jitter: jitter ? duration(jitter) : undefined };
     const fields = { name: asText(name), replace, paused };
-    is.requireWritable({ ...policies, ...fields }, SCHEDULE);
-    const spec = { ...policies, task: checkInline(call.spec(), "a schedule") };
-    const { schedule, warning } = await this.#of([call]).change("POST", "/v1/schedules", { ...fields, spec }, request);
-    if (warning) {
-      warn(`schedule "${schedule.name}": ${warning}`);
-    }
-    return schedule;
+    is.requireWritable(fields, SCHEDULE);
+    return createSchedule(this.mastersFor(call), { ...fields, spec: scheduleSpec(cron, call, options) }, request);
   }
 
   /** Deletes a schedule. Tasks that it has made go on. */

@@ -1,6 +1,6 @@
 /** What can go wrong, for those who submit tasks and for those who handle them. */
 
-import { readRetryDelay, type RetryDelay } from "./retry-delay.js";
+import { HOLD, readRetryDelay, type RetryDelay } from "./retry-delay.js";
 import type { Json } from "./values.js";
 
 // Registered symbols, so that all copies of this package in a process recognise each other's errors.
@@ -179,16 +179,40 @@ export class RetryAfter extends TaskraftError {
   }
 }
 
+/** The options of a Snooze. */
+export interface SnoozeOptions {
+  /**
+   * No other task of the queue, or of the task's concurrency key, starts during the delay, and for an hour at most. That
+   * is for a provider that has responded with 429.
+   */
+  hold?: "queue" | "key" | undefined;
+  cause?: unknown;
+}
+
 /** Throw it in a handler to run the task again after the delay, at no attempt's cost. Without a readable delay, it waits 10 s. */
 export class Snooze extends TaskraftError {
   /** NaN if the delay is missing or unreadable. */
   readonly seconds: number;
+  /** @internal */
+  readonly [HOLD]: SnoozeOptions["hold"];
 
-  constructor(delay: RetryDelay, why?: string, options?: { cause?: unknown }) {
+  constructor(delay: RetryDelay, options?: SnoozeOptions);
+  constructor(delay: RetryDelay, why?: string, options?: SnoozeOptions);
+  constructor(delay: RetryDelay, second?: string | SnoozeOptions, third?: SnoozeOptions) {
     const seconds = readRetryDelay(delay);
+    const [why, options] = isSnoozeOptions(second) ? [undefined, second] : [second, third];
     super(why ?? (Number.isNaN(seconds) ? "snoozed without a readable delay" : `not before ${seconds} s have passed`), options);
+    if (![undefined, "queue", "key"].includes(options?.hold)) {
+      throw new TypeError(`hold: got ${JSON.stringify(options?.hold)}, want "queue" or "key"`);
+    }
     this.seconds = seconds;
+    this[HOLD] = options?.hold;
   }
+}
+
+/** JavaScript may pass an Error as the text of a Snooze, which is no object of options. */
+function isSnoozeOptions(value: unknown): value is SnoozeOptions {
+  return typeof value === "object" && value !== null && ("hold" in value || "cause" in value) && !("message" in value);
 }
 
 /**

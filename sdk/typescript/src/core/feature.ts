@@ -23,6 +23,12 @@ export const VERDICTS = 7;
 /** Workers acknowledge assignments with short timeouts. Earlier masters reject a poll that promises that. */
 export const ACKNOWLEDGEMENTS = 7;
 
+/** A snooze can hold its queue or key. Earlier masters reject the field. */
+export const HOLDS = 7;
+
+/** An application owns the schedules that its workers declare. */
+export const APP_SCHEDULES = 7;
+
 /** Returns the message for a feature that a cluster does not have yet. */
 export function lacks(feature: string, level: number): string {
   return `${feature} needs feature level ${level}: upgrade the masters and run taskraft cluster finalize`;

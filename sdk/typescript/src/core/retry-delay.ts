@@ -61,3 +61,6 @@ export function snoozeSeconds(kind: string, given: unknown): number {
 function warnOfUnreadable(kind: string, error: string, effect: string): void {
   notice(`the delay of a ${error} in ${kind} is missing or unreadable, so ${effect}: want seconds, a date, or the header Retry-After as it is`);
 }
+
+/** @internal The key of a Snooze's hold. It is a symbol, because subclasses may have a field `hold` of their own. */
+export const HOLD: unique symbol = Symbol.for("taskraft.snooze.hold");

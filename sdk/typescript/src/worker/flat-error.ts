@@ -3,7 +3,8 @@
 import { show } from "../core/checks.js";
 import { describe, DESCRIBED, explain, EXPLAINED, isError } from "../core/describe.js";
 import { parseSeconds } from "../core/durations.js";
-import { CannotRun, Parked, Permanent, RetryAfter, Snooze, Stopped, type StopReason, Unwell } from "../core/errors.js";
+import { CannotRun, Parked, Permanent, RetryAfter, Snooze, type SnoozeOptions, Stopped, type StopReason, Unwell } from "../core/errors.js";
+import { HOLD } from "../core/retry-delay.js";
 import { Disagreement } from "../workflow/outcomes.js";
 
 /** What is left of an error in JSON. */
@@ -19,6 +20,8 @@ export interface FlatError {
   explained?: string | undefined;
   /** Seconds, a step or a StopReason. */
   detail: string;
+  /** Of a Snooze. */
+  hold?: SnoozeOptions["hold"];
   /** Its own strings, numbers and booleans, such as `code`. */
   fields?: Record<string, unknown>;
   cause?: Inner | undefined;
@@ -68,6 +71,7 @@ function toFlat(error: Error, path: unknown[], room: { left: number }): FlatErro
     message: String(error.message),
     stack: String(error.stack),
     detail: String(why ?? step ?? parseSeconds(seconds)),
+    hold: error instanceof Snooze ? error[HOLD] : undefined,
     fields: Object.fromEntries(own.map(([name, { value }]) => [name, value])),
     cause: error.cause === undefined ? undefined : inner(error.cause)[0],
     errors: Array.isArray(errors) ? errors.slice(0, MAX_INNER).flatMap(inner) : undefined,
@@ -98,11 +102,12 @@ export function revive(flat: FlatError): Error {
   return error;
 }
 
-function construct({ type, message, detail }: FlatError): Error {
+function construct({ type, message, detail, hold }: FlatError): Error {
   switch (type) {
     case "RetryAfter":
+      return new RetryAfter(Number(detail), message);
     case "Snooze":
-      return new CLASSES[type](Number(detail), message);
+      return new Snooze(Number(detail), message, { hold });
     case "Disagreement":
     case "Permanent":
     case "CannotRun":

@@ -3,12 +3,14 @@
 import { hostname } from "node:os";
 
 import { NoMaster, type TaskraftError } from "../core/errors.js";
+import { APP_SCHEDULES } from "../core/feature.js";
 import { now, pause } from "../core/pause.js";
 import type { Json } from "../core/values.js";
 import { type Amounts, seconds } from "../tasks/options.js";
 import type { CallOptions } from "../transport/limit.js";
 import type { Masters } from "../transport/masters.js";
 import { uniqueHex } from "../transport/numbers.js";
+import type { Declarer } from "./declarer.js";
 import type { Emitter } from "./events.js";
 
 export const GONE = new Set(["NO_SESSION", "BOOT_REPLACED"]); // the tasks are others' by now
@@ -36,6 +38,11 @@ export class Identity {
   ttl: number; // seconds that the masters wait for a silent worker
   /** Throws if a queue is in another cluster. */
   checkQueue: (queue: string | undefined) => void = () => undefined;
+  /** Set if the worker belongs to an application. */
+  declarer: Declarer | undefined;
+  /** The latest request for tasks had the application. */
+  announced = false;
+  #session = ""; // the latest session's id, and whether it has the application
   #told = -Infinity; // when it was logged that no master answers
 
   constructor(
@@ -55,6 +62,21 @@ export class Identity {
     this.boot = uniqueHex(16);
     if (this.generated) {
       this.id = generateId(this.boot);
+    }
+  }
+
+  /** Returns what a request for tasks says of the worker's application, unless some master may not know those fields. */
+  async announcement(allows: (level: number) => Promise<boolean>): Promise<Json> {
+    const { declarer } = this;
+    this.announced = declarer !== undefined && (await allows(APP_SCHEDULES));
+    return this.announced ? { app: declarer!.app, schedules: declarer!.revisions } : {};
+  }
+
+  /** Notes the session in the masters' response to an attach or a poll. */
+  noteSession({ session }: Json): void {
+    if (this.declarer && this.#session !== `${session} ${this.announced}`) {
+      this.#session = `${session} ${this.announced}`;
+      this.declarer.onSessionOpened();
     }
   }
 

@@ -70,7 +70,7 @@ export class Link implements Host {
       this.#stream?.update();
       onTick();
     });
-    this.#stream = streams ? new Stream(me, table, heart, intake, exitWhenDone) : undefined;
+    this.#stream = streams ? new Stream(me, table, heart, intake, requests, exitWhenDone) : undefined;
     this.#poller = new Poller(me, table, heart, intake, requests, exitWhenDone);
     this.transfers = new Transfers(me, table, this.#recorder);
     this.#reporter = new Reporter(me, table, heart, this.#stream, requests);
@@ -127,6 +127,11 @@ export class Link implements Host {
   /** Returns the sender of an attempt's output. */
   uploader({ assignment }: Attempt): Uploader {
     return this.#uploaders[assignment.complete_output ? 1 : 0];
+  }
+
+  /** Makes sure that the session has the worker's application. A poll has it as soon as the cluster can record it. */
+  async announceApp(): Promise<void> {
+    await this.#stream?.announceApp();
   }
 
   /** Takes no tasks for a while. */

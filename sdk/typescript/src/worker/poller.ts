@@ -81,11 +81,12 @@ export class Poller {
     const { slots } = this.table;
     const poll_seq = String(++this.#seq);
     const acknowledges = this.requests.allowsNow(ACKNOWLEDGEMENTS) || undefined;
+    const announcement = this.me.declarer && (await this.me.announcement((level) => this.requests.allows(level)));
     let answer: Json | undefined;
     let patience = 0;
     while (!answer) {
       // What is held is said anew each time: a master that knows this worker no more goes by it.
-      const body = { ...this.me.hello, slots, max: this.table.room(), held: this.table.held() };
+      const body = { ...this.me.hello, ...announcement, slots, max: this.table.room(), held: this.table.held() };
       this.#asking = { ...body, poll_seq, acknowledges, wait: duration(wait) };
       try {
         answer = await this.me.ask("poll", this.#asking, { wait, patience, answerTime: ANSWER_TIME, signal });
@@ -108,6 +109,7 @@ export class Poller {
     }
     this.#asking = undefined;
     this.intake.answered();
+    this.me.noteSession(answer);
     const fresh = this.intake.take(answer.assignments);
     if (acknowledges && this.me.needsAcknowledgement(answer.assignments)) {
       // One try, whatever becomes of it, because the timeouts are running.

@@ -4,7 +4,7 @@ import { cut, describe, explain, isError } from "../core/describe.js";
 import { duration } from "../core/durations.js";
 import { CannotRun, Permanent, RetryAfter, Snooze, Stopped, Unwell } from "../core/errors.js";
 import { now } from "../core/pause.js";
-import { retrySeconds, snoozeSeconds } from "../core/retry-delay.js";
+import { HOLD, retrySeconds, snoozeSeconds } from "../core/retry-delay.js";
 import { decodedSize, largest } from "../core/sizes.js";
 import { CONTENT_TYPE, encodeResult, type Json } from "../core/values.js";
 import type { Attempt } from "../handler/attempt.js";
@@ -74,7 +74,8 @@ function classify(attempt: Attempt, error: unknown): Report {
       return failed(attempt, `${explain(error)} (the delay is not a number, so the backoff applies)`);
     }
     const retry_after = duration(Math.min(Math.max(seconds, 0.001), YEAR));
-    return failed(attempt, explain(error), { retry_after, snooze: error instanceof Snooze });
+    const hold = error instanceof Snooze && error[HOLD] ? `HOLD_${error[HOLD].toUpperCase()}` : undefined;
+    return failed(attempt, explain(error), { retry_after, snooze: error instanceof Snooze, hold });
   }
   if (error instanceof CannotRun) {
     return released(attempt, "CANNOT_RUN", explain(error));

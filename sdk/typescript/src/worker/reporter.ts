@@ -3,7 +3,7 @@
 import { setImmediate } from "node:timers";
 
 import { NoMaster, NotTrusted, Refused } from "../core/errors.js";
-import { STEP_DETAILS } from "../core/feature.js";
+import { HOLDS, STEP_DETAILS } from "../core/feature.js";
 import { pause } from "../core/pause.js";
 import type { Attempt } from "../handler/attempt.js";
 import type { Heart } from "./heart.js";
@@ -14,6 +14,11 @@ import type { Stream } from "./stream.js";
 import { type Ended, sizeOf, type Table, toBody } from "./table.js";
 
 const MAX_STREAMED = 64 << 10; // bytes of a report; a larger one may be too large, which would end the stream
+// The optional fields of failures, with their feature levels.
+const OPTIONAL_FIELDS = [
+  { field: "step", level: STEP_DETAILS, omitted: { step: undefined, step_elapsed: undefined } },
+  { field: "hold", level: HOLDS, omitted: { hold: undefined } },
+];
 
 /** Sends everything that has ended since its last request, until a master has answered. */
 export class Reporter {
@@ -50,12 +55,14 @@ export class Reporter {
     }
   }
 
-  /** Returns reports without the steps of their failures, unless every master knows those fields. */
+  /** Returns reports without the optional fields that some master may not know. */
   async #forLevel(ended: Ended[]): Promise<Ended[]> {
-    if (!ended.some(([, { body }]) => body.step) || (await this.requests.allows(STEP_DETAILS))) {
-      return ended;
+    for (const { field, level, omitted } of OPTIONAL_FIELDS) {
+      if (ended.some(([, { body }]) => body[field]) && !(await this.requests.allows(level))) {
+        ended = ended.map(([attempt, report]) => [attempt, { ...report, body: { ...report.body, ...omitted } }]);
+      }
     }
-    return ended.map(([attempt, report]) => [attempt, { ...report, body: { ...report.body, step: undefined, step_elapsed: undefined } }]);
+    return ended;
   }
 
   /** Sends the last progress of handlers, in as many heartbeats as it takes. */

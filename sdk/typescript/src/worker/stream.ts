@@ -4,12 +4,14 @@ import { hostname } from "node:os";
 import { setImmediate } from "node:timers";
 
 import { NoMaster, Refused } from "../core/errors.js";
+import { APP_SCHEDULES } from "../core/feature.js";
 import { after, now, pause } from "../core/pause.js";
 import type { Json } from "../core/values.js";
 import type { WebSocket } from "../transport/websocket.js";
 import type { Heart } from "./heart.js";
 import type { Identity } from "./identity.js";
 import type { Intake } from "./intake.js";
+import type { Requests } from "./requests.js";
 import { type Ended, type Table, toBody } from "./table.js";
 
 const ATTACH_TIME = 15; // seconds
@@ -34,6 +36,7 @@ export class Stream {
     readonly table: Table,
     readonly heart: Heart,
     readonly intake: Intake,
+    readonly requests: Requests,
     readonly exitWhenDone: boolean,
   ) {
     this.done = new Promise((resolve, reject) => {
@@ -62,6 +65,14 @@ export class Stream {
     if (this.#socket && (String(stuck) !== this.#told.stuck || withheld !== this.#told.withheld)) {
       this.#told = { stuck: String(stuck), withheld };
       this.#socket.send({ stuck: { fences: stuck }, withheld });
+    }
+  }
+
+  /** Attaches again if the stream lacks the worker's application, and the cluster can now record it. */
+  async announceApp(): Promise<void> {
+    const lacksApp = (): boolean => this.#attached && this.me.declarer !== undefined && !this.me.announced;
+    if (lacksApp() && (await this.requests.allows(APP_SCHEDULES)) && lacksApp()) {
+      this.#socket!.close();
     }
   }
 
@@ -95,11 +106,12 @@ export class Stream {
       let why: unknown;
       try {
         const socket = await this.#open(signal);
+        const announcement = socket && me.declarer && (await me.announcement((level) => this.requests.allows(level)));
         if (!socket || signal.aborted) {
           socket?.close();
           return this.#finish(signal.aborted);
         }
-        const serving = this.#serve(socket);
+        const serving = this.#serve(socket, announcement);
         this.#ended = serving;
         const { refusal, attached } = await serving;
         if (attached && !(refusal && refusal.status < 500)) {
@@ -148,14 +160,14 @@ export class Stream {
   }
 
   /** Attaches, and handles messages until the stream ends. */
-  async #serve(socket: WebSocket): Promise<{ refusal: Refused | undefined; attached: boolean }> {
+  async #serve(socket: WebSocket, announcement: Json | undefined): Promise<{ refusal: Refused | undefined; attached: boolean }> {
     const { me, table } = this;
     const { stuck, withheld } = this.#unavailable();
     const began = now();
     const disarm = after(ATTACH_TIME, () => setImmediate(() => this.#attached || socket.close()));
     const where = { host: hostname(), pid: process.pid, exit_when_done: this.exitWhenDone };
     const load = { slots: table.slots, held: table.held(), stuck, withheld };
-    const attach = { worker_id: me.id, boot_id: me.boot, ...me.hello, ...where, ...load };
+    const attach = { worker_id: me.id, boot_id: me.boot, ...me.hello, ...announcement, ...where, ...load };
     this.#socket = socket;
     this.#told = { stuck: String(stuck), withheld };
     socket.busy = true;
@@ -179,6 +191,7 @@ export class Stream {
     if (attached) {
       this.#attached = this.#once = true;
       me.answered(attached);
+      me.noteSession(attached);
       intake.answered();
       heart.attached(began);
     }

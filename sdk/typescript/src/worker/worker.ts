@@ -13,6 +13,7 @@ import { shared } from "../core/shared.js";
 import type { Attempt } from "../handler/attempt.js";
 import type { AnyTask } from "../handler/execute.js";
 import type { Amounts } from "../tasks/options.js";
+import { Declarer } from "./declarer.js";
 import { Emitter, type Listener, type Listeners, type WorkerEvents } from "./events.js";
 import { type Health, HealthServer } from "./health.js";
 import { Identity } from "./identity.js";
@@ -47,6 +48,11 @@ export interface WorkerOptions<Time extends Duration = number> {
   queues?: Readonly<Record<string, number>>;
   /** The worker's name; default: the host's with a random part. */
   id?: string;
+  /**
+   * The application, which then owns the schedules of `periodic`: no other application or queue can take them, and a
+   * schedule that leaves the code stops firing.
+   */
+  app?: string;
   labels?: Readonly<Record<string, string>>;
   /** What its tasks share: { gpu: 2, mem: "64GiB" }. */
   has?: Amounts;
@@ -79,6 +85,7 @@ const WORKER: is.Shape<WorkerOptions> = {
   maxKeptBytes: LIMIT,
   queues: is.rule(`${NAMES.want}, or ${WEIGHTS.want}`, (value) => NAMES.accepts(value) || WEIGHTS.accepts(value)),
   id: is.text,
+  app: is.text,
   labels: is.anyLabels,
   has: is.anyAmounts,
   drainTimeout: is.rule(is.duration.want, (value) => !Number.isNaN(parseSeconds(value))),
@@ -178,6 +185,8 @@ export class Worker {
       this.#checkStuck();
       waitingSlots.check(this.#running(), now());
     };
+    const app = typeof options.app === "string" ? options.app : "";
+    const declarer = new Declarer(this.#of, app, (kind) => this.#tasks.has(kind), this.#log);
     let id = options.id;
     this.#links = places.map(([masters, some]) => {
       const hello = {
@@ -190,6 +199,7 @@ export class Worker {
       };
       const me = new Identity(masters, hello, this.#log, this.#events, id);
       me.checkQueue = (queue) => this.#of.checkFollowing(masters.cluster, queue);
+      me.declarer = app ? declarer : undefined;
       id = me.id;
       me.generated = !options.id;
       this.#log(`worker ${id} takes tasks of ${some.join(", ")}${masters.cluster && ` in cluster ${masters.cluster}`}`);
@@ -201,6 +211,7 @@ export class Worker {
       const link: Link = new Link(me, suspensions, room, (to, attempts) => this.#start(to, attempts), linkOptions);
       return link;
     });
+    declarer.run(this.#stopping.signal, () => Promise.all(this.#links.map((link) => link.announceApp()))).catch(this.#links[0]?.crash);
     // It ends with the first cluster that gives no more tasks: who starts it should know why.
     const crashed = Promise.race(this.#links.map((link) => link.crashed)).then((e) => Promise.reject(e));
     this.done = Promise.race([...this.#links.map((link) => link.done), crashed, bindFailed]).then(() => this.#stuckError && this.stop());

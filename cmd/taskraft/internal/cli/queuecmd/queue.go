@@ -26,9 +26,7 @@ import (
 func Command(a *app.App) *cobra.Command {
 	return a.Group("queue", "List, configure, pause, purge and delete queues",
 		queueListCommand(a), queueGetCommand(a), queueKindsCommand(a), queueSetCommand(a),
-		queuePauseResumeCommand(a, "pause", "Pause queues; running tasks continue", (*client.Client).PauseQueue),
-		queuePauseResumeCommand(a, "resume", "Resume paused queues", (*client.Client).ResumeQueue),
-		taskcmd.QueuePurgeCommand(a), queueDeleteCommand(a))
+		queuePauseCommand(a), queueResumeCommand(a), taskcmd.QueuePurgeCommand(a), queueDeleteCommand(a))
 }
 
 func newQueueList(a *app.App) *show.List[*taskraftv1.Queue] {
@@ -92,7 +90,7 @@ func printQueue(a *app.App, q *taskraftv1.Queue) error {
 		if err := list.Close(); err != nil {
 			return err
 		}
-		return show.Fields(w, slices.Concat(scheduledFields(q), settingFields(q), removedRecordFields(q), unroutableTaskFields(q), blockedKeyFields(q))...)
+		return show.Fields(w, slices.Concat(holdFields(q), scheduledFields(q), settingFields(q), removedRecordFields(q), unroutableTaskFields(q), blockedKeyFields(q))...)
 	})
 }
 
@@ -188,40 +186,4 @@ func removedRecordFields(q *taskraftv1.Queue) []string {
 		return nil
 	}
 	return []string{"records removed", strings.Join(counts, ", ")}
-}
-
-func queuePauseResumeCommand(a *app.App, verb, short string, apply func(*client.Client, context.Context, string) (*taskraftv1.Queue, error)) *cobra.Command {
-	var loss app.DeadLetterLossFlags
-	rows, resumes := a.DataRows(), verb == "resume"
-	if resumes {
-		rows = slices.Concat(loss.Rows(), rows)
-	}
-	return a.Command(app.Spec{
-		Use: verb + " QUEUE… [flags]", Short: short, Rows: rows, Args: app.QueueArgs(verb, 1000),
-		Run: func(ctx context.Context, args []string) error {
-			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
-				if resumes {
-					if proceed, err := a.ConfirmResume(ctx, c, loss, args); !proceed {
-						return err
-					}
-				}
-				list := newQueueList(a)
-				for _, name := range args {
-					if note := taskcmd.UnknownQueueWarning(ctx, a, c, name); note != "" {
-						a.Warn("%s: creating it", note)
-					}
-					callCtx, cancel := a.CallContext(ctx)
-					q, err := apply(c, callCtx, name)
-					cancel()
-					if err != nil {
-						return err
-					}
-					if err := list.Add(q); err != nil {
-						return err
-					}
-				}
-				return list.Close()
-			})
-		},
-	})
 }

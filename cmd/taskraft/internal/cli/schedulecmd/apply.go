@@ -59,9 +59,10 @@ the files contain an error, or your token lacks a role for one of their queues, 
 changed. If the masters reject a schedule for another reason, the command stops there and
 lists the schedules that it has applied.
 
-A schedule has the keys name, cron or every, time_zone, misfire, max_misfires, overlap, jitter
-and paused. Put the task's keys next to them or under the key task. You can also apply the
-output of taskraft schedule list -o yaml.
+A schedule has the keys name, cron or every, time_zone, misfire, max_misfires, overlap, jitter,
+start_time, end_time, run_at_create and paused. Put the task's keys next to them or under the
+key task. You can also apply the output of taskraft schedule list -o yaml. An applied schedule
+belongs to no application.
 
 --prune deletes all other schedules, including those that applications have created. Limit it
 with --prefix, and preview it with --dry-run.
@@ -278,7 +279,7 @@ func previewSchedule(ctx context.Context, c *client.Client, s fileSchedule, spec
 	if err != nil {
 		return appliedSchedule{}, err
 	}
-	if proto.Equal(existing.GetSpec(), spec) && (existing.GetPaused() || !s.Paused) && !existing.GetOwnerRemoved() {
+	if proto.Equal(existing.GetSpec(), spec) && (existing.GetPaused() || !s.Paused) && !existing.GetOwnerRemoved() && existing.GetApp() == "" {
 		return appliedRow(existing, resultUnchanged), nil
 	}
 	want.Paused = want.GetPaused() || existing.GetPaused()

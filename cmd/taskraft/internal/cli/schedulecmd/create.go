@@ -25,6 +25,8 @@ type scheduleFlags struct {
 	misfire, overlap string
 	maxMisfires      int
 	jitter           time.Duration
+	start, end       time.Time
+	runAtCreate      bool
 	replace, paused  bool
 }
 
@@ -48,6 +50,9 @@ func (f *scheduleFlags) rows() settings.Table {
 			Doc: "what to do if the previous task has not finished: allow, skip, queue or cancel_old",
 		},
 		{Flag: "jitter", Arg: "DURATION", Value: settings.Duration(&f.jitter, 0, 24*time.Hour), Doc: "delay each run by a random duration below this one", Example: "5m"},
+		{Flag: "start", Arg: "TIME", Value: settings.Time(&f.start), Doc: "do not fire before this time; the intervals of @every count from it", Example: "2030-01-01T00:00:00Z"},
+		{Flag: "end", Arg: "TIME", Value: settings.Time(&f.end), Doc: "fire only before this time", Example: "2030-02-01T00:00:00Z"},
+		{Flag: "run-at-create", Value: settings.Switch(&f.runAtCreate), Doc: "also submit the task now, if the schedule is new"},
 		{Flag: "replace", Value: settings.Switch(&f.replace), Doc: "update the schedule if it already exists; a paused schedule stays paused"},
 		{Flag: "paused", Value: settings.Switch(&f.paused), Doc: "create the schedule paused"},
 	}
@@ -143,6 +148,7 @@ func createSchedule(ctx context.Context, a *app.App, c *client.Client, f *schedu
 	defer cancel()
 	r, err := c.CreateSchedule(ctx, client.Schedule{
 		Name: f.name, Cron: f.cron, TimeZone: f.zone, Task: t, MaxMisfires: f.maxMisfires, Replace: f.replace, Paused: f.paused, Jitter: f.jitter,
+		Start: f.start, End: f.end, RunAtCreate: f.runAtCreate,
 		Misfire: taskraftv1.MisfirePolicy(taskraftv1.MisfirePolicy_value["MISFIRE_"+strings.ToUpper(f.misfire)]),
 		Overlap: taskraftv1.OverlapPolicy(taskraftv1.OverlapPolicy_value["OVERLAP_"+strings.ToUpper(f.overlap)]),
 	})

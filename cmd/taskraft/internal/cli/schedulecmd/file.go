@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/client/taskjson"
@@ -28,13 +29,14 @@ type fileSchedule struct {
 const applyHelp = "taskraft schedule apply"
 
 // scheduleKeys are the keys of a schedule besides those of its task.
-var scheduleKeys = []string{"name", "cron", "every", "time_zone", "misfire", "max_misfires", "overlap", "jitter", "paused"}
+var scheduleKeys = []string{"name", "cron", "every", "time_zone", "misfire", "max_misfires", "overlap", "jitter", "start_time", "end_time", "run_at_create", "paused"}
 
 // statusKeys are the keys that the masters add when they show a schedule. They are ignored, so that
 // a printed schedule can be applied again.
 var statusKeys = []string{
 	"version", "next_times", "last_time", "last_task", "last_refusal", "create_time", "update_time", "owner", "owner_removed",
 	"fired_total", "misfires_total", "overlaps_total", "refused_total", "last_run", "history", "active_runs", "active_count",
+	"app", "revision", "dormant_since",
 }
 
 // readSchedules reads all schedules in a file. Its errors name the file and the line.
@@ -145,13 +147,31 @@ func setScheduleKey(s *client.Schedule, key string, raw json.RawMessage) error {
 		if s.MaxMisfires, err = strconv.Atoi(text); err != nil {
 			err = fmt.Errorf("got %q, want a whole number", text)
 		}
+	case "start_time":
+		s.Start, err = parseTime(text)
+	case "end_time":
+		s.End, err = parseTime(text)
+	case "run_at_create":
+		s.RunAtCreate, err = parseBool(text)
 	case "paused":
-		s.Paused = text == "true"
-		if !s.Paused && text != "false" {
-			err = fmt.Errorf("got %q, want true or false", text)
-		}
+		s.Paused, err = parseBool(text)
 	}
 	return err
+}
+
+func parseTime(text string) (time.Time, error) {
+	at, err := quantity.ParseTime(text, time.Local)
+	if err != nil {
+		return at, fmt.Errorf("got %q: %w", text, err)
+	}
+	return at, nil
+}
+
+func parseBool(text string) (bool, error) {
+	if text != "true" && text != "false" {
+		return false, fmt.Errorf("got %q, want true or false", text)
+	}
+	return text == "true", nil
 }
 
 // parsePolicy parses an enum value in the spelling of either the command line or the API, as in

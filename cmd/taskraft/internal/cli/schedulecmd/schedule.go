@@ -62,6 +62,7 @@ func newScheduleList(ctx context.Context, a *app.App, c *client.Client) *show.Li
 		number("MISFIRES", S.GetMisfiresTotal), number("OVERLAPS", S.GetOverlapsTotal), number("REFUSED", S.GetRefusedTotal),
 		{Head: "QUEUE", Wide: true, Cell: func(s S) string { return s.GetSpec().GetTask().GetQueue() }},
 		{Head: "OWNER", Wide: true, Cell: ownerText},
+		{Head: "APP", Wide: true, Cell: S.GetApp},
 	})
 }
 
@@ -87,10 +88,23 @@ func untilNextText(now time.Time, s *taskraftv1.Schedule) string {
 			return "in " + show.Duration(d)
 		}
 		return "now"
+	case s.GetDormantSince() != nil:
+		return "dormant"
 	case s.GetPaused():
 		return ""
+	case s.GetSpec().GetEndTime() != nil:
+		return "ended"
 	}
 	return "never"
+}
+
+// dormancyText describes a dormant schedule, and returns "" for any other.
+func dormancyText(s *taskraftv1.Schedule) string {
+	since := s.GetDormantSince()
+	if since == nil {
+		return ""
+	}
+	return "since " + phrase.Timestamp(since) + ", because no worker declares it; it is deleted after 7 days"
 }
 
 func scheduleListCommand(a *app.App) *cobra.Command {
@@ -182,8 +196,13 @@ func printTimes(a *app.App, s *taskraftv1.Schedule) error {
 	}
 	if list.Count() == 0 && a.Printer().IsHumanReadable() {
 		cause := "its cron expression matches no future time"
-		if s.GetPaused() {
+		switch {
+		case s.GetDormantSince() != nil:
+			cause = "it is dormant, because no worker of the application " + s.GetApp() + " declares it"
+		case s.GetPaused():
 			cause = "it is paused"
+		case s.GetSpec().GetEndTime() != nil:
+			cause = "no fire time is left before its end"
 		}
 		a.Info("schedule %s does not fire: %s", s.GetName(), cause)
 	}
@@ -209,10 +228,15 @@ func DescribeSchedule(w io.Writer, s *taskraftv1.Schedule) error {
 		"schedule", s.GetName(),
 		"cron", show.Clean(spec.GetCron()) + " in " + show.Clean(orUTC(spec.GetTimeZone())),
 		"paused", phrase.YesNo(s.GetPaused()),
+		"dormant", dormancyText(s),
+		"start", phrase.Timestamp(spec.GetStartTime()),
+		"end", phrase.Timestamp(spec.GetEndTime()),
+		"run at create", phrase.YesNo(spec.GetRunAtCreate()),
 		"misfires", misfire,
 		"overlap", strings.ToLower(strings.TrimPrefix(spec.GetOverlap().String(), "OVERLAP_")),
 		"jitter", taskcmd.FormatDuration(spec.GetJitter()),
 		"owner", ownerText(s),
+		"app", s.GetApp(),
 		"created", phrase.Timestamp(s.GetCreateTime()),
 		"changed", fmt.Sprintf("%s, version %d", phrase.Timestamp(s.GetUpdateTime()), s.GetVersion()),
 		"fired", fmt.Sprintf("%d, %d skipped for overlap, %d rejected, %s with skipped misfires", s.GetFiredTotal(), s.GetOverlapsTotal(), s.GetRefusedTotal(), phrase.Plural(int(s.GetMisfiresTotal()), "outage")),

@@ -45,6 +45,10 @@ func ExplainWaiting(t *taskraftv1.Task) (text string, transient bool) {
 		return "waits for room for its child tasks: " + timeline.DeferralReason(t), true
 	case t.GetWaitsBehind() != 0:
 		return "waits behind task " + phrase.NonZero(t.GetWaitsBehind()) + " of the key " + key, true
+	case t.GetHeldBy() == "handler":
+		return "a handler holds the queue " + queue, true
+	case t.GetHeldBy() == "key_handler":
+		return "a handler holds the key " + key, true
 	case t.GetHeldBy() == "concurrency":
 		return "the queue " + queue + " is at its concurrency limit", true
 	case t.GetHeldBy() == "rate":

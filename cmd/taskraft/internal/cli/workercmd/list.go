@@ -225,6 +225,8 @@ func describeWorker(out io.Writer, w *taskraftv1.Worker) error {
 		"queues", workerQueues(w),
 		"kinds", ifInSession(w, joinOrAll(w.GetKinds())),
 		"programs", ifInSession(w, joinOrAll(w.GetPrograms())),
+		"app", w.GetApp(),
+		"schedules", strings.Join(app.SortedKeys(w.GetSchedules()), ", "),
 		"refused", show.Clean(strings.Join(w.GetRefused(), ", ")),
 		"ttl", ttl,
 		"last heard", withAgoSuffix(lastContactText(now, w)),

@@ -1,0 +1,26 @@
+package healthcheck
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/taskraft/taskraft/internal/input/quantity"
+	"github.com/taskraft/taskraft/rpc/taskraftv1"
+)
+
+// longHold is how long handlers may hold a queue before that is reported.
+const longHold = 10 * time.Minute
+
+// checkLongHold reports a queue that handlers have held, or will have held, for a long time. Snoozes
+// use no attempts, so nothing else reveals a task that provokes its provider's rate limit each time.
+func (l *List) checkLongHold(q *taskraftv1.Queue) {
+	since, until := q.GetHeldSince().AsTime(), q.GetHeldUntil().AsTime()
+	if q.GetHeldUntil() == nil || until.Sub(since) < longHold {
+		return
+	}
+	task := q.GetHeldByTask()
+	advice := fmt.Sprintf("see taskraft task get %d, and cancel that task if it is always the cause; taskraft queue resume %s ends the hold", task, q.GetName())
+	l.Add(Note, "queues", "", advice, "handlers have held queue %s for %s, and task %d holds it until %s",
+		q.GetName(), quantity.FormatApproxDuration(max(time.Since(since), 0)), task, until.Format(time.RFC3339))
+	l.Findings[len(l.Findings)-1].Queue = q.GetName()
+}

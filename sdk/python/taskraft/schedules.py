@@ -1,0 +1,63 @@
+"""The definition of a cron schedule, as the masters get it."""
+
+from __future__ import annotations
+
+import datetime
+import hashlib
+import json
+from typing import Any
+
+from .call import Call
+from .convert import to_text, to_time_zone
+from .durations import Duration, Time, duration, rfc3339, to_cron
+from .limits import check_inline
+from .masters import Masters
+from .notices import log_warnings
+from .records import ScheduleRecord
+
+
+def schedule_spec(
+    cron: str | datetime.timedelta,
+    call: Call[Any],
+    *,
+    time_zone: str | datetime.tzinfo,
+    misfire: str,
+    max_misfires: int = 0,
+    overlap: str,
+    jitter: Duration,
+    start: Time | None,
+    end: Time | None,
+    run_at_create: bool,
+) -> dict[str, Any]:
+    """Returns a ScheduleSpec. It omits unused options, because earlier masters reject their fields."""
+    spec = {
+        "cron": to_cron(cron),
+        "time_zone": to_time_zone(time_zone),
+        "task": check_inline(call.spec(), "a schedule"),
+        "misfire": "MISFIRE_" + to_text(misfire, "misfire").upper(),
+        "max_misfires": max_misfires,
+        "overlap": "OVERLAP_" + to_text(overlap, "overlap").upper(),
+    }
+    if jitter:
+        spec["jitter"] = duration(jitter, "jitter")
+    if start is not None:
+        spec["start_time"] = rfc3339(start, "start")
+    if end is not None:
+        spec["end_time"] = rfc3339(end, "end")
+    if run_at_create:
+        spec["run_at_create"] = True
+    return spec
+
+
+def revision_of(spec: dict[str, Any]) -> str:
+    """Returns the digest by which the masters tell the versions of an application's schedule apart."""
+    return hashlib.sha256(json.dumps(spec, sort_keys=True).encode()).hexdigest()[:16]
+
+
+async def create_schedule(masters: Masters, body: dict[str, Any], timeout: Duration | None = None) -> ScheduleRecord:
+    """Sends a CreateScheduleRequest, and logs the masters' warnings."""
+    answer = await masters.write("POST", "/v1/schedules", body, timeout=timeout)
+    if answer.get("warning"):
+        log_warnings({"warnings": [answer["warning"]]})
+    log_warnings(answer)
+    return ScheduleRecord(answer["schedule"])

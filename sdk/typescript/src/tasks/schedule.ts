@@ -1,0 +1,67 @@
+/** The definition of a cron schedule, as the masters get it. */
+
+import * as is from "../core/checks.js";
+import { asText, asTimeZone } from "../core/coerce.js";
+import { warn } from "../core/log.js";
+import { checkInline } from "../core/sizes.js";
+import type { Json } from "../core/values.js";
+import { REQUEST, type RequestOptions } from "../transport/limit.js";
+import type { Masters } from "../transport/masters.js";
+import type { Call } from "./call.js";
+import { type Duration, duration } from "./options.js";
+
+/** When a schedule fires. docs/guides/schedules.md has the policies. */
+export interface SchedulePolicies {
+  timeZone?: string;
+  misfire?: string;
+  maxMisfires?: number;
+  overlap?: string;
+  /** Delays each run by a random duration below this one. */
+  jitter?: Duration;
+  /** No fire time is earlier. The intervals of `@every` count from it. */
+  start?: Date;
+  /** All fire times are earlier. */
+  end?: Date;
+  /** Also submits the task when the schedule is created. Updating the schedule submits nothing. */
+  runAtCreate?: boolean;
+}
+
+/** The options of `client.schedule`. */
+export interface ScheduleOptions extends RequestOptions, SchedulePolicies {
+  paused?: boolean;
+  /** false: a schedule that is there with other content is an error. */
+  replace?: boolean;
+}
+
+/** @internal */
+export const POLICIES: is.Shape<SchedulePolicies> = {
+  timeZone: is.converting(asTimeZone, is.text),
+  misfire: is.text,
+  maxMisfires: is.strict(is.integer),
+  overlap: is.text,
+  jitter: is.strict(is.anyDuration),
+  start: is.strict(is.anyDate),
+  end: is.strict(is.anyDate),
+  runAtCreate: is.boolean,
+};
+
+/** @internal */
+export const SCHEDULE: is.Shape<ScheduleOptions> = { ...REQUEST, ...POLICIES, paused: is.boolean, replace: is.boolean };
+
+/** @internal Returns a ScheduleSpec. It omits unused options, because earlier masters reject their fields. */
+export function scheduleSpec(cron: string, call: Call<unknown>, options: SchedulePolicies): Json {
+  const { timeZone = "UTC", misfire = "last", maxMisfires, overlap = "allow", jitter, start, end, runAtCreate } = is.converted(options, POLICIES);
+  const policies = { cron: asText(cron), timeZone, misfire, maxMisfires, overlap, jitter: jitter ? duration(jitter) : undefined };
+  is.requireWritable(policies, POLICIES);
+  const span = { startTime: start?.toISOString(), endTime: end?.toISOString(), runAtCreate: runAtCreate || undefined };
+  return { ...policies, ...span, task: checkInline(call.spec(), "a schedule") };
+}
+
+/** @internal Sends a CreateScheduleRequest, emits the masters' warning, and returns the schedule. */
+export async function createSchedule(masters: Masters, body: Json, request: RequestOptions): Promise<Json> {
+  const { schedule, warning } = await masters.change("POST", "/v1/schedules", body, request);
+  if (warning) {
+    warn(`schedule "${schedule.name}": ${warning}`);
+  }
+  return schedule;
+}

@@ -1,0 +1,110 @@
+/** Periodic tasks: cron schedules that are declared in code, and created by the workers. */
+
+import { createHash } from "node:crypto";
+
+import { type Client, client } from "../client/client.js";
+import * as is from "../core/checks.js";
+import { APP_SCHEDULES, lacks } from "../core/feature.js";
+import { notice } from "../core/log.js";
+import { shared } from "../core/shared.js";
+import type { Json } from "../core/values.js";
+import type { Task } from "../handler/task.js";
+import { type Call, checkInputs } from "../tasks/call.js";
+import { createSchedule, POLICIES, type SchedulePolicies, scheduleSpec } from "../tasks/schedule.js";
+import type { RequestOptions } from "../transport/limit.js";
+import type { Masters } from "../transport/masters.js";
+
+declare module "../core/shared.js" {
+  interface Shared {
+    /** The schedules of `periodic`, by name. */
+    declarations?: Map<string, Declaration>;
+  }
+}
+
+const NAME = /^[A-Za-z0-9][A-Za-z0-9_.-]{0,127}$/;
+
+/** The options of `periodic`. */
+export interface PeriodicOptions<Input> extends SchedulePolicies {
+  /** The schedule's name, which is unique in the cluster; default: the task's kind in lower case. */
+  name?: string;
+  /** The input of each run. */
+  input?: Input;
+}
+
+const PERIODIC: is.Shape<PeriodicOptions<unknown>> = { ...POLICIES, name: is.text, input: is.rule("any value", () => true) };
+
+/** The options of a task that needs an input must have it. */
+type PeriodicArguments<Input> = undefined extends Input ? [options?: PeriodicOptions<Input>] : [options: PeriodicOptions<Input> & { input: Input }];
+
+/** @internal A declared schedule. */
+export interface Declaration {
+  name: string;
+  task: object;
+  call: Call<unknown>;
+  /** An encrypted payload differs each time, so the task is encoded once. */
+  spec: Json;
+  /** The digest by which the masters tell the versions of an application's schedule apart. */
+  revision: string;
+}
+
+/** @internal Returns the declared schedules by name. */
+export function declarations(): Map<string, Declaration> {
+  return (shared.declarations ??= new Map());
+}
+
+/**
+ * Submits a task at the times of a cron expression, such as "0 9 * * MON", and returns the task. Every worker that
+ * handles the task creates or updates the schedule when it starts. If the workers have an `app`, a schedule that leaves
+ * the code stops firing. docs/guides/schedules.md has the policies.
+ */
+export function periodic<Input, Result>(task: Task<Input, Result>, cron: string, ...[options]: PeriodicArguments<Input>): Task<Input, Result> {
+  if (typeof task?.kind !== "string" || typeof cron !== "string") {
+    throw new TypeError('want a task and a cron expression, as in periodic(report, "0 9 * * MON")');
+  }
+  const given: PeriodicOptions<Input> = options ?? {};
+  is.requireOptions("periodic()", given, PERIODIC);
+  const name = given.name ?? task.kind.toLowerCase();
+  if (!NAME.test(name)) {
+    throw new TypeError(`schedule "${name}": pass a name of up to 128 of the characters A-Z a-z 0-9 _ . -`);
+  }
+  const there = declarations().get(name);
+  // A module that is loaded again declares the same schedule for a new Task object.
+  if (there && (there.call.kind !== task.kind || there.task === task)) {
+    throw new TypeError(`there are two schedules named "${name}": pass the option name to one`);
+  }
+  const call = (task as Task<unknown, Result>).call(given.input);
+  const spec = scheduleSpec(cron, call, given);
+  const revision = createHash("sha256").update(JSON.stringify(spec)).digest("hex").slice(0, 16);
+  declarations().set(name, { name, task, call, spec, revision });
+  return task;
+}
+
+/**
+ * Creates or updates all schedules of `periodic` now, and returns their names. Call it in a deployment if the workers'
+ * token lacks the role `submit`, with the workers' `app`.
+ */
+export async function applySchedules(options: { app?: string; client?: Client } = {}): Promise<string[]> {
+  is.requireOptions("applySchedules()", options, { app: is.text, client: is.rule("a Client", (value) => typeof value?.mastersFor === "function") });
+  const { app = "", client: to = client() } = options;
+  for (const declaration of declarations().values()) {
+    const masters = to.mastersFor(declaration.call);
+    await store(masters, declaration, app && (await supportsApps(masters, {})) ? app : "", true, {});
+  }
+  return [...declarations().keys()];
+}
+
+/** @internal Asks whether a cluster's schedules can belong to applications, and warns if they cannot. */
+export async function supportsApps(masters: Masters, request: RequestOptions): Promise<boolean> {
+  const { feature_level = 1 } = await masters.get("/v1/cluster/status", request);
+  if (feature_level < APP_SCHEDULES) {
+    notice(`schedules are stored without their application: ${lacks("the option app", APP_SCHEDULES)}`);
+  }
+  return feature_level >= APP_SCHEDULES;
+}
+
+/** @internal Creates a schedule or updates it, and returns the stored schedule. A paused schedule stays paused. */
+export async function store(masters: Masters, declaration: Declaration, app: string, replace: boolean, request: RequestOptions): Promise<Json> {
+  const { name, call, spec, revision } = declaration;
+  await checkInputs([call]);
+  return createSchedule(masters, { name, spec, replace, ...(app && { app, revision }) }, request);
+}
