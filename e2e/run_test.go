@@ -108,6 +108,27 @@ func TestRun(t *testing.T) {
 		sh(`touch late; taskraft run`+partlyFailingArgs).expectExit(t, 0, "3\n3\n", "--resume would run only the 1")
 		sh(`echo 4 > day; taskraft run --resume`+partlyFailingArgs).expectExit(t, 0, "4\n4\n")
 	})
+	// The label input and 14 labels of the user's own leave room for one mark of the run, and 15
+	// for none. The values are too long for one filter, and one of them is empty.
+	for _, count := range []int{14, 15} {
+		t.Run(fmt.Sprintf("a run with %d labels is found", count), func(t *testing.T) {
+			_, sh := newRunDir(t, c)
+			run := `taskraft run --label empty=`
+			for i := range count - 1 {
+				run += fmt.Sprintf(` --label %064d=%0256d`, i, i)
+			}
+			detach := run + ` -q nobody --detach >&2 `
+			sh(detach+`true ::: a b && `+detach+`true ::: c && `+detach+`false ::: a`).expectExit(t, 0, "")
+			sh(detach+`true ::: b d`).expectExit(t, 6, "", "still running")
+			sh(detach+`--again true ::: b d`).expectExit(t, 0, "")
+
+			sh(`echo 1 > day; `+run+partlyFailingArgs).expectExit(t, 3, "1\n")
+			sh(`echo 2 > day; `+run+` --resume`+partlyFailingArgs).expectExit(t, 3, "1\n", "resuming batch")
+			sh(run+partlyFailingArgs).expectExit(t, 3, "2\n", "--resume would run only the 1")
+			// An unreported run is collected, and does not start again.
+			sh(`echo 3 > day; taskraft batch wait $(`+run+` --detach`+partlyFailingArgs+`) >&2; echo 4 > day; `+run+partlyFailingArgs).expectExit(t, 3, "3\n", "attaching")
+		})
+	}
 	t.Run("an unreported run is collected", func(t *testing.T) {
 		_, sh := newRunDir(t, c)
 		detach := func(flag string) string {

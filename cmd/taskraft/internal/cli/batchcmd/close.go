@@ -8,18 +8,6 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// Task labels by which a run finds earlier runs.
-const (
-	// LineLabel holds the digest of the command line without its inputs.
-	LineLabel = "run-line"
-	// DigestLabel holds the digest of all commands. It is absent if the run was started with
-	// --resume.
-	DigestLabel = "run-digest"
-)
-
-// MaxLabels is the masters' limit for the labels of a task.
-const MaxLabels = 16
-
 // FirstTaskSpec returns the spec of the first task in a batch, or nil if it cannot be read.
 func FirstTaskSpec(ctx context.Context, a *app.App, c *client.Client, first *taskraftv1.Batch) *taskraftv1.TaskSpec {
 	ctx, cancel := a.CallContext(ctx)
@@ -33,10 +21,11 @@ func FirstTaskSpec(ctx context.Context, a *app.App, c *client.Client, first *tas
 // cases:
 //   - The run was started with --resume.
 //   - It was started by a client of feature level 5, which always resumes.
-//   - Its tasks had too many labels to add LineLabel and DigestLabel.
+//   - It has no marks, because a client of feature level 6 found no room for them in its labels.
 func KeepsIdempotencyKey(ctx context.Context, a *app.App, c *client.Client, first *taskraftv1.Batch) bool {
 	labels := FirstTaskSpec(ctx, a, c, first).GetLabels()
-	return labels[DigestLabel] == "" && (labels[LineLabel] != "" || len(labels) == MaxLabels)
+	marks := ParseMarks(labels, first.GetName())
+	return marks.Digest == "" && (marks.Line != "" || len(labels) == MaxLabels)
 }
 
 // IsPartlyDone reports whether a finished run has both work to resume and work that must not be repeated.

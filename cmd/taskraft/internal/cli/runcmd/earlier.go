@@ -24,8 +24,8 @@ import (
 )
 
 // The same command line can have different inputs each time, for example if the commands change the
-// files that *.log matches. Each task therefore has a label with the digest of the command line
-// without the inputs. A new run searches for that label to find earlier work that it would repeat.
+// files that *.log matches. Each run therefore has a mark with the digest of the command line
+// without the inputs. A new run searches for that mark to find earlier work that it would repeat.
 
 // commandLineDigest identifies a command line without its inputs, together with its working
 // directory. It omits environment variables that are likely to differ in a new terminal.
@@ -74,7 +74,7 @@ func (r *runner) checkEarlierRuns(ctx context.Context, now time.Time) error {
 		seen[t.GetBatch()] = true
 		earlier, err := r.loadRun(ctx, t.GetBatch())
 		switch {
-		case errors.Is(err, client.ErrNotAllowed) || exit.HasReason(err, reason.BatchNotFound): // the run belongs to another user, or finished long ago
+		case isUnavailableRun(err):
 			continue
 		case err != nil:
 			return err
@@ -103,18 +103,13 @@ func (r *runner) checkEarlierRuns(ctx context.Context, now time.Time) error {
 // too, because it may have finished after this invocation read its inputs.
 func (r *runner) earlierTasks(ctx context.Context) iter.Seq2[*taskraftv1.Task, error] {
 	return func(yield func(*taskraftv1.Task, error) bool) {
-		filter := client.TaskFilter{
-			Queue: r.plan.queue(), Labels: map[string]string{batchcmd.LineLabel: r.plan.lineDigest}, Archived: new(false),
-			States: []string{"SCHEDULED", "READY", "RUNNING", "STOPPING", "DEAD", "CANCELLED"},
-		}
-		for t, err := range r.client.List(ctx, filter.String(), client.WithLinearizable()) {
+		for t, err := range r.listLineTasks(ctx, "SCHEDULED", "READY", "RUNNING", "STOPPING", "DEAD", "CANCELLED") {
 			if !yield(t, err) {
 				return
 			}
 		}
-		filter.States = []string{"SUCCEEDED"}
-		if newest, _, err := r.client.ListPage(ctx, filter.String(), 1, "", client.WithLinearizable()); err != nil || len(newest) > 0 {
-			yield(cmp.Or(newest...), err)
+		if newest, err := r.newestLineSuccess(ctx); err != nil || newest != nil {
+			yield(newest, err)
 		}
 	}
 }

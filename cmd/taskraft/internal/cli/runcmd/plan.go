@@ -40,6 +40,7 @@ const (
 type runPlan struct {
 	base        client.Task
 	name        string
+	nameMarks   string    // the run's marks that do not fit into the labels, for the names of its batches
 	digest      string    // identifies the run by its options and all of its commands
 	lineDigest  string    // the digest of the command line without its inputs
 	inputHashes []uint64  // sorted hashes of each task's input or, with --max-args, of its individual words
@@ -107,10 +108,7 @@ func planRun(a *app.App, f *runFlags) (*runPlan, error) {
 	}
 	digest.Write([]byte(options))
 	p.lineDigest = commandLineDigest(a, f, options)
-	if len(base.Labels)+2 <= batchcmd.MaxLabels {
-		p.base.Labels = map[string]string{batchcmd.LineLabel: p.lineDigest}
-		maps.Copy(p.base.Labels, base.Labels)
-	}
+	p.addMark(batchcmd.LineLabel, p.lineDigest)
 	slowNotice := time.AfterFunc(taskcmd.ExplainTransientDelay, func() { a.Info("taskraft: still reading the inputs; the tasks start when all have been read") })
 	defer slowNotice.Stop()
 	var record []byte
@@ -148,8 +146,8 @@ func planRun(a *app.App, f *runFlags) (*runPlan, error) {
 	}
 	p.digest, p.noInputs = hex.EncodeToString(digest.Sum(nil)[:16]), !f.inputs.hasSource()
 	p.name = cmdline.Shorten(show.Clean(cmp.Or(f.name, strings.Join(f.command, " "), "shell commands")), 100)
-	if !f.resume && !p.noInputs && len(base.Labels)+3 <= batchcmd.MaxLabels {
-		p.base.Labels[batchcmd.DigestLabel] = p.digestLabel()
+	if !f.resume && !p.noInputs {
+		p.addMark(batchcmd.DigestLabel, p.digestLabel())
 	}
 	if f.jobs > 0 {
 		p.base.ConcurrencyKey = fsm.KeyWithLimit("run-"+p.digest[:8], f.jobs)
@@ -158,6 +156,18 @@ func planRun(a *app.App, f *runFlags) (*runPlan, error) {
 	slices.Sort(p.inputHashes)
 	p.rewind()
 	return p, nil
+}
+
+// addMark records a mark in the labels of the run's tasks if that leaves room for
+// batchcmd.InputLabel, and otherwise in the names of the run's batches.
+func (p *runPlan) addMark(key, value string) {
+	if len(p.base.Labels)+2 > batchcmd.MaxLabels {
+		p.nameMarks += batchcmd.FormatMark(key, value)
+		return
+	}
+	labels := map[string]string{key: value}
+	maps.Copy(labels, p.base.Labels)
+	p.base.Labels = labels
 }
 
 func (p *runPlan) queue() string { return cmp.Or(p.base.Queue, "default") }

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/batchcmd"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/phrase"
@@ -14,7 +13,7 @@ import (
 )
 
 // Once a run's outcome has been reported to the user, the run releases its idempotency key, so the
-// same command line starts a new run. --resume finds the earlier run by its labels instead.
+// same command line starts a new run. --resume finds the earlier run by its marks instead.
 
 // continueOrReplaceEarlierRun handles an earlier run of the same command line that has given up its
 // idempotency key, because its outcome was reported. If this invocation should continue that run
@@ -27,7 +26,8 @@ func (r *runner) continueOrReplaceEarlierRun(ctx context.Context, earlier batchc
 	if finished && r.sawIdenticalRun && batchcmd.IsPartlyDone(all) {
 		return nil
 	}
-	digest := batchcmd.FirstTaskSpec(ctx, r.app, r.client, all).GetLabels()[batchcmd.DigestLabel]
+	labels := batchcmd.FirstTaskSpec(ctx, r.app, r.client, all).GetLabels()
+	digest := batchcmd.ParseMarks(labels, all.GetName()).Digest
 	sameCommands := digest == r.plan.digestLabel()
 	r.sawIdenticalRun = r.sawIdenticalRun || (sameCommands && batchcmd.IsPartlyDone(all))
 	if finished {
@@ -75,8 +75,7 @@ func (r *runner) isResumable(ctx context.Context, earlier batchcmd.Parts, now ti
 // isLatest reports whether no later run of the same command line has repeated the input of t, which
 // is a task of the run earlier.
 func (r *runner) isLatest(ctx context.Context, earlier batchcmd.Parts, t *taskraftv1.Task) (bool, error) {
-	filter := client.TaskFilter{Queue: r.plan.queue(), Labels: map[string]string{batchcmd.LineLabel: r.plan.lineDigest}, Archived: new(false)}
-	for other, err := range r.client.List(ctx, filter.String(), client.WithLinearizable()) { // newest first
+	for other, err := range r.listLineTasks(ctx) { // newest first
 		if err != nil {
 			return false, err
 		}

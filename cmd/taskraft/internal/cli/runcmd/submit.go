@@ -100,12 +100,13 @@ func (r *runner) hasDifferentOptions(ctx context.Context, first *taskraftv1.Batc
 	}
 	old := batchcmd.FirstTaskSpec(ctx, r.app, r.client, first)
 	wanted := r.plan.base
-	if r.continuedRun == nil && old.GetLabels()[batchcmd.DigestLabel] == wanted.Labels[batchcmd.DigestLabel] {
+	sameMarks := batchcmd.ParseMarks(old.GetLabels(), first.GetName()) == batchcmd.ParseMarks(wanted.Labels, r.plan.nameMarks)
+	if r.continuedRun == nil && sameMarks {
 		return true
 	}
 	// Compare the main options here, because the masters' answer is of no use. They have compared
 	// nothing if this invocation continues a run without an idempotency key. Otherwise they have
-	// seen a different DigestLabel, which adding or removing --resume is enough to cause.
+	// seen different marks, which adding or removing --resume is enough to cause.
 	return old.GetTimeout().AsDuration() != wanted.Timeout || int(old.GetMaxAttempts()) != wanted.MaxAttempts || old.GetConcurrencyKey() != wanted.ConcurrencyKey
 }
 
@@ -195,6 +196,7 @@ func (r *runner) submitPart(ctx context.Context) (*taskraftv1.Batch, partOrigin,
 // submitBatch creates or finds the next batch. It ignores the cancellation of ctx, so that an
 // interrupt cannot leave a batch that the client does not know about.
 func (r *runner) submitBatch(ctx context.Context, suffix string, tasks []client.Task) (b *taskraftv1.Batch, origin partOrigin, err error) {
+	suffix = r.plan.nameMarks + suffix
 	batch := client.Batch{Name: cmdline.Shorten(r.plan.name, maxBatchNameBytes-len(suffix)) + suffix, Tasks: tasks, RequestID: batchcmd.RunKeyPrefix + r.plan.digest, KeepResults: runResultRetention}
 	if index := len(r.batches); index > 0 {
 		batch.RequestID = batchcmd.PartKey(r.batches[0].GetId(), index+1)
