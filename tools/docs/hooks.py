@@ -18,6 +18,9 @@ from mkdocs.structure.pages import Page
 ROOT = Path(__file__).resolve().parents[2]
 OUTSIDE = ["README.md", "ARCHITECTURE.md", "CONTRIBUTING.md", "CHANGELOG.md", "deploy/*/README.md"]
 
+# Search skips the changelog, and the pages that only link to other pages.
+UNSEARCHED = ["CHANGELOG.md", "docs/README.md", "docs/reference/edge-cases.md"]
+
 # Search ranks a page by the part of the manual that it is in; 1 is the default.
 BOOSTS = {"start": 1.2, "guides": 1.2, "reference": 0.6, "internals": 0.3, "adr": 0.3, "bench": 0.3}
 BOOSTS |= {"project": 0.4, "PERFORMANCE.md": 0.6, "RELIABILITY.md": 0.4}
@@ -82,7 +85,7 @@ def on_page_markdown(markdown: str, page: Page, **_: Any) -> str:
     """Adapts a page to the site."""
     part = page.file.src_uri.split("/")[0]
     source = source_path(page)
-    unsearched = source in ("CHANGELOG.md", "docs/README.md")
+    unsearched = source in UNSEARCHED
     page.meta["search"] = {"exclude": True} if unsearched else {"boost": BOOSTS.get(part, 1)}
     markdown = CODE_OR_LINK.sub(lambda found: relink(found, source), COMMENT.sub("", markdown))
     markdown = SOURCE_LINK.sub(name_source, markdown)

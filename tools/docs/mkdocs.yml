@@ -55,3 +55,4 @@ validation:
 not_in_nav: |
   /adr/0*.md
   /project/
+  /reference/edge-cases.md
