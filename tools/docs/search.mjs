@@ -1,7 +1,7 @@
 // Runs the search of the built site without a browser: the theme's own worker behind theme/questions.js.
 //
 //   search.mjs QUERY...   print the first results of each query
-//   search.mjs            check that each query of searches.tsv finds its answer
+//   search.mjs            check that each query of searches.tsv finds its answer, above any reference page
 
 import { readdirSync, readFileSync } from "node:fs";
 import { createContext, runInContext } from "node:vm";
@@ -48,6 +48,20 @@ async function openSearch() {
   };
 }
 
+/**
+ * Returns what is wrong with the results of a query, or undefined.
+ *
+ * @param {string[]} found
+ * @param {string} answer
+ * @returns {string | undefined}
+ */
+function rankingProblem(found, answer) {
+  const rank = found.indexOf(answer);
+  if (rank < 0) return `does not find ${answer}, but`;
+  const reference = found.slice(0, rank).find((location) => location.startsWith("reference/"));
+  return reference && `ranks ${reference} above ${answer}`;
+}
+
 const search = await openSearch();
 const queries = process.argv.slice(2);
 for (const query of queries) {
@@ -58,8 +72,9 @@ if (queries.length === 0) {
     if (line === "" || line.startsWith("#")) continue;
     const [query, answer] = line.split("\t");
     const found = await search(query);
-    if (!found.includes(answer)) {
-      console.error([`searches.tsv: "${query}" does not find ${answer}, but:`, ...found].join("\n  "));
+    const problem = rankingProblem(found, answer);
+    if (problem) {
+      console.error([`searches.tsv: "${query}" ${problem}:`, ...found].join("\n  "));
       process.exitCode = 1;
     }
   }

@@ -4,6 +4,10 @@
 
 const QUERY_MESSAGE = 2; // SearchMessageType.QUERY of mkdocs-material
 
+// A prefix counts once for each word that begins with it, such as schedule_created and ScheduleService, which
+// favors lists of API names. A whole word must outweigh those.
+const STEM_BOOST = 10;
+
 const FILLER = new Set(
   `a an and are at be can could do does doesn don for from get has have how i if in is isn it its me must my non of on or
    possible s should support supports t taskraft that the there this to use want was way we what when where which why
@@ -47,7 +51,7 @@ const SYNONYMS = new Map(
 );
 
 /**
- * Returns a query in the syntax of Lunr, where "word^1" matches by stem and "word" as a prefix.
+ * Returns a query in the syntax of Lunr, where "word^10" matches by stem and "word" as a prefix.
  *
  * @param {string} typed
  * @returns {string}
@@ -58,7 +62,7 @@ function rewriteQuery(typed) {
   const words = (text.match(/[\p{L}\p{N}_]+/gu) ?? []).filter((word) => !FILLER.has(word));
   const terms = new Set(words.flatMap((word) => [word, SYNONYMS.get(word) ?? word]));
   const unfinished = words.length === 1 ? words : [];
-  return [...Array.from(terms, (term) => `${term}^1`), ...unfinished].join(" ");
+  return [...Array.from(terms, (term) => `${term}^${STEM_BOOST}`), ...unfinished].join(" ");
 }
 
 const postToWorker = Worker.prototype.postMessage;
