@@ -15,7 +15,7 @@ for file in "${files[@]}"; do
 	! grep -qxF "sdk/typescript/$file" <<<"$slow" || continue
 	case $file in
 	tests/frameworks.test.ts | tests/isolation.test.ts) echo "$file recipes runtimes" ;;
-	tests/observe.test.ts) echo "$file recipes" ;;
+	tests/observe.test.ts | tests/recipes.test.ts) echo "$file recipes" ;;
 	tests/runtimes.test.ts) echo "$file runtimes" ;;
 	*) echo "$file" ;;
 	esac
