@@ -118,6 +118,7 @@ func (w *frozenWorkload) level2Commands() {
 	w.propose(&fsmpb.Command{Kind: &fsmpb.Command_SetRetention{SetRetention: &fsmpb.SetRetention{Count: 1000}}})
 	w.propose(&fsmpb.Command{Kind: &fsmpb.Command_SetArchive{SetArchive: &fsmpb.SetArchive{Retain: fsm.DefaultArchiveFor}}})
 	w.tenants()
+	w.holdsAndApps()
 }
 
 // blobs creates a task whose payload and attachment are the same blob.
@@ -171,6 +172,31 @@ func (w *frozenWorkload) tenants() {
 	}}}).Session.ID
 	if held := w.propose(&fsmpb.Command{Kind: &fsmpb.Command_Assign{Assign: &fsmpb.Assign{Session: session, N: 8}}}).Tasks; len(held) != 3 {
 		w.t.Fatalf("%d tasks with needs assigned, want 3", len(held))
+	}
+}
+
+// holdsAndApps leaves a queue with a hold, a held key and a pause that has an end, and an application
+// with a live and a dormant schedule.
+func (w *frozenWorkload) holdsAndApps() {
+	farFuture := time.Date(2150, 1, 1, 0, 0, 0, 0, time.UTC).UnixNano()
+	session := w.propose(&fsmpb.Command{Kind: &fsmpb.Command_OpenSession{OpenSession: &fsmpb.OpenSession{
+		Worker: "w7", Boot: "b1", Slots: 8, Ttl: int64(time.Hour), Queues: []*fsmpb.QueueWeight{{Queue: "shop", Weight: 1}},
+		App: "shop", Schedules: map[string]string{"shop-report": "r1"},
+	}}}).Session.ID
+	w.submit(&fsmpb.TaskSpec{Queue: "shop"}, &fsmpb.TaskSpec{Queue: "shop", ConcurrencyKey: "a"}, &fsmpb.TaskSpec{Queue: "shop", ConcurrencyKey: "a"})
+	held := w.propose(&fsmpb.Command{Kind: &fsmpb.Command_Assign{Assign: &fsmpb.Assign{Session: session, N: 2}}}).Tasks
+	if len(held) != 2 {
+		w.t.Fatalf("%d tasks to snooze assigned, want 2", len(held))
+	}
+	w.propose(&fsmpb.Command{Kind: &fsmpb.Command_Fail{Fail: &fsmpb.Fail{Worker: "w7", Boot: "b1", Items: []*fsmpb.Failure{
+		{Task: held[0].ID, Fence: held[0].Fence, Snooze: true, RetryAfter: int64(time.Hour), Hold: uint32(fsm.HoldQueue)},
+		{Task: held[1].ID, Fence: held[1].Fence, Snooze: true, RetryAfter: int64(time.Hour), Hold: uint32(fsm.HoldKey)},
+	}}}})
+	w.propose(&fsmpb.Command{Kind: &fsmpb.Command_SetQueue{SetQueue: &fsmpb.SetQueue{Queue: "shop", Paused: new(true), ResumeAt: farFuture}}})
+	for _, name := range []string{"shop-report", "shop-removed"} {
+		w.propose(&fsmpb.Command{Kind: &fsmpb.Command_SetSchedule{SetSchedule: &fsmpb.SetSchedule{
+			Schedule: name, Cron: "@yearly", Task: &fsmpb.TaskSpec{Queue: "shop"}, App: "shop", Revision: "r1", StartAt: 1, EndAt: farFuture, RunAtCreate: true,
+		}}})
 	}
 }
 

@@ -437,10 +437,24 @@ func setLevel7Fields(c *fsmpb.Command) {
 	if filter := c.GetSweep().GetWhat(); filter != nil {
 		filter.ScheduledFor = uint32(ForRetry)
 	}
+	if set := c.GetSetQueue(); set != nil {
+		set.ResumeAt = Minute
+	}
+	for _, failure := range c.GetFail().GetItems() {
+		failure.Hold = uint32(HoldKey)
+	}
+	if open := c.GetOpenSession(); open != nil {
+		open.App, open.Schedules = "shop", map[string]string{"nightly": "r1"}
+	}
+	if set := c.GetSetSchedule(); set != nil {
+		set.App, set.Revision = "shop", "r1"
+		set.StartAt, set.EndAt = Second, Minute
+		set.RunAtCreate = true
+	}
 }
 
 func TestLevel7Golden(t *testing.T) {
-	for _, name := range []string{"checkpoint", "retry", "set_queue", "submit", "sweep", "update_session"} {
+	for _, name := range []string{"checkpoint", "fail", "open_session", "retry", "set_queue", "set_schedule", "submit", "sweep", "update_session"} {
 		c := proto.CloneOf(everyCommand()[name])
 		setLevel4Fields(c)
 		setLevel7Fields(c)

@@ -169,6 +169,9 @@ func (c *commandGenerator) settings() *fsmpb.SetQueue {
 	if c.oneIn(2) {
 		q.Paused = new(c.oneIn(3))
 	}
+	if c.m.atLevel(feature.TimedPauses) && c.oneIn(2) {
+		q.ResumeAt = c.m.now + c.between(-1, 20)*Second
+	}
 	if c.oneIn(2) {
 		return q
 	}
@@ -294,6 +297,9 @@ func (c *commandGenerator) open() *fsmpb.OpenSession {
 		o.Programs = []string{c.pick("ls", "cp")}
 	}
 	o.Steps = !c.oneIn(4)
+	if c.m.atLevel(feature.AppSchedules) {
+		o.App, o.Schedules = c.pick("", "shop", "shop", "blog"), map[string]string{c.pick("s1", "s2"): c.pick("r1", "r2")}
+	}
 	if worker != "w3" { // always the same resources, so that a session's tasks always fit
 		o.Has = []*fsmpb.Amount{{Name: "mem", Amount: 4}, {Name: "gpu", Amount: 2}}
 	}
@@ -400,9 +406,17 @@ func (c *commandGenerator) schedule() *fsmpb.Command {
 	case 4, 5:
 		return triggerCmd(name)
 	}
-	return scheduleCmd(&fsmpb.SetSchedule{
+	set := &fsmpb.SetSchedule{
 		Schedule: name, Task: c.spec(), Misfire: uint32(c.between(0, 2)), MaxMisfires: uint32(c.between(0, 3)), Overlap: uint32(c.between(0, 2)), Replace: c.oneIn(2),
-	})
+	}
+	if c.m.atLevel(feature.AppSchedules) {
+		set.App, set.Revision = c.pick("", "shop", "shop", "blog"), c.pick("r1", "r2")
+		set.RunAtCreate = c.oneIn(3)
+	}
+	if c.m.atLevel(feature.ScheduleSpans) && c.oneIn(4) {
+		set.StartAt, set.EndAt = c.m.now+c.between(-5, 5)*Second, c.m.now+c.between(-5, 60)*Second
+	}
+	return scheduleCmd(set)
 }
 
 // command draws one command of any kind, for any caller.
@@ -444,6 +458,9 @@ func (c *commandGenerator) anyCommand() *fsmpb.Command {
 			Task: task, Fence: fence, Digest: digest, Error: "e", Permanent: c.oneIn(4),
 			Snooze: c.oneIn(4), RetryAfter: c.between(0, 2) * Second,
 		})
+		if c.m.atLevel(feature.Holds) {
+			cmd.GetFail().Items[0].Hold = uint32(c.between(0, 2))
+		}
 	case 14:
 		cmd = releaseCmd(workerAndBoot, c.handback(task, fence))
 	case 15:

@@ -176,7 +176,7 @@ func (s *story) buildCommand(verb string, o storyArgs) *fsmpb.Command {
 		task, fence := s.parseAttempt(o.positional[1])
 		return failCmd(o.positional[0], &fsmpb.Failure{
 			Task: task, Fence: fence, Digest: o.num("digest"), Error: o.values["error"], Permanent: o.flag("permanent"),
-			RetryAfter: o.dur("after"), Snooze: o.flag("snooze"), Result: []byte(o.values["result"]),
+			RetryAfter: o.dur("after"), Snooze: o.flag("snooze"), Hold: uint32(slices.Index([]string{"", "queue", "key"}, o.values["hold"])), Result: []byte(o.values["result"]),
 		})
 	case "step":
 		task, fence := s.parseAttempt(o.positional[1])
@@ -345,12 +345,20 @@ func (o storyArgs) open() *fsmpb.OpenSession {
 		Worker: worker, Boot: boot, Queues: o.queues(), Slots: uint32(o.num("slots")),
 		Labels: o.labels("labels"), Held: o.numbers("held"), Takeover: o.flag("takeover"), Pull: o.flag("pull"), Push: o.values["push"],
 		Kinds: o.names("kinds"), Programs: o.names("programs"), Stuck: o.numbers("stuck"), Steps: o.flag("steps"),
-		Has: o.amounts("has"), Blobs: o.flag("blobs"),
+		Has: o.amounts("has"), Blobs: o.flag("blobs"), App: o.values["app"], Schedules: o.labels("declares"),
 	}
 }
 
+// timeAt parses a time relative to the start of the story. It returns 0 if the option is absent.
+func (o storyArgs) timeAt(name string) int64 {
+	if _, ok := o.values[name]; !ok {
+		return 0
+	}
+	return testStartTime + o.dur(name)
+}
+
 func (o storyArgs) queue() *fsmpb.SetQueue {
-	q := &fsmpb.SetQueue{Queue: o.positional[0]}
+	q := &fsmpb.SetQueue{Queue: o.positional[0], ResumeAt: o.timeAt("until")}
 	if o.flag("pause") || o.flag("resume") {
 		q.Paused = new(o.flag("pause"))
 	}
@@ -492,7 +500,8 @@ func (o storyArgs) schedule() *fsmpb.SetSchedule {
 	return &fsmpb.SetSchedule{
 		Schedule: o.positional[0], Cron: o.values["cron"], TimeZone: o.values["zone"], Task: task, Misfire: uint32(misfire[o.values["misfire"]]),
 		MaxMisfires: uint32(o.num("max")), Overlap: uint32(overlap[o.values["overlap"]]), Replace: o.flag("replace"), Paused: o.flag("paused"),
-		Jitter: o.dur("jitter"),
+		Jitter: o.dur("jitter"), App: o.values["app"], Revision: o.values["revision"],
+		StartAt: o.timeAt("start"), EndAt: o.timeAt("end"), RunAtCreate: o.flag("run_at_create"),
 	}
 }
 

@@ -9,7 +9,7 @@ import (
 )
 
 // show prints a part of the state, as in "show tasks", "show task 3", "show queue q", "show session
-// w01", "show due" or "show payload 3".
+// w01", "show due", "show held 3" or "show payload 3".
 func (s *story) show(words []string) {
 	switch words[0] {
 	case "tasks":
@@ -25,6 +25,8 @@ func (s *story) show(words []string) {
 	case "payload":
 		t := s.task(s.parseNumber(words[1]))
 		s.printf("payload %q, %d bytes in the queue", t.Payload, s.m.Queue(t.Queue).LiveBytes)
+	case "held":
+		s.printf("held by %q", s.m.HeldBy(s.task(s.parseNumber(words[1]))))
 	case "queue":
 		s.showQueue(words[1])
 	case "session":
@@ -271,6 +273,9 @@ func (s *story) showSchedule(name string) {
 	s.printf("schedule %s version=%d%s paused=%v next=%s after=%s last=%s last_task=%d fired=%d misfires=%d overlaps=%d refused=%d %s", c.Name,
 		c.Version, formatNonZero(" maker", c.Maker), c.Paused, next, s.formatTime(c.PlanFrom), s.formatTime(c.LastFire), c.LastTask, c.FiredTotal, c.MisfiresTotal, c.OverlapsTotal,
 		c.RefusedTotal, c.LastRefusal)
+	if c.App != "" {
+		s.printf("  app=%s revision=%s cron=%s dormant_since=%s", c.App, c.Revision, c.Cron, s.formatTime(c.DormantSince))
+	}
 	for _, r := range c.History {
 		if r.Task == 0 {
 			s.printf("  %s skipped %s count=%d", s.formatTime(r.FireTime), r.Skipped, r.Count)
@@ -290,6 +295,12 @@ func (s *story) showQueue(name string) {
 		q.SubmittedTotal, q.TrimmedTotal, q.TerminalBytes, s.formatTime(q.OldestReadyAt), q.Unfinished())
 	for _, k := range s.m.Presence().BlockedKeys(name, 10) {
 		s.printf("  key %s: task %d is %s, %d behind it", k.Key, k.First.ID, k.First.State, k.Behind)
+	}
+	if q.ResumeAt != 0 {
+		s.printf("  resumes at %s", s.formatTime(q.ResumeAt))
+	}
+	if h := q.Hold; h.Until != 0 {
+		s.printf("  held since %s until %s by task %d, wants %d", s.formatTime(h.Since), s.formatTime(h.Until), h.Task, q.Wanted)
 	}
 	if q.DeadEvicted > 0 {
 		s.printf("dead_evicted=%d last=%s", q.DeadEvicted, s.formatTime(q.DeadEvictedAt))

@@ -22,7 +22,7 @@ OUTSIDE = ["README.md", "ARCHITECTURE.md", "CONTRIBUTING.md", "CHANGELOG.md", "d
 UNSEARCHED = ["CHANGELOG.md", "docs/README.md", "docs/reference/edge-cases.md"]
 
 # Search ranks a page by the part of the manual that it is in; 1 is the default.
-BOOSTS = {"start": 1.2, "guides": 1.2, "reference": 0.6, "internals": 0.3, "adr": 0.3, "bench": 0.3}
+BOOSTS = {"start": 1.2, "guides": 1.2, "recipes": 1.1, "reference": 0.6, "internals": 0.3, "adr": 0.3, "bench": 0.3}
 BOOSTS |= {"project": 0.4, "PERFORMANCE.md": 0.6, "RELIABILITY.md": 0.4}
 
 # A generated reference repeats a term in many short sections, which would outrank the guide.
@@ -93,7 +93,7 @@ def on_page_markdown(markdown: str, page: Page, **_: Any) -> str:
     page.meta["search"] = {"exclude": True} if source in UNSEARCHED else {"boost": boost}
     markdown = CODE_OR_LINK.sub(lambda found: relink(found, source), COMMENT.sub("", markdown))
     markdown = SOURCE_LINK.sub(name_source, markdown)
-    return CODE_RUN.sub(tabs, markdown) if part == "guides" else markdown
+    return CODE_RUN.sub(tabs, markdown) if part in ("guides", "recipes") else markdown
 
 
 def on_post_build(config: MkDocsConfig) -> None:
