@@ -12,7 +12,8 @@ var (
 		"schedule_changed",
 		"worker_changed", "push_changed", "report_refused", "batch_accepted", "batch_cancelled", "sweep_started", "dead_retried", "level_raised",
 		"queue_removed", "lock_changed", "token_set", "token_removed", "token_expired",
-		"step_recorded", "replaced", "updated", "session_awaited", "issuer_set", "issuer_removed",
+		"step_recorded", "replaced", "updated", "session_awaited", "issuer_set", "issuer_removed", "archived_deleted",
+		"schedule_dormant", "schedule_woken", "schedule_expired",
 	}
 )
 

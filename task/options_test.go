@@ -284,12 +284,19 @@ func TestTypicalValuesOfSchedule(t *testing.T) {
 		},
 		call: func(s client.Schedule) (proto.Message, error) {
 			receipt, err := c.CreateSchedule(t.Context(), s)
-			if s.Paused || !strings.HasPrefix(s.Name, "name-") {
+			if s.Paused || s.App != "" || !strings.HasPrefix(s.Name, "name-") {
 				return receipt.Schedule, err
 			}
 			return receipt.Schedule.GetSpec(), err
 		},
+		apiPaths: map[string]string{"Start": "start_time", "End": "end_time"},
 		effectChecks: map[string]func(client.Schedule, proto.Message) bool{
+			"Start": func(s client.Schedule, shown proto.Message) bool {
+				return shown.(*taskraftv1.ScheduleSpec).GetStartTime().AsTime().Equal(s.Start)
+			},
+			"End": func(s client.Schedule, shown proto.Message) bool {
+				return shown.(*taskraftv1.ScheduleSpec).GetEndTime().AsTime().Equal(s.End)
+			},
 			"Replace": func(s client.Schedule, _ proto.Message) bool {
 				s.Cron = "@monthly"
 				receipt, err := c.CreateSchedule(t.Context(), s)

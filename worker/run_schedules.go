@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/taskraft/taskraft/client"
-	"github.com/taskraft/taskraft/internal/calls/leaderconn"
 	"github.com/taskraft/taskraft/rpc/reason"
 )
 
@@ -146,13 +145,11 @@ func (d *scheduleDeclarer) declare(ctx context.Context, c *client.Client, s clie
 	}
 	s.App, s.Replace = d.cfg.App, false
 	receipt, err := c.CreateSchedule(ctx, s)
-	switch {
-	case leaderconn.Reason(err) == reason.LevelRefused:
+	if rejection, ok := errors.AsType[*client.Error](err); ok && rejection.Reason == reason.LevelRefused {
 		return false, d.storeUnowned(ctx, c, s)
-	case err != nil:
+	}
+	if err != nil || receipt.Schedule.GetRevision() != d.revisions[s.Name] {
 		return false, err
-	case receipt.Schedule.GetRevision() != d.revisions[s.Name]:
-		return false, nil
 	}
 	d.cfg.Logger.Info("schedule stored", "worker", d.cfg.ID, "schedule", s.Name, "cron", s.Cron)
 	return true, nil

@@ -138,3 +138,33 @@ func BenchmarkNext(b *testing.B) {
 		r.Next(now)
 	}
 }
+
+func TestStartAndEnd(t *testing.T) {
+	at := func(clock string) time.Time { return mustParseTime(t, "2030-01-01T"+clock+"Z") }
+	for _, tt := range []struct {
+		expr, start, end string
+		want             []string
+	}{
+		{"@hourly", "02:00:00", "04:00:00", []string{"02:00:00", "03:00:00"}},
+		{"@hourly", "02:00:00.5", "04:00:00.5", []string{"03:00:00", "04:00:00"}},
+		{"@hourly", "02:10:00", "02:50:00", nil},
+		{"@every 1h", "02:10:00", "04:10:00", []string{"02:10:00", "03:10:00"}},
+		{"@every 7s", "02:10:00.5", "02:10:10", []string{"02:10:01", "02:10:08"}},
+	} {
+		rule, err := ParseBetween(tt.expr, "", at(tt.start).UnixNano(), at(tt.end).UnixNano())
+		if err != nil {
+			t.Fatal(err)
+		}
+		var want []time.Time
+		for _, clock := range tt.want {
+			want = append(want, at(clock))
+		}
+		before, after := at("00:00:00").AddDate(-20, 0, 0), at("00:00:00").AddDate(1, 0, 0)
+		if got := rule.Upcoming(before, 5); !slices.EqualFunc(got, want, time.Time.Equal) {
+			t.Errorf("%+v: the upcoming times are %v", tt, got)
+		}
+		if got := rule.Latest(before, after, 5); !slices.EqualFunc(got, want, time.Time.Equal) {
+			t.Errorf("%+v: the latest times are %v", tt, got)
+		}
+	}
+}

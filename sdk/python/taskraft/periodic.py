@@ -104,7 +104,7 @@ def apply_schedules_sync(to: Client | None = None, *, app: str = "") -> list[str
 
     Call it in a deployment if the workers' token lacks the role `submit`, with the workers' app.
     """
-    to = to or client()
+    to, app = to or client(), to_text(app or "", "app")
     for schedule in declared.values():
         declaration = Declaration(schedule)
         owner = app if app and supports_apps(declaration.masters(to)) else ""

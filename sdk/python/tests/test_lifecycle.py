@@ -247,6 +247,13 @@ def test_delays(kind):
         assert report_of(raising(kind(delay))).get("retry_after") == ("10s" if kind is taskraft.Snooze else None)
 
 
+def test_hold_survives_pickling():
+    assert report_of(raising(pickle.loads(pickle.dumps(taskraft.Snooze(5, hold="key")))))["hold"] == "HOLD_KEY"
+    assert "hold" not in report_of(raising(taskraft.Snooze(5)))
+    with pytest.raises(ValueError, match='want "queue" or "key"'):
+        taskraft.Snooze(5, hold="tenant")
+
+
 class Unprintable(Exception):
     def __str__(self):
         raise SystemExit

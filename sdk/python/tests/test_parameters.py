@@ -142,7 +142,7 @@ EXPECTED = {
     "Client.batch": understood("calls on_success follow_up request_id keep_results timeout", name=text("name")),
     "Client.broadcast": understood("call workers acks deadline late_joiners timeout"),
     "Client.schedule": understood(
-        "cron call misfire max_misfires overlap replace paused timeout",
+        "cron call misfire max_misfires overlap start end run_at_create replace paused timeout",
         name=text("name", SCHEDULE),
         time_zone=ZONE,
         jitter=duration("spec.jitter"),
@@ -175,7 +175,7 @@ EXPECTED = {
     "Client.queue": understood("name timeout"),
     "Client.kinds": understood("queue window timeout"),
     "Client.update_queue": understood("name dry_run timeout"),
-    "Client.pause_queue": understood("name timeout"),
+    "Client.pause_queue": understood("name until timeout"),
     "Client.resume_queue": understood("name dry_run timeout"),
     "Client.purge_queue": understood("name running dry_run timeout"),
     "Client.delete_queue": understood("name records timeout"),
@@ -195,16 +195,18 @@ EXPECTED = {
     "Batch.cancel": understood("reason timeout"),
     "Worker.__init__": understood(
         "tasks queues labels drain_timeout exit_when_done client has setup_modules max_tasks_per_process "
-        "max_memory_per_process kill_grace max_kept max_kept_bytes health_addr exit_when_stuck",
+        "max_memory_per_process kill_grace max_kept max_kept_bytes health_addr exit_when_stuck app",
         slots=Effect(lambda s: 1 if s.make() is True else integer("").expect(s), field("slots")),
         id=text("id"),
     ),
     "Worker.wait_known": understood("timeout"),
     "call": understood("value", kind=text("spec.kind")),
     "task": understood("function process keys", kind=text("kind")),
-    "periodic": understood("cron kwargs misfire overlap", name=text("name", SCHEDULE), time_zone=ZONE, jitter=duration("spec.jitter")),
+    "periodic": understood(
+        "cron kwargs misfire overlap start end run_at_create", name=text("name", SCHEDULE), time_zone=ZONE, jitter=duration("spec.jitter")
+    ),
     "timeout": understood("seconds"),
-    "apply_schedules": understood("to"),
+    "apply_schedules": understood("to app"),
     "Settings.__init__": understood(
         "masters", token=text("token"), trust_proxy=text("trust_proxy"), **{name: path(name) for name in FILES}
     ),
@@ -255,7 +257,7 @@ IN_HANDLERS = {
     "Attempt.progress_of": ["done", "total", "message"],
     "Attempt.write": ["text", "stderr"],
     "RetryAfter.__init__": ["seconds", "why"],
-    "Snooze.__init__": ["seconds", "why"],
+    "Snooze.__init__": ["seconds", "why", "hold"],
 }
 
 # The exempt functions, by their reason. *args and **kwargs are a task's own arguments, or options that are listed above.
@@ -422,7 +424,7 @@ def invoke(client: taskraft.Client, target: str, parameter: str, value: Any) -> 
                 use(client)
         case "apply_schedules":
             with not_applied():
-                return taskraft.apply_schedules_sync(value)
+                return taskraft.apply_schedules_sync(**given)
         case "add_middleware" | "remove_middleware" | "on_worker_start" | "on_worker_stop" | "on_process_start" | "remove_hook":
             return getattr(taskraft, target)(value)
         case "register_codec":

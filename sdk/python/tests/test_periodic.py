@@ -1,5 +1,6 @@
 """Periodic tasks that a decorator declares."""
 
+import contextlib
 import datetime
 import queue
 import sys
@@ -121,3 +122,49 @@ def test_worker_warns_of_a_schedule_that_it_takes_over(ticks, taskraft_master, w
     taskraft_master.client.schedule_sync("tick", "@daily", taskraft.call("Tick", queue="shop"))
     taskraft.periodic("@daily")(ticks[0])
     run(ticks[0], lambda: warned("schedule tick has submitted"))
+
+
+def test_start_end_and_first_run(ticks, taskraft_master):
+    tick, seen = ticks
+    start = datetime.datetime(2020, 1, 1, tzinfo=datetime.timezone.utc)
+    end = datetime.datetime(2100, 1, 1, tzinfo=datetime.timezone.utc)
+    taskraft.periodic("@yearly", start=start, end=end, run_at_create=True)(tick)
+    run(tick, lambda: not seen.empty())
+    taskraft.apply_schedules_sync()
+    schedule = schedules()["tick"]
+    assert (schedule.spec.start_time, schedule.spec.end_time, schedule.fired_total) == (start, end, 1)
+
+
+@pytest.mark.parametrize("polls", [False, True])
+def test_application_follows_its_code(ticks, taskraft_master, monkeypatch, polls):
+    tick = ticks[0]
+    monkeypatch.setattr("taskraft.worker.schedules.REDECLARE", 0.05)
+    if polls:
+        monkeypatch.setattr("taskraft.worker.poller.Poller._listen", lambda self: None)
+        monkeypatch.setattr("taskraft.worker.poller.LONG_WAIT", 0.05)
+
+    def deploy(**crons):
+        declared.clear()
+        for name, cron in crons.items():
+            taskraft.periodic(cron, name=name)(tick)
+        worker = taskraft.Worker(tick, app="shop")
+        worker.start()
+        stack.callback(worker.stop)
+        until(lambda: crons.keys() <= schedules().keys(), "the worker has declared its schedules")
+        return worker
+
+    with contextlib.ExitStack() as stack:
+        old = deploy(report="@daily", purge="@daily")
+        deploy(report="@hourly", audit="@daily")
+        assert schedules()["report"].spec.cron == "@daily" and not schedules()["purge"].dormant_since
+        old.stop()
+        until(lambda: schedules()["report"].spec.cron == "@hourly", "the new worker has repeated its declaration")
+        assert schedules()["purge"].dormant_since
+
+
+def test_deployment_applies_schedules_for_its_application(ticks, taskraft_master):
+    taskraft.periodic("@daily")(ticks[0])
+    taskraft.apply_schedules_sync(app="shop")
+    assert schedules()["tick"].app == "shop"
+    with pytest.raises(taskraft.Refused, match="another application"):
+        taskraft.apply_schedules_sync(app="blog")

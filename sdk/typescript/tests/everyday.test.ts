@@ -5,11 +5,13 @@ import { AsyncLocalStorage } from "node:async_hooks";
 import { once } from "node:events";
 import { after, before, test, type TestContext } from "node:test";
 
-import { call, type Client, connect, type Json, outboxInsert, Permanent, RetryAfter, Snooze, type Task, task, traceWith, work, Worker, type WorkerOptions } from "taskraft";
+import { applySchedules, call, type Client, connect, type Json, outboxInsert, periodic, Permanent, RetryAfter, Snooze, type Task, task, traceWith, work, Worker, type WorkerOptions } from "taskraft";
 import { inline, Master } from "taskraft/testing";
 import { noteSubmit } from "../dist/client/running-task.js";
 import { FIRST_ATTEMPTS } from "../dist/core/tracking.js";
 import { warned } from "../dist/core/log.js";
+import { flatten, revive } from "../dist/worker/flat-error.js";
+import { declarations } from "../dist/worker/periodic.js";
 import { Table } from "../dist/worker/table.js";
 import { until } from "./mocks.js";
 import { MASTER, TASKRAFT } from "./places.js";
@@ -371,4 +373,33 @@ test("a failed attempt keeps its last progress", async (t) => {
   await assert.rejects(submitted.result());
   const progress = (await submitted.get()).ended[0]?.progress;
   assert.deepEqual([progress?.done, progress?.total, progress?.message], [80, 100, "importing"]);
+});
+
+test("a hold survives the way from an isolated handler, and a pause has an end", async (t) => {
+  const limited = task("limited", { queue: "limited" }, () => Promise.reject(revive(flatten(new Snooze("120", { hold: "queue" })))));
+  startWorker(t, [limited]);
+  const { id } = await limited.submit();
+  await until(async () => (await client.queues.get("limited")).heldByTask === id, "the hold");
+  assert.throws(() => new Snooze(1, { hold: "tenant" as never }), /want "queue" or "key"/);
+  assert.equal(new Snooze(1, new Error("busy") as never).message, "Error: busy");
+  assert.deepEqual((await client.queues.pause("limited", { until: NEXT_YEAR })).resumeTime, NEXT_YEAR);
+});
+
+test("periodic declares schedules, which a worker or a deployment stores", async (t) => {
+  t.after(() => declarations().clear());
+  const report = task("Report", { queue: "periodic" }, ({ days }: { days: number }) => days);
+  assert.equal(periodic(report, "@yearly", { input: { days: 7 }, runAtCreate: true, end: NEXT_YEAR }), report);
+  assert.throws(() => periodic(report, "@daily", { input: { days: 1 } }), /two schedules named "report"/);
+  assert.throws(() => periodic(report, "@daily", { name: "every day", input: { days: 1 } }), /up to 128/);
+  // @ts-expect-error The task needs an input.
+  assert.throws(() => periodic(report, "@daily", { name: "typo", tz: "Europe/Berlin" }), /tz/);
+
+  assert.deepEqual(await applySchedules({ app: "shop" }), ["report"]);
+  await assert.rejects(applySchedules({ app: "blog" }), /another application/);
+  const { app, lastTask, spec } = await client.schedules.get("report");
+  assert.deepEqual([app, spec?.endTime], ["shop", NEXT_YEAR]);
+
+  startWorker(t, [report]);
+  assert.equal(await client.task(lastTask).result(), 7);
+  await until(async () => (await client.schedules.get("report")).app === "", "a worker without an application");
 });

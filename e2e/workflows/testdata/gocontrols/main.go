@@ -34,9 +34,10 @@ func send(ctx context.Context, in input) (any, error) {
 
 func main() {
 	queue := os.Getenv("QUEUE")
+	useQueue := func(t *client.Task) { t.Queue = queue }
 	cfg := worker.Config{
 		Masters: strings.Split(os.Getenv("TASKRAFT_MASTERS"), ","), ID: os.Getenv("WORKER"), App: os.Getenv("APP"),
-		Queues: []worker.Queue{{Name: queue}}, Slots: 4, Handlers: task.Handlers(task.Handle(task.Define[input, any]("send"), send)),
+		Queues: []worker.Queue{{Name: queue}}, Slots: 4, Handlers: task.Handlers(task.Handle(task.Define[input, any]("send", useQueue), send)),
 	}
 	var crons map[string]string
 	if err := json.Unmarshal([]byte(os.Getenv("SCHEDULES")), &crons); err != nil {

@@ -36,7 +36,7 @@ const PERIODIC: is.Shape<PeriodicOptions<unknown>> = { ...POLICIES, name: is.tex
 /** The options of a task that needs an input must have it. */
 type PeriodicArguments<Input> = undefined extends Input ? [options?: PeriodicOptions<Input>] : [options: PeriodicOptions<Input> & { input: Input }];
 
-/** @internal A declared schedule. */
+/** A declared schedule. */
 export interface Declaration {
   name: string;
   task: object;
@@ -47,7 +47,7 @@ export interface Declaration {
   revision: string;
 }
 
-/** @internal Returns the declared schedules by name. */
+/** Returns the declared schedules by name. */
 export function declarations(): Map<string, Declaration> {
   return (shared.declarations ??= new Map());
 }
