@@ -40,6 +40,7 @@ const (
 //   - push_*.go: push workers, which the leader dials instead.
 //   - slot_*.go: the goroutines that run handlers, and why they can be unavailable.
 //   - attempt_*.go: the context, timeout, errors and output of one attempt.
+//   - collector*.go: one call of a function for the items of many tasks.
 //   - blob_*.go: large values and attachments.
 //   - workflow_*.go: steps, waits, sagas, suspending a task, and replay.
 type worker struct {

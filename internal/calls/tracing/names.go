@@ -23,6 +23,9 @@ const (
 	StepSpan = "taskraft.step"
 	// RunSpan is a worker's span for running the task's handler.
 	RunSpan = "taskraft.run"
+	// CollectSpan is a worker's span for one call of a collector's function. It is the root of a
+	// trace, with links to the attempts of its tasks.
+	CollectSpan = "taskraft.collect"
 )
 
 // Attribute keys.

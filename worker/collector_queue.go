@@ -1,0 +1,229 @@
+package worker
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+)
+
+// errCollectorBusy postpones a task that would otherwise time out behind other calls.
+var errCollectorBusy = fmt.Errorf("the collector is busy with other calls: %w", Snooze(time.Second))
+
+// collectedItem is one item of a collector, with the state of the handler that waits for it.
+type collectedItem[I, R any] struct {
+	value    I
+	attempt  *attempt  // nil outside a handler
+	snoozeAt time.Time // when the item stops waiting for its call to start; zero means never
+	result   ItemResult[R]
+	done     chan struct{} // closed when result is final
+}
+
+// collectorCall is a group of items that are passed to the function together. It is pending until
+// it starts. It is guarded by collectorQueue.mu, and its items do not change once it has started.
+type collectorCall[I, R any] struct {
+	items   []*collectedItem[I, R]
+	due     bool // the call starts as soon as the limit of running calls allows
+	timer   *time.Timer
+	timerAt time.Time // when timer fires; zero if it is not running
+	started bool
+	wanted  int // once started, the number of items whose handlers have not been stopped
+	cancel  context.CancelFunc
+}
+
+// collectorQueue groups the items of a collector into calls, and decides when each call starts. It
+// has no goroutine while it is idle. The handlers of a call wait for the call's goroutine.
+type collectorQueue[I, R any] struct {
+	opts CollectOptions
+	run  func(context.Context, []*collectedItem[I, R]) // stores a result in every item
+
+	mu      sync.Mutex
+	pending []*collectorCall[I, R] // oldest first
+	filling *collectorCall[I, R]   // the pending call that takes new items, or nil
+	running int                    // started calls that some handler still wants
+}
+
+// collect adds an item, and waits for its result.
+func (q *collectorQueue[I, R]) collect(ctx context.Context, value I) (R, error) {
+	var zero R
+	if ctx.Err() != nil {
+		return zero, context.Cause(ctx)
+	}
+	now := time.Now()
+	item := &collectedItem[I, R]{value: value, attempt: attemptFrom(ctx), done: make(chan struct{})}
+	if deadline, limited := ctx.Deadline(); limited && item.attempt != nil {
+		item.snoozeAt = now.Add(deadline.Sub(now) / 2)
+	}
+	call := q.add(item, now)
+	select {
+	case <-item.done:
+		return item.result.Value, item.result.Err
+	case <-doneWithoutWatch(ctx):
+	}
+	// The task keeps its slot and its keys for as long as the function may work on its item.
+	q.withdraw(call, item)
+	<-item.done
+	return zero, context.Cause(ctx)
+}
+
+// doneWithoutWatch returns ctx.Done(). For a handler's own context it skips the contextWatch, whose
+// walk of the stack is costly for so short a handler, and would only find this package.
+func doneWithoutWatch(ctx context.Context) <-chan struct{} {
+	if own, ok := ctx.(*taskContext); ok {
+		return own.materialize().Done()
+	}
+	return ctx.Done()
+}
+
+// add puts item into a pending call, and returns that call.
+func (q *collectorQueue[I, R]) add(item *collectedItem[I, R], now time.Time) *collectorCall[I, R] {
+	a := item.attempt
+	isLastRetry := a != nil && a.task.Failures > 0 && a.isLast()
+
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	call := q.filling
+	if call == nil || isLastRetry {
+		call = &collectorCall[I, R]{}
+		q.pending = append(q.pending, call)
+		q.scheduleCheck(call, now.Add(q.opts.Wait))
+	}
+	call.items = append(call.items, item)
+	q.scheduleCheck(call, item.snoozeAt)
+	if !isLastRetry && len(call.items) < q.opts.Size {
+		q.filling = call
+		return call
+	}
+	if q.filling == call {
+		q.filling = nil
+	}
+	call.due = true
+	q.startDueCalls()
+	return call
+}
+
+// scheduleCheck ensures that check runs for a pending call no later than at, unless at is zero. The
+// caller must hold q.mu.
+func (q *collectorQueue[I, R]) scheduleCheck(call *collectorCall[I, R], at time.Time) {
+	if at.IsZero() || (!call.timerAt.IsZero() && !at.Before(call.timerAt)) {
+		return
+	}
+	call.timerAt = at
+	if call.timer == nil {
+		call.timer = time.AfterFunc(time.Until(at), func() { q.check(call) })
+	} else {
+		call.timer.Reset(time.Until(at))
+	}
+}
+
+// check starts a call whose wait is over. If other calls prevent that, it snoozes the items that
+// cannot wait any longer.
+func (q *collectorQueue[I, R]) check(call *collectorCall[I, R]) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	call.timerAt = time.Time{}
+	call.due = true
+	q.startDueCalls()
+	if call.started {
+		return
+	}
+	now := time.Now()
+	for _, item := range slices.Clone(call.items) {
+		if item.snoozeAt.IsZero() || item.snoozeAt.After(now) {
+			q.scheduleCheck(call, item.snoozeAt)
+			continue
+		}
+		item.result.Err = errCollectorBusy
+		q.dropItem(call, item)
+	}
+}
+
+// withdraw is called when the handler of item has been stopped. It drops the item if its call has
+// not started, and cancels a call that no handler wants any more.
+func (q *collectorQueue[I, R]) withdraw(call *collectorCall[I, R], item *collectedItem[I, R]) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	select {
+	case <-item.done:
+		return
+	default:
+	}
+	if !call.started {
+		q.dropItem(call, item)
+		return
+	}
+	call.wanted--
+	if call.wanted == 0 {
+		call.cancel()
+		q.running--
+		q.startDueCalls()
+	}
+}
+
+// dropItem takes item out of a pending call, and wakes its handler. The caller must hold q.mu.
+func (q *collectorQueue[I, R]) dropItem(call *collectorCall[I, R], item *collectedItem[I, R]) {
+	call.items = slices.DeleteFunc(call.items, func(other *collectedItem[I, R]) bool { return other == item })
+	close(item.done)
+	if len(call.items) == 0 {
+		q.removePending(call)
+	}
+}
+
+// removePending takes call out of the queue. The caller must hold q.mu.
+func (q *collectorQueue[I, R]) removePending(call *collectorCall[I, R]) {
+	q.pending = slices.DeleteFunc(q.pending, func(other *collectorCall[I, R]) bool { return other == call })
+	if q.filling == call {
+		q.filling = nil
+	}
+	call.timer.Stop()
+}
+
+// startDueCalls starts as many due calls as the limit allows. The caller must hold q.mu.
+func (q *collectorQueue[I, R]) startDueCalls() {
+	for q.running < q.opts.Calls {
+		i := slices.IndexFunc(q.pending, func(call *collectorCall[I, R]) bool { return call.due })
+		if i < 0 {
+			return
+		}
+		q.start(q.pending[i])
+	}
+}
+
+// start runs a pending call on a new goroutine. The caller must hold q.mu.
+func (q *collectorQueue[I, R]) start(call *collectorCall[I, R]) {
+	q.removePending(call)
+	q.running++
+	call.started = true
+	call.wanted = len(call.items)
+	ctx, cancel := context.WithCancel(call.baseContext())
+	call.cancel = cancel
+	go func() {
+		defer q.finish(call) // also runs after runtime.Goexit
+		q.run(ctx, call.items)
+	}()
+}
+
+// baseContext returns a context with the values of the items' worker, and nothing of any task.
+func (c *collectorCall[I, R]) baseContext() context.Context {
+	for _, item := range c.items {
+		if item.attempt != nil {
+			return context.WithoutCancel(item.attempt.table.base)
+		}
+	}
+	return context.Background()
+}
+
+// finish wakes the handlers of a call whose function has returned.
+func (q *collectorQueue[I, R]) finish(call *collectorCall[I, R]) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	call.cancel()
+	if call.wanted > 0 {
+		q.running--
+		q.startDueCalls()
+	}
+	for _, item := range call.items {
+		close(item.done)
+	}
+}
