@@ -20,7 +20,7 @@ before it, even for annotations. tests/test_layers.py reads this table and check
                   recipient asking enum_labels schedules
     client        client task manage/ chain bulk runall clusters stand_in
     workflows     steps publishing workflow/combine workflow/inputs workflow/saga
-    worker        worker/ middleware hooks frameworks __main__
+    worker        worker/ middleware hooks frameworks collector/ __main__
     testing       testing/
     integrations  django/ sqlalchemy pydantic_ai/ sentry otel periodic pytest_plugin
 
@@ -34,6 +34,7 @@ from .batch import Batch, Ended
 from .broadcast import Broadcast, Target
 from .call import Call, call
 from .client import Client, client, connect, signal, signal_sync
+from .collector import Collector
 from .errors import (
     AskTimeout,
     CallTimeout,
@@ -117,6 +118,7 @@ __all__ = [
     "CallTimeout",
     "CannotRun",
     "Client",
+    "Collector",
     "EncodeError",
     "Ended",
     "HandlerStuck",

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import inspect
 from collections.abc import AsyncGenerator, Generator, Sequence
 from typing import TYPE_CHECKING, Any
@@ -12,7 +13,7 @@ from .chain import Layer as Layer, layers as layers
 if TYPE_CHECKING:
     from .call import Call
     from .submitted import Submitted
-    from .worker.attempt import Attempt
+    from .worker.attempt import Attempt, Host
 
 
 class Middleware:
@@ -47,6 +48,14 @@ class Middleware:
     async def handle_async(self, attempt: Attempt) -> AsyncGenerator[None, Any]:
         """Takes the place of handle for `async def` handlers. Override it if you must await."""
         yield
+
+    def _around_collector_call(self, attempts: Sequence[Attempt], count: int) -> contextlib.AbstractAsyncContextManager[None]:
+        """Surrounds a collector's call with count items, on the event loop. It is for the SDK's own integrations."""
+        return contextlib.nullcontext()
+
+    def _on_collector_thread(self, link: Host) -> contextlib.AbstractContextManager[None]:
+        """Surrounds a collector's `def` function, on the thread that a worker runs it on."""
+        return contextlib.nullcontext()
 
 
 installed: list[Middleware] = []  # the outermost first

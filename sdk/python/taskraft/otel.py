@@ -8,8 +8,9 @@ The spans and attributes are those of the Go SDK. docs/operate/tracing.md descri
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import dataclasses
-from collections.abc import Generator
+from collections.abc import AsyncIterator, Generator, Sequence
 from typing import Any
 
 from opentelemetry import context, trace
@@ -89,6 +90,27 @@ class _Tracing(middleware.Middleware):
                     _record(span, e)
                     why = attempt.stopping if isinstance(e, asyncio.CancelledError) else text_of(e)
                     span.set_status(trace.StatusCode.ERROR, f"{type(e).__name__}: {why}")
+                raise
+
+    @contextlib.asynccontextmanager
+    async def _around_collector_call(self, attempts: Sequence[Attempt], count: int) -> AsyncIterator[None]:
+        # A call serves many traces, so its span begins a new one.
+        linked = (trace.get_current_span(_extract(attempt)).get_span_context() for attempt in attempts)
+        with self._tracer.start_as_current_span(
+            "taskraft.collect",
+            context.Context(),
+            trace.SpanKind.CONSUMER,
+            {"taskraft.tasks": count},
+            [trace.Link(span_context) for span_context in linked if span_context.is_valid],
+            record_exception=False,
+            set_status_on_exception=False,
+        ) as span:
+            try:
+                yield
+            except BaseException as e:
+                if not isinstance(e, Snooze):
+                    _record(span, e)
+                    span.set_status(trace.StatusCode.ERROR, f"{type(e).__name__}: {text_of(e)}")
                 raise
 
 

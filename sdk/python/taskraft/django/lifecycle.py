@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
-from collections.abc import AsyncGenerator, Generator
+from collections.abc import AsyncGenerator, AsyncIterator, Generator, Iterator, Sequence
 from typing import Any
 
 import django
@@ -66,36 +67,64 @@ class Connections(middleware.Middleware):
         if attempt.inline:
             yield
             return
-        databases.apply()
-        pools.check_connections()
-        reset_queries()
-        close_old_connections()
-        for connection in connections.all(initialized_only=True):
-            _idle.pop(connection, None)
-            # As with CONN_HEALTH_CHECKS. Otherwise, after a restart of the database, a task could
-            # spend all its attempts on the stale connections of different threads.
-            connection.health_check_enabled = True
+        _prepare_thread()
         workflows.begin_on_thread(attempt.steps)
         try:
             yield
         finally:
-            workflows.drop_open_transactions()
-            if has_left_pool():  # the thread exits
-                connections.close_all()
-            close_old_connections()
-            close_caches()
-            for connection in connections.all(initialized_only=True):
-                if attempt.link is not None and connection.connection is not None:
-                    _idle[connection] = attempt.link
+            _clean_up_thread(attempt.link)
 
     async def handle_async(self, attempt: Attempt) -> AsyncGenerator[None, Any]:
         if attempt.inline:
             yield
             return
-        pools.check_connections()
-        # As under ASGI, the ORM calls of each task get a thread, whose connections end with it.
-        async with ThreadSensitiveContext():
-            try:
-                yield
-            finally:
-                await sync_to_async(workflows.close_all)()
+        async with _own_orm_thread():
+            yield
+
+    def _around_collector_call(self, attempts: Sequence[Attempt], count: int) -> contextlib.AbstractAsyncContextManager[None]:
+        in_worker = any(attempt.link is not None for attempt in attempts)
+        return _own_orm_thread() if in_worker else contextlib.nullcontext()
+
+    @contextlib.contextmanager
+    def _on_collector_thread(self, link: Host) -> Iterator[None]:
+        _prepare_thread()
+        try:
+            yield
+        finally:
+            _clean_up_thread(link)
+
+
+def _prepare_thread() -> None:
+    """Gives this thread working connections."""
+    databases.apply()
+    pools.check_connections()
+    reset_queries()
+    close_old_connections()
+    for connection in connections.all(initialized_only=True):
+        _idle.pop(connection, None)
+        # As with CONN_HEALTH_CHECKS. Otherwise, after a restart of the database, a task could
+        # spend all its attempts on the stale connections of different threads.
+        connection.health_check_enabled = True
+
+
+def _clean_up_thread(link: Host | None) -> None:
+    """Closes this thread's broken and expired connections. The others are closed when the link's worker stops."""
+    workflows.drop_open_transactions()
+    if has_left_pool():  # the thread exits
+        connections.close_all()
+    close_old_connections()
+    close_caches()
+    for connection in connections.all(initialized_only=True):
+        if link is not None and connection.connection is not None:
+            _idle[connection] = link
+
+
+@contextlib.asynccontextmanager
+async def _own_orm_thread() -> AsyncIterator[None]:
+    """As under ASGI, gives the ORM calls inside it a thread, whose connections end with it."""
+    pools.check_connections()
+    async with ThreadSensitiveContext():
+        try:
+            yield
+        finally:
+            await sync_to_async(workflows.close_all)()

@@ -108,6 +108,7 @@ class Attempt:
         timeout = assignment.get("timeout")
         self.deadline = time.monotonic() + seconds(timeout) if timeout else float("inf")
         self._end: Callable[[], None] | None = None
+        self._stop_listeners: list[Callable[[], None]] = []  # they end the waits of the handler's threads
         self._running_steps: dict[str, float] = {}  # since when, the oldest first
         self._timed_out_in: Try | None = None
 
@@ -326,6 +327,8 @@ class Attempt:
             self.overdue = self.stopped_at + OVERDUE
             if self._end is not None:
                 self._end()
+            for listener in self._stop_listeners.copy():
+                listener()
 
     def on_stop(self, end: Callable[[], None]) -> None:
         """Sets how the handler learns that it has to end."""

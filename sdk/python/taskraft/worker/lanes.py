@@ -38,6 +38,11 @@ class Loop:
             self._thread = threading.Thread(target=self._serve, name="taskraft-loop", daemon=True)
             self._thread.start()
 
+    @property
+    def event_loop(self) -> asyncio.AbstractEventLoop:
+        """The loop on which the handlers run."""
+        return self._loop
+
     def close(self) -> None:
         """Ends a loop of its own, and with it what handlers have left behind."""
         if self._thread is not None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import functools
 import logging
 from collections.abc import Callable
@@ -10,6 +11,7 @@ from typing import Any
 
 from ..errors import TaskraftError
 from ..feature import APP_SCHEDULES
+from ..process import this_process
 from .attempt import Attempt
 from .buffer import OutputBuffer
 from .clock import Clock
@@ -37,6 +39,8 @@ class Link:
     Links share the slots and the places where handlers run.
     """
 
+    event_loop: asyncio.AbstractEventLoop  # of the handlers. The worker sets it before the link starts
+
     def __init__(
         self,
         me: Identity,
@@ -48,6 +52,7 @@ class Link:
     ) -> None:
         self.me = me
         self.closed = False
+        self.process = this_process()  # a fork has none of the threads
         self.table = table = Table(slots)
         self.recorder = Recorder(me)
         self.heart = Heart(me, table, self.recorder.requests)

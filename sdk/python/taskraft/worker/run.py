@@ -219,6 +219,8 @@ class Worker:
             self._health_server = HealthServer(self._health_addr, {"/livez": self._why_not_live, "/readyz": self._why_not_ready})
         finish = supervised(self._finish, self._crashed)
         self._loop = Loop(self._tasks, finish, self._host)
+        for link in self._links:
+            link.event_loop = self._loop.event_loop
         self._threads = ThreadLane(self._tasks, finish, self.slots)
         self._processes = Processes(self._tasks, finish, self._modules, self._limits)
         self._lane = {

@@ -1,0 +1,187 @@
+"""Grouping the items of one event loop into calls, and deciding when each call starts."""
+
+from __future__ import annotations
+
+import asyncio
+import contextvars
+import functools
+import math
+import time
+from collections.abc import Callable
+from dataclasses import dataclass
+from types import TracebackType
+from typing import Any
+
+from ..errors import Snooze
+from ..worker.attempt import Attempt
+from .function import Function, as_failure
+
+BUSY_SNOOZE = 1.0  # seconds
+
+
+@dataclass(frozen=True)
+class Limits:
+    """The options of a collector."""
+
+    size: int
+    wait: float  # seconds
+    calls: int
+
+
+class Item:
+    """One item, with the state of the handler that waits for it."""
+
+    __slots__ = ("attempt", "call", "done", "outcome", "snooze_at", "traceback", "value", "wake", "withdrawn")
+
+    def __init__(self, value: Any, attempt: Attempt | None, wake: Callable[[], object]) -> None:
+        self.value = value
+        self.attempt = attempt
+        self.wake = wake  # called once, on the queue's loop, when done is set
+        self.snooze_at = math.inf if attempt is None else (time.monotonic() + attempt.deadline) / 2
+        self.call: _Call | None = None
+        self.withdrawn = False
+        self.done = False
+        self.outcome: Any = None
+        self.traceback: TracebackType | None = None  # of an outcome that is an exception, as the function has left it
+
+    def settle(self, outcome: Any) -> None:
+        """Gives the item its result or its exception."""
+        self.outcome = outcome
+        if isinstance(outcome, Exception):
+            self.traceback = outcome.__traceback__
+        self.done = True
+        self.call = None
+        self.wake()
+
+
+class _Call:
+    """Items that are passed to the function together. They do not change once the call has started."""
+
+    def __init__(self) -> None:
+        self.items: list[Item] = []
+        self.due = False  # it starts as soon as the limit of running calls allows
+        self.timer: asyncio.TimerHandle | None = None
+        self.timer_at = math.inf
+        self.task: asyncio.Task[list[Any]] | None = None  # set when it starts
+        self.wanted = 0  # once it has started, the number of items that have not been withdrawn
+
+
+class Queue:
+    """The calls of one collector on one event loop. Only that loop's thread may use it."""
+
+    def __init__(self, function: Function, limits: Limits, on_idle: Callable[[], object]) -> None:
+        self._function = function
+        self._limits = limits
+        self._on_idle = on_idle  # called when no call is left
+        self._loop = asyncio.get_running_loop()
+        self._pending: list[_Call] = []  # the oldest first
+        self._filling: _Call | None = None  # the pending call that takes new items
+        self._started: set[_Call] = set()  # the loop holds their tasks only weakly
+        self._running = 0  # started calls that some handler still wants
+
+    def add(self, item: Item) -> None:
+        """Puts an item into a pending call."""
+        attempt = item.attempt
+        is_last_retry = attempt is not None and attempt.failures > 0 and attempt.is_last
+        call = self._filling
+        if call is None or is_last_retry:
+            call = _Call()
+            self._pending.append(call)
+            is_only_task = attempt is not None and attempt.link is None  # as in inline mode
+            self._schedule_check(call, time.monotonic() + (0 if is_only_task else self._limits.wait))
+        call.items.append(item)
+        item.call = call
+        self._schedule_check(call, item.snooze_at)
+        if not is_last_retry and len(call.items) < self._limits.size:
+            self._filling = call
+            return
+        if self._filling is call:
+            self._filling = None
+        call.due = True
+        self._start_due_calls()
+
+    def withdraw(self, item: Item) -> None:
+        """Drops the item of a stopped handler if its call has not started, and cancels a call that no handler wants."""
+        call = item.call
+        if call is None or item.withdrawn:
+            return
+        item.withdrawn = True
+        if call.task is None:
+            self._drop_item(call, item, None)
+            return
+        call.wanted -= 1
+        if call.wanted == 0:
+            call.task.cancel()
+            self._running -= 1
+            self._start_due_calls()
+
+    def _schedule_check(self, call: _Call, at: float) -> None:
+        if at >= call.timer_at:
+            return
+        if call.timer is not None:
+            call.timer.cancel()
+        call.timer_at = at
+        call.timer = self._loop.call_later(at - time.monotonic(), self._check, call, context=contextvars.Context())
+
+    def _check(self, call: _Call) -> None:
+        """Starts a call whose wait is over. If other calls prevent that, it snoozes the items that cannot wait any longer."""
+        call.timer_at = math.inf
+        call.due = True
+        self._start_due_calls()
+        if call.task is not None:
+            return
+        now = time.monotonic()
+        for item in call.items.copy():
+            if item.snooze_at <= now:
+                self._drop_item(call, item, Snooze(BUSY_SNOOZE, "the collector is busy with other calls"))
+            else:
+                self._schedule_check(call, item.snooze_at)
+
+    def _drop_item(self, call: _Call, item: Item, outcome: Exception | None) -> None:
+        call.items.remove(item)
+        item.settle(outcome)
+        if not call.items:
+            self._remove_pending(call)
+            self._report_if_idle()
+
+    def _remove_pending(self, call: _Call) -> None:
+        self._pending.remove(call)
+        if self._filling is call:
+            self._filling = None
+        if call.timer is not None:
+            call.timer.cancel()
+
+    def _start_due_calls(self) -> None:
+        while self._running < self._limits.calls:
+            call = next((call for call in self._pending if call.due), None)
+            if call is None:
+                return
+            self._remove_pending(call)
+            self._started.add(call)
+            self._running += 1
+            call.wanted = len(call.items)
+            contextvars.Context().run(self._start, call)  # without the context of the handler that has filled the call
+
+    def _start(self, call: _Call) -> None:
+        values = [item.value for item in call.items]
+        attempts = [item.attempt for item in call.items if item.attempt is not None]
+        # Not loop.create_task: an eager task factory would run the function in the middle of this queue's methods.
+        call.task = asyncio.Task(self._function.call(values, attempts), loop=self._loop)
+        call.task.add_done_callback(functools.partial(self._finish, call))
+
+    def _finish(self, call: _Call, task: asyncio.Task[list[Any]]) -> None:
+        try:
+            outcomes = task.result()
+        except asyncio.CancelledError as e:
+            outcomes = [as_failure(e)] * len(call.items)
+        self._started.remove(call)
+        if call.wanted > 0:
+            self._running -= 1
+            self._start_due_calls()
+        for item, outcome in zip(call.items, outcomes, strict=True):
+            item.settle(outcome)
+        self._report_if_idle()
+
+    def _report_if_idle(self) -> None:
+        if not self._pending and not self._started:
+            self._on_idle()
