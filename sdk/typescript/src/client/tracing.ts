@@ -84,25 +84,43 @@ export class Tracing {
     return guarded(() => this.#start("taskraft.run", CONSUMER, attributes, this.#remote(assignment))) ?? UNTRACED;
   }
 
+  /** Begins the span of a collector's call. A call serves many traces, so it begins a new one, with links to the attempts. */
+  collect(assignments: readonly Json[], count: number): Traced {
+    const start = (): Traced => {
+      const links = assignments.flatMap((assignment) => {
+        const context = this.#spanContext(assignment);
+        return context ? [{ context }] : [];
+      });
+      return this.#start("taskraft.collect", CONSUMER, { "taskraft.tasks": count }, this.api.ROOT_CONTEXT, links);
+    };
+    return guarded(start) ?? UNTRACED;
+  }
+
   /** Calls a function under a span of another thread or process. */
   under<T>(fields: Json, act: () => T): T {
     const remote = guarded(() => this.#remote(fields));
     return remote ? this.api.context.with(remote, act) : act();
   }
 
-  #remote({ traceparent = "", tracestate }: Json): unknown {
-    const { trace, ROOT_CONTEXT, createTraceState } = this.api;
-    const [, traceId, spanId, flags] = TRACEPARENT.exec(traceparent) ?? [];
-    if (!flags) {
-      return ROOT_CONTEXT; // not the active one, which is that of whoever started the worker
-    }
-    const traceState = tracestate && createTraceState(tracestate);
-    return trace.setSpanContext(ROOT_CONTEXT, { traceId, spanId, traceFlags: parseInt(flags, 16), traceState, isRemote: true });
+  #remote(fields: Json): unknown {
+    const { trace, ROOT_CONTEXT } = this.api;
+    const remote = this.#spanContext(fields);
+    // Not the active context, which is that of whoever started the worker.
+    return remote ? trace.setSpanContext(ROOT_CONTEXT, remote) : ROOT_CONTEXT;
   }
 
-  #start(name: string, kind: number, attributes: Json, parent: unknown): Traced {
+  #spanContext({ traceparent = "", tracestate }: Json): object | undefined {
+    const [, traceId, spanId, flags] = TRACEPARENT.exec(traceparent) ?? [];
+    if (!flags) {
+      return undefined;
+    }
+    const traceState = tracestate && this.api.createTraceState(tracestate);
+    return { traceId, spanId, traceFlags: parseInt(flags, 16), traceState, isRemote: true };
+  }
+
+  #start(name: string, kind: number, attributes: Json, parent: unknown, links: object[] = []): Traced {
     const { trace, context } = this.api;
-    const span = trace.getTracer(SCOPE).startSpan(name, { kind, attributes }, parent);
+    const span = trace.getTracer(SCOPE).startSpan(name, { kind, attributes, links }, parent);
     const { traceId, spanId, traceFlags, traceState } = span.spanContext();
     const active = trace.setSpan(parent, span);
     const traceparent = `00-${traceId}-${spanId}-${traceFlags.toString(16).padStart(2, "0")}`;

@@ -37,6 +37,8 @@ export interface Suspended extends Teller {
 /** @internal All that an attempt needs from its worker, which may be in another thread or process. */
 export interface Host {
   readonly cluster: string;
+  /** The worker's slots. Unset in isolates and in test modes, where no other handler runs beside this one. */
+  readonly slots?: number;
   /** Has a step recorded. Returns a StepOutcome, or why the masters refuse it. Also takes the requests of requests.ts. */
   record(step: Json): Promise<string>;
   /** See Suspensions.suspend. Without it, the requests "suspend", "wake" and "watch" go to `record`. */
@@ -98,6 +100,8 @@ export class Attempt {
   timedOutIn: Try | undefined;
   /** @internal How many of the handler's calls of a client wait for other tasks. */
   taskWaits = 0;
+  /** @internal Called when the handler has to end. They cost less than `signal`. */
+  stopListeners: Set<() => void> | undefined;
   /** @internal Set when a step first fails without a record. */
   failedSteps: FailedSteps | undefined;
   /** @internal Those of its task's definition. */
@@ -484,6 +488,7 @@ export class Attempt {
       this.stoppedAt = now();
       this.overdue = now() + OVERDUE;
       this.#controller?.abort(new Stopped(why));
+      this.stopListeners?.forEach((listener) => listener());
       this.output?.resume();
     }
   }

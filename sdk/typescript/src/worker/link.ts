@@ -34,6 +34,7 @@ export interface LinkOptions {
 
 /** A worker's session in one cluster, and what speaks to its masters. Links share the slots. */
 export class Link implements Host {
+  readonly slots: number;
   readonly table: Table;
   readonly heart: Heart;
   readonly clock: Clock;
@@ -61,6 +62,7 @@ export class Link implements Host {
     start: (link: Link, attempts: Attempt[]) => void,
     { exitWhenDone, streams, onTick }: LinkOptions,
   ) {
+    this.slots = slots.count;
     const table = (this.table = new Table(slots));
     this.#recorder = new Recorder(me);
     const { requests } = this.#recorder;
