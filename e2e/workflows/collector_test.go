@@ -1,0 +1,119 @@
+package workflows
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/taskraft/taskraft/client"
+	"github.com/taskraft/taskraft/lab/localcluster"
+)
+
+// The collectors of the three workers double their rows, in calls of up to 50. Each call first adds
+// a line to its worker's file of calls.
+const (
+	collectedRows = 300
+	invalidRow    = 113 // gets a permanent error of its own
+	heldRow       = 120 // its call logs "held", and waits until the file "released" exists
+	rejectedRow   = -1  // makes its whole call fail permanently
+
+	// maxCollectorCalls leaves room for the repeated and the partly filled calls around the kills.
+	maxCollectorCalls = 30
+)
+
+// TestCollectorsSurviveKills is conformance case 26. Each worker is killed in the middle of a call,
+// and the leader is killed while that call is repeated.
+func TestCollectorsSurviveKills(t *testing.T) {
+	s := prepareEnv(t, nil)
+	goWorker := filepath.Join(s.Dir(), "gocollector")
+	if out, err := exec.Command("go", "build", "-o", goWorker, "./testdata/gocollector").CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	workers := map[string][]string{
+		"go":         {goWorker},
+		"python":     {"python3", "-B", "-m", "taskraft", "collector", "--slots", "100", "--id", "python"},
+		"typescript": {"node", "testdata/collector.mjs"},
+	}
+	releasePath := filepath.Join(s.Dir(), "released")
+	s.processEnv = []string{"RELEASED=" + releasePath}
+	s.startMasters(t, "")
+	ids := map[string]map[int]uint64{}
+	for language := range workers {
+		ids[language] = s.newCaseRun(t, language).submitRows(0, collectedRows)
+	}
+
+	for starts := 1; starts <= 2; starts++ { // the second start kills the first worker
+		for language, argv := range workers {
+			must(t, s.startProcess(language, repoRoot, argv...))
+		}
+		for language := range workers {
+			r := s.newCaseRun(t, language)
+			must(t, localcluster.Poll(r.ctx, 10*time.Millisecond, "the held call in "+language, func() bool {
+				return r.countCalls("held") >= starts
+			}))
+		}
+	}
+	leader, err := s.Leader(t.Context())
+	must(t, err)
+	must(t, leader.Kill())
+	must(t, os.WriteFile(releasePath, nil, 0o600))
+
+	for language := range workers {
+		t.Run(language, func(t *testing.T) {
+			r := s.newCaseRun(t, language)
+			r.expectDoubledRows(ids[language])
+			if calls := r.countCalls("\n"); calls > maxCollectorCalls {
+				t.Errorf("%d rows took %d calls, want at most %d", collectedRows, calls, maxCollectorCalls)
+			}
+			r.expectDoubledRows(r.submitRows(rejectedRow, 10))
+		})
+	}
+}
+
+// submitRows submits the rows from first on in one request, and returns their tasks' ids by row.
+func (r *caseRun) submitRows(first, count int) map[int]uint64 {
+	r.Helper()
+	tasks := make([]client.Task, count)
+	for i := range tasks {
+		tasks[i] = r.newTask("record", first+i)
+		tasks[i].MaxAttempts = 2
+		tasks[i].BackoffBase = time.Millisecond
+	}
+	receipts, err := r.env.client.SubmitMany(r.ctx, tasks)
+	must(r.T, err)
+	ids := map[int]uint64{}
+	for i, receipt := range receipts {
+		ids[first+i] = receipt.ID
+	}
+	return ids
+}
+
+// expectDoubledRows checks that each task has its own result, and that only the bad rows' tasks are
+// DEAD.
+func (r *caseRun) expectDoubledRows(ids map[int]uint64) {
+	r.Helper()
+	for row, id := range ids {
+		switch row {
+		case invalidRow:
+			r.expectDead(id, "invalid row")
+		case rejectedRow:
+			r.expectDead(id, "rejected call")
+		default:
+			r.expectResult(id, fmt.Sprint(2*row))
+		}
+	}
+}
+
+// countCalls returns how often text occurs in the worker's file of calls.
+func (r *caseRun) countCalls(text string) int {
+	r.Helper()
+	data, err := os.ReadFile(r.env.ledgerPath + "-" + r.queue)
+	if !os.IsNotExist(err) {
+		must(r.T, err)
+	}
+	return strings.Count(string(data), text)
+}

@@ -1,0 +1,25 @@
+// The TypeScript worker of the collector case.
+
+import { appendFileSync, existsSync } from "node:fs";
+import { setTimeout } from "node:timers/promises";
+
+import { collector, Permanent, task, work } from "../../../sdk/typescript/dist/index.js";
+
+const { QUEUE: queue, LEDGER: ledger, RELEASED: released, WORKER: id } = process.env;
+const [INVALID_ROW, HELD_ROW, REJECTED_ROW] = [113, 120, -1];
+
+async function doubleRows(rows) {
+  appendFileSync(`${ledger}-${queue}`, rows.includes(HELD_ROW) ? "held\n" : "call\n");
+  while (rows.includes(HELD_ROW) && !existsSync(released)) {
+    await setTimeout(10);
+  }
+  if (rows.includes(REJECTED_ROW)) {
+    throw new Permanent("rejected call");
+  }
+  return rows.map((row) => (row === INVALID_ROW ? new Permanent("invalid row") : 2 * row));
+}
+
+const double = collector(doubleRows, { size: 50, wait: 0.2 });
+const record = task("record", { queue }, (row, attempt) => double(row, attempt));
+
+await work([record], { slots: 100, id });
