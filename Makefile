@@ -370,6 +370,14 @@ bench-failover: build failover-build ## how long each SDK waits when a master is
 bench-peers: build ## Taskraft and its peers on the same work, side by side (BENCHARGS=…)
 	$(TIMED) bench-peers scripts/bench-peers.sh $(BENCHARGS)
 
+.PHONY: bench-collector
+bench-collector: build ## CPU time and memory of PostgreSQL inserts in each SDK, singly and through a collector (BENCHARGS='-sdk go')
+	$(TOOLS) collector
+	@$(WITH_NODE) node sdk/typescript/build.mjs
+	@go -C bench build -o ../bin/bench-collector ./collector
+	@go -C bench build -o ../bin/bench-collector-worker ./collector/goworker
+	$(TIMED) bench-collector $(WITH_NODE) bin/bench-collector -taskraft $(BIN) $(BENCHARGS)
+
 .PHONY: bench-scale
 bench-scale: build ## how cost grows with backlog, workers, queues, payloads, masters (SCALEARGS='-short')
 	@$(GOBUILD) -o bin/scale ./e2e/scale

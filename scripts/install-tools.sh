@@ -24,6 +24,7 @@
 #   release     the builders of the Python and npm packages
 #   peers       the servers of make bench-peers
 #   celery, bullmq  these libraries and Redis, for its comparisons of the SDKs
+#   collector   PostgreSQL and its drivers, for make bench-collector
 #   workflows   Restate, DBOS, PostgreSQL and ip, for its comparison of workflows
 #
 # The groups unit, e2e and typescript-tests have only what the tests use that PACKAGES, ONLY and TESTARGS select.
@@ -135,6 +136,7 @@ npm_packages() {
 	workflows) # Restate's SDK does not run on Node 20
 		echo node@24.24.0 @restatedev/restate-server@1.8.1 @restatedev/restate-sdk{,-clients}@1.17.2 @dbos-inc/dbos-sdk@5.3.0
 		;;
+	pg) echo pg@8.23.1 ;;
 	faktory) echo faktory-worker@4.7.1 ;;
 	linters) echo oxlint@1.99.0 @bufbuild/buf@1.76.0 ;;
 	recipes) # what the TypeScript SDK's recipes are tested with
@@ -324,6 +326,10 @@ plan() {
 		postgresql
 		program ip iproute2
 		npm_set workflows sdk-typescript
+		;;
+	collector)
+		plan frameworks
+		npm_set pg sdk-typescript
 		;;
 	peers)
 		postgresql

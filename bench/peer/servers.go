@@ -11,6 +11,7 @@ import (
 // Servers are a system's running servers without Go clients, for benchmarks in other languages.
 type Servers struct {
 	Addrs []string
+	PIDs  []int // the processes, without their descendants; not set for Restate
 	Stop  func() error
 }
 
@@ -31,7 +32,7 @@ func StartMasters(ctx context.Context, dir, binary string) (Servers, error) {
 			addrs = append(addrs, m.HTTP)
 		}
 	}
-	return Servers{append(addrs, leader.HTTP), t.Stop}, nil
+	return Servers{append(addrs, leader.HTTP), t.PIDs(), t.Stop}, nil
 }
 
 // StartPostgres starts one PostgreSQL server with its data under dir. The user "bench" needs no password.
@@ -52,7 +53,7 @@ func StartPostgres(ctx context.Context, dir string) (Servers, error) {
 	if err != nil {
 		return Servers{}, errors.Join(err, p.close())
 	}
-	return Servers{[]string{p.addr}, p.close}, nil
+	return Servers{[]string{p.addr}, p.PIDs(), p.close}, nil
 }
 
 // StartRedis starts one redis-server with an append-only file under dir, and without snapshots.
@@ -61,7 +62,7 @@ func StartRedis(ctx context.Context, dir, appendfsync string) (Servers, error) {
 	if err := d.startRedis(ctx, dir, appendfsync); err != nil {
 		return Servers{}, errors.Join(err, d.stop())
 	}
-	return Servers{[]string{d.addr}, d.stop}, nil
+	return Servers{[]string{d.addr}, d.PIDs(), d.stop}, nil
 }
 
 func (d *daemon) startRedis(ctx context.Context, dir, appendfsync string) error {
