@@ -28,7 +28,17 @@ const (
 // TestCollectorsSurviveKills is conformance case 26. Each worker is killed in the middle of a call,
 // and the leader is killed while that call is repeated.
 func TestCollectorsSurviveKills(t *testing.T) {
+	testCollectors(t, prepareEnv(t, nil))
+}
+
+// TestCollectorsOnReleasedMasters is the part of conformance case 29 for collectors.
+func TestCollectorsOnReleasedMasters(t *testing.T) {
 	s := prepareEnv(t, nil)
+	s.useRelease(t, releaseBeforeHolds)
+	testCollectors(t, s)
+}
+
+func testCollectors(t *testing.T, s *testEnv) {
 	goWorker := filepath.Join(s.Dir(), "gocollector")
 	if out, err := exec.Command("go", "build", "-o", goWorker, "./testdata/gocollector").CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)

@@ -273,17 +273,7 @@ func TestSchedulesFollowDeployments(t *testing.T) {
 // their declarations.
 func TestControlsBeforeFinalize(t *testing.T) {
 	s := prepareControlsEnv(t)
-	list, err := exec.Command(repoRoot+"/scripts/released.sh", "--list").Output()
-	must(t, err)
-	if !strings.Contains(string(list), releaseBeforeHolds) {
-		t.Skip("this clone lacks the released commits")
-	}
-	released, err := filepath.Abs(repoRoot + "/bin/taskraft-" + releaseBeforeHolds)
-	must(t, err)
-	must(t, exec.Command(repoRoot+"/scripts/released.sh", released, releaseBeforeHolds).Run())
-	for _, m := range s.Masters() {
-		m.Binary = released
-	}
+	s.useRelease(t, releaseBeforeHolds)
 	s.startMasters(t, "")
 	s.deploy(t, oldVersion)
 	holdIsPlainSnooze := func(r *caseRun) {
@@ -301,15 +291,10 @@ func TestControlsBeforeFinalize(t *testing.T) {
 		}
 	}
 	s.forEach(t, "released", holdIsPlainSnooze)
-	for _, m := range s.Masters() {
-		must(t, m.Kill())
-		m.Binary = ""
-		must(t, m.Start())
-		must(t, s.AwaitCatchUp(t.Context(), m))
-	}
+	s.upgradeMasters(t)
 	s.forEach(t, "upgraded", holdIsPlainSnooze)
 
-	_, err = s.client.Finalize(t.Context(), feature.AppSchedules, false)
+	_, err := s.client.Finalize(t.Context(), feature.AppSchedules, false)
 	must(t, err)
 	s.forEach(t, "finalized", func(r *caseRun) {
 		r.awaitWorker(r.queue+"-old", "the application", func(w *taskraftv1.Worker) bool { return w.GetApp() == "shop" })

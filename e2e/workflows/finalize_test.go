@@ -20,28 +20,13 @@ const releaseBeforeBlobs = "1c673be"
 // must keep their running attempts.
 func TestFinalizeReachesConnectedWorkers(t *testing.T) {
 	s := prepareEnv(t, languages)
-	list, err := exec.Command(repoRoot+"/scripts/released.sh", "--list").Output()
-	must(t, err)
-	if !strings.Contains(string(list), releaseBeforeBlobs) {
-		t.Skip("this clone lacks the released commits")
-	}
-	released, err := filepath.Abs(repoRoot + "/bin/taskraft-" + releaseBeforeBlobs)
-	must(t, err)
-	must(t, exec.Command(repoRoot+"/scripts/released.sh", released, releaseBeforeBlobs).Run())
-	for _, m := range s.Masters() {
-		m.Binary = released
-	}
+	s.useRelease(t, releaseBeforeBlobs)
 	s.startMasters(t, "")
 	s.startWorkers(t, languages)
 	for _, language := range languages {
 		testFanOut(s.newCaseRun(t, language), 1, 1, false)
 	}
-	for _, m := range s.Masters() {
-		must(t, m.Kill())
-		m.Binary = ""
-		must(t, m.Start())
-		must(t, s.AwaitCatchUp(t.Context(), m))
-	}
+	s.upgradeMasters(t)
 
 	r := s.newCaseRun(t, "push")
 	must(t, s.startProcess("push", repoRoot, s.Binary(), "worker", "run", "-q", "push", "--allow-command", "true", "--push", "127.0.0.1:0"))
@@ -53,7 +38,7 @@ func TestFinalizeReachesConnectedWorkers(t *testing.T) {
 		r.awaitStep(running[language], "check")
 	}
 
-	_, err = s.client.Finalize(r.ctx, feature.Blobs, false)
+	_, err := s.client.Finalize(r.ctx, feature.Blobs, false)
 	must(t, err)
 	r.awaitState(r.submit(padToBlob(command)), taskraftv1.TaskState_SUCCEEDED)
 	for language, id := range running {
@@ -62,6 +47,34 @@ func TestFinalizeReachesConnectedWorkers(t *testing.T) {
 		if attempts := r.expectDead(id, "no stock").GetAttempts(); attempts != 1 {
 			t.Errorf("%s: the running task took %d attempts, want 1", language, attempts)
 		}
+	}
+}
+
+// useRelease makes the masters start with the binary of a released commit. It skips the test if the
+// clone lacks that commit.
+func (s *testEnv) useRelease(t *testing.T, commit string) {
+	t.Helper()
+	list, err := exec.Command(repoRoot+"/scripts/released.sh", "--list").Output()
+	must(t, err)
+	if !strings.Contains(string(list), commit) {
+		t.Skip("this clone lacks the released commits")
+	}
+	released, err := filepath.Abs(repoRoot + "/bin/taskraft-" + commit)
+	must(t, err)
+	must(t, exec.Command(repoRoot+"/scripts/released.sh", released, commit).Run())
+	for _, m := range s.Masters() {
+		m.Binary = released
+	}
+}
+
+// upgradeMasters restarts the masters one after another with the current binary.
+func (s *testEnv) upgradeMasters(t *testing.T) {
+	t.Helper()
+	for _, m := range s.Masters() {
+		must(t, m.Kill())
+		m.Binary = ""
+		must(t, m.Start())
+		must(t, s.AwaitCatchUp(t.Context(), m))
 	}
 }
 

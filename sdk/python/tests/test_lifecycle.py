@@ -7,6 +7,7 @@ import dataclasses
 import datetime
 import email.utils
 import logging
+import pickle
 import sys
 import time
 

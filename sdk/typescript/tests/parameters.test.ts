@@ -90,6 +90,9 @@ const SCHEDULE: Record<Exclude<keyof ScheduleOptions, keyof RequestOptions> | "n
   maxMisfires: (sample) => (sample.make() === 0 ? 10 : typeof sample.make() === "number" ? integer(1, 1000)(sample) : undefined),
   overlap: none,
   jitter: orAbsent(span(0, 3600)),
+  start: time,
+  end: time,
+  runAtCreate: flag,
   paused: flag,
   replace: (sample) => (sample.flag === undefined ? undefined : ABSENT),
 };
@@ -201,7 +204,7 @@ for (const [parameter, expect] of Object.entries(SCHEDULE)) {
       const { name: scheduleName, cron, ...options } = given;
       const schedule = await client.schedule(scheduleName, cron, call("a"), options);
       await client.unschedule(scheduleName);
-      return observed({ ...schedule.spec, ...schedule }, parameter);
+      return observed({ ...schedule.spec, ...schedule, start: schedule.spec.start_time, end: schedule.spec.end_time }, parameter);
     }));
 }
 
