@@ -52,8 +52,8 @@ export const SCHEDULE: is.Shape<ScheduleOptions> = { ...REQUEST, ...POLICIES, pa
 export function scheduleSpec(cron: string, call: Call<unknown>, options: SchedulePolicies): Json {
   const { timeZone = "UTC", misfire = "last", maxMisfires, overlap = "allow", jitter, start, end, runAtCreate } = is.converted(options, POLICIES);
   const policies = { cron: asText(cron), timeZone, misfire, maxMisfires, overlap, jitter: jitter ? duration(jitter) : undefined };
-  is.requireWritable(policies, POLICIES);
   const span = { startTime: start?.toISOString(), endTime: end?.toISOString(), runAtCreate: runAtCreate || undefined };
+  is.requireWritable({ ...policies, ...span }, POLICIES);
   return { ...policies, ...span, task: checkInline(call.spec(), "a schedule") };
 }
 
