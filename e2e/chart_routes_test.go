@@ -53,13 +53,14 @@ func TestChartConfiguresTraefik(t *testing.T) {
 		wantAnnotations      map[string]string
 		wantKinds            []string
 	}{
-		{"by class", values{"host": "h", "className": "traefik"}, nil, verified, []string{"Ingress", "ServersTransport"}},
+		// An installation that set up Traefik by hand keeps its own transport after an upgrade.
+		{"class alone", values{"host": "h", "className": "traefik"}, nil, nil, []string{"Ingress"}},
 		{"by controller", values{"host": "h", "controller": "traefik"}, nil, verified, []string{"Ingress", "ServersTransport"}},
-		{"no host", values{"className": "traefik"}, nil, nil, nil},
+		{"no host", values{"controller": "traefik"}, nil, nil, nil},
 		{"nginx", values{"host": "h", "className": "nginx"}, values{"a/b": "c: d"}, map[string]string{"a/b": "c: d"}, []string{"Ingress"}},
 		{
 			"own transport",
-			values{"host": "h", "className": "traefik", "caSecret": ""},
+			values{"host": "h", "controller": "traefik", "caSecret": ""},
 			values{transport: "own@file"},
 			map[string]string{scheme: "https", transport: "own@file"},
 			[]string{"Ingress"},

@@ -41,7 +41,7 @@ service:
 ingress:
   host: "" # such as tasks.example
   className: ""
-  controller: "" # nginx or traefik; default: traefik if that is the className, and otherwise nginx
+  controller: "" # nginx (the default) or traefik
   tlsSecret: "" # with the certificate for `host`; default: the controller's
   caSecret: taskraft-ca # with the output of `taskraft key ca` as ca.crt; "" leaves out ingress-nginx's annotations or Traefik's ServersTransport
   annotations: {}
