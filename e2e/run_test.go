@@ -113,10 +113,11 @@ func TestRun(t *testing.T) {
 	for _, count := range []int{14, 15} {
 		t.Run(fmt.Sprintf("a run with %d labels is found", count), func(t *testing.T) {
 			_, sh := newRunDir(t, c)
-			run := `taskraft run --label empty=`
+			labels := []string{"empty="}
 			for i := range count - 1 {
-				run += fmt.Sprintf(` --label %064d=%0256d`, i, i)
+				labels = append(labels, fmt.Sprintf(`%064d=%0256d`, i, i))
 			}
+			run := `taskraft run --label ` + strings.Join(labels, ` --label `)
 			detach := run + ` -q nobody --detach >&2 `
 			sh(detach+`true ::: a b && `+detach+`true ::: c && `+detach+`false ::: a`).expectExit(t, 0, "")
 			sh(detach+`true ::: b d`).expectExit(t, 6, "", "still running")

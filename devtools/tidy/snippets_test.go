@@ -22,7 +22,7 @@ var goBlock = regexp.MustCompile("(?s)(<!--[^\n]*-->\n)?```go\n(.*?)```")
 
 // snippetImports are the packages that a snippet may use without importing them.
 var snippetImports = []string{
-	"context", "database/sql", "errors", "fmt", "net", "os", "os/signal", "syscall", "testing", "time",
+	"context", "database/sql", "errors", "fmt", "net", "net/http", "os", "os/signal", "syscall", "testing", "time",
 	"github.com/taskraft/taskraft/client", "github.com/taskraft/taskraft/outbox", "github.com/taskraft/taskraft/task",
 	"github.com/taskraft/taskraft/tasktest", "github.com/taskraft/taskraft/worker", "github.com/taskraft/taskraft/worker/command",
 }
@@ -42,6 +42,7 @@ var (
 	tx *sql.Tx
 	id uint64
 	payload []byte
+	handler worker.Handler
 	SendMail *task.Definition[Mail, int]
 	sendMail func(context.Context, Mail) (int, error)
 	charge func(context.Context, Order, string) (Receipt, error)

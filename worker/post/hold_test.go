@@ -10,7 +10,6 @@ import (
 	"github.com/taskraft/taskraft/client"
 	"github.com/taskraft/taskraft/lab/localcluster"
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
-	"github.com/taskraft/taskraft/worker"
 	"github.com/taskraft/taskraft/worker/post"
 )
 
@@ -35,7 +34,7 @@ func TestResponsesThatHoldTheQueue(t *testing.T) {
 				}
 			}))
 			defer app.Close()
-			m := startWorker(t, post.Config{URL: app.URL, Hold: worker.HoldQueue})
+			m := startWorker(t, post.Config{URL: app.URL, Hold: post.HoldQueue})
 			id := submit(t, m, 1, client.Task{Queue: "mail", MaxAttempts: 1})[0]
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()

@@ -27,13 +27,24 @@ type Config struct {
 	// MiB. The default is 16 MiB, or 64 KiB if worker.HasLargeValues is false. A task with a larger
 	// response still succeeds, with a note as its result.
 	MaxResult int
-	// Hold is [worker.HoldQueue], [worker.HoldKey] or nil. If it is set, the status 429, or 503 with the
-	// header Retry-After, uses no attempt and holds back other tasks until that time. The hold lasts at
+	// Hold is [HoldQueue], [HoldKey] or empty. If it is set, the status 429, or 503 with the header
+	// Retry-After, uses no attempt and holds back other tasks until that time. The hold lasts at
 	// least a second, and 10 s without the header.
-	Hold func(time.Duration) error
+	Hold HoldScope
 	// Logger receives a warning while the endpoint accepts no task. The default is slog.Default().
 	Logger *slog.Logger
 }
+
+// HoldScope says which tasks wait while the endpoint is over its rate limit.
+type HoldScope string
+
+// The values of Config.Hold.
+const (
+	HoldQueue HoldScope = "queue" // all tasks of the queue, as with [worker.HoldQueue]
+	HoldKey   HoldScope = "key"   // the tasks with the same concurrency key, as with [worker.HoldKey]
+)
+
+var holdFunctions = map[HoldScope]func(time.Duration) error{HoldQueue: worker.HoldQueue, HoldKey: worker.HoldKey}
 
 // maxInlineResultBytes is the result size that every cluster accepts by default.
 const maxInlineResultBytes = 64 << 10
@@ -59,7 +70,11 @@ func Handler(cfg Config) (worker.Handler, error) {
 	if cfg.MaxResult < 0 || cfg.MaxResult > blobref.MaxSize {
 		return nil, fmt.Errorf("max result: got %d bytes, want 1 to %d", cfg.MaxResult, blobref.MaxSize)
 	}
-	ep := &endpoint{url: u, maxResult: cfg.MaxResult, hold: cfg.Hold, transport: newTransport(), log: cmp.Or(cfg.Logger, slog.Default())}
+	hold := holdFunctions[cfg.Hold]
+	if hold == nil && cfg.Hold != "" {
+		return nil, fmt.Errorf("hold: got %q, want %q or %q", cfg.Hold, HoldQueue, HoldKey)
+	}
+	ep := &endpoint{url: u, maxResult: cfg.MaxResult, hold: hold, transport: newTransport(), log: cmp.Or(cfg.Logger, slog.Default())}
 	if cfg.SignKeyFile != "" {
 		if ep.keys, err = readKeys(cfg.SignKeyFile); err != nil {
 			return nil, fmt.Errorf("read the signing keys: %w", err)

@@ -218,6 +218,7 @@ func TestInvalidConfig(t *testing.T) {
 		{post.Config{URL: "http:///task"}, "want http://"},
 		{post.Config{URL: "http://ada:s3cret@127.0.0.1:port/"}, "not a URL"},
 		{post.Config{URL: good, MaxResult: 17 << 20}, "max result"},
+		{post.Config{URL: good, Hold: "tenant"}, `want "queue" or "key"`},
 		{post.Config{URL: good, SignKeyFile: filepath.Join(dir, "none")}, "no such file"},
 		{post.Config{URL: good, SignKeyFile: file("", 0o600)}, "contains no key"},
 		{post.Config{URL: good, SignKeyFile: file("s3cret", 0o600)}, "key 1: want whsec_"},

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import datetime
+import logging
 import re
 import sys
 from collections.abc import Callable, Iterator, Mapping
@@ -16,6 +17,8 @@ from .durations import Duration, Time, rfc3339, to_cron
 from .notices import warn_once
 from .task import Task
 from .worker.schedules import Declaration, Periodic, declared, supports_apps
+
+log = logging.getLogger("taskraft")
 
 T = TypeVar("T")
 
@@ -109,6 +112,7 @@ def apply_schedules_sync(to: Client | None = None, *, app: str = "") -> list[str
         declaration = Declaration(schedule)
         owner = app if app and supports_apps(declaration.masters(to)) else ""
         declaration.store(to, owner, replace=True)
+        log.info("schedule %s runs at %s", declaration.name, declaration.cron)
     return list(declared)
 
 

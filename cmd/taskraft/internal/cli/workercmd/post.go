@@ -2,7 +2,6 @@ package workercmd
 
 import (
 	"log/slog"
-	"time"
 
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/phrase"
@@ -14,12 +13,10 @@ import (
 // postConfig holds the settings of a worker that delivers tasks to a web application as webhooks.
 type postConfig struct {
 	url, keyFile string
-	hold         string // a key of holdFunctions, or ""
+	hold         string // a post.HoldScope
 
 	keyRow, holdRow *settings.Row
 }
-
-var holdFunctions = map[string]func(time.Duration) error{"queue": worker.HoldQueue, "key": worker.HoldKey}
 
 func (p *postConfig) rows() settings.Table {
 	p.keyRow = workerSetting("sign_key", settings.Row{
@@ -56,7 +53,7 @@ func (p *postConfig) check() (problems []settings.Problem) {
 }
 
 func (p *postConfig) handler(log *slog.Logger) (worker.Handler, error) {
-	h, err := post.Handler(post.Config{URL: p.url, SignKeyFile: p.keyFile, Hold: holdFunctions[p.hold], Logger: log})
+	h, err := post.Handler(post.Config{URL: p.url, SignKeyFile: p.keyFile, Hold: post.HoldScope(p.hold), Logger: log})
 	if err != nil {
 		return nil, exit.With(exit.Usage, "create a key file with taskraft key signing FILE", "--post, --sign-key: %w", err)
 	}
