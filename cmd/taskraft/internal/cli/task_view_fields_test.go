@@ -121,6 +121,7 @@ func TestGetShowsEveryField(t *testing.T) {
 		"active_runs":    "schedule history shows them",
 		"skipped":        "the last run is a task",
 		"skipped_count":  "the last run is a task",
+		"revision":       "a digest that only workers compare",
 		"progress.task":  "the task itself",
 		"progress.fence": "its attempt",
 		"progress.time":  "a moment ago",
