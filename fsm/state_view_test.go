@@ -61,7 +61,7 @@ func TestApplyPanicsOnRepeatedIndex(t *testing.T) {
 
 // Every value of the enums has a name.
 func TestEnumsHaveNames(t *testing.T) {
-	if len(eventNames) != int(IssuerRemoved)+1 || len(trimReasonNames) != int(TrimDeleted)+1 {
+	if len(eventNames) != int(ScheduleExpired)+1 || len(trimReasonNames) != int(TrimDeleted)+1 {
 		t.Error("a number without a name, or a name without a number")
 	}
 	if s := State(99).String() + Outcome(99).String() + Cause(99).String() + EventKind(99).String(); s != strings.Repeat("unknown", 4) {
